@@ -8,7 +8,7 @@ import (
 	"net"
 )
 
-// acceptLink shakes hands elsewhere: a peer that says nothing holds up nobody.
+// acceptLink runs the handshake in its own goroutine, so that a silent peer does not block other connections.
 func (k *linker) acceptLink(conn net.Conn) {
 	membership := k.membership.Load()
 	if membership == nil {
@@ -39,7 +39,7 @@ func (k *linker) welcome(membership *membership, raw net.Conn) {
 		return
 	}
 	switch {
-	case peer.instance == g.mine.instance: // this node, which took somebody's old address for his
+	case peer.instance == g.mine.instance: // this node dialled itself: it now has another member's old address
 		_ = conn.Close()
 		return
 	case g.rival(peer):
@@ -56,10 +56,10 @@ func (k *linker) welcome(membership *membership, raw net.Conn) {
 	}
 }
 
-// protocol is what TLS calls a kind of traffic (ALPN), for all who look on without a key: links, and streams by purpose.
+// protocol returns the ALPN name for links, or for streams of a purpose. It is visible without decrypting the traffic.
 func protocol(purpose string) string { return "nsqmesh-" + cmp.Or(purpose, "link") + "/1" }
 
-// checkProtocol refuses who says one kind of traffic to TLS and another one to us.
+// checkProtocol returns an error if the negotiated ALPN name does not match the purpose in the peer's hello.
 func checkProtocol(conn net.Conn, purpose string) error {
 	if c, secure := conn.(*tls.Conn); secure && c.ConnectionState().NegotiatedProtocol != protocol(purpose) {
 		return fmt.Errorf("%w: a %s stream under the name of %q", errMalformed, cmp.Or(purpose, "link"), c.ConnectionState().NegotiatedProtocol)

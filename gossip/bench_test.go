@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// BenchmarkBroadcast is one change of a node that is linked to 29 others who do not read: all that the owner pays.
+// BenchmarkBroadcast measures the sender's cost of one change, with links to 29 members that do not read.
 func BenchmarkBroadcast(b *testing.B) {
 	for _, size := range []int{100, 10_000} {
 		b.Run(fmt.Sprintf("%d bytes", size), func(b *testing.B) {

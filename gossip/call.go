@@ -24,13 +24,13 @@ type RemoteError struct{ Text string }
 
 func (e *RemoteError) Error() string { return e.Text }
 
-// Handler answers a call. The context ends with the caller's patience or the link.
+// Handler answers a call. The context is done when the caller times out or cancels, or the link closes.
 type Handler func(ctx context.Context, from string, body []byte) ([]byte, error)
 
 const (
 	maxBody      = maxChunk + 32<<10
-	maxServing   = 64  // handlers at work for others
-	maxParts     = 256 // of one answer that wait to be taken: a document may have as many megabytes
+	maxServing   = 64  // handlers that run at once for other members
+	maxParts     = 256 // buffered parts of one answer; a part is up to 1 MiB of a document
 	callPatience = 30 * time.Second
 )
 
@@ -53,7 +53,7 @@ type calls struct {
 	serving sync.Map // of the functions that cancel them
 }
 
-// call is a request of ours: the parts of its answer as they come.
+// call receives the parts of the answer to an outgoing request.
 type call chan part
 
 type part struct {
@@ -61,7 +61,7 @@ type part struct {
 	body []byte
 }
 
-// stream asks the peer and passes every part of its answer to each, in order. At most parts of them may wait for that.
+// stream sends a request and calls each for every part of the answer, in order. parts is the number of parts it buffers.
 func (l *link) stream(ctx context.Context, kind string, body []byte, parts int, each func([]byte) error) error {
 	if len(body) > maxBody {
 		return ErrTooLarge
@@ -74,7 +74,7 @@ func (l *link) stream(ctx context.Context, kind string, body []byte, parts int, 
 	l.calls.waiting.Store(id, c)
 	defer func() {
 		l.calls.waiting.Delete(id)
-		if !answered { // it may still be at work
+		if !answered { // the handler may still be running
 			l.offer(plainFrame(frameCancel, binary.BigEndian.AppendUint32(nil, id)))
 		}
 	}()
@@ -140,7 +140,7 @@ func (p part) err() error {
 	return nil
 }
 
-// call is a stream of one part.
+// call sends a request whose answer has one part.
 func (l *link) call(ctx context.Context, kind string, body []byte) ([]byte, error) {
 	var result []byte
 	err := l.stream(ctx, kind, body, 1, func(b []byte) error { result = b; return nil })
@@ -155,7 +155,7 @@ func (l *link) takeResponse(payload []byte) error {
 	}
 	c, open := l.calls.waiting.Load(id)
 	if !open {
-		return nil // given up
+		return nil // the caller has given up
 	}
 	select {
 	case c.(call) <- part{kind, r.rest}:

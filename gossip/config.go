@@ -58,9 +58,9 @@ type Config struct {
 	Profile string      // "local", "lan" (also if empty) or "wan"
 
 	State     State
-	OnChange  func()          // some member's liveness or address changed, or one was forgotten: ask again; must not block
-	OnRefused func(why error) // another live node has this name or id, so the node waits outside; nil: no longer; must not block
-	Retired   func() bool     // asked when the node leaves: it is not to come back, and all others forget it; nil is never
+	OnChange  func()          // called when a member's liveness or address changed, or it was forgotten; must not block
+	OnRefused func(why error) // called when another live node has this name or id, and with nil once it is gone; must not block
+	Retired   func() bool     // reports whether this node leaves for good, so that all others forget it; nil means false
 	Log       *slog.Logger
 
 	Network  Network  // the real one if nil
@@ -120,7 +120,7 @@ type profile struct {
 	beat           time.Duration // between probes, pings and all else that is due regularly (linker.go)
 	probeTimeout   time.Duration
 	suspicion      int           // memberlist's multiplier
-	spread         time.Duration // between two rounds of news
+	spread         time.Duration // between two rounds of spreadLoop
 	pushPull       time.Duration // between two exchanges of all members
 	stream         time.Duration // for one such exchange
 	dial           time.Duration
@@ -129,7 +129,7 @@ type profile struct {
 	rejoin         time.Duration // between two attempts to join while a member is missing
 	calm           time.Duration // the same while none is
 	sync           int           // beats between two comparisons of the state
-	idle           time.Duration // then an unneeded link is closed
+	idle           time.Duration // an unneeded link is closed after this long without a call
 	full           int           // in a mesh with up to this many others, every pair is linked
 }
 

@@ -1,4 +1,4 @@
-// Package gossip keeps the nodes of a mesh together: it finds members, tells who is alive, links them, and replicates one opaque
+// Package gossip keeps the nodes of a mesh together: it finds members, detects failures, links them, and replicates one opaque
 // State. It does not know what the state means.
 //
 // The parts of a Mesh are described at its type. All of them share a node, which holds the table of members and the set of links.

@@ -6,11 +6,11 @@ import (
 	"io"
 )
 
-// An address may belong to a stranger tomorrow, and memberlist talks to addresses. So whatever is said to a member begins
-// with the member's id, and a node does not listen to what is meant for another one. Only seeds are spoken to without: of
-// them no more than the address is known.
+// memberlist sends to addresses, but an address may later belong to a different node. So everything sent to a member begins with an
+// envelope that holds the member's id, and a node ignores envelopes with another id. Seeds get no envelope, because only their address
+// is known.
 //
-// An envelope is this byte, the id's length and the id. It stands before the label, whose first byte is another one.
+// An envelope is this byte, the id's length and the id. It precedes memberlist's label, which begins with a different byte.
 const envelopeMark = 245
 
 // byID marks a name given to memberlist as the id of a member that it does not know.
@@ -20,7 +20,7 @@ var errNotForUs = errors.New("meant for a node that had this address before")
 
 func envelope(id string) []byte { return appendText([]byte{envelopeMark}, id) }
 
-// openPacket returns what is in a packet's envelope. Packets of earlier releases have none.
+// openPacket strips a packet's envelope and reports whether it is for this node. Packets of earlier releases have none.
 func openPacket(b []byte, self string) (content []byte, forUs bool) {
 	if len(b) == 0 || b[0] != envelopeMark {
 		return b, true

@@ -12,14 +12,14 @@ import (
 // ErrAlive says that a member cannot be forgotten because it is alive.
 var ErrAlive = errors.New("member is alive")
 
-// maxForgotten bounds what a link begins with.
+// maxForgotten limits the list of forgotten ids, which is sent over every new link.
 const maxForgotten = 1000
 
-// goodbyeForever is what the goodbye of a node says that is not to come back.
+// goodbyeForever is the payload of the goodbye of a node that leaves for good.
 const goodbyeForever = 1
 
-// Forget makes the whole mesh forget a member that is gone for good: nobody looks for it any more. This node need not know it.
-// Members that are away hear of it when they are back. A forgotten node that does come back is a member again.
+// Forget makes the whole mesh forget a member that is gone for good and stop looking for it. This node need not know the member.
+// Members that are away are informed when they return. A forgotten node that does come back is a member again.
 func (n *node) Forget(id string) error {
 	member, ok := n.table.member(id)
 	switch {
@@ -32,7 +32,7 @@ func (n *node) Forget(id string) error {
 	return nil
 }
 
-// Forgotten reports whether a member was forgotten in the last 72 hours and has not come back. OnChange tells of new ones.
+// Forgotten reports whether a member was forgotten in the last 72 hours and has not come back. OnChange is called for each.
 func (n *node) Forgotten(id string) bool {
 	return n.table.isForgotten(id)
 }
@@ -48,14 +48,14 @@ func (n *node) Missing() map[string]time.Time {
 	return missing
 }
 
-// Expect makes a member missing that this node does not know: others met it. Like all others it is forgotten after 72 hours.
+// Expect records a member that only other nodes have met as missing. Like any missing member it is forgotten after 72 hours.
 func (n *node) Expect(id string, since time.Time) {
 	if _, known := n.table.member(id); !known && id != n.cfg.ID && !n.table.isForgotten(id) {
 		n.table.remember(knownMember{ID: id, LostAt: since.Unix(), addr: nowhere})
 	}
 }
 
-// forget passes on what is news to this node, over all links but the one that it came from.
+// forget forgets a member and, unless it was already forgotten, forwards that over all links except from.
 func (n *node) forget(id string, from *link) {
 	if name, news := n.table.forget(id); news {
 		n.log.Info("member forgotten", "member", name, "id", id)
@@ -79,15 +79,15 @@ func (n *node) takeForget(l *link, payload []byte) error {
 	return r.err()
 }
 
-// greetForgotten tells a new link's peer, who may have been away.
+// greetForgotten sends the forgotten ids over a new link, because its peer may have missed them.
 func (n *node) greetForgotten(l *link) {
 	for _, id := range n.table.forgottenIDs() {
 		l.offer(plainFrame(frameForget, appendText(nil, id)))
 	}
 }
 
-// takeGoodbye is told by the node that leaves. In a large mesh not everybody has a link to it, and memberlist does not tell a
-// goodbye from a death, so those who hear it pass it on.
+// takeGoodbye handles the goodbye of a link's peer and forwards it. In a large mesh not every member has a link to the peer, and
+// memberlist cannot distinguish a goodbye from a death.
 func (n *node) takeGoodbye(l *link, payload []byte) {
 	n.left(l, l.peer.id, l.peer.instance)
 	if len(payload) > 0 && payload[0] == goodbyeForever {
@@ -110,13 +110,13 @@ func (n *node) left(from *link, id string, instance uint64) {
 	}
 }
 
-// removal is a process that the table dropped and that memberlist may still speak to.
+// removal is a process that was removed from the table but that memberlist may still send to.
 type removal struct {
 	id string
 	at time.Time
 }
 
-// removedFor is longer than memberlist speaks to the dead.
+// removedFor is how long a removal is kept. It is longer than memberlist keeps sending to dead nodes.
 const removedFor = time.Minute
 
 // removeProcess is called with the lock held.
@@ -132,7 +132,7 @@ func (t *table) expire(now time.Time) {
 	maps.DeleteFunc(t.forgotten, func(_ string, at time.Time) bool { return now.Sub(at) > forgetAfter })
 }
 
-// addressee returns the id for the envelope of what memberlist says to a name; "" if the node opens none, or is unknown.
+// addressee returns the envelope id for a memberlist name, or "" if the node is unknown or does not support envelopes.
 func (t *table) addressee(name string) string {
 	if id, ok := strings.CutPrefix(name, byID); ok {
 		return id
@@ -165,15 +165,15 @@ func (t *table) isForgotten(id string) bool {
 	return t.gone(id)
 }
 
-// gone reports whether a member is forgotten and nobody calls it alive. t.mu is held.
+// gone reports whether a member is forgotten and does not count as alive. t.mu is held.
 func (t *table) gone(id string) bool {
 	r := t.byID[id]
 	return !t.forgotten[id].IsZero() && (r == nil || !r.status.Alive())
 }
 
-// forget drops a member unless it talks to us. It reports whether that is news, also of a member that was not known, because this
-// node may be newer than that, or up to a limit. One that only other members call alive is dropped once it is dead: a member that
-// was away may not know better yet.
+// forget marks a member as forgotten, unless its link carries data, and reports whether the mark is new. It also marks unknown ids, up
+// to maxForgotten, because this node may have joined after the member left. A member that counts as alive without a link is removed
+// only once it is dead: the report that it is alive may be outdated.
 func (t *table) forget(id string) (name string, news bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -192,7 +192,7 @@ func (t *table) forget(id string) (name string, news bool) {
 	return name, true
 }
 
-// replaced reports whether a member that is gone has a successor: a live one of its name, which has a new disk.
+// replaced reports whether a live member has the name of one that is gone, as after a restart with a new disk.
 func (t *table) replaced(gone *record) bool {
 	for _, r := range t.byID {
 		if r != gone && r.status.Alive() && r.shown.name == gone.shown.name {

@@ -24,9 +24,8 @@ const (
 
 const checksumSize = 5 // the type and four bytes
 
-// admitPacket keeps out what our memberlist never sends and what would cost more than its bytes to read: compressed
-// messages, at the top or inside a compound, and compounds of compounds. What is encrypted needs no guard, for who can
-// encrypt is a member.
+// admitPacket rejects packets that our memberlist never sends and that are expensive to decode: compressed messages, at the top or
+// inside a compound, and nested compounds. Encrypted packets are not checked, because only members have the key.
 func admitPacket(b []byte, label string, encrypted bool) bool {
 	if encrypted {
 		return true
@@ -34,7 +33,7 @@ func admitPacket(b []byte, label string, encrypted bool) bool {
 	if label != "" {
 		n := 2 + len(label)
 		if len(b) < n || b[0] != mlLabel {
-			return true // memberlist refuses it, and says so
+			return true // memberlist rejects and logs it
 		}
 		b = b[n:]
 	}
@@ -47,7 +46,7 @@ func admitPacket(b []byte, label string, encrypted bool) bool {
 	return b[0] != mlCompound || admitCompound(b[1:])
 }
 
-// admitCompound looks at the first byte of every part: one byte of count, two of length for each, the parts.
+// admitCompound checks the type of every part. The layout is a count byte, a two-byte length for each part, then the parts.
 func admitCompound(b []byte) bool {
 	if len(b) < 1 {
 		return false
@@ -79,9 +78,9 @@ const (
 
 var errGuarded = errors.New("gossip stream refused")
 
-// streamGuard opens the envelope of a conversation, and stands before memberlist as admitPacket does before its packets. In what is
-// not encrypted it reads a push/pull before memberlist does, for memberlist 0.6 panics on a member without its six version fields
-// and believes any number in a header. It costs decoding the members twice, a few times a minute.
+// streamGuard strips the envelope of a memberlist stream and checks the stream, as admitPacket does for packets. It decodes an
+// unencrypted push/pull before memberlist does, because memberlist 0.6 panics on a member without its six version fields and trusts
+// any size in a header. This costs decoding the members twice, a few times a minute.
 type streamGuard struct {
 	self    string
 	plain   bool
@@ -128,7 +127,7 @@ func (g *streamGuard) open(conn io.Reader) (io.Reader, error) {
 	return io.MultiReader(&head, content), nil
 }
 
-// checkStream reads up to where memberlist can be left alone.
+// checkStream reads and validates the part of a stream that is unsafe to pass to memberlist unchecked.
 func checkStream(r io.Reader) error {
 	kind, err := streamKind(r)
 	if err != nil {

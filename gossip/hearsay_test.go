@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A node that stands still again and again believes each time that all the others are dead, and says so. Nobody may
-// believe it, though most members of a mesh that is not small know each other from memberlist alone.
+// A node that stalls repeatedly reports all the others dead each time. No member may believe it, although in a large mesh most members
+// know each other only through memberlist.
 func TestSimANodeThatStandsStillKillsNobody(t *testing.T) {
 	skipShort(t)
 	const size, rounds = 24, 5 // more come with more seeds

@@ -20,13 +20,13 @@ const (
 	nonceSize   = 16
 )
 
-// hello is what both ends of a link say first.
+// hello is the first message that each end of a link sends.
 type hello struct {
 	meta
 	cluster string
-	uptime  uint64         // milliseconds since the node started, by its own clock: the younger of two namesakes yields
+	uptime  uint64         // milliseconds since the node started; of two nodes with one name or id, the younger yields
 	gossip  netip.AddrPort // where the node gossips
-	purpose string         // "" is a link, anything else a stream for whoever serves that name
+	purpose string         // "" for a link, otherwise the purpose of a stream
 	keyed   bool           // the node wants a proof that the other holds a gossip key
 	nonce   [nonceSize]byte
 	to      string // the id of the node that is expected to answer, if that is known
@@ -52,7 +52,7 @@ func (h hello) encode() []byte {
 	return appendText(b, h.to)
 }
 
-// decodeHello accepts what follows the fields it knows.
+// decodeHello parses a hello. It ignores trailing bytes, so that later releases can add fields.
 func decodeHello(b []byte) (hello, error) {
 	r := reader{rest: b}
 	magic, version := string(r.take(len(linkMagic))), r.uint8()
@@ -214,7 +214,7 @@ func proof(key []byte, side string, dialler, listener []byte) []byte {
 	return mac.Sum(nil)
 }
 
-// refuse tells the peer why, if the reason is one that it may know.
+// refuse sends the reason to the peer if err is an errRefused. It returns err.
 func (g greeting) refuse(conn net.Conn, err error) error {
 	var refused errRefused
 	if errors.As(err, &refused) {
@@ -223,7 +223,7 @@ func (g greeting) refuse(conn net.Conn, err error) error {
 	return err
 }
 
-// expect reads the next frame of a handshake byte by byte's worth: nothing of what follows it is consumed.
+// expect reads the next frame of a handshake. It does not buffer, so it consumes nothing beyond that frame.
 func expect(r io.Reader, want frameType) ([]byte, error) {
 	t, payload, err := readFrame(r, maxGreeting)
 	switch {

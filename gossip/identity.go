@@ -15,14 +15,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// meshID says which mesh a node belongs to. Nodes of two final ids refuse each other.
+// meshID identifies the mesh that a node belongs to. Nodes with different final ids refuse each other.
 //
-// A node that never had company has no id and takes that of the mesh it joins. Where nobody has one, the member with the
-// lowest id of its own makes it. Several parts of a new mesh may do so before they meet, so an id begins as provisional:
-// then it gives way to a final one, and to a lower provisional one. It is final once its members have been complete for a
-// while. From then on it never changes, and halves that a partition made still have it in common.
+// A node that has always been alone has no id and takes that of the mesh it joins. If no member has one, the member with the lowest
+// node id creates it. Several parts of a new mesh may do so before they meet, so an id begins as provisional: it gives way to a final
+// one, and to a lower provisional one. It becomes final once no member has been missing for a while. From then on it never changes, so
+// both sides of a partition keep it.
 type meshID struct {
-	number uint64 // 0: none yet, or the node's release knows of none
+	number uint64 // 0: none yet, or the node's release has no mesh ids
 	final  bool
 }
 
@@ -49,7 +49,7 @@ func (id meshID) meet(other meshID) meshID {
 // identity is this node's meshID and the file that keeps it.
 type identity struct {
 	file    string        // "": kept in memory alone
-	changed chan struct{} // to be saved, and told to the others
+	changed chan struct{} // signals that the id must be saved and announced
 
 	unaware bool // as a release that has no mesh ids; for tests
 
@@ -63,7 +63,7 @@ func (i *identity) get() meshID {
 	return i.id
 }
 
-// meet takes note of a member's id. It never blocks.
+// meet merges a member's mesh id into this node's. It never blocks.
 func (i *identity) meet(other meshID) {
 	if i.unaware {
 		return
@@ -137,7 +137,7 @@ func (i *identity) save() error {
 
 var errOtherMesh = errors.New("it belongs to another mesh")
 
-// refusedMesh tells of a node that a seed, ours or its own, led to, once a minute.
+// refusedMesh logs, once a minute, that a node of another mesh was refused. A seed of either node led to the contact.
 func (j *joiner) refusedMesh(peer meta, addr netip.AddrPort) {
 	j.warnOnceFor("other mesh"+peer.mesh.String(),
 		"refused a node of another mesh: take its address out of the seeds or, if the two are to be one mesh, "+
@@ -146,7 +146,7 @@ func (j *joiner) refusedMesh(peer meta, addr netip.AddrPort) {
 		"file", j.identity.file)
 }
 
-// identityLoop saves the mesh id when it has changed, and tells the others.
+// identityLoop saves the mesh id when it has changed, and announces it.
 func (m *Mesh) identityLoop(l *membership) {
 	for {
 		select {
@@ -157,12 +157,12 @@ func (m *Mesh) identityLoop(l *membership) {
 		if err := m.identity.save(); err != nil {
 			m.log.Warn("failed to save mesh id", "file", m.identity.file, "err", err)
 		}
-		_ = l.list.UpdateNode(time.Nanosecond) // which queues the news, and would wait until it is out
+		_ = l.list.UpdateNode(time.Nanosecond) // queues the update; the timeout avoids waiting until it is sent
 		kick(m.news)
 	}
 }
 
-// reviewIdentity gives a mesh without an id one, and makes an id final once nobody has been missing for a while.
+// reviewIdentity creates a mesh id if there is none, and makes it final once no member has been missing for a while.
 func (j *joiner) reviewIdentity(members []Member, complete bool) {
 	id := j.identity.get()
 	company, first := false, true

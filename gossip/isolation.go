@@ -3,12 +3,12 @@ package gossip
 import "time"
 
 // A node that receives nothing from any member cannot tell whether they are all dead or it is cut off itself. So silence
-// counts as death only while some member is heard. On an isolated node, members that fell silent recently stay suspects, which
+// counts as death only while data arrives from some member. On an isolated node, members that fell silent recently stay suspects, which
 // count as alive. Members with a proven end, by a goodbye or a refused connection, do not.
 
 const (
 	together = 30 * time.Second // members that fell silent within this time may have done so for one reason
-	relief   = 5 * time.Second  // how long the others may take after the first one is heard again
+	relief   = 5 * time.Second  // how long the others may stay silent after the isolation ends
 )
 
 // reviewIsolation decides whether this node is isolated. Talking tells whether the link of any member carries data.
@@ -59,9 +59,9 @@ func (t *table) statusOf(r *record, now time.Time) Status {
 	return r.verdict
 }
 
-func (m *Mesh) tellIsolated(isolated bool) {
+func (m *Mesh) logIsolation(isolated bool) {
 	if isolated {
-		m.log.Warn("isolated: no other member is heard, those last known still count as alive")
+		m.log.Warn("isolated: no data from any other member, the last known ones still count as alive")
 	} else {
 		m.log.Info("no longer isolated")
 	}

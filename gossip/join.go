@@ -14,13 +14,13 @@ import (
 
 const (
 	maxJoins     = 3                // attempts at once
-	resolveEvery = lookupPatience   // while somebody is missing
-	foreignRest  = time.Minute      // for an address that answers and is no member's: this node's own, or a balancer's
+	resolveEvery = lookupPatience   // while a member is missing
+	foreignRest  = time.Minute      // pause before retrying an address that answers but is no member's (our own, a load balancer's)
 	recently     = 10 * time.Minute // every node looks for a member that is missing for less; afterwards they take turns
 	secondLook   = 250 * time.Millisecond
 )
 
-// joiner finds nodes that should be members. joinLoop alone uses all but the seeds.
+// joiner finds nodes that should be members. Only joinLoop uses its fields, except for seeds.
 type joiner struct {
 	*node
 	prober        *prober
@@ -52,8 +52,8 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 	}
 }
 
-// missing returns the addresses to join now, and the id of the member there. Of a seed, and of a member of a release that opens no
-// envelopes, no more than the address is known. It also reports whether to look again soon.
+// missing returns the addresses to join now, each with the id of its member. The id is empty for seeds and for releases without
+// envelopes. It also reports whether to check again soon.
 func (j *joiner) missing(l *membership, seeds []netip.AddrPort) (absent map[netip.AddrPort]string, missing bool) {
 	members := j.table.members()
 	alive := map[netip.AddrPort]bool{j.advertise: true}
@@ -69,7 +69,7 @@ func (j *joiner) missing(l *membership, seeds []netip.AddrPort) (absent map[neti
 		case o.Status == Left:
 		case o.Status.Alive() && o.listed:
 			alive[addr] = true
-		case o.listed: // to memberlist a join says nothing new, but an answer would to us
+		case o.listed: // memberlist already lists it, so a join would change nothing; probe it instead
 			l.group.start(func() { j.prober.answersUDP(l, o.ID) })
 			missing = true
 		default:
@@ -94,7 +94,7 @@ func (j *joiner) missing(l *membership, seeds []netip.AddrPort) (absent map[neti
 	return absent, missing || living == 0 && sought || unmet
 }
 
-// joinSome tries as many addresses at once as may be, in the random order of a map.
+// joinSome joins up to maxJoins addresses concurrently, picked in map order.
 func (j *joiner) joinSome(l *membership, absent map[netip.AddrPort]string) {
 	strangers := make(chan netip.AddrPort, maxJoins)
 	var joins sync.WaitGroup
@@ -129,7 +129,7 @@ func (j *joiner) join(l *membership, addr netip.AddrPort, id string) (answered b
 		}
 		if n, err := l.list.Join([]string{name}); n == 0 || err != nil {
 			if j.table.countAlive() == 0 && l.ctx.Err() == nil {
-				j.tellKeptOut(addr.String(), id, err)
+				j.logJoinFailure(addr.String(), id, err)
 			}
 			break
 		}
@@ -147,15 +147,15 @@ func (j *joiner) listedAt(addr netip.AddrPort) bool {
 	return slices.ContainsFunc(j.table.members(), func(o Member) bool { return o.listed && o.Status != Dead && o.Addr == addr.String() })
 }
 
-// tellKeptOut logs once a minute why a node that is alone cannot join. memberlist's errors are texts, in lists of one.
-func (j *joiner) tellKeptOut(address, id string, err error) {
+// logJoinFailure logs once a minute why a node that is alone cannot join. memberlist's errors are texts, in lists of one.
+func (j *joiner) logJoinFailure(address, id string, err error) {
 	why := fmt.Sprint(err)
 	if _, after, ok := strings.Cut(why, "failed to join "+address+": "); ok {
 		why = strings.TrimSpace(after)
 	}
 	switch hungUp := strings.HasSuffix(why, "EOF") || strings.HasSuffix(why, "connection reset by peer"); {
 	case strings.Contains(why, errOtherMesh.Error()):
-		return // NotifyMerge has told more
+		return // NotifyMerge has logged the details
 	case hungUp && id != "":
 		why = "it hung up: the address may belong to another node now"
 	case hungUp:

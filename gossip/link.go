@@ -25,7 +25,7 @@ var errLinkClosed = errors.New("link closed")
 // the queue is full, and anti-entropy repairs the loss. send waits for space.
 type link struct {
 	node       *node
-	others     func(*link, frameType, []byte) error // takes frames that are not the link's own business
+	others     func(*link, frameType, []byte) error // handles the frame types that the link does not
 	membership *membership
 	peer       meta
 	conn       net.Conn
@@ -37,8 +37,8 @@ type link struct {
 	cancel      context.CancelFunc
 	deliberate  atomic.Bool // closed on purpose: no suspicion follows
 
-	heard atomic.Int64 // nanoseconds since born
-	used  atomic.Int64 // the same, of the last call that somebody made
+	heard atomic.Int64 // when data last arrived, in nanoseconds since born
+	used  atomic.Int64 // when Mesh.Call last used it, in nanoseconds since born
 	rtt   atomic.Int64
 
 	asking atomic.Bool // others are being asked about its silence
@@ -59,7 +59,7 @@ func (l *link) heardAt() time.Time { return l.born.Add(time.Duration(l.heard.Loa
 func (l *link) usedAt() time.Time  { return l.born.Add(time.Duration(l.used.Load())) }
 func (l *link) closed() bool       { return l.ctx.Err() != nil }
 
-// close may be called by anybody, any number of times.
+// close closes the link. It is idempotent and safe for concurrent use.
 func (l *link) close() {
 	l.cancel()
 	_ = l.conn.Close()
@@ -185,7 +185,7 @@ func (l *link) take(t frameType, payload []byte) error {
 	return nil
 }
 
-// ping carries the time since the link was made, which comes back in the pong.
+// ping sends the link's age, which the pong echoes, to measure the round trip.
 func (l *link) ping() {
 	l.offer(plainFrame(framePing, binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.born)))))
 }
@@ -220,7 +220,7 @@ func (s *links) get(id string) *link {
 }
 
 // add makes l the link to its peer. When two ends dial each other at the same moment, both keep the connection which the
-// lower id dialled; otherwise the newer one wins, as its dialler knows best that the older one is dead.
+// lower id dialled; otherwise the newer one wins, as its dialler considers the older one dead.
 func (s *links) add(l *link, self string) (replaced *link, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

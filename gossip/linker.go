@@ -22,16 +22,16 @@ type linker struct {
 	prober     *prober
 	services   *services
 	replicator *replicator
-	take       func(*link, frameType, []byte) error // what links do not handle themselves
+	take       func(*link, frameType, []byte) error // handles the frame types that links do not
 	greeting   chan struct{}                        // handshakes under way
 	dials      singleflight.Group                   // by id
 }
 
 const soundEvery = 16 // beats; then both ends of a link measure the round trip
 
-// keepLoop does everything that is due once per beat: it pings, dials, sweeps the table, closes links that are dead or not
-// needed, and starts comparisons of the state. An idle node costs what its wake-ups cost. So all of that happens at once, and
-// together with memberlist's own wake-up, which an answered probe shows.
+// keepLoop does everything that is due once per beat: it pings, dials, sweeps the table, closes links that are dead or not needed, and
+// starts comparisons of the state. Wake-ups are the main cost of an idle node, so it does all of this at once, and at the moment when
+// memberlist is awake anyway because a probe was answered.
 func (k *linker) keepLoop(l *membership) {
 	ticker := time.NewTicker(k.profile.beat)
 	defer ticker.Stop()
@@ -152,7 +152,7 @@ const (
 
 // attempts remembers when a link to a member may be tried again.
 type attempts struct {
-	instance uint64 // a new process has a new start
+	instance uint64 // a new process resets the backoff
 	next     time.Time
 	backoff  time.Duration
 }

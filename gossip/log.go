@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// quiet lets a line through once a minute for each key, and not many lines at all, so that what a stranger does to a port again
-// and again is told, not shouted.
+// quiet rate-limits log lines to one a minute for each key and quietLines in all, so that repeated bad traffic on a port cannot flood
+// the log.
 type quiet struct {
 	mu         sync.Mutex
 	began      time.Time      // of this minute
@@ -24,7 +24,7 @@ const (
 	quietLines = 60 // for each minute
 )
 
-// pass reports whether the line may be written, and how many like it were not since the last one.
+// pass reports whether a line may be logged, and how many with its key were suppressed in the previous minute.
 func (q *quiet) pass(key string) (suppressed int, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -45,15 +45,14 @@ func (n *node) warnOnce(text, who, address string, err error) {
 	}
 }
 
-// warnOnceFor does so for each key.
+// warnOnceFor logs a warning at most once a minute for each key.
 func (n *node) warnOnceFor(key, text string, args ...any) {
 	if repeated, ok := n.quiet.pass(key); ok {
 		n.log.Warn(text, append(args, "repeated", repeated)...)
 	}
 }
 
-// logWriter turns memberlist's lines into records of slog. All of them are about what others do, or fail to do, so its
-// errors are our warnings.
+// logWriter turns memberlist's log lines into slog records. Its errors are about other nodes, so they become warnings.
 type logWriter struct {
 	log   *slog.Logger
 	quiet quiet
@@ -68,7 +67,7 @@ var levels = map[string]slog.Level{
 func (w *logWriter) Write(line []byte) (int, error) {
 	level, text := parseLine(line)
 	if strings.Contains(text, errOtherMesh.Error()) || strings.Contains(text, errNotForUs.Error()) {
-		level = slog.LevelDebug // of the first we have told more, and the second is no fault of this node
+		level = slog.LevelDebug // the first is logged elsewhere in more detail; the second is not this node's fault
 	}
 	if !w.log.Enabled(context.Background(), level) {
 		return len(line), nil
@@ -103,5 +102,5 @@ func parseLine(line []byte) (slog.Level, string) {
 
 var port = regexp.MustCompile(`:[0-9]+`)
 
-// withoutPorts makes two lines the same that differ only in a peer's ephemeral port.
+// withoutPorts strips port numbers, so that lines that differ only in a peer's ephemeral port compare equal.
 func withoutPorts(s string) string { return port.ReplaceAllString(s, ":") }

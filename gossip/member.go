@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Status says how a member is, as far as this node knows.
+// Status is a member's liveness, as seen by this node.
 type Status uint8
 
 const (
@@ -35,9 +35,9 @@ func (s Status) Alive() bool { return s == Alive || s == Suspect }
 // Member describes one member.
 type Member struct {
 	ID, Name  string
-	Instance  uint64 // another one after every restart
-	Addr      string // where it gossips
-	LinkAddr  string // where it takes links; empty: nowhere
+	Instance  uint64 // changes with every restart
+	Addr      string // gossip address
+	LinkAddr  string // address for links; empty if it accepts none
 	Status    Status
 	Since     time.Time // of that status, by this node's clock
 	Self      bool
@@ -45,7 +45,7 @@ type Member struct {
 	RoundTrip time.Duration // over the link; 0 if unknown
 
 	meta   meta
-	listed bool // memberlist believes that it lives
+	listed bool // memberlist counts it as alive
 }
 
 // process is one run of a member. A restarted member has two for a while: the old one stays until all members agree that it
@@ -53,10 +53,10 @@ type Member struct {
 type process struct {
 	meta
 	addr        netip.AddrPort // where it gossips
-	order       uint64         // later ones are shown
-	listed      bool           // memberlist has it among the living
+	order       uint64         // creation order; the latest process is shown
+	listed      bool           // memberlist counts it as alive
 	left        bool
-	gone        bool // its host refuses connections: the process is no more
+	gone        bool // its host refuses connections, so the process has ended
 	goneAt      time.Time
 	silentSince time.Time // no member has received anything from it since then; zero: some member may have
 	lostAt      time.Time // when memberlist and the link had both given it up

@@ -15,7 +15,7 @@ import (
 
 // membersFile keeps the last known members, so that a node that comes back finds the others even if its seeds are gone.
 //
-// Each line is an address and, as a comment to earlier releases, which read the file as one of seeds, the rest in JSON.
+// Each line is an address, then "#" and the other fields in JSON. Earlier releases read it as a seed file with comments.
 type membersFile struct {
 	text string // what the file holds
 	off  bool   // the file is of a later release: not written
@@ -93,7 +93,7 @@ func (f *membersFile) save(n *node) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s%d\n", membersHeader, fileFormat)
 	known := n.table.members()
-	if len(known) == 0 { // nobody known is no reason to forget those who were
+	if len(known) == 0 { // keep the members that the file already lists
 		return
 	}
 	for _, o := range known {
@@ -101,7 +101,7 @@ func (f *membersFile) save(n *node) {
 		if !o.Status.Alive() {
 			k.LostAt = o.Since.Unix()
 		}
-		note, _ := json.Marshal(k) // of strings and numbers alone
+		note, _ := json.Marshal(k) // strings and numbers cannot fail
 		fmt.Fprintf(&b, "%s # %s\n", o.Addr, note)
 	}
 	text := b.String()

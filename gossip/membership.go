@@ -15,7 +15,7 @@ import (
 )
 
 // membership lasts from a join to a leave, with one memberlist and one instance number. A Run usually has one. A node that had
-// to yield to a namesake gets another one when that is gone, and others see it as a new process.
+// to yield to a node with its name or id starts another one when that node is gone, and others see it as a new process.
 type membership struct {
 	ctx      context.Context // ends with the membership
 	cancel   context.CancelFunc
@@ -24,7 +24,7 @@ type membership struct {
 	list     *memberlist.Memberlist
 	group    group
 	leaving  atomic.Bool
-	beatAt   time.Time // keepLoop alone uses it, and beats
+	beatAt   time.Time // only keepLoop uses beatAt and beats
 	beats    int
 }
 
@@ -77,7 +77,8 @@ func (g *group) wait() {
 	g.wg.Wait()
 }
 
-// live joins, serves until ctx ends or the membership fails, and leaves. It returns a *rivalError if it had to yield to a namesake.
+// live joins, serves until ctx ends or the membership fails, and leaves. It returns a *rivalError if it had to yield to a node with
+// its name or id.
 func (m *Mesh) live(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -146,8 +147,8 @@ func (m *Mesh) listConfig(l *membership) *memberlist.Config {
 	return c
 }
 
-// delegate is what memberlist calls. It is called with memberlist's lock held or from the goroutine that also handles
-// probes: nothing here blocks or calls memberlist, and what is kept is copied.
+// delegate implements memberlist's callbacks. They run with memberlist's lock held or on the goroutine that also handles probes, so
+// they never block, never call memberlist, and copy any data they keep.
 type delegate struct {
 	mesh       *Mesh
 	membership *membership
@@ -155,7 +156,7 @@ type delegate struct {
 
 var errForeign = errors.New("not a node of this mesh")
 
-// NodeMeta is asked for in every alive message of this node.
+// NodeMeta returns the metadata for this node's alive messages.
 func (d delegate) NodeMeta(int) []byte { return d.mesh.meta(d.membership).encode() }
 
 // memberlist carries nothing but members: its broadcasts are few and small, and its push/pull is slow.
@@ -165,7 +166,7 @@ func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 func (d delegate) LocalState(bool) []byte          { return nil }
 func (d delegate) MergeRemoteState([]byte, bool)   {}
 
-// NotifyAlive keeps out what only looks like one of us: memberlist calls it for every alive message.
+// NotifyAlive rejects nodes with invalid metadata or of another mesh. memberlist calls it for every alive message.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	m, err := decodeMeta(n.Meta)
 	if err != nil || m.peerName() != n.Name {
@@ -221,7 +222,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 	}
 }
 
-// AckPayload is empty: acks are small, and stay so.
+// AckPayload returns nil, to keep acks small.
 func (d delegate) AckPayload() []byte { return nil }
 
 func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {

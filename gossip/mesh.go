@@ -19,7 +19,7 @@ import (
 //
 //   - joiner finds nodes that should be members (join.go),
 //   - linker keeps links to members (linker.go),
-//   - prober finds out who is dead (prober.go),
+//   - prober detects dead members (prober.go),
 //   - replicator makes the state the same everywhere (replicator.go),
 //   - services answers the calls and streams of other members (services.go).
 type Mesh struct {
@@ -30,7 +30,7 @@ type Mesh struct {
 	*replicator
 	*services
 
-	fault   error // of the configuration
+	fault   error // from checking the configuration; Listen returns it
 	changes chan struct{}
 
 	transport    *transport
@@ -38,7 +38,7 @@ type Mesh struct {
 	closing      sync.Once
 }
 
-// node is what all parts share.
+// node holds the state that all parts of a Mesh share.
 type node struct {
 	cfg      Config
 	profile  profile
@@ -57,13 +57,13 @@ type node struct {
 
 	membership atomic.Pointer[membership] // nil before Run, after it, and while the node stands by
 
-	linkKick chan struct{} // somebody may need a link
-	joinKick chan struct{} // somebody may need to be joined
+	linkKick chan struct{} // a member may need a link
+	joinKick chan struct{} // a member may need to be joined
 	news     chan struct{} // there is something to gossip
-	probed   chan struct{} // somebody answered a probe
+	probed   chan struct{} // a member answered a probe
 }
 
-// New makes a mesh. It does no I/O; faults of the configuration come out of Listen.
+// New returns a mesh. It does no I/O; Listen reports errors in the configuration.
 func New(cfg Config) *Mesh {
 	cfg.fill()
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
@@ -91,7 +91,7 @@ func New(cfg Config) *Mesh {
 	return m
 }
 
-// Listen binds the sockets, so that the addresses are known before anything is said.
+// Listen binds the sockets, so that the addresses are known before Run announces them.
 func (m *Mesh) Listen() error {
 	if m.fault != nil {
 		return m.fault
@@ -122,7 +122,7 @@ func (m *Mesh) Listen() error {
 	return nil
 }
 
-// advertised makes up what is missing in a configured address from the bound one.
+// advertised completes a configured address with the host and port of the bound one.
 func (m *Mesh) advertised(configured string, bound net.Addr) (netip.AddrPort, error) {
 	host, port, err := splitAddress(configured)
 	if err != nil {
@@ -152,7 +152,7 @@ func (m *Mesh) advertised(configured string, bound net.Addr) (netip.AddrPort, er
 	return netip.AddrPortFrom(ip, port), nil
 }
 
-// Addr is where this node gossips, LinkAddr where it takes links, both as others see them. Known after Listen.
+// Addr returns the advertised gossip address, and LinkAddr the one for links. Both are valid after Listen.
 func (n *node) Addr() string { return n.advertise.String() }
 
 func (n *node) LinkAddr() string {
@@ -240,7 +240,7 @@ func (m *Mesh) notifyLoop(ctx context.Context) {
 		}
 		if m.table.isIsolated() != isolated {
 			isolated = !isolated
-			m.tellIsolated(isolated)
+			m.logIsolation(isolated)
 		}
 	}
 }
@@ -252,7 +252,7 @@ func kick(ch chan struct{}) {
 	}
 }
 
-// takeFrame passes on what a member says over its link.
+// takeFrame dispatches a frame that the link does not handle itself.
 func (m *Mesh) takeFrame(l *link, t frameType, payload []byte) error {
 	switch t {
 	case framePush:
@@ -281,12 +281,12 @@ type counters struct {
 	inSync                                        atomic.Bool
 }
 
-// Stats are facts about this node's part in the mesh, for people and for metrics. Counters count from the start.
+// Stats holds this node's gossip statistics, for status pages and metrics. Counters count from the start.
 type Stats struct {
 	Members, Alive, Links int // without this node
 	HealthScore           int // of memberlist; 0 is healthy
 	Serving               bool
-	Isolated              bool // nobody is heard: members that are silent go on counting as alive
+	Isolated              bool // no data arrives from any member, so silent members still count as alive
 
 	PacketBytesIn, PacketBytesOut uint64 // UDP
 	StreamBytesIn, StreamBytesOut uint64 // memberlist's TCP
@@ -302,7 +302,7 @@ type Stats struct {
 	MaxRoundTrip          time.Duration
 }
 
-// Stats returns the facts as they are now.
+// Stats returns the current statistics.
 func (m *Mesh) Stats() Stats {
 	c := &m.stats
 	s := Stats{

@@ -61,7 +61,7 @@ func sourceIP(to netip.AddrPort) netip.Addr {
 	return netip.Addr{}
 }
 
-// anywhere stands for the rest of the world (RFC 5737 keeps it free): the way there is the default route.
+// anywhere is a reserved address (RFC 5737) that is used to find the default route.
 var anywhere = netip.MustParseAddrPort("192.0.2.1:9")
 
 // dockerBridge is the same on every host with Docker, so nobody reaches another host by it.

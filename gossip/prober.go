@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// prober finds out whether a silent member is dead. Its probes also carry news.
+// prober finds out whether a silent member is dead. Its probes also carry memberlist's queued updates.
 type prober struct {
 	*node
-	probing chan struct{} // looks at the suspicions of others under way
+	probing chan struct{} // limits concurrent checks of other members' suspicions
 }
 
 const maxProbing = 32
@@ -99,7 +99,7 @@ func (p *prober) takeSuspect(payload []byte) error {
 }
 
 const (
-	kindHeard = "\x00heard" // a member; answer: for how many milliseconds its link has been silent, nothing if there is none
+	kindHeard = "\x00heard" // request: a member; answer: milliseconds its link has been silent, empty without a link
 	maxAsked  = 3
 )
 
@@ -142,7 +142,7 @@ func (p *prober) answersUDP(l *membership, id string) bool {
 	return err == nil
 }
 
-// askHeard asks other members about a peer, and counts those to whom it is silent and those that hear it.
+// askHeard asks other members about a peer, and counts those that receive nothing from it and those that do.
 func (p *prober) askHeard(l *membership, peer meta) (silent, heard int) {
 	ctx, cancel := context.WithTimeout(l.ctx, p.profile.beat)
 	defer cancel()
@@ -194,8 +194,8 @@ func (p *prober) answerHeard(_ context.Context, _ string, body []byte) ([]byte, 
 	return binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.heardAt()).Milliseconds())), nil
 }
 
-// Without a link to a member, a node knows of its death from others alone. That is hearsay: a node that was stalled for some
-// seconds reports all the others dead until they have refuted it. So the member is probed before its death counts.
+// Without a link to a member, a node learns of its death only from others. Such reports are unreliable: a node that was stalled for
+// some seconds reports all the others dead until they have refuted it. So the member is probed before its death counts.
 
 const (
 	hearsayProbes = 3
@@ -231,7 +231,7 @@ func (p *prober) verify(l *membership, peer meta) {
 	}
 }
 
-// answersAny sends several packets at once.
+// answersAny sends several UDP probes at once and reports whether any is answered.
 func (p *prober) answersAny(l *membership, id string) bool {
 	answers := make(chan bool, hearsayPackets)
 	for range hearsayPackets {
@@ -249,10 +249,10 @@ func (p *prober) answersAny(l *membership, id string) bool {
 
 const (
 	spreadTo     = 4 // members at once
-	spreadRounds = 4 // memberlist says each thing four times for every digit in the number of members
+	spreadRounds = 4 // memberlist sends each update four times for every digit in the number of members
 )
 
-// spreadLoop sends pings while there is news, because every ping carries what memberlist has queued. memberlist's own gossip
+// spreadLoop sends pings after a membership change, because every ping carries what memberlist has queued. memberlist's own gossip
 // interval is one beat: a shorter one would cost an idle node more than everything else together.
 func (p *prober) spreadLoop(l *membership) {
 	for {

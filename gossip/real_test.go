@@ -106,7 +106,7 @@ func TestRealLinksUnderTLS(t *testing.T) {
 	}
 }
 
-// tellsKindsApart has TLS know links and streams by names of their own, and nobody use the wrong one.
+// tellsKindsApart checks that links and streams have different ALPN names, and that a wrong name is refused.
 func tellsKindsApart(t *testing.T, a, b *realNode) {
 	t.Helper()
 	l := a.StreamListener("ledger")
@@ -164,7 +164,7 @@ func TestRealGarbageHarmsNobody(t *testing.T) {
 	}
 }
 
-// garbageLabel is how a packet or stream of our cluster begins.
+// garbageLabel returns the beginning of a packet or stream of our cluster.
 func garbageLabel(kind byte) []byte {
 	return append(append([]byte{mlLabel, byte(len(defaultCluster))}, defaultCluster...), kind)
 }

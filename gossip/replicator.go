@@ -46,7 +46,7 @@ func (rp *replicator) Broadcast(chunk []byte) {
 	rp.pushAll(push{chunk: chunk})
 }
 
-// pushAll queues a push on every link but that of the member it came from. Earlier releases want a key before the chunk.
+// pushAll queues a push on every link but that of the member it came from. Earlier releases expect a key before the chunk.
 func (rp *replicator) pushAll(p push) {
 	frame := rp.framer.frame(framePush, append(appendText(nil, ""), p.chunk...))
 	for _, l := range rp.links.list() {
@@ -81,7 +81,8 @@ func (rp *replicator) takePush(l *link, payload []byte) error {
 	return nil
 }
 
-// mergeLoop merges pushed chunks, one by one. It passes news on if the sender may not have reached all members itself.
+// mergeLoop merges pushed chunks, one by one. It forwards a chunk that changed the state if the sender may not have reached all
+// members itself.
 func (rp *replicator) mergeLoop(ctx context.Context) {
 	for {
 		select {
@@ -101,7 +102,7 @@ func (rp *replicator) mergeLoop(ctx context.Context) {
 // sparse reports whether there are members that we have no link to.
 func (n *node) sparse() bool { return len(n.links.list()) < n.table.countAlive() }
 
-// What members ask each other about the state. The kinds start with a byte that no caller's kind starts with.
+// The kinds of calls for anti-entropy. They start with a byte that no caller's kind starts with.
 const (
 	kindHash  = "\x00hash"  // our hash; answer: nothing if equal, else the peer's digest
 	kindOffer = "\x00offer" // of earlier releases: the states differ
@@ -125,7 +126,7 @@ func (rp *replicator) compareSoon(id string) {
 }
 
 // antiEntropyLoop compares with the members that are due, else with a random one, and again soon if the two states differ.
-// Wishes come in bursts, so it pauses after each round.
+// Requests come in bursts, so it pauses after each round.
 func (rp *replicator) antiEntropyLoop(ctx context.Context) {
 	for {
 		select {
@@ -138,7 +139,7 @@ func (rp *replicator) antiEntropyLoop(ctx context.Context) {
 			rp.due.Delete(id)
 			l := rp.links.get(id.(string))
 			if l == nil {
-				l = rp.randomLink() // which knows as much, most likely
+				l = rp.randomLink() // most likely has the same changes
 			}
 			if l != nil {
 				rp.syncWith(ctx, l)
@@ -166,7 +167,7 @@ func (rp *replicator) randomLink() *link {
 func (rp *replicator) syncWith(ctx context.Context, l *link) (equal bool) {
 	digest, err := rp.askDigest(ctx, l)
 	if err != nil {
-		return true // no reason to hurry
+		return true // so that the caller does not retry at once
 	}
 	rp.stats.syncs.Add(1)
 	if digest == nil {
@@ -191,7 +192,7 @@ func (rp *replicator) askDigest(ctx context.Context, l *link) ([]byte, error) {
 	return answer[1:], nil // which is not nil, even if it is empty
 }
 
-// pullMissing pulls until nothing that the digest speaks of is missing, or until pulling does not help.
+// pullMissing pulls until the state has everything in the digest, or until a pull changes nothing.
 func (rp *replicator) pullMissing(ctx context.Context, l *link, digest []byte) error {
 	for range pullRounds {
 		want := rp.cfg.State.Missing(digest)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// turns counts how often goroutines of this process got to run. Go's runtime looks at every eighth time.
+// turns counts how often goroutines of this process got to run. Go's runtime samples every eighth time.
 func turns() (n uint64) {
 	sample := []metrics.Sample{{Name: "/sched/latencies:seconds"}}
 	metrics.Read(sample)
@@ -17,7 +17,7 @@ func turns() (n uint64) {
 	return n
 }
 
-// TestRestIsCheap counts what wakes a node to which nothing happens, for that is what it costs. A ticker of 50 ms alone
+// TestRestIsCheap counts the wake-ups of an idle node, which are its main cost. A ticker of 50 ms alone
 // adds some 2,500 turns a minute.
 func TestRestIsCheap(t *testing.T) {
 	skipShort(t)

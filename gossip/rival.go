@@ -12,14 +12,14 @@ import (
 var ErrNameTaken = errors.New("another live node has this name or id")
 
 const (
-	standBySpan  = time.Minute     // how long a node waits for its namesake to go away
-	standByEvery = 2 * time.Second // and how often it looks
+	standBySpan  = time.Minute     // how long a node waits for a rival (a node with its name or id) to go away
+	standByEvery = 2 * time.Second // how often it checks
 
-	rivalGreetings = 5 // until one is answered
+	rivalGreetings = 5 // attempts until one is answered
 	rivalRest      = 2 * time.Second
 )
 
-// rivalError ends the membership of the later one of two namesakes.
+// rivalError ends the membership of the younger of two nodes with the same name or id.
 type rivalError struct {
 	peer    meta
 	address string
@@ -31,8 +31,8 @@ func (e *rivalError) Error() string {
 
 func (e *rivalError) Unwrap() error { return ErrNameTaken }
 
-// greetRival greets a node of this node's name or id that memberlist has met; meetRival, on both sides, does the rest. Most of
-// them are this node's own past, which does not answer.
+// greetRival starts a handshake with a node that memberlist lists under this node's name or id. meetRival then decides, on both sides,
+// which one yields. Usually the entry is an earlier process of this node, which does not answer.
 func (k *linker) greetRival(l *membership, address string) {
 	if address == "" {
 		return // it takes no links
@@ -52,12 +52,12 @@ func (k *linker) greetRival(l *membership, address string) {
 	})
 }
 
-// rival reports whether the other side of a handshake claims to be who this node is. A node that meets itself is none.
+// rival reports whether the peer of a handshake is a different process with this node's name or id.
 func (g greeting) rival(peer hello) bool {
 	return peer.instance != g.mine.instance && (peer.id == g.mine.id || peer.name == g.mine.name)
 }
 
-// yields decides between two namesakes by what both said in their hellos, so that both come to the same end.
+// yields reports whether this node gives way to a rival. It uses only the two hellos, so that both sides decide the same.
 func yields(mine, peer hello) bool {
 	if mine.uptime != peer.uptime {
 		return mine.uptime < peer.uptime
@@ -73,7 +73,7 @@ func (k *linker) meetRival(l *membership, mine, peer hello, address string) erro
 	return err
 }
 
-// standBy waits until the namesake is gone, or fails.
+// standBy waits until the rival is gone. It returns r if the rival is still there after standBySpan.
 func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 	m.log.Error("not joining: another live node has this name or id",
 		"name", r.peer.name, "id", r.peer.id, "address", r.address, "waiting", standBySpan)
@@ -92,7 +92,7 @@ func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 	return r
 }
 
-// answersAs reports whether the namesake is still there.
+// answersAs reports whether the rival still answers.
 func (m *Mesh) answersAs(ctx context.Context, r *rivalError) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.profile.dial+greetPatience)
 	defer cancel()

@@ -18,7 +18,7 @@ import (
 
 const (
 	lookupPatience = 5 * time.Second
-	seedPatience   = 2 * time.Second // of a start that looks for its own address
+	seedPatience   = 2 * time.Second // for resolving seeds at the start, to find this node's own address
 	srvPrefix      = "srv+"
 	filePrefix     = "file:"
 	defaultPort    = 4155
@@ -51,7 +51,7 @@ func (j *joiner) knownSeeds() (all []netip.AddrPort) {
 	return all
 }
 
-// seedNames returns the configured seeds, and in place of a file those in it.
+// seedNames returns the configured seeds, with each seed file replaced by the seeds in it.
 func (j *joiner) seedNames() (names []string) {
 	for _, seed := range j.cfg.Seeds {
 		path, isFile := strings.CutPrefix(seed, filePrefix)
@@ -102,7 +102,7 @@ func readSeeds(path string) (seeds []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	b = bytes.TrimPrefix(b, []byte("\uFEFF")) // as editors on Windows begin a file
+	b = bytes.TrimPrefix(b, []byte("\uFEFF")) // the byte order mark that Windows editors write
 	if !utf8.Valid(b) || bytes.IndexByte(b, 0) >= 0 {
 		return nil, errNotUTF8
 	}
@@ -139,7 +139,7 @@ func (j *joiner) resolve(ctx context.Context, seed string) ([]netip.AddrPort, er
 	return atPort(ips, port), err
 }
 
-// seedPort is the port of a seed that names none: the one that this node uses, if it was chosen and not given.
+// seedPort returns the port for a seed without one: the port in Config.Bind, or defaultPort if that is 0 or missing.
 func (j *joiner) seedPort() uint16 {
 	if _, port, err := net.SplitHostPort(j.cfg.Bind); err == nil {
 		if n, err := strconv.ParseUint(port, 10, 16); err == nil && n != 0 {
@@ -186,7 +186,7 @@ func atPort(ips []netip.Addr, port uint16) (found []netip.AddrPort) {
 	return found
 }
 
-// lookupOne resolves a name that this node gives as its own.
+// lookupOne resolves the host name that this node advertises.
 func (j *joiner) lookupOne(host string) (netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupPatience)
 	defer cancel()
@@ -197,8 +197,8 @@ func (j *joiner) lookupOne(host string) (netip.Addr, error) {
 	return bestIP(ips).Unmap(), nil
 }
 
-// foundIP is what this node tells others when its address is neither configured nor bound: the one from which it reaches a
-// seed, else the one of the default route.
+// foundIP returns the IP to advertise when none is configured or bound: the source address of the route to a seed, else that of the
+// default route.
 func (j *joiner) foundIP() netip.Addr {
 	ctx, cancel := context.WithTimeout(context.Background(), seedPatience)
 	defer cancel()
@@ -217,7 +217,7 @@ func (j *joiner) foundIP() netip.Addr {
 		ip, guessed = bestIP(ips), len(ips) > 2
 	}
 	if guessed {
-		j.log.Warn("no route to a seed shows by which address other nodes reach this one: if the one told to them is wrong, set --gossip-advertise",
+		j.log.Warn("no route to a seed, so the advertised address is a guess: if it is wrong, set --gossip-advertise",
 			"address", ip.String())
 	}
 	return ip

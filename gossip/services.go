@@ -50,7 +50,7 @@ func (m *Mesh) Call(ctx context.Context, id, kind string, body []byte) ([]byte, 
 	return answer, nil
 }
 
-// takeRequest starts a handler, if not too many are at work already.
+// takeRequest starts a handler, or answers "busy" if too many are running.
 func (sv *services) takeRequest(l *link, payload []byte) error {
 	req, err := decodeRequest(payload)
 	if err != nil {
@@ -102,7 +102,7 @@ func (l *link) responseFrame(id uint32, kind answer, body []byte) []byte {
 const streamBacklog = 16
 
 // Stream is a connection of its own between two members, for a protocol that brings its own framing. It went through
-// the handshake of links, so both ends know who the other one is, and it is as secret as links are.
+// the handshake of links, so both ends are identified, and it is encrypted if links are.
 type Stream struct {
 	net.Conn
 	Peer string // id
@@ -159,7 +159,7 @@ func (l *streamListener) deliver(s *Stream) {
 	}
 }
 
-// DialStream opens a stream to a member, whatever this node thinks of its liveness.
+// DialStream opens a stream to a member, even if it counts as dead.
 func (m *Mesh) DialStream(ctx context.Context, id, purpose string) (net.Conn, error) {
 	member, ok := m.table.member(id)
 	if !ok {
@@ -179,7 +179,7 @@ func (m *Mesh) DialStream(ctx context.Context, id, purpose string) (net.Conn, er
 	return &Stream{Conn: conn, Peer: id}, nil
 }
 
-// admitPurpose refuses streams that nobody here takes.
+// admitPurpose refuses a stream whose purpose has no listener.
 func (sv *services) admitPurpose(peer hello) error {
 	if peer.purpose == "" || sv.purpose(peer.purpose) != nil {
 		return nil
@@ -187,7 +187,7 @@ func (sv *services) admitPurpose(peer hello) error {
 	return errRefused{refusedPurpose}
 }
 
-// protocols are those of links and of all streams that somebody here takes.
+// protocols returns the ALPN names for links and for all purposes that have a listener.
 func (sv *services) protocols() []string {
 	all := []string{protocol("")}
 	sv.purposes.Range(func(purpose, _ any) bool {

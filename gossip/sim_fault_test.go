@@ -167,7 +167,7 @@ func TestSimAllNodesRestartAtOnce(t *testing.T) {
 	})
 }
 
-// lines is a log that remembers.
+// lines is a log that records its output.
 type lines struct {
 	mu   sync.Mutex
 	text []string

@@ -35,7 +35,7 @@ type simNode struct {
 	done  chan error
 }
 
-// seeds is how many times a simulation runs, with other dice each time.
+// seeds sets the number of runs of each simulation, each with another random seed.
 var seeds = flag.Uint64("seeds", 1, "seeds for every simulation")
 
 // skipShort keeps a test that takes a second or more out of quick runs.
@@ -134,7 +134,7 @@ func (s *sim) within(d time.Duration, what string, f func() bool) time.Duration 
 	return time.Since(start)
 }
 
-// views tells what every running node believes.
+// views describes the members as every running node sees them.
 func (s *sim) views() string {
 	var b strings.Builder
 	for _, n := range s.nodes {
@@ -173,7 +173,7 @@ func wholeNow(nodes []*simNode) bool {
 	return true
 }
 
-// equal waits until the states are.
+// equal waits until the states are equal.
 func (s *sim) equal(d time.Duration, nodes ...*simNode) time.Duration {
 	s.t.Helper()
 	return s.within(d, "equal states", func() bool {
@@ -258,7 +258,7 @@ func TestSimDeathIsNoticed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for _, size := range []int{2, 3, 10} {
 				if size == 2 && test.silent {
-					continue // who hears nobody cannot know (isolation_test.go)
+					continue // an isolated node cannot know (isolation_test.go)
 				}
 				for seed := range *seeds {
 					simulate(t, seed, func(s *sim) {

@@ -27,7 +27,7 @@ type table struct {
 	byPeer map[string]*process // by the name in memberlist
 	orders uint64
 
-	removed   map[string]removal   // by the name in memberlist, which may still speak to them
+	removed   map[string]removal   // by the name in memberlist, which may still send to them
 	forgotten map[string]time.Time // ids, and since when
 
 	answeredAt time.Time // when any member last answered by UDP
@@ -85,7 +85,7 @@ func (t *table) review() {
 		if status := t.statusOf(r, now); status != r.status {
 			r.status, r.since, changed = status, now, true
 		}
-		for instance, p := range r.procs { // another one has replaced those
+		for instance, p := range r.procs { // remove processes that another one has replaced
 			if p != r.shown && !p.listed && p.link == nil {
 				delete(r.procs, instance)
 				t.removeProcess(p, now)
@@ -111,7 +111,7 @@ func (t *table) listed(m meta, addr netip.AddrPort) {
 	t.changed() // an address may be new
 }
 
-// unlisted records that memberlist no longer does. It reports whether this node should check that itself.
+// unlisted records that memberlist no longer counts a node as alive. It reports whether this node should probe it.
 func (t *table) unlisted(peerName string, m meta) (doubtful bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -157,7 +157,7 @@ func (t *table) parted(id string, instance uint64) (news bool) {
 // processEnded records the proof that a process has ended.
 func (t *table) processEnded(id string, instance uint64) {
 	t.conclude(id, instance, func(p *process) {
-		if p.link == nil || p.link.closed() { // else it has come to us meanwhile
+		if p.link == nil || p.link.closed() { // otherwise it has connected again meanwhile
 			p.gone, p.goneAt = true, time.Now()
 		}
 	})
@@ -194,8 +194,8 @@ func (t *table) answered(peerName string) {
 	t.review()
 }
 
-// sweep applies the passing of time: links fall silent. It returns the members that the mesh is to forget, because they were away
-// for too long or another one took their place.
+// sweep updates statuses that depend on time, such as those of silent links. It returns the members that the mesh should forget,
+// because they were away for too long or were replaced.
 func (t *table) sweep() (gone []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -16,11 +16,11 @@ import (
 
 const (
 	maxPacket  = 64 << 10
-	maxStreams = 128 // conversations of memberlist that others may have open with us
+	maxStreams = 128 // open memberlist streams, beyond which no more are accepted
 )
 
-// transport carries what memberlist says. Its two sockets live as long as the mesh, while there is another memberlist after the node
-// had to stand by.
+// transport carries memberlist's traffic. Its two sockets live as long as the mesh, although a new memberlist is created after the
+// node had to stand by.
 type transport struct {
 	*node
 	packets  net.PacketConn
@@ -117,7 +117,7 @@ func acceptAll(listener net.Listener, take func(net.Conn)) {
 	}
 }
 
-// FinalAdvertiseAddr ignores what memberlist was configured with: the mesh has made up its mind before.
+// FinalAdvertiseAddr returns the address that Listen chose, and ignores memberlist's configuration.
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return net.IP(t.advertise.Addr().AsSlice()), int(t.advertise.Port()), nil
 }
@@ -139,7 +139,7 @@ func (t *transport) WriteToAddress(b []byte, addr memberlist.Address) (time.Time
 	return t.WriteTo(b, addr.Addr)
 }
 
-// DialTimeout is never as patient as memberlist: a lost SYN must not hold up the next attempt.
+// DialTimeout caps memberlist's timeout at the profile's: a lost SYN must not delay the next attempt.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, t.profile.dial))
 	defer cancel()
@@ -164,7 +164,7 @@ func (t *transport) DialAddressTimeout(addr memberlist.Address, timeout time.Dur
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packetCh }
 func (t *transport) StreamCh() <-chan net.Conn           { return t.streamCh }
 
-// Shutdown ends memberlist's conversations; the sockets stay.
+// Shutdown closes memberlist's open streams, but not the two sockets.
 func (t *transport) Shutdown() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -174,7 +174,7 @@ func (t *transport) Shutdown() error {
 	return nil
 }
 
-// stream is one TCP conversation of memberlist.
+// stream is one TCP connection of memberlist.
 type stream struct {
 	net.Conn
 	transport *transport

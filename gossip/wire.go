@@ -12,7 +12,7 @@ import (
 
 var errMalformed = errors.New("malformed message")
 
-// reader takes a message apart. After the first field that is not there it yields zero values; ok tells.
+// reader decodes the fields of a message. After the first missing field it returns zero values, and err returns an error.
 type reader struct {
 	rest []byte
 	bad  bool
@@ -41,11 +41,11 @@ func (r *reader) uint16() uint16 { return uint16(r.number(2)) }
 func (r *reader) uint32() uint32 { return uint32(r.number(4)) }
 func (r *reader) uint64() uint64 { return r.number(8) }
 
-// text is a string with one byte of length, block bytes with four.
+// text reads a string with a one-byte length. block reads bytes with a four-byte length.
 func (r *reader) text() string  { return string(r.take(int(r.uint8()))) }
 func (r *reader) block() []byte { return r.take(int(r.uint32())) }
 
-// address is a text. One that is missing or no address is not valid.
+// address reads an address in text form. The result is invalid if the text is empty or malformed.
 func (r *reader) address() netip.AddrPort {
 	a, _ := netip.ParseAddrPort(r.text())
 	return a
@@ -88,7 +88,7 @@ const (
 	frameCancel
 	frameGoodbye
 	frameSuspect
-	frameLeft   // somebody said goodbye, for those without a link to it
+	frameLeft   // a forwarded goodbye, for members without a link to the node that left
 	frameForget // a member is gone for good
 
 	// framePacked is a bit of the type: the payload is compressed.
@@ -97,10 +97,10 @@ const (
 
 const (
 	maxChunk    = 1 << 20
-	maxFrame    = maxChunk + 64<<10 // a chunk and what goes around it
+	maxFrame    = maxChunk + 64<<10 // a chunk and its headers
 	maxGreeting = 4 << 10           // frames from a peer that has not proved anything yet
 	frameHeader = 5
-	worthless   = 1 << 10 // not worth compressing
+	minCompress = 1 << 10 // payloads up to this size are not compressed
 )
 
 var errFrameTooLarge = errors.New("frame too large")
@@ -127,7 +127,7 @@ func newFramer() *framer {
 
 // frame returns the bytes of one frame, compressed if that saves an eighth or more.
 func (f *framer) frame(t frameType, payload []byte) []byte {
-	if len(payload) > worthless {
+	if len(payload) > minCompress {
 		b := make([]byte, frameHeader, frameHeader+len(payload))
 		b = f.enc.EncodeAll(payload, b)
 		if len(b)-frameHeader < len(payload)-len(payload)/8 {
@@ -163,7 +163,7 @@ func (f *framer) open(t frameType, payload []byte) (frameType, []byte, error) {
 	return t &^ framePacked, plain, nil
 }
 
-// readFrame reads one frame of at most limit bytes. The payload is the caller's.
+// readFrame reads one frame of at most limit bytes. The caller owns the payload.
 func readFrame(r io.Reader, limit int) (frameType, []byte, error) {
 	var header [frameHeader]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
@@ -186,11 +186,11 @@ func readFrame(r io.Reader, limit int) (frameType, []byte, error) {
 const (
 	metaVersion   = 1
 	flagLeaving   = 1 << 0
-	flagAddressed = 1 << 1 // the node opens envelopes and has a mesh id, or will have one
-	flagFinal     = 1 << 2 // the mesh id is
+	flagAddressed = 1 << 1 // the node supports envelopes and mesh ids
+	flagFinal     = 1 << 2 // the mesh id is final
 )
 
-// meta is what memberlist carries about a node in every alive message: slow facts only, and few bytes.
+// meta describes a node in each of memberlist's alive messages. It is small and rarely changes.
 type meta struct {
 	id, name string
 	instance uint64 // random for every start
@@ -222,7 +222,7 @@ func (m meta) encode() []byte {
 	return b
 }
 
-// decodeMeta accepts what follows the fields it knows, so that later versions can add to them.
+// decodeMeta parses a meta. It ignores trailing bytes, so that later releases can add fields.
 func decodeMeta(b []byte) (meta, error) {
 	r := reader{rest: b}
 	version, flags := r.uint8(), r.uint8()

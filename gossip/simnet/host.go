@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Host is a machine. It is the ground that a node under test stands on: its methods ListenPacket, Listen and Dial are
-// those of package net, but for the network's name.
+// Host is a simulated machine for a node under test. Its methods ListenPacket, Listen and Dial work like those of package net, without
+// the network argument.
 type Host struct {
 	net       *Network
 	ip        string
@@ -24,7 +24,7 @@ type Host struct {
 	traffic   Traffic
 }
 
-// Traffic is what a host has sent.
+// Traffic counts the packets and bytes that a host has sent.
 type Traffic struct{ Packets, PacketBytes, StreamBytes uint64 }
 
 // Traffic returns the counters.
@@ -39,13 +39,13 @@ func (h *Host) silent() bool { return h.frozen || h.off }
 // Crash ends all processes of the host: sockets are closed, peers get resets, dials are refused.
 func (h *Host) Crash() { h.end(false) }
 
-// PowerOff ends all processes and the machine with them: nobody is told, and nobody gets an answer, until PowerOn.
+// PowerOff ends all processes and stops the machine: peers get no resets and no answers until PowerOn.
 func (h *Host) PowerOff() { h.end(true) }
 
-// PowerOn lets the machine answer again; its processes are gone, and what it says is that nobody listens.
+// PowerOn lets the machine answer again. Its processes are gone, so it refuses connections.
 func (h *Host) PowerOn() { h.net.change(func() { h.off = false }) }
 
-// Freeze stops the host's processes: connections to it can be made, but nothing is heard from it until Thaw.
+// Freeze stops the host's processes: connections to it can be made, but it sends nothing until Thaw.
 func (h *Host) Freeze() { h.net.change(func() { h.frozen = true }) }
 
 // Thaw lets a frozen host go on.
@@ -68,7 +68,7 @@ func (h *Host) end(off bool) {
 	})
 }
 
-// ListenPacket, Listen: the address is host:port; the host may be empty or unspecified, the port 0.
+// ListenPacket opens a packet socket. As for Listen, the address is ip:port; the IP may be unspecified and the port 0.
 func (h *Host) ListenPacket(address string) (net.PacketConn, error) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()

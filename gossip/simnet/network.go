@@ -30,8 +30,8 @@ func New(seed uint64) *Network {
 	}
 }
 
-// Host returns the host with an IP address, made if it is new. After a crash it returns a new host in the old one's place:
-// what is left of the old processes keeps the old one, and can do nothing with it.
+// Host returns the host with an IP address, and creates it if needed. After a crash it returns a new host in the old one's place.
+// Leftover goroutines keep the old host, on which they can do nothing.
 func (n *Network) Host(ip string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -63,10 +63,10 @@ func (n *Network) Split(some, others []*Host) {
 	})
 }
 
-// Heal takes all cuts back.
+// Heal removes all cuts.
 func (n *Network) Heal() { n.change(func() { clear(n.cuts) }) }
 
-// change alters conditions and wakes everybody who waits for better ones.
+// change calls f with the lock held, then wakes all streams so that they check the new conditions.
 func (n *Network) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -85,7 +85,7 @@ func (n *Network) blocked(from, to *Host) bool {
 
 func (n *Network) loses() bool { return n.rng.IntN(1000) < n.perMille }
 
-// retransmission is what a lost segment costs a stream.
+// retransmission is the delay that a lost segment adds to a stream.
 const retransmission = 200 * time.Millisecond
 
 // streamDelay returns how long a segment of a stream takes.
@@ -96,7 +96,7 @@ func (n *Network) streamDelay() time.Duration {
 	return n.latency
 }
 
-// waiter is a condition under the network's lock. Those who wait for it look at a deadline as well.
+// waiter is a condition variable under the network's lock. Its users also check a deadline.
 type waiter struct{ sync.Cond }
 
 func (w *waiter) wake() {
@@ -105,7 +105,7 @@ func (w *waiter) wake() {
 	w.Broadcast()
 }
 
-// deadline is a moment that can be moved. Its zero value never comes.
+// deadline is an adjustable time limit. The zero value never expires.
 type deadline struct {
 	at    time.Time
 	timer *time.Timer
@@ -113,7 +113,7 @@ type deadline struct {
 
 func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
 
-// set takes the lock itself. It wakes those who wait when the moment comes.
+// set changes the deadline and wakes w when it expires. It takes the lock itself.
 func (d *deadline) set(at time.Time, w *waiter) error {
 	w.L.Lock()
 	defer w.L.Unlock()

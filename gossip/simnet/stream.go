@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// window is how much a stream takes before its reader has read it.
+// window is the number of unread bytes that a stream buffers.
 const window = 256 << 10
 
 // conn is one end of a stream.
@@ -28,7 +28,7 @@ func newStream(a *Host, aPort int, b *Host, bPort int) (*conn, *conn) {
 func (c *conn) Read(b []byte) (int, error)  { return c.in.read(b) }
 func (c *conn) Write(b []byte) (int, error) { return c.out.write(b) }
 
-// Close ends what this end sends, after what was sent before, and breaks what it would receive.
+// Close sends EOF after the data already written, and stops receiving.
 func (c *conn) Close() error {
 	c.in.L.Lock()
 	defer c.in.L.Unlock()
@@ -152,8 +152,7 @@ func (h *half) finish() {
 	}
 }
 
-// abandon is the reader's close: its reads end, and what the writer still writes is refused, unless the reader's host
-// is down and tells nobody.
+// abandon is the reader's close: its reads fail, and so do further writes, unless the reader's host is down.
 func (h *half) abandon() {
 	h.closed = net.ErrClosed
 	if h.broken == nil && !h.to.dead {
@@ -163,8 +162,7 @@ func (h *half) abandon() {
 	delete(h.from.net.halves, h)
 }
 
-// reset ends the direction because one of its hosts has crashed: that host's side at once, the other side when it hears
-// of it.
+// reset ends the direction because one of its hosts has crashed: that host's side at once, the other side when the reset arrives.
 func (h *half) reset(crashed *Host) {
 	if crashed == h.to {
 		h.closed = net.ErrClosed
