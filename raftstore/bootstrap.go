@@ -11,12 +11,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// How the group forms. Candidates without one announce how many voters they expect. When that many agree, are alive and
-// have been the same for a while, the one with the lowest server id asks the others for a promise. Each gives it for one
-// set only, if it sees the same set, and keeps it on disk. With all promises the lowest forms the group, once; the others
-// learn of it from raft. A group's first entry is its identity, written by its first leader.
+// Forming the group: candidates without a group announce how many voters they expect. Once that many agree, are alive and have not
+// changed for a while, the one with the lowest server id asks the others for a promise. Each promises one set of servers only, if it
+// sees the same set, and stores the promise on disk. With all promises the lowest forms the group, once; the others learn of it from
+// raft. A group's first entry is its identity, written by its first leader.
 
-// promiseLife is how long a promise binds when nothing comes of it. The node that asked acts within promiseUse.
+// promiseLife is how long a promise binds if no group forms. The node that asked acts within promiseUse.
 const (
 	promiseLife = time.Minute
 	promiseUse  = 10 * time.Second
@@ -29,7 +29,7 @@ func (s *Store) eligible(peers []peer) []string {
 		switch {
 		case !p.Alive:
 		case p.State || p.Cluster != "":
-			return nil // there is a group, which takes in newcomers
+			return nil // a group exists, and will add newcomers
 		case p.Expect == s.o.Expect:
 			servers = append(servers, p.Server)
 		}
@@ -88,7 +88,7 @@ func (s *Store) formGroup(g *group, servers []string, peers []peer) error {
 	return nil
 }
 
-// promise agrees to a set of servers, on disk before it returns.
+// promise agrees to form a group with a set of servers. The promise is on disk when it returns.
 func (s *Store) promise(servers []string) error {
 	s.promising.Lock()
 	defer s.promising.Unlock()

@@ -33,9 +33,9 @@ const (
 )
 
 // ErrNewerFormat means that a file was written by a newer release. It is left as it is.
-var ErrNewerFormat = errors.New("written by a newer release of nsqmesh, which has to be used again")
+var ErrNewerFormat = errors.New("written by a newer release of nsqmesh: start that release")
 
-// disk is where raft keeps its log, its votes and its snapshots.
+// disk holds the stores for raft's log, votes and snapshots.
 type disk struct {
 	logs   raft.LogStore
 	stable raft.StableStore
@@ -93,7 +93,7 @@ func serverID(dir string) (string, error) {
 	return "", fmt.Errorf("read %s: %w", file, ErrNewerFormat)
 }
 
-// promise is what a candidate has agreed to: to form a group with these servers and no others.
+// promise records that a candidate has agreed to form a group with these servers and no others.
 type promise struct {
 	Format  int      `json:"format"` // 0 in files of the first releases
 	Servers []string `json:"servers"`
@@ -125,8 +125,9 @@ func savePromise(dir string, p promise) error {
 	return files.Replace(filepath.Join(dir, filePromise), b)
 }
 
-// watchedSnapshots counts the snapshots kept since the node started, and knows when the last one was: written here, or
-// sent by the leader. Reading that does not wait for the disk. It refuses those of a leader that raft could not go on from.
+// watchedSnapshots wraps a snapshot store. It counts the snapshots stored since the node started, whether written here or sent by the
+// leader, and records the time of the last one. Reading those does not wait for the disk. It rejects a leader's snapshot that raft
+// could not continue from.
 type watchedSnapshots struct {
 	raft.SnapshotStore
 	log     raft.LogStore
@@ -141,7 +142,7 @@ var (
 	errDiverged = fmt.Errorf("%w: it has other entries than the group has committed", ErrDamaged)
 )
 
-// watchSnapshots begins with the time of the last snapshot that is on the disk.
+// watchSnapshots wraps the snapshot store of d, starting with the time of its newest snapshot.
 func watchSnapshots(d disk, applied func() uint64, fail func(error)) (*watchedSnapshots, error) {
 	w := &watchedSnapshots{SnapshotStore: d.snaps, log: d.logs, applied: applied, fail: fail}
 	all, err := d.snaps.List()
@@ -166,9 +167,9 @@ func (w *watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint
 	return &watchedSink{SnapshotSink: sink, of: w, index: index, term: term}, nil
 }
 
-// check returns why raft could not go on from a snapshot that a leader has sent. If that was so long ago that this server is ahead of
-// it, raft would go back, and end the process if its log no longer has the next entry. If it contradicts the log, this server has many
-// entries that were never committed: raft would keep them, and ask for the snapshot forever.
+// check returns an error if raft could not continue from a snapshot that a leader has sent. If this server is already ahead of the
+// snapshot, raft would go back, and end the process if its log no longer has the next entry. If the snapshot contradicts the log, this
+// server has many entries that were never committed: raft would keep them, and ask for the snapshot forever.
 func (w *watchedSnapshots) check(index, term uint64) error {
 	if index < w.applied() {
 		return errLate
@@ -181,7 +182,7 @@ func (w *watchedSnapshots) check(index, term uint64) error {
 	return nil
 }
 
-// age is how old the last snapshot is; -1 if there is none.
+// age returns the age of the last snapshot, or -1 if there is none.
 func (w *watchedSnapshots) age() time.Duration {
 	last := w.last.Load()
 	if last == nil {

@@ -9,14 +9,14 @@ import (
 	"fmt"
 )
 
-// An entry of the log is a version byte, a kind and what the kind needs.
+// An entry of the log is a version byte, a kind byte and the payload of that kind.
 const entryVersion = 1
 
 const (
 	entryCommands = 'c' // request id, then the machine's commands as blocks
 	entryIdentity = 'i' // identity as JSON: the first entry of every group
-	entryOff      = 'o' // the group gives its authority back
-	entryOn       = 'O' // the group takes it again
+	entryOff      = 'o' // turns the catalog off
+	entryOn       = 'O' // turns it on again
 )
 
 const requestSize = 16
@@ -29,7 +29,7 @@ func newRequest() (r request) {
 	return r
 }
 
-// newID is 128 random bits in hex.
+// newID returns 128 random bits in hex.
 func newID() string {
 	r := newRequest()
 	return hex.EncodeToString(r[:])
@@ -49,7 +49,7 @@ func appendBlocks(b []byte, blocks [][]byte) []byte {
 	return b
 }
 
-// splitBlocks takes apart what appendBlocks made.
+// splitBlocks is the reverse of appendBlocks.
 func splitBlocks(b []byte) (blocks [][]byte, err error) {
 	for len(b) > 0 {
 		size, n := binary.Uvarint(b)
@@ -63,7 +63,7 @@ func splitBlocks(b []byte) (blocks [][]byte, err error) {
 }
 
 func encodeIdentity(id identity) []byte {
-	b, _ := json.Marshal(id) // of strings and numbers
+	b, _ := json.Marshal(id) // strings and numbers cannot fail
 	return append([]byte{entryVersion, entryIdentity}, b...)
 }
 
@@ -100,7 +100,7 @@ func decodeEntry(b []byte) (e entry, err error) {
 type identity struct {
 	Cluster    string `json:"cluster"`       // random, made once
 	Generation uint64 `json:"generation"`    // raised by every recovery
-	Off        bool   `json:"off,omitempty"` // the authority was given back
+	Off        bool   `json:"off,omitempty"` // the catalog is turned off
 }
 
 func (i identity) same(o identity) bool {

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// A follower opens a stream to a member of the group and sends its position, a line of JSON. What comes back are frames: a
-// kind, an index and a block.
+// A follower opens a stream to a member of the group and sends its position, a line of JSON. The member answers with frames: a kind,
+// an index and a block.
 const (
 	frameEntry    = 'e' // the entry of that index
 	frameSnapshot = 's' // instead of all entries up to its position
@@ -57,7 +57,7 @@ func (s *Store) serveFollower(ctx context.Context, conn net.Conn) error {
 	beat := time.NewTicker(beatEvery)
 	defer beat.Stop()
 	w := bufio.NewWriter(conn)
-	writeFrame(w, frameBeat, s.replica.position().At, nil) // how far the follower has to come
+	writeFrame(w, frameBeat, s.replica.position().At, nil) // the index that the follower must reach
 	for {
 		entries, next, err := s.replica.since(at)
 		if errors.Is(err, errSnapshot) {
@@ -117,7 +117,7 @@ func (s *Store) followLoop(ctx context.Context) {
 	}
 }
 
-// Current reports whether this node knows all that was committed when it started, or finds no node that knew more.
+// Current reports whether this node has applied all that was committed when it started, or has no member to follow.
 func (s *Store) Current() bool {
 	if _, found := s.findMember(); !found || s.current.Load() {
 		return true
@@ -139,7 +139,7 @@ func (s *Store) findMember() (peer, bool) {
 	return slices.MaxFunc(all, func(a, b peer) int { return cmp.Compare(a.Generation, b.Generation) }), true
 }
 
-// follow takes entries from a member until that ends, or raft feeds this node itself.
+// follow applies entries from a member until the stream ends, or raft feeds this node itself.
 func (s *Store) follow(ctx context.Context, p peer) error {
 	dial, cancel := context.WithTimeout(ctx, attempt)
 	defer cancel()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// tape is a machine that is what it was told.
+// tape is a machine whose state is the commands it was given.
 type tape struct{ said []byte }
 
 func (m *tape) Apply(cmds ...[]byte) [][]byte {

@@ -19,7 +19,7 @@ import (
 // group is this node's server in one raft group, which other packages use as a Member. It knows neither what is replicated nor how other
 // servers are found, so that one process can run several. It has two guards that raft lacks:
 //
-//   - A leader whose disk hangs commits nothing, but its heartbeats continue and nobody replaces it. Here its connections
+//   - A leader whose disk hangs commits nothing, but its heartbeats continue and it is never replaced. Here its connections
 //     send nothing until the disk answers, so the others elect a new leader.
 //   - Raft panics when it cannot save its term, read its log or restore a snapshot. Here that ends the group, not the process.
 type group struct {
@@ -28,14 +28,14 @@ type group struct {
 	disk      *guardedDisk
 	snapshots *watchedSnapshots
 	transport *transport
-	started   atomic.Pointer[raft.Raft] // the same, for goroutines of raft's own that begin before it is set
+	started   atomic.Pointer[raft.Raft] // the same as raft, for raft's own goroutines, which start before that is set
 }
 
 type groupOptions struct {
-	MemberOptions // but for its directory and machine
+	MemberOptions // Dir and Machine are not used
 	disk          disk
 	machine       raft.FSM
-	quiet         bool          // whoever uses the group says itself which members are away
+	quiet         bool          // the caller reports absent members itself, so raft's errors are only debug lines
 	beat          time.Duration // between heartbeats; 0 is raft's interval, which VerifyLeader needs
 	tune          func(*raft.Config)
 }
@@ -61,7 +61,7 @@ func startGroup(o groupOptions) (*group, error) {
 		MaxRPCsInFlight: 1,
 	}, g)
 	started := make(chan struct{})
-	go func() { // which the guards may end
+	go func() { // a goroutine, because the guards may call runtime.Goexit
 		defer close(started)
 		defer func() {
 			if p := recover(); p != nil {
@@ -102,8 +102,8 @@ func (g *group) config(log hclog.Logger) *raft.Config {
 	return c
 }
 
-// Found begins the group, with this member alone. Only one member does that, once. ErrDamaged means that its process ended in the middle
-// of an earlier attempt.
+// Found creates the group, with only this member in it. Only one member does that, once. ErrDamaged means that its process ended in
+// the middle of an earlier attempt.
 func (g *group) Found() error {
 	err := g.raft.BootstrapCluster(groupOf(g.o.Server)).Error()
 	if errors.Is(err, raft.ErrCantBootstrap) {
@@ -115,8 +115,8 @@ func (g *group) Found() error {
 // HasState reports whether this member belongs to a group.
 func (g *group) HasState() bool { return g != nil && g.raft.LastIndex() > 0 }
 
-// Failure says why this member cannot go on, or nil: its disk does not take votes, for example. After ErrDamaged its directory has
-// to be removed, and it may join again under another id.
+// Failure returns why this member cannot continue, or nil. For example, its disk may fail to store a vote. After ErrDamaged its
+// directory has to be removed, and it may join again under another id.
 func (g *group) Failure() error { return g.disk.failure() }
 
 // Close ends this member until it is opened again. The others notice that it is away.
@@ -128,7 +128,7 @@ func (g *group) Close() error {
 	return errors.Join(err, g.o.disk.close())
 }
 
-// shutdown waits for raft to end, but not forever: nothing that it still does could be lost.
+// shutdown waits up to 10 s for raft to stop. Giving up loses no data.
 func shutdown(r *raft.Raft) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -154,7 +154,7 @@ func (g *group) applied() uint64 {
 	return 0
 }
 
-// hung reports whether the disk has not answered for so long that this server must keep out of the group.
+// hung reports whether a disk write has been pending long enough that this server must stay out of the group.
 func (g *group) hung() bool {
 	since := g.disk.writing.Load()
 	return since != nil && time.Since(*since) > hungAfter*g.o.Timeout
@@ -165,8 +165,8 @@ func (g *group) Leads() bool {
 	return g != nil && g.raft.State() == raft.Leader && !g.hung() && g.disk.failure() == nil
 }
 
-// inTouch reports whether raft brings this server what the group commits. A server that was removed is not told so: nobody
-// speaks to it any more.
+// inTouch reports whether this server currently receives committed entries through raft. A removed server is not notified: the leader
+// just stops contacting it.
 func (g *group) inTouch() bool {
 	if g == nil {
 		return false
@@ -183,7 +183,7 @@ func (g *group) servers() []raft.Server {
 	return f.Configuration().Servers
 }
 
-// seat returns what a server is in the group.
+// seat returns a server's suffrage, and whether it is in the group.
 func (g *group) seat(server string) (raft.ServerSuffrage, bool) {
 	for _, one := range g.servers() {
 		if string(one.ID) == server {
@@ -203,7 +203,7 @@ func (g *group) sendsTo(id raft.ServerID, term uint64) bool {
 	return member
 }
 
-// commit has the group agree on an entry and returns its index and the machine's answer.
+// commit commits an entry and returns its index and the machine's answer.
 func (g *group) commit(ctx context.Context, entry []byte) (uint64, []byte, error) {
 	f := g.raft.Apply(entry, timeLeft(ctx))
 	if err := await(ctx, f); err != nil {
@@ -243,7 +243,7 @@ func (g *group) Transfer(ctx context.Context, to string) error {
 	return await(ctx, g.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)))
 }
 
-// timeLeft is how long raft may take to accept a request. For raft, 0 means forever.
+// timeLeft returns how long raft may take to accept a request. It never returns 0, which raft treats as forever.
 func timeLeft(ctx context.Context) time.Duration {
 	if at, ok := ctx.Deadline(); ok {
 		return max(time.Until(at), time.Millisecond)
@@ -251,13 +251,13 @@ func timeLeft(ctx context.Context) time.Duration {
 	return attempt
 }
 
-// guardedDisk is raft's log, terms and votes.
+// guardedDisk wraps raft's stores for the log, terms and votes.
 type guardedDisk struct {
 	raft.LogStore
 	raft.StableStore
 	snaps   raft.SnapshotStore
 	changed func()
-	writing atomic.Pointer[time.Time] // when the write to the log began that is under way; nil: none is
+	writing atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
 	failed  atomic.Pointer[error]     // why this server cannot continue
 	refused atomic.Bool               // the last write to the log failed
 	ending  atomic.Bool
@@ -282,14 +282,14 @@ func (d *guardedDisk) fail(err error) {
 
 func (d *guardedDisk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs tries again as long as it takes if this server leads and the entries change the group's members: raft would count
-// on the new members without that entry.
+// StoreLogs retries until it succeeds if this server leads and the entries change the group's members. Otherwise raft would use the
+// new members without having stored that entry.
 func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one batch at a time
 	begin := time.Now()
 	d.writing.Store(&begin)
 	defer d.writing.Store(nil)
 	r := d.raft.Load()
-	insist := r != nil && r.State() == raft.Leader && // even if it loses that meanwhile
+	insist := r != nil && r.State() == raft.Leader && // even if it loses the leadership meanwhile
 		slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	for {
 		err := d.LogStore.StoreLogs(logs)
@@ -304,7 +304,7 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 
 const retryWrite = 100 * time.Millisecond
 
-// probe returns nil if the log takes entries, as far as one can know without writing one.
+// probe returns nil if the log accepts entries, as far as it can check without writing one.
 func (d *guardedDisk) probe() error {
 	if !d.refused.Load() {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// do has a node commit a command.
+// do commits a command through a node.
 func (n *simNode) do(id int, op, name string) (string, error) {
 	b, err := n.Apply(context.Background(), n.ledger.command(id, op, name))
 	return string(b), err
@@ -326,7 +326,7 @@ func TestNobodyWaitsBehindASilentLeader(t *testing.T) {
 	})
 }
 
-// The bubble complains of who waits for ever.
+// synctest fails the test if a goroutine waits forever.
 func TestWhoAsksRaftWhenItEndsIsAnswered(t *testing.T) {
 	simulate(t, 16, func(s *sim) {
 		n := s.start(0, 1)
@@ -404,7 +404,7 @@ func TestLeaderWhoseDiskHangsWhileItsGroupChangesIsReplaced(t *testing.T) {
 	})
 }
 
-// On virtual time nothing takes long but to wait for something that does not tell.
+// In virtual time, only waiting for a timeout takes long.
 func TestLeaderHandsOverToWhoIsThere(t *testing.T) {
 	for name, crash := range map[string]bool{"all voters live": false, "one of them died in step": true} {
 		t.Run(name, func(t *testing.T) {
@@ -437,7 +437,7 @@ func TestLeaderHandsOverToWhoIsThere(t *testing.T) {
 	}
 }
 
-// others are those whom raft would have take over, the first one first if all have the same.
+// others returns the servers that raft could transfer the leadership to, in the order it prefers if their logs are equal.
 func (n *simNode) others() (all []*simNode) {
 	for _, one := range n.Status().Servers {
 		if one.Name != n.name {

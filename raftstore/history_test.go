@@ -12,7 +12,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// history is what clients asked for and were told, in a form that porcupine checks.
+// history records the clients' requests and answers, in a form that porcupine checks.
 type history struct {
 	mu    sync.Mutex
 	ops   []porcupine.Operation
@@ -25,10 +25,10 @@ type asked struct {
 	id       int
 }
 
-// told is what is known about a name, of a change: before it.
+// told is the state of a name in an answer. For a change, it is the state before.
 type told struct {
 	Is, Paused bool
-	unknown    bool // nobody said
+	unknown    bool // no answer arrived
 }
 
 var operations = []string{"create", "create", "delete", "pause", "resume", "read", "read"}
@@ -99,7 +99,7 @@ func (s *sim) client(who int, rng *rand.Rand, h *history, done <-chan struct{}) 
 	}
 }
 
-// ask notes what a node was asked for and what it said.
+// ask sends a request to a node and records it with its answer.
 func (h *history) ask(who int, n *simNode, in asked) {
 	begin := time.Now().UnixNano()
 	out, err := n.request(in, h.stale)

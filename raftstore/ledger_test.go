@@ -29,7 +29,7 @@ type ledgerState struct {
 	Catalog []byte // only in snapshots
 }
 
-// held is what is known about a name.
+// held is the state of a name.
 type held struct {
 	Created uint64 // number of the command that created it, 0 if it is not there
 	Paused  bool
@@ -49,14 +49,14 @@ func newLedger(t *truth) *ledger {
 	}
 }
 
-// command is what this node has the group agree on.
+// command returns an encoded command for the group.
 func (l *ledger) command(id int, op, name string) []byte {
 	kind := map[string]registry.IntentKind{"create": registry.Create, "delete": registry.Delete, "pause": registry.Pause, "resume": registry.Pause}[op]
 	cmd, _ := json.Marshal(ledgerCommand{id, op, name, l.catalog.Proposal(registry.Intent{Kind: kind, Topic: name, Paused: op == "pause"})})
 	return cmd
 }
 
-// Apply answers what was known about each name before.
+// Apply answers each command with the previous state of its name.
 func (l *ledger) Apply(cmds ...[]byte) (answers [][]byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,7 +99,7 @@ func (h held) after(op string, index uint64) held {
 	return h
 }
 
-// look is what this node knows about a name, without asking anybody.
+// look returns this node's local state of a name.
 func (l *ledger) look(name string) told {
 	l.mu.Lock()
 	defer l.mu.Unlock()

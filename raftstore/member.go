@@ -16,8 +16,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
-// LogMachine is the state that a replicated log leads to. Its methods are called one at a time, but for Portable and for the
-// function that Capture returns.
+// LogMachine is the state machine of a replicated log. Its methods are called one at a time, except for Portable and the function that
+// Capture returns.
 type LogMachine interface {
 	// Restore replaces the state. It is called before raft starts if this member has a snapshot, and whenever the leader
 	// sends one, which is portable. A snapshot that was sent stays on this disk until the next Save.
@@ -27,7 +27,7 @@ type LogMachine interface {
 	Apply(index uint64, entry []byte) error
 	// Capture returns quickly. The function that it returns writes the state of this moment, while Apply goes on.
 	Capture() (write func(io.Writer) error, err error)
-	// Portable turns a snapshot of this member into one for another member, with all that it refers to.
+	// Portable turns a snapshot of this member into one for another member, by including all data that it refers to.
 	Portable(size int64, state io.ReadCloser) (portableSize int64, portable io.ReadCloser, err error)
 }
 
@@ -52,7 +52,7 @@ type Member struct {
 	saving sync.Mutex
 }
 
-// ErrDamaged says that something on this member's disk is not what was written. The other members have it all.
+// ErrDamaged means that data on this member's disk is corrupt. The other members still have it.
 var ErrDamaged = wal.ErrDamaged
 
 // OpenMember opens the log in a directory and joins its group, if it belongs to one. The machine has the state of the last
@@ -95,9 +95,9 @@ func OpenMember(o MemberOptions) (*Member, error) {
 // recentEntries is how many entries are in memory for the other members. An entry may have a megabyte.
 const recentEntries = 8
 
-// Append adds an entry on the leader. It returns when a majority has it on disk and this member's machine has applied it.
-// After an error nobody knows whether it will be committed. Append may use the room behind the entry, which must not change
-// any more. Two appends at a time are faster than one.
+// Append adds an entry on the leader. It returns when a majority has it on disk and this member's machine has applied it. After an
+// error the entry may still be committed. Append may use the slice's spare capacity, and the caller must not change the entry
+// afterwards. Two appends at a time are faster than one.
 func (m *Member) Append(entry []byte) (index uint64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), hungAfter*m.o.Timeout)
 	defer cancel()
@@ -105,8 +105,8 @@ func (m *Member) Append(entry []byte) (index uint64, err error) {
 	return index, err
 }
 
-// Save writes a snapshot, also if only the machine's own files have changed since the last one, and removes the log before the last one.
-// What came after that stays, so that a member that was away for a moment needs no snapshot.
+// Save writes a snapshot, even if only the machine's own files have changed, and removes the log before the previous snapshot. Later
+// entries stay, so that a member that was briefly away needs no snapshot.
 func (m *Member) Save() error {
 	m.saving.Lock()
 	defer m.saving.Unlock()
@@ -126,5 +126,5 @@ func (m *Member) Save() error {
 	return m.log.Compact(before[0].Index)
 }
 
-// Fail ends this member for good: the caller found damage in what belongs to it.
+// Fail stops this member for good, because the caller found damage in its data.
 func (m *Member) Fail(err error) { m.disk.fail(fmt.Errorf("%w: %w", ErrDamaged, err)) }

@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
-// memberMachine is a LogMachine as raft sees it.
+// memberMachine adapts a LogMachine to raft.FSM.
 type memberMachine struct{ LogMachine }
 
 // Apply implements raft.FSM.
@@ -57,7 +57,7 @@ func restoreLast(snaps *raft.FileSnapshotStore, m LogMachine) error {
 	return memberMachine{m}.Restore(state)
 }
 
-// portableSnapshots are those of a LogMachine as raft sends them to other members.
+// portableSnapshots makes a LogMachine's snapshots portable when raft opens them to send them to other members.
 type portableSnapshots struct {
 	*raft.FileSnapshotStore
 	machine LogMachine

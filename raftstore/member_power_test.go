@@ -17,7 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-// TestGroupsKeepWhatTheyAcknowledged has one member or all of a group lose power or be killed, at any operation of their
+// TestGroupsKeepWhatTheyAcknowledged cuts the power of, or kills, one or all members of a group, at any operation of their
 // disks, with full disks, cut connections and elections in between. Every entry that Append has returned for must be in all
 // members' logs afterwards, once and in order.
 func TestGroupsKeepWhatTheyAcknowledged(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MemberStatus is what a member knows of its group.
+// MemberStatus describes a group as one member sees it.
 type MemberStatus struct {
 	Leader  string // server that leads, as far as this member knows; "" is none
 	Term    uint64
@@ -20,10 +20,10 @@ type ReplicaStatus struct {
 	Voter  bool
 	Behind uint64        // on the leader: entries that it lacks
 	Silent time.Duration // on the leader: since its last answer; 0 while it answers
-	InStep bool          // on the leader: it answers and has nearly all, or is the leader
+	InStep bool          // on the leader: it answers and has nearly all entries, or is the leader
 }
 
-// Status returns what this member knows of its group. All members know who belongs to it, in the same order.
+// Status returns this member's view of its group. All members list the group in the same order.
 func (g *group) Status() MemberStatus {
 	_, leader := g.raft.LeaderWithID()
 	s := MemberStatus{Leader: string(leader), Term: g.raft.CurrentTerm(), Last: g.raft.LastIndex()}
@@ -45,14 +45,14 @@ func (g *group) Status() MemberStatus {
 
 const closeBehind = 100 // how many entries behind still count as in step
 
-// inStep reports whether a member answers and has nearly all that this leader has.
+// inStep reports whether a member answers and has nearly all of this leader's entries.
 func (g *group) inStep(server string) bool {
 	p := g.transport.progress(raft.ServerID(server), g.raft.CurrentTerm())
 	return p.matched > 0 && p.matched+closeBehind >= g.raft.LastIndex() && time.Since(p.heard) < g.o.Timeout
 }
 
-// Elect holds an election now, without a wait for the leader's silence, as raft does when its leader gives the leadership to this server.
-// The caller has proof that the leader is dead: a live one loses its office, too.
+// Elect starts an election now, without waiting for the leader to time out, as raft does in a leadership transfer. The caller must
+// have proof that the leader is dead, because a live one is deposed as well.
 func (g *group) Elect() {
 	if suffrage, member := g.seat(g.o.Server); !member || suffrage != raft.Voter || g.raft.State() == raft.Leader {
 		return

@@ -188,7 +188,7 @@ func TestStatusTellsWhoIsBehind(t *testing.T) {
 	})
 }
 
-// TestMemberThatReturnsCountsAtOnce has another member die a second after one is back, which then decides about the majority.
+// TestMemberThatReturnsCountsAtOnce kills a member a second after another has returned, so that the majority needs the latter.
 func TestMemberThatReturnsCountsAtOnce(t *testing.T) {
 	for _, away := range []time.Duration{time.Second, 5 * time.Second, 12 * time.Second, 20 * time.Second, time.Minute} {
 		muster(t, func(c *crew) {

@@ -32,7 +32,7 @@ type MeshNode struct {
 	Note  []byte // its last one, nil if it has none
 }
 
-// What streams and calls between stores are for.
+// The purposes of streams, and the kind of calls, between stores.
 const (
 	PurposeRaft   = "raft"         // streams of raft itself
 	PurposeFollow = "raft-follow"  // streams of followers
@@ -49,7 +49,7 @@ const (
 	roleLeader role = "leader"
 )
 
-// note is what a candidate announces about itself.
+// note holds the state that a candidate announces about itself.
 type note struct {
 	Server     string   `json:"server"`
 	Expect     int      `json:"expect"`
@@ -114,7 +114,7 @@ func (s *Store) leader(peers []peer) (found peer, ok bool) {
 		if _, server := g.raft.LeaderWithID(); server != "" {
 			return byServer(peers, string(server))
 		}
-	} // a server that was removed or hangs learns of no election, and goes by the notes of others
+	} // a removed or hung server learns of no election, so it relies on the notes of others
 	at := s.replica.position()
 	for _, p := range peers {
 		if p.Alive && p.Role == roleLeader && (at.Cluster == "" || p.Cluster == at.Cluster) && (!ok || p.newer(found.note)) {
@@ -124,7 +124,7 @@ func (s *Store) leader(peers []peer) (found peer, ok bool) {
 	return found, ok
 }
 
-// checkLeader notes since when there is a leader or none.
+// checkLeader records and logs changes of the leader, and since when there is none.
 func (s *Store) checkLeader(peers []peer) {
 	p, ok := s.leader(peers)
 	s.mu.Lock()
@@ -144,8 +144,8 @@ func (s *Store) checkLeader(peers []peer) {
 	}
 }
 
-// checkStrangers logs nodes of other groups. They are never taken in, and never followed. An empty raft directory does not keep a node out
-// of a group that was recovered, though it still has the catalog of before.
+// checkStrangers logs nodes of other groups. They are never added or followed. An empty raft directory does not keep a node out
+// of a group that was recovered, though it still has the old catalog.
 func (s *Store) checkStrangers(peers []peer) {
 	at := s.replica.position()
 	for _, p := range peers {

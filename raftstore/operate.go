@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// What operators do to the group, and what a node does when it stops.
+// This file has the operators' commands for the group, and the steps of a node that stops.
 
 const (
 	transferPatience = 3 * time.Second
@@ -36,7 +36,7 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 	return s.operate(ctx, askRemove, name)
 }
 
-// Release makes the group give its authority back, or take it again.
+// Release turns the catalog off for the whole mesh, or on again.
 func (s *Store) Release(ctx context.Context, off bool) error {
 	if !s.groupExists() {
 		return ErrNoGroup
@@ -49,7 +49,7 @@ func (s *Store) Release(ctx context.Context, off bool) error {
 	return err
 }
 
-// Snapshot makes this node write one now, unless the last one has it all.
+// Snapshot writes a snapshot on this node now, unless nothing has changed since the last one.
 func (s *Store) Snapshot() error {
 	if !s.groupExists() {
 		return ErrNoGroup
@@ -82,7 +82,7 @@ func (s *Store) operate(ctx context.Context, kind byte, name string) error {
 
 func (s *Store) groupExists() bool { return s.hasState() || len(s.Status().Servers) > 0 }
 
-// find takes a node's name or id, or a server id or at least 6 characters of its beginning.
+// find returns the server with a node name, a node id, or a server id or a prefix of it of at least 6 characters.
 func (s *Store) find(name string) (Server, error) {
 	var found []Server
 	for _, one := range s.Status().Servers {
@@ -109,13 +109,13 @@ func (s *Store) TransferLeadership() {
 	ctx, cancel := context.WithTimeout(context.Background(), transferPatience)
 	defer cancel()
 	if err := g.Transfer(ctx, s.successor(g)); err != nil {
-		s.log.Info("no other node takes the leadership of the catalog group", "err", err)
+		s.log.Info("failed to transfer the leadership of the catalog group", "err", err)
 	}
 	s.Look()
 }
 
-// successor returns the voter that was the last to answer, "" if none did lately: raft alone would choose one that had every
-// entry when it died.
+// successor returns the voter that answered most recently, or "" if none did lately. Raft by itself might choose a dead voter that had
+// every entry when it died.
 func (s *Store) successor(g *group) (server string) {
 	var latest time.Time
 	for _, p := range s.peers() {
@@ -147,7 +147,7 @@ func (s *Store) Leave(ctx context.Context) error {
 			if !slices.ContainsFunc(s.peers(), func(p peer) bool { return p.Alive && !p.Self && !p.Leaving }) {
 				return errLastVoter
 			}
-			_ = g.Transfer(ctx, s.successor(g)) // which fails until another server votes
+			_ = g.Transfer(ctx, s.successor(g)) // fails until another server is a voter
 		} else if _, err := s.askLeader(ctx, askRemove, []byte(g.o.Server)); err == nil {
 			s.log.Info("this node has left the catalog group")
 			return nil

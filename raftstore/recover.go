@@ -23,9 +23,9 @@ type Recovered struct {
 // ErrNothingToRecover means that a directory holds no state of a group.
 var ErrNothingToRecover = errors.New("the raft directory holds no group")
 
-// Recover makes the server of a directory the only one of its group, for when the quorum is lost for good. What only the
-// lost servers knew is lost. The node must not run; the machine is thrown away afterwards. All other servers of the group
-// have to remove their directories.
+// Recover makes the server of a directory the only one of its group, for when the quorum is lost for good. Entries that only the lost
+// servers had are lost. The node must not run; the machine is thrown away afterwards. All other servers of the group have to remove
+// their directories.
 func Recover(dir, cache string, m Machine) (Recovered, error) {
 	if _, err := os.Stat(filepath.Join(dir, fileLog)); err != nil {
 		return Recovered{}, fmt.Errorf("%w: %w", ErrNothingToRecover, err)
@@ -85,8 +85,8 @@ func recoverDisk(d disk, server string, m Machine) (Recovered, error) {
 	return Recovered{server, at.Cluster, at.Generation, at.At}, nil
 }
 
-// RecoverMember makes a member that is closed the only one of its group, as another server, for when most of the others are lost for
-// good. What only they knew is lost. A member that returns after all does not know that server.
+// RecoverMember makes a closed member the only one of its group, under a new server id, for when most of the others are lost for good.
+// Entries that only they had are lost. A member that does return does not know the new server.
 func RecoverMember(dir, server string) error {
 	if _, err := os.Stat(dir); err != nil {
 		return fmt.Errorf("%w: %w", ErrNothingToRecover, err)
@@ -114,7 +114,7 @@ func foundAgain(log *wal.Store, dir, server string) error {
 	if err != nil {
 		return err
 	}
-	// Raft goes by the last configuration in its log, and commits all that is before it.
+	// Raft uses the last configuration in its log, and commits all entries before it.
 	return log.StoreLog(&raft.Log{Index: last + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(groupOf(server))})
 }
 

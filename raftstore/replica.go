@@ -15,12 +15,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Machine is what is replicated. It is deterministic: the same commands in the same order leave the same state. Its methods
+// Machine is the replicated state machine. It is deterministic: the same commands in the same order leave the same state. Its methods
 // are called one at a time and must not call the Store.
 type Machine interface {
 	// Apply takes commands, one after the other, and returns the answers for their senders: one to each, or none at all.
 	Apply(cmds ...[]byte) [][]byte
-	// Snapshot returns quickly; what it returns writes the state of that moment, later and while commands are applied.
+	// Snapshot returns quickly. The function that it returns writes the state of that moment, and may run while commands are applied.
 	Snapshot() func(io.Writer) error
 	// Restore replaces the state.
 	Restore(r io.Reader) error
@@ -31,8 +31,8 @@ const (
 	keptBytes   = 4 << 20 // of them
 )
 
-// replica is the machine of this node and its position. Raft feeds it on members of the group, a stream on followers, the
-// cache before either speaks.
+// replica is the machine of this node and its position. It gets entries from raft on members of the group, and from a stream on
+// followers. Before that it is loaded from the cache.
 type replica struct {
 	mu      sync.Mutex
 	machine Machine
@@ -55,7 +55,7 @@ func newReplica(m Machine) (*replica, error) {
 	return &replica{machine: m, empty: empty.Bytes(), answers: newAnswers()}, nil
 }
 
-// position is how far a replica has come, and in whose history.
+// position is a group's identity and the index of the last applied entry.
 type position struct {
 	identity
 	At uint64 `json:"at"`
@@ -92,7 +92,7 @@ func (r *replica) applyLocked(index uint64, data []byte) []byte {
 	r.recent.add(index, data)
 	r.wake()
 	switch {
-	case err != nil: // written by a later release: no node of this one does anything with it
+	case err != nil: // written by a later release; all nodes of this release skip it
 	case e.kind == entryOff, e.kind == entryOn:
 		r.id.Off = e.kind == entryOff
 	case e.kind == entryCommands:
@@ -113,13 +113,13 @@ func (r *replica) adopt(id identity) {
 		return
 	}
 	if r.id.Cluster != "" {
-		_ = r.machine.Restore(bytes.NewReader(r.empty)) // which it wrote itself
+		_ = r.machine.Restore(bytes.NewReader(r.empty)) // cannot fail: the machine wrote it
 		r.at, r.answers = 0, newAnswers()
 	}
 	r.id, r.recent = id, recent{}
 }
 
-// wake wakes all that wait for a position. r.mu is held, so the entry is applied before any of them looks.
+// wake wakes all goroutines that wait for a position. r.mu is held, so the entry is applied before any of them checks.
 func (r *replica) wake() {
 	r.dirty = true
 	r.moved.wake()
@@ -150,8 +150,8 @@ func (r *replica) before(index uint64) uint64 {
 	return min(r.recent.floor, index-1)
 }
 
-// anticipate applies an entry that the leader committed for this node as soon as it is the next one. Raft itself tells its
-// followers what is committed with the next entry, or after a pause.
+// anticipate applies an entry that the leader committed for this node as soon as it is the next one. Raft itself reports a commit to
+// other servers only with the next entry, or after a pause.
 func (r *replica) anticipate(ctx context.Context, done reply, data []byte) {
 	if r.wait(ctx, position{done.Position.identity, done.Before}) != nil {
 		return
@@ -215,11 +215,11 @@ func (r *recent) above(index uint64) int {
 	return n
 }
 
-// keptAnswers is how many commands are recognised when they come again. A command is sent again for some seconds only.
+// keptAnswers is the number of recent requests that are recognised as duplicates. A request is retried for a few seconds only.
 const keptAnswers = 4096
 
-// answers are those to the last commands. A node that lost its leader in the middle of a command sends it again; without
-// them a delete could be done twice, the second time to a topic created in between.
+// answers holds the answers to the last commands. A node that lost its leader in the middle of a command sends it again. Without them
+// a delete could be applied twice, the second time to a topic created in between.
 type answers struct {
 	known map[request][]byte
 	order []request
@@ -270,10 +270,10 @@ func readAnswers(r reader) (a answers, err error) {
 	return a, nil
 }
 
-// fsm is the replica as raft sees it.
+// fsm adapts the replica to raft.FSM.
 type fsm struct {
 	replica *replica
-	rewrite func(position) position // of a snapshot's head, by a recovery; nil leaves it
+	rewrite func(position) position // a recovery uses it to change a snapshot's position; may be nil
 }
 
 func (f fsm) Apply(l *raft.Log) any { return f.replica.apply(l.Index, l.Data) }

@@ -19,14 +19,14 @@ const (
 	retryAtMost = 200 * time.Millisecond
 
 	maxEntry = 32 << 10               // bytes of commands in one entry, unless a single one is longer
-	slow     = 100 * time.Millisecond // an entry that takes longer holds up no others
+	slow     = 100 * time.Millisecond // after this long, the next batch stops waiting for the previous one
 )
 
 // Kinds of requests between stores; the first byte of a call.
 const (
 	askApply    = 'a' // commit an entry; the reply has its position and the machine's answers
 	askRead     = 'r' // the position that a consistent read needs
-	askState    = 's' // how far the server is, for leaders of earlier releases
+	askState    = 's' // the server's progress, for leaders of earlier releases
 	askPromise  = 'p' // to form a group
 	askTransfer = 't' // give the leadership to the named server
 	askRemove   = 'x' // remove the named server
@@ -41,11 +41,11 @@ type reply struct {
 	State     *state   `json:"state,omitempty"`
 }
 
-// state is how far a server is in raft's log.
+// state describes a server's progress in raft's log.
 type state struct {
 	Server  string        `json:"server"`
 	Last    uint64        `json:"last"`
-	Contact time.Duration `json:"contact"` // since it heard from the leader
+	Contact time.Duration `json:"contact"` // since the last contact with the leader
 }
 
 // ErrNoQuorum means that no leader committed a command in time. It may still be committed later, if it had reached one.
@@ -56,7 +56,7 @@ var (
 	errStopped   = errors.New("raft does not run on this node")
 )
 
-// noQuorum is ErrNoQuorum with what this node knows about it.
+// noQuorum returns ErrNoQuorum with details on the leader and the voters.
 func (s *Store) noQuorum() error {
 	st := s.Status()
 	leader := "no leader known"
@@ -66,7 +66,7 @@ func (s *Store) noQuorum() error {
 	if st.Leaderless > 0 {
 		leader += fmt.Sprintf(", none for %v", st.Leaderless.Round(100*time.Millisecond))
 	}
-	voters := map[bool]string{} // that are alive, and those that are not
+	voters := map[bool]string{} // names, by whether they are alive
 	for _, v := range st.Servers {
 		if v.Voter {
 			voters[v.Alive] += " " + v.name()
@@ -79,7 +79,7 @@ func (s *Store) noQuorum() error {
 // the log: many clients at the same time cost little more than one.
 type outbox struct {
 	mu   sync.Mutex
-	last *batch // which may take more commands if it has not left
+	last *batch // accepts more commands until it is sent
 }
 
 // batch is commands that become one entry. Its answers are there when done is closed.
@@ -92,8 +92,8 @@ type batch struct {
 	err     error
 }
 
-// Apply has the group commit a command and returns the machine's answer once this node's machine has applied it. It may be
-// called on any node. After ErrNoQuorum the command may still be applied.
+// Apply commits a command and returns the machine's answer once this node's machine has applied it. It may be called on any node.
+// After ErrNoQuorum the command may still be applied.
 func (s *Store) Apply(ctx context.Context, cmd []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -124,7 +124,7 @@ func (s *Store) gather(cmd []byte) (b *batch, place int) {
 	return b, len(b.cmds) - 1
 }
 
-// send takes a batch to the leader when the one before it is answered, or slow.
+// send sends a batch to the leader once the previous one is answered, or has taken too long.
 func (s *Store) send(b, before *batch) {
 	if before != nil {
 		select {
@@ -143,7 +143,7 @@ func (s *Store) send(b, before *batch) {
 	close(b.done)
 }
 
-// ReadBarrier returns when this node's machine holds all that was committed before the call: what is read then is linearizable.
+// ReadBarrier returns when this node's machine holds all that was committed before the call: a read after it is linearizable.
 func (s *Store) ReadBarrier(ctx context.Context) error {
 	_, err := s.askLeader(ctx, askRead, nil)
 	return err
@@ -166,7 +166,7 @@ func (s *Store) askLeader(ctx context.Context, kind byte, body []byte) (r reply,
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
-			s.log.Debug("no leader took a request", "err", err)
+			s.log.Debug("failed to send request to a leader", "err", err)
 			return r, s.noQuorum()
 		}
 	}
@@ -226,7 +226,7 @@ func (s *Store) Answer(ctx context.Context, _ string, body []byte) ([]byte, erro
 	return json.Marshal(r)
 }
 
-// serve does on this node what a request asks for.
+// serve executes a request on this node.
 func (s *Store) serve(ctx context.Context, kind byte, body []byte) (reply, error) {
 	g := s.group.Load()
 	switch {
@@ -263,7 +263,7 @@ func (s *Store) serve(ctx context.Context, kind byte, body []byte) (reply, error
 }
 
 // readHere finds the position that holds everything committed before the call. The barrier makes sure that the entries of
-// earlier terms are committed, the heartbeats of a quorum that no other node leads.
+// earlier terms are committed, and heartbeats from a quorum prove that no other node leads.
 func (s *Store) readHere(ctx context.Context, g *group) (position, error) {
 	if err := g.CatchUp(ctx); err != nil {
 		return position{}, err

@@ -66,7 +66,7 @@ type gate struct {
 	heal   func()
 }
 
-// hang has the disk hang until the function that is returned is called.
+// hang blocks the disk until heal is called.
 func (g *gate) hang() (heal func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -196,11 +196,11 @@ func (n *simNode) halt() {
 	n.sim.mu.Lock()
 	n.up = false
 	n.sim.mu.Unlock()
-	n.gate.close() // whose disk hangs has not ended yet, and must not write beside its next life
+	n.gate.close() // a process whose disk hangs has not ended yet, and must not write after the restart
 	n.host.Crash()
 }
 
-// wipe gives a node an empty disk in place of its own, which what is left of its last life keeps.
+// wipe gives a node an empty disk. Leftover goroutines of its last run keep the old one.
 func (n *simNode) wipe() {
 	n.disk = newSimDisk()
 	n.dir += "w"
@@ -280,7 +280,7 @@ func (s *sim) within(d time.Duration, what string, f func() bool) time.Duration 
 	return time.Since(begin)
 }
 
-// formed waits until a group has so many voters that live, and as many spares.
+// formed waits until a group has the given numbers of live voters and spares.
 func (s *sim) formed(voters, spares int) time.Duration {
 	s.t.Helper()
 	return s.within(3*time.Minute, fmt.Sprintf("%d voters and %d spares", voters, spares), func() bool {
@@ -303,7 +303,7 @@ func (s *sim) formed(voters, spares int) time.Duration {
 	})
 }
 
-// agreed waits until all running nodes have come equally far: they have what was agreed, nothing less and nothing else.
+// agreed waits until all running nodes have applied exactly the committed commands.
 func (s *sim) agreed() {
 	s.t.Helper()
 	s.within(2*time.Minute, "one catalog on all nodes", func() bool {

@@ -33,7 +33,7 @@ type reader interface {
 	io.ByteReader
 }
 
-// snapshot returns quickly; what it returns writes the state of this moment.
+// snapshot returns quickly. The function that it returns writes the state of this moment.
 func (r *replica) snapshot() (position, func(io.Writer) error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -53,7 +53,7 @@ func (r *replica) snapshot() (position, func(io.Writer) error) {
 	}
 }
 
-// restore takes a snapshot unless the state holds all of it already. Raft's own are proof of what the group has.
+// restore loads a snapshot unless the state already includes it. proven says that it comes from the group, not from the cache.
 func (r *replica) restore(from io.Reader, proven bool) error {
 	in := bufio.NewReader(from)
 	at, answers, err := readSnapshotHead(in)
@@ -104,7 +104,7 @@ func checkSnapshotFormat(b []byte) error {
 	return nil
 }
 
-// bytes is the whole snapshot in memory.
+// bytes returns the whole snapshot in memory.
 func (r *replica) bytes() (position, []byte, error) {
 	at, write := r.snapshot()
 	last := int(r.size.Load())
@@ -129,10 +129,10 @@ func readBlock(r reader, limit uint64) ([]byte, error) {
 
 // The cache is the last committed state, in one file: a snapshot and its CRC-32, big-endian. After a restart raft shows a
 // server only its last snapshot until there is a leader, and a follower would know nothing until it has found a member of
-// the group. With the cache both serve at once what they knew.
+// the group. With the cache both can serve their last state at once.
 
-// cacheEvery is how often it is written at most. A large catalog is written less often, so that it costs at most a fiftieth
-// of one processor.
+// cacheEvery is the shortest interval between writes of the cache. A large catalog is written less often, so that it costs at most a
+// fiftieth of one processor.
 const (
 	cacheEvery = time.Second
 	cacheShare = 50

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Status is what a node knows about the catalog group.
+// Status describes the catalog group as one node sees it.
 type Status struct {
 	Candidate   bool
 	Role        string // none, spare, voter, leader; follower outside the group
@@ -25,7 +25,7 @@ type Status struct {
 	Snapshot    uint64
 	Snapshots   uint64        // kept since the node started: its own, and those that a leader sent
 	SnapshotAge time.Duration // of the last one, -1 if there is none
-	LastContact time.Duration // since this node heard from the leader; -1 if it did not
+	LastContact time.Duration // since the last contact with the leader; -1 if there was none
 	Wanted      int           // how many voters the group should have
 	Servers     []Server
 	Retired     string // why this node left its group until its next start
@@ -84,7 +84,7 @@ func (s *Store) Active() bool {
 	return at.Cluster != "" && !at.Off
 }
 
-// Status returns what this node knows.
+// Status returns this node's view of the catalog group.
 func (s *Store) Status() Status {
 	at, peers := s.replica.position(), s.peers()
 	st := Status{
@@ -125,7 +125,7 @@ func (s *Store) Status() Status {
 	return st
 }
 
-// announced is the group as its last leader described it, alive or not, or else the candidate that knows the last election.
+// announced returns the group as its last leader described it, alive or not, or else as the candidate with the latest term did.
 func announced(peers []peer, at position) (all []Server, wanted int) {
 	var latest note
 	for _, p := range peers {

@@ -2,16 +2,15 @@
 // catalog group and agree by raft on the order of commands. All others follow it. The package does not know what a command
 // means.
 //
-// A candidate has a directory with raft's log and snapshots and a server id that was made with it, so a wiped disk is another
-// server. That id is also the server's address; the mesh is asked for its node at each dial, so new IP addresses change
-// nothing. Candidates form the group by themselves (bootstrap.go), and its leader compares the voters with the nodes that
-// are there (voters.go). Nodes outside the group read the committed commands from a member (follow.go): the same commands
-// in the same order go into the same machine, so there is no other form of the state to merge. Any node takes a write
-// (request.go) and answers when its own machine has it.
+// A candidate has a directory with raft's log and snapshots and a server id that was made with it, so a wiped disk is another server.
+// That id is also the server's address; the mesh is asked for its node at each dial, so new IP addresses change nothing. Candidates
+// form the group by themselves (bootstrap.go), and its leader compares the voters with the live nodes (voters.go). Nodes outside the
+// group read the committed commands from a member (follow.go): the same commands in the same order go into the same machine, so there
+// is no other form of the state to merge. Any node takes a write (request.go) and answers when its own machine has it.
 //
-// replica.mu guards the machine's position and is held while the machine applies a command. Store.mu guards what the loops
-// remember. Neither is held while the other is taken, nor while anything blocks on the network. The package never reads a
-// wall clock to decide anything, and never shows a machine what is not committed.
+// replica.mu guards the machine's position and is held while the machine applies a command. Store.mu guards the state of the loops.
+// Neither is held while the other is taken, nor while anything blocks on the network. The package never reads a wall clock to decide
+// anything, and never shows a machine what is not committed.
 package raftstore
 
 import (
@@ -48,7 +47,7 @@ type Options struct {
 	tune func(*raft.Config)
 }
 
-const pace = time.Second // how often a candidate looks around
+const pace = time.Second // between a candidate's regular checks of the group
 
 var discard = slog.New(slog.DiscardHandler)
 
@@ -61,11 +60,11 @@ type Store struct {
 	life    context.Context       // of Run
 	changed signal                // a leader, a note or the members may have changed
 	leaving atomic.Bool           // this node gives its seat up
-	behind  atomic.Uint64         // how far a follower has to come
-	current atomic.Bool           // it has
+	behind  atomic.Uint64         // the index that a follower must reach
+	current atomic.Bool           // it has reached it
 	outbox  outbox
 
-	// Of the goroutine that looks around.
+	// Only the goroutine of reconcileLoop uses these.
 	announced string
 	hung      bool
 	seen      []string // servers that could form a group
@@ -74,7 +73,7 @@ type Store struct {
 	strangers map[string]bool // nodes of other groups that were logged
 
 	promising sync.Mutex // held while a promise is written
-	promiseAt time.Time  // when the last one was given; nobody can say that of one from before the start
+	promiseAt time.Time  // when the last one was given; for one from an earlier run, the start of this one
 
 	mu         sync.Mutex
 	leaderless time.Time // since when there is no leader; zero: there is one
@@ -100,8 +99,8 @@ func New(o Options) (*Store, error) {
 	}, nil
 }
 
-// Load restores the state that the node had when it stopped. A server announces itself at once: the leader takes one that no
-// node announces for gone, and a node may need long until Run.
+// Load restores the state that the node had when it stopped. A server announces itself at once: the leader treats a server that no
+// node announces as gone, and Run may start much later.
 func (s *Store) Load() error {
 	if b, err := os.ReadFile(filepath.Join(s.o.Dir, fileServer)); err == nil && s.o.Expect > 0 {
 		s.publish(note{Server: strings.TrimSpace(string(b)), Expect: s.o.Expect, State: true, Role: roleNone})
@@ -117,7 +116,8 @@ func (s *Store) Load() error {
 	return err
 }
 
-// Run takes part until ctx ends. A candidate whose raft directory cannot be used goes on as a follower.
+// Run takes part in the group, or follows it, until ctx is done. A candidate whose raft directory cannot be used continues as a
+// follower.
 func (s *Store) Run(ctx context.Context) error {
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	s.life = life
@@ -138,15 +138,15 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 	loops.Go(func() { s.followLoop(life) })
 	loops.Go(func() { s.cacheLoop(life) })
-	s.lookAround(ctx)
+	s.reconcileLoop(ctx)
 	return nil
 }
 
-// lookAround compares the group with the mesh after every change. A candidate does so regularly as well.
-func (s *Store) lookAround(ctx context.Context) {
+// reconcileLoop compares the group with the mesh after every change. A candidate does so regularly as well.
+func (s *Store) reconcileLoop(ctx context.Context) {
 	for {
 		changed := s.changed.next()
-		s.look()
+		s.reconcile()
 		var due <-chan time.Time
 		if s.o.Expect > 0 {
 			due = time.After(pace)
@@ -163,7 +163,7 @@ func (s *Store) lookAround(ctx context.Context) {
 // Look makes the store compare the group with the mesh now: a note has changed, or a member came or went.
 func (s *Store) Look() { s.changed.wake() }
 
-func (s *Store) look() {
+func (s *Store) reconcile() {
 	g := s.group.Load()
 	if g != nil {
 		if err := g.disk.failure(); err != nil {
@@ -249,7 +249,7 @@ func (s *Store) announce() {
 func (s *Store) publish(n note) {
 	var b []byte
 	if n.Server != "" {
-		b, _ = json.Marshal(n) // of strings and numbers
+		b, _ = json.Marshal(n) // strings and numbers cannot fail
 	}
 	if s.announced != string(b) {
 		s.announced = string(b)
@@ -285,7 +285,7 @@ type signal struct {
 	waiting chan struct{}
 }
 
-// next returns a channel that the next wake closes. Take it before you look, so that no change is missed.
+// next returns a channel that the next wake closes. Call it before checking the state, so that no change is missed.
 func (s *signal) next() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()

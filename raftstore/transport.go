@@ -12,10 +12,10 @@ import (
 
 const (
 	pooledConns = 3                      // which raft keeps to each server
-	atOnce      = 100 * time.Millisecond // an error that took longer may be the server's
+	atOnce      = 100 * time.Millisecond // a slower failure is not caused by a stale connection
 )
 
-// transport is raft's, and remembers how far the other members are, which raft keeps to itself.
+// transport wraps raft's transport and tracks the progress of other members, which raft does not expose.
 type transport struct {
 	*raft.NetworkTransport
 	group    *group
@@ -25,13 +25,13 @@ type transport struct {
 	peers    map[raft.ServerID]progress
 }
 
-// progress is what a leader knows of another member.
+// progress holds the leader's view of another member.
 type progress struct {
 	term    uint64    // of the leader
 	matched uint64    // the newest entry that both have; 0 is unknown
 	heard   time.Time // its last answer, or when the leader began to ask
 
-	answered time.Time // when it last took what the leader sent
+	answered time.Time // when it last accepted a request of the leader
 }
 
 // silent returns how long ago the last answer was; 0 if the leader has not asked yet.
@@ -127,10 +127,10 @@ func (t *transport) awaitAnswer(id raft.ServerID, term uint64) error {
 	return nil
 }
 
-var errSilent = errors.New("that server has not answered for long")
+var errSilent = errors.New("that server has stopped answering")
 
-// errNotWritten is the answer of a server that could not write the entries to its disk. For raft it means that the logs
-// differ: the leader would go back an entry each time, and replace the other's log by an old snapshot in the end.
+// errNotWritten replaces the answer of a server that could not write the entries to its disk. Raft would take that answer to mean that
+// the logs differ: the leader would go back an entry each time, and replace the other's log by an old snapshot in the end.
 var errNotWritten = errors.New("that server could not write to its log")
 
 // RequestPreVote fails while this server cannot write to its log: it would be elected and step down at once.
@@ -138,16 +138,16 @@ func (t *transport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, q *r
 	if err := t.group.disk.probe(); err != nil {
 		return err
 	}
-	return persist(func() error { return t.NetworkTransport.RequestPreVote(id, at, q, a) })
+	return retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, at, q, a) })
 }
 
 // RequestVote asks again if it fails at once. Raft's connections may lead to an earlier run of that server, and fail when they are
 // used; raft itself would not ask again before the next election.
 func (t *transport) RequestVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
-	return persist(func() error { return t.NetworkTransport.RequestVote(id, at, q, a) })
+	return retryStale(func() error { return t.NetworkTransport.RequestVote(id, at, q, a) })
 }
 
-func persist(ask func() error) (err error) {
+func retryStale(ask func() error) (err error) {
 	for range pooledConns + 1 {
 		begin := time.Now()
 		if err = ask(); err == nil || time.Since(begin) > atOnce {
@@ -157,7 +157,7 @@ func persist(ask func() error) (err error) {
 	return err
 }
 
-// progress returns what this server has heard of another one as the leader of a term.
+// progress returns another server's progress, as this one has seen it while leading a term.
 func (t *transport) progress(id raft.ServerID, term uint64) progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()

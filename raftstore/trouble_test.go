@@ -14,8 +14,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// troubles are what may happen to a mesh without anything being lost that was acknowledged. Each is over when it returns.
-// Those in the middle of which something else may happen call more.
+// troubles lists the faults that must not lose anything acknowledged. Each is over when it returns. Those that allow another fault in
+// the middle call more.
 var troubles = map[string]func(s *sim, n *simNode, rng *rand.Rand, more func()){
 	"crash": func(s *sim, n *simNode, rng *rand.Rand, _ func()) {
 		n.crash()
@@ -99,7 +99,7 @@ var troubles = map[string]func(s *sim, n *simNode, rng *rand.Rand, more func()){
 
 func some(rng *rand.Rand, most time.Duration) { time.Sleep(time.Duration(rng.Int64N(int64(most)))) }
 
-// trouble has one thing happen, and at times another one in the middle of it. It returns what did.
+// trouble injects one fault, and sometimes another one in the middle of it. It returns their names.
 func (s *sim) trouble(rng *rand.Rand, depth int) (story string) {
 	all := slices.Sorted(maps.Keys(troubles))
 	what := all[rng.IntN(len(all))]
@@ -188,7 +188,7 @@ func TestGroupSurvivesTrouble(t *testing.T) {
 	}
 }
 
-// findings are what a simulation complains about, where it has to.
+// findings collects the failures of a simulation that is expected to fail.
 type findings struct {
 	testing.TB
 	mu  sync.Mutex
@@ -212,7 +212,7 @@ func (f *findings) Fatalf(format string, args ...any) {
 
 func (f *findings) Fatal(args ...any) { f.Fatalf("%s", fmt.Sprint(args...)) }
 
-// found is what chaos complains about when the simulation is broken first.
+// found returns the failures that chaos reports after the simulation was broken on purpose.
 func found(t *testing.T, seed uint64, h *history, breaks func(*sim)) []string {
 	f := &findings{TB: t}
 	simulate(t, seed, func(s *sim) {
@@ -228,7 +228,7 @@ func found(t *testing.T, seed uint64, h *history, breaks func(*sim)) []string {
 	return f.all
 }
 
-// each has something be done again and again to all stores that run.
+// each calls do repeatedly for all running stores.
 func (s *sim) each(do func(*Store)) {
 	s.runs.Go(func() {
 		for !s.over.Load() {
@@ -245,7 +245,7 @@ func (s *sim) each(do func(*Store)) {
 	})
 }
 
-// A simulation that finds nothing shows nothing unless it would have found what is wrong.
+// A passing simulation proves nothing unless it fails when something is broken.
 func TestTroubleFindsWhatIsBroken(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes dozens of simulations")

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The leader of a group compares it with the nodes that are there, and makes one change at a time:
+// The leader of a group compares it with the nodes of the mesh, and makes one change at a time:
 //
 //   - A newcomer first gets a copy without a vote. It gets a vote once it is in step and a seat is free.
 //   - A server that will not come back loses its seat at once. Its node was drained or forgotten, its disk was wiped, or
@@ -28,7 +28,7 @@ type Seat struct {
 // Change is a change of a group's members.
 type Change uint8
 
-// What a leader can do to its group.
+// The changes that a leader can make to its group.
 const (
 	ChangeNothing Change = iota
 	AddSpare
@@ -41,7 +41,7 @@ type Roster struct {
 	Seats  []Seat
 	Voters int // wanted
 	Spares int // wanted beside them
-	Least  int // voters that stay in any case
+	Least  int // minimum number of voters
 }
 
 // Decide returns the one change that brings the group closer to what it should be. Which spare to add is up to the caller.
@@ -84,10 +84,10 @@ func (r Roster) Decide() (Change, string) {
 	return ChangeNothing, ""
 }
 
-// Times remembers since when something has been so.
+// Times records since when each named condition has been true.
 type Times map[string]time.Time
 
-// Lasts returns for how long something has been so without a break, as far as it was asked.
+// Lasts records whether a condition is true now, and returns for how long it has been true in all consecutive calls.
 func (t Times) Lasts(what string, is bool) time.Duration {
 	begin, was := t[what]
 	switch {
@@ -106,7 +106,7 @@ const (
 	stable = 10 * time.Second // how long a spare of the catalog group is in step before it may vote
 )
 
-// lead does the leader's share for the catalog group.
+// lead performs the leader's tasks for the catalog group: it names the group and makes one change of members.
 func (s *Store) lead(g *group, peers []peer) {
 	if s.identify(g); !s.replica.isProven() {
 		return
