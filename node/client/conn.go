@@ -19,23 +19,23 @@ import (
 )
 
 const (
-	handshakePatience = 10 * time.Second // for all answers until a connection can be used; AUTH asks an HTTP server
-	greetingLimit     = 1 << 20          // bytes of such an answer
-	stockMaxReady     = 2500             // of a server that does not say
+	handshakePatience = 10 * time.Second // for the whole handshake; AUTH makes the server query an HTTP server
+	greetingLimit     = 1 << 20          // bytes of one answer in the handshake
+	stockMaxReady     = 2500             // assumed if the server does not report its limit
 )
 
 // errHTTP says that an address is that of a node's HTTP server.
 var errHTTP = errors.New("unexpected HTTP response, a nsqd TCP endpoint is required")
 
-// conn is a connection to an nsqd that has shaken hands.
+// conn is a connection to an nsqd after the handshake.
 type conn struct {
 	socket *net.TCPConn
 	in     io.Reader
-	out    io.Writer // what is written leaves at once
+	out    io.Writer // every write is sent at once
 	server identity
 }
 
-// identity is what a server answers to IDENTIFY.
+// identity is a server's answer to IDENTIFY.
 type identity struct {
 	nsq.IdentifyResponse
 	MsgTimeout int64 `json:"msg_timeout"` // in ms; 0 if the server does not say
@@ -73,7 +73,7 @@ func (c *conn) shakeHands(address string, config *nsq.Config) error {
 		return nil
 	}
 	if config.AuthSecret == "" {
-		return errors.New("Auth Required") // as go-nsq says it
+		return errors.New("Auth Required") // go-nsq's text
 	}
 	command, _ := nsq.Auth(config.AuthSecret) // it cannot fail
 	if _, err := c.ask(nil, command); err != nil {
@@ -104,7 +104,7 @@ func (c *conn) identify(config *nsq.Config) error {
 	return json.Unmarshal(answer, &c.server)
 }
 
-// milliseconds leaves -1, which turns a setting off, as it is.
+// milliseconds converts d to milliseconds. It keeps -1, which turns a setting off.
 func milliseconds(d time.Duration) int64 {
 	if d == -1 {
 		return -1
@@ -146,7 +146,7 @@ func (c *conn) upgrade(address string, config *nsq.Config) error {
 	return nil
 }
 
-// flushing sends all that is written at once.
+// flushing is a writer that flushes after every write.
 type flushing struct {
 	w interface {
 		io.Writer
@@ -174,14 +174,14 @@ func (c *conn) ask(before []byte, command *nsq.Command) ([]byte, error) {
 	all := bytes.NewBuffer(slices.Clone(before))
 	_, _ = command.WriteTo(all)
 	_, failed := c.out.Write(all.Bytes())
-	answer, err := c.answer() // which may say why nothing could be written
+	answer, err := c.answer() // may explain why the write failed
 	if err != nil && failed != nil {
 		return nil, errors.Join(failed, err)
 	}
 	return answer, err
 }
 
-// answer reads one frame and not a byte more, for what follows may be encrypted.
+// answer reads one frame and not a byte more, because the bytes that follow may be encrypted.
 func (c *conn) answer() ([]byte, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(c.in, head[:]); err != nil {

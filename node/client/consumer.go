@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	partGrace    = 3 * time.Second  // time that a node which is not listed any more keeps its connection
+	partGrace    = 3 * time.Second  // how long the connection to a node stays open after lookups stop listing it
 	stopPatience = 30 * time.Second // for handlers to end
 	minReconnect = 100 * time.Millisecond
 	maxReconnect = 30 * time.Second
@@ -29,7 +29,7 @@ type Consumer struct {
 	logs
 	StopChan chan int // closed when the consumer has stopped
 
-	// NoTouch turns off that messages are touched while a handler has them, so that they time out if it takes too long.
+	// NoTouch disables the automatic TOUCH of messages that a handler is working on, so that they time out if it takes too long.
 	NoTouch bool
 
 	topic, channel  string
@@ -56,7 +56,7 @@ type link struct {
 	address string
 	found   bool          // by a lookup
 	tried   chan struct{} // closed after the first attempt
-	ends    *time.Timer   // if it is not listed any more
+	ends    *time.Timer   // ends the link; set while the node is not listed
 	ctx     context.Context
 	end     context.CancelFunc
 }
@@ -168,7 +168,7 @@ func (c *Consumer) unlink(l *link) {
 	}
 }
 
-// keep holds a connection until the link ends.
+// keep reads from the link's connection and reconnects with backoff, until the link ends.
 func (c *Consumer) keep(l *link, s *subscription) {
 	first := max(min(minReconnect, c.config.LookupdPollInterval), time.Millisecond)
 	pause := first
@@ -196,7 +196,7 @@ func (c *Consumer) keep(l *link, s *subscription) {
 	}
 }
 
-// subscribe makes a connection that gets messages.
+// subscribe connects to a link's node and sends SUB.
 func (c *Consumer) subscribe(l *link) (*subscription, error) {
 	conn, err := dial(l.ctx, l.address, &c.config)
 	if err != nil {
@@ -247,7 +247,7 @@ func (s *subscription) addTo(sum *nsq.ConsumerStats) {
 	sum.MessagesRequeued += uint64(s.requeued)
 }
 
-// Stats returns how many messages there were, and how many connections there are.
+// Stats returns the message counters and the number of connections.
 func (c *Consumer) Stats() *nsq.ConsumerStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -259,8 +259,8 @@ func (c *Consumer) Stats() *nsq.ConsumerStats {
 	return &sum
 }
 
-// IsStarved reports whether handlers have all messages, and a connection has nearly as many in flight as it may ever have: there will be
-// few more until some are answered.
+// IsStarved reports whether no message waits for a handler and some connection is close to its limit of messages in flight. Few more
+// will arrive until some are answered.
 func (c *Consumer) IsStarved() bool {
 	if c.handlers.waiting() {
 		return false
@@ -308,7 +308,7 @@ func (c *Consumer) Stop() {
 	}()
 }
 
-// sleep reports whether ctx has not ended meanwhile.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -329,7 +329,7 @@ func (c *Consumer) SetBehaviorDelegate(d any) {
 	c.filter = f
 }
 
-// SetLookupdHttpClient sets the client that asks lookups. Its Timeout does not count: a lookup may be watched for long.
+// SetLookupdHttpClient sets the HTTP client for lookups. Its Timeout is ignored, because a watch is a long-running request.
 func (c *Consumer) SetLookupdHttpClient(h *http.Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -338,7 +338,7 @@ func (c *Consumer) SetLookupdHttpClient(h *http.Client) {
 	c.mesh.HTTP = &own
 }
 
-// ConnectToNSQLookupd connects to all nodes that have the topic, now and from now on. The address is that of a node's lookup, or of a stock
+// ConnectToNSQLookupd connects to all nodes that have the topic, now or later. The address is that of a node's lookup, or of a stock
 // nsqlookupd.
 func (c *Consumer) ConnectToNSQLookupd(address string) error {
 	return c.ConnectToNSQLookupds([]string{address})
@@ -379,7 +379,7 @@ func (c *Consumer) ConnectToNSQLookupds(addresses []string) error {
 	return nil
 }
 
-// DisconnectFromNSQLookupd asks a lookup no more. One has to stay.
+// DisconnectFromNSQLookupd stops querying a lookup. The last one cannot be removed.
 func (c *Consumer) DisconnectFromNSQLookupd(address string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -395,7 +395,7 @@ func (c *Consumer) DisconnectFromNSQLookupd(address string) error {
 	return err
 }
 
-// Follow connects to all nodes of a mesh that have the topic, now and from now on. It does not wait for them.
+// Follow connects to all nodes of a mesh that have the topic, now or later. It does not wait for them.
 func (c *Consumer) Follow(m Mesh) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -415,7 +415,7 @@ func (c *Consumer) follow(m Mesh) (*watch.Watcher, error) {
 	if own.Log == nil {
 		own.Log = c.log()
 	}
-	w, err := watch.New(own, c.topic, c.told)
+	w, err := watch.New(own, c.topic, c.onReport)
 	if err != nil {
 		return nil, err
 	}
@@ -433,8 +433,8 @@ func (c *Consumer) follow(m Mesh) (*watch.Watcher, error) {
 	return w, nil
 }
 
-// told makes links to the nodes listed for the topic, and lets those end that are not.
-func (c *Consumer) told(r *watch.Report) {
+// onReport adds links to the nodes listed for the topic, and schedules the end of links to nodes that are not.
+func (c *Consumer) onReport(r *watch.Report) {
 	t := r.Find(c.topic)
 	if t == nil {
 		return
@@ -464,7 +464,7 @@ func (c *Consumer) told(r *watch.Report) {
 				if err != nil && l.ctx.Err() == nil {
 					c.log().Error("failed to connect", "node", l.address, "err", err)
 				}
-				c.running.Go(func() { c.keep(l, s) }) // with a small stack
+				c.running.Go(func() { c.keep(l, s) }) // a new goroutine, so that the stack is small again
 			})
 		}
 	}

@@ -76,7 +76,7 @@ func TestBackoff(t *testing.T) {
 	}
 }
 
-// Whatever a message is given to, its node gets the answer.
+// The node gets an answer for each message, however it is handled.
 func TestAnswers(t *testing.T) {
 	s := startScript(t, func(x *scripted) {
 		x.expect("RDY")
@@ -127,7 +127,7 @@ type failures struct {
 
 func (f failures) LogFailedMessage(*nsq.Message) { f.n.Add(1) }
 
-// What has come when a consumer stops is handled, and its node knows that: nothing is delivered twice.
+// A consumer that stops handles and answers the messages it has received, so nothing is delivered twice.
 func TestStopWithoutRedeliveries(t *testing.T) {
 	n := startNode(t)
 	p := newProducer(t, n.address)

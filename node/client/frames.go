@@ -10,7 +10,7 @@ import (
 const (
 	quietBuffer = 2 << 10  // for a connection with little to read
 	busyBuffer  = 64 << 10 // a larger frame gets a buffer of its own
-	frameHead   = 8        // its size, without these four bytes, and its kind
+	frameHead   = 8        // four bytes of size, which do not count themselves, and four of type
 )
 
 var busyBuffers = sync.Pool{New: func() any { return new([busyBuffer]byte) }}
@@ -19,7 +19,7 @@ var busyBuffers = sync.Pool{New: func() any { return new([busyBuffer]byte) }}
 type frames struct {
 	in      io.Reader
 	buf     []byte
-	at, end int // what is read and not taken
+	at, end int // buf[at:end] is read but not consumed
 	last    int // bytes of the last read
 }
 
@@ -61,7 +61,7 @@ func (f *frames) count() (n int) {
 	return n
 }
 
-// full reports whether the last read got all that there was room for, so that there is probably more.
+// full reports whether the last read filled the buffer, so that more data is probably waiting.
 func (f *frames) full() bool { return f.end == len(f.buf) }
 
 func (f *frames) read() error {
@@ -75,13 +75,13 @@ func (f *frames) read() error {
 	return err
 }
 
-// makeRoom gives the next read a buffer that fits the last one.
+// makeRoom sizes the buffer for the next read by the size of the last one.
 func (f *frames) makeRoom() {
 	old, left := f.buf, f.buf[f.at:f.end]
 	switch {
 	case len(left) == 0 && len(old) != quietBuffer && f.last < quietBuffer:
 		f.buf = make([]byte, quietBuffer)
-	case len(left) == len(old): // a frame that is larger than the buffer; it grows as fast as that arrives
+	case len(left) == len(old): // a frame is larger than the buffer, which grows only as the data arrives
 		f.buf = make([]byte, max(busyBuffer, 2*len(old)))
 	case len(old) < busyBuffer && f.full():
 		f.buf = busyBuffers.Get().(*[busyBuffer]byte)[:]
@@ -95,13 +95,13 @@ func (f *frames) makeRoom() {
 	}
 }
 
-// copyBytes is for bodies that share an allocation: a program that keeps one message keeps no more than this.
+// copyBytes limits an allocation that bodies share, and so the memory that a program pins by keeping one message.
 const copyBytes = 8 << 10
 
 // copies holds copies of data that programs may keep.
 type copies []byte
 
-// add returns a copy of data, and makes room for up to more bytes that are to follow.
+// add returns a copy of data. If it allocates, it reserves space for the more bytes that follow, up to copyBytes in all.
 func (c *copies) add(data []byte, more int) []byte {
 	n := len(data)
 	if cap(*c)-len(*c) < n {

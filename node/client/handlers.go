@@ -11,12 +11,12 @@ import (
 // batch is messages that arrived together. Handlers take them one by one, without a lock.
 type batch struct {
 	from    *subscription
-	blocks  [][]nsq.Message // full ones, but for the last
+	blocks  [][]nsq.Message // all but the last are full
 	count   int
-	taken   atomic.Int64 // how many handlers have, or more
+	taken   atomic.Int64 // messages taken by handlers; may exceed count
 	arrived time.Time
-	begun   atomic.Int64 // how long after that a handler took the first
-	late    atomic.Bool  // the others have waited too long, which is known
+	begun   atomic.Int64 // nanoseconds from arrived until a handler took the first
+	late    atomic.Bool  // the excessive wait of this batch has been reported
 	after   *batch
 }
 
@@ -26,10 +26,10 @@ func (b *batch) wait(n int, waited time.Duration) time.Duration {
 	return begun + (waited-begun)*time.Duration(b.count)/time.Duration(n)
 }
 
-// blockMessages share an allocation: a program that keeps one keeps them all.
+// blockMessages is the number of messages that share an allocation. A program that keeps one pins them all.
 const blockMessages = 32
 
-// add returns the place for another message, and makes room for up to more that are to follow.
+// add returns the slot for another message. If it allocates, it reserves space for the more messages that follow.
 func (b *batch) add(more int) *nsq.Message {
 	if b.count%blockMessages == 0 {
 		b.blocks = append(b.blocks, make([]nsq.Message, min(blockMessages, 1+more)))
@@ -49,13 +49,13 @@ type handlers struct {
 	mu          sync.Mutex
 	all, free   []*worker
 	first, last *batch
-	watched     bool // a timer sees to messages that take long
+	watched     bool // the timer that touches slow messages is running
 }
 
 type worker struct {
 	nsq.Handler
-	message atomic.Pointer[nsq.Message] // that it has
-	seen    *nsq.Message                // by the timer, the last time
+	message atomic.Pointer[nsq.Message] // being handled
+	seen    *nsq.Message                // the message at the timer's last run
 }
 
 func (h *handlers) add(handler nsq.Handler, n int) {
@@ -82,7 +82,7 @@ func (h *handlers) waiting() bool {
 	return h.first != nil
 }
 
-// skip forgets batches that are all taken. The lock is held.
+// skip removes leading batches whose messages are all taken. The lock is held.
 func (h *handlers) skip() {
 	for h.first != nil && !h.first.waiting() {
 		h.first = h.first.after
@@ -196,7 +196,7 @@ func (c *Consumer) handle(w *worker, m *nsq.Message) {
 	}
 }
 
-// touchEvery is short enough for two of it, and the time before a message is handled, to fit in the message timeout.
+// touchEvery returns a third of the shortest message timeout. Two periods and the wait for a handler must fit in the timeout.
 func (c *Consumer) touchEvery() time.Duration {
 	shortest := time.Duration(c.shortestTimeout.Load())
 	if shortest == 0 {

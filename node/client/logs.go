@@ -10,12 +10,12 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// Logger is what go-nsq logs to, such as a *log.Logger.
+// Logger is go-nsq's logger interface. A *log.Logger implements it.
 type Logger interface {
 	Output(calldepth int, line string) error
 }
 
-// logs has go-nsq's methods to set where a client logs to, and what. At first it is standard error, from level Info.
+// logs implements go-nsq's methods for setting the logger and the level. The default is standard error at level Info.
 type logs struct{ to atomic.Pointer[logTarget] }
 
 type logTarget struct {
@@ -52,10 +52,10 @@ func (l *logs) SetLoggerLevel(level nsq.LogLevel) {
 
 func (l *logs) log() *slog.Logger { return slog.New(lines{l.to.Load()}) }
 
-// lines is a slog.Handler that writes lines as go-nsq does. Nobody here uses groups, or attributes beside those of a line.
+// lines is a slog.Handler that writes lines as go-nsq does. It ignores WithGroup and WithAttrs, which this package never calls.
 type lines struct{ *logTarget }
 
-// levelOf uses that both have the same four levels, and those of slog are four apart.
+// levelOf converts a slog level to go-nsq's. Both have the same four levels, and those of slog are four apart.
 func levelOf(l slog.Level) nsq.LogLevel {
 	return nsq.LogLevelInfo + nsq.LogLevel(min(max(l, slog.LevelDebug), slog.LevelError)/4)
 }

@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	minRest = time.Second // for a node that failed
-	maxRest = 30 * time.Second
+	minBackoff = time.Second // backoff after a node failed
+	maxBackoff = 30 * time.Second
 )
 
-// node is one that a producer may publish to.
+// node is an nsqd that a producer may publish to.
 type node struct {
 	producer *producer
 	address  string
 	distance int
-	dialing  chan struct{} // holds a value while somebody connects
-	down     atomic.Bool   // it has failed, and rests
-	rests    atomic.Int64  // for how long, the last time; 0 if it has not failed since it took messages
+	dialing  chan struct{} // holds a value during a dial
+	down     atomic.Bool   // it has failed, and its backoff is running
+	backoff  atomic.Int64  // the last backoff; 0 if it has not failed since it last accepted messages
 
 	mu     sync.Mutex
 	pipe   *pipe // nil: not needed yet, or ended
@@ -74,33 +74,32 @@ func (n *node) open(ctx context.Context) (*pipe, error) {
 // failed makes publishes prefer other nodes for a while.
 func (n *node) failed(err error) {
 	if n.down.Swap(true) {
-		return // of several that fail at once the first one counts
+		return // only the first of concurrent failures counts
 	}
-	if n.rests.Load() == 0 {
-		n.producer.log().Warn("node does not take messages", "node", n.address, "err", err)
+	if n.backoff.Load() == 0 {
+		n.producer.log().Warn("failed to publish to node", "node", n.address, "err", err)
 	}
-	n.rest()
+	n.startBackoff()
 }
 
-func (n *node) rest() {
+func (n *node) startBackoff() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.closed {
-		d := min(max(2*n.rests.Load(), int64(minRest)), int64(maxRest))
-		n.rests.Store(d)
+		d := min(max(2*n.backoff.Load(), int64(minBackoff)), int64(maxBackoff))
+		n.backoff.Store(d)
 		time.AfterFunc(time.Duration(d), n.recover)
 	}
 }
 
-// recover ends the rest. If publishes are to go to this node again, instead of a farther one, it is reached first: none of them
-// waits for that.
+// recover ends the backoff. If publishes will move back to this node, it connects first, so that no publish waits for the dial.
 func (n *node) recover() {
 	p := n.producer
 	nodes, inTurn := p.order()
 	used := p.current.Load()
 	if len(nodes) > 1 && (inTurn || used != nil && used.node.distance > n.distance) {
 		if _, err := n.open(context.Background()); err != nil {
-			n.rest()
+			n.startBackoff()
 			return
 		}
 		n.down.Store(false)
@@ -110,10 +109,10 @@ func (n *node) recover() {
 	n.down.Store(false)
 }
 
-// well is called when a node has taken messages.
-func (n *node) well() {
-	if n.rests.Load() != 0 {
-		n.rests.Store(0)
+// resetBackoff is called when a node has accepted messages.
+func (n *node) resetBackoff() {
+	if n.backoff.Load() != 0 {
+		n.backoff.Store(0)
 		n.down.Store(false)
 	}
 }
@@ -127,7 +126,7 @@ func (n *node) ended(x *pipe) {
 		n.pipe = nil
 	}
 	n.mu.Unlock()
-	list, err := x.rest()
+	list, err := x.unanswered()
 	var refused nsq.ErrProtocol
 	switch {
 	case errors.Is(err, errClosed):
@@ -140,7 +139,7 @@ func (n *node) ended(x *pipe) {
 	p.fail(n, list, err)
 }
 
-// close ends the connection after the last answer, and makes no other.
+// close ends the connection after the last answer, and prevents new ones.
 func (n *node) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -66,7 +66,7 @@ func startNode(t testing.TB, change ...func(*nsqd.Options)) *testNode {
 	return n
 }
 
-// script is a stock nsqd that says what it is told to, one step when the client has sent what is expected.
+// script is a fake nsqd that follows a script: each step runs when the client has sent the expected command.
 type script struct {
 	net.Listener
 
@@ -80,7 +80,7 @@ func startScript(t testing.TB, serve ...func(*scripted)) *script {
 	return startScriptAs(t, `{"max_rdy_count":2500,"msg_timeout":60000}`, serve...)
 }
 
-// startScriptAs also says what is answered to IDENTIFY.
+// startScriptAs is startScript with a given answer to IDENTIFY.
 func startScriptAs(t testing.TB, identity string, serve ...func(*scripted)) *script {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -166,7 +166,7 @@ func (x *scripted) line() string {
 	return line
 }
 
-// expect reads commands up to one that begins so. It is false at the end.
+// expect reads commands up to one with a prefix. It returns false if the connection ends first.
 func (x *scripted) expect(prefix string) bool {
 	for {
 		switch line := x.line(); {
@@ -188,7 +188,7 @@ func (x *scripted) body() string {
 	return string(b)
 }
 
-// until waits for what should take a moment.
+// until waits for a condition that should hold soon.
 func until(t testing.TB, what string, so func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !so(); time.Sleep(time.Millisecond) {

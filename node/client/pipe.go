@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	roomForPublishes = 1 << 20  // bytes that wait to be written; beyond that callers wait
-	keptBuffer       = 64 << 10 // bytes of a buffer that an idle pipe may keep
-	lastWords        = time.Second
+	roomForPublishes = 1 << 20     // bytes that wait to be written; beyond that callers wait
+	keptBuffer       = 64 << 10    // bytes of a buffer that an idle pipe may keep
+	errorWait        = time.Second // after a write error, for an answer that explains it
 )
 
 var (
@@ -22,37 +22,37 @@ var (
 	errClosed = errors.New("connection is closing")
 )
 
-// pipe publishes over one connection. One goroutine writes what has gathered while the last write was under way, another one
-// matches the answers, which come in order.
+// pipe publishes over one connection. One goroutine writes the commands that were queued during the last write. Another one matches
+// the answers, which come in order.
 type pipe struct {
 	node *node
 	conn *conn
 	in   frames
-	idle time.Duration // after this silence a node is dead
-	wait time.Duration // and so is one that does not answer a publish
+	idle time.Duration // read timeout while no publish is unanswered
+	wait time.Duration // read timeout while a publish is unanswered
 
 	mu       sync.Mutex
-	out      commands // gathered
-	spare    []byte   // takes turns with out
+	out      commands // not written yet
+	spare    []byte   // second buffer, swapped with out's
 	waiting  fifo[*publish]
-	sizes    fifo[int]     // of the commands that are written, or being written, and not answered: publishes that each is for
-	wake     chan struct{} // the writer has work, or none ever again
-	sleeping bool          // the writer waits for that
+	sizes    fifo[int]     // number of publishes in each unanswered command that is written or being written
+	wake     chan struct{} // signals that the writer has work, or that the pipe has ended
+	sleeping bool          // the writer waits on wake
 	room     chan struct{} // closed when there is room again; nil if nobody waits
-	closing  bool          // take no more, and end with the last answer
-	broken   error         // nothing can be written, but an answer may say why
+	closing  bool          // accept no more publishes, and end after the last answer
+	broken   error         // the write error; an answer may still explain it
 	err      error         // why it has ended
 }
 
 func newPipe(n *node, c *conn, idle, wait time.Duration) *pipe {
 	x := &pipe{node: n, conn: c, in: frames{in: c.in}, idle: idle, wait: wait, wake: make(chan struct{}, 1)}
-	x.patient(idle)
+	x.setReadTimeout(idle)
 	return x
 }
 
-func (x *pipe) patient(d time.Duration) { _ = x.conn.socket.SetReadDeadline(time.Now().Add(d)) }
+func (x *pipe) setReadTimeout(d time.Duration) { _ = x.conn.socket.SetReadDeadline(time.Now().Add(d)) }
 
-// add takes a publish, which the pipe will end. After an error it has not taken it.
+// add queues a publish, which the pipe will complete. After an error it is not queued.
 func (x *pipe) add(m *publish) error {
 	x.mu.Lock()
 	for len(x.out.b) > roomForPublishes && x.err == nil && !x.closing {
@@ -117,7 +117,7 @@ func (x *pipe) write() {
 			x.sleeping = true
 			x.mu.Unlock()
 			<-x.wake
-			runtime.Gosched() // others that are about to publish come along
+			runtime.Gosched() // lets goroutines that are about to publish join this write
 			x.mu.Lock()
 			continue
 		}
@@ -130,17 +130,17 @@ func (x *pipe) write() {
 		}
 		if err != nil {
 			x.broken, x.closing = err, true
-			x.patient(lastWords)
+			x.setReadTimeout(errorWait)
 			return
 		}
 	}
 }
 
-// take returns what has gathered. The lock is held.
+// take returns the queued commands for writing. The lock is held.
 func (x *pipe) take() []byte {
 	b := x.out.b
 	if x.sizes.len() == 0 && len(x.out.sizes) > 0 {
-		x.patient(x.wait)
+		x.setReadTimeout(x.wait)
 	}
 	for _, n := range x.out.sizes {
 		x.sizes.push(n)
@@ -154,7 +154,7 @@ func (x *pipe) take() []byte {
 	return b
 }
 
-// read runs until the pipe ends, and then tells the node what has no answer.
+// read handles answers until the pipe ends, and then calls node.ended for the unanswered publishes.
 func (x *pipe) read() {
 	var answered []*publish
 	oks := 0
@@ -184,7 +184,7 @@ func (x *pipe) read() {
 			x.ping()
 			x.mu.Lock()
 			if x.sizes.len() == 0 {
-				x.patient(x.idle)
+				x.setReadTimeout(x.idle)
 			}
 			x.mu.Unlock()
 		}
@@ -195,7 +195,7 @@ func (x *pipe) read() {
 	}
 }
 
-// answer ends the publishes of the next n commands. The list is empty before and after, and saves an allocation.
+// answer confirms the publishes of the next n commands. list is a reusable buffer, empty before and after.
 func (x *pipe) answer(list *[]*publish, n int) {
 	if n == 0 {
 		return
@@ -207,20 +207,19 @@ func (x *pipe) answer(list *[]*publish, n int) {
 		}
 	}
 	if x.sizes.len() > 0 {
-		x.patient(x.wait)
+		x.setReadTimeout(x.wait)
 	} else {
-		x.patient(x.idle)
+		x.setReadTimeout(x.idle)
 	}
 	x.endIfDone()
 	x.mu.Unlock()
-	x.node.well()
+	x.node.resetBackoff()
 	x.node.producer.confirm(*list)
 	clear(*list)
 	*list = (*list)[:0]
 }
 
-// refused ends the publishes of the next command with an error. The node hangs up after that, and has not looked at those that
-// follow.
+// refused fails the publishes of the next command. The node then closes the connection without processing later commands.
 func (x *pipe) refused(err nsq.ErrProtocol) {
 	x.mu.Lock()
 	if x.sizes.len() == 0 { // the node closes the connection for another reason, and may do so again
@@ -233,10 +232,10 @@ func (x *pipe) refused(err nsq.ErrProtocol) {
 	for i := range list {
 		list[i] = x.waiting.pop()
 	}
-	x.sizes = fifo[int]{} // the node has not looked at what follows
+	x.sizes = fifo[int]{} // the node has not processed the later commands
 	x.end(fmt.Errorf("hung up after: %w", err))
 	x.mu.Unlock()
-	if n > 1 && aboutBody(err.Reason) { // all or nothing, and only one of them is to blame
+	if n > 1 && aboutBody(err.Reason) { // one bad message fails the whole MPUB, so retry each by itself
 		for _, m := range list {
 			m.alone = true
 		}
@@ -269,7 +268,7 @@ func (x *pipe) endIfDone() {
 	}
 }
 
-// end closes the connection, at which the reader and the writer end. The lock is held.
+// end closes the connection, which stops the reader and the writer. The lock is held.
 func (x *pipe) end(err error) {
 	if x.err != nil {
 		return
@@ -283,17 +282,17 @@ func (x *pipe) end(err error) {
 	}
 }
 
-// rest returns the publishes that have no answer when the pipe has ended.
-func (x *pipe) rest() (list []*publish, err error) {
+// unanswered returns the publishes that have no answer when the pipe has ended.
+func (x *pipe) unanswered() (list []*publish, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	unanswered := 0
+	written := 0
 	for x.sizes.len() > 0 {
-		unanswered += x.sizes.pop()
+		written += x.sizes.pop()
 	}
 	for x.waiting.len() > 0 {
 		m := x.waiting.pop()
-		m.unconfirmed = m.unconfirmed || len(list) < unanswered
+		m.unconfirmed = m.unconfirmed || len(list) < written
 		list = append(list, m)
 	}
 	return list, x.err

@@ -26,7 +26,7 @@ var ErrNoNodes = errors.New("no node is known")
 // ErrFollowing says that Follow was called before.
 var ErrFollowing = errors.New("already following")
 
-// Mesh says where nodes can be asked about each other, and where the client is.
+// Mesh holds the lookup addresses of a mesh and the client's location.
 type Mesh = watch.Mesh
 
 // Producer publishes to one of several nodes, and to the next one when that fails. It has the methods of nsq.Producer.
@@ -35,11 +35,11 @@ type Producer struct {
 	ctx context.Context
 }
 
-// producer is what all values for one Producer, with different contexts, share.
+// producer is the state shared by a Producer and its copies from WithContext.
 type producer struct {
 	logs
 	config  nsq.Config
-	current atomic.Pointer[pipe] // that publishes go to
+	current atomic.Pointer[pipe] // the pipe for new publishes
 
 	repeated atomic.Int64
 	stopped  chan struct{}
@@ -56,7 +56,7 @@ type producer struct {
 }
 
 // NewProducer returns a producer for the nsqd at a TCP address, or for several, separated by commas: the first one that
-// works gets all messages. Without an address, Follow tells it where nodes are. It connects when it has something to publish.
+// works gets all messages. Without an address, call Follow to discover nodes. It connects when it has something to publish.
 func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
@@ -75,13 +75,13 @@ func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 	return &Producer{p, context.Background()}, nil
 }
 
-// Follow learns from lookups which nodes take messages, now and from now on. Nodes in the client's own zone are preferred, then
+// Follow watches lookups for the nodes that accept publishes. Nodes in the client's own zone are preferred, then
 // those in its region.
 func (p *Producer) Follow(m Mesh) error {
 	if m.Log == nil {
 		m.Log = p.log()
 	}
-	w, err := watch.New(m, "", p.told)
+	w, err := watch.New(m, "", p.onReport)
 	if err != nil {
 		return err
 	}
@@ -114,11 +114,11 @@ func (p *Producer) UseAllNodes() {
 	p.inTurn = true
 }
 
-// WithContext returns the same producer for publishes that end with ctx. A call that waits returns at once. One that does not wait
-// is not begun, and not repeated on another node.
+// WithContext returns a Producer that shares p's connections and whose publishes use ctx. When ctx is done, synchronous calls return
+// at once, and asynchronous publishes are neither started nor retried on another node.
 func (p *Producer) WithContext(ctx context.Context) *Producer { return &Producer{p.producer, ctx} }
 
-// Repeated returns how many messages were sent to another node, or again, because one did not answer. They may be there twice.
+// Repeated returns how many messages were sent to another node, or again, because one did not answer. They may be duplicates.
 func (p *Producer) Repeated() int64 { return p.repeated.Load() }
 
 // Publish sends a message and waits until a node has it.
@@ -195,7 +195,7 @@ func (p *Producer) new(c command, topic string, delay time.Duration, body []byte
 	return m
 }
 
-// call waits for the result.
+// call starts a publish and waits for the result.
 func (p *producer) call(m *publish) error {
 	if m.ctx.Done() != nil {
 		m.keep()
@@ -228,7 +228,7 @@ func (p *producer) send(m *publish, done chan *nsq.ProducerTransaction, args []a
 	return err
 }
 
-// begin gives a publish to a node. After an error none has it.
+// begin validates a publish and queues it for a node. After an error it is not queued.
 func (p *producer) begin(m *publish) error {
 	if err := m.check(); err != nil {
 		return err
@@ -285,7 +285,7 @@ func (p *producer) open(ctx context.Context) (*pipe, error) {
 	return nil, fmt.Errorf("connect to any of %d nodes: %w", len(nodes), last)
 }
 
-// waitForNodes waits until it is known who takes messages.
+// waitForNodes waits until the list of nodes is known, at most for the timeout.
 func (p *producer) waitForNodes(ctx context.Context) error {
 	select {
 	case <-p.stopped:
@@ -310,7 +310,7 @@ func (p *producer) waitForNodes(ctx context.Context) error {
 	}
 }
 
-// order lists the nodes as they are to be tried: those that failed last, the nearest first.
+// order returns the nodes in the order to try them: the nearest first, and failed nodes at the end.
 func (p *producer) order() (list []*node, inTurn bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -327,8 +327,8 @@ func (p *producer) order() (list []*node, inTurn bool) {
 	return list, p.inTurn
 }
 
-// told brings the list of nodes up to date.
-func (p *producer) told(r *watch.Report) {
+// onReport updates the list of nodes from a lookup's report.
+func (p *producer) onReport(r *watch.Report) {
 	if r.Publishers == nil {
 		return
 	}
@@ -355,7 +355,7 @@ func (p *producer) told(r *watch.Report) {
 			return !listed[n.address]
 		})
 	}
-	if first { // not all clients are to begin with the same node
+	if first { // so that clients do not all begin with the same node
 		rand.Shuffle(len(p.nodes), func(i, j int) { p.nodes[i], p.nodes[j] = p.nodes[j], p.nodes[i] })
 	}
 	select {
@@ -365,7 +365,7 @@ func (p *producer) told(r *watch.Report) {
 	}
 }
 
-// distance is from the client to a node: the same zone, the same region, elsewhere.
+// distance ranks a node: 0 in the client's zone, 1 in its region, 2 elsewhere.
 func (p *producer) distance(to *watch.Node) int {
 	switch {
 	case p.zone != "" && p.zone == to.Zone && p.region == to.Region:
@@ -376,7 +376,7 @@ func (p *producer) distance(to *watch.Node) int {
 	return 2
 }
 
-// confirm ends publishes that a node has taken.
+// confirm completes publishes that a node has accepted.
 func (p *producer) confirm(list []*publish) {
 	var block []nsq.ProducerTransaction
 	for i, m := range list {
@@ -404,7 +404,7 @@ func (p *producer) fail(n *node, list []*publish, err error) {
 	p.mu.Unlock()
 	for _, m := range list {
 		m.failures++
-		// A connection that was there before may have been dead for long, so a lone node gets another chance with a new one.
+		// An existing connection may have been dead for a long time, so a single node gets another try with a new one.
 		last := m.failures > nodes || m.failures == nodes && errors.Is(err, errSilent)
 		switch {
 		case !retriable(err):
@@ -439,7 +439,7 @@ func (p *producer) refuse(m *publish, err error) {
 func (p *producer) retry(list []*publish) {
 	p.running.Go(func() {
 		for _, m := range list {
-			if m.unconfirmed { // once it is added, it may be over
+			if m.unconfirmed { // count first: after add, m may already be freed
 				p.repeated.Add(int64(m.count()))
 			}
 			if err := p.add(m); err != nil {

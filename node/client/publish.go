@@ -18,7 +18,7 @@ import (
 )
 
 // ErrUnconfirmed is wrapped by the error of a publish that a node got and never answered: the message may have been published,
-// so publishing it again can make two.
+// so publishing it again can create a duplicate.
 var ErrUnconfirmed = errors.New("the message may have been published")
 
 // publish is one call of a program: a message, or several of a MultiPublish.
@@ -32,7 +32,7 @@ type publish struct {
 
 	result chan error // for a caller that waits
 	async  bool
-	done   chan *nsq.ProducerTransaction // for one that does not; may be nil
+	done   chan *nsq.ProducerTransaction // for an asynchronous caller; may be nil
 	args   []any
 
 	failures    int
@@ -40,7 +40,7 @@ type publish struct {
 	alone       bool // refused together with others: send it by itself
 }
 
-// keep copies the body, which a caller that goes when ctx ends may change then.
+// keep copies the bodies, because a caller that returns early when ctx is done may change them.
 func (m *publish) keep() {
 	m.body = bytes.Clone(m.body)
 	m.bodies = slices.Clone(m.bodies)
@@ -59,7 +59,7 @@ const (
 
 var publishes = sync.Pool{New: func() any { return &publish{result: make(chan error, 1)} }}
 
-// free forgets a publish that nobody else knows.
+// free returns a publish to the pool. Nothing else may refer to it.
 func (m *publish) free() {
 	*m = publish{result: m.result}
 	publishes.Put(m)
@@ -73,7 +73,8 @@ func (m *publish) count() int {
 	return 1
 }
 
-// check refuses what a node would refuse, in its words: a node would also close the connection, with publishes of others on it.
+// check rejects a publish that a node would reject, with the same error text. A node would also close the connection, which other
+// publishes share.
 func (m *publish) check() error {
 	verb := [...]string{"PUB", "MPUB", "DPUB"}[m.command]
 	switch {
@@ -122,7 +123,7 @@ const (
 // much.
 type commands struct {
 	b     []byte
-	sizes []int  // publishes that each command answers for
+	sizes []int  // number of publishes in each command
 	topic string // of the last command, if more messages may join it
 	start int    // of that command
 }
@@ -169,7 +170,7 @@ func (c *commands) join(m *publish) bool {
 	if *last == groupMessages || len(c.b)-c.start+len(m.body) > groupBytes {
 		return false
 	}
-	const more = len("M") + 4 + 4 // that an MPUB has before its first message
+	const more = len("M") + 4 + 4 // extra bytes of an MPUB before its first message, compared with a PUB
 	head := c.start + len("MPUB \n") + len(m.topic)
 	if *last == 1 {
 		c.b = append(c.b, make([]byte, more)...)

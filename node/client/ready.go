@@ -8,7 +8,7 @@ import (
 
 const (
 	firstWindow = 16          // messages in flight at first, however many are allowed
-	mostWaiting = time.Second // for a handler; a node has no use for messages that wait here
+	mostWaiting = time.Second // longest wait of a message for a handler before the window shrinks
 )
 
 // readiness decides how many messages each connection may have in flight. Guarded by the consumer's lock.
@@ -18,8 +18,8 @@ const (
 type readiness struct {
 	most   int // MaxInFlight
 	window int
-	taken  int       // by handlers since then
-	since  time.Time // taken is counted
+	taken  int       // messages that handlers have taken
+	since  time.Time // when taken was last reset
 	full   atomic.Bool
 
 	// After failures one message at a time is tried, with pauses between.
@@ -28,12 +28,12 @@ type readiness struct {
 	trying   *subscription
 	troubled atomic.Bool // level > 0
 
-	turn    int // of the connections, if there are too many for each to get a message
+	turn    int // rotates RDY among the connections if there are too many for each to get a message
 	turning bool
 	kept    time.Time
 }
 
-// update changes the state, and then tells the nodes.
+// update calls change with the lock held, and then sends the RDY counts that changed.
 func (c *Consumer) update(change func()) {
 	c.mu.Lock()
 	change()
@@ -60,7 +60,7 @@ func (c *Consumer) distribute() (changed []*subscription) {
 	return changed
 }
 
-// share is the part of one connection.
+// share returns the RDY count for connection i.
 func (c *Consumer) share(i int) int {
 	n, total := len(c.subscriptions), min(c.window, c.most)
 	switch {
@@ -102,7 +102,7 @@ func (c *Consumer) pass() {
 	})
 }
 
-// measure learns how long the last of some messages has waited for a handler.
+// measure adjusts the window, given how long the last of n messages waited for a handler.
 func (c *Consumer) measure(n int, waited time.Duration) {
 	most := mostWaiting
 	if t := time.Duration(c.shortestTimeout.Load()); t > 0 {
@@ -127,7 +127,7 @@ func (c *Consumer) measure(n int, waited time.Duration) {
 	})
 }
 
-// starved is called when a handler has nothing to do. If all messages are with handlers that keep them, there may be more.
+// starved is called when a handler is idle. It doubles the window if s is at its RDY limit, as when handlers answer later.
 func (c *Consumer) starved(s *subscription) {
 	if c.full.Load() {
 		return
@@ -154,7 +154,7 @@ func (c *Consumer) succeeded() {
 	})
 }
 
-// failed is called before a message is put back.
+// failed is called before a message is requeued.
 func (c *Consumer) failed(backoff bool) {
 	if !backoff && !c.troubled.Load() {
 		return

@@ -17,13 +17,13 @@ import (
 const (
 	messageHead = 10 + nsq.MsgIDLength
 
-	answerBytes = 16 << 10         // are written without waiting for more
-	answerDelay = time.Millisecond // and so are all answers after this time
-	lastAnswers = 5 * time.Second  // for a node to take them and hang up
+	answerBytes = 16 << 10         // this many bytes of answers are written without waiting for more
+	answerDelay = time.Millisecond // longest time that an answer is buffered
+	lastAnswers = 5 * time.Second  // for a node to read the last answers and close the connection
 )
 
-// subscription is a connection that gets messages. Answers to them gather until there are half as many as may be in flight, so that the
-// node can send more while the other half is handled, or until no message is left, or for a millisecond.
+// subscription is a connection that receives messages. It buffers answers until there are half as many as may be in flight, so that
+// the node can send more while the other half is handled. It writes them earlier if no message is left, or after a millisecond.
 type subscription struct {
 	consumer   *Consumer
 	address    string
@@ -31,36 +31,36 @@ type subscription struct {
 	in         frames
 	msgTimeout time.Duration // 0 if the node did not say
 	over       atomic.Bool   // the node takes no more answers
-	unwatch    func() bool   // forgets that the connection is to end with its link
+	unwatch    func() bool   // stops the connection from ending with its link
 
-	ready    int   // the last RDY; the consumer's lock guards it, and what follows
-	received int64 // when RDY was last moved between connections
+	ready    int   // the last RDY; the consumer's lock guards ready and received
+	received int64 // the value of got when RDY was last moved between connections
 
 	mu                 sync.Mutex
 	out                []byte
 	unsent             int  // answers in out
-	enough             int  // of them to write: half of RDY
+	enough             int  // number of answers that triggers a write: half of RDY
 	more               bool // messages can be read at once
-	urgent             bool // out has something that does not wait for answers
+	urgent             bool // out has a command that must be written at once
 	writing            bool
 	timer              *time.Timer // ends the wait for more answers
 	waiting            bool        // for timer
 	inFlight           int         // messages without an answer
 	got                int64
 	finished, requeued int64
-	leaving            bool // asked for no more messages
-	left               bool // none will come
+	leaving            bool // CLS was sent
+	left               bool // the node sends no more messages
 	closed             bool // nothing will be written
 }
 
-// Delivered messages in pools: an idle connection has no buffer for answers.
+// answerBuffers pools the buffers for answers, so that an idle connection holds none.
 var answerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, answerBytes+4096); return &b }}
 
 // read runs until the connection ends, which is no error if both sides have agreed to it.
 func (s *subscription) read() error {
 	var b *batch
 	var bodies copies
-	more := 0 // frames that are read and not looked at
+	more := 0 // buffered frames that are not processed yet
 	deliver := func() {
 		if b != nil {
 			s.deliver(b)
@@ -97,8 +97,8 @@ func (s *subscription) read() error {
 				NSQDAddress: s.address, Delegate: s,
 			}
 		case nsq.FrameTypeResponse:
-			deliver() // before the last messages are known, CLOSE_WAIT would end the connection
-			s.told(string(data))
+			deliver() // first, or CLOSE_WAIT would end the connection before these messages count as in flight
+			s.handleResponse(string(data))
 		case nsq.FrameTypeError:
 			s.refused(string(data))
 		}
@@ -124,7 +124,7 @@ func (s *subscription) deliver(b *batch) {
 	s.consumer.put(b)
 }
 
-func (s *subscription) told(answer string) {
+func (s *subscription) handleResponse(answer string) {
 	switch answer {
 	case "_heartbeat_":
 		s.command("NOP\n")
@@ -142,7 +142,7 @@ func (s *subscription) refused(answer string) {
 		log.Warn("answer came too late", "node", s.address, "err", answer)
 		return
 	}
-	log.Error("node refuses", "node", s.address, "err", answer)
+	log.Error("node returned an error", "node", s.address, "err", answer)
 }
 
 // command writes something now.
@@ -176,7 +176,7 @@ func (s *subscription) setReady(n int) {
 	s.enough = n / 2
 }
 
-// flushNow writes what setReady has left.
+// flushNow writes the RDY that setReady has buffered.
 func (s *subscription) flushNow() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,7 +223,7 @@ func (s *subscription) answer(m *nsq.Message, more ...string) {
 	s.inFlight--
 }
 
-// forget is for a message that gets no answer.
+// forget stops counting a message as in flight, without answering it.
 func (s *subscription) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,7 +231,7 @@ func (s *subscription) forget() {
 	s.flush()
 }
 
-// flush writes what has gathered, if it is time. The lock is held, but not while writing.
+// flush writes the buffered commands if they are due. The lock is held, and released during the write.
 func (s *subscription) flush() {
 	for !s.writing && len(s.out) > 0 {
 		if !s.urgent && !s.left && s.unsent < s.enough && (s.inFlight > 0 || s.more) && len(s.out) < answerBytes {
@@ -250,7 +250,7 @@ func (s *subscription) flush() {
 		s.writing = false
 		if err != nil {
 			s.closed = true
-			_ = s.conn.socket.Close() // the reader ends and says so
+			_ = s.conn.socket.Close() // the reader then fails and reports it
 		}
 	}
 	if s.left && s.inFlight <= 0 && !s.writing && !s.closed {
@@ -291,7 +291,7 @@ func (s *subscription) leave() {
 	}
 }
 
-// end is called when nothing can be read. It reports whether that was to be expected.
+// end closes the connection after a read error. It reports whether both sides had agreed to close.
 func (s *subscription) end() (agreed bool) {
 	s.over.Store(true)
 	s.mu.Lock()
