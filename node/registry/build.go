@@ -21,9 +21,9 @@ type summary struct {
 	known      bool
 	deleted    map[string]Stamp // by channel; "" is the topic
 	channels   map[string]struct{}
-	holders    map[producerKey]registration // those that have the topic
+	holders    map[producerKey]registration // producers that have the topic
 	intents    []Intent                     // in force: of each kind and name the latest, unless a delete covers it; sorted
-	covered    []string                     // keys of the own document that say nothing any more because of a delete
+	covered    []string                     // keys of the own document that a delete has made obsolete
 }
 
 type registration struct {
@@ -91,7 +91,7 @@ func (s *summary) add(f *statement, own bool) {
 	if f.intent() {
 		s.intend(intentOf(f.subject, f.stamped))
 	}
-	ephemeralGone := !f.doc.alive && f.kind != kindCreate && f.ephemeral() // with the node that had it
+	ephemeralGone := !f.doc.alive && f.kind != kindCreate && f.ephemeral() // ephemeral names end with their node
 	if f.kind == kindDelete || f.kind == kindPause || ephemeralGone {
 		return
 	}

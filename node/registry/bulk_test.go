@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// BenchmarkJoin merges what a node hears that joins a mesh of 50 in which every topic is on every node.
+// BenchmarkJoin measures the merges of a node that joins a mesh of 50 in which every topic is on every node.
 func BenchmarkJoin(b *testing.B) {
 	asks := New(Options{ID: id(0)}, &crowd{})
 	var chunks [][]byte

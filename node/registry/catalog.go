@@ -99,7 +99,7 @@ func (c *catalog) set(topic string, list []Intent) {
 func (c *catalog) snapshot() *catalog {
 	return &catalog{
 		latest: c.latest, intents: c.intents,
-		policies: maps.Clone(c.policies), deletes: c.deletes, // which are only appended to and cut off in front
+		policies: maps.Clone(c.policies), deletes: c.deletes, // safe to share: only appended to and trimmed at the front
 	}
 }
 
@@ -177,7 +177,7 @@ func readCatalog(from io.Reader) (*catalog, error) {
 	return c, nil
 }
 
-// shared returns the one copy of a name: there are few channels and nodes, and each topic comes several times.
+// shared interns a name. There are few channel and node names, and each topic name occurs several times.
 func shared(name string) string { return unique.Make(name).Value() }
 
 func (in *reader) catalogEntry() (subject, stamped) {
@@ -192,7 +192,7 @@ func (in *reader) catalogEntry() (subject, stamped) {
 	return s, v
 }
 
-// inCatalog reports whether the catalog decides about what a key says.
+// inCatalog reports whether entries of this kind belong in the catalog.
 func (s subject) inCatalog() bool { return s.intent() || s.kind == kindPolicy }
 
 // Proposal returns the command that adds an intent to the catalog, with a stamp newer than all that this node has seen.
@@ -203,7 +203,7 @@ func (r *Registry) Proposal(i Intent) []byte {
 	return encodeProposal(i.key(), i.value())
 }
 
-// PolicyProposal returns the command that does what SetPolicy does; nil if that would return false.
+// PolicyProposal returns the catalog command equivalent to SetPolicy, or nil if SetPolicy would return false.
 func (r *Registry) PolicyProposal(pattern, text string) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -234,7 +234,7 @@ type Catalog struct{ r *Registry }
 // Catalog returns the state machine of this registry.
 func (r *Registry) Catalog() Catalog { return Catalog{r} }
 
-// Apply applies commands in order; all become visible at once. There is nothing to answer.
+// Apply applies commands in order; all become visible at once. It returns no answers.
 func (c Catalog) Apply(cmds ...[]byte) [][]byte {
 	c.r.mu.Lock()
 	defer c.r.commit()
@@ -248,10 +248,10 @@ func (c Catalog) Apply(cmds ...[]byte) [][]byte {
 func (r *Registry) applyCommand(cmd []byte) {
 	s, v, err := decodeProposal(cmd)
 	c := r.index.catalog
-	if err != nil || s.kind == kindCreate && c.has(intentOf(s, v)) { // which keeps its stamp
+	if err != nil || s.kind == kindCreate && c.has(intentOf(s, v)) { // an existing create keeps its stamp
 		return
 	}
-	v.stamp = later(v.stamp, Stamp{c.latest.Counter + 1, v.stamp.Node}) // a later command is a later change
+	v.stamp = later(v.stamp, Stamp{c.latest.Counter + 1, v.stamp.Node}) // stamps follow the order of commands
 	c.latest = v.stamp
 	r.observe(v.stamp)
 	if s.kind == kindPolicy {

@@ -71,7 +71,7 @@ func BenchmarkCatalogOf100000Topics(b *testing.B) {
 	})
 }
 
-// cpuTime is what this process has used, which other processes of a busy machine do not change much.
+// cpuTime returns the CPU time of this process, which depends little on other load on the machine.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)

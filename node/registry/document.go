@@ -22,7 +22,7 @@ type document struct {
 	heard   time.Time // shown by /debug only
 }
 
-// digestEntry says how new a copy of a document is.
+// digestEntry identifies one version of a document.
 type digestEntry struct {
 	owner      string
 	generation uint64 // rises with each start of the owner
@@ -102,7 +102,7 @@ func (d *document) above(version uint64) (found []change) {
 	return found
 }
 
-// deltas passes records that lead from a version to the newest to emit, none larger than limit.
+// deltas calls emit with the delta records that lead from a version to the newest. No record is larger than limit.
 func (d *document) deltas(from uint64, now instant, limit int, emit func(kind byte, body []byte)) {
 	changes := d.above(from)
 	keys := make([]string, len(changes))
@@ -119,7 +119,7 @@ func (d *document) deltas(from uint64, now instant, limit int, emit func(kind by
 	})
 }
 
-// snapshot passes records with all live entries to emit, none larger than limit.
+// snapshot calls emit with records that hold all live entries. No record is larger than limit.
 func (d *document) snapshot(now instant, limit int, emit func(kind byte, body []byte)) {
 	keys := d.live()
 	d.encode(keys, now, limit, func(entries []byte, before, done int) {
@@ -133,7 +133,8 @@ func (d *document) snapshot(now instant, limit int, emit func(kind byte, body []
 	})
 }
 
-// encode passes entries to emit in parts that fit into the limit, at least one, and how many keys were done before and after each.
+// encode encodes the entries of keys in parts that fit into limit, and calls emit for each, at least once. The part holds
+// keys[before:done].
 func (d *document) encode(keys []string, now instant, limit int, emit func(entries []byte, before, done int)) {
 	for before, done := 0, 0; ; before = done {
 		var entries []byte
@@ -170,7 +171,7 @@ func (d *document) live() []string {
 	return keys
 }
 
-// hash is the document's share in Registry.Hash. It is the same on every node, in every release.
+// hash returns the document's contribution to Registry.Hash. It is the same on every node, in every release.
 func (d *document) hash() uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(d.owner))

@@ -16,12 +16,12 @@ const (
 	maxOwners = 1 << 16 // far above any mesh
 )
 
-// documents holds the newest known copy of every node's document. An older (generation, version) is refused, so an old copy
-// never brings anything back.
+// documents holds the newest known copy of every node's document. An older (generation, version) is refused, so an old copy never
+// restores removed entries.
 type documents struct {
 	held     bool // the own document is not shown to others yet
 	all      map[string]*document
-	shares   map[string]uint64 // of each document in sum
+	shares   map[string]uint64 // each document's contribution to sum
 	sum      atomic.Uint64
 	registry *Registry
 }
@@ -31,7 +31,7 @@ func (ds *documents) shown(d *document) bool {
 	return d.version > 0 && !(d == ds.registry.own && ds.held) && ds.all[d.owner] == d
 }
 
-// rehash updates the hash of all after a change of one document.
+// rehash updates the combined hash after one document has changed.
 func (ds *documents) rehash(d *document) {
 	share := d.hash()
 	if !ds.shown(d) {
@@ -41,7 +41,7 @@ func (ds *documents) rehash(d *document) {
 	ds.shares[d.owner] = share
 }
 
-// decodeDigest returns nothing at all if anything is malformed.
+// decodeDigest parses a digest. It returns nil if any part is malformed.
 func decodeDigest(b []byte) []digestEntry {
 	r := reader{b: b}
 	if r.octet() != wireVersion {
@@ -63,7 +63,7 @@ type request struct {
 	own digestEntry // the newest copy of this node's own document that others have
 }
 
-// request adds a document to q if the given version of it is news.
+// request adds a document to q if the given version is newer than the local copy.
 func (ds *documents) request(q *request, owner string, generation, version uint64) {
 	if owner == ds.registry.own.owner {
 		if q.own.behind(generation, version) {
@@ -118,14 +118,14 @@ func (a *answer) add(kind byte, body []byte) {
 	a.size += len(body)
 }
 
-// merge applies one record. It refuses one that is not newer, and requests the document if the record does not follow on the
-// version that is here.
+// merge applies one record. It refuses one that is not newer, and requests the document if the record does not continue the local
+// version.
 func (ds *documents) merge(q *request, rec record) {
 	d := ds.all[rec.owner]
 	follows := d != nil && rec.kind == recordDelta && rec.generation == d.generation && rec.from <= d.version
 	switch {
 	case rec.kind == recordDead:
-		if d != nil && !d.alive && ds.registry.members != nil { // a node that joins knows of no earlier death by itself
+		if d != nil && !d.alive && ds.registry.members != nil { // a joining node has no other way to learn of earlier deaths
 			ds.registry.members.Expect(rec.owner, time.Now().Add(-time.Duration(min(rec.to, maxAway))*time.Millisecond))
 		}
 	case rec.owner == ds.registry.own.owner || ds.refused(rec.owner):
@@ -157,7 +157,7 @@ func (ds *documents) add(owner string, generation uint64) *document {
 	return d
 }
 
-// refused reports whether a document is not taken, because its owner is gone for good.
+// refused reports whether a document is rejected because its owner is gone for good.
 func (ds *documents) refused(owner string) bool {
 	members := ds.registry.members
 	return ds.all[owner] == nil && members != nil && !members.Alive(owner) && members.Forgotten(owner)
@@ -220,7 +220,7 @@ func (ds *documents) replace(d *document, s *staging) {
 	for k, e := range s.entries {
 		before, had := old[k]
 		if had && same && before.version == e.version && before.expires <= e.expires {
-			s.entries[k] = before // a second copy must not live longer
+			s.entries[k] = before // receiving an entry again must not extend its life
 			continue
 		}
 		ds.registry.entryChanged(d, k, e)
@@ -247,7 +247,7 @@ func (r *Registry) Digest() []byte {
 	return b
 }
 
-// Missing returns a request for all that the sender of a digest has and this node lacks; nil is nothing.
+// Missing returns a request for the documents that are newer in a digest than here, or nil if there are none.
 func (r *Registry) Missing(digest []byte) []byte {
 	q := request{}
 	theirs := decodeDigest(digest)
@@ -274,7 +274,7 @@ func (r *Registry) Answer(want []byte) [][]byte {
 	return a.chunks
 }
 
-// Merge applies a chunk, or a hint that came by broadcast. It reports whether that shows that this node lacks something. A
+// Merge applies a chunk, or a hint that came by broadcast. It reports whether the chunk refers to versions that this node lacks. A
 // malformed chunk changes nothing.
 func (r *Registry) Merge(chunk []byte) (lacking bool, err error) {
 	records, skipped, err := decodeChunk(chunk)

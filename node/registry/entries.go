@@ -142,7 +142,7 @@ const (
 
 // stamped is the value of registrations, intents and policies.
 type stamped struct {
-	flag  bool // the topic or channel is paused, or is to be; of a delete see Intent.ByNsqd
+	flag  bool // paused, for a registration or a pause; Intent.ByNsqd, for a delete
 	stamp Stamp
 	text  string // of a policy
 }
@@ -200,7 +200,7 @@ type Node struct {
 	Draining                         bool // producers should go elsewhere
 	NodeID                           int  // in its message ids
 	NodeIDOrigin                     NodeIDOrigin
-	Relays                           bool // it gives messages to consumers of other nodes
+	Relays                           bool // it relays messages to consumers of other nodes
 }
 
 // Producer is an nsqd as lookups list it: a node's own, or a stock one that registered with a node.

@@ -24,7 +24,7 @@ func FuzzMerge(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// Whatever was taken can be handed on, and means the same there.
+		// Whatever was merged can be passed on to another registry, with the same result.
 		other := New(Options{ID: id(60)}, &crowd{})
 		for _, c := range r.Answer(other.Missing(r.Digest())) {
 			if _, err := other.Merge(c); err != nil {

@@ -8,9 +8,9 @@ const (
 	maxHinted = 128 // more changes than that hardly ever fit
 )
 
-// hints makes the broadcasts that tell other nodes of changes in the own document.
+// hints builds the broadcasts that announce changes in the own document.
 type hints struct {
-	said digestEntry // where the last one led to
+	said digestEntry // the version that the last one announced
 	at   instant
 }
 

@@ -24,13 +24,13 @@ const (
 // ErrNewerFormat means that a newer release wrote a file. It is left as it is.
 var ErrNewerFormat = errors.New("written by a newer release: start that release, or use another data directory")
 
-// Identity is what the data directory knows about its node. The low bits of a generation are random, so that two nodes
-// started from copies of one directory do not publish under the same one.
+// Identity holds a node's id and generation, as stored in its data directory. The low bits of a generation are random, so that two
+// nodes started from copies of one directory do not publish under the same one.
 type Identity struct {
 	Format     int    `json:"format"`
 	ID         string `json:"id"`
 	Generation uint64 `json:"generation"`
-	NodeID     *int   `json:"node_id,omitempty"` // that the node took because another one had the same
+	NodeID     *int   `json:"node_id,omitempty"` // set if the node changed it after a conflict
 }
 
 const generationStep = 1 << 16
@@ -101,7 +101,7 @@ func (i Identity) write(path string) error {
 // NodeIDs is the number of node ids that fit into a message id.
 const NodeIDs = 1024
 
-// NodeIDOrigin says where a node has its node id from, the number in its message ids.
+// NodeIDOrigin says how a node got its node id, the number in its message ids.
 type NodeIDOrigin uint8
 
 // A node with a chosen node id takes another one when a second node has the same; one with a given node id never does.
@@ -111,16 +111,16 @@ const (
 	GivenNodeID
 )
 
-// nodeID is what a node has to remember about its node id. The id itself is in its document.
+// nodeID holds the state for resolving node id conflicts. The id itself is in the node's document.
 type nodeID struct {
 	initial   int             // when this process started
-	stale     bool            // it is to be compared with those of the others
-	changed   bool            // since release last signalled it
-	warned    map[string]bool // owners that were given the same
+	stale     bool            // it must be compared with those of other nodes again
+	changed   bool            // since finish last signalled it
+	warned    map[string]bool // owners configured with the same node id, already logged
 	exhausted bool
 }
 
-// FirstNodeID returns the node id that a node of that owner id begins with. Nodes on one host most likely get different ones.
+// FirstNodeID derives a node's initial node id from its owner id. Nodes on one host most likely get different ones.
 func FirstNodeID(owner string) int {
 	b, _ := hex.DecodeString(owner) // random
 	h := fnv.New32a()
@@ -135,8 +135,8 @@ func (r *Registry) NodeID() int {
 	return r.own.node.NodeID
 }
 
-// chooseNodeID takes a free node id if another node has the same. Of two live ones the one with the higher owner id takes another,
-// unless it was given its own; then the other one does.
+// chooseNodeID switches to a free node id if another live node has the same. Of the two, the one with the higher owner id switches,
+// unless its node id was configured; then the other one does.
 func (r *Registry) chooseNodeID() {
 	own, n := &r.nodeID, r.own.node
 	if !own.stale || n.NodeIDOrigin == NoNodeID {
@@ -175,9 +175,9 @@ func (r *Registry) chooseNodeID() {
 
 const nodeIDStride = 389 // has no divisor in common with NodeIDs, so a search visits all
 
-// freeNodeID returns a node id that no other live node has. Dead nodes may return, so theirs are taken only if there is no other, and
-// that of the one that has been dead for longest first. The search starts at a place that depends on the owner, so that several
-// nodes that search at once seldom find the same.
+// freeNodeID returns a node id that no other live node has. Dead nodes may return, so their ids are a last resort, beginning with the
+// node that has been dead longest. The search starts at a place that depends on the owner, so that several nodes that search at once
+// seldom find the same.
 func (r *Registry) freeNodeID() (id int, found bool) {
 	missing := r.missing()
 	last := make(map[int]*document, len(r.docs.all)) // the live node with each node id or, if all are dead, the last one to die
@@ -205,8 +205,8 @@ func (r *Registry) freeNodeID() (id int, found bool) {
 var ErrMeshFull = fmt.Errorf("the mesh is full: other live nodes have all %d node ids that message ids have room for; "+
 	"drain one of them (nsqmesh drain), or start this node in another mesh", NodeIDs)
 
-// Admit returns ErrMeshFull if other live nodes have all node ids. It is called before Advertise, when this node knows the others. One
-// that they know, from before its start, always has a place: a newcomer may have taken its node id meanwhile.
+// Admit returns ErrMeshFull if other live nodes have all node ids. Call it before Advertise, once this node knows the others. A node
+// that they know from before its restart is always admitted: a newcomer may have taken its node id meanwhile.
 func (r *Registry) Admit() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -222,11 +222,11 @@ const (
 )
 
 // refute is called with the newest copy of the own document that other nodes have. If that is newer than the document, a
-// backup of this node was restored, or a second node runs under its id. The document is published again above that copy, so
+// backup of this node was restored, or a second node runs under its id. The document is published again with a higher generation, so
 // that it wins everywhere.
 func (r *Registry) refute(generation, version uint64) {
 	r.returned = r.returned || generation > 0
-	if !r.own.behind(generation, version) || generation >= maxNumber { // no node gets to that number
+	if !r.own.behind(generation, version) || generation >= maxNumber { // no real generation reaches maxNumber
 		return
 	}
 	if r.contested() {

@@ -11,7 +11,7 @@ import (
 
 const (
 	lazyTopics = 256 // a rebuild of more topics may wait
-	lazyShare  = 4   // for this many times as long as the last one took
+	lazyShare  = 4   // for this many times the duration of the last rebuild
 )
 
 // index arranges the entries of all documents by topic and builds the View from them. Only topics that changed are rebuilt.
@@ -29,7 +29,7 @@ type index struct {
 
 	staleTopics      map[string]struct{}
 	producersChanged bool
-	quietUntil       instant             // no large rebuild before
+	quietUntil       instant             // no large rebuild starts before this time
 	intended         map[string]struct{} // topics whose intents may have changed since Intended was called
 	intentsChanged   bool
 }
@@ -143,7 +143,7 @@ func (x *index) markIntended(topic string) {
 	x.intended[topic], x.intentsChanged = struct{}{}, true
 }
 
-// markDocument queues everything for the next rebuild that a document has entries about.
+// markDocument queues all topics and producers of a document for the next rebuild.
 func (x *index) markDocument(d *document) {
 	x.producersChanged = true
 	for k := range d.entries {
@@ -211,7 +211,7 @@ func (x *index) expire(now instant) (own []string) {
 	return own
 }
 
-// postpone reports whether the next rebuild is so large that it waits for more changes. The last one says how long.
+// postpone reports whether a large rebuild should wait for more changes. The wait depends on how long the last one took.
 func (x *index) postpone() bool {
 	if len(x.staleTopics) < lazyTopics || x.clock.now() >= x.quietUntil {
 		return false
@@ -255,7 +255,7 @@ func (x *index) publish() {
 	x.quietUntil = x.clock.now() + lazyShare*(x.clock.now()-start)
 }
 
-// covers reports whether something that a delete of the own document hides is still there.
+// covers reports whether any entry that a delete of the own document hides still exists.
 func (x *index) covers(k string, e entry) bool {
 	s, _ := parseKey(k)
 	deleted := decodeStamped(e.value, x.own.owner).stamp

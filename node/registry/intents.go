@@ -28,12 +28,12 @@ func (k IntentKind) String() string {
 	return map[IntentKind]string{Create: "create", Delete: "delete", Pause: "pause"}[k]
 }
 
-// Intent is a create, delete or pause that every node applies, of a topic or, if Channel is set, of that channel. It is about
-// what was created before it: a topic with a later creation stamp is not deleted or paused.
+// Intent is a create, delete or pause that every node applies, of a topic or, if Channel is set, of that channel. It applies only to
+// topics and channels created before it: a topic with a later creation stamp is not deleted or paused.
 type Intent struct {
 	Kind           IntentKind
 	Paused         bool // of a Pause: paused or resumed
-	ByNsqd         bool // of a Delete: asked of a node's nsqd port, so lookups still know the topic; see LookupJSON
+	ByNsqd         bool // of a Delete: requested on an nsqd port, so lookups still know the topic; see LookupJSON
 	Topic, Channel string
 	Stamp          Stamp
 }
@@ -41,7 +41,7 @@ type Intent struct {
 // Covers reports whether the intent applies to something created under that stamp.
 func (i Intent) Covers(created Stamp) bool { return created.Less(i.Stamp) }
 
-// Paused and ByNsqd share a flag, which older releases pass on.
+// intentOf converts an entry to an Intent. Paused and ByNsqd share a flag, which older releases pass on.
 
 func intentOf(s subject, v stamped) Intent {
 	return Intent{
@@ -77,11 +77,11 @@ func (r *Registry) IntentsOf(topic string) []Intent {
 	return r.index.summarize(topic).intents
 }
 
-// C receives after intents, policies or the node id have changed. Several changes may be one receive.
+// C receives after intents, policies or the node id have changed. Signals may coalesce.
 func (r *Registry) C() <-chan struct{} { return r.intents }
 
 // Intend publishes an intent, with a new stamp. A channel is created with its topic. It returns the zero stamp if there is
-// nothing to do: the name is not valid, or what is to be deleted is unknown.
+// nothing to do: the name is not valid, or a delete names an unknown topic or channel.
 func (r *Registry) Intend(i Intent) Stamp {
 	if !i.valid() {
 		return Stamp{}
@@ -124,7 +124,7 @@ func (r *Registry) intent(kind IntentKind, topic, channel string) (Intent, bool)
 	return Intent{}, false
 }
 
-// Known reports whether any node has a topic, or a channel of it, or intends to.
+// Known reports whether any node has a topic, or a channel of it, or an intent to create it.
 func (r *Registry) Known(topic, channel string) bool {
 	r.mu.Lock()
 	defer r.commit()
@@ -137,7 +137,7 @@ func (r *Registry) known(topic, channel string) bool {
 	return t != nil && (channel == "" || slices.Contains(t.channels, channel))
 }
 
-// Deleted returns the delete because of which a topic or channel is unknown, as long as that is remembered.
+// Deleted returns the delete that removed an unknown topic or channel, as long as that delete is remembered.
 func (r *Registry) Deleted(topic, channel string) (Intent, bool) {
 	r.mu.Lock()
 	defer r.commit()
@@ -191,9 +191,9 @@ func (r *Registry) DeletedLately(topic string) bool {
 	})
 }
 
-// A policy is an intent for all topics that match a pattern. Its text means nothing here; an empty one says that there is no
-// policy any more, which must be remembered as well. Each node repeats the latest policy of each pattern in its own document,
-// under the original stamp, so a policy outlives the node that took it.
+// A policy is an intent for all topics that match a pattern. Its text is opaque here. An empty text records that the policy was
+// removed. Each node repeats the latest policy of each pattern in its own document, under the original stamp, so a policy outlives the
+// node on which it was set.
 
 const (
 	maxPattern = 64

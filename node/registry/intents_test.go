@@ -23,7 +23,7 @@ func TestDeleteHidesWhatIsOlder(t *testing.T) {
 	if nodes := a.View().Nodes(); len(nodes[0].Topics) != 0 {
 		t.Errorf("a deleted topic is listed: %v", nodes[0].Topics)
 	}
-	a.RemoveTopic("t") // which is what the node does
+	a.RemoveTopic("t") // as the node does
 	a.SetTopic("t", with("d"))
 	pull(t, b, a)
 	for _, r := range []*Registry{a, b} {
@@ -94,7 +94,7 @@ func TestCreateWithoutProducer(t *testing.T) {
 	deleteTopic(b, "t")
 	pull(t, a, b)
 	expect(t, a, "t", "unknown")
-	if len(a.own.live()) != 1 { // what is left is the node itself
+	if len(a.own.live()) != 1 { // only the node's own entry remains
 		t.Errorf("left are %v", a.own.live())
 	}
 	createTopic(a, "t")

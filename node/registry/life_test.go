@@ -66,7 +66,7 @@ func TestDeadNodeIsHiddenAndItsChannelsStay(t *testing.T) {
 	})
 }
 
-// dying is a crowd in which somebody dies while it is asked who is alive, just after the answer.
+// dying is a crowd in which a member dies right after Alive has answered for it.
 type dying struct {
 	crowd
 	r    *Registry

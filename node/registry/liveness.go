@@ -76,7 +76,7 @@ func (r *Registry) forget(d *document) {
 	r.docs.drop(d)
 }
 
-// inheritIntents copies the intents of a document that is about to be dropped: they outlive the node that took them.
+// inheritIntents copies the intents of a document that is about to be dropped: they outlive the node that made them.
 func (r *Registry) inheritIntents(d *document) {
 	for k, e := range d.entries {
 		s, ok := parseKey(k)
@@ -90,7 +90,7 @@ func (r *Registry) inheritIntents(d *document) {
 	}
 }
 
-// ownDelete is a delete in the own document, and since when it may be forgotten if no node was away.
+// ownDelete is a delete in the own document. It may be forgotten appliedLife after since, if no node was away.
 type ownDelete struct {
 	key     string
 	version uint64
@@ -112,7 +112,7 @@ func (r *Registry) forgetDeletes(now instant) {
 				return // MembersChanged wakes Run when that changes
 			}
 			if due := max(d.since, r.lastAway) + appliedLife; now < due {
-				r.clock.schedule(due + appliedLife/60) // so that many go at once
+				r.clock.schedule(due + appliedLife/60) // a little late, so that many are removed at once
 				return
 			}
 			if r.index.covers(d.key, e) { // a node still has it

@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// RegisteredNsqd is a stock nsqd that is connected to this node and registers its topics here. Two connections are two of them.
+// RegisteredNsqd is a stock nsqd that is connected to this node and registers its topics here. Each connection counts as a separate nsqd.
 type RegisteredNsqd struct {
 	r        *Registry
 	id       string
@@ -38,7 +38,7 @@ func (n *RegisteredNsqd) seen() {
 	n.r.clock.schedule(n.lastPing + n.r.opts.InactiveProducerTimeout + 1)
 }
 
-// Ping is a sign of life. An nsqd that was hidden is shown again.
+// Ping records a sign of life. An nsqd that was hidden is shown again.
 func (n *RegisteredNsqd) Ping() {
 	n.r.mu.Lock()
 	defer n.r.commit()

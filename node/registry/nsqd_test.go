@@ -12,7 +12,7 @@ func guest(r *Registry, address string) *RegisteredNsqd {
 	return r.Identify(Producer{RemoteAddress: address + ":9999", BroadcastAddress: address, TCPPort: 1, HTTPPort: 2, Version: "x"})
 }
 
-// TestGuests plays what stock nsqds may do against what an nsqlookupd lists afterwards.
+// TestGuests checks what lookups list after various commands of stock nsqds.
 func TestGuests(t *testing.T) {
 	cases := map[string]struct {
 		play func(r *Registry, a, b *RegisteredNsqd)
@@ -158,7 +158,7 @@ func TestTombstoneEnds(t *testing.T) {
 		r.TombstoneProducer("t", "10.0.0.1:4151")
 		pull(t, far, r)
 		time.Sleep(30 * time.Second)
-		r.TombstoneProducer("t", "10.0.0.1:4151") // the time starts anew; the other node does not hear of it
+		r.TombstoneProducer("t", "10.0.0.1:4151") // restarts the lifetime; the other node does not receive this
 		expect(t, r, "t", " | ")
 		expect(t, far, "t", " | ")
 		time.Sleep(15*time.Second + time.Millisecond)

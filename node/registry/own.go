@@ -20,7 +20,7 @@ type Channel struct {
 	Paused bool
 }
 
-// SetNode publishes what this node is.
+// SetNode publishes this node's description.
 func (r *Registry) SetNode(n Node) {
 	r.mu.Lock()
 	defer r.commit()
@@ -28,7 +28,7 @@ func (r *Registry) SetNode(n Node) {
 	r.put("n", n.encode(), 0)
 }
 
-// SetDraining publishes whether producers should go elsewhere. SetNode comes first.
+// SetDraining publishes whether producers should go elsewhere. Call SetNode first.
 func (r *Registry) SetDraining(on bool) {
 	r.mu.Lock()
 	defer r.commit()
@@ -75,7 +75,7 @@ func (r *Registry) setTopic(name string, t Topic) {
 	r.removeTopicEntries(name, kindChannel, keep)
 }
 
-// register publishes a topic or channel. It keeps its stamp as long as it exists, for deletes depend on it.
+// register publishes a topic or channel. It keeps its stamp as long as it exists, because deletes depend on it.
 func (r *Registry) register(k string, paused bool) {
 	stamp, had := r.stamp(k)
 	if !had {
@@ -135,7 +135,7 @@ func (r *Registry) TombstoneProducer(topic, node string) {
 	}
 }
 
-// UntombstoneProducer ends what TombstoneProducer of this node did. A tombstone that another node made ends there.
+// UntombstoneProducer removes the tombstones that TombstoneProducer set on this node. Those of other nodes are not affected.
 func (r *Registry) UntombstoneProducer(topic, node string) {
 	r.mu.Lock()
 	defer r.commit()
@@ -174,7 +174,7 @@ func (r *Registry) Tombstoned(topic string) bool {
 	})
 }
 
-// NoteKind is the key of an entry for a few bytes that another part of the node publishes, and that mean nothing here.
+// NoteKind is the key of a note: a few opaque bytes that another package publishes in the node document.
 type NoteKind string
 
 const (
@@ -195,7 +195,7 @@ func (r *Registry) SetNote(kind NoteKind, note []byte) {
 	}
 }
 
-// Note is what a node published with SetNote.
+// Note holds the bytes that a node published with SetNote.
 type Note struct {
 	Owner string
 	Node  Node
@@ -214,5 +214,5 @@ func (r *Registry) Notes(kind NoteKind) (all []Note) {
 	return all
 }
 
-// NotesChanged receives after notes may have changed. Several changes may be one receive.
+// NotesChanged receives after notes may have changed. Signals may coalesce.
 func (r *Registry) NotesChanged() <-chan struct{} { return r.notes }

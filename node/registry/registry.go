@@ -1,4 +1,4 @@
-// Package registry holds what every node publishes about itself, and answers from it who has which topics and channels.
+// Package registry holds what every node publishes about itself, and answers lookups of topics and channels from it.
 //
 // Each node owns one document, a set of entries that only it changes: its addresses, its topics, those of the stock nsqds that
 // registered with it, and its intents (create, delete, pause), which all nodes apply. Documents are replicated as opaque
@@ -10,8 +10,9 @@
 //	catalog    the intents that a mesh with raft has agreed on
 //	store      the files that keep intents and creation stamps over a restart
 //
-// Registry.mu guards all of them. A View never changes and is read without a lock. Nothing outside the package is called
-// while the lock is held, except for questions to the Membership. Wall clocks of two nodes are never compared: what expires travels as the remaining time.
+// Registry.mu guards all of them. A View never changes and is read without a lock. Nothing outside the package is called while the
+// lock is held, except for the Membership. Wall clocks of two nodes are never compared: an entry that expires is sent with its
+// remaining time.
 package registry
 
 import (
@@ -40,8 +41,8 @@ type Options struct {
 	Log  *slog.Logger
 }
 
-// Membership is what the registry needs to know of the other nodes. Only Broadcast is called without the registry's lock, so the
-// other methods must not wait for anything that calls the registry.
+// Membership gives the registry access to the other nodes. Only Broadcast is called without the registry's lock, so the other methods
+// must not wait for anything that calls the registry.
 type Membership interface {
 	// Broadcast sends a chunk to every node, unreliably. It never blocks.
 	Broadcast(chunk []byte)
@@ -49,9 +50,9 @@ type Membership interface {
 	Alive(owner string) bool
 	// Forgotten reports whether a node is gone for good.
 	Forgotten(owner string) bool
-	// Missing returns the nodes that are neither, and since when.
+	// Missing returns the nodes that are neither alive nor forgotten, and since when.
 	Missing() map[string]time.Time
-	// Expect makes a node one of these if it is unknown so far.
+	// Expect records a node as missing if it is unknown so far.
 	Expect(owner string, since time.Time)
 }
 
@@ -66,7 +67,7 @@ type Registry struct {
 
 	mu            sync.Mutex // guards what follows
 	members       Membership
-	membersStale  bool // liveness is to be asked for again
+	membersStale  bool // liveness must be checked again
 	own           *document
 	docs          documents
 	index         *index
@@ -78,8 +79,8 @@ type Registry struct {
 	lastNsqd      uint64
 	policies      map[string]stamped // the latest of each pattern
 	deletes       []ownDelete        // of the own document, oldest first
-	away          bool               // a node was away when Run last looked
-	lastAway      instant            // when that was last so
+	away          bool               // a node was away at Run's last check
+	lastAway      instant            // when a node was last away
 	returned      bool               // other nodes have a copy of the own document
 	refuted       []instant
 	store         store
@@ -121,7 +122,7 @@ func New(o Options, members Membership) *Registry {
 // ID returns the owner id of this node.
 func (r *Registry) ID() string { return r.opts.ID }
 
-// View returns what all documents add up to at this moment.
+// View returns the current combined view of all documents.
 func (r *Registry) View() *View { return r.index.views.current.Load() }
 
 // Connect sets the membership when it is created after the registry.
@@ -132,8 +133,8 @@ func (r *Registry) Connect(members Membership) {
 	r.commit()
 }
 
-// Advertise publishes the own document that Options.Hold kept back: a node that was away first applies the intents of that
-// time, and until then the others keep what they knew of it.
+// Advertise publishes the own document that Options.Hold kept back. A node that was away first applies the intents that it missed.
+// Until then the others keep their old copy of its document.
 func (r *Registry) Advertise() {
 	r.mu.Lock()
 	r.docs.held = false
@@ -143,8 +144,8 @@ func (r *Registry) Advertise() {
 // commit ends a critical section: changes become visible here and are sent to the other nodes. It releases r.mu.
 func (r *Registry) commit() { r.finish(false) }
 
-// commitMerge is commit for changes by other nodes. Many of them may wait a little for more: a node that joins receives every
-// topic from every node, and rebuilding the view each time would cost the square of their number.
+// commitMerge is commit for changes by other nodes. A large rebuild may wait briefly for more changes: a node that joins receives
+// every topic from every node, and rebuilding the view each time would take quadratic time.
 func (r *Registry) commitMerge() { r.finish(true) }
 
 func (r *Registry) finish(mayWait bool) {
@@ -259,8 +260,8 @@ func (r *Registry) nextStamp() Stamp {
 
 func (r *Registry) observe(s Stamp) { r.counter = max(r.counter, s.Counter) }
 
-// Run does what is due until ctx is done: it ends tombstones and intents, hides silent nsqds, sends
-// coalesced changes and writes the store. It sleeps while nothing is due.
+// Run performs timed work until ctx is done: it expires tombstones and intents, hides silent nsqds, sends coalesced changes and writes
+// the store. It sleeps while nothing is due.
 func (r *Registry) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -282,10 +283,10 @@ func (r *Registry) Run(ctx context.Context) error {
 	}
 }
 
-// tick does what is due and returns when to call it next; 0 is when something wakes Run.
+// tick performs the work that is due and returns when to call it next; 0 means not before something wakes Run.
 func (r *Registry) tick() instant {
 	r.mu.Lock()
-	r.clock.wakeAt = 0 // before asking who is alive: a member that dies meanwhile schedules another tick
+	r.clock.wakeAt = 0 // before the liveness check, so that a death during it schedules another tick
 	r.mu.Unlock()
 	r.updateLiveness()
 	r.mu.Lock()
@@ -298,7 +299,7 @@ func (r *Registry) tick() instant {
 	if r.store.saveAt > now {
 		r.clock.schedule(r.store.saveAt)
 	}
-	r.commitMerge() // may schedule a broadcast, or the view that waits
+	r.commitMerge() // may schedule a broadcast or a postponed rebuild
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	select {
@@ -311,7 +312,7 @@ func (r *Registry) tick() instant {
 // instant is a time on this node's monotonic clock, counted from the start of the registry. 0 is never.
 type instant = time.Duration
 
-// clock tells the time since the registry was created, and wakes Run when something is due. Registry.mu guards wakeAt.
+// clock measures the time since the registry was created, and wakes Run when something is due. Registry.mu guards wakeAt.
 type clock struct {
 	started time.Time
 	wake    chan struct{}
@@ -320,7 +321,7 @@ type clock struct {
 
 func (c *clock) now() instant { return time.Since(c.started) + 1 }
 
-// schedule makes Run look at what is due no later than at.
+// schedule makes Run wake up no later than at.
 func (c *clock) schedule(at instant) {
 	if c.wakeAt == 0 || at < c.wakeAt {
 		c.wakeAt = at

@@ -93,7 +93,7 @@ func newTest(n int) *Registry {
 	return r
 }
 
-// pull brings to what from has, as gossip does.
+// pull copies the documents of from to to, as gossip does.
 func pull(t *testing.T, to, from *Registry) {
 	t.Helper()
 	for range 10 {

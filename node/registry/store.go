@@ -29,12 +29,12 @@ const (
 	saveSoon = 20 * time.Millisecond
 )
 
-// savedState is the state file: what must outlive a restart. Without the intents a delete would be forgotten with the node that
-// took it, and without the creation stamps a topic created again after its delete would be deleted again.
+// savedState is the content of the state file, which outlives a restart. Without the intents a delete would be forgotten when the node
+// that made it restarts. Without the creation stamps a topic created again after its delete would be deleted again.
 //
-// A log continues the file, so that a change costs the same however much there is. It begins with the line {"log":ID}; each
-// further line is a logged change. A log that the file does not name is left over, by a crash or by an older release, which
-// reads and replaces the state file alone: a stop leaves no log, so going back to one loses nothing.
+// Changes are appended to a log, so that their cost does not depend on the size of the state. The log begins with the line {"log":ID};
+// each further line is a loggedChange. A log whose ID is not in the state file is left over from a crash or from an older release,
+// which only reads and replaces the state file. A clean stop leaves no log, so a downgrade loses nothing.
 type savedState struct {
 	Format  int              `json:"format"`
 	Log     string           `json:"log,omitempty"`
@@ -43,8 +43,8 @@ type savedState struct {
 	Entries []savedEntry     `json:"intents"`
 }
 
-// savedEntry is an own entry. Nothing but a key means that there is no such entry any more. Earlier releases also wrote of nodes that
-// are away, which gossip remembers.
+// savedEntry is an entry of the own document. One with only a key records a removal. Earlier releases also saved the nodes that are
+// away; gossip now remembers those.
 type savedEntry struct {
 	Key       string `json:"key"`
 	Stamp     Stamp  `json:"stamp,omitzero"`
@@ -59,7 +59,7 @@ type loggedChange struct {
 	Entries []savedEntry `json:"entries,omitempty"`
 }
 
-// store remembers what is to be written, and where.
+// store holds the unsaved changes and the open log.
 type store struct {
 	dir     string
 	changed map[string]struct{} // keys
@@ -71,7 +71,7 @@ type store struct {
 	size   int        // of the state file
 }
 
-// Load reads what was kept over a restart. It is called before anything is published.
+// Load reads the saved state. Call it before anything is published.
 func (r *Registry) Load() error {
 	if r.opts.DataPath == "" {
 		return nil
@@ -108,7 +108,7 @@ func readState(dir string) (s savedState, err error) {
 		line, rest, whole := bytes.Cut(b, []byte("\n"))
 		var c loggedChange
 		if !whole || json.Unmarshal(line, &c) != nil || n == 0 && c.Log != s.Log {
-			return s, nil // the end, which a crash may have cut
+			return s, nil // a crash may have cut off the last line
 		}
 		s.Counter = max(s.Counter, c.Counter)
 		s.Entries = append(s.Entries, c.Entries...)
@@ -142,7 +142,7 @@ func (r *Registry) restore(s savedState) {
 	}
 }
 
-// saved returns what is to be written for a key.
+// saved returns the entry to write for a key.
 func (r *Registry) saved(k string) savedEntry {
 	now, s := r.clock.now(), savedEntry{Key: k}
 	e, ok := r.own.entries[k]
@@ -161,7 +161,7 @@ func (r *Registry) saved(k string) savedEntry {
 	return s
 }
 
-// state returns all that is to be written.
+// state returns the complete state to write.
 func (r *Registry) state() savedState {
 	s := savedState{Format: stateFormat, Counter: r.counter, Created: map[string]Stamp{}}
 	for k, stamp := range r.created {
@@ -211,14 +211,14 @@ func (r *Registry) saveWithin(d time.Duration) {
 // Persist returns when everything that changed before the call is on disk.
 func (r *Registry) Persist() error { return r.save(math.MaxInt64) }
 
-// save writes what has changed, if that is due by now.
+// save writes the changes if they are due by now.
 func (r *Registry) save(now instant) error {
 	r.store.saving.Lock()
 	defer r.store.saving.Unlock()
 	return r.persist(now)
 }
 
-// persist is save for who holds store.saving.
+// persist is save for a caller that holds store.saving.
 func (r *Registry) persist(now instant) error {
 	r.mu.Lock()
 	st := &r.store

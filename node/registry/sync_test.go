@@ -234,7 +234,7 @@ func life(rng *rand.Rand, n int) (*Registry, [][]byte) {
 	return r, append(sent, peers.heard()...)
 }
 
-// content is what a registry holds of all owners but itself.
+// content returns a registry's entries of all owners but itself.
 func content(r *Registry) map[string]string {
 	all := map[string]string{}
 	for owner, d := range r.docs.all {

@@ -185,7 +185,7 @@ func (t *TopicView) ChannelsJSON() []byte {
 	return t.list.get(func() []byte { return append(appendNames([]byte(`{"channels":`), t.channels), '}') })
 }
 
-// cachedJSON is made when it is first asked for. It takes less memory than a sync.OnceValue, and there are two for each topic.
+// cachedJSON holds JSON that is encoded on first use. It takes less memory than a sync.OnceValue, and each topic has two.
 type cachedJSON struct{ made atomic.Pointer[[]byte] }
 
 func (c *cachedJSON) get(encode func() []byte) []byte {
@@ -258,7 +258,7 @@ type revision struct {
 
 // show makes a new view the current one.
 func (vs *views) show(v *View, changed map[string]struct{}, nodes bool) {
-	vs.record(revision{v.revision, slices.Collect(maps.Keys(changed)), nodes}) // before anybody can see the view
+	vs.record(revision{v.revision, slices.Collect(maps.Keys(changed)), nodes}) // before the view becomes visible
 	close(vs.current.Swap(v).changed)
 }
 
@@ -269,7 +269,7 @@ func (vs *views) record(r revision) {
 	vs.size += 1 + len(r.topics)
 	for vs.size > maxRevised {
 		vs.size -= 1 + len(vs.last[0].topics)
-		vs.last[0] = revision{} // which lets go of its topics
+		vs.last[0] = revision{} // frees its topics
 		vs.last = vs.last[1:]
 	}
 }
@@ -282,7 +282,7 @@ type Changes struct {
 	All    bool     // the revision is too old to tell: everything may have changed
 }
 
-// Since returns what changed after a revision, at once. View.Changed tells when there is more.
+// Since returns what changed after a revision, at once. View.Changed signals further changes.
 func (r *Registry) Since(number uint64) Changes {
 	c := Changes{View: r.View()}
 	vs := &r.index.views

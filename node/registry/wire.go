@@ -39,7 +39,7 @@ type record struct {
 	kind       byte
 	owner      string
 	generation uint64
-	from, to   uint64 // from of a delta only; to of a dead node is for how long
+	from, to   uint64 // only a delta has from; in recordDead, to is the milliseconds since the death
 	after      string
 	last       bool
 	entries    []keyedEntry
