@@ -28,18 +28,18 @@ type request struct {
 	Replicas int    `json:"replicas,omitempty"`
 }
 
-// What a request asks for.
+// The kinds of requests.
 const (
-	doInvite = "invite" // a member of the group on that node
-	doAsk    = "ask"    // how far its member is
-	doDrop   = "drop"   // to remove the copy: the journal has ended
+	doInvite = "invite" // create a member of the group
+	doAsk    = "ask"    // report the member's progress
+	doDrop   = "drop"   // remove the copy, because the journal has ended
 )
 
 // answer describes the member of the node that was asked.
 type answer struct {
 	Server  string   `json:"server,omitempty"` // empty: it has none
 	Leads   bool     `json:"leads,omitempty"`
-	Last    uint64   `json:"last,omitempty"`    // entry
+	Last    uint64   `json:"last,omitempty"`    // index of its last entry
 	Members []string `json:"members,omitempty"` // of its group, if it leads
 	Ended   bool     `json:"ended,omitempty"`
 }
@@ -76,7 +76,7 @@ func (r *Replicas) askAll(ctx context.Context, patience time.Duration, nodes []s
 	return all
 }
 
-var errNotNow = errors.New("this node takes no copy now")
+var errNotNow = errors.New("this node cannot accept a copy now")
 
 // Answer answers a call of another node.
 func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, error) {
@@ -127,7 +127,7 @@ func (g *group) answer() (a answer) {
 	return a
 }
 
-// accept takes an invitation.
+// accept creates this node's member of a group after an invitation.
 func (r *Replicas) accept(q request) error {
 	r.joining.Lock()
 	defer r.joining.Unlock()
@@ -152,9 +152,9 @@ func validID(id string) bool {
 	return len(id) == idLength && !slices.ContainsFunc([]byte(id), func(b byte) bool { return (b < '0' || b > '9') && (b < 'a' || b > 'f') })
 }
 
-// drop ends the journal on this node, which another one has found to be empty and unused.
+// drop ends the journal on this node, after another node has found it empty and unused.
 func (g *group) drop() {
-	if err := g.keep(func(s *seat) { s.Ended = time.Now().Unix() }); err != nil {
+	if err := g.saveSeat(func(s *seat) { s.Ended = time.Now().Unix() }); err != nil {
 		g.log.Error("failed to drop a journal", "err", err)
 		return
 	}
@@ -174,7 +174,7 @@ func (g *group) dropAt(members []raftstore.ReplicaStatus) {
 	g.r.askAll(context.Background(), askPatience, nodes, request{Do: doDrop, ID: g.id})
 }
 
-// isRemoved reports whether the group goes on without this member, or has ended.
+// isRemoved reports whether this member was removed from the group, or the group has ended.
 func (g *group) isRemoved(ctx context.Context) bool {
 	var nodes []string
 	for _, n := range g.o.Nodes() {

@@ -48,7 +48,7 @@ type group struct {
 	state state
 }
 
-// state is what this node has of a group.
+// state holds this node's part of a group.
 type state struct {
 	seat
 	member Member // nil while it is closed
@@ -60,9 +60,9 @@ type state struct {
 
 const retryOpen = 5 * time.Second
 
-// Why this node gives its copy up.
+// Reasons for this node to remove its copy.
 var (
-	errRemoved = errors.New("this member is no longer one of the group")
+	errRemoved = errors.New("this member was removed from the group")
 	errUnused  = errors.New("the journal is empty, and nobody publishes to it any more")
 )
 
@@ -91,8 +91,8 @@ func (g *group) set(change func(*state)) {
 	signal(g.r.wake) // the note may be another one
 }
 
-// keep changes the seat, on disk first.
-func (g *group) keep(change func(*seat)) error {
+// saveSeat changes the seat, first on disk and then in memory.
+func (g *group) saveSeat(change func(*seat)) error {
 	s := g.seat()
 	change(&s)
 	if err := s.write(g.r.dir(g.id)); err != nil {
@@ -102,8 +102,8 @@ func (g *group) keep(change func(*seat)) error {
 	return nil
 }
 
-// run is a member until ctx is done or the group has no use for it any more. Damaged files are given up; other errors, as of a
-// full disk, may pass.
+// run serves the group until ctx is done or this member is no longer needed. It gives up a copy with damaged files, and retries after
+// other errors, such as a full disk.
 func (g *group) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		opened := time.Now()
@@ -113,7 +113,7 @@ func (g *group) run(ctx context.Context) {
 			return
 		}
 		if err == nil {
-			if time.Since(opened) < tick { // somebody else was elected at once, or this member has no majority
+			if time.Since(opened) < tick { // another member was elected at once, or this one has no majority
 				sleep(ctx, tick/10)
 			}
 			continue
@@ -121,8 +121,8 @@ func (g *group) run(ctx context.Context) {
 		g.log.Error("failed to open the copy of a replicated journal", "err", err)
 		g.set(func(now *state) { now.fault = err.Error() })
 		if errors.Is(err, raftstore.ErrDamaged) {
-			g.log.Warn("this node gives its copy of a replicated journal up and gets another one from the other nodes")
-			if err := g.keep(func(s *seat) { s.Damaged = true }); err != nil {
+			g.log.Warn("discarding the damaged copy of a replicated journal, other nodes will send a new one")
+			if err := g.saveSeat(func(s *seat) { s.Damaged = true }); err != nil {
 				g.log.Error("failed to give up a copy", "err", err)
 			}
 		}
@@ -130,8 +130,8 @@ func (g *group) run(ctx context.Context) {
 	}
 }
 
-// serve opens the member, follows whoever leads, and leads when elected. It returns when the leadership is lost, because the
-// journal is then to be read again as the group has it.
+// serve opens the member, follows the leader, and leads when elected. It returns when it loses the leadership, because the journal
+// must then be read again from the group's committed state.
 func (g *group) serve(ctx context.Context) error {
 	s := g.seat()
 	if s.Damaged {
@@ -159,11 +159,11 @@ func begin(s seat, m Member) error {
 		return fmt.Errorf("%w: its files are gone", raftstore.ErrDamaged)
 	case s.own():
 		if err := m.Found(); errors.Is(err, raftstore.ErrDamaged) {
-			return errRemoved // it has never had anything, and another journal takes its place
+			return errRemoved // it never held anything, and a new journal replaces it
 		} else if err != nil {
 			return err
 		}
-		m.Elect() // there is nobody to wait for
+		m.Elect() // the only member need not wait for a timeout
 	}
 	return nil
 }
@@ -189,18 +189,18 @@ func (g *group) takePart(ctx context.Context, member Member, replica Replica) er
 		return err
 	}
 	members := member.Status().Members
-	if err := g.keep(func(s *seat) { s.Ended = time.Now().Unix() }); err != nil {
+	if err := g.saveSeat(func(s *seat) { s.Ended = time.Now().Unix() }); err != nil {
 		return err
 	}
 	g.dropAt(members)
 	return errUnused
 }
 
-// follow returns when this member is to lead, or ctx is done.
+// follow returns when this member leads and the group is safe, or ctx is done.
 func (g *group) follow(ctx context.Context, member Member) error {
 	for !member.Leads() || !g.safe(member) {
 		if !g.seat().Joined && member.HasState() {
-			if err := g.keep(func(s *seat) { s.Joined = true }); err != nil {
+			if err := g.saveSeat(func(s *seat) { s.Joined = true }); err != nil {
 				return err
 			}
 		}
@@ -216,7 +216,7 @@ func (g *group) follow(ctx context.Context, member Member) error {
 	return nil
 }
 
-// lead delivers the messages of the journal until another member leads it, or nobody needs it any more.
+// lead delivers the messages of the journal until another member leads it, or ctx is done.
 func (g *group) lead(ctx context.Context, member Member, replica Replica) error {
 	s, term := g.seat(), member.Status().Term
 	j, err := replica.Lead(ctx)
@@ -233,7 +233,7 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 	g.set(func(now *state) { now.added = true })
 	defer func() {
 		g.set(func(now *state) { now.added = false })
-		g.o.Broker.RemoveJournal(g.id) // so nothing is published there any more
+		g.o.Broker.RemoveJournal(g.id) // so that nothing more is published to it
 	}()
 	for lost := false; !lost && member.Leads() && member.Status().Term == term; { // another node may have led meanwhile
 		select {
@@ -248,15 +248,15 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 	return nil
 }
 
-// files is the directory of this member.
+// files returns the directory of this member.
 func (g *group) files() string {
 	s := g.seat()
 	return filepath.Join(g.r.dir(g.id), ServerName(s.Server))
 }
 
-// safe reports whether the group may take messages: an entry that it has committed is on the disks of a majority, and the death
-// of a member does not stop it. A group that is being founded is smaller than its policy asks for, and waits for the nodes that are
-// there. Nobody publishes to one without its owner.
+// safe reports whether the group may accept messages: a committed entry is on the disks of a majority, and the death of a member does
+// not stop the group. A new group is smaller than its policy asks for, and first waits for the live nodes to join. A group without its
+// owner gets no publishes, so it is always safe.
 func (g *group) safe(m Member) bool {
 	voters, live, owned, s := 0, 0, false, g.seat()
 	for _, one := range m.Status().Members {
@@ -310,8 +310,8 @@ func (g *group) leave() {
 	signal(g.r.wake)
 }
 
-// awaitRemoval waits until the others have removed a damaged member, and then removes its files. Until then they are kept, for
-// it may be that no others are left.
+// awaitRemoval waits until the others have removed a damaged member, and then removes its files. Until then they are kept, because
+// they may be the last copy.
 func (g *group) awaitRemoval(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if g.isRemoved(ctx) {

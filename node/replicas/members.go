@@ -13,29 +13,29 @@ import (
 )
 
 const (
-	gathering  = time.Second           // that a new journal waits for nodes that start with this one, and may be in other zones
-	settled    = 5 * time.Second       // how long something must be so before it counts: news takes a moment to get everywhere
-	leaving    = 15 * time.Second      // a node that drains for longer does not just restart
-	catchUp    = 50 * time.Millisecond // between looks at a new member
+	gathering  = time.Second           // a new journal waits this long for nodes that start with this one and may be in other zones
+	settled    = 5 * time.Second       // how long a condition must hold before it counts, because gossip takes a moment
+	leaving    = 15 * time.Second      // a node that drains for longer is not just restarting
+	catchUp    = 50 * time.Millisecond // between checks of a new member
 	spareGrace = time.Minute           // a spare that is dead for longer is replaced by another one
-	pauseTime  = 2 * time.Second       // for consumers to answer what they have, before a planned change of leader
-	mostPause  = 10 * time.Minute      // between two attempts at that
+	pauseTime  = 2 * time.Second       // for consumers to answer messages in flight before a leadership transfer
+	mostPause  = 10 * time.Minute      // longest wait between two attempts at a transfer
 )
 
-// tender does what a group needs besides messages. One goroutine uses it.
+// tender manages a group's membership and leadership. One goroutine uses it.
 type tender struct {
 	g        *group
-	end      context.CancelCauseFunc // gives this node's copy up
+	end      context.CancelCauseFunc // removes this node's copy
 	member   Member
 	replica  Replica
 	takeover takeover
 	since    raftstore.Times
-	nextTry  time.Time     // to give the leadership back
+	nextTry  time.Time     // to transfer the leadership back to the owner
 	pause    time.Duration // before the try after that
 	warned   bool          // that there is no majority
 }
 
-// tend looks after the group until ctx is done.
+// tend runs a tender for the group until ctx is done.
 func (g *group) tend(ctx context.Context, end context.CancelCauseFunc, m Member, r Replica) {
 	t := &tender{g: g, end: end, member: m, replica: r, takeover: takeover{g: g}, since: raftstore.Times{}}
 	timer := time.NewTimer(tick)
@@ -57,12 +57,12 @@ func (g *group) tend(ctx context.Context, end context.CancelCauseFunc, m Member,
 		case <-ctx.Done():
 		case <-g.duty:
 		case <-timer.C:
-			signal(g.wake) // raft does not tell who votes, for example
+			signal(g.wake) // raft does not signal every change, such as that of the voters
 		}
 	}
 }
 
-// follow notices that the group goes on without this member.
+// follow detects that this member was removed from the group, and warns once if there is no majority.
 func (t *tender) follow(ctx context.Context) {
 	st, server := t.member.Status(), t.g.seat().Server
 	outside := !slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == server })
@@ -80,15 +80,16 @@ func (t *tender) follow(ctx context.Context) {
 	}
 }
 
-// lead does the leader's share: one thing at a time. It reports whether there may soon be more to do.
+// lead performs one of the leader's tasks: a leadership transfer or a change of members. It reports whether there may soon be more to
+// do.
 func (t *tender) lead(ctx context.Context) (more bool) {
 	st, nodes := t.member.Status(), t.g.r.nodes()
 	if to, now := t.successor(st, nodes); to != "" {
-		t.handOver(ctx, to, now)
+		t.transferLeadership(ctx, to, now)
 		return false
 	}
 	s := t.g.seat()
-	r := raftstore.Roster{Seats: t.seats(st, nodes), Voters: s.Replicas, Least: s.Replicas/2 + 1} // nothing may ever be on one disk alone
+	r := raftstore.Roster{Seats: t.seats(st, nodes), Voters: s.Replicas, Least: s.Replicas/2 + 1} // no entry may ever be on only one disk
 	what, server := r.Decide()
 	more = slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return !m.Voter })
 	var err error
@@ -181,10 +182,10 @@ func (t *tender) invite(ctx context.Context, st raftstore.MemberStatus, nodes ma
 }
 
 // successor returns the member that should lead instead of this one: the owner, when it has been back for a while, or any if this
-// node is about to stop. Now says that consumers are not waited for in vain.
+// node is about to stop. now reports that the transfer must happen even if consumers do not answer in time.
 func (t *tender) successor(st raftstore.MemberStatus, nodes map[string]Node) (server string, now bool) {
 	s := t.g.seat()
-	if to := t.g.heir(st, nodes); to != "" {
+	if to := t.g.drainSuccessor(st, nodes); to != "" {
 		return to, true
 	}
 	i := slices.IndexFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == s.Owner })
@@ -201,8 +202,8 @@ func mayLead(m raftstore.ReplicaStatus, nodes map[string]Node) bool {
 	return m.Voter && n.Alive && !n.Draining && m.InStep
 }
 
-// heir returns the member to lead instead of this one if this node stops or drains: the owner or the one that is least behind.
-func (g *group) heir(st raftstore.MemberStatus, nodes map[string]Node) string {
+// drainSuccessor returns the member that should lead if this node stops or drains: the owner, or else the one least behind.
+func (g *group) drainSuccessor(st raftstore.MemberStatus, nodes map[string]Node) string {
 	if !g.r.yielding.Load() && !nodes[g.o.Node].Draining {
 		return ""
 	}
@@ -219,12 +220,12 @@ func (g *group) heir(st raftstore.MemberStatus, nodes map[string]Node) string {
 // canYield reports whether this member leads and another one could.
 func (g *group) canYield() bool {
 	m := g.now().member
-	return m != nil && m.Leads() && g.heir(m.Status(), g.r.nodes()) != ""
+	return m != nil && m.Leads() && g.drainSuccessor(m.Status(), g.r.nodes()) != ""
 }
 
-// handOver gives the leadership away when consumers have answered what they have of the journal, so that nothing is delivered
-// twice. If they take too long, it does so only if it must.
-func (t *tender) handOver(ctx context.Context, to string, must bool) {
+// transferLeadership transfers the leadership once consumers have answered the journal's messages in flight, so that nothing is
+// delivered twice. If they take too long, it transfers only if must is set.
+func (t *tender) transferLeadership(ctx context.Context, to string, must bool) {
 	g := t.g
 	added := g.now().added
 	name := g.r.nodes()[NodeOf(to)].Name
@@ -236,7 +237,7 @@ func (t *tender) handOver(ctx context.Context, to string, must bool) {
 			g.o.Broker.ResumeJournal(g.id)
 			t.pause = min(max(2*t.pause, 2*settled), mostPause)
 			t.nextTry = time.Now().Add(t.pause)
-			g.log.Info("consumers are busy, this node leads a journal of another one for a while longer", "owner", name, "again", t.pause)
+			g.log.Info("postponed returning a journal to its owner, consumers are busy", "owner", name, "again", t.pause)
 			return
 		}
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// reality are raft groups and journals as they are, on a simulated network.
+// reality holds real raft groups and journals, on a simulated network.
 type reality struct {
 	net *simnet.Network
 

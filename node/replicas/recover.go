@@ -29,8 +29,8 @@ func Copies(dataPath string) (ids []string, err error) {
 	return ids, err
 }
 
-// Recover makes a stopped node's copy of a journal another journal, which has no other copies and no owner: the node delivers it until
-// it is empty. Members of the old one that return after all are a group of their own, and deliver what they have.
+// Recover turns a stopped node's copy of a journal into a new journal with no other copies and no owner. The node delivers it until it
+// is empty. Members of the old journal that do return remain a separate group and deliver their own copies.
 func Recover(dataPath, id string) error {
 	if all, err := Copies(dataPath); err != nil || !slices.Contains(all, id) {
 		return errors.Join(fmt.Errorf("%w: %s", ErrNoCopy, id), err)

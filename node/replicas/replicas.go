@@ -1,20 +1,20 @@
-// Package replicas keeps copies of journals on several nodes: it decides which nodes have one, and who leads.
+// Package replicas keeps copies of journals on several nodes: it decides which nodes have one, and which one leads.
 //
 // A node with a policy of replicas=3 has a journal of its own, a raft group that it founds and to which it invites two other
-// nodes. Whoever leads the group delivers the messages to its consumers. That is the owner while it is up; when it dies, one of
+// nodes. The leader of the group delivers the messages to its consumers. That is the owner while it is up; when it dies, one of
 // the other members takes over within milliseconds, and gives the journal back when the owner has returned. A member that is
 // gone for good is replaced. A journal without an owner is served until it is empty.
 //
 // A member is named NODE/RANDOM, its server, and is lost or kept as a whole: a node that lost one joins as another server. The
-// owner is the server that founded the group, so a group whose owner was removed belongs to nobody for good.
+// owner is the server that founded the group, so a group whose owner was removed never has an owner again.
 //
-//	replicas.go   the groups that should be on this node, and those that are
-//	group.go      one group: follow, lead, close, and again
-//	takeover.go   who replaces a leader that is dead
-//	members.go    what the leader does for the group: invite, remove, give the leadership to whom it belongs
-//	calls.go      what nodes ask each other
+//	replicas.go   creates, loads and announces the groups of this node
+//	group.go      the life cycle of one group: follow, lead, close, reopen
+//	takeover.go   the election after a leader has died
+//	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
+//	calls.go      requests between nodes
 //
-// Every loop compares what is with what should be, after each signal and once a second. Replicas.mu and group.mu are never held
+// Every loop compares the actual with the intended state, after each signal and once a second. Replicas.mu and group.mu are never held
 // while something waits.
 package replicas
 
@@ -44,10 +44,10 @@ import (
 type Node struct {
 	ID, Name string
 	Zone     string
-	Instance uint64 // another one after each start
+	Instance uint64 // changes with each start
 	Alive    bool
 	Draining bool   // or stopping
-	Note     string // what it announced
+	Note     string // the note that it announced
 }
 
 // Broker delivers the messages of journals that this node leads.
@@ -75,8 +75,8 @@ type Options struct {
 	// Wanted returns the numbers of replicas that policies ask for.
 	Wanted func() []int
 
-	// Open opens this node's member of a group, in a directory that is its alone, and the journal on it. Changed is to be called
-	// when the member's role, leader or group may have changed.
+	// Open opens this node's member of a group, in a directory of its own, and the journal on it. It must arrange for changed to be
+	// called when the member's role, leader or group may have changed.
 	Open func(server, dir string, changed func()) (Member, Replica, error)
 
 	Broker Broker
@@ -88,7 +88,7 @@ type Options struct {
 type Replicas struct {
 	o        Options
 	wake     chan struct{}
-	yielding atomic.Bool // this node stops, so others are to lead
+	yielding atomic.Bool // this node is stopping, so others should lead
 
 	joining sync.Mutex // held while a group begins; above mu
 
@@ -110,7 +110,7 @@ func New(o Options) *Replicas {
 	return &Replicas{o: o, wake: make(chan struct{}, 1), groups: map[string]*group{}}
 }
 
-// Look compares what is with what should be, soon: members, notes or policies may have changed. It never blocks.
+// Look schedules a check of all groups, because members, notes or policies may have changed. It never blocks.
 func (r *Replicas) Look() {
 	signal(r.wake)
 	for _, g := range r.all() {
@@ -212,7 +212,7 @@ func (r *Replicas) join(s seat) error {
 	return nil
 }
 
-// folder is where the copies are below the data directory.
+// folder is the directory of the copies, relative to the data directory.
 var folder = filepath.Join("journal", "replicas")
 
 func (r *Replicas) dir(id string) string { return filepath.Join(r.o.DataPath, folder, id) }
@@ -257,8 +257,8 @@ func (r *Replicas) nodes() map[string]Node {
 	return all
 }
 
-// Yield gives the leadership of all journals to other nodes, because this one stops. It returns when nobody else is there to
-// take what remains, or ctx ends.
+// Yield transfers the leadership of all journals to other nodes, because this one is stopping. It returns when no further transfer is
+// possible, or ctx is done.
 func (r *Replicas) Yield(ctx context.Context) {
 	r.yielding.Store(true)
 	r.Look()
@@ -351,7 +351,7 @@ type seat struct {
 	Replicas int    `json:"replicas"`
 	Server   string `json:"server"`            // of this node
 	Since    int64  `json:"since"`             // in Unix seconds
-	Joined   bool   `json:"joined,omitempty"`  // the member has a log, which must not begin again
+	Joined   bool   `json:"joined,omitempty"`  // the member has a log, and must never start with an empty one
 	Damaged  bool   `json:"damaged,omitempty"` // waits to be removed from the group
 	Ended    int64  `json:"ended,omitempty"`   // when the journal was dropped everywhere, or this member was removed
 }

@@ -158,7 +158,7 @@ func TestAProcessThatRestartsQuicklyIsReplaced(t *testing.T) {
 	})
 }
 
-// TestLateNewsOfALeaderDeposesNobody has nodes hear that another process of the leader's node runs, when that is the one that leads.
+// TestLateNewsOfALeaderDeposesNobody lets nodes learn late of a new process on the leader's node, when that process already leads.
 func TestLateNewsOfALeaderDeposesNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3, "a", "b", "c")

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Journal describes this node's copy of a replicated journal, and the group if it knows that.
+// Journal describes this node's copy of a replicated journal and, if known, its group.
 type Journal struct {
 	ID       string
 	Owner    string // node; empty if it is gone for good
@@ -64,7 +64,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 		return NodeOf(server)
 	}
 	j := Journal{ID: s.ID, Owner: nodes[NodeOf(s.Owner)].Name, Replicas: s.Replicas, Role: RoleClosed, Members: []Copy{}, Warnings: []string{}}
-	young := time.Since(time.Unix(s.Since, 0)) < settled // it is just being made
+	young := time.Since(time.Unix(s.Since, 0)) < settled // it is still being created
 	warn := func(format string, args ...any) {
 		if !young {
 			j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))

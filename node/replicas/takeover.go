@@ -10,8 +10,8 @@ import (
 
 const (
 	electionTime = 500 * time.Millisecond // how long a member waits for the one before it to be elected
-	comparison   = 50 * time.Millisecond  // how long members take to say how far they are
-	suspectAgain = time.Minute            // elections because the same process is thought to be dead, although it may not be
+	comparison   = 50 * time.Millisecond  // for other members to report their progress
+	suspectAgain = time.Minute            // between elections over the same process, which may be wrongly thought dead
 )
 
 // takeover replaces a leader whose process is dead. Raft would do that too, but only after seconds of silence, while a refused
@@ -45,7 +45,7 @@ func (t *takeover) check(ctx context.Context, m Member) time.Duration {
 	if t.deadAt.IsZero() {
 		t.deadAt = time.Now()
 		if t.place = t.places(ctx, st, nodes); t.place < 0 {
-			t.leader = "" // somebody leads already
+			t.leader = "" // there is a leader already
 			return 0
 		}
 	}
@@ -62,7 +62,7 @@ func (t *takeover) check(ctx context.Context, m Member) time.Duration {
 }
 
 // places returns how many live members come before this one: those with more of the log, and among equals the earlier ones of
-// the group. It is -1 if one of them leads, which may be the last leader: news of its earlier process can come late.
+// the group. It is -1 if one of them leads, which may be the last leader: the death of its earlier process can be reported late.
 func (t *takeover) places(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) int {
 	var others []string
 	self := slices.IndexFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == t.g.seat().Server })
@@ -84,7 +84,7 @@ func (t *takeover) places(ctx context.Context, st raftstore.MemberStatus, nodes 
 		case a.Leads:
 			return -1
 		case node == NodeOf(t.leader): // it has just started
-		case a.Last > st.Last || (a.Last == st.Last || !answered) && order[node] < self: // two elections at once fail both
+		case a.Last > st.Last || (a.Last == st.Last || !answered) && order[node] < self: // two simultaneous elections would both fail
 			place++
 		}
 	}
