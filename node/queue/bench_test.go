@@ -134,7 +134,7 @@ func BenchmarkChannelInFlight(t *testing.B) {
 	b.perMessage(t)
 }
 
-// TestChannelAllocatesNothing holds the hot path to no allocation per batch, let alone message.
+// TestChannelAllocatesNothing checks that the hot path does not allocate, per batch or per message.
 func TestChannelAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector makes pools drop what they hold")

@@ -22,14 +22,14 @@ type Broker struct {
 	ids      *message.IDSource
 	health   spool.Health
 	metadata *metadata
-	letters  letters // where dead letters come from
+	letters  letters // the origins of dead letters
 	watchers watchers
 	lock     *os.File // of the data directory
 
 	mu        sync.RWMutex // guards what follows; never held while waiting for the disk, because every publish needs it
 	topics    map[string]*Topic
 	busy      map[string]bool // names whose files are being opened or removed
-	free      *sync.Cond      // a name is not busy any more
+	free      *sync.Cond      // signalled when a name is no longer busy
 	closed    bool
 	refusal   error // see Refuse
 	suspended bool
@@ -138,8 +138,7 @@ func (b *Broker) changed(topic string, durable bool) {
 // SetNodeID changes the node id in new message ids: 0 to 1023. Ids still rise.
 func (b *Broker) SetNodeID(id int64) { b.ids.SetNode(id) }
 
-// Health is nil, or the disk error of the last failed write that no successful one followed, or why durable topics refuse
-// messages.
+// Health returns the error of the last disk write if that failed, else why durable topics refuse messages, else nil.
 func (b *Broker) Health() error {
 	if err := b.health.Err(); err != nil {
 		return err
@@ -169,7 +168,7 @@ func (b *Broker) Topic(name string) (*Topic, error) {
 	return t, nil
 }
 
-// findOrAdd adds no topic if there are most of them, unless that is 0.
+// findOrAdd returns a topic, and adds it if it is missing. most limits the number of topics; 0 is no limit.
 func (b *Broker) findOrAdd(name string, most int) (t *Topic, added bool, err error) {
 	if t := b.FindTopic(name); t != nil {
 		return t, false, nil
@@ -218,7 +217,7 @@ func (b *Broker) addTopic(name string) (*Topic, error) {
 	return t, nil
 }
 
-// release ends the time in which a name is busy. b.mu is held.
+// release marks a name as no longer busy. b.mu is held.
 func (b *Broker) release(name string) {
 	delete(b.busy, name)
 	b.free.Broadcast()
@@ -249,7 +248,7 @@ func (b *Broker) DeleteTopic(name string) error {
 	return b.removeTopic(t)
 }
 
-// DeleteIdle removes a topic if it is idle and has got no message since its number of messages was that of Topic.Idle.
+// DeleteIdle removes a topic if it is idle and its message count is still the one that Topic.Idle returned.
 func (b *Broker) DeleteIdle(t *Topic, messages uint64) (bool, error) {
 	if !t.stopIf(func() bool { return t.messages.Load() == messages && t.isIdle() }) {
 		return false, nil
@@ -293,7 +292,7 @@ func (b *Broker) removeTopic(t *Topic) error {
 }
 
 // Close stops every topic and writes the messages that are in memory, in flight or deferred to disk. Load may follow in
-// another Broker. A broker that was not loaded writes nothing: it does not know what it would overwrite.
+// another Broker. A broker that was not loaded writes nothing, so that it cannot overwrite unread files.
 func (b *Broker) Close() error {
 	b.mu.Lock()
 	first := !b.closed
@@ -303,7 +302,7 @@ func (b *Broker) Close() error {
 	if !first || b.lock == nil {
 		return nil
 	}
-	// Nothing is created or deleted any more when nsqd.dat is written. All are told first, because one may wait for a slow disk.
+	// Nothing may be created or deleted once nsqd.dat is written. All topics are marked first, because one may wait for a slow disk.
 	for _, t := range topics {
 		t.set(func(r *route) { r.exiting = true })
 	}
@@ -314,7 +313,7 @@ func (b *Broker) Close() error {
 	failed = errors.Join(failed, inParallel(len(topics), func(i int) error {
 		t := topics[i]
 		end := t.close
-		if names.Ephemeral(t.name) { // which ends with the process, with the files of its ordinary channels
+		if names.Ephemeral(t.name) { // it ends with the process, and so do the files of its ordinary channels
 			end = t.remove
 		}
 		if err := end(); err != nil {

@@ -38,7 +38,7 @@ func (d *deferred) remove(batch []message.Message) {
 		gone[batch[i].ID] = true
 	}
 	for i := len(d.heap) - 1; i >= 0 && len(gone) > 0; i-- { // most are at the end
-		for i < len(d.heap) && gone[d.heap[i].ID] { // the one that takes the place may be another
+		for i < len(d.heap) && gone[d.heap[i].ID] { // Remove moves another element to i, which may also be gone
 			delete(gone, d.heap[i].ID)
 			heap.Remove(&d.heap, i)
 		}

@@ -9,9 +9,9 @@
 //	inlet, err := channel.Attach(source)
 //
 // When consumers are ready and the channel itself has no message for them, it calls source.Want(n). The source fetches up to n
-// messages and calls inlet.Deliver(batch), which returns how many it took; the source keeps the others. What consumers do with
-// the messages comes back in batches, by source.Answer. The channel does not store, count or expire these messages, and returns
-// those that lose their consumer. Nothing of this costs a channel without a source more than a comparison with nil.
+// messages and calls inlet.Deliver(batch), which returns how many it took; the source keeps the others. The consumers' answers come
+// back in batches, by source.Answer. The channel does not store, count or expire these messages, and returns those that lose their
+// consumer. Nothing of this costs a channel without a source more than a comparison with nil.
 //
 // # Locks
 //
@@ -21,7 +21,7 @@
 //	Topic.publishing > Topic.mu
 //	Topic.publishing > topicQueue.copying > Channel.mu
 //
-// Publishers hold publishing (for reading) and copying while they wait for the disk. They are held up by a slow disk, and so
-// are deletes, drains and stops, which wait for them. No other lock is held while waiting for disk or network, so everybody
-// else goes on: consumers that take from memory, new channels and consumers, pauses, counters, and other topics.
+// Publishers hold publishing (for reading) and copying while they wait for the disk. They are held up by a slow disk, and so are
+// deletes, drains and stops, which wait for them. No other lock is held while waiting for disk or network, so everything else
+// continues: consumers that take from memory, new channels and consumers, pauses, counters, and other topics.
 package queue

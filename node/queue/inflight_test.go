@@ -56,7 +56,8 @@ func TestInFlightFindsMessagesByID(t *testing.T) {
 	}
 }
 
-// BenchmarkInFlight is what one message costs, with 2500 in flight: in, found, out. The map is what an index of its own would add.
+// BenchmarkInFlight measures adding, finding and removing one message, with 2500 in flight. The map shows the cost of a separate
+// index.
 func BenchmarkInFlight(b *testing.B) {
 	b.Run("inFlight", func(b *testing.B) {
 		var flights inFlight

@@ -24,8 +24,8 @@ type Peeked struct {
 	Left     time.Duration // until it times out or is due
 }
 
-// Peek returns copies of up to n messages of a channel, those first that come first. It also returns how many there are, and
-// how many waiting ones are on disk and not among them. The channel is locked for a time that grows with n alone.
+// Peek returns copies of the first n messages of a channel in a state. It also returns how many there are in all, and how many waiting
+// ones are on disk and not among the copies. The time for which it locks the channel depends only on n.
 func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64) {
 	some, total, onDisk = c.peekMemory(state, n)
 	if onDisk > 0 && len(some) < n {
@@ -44,7 +44,7 @@ func (s *store) peekMore(some []Peeked, n int, onDisk int64) ([]Peeked, int64) {
 	}
 	more, _, err := s.Queue.Peek(n-len(some), peekBytes)
 	if err != nil {
-		return some, onDisk // which the next read logs
+		return some, onDisk // the next read logs the error
 	}
 	return append(some, peeked(more)...), max(onDisk-int64(len(more)), 0)
 }
@@ -91,7 +91,7 @@ func (c *Channel) peekInFlight(n int, now int64) []Peeked {
 	return some[:min(n, len(some))]
 }
 
-// holders yields all that messages may be in flight to. c.mu is held.
+// holders yields every subscription that may have messages in flight. c.mu is held.
 func (c *Channel) holders(yield func(*Subscription) bool) {
 	for _, all := range [][]*Subscription{c.consumers, c.departed, {c.dead}} {
 		for _, s := range all {
@@ -129,7 +129,7 @@ func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
 	return some, total, onDisk
 }
 
-// Find returns where a message is, as far as it is in memory.
+// Find returns where a message is. It searches memory only.
 func (b *Broker) Find(id message.ID) []api.Place {
 	places := []api.Place{}
 	has := func(m message.Message) bool { return m.ID == id }

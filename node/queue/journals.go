@@ -17,8 +17,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// journals are those of a broker: one for each durability, which it opens itself, and the replicated ones that this node leads.
-// A node without durable topics has none.
+// journals holds a broker's journals: one for each durability, which it opens itself, and the replicated ones that this node leads. A
+// node without durable topics has none.
 type journals struct {
 	dir  string
 	log  *slog.Logger
@@ -49,7 +49,7 @@ const (
 
 var errNoJournal = errors.New("the journal of this durable topic is not available")
 
-// load opens the journals that are there.
+// load opens the local journals that exist on disk.
 func (js *journals) load() error {
 	for _, name := range []string{diskJournal, fsyncJournal} {
 		if _, err := os.Stat(filepath.Join(js.dir, "journal", name)); err == nil {
@@ -61,7 +61,7 @@ func (js *journals) load() error {
 	return nil
 }
 
-// opened returns those that are open now, by name.
+// opened returns the open journals, by name.
 func (js *journals) opened() map[string]openJournal {
 	js.mu.Lock()
 	defer js.mu.Unlock()
@@ -132,7 +132,7 @@ func (js *journals) isOthers(name string) bool {
 	return j.replicated && j.replicas == 0
 }
 
-// nameOf returns the name of the journal that a channel's place is in, or "" if another node leads that by now.
+// nameOf returns the name of the journal that a channel's place is in, or "" if another node now leads it.
 func (js *journals) nameOf(place *journal.Cursor) string {
 	for name, j := range js.opened() {
 		if place.In(j.Journal) {
@@ -142,7 +142,7 @@ func (js *journals) nameOf(place *journal.Cursor) string {
 	return ""
 }
 
-// holding returns the names of the journals that have something of a topic.
+// holding returns the names of the journals that contain a topic.
 func (js *journals) holding(topic string) (all []string) {
 	for name, j := range js.opened() {
 		if j.Has(topic) {
@@ -193,7 +193,7 @@ func (js *journals) topics(known []metaTopic) []metaTopic {
 func addTopics(known []metaTopic, j *journal.Journal) []metaTopic {
 	for _, name := range j.Topics() {
 		if !names.ValidTopic(name) {
-			continue // a channel's own
+			continue // a stream for a single channel, not a topic
 		}
 		i := slices.IndexFunc(known, func(m metaTopic) bool { return m.Name == name })
 		if i < 0 {
@@ -238,7 +238,7 @@ func InspectJournals(dataPath string, log *slog.Logger, use func(durability stri
 	return nil
 }
 
-// SplitQueueName returns the topic of a name in a journal, and the channel if the name stands for what only that channel gets.
+// SplitQueueName returns the topic of a name in a journal, and the channel if the name is for messages of that channel only.
 func SplitQueueName(name string) (topic, channel string) {
 	if i := strings.IndexAny(name, ":;"); i >= 0 {
 		return name[:i], name[i+1:]

@@ -70,7 +70,7 @@ func (l *latency) expire() {
 		l.newer, l.older = l.older, l.newer
 		l.newer.Reset()
 		l.started = l.started.Add(l.half)
-		if halves > 2 { // all is old; leap
+		if halves > 2 { // all samples are old, so skip ahead
 			l.started = l.started.Add(l.half * (halves - 2))
 			halves = 2
 		}

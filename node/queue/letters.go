@@ -19,14 +19,14 @@ import (
 // Letter says where a dead letter comes from. The message itself has no room for it: consumers get the body as it was published.
 type Letter struct {
 	ID             message.ID // of the copy in the dead-letter topic
-	Topic, Channel string     // that gave it up
+	Topic, Channel string     // where it reached max-attempts
 	Attempts       uint16
-	Published      int64 // when the original was, in Unix nanoseconds
+	Published      int64 // of the original, in Unix nanoseconds
 	Died           int64
 	After          Outcome // of the last delivery: Requeued or TimedOut
 }
 
-// lettersKept is how many letters a node remembers at least, and half of how many at most.
+// lettersKept is the number of letters that remain after a cleanup, which happens at twice that number.
 const lettersKept = 50_000
 
 // letters is the node's record of its dead letters: in memory, and in a file with a line for each.
@@ -79,7 +79,7 @@ func (l *letters) write(batch []Letter) error {
 	save := files.Append
 	if l.torn || len(l.byID) > 2*lettersKept {
 		save, batch = files.Replace, nil
-		ids := slices.Sorted(maps.Keys(l.byID)) // which rise with time
+		ids := slices.Sorted(maps.Keys(l.byID)) // ids rise with time
 		for i, id := range ids {
 			if i < len(ids)-lettersKept {
 				delete(l.byID, id)
@@ -105,8 +105,8 @@ func (b *Broker) Letter(id message.ID) (Letter, bool) {
 	return one, ok
 }
 
-// SendBack puts dead letters back into the channels that gave them up, as new messages with all their attempts. The others of the
-// topic's channels do not get them again.
+// SendBack returns dead letters to the channels they came from, as new messages with no attempts counted. The topic's other channels
+// do not get them again.
 func (b *Broker) SendBack(batch []message.Message) error {
 	type origin struct{ topic, channel string }
 	back := map[origin][]message.Message{}

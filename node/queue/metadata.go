@@ -137,8 +137,7 @@ func (m *metadata) write() error {
 	return nil
 }
 
-// load reads the file. A missing one is that of a fresh node; any other that is not whole is an error, because going on
-// would overwrite it.
+// load reads the file. A missing file means a fresh node. An unreadable one is an error, because continuing would overwrite it.
 func (m *metadata) load() ([]metaTopic, error) {
 	content, err := os.ReadFile(m.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -154,7 +153,7 @@ func (m *metadata) load() ([]metaTopic, error) {
 	return topics, nil
 }
 
-// parseMetadata ignores all but the topics, whatever it looks like, unless a later release says that there is more to know.
+// parseMetadata returns the topics and ignores all other fields. It fails if the file has a later format.
 func parseMetadata(content []byte) ([]metaTopic, error) {
 	var file struct {
 		Format int         `json:"format"`

@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// model is a channel as one would write it without any haste: a map of what each message is up to. Random operations on both
+// model is a naive channel: a map with the state of each message. Random operations on both
 // must agree at each step on every counter, and in the end on every message: what was published is delivered, what
 // was finished never comes again.
 type model struct {

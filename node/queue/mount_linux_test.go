@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// smallFileSystem mounts one of so many bytes, which takes root.
+// smallFileSystem mounts a file system of the given size. It needs root.
 func smallFileSystem(t testing.TB, bytes int) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -44,8 +44,8 @@ type Options struct {
 	// here and not loaded, and may block; the topic's channels get nothing until it returns. Nil is none.
 	Channels func(topic string) []string
 
-	// Forward publishes a batch on another node, because this one cannot take it for a reason, which it returns if no node can.
-	// Nil is none.
+	// Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error is or
+	// wraps reason. Nil means no forwarding.
 	Forward func(topic string, batch []message.Message, reason error) error
 
 	// OnOverflow is called with true when a queue begins to use its files, and with false when it ends. It must not block.
@@ -67,7 +67,7 @@ type Options struct {
 // never is a time that does not come.
 const never = math.MaxInt64
 
-// What clients see of these errors is their text, so they are worded as in a stock nsqd.
+// Clients see the text of these errors, so they are worded as in a stock nsqd.
 var (
 	ErrExiting          = spool.ErrClosed
 	ErrDraining         = errors.New("draining")
@@ -81,7 +81,7 @@ var (
 	ErrChannelNotFound  = errors.New("channel not found")
 )
 
-// The other errors name the limit of a policy in the errors around them.
+// Further errors. They are wrapped with details, such as the policy's limit.
 var (
 	ErrFull      = errors.New("full")
 	ErrTooLate   = errors.New("deferred too long")

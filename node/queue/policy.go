@@ -7,7 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Enforce makes every topic follow Options.Policy as it answers now.
+// Enforce calls Options.Policy again for every topic and applies the result.
 func (b *Broker) Enforce() {
 	for _, t := range b.Topics() {
 		t.enforce()
@@ -54,7 +54,7 @@ func (o *Options) policy(topic string) *policy.Limits {
 
 // A message that was delivered max-attempts times becomes a dead letter. It stays in flight, to no consumer, until its
 // dead-letter topic has a copy, and only then is removed: a stop or a crash in between may leave both, but never neither. If
-// both topics are in the same journal, one entry says both. If the topic refuses it, it is offered again, for as long as it takes.
+// both topics are in the same journal, one entry records both steps. If the topic refuses it, the publish is retried until it succeeds.
 
 const (
 	deadBatch = 256         // dead letters that are published together
@@ -80,7 +80,7 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 	return true
 }
 
-// markDead keeps a dead letter until it is published. If a copy is in flight, it waits for the end of that.
+// markDead keeps a dead letter until it is published. If a copy is in flight, it is deferred until that one times out.
 func (c *Channel) markDead(m *message.Message, after Outcome) {
 	_, now := c.clock()
 	m.Due = 0

@@ -14,18 +14,19 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// A topic whose policy says so keeps its messages after all channels have finished them. They can be read, and a channel can go back.
+// A topic with a retention policy keeps its messages after all channels have finished them. They can be read, and a channel can be
+// moved back to them.
 
-// ErrNotRetained refuses to deliver again what is gone.
+// ErrNotRetained means that a topic keeps no finished messages to read or deliver again.
 var ErrNotRetained = errors.New("the topic keeps no finished messages: set a policy with retain or retain-bytes")
 
-// Point is a place in the history of a topic, and Moved what moving a channel there does.
+// Point is a position in the history of a topic. Moved counts the messages that a replay repeats or skips.
 type (
 	Point = journal.Point
 	Moved = journal.Moved
 )
 
-// ErrPoint refuses what is no point.
+// ErrPoint means that a text is not a valid Point.
 var ErrPoint = journal.ErrPoint
 
 // ParsePoint reads start, end, a duration before now, a time, or the id of a message.
@@ -42,7 +43,7 @@ func (t *Topic) retain(p *policy.Limits) {
 	}
 }
 
-// retains reports whether the topic has finished messages that stay.
+// retains reports whether the topic currently retains finished messages.
 func (t *Topic) retains() bool {
 	return slices.ContainsFunc(t.openedStreams(), func(s stream) bool { return s.Retained() > 0 })
 }
@@ -61,9 +62,9 @@ func (t *Topic) firstPlace(channel string) *Point {
 	return &p
 }
 
-// Replay makes the channel go on at a point of its topic's history: what was published from there on is delivered, once more if need be.
-// What the channel has in hand of older messages stays. With preview it only says what would happen. It leaves some journals out, and
-// returns the names of the others; one that another node leads by now is missing there.
+// Replay moves the channel to a point in its topic's history: all messages published from there on are delivered, again if necessary.
+// Older messages that the channel already holds stay. With preview it only reports the effect. It skips the journals in without and
+// returns the names of the others, except those that another node now leads.
 func (c *Channel) Replay(p Point, preview bool, without ...string) (all Moved, journals []string, err error) {
 	if c.disk == nil {
 		return all, nil, ErrNotRetained
@@ -154,7 +155,7 @@ func (c *Channel) forgetCopies(which map[message.ID]bool) {
 	}
 }
 
-// PreviewNew is the preview of Replay for a channel that is still to be made.
+// PreviewNew is the preview of Replay for a channel that does not exist yet.
 func (t *Topic) PreviewNew(p Point, without ...string) (all Moved, journals []string, err error) {
 	retained := len(without) > 0
 	for _, s := range t.openedStreams() {
@@ -179,17 +180,17 @@ func (t *Topic) PreviewNew(p Point, without ...string) (all Moved, journals []st
 
 // Reading asks for a part of a topic's history.
 type Reading struct {
-	From, Until Point             // Until is not in it
-	Places      map[string]uint64 // by journal, the number of the message to go on with; the others begin at From
+	From, Until Point             // Until is exclusive
+	Places      map[string]uint64 // next message number by journal; other journals begin at From
 	Most        int               // messages
 }
 
-// Page is what a topic's history has in one journal.
+// Page holds a part of a topic's history from one journal.
 type Page struct {
 	Journal  string
 	Messages []message.Message
 	Numbers  []uint64 // of the messages
-	Next     uint64   // to go on with
+	Next     uint64   // number of the next message
 	More     bool     // there are later messages
 }
 
@@ -200,7 +201,7 @@ const (
 	Disorder = time.Second
 )
 
-// History returns a page for each of the topic's journals but some. One that another node leads by now is missing.
+// History returns a page for each of the topic's journals, except those in without and those that another node now leads.
 func (t *Topic) History(r Reading, without ...string) (pages []Page, err error) {
 	retained := len(without) > 0
 	for _, s := range t.openedStreams() {
@@ -260,5 +261,5 @@ func (s stream) read(r *Reading) (p Page, err error) {
 	}
 }
 
-// OnlyHere reports whether a journal is one that each node has of its own, by its name.
+// OnlyHere reports whether a journal name is that of a local journal, of which each node has its own.
 func OnlyHere(journal string) bool { return journal == diskJournal || journal == fsyncJournal }

@@ -97,7 +97,7 @@ func (c *Channel) stats() api.Channel {
 	}
 }
 
-// oldestWaiting returns when the first waiting message was published. If all are on disk, they are as old as the last one that came
+// oldestWaiting returns when the first waiting message was published. If all are on disk, it returns the time of the last message read
 // from there. c.mu is held.
 func (c *Channel) oldestWaiting() int64 {
 	if at := c.memory.oldest(); at != 0 || c.depth() == 0 {
@@ -151,7 +151,7 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 // alwaysMoved is the mark of a topic that counts as changed each time.
 const alwaysMoved = 0
 
-// mark returns another number, for all practical purposes, whenever a counter has changed.
+// mark returns a hash of the topic's counters.
 func (t *Topic) mark() uint64 {
 	m := mix(mix(1, t.messages.Load()), uint64(t.depth()))
 	m = mix(mix(m, t.refusals.Load()), t.queue.trimmed.Load()+t.queue.emptied.Load())

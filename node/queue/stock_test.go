@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
-// folder is what a directory holds, by name.
+// folder holds the contents of a directory's files, by name.
 type folder map[string][]byte
 
 func (f folder) write(t testing.TB, dir string) {
@@ -60,7 +60,7 @@ func rawRecord(timestamp int64, attempts uint16, id, body string) []byte {
 	return append(append(b, id...), body...)
 }
 
-// stockDirectory is what a stock nsqd leaves behind after a clean stop, byte for byte.
+// stockDirectory returns the files of a stock nsqd after a clean stop, byte for byte.
 func stockDirectory() folder {
 	return folder{
 		"nsqd.dat": []byte(`{"topics":[` +
@@ -151,7 +151,7 @@ func stockQueue(t testing.TB, dir, name string) (records []string) {
 	return records
 }
 
-// TestStockNSQDCanContinue holds what is written at a stop to the documented format, deferred messages among it.
+// TestStockNSQDCanContinue checks that the files written at a stop, deferred messages included, have the documented format.
 func TestStockNSQDCanContinue(t *testing.T) {
 	o := testOptions(t)
 	o.MemQueueSize, o.MaxBytesPerFile = 5, 150

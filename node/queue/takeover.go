@@ -10,12 +10,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// A replicated journal belongs to several nodes, of which one leads it and delivers its messages. When this node begins to lead
-// one, each topic in it gets another stream, and each channel another place, while consumers are connected and take messages of
-// other journals. When it ends, what came from there is forgotten: the next leader delivers it.
+// A replicated journal is stored on several nodes, of which one leads it and delivers its messages. When this node begins to lead one,
+// each topic in it gets another stream, and each channel another cursor, while consumers stay connected and take messages of other
+// journals. When the leadership ends, the journal's messages are removed from memory: the next leader delivers them.
 
-// AddJournal gives the broker a replicated journal that this node leads from now on. If it is this node's own, topics publish to
-// it whose policy asks for so many replicas. A topic that only the journal has is made.
+// AddJournal gives the broker a replicated journal that this node leads from now on. If it is this node's own, topics whose policy
+// asks for that number of replicas publish to it. Topics and channels that only the journal has are created.
 func (b *Broker) AddJournal(id string, j *journal.Journal, replicas int, own bool) error {
 	if !own {
 		replicas = 0
@@ -108,7 +108,7 @@ func (c *Channel) takeWaiting(which map[message.ID]bool) (taken []message.Messag
 const answersCheck = 5 * time.Millisecond
 
 // PauseJournal prepares a change of leader that delivers nothing twice: it stops deliveries from a replicated journal, and returns
-// when consumers have answered what they have of it and the journal has noted that. After an error ResumeJournal must follow.
+// when consumers have answered its messages in flight and the journal has recorded that. After an error ResumeJournal must follow.
 func (b *Broker) PauseJournal(ctx context.Context, id string) error {
 	j, ok := b.options.journals.opened()[id]
 	if !ok {

@@ -54,7 +54,7 @@ func counted(from, to int) (texts []string) {
 	return texts
 }
 
-// drain is what a consumer gets from a channel, in order, until nothing comes any more. It works in a synctest bubble only.
+// drain returns all messages that a consumer gets from a channel, in order. It works in a synctest bubble only.
 func drain(t testing.TB, c *Channel) (texts []string) {
 	t.Helper()
 	s, w := subscribe(t, c, 2500, Terms{})
@@ -117,7 +117,6 @@ func TestPutGoesToEveryChannel(t *testing.T) {
 	})
 }
 
-// TestFirstChannelGetsTheTopicQueue with a memory of 10, so that it comes from memory and disk.
 // TestDeferredMessagesAmongOthers: each channel defers its own, and gets the others in order, however large the batch is.
 func TestDeferredMessagesAmongOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

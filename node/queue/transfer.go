@@ -8,7 +8,7 @@ import (
 )
 
 // A transfer sends the messages of this node to another one, batch by batch: it reads the oldest messages, sends them, and
-// removes them only when the other node has stored them. Whatever ends in between, a message is in at least one place; if the
+// removes them only when the other node has stored them. Whichever node crashes in between, a message is in at least one place; if the
 // answer is lost it is in both.
 //
 // Nothing else may take messages meanwhile, or they would be transferred and delivered. So a suspended topic or channel gives
@@ -19,8 +19,8 @@ const (
 	transferBytes    = 512 << 10 // of bodies in a batch, except for one that is larger alone
 )
 
-// Refuse makes every topic refuse publishes for that reason, or accept them again if it is nil. When it returns, no publish
-// is under way that is not refused.
+// Refuse makes every topic refuse publishes for that reason, or accept them again if it is nil. When it returns, all publishes that
+// began earlier have ended.
 func (b *Broker) Refuse(reason error) {
 	b.mu.Lock()
 	b.refusal = reason
@@ -82,7 +82,7 @@ func (b *Broker) InFlight() (n int) {
 	return n
 }
 
-// transfer sends what next returns, and then removes it from its place.
+// transfer sends each batch that next returns, and then removes it.
 func transfer(send func([]message.Message) error, next func() (batch []message.Message, remove func() error, err error)) (sent int, err error) {
 	for {
 		batch, remove, err := next()
@@ -114,7 +114,7 @@ func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err erro
 	return sent, nil
 }
 
-// Transfer sends away the waiting and deferred messages of the channel, and then, if inFlight says so, those in flight. The
+// Transfer sends away the waiting and deferred messages of the channel, and then, if inFlight is set, those in flight. The
 // channel is suspended.
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
 	defer func() { c.moved.Add(uint64(sent)) }()

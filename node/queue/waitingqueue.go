@@ -8,15 +8,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// waitingQueue holds messages that are ready to be delivered: memory first, then disk, in order. As soon as something is on
-// disk, what follows goes there too, and it leaves the disk only when memory is empty. A channel is such a queue with
-// consumers; a topic has one for the time in which its messages cannot go to channels.
+// waitingQueue holds messages that are ready to be delivered: memory first, then disk, in order. Once a message is on disk, later ones
+// go there too, and they leave the disk only when memory is empty. A channel is such a queue with consumers; a topic has one for the
+// time in which its messages cannot go to channels.
 //
-// Appending has two steps, so that nobody waits for the disk with a lock held: put under the lock returns the messages that
+// Appending has two steps, so that no goroutine waits for the disk with a lock held: put under the lock returns the messages that
 // do not fit into memory, and overflow writes those afterwards.
 type waitingQueue struct {
 	options       *Options
-	unlockAndWake func() // unlocks mu after messages came or went, and wakes those who take them
+	unlockAndWake func() // unlocks mu after messages were added or removed, and wakes their readers
 
 	trimmed atomic.Uint64 // messages that were dropped because the queue was full
 	emptied atomic.Uint64 // messages that a user dropped
@@ -28,8 +28,8 @@ type waitingQueue struct {
 	stored uint64         // messages that were ever put here, without those that came back
 }
 
-// put appends the messages of a publisher that fit into memory and returns the others, for overflow. A whole batch is not
-// divided: if the disk refuses it, no part of it is here. The batch may be stored in shared blocks as well. mu is held.
+// put appends the messages of a publisher that fit into memory and returns the others, for overflow. If whole is set, the batch is not
+// split: if the disk refuses it, no part of it is here. The batch may be stored in shared blocks as well. mu is held.
 func (q *waitingQueue) put(batch []message.Message, shared *block, whole bool) (rest []message.Message) {
 	n := 0
 	if q.disk.Depth() == 0 {
@@ -55,7 +55,7 @@ func (q *waitingQueue) put(batch []message.Message, shared *block, whole bool) (
 	return batch[n:]
 }
 
-// overflow writes to disk what put has returned. On an error some of it may be stored.
+// overflow writes the messages that put returned to disk. After an error some of them may be stored.
 func (q *waitingQueue) overflow(rest []message.Message) error {
 	err := q.disk.Put(rest)
 	q.mu.Lock()
@@ -67,8 +67,8 @@ func (q *waitingQueue) overflow(rest []message.Message) error {
 	return err
 }
 
-// unlockWith appends messages that were here before, and unlocks. Nothing once accepted is lost: what the disk refuses stays in memory,
-// beyond its limits, as does all of an ephemeral queue.
+// unlockWith appends messages that were here before, and unlocks. It loses none: if the disk refuses them, or the queue is ephemeral,
+// they stay in memory beyond its limits.
 func (q *waitingQueue) unlockWith(back []message.Message) {
 	rest := back
 	if q.disk == nil {
@@ -91,7 +91,7 @@ func (q *waitingQueue) unlockWith(back []message.Message) {
 	q.unlockAndWake()
 }
 
-// depth is how many messages wait. mu is held.
+// depth returns the number of waiting messages. mu is held.
 func (q *waitingQueue) depth() int64 { return int64(q.memory.count) + q.disk.Depth() }
 
 // mostDropped bounds how many messages are dropped under one lock.
@@ -151,7 +151,7 @@ func (q *waitingQueue) empty() error {
 	memory := q.memory
 	q.emptied.Add(uint64(memory.count))
 	q.memory = memoryQueue{}
-	if q.disk.places() != nil { // which may have delivered some after they were emptied
+	if q.disk.places() != nil { // a journal may have delivered some after it was emptied
 		q.disk.finish(messageIDs(memory.peek(math.MaxInt, math.MaxInt))...)
 	}
 	q.unlockAndWake()
@@ -159,7 +159,7 @@ func (q *waitingQueue) empty() error {
 	return err
 }
 
-// halt returns when no message is on its way to or from disk. The owner puts nothing any more.
+// halt returns when no message is on its way to or from disk. The owner must have stopped calling put.
 func (q *waitingQueue) halt() {
 	q.writes.Wait()
 	q.disk.Halt()
@@ -210,7 +210,7 @@ type block struct {
 	messages [64]message.Message
 
 	// Only for shared blocks.
-	holders atomic.Int32 // queues that have not read all that they need of it
+	holders atomic.Int32 // queues that still have to read from it
 	used    int
 	next    *block // of the same batch
 }
@@ -260,7 +260,7 @@ func (b *block) release() {
 // releaseAll releases this block and those that follow.
 func (b *block) releaseAll() {
 	for b != nil {
-		next := b.next // which another queue may use for something else once b is released
+		next := b.next // read first: once released, b may be reused
 		b.release()
 		b = next
 	}
@@ -341,8 +341,8 @@ func (m *memoryQueue) take(into []message.Message, n, maxBytes int) []message.Me
 	return into
 }
 
-// remove forgets what was read of the first chunk since from, unless other queues still need it, and returns a chunk that is
-// fully read to its pool. The caller counts the bytes.
+// remove discards the messages of the first chunk that were read since from, unless other queues still need them, and returns a fully
+// read chunk to its pool. The caller counts the bytes.
 func (m *memoryQueue) remove(from int) {
 	c := m.head
 	m.count -= c.read - from
@@ -440,7 +440,7 @@ func (m *memoryQueue) peek(n, maxBytes int) (batch []message.Message) {
 	return batch
 }
 
-// dropPeeked removes from the front what is left of a batch that peek has returned.
+// dropPeeked removes the messages of a batch from peek that are still at the front.
 func (m *memoryQueue) dropPeeked(batch []message.Message) {
 	n, front := 0, m.peek(len(batch), math.MaxInt)
 	for n < len(front) && front[n].ID == batch[n].ID {

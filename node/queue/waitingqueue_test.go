@@ -220,7 +220,7 @@ func TestSlowChannelDelaysNoOther(t *testing.T) {
 	})
 }
 
-// TestFanOutAllocatesNothing holds publishing to many channels to no allocation per batch.
+// TestFanOutAllocatesNothing checks that publishing to many channels does not allocate per batch.
 func TestFanOutAllocatesNothing(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector makes pools drop what they hold")

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// changedNames is what a watcher heard, sorted; nil if it was not told of anything.
+// changedNames returns the topics that a watch reports, sorted, or nil if it was not signalled.
 func changedNames(w *Watch) []string {
 	select {
 	case <-w.C():

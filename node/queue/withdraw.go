@@ -9,7 +9,7 @@ import (
 // A withdrawal takes waiting messages out of a queue because a user wants them elsewhere, or gone. They leave only when send has stored
 // them. Deliveries stop meanwhile, as for a transfer, because messages must not be in two places.
 
-// ErrBusy means that messages cannot be withdrawn now: the node drains, or somebody else withdraws some.
+// ErrBusy means that messages cannot be withdrawn now: the node drains, or another withdrawal is running.
 var ErrBusy = errors.New("messages are being moved already")
 
 // ErrOnlyAll means that messages of a durable topic that are not in memory can only be withdrawn all together.
@@ -19,13 +19,13 @@ var ErrOnlyAll = errors.New("of a durable topic, messages on disk can only be ta
 type Withdrawal struct {
 	IDs  []message.ID // none means all
 	To   *Topic       // as new messages of this topic
-	Back bool         // dead letters, to the channels that gave them up; those of unknown origin stay
+	Back bool         // return dead letters to their channels; those of unknown origin stay
 }
 
-// mostSearched is how many messages on disk are searched for IDs. Users choose from those that Peek shows.
+// mostSearched limits the messages on disk that are searched for IDs. Users choose from those that Peek shows.
 const mostSearched = 1000
 
-// withdrawal is one under way.
+// withdrawal is the state of a running Withdraw.
 type withdrawal struct {
 	wants func(*message.Message) bool
 	send  func([]message.Message) error
@@ -33,7 +33,7 @@ type withdrawal struct {
 	done  int
 }
 
-// Withdraw moves waiting messages of a channel or, without one, those in the topic itself, or drops them. It returns how many.
+// Withdraw moves waiting messages of a channel or, without one, those in the topic queue, or drops them. It returns how many.
 // Messages on disk that stay while later ones leave go to the end of the queue.
 func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error) {
 	ids := map[message.ID]bool{}

@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// cpuTime is what the process has used, in user and system mode.
+// cpuTime returns the CPU time of this process, in user and system mode.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)

@@ -20,10 +20,10 @@ const (
 )
 
 // dueFile keeps the due times of a queue's deferred messages, for which a stock nsqd's record has no room. It is a file beside
-// the queue's own that a stock nsqd does not look at: to it these messages are ordinary ones.
+// the queue's own that a stock nsqd ignores, so it treats these messages as not deferred.
 //
-// The file begins with an entry without an id, which has the format's number in place of a time. A file that begins with a message is from
-// before there were formats, and otherwise the same.
+// The file begins with an entry without an id, which has the format's number in place of a time. A file that begins with a message
+// predates the format number, and is otherwise the same.
 //
 // An entry is written before its message and forgotten when the message is read. The file is only appended to, rewritten when most of
 // it is obsolete, and removed when nothing is left. It is synced only when it is closed: a power failure may cost a delay, but no
@@ -62,8 +62,8 @@ func checkFormat(path string, content []byte) error {
 	return nil
 }
 
-// load reads the file once, if there is one. Nothing is deferred for longer than maxDefer from now: if it seems so the clock was
-// wrong, then or now.
+// load reads the file once, if there is one. Nothing is deferred for longer than maxDefer from now: a later due time means that the
+// clock was or is wrong.
 func (d *dueFile) load(now int64) error {
 	if d.loaded {
 		return nil
@@ -86,7 +86,7 @@ func (d *dueFile) load(now int64) error {
 	return nil
 }
 
-// parseDue returns the entries that are still to come, those after latest as of then.
+// parseDue returns the entries that are due after now. It caps due times at latest.
 func parseDue(content []byte, now, latest int64) map[message.ID]int64 {
 	due := map[message.ID]int64{}
 	for ; len(content) >= dueSize; content = content[dueSize:] {
@@ -98,7 +98,7 @@ func parseDue(content []byte, now, latest int64) map[message.ID]int64 {
 	return due
 }
 
-// add notes the messages of a batch that are due after now.
+// add records the due times of the messages in a batch that are due after now.
 func (d *dueFile) add(batch []message.Message, now int64) error {
 	d.buf = d.buf[:0]
 	for i := range batch {
@@ -158,7 +158,7 @@ func (d *dueFile) take(id message.ID, now int64) int64 {
 	return at
 }
 
-// tidy keeps the file in proportion to what is in it. It follows takes.
+// tidy removes the file if it is empty, or rewrites it if most entries are obsolete. It is called after take.
 func (d *dueFile) tidy() error {
 	if d.count > 0 && len(d.due) == 0 {
 		return d.remove()
@@ -179,7 +179,7 @@ func (d *dueFile) tidy() error {
 	return nil
 }
 
-// sync makes what was added survive a power failure.
+// sync makes the added entries survive a power failure.
 func (d *dueFile) sync() error {
 	if d.file == nil {
 		return nil

@@ -19,7 +19,7 @@ func duesOf(batch []message.Message) (due []int64) {
 	return due
 }
 
-// deferredBy are messages with ids from 1 on that are due after so many hours.
+// deferredBy returns messages with ids from 1 on, each due after the given number of hours.
 func deferredBy(hours ...int) (batch []message.Message, due []int64) {
 	batch = numbered(1, len(hours))
 	for i, h := range hours {

@@ -10,26 +10,26 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// engine is go-diskqueue with records of one data file. It hands them out, and those that are put while it runs.
+// engine runs go-diskqueue on the records of one data file. It returns those records, and those that are put while it runs.
 //
-// By itself it would also sync, begin new files, delete old ones and write the meta file. It is told never to do so: the Queue
-// does, for it knows of later records, too, and what to do on a full disk.
+// By default go-diskqueue would also sync, begin new files, delete old ones and write the meta file. It is configured never to do so.
+// The Queue does that instead, because it also knows the later records and handles a full disk.
 type engine struct {
 	queue  diskqueue.Interface
-	left   int64    // records that it still has
-	end    position // where they end, and it writes
+	left   int64    // unread records
+	end    position // end of the records, where the next one is written
 	failed chan struct{}
 }
 
-// startEngine starts go-diskqueue on the first records to be read. It learns of them from the meta file.
+// startEngine starts go-diskqueue on the first records to be read. It passes their positions through the meta file.
 func (q *Queue) startEngine(p part) error {
-	if !p.damaged && q.files.size(q.read.file) > p.end { // half a record, which nobody was told is stored
+	if !p.damaged && q.files.size(q.read.file) > p.end { // a partial record, which was never acknowledged
 		if err := os.Truncate(q.files.data(q.read.file), p.end); err != nil {
 			return err
 		}
 	}
 	e := &engine{left: p.records, end: position{q.read.file, p.end}, failed: make(chan struct{})}
-	if err := q.files.note(state{p.records, q.read, e.end}); err != nil {
+	if err := q.files.overwrite(state{p.records, q.read, e.end}); err != nil {
 		return err
 	}
 	var once sync.Once
@@ -45,7 +45,7 @@ func (q *Queue) startEngine(p part) error {
 		return errUnreadable
 	}
 	if e.end != q.write {
-		return q.files.note(q.state())
+		return q.files.overwrite(q.state())
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ func (e *engine) put(record []byte) error {
 	return nil
 }
 
-// stopEngine stops go-diskqueue. Whatever it could not read, it has renamed; the file gets its name back.
+// stopEngine stops go-diskqueue. If that renamed an unreadable file to .bad, it restores the name.
 func (q *Queue) stopEngine() {
 	e := q.engine
 	if e == nil {

@@ -36,7 +36,7 @@ type state struct {
 	read, write position
 }
 
-// mostFiles is more than a sound meta file can span: 6 TB in files of the default size.
+// mostFiles is the most data files that a valid meta file may span: 6 TB in files of the default size.
 const mostFiles = 1 << 16
 
 func (s state) sound() bool {
@@ -51,7 +51,7 @@ func (s state) encode() []byte {
 func parseState(content []byte) (s state, err error) {
 	_, err = fmt.Sscanf(string(content), "%d\n%d,%d\n%d,%d\n",
 		&s.depth, &s.read.file, &s.read.offset, &s.write.file, &s.write.offset)
-	cut := !bytes.HasSuffix(content, []byte("\n")) // and so perhaps the last number
+	cut := !bytes.HasSuffix(content, []byte("\n")) // the last number may be truncated
 	if err == nil && (cut || !s.sound()) {
 		err = errors.New("positions out of range")
 	}
@@ -73,8 +73,8 @@ func (f *queueFiles) size(n int64) int64 {
 	return info.Size()
 }
 
-// note writes the meta file in place, which needs no room on the disk, and does not sync it.
-func (f *queueFiles) note(s state) error {
+// overwrite writes the meta file in place, which needs no free space, and does not sync it.
+func (f *queueFiles) overwrite(s state) error {
 	file, err := os.OpenFile(f.meta(), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (f *queueFiles) save(s state) error {
 	if err == nil {
 		return nil
 	}
-	if f.note(s) != nil { // the disk is not only full
+	if f.overwrite(s) != nil { // so a full disk is not the only problem
 		return fmt.Errorf("write state: %w", err)
 	}
 	return syncFile(f.meta())
@@ -107,7 +107,7 @@ func syncFile(path string) error {
 // load returns what the files hold. The write position is that of a new file: another process may have left half a record or
 // worse at the end of the last one.
 //
-// The meta file is as old as the last sync, so after a crash there are records behind its write position. They are counted in.
+// The meta file is as old as the last sync, so after a crash there are records behind its write position. load counts them.
 func (f *queueFiles) load() (s state, recounted bool, err error) {
 	s, known, err := f.loadMeta()
 	if err != nil || !known && f.size(s.read.file) < 0 {
@@ -126,8 +126,8 @@ func (f *queueFiles) load() (s state, recounted bool, err error) {
 		if err != nil {
 			return s, false, err
 		}
-		if !p.damaged && f.size(s.write.file) > p.end { // half a record, which nobody was told is stored
-			_ = os.Truncate(f.data(s.write.file), p.end) // for a stock nsqd; here it is passed over
+		if !p.damaged && f.size(s.write.file) > p.end { // a partial record, which was never acknowledged
+			_ = os.Truncate(f.data(s.write.file), p.end) // for a stock nsqd; this package skips it
 		}
 		s.depth += p.records
 	}
@@ -176,12 +176,12 @@ func (f *queueFiles) first() int64 {
 // part is a run of records in one data file.
 type part struct {
 	records int64
-	end     int64 // offset behind the last one
-	damaged bool  // what follows is no record, nor the beginning of one
+	end     int64 // offset after the last one
+	damaged bool  // the bytes that follow are not a record or the beginning of one
 }
 
-// scan counts the records from a position to an offset or the end of the file. It shows them to visit, if that is not nil, as long as
-// it returns true.
+// scan counts the records from a position to an offset or the end of the file. If visit is not nil, scan calls it for each record
+// until it returns false.
 func (f *queueFiles) scan(from position, to int64, visit func(record []byte) bool) (part, error) {
 	p := part{end: from.offset}
 	file, err := os.Open(f.data(from.file))

@@ -33,7 +33,7 @@ func rawRecords(first, n int) (b []byte) {
 
 const rawSize = 31
 
-// files are what a folder holds, by name.
+// folder holds the contents of a directory's files, by name.
 type folder map[string][]byte
 
 func (f folder) write(t testing.TB, dir string) {

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// fill has something else take the room that a file system has left, to the last byte.
+// fill uses up all free space of a file system.
 func fill(t testing.TB, dir string) {
 	t.Helper()
 	file, err := os.OpenFile(filepath.Join(dir, "other"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
@@ -100,7 +100,7 @@ func TestFullDiskDeliversOnce(t *testing.T) {
 	}
 }
 
-// TestFilesThatCannotGrow is a full disk as far as it can be had without being root. It limits a process of its own.
+// TestFilesThatCannotGrow simulates a full disk without root, by limiting the file size of a subprocess.
 func TestFilesThatCannotGrow(t *testing.T) {
 	if os.Getenv("SPOOL_TEST_LIMITED") == "" {
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")

@@ -21,8 +21,8 @@ type Options struct {
 
 	MaxDefer time.Duration // no message is due later than this from when its due time is read
 
-	OnUse  func(begins bool) // is told when the queue begins to use its files, and with false when it ends; must not block
-	Health *Health           // is told of every write
+	OnUse  func(begins bool) // called with true when the queue begins to use its files, with false when it stops; must not block
+	Health *Health           // records the result of every write
 	Log    *slog.Logger
 }
 
@@ -49,7 +49,7 @@ type Health struct {
 // Failed stores the error of a write.
 func (h *Health) Failed(err error) { h.failure.Store(&err) }
 
-// Wrote forgets the error. It is called after every write, so it stores only what changes something.
+// Wrote clears the error. It is called after every write, so it avoids the atomic store if there is no error.
 func (h *Health) Wrote() {
 	if h.failure.Load() != nil {
 		h.failure.Store(nil)

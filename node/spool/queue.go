@@ -24,10 +24,10 @@ const (
 
 // Queue is a queue of messages on disk.
 //
-// It knows how far it has written and read, whatever happens to the disk. The meta file is for the next process: it is read by
+// It keeps its read and write positions in memory, so disk errors cannot lose them. The meta file is for the next process: it is read by
 // Open, and then only written.
 //
-// A queue that nobody uses has no goroutine and no open file, and no files at all if it is empty: it takes 1 KB of memory, and 13 KB
+// An unused queue has no goroutine and no open file, and no files at all if it is empty: it takes 1 KB of memory, and 13 KB
 // while it is read.
 type Queue struct {
 	files   queueFiles
@@ -44,7 +44,7 @@ type Queue struct {
 	mu          sync.Mutex // guards what follows; held while waiting for the disk
 	read, write position   // of the next message
 	handed      int64      // messages that are read but still in count
-	engine      *engine    // reads the files; nil until somebody wants that
+	engine      *engine    // reads the files; nil until a read needs it
 	file        *os.File   // the one that is written, open on demand
 	unsynced    int64      // reads and writes since the last sync
 	saved       int64      // the last file whose entry in the directory was synced
@@ -56,8 +56,8 @@ type Queue struct {
 	batch       []message.Message
 }
 
-// Open returns the disk queue of that name with what its files hold. It hands messages to deliver, from a goroutine of its own,
-// as far as they are wanted. With a nil deliver they are taken.
+// Open returns the disk queue of that name, with the messages in its files. It calls deliver from its own goroutine with as many
+// messages as Want allows. If deliver is nil, use Take.
 func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 	q := &Queue{o: o.withDefaults(), deliver: deliver}
 	q.files = queueFiles{dir: o.Dir, name: name, maxRecord: o.MaxMsgSize + message.HeaderSize}
@@ -74,10 +74,10 @@ func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 	return q
 }
 
-// Depth returns the number of messages on disk, those included that are being delivered.
+// Depth returns the number of messages on disk, including those being delivered.
 func (q *Queue) Depth() int64 { return q.count.Load() }
 
-// state is what the meta file should say.
+// state returns the current content for the meta file.
 func (q *Queue) state() state { return state{q.count.Load() - q.handed, q.read, q.write} }
 
 // Put appends a batch. After an error some of it may be stored.
@@ -118,8 +118,8 @@ func (q *Queue) store(batch []message.Message) error {
 // append writes a batch and returns how many messages of it are stored.
 //
 // On a short queue go-diskqueue gets them one by one, so that it can hand them out at once. Otherwise they are written here, many with
-// one write, and go-diskqueue is started again when it comes to them. That costs 0.25 us of CPU for a message of 200 bytes in a batch
-// of 200, and a Put of go-diskqueue 5 us, for it is two hand-overs between goroutines and a write of its own (BenchmarkPut).
+// one write, and go-diskqueue is started again when reading reaches them. That costs 0.25 us of CPU for a message of 200 bytes in a batch
+// of 200, and a Put of go-diskqueue 5 us, because it needs two hand-overs between goroutines and a write of its own (BenchmarkPut).
 func (q *Queue) append(batch []message.Message) (done int, err error) {
 	for done < len(batch) {
 		next := batch[done:]
@@ -180,16 +180,17 @@ func (q *Queue) writeOut() error {
 	return err
 }
 
-// openFile opens the file that is written. It never makes one without a meta file, which can be written on a full disk if it is there.
+// openFile opens the current data file for writing. It writes the meta file before it creates a data file, because an existing meta
+// file can be updated on a full disk.
 func (q *Queue) openFile() (err error) {
 	if q.file != nil {
 		return nil
 	}
 	if q.write.offset == 0 {
-		for q.files.size(q.write.file) > 0 { // from another time; it is read, too
+		for q.files.size(q.write.file) > 0 { // left over from an earlier run; it will be read too
 			q.write = q.write.next()
 		}
-		if err := q.files.note(q.state()); err != nil {
+		if err := q.files.overwrite(q.state()); err != nil {
 			return err
 		}
 	}
@@ -204,7 +205,7 @@ func (q *Queue) closeFile() {
 	}
 }
 
-// flush makes the file that is written survive a power failure.
+// flush makes the current data file survive a power failure.
 func (q *Queue) flush() error {
 	if err := q.openFile(); err != nil {
 		return err
@@ -212,7 +213,7 @@ func (q *Queue) flush() error {
 	return q.file.Sync()
 }
 
-// roll goes on in a new file.
+// roll switches to a new data file.
 func (q *Queue) roll() error {
 	if q.read == q.write {
 		return q.clear()
@@ -225,15 +226,16 @@ func (q *Queue) roll() error {
 	return nil
 }
 
-// sync makes what was written survive a power failure. What was read may be read again after one, until the queue is closed.
+// sync makes written messages survive a power failure. Messages that were read may be read again after one, unless the queue was
+// closed.
 func (q *Queue) sync() error {
 	if q.write.offset > 0 {
 		if err := q.flush(); err != nil {
 			return err
 		}
 	}
-	save := q.files.note
-	if q.saved != q.write.file { // a new file is lost with its directory's entry
+	save := q.files.overwrite
+	if q.saved != q.write.file { // a new file is lost unless its directory is synced
 		save = q.files.save
 	}
 	if err := save(q.state()); err != nil {
@@ -243,7 +245,7 @@ func (q *Queue) sync() error {
 	return nil
 }
 
-// reclaim frees the room of messages that have been read. It reports whether there was any.
+// reclaim frees the disk space of messages that have been read. It reports whether there was any.
 func (q *Queue) reclaim() bool {
 	if q.engine != nil && q.engine.left > 0 {
 		return false
@@ -255,7 +257,7 @@ func (q *Queue) reclaim() bool {
 	return q.read.file > from
 }
 
-// clear removes the files with all messages. Numbers go on, so that no file is taken for another one.
+// clear removes the files with all messages. File numbers keep rising, so that no name is reused.
 func (q *Queue) clear() error {
 	q.stopEngine()
 	q.closeFile()
@@ -267,7 +269,7 @@ func (q *Queue) clear() error {
 	return err
 }
 
-// use is called before anything is done with the files.
+// use marks the queue as used and starts its timer. It is called before any access to the files.
 func (q *Queue) use() error {
 	if q.closed {
 		return ErrClosed
@@ -297,7 +299,7 @@ func (q *Queue) tend() {
 	var err error
 	switch {
 	case !q.used:
-		err = q.rest()
+		err = q.closeIdle()
 	case q.o.SyncTimeout > 0 && q.unsynced > 0:
 		err = q.sync()
 	}
@@ -310,8 +312,8 @@ func (q *Queue) tend() {
 	}
 }
 
-// rest closes the files, or removes them if all is read.
-func (q *Queue) rest() (err error) {
+// closeIdle syncs and closes the files, or removes them if all messages are read.
+func (q *Queue) closeIdle() (err error) {
 	switch {
 	case q.timer != nil && q.count.Load() == 0:
 		err = errors.Join(q.clear(), q.due.remove())
@@ -350,7 +352,7 @@ func (q *Queue) Empty() error {
 	return errors.Join(q.clear(), q.due.remove())
 }
 
-// Close appends what remains and closes the files.
+// Close appends the remaining messages and closes the files.
 func (q *Queue) Close(remaining []message.Message) (err error) {
 	q.Halt()
 	if len(remaining) > 0 {
@@ -358,8 +360,8 @@ func (q *Queue) Close(remaining []message.Message) (err error) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.stopEngine() // which may write the meta file when it comes to damage
-	err = errors.Join(err, q.rest())
+	q.stopEngine() // first, because it may write the meta file when it finds damage
+	err = errors.Join(err, q.closeIdle())
 	q.closed = true
 	return err
 }

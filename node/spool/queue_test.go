@@ -89,7 +89,7 @@ func TestDiskKeepsWhatAMessageIs(t *testing.T) {
 	wantDepth(t, d, 0)
 }
 
-// TestDiskRollsWithoutDamage holds the reader at the writer's heels, where go-diskqueue by itself sets whole files aside.
+// TestDiskRollsWithoutDamage keeps the reader right behind the writer, where go-diskqueue by itself marks whole files as bad.
 func TestDiskRollsWithoutDamage(t *testing.T) {
 	for name, ahead := range map[string]int{"reader at the end": 0, "reader one behind": 1, "reader two behind": 2, "anywhere": 5} {
 		t.Run(name, func(t *testing.T) {
@@ -140,7 +140,7 @@ func rest(t testing.TB, d *Queue) {
 	t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.rest(); err != nil {
+	if err := d.closeIdle(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -224,7 +224,7 @@ func TestDiskHaltWaitsForDelivery(t *testing.T) {
 	}
 }
 
-// TestDiskAtRest holds a queue to cost no goroutine and no open file when it is not used, whether it is empty or not.
+// TestDiskAtRest checks that an unused queue has no goroutine and no open file, whether it is empty or not.
 func TestDiskAtRest(t *testing.T) {
 	for name, left := range map[string]int{"empty": 0, "holding messages": 4} {
 		t.Run(name, func(t *testing.T) {
@@ -363,7 +363,7 @@ func TestDiskSurvivesDamage(t *testing.T) {
 	}
 }
 
-// TestDiskTakesWhatThereIs, at once: asking for more than that is no reason to doubt the files.
+// TestDiskTakesWhatThereIs checks that asking for more messages than there are returns at once and is not treated as damage.
 func TestDiskTakesWhatThereIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := testDisk(t, testOptions(t), nil)

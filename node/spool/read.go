@@ -34,7 +34,7 @@ func (q *Queue) pull() {
 	for q.pullSome() {
 	}
 	q.pulling.Store(false)
-	q.pullIfWanted() // somebody may have come just before
+	q.pullIfWanted() // demand or messages may have arrived just before
 }
 
 func (q *Queue) pullSome() bool {
@@ -98,7 +98,7 @@ func (q *Queue) Drop(n int64) int64 {
 	return int64(len(batch))
 }
 
-// release ends the hand-over of what take has read.
+// release removes messages that take has read from the count, once they are delivered.
 func (q *Queue) release(read int64) {
 	q.handed -= read
 	q.count.Add(-read)
@@ -117,9 +117,9 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, re
 			if len(into) == before {
 				return into, 0, err
 			}
-			break // the error, if any, comes again
+			break // an error will recur on the next call
 		}
-		m, _ := message.ParseRecord(record) // it is long enough, or it would be damage
+		m, _ := message.ParseRecord(record) // cannot fail: scan has checked the length
 		m.Due = q.due.take(m.ID, now)
 		into = append(into, m)
 		size += len(record)
@@ -129,14 +129,14 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, re
 		q.logged("failed to sync disk queue", q.sync())
 	}
 	q.logged("failed to tidy disk queue", q.due.tidy())
-	if q.engine != nil && q.engine.left == 0 && q.read.file != q.write.file { // the file is done with
+	if q.engine != nil && q.engine.left == 0 && q.read.file != q.write.file { // the file is fully read
 		_, err := q.advance()
 		q.logged("failed to read disk queue", err)
 	}
 	return into, read, nil
 }
 
-// useDue is use for reading, which takes the due times. It returns the time.
+// useDue calls use, loads the due times for reading, and returns the current time.
 func (q *Queue) useDue() (now int64, err error) {
 	now = time.Now().UnixNano()
 	if err = q.use(); err == nil {
@@ -160,7 +160,7 @@ func (q *Queue) next() ([]byte, error) {
 	}
 	record := q.engine.next()
 	if record == nil {
-		q.stopEngine() // the next one begins with a look at the file
+		q.stopEngine() // the next engine starts with a scan of the file
 		return nil, errUnreadable
 	}
 	q.read.offset += 4 + int64(len(record))
@@ -168,8 +168,8 @@ func (q *Queue) next() ([]byte, error) {
 	return record, nil
 }
 
-// advance has go-diskqueue go on with the records that it does not know yet, in the same file or a later one, and removes files that
-// have been read. It reports whether there are more records.
+// advance restarts go-diskqueue on the records that it does not know yet, in the same file or a later one, and removes files that have
+// been read. It reports whether there are more records.
 func (q *Queue) advance() (more bool, err error) {
 	q.stopEngine()
 	for q.read != q.write {
@@ -177,7 +177,7 @@ func (q *Queue) advance() (more bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if q.read.file == q.write.file && p.end < q.write.offset { // nothing may be appended behind damage
+		if q.read.file == q.write.file && p.end < q.write.offset { // never append after damage
 			q.closeFile()
 			q.write = q.write.next()
 		}
@@ -197,7 +197,7 @@ func (q *Queue) advance() (more bool, err error) {
 	return false, nil
 }
 
-// discard removes a file without any more records, or sets it aside if there is something else.
+// discard removes a file that has no more records. If the rest of the file is damaged, it renames it to .bad instead.
 func (q *Queue) discard(p part) error {
 	file := q.files.data(q.read.file)
 	if !p.damaged {
@@ -210,7 +210,7 @@ func (q *Queue) discard(p part) error {
 // Peek returns copies of up to n of the oldest messages, with bodies of about maxBytes, and a function that removes them. Until
 // then they stay on disk. It returns none only if the queue is empty.
 func (q *Queue) Peek(n, maxBytes int) (batch []message.Message, remove func() error, err error) {
-	q.handing.Lock() // what is on its way to the channel is there when this returns
+	q.handing.Lock() // waits for a delivery to the channel that is under way
 	defer q.handing.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -236,12 +236,12 @@ func (q *Queue) Peek(n, maxBytes int) (batch []message.Message, remove func() er
 		})
 	}
 	if len(batch) > 0 {
-		err = nil // which comes again
+		err = nil // the error will recur on the next call
 	}
 	return batch, func() error { return q.removeFrom(from, len(batch)) }, err
 }
 
-// endOf returns where a file ends at the latest.
+// endOf returns an upper bound for the end of a file's records.
 func (q *Queue) endOf(file int64) int64 {
 	if file == q.write.file {
 		return q.write.offset

@@ -66,7 +66,7 @@ func TestStockQueueGoesOn(t *testing.T) {
 	}
 }
 
-// TestAStockQueueFindsNoHalfRecord, which a killed process may leave.
+// A killed process may leave a partial record, which a stock nsqd must not find.
 func TestAStockQueueFindsNoHalfRecord(t *testing.T) {
 	o := testOptions(t)
 	folder{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), rawRecords(4, 1)[:20])}.write(t, o.Dir)
