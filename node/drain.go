@@ -26,7 +26,7 @@ const (
 const (
 	drainPoll   = 50 * time.Millisecond
 	drainRetry  = 500 * time.Millisecond // after no other node took a batch
-	drainLinger = time.Second            // lets whoever polls the status see that the node is drained
+	drainLinger = time.Second            // lets clients that poll the status see that the node is drained
 )
 
 // DrainOptions configures a drain.
@@ -69,8 +69,8 @@ type Drainer struct {
 	done    chan struct{}      // closed when that, or the last one, has ended
 }
 
-// NewDrainer returns a Drainer that transfers messages over streams, or only waits for consumers if that is nil. Usual are the
-// options of a drain for which the caller has no others.
+// NewDrainer returns a Drainer that transfers messages over streams, or only waits for consumers if that is nil. usual holds the
+// default options of a drain.
 func NewDrainer(n *Node, streams Streams, usual DrainOptions) *Drainer {
 	d := &Drainer{node: n, streams: streams, usual: usual, log: n.o.Log, left: make(chan struct{}), status: DrainStatus{Drain: api.Drain{State: Serving}}}
 	d.running, d.stop = context.WithCancel(context.Background())
@@ -273,7 +273,7 @@ func (d *Drainer) empty(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// timeLeft returns the rest of both times of DrainOptions.
+// timeLeft returns the time that remains of DrainOptions.Wait and DrainOptions.Timeout.
 func (d *Drainer) timeLeft() (wait, timeout time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -325,7 +325,7 @@ type load struct {
 
 func (l load) total() int64 { return l.waiting + l.inFlight + l.deferred }
 
-// stuck reports whether nobody will take the remaining messages.
+// stuck reports whether no consumer will take the remaining messages.
 func (l load) stuck() bool { return !l.moves && l.inFlight == 0 }
 
 func (n *Node) load() (sum load) {

@@ -20,9 +20,9 @@ const (
 	longestPause   = 200 * time.Millisecond
 )
 
-// Forward publishes a batch on another node, because this one cannot take it for a reason. If no node can, the error says so
-// and wraps the reason. Messages that some channels here have stored before their disk failed are duplicates there, as if the
-// publisher had tried again. While a replicated topic waits for a leader, so does its publisher, for a while.
+// Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error wraps reason.
+// Messages that some local channels stored before a disk failure become duplicates, as if the publisher had retried. While a
+// replicated topic has no leader, Forward keeps trying for about publishTimeout.
 func (n *Node) Forward(topic string, batch []message.Message, reason error) error {
 	for pause := quorumPause; ; pause = min(2*pause, longestPause) {
 		others, err := n.forward(topic, batch)
@@ -34,7 +34,7 @@ func (n *Node) Forward(topic string, batch []message.Message, reason error) erro
 			if others == 0 {
 				return reason
 			}
-			n.o.Log.Warn("no node can take a publish", "topic", topic, "reason", reason, "err", err)
+			n.o.Log.Warn("failed to forward publish", "topic", topic, "reason", reason, "err", err)
 			return fmt.Errorf("%w, and %d other nodes cannot take it either", reason, others)
 		}
 		time.Sleep(pause)
@@ -49,7 +49,7 @@ func (n *Node) Forward(topic string, batch []message.Message, reason error) erro
 
 var errNobody = errors.New("there is no other node")
 
-// forward returns how many nodes it has tried in vain.
+// forward sends a batch to the first node that accepts it. If none does, it returns how many it tried.
 func (n *Node) forward(topic string, batch []message.Message) (others int, failed error) {
 	if n.publisher.streams == nil {
 		return 0, errNobody
@@ -70,8 +70,8 @@ func (n *Node) forward(topic string, batch []message.Message) (others int, faile
 	return len(targets), cmp.Or(failed, errNobody)
 }
 
-// outage is a time in which publishes to replicated topics find no quorum. Those of its beginning wait for the end, and later
-// ones are refused at once.
+// outage tracks a period in which publishes to replicated topics find no quorum. During its first publishTimeout they wait for a
+// quorum; later ones are refused at once.
 type outage struct {
 	mu          sync.Mutex
 	began, last time.Time
@@ -94,7 +94,7 @@ func (o *outage) tooLate() bool {
 	return now.Sub(o.began) > publishTimeout
 }
 
-// RunForwarding takes publishes that other nodes cannot, until ctx is done.
+// RunForwarding accepts publishes that other nodes forward, until ctx is done.
 func (n *Node) RunForwarding(ctx context.Context) error {
 	if n.publisher.streams == nil {
 		return nil
@@ -104,7 +104,7 @@ func (n *Node) RunForwarding(ctx context.Context) error {
 	return nil
 }
 
-// publishHere publishes a batch of another node, which does not go on to a third one.
+// publishHere publishes a forwarded batch on this node. It never forwards it again.
 func (n *Node) publishHere(encoded []byte) error {
 	b, err := n.decode(encoded)
 	if err != nil {

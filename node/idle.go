@@ -15,7 +15,7 @@ const (
 	maxIdlePeriod = time.Minute
 )
 
-// idleTopic is a topic since it was first found idle.
+// idleTopic records when a topic was first found idle.
 type idleTopic struct {
 	topic    *queue.Topic
 	messages uint64

@@ -13,9 +13,9 @@ import (
 // ErrNoQuorum means that the mesh could not agree on a change now. With Alone the change is still possible on one node.
 var ErrNoQuorum = errors.New("no quorum")
 
-// Catalog is how a mesh with raft agrees on intents and policies.
+// Catalog replicates intents and policies by raft.
 type Catalog interface {
-	// Active reports whether the mesh has a catalog now. It may get one, or do without again, while nodes run.
+	// Active reports whether the mesh has a catalog now. This can change in both directions while nodes run.
 	Active() bool
 	// Apply commits a command and returns when this node's registry has it. Its error is ErrNoQuorum.
 	Apply(ctx context.Context, cmd []byte) ([]byte, error)
@@ -79,8 +79,9 @@ func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused b
 	return n.change(ctx, registry.Intent{Kind: registry.Pause, Topic: topic, Channel: channel, Paused: paused})
 }
 
-// delete deletes what any node has. Tools written for stock NSQ delete on every lookup and nsqd in turn: the first delete is
-// for the whole mesh, and the others succeed as well. Only a second one on the same port finds nothing, as on stock.
+// delete deletes a topic or channel that any node has. Tools written for stock NSQ delete on every lookup and nsqd in turn: the first
+// delete applies to the whole mesh, and the others succeed as well. Only a second one on the same port returns "not found", as on
+// stock.
 func (n *Node) delete(ctx context.Context, i registry.Intent) error {
 	i.Kind = registry.Delete
 	notFound := n.find(ctx, i.Topic, i.Channel)
@@ -131,12 +132,12 @@ func (n *Node) findHere(topic, channel string) error {
 	return nil
 }
 
-// inCatalog reports whether raft decides about a name. Ephemeral ones live and die with a node.
+// inCatalog reports whether raft decides about a name. It never does for ephemeral ones.
 func (n *Node) inCatalog(topic, channel string) bool {
 	return n.o.Catalog != nil && !names.Ephemeral(topic) && !names.Ephemeral(channel) && n.o.Catalog.Active()
 }
 
-// change makes an intent true on all nodes, on this one before it returns: through the catalog if the mesh has one, otherwise by
+// change applies an intent on all nodes, on this one before it returns: through the catalog if the mesh has one, otherwise by
 // gossip.
 func (n *Node) change(ctx context.Context, i registry.Intent) error {
 	var err error
@@ -145,7 +146,7 @@ func (n *Node) change(ctx context.Context, i registry.Intent) error {
 	} else {
 		err = n.gossip(ctx, i)
 	}
-	if err == nil && i.Kind == registry.Pause { // both, or the older intent would undo it after a crash
+	if err == nil && i.Kind == registry.Pause { // persist both, or the older intent would undo the pause after a crash
 		err = errors.Join(n.broker.Persist(), n.registry.Persist())
 	}
 	return err
@@ -153,7 +154,7 @@ func (n *Node) change(ctx context.Context, i registry.Intent) error {
 
 func (n *Node) commit(ctx context.Context, i registry.Intent) error {
 	n.applying.Lock()
-	n.publishTopic(i.Topic) // the intent is also for what was created a moment ago
+	n.publishTopic(i.Topic) // so that the intent also covers channels created a moment ago
 	cmd := n.registry.Proposal(i)
 	n.applying.Unlock()
 	if _, err := n.o.Catalog.Apply(ctx, cmd); err != nil {
@@ -244,7 +245,7 @@ func (n *Node) applyIntent(i registry.Intent) {
 	n.o.Log.Info("applied intent of another node", "kind", i.Kind, "topic", i.Topic, "channel", i.Channel, "paused", i.Paused)
 }
 
-// pending reports whether this node has something that is not yet as an intent says.
+// pending reports whether an intent still has to be applied on this node.
 func (n *Node) pending(i registry.Intent) bool {
 	t := n.broker.FindTopic(i.Topic)
 	if t == nil || i.Kind == registry.Create {
@@ -261,8 +262,8 @@ func (n *Node) pending(i registry.Intent) bool {
 	return c != nil && c.Paused() != i.Paused
 }
 
-// Lookup is the node as its nsqlookupd port sees it: a created topic is known and not made, and a deleted one is deleted from the
-// queues of every node, this one before the call returns.
+// Lookup implements the changes of the nsqlookupd port. Creating a topic only registers its name. Deleting one deletes it from the
+// queues of every node, on this one before the call returns.
 type Lookup struct{ n *Node }
 
 // Lookup returns the lookup side of the node.
@@ -291,7 +292,7 @@ func (l Lookup) DeleteChannel(ctx context.Context, topic, channel string) error 
 // TombstoneProducer hides a producer from the lookups of a topic for a while.
 func (l Lookup) TombstoneProducer(topic, node string) { l.n.registry.TombstoneProducer(topic, node) }
 
-// UntombstoneProducer shows it again.
+// UntombstoneProducer removes a producer's tombstone for a topic.
 func (l Lookup) UntombstoneProducer(topic, node string) {
 	l.n.registry.UntombstoneProducer(topic, node)
 }

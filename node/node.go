@@ -1,8 +1,8 @@
 // Package node ties the roles of one node together: it publishes the topics of the queues in the registry, and applies the
-// registry's intents and policies to the queues. Whoever wants a topic, a channel, a delete or a pause asks a Node.
+// registry's intents and policies to the queues. All creates, deletes and pauses go through a Node.
 //
-// A Node owns no data: topics and messages belong to the broker, documents and intents to the registry. Node.applying keeps
-// deletes and pauses apart. The package opens no sockets; draining gets its connections to other nodes through Streams.
+// A Node owns no data: topics and messages belong to the broker, documents and intents to the registry. Node.applying serializes
+// deletes and pauses. The package opens no sockets; draining gets its connections to other nodes through Streams.
 package node
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// ErrDeleted refuses a consumer that returns to a topic which was just deleted: it does not mean to create it again.
+// ErrDeleted refuses a consumer that reconnects to a topic that was just deleted, so that it does not create the topic again.
 var ErrDeleted = errors.New("topic was deleted a moment ago")
 
 // Options configures a Node.
@@ -27,8 +27,8 @@ type Options struct {
 	Registry  *registry.Registry
 	LiveNodes func() int // live nodes of the mesh besides this one
 
-	// Settled is closed when this node has received what the mesh knows, or has waited long enough for it. Until then no topic
-	// is created, for it would lack channels. Nil is at once.
+	// Settled is closed when this node has received the mesh's state, or has waited long enough for it. Until then no topic is
+	// created, because it would lack channels. Nil means no wait.
 	Settled <-chan struct{}
 
 	// Known returns the channels that stock nsqlookupds know for a topic. Nil is none.
@@ -43,7 +43,7 @@ type Options struct {
 	// Streams carries publishes that this node cannot take, and questions about the history of topics. Nil is a node without others.
 	Streams Streams
 
-	// Replicated counts the replicated journals with messages that cannot do without this node yet. Nil is none.
+	// Replicated counts the replicated journals with messages that still need this node's copy. Nil is none.
 	Replicated func() int
 
 	// Copies returns the replicated journals with messages of a topic of which this node has copies. Nil is none.
@@ -66,10 +66,10 @@ type Node struct {
 	policies  policies
 	publisher *sender // of publishes that this node cannot take
 	quorum    outage
-	applying  sync.Mutex // held while a delete or pause is applied, so that an own intent is not taken for another node's
+	applying  sync.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 }
 
-// New returns a node whose broker is loaded and whose registry knows who it is.
+// New returns a node whose broker is loaded and whose registry has its identity.
 func New(o Options) *Node {
 	n := &Node{o: o, broker: o.Broker, registry: o.Registry, changes: o.Broker.Watch(), publisher: newSender(o.Streams, publishPurpose)}
 	n.policies.file = o.Policies
@@ -77,7 +77,7 @@ func New(o Options) *Node {
 	return n
 }
 
-// Start applies what the registry kept over a restart and publishes all topics. It is called once, before the mesh knows this
+// Start applies the registry's saved intents and policies and publishes all topics. It is called once, before the mesh knows this
 // node.
 func (n *Node) Start() {
 	n.applyRegistry()
@@ -89,7 +89,7 @@ func (n *Node) Start() {
 	n.registry.SetTopics(all)
 }
 
-// Run keeps the registry and the queues in step until ctx is done. It compares what is with what should be, so one signal may
+// Run keeps the registry and the queues in step until ctx is done. It compares the actual with the intended state, so one signal may
 // stand for many changes.
 func (n *Node) Run(ctx context.Context) error {
 	for {
@@ -112,8 +112,8 @@ func (n *Node) applyRegistry() {
 	n.ApplyIntents()
 }
 
-// publish brings the registry up to date with a topic, and applies the intents that were there before the topic: a paused
-// channel is paused here as well.
+// publish updates a topic in the registry and applies the intents that already exist for it. So a channel that is paused in the mesh
+// is paused here as well.
 func (n *Node) publish(topic string) {
 	n.applying.Lock()
 	n.publishTopic(topic)
@@ -145,9 +145,9 @@ func (n *Node) Topic(name string) (*queue.Topic, error) {
 	return n.broker.Topic(name)
 }
 
-// Channel returns a channel for a consumer, and creates it and its topic if they are missing. It does not bring back a topic
-// that was deleted a moment ago, for consumers reconnect before they hear of the delete. A node that is alone does what it is
-// asked, like a stock nsqd.
+// Channel returns a channel for a consumer, and creates it and its topic if they are missing. It does not recreate a topic that was
+// deleted a moment ago, because consumers reconnect before they learn of the delete. A node that is alone always creates it, like a
+// stock nsqd.
 func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 	if n.broker.FindTopic(topic) == nil && n.o.LiveNodes() > 0 && n.registry.RecentlyDeleted(topic) {
 		return nil, ErrDeleted
@@ -159,9 +159,9 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 	return t.Channel(channel)
 }
 
-// Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know. The
-// registry may lag by the moment in which a message would be missed, so the neighbours are asked as well, unless they may
-// still have what was just deleted.
+// Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know. The registry
+// may lag, and a missing channel would miss messages. So it also asks the other nodes directly, unless the topic was just deleted and
+// they may still have it.
 func (n *Node) Channels(topic string) []string {
 	if n.o.Settled != nil {
 		<-n.o.Settled
@@ -176,7 +176,7 @@ func (n *Node) Channels(topic string) []string {
 	return slices.DeleteFunc(known, names.Ephemeral)
 }
 
-// KnownChannels returns what this node answers to a neighbour's question: the channels that it has or has heard of.
+// KnownChannels returns the channels of a topic on this node or in its registry. Other nodes ask for them in Channels.
 func (n *Node) KnownChannels(topic string) []string {
 	known := n.registry.Channels(topic)
 	if t := n.broker.FindTopic(topic); t != nil {

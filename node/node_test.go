@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// testNode is a node without sockets; what gossip would carry, meet carries.
+// testNode is a node without sockets. meet takes the place of gossip.
 type testNode struct {
 	*Node
 	broker    *queue.Broker
@@ -88,7 +88,7 @@ func meet(t *testing.T, nodes ...*testNode) {
 	}
 }
 
-// soon waits for what a node's loop brings about.
+// soon waits until a node's loop has made a condition true.
 func soon(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {

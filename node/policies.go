@@ -128,7 +128,7 @@ func (n *Node) applyPolicies() {
 	}
 }
 
-// mayCreate refuses an unknown topic if policy does not let publishing and subscribing create it.
+// mayCreate returns an error if a topic is unknown and its policy sets auto-create to false.
 func (n *Node) mayCreate(topic string) error {
 	if n.broker.FindTopic(topic) != nil || !n.Policies().For(topic).NoAutoCreate || n.knownSoon(topic) {
 		return nil
@@ -140,7 +140,7 @@ func (n *Node) mayCreate(topic string) error {
 // newTopicWait is how long a topic that was just created on another node may take to become known here.
 const newTopicWait = 500 * time.Millisecond
 
-// knownSoon reports whether any node has a topic, and waits a moment for that.
+// knownSoon reports whether any node has a topic. It waits up to newTopicWait for the topic to appear.
 func (n *Node) knownSoon(topic string) bool {
 	late := time.After(newTopicWait)
 	for {

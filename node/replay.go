@@ -21,15 +21,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// The history of a topic is in the journals of several nodes. To read it, or to move a channel in it, a node asks all that have the topic,
-// itself included. Each answers for the journals that it leads. A replicated journal for which nobody answers is being taken over, so
-// the nodes are asked again for that one alone.
+// The history of a topic is in the journals of several nodes. To read it, or to move a channel in it, a node asks all nodes that have
+// the topic, itself included. Each answers for the journals that it leads. If no node answers for a replicated journal, a takeover is
+// under way, so the nodes are asked again for that journal only.
 
 // Replay moves a channel to a point in the history of its topic.
 type Replay struct {
 	Topic, Channel string
 	From           string // as queue.ParsePoint reads it
-	Preview        bool   // only say what would happen
+	Preview        bool   // only report the effect
 	New            bool   // only where the channel is missing
 }
 
@@ -37,7 +37,7 @@ type Replay struct {
 type Copy struct {
 	Journal string
 	Owner   string // name of a node; empty if it is gone for good
-	Led     bool   // or will be soon, because most of its copies are on live nodes
+	Led     bool   // it has a leader, or soon will, because most of its copies are on live nodes
 }
 
 const (
@@ -47,17 +47,17 @@ const (
 	deadCheck      = 100 * time.Millisecond
 )
 
-// question is what a node asks others: to move a channel, or for a page.
+// question is a request to other nodes: to move a channel, or to read a page.
 type question struct {
 	Topic   string
 	Replay  *Replay
 	Reading *queue.Reading
-	Without []string      // journals that were answered for
-	Waited  time.Duration // since the nodes were asked first
+	Without []string      // journals to skip, because they were already answered for
+	Waited  time.Duration // since the first attempt
 }
 
 type answer struct {
-	Journals []string // that it is for
+	Journals []string // that this answer covers
 	Copies   []Copy   // with messages of the topic
 
 	Moved   queue.Moved
@@ -88,7 +88,7 @@ func (n *Node) RunHistory(ctx context.Context) error {
 	serveStreams(ctx, n.o.Streams.StreamListener(historyPurpose), func(conn net.Conn) {
 		var q question
 		if err := gob.NewDecoder(conn).Decode(&q); err == nil {
-			_ = gob.NewEncoder(conn).Encode(n.answer(q)) // the other node is gone
+			_ = gob.NewEncoder(conn).Encode(n.answer(q)) // fails only if the other node is gone
 		}
 	})
 	return nil
@@ -97,7 +97,7 @@ func (n *Node) RunHistory(ctx context.Context) error {
 // answer answers for the journals that this node leads.
 func (n *Node) answer(q question) (a answer) {
 	if n.o.Copies != nil {
-		a.Copies = n.o.Copies(q.Topic) // first, so that one which changes hands now is asked for again
+		a.Copies = n.o.Copies(q.Topic) // first, so that a journal whose leader changes now is asked for again
 	}
 	var without []string
 	for _, name := range q.Without {
@@ -134,7 +134,7 @@ func (n *Node) answer(q question) (a answer) {
 	return a
 }
 
-// commonName returns a name that no other journal of the mesh has, and ownName undoes that.
+// commonName returns a name for a journal that is unique in the mesh. ownName reverses it.
 func (n *Node) commonName(journal string) string {
 	if queue.OnlyHere(journal) {
 		return journal + "@" + n.registry.ID()
@@ -151,7 +151,8 @@ var (
 	errUnled = errors.New("no node has taken over its replicated messages yet: replay again")
 )
 
-// ask passes the answers of all nodes to take, and returns the names of those whose messages nobody has answered for, and why.
+// ask sends q to all nodes that have the topic and calls take with each answer. It returns the errors, by node name, for messages that
+// no answer covered.
 func (n *Node) ask(ctx context.Context, q question, take func(registry.DocumentStatus, answer)) (missing map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
@@ -185,12 +186,12 @@ func (n *Node) ask(ctx context.Context, q question, take func(registry.DocumentS
 		if isAlone(ctx) {
 			return missing
 		}
-		if refused && !others { // nobody retains the topic, so there is nothing to wait for
+		if refused && !others { // no node retains the topic, so there is nothing to wait for
 			return map[string]error{}
 		}
 		answered := func(c Copy) bool { return slices.Contains(q.Without, c.Journal) }
 		for _, c := range copies {
-			if answered(c) && n.Policies().For(q.Topic).Replicas > 1 { // its owner may be away, but all that it had is here
+			if answered(c) && n.Policies().For(q.Topic).Replicas > 1 { // its owner may be away, but the answer covers all its messages
 				delete(missing, c.Owner)
 			}
 		}
@@ -211,7 +212,7 @@ func (n *Node) ask(ctx context.Context, q question, take func(registry.DocumentS
 	}
 }
 
-// askNode asks a node, until it is found to be dead: one that hangs would hold up the others.
+// askNode sends q to one node. It gives up when the node counts as dead, so that a hung node does not block the request.
 func (n *Node) askNode(ctx context.Context, h registry.DocumentStatus, q question) (a answer, err error) {
 	switch {
 	case h.Owner == n.registry.ID():
@@ -246,8 +247,8 @@ func (n *Node) askNode(ctx context.Context, h registry.DocumentStatus, q questio
 	return a, nil
 }
 
-// Replay moves a channel on all nodes that have its topic, at the same time, and creates it where it is missing. The clock of each node
-// counts for its own messages. Errors of single nodes are in the result.
+// Replay moves a channel on all nodes that have its topic, at the same time, and creates it where it is missing. Each node resolves
+// the point by its own clock. Errors of single nodes are in the result.
 func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
 	if _, err := queue.ParsePoint(r.From, time.Now()); err != nil {
 		return nil, err
@@ -290,7 +291,7 @@ func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
 	return sum, nil
 }
 
-// replayHere moves the channel on this node, in all journals but some.
+// replayHere moves the channel on this node, in all journals except those in without.
 func (n *Node) replayHere(t *queue.Topic, q question, without []string, a *answer) error {
 	r := q.Replay
 	point, err := queue.ParsePoint(r.From, time.Now().Add(-q.Waited))
@@ -331,12 +332,12 @@ type Kept struct {
 // Page is a part of a topic's history, in the order of the timestamps.
 type Page struct {
 	Messages []Kept
-	Places   map[string]uint64 // where each journal goes on
+	Places   map[string]uint64 // next position in each journal
 	More     bool              // there are later messages
-	Missing  []string          // nodes whose messages nobody has answered for
+	Missing  []string          // nodes whose messages no answer covered
 }
 
-// History reads what all nodes have of a topic.
+// History reads a page of a topic's retained messages from all nodes.
 func (n *Node) History(ctx context.Context, topic string, r queue.Reading) (Page, error) {
 	pages, nodes := map[string]queue.Page{}, map[string]string{}
 	err, answered := queue.ErrTopicNotFound, map[string]error{}
@@ -372,7 +373,8 @@ func (n *Node) History(ctx context.Context, topic string, r queue.Reading) (Page
 	return all, nil
 }
 
-// joinPages puts pages of several journals together. What is later than the end of a page that has more must wait for its next one.
+// joinPages merges the pages of several journals by timestamp. If a journal has more messages, the result ends with its page, to keep
+// the order.
 func joinPages(pages map[string]queue.Page, nodes map[string]string, most int) Page {
 	type candidate struct {
 		at      int64 // timestamp, or that of an earlier message in the journal if it is higher: the journal's order stays

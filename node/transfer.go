@@ -38,7 +38,7 @@ const (
 var errNoTarget = errors.New("no node available to receive messages")
 
 // transferAll moves the messages of all topics. Topics and channels go one after another, so that each keeps its order.
-// InFlight includes the messages that consumers have not answered.
+// If inFlight is set, it also moves the messages that consumers have not answered.
 func (d *Drainer) transferAll(ctx context.Context, to *sender, inFlight bool) error {
 	var failed error
 	for _, t := range d.node.broker.Topics() {
@@ -91,7 +91,8 @@ type target struct {
 	order       uint64 // random, but the same for one channel
 }
 
-// targets returns the nodes that are up and not draining. Those that have the topic come first, for consumers are there already.
+// targets returns the nodes that are up and not draining. Those that have the topic come first, because consumers are already
+// connected to them.
 func (n *Node) targets(topic, channel string) (all []target) {
 	has := map[string]bool{}
 	if t := n.registry.View().Topic(topic); t != nil {
@@ -304,7 +305,7 @@ func (n *Node) store(encoded []byte) error {
 	return accept(b.messages)
 }
 
-// transferBatch is what one node sends to another: a version, the names, the number of messages, and each with id, time of
+// transferBatch is a batch for another node. It has a version, the names, the number of messages, and each with id, time of
 // publishing, attempts, nanoseconds until it is due, and body. Numbers are big endian, or varints where most are small.
 // Deferred messages carry the remaining time, because clocks differ.
 type transferBatch struct {
@@ -339,7 +340,7 @@ func (b transferBatch) encode() []byte {
 func decodeBatch(encoded []byte) (b transferBatch, err error) {
 	r := message.Reader{Rest: encoded}
 	version := r.Bytes(1)
-	b.topic, b.channel = strings.Clone(r.Text()), strings.Clone(r.Text()) // which outlive the batch
+	b.topic, b.channel = strings.Clone(r.Text()), strings.Clone(r.Text()) // they outlive the batch
 	n := r.Uint()
 	const head = 8 + 8 + 2
 	if r.Bad || version[0] != batchVersion || n > uint64(len(r.Rest)/(head+2)) ||

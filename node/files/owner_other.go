@@ -10,5 +10,5 @@ import (
 // keepOwner has nothing to do where files have no owner that a program could keep.
 func keepOwner(*os.File, fs.FileInfo) error { return nil }
 
-// Exposed cannot be told from the mode of a file here.
+// Exposed returns false: on these systems the file mode does not show who may read a file.
 func Exposed(string) bool { return false }

@@ -9,8 +9,8 @@ import (
 	"runtime"
 )
 
-// Replace writes a file in one step and returns when it is safe on disk. An existing file keeps its mode and owner; a new one
-// is readable by its owner alone, who is the directory's if root creates it. A crash may leave PATH.<digits>.tmp behind.
+// Replace writes a file in one step and returns when it is safe on disk. An existing file keeps its mode and owner; a new one has mode
+// 0600 and, if root creates it, the directory's owner. A crash may leave PATH.<digits>.tmp behind.
 func Replace(path string, content []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp") // has mode 0600
 	if err != nil {
@@ -19,7 +19,7 @@ func Replace(path string, content []byte) error {
 	if old, statErr := os.Stat(path); statErr == nil {
 		err = errors.Join(f.Chmod(old.Mode().Perm()), keepOwner(f, old))
 	} else if dir, dirErr := os.Stat(filepath.Dir(path)); dirErr == nil && os.Geteuid() == 0 {
-		_ = keepOwner(f, dir) // which a root without that privilege cannot
+		_ = keepOwner(f, dir) // fails if root lacks the privilege to chown
 	}
 	if err == nil {
 		_, err = f.Write(content)
@@ -50,7 +50,7 @@ func Append(path string, content []byte) error {
 // SyncDir makes renamed, new and removed files of a directory survive a power cut.
 func SyncDir(path string) error {
 	if runtime.GOOS == "windows" {
-		return nil // which cannot sync a directory
+		return nil // Windows cannot sync a directory
 	}
 	d, err := os.Open(path)
 	if err != nil {

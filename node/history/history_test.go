@@ -55,7 +55,7 @@ type queues struct {
 	topics []api.Topic
 }
 
-// Moved waits for nobody in virtual time; the lock is what lets the race detector know who came first.
+// Moved never blocks in virtual time. The lock only gives the race detector an order.
 func (q *queues) Moved(marks queue.Marks) (moved []api.Topic, gone []string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -188,7 +188,7 @@ func TestADayIsTheHighestAndTheSums(t *testing.T) {
 	})
 }
 
-// TestRestIsRemembered compares a keeper that hears of what has moved with one that hears of everything.
+// TestRestIsRemembered compares a keeper that samples only changed topics with one that samples all.
 func TestRestIsRemembered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, r := busy(4), rand.New(rand.NewPCG(1, 2))
@@ -200,7 +200,7 @@ func TestRestIsRemembered(t *testing.T) {
 		for range 200 {
 			time.Sleep(time.Duration(r.IntN(100)) * step)
 			q.mu.Lock()
-			some := &q.topics[r.IntN(3)] // the last one rests for ever
+			some := &q.topics[r.IntN(3)] // the last one stays idle
 			some.MessageCount += 5
 			some.Channels[0].MessageCount += 5
 			some.Channels[0].Depth = r.Int64N(3)
@@ -224,7 +224,7 @@ func TestRestIsRemembered(t *testing.T) {
 	})
 }
 
-// everything tells of every topic each time.
+// everything reports every topic as changed each time.
 type everything struct{ *queues }
 
 func (e *everything) Moved(marks queue.Marks) (moved []api.Topic, gone []string) {
@@ -291,7 +291,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	})
 }
 
-// BenchmarkSample is one look at 5,000 topics of two channels. B/series is what an hour and a bit of a day take.
+// BenchmarkSample measures one sample of 5,000 topics with two channels. B/series is the memory for an hour and part of a day.
 func BenchmarkSample(b *testing.B) {
 	for name, moving := range map[string]bool{"idle": false, "busy": true} {
 		b.Run(name, func(b *testing.B) {

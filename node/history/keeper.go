@@ -46,7 +46,7 @@ type Options struct {
 	Queues    Sampler
 	Quantiles []float64 // of the latency that the queues measure; the first four are stored
 	MaxBytes  int64     // 0 is DefaultMaxBytes
-	File      string    // keeps the history over restarts; empty does not
+	File      string    // keeps the history across restarts; empty means memory only
 	Log       *slog.Logger
 }
 
@@ -61,9 +61,9 @@ type Keeper struct {
 	topics   map[string]*topic
 	all      values    // of all topics together
 	now      int64     // the newest step; -1 before the first
-	sampled  time.Time // when that was
-	recorded int64     // series
-	share    float64   // of the full time that is stored; less than 1 while memory is short
+	sampled  time.Time // when that step was sampled
+	recorded int64     // number of series
+	share    float64   // fraction of the full time span that is stored; less than 1 while memory is short
 	bytes    int64
 }
 

@@ -60,7 +60,7 @@ func (t *track) repeat(moment, times int64, v values) {
 	for i := range min(times, 2) {
 		t.add(moment+i, v)
 	}
-	if times > 2 { // the second one added no byte, so neither would they
+	if times > 2 { // the second step added no bytes, so further ones only need counting
 		c := &t.chunks[len(t.chunks)-1]
 		c.Count += int(times - 2)
 		c.Still += int(times - 2)

@@ -72,8 +72,8 @@ func (k *Keeper) series(name string) *series {
 	return s
 }
 
-// Base returns all counters at the last sample, with which a first reader can already compute rates. The depth of a channel is what it
-// has received and not seen finished.
+// Base returns all counters at the last sample, with which a first reader can already compute rates. The depth of a channel is the
+// number of messages it has received that are not finished.
 func (k *Keeper) Base() api.HistoryBase {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -97,10 +97,10 @@ func (t *tracked) last() values {
 	return t.series.before
 }
 
-// trendSpan is the time that a trend looks at.
+// trendSpan is the period that a trend covers.
 const trendSpan = 5 * time.Minute
 
-// Trends returns what happened lately to the channels with messages that wait or are in flight.
+// Trends returns the recent trend of each channel that has messages waiting or in flight.
 func (k *Keeper) Trends() api.Trends {
 	k.mu.Lock()
 	defer k.mu.Unlock()

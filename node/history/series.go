@@ -23,7 +23,7 @@ func merge(field int, v, w int64) int64 {
 	return max(v, w)
 }
 
-// add adds some numbers, or with -1 takes them away. Latencies do not add up.
+// add adds w multiplied by times, so -1 subtracts. It skips the latencies.
 func (v *values) add(w values, times int64) {
 	for i := range firstLatency {
 		v[i] += times * w[i]
@@ -34,7 +34,7 @@ func (v *values) add(w values, times int64) {
 type series struct {
 	hour, day track
 	peak      values // the day's next step so far
-	before    values // with whole counters
+	before    values // the last sample, with cumulative counters
 	seen      int64  // the newest step
 	resumed   bool   // loaded from the file, and not continued yet
 }
@@ -42,7 +42,7 @@ type series struct {
 // newSeries returns the series of a queue in which nothing has happened since a step.
 func newSeries(since int64) *series { return &series{seen: since - 1} }
 
-// note adds a step with whole counters, and before it those in which nothing changed.
+// note adds a step from a sample with cumulative counters, after filling in the unchanged steps before it.
 func (s *series) note(now int64, g values) {
 	s.repeatLast(now - 1)
 	v := g

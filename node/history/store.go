@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// saveEvery is the time between two saves. What was sampled after the last one is lost in a crash.
+// saveEvery is the time between two saves. A crash loses the samples since the last one.
 const saveEvery = 5 * time.Minute
 
 // storedFormat is the format of the file.
@@ -48,7 +48,7 @@ func (k *Keeper) save() error {
 	return files.Replace(k.o.File, binary.BigEndian.AppendUint32(b.Bytes(), crc32.ChecksumIEEE(b.Bytes())))
 }
 
-// snapshot refers to the packed data, of which only the end beyond the present length is ever written.
+// snapshot returns the history for saving. It shares the packed data, which is safe because that is only appended to.
 func (k *Keeper) snapshot() stored {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -107,7 +107,7 @@ func (k *Keeper) Load() error {
 
 var errDamaged = errors.New("read history: the file is damaged")
 
-// restore adds a series that goes on at a step.
+// restore adds a stored series, which continues at step first.
 func (k *Keeper) restore(s storedSeries, first int64) {
 	r := &series{hour: restoreTrack(s.Hour), day: restoreTrack(s.Day), seen: first - 1, resumed: true}
 	copy(r.peak[:], s.Peak)
@@ -134,7 +134,7 @@ func (k *Keeper) restore(s storedSeries, first int64) {
 	t.channels = slices.Insert(t.channels, at, channel{s.Channel, tracked{first, r}})
 }
 
-// restoreTrack returns a track that goes on after some chunks.
+// restoreTrack returns a track that continues after the given chunks.
 func restoreTrack(chunks []chunk) track {
 	t := track{chunks: chunks}
 	if n := len(chunks); n > 0 {

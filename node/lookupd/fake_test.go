@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// fake is a stock nsqlookupd that writes down what it hears.
+// fake is a fake nsqlookupd that logs the commands it receives.
 type fake struct {
 	l    net.Listener
 	info string
@@ -79,8 +79,8 @@ func (f *fake) session(c net.Conn) {
 	}
 }
 
-// answer writes a line down and answers it in one step: who has seen the line in the log may end the connection and the
-// other side has its answer nevertheless.
+// answer logs a line and answers it in one step, so that a test that has seen the line can close the connection without losing the
+// answer.
 func (f *fake) answer(c net.Conn, line, answer string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

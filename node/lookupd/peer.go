@@ -39,7 +39,7 @@ type peer struct {
 
 	// Only run uses these.
 	conn       net.Conn            // nil while there is none
-	release    func() bool         // conn no longer ends with run's context
+	release    func() bool         // stops conn from being closed when run's context is done
 	registered map[string][]string // channels by topic, over conn
 	dead       bool                // the last attempt to connect failed, which is logged once
 
@@ -141,7 +141,7 @@ func (x *peer) connect(ctx context.Context) error {
 	return x.update(all)
 }
 
-// use talks over a new connection, which ends with the context.
+// use switches to a new connection, which is closed when ctx is done.
 func (x *peer) use(ctx context.Context, conn net.Conn) {
 	x.conn, x.registered = conn, map[string][]string{}
 	x.release = context.AfterFunc(ctx, func() { _ = conn.Close() })

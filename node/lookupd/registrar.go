@@ -26,15 +26,15 @@ type TopicLister interface {
 	Channels(topic string) (channels []string, exists bool)
 }
 
-// Changes tells which topics changed.
+// Changes reports which topics changed.
 type Changes interface {
-	C() <-chan struct{} // receives after changes; several may be one receive
+	C() <-chan struct{} // receives after changes; signals may coalesce
 	Names() []string    // topics that changed since the last call
 }
 
 // RegistrarOptions configures a Registrar.
 type RegistrarOptions struct {
-	Node           registry.Producer // what it tells nsqlookupds
+	Node           registry.Producer // sent to nsqlookupds in IDENTIFY
 	MaxBodySize    int64             // of an answer
 	ConnectTimeout time.Duration     // of HTTP requests
 	RequestTimeout time.Duration
@@ -47,7 +47,7 @@ type Registrar struct {
 	queues TopicLister
 	client *http.Client
 
-	changed chan struct{} // addrs
+	changed chan struct{} // signals a change of addrs
 
 	mu    sync.Mutex
 	addrs []string         // as set
@@ -107,7 +107,7 @@ func (r *Registrar) reconcile(ctx context.Context, runs *sync.WaitGroup) {
 	}
 }
 
-// enqueue looks at the topics while the changes are fresh: one may have been deleted and be created again soon.
+// enqueue queues topics for all peers. It checks now whether each exists, because a deleted one may soon be created again.
 func (r *Registrar) enqueue(topics []string) {
 	for _, topic := range topics {
 		_, exists := r.queues.Channels(topic)

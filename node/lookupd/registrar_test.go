@@ -20,7 +20,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// queues is what a node has, in a map.
+// queues holds a node's topics and channels in a map.
 type queues struct {
 	mu     sync.Mutex
 	topics map[string][]string
@@ -270,7 +270,7 @@ func TestChannelsOverHTTPSWhenPlainIsRefused(t *testing.T) {
 	eventually(t, func() bool { return slices.Equal(p.Channels(t.Context(), "t"), []string{"safe"}) })
 }
 
-// TestBothSides has the client register with the server.
+// TestBothSides registers a Registrar with a Server.
 func TestBothSides(t *testing.T) {
 	_, r, addr := serve(t)
 	q := newQueues()

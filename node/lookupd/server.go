@@ -1,7 +1,7 @@
 // Package lookupd speaks the TCP protocol V1 of nsqlookupd, on both sides.
 //
 // A Server puts the registrations of stock nsqds into the registry, as those of this node. A Registrar registers the topics of
-// this node with stock nsqlookupds, in one goroutine for each of them, so that a slow one delays nobody.
+// this node with stock nsqlookupds, in one goroutine for each of them, so that a slow one does not delay the others.
 package lookupd
 
 import (
@@ -34,7 +34,7 @@ const (
 
 // Options configures a Server.
 type Options struct {
-	Daemon // what it tells nsqds about its node
+	Daemon // sent to nsqds in answer to IDENTIFY
 	Log    *slog.Logger
 }
 

@@ -50,7 +50,7 @@ func literal(pattern string) int {
 // For returns the effective policy of a topic.
 func (r Rules) For(topic string) (l Limits) {
 	for _, e := range r.Effective(topic) {
-		_ = l.set(e.Setting, e.Value) // Effective has tried it
+		_ = l.set(e.Setting, e.Value) // Effective has validated it
 	}
 	if l.Retains() && l.Durability == InMemory {
 		l.Durability = OnDisk // there is nothing to retain in memory

@@ -23,13 +23,13 @@ type Limits struct {
 	MaxDefer       time.Duration // longest delay of a publish or requeue; 0 leaves it to --max-req-timeout
 	Durability     Durability
 	Replicas       int           // nodes that store each message, synced; 0 or 1 is this one alone
-	Retain         time.Duration // finished messages stay for so long, to be delivered again; 0 is no limit if RetainBytes is set
-	RetainBytes    int64         // bytes of a topic's messages, finished ones included, above which the oldest go; 0 is no limit
-	NewChannelFrom string        // where new channels begin in what is retained; "" is at the end
+	Retain         time.Duration // how long finished messages are kept for replay; 0 is no limit if RetainBytes is set
+	RetainBytes    int64         // size of a topic, with finished messages, above which the oldest are removed; 0 is no limit
+	NewChannelFrom string        // where new channels begin in the retained messages; "" is at the end
 	NoRelay        bool
 	NoAutoCreate   bool
 
-	// Of the admin pages. 0 leaves them to the node's options, -1 is never.
+	// Thresholds for alerts on the admin pages. 0 uses the node's options, -1 means never.
 	AlertDepth  int64
 	AlertBehind time.Duration
 }
@@ -43,7 +43,7 @@ const (
 	Synced                     // a power cut as well: the disk has it
 )
 
-// Queues reports whether there is something for the queues to enforce. The node enforces the others.
+// Queues reports whether l has a limit that the queues enforce. The node enforces the others.
 func (l Limits) Queues() bool {
 	return l.MaxAttempts > 0 || l.MessageTTL > 0 || l.MaxDepth > 0 || l.MaxDefer > 0 || l.Durable()
 }
@@ -51,7 +51,7 @@ func (l Limits) Queues() bool {
 // Durable reports whether messages survive a killed process.
 func (l Limits) Durable() bool { return l.Durability != InMemory || l.Replicas > 1 }
 
-// Retains reports whether finished messages stay.
+// Retains reports whether finished messages are kept.
 func (l Limits) Retains() bool { return l.Retain > 0 || l.RetainBytes > 0 }
 
 // Setting describes a setting of a policy.
@@ -69,7 +69,7 @@ func (s Setting) Choices() []string {
 	return words
 }
 
-// Settings that others look for. The first two apply together or not at all.
+// Names of settings that are used outside the table. The first two apply together or not at all.
 const (
 	maxAttempts = "max-attempts"
 	DeadLetter  = "dead-letter-topic"
@@ -188,7 +188,7 @@ func duration(into *time.Duration, text string) error {
 	return nil
 }
 
-// choice takes one of some words, whose number it passes on.
+// choice returns a parser that accepts one of words and passes its index to take.
 func choice(take func(l *Limits, i int), words ...string) func(l *Limits, text string) error {
 	return func(l *Limits, text string) error {
 		i, last := slices.Index(words, text), len(words)-1

@@ -9,15 +9,15 @@ import (
 	"unsafe"
 )
 
-// The runtime reads clocks through a function of the kernel's, whose address it keeps. Ours stands between, and adds to the
-// wall's clock what a file says; the machine's clock stays as it is, and the steady one always goes on.
+// The runtime reads clocks through a kernel (vDSO) function whose address it stores. Our hook replaces that address and adds an offset
+// from a file to the wall clock. The machine's clock and the monotonic clock are not affected.
 
 //go:linkname runtimeClock runtime.vdsoClockgettimeSym
 var runtimeClock uintptr
 
 var (
-	kernelClock uintptr // what the runtime would call
-	wallAhead   *int64  // seconds, in the file that all see who map it
+	kernelClock uintptr // the original function
+	wallAhead   *int64  // offset in seconds, in a file that several processes map
 	clockHook   uintptr // the address of clockGettime
 )
 
@@ -36,7 +36,7 @@ func init() {
 		_ = f.Close()
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "seeded: no clock of one's own:", err)
+		fmt.Fprintln(os.Stderr, "seeded: failed to map the clock file:", err)
 		os.Exit(1)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The test runs itself with a clock of its own, for that is chosen when a program starts.
+// The test runs itself as a subprocess, because the clock is chosen when a program starts.
 func TestTheWallsClockIsSetAndTheSteadyOneGoesOn(t *testing.T) {
 	if path := os.Getenv(ClockVariable); path != "" {
 		setClock(t, path)

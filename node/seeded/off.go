@@ -2,5 +2,5 @@
 
 package seeded
 
-// Sometimes reports whether a fault is to be committed this time, one time in n.
+// Sometimes reports whether to inject a fault. Without the build tag "seeded" it is always false.
 func Sometimes(Fault, uint64) bool { return false }

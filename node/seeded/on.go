@@ -12,5 +12,5 @@ var (
 	times  atomic.Uint64
 )
 
-// Sometimes reports whether a fault is to be committed this time, one time in n.
+// Sometimes reports whether to inject f now: on every nth call, if f is the chosen fault.
 func Sometimes(f Fault, n uint64) bool { return f == chosen && times.Add(1)%n == 0 }

@@ -1,34 +1,34 @@
-// Package seeded has a node break promises on purpose, so that the torture suite can show that it would notice. It owns
-// nothing and guards nothing. In a program that is built without the tag "seeded" no fault can be had: Sometimes is then a
-// constant, and what hangs on it is not in the program. Never ship one that is built with it.
+// Package seeded makes a node break its guarantees on purpose, so that the torture suite can show that it would notice. Without the
+// build tag "seeded", Sometimes is constantly false and the compiler removes the faults. Never ship a binary that is built with the
+// tag.
 package seeded
 
-// Fault is a promise that is broken.
+// Fault names a bug that can be injected.
 type Fault string
 
 const (
 	AckBeforeAppend Fault = "ack-before-append" // a publish is answered some time before its messages are stored
-	ForgetFinish    Fault = "forget-finish"     // a FIN is taken and comes to nothing
-	DropDeferred    Fault = "drop-deferred"     // what is deferred at a stop is gone afterwards
-	LoseDelta       Fault = "lose-delta"        // a change of another node's registry counts as heard and is not kept
-	SkipFlush       Fault = "skip-flush"        // what is in memory at a stop is gone afterwards
-	SkipApply       Fault = "skip-apply"        // what voters agreed on is now and then not applied on a node
-	DeferByWall     Fault = "defer-by-wall"     // what is deferred does not move along when the wall's clock is set
+	ForgetFinish    Fault = "forget-finish"     // a FIN is accepted but has no effect
+	DropDeferred    Fault = "drop-deferred"     // deferred messages are lost at a stop
+	LoseDelta       Fault = "lose-delta"        // a change in another node's document counts as received but is not stored
+	SkipFlush       Fault = "skip-flush"        // messages in memory are lost at a stop
+	SkipApply       Fault = "skip-apply"        // a committed catalog command is sometimes not applied on a node
+	DeferByWall     Fault = "defer-by-wall"     // due times are not adjusted when the wall clock is set
 	FinishRelayed   Fault = "finish-relayed"    // a message is finished as soon as another node has it for its consumers
 	SkipSync        Fault = "skip-sync"         // messages that should be synced before an answer are synced a second later
 	OneCopy         Fault = "one-copy"          // a replicated message is on the disk of one node
 	ForgetRetained  Fault = "forget-retained"   // a message is now and then missing from its topic's history
 )
 
-// Faults are all of them.
+// Faults returns all faults.
 func Faults() []Fault {
 	return []Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained}
 }
 
-// ClockVariable is the environment variable that names the file by which the wall's clock of such a program runs ahead: seconds,
-// in the 8 bytes of the machine's integer. Who writes to it sets the clock of all that have it, and of nobody else. It can be
-// had on linux/amd64.
+// ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an
+// 8-byte integer in native byte order. Writing to the file shifts the clock of all processes that use it, and of no others. It works
+// on linux/amd64 only.
 const ClockVariable = "NSQMESH_SEEDED_CLOCK"
 
-// Variable is the environment variable that names the fault of a program that can have one.
+// Variable is the environment variable that chooses the fault of a seeded binary.
 const Variable = "NSQMESH_SEEDED_FAULT"
