@@ -17,7 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// ErrForbidden refuses what the user's role does not allow, and every action while the pages are read-only.
+// ErrForbidden is returned for an action that the user's role does not allow, and for every action in read-only mode.
 var ErrForbidden error = errForbidden
 
 var (
@@ -30,10 +30,10 @@ var (
 	errNothingToDo    = &apiError{http.StatusNotFound, "NOTHING_TO_DO"}
 )
 
-// actionTime limits an action. A catalog without a quorum says so within 5 s.
+// actionTime is the timeout of an action. It exceeds the 5 s in which a catalog reports that it has no quorum.
 const actionTime = 8 * time.Second
 
-// Do carries out an action for the user of ctx. An error says that nothing was tried; the result has what each node did.
+// Do performs an action as the user of ctx. An error means that nothing was changed; otherwise the result reports on each node.
 func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	u := UserOf(ctx)
 	if a.ReadOnly || !u.May(act.Kind) {
@@ -46,7 +46,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	// An action goes on when somebody closes the page: better done than half done.
+	// The action continues if the user closes the page, so that it is not left half done.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(a.Patience, actionTime))
 	defer cancel()
 	nodes, err := a.perform(ctx, mesh, act)
@@ -54,7 +54,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 		return nil, err
 	}
 	a.forget()
-	if act.Kind == Publish { // the audit log is no copy of messages
+	if act.Kind == Publish { // keep message bodies out of the audit log
 		body, _ := act.message()
 		act.Body, act.Base64 = fmt.Sprintf("%d bytes", len(body)), false
 	}
@@ -65,7 +65,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	return r, nil
 }
 
-// Taken returns the result with a key, of an action that was taken through this node in the last minute; nil if there is none.
+// Taken returns the result with the given key if its action was performed through this node in the last minute, and nil otherwise.
 func (a *Admin) Taken(key string) *Result {
 	for _, e := range a.audit.latest(100) {
 		if e.Result.Key == key && time.Since(e.When) < time.Minute {
@@ -107,7 +107,7 @@ func (act *Action) check() error {
 func (act *Action) message() ([]byte, error) {
 	body := []byte(act.Body)
 	if act.Base64 {
-		body, _ = base64.StdEncoding.DecodeString(act.Body) // which returns nothing useful with an error
+		body, _ = base64.StdEncoding.DecodeString(act.Body) // on an error, this is the part decoded so far
 	}
 	if len(body) == 0 {
 		return nil, errInvalidBody
@@ -115,25 +115,25 @@ func (act *Action) message() ([]byte, error) {
 	return body, nil
 }
 
-// subject is what an action is about, beside the names that it may have in addition.
+// subject is the kind of object that an action applies to.
 type subject int
 
 const (
 	ofTopic   subject = iota
-	ofChannel         // of a topic
+	ofChannel         // together with its topic
 	ofQueue           // the waiting messages of a channel or, without one, of the topic itself
 	ofNode            // the one in Nodes, and no topic
-	ofClient          // on that node
-	ofPattern         // the policy for it
+	ofClient          // a connection to the node in Nodes
+	ofPattern         // the policy for Pattern
 )
 
-// action says what a kind of action is.
+// action describes a Kind of action.
 type action struct {
-	path  string // of the call that it is made of
-	done  string // describes a node that carried it out
+	path  string // of the HTTP call that performs it
+	done  string // result text on success
 	about subject
-	least Role // that may take it; AdminRole if it is not set
-	all   bool // members pass it on to each other
+	least Role // minimum role; zero means AdminRole
+	all   bool // members propagate it to the whole mesh
 }
 
 var actions = map[Kind]action{
@@ -164,7 +164,7 @@ var actions = map[Kind]action{
 	Disconnect:     {path: "/client/disconnect", done: "disconnected", about: ofClient, least: Operator},
 }
 
-// kindOf returns the kind of action that a POST to a path of a node is; empty if it is none.
+// kindOf returns the Kind of action that a POST to path performs, or "" if there is none.
 func kindOf(path string) Kind {
 	for kind, is := range actions {
 		if path == is.path || is.about == ofQueue && (path == "/topic"+is.path || path == "/channel"+is.path) {
@@ -177,10 +177,10 @@ func kindOf(path string) Kind {
 // Known reports whether there is such an action.
 func (k Kind) Known() bool { return actions[k].path != "" }
 
-// Needs is the least role that may do it.
+// Needs returns the minimum role for the action.
 func (k Kind) Needs() Role { return cmp.Or(actions[k].least, AdminRole) }
 
-// target returns the call of an action, with more parameters in pairs.
+// target returns the path and query of the action's HTTP call. more holds extra parameters as name, value pairs.
 func (act *Action) target(more ...string) string {
 	path := actions[act.Kind].path
 	switch about := actions[act.Kind].about; {
@@ -238,7 +238,8 @@ func (a *Admin) perform(ctx context.Context, mesh memberList, act Action) ([]Nod
 	}), nil
 }
 
-// each calls all members at the same time, except those that are away. do may set the text of a result, and how many messages it is about.
+// each calls do concurrently for every reachable member; unreachable members get an error result. do may set the result's text and
+// message count.
 func each(ctx context.Context, members memberList, do func(context.Context, *member, *NodeResult) error) []NodeResult {
 	all := make([]NodeResult, len(members))
 	for i, r := range ask(members, func(m *member) (*NodeResult, error) {
@@ -254,8 +255,8 @@ func each(ctx context.Context, members memberList, do func(context.Context, *mem
 	return all
 }
 
-// onHolders acts on the nodes that have the topic or, if the action names some, on those. It is no failure that one of them has
-// no such channel.
+// onHolders calls do for the nodes that the action names or, if it names none, for those that have the topic. In the second case a
+// node that answers 404, such as one without the channel, is left out of the results.
 func (a *Admin) onHolders(ctx context.Context, mesh memberList, act Action, do func(context.Context, *member, *NodeResult) error) ([]NodeResult, error) {
 	targets, err := mesh.targets(act.Topic, act.Nodes)
 	if err != nil {
@@ -264,7 +265,7 @@ func (a *Admin) onHolders(ctx context.Context, mesh memberList, act Action, do f
 	if len(act.Nodes) > 0 {
 		return each(ctx, targets, do), nil
 	}
-	if actions[act.Kind].all && !slices.ContainsFunc(targets, (*member).reachable) { // this node passes it on to those that are away
+	if actions[act.Kind].all && !slices.ContainsFunc(targets, (*member).reachable) { // this node propagates it to the unreachable ones
 		targets = append(targets, mesh.self())
 	}
 	all := slices.DeleteFunc(each(ctx, targets, do), func(r NodeResult) bool { return refused(r.err, http.StatusNotFound) })
@@ -282,7 +283,8 @@ func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, body
 	})
 }
 
-// create makes a name known to lookups and creates the topic on the nodes that are named. A channel is created where its topic is.
+// create registers the name with lookups and creates the topic on the named nodes. If none are named, a channel is created on the
+// nodes that have its topic.
 func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	known := a.onLookupd(ctx, mesh, act, nil, "known to lookups")
 	if !known[0].OK || len(act.Nodes) == 0 && (act.Kind == CreateTopic || !slices.ContainsFunc(mesh, func(m *member) bool { return m.has(act.Topic) })) {
@@ -297,19 +299,20 @@ func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]Node
 	})
 }
 
-// remove deletes a name from lookups, which makes members delete what it names. Each is asked as well, so that its result is known.
+// remove deletes a topic or channel from lookups, which makes all members delete it. It also calls each node directly, to get a
+// result per node.
 func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	if err := a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(act.Topic), nil); refused(err, http.StatusNotFound) {
 		return nil, errNothingToDo
 	}
 	known := a.onLookupd(ctx, mesh, act, nil, "no longer known to lookups")
 	unknown := refused(known[0].err, http.StatusNotFound)
-	if !known[0].OK && !unknown { // a catalog without a quorum, which no node goes against
+	if !known[0].OK && !unknown { // the catalog has no quorum, so no node may delete it
 		return known, nil
 	}
 	all, err := a.onHolders(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		err := a.nsqd(m).post(ctx, act.target(), nil, nil)
-		if !unknown && refused(err, http.StatusNotFound) { // it was faster than this call
+		if !unknown && refused(err, http.StatusNotFound) { // the propagated delete arrived first
 			return nil
 		}
 		return err
@@ -320,8 +323,8 @@ func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]Node
 	return all, err
 }
 
-// tombstone hides nodes from the lookups of a topic, or ends that. Only the node that was asked for a tombstone can end it, so all
-// are asked to.
+// tombstone hides nodes from the lookups of a topic, or lists them again. Only the node that set a tombstone can remove it, so
+// Untombstone goes to all members.
 func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	targets, err := mesh.targets(act.Topic, act.Nodes)
 	if err != nil {
@@ -341,7 +344,7 @@ func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]N
 	}), nil
 }
 
-// onLookupds asks the lookupds of all members.
+// onLookupds posts target to the lookup API of every reachable member.
 func (a *Admin) onLookupds(ctx context.Context, mesh memberList, target string) error {
 	members := slices.DeleteFunc(slices.Clone(mesh), func(m *member) bool { return !m.Self && (m.lookup == "" || !m.reachable()) })
 	var all []error
@@ -355,7 +358,7 @@ func (a *Admin) onLookupds(ctx context.Context, mesh memberList, target string) 
 	return errors.Join(all...)
 }
 
-// takeMessages takes messages in flight away from consumers, or waiting ones out of their queue.
+// takeMessages requeues, moves, drops or sends back messages that are in flight or waiting.
 func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	more := []string{"client", act.Client, "to", act.To}
 	for _, id := range act.IDs {
@@ -370,7 +373,7 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 	})
 }
 
-// summarize says in a few words how it went on each node, and on all.
+// summarize sets the text of each node's result and the overall summary.
 func (r *Result) summarize() {
 	is, all, failed, messages := actions[r.Action.Kind], len(r.Nodes), 0, int64(0)
 	for i := range r.Nodes {
@@ -405,10 +408,10 @@ func (r *Result) summarize() {
 	}
 }
 
-// ErrNotRetained says that a topic has no history.
+// ErrNotRetained is returned for a replay of a topic that retains no finished messages.
 var ErrNotRetained = errors.New("The topic keeps no finished messages. To deliver them again, set a policy with retain or retain-bytes for it.")
 
-// PreviewReplay says what moving a channel to a point in its topic's history would do.
+// PreviewReplay returns the effect of moving a channel to a point in its topic's history, without moving it.
 func (a *Admin) PreviewReplay(ctx context.Context, topic, channel, from string) (answer api.Replay, err error) {
 	act := Action{Kind: Replay, Topic: topic, Channel: channel}
 	if err = a.own.lookupd.post(ctx, act.target("from", from, "preview", "true"), nil, &answer); refused(err, http.StatusConflict) {
@@ -417,7 +420,7 @@ func (a *Admin) PreviewReplay(ctx context.Context, topic, channel, from string) 
 	return answer, err
 }
 
-// replay moves a channel on all nodes, which pass that on to each other.
+// replay moves a channel to a point in its topic's history. The local lookupd forwards the request to the other nodes.
 func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []NodeResult) {
 	var answer api.Replay
 	own := each(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, _ *NodeResult) error {

@@ -1,9 +1,9 @@
-// Package admin is the admin side of a node. It asks all nodes of the mesh over their HTTP APIs, merges their answers, carries out
-// actions, and decides who may do what. Handler serves this as JSON under /api/v1 and, for programs written for a stock nsqadmin, in
-// that one's API. Package pages renders the same data as HTML.
+// Package admin implements the admin API of a node. It queries all nodes of the mesh over their HTTP APIs, merges their answers,
+// performs actions and checks roles. Handler serves this as JSON under /api/v1, and also serves the API of a stock nsqadmin. Package
+// pages renders the same data as HTML.
 //
-// Nodes are asked at the same time and only while somebody looks; this node itself is asked in process. Answers are cached for a moment
-// (memo.mu), so ten open pages cause one request. They are shared: callers must not change them. Every answer has a
+// Nodes are queried concurrently and on demand, apart from a background poll (Run); the local node is called in process. Answers are
+// cached briefly (memo.mu), so ten open pages cause one request. They are shared: callers must not change them. Every answer has a
 // Coverage that names the missing nodes. Unknown numbers are NaN.
 //
 // Pages find the user with UserOf and put FormToken into each form as the field TokenField.
@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// defaultPatience is the time that a node has to answer.
+	// defaultPatience is the default timeout of a request to a node.
 	defaultPatience = 2 * time.Second
-	// freshness is the age up to which an answer is used for other viewers too.
+	// freshness is how long an answer is cached and shared between viewers.
 	freshness = time.Second
 )
 
@@ -32,60 +32,61 @@ type Options struct {
 	Address string       // of its HTTP API, as the registry shows it
 	Version string       // of nsqmesh
 	Cluster string       // name
-	Nsqd    http.Handler // the own APIs, asked in process; they guard nothing here
+	Nsqd    http.Handler // the local APIs, called in process and without authentication
 	Lookupd http.Handler
 
-	Patience time.Duration // with one node; 0 is 2 s
-	TLS      *tls.Config   // to nodes that want HTTPS
+	Patience time.Duration // timeout of a request to one node; 0 means 2 s
+	TLS      *tls.Config   // for nodes that require HTTPS
 
 	BasePath  string // "" or "/nsq"
-	AuditFile string // the log of actions; empty keeps it in memory alone
-	EventFile string // the same for what happened to nodes
+	AuditFile string // the log of actions; empty keeps it in memory only
+	EventFile string // the same for node events
 
 	Alerts Thresholds
 
-	ReadOnly bool   // nobody may change anything
-	Users    *Users // who may do what; nil lets everybody do everything
-	Proxy    Proxy  // who may say who the user is
+	ReadOnly bool   // rejects all actions
+	Users    *Users // accounts and roles; nil gives everyone full access
+	Proxy    Proxy  // reverse proxies that are trusted to name the user
 	Log      *slog.Logger
 }
 
-// Admin answers for the whole mesh.
+// Admin serves merged data and performs actions for the whole mesh.
 type Admin struct {
 	Options
 	own     struct{ nsqd, lookupd caller }
 	http    *http.Client
 	memo    *memo
-	latest  atomic.Pointer[MeshState] // nil before anybody has looked
-	changes atomic.Int64              // that made earlier states wrong
+	latest  atomic.Pointer[MeshState] // nil until the first state is built
+	changes atomic.Int64              // counts changes that invalidate earlier states
 	memory  memory
 	audit   auditLog
 	events  auditLog
 	gate    *gate
-	ended   chan struct{} // closed when streams of events are to end
+	ended   chan struct{} // closed by End to stop event streams
 }
 
-// New returns an Admin that has asked nobody yet.
+// New returns an Admin. It does not contact any node.
 func New(o Options) *Admin {
 	if o.Patience <= 0 {
 		o.Patience = defaultPatience
 	}
 	a := &Admin{
-		Options: o, http: newClient(o.Patience, o.TLS), gate: newGate(), ended: make(chan struct{}), memory: memory{of: map[string]looked{}, pasts: map[question]*pastAnswer{}},
-		memo: &memo{values: map[question]*pending{}, mute: map[string]bool{}},
+		Options: o, http: newClient(o.Patience, o.TLS), gate: newGate(), ended: make(chan struct{}),
+		memory: memory{of: map[string]statsPair{}, pasts: map[question]*pastAnswer{}},
+		memo:   &memo{values: map[question]*pending{}, mute: map[string]bool{}},
 	}
 	a.audit, a.events = auditLog{file: o.AuditFile, log: o.Log}, auditLog{file: o.EventFile, log: o.Log}
 	a.own.nsqd, a.own.lookupd = caller{own: o.Nsqd, base: "http://own"}, caller{own: o.Lookupd, base: "http://own"}
 	return a
 }
 
-// Load reads the files that an Admin stands on.
+// Load reads the audit log and the event log.
 func (a *Admin) Load() error { return errors.Join(a.audit.load(), a.events.load()) }
 
-// End ends streams of events, so that their server can stop. It is called once.
+// End stops all event streams, so that their server can shut down. Call it only once.
 func (a *Admin) End() { close(a.ended) }
 
-// Close gives back what keeps connections to other nodes.
+// Close closes the idle connections to other nodes.
 func (a *Admin) Close() { a.http.CloseIdleConnections() }
 
 // nsqd returns the caller of a member's nsqd API.
@@ -112,7 +113,7 @@ func (a *Admin) remote(m *member, address string) caller {
 	return c
 }
 
-// Handler serves the API and, around it, the pages, which get all other paths as they came. It guards both. A nil pages is none.
+// Handler serves the API and passes all other paths unchanged to pages, which may be nil. It authenticates requests to both.
 func (a *Admin) Handler(pages http.Handler) http.Handler {
 	if pages == nil {
 		pages = http.NotFoundHandler()
@@ -134,7 +135,7 @@ func (a *Admin) Handler(pages http.Handler) http.Handler {
 	return secure(a.identify(mux))
 }
 
-// secure sets the headers that every answer has. Pages may loosen the policy as far as they need.
+// secure sets security headers on every response. Pages may replace the Content-Security-Policy with a looser one.
 func secure(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		head := w.Header()
@@ -145,7 +146,7 @@ func secure(h http.Handler) http.Handler {
 	})
 }
 
-// isAPI reports whether a path is for programs.
+// isAPI reports whether path belongs to a JSON API rather than to the pages.
 func (a *Admin) isAPI(path string) bool {
 	return strings.HasPrefix(path, a.BasePath+"/api/") || strings.HasPrefix(path, a.BasePath+"/config/")
 }

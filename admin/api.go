@@ -17,10 +17,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// route is one operation of the API. Those in the list are those in the document, which a test compares.
+// route is one operation of the API. A test checks that the routes match openapi.json.
 type route struct {
 	method, path string
-	role         Role // the least that may ask
+	role         Role // minimum role
 	answer       func(*http.Request) (any, error)
 	stream       http.HandlerFunc // instead of answer
 }
@@ -56,7 +56,7 @@ func show[T any](get func(context.Context) (*T, error)) func(*http.Request) (any
 	return func(req *http.Request) (any, error) { return get(req.Context()) }
 }
 
-// ofState returns a part of the present state.
+// ofState returns a function that extracts a part of the current state.
 func ofState[T any](a *Admin, part func(*MeshState) *T) func(context.Context) (*T, error) {
 	return func(ctx context.Context) (*T, error) {
 		s, err := a.State(ctx)
@@ -73,7 +73,7 @@ func (s *MeshState) channelList() *ChannelList {
 }
 func (s *MeshState) nodeList() *NodeList { return &NodeList{Coverage: s.Coverage, Nodes: s.Nodes} }
 
-// showMessages looks at messages: ?state=, ?node= (repeatable), ?max=.
+// showMessages peeks at messages: ?state=, ?node= (repeatable), ?max=.
 func (a *Admin) showMessages(req *http.Request) (any, error) {
 	q := req.URL.Query()
 	state := cmp.Or(State(q.Get("state")), Waiting)
@@ -87,19 +87,19 @@ func (a *Admin) showMessages(req *http.Request) (any, error) {
 	return a.Peek(req.Context(), req.PathValue("topic"), req.PathValue("channel"), state, q["node"], most)
 }
 
-// mostAction bounds the body of an action: a message to publish and a little more.
-const mostAction = 8 << 20
+// maxActionBytes limits the request body of an action, which may include a message to publish.
+const maxActionBytes = 8 << 20
 
-// act carries out an Action. Which role that needs depends on it.
+// act performs an Action. Do checks the role, which depends on the action's kind.
 func (a *Admin) act(req *http.Request) (any, error) {
 	var act Action
-	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, mostAction)).Decode(&act); err != nil {
+	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes)).Decode(&act); err != nil {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_JSON"}
 	}
 	return a.Do(req.Context(), act)
 }
 
-// apiError is an answer other than 200.
+// apiError is an error with the HTTP status and message to respond with.
 type apiError struct {
 	status int
 	text   string
@@ -107,10 +107,10 @@ type apiError struct {
 
 func (e *apiError) Error() string { return e.text }
 
-// ErrNotFound says that something does not exist.
+// ErrNotFound means that the requested object does not exist.
 var ErrNotFound error = errUnknownPath
 
-// NotFound reports whether an error says that something does not exist, and returns that in words.
+// NotFound reports whether err has status 404, and returns its text without the error code.
 func NotFound(err error) (text string, missing bool) {
 	e, ok := errors.AsType[*apiError](err)
 	if !ok || e.status != http.StatusNotFound {
@@ -131,7 +131,7 @@ var (
 	errInternal     = &apiError{http.StatusInternalServerError, "INTERNAL_ERROR"}
 )
 
-// answers serves a route. An error that is no answer of ours is a fault, and logged.
+// answers returns the handler of a route. An error that is not an apiError is logged and becomes a 500.
 func (a *Admin) answers(r route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if UserOf(req.Context()).Role < r.role {
@@ -171,7 +171,7 @@ func writeJSON(w http.ResponseWriter, status int, value any) {
 
 const (
 	rowsPerPage = 100
-	mostRows    = 1000
+	maxRows     = 1000
 )
 
 // Page says which part of a list an answer of the API has.
@@ -181,14 +181,14 @@ type Page struct {
 	Total   int `json:"total"` // rows that match
 }
 
-// Columns say by what the rows of a list are found and sorted.
+// Columns defines how the rows of a list are searched and sorted.
 type Columns[T any] struct {
-	Text func(*T) string         // that a search looks at
-	By   map[string]func(*T) any // a string or a float64
+	Text func(*T) string         // the text that a search matches
+	By   map[string]func(*T) any // sort key by column: a string or a float64
 }
 
-// Arrange returns the rows whose text matches, sorted by a column. Rows that are equal keep their order, and so do all if there is
-// no such column. The list itself stays as it is.
+// Arrange returns the rows whose text matches, stably sorted by column. An unknown column keeps the original order. rows is not
+// modified.
 func (c Columns[T]) Arrange(rows []T, matches func(text string) bool, column string, falling bool) []*T {
 	list := make([]*T, 0, len(rows))
 	for i := range rows {
@@ -212,7 +212,7 @@ func (c Columns[T]) Arrange(rows []T, matches func(text string) bool, column str
 	return list
 }
 
-// What lists are sorted by. Some numbers have two names, one of the API and one of the pages.
+// The sort columns of each list. Some have two names, one for the API and one for the pages.
 var (
 	TopicColumns = Columns[TopicRow]{func(t *TopicRow) string { return t.Name }, withCounts(func(t *TopicRow) *Counts { return &t.Counts }, map[string]func(*TopicRow) any{
 		"name":     func(t *TopicRow) any { return t.Name },
@@ -307,7 +307,7 @@ func lister[L, T any](get func(context.Context) (*L, error), columns Columns[T],
 		if err != nil {
 			return nil, &apiError{http.StatusBadRequest, "INVALID_PAGE"}
 		}
-		perPage, err := positive(q.Get("per_page"), rowsPerPage, mostRows)
+		perPage, err := positive(q.Get("per_page"), rowsPerPage, maxRows)
 		if err != nil {
 			return nil, &apiError{http.StatusBadRequest, "INVALID_PER_PAGE"}
 		}
@@ -316,7 +316,7 @@ func lister[L, T any](get func(context.Context) (*L, error), columns Columns[T],
 			return nil, err
 		}
 		search := strings.ToLower(q.Get("search"))
-		answer := *all // which others share
+		answer := *all // a copy, because all is shared
 		rows, shown := parts(&answer)
 		matching := columns.Arrange(*rows, func(text string) bool {
 			return strings.Contains(strings.ToLower(text), search) && match.MatchString(text)
@@ -329,7 +329,7 @@ func lister[L, T any](get func(context.Context) (*L, error), columns Columns[T],
 	}
 }
 
-// positive reads a number from 1 to most.
+// positive parses a number from 1 to most. For empty text it returns otherwise.
 func positive(text string, otherwise, most int) (int, error) {
 	if text == "" {
 		return otherwise, nil

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// auditKept is how many actions a node remembers. Its file has up to twice as many.
+// auditKept is the number of entries that a node keeps in memory. Its file holds up to twice as many.
 const auditKept = 1000
 
 // auditFormat is the format of the lines that this program writes. Without a number a line has format 1.
@@ -28,10 +28,10 @@ type auditLine struct {
 	AuditEntry
 }
 
-// auditLog holds the actions taken through this node, or its events, the latest last, in memory and in a file with a JSON object in
-// each line.
+// auditLog holds the actions performed through this node, or its events, oldest first. It keeps them in memory and in a file with
+// one JSON object per line.
 type auditLog struct {
-	file string // empty keeps them in memory alone
+	file string // empty keeps them in memory only
 	log  *slog.Logger
 
 	mu      sync.Mutex
@@ -39,8 +39,8 @@ type auditLog struct {
 	lines   int // in the file
 }
 
-// load reads the actions of earlier runs. It leaves out what is no entry, such as a line that a crash cut off. A file in a newer
-// format stays as it is, and this run's actions are kept in memory.
+// load reads the entries of earlier runs. It skips invalid lines, such as one that a crash truncated. A file in a newer format is
+// left untouched, and this run's entries are kept in memory only.
 func (l *auditLog) load() error {
 	if l.file == "" {
 		return nil
@@ -78,9 +78,9 @@ func (l *auditLog) load() error {
 	return nil
 }
 
-// add remembers an action. If it cannot be written it is logged, and the action stands.
+// add records an entry. A write error is only logged, because the action has already happened.
 func (l *auditLog) add(e AuditEntry) {
-	if e.Through == "" && !e.Action.Kind.Happened() { // others have a line in the log already
+	if e.Through == "" && !e.Action.Kind.Happened() { // other entries are already in the node's log
 		l.log.Info("admin action", "who", e.Who, "from", e.From, "action", e.Action.Kind, "topic", e.Action.Topic,
 			"channel", e.Action.Channel, "ok", e.Result.OK, "result", e.Result.Summary)
 	}
@@ -134,13 +134,13 @@ func (a *Admin) AuditJSON() (json.RawMessage, error) {
 type auditAnswer struct {
 	Now     time.Time    `json:"now"`
 	Entries []AuditEntry `json:"entries"`
-	Events  []AuditEntry `json:"events"` // what happened to nodes, and changes by HTTP
+	Events  []AuditEntry `json:"events"` // node events, and changes made through the HTTP APIs
 }
 
-// auditAge is how long a merged log is used. Pages ask for it every two seconds, to mark what happened in their graphs.
+// auditAge is how long a merged log is cached. Pages request it every two seconds, to mark events in their graphs.
 const auditAge = 10 * time.Second
 
-// Audit lists the actions taken through all nodes and what happened to nodes, by the clocks of these nodes.
+// Audit returns the actions and events of all nodes, each timed by the clock of the node that recorded it.
 func (a *Admin) Audit(ctx context.Context) (*Audit, error) {
 	return recall(ctx, a.memo, question{target: "merged logs"}, auditAge, func() (*Audit, error) { return a.mergeLogs(context.WithoutCancel(ctx)) })
 }
@@ -172,7 +172,7 @@ func latestFirst(list []AuditEntry) {
 	slices.SortStableFunc(list, func(x, y AuditEntry) int { return y.When.Compare(x.When) })
 }
 
-// latestOnce sorts events, the latest first. Something that several nodes noticed is one event.
+// latestOnce sorts events newest first and merges those that several nodes recorded.
 func latestOnce(list []AuditEntry) []AuditEntry {
 	latestFirst(list)
 	kept := []AuditEntry{}
@@ -180,17 +180,17 @@ func latestOnce(list []AuditEntry) []AuditEntry {
 		last := kept[max(len(kept)-50, 0):]
 		if i := slices.IndexFunc(last, e.sameAs); i < 0 {
 			kept = append(kept, e)
-		} else if len(e.Result.Summary) > len(last[i].Result.Summary) { // which says more
+		} else if len(e.Result.Summary) > len(last[i].Result.Summary) { // keep the more detailed one
 			last[i] = e
 		}
 	}
 	return kept[:min(len(kept), auditKept)]
 }
 
-// sameTime is the time in which nodes notice the same thing, and in which a program such as nsqadmin asks all nodes for it.
+// sameTime is the window in which different nodes record the same event, or a program such as nsqadmin calls all of them.
 const sameTime = 10 * time.Second
 
-// sameAs reports whether two nodes noticed one thing: an event, or a change that a program asked each of them for.
+// sameAs reports whether two entries describe the same event, or the same change made on several nodes.
 func (e AuditEntry) sameAs(f AuditEntry) bool {
 	a, b := &e.Action, &f.Action
 	starts := func(k Kind) bool { return k == Started || k == Crashed }

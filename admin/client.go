@@ -22,23 +22,23 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// maxAnswer bounds what one node may answer.
+// maxAnswer limits the size of a node's response, in bytes.
 const maxAnswer = 256 << 20
 
-// caller asks one HTTP API of one node.
+// caller calls one HTTP API of one node.
 type caller struct {
-	own    http.Handler // of this node, which is asked without a socket
-	client *http.Client // to all others
+	own    http.Handler // for the local node, which is called in process
+	client *http.Client // for all other nodes
 	base   string       // "http://host:port", as clients reach the node
 	gossip string       // host where other members reach it
-	token  string       // of this node; empty where nobody needs one
+	token  string       // of this node; empty if none is required
 }
 
-// refusal is an answer other than 200.
+// refusal is a response with a status other than 200.
 type refusal struct {
 	status  int
 	message string
-	port    int // where HTTPS is, if that is what the node wants
+	port    int // the HTTPS port, if the node requires HTTPS
 }
 
 func (r *refusal) Error() string {
@@ -48,13 +48,13 @@ func (r *refusal) Error() string {
 	return fmt.Sprintf("answered %d %s", r.status, r.message)
 }
 
-// refused reports whether a node answered with a status.
+// refused reports whether err is a response with the given status.
 func refused(err error, status int) bool {
 	r, ok := errors.AsType[*refusal](err)
 	return ok && r.status == status
 }
 
-// newClient keeps connections to many nodes, few to each.
+// newClient returns a client that keeps a few idle connections to each of many nodes.
 func newClient(connect time.Duration, config *tls.Config) *http.Client {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
@@ -64,16 +64,16 @@ func newClient(connect time.Duration, config *tls.Config) *http.Client {
 	}}
 }
 
-// firstDial is the time to connect to the address for clients, where the gossip address is there to fall back on.
+// firstDial is the timeout for connecting to the client address when the gossip host is available as a fallback.
 const firstDial = 300 * time.Millisecond
 
-// gossipHost is the key of the second host in a request's context.
+// gossipHost is the context key of the fallback host.
 type gossipHost struct{}
 
 type nodeDialer struct{ net.Dialer }
 
-// dial connects to a node at the address for clients. That one may be unreachable from other nodes, as in a container network;
-// then the node is where its gossip comes from, on the same port.
+// dial connects to a node's client address. That address may be unreachable from other nodes, as in a container network, so dial
+// falls back to the same port on the node's gossip host.
 func (d nodeDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	host, port, _ := net.SplitHostPort(address)
 	gossip, _ := ctx.Value(gossipHost{}).(string)
@@ -93,17 +93,17 @@ func (d nodeDialer) dial(ctx context.Context, network, address string) (net.Conn
 	return conn, nil
 }
 
-// get asks and decodes the answer.
+// get sends a GET and decodes the response.
 func (c caller) get(ctx context.Context, target string, into any) error {
 	return c.call(ctx, http.MethodGet, target, nil, into)
 }
 
-// post asks for a change.
+// post sends a POST and decodes the response, unless into is nil.
 func (c caller) post(ctx context.Context, target string, body []byte, into any) error {
 	return c.call(ctx, http.MethodPost, target, body, into)
 }
 
-// call asks once, and once more over HTTPS where the node wants that.
+// call sends a request, and repeats it over HTTPS if the node requires that.
 func (c caller) call(ctx context.Context, method, target string, body []byte, into any) error {
 	err := c.once(ctx, c.base, method, target, body, into)
 	r, ok := errors.AsType[*refusal](err)
@@ -129,10 +129,10 @@ func (c caller) once(ctx context.Context, base, method, target string, body []by
 	status, answer, err := c.exchange(req)
 	switch {
 	case err != nil:
-		return plainly(err)
+		return shortError(err)
 	case status != http.StatusOK:
 		var said api.Error
-		_ = json.Unmarshal(answer, &said) // or it says nothing
+		_ = json.Unmarshal(answer, &said) // the body may not be JSON
 		return &refusal{status, said.Message, said.HTTPSPort}
 	case into == nil:
 		return nil
@@ -161,7 +161,7 @@ func (c caller) exchange(req *http.Request) (status int, answer []byte, err erro
 	return resp.StatusCode, body.Bytes(), err
 }
 
-// memoryAnswer keeps what a handler of this node answers.
+// memoryAnswer records the response of a local handler.
 type memoryAnswer struct {
 	bytes.Buffer
 	header http.Header
@@ -171,8 +171,8 @@ type memoryAnswer struct {
 func (w *memoryAnswer) Header() http.Header    { return w.header }
 func (w *memoryAnswer) WriteHeader(status int) { w.status = status }
 
-// plainly shortens an error for people: they see elsewhere which node it is about.
-func plainly(err error) error {
+// shortError shortens an error for display. It drops the URL, because the node is named next to the error.
+func shortError(err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		err = u.Err
 	}
@@ -187,27 +187,28 @@ func plainly(err error) error {
 
 var errSilent = errors.New("did not answer in time")
 
-// muteWait is the time for a node that did not answer its last request. It is enough for one that works again.
+// muteWait is the timeout for a node whose last request timed out. It is enough for a node that has recovered.
 const muteWait = 100 * time.Millisecond
 
-// memo makes each value once for all who want it, and keeps it for a while. They share it and must not change it.
+// memo is a short-lived cache that computes each value once for all concurrent callers. They share it and must not change it.
 type memo struct {
 	mu     sync.Mutex
 	values map[question]*pending
-	mute   map[string]bool // nodes that did not answer the last question, by address
+	mute   map[string]bool // by address: whether the node's last request timed out
 }
 
-// question is a request to a node or, without an address, names something else that is kept.
+// question is a cache key: a request to a node or, without an address, the name of another cached value.
 type question struct{ address, target string }
 
-// pending is a value that is being made, or is there once done is closed.
+// pending is a cache entry. value and err are valid once done is closed.
 type pending struct {
 	done  chan struct{}
 	value any
 	err   error
 }
 
-// recall returns a value that is there or under way, or has it made. That goes on for the others if ctx ends.
+// recall returns the cached value for k, or calls produce and caches its result for age. If ctx ends first, produce keeps running
+// for the other callers.
 func recall[T any](ctx context.Context, m *memo, k question, age time.Duration, produce func() (T, error)) (T, error) {
 	m.mu.Lock()
 	p := m.values[k]
@@ -230,40 +231,40 @@ func recall[T any](ctx context.Context, m *memo, k question, age time.Duration, 
 		}()
 	}
 	m.mu.Unlock()
-	select { // a value that is there counts, however late it is
+	select { // prefer a finished value even if ctx is done
 	case <-p.done:
 	default:
 		select {
 		case <-p.done:
 		case <-ctx.Done():
 			var none T
-			return none, plainly(ctx.Err())
+			return none, shortError(ctx.Err())
 		}
 	}
 	value, _ := p.value.(T)
 	return value, p.err
 }
 
-// forget drops the answers to one question or, without a target, all values, so that the next ones are new.
+// forget drops the cached answers for target or, if target is empty, all cached values.
 func (m *memo) forget(target string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.values, func(k question, _ *pending) bool { return target == "" || k.target == target })
 }
 
-// heard notes whether a node answers.
-func (m *memo) heard(address string, err error) {
+// noteResult records whether a request to a node timed out.
+func (m *memo) noteResult(address string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mute[address] = errors.Is(err, errSilent)
 }
 
-// patienceWith returns the time that somebody waits for a node.
-func (a *Admin) patienceWith(node *member) time.Duration {
+// timeoutFor returns how long a caller waits for a node.
+func (a *Admin) timeoutFor(node *member) time.Duration {
 	a.memo.mu.Lock()
 	defer a.memo.mu.Unlock()
 	switch {
-	case node.Self: // it is there, however busy it is
+	case node.Self: // the local node is up, however busy it is
 		return 5 * a.Patience
 	case a.memo.mute[node.Address]:
 		return min(a.Patience, muteWait)
@@ -271,7 +272,7 @@ func (a *Admin) patienceWith(node *member) time.Duration {
 	return a.Patience
 }
 
-// fetch asks a member, unless somebody has done so just now.
+// fetch gets target from a member, or from the cache if it was fetched within freshness.
 func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target string) (*T, error) {
 	if err := m.away(); err != nil {
 		return nil, err
@@ -279,14 +280,14 @@ func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target str
 	if m.Address == "" && !m.Self {
 		return nil, errNoAPI
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.patienceWith(m))
+	ctx, cancel := context.WithTimeout(ctx, a.timeoutFor(m))
 	defer cancel()
 	return recall(ctx, a.memo, question{m.Address, target}, freshness, func() (*T, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), a.Patience)
 		defer cancel()
 		into := new(T)
 		err := c.get(ctx, target, into)
-		a.memo.heard(m.Address, err)
+		a.memo.noteResult(m.Address, err)
 		if err != nil {
 			return nil, err
 		}
@@ -307,7 +308,7 @@ type reply[T any] struct {
 	took   time.Duration
 }
 
-// replies are those of several members, in their order.
+// replies holds the replies of several members, in the order of the member list.
 type replies[T any] []reply[T]
 
 // ask calls get for all members at the same time.
@@ -330,7 +331,7 @@ func askAll[T any](ctx context.Context, a *Admin, members memberList, target str
 	return ask(members, func(m *member) (*T, error) { return fetch[T](ctx, a, m, a.nsqd(m), target) })
 }
 
-// answered returns the members that answered, and what.
+// answered iterates over the members that answered and their answers.
 func (r replies[T]) answered() iter.Seq2[*member, *T] {
 	return func(yield func(*member, *T) bool) {
 		for _, one := range r {
@@ -341,8 +342,8 @@ func (r replies[T]) answered() iter.Seq2[*member, *T] {
 	}
 }
 
-// coverage lists the members that did not answer, except those that were stopped on purpose. on404 is the reason to give for those that do
-// not serve the request; if it is empty, that is their own answer.
+// coverage lists the members that did not answer, except those that left the mesh. on404, if not empty, replaces the reason for
+// members that answered 404.
 func (r replies[T]) coverage(on404 string) Coverage {
 	c := Coverage{At: time.Now(), Missing: []Missing{}}
 	for _, one := range r {

@@ -14,19 +14,19 @@ import (
 
 const statsTarget = "/stats?format=json&include_clients=false"
 
-// memory holds the latest counters of each node: a node sends only the topics that have changed since, rates compare them with
-// earlier ones, and they stand in for a node that is away. So do the last answers about its past.
+// memory holds the latest counters and history of each node. They are the base for incremental updates and for rates, and are shown
+// while a node is unreachable.
 type memory struct {
 	mu    sync.Mutex
-	of    map[string]looked // by address
+	of    map[string]statsPair // by address
 	pasts map[question]*pastAnswer
-	used  time.Time // when somebody last looked at the pages
+	used  time.Time // when a state was last built
 }
 
-// looked is the latest answer of a node and an earlier one to compare it with, which may be nil.
-type looked struct{ now, before *statsAnswer }
+// statsPair is the latest answer of a node and an earlier one, possibly nil, to compute rates from.
+type statsPair struct{ now, before *statsAnswer }
 
-// Rates come from two answers of a node that are this far apart.
+// Minimum, preferred and maximum interval between the two answers that rates are computed from.
 const (
 	shortestLook = time.Second
 	usualLook    = 4 * time.Second
@@ -45,8 +45,8 @@ func (c *memory) get(address string) *statsAnswer {
 	return c.of[address].now
 }
 
-// note keeps an answer and returns it with the one to compare it with.
-func (c *memory) note(address string, s *statsAnswer) looked {
+// note stores an answer and returns it paired with an earlier one for computing rates.
+func (c *memory) note(address string, s *statsAnswer) statsPair {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.of[address]
@@ -58,22 +58,22 @@ func (c *memory) note(address string, s *statsAnswer) looked {
 		c.of[address] = at
 	}
 	if !at.before.precedes(s) {
-		return looked{now: s}
+		return statsPair{now: s}
 	}
 	return at
 }
 
-// keep forgets nodes that are no more.
+// keep drops the counters of nodes that are not in members, and updates used.
 func (c *memory) keep(members memberList) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.used = time.Now()
-	maps.DeleteFunc(c.of, func(address string, _ looked) bool {
+	maps.DeleteFunc(c.of, func(address string, _ statsPair) bool {
 		return !slices.ContainsFunc(members, func(m *member) bool { return m.Address == address })
 	})
 }
 
-// askBase asks nodes for their counters of some seconds ago if there is no recent answer, so that rates are known at once.
+// askBase fetches slightly older counters from nodes without a recent answer, so that the first state already has rates.
 func (a *Admin) askBase(ctx context.Context, members memberList) {
 	unknown := slices.DeleteFunc(members.ours(), func(m *member) bool {
 		last := a.memory.get(m.Address)
@@ -81,12 +81,12 @@ func (a *Admin) askBase(ctx context.Context, members memberList) {
 	})
 	for m, base := range askAll[statsAnswer](ctx, a, unknown, "/history/base").answered() {
 		a.memory.mu.Lock()
-		a.memory.of[m.Address] = looked{a.memory.of[m.Address].now, base}
+		a.memory.of[m.Address] = statsPair{a.memory.of[m.Address].now, base}
 		a.memory.mu.Unlock()
 	}
 }
 
-// slowNode is how long the last counters of a node that is slow to answer count as its answer.
+// slowNode is how long a node's last counters are used in place of an answer that timed out.
 const slowNode = 10 * time.Second
 
 // counters asks all members for their counters.
@@ -107,7 +107,7 @@ func (a *Admin) counters(ctx context.Context, members memberList) replies[statsA
 	})
 }
 
-// with returns the counters after some topics have changed.
+// with returns the counters of s with the incremental update news applied. s is not modified.
 func (s *statsAnswer) with(news *statsAnswer) *statsAnswer {
 	sum := &statsAnswer{Stats: news.Stats, at: news.at}
 	sum.Topics = s.Topics
@@ -131,7 +131,7 @@ func (s *statsAnswer) with(news *statsAnswer) *statsAnswer {
 	return sum
 }
 
-// takeLast gives the state the last counters that an unreachable node sent, and the other topics that the registry lists for it.
+// takeLast adds an unreachable node to the state: its last counters, and the other topics that the registry lists for it.
 func (a *Admin) takeLast(ctx context.Context, s *MeshState, m *member) {
 	last := a.memory.get(m.Address)
 	var held []api.Topic
@@ -146,7 +146,7 @@ func (a *Admin) takeLast(ctx context.Context, s *MeshState, m *member) {
 		m.SeenMs = time.Since(last.at).Milliseconds()
 		now = now.with(last)
 	}
-	now.Topics = slices.DeleteFunc(slices.Clone(now.Topics), func(t api.Topic) bool { // which was deleted since
+	now.Topics = slices.DeleteFunc(slices.Clone(now.Topics), func(t api.Topic) bool { // drop topics that were deleted since
 		_, known := slices.BinarySearch(s.known, t.Name)
 		return !known
 	})
@@ -157,13 +157,13 @@ func (a *Admin) takeLast(ctx context.Context, s *MeshState, m *member) {
 			t.Channels[k].ClientCount, t.Channels[k].ReadyCount = 0, 0
 		}
 	}
-	s.stats[m] = looked{now: now}
+	s.stats[m] = statsPair{now: now}
 }
 
-// heldAge is how long the registry is believed about a dead node. Only deletes change what that has.
+// heldAge is how long the registry's topics for a dead node are cached. Only deletes change them.
 const heldAge = 10 * time.Minute
 
-// heldBy returns the topics and channels of a node that is away as the registry knows them, sorted and without counters.
+// heldBy returns the topics and channels that the registry lists for an unreachable node, sorted and without counters.
 func (a *Admin) heldBy(ctx context.Context, address string) []api.Topic {
 	held, _ := recall(ctx, a.memo, question{address, "/debug"}, heldAge, func() (held []api.Topic, err error) {
 		var all map[string][]api.Registration

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	eventPace    = 2 * time.Second  // between two looks
-	eventComment = 15 * time.Second // a sign of life for proxies when nothing changes
-	eventWrite   = 10 * time.Second // for a reader to take an event
+	eventPace    = 2 * time.Second  // interval between checks for changes
+	eventComment = 15 * time.Second // interval of keep-alive comments for proxies
+	eventWrite   = 10 * time.Second // timeout for writing one event
 )
 
 // Change is an event: the totals and the requested rows whose numbers changed.
@@ -27,7 +27,7 @@ type Change struct {
 type follower struct {
 	a     *Admin
 	wants map[string]bool   // topics and topic:channel; with "*" all
-	told  map[string][]byte // JSON by name
+	told  map[string][]byte // the last JSON sent, by name
 }
 
 // stream sends Changes as server-sent events until the client leaves, its user may no longer see them, or the node stops:
@@ -66,7 +66,7 @@ func (a *Admin) stream(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// next is the next event, nil if nothing changed.
+// next returns the next event, or nil if nothing changed.
 func (f *follower) next(req *http.Request) []byte {
 	s, err := f.a.State(req.Context())
 	if err != nil {
@@ -76,7 +76,7 @@ func (f *follower) next(req *http.Request) []byte {
 	if !changed {
 		return nil
 	}
-	data, _ := json.Marshal(c) // plain data always can be
+	data, _ := json.Marshal(c) // plain data cannot fail
 	return fmt.Appendf(nil, "event: change\ndata: %s\n\n", data)
 }
 

@@ -48,7 +48,7 @@ func newFakeFleet(n int, stats []byte) *fakeFleet {
 	return f
 }
 
-// fakeStats is a /stats of so many topics of two channels.
+// fakeStats returns a /stats response with the given number of topics, each with two channels.
 func fakeStats(topics int) []byte {
 	var s struct {
 		Version   string      `json:"version"`

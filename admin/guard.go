@@ -21,10 +21,10 @@ import (
 // visitor is the sender of a request.
 type visitor struct {
 	user     User
-	known    bool   // logged in, or nobody has to
-	program  bool   // has a token of its own, which no browser sends by itself
-	form     string // the token of forms made for this visitor
-	needForm bool   // only such a form may change something
+	known    bool   // logged in, or no login is required
+	program  bool   // sent a bearer token, which browsers never send automatically
+	form     string // the CSRF token for this visitor's forms
+	needForm bool   // changes require the CSRF token
 
 	still func() bool // for stillAllowed
 }
@@ -45,18 +45,18 @@ func stillAllowed(ctx context.Context) bool {
 // UserOf returns the user of a request that came through Handler.
 func UserOf(ctx context.Context) User { return visitorOf(ctx).user }
 
-// WithUser makes ctx that of a user.
+// WithUser returns a copy of ctx that carries u.
 func WithUser(ctx context.Context, u User) context.Context {
 	return context.WithValue(ctx, visitorKey{}, visitor{user: u})
 }
 
-// TokenField is the name of the form field that shows that a form is ours.
+// TokenField is the name of the form field that holds the CSRF token.
 const TokenField = "csrf"
 
-// FormToken is the value of that field; empty where nobody has to log in.
+// FormToken returns the value for TokenField. It is empty for requests that do not come from a browser.
 func FormToken(ctx context.Context) string { return visitorOf(ctx).form }
 
-// identify finds the sender of each request, leads strangers to the login page, and refuses what another site made a browser send.
+// identify authenticates each request, redirects unknown users to the login page, and rejects cross-site request forgery.
 func (a *Admin) identify(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		v, api := a.recognize(w, req), a.isAPI(req.URL.Path)
@@ -78,13 +78,13 @@ func (a *Admin) identify(h http.Handler) http.Handler {
 	})
 }
 
-// isPublic reports whether a path is there before anybody has logged in.
+// isPublic reports whether path is served without a login.
 func (a *Admin) isPublic(path string) bool {
 	path = strings.TrimPrefix(path, a.BasePath)
 	return path == "/login" || path == "/logout" || path == "/ping" || strings.HasPrefix(path, "/assets/")
 }
 
-// pageOf returns the address of the page that a request shows or, for a form, that the form stands on.
+// pageOf returns the URL of the requested page or, for a submitted form, of the page that contains the form.
 func pageOf(req *http.Request) string {
 	if u, err := url.Parse(req.Referer()); err == nil && !reads(req.Method) {
 		return u.RequestURI()
@@ -113,7 +113,7 @@ func (a *Admin) recognize(w http.ResponseWriter, req *http.Request) visitor {
 	return v
 }
 
-// browser finds the user by the session cookie or the proxy's header. Forms are bound to of.
+// browser finds the user by the proxy's header or the session cookie. of is the value that CSRF tokens are bound to.
 func (a *Admin) browser(req *http.Request) (account Account, of string, ok bool) {
 	if name := a.Proxy.user(req); name != "" {
 		account, ok = a.Users.find(name, false)
@@ -127,7 +127,7 @@ func (a *Admin) browser(req *http.Request) (account Account, of string, ok bool)
 	return account, "session " + c.Value, ok
 }
 
-// anonymousForm returns the token of forms for a browser without a user: a cookie that other sites cannot read.
+// anonymousForm returns the CSRF token for a browser that is not logged in. It is stored in a cookie that other sites cannot read.
 func (a *Admin) anonymousForm(w http.ResponseWriter, req *http.Request) string {
 	if c, err := req.Cookie(formCookie); err == nil && len(c.Value) >= 26 {
 		return c.Value
@@ -144,8 +144,8 @@ func reads(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
-// genuine reports whether no other site made a browser send a change. A proxy may have replaced Host, by which browsers'
-// Origin is checked; then the token in the form decides.
+// genuine reports whether a request passes the CSRF checks. The Origin check fails if a proxy has replaced Host; then the form's
+// token decides.
 func genuine(req *http.Request, v visitor, api bool) bool {
 	if reads(req.Method) || v.program {
 		return true
@@ -157,7 +157,7 @@ func genuine(req *http.Request, v visitor, api bool) bool {
 		asked.Host = host
 		sameSite = check(&asked) == nil
 	}
-	if api { // which is for programs, and those send no form
+	if api { // programs send no form token
 		return sameSite
 	}
 	if v.form != "" && equal(sentToken(req), v.form) {
@@ -166,7 +166,7 @@ func genuine(req *http.Request, v visitor, api bool) bool {
 	return sameSite && (!v.needForm || strings.HasSuffix(req.URL.Path, "/login"))
 }
 
-// sentToken reads the token of a form, or of a script.
+// sentToken returns the CSRF token from the request's header or form.
 func sentToken(req *http.Request) string {
 	if t := req.Header.Get(tokenHeader); t != "" {
 		return t
@@ -174,11 +174,11 @@ func sentToken(req *http.Request) string {
 	if !strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-www-form-urlencoded") {
 		return ""
 	}
-	req.Body = http.MaxBytesReader(nil, req.Body, 2*mostAction)
+	req.Body = http.MaxBytesReader(nil, req.Body, 2*maxActionBytes)
 	return req.PostFormValue(TokenField)
 }
 
-// needs returns the role for a request to the HTTP API of an nsqd or nsqlookupd. Nobody means that it is open to all.
+// needs returns the minimum role for a request to the nsqd or nsqlookupd HTTP API. Nobody means that it is open to all.
 func needs(req *http.Request) Role {
 	path := req.URL.Path
 	switch {
@@ -222,8 +222,8 @@ func GuardAPI(h http.Handler, users *Users, all bool) http.Handler {
 }
 
 const (
-	loginTries  = 5  // of one user from one address
-	nameTries   = 50 // of one user, or from one address: more, because many people may share a proxy
+	loginTries  = 5  // failed logins within loginPause for one user from one address
+	nameTries   = 50 // the same per user, and per address: higher, because many people may share a proxy
 	loginPause  = time.Minute
 	loginMemory = 10_000 // failed logins
 	loginBody   = 16 << 10
@@ -232,7 +232,7 @@ const (
 // gate slows down guessing of passwords.
 type gate struct {
 	mu     sync.Mutex
-	failed []failure     // of the last loginPause, the latest last
+	failed []failure     // within the last loginPause, oldest first
 	busy   chan struct{} // limits how many passwords are compared at a time, which takes CPU
 }
 
@@ -244,7 +244,7 @@ type failure struct {
 
 func newGate() *gate { return &gate{busy: make(chan struct{}, 2)} }
 
-// open reports whether a user may try once more.
+// open reports whether another login attempt is allowed for this user and address.
 func (g *gate) open(now time.Time, user, from string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -275,7 +275,7 @@ func (g *gate) note(now time.Time, ok bool, user, from string) {
 	g.failed = append(g.failed[max(len(g.failed)-loginMemory+1, 0):], failure{now, user, from})
 }
 
-// login takes a form with user, password and next, the path to go on to.
+// login handles a form with user, password and next, the path to redirect to.
 func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 	req.Body = http.MaxBytesReader(w, req.Body, loginBody)
 	name, password, next := req.PostFormValue("user"), req.PostFormValue("password"), a.Local(req.PostFormValue("next"))
@@ -309,7 +309,7 @@ func (a *Admin) logout(w http.ResponseWriter, req *http.Request) {
 	http.Redirect(w, req, a.loginPath("", ""), http.StatusSeeOther)
 }
 
-// encrypted reports whether the browser came by HTTPS, if only to a proxy.
+// encrypted reports whether the browser used HTTPS, to this node or to a trusted proxy.
 func (a *Admin) encrypted(req *http.Request) bool {
 	return req.TLS != nil || a.Proxy.trusts(req) && req.Header.Get("X-Forwarded-Proto") == "https"
 }
@@ -341,14 +341,14 @@ func (p Proxy) contains(address netip.Addr) bool {
 	return slices.ContainsFunc(p.From, func(n netip.Prefix) bool { return n.Contains(address.Unmap()) })
 }
 
-// trusts reports whether a request comes from a proxy.
+// trusts reports whether a request comes from a trusted proxy.
 func (p Proxy) trusts(req *http.Request) bool {
 	address, err := netip.ParseAddrPort(req.RemoteAddr)
 	return err == nil && p.contains(address.Addr())
 }
 
-// client returns the IP address of a browser or program: the last one in X-Forwarded-For that is no trusted proxy. What stands
-// before it may be invented.
+// client returns the sender's IP address: the last one in X-Forwarded-For that is not a trusted proxy. Earlier entries may be
+// forged.
 func (p Proxy) client(req *http.Request) string {
 	sender, err := netip.ParseAddrPort(req.RemoteAddr)
 	if err != nil {
@@ -374,8 +374,8 @@ func (p Proxy) user(req *http.Request) string {
 	return ""
 }
 
-// A session is a cookie that says who and until when, signed with the secret of the users' file; nothing of it is kept. So it
-// is good on every node with the same file, and ends when the user's password or role changes.
+// A session is a cookie with the user's name and an expiry time, signed with the secret of the users file. Nodes store nothing, so
+// it is valid on every node with the same file. It ends when the user's password or role changes.
 
 const (
 	sessionCookie = "nsqmesh_session"
@@ -384,7 +384,7 @@ const (
 	tokenHeader   = "X-Csrf-Token" // for scripts, instead of TokenField
 )
 
-// sign is a message authentication code over words that hold no line break.
+// sign returns an HMAC of words, which must not contain line breaks.
 func (u *Users) sign(words ...string) string {
 	secret, _ := u.current()
 	mac := hmac.New(sha256.New, []byte(secret))
@@ -394,7 +394,7 @@ func (u *Users) sign(words ...string) string {
 
 func equal(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
 
-// session is the cookie's value for a user.
+// session returns the value of the session cookie for an account.
 func (u *Users) session(a Account, until time.Time) string {
 	end := strconv.FormatInt(until.Unix(), 10)
 	return base64.RawURLEncoding.EncodeToString([]byte(a.Name + "|" + end + "|" + u.sign("session", a.Name, end, a.hash, a.Role.String())))
@@ -439,7 +439,7 @@ func (u *Users) bearer(req *http.Request) (Account, bool) {
 	return u.token(token)
 }
 
-// cookie is one that only these pages get, and no script reads.
+// cookie returns an HttpOnly cookie that is limited to the admin's base path.
 func (a *Admin) cookie(name, value string, secure bool) *http.Cookie {
 	return &http.Cookie{Name: name, Value: value, Path: a.BasePath + "/", HttpOnly: true, Secure: secure, SameSite: http.SameSiteLaxMode}
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// History returns a series for each subject, of one node or of all together. A series has at most that many points; 0 means all that
-// nodes keep. Stock nsqds keep no history and are not asked.
+// History returns a series for each subject, for one node or summed over all. A series has at most points values; 0 means all that
+// the nodes keep. Stock nsqds keep no history and are skipped.
 func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*History, error) {
 	s, err := a.State(ctx)
 	if err != nil {
 		return nil, err
 	}
 	h := &History{Series: make([]Series, len(of))}
-	places := map[*member][]int{} // in of, by the node that is asked
+	places := map[*member][]int{} // indexes into of, by the node to query
 	for i, one := range of {
 		h.Series[i] = Series{Of: one, Gaps: []Gap{}, Latency: []LatencySeries{}}
 		nodes := s.members.ours()
@@ -56,7 +56,7 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 	return h, nil
 }
 
-// name is what a node calls the subject.
+// name returns the subject as a node's /history expects it.
 func (o Of) name() string {
 	if o.Channel == "" {
 		return o.Topic
@@ -72,26 +72,26 @@ func pastTarget(span Span, points int, names ...string) string {
 	return "/history?" + q.Encode()
 }
 
-// GraphPoints is how many values a large graph has. The same number is fetched of each node's history from time to time, and shown when the
-// node is away.
+// GraphPoints is the number of values in a large graph. Run regularly fetches that many from each node, to show while the node is
+// unreachable.
 const GraphPoints = 180
 
-// pastAnswer is what a node said last about its past.
+// pastAnswer is the last history that a node sent.
 type pastAnswer struct {
 	*api.History
 	end time.Time // of its last values
 }
 
-// mostPasts bounds how many answers are kept; each has up to 20 KB for each of its series.
-const mostPasts = 300
+// maxHistories limits the number of stored histories; each takes up to 20 KB per series.
+const maxHistories = 300
 
-// past returns what a node answers about its past or, if it does not, what it answered last.
+// past stores and returns the history in r. If the request failed, it returns the last stored one, or nil.
 func (c *memory) past(r reply[api.History], target string) *pastAnswer {
 	key := question{r.member.Address, target}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if r.err == nil {
-		if len(c.pasts) >= mostPasts {
+		if len(c.pasts) >= maxHistories {
 			clear(c.pasts)
 		}
 		c.pasts[key] = &pastAnswer{r.value, time.Now().Add(-time.Duration(r.value.AgeMs) * time.Millisecond)}
@@ -99,7 +99,8 @@ func (c *memory) past(r reply[api.History], target string) *pastAnswer {
 	return c.pasts[key]
 }
 
-// add joins the i-th series of a node's answer, if there is one. Nodes look at their own time, so values of one moment are up to a step apart.
+// add merges the i-th series of a node's answer into s, if it exists. Nodes sample independently, so merged values are up to one
+// step apart.
 func (s *Series) add(p *pastAnswer, i int, node string) {
 	if p == nil || i >= len(p.Series) {
 		return
@@ -109,7 +110,7 @@ func (s *Series) add(p *pastAnswer, i int, node string) {
 	if s.End.IsZero() {
 		s.End = time.Now().Truncate(s.Step)
 	}
-	if missed := int((s.End.Sub(p.end) + s.Step/2) / max(s.Step, 1)); missed > 1 { // it is away
+	if missed := int((s.End.Sub(p.end) + s.Step/2) / max(s.Step, 1)); missed > 1 { // an old answer of an unreachable node
 		past = later(past, missed)
 	}
 	waiting, inFlight := slices.Clone(past.Depth), slices.Clone(past.InFlight) // answers are shared
@@ -128,11 +129,11 @@ func (s *Series) add(p *pastAnswer, i int, node string) {
 		return
 	}
 	for k := range min(len(p.Quantiles), len(past.Latency)) {
-		s.latency(p.Quantiles[k]).join(past.Latency[k], 1e-3, math.Max) // nodes tell microseconds
+		s.latency(p.Quantiles[k]).join(past.Latency[k], 1e-3, math.Max) // nodes report microseconds
 	}
 }
 
-// later returns a series moved on by some steps, whose values are unknown.
+// later returns s shifted forward by steps, with the new values unknown.
 func later(s api.Series, steps int) api.Series {
 	s.Latency = slices.Clone(s.Latency)
 	lists := []*[]int64{&s.Depth, &s.InFlight, &s.In, &s.Out, &s.Requeues, &s.Timeouts, &s.Lost}
@@ -146,7 +147,7 @@ func later(s api.Series, steps int) api.Series {
 	return s
 }
 
-// bridge replaces unknown values by the last one before them, because messages stay on a node that is away, and returns the times
+// bridge replaces unknown values with the last known one, because an unreachable node still has its messages. It returns the periods
 // that it filled.
 func (s *Series) bridge(values []int64, node string) (gaps []Gap) {
 	last := int64(-1)
@@ -166,7 +167,7 @@ func (s *Series) bridge(values []int64, node string) (gaps []Gap) {
 	return gaps
 }
 
-// latency is the series of one quantile.
+// latency returns the series of a quantile, adding it if necessary.
 func (s *Series) latency(quantile float64) *Values {
 	i := slices.IndexFunc(s.Latency, func(l LatencySeries) bool { return l.Quantile == quantile })
 	if i < 0 {
@@ -176,7 +177,8 @@ func (s *Series) latency(quantile float64) *Values {
 	return &s.Latency[i].Values
 }
 
-// join adds the values of another node, the last to the last, by a function for two that are known. Older ones than there were are not known.
+// join merges another node's values, divided by per, into v, aligned at the newest value. both combines two known values. If past is
+// longer, v is first padded with NaN at the front.
 func (v *Values) join(past []int64, per float64, both func(x, y float64) float64) {
 	if missing := len(past) - len(*v); missing > 0 {
 		*v = append(slices.Repeat(Values{math.NaN()}, missing), *v...)
@@ -193,7 +195,8 @@ func (v *Values) join(past []int64, per float64, both func(x, y float64) float64
 	}
 }
 
-// showHistory answers ?of=topic:channel (repeatable; a topic alone or nothing is more), ?node=, ?span=hour or day, ?points=.
+// showHistory serves ?of=topic:channel (repeatable; also a topic alone, or empty for all topics), ?node=, ?span=hour or day,
+// ?points=.
 func (a *Admin) showHistory(req *http.Request) (any, error) {
 	q := req.URL.Query()
 	span := cmp.Or(Span(q.Get("span")), Hour)
@@ -208,7 +211,7 @@ func (a *Admin) showHistory(req *http.Request) (any, error) {
 	if len(names) == 0 {
 		names = []string{""}
 	}
-	if len(names) > mostRows {
+	if len(names) > maxRows {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_OF"}
 	}
 	of := make([]Of, len(names))

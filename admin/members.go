@@ -19,13 +19,13 @@ type member struct {
 	gossip    string        // host where other members reach it; empty for a registered nsqd
 	lookup    string        // address of its lookup API; empty if it has none
 	producer  *api.Producer // as lookups describe it; nil if it is down
-	saysReady bool          // its counters include how ready consumers are
+	saysReady bool          // its counters include the consumers' RDY counts
 }
 
-// reachable reports whether it is worth asking.
+// reachable reports whether the member is this node, alive or suspect. Other members are not queried.
 func (m *member) reachable() bool { return m.Self || m.Status == "alive" || m.Status == "suspect" }
 
-// away says why a member is not asked; nil if it is.
+// away returns an error that says why a member is unreachable, or nil if it is reachable.
 func (m *member) away() error {
 	since := Lasting(time.Duration(m.StatusFor) * time.Millisecond)
 	switch {
@@ -61,7 +61,7 @@ func (l memberList) named(name string) *member {
 	return nil
 }
 
-// ours returns the members that are no stock nsqds.
+// ours returns the members that are not stock nsqds.
 func (l memberList) ours() memberList {
 	return slices.DeleteFunc(slices.Clone(l), func(m *member) bool { return m.Stock })
 }
@@ -90,8 +90,8 @@ func (m *member) has(topic string) bool { return slices.Contains(m.topics(), top
 // hides reports whether lookups of a topic leave the member out.
 func (m *member) hides(topic string) bool { return slices.Contains(m.Tombstoned, topic) }
 
-// targets returns the members with these names or, without any, those that have the topic. Members that are away may have it
-// too, and are in the list so that nobody takes the others for all.
+// targets returns the named members or, without names, those that have the topic. Dead members may have it too, so they are included
+// and a partial result does not look complete.
 func (l memberList) targets(topic string, names []string) (list memberList, err error) {
 	for _, name := range names {
 		m := l.named(name)
@@ -161,7 +161,7 @@ func rowOfMember(m *api.Member) NodeRow {
 	}
 }
 
-// registeredNsqd makes a member of a producer that gossip does not know: a stock nsqd or, with gossip off, this node.
+// registeredNsqd returns a member for a producer that is not in gossip: a stock nsqd or, with gossip off, this node.
 func (a *Admin) registeredNsqd(p *api.Producer, address string, alone bool) *member {
 	self := alone && address == a.Address
 	name := address
@@ -174,7 +174,8 @@ func (a *Admin) registeredNsqd(p *api.Producer, address string, alone bool) *mem
 	}}
 }
 
-// nameAndSort sorts members by name. Those without a name of their own get their addresses as names or, if these are not known yet, their ids.
+// nameAndSort sorts members by name and sets OutOfDate. A member whose name is empty or not unique is named after its address or, if
+// that is not known yet, its id.
 func (l memberList) nameAndSort() {
 	count := map[string]int{}
 	for _, m := range l {
@@ -205,7 +206,7 @@ func joinPort(host string, port int) string {
 	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
-// numbers are those between the dots of a version.
+// numbers returns the dot-separated numbers of a version.
 func numbers(version string) (all []int) {
 	version, _, _ = strings.Cut(strings.TrimPrefix(version, "v"), "-")
 	for part := range strings.SplitSeq(version, ".") {

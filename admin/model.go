@@ -9,10 +9,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Rate is a number a second, NaN (null in JSON) while it is not known.
+// Rate is a number per second, NaN (null in JSON) while it is unknown.
 type Rate float64
 
-// MarshalJSON writes null for what JSON has no number for.
+// MarshalJSON writes null for NaN and infinities.
 func (r Rate) MarshalJSON() ([]byte, error) { return appendNumber(nil, float64(r)), nil }
 
 func appendNumber(b []byte, x float64) []byte {
@@ -28,7 +28,7 @@ var UnknownRate = Rate(math.NaN())
 // Coverage says which nodes an answer includes.
 type Coverage struct {
 	At      time.Time `json:"at"`      // by this node's clock
-	TookMs  float64   `json:"took_ms"` // how long the nodes were waited for, when they were asked
+	TookMs  float64   `json:"took_ms"` // response time of the slowest node, summed over rounds of requests
 	Asked   int       `json:"asked"`
 	Missing []Missing `json:"missing"` // sorted by name; empty if all answered
 }
@@ -37,34 +37,33 @@ type Coverage struct {
 type Missing struct {
 	Node    string `json:"node"`
 	Address string `json:"address"` // of its HTTP API; empty if not known
-	Reason  string `json:"reason"`  // for people
+	Reason  string `json:"reason"`  // human-readable
 	SeenMs  int64  `json:"seen_ms"` // age of its numbers in the answer; 0 if there are none
 }
 
-// Counts are counters of a topic, a channel or a node, summed up over nodes. Counters that only rise start at 0 when a node
-// starts.
+// Counts holds the counters of a topic, a channel or a node, summed over nodes. Cumulative counters restart at 0 when a node starts.
 type Counts struct {
-	Depth    int64 `json:"depth"`      // messages that wait: of a topic those in it and in its channels
+	Depth    int64 `json:"depth"`      // waiting messages; for a topic, including those in its channels
 	OnDisk   int64 `json:"on_disk"`    // the part of Depth that is on disk
 	InFlight int64 `json:"in_flight"`  // sent to consumers and not answered
-	Deferred int64 `json:"deferred"`   // waiting for their time
-	Messages int64 `json:"messages"`   // taken since the start; of a channel and its topic alike what came in
-	Bytes    int64 `json:"bytes"`      // their bodies; 0 for channels
+	Deferred int64 `json:"deferred"`   // waiting for their due time
+	Messages int64 `json:"messages"`   // received since the start; a topic counts each once, not per channel
+	Bytes    int64 `json:"bytes"`      // total size of their bodies; 0 for channels
 	Requeues int64 `json:"requeues"`   // since the start
 	Timeouts int64 `json:"timeouts"`   // since the start
 	Clients  int64 `json:"clients"`    // consumers
-	Ready    int64 `json:"ready"`      // messages that consumers would take now: the sum of their RDY
+	Ready    int64 `json:"ready"`      // the sum of the consumers' RDY counts
 	Lost     Lost  `json:"lost"`       // messages that left without being finished, since the start
 	Rates    Rates `json:"per_second"` // now
 }
 
-// Held returns the number of messages that are still there.
+// Held returns the number of messages that are waiting, in flight or deferred.
 func (c *Counts) Held() int64 { return c.Depth + c.InFlight + c.Deferred }
 
 // Lost counts messages that left a queue without being finished, by the reason. It is empty where there are none.
 type Lost = api.Lost
 
-// Rates are numbers per second. Out is calculated from the messages received and those still there.
+// Rates holds rates per second. Out is calculated from the messages received and those remaining.
 type Rates struct {
 	In       Rate `json:"in"`
 	Out      Rate `json:"out"`
@@ -78,7 +77,7 @@ type Latency struct {
 	Percentiles []Percentile `json:"percentiles"`
 }
 
-// Percentile joins that of several nodes: Value is their mean weighted by Count. All in nanoseconds.
+// Percentile merges a percentile of several nodes: Value is their mean weighted by Count. Times are in nanoseconds.
 type Percentile struct {
 	Quantile float64 `json:"quantile"` // 0.99
 	Value    float64 `json:"value"`
@@ -87,14 +86,14 @@ type Percentile struct {
 	Count    int64   `json:"count"`
 }
 
-// Queue has what topics and channels have in common, summed up over nodes.
+// Queue holds the fields that topics and channels share, summed over nodes.
 type Queue struct {
 	Counts
 	Nodes   []string `json:"nodes"`  // that have it, sorted; empty for one that is only known by name
 	Paused  int      `json:"paused"` // on how many nodes
 	Latency Latency  `json:"latency"`
-	Stuck   string   `json:"stuck"` // empty if all is well; else the kind of Alert that says why its messages do not get through
-	Why     string   `json:"why"`   // for people
+	Stuck   string   `json:"stuck"` // the kind of Alert that says why its messages do not get through; empty if there is none
+	Why     string   `json:"why"`   // human-readable explanation of Stuck
 	Away    []string `json:"away"`  // nodes that have it and do not answer; the numbers include what they had when they were last seen
 }
 
@@ -114,9 +113,9 @@ type ChannelRow struct {
 	Queue
 	Zones    Zones `json:"zones"`
 	Growth   Rate  `json:"growth"`    // of the depth, per second, in the last five minutes
-	OldestMs int64 `json:"oldest_ms"` // age of the first waiting message, about; 0 if it is not known
+	OldestMs int64 `json:"oldest_ms"` // approximate age of the first waiting message; 0 if unknown
 
-	unsure bool // a node does not say how ready its consumers are
+	unsure bool // some node does not report its consumers' RDY counts
 }
 
 // Zones count deliveries by the distance of the consumer, on nodes that measure it.
@@ -129,7 +128,7 @@ type Zones struct {
 // OnNode is the part of a topic or channel on one node.
 type OnNode struct {
 	Node    string `json:"node"`
-	Address string `json:"address"` // of its HTTP API: what nsqadmin calls the node
+	Address string `json:"address"` // of its HTTP API, which nsqadmin uses as the node's name
 	Zone    string `json:"zone"`
 	Region  string `json:"region"`
 	Counts
@@ -178,39 +177,39 @@ type ChannelDetail struct {
 	ClientRows []ClientRow `json:"client_rows"`
 }
 
-// Totals are those of the whole mesh.
+// Totals holds the sums for the whole mesh.
 type Totals struct {
 	Counts
 	Topics    int `json:"topics"`
 	Channels  int `json:"channels"`
-	Nodes     int `json:"nodes"`     // that should be there: members that did not leave, and stock nsqds that are registered
-	Answering int `json:"answering"` // those that did
+	Nodes     int `json:"nodes"`     // expected nodes: members that have not left, and registered stock nsqds
+	Answering int `json:"answering"` // nodes that answered
 	Paused    int `json:"paused"`    // topics and channels
 }
 
-// Overview is the state of the mesh, what needs attention first.
+// Overview summarizes the mesh, beginning with its alerts.
 type Overview struct {
 	Coverage
 	Totals
-	Alerts   []Alert      `json:"alerts"`  // the gravest first
-	Deepest  []ChannelRow `json:"deepest"` // channels and at most ten
-	Busiest  []TopicRow   `json:"busiest"` // topics and at most ten
+	Alerts   []Alert      `json:"alerts"`  // most severe first
+	Deepest  []ChannelRow `json:"deepest"` // up to ten channels with the highest depth
+	Busiest  []TopicRow   `json:"busiest"` // up to ten topics with the highest publish rate
 	NodeRows []NodeRow    `json:"node_rows"`
 }
 
-// Alert is something that somebody should look at.
+// Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
 	Kind    string `json:"kind"` // raft, node, drain, disk, health, replicas; of channels and topics: ready, unfinished, behind, paused, lost, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`
-	Text    string `json:"text"` // for people
+	Text    string `json:"text"` // human-readable
 
-	urgency float64 // among those of its kind
+	urgency float64 // orders alerts of the same kind
 }
 
-// Counter is the number of messages that channels took since their nodes started: one for each channel.
+// Counter is the number of messages that channels received since their nodes started. A message counts once per channel.
 type Counter struct {
 	Coverage
 	Messages int64 `json:"messages"`
@@ -219,7 +218,7 @@ type Counter struct {
 
 // NodeRow is a node in a list: a member of the mesh, or a stock nsqd that registered with one.
 type NodeRow struct {
-	Name       string `json:"name"`    // what its page is called: unique, its address where it has no name
+	Name       string `json:"name"`    // unique; its address if it has no unique name
 	ID         string `json:"id"`      // empty for a stock nsqd
 	Address    string `json:"address"` // of its HTTP API, host:port
 	TCPAddress string `json:"tcp_address"`
@@ -228,21 +227,21 @@ type NodeRow struct {
 	Zone       string `json:"zone"`
 	Region     string `json:"region"`
 	Self       bool   `json:"self"`  // the node that answers
-	Stock      bool   `json:"stock"` // an nsqd that is no member
+	Stock      bool   `json:"stock"` // a registered nsqd, not a member
 	Status     string `json:"status"`
 	StatusFor  int64  `json:"status_for_ms"`
 	Draining   bool   `json:"draining"`
-	Answers    bool   `json:"answers"`    // it did just now
-	Why        string `json:"why"`        // it does not
+	Answers    bool   `json:"answers"`    // it answered the latest request
+	Why        string `json:"why"`        // why it does not answer
 	SeenMs     int64  `json:"seen_ms"`    // age of its numbers if it does not answer; -1 if there are none
-	Health     string `json:"health"`     // OK, or the fault of its disk
+	Health     string `json:"health"`     // OK, or its disk error
 	OutOfDate  bool   `json:"outofdate"`  // another node has a later version
 	StartTime  int64  `json:"start_time"` // Unix seconds; 0 if not known
 	Counts
 	Topics     int         `json:"topics"`
 	Channels   int         `json:"channels"`
 	Tombstoned []string    `json:"tombstoned"` // topics whose lookups leave it out
-	Vitals     *api.Vitals `json:"vitals"`     // nil of a stock nsqd, or if it did not answer
+	Vitals     *api.Vitals `json:"vitals"`     // nil for a stock nsqd, or if it did not answer
 }
 
 // UpMs returns the uptime that a node reports or, for a stock nsqd, the time since its start; 0 if it is not known.
@@ -274,7 +273,7 @@ type NodeList struct {
 	Nodes []NodeRow `json:"nodes"`
 }
 
-// NodeDetail is one node with all it has.
+// NodeDetail is one node with its topics, channels and connections.
 type NodeDetail struct {
 	Coverage
 	Known bool `json:"known"` // always true
@@ -295,7 +294,7 @@ type ClientRow struct {
 	Channel     string `json:"channel"` // empty for a producer
 	Client
 	Published int64         `json:"published"` // by a producer
-	Connected time.Duration `json:"connected"` // for how long, by the clocks of both nodes
+	Connected time.Duration `json:"connected"` // for how long; depends on the clocks of both nodes
 }
 
 // Client is a connection in /stats.
@@ -318,8 +317,8 @@ type MeshView struct {
 	api.Mesh
 	Stock     []NodeRow     `json:"stock"`      // nsqds that registered with a member
 	Raft      *api.Raft     `json:"raft"`       // null without raft
-	RaftNodes []RaftNode    `json:"raft_nodes"` // what each node says of its part in it
-	Journals  []api.Journal `json:"journals"`   // of replicated topics, as their leaders have them
+	RaftNodes []RaftNode    `json:"raft_nodes"` // each node's own view of the catalog group
+	Journals  []api.Journal `json:"journals"`   // of replicated topics, as their leaders report them
 }
 
 // LookupView lists the lookup addresses and the topics without a producer.
@@ -329,22 +328,22 @@ type LookupView struct {
 	Inactive []InactiveRow `json:"inactive"` // known by name, on no node that is up and not tombstoned
 }
 
-// InactiveRow is a topic that consumers find no producer of.
+// InactiveRow is a topic for which lookups return no producer.
 type InactiveRow struct {
 	Topic      string   `json:"topic"`
 	Channels   []string `json:"channels"`
 	Tombstoned []string `json:"tombstoned"` // nodes that have it and are hidden
 	Away       []string `json:"away"`       // nodes that have it and do not answer
-	Messages   int64    `json:"messages"`   // that those had when they were last seen
+	Messages   int64    `json:"messages"`   // on those nodes when they were last seen
 }
 
-// Kind is a thing that can be done.
+// Kind is the type of an action or event.
 type Kind string
 
-// What can be done. Deletes and pauses reach the whole mesh from any of its nodes; each node that has the thing is asked all
-// the same, so that the result of each is known.
+// The kinds of actions. Deletes and pauses propagate to the whole mesh from any node; each node that has the topic or channel is
+// still called, to get its result.
 const (
-	CreateTopic    Kind = "create-topic"   // make the name known; with Nodes, make it there
+	CreateTopic    Kind = "create-topic"   // registers the name with lookups; with Nodes, creates the topic there
 	CreateChannel  Kind = "create-channel" // the same for a channel
 	DeleteTopic    Kind = "delete-topic"   // everywhere, with its messages and channels; Nodes must be empty
 	DeleteChannel  Kind = "delete-channel"
@@ -352,26 +351,26 @@ const (
 	UnpauseTopic   Kind = "unpause-topic"
 	PauseChannel   Kind = "pause-channel" // messages wait in the channel and reach no consumer
 	UnpauseChannel Kind = "unpause-channel"
-	EmptyTopic     Kind = "empty-topic"   // drops what waits in the topic itself, not in its channels
-	EmptyChannel   Kind = "empty-channel" // drops what waits, is in flight or deferred
-	Tombstone      Kind = "tombstone"     // lookups of Topic leave out Nodes for a while (--tombstone-lifetime); with Delete, its messages there go, too
-	Untombstone    Kind = "untombstone"   // ends that
+	EmptyTopic     Kind = "empty-topic"   // drops the messages in the topic queue, not those in its channels
+	EmptyChannel   Kind = "empty-channel" // drops waiting, in-flight and deferred messages
+	Tombstone      Kind = "tombstone"     // hides Nodes from lookups of Topic for --tombstone-lifetime; Delete also deletes it there
+	Untombstone    Kind = "untombstone"   // removes the tombstone
 	Publish        Kind = "publish"       // Body to Topic on one of Nodes; Defer is optional
-	Requeue        Kind = "requeue"       // messages IDs of a channel, or all of Client, or all, that are in flight on Nodes go back into it
+	Requeue        Kind = "requeue"       // requeues a channel's messages in flight on Nodes: IDs, or all of Client, or all
 	Move           Kind = "move"          // the same, but to the end of topic To on the same node
-	MoveWaiting    Kind = "move-waiting"  // waiting messages IDs, or all, of a channel or of the topic itself go to the end of topic To on the same node
+	MoveWaiting    Kind = "move-waiting"  // moves waiting messages (IDs, or all) of a channel or topic to topic To on the same node
 	DropWaiting    Kind = "drop-waiting"  // the same, but they are deleted
-	SendBack       Kind = "send-back"     // the same, but dead letters go back to the channels that gave them up
-	Replay         Kind = "replay"        // a channel goes on at From in the history of its topic, on all nodes
+	SendBack       Kind = "send-back"     // the same, but dead letters return to their original channels
+	Replay         Kind = "replay"        // moves a channel to position From in its topic's history, on all nodes
 	SetPolicy      Kind = "set-policy"    // Policy replaces the mesh's policy for Pattern
 	DeletePolicy   Kind = "delete-policy" // removes the mesh's policy for Pattern
-	DrainNode      Kind = "drain"         // moves the messages of Nodes[0] to other nodes; it refuses publishes meanwhile, and goes on running
-	CancelDrain    Kind = "cancel-drain"  // ends that; the node accepts publishes again
-	ForgetNode     Kind = "forget"        // makes the mesh forget Nodes[0], which is gone for good
-	Disconnect     Kind = "disconnect"    // the connection from Client on Nodes[0]; its messages in flight return when they time out
+	DrainNode      Kind = "drain"         // moves the messages of Nodes[0] to other nodes; the node rejects publishes and keeps running
+	CancelDrain    Kind = "cancel-drain"  // cancels a drain; the node accepts publishes again
+	ForgetNode     Kind = "forget"        // removes Nodes[0], which is permanently gone, from the mesh
+	Disconnect     Kind = "disconnect"    // closes Client's connection on Nodes[0]; its messages in flight return when they time out
 )
 
-// Action is something to be done, and to whom. Nodes are names or addresses; empty are all that have the thing.
+// Action is an operation and its target. Nodes holds names or addresses; empty means all nodes that have the topic.
 type Action struct {
 	Kind    Kind          `json:"kind"`
 	Topic   string        `json:"topic,omitempty"`
@@ -393,8 +392,8 @@ type Action struct {
 type Result struct {
 	Action  Action       `json:"action"`
 	OK      bool         `json:"ok"`      // on all nodes
-	Summary string       `json:"summary"` // for people
-	Nodes   []NodeResult `json:"nodes"`   // of each node that was asked, or should have been
+	Summary string       `json:"summary"` // human-readable
+	Nodes   []NodeResult `json:"nodes"`   // one per target node, including unreachable ones
 
 	Key string `json:"-"` // for Taken
 }
@@ -404,28 +403,28 @@ type NodeResult struct {
 	Node    string  `json:"node"`
 	Address string  `json:"address"`
 	OK      bool    `json:"ok"`
-	Text    string  `json:"text"` // for people
+	Text    string  `json:"text"` // human-readable
 	TookMs  float64 `json:"took_ms"`
 
-	away     bool // the node, so that it was not asked
-	stock    bool // it is no member
+	away     bool // the node was unreachable and not called
+	stock    bool // the node is a stock nsqd
 	err      error
-	messages int64 // that were taken there
+	messages int64 // affected on this node
 }
 
-// AuditEntry is an action that somebody took through a node.
+// AuditEntry is an action performed through a node, or an event.
 type AuditEntry struct {
 	When   time.Time `json:"when"` // by the clock of that node
-	Who    string    `json:"who"`  // empty where nobody has to log in
+	Who    string    `json:"who"`  // the user; empty if no login is required
 	From   string    `json:"from"` // the address of the request
 	Via    string    `json:"via"`  // the node
 	Action Action    `json:"action"`
 	Result Result    `json:"result"`
 
-	Through string `json:"through,omitempty"` // empty for these pages and their API, else HTTP and the program
+	Through string `json:"through,omitempty"` // empty for the admin UI and its API, else HTTP and the user agent
 }
 
-// Kinds of Action that nobody took: Nodes[0] did something.
+// Kinds that describe an event on Nodes[0] rather than a user's action.
 const (
 	Joined   Kind = "joined"
 	Started  Kind = "started"
@@ -439,31 +438,31 @@ const (
 type Audit struct {
 	Coverage
 	Entries []AuditEntry `json:"entries"`
-	Events  []AuditEntry `json:"events"` // what happened to nodes, and changes by HTTP
+	Events  []AuditEntry `json:"events"` // node events, and changes made through the HTTP APIs
 }
 
-// State is where a message is.
+// State says whether a message is waiting, in flight or deferred.
 type State string
 
-// States of messages that can be looked at.
+// The states that Peek accepts.
 const (
 	Waiting  State = "waiting"
 	InFlight State = "in_flight"
 	Deferred State = "deferred"
 )
 
-// Peek is messages of a channel or, without one, of a topic's own backlog on one node, looked at and not consumed.
+// Peek lists messages of a channel or, without one, of the topic queue. They are not consumed.
 type Peek struct {
 	Coverage
 	Topic    string    `json:"topic"`
 	Channel  string    `json:"channel"`
 	State    State     `json:"state"`
 	Messages []Message `json:"messages"`
-	Total    int64     `json:"total"`  // in that state on that node
-	Hidden   int64     `json:"hidden"` // of them on disk, which is not read
+	Total    int64     `json:"total"`  // messages in that state on the queried nodes
+	Hidden   int64     `json:"hidden"` // those of them on disk, which are not read
 }
 
-// Place is where a message is.
+// Place locates a message in the mesh.
 type Place struct {
 	Node string
 	api.Place
@@ -486,7 +485,7 @@ type Message struct {
 // Span is the length of a history.
 type Span string
 
-// Spans that nodes keep: 360 values and 288.
+// The spans that nodes keep, with 360 and 288 values.
 const (
 	Hour Span = "hour" // a value each 10 s
 	Day  Span = "day"  // a value each 5 min: the highest depth, in flight and latency, the mean of rates
@@ -502,33 +501,33 @@ type Of struct {
 // History holds past values.
 type History struct {
 	Coverage
-	Series []Series `json:"series"` // one for each that was asked for, in that order
+	Series []Series `json:"series"` // one per requested subject, in the same order
 }
 
-// Series is the history of one thing. All lists have the same length, the oldest value first; what nobody knows is NaN.
+// Series is the history of one subject. All lists have the same length, oldest value first; unknown values are NaN.
 type Series struct {
 	Of
 	Step     time.Duration   `json:"step"` // from one value to the next, in ns
 	End      time.Time       `json:"end"`  // of the last one, by the clock of the node that answers
 	Depth    Values          `json:"depth"`
 	InFlight Values          `json:"in_flight"`
-	In       Values          `json:"in"` // a second, as are the next four
+	In       Values          `json:"in"` // per second, as are the next four
 	Out      Values          `json:"out"`
 	Requeues Values          `json:"requeues"`
 	Timeouts Values          `json:"timeouts"`
 	Lost     Values          `json:"lost"`    // expired, overflowed or discarded
-	Gaps     []Gap           `json:"gaps"`    // when nodes did not run or answer. Their last depth stands in for them
+	Gaps     []Gap           `json:"gaps"`    // periods in which a node was down or did not answer; its last depth is used for them
 	Latency  []LatencySeries `json:"latency"` // of each quantile that is measured; empty for all topics together
 }
 
-// Gap is a time of which a node tells nothing.
+// Gap is a period without data from a node.
 type Gap struct {
 	Node string    `json:"node"`
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
 }
 
-// LatencySeries is the past of one quantile in ns, the highest of all nodes.
+// LatencySeries is the history of one quantile in ns, the highest of all nodes.
 type LatencySeries struct {
 	Quantile float64 `json:"quantile"`
 	Values   Values  `json:"values"`
@@ -537,7 +536,7 @@ type LatencySeries struct {
 // Values are numbers; NaN is null in JSON.
 type Values []float64
 
-// MarshalJSON writes null for what JSON has no number for.
+// MarshalJSON writes null for NaN and infinities.
 func (v Values) MarshalJSON() ([]byte, error) {
 	b := []byte{'['}
 	for i, x := range v {
@@ -556,31 +555,31 @@ type PolicyList struct {
 	Settings []PolicySetting `json:"settings"`
 }
 
-// PolicyRule is a rule for the topics that a name or pattern means.
+// PolicyRule is the policy for the topics that match a name or pattern.
 type PolicyRule struct {
 	Pattern string        `json:"pattern"`
 	Source  string        `json:"source"` // mesh, or file: the config file of a node
 	Policy  policy.Policy `json:"policy"` // value by setting
-	Nodes   []string      `json:"nodes"`  // that have it; empty if all do
-	Topics  int           `json:"topics"` // that it means now
+	Nodes   []string      `json:"nodes"`  // nodes with this policy; empty means all
+	Topics  int           `json:"topics"` // number of topics that match now
 }
 
-// PolicySetting is one thing that a rule can set.
+// PolicySetting describes a setting that a policy can have.
 type PolicySetting struct {
 	Name string `json:"name"`
-	Form string `json:"form"` // of its value, for people
+	Form string `json:"form"` // human-readable syntax of its value
 	Help string `json:"help"`
 
 	Choices []string `json:"choices,omitempty"` // all possible values, where they are few
 }
 
-// HeldSetting is a setting that holds for a topic, and the rule that it comes from.
+// HeldSetting is a setting in force for a topic, and the policy that it comes from.
 type HeldSetting struct {
 	Setting string   `json:"setting"`
 	Value   string   `json:"value"`
 	Pattern string   `json:"pattern"`
 	Source  string   `json:"source"` // mesh, or file: the config file of a node
-	Nodes   []string `json:"nodes"`  // where it holds; empty if that is everywhere
+	Nodes   []string `json:"nodes"`  // where it applies; empty means everywhere
 }
 
 // RaftNode is a node's own view of the catalog group. Without an answer only its name, role and error are set.
@@ -594,5 +593,5 @@ type RaftNode struct {
 	LastContactMs int64  `json:"last_contact_ms"`
 	Snapshots     uint64 `json:"snapshots"`
 	SnapshotAgeMs int64  `json:"snapshot_age_ms"`
-	Error         string `json:"error"` // why it is not known
+	Error         string `json:"error"` // why the node's state is unknown
 }

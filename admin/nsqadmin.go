@@ -17,10 +17,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// The API of a stock nsqadmin, for programs that drive one. It answers as an nsqadmin does whose only nsqlookupd is this node,
-// errors included. New programs are better off with /api/v1.
+// This file implements the API of a stock nsqadmin, for existing programs. It answers like an nsqadmin whose only nsqlookupd is this
+// node, errors included. New programs should use /api/v1.
 
-// nsqadminRoutes are the operations by method and path. Each checks the role that it needs before it reads a body.
+// nsqadminRoutes returns the operations by method and path. The role is checked before the body is read.
 func (a *Admin) nsqadminRoutes() []route {
 	return []route{
 		{"GET", "/api/topics", Viewer, a.stockTopics, nil},
@@ -107,7 +107,7 @@ type stockLatency struct {
 	Topic, Channel, Host string
 }
 
-// MarshalJSON writes what a stock nsqadmin does.
+// MarshalJSON writes the format of a stock nsqadmin.
 func (l stockLatency) MarshalJSON() ([]byte, error) {
 	var percentiles []object
 	for _, p := range l.Percentiles {
@@ -159,7 +159,7 @@ func (c *stockChannel) add(n *stockChannel) {
 	c.Paused, c.Nodes, c.Clients = c.Paused || n.Paused, append(c.Nodes, n), append(c.Clients, n.Clients...)
 }
 
-// stockTopic describes a topic of this node.
+// stockTopic converts one of the member's topics to nsqadmin's format.
 func (m *member) stockTopic(t *api.Topic) *stockTopic {
 	one := &stockTopic{Node: m.Address, Hostname: m.Hostname, Topic: *t, MemoryDepth: t.Depth - t.BackendDepth, Latency: stockLatency{latencyOf(t.Latency), t.Name, "", m.Address}}
 	for i := range t.Channels {
@@ -281,7 +281,7 @@ func (a *Admin) stockTopic(req *http.Request) (any, error) {
 			}{c, warning(missing)}, nil
 		}
 	}
-	return nil, errInternal // as a stock nsqadmin answers for a channel that is nowhere
+	return nil, errInternal // as a stock nsqadmin does for an unknown channel
 }
 
 type stockNode struct {
@@ -316,7 +316,7 @@ func (a *Admin) stockNodes(req *http.Request) (any, error) {
 	return object{"nodes": nodes, "message": ""}, nil
 }
 
-// stockMember finds the node of a path among those that lookups name.
+// stockMember returns the producer that the request's path names.
 func (a *Admin) stockMember(req *http.Request) (*member, error) {
 	mesh, _, err := a.members(req.Context())
 	if err != nil {
@@ -371,7 +371,7 @@ func (a *Admin) stockCounter(req *http.Request) (any, error) {
 	return object{"stats": all, "message": warning(missing).Message}, nil
 }
 
-// stockBody reads a JSON body. Its errors are answered as they are.
+// stockBody decodes a JSON body. A decoding error becomes a 400 with the same text.
 func stockBody(req *http.Request, into any) error {
 	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, 1<<20)).Decode(into); err != nil {
 		return &apiError{http.StatusBadRequest, err.Error()}
@@ -436,7 +436,7 @@ func (a *Admin) stockTombstone(req *http.Request) (any, error) {
 	return a.stockDo(req.Context(), Action{Kind: Tombstone, Topic: body.Topic, Nodes: []string{m.Address}, Delete: true})
 }
 
-// stockDo carries out an action. What failed on some node is a warning, and so is that there was nothing to do.
+// stockDo performs an action. A failure on a node, or a missing topic or channel, is returned as a warning.
 func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 	r, err := a.Do(ctx, act)
 	if errors.Is(err, errNothingToDo) {
@@ -458,7 +458,7 @@ func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 	return warning(failed), nil
 }
 
-// config answers /config/OPTION with an option of this node. As in a stock nsqadmin only this host may ask, and admins who
+// config serves /config/OPTION with an option of this node. It accepts loopback requests, as a stock nsqadmin does, and admins who
 // are logged in.
 func (a *Admin) config(w http.ResponseWriter, req *http.Request) {
 	u := UserOf(req.Context())
@@ -476,7 +476,7 @@ func (a *Admin) config(w http.ResponseWriter, req *http.Request) {
 	a.Nsqd.ServeHTTP(w, asked)
 }
 
-// lookupdAddresses tells where lookups are served. Nodes find each other, so what a program sets is checked and not needed.
+// lookupdAddresses returns the addresses of the lookup APIs. Nodes discover each other, so a PUT is validated and then ignored.
 func (a *Admin) lookupdAddresses(req *http.Request) (any, error) {
 	if req.Method == http.MethodPut {
 		var addresses []string

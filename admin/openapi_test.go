@@ -18,7 +18,7 @@ import (
 
 var update = flag.Bool("update", false, "write openapi.json")
 
-// operation is what the document says about a route beside its path.
+// operation describes a route for the OpenAPI document.
 type operation struct {
 	summary string
 	query   []string // "name: what it is"
@@ -27,28 +27,31 @@ type operation struct {
 }
 
 var (
-	lists   = []string{"search: part of the name", "regexp: regular expression for the name", "sort: column, with - in front the highest first", "page: from 1", "per_page: up to 1000"}
-	looking = []string{"state: waiting, in_flight or deferred", "node: name or address; repeatable", "max: up to 100 of each node"}
+	lists = []string{"search: part of the name", "regexp: regular expression for the name",
+		"sort: column; prefix it with - for descending order", "page: from 1", "per_page: up to 1000"}
+	looking      = []string{"state: waiting, in_flight or deferred", "node: name or address; repeatable", "max: up to 100 per node"}
+	historyQuery = []string{"of: topic, topic:channel or, for all, empty; repeatable", "node: on one node", "span: hour or day",
+		"points: maximum number of values"}
 )
 
 var operations = map[string]operation{
-	"GET /overview":                                   {"The mesh at a glance, with what needs attention", nil, nil, Overview{}},
+	"GET /overview":                                   {"Summary of the mesh, with its alerts", nil, nil, Overview{}},
 	"GET /topics":                                     {"Topics", lists, nil, TopicList{}},
 	"GET /topics/{topic}":                             {"One topic, on each node and in each channel", nil, nil, TopicDetail{}},
-	"GET /topics/{topic}/messages":                    {"Look at messages that wait in the topic itself", looking[1:], nil, Peek{}},
+	"GET /topics/{topic}/messages":                    {"Peek at messages in the topic queue", looking[1:], nil, Peek{}},
 	"GET /topics/{topic}/channels/{channel}":          {"One channel, on each node, with its consumers", nil, nil, ChannelDetail{}},
-	"GET /topics/{topic}/channels/{channel}/messages": {"Look at messages of a channel", looking, nil, Peek{}},
+	"GET /topics/{topic}/channels/{channel}/messages": {"Peek at messages of a channel", looking, nil, Peek{}},
 	"GET /channels":                                   {"Channels", lists, nil, ChannelList{}},
 	"GET /nodes":                                      {"Nodes", lists, nil, NodeList{}},
-	"GET /nodes/{node}":                               {"One node, by name, id or HTTP address, with all it has", nil, nil, NodeDetail{}},
+	"GET /nodes/{node}":                               {"Details of one node, by name, id or HTTP address", nil, nil, NodeDetail{}},
 	"GET /consumers":                                  {"Consumers", lists, nil, ClientList{}},
-	"GET /mesh":                                       {"Members, and whether they know the same", nil, nil, MeshView{}},
-	"GET /policies":                                   {"Rules for topics, of the mesh and of nodes' config files", nil, nil, PolicyList{}},
-	"GET /lookup":                                     {"Topics that consumers find nobody for, and where lookups are served", nil, nil, LookupView{}},
-	"GET /counter":                                    {"Messages that channels took since their nodes started", nil, nil, Counter{}},
-	"GET /history":                                    {"How numbers were", []string{"of: topic, topic:channel or, for all, empty; repeatable", "node: on one node", "span: hour or day", "points: how many at most"}, nil, History{}},
-	"GET /audit":                                      {"What people did", nil, nil, Audit{}},
-	"POST /actions":                                   {"Do something", nil, Action{}, Result{}},
+	"GET /mesh":                                       {"Members, and whether their registries agree", nil, nil, MeshView{}},
+	"GET /policies":                                   {"Policies of the mesh and of the nodes' config files", nil, nil, PolicyList{}},
+	"GET /lookup":                                     {"Topics without a producer, and the lookup addresses", nil, nil, LookupView{}},
+	"GET /counter":                                    {"Messages that channels received since their nodes started", nil, nil, Counter{}},
+	"GET /history":                                    {"History of depth, rates and latency", historyQuery, nil, History{}},
+	"GET /audit":                                      {"Actions and node events", nil, nil, Audit{}},
+	"POST /actions":                                   {"Perform an action", nil, Action{}, Result{}},
 	"GET /events":                                     {"Changes as server-sent events, the data of each a Change", []string{"of: topic, topic:channel or *; repeatable"}, nil, nil},
 }
 
@@ -220,8 +223,9 @@ func TestOpenAPI(t *testing.T) {
 	slices.Sort(kinds)
 	s.all["Action"].(object)["properties"].(object)["kind"] = object{"type": "string", "enum": kinds}
 	doc := object{
-		"openapi":    "3.1.0",
-		"info":       object{"title": "nsqmesh admin", "version": "1", "description": "What the admin pages show and do. Nodes that did not answer are named in missing."},
+		"openapi": "3.1.0",
+		"info": object{"title": "nsqmesh admin", "version": "1",
+			"description": "The data and actions of the admin pages. Nodes that did not answer are named in missing."},
 		"paths":      paths,
 		"components": object{"schemas": s.all, "securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}}},
 		"security":   []any{object{"token": []any{}}, object{}},

@@ -11,7 +11,7 @@ type policyAnswer struct {
 	Rules policy.Rules `json:"rules"`
 }
 
-// rules asks each node for the rules that hold on it: those of the mesh, and of its own config file.
+// rules fetches the policies of each node: those of the mesh and those of its own config file.
 func (a *Admin) rules(ctx context.Context, s *MeshState) (replies[policyAnswer], Coverage) {
 	all := askAll[policyAnswer](ctx, a, s.members.ours(), "/policy")
 	return all, all.coverage("does not support policies")
@@ -40,7 +40,7 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 		}
 	}
 	for _, rule := range policy.NewRules(all) {
-		topics := 0 // that it means
+		topics := 0 // that match
 		for i := range s.Topics {
 			if policy.Matches(rule.Pattern, s.Topics[i].Name) {
 				topics++
@@ -75,7 +75,7 @@ func (a *Admin) effectivePolicy(ctx context.Context, s *MeshState, topic string)
 	return list
 }
 
-// unlessAll returns the names of the nodes that have something; none if all do that answered.
+// unlessAll returns nodes, or an empty list if they are all the nodes that answered.
 func unlessAll(nodes []string, c Coverage) []string {
 	if len(nodes) == c.Asked-len(c.Missing) {
 		return []string{}

@@ -42,7 +42,7 @@ func RaftTrouble(r *api.Raft) (text string, grave bool) {
 	return "no quorum: " + leader + "; " + voters, true
 }
 
-// raftNodes asks each member that answers lookups how it sees the group.
+// raftNodes fetches each member's view of the catalog group from its lookup API.
 func (a *Admin) raftNodes(ctx context.Context, s *MeshState, r *api.Raft) []RaftNode {
 	asked := slices.DeleteFunc(s.members.ours(), func(m *member) bool { return !m.reachable() && roleOf(r, m.ID) == "" })
 	nodes := []RaftNode{}

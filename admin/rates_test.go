@@ -27,7 +27,7 @@ func TestRates(t *testing.T) {
 		"what was made anew is not below nought": {look(0, 1, 900, 0), look(4*time.Second, 1, 300, 0), 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			seen := memory{of: map[string]looked{}}
+			seen := memory{of: map[string]statsPair{}}
 			if c.first != nil {
 				seen.note("n", c.first)
 			}

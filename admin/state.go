@@ -20,23 +20,23 @@ type MeshState struct {
 	Nodes    []NodeRow // sorted by name, as all lists here
 	Topics   []TopicRow
 	Channels []ChannelRow
-	Alerts   func() []Alert // the grave ones first; worked out once
+	Alerts   func() []Alert // grave ones first; computed once
 
 	members memberList
-	raft    *api.Raft          // nil where there is none
-	stats   map[*member]looked // of those that answered or did so before
-	known   []string           // topics that lookups know
-	pause   time.Duration      // until the next state is worth its cost
-	changes int64              // made through this node before
+	raft    *api.Raft             // nil without raft
+	stats   map[*member]statsPair // current or last known counters
+	known   []string              // topics that lookups know
+	pause   time.Duration         // minimum time until the next state is built
+	changes int64                 // Admin.changes when this state was begun
 }
 
 const vitalTarget = "/vitals"
 
-// usable is the age up to which a state is used while the next one is being made.
+// usable is the age up to which a state is served while the next one is built in the background.
 const usable = 3 * time.Second
 
-// With thousands of topics a state takes a while to put together, and is made less often: that may take a sixtieth of a core, at most
-// maxPause apart.
+// With thousands of topics a state is expensive to build, so it is rebuilt less often: at most 1/stateShare of a core is spent on
+// it, but the pause never exceeds maxPause.
 const (
 	stateShare = 60
 	maxPause   = 15 * time.Second
@@ -54,15 +54,16 @@ func (a *Admin) State(ctx context.Context) (*MeshState, error) {
 	switch age := time.Since(latest.At); {
 	case age < max(freshness, latest.pause):
 	case age < usable+latest.pause:
-		go func() { _, _ = next(context.Background()) }() // the next page sees what went wrong
+		go func() { _, _ = next(context.Background()) }() // an error shows once the state is too old to serve
 	default:
 		return next(ctx)
 	}
 	return latest, nil
 }
 
-// stateWith returns a state that has a topic, if the mesh has it: the latest one may be older than the topic. A new state has every
-// topic that /topics lists, so a topic costs at most one. /lookup would not do, because it also answers for some deleted topics.
+// stateWith returns a state that includes topic if the mesh has it; the latest state may predate the topic. A new state has every
+// topic that /topics lists, so a topic causes at most one rebuild. /lookup would not do, because it also answers for some deleted
+// topics.
 func (a *Admin) stateWith(ctx context.Context, topic string) (*MeshState, error) {
 	s, err := a.State(ctx)
 	if err != nil || s.topic(topic) != nil {
@@ -82,9 +83,9 @@ func (a *Admin) forget() {
 	a.memo.forget("")
 }
 
-// look asks all nodes and merges their answers.
+// look queries all nodes and merges their answers into a new state.
 func (a *Admin) look() (*MeshState, error) {
-	ctx, s := context.Background(), &MeshState{changes: a.changes.Load(), stats: map[*member]looked{}}
+	ctx, s := context.Background(), &MeshState{changes: a.changes.Load(), stats: map[*member]statsPair{}}
 	var err error
 	if s.members, s.raft, err = a.members(ctx); err != nil {
 		return nil, err
@@ -168,8 +169,8 @@ type joiner struct {
 
 type channelName struct{ topic, channel string }
 
-// node adds all that one node has, and gives its row the sums.
-func (j *joiner) node(m *member, at looked) {
+// node adds the topics and channels of one node, and stores its totals in its row.
+func (j *joiner) node(m *member, at statsPair) {
 	m.NodeRow.Topics, m.NodeRow.Channels = len(at.now.Topics), 0
 	for i := range at.now.Topics {
 		t := &at.now.Topics[i]
@@ -191,7 +192,7 @@ func (j *joiner) node(m *member, at looked) {
 	}
 }
 
-// topic returns the row of a topic, which it makes for the first node.
+// topic returns the row of a topic, creating it if necessary.
 func (j *joiner) topic(name string) *TopicRow {
 	row := j.topics[name]
 	if row == nil {
@@ -220,7 +221,7 @@ func newQueue() Queue {
 	return Queue{Nodes: make([]string, 0, 4), Away: []string{}, Latency: latencyOf(api.Latency{})}
 }
 
-// add adds what one node has. If the node does not answer, these are its last numbers.
+// add adds the numbers of one node, which are its last known ones if it does not answer.
 func (q *Queue) add(m *member, counts Counts, paused bool, l api.Latency) {
 	if len(q.Nodes)+len(q.Away) == 0 {
 		q.Counts = counts // whose rates may be unknown
@@ -266,7 +267,7 @@ func (j *joiner) finish(s *MeshState, judge *judge) {
 var unknownRates = Rates{UnknownRate, UnknownRate, UnknownRate, UnknownRate}
 
 // countsOf returns the counters of a topic, which include those of its channels, and of each of its channels.
-func (l looked) countsOf(t *api.Topic) (all Counts, each []Counts) {
+func (l statsPair) countsOf(t *api.Topic) (all Counts, each []Counts) {
 	all = Counts{Depth: t.Depth, OnDisk: t.BackendDepth, Messages: t.MessageCount, Bytes: t.MessageBytes, Lost: t.Lost, Rates: unknownRates}
 	var before *api.Topic
 	var seconds float64
@@ -298,7 +299,7 @@ func (l looked) countsOf(t *api.Topic) (all Counts, each []Counts) {
 	return all, each
 }
 
-// perSecond is never negative: a counter that fell belongs to a new topic or channel of the same name.
+// perSecond returns n/seconds, but never less than 0: a counter that fell belongs to a new topic or channel of the same name.
 func perSecond(n int64, seconds float64) Rate { return Rate(float64(max(n, 0)) / seconds) }
 
 func (r *Rates) add(s Rates) {
@@ -306,7 +307,7 @@ func (r *Rates) add(s Rates) {
 	r.Requeues, r.Timeouts = r.Requeues.plus(s.Requeues), r.Timeouts.plus(s.Timeouts)
 }
 
-// plus adds rates. An unknown rate counts only if both are.
+// plus adds two rates. The sum is unknown only if both are.
 func (r Rate) plus(s Rate) Rate {
 	switch {
 	case math.IsNaN(float64(r)):
@@ -362,7 +363,7 @@ func (z *Zones) add(y Zones) {
 	z.Global += y.Global
 }
 
-// latencyOf returns what one node measured.
+// latencyOf converts the latency that one node measured.
 func latencyOf(l api.Latency) Latency {
 	all := Latency{Count: int64(l.Count), Percentiles: make([]Percentile, len(l.Percentiles))}
 	for i, p := range l.Percentiles {
@@ -371,7 +372,7 @@ func latencyOf(l api.Latency) Latency {
 	return all
 }
 
-// add joins what other nodes measured. One that measured nothing only adds its quantiles.
+// add merges the latency of other nodes. A node without samples only adds its quantiles.
 func (l *Latency) add(m Latency) {
 	l.Count += m.Count
 	for _, p := range m.Percentiles {

@@ -13,21 +13,21 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Thresholds say from when on a channel is reported. Policies of topics override them.
+// Thresholds sets when a channel raises an alert. Topic policies override it.
 type Thresholds struct {
-	Depth  int64         // waiting messages; 0 is never
-	Behind time.Duration // time that consumers would need for the waiting messages; 0 is never
+	Depth  int64         // waiting messages; 0 disables the alert
+	Behind time.Duration // time that consumers would need for the waiting messages; 0 disables the alert
 }
 
-// The kinds of alerts about channels and topics, those first that somebody should look at first.
+// The kinds of alerts about channels and topics. StuckKinds orders them by urgency.
 const (
-	NotReady    = "ready"        // consumers are connected and take nothing
+	NotReady    = "ready"        // consumers are connected, but none is ready
 	Unfinished  = "unfinished"   // consumers take messages and finish none
 	Behind      = "behind"       // more comes in than consumers finish
 	Paused      = "paused"       // with messages waiting
 	Losing      = "lost"         // messages expire, overflow or are discarded
 	TimingOut   = "timeouts"     // consumers keep messages too long
-	DeadLetters = "dead-letters" // a dead-letter topic has some
+	DeadLetters = "dead-letters" // a dead-letter topic has messages
 	NoConsumer  = "consumers"    // with messages waiting
 	Deep        = "depth"        // many messages wait
 )
@@ -35,13 +35,13 @@ const (
 const (
 	alertTimeouts = 1                // messages of a channel that time out per second
 	alertIdle     = time.Minute      // without a finished message, while some time out or are requeued
-	alertSilence  = 5 * time.Minute  // the same while none comes back
+	alertSilence  = 5 * time.Minute  // the same while none time out or are requeued
 	notReadyTime  = 15 * time.Second // go-nsq moves its RDY between nodes within this time
 	trendsAge     = 10 * time.Second // nodes sample their queues this often
 )
 
-// trends returns what lately happened to the channels with messages, added up over all nodes. Nodes of earlier releases and stock
-// nsqds have none.
+// trends returns the recent activity of the channels that have messages, summed over all nodes. Nodes of earlier releases and stock
+// nsqds report none.
 func (a *Admin) trends(ctx context.Context, members memberList) map[channelName]api.Trend {
 	all := map[channelName]api.Trend{}
 	for _, answer := range askAll[api.Trends](ctx, a, members.ours(), "/history/trends").answered() {
@@ -58,11 +58,11 @@ func (a *Admin) trends(ctx context.Context, members memberList) map[channelName]
 	return all
 }
 
-// judge finds what is stuck, and why.
+// judge finds stuck topics and channels, and the reason for each.
 type judge struct {
 	Thresholds
 	trends  map[channelName]api.Trend
-	rules   policy.Rules        // that say something about alerts
+	rules   policy.Rules        // policies that set alert thresholds
 	letters map[string][]string // patterns of topics by their dead-letter topic
 }
 
@@ -83,7 +83,8 @@ func (a *Admin) judge(ctx context.Context, trends map[channelName]api.Trend) *ju
 	return j
 }
 
-// limits returns the thresholds of a topic, and the depth below which nobody minds that messages wait.
+// limits returns the thresholds of a topic, and the minimum depth for alerts about paused queues, missing consumers and dead
+// letters.
 func (j *judge) limits(topic string) (t Thresholds, least int64) {
 	t, l := j.Thresholds, j.rules.For(topic)
 	if l.AlertDepth != 0 {
@@ -98,7 +99,7 @@ func (j *judge) limits(topic string) (t Thresholds, least int64) {
 	return t, max(least, 1)
 }
 
-// channel sets what is wrong with a channel and how it has moved lately.
+// channel sets Stuck, Why and Growth of a channel.
 func (j *judge) channel(c *ChannelRow) {
 	t, known := j.trends[channelName{c.Topic, c.Name}]
 	seconds := float64(t.SpanMs) / 1000
@@ -110,7 +111,7 @@ func (j *judge) channel(c *ChannelRow) {
 		c.Growth = 0
 		return
 	}
-	if len(c.Nodes) == 0 { // which the alert of the node says
+	if len(c.Nodes) == 0 { // the node's own alert covers this
 		return
 	}
 	limits, least := j.limits(c.Topic)
@@ -159,7 +160,7 @@ func lossReasons(l Lost) string {
 	return strings.Join(all, "; ")
 }
 
-// topic returns what is wrong with the messages in the topic itself.
+// topic sets Stuck and Why of a topic, for its topic queue or its dead letters.
 func (j *judge) topic(t *TopicRow) {
 	limits, least := j.limits(t.Name)
 	say := func(kind, text string, args ...any) { t.Stuck, t.Why = kind, fmt.Sprintf(text, args...) }
@@ -177,7 +178,7 @@ func (j *judge) topic(t *TopicRow) {
 // StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
 var StuckKinds = []string{NotReady, Unfinished, Behind, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
 
-// stuck lists everything that is stuck, grouped by kind. In a group comes first what will be deepest in an hour.
+// stuck returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
 func (s *MeshState) stuck() (list []Alert) {
 	for i := range s.Topics {
 		if t := &s.Topics[i]; t.Stuck != "" {

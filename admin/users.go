@@ -23,37 +23,37 @@ import (
 // Role says what a user may do.
 type Role int
 
-// Each role may do what the ones before it may.
+// Each role includes the permissions of the ones before it.
 const (
 	Nobody    Role = iota
-	Viewer         // look, but not into messages
-	Operator       // look into messages, publish, pause, requeue, disconnect
+	Viewer         // view everything except messages
+	Operator       // view messages, publish, pause, requeue, disconnect
 	AdminRole      // "admin": create, delete, empty, tombstone, policies
 )
 
 var roleWords = []string{"nobody", "viewer", "operator", "admin"}
 
-// String is the role's word in files.
+// String returns the role's name as used in the users file.
 func (r Role) String() string { return roleWords[r] }
 
 // User is the sender of a request.
 type User struct {
-	Name string // empty where nobody has to log in
+	Name string // empty if no login is required
 	Role Role
 	From string // remote address
 }
 
-// May reports whether the user may do it.
+// May reports whether the user may perform an action.
 func (u User) May(k Kind) bool { return u.Role >= k.Needs() }
 
-// MayPeek reports whether the user may look into messages.
+// MayPeek reports whether the user may view messages.
 func (u User) MayPeek() bool { return u.Role >= Operator }
 
 // The users file has a line for each account. Empty lines and comments are kept.
 //
 //	# nsqmesh users, format 1    a higher format is refused and left as it is
-//	secret SECRET                the same on all nodes: it signs sessions and what nodes ask each other
-//	user NAME ROLE BCRYPT        "-" instead of the hash is a user without a password, whom a proxy lets in
+//	secret SECRET                the same on all nodes: it signs sessions and the token of nodes
+//	user NAME ROLE BCRYPT        "-" instead of the hash marks a user who logs in through a proxy only
 //	token NAME ROLE SHA256       of a random token, for programs
 const (
 	usersHead   = "# nsqmesh users, format "
@@ -79,10 +79,10 @@ type Account struct {
 	hash  string
 }
 
-// Passwordless reports whether only a proxy can let the user in.
+// Passwordless reports whether the user can log in only through a proxy.
 func (a Account) Passwordless() bool { return !a.Token && a.hash == "-" }
 
-// Users are those of a file, which is read again when it changes.
+// Users holds the accounts of a users file, which is reloaded when it changes.
 type Users struct {
 	file string
 	log  *slog.Logger
@@ -95,13 +95,13 @@ type Users struct {
 	err      error // of the last attempt to read it
 }
 
-// OpenUsers reads a file, which must be there.
+// OpenUsers reads a users file, which must exist.
 func OpenUsers(file string, log *slog.Logger) (*Users, error) {
 	u := &Users{file: file, log: log}
 	return u, u.load()
 }
 
-// load reads the file if it has changed. u.mu is held, or nobody else knows u.
+// load reads the file if it has changed. The caller holds u.mu, unless u is not shared yet.
 func (u *Users) load() error {
 	u.read = time.Now()
 	info, err := os.Stat(u.file)
@@ -165,7 +165,8 @@ func ParseRole(word string) (Role, error) {
 	return Nobody, ErrBadRole
 }
 
-// current returns the content of the file or, if it cannot be read, its last valid content. It logs when reading begins or ceases to fail.
+// current returns the content of the file or, if it cannot be read, its last valid content. It logs when reading starts or stops
+// failing.
 func (u *Users) current() (secret string, accounts []Account) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -228,7 +229,8 @@ func (u *Users) List() []Account {
 	return slices.Clone(accounts)
 }
 
-// AddUser adds a user to a file, or gives one another role and password; an empty password is none. A missing file is created.
+// AddUser adds a user to a file, or replaces the user's role and password. An empty password makes the user passwordless. A missing
+// file is created.
 func AddUser(file, name string, role Role, password string) error {
 	hash := "-"
 	if password != "" {
@@ -244,7 +246,8 @@ func AddUser(file, name string, role Role, password string) error {
 	return addAccount(file, Account{Name: name, Role: role, hash: hash}, func() error { return nil })
 }
 
-// AddToken adds a token to a file, or replaces one, once show has succeeded with it: it is stored nowhere else.
+// AddToken generates a token and passes it to show. If show succeeds, it adds or replaces the account in the file, which stores only
+// the token's hash.
 func AddToken(file, name string, role Role, show func(token string) error) error {
 	token := "nsq_" + rand.Text() + rand.Text()
 	return addAccount(file, Account{Name: name, Role: role, Token: true, hash: tokenHash(token)}, func() error { return show(token) })

@@ -25,7 +25,7 @@ func (s *MeshState) Overview() *Overview {
 	}
 }
 
-// first picks out the rows with the highest value, without those that have none.
+// first returns up to topmost rows with the highest positive value.
 func first[T any](rows []T, value func(*T) float64) []T {
 	best := make([]*T, 0, len(rows))
 	for i := range rows {
@@ -66,7 +66,7 @@ func (a *Admin) Topic(ctx context.Context, name string) (*TopicDetail, error) {
 	return d, err
 }
 
-// onNodes returns the parts of a topic or, with a name for it, of a channel on all nodes that have it.
+// onNodes returns the per-node numbers of a topic or, if channel is set, of a channel.
 func (s *MeshState) onNodes(topic, channel string) []OnNode {
 	list := []OnNode{}
 	for _, m := range s.members {
@@ -116,7 +116,7 @@ func channelOf(t *api.Topic, name string) *api.Channel {
 	return nil
 }
 
-// knownOnly are channels that lookups know and no node has.
+// knownOnly returns the topic's channels that lookups list and that are not in have.
 func (a *Admin) knownOnly(ctx context.Context, topic string, have []ChannelRow) ([]string, error) {
 	var known api.Lookup
 	err := a.own.lookupd.get(ctx, "/channels?topic="+url.QueryEscape(topic), &known)
@@ -183,7 +183,7 @@ func consumersOf(replies replies[statsAnswer]) []ClientRow {
 	return rows
 }
 
-// consumers returns those of a channel on a node, the nearest first.
+// consumers returns the consumers of a channel on this member, nearest first.
 func (m *member) consumers(topic string, c *api.Channel) []ClientRow {
 	rows := make([]ClientRow, len(c.Clients))
 	for i := range c.Clients {
@@ -271,7 +271,7 @@ func (a *Admin) Mesh(ctx context.Context) (*MeshView, error) {
 	return view, nil
 }
 
-// journals lists the journals of replicated topics, each as the node has it that leads it.
+// journals lists the journals of replicated topics, each as its leader reports it.
 func (a *Admin) journals(ctx context.Context, s *MeshState) []api.Journal {
 	all := []api.Journal{}
 	for _, answer := range askAll[api.Journals](ctx, a, s.members.ours(), "/journals").answered() {
@@ -301,7 +301,7 @@ func (a *Admin) Lookup(ctx context.Context) (*LookupView, error) {
 	return v, nil
 }
 
-// alertDiskFree is the free part of a disk from which on it is an alert.
+// alertDiskFree is the fraction of free disk space below which a node raises an alert.
 const alertDiskFree = 0.1
 
 // findAlerts returns all alerts, grave ones first.
@@ -348,7 +348,7 @@ func nodeAlerts(n *NodeRow) (list []Alert) {
 	return list
 }
 
-// Peek looks at messages of a topic's channel or, without one, at its own backlog, on the named nodes or on all.
+// Peek returns messages of a channel or, without one, of the topic queue, from the named nodes or from all.
 func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, nodes []string, most int) (*Peek, error) {
 	if !UserOf(ctx).MayPeek() {
 		return nil, ErrForbidden
@@ -376,7 +376,7 @@ func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, no
 
 var messageID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-// Find returns where the message with an id is, as far as nodes have it in memory. Any other text finds none.
+// Find returns the places where nodes hold the message with this id in memory. It returns none if id is not a message id.
 func (a *Admin) Find(ctx context.Context, id string) ([]Place, error) {
 	if !messageID.MatchString(id) || !UserOf(ctx).MayPeek() {
 		return nil, nil

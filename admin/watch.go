@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	memberPace = 2 * time.Second  // between two looks at the members
-	memoryPace = 30 * time.Second // between two questions to each node while nobody looks
+	memberPace = 2 * time.Second  // interval between checks of the member list
+	memoryPace = 30 * time.Second // interval of background polls of each node
 )
 
-// Run notes what happens to the members of the mesh, and now and then asks each for its messages, so that the pages know what it had
-// when it is away. It ends with ctx.
+// Run records member events and regularly polls each member's counters, so that the pages can show them while it is unreachable. It
+// returns when ctx is done.
 func (a *Admin) Run(ctx context.Context) error {
 	w := watcher{a: a, known: map[string]seen{}}
 	looks, asks := time.NewTicker(memberPace), time.NewTicker(memoryPace)
@@ -25,7 +25,7 @@ func (a *Admin) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			if len(w.known) > 0 { // the others may not see it, if they stop as well
+			if len(w.known) > 0 { // other nodes may miss the event if they stop too
 				w.note(Stopped, &api.Member{Name: a.Name}, "stopped")
 			}
 			return ctx.Err()
@@ -37,8 +37,8 @@ func (a *Admin) Run(ctx context.Context) error {
 	}
 }
 
-// remember asks the other nodes for the topics that hold messages, and for their past. While somebody looks at the pages, these are known
-// already.
+// remember polls the other nodes for their history and for the topics that hold messages. It skips the topics while the pages are in
+// use, because the state has them already.
 func (a *Admin) remember(ctx context.Context) {
 	members, _, err := a.members(ctx)
 	if err != nil {
@@ -63,7 +63,7 @@ func (a *Admin) remember(ctx context.Context) {
 	}
 }
 
-// watcher compares the members with those of the look before.
+// watcher detects member events by comparing the member list with the previous one.
 type watcher struct {
 	a     *Admin
 	known map[string]seen // by id
@@ -88,7 +88,7 @@ func (w *watcher) look(ctx context.Context) {
 		if now.status == "suspect" {
 			now.status = cmp.Or(before.status, "alive")
 		}
-		if m.HTTPPort == 0 || m.Status == "unknown" { // its document is on its way
+		if m.HTTPPort == 0 || m.Status == "unknown" { // its document has not arrived yet
 			continue
 		}
 		w.known[m.ID] = now
@@ -113,7 +113,7 @@ func (w *watcher) look(ctx context.Context) {
 	}
 }
 
-// crashed reports whether a node was never seen to stop since it last started.
+// crashed reports whether the log has no Stopped event for a node since its last start.
 func (l *auditLog) crashed(node string) bool {
 	for _, e := range l.latest(auditKept) {
 		if k := e.Action.Kind; k.Happened() && slices.Equal(e.Action.Nodes, []string{node}) && k != Upgraded && k != Joined {
@@ -123,7 +123,7 @@ func (l *auditLog) crashed(node string) bool {
 	return false
 }
 
-// release notes which release a node runs after it has started.
+// release records the release that a node runs after a start, and adds an Upgraded event if it changed.
 func (w *watcher) release(ctx context.Context, m *api.Member) {
 	one := &member{NodeRow: rowOfMember(m)}
 	v, err := fetch[api.Vitals](ctx, w.a, one, w.a.nsqd(one), vitalTarget)
@@ -138,7 +138,7 @@ func (w *watcher) release(ctx context.Context, m *api.Member) {
 	w.known[m.ID] = now
 }
 
-// lost says how many messages a node had only in memory when it was last asked before it crashed.
+// lost returns the text of a Crashed event, with the number of messages that the node had only in memory at the last poll.
 func (w *watcher) lost(m *api.Member) string {
 	text := "crashed and started again"
 	last := w.a.memory.get(joinPort(m.BroadcastAddress, m.HTTPPort))
@@ -159,13 +159,13 @@ func (w *watcher) note(k Kind, m *api.Member, text string) {
 	w.a.events.add(AuditEntry{When: time.Now(), Via: w.a.Name, Action: Action{Kind: k, Nodes: []string{cmp.Or(m.Name, m.ID)}}, Result: Result{OK: true, Summary: text}})
 }
 
-// Happened reports whether a kind is something that a node did by itself, and nobody caused by an action.
+// Happened reports whether k is a node event rather than a user's action.
 func (k Kind) Happened() bool {
 	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died, Upgraded}, k)
 }
 
-// Witness logs the changes that are made by an API of this node and not by the pages: with curl, nsqadmin or the command line. Creates
-// and publishes are no news.
+// Witness wraps an HTTP API of this node and records the changes that do not come from the admin UI, such as those from curl,
+// nsqadmin or the CLI. Creates and publishes are not recorded.
 func (a *Admin) Witness(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		kind := kindOf(req.URL.Path)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Plural writes a number with its noun, as in "1 node", "2 policies" and "1,204 messages".
+// Plural formats a number with its noun, as in "1 node", "2 policies" and "1,204 messages".
 func Plural(n int64, one string) string {
 	if n == 1 {
 		return "1 " + one
@@ -23,7 +23,7 @@ func Plural(n int64, one string) string {
 	return digits + " " + one + "s"
 }
 
-// Lasting writes a duration as in "8 s", "12 min", "3 h 5 min" and "9 d".
+// Lasting formats a duration as in "8 s", "12 min", "3 h 5 min" and "9 d".
 func Lasting(d time.Duration) string {
 	switch s := int64(d.Seconds()); {
 	case s < 60:
@@ -39,7 +39,7 @@ func Lasting(d time.Duration) string {
 	}
 }
 
-// Query writes the parameters of an address, which come in pairs. Empty ones are left out.
+// Query builds a query string, with its "?", from name, value pairs. Empty values are left out.
 func Query(pairs ...string) string {
 	q := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {

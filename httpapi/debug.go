@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-// maxSymbolBody bounds what the debug endpoints read.
+// maxSymbolBody limits request bodies of the debug endpoints.
 const maxSymbolBody = 1 << 20
 
 // addPprof adds Go's profiles. The two daemons of stock NSQ have their index at different paths.
@@ -23,7 +23,7 @@ func addPprof(r *router, index string) {
 	}
 }
 
-// setBlockRate turns the profile of blocking on or off. The rate may also come in a form, for the tools that send it so.
+// setBlockRate sets the rate of the block profile. It also accepts the rate in a form body, as some tools send it.
 func setBlockRate(req *http.Request, _ *params) (any, error) {
 	req.Body = http.MaxBytesReader(nil, req.Body, maxSymbolBody)
 	rate, err := strconv.Atoi(req.FormValue("rate"))

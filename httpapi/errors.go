@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// apiError is an error with the status and text that NSQ's clients know.
+// apiError is an error with the status and text that NSQ clients expect.
 type apiError struct {
 	status int
 	text   string
@@ -18,7 +18,7 @@ type apiError struct {
 
 func (e *apiError) Error() string { return e.text }
 
-// answers lists what clients are told of the errors of the node. After a colon comes the text of the error itself.
+// answers maps the node's errors to responses. A text that ends in ": " is followed by the error's own text.
 var answers = []struct {
 	err    error
 	status int
@@ -46,7 +46,7 @@ var answers = []struct {
 	{ErrInvalidValue, http.StatusBadRequest, "INVALID_VALUE"},
 }
 
-// known returns the error that clients are told, nil if it is not for them.
+// known returns the response for err, or nil if err is internal and must not be shown.
 func known(err error) *apiError {
 	if e, ok := errors.AsType[*apiError](err); ok {
 		return e

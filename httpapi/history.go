@@ -14,7 +14,7 @@ type History interface {
 	Base() api.HistoryBase
 }
 
-// maxSeries bounds what one request may ask for.
+// maxSeries limits the number of series in one request.
 const maxSeries = 1000
 
 var (

@@ -14,9 +14,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// LookupdMetadata changes what the whole mesh knows. Creating makes a name known without a queue, and a channel makes its topic
-// known as well. Deleting a name that nobody knew is queue.ErrTopicNotFound or queue.ErrChannelNotFound. A tombstone hides the
-// producer with that address and HTTP port from the lookups of a topic for a while; untombstoning ends those made on this node.
+// LookupdMetadata changes topics and channels for the whole mesh. Creating registers a name without a queue; creating a channel also
+// registers its topic. Deleting an unknown name returns queue.ErrTopicNotFound or queue.ErrChannelNotFound. A tombstone temporarily
+// hides the producer with that address and HTTP port from the lookups of a topic; UntombstoneProducer removes only those set on this
+// node.
 type LookupdMetadata interface {
 	CreateTopic(ctx context.Context, topic string) error
 	DeleteTopic(ctx context.Context, topic string) error
@@ -28,7 +29,7 @@ type LookupdMetadata interface {
 
 // LookupdOptions configures the API of an nsqlookupd.
 type LookupdOptions struct {
-	Directory *registry.Registry // its views hold the answers encoded, so a lookup costs next to nothing
+	Directory *registry.Registry // its views hold pre-encoded answers, so lookups are cheap
 	Metadata  LookupdMetadata
 	Mesh      Mesh       // nil on a node without a mesh
 	Raft      Raft       // nil if the node has no raft
@@ -38,10 +39,10 @@ type LookupdOptions struct {
 	Log       *slog.Logger
 }
 
-// lookupdAPI holds what its handlers need. Nothing in it changes.
+// lookupdAPI holds the immutable state of the nsqlookupd handlers.
 type lookupdAPI struct {
 	LookupdOptions
-	instance string // in resume tokens, which only this process understands
+	instance string // part of resume tokens, which are valid only for this process
 }
 
 // NewLookupd returns the HTTP API of an nsqlookupd, with additions for meshes: /watch, /mesh and lookups for publishers.
@@ -134,7 +135,7 @@ func onProducer(act func(topic, node string)) handler {
 	}
 }
 
-// ErrNoAuthority refuses a consistent read on a mesh without a catalog, which cannot have any.
+// ErrNoAuthority is returned for a consistent read on a mesh without a catalog.
 var ErrNoAuthority error = &apiError{http.StatusBadRequest, "NO_AUTHORITY: consistent=1 needs a mesh with an authority, by raft"}
 
 var errInvalidArgConsistent = &apiError{http.StatusBadRequest, "INVALID_ARG_CONSISTENT"}
@@ -143,7 +144,7 @@ var errInvalidArgConsistent = &apiError{http.StatusBadRequest, "INVALID_ARG_CONS
 // came. Other reads answer at once.
 func (a *lookupdAPI) consistent(read handler) handler {
 	return func(req *http.Request, q *params) (any, error) {
-		own := *q // a read without parameters does not mind a malformed query
+		own := *q // a copy, so that a malformed query does not fail a read without parameters
 		switch value, given := own.lookup("consistent"); {
 		case !given || value == "0" || value == "false":
 		case value != "1" && value != "true":

@@ -16,19 +16,19 @@ import (
 // hashTimeout bounds how long a silent member delays /mesh.
 const hashTimeout = time.Second
 
-// Mesh returns what this node knows about the members of its mesh, itself included.
+// Mesh provides this node's view of the members of its mesh, itself included.
 type Mesh interface {
-	// Members reports isolated if this node hears no other member. Then silent members still count as alive.
-	// The registry adds what members publish about themselves.
+	// Members returns the members as gossip sees them. isolated means that this node reaches no other member; silent members then
+	// still count as alive.
 	Members() (all []api.Member, isolated bool)
 	Registry() (hash uint64, documents []registry.DocumentStatus)
-	// RegistryHash asks a member for the hash of its registry, which is equal on members that know the same.
+	// RegistryHash fetches the hash of a member's registry, which is equal on members that are in sync.
 	RegistryHash(ctx context.Context, id string) (uint64, error)
-	// Forget makes the mesh forget a member that is gone for good. It fails with ErrNodeAlive if the member is not.
+	// Forget removes a member that is permanently gone. It returns ErrNodeAlive if the member is alive.
 	Forget(id string) error
 }
 
-// mesh returns the members, what this node knows of each one's registry and, without compare=false, whether all know the same.
+// mesh returns the members with their registry documents and, unless compare=false, whether their registries agree.
 func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 	answer := api.Mesh{Agree: true, Members: []api.Member{}, Raft: a.raftStatus()}
 	if a.Mesh == nil {
@@ -50,7 +50,8 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 	return answer, nil
 }
 
-// compare asks all members that are present for their hash, at the same time. An isolated node would get no answer.
+// compare fetches the registry hashes of all present members concurrently. An isolated node skips that, since it would get no
+// answer.
 func (a *lookupdAPI) compare(ctx context.Context, members []api.Member, own uint64, isolated bool) {
 	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
 	defer cancel()
@@ -78,7 +79,8 @@ func (a *lookupdAPI) compare(ctx context.Context, members []api.Member, own uint
 
 func hex64(n uint64) string { return fmt.Sprintf("%016x", n) }
 
-// describe joins what gossip and the registry know. A node that gossip has forgotten is listed as long as its document is kept.
+// describe merges the member data of gossip and the registry. A node that gossip has forgotten is listed as long as its document is
+// kept.
 func describe(members []api.Member, documents []registry.DocumentStatus) []api.Member {
 	list := append([]api.Member{}, members...)
 	at := map[string]int{}
@@ -111,13 +113,13 @@ func addDocument(m *api.Member, d registry.DocumentStatus) {
 	m.Generation, m.RegistryVersion, m.RegistryEntries = d.Generation, d.Version, d.Entries
 }
 
-// ErrNodeAlive refuses to forget a member that is alive.
+// ErrNodeAlive is returned for an attempt to forget a live member.
 var ErrNodeAlive error = &apiError{http.StatusConflict, "NODE_ALIVE: it is alive; stop it or drain it first"}
 
 var errNodeNotFound = &apiError{http.StatusNotFound, "NODE_NOT_FOUND"}
 
-// forget makes the mesh forget a member that is gone for good, given by its name, id or gossip address. Of several with one
-// name it is the one that is not alive.
+// forget removes a member that is permanently gone, given by its name, id or gossip address. If several share a name, it picks one
+// that is not alive.
 func (a *lookupdAPI) forget(_ *http.Request, q *params) (any, error) {
 	node := q.need("node")
 	if node == "" {

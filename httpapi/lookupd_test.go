@@ -34,7 +34,7 @@ func newTestLookupd(t testing.TB, adapt ...func(*LookupdOptions)) *testLookupd {
 	return &testLookupd{r, NewLookupd(o)}
 }
 
-// sharedMetadata is what the registry alone makes of intents.
+// sharedMetadata applies changes to the registry only, without queues.
 type sharedMetadata struct{ *registry.Registry }
 
 func (m sharedMetadata) CreateTopic(_ context.Context, topic string) error {

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	watchPause     = 50 * time.Millisecond // a burst of changes is told at once
-	watchKeepalive = 5 * time.Second       // proxies close what is silent, and a client wants to know that this node lives
-	watchPatience  = 10 * time.Second      // for a client to take what it is sent
+	watchPause     = 50 * time.Millisecond // batches a burst of changes into one event
+	watchKeepalive = 5 * time.Second       // keeps proxies from closing the stream, and shows the client that this node is up
+	watchPatience  = 10 * time.Second      // timeout for writing one event
 	maxWait        = 5 * time.Minute
 )
 
@@ -25,14 +25,14 @@ var errInvalidArgWait = &apiError{http.StatusBadRequest, "INVALID_ARG_WAIT"}
 // watcher follows the directory for one client.
 type watcher struct {
 	a          *lookupdAPI
-	topics     []string // only these; empty is all
+	topics     []string // only these; empty means all
 	at         uint64   // revision that the client has
-	fresh      bool     // the client has nothing
-	publishers []byte   // as last told
+	fresh      bool     // the client needs a snapshot
+	publishers []byte   // as last sent
 }
 
-// watch tells what changes: as server-sent events for as long as the client likes or, with wait=, one answer when there is
-// something to tell. since= and Last-Event-ID resume; a token of another process, or of long ago, leads to a snapshot.
+// watch reports changes as a stream of server-sent events or, with wait=, as a long poll. since= and Last-Event-ID resume from a
+// token; one from another process, or one that is too old, yields a snapshot.
 func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
 	q := query(req)
 	if q.malformed {
@@ -84,7 +84,7 @@ func (x *watcher) poll(ctx context.Context, w http.ResponseWriter, wait time.Dur
 	write(w, http.StatusOK, jsonType, news)
 }
 
-// await returns the next news for the client, nil if there are none within a time.
+// await returns the next report for the client, or nil if nothing changes within wait.
 func (x *watcher) await(ctx context.Context, wait time.Duration) []byte {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -123,14 +123,14 @@ func (x *watcher) stream(ctx context.Context, w http.ResponseWriter) {
 		if _, err := w.Write(event); err != nil || out.Flush() != nil {
 			return
 		}
-		select { // a moment, so that changes come together
+		select { // pause to batch changes
 		case <-time.After(watchPause):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// next returns the news for the client, nil if there are none.
+// next returns the changes since the client's revision, or nil if there are none.
 func (x *watcher) next() []byte {
 	if x.fresh {
 		return x.snapshot()
@@ -166,7 +166,7 @@ func (x *watcher) snapshot() []byte {
 	return x.report(true, entries(v, topics, false), x.publishers)
 }
 
-// entries tells how topics are now; those that went, if asked to.
+// entries returns the current state of each topic. Deleted topics are included only if gone is set.
 func entries(v *registry.View, topics []string, gone bool) []json.RawMessage {
 	list := make([]json.RawMessage, 0, len(topics))
 	for _, name := range topics {
@@ -181,7 +181,8 @@ func entries(v *registry.View, topics []string, gone bool) []json.RawMessage {
 	return list
 }
 
-// report is what both forms carry. Publishers are who can take a publish, told when that changes.
+// report encodes the body of an event or poll response. publishers lists the nodes that accept publishes; it is sent only in
+// snapshots and when it changes.
 func (x *watcher) report(snapshot bool, topics []json.RawMessage, publishers json.RawMessage) []byte {
 	if topics == nil {
 		topics = []json.RawMessage{}

@@ -30,9 +30,10 @@ type Queues interface {
 	Health() error
 }
 
-// Metadata creates, deletes and pauses topics and channels, on this node and possibly on others. When a method returns nil, a
-// pause is on disk and the rest will be soon, as with a stock nsqd. If a name is missing everywhere, the error is queue.ErrTopicNotFound or
-// queue.ErrChannelNotFound. Creating what exists is no error, and creating a channel does not create its topic.
+// Metadata creates, deletes and pauses topics and channels, on this node and possibly on others. When a method returns nil, a pause
+// is on disk and other changes will be soon, as with a stock nsqd. If a name is missing everywhere, the error is
+// queue.ErrTopicNotFound or queue.ErrChannelNotFound. Creating an existing name is not an error, and creating a channel does not
+// create its topic.
 type Metadata interface {
 	CreateTopic(ctx context.Context, topic string) error
 	DeleteTopic(ctx context.Context, topic string) error
@@ -42,7 +43,7 @@ type Metadata interface {
 	PauseChannel(ctx context.Context, topic, channel string, paused bool) error
 }
 
-// Limits bound what a publisher may send.
+// Limits holds the limits for publishes.
 type Limits struct {
 	MaxMsgSize    int64
 	MaxBodySize   int64
@@ -177,7 +178,7 @@ func (a *Nsqd) info(*http.Request, *params) (any, error) {
 	return answer, nil
 }
 
-// vitals is polled by those who watch the node, so it avoids what stops the world.
+// vitals serves /vitals. It is polled, so it uses runtime/metrics, which does not stop the world.
 func (a *Nsqd) vitals(*http.Request, *params) (any, error) {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/sched/goroutines:goroutines"},
@@ -196,7 +197,7 @@ var errValueTooBig = &apiError{http.StatusRequestEntityTooLarge, "INVALID_VALUE"
 
 func optionOf(req *http.Request) string { return strings.TrimPrefix(req.URL.Path, "/config/") }
 
-// getConfig relies on the usual encoding: strings go out bare, durations as nanoseconds and the rest as JSON.
+// getConfig returns an option. The router encodes it: strings as bare text, durations as nanoseconds and the rest as JSON.
 func (a *Nsqd) getConfig(req *http.Request, _ *params) (any, error) {
 	value, ok := a.Config.Get(optionOf(req))
 	if !ok {
@@ -208,7 +209,7 @@ func (a *Nsqd) getConfig(req *http.Request, _ *params) (any, error) {
 func (a *Nsqd) putConfig(req *http.Request, _ *params) (any, error) {
 	body, err := readBody(req, a.Limits.MaxMsgSize)
 	if err != nil {
-		return nil, errInternal // the client left in the middle
+		return nil, errInternal // the client disconnected
 	}
 	if body == "" || int64(len(body)) > a.Limits.MaxMsgSize {
 		return nil, errValueTooBig

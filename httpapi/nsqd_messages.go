@@ -27,7 +27,7 @@ var (
 	errConnectionAbsent = &apiError{http.StatusNotFound, "CONNECTION_NOT_FOUND"}
 )
 
-// addMessages adds what a stock nsqd does not have: access to single messages and connections.
+// addMessages adds the routes for single messages and connections, which a stock nsqd does not have.
 func (a *Nsqd) addMessages(r *router) {
 	r.api("GET", "/topic/peek", a.peekTopic)
 	r.api("GET", "/channel/peek", a.peekChannel)
@@ -75,7 +75,7 @@ func (a *Nsqd) peekChannel(_ *http.Request, q *params) (any, error) {
 	return a.peekAnswer(channel.Peek(state, n)), nil
 }
 
-// reclaimArg reads which messages in flight a request means: those with an id=, or all, and only those of client= if it is given.
+// reclaimArg reads which messages in flight a request selects: those given by id=, or all, restricted to client= if it is given.
 func reclaimArg(q *params) queue.Reclaim {
 	r := queue.Reclaim{Consumer: q.Get("client")}
 	for _, word := range q.all("id") {
@@ -106,7 +106,7 @@ func (a *Nsqd) moveInFlight(_ *http.Request, q *params) (any, error) {
 	return api.Affected{Messages: n}, err
 }
 
-// otherTopic returns the topic that messages move to, created if it is missing. It is the last parameter to be read.
+// otherTopic returns the topic that messages move to, creating it if necessary. Call it after reading all other parameters.
 func (a *Nsqd) otherTopic(q *params) (*queue.Topic, error) {
 	to := q.Get("to")
 	if !names.ValidTopic(to) || to == q.Get("topic") {
@@ -131,7 +131,7 @@ func (a *Nsqd) findMessage(_ *http.Request, q *params) (any, error) {
 	return api.Places{Places: a.Queues.Find(id)}, nil
 }
 
-// letter returns nil for a message that is no dead letter, or whose origin this node does not know.
+// letter returns the origin of a dead letter. It returns nil for other messages, and if this node does not know the origin.
 func (a *Nsqd) letter(id message.ID) *api.Letter {
 	l, known := a.Queues.Letter(id)
 	if !known {
@@ -141,8 +141,8 @@ func (a *Nsqd) letter(id message.ID) *api.Letter {
 	return &api.Letter{Topic: l.Topic, Channel: l.Channel, Attempts: int(l.Attempts), Reason: reason, Published: l.Published, Died: l.Died}
 }
 
-// withdraw takes waiting messages out of a topic's own queue or a channel: those with an id=, or all. They move to another topic, are
-// dropped, or return to where they died.
+// withdraw takes waiting messages out of a topic queue or a channel: those given by id=, or all. They are moved to another topic,
+// dropped or, if they are dead letters, returned to their original channel.
 func (a *Nsqd) withdraw(verb string) handler {
 	return func(req *http.Request, q *params) (any, error) {
 		var channel *queue.Channel

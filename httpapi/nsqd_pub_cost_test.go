@@ -95,7 +95,7 @@ func BenchmarkPubOverHTTP(b *testing.B) {
 	benchmarkOverHTTP(b, n.api, func() { _ = c.Empty() })
 }
 
-// BenchmarkNothingOverHTTP is what net/http needs alone for the same exchange.
+// BenchmarkNothingOverHTTP measures the cost of net/http alone for the same exchange.
 func BenchmarkNothingOverHTTP(b *testing.B) {
 	benchmarkOverHTTP(b, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		_, _ = readBody(req, 1<<20)

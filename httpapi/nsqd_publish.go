@@ -34,7 +34,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	body, err := readBody(req, a.Limits.MaxMsgSize)
 	switch {
 	case err != nil:
-		return nil, errInternal // the client left in the middle, which is not worth a log line
+		return nil, errInternal // the client disconnected, which is not worth a log line
 	case int64(len(body)) > a.Limits.MaxMsgSize:
 		return nil, errMsgTooBig
 	case body == "":
@@ -75,10 +75,10 @@ func (a *Nsqd) mpub(req *http.Request, q *params) (any, error) {
 	defer a.release(b)
 	switch {
 	case a.binary(q):
-		// A body that broke off counts up to there, because what follows the last message would not matter.
+		// A truncated body is parsed as far as it goes, because bytes after the last message are ignored anyway.
 		b.messages, err = appendBinary(b.messages, body[:min(int64(len(body)), a.Limits.MaxBodySize)], a.Limits)
 	case short != nil:
-		err = errInternal // the client left in the middle
+		err = errInternal // the client disconnected
 	case int64(len(body)) > a.Limits.MaxBodySize:
 		err = errBodyTooBig
 	default:
@@ -106,7 +106,8 @@ func (a *Nsqd) publishTopic(q *params) (*queue.Topic, error) {
 	return topic, orExiting(err)
 }
 
-// orExiting hides why a disk refused something. That is not logged either, for it would be a line for every message: /ping tells.
+// orExiting replaces an internal error, such as a disk failure, with ErrExiting. It is not logged, because that would be one line
+// per message; /ping reports it.
 func orExiting(err error) error {
 	if err != nil && known(err) == nil {
 		return queue.ErrExiting
@@ -114,7 +115,7 @@ func orExiting(err error) error {
 	return err
 }
 
-// binary reports whether the body holds counted messages instead of lines. As in stock, any odd value means that it does.
+// binary reports whether the body is in binary format rather than lines. As in stock nsqd, an unrecognized value means true.
 func (a *Nsqd) binary(q *params) bool {
 	value, ok := q.lookup("binary")
 	switch {
@@ -167,19 +168,19 @@ func cutInt32(s string) (n int32, rest string, ok bool) {
 	return int32(s[0])<<24 | int32(s[1])<<16 | int32(s[2])<<8 | int32(s[3]), s[4:], true
 }
 
-// readBody reads a body into the one string that its messages will share. It stops one byte beyond limit, which shows the
-// caller that there is more. With an error it returns what came before that.
+// readBody reads a body into one string, which its messages share. It reads up to limit+1 bytes, so the caller can detect an
+// oversized body. With an error it returns the bytes read so far.
 func readBody(req *http.Request, limit int64) (string, error) {
 	if req.ContentLength < 0 {
 		body, err := io.ReadAll(io.LimitReader(req.Body, limit+1))
 		return string(body), err // a copy, because ReadAll may have taken twice the memory
 	}
 	body, err := readAnnounced(req.Body, min(req.ContentLength, limit+1))
-	return unsafe.String(unsafe.SliceData(body), len(body)), err // nobody writes to it any more
+	return unsafe.String(unsafe.SliceData(body), len(body)), err // body is never modified again
 }
 
-// readAnnounced reads length bytes into memory of their own: one allocation for a small body. For a large one it allocates as
-// the bytes arrive, so that a client cannot take memory by announcing a body.
+// readAnnounced reads length bytes into a new buffer: one allocation for a small body. For a large one it grows the buffer as bytes
+// arrive, so that a client cannot reserve memory just by announcing a length.
 func readAnnounced(r io.Reader, length int64) ([]byte, error) {
 	const small = 64 << 10
 	body := make([]byte, min(length, small))
@@ -195,10 +196,10 @@ func readAnnounced(r io.Reader, length int64) ([]byte, error) {
 	}
 }
 
-// maxKeptBatch is the largest batch, in messages, that is used again.
+// maxKeptBatch is the capacity, in messages, of the largest batch that is reused.
 const maxKeptBatch = 1024
 
-// batch holds the messages of one request. Requests share a few of them.
+// batch holds the messages of one request. Batches are pooled.
 type batch struct{ messages []message.Message }
 
 // release clears a batch for the next request. An unusually large one is left to the garbage collector.

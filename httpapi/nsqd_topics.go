@@ -59,7 +59,7 @@ func scope(ctx context.Context, q *params) context.Context {
 	return ctx
 }
 
-// findTopic returns the topic of this node that a request names, or notes in q that there is none.
+// findTopic returns the local topic that a request names, or records an error in q.
 func (a *Nsqd) findTopic(q *params) *queue.Topic {
 	topic := a.Queues.FindTopic(q.need("topic"))
 	if topic == nil {

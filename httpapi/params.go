@@ -10,16 +10,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// params are the parameters of a request, which are taken from its URL only and never from a form. The first of several
-// values counts. A query that escapes nothing is searched where it stands, because building a map of it would be a good
-// part of the cost of a publish; both ways give the same (FuzzParams).
+// params holds the parameters of a request, which come from its URL only and never from a form. The first of several values wins. A
+// query without escapes is searched in place, because building a map would be a large part of the cost of a publish; both ways give
+// the same result (FuzzParams).
 type params struct {
 	raw       string
 	values    url.Values // instead of raw if that holds escapes
-	malformed bool       // there are no parameters, and it is an error to read one
+	malformed bool       // the query is invalid, so reading any parameter is an error
 
-	// err is the first thing that was wrong with a parameter. A handler reads all that it needs before it looks at err, and need not
-	// look if it changes nothing: what it returns does not count then.
+	// err is the first parameter error. A handler reads all its parameters and then checks err. A handler without side effects may
+	// skip the check, because the router discards its result if err is set.
 	err error
 }
 
@@ -32,7 +32,7 @@ func query(req *http.Request) params {
 	return params{values: values, malformed: err != nil}
 }
 
-// fail notes an error unless there is one.
+// fail records err, unless an earlier error is recorded.
 func (p *params) fail(err error) {
 	if p.err == nil {
 		p.err = err
@@ -69,12 +69,12 @@ func (p *params) all(key string) []string {
 		return nil
 	}
 	if p.values == nil {
-		p.values, _ = url.ParseQuery(p.raw) // without escapes, which alone can be wrong
+		p.values, _ = url.ParseQuery(p.raw) // cannot fail without escapes
 	}
 	return p.values[key]
 }
 
-// need returns a parameter without which there is no answer.
+// need returns a required parameter.
 func (p *params) need(key string) string {
 	value, ok := p.lookup(key)
 	if !ok {
@@ -87,7 +87,7 @@ func missing(key string) error {
 	return &apiError{http.StatusBadRequest, "MISSING_ARG_" + strings.ToUpper(key)}
 }
 
-// number reads a parameter from 1 to most.
+// number parses a parameter from 1 to most. It returns otherwise if the parameter is missing.
 func (p *params) number(key string, otherwise, most int, invalid error) int {
 	text, ok := p.lookup(key)
 	if !ok {
@@ -100,7 +100,7 @@ func (p *params) number(key string, otherwise, most int, invalid error) int {
 	return n
 }
 
-// duration reads a time of at least a least one.
+// duration parses a duration that is not shorter than least. It returns otherwise if the parameter is missing.
 func (p *params) duration(key string, otherwise, least time.Duration, invalid error) time.Duration {
 	text, ok := p.lookup(key)
 	if !ok {
@@ -113,20 +113,20 @@ func (p *params) duration(key string, otherwise, least time.Duration, invalid er
 	return d
 }
 
-// flag reads a switch that is on unless the client says so in one of the two ways that count.
+// flag reads a boolean that defaults to true. Only "false" and "0" turn it off.
 func (p *params) flag(key string) bool {
 	value := p.Get(key)
 	return value != "false" && value != "0"
 }
 
-// asked reads a switch that is off unless the client sends it.
+// asked reads a boolean that defaults to false.
 func (p *params) asked(key string) bool {
 	_, ok := p.lookup(key)
 	return ok && p.flag(key)
 }
 
-// topic returns the topic. A name that none can have is the error invalid, which each API words in its own way; nil checks nothing,
-// for topics that must exist.
+// topic returns the required parameter topic. An invalid name records the error invalid, whose text differs between the APIs. With
+// nil the name is not checked, for topics that must exist anyway.
 func (p *params) topic(invalid error) string {
 	topic := p.need("topic")
 	if invalid != nil && !names.ValidTopic(topic) {

@@ -13,7 +13,7 @@ import (
 
 const maxPolicyBody = 1 << 16
 
-// policyAPI has the routes that both roles have.
+// policyAPI serves the policy routes, which both the nsqd and the nsqlookupd API have.
 type policyAPI struct{ *node.Node }
 
 func addPolicies(r *router, n *node.Node) {
@@ -34,7 +34,7 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	return answer, nil
 }
 
-// set takes the settings as a JSON object; numbers and true or false may stand without quotes.
+// set reads the settings from a JSON object; numbers and booleans need no quotes.
 func (a policyAPI) set(req *http.Request, q *params) (any, error) {
 	pattern := q.need("pattern")
 	if q.err != nil {

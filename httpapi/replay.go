@@ -23,7 +23,7 @@ const (
 
 var errInvalidNext = &apiError{http.StatusBadRequest, "INVALID_NEXT"}
 
-// replay moves a channel, or says with preview=true what that would do.
+// replay moves a channel to a point in its topic's history or, with preview=true, only reports the effect.
 func replay(n *node.Node) handler {
 	return func(req *http.Request, q *params) (any, error) {
 		topic, channel := q.channel()
@@ -44,7 +44,8 @@ func replayed(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
 	return n.Replay(ctx, r)
 }
 
-// createFrom is the creation of a channel that begins in the past, on all nodes where it is missing.
+// createFrom wraps the handler that creates a channel. With from=, the channel starts at that point in the history, on all nodes
+// where it is missing.
 func createFrom(create handler, n *node.Node) handler {
 	return func(req *http.Request, q *params) (any, error) {
 		topic, channel := q.channel()
@@ -66,8 +67,8 @@ func createFrom(create handler, n *node.Node) handler {
 	}
 }
 
-// messages returns a page of the messages that the mesh has of a topic, one JSON object a line. The header X-Nsqmesh-Next has the
-// parameter next of the following page; it is missing when no more can come. X-Nsqmesh-Missing names the nodes that are left out.
+// messages returns a page of a topic's messages from the whole mesh, one JSON object per line. The header X-Nsqmesh-Next holds the
+// parameter next for the following page; it is absent when no more can come. X-Nsqmesh-Missing names the nodes that are left out.
 func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 	q := query(req)
 	name, r := reading(&q)
@@ -97,7 +98,7 @@ func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 	return http.StatusOK
 }
 
-// reading reads which messages a request asks for.
+// reading parses the topic and the range of messages that a request asks for.
 func reading(q *params) (topic string, r queue.Reading) {
 	topic, most := q.need("topic"), q.number("max", pageDefault, pageMost, errInvalidMax)
 	var err error
@@ -126,7 +127,8 @@ func orElse(q *params, name, other string) string {
 	return other
 }
 
-// formatNext has the range, so that it does not move with the clock, and the place in each journal.
+// formatNext encodes the token for the next page: the absolute range, so that it does not move with the clock, and the position in
+// each journal.
 func formatNext(r queue.Reading) string {
 	text, _ := json.Marshal(r) // numbers and names cannot fail
 	return base64.RawURLEncoding.EncodeToString(text)

@@ -20,9 +20,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// handler answers one request. A nil value is an empty body, a string or []byte is sent as text, json.RawMessage is JSON
-// that is encoded already, anything else is encoded as JSON. An error that known knows is what the client sees; any other one is
-// logged and becomes 500 INTERNAL_ERROR, so that no internals leak.
+// handler answers one request. A nil value is an empty body, a string or []byte is sent as text, a json.RawMessage is sent as it is,
+// and anything else is encoded as JSON. The client sees an error only if known recognizes it; any other is logged and becomes 500
+// INTERNAL_ERROR, so that no internals leak.
 type handler func(*http.Request, *params) (any, error)
 
 var (
@@ -43,8 +43,8 @@ var (
 	textType    = []string{"text/plain; charset=utf-8"}
 )
 
-// router is httprouter with NSQ's conventions for everything that is not a route's own business: unknown paths, wrong
-// methods, panics, redirects to the canonical path (301 for GET, 307 otherwise) and the access log.
+// router wraps httprouter with NSQ's conventions for unknown paths, wrong methods, panics, redirects to the canonical path (301 for
+// GET, 307 otherwise) and the access log.
 type router struct {
 	*httprouter.Router
 	log *slog.Logger
@@ -78,7 +78,7 @@ func (r *router) route(method, path string, a answerer) {
 // answerer writes the answer to a request and returns its status.
 type answerer func(http.ResponseWriter, *http.Request) int
 
-// ServeHTTP makes an answerer fit where httprouter wants an http.Handler.
+// ServeHTTP implements http.Handler.
 func (a answerer) ServeHTTP(w http.ResponseWriter, req *http.Request) { a(w, req) }
 
 func (r *router) logged(a answerer) answerer {
@@ -95,7 +95,7 @@ func (r *router) logged(a answerer) answerer {
 	}
 }
 
-// panicked keeps one bad request from ending the node.
+// panicked logs a handler's panic and responds with 500.
 func (r *router) panicked(w http.ResponseWriter, req *http.Request, cause any) {
 	if err, ok := cause.(error); ok && errors.Is(err, http.ErrAbortHandler) {
 		panic(cause) // net/http's own way to drop a connection
@@ -109,10 +109,10 @@ func fails(err error) handler {
 	return func(*http.Request, *params) (any, error) { return nil, err }
 }
 
-// queries saves an allocation for each request.
+// queries pools params, which saves an allocation per request.
 var queries = sync.Pool{New: func() any { return new(params) }}
 
-// answering gives a handler's outcome the V1 form, or the bare one.
+// answering turns a handler's result into a V1 response or, if plain is set, into bare text.
 func (r *router) answering(h handler, plain bool) answerer {
 	return func(w http.ResponseWriter, req *http.Request) int {
 		q := queries.Get().(*params)
@@ -154,7 +154,7 @@ func (r *router) visible(req *http.Request, err error) *apiError {
 
 var okBody = []byte("OK")
 
-// encode renders a handler's value. No kind means that there is no body to have one.
+// encode returns the body and content type for a handler's value. Both are nil for a nil value.
 func encode(value any) (body []byte, kind []string, err error) {
 	switch v := value.(type) {
 	case nil:
@@ -188,7 +188,7 @@ func writeError(w http.ResponseWriter, e *apiError) int {
 	return e.status
 }
 
-// write ends an answer. The kind of an empty body is left out, as stock clients know it.
+// write sends a response. An empty body gets no Content-Type, as in stock NSQ.
 func write(w http.ResponseWriter, status int, kind []string, body []byte) {
 	if len(body) > 0 {
 		w.Header()["Content-Type"] = kind
@@ -196,5 +196,5 @@ func write(w http.ResponseWriter, status int, kind []string, body []byte) {
 	if status != http.StatusOK {
 		w.WriteHeader(status)
 	}
-	_, _ = w.Write(body) // the client is gone: nobody is left to tell
+	_, _ = w.Write(body) // an error means that the client is gone
 }

@@ -12,7 +12,7 @@ const (
 	readHeaderTimeout = 30 * time.Second
 	// Far above any request of an NSQ client, far below the megabyte that net/http would keep for each connection.
 	maxHeaderBytes = 64 << 10
-	// A request has a minute, and a second more for each bodyPace bytes of its body. Stock nsqd waits forever.
+	// A request may take a minute, plus a second for each bodyPace bytes of its body. Stock nsqd waits forever.
 	requestTimeout = time.Minute
 	bodyPace       = 16 << 10
 	// unknownBody is the length assumed for a body that does not announce one.
@@ -37,8 +37,8 @@ func extendTimeout(h http.Handler) http.Handler {
 	})
 }
 
-// NewServer returns a server for one listener, plain or TLS. It speaks HTTP/1.1 only, as stock does. It keeps idle connections
-// forever: a publisher's next POST must not meet a connection that is just being closed, because it could not be repeated.
+// NewServer returns a server for one listener, plain or TLS. It speaks HTTP/1.1 only, as stock NSQ does. It keeps idle connections
+// forever, because a publisher's POST that races with the close could not be retried safely.
 func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
@@ -53,11 +53,11 @@ func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 	}
 }
 
-// TLSRequired returns what a node that requires TLS serves on its plain listener: a refusal that tells clients where HTTPS is.
-// The port is 0 if there is no HTTPS listener. Only /health/ is answered, because orchestrators often cannot show a certificate or
-// verify ours. They get no details: those are for clients that use TLS. Clients of stock NSQ expect the refusal everywhere else.
+// TLSRequired returns the handler for the plain listener of a node that requires TLS. It rejects requests with the HTTPS port, which
+// is 0 if there is no HTTPS listener, as clients of stock NSQ expect. Only /health/ is served, because orchestrators often cannot
+// present a certificate or verify ours; the reasons are shown only over TLS.
 func (a *Nsqd) TLSRequired(httpsPort int) http.Handler {
-	// Stock writes these spaces and this order, so no encoder does it.
+	// Written by hand to match the spacing and field order of stock nsqd.
 	refusal := fmt.Appendf(nil, `{"message": "TLS_REQUIRED", "https_port": %d}`, httpsPort)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch req.Method + req.URL.Path {

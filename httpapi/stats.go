@@ -17,7 +17,7 @@ func (a *Nsqd) stats(_ *http.Request, q *params) (any, error) {
 	return statsText(stats, time.Now()), nil
 }
 
-// readStats reads what a request asks for. An empty name means all.
+// readStats returns the statistics that a request selects. An empty topic or channel name means all.
 func (a *Nsqd) readStats(q *params) *api.Stats {
 	stats := &api.Stats{Version: a.Info.Version, Health: a.health(), StartTime: a.Info.StartTime}
 	if q.flag("include_mem") {

@@ -10,8 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// changes numbers the topics in the order in which their counters changed, so that those who ask for /stats again and again get
-// only what is new. Encoding 5,000 topics for each question was most of what an open admin page cost.
+// changes tracks when the counters of each topic last changed, so that clients that poll /stats get only the changed topics.
+// Encoding 5,000 topics for each request was most of the cost of an open admin page.
 type changes struct {
 	mu      sync.Mutex
 	process string // makes the cursors of an earlier process invalid
@@ -21,15 +21,15 @@ type changes struct {
 	deleted map[string]uint64
 }
 
-// maxDeleted is how many deleted topics are remembered. Beyond it everybody gets all topics once.
+// maxDeleted limits the deleted topics that are tracked. Beyond it all cursors become invalid, and each client gets all topics once.
 const maxDeleted = 10_000
 
 func newChanges() *changes {
 	return &changes{process: rand.Text()[:8], marks: queue.Marks{}, changed: map[string]uint64{}, deleted: map[string]uint64{}}
 }
 
-// since returns the topics that have changed since a cursor, which were deleted, and the next cursor. known is false if the cursor
-// is empty or of another process.
+// since returns the topics that changed and those that were deleted since a cursor, and the next cursor. known is false if the
+// cursor is empty or from another process.
 func (c *changes) since(q Queues, cursor string) (changed map[string]bool, deleted []string, next string, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,9 +1,8 @@
-// Package chart draws time series as SVG and HTML on the server: sparklines for tables, and large graphs with axes whose
-// values can be read by hovering, without any script. It owns how a number is written with its unit, so that an axis, a
-// readout and a table cell say the same.
+// Package chart draws time series as SVG and HTML on the server: sparklines for tables, and large graphs with axes whose values show
+// on hover, without any script. It also formats numbers with their units, so that axes, readouts and table cells agree.
 //
-// What it writes carries classes and never a style: colours, light and dark, belong to the page's style sheet, and a strict
-// Content-Security-Policy has nothing to object to. It never asks for data and keeps nothing; nothing is guarded here.
+// The output uses classes and no inline styles, so the page's style sheet sets the colours and a strict Content-Security-Policy
+// accepts it. The package fetches no data and has no mutable state.
 package chart
 
 import (
@@ -17,8 +16,8 @@ import (
 )
 
 const (
-	leastPoints = 30 // that are shown however little is known
-	tableRows   = 12 // in the table below it
+	leastPoints = 30 // a graph shows at least this many, even if they are unknown
+	tableRows   = 12 // in the table below a graph
 )
 
 // Series is one line of a graph, oldest value first; NaN is an unknown value.
@@ -37,7 +36,7 @@ type Graph struct {
 	Marks  []Mark
 }
 
-// Mark is something that happened. With an Until it lasted, and is a stretch of the graph instead of a line.
+// Mark is an event in a graph. It is drawn as a vertical line or, if Until is set, as a band.
 type Mark struct {
 	At, Until time.Time
 	Text      string
@@ -48,7 +47,7 @@ var graphHTML string
 
 var graphTemplate = template.Must(template.New("graph").Parse(graphHTML))
 
-// drawing is what the template needs.
+// drawing holds the data for graphTemplate.
 type drawing struct {
 	Title        string
 	Lines        []line
@@ -59,14 +58,14 @@ type drawing struct {
 
 type line struct{ Class, Name, Now, Highest, Area, Line string }
 
-// point is what is known of one moment.
+// point holds the values at one moment.
 type point struct {
 	When   string
 	Values []string
-	What   string // happened
+	What   string // events at that moment
 }
 
-// Rows are some of the points, the newest first.
+// Rows returns up to tableRows evenly spaced points, newest first.
 func (d drawing) Rows() (rows []point) {
 	each := (len(d.Points) + tableRows - 1) / tableRows
 	for i := len(d.Points) - 1; i >= 0; i -= each {
@@ -75,8 +74,8 @@ func (d drawing) Rows() (rows []point) {
 	return rows
 }
 
-// Readouts lie over the lines, one column a value; the style sheet shows the one that is pointed at. They are most of a graph, and
-// the template would need four times as long for them (BenchmarkGraph).
+// Readouts returns one column per point, laid over the lines; the style sheet shows the one under the pointer. They are most of a
+// graph's HTML, and the template would take four times as long to render them (BenchmarkGraph).
 func (d drawing) Readouts() template.HTML {
 	var b strings.Builder
 	for _, p := range d.Points {
@@ -92,8 +91,8 @@ func (d drawing) Readouts() template.HTML {
 	return template.HTML(b.String())
 }
 
-// HTML draws the graph. The lines are stretched to whatever room the page gives; text is not. Without a script a column of
-// the graph tells its values when it is pointed at, and a table tells them to those who cannot point.
+// HTML draws the graph. The lines stretch to the available space; text does not. Hovering over a column shows its values without a
+// script, and a table lists them for users without a pointer.
 func (g Graph) HTML() template.HTML {
 	n := g.align()
 	all := math.NaN()
@@ -137,7 +136,7 @@ func (g Graph) HTML() template.HTML {
 	return template.HTML(b.String())
 }
 
-// align makes all series equally long, without the time before anything was known, and returns their length.
+// align pads or trims all series to the same length, dropping leading unknown values, and returns that length.
 func (g *Graph) align() int {
 	n, known := 0, leastPoints
 	for _, s := range g.Series {
@@ -155,7 +154,7 @@ func (g *Graph) align() int {
 	return n
 }
 
-// during returns what happened in the step that ended that long ago.
+// during returns the texts of the marks in the step that ended at g.End minus before.
 func (g *Graph) during(before time.Duration) string {
 	end := g.End.Add(-before)
 	begin := end.Add(-g.Step)
@@ -168,7 +167,7 @@ func (g *Graph) during(before time.Duration) string {
 	return strings.Join(all, "; ")
 }
 
-// when writes a moment as the time of day, by the clock that the logs of the node have.
+// when formats g.End minus before in g.End's time zone, which is that of the node's logs.
 func (g *Graph) when(before time.Duration, layout string) string {
 	if before == 0 {
 		return "now"

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// box is where a line is drawn: the first value stands at the left edge, the last at the right one.
+// box is the drawing area of a line: the first value is at the left edge, the last at the right.
 type box struct{ width, height, top float64 }
 
 func (b box) x(i, n int) float64 {
@@ -27,7 +27,7 @@ func (b box) paths(values []float64) (line, area string) {
 		first, from := i, lines.Len()
 		for ; i < len(values) && !math.IsNaN(values[i]); i++ {
 			if i > first && i+1 < len(values) && values[i] == values[i-1] && values[i] == values[i+1] {
-				continue // within a level stretch, which says nothing new
+				continue // a flat stretch needs only its end points
 			}
 			verb := "L"
 			if i == first {
@@ -54,7 +54,7 @@ func short(v float64) string {
 // steps is the number of intervals of the value axis.
 const steps = 4
 
-// top is the upper end of an axis from zero that all of the values fit below, such that its quarters are round.
+// top returns the upper end of an axis that starts at zero, includes highest and has round quarters.
 func top(highest float64, u Unit) float64 {
 	if highest <= 0 || math.IsNaN(highest) || math.IsInf(highest, 0) {
 		return steps
@@ -82,7 +82,7 @@ func nice(v float64, u Unit) float64 {
 	return step
 }
 
-// highest is NaN when nothing is known.
+// highest returns the largest known value, or NaN if there is none.
 func highest(values []float64) float64 {
 	most := math.NaN()
 	for _, v := range values {
@@ -103,7 +103,7 @@ func latest(values []float64) float64 {
 	return math.NaN()
 }
 
-// Spark draws the course of a number as high as a line of text. It is nothing at all when nothing is known.
+// Spark draws a sparkline as high as a line of text. It is empty if no value is known.
 func Spark(values []float64, u Unit) template.HTML {
 	most := highest(values)
 	if math.IsNaN(most) {

@@ -10,8 +10,8 @@ import (
 type Unit int
 
 const (
-	Count Unit = iota // things that are there: messages, clients
-	Rate              // things a second
+	Count Unit = iota // messages, clients
+	Rate              // per second
 	Bytes
 	Duration // nanoseconds
 )
@@ -19,7 +19,7 @@ const (
 // None stands for a value that is not known.
 const None = "–"
 
-// Text writes a value in full where people read it, to three significant digits where it has a fraction.
+// Text formats a value for reading: counts and large rates in full, others to three significant digits.
 func (u Unit) Text(v float64) string {
 	switch {
 	case math.IsNaN(v) || u > Rate:
@@ -75,7 +75,7 @@ func group(v float64) string {
 	return digits
 }
 
-// significant keeps three digits at the most, and no zero behind a point.
+// significant formats v with about three significant digits and no trailing zeros after the point.
 func significant(v float64) string {
 	switch a := math.Abs(v); {
 	case a >= 99.95:

@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// asked reads an action from a form or an address.
+// asked reads an action from the request's form or query.
 func asked(req *http.Request) admin.Action {
 	a := admin.Action{
 		Kind: admin.Kind(req.PathValue("kind")), Topic: strings.TrimSpace(req.FormValue("topic")), Channel: strings.TrimSpace(req.FormValue("channel")),
@@ -39,16 +39,16 @@ func values(req *http.Request, name string) []string {
 	return slices.DeleteFunc(slices.Clone(req.Form[name]), func(v string) bool { return v == "" })
 }
 
-// question asks for confirmation of an action. Its template says what the action will do, and has the fields to fill in.
+// question is the confirmation page of an action. Its template describes the effect and has the input fields.
 type question struct {
 	admin.Action
-	Wrong     string // with the fields that were sent before
-	Back      string // the page that led here, and to which the answer returns
+	Wrong     string // the error in the previously submitted fields
+	Back      string // the page to return to
 	OfTopic   *admin.TopicDetail
 	OfChannel *admin.ChannelDetail
 	OfNode    *admin.NodeDetail
 	Choices   []choice              // of nodes, topics or times, as the action needs them
-	Rule      admin.PolicyRule      // the present policy
+	Rule      admin.PolicyRule      // the current policy
 	Settings  []admin.PolicySetting // that a policy can have
 }
 
@@ -71,10 +71,10 @@ type choice struct {
 	Chosen      bool
 }
 
-// ask asks for confirmation of an action.
+// ask shows the confirmation page for the requested action.
 func (p *Pages) ask(v *visit) error { return p.confirm(v, asked(v.req), "") }
 
-// confirm shows the question about an action. wrong says what was wrong with the fields that were sent before.
+// confirm shows the confirmation page of an action. wrong describes the error in the previously submitted fields, if any.
 func (p *Pages) confirm(v *visit, a admin.Action, wrong string) error {
 	if !a.Kind.Known() {
 		return fmt.Errorf("there is no action %s: %w", a.Kind, admin.ErrNotFound)
@@ -88,7 +88,7 @@ func (p *Pages) confirm(v *visit, a admin.Action, wrong string) error {
 	return err
 }
 
-// prepare finds out what a question has to say about its subject, and what can be chosen.
+// prepare loads the details of the action's subject and the available choices.
 func (p *Pages) prepare(v *visit, q *question) (err error) {
 	creates := q.Kind == admin.CreateTopic || q.Kind == admin.CreateChannel
 	switch {
@@ -100,7 +100,7 @@ func (p *Pages) prepare(v *visit, q *question) (err error) {
 		v.covered(q.OfChannel.Coverage)
 	case q.Topic != "":
 		q.OfTopic, err = p.Admin.Topic(v.ctx(), q.Topic)
-		if _, missing := admin.NotFound(err); missing && q.Kind == admin.Publish { // which creates it
+		if _, missing := admin.NotFound(err); missing && q.Kind == admin.Publish { // publishing creates the topic
 			q.OfTopic = &admin.TopicDetail{}
 		} else if err != nil {
 			return err
@@ -136,15 +136,15 @@ func (p *Pages) prepare(v *visit, q *question) (err error) {
 		} else if q.Kind == admin.DeletePolicy {
 			return fmt.Errorf("the mesh has no policy for %s: %w", q.Pattern, admin.ErrNotFound)
 		}
-		if len(q.Policy) == 0 { // else it was refused, and the form stays as it was filled in
+		if len(q.Policy) == 0 { // otherwise a submission was rejected, and the form keeps its values
 			q.Policy = q.Rule.Policy
 		}
 	}
 	return nil
 }
 
-// previewReplay says how many messages each choice delivers again. All are asked for at the same time, because nodes that are away hold
-// up each of them.
+// previewReplay adds to each choice the number of messages that it would redeliver. The previews run concurrently, because an
+// unreachable node delays each of them.
 func (p *Pages) previewReplay(v *visit, q *question) error {
 	q.Choices = choices(q.From, "15m", "in the last 15 minutes", "1h", "in the last hour", "6h", "in the last 6 hours", "24h", "in the last day", "start", "as long as they are kept")
 	previews, errs := make([]api.Replay, len(q.Choices)), make([]error, len(q.Choices))
@@ -164,7 +164,7 @@ func (p *Pages) previewReplay(v *visit, q *question) error {
 	return cmp.Or(errs...)
 }
 
-// cameFrom returns the page that led to a question or, if that is not known, the one of its subject.
+// cameFrom returns the page that linked to the confirmation or, if that is unknown, the page of the action's subject.
 func (p *Pages) cameFrom(v *visit, a admin.Action) string {
 	if back := v.asked("back"); back != "" {
 		return p.Admin.Local(back)
@@ -202,8 +202,8 @@ type outcome struct {
 	Text string
 }
 
-// do carries out a confirmed action and returns to the page that the user came from. If nothing was tried, the form stays as it was
-// filled in.
+// do performs a confirmed action and redirects to the page that the user came from. If the action is rejected, it shows the form
+// again with the submitted values.
 func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 	v, a := p.visit(req), asked(req)
 	if !v.May(a.Kind) {
@@ -211,7 +211,7 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	what := a
-	if a.Kind == admin.Disconnect { // a connection is one of a node; its channel is only where the user came from
+	if a.Kind == admin.Disconnect { // a connection belongs to a node; the channel only serves the redirect
 		what.Topic, what.Channel = "", ""
 	}
 	result, err := p.Admin.Do(req.Context(), what)
@@ -226,7 +226,7 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 	http.Redirect(w, req, changed(back, "done", result.Key), http.StatusSeeOther)
 }
 
-// after returns the page to continue on: the one that the user came from, unless the action has created or deleted what to look at.
+// after returns the page to redirect to: back, unless the action created something or deleted the subject of that page.
 func (p *Pages) after(a admin.Action, done bool, back string) string {
 	path, _, _ := strings.Cut(back, "?")
 	below := func(link string) bool { return path == link || strings.HasPrefix(path, link+"/") }
@@ -244,7 +244,7 @@ func (p *Pages) after(a admin.Action, done bool, back string) string {
 	return back
 }
 
-// bar offers the actions on a topic or, with a name for it, on a channel.
+// bar returns the action links for a topic or, if channel is set, for a channel.
 func (p *Pages) bar(v *visit, topic, channel string, paused, nodes int, inFlight int64) (bar []link) {
 	add := func(ofTopic, ofChannel admin.Kind, word string, danger bool) {
 		kind := ofTopic

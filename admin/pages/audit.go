@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-// event is something that happened to a node, or that somebody did.
+// event is a table row for a node event or a user's action.
 type event struct {
 	Stamp, When       string
 	Happening         string // in a few words
@@ -17,7 +17,7 @@ type event struct {
 	Who, From, Node   string
 }
 
-// audit lists what happened to nodes, and what somebody did.
+// audit shows node events and users' actions.
 func (p *Pages) audit(v *visit) error {
 	all, err := p.Admin.Audit(v.ctx())
 	if err != nil {
@@ -65,7 +65,7 @@ func entry(e admin.AuditEntry) event {
 	return row
 }
 
-// sentence makes words of a kind of action: "Pause channel".
+// sentence formats a kind of action for display: "Pause channel".
 func sentence(k admin.Kind) string { return capital(strings.ReplaceAll(string(k), "-", " ")) }
 
 func capital(words string) string {
@@ -75,7 +75,7 @@ func capital(words string) string {
 	return strings.ToUpper(words[:1]) + words[1:]
 }
 
-// subject says what an action is about: "orders / billing on n1".
+// subject formats the target of an action: "orders / billing on n1".
 func subject(a admin.Action) string {
 	names := []string{strings.TrimSpace(a.Pattern + " " + a.Policy.String()), a.Topic, a.Channel}
 	s := strings.TrimSpace(a.Client + " " + strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "" }), " / "))

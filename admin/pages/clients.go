@@ -15,7 +15,7 @@ type client struct {
 	Acts []link
 }
 
-// ShowID reports whether the client's id says more than its host name.
+// ShowID reports whether the client's id differs from its host name.
 func (c client) ShowID() bool {
 	short, _, _ := strings.Cut(c.Hostname, ".")
 	return c.Hostname != "" && c.ClientID != c.Hostname && c.ClientID != short

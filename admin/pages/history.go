@@ -16,10 +16,10 @@ type graphs struct {
 	Whole     bool   // a day is shown
 }
 
-// sparkPoints are enough for small graphs.
+// sparkPoints is the number of values in a sparkline.
 const sparkPoints = 60
 
-// past returns the histories of some things. A page is whole without: what is not known has no graph.
+// past returns the histories of the subjects. On an error it returns empty series, so the page is shown without graphs.
 func (p *Pages) past(v *visit, span admin.Span, of ...admin.Of) []admin.Series {
 	points := sparkPoints
 	if len(of) == 1 {
@@ -32,7 +32,7 @@ func (p *Pages) past(v *visit, span admin.Span, of ...admin.Of) []admin.Series {
 	return h.Series
 }
 
-// graphs asks for the history of one thing, draws it large and returns it, too.
+// graphs fetches the history of one subject and returns its large graphs and the series.
 func (p *Pages) graphs(v *visit, of admin.Of) (graphs, admin.Series) {
 	l := v.list("")
 	g := graphs{Hour: l.address("span", ""), Day: l.address("span", "day"), Whole: v.asked("span") == "day"}
@@ -45,7 +45,7 @@ func (p *Pages) graphs(v *visit, of admin.Of) (graphs, admin.Series) {
 	return g, s
 }
 
-// marks are what happened to nodes, and what somebody did to the subject of a graph.
+// marks returns the gaps, node events and actions that concern the subject of a graph.
 func (p *Pages) marks(v *visit, of admin.Of, s admin.Series) (marks []chart.Mark) {
 	for _, gap := range s.Gaps {
 		marks = append(marks, chart.Mark{At: gap.From, Until: gap.To, Text: "without " + gap.Node + ", whose last messages are included"})
@@ -67,7 +67,7 @@ func (p *Pages) marks(v *visit, of admin.Of, s admin.Series) (marks []chart.Mark
 // draw returns the graphs of a series, without those that would be empty.
 func draw(s admin.Series, marks []chart.Mark) []template.HTML {
 	if s.Step == 0 {
-		return nil // nobody keeps a history
+		return nil // no node keeps a history
 	}
 	make := func(title string, u chart.Unit, lines ...chart.Series) template.HTML {
 		return chart.Graph{Title: title, Unit: u, Step: s.Step, End: s.End, Series: lines, Marks: marks}.HTML()

@@ -22,19 +22,19 @@ const (
 type list struct {
 	Query  string
 	Regexp bool
-	Wrong  string // why the regular expression is none
+	Wrong  string // why the regular expression is invalid
 	sort   string
 	rising bool
 	page   int
 	per    int
-	total  int // rows that the filter let through
+	total  int // rows that match the filter
 
 	url   *url.URL
 	match *regexp.Regexp
 	fixed bool // a short table that cannot be sorted
 }
 
-// readList understands an address. A list is sorted as byDefault says until asked otherwise.
+// readList reads the list settings from a URL. byDefault is the default sort column.
 func readList(u *url.URL, byDefault string) *list {
 	q := u.Query()
 	l := &list{
@@ -55,7 +55,7 @@ func readList(u *url.URL, byDefault string) *list {
 	return l
 }
 
-// textual columns begin with A, numbers with the highest.
+// textual reports whether a column holds text. Text sorts ascending by default, numbers descending.
 func textual(column string) bool {
 	return slices.Contains([]string{"name", "node", "channel", "zone", "version", "status"}, column)
 }
@@ -67,7 +67,7 @@ func positive(s string, otherwise int) int {
 	return otherwise
 }
 
-// wants reports whether the filter lets a text through.
+// wants reports whether text matches the filter.
 func (l *list) wants(text string) bool {
 	if l.match != nil {
 		return l.match.MatchString(text)
@@ -92,12 +92,12 @@ func arrange[T any](l *list, rows []T, columns admin.Columns[T]) []*T {
 	return matching[from:to]
 }
 
-// address is this list with some of its settings changed; an empty value takes a setting away.
+// address returns the list's URL with some parameters changed; an empty value removes a parameter.
 func (l *list) address(changes ...string) string {
 	return changed(l.url, append(changes, "done", "")...)
 }
 
-// changed is an address on this site with other values for some parameters, in pairs; an empty value takes a parameter away.
+// changed returns the path and query of u with parameters set, given as name, value pairs; an empty value removes one.
 func changed(u *url.URL, parameters ...string) string {
 	q := u.Query()
 	for i := 0; i+1 < len(parameters); i += 2 {
@@ -108,7 +108,7 @@ func changed(u *url.URL, parameters ...string) string {
 	return (&url.URL{Path: u.Path, RawQuery: q.Encode()}).String()
 }
 
-// Head is the head of a column by which the list can be sorted.
+// Head returns the header cell of a sortable column.
 func (l *list) Head(column, label, class string) template.HTML {
 	var at, sorted string
 	if class != "" {
@@ -131,7 +131,7 @@ func (l *list) Head(column, label, class string) template.HTML {
 	return template.HTML(fmt.Sprintf(`<th scope="col"%s%s><a href="%s">%s</a></th>`, at, sorted, template.HTMLEscapeString(link), label))
 }
 
-// pager leads to the other pages of a list.
+// pager holds the links to the previous and next page of a list.
 type pager struct {
 	More                  bool
 	Range, Previous, Next string
@@ -152,10 +152,10 @@ func (l *list) Pager() pager {
 	return p
 }
 
-// Clear is the whole list.
+// Clear returns the URL of the list without its filter.
 func (l *list) Clear() string { return l.address("q", "", "regexp", "", "page", "") }
 
-// Kept are the settings that a filter leaves as they are.
+// Kept returns the parameters that the filter form must preserve.
 func (l *list) Kept() (all []choice) {
 	for _, name := range []string{"sort", "order", "per"} {
 		if v := l.url.Query().Get(name); v != "" {

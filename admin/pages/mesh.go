@@ -12,11 +12,11 @@ type mesh struct {
 	Catalog        catalog
 }
 
-// catalog says in a sentence who decides on topics, channels and policies.
+// catalog summarizes the state of the catalog group.
 type catalog struct {
 	Class, Verdict string
-	Trouble        string // above everything else, if there is no quorum
-	Foremost       uint64 // index that any node has
+	Trouble        string // shown at the top of the page if there is no quorum
+	Foremost       uint64 // the highest index on any node
 }
 
 func (p *Pages) mesh(v *visit) error {
@@ -30,7 +30,7 @@ func (p *Pages) mesh(v *visit) error {
 	return nil
 }
 
-// verdict says in one sentence whether all is well.
+// verdict summarizes the health of the mesh in one sentence, with its CSS class.
 func verdict(m *admin.MeshView) (class, text string) {
 	var away []string
 	alive := 0

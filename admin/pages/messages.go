@@ -19,10 +19,10 @@ const messagesShown = 25
 type messages struct {
 	*admin.Peek
 	States, Nodes, Forms []choice
-	As                   string // the form of bodies
+	As                   string // display format of bodies
 	Bar                  []link
 	Acts                 []link             // for the chosen messages
-	Elsewhere            []admin.ChannelRow // that have messages, of a topic that has none itself
+	Elsewhere            []admin.ChannelRow // channels with messages, shown when the topic queue is empty
 }
 
 func (p *Pages) messages(v *visit) error {
@@ -36,7 +36,7 @@ func (p *Pages) messages(v *visit) error {
 	for _, n := range t.Nodes {
 		nodes = append(nodes, n, n)
 	}
-	peek, err := p.Admin.Peek(v.ctx(), topic, channel, state, values(v.req, "node"), messagesShown) // without a node on all
+	peek, err := p.Admin.Peek(v.ctx(), topic, channel, state, values(v.req, "node"), messagesShown) // no node means all nodes
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (p *Pages) messages(v *visit) error {
 
 func stateWord(s admin.State) string { return strings.ReplaceAll(string(s), "_", " ") }
 
-// choices are pairs of values and names.
+// choices builds the options of a select from value, name pairs.
 func choices(chosen string, pairs ...string) (all []choice) {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		all = append(all, choice{Name: pairs[i+1], Value: pairs[i], Chosen: pairs[i] == chosen})
@@ -63,7 +63,7 @@ func choices(chosen string, pairs ...string) (all []choice) {
 	return all
 }
 
-// offer adds what can be done with the messages.
+// offer adds the actions that the user may perform on the messages.
 func (p *Pages) offer(v *visit, body *messages, node string, letters bool) {
 	kinds := []admin.Kind{admin.SendBack, admin.MoveWaiting, admin.DropWaiting}
 	words := map[admin.Kind]string{admin.SendBack: "Send back", admin.MoveWaiting: "Move", admin.DropWaiting: "Delete", admin.Requeue: "Requeue", admin.Move: "Move"}
@@ -81,13 +81,13 @@ func (p *Pages) offer(v *visit, body *messages, node string, letters bool) {
 			continue
 		}
 		body.Acts = append(body.Acts, link{Word: words[k], Path: p.actionLink(k)})
-		if k != admin.DropWaiting { // that is what emptying is for
+		if k != admin.DropWaiting { // deleting all is the Empty action
 			body.Bar = append(body.Bar, link{Word: words[k] + " all", Path: p.actionLink(k, "topic", body.Topic, "channel", body.Channel, "node", node)})
 		}
 	}
 }
 
-// display shows a body as text where it is some, and else byte by byte.
+// display formats a body as text or indented JSON, or as a hex dump if it is binary or as is "hex".
 func display(body []byte, as string) string {
 	switch {
 	case as == "hex" || !utf8.Valid(body) || bytes.ContainsRune(body, 0):
@@ -101,5 +101,5 @@ func display(body []byte, as string) string {
 	return string(body)
 }
 
-// since writes how long ago something was.
+// since formats the time elapsed since t.
 func since(t time.Time) string { return lasting(time.Since(t).Milliseconds()) }

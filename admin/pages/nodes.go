@@ -17,7 +17,7 @@ func (p *Pages) nodes(v *visit) error {
 	return nil
 }
 
-// members adds the last hour to nodes.
+// members returns table rows for nodes, with the last hour's history.
 func (p *Pages) members(v *visit, nodes []*admin.NodeRow) []member {
 	of := convert(nodes, func(n *admin.NodeRow) admin.Of { return admin.Of{Node: n.Name} })
 	rows := make([]member, len(nodes))
@@ -59,7 +59,7 @@ func nodeTags(n *admin.NodeRow) (tags []tag) {
 	return tags
 }
 
-// drainTag says in a word or two how far it is.
+// drainTag returns a tag with the progress of a drain.
 func drainTag(d *api.Drain) tag {
 	switch d.State {
 	case "drained":
@@ -75,7 +75,7 @@ type node struct {
 	detail
 }
 
-// node shows one node. The page says itself whether it answers.
+// node shows one node. It sets no coverage, because the page itself shows whether the node answers.
 func (p *Pages) node(v *visit) error {
 	n, err := p.Admin.Node(v.ctx(), v.req.PathValue("node"))
 	if err != nil {
@@ -91,7 +91,7 @@ func (p *Pages) node(v *visit) error {
 	return nil
 }
 
-// nodeBar offers what can be done with a node.
+// nodeBar returns the action links for a node.
 func (p *Pages) nodeBar(n *admin.NodeDetail) (bar []link) {
 	switch {
 	case n.Stock:
@@ -106,7 +106,7 @@ func (p *Pages) nodeBar(n *admin.NodeDetail) (bar []link) {
 	return append(bar, link{Word: "Drain status", Path: p.nodeLink(n.Name) + "/drain"})
 }
 
-// topicOn and channelOn are rows with the part of one node.
+// topicOn and channelOn return rows with the numbers of a single node.
 func (p *Pages) topicOn(n *admin.NodeDetail, t *admin.TopicRow) row {
 	r := p.topicRow(t)
 	r.Of.Node, r.Tags = n.Name, pausedTag(t.Paused, 1)
@@ -119,7 +119,7 @@ func (p *Pages) channelOn(n *admin.NodeDetail, c *admin.ChannelRow) row {
 	return r
 }
 
-// topicsOn is sorted and cut into pages by the address; channels and connections of a node follow the same page.
+// topicsOn returns a node's topics, sorted and paged by the URL. Its channels and connections use the same parameters.
 func (p *Pages) topicsOn(v *visit, n *admin.NodeDetail) table {
 	l := v.list("name")
 	rows := convert(arrange(l, n.TopicRows, admin.TopicColumns), func(t *admin.TopicRow) row {
@@ -127,13 +127,14 @@ func (p *Pages) topicsOn(v *visit, n *admin.NodeDetail) table {
 		r.Acts = p.tombstoneActs(t.Name, n.Name, slices.Contains(n.Tombstoned, t.Name))
 		return r
 	})
-	return table{list: l, Caption: "Topics on " + n.Name, One: "topic", Rows: p.remember(v, rows), Acts: v.May(admin.Tombstone), Empty: "None."}
+	return table{list: l, Caption: "Topics on " + n.Name, One: "topic", Rows: p.addSparklines(v, rows),
+		Acts: v.May(admin.Tombstone), Empty: "None."}
 }
 
 func (p *Pages) channelsOn(v *visit, n *admin.NodeDetail) table {
 	l := v.list("name")
 	rows := convert(arrange(l, n.ChannelRows, admin.ChannelColumns), func(c *admin.ChannelRow) row { return p.channelOn(n, c) })
-	return table{list: l, Caption: "Channels on " + n.Name, One: "channel", Rows: p.remember(v, rows), Empty: "None."}
+	return table{list: l, Caption: "Channels on " + n.Name, One: "channel", Rows: p.addSparklines(v, rows), Empty: "None."}
 }
 
 func (p *Pages) connectionsOf(v *visit, n *admin.NodeDetail) table {
@@ -171,7 +172,8 @@ func (p *Pages) drain(v *visit) error {
 			rows = append(rows, p.channelOn(n, c))
 		}
 	}
-	body.Channels = table{list: unsorted, Caption: "Channels with messages", One: "channel", Rows: p.remember(v, rows), Empty: "No messages remain."}
+	body.Channels = table{list: unsorted, Caption: "Channels with messages", One: "channel", Rows: p.addSparklines(v, rows),
+		Empty: "No messages remain."}
 	v.Title, v.JSON, v.Body = "Drain "+n.Name, "/api/v1/nodes/"+n.Name, body
 	return nil
 }

@@ -16,7 +16,7 @@ type overview struct {
 	First  *admin.NodeRow // of an empty mesh: where to publish the first message
 }
 
-// overview does not list the nodes that are missing, because the alerts name them.
+// overview shows the start page. It does not list missing nodes, because the alerts name them.
 func (p *Pages) overview(v *visit) error {
 	o := v.mesh.Overview()
 	body := overview{Overview: o, Groups: p.alerts(o.Alerts), detail: p.detail(v, admin.Of{}, o.Counts, amount("Consumers", o.Clients),
@@ -24,8 +24,8 @@ func (p *Pages) overview(v *visit) error {
 	if o.Channels > 0 {
 		body.Tiles[5].Note = plural(o.Channels, "channel")
 	}
-	body.Channels.Rows = p.remember(v, convert(pointers(o.Deepest), p.channelRow))
-	body.Topics.Rows = p.remember(v, convert(pointers(o.Busiest), p.topicRow))
+	body.Channels.Rows = p.addSparklines(v, convert(pointers(o.Deepest), p.channelRow))
+	body.Topics.Rows = p.addSparklines(v, convert(pointers(o.Busiest), p.topicRow))
 	body.Nodes = table{list: unsorted, Caption: "Nodes", Members: p.members(v, worst(o.NodeRows))}
 	if log, err := p.Admin.Audit(v.ctx()); err == nil {
 		for _, e := range log.Latest() {
@@ -43,7 +43,7 @@ func (p *Pages) overview(v *visit) error {
 	return nil
 }
 
-// The overview shows this many nodes and alerts, the worst first, and events.
+// Limits for the nodes, alerts and events on the overview. The worst nodes and alerts come first.
 const (
 	nodesOnTop  = 12
 	alertsOnTop = 10
@@ -73,7 +73,7 @@ type alertGroup struct {
 	Link        string
 }
 
-// kindWords name the kinds of alerts. A kind that is not here names itself.
+// kindWords holds the labels of alert kinds. Other kinds are their own label.
 var kindWords = map[string]string{
 	admin.NotReady: "not ready", admin.Unfinished: "finishes none", admin.Behind: "falls behind", admin.Losing: "loses messages",
 	admin.TimingOut: "times out", admin.DeadLetters: "dead letters", admin.NoConsumer: "no consumer", admin.Deep: "deep", "raft": "catalog",

@@ -38,7 +38,7 @@ type Pages struct {
 func New(a *admin.Admin) *Pages {
 	p := &Pages{Options: a.Options, Admin: a, templates: map[string]*template.Template{}}
 	base := template.Must(template.New("").Funcs(p.functions()).ParseFS(templateFiles, shared...))
-	files, _ := fs.Glob(templateFiles, "templates/*.html") // the pattern is right
+	files, _ := fs.Glob(templateFiles, "templates/*.html") // the pattern is valid
 	for _, file := range files {
 		if !slices.Contains(shared, file) {
 			p.templates[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(base.Clone()).ParseFS(templateFiles, file))
@@ -47,19 +47,19 @@ func New(a *admin.Admin) *Pages {
 	return p
 }
 
-// contentPolicy lets a page load what this node serves and nothing else, and be framed by nobody.
+// contentPolicy allows a page to load resources from this node only, and forbids framing.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// visit is one request for a page, and what its template is given.
+// visit holds one request for a page and the data for its template.
 type visit struct {
 	Title, Here, Base, Back string
 	Cluster, Node, Version  string
 	Theme, NextTheme        string
-	Token                   string // against forged requests
+	Token                   string // CSRF token
 	User                    admin.User
 	Open, ReadOnly          bool
-	JSON                    string // the address of what this page shows
+	JSON                    string // API path of the page's data
 	Nav                     []link
 	admin.Coverage
 	Took string
@@ -70,13 +70,13 @@ type visit struct {
 	mesh *admin.MeshState
 }
 
-// May reports whether the user may take such an action. Pages offer no others.
+// May reports whether the user may perform an action. Pages offer only permitted actions.
 func (v *visit) May(k admin.Kind) bool { return v.User.May(k) }
 
-// link leads to a page, or to the question whether something is to be done.
+// link points to a page or to the confirmation of an action.
 type link struct {
 	Word, Path string
-	Of         string // names the thing for those who do not see the row that the link stands in
+	Of         string // names the row's subject for screen readers
 	Danger     bool
 }
 
@@ -118,12 +118,12 @@ func (p *Pages) Handler() http.Handler {
 	mux.HandleFunc("POST "+p.BasePath+"/actions/{kind}", p.do)
 	mux.HandleFunc("POST "+p.BasePath+"/theme", p.setTheme)
 	mux.HandleFunc("GET "+p.BasePath+"/assets/{name}", serveAsset)
-	mux.HandleFunc(p.BasePath+"/", p.nowhere)
+	mux.HandleFunc(p.BasePath+"/", p.notFound)
 	return mux
 }
 
-// nowhere answers requests for unknown pages. It removes a slash at the end of an address.
-func (p *Pages) nowhere(w http.ResponseWriter, req *http.Request) {
+// notFound answers requests for unknown pages. It redirects a path with a trailing slash to the path without it.
+func (p *Pages) notFound(w http.ResponseWriter, req *http.Request) {
 	if path := req.URL.Path; len(path) > len(p.BasePath)+1 && path[len(path)-1] == '/' && path[1] != '/' {
 		http.Redirect(w, req, path[:len(path)-1], http.StatusMovedPermanently)
 		return
@@ -135,14 +135,14 @@ func (p *Pages) nowhere(w http.ResponseWriter, req *http.Request) {
 // drawer fills the body of a page.
 type drawer func(*visit) error
 
-// redirect leads to another page instead.
+// redirect is an error with which a drawer redirects to another page.
 type redirect string
 
 func (r redirect) Error() string { return "redirect to " + string(r) }
 
 func (v *visit) ctx() context.Context { return v.req.Context() }
 
-// asked is a parameter of the address or of the form.
+// asked returns a query or form parameter.
 func (v *visit) asked(name string) string { return v.req.FormValue(name) }
 
 // covered adds the nodes that are missing from the page.
@@ -169,7 +169,7 @@ func (p *Pages) visit(req *http.Request) *visit {
 	return v
 }
 
-// page serves what draw fills, by its template. A browser asks for it every two seconds (live.js).
+// page returns a handler that calls draw and renders the named template. Browsers request it every two seconds (live.js).
 func (p *Pages) page(name, here string, draw drawer) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		v, began := p.visit(req), time.Now()
@@ -187,7 +187,7 @@ func (p *Pages) page(name, here string, draw drawer) http.HandlerFunc {
 	}
 }
 
-// fail sends a page that says why there is no page.
+// fail sends the error page or redirect for err.
 func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 	status, title, text := http.StatusBadGateway, "This page cannot be shown", err.Error()
 	to, elsewhere := errors.AsType[redirect](err)
@@ -204,14 +204,14 @@ func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 	case errors.Is(err, admin.ErrNotRetained):
 		status, title = http.StatusConflict, "Nothing to deliver again"
 	case errors.Is(err, context.Canceled):
-		return // nobody is there to read it
+		return // the client is gone
 	default:
 		p.Log.Warn("failed to show page", "path", v.req.URL.Path, "err", err)
 	}
 	p.say(w, v, status, "error", title, text)
 }
 
-// say sends a page.
+// say renders the named template and sends it.
 func (p *Pages) say(w http.ResponseWriter, v *visit, status int, name, title string, body any) {
 	v.Title, v.Body = title, body
 	var page bytes.Buffer
@@ -254,10 +254,10 @@ func (p *Pages) setTheme(w http.ResponseWriter, req *http.Request) {
 //go:embed templates/*.html
 var templateFiles embed.FS
 
-// shared are the templates that pages are made of; every other file is a page of its own.
+// shared lists the templates that all pages use; every other file is one page.
 var shared = []string{"templates/layout.html", "templates/parts.html", "templates/nodes.html"}
 
-// functions are what templates can call beside the methods of their data.
+// functions returns the functions available to templates.
 func (p *Pages) functions() template.FuncMap {
 	return template.FuncMap{
 		"asset":       func(name string) string { return p.BasePath + "/assets/" + name + "?v=" + assetHash() },
@@ -267,7 +267,7 @@ func (p *Pages) functions() template.FuncMap {
 		"topicLink": p.topicLink, "channelLink": p.channelLink, "nodeLink": p.nodeLink, "meantLink": p.meantLink, "actionLink": p.actionLink,
 
 		"count": group, "plural": plural, "names": enumerate, "ruleFrom": ruleFrom,
-		"rises":        func(v admin.Rate) bool { return v > 0 }, // not gt, which takes unknown for more
+		"rises":        func(v admin.Rate) bool { return v > 0 }, // not gt, which treats NaN as greater
 		"rate":         func(v admin.Rate) string { return chart.Rate.Text(float64(v)) },
 		"bytes":        func(n any) string { return chart.Bytes.Text(number(n)) },
 		"nanoseconds":  func(n any) string { return chart.Duration.Text(number(n)) },
@@ -302,7 +302,7 @@ func (p *Pages) channelLink(topic, channel string) string {
 
 func (p *Pages) nodeLink(node string) string { return p.BasePath + "/nodes/" + url.PathEscape(node) }
 
-// actionLink leads to the question whether something is to be done. Parameters come in pairs; empty ones are left out.
+// actionLink returns the URL of an action's confirmation page. Parameters come in pairs; empty ones are left out.
 func (p *Pages) actionLink(k admin.Kind, parameters ...string) string {
 	return p.BasePath + "/actions/" + string(k) + admin.Query(parameters...)
 }
@@ -313,7 +313,7 @@ var assetFiles embed.FS
 // assetHash is part of the address of each style, script and icon, so that browsers may keep them forever.
 var assetHash = sync.OnceValue(func() string {
 	sum := sha256.New()
-	files, _ := assetFiles.ReadDir("assets") // is there, as all that is embedded
+	files, _ := assetFiles.ReadDir("assets") // embedded, so it cannot fail
 	for _, f := range files {
 		content, _ := assetFiles.ReadFile("assets/" + f.Name())
 		sum.Write(content)
@@ -328,10 +328,10 @@ func serveAsset(w http.ResponseWriter, req *http.Request) {
 	http.ServeFileFS(w, req, assetFiles, "assets/"+req.PathValue("name"))
 }
 
-// login is the form that package admin takes the answer of.
+// login holds the data of the login form, which package admin processes.
 type login struct{ Wrong, Next string }
 
-// login shows the form. Where nobody has to log in, or somebody has, there is nothing to do here.
+// login shows the form, or redirects if no login is required or the user is already logged in.
 func (p *Pages) login(w http.ResponseWriter, req *http.Request) {
 	v := p.visit(req)
 	if p.Users == nil || v.User.Name != "" {

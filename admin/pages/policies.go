@@ -13,7 +13,7 @@ type policies struct {
 	Edit bool
 }
 
-// policies lists the rules for topics, the more general first.
+// policies lists the policies, most general first.
 func (p *Pages) policies(v *visit) error {
 	all, err := p.Admin.Policies(v.ctx())
 	if err != nil {
@@ -28,9 +28,9 @@ func (p *Pages) policies(v *visit) error {
 	return nil
 }
 
-const meshRule = "mesh" // Source of what can be changed here
+const meshRule = "mesh" // the Source of policies that can be edited here
 
-// meantLink leads to the topics that a pattern means.
+// meantLink returns the URL that lists the topics that match a pattern.
 func (p *Pages) meantLink(pattern string) string {
 	if !strings.Contains(pattern, "*") {
 		return p.topicLink(pattern)
@@ -42,7 +42,7 @@ func (p *Pages) meantLink(pattern string) string {
 	return p.BasePath + "/topics" + admin.Query("q", "^"+strings.Join(parts, ".*")+"$", "regexp", "1")
 }
 
-// ruleFrom says where a rule is written. Nodes are those that have it, empty if all do.
+// ruleFrom describes where a policy is defined. nodes lists the nodes that have it, and is empty if all do.
 func ruleFrom(source string, nodes []string) string {
 	switch {
 	case source == meshRule && len(nodes) > 0:

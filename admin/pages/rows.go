@@ -13,7 +13,7 @@ import (
 )
 
 // past is the last hour of a row.
-type past struct{ Course, Pace []float64 } // depth, and messages a second
+type past struct{ Course, Pace []float64 } // depth, and messages per second
 
 // row is a line of a table of topics or channels, or of the nodes that have one.
 type row struct {
@@ -30,7 +30,7 @@ type row struct {
 	Acts             []link
 }
 
-// table is rows with what the head of the table must know, and a page that is no more than that with its bar.
+// table holds rows and the settings for the table's header. With Bar it also serves as the body of a list page.
 type table struct {
 	*list
 	Caption, One, Empty string // One is a word for a row: topic, channel, node, consumer or event
@@ -49,7 +49,7 @@ type table struct {
 // unsorted is the list of a short table, which stays in its order.
 var unsorted = &list{fixed: true}
 
-// Count says how many things there are, and how many the filter lets through.
+// Count formats the number of rows and, with a filter, how many of them match.
 func (t table) Count() string {
 	if t.Query == "" || t.total == t.All {
 		return plural(t.All, t.One)
@@ -57,7 +57,7 @@ func (t table) Count() string {
 	return group(t.total) + " of " + plural(t.All, t.One)
 }
 
-// None says why there is no row.
+// None returns the text for a table without rows.
 func (t table) None() string {
 	if t.All > 0 {
 		return "No " + t.One + " matches the filter."
@@ -65,7 +65,7 @@ func (t table) None() string {
 	return t.Empty
 }
 
-// Quantiles are the columns that the latencies need. Nodes may measure others than their neighbours do.
+// Quantiles returns the quantiles of all rows, one per latency column. Nodes may measure different quantiles.
 func (t table) Quantiles() (all []float64) {
 	for _, r := range t.Rows {
 		for _, p := range r.Latency.Percentiles {
@@ -76,7 +76,7 @@ func (t table) Quantiles() (all []float64) {
 	return slices.Compact(all)
 }
 
-// latencies returns the cells of a row, one for each quantile. Without a Count nothing is known.
+// latencies returns the cells of a row, one per quantile. A cell with Count 0 is unknown.
 func latencies(quantiles []float64, l admin.Latency) []admin.Percentile {
 	cells := make([]admin.Percentile, len(quantiles))
 	for _, p := range l.Percentiles {
@@ -99,7 +99,7 @@ type member struct {
 // tile is a number on top of a page.
 type tile struct {
 	Name, Value, Note string
-	Below             string // the number
+	Below             string // text below the number
 	Spark             template.HTML
 }
 
@@ -116,7 +116,7 @@ func topicTags(t *admin.TopicRow) (tags []tag) {
 	return append(tags, awayTag(t.Away, len(t.Nodes))...)
 }
 
-// awayTag says that nodes are away that have something, or that none has it.
+// awayTag returns a tag if only unreachable nodes have a topic or channel, or no node has it.
 func awayTag(away []string, nodes int) []tag {
 	switch {
 	case len(away) > 0 && nodes == 0:
@@ -181,7 +181,7 @@ func (p *Pages) onNode(of admin.Of, o *admin.OnNode) row {
 func delivered(z admin.Zones) template.HTML {
 	all := z.Zone + z.Region + z.Global
 	if z.Zone+z.Region == 0 {
-		return "" // consumers do not say where they are
+		return "" // consumers report no zone or region
 	}
 	share := func(n int64) int64 { return (100*n + all/2) / all }
 	zone, region := share(z.Zone), share(z.Region)
@@ -190,7 +190,7 @@ func delivered(z admin.Zones) template.HTML {
 		`<rect class="near" width="%d" height="8"/><rect class="region" x="%[2]d" width="%d" height="8"/></svg>`, title, zone, region))
 }
 
-// traffic are the tiles that pages of topics, channels and nodes begin with.
+// traffic returns the first tiles of a topic, channel or node page.
 func traffic(c admin.Counts, s admin.Series) []tile {
 	tiles := []tile{
 		{Name: "In", Value: chart.Rate.Text(float64(c.Rates.In)), Spark: sparkRate(s.In)},
@@ -224,7 +224,7 @@ func lostTile(l admin.Lost) tile {
 // amount is a tile with a plain number.
 func amount(name string, n any) tile { return tile{Name: name, Value: group(n)} }
 
-// number is a number of any type, for templates.
+// number converts any numeric value to float64, for templates.
 func number(n any) float64 {
 	switch v := reflect.ValueOf(n); {
 	case v.CanInt():
@@ -240,7 +240,7 @@ func group(n any) string { return chart.Count.Text(number(n)) }
 
 func plural(n any, one string) string { return admin.Plural(int64(number(n)), one) }
 
-// enumerate is "a", "a and b", "a, b and c"; of many it names the first few.
+// enumerate joins names as "a", "a and b" or "a, b and c". It shortens a long list to its first few.
 func enumerate(names []string) string {
 	const most = 6
 	switch n := len(names); {
@@ -255,7 +255,7 @@ func enumerate(names []string) string {
 	}
 }
 
-// lasting writes milliseconds, which are negative if they are not known.
+// lasting formats a duration in milliseconds; a negative one is unknown.
 func lasting(ms int64) string {
 	if ms < 0 {
 		return chart.None
@@ -263,7 +263,7 @@ func lasting(ms int64) string {
 	return admin.Lasting(time.Duration(ms) * time.Millisecond)
 }
 
-// age writes the age of a message, of which 0 is unknown.
+// age formats the age of a message in milliseconds; 0 is unknown.
 func age(ms int64) string {
 	if ms == 0 {
 		return chart.None

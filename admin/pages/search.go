@@ -7,7 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-// found is things of a kind, and in the end those that a search has found.
+// found holds the search candidates of one kind and, after the search, the matches.
 type found struct {
 	Title string
 	More  string // the page that lists all of them
@@ -17,7 +17,7 @@ type found struct {
 	things []thing
 }
 
-// thing can be found by each word of its names.
+// thing is a search candidate. names holds its space-separated names.
 type thing struct {
 	names string
 	link
@@ -28,10 +28,10 @@ type search struct {
 	Found []found
 }
 
-// foundMost is how many things of a kind a search shows.
+// foundMost is the maximum number of matches shown per kind.
 const foundMost = 10
 
-// search leads to the one thing with that name, or lists everything that contains it.
+// search redirects to the only exact match, or lists everything whose name contains the text.
 func (p *Pages) search(v *visit) error {
 	text := strings.TrimSpace(v.asked("q"))
 	if text == "" {
@@ -87,7 +87,7 @@ func (p *Pages) named(mesh *admin.MeshState) []found {
 	}
 }
 
-// mentioned lists consumers, events and, if the text is its id, where a message is.
+// mentioned lists consumers, events and, if text is a message id, the places of that message.
 func (p *Pages) mentioned(v *visit, text string) ([]found, error) {
 	clients, err := p.Admin.Clients(v.ctx())
 	if err != nil {

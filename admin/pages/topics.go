@@ -13,7 +13,8 @@ import (
 func (p *Pages) topics(v *visit) error {
 	v.covered(v.mesh.Coverage)
 	l := v.list("name")
-	t := table{list: l, Caption: "Topics", One: "topic", Rows: p.remember(v, convert(arrange(l, v.mesh.Topics, admin.TopicColumns), p.topicRow)), Nodes: true,
+	t := table{list: l, Caption: "Topics", One: "topic",
+		Rows: p.addSparklines(v, convert(arrange(l, v.mesh.Topics, admin.TopicColumns), p.topicRow)), Nodes: true,
 		All: len(v.mesh.Topics), Empty: "No topics yet. Publishing to a name creates the topic."}
 	if v.May(admin.CreateTopic) {
 		t.Bar = []link{{Word: "Create a topic or channel", Path: p.actionLink(admin.CreateTopic)}}
@@ -34,13 +35,14 @@ func (p *Pages) channels(v *visit) error {
 		kinds = append(kinds, kind, kindWord(kind))
 	}
 	v.Title, v.JSON = "Channels", "/api/v1/channels"
-	v.Body = table{list: l, Caption: "Channels", One: "channel", Rows: p.remember(v, convert(arrange(l, rows, admin.ChannelColumns), p.channelRow)),
-		All: len(v.mesh.Channels), Kinds: choices(stuck, kinds...), Empty: "No channels yet. A consumer creates one when it subscribes."}
+	v.Body = table{list: l, Caption: "Channels", One: "channel",
+		Rows: p.addSparklines(v, convert(arrange(l, rows, admin.ChannelColumns), p.channelRow)),
+		All:  len(v.mesh.Channels), Kinds: choices(stuck, kinds...), Empty: "No channels yet. A consumer creates one when it subscribes."}
 	return nil
 }
 
-// remember adds the small graphs of the last hour to rows.
-func (p *Pages) remember(v *visit, rows []row) []row {
+// addSparklines adds the last hour's history to rows.
+func (p *Pages) addSparklines(v *visit, rows []row) []row {
 	for i, s := range p.past(v, admin.Hour, convert(rows, func(r row) admin.Of { return r.Of })...) {
 		rows[i].Course, rows[i].Pace = s.Depth, s.In
 		if s.Channel != "" {
@@ -50,7 +52,7 @@ func (p *Pages) remember(v *visit, rows []row) []row {
 	return rows
 }
 
-// convert makes rows of a table from those of package admin.
+// convert maps a slice to a new one, element by element.
 func convert[A, B any](all []A, to func(A) B) []B {
 	rows := make([]B, len(all))
 	for i, one := range all {
@@ -67,7 +69,7 @@ func pointers[T any](all []T) []*T {
 	return list
 }
 
-// detail is what pages about one thing show, as far as it has it.
+// detail holds the parts of a topic, channel or node page. Unused parts are empty.
 type detail struct {
 	Tags                             []tag
 	Bar                              []link
@@ -76,7 +78,7 @@ type detail struct {
 	Topics, Channels, Nodes, Clients table
 }
 
-// detail begins such a page with the numbers of the thing and their past.
+// detail returns the tiles and graphs for such a page.
 func (p *Pages) detail(v *visit, of admin.Of, c admin.Counts, more ...tile) detail {
 	g, s := p.graphs(v, of)
 	return detail{Graphs: g, Tiles: append(traffic(c, s), more...)}
@@ -123,18 +125,19 @@ func (p *Pages) channelsOf(v *visit, t *admin.TopicDetail) table {
 		r.Name = c.Name
 		return r
 	})
-	return table{list: l, Caption: "Channels of " + t.Name, One: "channel", Rows: p.remember(v, rows),
+	return table{list: l, Caption: "Channels of " + t.Name, One: "channel", Rows: p.addSparklines(v, rows),
 		Empty: "No channels yet: messages wait in the topic until a consumer subscribes."}
 }
 
-// holders are the nodes that have a topic or channel, with the sums in the end.
+// holders returns the table of the nodes that have a topic or channel, with a row of totals.
 func (p *Pages) holders(v *visit, of admin.Of, nodes []admin.OnNode, total row) table {
 	rows := convert(pointers(nodes), func(o *admin.OnNode) row {
 		r := p.onNode(of, o)
 		r.Acts = p.tombstoneActs(of.Topic, o.Node, o.Tombstoned)
 		return r
 	})
-	return table{list: unsorted, Caption: "Nodes that have " + cmp.Or(of.Channel, of.Topic), One: "node", Rows: p.remember(v, rows), Total: &total,
+	return table{list: unsorted, Caption: "Nodes that have " + cmp.Or(of.Channel, of.Topic), One: "node",
+		Rows: p.addSparklines(v, rows), Total: &total,
 		Acts: of.Channel == "" && v.May(admin.Tombstone), Zones: delivered(total.Zones) != "", Empty: "None."}
 }
 
@@ -143,7 +146,7 @@ type channel struct {
 	detail
 }
 
-// Relays reports whether consumers of other nodes got messages of this one.
+// Relays reports whether the channel's messages were relayed to consumers on other nodes.
 func (c channel) Relays() bool {
 	return slices.ContainsFunc(c.OnNodes, func(o admin.OnNode) bool {
 		return slices.ContainsFunc(o.Relayed, func(r api.Relayed) bool { return r.Sent > 0 })

@@ -1,5 +1,6 @@
-// Package api holds the JSON documents of the HTTP APIs, each once: the parts of a node fill them in, the server encodes them, and
-// admin, the tools and other clients decode them. Fields stand in the order in which stock NSQ sends them; a stock daemon leaves out those that it does not know.
+// Package api defines the JSON documents of the HTTP APIs: the parts of a node fill them in, the server encodes them, and admin, the
+// tools and other clients decode them. Fields are in the order in which stock NSQ sends them; a stock daemon omits those that it
+// does not know.
 package api
 
 // Error is the body of every answer that is not 200, except for the plain-text endpoints.

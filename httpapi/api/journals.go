@@ -10,11 +10,11 @@ type Journals struct {
 	Journals []Journal `json:"journals"`
 }
 
-// Journal is a node's copy of a replicated journal. Only its leader knows how far the others are.
+// Journal is a node's replica of a replicated journal. Only the leader knows how far behind the others are.
 type Journal struct {
 	ID       string        `json:"id"`
-	Owner    string        `json:"owner"`    // name of the node whose publishes it takes; empty if that is gone for good
-	Replicas int           `json:"replicas"` // as the policy asks
+	Owner    string        `json:"owner"`    // name of the node whose publishes it stores; empty if that node is permanently gone
+	Replicas int           `json:"replicas"` // as set by the policy
 	Role     string        `json:"role"`     // of this node: leader, follower, or closed if its copy cannot be used
 	Leader   string        `json:"leader"`   // name of the node that delivers its messages; empty if there is none
 	Members  []JournalCopy `json:"members"`
@@ -29,7 +29,8 @@ type JournalCopy struct {
 	Behind int64  `json:"behind"` // entries that it lacks; -1 if the node that was asked does not lead
 }
 
-// MergeJournals joins the answers of several nodes: each journal once, as its leader has it if that has answered, sorted by owner.
+// MergeJournals merges the answers of several nodes, sorted by owner. Each journal appears once, preferably as its leader reports
+// it.
 func MergeJournals(all []Journal) []Journal {
 	rank := map[string]int{"leader": -2, "follower": -1}
 	slices.SortStableFunc(all, func(a, b Journal) int {

@@ -26,7 +26,7 @@ type Registration struct {
 	BroadcastAddress string `json:"broadcast_address"`
 	Hostname         string `json:"hostname"`
 	HTTPPort         int    `json:"http_port"`
-	ID               string `json:"id"`          // of a registered nsqd the address of its connection
+	ID               string `json:"id"`          // for a registered nsqd, the address of its connection
 	LastUpdate       int64  `json:"last_update"` // Unix nanoseconds
 	TCPPort          int    `json:"tcp_port"`
 	Tombstoned       bool   `json:"tombstoned"`
@@ -39,9 +39,9 @@ type Registration struct {
 // Mesh is the answer of /mesh.
 type Mesh struct {
 	Self     string   `json:"self"`          // id of the node that answers
-	Isolated bool     `json:"isolated"`      // it hears no other member
-	Hash     string   `json:"registry_hash"` // equal on members that know the same
-	Agree    bool     `json:"agree"`         // all members that are present know the same
+	Isolated bool     `json:"isolated"`      // it cannot reach any other member
+	Hash     string   `json:"registry_hash"` // equal on members with the same registry
+	Agree    bool     `json:"agree"`         // all present members have the same registry
 	Members  []Member `json:"members"`
 	Raft     *Raft    `json:"raft,omitempty"`
 }
@@ -50,7 +50,7 @@ type Mesh struct {
 type Member struct {
 	ID               string  `json:"id"`
 	Name             string  `json:"name"`
-	Address          string  `json:"address"` // where it gossips
+	Address          string  `json:"address"` // its gossip address
 	Status           string  `json:"status"`  // alive, suspect, dead, left or unknown
 	StatusForMs      int64   `json:"status_for_ms"`
 	Self             bool    `json:"self"`
@@ -78,7 +78,7 @@ type Member struct {
 // Present reports whether the member takes part in the mesh. A suspect does until it is declared dead.
 func (m *Member) Present() bool { return m.Status == "alive" || m.Status == "suspect" }
 
-// Raft is the answer of /raft: what a node knows about the catalog group of its mesh.
+// Raft is the answer of /raft: a node's view of the catalog group of its mesh.
 type Raft struct {
 	Authority     bool         `json:"authority"`  // the catalog decides on deletes, pauses and creates
 	Candidate     bool         `json:"candidate"`  // this node may join the group
@@ -100,7 +100,7 @@ type Raft struct {
 	SnapshotIndex uint64       `json:"snapshot_index"`
 	Snapshots     uint64       `json:"snapshots"`       // written or received since the node started
 	SnapshotAgeMs int64        `json:"snapshot_age_ms"` // of the last one; -1 if there is none
-	LastContactMs int64        `json:"last_contact_ms"` // since the leader was heard; -1 if it never was
+	LastContactMs int64        `json:"last_contact_ms"` // since the last contact with the leader; -1 if there was none
 	Servers       []RaftServer `json:"servers"`
 	Retired       string       `json:"retired"` // why this node left the group
 }

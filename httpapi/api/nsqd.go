@@ -28,8 +28,9 @@ type Stats struct {
 	Memory    *Memory  `json:"memory,omitempty"`
 	Producers []Client `json:"producers"` // connections that have published; null if there are none
 
-	// With since=CURSOR. If Since is empty, Topics are all topics, and else those that have changed since that cursor.
-	Cursor  string   `json:"cursor,omitempty"` // for the next question
+	// Set for requests with since=CURSOR. If Since is empty, Topics lists all topics; otherwise only those that changed since that
+	// cursor.
+	Cursor  string   `json:"cursor,omitempty"` // for the next request
 	Since   string   `json:"since,omitempty"`
 	Deleted []string `json:"deleted,omitempty"`
 }
@@ -65,7 +66,7 @@ type Channel struct {
 	Lost             Lost      `json:"lost,omitzero"`
 	MovedCount       int64     `json:"moved_count,omitempty"` // sent to another node or topic
 	ReadyCount       int64     `json:"ready_count,omitempty"` // the sum of the consumers' RDY
-	Oldest           int64     `json:"oldest,omitempty"`      // when the first waiting message was published, about, in Unix nanoseconds
+	Oldest           int64     `json:"oldest,omitempty"`      // approximate publish time of the first waiting message, in Unix nanoseconds
 	Relayed          []Relayed `json:"relayed,omitempty"`
 	ClientCount      int64     `json:"client_count"`
 	Clients          []Client  `json:"clients"` // null without include_clients
@@ -82,13 +83,13 @@ type Lost struct {
 	Emptied      int64 `json:"emptied,omitempty"`       // by a user
 }
 
-// Dropped returns how many nobody asked to remove.
+// Dropped returns the number of messages that expired, overflowed or were discarded.
 func (l Lost) Dropped() int64 { return l.Expired + l.Overflowed + l.Discarded }
 
-// Total returns how many there are.
+// Total returns the sum over all reasons.
 func (l Lost) Total() int64 { return l.Dropped() + l.DeadLettered + l.Emptied }
 
-// Add adds those of another queue.
+// Add adds the counts of m to l.
 func (l *Lost) Add(m Lost) {
 	l.Expired += m.Expired
 	l.Overflowed += m.Overflowed
@@ -97,7 +98,8 @@ func (l *Lost) Add(m Lost) {
 	l.Emptied += m.Emptied
 }
 
-// Relayed counts the messages that a channel got from another node for its own consumers, and gave to those of the other node.
+// Relayed counts the messages that a channel received from another node for local consumers, and sent to that node for its
+// consumers.
 type Relayed struct {
 	Node     string `json:"node"`
 	Received int64  `json:"received"`
@@ -183,21 +185,21 @@ type Vitals struct {
 	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
 }
 
-// Drain is the answer of /drain: how far draining the node has come.
+// Drain is the answer of /drain: the progress of draining the node.
 type Drain struct {
 	State    string           `json:"state"` // serving, waiting, moving, drained or failed
 	ForMs    int64            `json:"for_ms"`
-	Stay     bool             `json:"stay"` // the node goes on running when it is drained
+	Stay     bool             `json:"stay"` // the node keeps running after the drain
 	Waiting  int64            `json:"waiting"`
 	InFlight int64            `json:"in_flight"`
 	Deferred int64            `json:"deferred"`
 	Moved    int64            `json:"moved"`    // to other nodes, which have stored them
 	MovedTo  map[string]int64 `json:"moved_to"` // of these, by name of the node
-	Dropped  int64            `json:"dropped"`  // of ephemeral topics and channels, which end with the node
-	Error    string           `json:"error"`    // why it failed, or the last trouble so far
+	Dropped  int64            `json:"dropped"`  // of ephemeral topics and channels, which are not moved
+	Error    string           `json:"error"`    // why it failed, or the latest error while it continues
 }
 
-// Left returns how many messages are still there.
+// Left returns the number of remaining messages.
 func (d *Drain) Left() int64 { return d.Waiting + d.InFlight + d.Deferred }
 
 // History is the answer of /history. All lists begin with the oldest value; -1 is an unknown one.
@@ -208,7 +210,7 @@ type History struct {
 	Series    []Series  `json:"series"`
 }
 
-// Series is the past of a topic, a channel or the whole node.
+// Series is the history of a topic, a channel or the whole node.
 type Series struct {
 	Of       string    `json:"of"` // topic, topic:channel or, for the node, empty
 	Depth    []int64   `json:"depth"`
@@ -221,13 +223,13 @@ type Series struct {
 	Latency  [][]int64 `json:"latency"` // microseconds, a list for each quantile
 }
 
-// Trends is the answer of /history/trends: what happened lately to the channels that hold messages.
+// Trends is the answer of /history/trends: the recent activity of the channels that hold messages.
 type Trends struct {
 	AgeMs    int64   `json:"age_ms"`
 	Channels []Trend `json:"channels"`
 }
 
-// Trend says what happened to a channel in the last five minutes, or since there is a history of it.
+// Trend summarizes a channel's activity in the last five minutes, or less if its history is shorter.
 type Trend struct {
 	Topic    string `json:"topic"`
 	Channel  string `json:"channel"`
@@ -268,7 +270,7 @@ type ChannelBase struct {
 type Peek struct {
 	Messages []Message `json:"messages"`
 	Total    int64     `json:"total"`
-	OnDisk   int64     `json:"on_disk"` // messages that cannot be looked at there
+	OnDisk   int64     `json:"on_disk"` // messages on disk, which peek does not read
 }
 
 // Message is a message in a queue.
@@ -278,14 +280,14 @@ type Message struct {
 	Attempts  int    `json:"attempts"`
 	Size      int    `json:"size"`
 	Body      []byte `json:"body"`              // base64 in JSON
-	Cut       bool   `json:"cut"`               // the body is longer
+	Cut       bool   `json:"cut"`               // Body is truncated
 	Client    string `json:"client,omitempty"`  // the consumer that it is in flight to
 	LeftMs    int64  `json:"left_ms,omitempty"` // until it times out or is due
 
 	Letter *Letter `json:"dead_letter,omitempty"`
 }
 
-// Places is the answer of /message/peek: where a message is, as far as it is in memory.
+// Places is the answer of /message/peek: the queues that hold a message in memory.
 type Places struct {
 	Places []Place `json:"places"`
 }
@@ -300,7 +302,7 @@ type Place struct {
 // Letter says where a dead letter comes from.
 type Letter struct {
 	Topic     string `json:"topic"`
-	Channel   string `json:"channel"` // that gave it up
+	Channel   string `json:"channel"` // where it reached max-attempts
 	Attempts  int    `json:"attempts"`
 	Reason    string `json:"reason"`    // how the last delivery ended: requeued or timed out
 	Published int64  `json:"published"` // the original, in Unix nanoseconds
@@ -312,7 +314,7 @@ type Affected struct {
 	Messages int `json:"messages"`
 }
 
-// Replay is the answer of /channel/replay: what moving a channel does, or would do.
+// Replay is the answer of /channel/replay: the effect of moving a channel, or its preview.
 type Replay struct {
 	Again   int64        `json:"again"`   // messages that are delivered once more, or for the first time to a new channel
 	Skipped int64        `json:"skipped"` // messages that are not delivered any more
@@ -328,10 +330,10 @@ type ReplayNode struct {
 	Error   string `json:"error,omitempty"` // why nothing was moved there
 }
 
-// NextHeader has the parameter next for the page of /messages that follows.
+// NextHeader holds the value of the parameter next for the following page of /messages.
 const NextHeader = "X-Nsqmesh-Next"
 
-// MissingHeader names the nodes whose messages a page of /messages lacks because they are away.
+// MissingHeader names the unreachable nodes whose messages are missing from a page of /messages.
 const MissingHeader = "X-Nsqmesh-Missing"
 
 // KeptMessage is a line of /messages.
@@ -341,5 +343,5 @@ type KeptMessage struct {
 	Timestamp time.Time `json:"timestamp"`
 	Node      string    `json:"node"`
 	Body      *string   `json:"body,omitempty"`
-	Base64    []byte    `json:"body_base64,omitempty"` // of a body that is no text
+	Base64    []byte    `json:"body_base64,omitempty"` // for a body that is not valid UTF-8
 }

@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	partGrace  = 3 * time.Second // a node that is not listed any more keeps its connection for so long
-	reconnects = time.Second     // between two looks at whether a connection is still there
+	partGrace  = 3 * time.Second // how long the connection to a node is kept after lookups stop listing it
+	reconnects = time.Second     // interval between checks of a connection
 )
 
-// ErrFollowing says that Follow was called before.
+// ErrFollowing is returned if Follow is called a second time.
 var ErrFollowing = client.ErrFollowing
 
-// ErrLookup says that an address cannot be one of a lookup.
+// ErrLookup is returned for an invalid lookup address.
 var ErrLookup = watch.ErrLookup
 
-// Mesh says where nodes can be asked about each other, and where the client is.
+// Mesh holds the lookup addresses of a mesh and the location of the client.
 type Mesh = client.Mesh
 
 // Consumer is an nsq.Consumer that is connected to the nodes which have its topic.
@@ -39,7 +39,7 @@ type Consumer struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
-	grace time.Duration // partGrace, but in tests
+	grace time.Duration // partGrace, except in tests
 
 	mu    sync.Mutex
 	begun bool
@@ -49,14 +49,14 @@ type Consumer struct {
 	inFlight int
 }
 
-// link is the connection to one node, made and ended by the goroutine that keeps it alone.
+// link is the connection to one node. Only its goroutine (keep) connects and disconnects.
 type link struct {
 	end       context.CancelFunc
-	missed    *time.Timer // ends it; nil while the node is listed
+	missed    *time.Timer // drops the link; nil while the node is listed
 	connected atomic.Bool
 }
 
-// NewConsumer returns a consumer that does nothing yet: add handlers, then Follow a mesh.
+// NewConsumer returns an unconnected consumer: add handlers, then call Follow.
 func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 	inner, err := nsq.NewConsumer(topic, channel, config)
 	if err != nil {
@@ -67,9 +67,9 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 	return c, nil
 }
 
-// Follow connects to all nodes that have the topic, now and from now on.
+// Follow connects to all nodes that have the topic, including those that get it later.
 func (c *Consumer) Follow(m Mesh) error {
-	w, err := watch.New(m, c.topic, c.told)
+	w, err := watch.New(m, c.topic, c.update)
 	if err != nil {
 		return err
 	}
@@ -86,8 +86,8 @@ func (c *Consumer) Follow(m Mesh) error {
 	return nil
 }
 
-// Stop ends the consumer as an nsq.Consumer does: receive from StopChan to wait for it. A connection that is just being
-// made is waited for.
+// Stop stops the consumer like nsq.Consumer.Stop: receive from StopChan to wait for it. Connection attempts in progress complete
+// first.
 func (c *Consumer) Stop() {
 	c.mu.Lock()
 	c.stop()
@@ -98,8 +98,9 @@ func (c *Consumer) Stop() {
 	}()
 }
 
-// told makes links to the nodes listed for the topic, and lets those end that are not.
-func (c *Consumer) told(r *watch.Report) {
+// update adds links to the nodes that a report lists for the topic. It drops other links after c.grace, or at once if the topic was
+// deleted.
+func (c *Consumer) update(r *watch.Report) {
 	t := r.Find(c.topic)
 	if t == nil {
 		return
@@ -127,7 +128,7 @@ func (c *Consumer) told(r *watch.Report) {
 			}
 		case t.Deleted:
 			c.drop(address, l)
-		case r.Stock && l.connected.Load(): // another lookup may know it
+		case r.Stock && l.connected.Load(): // another nsqlookupd may still list it
 		case l.missed == nil:
 			l.missed = time.AfterFunc(c.grace, func() {
 				c.mu.Lock()
@@ -140,7 +141,7 @@ func (c *Consumer) told(r *watch.Report) {
 	}
 }
 
-// drop is called with the lock held.
+// drop ends a link and removes it. The caller holds c.mu.
 func (c *Consumer) drop(address string, l *link) {
 	l.end()
 	if c.links[address] == l {
@@ -148,7 +149,7 @@ func (c *Consumer) drop(address string, l *link) {
 	}
 }
 
-// keep holds the connection to one node until ctx ends. It looks now and then whether it is still there, for go-nsq tells nobody.
+// keep maintains the connection to one node until ctx ends. It polls, because go-nsq does not report lost connections.
 func (c *Consumer) keep(ctx context.Context, address string, l *link) {
 	for failed := false; ctx.Err() == nil; {
 		err := c.ConnectToNSQD(address)
@@ -167,13 +168,13 @@ func (c *Consumer) keep(ctx context.Context, address string, l *link) {
 		case <-ctx.Done():
 		}
 	}
-	if c.ctx.Err() == nil { // or else the nsq.Consumer ends all connections
+	if c.ctx.Err() == nil { // otherwise nsq.Consumer.Stop closes all connections
 		_ = c.DisconnectFromNSQD(address)
 		c.log.Info("disconnected", "topic", c.topic, "node", address)
 	}
 }
 
-// ChangeMaxInFlight is that of nsq.Consumer.
+// ChangeMaxInFlight calls nsq.Consumer.ChangeMaxInFlight and records n for later connections.
 func (c *Consumer) ChangeMaxInFlight(n int) {
 	c.rdyMu.Lock()
 	defer c.rdyMu.Unlock()
@@ -181,8 +182,8 @@ func (c *Consumer) ChangeMaxInFlight(n int) {
 	c.Consumer.ChangeMaxInFlight(n)
 }
 
-// share gives a new connection its part of the messages in flight. go-nsq lowers the others and raises the new one in any
-// order; if the new one's turn comes before there is room, it would get nothing for five seconds.
+// share gives a new connection its share of max-in-flight. go-nsq lowers the RDY of the others and raises that of the new one in any
+// order; if the new one comes first, it would get nothing for five seconds.
 func (c *Consumer) share() {
 	c.rdyMu.Lock()
 	defer c.rdyMu.Unlock()

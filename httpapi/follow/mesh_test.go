@@ -51,7 +51,7 @@ var ExampleLookups = sync.OnceValue(func() []string {
 	return []string{d.web.URL}
 })
 
-// intents is what the registry alone makes of them.
+// intents applies changes to the registry only, without queues.
 type intents struct{ *registry.Registry }
 
 func (m intents) CreateTopic(_ context.Context, topic string) error {

@@ -10,24 +10,25 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/client"
 )
 
-// ErrNoNodes says that nothing was published because no node is known.
+// ErrNoNodes is returned by a publish when no node is known.
 var ErrNoNodes = client.ErrNoNodes
 
 // Producer publishes through the nodes of a mesh.
 type Producer struct {
-	// Timeout is for one node to take a message, 5 s at first, and for the first nodes to become known. Change it before Follow.
+	// Timeout limits how long one node may take to accept a message, and the wait for the first node list. The default is 5 s.
+	// Change it before Follow.
 	Timeout time.Duration
 
 	inner *client.Producer
 }
 
-// NewProducer returns a producer that knows no node yet: Follow a mesh.
+// NewProducer returns a producer without nodes: call Follow next.
 func NewProducer(config *nsq.Config) (*Producer, error) {
 	inner, err := client.NewProducer("", config)
 	if err != nil {
 		return nil, fmt.Errorf("make producer: %w", err)
 	}
-	inner.SetLogger(nil, nsq.LogLevelError) // what matters is an error that a publish returns
+	inner.SetLogger(nil, nsq.LogLevelError) // publishes return their errors
 	inner.UseAllNodes()
 	return &Producer{Timeout: client.DefaultTimeout, inner: inner}, nil
 }
@@ -37,7 +38,7 @@ func (p *Producer) timed() *client.Producer {
 	return p.inner
 }
 
-// Follow learns the nodes that take messages, now and from now on.
+// Follow starts tracking the nodes that accept messages.
 func (p *Producer) Follow(m Mesh) error {
 	if m.Log == nil {
 		m.Log = slog.Default()
@@ -45,7 +46,7 @@ func (p *Producer) Follow(m Mesh) error {
 	return p.timed().Follow(m)
 }
 
-// Stop ends all connections. Publishes under way are waited for.
+// Stop waits for publishes in progress and closes all connections.
 func (p *Producer) Stop() { p.inner.Stop() }
 
 // Publish sends one message.
