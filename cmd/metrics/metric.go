@@ -2,7 +2,7 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metric is what people read about one metric.
+// metric describes one metric.
 type metric struct {
 	name, help string
 	labels     []string
@@ -10,22 +10,22 @@ type metric struct {
 	described  *prometheus.Desc
 }
 
-// scrape sends the figures of a moment to Prometheus.
+// scrape sends the metrics of one request to Prometheus.
 type scrape struct {
 	out     chan<- prometheus.Metric
-	metrics map[string]*metric // those that it has sent, by name
+	metrics map[string]*metric // sent so far, by name
 }
 
 type number interface {
 	~int | ~int64 | ~uint64 | ~float64
 }
 
-// gauge sends a value that rises and falls. Labels are names, each with its value behind it: the same names each time.
+// gauge sends a gauge. labels are name, value pairs; a metric must always have the same label names.
 func gauge[T number](s *scrape, name, help string, value T, labels ...string) {
 	s.send(prometheus.GaugeValue, name, help, float64(value), labels)
 }
 
-// counter sends a value that only rises.
+// counter sends a counter. labels are as for gauge.
 func counter[T number](s *scrape, name, help string, value T, labels ...string) {
 	s.send(prometheus.CounterValue, name, help, float64(value), labels)
 }

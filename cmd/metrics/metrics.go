@@ -1,8 +1,8 @@
-// Package metrics tells Prometheus how a node is.
+// Package metrics exports the state of a node to Prometheus.
 //
-// It owns which metrics there are, their names and what they mean (a test writes the tables of docs/metrics.md from them). All
-// figures are read when somebody asks for them; nothing is counted here, so nothing needs guarding and no message costs more.
-// It never shows more topics and channels one by one than it was told to: labels are what hurts a Prometheus.
+// It defines the metrics, their names and their help texts (a test generates the tables of docs/metrics.md from them). All values
+// are read at scrape time; nothing is counted here, so it needs no locks and adds no cost per message. At most MaxQueues topics and
+// channels get their own series, because high label cardinality hurts Prometheus.
 package metrics
 
 import (
@@ -20,28 +20,28 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// Requests beyond these at the same time are refused: each walks over all topics.
+// maxScrapes limits concurrent requests, because each iterates over all topics. Further ones are refused.
 const maxScrapes = 4
 
-// Source is where the figures come from.
+// Source provides the values of the metrics.
 type Source struct {
 	Queues   func() []api.Topic // of all topics
 	Node     func() Node
 	Mesh     func() Mesh             // nil for a node without a mesh
-	Raft     func() raftstore.Status // likewise
-	Registry func() Registry         // what this node knows of all
+	Raft     func() raftstore.Status // nil for a node without a mesh
+	Registry func() Registry         // this node's copy of the registry
 
 	Build Build
 	Log   *slog.Logger
 
-	MaxQueues        int // topics and channels that are shown one by one
+	MaxQueues        int // limit for topics and channels with their own series
 	ExcludeEphemeral bool
 }
 
-// Build says what runs here.
+// Build holds the labels of build_info and node_info.
 type Build struct{ Version, Nsqd, Name, Cluster, Zone, Region string }
 
-// Node are figures of the process as a whole.
+// Node holds the values for the process as a whole.
 type Node struct {
 	Healthy, Ready, Draining bool
 	Connections              int
@@ -50,19 +50,19 @@ type Node struct {
 	Replicated               []replicas.Journal
 }
 
-// Mesh are figures of a node's part in the mesh.
+// Mesh holds the node's gossip statistics and member list.
 type Mesh struct {
 	gossip.Stats
 	Members []gossip.Member
 }
 
-// Registry are figures of what is known of all nodes.
+// Registry holds the size of the registry and its counts of rejected input.
 type Registry struct {
 	Documents, Entries int
 	Garbage, Foreign   uint64
 }
 
-// Handler answers in the format of Prometheus.
+// Handler serves the metrics in Prometheus format.
 func Handler(s Source) http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(&collector{s}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -72,13 +72,13 @@ func Handler(s Source) http.Handler {
 	})
 }
 
-// collector makes all metrics anew for each scrape.
+// collector builds all metrics from scratch on each scrape.
 type collector struct{ source Source }
 
-// Describe promises nothing: which metrics there are depends on the node.
+// Describe sends nothing, which makes the collector unchecked: the set of metrics depends on the node's state.
 func (c *collector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect reads the figures of the moment.
+// Collect reads and sends the current values.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	now, s := &scrape{out, map[string]*metric{}}, c.source
 	now.build(s.Build)

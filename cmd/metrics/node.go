@@ -17,7 +17,7 @@ func (s *scrape) build(b Build) {
 		"node", b.Name, "cluster", b.Cluster, "zone", readable(b.Zone), "region", readable(b.Region))
 }
 
-// readable is a label's value that Prometheus takes: zones and regions may be any bytes.
+// readable makes name valid UTF-8, as Prometheus requires of labels. Zones and regions may be any bytes.
 func readable(name string) string { return strings.ToValidUTF8(name, "?") }
 
 func (s *scrape) node(n Node) {
@@ -75,7 +75,8 @@ func (s *scrape) mesh(m Mesh) {
 	for _, one := range m.Members {
 		members[one.Status]++
 	}
-	for _, status := range []gossip.Status{gossip.Alive, gossip.Suspect, gossip.Dead, gossip.Left} { // an alert finds a zero and not nothing
+	// Send zeros too, so that alerts find the series.
+	for _, status := range []gossip.Status{gossip.Alive, gossip.Suspect, gossip.Dead, gossip.Left} {
 		gauge(s, "mesh_members", "Members by status, this node included.", members[status], "status", status.String())
 	}
 	gauge(s, "mesh_links", "Links to other nodes that are up.", m.Links)

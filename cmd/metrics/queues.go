@@ -7,7 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// queues sends the first topics and channels one by one, as many as are allowed, and what there is of all.
+// queues sends the metrics of up to limit topics and channels, and the totals of all.
 func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
 	var topics, channels int // all of them
 	var depth, onDisk, inFlight, deferred int64
@@ -98,7 +98,7 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	}
 }
 
-// lost counts messages by the reason why they are gone.
+// lost sends one counter per reason for which messages were lost.
 func (s *scrape) lost(name, help string, l api.Lost, labels ...string) {
 	for _, one := range []struct {
 		n      int64

@@ -6,7 +6,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// raft is for nodes that know of a group, members or not, and for candidates that wait for one.
+// raft sends the metrics of the catalog group. It is called on nodes that know a group, members or not, and on candidates that wait
+// for one.
 func (s *scrape) raft(r raftstore.Status) {
 	gauge(s, "raft_info", "Always 1: which group this node knows; cluster_id is empty while there is none.", 1, "cluster_id", r.Cluster)
 	gauge(s, "raft_authority", "1 if the group decides on creates, deletes, pauses and policies; 0 before it is formed and while it is off.", yes(r.Authority))
@@ -18,7 +19,7 @@ func (s *scrape) raft(r raftstore.Status) {
 	gauge(s, "raft_voters", "Voters of the group, by whether this node knows them to be alive.", alive, "alive", "yes")
 	gauge(s, "raft_voters", "Voters of the group, by whether this node knows them to be alive.", voters-alive, "alive", "no")
 	gauge(s, "raft_spares", "Members of the group that stand by with a copy and no vote.", spares)
-	if r.Term > 0 { // elsewhere than on members there is no log
+	if r.Term > 0 { // only members have a log
 		gauge(s, "raft_term", "Term of the group's last election.", r.Term)
 		gauge(s, "raft_last_index", "Index of the last entry in the log.", r.LastIndex)
 		gauge(s, "raft_commit_index", "Index of the last entry that a majority has.", r.CommitIndex)
@@ -32,7 +33,7 @@ func (s *scrape) raft(r raftstore.Status) {
 	s.ago("raft_snapshot_age_seconds", "Age of the last snapshot.", r.SnapshotAge)
 }
 
-// ago sends how long something is past; nothing if it never was.
+// ago sends the time since an event, or nothing if d is negative, which means never.
 func (s *scrape) ago(name, help string, d time.Duration) {
 	if d >= 0 {
 		gauge(s, name, help, d.Seconds())

@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/history"
 )
 
-// openUsers reads who may do what.
+// openUsers loads the users file, if there is one.
 func (s *Server) openUsers() (err error) {
 	file := s.opts.AuthFile
 	if file == "" {
@@ -27,7 +27,7 @@ func (s *Server) openUsers() (err error) {
 	return err
 }
 
-// guard keeps an API of ours to those who have a token, if there is a file of users.
+// guard wraps an HTTP API: it records changes in the admin's event log and, if there is a users file, checks tokens.
 func (s *Server) guard(api http.Handler) http.Handler {
 	if s.admin != nil {
 		api = s.admin.Witness(api)
@@ -38,18 +38,18 @@ func (s *Server) guard(api http.Handler) http.Handler {
 	return admin.GuardAPI(api, s.users, s.opts.AuthGuardAPI)
 }
 
-// proxy is who may say who the user is.
+// proxy returns the reverse proxies that are trusted to name the user.
 func (s *Server) proxy() admin.Proxy {
 	p := admin.Proxy{Header: s.opts.AuthProxyHeader}
 	for _, text := range s.opts.AuthProxyFrom {
-		if prefix, err := ParsePrefix(text); err == nil { // as checked with the options
+		if prefix, err := ParsePrefix(text); err == nil { // validated with the options
 			p.From = append(p.From, prefix)
 		}
 	}
 	return p
 }
 
-// ParsePrefix reads a network such as 10.0.0.0/8. An address alone is the network of that address.
+// ParsePrefix parses a network such as 10.0.0.0/8. A bare address is a network with only that address.
 func ParsePrefix(text string) (netip.Prefix, error) {
 	if address, err := netip.ParseAddr(text); err == nil {
 		return netip.PrefixFrom(address, address.BitLen()), nil
@@ -57,7 +57,7 @@ func ParsePrefix(text string) (netip.Prefix, error) {
 	return netip.ParsePrefix(text)
 }
 
-// newAdmin makes the admin side of the node, before the APIs that it asks.
+// newAdmin creates the Admin and the history. It runs before the HTTP APIs that the Admin calls are created.
 func (s *Server) newAdmin() error {
 	if s.socks.admin == nil {
 		return nil
@@ -65,7 +65,7 @@ func (s *Server) newAdmin() error {
 	a := admin.New(admin.Options{
 		Name: s.name(), Address: net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(s.opts.BroadcastHTTPPort)),
 		Version: cli.ProductVersion(), Cluster: s.opts.ClusterName,
-		Nsqd: later{&s.nsqdAPI}, Lookupd: later{&s.lookupdAPI}, TLS: s.tls.outgoing,
+		Nsqd: lateHandler{&s.nsqdAPI}, Lookupd: lateHandler{&s.lookupdAPI}, TLS: s.tls.outgoing,
 		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file("nsqmesh.events"), BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, Proxy: s.proxy(), Log: s.log,
@@ -84,10 +84,10 @@ func (s *Server) newAdmin() error {
 	return a.Load()
 }
 
-// later is an API that is made later.
-type later struct{ api *http.Handler }
+// lateHandler forwards to a handler that is set later.
+type lateHandler struct{ api *http.Handler }
 
-func (l later) ServeHTTP(w http.ResponseWriter, req *http.Request) { (*l.api).ServeHTTP(w, req) }
+func (l lateHandler) ServeHTTP(w http.ResponseWriter, req *http.Request) { (*l.api).ServeHTTP(w, req) }
 
 // startAdmin serves the admin pages and their API.
 func (s *Server) startAdmin() error {
@@ -104,7 +104,7 @@ func (s *Server) startAdmin() error {
 	return nil
 }
 
-// basePath is empty for the root, and else starts with a slash and ends without one.
+// basePath normalizes --admin-base-path: empty for the root, otherwise with a leading and no trailing slash.
 func basePath(given string) string {
 	clean := path.Clean("/" + given)
 	if clean == "/" {

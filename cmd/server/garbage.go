@@ -10,32 +10,32 @@ import (
 	"time"
 )
 
-// garbage keeps the memory of a node whose queues are full near what they may hold. Go lets garbage become as much as what is in
-// use before it collects; here that is a fifth, once there is enough of it to matter, but only while queues use their
-// files, for then what they may hold in memory is a bound that somebody chose. A node at that bound of 80 MB took 115 MB at most instead of 156 to
-// 181, at the same cost of a message.
+// garbage tunes the garbage collector to keep a node with full memory queues close to their size limit. By default Go lets garbage
+// grow to the size of the live heap. While any queue overflows to disk, the node is at a limit that the user chose, so garbage is
+// cut to a fifth of the live heap, but not below garbageNothing. A node at a limit of 80 MB peaked at 115 MB instead of 156 to 181,
+// at the same cost per message.
 //
-// Who sets GOGC or GOMEMLIMIT decides by that.
+// Setting GOGC or GOMEMLIMIT turns this off.
 type garbage struct {
-	spilling atomic.Int64  // queues that use their files
+	spilling atomic.Int64  // queues that overflow to disk
 	live     func() uint64 // bytes in use after the latest collection
 	percent  func(int)
 }
 
 const (
-	garbageUsual   = 100      // Go's own, percent of what is in use
-	garbageTight   = 20       // the same for full queues
+	garbageUsual   = 100      // Go's default GOGC
+	garbageTight   = 20       // GOGC while queues overflow
 	garbageNothing = 16 << 20 // bytes that are never worth a collection
-	garbageReserve = 16 << 20 // bytes that count as in use
+	garbageReserve = 16 << 20 // bytes of ballast, see run
 	garbageLook    = time.Second
-	garbageOfStart = 10 * time.Second // is made until then
+	garbageOfStart = 10 * time.Second // startup is assumed to be over after this time
 )
 
 func newGarbage() *garbage {
 	return &garbage{live: liveHeap, percent: func(n int) { debug.SetGCPercent(n) }}
 }
 
-// spill is told whenever a queue begins or ends to use its files.
+// spill is called whenever a queue starts or stops overflowing to disk.
 func (g *garbage) spill(begins bool) {
 	if begins {
 		g.spilling.Add(1)
@@ -44,8 +44,8 @@ func (g *garbage) spill(begins bool) {
 	}
 }
 
-// run adapts the collector until ctx ends. A node whose messages do not wait has next to nothing in use, and Go would collect after
-// each 4 MB: that took a fifth of the CPU time of a message. So there is a reserve, which costs no memory as nobody touches it.
+// run adjusts GOGC until ctx ends. A node without waiting messages has almost no live heap, so Go would collect every 4 MB, which
+// took a fifth of the CPU time per message. A ballast prevents that; it costs no memory because it is never touched.
 func (g *garbage) run(ctx context.Context) error {
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
 		return nil
@@ -72,7 +72,8 @@ func (g *garbage) run(ctx context.Context) error {
 	}
 }
 
-// giveBack returns the memory that only the start needed, once all have heard of the queues. Go would keep as much as is in use.
+// giveBack returns the memory used during startup to the OS, once the queues have been announced. Go would keep as much again as is
+// in use.
 func (s *Server) giveBack() error {
 	s.life.run("memory", func(ctx context.Context) error {
 		select {
@@ -87,7 +88,7 @@ func (s *Server) giveBack() error {
 	return nil
 }
 
-// allowedGarbage is in percent of what is in use, as the collector wants it.
+// allowedGarbage returns the GOGC value for a live heap of that size while queues overflow.
 func allowedGarbage(live uint64) int {
 	return int(min(max(garbageNothing*100/max(live, 1), garbageTight), garbageUsual))
 }

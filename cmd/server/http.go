@@ -11,11 +11,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi"
 )
 
-// httpGrace is how long a request under way when the node stops may take to end.
+// httpGrace is how long active requests may take to finish when the node stops.
 const httpGrace = 2 * time.Second
 
-// serveHTTP serves an API on a listener, if that is on, with TLS if there is a config for it. When the node stops it drains the API for a
-// moment.
+// serveHTTP serves an API on l, with TLS if config is not nil. It does nothing if l is nil. When the node stops, active requests get
+// httpGrace to finish.
 func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config *tls.Config) {
 	if l == nil {
 		return
@@ -24,7 +24,7 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 	serve := func() error { return server.Serve(l) }
 	if config != nil {
 		server.TLSConfig = config.Clone()
-		if pick := config.GetConfigForClient; pick != nil { // what it picks must speak the same protocols as the server
+		if pick := config.GetConfigForClient; pick != nil { // the picked config must offer the same protocols as the server
 			server.TLSConfig.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 				c, err := pick(hello)
 				if err == nil {
@@ -35,24 +35,24 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 		}
 		serve = func() error { return server.ServeTLS(l, "", "") }
 	}
-	s.life.serve(name, func() error { return endless(serve()) })
+	s.life.serve(name, func() error { return ignoreClosed(serve()) })
 	s.life.onStop(name, func() error { return drain(server) })
 }
 
-// endless takes the end that we asked for as no error.
-func endless(err error) error {
+// ignoreClosed returns nil for the errors that a deliberate shutdown causes.
+func ignoreClosed(err error) error {
 	if errors.Is(err, http.ErrServerClosed) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}
 	return err
 }
 
-// drain lets requests end; those that take too long, such as endless streams, are cut.
+// drain shuts a server down and closes the requests that outlast httpGrace, such as streams.
 func drain(server *http.Server) error {
 	ctx, cancel := context.WithTimeout(context.Background(), httpGrace)
 	defer cancel()
 	if err := server.Shutdown(ctx); err != nil {
-		return endless(server.Close())
+		return ignoreClosed(server.Close())
 	}
 	return nil
 }

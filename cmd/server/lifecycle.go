@@ -8,8 +8,7 @@ import (
 	"sync"
 )
 
-// lifecycle starts the parts of a node one after another and stops them in reverse. The first part that ends by itself
-// with an error ends them all.
+// lifecycle starts the parts of a node in order and stops them in reverse. The first part that fails stops the node.
 type lifecycle struct {
 	log   *slog.Logger
 	stops []namedStop
@@ -29,7 +28,7 @@ func newLifecycle(log *slog.Logger) *lifecycle {
 	return &lifecycle{log: log, failed: make(chan struct{})}
 }
 
-// onStop registers how a part is stopped, at the moment at which it is made.
+// onStop registers the stop function of a part. Call it when the part is created.
 func (l *lifecycle) onStop(name string, stop func() error) {
 	l.stops = append(l.stops, namedStop{name, stop})
 }
@@ -43,7 +42,7 @@ func (l *lifecycle) serve(name string, run func() error) {
 	})
 }
 
-// run runs a part that blocks until its context ends, which is what stops it.
+// run runs a part that blocks until its context is cancelled, and registers the cancellation as its stop function.
 func (l *lifecycle) run(name string, run func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -82,7 +81,7 @@ func (l *lifecycle) fail(err error) {
 	})
 }
 
-// wait returns nil when ctx ends or the node has nothing left to do, or the error of the part that failed first.
+// wait returns nil when ctx ends or left is closed, or the error of the part that failed first.
 func (l *lifecycle) wait(ctx context.Context, left <-chan struct{}) error {
 	select {
 	case <-ctx.Done():

@@ -15,7 +15,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// AddressFile tells scripts and tests where a node listens: JSON, there from ready until stopped.
+// AddressFile is a JSON file with the node's listen addresses, for scripts and tests. It exists from when the node is ready until it
+// stops.
 const AddressFile = "nsqmesh.addr"
 
 const (
@@ -25,12 +26,12 @@ const (
 		`{"message":"` + fullText + `"}`
 )
 
-// listeners are the node's own sockets but for those of the mesh. One that is off is nil.
+// listeners holds the node's sockets, except those of the mesh. A disabled one is nil.
 type listeners struct {
 	tcp, http, https, lookupTCP, lookupHTTP, admin net.Listener
 }
 
-// listen binds all that opts name. After an error nothing stays bound.
+// listen binds all addresses in opts. After an error nothing stays bound.
 func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (l *listeners, err error) {
 	l = new(listeners)
 	defer func() {
@@ -46,7 +47,7 @@ func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (l *listener
 		address string
 		at      *net.Listener
 		tcpOnly bool
-		full    string // the answer to a connection that there is no room for
+		full    string // the response to a connection over the limit
 	}{
 		{opts.TCPAddress, &l.tcp, false, fullTCP},
 		{opts.HTTPAddress, &l.http, false, fullHTTP},
@@ -67,8 +68,8 @@ func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (l *listener
 	return l, nil
 }
 
-// listenAt takes what does not read as host:port for the path of a Unix socket, as NSQ does. A node that was killed leaves its socket
-// there: one that refuses connections is replaced.
+// listenAt listens on host:port and, unless tcpOnly, treats any other address as the path of a Unix socket, as NSQ does. A killed
+// node leaves its socket file behind, so one that refuses connections is replaced.
 func listenAt(address string, tcpOnly bool) (net.Listener, error) {
 	if _, _, err := net.SplitHostPort(address); err == nil || tcpOnly {
 		return net.Listen("tcp", address)
@@ -100,7 +101,7 @@ func (l *listeners) close() {
 	}
 }
 
-// portOf is what the rest of NSQ is told: 0 for a listener that is off, -1 for a Unix socket.
+// portOf returns the port to advertise: 0 for a disabled listener, -1 for a Unix socket.
 func portOf(l net.Listener) int {
 	if l == nil {
 		return 0
@@ -142,7 +143,7 @@ func addressOf(l net.Listener) string {
 	return l.Addr().String()
 }
 
-// write puts the addresses into the data folder in one step, so that who finds the file finds all of it.
+// write atomically writes AddressFile into the data directory, so that readers never see a partial file.
 func (a Addresses) write(folder string) error {
 	b, err := json.Marshal(a)
 	if err != nil {

@@ -36,12 +36,12 @@ func (s *Server) startLookupd() error {
 		return nil
 	})
 	s.life.onStop("consumers", s.letFinish)
-	s.join() // late, so that it is early to stop: the others stop sending clients here
+	s.join() // late, so that it stops early and other nodes stop sending clients here
 	s.runRaft()
 	return nil
 }
 
-// lookupAPI is the HTTP API of the lookupd role. Those who watch for changes are sent away once done is closed.
+// lookupAPI returns the HTTP API of the lookupd role. Watch requests end when done is closed.
 func (s *Server) lookupAPI(done <-chan struct{}) http.Handler {
 	o := httpapi.LookupdOptions{
 		Directory: s.registry, Metadata: s.node.Lookup(),
@@ -62,7 +62,7 @@ func (s *Server) answerHash(context.Context, string, []byte) ([]byte, error) {
 	return binary.BigEndian.AppendUint64(nil, s.registry.Hash()), nil
 }
 
-// members is the mesh as GET /mesh shows it.
+// members adapts gossip and the registry for GET /mesh.
 type members struct {
 	mesh     *gossip.Mesh
 	registry *registry.Registry

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	seekTime    = 3 * time.Second  // then a node that finds none of its seeds speaks for itself
-	catchUpTime = 30 * time.Second // a node with links to others may take that long to receive what they have
+	seekTime    = 3 * time.Second  // after this a node that finds none of its seeds advertises its topics anyway
+	catchUpTime = 30 * time.Second // limit for the first sync of a node that has links to others
 )
 
 func (s *Server) meshed() bool { return s.opts.GossipAddress != "" && len(s.opts.GossipSeeds) > 0 }
 
-// openMesh binds the ports between nodes; nobody is spoken to yet.
+// openMesh binds the gossip and link ports. It does not contact other nodes yet.
 func (s *Server) openMesh() error {
 	o := s.opts
 	if o.GossipAddress == "" {
@@ -55,7 +55,8 @@ func (s *Server) openMesh() error {
 	return nil
 }
 
-// join runs the mesh. A node that was away hears of deletes before it says what it has; one that finds nobody speaks anyway.
+// join starts gossip. A node with seeds first receives the deletes that it missed and only then advertises its topics. If it finds
+// no other node, it advertises them anyway.
 func (s *Server) join() {
 	if s.mesh != nil {
 		s.life.run("mesh", s.mesh.Run)
@@ -67,7 +68,8 @@ func (s *Server) join() {
 	}
 }
 
-// firstSync ends the node with an error if the mesh has no room for it.
+// firstSync waits until the node is in sync with the mesh or gives up, then applies intents and advertises its topics. It returns an
+// error, which stops the node, if the registry does not admit it.
 func (s *Server) firstSync(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
@@ -102,8 +104,8 @@ func (s *Server) livePeers() int {
 	return s.mesh.Stats().Alive
 }
 
-// refused is called when another live node with this one's name or id keeps it out of the mesh, and with nil when it no longer
-// does. Until then no consumer would find what is published here.
+// refused is called when the node is kept out of the mesh because a live node has the same name or id, and with nil when that ends.
+// Publishes are rejected meanwhile, because no consumer would find them.
 func (s *Server) refused(why error) {
 	s.ready.refused.Store(why != nil)
 	switch {
@@ -125,8 +127,8 @@ func (s *Server) retired() bool {
 }
 
 const (
-	callChannels = "channels" // a topic's name; the answer is a name a line
-	// How long the first message of a topic on this node waits for a neighbour that may be gone.
+	callChannels = "channels" // request: a topic name; response: one channel name per line
+	// How long the first message of a topic on this node waits for the answers of other nodes, which may be down.
 	neighbourPatience = 250 * time.Millisecond
 )
 
@@ -168,7 +170,7 @@ func (s *Server) neighbourChannels(topic string) (all []string) {
 	return all
 }
 
-// reloadKeys takes over the keys of the file. A node that started without keys cannot get any while it runs.
+// reloadKeys reloads the gossip key file. A node that started without keys cannot add any while it runs.
 func (s *Server) reloadKeys() {
 	if s.mesh == nil || len(s.mesh.Keys()) == 0 {
 		return

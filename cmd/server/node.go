@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/statsd"
 )
 
-// openQueues locks the data folder and loads what it holds.
+// openQueues locks the data directory and loads the queues in it.
 func (s *Server) openQueues() error {
 	o := s.opts
 	garbage := newGarbage()
@@ -44,7 +44,7 @@ func (s *Server) openQueues() error {
 	return nil
 }
 
-// openRegistry learns who this node is and what it knew of the others.
+// openRegistry loads the node's identity and its saved copy of the registry.
 func (s *Server) openRegistry() error {
 	identity, err := registry.OpenIdentity(s.opts.DataPath)
 	if err != nil {
@@ -64,8 +64,8 @@ func (s *Server) openRegistry() error {
 	return nil
 }
 
-// numberNode finds the node id to begin with where none was given. A node that joins others does not take that of its host
-// name, which it may share with them.
+// numberNode picks the initial node id if none was given. A node with seeds does not derive it from its host name, which other nodes
+// may share.
 func (s *Server) numberNode(identity registry.Identity) {
 	s.nodeIDOrigin = registry.GivenNodeID
 	if s.opts.NodeIDGiven {
@@ -80,7 +80,7 @@ func (s *Server) numberNode(identity registry.Identity) {
 	}
 }
 
-// startNode tells the registry what is here and then joins the mesh.
+// startNode registers this node's topics with the registry and with stock nsqlookupds, and starts its background loops.
 func (s *Server) startNode() error {
 	o := s.opts
 	self := registry.Node{
@@ -114,14 +114,14 @@ func (s *Server) startNode() error {
 	return nil
 }
 
-// settle returns what is closed once the node has settled.
+// settle sets s.settled and returns the channel that it closes: after the first sync, or when the node stops.
 func (s *Server) settle() <-chan struct{} {
 	settled := make(chan struct{})
 	s.settled = sync.OnceFunc(func() { close(settled) })
 	return settled
 }
 
-// brokerNames is the broker as stock nsqlookupds are told of it.
+// brokerNames lists the broker's topics and channels for registration with stock nsqlookupds.
 type brokerNames struct{ *queue.Broker }
 
 func (b brokerNames) Topics() []string {
@@ -144,14 +144,14 @@ func (b brokerNames) Channels(topic string) ([]string, bool) {
 	return all, true
 }
 
-// hasRoom reports whether the disk has room for more durable messages. What is kept free lets consumers finish the others: a
-// journal needs up to 192 MB to free more.
+// hasRoom reports whether the disk has room for more durable messages. The reserve lets consumers finish existing ones: a journal
+// needs up to 192 MB to free space.
 func (s *Server) hasRoom() bool {
 	free, total := diskSpace(s.opts.DataPath)
 	return free < 0 || free >= max(min(1<<30, total/20), min(192<<20, total/2))
 }
 
-// startDrainer makes the node ready to drain, and to store the messages of other nodes that do.
+// startDrainer starts the drainer, which drains this node on request and stores the messages of other draining nodes.
 func (s *Server) startDrainer() error {
 	s.drainer = node.NewDrainer(s.node, s.streams, node.DrainOptions{Wait: s.opts.DrainWait, Timeout: s.opts.DrainTimeout})
 	s.life.run("drainer", s.drainer.Run)

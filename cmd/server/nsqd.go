@@ -41,14 +41,14 @@ func (s *Server) startNsqd() error {
 		plain = nsqdAPI.TLSRequired(max(portOf(s.socks.https), 0))
 	}
 	s.serveHTTP("nsqd HTTP", s.socks.http, plain, nil)
-	s.life.onStop("settling", func() error { // first, for the servers wait for whoever waits for it
+	s.life.onStop("settling", func() error { // first, because the servers wait for requests that wait for the first sync
 		s.settled()
 		return nil
 	})
 	return nil
 }
 
-// noConfig knows no options.
+// noConfig is an httpapi.Config without options.
 type noConfig struct{}
 
 func (noConfig) Get(string) (any, bool)          { return nil, false }
@@ -81,7 +81,7 @@ func (s *Server) info() api.Info {
 	}
 }
 
-// vitals is what GET /vitals tells of this node.
+// vitals returns the response of GET /vitals.
 func (s *Server) vitals() api.Vitals {
 	free, total := diskSpace(s.opts.DataPath)
 	v := api.Vitals{Product: cli.ProductVersion(), Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
@@ -99,7 +99,7 @@ func (s *Server) vitals() api.Vitals {
 	return v
 }
 
-// metrics is what GET /metrics of the nsqd API answers with.
+// metrics returns the handler of GET /metrics on the nsqd API.
 func (s *Server) metrics() http.Handler {
 	o := s.opts
 	source := metrics.Source{

@@ -16,8 +16,8 @@ type Options struct {
 
 	Log *slog.Logger // nil discards
 
-	// Config answers /config/KEY of the nsqd API. It is called once, with the options in force: real ports and names in place
-	// of empty ones. Nil answers that no key is known.
+	// Config returns the backend of /config/KEY on the nsqd API. It is called once, with the effective options: real ports and names
+	// instead of empty ones. If it is nil, every key is unknown.
 	Config func(inForce Options, setLookupds func([]string)) httpapi.Config
 
 	// Stop and drain
@@ -26,7 +26,7 @@ type Options struct {
 	DrainTimeout time.Duration
 
 	// Identity
-	NodeID            int64 // used if NodeIDGiven, otherwise the node finds one
+	NodeID            int64 // used if NodeIDGiven, otherwise the node picks one
 	NodeIDGiven       bool
 	NodeName          string
 	DataPath          string
@@ -76,7 +76,7 @@ type Options struct {
 	RaftGrace   time.Duration
 	RaftTimeout time.Duration
 
-	ReplicaGrace time.Duration // a copy of a replicated topic whose node is away for longer is replaced
+	ReplicaGrace time.Duration // a replica whose node has been down this long is replaced
 
 	// Lookup
 	LookupdTCPAddresses     []string // stock nsqlookupds to register with as well
@@ -89,7 +89,7 @@ type Options struct {
 	HTTPClientConnectTimeout time.Duration
 	HTTPClientRequestTimeout time.Duration
 
-	Relay bool // messages that wait on one node go to ready consumers on another
+	Relay bool // relay waiting messages to ready consumers on other nodes
 
 	// Queues
 	MemQueueSize    int64

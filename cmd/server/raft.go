@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	raftFolder   = "raft"            // in the data folder of a candidate
+	raftFolder   = "raft"            // in the data directory of a candidate
 	catalogCache = "nsqmesh.catalog" // the last catalog, on every node
 )
 
@@ -76,8 +76,8 @@ func (s *Server) runRaft() {
 	s.life.run("raft", store.Run)
 }
 
-// keepLeadership is the last step of a start, so that a leadership transfer is the first one of a stop. A drained node leaves
-// the catalog group for good.
+// keepLeadership registers the leadership transfer. It is the last step of a start, so that it runs first at a stop. A drained node
+// leaves the catalog group instead.
 func (s *Server) keepLeadership() error {
 	if store := s.raft; store != nil {
 		s.life.onStop("raft leadership", func() error {
@@ -95,7 +95,7 @@ func (s *Server) keepLeadership() error {
 	return nil
 }
 
-// quorumError gives raft's refusal the name that the API knows it by.
+// quorumError makes raftstore.ErrNoQuorum also match node.ErrNoQuorum, which the API checks for.
 func quorumError(err error) error {
 	if errors.Is(err, raftstore.ErrNoQuorum) {
 		return noQuorum{err}
@@ -107,7 +107,7 @@ type noQuorum struct{ error }
 
 func (noQuorum) Is(target error) bool { return target == node.ErrNoQuorum }
 
-// raftPeers tells raft's candidates of each other through the registry.
+// raftPeers lets raft candidates discover each other through the registry.
 type raftPeers struct {
 	mesh     *gossip.Mesh
 	registry *registry.Registry
@@ -125,7 +125,7 @@ func (p raftPeers) Members() []raftstore.MeshNode {
 	return all
 }
 
-// catalogGroup is the store as the node and the HTTP API use it.
+// catalogGroup adapts the raft store for the node and the HTTP API.
 type catalogGroup struct{ *raftstore.Store }
 
 func (g catalogGroup) Apply(ctx context.Context, cmd []byte) ([]byte, error) {
@@ -149,7 +149,7 @@ func (g catalogGroup) Status() api.Raft {
 	return r
 }
 
-// sinceMs keeps -1 for what never was.
+// sinceMs converts d to milliseconds. A negative d, which means never, becomes -1.
 func sinceMs(d time.Duration) int64 {
 	if d < 0 {
 		return -1
@@ -176,7 +176,7 @@ func (g catalogGroup) ReadBarrier(ctx context.Context) error {
 	return quorumError(g.Store.ReadBarrier(ctx))
 }
 
-// RecoverRaft makes the node of a data folder the only voter of its group.
+// RecoverRaft makes the stopped node with this data directory the only voter of its group.
 func RecoverRaft(dataPath string) (raftstore.Recovered, error) {
 	// The catalog does not depend on the node, so any identity will do.
 	machine := registry.New(registry.Options{ID: strings.Repeat("0", 32), Generation: 1}, nil).Catalog()

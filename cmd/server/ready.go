@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// probeEvery is how long a write to the data folder is taken as proof, however often somebody asks.
+// probeEvery is how long the result of a test write to the data directory is cached.
 const probeEvery = time.Second
 
-// readiness is whether the node should get messages, for orchestrators and load balancers.
+// readiness tracks whether the node should receive messages, for orchestrators and load balancers.
 type readiness struct {
 	started, joined, stopping atomic.Bool
 	refused                   atomic.Bool // by the mesh (mesh.go)
@@ -20,7 +20,7 @@ type readiness struct {
 	probe                     diskProbe
 }
 
-// reasons are why the node is not ready; none when it is.
+// reasons returns why the node is not ready, or nothing if it is.
 func (r *readiness) reasons() (all []string) {
 	switch {
 	case r.stopping.Load():
@@ -74,7 +74,7 @@ func (p *diskProbe) write() error {
 	return nil
 }
 
-// startReadiness makes what /health/ready asks. The node is ready once it has announced itself.
+// startReadiness creates the state behind /health/ready. The node is ready once it has announced itself.
 func (s *Server) startReadiness() {
 	s.ready = &readiness{draining: s.drainer.Draining, health: s.broker.Health, probe: diskProbe{file: s.file("nsqmesh.probe")}}
 	s.ready.joined.Store(!s.meshed())

@@ -15,7 +15,7 @@ import (
 
 var errNoTopic = errors.New("this node does not have the topic")
 
-// startRelay lets consumers have messages that wait on other nodes, and those of other nodes have messages that wait here.
+// startRelay starts relaying waiting messages between this node and others, in both directions.
 func (s *Server) startRelay() error {
 	if s.mesh == nil || !s.opts.Relay {
 		return nil
@@ -63,7 +63,7 @@ func (s *Server) ownersOf(topic string) []string {
 	return slices.DeleteFunc(t.Nodes(), func(id string) bool { return id == s.id })
 }
 
-// relaying returns how far the live nodes are that relay: 0 is in this zone, 1 in this region, 2 elsewhere.
+// relaying returns the distance of each live node that relays: 0 in this zone, 1 in this region, 2 elsewhere.
 func (s *Server) relaying() map[string]int {
 	all := map[string]int{}
 	for _, d := range s.registry.Documents() {
@@ -80,13 +80,13 @@ func (s *Server) relaying() map[string]int {
 	return all
 }
 
-// relayedQueues are the node's queues, with the messages that were relayed in their counters.
+// relayedQueues wraps the broker to add relay counters to its statistics.
 type relayedQueues struct {
 	*queue.Broker
 	server *Server
 }
 
-// Stats is that of the broker.
+// Stats returns the broker's statistics with Relayed set for each channel.
 func (q relayedQueues) Stats(topic, channel string) []api.Topic {
 	all := q.Broker.Stats(topic, channel)
 	r := q.server.relay.Load()

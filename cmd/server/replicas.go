@@ -18,7 +18,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// newReplicas makes what keeps copies of replicated journals. The mesh does not run yet.
+// newReplicas creates the manager of this node's journal replicas. Gossip is not running yet.
 func (s *Server) newReplicas() {
 	if s.mesh == nil {
 		return
@@ -33,7 +33,7 @@ func (s *Server) newReplicas() {
 	s.appeared = make(chan struct{}, 1)
 }
 
-// startReplicas opens the copies of this node. When the node stops, it first gives the journals that it leads to others.
+// startReplicas opens this node's replicas. At a stop, the node first transfers the leadership of the journals that it leads.
 func (s *Server) startReplicas() error {
 	r := s.replicas
 	if r == nil {
@@ -51,7 +51,7 @@ func (s *Server) startReplicas() error {
 	return nil
 }
 
-// copyNodes returns the nodes that can have copies of journals. Nodes of earlier releases announce nothing.
+// copyNodes returns the nodes that can hold journal replicas. Nodes of earlier releases announce nothing and are left out.
 func (s *Server) copyNodes() (all []replicas.Node) {
 	members := map[string]gossip.Member{}
 	for _, m := range s.mesh.Members() {
@@ -102,7 +102,7 @@ func (s *Server) openCopy(server, dir string, changed func()) (replicas.Member, 
 	return member, r, nil
 }
 
-// takenOver leaves out the topics that were deleted while nobody led their journal.
+// takenOver wraps the broker for takeovers. It removes from a journal the topics that were deleted while it had no leader.
 type takenOver struct {
 	*queue.Broker
 	server *Server
@@ -120,16 +120,16 @@ func (b takenOver) AddJournal(id string, j *journal.Journal, copies int, own boo
 	return b.Broker.AddJournal(id, j, copies, own)
 }
 
-// newcomer is a topic or channel in the journal of another node that this node may lack. It needs them before it has to take
-// over, for consumers look for new producers only once a minute.
+// newcomer is a topic or channel in another node's journal that this node may lack. It must exist here before a takeover, because
+// consumers look for new producers only once a minute.
 type newcomer struct{ topic, channel string }
 
 const (
 	newcomerPause = 100 * time.Millisecond
-	newcomerTime  = time.Minute // for other nodes to say that they have it; otherwise it was deleted
+	newcomerTime  = time.Minute // if no node announces it in this time, it was deleted
 )
 
-// createNewcomers tries again after a pause with those that it could not create.
+// createNewcomers creates the pending newcomers, and schedules a retry for those that it could not create.
 func (s *Server) createNewcomers() {
 	left := false
 	s.newcomers.Range(func(one, since any) bool {
@@ -145,7 +145,7 @@ func (s *Server) createNewcomers() {
 	}
 }
 
-// createNewcomer makes a topic or channel of another node's journal here, once a node says that it has it.
+// createNewcomer creates a newcomer on this node once the registry lists it, and reports whether it exists now.
 func (s *Server) createNewcomer(n newcomer) bool {
 	t := s.broker.FindTopic(n.topic)
 	if t != nil && (n.channel == "" || t.FindChannel(n.channel) != nil) {
@@ -178,7 +178,7 @@ func (s *Server) copies() []replicas.Journal {
 	return s.replicas.Status()
 }
 
-// copiesOf returns the replicated journals with messages of a topic of which this node has copies.
+// copiesOf returns this node's journal replicas that hold messages of a topic.
 func (s *Server) copiesOf(topic string) (all []node.Copy) {
 	for _, j := range s.copies() {
 		if !s.replicas.Holds(j.ID, topic) {
@@ -198,7 +198,7 @@ func (s *Server) copiesOf(topic string) (all []node.Copy) {
 	return all
 }
 
-// journals is what GET /journals tells.
+// journals returns the response of GET /journals.
 func (s *Server) journals() []api.Journal {
 	all := []api.Journal{}
 	for _, j := range s.copies() {
@@ -211,10 +211,10 @@ func (s *Server) journals() []api.Journal {
 	return all
 }
 
-// Copies returns the replicated journals of which the stopped node of a data folder has a copy.
+// Copies lists the replicated journals in the data directory of a stopped node.
 func Copies(dataPath string) ([]string, error) { return replicas.Copies(dataPath) }
 
-// RecoverJournals makes that node deliver what its copies have, without the other members.
+// RecoverJournals makes a stopped node deliver the messages in its replicas after its next start, without the other members.
 func RecoverJournals(dataPath string, ids []string) error {
 	lock, err := queue.LockDir(dataPath)
 	if err != nil {

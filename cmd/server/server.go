@@ -6,8 +6,8 @@
 //	go func() { <-node.Ready(); fmt.Println(node.Addresses().TCP) }()
 //	err := node.Run(ctx)
 //
-// The steps of a start are in server.go, in order. Each part is handed the few values that it needs, and registers how it
-// stops at the moment at which it is made. Nothing here knows how a message moves.
+// Server.start lists the steps of a start in order. Each part gets only the values that it needs, and registers its stop
+// function when it is created. This package contains no message handling.
 package server
 
 import (
@@ -47,10 +47,10 @@ type Server struct {
 	started time.Time
 	host    string
 
-	announced     chan struct{}      // closed once the node is ready to be dialled
-	hurry         context.Context    // done when a stop waits for nobody
-	hurryUp       context.CancelFunc // ends hurry
-	reload, drain chan struct{}      // requests to do so, one slot each
+	announced     chan struct{}      // closed once the node accepts clients
+	hurry         context.Context    // done when a stop should no longer wait for consumers
+	hurryUp       context.CancelFunc // cancels hurry
+	reload, drain chan struct{}      // pending requests, capacity 1
 
 	tls   tlsConfigs
 	socks *listeners
@@ -61,25 +61,25 @@ type Server struct {
 	broker       *queue.Broker
 	registry     *registry.Registry
 	mesh         *gossip.Mesh     // nil when gossip is off
-	streams      node.Streams     // the mesh as an interface, which is nil without one as well
+	streams      node.Streams     // mesh as an interface; a true nil without a mesh
 	raft         *raftstore.Store // nil without a mesh
-	catalog      node.Catalog     // raft in the same way
+	catalog      node.Catalog     // raft as an interface; a true nil without a mesh
 	node         *node.Node
 	stock        *lookupd.Registrar
-	seek         time.Duration // how long it looks for its seeds at first
-	settled      func()        // to be called when this node has heard of the others, or has waited for that long enough
+	seek         time.Duration // how long to look for seeds at startup
+	settled      func()        // called after the first sync with the mesh, or its timeout
 	tcp          *nsqd.Server
 	drainer      *node.Drainer
 	relay        atomic.Pointer[relay.Relay] // nil when it is off
 	replicas     *replicas.Replicas          // nil without a mesh
-	newcomers    sync.Map                    // since when this node knows of each newcomer
-	appeared     chan struct{}               // receives after there are more
+	newcomers    sync.Map                    // maps each newcomer to the time it was seen
+	appeared     chan struct{}               // signals new entries in newcomers
 
 	admin               *admin.Admin    // nil when its pages are off
 	history             *history.Keeper // nil when the admin pages are off
-	past                httpapi.History // the same as an interface, which is nil then as well
+	past                httpapi.History // history as an interface; a true nil when that is nil
 	actions             func() (json.RawMessage, error)
-	users               *admin.Users // nil without a file of them
+	users               *admin.Users // nil without a users file
 	nsqdAPI, lookupdAPI http.Handler
 }
 
@@ -121,13 +121,13 @@ func (s *Server) Ready() <-chan struct{} { return s.announced }
 // Addresses returns where the node listens, with real ports. Call it after Ready.
 func (s *Server) Addresses() Addresses { return s.addresses() }
 
-// Hurry makes a stop wait for no consumer any more. Messages in memory are still written to disk.
+// Hurry makes a stop skip the wait for consumers. Messages in memory are still written to disk.
 func (s *Server) Hurry() { s.hurryUp() }
 
-// Reload reads certificates and gossip keys again, soon. It never blocks, and calls may coalesce.
+// Reload reloads certificates and gossip keys in the background. It never blocks, and calls may coalesce.
 func (s *Server) Reload() { request(s.reload) }
 
-// Drain begins to empty the node, soon: its messages go to other nodes, and then Run returns. It never blocks.
+// Drain starts draining the node in the background: its messages go to other nodes, and then Run returns. It never blocks.
 func (s *Server) Drain() { request(s.drain) }
 
 func request(slot chan struct{}) {
@@ -137,7 +137,8 @@ func request(slot chan struct{}) {
 	}
 }
 
-// start makes every part, those first that others need. It stops early, without an error, when ctx is done. Run undoes what it made.
+// start creates all parts in dependency order. It returns early, without an error, when ctx is done. Run stops the parts that it
+// created.
 func (s *Server) start(ctx context.Context) error {
 	for _, step := range []func() error{
 		s.prepare,
@@ -207,7 +208,7 @@ func (s *Server) listen() (err error) {
 	return nil
 }
 
-// takeRequests starts to act on Reload and Drain. Earlier requests have waited in their slots.
+// takeRequests starts handling Reload and Drain, including calls that were made earlier.
 func (s *Server) takeRequests() error {
 	s.life.follow("reloads", s.reload, func() {
 		s.reloadCertificates()
@@ -221,8 +222,8 @@ func (s *Server) takeRequests() error {
 	return nil
 }
 
-// announce says where the node listens, to people and to scripts. Whoever learns that finds a node that says it is ready, and the first
-// thing that a stop says is that the node stops.
+// announce writes AddressFile and logs the listen addresses. It marks the node as started first, so that a script that finds the
+// addresses also finds the node ready. At a stop, readiness is withdrawn before any server closes.
 func (s *Server) announce() error {
 	s.ready.started.Store(true)
 	a := s.addresses()
@@ -245,7 +246,7 @@ func (s *Server) announce() error {
 	return nil
 }
 
-// name is what people call the node.
+// name returns --node-name or, if that is empty, the node's id.
 func (s *Server) name() string {
 	if s.opts.NodeName != "" {
 		return s.opts.NodeName
@@ -253,7 +254,7 @@ func (s *Server) name() string {
 	return s.id
 }
 
-// letFinish gives consumers the grace to finish what they have in flight.
+// letFinish waits up to --stop-grace for consumers to finish their messages in flight.
 func (s *Server) letFinish() error {
 	ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
 	defer cancel()

@@ -9,5 +9,5 @@ import (
 
 func withRoom(l net.Listener, _ string, _ *slog.Logger) net.Listener { return l }
 
-// diskSpace does not know how to ask here.
+// diskSpace is not implemented on this platform and returns -1.
 func diskSpace(string) (free, total int64) { return -1, -1 }

@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// roomy is a listener of clients, who are turned away before they have all files that the process may open: an eighth stays
-// free for disk queues and other nodes.
-type roomy struct {
+// limitedListener rejects clients before they use up the process's file descriptors: an eighth is reserved for disk queues and other
+// nodes.
+type limitedListener struct {
 	net.Listener
 	log  *slog.Logger
-	full string // what a refused client is told
-	most int    // a new connection's descriptor is the lowest that is free, so it tells how many are in use
+	full string // the response to a rejected client
+	most int    // descriptor limit; a new connection gets the lowest free one, so its number shows the usage
 	told time.Time
 }
 
@@ -25,17 +25,17 @@ func withRoom(l net.Listener, full string, log *slog.Logger) net.Listener {
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
 		return l
 	}
-	return &roomy{Listener: l, log: log, full: full, most: int(min(limit.Cur, 1<<30) / 8 * 7)}
+	return &limitedListener{Listener: l, log: log, full: full, most: int(min(limit.Cur, 1<<30) / 8 * 7)}
 }
 
-// Accept is called by one goroutine at a time.
-func (l *roomy) Accept() (net.Conn, error) {
+// Accept returns the next connection within the limit. Only one goroutine may call it at a time.
+func (l *limitedListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil || descriptor(c) < l.most {
 			return c, err
 		}
-		_, _ = io.WriteString(c, l.full) // the socket has room for it
+		_, _ = io.WriteString(c, l.full) // fits into the socket buffer, so it does not block
 		_ = c.Close()
 		if time.Since(l.told) > time.Minute {
 			l.told = time.Now()
@@ -44,7 +44,7 @@ func (l *roomy) Accept() (net.Conn, error) {
 	}
 }
 
-// descriptor is 0 for what has none.
+// descriptor returns the file descriptor of c, or 0 if it has none.
 func descriptor(c net.Conn) (fd int) {
 	if s, ok := c.(syscall.Conn); ok {
 		if raw, err := s.SyscallConn(); err == nil {
@@ -54,7 +54,7 @@ func descriptor(c net.Conn) (fd int) {
 	return fd
 }
 
-// diskSpace is how much of the disk that a folder is on can be written, and how large it is, in bytes; -1 if not known.
+// diskSpace returns the available and total bytes of the file system that holds folder, or -1 if they are unknown.
 func diskSpace(folder string) (free, total int64) {
 	var s syscall.Statfs_t
 	if syscall.Statfs(folder, &s) != nil {

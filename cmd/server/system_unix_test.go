@@ -16,7 +16,7 @@ func TestClientsAreTurnedAwayBeforeFilesRunOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	var said strings.Builder
-	l := withRoom(socket, fullTCP, slog.New(slog.NewTextHandler(&said, nil))).(*roomy)
+	l := withRoom(socket, fullTCP, slog.New(slog.NewTextHandler(&said, nil))).(*limitedListener)
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", socket.Addr().String())
 		if err != nil {

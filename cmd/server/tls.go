@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/keyring"
 )
 
-// tlsConfigs are the sides on which a node speaks TLS.
+// tlsConfigs holds the TLS configurations of a node.
 type tlsConfigs struct {
 	clients  *tls.Config // of the TCP protocol and HTTPS; nil is off
 	outgoing *tls.Config // requests to authorization servers
@@ -44,7 +44,7 @@ func (o *Options) CheckFiles() error {
 	return errors.Join(err, keysErr)
 }
 
-// open reads a certificate, and remembers to read it again.
+// open loads a certificate and registers it for reloading.
 func (c *tlsConfigs) open(of, cert, key, ca string) (*credentials, error) {
 	own := &credentials{of: of, cert: cert, key: key, ca: ca}
 	c.files = append(c.files, own)
@@ -71,7 +71,7 @@ func (c *tlsConfigs) loadClients(o *Options) error {
 	return nil
 }
 
-// withAuthorities makes each handshake go by the authorities of the moment.
+// withAuthorities returns a GetConfigForClient that verifies clients with the most recently loaded authorities.
 func withAuthorities(base *tls.Config, own *credentials) func(*tls.ClientHelloInfo) (*tls.Config, error) {
 	return func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c := base.Clone()
@@ -88,8 +88,8 @@ func outgoingTLS(o *Options) (*tls.Config, error) {
 	return &tls.Config{RootCAs: pool, MinVersion: o.TLSMinVersion}, nil
 }
 
-// loadCluster makes both ends of a link show a certificate of the cluster's authority. Names in certificates are not
-// compared, because nodes dial each other by addresses that come and go.
+// loadCluster requires a certificate signed by the cluster's authority at both ends of a link. Host names are not verified, because
+// the addresses of nodes change.
 func (c *tlsConfigs) loadCluster(o *Options) error {
 	if o.ClusterTLSCert == "" {
 		return nil
@@ -121,10 +121,10 @@ func (c *tlsConfigs) loadAdmin(o *Options) error {
 	return nil
 }
 
-// credentials are files of a certificate, its key and the authorities that the other side is checked by. What was read of
-// them is replaced as a whole, and only by what is good: handshakes take what there is, connections keep what they began with.
+// credentials holds a certificate, its key and the authorities that verify the other side. A reload replaces them atomically, and
+// only if all files are valid. New handshakes use the latest ones; existing connections are unaffected.
 type credentials struct {
-	of            string // for people: which port
+	of            string // what they are for, in log lines
 	cert, key, ca string
 	now           atomic.Pointer[loaded]
 }
@@ -155,7 +155,7 @@ func (c *credentials) forServer(*tls.CertificateRequestInfo) (*tls.Certificate, 
 	return &c.now.Load().pair, nil
 }
 
-// verify checks the chain that the other side showed, whatever host it names.
+// verify checks the peer's certificate chain, ignoring host names.
 func (c *credentials) verify(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) == 0 {
 		return errors.New("the other side showed no certificate")
@@ -170,7 +170,7 @@ func (c *credentials) verify(s tls.ConnectionState) error {
 	return err
 }
 
-// reloadCertificates replaces each certificate by what its files hold now, unless that is no certificate.
+// reloadCertificates reloads all certificates. It keeps the old one where the files are invalid.
 func (s *Server) reloadCertificates() {
 	for _, c := range s.tls.files {
 		if err := c.read(); err != nil {
