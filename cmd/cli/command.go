@@ -1,8 +1,8 @@
-// Package cli is what all commands of nsqmesh share: how a command is described and run, its flags and manual, exit
-// statuses, and how it speaks to people (console, tables, colour) and to scripts (JSON).
+// Package cli holds the code that all nsqmesh commands share: describing and running a command, its flags and manual, exit statuses,
+// and output for people (console, tables, colour) and for scripts (JSON).
 //
-// It keeps nothing between commands and talks to no node. The terminal's last line, where progress stands, belongs to
-// Console and is guarded by its lock.
+// It keeps no state between commands and contacts no node. Console owns the progress line at the bottom of the terminal and guards
+// it with its lock.
 package cli
 
 import (
@@ -17,31 +17,31 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// Exit statuses, those of every NSQ program.
+// Exit statuses, the same as in the stock NSQ programs.
 const (
 	ExitOK    = 0
-	ExitFault = 1 // it did not work
-	ExitUsage = 2 // the command line makes no sense
+	ExitFault = 1 // the command failed
+	ExitUsage = 2 // the command line is invalid
 )
 
-// Stdio is the part of a process that a command may use.
+// Stdio holds the streams and environment that a command may use.
 type Stdio struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Environ  []string
-	JSON     bool // a tool prints its results for programs
+	JSON     bool // print results as JSON
 }
 
-// Command is one word behind "nsqmesh". Its run gets the arguments behind that word and answers -h itself.
+// Command is a subcommand of nsqmesh. Run gets the arguments after its name and handles -h itself.
 type Command struct {
 	Name    string
 	Summary string
 	Run     func(args []string, std Stdio) int
-	Flags   func() *flag.FlagSet // for the completion of shells; nil is none
-	Usage   Usage                // for the same
+	Flags   func() *flag.FlagSet // for shell completion; nil if it has no flags
+	Usage   Usage                // for shell completion
 }
 
-// Show prints v as JSON if results are for programs, and otherwise calls text, which prints it for people to std.Out.
+// Show prints v as JSON if std.JSON is set. Otherwise it calls text, which writes to std.Out.
 func (std Stdio) Show(v any, text func(std Stdio)) error {
 	if std.JSON {
 		return PrintJSON(std.Out, v)
@@ -55,7 +55,7 @@ func (std Stdio) Show(v any, text func(std Stdio)) error {
 	return out.err
 }
 
-// Done returns err or, if there is none, says to people what was done.
+// Done returns err if it is not nil. Otherwise it prints a confirmation, unless std.JSON is set.
 func Done(std Stdio, err error, format string, args ...any) error {
 	if err == nil && !std.JSON {
 		_, err = fmt.Fprintf(std.Out, format+"\n", args...)
@@ -94,7 +94,7 @@ func (c *checkedWriter) Write(p []byte) (int, error) {
 // EnvPrefix starts the name of every environment variable that sets an option.
 const EnvPrefix = "NSQMESH_"
 
-// LookupVariable returns the last setting of name, as the operating system does.
+// LookupVariable returns the value of name in environ. If it is set more than once, the last one wins.
 func LookupVariable(environ []string, name string) string {
 	for _, entry := range slices.Backward(environ) {
 		if n, v, _ := strings.Cut(entry, "="); n == name {
@@ -104,15 +104,15 @@ func LookupVariable(environ []string, name string) string {
 	return ""
 }
 
-// StockVersion is the nsqd whose protocols and API we speak. It is what clients and nsqadmin see (IDENTIFY, /info,
-// registrations, nsqd.dat): they compare it with versions of nsqd and read features from it.
+// StockVersion is the nsqd version whose protocols and API we implement. Clients and nsqadmin see it (IDENTIFY, /info,
+// registrations, nsqd.dat) and infer features from it.
 const StockVersion = "1.3.0"
 
-// version is our own, which people see: --version, logs and admin pages. A release sets it when linking
-// (-X github.com/nsqmesh/nsqmesh/cmd/cli.version=1.2.3).
+// version is the nsqmesh release, shown by --version, logs and admin pages. A release build sets it when linking (-X
+// github.com/nsqmesh/nsqmesh/cmd/cli.version=1.2.3).
 var version string
 
-// ProductVersion falls back to what the build knows of itself.
+// ProductVersion returns the nsqmesh release, falling back to the module version in the build info.
 func ProductVersion() string {
 	if version != "" {
 		return strings.TrimPrefix(version, "v")

@@ -15,12 +15,12 @@ import (
 
 const redrawEvery = 250 * time.Millisecond // of the line that shows progress
 
-// Console prints messages for people beside a tool's results: lines that stay and, on a terminal, a progress line at the bottom.
+// Console prints messages to standard error: permanent lines and, on a terminal, a progress line at the bottom.
 type Console struct {
 	mu     sync.Mutex
 	w      io.Writer
 	Live   bool   // w is a terminal
-	Lines  bool   // shows progress elsewhere, too, as a line each second
+	Lines  bool   // without a terminal, print progress as one line per second
 	status string // the progress line
 }
 
@@ -28,7 +28,7 @@ func NewConsole(std Stdio) *Console {
 	return &Console{w: std.Err, Live: IsTerminal(std.Err) && LookupVariable(std.Environ, "TERM") != "dumb"}
 }
 
-// Say prints a line that stays.
+// Say prints a permanent line.
 func (c *Console) Say(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,7 +104,7 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// PrintJSON writes one line.
+// PrintJSON writes v as one line of JSON.
 func PrintJSON(w io.Writer, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -117,7 +117,7 @@ func PrintJSON(w io.Writer, v any) error {
 // Paint colours words if the output is a terminal.
 type Paint bool
 
-// NewPaint follows the NO_COLOR convention.
+// NewPaint enables colours if w is a terminal, NO_COLOR is empty and TERM is not dumb.
 func NewPaint(w io.Writer, environ []string) Paint {
 	return Paint(IsTerminal(w) && LookupVariable(environ, "NO_COLOR") == "" && LookupVariable(environ, "TERM") != "dumb")
 }
@@ -129,7 +129,7 @@ func (p Paint) Title(s string) string { return p.in("1", s) }
 
 var colours = regexp.MustCompile("\x1b\\[[0-9]+m")
 
-// letters counts what is to be seen of a text that may be coloured.
+// letters counts the characters of s, without colour codes.
 func letters(s string) int { return utf8.RuneCountInString(colours.ReplaceAllString(s, "")) }
 
 func (p Paint) in(code, s string) string {

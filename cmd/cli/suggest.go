@@ -5,7 +5,7 @@ func Nearest(word string, candidates []string) (string, bool) {
 	best, least := "", len(word)/3+1
 	for _, c := range candidates {
 		if max(len(c)-len(word), len(word)-len(c)) >= least {
-			continue // the lengths alone differ too much, which spares comparing a long word
+			continue // the lengths alone differ too much; skip the expensive comparison
 		}
 		if d := Distance(word, c); d < least {
 			best, least = c, d
@@ -14,7 +14,7 @@ func Nearest(word string, candidates []string) (string, bool) {
 	return best, best != ""
 }
 
-// Distance counts the bytes to insert, delete, replace or swap with their neighbour to make b of a.
+// Distance returns the edit distance of a and b: the number of bytes to insert, delete, replace or swap with their neighbour.
 func Distance(a, b string) int {
 	var before, last []int
 	row := make([]int, len(b)+1)

@@ -16,7 +16,7 @@ type Table struct {
 	rows [][]string
 }
 
-// Add appends a row of texts, which Paint may have coloured, and of whole numbers.
+// Add appends a row. Cells are strings, which Paint may have coloured, or integers.
 func (t *Table) Add(cells ...any) {
 	row := make([]string, len(cells))
 	for i, c := range cells {
@@ -60,7 +60,7 @@ func (t *Table) Print(w io.Writer, p Paint) int {
 	return len(lines)
 }
 
-// Show prints v if results are for programs, and otherwise the table, or none if it is empty.
+// Show prints v if std.JSON is set. Otherwise it prints the table or, if that is empty, the text none.
 func (t *Table) Show(std Stdio, v any, none string) error {
 	return std.Show(v, func(std Stdio) {
 		if len(t.rows) == 0 {
@@ -114,13 +114,13 @@ func PerSecond(n int64, elapsed time.Duration) float64 {
 	return float64(n) / elapsed.Seconds()
 }
 
-// Percentile returns what this part of sorted values (99 for most) is not longer than.
+// Percentile returns the given percentile, such as 99, of sorted, which must not be empty.
 func Percentile(sorted []time.Duration, percent float64) time.Duration {
 	at := int(math.Ceil(float64(len(sorted))*percent/100)) - 1
 	return sorted[max(0, at)]
 }
 
-// Brief rounds a duration for people.
+// Brief formats a duration, rounded for display.
 func Brief(d time.Duration) string {
 	switch {
 	case d >= time.Minute:

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// foreign has the first bytes of files that are easily mistaken for UTF-8 text.
+// foreign lists the magic bytes of files that are easily mistaken for UTF-8 text.
 var foreign = []struct{ magic, what string }{
 	{"\xff\xfe", "it is UTF-16 text: save it as UTF-8"},
 	{"\xfe\xff", "it is UTF-16 text: save it as UTF-8"},
@@ -19,8 +19,8 @@ var foreign = []struct{ magic, what string }{
 
 const byteOrderMark = "\xef\xbb\xbf"
 
-// TextStart looks at the first bytes of what should be lines of UTF-8 text. It returns how many to skip, which are those of a
-// byte-order mark, or an error that says what it is instead.
+// TextStart checks the first bytes of input that should be lines of UTF-8 text. It returns the length of the byte-order mark, if
+// any, or an error that names the actual format.
 func TextStart(head []byte) (skip int, err error) {
 	for _, f := range foreign {
 		if bytes.HasPrefix(head, []byte(f.magic)) {

@@ -13,14 +13,14 @@ import (
 	"time"
 )
 
-// Tool declares the flags of a command and returns what it does.
+// Tool declares the flags of a command and returns the function that runs it.
 type Tool func(f *Flags) Run
 
-// Run gets the arguments that are no flags. It returns when the work is done or, soon after ctx is done, when the messages that the tool
-// holds are safe.
+// Run runs a tool with its non-flag arguments. It returns when the work is done or, soon after ctx is done, when the messages that
+// the tool holds are safe.
 type Run func(ctx context.Context, words []string, std Stdio) error
 
-// ToolCommand makes a command of a tool. The manual stands above the flags in --help.
+// ToolCommand returns the Command for a tool. --help prints manual above the flags.
 func ToolCommand(name, summary, manual string, t Tool) Command {
 	return Command{
 		Name:    name,
@@ -33,11 +33,11 @@ func ToolCommand(name, summary, manual string, t Tool) Command {
 	}
 }
 
-// UntilSignal calls run with a context that SIGINT and SIGTERM end.
+// UntilSignal calls run with a context that SIGINT and SIGTERM cancel.
 func UntilSignal(run func(ctx context.Context) (status int)) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	// A later Ctrl-C does not wait for anything. timeout(1) and others send the first one twice.
+	// A second signal kills the process, but only after a second: timeout(1) and others send the first one twice.
 	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })
 	return run(ctx)
 }
@@ -93,7 +93,7 @@ func NoWords(words []string) error {
 	return nil
 }
 
-// Flags is the flags of a command.
+// Flags holds the flags of a command.
 type Flags struct {
 	*flag.FlagSet
 	run     Run
@@ -114,7 +114,7 @@ func NewFlags(name string, t Tool) *Flags {
 		}
 		return err
 	})
-	f.Add(&f.version, "version", "print the version and end")
+	f.Add(&f.version, "version", "print the version and exit")
 	return f
 }
 
@@ -126,8 +126,8 @@ func NewFlagSet(name string) *flag.FlagSet {
 	return f
 }
 
-// Add declares a flag by its field, which holds the default. The word in backquotes in usage stands for the value, which has to pass
-// the checks if the command line has it.
+// Add declares a flag for field, which holds the default. A word in backquotes in usage names the value. The checks apply only to a
+// value given on the command line.
 func (f *Flags) Add(field any, name, usage string, checks ...Check) {
 	v, ok := field.(flag.Value)
 	if !ok {
@@ -139,7 +139,7 @@ func (f *Flags) Add(field any, name, usage string, checks ...Check) {
 	}
 }
 
-// check returns what is wrong with the first bad value.
+// check returns a UsageError for the first invalid value.
 func (f *Flags) check() (err error) {
 	f.Visit(func(g *flag.Flag) {
 		for _, check := range f.checks[g.Name] {
@@ -168,7 +168,8 @@ func (f *Flags) ParseWords(args []string) (words []string, err error) {
 	}
 }
 
-// ExplainFlagError makes a UsageError of an error of Parse, with a suggestion for a misspelt flag. It returns a request for help as it is.
+// ExplainFlagError turns an error of Parse into a UsageError, with a suggestion for a misspelt flag. It returns flag.ErrHelp
+// unchanged.
 func ExplainFlagError(f *flag.FlagSet, err error) error {
 	if errors.Is(err, flag.ErrHelp) {
 		return err
@@ -187,14 +188,14 @@ func printManual(w io.Writer, manual string, f *Flags) {
 	fmt.Fprintf(w, "%s\nOptions:\n", manual)
 	f.VisitAll(func(g *flag.Flag) {
 		kind, usage := flag.UnquoteUsage(g)
-		if g.DefValue != "0" && g.DefValue != "0s" { // which is none
+		if g.DefValue != "0" && g.DefValue != "0s" { // zero defaults are not shown
 			usage += DefaultNote(g.DefValue, kind)
 		}
 		PrintOption(w, g.Name, kind, usage)
 	})
 }
 
-// helpWidth is that of a terminal.
+// helpWidth is the line width of --help.
 const helpWidth = 80
 
 // PrintOption writes a flag for --help.
@@ -215,7 +216,7 @@ func PrintOption(w io.Writer, name, kind, text string) {
 	fmt.Fprintln(w, line)
 }
 
-// DefaultNote says what an option is without being given, for --help.
+// DefaultNote returns the " (default ...)" suffix for --help, or "" for an empty or false default.
 func DefaultNote(text, kind string) string {
 	switch {
 	case text == "" || kind == "" && text == "false":

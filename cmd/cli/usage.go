@@ -5,12 +5,11 @@ import (
 	"strings"
 )
 
-// Usage is what may stand beside the flags of a command, as the usage lines of its manual say. Help, the check of a command line
-// and the completion of shells all follow from them.
+// Usage lists the valid non-flag arguments of a command, parsed from the usage lines of its manual. Help, argument checks and shell
+// completion are all derived from those lines.
 type Usage []form
 
-// form is a usage line. A word in small letters stands for itself, one in capitals for a value, [X] may be missing, and X... may
-// be repeated.
+// form is a usage line. A lower-case word is a literal, an upper-case word is a value, [X] is optional, and X... may be repeated.
 type form struct {
 	words []string
 	text  string // the whole line
@@ -24,7 +23,7 @@ func UsageOf(name, manual string) (u Usage) {
 		text, _, _ := strings.Cut(strings.TrimSpace(line), "  ")
 		line, found := strings.CutPrefix(text, "nsqmesh "+name)
 		if !found {
-			continue // the rest of an explanation
+			continue // a continued explanation
 		}
 		words := strings.Fields(line)
 		u = append(u, form{text: text, words: slices.DeleteFunc(words, func(w string) bool {
@@ -34,12 +33,12 @@ func UsageOf(name, manual string) (u Usage) {
 	return u
 }
 
-// bare returns a word of a usage line without the signs around it.
+// bare strips the brackets and dots from a word of a usage line.
 func bare(word string) string { return strings.Trim(word, "[].") }
 
 func isVerb(word string) bool { return word == strings.ToLower(word) && !strings.Contains(word, "|") }
 
-// fits reports whether words may begin a line.
+// fits reports whether words match the beginning of a usage line.
 func fits(line, words []string) bool {
 	for i, w := range words {
 		if i >= len(line) {
@@ -52,7 +51,7 @@ func fits(line, words []string) bool {
 	return true
 }
 
-// Next returns what may follow some words, as in the usage lines: "create", "TOPIC", "bash|zsh|fish".
+// Next returns the words of the usage lines that may follow words, such as "create", "TOPIC" or "bash|zsh|fish".
 func (u Usage) Next(words []string) (all []string) {
 	for _, form := range u {
 		line := form.words
@@ -65,7 +64,8 @@ func (u Usage) Next(words []string) (all []string) {
 	return all
 }
 
-// check refuses words that fit no line, if the lines begin with verbs: what to do with a topic, for example.
+// check returns a UsageError if words match no usage line. It applies only to commands whose lines begin with a verb, such as "topic
+// create".
 func (u Usage) check(words []string) error {
 	var verbs, forms []string
 	for _, form := range u {

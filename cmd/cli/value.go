@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// Value is an option. Set parses a flag or an environment variable, and Get returns the value for /config.
+// Value is the value of an option. Set parses a flag or an environment variable, and Get returns the value for /config.
 type Value interface {
 	flag.Getter
-	Kind() string // what help shows for the value; empty if the option stands alone
+	Kind() string // placeholder in help; empty for on/off options
 }
 
 // List is an option with several values.
 type List interface {
 	Value
-	Append(words ...string) error // in their order; the first ones replace the default
+	Append(words ...string) error // keeps their order; the first call replaces the default
 }
 
 // ValueOf wraps a pointer to a field by the field's type.
@@ -44,7 +44,7 @@ func ValueOf(field any) Value {
 	case *[]float64:
 		return &listValue[float64]{p: p, parse: parseFloat, falling: true}
 	}
-	panic(fmt.Sprintf("no option value for %T", field)) // a field type that ValueOf was not taught
+	panic(fmt.Sprintf("no option value for %T", field)) // a programming error: add the type above
 }
 
 // plainValue is an option with one value.
@@ -70,7 +70,7 @@ func (v plainValue[T]) Set(s string) error {
 // MustBe returns an error without the value itself, which the caller adds.
 func MustBe(what string) error { return errors.New("must be " + what) }
 
-// Check returns what is wrong with an option's value, as Get has it, in words that follow the option's name; empty if it is fine.
+// Check validates an option's value as Get returns it. It returns "" or the text to print after the option's name.
 type Check func(value any) string
 
 // Within accepts whole numbers and durations from least to most.
@@ -83,13 +83,13 @@ func Within[T int | time.Duration](least, most T, wrong string) Check {
 	}
 }
 
-// What the numbers and durations of most flags are.
+// Common checks for numbers and durations.
 var (
 	Positive    = Within(1, math.MaxInt, "should be positive")
 	NotNegative = Within(0, math.MaxInt, "should not be negative")
 )
 
-// Texts accepts a text, or a list of them, if ok holds for each. A %q in wrong becomes the one for which it does not.
+// Texts accepts a string, or a list of strings, if ok returns true for each. wrong is a format whose %q gets the first rejected one.
 func Texts(ok func(string) bool, wrong string) Check {
 	return func(value any) string {
 		all, isList := value.([]string)
@@ -192,7 +192,7 @@ func SplitCommas(s string) []string {
 	return slices.DeleteFunc(words, func(w string) bool { return w == "" })
 }
 
-// Choice is a flag whose value is one of some words, the first of which is the default.
+// Choice is a flag whose value is one of Words. The first is the default.
 type Choice struct {
 	Words []string
 	Word  string
@@ -212,7 +212,7 @@ func (c *Choice) Set(s string) error {
 	return MustBe(strings.Join(c.Words, " or "))
 }
 
-// Once is a flag for a text that may be given once. Of two topics, for example, only the last would count.
+// Once is a string flag that rejects a second, different value, which would otherwise silently replace the first.
 type Once struct {
 	Text  *string
 	given bool

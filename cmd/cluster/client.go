@@ -29,7 +29,7 @@ type APIFlags struct {
 	SkipVerify                     bool // of the servers' certificates
 }
 
-// Patience is how long nodes may take to answer most tools.
+// Patience is the default request timeout of the tools.
 const Patience = 5 * time.Second
 
 // NewAPIFlags returns the default timeouts.
@@ -39,8 +39,8 @@ func NewAPIFlags() APIFlags {
 
 // Add declares the flags of a command.
 func (a *APIFlags) Add(f *cli.Flags) {
-	f.Add(&a.connectTimeout, "http-client-connect-timeout", "`duration` for connecting over HTTP", cli.Positive)
-	f.Add(&a.RequestTimeout, "http-client-request-timeout", "`duration` for a whole HTTP request", cli.Positive)
+	f.Add(&a.connectTimeout, "http-client-connect-timeout", "maximum `duration` of connecting over HTTP", cli.Positive)
+	f.Add(&a.RequestTimeout, "http-client-request-timeout", "maximum `duration` of a whole HTTP request", cli.Positive)
 	f.Add(&a.rootCA, "http-client-tls-root-ca-file", "PEM `file` of the authorities that sign the certificates of HTTPS servers")
 	f.Add(&a.cert, "http-client-tls-cert", "PEM `file` of the client certificate")
 	f.Add(&a.key, "http-client-tls-key", "PEM `file` of the client certificate's key")
@@ -77,7 +77,7 @@ type NodeFlags struct {
 
 const defaultNode = "127.0.0.1:4151"
 
-// AddNode declares the flags of a command for one node, at first that on this host.
+// AddNode declares the flags of a command that talks to one node, by default the local one.
 func AddNode(f *cli.Flags) *NodeFlags {
 	n := &NodeFlags{NewAPIFlags(), defaultNode}
 	f.Add(&n.Address, "nsqd-http-address", "`host:port` of the node's nsqd HTTP, or its URL")
@@ -85,7 +85,7 @@ func AddNode(f *cli.Flags) *NodeFlags {
 	return n
 }
 
-// Get asks the node, as Client.Get does.
+// Get calls Client.Get for the node. If the default address is unreachable, the error names the flag to set.
 func (n *NodeFlags) Get(ctx context.Context, client *Client, path string, into any) error {
 	err := client.Get(ctx, n.Address, path, nil, into)
 	if _, refused := Refused(err); err != nil && !refused && n.Address == defaultNode {
@@ -99,15 +99,15 @@ type Client struct {
 	HTTP   http.Client
 	dialer net.Dialer
 
-	// detours has, for an address for clients, the same port at the host that the node gossips from; "" if it has no other address.
+	// detours maps a node's client address to the same port on its gossip host, or to "" if it has no other address.
 	detours sync.Map
 }
 
-// firstDial is the time to connect to the address for clients when there is a second one to try.
+// firstDial is the timeout for connecting to the client address when there is a second address to try.
 const firstDial = 300 * time.Millisecond
 
-// dial connects to a node at its address for clients. In a container network that address may not work between nodes; then
-// the node is at the host that it gossips from, on the same port.
+// dial connects to a node's client address. That address may be unreachable inside a container network, so dial falls back to the
+// same port on the node's gossip host.
 func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	detour := c.detour(address)
 	if detour == "" {
@@ -122,7 +122,7 @@ func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, e
 		return conn, nil
 	}
 	c.detours.Delete(address)                          // the node may have moved
-	return c.dialer.DialContext(ctx, network, address) // which may just be far away
+	return c.dialer.DialContext(ctx, network, address) // the first attempt may only have been too short
 }
 
 func (c *Client) detour(address string) string {
@@ -131,7 +131,7 @@ func (c *Client) detour(address string) string {
 	return s
 }
 
-// addDetours notes where else the ports of a member may be reached.
+// addDetours records the fallback addresses of a member's ports.
 func (c *Client) addDetours(m *api.Member) {
 	host, _, err := net.SplitHostPort(m.Address)
 	if err != nil || host == m.BroadcastAddress {
@@ -146,7 +146,7 @@ func (c *Client) addDetours(m *api.Member) {
 	}
 }
 
-// reach returns the address at which dial finds a node, for clients that connect by themselves.
+// reach returns the address at which dial reaches a node, for clients with their own dialer.
 func (c *Client) reach(ctx context.Context, address string) string {
 	detour := c.detour(address)
 	if detour == "" {
@@ -163,15 +163,15 @@ func (c *Client) reach(ctx context.Context, address string) string {
 	return address
 }
 
-// Page is an answer that goes on in another one.
+// Page is one page of a paginated response.
 type Page struct {
 	Body []byte
 	Next string // the parameter next of the following page; empty if there is none
 
-	Missing string // nodes whose part is not in it
+	Missing string // nodes whose data is missing
 }
 
-// refusal is an answer other than 200.
+// refusal is a response with a status other than 200.
 type refusal struct {
 	status  int
 	message string
@@ -185,7 +185,7 @@ func (r *refusal) Error() string {
 	return fmt.Sprintf("%d %s", r.status, r.message)
 }
 
-// why returns the explanation behind the code of a request that makes no sense, as in "INVALID_FROM: must be ...".
+// why returns the explanation after the error code of a 4xx response, as in "INVALID_FROM: must be ...", or "".
 func (r *refusal) why() string {
 	code, why, _ := strings.Cut(r.message, ": ")
 	if r.status/100 != 4 || strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") != "" {
@@ -194,12 +194,13 @@ func (r *refusal) why() string {
 	return why
 }
 
-// Get decodes the answer of a node into into, or keeps it as it is if that is a *string. A node that requires TLS is asked again over HTTPS.
+// Get sends a GET and decodes the JSON response into into; a *string or *Page gets the raw body. If the node requires TLS, the
+// request is repeated over HTTPS.
 func (c *Client) Get(ctx context.Context, address, path string, query url.Values, into any) error {
 	return c.exchange(ctx, http.MethodGet, address, path, query, nil, into)
 }
 
-// Post is Get for changes. It ignores the answer if into is nil.
+// Post is like Get, but sends a POST. It ignores the response if into is nil.
 func (c *Client) Post(ctx context.Context, address, path string, query url.Values, content []byte, into any) error {
 	return c.exchange(ctx, http.MethodPost, address, path, query, content, into)
 }
@@ -227,7 +228,7 @@ func (c *Client) exchange(ctx context.Context, method, address, path string, que
 	return fmt.Errorf("%s %s%s: %w", method, base, path, err)
 }
 
-// BaseURL takes host:port and URLs.
+// BaseURL parses host:port or a URL with a port.
 func BaseURL(address string) (*url.URL, error) {
 	if !strings.Contains(address, "://") {
 		address = "http://" + address
@@ -301,7 +302,7 @@ func Refused(err error) (message string, refused bool) {
 	return "", false
 }
 
-// IsNotFound reports whether a node answered that it does not have what was asked for.
+// IsNotFound reports whether a node answered 404.
 func IsNotFound(err error) bool {
 	r := new(refusal)
 	return errors.As(err, &r) && r.status == http.StatusNotFound

@@ -1,7 +1,7 @@
-// Package cluster finds the nodes of a mesh from the lookup address of any of them, for the tools: the producers of a topic,
-// all nodes, and the mesh as a node sees it. It also holds the tools' HTTP client.
+// Package cluster lets the tools discover a mesh from the lookup address of any node: the producers of a topic, all nodes, and the
+// members as one node sees them. It also holds the tools' HTTP client.
 //
-// Each call asks again: nothing is cached or retried, except for the second address of a node (Client.dial).
+// Nothing is cached or retried, except for the fallback address of a node (Client.dial).
 package cluster
 
 import (
@@ -28,11 +28,11 @@ const (
 	moreTimeout  = time.Second // for finding the lookup addresses of other members
 	moreLookupds = 4           // how many of them a tool uses in addition to the given ones
 
-	awaitPause = 200 * time.Millisecond // between two questions of Await
+	awaitPause = 200 * time.Millisecond // between two calls in Await
 )
 
-// Flags are the lookup addresses of a mesh, any one of which is enough, and how to ask them. Some commands also take addresses of nodes
-// to use in place of all.
+// Flags holds the lookup addresses of a mesh, any one of which is enough, and the HTTP client settings. Some commands also accept a
+// list of nodes to use instead of all.
 type Flags struct {
 	Lookupds []string
 	Nodes    []string
@@ -44,7 +44,7 @@ type Flags struct {
 // NewFlags returns the defaults.
 func NewFlags() *Flags { return &Flags{API: NewAPIFlags()} }
 
-// Patient sets how long nodes may take to answer, unless the command line says that.
+// Patient sets the default request timeout, which the command line can override.
 func (c *Flags) Patient(d time.Duration) *Flags {
 	c.API.RequestTimeout = d
 	return c
@@ -58,14 +58,14 @@ func (c *Flags) Add(f *cli.Flags) *Flags {
 	return c
 }
 
-// AddNodes declares the flags of a command, with one for Nodes.
+// AddNodes is like Add, and also declares the flag that sets Nodes.
 func (c *Flags) AddNodes(f *cli.Flags, name, usage string) *Flags {
 	c.nodesFlag = name
 	f.Add(&c.Nodes, name, usage)
 	return c.Add(f)
 }
 
-// With returns what a tool does that uses the mesh.
+// With returns a cli.Run that opens the Cluster and passes it to run.
 func (c *Flags) With(run func(ctx context.Context, mesh *Cluster, words []string, std cli.Stdio) error) cli.Run {
 	return func(ctx context.Context, words []string, std cli.Stdio) error {
 		mesh, err := c.Open(std)
@@ -76,15 +76,15 @@ func (c *Flags) With(run func(ctx context.Context, mesh *Cluster, words []string
 	}
 }
 
-// Cluster asks the nodes behind lookup addresses.
+// Cluster queries a mesh through its lookup addresses.
 type Cluster struct {
 	API      *Client
 	Lookupds []string
-	Named    []string // nodes to use in place of all
-	guessed  bool     // nobody named a lookup address
+	Named    []string // nodes to use instead of all
+	guessed  bool     // no lookup address was given, so the default is used
 }
 
-// Open checks the flags. It asks no node.
+// Open checks the flags and returns a Cluster. It does not contact any node.
 func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	if len(c.Nodes) > 0 && len(c.Lookupds) > 0 {
 		return nil, cli.WrongUsage("use --%s or --lookupd-http-address not both", c.nodesFlag)
@@ -145,7 +145,7 @@ func (l *lookup) join(m lookup) {
 	}
 }
 
-// Ask joins the answers of all lookup addresses, because stock nsqlookupds need not agree. It fails if none answers. Unknown
+// Ask merges the answers of all lookup addresses, because stock nsqlookupds need not agree. It fails if none answers. unknown
 // reports that none knows the topic.
 func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all lookup, unknown bool, err error) {
 	var failed []error
@@ -173,12 +173,12 @@ func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all l
 	return all, !answered, nil
 }
 
-// Get asks one lookup address after another until one answers, even if it refuses.
+// Get tries the lookup addresses in order until one responds, even if with an error status.
 func (c *Cluster) Get(ctx context.Context, path string, query url.Values, into any) error {
 	return c.first(ctx, func(address string) error { return c.API.Get(ctx, address, path, query, into) })
 }
 
-// Post is Get for changes.
+// Post is like Get, but sends a POST.
 func (c *Cluster) Post(ctx context.Context, path string, query url.Values, content []byte, into any) error {
 	return c.first(ctx, func(address string) error { return c.API.Post(ctx, address, path, query, content, into) })
 }
@@ -198,8 +198,8 @@ func (c *Cluster) first(ctx context.Context, do func(address string) error) erro
 	return c.notFound(failed)
 }
 
-// CheckPort returns an error if an address is the HTTP port of an nsqd, which knows nothing of lookups: easily confused, and
-// its 404 for every question would look like an empty mesh. It returns nil for an address that does not answer.
+// CheckPort returns an error if address is the HTTP port of an nsqd instead of a lookup port. The two are easily confused, and the
+// nsqd's 404s would look like an empty mesh. It returns nil if address does not answer.
 func (c *Cluster) CheckPort(ctx context.Context, address string) error {
 	var info api.Info
 	if err := c.API.Get(ctx, address, "/info", nil, &info); err != nil || info.StartTime == 0 {
@@ -228,7 +228,7 @@ func (c *Cluster) Nodes(ctx context.Context) ([]Producer, error) {
 	return all.Producers, err
 }
 
-// learnDetours asks the mesh where else nodes can be reached, if it has not told yet.
+// learnDetours fetches the fallback addresses from the mesh, unless those of all addresses are known.
 func (c *Cluster) learnDetours(ctx context.Context, addresses []string) {
 	known := func(address string) bool { _, known := c.API.detours.Load(address); return known }
 	if slices.ContainsFunc(addresses, func(a string) bool { return !known(a) }) {
@@ -239,8 +239,8 @@ func (c *Cluster) learnDetours(ctx context.Context, addresses []string) {
 	}
 }
 
-// Reach returns the addresses of nodes for clients that connect by themselves: each as it is or, if it does not work from here,
-// at the host that the node gossips from.
+// Reach returns working node addresses for clients with their own dialer: each address unchanged or, if it is unreachable from here,
+// with the node's gossip host.
 func (c *Cluster) Reach(ctx context.Context, addresses []string) []string {
 	c.learnDetours(ctx, addresses)
 	reached := make([]string, len(addresses))
@@ -269,8 +269,8 @@ func (c *Cluster) Lookup(ctx context.Context, topic string) ([]Producer, error) 
 	return all.Producers, err
 }
 
-// Publishers returns the nodes that accept messages for a topic. A mesh names them, the near ones first; an nsqlookupd knows
-// only the producers of the topic and, if there are none, all nodes.
+// Publishers returns the nodes that accept messages for a topic. A mesh lists them nearest first. With a stock nsqlookupd they are
+// the topic's producers or, if there are none, all nodes.
 func (c *Cluster) Publishers(ctx context.Context, topic string) ([]Producer, error) {
 	all, _, err := c.Ask(ctx, "/lookup", url.Values{"topic": {topic}, "for": {"publish"}})
 	if err == nil && len(all.Producers) == 0 {
@@ -290,7 +290,7 @@ func InParallel(n int, do func(i int) error) []error {
 	return errs
 }
 
-// Await calls ask until it is done or patience is over. It returns an error if ctx ends before.
+// Await calls ask until it returns true or patience has elapsed. It returns an error only if ctx ends first.
 func Await(ctx context.Context, patience time.Duration, ask func() (done bool)) error {
 	deadline := time.Now().Add(patience)
 	for !ask() && time.Now().Before(deadline) {
@@ -303,7 +303,7 @@ func Await(ctx context.Context, patience time.Duration, ask func() (done bool)) 
 	return nil
 }
 
-// More returns the lookup addresses and some of other members, so that a tool that runs for long outlives the node that it was
+// More returns the lookup addresses plus a few of other members, so that a long-running tool survives the loss of the node it
 // started with.
 func (c *Cluster) More(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, moreTimeout)

@@ -27,8 +27,8 @@ func (r *Report) alive() (n int) {
 	return n
 }
 
-// Trouble returns what is wrong with the mesh, if anything. A dead member is, unless as many members as expected are alive; one
-// that left is not.
+// Trouble returns an error if the mesh is unhealthy. A dead member is an error unless expect is set and that many members are alive.
+// A member that left is not.
 func (r *Report) Trouble(expect int) error {
 	if r.Isolated {
 		return errors.New("the node that was asked hears no other member, so this may be out of date")
@@ -130,7 +130,7 @@ func note(m *api.Member) string {
 	return ""
 }
 
-// Mesh returns the mesh as the first node that answers sees it, and notes where else the members can be reached.
+// Mesh returns the mesh as the first responding node sees it, and records the members' fallback addresses.
 func (c *Cluster) Mesh(ctx context.Context) (*Report, error) {
 	report := new(Report)
 	if err := c.Get(ctx, "/mesh", nil, &report.Raw); err != nil {

@@ -15,12 +15,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// keyFile is the lines of a gossip key file, so that an edit keeps comments.
+// keyFile holds all lines of a gossip key file, so that an edit preserves comments.
 type keyFile []keyLine
 
 type keyLine struct {
 	text string
-	key  []byte // nil if there is none
+	key  []byte // nil for comments and empty lines
 }
 
 // NewKey returns a random key of 256 bits.
@@ -30,14 +30,14 @@ func NewKey() []byte {
 	return key
 }
 
-// Fingerprint names a key without showing it.
+// Fingerprint returns an id for a key that does not reveal it.
 func Fingerprint(key []byte) string {
 	sum := sha256.Sum256(key)
 	return hex.EncodeToString(sum[:4])
 }
 
-// parseKeyFile reads a key a line, in base64. Lines with # are comments. Errors quote no line, since that would put a key into
-// the log.
+// parseKeyFile reads one base64 key per line. Lines that begin with # are comments. Errors never quote a line, since that would put
+// a key into the log.
 func parseKeyFile(text string) (*keyFile, error) {
 	skip, err := cli.TextStart([]byte(text))
 	if err != nil {
@@ -116,7 +116,7 @@ func (f *keyFile) use(print string) error {
 	return nil
 }
 
-// remove drops a key that does not encrypt.
+// remove removes a key. It refuses the first one, which encrypts.
 func (f *keyFile) remove(print string) error {
 	i, err := f.find(print)
 	if err != nil {
@@ -149,8 +149,8 @@ func readKeyFile(path string) (*keyFile, error) {
 	return f, nil
 }
 
-// write replaces the file in one step, so a node that reads it gets the old keys or the new ones. The file keeps its mode and
-// owner. A new one that root makes belongs to the owner of its folder, which is how the service can read it.
+// write replaces the file atomically, so a node reads either the old keys or the new ones. The file keeps its mode and owner. A new
+// file created by root gets the owner of its directory, so that the service can read it.
 func (f *keyFile) write(path string) error {
 	if err := files.Replace(path, f.text()); err != nil {
 		return fmt.Errorf("write keys: %w", err)

@@ -1,4 +1,4 @@
-// Package keyring owns the key file of gossip: reading it for a node, and "nsqmesh keyring", which edits it.
+// Package keyring reads the gossip key file for a node, and implements "nsqmesh keyring", which edits it.
 //
 // A file is replaced as a whole and keeps its owner and mode. A key never appears in an error or in a log, only its fingerprint.
 package keyring
@@ -14,14 +14,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-const keyringManual = `nsqmesh keyring makes keys for gossip and edits the file that
+const keyringManual = `nsqmesh keyring generates keys for gossip and edits the file that
 --gossip-key-file names. A node reads that file when it starts and on SIGHUP.
 
-usage: nsqmesh keyring generate [--file=FILE]    print a key, or make a file
+usage: nsqmesh keyring generate [--file=FILE]    print a key, or create a file
        nsqmesh keyring list --file=FILE          the ids of all keys
        nsqmesh keyring add --file=FILE           a key from standard input
        nsqmesh keyring use --file=FILE ID        encrypt with this key
-       nsqmesh keyring remove --file=FILE ID     forget this key
+       nsqmesh keyring remove --file=FILE ID     remove this key
 
 The first key encrypts, all of them decrypt. An id is the same on every node and
 does not reveal the key. To change the key of a running mesh, do each step on
@@ -41,7 +41,7 @@ all nodes before the next one, and send SIGHUP to the node after each:
 `
 
 func Command() cli.Command {
-	return cli.ToolCommand("keyring", "make and change the keys that encrypt gossip", keyringManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("keyring", "generate and rotate the keys that encrypt gossip", keyringManual, func(f *cli.Flags) cli.Run {
 		t := &keyringTool{}
 		f.Add(&t.file, "file", "the key `file`")
 		return t.run
@@ -95,7 +95,7 @@ func (t *keyringTool) generate(std cli.Stdio) error {
 	return t.list(std)
 }
 
-// edit changes the file.
+// edit reads the file, applies change and writes it back.
 func (t *keyringTool) edit(change func(*keyFile) error) error {
 	f, err := readKeyFile(t.file)
 	if err != nil {

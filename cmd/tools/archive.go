@@ -75,7 +75,7 @@ func (a *archive) run(ctx context.Context) (err error) {
 	return err
 }
 
-// take writes a message, and syncs if the nodes send no more before that.
+// take writes a message. It syncs if max-in-flight is reached, because the nodes send no more until messages are finished.
 func (a *archive) take(m *nsq.Message) error {
 	now := time.Now()
 	if err := a.ready(now); err != nil {
@@ -134,7 +134,7 @@ func (a *archive) ready(now time.Time) error {
 	return nil
 }
 
-// nameNow makes the name once a second, as often as a strftime format can change.
+// nameNow returns the current file name. It is cached for a second, the resolution of strftime.
 func (a *archive) nameNow(now time.Time) string {
 	if second := now.Unix(); a.name == "" || second != a.nameAt {
 		a.name, a.nameAt = a.tool.place.nameAt(a.topic, now), second
@@ -142,7 +142,7 @@ func (a *archive) nameNow(now time.Time) string {
 	return a.name
 }
 
-// sync finishes what is on disk, the newest first as nsq_to_file does.
+// sync fsyncs the file and finishes the pending messages, newest first as nsq_to_file does.
 func (a *archive) sync() error {
 	if a.file == nil {
 		return nil
@@ -185,9 +185,9 @@ const (
 type archivePlace struct {
 	work, output   string // folders of open and of finished files; may be the same
 	format         string // of names, with <TOPIC>, <HOST>, <PID>, <DATETIME> and <REV>
-	datetime       string // in the letters of strftime
+	datetime       string // strftime format
 	host           string
-	revision       bool // names have one; without it <REV> is nothing
+	revision       bool // names have a revision number; otherwise <REV> is removed
 	gzip           bool
 	gzipLevel      int
 	rotateSize     int64
@@ -196,7 +196,7 @@ type archivePlace struct {
 
 func (p *archivePlace) moves() bool { return p.work != p.output }
 
-// complete fills in what follows from the flags.
+// complete derives the remaining fields from the flags and validates them.
 func (p *archivePlace) complete() (err error) {
 	if p.host, err = hostIdentifier(p.host); err != nil {
 		return err
@@ -400,7 +400,7 @@ func syncFolders(folder, root string) error {
 	}
 }
 
-// nameAt is the name for a topic at a time. It leaves <REV> to revised.
+// nameAt returns the file name for a topic at time t. revised fills in <REV> later.
 func (p *archivePlace) nameAt(topic string, t time.Time) string {
 	name := strings.NewReplacer(
 		"<TOPIC>", topic,
@@ -422,7 +422,7 @@ func revised(name string, revision int) string {
 	return strings.ReplaceAll(name, "<REV>", fmt.Sprintf("-%06d", revision))
 }
 
-// hostIdentifier fills in the host's names; without an identifier it is the short one.
+// hostIdentifier expands <SHORT_HOST> and <HOSTNAME> in identifier. For an empty one it returns the short host name.
 func hostIdentifier(identifier string) (string, error) {
 	hostname, err := os.Hostname()
 	if err != nil {
@@ -435,7 +435,7 @@ func hostIdentifier(identifier string) (string, error) {
 	return strings.NewReplacer("<SHORT_HOST>", short, "<HOSTNAME>", hostname).Replace(identifier), nil
 }
 
-// strftimeLayouts are the letters that nsq_to_file knows. Any other stands for itself.
+// strftimeLayouts holds the directives that nsq_to_file supports. Others are copied unchanged.
 var strftimeLayouts = map[byte]string{
 	'A': "Monday", 'a': "Mon", 'B': "January", 'b': "Jan", 'd': "02", 'H': "15", 'I': "03", 'M': "04", 'm': "01",
 	'p': "PM", 'S': "05", 'Y': "2006", 'y': "06", 'Z': "MST", 'z': "-0700",

@@ -15,11 +15,11 @@ import (
 
 const topicManual = `nsqmesh topic creates, deletes, pauses and empties topics, on all nodes.
 
-usage: nsqmesh topic create TOPIC...     nodes get it when somebody uses it
+usage: nsqmesh topic create TOPIC...     each node creates it on first use
        nsqmesh topic delete TOPIC...     with its channels and messages
-       nsqmesh topic pause TOPIC...      keep messages from its channels
-       nsqmesh topic unpause TOPIC...    pass them on
-       nsqmesh topic empty TOPIC...      drop the messages in the topic itself
+       nsqmesh topic pause TOPIC...      stop passing messages to its channels
+       nsqmesh topic unpause TOPIC...    resume passing them
+       nsqmesh topic empty TOPIC...      drop the messages in the topic queue
 
     nsqmesh topic create orders refunds
 
@@ -33,8 +33,8 @@ const channelManual = `nsqmesh channel creates, deletes, pauses and empties chan
 
 usage: nsqmesh channel create TOPIC CHANNEL...     it gets messages from now on
        nsqmesh channel delete TOPIC CHANNEL...     with its messages
-       nsqmesh channel pause TOPIC CHANNEL...      keep messages from consumers
-       nsqmesh channel unpause TOPIC CHANNEL...    deliver them
+       nsqmesh channel pause TOPIC CHANNEL...      stop delivering messages
+       nsqmesh channel unpause TOPIC CHANNEL...    resume delivering
        nsqmesh channel empty TOPIC CHANNEL...      drop all of its messages
 
     nsqmesh channel create orders billing
@@ -62,12 +62,12 @@ func changeCommand(of, summary, manual string) cli.Command {
 
 type changeTool struct{ of string } // topic or channel
 
-// change is what was done to one topic or channel.
+// change is the result for one topic or channel.
 type change struct {
 	Done    string   `json:"done"` // created, deleted, paused, unpaused or emptied
 	Topic   string   `json:"topic"`
 	Channel string   `json:"channel,omitempty"`
-	Nodes   []string `json:"nodes"` // HTTP addresses of those that had it
+	Nodes   []string `json:"nodes"` // HTTP addresses of the nodes that had it
 }
 
 var doneWords = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
@@ -97,7 +97,7 @@ func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []stri
 			return err
 		}
 	}
-	return std.Show(all, func(cli.Stdio) {}) // people have been told one by one
+	return std.Show(all, func(cli.Stdio) {}) // the text output was printed above
 }
 
 func (c *change) text(of string) string {
@@ -112,8 +112,8 @@ func (c *change) text(of string) string {
 	return text
 }
 
-// change asks the lookups, which know the names, and then each node that has the topic. Members of a mesh tell each other, but
-// stock nsqds do not, and messages are dropped only where they are.
+// change applies verb to the lookups, which hold the names, and then to each node that has the topic. Mesh members propagate
+// changes, but stock nsqds do not, and emptying affects only the node that is called.
 func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb string, c *change) error {
 	c.Done, c.Nodes = doneWords[verb], []string{}
 	topic, unknown, err := mesh.Ask(ctx, "/lookup", url.Values{"topic": {c.Topic}})
@@ -138,7 +138,7 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 			if err == nil {
 				done = append(done, addresses[i])
 			} else if cluster.IsNotFound(err) {
-				errs[i] = nil // another node was faster
+				errs[i] = nil // already deleted through another node
 			}
 		}
 		return done, errors.Join(errs...)
@@ -149,10 +149,10 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 		}
 	}
 	if verb == "create" && t.of == "topic" {
-		return nil // as on stock NSQ, a node makes it with the first message
+		return nil // as in stock NSQ, a node creates it with the first message
 	}
 	nodes := topic.Producers
-	if len(nodes) == 0 && (verb == "pause" || verb == "unpause") { // also for nodes that get the topic later; any node tells them
+	if len(nodes) == 0 && (verb == "pause" || verb == "unpause") { // any node propagates it, also to nodes that get the topic later
 		if nodes, err = mesh.Nodes(ctx); err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ usage: nsqmesh channels [options] TOPIC
 func Channels() cli.Command {
 	return cli.ToolCommand("channels", "list the channels of a topic", channelsManual, func(f *cli.Flags) cli.Run {
 		t := &channelsTool{}
-		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic`, which may also stand without the flag")
+		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic` to list; can also be given as an argument")
 		return cluster.NewFlags().AddNodes(f, httpNodes, httpNodesUsage).With(t.run)
 	})
 }

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	pollEvery    = 5 * time.Second // consumers ask whether more nodes have their topic
-	pollPatience = 5 * time.Second // for an answer to that
+	pollEvery    = 5 * time.Second // interval at which consumers look up their topic
+	pollPatience = 5 * time.Second // timeout of such a lookup
 )
 
-// source is where the tools that read topics get messages: their flags and, once it is open, the mesh.
+// source is the input of the tools that consume topics: their flags and, after open, the mesh.
 type source struct {
 	tool        string
 	topics      []string
@@ -38,12 +38,12 @@ type source struct {
 // newSource declares the flags of a tool.
 func newSource(f *cli.Flags, tool, channel string, patience time.Duration) *source {
 	s := &source{tool: tool, channel: channel, cluster: cluster.NewFlags().Patient(patience), maxInFlight: 200, opts: nsq.NewConfig()}
-	// A message that cannot be handled comes again until it can: giving up would lose it.
+	// Retry forever: giving up on a message would lose it.
 	s.opts.MaxAttempts = 0
 	s.opts.LookupdPollInterval, s.opts.LookupdPollTimeout = pollEvery, pollPatience
 	f.Add(&s.topics, "topic", "`topic` to read; repeat for more", isTopic)
 	f.Add(&cli.Once{Text: &s.channel}, "channel", "`channel` to read them from", isChannel)
-	s.cluster.AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to read from, in place of all that have the topic; repeat for more")
+	s.cluster.AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to read from, instead of all that have the topic; repeat for more")
 	f.Add(&s.maxInFlight, "max-in-flight", "hold at most this `number` of messages of each topic", cli.Positive)
 	f.Add(&nsq.ConfigFlag{Config: s.opts}, "consumer-opt", "`name,value` of an option of go-nsq, such as max_attempts,5; repeat for more")
 	f.Add(&s.verbose, "verbose", "log connections and lookups, too")
@@ -55,7 +55,7 @@ var (
 	isChannel = cli.Texts(names.ValidChannel, "is invalid: %q")
 )
 
-// open finds the mesh. A mesh that is down may come up later.
+// open finds the mesh. It succeeds if the mesh is down, since it may come up later.
 func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 	s.console = cli.NewConsole(std)
 	s.opts.MaxInFlight, s.opts.UserAgent = s.maxInFlight, cli.UserAgent(s.tool)
@@ -74,7 +74,8 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 	return nil
 }
 
-// run has the messages of all topics handled until ctx ends, and waits for handlers to end what they hold. They answer messages themselves.
+// run passes the messages of all topics to handle until ctx ends, then waits for running handlers. handle must finish or requeue
+// each message.
 func (s *source) run(ctx context.Context, handlers int, handle func(topic string, m *nsq.Message)) error {
 	var all []*client.Consumer
 	defer func() {
@@ -130,14 +131,14 @@ func (s *source) consumer(ctx context.Context, topic string, handlers int, handl
 	return c, nil
 }
 
-// discovery changes the addresses that a consumer finds by lookups to those that work from here.
+// discovery rewrites the addresses from lookups to ones that are reachable from here.
 type discovery func(found []string) []string
 
 // Filter implements nsq.DiscoveryFilter.
 func (d discovery) Filter(found []string) []string { return d(found) }
 
-// connect dials the nodes that were named. A consumer comes back to a node that it has once reached; to one that is down at
-// first we come back ourselves, if there is any other.
+// connect dials the named nodes, and fails if none is reachable. The consumer reconnects by itself to nodes that it has reached
+// once; dial retries the others.
 func (s *source) connect(ctx context.Context, c *client.Consumer) error {
 	var failed []error
 	for _, address := range s.cluster.Nodes {
@@ -174,7 +175,7 @@ func (s *source) dial(ctx context.Context, c *client.Consumer, address string) {
 	}
 }
 
-// unique are the words of all lists, each once.
+// unique returns the words of all lists without duplicates.
 func unique(given ...[]string) (all []string) {
 	for _, word := range slices.Concat(given...) {
 		if !slices.Contains(all, word) {

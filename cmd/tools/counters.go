@@ -17,10 +17,10 @@ import (
 // The flag that names nodes, for tools that add up counters.
 const (
 	httpNodes      = "nsqd-http-address"
-	httpNodesUsage = "HTTP `address` of a node to ask, in place of all; repeat for more"
+	httpNodesUsage = "HTTP `address` of a node to query, instead of all nodes; repeat for more"
 )
 
-// nodeStats is what a node answers to /stats.
+// nodeStats holds a node's response to /stats.
 type nodeStats struct {
 	api.Stats
 
@@ -29,8 +29,8 @@ type nodeStats struct {
 	err     error            // why it did not answer
 }
 
-// askStats asks all nodes, or those that were named, at the same time. It returns them in the order of their addresses, and an error for
-// each that did not answer.
+// askStats fetches /stats concurrently from the named nodes or, if there are none, from all nodes in address order. failed has an
+// error for each node that did not answer.
 func askStats(ctx context.Context, c *cluster.Cluster, query url.Values) (all []nodeStats, failed []error, err error) {
 	for _, address := range unique(c.Named) {
 		all = append(all, nodeStats{address: address})

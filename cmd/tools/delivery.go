@@ -16,8 +16,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// tellEvery is the time between reports about one failing destination.
-const tellEvery = 10 * time.Second
+// reportEvery is the minimum time between error reports about one destination.
+const reportEvery = 10 * time.Second
 
 // delivery sends messages to destinations. It finishes a message when one of them has accepted it, and requeues it if none does.
 type delivery struct {
@@ -30,19 +30,19 @@ type delivery struct {
 	delivered, dropped, requeued atomic.Int64
 
 	mu   sync.Mutex
-	took []time.Duration // by the messages since the last report
+	took []time.Duration // latencies since the last report
 }
 
 // newDelivery declares the flags of a tool.
 func newDelivery(f *cli.Flags) *delivery {
 	d := &delivery{mode: cli.OneOf(hostPool, roundRobin, epsilonGreedy), statusEvery: 250}
-	f.Add(&d.mode, "mode", "spread messages over destinations by `mode`: hostpool (in turn, one that fails rests for a while), "+
+	f.Add(&d.mode, "mode", "spread messages over destinations by `mode`: hostpool (in turn, avoiding failed ones for a while), "+
 		"round-robin (in turn) or epsilon-greedy (mostly to the fastest)")
-	f.Add(&d.statusEvery, "status-every", "tell how it goes every `number` of messages; 0 is never")
+	f.Add(&d.statusEvery, "status-every", "print latency statistics every `number` of messages; 0 turns them off")
 	return d
 }
 
-// run has the messages of all topics handled until ctx ends, and prints the summary.
+// run passes the messages of all topics to handle until ctx ends, then prints the summary.
 func (d *delivery) run(ctx context.Context, std cli.Stdio, from *source, handlers int, handle func(topic string, m *nsq.Message)) error {
 	d.console, d.started = from.console, time.Now()
 	endStatus := d.console.Follow(d.status)
@@ -54,7 +54,7 @@ func (d *delivery) run(ctx context.Context, std cli.Stdio, from *source, handler
 	return std.Show(d.sum(), func(cli.Stdio) { d.console.Say("%s", d.status()) })
 }
 
-// rejected means that a destination refuses the message itself.
+// rejected wraps an error that is caused by the message, not by the destination.
 type rejected struct{ error }
 
 func (r rejected) Unwrap() error { return r.error }
@@ -65,7 +65,7 @@ func (d *delivery) drop(m *nsq.Message) {
 	m.Finish()
 }
 
-// deliver sends a body to one destination after another, and finishes or requeues the message.
+// deliver tries the destinations in turn until one accepts body, and finishes the message. If none does, it requeues it.
 func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination string, body []byte) error) {
 	for _, x := range d.destinations.order(time.Now()) {
 		begin := time.Now()
@@ -157,13 +157,13 @@ const (
 	epsilonGreedy = "epsilon-greedy"
 	inOrder       = "" // all to the first one, until it fails
 
-	firstRest = 30 * time.Second // of a destination that failed; each further failure doubles it
+	firstRest = 30 * time.Second // pause after a destination fails; each further failure doubles it
 	longRest  = 15 * time.Minute
 
-	exploring = 0.1 // share of messages that go in turn in spite of epsilon-greedy, to learn how fast the others are now
+	exploring = 0.1 // share of messages that epsilon-greedy sends round-robin, to keep measuring the other destinations
 )
 
-// destinations are places to send messages to, any one of which is enough.
+// destinations is a set of equivalent targets; each message needs to reach only one.
 type destinations struct {
 	mode string
 
@@ -175,7 +175,7 @@ type destinations struct {
 // destination is one of them. The lock of destinations guards it.
 type destination struct {
 	name    string
-	rests   time.Duration // pause after the last failures in a row
+	rests   time.Duration // current backoff after consecutive failures
 	wakes   time.Time
 	latency time.Duration // a moving average; 0 if it is not known
 	told    time.Time
@@ -250,8 +250,8 @@ func (t *destinations) ok(x *destination, took time.Duration) {
 	x.latency += (took - x.latency) / 10
 }
 
-// failure records a failed delivery and reports whether to print it, which is enough once in a while. A message that is refused for its
-// content (itsFault is false) says nothing about the destination.
+// failure records a failed delivery and reports whether to print it, at most once per reportEvery. A message that is rejected for
+// its content (itsFault is false) causes no backoff.
 func (t *destinations) failure(x *destination, now time.Time, itsFault bool) (tell bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -263,7 +263,7 @@ func (t *destinations) failure(x *destination, now time.Time, itsFault bool) (te
 		x.rests = min(max(firstRest, 2*x.rests), longRest)
 		x.wakes = now.Add(x.rests)
 	}
-	if tell = now.Sub(x.told) > tellEvery; tell {
+	if tell = now.Sub(x.told) > reportEvery; tell {
 		x.told = now
 	}
 	return tell

@@ -1,6 +1,6 @@
-// Package tools holds the commands that use a mesh: publish, consume, copy and look. A tool declares its flags
-// and returns what it does, as cli.Tool has it; a new one is a file here and a line in cmd/nsqmesh/main.go.
+// Package tools holds the commands that publish, consume, copy and inspect on a mesh. Each is a cli.Tool; to add one, write a file
+// here and list it in cmd/nsqmesh/main.go.
 //
-// A tool that holds messages finishes them only when they are safe at their destination, and on Ctrl-C makes safe what it
-// holds. Tools speak V2 through node/client and HTTP through package cluster; they know nothing of how a node is built.
+// A tool finishes a message only when it is safe at its destination, and on Ctrl-C it first completes the messages that it holds.
+// Tools use node/client for V2 and package cluster for HTTP; they do not depend on the internals of a node.
 package tools

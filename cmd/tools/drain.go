@@ -19,44 +19,44 @@ import (
 )
 
 const (
-	drainLook  = 200 * time.Millisecond // time between questions about the progress
-	leavePause = 10 * time.Second       // time for an empty node to stop
+	drainLook  = 200 * time.Millisecond // interval between progress requests
+	leavePause = 10 * time.Second       // how long a drained node may take to stop
 )
 
-const drainManual = `nsqmesh drain empties a node and has it leave, and waits for that.
+const drainManual = `nsqmesh drain empties a node, stops it and waits until it has left the mesh.
 
 usage: nsqmesh drain [options] NODE
 
     nsqmesh drain node-c
-        producers are sent elsewhere, consumers get what node-c has, what they
-        leave goes to other nodes, node-c ends
+        send publishers elsewhere, wait for consumers, move the remaining
+        messages to other nodes, then stop node-c
 
     nsqmesh drain --wait=0 --timeout=1m node-c
-        consumers are not waited for
+        move the messages without waiting for consumers
 
     nsqmesh drain --stay node-c
-        the same, but node-c goes on running, empty
+        drain node-c but keep it running
 
     nsqmesh drain --cancel node-c
-        it is an ordinary node again; what was moved stays where it is
+        return node-c to normal service; moved messages do not come back
 
 NODE is a name, an id or an address as nsqmesh mesh shows them, or host:port of
-the nsqd's HTTP API for a node without mesh. A message is removed from the node
-only when another one has it, so none is lost, and some may come twice. Without
---wait and --timeout the node's own --drain-wait and --drain-timeout count. It
-fails (exit status 1) if something is left.
+the nsqd's HTTP API for a node without a mesh. A message is removed only after
+another node has stored it, so none is lost, but there may be duplicates. --wait
+and --timeout default to the node's --drain-wait and --drain-timeout. The
+command fails (exit status 1) if messages remain.
 `
 
 func Drain() cli.Command {
-	return cli.ToolCommand("drain", "empty a node and have it leave", drainManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("drain", "move a node's messages to other nodes and stop it", drainManual, func(f *cli.Flags) cli.Run {
 		t := &drainTool{wait: unset}
 		f.Add(&t.wait, "wait", "`duration` to wait for consumers before moving the remaining messages (default: the node's --drain-wait)")
 		f.Lookup("wait").DefValue = ""
-		f.Add(&t.timeout, "timeout", "`duration` for all of it (default: the node's --drain-timeout)")
-		f.Add(&t.stay, "stay", "do not end the node")
-		f.Add(&t.cancel, "cancel", "make an ordinary node of a draining one")
-		f.Add(&t.cancel, "undo", "the same")
-		f.Add(&t.noWatch, "detach", "return when the node has begun")
+		f.Add(&t.timeout, "timeout", "maximum `duration` of the whole drain (default: the node's --drain-timeout)")
+		f.Add(&t.stay, "stay", "keep the node running after the drain")
+		f.Add(&t.cancel, "cancel", "cancel a drain and return the node to normal service")
+		f.Add(&t.cancel, "undo", "the same as --cancel")
+		f.Add(&t.noWatch, "detach", "return as soon as the drain has started")
 		return cluster.NewFlags().Add(f).With(t.run)
 	})
 }
@@ -68,7 +68,7 @@ type drainTool struct {
 	stay, cancel, noWatch bool
 }
 
-// drainReport is the progress of a drain. In addition to the states of nodes it has "left", for a node that is gone.
+// drainReport is the progress of a drain. State can also be "left", for a node that has stopped.
 type drainReport struct {
 	Node string `json:"node"`
 	api.Drain
@@ -135,7 +135,7 @@ func (t *drainTool) begin(ctx context.Context, c *cluster.Cluster, node cluster.
 	return report, nil
 }
 
-// watch asks how far it is until there is an end to it.
+// watch polls the progress of a drain until it is complete, fails or is cancelled, or the node stops.
 func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.Member, last *drainReport, console *cli.Console) (*drainReport, error) {
 	var shown atomic.Pointer[drainReport]
 	shown.Store(last)
@@ -168,7 +168,7 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 	}
 }
 
-// gone tells whether a node that answers no more has left as it should.
+// gone returns the final report for a node that stopped answering, with an error unless it left cleanly.
 func gone(ctx context.Context, c *cluster.Cluster, node cluster.Member, last *drainReport, trouble error) (*drainReport, error) {
 	if last.State == "drained" || left(ctx, c, node) {
 		last.State = "left"
@@ -177,7 +177,7 @@ func gone(ctx context.Context, c *cluster.Cluster, node cluster.Member, last *dr
 	return last, fmt.Errorf("%s ended before it was empty: %w", node.Name, trouble)
 }
 
-// left asks the others. A node that crashed did not leave.
+// left reports whether the other members saw the node leave, rather than crash.
 func left(ctx context.Context, c *cluster.Cluster, node cluster.Member) (left bool) {
 	if node.ID == "" {
 		return false

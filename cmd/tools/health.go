@@ -12,9 +12,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-const healthManual = `nsqmesh health asks a node whether it is ready for messages. Its exit status is
-0 if so, and 1 if not, with the reasons: for containers without curl, and for
-scripts that wait.
+const healthManual = `nsqmesh health checks whether a node is ready for messages. It exits with status
+0 if so; otherwise it prints the reasons and exits with 1. Use it in containers
+without curl, and in scripts that wait for a node.
 
 usage: nsqmesh health [options]
 
@@ -25,15 +25,15 @@ usage: nsqmesh health [options]
         wait until it is ready, and fail if that takes longer
 
     nsqmesh health --live
-        only whether it answers at all
+        check only that the node responds
 `
 
 // Health returns the command for the health checks of containers.
 func Health() cli.Command {
 	return cli.ToolCommand("health", "whether a node is ready for messages", healthManual, func(f *cli.Flags) cli.Run {
 		t := &healthTool{node: cluster.AddNode(f)}
-		f.Add(&t.live, "live", "ask only whether it answers")
-		f.Add(&t.wait, "wait", "wait up to this `duration` for it")
+		f.Add(&t.live, "live", "check only that the node responds")
+		f.Add(&t.wait, "wait", "wait up to this `duration` for the check to pass")
 		return t.run
 	})
 }

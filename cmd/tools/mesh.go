@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const meshManual = `nsqmesh mesh shows the members of a mesh and whether they know the same topics.
+const meshManual = `nsqmesh mesh shows the members of a mesh and whether their registries agree.
 
 usage: nsqmesh mesh [options]
        nsqmesh mesh forget NODE
@@ -27,12 +27,12 @@ usage: nsqmesh mesh [options]
         everything that the node knows about its mesh
 
     nsqmesh mesh forget node-c
-        node-c is gone for good: the other nodes stop looking for it; NODE is a
-        name, an id or a gossip address
+        remove node-c, which is permanently gone, so that other nodes stop
+        trying to reach it; NODE is a name, an id or a gossip address
 `
 
 func Mesh() cli.Command {
-	return cli.ToolCommand("mesh", "members of the mesh and how they are", meshManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
 		t := &meshTool{}
 		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")

@@ -24,7 +24,7 @@ usage: nsqmesh mirror --topic=TOPIC --destination-lookupd-http-address=ADDRESS
 
     nsqmesh mirror --topic=orders \
         --destination-lookupd-http-address=10.1.0.7:4161
-        from the mesh of this host to another, any node of which will do
+        from the mesh of this host to another one, given by any of its nodes
 
     nsqmesh mirror --topic=orders --topic=refunds \
         --destination-nsqd-tcp-address=10.1.0.7:4150
@@ -41,8 +41,8 @@ usage: nsqmesh mirror --topic=TOPIC --destination-lookupd-http-address=ADDRESS
         --destination-nsqd-tcp-address=10.1.0.7:4150
         only two fields of each
 
-The copy has the body of the message; its time, id and attempts are new. A
-message may come twice, and not in order.
+The copy has the body of the message; its time, id and attempts are new. Copies
+may be duplicated and out of order.
 `
 
 func Mirror() cli.Command {
@@ -52,7 +52,7 @@ func Mirror() cli.Command {
 		}
 		f.Add(&t.nsqds, "destination-nsqd-tcp-address", "TCP `address` of a node to copy to; repeat for more")
 		f.Add(&t.lookupds, "destination-lookupd-http-address", "lookup `address` of any node of the mesh to copy to; repeat for more")
-		f.Add(&cli.Once{Text: &t.topic}, "destination-topic", "`topic` to copy to (default the same)", isTopic)
+		f.Add(&cli.Once{Text: &t.topic}, "destination-topic", "`topic` to copy to (default: the source topic)", isTopic)
 		t.filter.add(f)
 		f.Add(&nsq.ConfigFlag{Config: t.opts}, "producer-opt", "`name,value` of an option of go-nsq for the destination; repeat for more")
 		return t.run
@@ -118,7 +118,7 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 
 func (t *mirrorTool) destinationOf(topic string) string { return cmp.Or(t.topic, topic) }
 
-// destinations returns the nodes to copy to, and keeps those that lookups tell up to date until ctx ends.
+// destinations returns the nodes to copy to. If they come from lookups, it refreshes them until ctx ends.
 func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string, error) {
 	t.delivery.destinations = newDestinations(t.delivery.mode.Word, t.nsqds)
 	if len(t.nsqds) > 0 {
@@ -152,13 +152,13 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string,
 	return find()
 }
 
-// refuseCircle keeps a topic from being copied into itself, without end.
+// refuseCircle returns an error if a topic would be copied into itself endlessly.
 func (t *mirrorTool) refuseCircle(ctx context.Context, destinations []string) error {
 	nodes := slices.Clone(t.source.cluster.Nodes)
 	if len(nodes) == 0 {
 		found, err := t.source.mesh.Nodes(ctx)
 		if err != nil {
-			return nil // it is not there yet, and whether it is the same is not known
+			return nil // the source is not up yet, so the check is impossible
 		}
 		for _, p := range found {
 			nodes = append(nodes, p.TCP())
@@ -175,7 +175,7 @@ func (t *mirrorTool) refuseCircle(ctx context.Context, destinations []string) er
 	return nil
 }
 
-// jsonFilter lets messages pass that are JSON objects with a field, and fields that are wanted.
+// jsonFilter selects messages by a field of their JSON object, and optionally keeps only some fields.
 type jsonFilter struct {
 	field, text string
 	keep        []string
@@ -183,7 +183,7 @@ type jsonFilter struct {
 
 func (j *jsonFilter) add(f *cli.Flags) {
 	f.Add(&j.field, "require-json-field", "copy only JSON objects with this `field`")
-	f.Add(&j.text, "require-json-value", "and only if its `value` is this")
+	f.Add(&j.text, "require-json-value", "with --require-json-field, the `value` that the field must have")
 	f.Add(&j.keep, "whitelist-json-field", "copy only this `field` of JSON objects; repeat for more")
 }
 
@@ -194,7 +194,7 @@ func (j *jsonFilter) check() error {
 	return nil
 }
 
-// apply returns what to copy of a message, if anything.
+// apply returns the body to copy, and whether the message passes the filter.
 func (j *jsonFilter) apply(body []byte) (copied []byte, pass bool) {
 	if j.field == "" && len(j.keep) == 0 {
 		return body, true
@@ -216,7 +216,7 @@ func (j *jsonFilter) apply(body []byte) (copied []byte, pass bool) {
 	return copied, err == nil
 }
 
-// wanted compares strings byte by byte and numbers by value.
+// wanted reports whether object has the required field and value. Strings are compared exactly, numbers by value.
 func (j *jsonFilter) wanted(object map[string]json.RawMessage) bool {
 	if j.field == "" {
 		return true

@@ -11,8 +11,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const nodesManual = `nsqmesh nodes lists the nodes that lookups know of, stock nsqds included, and
-asks each how it is.
+const nodesManual = `nsqmesh nodes lists the nodes that lookups return, stock nsqds included, with
+the health of each.
 
 usage: nsqmesh nodes [options]
 
@@ -26,7 +26,7 @@ It fails (exit status 1) if a node does not answer or is not healthy.
 `
 
 func Nodes() cli.Command {
-	return cli.ToolCommand("nodes", "list nodes and how they are", nodesManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("nodes", "list nodes and their health", nodesManual, func(f *cli.Flags) cli.Run {
 		return cluster.NewFlags().Add(f).With(listNodes)
 	})
 }

@@ -21,11 +21,11 @@ const (
 	producerHeartbeat = 5 * time.Second
 	producerPatience  = 12 * time.Second
 
-	retryPause    = 100 * time.Millisecond // after all nodes have failed, at first
+	retryPause    = 100 * time.Millisecond // initial pause after all nodes have failed
 	maxRetryPause = 2 * time.Second
 )
 
-// producerOptions are go-nsq's, set to notice a dead node soon.
+// producerOptions returns a go-nsq config that detects a dead node quickly.
 func producerOptions() *nsq.Config {
 	opts := nsq.NewConfig()
 	opts.HeartbeatInterval, opts.ReadTimeout = producerHeartbeat, producerPatience
@@ -39,7 +39,7 @@ type outlet struct {
 	mu          sync.Mutex
 	producers   map[string]*client.Producer
 	sent        map[string]int64 // messages that each node accepted
-	unconfirmed int64            // messages that a node may have although it did not say so
+	unconfirmed int64            // messages that a node may have stored without acknowledging them
 }
 
 func newOutlet(opts *nsq.Config, tool string) (*outlet, error) {
@@ -66,7 +66,7 @@ func (o *outlet) producer(node string) (*client.Producer, error) {
 	return p, nil
 }
 
-// publish returns when a node has acknowledged all messages. There is only one if it is deferred.
+// publish returns when the node has acknowledged all messages. A deferred publish takes exactly one body.
 func (o *outlet) publish(node, topic string, deferred time.Duration, bodies ...[]byte) error {
 	p, err := o.producer(node)
 	if err != nil {
@@ -91,7 +91,7 @@ func (o *outlet) publish(node, topic string, deferred time.Duration, bodies ...[
 	return err
 }
 
-// close waits for the answers to what is under way, and returns how many messages may be there twice.
+// close waits for outstanding answers and returns the number of possible duplicates.
 func (o *outlet) close() (twice int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -103,7 +103,7 @@ func (o *outlet) close() (twice int64) {
 	return twice
 }
 
-// route publishes to one of several nodes, and to the next one when that fails. So messages keep their order.
+// route publishes to one node at a time, which keeps messages in order, and fails over to the next.
 type route struct {
 	outlet  *outlet
 	nodes   *destinations
@@ -112,7 +112,7 @@ type route struct {
 	find    func(ctx context.Context) ([]string, error) // called again when all nodes have failed; nil if they were named
 }
 
-// publish returns when a node has acknowledged all messages, or when none has in time. If a node rejects the messages themselves, it
+// publish returns when a node has acknowledged all messages, or fails after r.patient. If a node rejects the messages themselves, it
 // does not try another one.
 func (r *route) publish(ctx context.Context, topic string, deferred time.Duration, bodies [][]byte) error {
 	deadline := time.Now().Add(r.patient)
@@ -131,7 +131,7 @@ func (r *route) publish(ctx context.Context, topic string, deferred time.Duratio
 		}
 		select {
 		case <-time.After(pause):
-		case <-ctx.Done(): // one more attempt for the messages in hand
+		case <-ctx.Done(): // one last attempt for this batch
 		}
 		if r.find != nil {
 			if nodes, err := r.find(ctx); err == nil {

@@ -15,7 +15,7 @@ import (
 )
 
 const policyManual = `nsqmesh policy shows and changes the limits of topics, by name or pattern. A
-change applies to the whole mesh and is kept over restarts.
+change applies to the whole mesh and survives restarts.
 
 usage: nsqmesh policy                 all policies
        nsqmesh policy list [TOPIC]    those that apply to a topic
@@ -23,8 +23,7 @@ usage: nsqmesh policy                 all policies
        nsqmesh policy delete PATTERN
 
     nsqmesh policy list orders.eu
-        the most general first; where several set the same thing, the last one
-        counts
+        most general first; for each setting, the most specific policy wins
 
     nsqmesh policy set 'orders.*' max-attempts=5 dead-letter-topic=orders_dead
         replace the policy for orders.* with these settings
@@ -34,18 +33,18 @@ usage: nsqmesh policy                 all policies
 settings:
     replicas=3                 messages survive the loss of a machine
     durability=fsync           messages survive a power cut (disk: a crash)
-    retain=24h                 finished messages stay, for nsqmesh replay
-    retain-bytes=50GB          at most this much of it on each node
-    new-channel-from=start     where new channels begin in what is retained
-    max-attempts=5             deliveries of a message on a channel
-    dead-letter-topic=failed   where it goes then; without it, it is dropped
+    retain=24h                 keep finished messages for nsqmesh replay
+    retain-bytes=50GB          size limit for retained messages on each node
+    new-channel-from=start     where new channels begin in retained messages
+    max-attempts=5             limit for deliveries of a message on a channel
+    dead-letter-topic=failed   where it goes after that; otherwise it is dropped
     message-ttl=24h            drop older messages instead of delivering them
-    max-depth=100000           messages that wait in a channel
+    max-depth=100000           limit for waiting messages in a channel
     when-full=refuse           refuse the publish, or drop-oldest
     max-defer=10m              longest delay of a publish or a requeue
     idle-delete=168h           a node deletes a topic unused for this long
-    auto-create=false          publishing and subscribing make no topic
-    relay=false                messages stay on the node that took them
+    auto-create=false          publishing and subscribing create no topic
+    relay=false                messages stay on the node that received them
 `
 
 // Policy returns the command that shows and changes policies.
@@ -85,7 +84,7 @@ func setPolicy(ctx context.Context, c *cluster.Cluster, pattern string, pairs []
 		return fmt.Errorf("encode settings: %w", err)
 	}
 	err = c.Post(ctx, "/policy/set", url.Values{"pattern": {pattern}}, body, nil)
-	if name, all := strings.CutSuffix(pattern, ".*"); all { // easily taken for one that includes the name
+	if name, all := strings.CutSuffix(pattern, ".*"); all { // users may expect "orders.*" to match "orders"
 		return cli.Done(std, err, "set the policy for %s, which does not match %s", pattern, name)
 	}
 	return cli.Done(std, err, "set the policy for %s", pattern)

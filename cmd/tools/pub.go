@@ -47,10 +47,10 @@ usage: nsqmesh pub [options] TOPIC [FILE...]
         orders.log
         to the first of these nodes, and to the next when it fails
 
-Any node is as good as another, so all goes to one until that one fails. --all
-publishes everything to every node that is named, as to_nsq does. When a node
-dies before it has acknowledged messages they are published again elsewhere:
-none is lost, some may be there twice, and the summary says how many.
+All messages go to one node until it fails. --all publishes every message to
+every named node, as to_nsq does. If a node dies before it has acknowledged
+messages, they are published again elsewhere. None is lost, and the summary says
+how many may be duplicates.
 `
 
 func Pub() cli.Command {
@@ -64,7 +64,7 @@ func Pub() cli.Command {
 		f.Add(&t.whole, "whole", "each file, or all of standard input, is one message")
 		f.Add(&t.rate, "rate", "publish at most this `number` of messages a second", cli.NotNegative)
 		f.Add(&t.deferred, "defer", "deliver messages only after this `duration`", cli.NotNegative)
-		f.Add(&t.retry, "retry", "`duration` of trying when no node takes messages")
+		f.Add(&t.retry, "retry", "`duration` to keep retrying when no node accepts messages")
 		f.Add(&nsq.ConfigFlag{Config: t.opts}, "producer-opt", "`name,value` of an option of go-nsq; repeat for more")
 		f.Add(&t.quiet, "quiet", "print no summary")
 		return t.run
@@ -85,12 +85,12 @@ type pubTool struct {
 
 	console *cli.Console
 	outlet  *outlet
-	routes  []*route // any is enough; with --all there is one for each node, and messages go to all
+	routes  []*route // a single route, or with --all one per node; each message goes to every route
 	pace    pace
 	started time.Time
 	total   int64 // bytes of all files, if that is known
 	done    struct{ messages, bytes, empty, foreign, read atomic.Int64 }
-	next    position // of what is not published
+	next    position // start of the unpublished input
 }
 
 func (t *pubTool) check(files []string) error {
@@ -124,7 +124,8 @@ func (t *pubTool) check(files []string) error {
 	return nil
 }
 
-// isText reports whether input is lines of text. With --delimiter each byte counts, unless the delimiter itself is text.
+// isText reports whether the input is treated as text. It is binary with --whole, or with a --delimiter that is neither printable
+// nor a tab.
 func (t *pubTool) isText() bool {
 	return !t.whole && (t.delimiter == "" || t.delimiter == `\t` || len(t.delimiter) == 1 && t.delimiter >= " ")
 }
@@ -161,7 +162,7 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 		return ended
 	}
 	if errors.Is(err, errCut) && !slices.ContainsFunc(files, func(f string) bool { return f != "-" }) {
-		return nil // of a stream nothing is left
+		return nil // a stream has no position to resume from
 	}
 	if errors.Is(err, errCut) {
 		return fmt.Errorf("%w: what is left begins at %s", err, t.next)
@@ -332,13 +333,13 @@ func (s *PubSummary) text(elapsed time.Duration, cut bool) string {
 	return text
 }
 
-// pace limits work to a number of pieces per second, spread evenly. Zero is no limit. One goroutine uses it.
+// pace limits a rate to perSecond items, spread evenly. Zero means no limit. It is not safe for concurrent use.
 type pace struct {
 	perSecond int
 	next      time.Time
 }
 
-// most returns how many pieces may be done at once, at least one.
+// most returns how many of n items may be sent at once, at least one.
 func (p *pace) most(n int) int {
 	if p.perSecond <= 0 {
 		return n
@@ -346,14 +347,14 @@ func (p *pace) most(n int) int {
 	return min(n, max(1, p.perSecond/20))
 }
 
-// wait returns when n more pieces are due, or when ctx ends.
+// wait blocks until n more items are due or ctx ends.
 func (p *pace) wait(ctx context.Context, n int) {
 	if p.perSecond <= 0 {
 		return
 	}
 	now := time.Now()
 	if p.next.Before(now) {
-		p.next = now // what was not used before is not made up for
+		p.next = now // unused time earns no burst
 	}
 	due := p.next
 	p.next = p.next.Add(time.Duration(n) * time.Second / time.Duration(p.perSecond))

@@ -22,7 +22,7 @@ const (
 	textHead     = 4 << 10 // bytes that show whether a file is text
 )
 
-// batch is records to publish in one go.
+// batch holds records that are published together.
 type batch struct {
 	bodies [][]byte
 	bytes  int64
@@ -38,7 +38,8 @@ type position struct {
 
 func (p position) String() string { return fmt.Sprintf("%s, byte %d", p.name, p.offset) }
 
-// records splits inputs into records and sends them in batches. A batch is what has arrived so far, so no record waits for the next.
+// records splits inputs into records and sends them in batches. A batch holds the records that have arrived so far, so none waits
+// for the next.
 type records struct {
 	delimiter byte
 	text      bool // an input is UTF-8 text, which may begin with a byte-order mark and have lines that end in CR LF
@@ -53,8 +54,8 @@ type records struct {
 	now   batch
 }
 
-// read reads the files, or in if there are none, to their end or until ctx is done. What it has read of a stream by then it still
-// sends, because a stream, unlike a file, cannot be read again.
+// read reads the files, or in if there are none, to their end or until ctx is done. It still sends the records already read from a
+// stream, because a stream, unlike a file, cannot be read again.
 func (r *records) read(ctx context.Context, files []string, in io.Reader) {
 	defer close(r.out)
 	if len(files) == 0 {
@@ -79,7 +80,7 @@ func (r *records) file(ctx context.Context, name string, in io.Reader) error {
 	return r.one(ctx, name, f, false)
 }
 
-// errCut says that reading was interrupted.
+// errCut means that reading was interrupted.
 var errCut = errors.New("interrupted")
 
 // cutReader returns errCut once ctx is done. It cannot interrupt a Read that blocks, so waits says whether one does.
@@ -237,7 +238,7 @@ func (r *records) flush() {
 	}
 }
 
-// oneByte reads a delimiter: a byte, or an escape such as \n, \t or \x00.
+// oneByte parses a delimiter: a byte, or an escape such as \n, \t or \x00.
 func oneByte(s string) (b byte, ok bool) {
 	if len(s) == 1 {
 		return s[0], true

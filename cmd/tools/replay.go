@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-const replayManual = `nsqmesh replay delivers messages again that a topic retains, on all nodes.
+const replayManual = `nsqmesh replay redelivers the messages that a topic retains, on all nodes.
 
 usage: nsqmesh replay [options] TOPIC --channel=CHANNEL --from=POINT
 
@@ -19,25 +19,25 @@ usage: nsqmesh replay [options] TOPIC --channel=CHANNEL --from=POINT
         keep finished messages for a day
 
     nsqmesh replay orders --channel=billing --from=2h --preview
-        say how many messages of the last two hours would come again
+        show how many messages of the last two hours would be redelivered
 
     nsqmesh replay orders --channel=report --from=start
         begin with the oldest message; the channel may be new
 
     nsqmesh replay orders --channel=billing --from=end
-        skip what waits
+        skip all waiting messages
 
 POINT is start, end, a duration before now (15m), a time
-(2006-01-02T15:04:05Z), or the id of a message. Publishing and consuming go on.
+(2006-01-02T15:04:05Z), or a message id. Publishing and consuming continue.
 `
 
 // Replay returns the command that moves a channel to another place in its topic.
 func Replay() cli.Command {
-	return cli.ToolCommand("replay", "deliver messages again that a topic retains", replayManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("replay", "redeliver the messages that a topic retains", replayManual, func(f *cli.Flags) cli.Run {
 		t := &replayTool{}
-		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move; made if it is missing")
-		f.Add(&cli.Once{Text: &t.from}, "from", "`point` to go on at")
-		f.Add(&t.preview, "preview", "change nothing, only say what would happen")
+		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move; created if it does not exist")
+		f.Add(&cli.Once{Text: &t.from}, "from", "`point` to continue from: start, end, a duration before now, a time or a message id")
+		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
 		return cluster.NewFlags().Patient(pastTimeout).Add(f).With(t.run)
 	})
 }

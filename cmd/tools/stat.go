@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const statManual = `nsqmesh stat shows how much goes through topics and channels, added up over all
+const statManual = `nsqmesh stat shows the rates and depths of topics and channels, summed over all
 nodes, until Ctrl-C.
 
 usage: nsqmesh stat [options]
@@ -33,7 +33,7 @@ usage: nsqmesh stat [options]
         the rates of one interval, for scripts
 `
 
-// firstPause is the first interval of a live table, for which somebody waits.
+// firstPause shortens the first interval of a live table, so that it appears quickly.
 const firstPause = 500 * time.Millisecond
 
 func Stat() cli.Command {
@@ -41,9 +41,9 @@ func Stat() cli.Command {
 		t := &statTool{interval: 2 * time.Second, top: 20}
 		f.Add(&cli.Once{Text: &t.topic}, "topic", "only this `topic`")
 		f.Add(&cli.Once{Text: &t.channel}, "channel", "only this `channel` of it")
-		f.Add(&t.interval, "interval", "`duration` between two looks", cli.Positive)
-		f.Add(&t.count, "count", "end after this `number` of intervals (default never)", cli.Positive)
-		f.Add(&t.top, "top", "on a terminal show this `number` of rows, the busiest; 0 is all", cli.NotNegative)
+		f.Add(&t.interval, "interval", "`duration` between updates", cli.Positive)
+		f.Add(&t.count, "count", "exit after this `number` of intervals (default never)", cli.Positive)
+		f.Add(&t.top, "top", "on a terminal, show this `number` of the busiest rows; 0 shows all", cli.NotNegative)
 		return cluster.NewFlags().AddNodes(f, httpNodes, httpNodesUsage).With(t.run)
 	})
 }
@@ -187,7 +187,7 @@ func printRates(out io.Writer, rates map[channelKey]rate, failed []error) error 
 	return cli.PrintJSON(out, map[string]any{"time": time.Now().UTC().Format(time.RFC3339Nano), "rows": rows, "errors": slices.Clip(errs)})
 }
 
-// Twenty-five polls with one head among them, the first of which prints no line.
+// linesToHead is the number of polls between headers. The first poll prints no line.
 const linesToHead = 25
 
 // printLine prints the line of an interval in the columns of nsq_stat.
@@ -203,7 +203,7 @@ func printLine(out io.Writer, line int, r rate) error {
 	return err
 }
 
-// statTable shows all topics and channels, on a terminal always in the same place.
+// statTable shows all topics and channels. On a terminal it redraws in place.
 type statTable struct {
 	out   io.Writer
 	live  bool
@@ -212,7 +212,7 @@ type statTable struct {
 	drawn int // lines on the screen
 }
 
-// busyDepth is the depth from which on a row is highlighted.
+// busyDepth is the depth at which a row is highlighted.
 const busyDepth = 10_000
 
 func (s *statTable) show(rates map[channelKey]rate, failed []error) error {
@@ -238,7 +238,7 @@ func (s *statTable) show(rates map[channelKey]rate, failed []error) error {
 	case s.live && s.drawn > 0: // back to where the last table began
 		fmt.Fprintf(&frame, "\x1b[?7l\x1b[%dA\x1b[J", s.drawn)
 	case s.live:
-		frame.WriteString("\x1b[?7l") // cuts long lines: one that went on in the next would not be counted
+		frame.WriteString("\x1b[?7l") // turn off line wrapping, which would break the line count
 	case s.drawn > 0:
 		frame.WriteByte('\n')
 	}

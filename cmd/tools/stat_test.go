@@ -22,7 +22,7 @@ func TestRates(t *testing.T) {
 		{[]nodeStats{node("a", 1000, 1000)}, 0, 0},                     // where counters stand
 		{[]nodeStats{node("a", 1100, 1050), node("b", 900, 0)}, 10, 5}, // b is new here, its past is no traffic
 		{[]nodeStats{node("b", 950, 50)}, 5, 0},                        // a is gone
-		{[]nodeStats{node("b", 20, 0)}, 2, 2},                          // b has started anew
+		{[]nodeStats{node("b", 20, 0)}, 2, 2},                          // b has restarted
 		{[]nodeStats{node("b", 20, 30)}, 0, 0},                         // more on disk than came: never negative
 	} {
 		now = now.Add(10 * time.Second)

@@ -15,12 +15,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-const tailManual = `nsqmesh tail prints the messages of topics, each with a newline, as they come.
+const tailManual = `nsqmesh tail prints the messages of topics, each with a newline, as they arrive.
 
 usage: nsqmesh tail [options] TOPIC...
 
     nsqmesh tail orders
-        what is published from now on, until Ctrl-C; other consumers get it, too
+        new messages, until Ctrl-C; other consumers get them too
 
     nsqmesh tail -n 10 orders refunds --print-topic
         ten messages of two topics, each line with its topic
@@ -29,15 +29,15 @@ usage: nsqmesh tail [options] TOPIC...
         with id, time, attempts and node, one JSON object a line
 
     nsqmesh tail --channel=billing orders
-        take messages out of a channel that exists
+        consume the messages of an existing channel
 
     nsqmesh tail orders --from=15m --until=5m
-        what the topic retains of that time, without a channel; without --until
-        it goes on with new messages
+        the retained messages of that period, without a channel; without --until
+        it continues with new messages
 
-Without --channel it makes a channel of its own, which goes when it ends. If
-that is the topic's first channel, it gets the whole backlog of the topic. Every
-message that is printed is finished, and no other.
+Without --channel it uses an ephemeral channel, which is deleted on exit. If
+that is the topic's first channel, it gets the whole backlog of the topic. It
+finishes exactly the messages that it prints.
 `
 
 func Tail() cli.Command {
@@ -48,7 +48,7 @@ func newTail(f *cli.Flags) cli.Run {
 	channel := fmt.Sprintf("tail%06d#ephemeral", rand.IntN(1_000_000))
 	t := &tailTool{source: newSource(f, "tail", channel, pastTimeout)}
 	f.Lookup("channel").DefValue = "tailNNNNNN#ephemeral"
-	f.Add(&t.n, "n", "end after this `number` of messages; 0 is never", cli.NotNegative)
+	f.Add(&t.n, "n", "exit after this `number` of messages; 0 means no limit", cli.NotNegative)
 	f.Add(&t.printTopic, "print-topic", "print the topic before each message")
 	f.Add(&t.from, "from", "begin in the past, at this `point`: start, a duration before now, a time or the id of a message; for topics that retain messages")
 	f.Add(&t.until, "until", "end at this `point`; with --from")
@@ -92,7 +92,7 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	return nil
 }
 
-// errEnough ends a tail that has printed what it was asked for.
+// errEnough stops a tail that has printed -n messages.
 var errEnough = errors.New("printed all that was asked for")
 
 // printer prints messages of all topics, one at a time.
@@ -106,7 +106,7 @@ type printer struct {
 	failed bool
 }
 
-// print finishes what it has printed. What it has not goes back to the channel at once.
+// print prints and finishes a message. A message that it does not print is requeued at once.
 func (p *printer) print(topic string, m *nsq.Message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -141,7 +141,7 @@ func (p *printer) line(m *message) []byte {
 	return append(append(line, m.Base64...), '\n')
 }
 
-// message is a line of tail in JSON, and of a node's /messages, which does not tell the attempts. It keeps every byte of the body.
+// message is a line of tail's JSON output, and of a node's /messages, which omits the attempts. It preserves every byte of the body.
 type message struct {
 	Topic     string    `json:"topic"`
 	ID        string    `json:"id"`
@@ -149,7 +149,7 @@ type message struct {
 	Attempts  uint16    `json:"attempts"`
 	Node      string    `json:"node"`
 	Body      *string   `json:"body,omitempty"`
-	Base64    []byte    `json:"body_base64,omitempty"` // of a body that is no text
+	Base64    []byte    `json:"body_base64,omitempty"` // for a body that is not valid UTF-8
 }
 
 func newMessage(topic string, m *nsq.Message) *message {

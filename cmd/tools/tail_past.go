@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	pastPause   = 200 * time.Millisecond // between looks for new messages
-	pastTimeout = 15 * time.Second       // for a node to ask the others, one of which may have died just now
-	pastPage    = 10000                  // messages, the most that a node returns: each page asks all nodes
+	pastPause   = 200 * time.Millisecond // between polls for new messages
+	pastTimeout = 15 * time.Second       // allows a node to query the others, one of which may have just died
+	pastPage    = 10000                  // messages per page: the maximum, because each page queries all nodes
 )
 
-// past is the history of a topic, which any node reads from all of them.
+// past reads the history of one topic, which any node collects from all nodes.
 type past struct {
 	topic   string
 	query   url.Values
@@ -29,7 +29,7 @@ type past struct {
 	missing string // nodes whose messages the last page lacked
 }
 
-// printPast prints what topics retain from a point on, and then what is published, without a channel.
+// printPast prints the retained messages of the topics from --from on, and then new ones, without using a channel.
 func (t *tailTool) printPast(ctx context.Context, std cli.Stdio) error {
 	if len(t.source.cluster.Nodes) > 0 {
 		return cli.WrongUsage("--from reads from all nodes, so it does not go with --nsqd-tcp-address")
@@ -82,7 +82,7 @@ func (t *tailTool) printPast(ctx context.Context, std cli.Stdio) error {
 	return nil
 }
 
-// nextPast returns the topic with the oldest message, or nil. Waiting says that more may come.
+// nextPast returns the topic with the oldest unprinted message, or nil. waiting reports whether more messages may come.
 func nextPast(ctx context.Context, c *cluster.Cluster, con *cli.Console, all []*past) (next *past, waiting bool, err error) {
 	for _, p := range all {
 		if len(p.lines) == 0 && !p.ended && time.Since(p.looked) > pastPause {

@@ -19,7 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-// usualMsgTimeout is that of a node which was told nothing else.
+// usualMsgTimeout is the default --msg-timeout of a node.
 const usualMsgTimeout = time.Minute
 
 const toFileManual = `nsqmesh to-file writes the messages of topics to files, a line for each. It
@@ -47,8 +47,8 @@ usage: nsqmesh to-file [options]
         file system)
 
 SIGHUP closes the files, so that they can be moved away. SIGINT and SIGTERM
-write what is in flight, then end. A line ends where its message does: messages
-that hold newlines cannot be told apart.
+write the messages in flight, then exit. Newlines in messages are not escaped,
+so such a message looks like several.
 `
 
 func ToFile() cli.Command {
@@ -62,16 +62,16 @@ func ToFile() cli.Command {
 		f.Add(&t.pattern, "topic-pattern", "`regexp` of topics to archive")
 		f.Add(&t.refresh, "topic-refresh", "look for more topics every `duration`", cli.Positive)
 		f.Add(&t.place.output, "output-dir", "`folder` for files")
-		f.Add(&t.place.work, "work-dir", "`folder` for files that still grow (default --output-dir)")
+		f.Add(&t.place.work, "work-dir", "`folder` for files that are still being written (default --output-dir)")
 		f.Add(&t.place.format, "filename-format", "`format` of file names, with <TOPIC>, <HOST>, <PID>, <DATETIME> and <REV>")
-		f.Add(&t.place.datetime, "datetime-format", "`format` of <DATETIME>, in the letters of strftime")
+		f.Add(&t.place.datetime, "datetime-format", "`format` of <DATETIME>, as for strftime")
 		f.Add(&t.place.host, "host-identifier", "`text` for <HOST>, may hold <SHORT_HOST> and <HOSTNAME> (default <SHORT_HOST>)")
 		f.Add(&t.place.gzip, "gzip", "compress files")
 		f.Add(&t.place.gzipLevel, "gzip-level", "`level` of compression, 1 to 9")
-		f.Add(&t.place.rotateSize, "rotate-size", "start another file after this number of `bytes`; 0 is never", cli.NotNegative)
-		f.Add(&t.place.rotateInterval, "rotate-interval", "start another file after this `duration`; 0 is never", cli.NotNegative)
-		f.Add(&t.syncEvery, "sync-interval", "`duration` between two syncs to disk, at most", cli.Positive)
-		f.Add(&t.skipEmpty, "skip-empty-files", "make no file for a time without messages")
+		f.Add(&t.place.rotateSize, "rotate-size", "start another file after this number of `bytes`; 0 means no limit", cli.NotNegative)
+		f.Add(&t.place.rotateInterval, "rotate-interval", "start another file after this `duration`; 0 means no limit", cli.NotNegative)
+		f.Add(&t.syncEvery, "sync-interval", "maximum `duration` between syncs to disk", cli.Positive)
+		f.Add(&t.skipEmpty, "skip-empty-files", "create no file for a period without messages")
 		return t.run
 	})
 }
@@ -108,7 +108,7 @@ func (t *toFileTool) check() (err error) {
 	return t.place.complete()
 }
 
-// warn says what is legal and not wise.
+// warn prints a warning if messages would time out before they are synced.
 func (t *toFileTool) warn() {
 	if asked := t.source.opts.MsgTimeout; t.syncEvery >= cmp.Or(asked, usualMsgTimeout) {
 		t.source.console.Say("--sync-interval %s is no shorter than the message timeout (%s, unless nodes have another): messages will come "+
@@ -146,7 +146,7 @@ func (t *toFileTool) run(ctx context.Context, _ []string, std cli.Stdio) (err er
 	return errors.Join(err, t.summary(std))
 }
 
-// supervise finds topics and passes SIGHUP on until ctx ends.
+// supervise discovers topics and forwards SIGHUP to the archives until ctx ends.
 func (t *toFileTool) supervise(ctx context.Context) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
@@ -209,7 +209,7 @@ func (t *toFileTool) hangup() {
 	for _, a := range t.archives {
 		select {
 		case a.hangup <- struct{}{}:
-		default: // it has yet to see the last one
+		default: // the previous signal is still pending
 		}
 	}
 }

@@ -29,19 +29,18 @@ usage: nsqmesh to-http [options] --topic=TOPIC --post=URL
 
     nsqmesh to-http --topic=orders --post=http://a:8080/orders \
         --post=http://b:8080/orders --n=20
-        to either of two servers, 20 requests at a time; one that fails rests
-        for a while
+        to either of two servers, 20 requests at a time; one that fails is
+        avoided for a while
 
     nsqmesh to-http --topic=clicks --get='http://127.0.0.1:8080/click?body=%s' \
         --sample=0.1
-        a tenth of the messages, each in the place of %s
+        a tenth of the messages, each substituted for %s
 
     nsqmesh to-http --topic=orders --post=https://example.com/orders \
         --header='Authorization: Bearer SECRET'
 
-A message that no server takes goes back to its channel and comes again later,
-as often as it must (--consumer-opt=max_attempts,5 gives up after five times and
-drops it).
+A message that no server accepts is requeued and retried without limit.
+--consumer-opt=max_attempts,5 drops it after five attempts.
 `
 
 func ToHTTP() cli.Command {
@@ -51,7 +50,7 @@ func ToHTTP() cli.Command {
 		}
 		f.Add(&t.posts, "post", "`url` to POST messages to; repeat for more")
 		f.Add(&t.gets, "get", "`url` to GET, in which %s stands for the message; repeat for more")
-		f.Add(&t.contentType, "content-type", "`type` of what is posted")
+		f.Add(&t.contentType, "content-type", "content `type` of POST requests")
 		f.Add(&t.headers, "header", "`name: value` of a header of the requests; repeat for more")
 		f.Add(&t.handlers, "n", "send this `number` of messages at the same time", cli.Positive)
 		f.Float64Var(&t.sample, "sample", t.sample, "send this `fraction` of the messages, 0 to 1, and finish the others")
@@ -59,7 +58,7 @@ func ToHTTP() cli.Command {
 	})
 }
 
-// serverPatience is how long servers may take, and nodes that are asked over HTTP.
+// serverPatience is the default timeout of HTTP requests, both to the destinations and to nodes.
 const serverPatience = 20 * time.Second
 
 const defaultContentType = "application/octet-stream"
@@ -89,7 +88,7 @@ func (t *toHTTPTool) check() error {
 		return cli.WrongUsage("--content-type only used with --post")
 	case t.contentType == "":
 		return cli.WrongUsage("--content-type requires a value when used")
-	case !(t.sample >= 0 && t.sample <= 1): // a NaN is neither
+	case !(t.sample >= 0 && t.sample <= 1): // also rejects NaN
 		return cli.WrongUsage("--sample must be between 0.0 and 1.0")
 	}
 	for _, get := range t.gets {
@@ -156,7 +155,7 @@ func (t *toHTTPTool) get(address string, body []byte) error {
 	return t.request(http.MethodGet, address, nil, func(status int) bool { return status == http.StatusOK })
 }
 
-// request ends with its own timeout: one that is under way when the tool stops is waited for.
+// request sends one request. It takes no context, so a stop waits for it to finish or time out.
 func (t *toHTTPTool) request(method, address string, body io.Reader, good func(status int) bool) error {
 	req, err := http.NewRequest(method, address, body)
 	if err != nil {
@@ -174,7 +173,7 @@ func (t *toHTTPTool) request(method, address string, body io.Reader, good func(s
 	_, err = io.Copy(io.Discard, resp.Body) // so that the connection can be used again
 	switch status := resp.StatusCode; {
 	case good(status):
-		return nil // what it says beyond that does not matter
+		return nil // errors in reading the body do not matter
 	case err != nil:
 		return err
 	case status/100 == 4 && status != http.StatusRequestTimeout && status != http.StatusTooManyRequests:

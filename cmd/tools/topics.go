@@ -16,21 +16,20 @@ const topicsManual = `nsqmesh topics lists topics, with their numbers added up o
 usage: nsqmesh topics [options] [PATTERN...]
 
     nsqmesh topics
-        all topics; the backlog is what the channel that is furthest behind has
-        yet to get
+        all topics; the backlog is the number of messages that the slowest
+        channel has yet to deliver
 
     nsqmesh topics 'orders*' --output=json
         those whose names match, as JSON
 
     nsqmesh topics --names
-        names alone, for scripts; no node but the one that is asked has to
-        answer
+        only the names, for scripts; works even if other nodes are down
 `
 
 func Topics() cli.Command {
-	return cli.ToolCommand("topics", "list topics and how full they are", topicsManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("topics", "list topics and their backlogs", topicsManual, func(f *cli.Flags) cli.Run {
 		t := &topicsTool{}
-		f.Add(&t.names, "names", "print names alone")
+		f.Add(&t.names, "names", "print only the names")
 		return cluster.NewFlags().AddNodes(f, httpNodes, httpNodesUsage).With(t.run)
 	})
 }
@@ -118,7 +117,7 @@ func topicTable(rows []TopicRow, p cli.Paint) *cli.Table {
 	return t
 }
 
-// matches reports whether a name matches a pattern. Without patterns each does.
+// matches reports whether name matches any of the patterns, or there are none.
 func matches(name string, patterns []string) bool {
 	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(p string) bool { ok, _ := path.Match(p, name); return ok })
 }

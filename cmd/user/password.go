@@ -19,7 +19,7 @@ var (
 	errInterrupted = errors.New("interrupted")
 )
 
-// askPassword asks twice for a password on a terminal, which does not show it. Other input has it in the first line.
+// askPassword prompts twice on a terminal, without echo. If the input is not a terminal, it reads the first line.
 func askPassword(ctx context.Context, name string, std cli.Stdio) (string, error) {
 	if in, ok := std.In.(*os.File); ok && term.IsTerminal(int(in.Fd())) {
 		return typedPassword(ctx, name, int(in.Fd()), std.Err)
@@ -48,7 +48,7 @@ func typedPassword(ctx context.Context, name string, terminal int, prompt io.Wri
 	return typed[0], nil
 }
 
-// readHidden reads a line that the terminal does not show. When ctx ends, it makes the terminal show input again and returns.
+// readHidden reads a line without echo. If ctx ends first, it restores the terminal and returns.
 func readHidden(ctx context.Context, terminal int) ([]byte, error) {
 	before, err := term.GetState(terminal)
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package user owns "nsqmesh user", which edits the file of who may use the admin pages and the guarded HTTP APIs. What
-// the file says and how it is checked is package admin's. A password is never taken from the command line, for everybody
-// on the host can see that.
+// Package user implements "nsqmesh user", which edits the users file for the admin pages and the guarded HTTP APIs. Package admin
+// defines the file's format and checks credentials. A password is never taken from the command line, where all users of the host
+// could see it.
 package user
 
 import (
@@ -12,21 +12,21 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-const manual = `nsqmesh user edits the file that --auth-file names: who may use the admin pages
-and, with --auth-guard-api, the HTTP APIs.
+const manual = `nsqmesh user edits the file that --auth-file names: the accounts for the admin
+pages and, with --auth-guard-api, the HTTP APIs.
 
 usage: nsqmesh user add --file=FILE NAME viewer|operator|admin
        nsqmesh user remove --file=FILE NAME     also the token of that name
        nsqmesh user list --file=FILE
 
 add asks for the password, or reads it from the first line of standard input.
-With --token it prints a token for a program, which is stored nowhere.
+With --token it prints a token for a program, of which only a hash is stored.
 
-A viewer looks. An operator also looks into messages, publishes, pauses,
-requeues and disconnects. An admin also creates, deletes, empties and
-tombstones. Adding a name again changes its role and password. The first add
-makes the file, with a secret that signs sessions; copy the file to all nodes,
-which read it again when it changes.
+A viewer has read-only access and cannot view messages. An operator can also
+view messages, publish, pause, requeue and disconnect. An admin can also create,
+delete, empty and tombstone. Adding a name again changes its role and password.
+The first add creates the file, with a secret that signs sessions. Copy the file
+to all nodes; they reload it when it changes.
 
     printf '%s\n' "$PASSWORD" |
         nsqmesh user add --file=/etc/nsqmesh/users anna admin
@@ -38,11 +38,11 @@ which read it again when it changes.
 
 // Command is nsqmesh user.
 func Command() cli.Command {
-	return cli.ToolCommand("user", "say who may use the admin pages", manual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("user", "manage the users and tokens of the admin pages", manual, func(f *cli.Flags) cli.Run {
 		t := &tool{}
-		f.Add(&t.file, "file", "the `file` of users")
+		f.Add(&t.file, "file", "the users `file`")
 		f.Add(&t.token, "token", "add a token for a program")
-		f.Add(&t.noPassword, "no-password", "add a user whom only a proxy lets in")
+		f.Add(&t.noPassword, "no-password", "add a user who can log in only through a proxy")
 		return t.run
 	})
 }
