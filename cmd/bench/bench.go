@@ -11,51 +11,51 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-const benchManual = `nsqmesh bench measures a server that speaks NSQ's protocol: a node of ours or a
-stock nsqd.
+const benchManual = `nsqmesh bench measures a server that speaks NSQ's protocol: an nsqmesh node or
+a stock nsqd.
 
 usage: nsqmesh bench pub|sub|latency|fanout|idle|lookup|httppub|create
        nsqmesh bench --compare [options] A.json B.json
 
     nsqmesh bench pub --pid=$(pgrep -f 'nsqmesh serve')
-        publish as fast as this server takes it; with its process id also what a
-        message costs it
+        publish at the maximum rate; with the server's process id, also measure
+        its CPU time per message
 
     nsqmesh bench sub
-        consume what bench pub left, as fast as the server gives it
+        consume the messages that bench pub left, at the maximum rate
 
     nsqmesh bench latency --rate=20000 --address=mq1.example.com:4150
         how long messages take from producer to consumer at a rate that the
-        server has no trouble with
+        server can sustain
 
     for i in 1 2 3; do nsqmesh bench pub --output=json; done > before.json
     ... the same with the other server or version > after.json
     nsqmesh bench --compare before.json after.json
-        ratios of the medians of several rounds, which say more than one number
-        of a busy machine
+        ratios of the medians of several rounds, which are more reliable than a
+        single run on a busy machine
 
 Scenarios (nsqmesh bench SCENARIO -h explains one):
 
-    pub       publish as fast as the server takes it
-    sub       consume what is there as fast as the server gives it
+    pub       publish at the maximum rate
+    sub       consume waiting messages at the maximum rate
     latency   from producer to consumer, at a fixed rate
     fanout    publish to a topic with many channels
-    idle      what quiet connections cost
-    lookup    answers of an nsqlookupd about topics and nodes
+    idle      memory and CPU cost of idle connections
+    lookup    query an nsqlookupd for topics and nodes
     httppub   publish over HTTP
-    create    make topics and channels over HTTP
+    create    create topics and channels over HTTP
 
-Ctrl-C ends a measurement early; what was measured until then is printed. The
-topic (--topic) and what is left in it stay:
+Ctrl-C ends a measurement early and prints the results so far. The topic
+(--topic) and its remaining messages stay on the server. To delete them:
     curl -X POST 'http://127.0.0.1:4151/topic/delete?topic=bench'
 `
 
-// scenario is one kind of load. A new one is a file with its manual and functions, a line here and one in the manual.
+// scenario is one kind of load. To add one, write a file with its manual and functions, and list it in scenarios and benchManual.
 type scenario struct {
 	manual string
 	load   load                                      // the defaults of its flags
-	flags  func(b *bench, f *cli.Flags)              // declares them
-	run    func(b *bench, ctx context.Context) error // puts the load on the server until it is done or ctx ends, and notes what it measured
+	flags  func(b *bench, f *cli.Flags)              // declares its flags
+	run    func(b *bench, ctx context.Context) error // generates the load until it is done or ctx ends, and records the results
 }
 
 const (
@@ -70,7 +70,7 @@ var scenarios = map[string]scenario{
 	"sub": {subManual, load{address: nsqdTCP, topic: "bench", channel: "bench", conns: 2, size: 200, rdy: 2500},
 		(*bench).subFlags, (*bench).sub},
 	"latency": {latencyManual, load{address: nsqdTCP, topic: "bench-latency", channel: "bench", conns: 1, size: 200, rate: 20000, rdy: 2500},
-		(*bench).latencyFlags, (*bench).latency}, // a topic of its own, for what bench pub left would come first
+		(*bench).latencyFlags, (*bench).latency}, // uses its own topic, or it would first receive the leftovers of bench pub
 	"fanout": {fanoutManual, load{address: nsqdTCP, topic: "bench-fanout", channel: "bench", conns: 2, size: 200, batch: 200, pipeline: 8,
 		count: 400_000, channels: 8}, (*bench).fanoutFlags, (*bench).fanout},
 	"idle": {idleManual, load{address: nsqdTCP, topic: "bench-idle", channel: "bench", conns: 2000},
@@ -104,7 +104,7 @@ func runBench(ctx context.Context, args []string, std cli.Stdio) int {
 	return cli.RunTool(ctx, "bench", benchManual, compare, args, std)
 }
 
-// benchFlags are those of all scenarios, for the completion of shells.
+// benchFlags returns the flags of all scenarios, for shell completion.
 func benchFlags() *flag.FlagSet {
 	all := cli.NewFlags("bench", compare).FlagSet
 	for name := range scenarios {
@@ -117,7 +117,7 @@ func benchFlags() *flag.FlagSet {
 	return all
 }
 
-// noScenario explains what was expected in place of words.
+// noScenario returns the usage error for words that do not begin with a scenario.
 func noScenario(words []string) error {
 	known := slices.Sorted(maps.Keys(scenarios))
 	if len(words) == 0 {

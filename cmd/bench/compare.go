@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// compare is bench without a scenario.
+// compare implements bench --compare, which takes no scenario.
 func compare(f *cli.Flags) cli.Run {
 	asked := false
 	f.Add(&asked, "compare", "print the ratios of the figures in two files of --output=json, the second to the first")
@@ -50,7 +50,7 @@ func compareFiles(words []string, std cli.Stdio) error {
 // rounds are the results of one scenario with the same settings.
 type rounds []*benchResult
 
-// readResults reads the results of a file, in the order in which scenarios come in it.
+// readResults reads the results in a file and groups them by kind, in order of first appearance.
 func readResults(path string) (all []rounds, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -75,12 +75,12 @@ func readResults(path string) (all []rounds, err error) {
 	}
 }
 
-// kind is what must be the same for figures to be comparable.
+// kind returns the scenario and its settings. Only results of the same kind are comparable.
 func (r *benchResult) kind() string { return r.Scenario + " " + r.settingsLine() }
 
 func (s rounds) kind() string { return s[0].kind() }
 
-// median of the results that have the figure.
+// median returns the median of a figure over the results that have it.
 func (s rounds) median(name string) (v float64, ok bool) {
 	var all []float64
 	for _, r := range s {
@@ -95,7 +95,7 @@ func (s rounds) median(name string) (v float64, ok bool) {
 	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2, true
 }
 
-// comparison of what two files say about one scenario.
+// comparison holds the figures of one scenario from two files.
 type comparison struct {
 	Scenario string           `json:"scenario"`
 	Settings map[string]int   `json:"settings"`
@@ -133,7 +133,7 @@ func compareFigures(a, b rounds) (all []comparedFigure) {
 	return all
 }
 
-// print marks what differs by more than noise.
+// print prints the comparison and colours ratios that are 5% or more away from 1.
 func (c comparison) print(std cli.Stdio) {
 	p := cli.NewPaint(std.Out, std.Environ)
 	about := &benchResult{Scenario: c.Scenario, Settings: c.Settings}

@@ -10,29 +10,27 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-const createManual = `nsqmesh bench create makes topics with channels over HTTP.
+const createManual = `nsqmesh bench create creates topics with channels over HTTP.
 
 usage: nsqmesh bench create [options]
 
     nsqmesh bench create --topics=10000 --channels=2 \
         --pid=$(pgrep -f 'nsqmesh serve')
-        three requests a topic, one after the other
+        three requests per topic, one after the other
 
     nsqmesh bench create --conns=64 --topic=other
-        64 clients at once: with an authority (raft) each waits until a majority
-        has agreed
+        64 clients at once: with raft, each request waits for a quorum
 
-It ends when all are made, whatever --seconds says. The topics stay: take a
-server that you can throw away. They are called as --topic says, with a number
-behind it.
+It runs until all are created, regardless of --seconds. The topics are not
+deleted, so use a disposable server. Each is named --topic plus a number.
 `
 
 func (b *bench) createFlags(f *cli.Flags) {
-	b.httpFlags(f, "an nsqd, or of that side of a node")
-	f.Add(&b.topic, "topic", "what the names of `topics` begin with",
+	b.httpFlags(f, "an nsqd, or of a node's nsqd API")
+	f.Add(&b.topic, "topic", "name prefix of the `topics`",
 		cli.Texts(func(s string) bool { return names.ValidTopic(fmt.Sprint(s, b.topics)) }, "is invalid with a number behind it: %q"))
 	f.Add(&b.topics, "topics", "`number` of topics", cli.Positive)
-	f.Add(&b.channels, "channels", "`number` of channels of each", cli.NotNegative)
+	f.Add(&b.channels, "channels", "`number` of channels per topic", cli.NotNegative)
 }
 
 func (b *bench) create(ctx context.Context) error {
@@ -57,7 +55,7 @@ func (b *bench) create(ctx context.Context) error {
 	return errors.Join(err, failed)
 }
 
-// makeTopic makes a topic with channels c1, c2 and so on, a request for each.
+// makeTopic creates a topic with channels c1, c2 and so on, with one request for each.
 func (b *bench) makeTopic(c *httpConn, topic string, channels int) error {
 	topic = "topic=" + url.QueryEscape(topic)
 	err := c.ask(b.request("POST", "/topic/create?"+topic, ""))

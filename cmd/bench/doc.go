@@ -1,6 +1,6 @@
-// Package bench is "nsqmesh bench": scenarios that load any server of the protocol and report rates, latencies and what
-// a message costs the server in CPU.
+// Package bench implements "nsqmesh bench": scenarios that put load on any NSQ-compatible server and report rates, latencies and the
+// server's CPU time per message.
 //
-// It speaks V2 by itself, in batches and without an allocation per message, so that the client costs less than the server
-// that it measures. A scenario is a file here and a line in bench.go.
+// It implements protocol V2 itself, in batches and without an allocation per message, so that the client costs less than the server
+// it measures. Each scenario has a file here and an entry in bench.go.
 package bench

@@ -19,13 +19,13 @@ usage: nsqmesh bench fanout [options]
         --count=200000 --output=json; done
         what one more channel costs
 
-A message is counted once, however many channels get it. Nothing consumes them:
-what is published waits in the server's memory or on its disk, so mind --count.
+A message is counted once, however many channels get it. Nothing consumes the
+messages, so they fill the server's memory and disk: choose --count with care.
 `
 
 func (b *bench) fanoutFlags(f *cli.Flags) {
 	b.pubFlags(f)
-	f.Lookup("channel").Usage = "`channel` to use, with a number behind it for each"
+	f.Lookup("channel").Usage = "prefix of the `channel` names; a number is appended"
 	f.Add(&b.channels, "channels", "`number` of channels", cli.Positive)
 }
 

@@ -13,9 +13,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// The client's side of HTTP, as cheap as it can be: requests are made once, and a connection stays open.
+// This file is a minimal HTTP client: requests are built once, and connections stay open.
 
-// httpFlags are those of all scenarios that do.
+// httpFlags declares the flags of all HTTP scenarios.
 func (b *bench) httpFlags(f *cli.Flags, whose string) {
 	f.Add(&b.address, "http-address", "HTTP `host:port` of "+whose, isHostPort)
 	f.Add(&b.conns, "conns", "`number` of connections", cli.Positive)
@@ -26,7 +26,7 @@ func (b *bench) request(method, path, body string) []byte {
 		method, path, b.address, cli.UserAgent("bench"), len(body), body)
 }
 
-// httpConn sends a request when the one before is answered.
+// httpConn is an HTTP connection with one request outstanding at a time.
 type httpConn struct {
 	net.Conn
 	r *bufio.Reader
@@ -40,7 +40,7 @@ func (b *bench) dialHTTP(ctx context.Context) (*httpConn, error) {
 	return &httpConn{conn, bufio.NewReaderSize(conn, leastBuffer)}, nil
 }
 
-// onAllHTTP makes all connections and works on them at once.
+// onAllHTTP opens all connections and runs work on them concurrently.
 func (b *bench) onAllHTTP(ctx context.Context, work func(ctx context.Context, c *httpConn) error) error {
 	return b.onAll(ctx, func(ctx context.Context, _ int) error {
 		c, err := b.dialHTTP(ctx)

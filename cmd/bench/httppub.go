@@ -20,15 +20,15 @@ usage: nsqmesh bench httppub [options]
     nsqmesh bench httppub --batch=100
         POST /mpub of 100 lines
 
-The topic and a channel are made first.
+The topic and a channel are created first.
 `
 
 func (b *bench) httppubFlags(f *cli.Flags) {
-	b.httpFlags(f, "an nsqd, or of that side of a node")
-	f.Add(&b.topic, "topic", "`topic` to use; what is left in it stays there", isTopic)
+	b.httpFlags(f, "an nsqd, or of a node's nsqd API")
+	f.Add(&b.topic, "topic", "`topic` to use; remaining messages are not deleted", isTopic)
 	f.Add(&b.size, "size", "`bytes` of a message", cli.Positive)
 	f.Add(&b.batch, "batch", "`messages` in a request: 1 is /pub, more are lines of /mpub", cli.Positive)
-	f.Add(&b.count, "count", "end after so many `messages`; 0 is no limit", cli.NotNegative)
+	f.Add(&b.count, "count", "stop after this number of `messages`; 0 means no limit", cli.NotNegative)
 }
 
 func (b *bench) httppub(ctx context.Context) error {

@@ -9,20 +9,20 @@ import (
 )
 
 const (
-	idleBuffer = 512             // of a connection that hears nothing but heartbeats
-	settling   = 2 * time.Second // after connecting, before the server's rest is measured
+	idleBuffer = 512             // read buffer of a connection that receives only heartbeats
+	settling   = 2 * time.Second // wait between connecting and measuring the idle server
 )
 
-const idleManual = `nsqmesh bench idle measures what quiet connections cost: memory, and CPU for
-doing nothing.
+const idleManual = `nsqmesh bench idle measures the server's memory and CPU use for idle
+connections.
 
 usage: nsqmesh bench idle --pid=ID [options]
 
     nsqmesh bench idle --pid=$(pgrep -f 'nsqmesh serve') --conns=5000
-        5000 consumers of one channel in which nothing happens
+        5000 consumers of one channel without messages
 
-Connections ask for a heartbeat a minute. Both sides need a file descriptor for
-each: ulimit -n shows how many there may be.
+Connections request one heartbeat per minute. Both sides need a file descriptor
+for each; ulimit -n shows the limit.
 `
 
 func (b *bench) idle(ctx context.Context) error {
@@ -77,7 +77,7 @@ func (b *bench) connectQuiet(ctx context.Context) (all benchConns, err error) {
 	return all, nil
 }
 
-// sleep ends early with ctx.
+// sleep waits for d or until ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

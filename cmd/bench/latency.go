@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	stampBytes = 16 // of a body: which run it is of, and when the message was due
+	stampBytes = 16 // at the start of a body: the run's mark and the send time
 	beat       = time.Millisecond
-	// A producer that is later than this was held up by the server, and its messages count from when they were due.
+	// A message sent more than this after its due time was held up by the server; its latency counts from the due time plus this.
 	lateness = 5 * time.Millisecond
-	// After the end messages that are still on their way get this long.
+	// After the last publish, consumers stop once no message has arrived for this long.
 	arrivalGrace = 2 * time.Second
-	// Memory for the measured times is allocated in advance, for at most this many.
+	// Memory for at most this many latencies is allocated in advance.
 	mostRoom = 1 << 24
 )
 
@@ -36,21 +36,21 @@ usage: nsqmesh bench latency [options]
         one producer and four consumers that share the channel
 
 A rate that the server cannot keep up with measures how fast a queue grows, not
-how fast the server is: nsqmesh bench pub finds out what it can do. Messages are
-sent each millisecond. When the server holds the producer up, what could not be
-sent counts from when it was due, so that a stall shows in all messages that it
-delayed.
+how fast the server is: nsqmesh bench pub measures the maximum rate. Messages
+are sent every millisecond. If the server blocks the producer, the latency of
+the delayed messages counts from when they were due, so that a stall shows in
+all of them.
 `
 
 func (b *bench) latencyFlags(f *cli.Flags) {
 	b.tcpFlags(f)
 	least := fmt.Sprintf("%d at least", stampBytes)
 	f.Add(&b.size, "size", "`bytes` of a message, "+least, cli.Within(stampBytes, math.MaxInt, "should be "+least))
-	f.Add(&b.rate, "rate", "`messages` a second", cli.Positive)
+	f.Add(&b.rate, "rate", "`messages` per second", cli.Positive)
 	f.Add(&b.rdy, "rdy", "`messages` in flight to each connection; the server may allow fewer", cli.Positive)
 }
 
-// latency runs consumers, which end behind the producer, when they have got all.
+// latency runs the producer and the consumers. The consumers stop after the producer, once all messages have arrived.
 func (b *bench) latency(ctx context.Context) error {
 	b.result.Settings = map[string]int{"conns": b.conns, "size_bytes": b.size, "rate_per_second": b.rate, "rdy": b.rdy}
 	consumers, err := b.subscribeAll(ctx)
@@ -94,18 +94,18 @@ func (b *bench) latency(ctx context.Context) error {
 	return errors.Join(err, b.noteMessages(took))
 }
 
-// traffic is the messages of one run. Their times are since its start, on the clock that does not jump.
+// traffic holds the state of one latency run. Times are relative to its start, on the monotonic clock.
 type traffic struct {
 	bench   *bench
-	mark    uint64 // tells them from what was in the channel before
+	mark    uint64 // distinguishes this run's messages from older ones in the channel
 	started time.Time
 	sent    int64
 }
 
-// listen consumes until ctx ends, and then tells how long messages took.
+// listen consumes until ctx ends, then sends the measured latencies to seen.
 func (t *traffic) listen(ctx context.Context, c *benchConn, seen chan<- []time.Duration) error {
 	all := float64(t.bench.rate) * time.Duration(t.bench.seconds).Seconds()
-	mine := make([]time.Duration, 0, int(min(all, mostRoom))) // to grow would take time in which messages wait
+	mine := make([]time.Duration, 0, int(min(all, mostRoom))) // growing it later would delay messages
 	defer func() { seen <- mine }()
 	if err := c.ready(t.bench.rdy); err != nil {
 		return err
@@ -120,7 +120,7 @@ func (t *traffic) listen(ctx context.Context, c *benchConn, seen chan<- []time.D
 	return m.run(ctx)
 }
 
-// speak publishes what is due at each beat, until the time is over, ctx ends or consumers have ended.
+// speak publishes the due messages at each beat, until the time is up, ctx ends or the consumers stop.
 func (t *traffic) speak(ctx context.Context, c *benchConn, ended <-chan error) error {
 	ctx, cancel := t.bench.timed(ctx)
 	defer cancel()
@@ -169,7 +169,7 @@ func (t *traffic) due(out []byte) []byte {
 	}
 }
 
-// awaitRest waits for what is on its way, as long as more of it comes.
+// awaitRest waits until all sent messages have arrived, or none has for arrivalGrace.
 func (t *traffic) awaitRest(ended <-chan error) error {
 	look := time.NewTicker(dryLook)
 	defer look.Stop()

@@ -9,8 +9,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-const lookupManual = `nsqmesh bench lookup asks a node, or a stock nsqlookupd, what clients and admins
-ask: /lookup, /topics and /nodes.
+const lookupManual = `nsqmesh bench lookup sends the usual requests of clients and admins to a node or
+a stock nsqlookupd: /lookup, /topics and /nodes.
 
 usage: nsqmesh bench lookup [options]
 
@@ -21,11 +21,11 @@ usage: nsqmesh bench lookup [options]
     nsqmesh bench lookup --request=lookup --conns=8
         only /lookup, on eight connections
 
-Each connection sends a request when the one before is answered, and stays open.
+Connections stay open, and each has one request outstanding at a time.
 `
 
 func (b *bench) lookupFlags(f *cli.Flags) {
-	b.httpFlags(f, "an nsqlookupd, or of that side of a node")
+	b.httpFlags(f, "an nsqlookupd, or of a node's lookup API")
 	f.Add(&b.topic, "topic", "`topic` to look up")
 	f.Add(&b.lookups, "request", "`lookup|topics|nodes`, or all of them in turn")
 }
@@ -43,7 +43,7 @@ func (b *bench) lookup(ctx context.Context) error {
 	return nil
 }
 
-// askFor asks on all connections until the time is over, and at least once on each.
+// askFor repeats one request on all connections until the time is up, and sends it at least once on each.
 func (b *bench) askFor(ctx context.Context, what string) error {
 	path, before := "/"+what, b.done.Load()
 	if what == "lookup" {

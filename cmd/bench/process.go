@@ -11,17 +11,17 @@ import (
 const (
 	clockTick = 10 * time.Millisecond // of the times in /proc, on every Linux
 	restLook  = 300 * time.Millisecond
-	restUse   = 3 * clockTick // less than this in a look is rest
+	restUse   = 3 * clockTick // less CPU time than this per restLook counts as idle
 	restLimit = 10 * time.Second
 )
 
-// use returns what the kernel tells of the server's process: user and system time up to now, and the resident set in bytes.
+// use returns the server's user and system CPU time so far and its resident set in bytes, from /proc.
 func (b *bench) use() (cpu time.Duration, memory int64, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.pid))
 	if err != nil {
 		return 0, 0, fmt.Errorf("look at the server (--pid): %w", err)
 	}
-	// The name of the program stands in brackets and may have any character in it.
+	// The program name is in parentheses and may contain any character.
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	if len(fields) > 21 {
 		var user, system time.Duration
@@ -32,7 +32,7 @@ func (b *bench) use() (cpu time.Duration, memory int64, err error) {
 	return 0, 0, fmt.Errorf("look at the server (--pid): unknown format of /proc/%d/stat", b.pid)
 }
 
-// useAtRest is use once the server is quiet, so that what it puts off (disk, garbage) counts, too.
+// useAtRest calls use once the server is idle, so that delayed work such as disk writes and garbage collection is included.
 func (b *bench) useAtRest() (cpu time.Duration, memory int64, err error) {
 	cpu, memory, err = b.use()
 	for end := time.Now().Add(restLimit); err == nil && time.Now().Before(end); {

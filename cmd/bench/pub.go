@@ -12,37 +12,37 @@ import (
 )
 
 const (
-	// A connection has no more than this, or one command, on its way to the server.
+	// A connection has at most this many unanswered bytes, or one command if that is larger.
 	mostInFlight = 4 << 20
-	// After the end the last answers get this long.
+	// How long to wait for outstanding answers at the end.
 	answerGrace = 2 * time.Second
 )
 
-const pubManual = `nsqmesh bench pub publishes as fast as the server takes it.
+const pubManual = `nsqmesh bench pub publishes as fast as the server accepts messages.
 
 usage: nsqmesh bench pub [options]
 
     nsqmesh bench pub --pid=$(pgrep -x nsqd)
-        MPUBs of 200 messages of 200 bytes, 8 on their way on each of 2
+        MPUBs of 200 messages of 200 bytes, 8 outstanding on each of 2
         connections
 
     nsqmesh bench pub --batch=1 --pipeline=64
-        PUBs, 64 on their way at a time
+        PUBs, 64 outstanding at a time
 
     nsqmesh bench pub --batch=1 --pipeline=1 --conns=50
         50 producers that wait for each answer
 
-What counts is what the server has answered with OK. The channel is made first,
-so that a message goes all the way into a queue of consumers. nsqmesh bench sub
-takes the messages out again.
+Only messages that the server has acknowledged with OK are counted. The channel
+is created first, so that each message goes all the way into a channel's queue.
+nsqmesh bench sub consumes the messages.
 `
 
 func (b *bench) pubFlags(f *cli.Flags) {
 	b.tcpFlags(f)
 	f.Add(&b.size, "size", "`bytes` of a message", cli.Positive)
 	f.Add(&b.batch, "batch", "`messages` in an MPUB; 1 is PUB", cli.Positive)
-	f.Add(&b.pipeline, "pipeline", "`commands` on their way at a time on each connection", cli.Positive)
-	f.Add(&b.count, "count", "end after so many `messages`; 0 is no limit", cli.NotNegative)
+	f.Add(&b.pipeline, "pipeline", "outstanding `commands` per connection", cli.Positive)
+	f.Add(&b.count, "count", "stop after this number of `messages`; 0 means no limit", cli.NotNegative)
 }
 
 func (b *bench) pub(ctx context.Context) error {
@@ -52,7 +52,7 @@ func (b *bench) pub(ctx context.Context) error {
 	return b.publish(ctx)
 }
 
-// ensureChannel makes the topic and a channel by subscribing to it for a moment.
+// ensureChannel creates the topic and a channel by subscribing briefly.
 func (b *bench) ensureChannel(ctx context.Context, channel string) error {
 	c, err := dialServer(ctx, b.address, b.size)
 	if err != nil {
@@ -87,20 +87,20 @@ func (b *bench) publish(ctx context.Context) error {
 	return errors.Join(err, b.noteMessages(b.elapsed()))
 }
 
-// publisher keeps a window of the same command on its way.
+// publisher sends the same command repeatedly, with up to window of them unanswered.
 type publisher struct {
 	bench    *bench
 	conn     *benchConn
-	commands []byte // a window full
-	length   int    // of one of them
+	commands []byte // window copies of the command
+	length   int    // of one command
 	window   int64
 
 	sent  int64 // commands
 	acked atomic.Int64
-	room  chan struct{} // one slot: acked has risen
+	room  chan struct{} // capacity 1; signals that acked has risen
 }
 
-// run publishes until ctx ends and then waits for the answers that are due.
+// run publishes until ctx ends, then waits for the outstanding answers.
 func (p *publisher) run(ctx context.Context) error {
 	failed := make(chan error, 1)
 	go func() { failed <- p.readAnswers() }()
@@ -122,7 +122,7 @@ func (p *publisher) run(ctx context.Context) error {
 	return p.await(last, p.sent, failed)
 }
 
-// cause is what the server said before it closed the connection that we could not write to.
+// cause explains a failed write. It prefers the error that the server sent before closing the connection.
 func (p *publisher) cause(err error, failed <-chan error) error {
 	select {
 	case said := <-failed:
@@ -132,7 +132,7 @@ func (p *publisher) cause(err error, failed <-chan error) error {
 	}
 }
 
-// allowed is how many commands may be sent now: what the window has room for, and what is left of count.
+// allowed returns how many commands may be sent now, limited by the window and by the rest of --count.
 func (p *publisher) allowed() int64 {
 	n, b := p.window-(p.sent-p.acked.Load()), p.bench
 	if b.count == 0 {
@@ -143,7 +143,7 @@ func (p *publisher) allowed() int64 {
 	return min(n, max(0, (b.count-from+batch-1)/batch))
 }
 
-// await returns when so many commands are answered, or when ctx ends.
+// await waits until acked commands are answered, reading fails or ctx ends.
 func (p *publisher) await(ctx context.Context, acked int64, failed <-chan error) error {
 	for p.acked.Load() < acked {
 		select {
@@ -157,7 +157,7 @@ func (p *publisher) await(ctx context.Context, acked int64, failed <-chan error)
 	return nil
 }
 
-// readAnswers ends with the connection.
+// readAnswers counts OK answers until the connection fails or closes.
 func (p *publisher) readAnswers() error {
 	for {
 		var n int64

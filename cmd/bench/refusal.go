@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// advices are tried in order; each says what to do about answers that contain its words.
+// advices maps parts of error texts to advice. The first match wins.
 var advices = []struct{ words, advice string }{
 	{"TLS required", "bench speaks no TLS; measure a server without --tls-required"},
 	{"RDY count", "use a lower --rdy, or raise the server's --max-rdy-count"},
@@ -23,7 +23,7 @@ var advices = []struct{ words, advice string }{
 	{"E_FIN_FAILED", "it gave the message to somebody else first; use a lower --rdy, or raise the server's --msg-timeout"},
 }
 
-// explainRefusal returns an answer of the server that is an error, with what to do about it.
+// explainRefusal turns an error frame into an error, with advice if there is any.
 func explainRefusal(text string) error {
 	for _, a := range advices {
 		if strings.Contains(text, a.words) {

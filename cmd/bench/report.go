@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// benchResult is what --output=json prints and --compare reads.
+// benchResult holds one measurement, as --output=json prints it and --compare reads it.
 type benchResult struct {
 	Scenario    string             `json:"scenario"`
 	Server      string             `json:"server"`
@@ -24,14 +24,14 @@ func newBenchResult(scenario string) *benchResult {
 	return &benchResult{Scenario: scenario, Settings: map[string]int{}, Figures: map[string]float64{}}
 }
 
-// figure is something that can be measured. Its name, which has the unit in it, is the key in JSON.
+// figure describes a measured quantity. Its name includes the unit and is the key in JSON.
 type figure struct {
 	name, label string
-	lower       bool // is better
-	compare     bool // it says something about the server
+	lower       bool // lower is better
+	compare     bool // shown by --compare
 }
 
-// figures are in the order of reports. What a scenario sets and is not here panics in the tests of all scenarios.
+// figures lists all figures in report order. Setting an unlisted one panics, which the tests of the scenarios catch.
 var figures = []figure{
 	{"messages", "messages", false, false},
 	{"sent_messages", "sent messages", false, false},
@@ -60,7 +60,7 @@ var figures = []figure{
 	{"server_rss_mb", "server memory MB", true, true},
 }
 
-// set notes a figure, rounded to what can be meant.
+// set records a figure, rounded to 3 decimals, or to 6 if it is below 1.
 func (r *benchResult) set(name string, v float64) {
 	if !slices.ContainsFunc(figures, func(f figure) bool { return f.name == name }) {
 		panic("a figure that no report knows: " + name)
@@ -93,7 +93,7 @@ func (r *benchResult) settingsLine() string {
 	return strings.Join(parts, " ")
 }
 
-// readable has about four digits that count.
+// readable formats v with about four significant digits.
 func readable(v float64) string {
 	switch {
 	case v >= 1000 || v == float64(int64(v)):

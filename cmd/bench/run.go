@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// load is what a scenario puts on a server. Each scenario has flags for some of it.
+// load holds the parameters of a scenario. Each scenario has flags for some of them.
 type load struct {
 	address, topic, channel                                   string
 	conns, size, batch, pipeline, rdy, rate, topics, channels int
@@ -23,19 +23,19 @@ type load struct {
 	lookups                                                   cli.Choice
 }
 
-// bench is one measurement: which load, for how long, and what came out.
+// bench holds one measurement: its load, duration and result.
 type bench struct {
 	scenario scenario
 	load
 	seconds  secondsFlag
-	pid      int // of the server; 0 if it is not accounted
+	pid      int // of the server; 0 if its CPU and memory are not measured
 	progress bool
 
 	result  *benchResult
 	started atomic.Pointer[time.Time]
-	cpu     time.Duration // that the server had used then
-	begun   atomic.Int64  // of a number that connections share: what they have taken on
-	done    atomic.Int64  // what the scenario counts: messages, requests, connections
+	cpu     time.Duration // the server's CPU time at started
+	begun   atomic.Int64  // messages or topics that connections have claimed from the shared total
+	done    atomic.Int64  // completed messages, requests or connections, depending on the scenario
 }
 
 // newBench returns the tool for a scenario.
@@ -45,7 +45,7 @@ func newBench(name string) cli.Tool {
 		b := &bench{scenario: s, load: s.load, seconds: secondsFlag(5 * time.Second), result: newBenchResult(name)}
 		f.Add(&b.seconds, "seconds", "measure for `N` seconds", cli.Positive)
 		f.Add(&b.pid, "pid", "process `id` of the server, when it runs on this machine: its CPU and memory are measured, too")
-		f.Add(&b.progress, "progress", "show progress even if standard error is no terminal")
+		f.Add(&b.progress, "progress", "show progress even if standard error is not a terminal")
 		s.flags(b, f)
 		return b.run
 	}
@@ -56,10 +56,10 @@ var (
 	isHostPort = cli.Texts(func(s string) bool { _, _, err := net.SplitHostPort(s); return err == nil }, "must be host:port, not %q")
 )
 
-// tcpFlags are those of all scenarios that speak the TCP protocol.
+// tcpFlags declares the flags of all TCP scenarios.
 func (b *bench) tcpFlags(f *cli.Flags) {
 	f.Add(&b.address, "address", "TCP `host:port` of the server", isHostPort)
-	f.Add(&b.topic, "topic", "`topic` to use; what is left in it stays there", isTopic)
+	f.Add(&b.topic, "topic", "`topic` to use; remaining messages are not deleted", isTopic)
 	f.Add(&b.channel, "channel", "`channel` to use", cli.Texts(names.ValidChannel, "is invalid: %q"))
 	f.Add(&b.conns, "conns", "`number` of connections", cli.Positive)
 }
@@ -86,7 +86,7 @@ func (b *bench) run(ctx context.Context, words []string, std cli.Stdio) error {
 	return cmp.Or(std.Show(b.result, func(std cli.Stdio) { b.result.print(std.Out) }), err)
 }
 
-// begin is where measuring starts, behind all preparations.
+// begin starts the measurement. Scenarios call it after their preparations.
 func (b *bench) begin() (err error) {
 	if b.pid != 0 {
 		b.cpu, _, err = b.use()
@@ -108,7 +108,7 @@ func (b *bench) timed(ctx context.Context) (context.Context, context.CancelFunc)
 	return context.WithTimeout(ctx, time.Duration(b.seconds))
 }
 
-// onAll works on all connections at once. The first that fails ends the others.
+// onAll runs work for all connections concurrently. The first error cancels the others.
 func (b *bench) onAll(ctx context.Context, work func(ctx context.Context, i int) error) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for i := range b.conns {
@@ -126,7 +126,7 @@ func (b *bench) status() string {
 	return fmt.Sprintf("%s of %s  %s, %s/s", cli.Brief(took), cli.Brief(time.Duration(b.seconds)), cli.Grouped(done), cli.Grouped(int64(cli.PerSecond(done, took))))
 }
 
-// noteMessages writes down what all messages in this time cost the server.
+// noteMessages records the message count, the rate and the server's CPU time per message.
 func (b *bench) noteMessages(took time.Duration) error {
 	n := b.done.Load()
 	b.result.set("messages", float64(n))
@@ -139,7 +139,7 @@ func (b *bench) noteMessages(took time.Duration) error {
 	return err
 }
 
-// noteServer writes down what the server has used since begin, if it is accounted. It waits for what the server has put off.
+// noteServer records the server's CPU time since begin and its memory, if --pid is set. It first waits until the server is idle.
 func (b *bench) noteServer() (used time.Duration, err error) {
 	if b.pid == 0 {
 		return 0, nil
@@ -153,7 +153,7 @@ func (b *bench) noteServer() (used time.Duration, err error) {
 	return cpu - b.cpu, nil
 }
 
-// secondsFlag takes 5, 0.5 and 2m30s.
+// secondsFlag is a duration flag that also accepts plain seconds: 5, 0.5 or 2m30s.
 type secondsFlag time.Duration
 
 func (s *secondsFlag) Get() any { return time.Duration(*s) }

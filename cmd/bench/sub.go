@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// Consumers that got nothing for so long have got all there is.
+	// The channel counts as empty when no message has arrived for this long.
 	dryAfter = 500 * time.Millisecond
 	dryLook  = 20 * time.Millisecond
-	// FINs leave in one write when no more messages are here, or when there are so many bytes of them.
+	// FINs are sent in one write when no more messages are buffered, or when they reach this many bytes.
 	finBytes = 24 << 10
 )
 
-const subManual = `nsqmesh bench sub consumes what is there as fast as the server gives it.
+const subManual = `nsqmesh bench sub consumes waiting messages as fast as the server delivers them.
 
 usage: nsqmesh bench sub [options]
 
@@ -28,14 +28,15 @@ usage: nsqmesh bench sub [options]
         eight consumers, with up to 200 messages in flight each, of about 1000
         bytes
 
-It ends when nothing came for half a second; that time is not counted.
+It stops when no message has arrived for half a second; that time is not
+counted.
 `
 
 func (b *bench) subFlags(f *cli.Flags) {
 	b.tcpFlags(f)
 	f.Add(&b.size, "size", "`bytes` of a message, for the size of buffers only", cli.Positive)
 	f.Add(&b.rdy, "rdy", "`messages` in flight to each connection; the server may allow fewer", cli.Positive)
-	f.Add(&b.count, "count", "end after so many `messages`; 0 is no limit", cli.NotNegative)
+	f.Add(&b.count, "count", "stop after this number of `messages`; 0 means no limit", cli.NotNegative)
 }
 
 func (b *bench) sub(ctx context.Context) error {
@@ -50,7 +51,7 @@ func (b *bench) sub(ctx context.Context) error {
 	}
 	timed, cancel := b.timed(ctx)
 	defer cancel()
-	var last atomic.Int64 // when the last message came, since the begin
+	var last atomic.Int64 // arrival of the last message, relative to begin
 	go b.endWhenDry(timed, cancel, &last)
 	err = b.onAll(timed, func(ctx context.Context, i int) error {
 		if err := conns[i].ready(b.rdy); err != nil {
@@ -92,7 +93,7 @@ func (b *bench) subscribeAll(ctx context.Context) (benchConns, error) {
 	return conns, err
 }
 
-// endWhenDry cancels when nothing comes any more, or enough came.
+// endWhenDry calls cancel when no message has arrived for dryAfter, or when --count is reached.
 func (b *bench) endWhenDry(ctx context.Context, cancel func(), last *atomic.Int64) {
 	look := time.NewTicker(dryLook)
 	defer look.Stop()
@@ -109,11 +110,11 @@ func (b *bench) endWhenDry(ctx context.Context, cancel func(), last *atomic.Int6
 	}
 }
 
-// consumer finishes all that comes.
+// consumer finishes every message that it receives.
 type consumer struct {
 	conn  *benchConn
 	each  func(body []byte)    // if not nil, gets every message
-	heard func(messages int64) // if not nil, gets their number, many at a time
+	heard func(messages int64) // if not nil, gets the size of each batch of messages
 }
 
 // run consumes until ctx ends.

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// The client's side of protocol V2, as small and as cheap as it can be: the client must not be what is measured.
+// This file is a minimal client of protocol V2. It must be cheap, or the benchmark would measure the client.
 
 const (
 	answerFrame  = 0
@@ -25,9 +25,9 @@ const (
 
 	headBytes   = 8        // size and type
 	messageHead = 8 + 2    // time and attempts
-	messageID   = 16       // behind the head
-	leastBuffer = 64 << 10 // at least
-	saneFrame   = 64 << 20 // what claims to be larger is no frame
+	messageID   = 16       // follows the head
+	leastBuffer = 64 << 10 // minimum size of a read buffer
+	saneFrame   = 64 << 20 // a larger size means that the peer does not speak V2
 	dialTimeout = 5 * time.Second
 )
 
@@ -35,10 +35,10 @@ const (
 type benchConn struct {
 	net.Conn
 	r      *bufio.Reader
-	maxRdy int // what the server allows
+	maxRdy int // the server's max_rdy_count
 }
 
-// dialServer connects and introduces itself. Messages will be of this size.
+// dialServer connects and sends IDENTIFY. size is the expected message size, for the read buffer.
 func dialServer(ctx context.Context, address string, size int) (*benchConn, error) {
 	return dialWith(ctx, address, max(leastBuffer, 16*size), `{"client_id":"nsqmesh bench","user_agent":"`+cli.UserAgent("bench")+`","feature_negotiation":true}`)
 }
@@ -89,20 +89,20 @@ func (c *benchConn) ask(command []byte) ([]byte, error) {
 	return data, err
 }
 
-// subscribe makes the topic and the channel if they are missing. Nothing is delivered before ready.
+// subscribe sends SUB, which creates the topic and channel if necessary. Nothing is delivered until ready is called.
 func (c *benchConn) subscribe(topic, channel string) error {
 	_, err := c.ask([]byte("SUB " + topic + " " + channel + "\n"))
 	return err
 }
 
-// ready asks for up to n messages at a time, or what the server allows.
+// ready sends RDY with n, capped at the server's maximum.
 func (c *benchConn) ready(n int) error {
 	_, err := fmt.Fprintf(c, "RDY %d\n", min(n, c.maxRdy))
 	return lostServer(err)
 }
 
-// frame reads the next answer or message, and answers heartbeats by itself. The data is good until the next call.
-// An answer that is an error is returned as one.
+// frame reads the next answer or message, and answers heartbeats. data is valid until the next call. An error frame is returned as
+// an error.
 func (c *benchConn) frame() (kind uint32, data []byte, err error) {
 	for {
 		head, err := c.r.Peek(headBytes)
@@ -134,7 +134,7 @@ func (c *benchConn) frame() (kind uint32, data []byte, err error) {
 // take reads n bytes, without a copy if they fit into the buffer.
 func (c *benchConn) take(n int) ([]byte, error) {
 	if n > c.r.Size() {
-		b, err := io.ReadAll(io.LimitReader(c.r, int64(n))) // no memory for what is only announced
+		b, err := io.ReadAll(io.LimitReader(c.r, int64(n))) // allocates only for bytes that really arrive
 		if err == nil && len(b) < n {
 			err = io.ErrUnexpectedEOF
 		}
@@ -147,7 +147,8 @@ func (c *benchConn) take(n int) ([]byte, error) {
 	return b, err
 }
 
-// drained tells that no further answer or message is here already. Heartbeats are answered: frame would wait for what follows them.
+// drained reports whether no further answer or message is buffered. It answers buffered heartbeats, because frame would block after
+// them.
 func (c *benchConn) drained() bool {
 	const beat = "\x00\x00\x00\x0f\x00\x00\x00\x00_heartbeat_"
 	for c.r.Buffered() >= headBytes {
@@ -159,14 +160,14 @@ func (c *benchConn) drained() bool {
 			return true
 		}
 		_, _ = c.r.Discard(len(beat))
-		_, _ = c.Write([]byte("NOP\n")) // the next read tells if that fails
+		_, _ = c.Write([]byte("NOP\n")) // a failure shows at the next read
 	}
 	return true
 }
 
 func (c *benchConn) close() { c.Close() }
 
-// closeOn closes the connection when ctx ends, which wakes whoever reads or writes.
+// closeOn closes the connection when ctx ends, which unblocks reads and writes.
 func (c *benchConn) closeOn(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, c.close)
 }
@@ -179,7 +180,7 @@ func (all benchConns) close() {
 	}
 }
 
-// lostServer says what the end of a connection means.
+// lostServer turns a connection error into one that users understand. It returns nil for nil.
 func lostServer(err error) error {
 	switch {
 	case err == nil:
@@ -194,7 +195,7 @@ func lostServer(err error) error {
 
 // The commands.
 
-// appendBody appends a body behind its size.
+// appendBody appends a body, prefixed with its size.
 func appendBody(b []byte, body string) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(body))), body...)
 }
@@ -214,14 +215,14 @@ func appendMpub(b []byte, topic, body string, n int) []byte {
 	return b
 }
 
-// appendFin finishes a message, whose frame's data this is.
+// appendFin appends a FIN for the data of a message frame.
 func appendFin(b, message []byte) []byte {
 	b = append(b, "FIN "...)
 	b = append(b, message[messageHead:messageHead+messageID]...)
 	return append(b, '\n')
 }
 
-// benchBody is a body of so many letters.
+// benchBody returns a body of size letters.
 func benchBody(size int) string {
 	const letters = "abcdefghijklmnopqrstuvwxyz"
 	return strings.Repeat(letters, size/len(letters)+1)[:size]
