@@ -17,7 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 )
 
-// resolve fills in what depends on the host or on other options, and says what is wrong with the result.
+// resolve fills in defaults that depend on the host or on other options, then validates the result.
 func (s *settings) resolve() error {
 	o := s.opts
 	hostname, err := os.Hostname()
@@ -36,13 +36,14 @@ func (s *settings) resolve() error {
 	return validate(o)
 }
 
-// defaultNodeID is that of stock nsqd, so that a node which takes over a data folder keeps its id. MD5 is no secret here.
+// defaultNodeID computes the id as stock nsqd does, so that a node that takes over its data directory keeps the id. MD5 is not used
+// for security here.
 func defaultNodeID(hostname string) int64 {
 	sum := md5.Sum([]byte(hostname))
 	return int64(crc32.ChecksumIEEE(sum[:]) % 1024)
 }
 
-// validate says all that is wrong with the values, option by option and then between options.
+// validate checks each option and then their combinations, and returns all problems at once.
 func validate(o *Options) error {
 	var wrong problems
 	for _, row := range o.table() {
@@ -75,7 +76,7 @@ func validate(o *Options) error {
 	return wrong.orNil()
 }
 
-// advice names settings that are legal but do not do what their author hopes for.
+// advice returns warnings about settings that are valid but probably not intended.
 func advice(o *Options) []string {
 	var warnings []string
 	for _, a := range [][2]string{
@@ -88,7 +89,7 @@ func advice(o *Options) []string {
 	if len(o.GossipSeeds) > 0 && o.GossipAddress == "" {
 		warnings = append(warnings, "--gossip-seed has no effect while --gossip-address is empty")
 	}
-	isElsewhere := func(seed string) bool { // for sure
+	isElsewhere := func(seed string) bool { // certainly on another host
 		ip := addressOf(seed)
 		return ip != nil && !ip.IsLoopback()
 	}
@@ -144,7 +145,7 @@ func checkSeeds(v any) string {
 	return cli.Texts(isSeed, "must be host:port, host, srv+name or file:path, not %q")(v)
 }
 
-// checkPercentiles have their error in the words of stock nsqd.
+// checkPercentiles accepts values in (0,1]. Its error includes the text of stock nsqd.
 func checkPercentiles(v any) string {
 	for _, p := range v.([]float64) {
 		if !(p > 0 && p <= 1) { // so that NaN is refused, too
@@ -158,7 +159,7 @@ func orEmpty(ok func(string) bool) func(string) bool {
 	return func(s string) bool { return s == "" || ok(s) }
 }
 
-// isSeed takes host or host:port, srv+name for the SRV records of a name, and file:path for a file with a seed a line.
+// isSeed accepts host, host:port, srv+name for the SRV records of a name, and file:path for a file with one seed per line.
 func isSeed(s string) bool {
 	if name, isSRV := strings.CutPrefix(s, "srv+"); isSRV {
 		return isHost(name)
@@ -169,15 +170,15 @@ func isSeed(s string) bool {
 	return isAdvertised(s)
 }
 
-// isAdvertised takes an address for others to dial, with or without a port.
+// isAdvertised accepts a host with or without a port.
 func isAdvertised(s string) bool { return isHostPort(s) || isHost(s) }
 
-// isHostPortOrPath wants a path to look like one: "localhost" is a forgotten port.
+// isHostPortOrPath accepts host:port or something that looks like a socket path, so "localhost" is rejected as missing its port.
 func isHostPortOrPath(s string) bool {
 	return isHostPort(s) || strings.ContainsRune(s, '/') || strings.HasPrefix(s, "@") || strings.HasSuffix(s, ".sock")
 }
 
-// isHostPort takes ports by their number and by the name of their service.
+// isHostPort accepts host:port with a port number or a service name.
 func isHostPort(s string) bool {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil || port == "" || host != "" && !isHost(host) {
@@ -187,7 +188,7 @@ func isHostPort(s string) bool {
 	return err == nil || unicode.IsLetter(rune(port[0]))
 }
 
-// isHost takes names and addresses of both families; an address may stand in brackets.
+// isHost accepts a host name or an IPv4 or IPv6 address, optionally in brackets.
 func isHost(s string) bool {
 	if inside, ok := strings.CutPrefix(s, "["); ok {
 		s = strings.TrimSuffix(inside, "]")
@@ -199,7 +200,7 @@ func isHost(s string) bool {
 	return s != "" && !strings.ContainsAny(s, ":/ \t\n[]@")
 }
 
-// isName is for labels that appear in addresses of admin pages and in logs.
+// isName accepts names that are safe in URLs of the admin pages and in logs.
 func isName(s string) bool {
 	return len(s) <= 64 && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == '/' })
 }

@@ -28,8 +28,8 @@ usage: nsqmesh completion bash|zsh|fish
         once
 `
 
-// The scripts leave all thinking to "nsqmesh completion words". It prints what the last word may become, each with an explanation
-// behind a tab, and nothing where a file may stand.
+// The scripts delegate to "nsqmesh completion words". It prints the candidates for the last word, each with a description after a
+// tab, or nothing if the shell should complete file names.
 var completionScripts = map[string]string{
 	"bash": `_nsqmesh() {
     local IFS=$'\n'
@@ -78,7 +78,7 @@ complete -c nsqmesh -f -a '(__nsqmesh)'
 }
 
 func completionCommand() cli.Command {
-	return cli.ToolCommand("completion", "make a shell complete what is typed", completionManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("completion", "print a shell completion script", completionManual, func(f *cli.Flags) cli.Run {
 		t := &completionTool{}
 		return t.run
 	})
@@ -103,14 +103,14 @@ func (t *completionTool) run(ctx context.Context, words []string, std cli.Stdio)
 	return err
 }
 
-// typed is a command line that is not complete.
+// typed is a partly typed command line.
 type typed struct {
 	command cli.Command
 	words   []string // without flags and without the last one
 	flags   map[string]string
-	flag    string // whose value is the last word
+	flag    string // the flag whose value is being typed
 	last    string
-	before  string // what the last word begins with and the shell wants back: "--topic=", which bash takes for words of their own
+	before  string // prefix that candidates must repeat, such as "--topic="; empty in bash, which splits at "="
 }
 
 func newTyped(words []string) *typed {
@@ -135,7 +135,7 @@ func newTyped(words []string) *typed {
 		case given:
 		case t.kind(name) == "":
 			continue // it takes no value
-		case i+2 <= last && words[i+1] == "=": // as bash cuts it
+		case i+2 <= last && words[i+1] == "=": // bash splits words at "="
 			i += 2
 			value = words[i]
 		default:
@@ -151,7 +151,7 @@ func newTyped(words []string) *typed {
 	return t
 }
 
-// kind returns what the value of a flag is, in the word that help has for it; empty if the flag takes none.
+// kind returns the placeholder for a flag's value, as shown in help; empty if the flag takes no value.
 func (t *typed) kind(name string) string {
 	if t.command.Flags == nil {
 		return ""
@@ -164,7 +164,7 @@ func (t *typed) kind(name string) string {
 	return kind
 }
 
-// explain returns what the value of a flag is, as kind does, and what the flag is for.
+// explain returns a flag's placeholder and its help text.
 func explain(f *flag.Flag) (kind, usage string) {
 	kind, usage = flag.UnquoteUsage(f)
 	if v, ok := f.Value.(cli.Value); ok && !strings.Contains(f.Usage, "`") {
@@ -173,7 +173,7 @@ func explain(f *flag.Flag) (kind, usage string) {
 	return kind, usage
 }
 
-// complete returns what the last word may become.
+// complete returns the candidates for the last word.
 func (t *typed) complete(ctx context.Context, std cli.Stdio) (all []string) {
 	switch {
 	case t.flag != "":
@@ -203,9 +203,9 @@ func (t *typed) complete(ctx context.Context, std cli.Stdio) (all []string) {
 	return all
 }
 
-// values returns the words that a value may be, for those that are known.
+// values returns the candidates for a value of the given kind, if they are known.
 func (t *typed) values(ctx context.Context, kind string, std cli.Stdio) []string {
-	mesh := cluster.NewFlags().Patient(time.Second) // somebody waits at the keyboard
+	mesh := cluster.NewFlags().Patient(time.Second) // the user is waiting
 	if address := t.flags["lookupd-http-address"]; address != "" {
 		mesh.Lookupds = []string{address}
 	}

@@ -14,11 +14,11 @@ import (
 const configManual = `nsqmesh config shows the options of a running node and checks config files.
 
 usage: nsqmesh config show          options that differ from their defaults
-       nsqmesh config check FILE    all that is wrong with a file
+       nsqmesh config check FILE    report all errors in a file
        nsqmesh config docs          the page of all options, in Markdown
 
     nsqmesh config show --nsqd-http-address=10.0.0.7:4151 > nsqmesh.toml
-        what that node runs with, as a config file
+        the options of that node, as a config file
 
     nsqmesh config show --all
         every option
@@ -51,7 +51,7 @@ func (t *configTool) run(ctx context.Context, words []string, std cli.Stdio) err
 	return nil
 }
 
-// show asks a node for its options. A stock nsqd has some of them.
+// show prints the options of a running node. A stock nsqd reports only some of them.
 func (t *configTool) show(ctx context.Context, std cli.Stdio) error {
 	client, err := t.node.Client()
 	if err != nil {
@@ -73,7 +73,7 @@ func (t *configTool) show(ctx context.Context, std cli.Stdio) error {
 				return err
 			}
 			standard := toTOML(o.value())
-			if text, isText := o.field.(*string); isText { // which comes without quotes
+			if text, isText := o.field.(*string); isText { // sent without quotes
 				*text = answer
 			} else if err := json.Unmarshal([]byte(answer), o.field); err != nil {
 				return fmt.Errorf("decode %s: %w", o.configKey(), err)
@@ -95,7 +95,7 @@ func (t *configTool) show(ctx context.Context, std cli.Stdio) error {
 	return nil
 }
 
-// toTOML writes a value as it stands in a config file: most look like JSON, and durations and words stand in quotes.
+// toTOML formats a value for a config file: numbers, booleans and lists as in JSON, everything else as a quoted string.
 func toTOML(v cli.Value) string {
 	value := v.Get()
 	switch v.Kind() {

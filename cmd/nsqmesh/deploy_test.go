@@ -82,7 +82,7 @@ func TestDeployedConfig(t *testing.T) {
 	}
 }
 
-// object is what the test looks at of a Kubernetes object.
+// object holds the fields of a Kubernetes object that the test checks.
 type object struct {
 	Kind     string
 	Metadata struct{ Name string }

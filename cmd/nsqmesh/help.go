@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// endServe reports why a node does not start, or no longer runs, and returns the exit status.
+// endServe reports why a node failed to start or stopped, and returns the exit status.
 func endServe(std cli.Stdio, err error) int {
 	var usage cli.UsageError
 	switch {
@@ -28,7 +28,7 @@ func endServe(std cli.Stdio, err error) int {
 		fmt.Fprintf(std.Err, "%v\nusage: nsqmesh serve [options] (nsqmesh serve -h lists them)\n", err)
 		return cli.ExitUsage
 	}
-	// Always in this form, whatever the options say: scripts around nsqd look for it.
+	// Always in this format, regardless of the log options: scripts written for nsqd look for it.
 	fmt.Fprintln(std.Err, lineHead("[nsqd] ", time.Now(), LogFatal.slogLevel())+oneLine(err.Error()))
 	return cli.ExitFault
 }
@@ -52,7 +52,7 @@ usage: nsqmesh serve [options]
     nsqmesh serve --config=/etc/nsq/nsqd.cfg
         with the config file of a stock nsqd (nsqmesh config check tests one)
 
-Options have one dash or two. Each can also stand in the config file
+Options have one dash or two. Each can also be set in the config file
 (--max-msg-size is max_msg_size) and in the environment (NSQMESH_MAX_MSG_SIZE).
 The command line wins, then the environment, then the file. Times need a unit
 (500ms, 90s, 1h). An empty address turns a listener off, port 0 takes a free
@@ -109,15 +109,15 @@ nsqlookupd that do not clash. Rows marked *nsqmesh* have no counterpart there.
 * Times need a unit (` + "`500ms`, `90s`, `1h30m`" + `); in the file a bare number is milliseconds, as for stock nsqd.
 * Lists: repeat the flag; in the file an array, or one string with commas.
 * An empty address turns a listener off. Port 0 takes a free port; the bound addresses are in the log.
-* A key of the file that resembles a known one is a typing error and refused, with all others of the file. A key that
-  resembles none is warned about and has no effect. ` + "`nsqmesh config check FILE`" + ` refuses both.
+* A key of the file that resembles a known one is refused as a typo; all errors of the file are reported together.
+  Any other unknown key causes a warning and has no effect. ` + "`nsqmesh config check FILE`" + ` refuses both.
 * Where a value makes stock nsqd panic or misread it (an integer for an on/off option, a zero ` + "`sync-timeout`" + `), it is
   refused with a clear error.
 * ` + "`GET /config/KEY`" + ` shows a value; ` + "`PUT`" + ` changes ` + "`log_level` and `nsqlookupd_tcp_addresses`" + ` until the next start.
 
-Versions: clients, nsqadmin and ` + "`/info`" + ` are told the version of nsqd that this program is compatible with (` + cli.StockVersion + `);
+Versions: clients, nsqadmin and ` + "`/info`" + ` see the version of nsqd that this program is compatible with (` + cli.StockVersion + `);
 ` + "`nsqmesh version`" + ` and the log name its own.
 `
 
-// cell keeps a vertical bar from ending the cell of a table.
+// cell escapes vertical bars for a Markdown table.
 func cell(s string) string { return strings.ReplaceAll(s, "|", `\|`) }

@@ -28,27 +28,28 @@ the journals of a stopped node: the messages of its durable topics.
 
 usage: nsqmesh journal status                   copies of replicated topics
        nsqmesh journal status --data-path=DIR   topics with their messages
-       nsqmesh journal verify --data-path=DIR   read all; fail if it is damaged
+       nsqmesh journal verify --data-path=DIR   read all; fail on any damage
        nsqmesh journal export --data-path=DIR [TOPIC...]
                                                 print the remaining messages
        nsqmesh journal recover --data-path=DIR [JOURNAL...]
-                                                deliver what this copy has, when
-                                                most others are lost for good
+                                                deliver this copy's messages
+                                                when the majority is lost
 
     nsqmesh journal export --data-path=/var/lib/nsqmesh orders |
         jq -r .body | nsqmesh pub orders --nsqd-tcp-address=10.0.0.7:4150
-        publish what is left of a topic, if its messages are lines of text, on
+        publish the remaining messages of a topic, if they are lines of text, to
         another node or a stock nsqd
 
 Without --data-path, status asks the nodes of a mesh, and fails (exit status 1)
 if a copy is missing or a journal has no majority.
 
-Like a start of the node, the others repair the end of a log that a crash has
-left incomplete. None removes a message.
+With --data-path, a log whose end a crash left incomplete is repaired, as at a
+start of the node. No command removes a message.
 
-recover without a JOURNAL lists those of which the node has a copy. With one,
-the node delivers its messages after its next start. Those that only the lost
-nodes had are missing; others may come again, also if a lost node returns.
+recover without a JOURNAL lists the journals of which the node has a copy. With
+one, the node delivers that journal's messages after its next start. Use it only
+if the other copies are permanently lost. Messages that only they had are
+missing; others may be redelivered, also if a lost node returns.
 `
 
 func journalCommand() cli.Command {
@@ -65,10 +66,10 @@ type journalTool struct {
 	dataPath string
 }
 
-// journalTopic is what status says of a topic.
+// journalTopic is a row of "journal status".
 type journalTopic struct {
 	Topic      string `json:"topic"`
-	Channel    string `json:"channel,omitempty"` // which alone gets these messages
+	Channel    string `json:"channel,omitempty"` // set if only this channel gets the messages
 	Durability string `json:"durability"`
 	Messages   int64  `json:"messages"`
 	Bytes      int64  `json:"bytes"`
@@ -156,7 +157,7 @@ type exportedMessage struct {
 	Attempts  uint16     `json:"attempts"`
 	Due       *time.Time `json:"due,omitempty"`
 	Body      *string    `json:"body,omitempty"`
-	Base64    []byte     `json:"body_base64,omitempty"` // of a body that is no text
+	Base64    []byte     `json:"body_base64,omitempty"` // for a body that is not valid UTF-8
 }
 
 func exportJournal(j *journal.Journal, topics []string, out io.Writer) error {
@@ -190,7 +191,7 @@ func exportJournal(j *journal.Journal, topics []string, out io.Writer) error {
 	return nil
 }
 
-// copies shows the replicated journals of a mesh, each as the node has it that leads it.
+// copies prints the replicated journals of a mesh, each as its leader reports it.
 func (t *journalTool) copies(ctx context.Context, std cli.Stdio) error {
 	c, err := t.cluster.Open(std)
 	if err != nil {

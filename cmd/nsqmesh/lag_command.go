@@ -38,9 +38,9 @@ func lagCommand() cli.Command {
 			top:    20,
 			limits: admin.Thresholds{Depth: o.AdminAlertDepth, Behind: o.AdminAlertBehind},
 		}
-		f.Add(&t.limits.Depth, "depth", "a channel is behind when this `number` of messages wait; 0 is never")
-		f.Add(&t.limits.Behind, "behind", "a channel is behind when its consumers need this `duration` for what waits; 0 is never")
-		f.Add(&t.top, "top", "show this `number` of rows; 0 is all")
+		f.Add(&t.limits.Depth, "depth", "report a channel with this `number` of waiting messages; 0 disables the check")
+		f.Add(&t.limits.Behind, "behind", "report a growing channel whose consumers need this `duration` to catch up; 0 disables the check")
+		f.Add(&t.top, "top", "show this `number` of rows; 0 shows all")
 		return cluster.NewFlags().Add(f).With(t.run)
 	})
 }
@@ -50,7 +50,7 @@ type lagTool struct {
 	top    int
 }
 
-// lagRow is a channel that is behind or, without a name, a topic that keeps its messages.
+// lagRow is a channel that is behind or, if Channel is empty, a topic with messages in its topic queue.
 type lagRow struct {
 	Topic    string     `json:"topic"`
 	Channel  string     `json:"channel"`
@@ -58,11 +58,11 @@ type lagRow struct {
 	Growth   admin.Rate `json:"growth"`    // per second
 	OldestMs int64      `json:"oldest_ms"` // age of the first waiting message; 0 if it is not known
 	Clients  int64      `json:"clients"`
-	Stuck    string     `json:"stuck"` // kind of the trouble, as in the admin API; empty if there is none
+	Stuck    string     `json:"stuck"` // kind of alert, as in the admin API; empty if there is none
 	Why      string     `json:"why"`
 }
 
-// run lets the admin pages' own code judge, which asks nodes over HTTP from here as it does on a node.
+// run uses package admin to find stuck channels. It queries the nodes over HTTP, as it does inside a node.
 func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, std cli.Stdio) error {
 	mesh, err := c.Mesh(ctx)
 	if err != nil {
@@ -91,8 +91,8 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, 
 	return err
 }
 
-// lagRows returns what is stuck in the order of the alerts, and then the other channels with messages, the deepest first; and the
-// nodes that did not answer.
+// lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first. It also
+// returns the nodes that did not answer.
 func lagRows(ctx context.Context, judge *admin.Admin) (rows []lagRow, away []admin.NodeRow, err error) {
 	state, err := judge.State(ctx)
 	if err != nil {
@@ -160,12 +160,13 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 	}
 }
 
-// forward passes requests on to a node, by the port for HTTPS if that is what it wants.
+// forward returns a reverse proxy to a node. It switches to HTTPS if the request names a port, as admin's retry does for nodes that
+// require TLS.
 func forward(client *cluster.Client, address string) http.Handler {
 	return &httputil.ReverseProxy{
 		Transport: client.HTTP.Transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
-			to, _ := cluster.BaseURL(address) // which has been checked
+			to, _ := cluster.BaseURL(address) // already validated
 			if port := r.In.URL.Port(); port != "" {
 				to.Scheme, to.Host = "https", net.JoinHostPort(to.Hostname(), port)
 			}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// newLogger writes to w in the format, and from the level, that opts name. The level can be changed later.
+// newLogger returns a logger to w with the format and level of opts, and a variable for changing the level later.
 func newLogger(opts *Options, w io.Writer) (*slog.Logger, *slog.LevelVar) {
 	level := new(slog.LevelVar)
 	level.Set(opts.LogLevel.slogLevel())
@@ -20,7 +20,7 @@ func newLogger(opts *Options, w io.Writer) (*slog.Logger, *slog.LevelVar) {
 	return slog.New(newLineHandler(w, level, opts.LogPrefix)), level
 }
 
-// levelName has the words of NSQ's logs.
+// levelName returns the name of a level as NSQ logs it.
 func levelName(l slog.Level) string {
 	switch {
 	case l < slog.LevelInfo:
@@ -42,7 +42,7 @@ func nameLevel(groups []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// lineHandler writes one line a record, in the form of NSQ's logs with the attributes behind the text:
+// lineHandler writes one line per record in NSQ's log format, with the attributes after the message:
 //
 //	[nsqd] 2026/02/03 04:05:06.000007 INFO: topic created topic=orders
 type lineHandler struct {
@@ -51,7 +51,7 @@ type lineHandler struct {
 	prefix       string
 }
 
-// lineWriter puts the head of a line before the attributes. Its lock keeps the lines of all loggers of a node apart.
+// lineWriter writes the head of a line followed by the attributes. Its lock serializes the lines of all loggers of a node.
 type lineWriter struct {
 	mu   sync.Mutex
 	head string
@@ -62,7 +62,7 @@ func newLineHandler(w io.Writer, level slog.Leveler, prefix string) *lineHandler
 	line := &lineWriter{w: w}
 	attrs := slog.NewTextHandler(line, &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 		if _, isLevel := a.Value.Any().(slog.Level); len(groups) == 0 && (isLevel || a.Key == slog.MessageKey) {
-			return slog.Attr{} // which the head has
+			return slog.Attr{} // already in the head
 		}
 		return a
 	}})
@@ -97,7 +97,7 @@ func lineHead(prefix string, at time.Time, level slog.Level) string {
 	return fmt.Sprintf("%s%s %s: ", prefix, at.Format("2006/01/02 15:04:05.000000"), levelName(level))
 }
 
-// oneLine lets nobody forge a second line by what is quoted in a message.
+// oneLine escapes line breaks, so that quoted input cannot forge a log line.
 func oneLine(s string) string {
 	if strings.ContainsAny(s, "\n\r") {
 		return strings.NewReplacer("\n", `\n`, "\r", `\r`).Replace(s)

@@ -19,7 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/user"
 )
 
-// commands are shown in this order. A new one is a file with a function like these and a line here.
+// commands returns all commands, in the order of the help. Add new ones here.
 func commands() []cli.Command {
 	return []cli.Command{
 		{Name: "serve", Summary: "run a node", Run: runServe, Flags: func() *flag.FlagSet { return defaults().flags() }},
@@ -75,7 +75,7 @@ func run(args []string, std cli.Stdio) int {
 	return unknownCommand(args[0], std.Err)
 }
 
-// runHelp takes "help serve" for "serve -h".
+// runHelp treats "help serve" as "serve -h".
 func runHelp(args []string, std cli.Stdio) int {
 	if len(args) > 0 && args[0] != "help" && !strings.HasPrefix(args[0], "-") {
 		return run([]string{args[0], "-h"}, std)
@@ -105,7 +105,7 @@ func unknownCommand(word string, w io.Writer) int {
 	return cli.ExitUsage
 }
 
-// otherWords are names that people try, and those of stock NSQ's programs.
+// otherWords maps likely guesses and the names of stock NSQ programs to the command to suggest.
 var otherWords = map[string]string{
 	"start": "serve", "run": "serve", "server": "serve", "daemon": "serve", "join": "serve --gossip-seed=HOST",
 	"nsqd": "serve", "nsqlookupd": "serve", "nsqadmin": "serve",
@@ -120,15 +120,15 @@ var otherWords = map[string]string{
 func printCommands(w io.Writer) {
 	fmt.Fprint(w, `nsqmesh is an nsqd and an nsqlookupd in one program, whose nodes find each other.
 
-    nsqmesh serve                                    one node, data in the current folder
+    nsqmesh serve                                    one node, data in the current directory
     nsqmesh serve --data-path=/var/lib/nsq \
-        --gossip-seed=10.0.0.7:4155                  one more node of the mesh of 10.0.0.7
-    nsqmesh serve --config=nsqd.cfg                  in place of an nsqd, with its config file
+        --gossip-seed=10.0.0.7:4155                  join the mesh of 10.0.0.7
+    nsqmesh serve --config=nsqd.cfg                  replace an nsqd, with its config file
 
-    echo hello | nsqmesh pub test                    publish, on whatever node takes it
-    nsqmesh tail test                                see what comes
-    nsqmesh stat                                     see how much, live
-    nsqmesh mesh                                     see how the nodes are
+    echo hello | nsqmesh pub test                    publish to any node
+    nsqmesh tail test                                print messages as they arrive
+    nsqmesh stat                                     show live rates and depths
+    nsqmesh mesh                                     show the status of the nodes
 
 Commands:
 
@@ -136,5 +136,5 @@ Commands:
 	for _, c := range commands() {
 		fmt.Fprintf(w, "    %-10s  %s\n", c.Name, c.Summary)
 	}
-	fmt.Fprint(w, "\nnsqmesh help COMMAND, or nsqmesh COMMAND -h, tells more about one.\n")
+	fmt.Fprint(w, "\nnsqmesh help COMMAND, or nsqmesh COMMAND -h, shows the help for a command.\n")
 }

@@ -36,16 +36,16 @@ type option struct {
 	name  string    // flag, without dashes
 	key   string    // config file and /config; empty is the flag's name with underscores
 	field any       // pointer into Options
-	kind  string    // what help shows for the value: "messages", "host:port", ...; empty follows from the Go type
+	kind  string    // placeholder in help: "messages", "host:port", ...; if empty, derived from the Go type
 	help  string    // one line
-	check cli.Check // nil takes anything
+	check cli.Check // nil accepts any value
 
 	ours     bool   // not an option of stock nsqd
 	flagOnly bool   // not in the config file, the environment or /config
-	stands   string // shown for a default that is only known when the node starts
+	stands   string // shown instead of the default value
 }
 
-// value sets and shows the field. Get a new one for each source, so that its list replaces that of an earlier source.
+// value returns a cli.Value for the field. Use a new one for each source, so that its list replaces that of an earlier source.
 func (o option) value() cli.Value { return cli.ValueOf(o.field) }
 
 // configKey is the option's name in the config file and for /config.
@@ -61,7 +61,7 @@ func (o option) variable() string {
 	return cli.EnvPrefix + strings.ToUpper(strings.ReplaceAll(o.name, "-", "_"))
 }
 
-// placeholder names what the value is; on/off options take none.
+// placeholder returns the name of the value in help. It is empty for on/off options.
 func (o option) placeholder() string {
 	if o.kind != "" {
 		return o.kind
@@ -77,7 +77,7 @@ func (o *Options) table() (all []option) {
 	return all
 }
 
-// byKey returns the options that may stand in a file, by their key.
+// byKey returns the options that are allowed in a config file, by key.
 func (o *Options) byKey() map[string]option {
 	all := map[string]option{}
 	for _, row := range o.table() {
@@ -130,16 +130,18 @@ func (o *Options) sections() []section {
 				help: "node to join through; repeatable: host:port, a DNS name, srv+NAME for SRV records, or file:PATH with one seed per line"},
 			{name: "gossip-address", field: &o.GossipAddress, kind: "host:port", check: checkHostPort, ours: true,
 				help: "UDP and TCP address for gossip between nodes; empty runs the node without a mesh"},
-			{name: "gossip-advertise", field: &o.GossipAdvertise, kind: "host[:port]", stands: "found out", check: checkAdvertised, ours: true,
+			{name: "gossip-advertise", field: &o.GossipAdvertise, kind: "host[:port]", stands: "detected",
+				check: checkAdvertised, ours: true,
 				help: "gossip address that other nodes dial; set it behind NAT or in a container"},
 			{name: "gossip-key-file", field: &o.GossipKeyFile, kind: "file", stands: "not encrypted", ours: true,
 				help: "file with the keys that encrypt gossip, one per line: base64 of 16, 24 or 32 bytes; the first encrypts, all decrypt; reloaded on SIGHUP"},
 			{name: "gossip-profile", field: &o.GossipProfile, kind: "local|lan|wan", check: checkOneOf("local", "lan", "wan"), ours: true,
 				help: "how soon a silent node counts as dead: local for one rack, lan for a data centre, wan for several"},
 			{name: "relay", field: &o.Relay, ours: true,
-				help: "messages that wait on one node go to ready consumers on another; off for a node that should neither give nor take any"},
+				help: "relay waiting messages to ready consumers on other nodes; if off, this node neither sends nor receives any"},
 			{name: "replica-grace", field: &o.ReplicaGrace, check: checkPositive, ours: true,
-				help: "store the messages of replicated topics on another node when one has been away this long; set it longer than any restart takes"},
+				help: "store the messages of replicated topics on another node when one has been down this long; " +
+					"set it longer than any restart takes"},
 			{name: "cluster-name", field: &o.ClusterName, check: checkName, ours: true,
 				help: "name of the mesh; nodes with another name are refused"},
 			{name: "cluster-address", field: &o.ClusterAddress, kind: "host:port", check: checkHostPort, ours: true,
@@ -159,20 +161,21 @@ func (o *Options) sections() []section {
 			{name: "raft-spares", field: &o.RaftSpares, kind: "nodes", check: checkNotNegative, ours: true,
 				help: "candidates beyond the voters that keep a copy, to replace a lost voter"},
 			{name: "raft-dead-voter-grace", field: &o.RaftGrace, check: checkPositive, ours: true,
-				help: "replace a voter that has been away this long by a spare, if one is ready"},
+				help: "replace a voter that has been down this long with a spare, if one is ready"},
 			{name: "raft-timeout", field: &o.RaftTimeout, check: checkRaftTimeout, ours: true,
 				help: "replace a leader that has been silent this long; set it longer for slow disks, and the same on all candidates"},
 		}},
 		{"Identity", []option{
-			{name: "node-name", field: &o.NodeName, kind: "name", stands: "made once, kept in the data folder", check: checkName, ours: true,
+			{name: "node-name", field: &o.NodeName, kind: "name", stands: "generated once, kept in the data directory",
+				check: checkName, ours: true,
 				help: "name of this node; it must be unique in the mesh and stay the same after a restart"},
-			{name: "node-id", field: &o.NodeID, key: "id", stands: "found out", check: checkNodeID,
+			{name: "node-id", field: &o.NodeID, key: "id", stands: "automatic", check: checkNodeID,
 				help: "part of every message id, 0 to 1023; by default from the host name, or one that is free in the mesh"},
 			{name: "broadcast-address", field: &o.BroadcastAddress, kind: "host", stands: "the host name", check: checkHost,
 				help: "host name or address that clients dial"},
-			{name: "broadcast-tcp-port", field: &o.BroadcastTCPPort, kind: "port", stands: "the real one", check: checkPort,
+			{name: "broadcast-tcp-port", field: &o.BroadcastTCPPort, kind: "port", stands: "the listening port", check: checkPort,
 				help: "TCP port that clients dial, if it differs from the port of --tcp-address"},
-			{name: "broadcast-http-port", field: &o.BroadcastHTTPPort, kind: "port", stands: "the real one", check: checkPort,
+			{name: "broadcast-http-port", field: &o.BroadcastHTTPPort, kind: "port", stands: "the listening port", check: checkPort,
 				help: "HTTP port that clients dial, if it differs from the port of --http-address"},
 			{name: "topology-region", field: &o.TopologyRegion,
 				help: "region of this node"},
@@ -184,16 +187,16 @@ func (o *Options) sections() []section {
 				help: "no effect; use --node-id"},
 		}},
 		{"Queues and disk", []option{
-			{name: "data-path", field: &o.DataPath, kind: "folder", stands: "the current folder",
+			{name: "data-path", field: &o.DataPath, kind: "folder", stands: "the current directory",
 				help: "data directory, which must exist; that of a stock nsqd works unchanged"},
 			{name: "mem-queue-size", field: &o.MemQueueSize, kind: "messages", check: checkNotNegative,
 				help: "messages that a topic or channel keeps in memory; more go to disk; 0 keeps all on disk"},
 			{name: "mem-queue-bytes", field: &o.MemQueueBytes, kind: "bytes", check: checkNotNegative, ours: true,
 				help: "bytes of message bodies that a topic or channel keeps in memory; 0 means no limit"},
 			{name: "max-topics", field: &o.MaxTopics, kind: "topics", check: checkNotNegative, ours: true,
-				help: "topics that this node may have; it refuses a new one beyond that; 0 means no limit"},
+				help: "maximum number of topics on this node; 0 means no limit"},
 			{name: "max-topic-channels", field: &o.MaxTopicChannels, kind: "channels", check: checkNotNegative, ours: true,
-				help: "channels that a topic may have on this node; 0 means no limit"},
+				help: "maximum number of channels per topic on this node; 0 means no limit"},
 			{name: "max-bytes-per-file", field: &o.MaxBytesPerFile, kind: "bytes", check: checkPositive,
 				help: "size at which a disk queue starts a new file"},
 			{name: "sync-every", field: &o.SyncEvery, kind: "operations", check: checkPositive,
@@ -253,9 +256,11 @@ func (o *Options) sections() []section {
 			{name: "admin-read-only", field: &o.AdminReadOnly, ours: true,
 				help: "make the admin pages read-only"},
 			{name: "admin-alert-depth", field: &o.AdminAlertDepth, kind: "messages", check: checkNotNegative, ours: true,
-				help: "waiting messages from which the admin pages report a channel; 0 is never; the policy setting alert-depth overrides it for a topic"},
+				help: "depth at which the admin pages report a channel; 0 disables the alert; " +
+					"the policy setting alert-depth overrides it for a topic"},
 			{name: "admin-alert-behind", field: &o.AdminAlertBehind, check: checkNotNegative, ours: true,
-				help: "how far consumers of a growing channel may be behind, at their present rate, before the admin pages report it; 0 is never; the policy setting alert-behind overrides it"},
+				help: "report a growing channel whose consumers need this long to catch up at their current rate; " +
+					"0 disables the alert; the policy setting alert-behind overrides it"},
 			{name: "admin-tls-cert", field: &o.AdminTLSCert, kind: "file", stands: "off", ours: true,
 				help: "certificate of the admin pages, PEM; with --admin-tls-key they are served over HTTPS; reloaded on SIGHUP"},
 			{name: "admin-tls-key", field: &o.AdminTLSKey, kind: "file", stands: "off", ours: true,
@@ -289,9 +294,9 @@ func (o *Options) sections() []section {
 			{name: "auth-http-request-method", field: &o.AuthHTTPRequestMethod, kind: "get|post", check: checkOneOf("post", "get"),
 				help: "HTTP method of requests to the authorization server"},
 			{name: "http-client-connect-timeout", field: &o.HTTPClientConnectTimeout, check: checkNotNegative,
-				help: "time to connect to an authorization server or a stock nsqlookupd over HTTP"},
+				help: "timeout for connecting to an authorization server or a stock nsqlookupd over HTTP"},
 			{name: "http-client-request-timeout", field: &o.HTTPClientRequestTimeout, check: checkNotNegative,
-				help: "time for a whole request to one of them"},
+				help: "timeout for a whole HTTP request to an authorization server or a stock nsqlookupd"},
 		}},
 		{"Statsd and latency", []option{
 			{name: "statsd-address", field: &o.StatsdAddress, kind: "host:port", stands: "off", check: checkHostPort,
@@ -307,9 +312,9 @@ func (o *Options) sections() []section {
 			{name: "statsd-exclude-ephemeral", field: &o.StatsdExcludeEphemeral,
 				help: "leave out ephemeral topics and channels"},
 			{name: "metrics-max-queues", field: &o.MetricsMaxQueues, kind: "queues", check: checkNotNegative, ours: true,
-				help: "topics and channels that /metrics shows one by one; it counts the others"},
+				help: "maximum number of topics and channels with their own series in /metrics; totals include the others"},
 			{name: "metrics-exclude-ephemeral", field: &o.MetricsExcludeEphemeral, ours: true,
-				help: "leave out ephemeral topics and channels of /metrics"},
+				help: "give ephemeral topics and channels no series of their own in /metrics"},
 			{name: "e2e-processing-latency-percentile", field: &o.E2EPercentiles, key: "e2e_processing_latency_percentiles", stands: "off", kind: "numbers", check: checkPercentiles,
 				help: "percentiles of the time from publish to FIN to measure, each in (0,1]; repeatable, or separated by commas"},
 			{name: "e2e-processing-latency-window-time", field: &o.E2EWindow, check: checkPositive,

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// fact is what the outside may rely on for one option: its key, its default and how a value is written in each source.
+// fact is the public contract of one option: its key, its default and how a value is written in each source.
 type fact struct {
 	key      string // empty: only a flag
 	def      any

@@ -17,16 +17,16 @@ const raftManual = `nsqmesh raft shows and operates the catalog group of a mesh:
 --raft-bootstrap-expect, which agree on creates, deletes and pauses. Any node
 can be asked.
 
-usage: nsqmesh raft status             who leads, who votes
+usage: nsqmesh raft status             show the leader and the voters
        nsqmesh raft transfer [NODE]    make another voter the leader
-       nsqmesh raft remove NODE        remove a server that is gone for good
-       nsqmesh raft snapshot           make the node that is asked write one now
+       nsqmesh raft remove NODE        remove a server that is permanently gone
+       nsqmesh raft snapshot           write a snapshot on the queried node
        nsqmesh raft off                let gossip decide instead of the group
        nsqmesh raft on                 let the group decide again
        nsqmesh raft recover --data-path=DIR
                                        make a stopped node the only voter
 
-NODE is a node's name or id, or a server id or its beginning, as status shows
+NODE is a node's name or id, or a server id or a prefix of one, as status shows
 them.
 
     nsqmesh raft status --lookupd-http-address=10.0.0.7:4161
@@ -37,7 +37,7 @@ them.
 `
 
 func raftCommand() cli.Command {
-	return cli.ToolCommand("raft", "the catalog group of a mesh: who leads, who votes; recover it", raftManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("raft", "show, operate and recover the catalog group of a mesh", raftManual, func(f *cli.Flags) cli.Run {
 		t := &raftTool{}
 		f.Add(&t.dataPath, "data-path", "with recover, the data `directory` of the stopped node")
 		return cluster.NewFlags().Add(f).With(t.run)

@@ -26,14 +26,15 @@ type runtimeConfig struct {
 	opts    Options
 }
 
-// newConfig works on a copy of opts. They should be the effective ones: ports after listening, the prefix of statsd filled in.
+// newConfig returns a runtimeConfig with a copy of opts. They should be the effective options, with the bound ports and the expanded
+// statsd prefix.
 func newConfig(opts *Options, level *slog.LevelVar, setLookupds func([]string)) *runtimeConfig {
 	c := &runtimeConfig{opts: *opts, level: level, setLookupds: setLookupds}
 	c.options = c.opts.byKey()
 	return c
 }
 
-// Get returns the option of that config file key in the form in which JSON shows it.
+// Get returns the value of the option with that config key, ready for JSON encoding.
 func (c *runtimeConfig) Get(key string) (any, bool) {
 	o, ok := c.options[key]
 	if !ok {
@@ -65,7 +66,7 @@ func (c *runtimeConfig) changeLogLevel(word []byte) (any, error) {
 	return c.opts.LogLevel.Get(), nil
 }
 
-// changeLookupds takes null for an empty list.
+// changeLookupds sets the stock nsqlookupds from a JSON array; null means an empty list.
 func (c *runtimeConfig) changeLookupds(body []byte) (any, error) {
 	var addresses []string
 	if json.Unmarshal(body, &addresses) != nil {

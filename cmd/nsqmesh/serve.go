@@ -15,10 +15,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi"
 )
 
-// runServe runs a node until it is told to stop.
+// runServe runs a node until it gets a stop signal, is drained or fails.
 func runServe(args []string, std cli.Stdio) int {
-	// From here on only a stop signal ends the process, since a node that is killed loses its messages in memory. SIGHUP also comes
-	// from a closed terminal, and SIGPIPE when nobody reads the log any more.
+	// From here on only a stop signal ends the process, since a killed node loses its messages in memory. A closed terminal also
+	// sends SIGHUP, and a closed log pipe causes SIGPIPE.
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	if drainSignal != nil {
@@ -34,21 +34,22 @@ func runServe(args []string, std cli.Stdio) int {
 		return endServe(std, err)
 	}
 	settings := opts.forServer(std.Err)
-	if _, err := memlimit.Set(); err != nil && !errors.Is(err, memlimit.ErrNoCgroup) { // 90 % of the container's, unless GOMEMLIMIT is set
+	// Sets Go's memory limit to 90% of the container's, unless GOMEMLIMIT is set.
+	if _, err := memlimit.Set(); err != nil && !errors.Is(err, memlimit.ErrNoCgroup) {
 		settings.Log.Warn("failed to read the memory limit of the container", "err", err)
 	}
 	node := server.New(settings)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	defer close(ended)
-	go obeySignals(signals, ended, node, stop, std.Err)
+	go handleSignals(signals, ended, node, stop, std.Err)
 	if err := node.Run(ctx); err != nil {
 		return endServe(std, err)
 	}
 	return cli.ExitOK
 }
 
-// forServer returns the node's options with the logger and the answers of /config that belong to them.
+// forServer returns the node's options with Log and Config set.
 func (o *Options) forServer(stderr io.Writer) server.Options {
 	log, level := newLogger(o, stderr)
 	o.Log = log
@@ -60,9 +61,9 @@ func (o *Options) forServer(stderr io.Writer) server.Options {
 	return o.Options
 }
 
-// obeySignals passes signals on to the node until it has ended. The first SIGINT or SIGTERM stops it, the second makes the stop wait
-// for no consumer, and the third is for a node that hangs: it ends the process, and messages in memory are lost.
-func obeySignals(signals <-chan os.Signal, ended <-chan struct{}, node *server.Server, stop func(), stderr io.Writer) {
+// handleSignals forwards signals to the node until it has stopped. The first SIGINT or SIGTERM stops it, and the second skips the
+// wait for consumers. The third is for a node that hangs: it exits at once, and messages in memory are lost.
+func handleSignals(signals <-chan os.Signal, ended <-chan struct{}, node *server.Server, stop func(), stderr io.Writer) {
 	stops := []func(){stop, node.Hurry, func() {
 		fmt.Fprintln(stderr, "nsqmesh: third signal, ending at once: messages in memory are lost")
 		os.Exit(cli.ExitFault)

@@ -18,10 +18,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// errVersion ends a command that was only asked for its version.
+// errVersion is returned by parseServe for --version.
 var errVersion = errors.New("version asked for")
 
-// settings collects an Options from its sources, the weakest first.
+// settings builds an Options from its sources, lowest precedence first.
 type settings struct {
 	opts     *Options
 	set      map[string]bool // flag names of the options that a source has given
@@ -32,7 +32,7 @@ func newSettings() *settings {
 	return &settings{opts: defaults(), set: map[string]bool{}}
 }
 
-// problems are all errors of one source, so that a file can be corrected in one go.
+// problems collects all errors of one source, so that they can be fixed in one go.
 type problems []string
 
 func (p problems) Error() string { return strings.Join(p, "; ") }
@@ -45,11 +45,11 @@ func (p problems) orNil() error {
 	return p
 }
 
-// parseServe reads the settings of a node: an explicit flag beats the environment, that the config file, that the
-// default. Give its error to endServe. Whatever is odd but harmless is logged to stderr.
+// parseServe reads the settings of a node. Flags take precedence over the environment, then the config file, then the defaults. Pass
+// its error to endServe. Warnings are logged to stderr.
 func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 	asked := newSettings()
-	if err := asked.readFlags(args); err != nil { // before anything else: a bad flag must not wait for a bad file
+	if err := asked.readFlags(args); err != nil { // first, so that a bad file does not hide a bad flag
 		return nil, err
 	}
 	if asked.opts.ShowVersion {
@@ -89,8 +89,8 @@ func (s *settings) readSources(file string, environ, args []string) error {
 	return nil
 }
 
-// readFlags takes a command line by the rules of Go's flag package, as every NSQ program does. What stands behind
-// the flags is refused: stock nsqd ignores it, so that "--deflate false --data-path=/x" silently loses the path.
+// readFlags parses a command line with Go's flag package, as every NSQ program does. It rejects arguments after the flags: stock
+// nsqd ignores them, so that "--deflate false --data-path=/x" silently loses the path.
 func (s *settings) readFlags(args []string) error {
 	f := s.opts.flags()
 	if err := f.Parse(args); err != nil {
@@ -104,7 +104,7 @@ func (s *settings) readFlags(args []string) error {
 	return nil
 }
 
-// flags sets the options.
+// flags returns a flag set that writes to o.
 func (o *Options) flags() *flag.FlagSet {
 	f := cli.NewFlagSet("serve")
 	for _, row := range o.table() {
@@ -113,8 +113,8 @@ func (o *Options) flags() *flag.FlagSet {
 	return f
 }
 
-// readEnvironment takes NSQMESH_MEM_QUEUE_SIZE for --mem-queue-size and so on; lists are split at commas.
-// Unknown variables with the prefix are no error, because Kubernetes makes some for a service of that name.
+// readEnvironment reads NSQMESH_MEM_QUEUE_SIZE for --mem-queue-size and so on; lists are split at commas. Unknown variables with the
+// prefix are not an error, because Kubernetes defines some for a service of that name.
 func (s *settings) readEnvironment(environ []string) error {
 	var wrong problems
 	options := map[string]option{}
@@ -136,7 +136,7 @@ func (s *settings) readEnvironment(environ []string) error {
 	return wrong.orNil()
 }
 
-// warnAboutVariable speaks up where a letter or two are wrong.
+// warnAboutVariable warns about an unknown variable that differs from a known one by at most two letters.
 func (s *settings) warnAboutVariable(name string, options map[string]option) {
 	if !strings.HasPrefix(name, cli.EnvPrefix) {
 		return
@@ -149,7 +149,7 @@ func (s *settings) warnAboutVariable(name string, options map[string]option) {
 	}
 }
 
-// setFromText is Set, but one text may hold a whole list.
+// setFromText is like Set, but splits the text of a list at commas.
 func setFromText(v cli.Value, text string) error {
 	if list, ok := v.(cli.List); ok {
 		return list.Append(cli.SplitCommas(text)...)
@@ -157,7 +157,7 @@ func setFromText(v cli.Value, text string) error {
 	return v.Set(text)
 }
 
-// readFile takes a config file of stock nsqd or nsqlookupd, or our own: flat keys, TOML.
+// readFile reads a TOML config file of nsqmesh, stock nsqd or nsqlookupd.
 func (s *settings) readFile(path string) error {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -166,8 +166,8 @@ func (s *settings) readFile(path string) error {
 	return s.readTOML(string(data))
 }
 
-// readTOML sets what the text says. A key that resembles a known one is a typing error and refused; one that does not
-// is left over from something else and only warned about, for stock nsqd starts with it.
+// readTOML applies the text of a config file. An unknown key that resembles a known one is rejected as a typo. Other unknown keys
+// only cause a warning, because stock nsqd accepts them.
 func (s *settings) readTOML(text string) error {
 	var keys map[string]any
 	if _, err := toml.Decode(text, &keys); err != nil {
@@ -197,8 +197,8 @@ func (s *settings) readTOML(text string) error {
 	return wrong.orNil()
 }
 
-// setFromTOML sets an option to a decoded value, as stock nsqd does: text may stand for any value, and a bare number is a duration in
-// milliseconds. A number for an on/off option is refused, for stock nsqd takes 0 for true.
+// setFromTOML sets an option to a decoded value, as stock nsqd does: any value may be a string, and a bare number for a duration
+// means milliseconds. A number for an on/off option is rejected, because stock nsqd reads 0 as true.
 func setFromTOML(v cli.Value, given any) error {
 	kind := v.Kind()
 	switch given := given.(type) {
@@ -206,7 +206,7 @@ func setFromTOML(v cli.Value, given any) error {
 		if kind != "number" {
 			return setFromText(v, given)
 		}
-		if n, err := strconv.ParseInt(given, 10, 64); err == nil { // not as flags, for which 010 is octal
+		if n, err := strconv.ParseInt(given, 10, 64); err == nil { // base 10, unlike flags, where 010 is octal
 			return setFromTOML(v, n)
 		}
 	case bool:
@@ -235,13 +235,13 @@ func setFromTOML(v cli.Value, given any) error {
 	return cli.MustBe(cmp.Or(tomlTypes[kind], "a word in quotes"))
 }
 
-// tomlTypes names what the file must have for a kind of value.
+// tomlTypes describes the expected TOML type for each kind of value.
 var tomlTypes = map[string]string{
 	"": "true or false", "text": "a string", "number": "a whole number", "list": "a list",
 	"duration": `a duration with its unit, such as "500ms", or a number of milliseconds`,
 }
 
-// nearestKey knows the spellings of the command line, too: node-id and node_id are meant to be id.
+// nearestKey returns the config key that key most resembles. It also matches flag names: node-id and node_id suggest id.
 func nearestKey(key string, options map[string]option) (string, bool) {
 	spellings := map[string]string{}
 	for k, o := range options {
@@ -254,11 +254,10 @@ func nearestKey(key string, options map[string]option) (string, bool) {
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// policyKey is the table of a config file whose tables are policies, each under its pattern.
+// policyKey names the config file's table of policies, which are keyed by pattern.
 const policyKey = "policy"
 
-// readPolicies takes that table. What it does not know is an error: a limit that is written down and does not hold is worse
-// than none.
+// readPolicies parses that table. Unknown settings are errors, because a limit that is silently ignored is worse than none.
 func readPolicies(value any) (rules []policy.Rule, wrong problems) {
 	table, ok := value.(map[string]any)
 	if !ok {

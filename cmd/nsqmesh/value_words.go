@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 )
 
-// LogLevel counts from 1 as /config shows it.
+// LogLevel is a log level. It starts at 1, the numbering that /config shows.
 type LogLevel int
 
 const (
@@ -38,10 +38,10 @@ func (l *LogLevel) Set(s string) error {
 	return nil
 }
 
-// slogLevel is the level in the logger's terms; fatal stands one step above error.
+// slogLevel converts l to a slog.Level; fatal is one step above error.
 func (l LogLevel) slogLevel() slog.Level { return slog.Level(4 * (l - LogInfo)) }
 
-// tlsRequired reads server.TLSRequired.
+// tlsRequired is the flag value for a server.TLSRequired.
 type tlsRequired server.TLSRequired
 
 var tlsRequiredWords = []string{"false", "tcp-https", "true"}
@@ -67,7 +67,7 @@ func (t *tlsRequired) Set(s string) error {
 	return nil
 }
 
-// tlsVersion reads a version number of crypto/tls.
+// tlsVersion is the flag value for a version number of crypto/tls.
 type tlsVersion uint16
 
 var tlsVersionWords = []string{"tls1.0", "tls1.1", "tls1.2", "tls1.3"}
@@ -76,7 +76,7 @@ func (t *tlsVersion) String() string { return wordAt(tlsVersionWords, int(*t)-tl
 func (t *tlsVersion) Get() any       { return int(*t) }
 func (t *tlsVersion) Kind() string   { return "version" }
 
-// Set takes no word at all for the default.
+// Set parses a version such as tls1.2. An empty string selects the default.
 func (t *tlsVersion) Set(s string) error {
 	if s == "" {
 		s = tlsVersionWords[0]

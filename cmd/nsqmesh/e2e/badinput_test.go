@@ -21,7 +21,7 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// badInput is what no client should send, per connection.
+// badInput returns invalid byte streams by name, each for one connection.
 func badInput() map[string][]byte {
 	random := rand.New(rand.NewPCG(1, 2))
 	noise := func(n int) []byte {
@@ -177,8 +177,8 @@ func (p *process) goroutines() (n int) {
 	return n
 }
 
-// memory is what the node uses in MiB, garbage left out: its heap, and what the system counts, 0 where it does not tell.
-// Under a race detector the latter means nothing.
+// memory returns the node's heap and resident size in MiB after a garbage collection. The resident size is 0 where the system does
+// not report it, and meaningless with the race detector.
 func (p *process) memory() (heap, resident int) {
 	p.t.Helper()
 	post(p.t, p.nsqd("/debug/freememory"), "")

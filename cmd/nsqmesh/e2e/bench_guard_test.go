@@ -21,12 +21,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// A node's CPU per message must not grow beyond so many times that of the bare broker, both measured in turn on the same
-// machine. The ratio hardly depends on the machine, and little on what else it does, since only the server's own CPU time
-// counts. The limits are half as much again as what a node needs, so that noise does not fail them and a slip does.
+// costLimits bounds a node's CPU time per message as a multiple of that of the bare broker, both measured in turn on the same
+// machine. The ratio depends little on the machine or its load, since only the server's own CPU time counts. The limits are 1.5
+// times what a node needs, so that noise passes and a regression fails.
 //
-// Who publishes much gets a fresh server. Half of what a message costs there is memory that is touched for the first time; a server that
-// has been used may or may not have some to use again, which is chance.
+// Scenarios that publish a lot get a fresh server. Half of a message's cost there is first-touch page faults, and whether a used
+// server has memory to reuse is down to chance.
 var costLimits = []struct {
 	what  string
 	flags []string
@@ -44,7 +44,7 @@ const guardRounds = 5
 
 var guard = flag.Bool("guard", false, "run TestCostGuard, which takes a minute and wants a machine that is not too busy")
 
-// TestCostGuard is what make bench-guard runs.
+// TestCostGuard checks costLimits. make bench-guard runs it.
 func TestCostGuard(t *testing.T) {
 	if !*guard {
 		t.Skip("only with -guard")

@@ -162,7 +162,7 @@ func (p *tab) visit(path string) {
 	p.run(chromedp.Navigate(p.base+path), chromedp.WaitReady(chromedp.CSS("main h1")))
 }
 
-// value is what an expression gives in the page, as text.
+// value evaluates a JavaScript expression in the page and returns the result as a string.
 func (p *tab) value(expression string) string {
 	p.t.Helper()
 	return p.evaluate("String(" + expression + ")")
@@ -179,7 +179,7 @@ func (p *tab) evaluate(script string, options ...chromedp.EvaluateOption) string
 	return result
 }
 
-// text is what an element says, empty when there is none.
+// text returns the text of the first element that matches selector, or "" if there is none.
 func (p *tab) text(selector string) string {
 	p.t.Helper()
 	quoted, _ := json.Marshal(selector)

@@ -75,7 +75,7 @@ func shellLines(page string) (all []string) {
 	return all
 }
 
-// pageMesh is what readers have before they begin.
+// pageMesh is the mesh that the commands of a docs page assume.
 type pageMesh struct {
 	nodes  []*process
 	places []string
@@ -128,8 +128,8 @@ func (s *pageShell) know(node *process, digit string) {
 	}, s.places...)
 }
 
-// files are what readers have: their own, the built archives, and what the Debian package installs. The program in them is a link, as it
-// takes a second to compress.
+// files creates the files that the docs assume: the reader's own, the release archives, and those that the Debian package installs.
+// The program in the archives is a symlink, because compressing it takes a second.
 func (s *pageShell) files() {
 	s.t.Helper()
 	script := `mkdir -p etc/nsqmesh usr/local/bin var/log var/lib nsqmesh-1.0-linux-amd64

@@ -1,2 +1,2 @@
-// Package e2e holds the tests that start nsqmesh as its users do: real processes, clients and signals.
+// Package e2e holds the tests that run nsqmesh as its users do: with real processes, clients and signals.
 package e2e

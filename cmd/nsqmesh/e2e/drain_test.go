@@ -17,7 +17,7 @@ import (
 
 // Nodes that go, by real processes: every message that was acknowledged is delivered at least once.
 
-// drainAnswer is what /drain and nsqmesh drain tell.
+// drainAnswer is the JSON of /drain and nsqmesh drain.
 type drainAnswer struct {
 	State                      string
 	Waiting, Deferred, Dropped int
@@ -287,7 +287,7 @@ func (l *load) publish(urls []string) {
 	}
 }
 
-// advance waits until so many more are acknowledged.
+// advance waits until n more messages are acknowledged.
 func (l *load) advance(n int64) {
 	l.t.Helper()
 	until := l.sent.Load() + n

@@ -30,7 +30,7 @@ const (
 	longer  = time.Hour // than any test
 )
 
-// left is what a channel has after the node has started again.
+// left counts the messages in a channel after a restart of the node.
 type left struct{ waiting, deferred int }
 
 // fate is a line of the table: what was done before the end, and what is left after a SIGTERM or a kill -9.
@@ -389,8 +389,8 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	})
 }
 
-// A delete reaches the topic of each node as it is when the node hears of it, so messages go, too, that were published to
-// a node which had not heard yet. What is made anew after that stays.
+// Each node deletes the topic as it is when the delete arrives, including messages that were published there after the delete was
+// issued. A topic that is created again later stays.
 func TestADeleteTakesWhatIsThereWhenItArrives(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2, "--mem-queue-size=0")

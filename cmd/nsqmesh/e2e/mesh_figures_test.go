@@ -35,7 +35,7 @@ var (
 	meshChanges = flag.Int("mesh-changes", 100_000, "how many changes the figures on loss are of; a tenth in a larger mesh")
 )
 
-// figureTable is what was measured, row by row.
+// figureTable collects measurements as rows of a Markdown table.
 type figureTable struct{ rows []string }
 
 func (f *figureTable) add(t *testing.T, what, where, aim, got string) {
@@ -179,7 +179,7 @@ func measureRestart(t *testing.T, table *figureTable, nodes []*process) {
 		fmt.Sprintf("%s, %.1f MB read", spread(took), float64(read)/1e6))
 }
 
-// entries is how much of another node's registry a node has.
+// entries returns how many entries of another node's document this node has.
 func (p *process) entries(of *process) int {
 	var report cluster.Report
 	status, answer := ask("GET", p.lookupd("/mesh"), nil)

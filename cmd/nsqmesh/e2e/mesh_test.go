@@ -121,7 +121,7 @@ func (p *process) names(topic string, nodes ...*process) bool {
 	return slices.Equal(p.producers(lookupPath(topic)), want)
 }
 
-// topicStats is what /stats tells of a topic.
+// topicStats is a topic in /stats.
 type topicStats struct {
 	Name         string `json:"topic_name"`
 	Depth        int

@@ -16,7 +16,7 @@ import (
 
 const hubVariable = "NSQMESH_TEST_HUB" // set for a test that runs in a hub: how its namespaces are called
 
-// inHub runs a test again in the hub of so many hosts, and reports whether this is that run.
+// inHub reruns a test in the hub of a network with the given number of hosts, and reports whether this is that rerun.
 func inHub(t *testing.T, hosts int) bool {
 	t.Helper()
 	if os.Getenv(hubVariable) != "" {

@@ -104,7 +104,7 @@ func (p *process) topics() []string {
 	return answer.Topics
 }
 
-// isolated is what a node says about itself in /mesh.
+// isolated reports whether the node's /mesh says that it is isolated.
 func (p *process) isolated() (isolated bool) {
 	var report cluster.Report
 	if err := json.Unmarshal([]byte(get(p.t, p.lookupd("/mesh"))), &report); err != nil {

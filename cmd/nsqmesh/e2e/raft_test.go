@@ -21,7 +21,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// raft is what a node tells of the authority.
+// raft returns the node's response to /raft.
 func (p *process) raft() (st api.Raft) {
 	_, answer := ask(http.MethodGet, p.lookupd("/raft"), nil)
 	_ = json.Unmarshal([]byte(answer), &st)
@@ -45,7 +45,7 @@ func startCandidates(t *testing.T, n, others int, flags ...string) []*process {
 	return nodes
 }
 
-// waitForGroup waits until all nodes know a leader, and it so many voters and spares that live.
+// waitForGroup waits until all nodes know a leader and see the given numbers of live voters and spares.
 func waitForGroup(t *testing.T, voters, spares int, nodes ...*process) {
 	t.Helper()
 	waitFor(t, fmt.Sprintf("%d voters and %d spares", voters, spares), func() bool {
@@ -229,7 +229,7 @@ func TestLostMajorityIsRecovered(t *testing.T) {
 	}
 }
 
-// server is what a node tells of the raft server that lives on another one now.
+// server returns this node's view of the raft server on the named node.
 func (p *process) server(of string) api.RaftServer {
 	for _, one := range p.raft().Servers {
 		if one.Name == of {
@@ -412,7 +412,7 @@ func startClients(t *testing.T, stays *process, others []*process) *steadyClient
 	return c
 }
 
-// goOn has some messages go through all of them.
+// goOn publishes and consumes a few messages over the existing connections.
 func (c *steadyClients) goOn() {
 	c.t.Helper()
 	_ = c.out.SetDeadline(time.Now().Add(patience))

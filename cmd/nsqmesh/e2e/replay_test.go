@@ -241,7 +241,7 @@ func TestAnyNodeShowsTheMessagesOfAll(t *testing.T) {
 	}
 }
 
-// rewound is what a channel gets after it was moved to a point in time.
+// rewound records the messages that a channel gets after it was moved to a point in time.
 type rewound struct {
 	from   time.Time
 	all    *tally

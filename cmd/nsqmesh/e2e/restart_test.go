@@ -261,7 +261,7 @@ func untilAcknowledged(publish func() error) error {
 	}
 }
 
-// reconnecting has a new producer after every error, as the race detector objects to how go-nsq's reconnects.
+// reconnecting creates a new producer after every error, because go-nsq's own reconnect has a data race.
 type reconnecting struct {
 	t       testing.TB
 	address string

@@ -45,7 +45,7 @@ func TestGoNSQPassesItsOwnTests(t *testing.T) {
 	}
 }
 
-// goNSQTries is how often a test of go-nsq may be tried: some give a node half a second, which a busy machine needs for itself.
+// goNSQTries limits the attempts for each go-nsq test: some give a node only half a second, too little on a busy machine.
 const goNSQTries = 10
 
 // newNetwork returns the command that runs another one where there is nothing but a loopback.

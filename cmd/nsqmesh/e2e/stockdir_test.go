@@ -48,7 +48,7 @@ func writeFixture(t *testing.T, dir, name string, content []byte) {
 	}
 }
 
-// stockMessages are what a stock nsqd published, numbered, each delivered some times before. A record is 32 bytes long.
+// stockMessages returns numbered messages as a stock nsqd stores them, with the given attempts. A record is 32 bytes long.
 func stockMessages(from, to int, attempts uint16) (all []wireMessage) {
 	for n := from; n < to; n++ {
 		all = append(all, wireMessage{

@@ -50,7 +50,7 @@ func TestToFile(t *testing.T) {
 		return startTool(t, node, append(append([]string{"to-file", "--output-dir=" + dir}, quick...), args...)...)
 	}
 	state := func(topic string) channelStats { return node.topic(topic).channel("f") }
-	// got is how many messages have come to the channel, which a depth of 0 does not tell while the topic hands them on.
+	// got returns how many messages the channel has received. A depth of 0 would not show those that the topic is still copying.
 	got := func(topic string) (n int) {
 		var all struct {
 			Topics []struct {
