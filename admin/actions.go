@@ -107,7 +107,10 @@ func (act *Action) check() error {
 func (act *Action) message() ([]byte, error) {
 	body := []byte(act.Body)
 	if act.Base64 {
-		body, _ = base64.StdEncoding.DecodeString(act.Body) // on an error, this is the part decoded so far
+		var err error
+		if body, err = base64.StdEncoding.DecodeString(act.Body); err != nil {
+			return nil, errInvalidBody
+		}
 	}
 	if len(body) == 0 {
 		return nil, errInvalidBody

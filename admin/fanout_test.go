@@ -209,6 +209,7 @@ func TestActionsThatAreRefused(t *testing.T) {
 			"a tombstone for nobody":     {AdminRole, Action{Kind: Tombstone, Topic: "t"}, errInvalidNode},
 			"a node that is none":        {AdminRole, Action{Kind: PauseTopic, Topic: "topic-0001", Nodes: []string{"x"}}, errInvalidNode},
 			"a topic that is none":       {AdminRole, Action{Kind: DeleteTopic, Topic: "gone"}, errNothingToDo},
+			"base64 that is cut short":   {AdminRole, Action{Kind: Publish, Topic: "t", Body: "aGVsbG8gd29", Base64: true}, errInvalidBody},
 			"an empty message":           {AdminRole, Action{Kind: Publish, Topic: "t"}, errInvalidBody},
 			"a move to the same topic":   {AdminRole, Action{Kind: Move, Topic: "t", Channel: "c", To: "t"}, errInvalidTopic},
 		} {
