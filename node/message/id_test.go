@@ -2,6 +2,7 @@ package message
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -125,6 +126,20 @@ func TestParseIDRefuses(t *testing.T) {
 	} {
 		if id, ok := ParseID([]byte(text)); ok {
 			t.Errorf("%s: %q parsed as %x", name, text, id)
+		}
+	}
+}
+
+func TestParseIDTakesOnlyLowerCaseDigitsInEachPlace(t *testing.T) {
+	for place := range idLength {
+		for c := range 256 {
+			text := []byte("18a433d50f669000")
+			text[place] = byte(c)
+			want, err := strconv.ParseUint(string(text), 16, 64)
+			valid := err == nil && (c < 'A' || c > 'F')
+			if id, ok := ParseID(text); ok != valid || ok && id != ID(want) {
+				t.Errorf("%q parsed as %x, %t", text, id, ok)
+			}
 		}
 	}
 }

@@ -59,6 +59,15 @@ func ParseRecord(r []byte) (Message, error) {
 	}, nil
 }
 
+// IDs returns the ids of a batch.
+func IDs(batch []Message) []ID {
+	ids := make([]ID, len(batch))
+	for i := range batch {
+		ids[i] = batch[i].ID
+	}
+	return ids
+}
+
 // storedID reads an id. One that no nsqd writes gets a number made from its bytes: better another id than a lost message.
 func storedID(b []byte) ID {
 	if id, ok := ParseID(b); ok {
@@ -131,11 +140,7 @@ func (id ID) Time() int64 { return (int64(id>>(sequenceBits+nodeBits)) + idEpoch
 
 // AppendHex appends the 16 hex digits of the id.
 func (id ID) AppendHex(b []byte) []byte {
-	for shift := 56; shift >= 0; shift -= 8 {
-		pair := hexPairs[byte(id>>shift)]
-		b = append(b, pair[0], pair[1])
-	}
-	return b
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, toHex(uint64(id>>32))), toHex(uint64(uint32(id))))
 }
 
 // ParseID reads 16 lower-case hex digits. Anything else was never given out by a node.
@@ -143,34 +148,31 @@ func ParseID(b []byte) (ID, bool) {
 	if len(b) != idLength {
 		return 0, false
 	}
-	var id ID
-	var bad byte
-	for _, c := range b {
-		v := hexValues[c]
-		bad |= v
-		id = id<<4 | ID(v&0xf)
-	}
-	return id, bad < 16
+	first, second := binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
+	high, low := fromHex(first), fromHex(second)
+	return ID(high<<32 | low), toHex(high) == first && toHex(low) == second
 }
 
 func (id ID) String() string { return string(id.AppendHex(make([]byte, 0, idLength))) }
 
-const hexDigits = "0123456789abcdef"
+// An id is written at every delivery and read at every FIN, so toHex and fromHex convert eight digits at once, one in each byte of
+// a number. They replace tables, which took half as long again (BenchmarkParseID, BenchmarkAppendHex).
+const eachByte = 0x0101010101010101
 
-// hexPairs and hexValues are tables because an id is written at every delivery and read at every FIN.
-var hexPairs = func() (t [256][2]byte) {
-	for i := range t {
-		t[i] = [2]byte{hexDigits[i>>4], hexDigits[i&0xf]}
-	}
-	return t
-}()
+// toHex returns the digits of 32 bits.
+func toHex(v uint64) uint64 {
+	v = (v | v<<16) & 0x0000ffff0000ffff
+	v = (v | v<<8) & 0x00ff00ff00ff00ff
+	v = (v | v<<4) & (0xf * eachByte)
+	letters := (v + 6*eachByte) >> 4 & eachByte // 1 in each byte that is 10 or more
+	return v + '0'*eachByte + letters*('a'-'0'-10)
+}
 
-var hexValues = func() (t [256]byte) {
-	for i := range t {
-		t[i] = 0xff
-	}
-	for v, c := range []byte(hexDigits) {
-		t[c] = byte(v)
-	}
-	return t
-}()
+// fromHex undoes toHex. For bytes that are no digits it returns 32 bits whose digits differ from them.
+func fromHex(digits uint64) uint64 {
+	letters := digits >> 6 & eachByte
+	v := (digits&(0xf*eachByte) + 9*letters) & (0xf * eachByte)
+	v = (v | v>>4) & 0x00ff00ff00ff00ff
+	v = (v | v>>8) & 0x0000ffff0000ffff
+	return (v | v>>16) & 0xffffffff
+}

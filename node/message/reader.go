@@ -44,3 +44,41 @@ func (r *Reader) Text() string {
 func AppendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
+
+// AppendRecords appends the record of each message behind its length, which is what Records reads.
+func AppendRecords(b []byte, batch []Message) []byte {
+	var header [HeaderSize]byte
+	for i := range batch {
+		m := &batch[i]
+		binary.BigEndian.PutUint64(header[:], uint64(m.Timestamp))
+		binary.BigEndian.PutUint16(header[8:], m.Attempts)
+		if i == 0 || m.ID>>32 != batch[i-1].ID>>32 {
+			binary.BigEndian.PutUint64(header[10:], toHex(uint64(m.ID>>32)))
+		}
+		binary.BigEndian.PutUint64(header[18:], toHex(uint64(uint32(m.ID))))
+		b = binary.AppendUvarint(b, uint64(HeaderSize+len(m.Body)))
+		b = append(append(b, header[:]...), m.Body...)
+	}
+	return b
+}
+
+// Records appends all remaining messages to batch. Their bodies share the memory that is read. Unlike ParseRecord it does not check the
+// digits of ids, which no stock nsqd has written.
+func (r *Reader) Records(batch []Message) []Message {
+	for b := r.Rest; len(b) > 0; {
+		size, n := binary.Uvarint(b)
+		if n <= 0 || size < HeaderSize || size > uint64(len(b)-n) {
+			r.Bad = true
+			break
+		}
+		header, body := (*[HeaderSize]byte)(b[n:]), b[n+HeaderSize:n+int(size)]
+		b = b[n+int(size):]
+		batch = append(batch, Message{})
+		m := &batch[len(batch)-1] // a whole Message would be built elsewhere and copied
+		m.Timestamp, m.Attempts = int64(binary.BigEndian.Uint64(header[:])), binary.BigEndian.Uint16(header[8:])
+		m.ID = ID(fromHex(binary.BigEndian.Uint64(header[10:]))<<32 | fromHex(binary.BigEndian.Uint64(header[18:])))
+		m.Body = unsafe.String(unsafe.SliceData(body), len(body))
+	}
+	r.Rest = nil
+	return batch
+}
