@@ -124,6 +124,7 @@ func (s *consumer) deliverBatch(d *delivery) bool {
 		return false
 	}
 	d.messages = s.sub.Take(d.messages[:0])
+	defer s.sub.Release()
 	d.used = max(d.used, len(d.messages))
 	if len(d.messages) == 0 {
 		return false

@@ -51,8 +51,9 @@ type Channel struct {
 	diedAfter     map[message.ID]Outcome // how the last delivery of each ended
 	deadLettering bool
 	held          holds
-	exiting       bool // accepts nothing new
-	ended         bool // closed or removed
+	exiting       bool         // accepts nothing new
+	ended         bool         // closed or removed
+	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a Source
 	counts        counts
 	front         int64         // when the last message was published that a consumer got
 	moved         atomic.Uint64 // messages that were sent to another node or topic
@@ -248,10 +249,10 @@ func (c *Channel) Empty() error {
 	if c.exiting {
 		return ErrExiting
 	}
-	c.emptied.Add(uint64(c.inFlight.count + len(c.deferred.heap)))
+	c.emptied.Add(uint64(c.inFlight.own() + len(c.deferred.heap)))
 	c.answerAll(Finished)
 	if c.disk.places() != nil {
-		c.disk.finish(messageIDs(c.deferred.heap)...)
+		c.disk.finish(message.IDs(c.deferred.heap)...)
 		for i := range c.inFlight.slots {
 			c.forgetDurable(&c.inFlight.slots[i].message)
 		}

@@ -140,7 +140,7 @@ func (s *store) Drop(n int64) int64 {
 			if err != nil || len(batch) == 0 {
 				break
 			}
-			c.Finish(messageIDs(batch)...)
+			c.Finish(message.IDs(batch)...)
 			dropped += int64(len(batch))
 		}
 	}
@@ -148,14 +148,6 @@ func (s *store) Drop(n int64) int64 {
 		dropped += s.Queue.Drop(n - dropped)
 	}
 	return dropped
-}
-
-func messageIDs(batch []message.Message) []message.ID {
-	ids := make([]message.ID, len(batch))
-	for i := range batch {
-		ids[i] = batch[i].ID
-	}
-	return ids
 }
 
 // oldest returns the oldest messages.

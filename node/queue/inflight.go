@@ -1,21 +1,18 @@
 package queue
 
-import (
-	"math/bits"
-
-	"github.com/nsqmesh/nsqmesh/node/message"
-)
+import "github.com/nsqmesh/nsqmesh/node/message"
 
 // inFlight holds the messages that were sent to consumers and are not answered, by value in slots that are reused. A slot is found by
 // the id of its message, and the slots of one consumer are linked by deadline. Its owner guards it.
 //
 // It has chains of its own because a map[ID]uint32 costs more than all else that is done here (BenchmarkInFlight).
 type inFlight struct {
-	slots  []flight // a power of two of them; slots[0] is never used, so that 0 means none
-	chains []uint32 // as many: the first slot of the ids that share a hash
-	free   uint32   // first unused slot, linked by after
-	count  int
-	used   int64 // time of the latest delivery
+	slots   []flight // a power of two of them; slots[0] is never used, so that 0 means none
+	chains  []uint32 // as many: the first slot of the ids that share a hash
+	last    uint32   // the slot of the latest delivery
+	foreign uint32   // of count: messages of a Source, which count where they are stored
+	count   int
+	used    int64 // time of the latest delivery
 }
 
 // flight is one delivery.
@@ -38,11 +35,16 @@ type deadlines struct {
 
 const smallestTable = 16
 
-// chain returns where the first slot of the ids stands that share a hash with this one. The multiplier is 2^64 divided by the golden
-// ratio, which spreads ids that rise by one almost evenly.
+// chain returns the head of the chain that an id belongs to. The ids of a batch rise by one and get neighbouring chains, so that
+// the processor can read ahead. The higher bits say where such a run begins; the multiplier is 2^64 divided by the golden ratio.
 func (f *inFlight) chain(id message.ID) *uint32 {
-	return &f.chains[uint64(id)*0x9e3779b97f4a7c15>>bits.LeadingZeros64(uint64(len(f.chains)-1))]
+	const runBits = 12
+	begin := uint64(id>>runBits) * 0x9e3779b97f4a7c15 >> 32
+	return &f.chains[(begin+uint64(id))&uint64(len(f.chains)-1)]
 }
+
+// own counts the deliveries of the channel's own messages.
+func (f *inFlight) own() int { return f.count - int(f.foreign) }
 
 // get returns the flight of an id and its slot, or nil. The flight is valid until the next add.
 func (f *inFlight) get(id message.ID) (*flight, uint32) {
@@ -60,16 +62,20 @@ func (f *inFlight) get(id message.ID) (*flight, uint32) {
 // add records a delivery. It returns false if a copy of the message is in flight already, which happens when the disk queue
 // repeats itself after a crash.
 func (f *inFlight) add(m *message.Message, consumer *Subscription, delivered, deadline int64) bool {
-	if f.free == 0 {
+	if 4*f.count >= 3*len(f.slots) {
 		f.grow()
 	}
-	if known, _ := f.get(m.ID); known != nil {
-		return false
+	chain := f.chain(m.ID)
+	for n := *chain; n != 0; n = f.slots[n].next {
+		if f.slots[n].message.ID == m.ID {
+			return false
+		}
 	}
-	n, chain := f.free, f.chain(m.ID)
-	s := &f.slots[n]
-	f.free = s.after
+	n := f.nextFree()
 	f.count++
+	if m.Origin == message.FromSource {
+		f.foreign++
+	}
 	f.used = max(f.used, delivered)
 
 	d := &consumer.deadlines
@@ -82,7 +88,9 @@ func (f *inFlight) add(m *message.Message, consumer *Subscription, delivered, de
 	if before != 0 {
 		link = &f.slots[before].after
 	}
-	*s = flight{*m, consumer, delivered, deadline, before, *link, *chain}
+	s := &f.slots[n]
+	s.message, s.consumer, s.delivered, s.deadline = *m, consumer, delivered, deadline
+	s.before, s.after, s.next = before, *link, *chain
 	*link, *chain = n, n
 	if s.after != 0 {
 		f.slots[s.after].before = n
@@ -92,20 +100,29 @@ func (f *inFlight) add(m *message.Message, consumer *Subscription, delivered, de
 	return true
 }
 
-// grow makes twice as many slots. All are in use.
+// nextFree returns the first free slot after the one that was used last, going round the table. A quarter of the slots is always free,
+// so a round looks at four slots for each delivery at most.
+//
+// This replaces a list of free slots, whose order became random: with thousands in flight each delivery and each FIN then waited for memory.
+func (f *inFlight) nextFree() uint32 {
+	for {
+		if f.last = (f.last + 1) & uint32(len(f.slots)-1); f.last != 0 && f.slots[f.last].consumer == nil {
+			return f.last
+		}
+	}
+}
+
+// grow makes twice as many slots.
 func (f *inFlight) grow() {
 	old := f.slots
 	f.slots = make([]flight, max(2*len(old), smallestTable))
 	f.chains = make([]uint32, len(f.slots))
 	copy(f.slots, old)
-	for n := len(f.slots) - 1; n > 0; n-- {
-		s := &f.slots[n]
-		if n >= len(old) {
-			s.after, f.free = f.free, uint32(n)
-			continue
+	for n := range old {
+		if s := &f.slots[n]; s.consumer != nil {
+			chain := f.chain(s.message.ID)
+			s.next, *chain = *chain, uint32(n)
 		}
-		chain := f.chain(s.message.ID)
-		s.next, *chain = *chain, uint32(n)
 	}
 }
 
@@ -130,8 +147,10 @@ func (f *inFlight) remove(n uint32) {
 	} else {
 		d.last = s.before
 	}
-	*s = flight{after: f.free}
-	f.free = n
+	if s.message.Origin == message.FromSource {
+		f.foreign--
+	}
+	*s = flight{}
 	f.count--
 }
 

@@ -12,7 +12,7 @@ func TestInFlightFindsMessagesByID(t *testing.T) {
 		"ids in a row":             func(r *rand.Rand) message.ID { return message.ID(0x18a433d50f669000 + r.IntN(500)) },
 		"ids of several units":     func(r *rand.Rand) message.ID { return message.ID(r.IntN(20)<<22 | 5<<12 | r.IntN(20)) },
 		"any ids":                  func(r *rand.Rand) message.ID { return message.ID(r.IntN(300)) * 0x123456789abcdef },
-		"ids that share a home":    func(r *rand.Rand) message.ID { return message.ID(r.IntN(40)) * 0xf1de83e19937733d }, // the multiplier's inverse
+		"ids that share a home":    func(r *rand.Rand) message.ID { return message.ID(r.IntN(16)<<8 | r.IntN(3)<<12) },
 		"ids around 0 and the top": func(r *rand.Rand) message.ID { return message.ID(r.IntN(60)) - 30 },
 	}
 	for name, next := range sources {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -55,7 +56,7 @@ func (c *Channel) peekMemory(state string, n int) (some []Peeked, total, onDisk 
 	_, now := c.clock()
 	switch state {
 	case InFlight:
-		return c.peekInFlight(n, now), int64(c.inFlight.count), 0
+		return c.peekInFlight(n, now), int64(c.inFlight.own()), 0
 	case Deferred:
 		some = peeked(c.deferred.first(n))
 		for i := range some {
@@ -81,9 +82,12 @@ func (c *Channel) peekInFlight(n int, now int64) []Peeked {
 			name = named.String()
 		}
 		slot := s.deadlines.first
-		for i := 0; i < n && slot != 0; i++ {
+		for i := 0; i < n && slot != 0; {
 			f := &c.inFlight.slots[slot]
-			some = append(some, Peeked{Message: f.message, Consumer: name, Left: time.Duration(f.deadline - now)})
+			if f.message.Origin != message.FromSource { // its owner lists it
+				some = append(some, Peeked{Message: f.message, Consumer: name, Left: time.Duration(f.deadline - now)})
+				i++
+			}
 			slot = f.after
 		}
 	}
@@ -189,11 +193,14 @@ func (c *Channel) Move(r Reclaim, to *Topic) (n int, err error) {
 	for ids := range slices.Chunk(c.inFlightIDs(r), mostReclaimed) {
 		copies := make([]message.Message, 0, len(ids))
 		c.mu.Lock()
-		for _, id := range ids {
-			if f, _ := c.inFlight.get(id); f != nil {
-				copies = append(copies, message.Message{Body: f.message.Body})
+		ids = slices.DeleteFunc(ids, func(id message.ID) bool {
+			f, _ := c.inFlight.get(id)
+			if f == nil || f.message.Origin == message.FromSource && r.Consumer == "" { // its owner moves it
+				return true
 			}
-		}
+			copies = append(copies, message.Message{Body: strings.Clone(f.message.Body)}) // a Source may use the memory again
+			return false
+		})
 		c.mu.Unlock()
 		if err := to.Put(copies); err != nil {
 			return n, fmt.Errorf("move messages of %s:%s to %s: %w", c.topic, c.name, to.name, err)

@@ -101,6 +101,27 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 	return taken
 }
 
+// borrow notes that the consumer has bodies of the source until it calls Release.
+func (s *Subscription) borrow() {
+	if !s.borrows.Swap(true) {
+		s.channel.borrowers.Add(1)
+	}
+}
+
+// Release says that the consumer no longer reads the bodies of the messages that it has taken. Without it nothing goes wrong, but a
+// Source needs new memory for every batch.
+func (s *Subscription) Release() {
+	if s.borrows.Load() && s.borrows.Swap(false) {
+		s.channel.borrowers.Add(-1)
+	}
+}
+
+// Borrowed reports whether a consumer may be reading bodies that a Source has delivered. It takes no lock.
+//
+// A source may overwrite a body once it has the answer that ends its delivery and Borrowed has been false since. The answer alone
+// is not enough: a delivery can time out while it is still being written to a slow consumer.
+func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
+
 // room is how many messages the consumers have room for.
 func (in *Inlet) room() (sum int) {
 	c := in.channel

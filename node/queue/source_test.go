@@ -119,7 +119,7 @@ func TestSourceGetsTheAnswers(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		synctest.Wait()
 		f.wantAnswers(Answer{ID: 5, Outcome: TimedOut})
-		if st := c.stats(); st.InFlight != 1 || st.Depth != 0 || st.Deferred != 0 {
+		if st := c.stats(); c.inFlight.count != 1 || st.InFlight != 0 || st.Depth != 0 || st.Deferred != 0 {
 			t.Errorf("the channel keeps messages of the source: %+v", st)
 		}
 		if n := c.Reclaim(Reclaim{}); n != 1 {

@@ -80,7 +80,7 @@ func (c *Channel) stats() api.Channel {
 		Name:             c.name,
 		Depth:            depth,
 		BackendDepth:     max(depth-int64(c.memory.count), 0),
-		InFlight:         int64(c.inFlight.count),
+		InFlight:         int64(c.inFlight.own()),
 		Deferred:         int64(len(c.deferred.heap)),
 		MessageCount:     int64(c.stored),
 		ZoneLocalCount:   int64(c.counts.deliveries[zoneLocal]),

@@ -3,6 +3,7 @@ package queue
 import (
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -38,6 +39,8 @@ type Subscription struct {
 	attention attention
 	place     place // in line; zero if it is in none
 	gone      bool
+
+	borrows atomic.Bool // it has taken messages of a Source since the last Release
 
 	messages, finishes, requeues uint64
 }
@@ -116,6 +119,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		into = c.memory.take(into, n, takeBytes)
 		if len(into) == before {
 			into = c.inlet.arrived.take(into, n, takeBytes)
+			s.borrow()
 		}
 		into = s.markInFlight(into, before)
 	}

@@ -104,7 +104,7 @@ func (q *waitingQueue) trim(limit int64) {
 		excess := q.depth() - limit
 		dropped := min(max(excess, 0), int64(q.memory.count), mostDropped)
 		if q.disk.places() != nil {
-			q.disk.finish(messageIDs(q.memory.peek(int(dropped), math.MaxInt))...)
+			q.disk.finish(message.IDs(q.memory.peek(int(dropped), math.MaxInt))...)
 		}
 		q.memory.drop(int(dropped))
 		q.unlockAndWake()
@@ -129,7 +129,7 @@ func (q *waitingQueue) oldest() (batch []message.Message, remove func() error, e
 				q.mu.Lock()
 				q.memory.dropPeeked(batch)
 				q.unlockAndWake()
-				q.disk.finish(messageIDs(batch)...)
+				q.disk.finish(message.IDs(batch)...)
 				return nil
 			}, nil
 		}
@@ -152,7 +152,7 @@ func (q *waitingQueue) empty() error {
 	q.emptied.Add(uint64(memory.count))
 	q.memory = memoryQueue{}
 	if q.disk.places() != nil { // a journal may have delivered some after it was emptied
-		q.disk.finish(messageIDs(memory.peek(math.MaxInt, math.MaxInt))...)
+		q.disk.finish(message.IDs(memory.peek(math.MaxInt, math.MaxInt))...)
 	}
 	q.unlockAndWake()
 	memory.drop(math.MaxInt) // a long queue takes a while

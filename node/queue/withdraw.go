@@ -122,7 +122,7 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 			q.unlockAndWake()
 			return err
 		}
-		q.disk.finish(messageIDs(batch)...)
+		q.disk.finish(message.IDs(batch)...)
 		w.done += len(batch)
 		wanted = wanted[len(batch):]
 	}

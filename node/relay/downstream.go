@@ -18,13 +18,14 @@ import (
 )
 
 const (
-	pullMessages = 1000
-	pullBytes    = 1 << 20
-	busyPatience = 10 * time.Millisecond  // a busy consumer here gets that long to be ready again
-	diskPatience = 100 * time.Millisecond // for messages to come from disk
-	nearPatience = time.Millisecond       // how much earlier nearer nodes get an offer
-	timeoutGrace = time.Second            // for the consumer's node to say that a message has timed out, before the owner sees to it
-	sessionLife  = time.Minute            // for a node whose stream broke to come back, and for answers of a channel that it left
+	pullMessages  = 2500
+	pullBytes     = 1 << 20
+	busyPatience  = 10 * time.Millisecond  // a busy consumer here gets that long to be ready again
+	diskPatience  = 100 * time.Millisecond // for messages to come from disk
+	nearPatience  = time.Millisecond       // how much earlier nearer nodes get an offer
+	receivedDelay = 250 * time.Millisecond // until answers are confirmed, unless messages take the confirmation along
+	timeoutGrace  = time.Second            // for the consumer's node to say that a message has timed out, before the owner sees to it
+	sessionLife   = time.Minute            // for a node whose stream broke to come back, and for answers of a channel that it left
 )
 
 // serve accepts streams until ctx ends.
@@ -62,11 +63,13 @@ type session struct {
 }
 
 func (r *Relay) converse(conn net.Conn) {
-	stream := newStream(conn)
+	stream := newStream(conn, receivedDelay)
 	go stream.write()
 	defer stream.close()
 	var s *session
-	err := stream.read(r.mostFrame(), func(kind byte, in *message.Reader) error {
+	var answers run // its memory serves all frames
+	err := stream.read(r.mostFrame(), func(kind byte, in *frame) error {
+		defer recycle(in.memory)
 		if s == nil {
 			if kind != frameHello {
 				return errFrame
@@ -76,9 +79,13 @@ func (r *Relay) converse(conn net.Conn) {
 				numbers = append(numbers, in.Uint())
 			}
 			s = r.session(r.o.Peer(conn), id, numbers, stream)
-			return nil
+			return in.err()
 		}
-		return s.receive(kind, in)
+		s.receive(kind, &in.Reader, &answers)
+		if kind == framePull {
+			stream.flush() // here, where the messages are in the processor's cache
+		}
+		return in.err()
 	})
 	if s != nil {
 		s.lost(stream)
@@ -175,18 +182,18 @@ func (s *session) forget(l *loan) {
 	}
 }
 
-// send sends a frame if there is a stream.
-func (s *session) send(kind byte, write func([]byte) []byte) bool {
+// send passes a frame to a method of the stream, and reports whether there is a stream.
+func (s *session) send(how func(*stream, byte, func([]byte) []byte), kind byte, write func([]byte) []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stream == nil {
 		return false
 	}
-	s.stream.send(kind, write)
+	how(s.stream, kind, write)
 	return true
 }
 
-func (s *session) receive(kind byte, in *message.Reader) error {
+func (s *session) receive(kind byte, in *message.Reader, answers *run) {
 	number := in.Uint()
 	switch kind {
 	case frameSubscribe:
@@ -206,17 +213,15 @@ func (s *session) receive(kind byte, in *message.Reader) error {
 		}
 	case frameAnswers:
 		l := s.loan(in.Uint())
-		answers := readAnswers(in)
 		s.mu.Lock()
 		again := number <= s.received
 		s.received = max(s.received, number)
 		s.mu.Unlock()
-		if l != nil && !again {
+		for l != nil && !again && answers.read(in) {
 			l.answer(answers)
 		}
-		s.send(frameReceived, appendNumber(number))
+		s.send((*stream).sendLater, frameReceived, appendNumber(number))
 	}
-	return nil
 }
 
 func (s *session) subscribe(number uint64, topic, channel string, timeout time.Duration) {
@@ -234,7 +239,7 @@ func (s *session) subscribe(number uint64, topic, channel string, timeout time.D
 	}
 	if err != nil {
 		s.relay.o.Log.Debug("relay refused", "node", s.node, "topic", topic, "channel", channel, "err", err)
-		s.send(frameEnd, appendNumber(number))
+		s.send((*stream).send, frameEnd, appendNumber(number))
 	}
 }
 
@@ -266,13 +271,16 @@ type loan struct {
 	offered bool // the node knows that messages wait; guarded by lender.mu
 }
 
+// String stands for the consumer where messages in flight are listed.
+func (l *loan) String() string { return "another node" }
+
 // Wake implements queue.Consumer: messages have come from disk.
 func (l *loan) Wake() { go l.pull(0) }
 
 // Close implements queue.Consumer: the channel is gone.
 func (l *loan) Close() {
 	go func() {
-		l.session.send(frameEnd, appendNumber(l.number))
+		l.session.send((*stream).send, frameEnd, appendNumber(l.number))
 		l.leave()
 		l.session.forget(l)
 	}()
@@ -326,24 +334,27 @@ func (l *loan) pull(n int) {
 	if more {
 		more, _ = l.channel.Unserved()
 	}
-	if l.session.send(frameMessages, func(b []byte) []byte {
+	how := (*stream).send
+	if n > 0 {
+		how = (*stream).add // converse flushes
+	}
+	if l.session.send(how, frameMessages, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, l.number)
 		if more {
 			b = append(b, 1)
 		} else {
 			b = append(b, 0)
 		}
-		return appendMessages(b, batch)
+		return message.AppendRecords(b, batch)
 	}) {
 		l.session.relay.traffic.add(channelName{l.channel.Topic(), l.channel.Name()}, l.session.node, 0, len(batch))
 	} else {
-		l.answer(returned(batch))
+		l.subscription.Return(message.IDs(batch))
 	}
 	if seeded.Sometimes(seeded.FinishRelayed, 1) {
-		for _, m := range batch {
-			l.answer([]queue.Answer{{ID: m.ID, Outcome: queue.Finished}})
-		}
+		l.answer(&run{outcome: queue.Finished, ids: message.IDs(batch)})
 	}
+	l.subscription.Release()
 	clear(batch)
 	l.batch = batch[:0]
 	if !more {
@@ -367,25 +378,17 @@ func (l *loan) take() []message.Message {
 }
 
 // answer does what the consumers have said.
-func (l *loan) answer(answers []queue.Answer) {
+func (l *loan) answer(a *run) {
 	late := func(int, error) {} // the message has timed out, and is delivered again
-	for len(answers) > 0 {
-		outcome := answers[0].Outcome
-		ids, delays := make([]message.ID, 0, len(answers)), make([]time.Duration, 0, len(answers))
-		for len(answers) > 0 && answers[0].Outcome == outcome {
-			ids, delays = append(ids, answers[0].ID), append(delays, answers[0].Delay)
-			answers = answers[1:]
-		}
-		switch outcome {
-		case queue.Finished:
-			l.subscription.Finish(ids, late)
-		case queue.Requeued, queue.TimedOut:
-			l.subscription.Requeue(ids, delays, late)
-		case queue.Touched:
-			l.subscription.Touch(ids, late)
-		case queue.Returned:
-			l.subscription.Return(ids)
-		}
+	switch a.outcome {
+	case queue.Finished:
+		l.subscription.Finish(a.ids, late)
+	case queue.Requeued, queue.TimedOut:
+		l.subscription.Requeue(a.ids, a.delays, late)
+	case queue.Touched:
+		l.subscription.Touch(a.ids, late)
+	case queue.Returned:
+		l.subscription.Return(a.ids)
 	}
 }
 
@@ -492,7 +495,7 @@ func (n *lender) offer() (told bool) {
 		group := false
 		n.mu.Lock()
 		for _, l := range n.loans {
-			if !l.offered && l.session.distance == distance && l.session.send(frameOffer, appendNumber(l.number)) {
+			if !l.offered && l.session.distance == distance && l.session.send((*stream).send, frameOffer, appendNumber(l.number)) {
 				l.offered, group = true, true
 				n.silent.Add(-1)
 			}

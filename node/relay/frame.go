@@ -1,12 +1,10 @@
 package relay
 
 import (
-	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
-	"net"
+	"math/bits"
 	"sync"
 	"time"
 
@@ -29,132 +27,99 @@ const (
 
 var errFrame = errors.New("frame of another node is damaged")
 
-const writeTimeout = 10 * time.Second
-
-// stream writes frames from a goroutine of its own, so that sending never blocks and frames of one moment share a write.
-type stream struct {
-	conn net.Conn
-
-	mu     sync.Mutex
-	buf    []byte
-	wake   chan struct{}
-	closed bool
+// frame is the content of a frame that has arrived, and how far it is read.
+type frame struct {
+	message.Reader
+	memory *[]byte // to be used again; nil for a small frame
 }
 
-func newStream(conn net.Conn) *stream { return &stream{conn: conn, wake: make(chan struct{}, 1)} }
+// Large frames take their memory from pools, one for each power of two. Clearing and collecting new memory was a quarter of what a
+// node spent on a message of another one.
+const smallFrame = 8 << 10
 
-// send appends a frame whose content write appends.
-func (s *stream) send(kind byte, write func([]byte) []byte) {
-	s.mu.Lock()
-	s.buf = append(s.buf, kind, 0, 0, 0, 0)
-	start := len(s.buf)
-	s.buf = write(s.buf)
-	binary.LittleEndian.PutUint32(s.buf[start-4:], uint32(len(s.buf)-start))
-	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
+var pools [32]sync.Pool
+
+func newFrame(size int) *frame {
+	f := &frame{}
+	if size <= smallFrame || size > 2*pullBytes {
+		f.Rest = make([]byte, size)
+		return f
+	}
+	power := bits.Len(uint(size - 1))
+	if f.memory, _ = pools[power].Get().(*[]byte); f.memory == nil {
+		f.memory = new(make([]byte, 1<<power))
+	}
+	f.Rest = (*f.memory)[:size]
+	return f
+}
+
+// recycle gives up the memory of a frame that nobody reads any more.
+func recycle(memory *[]byte) {
+	if memory != nil {
+		pools[bits.Len(uint(len(*memory)-1))].Put(memory)
 	}
 }
 
-// write sends until the stream is closed.
-func (s *stream) write() {
-	var spare []byte
-	for range s.wake {
-		s.mu.Lock()
-		b, closed := s.buf, s.closed
-		s.buf = spare[:0]
-		s.mu.Unlock()
-		if closed {
-			return
-		}
-		_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-		if _, err := s.conn.Write(b); err != nil {
-			_ = s.conn.Close() // which ends the reader, and that closes the stream
-		}
-		if spare = b; cap(spare) > 1<<20 {
-			spare = nil
-		}
+// err reports whether the frame was too short for what was read.
+func (f *frame) err() error {
+	if f.Bad {
+		return errFrame
 	}
+	return nil
 }
 
-func (s *stream) close() {
-	_ = s.conn.Close()
-	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
-
-// read calls handle for each frame until the connection ends. A frame longer than most ends it.
-func (s *stream) read(most int64, handle func(kind byte, r *message.Reader) error) error {
-	in := bufio.NewReaderSize(s.conn, 64<<10)
-	for {
-		var head [5]byte
-		if _, err := io.ReadFull(in, head[:]); err != nil {
-			return err
-		}
-		n := int64(binary.LittleEndian.Uint32(head[1:]))
-		if n > most {
-			return fmt.Errorf("%w: %d bytes are more than %d", errFrame, n, most)
-		}
-		b := make([]byte, n)
-		if _, err := io.ReadFull(in, b); err != nil {
-			return err
-		}
-		r := &message.Reader{Rest: b}
-		if err := handle(head[0], r); err != nil {
-			return err
-		}
-		if r.Bad {
-			return errFrame
-		}
-	}
-}
-
-func appendMessages(b []byte, batch []message.Message) []byte {
-	for i := range batch {
-		b = binary.AppendUvarint(b, uint64(message.HeaderSize+len(batch[i].Body)))
-		b = message.AppendRecord(b, &batch[i])
-	}
-	return b
-}
-
-// readMessages appends the rest of the frame to batch.
-func readMessages(r *message.Reader, batch []message.Message) []message.Message {
-	for len(r.Rest) > 0 {
-		m, err := message.ParseRecord(r.Bytes(r.Uint()))
-		if err != nil {
-			r.Rest, r.Bad = nil, true
-			return nil
-		}
-		batch = append(batch, m)
-	}
-	return batch
-}
-
-const answerSize = 10 // bytes, about
+// An answer is an id, an outcome and a delay. Most differ from the one before only in the lowest bits of the id, which are their
+// first byte. Copying and comparing the other ten takes a fraction of the time of varints (BenchmarkAnswers).
+const (
+	lowBits   = 0x7f
+	continued = 0x80 // more bytes of a varint follow
+)
 
 func appendAnswers(b []byte, answers []queue.Answer) []byte {
-	for _, a := range answers {
-		b = binary.AppendUvarint(b, uint64(a.ID))
-		b = binary.AppendUvarint(append(b, byte(a.Outcome)), uint64(a.Delay))
+	var last *queue.Answer
+	var tail []byte // of the last answer
+	for i := range answers {
+		a := &answers[i]
+		if last != nil && a.ID > lowBits && a.ID|lowBits == last.ID|lowBits && a.Outcome == last.Outcome && a.Delay == last.Delay {
+			b = append(append(b, byte(a.ID)|continued), tail...)
+			continue
+		}
+		start := len(b)
+		b = binary.AppendUvarint(append(binary.AppendUvarint(b, uint64(a.ID)), byte(a.Outcome)), uint64(a.Delay))
+		last, tail = a, b[start+1:]
 	}
 	return b
 }
 
-func readAnswers(r *message.Reader) []queue.Answer {
-	answers := make([]queue.Answer, 0, len(r.Rest)/answerSize+1)
-	for len(r.Rest) > 0 {
-		a := queue.Answer{ID: message.ID(r.Uint())}
-		if outcome := r.Bytes(1); !r.Bad {
-			a.Outcome = queue.Outcome(outcome[0])
+// run is a series of answers with the same outcome, in the form that a subscription takes.
+type run struct {
+	outcome queue.Outcome
+	ids     []message.ID
+	delays  []time.Duration
+}
+
+// read replaces the run with the next one of a frame, and reports whether there is one.
+func (a *run) read(r *message.Reader) bool {
+	b, ids, delays := r.Rest, a.ids[:0], a.delays[:0]
+	for len(b) > 0 {
+		id, n := binary.Uvarint(b)
+		if n <= 0 || n == len(b) {
+			break
 		}
-		a.Delay = time.Duration(r.Uint())
-		answers = append(answers, a)
+		outcome := queue.Outcome(b[n])
+		delay, m := binary.Uvarint(b[n+1:])
+		if m <= 0 || len(ids) > 0 && outcome != a.outcome {
+			break
+		}
+		tail := b[1 : n+1+m]
+		a.outcome, b = outcome, b[n+1+m:]
+		ids, delays = append(ids, message.ID(id)), append(delays, time.Duration(delay))
+		for n > 1 && len(b) > 0 && b[0] >= continued && bytes.HasPrefix(b[1:], tail) {
+			ids, delays = append(ids, message.ID(id&^lowBits|uint64(b[0]&lowBits))), append(delays, time.Duration(delay))
+			b = b[1+len(tail):]
+		}
 	}
-	return answers
+	r.Rest, a.ids, a.delays = b, ids, delays
+	r.Bad = r.Bad || len(ids) == 0 && len(b) > 0
+	return len(ids) > 0
 }

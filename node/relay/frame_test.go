@@ -1,6 +1,8 @@
 package relay
 
 import (
+	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -9,23 +11,79 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
+// plainAnswers encodes answers without shortcuts, as earlier releases do.
+func plainAnswers(answers []queue.Answer) (b []byte) {
+	for _, a := range answers {
+		b = binary.AppendUvarint(append(binary.AppendUvarint(b, uint64(a.ID)), byte(a.Outcome)), uint64(a.Delay))
+	}
+	return b
+}
+
+func readAnswers(r *message.Reader) (answers []queue.Answer) {
+	for a := (run{}); a.read(r); {
+		for i, id := range a.ids {
+			answers = append(answers, queue.Answer{ID: id, Outcome: a.outcome, Delay: a.delays[i]})
+		}
+	}
+	return answers
+}
+
+func TestAnswersAreEncodedAsByEarlierReleases(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 2))
+	for _, first := range []message.ID{0, 100, 1<<14 - 20, 0x18a433d50f669000, 1<<64 - 200} {
+		a, answers := queue.Answer{ID: first}, []queue.Answer(nil)
+		for range 500 {
+			switch rnd.IntN(30) {
+			case 0:
+				a.Outcome = queue.Outcome(rnd.IntN(5))
+			case 1:
+				a.Delay = time.Duration(rnd.IntN(3)) * time.Second
+			case 2:
+				a.ID -= 70
+			}
+			a.ID++
+			answers = append(answers, a)
+		}
+		if !slices.Equal(appendAnswers(nil, answers), plainAnswers(answers)) {
+			t.Errorf("answers from id %x on are encoded differently", first)
+		}
+		if r := (&message.Reader{Rest: plainAnswers(answers)}); !slices.Equal(readAnswers(r), answers) || r.Bad {
+			t.Errorf("answers from id %x on are not read as they were written", first)
+		}
+	}
+}
+
 func FuzzFrames(f *testing.F) {
-	f.Add(appendMessages(nil, []message.Message{{ID: 7, Timestamp: 8, Attempts: 1, Body: "x"}}))
-	f.Add(appendAnswers(nil, []queue.Answer{{ID: 7, Outcome: queue.Requeued, Delay: time.Second}, {ID: 8}}))
+	f.Add(message.AppendRecords(nil, []message.Message{{ID: 7, Timestamp: 8, Attempts: 1, Body: "x"}}))
+	f.Add(appendAnswers(nil, []queue.Answer{{ID: 7, Outcome: queue.Requeued, Delay: time.Second}, {ID: 300}, {ID: 301}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m := &message.Reader{Rest: b}
-		if batch := readMessages(m, nil); !m.Bad {
-			again := &message.Reader{Rest: appendMessages(nil, batch)}
-			if !slices.Equal(readMessages(again, nil), batch) || again.Bad {
+		if batch := m.Records(nil); !m.Bad {
+			again := &message.Reader{Rest: message.AppendRecords(nil, batch)}
+			if !slices.Equal(again.Records(nil), batch) || again.Bad {
 				t.Errorf("messages %v are not read as they were written", batch)
 			}
 		}
 		a := &message.Reader{Rest: b}
 		if answers := readAnswers(a); !a.Bad {
 			again := &message.Reader{Rest: appendAnswers(nil, answers)}
-			if !slices.Equal(readAnswers(again), answers) || again.Bad {
+			if !slices.Equal(again.Rest, plainAnswers(answers)) || !slices.Equal(readAnswers(again), answers) || again.Bad {
 				t.Errorf("answers %v are not read as they were written", answers)
 			}
 		}
 	})
+}
+
+// BenchmarkAnswers writes and reads a thousand FINs.
+func BenchmarkAnswers(b *testing.B) {
+	answers := make([]queue.Answer, 1000)
+	for i := range answers {
+		answers[i].ID = 0x18a433d50f669000 + message.ID(i)
+	}
+	var encoded []byte
+	var a run
+	for b.Loop() {
+		encoded = appendAnswers(encoded[:0], answers)
+		a.read(&message.Reader{Rest: encoded})
+	}
 }

@@ -14,7 +14,7 @@
 //	    answers    ───────────────▶              FIN, REQ, TOUCH
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //
-// upstream.go is the consumer's side, downstream.go the owner's.
+// upstream.go and source.go are the consumer's side, downstream.go is the owner's.
 package relay
 
 import (

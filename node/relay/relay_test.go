@@ -16,6 +16,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -313,13 +314,6 @@ func bodies(batch []message.Message) (all []string) {
 	return all
 }
 
-func ids(batch []message.Message) (all []message.ID) {
-	for _, m := range batch {
-		all = append(all, m.ID)
-	}
-	return all
-}
-
 func refuse(t *testing.T) func(int, error) {
 	return func(_ int, err error) { t.Errorf("answer refused: %v", err) }
 }
@@ -341,8 +335,11 @@ func TestReadyConsumerGetsMessagesOfAnotherNode(t *testing.T) {
 		if st := m.nodes["b"].broker.Load().Stats("t", "c")[0].Channels[0]; st.InFlight != 2 || st.Depth != 0 || st.ClientCount != 0 {
 			t.Errorf("at the owner: %+v", st)
 		}
-		c.subscription.Finish(ids(got[:2]), refuse(t))
-		c.subscription.Requeue(ids(got[2:]), []time.Duration{time.Minute}, refuse(t))
+		if st := m.nodes["a"].broker.Load().Stats("t", "c")[0].Channels[0]; st.InFlight != 0 || st.Depth != 0 {
+			t.Errorf("the messages are counted once more at the consumer's node: %+v", st)
+		}
+		c.subscription.Finish(message.IDs(got[:2]), refuse(t))
+		c.subscription.Requeue(message.IDs(got[2:]), []time.Duration{time.Minute}, refuse(t))
 		synctest.Wait()
 		if st := m.nodes["b"].broker.Load().Stats("t", "c")[0].Channels[0]; st.InFlight != 0 || st.Deferred != 1 {
 			t.Errorf("at the owner after FIN and REQ: %+v", st)
@@ -352,7 +349,7 @@ func TestReadyConsumerGetsMessagesOfAnotherNode(t *testing.T) {
 		if len(again) != 1 || again[0].ID != got[2].ID || again[0].Attempts != 2 || again[0].Timestamp != got[2].Timestamp {
 			t.Errorf("requeued message came as %+v", again)
 		}
-		c.subscription.Finish(ids(again), refuse(t))
+		c.subscription.Finish(message.IDs(again), refuse(t))
 		synctest.Wait()
 		if d := owner.Depth(); d != 0 {
 			t.Errorf("depth %d", d)
@@ -377,7 +374,7 @@ func TestNothingIsSentWhileConsumersAreReady(t *testing.T) {
 				if len(got) != 1 {
 					t.Fatalf("%s got %d messages", node, len(got))
 				}
-				c.subscription.Finish(ids(got), refuse(t))
+				c.subscription.Finish(message.IDs(got), refuse(t))
 			}
 		}
 		m.mu.Lock()
@@ -403,7 +400,7 @@ func TestConsumerGetsNoMoreThanItsReadyCount(t *testing.T) {
 				t.Fatalf("got %+v after %d", got, len(seen))
 			}
 			seen[got[0].Body] = true
-			c.subscription.Finish(ids(got), refuse(t))
+			c.subscription.Finish(message.IDs(got), refuse(t))
 		}
 	})
 }
@@ -416,7 +413,7 @@ func TestAnswersSurviveABrokenStream(t *testing.T) {
 		m.publish("b", "finished", "lost")
 		got := c.take()
 		m.breakStreams(true)
-		c.subscription.Finish(ids(got[:1]), refuse(t))
+		c.subscription.Finish(message.IDs(got[:1]), refuse(t))
 		time.Sleep(10 * time.Second)
 		m.breakStreams(false)
 		time.Sleep(20 * time.Second)
@@ -548,7 +545,7 @@ func randomMesh(t *testing.T, seed uint64) {
 	consume := func(d time.Duration) {
 		for end := time.Now().Add(d); time.Now().Before(end); {
 			got := last.take()
-			last.subscription.Finish(ids(got), refuse(t))
+			last.subscription.Finish(message.IDs(got), refuse(t))
 			for _, msg := range got {
 				handled.Store(msg.Body, true)
 			}
@@ -609,7 +606,7 @@ func TestManyMessagesComeWithoutAPause(t *testing.T) {
 							}
 						}
 						arrived <- len(batch)
-						for all := ids(batch); len(all) > 0; {
+						for all := message.IDs(batch); len(all) > 0; {
 							n := 1 + rnd.IntN(len(all))
 							c.subscription.Finish(all[:n], refuse(t))
 							all = all[n:]
@@ -644,7 +641,7 @@ func TestNextConsumerGetsWhatWaits(t *testing.T) {
 			if len(got) != 1 || got[0].Attempts != 1 {
 				t.Fatalf("consumer %d got %+v", i+1, got)
 			}
-			c.subscription.Finish(ids(got), refuse(t))
+			c.subscription.Finish(message.IDs(got), refuse(t))
 			c.subscription.Close()
 			time.Sleep(3 * time.Second)
 		}
@@ -664,10 +661,76 @@ func TestConsumersComeAndGo(t *testing.T) {
 				if len(got) != 1 || got[0].Attempts != 1 {
 					t.Fatalf("consumer %d got %+v", i, got)
 				}
-				c.subscription.Finish(ids(got), refuse(t))
+				c.subscription.Finish(message.IDs(got), refuse(t))
 			}
 			c.subscription.Close()
 			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
+		}
+	})
+}
+
+func TestMovingMessagesInFlightMovesRelayedOnesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		c := m.consume("a", 10)
+		m.publish("b", "one", "two")
+		c.take()
+		var listed, moved int
+		for _, node := range []string{"a", "b"} { // the owner has not heard of the other node's move yet
+			some, _, _ := m.channel(node, "t", "c").Peek(queue.InFlight, 10)
+			m.breakStreams(true)
+			n, err := m.channel(node, "t", "c").Move(queue.Reclaim{}, m.topic(node, "elsewhere"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			listed, moved = listed+len(some), moved+n
+		}
+		if listed != 2 || moved != 2 {
+			t.Errorf("of 2 messages %d were listed and %d moved", listed, moved)
+		}
+	})
+}
+
+// TestBodiesStayUntilTheyAreReleased has a consumer that is stuck in its write while its messages time out, and many more
+// frames come for another consumer.
+func TestBodiesStayUntilTheyAreReleased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		large := func(i int) string { return strings.Repeat(fmt.Sprint(i%10), 2*smallFrame) }
+		stuck := m.consume("a", 1)
+		m.publish("b", large(0))
+		held := stuck.take()
+		stuck.subscription.SetReady(0)
+		time.Sleep(2 * time.Minute)
+		other := m.consume("a", 1)
+		consume := func(want string) *byte {
+			got := other.take()
+			if len(got) != 1 || got[0].Body != want {
+				t.Fatalf("got %d messages, or another body", len(got))
+			}
+			other.subscription.Release()
+			other.subscription.Finish(message.IDs(got), refuse(t))
+			return unsafe.StringData(got[0].Body)
+		}
+		consume(large(0))
+		for i := 1; i < 10; i++ {
+			m.publish("b", large(i))
+			consume(large(i))
+			if held[0].Body != large(0) {
+				t.Fatalf("message %d has overwritten a body that a consumer is writing", i)
+			}
+		}
+		stuck.subscription.Release()
+		const rounds = 100 // a pool may drop what it holds
+		places := map[*byte]bool{}
+		for i := range rounds {
+			m.publish("b", large(i))
+			places[consume(large(i))] = true
+		}
+		if len(places) == rounds {
+			t.Error("no frame has used the memory of an earlier one")
 		}
 	})
 }
@@ -702,7 +765,8 @@ func BenchmarkRelay(b *testing.B) {
 			continue
 		}
 		taken += len(some)
-		c.subscription.Finish(ids(some), func(int, error) {})
+		c.subscription.Release()
+		c.subscription.Finish(message.IDs(some), func(int, error) {})
 	}
 	b.StopTimer()
 }

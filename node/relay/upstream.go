@@ -14,11 +14,10 @@ import (
 const (
 	firstRetry  = 50 * time.Millisecond
 	lastRetry   = 5 * time.Second
-	silence     = 10 * time.Second // after which an owner that should answer is cut off, however well its connection looks
-	answerLife  = time.Minute      // how long answers are kept for an owner that is away
-	answerTime  = time.Second      // for a timeout here to reach the owner, before the message times out there as well
-	savingDelay = time.Millisecond // for more consumers to be ready before messages are pulled
-	idleDelay   = time.Second      // until a channel without offers gives up its inlet, which costs it time
+	silence     = 10 * time.Second     // after which an owner that should answer is cut off, however well its connection looks
+	answerLife  = time.Minute          // how long answers are kept for an owner that is away
+	finishDelay = 5 * time.Millisecond // how long a FIN waits for the next pull, while the owner has more messages
+	answerTime  = time.Second          // for a timeout here to reach the owner, before the message times out there as well
 )
 
 // upstream is the stream to one owner of messages. The lock order is: locks of queues, source.mu, upstream.mu.
@@ -83,7 +82,7 @@ func (u *upstream) converse(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s := newStream(conn)
+	s := newStream(conn, finishDelay)
 	go s.write()
 	defer s.close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -99,7 +98,7 @@ func (u *upstream) converse(ctx context.Context) error {
 		one.send(s, number)
 	}
 	for _, f := range u.answers {
-		f.send(s)
+		s.send(frameAnswers, f.append)
 	}
 	u.stream = s
 	if len(u.answers) > 0 {
@@ -131,11 +130,8 @@ func (one *subscription) send(s *stream, number uint64) {
 	})
 }
 
-func (f *answerFrame) send(s *stream) {
-	s.send(frameAnswers, func(b []byte) []byte {
-		b = binary.AppendUvarint(binary.AppendUvarint(b, f.number), f.channel)
-		return appendAnswers(b, f.answers)
-	})
+func (f *answerFrame) append(b []byte) []byte {
+	return appendAnswers(binary.AppendUvarint(binary.AppendUvarint(b, f.number), f.channel), f.answers)
 }
 
 func appendNumber(number uint64) func([]byte) []byte {
@@ -208,7 +204,7 @@ func (u *upstream) ask() {
 	}
 }
 
-func (u *upstream) receive(kind byte, r *message.Reader) error {
+func (u *upstream) receive(kind byte, r *frame) error {
 	number := r.Uint()
 	u.mu.Lock()
 	u.askedAt = time.Time{}
@@ -227,11 +223,11 @@ func (u *upstream) receive(kind byte, r *message.Reader) error {
 		}
 	case frameMessages:
 		more := r.Uint() != 0
-		u.batch = readMessages(r, u.batch[:0])
+		u.batch = r.Records(u.batch[:0])
 		if one != nil {
-			one.source.receive(u, number, u.batch, more)
+			one.source.receive(offer{u, number}, u.batch, r.memory, more)
 		} else {
-			u.answer(number, returned(u.batch))
+			u.answer(number, returned(u.batch), true)
 		}
 		clear(u.batch)
 	case frameEnd:
@@ -245,7 +241,7 @@ func (u *upstream) receive(kind byte, r *message.Reader) error {
 			})
 		}
 	}
-	return nil
+	return r.err()
 }
 
 func returned(batch []message.Message) []queue.Answer {
@@ -268,8 +264,8 @@ func (u *upstream) pull(number uint64, n int) bool {
 	return true
 }
 
-// answer sends answers, at once or with the next stream.
-func (u *upstream) answer(number uint64, answers []queue.Answer) {
+// answer sends answers. Those that are not urgent may wait for the next pull. Without a stream all wait for the next one.
+func (u *upstream) answer(number uint64, answers []queue.Answer, urgent bool) {
 	if len(answers) == 0 {
 		return
 	}
@@ -278,236 +274,13 @@ func (u *upstream) answer(number uint64, answers []queue.Answer) {
 	u.answered++
 	f := answerFrame{u.answered, number, answers}
 	u.answers = append(u.answers, f)
-	if u.stream != nil {
-		u.ask()
-		f.send(u.stream)
-	}
-}
-
-// source gets messages of other nodes for a channel of this one.
-type source struct {
-	relay   *Relay
-	channel *queue.Channel
-
-	attaching sync.Mutex // held while inlet changes; above the locks of queues
-	inlet     *queue.Inlet
-	retired   bool // another source may follow for the channel
-
-	mu      sync.Mutex // guards what follows; below the channel's lock
-	wanted  int
-	offers  []offer // nodes that have messages
-	pulling *upstream
-	owners  []owner // by the number that messages carry as their Source
-	held    int     // messages in the channel
-	resting bool    // detach looks soon whether the inlet is needed
-	saving  bool    // pull waits for more consumers to be ready
-}
-
-type offer struct {
-	from   *upstream
-	number uint64
-}
-
-// owner is a node whose messages the channel has.
-type owner struct {
-	offer
-	held int // messages of it that the channel has
-}
-
-// Want implements queue.Source.
-func (s *source) Want(n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.wanted = n
-	s.pull()
-}
-
-// pull asks for messages. While consumers are busy with more than they have room for, it waits a moment: a large batch costs a
-// fraction of many small ones. s.mu is held.
-func (s *source) pull() {
-	switch {
-	case s.wanted == 0 || s.pulling != nil || len(s.offers) == 0 || s.saving:
-	case s.wanted >= s.held:
-		s.pullNow()
-	default:
-		s.saving = true
-		time.AfterFunc(savingDelay, func() {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.saving = false
-			s.pullNow()
-		})
-	}
-}
-
-// pullNow asks the nearest node that has messages, one node at a time, so that no more come than are wanted. s.mu is held.
-func (s *source) pullNow() {
-	for s.wanted > 0 && s.pulling == nil && len(s.offers) > 0 {
-		best := 0
-		for i, o := range s.offers {
-			if o.from.distance < s.offers[best].from.distance {
-				best = i
-			}
-		}
-		o := s.offers[best]
-		if o.from.pull(o.number, s.wanted) {
-			s.pulling = o.from
-			return
-		}
-		s.offers = slices.Delete(s.offers, best, best+1)
-	}
-}
-
-// offer notes that a node has messages.
-func (s *source) offer(from *upstream, number uint64) {
-	s.attaching.Lock()
-	defer s.attaching.Unlock()
-	if s.retired {
+	if u.stream == nil {
 		return
 	}
-	if s.inlet == nil {
-		inlet, err := s.channel.Attach(s)
-		if err != nil {
-			return // the channel is being closed
-		}
-		s.inlet = inlet
+	u.ask()
+	if urgent {
+		u.stream.send(frameAnswers, f.append)
+	} else {
+		u.stream.sendLater(frameAnswers, f.append)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.offers = append(s.withdraw(from), offer{from, number})
-	s.pull()
-}
-
-// withdraw returns the offers without those of a node. s.mu is held.
-func (s *source) withdraw(node *upstream) []offer {
-	return slices.DeleteFunc(s.offers, func(o offer) bool { return o.from == node })
-}
-
-// receive passes messages on to the consumers. Until then nobody is asked for more, because the channel counts what it has.
-func (s *source) receive(from *upstream, number uint64, batch []message.Message, more bool) {
-	s.attaching.Lock()
-	inlet := s.inlet
-	s.attaching.Unlock()
-	s.mu.Lock()
-	owner := s.owner(offer{from, number})
-	s.owners[owner].held += len(batch)
-	s.held += len(batch)
-	s.mu.Unlock()
-	for i := range batch {
-		batch[i].Source = uint32(owner)
-	}
-	taken := 0
-	if len(batch) > 0 && inlet != nil {
-		taken = inlet.Deliver(batch)
-	}
-	s.relay.traffic.add(channelName{s.channel.Topic(), s.channel.Name()}, from.node, taken, 0)
-	if taken < len(batch) {
-		s.Answer(returned(batch[taken:]))
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.offers = s.withdraw(from)
-	if more {
-		s.offers = append(s.offers, offer{from, number}) // at the end, so that nodes take turns
-	}
-	if s.pulling == from {
-		s.pulling = nil
-	}
-	s.pull()
-	s.detachLater()
-}
-
-// owner returns the number of an owner, which stays while the channel has messages of it. s.mu is held.
-func (s *source) owner(o offer) int {
-	free := -1
-	for i := range s.owners {
-		if s.owners[i].offer == o {
-			return i
-		}
-		if s.owners[i].held == 0 {
-			free = i
-		}
-	}
-	if free < 0 {
-		free = len(s.owners)
-		s.owners = append(s.owners, owner{})
-	}
-	s.owners[free].offer = o
-	return free
-}
-
-// Answer implements queue.Source.
-func (s *source) Answer(answers []queue.Answer) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for len(answers) > 0 {
-		n, ended := 0, 0
-		for n < len(answers) && answers[n].Source == answers[0].Source {
-			if answers[n].Outcome != queue.Touched {
-				ended++
-			}
-			n++
-		}
-		to := &s.owners[answers[0].Source]
-		to.from.answer(to.number, answers[:n:n])
-		to.held -= ended
-		s.held -= ended
-		answers = answers[n:]
-	}
-	s.detachLater()
-}
-
-// lost forgets what a node has offered.
-func (s *source) lost(node *upstream) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.offers = s.withdraw(node)
-	if s.pulling == node {
-		s.pulling = nil
-	}
-	s.pull()
-	s.detachLater()
-}
-
-// has reports whether messages of a node are here.
-func (s *source) has(node *upstream) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.owners, func(o owner) bool { return o.from == node && o.held > 0 })
-}
-
-// idle reports whether nothing of another node is here or expected. s.mu is held.
-func (s *source) idle() bool { return len(s.offers) == 0 && s.held == 0 && s.pulling == nil }
-
-// retire reports whether the channel has no source, and leaves it so.
-func (s *source) retire() bool {
-	s.attaching.Lock()
-	defer s.attaching.Unlock()
-	s.retired = s.inlet == nil
-	return s.retired
-}
-
-// detachLater disconnects the source if nothing is relayed in a while. s.mu is held.
-func (s *source) detachLater() {
-	if s.idle() && !s.resting {
-		s.resting = true
-		time.AfterFunc(idleDelay, s.detach)
-	}
-}
-
-func (s *source) detach() {
-	s.attaching.Lock()
-	defer s.attaching.Unlock()
-	s.mu.Lock()
-	s.resting = false
-	idle := s.idle()
-	s.mu.Unlock()
-	if s.inlet == nil || !idle {
-		return
-	}
-	s.inlet.Close()
-	s.inlet = nil
-	s.mu.Lock()
-	s.wanted = 0
-	s.mu.Unlock()
 }

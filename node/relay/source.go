@@ -1,0 +1,263 @@
+package relay
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+const (
+	savingDelay = time.Millisecond // for more consumers to be ready before messages are pulled
+	idleDelay   = time.Second      // until a channel without offers gives up its inlet, which costs it time
+	mostSpent   = 8                // frames that wait to be recycled; more are left to the garbage collector
+)
+
+// source gets messages of other nodes for a channel of this one.
+type source struct {
+	relay   *Relay
+	channel *queue.Channel
+
+	attaching sync.Mutex // held while inlet changes; above the locks of queues
+	inlet     *queue.Inlet
+	retired   bool // another source may follow for the channel
+
+	mu      sync.Mutex // guards what follows; below the channel's lock
+	wanted  int
+	offers  []offer // nodes that have messages
+	pulling *upstream
+	lots    []lot     // by the number that messages carry as their Source
+	spent   []*[]byte // memory of lots that are answered, which a consumer may still be writing to its connection
+	held    int       // messages in the channel
+	resting bool      // detach looks soon whether the inlet is needed
+	saving  bool      // pull waits for more consumers to be ready
+}
+
+type offer struct {
+	from   *upstream
+	number uint64
+}
+
+// lot is messages of one node that the channel has: those of one large frame, or of all small ones.
+type lot struct {
+	offer
+	memory *[]byte // of the large frame
+	held   int
+}
+
+// Want implements queue.Source.
+func (s *source) Want(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.wanted = n
+	s.pull()
+}
+
+// pull asks for messages. While consumers are busy with more than they have room for, it waits a moment: a large batch costs a
+// fraction of many small ones. s.mu is held.
+func (s *source) pull() {
+	switch {
+	case s.wanted == 0 || s.pulling != nil || len(s.offers) == 0 || s.saving:
+	case s.wanted >= s.held:
+		s.pullNow()
+	default:
+		s.saving = true
+		time.AfterFunc(savingDelay, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.saving = false
+			s.pullNow()
+		})
+	}
+}
+
+// pullNow asks the nearest node that has messages, one node at a time, so that no more come than are wanted. s.mu is held.
+func (s *source) pullNow() {
+	s.recycle()
+	for s.wanted > 0 && s.pulling == nil && len(s.offers) > 0 {
+		best := 0
+		for i, o := range s.offers {
+			if o.from.distance < s.offers[best].from.distance {
+				best = i
+			}
+		}
+		o := s.offers[best]
+		if o.from.pull(o.number, s.wanted) {
+			s.pulling = o.from
+			return
+		}
+		s.offers = slices.Delete(s.offers, best, best+1)
+	}
+}
+
+// offer notes that a node has messages.
+func (s *source) offer(from *upstream, number uint64) {
+	s.attaching.Lock()
+	defer s.attaching.Unlock()
+	if s.retired {
+		return
+	}
+	if s.inlet == nil {
+		inlet, err := s.channel.Attach(s)
+		if err != nil {
+			return // the channel is being closed
+		}
+		s.inlet = inlet
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.offers = append(s.withdraw(from), offer{from, number})
+	s.pull()
+}
+
+// withdraw returns the offers without those of a node. s.mu is held.
+func (s *source) withdraw(node *upstream) []offer {
+	return slices.DeleteFunc(s.offers, func(o offer) bool { return o.from == node })
+}
+
+// receive passes messages on to the consumers. Until then nobody is asked for more, because the channel counts what it has.
+func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more bool) {
+	from := o.from
+	s.attaching.Lock()
+	inlet := s.inlet
+	s.attaching.Unlock()
+	s.mu.Lock()
+	number := s.lot(o, memory)
+	s.lots[number].held += len(batch)
+	s.held += len(batch)
+	s.mu.Unlock()
+	for i := range batch {
+		batch[i].Source = uint32(number)
+	}
+	taken := 0
+	if len(batch) > 0 && inlet != nil {
+		taken = inlet.Deliver(batch)
+	}
+	s.relay.traffic.add(channelName{s.channel.Topic(), s.channel.Name()}, from.node, taken, 0)
+	if taken < len(batch) {
+		s.Answer(returned(batch[taken:]))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.offers = s.withdraw(from)
+	if more {
+		s.offers = append(s.offers, o) // at the end, so that nodes take turns
+	}
+	if s.pulling == from {
+		s.pulling = nil
+	}
+	s.pull()
+	s.detachLater()
+}
+
+// lot returns the number of the lot for a frame, which stays while the channel has messages of it. s.mu is held.
+func (s *source) lot(o offer, memory *[]byte) int {
+	i := slices.IndexFunc(s.lots, func(l lot) bool { return l.offer == o && l.memory == memory })
+	if i < 0 {
+		i = slices.IndexFunc(s.lots, func(l lot) bool { return l.held == 0 })
+	}
+	if i < 0 {
+		i = len(s.lots)
+		s.lots = append(s.lots, lot{})
+	}
+	s.lots[i].offer, s.lots[i].memory = o, memory
+	return i
+}
+
+// recycle gives up the memory of lots that are answered, unless a consumer may still read it. s.mu is held.
+func (s *source) recycle() {
+	if len(s.spent) == 0 || s.channel.Borrowed() {
+		return
+	}
+	for _, memory := range s.spent {
+		recycle(memory)
+	}
+	s.spent = nil
+}
+
+// Answer implements queue.Source.
+func (s *source) Answer(answers []queue.Answer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(answers) > 0 {
+		n, ended, finished := 0, 0, true
+		for n < len(answers) && answers[n].Source == answers[0].Source {
+			if answers[n].Outcome != queue.Touched {
+				ended++
+			}
+			finished = finished && answers[n].Outcome == queue.Finished
+			n++
+		}
+		to := &s.lots[answers[0].Source]
+		to.held -= ended
+		s.held -= ended
+		if to.held == 0 && to.memory != nil {
+			if len(s.spent) < mostSpent {
+				s.spent = append(s.spent, to.memory)
+			}
+			to.memory = nil
+		}
+		pullFollows := s.held > 0 && slices.Contains(s.offers, to.offer)
+		to.from.answer(to.number, answers[:n:n], !finished || !pullFollows)
+		answers = answers[n:]
+	}
+	s.recycle()
+	s.detachLater()
+}
+
+// lost forgets what a node has offered.
+func (s *source) lost(node *upstream) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.offers = s.withdraw(node)
+	if s.pulling == node {
+		s.pulling = nil
+	}
+	s.pull()
+	s.detachLater()
+}
+
+// has reports whether messages of a node are here.
+func (s *source) has(node *upstream) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.lots, func(l lot) bool { return l.from == node && l.held > 0 })
+}
+
+// idle reports whether nothing of another node is here or expected. s.mu is held.
+func (s *source) idle() bool { return len(s.offers) == 0 && s.held == 0 && s.pulling == nil }
+
+// retire reports whether the channel has no source, and leaves it so.
+func (s *source) retire() bool {
+	s.attaching.Lock()
+	defer s.attaching.Unlock()
+	s.retired = s.inlet == nil
+	return s.retired
+}
+
+// detachLater disconnects the source if nothing is relayed in a while. s.mu is held.
+func (s *source) detachLater() {
+	if s.idle() && !s.resting {
+		s.resting = true
+		time.AfterFunc(idleDelay, s.detach)
+	}
+}
+
+func (s *source) detach() {
+	s.attaching.Lock()
+	defer s.attaching.Unlock()
+	s.mu.Lock()
+	s.resting = false
+	idle := s.idle()
+	s.mu.Unlock()
+	if s.inlet == nil || !idle {
+		return
+	}
+	s.inlet.Close()
+	s.inlet = nil
+	s.mu.Lock()
+	s.wanted = 0
+	s.mu.Unlock()
+}

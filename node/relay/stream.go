@@ -1,0 +1,137 @@
+package relay
+
+import (
+	"bufio"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+)
+
+const (
+	writeTimeout = 10 * time.Second
+	readBuffer   = 16 << 10 // most of a larger frame is read straight into its place
+	keptBuffer   = 2 << 20  // a larger write buffer is not used again
+)
+
+// stream is a connection to another node. Sending never blocks, and the frames of one moment share a write.
+//
+// Each write wakes a sleeping process at the other end, which costs as much as relaying a hundred messages. So frames that nobody
+// waits for travel with the next one that somebody does.
+type stream struct {
+	conn   net.Conn
+	linger time.Duration // how long a frame that is not urgent waits for one that is
+	wake   chan struct{} // of write
+
+	writing sync.Mutex // held while frames are written; guards spare; above mu
+	spare   []byte
+
+	mu        sync.Mutex // guards what follows
+	buf       []byte     // frames that are not written yet
+	lingering bool       // a timer will wake write
+	closed    bool
+}
+
+func newStream(conn net.Conn, linger time.Duration) *stream {
+	return &stream{conn: conn, linger: linger, wake: make(chan struct{}, 1)}
+}
+
+// send sends a frame whose content write appends.
+func (s *stream) send(kind byte, write func([]byte) []byte) {
+	s.add(kind, write)
+	s.signal()
+}
+
+// sendLater sends a frame with the next one, or when s.linger has passed.
+func (s *stream) sendLater(kind byte, write func([]byte) []byte) {
+	s.add(kind, write)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lingering {
+		return
+	}
+	s.lingering = true
+	time.AfterFunc(s.linger, func() {
+		s.mu.Lock()
+		s.lingering = false
+		s.mu.Unlock()
+		s.flush()
+	})
+}
+
+// add appends a frame, which leaves with the next flush.
+func (s *stream) add(kind byte, write func([]byte) []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.buf = append(s.buf, kind, 0, 0, 0, 0)
+	start := len(s.buf)
+	s.buf = write(s.buf)
+	binary.LittleEndian.PutUint32(s.buf[start-4:], uint32(len(s.buf)-start))
+}
+
+func (s *stream) signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// write flushes for those who must not block, until the stream is closed.
+func (s *stream) write() {
+	for range s.wake {
+		if !s.flush() {
+			return
+		}
+	}
+}
+
+// flush writes all frames and reports whether the stream is still open.
+func (s *stream) flush() bool {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.mu.Lock()
+	b, open := s.buf, !s.closed
+	s.buf = s.spare[:0]
+	s.mu.Unlock()
+	if open && len(b) > 0 {
+		_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+		if _, err := s.conn.Write(b); err != nil {
+			_ = s.conn.Close() // which ends the reader, and that closes the stream
+		}
+	}
+	if s.spare = b; cap(b) > keptBuffer {
+		s.spare = nil
+	}
+	return open
+}
+
+func (s *stream) close() {
+	_ = s.conn.Close()
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.signal()
+}
+
+// read calls handle for each frame until the connection ends. A frame longer than most ends it. handle may keep the frame.
+func (s *stream) read(most int64, handle func(kind byte, f *frame) error) error {
+	in, head := bufio.NewReaderSize(s.conn, readBuffer), make([]byte, 5)
+	for {
+		if _, err := io.ReadFull(in, head); err != nil {
+			return err
+		}
+		n := int64(binary.LittleEndian.Uint32(head[1:]))
+		if n > most {
+			return fmt.Errorf("%w: %d bytes are more than %d", errFrame, n, most)
+		}
+		f := newFrame(int(n))
+		if _, err := io.ReadFull(in, f.Rest); err != nil {
+			return err
+		}
+		if err := handle(head[0], f); err != nil {
+			return err
+		}
+	}
+}
