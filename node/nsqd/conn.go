@@ -107,7 +107,7 @@ func (c *conn) logEnd(err error) {
 
 // converse reads and executes commands until there are no more, or one is fatal.
 func (c *conn) converse() error {
-	c.raw.SetReadDeadline(time.Now().Add(c.server.o.ClientTimeout))
+	c.in.setDeadline(time.Now().Add(c.server.o.ClientTimeout))
 	magic, _, err := c.in.next(len(magicV2))
 	if err != nil {
 		return err
@@ -301,6 +301,7 @@ func (c *conn) explain(err error) {
 	if refused {
 		frames = appendFrame(frames, frameError, f.Error())
 	}
+	c.in.stopCoalescing()
 	c.raw.SetDeadline(time.Now().Add(lingerTime)) // that of the last heartbeat may have passed
 	c.out.Lock()
 	err = c.out.write(frames, true)

@@ -103,7 +103,7 @@ func (s *consumer) end() {
 	s.sub.Close()
 }
 
-// deliver delivers up to so many batches and reports whether there may be more.
+// deliver delivers up to the given number of batches and reports whether there may be more.
 func (s *consumer) deliver(batches int) bool {
 	d, more := deliveries.Get().(*delivery), true
 	for ; more && batches > 0; batches-- {
@@ -201,7 +201,7 @@ func (c *conn) settle() error {
 	s.settling.Store(true)
 	switch w.kind {
 	case fin:
-		s.sub.Finish(w.ids, s.refuse)
+		c.in.pace.useful = s.sub.Finish(w.ids, s.refuse) / 4 // the consumer has work for a while
 	case req:
 		s.sub.Requeue(w.ids, w.delays, s.refuse)
 	case touch:

@@ -2,8 +2,10 @@ package nsqd
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"time"
 	"unsafe"
@@ -35,9 +37,13 @@ type reader struct {
 	buf    *buffer // nil while the connection is quiet
 	unread []byte  // the part of buf that has arrived and not been consumed
 
-	timeout time.Duration // for the next command to arrive as a whole; 0 is none
-	renewed time.Time     // when the timeout was last set
-	heard   bool          // a command has arrived since
+	pace       coalescer
+	coalescing bool // the connection has the deadline and the low-water mark for that
+
+	deadline time.Time     // of the connection; zero is none
+	timeout  time.Duration // for the next command to arrive as a whole; 0 is none
+	renewed  time.Time     // when the timeout was last set
+	heard    bool          // a command has arrived since
 }
 
 // buffer is what a connection reads into. Connections share them, so that a quiet one owns none.
@@ -56,6 +62,7 @@ func (r *reader) line() ([]byte, error) {
 			line := r.unread[:i]
 			r.unread = r.unread[i+1:]
 			r.heard = true
+			r.pace.commands++
 			return bytes.TrimSuffix(line, []byte{'\r'}), nil
 		}
 		if err := r.fill(); err != nil {
@@ -106,20 +113,56 @@ func (r *reader) fill() error {
 		return err
 	}
 	if len(r.unread) == 0 && r.waiter != nil {
-		if r.buf != nil {
-			buffers.Put(r.buf)
-		}
-		var n int
-		var err error
-		if r.buf, n, err = r.waiter.wait(); err == nil {
-			r.unread = r.buf.b[:n]
-		}
-		return err
+		return r.wait()
 	}
 	kept := copy(r.buf.b, r.unread)
 	n, err := r.read(r.buf.b[kept:])
 	r.unread = r.buf.b[:kept+n]
 	return err
+}
+
+// wait gives up the buffer until there is input.
+func (r *reader) wait() (err error) {
+	if r.buf != nil {
+		buffers.Put(r.buf)
+	}
+	least := 0
+	if r.canCoalesce() {
+		least = r.pace.next(time.Now)
+	}
+	if least > 0 {
+		r.coalescing = true
+		r.conn.SetReadDeadline(time.Now().Add(coalesceTime))
+		r.buf, r.pace.bytes, err = r.waiter.wait(least)
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		r.pace.ranOut, least = true, 0
+	}
+	if least == 0 {
+		r.stopCoalescing()
+		r.buf, r.pace.bytes, err = r.waiter.wait(0)
+	}
+	if err == nil {
+		r.unread = r.buf.b[:r.pace.bytes]
+	}
+	return err
+}
+
+func (r *reader) canCoalesce() bool { return r.waiter != nil && r.waiter.coalesces }
+
+// stopCoalescing must be called before any read that is not to wait for many commands. Between two that are, the settings stay, so
+// that commands which arrive while the last ones are executed wake nobody.
+func (r *reader) stopCoalescing() {
+	if r.coalescing {
+		r.coalescing = false
+		r.waiter.wakeForAnyInput()
+		r.conn.SetReadDeadline(r.deadline)
+	}
+}
+
+func (r *reader) setDeadline(t time.Time) {
+	r.deadline = t
+	r.conn.SetReadDeadline(t)
 }
 
 // prepare must be called before reading from the connection. A client that has sent a command since the last time gets the whole
@@ -136,7 +179,7 @@ func (r *reader) prepare() error {
 	slack := r.timeout / 128
 	if now := time.Now(); now.Sub(r.renewed) >= slack {
 		r.renewed = now
-		r.conn.SetReadDeadline(now.Add(r.timeout + slack))
+		r.setDeadline(now.Add(r.timeout + slack))
 	}
 	return nil
 }
@@ -144,11 +187,12 @@ func (r *reader) prepare() error {
 // setTimeout changes the timeout from now on.
 func (r *reader) setTimeout(d time.Duration) {
 	r.timeout, r.renewed, r.heard = d, time.Time{}, true
-	r.conn.SetReadDeadline(time.Time{})
+	r.setDeadline(time.Time{})
 }
 
 // read reads at least one byte.
 func (r *reader) read(b []byte) (int, error) {
+	r.stopCoalescing()
 	for range emptyReads {
 		n, err := r.src.Read(b)
 		if n > 0 {
@@ -166,6 +210,7 @@ func (r *reader) read(b []byte) (int, error) {
 func (r *reader) replace() (early []byte) {
 	early, r.unread = bytes.Clone(r.unread), nil
 	if r.waiter != nil {
+		r.stopCoalescing()
 		if r.buf != nil {
 			buffers.Put(r.buf)
 		}

@@ -5,8 +5,10 @@ package nsqd
 import "net"
 
 // waiter stands for the one of Unix systems; elsewhere connections keep their read buffer.
-type waiter struct{}
+type waiter struct{ coalesces bool }
 
 func newWaiter(net.Conn) *waiter { return nil }
 
-func (*waiter) wait() (*buffer, int, error) { panic("nsqd: no waiter on this system") }
+func (*waiter) wait(int) (*buffer, int, error) { panic("nsqd: no waiter on this system") }
+
+func (*waiter) wakeForAnyInput() {}

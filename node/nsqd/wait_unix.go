@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"syscall"
 )
 
@@ -17,6 +18,9 @@ type waiter struct {
 	socket syscall.RawConn
 	try    func(fd uintptr) bool // made once, since a method value is an allocation
 
+	coalesces bool // the kernel honours SO_RCVLOWAT for this socket
+	least     int  // bytes that this wait is for, until the kernel knows
+
 	b   *buffer
 	n   int
 	err error
@@ -24,23 +28,23 @@ type waiter struct {
 
 // newWaiter returns nil where c is no TCP or Unix socket.
 func newWaiter(c net.Conn) *waiter {
-	switch c.(type) {
-	case *net.TCPConn, *net.UnixConn:
-	default:
+	_, tcp := c.(*net.TCPConn)
+	if _, unix := c.(*net.UnixConn); !tcp && !unix {
 		return nil
 	}
 	socket, err := c.(syscall.Conn).SyscallConn()
 	if err != nil {
 		return nil
 	}
-	w := &waiter{socket: socket}
+	w := &waiter{socket: socket, coalesces: tcp && runtime.GOOS == "linux"}
 	w.try = w.read
 	return w
 }
 
-// wait returns when there is input, with the buffer whose first n bytes it fills.
-func (w *waiter) wait() (b *buffer, n int, err error) {
-	w.err = nil
+// wait returns when there is input, with the buffer whose first n bytes it fills. If least is not 0 it waits for that many
+// bytes, as do all later reads until wakeForAnyInput.
+func (w *waiter) wait(least int) (b *buffer, n int, err error) {
+	w.err, w.least = nil, least
 	err = w.socket.Read(w.try)
 	b, n, w.b = w.b, w.n, nil
 	if err == nil {
@@ -57,6 +61,12 @@ func (w *waiter) wait() (b *buffer, n int, err error) {
 
 // read tries once. It reports false when there is nothing to read yet.
 func (w *waiter) read(fd uintptr) bool {
+	if least := w.least; least > 0 {
+		w.least = 0
+		if setLowWater(fd, least) == nil {
+			return false // if enough has come already, setting the option has made the socket readable once more
+		}
+	}
 	b := buffers.Get().(*buffer)
 	for {
 		n, err := syscall.Read(int(fd), b.b)
@@ -74,4 +84,13 @@ func (w *waiter) read(fd uintptr) bool {
 		w.b, w.n = b, n
 		return true
 	}
+}
+
+func setLowWater(fd uintptr, bytes int) error {
+	return syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, bytes)
+}
+
+// wakeForAnyInput undoes a wait for more than one byte.
+func (w *waiter) wakeForAnyInput() {
+	_ = w.socket.Control(func(fd uintptr) { _ = setLowWater(fd, 1) }) // if the socket is closed, the next read says so
 }

@@ -209,8 +209,8 @@ func (s *Subscription) delivery(id message.ID) (*flight, uint32, error) {
 }
 
 // Finish ends messages in flight to this consumer. It calls failed, in order, with the index of each id that it could not. As the
-// channel is locked meanwhile, failed must not call it.
-func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) {
+// channel is locked meanwhile, failed must not call it. It returns how many messages the consumer still has.
+func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (inFlight int) {
 	c := s.channel
 	refused := 0
 	var durable []message.ID
@@ -247,7 +247,9 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) {
 	}
 	s.finishes += uint64(len(ids) - refused)
 	s.become(s.attention)
+	inFlight = s.deadlines.count
 	c.unlock(0)
+	return inFlight
 }
 
 // Requeue returns messages in flight to the channel, after delay (clamped to 0..MaxReqTimeout) where that is not 0.

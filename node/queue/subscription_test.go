@@ -323,7 +323,7 @@ func TestFinishedMessagesAreGone(t *testing.T) {
 
 func TestAnswersAreRefused(t *testing.T) {
 	answers := map[string]func(s *Subscription, ids []message.ID, failed func(int, error)){
-		"finish": (*Subscription).Finish,
+		"finish": func(s *Subscription, ids []message.ID, failed func(int, error)) { s.Finish(ids, failed) },
 		"touch":  (*Subscription).Touch,
 		"requeue": func(s *Subscription, ids []message.ID, failed func(int, error)) {
 			s.Requeue(ids, make([]time.Duration, len(ids)), failed)

@@ -90,6 +90,15 @@ func (t *Topic) Put(batch []message.Message) error {
 	return t.options.Forward(t.name, batch, err)
 }
 
+// behindFrom is the depth from which consumers will not be ready for another message within a moment.
+const behindFrom = 1000
+
+// Behind reports whether a message that is published now has to wait in all channels, so that it need not hurry to get there.
+func (t *Topic) Behind() bool {
+	r := t.route.Load()
+	return !r.open || !slices.ContainsFunc(r.channels, func(c *Channel) bool { return c.Depth() < behindFrom })
+}
+
 // PutHere publishes a batch: every message is in every channel, in memory or handed to the operating system, when it
 // returns nil. It sets ID in each message, and Timestamp where that is 0; the slice may be reused afterwards. On an error
 // some messages may be stored, but none with ErrFull and ErrTooLate. ErrExiting when the topic is being deleted or closed.
