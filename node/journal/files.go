@@ -40,8 +40,8 @@ func (j *Journal) dataPath(number uint64) string {
 }
 
 // write appends messages as one chunk.
-func (f *dataFile) write(c *chunk, batch []message.Message) error {
-	b := appendMessages(make([]byte, chunkHead, chunkHead+sizeOf(batch)), batch)
+func (f *dataFile) write(c *chunk, batch []message.Message, memory *scratch) error {
+	b := appendMessages(memory.empty(chunkHead + int(sizeOf(batch)))[:chunkHead], batch)
 	binary.LittleEndian.PutUint32(b, uint32(len(b)-chunkHead))
 	binary.LittleEndian.PutUint32(b[4:], crc32.Checksum(b[chunkHead:], castagnoli))
 	if _, err := f.file.WriteAt(b, f.size); err != nil {

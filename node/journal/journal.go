@@ -124,6 +124,8 @@ type Journal struct {
 	index    uint64    // of the newest entry that is applied
 	memory   int64     // bytes of messages in memory
 	written  int64     // bytes of log since the last snapshot
+	scratch  scratch   // for what is being written
+	spare    []byte    // for the publishes of the entry after the next one
 	touched  map[*Topic]bool
 	files    map[uint64]*dataFile
 	wasteful bool // much of the files is needless, so that copying the rest is worth it
@@ -320,7 +322,11 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 	j.answered = j.waiting.Swap(0)
 	e, closed := j.next, j.ended != nil
 	j.next = newEntry()
+	j.next.published = j.spare[:0]
 	j.mu.Unlock()
+	if j.spare = e.published; cap(j.spare) > keptScratch { // it is free by the time the next entry is taken
+		j.spare = nil
+	}
 	j.room.Broadcast()
 	stored, failure := false, j.failure.Load()
 	if wait := time.Until(j.retry); failure != nil && wait > 0 && !closed {
@@ -369,7 +375,7 @@ func (j *Journal) append(e *entry) (stored bool, err error) {
 	dirty := j.dirty
 	j.dirty = nil
 	j.noting.Unlock()
-	b := append(append(make([]byte, 0, 1+len(e.changes)+len(e.published)+64*len(dirty)+64), entryFormat), e.changes...)
+	b := append(append(j.buffer(1+len(e.changes)+len(e.published)+64*len(dirty)+64), entryFormat), e.changes...)
 	for _, p := range e.batches {
 		if t := p.topic; t.numbered != e {
 			t.numbered = e
@@ -414,6 +420,28 @@ func (j *Journal) append(e *entry) (stored bool, err error) {
 		m.wrote(stored)
 	}
 	return stored || err == nil, err
+}
+
+// buffer returns memory for an entry of about a size.
+func (j *Journal) buffer(size int) []byte {
+	if j.replica != nil {
+		return make([]byte, 0, size) // raft keeps the entry
+	}
+	return j.scratch.empty(size)
+}
+
+// scratch is memory that is used again and again. New memory for each entry and each chunk was a fifth of the cost of a durable
+// message: it is cleared first, and collected afterwards.
+type scratch []byte
+
+const keptScratch = 2 << 20 // an idle journal does not keep more than that in one
+
+func (s *scratch) empty(size int) []byte {
+	if size > keptScratch {
+		return make([]byte, 0, size)
+	}
+	*s = slices.Grow((*s)[:0], size)
+	return *s
 }
 
 // tidy lets go of what nobody needs any more, moves messages from memory to disk if there are too many, and starts a

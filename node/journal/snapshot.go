@@ -47,16 +47,16 @@ const overflowEach = 1 << 10
 
 // moveToDisk writes neighbouring chunks together, up to a megabyte.
 func (j *Journal) moveToDisk(t *Topic, first int) error {
-	size := int64(0)
-	var batch []message.Message
-	end := first
+	size, count, end := int64(0), 0, first
 	for _, c := range t.chunks[first:] {
 		if c.messages == nil || size >= diskChunk || end > first && c.first != t.chunks[end-1].end() {
 			break
 		}
+		size, count, end = size+c.size, count+c.count, end+1
+	}
+	batch := make([]message.Message, 0, count)
+	for _, c := range t.chunks[first:end] {
 		batch = append(batch, c.messages...)
-		size += c.size
-		end++
 	}
 	if err := j.replaceChunks(t, first, end-first, batch); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (j *Journal) replaceChunks(t *Topic, first, n int, batch []message.Message)
 	}
 	old := t.chunks[first : first+n] // only this goroutine changes them
 	one := &chunk{first: old[0].first, count: len(batch), sealed: true}
-	if err := f.write(one, batch); err != nil {
+	if err := f.write(one, batch, &j.scratch); err != nil {
 		return err
 	}
 	for _, c := range old {
