@@ -12,6 +12,7 @@ import "time"
 // of that, so that the client can always go on. Once in each period a wait is for more, to find out whether that has changed.
 type coalescer struct {
 	useful   int  // commands that may wait, as the connection knows from executing the last ones
+	asked    int  // commands that the last read has waited for
 	commands int  // in the last read
 	bytes    int  // of the last read
 	ranOut   bool // it came after a wait that the client did not fill
@@ -33,15 +34,19 @@ func (c *coalescer) streams() bool { return c.commands > 1 || c.window > 1 }
 
 // next forgets the last read, and returns how many bytes the next one should wait for, or 0.
 func (c *coalescer) next(now func() time.Time) (bytes int) {
+	n := 0
 	if c.useful >= leastCoalesced && c.commands > 0 && c.streams() {
-		if n := min(c.allowed(now()), c.useful, mostCoalesced); n >= leastCoalesced {
-			bytes = min(n*c.bytes/c.commands, sharedBuffer/2)
-		}
+		n = min(c.allowed(now()), c.useful, mostCoalesced)
+	}
+	if n < leastCoalesced || c.commands >= 2*max(c.asked, leastCoalesced) { // a client that writes in batches needs no help
+		n = 0
+	} else {
+		bytes = min(n*c.bytes/c.commands, sharedBuffer/2)
 	}
 	if c.short = 0; c.ranOut {
 		c.short = c.commands
 	}
-	c.useful, c.commands, c.ranOut = 0, 0, false
+	c.useful, c.asked, c.commands, c.ranOut = 0, n, 0, false
 	return bytes
 }
 

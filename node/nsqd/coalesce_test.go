@@ -72,6 +72,16 @@ func TestCoalescingTakesHalfOfWhatAClientSendsAtOnce(t *testing.T) {
 	}
 }
 
+func TestClientThatWritesInBatchesIsNotWaitedFor(t *testing.T) {
+	var c coalescer
+	for range 3 {
+		c.useful, c.commands, c.bytes = mostCoalesced, 64, 64*commandSize
+		if n := c.next(time.Now); n != 0 {
+			t.Errorf("waits for %d bytes", n)
+		}
+	}
+}
+
 func TestReaderGetsTheCommandThatEndsAStream(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("connections coalesce only on Linux")
