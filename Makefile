@@ -22,9 +22,9 @@ SETTING ?= memory
 OTHER ?=
 MATRIX_SECONDS ?= 60
 
-ROUNDS  ?= 1
+ROUNDS  ?= 7
 SYSTEMS ?=
-LEVELS  ?= memory,files,fsync
+LEVELS  ?= memory,files,fsync,replicas
 JOBS    ?=
 HISTORY ?= 0
 
@@ -128,9 +128,10 @@ limits: build ## measure what a node takes at its limits, and see it refuse more
 	@deploy/limits $(BIN)
 
 .PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (ten minutes; ROUNDS=3, SYSTEMS=redis, LEVELS=fsync, JOBS=replay, HISTORY=10000000)
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (25 minutes; ROUNDS=3, SYSTEMS=redis, LEVELS=fsync, JOBS=replay, HISTORY=10000000)
 	cmd/bench/peers/install bin/peers
-	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY)
+	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
+		-compare=bin/peers/last.json
 
 .PHONY: torture
 torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/torture.md)

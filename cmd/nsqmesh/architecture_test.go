@@ -23,7 +23,7 @@ var arrows = map[string][]string{
 	"cmd/torture":     {"httpapi/api", "node/client", "node/seeded"},
 	"cmd/tools":       {"node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
-	"cmd/bench/peers": {"node/client"}, // a module of its own
+	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"cmd/cli", "httpapi/api"},
 	"cmd/keyring":     {"cmd/cli", "node/files"},
 	"cmd/user":        {"cmd/cli", "admin"},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -15,38 +16,69 @@ import (
 type natsServer struct{ url string }
 
 func startJetStream(v *server, l level) (broker, error) {
-	address, _ := freeAddress()
-	always := ""
-	if l == fsync {
-		always = ", sync_interval: always" // instead of every 2 minutes
+	var routes []string
+	for i := 0; l == copies && i < clusterNodes; i++ {
+		route, _ := freeAddress()
+		routes = append(routes, route)
 	}
-	config := filepath.Join(v.dir, "nats.conf")
-	text := fmt.Sprintf("listen: %q\njetstream { store_dir: %q%s }\n", address, v.dir, always)
-	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
-		return nil, err
+	var nodes []natsServer
+	for i := range max(len(routes), 1) {
+		address, _ := freeAddress()
+		dir, always := filepath.Join(v.dir, fmt.Sprint(i)), ""
+		if l == fsync || l == copies {
+			always = ", sync_interval: always" // instead of every 2 minutes
+		}
+		text := fmt.Sprintf("server_name: n%d\nlisten: %q\njetstream { store_dir: %q%s }\n", i, address, dir, always)
+		if l == copies {
+			text += fmt.Sprintf("cluster { name: bench, listen: %q, routes: [nats://%s] }\n", routes[i], strings.Join(routes, ", nats://"))
+		}
+		if err := os.WriteFile(dir+".conf", []byte(text), 0o644); err != nil {
+			return nil, err
+		}
+		if err := v.run(address, nil, "nats-server", "-c", dir+".conf"); err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, natsServer{"nats://" + address})
 	}
-	if err := v.run(address, nil, "nats-server", "-c", config); err != nil {
-		return nil, err
+	stream := jetstream.StreamConfig{
+		Name: "bench", Subjects: []string{"bench"}, Retention: jetstream.WorkQueuePolicy, Replicas: len(nodes), AllowBatchPublish: true,
 	}
-	n := natsServer{"nats://" + address}
-	c, js, err := n.dial(0)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	stream := jetstream.StreamConfig{Name: "bench", Subjects: []string{"bench"}, Retention: jetstream.WorkQueuePolicy, AllowBatchPublish: true}
 	if l == memory {
 		stream.Storage = jetstream.MemoryStorage
 	}
 	if v.retain {
 		stream.Retention = jetstream.LimitsPolicy
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	if _, err := js.CreateStream(ctx, stream); err != nil {
-		return nil, err
+	leader := 0
+	err := retry(func() (err error) { // a cluster does not answer before it has a leader
+		leader, err = nodes[0].create(stream)
+		return err
+	})
+	if l != copies {
+		return nodes[0], err
 	}
-	return n, createConsumer(ctx, js)
+	return cluster{nodes[leader], v.groups[leader], nodes[(leader+1)%len(nodes)]}, err
+}
+
+// create makes the stream and its consumer, and returns the number of the node that leads the stream.
+func (n natsServer) create(config jetstream.StreamConfig) (leader int, err error) {
+	c, js, err := n.dial(0)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	stream, err := js.CreateStream(ctx, config)
+	if err != nil {
+		return 0, err
+	}
+	if config.Replicas > 1 {
+		if _, err := fmt.Sscanf(stream.CachedInfo().Cluster.Leader, "n%d", &leader); err != nil {
+			return 0, fmt.Errorf("find the leader: %w", err)
+		}
+	}
+	return leader, createConsumer(ctx, js)
 }
 
 func createConsumer(ctx context.Context, js jetstream.JetStream) error {
@@ -71,7 +103,7 @@ func (n natsServer) rewind() error {
 }
 
 func (n natsServer) dial(window int) (*nats.Conn, jetstream.JetStream, error) {
-	c, err := nats.Connect(n.url)
+	c, err := nats.Connect(n.url, nats.NoReconnect()) // or it would acknowledge through another node after a crash
 	if err != nil {
 		return nil, nil, err
 	}

@@ -24,7 +24,7 @@ type job struct {
 
 	crashed bool // the server has: consumers also ask for what others had in flight
 
-	turn  sync.Mutex // for those that take messages
+	mu    sync.Mutex // for those that take messages
 	sent  int64
 	due   time.Time
 	asked time.Time       // when next was called last
@@ -44,8 +44,8 @@ func newJob(count int64, limit time.Duration) *job {
 
 // next returns the next messages, at most n, or none when the job is over.
 func (j *job) next(n int) [][]byte {
-	j.turn.Lock()
-	defer j.turn.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	if now := time.Now(); j.turns != nil {
 		if !j.asked.IsZero() {
 			j.turns = append(j.turns, now.Sub(j.asked))
@@ -57,6 +57,9 @@ func (j *job) next(n int) [][]byte {
 	}
 	if j.burst > 0 {
 		if j.sent%j.burst == 0 {
+			if j.sent <= warmUp {
+				j.due = time.Now()
+			}
 			j.due = j.due.Add(pace) // a slow publisher does not slow the clock
 			if wait := time.Until(j.due); wait > 0 {
 				time.Sleep(wait)
@@ -82,8 +85,8 @@ func (j *job) next(n int) [][]byte {
 
 // end hands out no more messages.
 func (j *job) end() {
-	j.turn.Lock()
-	defer j.turn.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	j.count = j.sent
 }
 

@@ -11,12 +11,13 @@ import (
 const (
 	publishers = 4
 	consumers  = 2
-	prefetch   = 1000 // unacknowledged messages of a consumer
-	rate       = 5000 // messages a second, to measure latency
-	seconds    = 3 * time.Second
-	most       = 500_000          // messages that are published before the consumers come
-	longest    = 10 * time.Second // for consumers to take them
-	silence    = 15 * time.Second // more than a message in flight waits for another consumer after a crash
+	prefetch   = 1000                   // unacknowledged messages of a consumer
+	rate       = 5000                   // messages a second, to measure latency
+	warmUp     = 100                    // of these are not counted: a client may connect with its first one
+	turn       = 500 * time.Millisecond // for which a system is published to in one step
+	most       = 500_000                // messages that are published before the consumers come
+	longest    = 10 * time.Second       // for consumers to take them
+	silence    = 15 * time.Second       // more than a message in flight waits for another consumer after a crash
 )
 
 var errLost = errors.New("confirmed messages did not arrive")
@@ -27,18 +28,18 @@ func load(v *server, b broker, add func(column string, figures ...float64)) []fu
 	return []func() error{
 		func() error { return latency(b, add) },
 		func() error {
-			both := newJob(mostSent, seconds)
+			both := newJob(mostSent, turn)
 			both.ahead = 20 * prefetch
 			return measureJob(v, add, "both", both, &both.arrived, func() error {
 				return consume(b, both, consumers, func() error { return publish(b, both, 200, true) })
 			})
 		},
 		func() error {
-			j = newJob(most/2, seconds)
+			j = newJob(most/2, turn)
 			return measureJob(v, add, "publish", j, &j.confirmed, func() error { return publish(b, j, 64, false) })
 		},
 		func() error {
-			j.count, j.until = j.sent+most/2, time.Now().Add(seconds)
+			j.count, j.until = j.sent+most/2, time.Now().Add(turn)
 			return measureJob(v, add, "batches", j, &j.confirmed, func() error { return publish(b, j, 200, true) })
 		},
 		func() error {
@@ -49,12 +50,12 @@ func load(v *server, b broker, add func(column string, figures ...float64)) []fu
 
 // latency publishes by the clock.
 func latency(b broker, add func(column string, figures ...float64)) error {
-	paced := newJob(int64(rate*seconds/time.Second), 2*seconds)
-	paced.burst, paced.due, paced.took = int64(rate*pace/time.Second), time.Now(), make([]time.Duration, paced.count)
+	paced := newJob(int64(rate*turn/time.Second), 4*turn)
+	paced.burst, paced.took = int64(rate*pace/time.Second), make([]time.Duration, paced.count)
 	if err := consume(b, paced, 1, func() error { return b.publish(paced, prefetch, false) }); err != nil {
 		return fmt.Errorf("latency: %w", err)
 	}
-	took := slices.DeleteFunc(paced.took, func(d time.Duration) bool { return d == 0 }) // not sent in time
+	took := slices.DeleteFunc(paced.took[warmUp:], func(d time.Duration) bool { return d == 0 }) // not sent in time
 	if len(took) == 0 {
 		return errors.New("latency: no message arrived in time")
 	}
@@ -78,18 +79,14 @@ func measureJob(v *server, add func(column string, figures ...float64), column s
 	return nil
 }
 
-// replay has messages consumed, and then delivered once more, if the system can do that.
+// replay has messages consumed, and then delivered once more.
 func replay(v *server, b broker, add func(column string, figures ...float64)) error {
-	past, can := b.(rewinder)
-	if !can {
-		return nil
-	}
 	again, err := consumed(b, most)
 	if err != nil {
 		return err
 	}
 	return measureJob(v, add, "replay", again, &again.arrived, func() error {
-		if err := past.rewind(); err != nil {
+		if err := b.(rewinder).rewind(); err != nil {
 			return err
 		}
 		return consume(b, again, consumers, nil)
@@ -175,9 +172,9 @@ func publishAmong(v *server, b broker, over func() bool) (c crowd, err error) {
 }
 
 // crash kills a server while a consumer has messages that it has not acknowledged, starts it again, and counts the confirmed messages
-// that no consumer gets.
+// that no consumer gets. Of a cluster it kills the leader, for good.
 func crash(v *server, b broker, restart func() (broker, error)) (lost int64, err error) {
-	before := newJob(10*prefetch, seconds)
+	before := newJob(10*prefetch, 3*time.Second)
 	if err := publish(b, before, 64, false); err != nil {
 		return 0, err
 	}
@@ -190,7 +187,12 @@ func crash(v *server, b broker, restart func() (broker, error)) (lost int64, err
 		time.Sleep(10 * time.Millisecond)
 	}
 	time.Sleep(time.Second) // the others of the first thousand
-	v.kill()
+	if c, is := b.(cluster); is {
+		v.killGroup(c.leader)
+		restart = func() (broker, error) { time.Sleep(silence); return c.other, nil } // for an election
+	} else {
+		v.kill()
+	}
 	close(before.hold)
 	go stop() // some clients wait for their server
 	if b, err = restart(); err != nil {

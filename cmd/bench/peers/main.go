@@ -19,9 +19,10 @@ import (
 type level string
 
 const (
-	memory level = "memory" // nothing
-	files  level = "files"  // kill -9
-	fsync  level = "fsync"  // a power cut
+	memory level = "memory"   // nothing
+	files  level = "files"    // kill -9
+	fsync  level = "fsync"    // a power cut
+	copies level = "replicas" // the loss of one of three nodes, and a power cut of all
 )
 
 // A system is a queue that can be compared.
@@ -31,6 +32,7 @@ type system struct {
 	version []string // a command that prints it; RabbitMQ tells its clients
 	levels  []level
 	start   func(*server, level) (broker, error)
+	retains bool // its broker is a rewinder
 }
 
 // A broker is a running system. Each call makes connections of its own.
@@ -44,29 +46,40 @@ type broker interface {
 // A rewinder is a broker whose consumers can get all messages again, also those that were acknowledged, if server.retain is set.
 type rewinder interface{ rewind() error }
 
+// A cluster is a broker of three nodes. Clients use the one that leads.
+type cluster struct {
+	broker
+	leader *exec.Cmd
+	other  broker // for clients once the leader is gone
+}
+
+const clusterNodes = 3
+
 var (
-	levels  = []level{memory, files, fsync}
-	meaning = map[level]string{memory: "nothing", files: "`kill -9`", fsync: "a power cut"}
+	levels  = []level{memory, files, fsync, copies}
+	oneNode = []level{memory, files, fsync}
+	meaning = map[level]string{memory: "nothing", files: "`kill -9`", fsync: "a power cut", copies: "a lost node"}
 )
 
 var systems = []system{
-	{"nsqmesh", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmesh},
-	{"nsqmesh, its Go client", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmeshOwn},
-	{"nsqd", "nsqd", []string{"nsqd", "-version"}, levels, startNsqd},
-	{"NATS JetStream", "nats-server", []string{"nats-server", "-v"}, levels, startJetStream},
-	{"Redis Streams", "redis-server", []string{"redis-server", "-v"}, levels, startRedis},
-	{"RabbitMQ, classic queue", "rabbitmq-server", nil, []level{memory, files}, startRabbitClassic},
-	{"RabbitMQ, quorum queue", "rabbitmq-server", nil, []level{fsync}, startRabbitQuorum},
-	{"beanstalkd", "beanstalkd", []string{"beanstalkd", "-v"}, levels, startBeanstalkd},
+	{"nsqmesh", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmesh, true},
+	{"nsqmesh, its Go client", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmeshOwn, true},
+	{"nsqd", "nsqd", []string{"nsqd", "-version"}, oneNode, startNsqd, false},
+	{"NATS JetStream", "nats-server", []string{"nats-server", "-v"}, levels, startJetStream, true},
+	{"Redis Streams", "redis-server", []string{"redis-server", "-v"}, oneNode, startRedis, true},
+	{"RabbitMQ, classic queue", "rabbitmq-server", nil, []level{memory, files}, startRabbitClassic, false},
+	{"RabbitMQ, quorum queue", "rabbitmq-server", nil, []level{fsync, copies}, startRabbitQuorum, false},
+	{"beanstalkd", "beanstalkd", []string{"beanstalkd", "-v"}, oneNode, startBeanstalkd, false},
 }
 
 func main() {
 	log.SetFlags(log.Ltime)
-	rounds := flag.Int("rounds", 1, "how often everything runs; the table shows medians")
+	rounds := flag.Int("rounds", 7, "how many turns each system gets with each load; the table shows medians")
 	only := flag.String("systems", "", "regular expression that selects systems")
-	where := flag.String("levels", "memory,files,fsync", "where confirmed messages are")
+	where := flag.String("levels", "memory,files,fsync,replicas", "where confirmed messages are")
 	what := flag.String("jobs", "", "regular expression that selects jobs: load, replay, crash")
-	past := flag.Int64("history", 0, "instead of these jobs, have so many messages consumed again while others are published")
+	past := flag.Int64("history", 0, "instead of these jobs, consume this number of messages again while others are published")
+	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
 	chosen, err := regexp.Compile("(?i)" + *only)
 	if err != nil {
@@ -79,7 +92,7 @@ func main() {
 	var run []level
 	for l := range strings.SplitSeq(*where, ",") {
 		if run = append(run, level(l)); !slices.Contains(levels, level(l)) {
-			log.Fatalf("--levels: %q is none of memory, files and fsync", l)
+			log.Fatalf("--levels: %q is none of memory, files, fsync and replicas", l)
 		}
 	}
 	here := slices.DeleteFunc(slices.Clone(systems), func(s system) bool {
@@ -91,37 +104,41 @@ func main() {
 	})
 	begin, busy := time.Now(), otherCPU()
 	results := table{}
-	for range *rounds {
-		for _, l := range run {
-			able := slices.DeleteFunc(slices.Clone(here), func(s system) bool { return !slices.Contains(s.levels, l) })
-			if *past == 0 && work.MatchString("load") {
-				takeTurns(able, l, results)
+	for _, l := range run {
+		able := slices.DeleteFunc(slices.Clone(here), func(s system) bool { return !slices.Contains(s.levels, l) })
+		if *past == 0 && work.MatchString("load") {
+			takeTurns(able, l, *rounds, results)
+		}
+		for _, s := range able {
+			var err error
+			if *past > 0 {
+				err = withServer(s, l, true, func(v *server, b broker) error {
+					before, meanwhile, err := history(v, b, *past)
+					log.Printf("%s, %s\n  before:    %v\n  meanwhile: %v", s.name, l, before, meanwhile)
+					return err
+				})
+			} else if l != memory {
+				err = measure(s, l, work, results)
 			}
-			for _, s := range able {
-				var err error
-				if *past > 0 {
-					err = withServer(s, l, true, func(v *server, b broker) error {
-						before, meanwhile, err := history(v, b, *past)
-						log.Printf("%s, %s\n  before:    %v\n  meanwhile: %v", s.name, l, before, meanwhile)
-						return err
-					})
-				} else if l != memory {
-					err = measure(s, l, work, results)
-				}
-				if err != nil {
-					log.Printf("%s, %s: %v", s.name, l, err)
-				}
+			if err != nil {
+				log.Printf("%s, %s: %v", s.name, l, err)
 			}
 		}
 	}
 	if *past == 0 {
 		results.print(os.Stdout, here)
 	}
+	if *past == 0 && *file != "" {
+		if err := results.compareAndSave(os.Stdout, *file); err != nil {
+			log.Printf("--compare: %v", err)
+		}
+	}
 	fmt.Printf("\n%s.\n%s. Other programs used %.0f %% of the machine meanwhile.\n", versions(here), machine(), share(otherCPU()-busy, time.Since(begin))*100)
 }
 
-// takeTurns loads all systems, one after the other with each step: many a machine is slower for minutes, and then it is for all.
-func takeTurns(systems []system, l level, results table) {
+// takeTurns gives each step to one system after the other, in short turns. The speed of a virtual machine changes within seconds, and
+// in this way it changes for all.
+func takeTurns(systems []system, l level, rounds int, results table) {
 	type loading struct {
 		name  string
 		steps []func() error
@@ -134,7 +151,7 @@ func takeTurns(systems []system, l level, results table) {
 			log.Printf("%s, %s: %v", s.name, l, err)
 			continue
 		}
-		all = append(all, &loading{s.name, load(v, b, results.adder(l, s.name))})
+		all = append(all, &loading{s.name, slices.Repeat(load(v, b, results.adder(l, s.name)), rounds)})
 	}
 	for len(all) > 0 {
 		all = slices.DeleteFunc(all, func(one *loading) bool {
@@ -156,7 +173,9 @@ func measure(s system, l level, jobs *regexp.Regexp, results table) (failed erro
 			failed = errors.Join(failed, withServer(s, l, retain, do))
 		}
 	}
-	run("replay", true, func(v *server, b broker) error { return replay(v, b, add) })
+	if l == files && s.retains {
+		run("replay", true, func(v *server, b broker) error { return replay(v, b, add) })
+	}
 	run("crash", false, func(v *server, b broker) error {
 		lost, err := crash(v, b, func() (broker, error) { return s.start(v, l) })
 		if err == nil {

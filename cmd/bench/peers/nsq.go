@@ -1,11 +1,16 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/nsqio/go-nsq"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/client"
 )
 
@@ -31,32 +36,60 @@ type producer interface {
 	Stop()
 }
 
-func startNsqmesh(v *server, l level) (broker, error) {
+func startNsqmesh(v *server, l level) (broker, error)    { return startMesh(v, l, false) }
+func startNsqmeshOwn(v *server, l level) (broker, error) { return startMesh(v, l, true) }
+
+func startMesh(v *server, l level, own bool) (broker, error) {
 	const any = "127.0.0.1:0"
-	durability := map[level]string{memory: "memory", files: "disk", fsync: "fsync"}[l]
-	n, web, err := startNSQ(v, "nsqmesh", "serve", "--https-address=", "--lookup-tcp-address="+any, "--lookup-http-address="+any,
-		"--admin-http-address="+any, "--gossip-address="+any, "--cluster-address="+any, "--mem-queue-size=10000000")
-	settings := `{"durability":"` + durability + `"}`
+	seed, _ := freeAddress()
+	node := func(name, gossip string) (meshNode, error) {
+		n, web, err := startNSQ(v, name, "nsqmesh", "serve", "--node-name="+name, "--https-address=", "--lookup-tcp-address="+any,
+			"--lookup-http-address="+any, "--admin-http-address="+any, "--gossip-address="+gossip, "--gossip-seed="+seed,
+			"--cluster-address="+any, "--mem-queue-size=10000000")
+		n.own = own
+		return meshNode{n, web}, err
+	}
+	first, err := node("n0", seed)
+	c := cluster{broker: first}
+	if err == nil {
+		c.leader = v.last()
+	}
+	for i := 1; l == copies && i < clusterNodes && err == nil; i++ {
+		c.other, err = node(fmt.Sprint("n", i), any)
+	}
+	settings := map[level]string{memory: `"durability":"memory"`, files: `"durability":"disk"`, fsync: `"durability":"fsync"`, copies: `"replicas":"3"`}[l]
 	if v.retain {
-		settings = `{"durability":"` + durability + `","retain":"1h"}`
+		settings += `,"retain":"1h"`
 	}
 	if err == nil {
-		err = post(web+"/policy/set?pattern=bench", settings)
+		err = retry(func() error { return post(first.web+"/policy/set?pattern=bench", "{"+settings+"}") }) // until the nodes have met
 	}
 	if err == nil {
-		err = n.create(web)
+		err = first.create(first.web)
 	}
-	return meshNode{n, web}, err
+	if err != nil || l != copies {
+		return first, err
+	}
+	return c, retry(first.hasAllCopies)
 }
 
-func startNsqmeshOwn(v *server, l level) (broker, error) {
-	b, err := startNsqmesh(v, l)
+// hasAllCopies returns an error until the node leads a journal of which all nodes have a complete copy.
+func (n meshNode) hasAllCopies() error {
+	r, err := http.Get(n.web + "/journals")
 	if err != nil {
-		return nil, err
+		return err
 	}
-	n := b.(meshNode)
-	n.own = true
-	return n, nil
+	defer r.Body.Close()
+	var all api.Journals
+	if err := json.NewDecoder(r.Body).Decode(&all); err != nil {
+		return err
+	}
+	for _, j := range all.Journals {
+		if j.Role == "leader" && len(j.Members) == clusterNodes && !slices.ContainsFunc(j.Members, func(c api.JournalCopy) bool { return !c.Voter }) {
+			return nil
+		}
+	}
+	return fmt.Errorf("copies are missing: %+v", all.Journals)
 }
 
 func startNsqd(v *server, l level) (broker, error) {
@@ -65,18 +98,22 @@ func startNsqd(v *server, l level) (broker, error) {
 		files:  {"--mem-queue-size=0"},
 		fsync:  {"--mem-queue-size=0", "--sync-every=1"}, // it confirms a message just before its fsync
 	}[l]
-	n, web, err := startNSQ(v, append([]string{"nsqd"}, flags...)...)
+	n, web, err := startNSQ(v, "n0", append([]string{"nsqd"}, flags...)...)
 	if err == nil {
 		err = n.create(web)
 	}
 	return n, err
 }
 
-func startNSQ(v *server, words ...string) (n nsqd, web string, err error) {
+func startNSQ(v *server, name string, words ...string) (n nsqd, web string, err error) {
 	tcp, _ := freeAddress()
 	http, _ := freeAddress()
-	words = append(words, "--tcp-address="+tcp, "--http-address="+http, "--broadcast-address=127.0.0.1", "--data-path="+v.dir)
-	if err = v.run(tcp, nil, words...); err == nil {
+	dir := filepath.Join(v.dir, name)
+	words = append(words, "--tcp-address="+tcp, "--http-address="+http, "--broadcast-address=127.0.0.1", "--data-path="+dir)
+	if err = os.MkdirAll(dir, 0o700); err == nil {
+		err = v.run(tcp, nil, words...)
+	}
+	if err == nil {
 		err = listening(http)
 	}
 	return nsqd{address: tcp}, "http://" + http, err

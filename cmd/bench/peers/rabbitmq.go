@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -20,26 +21,39 @@ func startRabbitClassic(v *server, l level) (broker, error) { return startRabbit
 func startRabbitQuorum(v *server, l level) (broker, error)  { return startRabbit(v, l, "quorum") }
 
 func startRabbit(v *server, l level, queue string) (broker, error) {
-	address, port := freeAddress()
 	names, namesPort := freeAddress()
-	_, nodes := freeAddress()
-	config := filepath.Join(v.dir, "rabbitmq.conf")
-	if err := os.WriteFile(config, nil, 0o644); err != nil {
-		return nil, err
-	}
 	env := []string{"HOME=" + v.dir, "ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + namesPort,
 		"RUNNING_UNDER_SYSTEMD=true", // the script becomes the server, instead of waiting for it
-		"RABBITMQ_CONF_ENV_FILE=/dev/null", "RABBITMQ_CONFIG_FILE=" + config, "RABBITMQ_ENABLED_PLUGINS_FILE=" + filepath.Join(v.dir, "plugins"),
-		"RABBITMQ_MNESIA_BASE=" + v.dir, "RABBITMQ_LOG_BASE=" + v.dir, "RABBITMQ_NODENAME=bench@localhost",
-		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", "RABBITMQ_NODE_PORT=" + port, "RABBITMQ_DIST_PORT=" + nodes,
-		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}"}
+		"RABBITMQ_CONF_ENV_FILE=/dev/null",
+		"RABBITMQ_ENABLED_PLUGINS_FILE=" + filepath.Join(v.dir, "plugins"), "RABBITMQ_MNESIA_BASE=" + v.dir, "RABBITMQ_LOG_BASE=" + v.dir,
+		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}"}
+	count := 1
+	if l == copies {
+		count = clusterNodes
+	}
 	if err := v.run(names, env, "epmd", "-address", "127.0.0.1", "-port", namesPort); err != nil {
 		return nil, err
 	}
-	if err := v.run(address, env, "rabbitmq-server"); err != nil {
-		return nil, err
+	var nodes []rabbitServer
+	for i := range count {
+		address, port := freeAddress()
+		_, forNodes := freeAddress()
+		file, config := filepath.Join(v.dir, fmt.Sprintf("n%d.conf", i)), ""
+		if i > 0 { // a node waits for all that are named, so only the first one is
+			config = "cluster_formation.peer_discovery_backend = classic_config\n" +
+				fmt.Sprintf("cluster_formation.classic_config.nodes.1 = n0@localhost\ncluster_formation.classic_config.nodes.2 = n%d@localhost\n", i)
+		}
+		if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
+			return nil, err
+		}
+		own := []string{fmt.Sprintf("RABBITMQ_NODENAME=n%d@localhost", i), "RABBITMQ_CONFIG_FILE=" + file,
+			"RABBITMQ_NODE_PORT=" + port, "RABBITMQ_DIST_PORT=" + forNodes}
+		if err := v.run(address, append(own, env...), "rabbitmq-server"); err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, rabbitServer{"amqp://guest:guest@" + address, amqp.Persistent})
 	}
-	r := rabbitServer{"amqp://guest:guest@" + address, amqp.Persistent}
+	r := nodes[len(nodes)-1] // the node on which a queue is declared leads it
 	if l == memory {
 		r.mode = amqp.Transient
 	}
@@ -49,8 +63,10 @@ func startRabbit(v *server, l level, queue string) (broker, error) {
 	}
 	defer c.Close()
 	rabbitVersion, _ = c.Properties["version"].(string)
-	_, err = ch.QueueDeclare("bench", true, false, false, false, amqp.Table{"x-queue-type": queue})
-	return r, err
+	if _, err = ch.QueueDeclare("bench", true, false, false, false, amqp.Table{"x-queue-type": queue}); l != copies {
+		return r, err
+	}
+	return cluster{r, v.last(), nodes[0]}, err
 }
 
 func (r rabbitServer) dial() (*amqp.Connection, *amqp.Channel, error) {

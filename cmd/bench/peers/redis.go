@@ -31,8 +31,8 @@ func startRedis(v *server, l level) (broker, error) {
 	r := redisServer{address, v.retain}
 	c, ctx := r.dial(), context.Background()
 	defer c.Close()
-	for end := time.Now().Add(patience); c.Ping(ctx).Err() != nil && time.Now().Before(end); { // after a crash it reads its files first
-		time.Sleep(20 * time.Millisecond)
+	if err := retry(func() error { return c.Ping(ctx).Err() }); err != nil { // after a crash it reads its files first
+		return nil, err
 	}
 	if err := c.XGroupCreateMkStream(ctx, "bench", "c", "0").Err(); err != nil && !strings.HasPrefix(err.Error(), "BUSYGROUP") {
 		return nil, err
@@ -97,7 +97,7 @@ func (r redisServer) consume(j *job) (stop func(), err error) {
 			}
 		}
 		for ctx.Err() == nil {
-			got, err := c.XReadGroup(ctx, &redis.XReadGroupArgs{Group: "c", Consumer: name, Streams: []string{"bench", ">"}, Count: prefetch, Block: time.Second}).Result()
+			got, err := c.XReadGroup(ctx, &redis.XReadGroupArgs{Group: "c", Consumer: name, Streams: []string{"bench", ">"}, Count: prefetch, Block: 100 * time.Millisecond}).Result()
 			if err == nil {
 				take(got[0].Messages)
 			} else if !errors.Is(err, redis.Nil) {

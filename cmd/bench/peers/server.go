@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -50,13 +52,20 @@ func (v *server) lastLog() []byte {
 	return out[max(0, len(out)-1000):]
 }
 
+// last returns the program that was started last.
+func (v *server) last() *exec.Cmd { return v.groups[len(v.groups)-1] }
+
 // kill ends the processes as a crash does. Their files stay.
 func (v *server) kill() {
-	for _, c := range v.groups {
-		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL)
-		_ = c.Wait()
+	for len(v.groups) > 0 {
+		v.killGroup(v.last())
 	}
-	v.groups = nil
+}
+
+func (v *server) killGroup(c *exec.Cmd) {
+	_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL)
+	_ = c.Wait()
+	v.groups = slices.DeleteFunc(v.groups, func(other *exec.Cmd) bool { return other == c })
 }
 
 // end kills the server and removes its files.
@@ -65,12 +74,14 @@ func (v *server) end() {
 	_ = os.RemoveAll(v.dir)
 }
 
-// cpu is the time that the processes have used.
+// cpu returns the time that the processes have used, with that of their children that have ended.
 func (v *server) cpu() (sum time.Duration) {
-	for _, f := range v.stats() {
+	for pid, f := range v.stats() {
 		var user, system time.Duration
-		_, _ = fmt.Sscan(f[11]+" "+f[12], &user, &system)
-		sum += (user + system) * clockTick
+		_, _ = fmt.Sscan(f[13]+" "+f[14], &user, &system)
+		var own unix.Timespec
+		_ = unix.ClockGettime(int32(^pid<<3|2), &own) // the clock of clock_getcpuclockid(3); /proc counts in steps of 10 ms
+		sum += (user+system)*clockTick + time.Duration(own.Nano())
 	}
 	return sum
 }
@@ -84,14 +95,16 @@ func (v *server) memory() (sum int64) {
 	return sum
 }
 
-// stats returns the fields of /proc/PID/stat after the name, for each process.
-func (v *server) stats() (all [][]string) {
+// stats returns the fields of /proc/PID/stat after the name, by process id.
+func (v *server) stats() map[int][]string {
+	all := map[int][]string{}
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, file := range stats {
 		b, _ := os.ReadFile(file)
 		f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:])) // a program's name may contain spaces
 		if len(f) > 21 && slices.ContainsFunc(v.groups, func(c *exec.Cmd) bool { return f[2] == fmt.Sprint(c.Process.Pid) }) {
-			all = append(all, f)
+			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+			all[pid] = f
 		}
 	}
 	return all
@@ -99,26 +112,37 @@ func (v *server) stats() (all [][]string) {
 
 // cpuWhenQuiet waits, for at most 3 s, until the server has done what it put off.
 func (v *server) cpuWhenQuiet() time.Duration {
+	const look = 50 * time.Millisecond
 	used := v.cpu()
-	for range 10 {
-		time.Sleep(300 * time.Millisecond)
+	for range 3 * time.Second / look {
+		time.Sleep(look)
 		before := used
-		if used = v.cpu(); used-before <= 2*clockTick {
+		if used = v.cpu(); used-before < look/10 {
 			break
 		}
 	}
 	return used
 }
 
-// listening waits until somebody accepts connections at an address.
-func listening(address string) (err error) {
+// retry calls try until it succeeds, for systems that accept connections before they can serve them.
+func retry(try func() error) (err error) {
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		var c net.Conn
-		if c, err = net.Dial("tcp", address); err == nil {
-			return c.Close()
+		if err = try(); err == nil {
+			break
 		}
 	}
 	return err
+}
+
+// listening waits until somebody accepts connections at an address.
+func listening(address string) error {
+	return retry(func() error {
+		c, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return c.Close()
+	})
 }
 
 // freeAddress is a loopback address that nobody uses.

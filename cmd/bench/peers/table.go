@@ -1,9 +1,13 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"log"
+	"maps"
+	"math"
+	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -15,22 +19,19 @@ var columns = []string{"publish", "batches", "consume", "replay", "both", "laten
 // A table has the figures of each round by level, system and column.
 type table map[string][][]float64
 
-func (t table) add(l level, system, column string, figures []float64) {
-	key := string(l) + system + column
-	t[key] = append(t[key], figures)
-}
+func key(l level, system, column string) string { return string(l) + "; " + system + "; " + column }
 
 // adder returns what adds and logs the figures of a system.
 func (t table) adder(l level, system string) func(column string, figures ...float64) {
 	return func(column string, figures ...float64) {
-		t.add(l, system, column, figures)
+		t[key(l, system, column)] = append(t[key(l, system, column)], figures)
 		log.Printf("%-6s  %-28s  %-8s %s", l, system, column, cell(column, figures))
 	}
 }
 
 // medians returns the median of each figure of a cell, or nil if it was not measured.
 func (t table) medians(l level, system, column string) (figures []float64) {
-	rounds := t[string(l)+system+column]
+	rounds := t[key(l, system, column)]
 	for i := 0; rounds != nil && i < len(rounds[0]); i++ {
 		var xs []float64
 		for _, r := range rounds {
@@ -59,6 +60,52 @@ func (t table) print(w io.Writer, systems []system) {
 			}
 		}
 	}
+}
+
+// ratios returns the rates and CPU times of all other systems as multiples of nsqmesh's.
+func (t table) ratios() map[string]float64 {
+	all := map[string]float64{}
+	for _, l := range levels {
+		for _, c := range []string{"publish", "batches", "consume", "both"} {
+			ours := t.medians(l, systems[0].name, c)
+			for _, s := range systems[1:] {
+				if theirs := t.medians(l, s.name, c); ours != nil && theirs != nil {
+					all[key(l, s.name, c)+"; rate"], all[key(l, s.name, c)+"; CPU"] = theirs[0]/ours[0], theirs[1]/ours[1]
+				}
+			}
+		}
+	}
+	return all
+}
+
+// compareAndSave says how far the ratios are from those of the run in a file, if there is one, and puts this run there.
+func (t table) compareAndSave(w io.Writer, file string) error {
+	const tolerance = 0.2
+	var last table
+	if b, err := os.ReadFile(file); err == nil {
+		if err := json.Unmarshal(b, &last); err != nil {
+			return fmt.Errorf("read %s: %w", file, err)
+		}
+	}
+	before, now := last.ratios(), t.ratios()
+	var compared, far int
+	for _, name := range slices.Sorted(maps.Keys(now)) {
+		if before[name] == 0 {
+			continue
+		}
+		if compared++; math.Abs(now[name]/before[name]-1) > tolerance {
+			far++
+			fmt.Fprintf(w, "\n%s: %s times that of nsqmesh, %s in the last run", name, short(now[name]), short(before[name]))
+		}
+	}
+	if compared > 0 {
+		fmt.Fprintf(w, "\n%d of %d ratios to nsqmesh are within %.0f %% of the last run.\n", compared-far, compared, 100*tolerance)
+	}
+	b, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, b, 0o644)
 }
 
 func cell(column string, f []float64) string {
