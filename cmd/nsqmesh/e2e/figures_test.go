@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -130,31 +130,71 @@ func firstWrite(t *testing.T, nodes []*process, how string, round int, end sysca
 	return took
 }
 
-var relayFigures = flag.Bool("relay-figures", false, "run TestRelayFigures, which takes five minutes and wants a machine that is not busy")
+var (
+	relayFigures = flag.Bool("relay-figures", false, "run TestRelayFigures, which takes five minutes and wants a machine that is not busy")
+	stockDir     = flag.String("stock", "", "directory with a stock nsqd and nsqlookupd, which TestRelayFigures then measures too")
+)
 
-// TestRelayFigures measures what docs/relay.md has.
+// TestRelayFigures measures the figures of relays in docs/performance.md.
 func TestRelayFigures(t *testing.T) {
 	if !*relayFigures {
 		t.Skip("only with -relay-figures")
 	}
-	for _, relay := range []string{"true", "false"} {
-		t.Run("relay="+relay, func(t *testing.T) { measureDefaultConsumer(t, "--relay="+relay) })
-	}
 	t.Run("CPU", measureRelayCost)
+	for name, byLookup := range map[string]bool{"lookup": true, "one address": false} {
+		t.Run(name, func(t *testing.T) {
+			nodes := startMesh(t, 3)
+			connect := func(c *nsq.Consumer) error { return c.ConnectToNSQD(nodes[0].addr.TCP) }
+			if byLookup {
+				connect = func(c *nsq.Consumer) error { return c.ConnectToNSQLookupd(nodes[0].addr.LookupHTTP) }
+			}
+			measureDefaultConsumer(t, connect, nodes[0].nsqd(""), nodes[1].nsqd(""), nodes[2].nsqd(""))
+		})
+	}
+	t.Run("stock", func(t *testing.T) {
+		if *stockDir == "" {
+			t.Skip("only with -stock")
+		}
+		registrations, lookups := startStock(t, "nsqlookupd")
+		var nsqds []string
+		for range 3 {
+			_, web := startStock(t, "nsqd", "--lookupd-tcp-address="+registrations, "--data-path="+t.TempDir())
+			nsqds = append(nsqds, "http://"+web)
+		}
+		measureDefaultConsumer(t, func(c *nsq.Consumer) error { return c.ConnectToNSQLookupd(lookups) }, nsqds...)
+	})
 }
 
-// measureDefaultConsumer publishes ten messages a second to three nodes in turn, for a consumer with go-nsq's defaults.
-func measureDefaultConsumer(t *testing.T, relay string) {
-	nodes := startMesh(t, 3, relay)
-	for _, n := range nodes {
-		post(t, n.nsqd("/topic/create?topic=t"), "")
-		post(t, n.nsqd("/channel/create?topic=t&channel=c"), "")
+// startStock runs a program of stock NSQ until the test ends, and returns its addresses.
+func startStock(t *testing.T, name string, flags ...string) (tcp, web string) {
+	t.Helper()
+	tcp, web = fmt.Sprint("127.0.0.1:", freePort(t)), fmt.Sprint("127.0.0.1:", freePort(t))
+	flags = append(flags, "--tcp-address="+tcp, "--http-address="+web, "--broadcast-address=127.0.0.1")
+	cmd := exec.Command(filepath.Join(*stockDir, name), flags...)
+	cmd.SysProcAttr = diesWithParent()
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
 	}
-	a := consumeDefault(t, "t", "c", func(c *nsq.Consumer) error { return c.ConnectToNSQLookupd(nodes[0].addr.LookupHTTP) })
-	time.Sleep(3 * time.Second) // for all connections
+	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	waitFor(t, name, func() bool {
+		status, _ := ask(http.MethodGet, "http://"+web+"/ping", nil)
+		return status == http.StatusOK
+	})
+	return tcp, web
+}
+
+// measureDefaultConsumer publishes ten messages a second to nsqds in turn, for a consumer with go-nsq's defaults.
+func measureDefaultConsumer(t *testing.T, connect func(*nsq.Consumer) error, nsqds ...string) {
+	for _, url := range nsqds {
+		post(t, url+"/topic/create?topic=t", "")
+		post(t, url+"/channel/create?topic=t&channel=c", "")
+	}
+	time.Sleep(time.Second) // for all registrations
+	a := consumeDefault(t, "t", "c", connect)
+	time.Sleep(2 * time.Second) // for all connections
 	const n = 600
 	for i := range n {
-		post(t, nodes[i%3].nsqd("/pub?topic=t"), fmt.Sprint(i))
+		post(t, nsqds[i%len(nsqds)]+"/pub?topic=t", fmt.Sprint(i))
 		time.Sleep(100 * time.Millisecond)
 	}
 	for end := time.Now().Add(time.Minute); a.count() < n && time.Now().Before(end); {
@@ -167,41 +207,41 @@ func measureDefaultConsumer(t *testing.T, relay string) {
 		}
 		return precise(all[i])
 	}
-	t.Logf("| `%s` | %s | %s | %s | %s |", relay, at(n/2), at(n*9/10), at(n*99/100), at(n-1))
+	t.Logf("| %s | %s | %s | %s |", at(n/2), at(n*9/10), at(n*99/100), at(n-1))
 }
 
 // measureRelayCost compares the CPU time of two nodes when consumers take the messages of one from there, and from the other one.
+// Both ways take turns, because the speed of a machine changes within seconds.
 func measureRelayCost(t *testing.T) {
+	const rounds, messages = 21, 500_000
 	nodes := startMesh(t, 2, "--mem-queue-size=10000000")
 	costs := [2][]float64{}
-	for range 5 {
+	for range rounds {
 		for where, n := range nodes {
-			benchFigures(t, "pub", "--seconds=60", "--count=500000", "--address="+nodes[0].addr.TCP)
+			benchFigures(t, "pub", "--seconds=60", fmt.Sprint("--count=", messages), "--address="+nodes[0].addr.TCP)
+			time.Sleep(200 * time.Millisecond) // for the garbage collection that publishing has started
 			before := cpuOf(t, nodes)
-			f := benchFigures(t, "sub", "--seconds=60", "--address="+n.addr.TCP)
-			costs[where] = append(costs[where], float64((cpuOf(t, nodes)-before).Microseconds())/500000)
-			t.Logf("%s: %v", []string{"local", "relayed"}[where], f)
+			f := benchFigures(t, "sub", "--seconds=60", fmt.Sprint("--count=", messages), "--address="+n.addr.TCP)
+			costs[where] = append(costs[where], float64((cpuOf(t, nodes)-before).Microseconds())/f["messages"])
 		}
 	}
 	local, relayed := middle(slices.Clone(costs[0])), middle(slices.Clone(costs[1]))
 	t.Logf("local %.2f us %.2f, relayed %.2f us %.2f: %.2f times", local, costs[0], relayed, costs[1], relayed/local)
 }
 
-// cpuOf is the CPU time that nodes have used, to 10 ms.
+// cpuOf returns the CPU time that nodes have used.
 func cpuOf(t *testing.T, nodes []*process) (sum time.Duration) {
 	t.Helper()
 	for _, n := range nodes {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
-		if err != nil {
-			t.Skip("only on Linux: ", err)
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", n.cmd.Process.Pid))
+		if len(threads) == 0 {
+			t.Skip("only on Linux")
 		}
-		fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')'):]))
-		for _, f := range fields[12:14] {
-			ticks, err := strconv.Atoi(f)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sum += time.Duration(ticks) * 10 * time.Millisecond
+		for _, file := range threads {
+			var used time.Duration
+			b, _ := os.ReadFile(file) // a thread may end
+			_, _ = fmt.Sscan(string(b), &used)
+			sum += used
 		}
 	}
 	return sum
