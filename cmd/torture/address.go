@@ -12,13 +12,13 @@ import (
 	"sync/atomic"
 )
 
-// address is where a node listens. Restarts keep it, but for those that move the node.
+// address holds the addresses that a node listens on. Restarts keep them, unless they move the node.
 type address struct {
 	host, tcp, http, lookup, gossip string
 	all                             []string // of all TCP listeners
 }
 
-// newAddress is not the one that the node has.
+// newAddress returns an address for n that differs from its current one.
 func (t *torture) newAddress(n *node) (*address, error) {
 	if t.net == nil {
 		ports, err := freePorts(loopback())
@@ -45,7 +45,7 @@ func (a *address) flags() []string {
 		"--lookup-tcp-address=" + a.all[2], "--lookup-http-address=" + a.lookup, "--gossip-address=" + a.gossip, "--cluster-address=" + a.all[5]}
 }
 
-// newNode gives a node a folder and an address.
+// newNode returns a node with a data directory and an address. It does not start it.
 func (t *torture) newNode(index int, name string) (*node, error) {
 	n := &node{cfg: t.cfg, bin: t.cfg.bin, index: index, dir: filepath.Join(t.cfg.dir, name)}
 	if err := os.MkdirAll(n.dir, 0o700); err != nil {
@@ -63,7 +63,7 @@ func (t *torture) newNode(index int, name string) (*node, error) {
 	}
 	n.address.Store(first)
 	n.flags = settings[t.cfg.setting].flags
-	n.seeds = func() (seeds []string) { // all others, so that it does not matter who begins
+	n.seeds = func() (seeds []string) { // all other nodes, so that the start order does not matter
 		for _, other := range t.members() {
 			if other != n {
 				seeds = append(seeds, other.where().gossip)
@@ -77,7 +77,7 @@ func (t *torture) newNode(index int, name string) (*node, error) {
 // Ids of the mesh and of the second one of strikeReuse.
 const ourMesh, strangeMesh = "00000000000000a1", "00000000000000b2"
 
-// settle gives a new node the mesh id that it would have after a minute. Younger meshes may still become one by a seed.
+// settle gives a new node the final mesh id that it would have after a minute. Younger meshes may still be merged by a seed.
 func (n *node) settle(mesh string) error {
 	f, err := os.Create(filepath.Join(n.dir, "nsqmesh.mesh"))
 	if err != nil {
@@ -87,8 +87,7 @@ func (n *node) settle(mesh string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// freePorts finds some below those that the system gives to outgoing connections, so that none of them takes one while
-// its node is away.
+// freePorts returns free ports below the ephemeral range, so that no outgoing connection takes one while its node is down.
 func freePorts(host string) (ports [6]int, err error) {
 	for i := range ports {
 		if ports[i], err = freePort(host); err != nil {
@@ -98,8 +97,8 @@ func freePorts(host string) (ports [6]int, err error) {
 	return ports, err
 }
 
-// loopback is an address of this process alone, where all of 127.0.0.0/8 can be had: another run, or anybody else, would take the
-// ports of nodes that are away.
+// loopback returns a loopback address of this process alone, if the system offers all of 127.0.0.0/8. On a shared address another run or
+// program could take the ports of a node that is down.
 func loopback() string {
 	if runtime.GOOS != "linux" {
 		return "127.0.0.1"
@@ -108,7 +107,7 @@ func loopback() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+pid>>16&63, pid>>8&255, pid&255)
 }
 
-// lastPort counts what this process has given out: runs beside each other, and the roles of a node, never get the same.
+// lastPort counts the ports that this process has handed out, so that parallel runs and the listeners of a node get different ones.
 var lastPort atomic.Uint32
 
 func freePort(host string) (int, error) {

@@ -11,15 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// badWire takes packets out of a device and puts most of them back: late, and not in their order.
+// badWire reads packets from a device and writes most of them back, delayed and reordered.
 type badWire struct{ device io.ReadWriter }
 
 const (
 	badDevice = "bad0"
-	badRoutes = "78"                  // the table that leads to it
-	lostOfAll = 33                    // one packet in so many is lost
-	leastLate = 2 * time.Millisecond  // what is not lost comes later
-	mostLate  = 18 * time.Millisecond // far more than lies between two packets of a burst, so they overtake each other
+	badRoutes = "78"                  // the routing table that leads to it
+	lostOfAll = 33                    // one in this many packets is lost
+	leastLate = 2 * time.Millisecond  // minimum delay of the other packets
+	mostLate  = 18 * time.Millisecond // far more than the gap between packets of a burst, so they are reordered
 )
 
 // forward returns when the device is closed.
@@ -36,7 +36,7 @@ func (w badWire) forward() {
 	}
 }
 
-// spoil leads all packets through a bad wire: those between hosts, and those between them and this process.
+// spoil routes all packets through a badWire: those between hosts, and those between hosts and this process.
 func (w *network) spoil() (mend func(), err error) {
 	device, err := openDevice(badDevice)
 	if err != nil {
@@ -55,8 +55,8 @@ func (w *network) spoil() (mend func(), err error) {
 	}
 	mend = func() {
 		_ = change("del")
-		time.Sleep(mostLate) // what is on the way still comes
-		_ = device.Close()   // and the device goes
+		time.Sleep(mostLate) // lets delayed packets arrive
+		_ = device.Close()   // removes the device
 	}
 	err = errors.Join(takeBack(badDevice), ip("link", "set", badDevice, "up"), ip("route", "add", "default", "dev", badDevice, "table", badRoutes))
 	if err == nil {
@@ -68,7 +68,7 @@ func (w *network) spoil() (mend func(), err error) {
 	return mend, err
 }
 
-// openDevice makes a network device whose packets this process reads, and writes. It goes when it is closed.
+// openDevice creates a TUN device whose packets this process reads and writes. Closing it removes the device.
 func openDevice(name string) (*os.File, error) {
 	request, err := unix.NewIfreq(name)
 	if err != nil {
@@ -85,7 +85,7 @@ func openDevice(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// takeBack has the kernel accept packets from a device that it sent there itself.
+// takeBack makes the kernel accept packets from a device that it routed there itself.
 func takeBack(device string) (err error) {
 	for file, value := range map[string]string{"all/rp_filter": "0", device + "/rp_filter": "0", device + "/accept_local": "1"} {
 		err = errors.Join(err, os.WriteFile("/proc/sys/net/ipv4/conf/"+file, []byte(value), 0))

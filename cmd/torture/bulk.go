@@ -20,19 +20,19 @@ const (
 	bulkChannel    = "all"
 	bulkBatch      = 200
 	bulkBody       = 200       // bytes
-	bulkAhead      = 500_000   // messages that may be on their way
-	bulkRate       = 1_000_000 // messages a second, more than any machine takes, for the room that is reserved
+	bulkAhead      = 500_000   // most messages that are acknowledged and not yet delivered
+	bulkRate       = 1_000_000 // messages per second, more than any machine reaches; sizes the bitmaps
 	bulkPublishers = 2
 )
 
-// bulk is a load beside the other one: as many messages as the nodes take, of which it only knows which were acknowledged and which
-// came. Two bits are all that it keeps of each.
+// bulk is an additional load of as many messages as the nodes accept. It keeps only two bits per message: whether it was acknowledged and
+// whether it was delivered.
 type bulk struct {
 	run         *torture
 	numbered    atomic.Int64
 	acked, came []atomic.Uint64
 	confirmed   atomic.Int64
-	arrivals    atomic.Int64 // repeated ones included
+	arrivals    atomic.Int64 // including duplicates
 	foreign     atomic.Int64 // bodies that nobody sent
 }
 
@@ -115,7 +115,7 @@ func bulkBodies(first uint64) [][]byte {
 	return bodies
 }
 
-// check counts how many messages were acknowledged, how many of them never came, and how many deliveries were repetitions.
+// check counts the acknowledged messages, those of them that were never delivered, and the duplicates.
 func (b *bulk) check(v *verdict) {
 	acked, lost, excused, twice := 0, 0, 0, b.arrivals.Load()
 	for i := range b.acked {

@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// catalog is what clients asked an authority for and were told, of names that nobody publishes to.
+// catalog records the clients' calls to the catalog group and their results, for names that nobody publishes to.
 type catalog struct {
 	mu  sync.Mutex
 	ops []porcupine.Operation
@@ -24,23 +24,23 @@ type catalog struct {
 const (
 	catalogClients  = 4
 	catalogTopics   = 2
-	catalogSpan     = 2 * time.Second // how long a name is used, so that what nobody knows the end of does not add up
-	barrierPatience = 3 * time.Second // a change that took longer may not have come to the node that was asked
+	catalogSpan     = 2 * time.Second // how long a name is used, so that calls with unknown outcomes do not pile up
+	barrierPatience = 3 * time.Second // a change that took longer may not be applied on the node that was asked
 )
 
-// asked is one call.
+// asked is the input of one call.
 type asked struct {
 	name string // of the topic
 	what string // create, delete, read; pause, unpause, paused
 	on   string // a channel, or "" for the topic itself
 }
 
-// told is what a call showed of a name.
+// told is the result of one call.
 type told struct {
 	unknown  bool
-	notFound bool   // what was to be deleted
-	is       bool   // the topic is there, or is paused, for a read
-	channels string // in order, for a read of them
+	notFound bool   // a delete found nothing
+	is       bool   // for a read: the topic exists, or is paused
+	channels string // for a read of channels: their names, sorted
 }
 
 func (c *catalog) add(client int, in asked, call time.Duration, out told, end time.Duration) {
@@ -52,7 +52,7 @@ func (c *catalog) add(client int, in asked, call time.Duration, out told, end ti
 	c.ops = append(c.ops, porcupine.Operation{ClientId: client, Input: in, Call: int64(call), Output: out, Return: int64(end)})
 }
 
-// intend has clients ask for changes, if there is an authority for them, until it is stopped.
+// intend starts clients that change and read the catalog until stop is called. It starts none without raft.
 func (t *torture) intend(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
@@ -67,7 +67,7 @@ func (t *torture) intend(ctx context.Context) (stop func()) {
 	}
 }
 
-// ask asks any node for changes, and what became of them, until ctx ends.
+// ask sends random changes and reads to random nodes until ctx ends.
 func (t *torture) ask(ctx context.Context, client int) {
 	for ctx.Err() == nil {
 		at := t.anyNode()
@@ -89,7 +89,7 @@ func (t *torture) ask(ctx context.Context, client int) {
 	}
 }
 
-// lookEverywhere reads what was last asked for on every node.
+// lookEverywhere reads the most recently used names on every node.
 func (t *torture) lookEverywhere(ctx context.Context) {
 	last := t.ledger.now() / catalogSpan
 	for _, n := range t.members() {
@@ -101,7 +101,7 @@ func (t *torture) lookEverywhere(ctx context.Context) {
 	}
 }
 
-// change has one made and notes what is known of it. It reports whether the node has it now.
+// change requests a change and records the result. It reports whether the node has certainly applied it.
 func (t *torture) change(ctx context.Context, client int, at *node, in asked) bool {
 	path := fmt.Sprintf("/topic/%s?topic=%s", in.what, in.name)
 	if in.on != "" {
@@ -129,8 +129,8 @@ func (t *torture) change(ctx context.Context, client int, at *node, in asked) bo
 	return !out.unknown && end-call < barrierPatience
 }
 
-// look reads a name on a node. What the node was asked to change before is applied there when it answers, so such a change of
-// another name makes sure that it knows all that was agreed on until then.
+// look reads a name on a node. A node has applied a change when it answers it, so look first creates another name as a barrier: then the
+// node has everything that was committed before.
 func (t *torture) look(ctx context.Context, client int, at *node, in asked) {
 	call := t.ledger.now()
 	if !t.change(ctx, client, at, asked{name: fmt.Sprintf("barrier%d-%d", t.ledger.now()/catalogSpan, client), what: "create"}) {
@@ -142,7 +142,7 @@ func (t *torture) look(ctx context.Context, client int, at *node, in asked) {
 	}
 }
 
-// pause pauses or resumes a topic that the node has, which is so there when it answers, and looks whether it is.
+// pause creates a topic on a node, pauses or resumes it, and reads the state back. The node has applied the change when it answers.
 func (t *torture) pause(ctx context.Context, client int, at *node) {
 	name := fmt.Sprint("paused", t.ledger.now()/catalogSpan)
 	call := t.ledger.now()

@@ -10,14 +10,15 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// catalogState is a topic: there or not, with these channels, paused or not. Each name is used for the first two or for the last.
+// catalogState models a topic: whether it exists, its channels, and whether it is paused. A name is used either for the first two or for
+// the last.
 type catalogState struct {
 	is       bool
 	channels string
 	paused   bool
 }
 
-// catalogModel says what may happen to one topic.
+// catalogModel specifies the legal histories of one topic.
 var catalogModel = porcupine.Model{
 	Partition: func(all []porcupine.Operation) (parts [][]porcupine.Operation) {
 		byName := map[string][]porcupine.Operation{}
@@ -83,7 +84,7 @@ func (c *catalog) check() (checked bool, err error) {
 	return true, nil
 }
 
-// illegal shows the calls of one name that have no such order.
+// illegal formats the calls of the first name for which there is no such order.
 func (c *catalog) illegal() string {
 	for _, part := range catalogModel.Partition(c.ops) {
 		if porcupine.CheckOperations(catalogModel, part) {

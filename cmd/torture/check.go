@@ -6,37 +6,37 @@ import (
 	"time"
 )
 
-// verdict is what a run came to.
+// verdict is the result of a run.
 type verdict struct {
 	run    *torture
 	healed time.Duration
 	equal  bool
-	told   time.Duration // after the heal all nodes told the same
+	told   time.Duration // how long after the heal all nodes gave the same answers
 	ended  time.Duration // producers were stopped
 	differ string
 	left   int64 // messages that nobody could drain
 
 	rows         []row
-	excusedFin   int // came again after a FIN, by a kill that may do that
+	excusedFin   int // redeliveries after a FIN that a fault explains
 	excusedEarly int
 	blackout     time.Duration
 	firstOK      time.Duration // after the heal
-	checked      bool          // what nodes told of the catalog
-	bulk         string        // what became of the bulk load
+	checked      bool          // the linearizability check of the catalog completed
+	bulk         string        // summary of the bulk load
 	wrong        []string
 }
 
-// row is one channel of one topic on one node.
+// row holds the counts for one channel of one topic on one node.
 type row struct {
 	topic, channel, node        int
 	acked, unknown, delivered   int
-	recovered                   int    // of unknown fate, and here
-	duplicates                  int    // more than the consumers asked for
+	recovered                   int    // of the unknown ones, those that were delivered
+	duplicates                  int    // beyond the redeliveries that consumers caused
 	baseless                    int    // of these, without a fault since the delivery before
-	excused, left               int    // lost: by what may lose them, and by nothing that may
-	prefix, middle, tail        int    // of left: before, between and after what was delivered
-	example, twice              string // a lost message, and one that came again without a fault
-	budget, overBudget, dropped int    // what kills may take of a durable node, and more than that
+	excused, left               int    // lost: with and without a fault that allows it
+	prefix, middle, tail        int    // of left: before, between and after the delivered messages
+	example, twice              string // examples: a lost message, and a duplicate without a fault
+	budget, overBudget, dropped int    // losses that kills allow with disk queues, the excess, and the total
 }
 
 // check compares the ledger with what docs/guarantees.md promises.
@@ -62,7 +62,7 @@ func (v *verdict) check() {
 	}
 	disk, durable := settings[v.run.cfg.setting].disk, settings[v.run.cfg.setting].durable()
 	for _, a := range l.early {
-		// Until when it is deferred may be known in memory alone, or on disk by the clock as it was.
+		// A due time may be only in memory, or on disk by a clock that has been set since.
 		e := &v.run.events
 		excused := func(h home) bool {
 			return !durable && e.again(h.node, h.from, a.at, false) || e.between(h.node, h.from, a.at, jumped) && (durable || e.between(h.node, h.from, a.at, stopped))
@@ -74,7 +74,7 @@ func (v *verdict) check() {
 		v.complain("message %s came %v early on node %d", a.name, a.from-a.at, a.node)
 	}
 	for _, a := range l.afterFin {
-		// A kill forgets how far a disk queue was read, and what had been put back is in it twice.
+		// A kill loses the read position of a disk queue, and requeued messages are in it twice.
 		e := &v.run.events
 		excused := func(h home) bool {
 			if durable && !settings[v.run.cfg.setting].replicated() { // without a majority no FIN can be stored
@@ -109,8 +109,8 @@ func (v *verdict) check() {
 	}
 }
 
-// stoppedUnstored reports whether a node stopped before it could store a FIN of a replicated topic: that takes a majority, without which
-// nobody can publish either.
+// stoppedUnstored reports whether a node stopped before it could store a FIN of a replicated topic. That needs a quorum, as publishing
+// does, so it is assumed if no publish was acknowledged in between.
 func (v *verdict) stoppedUnstored(node int, a again) bool {
 	return slices.ContainsFunc(v.run.events.all, func(ev event) bool {
 		published := func(at time.Duration) bool { return at > a.from && at < ev.at }
@@ -118,8 +118,7 @@ func (v *verdict) stoppedUnstored(node int, a again) bool {
 	})
 }
 
-// noteStalls counts the times in which a node, or the machine under it, did not get to answer as faults: what is in flight then
-// times out, too.
+// noteStalls records slow publishes as faults: while a node or its machine is stalled, messages in flight time out, too.
 func (v *verdict) noteStalls() {
 	for _, b := range v.run.ledger.books {
 		for _, m := range b {
@@ -138,8 +137,8 @@ func (v *verdict) good() bool { return len(v.wrong) == 0 }
 
 func (v *verdict) checkChannel(node, topic, channel int) row {
 	r := row{node: node, topic: topic, channel: channel}
-	first, last := forever, time.Duration(0) // when those were acknowledged that were delivered
-	var lost []time.Duration                 // when the lost ones were
+	first, last := forever, time.Duration(0) // range of the acknowledgement times of delivered messages
+	var lost []time.Duration                 // acknowledgement times of lost messages
 	for producer, b := range v.run.ledger.books {
 		for counter, m := range b {
 			if int(m.node) != node || int(m.topic) != topic || m.outcome == refused {
@@ -200,7 +199,7 @@ func (v *verdict) checkChannel(node, topic, channel int) row {
 	return r
 }
 
-// homes are the nodes that a message may be on. Any of them may take over a replicated topic.
+// homes returns the nodes that a message may be on. Any node may take over a replicated topic.
 func (v *verdict) homes(node int, sent time.Duration) (all []home) {
 	if !settings[v.run.cfg.setting].replicated() {
 		return v.run.events.homes(node, sent)
@@ -211,7 +210,7 @@ func (v *verdict) homes(node int, sent time.Duration) (all []home) {
 	return all
 }
 
-// excuse says whether a message may be lost, and whether it is one of those of which a kill may take only so many.
+// excuse reports whether a fault allows the loss of m, and otherwise whether the loss counts against the limited budget of kills.
 func (v *verdict) excuse(m *message) (excused, counted bool) {
 	if settings[v.run.cfg.setting].replicated() {
 		return false, false // one disk is lost at a time
@@ -231,7 +230,7 @@ func (v *verdict) excuse(m *message) (excused, counted bool) {
 	return true, false
 }
 
-// baseless counts the deliveries of a message that came again though no fault was at its node since the one before.
+// baseless counts the redeliveries of a message for which no fault struck its node, or the consumer's, since the previous delivery.
 func (v *verdict) baseless(m *message, at []delivery) (n int) {
 	e, disk := &v.run.events, settings[v.run.cfg.setting].disk
 	for i := 1; i < len(at); i++ {

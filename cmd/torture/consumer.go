@@ -12,8 +12,8 @@ import (
 	nsqmesh "github.com/nsqmesh/nsqmesh/node/client"
 )
 
-// answer finishes most messages, and does to some whatever a consumer may. A delivery is noted before it is answered, so what was noted
-// and comes again was not lost by anybody. There is no receipt if nobody sent the message.
+// answer finishes most messages, and requeues, touches or ignores some. A delivery is recorded before it is answered, so no message counts
+// as lost because of a consumer. r is nil if no producer sent the message.
 func (t *torture) answer(m *nsq.Message, r *receipt) (finished bool) {
 	what := rand.IntN(100)
 	switch {
@@ -32,8 +32,8 @@ func (t *torture) answer(m *nsq.Message, r *receipt) (finished bool) {
 	return true
 }
 
-// rawConsumer consumes from one node at a time, misbehaves, and leaves in order or not. When it leaves in order the node
-// has answered after all of its FINs, so those are surely taken.
+// rawConsumer consumes from one node at a time, misbehaves, and disconnects with or without CLS. The node answers CLS after all earlier
+// FINs, so those are then certainly processed.
 func (t *torture) rawConsumer(ctx context.Context, topic, channel int) {
 	for ctx.Err() == nil {
 		at := t.onlyNode(topic, channel)
@@ -47,7 +47,7 @@ func (t *torture) rawConsumer(ctx context.Context, topic, channel int) {
 	}
 }
 
-// session is a consumer's connection with what it got over it.
+// session is one connection of a raw consumer, with the messages it has finished.
 type session struct {
 	*wire
 	run            *torture
@@ -102,7 +102,7 @@ func (s *session) receive(ctx context.Context, until time.Time) error {
 	return nil
 }
 
-// delivered notes a message. There is no receipt if nobody sent it.
+// delivered decodes and records a message. The receipt is nil if no producer sent it.
 func (s *session) delivered(data []byte) (*nsq.Message, *receipt, error) {
 	m, err := nsq.DecodeMessage(data)
 	if err != nil {
@@ -119,7 +119,7 @@ func (s *session) OnRequeue(m *nsq.Message, delay time.Duration, _ bool) {
 	_ = s.send(nsq.Requeue(m.ID, delay))
 }
 
-// refused takes a FIN back that came too late for the node, whose answer names the message.
+// refused handles an error frame: if it names a message whose FIN came too late, a redelivery is expected.
 func (s *session) refused(data []byte) {
 	for _, f := range bytes.Fields(data) {
 		if len(f) != nsq.MsgIDLength {
@@ -132,7 +132,7 @@ func (s *session) refused(data []byte) {
 	}
 }
 
-// close leaves in order. Commands are taken one after the other, so with the answer all FINs are taken.
+// close sends CLS and waits for the answer. A node executes commands in order, so by then it has processed all FINs.
 func (s *session) close() error {
 	if err := s.send(nsq.StartClose()); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (s *session) close() error {
 			return err
 		}
 		switch {
-		case kind == nsq.FrameTypeMessage: // was under way
+		case kind == nsq.FrameTypeMessage: // was already in transit
 			if _, r, err := s.delivered(data); err == nil && r != nil {
 				r.expect()
 			}
@@ -159,7 +159,7 @@ func (s *session) close() error {
 	}
 }
 
-// library is what go-nsq and node/client have in common.
+// library holds the methods that the consumers of go-nsq and node/client have in common.
 type library interface {
 	SetLoggerLevel(lowest nsq.LogLevel)
 	AddConcurrentHandlers(h nsq.Handler, n int)
@@ -194,7 +194,7 @@ func newLibrary(ours bool, topic, channel string, inFlight int) (l library, stop
 
 const lookupPause = 500 * time.Millisecond
 
-// libraryConsumer is node/client or go-nsq. It finds all nodes by any of them, or knows one only.
+// libraryConsumer consumes with node/client (ours) or go-nsq. It finds all nodes by lookups, or connects to only one.
 func (t *torture) libraryConsumer(ctx context.Context, ours bool, topic, channel int) error {
 	c, stopped, err := newLibrary(ours, topicName(topic), channelName(channel), 10*t.cfg.nodes)
 	if err != nil {

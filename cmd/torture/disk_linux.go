@@ -11,7 +11,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// disk is a folder seen through a file system of ours, which fails when it is told to.
+// disk is a FUSE file system on top of a directory, which fails on demand.
 type disk struct {
 	server *fuse.Server
 	broken atomic.Uint32 // breakages
@@ -24,7 +24,7 @@ type disk struct {
 
 const slowness = 30 * time.Millisecond // of each read, write and fsync of a slow disk
 
-// mountDisk shows what is in folder at where.
+// mountDisk mounts a disk at where, backed by folder.
 func mountDisk(folder, where string) (*disk, error) {
 	root, err := fs.NewLoopbackRoot(folder)
 	if err != nil {
@@ -62,18 +62,18 @@ var (
 	_ fs.NodeUnlinker    = (*diskNode)(nil)
 )
 
-// WrapChild has all that is below fail as well.
+// WrapChild makes the files and directories below n fail as well.
 func (n *diskNode) WrapChild(_ context.Context, child fs.InodeEmbedder) fs.InodeEmbedder {
 	return &diskNode{LoopbackNode: fs.LoopbackNode{RootData: child.(*fs.LoopbackNode).RootData}, disk: n.disk}
 }
 
-// Open is of a file that exists.
+// Open opens an existing file.
 func (n *diskNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	h, flags, errno := n.LoopbackNode.Open(ctx, flags)
 	return n.handle(h, errno), flags, errno
 }
 
-// Create is of a new one.
+// Create creates and opens a file.
 func (n *diskNode) Create(ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
 	inode, h, flags, errno := n.LoopbackNode.Create(ctx, name, flags, mode, out)
 	return inode, n.handle(h, errno), flags, errno
@@ -92,13 +92,13 @@ func (n *diskNode) handle(h fs.FileHandle, errno syscall.Errno) fs.FileHandle {
 	return &diskFile{LoopbackFile: h.(*fs.LoopbackFile), disk: n.disk}
 }
 
-// diskFile is an open one.
+// diskFile is an open file of a disk.
 type diskFile struct {
 	*fs.LoopbackFile
 	disk *disk
 }
 
-// PassthroughFd keeps the kernel from going round this.
+// PassthroughFd prevents the kernel from bypassing this file system.
 func (f *diskFile) PassthroughFd() (int, bool) { return 0, false }
 
 func (f *diskFile) Read(ctx context.Context, buf []byte, at int64) (fuse.ReadResult, syscall.Errno) {
@@ -108,7 +108,7 @@ func (f *diskFile) Read(ctx context.Context, buf []byte, at int64) (fuse.ReadRes
 	return f.LoopbackFile.Read(ctx, buf, at)
 }
 
-// Write stores half of what it fails with, as disks do.
+// Write stores half of the data when it fails, as real disks may.
 func (f *diskFile) Write(ctx context.Context, data []byte, at int64) (n uint32, errno syscall.Errno) {
 	if f.disk.fails(writes) {
 		data, errno = data[:len(data)/2], syscall.EIO
@@ -121,7 +121,7 @@ func (f *diskFile) Write(ctx context.Context, data []byte, at int64) (n uint32, 
 	return n, max(errno, failed)
 }
 
-// Setattr may cut the file.
+// Setattr records truncations, so that a power cut can undo them.
 func (f *diskFile) Setattr(ctx context.Context, in *fuse.SetAttrIn, out *fuse.AttrOut) syscall.Errno {
 	size, ok := in.GetSize()
 	if !ok {

@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// eventKind is what happened to a node, as far as the check must know of it.
+// eventKind classifies the events of a node that matter to the check.
 type eventKind uint8
 
 const (
 	killed  eventKind = iota // memory is lost
 	wiped                    // everything is lost
 	damaged                  // anything on disk may be lost or altered
-	stopped                  // in order: what was in memory is on disk since
-	jumped                   // the wall's clock was set: what is on disk is due as of then
-	drained                  // its messages may be on any node since
-	struck                   // anything that may keep what is in flight from being finished
+	stopped                  // cleanly: the messages in memory were written to disk
+	jumped                   // the wall clock was set, which shifts the due times on disk
+	drained                  // its messages may be on any node from then on
+	struck                   // any fault that may keep messages in flight from being finished
 )
 
 type event struct {
 	kind    eventKind
 	node    int           // or everyNode
-	at, end time.Duration // the same for what does not last
+	at, end time.Duration // equal for an event without duration
 }
 
 const (
@@ -31,7 +31,7 @@ const (
 	forever   = time.Duration(math.MaxInt64)
 )
 
-// events is what happened. Its lock is a leaf.
+// events records what happened to the nodes. Its lock is a leaf.
 type events struct {
 	begun time.Time
 	mu    sync.Mutex
@@ -45,7 +45,7 @@ func (e *events) add(kind eventKind, n *node) {
 	e.all = append(e.all, event{kind, n.index, now, now})
 }
 
-// drain notes that a node drains or has a full disk, until ended is called. Others then get what is published to it.
+// drain records that a node drains or has a full disk, until ended is called. Meanwhile it forwards publishes to other nodes.
 func (e *events) drain(n *node) (ended func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -63,7 +63,7 @@ func (e *events) moved(node int, sent time.Duration) int {
 	return slices.IndexFunc(e.all, func(ev event) bool { return ev.kind == drained && ev.node == node && ev.end >= sent })
 }
 
-// strike notes a fault that is over now. What it left in flight still times out.
+// strike records a fault that has just ended. The event lasts longer, because messages that it left in flight still time out.
 func (e *events) strike(node int, from time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -76,7 +76,7 @@ type home struct {
 	from time.Duration
 }
 
-// homes are the node that a message was sent to and, if that was drained afterwards, all others that something happened to.
+// homes returns the node that a message was sent to and, if that node was drained afterwards, all other nodes that have events.
 func (e *events) homes(node int, sent time.Duration) []home {
 	all := []home{{node, sent}}
 	moved := e.moved(node, sent)
@@ -91,8 +91,8 @@ func (e *events) homes(node int, sent time.Duration) []home {
 	return all
 }
 
-// again reports whether a node may have forgotten how far it had read what is on disk, and until when that was deferred: it
-// was killed after it had something there.
+// again reports whether a node may have lost the read position and due times of its messages on disk: it was killed between sent and at,
+// when the message may have been on disk.
 func (e *events) again(node int, sent, at time.Duration, onDisk bool) bool {
 	return slices.ContainsFunc(e.all, func(ev event) bool {
 		ended := ev.kind == killed || ev.kind == wiped || ev.kind == damaged
@@ -100,7 +100,7 @@ func (e *events) again(node int, sent, at time.Duration, onDisk bool) bool {
 	})
 }
 
-// between reports whether a node, or any, had an event of one of the kinds in a time.
+// between reports whether a node, or any for everyNode, had an event of one of the kinds between from and to.
 func (e *events) between(node int, from, to time.Duration, kinds ...eventKind) bool {
 	return slices.ContainsFunc(e.all, func(ev event) bool {
 		return slices.Contains(kinds, ev.kind) && (ev.node == node || ev.node == everyNode || node == everyNode) && ev.at <= to && from <= ev.end

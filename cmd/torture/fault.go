@@ -14,9 +14,9 @@ import (
 	"time"
 )
 
-// allFaults are those that can be chosen. Each is mended when it returns.
+// allFaults returns all faults that can be chosen. Each is repaired by the time its strike returns.
 func allFaults() []*fault {
-	const newcomers = "new nodes" // they know addresses alone, and so would join the second mesh at one that is reused
+	const newcomers = "new nodes" // they know only addresses, so they would join the second mesh at a reused one
 	return []*fault{
 		{name: "kill", strike: strikeKill},
 		{name: "leader", strike: strikeLeader, whole: true, needs: "raft"},
@@ -64,7 +64,7 @@ func faultNamed(name string) *fault {
 	return all[slices.IndexFunc(all, func(f *fault) bool { return f.name == name })]
 }
 
-// cannot says why a fault cannot be had here.
+// cannot returns why a fault is not possible in this run, or "" if it is.
 func (t *torture) cannot(f *fault) string {
 	switch {
 	case f.needs == "namespaces" && t.net == nil:
@@ -85,12 +85,12 @@ func (t *torture) cannot(f *fault) string {
 	return ""
 }
 
-// strikeKill is kill -9, and a restart on the same folder after a while.
+// strikeKill kills a node with SIGKILL, and restarts it on the same data directory after a while.
 func strikeKill(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
 	return t.crash(ctx, n, killed, d, func() error { return nil })
 }
 
-// crash ends a node without a word, does something to its disk, and starts it again after a while.
+// crash kills a node, calls do to change its disk, and starts it again after a while.
 func (t *torture) crash(ctx context.Context, n *node, what eventKind, away time.Duration, do func() error) error {
 	t.events.add(what, n)
 	n.kill()
@@ -101,7 +101,7 @@ func (t *torture) crash(ctx context.Context, n *node, what eventKind, away time.
 	return n.launch()
 }
 
-// strikePause has the process stand still, now and then for much longer than anybody waits: up to a minute in runs of a minute.
+// strikePause stops the process with SIGSTOP, sometimes for much longer than any timeout: up to a minute in a run of a minute.
 func strikePause(_ *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	if rng.IntN(4) == 0 {
 		d *= 6
@@ -116,7 +116,7 @@ func strikeRestart(t *torture, ctx context.Context, n *node, d time.Duration, _ 
 	return t.restart(ctx, n, d/10)
 }
 
-// restart is a clean one. Nothing may be lost with it.
+// restart stops a node cleanly and starts it again. That must not lose anything.
 func (t *torture) restart(ctx context.Context, n *node, away time.Duration) error {
 	t.revive(n)
 	if err := n.stop(); err != nil {
@@ -152,8 +152,8 @@ func strikeUpgrade(t *torture, ctx context.Context, _ *node, d time.Duration, _ 
 	return errors.Join(err, t.restartAll(ctx, func(n *node) { n.other = "" }))
 }
 
-// otherKnowsPolicy reports whether the other version knows the policy of the run. One that does not keeps the messages of such topics in
-// memory, and leaves those that are in a journal there.
+// otherKnowsPolicy reports whether the other version supports the policy of the run. A version that does not keeps the messages of such
+// topics in memory, and ignores those that are in a journal.
 func (t *torture) otherKnowsPolicy() bool {
 	policy := settings[t.cfg.setting].policy
 	if policy == nil {
@@ -168,11 +168,11 @@ func (t *torture) otherKnowsPolicy() bool {
 	return os.WriteFile(path, []byte(file.String()), 0o600) == nil && exec.Command(t.cfg.other, "config", "check", path).Run() == nil
 }
 
-// restartAll restarts all nodes, one after the other, each after a change of what runs next.
+// restartAll restarts all nodes, one after the other. It calls change on each before its restart.
 func (t *torture) restartAll(ctx context.Context, change func(n *node)) error {
 	for _, n := range t.members() {
 		n.fault.Lock()
-		t.revive(n) // as it was: only a version that was stopped in order leaves what an earlier one can read
+		t.revive(n) // with the old version: an earlier one can read the data only after a clean stop
 		change(n)
 		err := t.restart(ctx, n, 0)
 		n.fault.Unlock()
@@ -183,7 +183,7 @@ func (t *torture) restartAll(ctx context.Context, change func(n *node)) error {
 	return nil
 }
 
-// strikeLeave takes a node away in order for longer than others wait for it.
+// strikeLeave stops a node cleanly for longer than the others wait for it.
 func strikeLeave(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
 	return t.restart(ctx, n, 2*time.Second+d)
 }
@@ -197,7 +197,7 @@ func strikeJoin(t *torture, _ context.Context, _ *node, _ time.Duration, _ *rand
 	return err
 }
 
-// strikeDrain has a node move what it holds to others, and makes an ordinary one of it again, done or not.
+// strikeDrain drains a node for a while and then cancels the drain, finished or not.
 func strikeDrain(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
 	ended := t.events.drain(n)
 	defer ended()
@@ -211,8 +211,8 @@ func strikeDrain(t *torture, ctx context.Context, n *node, d time.Duration, _ *r
 	return nil
 }
 
-// strikeWipe replaces a node by one with an empty disk under the same name. One at a time: what the mesh knows is on the disks of
-// the others, and an authority survives the loss of one voter.
+// strikeWipe replaces a node with one that has the same name and an empty disk. Only one is wiped at a time: the state of the mesh must
+// survive on the other disks, and the catalog group survives the loss of one voter.
 func strikeWipe(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
 	if err := t.crash(ctx, n, wiped, d, func() error { return emptyFolder(n.dir) }); err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// strikeGarbage is many connections to every port that say nothing that makes sense, or nothing at all.
+// strikeGarbage opens many connections to every port, which send garbage or nothing at all.
 func strikeGarbage(_ *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	var conns []net.Conn
 	defer func() {
@@ -52,10 +52,10 @@ func strikeGarbage(_ *torture, ctx context.Context, n *node, d time.Duration, rn
 	return nil
 }
 
-// A node under floods may have so many open files, and connects more than that many times.
+// fewFiles is a node's limit of open files in runs with floods, and flood is the number of connections in one.
 const fewFiles, flood = 1024, 1500
 
-// strikeFlood is more connections to one port than the node may have open files. Its disk and the other nodes need some, too.
+// strikeFlood opens more connections to one port than the node may have open files. It still needs some for its disk and other nodes.
 func strikeFlood(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	address := n.where().all[rng.IntN(len(n.where().all))]
 	open := 0
@@ -72,7 +72,7 @@ func strikeFlood(t *torture, ctx context.Context, n *node, d time.Duration, rng 
 	return nil
 }
 
-// strikeSlow is consumers that ask for much and read nothing. What they were sent must come to others.
+// strikeSlow connects consumers that ask for many messages and read none. Those messages must be redelivered to others.
 func strikeSlow(_ *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	for range 5 {
 		w, err := dial(n.where().tcp)
@@ -87,7 +87,7 @@ func strikeSlow(_ *torture, ctx context.Context, n *node, d time.Duration, rng *
 	return nil
 }
 
-// strikeOverload has producers publish as fast as they can.
+// strikeOverload makes producers publish as fast as they can.
 func strikeOverload(t *torture, ctx context.Context, _ *node, d time.Duration, _ *rand.Rand) error {
 	t.overload.Add(1)
 	sleep(ctx, d/2)
@@ -95,7 +95,7 @@ func strikeOverload(t *torture, ctx context.Context, _ *node, d time.Duration, _
 	return nil
 }
 
-// strikeKeys changes the key of gossip in the documented order.
+// strikeKeys rotates the gossip key in the documented order.
 func strikeKeys(t *torture, ctx context.Context, _ *node, _ time.Duration, _ *rand.Rand) error {
 	key, err := t.keyring("generate", "")
 	if err != nil {
@@ -120,7 +120,7 @@ func strikeKeys(t *torture, ctx context.Context, _ *node, _ time.Duration, _ *ra
 	return nil
 }
 
-// reread has all nodes read the keys again, and gives them the time to.
+// reread makes all nodes reload their keys, and gives them time for that.
 func (t *torture) reread(ctx context.Context) {
 	for _, n := range t.members() {
 		n.signal(syscall.SIGHUP)
@@ -142,7 +142,7 @@ func (t *torture) keyring(verb, input string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// makeKey makes the first key, if keys are to be rotated.
+// makeKey creates the first gossip key, if keys are to be rotated.
 func (t *torture) makeKey() error {
 	if !slices.Contains(t.cfg.faults, "keys") {
 		return nil

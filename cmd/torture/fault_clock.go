@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// clocks reports whether nodes have clocks that can be set: they are then those that can break promises, and break none.
+// clocks reports whether nodes have clocks that can be set. They then run the seeded build, with none of its bugs turned on.
 func (t *torture) clocks() bool {
 	return t.cfg.seeded != "" && runtime.GOOS == "linux" && runtime.GOARCH == "amd64" && slices.Contains(t.cfg.faults, "clock")
 }
@@ -29,8 +29,8 @@ func (t *torture) giveClock(n *node) error {
 	return n.setClock(0)
 }
 
-// setClock has the wall's clock of a node run ahead by so many seconds. The file must never be shorter: the node has mapped it, or the
-// one that it replaces.
+// setClock sets the offset of a node's wall clock, in seconds. The file must never be truncated: the node, or the one that it replaces,
+// has it mapped.
 func (n *node) setClock(seconds int64) error {
 	f, err := os.OpenFile(n.clock, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
@@ -41,8 +41,8 @@ func (n *node) setClock(seconds int64) error {
 	return err
 }
 
-// strikeClock sets the clock of a node, and later back. Until when something on disk is deferred is noted by that clock: while
-// there is any such thing it is set by a second only, or the run would wait for it.
+// strikeClock shifts the clock of a node, and later resets it. Due times on disk use that clock, so while there are any it shifts by only
+// a second; otherwise the run would have to wait for those messages.
 func strikeClock(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	by := []int64{3600, -3600, 1, -1}[rng.IntN(4)]
 	if due, _ := filepath.Glob(filepath.Join(n.dir, "*.due.dat")); len(due) > 0 {

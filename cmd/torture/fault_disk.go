@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// emptyFolder removes what is in a folder, which may be a mount and stays.
+// emptyFolder removes the contents of a directory but not the directory, which may be a mount point.
 func emptyFolder(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -22,14 +22,14 @@ func emptyFolder(dir string) error {
 	return err
 }
 
-// strikeDamage kills a node and spoils a file of messages before it starts again: it must start, deliver what can be
-// read, and invent nothing.
+// strikeDamage kills a node and corrupts one of its message files before the restart. The node must start, deliver the readable messages,
+// and invent none.
 func strikeDamage(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	t.events.add(damaged, n)
 	return t.crash(ctx, n, killed, d/10, func() error { return t.spoil(n, rng) })
 }
 
-// spoil truncates a file of a disk queue or of a journal, or turns a bit of it. A node that keeps all in memory has none.
+// spoil truncates a file of a disk queue or a journal, or flips a bit in it. It does nothing if the node has no such file.
 func (t *torture) spoil(n *node, rng *rand.Rand) error {
 	var files []string
 	for _, pattern := range []string{"*.diskqueue.*.dat", "journal/*/log/*.wal", "journal/*/data/*"} {
@@ -44,7 +44,7 @@ func (t *torture) spoil(n *node, rng *rand.Rand) error {
 	}
 	path := files[rng.IntN(len(files))]
 	b, err := os.ReadFile(path)
-	used := len(bytes.TrimRight(b, "\x00")) // a log has room in reserve
+	used := len(bytes.TrimRight(b, "\x00")) // log files are preallocated
 	if err != nil || used == 0 {
 		return err
 	}
@@ -64,7 +64,7 @@ const (
 	copiesDiskSize  = 1536 << 20 // with the journals of other nodes, each of which reserves 64 MB or more
 )
 
-// mount gives a node a small disk of its own, in memory, that can be filled, and one that can fail, as far as they are wanted.
+// mount gives a node the disks that the chosen faults need: a small tmpfs that can be filled, and a FUSE disk that can fail.
 func (t *torture) mount(n *node) error {
 	if os.Geteuid() != 0 {
 		return nil
@@ -112,31 +112,31 @@ func (n *node) unmount() {
 	}
 }
 
-// breakage is what a disk fails with: an I/O error, for whoever reads, writes, or wants to know that it is written.
+// breakage is the set of disk operations that fail with an I/O error.
 type breakage uint32
 
 const (
 	reads breakage = 1 << iota
 	writes
 	syncs
-	speed // it takes its time
+	speed // operations are slow instead
 )
 
-// strikeIOError has the disk of a node fail for a while. Whatever was acknowledged is still there when it is over.
+// strikeIOError makes the disk of a node fail for a while. All acknowledged messages must still be there afterwards.
 func strikeIOError(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	if n.disk == nil {
 		return nil
 	}
 	what := []breakage{reads, writes, syncs, reads | writes | syncs, speed}[rng.IntN(5)]
 	t.cfg.say("the disk of %v fails: reads %t, writes %t, syncs %t, speed %t", n, what&reads != 0, what&writes != 0, what&syncs != 0, what&speed != 0)
-	defer t.events.drain(n)() // a journal that fails has others take what is published
+	defer t.events.drain(n)() // a node whose journal fails forwards publishes to others
 	n.disk.set(what)
 	sleep(ctx, d)
 	n.disk.set(0)
 	return nil
 }
 
-// strikePowerCut is kill -9, and a restart on a disk that has lost what was not synced.
+// strikePowerCut kills a node, and restarts it on a disk that has lost some of its unsynced writes.
 func strikePowerCut(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	if n.disk == nil {
 		return nil
@@ -148,12 +148,12 @@ func strikePowerCut(t *torture, ctx context.Context, n *node, d time.Duration, r
 	})
 }
 
-// disksFail reports whether a node may be unable to write down what it is told.
+// disksFail reports whether the faults of this run can make a node's writes fail.
 func (t *torture) disksFail() bool {
 	return slices.ContainsFunc(t.cfg.faults, func(name string) bool { return name == "full" || name == "crumbs" || name == "ioerror" })
 }
 
-// strikeFull leaves a node no room for a while. What was acknowledged must not be lost with that.
+// strikeFull fills the disk of a node for a while. That must not lose acknowledged messages.
 func strikeFull(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
 	defer t.events.drain(n)()
 	free, err := n.fillDisk(0)
@@ -164,11 +164,10 @@ func strikeFull(t *torture, ctx context.Context, n *node, d time.Duration, _ *ra
 	return err
 }
 
-// Small messages that fill a disk: the room that is left for them, how many come at once, and how many at most.
+// For strikeCrumbs: the bytes left free, the messages per batch, and the most messages in all.
 const crumbsRoom, crumbsBatch, crumbsMax = 256 << 10, 200, 20_000
 
-// strikeCrumbs fills the last room on a disk with messages of a few bytes, as publishers do: each file of the node then ends
-// wherever there was no room for one more byte.
+// strikeCrumbs fills the last free space of a disk by publishing messages of a few bytes, so that the node's files end at arbitrary bytes.
 func strikeCrumbs(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
 	defer t.events.drain(n)()
 	free, err := n.fillDisk(crumbsRoom)
@@ -191,7 +190,7 @@ func strikeCrumbs(t *torture, ctx context.Context, n *node, d time.Duration, rng
 	return nil
 }
 
-// fillDisk leaves a node's small disk that many bytes, until free is called. A node without one keeps its room.
+// fillDisk fills a node's small disk except for room bytes, until free is called. It does nothing if the node has no small disk.
 func (n *node) fillDisk(room int64) (free func(), err error) {
 	if n.small == "" {
 		return func() {}, nil

@@ -8,29 +8,29 @@ import (
 	"time"
 )
 
-// Faults of the network are between nodes alone.
+// These network faults affect only the traffic between nodes.
 var (
 	// strikeIsolate cuts a node off from all others.
 	strikeIsolate = cutWhere(func(i, j, _ int) bool { return i == 0 || j == 0 })
 
-	// strikeHalves parts the mesh.
+	// strikeHalves partitions the mesh into halves.
 	strikeHalves = cutWhere(func(i, j, _ int) bool { return i%2 != j%2 })
 
-	// strikeBridge parts the mesh but for one node, which sees both halves.
+	// strikeBridge partitions the mesh, except for one node that reaches both halves.
 	strikeBridge = cutWhere(func(i, j, _ int) bool { return i > 0 && j > 0 && i%2 != j%2 })
 
-	// strikeRing leaves every node its two neighbours. It takes four nodes to lose anything.
+	// strikeRing lets every node reach only its two neighbours. It cuts nothing with fewer than four nodes.
 	strikeRing = cutWhere(func(i, j, n int) bool { return (i-j+n)%n != 1 && (j-i+n)%n != 1 })
 
-	// strikeOneWay loses what a node says to another one, not what it hears from it.
+	// strikeOneWay drops the packets from one node to another, but not those in the other direction.
 	strikeOneWay = cutWhere(func(i, j, _ int) bool { return i == 0 && j == 1 })
 
-	// strikeUDPLoss loses all packets of gossip to and from a node; connections go on.
+	// strikeUDPLoss drops all gossip UDP packets to and from a node; TCP connections keep working.
 	strikeUDPLoss = cutWhere(func(i, j, _ int) bool { return i == 0 || j == 0 }, "ipproto", "udp")
 )
 
-// cutWhere loses what some nodes send to some others, of whose places lost says so: the node that is struck is the first, and the
-// others are shuffled. It is told how many there are, too.
+// cutWhere returns a strike that drops the packets between the nodes for which lost returns true. lost gets their positions and the number
+// of nodes: the struck node is at 0, and the others are shuffled.
 func cutWhere(lost func(from, to, nodes int) bool, what ...string) strike {
 	return func(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) (err error) {
 		nodes := slices.Clone(t.members())
@@ -51,7 +51,7 @@ func cutWhere(lost func(from, to, nodes int) bool, what ...string) strike {
 	}
 }
 
-// strikeBadNet makes all ways lossy, slow and unordered, those of the clients too.
+// strikeBadNet drops, delays and reorders packets on all paths, those of clients too.
 func strikeBadNet(t *torture, ctx context.Context, _ *node, d time.Duration, _ *rand.Rand) error {
 	mend, err := t.net.spoil()
 	if err != nil {

@@ -20,7 +20,8 @@ func (t *torture) awaitAuthority(ctx context.Context) error {
 	return nil
 }
 
-// awaitVoters waits until others have the places of those that are gone for good. It takes a moment to see that one is.
+// awaitVoters waits until voters that are gone for good have been replaced. Detecting a loss takes a moment, so all voters must be alive
+// for 3 s.
 func (t *torture) awaitVoters(ctx context.Context) {
 	whole := 0
 	until(ctx, patience, 100*time.Millisecond, func() bool {
@@ -32,7 +33,7 @@ func (t *torture) awaitVoters(ctx context.Context) {
 	})
 }
 
-// leader returns the node that leads the authority, nil if there is none, and what it says of that.
+// leader returns the leader of the catalog group and its /raft status, or nil if there is none.
 func (t *torture) leader(ctx context.Context) (*node, api.Raft) {
 	for _, n := range t.members() {
 		var r api.Raft
@@ -43,7 +44,7 @@ func (t *torture) leader(ctx context.Context) (*node, api.Raft) {
 	return nil, api.Raft{}
 }
 
-// strikeLeader kills whoever leads.
+// strikeLeader kills the leader of the catalog group.
 func strikeLeader(t *torture, ctx context.Context, _ *node, d time.Duration, rng *rand.Rand) error {
 	n, _ := t.leader(ctx)
 	if n == nil || !n.fault.TryLock() {

@@ -32,7 +32,7 @@ func strikeReplace(t *torture, ctx context.Context, _ *node, _ time.Duration, _ 
 }
 
 func (t *torture) replace(ctx context.Context, n *node) error {
-	t.alone("keys").Lock() // the new node would not be told of another key
+	t.alone("keys").Lock() // the new node would miss a key rotation
 	defer t.alone("keys").Unlock()
 	t.revive(n)
 	t.awaitReady(ctx, n)
@@ -81,7 +81,7 @@ func (n *node) drainAway(ctx context.Context) error {
 	return nil
 }
 
-// become puts another process, with its disk and address, in the place of one that has ended.
+// become replaces n's process, which has ended, with that of fresh, along with its disk and address.
 func (n *node) become(fresh *node) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -90,8 +90,8 @@ func (n *node) become(fresh *node) {
 	n.address.Store(fresh.where())
 }
 
-// strikeReuse moves a node, and gives its old address to a second mesh, which knows nothing of the first one and has the same
-// cluster name and keys. They must stay two.
+// strikeReuse moves a node and gives its old address to a second mesh, which has the same cluster name and keys but does not know the
+// first. The two must not merge.
 func strikeReuse(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
 	freed := n.where()
 	next, err := t.newAddress(n)
@@ -117,7 +117,7 @@ func strikeReuse(t *torture, ctx context.Context, n *node, d time.Duration, _ *r
 	return errors.Join(apart, n.launch(), first.awaitApart(ctx, time.Second))
 }
 
-// launchStranger starts a node of a second mesh on the host of a node, at an address or at any free one.
+// launchStranger starts a node of a second mesh on the host of a node, at the given address or, if that is nil, a free one.
 func (t *torture) launchStranger(host *node, i int, at *address, seeds ...string) (*node, error) {
 	s := &node{cfg: t.cfg, bin: t.cfg.bin, index: 100*(i+1) + host.index, within: host.within, seeds: func() []string { return seeds }}
 	s.dir = filepath.Join(t.cfg.dir, fmt.Sprint("stranger", s.index))
@@ -138,7 +138,7 @@ func (t *torture) launchStranger(host *node, i int, at *address, seeds ...string
 	return s, errors.Join(s.settle(strangeMesh), s.launch())
 }
 
-// awaitApart looks for a while whether a node of the second mesh hears of the first.
+// awaitApart watches a node of the second mesh for d, and returns an error if it lists nodes of the first.
 func (n *node) awaitApart(ctx context.Context, d time.Duration) error {
 	var nodes api.Lookup
 	met := until(ctx, d, 100*time.Millisecond, func() bool {

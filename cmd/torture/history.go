@@ -12,8 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// checkHistory asks a node for the history of all topics, which all nodes have together, and complains about acknowledged messages that
-// are not in it although the policy retains them.
+// checkHistory reads the mesh-wide history of each topic through one node, and fails the run for acknowledged messages that are missing
+// although the policy retains them.
 func (t *torture) checkHistory(ctx context.Context) {
 	if settings[t.cfg.setting].policy["retain"] == "" || slices.Contains(t.cfg.faults, "full") || slices.Contains(t.cfg.faults, "crumbs") {
 		return // a disk that is nearly full keeps less

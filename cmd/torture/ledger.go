@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// outcome is what a producer knows of a message.
+// outcome is the result of a publish, as its producer sees it.
 type outcome uint8
 
 const (
-	unknown outcome = iota // sent, but no answer was read: it may be there or not
-	refused                // surely not stored: nobody was reached
+	unknown outcome = iota // sent, but no answer was read: it may or may not be stored
+	refused                // certainly not stored: no node was reached
 	acked
 )
 
-// message is one that was attempted. Times count from the start of the run.
+// message records a message that a producer tried to publish. Times count from the start of the run.
 type message struct {
 	topic, node uint8
 	outcome     outcome
@@ -27,15 +27,15 @@ type message struct {
 	seen        [channels]sighting
 }
 
-// sighting is what one channel did with a message.
+// sighting records the deliveries of a message on one channel.
 type sighting struct {
 	at       []delivery
-	expected int           // deliveries that the consumers themselves asked for: put back, let time out, cut off
-	finished time.Duration // the node has surely taken a FIN; 0 is unknown
+	expected int           // redeliveries that consumers caused: by a requeue, a timeout or a disconnect
+	finished time.Duration // when the node had certainly processed a FIN; 0 is unknown
 	attempt  uint16        // that was finished
 }
 
-// delivery is one of a message to a consumer. With relays the consumer's node need not be the one that has the message.
+// delivery records one delivery to a consumer. With relays the consumer's node need not be the one that stores the message.
 type delivery struct {
 	at  time.Duration
 	via int // the consumer's node, or everyNode if that is not known
@@ -47,7 +47,7 @@ func (d delivery) String() string {
 	return fmt.Sprintf("at %v by node %d (attempt %d)", d.at, d.via, d.attempt)
 }
 
-// again is a delivery of a message that its channel had surely finished, or that was not due yet.
+// again is a delivery of a message that its channel had certainly finished, or that was not due yet.
 type again struct {
 	name     string
 	channel  int
@@ -56,7 +56,7 @@ type again struct {
 	from, at time.Duration
 }
 
-// ledger is what happened to all messages.
+// ledger records all publishes and deliveries.
 type ledger struct {
 	begun time.Time
 
@@ -74,7 +74,7 @@ func newLedger(producers int) *ledger {
 
 func (l *ledger) now() time.Duration { return time.Since(l.begun) }
 
-// attempt notes messages before they are sent, and returns their bodies.
+// attempt records n messages before they are sent, and returns the counter of the first and their bodies.
 func (l *ledger) attempt(producer, n int, m message, padding func() int) (first int, bodies [][]byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -105,7 +105,7 @@ func (l *ledger) acknowledgedAfter(at time.Duration) bool {
 	return len(l.oks) > 0 && l.oks[len(l.oks)-1] > at
 }
 
-// encode writes a body: producer-counter, a hash of all that follows it, and padding that both determine.
+// encode returns a body: a hash of the rest, producer-counter, and padding.
 func encode(producer, counter, padding int) []byte {
 	rest := append(fmt.Appendf(nil, "%d-%d ", producer, counter), bytes.Repeat([]byte{'.'}, padding)...)
 	return append(fmt.Appendf(nil, "%016x ", sum(rest)), rest...)
@@ -127,7 +127,7 @@ func decode(body []byte) (producer, counter int, ok bool) {
 	return producer, counter, err == nil
 }
 
-// delivered notes a delivery before it is answered. It returns nil if nobody sent such a message.
+// delivered records a delivery before it is answered. It returns nil if no producer sent such a message.
 func (l *ledger) delivered(topic, channel, via int, attempt uint16, body []byte) *receipt {
 	now := l.now()
 	producer, counter, ok := decode(body)
@@ -148,13 +148,13 @@ func (l *ledger) delivered(topic, channel, via int, attempt uint16, body []byte)
 	if now < m.due {
 		l.early = append(l.early, again{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, m.due, now})
 	}
-	if s.finished != 0 && attempt >= s.attempt { // an earlier one was on its way all the time
+	if s.finished != 0 && attempt >= s.attempt { // an earlier attempt may have been in transit all along
 		l.afterFin = append(l.afterFin, again{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, s.finished, now})
 	}
 	return &receipt{l, producer, counter, channel, via, attempt}
 }
 
-// receipt is a delivery under way.
+// receipt stands for a delivery that has yet to be answered.
 type receipt struct {
 	ledger                     *ledger
 	producer, counter, channel int
@@ -162,15 +162,15 @@ type receipt struct {
 	attempt                    uint16 // the node's count of deliveries
 }
 
-// expect says that this delivery will not be the last: the consumer did not finish it.
+// expect records that a redelivery is expected, because the consumer did not finish the message.
 func (r *receipt) expect() {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
 	r.ledger.books[r.producer][r.counter].seen[r.channel].expected++
 }
 
-// finished says that the consumer's node has surely taken the FIN. That settles it only if the message is on that node: a relayed
-// FIN may still be on its way.
+// finished records that the consumer's node has certainly processed the FIN. That counts only if the message is stored on that node: a
+// relayed FIN may still be in transit.
 func (r *receipt) finished(at time.Duration) {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()

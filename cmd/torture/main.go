@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// config says what to do to which mesh.
+// config holds the settings of a run.
 type config struct {
 	bin     string
-	seeded  string // the same, built so that it can break promises; it has a clock that can be set
+	seeded  string // bin built with -tags=seeded, which has seeded bugs and a clock that can be set
 	other   string // another version of it
 	nodes   int
 	load    time.Duration
@@ -27,12 +27,12 @@ type config struct {
 	rate    int // messages a second, all producers together
 	bulk    bool
 	dir     string
-	env     []string // of the nodes, beside the own
+	env     []string // added to the environment of the nodes
 	keyFile string   // keys of gossip, if it is encrypted
 	quiet   bool
-	liar    bool          // disks say that they have synced, and have not
-	equal   time.Duration // how long nodes may take to tell the same
-	drain   time.Duration // how long consumers may take for what is left
+	liar    bool          // disks report successful fsyncs without syncing
+	equal   time.Duration // how long nodes may take to converge
+	drain   time.Duration // how long consumers may take for the remaining messages
 }
 
 func main() {

@@ -10,18 +10,18 @@ import (
 	"strings"
 )
 
-// network is a host for each node, in a namespace of its own, and a hub, through which all of their packets go. The run
-// itself is in the hub, so producers, consumers and the check reach every node whatever happens between nodes.
+// network consists of a host for each node, in its own namespace, and a hub that routes all their packets. The run itself is in the hub,
+// so producers, consumers and the check reach every node whatever happens between nodes.
 type network struct{ prefix string }
 
 const (
-	hubVariable = "NSQMESH_TORTURE_HUB" // set inside: how the namespaces are called
+	hubVariable = "NSQMESH_TORTURE_HUB" // set inside the hub: the prefix of the namespace names
 	maxHosts    = 12                    // nodes that join included
 	allHosts    = "10.78.0.0/16"
-	faultsFirst = "100" // the rules of faults come before those by which packets reach this process or a host
+	faultsFirst = "100" // priority of the rules of faults, ahead of those that route packets to this process or a host
 )
 
-// enterHub runs this program again in a hub, if faults of the network are wanted and can be had. It reports whether it did.
+// enterHub runs this program again in a hub, if network faults are wanted and possible. It reports whether it did.
 func enterHub(ctx context.Context, cfg config) (done bool, err error) {
 	wanted := slices.ContainsFunc(cfg.faults, func(name string) bool { return faultNamed(name).needs == "namespaces" })
 	if os.Getenv(hubVariable) != "" || !wanted || os.Geteuid() != 0 {
@@ -79,7 +79,7 @@ func addHost(prefix string, i int) error {
 	return nil
 }
 
-// hostAddresses are two, so that a node can move.
+// hostAddresses returns the addresses of a host. It has two, so that its node can move.
 func hostAddresses(i int) [2]string {
 	return [2]string{fmt.Sprintf("10.78.%d.2", i), fmt.Sprintf("10.78.%d.3", i)}
 }
@@ -98,12 +98,12 @@ func command(name string, args ...string) error {
 	return nil
 }
 
-// within is what runs a program on a host.
+// within returns the command prefix that runs a program on host i.
 func (w *network) within(i int) []string {
 	return []string{"ip", "netns", "exec", fmt.Sprint(w.prefix, i)}
 }
 
-// cut loses what goes from one host to another, without a word to either. It returns what mends it.
+// cut silently drops the packets from one host to another. It returns a function that repairs the cut.
 func (w *network) cut(from, to int, what ...string) (mend func(), err error) {
 	rule := slices.Concat([]string{"pref", faultsFirst, "from", bothAddresses(from), "to", bothAddresses(to)}, what, []string{"blackhole"})
 	if err := ip(append([]string{"rule", "add"}, rule...)...); err != nil {

@@ -26,18 +26,18 @@ type node struct {
 	bin    string
 	other  string // runs instead of bin, if it is another version's turn
 	env    []string
-	clock  string // the file by which it is set, if it can be
+	clock  string // the file that sets its clock, if that is possible
 	dir    string
 	flags  []string // beside those that all have
 	seeds  func() []string
-	within []string // what runs the program, if not this one itself
+	within []string // command prefix that runs the program; nil runs it directly
 	small  string   // where a small disk is mounted, if it has one
 	disk   *disk    // nil without one that can fail
 
 	address atomic.Pointer[address]
 
-	fault  sync.Mutex // held by whoever does something to it
-	mu     sync.Mutex // guards cmd; held while the process starts, for no signal may come before it is ready
+	fault  sync.Mutex // held by the fault that strikes the node
+	mu     sync.Mutex // guards cmd; held while the process starts, because it must get no signal before it is ready
 	cmd    *exec.Cmd
 	exited chan struct{}
 }
@@ -113,7 +113,7 @@ func (n *node) kill() {
 	<-n.exited
 }
 
-// stop is a clean stop, which must succeed.
+// stop stops the node cleanly, and returns an error unless it exits in time with status 0.
 func (n *node) stop() error {
 	n.signal(syscall.SIGCONT)
 	n.signal(syscall.SIGTERM)
@@ -152,14 +152,14 @@ func get(ctx context.Context, url string, into any) error {
 	return json.Unmarshal(a.text, into)
 }
 
-// answer is what a node says to a request.
+// answer is a node's HTTP response.
 type answer struct {
 	status int
 	header http.Header
 	text   []byte
 }
 
-// demand makes a request that the node must not refuse.
+// demand makes a request and returns an error unless the status is 200.
 func demand(ctx context.Context, method, url string, body []byte) (answer, error) {
 	a, err := ask(ctx, method, url, body)
 	if err == nil && a.status != http.StatusOK {

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// fault is something that strikes a node, or the whole mesh, for a while, and is mended before it returns.
+// fault is a failure that is injected into a node, or the whole mesh, for a while. It is repaired before strike returns.
 type fault struct {
 	name   string
 	strike strike
-	whole  bool   // it takes the nodes it needs itself
-	alone  string // what it needs for itself: no other fault that needs the same begins meanwhile
+	whole  bool   // affects the mesh, and locks the nodes it needs itself
+	alone  string // names an exclusive resource: no other fault with the same one starts meanwhile
 	needs  string // "root", "namespaces", "clocks", "other", "raft", or nothing
 }
 
@@ -36,7 +36,7 @@ func (s step) String() string {
 	return fmt.Sprintf("%s, %s, %v", s.fault.name, where, s.d)
 }
 
-// plan makes faults follow each other, half of them before the last one is over.
+// plan returns a random sequence of faults. Half of them may start before the previous one is over.
 func (t *torture) plan(rng *rand.Rand) (steps []step) {
 	var usable []*fault
 	for _, name := range t.cfg.faults {
@@ -63,7 +63,7 @@ func (t *torture) plan(rng *rand.Rand) (steps []step) {
 	return steps
 }
 
-// strike carries the plan out and returns when all is mended and everybody runs.
+// strike carries out the plan, and returns when all faults are repaired and all nodes run.
 func (t *torture) strike(ctx context.Context, rng *rand.Rand) {
 	var under sync.WaitGroup
 	under.Go(func() { t.churn(ctx) })
@@ -84,7 +84,7 @@ func (t *torture) strike(ctx context.Context, rng *rand.Rand) {
 	}
 }
 
-// revive starts a node that has ended by itself. None may, but voters whose disk fails.
+// revive restarts a node that has exited by itself. That fails the run, except for voters whose disk may fail.
 func (t *torture) revive(n *node) {
 	if n.running() {
 		return
@@ -100,7 +100,7 @@ func (t *torture) revive(n *node) {
 	}
 }
 
-// alone returns the lock of something that one fault at a time may do.
+// alone returns the lock of a resource that only one fault at a time may use.
 func (t *torture) alone(what string) *sync.Mutex {
 	lock, _ := t.locks.LoadOrStore(what, new(sync.Mutex))
 	return lock.(*sync.Mutex)
@@ -135,7 +135,7 @@ func (t *torture) take(ctx context.Context, s step) {
 	}
 }
 
-// churn makes topics and channels that nobody uses, so that the registry always has something to tell.
+// churn creates unused topics and channels, so that the registry always has changes to spread.
 func (t *torture) churn(ctx context.Context) {
 	for i := 0; t.ledger.now() < t.cfg.load && ctx.Err() == nil; i++ {
 		at := t.anyNode()

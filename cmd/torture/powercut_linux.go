@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-// unsynced is what a file was before each write since its last fsync, so that a power cut can undo them.
+// unsynced records the old content for each write to a file since its last fsync, so that a power cut can undo the writes.
 type unsynced struct {
 	mu     sync.Mutex
 	file   *os.File // open until the file is removed, so that no other one gets its inode
@@ -23,7 +23,7 @@ type overwritten struct {
 	data     []byte
 }
 
-// unsynced returns that of an open file, whichever name it has by now, or nil if the power is never cut.
+// unsynced returns the undo record of an open file, whatever its name is now, or nil if the power is never cut.
 func (f *diskFile) unsynced() *unsynced {
 	d := f.disk
 	fd, ok := f.LoopbackFile.PassthroughFd()
@@ -43,7 +43,7 @@ func (f *diskFile) unsynced() *unsynced {
 	return d.files[s.Ino]
 }
 
-// change does something to n bytes of the file, or to all from there on if n is negative, after it has noted what they are.
+// change saves n bytes of the file from offset at, or all up to the end if n is negative, and then calls do to change them.
 func (f *diskFile) change(at int64, n int, do func() syscall.Errno) syscall.Errno {
 	u := f.unsynced()
 	if u == nil {
@@ -84,7 +84,7 @@ func (f *diskFile) sync(do func() syscall.Errno) syscall.Errno {
 	return errno
 }
 
-// release lets go of removed files, which would fill the disk.
+// release closes removed files, which would otherwise fill the disk.
 func (d *disk) release() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,7 +98,7 @@ func (d *disk) release() {
 	}
 }
 
-// cutPower undoes the newest writes of every file, back to any of those since its last fsync.
+// cutPower undoes a random number of the newest writes to every file, at most those since its last fsync.
 func (d *disk) cutPower(rng *rand.Rand) (lost int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

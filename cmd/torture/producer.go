@@ -11,14 +11,14 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// producer publishes to any node in any way, one call after the other, and notes what it knows of each.
+// producer publishes to random nodes with random commands, one call at a time, and records each outcome.
 type producer struct {
 	run   *torture
 	index int
 	conns map[int]*wire // by node
 }
 
-const longestDelay = 2*messageTimeout + time.Second // a stop waits as long as messages are in flight, and some are still deferred then
+const longestDelay = 2*messageTimeout + time.Second // longer than a stop waits for messages in flight, so some are still deferred
 
 func (p *producer) produce(ctx context.Context) {
 	defer func() {
@@ -34,7 +34,7 @@ func (p *producer) produce(ctx context.Context) {
 		if wait := time.Until(next); wait > 0 && p.run.overload.Load() == 0 {
 			sleep(ctx, wait)
 		} else {
-			next = time.Now() // what a fault held up is not made up for
+			next = time.Now() // do not catch up on time lost to a fault
 		}
 	}
 }
@@ -62,7 +62,7 @@ func (p *producer) publish() int {
 	return n
 }
 
-// send makes a call with n messages and notes what is known of them.
+// send publishes n messages with call and records the outcome.
 func (p *producer) send(at *node, m message, n int, padding func() int, call func(bodies [][]byte) error) error {
 	first, bodies := p.run.ledger.attempt(p.index, n, m, padding)
 	err := call(bodies)

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// setting is how nodes keep messages, and what docs/guarantees.md says of it.
+// setting describes how nodes store messages, and what docs/guarantees.md promises for that.
 type setting struct {
 	flags []string
-	// What is on disk survives a kill: only so many messages in memory may go with it, and what has left the disk for consumers.
-	// Something may be on disk, so a kill may bring what was finished back.
+	// With disk set, messages on disk survive a kill, but finished ones may be redelivered after it. A kill may then lose only the
+	// messages in memory (at most memory per queue) and those that have left the disk for consumers.
 	disk   bool
 	memory int
 	// The policy of all topics. With durability=disk a kill loses nothing, with fsync neither does a power cut, with replicas neither
@@ -18,7 +18,7 @@ type setting struct {
 	policy map[string]string
 	// The consumers of every channel know one node only, so most messages are relayed. Otherwise those of every second channel do.
 	relayed bool
-	// Three voters agree on what should exist.
+	// Three voters replicate the catalog.
 	raft bool
 }
 
@@ -37,7 +37,7 @@ var settings = map[string]setting{
 
 func (s setting) durable() bool { return s.policy != nil }
 
-// synced reports whether a power cut may lose nothing.
+// synced reports whether a power cut must not lose any message.
 func (s setting) synced() bool { return s.durable() && s.policy["durability"] != "disk" }
 
 func (s setting) replicated() bool { return s.policy["replicas"] != "" }
@@ -48,6 +48,6 @@ const (
 	ready     = 20  // RDY of a raw consumer
 	readAhead = 256 // messages that leave the disk for a channel before a consumer has room
 
-	// finishDelay is how long after a FIN a crash may forget it on a durable topic: 20 ms, and what a busy machine makes of them.
+	// finishDelay is how long after a FIN a crash may lose it on a durable topic: 20 ms, plus a margin for a busy machine.
 	finishDelay = 500 * time.Millisecond
 )

@@ -11,7 +11,7 @@ import (
 
 const maxComplaints = 20
 
-// print writes the one table, and what is wrong.
+// print writes the table of results and the violations.
 func (v *verdict) print(out io.Writer) {
 	l := v.run.ledger
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)

@@ -18,7 +18,7 @@ const (
 	topics    = 2
 	channels  = 2
 	producers = 12
-	// consumersOfAKind there are of each channel: that many of go-nsq, and as many that misbehave.
+	// consumersOfAKind is how many library consumers each channel has, and also how many raw ones that misbehave.
 	consumersOfAKind = 2
 	messageTimeout   = 2 * time.Second
 )
@@ -33,19 +33,20 @@ type torture struct {
 	catalog  catalog
 	net      *network // nil without namespaces
 	calm     atomic.Bool
-	overload atomic.Int32 // how many faults have producers know no measure
+	overload atomic.Int32 // active faults that make producers publish at full speed
 	events   events
 	locks    sync.Map // see alone
 
 	mu    sync.Mutex
 	nodes []*node
-	// replaced are disks of nodes that are gone. Other nodes may hold them in their mount namespaces until the end.
+	// replaced holds the disks of replaced nodes. They stay mounted until the end, because other nodes may have them in their mount
+	// namespaces.
 	replaced []*node
-	errors   map[string]int // of calls, by what they say
-	broken   []error        // what a node must not do
+	errors   map[string]int // failed calls, counted by node and error text
+	broken   []error        // forbidden behaviour of nodes
 }
 
-// run builds a mesh, loads it, lets faults strike, heals it, drains it, and checks.
+// run builds a mesh, puts it under load, injects faults, heals it, drains it, and checks the result.
 func run(ctx context.Context, cfg config) (*verdict, error) {
 	t := &torture{cfg: &cfg, errors: map[string]int{}}
 	remove, err := t.folder()
@@ -81,7 +82,7 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 		}
 	}
 	stopIntending := t.intend(ctx)
-	t.strike(ctx, rand.New(rand.NewPCG(cfg.seed, 2))) // the rest is up to chance: the machine decides more than a seed could
+	t.strike(ctx, rand.New(rand.NewPCG(cfg.seed, 2))) // only the plan is seeded: the rest depends mostly on the machine's timing
 	v := &verdict{run: t, healed: t.ledger.now()}
 	stopIntending()
 	v.equal, v.differ = t.awaitEqual(ctx)
@@ -113,7 +114,7 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 	return v, nil
 }
 
-// work runs a part of the load, whose error is a fault.
+// work runs a part of the load in the background. An error from it fails the run.
 func (t *torture) work(all *sync.WaitGroup, do func() error) {
 	all.Go(func() {
 		if err := do(); err != nil {
@@ -122,7 +123,7 @@ func (t *torture) work(all *sync.WaitGroup, do func() error) {
 	})
 }
 
-// folder makes the one that holds everything, and returns what removes it if it is temporary.
+// folder creates the directory of the run, and returns a function that removes it if it is temporary.
 func (t *torture) folder() (remove func(), err error) {
 	if t.cfg.dir != "" {
 		return func() {}, os.MkdirAll(t.cfg.dir, 0o700)
@@ -131,7 +132,7 @@ func (t *torture) folder() (remove func(), err error) {
 	return func() { _ = os.RemoveAll(t.cfg.dir) }, err
 }
 
-// build starts the nodes and makes all topics and channels on each.
+// build starts the nodes and creates all topics and channels on each.
 func (t *torture) build(ctx context.Context) error {
 	if prefix := os.Getenv(hubVariable); prefix != "" { // otherwise nodes are on loopback
 		t.net = &network{prefix: prefix}
@@ -151,7 +152,7 @@ func (t *torture) build(ctx context.Context) error {
 	return errors.Join(t.awaitAuthority(ctx), t.setPolicy())
 }
 
-// add starts one more node and makes all topics and channels on it.
+// add starts one more node and creates all topics and channels on it.
 func (t *torture) add() (*node, error) {
 	index := len(t.members())
 	n, err := t.newNode(index, fmt.Sprint("node", index))
@@ -179,7 +180,7 @@ func (t *torture) add() (*node, error) {
 	return n, nil
 }
 
-// setPolicy sets the policy of all topics on every node: it is in force there when the call returns, and on others some time later.
+// setPolicy sets the policy of all topics through every node, because a call waits only for the node that receives it.
 func (t *torture) setPolicy() error {
 	policy := settings[t.cfg.setting].policy
 	if policy == nil {
@@ -210,7 +211,7 @@ func (t *torture) lookups() (all []string) {
 	return all
 }
 
-// onlyNode returns the node that all consumers of a channel know, if they know one only. Messages on the others must be relayed.
+// onlyNode returns the only node that the consumers of a channel know, or nil if they know all. Messages on the others must be relayed.
 func (t *torture) onlyNode(topic, channel int) *node {
 	if channel%2 == 0 && !settings[t.cfg.setting].relayed {
 		return nil
@@ -235,7 +236,7 @@ func (t *torture) consume(ctx context.Context, all *sync.WaitGroup) {
 	}
 }
 
-// noteError counts what calls said went wrong; that alone is no fault of a node.
+// noteError counts a failed call. That alone does not fail the run.
 func (t *torture) noteError(at *node, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -250,7 +251,7 @@ func (t *torture) noteError(at *node, err error) {
 	t.errors[fmt.Sprintf("%v: %.120s", at, what)]++
 }
 
-// fault notes what no node may do, whatever strikes it.
+// fault records behaviour that no injected fault excuses. It fails the run.
 func (t *torture) fault(err error) {
 	t.cfg.say("BROKEN: %v", err)
 	t.mu.Lock()
@@ -270,7 +271,7 @@ func (t *torture) stopAll() {
 	}
 }
 
-// end leaves nothing running, however the run ended.
+// end kills the remaining nodes and unmounts their disks, however the run ended.
 func (t *torture) end() {
 	for _, n := range t.members() {
 		if n.cmd != nil && n.exited != nil && n.running() {

@@ -12,8 +12,8 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// wire is a connection of protocol V2 that does exactly what it is told: what the clients in use do by themselves would
-// hide what a node did.
+// wire is a bare V2 connection that sends only what the caller asks for. The automatic behaviour of client libraries would hide what a
+// node did.
 type wire struct {
 	net.Conn
 	in *bufio.Reader
@@ -48,11 +48,11 @@ func (w *wire) send(c *nsq.Command) error {
 	return err
 }
 
-// frame reads the next one but heartbeats, which it answers.
+// frame reads the next frame that is not a heartbeat. It answers heartbeats.
 func (w *wire) frame(wait time.Duration) (kind int32, data []byte, err error) {
 	for {
 		_ = w.SetReadDeadline(time.Now().Add(wait))
-		if _, err := w.in.Peek(1); err != nil { // a timeout leaves what came where it is
+		if _, err := w.in.Peek(1); err != nil { // a timeout here consumes no input
 			return 0, nil, err
 		}
 		_ = w.SetReadDeadline(time.Now().Add(callPatience))
@@ -78,5 +78,5 @@ func (w *wire) call(c *nsq.Command) error {
 	return err
 }
 
-// sentNothing reports whether an error of an HTTP call says that the node was not reached.
+// sentNothing reports whether an HTTP call failed without reaching the node.
 func sentNothing(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
