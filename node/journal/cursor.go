@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	readMessages = 256     // most messages that leave a topic at once
+	readMessages = 256     // most messages in one read
 	readBytes    = 1 << 20 // of bodies, about
 	readRetry    = time.Second
-	mostChanges  = 1 << 19 // of a cursor in one record, which so has at most some 20 MB
+	mostChanges  = 1 << 19 // of a cursor in one record, which limits the record to about 20 MB
 )
 
-// Cursor is the place of a channel in its topic: the next message to deliver, and the earlier ones that are not finished.
-// It grows with those, never with the backlog.
+// Cursor is the position of a channel in its topic: the next message to deliver, and the earlier ones that are not finished. Its size
+// grows with the unfinished messages, never with the backlog.
 type Cursor struct {
 	topic   *Topic
 	channel string
@@ -38,14 +38,14 @@ type Cursor struct {
 	returned  []*unfinished // to be delivered again
 	ended     bool
 	replayed  map[uint64]*unfinished // by number, while the journal is being read
-	volatile  bool                   // of an ephemeral channel: the journal does not store it, nor what it has delivered
-	doubtful  bool                   // the journal has lost an entry since it named what the channel has not finished
+	volatile  bool                   // of an ephemeral channel: neither the cursor nor its deliveries are stored
+	doubtful  bool                   // a damaged entry was skipped since the last record of this cursor
 
-	// What the log does not know yet.
+	// Changes that are not in the log yet.
 	changed []*unfinished
 	gone    []uint64 // finished
-	unknown bool     // it may know nothing: write all
-	logged  uint64   // next as the log has it
+	unknown bool     // the log may have nothing of the cursor: write all of it
+	logged  uint64   // the value of next in the log
 	dirty   bool     // listed in Journal.dirty
 }
 
@@ -59,8 +59,8 @@ type unfinished struct {
 	finished bool
 }
 
-// Cursor returns the cursor of a channel. A new one begins with what waits in the topic, and is safe when this returns.
-// Messages go to deliver, from another goroutine, as far as they are wanted.
+// Cursor returns the cursor of a channel. A new one starts with the messages waiting in the topic, and is durable when this returns.
+// Another goroutine passes messages to deliver, as many as Want allows.
 func (t *Topic) Cursor(channel string, deliver func([]message.Message)) (*Cursor, error) {
 	t.mu.Lock()
 	c := t.cursors[channel]
@@ -83,7 +83,7 @@ func (t *Topic) Cursor(channel string, deliver func([]message.Message)) (*Cursor
 	return c, nil
 }
 
-// Follow gives an ephemeral channel all messages from now on, and then forgets them, until deliver returns false.
+// Follow passes all new messages to an ephemeral channel, without tracking them, until deliver returns false.
 func (t *Topic) Follow(channel string, deliver func([]message.Message) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -121,7 +121,7 @@ func (c *Cursor) depth() int64 {
 	return int64(t.released-c.next+1) - t.droppedBetween(c.next-1, t.released) + int64(len(c.returned))
 }
 
-// Want says how many messages deliver may be given from now on. It never blocks.
+// Want sets how many messages deliver may be given from now on. It never blocks.
 func (c *Cursor) Want(n int) {
 	c.demand.Store(int64(n))
 	c.pullIfWanted()
@@ -136,7 +136,7 @@ func (c *Cursor) pullIfWanted() {
 	}
 }
 
-// pull delivers some messages. It returns false when nobody wants more or none is left.
+// pull delivers one batch. It returns false when there is no demand or no message left, and after a read error.
 func (c *Cursor) pull() bool {
 	c.handing.Lock()
 	defer c.handing.Unlock()
@@ -150,7 +150,7 @@ func (c *Cursor) pull() bool {
 		return false
 	}
 	if len(batch) == 0 {
-		if c.Depth() > 0 { // more was wanted just when this gave up
+		if c.Depth() > 0 { // demand may have arrived just as read gave up
 			c.pullIfWanted()
 		}
 		return false
@@ -167,8 +167,8 @@ func (c *Cursor) Take(n int) ([]message.Message, error) {
 	return c.read(n)
 }
 
-// Oldest returns up to n messages that stay where they are, and a function that removes them. The caller sees to it that
-// nothing is delivered meanwhile.
+// Oldest returns up to n messages without removing them, and a function that removes them. The caller ensures that nothing is delivered
+// meanwhile.
 func (c *Cursor) Oldest(n int) (batch []message.Message, remove func(), err error) {
 	if batch, err = c.Take(n); err != nil || len(batch) == 0 {
 		return nil, nil, err
@@ -215,13 +215,13 @@ func (c *Cursor) read(n int) (batch []message.Message, err error) {
 				messages = nil
 				continue
 			}
-			if at.messages == nil && len(batch) > 0 { // which need not wait for the disk
+			if at.messages == nil && len(batch) > 0 { // do not make the batch wait for the disk
 				break
 			}
 			if messages, err = t.load(at); err != nil {
 				return nil, err
 			}
-			continue // much may have changed meanwhile
+			continue // load may have released the lock
 		}
 		m := messages[u.number-at.first]
 		c.take(u, &m)
@@ -234,7 +234,7 @@ func (c *Cursor) read(n int) (batch []message.Message, err error) {
 	return batch, nil
 }
 
-// peek returns what is to be delivered next.
+// peek returns the next message to deliver, if there is one.
 func (c *Cursor) peek() (*unfinished, bool) {
 	if len(c.returned) > 0 {
 		return c.returned[0], true
@@ -311,7 +311,7 @@ func (c *Cursor) Update(batch []message.Message) {
 	c.touch()
 }
 
-// Return takes messages back, to deliver them again when they are wanted. It returns those that are not of this cursor.
+// Return takes messages back, to redeliver them on demand. It returns those that do not belong to this cursor.
 func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
@@ -345,7 +345,7 @@ func (c *Cursor) Peek(n int) (batch []message.Message) {
 
 // Empty drops all messages of the channel, those in flight as well.
 func (c *Cursor) Empty() error {
-	c.handing.Lock() // nothing is on its way
+	c.handing.Lock() // waits for a delivery in progress
 	defer c.handing.Unlock()
 	t := c.topic
 	t.mu.Lock()
@@ -379,7 +379,7 @@ func (t *Topic) removeCursor(c *Cursor) bool {
 	return true
 }
 
-// Halt ends the delivery: when it returns, deliver is not running and will not be called again.
+// Halt stops deliveries: when it returns, deliver is not running and will not be called before Resume.
 func (c *Cursor) Halt() {
 	c.halted.Store(true)
 	c.handing.Lock()
@@ -392,7 +392,7 @@ func (c *Cursor) Resume() {
 	c.pullIfWanted()
 }
 
-// In reports whether the cursor is one of a journal.
+// In reports whether the cursor belongs to j.
 func (c *Cursor) In(j *Journal) bool { return c.topic.journal == j }
 
 // Unfinished returns the ids of the messages that were delivered, and neither finished nor returned.
@@ -406,7 +406,7 @@ func (c *Cursor) Unfinished() map[message.ID]bool {
 	return all
 }
 
-// touch has the changes written with the next entry. Topic.mu is held.
+// touch schedules the cursor's changes for the next entry. Topic.mu is held.
 func (c *Cursor) touch() {
 	if !c.dirty && !c.ended && !c.volatile {
 		c.dirty = true
@@ -414,8 +414,9 @@ func (c *Cursor) touch() {
 	}
 }
 
-// appendChanges appends what the log does not know yet. If that is too much for a record it returns true, and the next record goes on.
-// Each leaves the cursor at a place that it has had, except that some messages are delivered again: the log may end there.
+// appendChanges appends a record with the changes that are not in the log yet. If they do not fit, it returns true and the next record
+// continues. The log may end after any record, so each one leaves the cursor in a state that it has had, except that some messages are
+// redelivered.
 func (c *Cursor) appendChanges(b []byte) (_ []byte, more bool) {
 	t := c.topic
 	t.mu.Lock()
@@ -457,16 +458,16 @@ func (c *Cursor) appendChanges(b []byte) (_ []byte, more bool) {
 	}), len(c.changed)+len(c.gone) > 0
 }
 
-// rewrite has the next entry state the whole cursor, because one with some of its changes failed.
+// rewrite makes the next entry store the whole cursor, because an entry with some of its changes failed.
 func (c *Cursor) rewrite() {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	c.unknown = true
-	c.dirty = false // nobody has it in hand any more
+	c.dirty = false // append has taken it out of Journal.dirty
 	c.touch()
 }
 
-// moved are messages that a cursor has finished if the entry is stored, which has copies of them elsewhere.
+// moved holds messages that are finished in a cursor if, and only if, the entry with their copies is stored.
 type moved struct {
 	from *Cursor
 	ids  []message.ID
@@ -507,7 +508,7 @@ func (m *moved) wrote(stored bool) {
 	c.returned = slices.DeleteFunc(c.returned, func(u *unfinished) bool { return u.finished })
 }
 
-// appendAll appends the whole cursor, which is known from then on. Topic.mu is held.
+// appendAll appends the whole cursor and marks its unfinished messages as stored. Topic.mu is held.
 func (c *Cursor) appendAll(b []byte) []byte {
 	list := c.all()
 	for _, u := range list {

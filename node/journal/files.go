@@ -21,8 +21,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// dataFile has messages of one topic that neither memory nor the log keeps any longer. It only grows, and goes when none
-// of its chunks is needed.
+// dataFile holds chunks, of any topic, that have overflowed from memory. It only grows, and is removed when none of its chunks is needed.
 type dataFile struct {
 	path    string
 	number  uint64 // from 1, never used again
@@ -32,7 +31,7 @@ type dataFile struct {
 	isDirty bool // not synced
 	spare   bool // the last snapshot does not need it, the one before it may
 	damaged bool // has a chunk that cannot be read
-	failed  bool // its sync failed, so what is read may not be on disk, and never will be
+	failed  bool // its fsync failed, so readable data may not be on disk, and never will be
 }
 
 func (j *Journal) dataPath(number uint64) string {
@@ -67,7 +66,7 @@ func (c *chunk) load() ([]message.Message, error) {
 	return batch, nil
 }
 
-// read returns what write has written.
+// read returns the bytes of the chunk, with its head, after verifying the checksum.
 func (c *chunk) read() ([]byte, error) {
 	f, err := os.Open(c.file.path)
 	if errors.Is(err, fs.ErrNotExist) {

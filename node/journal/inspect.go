@@ -12,14 +12,14 @@ type Stored struct {
 	Channels []string // which have yet to finish it, sorted; none if it waits in the topic
 }
 
-// Contents says what the journal has of a topic.
+// Contents summarizes the messages of a topic in the journal.
 type Contents struct {
 	Topic    string
 	Messages int64 // that some channel has yet to finish, or that wait in the topic
-	Bytes    int64 // with their neighbours, which are removed together
+	Bytes    int64 // including other messages in the same chunks, which are removed together
 }
 
-// Contents returns what the journal has, by the names of the topics.
+// Contents returns a summary for each topic, sorted by name.
 func (j *Journal) Contents() (all []Contents) {
 	for _, name := range j.Topics() {
 		t := j.Topic(name)
@@ -56,7 +56,7 @@ func (t *Topic) unfinished() (unread uint64, delivered map[uint64]map[string]*un
 	return unread, delivered
 }
 
-// Read calls yield with all messages of a topic that are not finished, the oldest first. Nobody uses the journal meanwhile.
+// Read calls yield for each unfinished message of the topic, oldest first. The journal must not be in use meanwhile.
 func (t *Topic) Read(yield func(Stored) error) error {
 	t.mu.Lock()
 	_, unfinished := t.unfinished()

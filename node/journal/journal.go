@@ -1,13 +1,12 @@
 // Package journal stores messages that must survive a crash: one log for all such topics of a node.
 //
-// A publish is answered when its entry of the log is on disk; all publishes that wait at the same time share an entry, and
-// so a sync. A channel is a Cursor into its topic: the next message to deliver, and the earlier ones that are not finished.
-// Its changes go along with the next entry, 20 ms later at the latest. A crash loses those of the last moment: some
-// finished messages are delivered again, none is lost.
+// A publish is answered when its log entry is on disk; all publishes that wait at the same time share an entry, and so an fsync. A channel
+// is a Cursor into its topic: the next message to deliver, and the earlier ones that are not finished. Cursor changes are written with the
+// next entry, after 20 ms at the latest. A crash loses the most recent ones: some finished messages are redelivered, but none is lost.
 //
-// Messages that some channel still needs stay in memory, up to a limit, and go to data files beyond it. From time to time
-// a snapshot stores cursors, the places in data files and what is in memory; the log before it is removed. So opening a
-// journal reads a snapshot and at most a few hundred megabytes of log, whatever the backlog.
+// Messages that some channel still needs stay in memory up to a limit, and overflow to data files. From time to time a snapshot stores the
+// cursors, the positions in data files and the messages in memory; the log before it is removed. So opening a journal reads a snapshot and
+// at most a few hundred megabytes of log, however large the backlog is.
 //
 // Several nodes can have a copy of a journal: see Replica.
 //
@@ -43,15 +42,15 @@ var ErrClosed = errors.New("journal is closed")
 var ErrFull = errors.New("disk is nearly full")
 
 const (
-	entryBytes    = 1 << 20                // an entry that has as much gets no more publishes
+	entryBytes    = 1 << 20                // an entry of this size accepts no more publishes
 	flushDelay    = 20 * time.Millisecond  // until changes of cursors are written without a publish
-	tidyDelay     = 250 * time.Millisecond // between looks for messages that nobody needs any more
-	freePause     = 20                     // times as long as it took is the pause between two such looks at a topic
+	tidyDelay     = 250 * time.Millisecond // between scans for messages that are no longer needed
+	freePause     = 20                     // the pause between two such scans of a topic, as a multiple of the last one's duration
 	snapshotRetry = 5 * time.Second        // after a failed snapshot
-	gatherTurns   = 500                    // for publishers to return: some 0.1 ms, a fraction of a sync
-	gatherTime    = time.Millisecond / 2   // at most: beside busy consumers a turn takes longer
+	gatherTurns   = 500                    // yields while waiting for publishers: about 0.1 ms, a fraction of an fsync
+	gatherTime    = time.Millisecond / 2   // limit for that wait: beside busy consumers a yield takes longer
 	retryDelay    = time.Second            // after a failed write, which costs a copy of the newest log file
-	partBytes     = 16 << 20               // more changes of cursors than that go to another entry: the log takes up to 64 MB
+	partBytes     = 16 << 20               // cursor changes beyond this size go to another entry: the log accepts up to 64 MB
 	memoryBytes   = 64 << 20
 	segmentSize   = 64 << 20
 	logBytes      = 256 << 20
@@ -72,11 +71,11 @@ type Options struct {
 	mostChanges           int   // the same
 }
 
-// store is where a journal has its entries and snapshots.
+// store holds the entries and snapshots of a journal.
 type store interface {
-	// Append returns when an entry is safe.
+	// Append returns when the entry is durable.
 	Append(entry []byte) (index uint64, err error)
-	// Save captures Journal.saving and stores it, and removes entries that it replaces.
+	// Save captures Journal.saving, stores it, and removes the entries that it replaces.
 	Save() error
 	Close() error
 }
@@ -97,7 +96,7 @@ func (o own) Save() error {
 type Journal struct {
 	o        Options
 	store    store
-	damaged  atomic.Int64          // entries and runs of messages that could not be read any more
+	damaged  atomic.Int64          // entries and chunks that could not be read
 	failures atomic.Int64          // writes that failed
 	failure  atomic.Pointer[error] // of the last write; nil if it succeeded
 	waiting  atomic.Int32          // publishers and others that wait for the next entry
@@ -111,7 +110,7 @@ type Journal struct {
 	topics map[string]*Topic
 	ended  error // why nothing can be written any more; nil if it can
 
-	noting sync.Mutex // guards what follows
+	noting sync.Mutex // guards dirty
 	dirty  []*Cursor
 
 	wake chan struct{} // something to write at once
@@ -119,32 +118,32 @@ type Journal struct {
 	done chan struct{} // closed when run has ended
 
 	// Only the run loop uses the rest, and Open before it starts.
-	answered int32     // of waiting, those that the last entry has answered
+	answered int32     // how many waiters the last entry answered
 	retry    time.Time // when to write again after a failure
 	index    uint64    // of the newest entry that is applied
 	memory   int64     // bytes of messages in memory
 	written  int64     // bytes of log since the last snapshot
-	scratch  scratch   // for what is being written
+	scratch  scratch   // buffer for the entry or chunk being written
 	spare    []byte    // for the publishes of the entry after the next one
 	touched  map[*Topic]bool
 	files    map[uint64]*dataFile
-	wasteful bool // much of the files is needless, so that copying the rest is worth it
+	wasteful bool // the data files have enough unused space to make compaction worthwhile
 	writing  *dataFile
 	lastFile uint64
 	restored uint64         // lastFile of the snapshot that was read
-	saved    chan *snapshot // one is being written; nil if none is
+	saved    chan *snapshot // receives the snapshot being written when it is done; nil if there is none
 
 	replica *Replica // of a journal that several nodes have; nil otherwise
 }
 
-// entry is what one write to the log holds, besides the changes of cursors. If it fails, publishers get the error, but
-// changes of topics have happened: the next entry has them.
+// entry holds the content of one write to the log, except for cursor changes. If the write fails, publishers get the error. Topic changes
+// have already taken effect, so they are carried over to the next entry.
 type entry struct {
 	changes   []byte
 	published []byte
 	batches   []published
 	moved     []*moved
-	applied   []func() // run when changes are safe
+	applied   []func() // run once changes are durable
 	done      chan struct{}
 	err       error
 }
@@ -166,7 +165,7 @@ func Open(o Options) (*Journal, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
-	for _, dir := range []string{o.Dir, filepath.Dir(o.Dir), filepath.Dir(filepath.Dir(o.Dir))} { // which have new directories
+	for _, dir := range []string{o.Dir, filepath.Dir(o.Dir), filepath.Dir(filepath.Dir(o.Dir))} { // each may contain a new directory
 		if err := files.SyncDir(dir); err != nil {
 			return nil, errors.Join(fmt.Errorf("open journal: %w", err), log.Close())
 		}
@@ -225,7 +224,7 @@ func (j *Journal) allTopics() []*Topic {
 	return slices.Collect(maps.Values(j.topics))
 }
 
-// submit adds to the next entry, and returns when that is safe and applied.
+// submit calls add on the next entry, and returns when that entry is durable and applied.
 func (j *Journal) submit(add func(*entry)) error {
 	j.mu.Lock()
 	for j.ended == nil && len(j.next.published) >= entryBytes {
@@ -303,8 +302,8 @@ func start(t *<-chan time.Time, d time.Duration) {
 	}
 }
 
-// gather waits a moment for the publishers that the last entry has answered: who just misses an entry waits for two syncs. It spins,
-// because a sleep takes a millisecond.
+// gather briefly waits for the publishers that the last entry answered to publish again: one that just misses an entry waits for two
+// fsyncs. It spins, because a sleep takes a millisecond.
 func (j *Journal) gather() {
 	if j.o.Lazy || j.waiting.Load() >= j.answered {
 		return
@@ -315,7 +314,7 @@ func (j *Journal) gather() {
 	}
 }
 
-// write writes what was submitted, with the changes of cursors. It returns false after the last entry.
+// write writes the submitted entry together with the cursor changes. It returns false after the last entry.
 func (j *Journal) write(again *<-chan time.Time) bool {
 	*again = nil
 	j.mu.Lock()
@@ -368,8 +367,8 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 	return !closed
 }
 
-// append writes an entry with the changes of all cursors. If there are too many, more entries follow. It reports whether the first one
-// is stored, which has all the rest.
+// append writes an entry with the changes of all cursors. If there are too many changes, more entries follow. It reports whether the first
+// entry, which holds everything else, was stored.
 func (j *Journal) append(e *entry) (stored bool, err error) {
 	j.noting.Lock()
 	dirty := j.dirty
@@ -422,7 +421,7 @@ func (j *Journal) append(e *entry) (stored bool, err error) {
 	return stored || err == nil, err
 }
 
-// buffer returns memory for an entry of about a size.
+// buffer returns an empty buffer for an entry of about size bytes.
 func (j *Journal) buffer(size int) []byte {
 	if j.replica != nil {
 		return make([]byte, 0, size) // raft keeps the entry
@@ -430,11 +429,11 @@ func (j *Journal) buffer(size int) []byte {
 	return j.scratch.empty(size)
 }
 
-// scratch is memory that is used again and again. New memory for each entry and each chunk was a fifth of the cost of a durable
-// message: it is cleared first, and collected afterwards.
+// scratch is a reusable buffer. Allocating one for each entry and each chunk was a fifth of the cost of a durable message, for clearing
+// and collecting it.
 type scratch []byte
 
-const keptScratch = 2 << 20 // an idle journal does not keep more than that in one
+const keptScratch = 2 << 20 // larger buffers are not kept, which bounds the memory of an idle journal
 
 func (s *scratch) empty(size int) []byte {
 	if size > keptScratch {
@@ -444,8 +443,8 @@ func (s *scratch) empty(size int) []byte {
 	return *s
 }
 
-// tidy lets go of what nobody needs any more, moves messages from memory to disk if there are too many, and starts a
-// snapshot if there is much log.
+// tidy frees messages that are no longer needed, moves messages from memory to disk if there are too many, and starts a snapshot if the
+// log is long or the data files have much unused space.
 func (j *Journal) tidy() {
 	for t := range j.touched {
 		if begin := time.Now(); !begin.Before(t.nextFree) {
@@ -462,7 +461,7 @@ func (j *Journal) tidy() {
 	limit := j.o.logBytes
 	used, unused := j.usage()
 	tolerated := max(limit, used/4)     // so that a large backlog is not copied again and again
-	if j.o.Room != nil && !j.o.Room() { // so free what can be freed: publishers wait for it
+	if j.o.Room != nil && !j.o.Room() { // free as much as possible: publishers wait for space
 		limit = min(limit, int64(j.o.segmentBytes))
 		tolerated = limit
 	}
@@ -472,12 +471,12 @@ func (j *Journal) tidy() {
 	}
 }
 
-// Stats are figures for operators.
+// Stats holds figures for operators.
 type Stats struct {
 	Topics   int
 	Bytes    int64 // of all files
-	Retained int64 // messages that all channels have finished and that stay
-	Damaged  int64 // entries and runs of messages that could not be read since the start
+	Retained int64 // messages that all channels have finished and that are kept for replay
+	Damaged  int64 // entries and chunks that could not be read since the start
 	Failures int64 // writes and syncs that failed since the start
 }
 
@@ -514,7 +513,7 @@ func (j *Journal) Err() error {
 	return nil
 }
 
-// Close writes what is not written yet and closes the files.
+// Close writes pending changes and closes the files.
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	closed := errors.Is(j.ended, ErrClosed)

@@ -64,7 +64,7 @@ func records(entry []byte, apply func(kind byte, r *reader) error) error {
 	return nil
 }
 
-// appendMessages appends a batch. Ids, times and due times stand as differences, which take a byte or two each.
+// appendMessages appends a batch. Ids and timestamps are stored as differences, which take a byte or two each.
 func appendMessages(b []byte, batch []message.Message) []byte {
 	b = binary.AppendUvarint(b, uint64(len(batch)))
 	var last message.Message
@@ -80,7 +80,7 @@ func appendMessages(b []byte, batch []message.Message) []byte {
 	return b
 }
 
-// reader also reads what only journals have.
+// reader extends message.Reader with the types that only journals use.
 type reader struct{ message.Reader }
 
 func newReader(b []byte) *reader { return &reader{message.Reader{Rest: b}} }

@@ -9,15 +9,15 @@ import (
 	"sync"
 )
 
-// ErrLost is returned for what cannot be written because another node leads the journal now, or because most of its members are
-// away. Nobody knows whether the last entry was stored.
+// ErrLost is returned when a write fails because another node leads the journal now, or because a majority of its members is unreachable.
+// The last entry may or may not have been stored.
 var ErrLost = errors.New("no quorum for the journal of this topic")
 
 var errRole = errors.New("the journal has another leader by now")
 
-// Replica is this node's copy of a journal that several nodes have. As long as another member leads, it applies what that one
-// has written. A member that was elected calls Lead and has an ordinary journal, until it is lost. What the leader has in memory
-// is ahead of what the members have agreed on, so a lost journal is closed and opened again from the disk.
+// Replica is this node's copy of a replicated journal. While another member leads, it applies the leader's entries. A member that is
+// elected calls Lead and has an ordinary journal until it loses the leadership. The leader's state in memory is ahead of the committed
+// entries, so a lost journal is closed and reopened from disk.
 type Replica struct {
 	journal  *Journal
 	member   Member        // the journal's store
@@ -27,7 +27,7 @@ type Replica struct {
 
 	mu      sync.Mutex // held while an entry is applied
 	leads   bool       // written with mu held
-	applied uint64     // index of the last entry that raft has shown
+	applied uint64     // index of the last entry that raft passed to Apply
 }
 
 // ReplicaOptions configure a Replica.
@@ -37,19 +37,19 @@ type ReplicaOptions struct {
 	// Member opens this node's member of the group, which uses the replica as its state machine from then on.
 	Member func(*Replica) (Member, error)
 
-	// Appeared is told of topics and channels that the journal has while another member leads; "" is no channel. It must not block.
+	// Appeared is called for new topics (with channel "") and channels while another member leads. It must not block.
 	Appeared func(topic, channel string)
 }
 
 // Member is a node's member of the group that agrees on the entries of a journal.
 type Member interface {
-	// Append returns when most members have an entry on disk. After an error nobody knows whether they will.
+	// Append returns when a quorum has the entry on disk. After an error it may still be committed.
 	Append(entry []byte) (index uint64, err error)
 	// CatchUp returns when the state machine has all entries of earlier leaders.
 	CatchUp(ctx context.Context) error
-	// Save stores what the state machine's Capture returns, and removes the log before it.
+	// Save stores a snapshot from the state machine's Capture, and removes the log before it.
 	Save() error
-	// Fail ends this member, because it has damaged data.
+	// Fail stops this member because its data is damaged.
 	Fail(err error)
 	Close() error
 }
@@ -76,7 +76,7 @@ func OpenReplica(o ReplicaOptions) (*Replica, error) {
 	return r, nil
 }
 
-// Lead returns the journal after this member was elected. What was in flight on the last leader is delivered again.
+// Lead returns the journal after this member was elected. Messages in flight on the previous leader are redelivered.
 func (r *Replica) Lead(ctx context.Context) (*Journal, error) {
 	if err := r.member.CatchUp(ctx); err != nil {
 		return nil, fmt.Errorf("take over the journal: %w", err)
@@ -113,7 +113,7 @@ func (j *Journal) lose(err error) {
 	close(j.replica.lost)
 }
 
-// Idle reports whether no topic has a message left, not even one that stays to be read again.
+// Idle reports whether no topic has a message left, not even one retained for replay.
 func (r *Replica) Idle() bool {
 	for _, t := range r.journal.allTopics() {
 		if !t.Idle() || t.Retained() > 0 {
@@ -126,7 +126,7 @@ func (r *Replica) Idle() bool {
 // Has reports whether a topic has messages or channels in this copy.
 func (r *Replica) Has(topic string) bool { return r.journal.Has(topic) }
 
-// Close closes the journal and its member. A leader writes what is not written yet, so give the leadership away before.
+// Close closes the journal and its member. A leader tries to write pending changes, so transfer the leadership first.
 func (r *Replica) Close() error {
 	r.mu.Lock()
 	led := r.leads
@@ -141,12 +141,12 @@ func (r *Replica) Close() error {
 	return errors.Join(err, r.journal.closeFiles())
 }
 
-// Restore replaces the state by a snapshot: at the start this node's last one, later one of the leader.
+// Restore replaces the state with a snapshot: at the start this node's latest one, later one sent by the leader.
 func (r *Replica) Restore(state io.Reader) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leads {
-		return nil // it is lost, which nobody has noticed yet
+		return nil // the leadership is lost, but the journal has not noticed yet
 	}
 	j := r.journal
 	old := j.files
@@ -162,20 +162,20 @@ func (r *Replica) Restore(state io.Reader) error {
 	return nil
 }
 
-// announce tells of a topic or channel that the journal did not have before. Without a replica there is nobody to tell.
+// announce reports a new topic or channel to ReplicaOptions.Appeared. It does nothing on a nil Replica.
 func (r *Replica) announce(topic, channel string) {
 	if r != nil && r.appeared != nil {
 		r.appeared(topic, channel)
 	}
 }
 
-// Apply takes the next entry that the members have agreed on.
+// Apply applies the next committed entry.
 func (r *Replica) Apply(index uint64, entry []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.applied = index
 	if r.leads {
-		return nil // the journal applies what it has written
+		return nil // a leader applies its entries when it writes them
 	}
 	j := r.journal
 	select {
@@ -192,12 +192,12 @@ func (r *Replica) Apply(index uint64, entry []byte) error {
 	return nil
 }
 
-// giveUp gives a damaged copy of the journal up, to be made again from those of other nodes. It reports whether there are any.
+// giveUp discards a damaged replica, so that it is rebuilt from other nodes. It returns false if the journal is not replicated.
 func (j *Journal) giveUp(damage error) bool {
 	if j.replica == nil {
 		return false
 	}
-	go func() { // who asks may hold locks
+	go func() { // the caller may hold locks
 		<-j.replica.opened
 		j.replica.member.Fail(damage)
 	}()
@@ -216,7 +216,7 @@ func (r *Replica) Capture() (func(io.Writer) error, error) {
 	return s.write, nil
 }
 
-// Portable turns a snapshot of this node, whose size is known, into one that has all messages, for another node.
+// Portable converts a local snapshot of the given size into one that contains all messages, for sending to another node.
 func (r *Replica) Portable(size int64, state io.ReadCloser) (int64, io.ReadCloser, error) {
 	r.journal.sending.Add(1)
 	done := sync.OnceFunc(func() {

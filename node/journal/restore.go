@@ -67,7 +67,7 @@ func (j *Journal) restoreSnapshot(log *wal.Log, s *wal.Snapshot) error {
 	return errors.Join(j.readSnapshot(state), state.Close())
 }
 
-// reset forgets everything, to begin with another snapshot.
+// reset clears the state before another snapshot is read.
 func (j *Journal) reset() {
 	j.mu.Lock()
 	j.topics = map[string]*Topic{}
@@ -87,7 +87,7 @@ func (j *Journal) replayLog(log *wal.Log, from, last uint64) (err error) {
 			j.tidy()
 		}
 	}
-	for last < j.index { // it lost its end after the snapshot, and a later start would take new entries for old ones
+	for last < j.index { // the log ends before the snapshot: pad it, or a later start would take new entries for old ones
 		if last, err = log.Append([]byte{entryFormat}); err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func (j *Journal) replayEntry(log *wal.Log, index uint64) error {
 func (j *Journal) replay(kind byte, r *reader) error {
 	t := j.readTopic(r)
 	j.touched[t] = true
-	set := func(change func()) { // while a copy follows, others may look at it
+	set := func(change func()) { // other goroutines may read a replica while it follows
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		change()
@@ -135,7 +135,7 @@ func (j *Journal) replay(kind byte, r *reader) error {
 		set(func() {
 			if t.open = r.bool(); t.open {
 				t.released = t.last
-			} else if len(r.Rest) > 0 { // the first records have no number
+			} else if len(r.Rest) > 0 { // records of early releases have no number
 				t.released = min(r.Uint(), t.last)
 			}
 		})
@@ -219,7 +219,7 @@ func (t *Topic) replayCursor(r *reader) {
 	}
 }
 
-// restored makes the topic ready for its channels: what was in flight is delivered again.
+// restored prepares the topic for its channels: messages that were in flight are redelivered.
 func (t *Topic) restored() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -229,7 +229,7 @@ func (t *Topic) restored() {
 	}
 }
 
-// readSnapshot reads what snapshot.write has written.
+// readSnapshot reads the output of snapshot.write.
 func (j *Journal) readSnapshot(state io.Reader) error {
 	in := bufio.NewReaderSize(state, 1<<20)
 	topics, _, err := j.readHead(in)
@@ -250,7 +250,7 @@ func (j *Journal) readSnapshot(state io.Reader) error {
 				return errTorn
 			}
 			c.size = sizeOf(c.messages)
-			if t.hold(c.size); j.memory > j.o.memoryBytes { // another node may have had more of it on disk
+			if t.hold(c.size); j.memory > j.o.memoryBytes { // the sender may have had more of them on disk
 				if err := j.overflow(); err != nil {
 					return err
 				}
@@ -260,7 +260,7 @@ func (j *Journal) readSnapshot(state io.Reader) error {
 	return nil
 }
 
-// readHead reads the first block, which has all but the messages. It returns the topics in its order, and its length.
+// readHead reads the first block, which holds everything but the messages. It returns the topics in stored order, and the block's length.
 func (j *Journal) readHead(in io.Reader) (topics []*Topic, length int, err error) {
 	head, err := readBlock(in)
 	if err != nil {
@@ -281,7 +281,7 @@ func (j *Journal) readHead(in io.Reader) (topics []*Topic, length int, err error
 	return topics, len(head), nil
 }
 
-// readIndex reads what Topic.appendIndex has written.
+// readIndex reads the output of Topic.appendIndex.
 func (j *Journal) readIndex(r *reader, format byte) *Topic {
 	t := j.readTopic(r)
 	t.mu.Lock()

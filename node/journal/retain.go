@@ -19,10 +19,10 @@ type Retention struct {
 	Bytes int64         // of all messages of the topic; 0 is no limit
 }
 
-const retainCheck = time.Second // between looks for messages that were kept long enough
+const retainCheck = time.Second // between scans for expired messages
 
-// Retain changes the retention. Without one, finished messages go at once. Which messages stay is in the log, so it is the same on
-// all nodes that have the journal.
+// Retain sets the retention. Without one, finished messages are removed at once. The log records which messages are kept, so they are the
+// same on all replicas.
 func (t *Topic) Retain(r Retention) {
 	on := r != Retention{}
 	j := t.journal
@@ -39,7 +39,7 @@ func (t *Topic) Retain(r Retention) {
 	signal(j.soon)
 }
 
-// keepFrom writes with the next entry from which number on finished messages stay, if any do. j.mu and t.mu are held.
+// keepFrom records in the next entry whether finished messages are retained, and from which number on. j.mu and t.mu are held.
 func (t *Topic) keepFrom(on bool, kept uint64) {
 	t.retains, t.kept = on, kept
 	e := t.journal.next
@@ -48,7 +48,7 @@ func (t *Topic) keepFrom(on bool, kept uint64) {
 	})
 }
 
-// Retains reports whether finished messages stay.
+// Retains reports whether the topic keeps finished messages.
 func (t *Topic) Retains() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,10 +64,10 @@ func (t *Topic) unread() uint64 {
 	return first
 }
 
-// expire lets go of messages that were kept long enough, and reports whether any topic keeps some.
+// expire releases messages whose retention has ended, and reports whether any topic retains messages.
 func (j *Journal) expire() (again bool) {
 	now := time.Now()
-	// Publishers wait for room, so the oldest quarter of all that is retained goes early, unless some room is being made already.
+	// On a full disk publishers wait, so the oldest quarter of the retained messages expires early, unless space is already being freed.
 	_, unused := j.usage()
 	full := j.o.Room != nil && !j.o.Room() && j.saved == nil && unused <= int64(j.o.segmentBytes)
 	for _, t := range j.allTopics() {
@@ -79,7 +79,7 @@ func (j *Journal) expire() (again bool) {
 		}
 		again = true
 		if r == (Retention{}) || now.Before(t.nextExpiry) {
-			continue // nobody has said yet for how long
+			continue // the retention is not set yet, or the next scan is not due
 		}
 		through := t.expired(r, now, full)
 		t.nextExpiry = now.Add(freePause * time.Since(now))
@@ -99,7 +99,7 @@ func (j *Journal) expire() (again bool) {
 	return again
 }
 
-// expired returns the number of the first message that stays.
+// expired returns the number of the first message to keep.
 func (t *Topic) expired(r Retention, now time.Time, full bool) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -120,7 +120,7 @@ func (t *Topic) expired(r Retention, now time.Time, full bool) uint64 {
 			break
 		}
 		size -= c.bytes()
-		if c.sealed = true; kept < c.end() { // what is published from now on stays
+		if c.sealed = true; kept < c.end() { // sealed, so that later messages do not expire with it
 			kept = c.end()
 		}
 	}
@@ -129,7 +129,7 @@ func (t *Topic) expired(r Retention, now time.Time, full bool) uint64 {
 
 func (c *chunk) bytes() int64 { return cmp.Or(int64(c.length), c.size) }
 
-// newestOf returns when the last message of a chunk was published. The files of earlier releases do not say it. t.mu is held.
+// newestOf returns when the last message of a chunk was published. Files of earlier releases do not store that. t.mu is held.
 func (t *Topic) newestOf(c *chunk) int64 {
 	if c.newest > 0 || c.damaged {
 		return c.newest
@@ -153,10 +153,10 @@ func newestIn(batch []message.Message) (newest int64) {
 type Point struct {
 	End  bool       // after all messages
 	Time int64      // the first message that was published then or later; 0 is the oldest one
-	ID   message.ID // the message with this id; where it is not, Time counts
+	ID   message.ID // the message with this id; if it is not there, Time is used
 }
 
-// ErrPoint refuses what is no point in time.
+// ErrPoint is returned for a text that is not a valid Point.
 var ErrPoint = errors.New("must be start, end, a duration such as 2h, a time such as 2006-01-02T15:04:05Z, or the id of a message")
 
 // ParsePoint reads start, end, a duration before now, a time, or the id of a message.
@@ -190,7 +190,7 @@ func (t *Topic) Find(p Point) (uint64, error) {
 	if p.Time == 0 {
 		return found, nil
 	}
-	const late = int64(time.Second) // publishers at the same time may be stored in another order than their ids
+	const late = int64(time.Second) // concurrent publishes may be stored out of id order
 	byTime := uint64(0)
 	for next := found; ; {
 		if i := t.find(next); i < len(t.chunks) {
@@ -227,22 +227,22 @@ func (t *Topic) oldest() uint64 {
 	return t.released + 1
 }
 
-// Count returns how many messages there are from a number on.
+// Count returns the number of messages numbered from or higher.
 func (t *Topic) Count(from uint64) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.count(from)
 }
 
-// History returns messages that follow each other, as they were published, and the number of the first: the next one from a number on
-// that is there. It returns none at the end. Nobody may change them.
+// History returns consecutive messages as they were published, and the number of the first, which is the next available one at or after
+// from. At the end of the topic it returns none. The caller must not modify them.
 func (t *Topic) History(from uint64) (first uint64, batch []message.Message, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.read(max(from, t.oldest()))
 }
 
-// read is History for all messages that are there. t.mu is held, but not while a file is read.
+// read is like History, but is not limited to retained and waiting messages. t.mu is held, but released while a file is read.
 func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err error) {
 	for {
 		i := t.find(from)
@@ -257,7 +257,7 @@ func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err er
 				return from, nil, err
 			}
 			if messages == nil {
-				continue // much may have changed meanwhile
+				continue // load may have released the lock
 			}
 		}
 		end := c.end()
@@ -277,13 +277,13 @@ func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err er
 	}
 }
 
-// Moved says what moving a cursor does.
+// Moved describes the effect of moving a cursor.
 type Moved struct {
 	Again   int64 // messages that were delivered before
-	Skipped int64 // messages that are not delivered any more
+	Skipped int64 // messages that will not be delivered
 }
 
-// Preview says what Move would do.
+// Preview returns the effect that Move would have.
 func (c *Cursor) Preview(to uint64) Moved {
 	t := c.topic
 	t.mu.Lock()
@@ -300,8 +300,8 @@ func (c *Cursor) reachable(to uint64) uint64 {
 	return min(max(to, min(c.topic.oldest(), c.next)), c.topic.released+1)
 }
 
-// Move makes the channel go on with the message of a number. What it has delivered of the earlier ones and not finished stays. It
-// returns the ids of messages that come again and that the channel has in hand: it must forget them. The caller has called Halt.
+// Move makes the channel continue at message number to. Earlier messages that are delivered and not finished are kept. It returns the ids
+// of messages that the channel holds and that will be redelivered: the channel must forget them. The caller has called Halt.
 func (c *Cursor) Move(to uint64) map[message.ID]bool {
 	t := c.topic
 	t.mu.Lock()
@@ -332,13 +332,13 @@ func (c *Cursor) Find(p Point) (uint64, error) { return c.topic.Find(p) }
 // Topic returns the name of the cursor's topic.
 func (c *Cursor) Topic() string { return c.topic.name }
 
-// Retains reports whether finished messages stay in the cursor's topic.
+// Retains reports whether the cursor's topic keeps finished messages.
 func (c *Cursor) Retains() bool { return c.topic.Retains() }
 
 // Flush returns when the log has the changes of the cursor.
 func (c *Cursor) Flush() error { return c.topic.journal.Flush() }
 
-// Retained returns how many messages stay that every channel has finished, about.
+// Retained returns about how many messages are kept although every channel has finished them.
 func (t *Topic) Retained() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

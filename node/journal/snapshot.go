@@ -17,10 +17,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// A snapshot has the first format unless a topic keeps finished messages, so that earlier releases can read it.
+// A snapshot has the first format unless a topic retains finished messages, so that earlier releases can read it.
 const (
 	snapshotFormat  = 1
-	retainingFormat = 2 // with the age of chunks, and what a topic keeps
+	retainingFormat = 2 // adds the age of chunks and the retention state of topics
 )
 
 // overflow writes the oldest messages in memory to data files, those of the largest topics first. It frees only a little more than
@@ -42,7 +42,7 @@ func (j *Journal) overflow() error {
 	return nil
 }
 
-// overflowEach is how much more overflow frees for each topic, because it visits all of them.
+// overflowEach is the extra number of bytes that overflow frees per topic, because each call visits all topics.
 const overflowEach = 1 << 10
 
 // moveToDisk writes neighbouring chunks together, up to a megabyte.
@@ -86,9 +86,9 @@ func (j *Journal) replaceChunks(t *Topic, first, n int, batch []message.Message)
 
 const joined = 8 // small chunks that become one
 
-// joinChunks joins the chunk at an index with those before it, if there are enough of about the same size. With thousands of topics each has
-// little in memory when that is full, and the chunks of a large backlog would be too many. So each message is written two or three
-// times at most.
+// joinChunks merges the chunk at index last with those before it, if enough of them have about the same size. With thousands of topics,
+// each has only a few messages in memory when memory is full, so a large backlog would have too many chunks. Merging only similar sizes
+// writes each message two or three times at most.
 func (j *Journal) joinChunks(t *Topic, last int) error {
 	for first := last - joined + 1; first >= 0; last, first = first, first-joined+1 {
 		small := t.chunks[first : last+1] // only this goroutine changes them
@@ -106,7 +106,7 @@ func (j *Journal) joinChunks(t *Topic, last int) error {
 		for _, c := range small {
 			messages, err := c.load()
 			if err != nil {
-				return nil // whoever needs them finds out
+				return nil // the next reader of the chunk handles the error
 			}
 			batch = append(batch, messages...)
 		}
@@ -133,14 +133,14 @@ func (j *Journal) usage() (used, unused int64) {
 
 func (f *dataFile) isSparse() bool { return f.used > 0 && f.used < f.size/4 && !f.damaged }
 
-// snapshot is the state of all topics at one moment, on its way to disk.
+// snapshot holds the state of all topics at one moment while it is being saved.
 type snapshot struct {
 	index  uint64              // of the last entry in it
 	head   []byte              // the index of all topics
 	memory [][]message.Message // of the chunks that are in no data file
-	data   string              // the folder of data files
+	data   string              // the directory of the data files
 	dirty  []*dataFile         // to be synced first
-	unused []*dataFile         // which it does not need
+	unused []*dataFile         // files that the snapshot does not refer to
 
 	leads   bool // begun by the run loop, which waits for release before it changes anything
 	release func()
@@ -149,7 +149,7 @@ type snapshot struct {
 	err    error
 }
 
-// capture takes the state after the last entry.
+// capture fills s with the state after the last entry.
 func (j *Journal) capture(s *snapshot) {
 	defer s.release()
 	if j.writing != nil && j.writing.used == 0 {
@@ -193,7 +193,7 @@ func appendHead(lastFile uint64, topics []*Topic, portable bool) (head []byte, f
 func (j *Journal) startSnapshot() {
 	if err := j.compactFiles(); err != nil {
 		j.o.Log.Error("failed to compact data files of the journal", "err", err)
-		j.written = 0 // the log has all until the next attempt
+		j.written = 0 // the log keeps everything until the next attempt
 		return
 	}
 	captured, saved := make(chan struct{}), make(chan *snapshot, 1)
@@ -260,7 +260,7 @@ func readBlock(r io.Reader) ([]byte, error) {
 	return b, err
 }
 
-// snapshotSaved removes what the snapshot replaces.
+// snapshotSaved handles the result of a snapshot. After a success it removes the data files that are no longer needed.
 func (j *Journal) snapshotSaved(s *snapshot) {
 	j.saved = nil
 	if s.err != nil {
@@ -306,8 +306,7 @@ func (f *dataFile) remove() error {
 	return nil
 }
 
-// compactFiles copies the few chunks that are needed out of files that are mostly unused, and all out of those that could not be
-// synced.
+// compactFiles copies the needed chunks out of files that are mostly unused or could not be synced.
 func (j *Journal) compactFiles() error {
 	sparse := map[*dataFile]bool{}
 	for _, f := range j.files {

@@ -18,21 +18,20 @@ const (
 	chunkBytes    = 64 << 10 // bodies of such a chunk, about
 )
 
-// Topic is the messages of a topic in the order of the journal. They are numbered from 1; a cursor of each channel says
-// which of them it still needs.
+// Topic holds the messages of a topic in journal order. They are numbered from 1; each channel's cursor says which of them it still needs.
 //
 // Only the journal's run loop changes chunks and last, so it reads them without the lock.
 type Topic struct {
 	journal  *Journal
 	name     string
-	nextFree time.Time // not to look for needless messages before; for the run loop alone
-	numbered *entry    // the last one that says which numbers its messages have; for the run loop alone
-	memory   int64     // bytes of its messages in memory; for the run loop alone
+	nextFree time.Time // earliest time of the next free; run loop only
+	numbered *entry    // the last entry with a kindNumber record for this topic; run loop only
+	memory   int64     // bytes of its messages in memory; run loop only
 
-	nextExpiry time.Time // not to look for messages that were kept long enough before; for the run loop alone
+	nextExpiry time.Time // earliest time of the next scan for expired messages; run loop only
 
 	mu       sync.Mutex // guards what follows and the cursors; below the locks of queues, above none
-	chunks   []*chunk   // what some channel still needs, oldest first
+	chunks   []*chunk   // the chunks that are still needed, oldest first
 	last     uint64     // number of the newest message
 	released uint64     // up to this one messages go to the channels; later ones wait in the topic
 	open     bool       // new messages are released at once
@@ -41,8 +40,8 @@ type Topic struct {
 	removed  bool
 
 	retention Retention
-	retains   bool   // finished messages stay from kept on
-	kept      uint64 // number of the first
+	retains   bool   // finished messages are retained
+	kept      uint64 // number of the first retained message
 }
 
 // span is a range of message numbers, both included.
@@ -62,19 +61,19 @@ type chunk struct {
 	damaged bool
 	newest  int64 // when the last of its messages was published; 0 is unknown
 
-	// decoded are the messages that came from the file, until memory is collected: a channel takes a few hundred at a time, and several
-	// channels of a topic often need the same ones.
+	// decoded caches the messages read from the file until the next garbage collection: a channel takes a few hundred at a time, and
+	// several channels of a topic often need the same ones.
 	decoded weak.Pointer[[]message.Message]
 }
 
 func (c *chunk) end() uint64 { return c.first + uint64(c.count) }
 
-// Publish stores a batch, completely or not at all, and returns when it is as safe as the journal makes it. The messages
+// Publish stores a batch, completely or not at all, and returns when it is as durable as Options.Lazy allows. The messages must already
 // have their ids.
 func (t *Topic) Publish(batch []message.Message) error { return t.Move(batch, nil) }
 
-// Move is Publish, and finishes the messages with these ids in their channels: both is stored, or neither. Cursors of other journals do
-// not take part.
+// Move is like Publish, and also finishes the messages with these ids in the given cursors: both are stored, or neither. Cursors of other
+// journals are ignored.
 func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor) error {
 	if room := t.journal.o.Room; room != nil && !room() {
 		return ErrFull
@@ -90,8 +89,8 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 	})
 }
 
-// change writes a change of the topic that has happened, with the next entry that succeeds, and reports how the first attempt
-// went. The run loop then looks for messages that nobody needs any more.
+// change records a topic change that has already taken effect, with the next entry that succeeds. It returns the error of the first
+// attempt. The run loop then frees messages that are no longer needed.
 func (t *Topic) change(kind byte, write func([]byte) []byte) error {
 	return t.journal.submit(func(e *entry) {
 		e.changes = appendRecord(e.changes, kind, func(b []byte) []byte { return write(message.AppendText(b, t.name)) })
@@ -135,7 +134,7 @@ func sizeOf(batch []message.Message) int64 {
 	return size
 }
 
-// release gives the channels all that waits in the topic. t.mu is held.
+// release makes all messages waiting in the topic available to the channels. t.mu is held.
 func (t *Topic) release() {
 	t.released = t.last
 	for _, c := range t.cursors {
@@ -143,8 +142,8 @@ func (t *Topic) release() {
 	}
 }
 
-// SetOpen says whether messages go to the channels, or wait in the topic because it is paused or has no channel. It does
-// not wait for the disk: a crash may repeat the last change. It reports whether messages have gone to the channels.
+// SetOpen sets whether messages go to the channels, or wait in the topic because it is paused or has no channel. It does not wait for the
+// disk, so a crash may lose the last change. It reports whether messages were released to the channels.
 func (t *Topic) SetOpen(open bool) (released bool) {
 	t.mu.Lock()
 	before := t.released
@@ -189,10 +188,10 @@ func (t *Topic) Channels() []string {
 	return names
 }
 
-// Owns reports whether a cursor is one of this topic.
+// Owns reports whether c belongs to this topic.
 func (t *Topic) Owns(c *Cursor) bool { return c.topic == t }
 
-// In reports whether the topic is one of a journal.
+// In reports whether the topic belongs to j.
 func (t *Topic) In(j *Journal) bool { return t.journal == j }
 
 // Idle reports whether the topic and its channels have no messages.
@@ -214,12 +213,12 @@ func (t *Topic) Waiting() int64 {
 	return t.count(t.released + 1)
 }
 
-// count returns how many messages there are from a number on. t.mu is held.
+// count returns the number of messages numbered from or higher. t.mu is held.
 func (t *Topic) count(from uint64) int64 {
 	return int64(t.last+1-from) - t.droppedBetween(from-1, t.last)
 }
 
-// droppedBetween counts the dropped messages with numbers after one and up to another.
+// droppedBetween counts the dropped messages with numbers in (after, to].
 func (t *Topic) droppedBetween(after, to uint64) int64 {
 	n := uint64(0)
 	for _, s := range t.dropped {
@@ -287,8 +286,8 @@ func (t *Topic) peek(from, to uint64, n int) (batch []message.Message) {
 	return batch
 }
 
-// load returns the messages of a chunk, which nobody changes. If it has to read them from the file, it does so without t.mu, which is
-// held otherwise. It returns nil if they are damaged, or not needed or in another file by now.
+// load returns the messages of a chunk, which must not be modified. t.mu is held, but released while a file is read. It returns nil if the
+// chunk is damaged, or has been freed or moved to another file meanwhile.
 func (t *Topic) load(at *chunk) ([]message.Message, error) {
 	if at.messages != nil {
 		return at.messages, nil
@@ -314,7 +313,7 @@ func (t *Topic) load(at *chunk) ([]message.Message, error) {
 	return nil, err
 }
 
-// setDamaged leaves out a chunk from now on. t.mu is held.
+// setDamaged marks a chunk as unreadable, so that it is skipped from now on. t.mu is held.
 func (t *Topic) setDamaged(c *chunk, err error) {
 	if !c.damaged {
 		c.damaged = true
@@ -383,7 +382,7 @@ func (t *Topic) needed() []bool {
 	return need
 }
 
-// free lets go of the messages that nobody needs any more.
+// free releases the chunks that are no longer needed.
 func (t *Topic) free() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -408,7 +407,7 @@ func (t *Topic) free() {
 	t.dropped = slices.DeleteFunc(t.dropped, func(s span) bool { return s.to <= oldest })
 }
 
-// letGo counts the room that a chunk had, in memory or in a data file.
+// letGo subtracts the size of a chunk from the usage of memory or of its data file.
 func (t *Topic) letGo(c *chunk) {
 	if c.file != nil {
 		c.file.used -= int64(c.length)
@@ -422,14 +421,14 @@ func (t *Topic) firstInMemory() int {
 	return sort.Search(len(t.chunks), func(i int) bool { return t.chunks[i].file == nil })
 }
 
-// hold counts the bytes of messages in memory.
+// hold adds n to the bytes of messages in memory.
 func (t *Topic) hold(n int64) {
 	t.memory += n
 	t.journal.memory += n
 }
 
-// appendIndex appends all but the messages, for a snapshot, and returns the chunks whose messages follow there: those in memory, or
-// all if the snapshot is for another node.
+// appendIndex appends the topic's state without its messages to a snapshot. It returns the chunks whose messages follow there: those in
+// memory, or all if the snapshot is for another node.
 func (t *Topic) appendIndex(b []byte, format byte, portable bool) (_ []byte, follow []*chunk) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -16,21 +16,20 @@ import (
 
 const lazyDelay = time.Second
 
-// files are those of the operating system.
+// files is the types.VFS for the real file system.
 type files struct {
 	*fs.FS
 	lazy bool
-	room uint64 // most that a file gets in advance
+	room uint64 // most bytes to preallocate for a file
 	log  *slog.Logger
-	last atomic.Pointer[lazyFile] // that was opened for writing: the others are closed, or complete and synced
+	last atomic.Pointer[lazyFile] // the last one opened for writing; the others are closed, or complete and synced
 }
 
 func newFiles(o Options) *files {
 	return &files{FS: fs.New(), lazy: o.Lazy, room: uint64(o.SegmentSize), log: o.Log}
 }
 
-// Create implements types.VFS. The size is room that the file gets in advance, because syncs are faster then; on a full
-// disk it goes without.
+// Create implements types.VFS. It preallocates size bytes, which makes syncs faster; on a full disk it does without.
 func (f *files) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	file, err := f.FS.Create(dir, name, min(size, f.room))
 	if errors.Is(err, syscall.ENOSPC) {
@@ -69,10 +68,10 @@ type lazyFile struct {
 	log     *slog.Logger
 	dirty   atomic.Bool
 	failed  atomic.Pointer[error] // of a sync in the background
-	syncing sync.Mutex            // held during a sync, so that the file is not closed meanwhile. It can be written
+	syncing sync.Mutex            // held during a sync, so that the file is not closed meanwhile; writes go on
 }
 
-// Sync returns the error of an earlier sync, if there was one, and otherwise at once.
+// Sync schedules a sync and returns at once, with the error of an earlier sync if there was one.
 func (l *lazyFile) Sync() error {
 	if !l.dirty.Swap(true) {
 		time.AfterFunc(lazyDelay, func() {

@@ -1,4 +1,4 @@
-// Package wal is a log on disk in the files of hashicorp/raft-wal: an entry is safe when the write returns.
+// Package wal is an on-disk log in the file format of hashicorp/raft-wal: an entry is durable when the write returns.
 //
 // Log has one writer, and snapshots of the state that it leads to. Store is the log of a member of a raft group.
 //
@@ -24,7 +24,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// ErrDamaged says that something on the disk is not what was written.
+// ErrDamaged is returned when data on disk differs from what was written.
 var ErrDamaged = errors.New("the log is damaged")
 
 const defaultSegmentSize = 64 << 20
@@ -38,10 +38,10 @@ type Options struct {
 
 	Disk types.VFS // for tests: a disk that loses power, without snapshots. Nil is the file system
 
-	trusting bool // leaves renewTail out, for the test that shows what it is for
+	trusting bool // skips renewTail, for the test that shows why it is needed
 }
 
-// Log is a write-ahead log. Only one goroutine may append; everything else can happen meanwhile.
+// Log is a write-ahead log. Only one goroutine may append; all other methods may run concurrently.
 type Log struct {
 	store     *Store
 	dir       string
@@ -61,7 +61,7 @@ func Open(dir string, o Options) (*Log, error) {
 	return &Log{s, dir, snapshots}, nil
 }
 
-// Seal appends the checksum that an entry has in the log. It may use the room behind the entry.
+// Seal appends the checksum that an entry has in the log. It may use the spare capacity of entry.
 func Seal(entry []byte) []byte {
 	return binary.LittleEndian.AppendUint32(entry, crc32.Checksum(entry, castagnoli))
 }
@@ -75,8 +75,8 @@ func Unseal(sealed []byte) ([]byte, error) {
 	return sealed[:n], nil
 }
 
-// Append writes an entry and returns its index. It returns when the entry is on disk, unless Options.Lazy is set. After
-// an error the entry is not in the log, and the next Append starts afresh. The slice is the log's: it may use the room behind the entry.
+// Append writes an entry and returns its index. It returns when the entry is on disk, unless Options.Lazy is set. After an error the entry
+// is not in the log, and the next Append reopens the files. Append may write to the spare capacity of entry.
 func (l *Log) Append(entry []byte) (uint64, error) {
 	index := l.store.last.Load() + 1
 	if err := l.store.StoreLog(&raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: Seal(entry)}); err != nil {
@@ -85,7 +85,7 @@ func (l *Log) Append(entry []byte) (uint64, error) {
 	return index, nil
 }
 
-// Read returns the entry at an index, or ErrDamaged. The first one that earlier releases wrote is nil.
+// Read returns the entry at an index, or ErrDamaged. It returns nil for the first entry of a log that an earlier release wrote.
 func (l *Log) Read(index uint64) ([]byte, error) {
 	var entry raft.Log
 	if err := l.store.GetLog(index, &entry); err != nil {
@@ -103,14 +103,14 @@ func (l *Log) Range() (first, last uint64, err error) {
 	return first, l.store.last.Load(), err
 }
 
-// keptSnapshots is how many there are: if the last one is damaged, the one before it and the log since then have all.
+// keptSnapshots is how many snapshots are kept: if the newest is damaged, the previous one and the log after it restore everything.
 const keptSnapshots = 2
 
 // Snapshot describes the state after the entry at its Index.
 type Snapshot = raft.SnapshotMeta
 
-// Save stores the state after the entry at index, as write writes it. When it is complete, only the one before it stays, and the log
-// since then.
+// Save stores a snapshot of the state after the entry at index, which write produces. Once it is complete, only the previous snapshot and
+// the log after that are kept.
 func (l *Log) Save(index uint64, write func(io.Writer) error) error {
 	before, err := l.snapshots.List()
 	if err != nil {

@@ -24,9 +24,9 @@ const (
 	slotHead   = 16 // length, checksum, version
 )
 
-// meta stores which segments the log has, and the few values that raft remembers, in a file of two slots that are
-// written in turn: the older one is intact whatever happens to the newer. The file never grows, so a full disk cannot
-// prevent a write. raft-wal's own store is a memory-mapped bbolt file, whose read errors end the process.
+// meta stores the list of segments and raft's stable values in a file with two slots that are written in turn, so the older one is intact
+// whatever happens to the newer. The file never grows, so a full disk cannot prevent a write. raft-wal's own store is a memory-mapped
+// bbolt file, whose read errors end the process.
 type meta struct {
 	file  types.WritableFile
 	flush func() error // syncs the segments
@@ -79,7 +79,7 @@ func (m *meta) read(d types.VFS, dir string) error {
 	}
 	if m.version > 0 {
 		m.version--
-		return m.write(m.values) // the same again, to the same slot: what can be read may not be on disk
+		return m.write(m.values) // rewrites the same slot: readable data may not be on disk yet
 	}
 	names, err := d.ListDir(dir)
 	for _, name := range names {

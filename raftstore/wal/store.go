@@ -19,8 +19,8 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// Store is the log of one member of a raft group, with its term and its votes: a raft.LogStore and a raft.StableStore with
-// the guards of this package. After a write that failed it goes on with the entries that are safe, as soon as it can.
+// Store is the log of one member of a raft group, with its term and its votes: a raft.LogStore and a raft.StableStore with the guards of
+// this package. After a failed write it continues from the durable entries as soon as it can.
 type Store struct {
 	dir  string
 	o    Options
@@ -30,11 +30,11 @@ type Store struct {
 	writing sync.Mutex // held while the log changes
 	stale   bool       // the files may have entries after last: open them again before the next write
 
-	last atomic.Uint64 // the newest entry that is safe
+	last atomic.Uint64 // the newest durable entry
 	mu   sync.RWMutex  // guards what follows
 	wal  *raftwal.WAL
-	// cut are the entries that raft has removed from the end, until other entries are written in their place. If that fails,
-	// raft still counts on them.
+	// cut holds the entries that raft has removed from the end, until others are written in their place. If that write fails, raft still
+	// expects to read them.
 	cut []*raft.Log
 }
 
@@ -72,7 +72,7 @@ type sharedMeta struct{ *meta }
 
 func (sharedMeta) Close() error { return nil }
 
-// open opens the files, without the entries after last. Those that were open before can be read until it has succeeded.
+// open opens the files, without the entries after last. The previously open files stay readable until it succeeds.
 func (s *Store) open(last uint64) error {
 	filer := segment.NewFiler(s.dir, s.disk)
 	if !s.o.trusting {
@@ -112,8 +112,8 @@ func (s *Store) refresh() error {
 	return nil
 }
 
-// StoreLogs implements raft.LogStore. After an error none of the entries is in the log. Without entries it tries whether the
-// log can be written again.
+// StoreLogs implements raft.LogStore. After an error none of the entries is in the log. Without entries it only checks whether the log can
+// be written again.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -123,7 +123,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	first, last := logs[0].Index, s.last.Load()
 	if n := len(s.cut); n > 0 && first > s.cut[0].Index && first <= s.cut[n-1].Index+1 {
 		logs = append(s.cut[:first-s.cut[0].Index:first-s.cut[0].Index], logs...)
-	} else if last > 0 && first > last+1 { // a snapshot has replaced what is in between, and all that was before
+	} else if last > 0 && first > last+1 { // a snapshot has replaced the gap and all earlier entries
 		if err := s.wal.DeleteRange(0, last); err != nil {
 			s.stale = true
 			return fmt.Errorf("empty the log: %w", err)
@@ -163,7 +163,7 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 
 func (s *Store) read(index uint64, l *raft.Log) (err error) {
 	defer func() {
-		if p := recover(); p != nil { // raft-wal's decoder, of some lengths
+		if p := recover(); p != nil { // raft-wal's decoder panics on some damaged lengths
 			err = fmt.Errorf("entry %d: %w: %v", index, ErrDamaged, p)
 		}
 	}()
@@ -185,7 +185,7 @@ func (s *Store) read(index uint64, l *raft.Log) (err error) {
 	return nil
 }
 
-// checksum covers an entry, and of a command only the end of its data, which is a checksum itself.
+// checksum returns the checksum of an entry. Of a command's data it covers only the last four bytes, which are a checksum themselves.
 func checksum(l *raft.Log) uint32 {
 	b := binary.LittleEndian.AppendUint64(nil, l.Index)
 	b = binary.LittleEndian.AppendUint64(b, l.Term)
@@ -223,7 +223,7 @@ func (s *Store) Compact(through uint64) error {
 	return nil
 }
 
-// cutFrom removes the end of the log. The files follow when something is written in its place.
+// cutFrom removes the entries from first on. The files change only with the next write.
 func (s *Store) cutFrom(first uint64) error {
 	begin, err := s.wal.FirstIndex()
 	if err != nil {

@@ -14,10 +14,10 @@ import (
 
 const copyBatch = 1 << 20 // bytes that renewTail syncs at a time
 
-// renewTail copies the last segment to a new file, up to the entry last. Its pages may be readable and not on disk: the
-// process that wrote them was killed before the sync, or the sync failed, after which later ones succeed without writing
-// them. Leftovers behind its end could be taken for entries one day. And if it was sealed when the power went, and the list
-// of segments does not say so, raft-wal could not append to it.
+// renewTail copies the last segment to a new file, up to the entry last, for three reasons. Its pages may be readable but not on disk: the
+// process that wrote them was killed before the sync, or the sync failed, after which later ones succeed without writing them. Leftover
+// bytes after its end could later be mistaken for entries. And if it was sealed just before a power cut, and the list of segments does not
+// say so, raft-wal could not append to it.
 func renewTail(m *meta, filer *segment.Filer, last uint64) error {
 	state, _ := m.Load("")
 	n := len(state.Segments)
@@ -58,7 +58,7 @@ func copySegment(filer *segment.Filer, from types.SegmentWriter, info types.Segm
 	}
 	err = errors.Join(copyEntries(from, to, info.BaseIndex, last), to.Close()) // closing a lazy file syncs it
 	if err != nil {
-		_ = filer.Delete(info.BaseIndex, info.ID) // others may need the last room of a full disk
+		_ = filer.Delete(info.BaseIndex, info.ID) // frees the space, which others may need on a full disk
 	}
 	return err
 }

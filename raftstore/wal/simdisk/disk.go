@@ -1,4 +1,4 @@
-// Package simdisk is a disk in memory, for tests: it loses power, has no room, or lies.
+// Package simdisk is an in-memory disk for tests. It can lose power, run out of space, or only pretend to sync.
 package simdisk
 
 import (
@@ -15,27 +15,27 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// ErrPowerOff is what every operation returns when the power is off.
+// ErrPowerOff is returned for changes and syncs while the power is off.
 var ErrPowerOff = errors.New("the power is off")
 
 const sectorSize = 512
 
-// Disk has the files of one directory; it is a types.VFS. When the power goes, each sector that was written and not synced
-// has its old or its new content.
+// Disk holds the files of one directory; it is a types.VFS. After a power cut, each sector that was written and not synced has either its
+// old or its new content.
 type Disk struct {
-	Lies     bool         // syncs keep the names of files and not their content, but for Reserved
-	Full     atomic.Bool  // there is no room but in Reserved
-	Failures atomic.Int64 // operations that fail for lack of room, from now on, whatever they are
-	Unsynced atomic.Int64 // syncs that fail, but for Reserved
+	Lies     bool         // syncs persist file names but not content, except for Reserved
+	Full     atomic.Bool  // only Reserved can be written
+	Failures atomic.Int64 // how many of the next operations, of any kind, fail with ENOSPC
+	Unsynced atomic.Int64 // how many of the next syncs fail, except for Reserved
 
 	mu       sync.Mutex
 	rnd      *rand.Rand
 	files    map[string]*file
-	untilOff int // operations left; negative is no end
+	untilOff int // operations until the power cut; negative is never
 	off      bool
 }
 
-// Reserved is the name of a file that has its room in advance.
+// Reserved is the name of a file whose space is preallocated.
 const Reserved = "state"
 
 type file struct {
@@ -44,12 +44,12 @@ type file struct {
 	named     bool         // the directory entry is safe
 }
 
-// New returns an empty disk. The disks that Restart returns use the same dice.
+// New returns an empty disk. The disks that Restart returns share rnd.
 func New(rnd *rand.Rand) *Disk {
 	return &Disk{rnd: rnd, files: map[string]*file{}, untilOff: -1}
 }
 
-// CutPower ends all after some more operations.
+// CutPower cuts the power after the given number of further operations.
 func (d *Disk) CutPower(operations int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -92,8 +92,8 @@ func (d *Disk) step() error {
 	return nil
 }
 
-// Restart returns the disk as the next process finds it: after a kill all that was written can be read and is no safer than
-// before, after a power cut only what is on disk is there.
+// Restart returns the disk as the next process finds it. After a kill all writes are readable, but unsynced ones are still unsynced. After
+// a power cut only the data that reached the disk is there.
 func (d *Disk) Restart(kill bool) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -187,7 +187,7 @@ func (h *handle) ReadAt(b []byte, off int64) (int, error) {
 	return bytes.NewReader(h.f.now).ReadAt(b, off)
 }
 
-// WriteAt writes also when the power goes in the middle of it: some of the sectors may stay.
+// WriteAt writes even if the power fails during the call, so some of the sectors may survive.
 func (h *handle) WriteAt(b []byte, off int64) (int, error) {
 	h.d.mu.Lock()
 	defer h.d.mu.Unlock()
@@ -210,7 +210,7 @@ func (h *handle) WriteAt(b []byte, off int64) (int, error) {
 	return len(b), nil
 }
 
-// Sync that fails for lack of room drops what it should have written, and later ones know nothing of it, as on Linux.
+// Sync persists the written sectors. A failed sync marks them clean without persisting them, as Linux does, so later syncs skip them.
 func (h *handle) Sync() error {
 	h.d.mu.Lock()
 	defer h.d.mu.Unlock()
