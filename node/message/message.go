@@ -1,5 +1,4 @@
-// Package message defines what a node queues: a message, its id, and the record in which stock nsqd stores it on disk
-// and sends it to consumers.
+// Package message defines a message, its id, and the record format in which stock nsqd stores it on disk and sends it to consumers.
 package message
 
 import (
@@ -10,16 +9,16 @@ import (
 	"unsafe"
 )
 
-// Message is a message as it waits. It is copied by value; the body is immutable, and all channels of a topic and
-// all messages of a batch share one allocation of it.
+// Message is a queued message. It is copied by value; the body is immutable, and all channels of a topic and all messages of a batch share
+// one allocation for it.
 type Message struct {
 	ID        ID
 	Timestamp int64  // when it was published, ns since the Unix epoch
 	Due       int64  // not to be delivered before this, ns since the Unix epoch; 0 is at once
 	Body      string // a string because it is shared and never changes
 	Attempts  uint16 // deliveries so far on this channel
-	Origin    Origin // where the channel has it from
-	Source    uint32 // which of its owners a FromSource message has, as its source numbers them
+	Origin    Origin // where the channel got it from
+	Source    uint32 // identifies the owner of a FromSource message; the source assigns the numbers
 }
 
 // Origin says where a channel got a message from.
@@ -29,7 +28,7 @@ const (
 	FromTopic   Origin = iota // published or requeued on this node
 	FromDisk                  // read back from disk; the counters by zone leave such a delivery out
 	FromSource                // stored somewhere else, where it must be answered
-	FromJournal               // a copy of a durable message, whose end the journal must know
+	FromJournal               // a copy of a durable message, which must be finished in the journal too
 )
 
 // HeaderSize is how many bytes a record has before the body: timestamp, attempts and id.
@@ -68,7 +67,7 @@ func IDs(batch []Message) []ID {
 	return ids
 }
 
-// storedID reads an id. One that no nsqd writes gets a number made from its bytes: better another id than a lost message.
+// storedID parses an id. A malformed one is replaced by a hash of its bytes: a changed id is better than a lost message.
 func storedID(b []byte) ID {
 	if id, ok := ParseID(b); ok {
 		return id
@@ -106,8 +105,7 @@ func NewIDSource(node int64) *IDSource {
 	return s
 }
 
-// Number gives the messages of a batch, which is not empty, rising ids: one atomic exchange a batch, whatever its size. now is in ns
-// since the Unix epoch.
+// Number assigns rising ids to a non-empty batch, with one atomic exchange whatever its size. now is in ns since the Unix epoch.
 func (s *IDSource) Number(batch []Message, now int64) {
 	const sequence = 1<<sequenceBits - 1
 	current := uint64(max(now>>unitShift-idEpoch, 0)) << sequenceBits
@@ -122,7 +120,7 @@ func (s *IDSource) Number(batch []Message, now int64) {
 	}
 }
 
-// SetNode has the ids from the next time unit on come from another node id; within one unit they would not rise.
+// SetNode changes the node id in new ids. It skips to the next time unit, because within one unit the ids might not rise.
 func (s *IDSource) SetNode(node int64) {
 	if s.node.Swap(uint64(node)<<sequenceBits) == uint64(node)<<sequenceBits {
 		return
@@ -168,7 +166,7 @@ func toHex(v uint64) uint64 {
 	return v + '0'*eachByte + letters*('a'-'0'-10)
 }
 
-// fromHex undoes toHex. For bytes that are no digits it returns 32 bits whose digits differ from them.
+// fromHex undoes toHex. For bytes that are not hex digits, toHex of the result differs from the input.
 func fromHex(digits uint64) uint64 {
 	letters := digits >> 6 & eachByte
 	v := (digits&(0xf*eachByte) + 9*letters) & (0xf * eachByte)

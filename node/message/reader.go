@@ -5,8 +5,8 @@ import (
 	"unsafe"
 )
 
-// Reader reads what nodes send each other: numbers as varints, and texts behind their length. After an error all that it returns is
-// zero.
+// Reader decodes the wire format between nodes: numbers as varints, and texts prefixed with their length. After an error it returns only
+// zero values.
 type Reader struct {
 	Rest []byte
 	Bad  bool // something was missing
@@ -34,18 +34,18 @@ func (r *Reader) Bytes(n uint64) []byte {
 	return b
 }
 
-// Text reads a text, which shares the memory that is read: nobody may write there any more.
+// Text reads a text without copying it, so the underlying memory must not be modified afterwards.
 func (r *Reader) Text() string {
 	b := r.Bytes(r.Uint())
 	return unsafe.String(unsafe.SliceData(b), len(b))
 }
 
-// AppendText appends what Text reads.
+// AppendText appends s prefixed with its length, as Text expects it.
 func AppendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// AppendRecords appends the record of each message behind its length, which is what Records reads.
+// AppendRecords appends the record of each message prefixed with its length, as Records expects it.
 func AppendRecords(b []byte, batch []Message) []byte {
 	var header [HeaderSize]byte
 	for i := range batch {
@@ -62,8 +62,8 @@ func AppendRecords(b []byte, batch []Message) []byte {
 	return b
 }
 
-// Records appends all remaining messages to batch. Their bodies share the memory that is read. Unlike ParseRecord it does not check the
-// digits of ids, which no stock nsqd has written.
+// Records appends all remaining messages to batch. Their bodies share the underlying memory. Unlike ParseRecord it does not check the
+// digits of ids, because these records never come from a stock nsqd.
 func (r *Reader) Records(batch []Message) []Message {
 	for b := r.Rest; len(b) > 0; {
 		size, n := binary.Uvarint(b)

@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// Authorizer returns what a client that sent AUTH may do.
+// Authorizer looks up the permissions of a client that sent AUTH.
 type Authorizer interface {
 	Query(ctx context.Context, q AuthQuery) (*Authorization, error)
 }
@@ -43,7 +43,7 @@ type AuthOptions struct {
 	Log            *slog.Logger
 }
 
-// maxAuthAnswer is more than any sensible list of authorizations, and less than what would hurt.
+// maxAuthAnswer limits the size of an answer. It is larger than any sensible list of authorizations.
 const maxAuthAnswer = 8 << 20
 
 var errNoAuthServer = errors.New("no authorization server configured")
@@ -56,7 +56,7 @@ type AuthServers struct {
 	log    *slog.Logger
 }
 
-// NewAuthServers returns a client of the servers; it has asked none of them yet.
+// NewAuthServers returns a client for the servers. It does not contact them yet.
 func NewAuthServers(o AuthOptions) *AuthServers {
 	s := &AuthServers{post: o.Post, log: o.Log}
 	for _, address := range o.Addresses {
@@ -173,7 +173,7 @@ func onHTTPS(server string, refusal []byte) (string, bool) {
 	return u.String(), true
 }
 
-// Authorization holds what an authorization server has granted to a client. It never changes.
+// Authorization holds the permissions that an authorization server has granted to a client. It is immutable.
 type Authorization struct {
 	Identity    string
 	IdentityURL string
@@ -189,7 +189,7 @@ type grant struct {
 	publish, subscribe bool
 }
 
-// Count is the number of entries granted; with none the client may do nothing.
+// Count returns the number of entries granted; with none the client may do nothing.
 func (a *Authorization) Count() int { return len(a.grants) }
 
 // Expired reports whether the server must be asked again.
@@ -290,7 +290,7 @@ func (e authEntry) grant() (g grant, err error) {
 	return g, nil
 }
 
-// authenticate is AUTH. The authorization that it gets is for the whole connection.
+// authenticate handles AUTH. The authorization applies to the whole connection.
 func (c *conn) authenticate(parameter []byte) error {
 	if c.state.Load() != stateInit {
 		return fail(invalid, "cannot AUTH in current state")
@@ -327,7 +327,7 @@ func (c *conn) authenticate(parameter []byte) error {
 	return nil
 }
 
-// authorize asks the authorization server what the client may do. Pending answers leave before.
+// authorize queries the authorization server for the client's permissions. It sends pending answers first.
 func (c *conn) authorize() error {
 	if err := c.flush(); err != nil {
 		return err
@@ -349,7 +349,7 @@ func (c *conn) authorize() error {
 	return nil
 }
 
-// authorization returns what the client may do, and asks again if the last answer has expired.
+// authorization returns the client's permissions, and queries the server again if they have expired.
 func (c *conn) authorization(verb string) (*Authorization, error) {
 	if c.auth == nil {
 		return nil, fail(authFirst, "AUTH required before %s", verb)
@@ -373,7 +373,7 @@ func (c *conn) maySubscribe(topic, channel string) error {
 	return nil
 }
 
-// mayPublish remembers the last answer for each topic, since expressions are matched for it.
+// mayPublish checks the permission to publish. It caches the result for each topic, because the check matches regular expressions.
 func (c *conn) mayPublish(verb string) error {
 	to := c.to
 	a, err := c.authorization(verb)

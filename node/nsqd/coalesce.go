@@ -8,16 +8,16 @@ import "time"
 // as executing it, and the client pays for the wake-up too. So while a client streams commands that nobody is waiting for, the
 // kernel is asked to wake the connection only when many have come (SO_RCVLOWAT), or after coalesceTime.
 //
-// A client stops sending when it lacks too many answers. The largest read shows how much it sends without them, and waits are for half
-// of that, so that the client can always go on. Once in each period a wait is for more, to find out whether that has changed.
+// A client stops sending when too many answers are outstanding. The largest read shows how much it sends without answers, and waits are
+// for half of that, so that the client never stalls. Once per period a wait is for more, to find out whether that limit has changed.
 type coalescer struct {
-	useful   int  // commands that may wait, as the connection knows from executing the last ones
-	asked    int  // commands that the last read has waited for
+	useful   int  // commands that can wait without harm, estimated from executing the last ones
+	asked    int  // commands that the last read waited for
 	commands int  // in the last read
 	bytes    int  // of the last read
-	ranOut   bool // it came after a wait that the client did not fill
+	ranOut   bool // the last read followed a wait that timed out
 
-	short  int       // commands in the read before the last, if that came after such a wait too
+	short  int       // commands in the read before the last, if its wait timed out too
 	window int       // most commands in one read of this period
 	until  time.Time // the end of the period
 }

@@ -24,7 +24,7 @@ const (
 	stateClosing    = 4
 )
 
-// conn is one client's connection. Only its own goroutine uses what is not guarded.
+// conn is one client's connection. Only its own goroutine uses the unguarded fields.
 type conn struct {
 	server *Server
 	raw    net.Conn
@@ -34,7 +34,7 @@ type conn struct {
 	out      writer
 	consumer consumer
 
-	work   *work        // nil while the connection is quiet
+	work   *work        // nil while the connection is idle
 	to     *destination // of the last publish, and of those that are gathered
 	secret string       // of AUTH
 	agreed agreement
@@ -42,8 +42,8 @@ type conn struct {
 	tls  *tls.Conn // nil without
 	auth *Authorization
 
-	mu        sync.Mutex  // guards what follows. Only the connection's goroutine changes it, so it reads without
-	known     ClientStats // without what changes with every message
+	mu        sync.Mutex  // guards what follows. Only the connection's goroutine writes, so it reads without the lock
+	known     ClientStats // without the counters that change with every message
 	published map[string]*destination
 }
 
@@ -73,8 +73,8 @@ func remoteHost(c net.Conn) string {
 	return host
 }
 
-// Serve executes commands until the connection ends. All functions between here and waiting for input keep their frames small,
-// so that quiet connections need no bigger stack.
+// Serve executes commands until the connection ends. All functions between here and the wait for input keep their stack frames small, so
+// that idle connections need no bigger stack.
 func (c *conn) Serve() {
 	c.server.o.Log.Debug("client connected", "client", c.raw.RemoteAddr())
 	err := c.converse()
@@ -136,7 +136,7 @@ func (c *conn) converse() error {
 	}
 }
 
-// setHeartbeat makes heartbeats and timeouts follow what was agreed on.
+// setHeartbeat applies the negotiated interval to heartbeats and the read timeout.
 func (c *conn) setHeartbeat() {
 	c.in.setTimeout(2 * c.agreed.heartbeat)
 	c.out.setHeartbeat(c.agreed.heartbeat)
@@ -200,8 +200,8 @@ func (c *conn) do(line []byte) error {
 
 var space = []byte{' '}
 
-// work holds what a connection needs while it has input: the gathered commands, all of one kind, and answers that have not been
-// sent. Nothing stays gathered while the reader waits, so there is never more than fits in its buffer, except for a large MPUB.
+// work holds the state of a connection while it has input: the gathered commands, all of one kind, and unsent answers. Nothing stays
+// gathered while the reader waits, so it never holds more than fits in the read buffer, except for a large MPUB.
 type work struct {
 	kind    kind
 	answers []byte // frames
@@ -280,14 +280,14 @@ func (c *conn) execute() (err error) {
 	return err
 }
 
-// lingerTime and lingerBytes bound how long, and how far, the input of a refused client is read on.
+// lingerTime and lingerBytes limit how long and how much input of a refused client is read and discarded.
 const (
 	lingerTime  = time.Second
 	lingerBytes = 8 << 20
 )
 
-// explain tells the client which error ends the connection, and gives it time to read that: closing a socket with unread input
-// would reset the connection and could destroy the frame on its way.
+// explain sends the client the error that ends the connection, and gives it time to read it: closing a socket with unread input would
+// reset the connection and could destroy the frame in transit.
 func (c *conn) explain(err error) {
 	var f *failure
 	refused := errors.As(err, &f)

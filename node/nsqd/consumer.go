@@ -13,15 +13,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// consumer delivers the messages of a channel. When the channel wakes it, a second goroutine delivers as long as there is something, and
-// ends. But a FIN makes room, so the channel wakes the consumer that sent it, and another goroutine for that costs more than delivering.
-// While the connection settles FINs, REQs or TOUCHes (settling), Wake only notes that it was called (owed), and the connection's own
-// goroutine delivers right after. What is more than a few batches goes to the second one, because the client must be read on.
-// BenchmarkConsume, RDY 1 and 100: a fifth and a quarter less CPU a message, client included.
+// consumer delivers the messages of a channel. When the channel wakes it, a second goroutine delivers until nothing is left, and exits.
+// But a FIN makes room, so the channel wakes the consumer that sent it, and starting a goroutine for that costs more than delivering. So
+// while the connection executes FINs, REQs or TOUCHes (settling), Wake only records the call (owed), and the connection's own goroutine
+// delivers right afterwards. After a few batches it leaves the rest to the second goroutine, because it must keep reading.
+// BenchmarkConsume, RDY 1 and 100: a fifth and a quarter less CPU per message, client included.
 type consumer struct {
 	sub    *queue.Subscription // nil before SUB
 	out    *writer
-	refuse func(i int, err error) // appends the error for the ith message that is settled
+	refuse func(i int, err error) // appends the error frame for the ith gathered id
 
 	settling, owed atomic.Bool
 
@@ -33,7 +33,7 @@ type consumer struct {
 }
 
 const (
-	// ownBatches is how often the connection's goroutine takes messages before it reads on.
+	// ownBatches is how many batches the connection's goroutine delivers before it reads again.
 	ownBatches = 2
 
 	// deliveryMessages are taken from the channel at once, and deliveryBytes leave in one write. A body of directBody or more is
@@ -43,7 +43,7 @@ const (
 	directBody       = 32 << 10
 )
 
-// delivery is the memory for delivering: the messages taken and the bytes of their frames. Consumers share a few of them.
+// delivery holds the buffers for delivering: the messages taken and their frames. Consumers share them through a pool.
 type delivery struct {
 	messages []message.Message
 	used     int // messages that may hold bodies
@@ -221,13 +221,13 @@ func (c *conn) settle() error {
 	return nil
 }
 
-// refuse tells the client that the ith of the gathered messages could not be settled.
+// refuse appends the error frame for the ith gathered FIN, REQ or TOUCH.
 func (c *conn) refuse(i int, err error) {
 	var id [idLength]byte
 	c.work.answers = appendNotSettled(c.work.answers, c.work.kind, c.work.ids[i].AppendHex(id[:0]), err)
 }
 
-// subscribe is SUB, once for the life of a connection.
+// subscribe handles SUB, which is allowed once per connection.
 func (c *conn) subscribe(first, second []byte) error {
 	if c.state.Load() != stateInit {
 		return fail(invalid, "cannot SUB in current state")
@@ -267,8 +267,8 @@ func (c *conn) subscribe(first, second []byte) error {
 	return nil
 }
 
-// join subscribes to a channel. An ephemeral topic or channel may be about to go, because its last consumer has just left. Then
-// join waits for a new one to take its place.
+// join subscribes to a channel. An ephemeral topic or channel may be in the middle of its removal, because its last consumer has just
+// left. Then join retries until it gets a new one.
 func (c *conn) join(topic, channel string) (*queue.Subscription, error) {
 	const tries, pause = 10, 10 * time.Millisecond
 	ephemeral := names.Ephemeral(topic) || names.Ephemeral(channel)
@@ -296,7 +296,7 @@ func (c *conn) join(topic, channel string) (*queue.Subscription, error) {
 	return nil, fail(subFailed, "SUB failed to deleted topic/channel")
 }
 
-// ready is RDY: how many messages may be in flight. All answers leave before, so that the one to SUB precedes any message.
+// ready handles RDY. It sends all pending answers first, so that the answer to SUB precedes any message.
 func (c *conn) ready(text []byte) error {
 	switch c.state.Load() {
 	case stateInit:
@@ -321,7 +321,7 @@ func (c *conn) ready(text []byte) error {
 	return nil
 }
 
-// startClose is CLS: it ends deliveries, and messages in flight may still be settled.
+// startClose handles CLS: it stops deliveries, but messages in flight may still be answered.
 func (c *conn) startClose() error {
 	if c.state.Load() != stateSubscribed {
 		return fail(invalid, "cannot CLS in current state")

@@ -31,7 +31,7 @@ const (
 	touchFailed    code = "E_TOUCH_FAILED"
 )
 
-// A failure is an error that the client is told before its connection ends.
+// A failure is an error that is sent to the client before its connection ends.
 type failure struct {
 	code code
 	text string
@@ -42,7 +42,7 @@ func fail(c code, format string, args ...any) *failure {
 	return &failure{code: c, text: fmt.Sprintf(format, args...)}
 }
 
-// Error is what the error frame says.
+// Error returns the text of the error frame.
 func (f *failure) Error() string {
 	if f.text == "" {
 		return string(f.code)
@@ -73,7 +73,7 @@ func reading(err error, c code, format string, args ...any) error {
 	return fail(c, format, args...).because(err)
 }
 
-// invalidTopic has the code twice for MPUB, as a stock nsqd has, and clients may have got used to.
+// invalidTopic returns the failure for a bad topic name. For MPUB it repeats the code, as a stock nsqd does: clients may rely on that.
 func invalidTopic(verb, name string) error {
 	f := fail(badTopic, "%s topic name %q is not valid", verb, name)
 	if verb == "MPUB" {

@@ -59,8 +59,8 @@ func newAgreement(o *Options) agreement {
 	}
 }
 
-// identify is IDENTIFY. It may be repeated until SUB, and the last one counts. In a stock nsqd the first one remains in force for
-// some settings, such as the interval of heartbeats, so that a client could be cut off for missing heartbeats that nobody sent.
+// identify handles IDENTIFY. It may be repeated until SUB, and the last one wins. In a stock nsqd the first one stays in force for some
+// settings, such as the heartbeat interval, so a client could be disconnected for missing heartbeats that were never sent.
 func (c *conn) identify() error {
 	if c.state.Load() != stateInit {
 		return fail(invalid, "cannot IDENTIFY in current state")
@@ -216,8 +216,8 @@ const (
 	snappyBlock = 64 << 10
 )
 
-// upgrade sends the answers in the old form and changes to TLS, to a compression, or to one inside the other. Each begins with an
-// OK of its own. Nothing else may be sent meanwhile, so the writer is locked.
+// upgrade sends the pending answers, and then switches to TLS, to compression, or to compression inside TLS. Each layer begins with its
+// own OK. Nothing else may be sent meanwhile, so the writer is locked.
 func (c *conn) upgrade(f *features) error {
 	c.out.Lock()
 	defer c.out.Unlock()
@@ -261,7 +261,7 @@ func (c *conn) upgrade(f *features) error {
 	return c.out.write(okFrame, true)
 }
 
-// startTLS replaces the connection's plain text. The writer is locked.
+// startTLS switches the connection to TLS. The writer is locked.
 func (c *conn) startTLS(early []byte) error {
 	below := &belowTLS{Conn: c.raw, early: early}
 	t := tls.Server(below, c.server.o.TLS)
@@ -287,7 +287,7 @@ func (c *conn) startTLS(early []byte) error {
 type belowTLS struct {
 	net.Conn
 	early   []byte  // read first
-	records *gather // nil during the handshake, whose pieces leave at once
+	records *gather // nil during the handshake, whose writes are not buffered
 }
 
 func (b *belowTLS) Read(p []byte) (int, error) {

@@ -17,7 +17,7 @@ import (
 type destination struct {
 	name    string
 	topic   *queue.Topic   // nil before the first publish
-	allowed *Authorization // the last that allowed publishing here
+	allowed *Authorization // the last authorization that allowed publishing here
 	count   atomic.Uint64  // messages published
 }
 
@@ -97,7 +97,7 @@ func (c *conn) size(verb, what string, most int64) (int, error) {
 	return int(n), nil
 }
 
-// address makes another topic the one that is published to, after what is gathered for the last one.
+// address executes the commands gathered for the previous topic and makes topic the destination.
 func (c *conn) address(verb string, topic []byte) error {
 	if err := c.execute(); err != nil {
 		return err
@@ -113,7 +113,7 @@ func (c *conn) address(verb string, topic []byte) error {
 	return nil
 }
 
-// open finds or creates the topic at the first publish to it. That may take long, so all answers leave before.
+// open finds or creates the topic at the first publish to it. That may take long, so it sends pending answers first.
 func (c *conn) open(k kind) error {
 	if err := c.flush(); err != nil {
 		return err
@@ -171,8 +171,8 @@ func (c *conn) put() error {
 	return nil
 }
 
-// putAgain publishes what the topic has refused, and returns how many commands are done. If the topic has been deleted since the last
-// time, the new one of that name gets the messages. If a policy refuses them, nothing was stored: then the commands are put one by one,
+// putAgain retries a batch that the topic refused, and returns how many commands succeeded. If the topic has been deleted since the last
+// publish, the new one of that name gets the messages. If a policy refused them, nothing was stored: then the commands are put one by one,
 // up to the one that is refused.
 func (c *conn) putAgain(refusal error) (done int, err error) {
 	w, to := c.work, c.to
@@ -203,7 +203,7 @@ func (c *conn) putAgain(refusal error) (done int, err error) {
 	return done, nil
 }
 
-// publishMany reads an MPUB. Its messages count by their own sizes; the size of the whole must be in range and means nothing else.
+// publishMany reads an MPUB. Only the sizes of its messages delimit it; the total size merely has to be in range.
 func (c *conn) publishMany() error {
 	if c.server.o.Auth != nil {
 		if err := c.mayPublish("MPUB"); err != nil {
@@ -259,8 +259,8 @@ func (w *work) addWhole(b []byte, o *Options) int {
 	return at
 }
 
-// addPieces adds the messages of an MPUB that are still on their way. They are published when all are there, because one that is wrong
-// refuses them all.
+// addPieces reads the messages of an MPUB that has not fully arrived. They are published only when all are there, because one invalid
+// message fails the whole command.
 func (c *conn) addPieces(size int) error {
 	if err := c.flush(); err != nil {
 		return err
@@ -301,7 +301,7 @@ func (c *conn) addPieces(size int) error {
 	return nil
 }
 
-// slab copies bodies into few allocations, none of them bigger than what has arrived and one buffer.
+// slab copies bodies into a few allocations, none larger than one body or one read buffer.
 type slab struct {
 	chunk strings.Builder
 	left  int // bytes that were announced and have not come

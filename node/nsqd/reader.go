@@ -14,16 +14,16 @@ import (
 const (
 	// maxLine is the longest command line with its end.
 	maxLine = 16 << 10
-	// sharedBuffer is read at once from plain connections. The longest command line would do; four times that spares a
-	// pipelining producer a quarter of the system calls.
+	// sharedBuffer is the read size for plain connections. maxLine would be enough; four times that saves a pipelining publisher a quarter
+	// of the system calls.
 	sharedBuffer = 64 << 10
 	// ownBuffer is the size for connections that must keep their buffer while they wait. A longer body that has not arrived as a
 	// whole is read into its own allocation.
 	ownBuffer = 16 << 10
-	// firstPart is allocated at once for such a body, and more as its bytes arrive, so that announcing megabytes costs the client
-	// about as much as it costs us.
+	// firstPart is the initial allocation for such a body. It grows as bytes arrive, so a client cannot make the node allocate megabytes
+	// just by announcing them.
 	firstPart = 64 << 10
-	// emptyReads is how often in a row a compression may turn input into nothing.
+	// emptyReads is how many reads in a row may return nothing, as a decompressor's can.
 	emptyReads = 1000
 )
 
@@ -34,11 +34,11 @@ type reader struct {
 	flush func() error // called before waiting for input, so that nothing stays undone or unanswered
 
 	waiter *waiter // nil if waiting needs a buffer
-	buf    *buffer // nil while the connection is quiet
+	buf    *buffer // nil while the connection is idle
 	unread []byte  // the part of buf that has arrived and not been consumed
 
 	pace       coalescer
-	coalescing bool // the connection has the deadline and the low-water mark for that
+	coalescing bool // the socket has the deadline and the low-water mark for coalescing
 
 	deadline time.Time     // of the connection; zero is none
 	timeout  time.Duration // for the next command to arrive as a whole; 0 is none
@@ -46,7 +46,7 @@ type reader struct {
 	heard    bool          // a command has arrived since
 }
 
-// buffer is what a connection reads into. Connections share them, so that a quiet one owns none.
+// buffer is a read buffer. Connections share them through a pool, so that an idle one owns none.
 type buffer struct{ b []byte }
 
 var buffers = sync.Pool{New: func() any { return &buffer{make([]byte, sharedBuffer)} }}
@@ -71,8 +71,8 @@ func (r *reader) line() ([]byte, error) {
 	}
 }
 
-// next returns the next n bytes. If they are the caller's own, nobody else will ever write to them; otherwise they are valid until more
-// is read.
+// next returns the next n bytes. If own is true they belong to the caller and are never overwritten; otherwise they are valid until the
+// next read.
 func (r *reader) next(n int) (b []byte, own bool, err error) {
 	for len(r.unread) < n {
 		if n > ownBuffer {
@@ -121,7 +121,7 @@ func (r *reader) fill() error {
 	return err
 }
 
-// wait gives up the buffer until there is input.
+// wait returns the buffer to the pool and waits for input.
 func (r *reader) wait() (err error) {
 	if r.buf != nil {
 		buffers.Put(r.buf)
@@ -150,8 +150,8 @@ func (r *reader) wait() (err error) {
 
 func (r *reader) canCoalesce() bool { return r.waiter != nil && r.waiter.coalesces }
 
-// stopCoalescing must be called before any read that is not to wait for many commands. Between two that are, the settings stay, so
-// that commands which arrive while the last ones are executed wake nobody.
+// stopCoalescing must be called before any read that should not wait for many commands. Between two coalescing reads the settings stay, so
+// that commands which arrive while earlier ones are executed cause no wake-up.
 func (r *reader) stopCoalescing() {
 	if r.coalescing {
 		r.coalescing = false
@@ -165,9 +165,9 @@ func (r *reader) setDeadline(t time.Time) {
 	r.conn.SetReadDeadline(t)
 }
 
-// prepare must be called before reading from the connection. A client that has sent a command since the last time gets the whole
-// timeout for the next one. Setting the deadline for every command would be a tenth of what a lone message costs, so it may
-// come a little later than due.
+// prepare must be called before reading from the connection. A client that has sent a command since the last call gets the whole timeout
+// for the next one. Setting the deadline for every command would be a tenth of the cost of a single message, so the timeout may fire
+// slightly late.
 func (r *reader) prepare() error {
 	if err := r.flush(); err != nil {
 		return err
@@ -205,8 +205,8 @@ func (r *reader) read(b []byte) (int, error) {
 	return 0, io.ErrNoProgress
 }
 
-// replace returns what the client has sent already, and prepares for reading from a layer on top of the connection. From then on
-// the connection keeps its buffer, because only the layer knows when there is input.
+// replace returns the input that is already buffered, and prepares for reading from a layer on top of the connection. From then on the
+// connection keeps its buffer, because only the layer knows when there is input.
 func (r *reader) replace() (early []byte) {
 	early, r.unread = bytes.Clone(r.unread), nil
 	if r.waiter != nil {
@@ -219,8 +219,8 @@ func (r *reader) replace() (early []byte) {
 	return early
 }
 
-// immutable makes a string of bytes that nobody writes to any more. A message's body is a string, because all channels and
-// consumers share it; one that was read from the network into its own allocation need not be copied for that.
+// immutable converts b, which must not be modified afterwards, to a string without copying. A message's body is a string because all
+// channels and consumers share it; a body that was read into its own allocation needs no copy for that.
 func immutable(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // bytesOf lets a string be written to the network without a copy. The result must not be changed.

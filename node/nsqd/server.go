@@ -5,10 +5,10 @@
 // second goroutine. Heartbeats are a timer.
 //
 // Commands are gathered as they are read: consecutive publishes to one topic become one Topic.Put, consecutive FINs one
-// Subscription.Finish, and their answers leave in one write, in order. Before the reader waits for input, and before any command
-// that depends on them, the gathered commands are executed and answered.
+// Subscription.Finish, and their answers are sent in one write, in order. Before the reader waits for input, and before any command that
+// depends on them, the gathered commands are executed and answered.
 //
-// A quiet connection holds no buffers: they come from pools while there is something to read or to deliver.
+// An idle connection holds no buffers: they come from pools while there is something to read or to deliver.
 //
 // The writer's lock may be held while a channel is asked for messages. No other lock is held together with another one.
 // The package stores nothing, retries nothing, and knows neither HTTP nor other nodes. It never logs a message.
@@ -26,7 +26,7 @@ import (
 
 // Options are the limits and defaults for connections. Most are a stock nsqd's flags of the same name.
 type Options struct {
-	Version string // as told to clients
+	Version string // reported to clients
 
 	MaxMsgSize  int64 // largest message, in bytes
 	MaxBodySize int64 // largest body of MPUB, IDENTIFY and AUTH, in bytes
@@ -111,8 +111,8 @@ func (s *Server) Serve(l net.Listener) error { return s.tcp.Serve(l) }
 // stopGrace is how long commands that have arrived may still be answered when the server closes.
 const stopGrace = time.Second
 
-// Close stops accepting, answers the commands that have arrived, closes all connections and returns when nothing of them is left.
-// Clients get no frame that says so, as with a stock nsqd.
+// Close stops accepting, answers the commands that have arrived, closes all connections and waits for their goroutines. As with a stock
+// nsqd, clients get no frame that announces it.
 func (s *Server) Close() { s.tcp.Stop(stopGrace) }
 
 // Connections returns the number of connections.
@@ -130,7 +130,7 @@ func (s *Server) Disconnect(address string) (n int) {
 	return n
 }
 
-// Clients returns what is known of every connection, in the order in which they came.
+// Clients returns the statistics of all connections, oldest first.
 func (s *Server) Clients() []ClientStats {
 	conns := s.tcp.Sessions()
 	stats := make([]ClientStats, len(conns))

@@ -10,7 +10,7 @@ import (
 // ClientStats describes one connection. The client has a PubCount for each topic that it published to.
 type ClientStats struct {
 	api.Client
-	Topic, Channel string // what it subscribed to, empty before SUB
+	Topic, Channel string // its subscription, empty before SUB
 }
 
 func (c *conn) stats() ClientStats {
@@ -31,8 +31,7 @@ func (c *conn) stats() ClientStats {
 	return s
 }
 
-// secure adds how TLS protects the connection. The cipher suites of TLS 1.3 have their names, where a stock nsqd shows
-// "Unknown 4865".
+// secure adds the TLS details of the connection. TLS 1.3 cipher suites get their names, where a stock nsqd shows "Unknown 4865".
 func (s *ClientStats) secure(t tls.ConnectionState) {
 	s.TLS = true
 	s.CipherSuite = tls.CipherSuiteName(t.CipherSuite)

@@ -4,7 +4,7 @@ package nsqd
 
 import "net"
 
-// waiter stands for the one of Unix systems; elsewhere connections keep their read buffer.
+// waiter is a stub for systems other than Unix, where connections keep their read buffer.
 type waiter struct{ coalesces bool }
 
 func newWaiter(net.Conn) *waiter { return nil }

@@ -10,23 +10,23 @@ import (
 	"syscall"
 )
 
-// waiter waits for input without holding a buffer. net.Conn.Read wants one for as long as it waits; here it is taken from
-// the pool when the kernel is asked, and goes back when there is nothing yet. The system calls are those of net.Conn.Read,
-// deadlines and Close work alike. A quiet connection so costs no read buffer: 16 KB less for each of 10,000 consumers.
-// BenchmarkIdleConsumers shows what remains. The plain alternative is reader.read, used for everything that is no socket.
+// waiter waits for input without holding a buffer. net.Conn.Read needs one for the whole wait; waiter takes one from the pool for each
+// read system call and returns it if there is no input yet. The system calls, deadlines and Close are the same as with net.Conn.Read. So
+// an idle connection needs no read buffer, which saves 16 KB for each of 10,000 consumers. BenchmarkIdleConsumers shows the remaining
+// cost. Connections that are not sockets use reader.read instead.
 type waiter struct {
 	socket syscall.RawConn
 	try    func(fd uintptr) bool // made once, since a method value is an allocation
 
 	coalesces bool // the kernel honours SO_RCVLOWAT for this socket
-	least     int  // bytes that this wait is for, until the kernel knows
+	least     int  // low-water mark for this wait; 0 once it is set on the socket
 
 	b   *buffer
 	n   int
 	err error
 }
 
-// newWaiter returns nil where c is no TCP or Unix socket.
+// newWaiter returns nil unless c is a TCP or Unix socket.
 func newWaiter(c net.Conn) *waiter {
 	_, tcp := c.(*net.TCPConn)
 	if _, unix := c.(*net.UnixConn); !tcp && !unix {

@@ -47,8 +47,8 @@ type writer struct {
 	renewed   time.Time // when the deadline was last set
 }
 
-// write sends frames or parts of one, together with what was written before if flush is set. w is locked. A client that does not
-// take what it is sent within a heartbeat's interval loses its connection.
+// write writes frames or parts of one, and sends all buffered output if flush is set. w is locked. A client that does not read its output
+// within one heartbeat interval is disconnected.
 func (w *writer) write(b []byte, flush bool) error {
 	if w.closed {
 		return errClosed
@@ -94,7 +94,7 @@ func (w *writer) setHeartbeat(interval time.Duration) {
 	})
 }
 
-// cover writes through a layer on top of the connection from now on. flush makes the layer hand on what it has gathered.
+// cover sends all further output through a layer on top of the connection. flush passes on the layer's buffered output.
 func (w *writer) cover(layer io.Writer, flush func() error) {
 	below := w.flush
 	w.dst, w.flush = layer, func() error {

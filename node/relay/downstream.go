@@ -20,11 +20,11 @@ import (
 const (
 	pullMessages  = 2500
 	pullBytes     = 1 << 20
-	busyPatience  = 10 * time.Millisecond  // a busy consumer here gets that long to be ready again
+	busyPatience  = 10 * time.Millisecond  // how long a busy local consumer gets to become ready again
 	diskPatience  = 100 * time.Millisecond // for messages to come from disk
 	nearPatience  = time.Millisecond       // how much earlier nearer nodes get an offer
-	receivedDelay = 250 * time.Millisecond // until answers are confirmed, unless messages take the confirmation along
-	timeoutGrace  = time.Second            // for the consumer's node to say that a message has timed out, before the owner sees to it
+	receivedDelay = 250 * time.Millisecond // until answers are confirmed, unless the confirmation is sent along with messages
+	timeoutGrace  = time.Second            // for the consumer's node to report a timeout, before the owner times the message out
 	sessionLife   = time.Minute            // for a node whose stream broke to come back, and for answers of a channel that it left
 )
 
@@ -48,7 +48,8 @@ func (r *Relay) serve(ctx context.Context) {
 	}
 }
 
-// session is what another node gets. It outlives a broken stream for a while, so that answers still count.
+// session holds the state for another node that gets messages from this one. It outlives a broken stream for a while, so that late answers
+// still count.
 type session struct {
 	relay    *Relay
 	node     string
@@ -93,8 +94,8 @@ func (r *Relay) converse(conn net.Conn) {
 	}
 }
 
-// session returns the session of a node: the one before if only its stream broke, else a new one. The node still wants messages
-// of the channels with these numbers.
+// session returns the session of a node: the existing one if only its stream broke, otherwise a new one. numbers lists the channels that
+// the node is still subscribed to.
 func (r *Relay) session(node string, upstream uint64, numbers []uint64, stream *stream) *session {
 	distance, known := r.o.Peers()[node]
 	if !known {
@@ -256,7 +257,7 @@ func (s *session) lend(l *loan, timeout time.Duration) (err error) {
 	return nil
 }
 
-// loan lets the consumers of one node have messages of one channel.
+// loan is the subscription of another node to one channel, on behalf of its consumers.
 type loan struct {
 	session      *session
 	number       uint64
@@ -266,12 +267,12 @@ type loan struct {
 	mu      sync.Mutex        // above the locks of queues
 	pulled  int               // messages that the node waits for
 	since   time.Time         // when it asked for them
-	batch   []message.Message // what pull has taken last, to be used again
+	batch   []message.Message // buffer of pull, reused
 	left    bool
 	offered bool // the node knows that messages wait; guarded by lender.mu
 }
 
-// String stands for the consumer where messages in flight are listed.
+// String returns the consumer name shown in lists of messages in flight.
 func (l *loan) String() string { return "another node" }
 
 // Wake implements queue.Consumer: messages have come from disk.
@@ -286,7 +287,7 @@ func (l *loan) Close() {
 	}()
 }
 
-// leave ends the deliveries. Answers still count for a while, for the node may have messages.
+// leave stops deliveries. Answers still count for a while, because the node may hold messages.
 func (l *loan) leave() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -299,7 +300,7 @@ func (l *loan) leave() {
 	time.AfterFunc(sessionLife, func() { l.session.forget(l) })
 }
 
-// reset forgets what was sent over a stream that broke.
+// reset cancels the pull and the offer of a stream that broke.
 func (l *loan) reset() {
 	l.mu.Lock()
 	l.pulled = 0
@@ -330,7 +331,7 @@ func (l *loan) pull(n int) {
 		}
 	}
 	l.pulled = 0
-	l.subscription.SetReady(0) // also if it was asked for before, so that the channel does not count on it
+	l.subscription.SetReady(0) // also if an earlier call raised it, so that the channel does not count on it
 	if more {
 		more, _ = l.channel.Unserved()
 	}
@@ -358,11 +359,11 @@ func (l *loan) pull(n int) {
 	clear(batch)
 	l.batch = batch[:0]
 	if !more {
-		l.session.relay.withdraw(l) // after the frame, which ends the offer before
+		l.session.relay.withdraw(l) // after the frame, which ends the previous offer
 	}
 }
 
-// take returns what was pulled, as far as it is there and fits into a frame.
+// take returns up to l.pulled messages, as many as are available and fit into a frame.
 func (l *loan) take() []message.Message {
 	batch := slices.Grow(l.batch[:0], l.pulled)[:0:l.pulled]
 	for size := 0; size < pullBytes; {
@@ -377,7 +378,7 @@ func (l *loan) take() []message.Message {
 	return batch
 }
 
-// answer does what the consumers have said.
+// answer applies a run of answers from the node's consumers.
 func (l *loan) answer(a *run) {
 	late := func(int, error) {} // the message has timed out, and is delivered again
 	switch a.outcome {
@@ -396,7 +397,7 @@ func (l *loan) answer(a *run) {
 type lender struct {
 	channel *queue.Channel
 	silent  atomic.Int64 // loans without an offer
-	asked   atomic.Bool  // Unserved was called since the last look
+	asked   atomic.Bool  // Unserved was called since run last checked
 	running atomic.Bool
 
 	mu    sync.Mutex // above the locks of queues
@@ -416,7 +417,7 @@ func (r *Relay) join(l *loan) {
 	n.loans = append(n.loans, l)
 	n.silent.Add(1)
 	n.mu.Unlock()
-	n.channel.SetOutlet(n) // which looks for messages that wait already
+	n.channel.SetOutlet(n) // also checks for messages that are already waiting
 }
 
 // leave removes a loan, and the lender with its last one.
@@ -441,7 +442,7 @@ func (r *Relay) leave(l *loan) {
 	}
 }
 
-// withdraw has the node get another offer when messages wait again.
+// withdraw clears the loan's offer, so that the node gets a new one when messages are waiting again.
 func (r *Relay) withdraw(l *loan) {
 	r.lending.Lock()
 	n := r.lenders[l.channel]
@@ -468,7 +469,7 @@ func (n *lender) Unserved() {
 	}
 }
 
-// run makes offers until nobody has asked for one.
+// run makes offers until no call of Unserved is pending.
 func (n *lender) run() {
 	for {
 		for n.asked.Swap(false) {
@@ -483,7 +484,7 @@ func (n *lender) run() {
 	}
 }
 
-// offer tells one group of nodes after the other, the nearest first, as long as messages wait and nobody here is ready.
+// offer sends offers to one group of nodes after another, nearest first, while messages are waiting and no local consumer is ready.
 func (n *lender) offer() (told bool) {
 	if unserved, busy := n.channel.Unserved(); unserved && busy {
 		time.Sleep(busyPatience)

@@ -27,14 +27,14 @@ const (
 
 var errFrame = errors.New("frame of another node is damaged")
 
-// frame is the content of a frame that has arrived, and how far it is read.
+// frame holds the content of a received frame and the read position in it.
 type frame struct {
 	message.Reader
-	memory *[]byte // to be used again; nil for a small frame
+	memory *[]byte // pooled buffer; nil if the frame has its own allocation
 }
 
-// Large frames take their memory from pools, one for each power of two. Clearing and collecting new memory was a quarter of what a
-// node spent on a message of another one.
+// Large frames take their memory from pools, one for each power of two. Clearing and collecting new memory was a quarter of the cost of a
+// relayed message.
 const smallFrame = 8 << 10
 
 var pools [32]sync.Pool
@@ -53,14 +53,14 @@ func newFrame(size int) *frame {
 	return f
 }
 
-// recycle gives up the memory of a frame that nobody reads any more.
+// recycle returns the memory of a frame that is no longer read to its pool.
 func recycle(memory *[]byte) {
 	if memory != nil {
 		pools[bits.Len(uint(len(*memory)-1))].Put(memory)
 	}
 }
 
-// err reports whether the frame was too short for what was read.
+// err returns errFrame if a read went past the end of the frame.
 func (f *frame) err() error {
 	if f.Bad {
 		return errFrame

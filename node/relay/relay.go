@@ -1,10 +1,10 @@
 // Package relay gives messages that wait on one node to consumers on another. The node that has them stays their owner: it
 // counts attempts, runs timeouts, and gets every FIN, REQ and TOUCH.
 //
-// A node with consumers of a channel opens a stream to each owner of the topic and names the channel, once. From then on an
-// owner speaks up only when messages wait and none of its own consumers is ready: it makes an offer. The other node then
-// pulls as many messages as its consumers have room for, as often as they have some, until the owner has no more. So with
-// consumers ready everywhere nothing is sent, and a consumer never gets more than it asked for.
+// A node with consumers of a channel opens a stream to each owner of the topic and subscribes to the channel, once. From then on an owner
+// sends an offer only when messages are waiting and none of its own consumers is ready. The other node then pulls as many messages as its
+// consumers have room for, whenever they have room, until the owner has no more. So with consumers ready everywhere nothing is sent, and a
+// consumer never gets more than it asked for.
 //
 //	consumer's node                owner
 //	    subscribe  ───────────────▶
@@ -37,14 +37,14 @@ type Options struct {
 
 	// Owners returns the other live nodes that have a topic.
 	Owners func(topic string) []string
-	// Peers returns how far the other nodes are that relay, too: 0 for the same zone, 1 for the same region, 2 for others.
+	// Peers returns the distance to each other node that relays: 0 for the same zone, 1 for the same region, otherwise 2.
 	Peers func() map[string]int
-	// Changed receives when Owners, Peers or Allowed may answer otherwise.
+	// Changed receives when the results of Owners, Peers or Allowed may have changed.
 	Changed <-chan struct{}
 
-	// Channel returns the channel for consumers on another node, and makes it if it is missing.
+	// Channel returns the channel for consumers on another node, and creates it if it is missing.
 	Channel func(topic, channel string) (*queue.Channel, error)
-	// Allowed says whether messages of a topic may be relayed.
+	// Allowed reports whether messages of a topic may be relayed.
 	Allowed func(topic string) bool
 
 	Dial   func(ctx context.Context, node string) (net.Conn, error)
@@ -55,7 +55,7 @@ type Options struct {
 	Log        *slog.Logger
 }
 
-// Relay is one node's part.
+// Relay runs both sides of the protocol for one node.
 type Relay struct {
 	o Options
 
@@ -71,7 +71,7 @@ type Relay struct {
 	traffic traffic
 }
 
-const distances = 3 // which Options.Peers returns
+const distances = 3 // number of values that Options.Peers returns
 
 type channelName struct{ topic, channel string }
 
@@ -86,7 +86,7 @@ func New(o Options) *Relay {
 
 const (
 	checkPeriod  = 5 * time.Second // how often upstreams are checked for silence, and closed if they are of no more use
-	refusedDelay = time.Second     // until a channel is subscribed again that its owner has ended, which may be for good
+	refusedDelay = time.Second     // before subscribing again after the owner ended a subscription, maybe permanently
 )
 
 // Run relays until ctx ends.
@@ -129,7 +129,7 @@ func (r *Relay) check() {
 	}
 }
 
-// expects reports whether consumers here have messages of an owner, which it should get the answers to. r.mu is held.
+// expects reports whether local consumers hold messages of an owner, which still needs their answers. r.mu is held.
 func (r *Relay) expects(u *upstream) bool {
 	for _, s := range r.sources {
 		if s.has(u) {
@@ -139,7 +139,7 @@ func (r *Relay) expects(u *upstream) bool {
 	return false
 }
 
-// connect compares the channels that have consumers here with the owners of their topics, and follows every difference.
+// connect subscribes each channel that has local consumers at the owners of its topic, and ends all other subscriptions.
 func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 	wanted := map[string]map[channelName]subscription{}
 	peers := r.o.Peers()

@@ -11,7 +11,7 @@ import (
 
 const (
 	savingDelay = time.Millisecond // for more consumers to be ready before messages are pulled
-	idleDelay   = time.Second      // until a channel without offers gives up its inlet, which costs it time
+	idleDelay   = time.Second      // until a channel without offers closes its inlet, which slows it down
 	mostSpent   = 8                // frames that wait to be recycled; more are left to the garbage collector
 )
 
@@ -29,9 +29,9 @@ type source struct {
 	offers  []offer // nodes that have messages
 	pulling *upstream
 	lots    []lot     // by the number that messages carry as their Source
-	spent   []*[]byte // memory of lots that are answered, which a consumer may still be writing to its connection
+	spent   []*[]byte // memory of answered lots, which a consumer may still be writing to its connection
 	held    int       // messages in the channel
-	resting bool      // detach looks soon whether the inlet is needed
+	resting bool      // detach is scheduled
 	saving  bool      // pull waits for more consumers to be ready
 }
 
@@ -40,7 +40,7 @@ type offer struct {
 	number uint64
 }
 
-// lot is messages of one node that the channel has: those of one large frame, or of all small ones.
+// lot is a group of messages from one node that the channel holds: those of one large frame, or of all small ones.
 type lot struct {
 	offer
 	memory *[]byte // of the large frame
@@ -55,8 +55,8 @@ func (s *source) Want(n int) {
 	s.pull()
 }
 
-// pull asks for messages. While consumers are busy with more than they have room for, it waits a moment: a large batch costs a
-// fraction of many small ones. s.mu is held.
+// pull asks for messages. While consumers hold more messages than they have room left, it waits a moment: one large batch costs a fraction
+// of many small ones. s.mu is held.
 func (s *source) pull() {
 	switch {
 	case s.wanted == 0 || s.pulling != nil || len(s.offers) == 0 || s.saving:
@@ -117,7 +117,7 @@ func (s *source) withdraw(node *upstream) []offer {
 	return slices.DeleteFunc(s.offers, func(o offer) bool { return o.from == node })
 }
 
-// receive passes messages on to the consumers. Until then nobody is asked for more, because the channel counts what it has.
+// receive passes messages on to the consumers. No new pull starts before that, because the channel's demand does not count them yet.
 func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more bool) {
 	from := o.from
 	s.attaching.Lock()
@@ -152,7 +152,7 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	s.detachLater()
 }
 
-// lot returns the number of the lot for a frame, which stays while the channel has messages of it. s.mu is held.
+// lot returns the number of the lot for a frame. It stays valid while the channel holds messages of the lot. s.mu is held.
 func (s *source) lot(o offer, memory *[]byte) int {
 	i := slices.IndexFunc(s.lots, func(l lot) bool { return l.offer == o && l.memory == memory })
 	if i < 0 {
@@ -166,7 +166,7 @@ func (s *source) lot(o offer, memory *[]byte) int {
 	return i
 }
 
-// recycle gives up the memory of lots that are answered, unless a consumer may still read it. s.mu is held.
+// recycle returns the memory of answered lots to the pools, unless a consumer may still read it. s.mu is held.
 func (s *source) recycle() {
 	if len(s.spent) == 0 || s.channel.Borrowed() {
 		return
@@ -207,7 +207,7 @@ func (s *source) Answer(answers []queue.Answer) {
 	s.detachLater()
 }
 
-// lost forgets what a node has offered.
+// lost removes the offers of a node, and pulls from another one if a pull to it was outstanding.
 func (s *source) lost(node *upstream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -226,10 +226,10 @@ func (s *source) has(node *upstream) bool {
 	return slices.ContainsFunc(s.lots, func(l lot) bool { return l.from == node && l.held > 0 })
 }
 
-// idle reports whether nothing of another node is here or expected. s.mu is held.
+// idle reports whether no relayed message is held, offered or being pulled. s.mu is held.
 func (s *source) idle() bool { return len(s.offers) == 0 && s.held == 0 && s.pulling == nil }
 
-// retire reports whether the channel has no source, and leaves it so.
+// retire reports whether the source is detached, and if so prevents it from attaching again.
 func (s *source) retire() bool {
 	s.attaching.Lock()
 	defer s.attaching.Unlock()

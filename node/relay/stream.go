@@ -18,8 +18,8 @@ const (
 
 // stream is a connection to another node. Sending never blocks, and the frames of one moment share a write.
 //
-// Each write wakes a sleeping process at the other end, which costs as much as relaying a hundred messages. So frames that nobody
-// waits for travel with the next one that somebody does.
+// Each write wakes a sleeping process at the other end, which costs as much as relaying a hundred messages. So frames that are not urgent
+// are sent with the next urgent one.
 type stream struct {
 	conn   net.Conn
 	linger time.Duration // how long a frame that is not urgent waits for one that is
@@ -61,7 +61,7 @@ func (s *stream) sendLater(kind byte, write func([]byte) []byte) {
 	})
 }
 
-// add appends a frame, which leaves with the next flush.
+// add appends a frame, which the next flush sends.
 func (s *stream) add(kind byte, write func([]byte) []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +78,7 @@ func (s *stream) signal() {
 	}
 }
 
-// write flushes for those who must not block, until the stream is closed.
+// write flushes on behalf of callers that must not block, until the stream is closed.
 func (s *stream) write() {
 	for range s.wake {
 		if !s.flush() {

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// Traffic counts the messages that a channel of this node got from another one, and gave it. It only rises, as long as the
+// Traffic counts the messages that a channel of this node received from another node and sent to it. The counts only rise while the
 // channel exists.
 type Traffic struct {
 	Topic, Channel string
@@ -41,7 +41,7 @@ func (t *traffic) add(c channelName, node string, received, sent int) {
 	one.Sent += uint64(sent)
 }
 
-// Stats returns what was relayed, sorted by topic, channel and node.
+// Stats returns the counts of relayed messages, sorted by topic, channel and node.
 func (r *Relay) Stats() []Traffic {
 	r.traffic.mu.Lock()
 	defer r.traffic.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 const (
 	firstRetry  = 50 * time.Millisecond
 	lastRetry   = 5 * time.Second
-	silence     = 10 * time.Second     // after which an owner that should answer is cut off, however well its connection looks
+	silence     = 10 * time.Second     // an owner that owes a reply this long is disconnected, even if the connection looks fine
 	answerLife  = time.Minute          // how long answers are kept for an owner that is away
 	finishDelay = 5 * time.Millisecond // how long a FIN waits for the next pull, while the owner has more messages
 	answerTime  = time.Second          // for a timeout here to reach the owner, before the message times out there as well
@@ -24,20 +24,20 @@ const (
 type upstream struct {
 	relay    *Relay
 	node     string
-	id       uint64 // tells the owner a new upstream from a stream that broke
+	id       uint64 // lets the owner distinguish a new upstream from a reconnect
 	distance int
 
 	mu       sync.Mutex
 	stream   *stream // nil while there is none
 	channels map[uint64]*subscription
-	numbers  uint64             // of channels, the last one used
-	answers  []answerFrame      // the owner has not confirmed them
-	answered uint64             // number of the last
-	lostAt   time.Time          // since when there is no stream
-	askedAt  time.Time          // since when the owner should have answered; zero is never
+	numbers  uint64             // the last number given to a channel
+	answers  []answerFrame      // not yet confirmed by the owner
+	answered uint64             // number of the last frame of answers
+	lostAt   time.Time          // when the stream was lost
+	askedAt  time.Time          // since when a reply is outstanding; zero if none is
 	cancel   context.CancelFunc // of run
 
-	batch []message.Message // what receive has read, for its goroutine alone
+	batch []message.Message // buffer of receive, used only by its goroutine
 }
 
 type subscription struct {
@@ -59,7 +59,7 @@ func newUpstream(r *Relay, node string, distance int, cancel context.CancelFunc)
 	}
 }
 
-// run keeps a stream to the owner.
+// run keeps a stream to the owner open, reconnecting with backoff.
 func (u *upstream) run(ctx context.Context) {
 	defer u.cancel()
 	for retry := firstRetry; ctx.Err() == nil; {
@@ -119,7 +119,7 @@ func (u *upstream) converse(ctx context.Context) error {
 	return err
 }
 
-// mostFrame bounds a frame of messages: what a pull may get, and one message more.
+// mostFrame returns the size limit of a frame of messages: the bytes of one pull, and one message more.
 func (r *Relay) mostFrame() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 1<<20) }
 
 func (one *subscription) send(s *stream, number uint64) {
@@ -138,14 +138,14 @@ func appendNumber(number uint64) func([]byte) []byte {
 	return func(b []byte) []byte { return binary.AppendUvarint(b, number) }
 }
 
-// subscribe follows which channels want messages of this owner.
+// subscribe sets the channels that want messages from this owner.
 func (u *upstream) subscribe(channels map[channelName]subscription) {
 	for _, s := range u.follow(channels) {
 		s.lost(u)
 	}
 }
 
-// follow returns the sources that get nothing of this owner any more.
+// follow updates the subscriptions and returns the sources that no longer get messages from this owner.
 func (u *upstream) follow(channels map[channelName]subscription) (left []*source) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -188,7 +188,7 @@ func (u *upstream) useless() bool {
 	return len(u.channels) == 0 && (len(u.answers) == 0 || u.stream == nil && time.Since(u.lostAt) > answerLife)
 }
 
-// closeIfSilent ends a stream whose owner does not answer, such as after a cut that only this connection has noticed nothing of.
+// closeIfSilent closes a stream whose owner does not reply, such as after a network cut that this connection has not detected.
 func (u *upstream) closeIfSilent() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -197,7 +197,7 @@ func (u *upstream) closeIfSilent() {
 	}
 }
 
-// ask notes that the owner should answer. u.mu is held.
+// ask records that a reply from the owner is outstanding. u.mu is held.
 func (u *upstream) ask() {
 	if u.askedAt.IsZero() {
 		u.askedAt = time.Now()
@@ -264,7 +264,7 @@ func (u *upstream) pull(number uint64, n int) bool {
 	return true
 }
 
-// answer sends answers. Those that are not urgent may wait for the next pull. Without a stream all wait for the next one.
+// answer sends answers. Those that are not urgent may wait for the next pull. Without a stream they all wait for the reconnect.
 func (u *upstream) answer(number uint64, answers []queue.Answer, urgent bool) {
 	if len(answers) == 0 {
 		return

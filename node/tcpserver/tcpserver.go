@@ -1,5 +1,5 @@
 // Package tcpserver runs the connections of a TCP protocol: it accepts them, keeps track of them and ends them all at a stop.
-// It knows nothing of what is said on them.
+// It knows nothing of the protocol itself.
 package tcpserver
 
 import (
@@ -52,7 +52,7 @@ func New[S Session](log *slog.Logger, open func(net.Conn) S) *Server[S] {
 	}
 }
 
-// Context returns a context that is done when a stop begins. Sessions wait for others, such as an authorization server, with it.
+// Context returns a context that is done when a stop begins. Sessions use it for outgoing calls, such as to an authorization server.
 func (s *Server[S]) Context() context.Context { return s.ctx }
 
 // Serve accepts connections until Stop, or until l is closed. It returns an error if accepting ends for any other reason.
@@ -144,8 +144,8 @@ func (s *Server[S]) Len() int {
 	return len(s.conns)
 }
 
-// Stop closes the listeners and lets no connection receive anything more, so that a session finds the end of its input once it
-// has answered what had arrived. After the grace time it cuts the connections that are left. It returns when all sessions have ended.
+// Stop closes the listeners and the read side of all connections, so that a session sees EOF once it has answered the input that had
+// arrived. After grace it closes the remaining connections. It returns when all sessions have ended.
 func (s *Server[S]) Stop(grace time.Duration) {
 	s.cancel()
 	s.mu.Lock()

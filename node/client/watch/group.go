@@ -12,8 +12,7 @@ import (
 	"time"
 )
 
-// group is the watchers that share a request. Whenever one joins or leaves, that request ends, and another one begins for those that
-// are there then.
+// group holds the watchers that share a request. Whenever one joins or leaves, the request is restarted for the new members.
 type group struct {
 	groupKey
 	lookups []*lookup
@@ -28,7 +27,7 @@ type group struct {
 	// Only run uses these, and one run waits for the end of the last one.
 	watching []*Watcher
 	at       int    // number of the lookup that is asked
-	token    string // of the last report. A lookup that does not know it tells everything
+	token    string // of the last report. A lookup that does not know it sends a snapshot
 }
 
 type groupKey struct {
@@ -42,14 +41,14 @@ var groups = struct {
 	all map[groupKey]*group
 }{all: map[groupKey]*group{}}
 
-// Run tells the news until ctx ends.
+// Run reports updates until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
 	stop := w.Start()
 	<-ctx.Done()
 	stop()
 }
 
-// Start begins to tell the news. It needs no goroutine until stop, which ends it.
+// Start reports updates in the background until stop is called. The caller needs no goroutine of its own.
 func (w *Watcher) Start() (stop func()) {
 	key := groupKey{strings.Join(w.mesh.Lookups, " "), w.mesh.HTTP, w.Secret}
 	groups.Lock()

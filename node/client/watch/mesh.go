@@ -1,5 +1,5 @@
-// Package watch finds the nodes of a mesh, or the nsqds of stock nsqlookupds, for client libraries: those that have a topic and
-// those that take publishes. It asks GET /watch of one lookup at a time, which answers when there are news, and polls those that have no /watch.
+// Package watch finds the nodes of a mesh, or the nsqds of stock nsqlookupds, for client libraries: those that have a topic and those that
+// accept publishes. It long-polls GET /watch of one lookup at a time, and regularly polls lookups that have no /watch.
 package watch
 
 import (
@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// ErrLookup says that an address cannot be one of a lookup.
+// ErrLookup is returned for an invalid lookup address.
 var ErrLookup = errors.New("bad lookup address")
 
-// Mesh says where nodes can be asked about each other, and where the client is.
+// Mesh holds the lookup addresses of a mesh and the location of the client.
 type Mesh struct {
 	// Lookups are lookup HTTP addresses (port 4161) of some nodes: host:port, or a URL to which /watch is added. One that
 	// answers is enough.
@@ -26,24 +26,24 @@ type Mesh struct {
 	// Zone and Region are those of the client; a Producer prefers nodes with the same ones.
 	Zone, Region string
 
-	HTTP *http.Client // asks the lookups; a plain one if nil. It must not have a Timeout: a watch lasts
+	HTTP *http.Client // for lookups; a plain one if nil. It must not have a Timeout, because watches are long polls
 	Log  *slog.Logger // slog.Default() if nil
 }
 
-// Watcher follows the lookups of a Mesh. All that a process has for the same lookups, and the same http.Client, share one request.
+// Watcher follows the lookups of a Mesh. All Watchers of a process with the same lookups, http.Client and Secret share one request.
 type Watcher struct {
-	// Poll is the pause between two questions to lookups without /watch: a minute at first. Change it before Run.
+	// Poll is the interval for polling lookups without /watch, a minute by default. Change it before Run.
 	Poll time.Duration
 
 	// Secret is sent to the lookups, as go-nsq does, unless it is empty. Set it before Run.
 	Secret string
 
-	// Tried is closed once a lookup has answered, or none does.
+	// Tried is closed once a lookup has answered or all have failed.
 	Tried chan struct{}
 
 	mesh    Mesh
 	lookups []*lookup
-	topic   string // the only one of interest; empty is none, for who takes publishes is always told
+	topic   string // the only one of interest, or empty; nodes that accept publishes are always reported
 	told    func(*Report)
 	endTry  func()
 
@@ -52,7 +52,7 @@ type Watcher struct {
 
 var plainClient = &http.Client{}
 
-// New returns a Watcher that calls told with all news about a topic, and about the nodes that take publishes.
+// New returns a Watcher that calls told with every update about a topic and about the nodes that accept publishes.
 func New(m Mesh, topic string, told func(*Report)) (*Watcher, error) {
 	if m.HTTP == nil {
 		m.HTTP = plainClient
@@ -75,7 +75,7 @@ func New(m Mesh, topic string, told func(*Report)) (*Watcher, error) {
 	return w, nil
 }
 
-// parseLookup takes what go-nsq takes for an nsqlookupd, and returns the URL above its endpoints.
+// parseLookup accepts the same nsqlookupd addresses as go-nsq, and returns the base URL of the endpoints.
 func parseLookup(address string) (*url.URL, error) {
 	given := address
 	if !strings.Contains(address, "://") {

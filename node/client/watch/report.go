@@ -8,15 +8,15 @@ import (
 	"strconv"
 )
 
-// errReport says that an answer is none of /watch.
+// errReport is returned for a response that is not in the format of /watch.
 var errReport = errors.New("not an answer to a watch")
 
-// Report is what a lookup tells at once.
+// Report is one answer of a lookup.
 type Report struct {
 	Token      string  `json:"token"`
-	Snapshot   bool    `json:"snapshot"` // this is all there is, not what changed
+	Snapshot   bool    `json:"snapshot"` // the complete state, not a delta
 	Topics     []Topic `json:"topics"`
-	Publishers []Node  `json:"publishers"` // that take messages; nil: as before
+	Publishers []Node  `json:"publishers"` // nodes that accept publishes; nil if unchanged
 
 	// Stock is set for a lookup without /watch. It may not know all nodes, so that a missing one means nothing.
 	Stock bool `json:"-"`
@@ -29,7 +29,7 @@ type Topic struct {
 	Producers []Node `json:"producers"`
 }
 
-// Node is one that clients can connect to.
+// Node is a node that clients can connect to.
 type Node struct {
 	BroadcastAddress string `json:"broadcast_address"`
 	TCPPort          int    `json:"tcp_port"`
@@ -53,7 +53,7 @@ func parseReport(text []byte) (*Report, error) {
 	return r, nil
 }
 
-// Find returns a topic as it is now. It is nil if the report does not tell.
+// Find returns the current state of a topic, or nil if the report is a delta that does not mention it.
 func (r *Report) Find(name string) *Topic {
 	for i := range r.Topics {
 		if r.Topics[i].Topic == name {

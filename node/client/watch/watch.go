@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	pollWait     = 10 * time.Second      // for news; an answer without any shows that the lookup lives
+	pollWait     = 10 * time.Second      // for updates; an empty answer shows that the lookup is alive
 	patience     = 3 * time.Second       // for a lookup to answer beyond that
 	stockTimeout = 12 * time.Second      // for a lookup without /watch
 	minPause     = 50 * time.Millisecond // before the next request; doubled while no lookup answers
@@ -31,11 +31,11 @@ var (
 
 type lookup struct {
 	url    *url.URL
-	failed bool // which was logged
+	failed bool // its last request failed, and that was logged
 	known  bool // it has answered
 }
 
-// visit asks one lookup for news, again and again until that fails.
+// visit long-polls one lookup for updates until a request fails.
 func (g *group) visit(ctx context.Context, l *lookup) (heard bool, err error) {
 	for ctx.Err() == nil {
 		wait := pollWait
@@ -163,7 +163,7 @@ func (g *group) get(ctx context.Context, l *lookup, path, accept string, query u
 	return nil, fmt.Errorf("%s: %w", path, err)
 }
 
-// take passes a report on. One with the last token has no news.
+// take passes a report to the watchers, unless its token is unchanged.
 func (g *group) take(text []byte) error {
 	r, err := parseReport(text)
 	if err != nil || r.Token == g.token {
@@ -183,7 +183,7 @@ func (g *group) greet(l *lookup) {
 	l.failed, l.known = false, true
 }
 
-// rest is a sleep that ends with ctx.
+// rest sleeps for d or until ctx ends.
 func rest(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
