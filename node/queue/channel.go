@@ -19,9 +19,9 @@ import (
 
 // Channel is a queue of a topic's messages with the consumers that share them.
 //
-// Consumers take from memory alone. The disk, and then the Source if there is one, is asked for as many messages as ready
-// consumers have room for once memory is empty. So messages come in the order of arrival, and those on disk stay safe there
-// until somebody is ready for them. Messages that come back (requeued, timed out, due) join the end.
+// Consumers take only from memory. Once memory is empty, the channel asks the disk, and then the Source if there is one, for as many
+// messages as ready consumers have room for. So messages are delivered in order of arrival, and those on disk stay safe there until a
+// consumer is ready. Messages that come back (requeued, timed out, due) go to the end.
 type Channel struct {
 	waitingQueue // its mu guards what follows, and all of each Subscription
 
@@ -43,7 +43,7 @@ type Channel struct {
 	departed      []*Subscription // left while messages were in flight to them
 	ready         ready
 	alarm         alarm
-	wanted        int                    // from the disk queue, as last told
+	wanted        int                    // the last value passed to disk.Want
 	inlet         *Inlet                 // nil without a Source
 	outlet        Outlet                 // nil is none
 	policy        *policy.Limits         // nil is none
@@ -55,7 +55,7 @@ type Channel struct {
 	ended         bool         // closed or removed
 	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a Source
 	counts        counts
-	front         int64         // when the last message was published that a consumer got
+	front         int64         // publish time of the last delivered message
 	moved         atomic.Uint64 // messages that were sent to another node or topic
 }
 
@@ -105,9 +105,8 @@ func (c *Channel) Name() string { return c.name }
 // Topic returns the name of the channel's topic.
 func (c *Channel) Topic() string { return c.topic }
 
-// clock reads both clocks once for a batch: the wall clock, for what clients and the disk see, and the monotonic clock from
-// the channel's start, for how long something lasts. So a clock that is set neither ends nor stretches a delivery or a delay.
-// c.mu is held.
+// clock reads both clocks once for a batch: the wall clock, for times that clients and the disk see, and the monotonic clock since the
+// channel's start, for durations. So setting the wall clock neither shortens nor extends a timeout or a delay. c.mu is held.
 func (c *Channel) clock() (wall, now int64) {
 	t := time.Now()
 	wall, now = t.UnixNano(), int64(t.Sub(c.start))
@@ -120,8 +119,8 @@ func (c *Channel) clock() (wall, now int64) {
 	return wall, now
 }
 
-// put appends a batch from the topic, which other channels get as well: it is not changed. The batch may be stored in shared
-// blocks, too. If it is whole, it can be put again after an error without making duplicates.
+// put appends a batch from the topic without modifying it, because other channels get it as well. The batch may also be stored in shared
+// blocks. If whole is set, the put can be retried after an error without creating duplicates.
 func (c *Channel) put(batch []message.Message, shared *block, whole bool) error {
 	c.mu.Lock()
 	if c.exiting {
@@ -154,7 +153,7 @@ func (c *Channel) put(batch []message.Message, shared *block, whole bool) error 
 	return err
 }
 
-// clockAhead is by how much a message may be published in the future: that much the clocks of two nodes may differ.
+// clockAhead is how far in the future a message's timestamp may be, to allow for clock skew between nodes.
 const clockAhead = int64(time.Minute)
 
 // takeDeferred defers the messages that are not due yet and returns the others.
@@ -188,7 +187,7 @@ func (c *Channel) deliverOrDrop(rest []message.Message) {
 	}
 }
 
-// deliver appends messages that the disk queue or a journal was asked for.
+// deliver appends messages read from the disk queue or a journal.
 func (c *Channel) deliver(batch []message.Message, origin message.Origin) {
 	deferred := false
 	for i := range batch {
@@ -206,9 +205,9 @@ func (c *Channel) deliver(batch []message.Message, origin message.Origin) {
 // mostWanted bounds how many messages leave the disk before they are delivered.
 const mostWanted = 256
 
-// unlock ends every critical section after which a consumer may have something to take, or may want something. It wakes the
-// next consumer, or asks the disk queue for what consumers have room for. Messages leave the disk only when memory is empty and
-// somebody is there to get them. taking is the room of a consumer that will call Take again by itself.
+// unlock ends every critical section that may change the supply of messages or the demand for them. It wakes the next consumer, or asks
+// the disk queue for as many messages as consumers have room for. Messages leave the disk only when memory is empty and a consumer is
+// ready. taking is the room of a consumer that will call Take again by itself.
 func (c *Channel) unlock(taking int) {
 	waiting := c.memory.count
 	if c.inlet != nil {
@@ -282,7 +281,7 @@ func (c *Channel) Pause(on bool) {
 	}
 }
 
-// hold adds or removes a reason to deliver nothing, and reports whether that is new.
+// hold adds or removes a reason to deliver nothing, and reports whether that changed anything.
 func (c *Channel) hold(why holds, on bool) bool {
 	c.mu.Lock()
 	before := c.held
@@ -299,7 +298,7 @@ func (c *Channel) Paused() bool {
 	return c.held&paused != 0
 }
 
-// Depth is how many messages wait in the channel, without those in flight and deferred.
+// Depth returns the number of waiting messages, without those in flight or deferred.
 func (c *Channel) Depth() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -368,21 +367,20 @@ func (c *Channel) end() bool {
 	return true
 }
 
-// alarm is the one timer of a channel. It exists once something was in flight or deferred, and is set for the earliest time at
-// which something may be due. A message that is finished in time does not move it: it goes off for nothing, once, and is set
-// again.
+// alarm is the only timer of a channel. It is created when the first message is in flight or deferred, and is set for the earliest time at
+// which one may be due. A message that is finished in time does not move it: it fires once with nothing to do, and is set again.
 type alarm struct {
 	timer *time.Timer
 	at    int64 // on the monotonic clock; never if it is not set
 }
 
 const (
-	grain       = int64(time.Millisecond) // precision of the alarm: what is due within one is handled at once, at its end
-	mostExpired = 1024                    // messages that one alarm handles under the lock; the next goes off at once
+	grain       = int64(time.Millisecond) // precision of the alarm: all that is due within one grain is handled at its end
+	mostExpired = 1024                    // messages that one alarm handles under the lock; the next fires at once
 	idleTime    = 10 * time.Second        // without deliveries, after which a channel frees the memory for messages in flight
 )
 
-// arm sets the alarm unless it goes off earlier anyway.
+// arm sets the alarm for at, unless it already fires earlier.
 func (c *Channel) arm(now, at int64) {
 	if at >= c.alarm.at {
 		return
@@ -400,7 +398,7 @@ func (c *Channel) arm(now, at int64) {
 	}
 }
 
-// expire is the alarm: messages that timed out or have become due join the end of the queue.
+// expire runs when the alarm fires: it appends messages that timed out or became due to the queue.
 func (c *Channel) expire() {
 	c.mu.Lock()
 	if c.exiting {

@@ -13,17 +13,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
-// A topic whose policy asks for durability has its messages in a journal, and each channel a place in it. What a channel has
-// in memory is a copy then: the journal hears of each message that is finished, and delivers the others again after a crash.
+// A topic whose policy asks for durability keeps its messages in a journal, where each channel has a cursor. The channel's memory then
+// holds only copies: the journal records each finished message, and redelivers the others after a crash.
 
-// store is what a channel has behind its memory: the disk queue, and for a durable topic its places in journals. That of an ephemeral
-// queue is nil. It is always empty, and nothing may be put there.
+// store is the storage behind a channel's memory: the disk queue, and for a durable topic its cursors in journals. An ephemeral queue has
+// a nil store, which is always empty and must not be written to.
 type store struct {
 	*spool.Queue
 	journaled atomic.Pointer[places] // nil is none
 }
 
-// places are those of a channel in journals. They are replaced, never changed.
+// places holds a channel's cursors in journals. It is replaced, never modified.
 type places struct {
 	cursors []*journal.Cursor // the oldest first
 	current bool              // new messages go to one of them, so that the disk queue has the older ones
@@ -36,7 +36,7 @@ func (s *store) places() []*journal.Cursor {
 	return s.journaled.Load().cursors
 }
 
-// setPlaces replaces the places with what change makes of a copy.
+// setPlaces applies change to a copy of the places and stores the copy. change may be called more than once.
 func (s *store) setPlaces(change func(*places)) {
 	for {
 		old := s.journaled.Load()
@@ -67,7 +67,7 @@ func (s *store) Depth() int64 {
 	return n
 }
 
-// Put takes back messages of a journal, and writes others to the disk queue.
+// Put returns messages that came from a journal to their cursor, and writes the others to the disk queue.
 func (s *store) Put(batch []message.Message) error {
 	batch = s.giveBack(batch)
 	if len(batch) == 0 {
@@ -76,8 +76,8 @@ func (s *store) Put(batch []message.Message) error {
 	return s.Queue.Put(batch)
 }
 
-// giveBack returns messages to the journals that they are from, and the others to the caller. What no journal knows any more was
-// emptied, or another node delivers it.
+// giveBack returns messages to the journals they came from, and the others to the caller. A journal message that no cursor knows is
+// dropped: the channel was emptied, or another node delivers it.
 func (s *store) giveBack(batch []message.Message) []message.Message {
 	for _, c := range s.places() {
 		batch = c.Return(batch)
@@ -187,7 +187,7 @@ func (s *store) Halt() {
 	}
 }
 
-// Close writes the remaining messages that no journal has.
+// Close writes the remaining messages that are in no journal to the disk queue, and closes it.
 func (s *store) Close(rest []message.Message) error {
 	if s == nil {
 		return nil
@@ -207,8 +207,8 @@ func (s *store) Remove() error {
 	return err
 }
 
-// enter gives the channel a place in a topic's journal. It waits for the disk. What another node has left behind comes first, because
-// it only gets less.
+// enter gives the channel a cursor in a topic's journal. It waits for the disk. A journal that another node left behind (left) is read
+// first, because it only shrinks.
 func (c *Channel) enter(t *journal.Topic, left bool) error {
 	if c.disk == nil {
 		t.Follow(c.name, func(batch []message.Message) bool { return !errors.Is(c.put(batch, nil, false), ErrExiting) })
@@ -228,7 +228,7 @@ func (c *Channel) enter(t *journal.Topic, left bool) error {
 	c.mu.Lock()
 	removed := c.exiting
 	c.mu.Unlock()
-	if removed { // meanwhile, perhaps before it had this place
+	if removed { // meanwhile, perhaps before it had this cursor
 		return cursor.Remove()
 	}
 	return nil
@@ -278,7 +278,7 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 	return nil
 }
 
-// leaveStreams leaves the journals that the topic's policy does not ask for any more, if they have nothing of it.
+// leaveStreams removes the topic from journals that its policy no longer asks for, if they hold none of its messages.
 func (t *Topic) leaveStreams(p *policy.Limits) error {
 	js := t.options.journals
 	unneeded := func(s stream) bool {
@@ -287,7 +287,7 @@ func (t *Topic) leaveStreams(p *policy.Limits) error {
 	if !slices.ContainsFunc(t.openedStreams(), unneeded) {
 		return nil
 	}
-	t.awaitPublishers() // who may still publish there
+	t.awaitPublishers() // they may still publish there
 	t.entering.Lock()
 	defer t.entering.Unlock()
 	var failed error
@@ -308,13 +308,13 @@ func (t *Topic) leaveStreams(p *policy.Limits) error {
 	return failed
 }
 
-// journaled are messages that a channel has in journals.
+// journaled identifies messages of a channel in journals.
 type journaled struct {
 	ids     []message.ID
 	cursors []*journal.Cursor
 }
 
-// storeDurably publishes a batch to the journal, and tells the channels.
+// storeDurably publishes a batch to the journal and wakes the channels.
 func (t *Topic) storeDurably(r *route, batch []message.Message, replaced journaled) error {
 	if err := r.stream.Move(batch, replaced.ids, replaced.cursors...); err != nil {
 		return err
@@ -333,7 +333,7 @@ func (t *Topic) storeDurably(r *route, batch []message.Message, replaced journal
 	return nil
 }
 
-// rerouteStreams makes a route follow the topic's policy, and the journals follow the route. t.mu is held.
+// rerouteStreams picks the route's stream from the topic's policy, and opens or closes all streams to match the route. t.mu is held.
 func (t *Topic) rerouteStreams(r *route) {
 	durable := r.policy != nil && r.policy.Durable() && !names.Ephemeral(t.name)
 	released := false
@@ -358,7 +358,7 @@ func (t *Topic) rerouteStreams(r *route) {
 // openedStreams takes no lock: stopIf asks for the depth with t.mu held.
 func (t *Topic) openedStreams() []stream { return t.route.Load().streams }
 
-// depth is how many messages wait in the topic and not in its channels.
+// depth returns how many messages wait in the topic and not in its channels.
 func (t *Topic) depth() int64 {
 	n := t.queue.depth()
 	for _, s := range t.openedStreams() {
@@ -367,7 +367,7 @@ func (t *Topic) depth() int64 {
 	return n
 }
 
-// enterAll gives a new channel its places in the journals, and in those that it had before, as far as they have anything.
+// enterAll gives a new channel a cursor in each of the topic's journals, and reopens its own topics in the journals that have one.
 func (c *Channel) enterAll(streams []stream) error {
 	for _, s := range streams {
 		if err := c.enter(s.Topic, c.options.journals.isOthers(s.journal)); err != nil {
@@ -385,8 +385,8 @@ func (c *Channel) enterAll(streams []stream) error {
 	return nil
 }
 
-// A channel of a durable topic gets messages of its own when another node is drained. They go to a topic of the journal
-// with the channel's name, which no topic can have.
+// ownName returns the name of the channel's own journal topic, which no real topic can have. It holds the messages that a channel of a
+// durable topic receives when another node is drained.
 
 func (c *Channel) ownName() string { return queueName(c.topic, c.name) }
 
@@ -446,14 +446,14 @@ func (c *Channel) acceptDurable(batch []message.Message) (stored bool, err error
 	return true, nil
 }
 
-// forgetDurable tells the journal that a message has left the channel for good. c.mu is held.
+// forgetDurable finishes m in the journal, if it came from one. c.mu is held.
 func (c *Channel) forgetDurable(m *message.Message) {
 	if m.Origin == message.FromJournal {
 		c.disk.finish(m.ID)
 	}
 }
 
-// requeueDurable tells the journal the attempts of a message that the channel delivers again, and when it is due. c.mu is held.
+// requeueDurable records in the journal the attempts and due time of a message that will be redelivered. c.mu is held.
 func (c *Channel) requeueDurable(m message.Message, due int64) {
 	if m.Origin == message.FromJournal {
 		m.Due = due

@@ -5,12 +5,12 @@ import "github.com/nsqmesh/nsqmesh/node/message"
 // inFlight holds the messages that were sent to consumers and are not answered, by value in slots that are reused. A slot is found by
 // the id of its message, and the slots of one consumer are linked by deadline. Its owner guards it.
 //
-// It has chains of its own because a map[ID]uint32 costs more than all else that is done here (BenchmarkInFlight).
+// It is a chained hash table of its own, because a map[ID]uint32 costs more than everything else here (BenchmarkInFlight).
 type inFlight struct {
 	slots   []flight // a power of two of them; slots[0] is never used, so that 0 means none
-	chains  []uint32 // as many: the first slot of the ids that share a hash
+	chains  []uint32 // hash buckets, as many as slots: the first slot of each chain
 	last    uint32   // the slot of the latest delivery
-	foreign uint32   // of count: messages of a Source, which count where they are stored
+	foreign uint32   // how many of count came from a Source; they are counted where they are stored
 	count   int
 	used    int64 // time of the latest delivery
 }
@@ -112,7 +112,7 @@ func (f *inFlight) nextFree() uint32 {
 	}
 }
 
-// grow makes twice as many slots.
+// grow doubles the number of slots.
 func (f *inFlight) grow() {
 	old := f.slots
 	f.slots = make([]flight, max(2*len(old), smallestTable))

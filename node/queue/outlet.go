@@ -6,8 +6,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Outlet is told when messages of a channel wait and no consumer here is ready for them, so that consumers on other nodes can
-// have them. Those take part as a Subscription with Terms.Remote.
+// Outlet is notified when a channel has waiting messages and no local consumer is ready for them, so that consumers on other nodes can get
+// them. Those use a Subscription with Terms.Remote.
 type Outlet interface {
 	// Unserved is called with the channel locked, as long as messages wait, so it must be quick and must not call the channel.
 	Unserved()
@@ -20,7 +20,7 @@ func (c *Channel) SetOutlet(o Outlet) {
 	c.unlock(0)
 }
 
-// Unserved reports whether messages wait that no consumer here is ready for, and whether one of them is only busy.
+// Unserved reports whether messages are waiting that no local consumer is ready for, and whether some consumer is merely busy.
 func (c *Channel) Unserved() (unserved, busy bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,7 +46,7 @@ type Staff struct {
 	Timeout   time.Duration // the longest
 }
 
-// Staff returns the consumers that the channel has now.
+// Staff returns a summary of the channel's local consumers.
 func (c *Channel) Staff() Staff {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,7 +64,7 @@ func (c *Channel) staff() (all Staff) {
 	return all
 }
 
-// Return puts back messages that the consumer has not begun to handle, so this was no attempt.
+// Return puts back messages that the consumer has not begun to handle. Their delivery does not count as an attempt.
 func (s *Subscription) Return(ids []message.ID) {
 	c := s.channel
 	c.mu.Lock()
@@ -81,7 +81,7 @@ func (s *Subscription) Return(ids []message.ID) {
 	c.unlockWith(back)
 }
 
-// RaiseTimeout lets the consumer have its next messages longer. Nothing is shortened.
+// RaiseTimeout raises the timeout of future deliveries to d. It never lowers it.
 func (s *Subscription) RaiseTimeout(d time.Duration) {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()

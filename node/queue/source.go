@@ -11,9 +11,9 @@ import (
 // when its consumers are ready and no message waits in the channel itself. It owns none of them: the answers of its consumers
 // go back to the source.
 type Source interface {
-	// Want says how many messages the consumers have room for, besides those that the channel has. It replaces the number of
-	// the call before, and follows each change, also by Deliver. Messages that are on their way count against it. It is called
-	// with the channel locked, so it must not block or call the channel.
+	// Want sets how many messages the consumers have room for, besides those that the channel has. It replaces the previous number and is
+	// called after each change, also after Deliver. Messages in transit count against it. It is called with the channel locked, so it must
+	// not block or call the channel.
 	Want(n int)
 
 	// Answer reports the outcome of deliveries, in one batch for each batch of a consumer. The slice is the source's. No lock is held,
@@ -30,7 +30,7 @@ type Answer struct {
 	Delay   time.Duration // of a Requeued message
 }
 
-// Outcome says how a delivery went on.
+// Outcome is the result of a delivery.
 type Outcome uint8
 
 // All but Touched end the delivery.
@@ -49,11 +49,11 @@ type Inlet struct {
 
 	// Guarded by Channel.mu.
 	arrived memoryQueue // messages that no consumer has yet
-	wanted  int         // as the source knows it
+	wanted  int         // the last value passed to Want
 	answers []Answer    // to be sent after unlocking
 }
 
-// Attach connects the channel with a source. ErrExiting, and ErrHasSource until the inlet before is closed.
+// Attach connects the channel to a source. It fails with ErrExiting, or with ErrHasSource until the previous inlet is closed.
 func (c *Channel) Attach(s Source) (*Inlet, error) {
 	c.mu.Lock()
 	defer c.unlock(0)
@@ -67,8 +67,7 @@ func (c *Channel) Attach(s Source) (*Inlet, error) {
 	return c.inlet, nil
 }
 
-// Close disconnects the source. Messages that no consumer has yet go back to it, but what consumers do with the others is not
-// reported any more.
+// Close disconnects the source. Messages that no consumer has taken go back to it. Answers to the others are no longer reported.
 func (in *Inlet) Close() {
 	c := in.channel
 	c.mu.Lock()
@@ -101,15 +100,15 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 	return taken
 }
 
-// borrow notes that the consumer has bodies of the source until it calls Release.
+// borrow records that the consumer may read bodies of the source until it calls Release.
 func (s *Subscription) borrow() {
 	if !s.borrows.Swap(true) {
 		s.channel.borrowers.Add(1)
 	}
 }
 
-// Release says that the consumer no longer reads the bodies of the messages that it has taken. Without it nothing goes wrong, but a
-// Source needs new memory for every batch.
+// Release signals that the consumer no longer reads the bodies of the messages it has taken. It is optional, but without it a Source needs
+// new memory for every batch.
 func (s *Subscription) Release() {
 	if s.borrows.Load() && s.borrows.Swap(false) {
 		s.channel.borrowers.Add(-1)
@@ -122,7 +121,7 @@ func (s *Subscription) Release() {
 // is not enough: a delivery can time out while it is still being written to a slow consumer.
 func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
 
-// room is how many messages the consumers have room for.
+// room returns how many messages the consumers have room for.
 func (in *Inlet) room() (sum int) {
 	c := in.channel
 	if c.held != 0 || c.exiting {
@@ -165,7 +164,7 @@ func (in *Inlet) returnArrived(n int, outcome Outcome) {
 	}
 }
 
-// answerSource tells the source, if the message is from one, and reports whether it is. The channel keeps no such message.
+// answerSource queues an answer to the source if m came from one, and reports whether it did. The channel must not keep such a message.
 // c.mu is held.
 func (c *Channel) answerSource(m *message.Message, outcome Outcome, delay time.Duration) bool {
 	if m.Origin != message.FromSource {

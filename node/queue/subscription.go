@@ -45,7 +45,7 @@ type Subscription struct {
 	messages, finishes, requeues uint64
 }
 
-// Subscribe adds a consumer. ErrTooManyConsumers, ErrExiting.
+// Subscribe adds a consumer. It fails with ErrTooManyConsumers or ErrExiting.
 func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, error) {
 	s := &Subscription{channel: c, consumer: consumer, timeout: int64(terms.MsgTimeout), sampleRate: terms.SampleRate, zone: global}
 	if s.timeout == 0 {
@@ -75,7 +75,7 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 	return s, nil
 }
 
-// room is how many more messages may be in flight to the consumer.
+// room returns how many more messages may be in flight to the consumer.
 func (s *Subscription) room() int {
 	if s.gone {
 		return 0
@@ -98,10 +98,9 @@ func (s *Subscription) SetReady(n int) {
 // takeBytes bounds the bodies of one Take: enough to fill a socket's buffer, too little to hold a consumer up for long.
 const takeBytes = 128 << 10
 
-// Take appends to into what the consumer may have now: at most its room, its fair share, cap(into)-len(into) messages and
-// a bounded number of bytes. The messages are in flight to this consumer, with Attempts counted. If there are none, or
-// the consumer has no room left, Consumer.Wake follows once there is something again; otherwise the consumer must call Take
-// again by itself.
+// Take appends the consumer's next messages to into: at most its room, its fair share, cap(into)-len(into) messages and a bounded number
+// of bytes. The messages are in flight to this consumer, with Attempts incremented. If there are none, or the consumer has no room left,
+// Consumer.Wake is called once it can take more; otherwise the consumer must call Take again by itself.
 func (s *Subscription) Take(into []message.Message) []message.Message {
 	c := s.channel
 	c.mu.Lock()
@@ -132,7 +131,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	return into
 }
 
-// markInFlight puts the messages from index from on in flight, except for those that are dropped or wait.
+// markInFlight puts the messages of into[from:] in flight, and removes those that are dropped or deferred instead.
 func (s *Subscription) markInFlight(into []message.Message, from int) []message.Message {
 	c := s.channel
 	wall, now := c.clock()
@@ -208,8 +207,8 @@ func (s *Subscription) delivery(id message.ID) (*flight, uint32, error) {
 	return f, slot, nil
 }
 
-// Finish ends messages in flight to this consumer. It calls failed, in order, with the index of each id that it could not. As the
-// channel is locked meanwhile, failed must not call it. It returns how many messages the consumer still has.
+// Finish finishes messages in flight to this consumer. It calls failed, in order, with the index of each id that it could not finish. The
+// channel is locked meanwhile, so failed must not call it. It returns how many messages are still in flight to the consumer.
 func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (inFlight int) {
 	c := s.channel
 	refused := 0
@@ -359,16 +358,16 @@ type attention uint8
 
 const (
 	asleep attention = iota // needs a Wake; waits in line if it has room
-	called                  // was woken and will take
-	awake                   // will take again by itself, or was called long ago
+	called                  // was woken and is expected to call Take
+	awake                   // will call Take again by itself, or was woken long ago
 )
 
-// ready holds the consumers that wait, one line for each zone, and counts those that were called.
+// ready holds the waiting consumers, in one line for each zone, and counts those that were woken (called).
 //
-// No wake-up is lost: whenever messages wait, the channel may deliver and a consumer is in line, another one is called or
-// awake. That one takes, and every critical section, be it a put, a take, a finish or a leave, ends with Channel.unlock, which
-// calls the next in line while there are more messages than called consumers. So one put wakes one consumer, and a take that
-// leaves messages behind wakes one more.
+// No wake-up is lost: whenever messages are waiting, the channel may deliver and a consumer is in line, another consumer is called or
+// awake. That one calls Take, and every critical section (put, take, finish, leave) ends with Channel.unlock, which wakes the next in line
+// while there are more messages than called consumers. So one put wakes one consumer, and a take that leaves messages behind wakes one
+// more.
 //
 // A called consumer may be stuck in a write to a dead peer. So while others wait in line an alarm is set, and a consumer that
 // has not taken by then no longer counts as called.
@@ -379,7 +378,7 @@ type ready struct {
 
 const patience = 10 * time.Millisecond
 
-// line has the consumers of one zone that wait, as a ring that begins and ends with no consumer.
+// line holds the waiting consumers of one zone, as a ring with a sentinel (ends).
 type line struct {
 	ends   place
 	count  int32
@@ -398,8 +397,8 @@ func (r *ready) init() {
 	}
 }
 
-// share is how many of the waiting messages a consumer may take now, so that the consumers at least as near, in line or called,
-// get as many each.
+// share returns how many of the waiting messages a consumer may take now, so that each consumer that is at least as near, and in line or
+// called, gets as many.
 func (r *ready) share(waiting int, z zone) int {
 	takers := 1
 	for n := range z + 1 {
@@ -408,7 +407,7 @@ func (r *ready) share(waiting int, z zone) int {
 	return (waiting + takers - 1) / takers
 }
 
-// room is how many messages the consumers in line would take, up to a maximum.
+// room returns how many messages the consumers in line would take, up to maximum.
 func (r *ready) room(maximum int) int {
 	sum := 0
 	for z := range r.lines {
@@ -419,8 +418,8 @@ func (r *ready) room(maximum int) int {
 	return min(sum, maximum)
 }
 
-// become changes a consumer's attention, and keeps it in line exactly while it sleeps and has room. So it also follows every change of
-// that room, with the attention that the consumer has.
+// become sets a consumer's attention, and keeps it in line exactly while it is asleep and has room. So it must also be called, with the
+// current attention, after every change of that room.
 func (s *Subscription) become(a attention) {
 	l, p := &s.channel.ready.lines[s.zone], &s.place
 	if s.attention == called {
@@ -469,7 +468,7 @@ func (c *Channel) callNext(waiting int) *Subscription {
 	return next
 }
 
-// recall stops counting on consumers that were called and have not taken.
+// recall stops counting on consumers that were woken and have not called Take.
 func (c *Channel) recall() {
 	c.ready.watched = false
 	for _, s := range c.consumers {

@@ -20,11 +20,10 @@ import (
 
 // Topic is a named stream of messages, copied to each of its channels.
 //
-// A publisher puts its batch into the channels itself; there is no goroutine between them. It reads the route once and takes
-// no lock that others wait for, so a slow disk holds up those who publish and nobody else. A batch goes to the channels that
-// the topic had when its publisher read the route: a channel made later does not get it, and one that is deleted meanwhile
-// does not need it. While the channels cannot take messages (there is none, the topic is paused or starting) and until they
-// have got all older ones, messages go to the topic queue.
+// A publisher puts its batch into the channels itself; there is no goroutine between them. It reads the route once and takes no lock that
+// others wait for, so a slow disk holds up only publishers. A batch goes to the channels that the topic had when its publisher read the
+// route: a channel created later does not get it, and one that is deleted meanwhile does not need it. Messages go to the topic queue while
+// the channels cannot take them (there is none, or the topic is paused or starting), and until the channels have received all older ones.
 type Topic struct {
 	name    string
 	options *Options
@@ -40,7 +39,7 @@ type Topic struct {
 	route      atomic.Pointer[route]
 	queue      topicQueue
 
-	entering sync.Mutex // held while channels get their places in journals; above mu
+	entering sync.Mutex // held while channels get their cursors in journals; above mu
 
 	mu      sync.Mutex      // guards changes of route, and what follows; never held while waiting for the disk
 	busy    map[string]bool // names of channels that are being opened or deleted
@@ -59,9 +58,9 @@ type route struct {
 	policy   *policy.Limits // nil is none
 	streams  []stream       // the topic in journals
 
-	// These follow from the others.
+	// Derived from the fields above.
 	open        bool           // the channels may be given messages
-	stream      *journal.Topic // gets what is published; nil if the topic is not durable
+	stream      *journal.Topic // receives publishes; nil if the topic is not durable
 	unavailable bool           // the topic is durable and has no stream
 }
 
@@ -80,8 +79,8 @@ func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, c
 // Name returns the topic's name.
 func (t *Topic) Name() string { return t.name }
 
-// Put publishes a batch here, or on another node if this one cannot take it and Options.Forward is set. What a policy refuses
-// is refused: a limit that moves publishers to the next node would hold nobody up. See PutHere.
+// Put publishes a batch here, or on another node if this one cannot take it and Options.Forward is set. A batch that a policy refuses is
+// not forwarded: a limit that only moves publishers to the next node would apply no backpressure. See PutHere.
 func (t *Topic) Put(batch []message.Message) error {
 	err := t.publish(batch, client, journaled{})
 	if err == nil || t.options.Forward == nil || errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrExiting) {
@@ -93,15 +92,15 @@ func (t *Topic) Put(batch []message.Message) error {
 // behindFrom is the depth from which consumers will not be ready for another message within a moment.
 const behindFrom = 1000
 
-// Behind reports whether a message that is published now has to wait in all channels, so that it need not hurry to get there.
+// Behind reports whether a message published now would wait in every channel, so that delaying it slightly costs nothing.
 func (t *Topic) Behind() bool {
 	r := t.route.Load()
 	return !r.open || !slices.ContainsFunc(r.channels, func(c *Channel) bool { return c.Depth() < behindFrom })
 }
 
-// PutHere publishes a batch: every message is in every channel, in memory or handed to the operating system, when it
-// returns nil. It sets ID in each message, and Timestamp where that is 0; the slice may be reused afterwards. On an error
-// some messages may be stored, but none with ErrFull and ErrTooLate. ErrExiting when the topic is being deleted or closed.
+// PutHere publishes a batch. When it returns nil, every message is in every channel, in memory or handed to the operating system. It sets
+// ID in each message, and Timestamp where that is 0; the slice may be reused afterwards. After an error some messages may be stored, but
+// none after ErrFull or ErrTooLate. It returns ErrExiting while the topic is being deleted or closed.
 func (t *Topic) PutHere(batch []message.Message) error { return t.publish(batch, client, journaled{}) }
 
 // Accept stores messages that another node transfers. They keep their ids, attempts and due times.
@@ -118,8 +117,8 @@ const (
 	otherNode           // a transfer, which keeps its ids and is never refused
 )
 
-// publish puts a batch into every channel, also after one of them failed, or into the topic queue. Messages of a journal that the batch
-// replaces are finished there with it, if that is the topic's journal as well.
+// publish puts a batch into every channel, even if one of them fails, or into the topic queue. The replaced messages are finished
+// atomically with it if they are in the topic's journal.
 func (t *Topic) publish(batch []message.Message, from publisher, replaced journaled) error {
 	if len(batch) == 0 {
 		return nil
@@ -186,15 +185,15 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced journa
 	return failed
 }
 
-// set changes the route, and starts copying the topic queue to the channels if that is possible now. change must not write to slices
-// of the route before.
+// set changes the route, and starts copying the topic queue to the channels if that is possible now. change must not modify the slices of
+// the previous route.
 func (t *Topic) set(change func(r *route)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.reroute(change)
 }
 
-// reroute is set for those who hold t.mu.
+// reroute is like set, but the caller holds t.mu.
 func (t *Topic) reroute(change func(r *route)) {
 	r := *t.route.Load()
 	change(&r)
@@ -204,18 +203,18 @@ func (t *Topic) reroute(change func(r *route)) {
 	t.startCopier()
 }
 
-// awaitPublishers returns when every publish that began before has ended.
+// awaitPublishers returns when all publishes in progress have ended.
 func (t *Topic) awaitPublishers() {
 	t.publishing.Lock()
 	t.publishing.Unlock() //nolint:staticcheck // an empty critical section is the point
 }
 
-// Channel returns the channel of that (valid) name, made if it is missing. It waits while one of that name is being deleted.
+// Channel returns the channel with a valid name, and creates it if it is missing. It waits while one of that name is being deleted.
 func (t *Topic) Channel(name string) (*Channel, error) {
 	return t.findOrAdd(name, t.options.MaxTopicChannels)
 }
 
-// findOrAdd adds no channel if there are most of them, unless that is 0.
+// findOrAdd is like Channel, but fails with ErrTooMany instead of exceeding most channels. 0 means no limit.
 func (t *Topic) findOrAdd(name string, most int) (*Channel, error) {
 	t.mu.Lock()
 	for t.busy[name] {
@@ -285,7 +284,7 @@ func (t *Topic) FindChannel(name string) *Channel {
 	return nil
 }
 
-// find returns the place of a channel among the others.
+// find returns the index of a channel, or where it would be inserted.
 func (r *route) find(name string) (at int, found bool) {
 	return slices.BinarySearchFunc(r.channels, name, func(c *Channel, name string) int { return strings.Compare(c.name, name) })
 }
@@ -333,7 +332,7 @@ func (t *Topic) removeChannel(c *Channel) error {
 	return err
 }
 
-// release ends the time in which a name is busy. t.mu is held.
+// release marks a channel name as no longer busy. t.mu is held.
 func (t *Topic) release(name string) {
 	delete(t.busy, name)
 	t.free.Broadcast()
@@ -360,7 +359,7 @@ func (t *Topic) Pause(on bool) {
 // Paused reports whether the topic is paused.
 func (t *Topic) Paused() bool { return t.route.Load().held&paused != 0 }
 
-// start lets messages go to the channels, once those are made that the mesh knows.
+// start lets messages go to the channels. It is called once the channels known to the mesh have been created.
 func (t *Topic) start() { t.set(func(r *route) { r.started = true }) }
 
 // Empty drops the messages in the topic queue, not those in channels.
@@ -393,7 +392,7 @@ func (t *Topic) stop() {
 	t.awaitPublishers()
 }
 
-// stopIf stops the topic if should says so, while nobody publishes and no channel is made or deleted.
+// stopIf stops the topic if should returns true. No publish or change of the route runs meanwhile.
 func (t *Topic) stopIf(should func() bool) bool {
 	t.publishing.Lock()
 	defer t.publishing.Unlock()
@@ -414,7 +413,7 @@ func (t *Topic) close() error {
 
 // remove drops everything, with the files. It follows stop.
 func (t *Topic) remove() error {
-	t.entering.Lock()   // no channel gets a place in a journal any more
+	t.entering.Lock()   // waits for channels that are getting a cursor in a journal
 	t.entering.Unlock() //nolint:staticcheck // an empty critical section is the point
 	return t.end((*Channel).remove, func() error {
 		failed := t.queue.remove()
@@ -471,8 +470,7 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	return fmt.Errorf("%w: %s may hold %d messages (max-depth)", ErrFull, full, p.MaxDepth)
 }
 
-// Idle reports whether the topic and its channels hold no message and have no consumer, and how many messages the topic has
-// ever got.
+// Idle returns how many messages the topic has received, and whether it and its channels hold no message and have no consumer.
 func (t *Topic) Idle() (messages uint64, idle bool) { return t.messages.Load(), t.isIdle() }
 
 func (t *Topic) isIdle() bool {
@@ -501,8 +499,8 @@ type topicQueue struct {
 	waitingQueue
 	failing atomic.Bool // a channel refused a batch, which is tried again later
 
-	// Where messages are on their way from here to the channels, in the order in which isEmpty must ask.
-	reading  atomic.Bool  // some leave the disk
+	// Messages in transit to the channels, in the order in which isEmpty must check them.
+	reading  atomic.Bool  // a batch is being read from disk
 	inMemory atomic.Int64 // messages in memory and in batch
 
 	copying sync.Mutex        // held while copying, also while waiting for a channel's disk; above mu
@@ -523,13 +521,13 @@ func (q *topicQueue) unlockCounted() {
 	q.mu.Unlock()
 }
 
-// isEmpty reports whether the channels have got everything, so that a publisher may give them its next batch directly. It
-// takes no lock. Asked in the direction in which messages move, it misses none.
+// isEmpty reports whether the channels have received everything, so that a publisher may give them its next batch directly. It takes no
+// lock. It checks in the direction in which messages move, so it misses none.
 func (q *topicQueue) isEmpty() bool {
 	return q.disk.Depth() == 0 && !q.reading.Load() && q.inMemory.Load() == 0
 }
 
-// depth is how many messages have not reached all channels. It takes no lock.
+// depth returns how many messages have not reached all channels. It takes no lock.
 func (q *topicQueue) depth() int64 { return q.disk.Depth() + q.inMemory.Load() }
 
 // enqueue appends a batch to the topic queue. If the channels can take messages, the publisher copies twice as many to them:
@@ -583,7 +581,7 @@ func (t *Topic) copyQueued(n int) (more bool) {
 		if err == nil && len(q.batch) == 0 {
 			return false
 		}
-		if !q.reached { // also on a second try: the channels may be others by now
+		if !q.reached { // also on a retry: the set of channels may have changed
 			q.missing = append(q.missing[:0], r.channels...)
 		}
 		n -= len(q.batch)
@@ -603,7 +601,7 @@ func (t *Topic) copyQueued(n int) (more bool) {
 	return true
 }
 
-// next takes a batch from the queue unless there is one.
+// next takes a batch from the queue unless one is pending.
 func (q *topicQueue) next(n int) (err error) {
 	if len(q.batch) > 0 {
 		return nil
@@ -623,8 +621,8 @@ func (q *topicQueue) next(n int) (err error) {
 	return err
 }
 
-// copyBatch gives the batch to the channels that miss it. An error means that a channel's disk is full or broken; the batch
-// stays here for that channel, so that nothing acknowledged is lost.
+// copyBatch gives the batch to the channels that still need it. An error means that a channel's disk is full or broken; the batch stays
+// here for that channel, so that nothing acknowledged is lost.
 func (q *topicQueue) copyBatch() error {
 	for last := len(q.missing) - 1; last >= 0; last-- {
 		switch err := q.missing[last].put(q.batch, nil, true); {
