@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -276,7 +277,23 @@ func (l Lookup) CreateTopic(ctx context.Context, topic string) error {
 
 // CreateChannel makes a channel and its topic known on every node: one that creates the topic later creates the channel with it.
 func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error {
+	if err := l.checkLimits(topic, channel); err != nil {
+		return err
+	}
 	return l.n.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel})
+}
+
+// checkLimits refuses a new name if the mesh has too many. No queue is made for it, so the broker's limits do not apply, but every
+// node keeps it in memory.
+func (l Lookup) checkLimits(topic, channel string) error {
+	o, r := &l.n.o, l.n.registry
+	switch topics, channels := r.Count(topic); {
+	case o.MaxTopics > 0 && topics >= o.MaxTopics && !r.Known(topic, ""):
+		return fmt.Errorf("%w topics: this node registers no more once the mesh has %d (max-topics)", queue.ErrTooMany, o.MaxTopics)
+	case o.MaxTopicChannels > 0 && channels >= o.MaxTopicChannels && !r.Known(topic, channel):
+		return fmt.Errorf("%w channels: this node registers no more once a topic has %d (max-topic-channels)", queue.ErrTooMany, o.MaxTopicChannels)
+	}
+	return nil
 }
 
 // DeleteTopic deletes a topic on every node.

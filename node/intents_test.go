@@ -70,3 +70,27 @@ func TestADeleteMeansWhatAnotherNodeHasJustCreated(t *testing.T) {
 		})
 	}
 }
+
+func TestLookupPortRefusesNamesBeyondTheLimits(t *testing.T) {
+	n := newNode(t, 1)
+	n.o.MaxTopics, n.o.MaxTopicChannels = 2, 1
+	for _, c := range []struct {
+		topic, channel string
+		want           error
+	}{
+		{"a", "one", nil},
+		{"a", "two", queue.ErrTooMany},
+		{"b", "", nil},
+		{"c", "", queue.ErrTooMany},
+		{"c", "one", queue.ErrTooMany},
+		{"a", "one", nil}, // it exists
+		{"a", "", nil},
+		{"b", "one", nil},
+	} {
+		if err := n.Lookup().CreateChannel(t.Context(), c.topic, c.channel); !errors.Is(err, c.want) {
+			t.Errorf("create %s %s: %v, want %v", c.topic, c.channel, err, c.want)
+		}
+	}
+	must(t, n.Lookup().DeleteTopic(t.Context(), "b"))
+	must(t, n.Lookup().CreateTopic(t.Context(), "c"))
+}

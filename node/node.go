@@ -52,6 +52,9 @@ type Options struct {
 	// Policies are those of this node's own config file.
 	Policies []policy.Rule
 
+	// MaxTopics and MaxTopicChannels limit the names that are created through the lookup port; 0 is no limit.
+	MaxTopics, MaxTopicChannels int
+
 	MaxMsgSize int64 // of messages that draining nodes send; 0 is no limit
 
 	Log *slog.Logger

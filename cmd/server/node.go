@@ -99,6 +99,7 @@ func (s *Server) startNode() error {
 		Broker: s.broker, Registry: s.registry, LiveNodes: s.livePeers,
 		Known: s.stock.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog, Settled: s.settle(),
 		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
+		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})
 	s.answerNeighbours()
 	s.newReplicas()

@@ -137,6 +137,18 @@ func (r *Registry) known(topic, channel string) bool {
 	return t != nil && (channel == "" || slices.Contains(t.channels, channel))
 }
 
+// Count returns how many topics the mesh knows, and how many channels of one of them.
+func (r *Registry) Count(topic string) (topics, channels int) {
+	r.mu.Lock()
+	defer r.commit()
+	r.index.publish() // the view may lag
+	v := r.View()
+	if t := v.Topic(topic); t != nil {
+		channels = len(t.channels)
+	}
+	return v.topics.len(), channels
+}
+
 // Deleted returns the delete that removed an unknown topic or channel, as long as that delete is remembered.
 func (r *Registry) Deleted(topic, channel string) (Intent, bool) {
 	r.mu.Lock()

@@ -24,6 +24,8 @@ func (t topicMap[V]) get(topic string) V {
 	return v
 }
 
+func (t topicMap[V]) len() int { return t.m.Len() }
+
 func (t *topicMap[V]) set(topic string, v V) { t.m = t.m.Set(topic, v) }
 func (t *topicMap[V]) remove(topic string)   { t.m = t.m.Delete(topic) }
 
