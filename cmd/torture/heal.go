@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// until asks again and again whether something is done, and reports whether it was within a time.
+// until polls done, and reports whether it became true within patience.
 func until(ctx context.Context, patience, pause time.Duration, done func() bool) bool {
 	for end := time.Now().Add(patience); time.Now().Before(end) && ctx.Err() == nil; sleep(ctx, pause) {
 		if done() {
@@ -25,8 +25,8 @@ func until(ctx context.Context, patience, pause time.Duration, done func() bool)
 	return false
 }
 
-// awaitEqual waits until all nodes tell the same of topics, channels and producers, and all nodes are told of. It says in
-// what they differ if they do not come to that.
+// awaitEqual waits until all nodes report the same topics, channels and producers, and list every node. If they do not, it returns
+// the first difference.
 func (t *torture) awaitEqual(ctx context.Context) (equal bool, differ string) {
 	equal = until(ctx, t.cfg.equal, 100*time.Millisecond, func() bool {
 		for _, n := range t.members() { // an end may take its time
@@ -74,7 +74,7 @@ func firstDifference(a, b []string) (string, string) {
 	return append(slices.Clone(a[i:]), "")[0], append(slices.Clone(b[i:]), "")[0]
 }
 
-// view is what a node tells: first of the nodes, then of every topic.
+// view returns a node's lookup answers: one line for the nodes, then one for each topic.
 func (n *node) view(ctx context.Context) []string {
 	var failed error
 	read := func(path string) (a api.Lookup) {
@@ -106,12 +106,12 @@ func producerNames(a api.Lookup) string {
 	return strings.Join(all, " ")
 }
 
-// drain has the consumers behave and waits until nothing waits any more. It returns what is left if that does not come.
+// drain makes the consumers behave and waits until no message is left. It returns how many are left if that takes too long.
 func (t *torture) drain(ctx context.Context) (left int64) {
 	t.calm.Store(true)
 	empty := 0
 	until(ctx, t.cfg.drain, 100*time.Millisecond, func() bool {
-		left = 0
+		left = t.leaderless(ctx)
 		for _, n := range t.members() {
 			left += n.waiting(ctx)
 		}
@@ -124,7 +124,24 @@ func (t *torture) drain(ctx context.Context) (left int64) {
 	return left
 }
 
-// waiting is how many messages a node has, counted for each channel; 1 if it does not say.
+// leaderless counts the replicated journals that no node leads. Their messages are in nobody's depth.
+func (t *torture) leaderless(ctx context.Context) (count int64) {
+	var all []api.Journal
+	for _, n := range t.members() {
+		var a api.Journals
+		if get(ctx, "http://"+n.where().http+"/journals", &a) == nil { // earlier releases have no such path
+			all = append(all, a.Journals...)
+		}
+	}
+	for _, j := range api.MergeJournals(all) {
+		if j.Role != "leader" {
+			count++
+		}
+	}
+	return count
+}
+
+// waiting returns how many messages a node has, counted for each channel, or 1 if it does not answer.
 func (n *node) waiting(ctx context.Context) (all int64) {
 	var stats api.Stats
 	if err := get(ctx, "http://"+n.where().http+"/stats?format=json&include_clients=false", &stats); err != nil {

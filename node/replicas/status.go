@@ -79,7 +79,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 	st := m.Status()
 	j.Role = RoleFollower
 	leads := m.Leads()
-	if leads {
+	if leads && s.added { // only then are its messages counted and delivered
 		j.Role = RoleLeader
 	}
 	if st.Leader != "" {
