@@ -83,7 +83,7 @@ func Settings() []Setting { return slices.Clone(settings) }
 var settings = []Setting{
 	{maxAttempts, "number", "deliveries of a message on a channel; after the last one it is moved to the dead-letter topic, or dropped",
 		func(l *Limits, text string) error { return number(&l.MaxAttempts, text, math.MaxUint16) }},
-	{DeadLetter, "topic", "where messages go that were delivered max-attempts times",
+	{DeadLetter, "topic", "topic for messages that were delivered max-attempts times",
 		func(l *Limits, text string) error {
 			if text != "" && (!names.ValidTopic(text) || names.Ephemeral(text)) {
 				return errors.New("must be the name of a topic that is not ephemeral")
@@ -91,13 +91,13 @@ var settings = []Setting{
 			l.DeadLetter = text
 			return nil
 		}},
-	{"message-ttl", "duration", "messages that are older are not delivered but dropped",
+	{"message-ttl", "duration", "age at which a message is dropped instead of delivered",
 		func(l *Limits, text string) error { return duration(&l.MessageTTL, text) }},
 	{"max-depth", "number", "messages that may wait in one channel, or in a topic without channels",
 		func(l *Limits, text string) error { return number(&l.MaxDepth, text, math.MaxInt64) }},
 	{"when-full", "refuse or drop-oldest", "what a publish to a full queue does",
 		choice(func(l *Limits, i int) { l.DropOldest = i == 1 }, "refuse", "drop-oldest")},
-	{"idle-delete", "duration", "a topic that is empty, with no consumer and nothing published for so long, is deleted on that node",
+	{"idle-delete", "duration", "time without consumers and publishes after which a node deletes an empty topic",
 		func(l *Limits, text string) error { return duration(&l.IdleDelete, text) }},
 	{"max-defer", "duration", "longest delay of a publish or a requeue",
 		func(l *Limits, text string) error { return duration(&l.MaxDefer, text) }},
@@ -109,7 +109,7 @@ var settings = []Setting{
 		choice(func(l *Limits, i int) { l.Replicas = 1 + 2*i }, "1", "3", "5")},
 	{"retain", "duration", "how long finished messages stay on disk, to be read or delivered again; the topic is durable then",
 		func(l *Limits, text string) error { return duration(&l.Retain, text) }},
-	{"retain-bytes", "size", "how much of a topic each node keeps at most; without retain, finished messages stay until then",
+	{"retain-bytes", "size", "most bytes of a topic that each node keeps; without retain, finished messages stay until this is reached",
 		func(l *Limits, text string) error { return size(&l.RetainBytes, text) }},
 	{"new-channel-from", "start, end or duration", "where a new channel begins in what is retained",
 		func(l *Limits, text string) error {
@@ -119,9 +119,9 @@ var settings = []Setting{
 			l.NewChannelFrom = text
 			return nil
 		}},
-	{"auto-create", "true or false", "whether publishing or subscribing makes a topic that nobody has",
+	{"auto-create", "true or false", "whether publishing or subscribing creates a topic that does not exist",
 		choice(func(l *Limits, i int) { l.NoAutoCreate = i == 1 }, "true", "false")},
-	{AlertDepth, "number", "messages waiting in a channel from which the admin pages report it; 0 is never",
+	{AlertDepth, "number", "depth at which the admin pages report a channel; 0 is never",
 		func(l *Limits, text string) (err error) {
 			if err = number(&l.AlertDepth, text, math.MaxInt64); err == nil && l.AlertDepth == 0 {
 				l.AlertDepth = -1
