@@ -28,6 +28,7 @@ type mesh struct {
 	tcp    bool // instead of pipes
 	memory int  // messages in memory
 	nodes  map[string]*node
+	closer map[string]int // 2 for nodes in the zone of the others, 1 in their region
 
 	forbidden atomic.Bool // by policy
 
@@ -197,7 +198,7 @@ func (n *node) start() {
 		Peers: func() map[string]int {
 			all := map[string]int{}
 			for name := range n.mesh.nodes {
-				all[name] = 2
+				all[name] = 2 - n.mesh.closer[name]
 			}
 			return all
 		},
@@ -401,6 +402,33 @@ func TestConsumerGetsNoMoreThanItsReadyCount(t *testing.T) {
 			}
 			seen[got[0].Body] = true
 			c.subscription.Finish(message.IDs(got), refuse(t))
+		}
+	})
+}
+
+func TestNearestReadyConsumerIsServed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &mesh{t: t, memory: 100, nodes: map[string]*node{}, closer: map[string]int{"zone": 2, "region": 1}}
+		nearestFirst := []string{"owner", "zone", "region", "far"}
+		m.start(nearestFirst...)
+		defer m.end()
+		got := make(chan string, 100)
+		for _, node := range slices.Backward(nearestFirst) {
+			c := m.consume(node, 1)
+			c.take()
+			go func() { // it keeps its message, so the next one must go further
+				for <-c.wake; len(c.subscription.Take(make([]message.Message, 0, 1))) == 0; {
+					<-c.wake
+				}
+				got <- node
+			}()
+		}
+		for _, want := range nearestFirst {
+			m.publish("owner", "x")
+			if node := <-got; node != want {
+				t.Errorf("the consumer on %q got the message, want that on %q", node, want)
+			}
+			time.Sleep(time.Second)
 		}
 	})
 }

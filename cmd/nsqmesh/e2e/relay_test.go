@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"fmt"
+	"io"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -148,6 +150,105 @@ func TestRelaysGoOnAfterTheOwnerRestarts(t *testing.T) {
 			owner.stop()
 		}
 		owner.start()
+	}
+}
+
+// cable forwards connections to an address, until it is cut.
+type cable struct {
+	mu    sync.Mutex
+	conns []net.Conn
+	isCut bool
+}
+
+func newCable(t *testing.T, to string) (c *cable, address string) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c = &cable{}
+	t.Cleanup(func() {
+		l.Close()
+		c.cut(true)
+	})
+	go func() {
+		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
+			c.forward(near, to)
+		}
+	}()
+	return c, l.Addr().String()
+}
+
+func (c *cable) forward(near net.Conn, to string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isCut {
+		near.Close()
+		return
+	}
+	far, err := net.Dial("tcp", to)
+	if err != nil {
+		near.Close()
+		return
+	}
+	c.conns = append(c.conns, near, far)
+	for from, to := range map[net.Conn]net.Conn{near: far, far: near} {
+		go func() {
+			_, _ = io.Copy(to, from)
+			to.Close()
+		}()
+	}
+}
+
+func (c *cable) cut(on bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, conn := range c.conns {
+		conn.Close()
+	}
+	c.conns, c.isCut = nil, on
+}
+
+// TestAnswersToRelayedMessagesOutlastACutLink has timeouts that never come, so the owner can only let go of a message by its FIN.
+func TestAnswersToRelayedMessagesOutlastACutLink(t *testing.T) {
+	long(t)
+	const window, all = 5, 20
+	behind := fmt.Sprint("127.0.0.1:", freePort(t))
+	link, address := newCable(t, behind)
+	other := startNode(t, t.TempDir(), "--msg-timeout=10m")
+	owner := startNode(t, t.TempDir(), "--cluster-address="+behind, "--cluster-advertise="+address, "--gossip-seed="+other.addr.Gossip)
+	waitForNodes(t, 2, owner, other)
+	a, held := &arrivals{after: map[string]time.Duration{}}, make(chan struct{})
+	release := sync.OnceFunc(func() { close(held) })
+	defer release()
+	c := newConsumer(t, "t", "c", window, func(m *nsq.Message) error { <-held; return a.HandleMessage(m) })
+	if err := c.ConnectToNSQD(other.addr.TCP); err != nil {
+		t.Fatal(err)
+	}
+	post(t, owner.nsqd("/topic/create?topic=t"), "")
+	post(t, owner.nsqd("/channel/create?topic=t&channel=c"), "")
+	postAll(t, owner, "t", "", all)
+	awaitWindow := func(counter string) {
+		waitFor(t, "the consumer's "+counter, func() bool {
+			return strings.Contains(get(t, other.nsqd("/stats?format=json")), fmt.Sprintf("%q:%d,", counter, window))
+		})
+	}
+	awaitWindow("in_flight_count")
+
+	link.cut(true)
+	release()
+	awaitWindow("finish_count")
+	if c := owner.topic("t").Channels[0]; c.InFlight != window || c.Depth != all-window {
+		t.Errorf("the link is cut, and the owner has %d in flight and %d waiting", c.InFlight, c.Depth)
+	}
+
+	link.cut(false)
+	waitFor(t, "the owner to have nothing", func() bool {
+		c := owner.topic("t").Channels[0]
+		return c.Depth+c.InFlight == 0
+	})
+	if a.count() != all || a.twice > 0 {
+		t.Errorf("%d of %d messages came, and %d twice", a.count(), all, a.twice)
 	}
 }
 
