@@ -78,9 +78,10 @@ func followingProducer(t testing.TB, m follow.Mesh) *follow.Producer {
 func TestFollowingClients(t *testing.T) {
 	long(t)
 	const topic = "orders"
-	nodes := []*process{startNode(t, t.TempDir(), fixedPorts(t)...)}
+	const quick = "--msg-timeout=3s" // a message that was relayed through a killed node stays in flight until then
+	nodes := []*process{startNode(t, t.TempDir(), append(fixedPorts(t), quick)...)}
 	for range 2 {
-		nodes = append(nodes, startNode(t, t.TempDir(), append(fixedPorts(t), "--gossip-seed="+nodes[0].addr.Gossip)...))
+		nodes = append(nodes, startNode(t, t.TempDir(), append(fixedPorts(t), quick, "--gossip-seed="+nodes[0].addr.Gossip)...))
 	}
 	waitForNodes(t, 3, nodes...)
 	got := followAll(t, meshOf(nodes...), topic)

@@ -48,8 +48,9 @@ func startReplicated(t *testing.T) *replicated {
 func startReplicas(t *testing.T, flags ...string) *replicated {
 	t.Helper()
 	r := &replicated{t: t}
+	const timeout = "--msg-timeout=30s" // within patience: a message that was relayed through a killed node stays in flight until then
 	for range 3 {
-		r.nodes = append(r.nodes, newNode(t, t.TempDir(), slices.Concat(fixedPorts(t), flags)...))
+		r.nodes = append(r.nodes, newNode(t, t.TempDir(), slices.Concat(fixedPorts(t), []string{timeout}, flags)...))
 	}
 	for _, p := range r.nodes {
 		p.start(r.seeds...)
