@@ -15,7 +15,7 @@ type Message struct {
 	ID        ID
 	Timestamp int64  // when it was published, ns since the Unix epoch
 	Due       int64  // not to be delivered before this, ns since the Unix epoch; 0 is at once
-	Body      string // a string because it is shared and never changes
+	Body      string // a string because it is shared and never changes; but see queue.Channel.Borrowed
 	Attempts  uint16 // deliveries so far on this channel
 	Origin    Origin // where the channel got it from
 	Source    uint32 // identifies the owner of a FromSource message; the source assigns the numbers
