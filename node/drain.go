@@ -261,7 +261,7 @@ func (d *Drainer) empty(ctx context.Context) error {
 		}
 		switch l := d.node.load(); {
 		case l.durable == 0:
-			return nil
+			return d.leaveJournals(ctx) // another node may have gone meanwhile
 		case late:
 			return fmt.Errorf("%d messages remain: %w", l.durable, errors.Join(err, ErrDrainTimeout))
 		case err != nil:

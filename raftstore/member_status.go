@@ -12,6 +12,8 @@ type MemberStatus struct {
 	Term    uint64
 	Last    uint64 // newest entry in this member's log
 	Members []ReplicaStatus
+
+	Unapplied bool // its log has entries that it has not passed to the state machine
 }
 
 // ReplicaStatus is one member of a group.
@@ -27,6 +29,7 @@ type ReplicaStatus struct {
 func (g *group) Status() MemberStatus {
 	_, leader := g.raft.LeaderWithID()
 	s := MemberStatus{Leader: string(leader), Term: g.raft.CurrentTerm(), Last: g.raft.LastIndex()}
+	s.Unapplied = g.raft.AppliedIndex() < s.Last
 	leads := g.Leads()
 	for _, one := range g.servers() {
 		r := ReplicaStatus{Server: string(one.ID), Voter: one.Suffrage == raft.Voter}

@@ -274,15 +274,15 @@ func (g *group) safe(m Member) bool {
 	return !owned || voters > s.Replicas/2 && (!young || voters >= min(s.Replicas, live))
 }
 
-// needed reports whether messages would be delayed or lost without this node.
+// needed reports whether messages would be delayed or lost without this node. In doubt they would.
 func (g *group) needed(nodes map[string]Node) bool {
 	now := g.now()
-	m := now.member
-	if m == nil || now.copy.Idle() {
-		return false
+	if now.member == nil { // unless the copy is of no use, it is being opened, as after each loss of the leadership
+		return now.Ended == 0 && !now.Damaged && now.fault == ""
 	}
+	st := now.member.Status()
 	voters, others := 0, 0
-	for _, one := range m.Status().Members {
+	for _, one := range st.Members {
 		if one.Voter {
 			voters++
 			if node := nodes[NodeOf(one.Server)]; node.ID != g.o.Node && node.Alive {
@@ -290,7 +290,12 @@ func (g *group) needed(nodes map[string]Node) bool {
 			}
 		}
 	}
-	return m.Leads() || 2*others <= voters
+	deciding := 2*others <= voters
+	if st.Unapplied || !now.copy.Idle() { // a copy that is opened without a majority cannot apply its log, and so looks empty
+		return deciding || now.member.Leads()
+	}
+	// Messages may come at any moment. Only a mesh that is shrinking may leave an empty journal without a majority.
+	return deciding && st.Leader != "" && len(candidates(st, nodes)) > 0
 }
 
 // leave removes the copy. The seat of a journal that has ended stays, to tell members that were away.

@@ -140,21 +140,26 @@ func (t *tender) seats(st raftstore.MemberStatus, nodes map[string]Node) (all []
 	return all
 }
 
+// candidates returns the nodes that could become members.
+func candidates(st raftstore.MemberStatus, nodes map[string]Node) (all []Node) {
+	for id, n := range nodes {
+		isMember := slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return NodeOf(m.Server) == id })
+		if n.Alive && !n.Draining && !isMember {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
 // invite finds a node for another member: in a zone that has fewest of them, and with few copies.
 func (t *tender) invite(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) error {
-	zones, members := map[string]int{}, map[string]bool{}
+	zones := map[string]int{}
 	for _, m := range st.Members {
-		members[NodeOf(m.Server)] = true
 		if n := nodes[NodeOf(m.Server)]; n.Alive {
 			zones[n.Zone]++
 		}
 	}
-	var all []Node
-	for id, n := range nodes {
-		if n.Alive && !n.Draining && !members[id] {
-			all = append(all, n)
-		}
-	}
+	all := candidates(st, nodes)
 	order := func(n Node) uint32 { return crc32.ChecksumIEEE([]byte(t.g.id + n.ID)) } // random, but the same for one journal
 	slices.SortFunc(all, func(a, b Node) int {
 		return cmp.Or(cmp.Compare(zones[a.Zone], zones[b.Zone]), cmp.Compare(a.copies(), b.copies()), cmp.Compare(order(a), order(b)))

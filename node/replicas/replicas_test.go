@@ -203,6 +203,33 @@ func TestANodeThatIsGoneIsReplaced(t *testing.T) {
 	}
 }
 
+func TestANodeIsNeededForWhatItsCopyMayHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		needed := func(want bool, when string) {
+			t.Helper()
+			synctest.Wait()
+			if n := w.nodes["a"].replicas.Needed(); n > 0 != want {
+				t.Errorf("%s: %d journals need the node", when, n)
+			}
+		}
+		needed(false, "all journals are empty")
+		w.kill("c")
+		wait(time.Minute)
+		needed(false, "no node could take its place in an empty journal")
+		w.boot("d")
+		needed(true, "a new node can take its place")
+		w.kill("d")
+		w.kill("b")
+		w.kill("a")
+		w.boot("a")
+		needed(true, "it has just started")
+		wait(time.Minute)
+		needed(true, "it cannot apply its logs without a majority")
+	})
+}
+
 func TestAJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3, "a", "b", "c", "d")

@@ -246,6 +246,7 @@ type raftMember struct {
 	opened  time.Time
 	lost    chan struct{}
 	broken  error
+	applied bool // its log, which it can only once there is a leader
 }
 
 func (h *host) open(server, dir string, changed func()) (Member, Replica, error) {
@@ -366,6 +367,8 @@ func (m *raftMember) Status() (s raftstore.MemberStatus) {
 		if m.r.disks[m.server] == 0 {
 			return
 		}
+		m.applied = m.applied || m.r.leader != ""
+		s.Unapplied = !m.applied
 		for _, one := range m.r.members {
 			other := m.r.open[one.Server]
 			one.InStep = other != nil && time.Since(other.opened) > 80*time.Millisecond
