@@ -199,7 +199,7 @@ func (s *source) Answer(answers []queue.Answer) {
 			}
 			to.memory = nil
 		}
-		pullFollows := s.held > 0 && slices.Contains(s.offers, to.offer)
+		pullFollows := s.held > 0 && s.wanted > 0 && slices.Contains(s.offers, to.offer)
 		to.from.answer(to.number, answers[:n:n], !finished || !pullFollows)
 		answers = answers[n:]
 	}
