@@ -83,7 +83,7 @@ func (v *verdict) check() {
 			return e.again(h.node, h.from, a.at, disk) || durable && v.stoppedUnstored(h.node, a)
 		}
 		moved := e.moved(int(a.node), a.sent) >= 0 // so the FIN was relayed, and may have been under way
-		if moved || slices.ContainsFunc(v.homes(int(a.node), a.sent), excused) {
+		if moved || v.twoCopiesAway(a.from) || slices.ContainsFunc(v.homes(int(a.node), a.sent), excused) {
 			v.excusedFin++
 			continue
 		}
@@ -116,6 +116,15 @@ func (v *verdict) stoppedUnstored(node int, a again) bool {
 		published := func(at time.Duration) bool { return at > a.from && at < ev.at }
 		return ev.kind == stopped && ev.node == node && ev.at > a.from && ev.at < a.at && !slices.ContainsFunc(v.run.ledger.oks, published)
 	})
+}
+
+// twoCopiesAway reports whether a replicated journal may have had no majority for a FIN: a drain leaves journals with two copies for a
+// while, and another node went down just then.
+func (v *verdict) twoCopiesAway(finished time.Duration) bool {
+	const stopTime = 3 * time.Second
+	e := &v.run.events
+	return settings[v.run.cfg.setting].replicated() && e.between(everyNode, finished, finished, drained) &&
+		e.between(everyNode, finished-stopTime, finished+stopTime, stopped, killed, wiped, damaged)
 }
 
 // noteStalls records slow publishes as faults: while a node or its machine is stalled, messages in flight time out, too.
