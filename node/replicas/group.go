@@ -281,11 +281,13 @@ func (g *group) needed(nodes map[string]Node) bool {
 		return now.Ended == 0 && !now.Damaged && now.fault == ""
 	}
 	st := now.member.Status()
-	voters, others := 0, 0
+	voters, others, gone := 0, 0, 0
 	for _, one := range st.Members {
 		if one.Voter {
 			voters++
-			if node := nodes[NodeOf(one.Server)]; node.ID != g.o.Node && node.Alive {
+			if node, known := nodes[NodeOf(one.Server)]; !known {
+				gone++
+			} else if node.ID != g.o.Node && node.Alive {
 				others++
 			}
 		}
@@ -294,8 +296,9 @@ func (g *group) needed(nodes map[string]Node) bool {
 	if st.Unapplied || !now.copy.Idle() { // a copy that is opened without a majority cannot apply its log, and so looks empty
 		return deciding || now.member.Leads()
 	}
-	// Messages may come at any moment. Only a mesh that is shrinking may leave an empty journal without a majority.
-	return deciding && st.Leader != "" && len(candidates(st, nodes)) > 0
+	// Messages may come at any moment. An empty journal is left without a majority only if it has lost that for good, or if the mesh
+	// is shrinking.
+	return deciding && 2*gone < voters && len(candidates(st, nodes)) > 0
 }
 
 // leave removes the copy. The seat of a journal that has ended stays, to tell members that were away.
