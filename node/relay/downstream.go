@@ -80,13 +80,13 @@ func (r *Relay) converse(conn net.Conn) {
 				numbers = append(numbers, in.Uint())
 			}
 			s = r.session(r.o.Peer(conn), id, numbers, stream)
-			return in.err()
+			return nil
 		}
 		s.receive(kind, &in.Reader, &answers)
 		if kind == framePull {
 			stream.flush() // here, where the messages are in the processor's cache
 		}
-		return in.err()
+		return nil
 	})
 	if s != nil {
 		s.lost(stream)

@@ -60,14 +60,6 @@ func recycle(memory *[]byte) {
 	}
 }
 
-// err returns errFrame if a read went past the end of the frame.
-func (f *frame) err() error {
-	if f.Bad {
-		return errFrame
-	}
-	return nil
-}
-
 // An answer is an id, an outcome and a delay. Most differ from the one before only in the lowest bits of the id, which are their
 // first byte. Copying and comparing the other ten takes a fraction of the time of varints (BenchmarkAnswers).
 const (

@@ -133,5 +133,8 @@ func (s *stream) read(most int64, handle func(kind byte, f *frame) error) error 
 		if err := handle(head[0], f); err != nil {
 			return err
 		}
+		if f.Bad {
+			return errFrame
+		}
 	}
 }

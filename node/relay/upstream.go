@@ -241,7 +241,7 @@ func (u *upstream) receive(kind byte, r *frame) error {
 			})
 		}
 	}
-	return r.err()
+	return nil
 }
 
 func returned(batch []message.Message) []queue.Answer {
