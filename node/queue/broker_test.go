@@ -78,7 +78,7 @@ func TestRestartKeeps(t *testing.T) {
 	}
 	s, w := subscribe(t, c, 1, Terms{})
 	flight := take(s)
-	s.Requeue(idsOf(flight), []time.Duration{0}, noFailure(t))
+	s.Requeue(message.IDs(flight), []time.Duration{0}, noFailure(t))
 	if flight = take(s); len(flight) != 1 {
 		t.Fatalf("in flight: %v", flight)
 	}
@@ -434,7 +434,7 @@ func TestSlowDiskDelaysOnlyPublishers(t *testing.T) {
 		}
 		s, _ := subscribe(t, slow, 1, Terms{})
 		wantBodies(t, bodiesOf(take(s)), "1")
-		s.Finish(idsOf(take(s)), noFailure(t))
+		s.Finish(message.IDs(take(s)), noFailure(t))
 		other := topicOf(t, b, "other")
 		publish(t, other, "x")
 		publish(t, topic, "3") // the slow channel has room in memory again

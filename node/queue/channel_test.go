@@ -91,17 +91,9 @@ func numbered(first message.ID, n int) []message.Message {
 
 func take(s *Subscription) []message.Message { return s.Take(make([]message.Message, 0, 200)) }
 
-func idsOf(batch []message.Message) []message.ID {
-	ids := make([]message.ID, len(batch))
-	for i := range batch {
-		ids[i] = batch[i].ID
-	}
-	return ids
-}
-
 func wantIDs(t testing.TB, batch []message.Message, want ...message.ID) {
 	t.Helper()
-	if got := idsOf(batch); !slices.Equal(got, want) {
+	if got := message.IDs(batch); !slices.Equal(got, want) {
 		t.Fatalf("got messages %d, want %d", got, want)
 	}
 }
@@ -552,7 +544,7 @@ func TestBrokenDisk(t *testing.T) {
 	}
 	s.Requeue([]message.ID{1}, []time.Duration{0}, noFailure(t))
 	s.SetReady(10)
-	if got := idsOf(take(s)); !slices.Equal(got, []message.ID{2, 1}) {
+	if got := message.IDs(take(s)); !slices.Equal(got, []message.ID{2, 1}) {
 		t.Errorf("took %v, want what was accepted before", got)
 	}
 }

@@ -167,7 +167,7 @@ func burst(t *testing.T, c *Channel, s *Subscription, n int) {
 	t.Helper()
 	put(t, c, numbered(1, n))
 	for got := take(s); len(got) > 0; got = take(s) {
-		s.Finish(idsOf(got), noFailure(t))
+		s.Finish(message.IDs(got), noFailure(t))
 	}
 }
 

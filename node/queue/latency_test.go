@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 func testLatency(window time.Duration, quantiles ...float64) *latency {
@@ -94,7 +95,7 @@ func TestLatencyInStats(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, _ := subscribe(t, c, 1, Terms{})
-	s.Finish(idsOf(take(s)), noFailure(t))
+	s.Finish(message.IDs(take(s)), noFailure(t))
 	stats := topic.stats("c")
 	for _, l := range []api.Latency{stats.Latency, stats.Channels[0].Latency} {
 		if l.Count != 1 || l.Percentiles[0].Value < float64(time.Minute) || l.Percentiles[0].Value > float64(time.Hour) {

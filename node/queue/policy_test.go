@@ -22,7 +22,7 @@ func deliver(t testing.TB, s *Subscription, times int, answer func(ids []message
 	for range times {
 		got := take(s)
 		delivered += len(got)
-		answer(idsOf(got))
+		answer(message.IDs(got))
 	}
 	return delivered
 }

@@ -13,7 +13,7 @@ import (
 
 func finishAll(t *testing.T, s *Subscription, got []message.Message) {
 	t.Helper()
-	s.Finish(idsOf(got), noFailure(t))
+	s.Finish(message.IDs(got), noFailure(t))
 }
 
 func TestAChannelGoesBackWhileItIsConsumed(t *testing.T) {
@@ -31,7 +31,7 @@ func TestAChannelGoesBackWhileItIsConsumed(t *testing.T) {
 	}
 	finishAll(t, s, inHand[:1])
 	failed := 0
-	s.Finish(idsOf(inHand[1:]), func(int, error) { failed++ })
+	s.Finish(message.IDs(inHand[1:]), func(int, error) { failed++ })
 	if failed != 1 {
 		t.Error("a message could be finished that comes again")
 	}

@@ -96,7 +96,7 @@ func TestMessagesStayOnDiskWithoutConsumers(t *testing.T) {
 		s, _ := subscribe(t, c, 100, Terms{})
 		publish(t, topic, "1")
 		time.Sleep(time.Second)
-		s.Finish(idsOf(take(s)), noFailure(t))
+		s.Finish(message.IDs(take(s)), noFailure(t))
 		take(s)
 		s.Close()
 		publish(t, topic, "2", "3")
@@ -130,7 +130,7 @@ func TestOverloadKeepsMemoryBounded(t *testing.T) {
 		if err := topic.Put(messages); err != nil {
 			t.Fatal(err)
 		}
-		s.Finish(idsOf(s.Take(into[:0:batch/2])), noFailure(t))
+		s.Finish(message.IDs(s.Take(into[:0:batch/2])), noFailure(t))
 		if round%64 == 63 {
 			most = max(most, heapInUse()-before)
 		}

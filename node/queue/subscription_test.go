@@ -159,7 +159,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 			room := subs[i].room() > 0
 			for room && !subs[i].gone {
 				got := subs[i].Take(make([]message.Message, 0, 1+r.IntN(5)))
-				held[i] = append(held[i], idsOf(got)...)
+				held[i] = append(held[i], message.IDs(got)...)
 				room = len(got) > 0 && subs[i].room() > 0
 			}
 		}
@@ -223,7 +223,7 @@ func TestSlowConsumerDelaysNoOther(t *testing.T) {
 					got := s.Take(into)
 					*count += len(got)
 					time.Sleep(time.Duration(len(got)) * each)
-					s.Finish(idsOf(got), noFailure(t))
+					s.Finish(message.IDs(got), noFailure(t))
 					if len(got) > 0 {
 						continue
 					}
@@ -272,7 +272,7 @@ func TestConsumersShareFairly(t *testing.T) {
 					got := s.Take(into)
 					counts[i] += len(got)
 					time.Sleep(time.Duration(20+5*len(got)) * time.Microsecond) // the write
-					s.Finish(idsOf(got), noFailure(t))
+					s.Finish(message.IDs(got), noFailure(t))
 					if len(got) > 0 {
 						continue
 					}

@@ -64,7 +64,7 @@ func drain(t testing.TB, c *Channel) (texts []string) {
 			for _, m := range got {
 				texts = append(texts, m.Body)
 			}
-			s.Finish(idsOf(got), noFailure(t))
+			s.Finish(message.IDs(got), noFailure(t))
 		}
 		time.Sleep(time.Second)
 		if !w.wasWoken() {
@@ -94,7 +94,7 @@ func TestPutGivesIDsAndTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !(0 < batch[0].ID && batch[0].ID < batch[1].ID && batch[1].ID < batch[2].ID) {
-		t.Errorf("ids %d", idsOf(batch))
+		t.Errorf("ids %d", message.IDs(batch))
 	}
 	if batch[0].Timestamp < before || batch[0].Timestamp != batch[2].Timestamp || batch[1].Timestamp != 42 || batch[1].Attempts != 0 {
 		t.Errorf("batch %+v", batch)
@@ -371,7 +371,7 @@ func TestPublishWhileChannelsChange(t *testing.T) {
 		}
 		got += len(batch)
 		if len(batch) > 0 {
-			consumer.Finish(idsOf(batch), noFailure(t))
+			consumer.Finish(message.IDs(batch), noFailure(t))
 			continue
 		}
 		select {

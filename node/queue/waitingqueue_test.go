@@ -203,7 +203,7 @@ func TestSlowChannelDelaysNoOther(t *testing.T) {
 				if len(got) != size {
 					t.Fatalf("a fast channel got %d of %d messages", len(got), size)
 				}
-				s.Finish(idsOf(got), noFailure(t))
+				s.Finish(message.IDs(got), noFailure(t))
 			}
 		}
 		got := drain(t, slow)

@@ -166,9 +166,9 @@ func TestRestoreAfterKill(t *testing.T) {
 			}
 			again := testDisk(t, &killed, nil)
 			depth := again.Depth()
-			got := idsOf(takeFrom(t, again, 100))
+			got := message.IDs(takeFrom(t, again, 100))
 			if len(got) < 30 || len(got) > 40 || int64(len(got)) != depth || got[len(got)-1] != 40 {
-				t.Errorf("read %d before the kill; the depth after it is %d, read %d", idsOf(read), depth, got)
+				t.Errorf("read %d before the kill; the depth after it is %d, read %d", message.IDs(read), depth, got)
 			}
 			if bad := filesLike(t, &killed, "*.bad"); bad != nil {
 				t.Errorf("files set aside: %v", bad)
@@ -305,10 +305,10 @@ func TestWhatCannotBeReadIsReadLater(t *testing.T) {
 			for d.Depth() > 0 {
 				got = append(got, takeFrom(t, d, 100)...)
 			}
-			ids := idsOf(got)
+			ids := message.IDs(got)
 			slices.Sort(ids)
-			if !slices.Equal(ids, idsOf(numbered(1, 20))) {
-				t.Errorf("got messages %d", idsOf(got))
+			if !slices.Equal(ids, message.IDs(numbered(1, 20))) {
+				t.Errorf("got messages %d", message.IDs(got))
 			}
 			if rest(t, d); spilling.Load() != 0 {
 				t.Errorf("its files count as in use %d times", spilling.Load())

@@ -32,17 +32,9 @@ func numbered(first message.ID, n int) []message.Message {
 	return batch
 }
 
-func idsOf(batch []message.Message) []message.ID {
-	ids := make([]message.ID, len(batch))
-	for i := range batch {
-		ids[i] = batch[i].ID
-	}
-	return ids
-}
-
 func wantIDs(t testing.TB, batch []message.Message, want ...message.ID) {
 	t.Helper()
-	if got := idsOf(batch); !slices.Equal(got, want) {
+	if got := message.IDs(batch); !slices.Equal(got, want) {
 		t.Fatalf("got messages %d, want %d", got, want)
 	}
 }

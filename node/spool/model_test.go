@@ -113,12 +113,12 @@ func (m *model) put(n int) {
 	if err != nil {
 		_ = os.Remove(m.q.files.dir + "/other")
 	}
-	m.all = append(m.all, idsOf(batch[:stored])...)
+	m.all = append(m.all, message.IDs(batch[:stored])...)
 }
 
 func (m *model) take(n int) {
 	m.note("take %d", n)
-	m.got(idsOf(takeFrom(m.t, m.q, n)), n)
+	m.got(message.IDs(takeFrom(m.t, m.q, n)), n)
 }
 
 func (m *model) got(got []message.ID, n int) {
@@ -140,7 +140,7 @@ func (m *model) peek(n int) {
 		if err := remove(); err != nil {
 			m.fatalf("remove: %v", err)
 		}
-		m.got(idsOf(batch), len(batch))
+		m.got(message.IDs(batch), len(batch))
 	}
 }
 

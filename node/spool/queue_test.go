@@ -104,7 +104,7 @@ func TestDiskRollsWithoutDamage(t *testing.T) {
 				}
 			}
 			got = append(got, takeFrom(t, d, 100)...)
-			wantIDs(t, got, idsOf(numbered(1, 60))...)
+			wantIDs(t, got, message.IDs(numbered(1, 60))...)
 			if bad := filesLike(t, o, "*.bad"); bad != nil {
 				t.Errorf("files set aside: %v", bad)
 			}
@@ -129,7 +129,7 @@ func TestDiskRollsWithoutDamageWhileRead(t *testing.T) {
 		}
 	}
 	waitDrained(t, d)
-	wantIDs(t, in.messages(), idsOf(numbered(1, total))...)
+	wantIDs(t, in.messages(), message.IDs(numbered(1, total))...)
 	if bad := filesLike(t, o, "*.bad"); bad != nil {
 		t.Errorf("files set aside: %v", bad)
 	}
@@ -246,7 +246,7 @@ func TestDiskAtRest(t *testing.T) {
 					t.Errorf("data files at rest: %v", data)
 				}
 				putOrFail(t, d, numbered(6, 1))
-				wantIDs(t, takeFrom(t, d, 9), idsOf(numbered(message.ID(6-left), left+1))...)
+				wantIDs(t, takeFrom(t, d, 9), message.IDs(numbered(message.ID(6-left), left+1))...)
 			})
 		})
 	}
@@ -354,7 +354,7 @@ func TestDiskSurvivesDamage(t *testing.T) {
 			}
 			again := testDisk(t, o, nil)
 			putOrFail(t, again, numbered(21, 1))
-			got := idsOf(takeFrom(t, again, 100))
+			got := message.IDs(takeFrom(t, again, 100))
 			wantDepth(t, again, 0)
 			if !slices.IsSorted(got) || got[0] != 1 || got[len(got)-1] != 21 || len(got) < 15 {
 				t.Errorf("read %d", got)
