@@ -214,7 +214,14 @@ func (g *group) commit(ctx context.Context, entry []byte) (uint64, []byte, error
 }
 
 // CatchUp returns when this member, which leads, has applied all entries of earlier leaders.
-func (g *group) CatchUp(ctx context.Context) error { return await(ctx, g.raft.Barrier(timeLeft(ctx))) }
+func (g *group) CatchUp(ctx context.Context) error {
+	for {
+		err := await(ctx, g.raft.Barrier(timeLeft(ctx)))
+		if !errors.Is(err, raft.ErrEnqueueTimeout) || ctx.Err() != nil || !g.Leads() { // raft takes no request while it applies a long log
+			return err
+		}
+	}
+}
 
 // Change makes one change of the group's members, on the leader. After an error it may still happen.
 func (g *group) Change(what Change, server string) error {

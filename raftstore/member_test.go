@@ -27,9 +27,12 @@ type list struct {
 	mu  sync.Mutex
 	at  uint64
 	all []string
+
+	delay time.Duration // of each Apply
 }
 
 func (l *list) Apply(index uint64, entry []byte) error {
+	time.Sleep(l.delay)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if index <= l.at {
@@ -99,6 +102,7 @@ type hand struct {
 	host    *simnet.Host
 	disk    *simdisk.Disk // of the log; nil: that of the test
 	segment int
+	delay   time.Duration // of its machine, for each entry
 	state   *list
 }
 
@@ -147,7 +151,7 @@ func (h *hand) start() error {
 	if h.disk != nil {
 		files.Disk = h.disk
 	}
-	h.state = &list{}
+	h.state = &list{delay: h.delay}
 	log := discard
 	if *verbose {
 		log = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelDebug})).With("member", h.id)
@@ -290,6 +294,21 @@ func TestMembersReplicate(t *testing.T) {
 		}
 		l.append("20")
 		c.have(numbers(0, 21), all...)
+	})
+}
+
+func TestCatchUpWaitsForALongLog(t *testing.T) {
+	muster(t, func(c *crew) {
+		const entries = 1500 // raft blocks when more than 1,024 wait for the machine
+		h := c.formed(1)[0]
+		h.append(numbers(0, entries)...)
+		h.close()
+		h.delay = 20 * time.Millisecond
+		h.open()
+		c.within(10*time.Second, "it applies its log", func() bool { return len(h.state.entries()) > 0 })
+		if err := h.CatchUp(context.Background()); err != nil || len(h.state.entries()) != entries {
+			t.Errorf("CatchUp returned %v with %d of %d entries applied", err, len(h.state.entries()), entries)
+		}
 	})
 }
 
