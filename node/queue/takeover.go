@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"time"
@@ -108,7 +109,8 @@ func (c *Channel) takeWaiting(which map[message.ID]bool) (taken []message.Messag
 const answersCheck = 5 * time.Millisecond
 
 // PauseJournal prepares a change of leader that delivers nothing twice: it stops deliveries from a replicated journal, and returns
-// when consumers have answered its messages in flight and the journal has recorded that. After an error ResumeJournal must follow.
+// when consumers have answered its messages in flight, or ctx is done, and the journal has recorded the answers. If the leader does not
+// change after all, ResumeJournal must follow.
 func (b *Broker) PauseJournal(ctx context.Context, id string) error {
 	j, ok := b.options.journals.opened()[id]
 	if !ok {
@@ -129,7 +131,7 @@ func (b *Broker) PauseJournal(ctx context.Context, id string) error {
 		for len(place.Unfinished()) > 0 {
 			select {
 			case <-ctx.Done():
-				return ctx.Err()
+				return errors.Join(ctx.Err(), j.Flush())
 			case <-check.C:
 			}
 		}

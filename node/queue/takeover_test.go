@@ -249,6 +249,30 @@ func takeovers(t *testing.T, rnd *rand.Rand) {
 	}
 }
 
+// A node that stops gives its journal away even if a consumer keeps a message. Only that message may come again.
+func TestPauseThatTimesOutRecordsEarlierFinishes(t *testing.T) {
+	brokers := []*Broker{durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3}), durableBroker(t, t.TempDir(), policy.Limits{})}
+	all := &agreement{}
+	members := []*agreeing{all.follow(t, brokers[0]), all.follow(t, brokers[1])}
+	members[0].lead(t, brokers[0], true)
+	topic, channel := durableChannel(t, brokers[0], "orders", "billing")
+	putBodies(t, topic, "finished", "kept")
+	s, w := subscribe(t, channel, 2, Terms{})
+	s.Finish([]message.ID{takeBodies(t, s, w, 2)[0].ID}, noFailure(t))
+
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := brokers[0].PauseJournal(ctx, "group"); !errors.Is(err, context.Canceled) {
+		t.Fatalf("PauseJournal returned %v with a message in flight, want context.Canceled", err)
+	}
+	move(t, all, members, brokers, 0)
+	_, channel = durableChannel(t, brokers[1], "orders", "billing")
+	s, w = subscribe(t, channel, 1, Terms{})
+	if got := takeBodies(t, s, w, 1)[0].Body; got != "kept" {
+		t.Errorf("the next leader delivered %q, want the message that was in flight", got)
+	}
+}
+
 // move gives the journal to the other node. The one that had it follows with a new copy.
 func move(t *testing.T, all *agreement, members []*agreeing, brokers []*Broker, from int) int {
 	t.Helper()
