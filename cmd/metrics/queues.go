@@ -37,14 +37,14 @@ func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
 			}
 		}
 	}
-	gauge(s, "topics", "Topics of this node.", topics)
-	gauge(s, "channels", "Channels of this node.", channels)
-	gauge(s, "depth_messages", "Messages that wait on this node, in topics and in channels, in memory and on disk.", depth)
-	gauge(s, "backend_depth_messages", "The part of them that waits on disk.", onDisk)
-	gauge(s, "in_flight_messages", "Messages of all channels that consumers have and have not yet answered.", inFlight)
-	gauge(s, "deferred_messages", "Messages of all channels that wait for their time.", deferred)
+	gauge(s, "topics", "Topics on this node.", topics)
+	gauge(s, "channels", "Channels on this node.", channels)
+	gauge(s, "depth_messages", "Waiting messages in all topics and channels of this node, in memory and on disk.", depth)
+	gauge(s, "backend_depth_messages", "Waiting messages on disk, in all topics and channels of this node.", onDisk)
+	gauge(s, "in_flight_messages", "Messages sent to consumers and not yet answered, in all channels.", inFlight)
+	gauge(s, "deferred_messages", "Deferred messages that are not yet due, in all channels.", deferred)
 	leftOut := func(n int, kind string) {
-		gauge(s, "metrics_left_out", "Topics and channels that have no metrics of their own, because there are more than --metrics-max-queues or for --metrics-exclude-ephemeral.",
+		gauge(s, "metrics_left_out", "Topics and channels without their own series, because of --metrics-max-queues or --metrics-exclude-ephemeral.",
 			n, "kind", kind)
 	}
 	leftOut(topics-topicsShown, "topic")
@@ -53,13 +53,13 @@ func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
 
 func (s *scrape) topic(t *api.Topic) {
 	of := []string{"topic", t.Name}
-	gauge(s, "topic_depth_messages", "Messages that wait in the topic itself: it has no channel, or is paused.", t.Depth, of...)
-	gauge(s, "topic_backend_depth_messages", "The part of them that waits on disk.", t.BackendDepth, of...)
+	gauge(s, "topic_depth_messages", "Messages waiting in the topic queue because the topic has no channel or is paused.", t.Depth, of...)
+	gauge(s, "topic_backend_depth_messages", "Messages of the topic queue that are on disk.", t.BackendDepth, of...)
 	counter(s, "topic_messages_total", "Messages published to the topic on this node.", t.MessageCount, of...)
-	counter(s, "topic_message_bytes_total", "Bytes of their bodies.", t.MessageBytes, of...)
-	counter(s, "topic_refused_publishes_total", "Publishes that were refused because the topic or a channel of it had max-depth messages.",
+	counter(s, "topic_message_bytes_total", "Bytes of message bodies published to the topic on this node.", t.MessageBytes, of...)
+	counter(s, "topic_refused_publishes_total", "Publishes rejected because the topic or one of its channels was at max-depth.",
 		t.Refused, of...)
-	s.lost("topic_lost_messages_total", "Messages that left the topic queue and reached no channel: overflowed or emptied. Only where there are any.",
+	s.lost("topic_lost_messages_total", "Messages that left the topic queue and reached no channel: overflowed or emptied. Absent while 0.",
 		t.Lost, of...)
 	gauge(s, "topic_channels", "Channels of the topic on this node.", len(t.Channels), of...)
 	gauge(s, "topic_paused", "1 if the topic is paused.", yes(t.Paused), of...)
@@ -68,26 +68,27 @@ func (s *scrape) topic(t *api.Topic) {
 func (s *scrape) channel(topic string, c *api.Channel) {
 	of := []string{"topic", topic, "channel", c.Name}
 	with := func(more ...string) []string { return append(of[:len(of):len(of)], more...) }
-	gauge(s, "channel_depth_messages", "Messages that wait for a consumer, without those in flight and deferred.", c.Depth, of...)
-	gauge(s, "channel_backend_depth_messages", "The part of them that waits on disk.", c.BackendDepth, of...)
-	gauge(s, "channel_in_flight_messages", "Messages that consumers have and have not yet answered.", c.InFlight, of...)
-	gauge(s, "channel_deferred_messages", "Messages that wait for their time.", c.Deferred, of...)
-	counter(s, "channel_messages_total", "Messages that came into the channel.", c.MessageCount, of...)
-	counter(s, "channel_requeues_total", "Messages that consumers gave back.", c.RequeueCount, of...)
-	counter(s, "channel_timeouts_total", "Messages that consumers kept too long.", c.TimeoutCount, of...)
-	s.lost("channel_lost_messages_total", "Messages that left the channel without being finished: expired (message-ttl), overflowed (max-depth with drop-oldest, or an ephemeral channel), discarded (max-attempts), dead-lettered, or emptied by a user. Only where there are any.",
+	gauge(s, "channel_depth_messages", "Messages waiting for a consumer, excluding those in flight or deferred.", c.Depth, of...)
+	gauge(s, "channel_backend_depth_messages", "Waiting messages of the channel that are on disk.", c.BackendDepth, of...)
+	gauge(s, "channel_in_flight_messages", "Messages sent to consumers and not yet answered.", c.InFlight, of...)
+	gauge(s, "channel_deferred_messages", "Deferred messages that are not yet due.", c.Deferred, of...)
+	counter(s, "channel_messages_total", "Messages that the channel received.", c.MessageCount, of...)
+	counter(s, "channel_requeues_total", "Messages that consumers requeued.", c.RequeueCount, of...)
+	counter(s, "channel_timeouts_total", "Messages that timed out in flight.", c.TimeoutCount, of...)
+	s.lost("channel_lost_messages_total", "Messages that left the channel without being finished: expired (message-ttl), "+
+		"overflowed (max-depth with drop-oldest, or an ephemeral channel), discarded (max-attempts), dead-lettered, or emptied by a user. Absent while 0.",
 		c.Lost, of...)
-	gauge(s, "channel_ready_messages", "Messages that the consumers would take now: the sum of their RDY.", c.ReadyCount, of...)
-	gauge(s, "channel_consumers", "Connections that consume the channel.", c.ClientCount, of...)
+	gauge(s, "channel_ready_messages", "Sum of the consumers' RDY counts.", c.ReadyCount, of...)
+	gauge(s, "channel_consumers", "Consumers subscribed to the channel.", c.ClientCount, of...)
 	gauge(s, "channel_paused", "1 if the channel is paused.", yes(c.Paused), of...)
 	if c.ZoneLocalCount+c.RegionLocalCount+c.GlobalCount > 0 {
-		const help = "Messages by how near the consumer was that got them; with topology-aware-consumption only."
+		const help = "Deliveries by the locality of the consumer. Only with topology-aware-consumption."
 		counter(s, "channel_deliveries_total", help, c.ZoneLocalCount, with("locality", "zone")...)
 		counter(s, "channel_deliveries_total", help, c.RegionLocalCount, with("locality", "region")...)
 		counter(s, "channel_deliveries_total", help, c.GlobalCount, with("locality", "global")...)
 	}
 	for _, r := range c.Relayed {
-		const help = "Messages from another node for consumers here (in), and to consumers there (out)."
+		const help = "Messages relayed from another node to consumers here (in), and from here to its consumers (out)."
 		counter(s, "channel_relayed_messages_total", help, r.Received, with("node", r.Node, "direction", "in")...)
 		counter(s, "channel_relayed_messages_total", help, r.Sent, with("node", r.Node, "direction", "out")...)
 	}

@@ -9,25 +9,25 @@ import (
 // raft sends the metrics of the catalog group. It is called on nodes that know a group, members or not, and on candidates that wait
 // for one.
 func (s *scrape) raft(r raftstore.Status) {
-	gauge(s, "raft_info", "Always 1: which group this node knows; cluster_id is empty while there is none.", 1, "cluster_id", r.Cluster)
-	gauge(s, "raft_authority", "1 if the group decides on creates, deletes, pauses and policies; 0 before it is formed and while it is off.", yes(r.Authority))
-	gauge(s, "raft_candidate", "1 if this node may be a member of the group.", yes(r.Candidate))
+	gauge(s, "raft_info", "Always 1. cluster_id identifies the catalog group, and is empty until there is one.", 1, "cluster_id", r.Cluster)
+	gauge(s, "raft_authority", "1 if the catalog decides on creates, deletes, pauses and policies; 0 before its group forms or while off.", yes(r.Authority))
+	gauge(s, "raft_candidate", "1 if this node may join the catalog group.", yes(r.Candidate))
 	gauge(s, "raft_has_leader", "1 if this node knows a leader.", yes(r.HasLeader()))
-	gauge(s, "raft_has_quorum", "1 if this node knows a leader and a majority of the voters to be alive.", yes(r.Quorum()))
-	gauge(s, "raft_is_leader", "1 if this node leads.", yes(r.Leads()))
+	gauge(s, "raft_has_quorum", "1 if this node knows a leader and sees a majority of the voters alive.", yes(r.Quorum()))
+	gauge(s, "raft_is_leader", "1 if this node is the leader of the catalog group.", yes(r.Leads()))
 	voters, alive, spares := r.Seats()
-	gauge(s, "raft_voters", "Voters of the group, by whether this node knows them to be alive.", alive, "alive", "yes")
-	gauge(s, "raft_voters", "Voters of the group, by whether this node knows them to be alive.", voters-alive, "alive", "no")
-	gauge(s, "raft_spares", "Members of the group that stand by with a copy and no vote.", spares)
+	gauge(s, "raft_voters", "Voters of the catalog group, by whether this node sees them alive.", alive, "alive", "yes")
+	gauge(s, "raft_voters", "Voters of the catalog group, by whether this node sees them alive.", voters-alive, "alive", "no")
+	gauge(s, "raft_spares", "Members of the catalog group that have a copy and no vote.", spares)
 	if r.Term > 0 { // only members have a log
 		gauge(s, "raft_term", "Term of the group's last election.", r.Term)
-		gauge(s, "raft_last_index", "Index of the last entry in the log.", r.LastIndex)
-		gauge(s, "raft_commit_index", "Index of the last entry that a majority has.", r.CommitIndex)
+		gauge(s, "raft_last_index", "Index of the last entry in the raft log.", r.LastIndex)
+		gauge(s, "raft_commit_index", "Index of the last committed entry.", r.CommitIndex)
 	}
-	gauge(s, "raft_applied_index", "Index of the last entry that is in force on this node, member or not.", r.Applied)
-	s.ago("raft_last_contact_seconds", "Time since a member heard from the leader, 0 on the leader.", r.LastContact)
+	gauge(s, "raft_applied_index", "Index of the last entry applied on this node, whether or not it is in the group.", r.Applied)
+	s.ago("raft_last_contact_seconds", "Time since this node's last contact with the leader; 0 on the leader.", r.LastContact)
 	if r.Term > 0 {
-		counter(s, "raft_snapshots_total", "Snapshots that a member wrote, or got from the leader.", r.Snapshots)
+		counter(s, "raft_snapshots_total", "Raft snapshots that this node wrote or received from the leader.", r.Snapshots)
 		gauge(s, "raft_snapshot_index", "Index of the last entry in the last snapshot, 0 if there is none.", r.Snapshot)
 	}
 	s.ago("raft_snapshot_age_seconds", "Age of the last snapshot.", r.SnapshotAge)
