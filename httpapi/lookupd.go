@@ -136,7 +136,7 @@ func onProducer(act func(topic, node string)) handler {
 }
 
 // ErrNoAuthority is returned for a consistent read on a mesh without a catalog.
-var ErrNoAuthority error = &apiError{http.StatusBadRequest, "NO_AUTHORITY: consistent=1 needs a mesh with an authority, by raft"}
+var ErrNoAuthority error = &apiError{http.StatusBadRequest, "NO_AUTHORITY: consistent=1 needs a mesh with a raft catalog"}
 
 var errInvalidArgConsistent = &apiError{http.StatusBadRequest, "INVALID_ARG_CONSISTENT"}
 

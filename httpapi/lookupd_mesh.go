@@ -114,7 +114,7 @@ func addDocument(m *api.Member, d registry.DocumentStatus) {
 }
 
 // ErrNodeAlive is returned for an attempt to forget a live member.
-var ErrNodeAlive error = &apiError{http.StatusConflict, "NODE_ALIVE: it is alive; stop it or drain it first"}
+var ErrNodeAlive error = &apiError{http.StatusConflict, "NODE_ALIVE: the node is alive; stop it or drain it first"}
 
 var errNodeNotFound = &apiError{http.StatusNotFound, "NODE_NOT_FOUND"}
 

@@ -60,7 +60,7 @@ type Config interface {
 
 var (
 	ErrFixedOption  = errors.New("option is unknown or cannot be changed")
-	ErrInvalidValue = errors.New("value does not fit the option")
+	ErrInvalidValue = errors.New("invalid value for the option")
 )
 
 // NsqdOptions configures the API of an nsqd.

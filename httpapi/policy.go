@@ -48,7 +48,7 @@ func (a policyAPI) set(req *http.Request, q *params) (any, error) {
 	in := json.NewDecoder(strings.NewReader(body))
 	in.UseNumber()
 	if err := in.Decode(&settings); err != nil {
-		return nil, &apiError{http.StatusBadRequest, "INVALID_POLICY: the body is no JSON object of settings"}
+		return nil, &apiError{http.StatusBadRequest, "INVALID_POLICY: the body must be a JSON object of settings"}
 	}
 	texts := policy.Policy{}
 	for name, value := range settings {

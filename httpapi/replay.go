@@ -39,7 +39,7 @@ func replay(n *node.Node) handler {
 
 func replayed(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
 	if names.Ephemeral(r.Channel) {
-		return nil, &apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL: an ephemeral channel has no past"}
+		return nil, &apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL: an ephemeral channel cannot be replayed"}
 	}
 	return n.Replay(ctx, r)
 }

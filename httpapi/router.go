@@ -148,7 +148,7 @@ func (r *router) visible(req *http.Request, err error) *apiError {
 	if e := known(err); e != nil {
 		return e
 	}
-	r.log.Error("http request failed", "method", req.Method, "uri", req.URL.RequestURI(), "err", err)
+	r.log.Error("failed to answer http request", "method", req.Method, "uri", req.URL.RequestURI(), "err", err)
 	return errInternal
 }
 
@@ -171,7 +171,7 @@ func encode(value any) (body []byte, kind []string, err error) {
 	}
 	body, err = json.Marshal(value)
 	if err != nil {
-		return nil, nil, fmt.Errorf("encode answer: %w", err)
+		return nil, nil, fmt.Errorf("encode response: %w", err)
 	}
 	return body, jsonType, nil
 }

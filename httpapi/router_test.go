@@ -139,7 +139,7 @@ func TestAccessLog(t *testing.T) {
 		"a plain error":         {"GET", "/plain/error", `INFO "http request" status=500`},
 		"an unknown path":       {"GET", "/nowhere", `INFO "http request" status=404`},
 		"a wrong method":        {"PUT", "/string", `INFO "http request" status=405`},
-		"the cause of a 500":    {"GET", "/unknown", `ERROR "http request failed" method=GET uri=/unknown err="secret detail"`},
+		"the cause of a 500":    {"GET", "/unknown", `ERROR "failed to answer http request" method=GET uri=/unknown err="secret detail"`},
 		"a panic":               {"GET", "/panic", `ERROR "http handler panicked" method=GET uri=/panic cause="at the disco"`},
 		"nothing when quiet":    {"POST", "/quiet", ""},
 		"nothing of a redirect": {"GET", "/string/", ""},

@@ -161,7 +161,7 @@ func (c *Consumer) keep(ctx context.Context, address string, l *link) {
 			c.log.Info("connected", "topic", c.topic, "node", address)
 		case !l.connected.Load() && !failed:
 			failed = true
-			c.log.Warn("cannot connect", "topic", c.topic, "node", address, "err", err)
+			c.log.Warn("failed to connect", "topic", c.topic, "node", address, "err", err)
 		}
 		select {
 		case <-time.After(reconnects):

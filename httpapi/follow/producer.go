@@ -26,7 +26,7 @@ type Producer struct {
 func NewProducer(config *nsq.Config) (*Producer, error) {
 	inner, err := client.NewProducer("", config)
 	if err != nil {
-		return nil, fmt.Errorf("make producer: %w", err)
+		return nil, fmt.Errorf("create producer: %w", err)
 	}
 	inner.SetLogger(nil, nsq.LogLevelError) // publishes return their errors
 	inner.UseAllNodes()
