@@ -145,9 +145,9 @@ var actions = map[Kind]action{
 	DeleteTopic:    {path: "/topic/delete", done: "deleted", all: true},
 	DeleteChannel:  {path: "/channel/delete", done: "deleted", about: ofChannel, all: true},
 	PauseTopic:     {path: "/topic/pause", done: "paused", least: Operator, all: true},
-	UnpauseTopic:   {path: "/topic/unpause", done: "resumed", least: Operator, all: true},
+	UnpauseTopic:   {path: "/topic/unpause", done: "unpaused", least: Operator, all: true},
 	PauseChannel:   {path: "/channel/pause", done: "paused", about: ofChannel, least: Operator, all: true},
-	UnpauseChannel: {path: "/channel/unpause", done: "resumed", about: ofChannel, least: Operator, all: true},
+	UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, least: Operator, all: true},
 	EmptyTopic:     {path: "/topic/empty", done: "emptied"},
 	EmptyChannel:   {path: "/channel/empty", done: "emptied", about: ofChannel},
 	Replay:         {path: "/channel/replay", done: "moved", about: ofChannel},
@@ -389,7 +389,7 @@ func (r *Result) summarize() {
 		failed++
 		n.Text = n.err.Error()
 		if is.all && n.away && !n.stock {
-			n.Text += "; it will do this when it is back"
+			n.Text += "; it will apply this when it returns"
 		}
 	}
 	r.OK = failed == 0
@@ -434,7 +434,7 @@ func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []
 		if m := mesh.named(n.Node); m != nil {
 			one.Node, one.Address = m.Name, m.Address
 		}
-		if one.Text = Plural(n.Again, "message") + " come again"; n.Skipped > 0 {
+		if one.Text = "redelivering " + Plural(n.Again, "message"); n.Skipped > 0 {
 			one.Text = "skipped " + Plural(n.Skipped, "message")
 		}
 		if n.Error != "" {

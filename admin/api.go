@@ -148,7 +148,7 @@ func (a *Admin) answers(r route) http.Handler {
 		case err == nil:
 			writeJSON(w, http.StatusOK, value)
 		case !ok:
-			a.Log.Error("admin request failed", "method", req.Method, "path", req.URL.Path, "err", err)
+			a.Log.Error("failed to answer admin request", "method", req.Method, "path", req.URL.Path, "err", err)
 			writeError(w, errInternal)
 		default:
 			writeError(w, e)
@@ -336,7 +336,7 @@ func positive(text string, otherwise, most int) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 || n > most {
-		return 0, fmt.Errorf("%q is not from 1 to %d", text, most)
+		return 0, fmt.Errorf("%q is not a number from 1 to %d", text, most)
 	}
 	return n, nil
 }

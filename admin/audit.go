@@ -69,7 +69,7 @@ func (l *auditLog) load() error {
 	}
 	l.entries = l.entries[max(len(l.entries)-auditKept, 0):]
 	if newer > 0 {
-		l.log.Error("audit log has a newer format and is left as it is; new actions are kept in memory", "file", l.file, "format", newer)
+		l.log.Error("audit log has a newer format, keeping new entries in memory only", "file", l.file, "format", newer)
 		l.file = ""
 	}
 	if !bytes.HasSuffix(b, []byte("\n")) { // the next entry must not continue a broken line

@@ -119,7 +119,7 @@ func (c caller) once(ctx context.Context, base, method, target string, body []by
 	ctx = context.WithValue(ctx, gossipHost{}, c.gossip)
 	req, err := http.NewRequestWithContext(ctx, method, base+target, bytes.NewReader(body))
 	if err != nil {
-		return fmt.Errorf("ask %s: %w", base, err)
+		return fmt.Errorf("create request for %s: %w", base, err)
 	}
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	req.Header.Set("User-Agent", api.QuietAgent)
@@ -138,7 +138,7 @@ func (c caller) once(ctx context.Context, base, method, target string, body []by
 		return nil
 	}
 	if err := json.Unmarshal(answer, into); err != nil {
-		return fmt.Errorf("read its answer: %w", err)
+		return fmt.Errorf("decode response: %w", err)
 	}
 	return nil
 }
@@ -177,7 +177,7 @@ func shortError(err error) error {
 		err = u.Err
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return fmt.Errorf("wants HTTPS, and its certificate is not trusted (name its authority with --tls-root-ca-file on all nodes): %w", cert.Err)
+		return fmt.Errorf("requires HTTPS, and its certificate is not trusted (set its CA with --tls-root-ca-file on all nodes): %w", cert.Err)
 	}
 	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() { // as context.DeadlineExceeded is
 		return errSilent

@@ -179,7 +179,7 @@ func TestActionsTellWhatEachNodeDid(t *testing.T) {
 		for _, n := range r.Nodes {
 			got[n.Node] = n.Text
 		}
-		if len(got) != 3 || got["n1"] != "paused" || got["n2"] != errSilent.Error() || !strings.Contains(got["n3"], "dead for 5 s; it will do this") {
+		if len(got) != 3 || got["n1"] != "paused" || got["n2"] != errSilent.Error() || !strings.Contains(got["n3"], "dead for 5 s; it will apply this") {
 			t.Errorf("the nodes did %v", got)
 		}
 		if r.OK || r.Summary != "paused on 1 of 3 nodes, failed on 2" {

@@ -37,7 +37,7 @@ func RaftTrouble(r *api.Raft) (text string, grave bool) {
 	case r.Leader != "":
 		leader = "the leader was " + r.Leader
 	case r.LastLeader != "":
-		leader = fmt.Sprintf("the last leader was %s, there has been none for %v", r.LastLeader, (time.Duration(r.LeaderlessMs) * time.Millisecond).Round(time.Second))
+		leader = fmt.Sprintf("the last leader was %s (no leader for %v)", r.LastLeader, (time.Duration(r.LeaderlessMs) * time.Millisecond).Round(time.Second))
 	}
 	return "no quorum: " + leader + "; " + voters, true
 }

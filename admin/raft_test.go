@@ -28,7 +28,7 @@ func TestTroubleOfTheAuthority(t *testing.T) {
 		"a spare that is away":    {group(func(r *api.Raft) { r.Servers[3].Alive = false }), nil, false},
 		"a voter that is away":    {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2].Alive = false }), []string{"2 of 3 voters are alive; seen: n1, n2; not seen: n3"}, false},
 		"one without a name":      {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2] = server("", true, false) }), []string{"not seen: id-"}, false},
-		"a majority that is away": {group(func(r *api.Raft) { *r = lost(*r) }), []string{"no quorum", "the last leader was n1, there has been none for 12s", "1 of 3", "seen: n3; not seen: n1, n2"}, true},
+		"a majority that is away": {group(func(r *api.Raft) { *r = lost(*r) }), []string{"no quorum", "the last leader was n1 (no leader for 12s)", "1 of 3", "seen: n3; not seen: n1, n2"}, true},
 		"all that are away":       {group(func(r *api.Raft) { *r = lost(*r); r.VotersAlive = 0; r.Servers[2].Alive = false; r.LastLeader = "" }), []string{"no leader is known", "seen: none; not seen: n1, n2, n3"}, true},
 	} {
 		t.Run(name, func(t *testing.T) {

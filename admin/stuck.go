@@ -125,14 +125,14 @@ func (j *judge) channel(c *ChannelRow) {
 	case c.Clients == 0 && c.Depth >= least && c.Paused == 0:
 		say(NoConsumer, "%s waiting and no consumer", waiting)
 	case c.Clients > 0 && c.Ready == 0 && !c.unsure && c.InFlight == 0 && c.Depth > 0 && c.Paused == 0 && idle >= notReadyTime:
-		say(NotReady, "%s waiting; %s connected, none ready: they back off after errors, or hang", waiting, consumers)
+		say(NotReady, "%s waiting; %s connected, none ready: they are backing off after errors, or hanging", waiting, consumers)
 	case known && c.Clients > 0 && t.Out == 0 && (back > 0 && idle >= alertIdle || c.InFlight > 0 && idle >= alertSilence):
 		say(Unfinished, "%s waiting; %s finished nothing for %s", waiting, consumers, Lasting(idle))
 		if t.Timeouts > 0 {
 			c.Why += ", " + Plural(t.Timeouts, "message") + " timed out"
 		}
 		if t.Requeues > 0 {
-			c.Why += ", " + Plural(t.Requeues, "message") + " came back"
+			c.Why += ", " + Plural(t.Requeues, "message") + " requeued"
 		}
 	case known && limits.Behind > 0 && t.Grown > 0 && t.In > t.Out && seconds >= alertIdle.Seconds() && float64(c.Depth) > limits.Behind.Seconds()*float64(t.Out)/seconds:
 		say(Behind, "%s waiting; %.3g/s come in, consumers finish %.3g/s", waiting, float64(t.In)/seconds, float64(t.Out)/seconds)

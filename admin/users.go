@@ -63,9 +63,9 @@ const (
 // Errors of the users file.
 var (
 	ErrNoUser  = errors.New("no such user")
-	ErrBadName = errors.New("a name has 1 to 64 letters, digits and .-_@+")
-	ErrBadRole = errors.New("a role is viewer, operator or admin")
-	ErrWeak    = errors.New("a password has 8 to 72 bytes")
+	ErrBadName = errors.New("a name must be 1 to 64 letters, digits or .-_@+")
+	ErrBadRole = errors.New("a role must be viewer, operator or admin")
+	ErrWeak    = errors.New("a password must be 8 to 72 bytes long")
 )
 
 // freshUsers is the interval at which the file is checked for changes.
@@ -117,7 +117,7 @@ func (u *Users) load() error {
 	}
 	secret, accounts, err := parseUsers(b)
 	if err != nil {
-		return fmt.Errorf("read users of %s: %w", u.file, err)
+		return fmt.Errorf("read users from %s: %w", u.file, err)
 	}
 	u.secret, u.accounts, u.changed = secret, accounts, info.ModTime()
 	return nil
@@ -145,11 +145,11 @@ func parseUsers(b []byte) (secret string, accounts []Account, err error) {
 			}
 			accounts = append(accounts, Account{Name: words[1], Role: role, Token: words[0] == "token", hash: words[3]})
 		default:
-			return "", nil, fmt.Errorf("line %d: neither a secret, nor a user, nor a token", number)
+			return "", nil, fmt.Errorf("line %d: expected a secret, user or token line", number)
 		}
 	}
 	if secret == "" {
-		return "", nil, errors.New("it has no secret; nsqmesh user add makes one")
+		return "", nil, errors.New("it has no secret; nsqmesh user add creates one")
 	}
 	return secret, accounts, nil
 }
@@ -178,7 +178,7 @@ func (u *Users) current() (secret string, accounts []Account) {
 	case err != nil && (u.err == nil || u.err.Error() != err.Error()):
 		u.log.Error("failed to read users, keeping the old ones", "file", u.file, "err", err)
 	case err == nil && u.err != nil:
-		u.log.Info("users read again", "file", u.file, "accounts", len(u.accounts))
+		u.log.Info("users file reloaded", "file", u.file, "accounts", len(u.accounts))
 	}
 	u.err = err
 	return u.secret, u.accounts

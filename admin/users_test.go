@@ -45,7 +45,7 @@ func TestUsersThatCannotBeReadAgainAreToldOnce(t *testing.T) {
 		{func() {}, ""},
 		{func() { write("nonsense\n") }, `level=ERROR msg="failed to read users, keeping the old ones"`},
 		{func() { _ = os.Remove(file) }, "no such file"},
-		{func() { write(good) }, `level=INFO msg="users read again"`},
+		{func() { write(good) }, `level=INFO msg="users file reloaded"`},
 	} {
 		step.change()
 		log.Reset()
@@ -66,8 +66,8 @@ func TestUsersFile(t *testing.T) {
 		"a file with all":     {"# c\n\n" + secret + "user a viewer -\ntoken a admin x\n", ""},
 		"no secret":           {"user a viewer -\n", "no secret"},
 		"a short secret":      {"secret x\n", "line 1"},
-		"an unknown role":     {secret + "user a root -\n", "line 2: a role is"},
-		"a line of few words": {secret + "user a\n", "line 2: neither"},
+		"an unknown role":     {secret + "user a root -\n", "line 2: a role must be"},
+		"a line of few words": {secret + "user a\n", "line 2: expected"},
 		"from Windows":        {"\ufeff" + strings.ReplaceAll(secret+"user a viewer -\n", "\n", "\r\n"), ""},
 		"as UTF-16":           {"s\x00e\x00", "save it as UTF-8"},
 		"this format":         {"# nsqmesh users, format 1\n" + secret, ""},

@@ -105,7 +105,7 @@ func (w *watcher) look(ctx context.Context) {
 		case known && before.status == "alive" && now.status == "left":
 			w.note(Stopped, m, "stopped")
 		case known && before.status == "alive" && now.status == "dead":
-			w.note(Died, m, "does not answer other nodes any more")
+			w.note(Died, m, "stopped answering other nodes")
 		}
 		if now.status == "alive" && (before.status != "alive" || before.generation != now.generation || before.release == "") {
 			w.release(ctx, m)

@@ -27,7 +27,7 @@ func TestWhatHappensToNodesIsNoted(t *testing.T) {
 			{"alive", 1, "started n1 started"}, // the own start
 			{"alive", 1, ""},
 			{"suspect", 1, ""},
-			{"dead", 1, "died n2 does not answer other nodes any more"},
+			{"dead", 1, "died n2 stopped answering other nodes"},
 			{"alive", 2, "crashed n2 crashed and started again; about 7 messages that it had only in memory are lost"},
 			{"left", 2, "stopped n2 stopped"},
 			{"alive", 3, "started n2 started"},

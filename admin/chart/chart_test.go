@@ -136,7 +136,7 @@ func TestGraphBeginsWhereSomethingIsKnown(t *testing.T) {
 }
 
 func TestNothingKnownIsSaid(t *testing.T) {
-	if html := string(Graph{Title: "Depth"}.HTML()); !strings.Contains(html, "Nothing is known yet") {
+	if html := string(Graph{Title: "Depth"}.HTML()); !strings.Contains(html, "No data yet") {
 		t.Errorf("an empty graph reads %s", html)
 	}
 	if html := string(Spark([]float64{nan, nan}, Count)); strings.Contains(html, "svg") {

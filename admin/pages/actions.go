@@ -146,7 +146,7 @@ func (p *Pages) prepare(v *visit, q *question) (err error) {
 // previewReplay adds to each choice the number of messages that it would redeliver. The previews run concurrently, because an
 // unreachable node delays each of them.
 func (p *Pages) previewReplay(v *visit, q *question) error {
-	q.Choices = choices(q.From, "15m", "in the last 15 minutes", "1h", "in the last hour", "6h", "in the last 6 hours", "24h", "in the last day", "start", "as long as they are kept")
+	q.Choices = choices(q.From, "15m", "in the last 15 minutes", "1h", "in the last hour", "6h", "in the last 6 hours", "24h", "in the last day", "start", "at any time (all retained messages)")
 	previews, errs := make([]api.Replay, len(q.Choices)), make([]error, len(q.Choices))
 	var asked sync.WaitGroup
 	for i := range q.Choices {
@@ -158,7 +158,7 @@ func (p *Pages) previewReplay(v *visit, q *question) error {
 	}
 	for _, n := range previews[0].Nodes {
 		if n.Error != "" && q.Wrong == "" {
-			q.Wrong = "These numbers lack the messages of " + n.Node + ": " + n.Error + "."
+			q.Wrong = "These numbers do not include " + n.Node + ": " + n.Error + "."
 		}
 	}
 	return cmp.Or(errs...)
@@ -277,7 +277,7 @@ func (p *Pages) bar(v *visit, topic, channel string, paused, nodes int, inFlight
 func (p *Pages) tombstoneActs(topic, node string, tombstoned bool) []link {
 	k, word := admin.Tombstone, "Tombstone"
 	if tombstoned {
-		k, word = admin.Untombstone, "End the tombstone"
+		k, word = admin.Untombstone, "Remove the tombstone"
 	}
 	return []link{{Word: word, Path: p.actionLink(k, "topic", topic, "node", node), Of: topic + " on " + node}}
 }

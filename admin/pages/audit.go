@@ -29,7 +29,7 @@ func (p *Pages) audit(v *visit) error {
 		Text: func(e *event) string { return strings.Join([]string{e.Who, e.What, e.On, e.Word, e.Node, e.Text}, " ") },
 	})
 	v.Title, v.JSON, v.Body = "Events", "/api/v1/audit", table{list: l, Caption: "Events", One: "event", Events: rows, All: len(list),
-		Empty: "Nothing has happened yet. Nodes that start, stop or die are listed, and changes by these pages or by HTTP."}
+		Empty: "No events yet. This page lists node starts, stops and failures, and changes made here or over HTTP."}
 	return nil
 }
 

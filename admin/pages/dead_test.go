@@ -29,7 +29,7 @@ func TestPagesTellTheTruthAboutADeadNode(t *testing.T) {
 	for _, c := range []struct{ path, shows, hides string }{
 		{"/nodes/n2", "This node has been dead for 34 s.", "only on n2"}, // n1 has its channels, too
 		{"/nodes/n2", "orders / billing", "1 of 1 nodes"},
-		{"/nodes/n2", "how many messages it has is unknown", "topics and messages are unknown"},
+		{"/nodes/n2", "its message counts are unknown", "topics and messages are unknown"},
 		{"/lookup?topic=orders", "n1 10.0.0.1:4150", "10.0.0.2:4150"}, // lookups leave it out
 		{"/", "No messages are waiting.", "No channels yet"},
 		{"/topics/orders", "n2 has been dead for 34 s.", "Only on"},
@@ -46,7 +46,7 @@ func TestDeliveringAgainSaysWhatIsMissing(t *testing.T) {
 	node["POST /channel/replay"] = map[string]any{"again": 7, "nodes": []map[string]any{{"node": "n1", "again": 7}, {"node": "n2", "error": "the node is away"}}}
 	const path = "/actions/replay?topic=orders&channel=billing"
 	text, _ := read(t, site(t, node, admin.AdminRole), path)
-	if !strings.Contains(text, "in the last hour: 7 messages") || !strings.Contains(text, "lack the messages of n2: the node is away.") {
+	if !strings.Contains(text, "in the last hour: 7 messages") || !strings.Contains(text, "do not include n2: the node is away.") {
 		t.Errorf("the page says %s", text)
 	}
 	refuses := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {

@@ -45,7 +45,7 @@ func verdict(m *admin.MeshView) (class, text string) {
 	}
 	switch {
 	case len(m.Members) == 0:
-		return "", "Gossip is off: this node has no neighbours."
+		return "", "Gossip is off: this node runs alone."
 	case m.Isolated:
 		return "bad", "This node cannot reach any other member. It uses the last state it received."
 	case len(away) > 0:
@@ -76,7 +76,7 @@ func catalogOf(m *admin.MeshView) catalog {
 		c.Verdict = "Turned off by a command: the latest change wins, as without raft. Turn it on again with nsqmesh raft on."
 	case grave:
 		c.Trouble = "The mesh has " + trouble + "."
-		c.Class, c.Verdict = "bad", "Creating, deleting, pausing and setting policies for the whole mesh fail with NO_QUORUM. Messages, lookups and scope=local still work. Restart the missing voters; if they are lost for good, see nsqmesh raft recover."
+		c.Class, c.Verdict = "bad", "Creating, deleting, pausing and setting policies for the whole mesh fail with NO_QUORUM. Messages, lookups and scope=local still work. Restart the missing voters; if they are permanently lost, see nsqmesh raft recover."
 	case trouble != "":
 		c.Class, c.Verdict = "warn", r.Leader+" leads, and "+trouble+"."
 	default:

@@ -20,7 +20,7 @@ func TestReplicatedTopicsAreShown(t *testing.T) {
 	})
 	h := site(t, node, admin.AdminRole)
 	text, _ := read(t, h, "/mesh")
-	for _, want := range []string{"n1 n2 n1, n2, n3 the copy on n1 does not answer", "a node that is gone nobody n1, n2, n3 complete"} {
+	for _, want := range []string{"n1 n2 n1, n2, n3 the copy on n1 does not answer", "a removed node nobody n1, n2, n3 complete"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the page lacks %q:\n%s", want, text)
 		}

@@ -36,9 +36,9 @@ func nodeTags(n *admin.NodeRow) (tags []tag) {
 	case !n.Answers:
 		tags = append(tags, tag{"no answer", "bad", n.Why})
 	case n.Status == "suspect":
-		tags = append(tags, tag{"suspect", "warn", "it has not answered other nodes for a moment"})
+		tags = append(tags, tag{"suspect", "warn", "it has missed recent probes of other nodes"})
 	case n.Health != "" && n.Health != "OK":
-		tags = append(tags, tag{"unwell", "bad", n.Health})
+		tags = append(tags, tag{"unhealthy", "bad", n.Health})
 	default:
 		tags = append(tags, tag{"up", "good", ""})
 	}

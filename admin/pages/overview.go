@@ -75,8 +75,8 @@ type alertGroup struct {
 
 // kindWords holds the labels of alert kinds. Other kinds are their own label.
 var kindWords = map[string]string{
-	admin.NotReady: "not ready", admin.Unfinished: "finishes none", admin.Behind: "falls behind", admin.Losing: "loses messages",
-	admin.TimingOut: "times out", admin.DeadLetters: "dead letters", admin.NoConsumer: "no consumer", admin.Deep: "deep", "raft": "catalog",
+	admin.NotReady: "not ready", admin.Unfinished: "not finishing", admin.Behind: "falling behind", admin.Losing: "losing messages",
+	admin.TimingOut: "timing out", admin.DeadLetters: "dead letters", admin.NoConsumer: "no consumer", admin.Deep: "deep", "raft": "catalog",
 }
 
 func kindWord(kind string) string { return cmp.Or(kindWords[kind], kind) }

@@ -34,7 +34,7 @@ func TestMeshPageShowsTheAuthority(t *testing.T) {
 		"a quorum that is lost": {group(func(r *api.Raft) {
 			r.Leader, r.LeaderlessMs, r.Quorum, r.VotersAlive = "", 12_000, false, 1
 			r.Servers[1].Alive, r.Servers[2].Alive = false, false
-		}), []string{"The mesh has no quorum: the last leader was n1, there has been none for 12s; 1 of 3 voters are alive; seen: n1; not seen: n2, n3.",
+		}), []string{"The mesh has no quorum: the last leader was n1 (no leader for 12s); 1 of 3 voters are alive; seen: n1; not seen: n2, n3.",
 			"fail with NO_QUORUM", "Leader none for 12 s, the last was n1", "Quorum no", `role="alert"`}, nil},
 		"switched off": {group(func(r *api.Raft) { r.Authority = false }), []string{"Turned off by a command"}, []string{`role="alert"`}},
 	} {

@@ -120,9 +120,9 @@ func topicTags(t *admin.TopicRow) (tags []tag) {
 func awayTag(away []string, nodes int) []tag {
 	switch {
 	case len(away) > 0 && nodes == 0:
-		return []tag{{"only on " + enumerate(away) + ", away", "bad", "the numbers are those of when it was last seen"}}
+		return []tag{{"only on " + enumerate(away) + ", away", "bad", "the numbers are from when it was last seen"}}
 	case nodes == 0:
-		return []tag{{"on no node", "", "its name is known"}}
+		return []tag{{"on no node", "", "only its name is registered"}}
 	}
 	return nil
 }

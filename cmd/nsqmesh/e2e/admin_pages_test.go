@@ -163,7 +163,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.visit("/topics/reports")
 	confirm("Tombstone", "Tombstone", func() bool { return s.nodes[0].names("reports") })
 	page.visit("/topics/reports")
-	confirm("End the tombstone", "End the tombstone", func() bool { return s.nodes[0].names("reports", s.nodes[1]) })
+	confirm("Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].names("reports", s.nodes[1]) })
 	page.visit("/topics/orders/billing")
 	confirm("Disconnect", "Disconnect", func() bool { return true })
 	page.visit("/topics/reports/archive")
@@ -285,7 +285,7 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 	post(t, anna.nsqd("/pub?topic=letters"), "to whom it may concern")
 	says("/", "1 dead letter of letters")
 	page.visit("/messages?topic=letters.dead")
-	if said := page.text(".letter"); !strings.Contains(said, "letters / work gave it up") || !strings.Contains(said, "after 1 attempt, the last one requeued") {
+	if said := page.text(".letter"); !strings.Contains(said, "Dead-lettered by letters / work") || !strings.Contains(said, "after 1 attempt, the last one requeued") {
 		t.Errorf("the dead letter does not say where it comes from: %q", said)
 	}
 	healthy.Store(true)
