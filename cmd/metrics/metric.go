@@ -7,7 +7,7 @@ type metric struct {
 	name, help string
 	labels     []string
 	kind       prometheus.ValueType
-	described  *prometheus.Desc
+	desc       *prometheus.Desc
 }
 
 // scrape sends the metrics of one request to Prometheus.
@@ -40,10 +40,10 @@ func (s *scrape) send(kind prometheus.ValueType, name, help string, value float6
 		m = &metric{"nsqmesh_" + name, help, names, kind, prometheus.NewDesc("nsqmesh_"+name, help, names, nil)}
 		s.metrics[name] = m
 	}
-	s.out <- prometheus.MustNewConstMetric(m.described, kind, value, values...)
+	s.out <- prometheus.MustNewConstMetric(m.desc, kind, value, values...)
 }
 
-func yes(b bool) int {
+func oneIf(b bool) int {
 	if b {
 		return 1
 	}

@@ -209,8 +209,8 @@ func TestManyTopics(t *testing.T) {
 	}
 }
 
-// chapters are the metrics in the order of docs/metrics.md.
-var chapters = []struct {
+// sections are the metrics in the order of docs/metrics.md.
+var sections = []struct {
 	title string
 	send  func(*scrape, Source)
 }{
@@ -235,7 +235,7 @@ func metricsOf(send func(*scrape, Source)) (all []*metric) {
 	close(out)
 	for sent := range out {
 		for _, m := range now.metrics {
-			if m.described == sent.Desc() && !slices.Contains(all, m) {
+			if m.desc == sent.Desc() && !slices.Contains(all, m) {
 				all = append(all, m)
 			}
 		}
@@ -244,7 +244,7 @@ func metricsOf(send func(*scrape, Source)) (all []*metric) {
 }
 
 func allMetrics() (all []*metric) {
-	for _, c := range chapters {
+	for _, c := range sections {
 		all = append(all, metricsOf(c.send)...)
 	}
 	return all
@@ -258,7 +258,7 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := bytes.NewBuffer(bytes.Clone(written[:bytes.Index(written, []byte("\n## Topics\n"))]))
-	for _, c := range chapters {
+	for _, c := range sections {
 		fmt.Fprintf(b, "\n## %s\n\n| metric | kind | labels | meaning |\n|---|---|---|---|\n", c.title)
 		for _, m := range metricsOf(c.send) {
 			kind := "gauge"

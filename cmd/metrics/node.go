@@ -14,16 +14,16 @@ func (s *scrape) build(b Build) {
 	gauge(s, "build_info", "Always 1. The labels name this release and the nsqd version that it is compatible with.", 1,
 		"version", b.Version, "nsqd_version", b.Nsqd, "goversion", runtime.Version())
 	gauge(s, "node_info", "Always 1. The labels identify this node.", 1,
-		"node", b.Name, "cluster", b.Cluster, "zone", readable(b.Zone), "region", readable(b.Region))
+		"node", b.Name, "cluster", b.Cluster, "zone", validUTF8(b.Zone), "region", validUTF8(b.Region))
 }
 
-// readable makes name valid UTF-8, as Prometheus requires of labels. Zones and regions may be any bytes.
-func readable(name string) string { return strings.ToValidUTF8(name, "?") }
+// validUTF8 makes name valid UTF-8, as Prometheus requires of labels. Zones and regions may be any bytes.
+func validUTF8(name string) string { return strings.ToValidUTF8(name, "?") }
 
 func (s *scrape) node(n Node) {
-	gauge(s, "healthy", "1 if the last disk write succeeded, as /ping reports.", yes(n.Healthy))
-	gauge(s, "ready", "1 if the node accepts messages, as /health/ready reports.", yes(n.Ready))
-	gauge(s, "draining", "1 if the node is draining and rejects publishes.", yes(n.Draining))
+	gauge(s, "healthy", "1 if the last disk write succeeded, as /ping reports.", oneIf(n.Healthy))
+	gauge(s, "ready", "1 if the node accepts messages, as /health/ready reports.", oneIf(n.Ready))
+	gauge(s, "draining", "1 if the node is draining and rejects publishes.", oneIf(n.Draining))
 	gauge(s, "connections", "Open TCP connections of publishers and consumers.", n.Connections)
 	if n.DiskFree >= 0 {
 		gauge(s, "disk_free_bytes", "Free space on the disk of the data directory. Absent on Windows.", n.DiskFree)
@@ -47,7 +47,7 @@ func (s *scrape) journals(n Node) {
 	stuck, missing := 0, 0
 	for _, j := range n.Replicated {
 		roles[j.Role]++
-		stuck += yes(!j.Majority)
+		stuck += oneIf(!j.Majority)
 		if j.Role == replicas.RoleLeader {
 			missing += j.Missing
 		}
@@ -80,9 +80,9 @@ func (s *scrape) mesh(m Mesh) {
 		gauge(s, "mesh_members", "Members by status, this node included.", members[status], "status", status.String())
 	}
 	gauge(s, "mesh_links", "Open links to other members.", m.Links)
-	gauge(s, "mesh_serving", "1 if this node takes part in gossip.", yes(m.Serving))
-	gauge(s, "mesh_isolated", "1 if this node receives nothing from any member. Silent members then keep their status.", yes(m.Isolated))
-	gauge(s, "mesh_in_sync", "1 if this node was missing nothing at its last registry comparison with another member.", yes(m.InSync))
+	gauge(s, "mesh_serving", "1 if this node takes part in gossip.", oneIf(m.Serving))
+	gauge(s, "mesh_isolated", "1 if this node receives nothing from any member. Silent members then keep their status.", oneIf(m.Isolated))
+	gauge(s, "mesh_in_sync", "1 if this node was missing nothing at its last registry comparison with another member.", oneIf(m.InSync))
 	gauge(s, "mesh_health_score", "This node's gossip health score, which rises when probes are late: 0 is healthy, 8 is bad.", m.HealthScore)
 	gauge(s, "mesh_round_trip_seconds", "Longest round-trip time of all links.", m.MaxRoundTrip.Seconds())
 	traffic := func(transport string, in, out uint64) {

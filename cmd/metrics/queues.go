@@ -62,7 +62,7 @@ func (s *scrape) topic(t *api.Topic) {
 	s.lost("topic_lost_messages_total", "Messages that left the topic queue and reached no channel: overflowed or emptied. Absent while 0.",
 		t.Lost, of...)
 	gauge(s, "topic_channels", "Channels of the topic on this node.", len(t.Channels), of...)
-	gauge(s, "topic_paused", "1 if the topic is paused.", yes(t.Paused), of...)
+	gauge(s, "topic_paused", "1 if the topic is paused.", oneIf(t.Paused), of...)
 }
 
 func (s *scrape) channel(topic string, c *api.Channel) {
@@ -80,7 +80,7 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 		c.Lost, of...)
 	gauge(s, "channel_ready_messages", "Sum of the consumers' RDY counts.", c.ReadyCount, of...)
 	gauge(s, "channel_consumers", "Consumers subscribed to the channel.", c.ClientCount, of...)
-	gauge(s, "channel_paused", "1 if the channel is paused.", yes(c.Paused), of...)
+	gauge(s, "channel_paused", "1 if the channel is paused.", oneIf(c.Paused), of...)
 	if c.ZoneLocalCount+c.RegionLocalCount+c.GlobalCount > 0 {
 		const help = "Deliveries by the locality of the consumer. Only with topology-aware-consumption."
 		counter(s, "channel_deliveries_total", help, c.ZoneLocalCount, with("locality", "zone")...)
