@@ -18,8 +18,8 @@ type apiError struct {
 
 func (e *apiError) Error() string { return e.text }
 
-// answers maps the node's errors to responses. A text that ends in ": " is followed by the error's own text.
-var answers = []struct {
+// errorResponses maps the node's errors to responses. A text that ends in ": " is followed by the error's own text.
+var errorResponses = []struct {
 	err    error
 	status int
 	text   string
@@ -46,12 +46,12 @@ var answers = []struct {
 	{ErrInvalidValue, http.StatusBadRequest, "INVALID_VALUE"},
 }
 
-// known returns the response for err, or nil if err is internal and must not be shown.
-func known(err error) *apiError {
+// toAPIError returns the response for err, or nil if err is internal and must not be shown.
+func toAPIError(err error) *apiError {
 	if e, ok := errors.AsType[*apiError](err); ok {
 		return e
 	}
-	for _, t := range answers {
+	for _, t := range errorResponses {
 		if !errors.Is(err, t.err) {
 			continue
 		}

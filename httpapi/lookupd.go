@@ -82,7 +82,7 @@ func NewLookupd(o LookupdOptions) http.Handler {
 }
 
 func (a *lookupdAPI) channels(_ *http.Request, q *params) (any, error) {
-	if t := a.Directory.View().Topic(q.need("topic")); t != nil {
+	if t := a.Directory.View().Topic(q.required("topic")); t != nil {
 		return json.RawMessage(t.ChannelsJSON()), nil
 	}
 	return json.RawMessage(`{"channels":[]}`), nil
@@ -90,7 +90,7 @@ func (a *lookupdAPI) channels(_ *http.Request, q *params) (any, error) {
 
 // lookup returns the producers of a topic or, with for=publish, the nodes that accept messages for it.
 func (a *lookupdAPI) lookup(_ *http.Request, q *params) (any, error) {
-	name := q.need("topic")
+	name := q.required("topic")
 	if q.err != nil {
 		return nil, q.err
 	}
@@ -126,7 +126,7 @@ func (a *lookupdAPI) deleteChannel(ctx context.Context, topic, channel string) e
 // onProducer acts on a topic of one producer.
 func onProducer(act func(topic, node string)) handler {
 	return func(_ *http.Request, q *params) (any, error) {
-		topic, node := q.need("topic"), q.need("node")
+		topic, node := q.required("topic"), q.required("node")
 		if q.err != nil {
 			return nil, q.err
 		}

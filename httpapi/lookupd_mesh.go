@@ -37,8 +37,8 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 	hash, documents := a.Mesh.Registry()
 	members, isolated := a.Mesh.Members()
 	answer.Hash, answer.Isolated = hex64(hash), isolated
-	answer.Members = describe(members, documents)
-	if q.flag("compare") {
+	answer.Members = mergeMembers(members, documents)
+	if q.optOut("compare") {
 		a.compare(req.Context(), answer.Members, hash, isolated)
 	}
 	for _, m := range answer.Members {
@@ -79,9 +79,9 @@ func (a *lookupdAPI) compare(ctx context.Context, members []api.Member, own uint
 
 func hex64(n uint64) string { return fmt.Sprintf("%016x", n) }
 
-// describe merges the member data of gossip and the registry. A node that gossip has forgotten is listed as long as its document is
+// mergeMembers merges the member data of gossip and the registry. A node that gossip has forgotten is listed as long as its document is
 // kept.
-func describe(members []api.Member, documents []registry.DocumentStatus) []api.Member {
+func mergeMembers(members []api.Member, documents []registry.DocumentStatus) []api.Member {
 	list := append([]api.Member{}, members...)
 	at := map[string]int{}
 	for i, m := range members {
@@ -121,9 +121,9 @@ var errNodeNotFound = &apiError{http.StatusNotFound, "NODE_NOT_FOUND"}
 // forget removes a member that is permanently gone, given by its name, id or gossip address. If several share a name, it picks one
 // that is not alive.
 func (a *lookupdAPI) forget(_ *http.Request, q *params) (any, error) {
-	node := q.need("node")
+	node := q.required("node")
 	if node == "" {
-		q.fail(missing("node"))
+		q.fail(missingArg("node"))
 	}
 	if q.err != nil {
 		return nil, q.err
@@ -131,7 +131,7 @@ func (a *lookupdAPI) forget(_ *http.Request, q *params) (any, error) {
 	members, _ := a.Mesh.Members()
 	_, documents := a.Mesh.Registry()
 	var err error = errNodeNotFound
-	for _, m := range describe(members, documents) {
+	for _, m := range mergeMembers(members, documents) {
 		if !slices.Contains([]string{m.ID, m.Name, m.Address}, node) {
 			continue
 		}
@@ -167,13 +167,13 @@ func onRaft(arg string, act func(ctx context.Context, value string) error) handl
 	return func(req *http.Request, q *params) (any, error) {
 		value := q.Get(arg)
 		if arg == "server" {
-			q.need(arg)
+			q.required(arg)
 		}
 		if q.err != nil {
 			return nil, q.err
 		}
 		err := act(req.Context(), value)
-		if err != nil && known(err) == nil {
+		if err != nil && toAPIError(err) == nil {
 			return nil, &apiError{http.StatusConflict, "RAFT_REFUSED: " + err.Error()}
 		}
 		return nil, err

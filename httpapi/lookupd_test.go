@@ -70,8 +70,8 @@ func (l *testLookupd) ask(method, target string) *httptest.ResponseRecorder {
 	return w
 }
 
-// guests registers n1 with topic t and channel c, and n2 with nothing.
-func (l *testLookupd) guests() *registry.RegisteredNsqd {
+// registerNsqds registers n1 with topic t and channel c, and n2 with nothing.
+func (l *testLookupd) registerNsqds() *registry.RegisteredNsqd {
 	g := l.Identify(registry.Producer{
 		RemoteAddress: "10.0.0.1:5555", Hostname: "h1", BroadcastAddress: "n1", TCPPort: 1, HTTPPort: 2,
 		Version: "1.3.0", TopologyZone: "z", TopologyRegion: "r",
@@ -147,7 +147,7 @@ func TestLookupdAnswers(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			l := newTestLookupd(t)
-			l.guests()
+			l.registerNsqds()
 			w := l.ask(c.method, c.target)
 			if w.Code != c.status || w.Body.String() != c.body {
 				t.Errorf("%d %s", w.Code, w.Body)
@@ -174,7 +174,7 @@ func TestLookupdOfNobody(t *testing.T) {
 
 func TestLookupdWritesAreSeenAtOnce(t *testing.T) {
 	l := newTestLookupd(t)
-	g := l.guests()
+	g := l.registerNsqds()
 	for _, step := range []struct{ post, get, want string }{
 		{"/topic/create?topic=made", "/lookup?topic=made", `{"channels":[],"producers":[]}`},
 		{"/channel/create?topic=fresh&channel=c", "/lookup?topic=fresh", `{"channels":["c"],"producers":[]}`},
@@ -341,7 +341,7 @@ func BenchmarkLookupd(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			req := httptest.NewRequest("GET", target, nil)
-			w := &nowhere{h: http.Header{}}
+			w := &discardWriter{h: http.Header{}}
 			b.ReportAllocs()
 			for b.Loop() {
 				l.api.ServeHTTP(w, req)
@@ -350,9 +350,9 @@ func BenchmarkLookupd(b *testing.B) {
 	}
 }
 
-// nowhere is a client that costs nothing.
-type nowhere struct{ h http.Header }
+// discardWriter is a client that costs nothing.
+type discardWriter struct{ h http.Header }
 
-func (w *nowhere) Header() http.Header         { return w.h }
-func (w *nowhere) Write(b []byte) (int, error) { return len(b), nil }
-func (w *nowhere) WriteHeader(int)             {}
+func (w *discardWriter) Header() http.Header         { return w.h }
+func (w *discardWriter) Write(b []byte) (int, error) { return len(b), nil }
+func (w *discardWriter) WriteHeader(int)             {}

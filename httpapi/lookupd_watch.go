@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	watchPause     = 50 * time.Millisecond // batches a burst of changes into one event
-	watchKeepalive = 5 * time.Second       // keeps proxies from closing the stream, and shows the client that this node is up
-	watchPatience  = 10 * time.Second      // timeout for writing one event
-	maxWait        = 5 * time.Minute
+	watchPause        = 50 * time.Millisecond // batches a burst of changes into one event
+	watchKeepalive    = 5 * time.Second       // keeps proxies from closing the stream, and shows the client that this node is up
+	watchWriteTimeout = 10 * time.Second      // timeout for writing one event
+	maxWait           = 5 * time.Minute
 )
 
 var errInvalidArgWait = &apiError{http.StatusBadRequest, "INVALID_ARG_WAIT"}
 
 // watcher follows the directory for one client.
 type watcher struct {
-	a          *lookupdAPI
-	topics     []string // only these; empty means all
-	at         uint64   // revision that the client has
-	fresh      bool     // the client needs a snapshot
-	publishers []byte   // as last sent
+	a             *lookupdAPI
+	topics        []string // only these; empty means all
+	revision      uint64   // revision that the client has
+	needsSnapshot bool     // the client needs a snapshot
+	publishers    []byte   // as last sent
 }
 
 // watch reports changes as a stream of server-sent events or, with wait=, as a long poll. since= and Last-Event-ID resume from a
@@ -69,10 +69,10 @@ func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
 func (x *watcher) resume(token string) {
 	instance, revision, _ := strings.Cut(token, "-")
 	at, err := strconv.ParseUint(revision, 10, 64)
-	x.at, x.fresh = at, err != nil || instance != x.a.instance
+	x.revision, x.needsSnapshot = at, err != nil || instance != x.a.instance
 }
 
-func (x *watcher) token() string { return x.a.instance + "-" + strconv.FormatUint(x.at, 10) }
+func (x *watcher) token() string { return x.a.instance + "-" + strconv.FormatUint(x.revision, 10) }
 
 // poll sends one answer.
 func (x *watcher) poll(ctx context.Context, w http.ResponseWriter, wait time.Duration) {
@@ -92,7 +92,7 @@ func (x *watcher) await(ctx context.Context, wait time.Duration) []byte {
 		if news := x.next(); news != nil {
 			return news
 		}
-		if v := x.a.Directory.View(); v.Revision() == x.at {
+		if v := x.a.Directory.View(); v.Revision() == x.revision {
 			select {
 			case <-v.Changed():
 			case <-ctx.Done():
@@ -112,14 +112,14 @@ func (x *watcher) stream(ctx context.Context, w http.ResponseWriter) {
 	w.WriteHeader(http.StatusOK)
 	for wait := time.Duration(0); ctx.Err() == nil; wait = watchKeepalive {
 		kind := "change"
-		if x.fresh {
+		if x.needsSnapshot {
 			kind = "snapshot"
 		}
 		event := []byte(":\n\n") // a comment, which keeps the connection alive
 		if news := x.await(ctx, wait); news != nil {
 			event = bytes.Join([][]byte{[]byte("id: " + x.token()), []byte("event: " + kind), append([]byte("data: "), news...), nil, nil}, []byte("\n"))
 		}
-		_ = out.SetWriteDeadline(time.Now().Add(watchPatience))
+		_ = out.SetWriteDeadline(time.Now().Add(watchWriteTimeout))
 		if _, err := w.Write(event); err != nil || out.Flush() != nil {
 			return
 		}
@@ -132,14 +132,14 @@ func (x *watcher) stream(ctx context.Context, w http.ResponseWriter) {
 
 // next returns the changes since the client's revision, or nil if there are none.
 func (x *watcher) next() []byte {
-	if x.fresh {
+	if x.needsSnapshot {
 		return x.snapshot()
 	}
-	c := x.a.Directory.Since(x.at)
+	c := x.a.Directory.Since(x.revision)
 	if c.All {
 		return x.snapshot()
 	}
-	x.at = c.View.Revision()
+	x.revision = c.View.Revision()
 	var publishers []byte
 	if c.Nodes && !bytes.Equal(x.publishers, c.View.PublishersJSON()) {
 		x.publishers = c.View.PublishersJSON()
@@ -158,7 +158,7 @@ func (x *watcher) next() []byte {
 
 func (x *watcher) snapshot() []byte {
 	v := x.a.Directory.View()
-	x.at, x.fresh, x.publishers = v.Revision(), false, v.PublishersJSON()
+	x.revision, x.needsSnapshot, x.publishers = v.Revision(), false, v.PublishersJSON()
 	topics := x.topics
 	if len(topics) == 0 {
 		topics = v.Topics()

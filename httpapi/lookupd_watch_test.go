@@ -14,8 +14,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// told is a report as a client reads it.
-type told struct {
+// watchReport is a report as a client reads it.
+type watchReport struct {
 	Token    string
 	Snapshot bool
 	Topics   []struct {
@@ -27,7 +27,7 @@ type told struct {
 	Publishers []registry.Producer
 }
 
-func (x told) String() string {
+func (x watchReport) String() string {
 	var b strings.Builder
 	if x.Snapshot {
 		b.WriteString("all:")
@@ -50,10 +50,10 @@ func (x told) String() string {
 	return strings.TrimSpace(b.String())
 }
 
-func (l *testLookupd) poll(t *testing.T, query string) told {
+func (l *testLookupd) poll(t *testing.T, query string) watchReport {
 	t.Helper()
 	w := l.ask("GET", "/watch?"+query)
-	var x told
+	var x watchReport
 	if err := json.Unmarshal(w.Body.Bytes(), &x); err != nil || w.Code != 200 || w.Header().Get(markerHeader) == "" {
 		t.Fatalf("%d %s: %v", w.Code, w.Body, err)
 	}
@@ -63,8 +63,8 @@ func (l *testLookupd) poll(t *testing.T, query string) told {
 func TestWatchByPolling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestLookupd(t)
-		l.guests()
-		want := func(x told, s string) told {
+		l.registerNsqds()
+		want := func(x watchReport, s string) watchReport {
 			t.Helper()
 			if x.String() != s {
 				t.Errorf("told %q, want %q", x, s)
@@ -130,7 +130,7 @@ func watchEvents(t *testing.T, url, last string) *events {
 }
 
 // next returns the next event, without comments.
-func (e *events) next() (kind, id string, x told) {
+func (e *events) next() (kind, id string, x watchReport) {
 	e.t.Helper()
 	for {
 		line, err := e.body.ReadString('\n')
@@ -157,7 +157,7 @@ func (e *events) next() (kind, id string, x told) {
 
 func TestWatchByEvents(t *testing.T) {
 	l := newTestLookupd(t)
-	g := l.guests()
+	g := l.registerNsqds()
 	web := httptest.NewServer(l.api)
 	t.Cleanup(web.Close) // after the watchers are gone
 	e := watchEvents(t, web.URL+"/watch", "")

@@ -16,16 +16,16 @@ type Draining interface {
 }
 
 var (
-	errInvalidWait = &apiError{http.StatusBadRequest, "INVALID_WAIT"}
-	errInvalidTime = &apiError{http.StatusBadRequest, "INVALID_TIMEOUT"}
+	errInvalidWait    = &apiError{http.StatusBadRequest, "INVALID_WAIT"}
+	errInvalidTimeout = &apiError{http.StatusBadRequest, "INVALID_TIMEOUT"}
 )
 
 // drain starts draining and returns at once. GET /drain shows the progress.
 func (a *Nsqd) drain(_ *http.Request, q *params) (any, error) {
 	o := a.Draining.Usual()
 	o.Wait = q.duration("wait", o.Wait, 0, errInvalidWait)
-	o.Timeout = q.duration("timeout", o.Timeout, 1, errInvalidTime)
-	o.Stay = q.asked("stay")
+	o.Timeout = q.duration("timeout", o.Timeout, 1, errInvalidTimeout)
+	o.Stay = q.optIn("stay")
 	if q.err != nil {
 		return nil, q.err
 	}

@@ -15,16 +15,16 @@ import (
 
 const (
 	peekDefault = 10
-	peekMost    = 100
+	peekMax     = 100
 	peekBody    = 64 << 10 // bytes shown of each body
 )
 
 var (
-	errInvalidState     = &apiError{http.StatusBadRequest, "INVALID_STATE"}
-	errInvalidMax       = &apiError{http.StatusBadRequest, "INVALID_MAX"}
-	errInvalidID        = &apiError{http.StatusBadRequest, "INVALID_ID"}
-	errInvalidTo        = &apiError{http.StatusBadRequest, "INVALID_TO"}
-	errConnectionAbsent = &apiError{http.StatusNotFound, "CONNECTION_NOT_FOUND"}
+	errInvalidState       = &apiError{http.StatusBadRequest, "INVALID_STATE"}
+	errInvalidMax         = &apiError{http.StatusBadRequest, "INVALID_MAX"}
+	errInvalidID          = &apiError{http.StatusBadRequest, "INVALID_ID"}
+	errInvalidTo          = &apiError{http.StatusBadRequest, "INVALID_TO"}
+	errConnectionNotFound = &apiError{http.StatusNotFound, "CONNECTION_NOT_FOUND"}
 )
 
 // addMessages adds the routes for single messages and connections, which a stock nsqd does not have.
@@ -48,7 +48,7 @@ func (a *Nsqd) peekAnswer(some []queue.Peeked, total, onDisk int64) api.Peek {
 		answer.Messages = append(answer.Messages, api.Message{
 			ID: m.ID.String(), Timestamp: m.Timestamp, Attempts: int(m.Attempts), Size: len(m.Body),
 			Body: []byte(m.Body[:min(len(m.Body), peekBody)]), Cut: len(m.Body) > peekBody,
-			Client: m.Consumer, LeftMs: int64(m.Left / time.Millisecond), Letter: a.letter(m.ID),
+			Client: m.Consumer, LeftMs: int64(m.Left / time.Millisecond), Letter: a.deadLetter(m.ID),
 		})
 	}
 	return answer
@@ -56,7 +56,7 @@ func (a *Nsqd) peekAnswer(some []queue.Peeked, total, onDisk int64) api.Peek {
 
 // peekTopic shows the topic queue: messages that no channel has yet, because there is none or the topic is paused.
 func (a *Nsqd) peekTopic(_ *http.Request, q *params) (any, error) {
-	topic, n := a.findTopic(q), q.number("max", peekDefault, peekMost, errInvalidMax)
+	topic, n := a.findTopic(q), q.number("max", peekDefault, peekMax, errInvalidMax)
 	if q.err != nil {
 		return nil, q.err
 	}
@@ -64,7 +64,7 @@ func (a *Nsqd) peekTopic(_ *http.Request, q *params) (any, error) {
 }
 
 func (a *Nsqd) peekChannel(_ *http.Request, q *params) (any, error) {
-	channel, n := a.findChannel(q), q.number("max", peekDefault, peekMost, errInvalidMax)
+	channel, n := a.findChannel(q), q.number("max", peekDefault, peekMax, errInvalidMax)
 	state := cmp.Or(q.Get("state"), queue.Waiting)
 	if !slices.Contains([]string{queue.Waiting, queue.InFlight, queue.Deferred}, state) {
 		q.fail(errInvalidState)
@@ -98,7 +98,7 @@ func (a *Nsqd) requeueInFlight(_ *http.Request, q *params) (any, error) {
 
 func (a *Nsqd) moveInFlight(_ *http.Request, q *params) (any, error) {
 	channel, which := a.findChannel(q), reclaimArg(q)
-	to, err := a.otherTopic(q)
+	to, err := a.targetTopic(q)
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +106,8 @@ func (a *Nsqd) moveInFlight(_ *http.Request, q *params) (any, error) {
 	return api.Affected{Messages: n}, err
 }
 
-// otherTopic returns the topic that messages move to, creating it if necessary. Call it after reading all other parameters.
-func (a *Nsqd) otherTopic(q *params) (*queue.Topic, error) {
+// targetTopic returns the topic that messages move to, creating it if necessary. Call it after reading all other parameters.
+func (a *Nsqd) targetTopic(q *params) (*queue.Topic, error) {
 	to := q.Get("to")
 	if !names.ValidTopic(to) || to == q.Get("topic") {
 		q.fail(errInvalidTo)
@@ -131,8 +131,8 @@ func (a *Nsqd) findMessage(_ *http.Request, q *params) (any, error) {
 	return api.Places{Places: a.Queues.Find(id)}, nil
 }
 
-// letter returns the origin of a dead letter. It returns nil for other messages, and if this node does not know the origin.
-func (a *Nsqd) letter(id message.ID) *api.Letter {
+// deadLetter returns the origin of a dead letter. It returns nil for other messages, and if this node does not know the origin.
+func (a *Nsqd) deadLetter(id message.ID) *api.Letter {
 	l, known := a.Queues.Letter(id)
 	if !known {
 		return nil
@@ -153,7 +153,7 @@ func (a *Nsqd) withdraw(verb string) handler {
 		w := queue.Withdrawal{IDs: reclaimArg(q).IDs, Back: verb == "return"}
 		err := q.err
 		if verb == "move" {
-			w.To, err = a.otherTopic(q)
+			w.To, err = a.targetTopic(q)
 		}
 		if err != nil {
 			return nil, err
@@ -164,12 +164,12 @@ func (a *Nsqd) withdraw(verb string) handler {
 }
 
 func (a *Nsqd) disconnect(_ *http.Request, q *params) (any, error) {
-	address := q.need("address")
+	address := q.required("address")
 	if q.err != nil {
 		return nil, q.err
 	}
 	if a.Disconnect(address) == 0 {
-		return nil, errConnectionAbsent
+		return nil, errConnectionNotFound
 	}
 	return nil, nil
 }

@@ -225,7 +225,7 @@ func TestOddBinaryIsWarnedAboutOnce(t *testing.T) {
 func TestLargeBatchIsNotKept(t *testing.T) {
 	a := &Nsqd{}
 	a.batches.New = func() any { return nil }
-	a.release(&batch{messages: make([]message.Message, 2*maxKeptBatch)})
+	a.release(&batch{messages: make([]message.Message, 2*maxPooledBatch)})
 	if a.batches.Get() != nil {
 		t.Error("a batch of rare size is kept")
 	}

@@ -92,7 +92,7 @@ func (a *Nsqd) mpub(req *http.Request, q *params) (any, error) {
 
 // publishTopic returns the topic of a publish, created if it is missing.
 func (a *Nsqd) publishTopic(q *params) (*queue.Topic, error) {
-	name := q.need("topic")
+	name := q.required("topic")
 	if q.err != nil {
 		return nil, q.err
 	}
@@ -109,7 +109,7 @@ func (a *Nsqd) publishTopic(q *params) (*queue.Topic, error) {
 // orExiting replaces an internal error, such as a disk failure, with ErrExiting. It is not logged, because that would be one line
 // per message; /ping reports it.
 func orExiting(err error) error {
-	if err != nil && known(err) == nil {
+	if err != nil && toAPIError(err) == nil {
 		return queue.ErrExiting
 	}
 	return err
@@ -196,15 +196,15 @@ func readAnnounced(r io.Reader, length int64) ([]byte, error) {
 	}
 }
 
-// maxKeptBatch is the capacity, in messages, of the largest batch that is reused.
-const maxKeptBatch = 1024
+// maxPooledBatch is the capacity, in messages, of the largest batch that is reused.
+const maxPooledBatch = 1024
 
 // batch holds the messages of one request. Batches are pooled.
 type batch struct{ messages []message.Message }
 
 // release clears a batch for the next request. An unusually large one is left to the garbage collector.
 func (a *Nsqd) release(b *batch) {
-	if cap(b.messages) > maxKeptBatch {
+	if cap(b.messages) > maxPooledBatch {
 		return
 	}
 	clear(b.messages)

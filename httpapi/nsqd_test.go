@@ -8,14 +8,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// sick is a broker whose disk is full.
-type sick struct{ Queues }
+// diskFullQueues is a broker whose disk is full.
+type diskFullQueues struct{ Queues }
 
-func (sick) Health() error { return errors.New("disk full") }
+func (diskFullQueues) Health() error { return errors.New("disk full") }
 
 func TestPing(t *testing.T) {
 	exchange{"GET", "/ping", "", 200, "OK", bare}.run(t, newTestNode(t).api)
-	n := newTestNode(t, func(o *NsqdOptions) { o.Queues = sick{o.Queues} })
+	n := newTestNode(t, func(o *NsqdOptions) { o.Queues = diskFullQueues{o.Queues} })
 	exchange{"GET", "/ping", "", 500, "NOK - disk full", bare}.run(t, n.api)
 }
 

@@ -61,7 +61,7 @@ func scope(ctx context.Context, q *params) context.Context {
 
 // findTopic returns the local topic that a request names, or records an error in q.
 func (a *Nsqd) findTopic(q *params) *queue.Topic {
-	topic := a.Queues.FindTopic(q.need("topic"))
+	topic := a.Queues.FindTopic(q.required("topic"))
 	if topic == nil {
 		q.fail(queue.ErrTopicNotFound)
 	}

@@ -173,7 +173,7 @@ func TestALimitIsNamed(t *testing.T) {
 		o.Topic = func(string) (*queue.Topic, error) { return nil, fmt.Errorf("%w topics", queue.ErrTooMany) }
 	})
 	exchange{"POST", "/pub?topic=t", "x", 429, failure("LIMIT_REACHED: too many topics"), v1JSON}.run(t, n.api)
-	if err := known(queue.ErrTooMany); err.Error() != "LIMIT_REACHED: too many" {
+	if err := toAPIError(queue.ErrTooMany); err.Error() != "LIMIT_REACHED: too many" {
 		t.Error(err)
 	}
 }

@@ -74,16 +74,16 @@ func (p *params) all(key string) []string {
 	return p.values[key]
 }
 
-// need returns a required parameter.
-func (p *params) need(key string) string {
+// required returns a required parameter.
+func (p *params) required(key string) string {
 	value, ok := p.lookup(key)
 	if !ok {
-		p.fail(missing(key))
+		p.fail(missingArg(key))
 	}
 	return value
 }
 
-func missing(key string) error {
+func missingArg(key string) error {
 	return &apiError{http.StatusBadRequest, "MISSING_ARG_" + strings.ToUpper(key)}
 }
 
@@ -113,22 +113,22 @@ func (p *params) duration(key string, otherwise, least time.Duration, invalid er
 	return d
 }
 
-// flag reads a boolean that defaults to true. Only "false" and "0" turn it off.
-func (p *params) flag(key string) bool {
+// optOut reads a boolean that defaults to true. Only "false" and "0" turn it off.
+func (p *params) optOut(key string) bool {
 	value := p.Get(key)
 	return value != "false" && value != "0"
 }
 
-// asked reads a boolean that defaults to false.
-func (p *params) asked(key string) bool {
+// optIn reads a boolean that defaults to false.
+func (p *params) optIn(key string) bool {
 	_, ok := p.lookup(key)
-	return ok && p.flag(key)
+	return ok && p.optOut(key)
 }
 
 // topic returns the required parameter topic. An invalid name records the error invalid, whose text differs between the APIs. With
 // nil the name is not checked, for topics that must exist anyway.
 func (p *params) topic(invalid error) string {
-	topic := p.need("topic")
+	topic := p.required("topic")
 	if invalid != nil && !names.ValidTopic(topic) {
 		p.fail(invalid)
 	}
@@ -137,7 +137,7 @@ func (p *params) topic(invalid error) string {
 
 // channel returns the two names that every channel endpoint takes.
 func (p *params) channel() (topic, channel string) {
-	topic, channel = p.topic(errInvalidArgTopic), p.need("channel")
+	topic, channel = p.topic(errInvalidArgTopic), p.required("channel")
 	if !names.ValidChannel(channel) {
 		p.fail(errInvalidArgChannel)
 	}

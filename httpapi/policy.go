@@ -23,7 +23,7 @@ func addPolicies(r *router, n *node.Node) {
 	r.api("POST", "/policy/delete", a.delete)
 }
 
-// list returns all rules, or those that match a topic, the most general first.
+// list returns all policies, or those that match a topic, the most general first.
 func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	answer := api.Policies{Rules: []api.PolicyRule{}}
 	for _, rule := range a.Policies() {
@@ -36,7 +36,7 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 
 // set reads the settings from a JSON object; numbers and booleans need no quotes.
 func (a policyAPI) set(req *http.Request, q *params) (any, error) {
-	pattern := q.need("pattern")
+	pattern := q.required("pattern")
 	if q.err != nil {
 		return nil, q.err
 	}
@@ -58,7 +58,7 @@ func (a policyAPI) set(req *http.Request, q *params) (any, error) {
 }
 
 func (a policyAPI) delete(req *http.Request, q *params) (any, error) {
-	pattern := q.need("pattern")
+	pattern := q.required("pattern")
 	if q.err != nil {
 		return nil, q.err
 	}

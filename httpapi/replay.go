@@ -18,7 +18,7 @@ import (
 
 const (
 	pageDefault = 1000
-	pageMost    = 10000
+	pageMax     = 10000
 )
 
 var errInvalidNext = &apiError{http.StatusBadRequest, "INVALID_NEXT"}
@@ -27,17 +27,17 @@ var errInvalidNext = &apiError{http.StatusBadRequest, "INVALID_NEXT"}
 func replay(n *node.Node) handler {
 	return func(req *http.Request, q *params) (any, error) {
 		topic, channel := q.channel()
-		from := q.need("from")
+		from := q.required("from")
 		if q.err != nil {
 			return nil, q.err
 		}
-		return replayed(n, scope(req.Context(), q), node.Replay{
-			Topic: topic, Channel: channel, From: from, Preview: q.asked("preview"),
+		return runReplay(n, scope(req.Context(), q), node.Replay{
+			Topic: topic, Channel: channel, From: from, Preview: q.optIn("preview"),
 		})
 	}
 }
 
-func replayed(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
+func runReplay(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
 	if names.Ephemeral(r.Channel) {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL: an ephemeral channel cannot be replayed"}
 	}
@@ -56,7 +56,7 @@ func createFrom(create handler, n *node.Node) handler {
 		if !ok {
 			return create(req, q)
 		}
-		answer, err := replayed(n, scope(req.Context(), q), node.Replay{Topic: topic, Channel: channel, From: from, New: true})
+		answer, err := runReplay(n, scope(req.Context(), q), node.Replay{Topic: topic, Channel: channel, From: from, New: true})
 		if err != nil {
 			return nil, err
 		}
@@ -71,14 +71,14 @@ func createFrom(create handler, n *node.Node) handler {
 // parameter next for the following page; it is absent when no more can come. X-Nsqmesh-Missing names the nodes that are left out.
 func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 	q := query(req)
-	name, r := reading(&q)
+	name, r := parseReading(&q)
 	if q.err != nil {
-		return writeError(w, a.routes.visible(req, q.err))
+		return writeError(w, a.routes.clientError(req, q.err))
 	}
 	began := time.Now()
 	page, err := a.Node.History(scope(req.Context(), &q), name, r)
 	if err != nil {
-		return writeError(w, a.routes.visible(req, err))
+		return writeError(w, a.routes.clientError(req, err))
 	}
 	if page.More || r.Until.End || r.Until.Time > began.UnixNano() {
 		if r.From.End { // journals that appear later have new messages only
@@ -92,15 +92,15 @@ func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 	}
 	var b bytes.Buffer
 	for i := range page.Messages {
-		b.Write(keptLine(name, &page.Messages[i]))
+		b.Write(messageLine(name, &page.Messages[i]))
 	}
 	write(w, http.StatusOK, []string{"application/x-ndjson"}, b.Bytes())
 	return http.StatusOK
 }
 
-// reading parses the topic and the range of messages that a request asks for.
-func reading(q *params) (topic string, r queue.Reading) {
-	topic, most := q.need("topic"), q.number("max", pageDefault, pageMost, errInvalidMax)
+// parseReading parses the topic and the range of messages that a request asks for.
+func parseReading(q *params) (topic string, r queue.Reading) {
+	topic, most := q.required("topic"), q.number("max", pageDefault, pageMax, errInvalidMax)
 	var err error
 	if text, ok := q.lookup("next"); ok {
 		if r, err = parseNext(text); err != nil {
@@ -142,7 +142,7 @@ func parseNext(text string) (r queue.Reading, err error) {
 	return r, json.Unmarshal(b, &r)
 }
 
-func keptLine(topic string, m *node.Kept) []byte {
+func messageLine(topic string, m *node.Kept) []byte {
 	line := api.KeptMessage{Topic: topic, ID: m.ID.String(), Timestamp: time.Unix(0, m.Timestamp).UTC(), Node: m.Node}
 	if utf8.ValidString(m.Body) {
 		line.Body = &m.Body

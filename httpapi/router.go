@@ -21,7 +21,7 @@ import (
 )
 
 // handler answers one request. A nil value is an empty body, a string or []byte is sent as text, a json.RawMessage is sent as it is,
-// and anything else is encoded as JSON. The client sees an error only if known recognizes it; any other is logged and becomes 500
+// and anything else is encoded as JSON. The client sees an error only if toAPIError recognizes it; any other is logged and becomes 500
 // INTERNAL_ERROR, so that no internals leak.
 type handler func(*http.Request, *params) (any, error)
 
@@ -52,23 +52,23 @@ type router struct {
 
 func newRouter(log *slog.Logger) *router {
 	r := &router{Router: httprouter.New(), log: log}
-	r.NotFound = r.logged(r.answering(fails(errNotFound), false))
-	r.MethodNotAllowed = r.logged(r.answering(fails(errMethodNotAllowed), false))
+	r.NotFound = r.logged(r.respond(failWith(errNotFound), false))
+	r.MethodNotAllowed = r.logged(r.respond(failWith(errMethodNotAllowed), false))
 	r.PanicHandler = r.panicked
 	return r
 }
 
 // api adds a route with V1 answers and an access log line: nearly every route.
 func (r *router) api(method, path string, h handler) {
-	r.route(method, path, r.logged(r.answering(h, false)))
+	r.route(method, path, r.logged(r.respond(h, false)))
 }
 
 // quiet adds a route with V1 answers that is too busy for the access log.
-func (r *router) quiet(method, path string, h handler) { r.route(method, path, r.answering(h, false)) }
+func (r *router) quiet(method, path string, h handler) { r.route(method, path, r.respond(h, false)) }
 
 // plain adds a route whose answers and errors are bare text, for people and load balancers.
 func (r *router) plain(method, path string, h handler) {
-	r.route(method, path, r.logged(r.answering(h, true)))
+	r.route(method, path, r.logged(r.respond(h, true)))
 }
 
 func (r *router) route(method, path string, a answerer) {
@@ -105,15 +105,15 @@ func (r *router) panicked(w http.ResponseWriter, req *http.Request, cause any) {
 	writeError(w, errInternal)
 }
 
-func fails(err error) handler {
+func failWith(err error) handler {
 	return func(*http.Request, *params) (any, error) { return nil, err }
 }
 
 // queries pools params, which saves an allocation per request.
 var queries = sync.Pool{New: func() any { return new(params) }}
 
-// answering turns a handler's result into a V1 response or, if plain is set, into bare text.
-func (r *router) answering(h handler, plain bool) answerer {
+// respond turns a handler's result into a V1 response or, if plain is set, into bare text.
+func (r *router) respond(h handler, plain bool) answerer {
 	return func(w http.ResponseWriter, req *http.Request) int {
 		q := queries.Get().(*params)
 		defer queries.Put(q)
@@ -129,7 +129,7 @@ func (r *router) answering(h handler, plain bool) answerer {
 		}
 		status := http.StatusOK
 		if err != nil {
-			e := r.visible(req, err)
+			e := r.clientError(req, err)
 			status, body, kind = e.status, e.body(), jsonType
 			if plain {
 				body, kind = []byte(e.text), textType
@@ -143,9 +143,9 @@ func (r *router) answering(h handler, plain bool) answerer {
 	}
 }
 
-// visible returns the error that a client may see, and logs others.
-func (r *router) visible(req *http.Request, err error) *apiError {
-	if e := known(err); e != nil {
+// clientError returns the error that a client may see, and logs others.
+func (r *router) clientError(req *http.Request, err error) *apiError {
+	if e := toAPIError(err); e != nil {
 		return e
 	}
 	r.log.Error("failed to answer http request", "method", req.Method, "uri", req.URL.RequestURI(), "err", err)

@@ -282,7 +282,7 @@ func TestParams(t *testing.T) {
 	}
 	for _, raw := range []string{"k=%", "k=v;a=b", "a=%zz&k=v", ";"} {
 		q := query(&http.Request{URL: &url.URL{RawQuery: raw}})
-		if q.need("k"); !errors.Is(q.err, errInvalidRequest) {
+		if q.required("k"); !errors.Is(q.err, errInvalidRequest) {
 			t.Errorf("%q: error %v", raw, q.err)
 		}
 	}

@@ -12,9 +12,9 @@ const (
 	readHeaderTimeout = 30 * time.Second
 	// Far above any request of an NSQ client, far below the megabyte that net/http would keep for each connection.
 	maxHeaderBytes = 64 << 10
-	// A request may take a minute, plus a second for each bodyPace bytes of its body. Stock nsqd waits forever.
+	// A request may take a minute, plus a second for each minBodyRate bytes of its body. Stock nsqd waits forever.
 	requestTimeout = time.Minute
-	bodyPace       = 16 << 10
+	minBodyRate    = 16 << 10
 	// unknownBody is the length assumed for a body that does not announce one.
 	unknownBody = 5 << 20
 )
@@ -24,13 +24,13 @@ func bodyTimeout(length int64) time.Duration {
 	if length < 0 {
 		length = unknownBody
 	}
-	return requestTimeout + time.Duration(length/bodyPace)*time.Second
+	return requestTimeout + time.Duration(length/minBodyRate)*time.Second
 }
 
 // extendTimeout gives large bodies more time than the server's ReadTimeout, which is enough for all others.
 func extendTimeout(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if req.ContentLength < 0 || req.ContentLength >= bodyPace {
+		if req.ContentLength < 0 || req.ContentLength >= minBodyRate {
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout(req.ContentLength))) // fails if the client has left
 		}
 		h.ServeHTTP(w, req)

@@ -58,8 +58,8 @@ func publishRequest(uri, body string) string {
 	return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: x:4151\r\nUser-Agent: test\r\nContent-Length: %d\r\n\r\n%s", uri, len(body), body)
 }
 
-// converse sends a request and returns the answer, which is short.
-func converse(t *testing.T, c net.Conn, request string) string {
+// roundTrip sends a request and returns the answer, which is short.
+func roundTrip(t *testing.T, c net.Conn, request string) string {
 	t.Helper()
 	if _, err := io.WriteString(c, request); err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func TestQuietPublisherIsKept(t *testing.T) {
 	serve(t, nil, func(t *testing.T, _ *testNode, _ *http.Server, l pipes) {
 		c := l.dial()
 		for range 3 {
-			wantAnswer(t, converse(t, c, publishRequest("/pub?topic=t", "one")), "200")
+			wantAnswer(t, roundTrip(t, c, publishRequest("/pub?topic=t", "one")), "200")
 			time.Sleep(10 * requestTimeout)
 		}
 		body := publishRequest("/pub?topic=t", "a body to wait")
@@ -93,7 +93,7 @@ func TestQuietPublisherIsKept(t *testing.T) {
 			}
 			time.Sleep(requestTimeout / 3)
 		}
-		wantAnswer(t, converse(t, c, body[len(body)-2:]), "200")
+		wantAnswer(t, roundTrip(t, c, body[len(body)-2:]), "200")
 	})
 }
 
@@ -126,7 +126,7 @@ func TestSlowHeaderIsCut(t *testing.T) {
 		serve(t, nil, func(t *testing.T, _ *testNode, _ *http.Server, l pipes) {
 			c := l.dial()
 			for range before {
-				wantAnswer(t, converse(t, c, publishRequest("/pub?topic=t", "one")), "200")
+				wantAnswer(t, roundTrip(t, c, publishRequest("/pub?topic=t", "one")), "200")
 			}
 			start := time.Now()
 			if _, err := io.WriteString(c, "POST /pub?to"); err != nil {
@@ -154,7 +154,7 @@ func TestRequestMayTakeLongOnceItHasArrived(t *testing.T) {
 	serve(t, slow, func(t *testing.T, _ *testNode, _ *http.Server, l pipes) {
 		c := l.dial()
 		for _, body := range []string{"much to do", "", "more"} {
-			if got := converse(t, c, publishRequest("/move", body)); !strings.HasSuffix(got, body+" <nil>") {
+			if got := roundTrip(t, c, publishRequest("/move", body)); !strings.HasSuffix(got, body+" <nil>") {
 				t.Errorf("answer is %q", got)
 			}
 		}
@@ -166,7 +166,7 @@ func TestShutdownAnswersPublishUnderWay(t *testing.T) {
 		serve(t, nil, func(t *testing.T, n *testNode, server *http.Server, l pipes) {
 			c := l.dial()
 			for range before {
-				wantAnswer(t, converse(t, c, publishRequest("/pub?topic=t", "one")), "200")
+				wantAnswer(t, roundTrip(t, c, publishRequest("/pub?topic=t", "one")), "200")
 			}
 			request := publishRequest("/pub?topic=t", "last")
 			if _, err := io.WriteString(c, request[:len(request)-2]); err != nil {
@@ -176,7 +176,7 @@ func TestShutdownAnswersPublishUnderWay(t *testing.T) {
 			stopped := make(chan error)
 			go func() { stopped <- server.Shutdown(t.Context()) }()
 			time.Sleep(time.Second)
-			wantAnswer(t, converse(t, c, request[len(request)-2:]), "200")
+			wantAnswer(t, roundTrip(t, c, request[len(request)-2:]), "200")
 			if err := <-stopped; err != nil {
 				t.Error(err)
 			}

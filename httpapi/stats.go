@@ -20,7 +20,7 @@ func (a *Nsqd) stats(_ *http.Request, q *params) (any, error) {
 // readStats returns the statistics that a request selects. An empty topic or channel name means all.
 func (a *Nsqd) readStats(q *params) *api.Stats {
 	stats := &api.Stats{Version: a.Info.Version, Health: a.health(), StartTime: a.Info.StartTime}
-	if q.flag("include_mem") {
+	if q.optOut("include_mem") {
 		memory := statsd.ReadMemory()
 		stats.Memory = &memory
 	}
@@ -42,18 +42,18 @@ func (a *Nsqd) readStats(q *params) *api.Stats {
 	}
 	stats.Topics = []api.Topic{}
 	for _, t := range topics {
-		if (channel == "" || len(t.Channels) > 0) && (stats.Since == "" || changed[t.Name]) && (!holding || holds(&t)) {
+		if (channel == "" || len(t.Channels) > 0) && (stats.Since == "" || changed[t.Name]) && (!holding || hasMessages(&t)) {
 			stats.Topics = append(stats.Topics, t)
 		}
 	}
-	if q.flag("include_clients") {
+	if q.optOut("include_clients") {
 		a.addClients(stats, topic)
 	}
 	return stats
 }
 
-// holds reports whether a topic or a channel of it has messages.
-func holds(t *api.Topic) bool {
+// hasMessages reports whether a topic or a channel of it has messages.
+func hasMessages(t *api.Topic) bool {
 	return t.Depth > 0 || slices.ContainsFunc(t.Channels, func(c api.Channel) bool { return c.Depth+c.InFlight+c.Deferred > 0 })
 }
 

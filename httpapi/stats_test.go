@@ -14,17 +14,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// shown is a node of which only the figures are there.
-type shown struct {
+// fakeStats is a node of which only the figures are there.
+type fakeStats struct {
 	Queues
 	topics  []api.Topic
 	clients []nsqd.ClientStats
 	started time.Time
 }
 
-func (s *shown) Health() error { return nil }
+func (s *fakeStats) Health() error { return nil }
 
-func (s *shown) FindTopic(name string) *queue.Topic {
+func (s *fakeStats) FindTopic(name string) *queue.Topic {
 	for _, t := range s.topics {
 		if t.Name == name {
 			return &queue.Topic{}
@@ -33,7 +33,7 @@ func (s *shown) FindTopic(name string) *queue.Topic {
 	return nil
 }
 
-func (s *shown) Stats(topic, channel string) (found []api.Topic) {
+func (s *fakeStats) Stats(topic, channel string) (found []api.Topic) {
 	for _, t := range s.topics {
 		if topic != "" && t.Name != topic {
 			continue
@@ -50,7 +50,7 @@ func (s *shown) Stats(topic, channel string) (found []api.Topic) {
 	return found
 }
 
-func (s *shown) get(t *testing.T, uri string) string {
+func (s *fakeStats) get(t *testing.T, uri string) string {
 	t.Helper()
 	h := NewNsqd(NsqdOptions{
 		Queues: s, Metadata: localMetadata{}, Clients: func() []nsqd.ClientStats { return s.clients },
@@ -71,13 +71,13 @@ func (s *shown) get(t *testing.T, uri string) string {
 	return w.Body.String()
 }
 
-var born = time.Unix(1700000000, 0)
+var startTime = time.Unix(1700000000, 0)
 
 // busy shows something of everything: b has a consumer that publishes too, p only publishes.
-func busy() *shown {
+func busy() *fakeStats {
 	percentiles := []api.Percentile{{Quantile: 1, Value: 2.5e9}, {Quantile: 0.5, Value: 1500}}
-	return &shown{
-		started: born,
+	return &fakeStats{
+		started: startTime,
 		topics: []api.Topic{
 			{Name: "a", Paused: true, Channels: []api.Channel{}},
 			{Name: "b", Depth: 2, BackendDepth: 1, MessageCount: 3, MessageBytes: 4,
@@ -91,12 +91,12 @@ func busy() *shown {
 		clients: []nsqd.ClientStats{
 			{Topic: "b", Channel: "c", Client: api.Client{
 				ClientID: "id", Hostname: "host", Version: "V2", UserAgent: "agent/1", RemoteAddress: "127.0.0.1:9000", State: 3,
-				Connected: born.Unix(), ReadyCount: 1, InFlight: 2, MessageCount: 3, FinishCount: 4, RequeueCount: 5,
+				Connected: startTime.Unix(), ReadyCount: 1, InFlight: 2, MessageCount: 3, FinishCount: 4, RequeueCount: 5,
 				PubCounts: []api.PubCount{{Topic: "a", Count: 6}}, SampleRate: 7, Deflate: true, Snappy: true, Zone: "z", Region: "r",
 				Authed: true, AuthIdentity: "who", AuthIdentityURL: "http://who",
 				TLS: true, TLSVersion: "TLS1.2", CipherSuite: "TLS_SUITE", ALPN: "p", ALPNIsMutual: true}},
-			{Client: api.Client{Version: "V2", RemoteAddress: "@", Connected: born.Unix(), PubCounts: []api.PubCount{{Topic: "a", Count: 1}, {Topic: "b", Count: 2}}}},
-			{Client: api.Client{ClientID: "idle", Version: "V2", Connected: born.Unix()}},
+			{Client: api.Client{Version: "V2", RemoteAddress: "@", Connected: startTime.Unix(), PubCounts: []api.PubCount{{Topic: "a", Count: 1}, {Topic: "b", Count: 2}}}},
+			{Client: api.Client{ClientID: "idle", Version: "V2", Connected: startTime.Unix()}},
 		},
 	}
 }
@@ -162,7 +162,7 @@ func TestStatsJSON(t *testing.T) {
 }
 
 func TestStatsOfNothing(t *testing.T) {
-	got := (&shown{started: born}).get(t, "/stats?format=json")
+	got := (&fakeStats{started: startTime}).get(t, "/stats?format=json")
 	got = regexp.MustCompile(`_[a-z0-9_]+":\d+`).ReplaceAllString(got, "")
 	want := `{"version":"1.2.3","health":"OK","start_time":1700000000,"topics":[],"memory":{"heap,"heap,"heap,"heap,"gc,"gc,"gc,"next,"gc},"producers":null}`
 	if got = with(got, `"start":1700000000`, ""); with(got, `"start,`, `"start_time":1700000000,`) != want {
@@ -175,7 +175,7 @@ func TestStatsRefusesABadQuery(t *testing.T) {
 }
 
 func TestStatsShowsHealth(t *testing.T) {
-	n := newTestNode(t, func(o *NsqdOptions) { o.Queues = sick{o.Queues} })
+	n := newTestNode(t, func(o *NsqdOptions) { o.Queues = diskFullQueues{o.Queues} })
 	w := httptest.NewRecorder()
 	n.api.ServeHTTP(w, httptest.NewRequest("GET", "/stats?format=json", nil))
 	if !strings.Contains(w.Body.String(), `"health":"NOK - disk full"`) {
@@ -229,7 +229,7 @@ func TestStatsText(t *testing.T) {
 }
 
 func TestStatsTextMemory(t *testing.T) {
-	got := (&shown{started: born}).get(t, "/stats")
+	got := (&fakeStats{started: startTime}).get(t, "/stats")
 	want := `(?s)Health: OK
 
 Memory:

@@ -18,7 +18,7 @@ type Health struct {
 	Reasons []string `json:"reasons"` // why the node is not ready
 }
 
-// Policies is the answer of /policy, the most general rule first.
+// Policies is the answer of /policy, the most general policy first.
 type Policies struct {
 	Rules []PolicyRule `json:"rules"`
 }

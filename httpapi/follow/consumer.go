@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	partGrace  = 3 * time.Second // how long the connection to a node is kept after lookups stop listing it
-	reconnects = time.Second     // interval between checks of a connection
+	unlistedGrace     = 3 * time.Second // how long the connection to a node is kept after lookups stop listing it
+	reconnectInterval = time.Second     // interval between checks of a connection
 )
 
 // ErrFollowing is returned if Follow is called a second time.
@@ -39,21 +39,21 @@ type Consumer struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
-	grace time.Duration // partGrace, except in tests
+	grace time.Duration // unlistedGrace, except in tests
 
-	mu    sync.Mutex
-	begun bool
-	links map[string]*link // by address
+	mu        sync.Mutex
+	following bool
+	links     map[string]*link // by address
 
 	rdyMu    sync.Mutex // never taken together with mu: RDYs are written under it
 	inFlight int
 }
 
-// link is the connection to one node. Only its goroutine (keep) connects and disconnects.
+// link is the connection to one node. Only its goroutine (maintain) connects and disconnects.
 type link struct {
-	end       context.CancelFunc
-	missed    *time.Timer // drops the link; nil while the node is listed
-	connected atomic.Bool
+	cancel      context.CancelFunc
+	removeTimer *time.Timer // drops the link; nil while the node is listed
+	connected   atomic.Bool
 }
 
 // NewConsumer returns an unconnected consumer: add handlers, then call Follow.
@@ -62,7 +62,7 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Consumer{Consumer: inner, topic: topic, links: make(map[string]*link), inFlight: config.MaxInFlight, grace: partGrace}
+	c := &Consumer{Consumer: inner, topic: topic, links: make(map[string]*link), inFlight: config.MaxInFlight, grace: unlistedGrace}
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	return c, nil
 }
@@ -78,10 +78,10 @@ func (c *Consumer) Follow(m Mesh) error {
 	switch {
 	case c.ctx.Err() != nil:
 		return nsq.ErrStopped
-	case c.begun:
+	case c.following:
 		return ErrFollowing
 	}
-	c.begun, c.log = true, cmp.Or(m.Log, slog.Default())
+	c.following, c.log = true, cmp.Or(m.Log, slog.Default())
 	c.work.Go(func() { w.Run(c.ctx) })
 	return nil
 }
@@ -114,57 +114,57 @@ func (c *Consumer) update(r *watch.Report) {
 	for address := range listed {
 		if c.links[address] == nil && c.ctx.Err() == nil {
 			ctx, end := context.WithCancel(c.ctx)
-			l := &link{end: end}
+			l := &link{cancel: end}
 			c.links[address] = l
-			c.work.Go(func() { c.keep(ctx, address, l) })
+			c.work.Go(func() { c.maintain(ctx, address, l) })
 		}
 	}
 	for address, l := range c.links {
 		switch {
 		case listed[address]:
-			if l.missed != nil {
-				l.missed.Stop()
-				l.missed = nil
+			if l.removeTimer != nil {
+				l.removeTimer.Stop()
+				l.removeTimer = nil
 			}
 		case t.Deleted:
-			c.drop(address, l)
+			c.removeLink(address, l)
 		case r.Stock && l.connected.Load(): // another nsqlookupd may still list it
-		case l.missed == nil:
-			l.missed = time.AfterFunc(c.grace, func() {
+		case l.removeTimer == nil:
+			l.removeTimer = time.AfterFunc(c.grace, func() {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				if l.missed != nil {
-					c.drop(address, l)
+				if l.removeTimer != nil {
+					c.removeLink(address, l)
 				}
 			})
 		}
 	}
 }
 
-// drop ends a link and removes it. The caller holds c.mu.
-func (c *Consumer) drop(address string, l *link) {
-	l.end()
+// removeLink ends a link and removes it. The caller holds c.mu.
+func (c *Consumer) removeLink(address string, l *link) {
+	l.cancel()
 	if c.links[address] == l {
 		delete(c.links, address)
 	}
 }
 
-// keep maintains the connection to one node until ctx ends. It polls, because go-nsq does not report lost connections.
-func (c *Consumer) keep(ctx context.Context, address string, l *link) {
+// maintain maintains the connection to one node until ctx ends. It polls, because go-nsq does not report lost connections.
+func (c *Consumer) maintain(ctx context.Context, address string, l *link) {
 	for failed := false; ctx.Err() == nil; {
 		err := c.ConnectToNSQD(address)
 		l.connected.Store(err == nil || errors.Is(err, nsq.ErrAlreadyConnected))
 		switch {
 		case err == nil:
 			failed = false
-			c.share()
+			c.rebalanceRDY()
 			c.log.Info("connected", "topic", c.topic, "node", address)
 		case !l.connected.Load() && !failed:
 			failed = true
 			c.log.Warn("failed to connect", "topic", c.topic, "node", address, "err", err)
 		}
 		select {
-		case <-time.After(reconnects):
+		case <-time.After(reconnectInterval):
 		case <-ctx.Done():
 		}
 	}
@@ -182,9 +182,9 @@ func (c *Consumer) ChangeMaxInFlight(n int) {
 	c.Consumer.ChangeMaxInFlight(n)
 }
 
-// share gives a new connection its share of max-in-flight. go-nsq lowers the RDY of the others and raises that of the new one in any
+// rebalanceRDY gives a new connection its share of max-in-flight. go-nsq lowers the RDY of the others and raises that of the new one in any
 // order; if the new one comes first, it would get nothing for five seconds.
-func (c *Consumer) share() {
+func (c *Consumer) rebalanceRDY() {
 	c.rdyMu.Lock()
 	defer c.rdyMu.Unlock()
 	if c.inFlight > 0 {

@@ -46,15 +46,15 @@ func follower(t testing.TB, m Mesh, handle nsq.HandlerFunc, set ...func(*Consume
 	return c
 }
 
-func nothing(*nsq.Message) error { return nil }
+func ignore(*nsq.Message) error { return nil }
 
 func TestAConsumerFollowsTheMesh(t *testing.T) {
 	d := startDirectory(t)
 	a, b := startNsqd(t, "127.0.0.1:0"), startNsqd(t, "127.0.0.1:0")
-	c := follower(t, mesh(d), nothing)
+	c := follower(t, mesh(d), ignore)
 	connected := func(f *fakeNsqd, n int) {
 		t.Helper()
-		until(t, "the right number of subscriptions", func() bool { return f.subscribed() == n })
+		waitFor(t, "the right number of subscriptions", func() bool { return f.subscribed() == n })
 	}
 
 	first := d.add(a, "", "", "t")
@@ -68,21 +68,21 @@ func TestAConsumerFollowsTheMesh(t *testing.T) {
 	d.Intend(registry.Intent{Kind: registry.Delete, Topic: "t"})
 	connected(a, 0)
 	connected(b, 0)
-	until(t, "go-nsq to know of no connection", func() bool { return c.Stats().Connections == 0 })
+	waitFor(t, "go-nsq to know of no connection", func() bool { return c.Stats().Connections == 0 })
 }
 
 func TestAnAbsenceThatIsShortIsNone(t *testing.T) {
 	d := startDirectory(t)
 	f := startNsqd(t, "127.0.0.1:0")
 	g := d.add(f, "", "", "t")
-	c := follower(t, mesh(d), nothing, func(c *Consumer) { c.grace = time.Hour })
-	until(t, "a connection", func() bool { return f.subscribed() == 1 })
+	c := follower(t, mesh(d), ignore, func(c *Consumer) { c.grace = time.Hour })
+	waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
 	missed := func(want bool) {
 		t.Helper()
-		until(t, "the consumer to know", func() bool {
+		waitFor(t, "the consumer to know", func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			return (c.links[f.address()].missed != nil) == want
+			return (c.links[f.address()].removeTimer != nil) == want
 		})
 	}
 	for range 2 {
@@ -115,9 +115,9 @@ func TestNodesOfOneStockLookupStay(t *testing.T) {
 		t.Cleanup(lookupd.Close)
 		m.Lookups = append(m.Lookups, lookupd.URL)
 	}
-	follower(t, m, nothing, func(c *Consumer) { c.grace = 100 * time.Millisecond })
+	follower(t, m, ignore, func(c *Consumer) { c.grace = 100 * time.Millisecond })
 	for _, f := range all {
-		until(t, "a connection", func() bool { return f.subscribed() == 1 })
+		waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
 	}
 	time.Sleep(300 * time.Millisecond)
 	for i, f := range all {
@@ -131,17 +131,17 @@ func TestABrokenConnectionIsMadeAnew(t *testing.T) {
 	d := startDirectory(t)
 	f := startNsqd(t, "127.0.0.1:0")
 	d.add(f, "", "", "t")
-	follower(t, mesh(d), nothing)
+	follower(t, mesh(d), ignore)
 	for range 2 {
-		until(t, "a connection", func() bool { return f.subscribed() == 1 })
+		waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
 		f.cut()
-		until(t, "its end", func() bool { return f.subscribed() == 0 })
+		waitFor(t, "its end", func() bool { return f.subscribed() == 0 })
 	}
-	until(t, "a connection again", func() bool { return f.subscribed() == 1 })
+	waitFor(t, "a connection again", func() bool { return f.subscribed() == 1 })
 	f.stop()
-	until(t, "its end", func() bool { return f.subscribed() == 0 })
+	waitFor(t, "its end", func() bool { return f.subscribed() == 0 })
 	again := startNsqd(t, f.address())
-	t.Logf("a restarted nsqd: connected after %v", until(t, "a connection", func() bool { return again.subscribed() == 1 }))
+	t.Logf("a restarted nsqd: connected after %v", waitFor(t, "a connection", func() bool { return again.subscribed() == 1 }))
 }
 
 func TestMessagesAreHandled(t *testing.T) {
@@ -168,12 +168,12 @@ func TestMessagesAreHandled(t *testing.T) {
 
 func TestNewConnectionsGetTheirShareAtOnce(t *testing.T) {
 	d := startDirectory(t)
-	c := follower(t, mesh(d), nothing)
+	c := follower(t, mesh(d), ignore)
 	var all []*fakeNsqd
 	var times []time.Duration
 	share := func(want string) {
 		t.Helper()
-		times = append(times, until(t, want+" in flight for everybody", func() bool {
+		times = append(times, waitFor(t, want+" in flight for everybody", func() bool {
 			for _, f := range all {
 				ready := ""
 				if f.set(func() { ready = f.ready }); ready != want {
@@ -193,7 +193,7 @@ func TestNewConnectionsGetTheirShareAtOnce(t *testing.T) {
 	share("0")
 	f := startNsqd(t, "127.0.0.1:0")
 	d.add(f, "", "", "t")
-	until(t, "a connection", func() bool { return f.subscribed() == 1 })
+	waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
 	c.ChangeMaxInFlight(12)
 	all = append(all, f)
 	share("2")
@@ -209,11 +209,11 @@ func TestAConsumerGoesOnWithAnotherLookup(t *testing.T) {
 	for _, d := range []*directory{one, two} {
 		d.add(a, "", "", "t")
 	}
-	follower(t, mesh(one, two), nothing)
-	until(t, "a connection", func() bool { return a.subscribed() == 1 })
+	follower(t, mesh(one, two), ignore)
+	waitFor(t, "a connection", func() bool { return a.subscribed() == 1 })
 	one.stop()
 	two.add(b, "", "", "t")
-	t.Logf("connected after %v", until(t, "a connection", func() bool { return b.subscribed() == 1 }))
+	t.Logf("connected after %v", waitFor(t, "a connection", func() bool { return b.subscribed() == 1 }))
 	a.set(func() {
 		if a.total != 1 {
 			t.Errorf("it has connected %d times to the node that was there all the time", a.total)
@@ -230,7 +230,7 @@ func TestConsumersThatCannotBe(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.SetLogger(quiet{}, nsq.LogLevelError)
-	c.AddHandler(nsq.HandlerFunc(nothing)) // without one go-nsq never ends
+	c.AddHandler(nsq.HandlerFunc(ignore)) // without one go-nsq never ends
 	if err := c.Follow(Mesh{}); !errors.Is(err, ErrLookup) {
 		t.Errorf("without lookups: %v", err)
 	}

@@ -179,8 +179,8 @@ func reply(c net.Conn, kind int32, text string) {
 	_, _ = c.Write(append(b, text...))
 }
 
-// until waits for what should take a moment.
-func until(t testing.TB, what string, so func() bool) time.Duration {
+// waitFor waits for what should take a moment.
+func waitFor(t testing.TB, what string, so func() bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	for !so() {

@@ -33,7 +33,7 @@ func NewProducer(config *nsq.Config) (*Producer, error) {
 	return &Producer{Timeout: client.DefaultTimeout, inner: inner}, nil
 }
 
-func (p *Producer) timed() *client.Producer {
+func (p *Producer) withTimeout() *client.Producer {
 	p.inner.SetTimeout(p.Timeout)
 	return p.inner
 }
@@ -43,21 +43,23 @@ func (p *Producer) Follow(m Mesh) error {
 	if m.Log == nil {
 		m.Log = slog.Default()
 	}
-	return p.timed().Follow(m)
+	return p.withTimeout().Follow(m)
 }
 
 // Stop waits for publishes in progress and closes all connections.
 func (p *Producer) Stop() { p.inner.Stop() }
 
 // Publish sends one message.
-func (p *Producer) Publish(topic string, body []byte) error { return p.timed().Publish(topic, body) }
+func (p *Producer) Publish(topic string, body []byte) error {
+	return p.withTimeout().Publish(topic, body)
+}
 
 // MultiPublish sends several messages, all to one node.
 func (p *Producer) MultiPublish(topic string, bodies [][]byte) error {
-	return p.timed().MultiPublish(topic, bodies)
+	return p.withTimeout().MultiPublish(topic, bodies)
 }
 
 // DeferredPublish sends one message that is delivered after a delay at the earliest.
 func (p *Producer) DeferredPublish(topic string, delay time.Duration, body []byte) error {
-	return p.timed().DeferredPublish(topic, delay, body)
+	return p.withTimeout().DeferredPublish(topic, delay, body)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-func publisher(t testing.TB, m Mesh) *Producer { return impatient(t, m, 0) }
+func publisher(t testing.TB, m Mesh) *Producer { return publisherWithTimeout(t, m, 0) }
 
-// impatient returns a producer with a timeout of its own, unless that is 0.
-func impatient(t testing.TB, m Mesh, timeout time.Duration) *Producer {
+// publisherWithTimeout returns a producer with a timeout of its own, unless that is 0.
+func publisherWithTimeout(t testing.TB, m Mesh, timeout time.Duration) *Producer {
 	t.Helper()
 	p, err := NewProducer(nsq.NewConfig())
 	if err != nil {
@@ -58,7 +58,7 @@ func TestAProducerUsesAllNodes(t *testing.T) {
 	}
 	late := startNsqd(t, "127.0.0.1:0")
 	d.add(late, "", "")
-	until(t, "a message for the new node", func() bool {
+	waitFor(t, "a message for the new node", func() bool {
 		if err := p.Publish("t", []byte("x")); err != nil {
 			t.Fatal(err)
 		}
@@ -135,8 +135,8 @@ func TestFailover(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := startDirectory(t)
 			both := nodes(t, d, 2)
-			p := impatient(t, mesh(d), 300*time.Millisecond)
-			until(t, "both nodes to be known", func() bool {
+			p := publisherWithTimeout(t, mesh(d), 300*time.Millisecond)
+			waitFor(t, "both nodes to be known", func() bool {
 				if err := p.Publish("t", []byte("x")); err != nil {
 					t.Fatal(err)
 				}
@@ -171,7 +171,7 @@ func TestANodeThatFailedIsTriedAgain(t *testing.T) {
 		}
 	}
 	down.set(func() { down.answer = func(string) string { return "OK" } })
-	until(t, "a message for the node that is well again", func() bool {
+	waitFor(t, "a message for the node that is well again", func() bool {
 		if err := p.Publish("t", []byte("x")); err != nil {
 			t.Fatal(err)
 		}
