@@ -30,8 +30,8 @@ var (
 	errNothingToDo    = &apiError{http.StatusNotFound, "NOTHING_TO_DO"}
 )
 
-// actionTime is the timeout of an action. It exceeds the 5 s in which a catalog reports that it has no quorum.
-const actionTime = 8 * time.Second
+// actionTimeout is the timeout of an action. It exceeds the 5 s in which a catalog reports that it has no quorum.
+const actionTimeout = 8 * time.Second
 
 // Do performs an action as the user of ctx. An error means that nothing was changed; otherwise the result reports on each node.
 func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
@@ -47,13 +47,13 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 		return nil, err
 	}
 	// The action continues if the user closes the page, so that it is not left half done.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(a.Patience, actionTime))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(a.Timeout, actionTimeout))
 	defer cancel()
 	nodes, err := a.perform(ctx, mesh, act)
 	if err != nil {
 		return nil, err
 	}
-	a.forget()
+	a.invalidate()
 	if act.Kind == Publish { // keep message bodies out of the audit log
 		body, _ := act.message()
 		act.Body, act.Base64 = fmt.Sprintf("%d bytes", len(body)), false
@@ -65,8 +65,8 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	return r, nil
 }
 
-// Taken returns the result with the given key if its action was performed through this node in the last minute, and nil otherwise.
-func (a *Admin) Taken(key string) *Result {
+// RecentResult returns the result with the given key if its action was performed through this node in the last minute, and nil otherwise.
+func (a *Admin) RecentResult(key string) *Result {
 	for _, e := range a.audit.latest(100) {
 		if e.Result.Key == key && time.Since(e.When) < time.Minute {
 			return &e.Result
@@ -130,47 +130,47 @@ const (
 	ofPattern         // the policy for Pattern
 )
 
-// action describes a Kind of action.
-type action struct {
-	path  string // of the HTTP call that performs it
-	done  string // result text on success
-	about subject
-	least Role // minimum role; zero means AdminRole
-	all   bool // members propagate it to the whole mesh
+// actionSpec describes a Kind of action.
+type actionSpec struct {
+	path     string // of the HTTP call that performs it
+	done     string // result text on success
+	about    subject
+	minRole  Role // minimum role; zero means AdminRole
+	meshWide bool // members propagate it to the whole mesh
 }
 
-var actions = map[Kind]action{
+var actions = map[Kind]actionSpec{
 	CreateTopic:    {path: "/topic/create", done: "created"},
 	CreateChannel:  {path: "/channel/create", done: "created", about: ofChannel},
-	DeleteTopic:    {path: "/topic/delete", done: "deleted", all: true},
-	DeleteChannel:  {path: "/channel/delete", done: "deleted", about: ofChannel, all: true},
-	PauseTopic:     {path: "/topic/pause", done: "paused", least: Operator, all: true},
-	UnpauseTopic:   {path: "/topic/unpause", done: "unpaused", least: Operator, all: true},
-	PauseChannel:   {path: "/channel/pause", done: "paused", about: ofChannel, least: Operator, all: true},
-	UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, least: Operator, all: true},
+	DeleteTopic:    {path: "/topic/delete", done: "deleted", meshWide: true},
+	DeleteChannel:  {path: "/channel/delete", done: "deleted", about: ofChannel, meshWide: true},
+	PauseTopic:     {path: "/topic/pause", done: "paused", minRole: Operator, meshWide: true},
+	UnpauseTopic:   {path: "/topic/unpause", done: "unpaused", minRole: Operator, meshWide: true},
+	PauseChannel:   {path: "/channel/pause", done: "paused", about: ofChannel, minRole: Operator, meshWide: true},
+	UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, minRole: Operator, meshWide: true},
 	EmptyTopic:     {path: "/topic/empty", done: "emptied"},
 	EmptyChannel:   {path: "/channel/empty", done: "emptied", about: ofChannel},
 	Replay:         {path: "/channel/replay", done: "moved", about: ofChannel},
 	Tombstone:      {path: "/topic/tombstone", done: "tombstoned"},
 	Untombstone:    {path: "/topic/untombstone", done: "no longer tombstoned"},
-	Publish:        {path: "/pub", done: "published", least: Operator},
-	Requeue:        {path: "/channel/requeue", done: "requeued", about: ofChannel, least: Operator},
+	Publish:        {path: "/pub", done: "published", minRole: Operator},
+	Requeue:        {path: "/channel/requeue", done: "requeued", about: ofChannel, minRole: Operator},
 	Move:           {path: "/channel/move", done: "moved", about: ofChannel},
 	MoveWaiting:    {path: "/waiting/move", done: "moved", about: ofQueue}, // below /topic or /channel
 	DropWaiting:    {path: "/waiting/drop", done: "deleted", about: ofQueue},
-	SendBack:       {path: "/waiting/return", done: "sent back", about: ofQueue, least: Operator},
+	SendBack:       {path: "/waiting/return", done: "sent back", about: ofQueue, minRole: Operator},
 	SetPolicy:      {path: "/policy/set", done: "set for the whole mesh", about: ofPattern},
 	DeletePolicy:   {path: "/policy/delete", done: "removed for the whole mesh", about: ofPattern},
 	DrainNode:      {path: "/drain", done: "draining", about: ofNode},
 	CancelDrain:    {path: "/drain/cancel", done: "no longer draining", about: ofNode},
 	ForgetNode:     {path: "/mesh/forget", done: "forgotten", about: ofNode},
-	Disconnect:     {path: "/client/disconnect", done: "disconnected", about: ofClient, least: Operator},
+	Disconnect:     {path: "/client/disconnect", done: "disconnected", about: ofClient, minRole: Operator},
 }
 
 // kindOf returns the Kind of action that a POST to path performs, or "" if there is none.
 func kindOf(path string) Kind {
-	for kind, is := range actions {
-		if path == is.path || is.about == ofQueue && (path == "/topic"+is.path || path == "/channel"+is.path) {
+	for kind, spec := range actions {
+		if path == spec.path || spec.about == ofQueue && (path == "/topic"+spec.path || path == "/channel"+spec.path) {
 			return kind
 		}
 	}
@@ -180,11 +180,11 @@ func kindOf(path string) Kind {
 // Known reports whether there is such an action.
 func (k Kind) Known() bool { return actions[k].path != "" }
 
-// Needs returns the minimum role for the action.
-func (k Kind) Needs() Role { return cmp.Or(actions[k].least, AdminRole) }
+// MinRole returns the minimum role for the action.
+func (k Kind) MinRole() Role { return cmp.Or(actions[k].minRole, AdminRole) }
 
-// target returns the path and query of the action's HTTP call. more holds extra parameters as name, value pairs.
-func (act *Action) target(more ...string) string {
+// requestURI returns the path and query of the action's HTTP call. more holds extra parameters as name, value pairs.
+func (act *Action) requestURI(more ...string) string {
 	path := actions[act.Kind].path
 	switch about := actions[act.Kind].about; {
 	case about == ofQueue && act.Channel != "":
@@ -203,8 +203,8 @@ func (a *Admin) perform(ctx context.Context, mesh memberList, act Action) ([]Nod
 	case DeleteTopic, DeleteChannel:
 		return a.remove(ctx, mesh, act)
 	case PauseTopic, UnpauseTopic, PauseChannel, UnpauseChannel, EmptyTopic, EmptyChannel:
-		return a.onHolders(ctx, mesh, act, func(ctx context.Context, m *member, _ *NodeResult) error {
-			return a.nsqd(m).post(ctx, act.target(), nil, nil)
+		return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, _ *NodeResult) error {
+			return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
 		})
 	case Tombstone, Untombstone:
 		return a.tombstone(ctx, mesh, act)
@@ -236,18 +236,20 @@ func (a *Admin) perform(ctx context.Context, mesh memberList, act Action) ([]Nod
 		return a.onLookupd(ctx, mesh, act, nil, "", "node", to.ID), nil
 	}
 	body, _ := act.message() // only publishing needs one, and it has been checked
-	return each(ctx, memberList{to}, func(ctx context.Context, m *member, _ *NodeResult) error {
-		return a.nsqd(m).post(ctx, act.target(more...), body, nil)
+	return runOnEach(ctx, memberList{to}, func(ctx context.Context, m *member, _ *NodeResult) error {
+		return a.nsqd(m).post(ctx, act.requestURI(more...), body, nil)
 	}), nil
 }
 
-// each calls do concurrently for every reachable member; unreachable members get an error result. do may set the result's text and
-// message count.
-func each(ctx context.Context, members memberList, do func(context.Context, *member, *NodeResult) error) []NodeResult {
+// nodeFunc performs an action on one member. It may set the result's text and message count.
+type nodeFunc func(context.Context, *member, *NodeResult) error
+
+// runOnEach calls do concurrently for every reachable member; unreachable members get an error result.
+func runOnEach(ctx context.Context, members memberList, do nodeFunc) []NodeResult {
 	all := make([]NodeResult, len(members))
 	for i, r := range ask(members, func(m *member) (*NodeResult, error) {
 		r := &NodeResult{Node: m.Name, Address: m.Address, away: !m.reachable(), stock: m.Stock}
-		if r.err = m.away(); r.err == nil {
+		if r.err = m.unreachableError(); r.err == nil {
 			r.err = do(ctx, m, r)
 		}
 		return r, nil
@@ -258,20 +260,20 @@ func each(ctx context.Context, members memberList, do func(context.Context, *mem
 	return all
 }
 
-// onHolders calls do for the nodes that the action names or, if it names none, for those that have the topic. In the second case a
+// onTopicNodes calls do for the nodes that the action names or, if it names none, for those that have the topic. In the second case a
 // node that answers 404, such as one without the channel, is left out of the results.
-func (a *Admin) onHolders(ctx context.Context, mesh memberList, act Action, do func(context.Context, *member, *NodeResult) error) ([]NodeResult, error) {
+func (a *Admin) onTopicNodes(ctx context.Context, mesh memberList, act Action, do nodeFunc) ([]NodeResult, error) {
 	targets, err := mesh.targets(act.Topic, act.Nodes)
 	if err != nil {
 		return nil, err
 	}
 	if len(act.Nodes) > 0 {
-		return each(ctx, targets, do), nil
+		return runOnEach(ctx, targets, do), nil
 	}
-	if actions[act.Kind].all && !slices.ContainsFunc(targets, (*member).reachable) { // this node propagates it to the unreachable ones
+	if actions[act.Kind].meshWide && !slices.ContainsFunc(targets, (*member).reachable) { // this node propagates it to the unreachable ones
 		targets = append(targets, mesh.self())
 	}
-	all := slices.DeleteFunc(each(ctx, targets, do), func(r NodeResult) bool { return refused(r.err, http.StatusNotFound) })
+	all := slices.DeleteFunc(runOnEach(ctx, targets, do), func(r NodeResult) bool { return hasStatus(r.err, http.StatusNotFound) })
 	if !slices.ContainsFunc(all, func(r NodeResult) bool { return !r.away }) {
 		return nil, errNothingToDo
 	}
@@ -280,9 +282,9 @@ func (a *Admin) onHolders(ctx context.Context, mesh memberList, act Action, do f
 
 // onLookupd sends an action to this node's own lookupd, which passes it on to the whole mesh.
 func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, body []byte, done string, more ...string) []NodeResult {
-	return each(ctx, memberList{mesh.self()}, func(ctx context.Context, m *member, r *NodeResult) error {
+	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, m *member, r *NodeResult) error {
 		r.Text = done
-		return a.own.lookupd.post(ctx, act.target(more...), body, nil)
+		return a.own.lookupd.post(ctx, act.requestURI(more...), body, nil)
 	})
 }
 
@@ -293,29 +295,29 @@ func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]Node
 	if !known[0].OK || len(act.Nodes) == 0 && (act.Kind == CreateTopic || !slices.ContainsFunc(mesh, func(m *member) bool { return m.has(act.Topic) })) {
 		return known, nil
 	}
-	return a.onHolders(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
+	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		topic := Action{Kind: CreateTopic, Topic: act.Topic}
-		if err := a.nsqd(m).post(ctx, topic.target(), nil, nil); err != nil || act.Kind == CreateTopic {
+		if err := a.nsqd(m).post(ctx, topic.requestURI(), nil, nil); err != nil || act.Kind == CreateTopic {
 			return err
 		}
-		return a.nsqd(m).post(ctx, act.target(), nil, nil)
+		return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
 	})
 }
 
 // remove deletes a topic or channel from lookups, which makes all members delete it. It also calls each node directly, to get a
 // result per node.
 func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
-	if err := a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(act.Topic), nil); refused(err, http.StatusNotFound) {
+	if err := a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(act.Topic), nil); hasStatus(err, http.StatusNotFound) {
 		return nil, errNothingToDo
 	}
 	known := a.onLookupd(ctx, mesh, act, nil, "no longer known to lookups")
-	unknown := refused(known[0].err, http.StatusNotFound)
+	unknown := hasStatus(known[0].err, http.StatusNotFound)
 	if !known[0].OK && !unknown { // the catalog has no quorum, so no node may delete it
 		return known, nil
 	}
-	all, err := a.onHolders(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
-		err := a.nsqd(m).post(ctx, act.target(), nil, nil)
-		if !unknown && refused(err, http.StatusNotFound) { // the propagated delete arrived first
+	all, err := a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
+		err := a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
+		if !unknown && hasStatus(err, http.StatusNotFound) { // the propagated delete arrived first
 			return nil
 		}
 		return err
@@ -333,8 +335,8 @@ func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]N
 	if err != nil {
 		return nil, err
 	}
-	return each(ctx, targets, func(ctx context.Context, m *member, r *NodeResult) error {
-		target := act.target("node", r.Address)
+	return runOnEach(ctx, targets, func(ctx context.Context, m *member, r *NodeResult) error {
+		target := act.requestURI("node", r.Address)
 		if act.Kind == Untombstone {
 			return a.onLookupds(ctx, mesh, target)
 		}
@@ -343,7 +345,7 @@ func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]N
 		}
 		topic := Action{Kind: DeleteTopic, Topic: act.Topic}
 		r.Text = "tombstoned, and the topic deleted"
-		return a.nsqd(m).post(ctx, topic.target(), nil, nil)
+		return a.nsqd(m).post(ctx, topic.requestURI(), nil, nil)
 	}), nil
 }
 
@@ -351,7 +353,7 @@ func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]N
 func (a *Admin) onLookupds(ctx context.Context, mesh memberList, target string) error {
 	members := slices.DeleteFunc(slices.Clone(mesh), func(m *member) bool { return !m.Self && (m.lookup == "" || !m.reachable()) })
 	var all []error
-	for _, r := range each(ctx, members, func(ctx context.Context, m *member, r *NodeResult) error {
+	for _, r := range runOnEach(ctx, members, func(ctx context.Context, m *member, r *NodeResult) error {
 		return a.lookupd(m).post(ctx, target, nil, nil)
 	}) {
 		if r.err != nil {
@@ -367,9 +369,9 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 	for _, id := range act.IDs {
 		more = append(more, "id", id)
 	}
-	return a.onHolders(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
+	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var taken api.Affected
-		err := a.nsqd(m).post(ctx, act.target(more...), nil, &taken)
+		err := a.nsqd(m).post(ctx, act.requestURI(more...), nil, &taken)
 		r.messages = int64(taken.Messages)
 		r.Text = actions[act.Kind].done + " " + Plural(r.messages, "message")
 		return err
@@ -378,36 +380,36 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 
 // summarize sets the text of each node's result and the overall summary.
 func (r *Result) summarize() {
-	is, all, failed, messages := actions[r.Action.Kind], len(r.Nodes), 0, int64(0)
+	spec, all, failed, messages := actions[r.Action.Kind], len(r.Nodes), 0, int64(0)
 	for i := range r.Nodes {
 		n := &r.Nodes[i]
 		messages += n.messages
 		if n.err == nil {
-			n.Text = cmp.Or(n.Text, is.done)
+			n.Text = cmp.Or(n.Text, spec.done)
 			continue
 		}
 		failed++
 		n.Text = n.err.Error()
-		if is.all && n.away && !n.stock {
+		if spec.meshWide && n.away && !n.stock {
 			n.Text += "; it will apply this when it returns"
 		}
 	}
 	r.OK = failed == 0
 	switch {
-	case r.OK && all == 1 && is.about == ofPattern:
-		r.Summary = is.done
+	case r.OK && all == 1 && spec.about == ofPattern:
+		r.Summary = spec.done
 	case r.OK && all == 1:
 		r.Summary = r.Nodes[0].Text + " on " + r.Nodes[0].Node
 	case r.OK && messages > 0:
-		r.Summary = is.done + " " + Plural(messages, "message")
+		r.Summary = spec.done + " " + Plural(messages, "message")
 	case r.OK:
-		r.Summary = fmt.Sprintf("%s on %d nodes", is.done, all)
+		r.Summary = fmt.Sprintf("%s on %d nodes", spec.done, all)
 	case all == 1:
 		r.Summary = "failed on 1 node"
 	case failed == all:
 		r.Summary = fmt.Sprintf("failed on all %d nodes", all)
 	default:
-		r.Summary = fmt.Sprintf("%s on %d of %d nodes, failed on %d", is.done, all-failed, all, failed)
+		r.Summary = fmt.Sprintf("%s on %d of %d nodes, failed on %d", spec.done, all-failed, all, failed)
 	}
 }
 
@@ -417,7 +419,7 @@ var ErrNotRetained = errors.New("The topic keeps no finished messages. To delive
 // PreviewReplay returns the effect of moving a channel to a point in its topic's history, without moving it.
 func (a *Admin) PreviewReplay(ctx context.Context, topic, channel, from string) (answer api.Replay, err error) {
 	act := Action{Kind: Replay, Topic: topic, Channel: channel}
-	if err = a.own.lookupd.post(ctx, act.target("from", from, "preview", "true"), nil, &answer); refused(err, http.StatusConflict) {
+	if err = a.own.lookupd.post(ctx, act.requestURI("from", from, "preview", "true"), nil, &answer); hasStatus(err, http.StatusConflict) {
 		err = ErrNotRetained
 	}
 	return answer, err
@@ -426,8 +428,8 @@ func (a *Admin) PreviewReplay(ctx context.Context, topic, channel, from string) 
 // replay moves a channel to a point in its topic's history. The local lookupd forwards the request to the other nodes.
 func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []NodeResult) {
 	var answer api.Replay
-	own := each(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, _ *NodeResult) error {
-		return a.own.lookupd.post(ctx, act.target("from", act.From), nil, &answer)
+	own := runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, _ *NodeResult) error {
+		return a.own.lookupd.post(ctx, act.requestURI("from", act.From), nil, &answer)
 	})
 	for _, n := range answer.Nodes {
 		one := own[0]

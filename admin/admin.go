@@ -3,7 +3,7 @@
 // pages renders the same data as HTML.
 //
 // Nodes are queried concurrently and on demand, apart from a background poll (Run); the local node is called in process. Answers are
-// cached briefly (memo.mu), so ten open pages cause one request. They are shared: callers must not change them. Every answer has a
+// cached briefly (cache.mu), so ten open pages cause one request. They are shared: callers must not change them. Every answer has a
 // Coverage that names the missing nodes. Unknown numbers are NaN.
 //
 // Pages find the user with UserOf and put FormToken into each form as the field TokenField.
@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	// defaultPatience is the default timeout of a request to a node.
-	defaultPatience = 2 * time.Second
-	// freshness is how long an answer is cached and shared between viewers.
-	freshness = time.Second
+	// defaultTimeout is the default timeout of a request to a node.
+	defaultTimeout = 2 * time.Second
+	// cacheTTL is how long an answer is cached and shared between viewers.
+	cacheTTL = time.Second
 )
 
 // Options configures an Admin.
@@ -35,8 +35,8 @@ type Options struct {
 	Nsqd    http.Handler // the local APIs, called in process and without authentication
 	Lookupd http.Handler
 
-	Patience time.Duration // timeout of a request to one node; 0 means 2 s
-	TLS      *tls.Config   // for nodes that require HTTPS
+	Timeout time.Duration // timeout of a request to one node; 0 means 2 s
+	TLS     *tls.Config   // for nodes that require HTTPS
 
 	BasePath  string // "" or "/nsq"
 	AuditFile string // the log of actions; empty keeps it in memory only
@@ -53,27 +53,27 @@ type Options struct {
 // Admin serves merged data and performs actions for the whole mesh.
 type Admin struct {
 	Options
-	own     struct{ nsqd, lookupd caller }
-	http    *http.Client
-	memo    *memo
-	latest  atomic.Pointer[MeshState] // nil until the first state is built
-	changes atomic.Int64              // counts changes that invalidate earlier states
-	memory  memory
-	audit   auditLog
-	events  auditLog
-	gate    *gate
-	ended   chan struct{} // closed by End to stop event streams
+	own       struct{ nsqd, lookupd caller }
+	http      *http.Client
+	cache     *cache
+	latest    atomic.Pointer[MeshState] // nil until the first state is built
+	changes   atomic.Int64              // counts changes that invalidate earlier states
+	lastKnown lastKnown
+	audit     auditLog
+	events    auditLog
+	logins    *loginLimiter
+	ended     chan struct{} // closed by End to stop event streams
 }
 
 // New returns an Admin. It does not contact any node.
 func New(o Options) *Admin {
-	if o.Patience <= 0 {
-		o.Patience = defaultPatience
+	if o.Timeout <= 0 {
+		o.Timeout = defaultTimeout
 	}
 	a := &Admin{
-		Options: o, http: newClient(o.Patience, o.TLS), gate: newGate(), ended: make(chan struct{}),
-		memory: memory{of: map[string]statsPair{}, pasts: map[question]*pastAnswer{}},
-		memo:   &memo{values: map[question]*pending{}, mute: map[string]bool{}},
+		Options: o, http: newClient(o.Timeout, o.TLS), logins: newLoginLimiter(), ended: make(chan struct{}),
+		lastKnown: lastKnown{stats: map[string]statsPair{}, histories: map[cacheKey]*storedHistory{}},
+		cache:     &cache{values: map[cacheKey]*cacheEntry{}, timedOut: map[string]bool{}},
 	}
 	a.audit, a.events = auditLog{file: o.AuditFile, log: o.Log}, auditLog{file: o.EventFile, log: o.Log}
 	a.own.nsqd, a.own.lookupd = caller{own: o.Nsqd, base: "http://own"}, caller{own: o.Lookupd, base: "http://own"}
@@ -123,7 +123,7 @@ func (a *Admin) Handler(pages http.Handler) http.Handler {
 	mux.Handle(base+"/", pages)
 	mux.HandleFunc("GET "+base+"/ping", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("OK")) })
 	for _, r := range a.routes() {
-		mux.Handle(r.method+" "+base+r.path, a.answers(r))
+		mux.Handle(r.method+" "+base+r.path, a.routeHandler(r))
 	}
 	mux.HandleFunc("GET "+base+apiBase+"/openapi.json", a.openAPI)
 	a.nsqadminAPI(mux)
@@ -132,11 +132,11 @@ func (a *Admin) Handler(pages http.Handler) http.Handler {
 		mux.HandleFunc("POST "+base+"/logout", a.logout)
 	}
 	mux.HandleFunc(base+"/api/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errUnknownPath) })
-	return secure(a.identify(mux))
+	return withSecurityHeaders(a.identify(mux))
 }
 
-// secure sets security headers on every response. Pages may replace the Content-Security-Policy with a looser one.
-func secure(h http.Handler) http.Handler {
+// withSecurityHeaders sets security headers on every response. Pages may replace the Content-Security-Policy with a looser one.
+func withSecurityHeaders(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		head := w.Header()
 		head.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'")

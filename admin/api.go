@@ -30,15 +30,19 @@ const apiBase = "/api/v1"
 func (a *Admin) routes() []route {
 	return []route{
 		{"GET", apiBase + "/overview", Viewer, show(ofState(a, (*MeshState).Overview)), nil},
-		{"GET", apiBase + "/topics", Viewer, lister(ofState(a, (*MeshState).topicList), TopicColumns, func(l *TopicList) (*[]TopicRow, **Page) { return &l.Topics, &l.Page }), nil},
+		{"GET", apiBase + "/topics", Viewer, listHandler(ofState(a, (*MeshState).topicList), TopicColumns,
+			func(l *TopicList) (*[]TopicRow, **Page) { return &l.Topics, &l.Page }), nil},
 		{"GET", apiBase + "/topics/{topic}", Viewer, func(req *http.Request) (any, error) { return a.Topic(req.Context(), req.PathValue("topic")) }, nil},
 		{"GET", apiBase + "/topics/{topic}/channels/{channel}", Viewer, func(req *http.Request) (any, error) {
 			return a.Channel(req.Context(), req.PathValue("topic"), req.PathValue("channel"))
 		}, nil},
-		{"GET", apiBase + "/channels", Viewer, lister(ofState(a, (*MeshState).channelList), ChannelColumns, func(l *ChannelList) (*[]ChannelRow, **Page) { return &l.Channels, &l.Page }), nil},
-		{"GET", apiBase + "/nodes", Viewer, lister(ofState(a, (*MeshState).nodeList), NodeColumns, func(l *NodeList) (*[]NodeRow, **Page) { return &l.Nodes, &l.Page }), nil},
+		{"GET", apiBase + "/channels", Viewer, listHandler(ofState(a, (*MeshState).channelList), ChannelColumns,
+			func(l *ChannelList) (*[]ChannelRow, **Page) { return &l.Channels, &l.Page }), nil},
+		{"GET", apiBase + "/nodes", Viewer, listHandler(ofState(a, (*MeshState).nodeList), NodeColumns,
+			func(l *NodeList) (*[]NodeRow, **Page) { return &l.Nodes, &l.Page }), nil},
 		{"GET", apiBase + "/nodes/{node}", Viewer, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
-		{"GET", apiBase + "/consumers", Viewer, lister(a.Clients, ClientColumns, func(l *ClientList) (*[]ClientRow, **Page) { return &l.Clients, &l.Page }), nil},
+		{"GET", apiBase + "/consumers", Viewer, listHandler(a.Clients, ClientColumns,
+			func(l *ClientList) (*[]ClientRow, **Page) { return &l.Clients, &l.Page }), nil},
 		{"GET", apiBase + "/mesh", Viewer, show(a.Mesh), nil},
 		{"GET", apiBase + "/policies", Viewer, show(a.Policies), nil},
 		{"GET", apiBase + "/lookup", Viewer, show(a.Lookup), nil},
@@ -80,7 +84,7 @@ func (a *Admin) showMessages(req *http.Request) (any, error) {
 	if state != Waiting && state != InFlight && state != Deferred {
 		return nil, errInvalidState
 	}
-	most, err := positive(q.Get("max"), 10, 100)
+	most, err := parsePositive(q.Get("max"), 10, 100)
 	if err != nil {
 		return nil, errInvalidMax
 	}
@@ -131,8 +135,8 @@ var (
 	errInternal     = &apiError{http.StatusInternalServerError, "INTERNAL_ERROR"}
 )
 
-// answers returns the handler of a route. An error that is not an apiError is logged and becomes a 500.
-func (a *Admin) answers(r route) http.Handler {
+// routeHandler returns the handler of a route. An error that is not an apiError is logged and becomes a 500.
+func (a *Admin) routeHandler(r route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if UserOf(req.Context()).Role < r.role {
 			writeError(w, errForbidden)
@@ -291,8 +295,9 @@ func vital(value func(*api.Vitals) float64) func(*NodeRow) any {
 	}
 }
 
-// lister answers with a list: ?search=, ?regexp=, ?sort=column or ?sort=-column, ?page= from 1, ?per_page=.
-func lister[L, T any](get func(context.Context) (*L, error), columns Columns[T], parts func(*L) (*[]T, **Page)) func(*http.Request) (any, error) {
+// listHandler answers with a list: ?search=, ?regexp=, ?sort=column or ?sort=-column, ?page= from 1, ?per_page=.
+func listHandler[L, T any](get func(context.Context) (*L, error), columns Columns[T],
+	parts func(*L) (*[]T, **Page)) func(*http.Request) (any, error) {
 	return func(req *http.Request) (any, error) {
 		q := req.URL.Query()
 		column, falling := strings.CutPrefix(q.Get("sort"), "-")
@@ -303,11 +308,11 @@ func lister[L, T any](get func(context.Context) (*L, error), columns Columns[T],
 		if err != nil {
 			return nil, &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_REGEXP: %v", err)}
 		}
-		page, err := positive(q.Get("page"), 1, 1<<30)
+		page, err := parsePositive(q.Get("page"), 1, 1<<30)
 		if err != nil {
 			return nil, &apiError{http.StatusBadRequest, "INVALID_PAGE"}
 		}
-		perPage, err := positive(q.Get("per_page"), rowsPerPage, maxRows)
+		perPage, err := parsePositive(q.Get("per_page"), rowsPerPage, maxRows)
 		if err != nil {
 			return nil, &apiError{http.StatusBadRequest, "INVALID_PER_PAGE"}
 		}
@@ -329,8 +334,8 @@ func lister[L, T any](get func(context.Context) (*L, error), columns Columns[T],
 	}
 }
 
-// positive parses a number from 1 to most. For empty text it returns otherwise.
-func positive(text string, otherwise, most int) (int, error) {
+// parsePositive parses a number from 1 to most. For empty text it returns otherwise.
+func parsePositive(text string, otherwise, most int) (int, error) {
 	if text == "" {
 		return otherwise, nil
 	}
@@ -341,12 +346,12 @@ func positive(text string, otherwise, most int) (int, error) {
 	return n, nil
 }
 
-// document describes the API. A test writes it from the routes and types (go test ./admin -run OpenAPI -update) and compares.
+// openAPIDocument describes the API. A test writes it from the routes and types (go test ./admin -run OpenAPI -update) and compares.
 //
 //go:embed openapi.json
-var document []byte
+var openAPIDocument []byte
 
 func (a *Admin) openAPI(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
-	_, _ = w.Write(document)
+	_, _ = w.Write(openAPIDocument)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// auditKept is the number of entries that a node keeps in memory. Its file holds up to twice as many.
-const auditKept = 1000
+// maxAuditEntries is the number of entries that a node keeps in memory. Its file holds up to twice as many.
+const maxAuditEntries = 1000
 
 // auditFormat is the format of the lines that this program writes. Without a number a line has format 1.
 const auditFormat = 1
@@ -67,27 +67,27 @@ func (l *auditLog) load() error {
 		}
 		l.entries = append(l.entries, line.AuditEntry)
 	}
-	l.entries = l.entries[max(len(l.entries)-auditKept, 0):]
+	l.entries = l.entries[max(len(l.entries)-maxAuditEntries, 0):]
 	if newer > 0 {
 		l.log.Error("audit log has a newer format, keeping new entries in memory only", "file", l.file, "format", newer)
 		l.file = ""
 	}
 	if !bytes.HasSuffix(b, []byte("\n")) { // the next entry must not continue a broken line
-		l.lines = 2 * auditKept
+		l.lines = 2 * maxAuditEntries
 	}
 	return nil
 }
 
 // add records an entry. A write error is only logged, because the action has already happened.
 func (l *auditLog) add(e AuditEntry) {
-	if e.Through == "" && !e.Action.Kind.Happened() { // other entries are already in the node's log
+	if e.Through == "" && !e.Action.Kind.IsEvent() { // other entries are already in the node's log
 		l.log.Info("admin action", "who", e.Who, "from", e.From, "action", e.Action.Kind, "topic", e.Action.Topic,
 			"channel", e.Action.Channel, "ok", e.Result.OK, "result", e.Result.Summary)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.entries = append(l.entries, e)
-	if len(l.entries) > auditKept {
+	if len(l.entries) > maxAuditEntries {
 		l.entries = slices.Delete(l.entries, 0, 1)
 	}
 	if err := l.write(e); err != nil {
@@ -100,7 +100,7 @@ func (l *auditLog) write(e AuditEntry) error {
 	if l.file == "" {
 		return nil
 	}
-	entries, long := []AuditEntry{e}, l.lines >= 2*auditKept
+	entries, long := []AuditEntry{e}, l.lines >= 2*maxAuditEntries
 	if long {
 		entries, l.lines = l.entries, 0
 	}
@@ -128,7 +128,7 @@ func (l *auditLog) latest(n int) []AuditEntry {
 
 // AuditJSON returns the audit log of this node, for other nodes.
 func (a *Admin) AuditJSON() (json.RawMessage, error) {
-	return json.Marshal(auditAnswer{time.Now(), a.audit.latest(auditKept), a.events.latest(auditKept)})
+	return json.Marshal(auditAnswer{time.Now(), a.audit.latest(maxAuditEntries), a.events.latest(maxAuditEntries)})
 }
 
 type auditAnswer struct {
@@ -137,12 +137,12 @@ type auditAnswer struct {
 	Events  []AuditEntry `json:"events"` // node events, and changes made through the HTTP APIs
 }
 
-// auditAge is how long a merged log is cached. Pages request it every two seconds, to mark events in their graphs.
-const auditAge = 10 * time.Second
+// auditTTL is how long a merged log is cached. Pages request it every two seconds, to mark events in their graphs.
+const auditTTL = 10 * time.Second
 
 // Audit returns the actions and events of all nodes, each timed by the clock of the node that recorded it.
 func (a *Admin) Audit(ctx context.Context) (*Audit, error) {
-	return recall(ctx, a.memo, question{target: "merged logs"}, auditAge, func() (*Audit, error) { return a.mergeLogs(context.WithoutCancel(ctx)) })
+	return cached(ctx, a.cache, cacheKey{target: "merged logs"}, auditTTL, func() (*Audit, error) { return a.mergeLogs(context.WithoutCancel(ctx)) })
 }
 
 func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
@@ -150,31 +150,31 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 	if err != nil {
 		return nil, err
 	}
-	replies := askAll[auditAnswer](ctx, a, s.members.ours(), "/audit")
+	replies := askAll[auditAnswer](ctx, a, s.members.withoutStock(), "/audit")
 	all := &Audit{Coverage: replies.coverage("keeps no audit log because its admin pages are off"), Entries: []AuditEntry{}, Events: []AuditEntry{}}
 	for _, answer := range replies.answered() {
 		all.Entries = append(all.Entries, answer.Entries...)
 		all.Events = append(all.Events, answer.Events...)
 	}
-	latestFirst(all.Entries)
-	all.Entries, all.Events = all.Entries[:min(len(all.Entries), auditKept)], latestOnce(all.Events)
+	sortNewestFirst(all.Entries)
+	all.Entries, all.Events = all.Entries[:min(len(all.Entries), maxAuditEntries)], mergeDuplicates(all.Events)
 	return all, nil
 }
 
 // Latest returns actions and events together, the latest first.
 func (a *Audit) Latest() []AuditEntry {
 	all := slices.Concat(a.Entries, a.Events)
-	latestFirst(all)
+	sortNewestFirst(all)
 	return all
 }
 
-func latestFirst(list []AuditEntry) {
+func sortNewestFirst(list []AuditEntry) {
 	slices.SortStableFunc(list, func(x, y AuditEntry) int { return y.When.Compare(x.When) })
 }
 
-// latestOnce sorts events newest first and merges those that several nodes recorded.
-func latestOnce(list []AuditEntry) []AuditEntry {
-	latestFirst(list)
+// mergeDuplicates sorts events newest first and merges those that several nodes recorded.
+func mergeDuplicates(list []AuditEntry) []AuditEntry {
+	sortNewestFirst(list)
 	kept := []AuditEntry{}
 	for _, e := range list {
 		last := kept[max(len(kept)-50, 0):]
@@ -184,16 +184,16 @@ func latestOnce(list []AuditEntry) []AuditEntry {
 			last[i] = e
 		}
 	}
-	return kept[:min(len(kept), auditKept)]
+	return kept[:min(len(kept), maxAuditEntries)]
 }
 
-// sameTime is the window in which different nodes record the same event, or a program such as nsqadmin calls all of them.
-const sameTime = 10 * time.Second
+// duplicateWindow is the window in which different nodes record the same event, or a program such as nsqadmin calls all of them.
+const duplicateWindow = 10 * time.Second
 
 // sameAs reports whether two entries describe the same event, or the same change made on several nodes.
 func (e AuditEntry) sameAs(f AuditEntry) bool {
 	a, b := &e.Action, &f.Action
 	starts := func(k Kind) bool { return k == Started || k == Crashed }
 	return (a.Kind == b.Kind || starts(a.Kind) && starts(b.Kind)) && a.Topic == b.Topic && a.Channel == b.Channel && a.Pattern == b.Pattern && slices.Equal(a.Nodes, b.Nodes) &&
-		slices.Equal(a.IDs, b.IDs) && e.When.Sub(f.When).Abs() < sameTime
+		slices.Equal(a.IDs, b.IDs) && e.When.Sub(f.When).Abs() < duplicateWindow
 }

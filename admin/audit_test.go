@@ -32,13 +32,13 @@ func TestAuditLogSurvivesRestartsAndBrokenLines(t *testing.T) {
 	}
 	openAudit(t, file).add(AuditEntry{Who: "carl"})
 	l = openAudit(t, file)
-	for i := range 2 * auditKept {
+	for i := range 2 * maxAuditEntries {
 		if i == 0 && (len(l.entries) != 3 || l.entries[2].Who != "carl") {
 			t.Fatalf("%d entries are left", len(l.entries))
 		}
 		l.add(AuditEntry{Who: "dora"})
 	}
-	if l = openAudit(t, file); len(l.entries) != auditKept || l.lines > 2*auditKept || l.latest(1)[0].Who != "dora" {
+	if l = openAudit(t, file); len(l.entries) != maxAuditEntries || l.lines > 2*maxAuditEntries || l.latest(1)[0].Who != "dora" {
 		t.Errorf("%d entries from %d lines", len(l.entries), l.lines)
 	}
 }

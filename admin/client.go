@@ -34,23 +34,23 @@ type caller struct {
 	token  string       // of this node; empty if none is required
 }
 
-// refusal is a response with a status other than 200.
-type refusal struct {
+// statusError is a response with a status other than 200.
+type statusError struct {
 	status  int
 	message string
 	port    int // the HTTPS port, if the node requires HTTPS
 }
 
-func (r *refusal) Error() string {
+func (r *statusError) Error() string {
 	if r.message == "" {
 		return fmt.Sprintf("answered %d %s", r.status, http.StatusText(r.status))
 	}
 	return fmt.Sprintf("answered %d %s", r.status, r.message)
 }
 
-// refused reports whether err is a response with the given status.
-func refused(err error, status int) bool {
-	r, ok := errors.AsType[*refusal](err)
+// hasStatus reports whether err is a response with the given status.
+func hasStatus(err error, status int) bool {
+	r, ok := errors.AsType[*statusError](err)
 	return ok && r.status == status
 }
 
@@ -64,8 +64,8 @@ func newClient(connect time.Duration, config *tls.Config) *http.Client {
 	}}
 }
 
-// firstDial is the timeout for connecting to the client address when the gossip host is available as a fallback.
-const firstDial = 300 * time.Millisecond
+// firstDialTimeout is the timeout for connecting to the client address when the gossip host is available as a fallback.
+const firstDialTimeout = 300 * time.Millisecond
 
 // gossipHost is the context key of the fallback host.
 type gossipHost struct{}
@@ -80,7 +80,7 @@ func (d nodeDialer) dial(ctx context.Context, network, address string) (net.Conn
 	if gossip == "" || gossip == host {
 		return d.DialContext(ctx, network, address)
 	}
-	first, cancel := context.WithTimeout(ctx, firstDial)
+	first, cancel := context.WithTimeout(ctx, firstDialTimeout)
 	defer cancel()
 	conn, err := d.DialContext(first, network, address)
 	if err == nil {
@@ -105,17 +105,17 @@ func (c caller) post(ctx context.Context, target string, body []byte, into any) 
 
 // call sends a request, and repeats it over HTTPS if the node requires that.
 func (c caller) call(ctx context.Context, method, target string, body []byte, into any) error {
-	err := c.once(ctx, c.base, method, target, body, into)
-	r, ok := errors.AsType[*refusal](err)
+	err := c.callOnce(ctx, c.base, method, target, body, into)
+	r, ok := errors.AsType[*statusError](err)
 	address, plain := strings.CutPrefix(c.base, "http://")
 	if !ok || r.status != http.StatusForbidden || r.port <= 0 || !plain {
 		return err
 	}
 	host, _, _ := net.SplitHostPort(address)
-	return c.once(ctx, "https://"+net.JoinHostPort(host, strconv.Itoa(r.port)), method, target, body, into)
+	return c.callOnce(ctx, "https://"+net.JoinHostPort(host, strconv.Itoa(r.port)), method, target, body, into)
 }
 
-func (c caller) once(ctx context.Context, base, method, target string, body []byte, into any) error {
+func (c caller) callOnce(ctx context.Context, base, method, target string, body []byte, into any) error {
 	ctx = context.WithValue(ctx, gossipHost{}, c.gossip)
 	req, err := http.NewRequestWithContext(ctx, method, base+target, bytes.NewReader(body))
 	if err != nil {
@@ -133,7 +133,7 @@ func (c caller) once(ctx context.Context, base, method, target string, body []by
 	case status != http.StatusOK:
 		var said api.Error
 		_ = json.Unmarshal(answer, &said) // the body may not be JSON
-		return &refusal{status, said.Message, said.HTTPSPort}
+		return &statusError{status, said.Message, said.HTTPSPort}
 	case into == nil:
 		return nil
 	}
@@ -146,7 +146,7 @@ func (c caller) once(ctx context.Context, base, method, target string, body []by
 func (c caller) exchange(req *http.Request) (status int, answer []byte, err error) {
 	if c.own != nil {
 		req.RequestURI, req.RemoteAddr = req.URL.RequestURI(), "admin"
-		w := &memoryAnswer{header: http.Header{}, status: http.StatusOK}
+		w := &localResponse{header: http.Header{}, status: http.StatusOK}
 		c.own.ServeHTTP(w, req)
 		return w.status, w.Bytes(), nil
 	}
@@ -161,15 +161,15 @@ func (c caller) exchange(req *http.Request) (status int, answer []byte, err erro
 	return resp.StatusCode, body.Bytes(), err
 }
 
-// memoryAnswer records the response of a local handler.
-type memoryAnswer struct {
+// localResponse records the response of a local handler.
+type localResponse struct {
 	bytes.Buffer
 	header http.Header
 	status int
 }
 
-func (w *memoryAnswer) Header() http.Header    { return w.header }
-func (w *memoryAnswer) WriteHeader(status int) { w.status = status }
+func (w *localResponse) Header() http.Header    { return w.header }
+func (w *localResponse) WriteHeader(status int) { w.status = status }
 
 // shortError shortens an error for display. It drops the URL, because the node is named next to the error.
 func shortError(err error) error {
@@ -180,46 +180,46 @@ func shortError(err error) error {
 		return fmt.Errorf("requires HTTPS, and its certificate is not trusted (set its CA with --tls-root-ca-file on all nodes): %w", cert.Err)
 	}
 	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() { // as context.DeadlineExceeded is
-		return errSilent
+		return errTimeout
 	}
 	return err
 }
 
-var errSilent = errors.New("did not answer in time")
+var errTimeout = errors.New("did not answer in time")
 
-// muteWait is the timeout for a node whose last request timed out. It is enough for a node that has recovered.
-const muteWait = 100 * time.Millisecond
+// shortTimeout is the timeout for a node whose last request timed out. It is enough for a node that has recovered.
+const shortTimeout = 100 * time.Millisecond
 
-// memo is a short-lived cache that computes each value once for all concurrent callers. They share it and must not change it.
-type memo struct {
-	mu     sync.Mutex
-	values map[question]*pending
-	mute   map[string]bool // by address: whether the node's last request timed out
+// cache is a short-lived cache that computes each value once for all concurrent callers. They share it and must not change it.
+type cache struct {
+	mu       sync.Mutex
+	values   map[cacheKey]*cacheEntry
+	timedOut map[string]bool // by address: whether the node's last request timed out
 }
 
-// question is a cache key: a request to a node or, without an address, the name of another cached value.
-type question struct{ address, target string }
+// cacheKey is a cache key: a request to a node or, without an address, the name of another cached value.
+type cacheKey struct{ address, target string }
 
-// pending is a cache entry. value and err are valid once done is closed.
-type pending struct {
+// cacheEntry is a cache entry. value and err are valid once done is closed.
+type cacheEntry struct {
 	done  chan struct{}
 	value any
 	err   error
 }
 
-// recall returns the cached value for k, or calls produce and caches its result for age. If ctx ends first, produce keeps running
+// cached returns the cached value for k, or calls produce and caches its result for age. If ctx ends first, produce keeps running
 // for the other callers.
-func recall[T any](ctx context.Context, m *memo, k question, age time.Duration, produce func() (T, error)) (T, error) {
+func cached[T any](ctx context.Context, m *cache, k cacheKey, age time.Duration, produce func() (T, error)) (T, error) {
 	m.mu.Lock()
 	p := m.values[k]
 	if p == nil {
-		p = &pending{done: make(chan struct{})}
+		p = &cacheEntry{done: make(chan struct{})}
 		m.values[k] = p
 		go func() {
 			p.value, p.err = produce()
 			close(p.done)
 			if p.err != nil {
-				age = min(age, freshness)
+				age = min(age, cacheTTL)
 			}
 			time.AfterFunc(age, func() {
 				m.mu.Lock()
@@ -245,36 +245,36 @@ func recall[T any](ctx context.Context, m *memo, k question, age time.Duration, 
 	return value, p.err
 }
 
-// forget drops the cached answers for target or, if target is empty, all cached values.
-func (m *memo) forget(target string) {
+// invalidate drops the cached answers for target or, if target is empty, all cached values.
+func (m *cache) invalidate(target string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	maps.DeleteFunc(m.values, func(k question, _ *pending) bool { return target == "" || k.target == target })
+	maps.DeleteFunc(m.values, func(k cacheKey, _ *cacheEntry) bool { return target == "" || k.target == target })
 }
 
 // noteResult records whether a request to a node timed out.
-func (m *memo) noteResult(address string, err error) {
+func (m *cache) noteResult(address string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.mute[address] = errors.Is(err, errSilent)
+	m.timedOut[address] = errors.Is(err, errTimeout)
 }
 
 // timeoutFor returns how long a caller waits for a node.
 func (a *Admin) timeoutFor(node *member) time.Duration {
-	a.memo.mu.Lock()
-	defer a.memo.mu.Unlock()
+	a.cache.mu.Lock()
+	defer a.cache.mu.Unlock()
 	switch {
 	case node.Self: // the local node is up, however busy it is
-		return 5 * a.Patience
-	case a.memo.mute[node.Address]:
-		return min(a.Patience, muteWait)
+		return 5 * a.Timeout
+	case a.cache.timedOut[node.Address]:
+		return min(a.Timeout, shortTimeout)
 	}
-	return a.Patience
+	return a.Timeout
 }
 
-// fetch gets target from a member, or from the cache if it was fetched within freshness.
+// fetch gets target from a member, or from the cache if it was fetched within cacheTTL.
 func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target string) (*T, error) {
-	if err := m.away(); err != nil {
+	if err := m.unreachableError(); err != nil {
 		return nil, err
 	}
 	if m.Address == "" && !m.Self {
@@ -282,12 +282,12 @@ func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target str
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.timeoutFor(m))
 	defer cancel()
-	return recall(ctx, a.memo, question{m.Address, target}, freshness, func() (*T, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), a.Patience)
+	return cached(ctx, a.cache, cacheKey{m.Address, target}, cacheTTL, func() (*T, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), a.Timeout)
 		defer cancel()
 		into := new(T)
 		err := c.get(ctx, target, into)
-		a.memo.noteResult(m.Address, err)
+		a.cache.noteResult(m.Address, err)
 		if err != nil {
 			return nil, err
 		}
@@ -356,7 +356,7 @@ func (r replies[T]) coverage(on404 string) Coverage {
 			continue
 		}
 		missing := Missing{Node: one.member.Name, Address: one.member.Address, Reason: one.err.Error()}
-		if on404 != "" && refused(one.err, http.StatusNotFound) {
+		if on404 != "" && hasStatus(one.err, http.StatusNotFound) {
 			missing.Reason = on404
 		}
 		c.Missing = append(c.Missing, missing)

@@ -14,13 +14,13 @@ import (
 
 const statsTarget = "/stats?format=json&include_clients=false"
 
-// memory holds the latest counters and history of each node. They are the base for incremental updates and for rates, and are shown
+// lastKnown holds the latest counters and history of each node. They are the base for incremental updates and for rates, and are shown
 // while a node is unreachable.
-type memory struct {
-	mu    sync.Mutex
-	of    map[string]statsPair // by address
-	pasts map[question]*pastAnswer
-	used  time.Time // when a state was last built
+type lastKnown struct {
+	mu        sync.Mutex
+	stats     map[string]statsPair // by address
+	histories map[cacheKey]*storedHistory
+	used      time.Time // when a state was last built
 }
 
 // statsPair is the latest answer of a node and an earlier one, possibly nil, to compute rates from.
@@ -28,34 +28,34 @@ type statsPair struct{ now, before *statsAnswer }
 
 // Minimum, preferred and maximum interval between the two answers that rates are computed from.
 const (
-	shortestLook = time.Second
-	usualLook    = 4 * time.Second
-	longestLook  = time.Minute
+	minRateInterval = time.Second
+	rateInterval    = 4 * time.Second
+	maxRateInterval = time.Minute
 )
 
 // precedes reports whether rates can be computed from two answers.
 func (s *statsAnswer) precedes(t *statsAnswer) bool {
-	return s != nil && !s.partial && s.StartTime == t.StartTime && t.at.Sub(s.at) >= shortestLook && t.at.Sub(s.at) <= longestLook
+	return s != nil && !s.partial && s.StartTime == t.StartTime && t.at.Sub(s.at) >= minRateInterval && t.at.Sub(s.at) <= maxRateInterval
 }
 
 // get returns the latest answer of a node, nil if there is none.
-func (c *memory) get(address string) *statsAnswer {
+func (c *lastKnown) get(address string) *statsAnswer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.of[address].now
+	return c.stats[address].now
 }
 
-// note stores an answer and returns it paired with an earlier one for computing rates.
-func (c *memory) note(address string, s *statsAnswer) statsPair {
+// store stores an answer and returns it paired with an earlier one for computing rates.
+func (c *lastKnown) store(address string, s *statsAnswer) statsPair {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at := c.of[address]
+	at := c.stats[address]
 	if at.now != s {
-		if at.now.precedes(s) && (at.before == nil || s.at.Sub(at.before.at) >= usualLook) {
+		if at.now.precedes(s) && (at.before == nil || s.at.Sub(at.before.at) >= rateInterval) {
 			at.before = at.now
 		}
 		at.now = s
-		c.of[address] = at
+		c.stats[address] = at
 	}
 	if !at.before.precedes(s) {
 		return statsPair{now: s}
@@ -63,52 +63,52 @@ func (c *memory) note(address string, s *statsAnswer) statsPair {
 	return at
 }
 
-// keep drops the counters of nodes that are not in members, and updates used.
-func (c *memory) keep(members memberList) {
+// prune drops the counters of nodes that are not in members, and updates used.
+func (c *lastKnown) prune(members memberList) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.used = time.Now()
-	maps.DeleteFunc(c.of, func(address string, _ statsPair) bool {
+	maps.DeleteFunc(c.stats, func(address string, _ statsPair) bool {
 		return !slices.ContainsFunc(members, func(m *member) bool { return m.Address == address })
 	})
 }
 
-// askBase fetches slightly older counters from nodes without a recent answer, so that the first state already has rates.
-func (a *Admin) askBase(ctx context.Context, members memberList) {
-	unknown := slices.DeleteFunc(members.ours(), func(m *member) bool {
-		last := a.memory.get(m.Address)
-		return !m.reachable() || last != nil && !last.partial && time.Since(last.at) < longestLook
+// fetchRateBase fetches slightly older counters from nodes without a recent answer, so that the first state already has rates.
+func (a *Admin) fetchRateBase(ctx context.Context, members memberList) {
+	unknown := slices.DeleteFunc(members.withoutStock(), func(m *member) bool {
+		last := a.lastKnown.get(m.Address)
+		return !m.reachable() || last != nil && !last.partial && time.Since(last.at) < maxRateInterval
 	})
 	for m, base := range askAll[statsAnswer](ctx, a, unknown, "/history/base").answered() {
-		a.memory.mu.Lock()
-		a.memory.of[m.Address] = statsPair{a.memory.of[m.Address].now, base}
-		a.memory.mu.Unlock()
+		a.lastKnown.mu.Lock()
+		a.lastKnown.stats[m.Address] = statsPair{a.lastKnown.stats[m.Address].now, base}
+		a.lastKnown.mu.Unlock()
 	}
 }
 
-// slowNode is how long a node's last counters are used in place of an answer that timed out.
-const slowNode = 10 * time.Second
+// maxCountersAge is how long a node's last counters are used in place of an answer that timed out.
+const maxCountersAge = 10 * time.Second
 
 // counters asks all members for their counters.
 func (a *Admin) counters(ctx context.Context, members memberList) replies[statsAnswer] {
 	return ask(members, func(m *member) (*statsAnswer, error) {
-		last, target := a.memory.get(m.Address), statsTarget+"&since="
+		last, target := a.lastKnown.get(m.Address), statsTarget+"&since="
 		if last != nil {
 			target += last.Cursor
 		}
 		value, err := fetch[statsAnswer](ctx, a, m, a.nsqd(m), target)
 		switch {
 		case err == nil && value.Since != "":
-			return last.with(value), nil
-		case errors.Is(err, errSilent) && last != nil && last.Cursor != "" && time.Since(last.at) < slowNode:
+			return last.withUpdate(value), nil
+		case errors.Is(err, errTimeout) && last != nil && last.Cursor != "" && time.Since(last.at) < maxCountersAge:
 			return last, nil
 		}
 		return value, err
 	})
 }
 
-// with returns the counters of s with the incremental update news applied. s is not modified.
-func (s *statsAnswer) with(news *statsAnswer) *statsAnswer {
+// withUpdate returns the counters of s with the incremental update news applied. s is not modified.
+func (s *statsAnswer) withUpdate(news *statsAnswer) *statsAnswer {
 	sum := &statsAnswer{Stats: news.Stats, at: news.at}
 	sum.Topics = s.Topics
 	if len(news.Topics)+len(news.Deleted) == 0 {
@@ -131,12 +131,12 @@ func (s *statsAnswer) with(news *statsAnswer) *statsAnswer {
 	return sum
 }
 
-// takeLast adds an unreachable node to the state: its last counters, and the other topics that the registry lists for it.
-func (a *Admin) takeLast(ctx context.Context, s *MeshState, m *member) {
-	last := a.memory.get(m.Address)
+// addUnreachable adds an unreachable node to the state: its last counters, and the other topics that the registry lists for it.
+func (a *Admin) addUnreachable(ctx context.Context, s *MeshState, m *member) {
+	last := a.lastKnown.get(m.Address)
 	var held []api.Topic
 	if last == nil || last.partial {
-		held = a.heldBy(ctx, m.Address)
+		held = a.registeredTopics(ctx, m.Address)
 	}
 	if last == nil && len(held) == 0 {
 		return
@@ -144,7 +144,7 @@ func (a *Admin) takeLast(ctx context.Context, s *MeshState, m *member) {
 	now := &statsAnswer{Stats: api.Stats{Topics: held}}
 	if last != nil {
 		m.SeenMs = time.Since(last.at).Milliseconds()
-		now = now.with(last)
+		now = now.withUpdate(last)
 	}
 	now.Topics = slices.DeleteFunc(slices.Clone(now.Topics), func(t api.Topic) bool { // drop topics that were deleted since
 		_, known := slices.BinarySearch(s.known, t.Name)
@@ -160,12 +160,12 @@ func (a *Admin) takeLast(ctx context.Context, s *MeshState, m *member) {
 	s.stats[m] = statsPair{now: now}
 }
 
-// heldAge is how long the registry's topics for a dead node are cached. Only deletes change them.
-const heldAge = 10 * time.Minute
+// registeredTopicsTTL is how long the registry's topics for a dead node are cached. Only deletes change them.
+const registeredTopicsTTL = 10 * time.Minute
 
-// heldBy returns the topics and channels that the registry lists for an unreachable node, sorted and without counters.
-func (a *Admin) heldBy(ctx context.Context, address string) []api.Topic {
-	held, _ := recall(ctx, a.memo, question{address, "/debug"}, heldAge, func() (held []api.Topic, err error) {
+// registeredTopics returns the topics and channels that the registry lists for an unreachable node, sorted and without counters.
+func (a *Admin) registeredTopics(ctx context.Context, address string) []api.Topic {
+	held, _ := cached(ctx, a.cache, cacheKey{address, "/debug"}, registeredTopicsTTL, func() (held []api.Topic, err error) {
 		var all map[string][]api.Registration
 		if err := a.own.lookupd.get(context.Background(), "/debug", &all); err != nil {
 			return nil, err

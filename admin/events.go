@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	eventPace    = 2 * time.Second  // interval between checks for changes
-	eventComment = 15 * time.Second // interval of keep-alive comments for proxies
-	eventWrite   = 10 * time.Second // timeout for writing one event
+	eventInterval     = 2 * time.Second  // interval between checks for changes
+	keepAliveInterval = 15 * time.Second // interval of keep-alive comments for proxies
+	eventWriteTimeout = 10 * time.Second // timeout for writing one event
 )
 
 // Change is an event: the totals and the requested rows whose numbers changed.
@@ -23,17 +23,17 @@ type Change struct {
 	Missing  []Missing    `json:"missing"`
 }
 
-// follower remembers what one client received last.
-type follower struct {
+// eventStream remembers what one client received last.
+type eventStream struct {
 	a     *Admin
 	wants map[string]bool   // topics and topic:channel; with "*" all
-	told  map[string][]byte // the last JSON sent, by name
+	sent  map[string][]byte // the last JSON sent, by name
 }
 
 // stream sends Changes as server-sent events until the client leaves, its user may no longer see them, or the node stops:
 // ?of=topic or topic:channel (repeatable), or ?of=* for all.
 func (a *Admin) stream(w http.ResponseWriter, req *http.Request) {
-	f := &follower{a: a, wants: map[string]bool{}, told: map[string][]byte{}}
+	f := &eventStream{a: a, wants: map[string]bool{}, sent: map[string][]byte{}}
 	for _, of := range req.URL.Query()["of"] {
 		f.wants[of] = true
 	}
@@ -42,16 +42,16 @@ func (a *Admin) stream(w http.ResponseWriter, req *http.Request) {
 	head.Set("Cache-Control", "no-store")
 	head.Set("X-Accel-Buffering", "no")
 	out := http.NewResponseController(w)
-	tick := time.NewTicker(eventPace)
+	tick := time.NewTicker(eventInterval)
 	defer tick.Stop()
 	for sent := time.Now(); stillAllowed(req.Context()); {
 		message := f.next(req)
-		if message == nil && time.Since(sent) >= eventComment {
+		if message == nil && time.Since(sent) >= keepAliveInterval {
 			message = []byte(":\n\n")
 		}
 		if message != nil {
 			sent = time.Now()
-			_ = out.SetWriteDeadline(sent.Add(eventWrite)) // writers without deadlines, as in tests, do not block either
+			_ = out.SetWriteDeadline(sent.Add(eventWriteTimeout)) // writers without deadlines, as in tests, do not block either
 			if _, err := w.Write(message); err != nil || out.Flush() != nil {
 				return
 			}
@@ -67,7 +67,7 @@ func (a *Admin) stream(w http.ResponseWriter, req *http.Request) {
 }
 
 // next returns the next event, or nil if nothing changed.
-func (f *follower) next(req *http.Request) []byte {
+func (f *eventStream) next(req *http.Request) []byte {
 	s, err := f.a.State(req.Context())
 	if err != nil {
 		return nil
@@ -80,7 +80,7 @@ func (f *follower) next(req *http.Request) []byte {
 	return fmt.Appendf(nil, "event: change\ndata: %s\n\n", data)
 }
 
-func (f *follower) compare(s *MeshState) (c Change, changed bool) {
+func (f *eventStream) compare(s *MeshState) (c Change, changed bool) {
 	c.Missing = s.Missing
 	changed = f.differs("missing nodes", c.Missing)
 	if f.differs("all topics", s.Totals) {
@@ -107,11 +107,11 @@ func (f *follower) compare(s *MeshState) (c Change, changed bool) {
 }
 
 // differs reports whether a value has changed since the client received it, and remembers it. Values are compared as JSON, where NaN equals NaN.
-func (f *follower) differs(name string, value any) bool {
+func (f *eventStream) differs(name string, value any) bool {
 	b, err := json.Marshal(value)
-	if err != nil || bytes.Equal(f.told[name], b) {
+	if err != nil || bytes.Equal(f.sent[name], b) {
 		return false
 	}
-	f.told[name] = b
+	f.sent[name] = b
 	return true
 }

@@ -89,10 +89,10 @@ func (f *fakeFleet) admin() *Admin {
 	return a
 }
 
-// patient is an admin for tests in real time, on a machine with much else to do.
-func (f *fakeFleet) patient() *Admin {
+// patientAdmin is an admin for tests in real time, on a machine with much else to do.
+func (f *fakeFleet) patientAdmin() *Admin {
 	a := f.admin()
-	a.Patience = 10 * time.Minute
+	a.Timeout = 10 * time.Minute
 	return a
 }
 
@@ -122,15 +122,15 @@ func (f *fakeFleet) answer(n *fakeNode, req *http.Request) (*http.Response, erro
 	}
 	time.Sleep(slow)
 	if req.Method == "POST" {
-		return said(200, nil), nil
+		return newResponse(200, nil), nil
 	}
 	if req.URL.Path != "/stats" {
-		return said(404, []byte(`{"message":"NOT_FOUND"}`)), nil
+		return newResponse(404, []byte(`{"message":"NOT_FOUND"}`)), nil
 	}
-	return said(200, n.stats), nil
+	return newResponse(200, n.stats), nil
 }
 
-func said(status int, body []byte) *http.Response {
+func newResponse(status int, body []byte) *http.Response {
 	return &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body))}
 }
 

@@ -44,20 +44,20 @@ func TestAHangingNodeCostsItsDeadlineOnce(t *testing.T) {
 		f.set(2, func(n *fakeNode) { n.hangs = true })
 		a := f.admin()
 		v, took := overview(t, a)
-		if took != defaultPatience || len(v.Missing) != 1 || v.Missing[0].Node != "n3" || v.Missing[0].Reason != errSilent.Error() {
+		if took != defaultTimeout || len(v.Missing) != 1 || v.Missing[0].Node != "n3" || v.Missing[0].Reason != errTimeout.Error() {
 			t.Errorf("it took %v, and missing is %v", took, v.Missing)
 		}
 		if len(v.Alerts) == 0 || !v.Alerts[0].Grave || v.Alerts[0].Node != "n3" {
 			t.Errorf("the alerts are %v", v.Alerts)
 		}
 		for range 3 {
-			time.Sleep(2 * usable)
-			if v, took := overview(t, a); took != muteWait || len(v.Missing) != 1 {
+			time.Sleep(2 * maxStateAge)
+			if v, took := overview(t, a); took != shortTimeout || len(v.Missing) != 1 {
 				t.Errorf("then it took %v, and missing is %v", took, v.Missing)
 			}
 		}
 		f.set(2, func(n *fakeNode) { n.hangs = false })
-		time.Sleep(2 * usable)
+		time.Sleep(2 * maxStateAge)
 		if v, took := overview(t, a); took != 0 || len(v.Missing) != 0 || v.Answering != 3 {
 			t.Errorf("when it was back it took %v, and missing is %v", took, v.Missing)
 		}
@@ -93,7 +93,7 @@ func TestTenViewersAreOneQuestion(t *testing.T) {
 		if n := f.askedOf(1); n != 1 {
 			t.Errorf("eleven viewers asked %d times", n)
 		}
-		time.Sleep(usable)
+		time.Sleep(maxStateAge)
 		overview(t, a)
 		if n := f.askedOf(1); n != 2 {
 			t.Errorf("a later viewer was the question number %d", n)
@@ -108,13 +108,13 @@ func TestWhoLooksAllTheTimeWaitsForNobody(t *testing.T) {
 		a := f.admin()
 		overview(t, a)
 		for range 5 {
-			time.Sleep(freshness + time.Millisecond)
+			time.Sleep(cacheTTL + time.Millisecond)
 			v, took := overview(t, a)
-			if age := time.Since(v.At); took != 0 || age >= usable {
+			if age := time.Since(v.At); took != 0 || age >= maxStateAge {
 				t.Errorf("it took %v and is %v old", took, age)
 			}
 		}
-		a.forget()
+		a.invalidate()
 		if v, took := overview(t, a); took == 0 || time.Since(v.At) != 0 {
 			t.Errorf("after a change it took %v and is %v old", took, time.Since(v.At))
 		}
@@ -179,7 +179,8 @@ func TestActionsTellWhatEachNodeDid(t *testing.T) {
 		for _, n := range r.Nodes {
 			got[n.Node] = n.Text
 		}
-		if len(got) != 3 || got["n1"] != "paused" || got["n2"] != errSilent.Error() || !strings.Contains(got["n3"], "dead for 5 s; it will apply this") {
+		if len(got) != 3 || got["n1"] != "paused" || got["n2"] != errTimeout.Error() ||
+			!strings.Contains(got["n3"], "dead for 5 s; it will apply this") {
 			t.Errorf("the nodes did %v", got)
 		}
 		if r.OK || r.Summary != "paused on 1 of 3 nodes, failed on 2" {
@@ -225,7 +226,7 @@ func TestActionsThatAreRefused(t *testing.T) {
 }
 
 func TestListsAreSearchedSortedAndCut(t *testing.T) {
-	a := newFakeFleet(2, fakeStats(300)).patient()
+	a := newFakeFleet(2, fakeStats(300)).patientAdmin()
 	h := a.Handler(nil)
 	for target, want := range map[string]string{
 		"topics?per_page=2":                         "known-only,topic-0000 of 301",
@@ -259,7 +260,7 @@ func TestEventsTellWhatChanged(t *testing.T) {
 		f := newFakeFleet(2, fakeStats(3))
 		a := f.admin()
 		req := httptest.NewRequest("GET", apiBase+"/events?of=topic-0001&of=topic-0002:metrics", nil)
-		follow := &follower{a: a, wants: map[string]bool{"topic-0001": true, "topic-0002:metrics": true}, told: map[string][]byte{}}
+		follow := &eventStream{a: a, wants: map[string]bool{"topic-0001": true, "topic-0002:metrics": true}, sent: map[string][]byte{}}
 		first := string(follow.next(req))
 		for _, part := range []string{"event: change\ndata: {", `"totals":{`, `"name":"topic-0001"`, `"topic":"topic-0002"`} {
 			if !strings.Contains(first, part) {
@@ -287,7 +288,7 @@ func TestTopicsCalledLikePartsOfAnEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(1, fakeStats(1))
 		f.known = []string{"missing", "totals"}
-		follow := &follower{a: f.admin(), wants: map[string]bool{"*": true}, told: map[string][]byte{}}
+		follow := &eventStream{a: f.admin(), wants: map[string]bool{"*": true}, sent: map[string][]byte{}}
 		req := httptest.NewRequest("GET", apiBase+"/events?of=*", nil)
 		for range 3 { // until rates are known
 			follow.next(req)
@@ -320,7 +321,7 @@ func TestStreamsEndWithTheNode(t *testing.T) {
 // TestFiveThousandTopics has three nodes with 5,000 topics of two channels each. How long pages take is logged and not
 // bounded: it is a matter of what else the machine has to do.
 func TestFiveThousandTopics(t *testing.T) {
-	h := newFakeFleet(3, fakeStats(5000)).patient().Handler(nil)
+	h := newFakeFleet(3, fakeStats(5000)).patientAdmin().Handler(nil)
 	for _, target := range []string{"overview", "topics?sort=-depth&per_page=50", "topics/topic-4321", "channels?search=432"} {
 		began := time.Now()
 		w := httptest.NewRecorder()
@@ -335,7 +336,7 @@ func TestFiveThousandTopics(t *testing.T) {
 func BenchmarkOverview(b *testing.B) {
 	a := newFakeFleet(3, fakeStats(5000)).admin()
 	for b.Loop() {
-		a.forget()
+		a.invalidate()
 		if _, err := a.State(b.Context()); err != nil {
 			b.Fatal(err)
 		}

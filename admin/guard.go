@@ -26,7 +26,7 @@ type visitor struct {
 	form     string // the CSRF token for this visitor's forms
 	needForm bool   // changes require the CSRF token
 
-	still func() bool // for stillAllowed
+	recheck func() bool // for stillAllowed
 }
 
 type visitorKey struct{}
@@ -39,7 +39,7 @@ func visitorOf(ctx context.Context) visitor {
 // stillAllowed reports whether the user of a long request has not been removed or demoted since it began.
 func stillAllowed(ctx context.Context) bool {
 	v := visitorOf(ctx)
-	return v.still == nil || v.still()
+	return v.recheck == nil || v.recheck()
 }
 
 // UserOf returns the user of a request that came through Handler.
@@ -59,21 +59,21 @@ func FormToken(ctx context.Context) string { return visitorOf(ctx).form }
 // identify authenticates each request, redirects unknown users to the login page, and rejects cross-site request forgery.
 func (a *Admin) identify(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		v, api := a.recognize(w, req), a.isAPI(req.URL.Path)
-		forged := !genuine(req, v, api)
+		v, api := a.authenticate(w, req), a.isAPI(req.URL.Path)
+		forged := !passesCSRF(req, v, api)
 		switch {
 		case forged && api:
 			writeError(w, errForbidden)
 		case forged:
 			http.Error(w, "This form is out of date, or another site sent it. Go back, reload the page and try again.", http.StatusForbidden)
 		case v.known || a.isPublic(req.URL.Path):
-			v.still = func() bool { return a.recognize(w, req).user.Role >= v.user.Role }
+			v.recheck = func() bool { return a.authenticate(w, req).user.Role >= v.user.Role }
 			h.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), visitorKey{}, v)))
 		case api:
 			w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
 			writeError(w, errUnauthorized)
 		default:
-			http.Redirect(w, req, a.loginPath("", a.Local(pageOf(req))), http.StatusSeeOther)
+			http.Redirect(w, req, a.loginPath("", a.LocalPath(pageOf(req))), http.StatusSeeOther)
 		}
 	})
 }
@@ -86,17 +86,17 @@ func (a *Admin) isPublic(path string) bool {
 
 // pageOf returns the URL of the requested page or, for a submitted form, of the page that contains the form.
 func pageOf(req *http.Request) string {
-	if u, err := url.Parse(req.Referer()); err == nil && !reads(req.Method) {
+	if u, err := url.Parse(req.Referer()); err == nil && !isSafeMethod(req.Method) {
 		return u.RequestURI()
 	}
 	return req.URL.RequestURI()
 }
 
-func (a *Admin) recognize(w http.ResponseWriter, req *http.Request) visitor {
+func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 	v, account, of := visitor{known: true}, Account{Role: AdminRole}, ""
 	if a.Users != nil {
 		if account, v.program = a.Users.bearer(req); !v.program {
-			account, of, v.known = a.browser(req)
+			account, of, v.known = a.browserAccount(req)
 			v.needForm = v.known
 		}
 	}
@@ -108,13 +108,13 @@ func (a *Admin) recognize(w http.ResponseWriter, req *http.Request) visitor {
 	case v.needForm:
 		v.form = a.Users.formToken(of)
 	case !v.program:
-		v.form = a.anonymousForm(w, req)
+		v.form = a.anonymousFormToken(w, req)
 	}
 	return v
 }
 
-// browser finds the user by the proxy's header or the session cookie. of is the value that CSRF tokens are bound to.
-func (a *Admin) browser(req *http.Request) (account Account, of string, ok bool) {
+// browserAccount finds the user by the proxy's header or the session cookie. of is the value that CSRF tokens are bound to.
+func (a *Admin) browserAccount(req *http.Request) (account Account, of string, ok bool) {
 	if name := a.Proxy.user(req); name != "" {
 		account, ok = a.Users.find(name, false)
 		return account, "proxy " + name, ok
@@ -127,12 +127,12 @@ func (a *Admin) browser(req *http.Request) (account Account, of string, ok bool)
 	return account, "session " + c.Value, ok
 }
 
-// anonymousForm returns the CSRF token for a browser that is not logged in. It is stored in a cookie that other sites cannot read.
-func (a *Admin) anonymousForm(w http.ResponseWriter, req *http.Request) string {
+// anonymousFormToken returns the CSRF token for a browser that is not logged in. It is stored in a cookie that other sites cannot read.
+func (a *Admin) anonymousFormToken(w http.ResponseWriter, req *http.Request) string {
 	if c, err := req.Cookie(formCookie); err == nil && len(c.Value) >= 26 {
 		return c.Value
 	}
-	if !reads(req.Method) || a.isAPI(req.URL.Path) || !strings.Contains(req.Header.Get("Accept"), "text/html") {
+	if !isSafeMethod(req.Method) || a.isAPI(req.URL.Path) || !strings.Contains(req.Header.Get("Accept"), "text/html") {
 		return ""
 	}
 	c := a.cookie(formCookie, rand.Text(), a.encrypted(req))
@@ -140,14 +140,14 @@ func (a *Admin) anonymousForm(w http.ResponseWriter, req *http.Request) string {
 	return c.Value
 }
 
-func reads(method string) bool {
+func isSafeMethod(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
-// genuine reports whether a request passes the CSRF checks. The Origin check fails if a proxy has replaced Host; then the form's
+// passesCSRF reports whether a request passes the CSRF checks. The Origin check fails if a proxy has replaced Host; then the form's
 // token decides.
-func genuine(req *http.Request, v visitor, api bool) bool {
-	if reads(req.Method) || v.program {
+func passesCSRF(req *http.Request, v visitor, api bool) bool {
+	if isSafeMethod(req.Method) || v.program {
 		return true
 	}
 	check := http.NewCrossOriginProtection().Check
@@ -178,20 +178,20 @@ func sentToken(req *http.Request) string {
 	return req.PostFormValue(TokenField)
 }
 
-// needs returns the minimum role for a request to the nsqd or nsqlookupd HTTP API. Nobody means that it is open to all.
-func needs(req *http.Request) Role {
+// minRoleFor returns the minimum role for a request to the nsqd or nsqlookupd HTTP API. Nobody means that it is open to all.
+func minRoleFor(req *http.Request) Role {
 	path := req.URL.Path
 	switch {
 	case strings.HasSuffix(path, "/peek"), path == "/audit", strings.HasPrefix(path, "/debug/"), path == "/mpub":
 		return Operator
-	case reads(req.Method):
+	case isSafeMethod(req.Method):
 		return Nobody
 	}
-	return kindOf(path).Needs()
+	return kindOf(path).MinRole()
 }
 
-// private reports whether a path needs a token wherever there is a users file. Stock clients do not use these paths.
-func private(path string) bool {
+// isPrivate reports whether a path needs a token wherever there is a users file. Stock clients do not use these paths.
+func isPrivate(path string) bool {
 	switch kindOf(path) {
 	case Requeue, Move, MoveWaiting, DropWaiting, SendBack, Disconnect:
 		return true
@@ -203,8 +203,8 @@ func private(path string) bool {
 // own requests are made in process and bypass it.
 func GuardAPI(h http.Handler, users *Users, all bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		role := needs(req)
-		if role == Nobody || !all && !private(req.URL.Path) {
+		role := minRoleFor(req)
+		if role == Nobody || !all && !isPrivate(req.URL.Path) {
 			h.ServeHTTP(w, req)
 			return
 		}
@@ -222,33 +222,33 @@ func GuardAPI(h http.Handler, users *Users, all bool) http.Handler {
 }
 
 const (
-	loginTries  = 5  // failed logins within loginPause for one user from one address
-	nameTries   = 50 // the same per user, and per address: higher, because many people may share a proxy
-	loginPause  = time.Minute
-	loginMemory = 10_000 // failed logins
-	loginBody   = 16 << 10
+	loginTries      = 5  // failed logins within loginWindow for one user from one address
+	nameTries       = 50 // the same per user, and per address: higher, because many people may share a proxy
+	loginWindow     = time.Minute
+	maxFailedLogins = 10_000 // failed logins
+	maxLoginBody    = 16 << 10
 )
 
-// gate slows down guessing of passwords.
-type gate struct {
+// loginLimiter slows down guessing of passwords.
+type loginLimiter struct {
 	mu     sync.Mutex
-	failed []failure     // within the last loginPause, oldest first
+	failed []failedLogin // within the last loginWindow, oldest first
 	busy   chan struct{} // limits how many passwords are compared at a time, which takes CPU
 }
 
-// failure is a failed login.
-type failure struct {
+// failedLogin is a failed login.
+type failedLogin struct {
 	at         time.Time
 	user, from string
 }
 
-func newGate() *gate { return &gate{busy: make(chan struct{}, 2)} }
+func newLoginLimiter() *loginLimiter { return &loginLimiter{busy: make(chan struct{}, 2)} }
 
-// open reports whether another login attempt is allowed for this user and address.
-func (g *gate) open(now time.Time, user, from string) bool {
+// allows reports whether another login attempt is allowed for this user and address.
+func (g *loginLimiter) allows(now time.Time, user, from string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.failed = slices.DeleteFunc(g.failed, func(f failure) bool { return now.Sub(f.at) >= loginPause })
+	g.failed = slices.DeleteFunc(g.failed, func(f failedLogin) bool { return now.Sub(f.at) >= loginWindow })
 	ofUser, ofAddress, ofBoth := 0, 0, 0
 	for _, f := range g.failed {
 		if f.user == user {
@@ -264,32 +264,32 @@ func (g *gate) open(now time.Time, user, from string) bool {
 	return ofBoth < loginTries && max(ofUser, ofAddress) < nameTries
 }
 
-// note counts a failed login, or forgets earlier failures after a successful one.
-func (g *gate) note(now time.Time, ok bool, user, from string) {
+// record counts a failed login, or forgets earlier failures after a successful one.
+func (g *loginLimiter) record(now time.Time, ok bool, user, from string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if ok {
-		g.failed = slices.DeleteFunc(g.failed, func(f failure) bool { return f.user == user && f.from == from })
+		g.failed = slices.DeleteFunc(g.failed, func(f failedLogin) bool { return f.user == user && f.from == from })
 		return
 	}
-	g.failed = append(g.failed[max(len(g.failed)-loginMemory+1, 0):], failure{now, user, from})
+	g.failed = append(g.failed[max(len(g.failed)-maxFailedLogins+1, 0):], failedLogin{now, user, from})
 }
 
 // login handles a form with user, password and next, the path to redirect to.
 func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
-	req.Body = http.MaxBytesReader(w, req.Body, loginBody)
-	name, password, next := req.PostFormValue("user"), req.PostFormValue("password"), a.Local(req.PostFormValue("next"))
-	name = name[:min(len(name), longestName)]
+	req.Body = http.MaxBytesReader(w, req.Body, maxLoginBody)
+	name, password, next := req.PostFormValue("user"), req.PostFormValue("password"), a.LocalPath(req.PostFormValue("next"))
+	name = name[:min(len(name), maxNameLength)]
 	from := a.Proxy.client(req)
-	if !a.gate.open(time.Now(), name, from) {
+	if !a.logins.allows(time.Now(), name, from) {
 		a.Log.Warn("too many failed logins", "user", name, "from", from)
 		http.Redirect(w, req, a.loginPath("later", next), http.StatusSeeOther)
 		return
 	}
-	a.gate.busy <- struct{}{}
-	account, ok := a.Users.password(name, password)
-	<-a.gate.busy
-	a.gate.note(time.Now(), ok, name, from)
+	a.logins.busy <- struct{}{}
+	account, ok := a.Users.checkPassword(name, password)
+	<-a.logins.busy
+	a.logins.record(time.Now(), ok, name, from)
 	if !ok {
 		a.Log.Warn("failed to log in", "user", name, "from", from)
 		http.Redirect(w, req, a.loginPath("1", next), http.StatusSeeOther)
@@ -322,8 +322,8 @@ func (a *Admin) loginPath(failed, next string) string {
 	return a.BasePath + "/login" + Query("failed", failed, "next", next)
 }
 
-// Local returns next if it is a path of these pages, and the first page otherwise.
-func (a *Admin) Local(next string) string {
+// LocalPath returns next if it is a path of these pages, and the first page otherwise.
+func (a *Admin) LocalPath(next string) string {
 	home := a.BasePath + "/"
 	if !strings.HasPrefix(next, home) || strings.HasPrefix(next, "//") || strings.ContainsAny(next, "\\\r\n") {
 		return home

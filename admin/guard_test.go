@@ -191,20 +191,20 @@ func TestGuessingIsSlow(t *testing.T) {
 
 func TestFailedLoginsCloseTheGateForAWhile(t *testing.T) {
 	now := time.Now()
-	g := newGate()
+	g := newLoginLimiter()
 	for i := range nameTries {
-		if !g.open(now, "anna", fmt.Sprint(i)) {
+		if !g.allows(now, "anna", fmt.Sprint(i)) {
 			t.Fatal("closed too soon")
 		}
-		g.note(now, false, "anna", fmt.Sprint(i))
+		g.record(now, false, "anna", fmt.Sprint(i))
 	}
-	if g.open(now, "anna", "elsewhere") || !g.open(now, "bert", "1") || !g.open(now.Add(loginPause), "anna", "elsewhere") {
+	if g.allows(now, "anna", "elsewhere") || !g.allows(now, "bert", "1") || !g.allows(now.Add(loginWindow), "anna", "elsewhere") {
 		t.Error("the gate is not closed for anna alone, for a minute")
 	}
-	for i := range 3 * loginMemory {
-		g.note(now, false, "anna", fmt.Sprint(i))
+	for i := range 3 * maxFailedLogins {
+		g.record(now, false, "anna", fmt.Sprint(i))
 	}
-	if len(g.failed) > loginMemory+3 {
+	if len(g.failed) > maxFailedLogins+3 {
 		t.Errorf("%d failures are remembered", len(g.failed))
 	}
 }

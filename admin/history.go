@@ -25,7 +25,7 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 	places := map[*member][]int{} // indexes into of, by the node to query
 	for i, one := range of {
 		h.Series[i] = Series{Of: one, Gaps: []Gap{}, Latency: []LatencySeries{}}
-		nodes := s.members.ours()
+		nodes := s.members.withoutStock()
 		if one.Node != "" {
 			m := s.members.named(one.Node)
 			if m == nil {
@@ -42,12 +42,12 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 		for i, place := range places[m] {
 			names[i] = of[place].name()
 		}
-		return pastTarget(span, points, names...)
+		return historyTarget(span, points, names...)
 	}
 	asked := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return places[m] == nil })
 	replies := ask(asked, func(m *member) (*api.History, error) { return fetch[api.History](ctx, a, m, a.nsqd(m), target(m)) })
 	for _, r := range replies {
-		past := a.memory.past(r, target(r.member))
+		past := a.lastKnown.storeHistory(r, target(r.member))
 		for i, place := range places[r.member] {
 			h.Series[place].add(past, i, r.member.Name)
 		}
@@ -64,7 +64,7 @@ func (o Of) name() string {
 	return o.Topic + ":" + o.Channel
 }
 
-func pastTarget(span Span, points int, names ...string) string {
+func historyTarget(span Span, points int, names ...string) string {
 	q := url.Values{"span": {string(span)}, "of": names}
 	if points > 0 {
 		q.Set("points", strconv.Itoa(points))
@@ -76,8 +76,8 @@ func pastTarget(span Span, points int, names ...string) string {
 // unreachable.
 const GraphPoints = 180
 
-// pastAnswer is the last history that a node sent.
-type pastAnswer struct {
+// storedHistory is the last history that a node sent.
+type storedHistory struct {
 	*api.History
 	end time.Time // of its last values
 }
@@ -85,23 +85,23 @@ type pastAnswer struct {
 // maxHistories limits the number of stored histories; each takes up to 20 KB per series.
 const maxHistories = 300
 
-// past stores and returns the history in r. If the request failed, it returns the last stored one, or nil.
-func (c *memory) past(r reply[api.History], target string) *pastAnswer {
-	key := question{r.member.Address, target}
+// storeHistory stores and returns the history in r. If the request failed, it returns the last stored one, or nil.
+func (c *lastKnown) storeHistory(r reply[api.History], target string) *storedHistory {
+	key := cacheKey{r.member.Address, target}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if r.err == nil {
-		if len(c.pasts) >= maxHistories {
-			clear(c.pasts)
+		if len(c.histories) >= maxHistories {
+			clear(c.histories)
 		}
-		c.pasts[key] = &pastAnswer{r.value, time.Now().Add(-time.Duration(r.value.AgeMs) * time.Millisecond)}
+		c.histories[key] = &storedHistory{r.value, time.Now().Add(-time.Duration(r.value.AgeMs) * time.Millisecond)}
 	}
-	return c.pasts[key]
+	return c.histories[key]
 }
 
 // add merges the i-th series of a node's answer into s, if it exists. Nodes sample independently, so merged values are up to one
 // step apart.
-func (s *Series) add(p *pastAnswer, i int, node string) {
+func (s *Series) add(p *storedHistory, i int, node string) {
 	if p == nil || i >= len(p.Series) {
 		return
 	}
@@ -111,30 +111,30 @@ func (s *Series) add(p *pastAnswer, i int, node string) {
 		s.End = time.Now().Truncate(s.Step)
 	}
 	if missed := int((s.End.Sub(p.end) + s.Step/2) / max(s.Step, 1)); missed > 1 { // an old answer of an unreachable node
-		past = later(past, missed)
+		past = shiftSeries(past, missed)
 	}
 	waiting, inFlight := slices.Clone(past.Depth), slices.Clone(past.InFlight) // answers are shared
-	s.Gaps = append(s.Gaps, s.bridge(waiting, node)...)
-	s.bridge(inFlight, node)
+	s.Gaps = append(s.Gaps, s.fillGaps(waiting, node)...)
+	s.fillGaps(inFlight, node)
 	sum := func(x, y float64) float64 { return x + y }
-	s.Depth.join(waiting, 1, sum)
-	s.InFlight.join(inFlight, 1, sum)
+	s.Depth.merge(waiting, 1, sum)
+	s.InFlight.merge(inFlight, 1, sum)
 	second := max(s.Step.Seconds(), 1e-9)
-	s.In.join(past.In, second, sum)
-	s.Out.join(past.Out, second, sum)
-	s.Requeues.join(past.Requeues, second, sum)
-	s.Timeouts.join(past.Timeouts, second, sum)
-	s.Lost.join(past.Lost, second, sum)
+	s.In.merge(past.In, second, sum)
+	s.Out.merge(past.Out, second, sum)
+	s.Requeues.merge(past.Requeues, second, sum)
+	s.Timeouts.merge(past.Timeouts, second, sum)
+	s.Lost.merge(past.Lost, second, sum)
 	if s.Topic == "" {
 		return
 	}
 	for k := range min(len(p.Quantiles), len(past.Latency)) {
-		s.latency(p.Quantiles[k]).join(past.Latency[k], 1e-3, math.Max) // nodes report microseconds
+		s.latency(p.Quantiles[k]).merge(past.Latency[k], 1e-3, math.Max) // nodes report microseconds
 	}
 }
 
-// later returns s shifted forward by steps, with the new values unknown.
-func later(s api.Series, steps int) api.Series {
+// shiftSeries returns s shifted forward by steps, with the new values unknown.
+func shiftSeries(s api.Series, steps int) api.Series {
 	s.Latency = slices.Clone(s.Latency)
 	lists := []*[]int64{&s.Depth, &s.InFlight, &s.In, &s.Out, &s.Requeues, &s.Timeouts, &s.Lost}
 	for i := range s.Latency {
@@ -147,9 +147,9 @@ func later(s api.Series, steps int) api.Series {
 	return s
 }
 
-// bridge replaces unknown values with the last known one, because an unreachable node still has its messages. It returns the periods
+// fillGaps replaces unknown values with the last known one, because an unreachable node still has its messages. It returns the periods
 // that it filled.
-func (s *Series) bridge(values []int64, node string) (gaps []Gap) {
+func (s *Series) fillGaps(values []int64, node string) (gaps []Gap) {
 	last := int64(-1)
 	for i, v := range values {
 		if v >= 0 || last < 0 {
@@ -177,9 +177,9 @@ func (s *Series) latency(quantile float64) *Values {
 	return &s.Latency[i].Values
 }
 
-// join merges another node's values, divided by per, into v, aligned at the newest value. both combines two known values. If past is
+// merge merges another node's values, divided by per, into v, aligned at the newest value. both combines two known values. If past is
 // longer, v is first padded with NaN at the front.
-func (v *Values) join(past []int64, per float64, both func(x, y float64) float64) {
+func (v *Values) merge(past []int64, per float64, both func(x, y float64) float64) {
 	if missing := len(past) - len(*v); missing > 0 {
 		*v = append(slices.Repeat(Values{math.NaN()}, missing), *v...)
 	}
@@ -203,7 +203,7 @@ func (a *Admin) showHistory(req *http.Request) (any, error) {
 	if span != Hour && span != Day {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_SPAN"}
 	}
-	points, err := positive(q.Get("points"), 0, 1000)
+	points, err := parsePositive(q.Get("points"), 0, 1000)
 	if err != nil {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_POINTS"}
 	}

@@ -12,11 +12,11 @@ import (
 func TestGraphsKeepTheMessagesOfANodeThatIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Second) // behind the beginning of a step
-		past := func(away time.Duration, depth ...int64) *pastAnswer {
-			return &pastAnswer{&api.History{StepMs: 10_000, Series: []api.Series{{Depth: depth, In: slices.Repeat([]int64{10}, len(depth))}}}, time.Now().Add(-away)}
+		past := func(away time.Duration, depth ...int64) *storedHistory {
+			return &storedHistory{&api.History{StepMs: 10_000, Series: []api.Series{{Depth: depth, In: slices.Repeat([]int64{10}, len(depth))}}}, time.Now().Add(-away)}
 		}
 		for name, c := range map[string]struct {
-			other *pastAnswer
+			other *storedHistory
 			depth []float64
 			gap   time.Duration
 		}{

@@ -16,18 +16,18 @@ import (
 // member is a node of the mesh, or a stock nsqd that registered with one, as this node knows it.
 type member struct {
 	NodeRow
-	gossip    string        // host where other members reach it; empty for a registered nsqd
-	lookup    string        // address of its lookup API; empty if it has none
-	producer  *api.Producer // as lookups describe it; nil if it is down
-	saysReady bool          // its counters include the consumers' RDY counts
+	gossip     string        // host where other members reach it; empty for a registered nsqd
+	lookup     string        // address of its lookup API; empty if it has none
+	producer   *api.Producer // as lookups describe it; nil if it is down
+	reportsRDY bool          // its counters include the consumers' RDY counts
 }
 
 // reachable reports whether the member is this node, alive or suspect. Other members are not queried.
 func (m *member) reachable() bool { return m.Self || m.Status == "alive" || m.Status == "suspect" }
 
-// away returns an error that says why a member is unreachable, or nil if it is reachable.
-func (m *member) away() error {
-	since := Lasting(time.Duration(m.StatusFor) * time.Millisecond)
+// unreachableError returns an error that says why a member is unreachable, or nil if it is reachable.
+func (m *member) unreachableError() error {
+	since := FormatDuration(time.Duration(m.StatusFor) * time.Millisecond)
 	switch {
 	case m.reachable():
 		return nil
@@ -61,8 +61,8 @@ func (l memberList) named(name string) *member {
 	return nil
 }
 
-// ours returns the members that are not stock nsqds.
-func (l memberList) ours() memberList {
+// withoutStock returns the members that are not stock nsqds.
+func (l memberList) withoutStock() memberList {
 	return slices.DeleteFunc(slices.Clone(l), func(m *member) bool { return m.Stock })
 }
 
@@ -186,12 +186,12 @@ func (l memberList) nameAndSort() {
 		if m.Name == "" || count[m.Name] > 1 {
 			m.Name = cmp.Or(m.Address, m.ID)
 		}
-		if version := numbers(m.Version); slices.Compare(version, latest) > 0 {
+		if version := versionNumbers(m.Version); slices.Compare(version, latest) > 0 {
 			latest = version
 		}
 	}
 	for _, m := range l {
-		m.OutOfDate = slices.Compare(numbers(m.Version), latest) < 0
+		m.OutOfDate = slices.Compare(versionNumbers(m.Version), latest) < 0
 	}
 	slices.SortFunc(l, func(x, y *member) int {
 		return cmp.Or(strings.Compare(x.Name, y.Name), strings.Compare(x.ID, y.ID))
@@ -206,8 +206,8 @@ func joinPort(host string, port int) string {
 	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
-// numbers returns the dot-separated numbers of a version.
-func numbers(version string) (all []int) {
+// versionNumbers returns the dot-separated numbers of a version.
+func versionNumbers(version string) (all []int) {
 	version, _, _ = strings.Cut(strings.TrimPrefix(version, "v"), "-")
 	for part := range strings.SplitSeq(version, ".") {
 		n, _ := strconv.Atoi(part) // other words count as 0

@@ -115,7 +115,7 @@ type ChannelRow struct {
 	Growth   Rate  `json:"growth"`    // of the depth, per second, in the last five minutes
 	OldestMs int64 `json:"oldest_ms"` // approximate age of the first waiting message; 0 if unknown
 
-	unsure bool // some node does not report its consumers' RDY counts
+	rdyUnknown bool // some node does not report its consumers' RDY counts
 }
 
 // Zones count deliveries by the distance of the consumer, on nodes that measure it.
@@ -165,7 +165,7 @@ type TopicDetail struct {
 	ChannelRows []ChannelRow  `json:"channel_rows"`
 	OnNodes     []OnNode      `json:"on_nodes"`
 	KnownOnly   []string      `json:"known_only"` // channels that are known by name and on no node
-	Policy      []HeldSetting `json:"policy"`     // the settings in force
+	Policy      []HeldSetting `json:"policy"`     // the effective settings
 }
 
 // ChannelDetail is one channel with its consumers.
@@ -395,7 +395,7 @@ type Result struct {
 	Summary string       `json:"summary"` // human-readable
 	Nodes   []NodeResult `json:"nodes"`   // one per target node, including unreachable ones
 
-	Key string `json:"-"` // for Taken
+	Key string `json:"-"` // for RecentResult
 }
 
 // NodeResult is the result on one node.

@@ -29,12 +29,12 @@ func (a *Admin) nsqadminRoutes() []route {
 		{"GET", "/api/nodes", Viewer, a.stockNodes, nil},
 		{"GET", "/api/nodes/{node}", Viewer, a.stockNode, nil},
 		{"GET", "/api/counter", Viewer, a.stockCounter, nil},
-		{"POST", "/api/topics", CreateTopic.Needs(), a.stockCreate, nil},
-		{"POST", "/api/topics/{topic}", PauseTopic.Needs(), a.stockAct, nil},
-		{"POST", "/api/topics/{topic}/{channel}", PauseChannel.Needs(), a.stockAct, nil},
-		{"DELETE", "/api/topics/{topic}", DeleteTopic.Needs(), a.stockDelete, nil},
-		{"DELETE", "/api/topics/{topic}/{channel}", DeleteChannel.Needs(), a.stockDelete, nil},
-		{"DELETE", "/api/nodes/{node}", Tombstone.Needs(), a.stockTombstone, nil},
+		{"POST", "/api/topics", CreateTopic.MinRole(), a.stockCreate, nil},
+		{"POST", "/api/topics/{topic}", PauseTopic.MinRole(), a.stockAct, nil},
+		{"POST", "/api/topics/{topic}/{channel}", PauseChannel.MinRole(), a.stockAct, nil},
+		{"DELETE", "/api/topics/{topic}", DeleteTopic.MinRole(), a.stockDelete, nil},
+		{"DELETE", "/api/topics/{topic}/{channel}", DeleteChannel.MinRole(), a.stockDelete, nil},
+		{"DELETE", "/api/nodes/{node}", Tombstone.MinRole(), a.stockTombstone, nil},
 	}
 }
 
@@ -43,7 +43,7 @@ func (a *Admin) nsqadminAPI(mux *http.ServeMux) {
 	paths := map[string]bool{}
 	for _, r := range a.nsqadminRoutes() {
 		paths[r.path] = true
-		answer := a.answers(r)
+		answer := a.routeHandler(r)
 		mux.HandleFunc(r.method+" "+a.BasePath+r.path, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 			answer.ServeHTTP(w, req)
@@ -54,7 +54,7 @@ func (a *Admin) nsqadminAPI(mux *http.ServeMux) {
 			writeError(w, &apiError{http.StatusMethodNotAllowed, "METHOD_NOT_ALLOWED"})
 		})
 	}
-	mux.HandleFunc(a.BasePath+"/config/{option}", a.config)
+	mux.HandleFunc(a.BasePath+"/config/{option}", a.serveConfig)
 }
 
 // stockMessage is in every answer: an error, a warning about nodes that did not answer, or nothing.
@@ -180,15 +180,15 @@ func stockText(errs []error) string {
 	texts := make([]string, len(errs))
 	for i, err := range errs {
 		texts[i] = err.Error()
-		if r, ok := errors.AsType[*refusal](err); ok {
+		if r, ok := errors.AsType[*statusError](err); ok {
 			texts[i] = fmt.Sprintf("got response %d %s %q", r.status, http.StatusText(r.status), fmt.Sprintf(`{"message":%q}`, r.message))
 		}
 	}
 	return strings.Join(texts, "\n")
 }
 
-// upstream is the error of an nsqadmin that got no answer from any node of a kind.
-func upstream(kind string, errs ...error) error {
+// upstreamError is the error of an nsqadmin that got no answer from any node of a kind.
+func upstreamError(kind string, errs ...error) error {
 	return &apiError{http.StatusBadGateway, "UPSTREAM_ERROR: failed to query any " + kind + ": " + stockText(errs)}
 }
 
@@ -202,7 +202,7 @@ func warning(errs []error) stockMessage {
 
 // currentStats asks nodes for fresh statistics: programs expect to see the effect of their last request.
 func (a *Admin) currentStats(ctx context.Context, nodes memberList, target string) (all replies[statsAnswer], missing []error, err error) {
-	a.memo.forget(target)
+	a.cache.invalidate(target)
 	for _, r := range askAll[statsAnswer](ctx, a, nodes, target) {
 		if r.err != nil {
 			missing = append(missing, r.err)
@@ -211,7 +211,7 @@ func (a *Admin) currentStats(ctx context.Context, nodes memberList, target strin
 		all = append(all, r)
 	}
 	if len(all) == 0 {
-		return nil, nil, upstream("nsqd", missing...)
+		return nil, nil, upstreamError("nsqd", missing...)
 	}
 	slices.SortStableFunc(all, func(x, y reply[statsAnswer]) int { return strings.Compare(x.member.Hostname, y.member.Hostname) })
 	return all, missing, nil
@@ -226,7 +226,7 @@ func (a *Admin) stockTopics(req *http.Request) (any, error) {
 	if q.Get("inactive") == "true" {
 		view, err := a.Lookup(req.Context())
 		if err != nil {
-			return nil, upstream("nsqlookupd", err)
+			return nil, upstreamError("nsqlookupd", err)
 		}
 		inactive := map[string][]string{}
 		for _, row := range view.Inactive {
@@ -236,7 +236,7 @@ func (a *Admin) stockTopics(req *http.Request) (any, error) {
 	}
 	var known api.Lookup
 	if err := a.own.lookupd.get(req.Context(), "/topics", &known); err != nil {
-		return nil, upstream("nsqlookupd", err)
+		return nil, upstreamError("nsqlookupd", err)
 	}
 	slices.Sort(known.Topics)
 	return object{"topics": append([]string(nil), known.Topics...), "message": ""}, nil // null if there are none
@@ -246,11 +246,11 @@ func (a *Admin) stockTopics(req *http.Request) (any, error) {
 func (a *Admin) stockTopic(req *http.Request) (any, error) {
 	name, channel := req.PathValue("topic"), req.PathValue("channel")
 	if err := a.own.lookupd.get(req.Context(), "/lookup?topic="+url.QueryEscape(name), nil); err != nil {
-		return nil, upstream("nsqlookupd", err)
+		return nil, upstreamError("nsqlookupd", err)
 	}
 	mesh, _, err := a.members(req.Context())
 	if err != nil {
-		return nil, upstream("nsqlookupd", err)
+		return nil, upstreamError("nsqlookupd", err)
 	}
 	target := "/stats?format=json&topic=" + url.QueryEscape(name) + "&include_clients=false"
 	if channel != "" {
@@ -297,7 +297,7 @@ type stockNode struct {
 func (a *Admin) stockNodes(req *http.Request) (any, error) {
 	mesh, _, err := a.members(req.Context())
 	if err != nil {
-		return nil, upstream("nsqlookupd", err)
+		return nil, upstreamError("nsqlookupd", err)
 	}
 	var nodes []stockNode
 	for _, m := range mesh {
@@ -320,7 +320,7 @@ func (a *Admin) stockNodes(req *http.Request) (any, error) {
 func (a *Admin) stockMember(req *http.Request) (*member, error) {
 	mesh, _, err := a.members(req.Context())
 	if err != nil {
-		return nil, upstream("nsqlookupd", err)
+		return nil, upstreamError("nsqlookupd", err)
 	}
 	if m := mesh.named(req.PathValue("node")); m != nil && m.producer != nil {
 		return m, nil
@@ -353,7 +353,7 @@ func (a *Admin) stockNode(req *http.Request) (any, error) {
 func (a *Admin) stockCounter(req *http.Request) (any, error) {
 	mesh, _, err := a.members(req.Context())
 	if err != nil {
-		return nil, upstream("nsqlookupd", err)
+		return nil, upstreamError("nsqlookupd", err)
 	}
 	nodes := slices.DeleteFunc(mesh, func(m *member) bool { return m.producer == nil })
 	replies, missing, err := a.currentStats(req.Context(), nodes, statsTarget)
@@ -405,21 +405,21 @@ func (a *Admin) stockAct(req *http.Request) (any, error) {
 	if !known {
 		return nil, errUnknownKind
 	}
-	return a.stockDoHere(req, kinds)
+	return a.stockDoOnPath(req, kinds)
 }
 
 func (a *Admin) stockDelete(req *http.Request) (any, error) {
-	return a.stockDoHere(req, [2]Kind{DeleteTopic, DeleteChannel})
+	return a.stockDoOnPath(req, [2]Kind{DeleteTopic, DeleteChannel})
 }
 
-// stockDoHere acts on the topic or channel of the path.
-func (a *Admin) stockDoHere(req *http.Request, kinds [2]Kind) (any, error) {
+// stockDoOnPath acts on the topic or channel of the path.
+func (a *Admin) stockDoOnPath(req *http.Request, kinds [2]Kind) (any, error) {
 	act := Action{Kind: kinds[0], Topic: req.PathValue("topic"), Channel: req.PathValue("channel")}
 	if act.Channel != "" {
 		act.Kind = kinds[1]
 	}
 	if err := a.own.lookupd.get(req.Context(), "/lookup?topic="+url.QueryEscape(act.Topic), nil); err != nil {
-		return nil, upstream("nsqlookupd", err)
+		return nil, upstreamError("nsqlookupd", err)
 	}
 	return a.stockDo(req.Context(), act)
 }
@@ -444,7 +444,7 @@ func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 		if act.Channel != "" {
 			missing = "CHANNEL_NOT_FOUND"
 		}
-		return warning([]error{&refusal{status: http.StatusNotFound, message: missing}}), nil
+		return warning([]error{&statusError{status: http.StatusNotFound, message: missing}}), nil
 	}
 	if err != nil {
 		return nil, err
@@ -458,9 +458,9 @@ func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 	return warning(failed), nil
 }
 
-// config serves /config/OPTION with an option of this node. It accepts loopback requests, as a stock nsqadmin does, and admins who
+// serveConfig serves /config/OPTION with an option of this node. It accepts loopback requests, as a stock nsqadmin does, and admins who
 // are logged in.
-func (a *Admin) config(w http.ResponseWriter, req *http.Request) {
+func (a *Admin) serveConfig(w http.ResponseWriter, req *http.Request) {
 	u := UserOf(req.Context())
 	from, err := netip.ParseAddr(u.From)
 	switch {
@@ -468,7 +468,7 @@ func (a *Admin) config(w http.ResponseWriter, req *http.Request) {
 		writeError(w, errForbidden)
 		return
 	case req.PathValue("option") == "nsqlookupd_http_addresses":
-		a.answers(route{answer: a.lookupdAddresses}).ServeHTTP(w, req)
+		a.routeHandler(route{answer: a.lookupdAddresses}).ServeHTTP(w, req)
 		return
 	}
 	asked := req.Clone(req.Context())

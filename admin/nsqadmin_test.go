@@ -27,12 +27,12 @@ func stockCall(a *Admin, role Role, method, path, body string) *httptest.Respons
 	return w
 }
 
-var changing = regexp.MustCompile(`"connected":\d+`)
+var connectedField = regexp.MustCompile(`"connected":\d+`)
 
 // The answers are those that a stock nsqadmin gives with one nsqlookupd.
 func TestNsqadminAPIReads(t *testing.T) {
 	f := newFakeFleet(2, []byte(stockStats))
-	a := f.patient()
+	a := f.patientAdmin()
 	const unknown = `502 {"message":"UPSTREAM_ERROR: failed to query any nsqlookupd: got response 404 Not Found \"{\\\"message\\\":\\\"TOPIC_NOT_FOUND\\\"}\""}`
 	for path, want := range map[string]string{
 		"/api/topics":               `200 {"message":"","topics":["known-only"]}`,
@@ -71,7 +71,7 @@ func TestNsqadminAPIReads(t *testing.T) {
 		"/api/nodes/10.0.0.2:4151": {`{"message":"","node":"10.0.0.2:4151","topics":[{"node":"10.0.0.2:4151","hostname":"n2.example"`, `"total_clients":1,"total_messages":10}`},
 	} {
 		w := stockCall(a, AdminRole, "GET", path, "")
-		body := changing.ReplaceAllString(w.Body.String(), `"connected":`)
+		body := connectedField.ReplaceAllString(w.Body.String(), `"connected":`)
 		if w.Code != 200 || w.Header().Get("X-Nsq-Content-Type") != "nsq; version=1.0" {
 			t.Errorf("%s answers %d %v", path, w.Code, w.Header())
 		}
@@ -128,7 +128,7 @@ func TestNsqadminAPIActs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFakeFleet(2, []byte(stockStats))
-			w := stockCall(f.patient(), c.role, c.method, c.path, c.body)
+			w := stockCall(f.patientAdmin(), c.role, c.method, c.path, c.body)
 			if c.says == "" {
 				c.says = `{"message":""}`
 			}
@@ -143,7 +143,7 @@ func TestNsqadminAPIWarnsOfNodesThatDoNotAnswer(t *testing.T) {
 	f := newFakeFleet(2, []byte(stockStats))
 	a := f.admin()
 	f.set(1, func(n *fakeNode) { n.hangs = true })
-	a.Patience = 50 * 1e6
+	a.Timeout = 50 * 1e6
 	w := stockCall(a, AdminRole, "GET", "/api/topics/topic-a", "")
 	if w.Code != 200 || !strings.Contains(w.Body.String(), `"message":"WARNING: did not answer in time"`) {
 		t.Errorf("answered %d %s", w.Code, w.Body)
@@ -151,7 +151,7 @@ func TestNsqadminAPIWarnsOfNodesThatDoNotAnswer(t *testing.T) {
 }
 
 func TestConfigurationIsForThisHostAndAdmins(t *testing.T) {
-	a := newFakeFleet(1, []byte(stockStats)).patient()
+	a := newFakeFleet(1, []byte(stockStats)).patientAdmin()
 	for from, code := range map[string]int{"127.0.0.1:1": 200, "[::1]:1": 200, "10.0.0.9:1": 403} {
 		req := httptest.NewRequest("GET", "/config/nsqlookupd_http_addresses", nil)
 		req.RemoteAddr = from

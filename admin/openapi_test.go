@@ -27,24 +27,24 @@ type operation struct {
 }
 
 var (
-	lists = []string{"search: part of the name", "regexp: regular expression for the name",
+	listQuery = []string{"search: part of the name", "regexp: regular expression for the name",
 		"sort: column; prefix it with - for descending order", "page: from 1", "per_page: up to 1000"}
-	looking      = []string{"state: waiting, in_flight or deferred", "node: name or address; repeatable", "max: up to 100 per node"}
+	peekQuery    = []string{"state: waiting, in_flight or deferred", "node: name or address; repeatable", "max: up to 100 per node"}
 	historyQuery = []string{"of: topic, topic:channel or, for all, empty; repeatable", "node: on one node", "span: hour or day",
 		"points: maximum number of values"}
 )
 
 var operations = map[string]operation{
 	"GET /overview":                                   {"Summary of the mesh, with its alerts", nil, nil, Overview{}},
-	"GET /topics":                                     {"Topics", lists, nil, TopicList{}},
+	"GET /topics":                                     {"Topics", listQuery, nil, TopicList{}},
 	"GET /topics/{topic}":                             {"One topic, on each node and in each channel", nil, nil, TopicDetail{}},
-	"GET /topics/{topic}/messages":                    {"Peek at messages in the topic queue", looking[1:], nil, Peek{}},
+	"GET /topics/{topic}/messages":                    {"Peek at messages in the topic queue", peekQuery[1:], nil, Peek{}},
 	"GET /topics/{topic}/channels/{channel}":          {"One channel, on each node, with its consumers", nil, nil, ChannelDetail{}},
-	"GET /topics/{topic}/channels/{channel}/messages": {"Peek at messages of a channel", looking, nil, Peek{}},
-	"GET /channels":                                   {"Channels", lists, nil, ChannelList{}},
-	"GET /nodes":                                      {"Nodes", lists, nil, NodeList{}},
+	"GET /topics/{topic}/channels/{channel}/messages": {"Peek at messages of a channel", peekQuery, nil, Peek{}},
+	"GET /channels":                                   {"Channels", listQuery, nil, ChannelList{}},
+	"GET /nodes":                                      {"Nodes", listQuery, nil, NodeList{}},
 	"GET /nodes/{node}":                               {"Details of one node, by name, id or HTTP address", nil, nil, NodeDetail{}},
-	"GET /consumers":                                  {"Consumers", lists, nil, ClientList{}},
+	"GET /consumers":                                  {"Consumers", listQuery, nil, ClientList{}},
 	"GET /mesh":                                       {"Members, and whether their registries agree", nil, nil, MeshView{}},
 	"GET /policies":                                   {"Policies of the mesh and of the nodes' config files", nil, nil, PolicyList{}},
 	"GET /lookup":                                     {"Topics without a producer, and the lookup addresses", nil, nil, LookupView{}},
@@ -241,7 +241,7 @@ func TestOpenAPI(t *testing.T) {
 		}
 		return
 	}
-	if !bytes.Equal(document, want) {
+	if !bytes.Equal(openAPIDocument, want) {
 		t.Error("openapi.json is not what the routes and types are; run go test ./admin -run OpenAPI -update")
 	}
 }

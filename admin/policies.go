@@ -11,19 +11,19 @@ type policyAnswer struct {
 	Rules policy.Rules `json:"rules"`
 }
 
-// rules fetches the policies of each node: those of the mesh and those of its own config file.
-func (a *Admin) rules(ctx context.Context, s *MeshState) (replies[policyAnswer], Coverage) {
-	all := askAll[policyAnswer](ctx, a, s.members.ours(), "/policy")
+// fetchPolicies fetches the policies of each node: those of the mesh and those of its own config file.
+func (a *Admin) fetchPolicies(ctx context.Context, s *MeshState) (replies[policyAnswer], Coverage) {
+	all := askAll[policyAnswer](ctx, a, s.members.withoutStock(), "/policy")
 	return all, all.coverage("does not support policies")
 }
 
-// Policies lists the rules of all nodes.
+// Policies lists the policies of all nodes.
 func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 	s, err := a.State(ctx)
 	if err != nil {
 		return nil, err
 	}
-	replies, covered := a.rules(ctx, s)
+	replies, covered := a.fetchPolicies(ctx, s)
 	list := &PolicyList{Coverage: covered, Rules: []PolicyRule{}, Settings: []PolicySetting{}}
 	for _, one := range policy.Settings() {
 		list.Settings = append(list.Settings, PolicySetting{one.Name, one.Form, one.Help, one.Choices()})
@@ -53,7 +53,7 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 
 // effectivePolicy returns the settings in force for a topic, each with its policy and the nodes where it applies.
 func (a *Admin) effectivePolicy(ctx context.Context, s *MeshState, topic string) []HeldSetting {
-	replies, covered := a.rules(ctx, s)
+	replies, covered := a.fetchPolicies(ctx, s)
 	at := map[policy.Effective][]string{}
 	var all []policy.Effective
 	for m, answer := range replies.answered() {

@@ -13,7 +13,7 @@ import (
 
 // withRules has each node of a fleet answer /policy with rules of its own.
 func withRules(f *fakeFleet, rules ...policy.Rules) *Admin {
-	a := f.patient()
+	a := f.patientAdmin()
 	of := func(i int) []byte {
 		b, _ := json.Marshal(policyAnswer{rules[i]})
 		return b
@@ -26,7 +26,7 @@ func withRules(f *fakeFleet, rules ...policy.Rules) *Admin {
 		}
 		_, _ = w.Write(of(0))
 	})
-	a.http = &http.Client{Transport: answering{f, func(host string) []byte {
+	a.http = &http.Client{Transport: policyTransport{f, func(host string) []byte {
 		for i := range f.nodes {
 			if host == f.address(i) && i < len(rules) {
 				return of(i)
@@ -37,26 +37,26 @@ func withRules(f *fakeFleet, rules ...policy.Rules) *Admin {
 	return a
 }
 
-// answering answers /policy, and leaves all else to another transport.
-type answering struct {
+// policyTransport answers /policy, and leaves all else to another transport.
+type policyTransport struct {
 	http.RoundTripper
 	policy func(host string) []byte
 }
 
-func (t answering) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t policyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if body := t.policy(req.URL.Host); req.URL.Path == "/policy" && body != nil {
-		return said(http.StatusOK, body), nil
+		return newResponse(http.StatusOK, body), nil
 	}
 	return t.RoundTripper.RoundTrip(req)
 }
 
 var (
-	ofMesh = policy.Rule{Pattern: "topic-*", Policy: policy.Policy{"max-depth": "10"}, Source: policy.Mesh}
-	ofFile = policy.Rule{Pattern: "*", Policy: policy.Policy{"max-depth": "99", "message-ttl": "1h"}, Source: policy.File}
+	meshPolicy = policy.Rule{Pattern: "topic-*", Policy: policy.Policy{"max-depth": "10"}, Source: policy.Mesh}
+	filePolicy = policy.Rule{Pattern: "*", Policy: policy.Policy{"max-depth": "99", "message-ttl": "1h"}, Source: policy.File}
 )
 
 func TestPoliciesSayWhichNodesHaveThem(t *testing.T) {
-	a := withRules(newFakeFleet(3, fakeStats(2)), policy.Rules{ofFile, ofMesh}, policy.Rules{ofMesh}) // the third knows no policies
+	a := withRules(newFakeFleet(3, fakeStats(2)), policy.Rules{filePolicy, meshPolicy}, policy.Rules{meshPolicy}) // the third knows no policies
 	list, err := a.Policies(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func TestPolicyActions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFakeFleet(2, fakeStats(1))
-			a := f.patient()
+			a := f.patientAdmin()
 			var posted []string
 			a.own.lookupd.own = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 				if req.Method == http.MethodPost {

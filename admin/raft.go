@@ -12,8 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// RaftTrouble describes a fault of the catalog group; grave means that it has no quorum. Text is empty if all is well.
-func RaftTrouble(r *api.Raft) (text string, grave bool) {
+// RaftProblem describes a fault of the catalog group; grave means that it has no quorum. Text is empty if all is well.
+func RaftProblem(r *api.Raft) (text string, grave bool) {
 	if r == nil || !r.Authority || r.Quorum && r.VotersAlive == r.Voters {
 		return "", false
 	}
@@ -44,7 +44,7 @@ func RaftTrouble(r *api.Raft) (text string, grave bool) {
 
 // raftNodes fetches each member's view of the catalog group from its lookup API.
 func (a *Admin) raftNodes(ctx context.Context, s *MeshState, r *api.Raft) []RaftNode {
-	asked := slices.DeleteFunc(s.members.ours(), func(m *member) bool { return !m.reachable() && roleOf(r, m.ID) == "" })
+	asked := slices.DeleteFunc(s.members.withoutStock(), func(m *member) bool { return !m.reachable() && roleOf(r, m.ID) == "" })
 	nodes := []RaftNode{}
 	for _, one := range ask(asked, func(m *member) (*api.Raft, error) {
 		if !m.Self && m.lookup == "" {
@@ -52,8 +52,9 @@ func (a *Admin) raftNodes(ctx context.Context, s *MeshState, r *api.Raft) []Raft
 		}
 		return fetch[api.Raft](ctx, a, m, a.lookupd(m), "/raft")
 	}) {
-		if told := one.value; one.err == nil {
-			nodes = append(nodes, RaftNode{one.member.Name, told.Role, told.Leader, told.Term, told.CommitIndex, told.AppliedIndex, told.LastContactMs, told.Snapshots, told.SnapshotAgeMs, ""})
+		if st := one.value; one.err == nil {
+			nodes = append(nodes, RaftNode{one.member.Name, st.Role, st.Leader, st.Term, st.CommitIndex, st.AppliedIndex,
+				st.LastContactMs, st.Snapshots, st.SnapshotAgeMs, ""})
 		} else {
 			nodes = append(nodes, RaftNode{Node: one.member.Name, Role: cmp.Or(roleOf(r, one.member.ID), "follower"), LastContactMs: -1, SnapshotAgeMs: -1, Error: one.err.Error()})
 		}

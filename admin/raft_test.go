@@ -28,11 +28,16 @@ func TestTroubleOfTheAuthority(t *testing.T) {
 		"a spare that is away":    {group(func(r *api.Raft) { r.Servers[3].Alive = false }), nil, false},
 		"a voter that is away":    {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2].Alive = false }), []string{"2 of 3 voters are alive; seen: n1, n2; not seen: n3"}, false},
 		"one without a name":      {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2] = server("", true, false) }), []string{"not seen: id-"}, false},
-		"a majority that is away": {group(func(r *api.Raft) { *r = lost(*r) }), []string{"no quorum", "the last leader was n1 (no leader for 12s)", "1 of 3", "seen: n3; not seen: n1, n2"}, true},
-		"all that are away":       {group(func(r *api.Raft) { *r = lost(*r); r.VotersAlive = 0; r.Servers[2].Alive = false; r.LastLeader = "" }), []string{"no leader is known", "seen: none; not seen: n1, n2, n3"}, true},
+		"a majority that is away": {group(func(r *api.Raft) { *r = withoutQuorum(*r) }), []string{"no quorum", "the last leader was n1 (no leader for 12s)", "1 of 3", "seen: n3; not seen: n1, n2"}, true},
+		"all that are away": {group(func(r *api.Raft) {
+			*r = withoutQuorum(*r)
+			r.VotersAlive = 0
+			r.Servers[2].Alive = false
+			r.LastLeader = ""
+		}), []string{"no leader is known", "seen: none; not seen: n1, n2, n3"}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			text, grave := RaftTrouble(test.raft)
+			text, grave := RaftProblem(test.raft)
 			if grave != test.grave || (text == "") != (test.says == nil) {
 				t.Errorf("%q, grave %v", text, grave)
 			}
@@ -45,8 +50,8 @@ func TestTroubleOfTheAuthority(t *testing.T) {
 	}
 }
 
-// lost is a group that has only its third voter left.
-func lost(r api.Raft) api.Raft {
+// withoutQuorum is a group that has only its third voter left.
+func withoutQuorum(r api.Raft) api.Raft {
 	r.Leader, r.LeaderlessMs, r.Quorum, r.VotersAlive = "", 12_000, false, 1
 	r.Servers[0].Alive, r.Servers[1].Alive = false, false
 	return r
@@ -55,7 +60,7 @@ func lost(r api.Raft) api.Raft {
 func TestActionsWithoutAQuorumSaySo(t *testing.T) {
 	f := newFakeFleet(2, fakeStats(2))
 	f.lost = true
-	a := f.patient()
+	a := f.patientAdmin()
 	for _, act := range []Action{
 		{Kind: CreateTopic, Topic: "new"}, {Kind: CreateTopic, Topic: "new", Nodes: []string{"n2"}}, {Kind: CreateChannel, Topic: "topic-0001", Channel: "new"},
 		{Kind: DeleteTopic, Topic: "topic-0001"}, {Kind: DeleteChannel, Topic: "topic-0001", Channel: "metrics"},

@@ -27,11 +27,11 @@ func TestRates(t *testing.T) {
 		"what was made anew is not below nought": {look(0, 1, 900, 0), look(4*time.Second, 1, 300, 0), 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			seen := memory{of: map[string]statsPair{}}
+			seen := lastKnown{stats: map[string]statsPair{}}
 			if c.first != nil {
-				seen.note("n", c.first)
+				seen.store("n", c.first)
 			}
-			all, each := seen.note("n", c.second).countsOf(&c.second.Topics[1])
+			all, each := seen.store("n", c.second).countsOf(&c.second.Topics[1])
 			in, out := all.Rates.In, each[0].Rates.Out
 			if !same(float64(in), c.in) || !same(float64(out), c.out) {
 				t.Errorf("in %v and out %v, want %v and %v", in, out, c.in, c.out)

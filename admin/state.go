@@ -32,8 +32,8 @@ type MeshState struct {
 
 const vitalTarget = "/vitals"
 
-// usable is the age up to which a state is served while the next one is built in the background.
-const usable = 3 * time.Second
+// maxStateAge is the age up to which a state is served while the next one is built in the background.
+const maxStateAge = 3 * time.Second
 
 // With thousands of topics a state is expensive to build, so it is rebuilt less often: at most 1/stateShare of a core is spent on
 // it, but the pause never exceeds maxPause.
@@ -45,15 +45,15 @@ const (
 // State returns a recent state. While a page is open, its refreshes do not wait for nodes.
 func (a *Admin) State(ctx context.Context) (*MeshState, error) {
 	next := func(ctx context.Context) (*MeshState, error) {
-		return recall(ctx, a.memo, question{target: "state"}, 0, a.look)
+		return cached(ctx, a.cache, cacheKey{target: "state"}, 0, a.buildState)
 	}
 	latest := a.latest.Load()
 	if latest == nil || latest.changes != a.changes.Load() {
 		return next(ctx)
 	}
 	switch age := time.Since(latest.At); {
-	case age < max(freshness, latest.pause):
-	case age < usable+latest.pause:
+	case age < max(cacheTTL, latest.pause):
+	case age < maxStateAge+latest.pause:
 		go func() { _, _ = next(context.Background()) }() // an error shows once the state is too old to serve
 	default:
 		return next(ctx)
@@ -73,18 +73,18 @@ func (a *Admin) stateWith(ctx context.Context, topic string) (*MeshState, error)
 	if a.own.lookupd.get(ctx, "/topics", &known) != nil || !slices.Contains(known.Topics, topic) {
 		return s, nil
 	}
-	a.forget()
+	a.invalidate()
 	return a.State(ctx)
 }
 
-// forget drops all cached answers after a change.
-func (a *Admin) forget() {
+// invalidate drops all cached answers after a change.
+func (a *Admin) invalidate() {
 	a.changes.Add(1)
-	a.memo.forget("")
+	a.cache.invalidate("")
 }
 
-// look queries all nodes and merges their answers into a new state.
-func (a *Admin) look() (*MeshState, error) {
+// buildState queries all nodes and merges their answers into a new state.
+func (a *Admin) buildState() (*MeshState, error) {
 	ctx, s := context.Background(), &MeshState{changes: a.changes.Load(), stats: map[*member]statsPair{}}
 	var err error
 	if s.members, s.raft, err = a.members(ctx); err != nil {
@@ -99,10 +99,11 @@ func (a *Admin) look() (*MeshState, error) {
 	var trends map[channelName]api.Trend
 	var asked sync.WaitGroup
 	asked.Go(func() {
-		trends, _ = recall(ctx, a.memo, question{target: "trends"}, trendsAge, func() (map[channelName]api.Trend, error) { return a.trends(ctx, s.members), nil })
+		trends, _ = cached(ctx, a.cache, cacheKey{target: "trends"}, trendsTTL,
+			func() (map[channelName]api.Trend, error) { return a.trends(ctx, s.members), nil })
 	})
-	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.ours(), vitalTarget) })
-	asked.Go(func() { a.askBase(ctx, s.members) })
+	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget) })
+	asked.Go(func() { a.fetchRateBase(ctx, s.members) })
 	counters := a.counters(ctx, s.members)
 	asked.Wait()
 
@@ -110,17 +111,17 @@ func (a *Admin) look() (*MeshState, error) {
 	for m, v := range vitals.answered() {
 		m.Vitals = v
 	}
-	j := joiner{topics: make(map[string]*TopicRow, len(s.known)), channels: make(map[channelName]*ChannelRow, len(s.known))}
+	j := aggregator{topics: make(map[string]*TopicRow, len(s.known)), channels: make(map[channelName]*ChannelRow, len(s.known))}
 	for _, r := range counters {
 		m := r.member
 		m.Rates = unknownRates
 		if r.err == nil {
-			s.stats[m] = a.memory.note(m.Address, r.value)
-			m.Answers, m.Health, m.StartTime, m.saysReady = true, r.value.Health, r.value.StartTime, r.value.Cursor != ""
+			s.stats[m] = a.lastKnown.store(m.Address, r.value)
+			m.Answers, m.Health, m.StartTime, m.reportsRDY = true, r.value.Health, r.value.StartTime, r.value.Cursor != ""
 			s.Totals.Answering++
 		} else {
 			m.Why, m.SeenMs = r.err.Error(), -1
-			a.takeLast(ctx, s, m)
+			a.addUnreachable(ctx, s, m)
 		}
 		if m.Status != "left" {
 			s.Totals.Nodes++
@@ -134,8 +135,8 @@ func (a *Admin) look() (*MeshState, error) {
 	for i := range s.Missing {
 		s.Missing[i].SeenMs = max(s.members.named(s.Missing[i].Node).SeenMs, 0)
 	}
-	a.memory.keep(s.members)
-	j.finish(s, a.judge(ctx, trends))
+	a.lastKnown.prune(s.members)
+	j.finish(s, a.newStuckDetector(ctx, trends))
 	s.Alerts = sync.OnceValue(s.findAlerts)
 	s.pause = min(stateShare*time.Since(replied), maxPause)
 	a.latest.Store(s)
@@ -161,8 +162,8 @@ func (s *MeshState) channelsOf(topic string) []ChannelRow {
 	return s.Channels[from:to:to]
 }
 
-// joiner adds up topics and channels, node by node.
-type joiner struct {
+// aggregator adds up topics and channels, node by node.
+type aggregator struct {
 	topics   map[string]*TopicRow
 	channels map[channelName]*ChannelRow
 }
@@ -170,7 +171,7 @@ type joiner struct {
 type channelName struct{ topic, channel string }
 
 // node adds the topics and channels of one node, and stores its totals in its row.
-func (j *joiner) node(m *member, at statsPair) {
+func (j *aggregator) node(m *member, at statsPair) {
 	m.NodeRow.Topics, m.NodeRow.Channels = len(at.now.Topics), 0
 	for i := range at.now.Topics {
 		t := &at.now.Topics[i]
@@ -193,7 +194,7 @@ func (j *joiner) node(m *member, at statsPair) {
 }
 
 // topic returns the row of a topic, creating it if necessary.
-func (j *joiner) topic(name string) *TopicRow {
+func (j *aggregator) topic(name string) *TopicRow {
 	row := j.topics[name]
 	if row == nil {
 		row = &TopicRow{Name: name, Queue: newQueue(), Tombstoned: []string{}}
@@ -202,7 +203,7 @@ func (j *joiner) topic(name string) *TopicRow {
 	return row
 }
 
-func (j *joiner) channel(m *member, topic string, c *api.Channel, counts Counts) {
+func (j *aggregator) channel(m *member, topic string, c *api.Channel, counts Counts) {
 	name := channelName{topic, c.Name}
 	row := j.channels[name]
 	if row == nil {
@@ -210,7 +211,7 @@ func (j *joiner) channel(m *member, topic string, c *api.Channel, counts Counts)
 		j.channels[name] = row
 	}
 	row.add(m, counts, c.Paused, c.Latency)
-	row.unsure = row.unsure || c.ClientCount > 0 && !m.saysReady
+	row.rdyUnknown = row.rdyUnknown || c.ClientCount > 0 && !m.reportsRDY
 	if c.Oldest > 0 {
 		row.OldestMs = max(row.OldestMs, time.Since(time.Unix(0, c.Oldest)).Milliseconds())
 	}
@@ -240,7 +241,7 @@ func (q *Queue) add(m *member, counts Counts, paused bool, l api.Latency) {
 }
 
 // finish puts the sums into the state, with the topics that are only known by name.
-func (j *joiner) finish(s *MeshState, judge *judge) {
+func (j *aggregator) finish(s *MeshState, judge *stuckDetector) {
 	for _, name := range s.known {
 		j.topic(name)
 	}

@@ -37,14 +37,14 @@ const (
 	alertIdle     = time.Minute      // without a finished message, while some time out or are requeued
 	alertSilence  = 5 * time.Minute  // the same while none time out or are requeued
 	notReadyTime  = 15 * time.Second // go-nsq moves its RDY between nodes within this time
-	trendsAge     = 10 * time.Second // nodes sample their queues this often
+	trendsTTL     = 10 * time.Second // nodes sample their queues this often
 )
 
 // trends returns the recent activity of the channels that have messages, summed over all nodes. Nodes of earlier releases and stock
 // nsqds report none.
 func (a *Admin) trends(ctx context.Context, members memberList) map[channelName]api.Trend {
 	all := map[channelName]api.Trend{}
-	for _, answer := range askAll[api.Trends](ctx, a, members.ours(), "/history/trends").answered() {
+	for _, answer := range askAll[api.Trends](ctx, a, members.withoutStock(), "/history/trends").answered() {
 		for _, one := range answer.Channels {
 			name := channelName{one.Topic, one.Channel}
 			if sum, had := all[name]; had {
@@ -58,16 +58,16 @@ func (a *Admin) trends(ctx context.Context, members memberList) map[channelName]
 	return all
 }
 
-// judge finds stuck topics and channels, and the reason for each.
-type judge struct {
+// stuckDetector finds stuck topics and channels, and the reason for each.
+type stuckDetector struct {
 	Thresholds
-	trends  map[channelName]api.Trend
-	rules   policy.Rules        // policies that set alert thresholds
-	letters map[string][]string // patterns of topics by their dead-letter topic
+	trends            map[channelName]api.Trend
+	rules             policy.Rules        // policies that set alert thresholds
+	deadLetterSources map[string][]string // patterns of topics by their dead-letter topic
 }
 
-func (a *Admin) judge(ctx context.Context, trends map[channelName]api.Trend) *judge {
-	j := &judge{Thresholds: a.Alerts, trends: trends, letters: map[string][]string{}}
+func (a *Admin) newStuckDetector(ctx context.Context, trends map[channelName]api.Trend) *stuckDetector {
+	j := &stuckDetector{Thresholds: a.Alerts, trends: trends, deadLetterSources: map[string][]string{}}
 	var own policyAnswer
 	if a.own.nsqd.get(ctx, "/policy", &own) != nil {
 		return j // a node without policies
@@ -77,7 +77,7 @@ func (a *Admin) judge(ctx context.Context, trends map[channelName]api.Trend) *ju
 			j.rules = append(j.rules, rule)
 		}
 		if to := rule.Policy[policy.DeadLetter]; to != "" {
-			j.letters[to] = append(j.letters[to], rule.Pattern)
+			j.deadLetterSources[to] = append(j.deadLetterSources[to], rule.Pattern)
 		}
 	}
 	return j
@@ -85,7 +85,7 @@ func (a *Admin) judge(ctx context.Context, trends map[channelName]api.Trend) *ju
 
 // limits returns the thresholds of a topic, and the minimum depth for alerts about paused queues, missing consumers and dead
 // letters.
-func (j *judge) limits(topic string) (t Thresholds, least int64) {
+func (j *stuckDetector) limits(topic string) (t Thresholds, least int64) {
 	t, l := j.Thresholds, j.rules.For(topic)
 	if l.AlertDepth != 0 {
 		t.Depth, least = max(l.AlertDepth, 0), l.AlertDepth
@@ -100,7 +100,7 @@ func (j *judge) limits(topic string) (t Thresholds, least int64) {
 }
 
 // channel sets Stuck, Why and Growth of a channel.
-func (j *judge) channel(c *ChannelRow) {
+func (j *stuckDetector) channel(c *ChannelRow) {
 	t, known := j.trends[channelName{c.Topic, c.Name}]
 	seconds := float64(t.SpanMs) / 1000
 	c.Growth = UnknownRate
@@ -124,10 +124,10 @@ func (j *judge) channel(c *ChannelRow) {
 		say(Paused, "paused with %s waiting", waiting)
 	case c.Clients == 0 && c.Depth >= least && c.Paused == 0:
 		say(NoConsumer, "%s waiting and no consumer", waiting)
-	case c.Clients > 0 && c.Ready == 0 && !c.unsure && c.InFlight == 0 && c.Depth > 0 && c.Paused == 0 && idle >= notReadyTime:
+	case c.Clients > 0 && c.Ready == 0 && !c.rdyUnknown && c.InFlight == 0 && c.Depth > 0 && c.Paused == 0 && idle >= notReadyTime:
 		say(NotReady, "%s waiting; %s connected, none ready: they are backing off after errors, or hanging", waiting, consumers)
 	case known && c.Clients > 0 && t.Out == 0 && (back > 0 && idle >= alertIdle || c.InFlight > 0 && idle >= alertSilence):
-		say(Unfinished, "%s waiting; %s finished nothing for %s", waiting, consumers, Lasting(idle))
+		say(Unfinished, "%s waiting; %s finished nothing for %s", waiting, consumers, FormatDuration(idle))
 		if t.Timeouts > 0 {
 			c.Why += ", " + Plural(t.Timeouts, "message") + " timed out"
 		}
@@ -141,7 +141,7 @@ func (j *judge) channel(c *ChannelRow) {
 	case c.Rates.Timeouts >= alertTimeouts:
 		say(TimingOut, "%.3g messages time out per second", float64(c.Rates.Timeouts))
 	case t.Lost > 0:
-		say(Losing, "%s lost within %s: %s", Plural(t.Lost, "message"), Lasting(time.Duration(t.SpanMs)*time.Millisecond), lossReasons(c.Lost))
+		say(Losing, "%s lost within %s: %s", Plural(t.Lost, "message"), FormatDuration(time.Duration(t.SpanMs)*time.Millisecond), lossReasons(c.Lost))
 	}
 }
 
@@ -161,11 +161,11 @@ func lossReasons(l Lost) string {
 }
 
 // topic sets Stuck and Why of a topic, for its topic queue or its dead letters.
-func (j *judge) topic(t *TopicRow) {
+func (j *stuckDetector) topic(t *TopicRow) {
 	limits, least := j.limits(t.Name)
 	say := func(kind, text string, args ...any) { t.Stuck, t.Why = kind, fmt.Sprintf(text, args...) }
 	waiting := Plural(t.TopicDepth, "message")
-	switch from := j.letters[t.Name]; {
+	switch from := j.deadLetterSources[t.Name]; {
 	case from != nil && t.Depth > 0 && t.Depth >= least:
 		say(DeadLetters, "%s of %s", Plural(t.Depth, "dead letter"), from[0])
 	case t.Paused > 0 && t.TopicDepth >= least:
@@ -178,8 +178,8 @@ func (j *judge) topic(t *TopicRow) {
 // StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
 var StuckKinds = []string{NotReady, Unfinished, Behind, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
 
-// stuck returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
-func (s *MeshState) stuck() (list []Alert) {
+// stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
+func (s *MeshState) stuckAlerts() (list []Alert) {
 	for i := range s.Topics {
 		if t := &s.Topics[i]; t.Stuck != "" {
 			list = append(list, Alert{Kind: t.Stuck, Topic: t.Name, Text: t.Why, urgency: float64(t.Depth)})

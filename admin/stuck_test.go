@@ -28,7 +28,7 @@ func TestStuckChannels(t *testing.T) {
 		"nothing waits":                           {ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}, api.Trend{}, ""},
 		"all consumers back off":                  {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 20_000, In: 9, Requeues: 4}, "ready: 3 consumers connected"},
 		"a consumer moves its RDY":                {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 5_000, In: 9, Out: 9}, ""},
-		"a node that does not tell RDY":           {waiting(func(c *ChannelRow) { c.Ready, c.unsure = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
+		"a node that does not tell RDY":           {waiting(func(c *ChannelRow) { c.Ready, c.rdyUnknown = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
 		"taken and timed out":                     {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9, Timeouts: 42}, "unfinished: finished nothing for 3 min, 42 messages timed out"},
 		"a long job":                              {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
 		"a very long job":                         {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
@@ -44,7 +44,7 @@ func TestStuckChannels(t *testing.T) {
 		"only a node has it that is away": {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			j := &judge{Thresholds: Thresholds{Depth: 1000, Behind: time.Minute}, trends: map[channelName]api.Trend{}, rules: policy.NewRules([]policy.Rule{
+			j := &stuckDetector{Thresholds: Thresholds{Depth: 1000, Behind: time.Minute}, trends: map[channelName]api.Trend{}, rules: policy.NewRules([]policy.Rule{
 				{Pattern: "slow", Policy: policy.Policy{policy.AlertBehind: "0"}}, {Pattern: "archive", Policy: policy.Policy{policy.AlertDepth: "0"}},
 			})}
 			if tc.trend.SpanMs > 0 {
@@ -74,7 +74,7 @@ func TestANodeThatIsAwayKeepsItsNumbers(t *testing.T) {
 		for _, status := range []string{"alive", "dead", "left"} {
 			f.set(1, func(n *fakeNode) { n.status, n.hangs = status, true })
 			time.Sleep(14 * time.Second)
-			a.forget()
+			a.invalidate()
 			v, _ := overview(t, a)
 			c, err := a.Channel(t.Context(), "known-only", "c")
 			if err != nil || !c.Known || c.Depth != 5000 || len(c.Nodes) != 0 || len(c.Away) != 1 || len(c.OnNodes) != 1 || !c.OnNodes[0].Away {

@@ -31,10 +31,10 @@ const (
 	AdminRole      // "admin": create, delete, empty, tombstone, policies
 )
 
-var roleWords = []string{"nobody", "viewer", "operator", "admin"}
+var roleNames = []string{"nobody", "viewer", "operator", "admin"}
 
 // String returns the role's name as used in the users file.
-func (r Role) String() string { return roleWords[r] }
+func (r Role) String() string { return roleNames[r] }
 
 // User is the sender of a request.
 type User struct {
@@ -44,7 +44,7 @@ type User struct {
 }
 
 // May reports whether the user may perform an action.
-func (u User) May(k Kind) bool { return u.Role >= k.Needs() }
+func (u User) May(k Kind) bool { return u.Role >= k.MinRole() }
 
 // MayPeek reports whether the user may view messages.
 func (u User) MayPeek() bool { return u.Role >= Operator }
@@ -68,8 +68,8 @@ var (
 	ErrWeak    = errors.New("a password must be 8 to 72 bytes long")
 )
 
-// freshUsers is the interval at which the file is checked for changes.
-const freshUsers = 2 * time.Second
+// usersReloadInterval is the interval at which the file is checked for changes.
+const usersReloadInterval = 2 * time.Second
 
 // Account is a user or a token of the file.
 type Account struct {
@@ -159,7 +159,7 @@ const byteOrderMark = "\ufeff"
 
 // ParseRole reads viewer, operator or admin.
 func ParseRole(word string) (Role, error) {
-	if i := slices.Index(roleWords, word); i > 0 {
+	if i := slices.Index(roleNames, word); i > 0 {
 		return Role(i), nil
 	}
 	return Nobody, ErrBadRole
@@ -170,7 +170,7 @@ func ParseRole(word string) (Role, error) {
 func (u *Users) current() (secret string, accounts []Account) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if time.Since(u.read) <= freshUsers {
+	if time.Since(u.read) <= usersReloadInterval {
 		return u.secret, u.accounts
 	}
 	err := u.load()
@@ -193,17 +193,17 @@ func (u *Users) find(name string, token bool) (Account, bool) {
 	return accounts[i], true
 }
 
-// nobodyHash takes as long to compare as a user's hash, so that timing reveals no names.
-var nobodyHash = sync.OnceValue(func() []byte {
+// dummyHash takes as long to compare as a user's hash, so that timing reveals no names.
+var dummyHash = sync.OnceValue(func() []byte {
 	h, _ := bcrypt.GenerateFromPassword([]byte("nobody"), bcrypt.DefaultCost) // a password so short cannot fail
 	return h
 })
 
-// password returns the user of that name if the password is theirs.
-func (u *Users) password(name, password string) (Account, bool) {
+// checkPassword returns the user of that name if the password is theirs.
+func (u *Users) checkPassword(name, password string) (Account, bool) {
 	a, known := u.find(name, false)
 	if !known || a.Passwordless() {
-		_ = bcrypt.CompareHashAndPassword(nobodyHash(), []byte(password))
+		_ = bcrypt.CompareHashAndPassword(dummyHash(), []byte(password))
 		return Account{}, false
 	}
 	return a, bcrypt.CompareHashAndPassword([]byte(a.hash), []byte(password)) == nil
@@ -254,7 +254,7 @@ func AddToken(file, name string, role Role, show func(token string) error) error
 }
 
 func addAccount(file string, a Account, ready func() error) error {
-	if len(a.Name) > longestName || !goodName.MatchString(a.Name) {
+	if len(a.Name) > maxNameLength || !validName.MatchString(a.Name) {
 		return ErrBadName
 	}
 	kind := "user"
@@ -309,9 +309,9 @@ func withoutAccount(text []byte, remove func(kind, name string) bool) (others st
 	return others, found, nil
 }
 
-const longestName = 64
+const maxNameLength = 64
 
-var goodName = regexp.MustCompile(`^[-.\w@+]+$`)
+var validName = regexp.MustCompile(`^[-.\w@+]+$`)
 
 func writeUsers(file, text string) error {
 	if err := files.Replace(file, []byte(text)); err != nil {

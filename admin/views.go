@@ -13,20 +13,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// topmost is the number of channels and topics on the overview.
-const topmost = 10
+// overviewRows is the number of channels and topics on the overview.
+const overviewRows = 10
 
 // Overview returns the state at a glance.
 func (s *MeshState) Overview() *Overview {
 	return &Overview{
 		Coverage: s.Coverage, Totals: s.Totals, NodeRows: s.Nodes, Alerts: s.Alerts(),
-		Deepest: first(s.Channels, func(c *ChannelRow) float64 { return float64(c.Depth) }),
-		Busiest: first(s.Topics, func(t *TopicRow) float64 { return float64(t.Rates.In) }),
+		Deepest: topRows(s.Channels, func(c *ChannelRow) float64 { return float64(c.Depth) }),
+		Busiest: topRows(s.Topics, func(t *TopicRow) float64 { return float64(t.Rates.In) }),
 	}
 }
 
-// first returns up to topmost rows with the highest positive value.
-func first[T any](rows []T, value func(*T) float64) []T {
+// topRows returns up to topmost rows with the highest positive value.
+func topRows[T any](rows []T, value func(*T) float64) []T {
 	best := make([]*T, 0, len(rows))
 	for i := range rows {
 		if value(&rows[i]) > 0 {
@@ -35,7 +35,7 @@ func first[T any](rows []T, value func(*T) float64) []T {
 	}
 	slices.SortStableFunc(best, func(x, y *T) int { return cmp.Compare(value(y), value(x)) })
 	list := []T{}
-	for _, row := range best[:min(topmost, len(best))] {
+	for _, row := range best[:min(overviewRows, len(best))] {
 		list = append(list, *row)
 	}
 	return list
@@ -120,7 +120,7 @@ func channelOf(t *api.Topic, name string) *api.Channel {
 func (a *Admin) knownOnly(ctx context.Context, topic string, have []ChannelRow) ([]string, error) {
 	var known api.Lookup
 	err := a.own.lookupd.get(ctx, "/channels?topic="+url.QueryEscape(topic), &known)
-	if err != nil && !refused(err, 404) {
+	if err != nil && !hasStatus(err, 404) {
 		return nil, err
 	}
 	list := []string{}
@@ -227,9 +227,9 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 	}
 	d := &NodeDetail{Known: true, NodeRow: m.NodeRow, TopicRows: []TopicRow{}, ChannelRows: []ChannelRow{}}
 	if at, seen := s.stats[m]; seen {
-		j, row, only := joiner{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}, *m, &MeshState{}
+		j, row, only := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}, *m, &MeshState{}
 		j.node(&row, at)
-		j.finish(only, &judge{})
+		j.finish(only, &stuckDetector{})
 		d.TopicRows, d.ChannelRows, d.Memory = only.Topics, only.Channels, at.now.Memory
 	}
 	replies := askAll[statsAnswer](ctx, a, memberList{m}, "/stats?format=json")
@@ -253,7 +253,7 @@ func (a *Admin) Mesh(ctx context.Context) (*MeshView, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.Patience)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	view := &MeshView{Mesh: api.Mesh{Members: []api.Member{}}, Stock: []NodeRow{}, RaftNodes: []RaftNode{}, Journals: a.journals(ctx, s)}
 	if err := a.own.lookupd.get(ctx, "/mesh", view); err != nil {
@@ -274,7 +274,7 @@ func (a *Admin) Mesh(ctx context.Context) (*MeshView, error) {
 // journals lists the journals of replicated topics, each as its leader reports it.
 func (a *Admin) journals(ctx context.Context, s *MeshState) []api.Journal {
 	all := []api.Journal{}
-	for _, answer := range askAll[api.Journals](ctx, a, s.members.ours(), "/journals").answered() {
+	for _, answer := range askAll[api.Journals](ctx, a, s.members.withoutStock(), "/journals").answered() {
 		all = append(all, answer.Journals...)
 	}
 	return api.MergeJournals(all)
@@ -307,13 +307,13 @@ const alertDiskFree = 0.1
 // findAlerts returns all alerts, grave ones first.
 func (s *MeshState) findAlerts() []Alert {
 	list := []Alert{}
-	if text, grave := RaftTrouble(s.raft); text != "" {
+	if text, grave := RaftProblem(s.raft); text != "" {
 		list = append(list, Alert{Grave: grave, Kind: "raft", Text: text})
 	}
 	for i := range s.Nodes {
 		list = append(list, nodeAlerts(&s.Nodes[i])...)
 	}
-	list = append(list, s.stuck()...)
+	list = append(list, s.stuckAlerts()...)
 	grave := slices.DeleteFunc(slices.Clone(list), func(x Alert) bool { return !x.Grave })
 	return append(grave, slices.DeleteFunc(list, func(x Alert) bool { return x.Grave })...)
 }
@@ -325,7 +325,8 @@ func nodeAlerts(n *NodeRow) (list []Alert) {
 	case !n.Answers:
 		text := n.Why
 		if held := n.Held(); held > 0 {
-			text += "; it had " + Plural(held, "message") + " when it was last seen, " + Lasting(time.Duration(n.SeenMs)*time.Millisecond) + " ago"
+			text += "; it had " + Plural(held, "message") + " when it was last seen, " +
+				FormatDuration(time.Duration(n.SeenMs)*time.Millisecond) + " ago"
 		}
 		list = append(list, Alert{Grave: n.Status != "left", Kind: "node", Node: n.Name, Text: text})
 	case n.Health != "" && n.Health != "OK":
@@ -386,7 +387,7 @@ func (a *Admin) Find(ctx context.Context, id string) ([]Place, error) {
 		return nil, err
 	}
 	var list []Place
-	for m, answer := range askAll[api.Places](ctx, a, s.members.ours(), "/message/peek?id="+id).answered() {
+	for m, answer := range askAll[api.Places](ctx, a, s.members.withoutStock(), "/message/peek?id="+id).answered() {
 		for _, one := range answer.Places {
 			list = append(list, Place{m.Name, one})
 		}

@@ -11,71 +11,71 @@ import (
 )
 
 const (
-	memberPace = 2 * time.Second  // interval between checks of the member list
-	memoryPace = 30 * time.Second // interval of background polls of each node
+	memberInterval = 2 * time.Second  // interval between checks of the member list
+	pollInterval   = 30 * time.Second // interval of background polls of each node
 )
 
 // Run records member events and regularly polls each member's counters, so that the pages can show them while it is unreachable. It
 // returns when ctx is done.
 func (a *Admin) Run(ctx context.Context) error {
-	w := watcher{a: a, known: map[string]seen{}}
-	looks, asks := time.NewTicker(memberPace), time.NewTicker(memoryPace)
-	defer looks.Stop()
-	defer asks.Stop()
+	w := watcher{a: a, known: map[string]memberState{}}
+	memberTick, pollTick := time.NewTicker(memberInterval), time.NewTicker(pollInterval)
+	defer memberTick.Stop()
+	defer pollTick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			if len(w.known) > 0 { // other nodes may miss the event if they stop too
-				w.note(Stopped, &api.Member{Name: a.Name}, "stopped")
+				w.record(Stopped, &api.Member{Name: a.Name}, "stopped")
 			}
 			return ctx.Err()
-		case <-looks.C:
-			w.look(ctx)
-		case <-asks.C:
-			a.remember(ctx)
+		case <-memberTick.C:
+			w.checkMembers(ctx)
+		case <-pollTick.C:
+			a.pollNodes(ctx)
 		}
 	}
 }
 
-// remember polls the other nodes for their history and for the topics that hold messages. It skips the topics while the pages are in
+// pollNodes polls the other nodes for their history and for the topics that hold messages. It skips the topics while the pages are in
 // use, because the state has them already.
-func (a *Admin) remember(ctx context.Context) {
+func (a *Admin) pollNodes(ctx context.Context) {
 	members, _, err := a.members(ctx)
 	if err != nil {
 		return
 	}
-	others := slices.DeleteFunc(members.ours(), func(m *member) bool { return m.Self })
+	others := slices.DeleteFunc(members.withoutStock(), func(m *member) bool { return m.Self })
 	for _, span := range []Span{Hour, Day} {
-		target := pastTarget(span, GraphPoints, "")
+		target := historyTarget(span, GraphPoints, "")
 		for _, r := range askAll[api.History](ctx, a, others, target) {
-			a.memory.past(r, target)
+			a.lastKnown.storeHistory(r, target)
 		}
 	}
-	a.memory.mu.Lock()
-	used := a.memory.used
-	a.memory.mu.Unlock()
-	if time.Since(used) < memoryPace {
+	a.lastKnown.mu.Lock()
+	used := a.lastKnown.used
+	a.lastKnown.mu.Unlock()
+	if time.Since(used) < pollInterval {
 		return
 	}
 	for m, answer := range askAll[statsAnswer](ctx, a, others, statsTarget+"&holding=true").answered() {
 		answer.partial = true
-		a.memory.note(m.Address, answer)
+		a.lastKnown.store(m.Address, answer)
 	}
 }
 
 // watcher detects member events by comparing the member list with the previous one.
 type watcher struct {
 	a     *Admin
-	known map[string]seen // by id
+	known map[string]memberState // by id
 }
 
-type seen struct {
+type memberState struct {
 	status     string
 	generation uint64
 	release    string
 }
 
-func (w *watcher) look(ctx context.Context) {
+func (w *watcher) checkMembers(ctx context.Context) {
 	var view MeshView
 	if w.a.own.lookupd.get(ctx, "/mesh?compare=false", &view) != nil {
 		return
@@ -84,7 +84,7 @@ func (w *watcher) look(ctx context.Context) {
 	for i := range view.Members {
 		m := &view.Members[i]
 		before, known := w.known[m.ID]
-		now := seen{m.Status, m.Generation, before.release}
+		now := memberState{m.Status, m.Generation, before.release}
 		if now.status == "suspect" {
 			now.status = cmp.Or(before.status, "alive")
 		}
@@ -95,36 +95,36 @@ func (w *watcher) look(ctx context.Context) {
 		switch {
 		case first && !m.Self:
 		case !known && !m.Self:
-			w.note(Joined, m, "joined the mesh")
+			w.record(Joined, m, "joined the mesh")
 		case known && before.generation < now.generation && before.status != "left":
-			w.note(Crashed, m, w.lost(m))
+			w.record(Crashed, m, w.crashText(m))
 		case first && w.a.events.crashed(m.Name):
-			w.note(Crashed, m, "crashed and started again")
+			w.record(Crashed, m, "crashed and started again")
 		case known && before.status != "alive" && now.status == "alive", first:
-			w.note(Started, m, "started")
+			w.record(Started, m, "started")
 		case known && before.status == "alive" && now.status == "left":
-			w.note(Stopped, m, "stopped")
+			w.record(Stopped, m, "stopped")
 		case known && before.status == "alive" && now.status == "dead":
-			w.note(Died, m, "stopped answering other nodes")
+			w.record(Died, m, "stopped answering other nodes")
 		}
 		if now.status == "alive" && (before.status != "alive" || before.generation != now.generation || before.release == "") {
-			w.release(ctx, m)
+			w.checkRelease(ctx, m)
 		}
 	}
 }
 
 // crashed reports whether the log has no Stopped event for a node since its last start.
 func (l *auditLog) crashed(node string) bool {
-	for _, e := range l.latest(auditKept) {
-		if k := e.Action.Kind; k.Happened() && slices.Equal(e.Action.Nodes, []string{node}) && k != Upgraded && k != Joined {
+	for _, e := range l.latest(maxAuditEntries) {
+		if k := e.Action.Kind; k.IsEvent() && slices.Equal(e.Action.Nodes, []string{node}) && k != Upgraded && k != Joined {
 			return k != Stopped
 		}
 	}
 	return false
 }
 
-// release records the release that a node runs after a start, and adds an Upgraded event if it changed.
-func (w *watcher) release(ctx context.Context, m *api.Member) {
+// checkRelease records the release that a node runs after a start, and adds an Upgraded event if it changed.
+func (w *watcher) checkRelease(ctx context.Context, m *api.Member) {
 	one := &member{NodeRow: rowOfMember(m)}
 	v, err := fetch[api.Vitals](ctx, w.a, one, w.a.nsqd(one), vitalTarget)
 	if err != nil {
@@ -132,16 +132,16 @@ func (w *watcher) release(ctx context.Context, m *api.Member) {
 	}
 	now := w.known[m.ID]
 	if now.release != "" && now.release != v.Product {
-		w.note(Upgraded, m, "runs "+v.Product+" instead of "+now.release)
+		w.record(Upgraded, m, "runs "+v.Product+" instead of "+now.release)
 	}
 	now.release = v.Product
 	w.known[m.ID] = now
 }
 
-// lost returns the text of a Crashed event, with the number of messages that the node had only in memory at the last poll.
-func (w *watcher) lost(m *api.Member) string {
+// crashText returns the text of a Crashed event, with the number of messages that the node had only in memory at the last poll.
+func (w *watcher) crashText(m *api.Member) string {
 	text := "crashed and started again"
-	last := w.a.memory.get(joinPort(m.BroadcastAddress, m.HTTPPort))
+	last := w.a.lastKnown.get(joinPort(m.BroadcastAddress, m.HTTPPort))
 	if last == nil {
 		return text
 	}
@@ -155,12 +155,12 @@ func (w *watcher) lost(m *api.Member) string {
 	return text
 }
 
-func (w *watcher) note(k Kind, m *api.Member, text string) {
+func (w *watcher) record(k Kind, m *api.Member, text string) {
 	w.a.events.add(AuditEntry{When: time.Now(), Via: w.a.Name, Action: Action{Kind: k, Nodes: []string{cmp.Or(m.Name, m.ID)}}, Result: Result{OK: true, Summary: text}})
 }
 
-// Happened reports whether k is a node event rather than a user's action.
-func (k Kind) Happened() bool {
+// IsEvent reports whether k is a node event rather than a user's action.
+func (k Kind) IsEvent() bool {
 	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died, Upgraded}, k)
 }
 
@@ -169,9 +169,9 @@ func (k Kind) Happened() bool {
 func (a *Admin) Witness(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		kind := kindOf(req.URL.Path)
-		news := kind != "" && !slices.Contains([]Kind{CreateTopic, CreateChannel, Publish}, kind)
+		recorded := kind != "" && !slices.Contains([]Kind{CreateTopic, CreateChannel, Publish}, kind)
 		preview := req.URL.Query().Get("preview") == "true" // which changes nothing
-		if !news || preview || req.Method != http.MethodPost || req.UserAgent() == api.QuietAgent {
+		if !recorded || preview || req.Method != http.MethodPost || req.UserAgent() == api.QuietAgent {
 			h.ServeHTTP(w, req)
 			return
 		}

@@ -18,7 +18,7 @@ func TestWhatHappensToNodesIsNoted(t *testing.T) {
 		f := newFakeFleet(2, []byte(`{"health":"OK","topics":[{"topic_name":"topic-1","volatile":7}]}`))
 		a := f.admin()
 		overview(t, a) // which asks what the other node has
-		w := watcher{a: a, known: map[string]seen{}}
+		w := watcher{a: a, known: map[string]memberState{}}
 		for _, c := range []struct {
 			status     string
 			generation uint64
@@ -34,10 +34,10 @@ func TestWhatHappensToNodesIsNoted(t *testing.T) {
 			{"alive", 4, "crashed n2"}, // faster than gossip noticed
 		} {
 			f.set(1, func(n *fakeNode) { n.status, n.generation = c.status, c.generation })
-			before := len(a.events.latest(auditKept))
-			w.look(t.Context())
+			before := len(a.events.latest(maxAuditEntries))
+			w.checkMembers(t.Context())
 			got := ""
-			if list := a.events.latest(auditKept); len(list) > before {
+			if list := a.events.latest(maxAuditEntries); len(list) > before {
 				got = fmt.Sprintf("%s %s %s", list[0].Action.Kind, strings.Join(list[0].Action.Nodes, " "), list[0].Result.Summary)
 			}
 			if !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
@@ -71,7 +71,7 @@ func TestChangesByHTTPAreNoted(t *testing.T) {
 		h.ServeHTTP(httptest.NewRecorder(), req)
 	}
 	var got []string
-	for _, e := range a.events.latest(auditKept) {
+	for _, e := range a.events.latest(maxAuditEntries) {
 		got = append(got, string(e.Action.Kind)+" "+e.Action.Topic+e.Action.Channel+" "+e.Through)
 	}
 	if want := []string{"drop-waiting oldc HTTP curl/8", "delete-topic old HTTP curl/8"}; !slices.Equal(got, want) {
@@ -85,7 +85,8 @@ func TestWhatSeveralNodesNoticeIsOneEvent(t *testing.T) {
 		return AuditEntry{When: now.Add(after), Via: via, Action: Action{Kind: Died, Nodes: []string{"n3"}}, Result: Result{Summary: text}}
 	}
 	byHTTP := AuditEntry{When: now, Through: "HTTP nsqadmin", Action: Action{Kind: DeleteTopic, Topic: "t"}}
-	list := latestOnce([]AuditEntry{died(0, "n1", "died"), died(time.Second, "n2", "died of hunger"), died(-time.Hour, "n1", "died"), byHTTP, byHTTP})
+	list := mergeDuplicates([]AuditEntry{died(0, "n1", "died"), died(time.Second, "n2", "died of hunger"),
+		died(-time.Hour, "n1", "died"), byHTTP, byHTTP})
 	if len(list) != 3 || list[0].Result.Summary != "died of hunger" {
 		t.Errorf("left are %+v", list)
 	}

@@ -23,8 +23,8 @@ func Plural(n int64, one string) string {
 	return digits + " " + one + "s"
 }
 
-// Lasting formats a duration as in "8 s", "12 min", "3 h 5 min" and "9 d".
-func Lasting(d time.Duration) string {
+// FormatDuration formats a duration as in "8 s", "12 min", "3 h 5 min" and "9 d".
+func FormatDuration(d time.Duration) string {
 	switch s := int64(d.Seconds()); {
 	case s < 60:
 		return fmt.Sprintf("%d s", s)

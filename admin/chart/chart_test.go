@@ -66,14 +66,14 @@ func TestTopOfAnAxisIsRoundAndAboveAllValues(t *testing.T) {
 		"bytes go by powers of two": {Bytes, 3.5 * (1 << 20), 4 << 20},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := top(c.highest, c.unit)
+			got := axisTop(c.highest, c.unit)
 			if math.Abs(got-c.want) > c.want*1e-9 {
 				t.Errorf("top is %v, want %v", got, c.want)
 			}
 		})
 	}
 	for v := 0.001; v < 1e12; v *= 1.7 {
-		if got := top(v, Rate); got < v*0.9999 || got > 2.1*v {
+		if got := axisTop(v, Rate); got < v*0.9999 || got > 2.1*v {
 			t.Errorf("an axis to %v for %v wastes room or cuts", got, v)
 		}
 	}

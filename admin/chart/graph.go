@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	leastPoints = 30 // a graph shows at least this many, even if they are unknown
-	tableRows   = 12 // in the table below a graph
+	minPoints = 30 // a graph shows at least this many, even if they are unknown
+	tableRows = 12 // in the table below a graph
 )
 
 // Series is one line of a graph, oldest value first; NaN is an unknown value.
@@ -99,7 +99,7 @@ func (g Graph) HTML() template.HTML {
 	for _, s := range g.Series {
 		all = highest([]float64{all, highest(s.Values)})
 	}
-	limit := top(all, g.Unit)
+	limit := axisTop(all, g.Unit)
 	d, area := drawing{Title: g.Title, Points: make([]point, n)}, box{width: 720, height: 160, top: limit}
 	for i, s := range g.Series {
 		path, below := area.paths(s.Values)
@@ -109,9 +109,9 @@ func (g Graph) HTML() template.HTML {
 	place := func(at time.Time) float64 { return 720 * (1 - float64(g.End.Sub(at))/float64(whole)) }
 	for _, m := range g.Marks {
 		if from, to := place(m.At), place(m.Until); !m.Until.IsZero() && to > 0 {
-			d.Gaps = append(d.Gaps, fmt.Sprintf("M%s 0H%sV160H%[1]sZ", short(max(from, 0)), short(min(to, 720))))
+			d.Gaps = append(d.Gaps, fmt.Sprintf("M%s 0H%sV160H%[1]sZ", coordinate(max(from, 0)), coordinate(min(to, 720))))
 		} else if m.Until.IsZero() && from >= 0 && from <= 720 {
-			d.Events = append(d.Events, fmt.Sprintf("M%s 0V160", short(from)))
+			d.Events = append(d.Events, fmt.Sprintf("M%s 0V160", coordinate(from)))
 		}
 	}
 	layout := "15:04:05"
@@ -120,14 +120,14 @@ func (g Graph) HTML() template.HTML {
 	}
 	for i := range d.Points {
 		before := time.Duration(n-1-i) * g.Step
-		d.Points[i] = point{When: g.when(before, layout), What: g.during(before)}
+		d.Points[i] = point{When: g.timeLabel(before, layout), What: g.marksAt(before)}
 		for _, s := range g.Series {
 			d.Points[i].Values = append(d.Points[i].Values, g.Unit.Text(s.Values[i]))
 		}
 	}
-	for i := range steps + 1 {
-		d.Scale = append(d.Scale, g.Unit.Short(limit*float64(steps-i)/steps))
-		d.Times = append(d.Times, g.when((whole*time.Duration(steps-i)/steps).Round(time.Second), "15:04"))
+	for i := range axisSteps + 1 {
+		d.Scale = append(d.Scale, g.Unit.Short(limit*float64(axisSteps-i)/axisSteps))
+		d.Times = append(d.Times, g.timeLabel((whole*time.Duration(axisSteps-i)/axisSteps).Round(time.Second), "15:04"))
 	}
 	var b strings.Builder
 	if err := graphTemplate.Execute(&b, d); err != nil {
@@ -138,7 +138,7 @@ func (g Graph) HTML() template.HTML {
 
 // align pads or trims all series to the same length, dropping leading unknown values, and returns that length.
 func (g *Graph) align() int {
-	n, known := 0, leastPoints
+	n, known := 0, minPoints
 	for _, s := range g.Series {
 		n = max(n, len(s.Values))
 		if first := slices.IndexFunc(s.Values, func(v float64) bool { return !math.IsNaN(v) }); first >= 0 {
@@ -154,8 +154,8 @@ func (g *Graph) align() int {
 	return n
 }
 
-// during returns the texts of the marks in the step that ended at g.End minus before.
-func (g *Graph) during(before time.Duration) string {
+// marksAt returns the texts of the marks in the step that ended at g.End minus before.
+func (g *Graph) marksAt(before time.Duration) string {
 	end := g.End.Add(-before)
 	begin := end.Add(-g.Step)
 	var all []string
@@ -167,8 +167,8 @@ func (g *Graph) during(before time.Duration) string {
 	return strings.Join(all, "; ")
 }
 
-// when formats g.End minus before in g.End's time zone, which is that of the node's logs.
-func (g *Graph) when(before time.Duration, layout string) string {
+// timeLabel formats g.End minus before in g.End's time zone, which is that of the node's logs.
+func (g *Graph) timeLabel(before time.Duration, layout string) string {
 	if before == 0 {
 		return "now"
 	}

@@ -33,38 +33,39 @@ func (b box) paths(values []float64) (line, area string) {
 			if i == first {
 				verb = "M"
 			}
-			lines.WriteString(verb + short(b.x(i, len(values))) + " " + short(b.y(values[i])))
+			lines.WriteString(verb + coordinate(b.x(i, len(values))) + " " + coordinate(b.y(values[i])))
 		}
 		if i == first {
 			continue
 		}
 		if i == first+1 { // a single value would not be seen
-			lines.WriteString("L" + short(b.x(first, len(values))-1) + " " + short(b.y(values[first])))
+			lines.WriteString("L" + coordinate(b.x(first, len(values))-1) + " " + coordinate(b.y(values[first])))
 		}
-		bottom := " " + short(b.height)
-		areas.WriteString(lines.String()[from:] + "L" + short(b.x(i-1, len(values))) + bottom + "L" + short(b.x(first, len(values))) + bottom + "Z")
+		bottom := " " + coordinate(b.height)
+		areas.WriteString(lines.String()[from:] + "L" + coordinate(b.x(i-1, len(values))) + bottom +
+			"L" + coordinate(b.x(first, len(values))) + bottom + "Z")
 	}
 	return lines.String(), areas.String()
 }
 
-func short(v float64) string {
+func coordinate(v float64) string {
 	return strconv.FormatFloat(math.Round(v*10)/10, 'f', -1, 64)
 }
 
-// steps is the number of intervals of the value axis.
-const steps = 4
+// axisSteps is the number of intervals of the value axis.
+const axisSteps = 4
 
-// top returns the upper end of an axis that starts at zero, includes highest and has round quarters.
-func top(highest float64, u Unit) float64 {
+// axisTop returns the upper end of an axis that starts at zero, includes highest and has round quarters.
+func axisTop(highest float64, u Unit) float64 {
 	if highest <= 0 || math.IsNaN(highest) || math.IsInf(highest, 0) {
-		return steps
+		return axisSteps
 	}
-	step := nice(highest/steps, u)
-	return step * steps
+	step := roundUp(highest/axisSteps, u)
+	return step * axisSteps
 }
 
-// nice is the smallest round number that is not below v.
-func nice(v float64, u Unit) float64 {
+// roundUp is the smallest round number that is not below v.
+func roundUp(v float64, u Unit) float64 {
 	if u == Bytes {
 		return math.Exp2(math.Ceil(math.Log2(v)))
 	}

@@ -25,13 +25,13 @@ func (u Unit) Text(v float64) string {
 	case math.IsNaN(v) || u > Rate:
 		return u.Short(v)
 	case u == Count:
-		return group(v)
+		return groupDigits(v)
 	case v != 0 && math.Abs(v) < 0.01:
 		return "<0.01/s"
 	case math.Abs(v) < 99.95:
 		return significant(v) + "/s"
 	}
-	return group(v) + "/s"
+	return groupDigits(v) + "/s"
 }
 
 // Short writes a value for an axis or a narrow cell.
@@ -41,7 +41,7 @@ func (u Unit) Short(v float64) string {
 	}
 	for _, s := range scales[u] {
 		if math.Abs(v) >= s.from {
-			return significant(v/s.size) + s.sign
+			return significant(v/s.size) + s.suffix
 		}
 	}
 	return significant(v)
@@ -50,7 +50,7 @@ func (u Unit) Short(v float64) string {
 // scale is a larger unit for values from some size on.
 type scale struct {
 	from, size float64
-	sign       string
+	suffix     string
 }
 
 var (
@@ -63,8 +63,8 @@ var (
 	}
 )
 
-// group writes 1234567 as 1,234,567.
-func group(v float64) string {
+// groupDigits writes 1234567 as 1,234,567.
+func groupDigits(v float64) string {
 	digits := strconv.FormatInt(int64(math.Round(math.Abs(v))), 10)
 	for i := len(digits) - 3; i > 0; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]

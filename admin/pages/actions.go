@@ -15,15 +15,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// asked reads an action from the request's form or query.
-func asked(req *http.Request) admin.Action {
+// parseAction reads an action from the request's form or query.
+func parseAction(req *http.Request) admin.Action {
 	a := admin.Action{
 		Kind: admin.Kind(req.PathValue("kind")), Topic: strings.TrimSpace(req.FormValue("topic")), Channel: strings.TrimSpace(req.FormValue("channel")),
-		Nodes: values(req, "node"), Delete: req.FormValue("delete") != "", Body: req.FormValue("body"), IDs: values(req, "id"),
+		Nodes: formValues(req, "node"), Delete: req.FormValue("delete") != "", Body: req.FormValue("body"), IDs: formValues(req, "id"),
 		To: strings.TrimSpace(req.FormValue("to")), From: req.FormValue("from"), Client: req.FormValue("client"), Pattern: strings.TrimSpace(req.FormValue("pattern")),
 	}
 	if a.Kind == admin.SetPolicy {
-		a.Policy = askedPolicy(req)
+		a.Policy = parsePolicy(req)
 	}
 	if ms, err := strconv.ParseInt(req.FormValue("defer"), 10, 64); err == nil {
 		a.Defer = time.Duration(ms) * time.Millisecond
@@ -34,15 +34,15 @@ func asked(req *http.Request) admin.Action {
 	return a
 }
 
-func values(req *http.Request, name string) []string {
+func formValues(req *http.Request, name string) []string {
 	_ = req.ParseForm()
 	return slices.DeleteFunc(slices.Clone(req.Form[name]), func(v string) bool { return v == "" })
 }
 
-// question is the confirmation page of an action. Its template describes the effect and has the input fields.
-type question struct {
+// confirmation is the confirmation page of an action. Its template describes the effect and has the input fields.
+type confirmation struct {
 	admin.Action
-	Wrong     string // the error in the previously submitted fields
+	Problem   string // the error in the previously submitted fields
 	Back      string // the page to return to
 	OfTopic   *admin.TopicDetail
 	OfChannel *admin.ChannelDetail
@@ -53,7 +53,7 @@ type question struct {
 }
 
 // On returns the nodes that the action concerns.
-func (q question) On() []string {
+func (q confirmation) On() []string {
 	switch {
 	case len(q.Nodes) > 0:
 		return q.Nodes
@@ -71,8 +71,8 @@ type choice struct {
 	Chosen      bool
 }
 
-// ask shows the confirmation page for the requested action.
-func (p *Pages) ask(v *visit) error { return p.confirm(v, asked(v.req), "") }
+// showConfirmation shows the confirmation page for the requested action.
+func (p *Pages) showConfirmation(v *visit) error { return p.confirm(v, parseAction(v.req), "") }
 
 // confirm shows the confirmation page of an action. wrong describes the error in the previously submitted fields, if any.
 func (p *Pages) confirm(v *visit, a admin.Action, wrong string) error {
@@ -82,14 +82,14 @@ func (p *Pages) confirm(v *visit, a admin.Action, wrong string) error {
 	if !v.May(a.Kind) {
 		return v.refusal(a.Kind)
 	}
-	q := question{Action: a, Wrong: wrong, Back: p.cameFrom(v, a)}
+	q := confirmation{Action: a, Problem: wrong, Back: p.cameFrom(v, a)}
 	err := p.prepare(v, &q)
-	v.Title, v.Body = sentence(a.Kind)+" "+subject(a), q
+	v.Title, v.Body = kindLabel(a.Kind)+" "+subject(a), q
 	return err
 }
 
 // prepare loads the details of the action's subject and the available choices.
-func (p *Pages) prepare(v *visit, q *question) (err error) {
+func (p *Pages) prepare(v *visit, q *confirmation) (err error) {
 	creates := q.Kind == admin.CreateTopic || q.Kind == admin.CreateChannel
 	switch {
 	case creates:
@@ -97,7 +97,7 @@ func (p *Pages) prepare(v *visit, q *question) (err error) {
 		if q.OfChannel, err = p.Admin.Channel(v.ctx(), q.Topic, q.Channel); err != nil {
 			return err
 		}
-		v.covered(q.OfChannel.Coverage)
+		v.addCoverage(q.OfChannel.Coverage)
 	case q.Topic != "":
 		q.OfTopic, err = p.Admin.Topic(v.ctx(), q.Topic)
 		if _, missing := admin.NotFound(err); missing && q.Kind == admin.Publish { // publishing creates the topic
@@ -105,7 +105,7 @@ func (p *Pages) prepare(v *visit, q *question) (err error) {
 		} else if err != nil {
 			return err
 		}
-		v.covered(q.OfTopic.Coverage)
+		v.addCoverage(q.OfTopic.Coverage)
 	case len(q.Nodes) > 0:
 		if q.OfNode, err = p.Admin.Node(v.ctx(), q.Nodes[0]); err != nil {
 			return err
@@ -120,7 +120,7 @@ func (p *Pages) prepare(v *visit, q *question) (err error) {
 			}
 		}
 	case admin.Move, admin.MoveWaiting:
-		for _, t := range v.mesh.Topics[:min(len(v.mesh.Topics), mostOnPage)] {
+		for _, t := range v.mesh.Topics[:min(len(v.mesh.Topics), maxPerPage)] {
 			q.Choices = append(q.Choices, choice{Value: t.Name})
 		}
 	case admin.Replay:
@@ -131,7 +131,7 @@ func (p *Pages) prepare(v *visit, q *question) (err error) {
 			return err
 		}
 		q.Settings = all.Settings
-		if i := slices.IndexFunc(all.Rules, func(r admin.PolicyRule) bool { return r.Pattern == q.Pattern && r.Source == meshRule }); i >= 0 {
+		if i := slices.IndexFunc(all.Rules, func(r admin.PolicyRule) bool { return r.Pattern == q.Pattern && r.Source == meshSource }); i >= 0 {
 			q.Rule = all.Rules[i]
 		} else if q.Kind == admin.DeletePolicy {
 			return fmt.Errorf("the mesh has no policy for %s: %w", q.Pattern, admin.ErrNotFound)
@@ -145,7 +145,7 @@ func (p *Pages) prepare(v *visit, q *question) (err error) {
 
 // previewReplay adds to each choice the number of messages that it would redeliver. The previews run concurrently, because an
 // unreachable node delays each of them.
-func (p *Pages) previewReplay(v *visit, q *question) error {
+func (p *Pages) previewReplay(v *visit, q *confirmation) error {
 	q.Choices = choices(q.From, "15m", "in the last 15 minutes", "1h", "in the last hour", "6h", "in the last 6 hours", "24h", "in the last day", "start", "at any time (all retained messages)")
 	previews, errs := make([]api.Replay, len(q.Choices)), make([]error, len(q.Choices))
 	var asked sync.WaitGroup
@@ -157,8 +157,8 @@ func (p *Pages) previewReplay(v *visit, q *question) error {
 		q.Choices[i].Name += ": " + plural(previews[i].Again, "message")
 	}
 	for _, n := range previews[0].Nodes {
-		if n.Error != "" && q.Wrong == "" {
-			q.Wrong = "These numbers do not include " + n.Node + ": " + n.Error + "."
+		if n.Error != "" && q.Problem == "" {
+			q.Problem = "These numbers do not include " + n.Node + ": " + n.Error + "."
 		}
 	}
 	return cmp.Or(errs...)
@@ -166,12 +166,12 @@ func (p *Pages) previewReplay(v *visit, q *question) error {
 
 // cameFrom returns the page that linked to the confirmation or, if that is unknown, the page of the action's subject.
 func (p *Pages) cameFrom(v *visit, a admin.Action) string {
-	if back := v.asked("back"); back != "" {
-		return p.Admin.Local(back)
+	if back := v.param("back"); back != "" {
+		return p.Admin.LocalPath(back)
 	}
 	u, err := url.Parse(v.req.Referer())
 	if err == nil && u.Host == v.req.Host && !strings.HasPrefix(u.Path, p.BasePath+"/actions/") && !strings.HasPrefix(u.Path, p.BasePath+"/login") {
-		return p.Admin.Local(changed(u, "done", ""))
+		return p.Admin.LocalPath(withParams(u, "done", ""))
 	}
 	switch {
 	case a.Channel != "":
@@ -186,9 +186,9 @@ func (p *Pages) cameFrom(v *visit, a admin.Action) string {
 
 // refusal says why the user cannot do this.
 func (v *visit) refusal(k admin.Kind) error {
-	why := fmt.Sprintf("This needs the role %s.", k.Needs())
+	why := fmt.Sprintf("This needs the role %s.", k.MinRole())
 	if v.User.Name != "" {
-		why = fmt.Sprintf("This needs the role %s, and %s has the role %s.", k.Needs(), v.User.Name, v.User.Role)
+		why = fmt.Sprintf("This needs the role %s, and %s has the role %s.", k.MinRole(), v.User.Name, v.User.Role)
 	}
 	if v.ReadOnly {
 		why = "Actions are turned off on this node (--admin-read-only)."
@@ -205,7 +205,7 @@ type outcome struct {
 // do performs a confirmed action and redirects to the page that the user came from. If the action is rejected, it shows the form
 // again with the submitted values.
 func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
-	v, a := p.visit(req), asked(req)
+	v, a := p.visit(req), parseAction(req)
 	if !v.May(a.Kind) {
 		p.fail(w, v, v.refusal(a.Kind))
 		return
@@ -219,15 +219,15 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 		p.page("confirm", "", func(v *visit) error { return p.confirm(v, a, "Not done: "+err.Error()) })(w, req)
 		return
 	}
-	back, err := url.Parse(p.after(a, result.OK, p.Admin.Local(req.FormValue("back"))))
+	back, err := url.Parse(p.pageAfter(a, result.OK, p.Admin.LocalPath(req.FormValue("back"))))
 	if err != nil {
 		back = &url.URL{Path: p.BasePath + "/"}
 	}
-	http.Redirect(w, req, changed(back, "done", result.Key), http.StatusSeeOther)
+	http.Redirect(w, req, withParams(back, "done", result.Key), http.StatusSeeOther)
 }
 
-// after returns the page to redirect to: back, unless the action created something or deleted the subject of that page.
-func (p *Pages) after(a admin.Action, done bool, back string) string {
+// pageAfter returns the page to redirect to: back, unless the action created something or deleted the subject of that page.
+func (p *Pages) pageAfter(a admin.Action, done bool, back string) string {
 	path, _, _ := strings.Cut(back, "?")
 	below := func(link string) bool { return path == link || strings.HasPrefix(path, link+"/") }
 	switch {
@@ -244,19 +244,19 @@ func (p *Pages) after(a admin.Action, done bool, back string) string {
 	return back
 }
 
-// bar returns the action links for a topic or, if channel is set, for a channel.
-func (p *Pages) bar(v *visit, topic, channel string, paused, nodes int, inFlight int64) (bar []link) {
+// actionBar returns the action links for a topic or, if channel is set, for a channel.
+func (p *Pages) actionBar(v *visit, topic, channel string, paused, nodes int, inFlight int64) (bar []link) {
 	add := func(ofTopic, ofChannel admin.Kind, word string, danger bool) {
 		kind := ofTopic
 		if channel != "" {
 			kind = ofChannel
 		}
 		if kind != "" && v.May(kind) {
-			bar = append(bar, link{Word: word, Path: p.actionLink(kind, "topic", topic, "channel", channel), Danger: danger})
+			bar = append(bar, link{Label: word, Path: p.actionLink(kind, "topic", topic, "channel", channel), Danger: danger})
 		}
 	}
 	if v.User.MayPeek() {
-		bar = append(bar, link{Word: "View messages", Path: p.BasePath + "/messages" + admin.Query("topic", topic, "channel", channel)})
+		bar = append(bar, link{Label: "View messages", Path: p.BasePath + "/messages" + admin.Query("topic", topic, "channel", channel)})
 	}
 	if paused > 0 {
 		add(admin.UnpauseTopic, admin.UnpauseChannel, "Unpause", false)
@@ -274,10 +274,10 @@ func (p *Pages) bar(v *visit, topic, channel string, paused, nodes int, inFlight
 	return bar
 }
 
-func (p *Pages) tombstoneActs(topic, node string, tombstoned bool) []link {
+func (p *Pages) tombstoneLinks(topic, node string, tombstoned bool) []link {
 	k, word := admin.Tombstone, "Tombstone"
 	if tombstoned {
 		k, word = admin.Untombstone, "Remove the tombstone"
 	}
-	return []link{{Word: word, Path: p.actionLink(k, "topic", topic, "node", node), Of: topic + " on " + node}}
+	return []link{{Label: word, Path: p.actionLink(k, "topic", topic, "node", node), Of: topic + " on " + node}}
 }

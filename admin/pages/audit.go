@@ -10,11 +10,11 @@ import (
 
 // event is a table row for a node event or a user's action.
 type event struct {
-	Stamp, When       string
-	Happening         string // in a few words
-	What, On          string
-	Class, Word, Text string // the result
-	Who, From, Node   string
+	Stamp, When        string
+	Summary            string // in a few words
+	What, On           string
+	Class, Label, Text string // the result
+	Who, From, Node    string
 }
 
 // audit shows node events and users' actions.
@@ -23,20 +23,22 @@ func (p *Pages) audit(v *visit) error {
 	if err != nil {
 		return err
 	}
-	v.covered(all.Coverage)
+	v.addCoverage(all.Coverage)
 	l, list := v.list("when"), all.Latest()
-	rows := arrange(l, convert(list, entry), admin.Columns[event]{
-		Text: func(e *event) string { return strings.Join([]string{e.Who, e.What, e.On, e.Word, e.Node, e.Text}, " ") },
+	rows := arrange(l, convert(list, eventRow), admin.Columns[event]{
+		Text: func(e *event) string {
+			return strings.Join([]string{e.Who, e.What, e.On, e.Label, e.Node, e.Text}, " ")
+		},
 	})
-	v.Title, v.JSON, v.Body = "Events", "/api/v1/audit", table{list: l, Caption: "Events", One: "event", Events: rows, All: len(list),
+	v.Title, v.JSON, v.Body = "Events", "/api/v1/audit", table{list: l, Caption: "Events", Noun: "event", Events: rows, All: len(list),
 		Empty: "No events yet. This page lists node starts, stops and failures, and changes made here or over HTTP."}
 	return nil
 }
 
-func entry(e admin.AuditEntry) event {
+func eventRow(e admin.AuditEntry) event {
 	row := event{
 		Stamp: e.When.UTC().Format("2006-01-02 15:04:05 UTC"), When: e.When.Local().Format("Mon 15:04:05"),
-		Who: e.Who, From: e.From, What: sentence(e.Action.Kind), On: subject(e.Action), Text: e.Result.Summary, Node: e.Via,
+		Who: e.Who, From: e.From, What: kindLabel(e.Action.Kind), On: subject(e.Action), Text: e.Result.Summary, Node: e.Via,
 	}
 	if time.Since(e.When) > 6*24*time.Hour {
 		row.When = e.When.Local().Format("2006-01-02 15:04")
@@ -44,29 +46,29 @@ func entry(e admin.AuditEntry) event {
 	if e.Through != "" {
 		row.Node = e.Through + " on " + e.Via
 	}
-	if e.Action.Kind.Happened() {
-		row.What, row.On, row.Word = "", strings.Join(e.Action.Nodes, " "), string(e.Action.Kind)
+	if e.Action.Kind.IsEvent() {
+		row.What, row.On, row.Label = "", strings.Join(e.Action.Nodes, " "), string(e.Action.Kind)
 		if e.Action.Kind == admin.Died || e.Action.Kind == admin.Crashed {
 			row.Class = "bad"
 		}
-		if row.Happening = row.On + " " + row.Text; row.Text == row.Word {
+		if row.Summary = row.On + " " + row.Text; row.Text == row.Label {
 			row.Text = ""
 		}
 		return row
 	}
-	row.Happening = row.What + " " + row.On
+	row.Summary = row.What + " " + row.On
 	if e.Who != "" {
-		row.Happening += " by " + e.Who
+		row.Summary += " by " + e.Who
 	}
 	if !e.Result.OK {
-		row.Class, row.Word = "bad", "failed"
-		row.Happening += ": " + row.Text
+		row.Class, row.Label = "bad", "failed"
+		row.Summary += ": " + row.Text
 	}
 	return row
 }
 
-// sentence formats a kind of action for display: "Pause channel".
-func sentence(k admin.Kind) string { return capital(strings.ReplaceAll(string(k), "-", " ")) }
+// kindLabel formats a kind of action for display: "Pause channel".
+func kindLabel(k admin.Kind) string { return capital(strings.ReplaceAll(string(k), "-", " ")) }
 
 func capital(words string) string {
 	if words == "" {
@@ -80,7 +82,7 @@ func subject(a admin.Action) string {
 	names := []string{strings.TrimSpace(a.Pattern + " " + a.Policy.String()), a.Topic, a.Channel}
 	s := strings.TrimSpace(a.Client + " " + strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "" }), " / "))
 	if len(a.Nodes) > 0 {
-		s += " on " + enumerate(a.Nodes)
+		s += " on " + joinNames(a.Nodes)
 	}
 	return strings.TrimPrefix(s, " on ")
 }

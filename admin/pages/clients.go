@@ -11,8 +11,8 @@ import (
 // client is a line of a table of consumers.
 type client struct {
 	*admin.ClientRow
-	Tags []tag
-	Acts []link
+	Tags    []tag
+	Actions []link
 }
 
 // ShowID reports whether the client's id differs from its host name.
@@ -23,16 +23,16 @@ func (c client) ShowID() bool {
 
 // clientTags lists the negotiated features of a connection and its distance from the node.
 func clientTags(c *admin.ClientRow) (tags []tag) {
-	say := func(so bool, word, title string) {
-		if so {
-			tags = append(tags, tag{Word: word, Title: title})
+	add := func(ok bool, label, title string) {
+		if ok {
+			tags = append(tags, tag{Label: label, Title: title})
 		}
 	}
-	say(c.SampleRate > 0, fmt.Sprintf("sampled %d%%", c.SampleRate), "receives this share of the messages")
-	say(c.TLS, "TLS", strings.TrimSpace(c.TLSVersion+" "+c.CipherSuite+" "+c.ALPN))
-	say(c.Deflate, "deflate", "")
-	say(c.Snappy, "snappy", "")
-	say(c.Authed, strings.TrimSpace("authed "+c.AuthIdentity), c.AuthIdentityURL)
+	add(c.SampleRate > 0, fmt.Sprintf("sampled %d%%", c.SampleRate), "receives this share of the messages")
+	add(c.TLS, "TLS", strings.TrimSpace(c.TLSVersion+" "+c.CipherSuite+" "+c.ALPN))
+	add(c.Deflate, "deflate", "")
+	add(c.Snappy, "snappy", "")
+	add(c.Authed, strings.TrimSpace("authed "+c.AuthIdentity), c.AuthIdentityURL)
 	switch near := c.Zone != "" && c.Zone == c.NodeZone && c.Region == c.NodeRegion; {
 	case near:
 		tags = append(tags, tag{"same zone", "good", c.Zone})
@@ -49,7 +49,7 @@ func (p *Pages) clients(v *visit, all []*admin.ClientRow) []client {
 	for i, c := range all {
 		rows[i] = client{ClientRow: c, Tags: clientTags(c)}
 		if v.May(admin.Disconnect) {
-			rows[i].Acts = []link{{Word: "Disconnect", Of: cmp.Or(c.Hostname, c.ClientID, c.RemoteAddress),
+			rows[i].Actions = []link{{Label: "Disconnect", Of: cmp.Or(c.Hostname, c.ClientID, c.RemoteAddress),
 				Path: p.actionLink(admin.Disconnect, "node", c.Node, "client", c.RemoteAddress, "topic", c.Topic, "channel", c.Channel)}}
 		}
 	}
@@ -61,10 +61,10 @@ func (p *Pages) consumers(v *visit) error {
 	if err != nil {
 		return err
 	}
-	v.covered(all.Coverage)
+	v.addCoverage(all.Coverage)
 	l := v.list("channel")
-	t := table{list: l, Caption: "Consumers", One: "consumer", Clients: p.clients(v, arrange(l, all.Clients, admin.ClientColumns)), Where: true, Acts: v.May(admin.Disconnect),
-		All: len(all.Clients), Empty: "No consumers are connected."}
+	t := table{list: l, Caption: "Consumers", Noun: "consumer", Clients: p.clients(v, arrange(l, all.Clients, admin.ClientColumns)),
+		ShowChannel: true, Actions: v.May(admin.Disconnect), All: len(all.Clients), Empty: "No consumers are connected."}
 	v.Title, v.JSON, v.Body = "Consumers", "/api/v1/consumers", t
 	return nil
 }

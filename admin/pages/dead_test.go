@@ -12,7 +12,7 @@ import (
 // withADeadNode has n2, which had the topic orders as n1 does.
 func withADeadNode() fakeNode {
 	type object = map[string]any
-	node := alone(fakeNode{
+	node := singleNode(fakeNode{
 		"GET /nodes": object{"producers": []object{{"broadcast_address": "10.0.0.1", "http_port": 4151, "tcp_port": 4150, "topics": []string{"orders"}}}},
 		"GET /stats": object{"version": "1.3.0", "health": "OK", "topics": []object{{"topic_name": "orders", "channels": []object{{"channel_name": "billing"}}}}},
 		"GET /debug": object{"topic:orders:": []object{{"broadcast_address": "10.0.0.2", "http_port": 4151}}, "channel:orders:billing": []object{{"broadcast_address": "10.0.0.2", "http_port": 4151}}},

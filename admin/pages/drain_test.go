@@ -24,7 +24,7 @@ func TestPagesShowHowFarDrainingIs(t *testing.T) {
 			[]string{"Draining failed: no other node", "Problem nobody takes them", "2 messages: 0 waiting"}, []string{"Draining failed"}, "no such"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := site(t, alone(fakeNode{"GET /vitals": map[string]any{"product": "1.0", "drain": test.drain}}), admin.AdminRole)
+			h := site(t, singleNode(fakeNode{"GET /vitals": map[string]any{"product": "1.0", "drain": test.drain}}), admin.AdminRole)
 			for path, wants := range map[string][]string{"/nodes": test.list, "/nodes/n1": test.node, "/nodes/n1/drain": test.single} {
 				text, _ := read(t, h, path)
 				for _, want := range wants {

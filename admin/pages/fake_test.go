@@ -28,8 +28,8 @@ func (f fakeNode) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// alone is a node with the topic orders. What a test adds comes on top.
-func alone(more fakeNode) fakeNode {
+// singleNode is a node with the topic orders. What a test adds comes on top.
+func singleNode(more fakeNode) fakeNode {
 	type object = map[string]any
 	f := fakeNode{
 		"GET /mesh": object{"members": []object{{

@@ -13,14 +13,14 @@ import (
 type graphs struct {
 	All       []template.HTML
 	Hour, Day string // addresses of the page with the other span
-	Whole     bool   // a day is shown
+	IsDay     bool   // a day is shown
 }
 
 // sparkPoints is the number of values in a sparkline.
 const sparkPoints = 60
 
-// past returns the histories of the subjects. On an error it returns empty series, so the page is shown without graphs.
-func (p *Pages) past(v *visit, span admin.Span, of ...admin.Of) []admin.Series {
+// history returns the histories of the subjects. On an error it returns empty series, so the page is shown without graphs.
+func (p *Pages) history(v *visit, span admin.Span, of ...admin.Of) []admin.Series {
 	points := sparkPoints
 	if len(of) == 1 {
 		points = admin.GraphPoints
@@ -35,13 +35,13 @@ func (p *Pages) past(v *visit, span admin.Span, of ...admin.Of) []admin.Series {
 // graphs fetches the history of one subject and returns its large graphs and the series.
 func (p *Pages) graphs(v *visit, of admin.Of) (graphs, admin.Series) {
 	l := v.list("")
-	g := graphs{Hour: l.address("span", ""), Day: l.address("span", "day"), Whole: v.asked("span") == "day"}
+	g := graphs{Hour: l.link("span", ""), Day: l.link("span", "day"), IsDay: v.param("span") == "day"}
 	span := admin.Hour
-	if g.Whole {
+	if g.IsDay {
 		span = admin.Day
 	}
-	s := p.past(v, span, of)[0]
-	g.All = draw(s, p.marks(v, of, s))
+	s := p.history(v, span, of)[0]
+	g.All = drawGraphs(s, p.marks(v, of, s))
 	return g, s
 }
 
@@ -58,14 +58,14 @@ func (p *Pages) marks(v *visit, of admin.Of, s admin.Series) (marks []chart.Mark
 		a := e.Action
 		about := a.Topic == "" || a.Topic == of.Topic && (a.Channel == "" || of.Channel == "" || a.Channel == of.Channel)
 		if here := of.Node == "" || len(a.Nodes) == 0 || slices.Contains(a.Nodes, of.Node); about && here && a.Kind != admin.Publish {
-			marks = append(marks, chart.Mark{At: e.When, Text: entry(e).Happening})
+			marks = append(marks, chart.Mark{At: e.When, Text: eventRow(e).Summary})
 		}
 	}
 	return marks
 }
 
-// draw returns the graphs of a series, without those that would be empty.
-func draw(s admin.Series, marks []chart.Mark) []template.HTML {
+// drawGraphs returns the graphs of a series, without those that would be empty.
+func drawGraphs(s admin.Series, marks []chart.Mark) []template.HTML {
 	if s.Step == 0 {
 		return nil // no node keeps a history
 	}
@@ -76,7 +76,7 @@ func draw(s admin.Series, marks []chart.Mark) []template.HTML {
 		make("Messages per second", chart.Rate, chart.Series{Name: "in", Values: s.In}, chart.Series{Name: "out", Values: s.Out}),
 		make("Waiting", chart.Count, chart.Series{Name: "depth", Values: s.Depth}, chart.Series{Name: "in flight", Values: s.InFlight}),
 	}
-	if happened(s.Requeues) || happened(s.Timeouts) || happened(s.Lost) {
+	if anyPositive(s.Requeues) || anyPositive(s.Timeouts) || anyPositive(s.Lost) {
 		all = append(all, make("Problems per second", chart.Rate,
 			chart.Series{Name: "requeued", Values: s.Requeues}, chart.Series{Name: "timed out", Values: s.Timeouts}, chart.Series{Name: "lost", Values: s.Lost}))
 	}
@@ -84,13 +84,13 @@ func draw(s admin.Series, marks []chart.Mark) []template.HTML {
 	for _, l := range slices.SortedFunc(slices.Values(s.Latency), func(a, b admin.LatencySeries) int { return cmp.Compare(a.Quantile, b.Quantile) }) {
 		lines = append(lines, chart.Series{Name: quantile(l.Quantile), Values: l.Values})
 	}
-	if slices.ContainsFunc(lines, func(l chart.Series) bool { return happened(l.Values) }) {
+	if slices.ContainsFunc(lines, func(l chart.Series) bool { return anyPositive(l.Values) }) {
 		all = append(all, make("From publish to finish", chart.Duration, lines...))
 	}
 	return all
 }
 
-func happened(values []float64) bool {
+func anyPositive(values []float64) bool {
 	return slices.ContainsFunc(values, func(v float64) bool { return v > 0 })
 }
 

@@ -15,19 +15,19 @@ import (
 // perPage is the default number of rows on a page.
 const (
 	perPage    = 50
-	mostOnPage = 500
+	maxPerPage = 500
 )
 
 // list is the filter, order and page of a table. All of it is in the address, so links keep it.
 type list struct {
-	Query  string
-	Regexp bool
-	Wrong  string // why the regular expression is invalid
-	sort   string
-	rising bool
-	page   int
-	per    int
-	total  int // rows that match the filter
+	Query     string
+	Regexp    bool
+	Problem   string // why the regular expression is invalid
+	sort      string
+	ascending bool
+	page      int
+	per       int
+	total     int // rows that match the filter
 
 	url   *url.URL
 	match *regexp.Regexp
@@ -39,24 +39,24 @@ func readList(u *url.URL, byDefault string) *list {
 	q := u.Query()
 	l := &list{
 		Query: strings.TrimSpace(q.Get("q")), Regexp: q.Get("regexp") != "", sort: q.Get("sort"),
-		page: positive(q.Get("page"), 1), per: min(positive(q.Get("per"), perPage), mostOnPage), url: u,
+		page: positive(q.Get("page"), 1), per: min(positive(q.Get("per"), perPage), maxPerPage), url: u,
 	}
 	if l.sort == "" {
 		l.sort = byDefault
 	}
-	l.rising = textual(l.sort) != (q.Get("order") == "turned")
+	l.ascending = isTextColumn(l.sort) != (q.Get("order") == "turned")
 	if l.Regexp && l.Query != "" {
 		match, err := regexp.Compile("(?i)" + l.Query)
 		if err != nil {
-			l.Wrong = "Invalid regular expression: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
+			l.Problem = "Invalid regular expression: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
 		}
 		l.match = match
 	}
 	return l
 }
 
-// textual reports whether a column holds text. Text sorts ascending by default, numbers descending.
-func textual(column string) bool {
+// isTextColumn reports whether a column holds text. Text sorts ascending by default, numbers descending.
+func isTextColumn(column string) bool {
 	return slices.Contains([]string{"name", "node", "channel", "zone", "version", "status"}, column)
 }
 
@@ -67,12 +67,12 @@ func positive(s string, otherwise int) int {
 	return otherwise
 }
 
-// wants reports whether text matches the filter.
-func (l *list) wants(text string) bool {
+// matches reports whether text matches the filter.
+func (l *list) matches(text string) bool {
 	if l.match != nil {
 		return l.match.MatchString(text)
 	}
-	return l.Wrong != "" || strings.Contains(strings.ToLower(text), strings.ToLower(l.Query))
+	return l.Problem != "" || strings.Contains(strings.ToLower(text), strings.ToLower(l.Query))
 }
 
 // window says which of n rows are on this page.
@@ -87,18 +87,18 @@ func (l *list) window(n int) (from, to int) {
 
 // arrange returns the rows of this page.
 func arrange[T any](l *list, rows []T, columns admin.Columns[T]) []*T {
-	matching := columns.Arrange(rows, l.wants, l.sort, !l.rising)
+	matching := columns.Arrange(rows, l.matches, l.sort, !l.ascending)
 	from, to := l.window(len(matching))
 	return matching[from:to]
 }
 
-// address returns the list's URL with some parameters changed; an empty value removes a parameter.
-func (l *list) address(changes ...string) string {
-	return changed(l.url, append(changes, "done", "")...)
+// link returns the list's URL with some parameters changed; an empty value removes a parameter.
+func (l *list) link(changes ...string) string {
+	return withParams(l.url, append(changes, "done", "")...)
 }
 
-// changed returns the path and query of u with parameters set, given as name, value pairs; an empty value removes one.
-func changed(u *url.URL, parameters ...string) string {
+// withParams returns the path and query of u with parameters set, given as name, value pairs; an empty value removes one.
+func withParams(u *url.URL, parameters ...string) string {
 	q := u.Query()
 	for i := 0; i+1 < len(parameters); i += 2 {
 		if q.Set(parameters[i], parameters[i+1]); parameters[i+1] == "" {
@@ -120,14 +120,14 @@ func (l *list) Head(column, label, class string) template.HTML {
 	order := ""
 	if l.sort == column {
 		sorted = ` aria-sort="descending"`
-		if l.rising {
+		if l.ascending {
 			sorted = ` aria-sort="ascending"`
 		}
-		if l.rising == textual(column) {
+		if l.ascending == isTextColumn(column) {
 			order = "turned"
 		}
 	}
-	link := l.address("sort", column, "order", order, "page", "")
+	link := l.link("sort", column, "order", order, "page", "")
 	return template.HTML(fmt.Sprintf(`<th scope="col"%s%s><a href="%s">%s</a></th>`, at, sorted, template.HTMLEscapeString(link), label))
 }
 
@@ -144,19 +144,19 @@ func (l *list) Pager() pager {
 	from, to := l.window(l.total)
 	p := pager{More: true, Range: fmt.Sprintf("%d to %d of %d", from+1, to, l.total)}
 	if from > 0 {
-		p.Previous = l.address("page", strconv.Itoa(l.page-1))
+		p.Previous = l.link("page", strconv.Itoa(l.page-1))
 	}
 	if to < l.total {
-		p.Next = l.address("page", strconv.Itoa(l.page+1))
+		p.Next = l.link("page", strconv.Itoa(l.page+1))
 	}
 	return p
 }
 
 // Clear returns the URL of the list without its filter.
-func (l *list) Clear() string { return l.address("q", "", "regexp", "", "page", "") }
+func (l *list) Clear() string { return l.link("q", "", "regexp", "", "page", "") }
 
-// Kept returns the parameters that the filter form must preserve.
-func (l *list) Kept() (all []choice) {
+// KeptParams returns the parameters that the filter form must preserve.
+func (l *list) KeptParams() (all []choice) {
 	for _, name := range []string{"sort", "order", "per"} {
 		if v := l.url.Query().Get(name); v != "" {
 			all = append(all, choice{Name: name, Value: v})

@@ -71,7 +71,7 @@ func TestHeadOfAColumnLeadsToTheOtherOrder(t *testing.T) {
 }
 
 func TestListOfAnEphemeralTopicLinksToItself(t *testing.T) {
-	if got, want := listAt(t, "/topics/x%23ephemeral?span=day&done=1", "name").address("span", ""), "/topics/x%23ephemeral"; got != want {
+	if got, want := listAt(t, "/topics/x%23ephemeral?span=day&done=1", "name").link("span", ""), "/topics/x%23ephemeral"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -88,7 +88,7 @@ func TestPagerSaysWhereItIs(t *testing.T) {
 }
 
 func TestBrokenExpressionIsExplained(t *testing.T) {
-	if l := listAt(t, "/topics?q=(&regexp=1", "name"); !strings.Contains(l.Wrong, "missing closing )") || l.Clear() != "/topics" {
+	if l := listAt(t, "/topics?q=(&regexp=1", "name"); !strings.Contains(l.Problem, "missing closing )") || l.Clear() != "/topics" {
 		t.Errorf("the form says %+v", l)
 	}
 }

@@ -16,7 +16,7 @@ type mesh struct {
 type catalog struct {
 	Class, Verdict string
 	Trouble        string // shown at the top of the page if there is no quorum
-	Foremost       uint64 // the highest index on any node
+	MaxIndex       uint64 // the highest index on any node
 }
 
 func (p *Pages) mesh(v *visit) error {
@@ -49,7 +49,7 @@ func verdict(m *admin.MeshView) (class, text string) {
 	case m.Isolated:
 		return "bad", "This node cannot reach any other member. It uses the last state it received."
 	case len(away) > 0:
-		return "bad", fmt.Sprintf("%d of %d members are alive: %s.", alive, len(m.Members), enumerate(away))
+		return "bad", fmt.Sprintf("%d of %d members are alive: %s.", alive, len(m.Members), joinNames(away))
 	case !m.Agree:
 		return "warn", "All members are alive, but their registries differ. This is normal for a few seconds after a change."
 	case alive == 1:
@@ -67,8 +67,8 @@ func catalogOf(m *admin.MeshView) catalog {
 	for _, n := range m.RaftNodes {
 		foremost = max(foremost, n.CommitIndex, n.AppliedIndex)
 	}
-	c := catalog{Foremost: foremost}
-	trouble, grave := admin.RaftTrouble(r)
+	c := catalog{MaxIndex: foremost}
+	trouble, grave := admin.RaftProblem(r)
 	switch {
 	case r.ClusterID == "":
 		c.Class, c.Verdict = "warn", "Waiting for enough candidates (--raft-bootstrap-expect). Until then the latest change wins, as without raft."

@@ -10,7 +10,7 @@ import (
 
 func TestReplicatedTopicsAreShown(t *testing.T) {
 	copies := []api.JournalCopy{{Node: "n1"}, {Node: "n2"}, {Node: "n3"}}
-	node := alone(fakeNode{
+	node := singleNode(fakeNode{
 		"GET /vitals": map[string]any{"missing_copies": 2},
 		"GET /journals": api.Journals{Journals: []api.Journal{
 			{ID: "1", Owner: "n1", Role: "follower", Members: copies, Warnings: []string{"seen by a follower"}},
@@ -31,7 +31,7 @@ func TestReplicatedTopicsAreShown(t *testing.T) {
 }
 
 func TestAMemberOfWhichOnlyTheIDIsKnown(t *testing.T) {
-	node := alone(nil)
+	node := singleNode(nil)
 	mesh := node["GET /mesh"].(map[string]any)
 	mesh["members"] = append(mesh["members"].([]map[string]any), map[string]any{"id": "id-n9", "status": "unknown"})
 	h := site(t, node, admin.Viewer)

@@ -21,39 +21,39 @@ type messages struct {
 	States, Nodes, Forms []choice
 	As                   string // display format of bodies
 	Bar                  []link
-	Acts                 []link             // for the chosen messages
+	Actions              []link             // for the chosen messages
 	Elsewhere            []admin.ChannelRow // channels with messages, shown when the topic queue is empty
 }
 
 func (p *Pages) messages(v *visit) error {
-	topic, channel := v.asked("topic"), v.asked("channel")
-	state := cmp.Or(admin.State(v.asked("state")), admin.Waiting)
+	topic, channel := v.param("topic"), v.param("channel")
+	state := cmp.Or(admin.State(v.param("state")), admin.Waiting)
 	t, err := p.Admin.Topic(v.ctx(), topic)
 	if err != nil {
 		return err
 	}
-	node, nodes := v.asked("node"), []string{"", "all nodes"}
+	node, nodes := v.param("node"), []string{"", "all nodes"}
 	for _, n := range t.Nodes {
 		nodes = append(nodes, n, n)
 	}
-	peek, err := p.Admin.Peek(v.ctx(), topic, channel, state, values(v.req, "node"), messagesShown) // no node means all nodes
+	peek, err := p.Admin.Peek(v.ctx(), topic, channel, state, formValues(v.req, "node"), messagesShown) // no node means all nodes
 	if err != nil {
 		return err
 	}
-	v.covered(peek.Coverage)
-	body := messages{Peek: peek, As: v.asked("as"), Nodes: choices(node, nodes...), States: choices(string(state), string(admin.Waiting), "waiting")}
+	v.addCoverage(peek.Coverage)
+	body := messages{Peek: peek, As: v.param("as"), Nodes: choices(node, nodes...), States: choices(string(state), string(admin.Waiting), "waiting")}
 	body.Forms = choices(body.As, "", "text", "json", "JSON", "hex", "hex")
 	if channel != "" {
 		body.States = append(body.States, choices(string(state), string(admin.InFlight), "in flight", string(admin.Deferred), "deferred")...)
 	} else {
 		body.Elsewhere = slices.DeleteFunc(slices.Clone(t.ChannelRows), func(c admin.ChannelRow) bool { return c.Held() == 0 })
 	}
-	p.offer(v, &body, node, t.Stuck == admin.DeadLetters)
+	p.addMessageActions(v, &body, node, t.Stuck == admin.DeadLetters)
 	v.Title, v.Body = "Messages of "+subject(admin.Action{Topic: topic, Channel: channel}), body
 	return nil
 }
 
-func stateWord(s admin.State) string { return strings.ReplaceAll(string(s), "_", " ") }
+func stateLabel(s admin.State) string { return strings.ReplaceAll(string(s), "_", " ") }
 
 // choices builds the options of a select from value, name pairs.
 func choices(chosen string, pairs ...string) (all []choice) {
@@ -63,8 +63,8 @@ func choices(chosen string, pairs ...string) (all []choice) {
 	return all
 }
 
-// offer adds the actions that the user may perform on the messages.
-func (p *Pages) offer(v *visit, body *messages, node string, letters bool) {
+// addMessageActions adds the actions that the user may perform on the messages.
+func (p *Pages) addMessageActions(v *visit, body *messages, node string, letters bool) {
 	kinds := []admin.Kind{admin.SendBack, admin.MoveWaiting, admin.DropWaiting}
 	words := map[admin.Kind]string{admin.SendBack: "Send back", admin.MoveWaiting: "Move", admin.DropWaiting: "Delete", admin.Requeue: "Requeue", admin.Move: "Move"}
 	letters = letters || slices.ContainsFunc(body.Messages, func(m admin.Message) bool { return m.Letter != nil })
@@ -80,9 +80,10 @@ func (p *Pages) offer(v *visit, body *messages, node string, letters bool) {
 		if !v.May(k) {
 			continue
 		}
-		body.Acts = append(body.Acts, link{Word: words[k], Path: p.actionLink(k)})
+		body.Actions = append(body.Actions, link{Label: words[k], Path: p.actionLink(k)})
 		if k != admin.DropWaiting { // deleting all is the Empty action
-			body.Bar = append(body.Bar, link{Word: words[k] + " all", Path: p.actionLink(k, "topic", body.Topic, "channel", body.Channel, "node", node)})
+			body.Bar = append(body.Bar, link{Label: words[k] + " all",
+				Path: p.actionLink(k, "topic", body.Topic, "channel", body.Channel, "node", node)})
 		}
 	}
 }
@@ -101,5 +102,5 @@ func display(body []byte, as string) string {
 	return string(body)
 }
 
-// since formats the time elapsed since t.
-func since(t time.Time) string { return lasting(time.Since(t).Milliseconds()) }
+// formatSince formats the time elapsed since t.
+func formatSince(t time.Time) string { return formatMs(time.Since(t).Milliseconds()) }

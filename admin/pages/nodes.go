@@ -10,10 +10,10 @@ import (
 )
 
 func (p *Pages) nodes(v *visit) error {
-	v.covered(v.mesh.Coverage)
+	v.addCoverage(v.mesh.Coverage)
 	l := v.list("name")
 	v.Title, v.JSON = "Nodes", "/api/v1/nodes"
-	v.Body = table{list: l, Caption: "Nodes", One: "node", Members: p.members(v, arrange(l, v.mesh.Nodes, admin.NodeColumns)), All: len(v.mesh.Nodes)}
+	v.Body = table{list: l, Caption: "Nodes", Noun: "node", Members: p.members(v, arrange(l, v.mesh.Nodes, admin.NodeColumns)), All: len(v.mesh.Nodes)}
 	return nil
 }
 
@@ -21,8 +21,8 @@ func (p *Pages) nodes(v *visit) error {
 func (p *Pages) members(v *visit, nodes []*admin.NodeRow) []member {
 	of := convert(nodes, func(n *admin.NodeRow) admin.Of { return admin.Of{Node: n.Name} })
 	rows := make([]member, len(nodes))
-	for i, s := range p.past(v, admin.Hour, of...) {
-		rows[i] = member{nodes[i], past{s.Depth, s.In}}
+	for i, s := range p.history(v, admin.Hour, of...) {
+		rows[i] = member{nodes[i], sparklines{s.Depth, s.In}}
 	}
 	return rows
 }
@@ -30,7 +30,7 @@ func (p *Pages) members(v *visit, nodes []*admin.NodeRow) []member {
 func nodeTags(n *admin.NodeRow) (tags []tag) {
 	switch {
 	case n.Status == "left":
-		tags = append(tags, tag{"left", "", "it was stopped " + lasting(n.StatusFor) + " ago"})
+		tags = append(tags, tag{"left", "", "it was stopped " + formatMs(n.StatusFor) + " ago"})
 	case n.Status == "dead":
 		tags = append(tags, tag{"dead", "bad", n.Why})
 	case !n.Answers:
@@ -54,7 +54,7 @@ func nodeTags(n *admin.NodeRow) (tags []tag) {
 		tags = append(tags, tag{"older version", "warn", "another node has a newer version than " + n.Version})
 	}
 	if len(n.Tombstoned) > 0 {
-		tags = append(tags, tag{"tombstoned", "warn", "hidden from lookups of " + enumerate(n.Tombstoned)})
+		tags = append(tags, tag{"tombstoned", "warn", "hidden from lookups of " + joinNames(n.Tombstoned)})
 	}
 	return tags
 }
@@ -67,7 +67,7 @@ func drainTag(d *api.Drain) tag {
 	case "failed":
 		return tag{"drain failed", "bad", cmp.Or(d.Error, "no other node accepts the remaining messages")}
 	}
-	return tag{"draining, " + group(d.Left()) + " remaining", "warn", plural(d.Moved, "message") + " moved to other nodes"}
+	return tag{"draining, " + formatCount(d.Left()) + " remaining", "warn", plural(d.Moved, "message") + " moved to other nodes"}
 }
 
 type node struct {
@@ -81,8 +81,8 @@ func (p *Pages) node(v *visit) error {
 	if err != nil {
 		return err
 	}
-	body := node{n, p.detail(v, admin.Of{Node: n.Name}, n.Counts, amount("Topics", len(n.TopicRows)),
-		amount("Channels", len(n.ChannelRows)), amount("Consumers", n.Counts.Clients))}
+	body := node{n, p.detail(v, admin.Of{Node: n.Name}, n.Counts, countTile("Topics", len(n.TopicRows)),
+		countTile("Channels", len(n.ChannelRows)), countTile("Consumers", n.Counts.Clients))}
 	body.Topics, body.Channels, body.Clients = p.topicsOn(v, n), p.channelsOn(v, n), p.connectionsOf(v, n)
 	if v.May(admin.Tombstone) {
 		body.Bar = p.nodeBar(n)
@@ -96,14 +96,14 @@ func (p *Pages) nodeBar(n *admin.NodeDetail) (bar []link) {
 	switch {
 	case n.Stock:
 	case n.Status == "dead" || n.Status == "left":
-		bar = append(bar, link{Word: "Forget", Path: p.actionLink(admin.ForgetNode, "node", n.Name), Danger: true})
+		bar = append(bar, link{Label: "Forget", Path: p.actionLink(admin.ForgetNode, "node", n.Name), Danger: true})
 	case !n.Answers:
 	case n.Vitals != nil && n.Vitals.Drain != nil:
-		bar = append(bar, link{Word: "Cancel the drain", Path: p.actionLink(admin.CancelDrain, "node", n.Name)})
+		bar = append(bar, link{Label: "Cancel the drain", Path: p.actionLink(admin.CancelDrain, "node", n.Name)})
 	default:
-		bar = append(bar, link{Word: "Drain", Path: p.actionLink(admin.DrainNode, "node", n.Name)})
+		bar = append(bar, link{Label: "Drain", Path: p.actionLink(admin.DrainNode, "node", n.Name)})
 	}
-	return append(bar, link{Word: "Drain status", Path: p.nodeLink(n.Name) + "/drain"})
+	return append(bar, link{Label: "Drain status", Path: p.nodeLink(n.Name) + "/drain"})
 }
 
 // topicOn and channelOn return rows with the numbers of a single node.
@@ -124,23 +124,23 @@ func (p *Pages) topicsOn(v *visit, n *admin.NodeDetail) table {
 	l := v.list("name")
 	rows := convert(arrange(l, n.TopicRows, admin.TopicColumns), func(t *admin.TopicRow) row {
 		r := p.topicOn(n, t)
-		r.Acts = p.tombstoneActs(t.Name, n.Name, slices.Contains(n.Tombstoned, t.Name))
+		r.Actions = p.tombstoneLinks(t.Name, n.Name, slices.Contains(n.Tombstoned, t.Name))
 		return r
 	})
-	return table{list: l, Caption: "Topics on " + n.Name, One: "topic", Rows: p.addSparklines(v, rows),
-		Acts: v.May(admin.Tombstone), Empty: "None."}
+	return table{list: l, Caption: "Topics on " + n.Name, Noun: "topic", Rows: p.addSparklines(v, rows),
+		Actions: v.May(admin.Tombstone), Empty: "None."}
 }
 
 func (p *Pages) channelsOn(v *visit, n *admin.NodeDetail) table {
 	l := v.list("name")
 	rows := convert(arrange(l, n.ChannelRows, admin.ChannelColumns), func(c *admin.ChannelRow) row { return p.channelOn(n, c) })
-	return table{list: l, Caption: "Channels on " + n.Name, One: "channel", Rows: p.addSparklines(v, rows), Empty: "None."}
+	return table{list: l, Caption: "Channels on " + n.Name, Noun: "channel", Rows: p.addSparklines(v, rows), Empty: "None."}
 }
 
 func (p *Pages) connectionsOf(v *visit, n *admin.NodeDetail) table {
 	l := v.list("channel")
 	rows := p.clients(v, arrange(l, n.ClientRows, admin.ClientColumns))
-	return table{list: l, Caption: "Connections to " + n.Name, Clients: rows, Where: true, Acts: v.May(admin.Disconnect), Empty: "None."}
+	return table{list: l, Caption: "Connections to " + n.Name, Clients: rows, ShowChannel: true, Actions: v.May(admin.Disconnect), Empty: "None."}
 }
 
 type drain struct {
@@ -172,7 +172,7 @@ func (p *Pages) drain(v *visit) error {
 			rows = append(rows, p.channelOn(n, c))
 		}
 	}
-	body.Channels = table{list: unsorted, Caption: "Channels with messages", One: "channel", Rows: p.addSparklines(v, rows),
+	body.Channels = table{list: unsorted, Caption: "Channels with messages", Noun: "channel", Rows: p.addSparklines(v, rows),
 		Empty: "No messages remain."}
 	v.Title, v.JSON, v.Body = "Drain "+n.Name, "/api/v1/nodes/"+n.Name, body
 	return nil

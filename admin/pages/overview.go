@@ -19,18 +19,18 @@ type overview struct {
 // overview shows the start page. It does not list missing nodes, because the alerts name them.
 func (p *Pages) overview(v *visit) error {
 	o := v.mesh.Overview()
-	body := overview{Overview: o, Groups: p.alerts(o.Alerts), detail: p.detail(v, admin.Of{}, o.Counts, amount("Consumers", o.Clients),
-		amount("Topics", o.Topics), tile{Name: "Nodes", Value: group(o.Answering), Note: "of " + group(o.Totals.Nodes)})}
+	body := overview{Overview: o, Groups: p.alerts(o.Alerts), detail: p.detail(v, admin.Of{}, o.Counts, countTile("Consumers", o.Clients),
+		countTile("Topics", o.Topics), tile{Name: "Nodes", Value: formatCount(o.Answering), Note: "of " + formatCount(o.Totals.Nodes)})}
 	if o.Channels > 0 {
 		body.Tiles[5].Note = plural(o.Channels, "channel")
 	}
 	body.Channels.Rows = p.addSparklines(v, convert(pointers(o.Deepest), p.channelRow))
 	body.Topics.Rows = p.addSparklines(v, convert(pointers(o.Busiest), p.topicRow))
-	body.Nodes = table{list: unsorted, Caption: "Nodes", Members: p.members(v, worst(o.NodeRows))}
+	body.Nodes = table{list: unsorted, Caption: "Nodes", Members: p.members(v, worstNodes(o.NodeRows))}
 	if log, err := p.Admin.Audit(v.ctx()); err == nil {
 		for _, e := range log.Latest() {
-			if len(body.Events) < eventsOnTop && time.Since(e.When) < time.Hour {
-				body.Events = append(body.Events, entry(e))
+			if len(body.Events) < overviewEvents && time.Since(e.When) < time.Hour {
+				body.Events = append(body.Events, eventRow(e))
 			}
 		}
 	}
@@ -45,14 +45,14 @@ func (p *Pages) overview(v *visit) error {
 
 // Limits for the nodes, alerts and events on the overview. The worst nodes and alerts come first.
 const (
-	nodesOnTop  = 12
-	alertsOnTop = 10
-	eventsOnTop = 6
+	overviewNodes  = 12
+	overviewAlerts = 10
+	overviewEvents = 6
 )
 
-func worst(nodes []admin.NodeRow) []*admin.NodeRow {
+func worstNodes(nodes []admin.NodeRow) []*admin.NodeRow {
 	list := pointers(nodes)
-	if len(list) <= nodesOnTop {
+	if len(list) <= overviewNodes {
 		return list
 	}
 	well := func(n *admin.NodeRow) int {
@@ -62,24 +62,24 @@ func worst(nodes []admin.NodeRow) []*admin.NodeRow {
 		return 0
 	}
 	slices.SortStableFunc(list, func(a, b *admin.NodeRow) int { return well(a) - well(b) })
-	return list[:nodesOnTop]
+	return list[:overviewNodes]
 }
 
 // alertGroup is the alerts of one kind.
 type alertGroup struct {
-	Class, Word string
-	Alerts      []admin.Alert
-	More        int // that are not shown
-	Link        string
+	Class, Label string
+	Alerts       []admin.Alert
+	More         int // that are not shown
+	Link         string
 }
 
-// kindWords holds the labels of alert kinds. Other kinds are their own label.
-var kindWords = map[string]string{
+// alertLabels holds the labels of alert kinds. Other kinds are their own label.
+var alertLabels = map[string]string{
 	admin.NotReady: "not ready", admin.Unfinished: "not finishing", admin.Behind: "falling behind", admin.Losing: "losing messages",
 	admin.TimingOut: "timing out", admin.DeadLetters: "dead letters", admin.NoConsumer: "no consumer", admin.Deep: "deep", "raft": "catalog",
 }
 
-func kindWord(kind string) string { return cmp.Or(kindWords[kind], kind) }
+func alertLabel(kind string) string { return cmp.Or(alertLabels[kind], kind) }
 
 // alerts groups alerts by kind and shows the first of each. Every group has at least one, and gets more while there is room.
 func (p *Pages) alerts(all []admin.Alert) (groups []alertGroup) {
@@ -91,12 +91,12 @@ func (p *Pages) alerts(all []admin.Alert) (groups []alertGroup) {
 		}
 		byKind[a.Kind] = append(byKind[a.Kind], a)
 	}
-	room := alertsOnTop - len(kinds)
+	room := overviewAlerts - len(kinds)
 	for _, kind := range kinds {
 		list := byKind[kind]
 		n := min(len(list), 1+max(room, 0))
 		room -= n - 1
-		g := alertGroup{Class: "warn", Word: kindWord(kind)}
+		g := alertGroup{Class: "warn", Label: alertLabel(kind)}
 		if list[0].Grave {
 			g.Class = "bad"
 		}

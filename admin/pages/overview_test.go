@@ -16,7 +16,7 @@ func TestAlertsAreGroupedAndFew(t *testing.T) {
 	}
 	var shown []string
 	for _, g := range p.alerts(alerts) {
-		shown = append(shown, fmt.Sprintf("%s %d %d %s", g.Word, len(g.Alerts), g.More, g.Link))
+		shown = append(shown, fmt.Sprintf("%s %d %d %s", g.Label, len(g.Alerts), g.More, g.Link))
 	}
 	want := "node 1 0 |not ready 1 0 |no consumer 8 8592 /channels?stuck=consumers"
 	if got := strings.Join(shown, "|"); got != want {

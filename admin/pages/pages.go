@@ -37,10 +37,10 @@ type Pages struct {
 // New parses the embedded templates.
 func New(a *admin.Admin) *Pages {
 	p := &Pages{Options: a.Options, Admin: a, templates: map[string]*template.Template{}}
-	base := template.Must(template.New("").Funcs(p.functions()).ParseFS(templateFiles, shared...))
+	base := template.Must(template.New("").Funcs(p.functions()).ParseFS(templateFiles, sharedTemplates...))
 	files, _ := fs.Glob(templateFiles, "templates/*.html") // the pattern is valid
 	for _, file := range files {
-		if !slices.Contains(shared, file) {
+		if !slices.Contains(sharedTemplates, file) {
 			p.templates[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(base.Clone()).ParseFS(templateFiles, file))
 		}
 	}
@@ -75,15 +75,15 @@ func (v *visit) May(k admin.Kind) bool { return v.User.May(k) }
 
 // link points to a page or to the confirmation of an action.
 type link struct {
-	Word, Path string
-	Of         string // names the row's subject for screen readers
-	Danger     bool
+	Label, Path string
+	Of          string // names the row's subject for screen readers
+	Danger      bool
 }
 
 var navigation = []link{
-	{Word: "Overview", Path: "/"}, {Word: "Channels", Path: "/channels"}, {Word: "Topics", Path: "/topics"}, {Word: "Nodes", Path: "/nodes"},
-	{Word: "Consumers", Path: "/consumers"}, {Word: "Policies", Path: "/policies"}, {Word: "Mesh", Path: "/mesh"}, {Word: "Lookup", Path: "/lookup"},
-	{Word: "Counter", Path: "/counter"}, {Word: "Events", Path: "/events"},
+	{Label: "Overview", Path: "/"}, {Label: "Channels", Path: "/channels"}, {Label: "Topics", Path: "/topics"}, {Label: "Nodes", Path: "/nodes"},
+	{Label: "Consumers", Path: "/consumers"}, {Label: "Policies", Path: "/policies"}, {Label: "Mesh", Path: "/mesh"},
+	{Label: "Lookup", Path: "/lookup"}, {Label: "Counter", Path: "/counter"}, {Label: "Events", Path: "/events"},
 }
 
 // Handler serves the pages. Package admin has already identified the user.
@@ -91,7 +91,7 @@ func (p *Pages) Handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, page := range []struct {
 		path, template, here string
-		draw                 drawer
+		draw                 pageFunc
 	}{
 		{"/{$}", "overview", "/", p.overview},
 		{"/channels", "channels", "/channels", p.channels},
@@ -110,7 +110,7 @@ func (p *Pages) Handler() http.Handler {
 		{"/audit", "audit", "/events", p.audit},
 		{"/messages", "peek", "/topics", p.messages},
 		{"/search", "search", "", p.search},
-		{"/actions/{kind}", "confirm", "", p.ask},
+		{"/actions/{kind}", "confirm", "", p.showConfirmation},
 	} {
 		mux.HandleFunc("GET "+p.BasePath+page.path, p.page(page.template, page.here, page.draw))
 	}
@@ -129,24 +129,24 @@ func (p *Pages) notFound(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	v := p.visit(req)
-	p.say(w, v, http.StatusNotFound, "error", "Page not found", "There is no page at "+req.URL.Path+".")
+	p.render(w, v, http.StatusNotFound, "error", "Page not found", "There is no page at "+req.URL.Path+".")
 }
 
-// drawer fills the body of a page.
-type drawer func(*visit) error
+// pageFunc fills the body of a page.
+type pageFunc func(*visit) error
 
-// redirect is an error with which a drawer redirects to another page.
+// redirect is an error with which a pageFunc redirects to another page.
 type redirect string
 
 func (r redirect) Error() string { return "redirect to " + string(r) }
 
 func (v *visit) ctx() context.Context { return v.req.Context() }
 
-// asked returns a query or form parameter.
-func (v *visit) asked(name string) string { return v.req.FormValue(name) }
+// param returns a query or form parameter.
+func (v *visit) param(name string) string { return v.req.FormValue(name) }
 
-// covered adds the nodes that are missing from the page.
-func (v *visit) covered(c admin.Coverage) { v.Coverage = v.And(c) }
+// addCoverage adds the nodes that are missing from the page.
+func (v *visit) addCoverage(c admin.Coverage) { v.Coverage = v.And(c) }
 
 func (v *visit) list(byDefault string) *list { return readList(v.req.URL, byDefault) }
 
@@ -162,15 +162,15 @@ func (p *Pages) visit(req *http.Request) *visit {
 	}
 	v.NextTheme = map[string]string{"": "dark", "dark": "light", "light": "auto"}[v.Theme]
 	if key := req.URL.Query().Get("done"); key != "" {
-		if r := p.Admin.Taken(key); r != nil {
-			v.Done = &outcome{r, sentence(r.Action.Kind) + " " + subject(r.Action) + ": " + r.Summary + "."}
+		if r := p.Admin.RecentResult(key); r != nil {
+			v.Done = &outcome{r, kindLabel(r.Action.Kind) + " " + subject(r.Action) + ": " + r.Summary + "."}
 		}
 	}
 	return v
 }
 
 // page returns a handler that calls draw and renders the named template. Browsers request it every two seconds (live.js).
-func (p *Pages) page(name, here string, draw drawer) http.HandlerFunc {
+func (p *Pages) page(name, here string, draw pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		v, began := p.visit(req), time.Now()
 		v.Here = here
@@ -183,7 +183,7 @@ func (p *Pages) page(name, here string, draw drawer) http.HandlerFunc {
 			return
 		}
 		v.Took = fmt.Sprintf("%d ms", time.Since(began).Milliseconds())
-		p.say(w, v, http.StatusOK, name, v.Title, v.Body)
+		p.render(w, v, http.StatusOK, name, v.Title, v.Body)
 	}
 }
 
@@ -208,11 +208,11 @@ func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 	default:
 		p.Log.Warn("failed to show page", "path", v.req.URL.Path, "err", err)
 	}
-	p.say(w, v, status, "error", title, text)
+	p.render(w, v, status, "error", title, text)
 }
 
-// say renders the named template and sends it.
-func (p *Pages) say(w http.ResponseWriter, v *visit, status int, name, title string, body any) {
+// render renders the named template and sends it.
+func (p *Pages) render(w http.ResponseWriter, v *visit, status int, name, title string, body any) {
 	v.Title, v.Body = title, body
 	var page bytes.Buffer
 	if err := p.templates[name].ExecuteTemplate(&page, "layout", v); err != nil {
@@ -248,14 +248,14 @@ func (p *Pages) setTheme(w http.ResponseWriter, req *http.Request) {
 		cookie.MaxAge = -1
 	}
 	http.SetCookie(w, cookie)
-	http.Redirect(w, req, p.Admin.Local(req.FormValue("back")), http.StatusSeeOther)
+	http.Redirect(w, req, p.Admin.LocalPath(req.FormValue("back")), http.StatusSeeOther)
 }
 
 //go:embed templates/*.html
 var templateFiles embed.FS
 
-// shared lists the templates that all pages use; every other file is one page.
-var shared = []string{"templates/layout.html", "templates/parts.html", "templates/nodes.html"}
+// sharedTemplates lists the templates that all pages use; every other file is one page.
+var sharedTemplates = []string{"templates/layout.html", "templates/parts.html", "templates/nodes.html"}
 
 // functions returns the functions available to templates.
 func (p *Pages) functions() template.FuncMap {
@@ -264,33 +264,33 @@ func (p *Pages) functions() template.FuncMap {
 		"tokenField":  func() string { return admin.TokenField },
 		"namePattern": func() string { return `[.a-zA-Z0-9_\-]{1,64}(#ephemeral)?` }, // of topics and channels
 
-		"topicLink": p.topicLink, "channelLink": p.channelLink, "nodeLink": p.nodeLink, "meantLink": p.meantLink, "actionLink": p.actionLink,
+		"topicLink": p.topicLink, "channelLink": p.channelLink, "nodeLink": p.nodeLink, "patternLink": p.patternLink, "actionLink": p.actionLink,
 
-		"count": group, "plural": plural, "names": enumerate, "ruleFrom": ruleFrom,
+		"count": formatCount, "plural": plural, "names": joinNames, "policySource": policySource,
 		"rises":        func(v admin.Rate) bool { return v > 0 }, // not gt, which treats NaN as greater
 		"rate":         func(v admin.Rate) string { return chart.Rate.Text(float64(v)) },
 		"bytes":        func(n any) string { return chart.Bytes.Text(number(n)) },
 		"nanoseconds":  func(n any) string { return chart.Duration.Text(number(n)) },
 		"microseconds": func(n any) string { return chart.Duration.Text(number(n) * 1e3) },
 		"milliseconds": func(n any) string { return chart.Duration.Text(number(n) * 1e6) },
-		"lasting":      lasting, "age": age, "since": since,
+		"duration":     formatMs, "age": formatAge, "since": formatSince,
 		"unix": func(ns int64) time.Time { return time.Unix(0, ns) },
 		"yes":  func(b *bool) bool { return *b },
 		"channelNames": func(all []admin.ChannelRow) string {
-			return enumerate(convert(all, func(c admin.ChannelRow) string { return c.Name }))
+			return joinNames(convert(all, func(c admin.ChannelRow) string { return c.Name }))
 		},
-		"capital":   capital,
-		"less":      func(a, b any) int64 { return int64(number(a) - number(b)) },
-		"stateWord": stateWord,
-		"display":   display,
+		"capital":    capital,
+		"less":       func(a, b any) int64 { return int64(number(a) - number(b)) },
+		"stateLabel": stateLabel,
+		"display":    display,
 
-		"spark": sparkCount, "sparkRate": sparkRate, "delivered": delivered,
+		"spark": sparkCount, "sparkRate": sparkRate, "localityBar": localityBar,
 		"nodeTags": nodeTags, "latencies": latencies, "quantile": quantile,
 	}
 }
 
 // tag is a short word that qualifies a thing.
-type tag struct{ Word, Class, Title string }
+type tag struct{ Label, Class, Title string }
 
 func (p *Pages) topicLink(topic string) string {
 	return p.BasePath + "/topics/" + url.PathEscape(topic)
@@ -329,23 +329,23 @@ func serveAsset(w http.ResponseWriter, req *http.Request) {
 }
 
 // login holds the data of the login form, which package admin processes.
-type login struct{ Wrong, Next string }
+type login struct{ Problem, Next string }
 
 // login shows the form, or redirects if no login is required or the user is already logged in.
 func (p *Pages) login(w http.ResponseWriter, req *http.Request) {
 	v := p.visit(req)
 	if p.Users == nil || v.User.Name != "" {
-		http.Redirect(w, req, p.Admin.Local(req.FormValue("next")), http.StatusSeeOther)
+		http.Redirect(w, req, p.Admin.LocalPath(req.FormValue("next")), http.StatusSeeOther)
 		return
 	}
 	body := login{Next: req.FormValue("next")}
 	switch req.FormValue("failed") {
 	case "":
 	case "later":
-		body.Wrong = "Too many failed logins. Wait a minute, then try again."
+		body.Problem = "Too many failed logins. Wait a minute, then try again."
 	default:
-		body.Wrong = "Wrong name or password."
+		body.Problem = "Wrong name or password."
 	}
 	v.Nav = nil
-	p.say(w, v, http.StatusOK, "login", "Log in", body)
+	p.render(w, v, http.StatusOK, "login", "Log in", body)
 }

@@ -12,7 +12,7 @@ import (
 
 func TestEveryPageIsDrawn(t *testing.T) {
 	type object = map[string]any
-	busy := alone(fakeNode{
+	busy := singleNode(fakeNode{
 		"GET /nodes":    object{"producers": []object{{"broadcast_address": "10.0.0.1", "http_port": 4151, "tcp_port": 4150, "topics": []string{"orders"}}}},
 		"GET /channels": object{"channels": []string{"billing"}},
 		"GET /stats": object{"version": "1.3.0", "health": "OK", "cursor": "x-1", "topics": []object{
@@ -69,7 +69,7 @@ func TestEveryPageIsDrawn(t *testing.T) {
 			if !strings.Contains(text, want) {
 				t.Errorf("it lacks %q:\n%s", want, text)
 			}
-			wellMarked(t, page)
+			checkAccessibility(t, page)
 		})
 	}
 }
@@ -79,8 +79,8 @@ var (
 	links  = regexp.MustCompile(`(?s)<(a|button)\b([^>]*)>(.*?)</(?:a|button)>`)
 )
 
-// wellMarked checks what everybody would miss first who cannot see the page. A browser test checks the rest.
-func wellMarked(t *testing.T, page string) {
+// checkAccessibility checks what everybody would miss first who cannot see the page. A browser test checks the rest.
+func checkAccessibility(t *testing.T, page string) {
 	t.Helper()
 	if n := strings.Count(page, "<h1"); n != 1 {
 		t.Errorf("it has %d headings of the first level", n)
@@ -103,14 +103,14 @@ func wellMarked(t *testing.T, page string) {
 }
 
 func TestAnEmptyNodeShowsHowToBegin(t *testing.T) {
-	h := site(t, alone(fakeNode{"GET /topics": map[string]any{"topics": []string{}}, "GET /stats": map[string]any{"health": "OK", "topics": []any{}}}), admin.AdminRole)
+	h := site(t, singleNode(fakeNode{"GET /topics": map[string]any{"topics": []string{}}, "GET /stats": map[string]any{"health": "OK", "topics": []any{}}}), admin.AdminRole)
 	if text, _ := read(t, h, "/"); !strings.Contains(text, "http://10.0.0.1:4151/pub?topic=test") {
 		t.Errorf("the overview has no address to publish to:\n%s", text)
 	}
 }
 
 func TestAnActionReturnsToWhereItCameFrom(t *testing.T) {
-	h := site(t, alone(fakeNode{"POST /topic/pause": map[string]any{}, "GET /nodes": map[string]any{"producers": []map[string]any{
+	h := site(t, singleNode(fakeNode{"POST /topic/pause": map[string]any{}, "GET /nodes": map[string]any{"producers": []map[string]any{
 		{"broadcast_address": "10.0.0.1", "http_port": 4151, "tcp_port": 4150, "topics": []string{"orders"}}}}}), admin.AdminRole)
 	text := send(t, h, "/actions/pause-topic", "topic=orders&back=/topics?q=ord")
 	if !strings.Contains(text, "Pause topic orders: paused on n1.") || !strings.Contains(text, "1 topic ") {
@@ -141,5 +141,5 @@ func TestLoginPage(t *testing.T) {
 	if !strings.Contains(text, "Wrong name or password") || !strings.Contains(page, `action="/nsq/login"`) || !strings.Contains(page, `value="/nsq/topics"`) {
 		t.Errorf("the page is %s", page)
 	}
-	wellMarked(t, page)
+	checkAccessibility(t, page)
 }

@@ -19,19 +19,19 @@ func (p *Pages) policies(v *visit) error {
 	if err != nil {
 		return err
 	}
-	v.covered(all.Coverage)
+	v.addCoverage(all.Coverage)
 	body := policies{PolicyList: all, Edit: v.May(admin.SetPolicy)}
 	if body.Edit {
-		body.Bar = []link{{Word: "Set a policy", Path: p.actionLink(admin.SetPolicy)}}
+		body.Bar = []link{{Label: "Set a policy", Path: p.actionLink(admin.SetPolicy)}}
 	}
 	v.Title, v.JSON, v.Body = "Policies", "/api/v1/policies", body
 	return nil
 }
 
-const meshRule = "mesh" // the Source of policies that can be edited here
+const meshSource = "mesh" // the Source of policies that can be edited here
 
-// meantLink returns the URL that lists the topics that match a pattern.
-func (p *Pages) meantLink(pattern string) string {
+// patternLink returns the URL that lists the topics that match a pattern.
+func (p *Pages) patternLink(pattern string) string {
 	if !strings.Contains(pattern, "*") {
 		return p.topicLink(pattern)
 	}
@@ -42,21 +42,21 @@ func (p *Pages) meantLink(pattern string) string {
 	return p.BasePath + "/topics" + admin.Query("q", "^"+strings.Join(parts, ".*")+"$", "regexp", "1")
 }
 
-// ruleFrom describes where a policy is defined. nodes lists the nodes that have it, and is empty if all do.
-func ruleFrom(source string, nodes []string) string {
+// policySource describes where a policy is defined. nodes lists the nodes that have it, and is empty if all do.
+func policySource(source string, nodes []string) string {
 	switch {
-	case source == meshRule && len(nodes) > 0:
-		return "the mesh, so far on " + enumerate(nodes)
-	case source == meshRule:
+	case source == meshSource && len(nodes) > 0:
+		return "the mesh, so far on " + joinNames(nodes)
+	case source == meshSource:
 		return "the mesh"
 	case len(nodes) > 0:
-		return "the config file of " + enumerate(nodes)
+		return "the config file of " + joinNames(nodes)
 	}
 	return "the config file of every node"
 }
 
-// askedPolicy reads the settings of a form. An empty field sets nothing.
-func askedPolicy(req *http.Request) map[string]string {
+// parsePolicy reads the settings of a form. An empty field sets nothing.
+func parsePolicy(req *http.Request) map[string]string {
 	_ = req.ParseForm()
 	policy := map[string]string{}
 	for name, values := range req.Form {

@@ -9,14 +9,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-// ruled is a node with a rule in its config file and one of the mesh, which takes changes.
-func ruled(posted *[]string) fakeNode {
+// withPolicies is a node with a rule in its config file and one of the mesh, which takes changes.
+func withPolicies(posted *[]string) fakeNode {
 	took := func(req *http.Request) any {
 		body, _ := io.ReadAll(req.Body)
 		*posted = append(*posted, strings.TrimSpace(req.URL.Path+" "+req.URL.Query().Get("pattern")+" "+string(body)))
 		return nil
 	}
-	return alone(fakeNode{
+	return singleNode(fakeNode{
 		"GET /policy": map[string]any{"rules": []map[string]any{
 			{"pattern": "*", "source": "file", "policy": map[string]string{"max-depth": "99", "message-ttl": "1h"}},
 			{"pattern": "ord*", "source": "mesh", "policy": map[string]string{"max-depth": "10"}},
@@ -27,7 +27,7 @@ func ruled(posted *[]string) fakeNode {
 
 func TestPoliciesAndWhereTheyComeFrom(t *testing.T) {
 	var posted []string
-	node := ruled(&posted)
+	node := withPolicies(&posted)
 	for name, test := range map[string]struct {
 		role         admin.Role
 		path         string
@@ -77,7 +77,7 @@ func TestPolicyIsChangedWhenConfirmed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var posted []string
-			text := send(t, site(t, ruled(&posted), test.role), test.path, test.form)
+			text := send(t, site(t, withPolicies(&posted), test.role), test.path, test.form)
 			if !strings.Contains(text, test.shows) {
 				t.Errorf("lacks %q: %s", test.shows, text)
 			}
@@ -93,7 +93,7 @@ func TestPatternLeadsToItsTopics(t *testing.T) {
 	for pattern, want := range map[string]string{
 		"orders": "/nsq/topics/orders", "*.eu": "/nsq/topics?q=%5E.%2A%5C.eu%24&regexp=1", "*": "/nsq/topics?q=%5E.%2A%24&regexp=1",
 	} {
-		if got := p.meantLink(pattern); got != want {
+		if got := p.patternLink(pattern); got != want {
 			t.Errorf("%s leads to %s, want %s", pattern, got, want)
 		}
 	}

@@ -39,7 +39,7 @@ func TestMeshPageShowsTheAuthority(t *testing.T) {
 		"switched off": {group(func(r *api.Raft) { r.Authority = false }), []string{"Turned off by a command"}, []string{`role="alert"`}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			node := alone(fakeNode{"GET /raft": test.raft})
+			node := singleNode(fakeNode{"GET /raft": test.raft})
 			node["GET /mesh"].(map[string]any)["raft"] = test.raft
 			h := site(t, node, admin.Viewer)
 			text, page := read(t, h, "/mesh")
@@ -58,7 +58,7 @@ func TestMeshPageShowsTheAuthority(t *testing.T) {
 }
 
 func TestOverviewWarnsOfALostQuorum(t *testing.T) {
-	node := alone(nil)
+	node := singleNode(nil)
 	node["GET /mesh"].(map[string]any)["raft"] = api.Raft{Authority: true, ClusterID: "g1", LastLeader: "n1", Voters: 3, VotersAlive: 1}
 	text, _ := read(t, site(t, node, admin.Viewer), "/")
 	if !strings.Contains(text, "Catalog no quorum: the last leader was n1") {

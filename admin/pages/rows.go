@@ -12,13 +12,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin/chart"
 )
 
-// past is the last hour of a row.
-type past struct{ Course, Pace []float64 } // depth, and messages per second
+// sparklines is the last hour of a row.
+type sparklines struct{ DepthSpark, RateSpark []float64 } // depth, and messages per second
 
 // row is a line of a table of topics or channels, or of the nodes that have one.
 type row struct {
 	admin.Counts
-	past
+	sparklines
 	Of               admin.Of
 	Name, Link, Note string
 	Channels, Nodes  int
@@ -27,23 +27,23 @@ type row struct {
 	Tags             []tag
 	Latency          admin.Latency
 	Zones            admin.Zones
-	Acts             []link
+	Actions          []link
 }
 
 // table holds rows and the settings for the table's header. With Bar it also serves as the body of a list page.
 type table struct {
 	*list
-	Caption, One, Empty string // One is a word for a row: topic, channel, node, consumer or event
-	Rows                []row
-	Clients             []client
-	Members             []member
-	Events              []*event
-	Total               *row
-	Nodes, Zones, Where bool // which columns there are
-	Acts                bool
-	All                 int      // rows without the filter
-	Kinds               []choice // that the filter can choose from
-	Bar                 []link
+	Caption, Noun, Empty      string // One is a word for a row: topic, channel, node, consumer or event
+	Rows                      []row
+	Clients                   []client
+	Members                   []member
+	Events                    []*event
+	Total                     *row
+	Nodes, Zones, ShowChannel bool // which columns there are
+	Actions                   bool
+	All                       int      // rows without the filter
+	Kinds                     []choice // that the filter can choose from
+	Bar                       []link
 }
 
 // unsorted is the list of a short table, which stays in its order.
@@ -52,15 +52,15 @@ var unsorted = &list{fixed: true}
 // Count formats the number of rows and, with a filter, how many of them match.
 func (t table) Count() string {
 	if t.Query == "" || t.total == t.All {
-		return plural(t.All, t.One)
+		return plural(t.All, t.Noun)
 	}
-	return group(t.total) + " of " + plural(t.All, t.One)
+	return formatCount(t.total) + " of " + plural(t.All, t.Noun)
 }
 
 // None returns the text for a table without rows.
 func (t table) None() string {
 	if t.All > 0 {
-		return "No " + t.One + " matches the filter."
+		return "No " + t.Noun + " matches the filter."
 	}
 	return t.Empty
 }
@@ -93,7 +93,7 @@ func quantile(q float64) string {
 // member is a line of a table of nodes.
 type member struct {
 	*admin.NodeRow
-	past
+	sparklines
 }
 
 // tile is a number on top of a page.
@@ -111,7 +111,7 @@ func (p *Pages) topicRow(t *admin.TopicRow) row {
 func topicTags(t *admin.TopicRow) (tags []tag) {
 	tags = append(tags, pausedTag(t.Paused, len(t.Nodes))...)
 	if len(t.Tombstoned) > 0 {
-		tags = append(tags, tag{"tombstoned", "warn", "hidden from lookups: " + enumerate(t.Tombstoned)})
+		tags = append(tags, tag{"tombstoned", "warn", "hidden from lookups: " + joinNames(t.Tombstoned)})
 	}
 	return append(tags, awayTag(t.Away, len(t.Nodes))...)
 }
@@ -120,7 +120,7 @@ func topicTags(t *admin.TopicRow) (tags []tag) {
 func awayTag(away []string, nodes int) []tag {
 	switch {
 	case len(away) > 0 && nodes == 0:
-		return []tag{{"only on " + enumerate(away) + ", away", "bad", "the numbers are from when it was last seen"}}
+		return []tag{{"only on " + joinNames(away) + ", away", "bad", "the numbers are from when it was last seen"}}
 	case nodes == 0:
 		return []tag{{"on no node", "", "only its name is registered"}}
 	}
@@ -150,7 +150,7 @@ func channelTags(c *admin.ChannelRow) []tag {
 func stuckTags(c *admin.ChannelRow, nodes int) []tag {
 	tags := pausedTag(c.Paused, nodes)
 	if c.Stuck != "" && c.Stuck != admin.Paused {
-		tags = append(tags, tag{kindWord(c.Stuck), "warn", c.Why})
+		tags = append(tags, tag{alertLabel(c.Stuck), "warn", c.Why})
 	}
 	return tags
 }
@@ -166,7 +166,7 @@ func (p *Pages) onNode(of admin.Of, o *admin.OnNode) row {
 	case o.Away && o.SeenMs < 0:
 		r.Tags = append(r.Tags, tag{"away, never seen", "bad", "its messages are unknown"})
 	case o.Away:
-		r.Tags = append(r.Tags, tag{"as of " + lasting(o.SeenMs) + " ago", "bad", "the node does not answer"})
+		r.Tags = append(r.Tags, tag{"as of " + formatMs(o.SeenMs) + " ago", "bad", "the node does not answer"})
 	}
 	if o.Paused {
 		r.Tags = append(r.Tags, tag{"paused", "warn", ""})
@@ -177,8 +177,8 @@ func (p *Pages) onNode(of admin.Of, o *admin.OnNode) row {
 	return r
 }
 
-// delivered draws the distances of consumers as a bar; nothing if they are unknown.
-func delivered(z admin.Zones) template.HTML {
+// localityBar draws the distances of consumers as a bar; nothing if they are unknown.
+func localityBar(z admin.Zones) template.HTML {
 	all := z.Zone + z.Region + z.Global
 	if z.Zone+z.Region == 0 {
 		return "" // consumers report no zone or region
@@ -190,13 +190,13 @@ func delivered(z admin.Zones) template.HTML {
 		`<rect class="near" width="%d" height="8"/><rect class="region" x="%[2]d" width="%d" height="8"/></svg>`, title, zone, region))
 }
 
-// traffic returns the first tiles of a topic, channel or node page.
-func traffic(c admin.Counts, s admin.Series) []tile {
+// trafficTiles returns the first tiles of a topic, channel or node page.
+func trafficTiles(c admin.Counts, s admin.Series) []tile {
 	tiles := []tile{
 		{Name: "In", Value: chart.Rate.Text(float64(c.Rates.In)), Spark: sparkRate(s.In)},
 		{Name: "Out", Value: chart.Rate.Text(float64(c.Rates.Out)), Spark: sparkRate(s.Out)},
-		{Name: "Depth", Value: group(c.Depth), Spark: sparkCount(s.Depth)},
-		{Name: "In flight", Value: group(c.InFlight), Spark: sparkCount(s.InFlight)},
+		{Name: "Depth", Value: formatCount(c.Depth), Spark: sparkCount(s.Depth)},
+		{Name: "In flight", Value: formatCount(c.InFlight), Spark: sparkCount(s.InFlight)},
 	}
 	if c.OnDisk > 0 {
 		tiles[2].Note = chart.Count.Short(float64(c.OnDisk)) + " on disk"
@@ -215,14 +215,14 @@ func lostTile(l admin.Lost) tile {
 		word string
 	}{{l.Expired, "expired"}, {l.Overflowed, "overflowed"}, {l.Discarded, "discarded"}, {l.DeadLettered, "dead-lettered"}, {l.Emptied, "emptied"}} {
 		if one.n > 0 {
-			why = append(why, group(one.n)+" "+one.word)
+			why = append(why, formatCount(one.n)+" "+one.word)
 		}
 	}
-	return tile{Name: "Lost", Value: group(l.Total()), Below: enumerate(why)}
+	return tile{Name: "Lost", Value: formatCount(l.Total()), Below: joinNames(why)}
 }
 
-// amount is a tile with a plain number.
-func amount(name string, n any) tile { return tile{Name: name, Value: group(n)} }
+// countTile is a tile with a plain number.
+func countTile(name string, n any) tile { return tile{Name: name, Value: formatCount(n)} }
 
 // number converts any numeric value to float64, for templates.
 func number(n any) float64 {
@@ -236,12 +236,12 @@ func number(n any) float64 {
 	}
 }
 
-func group(n any) string { return chart.Count.Text(number(n)) }
+func formatCount(n any) string { return chart.Count.Text(number(n)) }
 
 func plural(n any, one string) string { return admin.Plural(int64(number(n)), one) }
 
-// enumerate joins names as "a", "a and b" or "a, b and c". It shortens a long list to its first few.
-func enumerate(names []string) string {
+// joinNames joins names as "a", "a and b" or "a, b and c". It shortens a long list to its first few.
+func joinNames(names []string) string {
 	const most = 6
 	switch n := len(names); {
 	case n == 0:
@@ -255,18 +255,18 @@ func enumerate(names []string) string {
 	}
 }
 
-// lasting formats a duration in milliseconds; a negative one is unknown.
-func lasting(ms int64) string {
+// formatMs formats a duration in milliseconds; a negative one is unknown.
+func formatMs(ms int64) string {
 	if ms < 0 {
 		return chart.None
 	}
-	return admin.Lasting(time.Duration(ms) * time.Millisecond)
+	return admin.FormatDuration(time.Duration(ms) * time.Millisecond)
 }
 
-// age formats the age of a message in milliseconds; 0 is unknown.
-func age(ms int64) string {
+// formatAge formats the age of a message in milliseconds; 0 is unknown.
+func formatAge(ms int64) string {
 	if ms == 0 {
 		return chart.None
 	}
-	return lasting(ms)
+	return formatMs(ms)
 }

@@ -7,40 +7,40 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-// found holds the search candidates of one kind and, after the search, the matches.
-type found struct {
+// searchGroup holds the search candidates of one kind and, after the search, the matches.
+type searchGroup struct {
 	Title string
 	More  string // the page that lists all of them
 	Links []link // the first ones
 	All   int
 
-	things []thing
+	candidates []candidate
 }
 
-// thing is a search candidate. names holds its space-separated names.
-type thing struct {
+// candidate is a search candidate. names holds its space-separated names.
+type candidate struct {
 	names string
 	link
 }
 
 type search struct {
 	Query string
-	Found []found
+	Found []searchGroup
 }
 
-// foundMost is the maximum number of matches shown per kind.
-const foundMost = 10
+// maxMatches is the maximum number of matches shown per kind.
+const maxMatches = 10
 
 // search redirects to the only exact match, or lists everything whose name contains the text.
 func (p *Pages) search(v *visit) error {
-	text := strings.TrimSpace(v.asked("q"))
+	text := strings.TrimSpace(v.param("q"))
 	if text == "" {
 		return redirect(p.BasePath + "/")
 	}
-	v.covered(v.mesh.Coverage)
-	kinds := p.named(v.mesh)
+	v.addCoverage(v.mesh.Coverage)
+	kinds := p.pageCandidates(v.mesh)
 	for _, kind := range kinds {
-		named := slices.DeleteFunc(slices.Clone(kind.things), func(t thing) bool {
+		named := slices.DeleteFunc(slices.Clone(kind.candidates), func(t candidate) bool {
 			return !slices.Contains(strings.Fields(t.names), strings.ReplaceAll(text, " / ", "/"))
 		})
 		if len(named) == 1 {
@@ -50,17 +50,17 @@ func (p *Pages) search(v *visit) error {
 			break
 		}
 	}
-	others, err := p.mentioned(v, text)
+	others, err := p.otherCandidates(v, text)
 	if err != nil {
 		return err
 	}
 	body := search{Query: text}
 	for _, kind := range append(kinds, others...) {
-		for _, t := range kind.things {
+		for _, t := range kind.candidates {
 			if !strings.Contains(strings.ToLower(t.names), strings.ToLower(text)) {
 				continue
 			}
-			if kind.All++; kind.All <= foundMost {
+			if kind.All++; kind.All <= maxMatches {
 				kind.Links = append(kind.Links, t.link)
 			}
 		}
@@ -72,23 +72,24 @@ func (p *Pages) search(v *visit) error {
 	return nil
 }
 
-// named lists the things that have pages of their own.
-func (p *Pages) named(mesh *admin.MeshState) []found {
-	return []found{
-		{Title: "Topics", More: "/topics", things: convert(mesh.Topics, func(t admin.TopicRow) thing {
-			return thing{t.Name, link{Word: t.Name, Path: p.topicLink(t.Name)}}
+// pageCandidates lists the things that have pages of their own.
+func (p *Pages) pageCandidates(mesh *admin.MeshState) []searchGroup {
+	return []searchGroup{
+		{Title: "Topics", More: "/topics", candidates: convert(mesh.Topics, func(t admin.TopicRow) candidate {
+			return candidate{t.Name, link{Label: t.Name, Path: p.topicLink(t.Name)}}
 		})},
-		{Title: "Channels", More: "/channels", things: convert(mesh.Channels, func(c admin.ChannelRow) thing {
-			return thing{c.Name + " " + c.Topic + "/" + c.Name, link{Word: c.Topic + " / " + c.Name, Path: p.channelLink(c.Topic, c.Name)}}
+		{Title: "Channels", More: "/channels", candidates: convert(mesh.Channels, func(c admin.ChannelRow) candidate {
+			return candidate{c.Name + " " + c.Topic + "/" + c.Name, link{Label: c.Topic + " / " + c.Name, Path: p.channelLink(c.Topic, c.Name)}}
 		})},
-		{Title: "Nodes", More: "/nodes", things: convert(mesh.Nodes, func(n admin.NodeRow) thing {
-			return thing{strings.Join([]string{n.Name, n.ID, n.Hostname, n.Address, n.TCPAddress}, " "), link{Word: n.Name, Path: p.nodeLink(n.Name)}}
+		{Title: "Nodes", More: "/nodes", candidates: convert(mesh.Nodes, func(n admin.NodeRow) candidate {
+			return candidate{strings.Join([]string{n.Name, n.ID, n.Hostname, n.Address, n.TCPAddress}, " "),
+				link{Label: n.Name, Path: p.nodeLink(n.Name)}}
 		})},
 	}
 }
 
-// mentioned lists consumers, events and, if text is a message id, the places of that message.
-func (p *Pages) mentioned(v *visit, text string) ([]found, error) {
+// otherCandidates lists consumers, events and, if text is a message id, the places of that message.
+func (p *Pages) otherCandidates(v *visit, text string) ([]searchGroup, error) {
 	clients, err := p.Admin.Clients(v.ctx())
 	if err != nil {
 		return nil, err
@@ -101,18 +102,19 @@ func (p *Pages) mentioned(v *visit, text string) ([]found, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []found{
-		{Title: "Consumers", More: "/consumers", things: convert(clients.Clients, func(c admin.ClientRow) thing {
-			return thing{c.Hostname + " " + c.ClientID + " " + c.RemoteAddress,
-				link{Word: c.Hostname + " " + c.RemoteAddress + " on " + c.Topic + " / " + c.Channel, Path: p.BasePath + "/consumers" + admin.Query("q", c.RemoteAddress)}}
+	return []searchGroup{
+		{Title: "Consumers", More: "/consumers", candidates: convert(clients.Clients, func(c admin.ClientRow) candidate {
+			return candidate{c.Hostname + " " + c.ClientID + " " + c.RemoteAddress,
+				link{Label: c.Hostname + " " + c.RemoteAddress + " on " + c.Topic + " / " + c.Channel,
+					Path: p.BasePath + "/consumers" + admin.Query("q", c.RemoteAddress)}}
 		})},
-		{Title: "Events", More: "/events", things: convert(log.Latest(), func(e admin.AuditEntry) thing {
-			row := entry(e)
-			return thing{row.On, link{Word: row.When + ": " + row.Happening, Path: p.BasePath + "/events" + admin.Query("q", text)}}
+		{Title: "Events", More: "/events", candidates: convert(log.Latest(), func(e admin.AuditEntry) candidate {
+			row := eventRow(e)
+			return candidate{row.On, link{Label: row.When + ": " + row.Summary, Path: p.BasePath + "/events" + admin.Query("q", text)}}
 		})},
-		{Title: "Messages", things: convert(places, func(m admin.Place) thing {
+		{Title: "Messages", candidates: convert(places, func(m admin.Place) candidate {
 			path := p.BasePath + "/messages" + admin.Query("topic", m.Topic, "channel", m.Channel, "state", m.State, "node", m.Node)
-			return thing{text, link{Word: m.Topic + " / " + m.Channel + " on " + m.Node + ", " + stateWord(admin.State(m.State)), Path: path}}
+			return candidate{text, link{Label: m.Topic + " / " + m.Channel + " on " + m.Node + ", " + stateLabel(admin.State(m.State)), Path: path}}
 		})},
 	}, nil
 }

@@ -11,13 +11,13 @@ import (
 )
 
 func (p *Pages) topics(v *visit) error {
-	v.covered(v.mesh.Coverage)
+	v.addCoverage(v.mesh.Coverage)
 	l := v.list("name")
-	t := table{list: l, Caption: "Topics", One: "topic",
+	t := table{list: l, Caption: "Topics", Noun: "topic",
 		Rows: p.addSparklines(v, convert(arrange(l, v.mesh.Topics, admin.TopicColumns), p.topicRow)), Nodes: true,
 		All: len(v.mesh.Topics), Empty: "No topics yet. Publishing to a name creates the topic."}
 	if v.May(admin.CreateTopic) {
-		t.Bar = []link{{Word: "Create a topic or channel", Path: p.actionLink(admin.CreateTopic)}}
+		t.Bar = []link{{Label: "Create a topic or channel", Path: p.actionLink(admin.CreateTopic)}}
 	}
 	v.Title, v.JSON, v.Body = "Topics", "/api/v1/topics", t
 	return nil
@@ -25,17 +25,17 @@ func (p *Pages) topics(v *visit) error {
 
 // channels lists all channels of all topics.
 func (p *Pages) channels(v *visit) error {
-	v.covered(v.mesh.Coverage)
-	l, stuck, rows := v.list("depth"), v.asked("stuck"), v.mesh.Channels
+	v.addCoverage(v.mesh.Coverage)
+	l, stuck, rows := v.list("depth"), v.param("stuck"), v.mesh.Channels
 	if stuck != "" {
 		rows = slices.DeleteFunc(slices.Clone(rows), func(c admin.ChannelRow) bool { return c.Stuck != stuck && (stuck != "any" || c.Stuck == "") })
 	}
 	kinds := []string{"", "all channels", "any", "all that need attention"}
 	for _, kind := range admin.StuckKinds {
-		kinds = append(kinds, kind, kindWord(kind))
+		kinds = append(kinds, kind, alertLabel(kind))
 	}
 	v.Title, v.JSON = "Channels", "/api/v1/channels"
-	v.Body = table{list: l, Caption: "Channels", One: "channel",
+	v.Body = table{list: l, Caption: "Channels", Noun: "channel",
 		Rows: p.addSparklines(v, convert(arrange(l, rows, admin.ChannelColumns), p.channelRow)),
 		All:  len(v.mesh.Channels), Kinds: choices(stuck, kinds...), Empty: "No channels yet. A consumer creates one when it subscribes."}
 	return nil
@@ -43,10 +43,10 @@ func (p *Pages) channels(v *visit) error {
 
 // addSparklines adds the last hour's history to rows.
 func (p *Pages) addSparklines(v *visit, rows []row) []row {
-	for i, s := range p.past(v, admin.Hour, convert(rows, func(r row) admin.Of { return r.Of })...) {
-		rows[i].Course, rows[i].Pace = s.Depth, s.In
+	for i, s := range p.history(v, admin.Hour, convert(rows, func(r row) admin.Of { return r.Of })...) {
+		rows[i].DepthSpark, rows[i].RateSpark = s.Depth, s.In
 		if s.Channel != "" {
-			rows[i].Pace = s.Out
+			rows[i].RateSpark = s.Out
 		}
 	}
 	return rows
@@ -81,7 +81,7 @@ type detail struct {
 // detail returns the tiles and graphs for such a page.
 func (p *Pages) detail(v *visit, of admin.Of, c admin.Counts, more ...tile) detail {
 	g, s := p.graphs(v, of)
-	return detail{Graphs: g, Tiles: append(traffic(c, s), more...)}
+	return detail{Graphs: g, Tiles: append(trafficTiles(c, s), more...)}
 }
 
 type topic struct {
@@ -95,20 +95,20 @@ func (p *Pages) topic(v *visit) error {
 	if err != nil {
 		return err
 	}
-	v.covered(t.Coverage)
+	v.addCoverage(t.Coverage)
 	of := admin.Of{Topic: name}
-	body := topic{t, p.detail(v, of, t.Counts, amount("Messages", t.Messages),
-		lostTile(t.Lost), amount("Channels", len(t.ChannelRows)), amount("Consumers", t.Clients))}
+	body := topic{t, p.detail(v, of, t.Counts, countTile("Messages", t.Messages),
+		lostTile(t.Lost), countTile("Channels", len(t.ChannelRows)), countTile("Consumers", t.Clients))}
 	body.Tags, body.Channels = topicTags(&t.TopicRow), p.channelsOf(v, t)
-	body.Nodes = p.holders(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
+	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
 	if len(t.ChannelRows) > 1 {
 		body.Tiles[1].Note = "of " + plural(len(t.ChannelRows), "channel")
 	}
 	if t.TopicDepth > 0 {
-		body.Tiles[2].Note = group(t.TopicDepth) + " in the topic itself"
+		body.Tiles[2].Note = formatCount(t.TopicDepth) + " in the topic itself"
 	}
 	if v.May(admin.PauseTopic) {
-		body.Bar = p.bar(v, name, "", t.Paused, len(t.Nodes), 0)
+		body.Bar = p.actionBar(v, name, "", t.Paused, len(t.Nodes), 0)
 	}
 	v.Title, v.JSON, v.Body = name, "/api/v1/topics/"+url.PathEscape(name), body
 	return nil
@@ -125,20 +125,20 @@ func (p *Pages) channelsOf(v *visit, t *admin.TopicDetail) table {
 		r.Name = c.Name
 		return r
 	})
-	return table{list: l, Caption: "Channels of " + t.Name, One: "channel", Rows: p.addSparklines(v, rows),
+	return table{list: l, Caption: "Channels of " + t.Name, Noun: "channel", Rows: p.addSparklines(v, rows),
 		Empty: "No channels yet: messages wait in the topic until a consumer subscribes."}
 }
 
-// holders returns the table of the nodes that have a topic or channel, with a row of totals.
-func (p *Pages) holders(v *visit, of admin.Of, nodes []admin.OnNode, total row) table {
+// nodeTable returns the table of the nodes that have a topic or channel, with a row of totals.
+func (p *Pages) nodeTable(v *visit, of admin.Of, nodes []admin.OnNode, total row) table {
 	rows := convert(pointers(nodes), func(o *admin.OnNode) row {
 		r := p.onNode(of, o)
-		r.Acts = p.tombstoneActs(of.Topic, o.Node, o.Tombstoned)
+		r.Actions = p.tombstoneLinks(of.Topic, o.Node, o.Tombstoned)
 		return r
 	})
-	return table{list: unsorted, Caption: "Nodes that have " + cmp.Or(of.Channel, of.Topic), One: "node",
+	return table{list: unsorted, Caption: "Nodes that have " + cmp.Or(of.Channel, of.Topic), Noun: "node",
 		Rows: p.addSparklines(v, rows), Total: &total,
-		Acts: of.Channel == "" && v.May(admin.Tombstone), Zones: delivered(total.Zones) != "", Empty: "None."}
+		Actions: of.Channel == "" && v.May(admin.Tombstone), Zones: localityBar(total.Zones) != "", Empty: "None."}
 }
 
 type channel struct {
@@ -159,17 +159,17 @@ func (p *Pages) channel(v *visit) error {
 	if err != nil {
 		return err
 	}
-	v.covered(c.Coverage)
+	v.addCoverage(c.Coverage)
 	of := admin.Of{Topic: topic, Channel: name}
-	body := channel{c, p.detail(v, of, c.Counts, amount("Requeued", c.Requeues), amount("Timed out", c.Timeouts),
-		lostTile(c.Lost), tile{Name: "Oldest", Value: age(c.OldestMs)}, amount("Messages", c.Messages),
-		tile{Name: "Consumers", Value: group(c.Counts.Clients), Below: "ready for " + group(c.Ready)})}
+	body := channel{c, p.detail(v, of, c.Counts, countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts),
+		lostTile(c.Lost), tile{Name: "Oldest", Value: formatAge(c.OldestMs)}, countTile("Messages", c.Messages),
+		tile{Name: "Consumers", Value: formatCount(c.Counts.Clients), Below: "ready for " + formatCount(c.Ready)})}
 	body.Tags = channelTags(&c.ChannelRow)
-	body.Nodes = p.holders(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones})
+	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones})
 	body.Clients = table{list: unsorted, Caption: "Consumers of the channel", Clients: p.clients(v, pointers(c.ClientRows)),
-		Acts: v.May(admin.Disconnect), Empty: "No consumers are connected."}
+		Actions: v.May(admin.Disconnect), Empty: "No consumers are connected."}
 	if v.May(admin.PauseChannel) {
-		body.Bar = p.bar(v, topic, name, c.Paused, len(c.Nodes), c.InFlight)
+		body.Bar = p.actionBar(v, topic, name, c.Paused, len(c.Nodes), c.InFlight)
 	}
 	v.Title, v.Body = topic+" / "+name, body
 	v.JSON = "/api/v1/topics/" + url.PathEscape(topic) + "/channels/" + url.PathEscape(name)
@@ -194,8 +194,8 @@ func (p *Pages) lookup(v *visit) error {
 	if err != nil {
 		return err
 	}
-	v.covered(all.Coverage)
-	body := lookup{LookupView: all, Topic: strings.TrimSpace(v.asked("topic"))}
+	v.addCoverage(all.Coverage)
+	body := lookup{LookupView: all, Topic: strings.TrimSpace(v.param("topic"))}
 	v.Title, v.JSON = "Lookup", "/api/v1/lookup"
 	if body.Topic != "" {
 		body.Answer, err = p.Admin.Topic(v.ctx(), body.Topic)
@@ -222,7 +222,7 @@ type counter struct {
 }
 
 func (p *Pages) counter(v *visit) error {
-	v.covered(v.mesh.Coverage)
+	v.addCoverage(v.mesh.Coverage)
 	g, _ := p.graphs(v, admin.Of{})
 	v.Title, v.JSON, v.Body = "Counter", "/api/v1/counter", counter{v.mesh.Counter(), g}
 	return nil
