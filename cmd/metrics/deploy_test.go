@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestDeployedMetrics: alert rules and the dashboard ask for metrics that there are, by labels that they have.
+// TestDeployedMetrics checks that alert rules and the dashboard use only existing metrics and labels.
 func TestDeployedMetrics(t *testing.T) {
 	labels := map[string]map[string]bool{}
 	for _, m := range allMetrics() {
@@ -29,7 +29,7 @@ func TestDeployedMetrics(t *testing.T) {
 			}
 			text := strings.ReplaceAll(string(b), `\"`, `"`)
 			if strings.HasSuffix(file, ".json") && !json.Valid(b) {
-				t.Error("is no JSON")
+				t.Error("invalid JSON")
 			}
 			used := map[string]bool{}
 			for _, metric := range name.FindAllString(text, -1) {
@@ -39,7 +39,7 @@ func TestDeployedMetrics(t *testing.T) {
 				}
 			}
 			if len(used) < least-4 {
-				t.Errorf("only %d metrics are asked for", len(used))
+				t.Errorf("only %d metrics are used", len(used))
 			}
 			for _, at := range selector.FindAllStringSubmatch(text, -1) {
 				for _, l := range label.FindAllStringSubmatch(at[2], -1) {

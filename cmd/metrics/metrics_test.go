@@ -23,7 +23,7 @@ import (
 
 var write = flag.Bool("write", false, "write the tables of docs/metrics.md")
 
-// busy is a node that has something of everything.
+// busy returns a Source that produces every metric.
 func busy() Source {
 	return Source{
 		Queues: func() []api.Topic {
@@ -107,7 +107,7 @@ func TestMetrics(t *testing.T) {
 			[]string{`nsqmesh_metrics_left_out{kind="topic"} 1`, `nsqmesh_metrics_left_out{kind="channel"} 1`, "nsqmesh_topics 2",
 				"nsqmesh_depth_messages 11", `channel="billing"`},
 			[]string{"refunds", "tail#"}},
-		"no limit is reached by nothing": {func(s *Source) { s.MaxQueues = 0 },
+		"a limit of 0 leaves all out": {func(s *Source) { s.MaxQueues = 0 },
 			[]string{`nsqmesh_metrics_left_out{kind="topic"} 2`, "nsqmesh_topics 2"}, []string{"orders"}},
 		"without ephemeral ones": {func(s *Source) { s.ExcludeEphemeral = true },
 			[]string{`nsqmesh_metrics_left_out{kind="channel"} 1`, "nsqmesh_channels 2", "nsqmesh_depth_messages 11"}, []string{"tail"}},
@@ -117,7 +117,7 @@ func TestMetrics(t *testing.T) {
 			`nsqmesh_node_info{cluster="shop",node="node1",region="eu",zone="a"} 1`, `nsqd_version="1.3.0",version="1.2.3"`}, nil},
 		"a disk of unknown size is not shown": {func(s *Source) { s.Node = func() Node { return Node{DiskFree: -1, DiskTotal: -1} } },
 			[]string{"nsqmesh_healthy 0"}, []string{"nsqmesh_disk"}},
-		"a zone that is no text": {func(s *Source) { s.Build.Zone = "a\xff" }, []string{`zone="a?"`}, nil},
+		"a zone that is not UTF-8": {func(s *Source) { s.Build.Zone = "a\xff" }, []string{`zone="a?"`}, nil},
 		"the mesh": {nil, []string{"nsqmesh_mesh_links 2", "nsqmesh_mesh_in_sync 1", "nsqmesh_mesh_isolated 0",
 			`nsqmesh_mesh_members{status="alive"} 2`, `nsqmesh_mesh_members{status="dead"} 1`, `nsqmesh_mesh_members{status="suspect"} 0`,
 			`nsqmesh_mesh_traffic_bytes_total{direction="in",transport="link"} 70`, `nsqmesh_mesh_dropped_total{what="push"} 3`}, nil},
@@ -133,7 +133,7 @@ func TestMetrics(t *testing.T) {
 			}
 		}, []string{"nsqmesh_raft_has_leader 1", "nsqmesh_raft_is_leader 0", "nsqmesh_raft_applied_index 7"},
 			[]string{"raft_term", "raft_commit_index", "raft_snapshot", "raft_last_contact"}},
-		"no leader is a zero and not nothing": {func(s *Source) {
+		"no leader is reported as 0": {func(s *Source) {
 			s.Raft = func() raftstore.Status {
 				return raftstore.Status{Authority: true, Cluster: "g1", LastLeader: "node1", SnapshotAge: -1, LastContact: -1}
 			}
@@ -165,7 +165,7 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestNames: Prometheus has conventions for names, units and help, and a linter for them.
+// TestNames runs Prometheus's linter for names, units and help texts.
 func TestNames(t *testing.T) {
 	problems, err := testutil.CollectAndLint(&collector{busy()})
 	if err != nil {
@@ -177,11 +177,11 @@ func TestNames(t *testing.T) {
 	seen := map[string]bool{}
 	for _, m := range allMetrics() {
 		if seen[m.name] {
-			t.Errorf("%s is there twice", m.name)
+			t.Errorf("%s is defined twice", m.name)
 		}
 		seen[m.name] = true
 		if !strings.HasSuffix(m.help, ".") || len(m.help) < 10 {
-			t.Errorf("%s: help %q is no sentence", m.name, m.help)
+			t.Errorf("%s: help %q is not a sentence", m.name, m.help)
 		}
 	}
 	for _, line := range strings.Split(pageOf(t, busy()), "\n") {
@@ -194,7 +194,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestManyTopics: what a scrape of many topics sends is bounded by the limit.
+// TestManyTopics checks that MaxQueues limits the size of a scrape.
 func TestManyTopics(t *testing.T) {
 	s := busy()
 	s.Queues = func() (all []api.Topic) {
@@ -227,7 +227,7 @@ var sections = []struct {
 	{"Raft", func(now *scrape, s Source) { now.raft(s.Raft()) }},
 }
 
-// metricsOf returns what a chapter is about, in the order in which it is sent.
+// metricsOf returns the metrics of a section, in the order in which they are sent.
 func metricsOf(send func(*scrape, Source)) (all []*metric) {
 	out := make(chan prometheus.Metric, 100)
 	now := &scrape{out, map[string]*metric{}}
