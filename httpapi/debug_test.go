@@ -10,15 +10,15 @@ import (
 func TestDebug(t *testing.T) {
 	silent := map[string]string{"Content-Type": "-", "X-Nsq-Content-Type": "-", "Content-Length": "0"}
 	tests := map[string]exchange{
-		"a block rate":               {"PUT", "/debug/setblockrate?rate=0", "", 200, "", silent},
-		"a block rate that is none":  {"PUT", "/debug/setblockrate?rate=x", "", 400, `invalid block rate : strconv.Atoi: parsing "x": invalid syntax`, bare},
-		"no block rate":              {"PUT", "/debug/setblockrate", "", 400, `invalid block rate : strconv.Atoi: parsing "": invalid syntax`, bare},
-		"free memory":                {"POST", "/debug/freememory", "", 200, "", silent},
-		"free memory needs POST":     {"GET", "/debug/freememory", "", 405, failure("METHOD_NOT_ALLOWED"), v1JSON},
-		"the index needs its slash":  {"GET", "/debug/pprof", "", 301, "<a href=\"/debug/pprof/\">Moved Permanently</a>.\n\n", map[string]string{"Location": "/debug/pprof/"}},
-		"a profile that is not open": {"GET", "/debug/pprof/mutex", "", 404, failure("NOT_FOUND"), v1JSON},
-		"nor this":                   {"GET", "/debug/pprof/trace", "", 404, failure("NOT_FOUND"), v1JSON},
-		"look up symbols":            {"POST", "/debug/pprof/symbol", "", 200, "num_symbols: 1\n", nil},
+		"a block rate":                 {"PUT", "/debug/setblockrate?rate=0", "", 200, "", silent},
+		"an invalid block rate":        {"PUT", "/debug/setblockrate?rate=x", "", 400, `invalid block rate : strconv.Atoi: parsing "x": invalid syntax`, bare},
+		"no block rate":                {"PUT", "/debug/setblockrate", "", 400, `invalid block rate : strconv.Atoi: parsing "": invalid syntax`, bare},
+		"free memory":                  {"POST", "/debug/freememory", "", 200, "", silent},
+		"free memory needs POST":       {"GET", "/debug/freememory", "", 405, failure("METHOD_NOT_ALLOWED"), v1JSON},
+		"the index needs its slash":    {"GET", "/debug/pprof", "", 301, "<a href=\"/debug/pprof/\">Moved Permanently</a>.\n\n", map[string]string{"Location": "/debug/pprof/"}},
+		"a profile that is not served": {"GET", "/debug/pprof/mutex", "", 404, failure("NOT_FOUND"), v1JSON},
+		"nor this":                     {"GET", "/debug/pprof/trace", "", 404, failure("NOT_FOUND"), v1JSON},
+		"look up symbols":              {"POST", "/debug/pprof/symbol", "", 200, "num_symbols: 1\n", nil},
 	}
 	n := newTestNode(t)
 	for name, test := range tests {

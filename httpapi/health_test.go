@@ -21,11 +21,11 @@ func TestHealth(t *testing.T) {
 		status  int
 		want    string
 	}{
-		"a node that answers lives, ready or not": {[]string{"draining"}, "/health/live", 200, `{"status":"live","reasons":[]}`},
-		"nothing speaks against it":               {nil, "/health/ready", 200, `{"status":"ready","reasons":[]}`},
+		"a node is live even if not ready": {[]string{"draining"}, "/health/live", 200, `{"status":"live","reasons":[]}`},
+		"ready without reasons":            {nil, "/health/ready", 200, `{"status":"ready","reasons":[]}`},
 		"it says why it is not ready": {[]string{"starting", "the disk: full"}, "/health/ready", 503,
 			`{"status":"not ready","reasons":["starting","the disk: full"]}`},
-		"metrics are whatever they are": {nil, "/metrics", 200, "metrics"},
+		"metrics are passed through": {nil, "/metrics", 200, "metrics"},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

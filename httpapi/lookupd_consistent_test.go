@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// lateRaft is told what was decided when somebody asks for it.
+// lateRaft applies committed changes only when ReadBarrier is called.
 type lateRaft struct {
 	Raft
 	sync func() error
@@ -18,18 +18,18 @@ type lateRaft struct {
 
 func (r lateRaft) ReadBarrier(context.Context) error { return r.sync() }
 
-func TestConsistentReadsWaitForTheAuthority(t *testing.T) {
+func TestConsistentReadsWaitForCatalog(t *testing.T) {
 	for name, c := range map[string]struct {
 		value string
 		err   error
 		code  int
 		late  bool
 	}{
-		"0 does not":         {"0", nil, http.StatusNotFound, false},
-		"1 does":             {"1", nil, http.StatusOK, true},
-		"no quorum":          {"1", fmt.Errorf("only n1: %w", node.ErrNoQuorum), http.StatusServiceUnavailable, false},
-		"no authority":       {"1", ErrNoAuthority, http.StatusBadRequest, false},
-		"what is asked for?": {"perhaps", nil, http.StatusBadRequest, false},
+		"0 does not":       {"0", nil, http.StatusNotFound, false},
+		"1 does":           {"1", nil, http.StatusOK, true},
+		"no quorum":        {"1", fmt.Errorf("only n1: %w", node.ErrNoQuorum), http.StatusServiceUnavailable, false},
+		"no authority":     {"1", ErrNoAuthority, http.StatusBadRequest, false},
+		"an invalid value": {"perhaps", nil, http.StatusBadRequest, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var l *testLookupd
@@ -58,10 +58,10 @@ func TestAllReadsOfTheRegistryCanBeConsistent(t *testing.T) {
 			t.Errorf("%s without a quorum: %d %s", path, got.Code, got.Body)
 		}
 		if got := without.ask("GET", path+"consistent=1"); got.Code != http.StatusBadRequest {
-			t.Errorf("%s without an authority: %d %s", path, got.Code, got.Body)
+			t.Errorf("%s without a catalog: %d %s", path, got.Code, got.Body)
 		}
 		if got := with.ask("GET", path); got.Code == http.StatusServiceUnavailable {
-			t.Errorf("%s waits although nobody asked for that", path)
+			t.Errorf("%s waits without consistent=1", path)
 		}
 	}
 }

@@ -98,19 +98,19 @@ func TestLookupdAnswers(t *testing.T) {
 		"info":                           {"GET", "/info", 200, `{"version":"1.2.3"}`},
 		"topics":                         {"GET", "/topics", 200, `{"topics":["t"]}`},
 		"channels":                       {"GET", "/channels?topic=t", 200, `{"channels":["c"]}`},
-		"channels of nobody's topic":     {"GET", "/channels?topic=x", 200, `{"channels":[]}`},
+		"channels of an unknown topic":   {"GET", "/channels?topic=x", 200, `{"channels":[]}`},
 		"channels of the empty topic":    {"GET", "/channels?topic=", 200, `{"channels":[]}`},
 		"channels of no topic":           {"GET", "/channels", 400, `{"message":"MISSING_ARG_TOPIC"}`},
 		"channels, badly escaped":        {"GET", "/channels?topic=%25zz", 200, `{"channels":[]}`},
 		"lookup":                         {"GET", "/lookup?topic=t", 200, `{"channels":["c"],"producers":[` + peer1 + `}]}`},
-		"lookup of nobody's topic":       {"GET", "/lookup?topic=x", 404, `{"message":"TOPIC_NOT_FOUND"}`},
+		"lookup of an unknown topic":     {"GET", "/lookup?topic=x", 404, `{"message":"TOPIC_NOT_FOUND"}`},
 		"lookup of the empty topic":      {"GET", "/lookup?topic=", 404, `{"message":"TOPIC_NOT_FOUND"}`},
 		"lookup of no topic":             {"GET", "/lookup", 400, `{"message":"MISSING_ARG_TOPIC"}`},
 		"lookup with a bad query":        {"GET", "/lookup?topic=a;b", 400, `{"message":"INVALID_REQUEST"}`},
 		"lookup of a star":               {"GET", "/lookup?topic=*", 404, `{"message":"TOPIC_NOT_FOUND"}`},
 		"lookup of the first of two":     {"GET", "/lookup?topic=x&topic=t", 404, `{"message":"TOPIC_NOT_FOUND"}`},
-		"who takes a publish":            {"GET", "/lookup?topic=x&for=publish", 200, `{"channels":[],"producers":[` + peer1 + `},` + peer2 + `}]}`},
-		"who takes an impossible one":    {"GET", "/lookup?topic=*&for=publish", 400, `{"message":"INVALID_ARG_TOPIC"}`},
+		"lookup for publishing":          {"GET", "/lookup?topic=x&for=publish", 200, `{"channels":[],"producers":[` + peer1 + `},` + peer2 + `}]}`},
+		"publish lookup of a bad name":   {"GET", "/lookup?topic=*&for=publish", 400, `{"message":"INVALID_ARG_TOPIC"}`},
 		"nodes":                          {"GET", "/nodes", 200, `{"producers":[` + peer1 + `,"tombstones":[false],"topics":["t"]},` + peer2 + `,"tombstones":[],"topics":[]}]}`},
 		"create":                         {"POST", "/topic/create?topic=new", 200, ``},
 		"create no topic":                {"POST", "/topic/create", 400, `{"message":"MISSING_ARG_TOPIC"}`},
@@ -126,21 +126,21 @@ func TestLookupdAnswers(t *testing.T) {
 		"tombstone of no topic":          {"POST", "/topic/tombstone", 400, `{"message":"MISSING_ARG_TOPIC"}`},
 		"tombstone of no node":           {"POST", "/topic/tombstone?topic=t", 400, `{"message":"MISSING_ARG_NODE"}`},
 		"create a channel":               {"POST", "/channel/create?topic=new&channel=c", 200, ``},
-		"create a channel of nothing":    {"POST", "/channel/create", 400, `{"message":"MISSING_ARG_TOPIC"}`},
+		"create a channel of no topic":   {"POST", "/channel/create", 400, `{"message":"MISSING_ARG_TOPIC"}`},
 		"create a channel of a bad name": {"POST", "/channel/create?topic=!", 400, `{"message":"INVALID_ARG_TOPIC"}`},
 		"create no channel":              {"POST", "/channel/create?topic=t", 400, `{"message":"MISSING_ARG_CHANNEL"}`},
 		"create a bad channel":           {"POST", "/channel/create?topic=t&channel=*", 400, `{"message":"INVALID_ARG_CHANNEL"}`},
 		"delete a channel":               {"POST", "/channel/delete?topic=t&channel=c", 200, ``},
 		"delete an unknown channel":      {"POST", "/channel/delete?topic=t&channel=x", 404, `{"message":"CHANNEL_NOT_FOUND"}`},
-		"delete a channel of nobody":     {"POST", "/channel/delete?topic=x&channel=c", 404, `{"message":"CHANNEL_NOT_FOUND"}`},
+		"delete from an unknown topic":   {"POST", "/channel/delete?topic=x&channel=c", 404, `{"message":"CHANNEL_NOT_FOUND"}`},
 		"delete no channel":              {"POST", "/channel/delete?topic=t", 400, `{"message":"MISSING_ARG_CHANNEL"}`},
 		"wrong method":                   {"POST", "/topics", 405, `{"message":"METHOD_NOT_ALLOWED"}`},
 		"HEAD":                           {"HEAD", "/ping", 405, `{"message":"METHOD_NOT_ALLOWED"}`},
 		"unknown":                        {"GET", "/nope", 404, `{"message":"NOT_FOUND"}`},
-		"of long ago":                    {"POST", "/tombstone_topic_producer?topic=t&node=n", 404, `{"message":"NOT_FOUND"}`},
+		"a removed path":                 {"POST", "/tombstone_topic_producer?topic=t&node=n", 404, `{"message":"NOT_FOUND"}`},
 		"options":                        {"OPTIONS", "/lookup", 200, ``},
-		"wait that is none":              {"GET", "/watch?wait=soon", 400, `{"message":"INVALID_ARG_WAIT"}`},
-		"wait for the past":              {"GET", "/watch?wait=-1s", 400, `{"message":"INVALID_ARG_WAIT"}`},
+		"an invalid wait":                {"GET", "/watch?wait=soon", 400, `{"message":"INVALID_ARG_WAIT"}`},
+		"a negative wait":                {"GET", "/watch?wait=-1s", 400, `{"message":"INVALID_ARG_WAIT"}`},
 		"watch with a bad query":         {"GET", "/watch?a;b", 400, `{"message":"INVALID_REQUEST"}`},
 		"mesh of one":                    {"GET", "/mesh", 200, `{"self":"","isolated":false,"registry_hash":"","agree":true,"members":[]}`},
 	}
@@ -160,7 +160,7 @@ func TestLookupdAnswers(t *testing.T) {
 	}
 }
 
-func TestLookupdOfNobody(t *testing.T) {
+func TestLookupdWithoutProducers(t *testing.T) {
 	l := newTestLookupd(t)
 	for target, want := range map[string]string{
 		"/topics": `{"topics":[]}`, "/nodes": `{"producers":[]}`, "/debug": `{}`,
@@ -228,7 +228,7 @@ func TestLookupdDebug(t *testing.T) {
 	}
 }
 
-func TestLookupdMetadataThatFails(t *testing.T) {
+func TestLookupdMetadataErrors(t *testing.T) {
 	l := newTestLookupd(t, func(o *LookupdOptions) { o.Metadata = failingMetadata{} })
 	for _, target := range []string{
 		"/topic/create?topic=t", "/topic/delete?topic=t", "/channel/create?topic=t&channel=c", "/channel/delete?topic=t&channel=c",
@@ -260,7 +260,7 @@ func TestLookupdPprof(t *testing.T) {
 	}
 }
 
-// fakeMesh has three others: one agrees, one does not, one is dead; with mute, one does not answer.
+// fakeMesh has three other members: one agrees, one does not, one is dead; with mute, one does not answer.
 type fakeMesh struct {
 	own            uint64
 	mute, isolated bool
@@ -305,9 +305,9 @@ func TestMesh(t *testing.T) {
 			`"topology_zone":"z"`, `"generation":3,"registry_version":9,"registry_entries":4,"registry_hash":"0000000000000007","agrees":true,"error":""}`,
 			`"linked":true,"round_trip_ms":1.5,`, `"status":"dead"`, `{"id":"gone","name":"node-gone","address":"","status":"unknown",`,
 		}},
-		"one has heard something else": {fakeMesh{own: 8}, []string{`"agree":false`, `"agrees":false`}},
-		"one is mute":                  {fakeMesh{own: 7, mute: true}, []string{`"agree":false`, `"error":"context deadline exceeded"`}},
-		"it hears nobody":              {fakeMesh{own: 7, mute: true, isolated: true}, []string{`"isolated":true`, `"agree":false`}},
+		"one has a different registry": {fakeMesh{own: 8}, []string{`"agree":false`, `"agrees":false`}},
+		"one does not answer":          {fakeMesh{own: 7, mute: true}, []string{`"agree":false`, `"error":"context deadline exceeded"`}},
+		"this node is isolated":        {fakeMesh{own: 7, mute: true, isolated: true}, []string{`"isolated":true`, `"agree":false`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newTestLookupd(t, func(o *LookupdOptions) { o.Mesh = c.mesh })

@@ -67,7 +67,7 @@ func TestWatchByPolling(t *testing.T) {
 		want := func(x watchReport, s string) watchReport {
 			t.Helper()
 			if x.String() != s {
-				t.Errorf("told %q, want %q", x, s)
+				t.Errorf("got %q, want %q", x, s)
 			}
 			return x
 		}
@@ -192,7 +192,7 @@ func TestWatchByEvents(t *testing.T) {
 	}
 }
 
-func TestBurstsAreToldAtOnce(t *testing.T) {
+func TestWatchBatchesBursts(t *testing.T) {
 	l := newTestLookupd(t)
 	web := httptest.NewServer(l.api)
 	t.Cleanup(web.Close) // after the watchers are gone
@@ -229,6 +229,6 @@ func TestWatchEndsWithTheNode(t *testing.T) {
 	select {
 	case <-closed:
 	case <-time.After(3 * time.Second):
-		t.Error("a watcher keeps the server")
+		t.Error("a watch keeps the server from stopping")
 	}
 }

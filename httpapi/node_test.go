@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// testNode is a node without neighbours behind the API.
+// testNode is a standalone node behind the API.
 type testNode struct {
 	*queue.Broker
 	o   NsqdOptions
@@ -58,7 +58,7 @@ type serving struct{ drainer }
 
 func (serving) Draining() bool { return false }
 
-// localMetadata is the metadata of a node without neighbours.
+// localMetadata is the metadata of a standalone node.
 type localMetadata struct{ *queue.Broker }
 
 func (m localMetadata) CreateTopic(_ context.Context, topic string) error {
@@ -127,7 +127,7 @@ type consumer struct{}
 func (consumer) Wake()  {}
 func (consumer) Close() {}
 
-// messages takes what a new channel of the topic gets.
+// messages returns the bodies that a new channel of the topic receives.
 func (n *testNode) messages(t *testing.T, topic string) []string {
 	t.Helper()
 	found := n.FindTopic(topic)
@@ -145,7 +145,7 @@ func (n *testNode) messages(t *testing.T, topic string) []string {
 	defer s.Close()
 	s.SetReady(1000)
 	var bodies []string
-	for range 1000 { // the hand-over from topic to channel may still be on its way
+	for range 1000 { // the topic may still be copying messages to the channel
 		for _, m := range s.Take(make([]message.Message, 0, 1000)) {
 			bodies = append(bodies, m.Body)
 		}

@@ -76,12 +76,12 @@ func TestMessagesAndConnections(t *testing.T) {
 	n.post("/topic/create?topic=t", "")
 	n.post("/pub?topic=t", "early")
 	if w := n.get("/topic/peek?topic=t"); !strings.Contains(w.Body.String(), `"body":"ZWFybHk="`) {
-		t.Errorf("what waits in a topic is shown as %s", w.Body)
+		t.Errorf("peek at the topic queue: %s", w.Body)
 	}
 	n.post("/channel/create?topic=t&channel=c", "")
 	for begin := time.Now(); !strings.Contains(n.get("/channel/peek?topic=t&channel=c").Body.String(), `"total":1`); {
 		if time.Sleep(time.Millisecond); time.Since(begin) > 30*time.Second {
-			t.Fatal("the topic does not hand on what waited in it")
+			t.Fatal("the topic queue was not copied to the channel")
 		}
 	}
 	for _, c := range []struct {
@@ -148,7 +148,7 @@ func TestRequeueAndMoveOverHTTP(t *testing.T) {
 	}
 }
 
-// FuzzReclaim sends whatever may stand in a query to the endpoints that read more than two names.
+// FuzzReclaim sends arbitrary queries to the endpoints that read more than two names.
 func FuzzReclaim(f *testing.F) {
 	n := newTestNode(f, func(o *NsqdOptions) { o.History = fakeHistory{} })
 	n.post("/topic/create?topic=t", "")

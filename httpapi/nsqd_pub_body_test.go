@@ -17,7 +17,7 @@ func TestABodyIsReadAsItArrives(t *testing.T) {
 	}
 }
 
-func TestAnAnnouncedBodyTakesNoMemory(t *testing.T) {
+func TestContentLengthReservesLittleMemory(t *testing.T) {
 	body, err := readAnnounced(bytes.NewReader([]byte("only this")), 1<<30)
 	if err != io.ErrUnexpectedEOF || string(body) != "only this" || cap(body) > 64<<10 {
 		t.Errorf("%q in %d bytes, %v", body, cap(body), err)

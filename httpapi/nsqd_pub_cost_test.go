@@ -44,7 +44,7 @@ func repeated(t testing.TB, uri, body string) (publish, empty func()) {
 	}
 }
 
-// TestPublishAllocates holds the handlers to the one allocation that the message is. The heap of deferred messages makes another.
+// TestPublishAllocates allows the handlers one allocation, for the body. A deferred message needs another, in the heap.
 func TestPublishAllocates(t *testing.T) {
 	if raceDetector {
 		t.Skip("pools drop things at random under the race detector")
@@ -86,7 +86,7 @@ func benchmarkPublish(b *testing.B, uri, body string) {
 	}
 }
 
-// BenchmarkPubOverHTTP is a publisher with keep-alive as a client sees it; client and server share the processor time.
+// BenchmarkPubOverHTTP measures a keep-alive publish as the client sees it; client and server share the processor time.
 func BenchmarkPubOverHTTP(b *testing.B) {
 	n := newTestNode(b, func(o *NsqdOptions) { o.Limits = Limits{1 << 20, 5 << 20, time.Hour} })
 	n.post("/topic/create?topic=events", "")
@@ -126,7 +126,7 @@ func benchmarkOverHTTP(b *testing.B, api http.Handler, empty func()) {
 		if _, err := conn.Write(request); err != nil {
 			b.Fatal(err)
 		}
-		for { // the answer ends with "OK" behind an empty line
+		for { // the answer ends with "OK" after an empty line
 			line, err := answer.ReadSlice('\n')
 			if err != nil {
 				b.Fatal(err)

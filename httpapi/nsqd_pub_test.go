@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// counted is the binary body of /mpub.
+// counted returns the binary body of an /mpub.
 func counted(messages ...string) string {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(messages)))
 	for _, m := range messages {
@@ -39,9 +39,9 @@ var publishes = map[string]struct {
 	"pub of the largest":              {"/pub?topic=t", "0123456789abcdef", 200, "OK", "t()", []string{"0123456789abcdef"}},
 	"pub to an ephemeral topic":       {"/pub?topic=now%23ephemeral", "x", 200, "OK", "now#ephemeral()", nil},
 	"pub of too much":                 {"/pub?topic=t", "0123456789abcdefg", 413, "MSG_TOO_BIG", "", nil},
-	"pub of too much to nowhere":      {"/pub", "0123456789abcdefg", 413, "MSG_TOO_BIG", "", nil},
+	"pub of too much without a topic": {"/pub", "0123456789abcdefg", 413, "MSG_TOO_BIG", "", nil},
 	"pub of nothing":                  {"/pub?topic=t", "", 400, "MSG_EMPTY", "", nil},
-	"pub of nothing to nowhere":       {"/pub?%", "", 400, "MSG_EMPTY", "", nil},
+	"pub of nothing without a topic":  {"/pub?%", "", 400, "MSG_EMPTY", "", nil},
 	"pub with a bad query":            {"/pub?topic=t&x=%", "x", 400, "INVALID_REQUEST", "", nil},
 	"pub with a semicolon":            {"/pub?topic=t;x=1", "x", 400, "INVALID_REQUEST", "", nil},
 	"pub without a topic":             {"/pub?Topic=t", "x", 400, "MISSING_ARG_TOPIC", "", nil},
@@ -53,48 +53,48 @@ var publishes = map[string]struct {
 	"pub with a sign":                 {"/pub?topic=t&defer=%2B5", "x", 200, "OK", "t()", nil},
 	"pub with a longer delay":         {"/pub?topic=t&defer=3600001", "x", 400, "INVALID_DEFER", "t()", nil},
 	"pub with a huge delay":           {"/pub?topic=t&defer=9223372036854775807", "x", 400, "INVALID_DEFER", "t()", nil},
-	"pub with a delay beyond numbers": {"/pub?topic=t&defer=9223372036854775808", "x", 400, "INVALID_DEFER", "t()", nil},
+	"pub with an overflowing delay":   {"/pub?topic=t&defer=9223372036854775808", "x", 400, "INVALID_DEFER", "t()", nil},
 	"pub with a delay in the past":    {"/pub?topic=t&defer=-1", "x", 400, "INVALID_DEFER", "t()", nil},
 	"pub with a word for a delay":     {"/pub?topic=t&defer=soon", "x", 400, "INVALID_DEFER", "t()", nil},
 	"pub with an empty delay":         {"/pub?topic=t&defer=", "x", 400, "INVALID_DEFER", "t()", nil},
 
-	"mpub":                         {"/mpub?topic=t", "one\ntwo\nthree", 200, "OK", "t()", []string{"one", "two", "three"}},
-	"mpub of odd lines":            {"/mpub?topic=t", "\na\n\n\nb\r\nc\n", 200, "OK", "t()", []string{"a", "b\r", "c"}},
-	"mpub of nothing":              {"/mpub?topic=t", "", 200, "OK", "t()", nil},
-	"mpub of empty lines":          {"/mpub?topic=t", "\n\n", 200, "OK", "t()", nil},
-	"mpub has no delay":            {"/mpub?topic=t&defer=soon", "x", 200, "OK", "t()", []string{"x"}},
-	"mpub without a topic":         {"/mpub", "x", 400, "MISSING_ARG_TOPIC", "", nil},
-	"mpub to a bad topic":          {"/mpub?topic=no!", "x", 400, "INVALID_TOPIC", "", nil},
-	"mpub with a bad query":        {"/mpub?topic=t&%", "x", 400, "INVALID_REQUEST", "", nil},
-	"mpub of too much":             {"/mpub?topic=t", strings.Repeat("x\n", 31), 413, "BODY_TOO_BIG", "", nil},
-	"mpub of too much to nowhere":  {"/mpub", strings.Repeat("x\n", 31), 413, "BODY_TOO_BIG", "", nil},
-	"mpub of a line too long":      {"/mpub?topic=t", "ok\n0123456789abcdefg", 413, "MSG_TOO_BIG", "t()", nil},
-	"mpub of the longest line":     {"/mpub?topic=t", "ok\n0123456789abcdef", 200, "OK", "t()", []string{"ok", "0123456789abcdef"}},
-	"mpub of lines, said so":       {"/mpub?topic=t&binary=false", "x\ny", 200, "OK", "t()", []string{"x", "y"}},
-	"mpub of lines, said so again": {"/mpub?topic=t&binary=0", "x\ny", 200, "OK", "t()", []string{"x", "y"}},
+	"mpub":                             {"/mpub?topic=t", "one\ntwo\nthree", 200, "OK", "t()", []string{"one", "two", "three"}},
+	"mpub of odd lines":                {"/mpub?topic=t", "\na\n\n\nb\r\nc\n", 200, "OK", "t()", []string{"a", "b\r", "c"}},
+	"mpub of nothing":                  {"/mpub?topic=t", "", 200, "OK", "t()", nil},
+	"mpub of empty lines":              {"/mpub?topic=t", "\n\n", 200, "OK", "t()", nil},
+	"mpub has no delay":                {"/mpub?topic=t&defer=soon", "x", 200, "OK", "t()", []string{"x"}},
+	"mpub without a topic":             {"/mpub", "x", 400, "MISSING_ARG_TOPIC", "", nil},
+	"mpub to a bad topic":              {"/mpub?topic=no!", "x", 400, "INVALID_TOPIC", "", nil},
+	"mpub with a bad query":            {"/mpub?topic=t&%", "x", 400, "INVALID_REQUEST", "", nil},
+	"mpub of too much":                 {"/mpub?topic=t", strings.Repeat("x\n", 31), 413, "BODY_TOO_BIG", "", nil},
+	"mpub of too much without a topic": {"/mpub", strings.Repeat("x\n", 31), 413, "BODY_TOO_BIG", "", nil},
+	"mpub of a line too long":          {"/mpub?topic=t", "ok\n0123456789abcdefg", 413, "MSG_TOO_BIG", "t()", nil},
+	"mpub of the longest line":         {"/mpub?topic=t", "ok\n0123456789abcdef", 200, "OK", "t()", []string{"ok", "0123456789abcdef"}},
+	"mpub with binary=false":           {"/mpub?topic=t&binary=false", "x\ny", 200, "OK", "t()", []string{"x", "y"}},
+	"mpub with binary=0":               {"/mpub?topic=t&binary=0", "x\ny", 200, "OK", "t()", []string{"x", "y"}},
 
-	"mpub counted":                {"/mpub?topic=t&binary=true", counted("a\nb", "\x00"), 200, "OK", "t()", []string{"a\nb", "\x00"}},
-	"mpub counted, said with 1":   {"/mpub?topic=t&binary=1", counted("x"), 200, "OK", "t()", []string{"x"}},
-	"mpub counted, said oddly":    {"/mpub?topic=t&binary=yes", counted("x"), 200, "OK", "t()", []string{"x"}},
-	"mpub counted, hardly said":   {"/mpub?topic=t&binary", counted("x"), 200, "OK", "t()", []string{"x"}},
-	"mpub counted and more":       {"/mpub?topic=t&binary=true", counted("x") + "more", 200, "OK", "t()", []string{"x"}},
-	"mpub counted, too big":       {"/mpub?topic=t&binary=true", counted("x") + strings.Repeat("x", 60), 413, "BODY_TOO_BIG", "", nil},
-	"mpub counted to nowhere":     {"/mpub?binary=true", "", 400, "MISSING_ARG_TOPIC", "", nil},
-	"mpub counted none":           {"/mpub?topic=t&binary=true", int32be(0), 413, "BAD_BODY", "t()", nil},
-	"mpub counted less than none": {"/mpub?topic=t&binary=true", int32be(-1), 413, "BAD_BODY", "t()", nil},
-	"mpub without count":          {"/mpub?topic=t&binary=true", "", 413, "BAD_BODY", "t()", nil},
-	"mpub with half a count":      {"/mpub?topic=t&binary=true", "ab", 413, "BAD_BODY", "t()", nil},
-	"mpub counted the most":       {"/mpub?topic=t&binary=true", counted("1", "2", "3", "4", "5", "6", "7", "8", "9", "a", "b"), 200, "OK", "t()", strings.Split("123456789ab", "")},
-	"mpub counted too many":       {"/mpub?topic=t&binary=true", int32be(12), 413, "BAD_BODY", "t()", nil},
-	"mpub of no size":             {"/mpub?topic=t&binary=true", int32be(1), 413, "BAD_MESSAGE", "t()", nil},
-	"mpub of size zero":           {"/mpub?topic=t&binary=true", counted(""), 413, "BAD_MESSAGE", "t()", nil},
-	"mpub of size below zero":     {"/mpub?topic=t&binary=true", int32be(1) + int32be(-5) + "x", 413, "BAD_MESSAGE", "t()", nil},
-	"mpub of a message cut short": {"/mpub?topic=t&binary=true", int32be(1) + int32be(9) + "abc", 413, "BAD_MESSAGE", "t()", nil},
-	"mpub of a message missing":   {"/mpub?topic=t&binary=true", int32be(2) + counted("ok")[4:], 413, "BAD_MESSAGE", "t()", nil},
-	"mpub of a message too long":  {"/mpub?topic=t&binary=true", counted("ok", "0123456789abcdefg"), 413, "BAD_MESSAGE", "t()", nil},
+	"mpub counted":                 {"/mpub?topic=t&binary=true", counted("a\nb", "\x00"), 200, "OK", "t()", []string{"a\nb", "\x00"}},
+	"mpub with binary=1":           {"/mpub?topic=t&binary=1", counted("x"), 200, "OK", "t()", []string{"x"}},
+	"mpub with binary=yes":         {"/mpub?topic=t&binary=yes", counted("x"), 200, "OK", "t()", []string{"x"}},
+	"mpub with a bare binary":      {"/mpub?topic=t&binary", counted("x"), 200, "OK", "t()", []string{"x"}},
+	"mpub counted and more":        {"/mpub?topic=t&binary=true", counted("x") + "more", 200, "OK", "t()", []string{"x"}},
+	"mpub counted, too big":        {"/mpub?topic=t&binary=true", counted("x") + strings.Repeat("x", 60), 413, "BODY_TOO_BIG", "", nil},
+	"mpub counted without a topic": {"/mpub?binary=true", "", 400, "MISSING_ARG_TOPIC", "", nil},
+	"mpub counted none":            {"/mpub?topic=t&binary=true", int32be(0), 413, "BAD_BODY", "t()", nil},
+	"mpub with a negative count":   {"/mpub?topic=t&binary=true", int32be(-1), 413, "BAD_BODY", "t()", nil},
+	"mpub without count":           {"/mpub?topic=t&binary=true", "", 413, "BAD_BODY", "t()", nil},
+	"mpub with half a count":       {"/mpub?topic=t&binary=true", "ab", 413, "BAD_BODY", "t()", nil},
+	"mpub counted the most":        {"/mpub?topic=t&binary=true", counted("1", "2", "3", "4", "5", "6", "7", "8", "9", "a", "b"), 200, "OK", "t()", strings.Split("123456789ab", "")},
+	"mpub counted too many":        {"/mpub?topic=t&binary=true", int32be(12), 413, "BAD_BODY", "t()", nil},
+	"mpub of no size":              {"/mpub?topic=t&binary=true", int32be(1), 413, "BAD_MESSAGE", "t()", nil},
+	"mpub of size zero":            {"/mpub?topic=t&binary=true", counted(""), 413, "BAD_MESSAGE", "t()", nil},
+	"mpub of size below zero":      {"/mpub?topic=t&binary=true", int32be(1) + int32be(-5) + "x", 413, "BAD_MESSAGE", "t()", nil},
+	"mpub of a message cut short":  {"/mpub?topic=t&binary=true", int32be(1) + int32be(9) + "abc", 413, "BAD_MESSAGE", "t()", nil},
+	"mpub of a message missing":    {"/mpub?topic=t&binary=true", int32be(2) + counted("ok")[4:], 413, "BAD_MESSAGE", "t()", nil},
+	"mpub of a message too long":   {"/mpub?topic=t&binary=true", counted("ok", "0123456789abcdefg"), 413, "BAD_MESSAGE", "t()", nil},
 }
 
-// check looks at an answer and at what it did to the node.
+// check verifies a response and the node's topics and messages after it.
 func (n *testNode) check(t *testing.T, w *httptest.ResponseRecorder, status int, text, topics string, messages []string) {
 	t.Helper()
 	kind := v1Text
@@ -171,7 +171,7 @@ func TestPublishWithoutLength(t *testing.T) {
 	}
 }
 
-func TestPublishLessThanPromised(t *testing.T) {
+func TestPublishShorterThanContentLength(t *testing.T) {
 	n := newTestNode(t)
 	req := httptest.NewRequest("POST", "/pub?topic=t", strings.NewReader("abc"))
 	req.ContentLength = 5
@@ -192,7 +192,7 @@ func TestDeferredPublish(t *testing.T) {
 	}
 }
 
-// closing is a broker on its way out.
+// closing is a broker that is shutting down.
 type closing struct{ Queues }
 
 func (closing) FindTopic(string) *queue.Topic      { return nil }
@@ -211,7 +211,7 @@ func TestPublishWhileClosing(t *testing.T) {
 	exchange{"POST", "/pub?topic=new", "x", 503, failure("EXITING"), v1JSON}.run(t, n.api)
 }
 
-func TestOddBinaryIsWarnedAboutOnce(t *testing.T) {
+func TestUnknownBinaryValueWarnsOnce(t *testing.T) {
 	var out bytes.Buffer
 	n := newTestNode(t, func(o *NsqdOptions) { o.Log = slog.New(slog.NewTextHandler(&out, nil)) })
 	for _, word := range []string{"true", "yes", "no", "false"} {
@@ -222,12 +222,12 @@ func TestOddBinaryIsWarnedAboutOnce(t *testing.T) {
 	}
 }
 
-func TestLargeBatchIsNotKept(t *testing.T) {
+func TestLargeBatchIsNotPooled(t *testing.T) {
 	a := &Nsqd{}
 	a.batches.New = func() any { return nil }
 	a.release(&batch{messages: make([]message.Message, 2*maxPooledBatch)})
 	if a.batches.Get() != nil {
-		t.Error("a batch of rare size is kept")
+		t.Error("an oversized batch was pooled")
 	}
 }
 

@@ -168,7 +168,7 @@ func TestErrorsOfMetadata(t *testing.T) {
 	}
 }
 
-func TestALimitIsNamed(t *testing.T) {
+func TestLimitErrorNamesTheLimit(t *testing.T) {
 	n := newTestNode(t, func(o *NsqdOptions) {
 		o.Topic = func(string) (*queue.Topic, error) { return nil, fmt.Errorf("%w topics", queue.ErrTooMany) }
 	})

@@ -17,7 +17,7 @@ import (
 	"testing"
 )
 
-// exchange is one request over a real connection and what must come back. Header values of "-" must be missing.
+// exchange is one request over a real connection and its expected response. Header values of "-" must be missing.
 type exchange struct {
 	method, uri string
 	body        string
@@ -163,12 +163,12 @@ func TestAccessLog(t *testing.T) {
 	}
 }
 
-func TestAbortIsNoPanic(t *testing.T) {
+func TestAbortHandlerPanicIsPassedOn(t *testing.T) {
 	r := testRouter(slog.New(slog.DiscardHandler))
 	r.HandlerFunc("GET", "/abort", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	defer func() {
 		if err, _ := recover().(error); !errors.Is(err, http.ErrAbortHandler) {
-			t.Error("net/http does not get to see the abort")
+			t.Error("the abort did not reach net/http")
 		}
 	}()
 	r.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/abort", nil))
@@ -186,7 +186,7 @@ func TestTLSRequired(t *testing.T) {
 	exchange{"GET", "/", "", 403, `{"message": "TLS_REQUIRED", "https_port": 0}`, v1JSON}.run(t, n.api.TLSRequired(0))
 }
 
-// TestProbesWorkWithoutTLS: orchestrators cannot show a certificate. They get no details.
+// TestProbesWorkWithoutTLS: orchestrators cannot present a certificate. They get no details.
 func TestProbesWorkWithoutTLS(t *testing.T) {
 	ready := true
 	n := newTestNode(t, func(o *NsqdOptions) {
@@ -211,7 +211,7 @@ func TestProbesWorkWithoutTLS(t *testing.T) {
 	check("/health/ready", 503, `{"status":"not ready","reasons":[]}`)
 }
 
-// startTLS serves with the certificate of net/http/httptest and returns the URL and a client that would rather speak HTTP/2.
+// startTLS serves with the certificate of net/http/httptest and returns the URL and a client that prefers HTTP/2.
 func startTLS(t *testing.T, s *http.Server) (string, *http.Client) {
 	lender := httptest.NewTLSServer(nil)
 	lender.Close()
@@ -288,7 +288,7 @@ func TestParams(t *testing.T) {
 	}
 }
 
-// FuzzParams holds the search without a map against net/url.
+// FuzzParams compares the in-place search with net/url.
 func FuzzParams(f *testing.F) {
 	for _, raw := range []string{"topic=t", "topic=t&defer=5", "topic", "&&=&topic==&", "topic=%41", "a;b", "topic=a+b", "=x"} {
 		f.Add(raw, "topic")

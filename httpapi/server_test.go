@@ -39,7 +39,7 @@ func (p pipes) dial() net.Conn {
 	return client
 }
 
-// serve runs a test in a bubble with a server for the handler, or for a node if that is nil.
+// serve runs a test in a synctest bubble with a server for the handler, or for a node if that is nil.
 func serve(t *testing.T, h http.Handler, test func(t *testing.T, n *testNode, server *http.Server, l pipes)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -79,7 +79,7 @@ func wantAnswer(t *testing.T, got, want string) {
 	}
 }
 
-func TestQuietPublisherIsKept(t *testing.T) {
+func TestIdlePublisherStaysConnected(t *testing.T) {
 	serve(t, nil, func(t *testing.T, _ *testNode, _ *http.Server, l pipes) {
 		c := l.dial()
 		for range 3 {
@@ -97,7 +97,7 @@ func TestQuietPublisherIsKept(t *testing.T) {
 	})
 }
 
-func TestSlowBodyIsCut(t *testing.T) {
+func TestSlowBodyTimesOut(t *testing.T) {
 	for _, begin := range []string{
 		"POST /pub?topic=t HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n",
 		"POST /pub?topic=t HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n",
@@ -121,7 +121,7 @@ func TestSlowBodyIsCut(t *testing.T) {
 	}
 }
 
-func TestSlowHeaderIsCut(t *testing.T) {
+func TestSlowHeaderTimesOut(t *testing.T) {
 	for before := range 2 {
 		serve(t, nil, func(t *testing.T, _ *testNode, _ *http.Server, l pipes) {
 			c := l.dial()
@@ -140,7 +140,7 @@ func TestSlowHeaderIsCut(t *testing.T) {
 	}
 }
 
-// The time is for a body to arrive, not for what is then done with it.
+// The timeout covers reading the body, not handling the request.
 func TestRequestMayTakeLongOnceItHasArrived(t *testing.T) {
 	slow := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		body, err := io.ReadAll(req.Body)
@@ -161,7 +161,7 @@ func TestRequestMayTakeLongOnceItHasArrived(t *testing.T) {
 	})
 }
 
-func TestShutdownAnswersPublishUnderWay(t *testing.T) {
+func TestShutdownAnswersPublishInProgress(t *testing.T) {
 	for before := range 2 {
 		serve(t, nil, func(t *testing.T, n *testNode, server *http.Server, l pipes) {
 			c := l.dial()

@@ -34,7 +34,7 @@ func TestStatsSince(t *testing.T) {
 	n.post("/pub?topic=b", "x")
 	n.post("/topic/delete?topic=c", "")
 	n.post("/topic/pause?topic=a", "")
-	for range 2 { // others who ask do not take changes away
+	for range 2 { // one client's request does not hide changes from another
 		if s, topics := ask(first.Cursor); !slices.Equal(topics, []string{"a", "b"}) || !slices.Equal(s.Deleted, []string{"c"}) {
 			t.Errorf("after changes: %+v", s)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// fakeStats is a node of which only the figures are there.
+// fakeStats is a node that has only statistics.
 type fakeStats struct {
 	Queues
 	topics  []api.Topic
@@ -73,7 +73,7 @@ func (s *fakeStats) get(t *testing.T, uri string) string {
 
 var startTime = time.Unix(1700000000, 0)
 
-// busy shows something of everything: b has a consumer that publishes too, p only publishes.
+// busy returns a node that uses every field: b has a consumer that publishes too, p only publishes.
 func busy() *fakeStats {
 	percentiles := []api.Percentile{{Quantile: 1, Value: 2.5e9}, {Quantile: 0.5, Value: 1500}}
 	return &fakeStats{
@@ -137,7 +137,7 @@ func TestStatsJSON(t *testing.T) {
 		"everything": {"", "[" + topicA + "," + topicB1 + with(channelC, "CLIENTS", "["+consumer+"]") + "," +
 			with(channelD, "CLIENTS", "[]") + topicB2 + "]", "[" + consumer + "," + producer + "]"},
 		"no clients":               {"&include_clients=false", "[" + topicA + "," + bare + "]", "null"},
-		"no clients, said with 0":  {"&include_clients=0", "[" + topicA + "," + bare + "]", "null"},
+		"include_clients=0":        {"&include_clients=0", "[" + topicA + "," + bare + "]", "null"},
 		"one topic without counts": {"&topic=a&include_clients=0", "[" + topicA + "]", "null"},
 		"a topic nobody consumes":  {"&topic=a", "[" + topicA + "]", "[" + consumer + "," + producer + "]"},
 		"a topic that one of the producers did not publish to": {"&topic=b",
@@ -161,7 +161,7 @@ func TestStatsJSON(t *testing.T) {
 	}
 }
 
-func TestStatsOfNothing(t *testing.T) {
+func TestStatsOfEmptyNode(t *testing.T) {
 	got := (&fakeStats{started: startTime}).get(t, "/stats?format=json")
 	got = regexp.MustCompile(`_[a-z0-9_]+":\d+`).ReplaceAllString(got, "")
 	want := `{"version":"1.2.3","health":"OK","start_time":1700000000,"topics":[],"memory":{"heap,"heap,"heap,"heap,"gc,"gc,"gc,"next,"gc},"producers":null}`

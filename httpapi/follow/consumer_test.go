@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// quiet keeps what go-nsq logs out of the tests' output.
+// quiet discards go-nsq's log lines.
 type quiet struct{}
 
 func (quiet) Output(int, string) error { return nil }
@@ -71,7 +71,7 @@ func TestAConsumerFollowsTheMesh(t *testing.T) {
 	waitFor(t, "go-nsq to know of no connection", func() bool { return c.Stats().Connections == 0 })
 }
 
-func TestAnAbsenceThatIsShortIsNone(t *testing.T) {
+func TestBrieflyUnlistedNodeStaysConnected(t *testing.T) {
 	d := startDirectory(t)
 	f := startNsqd(t, "127.0.0.1:0")
 	g := d.add(f, "", "", "t")
@@ -99,7 +99,7 @@ func TestAnAbsenceThatIsShortIsNone(t *testing.T) {
 }
 
 // Each of several stock nsqlookupds may know some nodes only.
-func TestNodesOfOneStockLookupStay(t *testing.T) {
+func TestNodesUnknownToOneStockLookupdStayConnected(t *testing.T) {
 	var all []*fakeNsqd
 	m := Mesh{Log: slog.New(slog.DiscardHandler)}
 	for range 2 {
@@ -127,7 +127,7 @@ func TestNodesOfOneStockLookupStay(t *testing.T) {
 	}
 }
 
-func TestABrokenConnectionIsMadeAnew(t *testing.T) {
+func TestConsumerReconnects(t *testing.T) {
 	d := startDirectory(t)
 	f := startNsqd(t, "127.0.0.1:0")
 	d.add(f, "", "", "t")
@@ -161,7 +161,7 @@ func TestMessagesAreHandled(t *testing.T) {
 				t.Errorf("got %s, want %s", body, want)
 			}
 		case <-time.After(time.Minute):
-			t.Fatal("nothing came")
+			t.Fatal("no message arrived")
 		}
 	}
 }
@@ -199,11 +199,11 @@ func TestNewConnectionsGetTheirShareAtOnce(t *testing.T) {
 	share("2")
 	slices.Sort(times)
 	if median := times[len(times)/2]; median > 4*time.Second { // go-nsq would take five
-		t.Errorf("everybody has the right number in flight after %v", times)
+		t.Errorf("all connections had their share of max-in-flight only after %v", times)
 	}
 }
 
-func TestAConsumerGoesOnWithAnotherLookup(t *testing.T) {
+func TestConsumerFailsOverToAnotherLookup(t *testing.T) {
 	one, two := startDirectory(t), startDirectory(t)
 	a, b := startNsqd(t, "127.0.0.1:0"), startNsqd(t, "127.0.0.1:0")
 	for _, d := range []*directory{one, two} {
@@ -216,21 +216,21 @@ func TestAConsumerGoesOnWithAnotherLookup(t *testing.T) {
 	t.Logf("connected after %v", waitFor(t, "a connection", func() bool { return b.subscribed() == 1 }))
 	a.set(func() {
 		if a.total != 1 {
-			t.Errorf("it has connected %d times to the node that was there all the time", a.total)
+			t.Errorf("connected %d times to a node that stayed up", a.total)
 		}
 	})
 }
 
-func TestConsumersThatCannotBe(t *testing.T) {
+func TestConsumerRejectsInvalidUse(t *testing.T) {
 	if _, err := NewConsumer("bad topic", "c", nsq.NewConfig()); err == nil {
-		t.Error("a topic with a space")
+		t.Error("a topic name with a space was accepted")
 	}
 	c, err := NewConsumer("t", "c", nsq.NewConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.SetLogger(quiet{}, nsq.LogLevelError)
-	c.AddHandler(nsq.HandlerFunc(ignore)) // without one go-nsq never ends
+	c.AddHandler(nsq.HandlerFunc(ignore)) // without a handler go-nsq never stops
 	if err := c.Follow(Mesh{}); !errors.Is(err, ErrLookup) {
 		t.Errorf("without lookups: %v", err)
 	}
@@ -244,6 +244,6 @@ func TestConsumersThatCannotBe(t *testing.T) {
 	c.Stop()
 	<-c.StopChan
 	if err := c.Follow(m); !errors.Is(err, nsq.ErrStopped) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("after Stop: %v", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/follow"
 )
 
-// A consumer of everything that any node has for a topic.
+// A consumer that receives a topic's messages from all nodes.
 func ExampleConsumer() {
 	mesh := follow.Mesh{
 		Lookups: follow.ExampleLookups(), // "10.0.0.1:4161", "10.0.0.2:4161"

@@ -13,7 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// directory is the lookup side of a node, with what it knows in the hands of a test.
+// directory is the lookup API of a node, with a registry that the test controls.
 type directory struct {
 	*registry.Registry
 	web *httptest.Server
@@ -39,7 +39,7 @@ func (d *directory) stop() {
 	d.web.Close()
 }
 
-// ExampleLookups are of a mesh for the examples: one node, which has a message.
+// ExampleLookups returns the lookup addresses of the examples' mesh: one node with one message.
 var ExampleLookups = sync.OnceValue(func() []string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -20,12 +20,12 @@ type fakeNsqd struct {
 	mu     sync.Mutex
 	conns  map[net.Conn]bool
 	subs   int      // connections that have subscribed and are open
-	total  int      // connections there ever were
+	total  int      // connections accepted so far
 	ready  string   // the last RDY
 	queue  []string // bodies to be delivered to the next consumer that is ready
 	taken  []string // commands with bodies, as "PUB topic body"
 	answer func(command string) string
-	mute   bool // says nothing at all
+	mute   bool // never sends anything
 }
 
 func startNsqd(t testing.TB, address string) *fakeNsqd {
@@ -53,7 +53,7 @@ func (f *fakeNsqd) stop() {
 	f.cut()
 }
 
-// cut ends all connections.
+// cut closes all connections.
 func (f *fakeNsqd) cut() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -179,13 +179,13 @@ func reply(c net.Conn, kind int32, text string) {
 	_, _ = c.Write(append(b, text...))
 }
 
-// waitFor waits for what should take a moment.
+// waitFor polls until a condition holds, and returns how long that took.
 func waitFor(t testing.TB, what string, so func() bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	for !so() {
 		if time.Since(begin) > time.Minute {
-			t.Fatalf("waited in vain for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 		time.Sleep(time.Millisecond)
 	}

@@ -32,7 +32,7 @@ func publisherWithTimeout(t testing.TB, m Mesh, timeout time.Duration) *Producer
 	return p
 }
 
-// nodes starts n of them, all listed.
+// nodes starts n fake nsqds and lists them in d.
 func nodes(t testing.TB, d *directory, n int) (all []*fakeNsqd) {
 	for range n {
 		f := startNsqd(t, "127.0.0.1:0")
@@ -125,12 +125,12 @@ func TestFailover(t *testing.T) {
 				c.Close()
 			}
 		}},
-		"a node that is silent":                   {spoil: func(f *fakeNsqd) { f.mute = true }},
-		"a node that does not answer":             {spoil: answers("")},
-		"a node with a full disk":                 {spoil: answers("E_PUB_FAILED PUB failed: no space left on device")},
-		"a topic name that is bad":                {answers("E_BAD_TOPIC PUB topic name \"t\" is not valid"), "E_BAD_TOPIC"},
-		"a client that may not":                   {answers("E_UNAUTHORIZED AUTH failed for PUB on \"t\""), "E_UNAUTHORIZED"},
-		"a code that only begins like a good one": {answers("E_PUB_FAILED_FOR_EVER x"), "E_PUB_FAILED_FOR_EVER"},
+		"a node that is silent":          {spoil: func(f *fakeNsqd) { f.mute = true }},
+		"a node that does not answer":    {spoil: answers("")},
+		"a node with a full disk":        {spoil: answers("E_PUB_FAILED PUB failed: no space left on device")},
+		"a topic name that is bad":       {answers("E_BAD_TOPIC PUB topic name \"t\" is not valid"), "E_BAD_TOPIC"},
+		"an unauthorized client":         {answers("E_UNAUTHORIZED AUTH failed for PUB on \"t\""), "E_UNAUTHORIZED"},
+		"a code with a retryable prefix": {answers("E_PUB_FAILED_FOR_EVER x"), "E_PUB_FAILED_FOR_EVER"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := startDirectory(t)
@@ -159,7 +159,7 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-func TestANodeThatFailedIsTriedAgain(t *testing.T) {
+func TestFailedNodeIsRetried(t *testing.T) {
 	d := startDirectory(t)
 	both := nodes(t, d, 2)
 	p := publisher(t, mesh(d))
@@ -185,7 +185,7 @@ func TestWhenAllNodesFailTheErrorSaysWhy(t *testing.T) {
 		f.set(func() { f.answer = func(string) string { return "E_PUB_FAILED disk full" } })
 	}
 	p := publisher(t, mesh(d))
-	for range 3 { // at rest they are asked all the same, as there is nobody else
+	for range 3 { // failed nodes are still tried, because there are no others
 		err := p.Publish("t", []byte("x"))
 		var answer nsq.ErrProtocol
 		if !errors.As(err, &answer) || answer.Reason != "E_PUB_FAILED disk full" {
@@ -210,15 +210,15 @@ func TestAProducerWithoutNodes(t *testing.T) {
 	}
 	lost.Stop()
 	if err := lost.Publish("t", []byte("x")); !errors.Is(err, nsq.ErrStopped) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("after Stop: %v", err)
 	}
 	if err := lost.Follow(mesh(d)); !errors.Is(err, nsq.ErrStopped) {
-		t.Errorf("following after the end: %v", err)
+		t.Errorf("following after Stop: %v", err)
 	}
 }
 
-// Nodes come, go and fail while many publish: everything that was acknowledged is there, and nothing fails as long as
-// one node is well.
+// Nodes come, go and fail while many publish: every acknowledged message arrives, and no publish fails while
+// one node is healthy.
 func TestPublishingWhileNodesComeAndGo(t *testing.T) {
 	d := startDirectory(t)
 	all := nodes(t, d, 3)
@@ -255,11 +255,11 @@ func TestPublishingWhileNodesComeAndGo(t *testing.T) {
 		}
 	}
 	if len(got) != workers*each {
-		t.Errorf("%d of %d messages are there", len(got), workers*each)
+		t.Errorf("%d of %d messages arrived", len(got), workers*each)
 	}
 }
 
-// bodies returns the messages of a PUB, or of the MPUB that several calls have become.
+// bodies returns the messages of a PUB, or of an MPUB that combines several calls.
 func bodies(command string) (all []string) {
 	command, many := strings.CutPrefix(command, "M")
 	b := command[len("PUB t "):]
