@@ -43,7 +43,7 @@ func TestAuditLogSurvivesRestartsAndBrokenLines(t *testing.T) {
 	}
 }
 
-func TestNewerAuditLogIsLeftAsItIs(t *testing.T) {
+func TestNewerAuditLogIsNotModified(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "audit")
 	text := []byte("{\"who\":\"anna\"}\n{\"format\":2,\"who\":{}}\n{\"format\":2}\n")
 	if err := os.WriteFile(file, text, 0o600); err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // Nodes in a container network announce an address that works from outside only.
-func TestNodesAreReachedWhereTheyGossip(t *testing.T) {
+func TestDialFallsBackToGossipHost(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) }))
 	defer node.Close()
 	host, port, err := net.SplitHostPort(node.Listener.Addr().String())
@@ -19,7 +19,7 @@ func TestNodesAreReachedWhereTheyGossip(t *testing.T) {
 	}
 	client := newClient(time.Minute, nil)
 	defer client.CloseIdleConnections()
-	for outside, reached := range map[string]bool{"127.9.9.9": true, host: true} { // nobody listens at the first
+	for outside, reached := range map[string]bool{"127.9.9.9": true, host: true} { // nothing listens on the first
 		c := caller{client: client, base: "http://" + net.JoinHostPort(outside, port), gossip: host}
 		if err := c.get(t.Context(), "/", nil); (err == nil) != reached {
 			t.Errorf("at %s: %v", outside, err)
@@ -37,6 +37,6 @@ func TestUntrustedCertificateNamesTheOption(t *testing.T) {
 	node.Config.ErrorLog = nil
 	err := caller{client: newClient(time.Minute, nil), base: node.URL}.get(t.Context(), "/", nil)
 	if err == nil || !strings.Contains(err.Error(), "--tls-root-ca-file") {
-		t.Errorf("the reason is %v", err)
+		t.Errorf("got error %v", err)
 	}
 }

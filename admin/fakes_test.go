@@ -33,13 +33,13 @@ type fakeNode struct {
 type fakeFleet struct {
 	mu    sync.Mutex
 	nodes []*fakeNode
-	lost  bool     // the quorum of the authority
+	lost  bool     // the catalog has no quorum
 	known []string // topics that lookups list, beside known-only
 }
 
 func (f *fakeFleet) address(i int) string { return fmt.Sprintf("10.0.0.%d:4151", i+1) }
 
-// newFakeFleet has n nodes with the same topics.
+// newFakeFleet returns n nodes with the same topics.
 func newFakeFleet(n int, stats []byte) *fakeFleet {
 	f := &fakeFleet{}
 	for i := range n {
@@ -71,7 +71,7 @@ func fakeStats(topics int) []byte {
 	return b
 }
 
-// admin is an Admin of the first node that reaches the others in memory.
+// admin returns an Admin for the first node, which calls the others in memory.
 func (f *fakeFleet) admin() *Admin {
 	a := New(Options{
 		Name: "n1", Address: f.address(0), Log: slog.New(slog.DiscardHandler),
@@ -89,7 +89,7 @@ func (f *fakeFleet) admin() *Admin {
 	return a
 }
 
-// patientAdmin is an admin for tests in real time, on a machine with much else to do.
+// patientAdmin returns an Admin with a long timeout, for real-time tests on a busy machine.
 func (f *fakeFleet) patientAdmin() *Admin {
 	a := f.admin()
 	a.Timeout = 10 * time.Minute
@@ -134,7 +134,7 @@ func newResponse(status int, body []byte) *http.Response {
 	return &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body))}
 }
 
-// lookup is the own lookupd.
+// lookup serves the local lookupd API.
 func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -193,7 +193,7 @@ func (f *fakeFleet) askedOf(i int) int {
 	return f.nodes[i].asked
 }
 
-// listed is the names and the total of a list, or the status of an error.
+// listed returns the names and the total of a list, or the status of an error.
 func listed(t *testing.T, w *httptest.ResponseRecorder) string {
 	t.Helper()
 	if w.Code != http.StatusOK {

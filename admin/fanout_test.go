@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// overview asks once and tells how long that took.
+// overview returns the overview and how long the call took.
 func overview(t *testing.T, a *Admin) (*Overview, time.Duration) {
 	t.Helper()
 	began := time.Now()
@@ -22,7 +22,7 @@ func overview(t *testing.T, a *Admin) (*Overview, time.Duration) {
 	return s.Overview(), time.Since(began)
 }
 
-func TestNodesAreAskedAtTheSameTime(t *testing.T) {
+func TestNodesAreQueriedConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(5, fakeStats(10))
 		for i := range 4 {
@@ -30,7 +30,7 @@ func TestNodesAreAskedAtTheSameTime(t *testing.T) {
 		}
 		v, took := overview(t, f.admin())
 		if took != 500*time.Millisecond {
-			t.Errorf("five nodes that take half a second each took %v", took)
+			t.Errorf("querying five nodes that each take 500 ms took %v", took)
 		}
 		if v.Totals.Topics != 11 || v.Totals.Channels != 20 || v.Messages != 5*45 || v.Nodes != 5 || v.Answering != 5 || len(v.Missing) != 0 {
 			t.Errorf("the overview is %+v, %+v", v.Totals, v.Missing)
@@ -38,14 +38,14 @@ func TestNodesAreAskedAtTheSameTime(t *testing.T) {
 	})
 }
 
-func TestAHangingNodeCostsItsDeadlineOnce(t *testing.T) {
+func TestHangingNodeCostsFullTimeoutOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(3, fakeStats(10))
 		f.set(2, func(n *fakeNode) { n.hangs = true })
 		a := f.admin()
 		v, took := overview(t, a)
 		if took != defaultTimeout || len(v.Missing) != 1 || v.Missing[0].Node != "n3" || v.Missing[0].Reason != errTimeout.Error() {
-			t.Errorf("it took %v, and missing is %v", took, v.Missing)
+			t.Errorf("first request took %v, missing %v", took, v.Missing)
 		}
 		if len(v.Alerts) == 0 || !v.Alerts[0].Grave || v.Alerts[0].Node != "n3" {
 			t.Errorf("the alerts are %v", v.Alerts)
@@ -53,33 +53,33 @@ func TestAHangingNodeCostsItsDeadlineOnce(t *testing.T) {
 		for range 3 {
 			time.Sleep(2 * maxStateAge)
 			if v, took := overview(t, a); took != shortTimeout || len(v.Missing) != 1 {
-				t.Errorf("then it took %v, and missing is %v", took, v.Missing)
+				t.Errorf("second request took %v, missing %v", took, v.Missing)
 			}
 		}
 		f.set(2, func(n *fakeNode) { n.hangs = false })
 		time.Sleep(2 * maxStateAge)
 		if v, took := overview(t, a); took != 0 || len(v.Missing) != 0 || v.Answering != 3 {
-			t.Errorf("when it was back it took %v, and missing is %v", took, v.Missing)
+			t.Errorf("after recovery: took %v, missing %v", took, v.Missing)
 		}
 	})
 }
 
-func TestADeadNodeIsNotAsked(t *testing.T) {
+func TestDeadNodeIsNotQueried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(4, fakeStats(10))
 		f.set(1, func(n *fakeNode) { n.status, n.hangs = "dead", true })
 		f.set(2, func(n *fakeNode) { n.status, n.hangs = "left", true })
 		v, took := overview(t, f.admin())
 		if took != 0 || f.askedOf(1)+f.askedOf(2) != 0 {
-			t.Errorf("it took %v, and who is away was asked %d times", took, f.askedOf(1)+f.askedOf(2))
+			t.Errorf("took %v, with %d requests to unreachable nodes", took, f.askedOf(1)+f.askedOf(2))
 		}
 		if v.Nodes != 3 || len(v.Missing) != 1 || v.Missing[0].Reason != "has been dead for 5 s" {
-			t.Errorf("of %d nodes missing is %v", v.Nodes, v.Missing)
+			t.Errorf("%d nodes, missing %v", v.Nodes, v.Missing)
 		}
 	})
 }
 
-func TestTenViewersAreOneQuestion(t *testing.T) {
+func TestConcurrentViewersShareOneRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(3, fakeStats(10))
 		f.set(1, func(n *fakeNode) { n.slow = 100 * time.Millisecond })
@@ -89,19 +89,19 @@ func TestTenViewersAreOneQuestion(t *testing.T) {
 			viewers.Go(func() { overview(t, a) })
 		}
 		viewers.Wait()
-		overview(t, a) // while it is fresh
+		overview(t, a) // served from the cache
 		if n := f.askedOf(1); n != 1 {
-			t.Errorf("eleven viewers asked %d times", n)
+			t.Errorf("eleven viewers caused %d requests", n)
 		}
 		time.Sleep(maxStateAge)
 		overview(t, a)
 		if n := f.askedOf(1); n != 2 {
-			t.Errorf("a later viewer was the question number %d", n)
+			t.Errorf("%d requests after a later viewer", n)
 		}
 	})
 }
 
-func TestWhoLooksAllTheTimeWaitsForNobody(t *testing.T) {
+func TestRefreshesDoNotWaitForNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(3, fakeStats(10))
 		f.set(1, func(n *fakeNode) { n.slow = 800 * time.Millisecond })
@@ -111,17 +111,17 @@ func TestWhoLooksAllTheTimeWaitsForNobody(t *testing.T) {
 			time.Sleep(cacheTTL + time.Millisecond)
 			v, took := overview(t, a)
 			if age := time.Since(v.At); took != 0 || age >= maxStateAge {
-				t.Errorf("it took %v and is %v old", took, age)
+				t.Errorf("took %v, state is %v old", took, age)
 			}
 		}
 		a.invalidate()
 		if v, took := overview(t, a); took == 0 || time.Since(v.At) != 0 {
-			t.Errorf("after a change it took %v and is %v old", took, time.Since(v.At))
+			t.Errorf("after a change: took %v, state is %v old", took, time.Since(v.At))
 		}
 	})
 }
 
-func TestOnlyATopicThatLookupsListCostsANewState(t *testing.T) {
+func TestOnlyListedTopicRebuildsState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(2, fakeStats(1))
 		a := f.admin()
@@ -130,7 +130,7 @@ func TestOnlyATopicThatLookupsListCostsANewState(t *testing.T) {
 		for _, c := range []struct {
 			topic string
 			known bool
-			asked int // until then
+			asked int // requests so far
 		}{
 			{"topic-deleted", false, 1}, // /lookup still answers for it
 			{"new", true, 2},
@@ -138,13 +138,13 @@ func TestOnlyATopicThatLookupsListCostsANewState(t *testing.T) {
 		} {
 			d, err := a.Topic(t.Context(), c.topic)
 			if _, missing := NotFound(err); (d != nil) != c.known || missing == c.known || f.askedOf(1) != c.asked {
-				t.Errorf("%s: it is %v, %v after %d questions, want %v after %d", c.topic, d, err, f.askedOf(1), c.known, c.asked)
+				t.Errorf("%s: got %v, %v after %d requests, want %v after %d", c.topic, d, err, f.askedOf(1), c.known, c.asked)
 			}
 		}
 	})
 }
 
-func TestAViewerWhoLeavesDoesNotSpoilIt(t *testing.T) {
+func TestCancelledViewerDoesNotCancelSharedRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(2, fakeStats(1))
 		f.set(1, func(n *fakeNode) { n.slow = time.Second })
@@ -152,10 +152,10 @@ func TestAViewerWhoLeavesDoesNotSpoilIt(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		if _, err := a.State(ctx); err == nil {
-			t.Error("a viewer who left got an answer")
+			t.Error("a cancelled request got an answer")
 		}
 		if v, _ := overview(t, a); v.Answering != 2 || f.askedOf(1) != 1 {
-			t.Errorf("%d nodes answered the next one, who asked again", v.Answering)
+			t.Errorf("the next viewer got %d answering nodes, or caused another request", v.Answering)
 		}
 	})
 }
@@ -164,7 +164,7 @@ func asUser(t *testing.T, role Role) context.Context {
 	return WithUser(t.Context(), User{Name: "anna", Role: role})
 }
 
-func TestActionsTellWhatEachNodeDid(t *testing.T) {
+func TestActionsReportResultPerNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(4, fakeStats(2))
 		f.set(1, func(n *fakeNode) { n.hangs = true })
@@ -181,10 +181,10 @@ func TestActionsTellWhatEachNodeDid(t *testing.T) {
 		}
 		if len(got) != 3 || got["n1"] != "paused" || got["n2"] != errTimeout.Error() ||
 			!strings.Contains(got["n3"], "dead for 5 s; it will apply this") {
-			t.Errorf("the nodes did %v", got)
+			t.Errorf("results by node: %v", got)
 		}
 		if r.OK || r.Summary != "paused on 1 of 3 nodes, failed on 2" {
-			t.Errorf("all in all %v, %s", r.OK, r.Summary)
+			t.Errorf("OK %v, summary %q", r.OK, r.Summary)
 		}
 		if log := a.audit.latest(10); len(log) != 1 || log[0].Who != "anna" || log[0].Result.OK {
 			t.Errorf("the log has %+v", log)
@@ -192,7 +192,7 @@ func TestActionsTellWhatEachNodeDid(t *testing.T) {
 	})
 }
 
-func TestActionsThatAreRefused(t *testing.T) {
+func TestInvalidActionsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newFakeFleet(2, fakeStats(2)).admin()
 		for name, c := range map[string]struct {
@@ -202,14 +202,14 @@ func TestActionsThatAreRefused(t *testing.T) {
 		}{
 			"a viewer pauses":            {Viewer, Action{Kind: PauseTopic, Topic: "topic-0001"}, ErrForbidden},
 			"an operator deletes":        {Operator, Action{Kind: DeleteTopic, Topic: "topic-0001"}, ErrForbidden},
-			"nobody knows the verb":      {AdminRole, Action{Kind: "explode", Topic: "topic-0001"}, errUnknownKind},
+			"an unknown action":          {AdminRole, Action{Kind: "explode", Topic: "topic-0001"}, errUnknownKind},
 			"a bad name":                 {AdminRole, Action{Kind: CreateTopic, Topic: "a b"}, errInvalidTopic},
-			"a channel too many":         {AdminRole, Action{Kind: PauseTopic, Topic: "t", Channel: "c"}, errInvalidChannel},
-			"a channel too few":          {AdminRole, Action{Kind: PauseChannel, Topic: "t"}, errInvalidChannel},
-			"a delete of one node alone": {AdminRole, Action{Kind: DeleteTopic, Topic: "t", Nodes: []string{"n1"}}, errInvalidNode},
-			"a tombstone for nobody":     {AdminRole, Action{Kind: Tombstone, Topic: "t"}, errInvalidNode},
-			"a node that is none":        {AdminRole, Action{Kind: PauseTopic, Topic: "topic-0001", Nodes: []string{"x"}}, errInvalidNode},
-			"a topic that is none":       {AdminRole, Action{Kind: DeleteTopic, Topic: "gone"}, errNothingToDo},
+			"an unexpected channel":      {AdminRole, Action{Kind: PauseTopic, Topic: "t", Channel: "c"}, errInvalidChannel},
+			"a missing channel":          {AdminRole, Action{Kind: PauseChannel, Topic: "t"}, errInvalidChannel},
+			"a delete on a single node":  {AdminRole, Action{Kind: DeleteTopic, Topic: "t", Nodes: []string{"n1"}}, errInvalidNode},
+			"a tombstone without a node": {AdminRole, Action{Kind: Tombstone, Topic: "t"}, errInvalidNode},
+			"an unknown node":            {AdminRole, Action{Kind: PauseTopic, Topic: "topic-0001", Nodes: []string{"x"}}, errInvalidNode},
+			"an unknown topic":           {AdminRole, Action{Kind: DeleteTopic, Topic: "gone"}, errNothingToDo},
 			"base64 that is cut short":   {AdminRole, Action{Kind: Publish, Topic: "t", Body: "aGVsbG8gd29", Base64: true}, errInvalidBody},
 			"an empty message":           {AdminRole, Action{Kind: Publish, Topic: "t"}, errInvalidBody},
 			"a move to the same topic":   {AdminRole, Action{Kind: Move, Topic: "t", Channel: "c", To: "t"}, errInvalidTopic},
@@ -220,12 +220,12 @@ func TestActionsThatAreRefused(t *testing.T) {
 		}
 		a.ReadOnly = true
 		if _, err := a.Do(asUser(t, AdminRole), Action{Kind: PauseTopic, Topic: "topic-0001"}); err != ErrForbidden {
-			t.Errorf("read-only pages pause: %v", err)
+			t.Errorf("pause in read-only mode: %v", err)
 		}
 	})
 }
 
-func TestListsAreSearchedSortedAndCut(t *testing.T) {
+func TestListsAreSearchedSortedAndPaged(t *testing.T) {
 	a := newFakeFleet(2, fakeStats(300)).patientAdmin()
 	h := a.Handler(nil)
 	for target, want := range map[string]string{
@@ -255,7 +255,7 @@ func TestListsAreSearchedSortedAndCut(t *testing.T) {
 	}
 }
 
-func TestEventsTellWhatChanged(t *testing.T) {
+func TestEventsReportChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(2, fakeStats(3))
 		a := f.admin()
@@ -268,23 +268,23 @@ func TestEventsTellWhatChanged(t *testing.T) {
 			}
 		}
 		if strings.Contains(first, "topic-0000") {
-			t.Error("it tells what nobody asked for")
+			t.Error("the event includes rows that were not requested")
 		}
 		time.Sleep(10 * time.Second)
 		follow.next(req) // rates are known now
 		time.Sleep(10 * time.Second)
 		if again := follow.next(req); again != nil {
-			t.Errorf("nothing changed, and it tells %s", again)
+			t.Errorf("event without a change: %s", again)
 		}
 		f.set(1, func(n *fakeNode) { n.status = "dead" })
 		time.Sleep(10 * time.Second)
 		if gone := string(follow.next(req)); !strings.Contains(gone, `"missing":[{"node":"n2"`) {
-			t.Errorf("a dead node is told as %s", gone)
+			t.Errorf("event for a dead node: %s", gone)
 		}
 	})
 }
 
-func TestTopicsCalledLikePartsOfAnEvent(t *testing.T) {
+func TestTopicNamesDoNotCollideWithEventParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(1, fakeStats(1))
 		f.known = []string{"missing", "totals"}
@@ -295,7 +295,7 @@ func TestTopicsCalledLikePartsOfAnEvent(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 		if again := follow.next(req); again != nil {
-			t.Errorf("nothing changed, and it tells %s", again)
+			t.Errorf("event without a change: %s", again)
 		}
 	})
 }
@@ -318,8 +318,8 @@ func TestStreamsEndWithTheNode(t *testing.T) {
 	})
 }
 
-// TestFiveThousandTopics has three nodes with 5,000 topics of two channels each. How long pages take is logged and not
-// bounded: it is a matter of what else the machine has to do.
+// TestFiveThousandTopics runs three nodes with 5,000 topics of two channels each. Response times are logged but not checked,
+// because they depend on the machine's load.
 func TestFiveThousandTopics(t *testing.T) {
 	h := newFakeFleet(3, fakeStats(5000)).patientAdmin().Handler(nil)
 	for _, target := range []string{"overview", "topics?sort=-depth&per_page=50", "topics/topic-4321", "channels?search=432"} {

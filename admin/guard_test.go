@@ -25,7 +25,7 @@ type guarded struct {
 func newGuarded(t *testing.T, adapt ...func(*Options)) *guarded {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "users")
-	hash, err := bcrypt.GenerateFromPassword([]byte("secret12345"), bcrypt.MinCost) // the usual cost takes a test's time
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret12345"), bcrypt.MinCost) // the default cost is too slow for a test
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func (g *guarded) session(t *testing.T) func(*http.Request) {
 	return func(req *http.Request) { req.AddCookie(cookies[0]) }
 }
 
-func TestWhoGetsIn(t *testing.T) {
+func TestAuthentication(t *testing.T) {
 	g := newGuarded(t)
 	session := g.session(t)
 	for name, c := range map[string]struct {
@@ -96,22 +96,22 @@ func TestWhoGetsIn(t *testing.T) {
 		code int
 		says string
 	}{
-		"nobody sees a page":                {"/nsq/topics?q=a", nil, 303, ""},
-		"nobody sees the API":               {"/nsq/api/v1/overview", nil, 401, `{"message":"UNAUTHORIZED"}`},
-		"everybody sees the log-in page":    {"/nsq/login", nil, 200, " nobody "},
-		"everybody sees assets":             {"/nsq/assets/x.css", nil, 200, " nobody "},
-		"no asset is a way around":          {"/nsq/assets/../topics", nil, 307, ""},
-		"everybody sees ping":               {"/nsq/ping", nil, 200, "OK"},
-		"a session is its user":             {"/nsq/topics", []func(*http.Request){session}, 200, "anna admin "},
-		"a forged session is nobody's":      {"/nsq/topics", []func(*http.Request){header("Cookie", sessionCookie+"=YW5uYXw5OTk5OTk5OTk5fHg")}, 303, ""},
-		"a token is its role":               {"/nsq/topics", []func(*http.Request){header("Authorization", "Bearer "+g.token)}, 200, "ci viewer "},
-		"a wrong token is nobody's":         {"/nsq/api/v1/overview", []func(*http.Request){header("Authorization", "Bearer nsq_x")}, 401, `{"message":"UNAUTHORIZED"}`},
-		"a node is let in":                  {"/nsq/topics", []func(*http.Request){header("Authorization", "Bearer "+g.users.NodeToken())}, 200, "a node admin "},
-		"a proxy names the user":            {"/nsq/topics", []func(*http.Request){header("X-User", "bob"), from("10.1.2.3:4")}, 200, "bob operator "},
-		"a proxy cannot make users":         {"/nsq/topics", []func(*http.Request){header("X-User", "eve"), from("10.1.2.3:4")}, 303, ""},
-		"a stranger cannot name the user":   {"/nsq/topics", []func(*http.Request){header("X-User", "bob"), from("11.1.2.3:4")}, 303, ""},
-		"two names are none":                {"/nsq/topics", []func(*http.Request){header("X-User", "bob"), header("X-User", "anna"), from("10.1.2.3:4")}, 303, ""},
-		"a proxy as IPv4 within IPv6 is it": {"/nsq/topics", []func(*http.Request){header("X-User", "bob"), from("[::ffff:10.1.2.3]:4")}, 200, "bob operator "},
+		"a page needs a login":                {"/nsq/topics?q=a", nil, 303, ""},
+		"the API needs a login":               {"/nsq/api/v1/overview", nil, 401, `{"message":"UNAUTHORIZED"}`},
+		"the login page is public":            {"/nsq/login", nil, 200, " nobody "},
+		"assets are public":                   {"/nsq/assets/x.css", nil, 200, " nobody "},
+		"an asset path does not bypass login": {"/nsq/assets/../topics", nil, 307, ""},
+		"ping is public":                      {"/nsq/ping", nil, 200, "OK"},
+		"a session identifies its user":       {"/nsq/topics", []func(*http.Request){session}, 200, "anna admin "},
+		"a forged session is rejected":        {"/nsq/topics", []func(*http.Request){header("Cookie", sessionCookie+"=YW5uYXw5OTk5OTk5OTk5fHg")}, 303, ""},
+		"a token has its role":                {"/nsq/topics", []func(*http.Request){header("Authorization", "Bearer "+g.token)}, 200, "ci viewer "},
+		"a wrong token is rejected":           {"/nsq/api/v1/overview", []func(*http.Request){header("Authorization", "Bearer nsq_x")}, 401, `{"message":"UNAUTHORIZED"}`},
+		"a node is let in":                    {"/nsq/topics", []func(*http.Request){header("Authorization", "Bearer "+g.users.NodeToken())}, 200, "a node admin "},
+		"a proxy names the user":              {"/nsq/topics", []func(*http.Request){header("X-User", "bob"), from("10.1.2.3:4")}, 200, "bob operator "},
+		"a proxy cannot create users":         {"/nsq/topics", []func(*http.Request){header("X-User", "eve"), from("10.1.2.3:4")}, 303, ""},
+		"a stranger cannot name the user":     {"/nsq/topics", []func(*http.Request){header("X-User", "bob"), from("11.1.2.3:4")}, 303, ""},
+		"two user headers are ignored":        {"/nsq/topics", []func(*http.Request){header("X-User", "bob"), header("X-User", "anna"), from("10.1.2.3:4")}, 303, ""},
+		"an IPv4-mapped proxy is trusted":     {"/nsq/topics", []func(*http.Request){header("X-User", "bob"), from("[::ffff:10.1.2.3]:4")}, 200, "bob operator "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := g.ask("GET", c.path, "", c.set...)
@@ -128,7 +128,7 @@ func TestWhoGetsIn(t *testing.T) {
 	}
 }
 
-func TestFormsOfOthersAreRefused(t *testing.T) {
+func TestForgedFormsAreRejected(t *testing.T) {
 	g := newGuarded(t)
 	session := g.session(t)
 	token := strings.Fields(g.ask("GET", "/nsq/topics", "", session).Body.String())[2]
@@ -157,15 +157,15 @@ func TestFormsOfOthersAreRefused(t *testing.T) {
 
 func TestLogIn(t *testing.T) {
 	for name, c := range map[string]struct{ form, location string }{
-		"a wrong password is said":        {"user=anna&password=no", "/nsq/login?failed=1"},
-		"nobody has no password":          {"user=eve&password=no", "/nsq/login?failed=1"},
-		"a proxy's user has none either":  {"user=bob&password=-", "/nsq/login?failed=1"},
-		"next leads back":                 {"user=anna&password=secret12345&next=/nsq/nodes", "/nsq/nodes"},
-		"next leads nowhere else":         {"user=anna&password=secret12345&next=//evil.example/nsq/", "/nsq/"},
-		"nor by another spelling":         {"user=anna&password=secret12345&next=/\\evil.example", "/nsq/"},
-		"next survives a wrong password":  {"user=anna&password=no&next=/nsq/nodes", "/nsq/login?failed=1&next=%2Fnsq%2Fnodes"},
-		"a first page needs no next":      {"user=anna&password=secret12345", "/nsq/"},
-		"an address is not a place to go": {"user=anna&password=secret12345&next=http://evil.example", "/nsq/"},
+		"a wrong password is reported":   {"user=anna&password=no", "/nsq/login?failed=1"},
+		"an unknown user is rejected":    {"user=eve&password=no", "/nsq/login?failed=1"},
+		"a proxy's user has no password": {"user=bob&password=-", "/nsq/login?failed=1"},
+		"next leads back":                {"user=anna&password=secret12345&next=/nsq/nodes", "/nsq/nodes"},
+		"next cannot name another host":  {"user=anna&password=secret12345&next=//evil.example/nsq/", "/nsq/"},
+		"next cannot use a backslash":    {"user=anna&password=secret12345&next=/\\evil.example", "/nsq/"},
+		"next survives a wrong password": {"user=anna&password=no&next=/nsq/nodes", "/nsq/login?failed=1&next=%2Fnsq%2Fnodes"},
+		"a first page needs no next":     {"user=anna&password=secret12345", "/nsq/"},
+		"next cannot be an absolute URL": {"user=anna&password=secret12345&next=http://evil.example", "/nsq/"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newGuarded(t)
@@ -176,7 +176,7 @@ func TestLogIn(t *testing.T) {
 	}
 }
 
-func TestGuessingIsSlow(t *testing.T) {
+func TestLoginAttemptsAreLimited(t *testing.T) {
 	g := newGuarded(t)
 	for range loginTries {
 		g.ask("POST", "/nsq/login", "user=anna&password=no")
@@ -189,17 +189,17 @@ func TestGuessingIsSlow(t *testing.T) {
 	}
 }
 
-func TestFailedLoginsCloseTheGateForAWhile(t *testing.T) {
+func TestFailedLoginsBlockTemporarily(t *testing.T) {
 	now := time.Now()
 	g := newLoginLimiter()
 	for i := range nameTries {
 		if !g.allows(now, "anna", fmt.Sprint(i)) {
-			t.Fatal("closed too soon")
+			t.Fatal("blocked too soon")
 		}
 		g.record(now, false, "anna", fmt.Sprint(i))
 	}
 	if g.allows(now, "anna", "elsewhere") || !g.allows(now, "bert", "1") || !g.allows(now.Add(loginWindow), "anna", "elsewhere") {
-		t.Error("the gate is not closed for anna alone, for a minute")
+		t.Error("want only anna blocked, and only for a minute")
 	}
 	for i := range 3 * maxFailedLogins {
 		g.record(now, false, "anna", fmt.Sprint(i))
@@ -279,10 +279,10 @@ func TestSessionsEnd(t *testing.T) {
 	now := time.Now()
 	value := g.users.session(anna, now.Add(time.Hour))
 	if _, ok := g.users.resume(value, now.Add(2*time.Hour)); ok {
-		t.Error("a session has no end")
+		t.Error("a session does not expire")
 	}
 	if a, ok := g.users.resume(value, now); !ok || a.Name != "anna" {
-		t.Error("a session is not known again")
+		t.Error("a valid session is rejected")
 	}
 	if err := AddUser(g.users.file, "anna", Viewer, "another-password"); err != nil {
 		t.Fatal(err)
@@ -295,11 +295,11 @@ func TestSessionsEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := Remove(g.users.file, "anna"); err != ErrNoUser {
-		t.Errorf("removing nobody is %v", err)
+		t.Errorf("removing an unknown user: %v", err)
 	}
 }
 
-func TestReadOnlyLowersEverybody(t *testing.T) {
+func TestReadOnlyMakesEveryoneAViewer(t *testing.T) {
 	g := newGuarded(t, func(o *Options) { o.ReadOnly = true })
 	session := g.session(t)
 	if says := g.ask("GET", "/nsq/", "", session).Body.String(); !strings.HasPrefix(says, "anna viewer") {

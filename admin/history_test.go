@@ -9,9 +9,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-func TestGraphsKeepTheMessagesOfANodeThatIsAway(t *testing.T) {
+func TestGraphsKeepDepthOfUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Second) // behind the beginning of a step
+		time.Sleep(time.Second) // past the start of a step
 		past := func(away time.Duration, depth ...int64) *storedHistory {
 			return &storedHistory{&api.History{StepMs: 10_000, Series: []api.Series{{Depth: depth, In: slices.Repeat([]int64{10}, len(depth))}}}, time.Now().Add(-away)}
 		}
@@ -38,7 +38,7 @@ func TestGraphsKeepTheMessagesOfANodeThatIsAway(t *testing.T) {
 				t.Errorf("%s: depth is %v with gaps %v, want %v and %v", name, s.Depth, s.Gaps, c.depth, c.gap)
 			}
 			if !slices.Equal(c.other.Series[0].Depth, before) {
-				t.Errorf("%s: an answer that others share was changed", name)
+				t.Errorf("%s: a shared answer was modified", name)
 			}
 		}
 	})

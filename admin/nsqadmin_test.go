@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// one topic with a channel and a consumer, as a stock nsqd describes it.
+// stockStats is one topic with a channel and a consumer, as a stock nsqd describes it.
 const stockStats = `{"version":"1.3.0","health":"OK","start_time":1,"topics":[{"topic_name":"topic-a","depth":3,"backend_depth":1,"message_count":10,
 "paused":false,"e2e_processing_latency":{"count":2,"percentiles":[{"quantile":0.5,"value":100}]},"channels":[{"channel_name":"c","depth":2,"backend_depth":0,
 "in_flight_count":1,"deferred_count":4,"requeue_count":5,"timeout_count":6,"message_count":7,"client_count":1,"paused":true,"zone_local_msg_count":2,
@@ -83,7 +83,7 @@ func TestNsqadminAPIReads(t *testing.T) {
 	}
 	f.set(1, func(n *fakeNode) { n.stats = []byte("{") })
 	if w := stockCall(a, AdminRole, "GET", "/api/nodes/10.0.0.2:4151", ""); w.Code != http.StatusNotFound {
-		t.Errorf("a node that is no producer is %d", w.Code)
+		t.Errorf("status %d for a node that is not a producer", w.Code)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestNsqadminAPIActs(t *testing.T) {
 		role               Role
 		method, path, body string
 		code               int
-		says, posts        string // the answer, and what the second node was told
+		says, posts        string // the answer, and the requests that the second node received
 	}{
 		"create a topic":               {AdminRole, "POST", "/api/topics", `{"topic":"new"}`, 200, "", ""},
 		"create a channel":             {AdminRole, "POST", "/api/topics", `{"topic":"topic-a","channel":"d"}`, 200, "", "/topic/create?topic=topic-a /channel/create?channel=d&topic=topic-a"},
@@ -116,15 +116,15 @@ func TestNsqadminAPIActs(t *testing.T) {
 		"delete a channel":             {AdminRole, "DELETE", "/api/topics/topic-a/c", "", 200, "", "/channel/delete?channel=c&topic=topic-a"},
 		"delete an unknown topic":      {AdminRole, "DELETE", "/api/topics/gone", "", 502, "TOPIC_NOT_FOUND", ""},
 		"tombstone a node":             {AdminRole, "DELETE", "/api/nodes/10.0.0.2:4151", `{"topic":"topic-a"}`, 200, "", "/topic/delete?topic=topic-a"},
-		"tombstone for nothing":        {AdminRole, "DELETE", "/api/nodes/10.0.0.2:4151", "", 400, "INVALID_BODY", ""},
+		"tombstone without a body":     {AdminRole, "DELETE", "/api/nodes/10.0.0.2:4151", "", 400, "INVALID_BODY", ""},
 		"tombstone for a bad topic":    {AdminRole, "DELETE", "/api/nodes/10.0.0.2:4151", "{}", 400, "INVALID_TOPIC", ""},
 		"another method":               {AdminRole, "PUT", "/api/topics/topic-a", "", 405, "METHOD_NOT_ALLOWED", ""},
 		"a viewer pauses":              {Viewer, "POST", "/api/topics/topic-a", "", 403, "FORBIDDEN", ""},
 		"a viewer deletes":             {Viewer, "DELETE", "/api/topics/topic-a", "", 403, "FORBIDDEN", ""},
 		"a viewer reads configuration": {Viewer, "GET", "/config/log_level", "", 403, "FORBIDDEN", ""},
-		"lookup addresses are told":    {AdminRole, "GET", "/config/nsqlookupd_http_addresses", "", 200, `["10.0.0.1:4161","10.0.0.2:4161"]`, ""},
+		"lookup addresses are listed":  {AdminRole, "GET", "/config/nsqlookupd_http_addresses", "", 200, `["10.0.0.1:4161","10.0.0.2:4161"]`, ""},
 		"lookup addresses are set":     {AdminRole, "PUT", "/config/nsqlookupd_http_addresses", `["a:1"]`, 200, `["a:1"]`, ""},
-		"and must be a list":           {AdminRole, "PUT", "/config/nsqlookupd_http_addresses", `a:1`, 400, "INVALID_VALUE", ""},
+		"addresses must be a list":     {AdminRole, "PUT", "/config/nsqlookupd_http_addresses", `a:1`, 400, "INVALID_VALUE", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFakeFleet(2, []byte(stockStats))
@@ -133,7 +133,7 @@ func TestNsqadminAPIActs(t *testing.T) {
 				c.says = `{"message":""}`
 			}
 			if got := strings.Join(f.nodes[1].posts, " "); w.Code != c.code || !strings.Contains(w.Body.String(), c.says) || got != c.posts {
-				t.Errorf("answered %d %s, and the node was told %q", w.Code, w.Body, got)
+				t.Errorf("answered %d %s, and the node received %q", w.Code, w.Body, got)
 			}
 		})
 	}
@@ -150,7 +150,7 @@ func TestNsqadminAPIWarnsOfNodesThatDoNotAnswer(t *testing.T) {
 	}
 }
 
-func TestConfigurationIsForThisHostAndAdmins(t *testing.T) {
+func TestConfigIsLimitedToLoopbackAndAdmins(t *testing.T) {
 	a := newFakeFleet(1, []byte(stockStats)).patientAdmin()
 	for from, code := range map[string]int{"127.0.0.1:1": 200, "[::1]:1": 200, "10.0.0.9:1": 403} {
 		req := httptest.NewRequest("GET", "/config/nsqlookupd_http_addresses", nil)

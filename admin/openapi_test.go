@@ -55,7 +55,7 @@ var operations = map[string]operation{
 	"GET /events":                                     {"Changes as server-sent events, the data of each a Change", []string{"of: topic, topic:channel or *; repeatable"}, nil, nil},
 }
 
-// schemas collects those of types by name.
+// schemas collects the schemas of types by name.
 type schemas struct {
 	all  object
 	docs map[string]string // "Type.Field": its comment
@@ -105,7 +105,7 @@ func (s *schemas) structure(t reflect.Type) object {
 	return s.fields(t)
 }
 
-// fields are those that encoding/json writes: of embedded structs, too, unless a field above has their name.
+// fields returns the fields that encoding/json writes, including those of embedded structs unless an outer field hides them.
 func (s *schemas) fields(t reflect.Type) object {
 	properties := object{}
 	var add func(t reflect.Type, depth int)
@@ -141,7 +141,7 @@ func described(schema object, comment string) object {
 	return schema
 }
 
-// comments reads what the code says about fields.
+// comments returns the source comments of struct fields.
 func comments(t *testing.T) map[string]string {
 	docs := map[string]string{}
 	const shared = "../httpapi/api/"
@@ -242,6 +242,6 @@ func TestOpenAPI(t *testing.T) {
 		return
 	}
 	if !bytes.Equal(openAPIDocument, want) {
-		t.Error("openapi.json is not what the routes and types are; run go test ./admin -run OpenAPI -update")
+		t.Error("openapi.json does not match the routes and types; run go test ./admin -run OpenAPI -update")
 	}
 }

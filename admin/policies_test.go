@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// withRules has each node of a fleet answer /policy with rules of its own.
+// withRules returns an Admin for a fleet whose nodes each answer /policy with their own rules.
 func withRules(f *fakeFleet, rules ...policy.Rules) *Admin {
 	a := f.patientAdmin()
 	of := func(i int) []byte {
@@ -37,7 +37,7 @@ func withRules(f *fakeFleet, rules ...policy.Rules) *Admin {
 	return a
 }
 
-// policyTransport answers /policy, and leaves all else to another transport.
+// policyTransport answers /policy, and passes other requests to another transport.
 type policyTransport struct {
 	http.RoundTripper
 	policy func(host string) []byte
@@ -56,7 +56,7 @@ var (
 )
 
 func TestPoliciesSayWhichNodesHaveThem(t *testing.T) {
-	a := withRules(newFakeFleet(3, fakeStats(2)), policy.Rules{filePolicy, meshPolicy}, policy.Rules{meshPolicy}) // the third knows no policies
+	a := withRules(newFakeFleet(3, fakeStats(2)), policy.Rules{filePolicy, meshPolicy}, policy.Rules{meshPolicy}) // the third does not support policies
 	list, err := a.Policies(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestPoliciesSayWhichNodesHaveThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, want := fmt.Sprint(topic.Policy), "[{message-ttl 1h * file [n1]} {max-depth 10 topic-* mesh []}]"; got != want {
-		t.Errorf("the topic is held to %s, want %s", got, want)
+		t.Errorf("the effective policy is %s, want %s", got, want)
 	}
 }
 
@@ -81,16 +81,16 @@ func TestPolicyActions(t *testing.T) {
 	for name, test := range map[string]struct {
 		role   Role
 		act    Action
-		posted string // to the own lookupd, or nothing
+		posted string // to the local lookupd; empty for no request
 		err    string
 	}{
-		"set":                          {AdminRole, Action{Kind: SetPolicy, Pattern: "orders.*", Policy: map[string]string{"max-depth": "5"}}, `/policy/set?pattern=orders.%2A {"max-depth":"5"}`, ""},
-		"remove":                       {AdminRole, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "/policy/delete?pattern=orders.%2A ", ""},
-		"an operator may not":          {Operator, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "", "FORBIDDEN"},
-		"nothing set":                  {AdminRole, Action{Kind: SetPolicy, Pattern: "orders.*"}, "", "INVALID_POLICY"},
-		"a value that cannot be":       {AdminRole, Action{Kind: SetPolicy, Pattern: "t", Policy: map[string]string{"max-depth": "much"}}, "", "INVALID_POLICY"},
-		"no pattern":                   {AdminRole, Action{Kind: DeletePolicy}, "", "INVALID_PATTERN"},
-		"a setting that there is none": {AdminRole, Action{Kind: SetPolicy, Pattern: "t", Policy: map[string]string{"depth": "1"}}, "", "unknown setting"},
+		"set":                 {AdminRole, Action{Kind: SetPolicy, Pattern: "orders.*", Policy: map[string]string{"max-depth": "5"}}, `/policy/set?pattern=orders.%2A {"max-depth":"5"}`, ""},
+		"remove":              {AdminRole, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "/policy/delete?pattern=orders.%2A ", ""},
+		"an operator may not": {Operator, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "", "FORBIDDEN"},
+		"nothing set":         {AdminRole, Action{Kind: SetPolicy, Pattern: "orders.*"}, "", "INVALID_POLICY"},
+		"an invalid value":    {AdminRole, Action{Kind: SetPolicy, Pattern: "t", Policy: map[string]string{"max-depth": "much"}}, "", "INVALID_POLICY"},
+		"no pattern":          {AdminRole, Action{Kind: DeletePolicy}, "", "INVALID_PATTERN"},
+		"an unknown setting":  {AdminRole, Action{Kind: SetPolicy, Pattern: "t", Policy: map[string]string{"depth": "1"}}, "", "unknown setting"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFakeFleet(2, fakeStats(1))

@@ -7,7 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-func TestTroubleOfTheAuthority(t *testing.T) {
+func TestRaftProblem(t *testing.T) {
 	server := func(name string, voter, alive bool) api.RaftServer {
 		return api.RaftServer{ID: "id-" + name, Name: name, Voter: voter, Alive: alive}
 	}
@@ -19,7 +19,7 @@ func TestTroubleOfTheAuthority(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		raft  *api.Raft
-		says  []string // nothing, if it is well
+		says  []string // empty if there is no problem
 		grave bool
 	}{
 		"no authority":            {nil, nil, false},
@@ -50,14 +50,14 @@ func TestTroubleOfTheAuthority(t *testing.T) {
 	}
 }
 
-// withoutQuorum is a group that has only its third voter left.
+// withoutQuorum returns r with only its third voter alive.
 func withoutQuorum(r api.Raft) api.Raft {
 	r.Leader, r.LeaderlessMs, r.Quorum, r.VotersAlive = "", 12_000, false, 1
 	r.Servers[0].Alive, r.Servers[1].Alive = false, false
 	return r
 }
 
-func TestActionsWithoutAQuorumSaySo(t *testing.T) {
+func TestActionsReportMissingQuorum(t *testing.T) {
 	f := newFakeFleet(2, fakeStats(2))
 	f.lost = true
 	a := f.patientAdmin()
@@ -71,6 +71,6 @@ func TestActionsWithoutAQuorumSaySo(t *testing.T) {
 		}
 	}
 	if posts := f.nodes[1].posts; len(posts) > 0 {
-		t.Errorf("a node was asked for what the authority refuses: %v", posts)
+		t.Errorf("a node received an action that the catalog rejected: %v", posts)
 	}
 }

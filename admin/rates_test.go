@@ -20,11 +20,11 @@ func TestRates(t *testing.T) {
 		first, second *statsAnswer
 		in, out       float64
 	}{
-		"what came and what went is told apart":  {look(0, 1, 100, 50), look(4*time.Second, 1, 300, 90), 50, 40},
-		"nothing is known of the first look":     {nil, look(0, 1, 300, 0), math.NaN(), math.NaN()},
-		"nothing is known across a restart":      {look(0, 1, 900, 0), look(4*time.Second, 2, 300, 0), math.NaN(), math.NaN()},
-		"nothing is known after a long pause":    {look(0, 1, 100, 0), look(2*time.Minute, 1, 300, 0), math.NaN(), math.NaN()},
-		"what was made anew is not below nought": {look(0, 1, 900, 0), look(4*time.Second, 1, 300, 0), 0, 0},
+		"in and out are separate":           {look(0, 1, 100, 50), look(4*time.Second, 1, 300, 90), 50, 40},
+		"unknown at the first sample":       {nil, look(0, 1, 300, 0), math.NaN(), math.NaN()},
+		"unknown across a restart":          {look(0, 1, 900, 0), look(4*time.Second, 2, 300, 0), math.NaN(), math.NaN()},
+		"unknown after a long pause":        {look(0, 1, 100, 0), look(2*time.Minute, 1, 300, 0), math.NaN(), math.NaN()},
+		"a recreated topic is not negative": {look(0, 1, 900, 0), look(4*time.Second, 1, 300, 0), 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			seen := lastKnown{stats: map[string]statsPair{}}
@@ -42,11 +42,11 @@ func TestRates(t *testing.T) {
 
 func same(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
 
-func TestSumOfRatesLeavesOutWhatIsNotKnown(t *testing.T) {
+func TestSumOfRatesSkipsUnknown(t *testing.T) {
 	if sum := UnknownRate.plus(3).plus(UnknownRate).plus(4); sum != 7 {
 		t.Errorf("the sum is %v, want 7", sum)
 	}
 	if !math.IsNaN(float64(UnknownRate.plus(UnknownRate))) {
-		t.Error("a sum of nothing known is known")
+		t.Error("a sum of unknown rates is not NaN")
 	}
 }

@@ -24,24 +24,24 @@ func TestStuckChannels(t *testing.T) {
 		trend api.Trend
 		want  string // kind and part of the text
 	}{
-		"consumers that keep up":                  {waiting(func(*ChannelRow) {}), working, ""},
-		"nothing waits":                           {ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}, api.Trend{}, ""},
-		"all consumers back off":                  {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 20_000, In: 9, Requeues: 4}, "ready: 3 consumers connected"},
-		"a consumer moves its RDY":                {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 5_000, In: 9, Out: 9}, ""},
-		"a node that does not tell RDY":           {waiting(func(c *ChannelRow) { c.Ready, c.rdyUnknown = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
-		"taken and timed out":                     {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9, Timeouts: 42}, "unfinished: finished nothing for 3 min, 42 messages timed out"},
-		"a long job":                              {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
-		"a very long job":                         {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
-		"more comes than goes":                    {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
-		"a short burst":                           {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 35000, Grown: 400}, ""},
-		"it falls behind where that is all right": {waiting(func(c *ChannelRow) { c.Topic = "slow" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
-		"paused":                          {waiting(func(c *ChannelRow) { c.Paused = 1 }), working, "paused: 500 messages"},
-		"nobody consumes":                 {waiting(func(c *ChannelRow) { c.Clients = 0 }), working, "consumers: 500 messages waiting and no consumer"},
-		"nobody consumes an archive":      {waiting(func(c *ChannelRow) { c.Topic, c.Clients = "archive", 0 }), working, ""},
-		"many messages":                   {waiting(func(c *ChannelRow) { c.Depth = 1000 }), working, "depth: 1,000 messages"},
-		"timeouts":                        {waiting(func(c *ChannelRow) { c.Rates.Timeouts = 1.5 }), working, "timeouts: 1.5 messages"},
-		"messages expire":                 {waiting(func(c *ChannelRow) { c.Depth, c.Lost.Expired = 0, 7 }), api.Trend{SpanMs: minute, Lost: 7, Out: 1}, "lost: 7 messages lost within 1 min: older than message-ttl"},
-		"only a node has it that is away": {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
+		"consumers that keep up":         {waiting(func(*ChannelRow) {}), working, ""},
+		"nothing waits":                  {ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}, api.Trend{}, ""},
+		"all consumers back off":         {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 20_000, In: 9, Requeues: 4}, "ready: 3 consumers connected"},
+		"a consumer moves its RDY":       {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 5_000, In: 9, Out: 9}, ""},
+		"a node that reports no RDY":     {waiting(func(c *ChannelRow) { c.Ready, c.rdyUnknown = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
+		"taken and timed out":            {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9, Timeouts: 42}, "unfinished: finished nothing for 3 min, 42 messages timed out"},
+		"a long job":                     {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
+		"a very long job":                {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
+		"more published than finished":   {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
+		"a short burst":                  {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 35000, Grown: 400}, ""},
+		"a policy allows falling behind": {waiting(func(c *ChannelRow) { c.Topic = "slow" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
+		"paused":                         {waiting(func(c *ChannelRow) { c.Paused = 1 }), working, "paused: 500 messages"},
+		"nobody consumes":                {waiting(func(c *ChannelRow) { c.Clients = 0 }), working, "consumers: 500 messages waiting and no consumer"},
+		"nobody consumes an archive":     {waiting(func(c *ChannelRow) { c.Topic, c.Clients = "archive", 0 }), working, ""},
+		"many messages":                  {waiting(func(c *ChannelRow) { c.Depth = 1000 }), working, "depth: 1,000 messages"},
+		"timeouts":                       {waiting(func(c *ChannelRow) { c.Rates.Timeouts = 1.5 }), working, "timeouts: 1.5 messages"},
+		"messages expire":                {waiting(func(c *ChannelRow) { c.Depth, c.Lost.Expired = 0, 7 }), api.Trend{SpanMs: minute, Lost: 7, Out: 1}, "lost: 7 messages lost within 1 min: older than message-ttl"},
+		"only on an unreachable node":    {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			j := &stuckDetector{Thresholds: Thresholds{Depth: 1000, Behind: time.Minute}, trends: map[channelName]api.Trend{}, rules: policy.NewRules([]policy.Rule{
@@ -53,19 +53,19 @@ func TestStuckChannels(t *testing.T) {
 			j.channel(&tc.row)
 			kind, text, _ := strings.Cut(tc.want, ": ")
 			if tc.row.Stuck != kind || !strings.Contains(tc.row.Why, text) {
-				t.Errorf("it is %q: %s", tc.row.Stuck, tc.row.Why)
+				t.Errorf("got %q: %s", tc.row.Stuck, tc.row.Why)
 			}
 		})
 	}
 }
 
-// withTopic is a /stats with one topic and channel.
+// withTopic returns a /stats response with one topic and channel.
 func withTopic(topic string, waiting int64) []byte {
 	b, _ := json.Marshal(api.Stats{Health: "OK", StartTime: 1, Topics: []api.Topic{{Name: topic, Channels: []api.Channel{{Name: "c", Depth: waiting, MessageCount: waiting}}}}})
 	return b
 }
 
-func TestANodeThatIsAwayKeepsItsNumbers(t *testing.T) {
+func TestUnreachableNodeKeepsItsNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(2, fakeStats(3))
 		f.set(1, func(n *fakeNode) { n.stats = withTopic("known-only", 5000) })

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-func TestUsersThatCannotBeReadAgainAreToldOnce(t *testing.T) {
+func TestUsersReloadFailureIsLoggedOnce(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users")
 	good := "secret " + strings.Repeat("s", 40) + "\nuser anna admin -\n"
 	at := time.Now()
@@ -40,7 +40,7 @@ func TestUsersThatCannotBeReadAgainAreToldOnce(t *testing.T) {
 	}
 	for _, step := range []struct {
 		change func()
-		tells  string // after two looks, all of the log since the step before
+		tells  string // expected in the log since the previous step, after two reads
 	}{
 		{func() {}, ""},
 		{func() { write("nonsense\n") }, `level=ERROR msg="failed to read users, keeping the old ones"`},
@@ -55,7 +55,7 @@ func TestUsersThatCannotBeReadAgainAreToldOnce(t *testing.T) {
 			}
 		}
 		if told := log.String(); !strings.Contains(told, step.tells) || strings.Count(told, "level=") > 1 || step.tells == "" && told != "" {
-			t.Errorf("told %q, want %q once", told, step.tells)
+			t.Errorf("logged %q, want %q once", told, step.tells)
 		}
 	}
 }
@@ -63,7 +63,7 @@ func TestUsersThatCannotBeReadAgainAreToldOnce(t *testing.T) {
 func TestUsersFile(t *testing.T) {
 	secret := "secret " + strings.Repeat("x", 32) + "\n"
 	for name, c := range map[string]struct{ text, fault string }{
-		"a file with all":     {"# c\n\n" + secret + "user a viewer -\ntoken a admin x\n", ""},
+		"every kind of line":  {"# c\n\n" + secret + "user a viewer -\ntoken a admin x\n", ""},
 		"no secret":           {"user a viewer -\n", "no secret"},
 		"a short secret":      {"secret x\n", "line 1"},
 		"an unknown role":     {secret + "user a root -\n", "line 2: a role must be"},
@@ -77,18 +77,18 @@ func TestUsersFile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, _, err := parseUsers([]byte(c.text))
 			if (err == nil) != (c.fault == "") || err != nil && !strings.Contains(err.Error(), c.fault) {
-				t.Errorf("it is read with %v", err)
+				t.Errorf("got error %v", err)
 			}
 		})
 	}
 	file := filepath.Join(t.TempDir(), "users")
 	for _, err := range []error{AddUser(file, "a b", Viewer, "long enough"), AddUser(file, "", Viewer, ""), AddUser(file, url.PathEscape("a|b"), Viewer, "")} {
 		if err != ErrBadName {
-			t.Errorf("a bad name is %v", err)
+			t.Errorf("bad name: got %v", err)
 		}
 	}
 	if err := AddUser(file, "a", Viewer, "short"); err != ErrWeak {
-		t.Errorf("a short password is %v", err)
+		t.Errorf("short password: got %v", err)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestEditingUsersKeepsTheRestOfTheFile(t *testing.T) {
 
 	full := errors.New("no space left")
 	if err := AddToken(file, "ci", Viewer, func(string) error { return full }); err != full {
-		t.Errorf("a token that could not be shown is %v", err)
+		t.Errorf("token that could not be shown: got %v", err)
 	}
 	holds("# the night shift\n" + secret + "\nuser anna operator -\n")
 

@@ -13,18 +13,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-func TestWhatHappensToNodesIsNoted(t *testing.T) {
+func TestNodeEventsAreRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(2, []byte(`{"health":"OK","topics":[{"topic_name":"topic-1","volatile":7}]}`))
 		a := f.admin()
-		overview(t, a) // which asks what the other node has
+		overview(t, a) // fetches the other node's counters
 		w := watcher{a: a, known: map[string]memberState{}}
 		for _, c := range []struct {
 			status     string
 			generation uint64
 			want       string
 		}{
-			{"alive", 1, "started n1 started"}, // the own start
+			{"alive", 1, "started n1 started"}, // this node's own start
 			{"alive", 1, ""},
 			{"suspect", 1, ""},
 			{"dead", 1, "died n2 stopped answering other nodes"},
@@ -41,16 +41,16 @@ func TestWhatHappensToNodesIsNoted(t *testing.T) {
 				got = fmt.Sprintf("%s %s %s", list[0].Action.Kind, strings.Join(list[0].Action.Nodes, " "), list[0].Result.Summary)
 			}
 			if !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
-				t.Errorf("%s in generation %d: noted %q, want %q", c.status, c.generation, got, c.want)
+				t.Errorf("%s in generation %d: recorded %q, want %q", c.status, c.generation, got, c.want)
 			}
 		}
 		if !a.events.crashed("n2") || a.events.crashed("n3") {
-			t.Error("a node that started and never stopped has crashed, and no other one")
+			t.Error("want a crash only for a node that started and never stopped")
 		}
 	})
 }
 
-func TestChangesByHTTPAreNoted(t *testing.T) {
+func TestHTTPChangesAreRecorded(t *testing.T) {
 	a := newFakeFleet(1, fakeStats(1)).admin()
 	h := a.Witness(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if req.URL.Query().Get("topic") == "none" {
@@ -75,11 +75,11 @@ func TestChangesByHTTPAreNoted(t *testing.T) {
 		got = append(got, string(e.Action.Kind)+" "+e.Action.Topic+e.Action.Channel+" "+e.Through)
 	}
 	if want := []string{"drop-waiting oldc HTTP curl/8", "delete-topic old HTTP curl/8"}; !slices.Equal(got, want) {
-		t.Errorf("noted %q, want %q", got, want)
+		t.Errorf("recorded %q, want %q", got, want)
 	}
 }
 
-func TestWhatSeveralNodesNoticeIsOneEvent(t *testing.T) {
+func TestDuplicateEventsAreMerged(t *testing.T) {
 	now := time.Now()
 	died := func(after time.Duration, via, text string) AuditEntry {
 		return AuditEntry{When: now.Add(after), Via: via, Action: Action{Kind: Died, Nodes: []string{"n3"}}, Result: Result{Summary: text}}
@@ -88,6 +88,6 @@ func TestWhatSeveralNodesNoticeIsOneEvent(t *testing.T) {
 	list := mergeDuplicates([]AuditEntry{died(0, "n1", "died"), died(time.Second, "n2", "died of hunger"),
 		died(-time.Hour, "n1", "died"), byHTTP, byHTTP})
 	if len(list) != 3 || list[0].Result.Summary != "died of hunger" {
-		t.Errorf("left are %+v", list)
+		t.Errorf("merged events: %+v", list)
 	}
 }

@@ -16,7 +16,7 @@ var (
 	end = time.Date(2026, 1, 2, 14, 0, 0, 0, time.Local)
 )
 
-func TestTextOfValues(t *testing.T) {
+func TestUnitFormatting(t *testing.T) {
 	for name, c := range map[string]struct {
 		unit        Unit
 		value       float64
@@ -26,12 +26,12 @@ func TestTextOfValues(t *testing.T) {
 		"a count has its digits grouped": {Count, 1234567, "1,234,567", "1.23M"},
 		"a count below a thousand":       {Count, 999, "999", "999"},
 		"a negative count":               {Count, -1200, "-1,200", "-1.2k"},
-		"what is not known":              {Count, nan, None, None},
+		"an unknown value":               {Count, nan, None, None},
 		"a slow rate":                    {Rate, 0.25, "0.25/s", "0.25"},
 		"a rate that rounds up":          {Rate, 9.996, "10/s", "10"},
 		"a rate with a fraction":         {Rate, 12.34, "12.3/s", "12.3"},
 		"a fast rate":                    {Rate, 1234.5, "1,235/s", "1.23k"},
-		"a rate that is hardly there":    {Rate, 0.001, "<0.01/s", "0"},
+		"a tiny rate":                    {Rate, 0.001, "<0.01/s", "0"},
 		"a slow fall":                    {Rate, -5.25, "-5.25/s", "-5.25"},
 		"a fast fall":                    {Rate, -1234.6, "-1,235/s", "-1.23k"},
 		"bytes":                          {Bytes, 512, "512 B", "512 B"},
@@ -42,16 +42,16 @@ func TestTextOfValues(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := c.unit.Text(c.value); got != c.text {
-				t.Errorf("in full it reads %q, want %q", got, c.text)
+				t.Errorf("Text is %q, want %q", got, c.text)
 			}
 			if got := c.unit.Short(c.value); got != c.short {
-				t.Errorf("in short it reads %q, want %q", got, c.short)
+				t.Errorf("Short is %q, want %q", got, c.short)
 			}
 		})
 	}
 }
 
-func TestTopOfAnAxisIsRoundAndAboveAllValues(t *testing.T) {
+func TestAxisTopIsRoundAndAboveAllValues(t *testing.T) {
 	for name, c := range map[string]struct {
 		unit    Unit
 		highest float64
@@ -74,12 +74,12 @@ func TestTopOfAnAxisIsRoundAndAboveAllValues(t *testing.T) {
 	}
 	for v := 0.001; v < 1e12; v *= 1.7 {
 		if got := axisTop(v, Rate); got < v*0.9999 || got > 2.1*v {
-			t.Errorf("an axis to %v for %v wastes room or cuts", got, v)
+			t.Errorf("an axis to %v for %v is too high or too low", got, v)
 		}
 	}
 }
 
-func TestLineHasAGapWhereNothingIsKnown(t *testing.T) {
+func TestLineHasGapsAtUnknownValues(t *testing.T) {
 	b := box{width: 100, height: 10, top: 10}
 	if got, _ := b.paths([]float64{0, 10, nan, 10, 10, 10}); got != "M0 10L20 0M60 0L100 0" {
 		t.Errorf("line is %q", got)
@@ -89,7 +89,7 @@ func TestLineHasAGapWhereNothingIsKnown(t *testing.T) {
 	}
 }
 
-func TestGraphTellsEveryValue(t *testing.T) {
+func TestGraphShowsEveryValue(t *testing.T) {
 	g := Graph{Title: `Rates of "a<b"`, Unit: Rate, Step: 10 * time.Second, End: end, Series: []Series{
 		{Name: "in", Values: []float64{1, 2, 3.5}}, {Name: "out", Values: []float64{nan, 4}}}}
 	html := string(g.HTML())
@@ -103,11 +103,11 @@ func TestGraphTellsEveryValue(t *testing.T) {
 		}
 	}
 	if strings.Contains(html, "style=") || strings.Contains(html, "<script") {
-		t.Error("the graph has what a strict policy forbids")
+		t.Error("the graph has inline styles or scripts, which a strict CSP forbids")
 	}
 }
 
-func TestGraphBeginsWhereSomethingIsKnown(t *testing.T) {
+func TestGraphStartsAtFirstKnownValue(t *testing.T) {
 	values := make([]float64, 360)
 	for i := range values {
 		values[i] = nan
@@ -135,12 +135,12 @@ func TestGraphBeginsWhereSomethingIsKnown(t *testing.T) {
 	}
 }
 
-func TestNothingKnownIsSaid(t *testing.T) {
+func TestChartsWithoutData(t *testing.T) {
 	if html := string(Graph{Title: "Depth"}.HTML()); !strings.Contains(html, "No data yet") {
 		t.Errorf("an empty graph reads %s", html)
 	}
 	if html := string(Spark([]float64{nan, nan}, Count)); strings.Contains(html, "svg") {
-		t.Errorf("a sparkline of nothing is %s", html)
+		t.Errorf("a sparkline without values is %s", html)
 	}
 }
 
@@ -187,7 +187,7 @@ func BenchmarkSpark(b *testing.B) {
 	}
 }
 
-func TestGraphMarksWhatHappened(t *testing.T) {
+func TestGraphMarksEventsAndGaps(t *testing.T) {
 	values := make([]float64, 361)
 	g := Graph{Title: "Depth", Step: 10 * time.Second, End: end, Series: []Series{{"depth", values}}, Marks: []Mark{
 		{At: end.Add(-30 * time.Minute), Text: "n2 died"}, {At: end.Add(-2 * time.Hour), Text: "long ago"},

@@ -9,7 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-// withADeadNode has n2, which had the topic orders as n1 does.
+// withADeadNode returns a node whose mesh has a dead member n2. Both have the topic orders.
 func withADeadNode() fakeNode {
 	type object = map[string]any
 	node := singleNode(fakeNode{
@@ -24,7 +24,7 @@ func withADeadNode() fakeNode {
 	return node
 }
 
-func TestPagesTellTheTruthAboutADeadNode(t *testing.T) {
+func TestPagesShowDeadNode(t *testing.T) {
 	h := site(t, withADeadNode(), admin.AdminRole)
 	for _, c := range []struct{ path, shows, hides string }{
 		{"/nodes/n2", "This node has been dead for 34 s.", "only on n2"}, // n1 has its channels, too
@@ -41,7 +41,7 @@ func TestPagesTellTheTruthAboutADeadNode(t *testing.T) {
 	}
 }
 
-func TestDeliveringAgainSaysWhatIsMissing(t *testing.T) {
+func TestReplayPreviewNamesMissingNodes(t *testing.T) {
 	node := withADeadNode()
 	node["POST /channel/replay"] = map[string]any{"again": 7, "nodes": []map[string]any{{"node": "n1", "again": 7}, {"node": "n2", "error": "the node is away"}}}
 	const path = "/actions/replay?topic=orders&channel=billing"

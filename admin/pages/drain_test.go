@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-func TestPagesShowHowFarDrainingIs(t *testing.T) {
+func TestPagesShowDrainProgress(t *testing.T) {
 	for name, test := range map[string]struct {
 		drain              *api.Drain
 		list, node, single []string

@@ -13,7 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-// fakeNode answers for the one node that the pages of a test stand on, path by path.
+// fakeNode holds the responses of the local node, by method and path.
 type fakeNode map[string]any
 
 func (f fakeNode) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -28,7 +28,7 @@ func (f fakeNode) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// singleNode is a node with the topic orders. What a test adds comes on top.
+// singleNode returns a node with the topic orders. more adds or replaces responses.
 func singleNode(more fakeNode) fakeNode {
 	type object = map[string]any
 	f := fakeNode{
@@ -47,7 +47,7 @@ func singleNode(more fakeNode) fakeNode {
 	return f
 }
 
-// site is the pages of that node, read by somebody with the role.
+// site returns the pages of a node, as seen by a user with the role.
 func site(t *testing.T, node http.Handler, role admin.Role) http.Handler {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
@@ -63,7 +63,7 @@ var (
 	spaces = regexp.MustCompile(`\s+`)
 )
 
-// read is the text of a page, and its markup.
+// read returns the text of a page and its markup.
 func read(t *testing.T, h http.Handler, path string) (text, page string) {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -78,7 +78,7 @@ func plain(page string) string {
 	return spaces.ReplaceAllString(markup.ReplaceAllString(page, " "), " ")
 }
 
-// send posts a form and returns the text of the page that answers, or to which the answer leads.
+// send posts a form and returns the text of the response, following a redirect.
 func send(t *testing.T, h http.Handler, path, form string) string {
 	t.Helper()
 	req := httptest.NewRequest(http.MethodPost, path, strings.NewReader(form))

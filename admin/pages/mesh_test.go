@@ -30,7 +30,7 @@ func TestReplicatedTopicsAreShown(t *testing.T) {
 	}
 }
 
-func TestAMemberOfWhichOnlyTheIDIsKnown(t *testing.T) {
+func TestMemberWithoutNameIsShownByID(t *testing.T) {
 	node := singleNode(nil)
 	mesh := node["GET /mesh"].(map[string]any)
 	mesh["members"] = append(mesh["members"].([]map[string]any), map[string]any{"id": "id-n9", "status": "unknown"})

@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-func TestAlertsAreGroupedAndFew(t *testing.T) {
+func TestAlertsAreGroupedAndLimited(t *testing.T) {
 	p := &Pages{}
 	alerts := []admin.Alert{{Grave: true, Kind: "node", Node: "n2", Text: "is dead"}, {Kind: admin.NotReady, Topic: "payments", Channel: "ledger"}}
 	for i := range 8600 {
@@ -20,9 +20,9 @@ func TestAlertsAreGroupedAndFew(t *testing.T) {
 	}
 	want := "node 1 0 |not ready 1 0 |no consumer 8 8592 /channels?stuck=consumers"
 	if got := strings.Join(shown, "|"); got != want {
-		t.Errorf("shown is %s\nwant %s", got, want)
+		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if p.alerts(nil) != nil {
-		t.Error("nothing is shown as something")
+		t.Error("got groups without any alert")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-func TestEveryPageIsDrawn(t *testing.T) {
+func TestEveryPageRenders(t *testing.T) {
 	type object = map[string]any
 	busy := singleNode(fakeNode{
 		"GET /nodes":    object{"producers": []object{{"broadcast_address": "10.0.0.1", "http_port": 4151, "tcp_port": 4150, "topics": []string{"orders"}}}},
@@ -79,7 +79,7 @@ var (
 	links  = regexp.MustCompile(`(?s)<(a|button)\b([^>]*)>(.*?)</(?:a|button)>`)
 )
 
-// checkAccessibility checks what everybody would miss first who cannot see the page. A browser test checks the rest.
+// checkAccessibility checks the markup that screen readers need most. A browser test checks the rest.
 func checkAccessibility(t *testing.T, page string) {
 	t.Helper()
 	if n := strings.Count(page, "<h1"); n != 1 {
@@ -102,14 +102,14 @@ func checkAccessibility(t *testing.T, page string) {
 	}
 }
 
-func TestAnEmptyNodeShowsHowToBegin(t *testing.T) {
+func TestEmptyNodeShowsHowToPublish(t *testing.T) {
 	h := site(t, singleNode(fakeNode{"GET /topics": map[string]any{"topics": []string{}}, "GET /stats": map[string]any{"health": "OK", "topics": []any{}}}), admin.AdminRole)
 	if text, _ := read(t, h, "/"); !strings.Contains(text, "http://10.0.0.1:4151/pub?topic=test") {
 		t.Errorf("the overview has no address to publish to:\n%s", text)
 	}
 }
 
-func TestAnActionReturnsToWhereItCameFrom(t *testing.T) {
+func TestActionRedirectsToPreviousPage(t *testing.T) {
 	h := site(t, singleNode(fakeNode{"POST /topic/pause": map[string]any{}, "GET /nodes": map[string]any{"producers": []map[string]any{
 		{"broadcast_address": "10.0.0.1", "http_port": 4151, "tcp_port": 4150, "topics": []string{"orders"}}}}}), admin.AdminRole)
 	text := send(t, h, "/actions/pause-topic", "topic=orders&back=/topics?q=ord")
@@ -118,7 +118,7 @@ func TestAnActionReturnsToWhereItCameFrom(t *testing.T) {
 	}
 	text = send(t, h, "/actions/pause-topic", "topic=orders&back=https://elsewhere.example/")
 	if !strings.Contains(text, "Needs attention") {
-		t.Errorf("another site is no place to return to: %s", text)
+		t.Errorf("redirected to another site: %s", text)
 	}
 	text = send(t, h, "/actions/publish", "topic=orders&body=&defer=7")
 	if !strings.Contains(text, "Not done: INVALID_BODY") {

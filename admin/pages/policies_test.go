@@ -9,7 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-// withPolicies is a node with a rule in its config file and one of the mesh, which takes changes.
+// withPolicies returns a node with one policy in its config file and one of the mesh. It records changes in posted.
 func withPolicies(posted *[]string) fakeNode {
 	took := func(req *http.Request) any {
 		body, _ := io.ReadAll(req.Body)
@@ -25,7 +25,7 @@ func withPolicies(posted *[]string) fakeNode {
 	})
 }
 
-func TestPoliciesAndWhereTheyComeFrom(t *testing.T) {
+func TestPoliciesAreShownWithTheirSource(t *testing.T) {
 	var posted []string
 	node := withPolicies(&posted)
 	for name, test := range map[string]struct {
@@ -35,14 +35,14 @@ func TestPoliciesAndWhereTheyComeFrom(t *testing.T) {
 	}{
 		"all rules": {admin.AdminRole, "/policies", []string{"2 policies", "* max-depth=99 message-ttl=1h the config file of every node 1",
 			"ord* max-depth=10 the mesh 1 Change Remove", "longest delay of a publish or a requeue"}, nil},
-		"a viewer is offered nothing":  {admin.Viewer, "/policies", []string{"ord*"}, []string{"Change", "Set a policy"}},
-		"a topic's own, and its rules": {admin.Viewer, "/topics/orders", []string{"message-ttl 1h * the config file of every node", "max-depth 10 ord* the mesh"}, nil},
-		"a change begins with what is there": {admin.AdminRole, "/actions/set-policy?pattern=ord*", []string{"Set the policy for ord*?",
+		"a viewer is offered nothing": {admin.Viewer, "/policies", []string{"ord*"}, []string{"Change", "Set a policy"}},
+		"a topic's effective policy":  {admin.Viewer, "/topics/orders", []string{"message-ttl 1h * the config file of every node", "max-depth 10 ord* the mesh"}, nil},
+		"a change starts from the current values": {admin.AdminRole, "/actions/set-policy?pattern=ord*", []string{"Set the policy for ord*?",
 			"It replaces the current settings: max-depth=10", `name="set.max-depth" value="10"`, `name="set.message-ttl" value=""`}, nil},
 		"a new one begins empty": {admin.AdminRole, "/actions/set-policy?pattern=new", []string{`name="set.max-depth" value=""`}, []string{"It replaces"}},
 		"choices, and what only looks like some": {admin.AdminRole, "/actions/set-policy?pattern=new&set.new-channel-from=2h&set.when-full=drop-oldest",
 			[]string{`name="set.new-channel-from" value="2h"`, `<option selected>drop-oldest`}, nil},
-		"a removal says what": {admin.AdminRole, "/actions/delete-policy?pattern=ord*", []string{"Remove the policy for ord*?", "(now 1)", "Its settings: max-depth=10"}, nil},
+		"a removal lists the settings": {admin.AdminRole, "/actions/delete-policy?pattern=ord*", []string{"Remove the policy for ord*?", "(now 1)", "Its settings: max-depth=10"}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			text, page := read(t, site(t, node, test.role), test.path)
@@ -59,7 +59,7 @@ func TestPoliciesAndWhereTheyComeFrom(t *testing.T) {
 		})
 	}
 	if posted != nil {
-		t.Errorf("looking changes: %q", posted)
+		t.Errorf("viewing a page posted %q", posted)
 	}
 }
 
@@ -71,9 +71,9 @@ func TestPolicyIsChangedWhenConfirmed(t *testing.T) {
 	}{
 		"set": {admin.AdminRole, "/actions/set-policy", "pattern=ord*&set.max-depth=5&set.message-ttl=+&set.when-full=drop-oldest", "set for the whole mesh",
 			`/policy/set ord* {"max-depth":"5","when-full":"drop-oldest"}`},
-		"removed":                {admin.AdminRole, "/actions/delete-policy", "pattern=ord*", "removed for the whole mesh", "/policy/delete ord*"},
-		"a value that cannot be": {admin.AdminRole, "/actions/set-policy", "pattern=ord*&set.max-depth=much", "must be a number", ""},
-		"by an operator":         {admin.Operator, "/actions/set-policy", "pattern=ord*&set.max-depth=5", "This needs the role admin", ""},
+		"removed":          {admin.AdminRole, "/actions/delete-policy", "pattern=ord*", "removed for the whole mesh", "/policy/delete ord*"},
+		"an invalid value": {admin.AdminRole, "/actions/set-policy", "pattern=ord*&set.max-depth=much", "must be a number", ""},
+		"by an operator":   {admin.Operator, "/actions/set-policy", "pattern=ord*&set.max-depth=5", "This needs the role admin", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var posted []string
@@ -88,7 +88,7 @@ func TestPolicyIsChangedWhenConfirmed(t *testing.T) {
 	}
 }
 
-func TestPatternLeadsToItsTopics(t *testing.T) {
+func TestPatternLinksToItsTopics(t *testing.T) {
 	p := &Pages{Options: admin.Options{BasePath: "/nsq"}}
 	for pattern, want := range map[string]string{
 		"orders": "/nsq/topics/orders", "*.eu": "/nsq/topics?q=%5E.%2A%5C.eu%24&regexp=1", "*": "/nsq/topics?q=%5E.%2A%24&regexp=1",

@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-func TestMeshPageShowsTheAuthority(t *testing.T) {
+func TestMeshPageShowsCatalog(t *testing.T) {
 	group := func(change func(*api.Raft)) *api.Raft {
 		r := &api.Raft{
 			Authority: true, Candidate: true, Role: "leader", ClusterID: "g1", Leader: "n1", LastLeader: "n1", Quorum: true, Voters: 3, VotersAlive: 3,
@@ -27,7 +27,7 @@ func TestMeshPageShowsTheAuthority(t *testing.T) {
 		"none": {nil, []string{"Raft is off", "--raft-bootstrap-expect"}, []string{"Last snapshot", `role="alert"`}},
 		"candidates that wait": {&api.Raft{Candidate: true, Role: "none", SnapshotAgeMs: -1, LastContactMs: -1}, []string{"Waiting for enough candidates", "n1 no group yet"},
 			[]string{"Quorum", `role="alert"`}},
-		"a group that is well": {group(func(*api.Raft) {}), []string{"n1 leads, and all 3 voters are alive.", "Quorum yes", "Voters 3 of 3 alive", "Group g1",
+		"a healthy group": {group(func(*api.Raft) {}), []string{"n1 leads, and all 3 voters are alive.", "Quorum yes", "Voters 3 of 3 alive", "Group g1",
 			"Index 90, this node has applied 85", "n1 leader n1 85 5", "2 min ago", "n2 voter no member of the mesh runs this server"}, []string{`role="alert"`}},
 		"a voter that is away": {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2].Alive = false }),
 			[]string{"n1 leads, and 2 of 3 voters are alive; seen: n1, n2; not seen: n3."}, []string{`role="alert"`}},

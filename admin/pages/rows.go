@@ -33,7 +33,7 @@ type row struct {
 // table holds rows and the settings for the table's header. With Bar it also serves as the body of a list page.
 type table struct {
 	*list
-	Caption, Noun, Empty      string // One is a word for a row: topic, channel, node, consumer or event
+	Caption, Noun, Empty      string // Noun names a row: topic, channel, node, consumer or event
 	Rows                      []row
 	Clients                   []client
 	Members                   []member
