@@ -341,7 +341,7 @@ func BenchmarkLookupd(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			req := httptest.NewRequest("GET", target, nil)
-			w := &discardWriter{h: http.Header{}}
+			w := sink{http.Header{}}
 			b.ReportAllocs()
 			for b.Loop() {
 				l.api.ServeHTTP(w, req)
@@ -349,10 +349,3 @@ func BenchmarkLookupd(b *testing.B) {
 		})
 	}
 }
-
-// discardWriter is a client that costs nothing.
-type discardWriter struct{ h http.Header }
-
-func (w *discardWriter) Header() http.Header         { return w.h }
-func (w *discardWriter) Write(b []byte) (int, error) { return len(b), nil }
-func (w *discardWriter) WriteHeader(int)             {}
