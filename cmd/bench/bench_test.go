@@ -110,7 +110,7 @@ func figuresOf(t testing.TB, args ...string) map[string]float64 {
 	return r.Figures
 }
 
-func TestBenchCountsWhatTheServerTook(t *testing.T) {
+func TestBenchCountsAcceptedMessages(t *testing.T) {
 	s := startBenchServer(t, unchanged)
 	for name, c := range map[string]struct {
 		flags    []string
@@ -161,7 +161,7 @@ func TestBenchLatency(t *testing.T) {
 	}
 }
 
-func TestBenchLatencyDoesNotCountStrangers(t *testing.T) {
+func TestBenchLatencyIgnoresOlderMessages(t *testing.T) {
 	s := startBenchServer(t, unchanged)
 	at := []string{"--address=" + s.address, "--topic=shared", "--channel=c"}
 	figuresOf(t, append([]string{"pub", "--count=5000", "--seconds=20"}, at...)...)
@@ -186,7 +186,7 @@ func TestBenchFanout(t *testing.T) {
 }
 
 // The server is this process, so its CPU and memory are not the server's alone; that they are there is what counts.
-func TestBenchOfALocalServer(t *testing.T) {
+func TestBenchMeasuresCPUAndMemory(t *testing.T) {
 	s := startBenchServer(t, unchanged)
 	pid := "--pid=" + strconv.Itoa(os.Getpid())
 	pub := figuresOf(t, "pub", "--address="+s.address, "--count=200000", "--seconds=60", pid)
@@ -237,7 +237,7 @@ func TestBenchLookup(t *testing.T) {
 	}
 }
 
-func TestInterruptedBenchPrintsWhatItHas(t *testing.T) {
+func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 	for name, args := range map[string][]string{
 		"pub":     {"--topic=t", "--count=0"},
 		"latency": {"--topic=t", "--rate=1000"},
@@ -259,7 +259,7 @@ func TestInterruptedBenchPrintsWhatItHas(t *testing.T) {
 			if status != cli.ExitOK || !strings.Contains(out, "interrupted") || !strings.Contains(out, "messages/s") {
 				t.Errorf("exit status %d, %s%s", status, out, errOut)
 			}
-			if took := time.Since(begin); took > patience {
+			if took := time.Since(begin); took > testTimeout {
 				t.Errorf("it took %s to stop", took)
 			}
 		})
@@ -277,14 +277,14 @@ func TestBenchShowsProgressWhenAskedTo(t *testing.T) {
 	}
 }
 
-const patience = 30 * time.Second // for whatever should take a moment
+const testTimeout = 30 * time.Second // for whatever should take a moment
 
 // waitFor polls until it is so.
-func waitFor(t testing.TB, what string, so func() bool) time.Duration {
+func waitFor(t testing.TB, what string, done func() bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
-	for !so() {
-		if time.Since(begin) > patience {
+	for !done() {
+		if time.Since(begin) > testTimeout {
 			t.Fatalf("waited in vain for %s", what)
 		}
 		time.Sleep(2 * time.Millisecond)

@@ -38,9 +38,9 @@ func (b *bench) create(ctx context.Context) error {
 	if err := b.begin(); err != nil {
 		return err
 	}
-	err := b.onAllHTTP(ctx, func(ctx context.Context, c *httpConn) error {
-		for n := b.begun.Add(1); n <= int64(b.topics) && ctx.Err() == nil; n = b.begun.Add(1) {
-			if err := b.makeTopic(c, fmt.Sprint(b.topic, n), b.channels); err != nil {
+	err := b.forEachHTTPConn(ctx, func(ctx context.Context, c *httpConn) error {
+		for n := b.claimed.Add(1); n <= int64(b.topics) && ctx.Err() == nil; n = b.claimed.Add(1) {
+			if err := b.createTopic(c, fmt.Sprint(b.topic, n), b.channels); err != nil {
 				return err
 			}
 			b.done.Add(1)
@@ -51,16 +51,16 @@ func (b *bench) create(ctx context.Context) error {
 	b.result.set("topics", float64(b.done.Load()))
 	b.result.set("seconds", took.Seconds())
 	b.result.set("requests_per_second", cli.PerSecond(b.done.Load()*int64(1+b.channels), took))
-	_, failed := b.noteServer()
+	_, failed := b.recordServer()
 	return errors.Join(err, failed)
 }
 
-// makeTopic creates a topic with channels c1, c2 and so on, with one request for each.
-func (b *bench) makeTopic(c *httpConn, topic string, channels int) error {
+// createTopic creates a topic with channels c1, c2 and so on, with one request for each.
+func (b *bench) createTopic(c *httpConn, topic string, channels int) error {
 	topic = "topic=" + url.QueryEscape(topic)
-	err := c.ask(b.request("POST", "/topic/create?"+topic, ""))
+	err := c.roundTrip(b.request("POST", "/topic/create?"+topic, ""))
 	for i := 0; i < channels && err == nil; i++ {
-		err = c.ask(b.request("POST", fmt.Sprintf("/channel/create?%s&channel=c%d", topic, i+1), ""))
+		err = c.roundTrip(b.request("POST", fmt.Sprintf("/channel/create?%s&channel=c%d", topic, i+1), ""))
 	}
 	return err
 }

@@ -16,8 +16,8 @@ import (
 // This file is a minimal HTTP client: requests are built once, and connections stay open.
 
 // httpFlags declares the flags of all HTTP scenarios.
-func (b *bench) httpFlags(f *cli.Flags, whose string) {
-	f.Add(&b.address, "http-address", "HTTP `host:port` of "+whose, isHostPort)
+func (b *bench) httpFlags(f *cli.Flags, server string) {
+	f.Add(&b.address, "http-address", "HTTP `host:port` of "+server, isHostPort)
 	f.Add(&b.conns, "conns", "`number` of connections", cli.Positive)
 }
 
@@ -37,12 +37,12 @@ func (b *bench) dialHTTP(ctx context.Context) (*httpConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect (is a server there? --http-address says where): %w", err)
 	}
-	return &httpConn{conn, bufio.NewReaderSize(conn, leastBuffer)}, nil
+	return &httpConn{conn, bufio.NewReaderSize(conn, minReadBuffer)}, nil
 }
 
-// onAllHTTP opens all connections and runs work on them concurrently.
-func (b *bench) onAllHTTP(ctx context.Context, work func(ctx context.Context, c *httpConn) error) error {
-	return b.onAll(ctx, func(ctx context.Context, _ int) error {
+// forEachHTTPConn opens all connections and runs work on them concurrently.
+func (b *bench) forEachHTTPConn(ctx context.Context, work func(ctx context.Context, c *httpConn) error) error {
+	return b.forEachConn(ctx, func(ctx context.Context, _ int) error {
 		c, err := b.dialHTTP(ctx)
 		if err != nil {
 			return err
@@ -52,10 +52,10 @@ func (b *bench) onAllHTTP(ctx context.Context, work func(ctx context.Context, c 
 	})
 }
 
-func (c *httpConn) ask(request []byte) error {
+func (c *httpConn) roundTrip(request []byte) error {
 	_ = c.SetDeadline(time.Now().Add(dialTimeout))
 	if _, err := c.Write(request); err != nil {
-		return lostServer(err)
+		return explainConnError(err)
 	}
 	return readAnswer(c.r)
 }
@@ -65,16 +65,16 @@ var errNotFound = errors.New("not found")
 func readAnswer(r *bufio.Reader) error {
 	answer, err := http.ReadResponse(r, nil)
 	if err != nil {
-		return lostServer(err)
+		return explainConnError(err)
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode == http.StatusOK {
 		_, err = io.Copy(io.Discard, answer.Body)
-		return lostServer(err)
+		return explainConnError(err)
 	}
-	said, _ := io.ReadAll(io.LimitReader(answer.Body, 1000))
+	body, _ := io.ReadAll(io.LimitReader(answer.Body, 1000))
 	if answer.StatusCode == http.StatusNotFound {
-		return fmt.Errorf("%w: the server answered %s %s", errNotFound, answer.Status, said)
+		return fmt.Errorf("%w: the server answered %s %s", errNotFound, answer.Status, body)
 	}
-	return fmt.Errorf("the server answered %s %s", answer.Status, said)
+	return fmt.Errorf("the server answered %s %s", answer.Status, body)
 }

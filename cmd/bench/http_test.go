@@ -12,20 +12,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// heard is a server that takes everything and counts requests, with the lines of their bodies.
-type heard struct {
+// countingServer is a server that takes everything and counts requests, with the lines of their bodies.
+type countingServer struct {
 	mu    sync.Mutex
 	lines map[string]int
 }
 
-func startHeard(t *testing.T) (h *heard, flag string) {
-	h = &heard{lines: map[string]int{}}
+func startCountingServer(t *testing.T) (h *countingServer, flag string) {
+	h = &countingServer{lines: map[string]int{}}
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
 	return h, "--http-address=" + strings.TrimPrefix(server.URL, "http://")
 }
 
-func (h *heard) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
+func (h *countingServer) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -42,7 +42,7 @@ func TestBenchPublishesOverHTTP(t *testing.T) {
 		"lines":            {[]string{"--count=100", "--conns=3", "--batch=30"}, "POST /mpub?topic=t", 120},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, at := startHeard(t)
+			h, at := startCountingServer(t)
 			f := figuresOf(t, append([]string{"httppub", at, "--topic=t", "--seconds=60"}, c.flags...)...)
 			want := map[string]int{"POST /topic/create?topic=t": 1, "POST /channel/create?topic=t&channel=c1": 1, c.path: c.messages}
 			if f["messages"] != float64(c.messages) || !maps.Equal(h.lines, want) {
@@ -53,14 +53,14 @@ func TestBenchPublishesOverHTTP(t *testing.T) {
 }
 
 func TestBenchCreatesTopics(t *testing.T) {
-	h, at := startHeard(t)
+	h, at := startCountingServer(t)
 	f := figuresOf(t, "create", at, "--topics=20", "--channels=2", "--conns=4", "--topic=x")
 	if f["topics"] != 20 || len(h.lines) != 60 || h.lines["POST /channel/create?topic=x20&channel=c2"] != 1 || f["requests_per_second"] <= 0 {
 		t.Errorf("%v, and the server got %d different requests", f, len(h.lines))
 	}
 }
 
-func TestBenchStopsWhereTheServerRefuses(t *testing.T) {
+func TestBenchStopsOnHTTPError(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, `{"message":"NO_QUORUM"}`, http.StatusServiceUnavailable)
 	}))

@@ -37,7 +37,7 @@ func (b *bench) httppub(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = b.makeTopic(c, b.topic, 1)
+	err = b.createTopic(c, b.topic, 1)
 	c.Close()
 	if err != nil {
 		return err
@@ -50,16 +50,16 @@ func (b *bench) httppub(ctx context.Context) error {
 		path, body = "/mpub", strings.Repeat(body+"\n", b.batch)
 	}
 	request := b.request("POST", path+"?topic="+url.QueryEscape(b.topic), body)
-	err = b.onAllHTTP(ctx, func(ctx context.Context, c *httpConn) error {
-		timed, cancel := b.timed(ctx) // connecting does not count
+	err = b.forEachHTTPConn(ctx, func(ctx context.Context, c *httpConn) error {
+		timed, cancel := b.withTimeLimit(ctx) // connecting does not count
 		defer cancel()
-		for timed.Err() == nil && (b.count == 0 || b.begun.Add(int64(b.batch)) < b.count+int64(b.batch)) {
-			if err := c.ask(request); err != nil {
+		for timed.Err() == nil && (b.count == 0 || b.claimed.Add(int64(b.batch)) < b.count+int64(b.batch)) {
+			if err := c.roundTrip(request); err != nil {
 				return err
 			}
 			b.done.Add(int64(b.batch))
 		}
 		return nil
 	})
-	return errors.Join(err, b.noteMessages(b.elapsed()))
+	return errors.Join(err, b.recordMessages(b.elapsed()))
 }

@@ -10,7 +10,7 @@ import (
 
 const (
 	idleBuffer = 512             // read buffer of a connection that receives only heartbeats
-	settling   = 2 * time.Second // wait between connecting and measuring the idle server
+	warmUp     = 2 * time.Second // wait between connecting and measuring the idle server
 )
 
 const idleManual = `nsqmesh bench idle measures the server's memory and CPU use for idle
@@ -30,22 +30,22 @@ func (b *bench) idle(ctx context.Context) error {
 		return cli.WrongUsage("--pid is needed: without it there is nothing to measure")
 	}
 	b.result.Settings = map[string]int{"conns": b.conns}
-	_, before, err := b.use()
+	_, before, err := b.serverUsage()
 	if err != nil {
 		return err
 	}
-	all, err := b.connectQuiet(ctx)
+	all, err := b.connectIdle(ctx)
 	defer all.close()
 	if err != nil {
 		return err
 	}
-	sleep(ctx, settling)
+	sleep(ctx, warmUp)
 	if err := b.begin(); err != nil {
 		return err
 	}
 	sleep(ctx, time.Duration(b.seconds))
 	took := b.elapsed()
-	used, after, err := b.use()
+	used, after, err := b.serverUsage()
 	if err != nil {
 		return err
 	}
@@ -57,8 +57,8 @@ func (b *bench) idle(ctx context.Context) error {
 	return nil
 }
 
-// connectQuiet opens quiet consumers, each with a goroutine that answers its heartbeats.
-func (b *bench) connectQuiet(ctx context.Context) (all benchConns, err error) {
+// connectIdle opens quiet consumers, each with a goroutine that answers its heartbeats.
+func (b *bench) connectIdle(ctx context.Context) (all benchConns, err error) {
 	for n := range b.conns {
 		c, err := dialWith(ctx, b.address, idleBuffer, `{"client_id":"nsqmesh bench","heartbeat_interval":60000,"feature_negotiation":true}`)
 		if err == nil {

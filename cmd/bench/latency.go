@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	stampBytes = 16 // at the start of a body: the run's mark and the send time
-	beat       = time.Millisecond
+	stampBytes   = 16 // at the start of a body: the run's id and the send time
+	sendInterval = time.Millisecond
 	// A message sent more than this after its due time was held up by the server; its latency counts from the due time plus this.
-	lateness = 5 * time.Millisecond
+	maxSendDelay = 5 * time.Millisecond
 	// After the last publish, consumers stop once no message has arrived for this long.
 	arrivalGrace = 2 * time.Second
 	// Memory for at most this many latencies is allocated in advance.
-	mostRoom = 1 << 24
+	maxPreallocated = 1 << 24
 )
 
 const latencyManual = `nsqmesh bench latency measures how long messages take from producer to consumer,
@@ -66,20 +66,20 @@ func (b *bench) latency(ctx context.Context) error {
 	if err := b.begin(); err != nil {
 		return err
 	}
-	t := &traffic{bench: b, mark: rand.Uint64(), started: *b.started.Load()}
-	listen, enough := context.WithCancel(context.WithoutCancel(ctx))
-	defer enough()
+	t := &latencyRun{bench: b, runID: rand.Uint64(), started: *b.started.Load()}
+	consuming, stopConsumers := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopConsumers()
 	seen := make(chan []time.Duration, b.conns)
 	ended := make(chan error, 1)
 	go func() {
-		ended <- b.onAll(listen, func(ctx context.Context, i int) error { return t.listen(ctx, consumers[i], seen) })
+		ended <- b.forEachConn(consuming, func(ctx context.Context, i int) error { return t.consume(ctx, consumers[i], seen) })
 	}()
-	err = t.speak(ctx, producer, ended)
+	err = t.publish(ctx, producer, ended)
 	took := b.elapsed()
 	if err == nil {
-		err = t.awaitRest(ended)
+		err = t.awaitArrivals(ended)
 	}
-	enough()
+	stopConsumers()
 	var all []time.Duration
 	for range consumers {
 		all = append(all, <-seen...)
@@ -91,27 +91,27 @@ func (b *bench) latency(ctx context.Context) error {
 		}
 	}
 	b.result.set("sent_messages", float64(t.sent))
-	return errors.Join(err, b.noteMessages(took))
+	return errors.Join(err, b.recordMessages(took))
 }
 
-// traffic holds the state of one latency run. Times are relative to its start, on the monotonic clock.
-type traffic struct {
+// latencyRun holds the state of one latency run. Times are relative to its start, on the monotonic clock.
+type latencyRun struct {
 	bench   *bench
-	mark    uint64 // distinguishes this run's messages from older ones in the channel
+	runID   uint64 // distinguishes this run's messages from older ones in the channel
 	started time.Time
 	sent    int64
 }
 
-// listen consumes until ctx ends, then sends the measured latencies to seen.
-func (t *traffic) listen(ctx context.Context, c *benchConn, seen chan<- []time.Duration) error {
+// consume consumes until ctx ends, then sends the measured latencies to seen.
+func (t *latencyRun) consume(ctx context.Context, c *benchConn, seen chan<- []time.Duration) error {
 	all := float64(t.bench.rate) * time.Duration(t.bench.seconds).Seconds()
-	mine := make([]time.Duration, 0, int(min(all, mostRoom))) // growing it later would delay messages
+	mine := make([]time.Duration, 0, int(min(all, maxPreallocated))) // growing it later would delay messages
 	defer func() { seen <- mine }()
 	if err := c.ready(t.bench.rdy); err != nil {
 		return err
 	}
-	m := consumer{conn: c, each: func(body []byte) {
-		if len(body) < stampBytes || binary.BigEndian.Uint64(body) != t.mark {
+	m := consumer{conn: c, onMessage: func(body []byte) {
+		if len(body) < stampBytes || binary.BigEndian.Uint64(body) != t.runID {
 			return
 		}
 		mine = append(mine, time.Since(t.started)-time.Duration(binary.BigEndian.Uint64(body[8:])))
@@ -120,20 +120,20 @@ func (t *traffic) listen(ctx context.Context, c *benchConn, seen chan<- []time.D
 	return m.run(ctx)
 }
 
-// speak publishes the due messages at each beat, until the time is up, ctx ends or the consumers stop.
-func (t *traffic) speak(ctx context.Context, c *benchConn, ended <-chan error) error {
-	ctx, cancel := t.bench.timed(ctx)
+// publish sends the due messages every sendInterval, until the time is up, ctx ends or the consumers stop.
+func (t *latencyRun) publish(ctx context.Context, c *benchConn, ended <-chan error) error {
+	ctx, cancel := t.bench.withTimeLimit(ctx)
 	defer cancel()
 	refused := make(chan error, 1)
 	go func() {
 		for {
-			if _, _, err := c.frame(); err != nil {
+			if _, _, err := c.readFrame(); err != nil {
 				refused <- err
 				return
 			}
 		}
 	}()
-	tick := time.NewTicker(beat)
+	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
 	var out []byte
 	for {
@@ -146,15 +146,15 @@ func (t *traffic) speak(ctx context.Context, c *benchConn, ended <-chan error) e
 		case err := <-ended:
 			return err
 		}
-		out = t.due(out[:0])
+		out = t.appendDue(out[:0])
 		if _, err := c.Write(out); err != nil {
-			return lostServer(err)
+			return explainConnError(err)
 		}
 	}
 }
 
-// due appends the messages that are due by now.
-func (t *traffic) due(out []byte) []byte {
+// appendDue appends the messages that are due by now.
+func (t *latencyRun) appendDue(out []byte) []byte {
 	b := t.bench
 	filling := benchBody(b.size)
 	for now := time.Since(t.started); ; t.sent++ {
@@ -164,19 +164,19 @@ func (t *traffic) due(out []byte) []byte {
 		}
 		out = appendPub(out, b.topic, filling)
 		body := out[len(out)-b.size:]
-		binary.BigEndian.PutUint64(body, t.mark)
-		binary.BigEndian.PutUint64(body[8:], uint64(min(time.Since(t.started), at+lateness)))
+		binary.BigEndian.PutUint64(body, t.runID)
+		binary.BigEndian.PutUint64(body[8:], uint64(min(time.Since(t.started), at+maxSendDelay)))
 	}
 }
 
-// awaitRest waits until all sent messages have arrived, or none has for arrivalGrace.
-func (t *traffic) awaitRest(ended <-chan error) error {
-	look := time.NewTicker(dryLook)
-	defer look.Stop()
+// awaitArrivals waits until all sent messages have arrived, or none has for arrivalGrace.
+func (t *latencyRun) awaitArrivals(ended <-chan error) error {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
 	before, since := t.bench.done.Load(), time.Now()
 	for t.bench.done.Load() < t.sent && time.Since(since) < arrivalGrace {
 		select {
-		case <-look.C:
+		case <-tick.C:
 		case err := <-ended:
 			return err
 		}

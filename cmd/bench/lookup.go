@@ -36,15 +36,15 @@ func (b *bench) lookup(ctx context.Context) error {
 		if b.lookups.Word != "all" && b.lookups.Word != what || ctx.Err() != nil {
 			continue
 		}
-		if err := b.askFor(ctx, what); err != nil {
+		if err := b.repeatRequest(ctx, what); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// askFor repeats one request on all connections until the time is up, and sends it at least once on each.
-func (b *bench) askFor(ctx context.Context, what string) error {
+// repeatRequest repeats one request on all connections until the time is up, and sends it at least once on each.
+func (b *bench) repeatRequest(ctx context.Context, what string) error {
 	path, before := "/"+what, b.done.Load()
 	if what == "lookup" {
 		path += "?topic=" + url.QueryEscape(b.topic)
@@ -53,11 +53,11 @@ func (b *bench) askFor(ctx context.Context, what string) error {
 		return err
 	}
 	request := b.request("GET", path, "")
-	err := b.onAllHTTP(ctx, func(ctx context.Context, c *httpConn) error {
-		timed, cancel := b.timed(ctx) // connecting does not count
+	err := b.forEachHTTPConn(ctx, func(ctx context.Context, c *httpConn) error {
+		timed, cancel := b.withTimeLimit(ctx) // connecting does not count
 		defer cancel()
 		for {
-			if err := c.ask(request); err != nil {
+			if err := c.roundTrip(request); err != nil {
 				return err
 			}
 			b.done.Add(1)
@@ -79,7 +79,7 @@ func (b *bench) askFor(ctx context.Context, what string) error {
 	if b.pid == 0 {
 		return nil
 	}
-	used, memory, err := b.useAtRest()
+	used, memory, err := b.serverUsageWhenIdle()
 	if err != nil {
 		return err
 	}

@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	clockTick = 10 * time.Millisecond // of the times in /proc, on every Linux
-	restLook  = 300 * time.Millisecond
-	restUse   = 3 * clockTick // less CPU time than this per restLook counts as idle
-	restLimit = 10 * time.Second
+	clockTick         = 10 * time.Millisecond // of the times in /proc, on every Linux
+	idleCheckInterval = 300 * time.Millisecond
+	idleCPULimit      = 3 * clockTick // less CPU time than this per idleCheckInterval counts as idle
+	maxIdleWait       = 10 * time.Second
 )
 
-// use returns the server's user and system CPU time so far and its resident set in bytes, from /proc.
-func (b *bench) use() (cpu time.Duration, memory int64, err error) {
+// serverUsage returns the server's user and system CPU time so far and its resident set in bytes, from /proc.
+func (b *bench) serverUsage() (cpu time.Duration, memory int64, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.pid))
 	if err != nil {
 		return 0, 0, fmt.Errorf("look at the server (--pid): %w", err)
@@ -32,13 +32,13 @@ func (b *bench) use() (cpu time.Duration, memory int64, err error) {
 	return 0, 0, fmt.Errorf("look at the server (--pid): unknown format of /proc/%d/stat", b.pid)
 }
 
-// useAtRest calls use once the server is idle, so that delayed work such as disk writes and garbage collection is included.
-func (b *bench) useAtRest() (cpu time.Duration, memory int64, err error) {
-	cpu, memory, err = b.use()
-	for end := time.Now().Add(restLimit); err == nil && time.Now().Before(end); {
-		time.Sleep(restLook)
+// serverUsageWhenIdle calls serverUsage once the server is idle, so that delayed work such as disk writes and garbage collection is included.
+func (b *bench) serverUsageWhenIdle() (cpu time.Duration, memory int64, err error) {
+	cpu, memory, err = b.serverUsage()
+	for end := time.Now().Add(maxIdleWait); err == nil && time.Now().Before(end); {
+		time.Sleep(idleCheckInterval)
 		before := cpu
-		if cpu, memory, err = b.use(); cpu-before < restUse {
+		if cpu, memory, err = b.serverUsage(); cpu-before < idleCPULimit {
 			break
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 const (
 	// A connection has at most this many unanswered bytes, or one command if that is larger.
-	mostInFlight = 4 << 20
+	maxUnansweredBytes = 4 << 20
 	// How long to wait for outstanding answers at the end.
 	answerGrace = 2 * time.Second
 )
@@ -73,18 +73,18 @@ func (b *bench) publish(ctx context.Context) error {
 	if b.batch == 1 {
 		command = appendPub(nil, b.topic, benchBody(b.size))
 	}
-	window := max(1, min(b.pipeline, mostInFlight/len(command)))
+	window := max(1, min(b.pipeline, maxUnansweredBytes/len(command)))
 	commands := bytes.Repeat(command, window)
 	if err := b.begin(); err != nil {
 		return err
 	}
-	timed, cancel := b.timed(ctx)
+	timed, cancel := b.withTimeLimit(ctx)
 	defer cancel()
-	err = b.onAll(timed, func(ctx context.Context, i int) error {
+	err = b.forEachConn(timed, func(ctx context.Context, i int) error {
 		p := publisher{bench: b, conn: conns[i], commands: commands, length: len(command), window: int64(window), room: make(chan struct{}, 1)}
 		return p.run(ctx)
 	})
-	return errors.Join(err, b.noteMessages(b.elapsed()))
+	return errors.Join(err, b.recordMessages(b.elapsed()))
 }
 
 // publisher sends the same command repeatedly, with up to window of them unanswered.
@@ -110,7 +110,7 @@ func (p *publisher) run(ctx context.Context) error {
 			break
 		}
 		if _, err := p.conn.Write(p.commands[:n*int64(p.length)]); err != nil {
-			return p.cause(err, failed)
+			return p.explainWriteError(err, failed)
 		}
 		p.sent += n
 		if err := p.await(ctx, p.sent-p.window/2, failed); err != nil {
@@ -122,13 +122,13 @@ func (p *publisher) run(ctx context.Context) error {
 	return p.await(last, p.sent, failed)
 }
 
-// cause explains a failed write. It prefers the error that the server sent before closing the connection.
-func (p *publisher) cause(err error, failed <-chan error) error {
+// explainWriteError explains a failed write. It prefers the error that the server sent before closing the connection.
+func (p *publisher) explainWriteError(err error, failed <-chan error) error {
 	select {
-	case said := <-failed:
-		return said
+	case answer := <-failed:
+		return answer
 	case <-time.After(answerGrace):
-		return lostServer(err)
+		return explainConnError(err)
 	}
 }
 
@@ -139,7 +139,7 @@ func (p *publisher) allowed() int64 {
 		return n
 	}
 	batch := int64(b.batch)
-	from := b.begun.Add(n*batch) - n*batch
+	from := b.claimed.Add(n*batch) - n*batch
 	return min(n, max(0, (b.count-from+batch-1)/batch))
 }
 
@@ -161,8 +161,8 @@ func (p *publisher) await(ctx context.Context, acked int64, failed <-chan error)
 func (p *publisher) readAnswers() error {
 	for {
 		var n int64
-		for first := true; first || !p.conn.drained(); first = false {
-			kind, data, err := p.conn.frame()
+		for first := true; first || !p.conn.bufferEmpty(); first = false {
+			kind, data, err := p.conn.readFrame()
 			if err != nil {
 				return err
 			}

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// advices maps parts of error texts to advice. The first match wins.
-var advices = []struct{ words, advice string }{
+// refusalAdvice maps parts of error texts to advice. The first match wins.
+var refusalAdvice = []struct{ words, advice string }{
 	{"TLS required", "bench speaks no TLS; measure a server without --tls-required"},
 	{"RDY count", "use a lower --rdy, or raise the server's --max-rdy-count"},
 	{"exceeds limit", "use fewer --conns, or raise the server's --max-channel-consumers"},
@@ -25,7 +25,7 @@ var advices = []struct{ words, advice string }{
 
 // explainRefusal turns an error frame into an error, with advice if there is any.
 func explainRefusal(text string) error {
-	for _, a := range advices {
+	for _, a := range refusalAdvice {
 		if strings.Contains(text, a.words) {
 			return fmt.Errorf("the server answered %s: %s", text, a.advice)
 		}

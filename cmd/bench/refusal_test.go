@@ -63,8 +63,8 @@ func TestEveryRefusalHasAdvice(t *testing.T) {
 	}
 }
 
-// scripted is a server that answers each connection with the same bytes.
-func scripted(t testing.TB, answer string) (address string) {
+// startCannedServer is a server that answers each connection with the same bytes.
+func startCannedServer(t testing.TB, answer string) (address string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +84,7 @@ func scripted(t testing.TB, answer string) (address string) {
 	return l.Addr().String()
 }
 
-func TestBenchOfWhatIsNoServer(t *testing.T) {
+func TestBenchExplainsUnusableServers(t *testing.T) {
 	closed, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -92,11 +92,11 @@ func TestBenchOfWhatIsNoServer(t *testing.T) {
 	closed.Close()
 	for name, c := range map[string]struct{ address, want string }{
 		"nobody there":        {closed.Addr().String(), "is a server there?"},
-		"an HTTP server":      {scripted(t, "HTTP/1.1 400 Bad Request\r\n\r\n"), "is that its HTTP port?"},
-		"a server that hangs": {scripted(t, ""), "the server closed the connection"},
-		"no negotiation":      {scripted(t, frameOf(0, "OK")), "does not speak protocol V2"},
-		"a server with AUTH":  {scripted(t, frameOf(0, `{"auth_required":true}`)), "wants AUTH"},
-		"a refusal at once":   {scripted(t, frameOf(1, "E_BAD_PROTOCOL")), "E_BAD_PROTOCOL"},
+		"an HTTP server":      {startCannedServer(t, "HTTP/1.1 400 Bad Request\r\n\r\n"), "is that its HTTP port?"},
+		"a server that hangs": {startCannedServer(t, ""), "the server closed the connection"},
+		"no negotiation":      {startCannedServer(t, frameOf(0, "OK")), "does not speak protocol V2"},
+		"a server with AUTH":  {startCannedServer(t, frameOf(0, `{"auth_required":true}`)), "wants AUTH"},
+		"a refusal at once":   {startCannedServer(t, frameOf(1, "E_BAD_PROTOCOL")), "E_BAD_PROTOCOL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, scenario := range []string{"pub", "sub", "latency", "fanout"} {

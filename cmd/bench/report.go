@@ -26,9 +26,9 @@ func newBenchResult(scenario string) *benchResult {
 
 // figure describes a measured quantity. Its name includes the unit and is the key in JSON.
 type figure struct {
-	name, label string
-	lower       bool // lower is better
-	compare     bool // shown by --compare
+	name, label   string
+	lowerIsBetter bool
+	compare       bool // shown by --compare
 }
 
 // figures lists all figures in report order. Setting an unlisted one panics, which the tests of the scenarios catch.
@@ -77,7 +77,7 @@ func (r *benchResult) print(w io.Writer) {
 	fmt.Fprintf(w, "%s  %s  %s\n", r.Scenario, r.Server, r.settingsLine())
 	for _, f := range figures {
 		if v, ok := r.Figures[f.name]; ok {
-			fmt.Fprintf(w, "  %14s  %s\n", readable(v), f.label)
+			fmt.Fprintf(w, "  %14s  %s\n", formatFigure(v), f.label)
 		}
 	}
 	if r.Interrupted {
@@ -93,8 +93,8 @@ func (r *benchResult) settingsLine() string {
 	return strings.Join(parts, " ")
 }
 
-// readable formats v with about four significant digits.
-func readable(v float64) string {
+// formatFigure formats v with about four significant digits.
+func formatFigure(v float64) string {
 	switch {
 	case v >= 1000 || v == float64(int64(v)):
 		return cli.Grouped(int64(v + .5))

@@ -34,7 +34,7 @@ type bench struct {
 	result  *benchResult
 	started atomic.Pointer[time.Time]
 	cpu     time.Duration // the server's CPU time at started
-	begun   atomic.Int64  // messages or topics that connections have claimed from the shared total
+	claimed atomic.Int64  // messages or topics that connections have claimed from the shared total
 	done    atomic.Int64  // completed messages, requests or connections, depending on the scenario
 }
 
@@ -69,7 +69,7 @@ func (b *bench) run(ctx context.Context, words []string, std cli.Stdio) error {
 		return err
 	}
 	if b.pid != 0 {
-		if _, _, err := b.use(); err != nil {
+		if _, _, err := b.serverUsage(); err != nil {
 			return err
 		}
 	}
@@ -89,7 +89,7 @@ func (b *bench) run(ctx context.Context, words []string, std cli.Stdio) error {
 // begin starts the measurement. Scenarios call it after their preparations.
 func (b *bench) begin() (err error) {
 	if b.pid != 0 {
-		b.cpu, _, err = b.use()
+		b.cpu, _, err = b.serverUsage()
 	}
 	now := time.Now()
 	b.started.Store(&now)
@@ -103,13 +103,13 @@ func (b *bench) elapsed() time.Duration {
 	return 0
 }
 
-// timed returns a context that ends when the time for the load is over.
-func (b *bench) timed(ctx context.Context) (context.Context, context.CancelFunc) {
+// withTimeLimit returns a context that ends when the time for the load is over.
+func (b *bench) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, time.Duration(b.seconds))
 }
 
-// onAll runs work for all connections concurrently. The first error cancels the others.
-func (b *bench) onAll(ctx context.Context, work func(ctx context.Context, i int) error) error {
+// forEachConn runs work for all connections concurrently. The first error cancels the others.
+func (b *bench) forEachConn(ctx context.Context, work func(ctx context.Context, i int) error) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for i := range b.conns {
 		all.Go(func() error { return work(ctx, i) })
@@ -126,25 +126,25 @@ func (b *bench) status() string {
 	return fmt.Sprintf("%s of %s  %s, %s/s", cli.Brief(took), cli.Brief(time.Duration(b.seconds)), cli.Grouped(done), cli.Grouped(int64(cli.PerSecond(done, took))))
 }
 
-// noteMessages records the message count, the rate and the server's CPU time per message.
-func (b *bench) noteMessages(took time.Duration) error {
+// recordMessages records the message count, the rate and the server's CPU time per message.
+func (b *bench) recordMessages(took time.Duration) error {
 	n := b.done.Load()
 	b.result.set("messages", float64(n))
 	b.result.set("seconds", took.Seconds())
 	b.result.set("messages_per_second", cli.PerSecond(n, took))
-	used, err := b.noteServer()
+	used, err := b.recordServer()
 	if err == nil && b.pid != 0 && n > 0 {
 		b.result.set("server_cpu_us_per_message", float64(used.Microseconds())/float64(n))
 	}
 	return err
 }
 
-// noteServer records the server's CPU time since begin and its memory, if --pid is set. It first waits until the server is idle.
-func (b *bench) noteServer() (used time.Duration, err error) {
+// recordServer records the server's CPU time since begin and its memory, if --pid is set. It first waits until the server is idle.
+func (b *bench) recordServer() (used time.Duration, err error) {
 	if b.pid == 0 {
 		return 0, nil
 	}
-	cpu, memory, err := b.useAtRest()
+	cpu, memory, err := b.serverUsageWhenIdle()
 	if err != nil {
 		return 0, err
 	}

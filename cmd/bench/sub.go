@@ -11,8 +11,8 @@ import (
 
 const (
 	// The channel counts as empty when no message has arrived for this long.
-	dryAfter = 500 * time.Millisecond
-	dryLook  = 20 * time.Millisecond
+	emptyAfter   = 500 * time.Millisecond
+	pollInterval = 20 * time.Millisecond
 	// FINs are sent in one write when no more messages are buffered, or when they reach this many bytes.
 	finBytes = 24 << 10
 )
@@ -49,15 +49,15 @@ func (b *bench) sub(ctx context.Context) error {
 	if err := b.begin(); err != nil {
 		return err
 	}
-	timed, cancel := b.timed(ctx)
+	timed, cancel := b.withTimeLimit(ctx)
 	defer cancel()
 	var last atomic.Int64 // arrival of the last message, relative to begin
-	go b.endWhenDry(timed, cancel, &last)
-	err = b.onAll(timed, func(ctx context.Context, i int) error {
+	go b.stopWhenEmpty(timed, cancel, &last)
+	err = b.forEachConn(timed, func(ctx context.Context, i int) error {
 		if err := conns[i].ready(b.rdy); err != nil {
 			return err
 		}
-		m := consumer{conn: conns[i], heard: func(messages int64) {
+		m := consumer{conn: conns[i], onBatch: func(messages int64) {
 			b.done.Add(messages)
 			last.Store(int64(b.elapsed()))
 		}}
@@ -66,7 +66,7 @@ func (b *bench) sub(ctx context.Context) error {
 	if err == nil && b.done.Load() == 0 {
 		return errors.New("no messages came: put some there with nsqmesh bench pub, on the same topic and channel")
 	}
-	return errors.Join(err, b.noteMessages(time.Duration(last.Load())))
+	return errors.Join(err, b.recordMessages(time.Duration(last.Load())))
 }
 
 // dial opens all connections, or none.
@@ -93,17 +93,17 @@ func (b *bench) subscribeAll(ctx context.Context) (benchConns, error) {
 	return conns, err
 }
 
-// endWhenDry calls cancel when no message has arrived for dryAfter, or when --count is reached.
-func (b *bench) endWhenDry(ctx context.Context, cancel func(), last *atomic.Int64) {
-	look := time.NewTicker(dryLook)
-	defer look.Stop()
+// stopWhenEmpty calls cancel when no message has arrived for emptyAfter, or when --count is reached.
+func (b *bench) stopWhenEmpty(ctx context.Context, cancel func(), last *atomic.Int64) {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-look.C:
+		case <-tick.C:
 		}
-		if b.count > 0 && b.done.Load() >= b.count || b.elapsed()-time.Duration(last.Load()) > dryAfter {
+		if b.count > 0 && b.done.Load() >= b.count || b.elapsed()-time.Duration(last.Load()) > emptyAfter {
 			cancel()
 			return
 		}
@@ -112,9 +112,9 @@ func (b *bench) endWhenDry(ctx context.Context, cancel func(), last *atomic.Int6
 
 // consumer finishes every message that it receives.
 type consumer struct {
-	conn  *benchConn
-	each  func(body []byte)    // if not nil, gets every message
-	heard func(messages int64) // if not nil, gets the size of each batch of messages
+	conn      *benchConn
+	onMessage func(body []byte)    // if not nil, gets every message
+	onBatch   func(messages int64) // if not nil, gets the size of each batch of messages
 }
 
 // run consumes until ctx ends.
@@ -124,8 +124,8 @@ func (m *consumer) run(ctx context.Context) error {
 	for {
 		var n int64
 		fins = fins[:0]
-		for first := true; first || !m.conn.drained() && len(fins) < finBytes; first = false {
-			kind, data, err := m.conn.frame()
+		for first := true; first || !m.conn.bufferEmpty() && len(fins) < finBytes; first = false {
+			kind, data, err := m.conn.readFrame()
 			switch {
 			case err != nil && ctx.Err() != nil:
 				return nil
@@ -136,18 +136,18 @@ func (m *consumer) run(ctx context.Context) error {
 			}
 			n++
 			fins = appendFin(fins, data)
-			if m.each != nil {
-				m.each(data[messageHead+messageID:])
+			if m.onMessage != nil {
+				m.onMessage(data[messageHead+messageID:])
 			}
 		}
 		if n == 0 {
 			continue
 		}
 		if _, err := m.conn.Write(fins); err != nil && ctx.Err() == nil {
-			return lostServer(err)
+			return explainConnError(err)
 		}
-		if m.heard != nil {
-			m.heard(n)
+		if m.onBatch != nil {
+			m.onBatch(n)
 		}
 	}
 }

@@ -23,12 +23,12 @@ const (
 	errorFrame   = 1
 	messageFrame = 2
 
-	headBytes   = 8        // size and type
-	messageHead = 8 + 2    // time and attempts
-	messageID   = 16       // follows the head
-	leastBuffer = 64 << 10 // minimum size of a read buffer
-	saneFrame   = 64 << 20 // a larger size means that the peer does not speak V2
-	dialTimeout = 5 * time.Second
+	headBytes     = 8        // size and type
+	messageHead   = 8 + 2    // time and attempts
+	messageID     = 16       // follows the head
+	minReadBuffer = 64 << 10 // minimum size of a read buffer
+	maxFrameSize  = 64 << 20 // a larger size means that the peer does not speak V2
+	dialTimeout   = 5 * time.Second
 )
 
 // benchConn is a connection to a server. One goroutine reads; writes are whole commands and may come from others.
@@ -40,7 +40,8 @@ type benchConn struct {
 
 // dialServer connects and sends IDENTIFY. size is the expected message size, for the read buffer.
 func dialServer(ctx context.Context, address string, size int) (*benchConn, error) {
-	return dialWith(ctx, address, max(leastBuffer, 16*size), `{"client_id":"nsqmesh bench","user_agent":"`+cli.UserAgent("bench")+`","feature_negotiation":true}`)
+	return dialWith(ctx, address, max(minReadBuffer, 16*size),
+		`{"client_id":"nsqmesh bench","user_agent":"`+cli.UserAgent("bench")+`","feature_negotiation":true}`)
 }
 
 func dialWith(ctx context.Context, address string, buffer int, identity string) (*benchConn, error) {
@@ -62,7 +63,7 @@ func (c *benchConn) identify(identity string) error {
 		MaxRdyCount  int  `json:"max_rdy_count"`
 		AuthRequired bool `json:"auth_required"`
 	}
-	data, err := c.ask(appendBody([]byte("  V2IDENTIFY\n"), identity))
+	data, err := c.roundTrip(appendBody([]byte("  V2IDENTIFY\n"), identity))
 	switch {
 	case err != nil:
 		return err
@@ -75,14 +76,14 @@ func (c *benchConn) identify(identity string) error {
 	return nil
 }
 
-// ask sends a command and waits for its answer.
-func (c *benchConn) ask(command []byte) ([]byte, error) {
+// roundTrip sends a command and waits for its answer.
+func (c *benchConn) roundTrip(command []byte) ([]byte, error) {
 	_ = c.SetDeadline(time.Now().Add(dialTimeout))
 	defer c.SetDeadline(time.Time{})
 	if _, err := c.Write(command); err != nil {
-		return nil, lostServer(err)
+		return nil, explainConnError(err)
 	}
-	kind, data, err := c.frame()
+	kind, data, err := c.readFrame()
 	if err == nil && kind == messageFrame {
 		err = errors.New("a message came where an answer was due")
 	}
@@ -91,31 +92,31 @@ func (c *benchConn) ask(command []byte) ([]byte, error) {
 
 // subscribe sends SUB, which creates the topic and channel if necessary. Nothing is delivered until ready is called.
 func (c *benchConn) subscribe(topic, channel string) error {
-	_, err := c.ask([]byte("SUB " + topic + " " + channel + "\n"))
+	_, err := c.roundTrip([]byte("SUB " + topic + " " + channel + "\n"))
 	return err
 }
 
 // ready sends RDY with n, capped at the server's maximum.
 func (c *benchConn) ready(n int) error {
 	_, err := fmt.Fprintf(c, "RDY %d\n", min(n, c.maxRdy))
-	return lostServer(err)
+	return explainConnError(err)
 }
 
-// frame reads the next answer or message, and answers heartbeats. data is valid until the next call. An error frame is returned as
+// readFrame reads the next answer or message, and answers heartbeats. data is valid until the next call. An error frame is returned as
 // an error.
-func (c *benchConn) frame() (kind uint32, data []byte, err error) {
+func (c *benchConn) readFrame() (kind uint32, data []byte, err error) {
 	for {
 		head, err := c.r.Peek(headBytes)
 		if err != nil {
-			return 0, nil, lostServer(err)
+			return 0, nil, explainConnError(err)
 		}
 		size := int64(binary.BigEndian.Uint32(head)) + 4
-		if size < headBytes || size > saneFrame {
+		if size < headBytes || size > maxFrameSize {
 			return 0, nil, fmt.Errorf("%s does not speak protocol V2 of nsqd (is that its HTTP port?): %q", c.RemoteAddr(), head)
 		}
-		frame, err := c.take(int(size))
+		frame, err := c.readBytes(int(size))
 		if err != nil {
-			return 0, nil, lostServer(err)
+			return 0, nil, explainConnError(err)
 		}
 		kind, data = binary.BigEndian.Uint32(frame[4:]), frame[headBytes:]
 		switch {
@@ -123,7 +124,7 @@ func (c *benchConn) frame() (kind uint32, data []byte, err error) {
 			return kind, data, explainRefusal(string(data))
 		case kind == answerFrame && string(data) == "_heartbeat_":
 			if _, err := c.Write([]byte("NOP\n")); err != nil {
-				return 0, nil, lostServer(err)
+				return 0, nil, explainConnError(err)
 			}
 		default:
 			return kind, data, nil
@@ -131,8 +132,8 @@ func (c *benchConn) frame() (kind uint32, data []byte, err error) {
 	}
 }
 
-// take reads n bytes, without a copy if they fit into the buffer.
-func (c *benchConn) take(n int) ([]byte, error) {
+// readBytes reads n bytes, without a copy if they fit into the buffer.
+func (c *benchConn) readBytes(n int) ([]byte, error) {
 	if n > c.r.Size() {
 		b, err := io.ReadAll(io.LimitReader(c.r, int64(n))) // allocates only for bytes that really arrive
 		if err == nil && len(b) < n {
@@ -147,9 +148,9 @@ func (c *benchConn) take(n int) ([]byte, error) {
 	return b, err
 }
 
-// drained reports whether no further answer or message is buffered. It answers buffered heartbeats, because frame would block after
+// bufferEmpty reports whether no further answer or message is buffered. It answers buffered heartbeats, because frame would block after
 // them.
-func (c *benchConn) drained() bool {
+func (c *benchConn) bufferEmpty() bool {
 	const beat = "\x00\x00\x00\x0f\x00\x00\x00\x00_heartbeat_"
 	for c.r.Buffered() >= headBytes {
 		next, _ := c.r.Peek(min(c.r.Buffered(), len(beat)))
@@ -180,8 +181,8 @@ func (all benchConns) close() {
 	}
 }
 
-// lostServer turns a connection error into one that users understand. It returns nil for nil.
-func lostServer(err error) error {
+// explainConnError turns a connection error into one that users understand. It returns nil for nil.
+func explainConnError(err error) error {
 	switch {
 	case err == nil:
 		return nil

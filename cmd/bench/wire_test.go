@@ -9,20 +9,20 @@ import (
 	"testing"
 )
 
-// oneWay is a connection whose other side has said all that it ever will.
-type oneWay struct {
+// cannedConn is a connection whose other side has said all that it ever will.
+type cannedConn struct {
 	net.Conn
-	said io.Reader
-	sent bytes.Buffer
+	input io.Reader
+	sent  bytes.Buffer
 }
 
-func (c *oneWay) Read(b []byte) (int, error)  { return c.said.Read(b) }
-func (c *oneWay) Write(b []byte) (int, error) { return c.sent.Write(b) }
-func (c *oneWay) Close() error                { return nil }
-func (c *oneWay) RemoteAddr() net.Addr        { return new(net.TCPAddr) }
+func (c *cannedConn) Read(b []byte) (int, error)  { return c.input.Read(b) }
+func (c *cannedConn) Write(b []byte) (int, error) { return c.sent.Write(b) }
+func (c *cannedConn) Close() error                { return nil }
+func (c *cannedConn) RemoteAddr() net.Addr        { return new(net.TCPAddr) }
 
-func hears(said string) (*benchConn, *oneWay) {
-	c := &oneWay{said: strings.NewReader(said)}
+func connReading(input string) (*benchConn, *cannedConn) {
+	c := &cannedConn{input: strings.NewReader(input)}
 	return &benchConn{Conn: c, r: bufio.NewReaderSize(c, 64)}, c
 }
 
@@ -44,12 +44,13 @@ func TestBenchCommandsOnTheWire(t *testing.T) {
 
 func TestBenchReadsFrames(t *testing.T) {
 	long := strings.Repeat("x", 1000) // longer than the buffer
-	c, sent := hears(frameOf(0, "OK") + frameOf(0, "_heartbeat_") + frameOf(2, long) + frameOf(2, "") + frameOf(1, "E_BAD_TOPIC x") + "\x00\x00")
+	c, sent := connReading(frameOf(0, "OK") + frameOf(0, "_heartbeat_") + frameOf(2, long) + frameOf(2, "") +
+		frameOf(1, "E_BAD_TOPIC x") + "\x00\x00")
 	for _, want := range []struct {
 		kind uint32
 		data string
 	}{{answerFrame, "OK"}, {messageFrame, long}, {messageFrame, ""}} {
-		kind, data, err := c.frame()
+		kind, data, err := c.readFrame()
 		if err != nil || kind != want.kind || string(data) != want.data {
 			t.Fatalf("got %d %.20q %v, want %d %.20q", kind, data, err, want.kind, want.data)
 		}
@@ -57,26 +58,26 @@ func TestBenchReadsFrames(t *testing.T) {
 	if sent.sent.String() != "NOP\n" {
 		t.Errorf("answered a heartbeat with %q", sent.sent.String())
 	}
-	if _, _, err := c.frame(); err == nil || !strings.Contains(err.Error(), "E_BAD_TOPIC x") {
+	if _, _, err := c.readFrame(); err == nil || !strings.Contains(err.Error(), "E_BAD_TOPIC x") {
 		t.Errorf("an error frame gave %v", err)
 	}
-	if _, _, err := c.frame(); err == nil || !strings.Contains(err.Error(), "closed the connection") {
+	if _, _, err := c.readFrame(); err == nil || !strings.Contains(err.Error(), "closed the connection") {
 		t.Errorf("the end gave %v", err)
 	}
 }
 
 // A heartbeat behind the last answer once kept that answer from those who waited for it.
-func TestBenchWaitsForNothingBehindAHeartbeat(t *testing.T) {
+func TestBufferedHeartbeatDoesNotBlockReading(t *testing.T) {
 	beat := frameOf(0, "_heartbeat_")
-	for said, drained := range map[string]bool{
+	for input, drained := range map[string]bool{
 		"": true, beat: true, beat + beat: true, beat[:10]: true, beat + frameOf(0, "OK"): false, frameOf(2, "message"): false,
 	} {
-		c, sent := hears(frameOf(0, "OK") + said)
-		if _, _, err := c.frame(); err != nil {
+		c, sent := connReading(frameOf(0, "OK") + input)
+		if _, _, err := c.readFrame(); err != nil {
 			t.Fatal(err)
 		}
-		if got := c.drained(); got != drained || sent.sent.Len() != strings.Count(said, beat)*len("NOP\n") {
-			t.Errorf("behind %q: drained is %v, sent %q", said, got, sent.sent.String())
+		if got := c.bufferEmpty(); got != drained || sent.sent.Len() != strings.Count(input, beat)*len("NOP\n") {
+			t.Errorf("behind %q: drained is %v, sent %q", input, got, sent.sent.String())
 		}
 	}
 }
@@ -86,14 +87,14 @@ func FuzzBenchFrame(f *testing.F) {
 	f.Add("HTTP/1.1 400")
 	f.Add("\x00\x00\x00\x00")
 	f.Add("\xff\xff\xff\xff\x00\x00\x00\x00")
-	f.Fuzz(func(t *testing.T, said string) {
-		c, _ := hears(said)
+	f.Fuzz(func(t *testing.T, input string) {
+		c, _ := connReading(input)
 		for read := 0; ; {
-			_, data, err := c.frame()
+			_, data, err := c.readFrame()
 			if err != nil {
 				return
 			}
-			if read += headBytes + len(data); read > len(said) {
+			if read += headBytes + len(data); read > len(input) {
 				t.Fatal("read more than there was")
 			}
 		}
@@ -103,10 +104,10 @@ func FuzzBenchFrame(f *testing.F) {
 // What the client costs is taken from the server where both share a machine.
 func TestBenchClientAllocatesNothingPerMessage(t *testing.T) {
 	message := frameOf(2, "TTTTTTTTAA0123456789abcdefbody")
-	c := &benchConn{r: bufio.NewReaderSize(strings.NewReader(strings.Repeat(message, 5000)), leastBuffer)}
+	c := &benchConn{r: bufio.NewReaderSize(strings.NewReader(strings.Repeat(message, 5000)), minReadBuffer)}
 	fins := make([]byte, 0, 64)
 	if n := testing.AllocsPerRun(1000, func() {
-		_, data, err := c.frame()
+		_, data, err := c.readFrame()
 		if err != nil {
 			t.Fatal(err)
 		}
