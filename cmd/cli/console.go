@@ -122,17 +122,17 @@ func NewPaint(w io.Writer, environ []string) Paint {
 	return Paint(IsTerminal(w) && LookupVariable(environ, "NO_COLOR") == "" && LookupVariable(environ, "TERM") != "dumb")
 }
 
-func (p Paint) Good(s string) string  { return p.in("32", s) }
-func (p Paint) Warn(s string) string  { return p.in("33", s) }
-func (p Paint) Bad(s string) string   { return p.in("31", s) }
-func (p Paint) Title(s string) string { return p.in("1", s) }
+func (p Paint) Good(s string) string  { return p.colour("32", s) }
+func (p Paint) Warn(s string) string  { return p.colour("33", s) }
+func (p Paint) Bad(s string) string   { return p.colour("31", s) }
+func (p Paint) Title(s string) string { return p.colour("1", s) }
 
 var colours = regexp.MustCompile("\x1b\\[[0-9]+m")
 
-// letters counts the characters of s, without colour codes.
-func letters(s string) int { return utf8.RuneCountInString(colours.ReplaceAllString(s, "")) }
+// visibleWidth counts the characters of s, without colour codes.
+func visibleWidth(s string) int { return utf8.RuneCountInString(colours.ReplaceAllString(s, "")) }
 
-func (p Paint) in(code, s string) string {
+func (p Paint) colour(code, s string) string {
 	if !p || s == "" {
 		return s
 	}

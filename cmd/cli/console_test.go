@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestConsoleKeepsTheLastLineBelow(t *testing.T) {
+func TestConsoleKeepsProgressLineAtBottom(t *testing.T) {
 	var b bytes.Buffer
 	c := &Console{w: &b, Live: true}
 	c.show("50%")
@@ -18,7 +18,7 @@ func TestConsoleKeepsTheLastLineBelow(t *testing.T) {
 	}
 }
 
-func TestNobodyReadsDevNull(t *testing.T) {
+func TestDevNullIsNotATerminal(t *testing.T) {
 	f, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)

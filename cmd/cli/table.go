@@ -42,13 +42,13 @@ func (t *Table) Print(w io.Writer, p Paint) int {
 	width := make([]int, len(head))
 	for _, cells := range lines {
 		for i, text := range cells {
-			width[i] = max(width[i], letters(text))
+			width[i] = max(width[i], visibleWidth(text))
 		}
 	}
 	for _, cells := range lines {
 		line := ""
 		for i, text := range cells {
-			pad := strings.Repeat(" ", width[i]-letters(text))
+			pad := strings.Repeat(" ", width[i]-visibleWidth(text))
 			if strings.HasPrefix(t.Head[i], " ") {
 				line += pad + text + "  "
 			} else {

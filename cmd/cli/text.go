@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// foreign lists the magic bytes of files that are easily mistaken for UTF-8 text.
-var foreign = []struct{ magic, what string }{
+// nonTextFormats lists the magic bytes of files that are easily mistaken for UTF-8 text.
+var nonTextFormats = []struct{ magic, what string }{
 	{"\xff\xfe", "it is UTF-16 text: save it as UTF-8"},
 	{"\xfe\xff", "it is UTF-16 text: save it as UTF-8"},
 	{"\x1f\x8b", "it is compressed with gzip: decompress it first"},
@@ -22,7 +22,7 @@ const byteOrderMark = "\xef\xbb\xbf"
 // TextStart checks the first bytes of input that should be lines of UTF-8 text. It returns the length of the byte-order mark, if
 // any, or an error that names the actual format.
 func TextStart(head []byte) (skip int, err error) {
-	for _, f := range foreign {
+	for _, f := range nonTextFormats {
 		if bytes.HasPrefix(head, []byte(f.magic)) {
 			return 0, errors.New(f.what)
 		}

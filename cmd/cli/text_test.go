@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWhatIsNoUTF8TextIsNamed(t *testing.T) {
+func TestTextStartNamesOtherFormats(t *testing.T) {
 	for head, want := range map[string]string{
 		"":                                   "",
 		"one\ntwo\r\n":                       "",

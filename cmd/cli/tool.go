@@ -58,11 +58,11 @@ func RunTool(ctx context.Context, name, manual string, t Tool, args []string, st
 			err = table.run(ctx, words, std)
 		}
 	}
-	return endTool(name, err, std.Err)
+	return reportError(name, err, std.Err)
 }
 
-// endTool prints the error of a tool and returns the exit status.
-func endTool(name string, err error, w io.Writer) int {
+// reportError prints the error of a tool and returns the exit status.
+func reportError(name string, err error, w io.Writer) int {
 	var usage UsageError
 	switch {
 	case err == nil:

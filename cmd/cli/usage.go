@@ -33,13 +33,13 @@ func UsageOf(name, manual string) (u Usage) {
 	return u
 }
 
-// bare strips the brackets and dots from a word of a usage line.
-func bare(word string) string { return strings.Trim(word, "[].") }
+// stripMarkers strips the brackets and dots from a word of a usage line.
+func stripMarkers(word string) string { return strings.Trim(word, "[].") }
 
 func isVerb(word string) bool { return word == strings.ToLower(word) && !strings.Contains(word, "|") }
 
-// fits reports whether words match the beginning of a usage line.
-func fits(line, words []string) bool {
+// matchesPrefix reports whether words match the beginning of a usage line.
+func matchesPrefix(line, words []string) bool {
 	for i, w := range words {
 		if i >= len(line) {
 			return len(line) > 0 && strings.Contains(line[len(line)-1], "...")
@@ -55,9 +55,9 @@ func fits(line, words []string) bool {
 func (u Usage) Next(words []string) (all []string) {
 	for _, form := range u {
 		line := form.words
-		if len(line) > 0 && fits(line, words) {
+		if len(line) > 0 && matchesPrefix(line, words) {
 			if at := min(len(words), len(line)-1); at == len(words) || strings.Contains(line[at], "...") {
-				all = append(all, bare(line[at]))
+				all = append(all, stripMarkers(line[at]))
 			}
 		}
 	}
@@ -83,7 +83,7 @@ func (u Usage) check(words []string) error {
 			continue
 		}
 		least := len(slices.DeleteFunc(slices.Clone(line), func(w string) bool { return w[0] == '[' }))
-		if len(words) >= least && fits(line, words) {
+		if len(words) >= least && matchesPrefix(line, words) {
 			return nil
 		}
 		forms = append(forms, form.text)

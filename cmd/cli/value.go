@@ -42,7 +42,7 @@ func ValueOf(field any) Value {
 	case *[]string:
 		return &listValue[string]{p: p, parse: func(s string) (string, error) { return s, nil }}
 	case *[]float64:
-		return &listValue[float64]{p: p, parse: parseFloat, falling: true}
+		return &listValue[float64]{p: p, parse: parseFloat, descending: true}
 	}
 	panic(fmt.Sprintf("no option value for %T", field)) // a programming error: add the type above
 }
@@ -138,10 +138,10 @@ func parseFloat(s string) (float64, error) {
 
 // listValue is a List. A flag adds one value, or several to a list of numbers.
 type listValue[T string | float64] struct {
-	p       *[]T
-	parse   func(string) (T, error)
-	falling bool // flags are split at commas and sorted, as stock nsqd does for percentiles
-	started bool
+	p          *[]T
+	parse      func(string) (T, error)
+	descending bool // flags are split at commas and sorted, as stock nsqd does for percentiles
+	started    bool
 }
 
 func (l *listValue[T]) Kind() string { return "list" }
@@ -158,7 +158,7 @@ func (l *listValue[T]) String() string {
 }
 
 func (l *listValue[T]) Set(s string) error {
-	if !l.falling {
+	if !l.descending {
 		return l.Append(s)
 	}
 	err := l.Append(SplitCommas(s)...)
