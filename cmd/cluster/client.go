@@ -99,57 +99,57 @@ type Client struct {
 	HTTP   http.Client
 	dialer net.Dialer
 
-	// detours maps a node's client address to the same port on its gossip host, or to "" if it has no other address.
-	detours sync.Map
+	// fallbacks maps a node's client address to the same port on its gossip host, or to "" if it has no other address.
+	fallbacks sync.Map
 }
 
-// firstDial is the timeout for connecting to the client address when there is a second address to try.
-const firstDial = 300 * time.Millisecond
+// firstDialTimeout is the timeout for connecting to the client address when there is a second address to try.
+const firstDialTimeout = 300 * time.Millisecond
 
 // dial connects to a node's client address. That address may be unreachable inside a container network, so dial falls back to the
 // same port on the node's gossip host.
 func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	detour := c.detour(address)
-	if detour == "" {
+	fallback := c.fallback(address)
+	if fallback == "" {
 		return c.dialer.DialContext(ctx, network, address)
 	}
-	first, cancel := context.WithTimeout(ctx, firstDial)
+	first, cancel := context.WithTimeout(ctx, firstDialTimeout)
 	defer cancel()
 	if conn, err := c.dialer.DialContext(first, network, address); err == nil {
 		return conn, nil
 	}
-	if conn, err := c.dialer.DialContext(ctx, network, detour); err == nil {
+	if conn, err := c.dialer.DialContext(ctx, network, fallback); err == nil {
 		return conn, nil
 	}
-	c.detours.Delete(address)                          // the node may have moved
+	c.fallbacks.Delete(address)                        // the node may have moved
 	return c.dialer.DialContext(ctx, network, address) // the first attempt may only have been too short
 }
 
-func (c *Client) detour(address string) string {
-	detour, _ := c.detours.Load(address)
-	s, _ := detour.(string)
+func (c *Client) fallback(address string) string {
+	fallback, _ := c.fallbacks.Load(address)
+	s, _ := fallback.(string)
 	return s
 }
 
-// addDetours records the fallback addresses of a member's ports.
-func (c *Client) addDetours(m *api.Member) {
+// addFallbacks records the fallback addresses of a member's ports.
+func (c *Client) addFallbacks(m *api.Member) {
 	host, _, err := net.SplitHostPort(m.Address)
 	if err != nil || host == m.BroadcastAddress {
 		host = ""
 	}
 	for _, port := range []int{m.TCPPort, m.HTTPPort, m.LookupHTTPPort} {
-		detour := ""
+		fallback := ""
 		if host != "" {
-			detour = joinPort(host, port)
+			fallback = joinPort(host, port)
 		}
-		c.detours.Store(joinPort(m.BroadcastAddress, port), detour)
+		c.fallbacks.Store(joinPort(m.BroadcastAddress, port), fallback)
 	}
 }
 
-// reach returns the address at which dial reaches a node, for clients with their own dialer.
-func (c *Client) reach(ctx context.Context, address string) string {
-	detour := c.detour(address)
-	if detour == "" {
+// reachableAddress returns the address at which dial reaches a node, for clients with their own dialer.
+func (c *Client) reachableAddress(ctx context.Context, address string) string {
+	fallback := c.fallback(address)
+	if fallback == "" {
 		return address
 	}
 	conn, err := c.dial(ctx, "tcp", address)
@@ -157,8 +157,8 @@ func (c *Client) reach(ctx context.Context, address string) string {
 		return address
 	}
 	defer conn.Close()
-	if conn.RemoteAddr().String() == detour {
-		return detour
+	if conn.RemoteAddr().String() == fallback {
+		return fallback
 	}
 	return address
 }
@@ -171,22 +171,22 @@ type Page struct {
 	Missing string // nodes whose data is missing
 }
 
-// refusal is a response with a status other than 200.
-type refusal struct {
+// statusError is a response with a status other than 200.
+type statusError struct {
 	status  int
 	message string
 	port    int // the HTTPS port, if the node requires TLS
 }
 
-func (r *refusal) Error() string {
-	if why := r.why(); why != "" {
+func (r *statusError) Error() string {
+	if why := r.explanation(); why != "" {
 		return why
 	}
 	return fmt.Sprintf("%d %s", r.status, r.message)
 }
 
-// why returns the explanation after the error code of a 4xx response, as in "INVALID_FROM: must be ...", or "".
-func (r *refusal) why() string {
+// explanation returns the explanation after the error code of a 4xx response, as in "INVALID_FROM: must be ...", or "".
+func (r *statusError) explanation() string {
 	code, why, _ := strings.Cut(r.message, ": ")
 	if r.status/100 != 4 || strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") != "" {
 		return ""
@@ -197,28 +197,28 @@ func (r *refusal) why() string {
 // Get sends a GET and decodes the JSON response into into; a *string or *Page gets the raw body. If the node requires TLS, the
 // request is repeated over HTTPS.
 func (c *Client) Get(ctx context.Context, address, path string, query url.Values, into any) error {
-	return c.exchange(ctx, http.MethodGet, address, path, query, nil, into)
+	return c.request(ctx, http.MethodGet, address, path, query, nil, into)
 }
 
 // Post is like Get, but sends a POST. It ignores the response if into is nil.
 func (c *Client) Post(ctx context.Context, address, path string, query url.Values, content []byte, into any) error {
-	return c.exchange(ctx, http.MethodPost, address, path, query, content, into)
+	return c.request(ctx, http.MethodPost, address, path, query, content, into)
 }
 
-func (c *Client) exchange(ctx context.Context, method, address, path string, query url.Values, content []byte, into any) error {
+func (c *Client) request(ctx context.Context, method, address, path string, query url.Values, content []byte, into any) error {
 	base, err := BaseURL(address)
 	if err != nil {
 		return err
 	}
-	err = c.ask(ctx, method, base, path, query, content, into)
-	if r := new(refusal); errors.As(err, &r) && r.status == http.StatusForbidden && r.port > 0 {
+	err = c.requestOnce(ctx, method, base, path, query, content, into)
+	if r := new(statusError); errors.As(err, &r) && r.status == http.StatusForbidden && r.port > 0 {
 		secure := *base
 		secure.Scheme, secure.Host = "https", net.JoinHostPort(base.Hostname(), strconv.Itoa(r.port))
-		err = c.ask(ctx, method, &secure, path, query, content, into)
+		err = c.requestOnce(ctx, method, &secure, path, query, content, into)
 	}
-	r := new(refusal)
+	r := new(statusError)
 	switch {
-	case err == nil || errors.As(err, &r) && r.why() != "":
+	case err == nil || errors.As(err, &r) && r.explanation() != "":
 		return err
 	case strings.Contains(err.Error(), "malformed HTTP response"):
 		return cli.WrongUsage("%s is no HTTP port (those of a node are 4151 for nsqd and 4161 for lookups, unless configured otherwise)", address)
@@ -244,7 +244,7 @@ func BaseURL(address string) (*url.URL, error) {
 	return u, nil
 }
 
-func (c *Client) ask(ctx context.Context, method string, base *url.URL, path string, query url.Values, content []byte, into any) error {
+func (c *Client) requestOnce(ctx context.Context, method string, base *url.URL, path string, query url.Values, content []byte, into any) error {
 	target := *base
 	target.Path, target.RawQuery = base.Path+path, query.Encode()
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(content))
@@ -262,7 +262,7 @@ func (c *Client) ask(ctx context.Context, method string, base *url.URL, path str
 		return fmt.Errorf("read answer: %w", err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return refusalOf(resp.StatusCode, body)
+		return parseStatusError(resp.StatusCode, body)
 	}
 	switch into := into.(type) {
 	case nil:
@@ -280,23 +280,23 @@ func (c *Client) ask(ctx context.Context, method string, base *url.URL, path str
 	return nil
 }
 
-func refusalOf(status int, body []byte) error {
-	var said struct {
+func parseStatusError(status int, body []byte) error {
+	var answer struct {
 		api.Error
 		api.Health
 	}
-	if json.Unmarshal(body, &said) != nil || said.Message == "" && len(said.Reasons) == 0 {
-		said.Message = http.StatusText(status)
+	if json.Unmarshal(body, &answer) != nil || answer.Message == "" && len(answer.Reasons) == 0 {
+		answer.Message = http.StatusText(status)
 	}
-	if len(said.Reasons) > 0 {
-		said.Message = strings.Join(said.Reasons, "; ")
+	if len(answer.Reasons) > 0 {
+		answer.Message = strings.Join(answer.Reasons, "; ")
 	}
-	return &refusal{status, said.Message, said.HTTPSPort}
+	return &statusError{status, answer.Message, answer.HTTPSPort}
 }
 
 // Refused reports whether a node answered with an error, and its message.
 func Refused(err error) (message string, refused bool) {
-	if r := new(refusal); errors.As(err, &r) {
+	if r := new(statusError); errors.As(err, &r) {
 		return r.message, true
 	}
 	return "", false
@@ -304,7 +304,7 @@ func Refused(err error) (message string, refused bool) {
 
 // IsNotFound reports whether a node answered 404.
 func IsNotFound(err error) bool {
-	r := new(refusal)
+	r := new(statusError)
 	return errors.As(err, &r) && r.status == http.StatusNotFound
 }
 

@@ -25,10 +25,10 @@ const (
 	LookupVariableName = cli.EnvPrefix + "LOOKUPD"
 	defaultLookupd     = "127.0.0.1:4161"
 
-	moreTimeout  = time.Second // for finding the lookup addresses of other members
-	moreLookupds = 4           // how many of them a tool uses in addition to the given ones
+	extraLookupdsTimeout = time.Second // for finding the lookup addresses of other members
+	maxExtraLookupds     = 4           // how many of them a tool uses in addition to the given ones
 
-	awaitPause = 200 * time.Millisecond // between two calls in Await
+	awaitInterval = 200 * time.Millisecond // between two calls in Await
 )
 
 // Flags holds the lookup addresses of a mesh, any one of which is enough, and the HTTP client settings. Some commands also accept a
@@ -78,10 +78,10 @@ func (c *Flags) With(run func(ctx context.Context, mesh *Cluster, words []string
 
 // Cluster queries a mesh through its lookup addresses.
 type Cluster struct {
-	API      *Client
-	Lookupds []string
-	Named    []string // nodes to use instead of all
-	guessed  bool     // no lookup address was given, so the default is used
+	API         *Client
+	Lookupds    []string
+	Named       []string // nodes to use instead of all
+	usesDefault bool     // no lookup address was given, so the default is used
 }
 
 // Open checks the flags and returns a Cluster. It does not contact any node.
@@ -97,8 +97,8 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	if len(addresses) == 0 {
 		addresses = cli.SplitCommas(cli.LookupVariable(std.Environ, LookupVariableName))
 	}
-	guessed := len(addresses) == 0
-	if guessed {
+	usesDefault := len(addresses) == 0
+	if usesDefault {
 		addresses = []string{defaultLookupd}
 	}
 	for _, a := range addresses {
@@ -106,7 +106,7 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 			return nil, err
 		}
 	}
-	return &Cluster{client, addresses, c.Nodes, guessed}, nil
+	return &Cluster{client, addresses, c.Nodes, usesDefault}, nil
 }
 
 // Producer is an nsqd in lookups.
@@ -132,7 +132,7 @@ type lookup struct {
 	Producers []Producer `json:"producers"`
 }
 
-func (l *lookup) join(m lookup) {
+func (l *lookup) merge(m lookup) {
 	l.Topics = append(l.Topics, m.Topics...)
 	l.Channels = append(l.Channels, m.Channels...)
 	slices.Sort(l.Topics)
@@ -165,29 +165,29 @@ func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all l
 			continue
 		}
 		answered = true
-		all.join(one)
+		all.merge(one)
 	}
 	if !answered && !unknown {
-		return all, false, c.notFound(failed)
+		return all, false, c.unreachableError(failed)
 	}
 	return all, !answered, nil
 }
 
 // Get tries the lookup addresses in order until one responds, even if with an error status.
 func (c *Cluster) Get(ctx context.Context, path string, query url.Values, into any) error {
-	return c.first(ctx, func(address string) error { return c.API.Get(ctx, address, path, query, into) })
+	return c.tryLookupds(ctx, func(address string) error { return c.API.Get(ctx, address, path, query, into) })
 }
 
 // Post is like Get, but sends a POST.
 func (c *Cluster) Post(ctx context.Context, path string, query url.Values, content []byte, into any) error {
-	return c.first(ctx, func(address string) error { return c.API.Post(ctx, address, path, query, content, into) })
+	return c.tryLookupds(ctx, func(address string) error { return c.API.Post(ctx, address, path, query, content, into) })
 }
 
-func (c *Cluster) first(ctx context.Context, do func(address string) error) error {
+func (c *Cluster) tryLookupds(ctx context.Context, do func(address string) error) error {
 	var failed []error
 	for _, address := range c.Lookupds {
 		err := do(address)
-		if r := new(refusal); errors.As(err, &r) {
+		if r := new(statusError); errors.As(err, &r) {
 			return cmp.Or(c.CheckPort(ctx, address), err)
 		}
 		if err == nil {
@@ -195,7 +195,7 @@ func (c *Cluster) first(ctx context.Context, do func(address string) error) erro
 		}
 		failed = append(failed, err)
 	}
-	return c.notFound(failed)
+	return c.unreachableError(failed)
 }
 
 // CheckPort returns an error if address is the HTTP port of an nsqd instead of a lookup port. The two are easily confused, and the
@@ -208,9 +208,9 @@ func (c *Cluster) CheckPort(ctx context.Context, address string) error {
 	return cli.WrongUsage("%s is the HTTP port of an nsqd, not a lookup port (4161 unless configured otherwise)", address)
 }
 
-func (c *Cluster) notFound(failed []error) error {
+func (c *Cluster) unreachableError(failed []error) error {
 	err := fmt.Errorf("find the nodes: %w", errors.Join(failed...))
-	if c.guessed {
+	if c.usesDefault {
 		err = fmt.Errorf("%w (name a node with --lookupd-http-address or $%s)", err, LookupVariableName)
 	}
 	return err
@@ -224,28 +224,28 @@ func (c *Cluster) Nodes(ctx context.Context) ([]Producer, error) {
 	for _, p := range all.Producers {
 		addresses = append(addresses, p.HTTP())
 	}
-	c.learnDetours(ctx, addresses)
+	c.learnFallbacks(ctx, addresses)
 	return all.Producers, err
 }
 
-// learnDetours fetches the fallback addresses from the mesh, unless those of all addresses are known.
-func (c *Cluster) learnDetours(ctx context.Context, addresses []string) {
-	known := func(address string) bool { _, known := c.API.detours.Load(address); return known }
+// learnFallbacks fetches the fallback addresses from the mesh, unless those of all addresses are known.
+func (c *Cluster) learnFallbacks(ctx context.Context, addresses []string) {
+	known := func(address string) bool { _, known := c.API.fallbacks.Load(address); return known }
 	if slices.ContainsFunc(addresses, func(a string) bool { return !known(a) }) {
 		_, _ = c.Mesh(ctx)
 	}
 	for _, a := range addresses {
-		c.API.detours.LoadOrStore(a, "") // a stock nsqd has no second address
+		c.API.fallbacks.LoadOrStore(a, "") // a stock nsqd has no second address
 	}
 }
 
 // Reach returns working node addresses for clients with their own dialer: each address unchanged or, if it is unreachable from here,
 // with the node's gossip host.
 func (c *Cluster) Reach(ctx context.Context, addresses []string) []string {
-	c.learnDetours(ctx, addresses)
+	c.learnFallbacks(ctx, addresses)
 	reached := make([]string, len(addresses))
 	InParallel(len(addresses), func(i int) error {
-		reached[i] = c.API.reach(ctx, addresses[i])
+		reached[i] = c.API.reachableAddress(ctx, addresses[i])
 		return nil
 	})
 	return reached
@@ -290,12 +290,12 @@ func InParallel(n int, do func(i int) error) []error {
 	return errs
 }
 
-// Await calls ask until it returns true or patience has elapsed. It returns an error only if ctx ends first.
-func Await(ctx context.Context, patience time.Duration, ask func() (done bool)) error {
-	deadline := time.Now().Add(patience)
+// Await calls ask until it returns true or timeout has elapsed. It returns an error only if ctx ends first.
+func Await(ctx context.Context, timeout time.Duration, ask func() (done bool)) error {
+	deadline := time.Now().Add(timeout)
 	for !ask() && time.Now().Before(deadline) {
 		select {
-		case <-time.After(min(awaitPause, time.Until(deadline))):
+		case <-time.After(min(awaitInterval, time.Until(deadline))):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -306,7 +306,7 @@ func Await(ctx context.Context, patience time.Duration, ask func() (done bool)) 
 // More returns the lookup addresses plus a few of other members, so that a long-running tool survives the loss of the node it
 // started with.
 func (c *Cluster) More(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, moreTimeout)
+	ctx, cancel := context.WithTimeout(ctx, extraLookupdsTimeout)
 	defer cancel()
 	all := slices.Clone(c.Lookupds)
 	mesh, err := c.Mesh(ctx)
@@ -320,13 +320,13 @@ func (c *Cluster) More(ctx context.Context) []string {
 			continue
 		}
 		asks.Go(func() {
-			address := c.API.reach(ctx, joinPort(m.BroadcastAddress, m.LookupHTTPPort))
+			address := c.API.reachableAddress(ctx, joinPort(m.BroadcastAddress, m.LookupHTTPPort))
 			if c.API.Get(ctx, address, "/info", nil, new(struct{})) != nil {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if len(all) < len(c.Lookupds)+moreLookupds && !slices.Contains(all, address) {
+			if len(all) < len(c.Lookupds)+maxExtraLookupds && !slices.Contains(all, address) {
 				all = append(all, address)
 			}
 		})

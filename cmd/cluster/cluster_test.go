@@ -12,8 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// server answers paths with fixed bodies, and everything else as NSQ's daemons do.
-func server(t *testing.T, answers map[string]string) (address string) {
+// startServer answers paths with fixed bodies, and everything else as NSQ's daemons do.
+func startServer(t *testing.T, answers map[string]string) (address string) {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer, ok := answers[r.URL.Path]
@@ -38,8 +38,8 @@ func open(t *testing.T, lookupds ...string) *Cluster {
 	return c
 }
 
-func TestThePortOfAnNsqdIsNoEmptyMesh(t *testing.T) {
-	address := server(t, map[string]string{"/info": `{"version":"1.3.0","tcp_port":4150,"start_time":1790000000}`})
+func TestNsqdPortIsNotMistakenForEmptyMesh(t *testing.T) {
+	address := startServer(t, map[string]string{"/info": `{"version":"1.3.0","tcp_port":4150,"start_time":1790000000}`})
 	c := open(t, address)
 	for name, ask := range map[string]func() error{
 		"topics":     func() error { _, err := c.Topics(t.Context()); return err },
@@ -53,19 +53,19 @@ func TestThePortOfAnNsqdIsNoEmptyMesh(t *testing.T) {
 	}
 }
 
-func TestATopicThatNoLookupKnowsHasNoProducers(t *testing.T) {
-	c := open(t, server(t, map[string]string{"/info": `{"version":"1.3.0"}`}))
+func TestUnknownTopicHasNoProducers(t *testing.T) {
+	c := open(t, startServer(t, map[string]string{"/info": `{"version":"1.3.0"}`}))
 	if found, err := c.Lookup(t.Context(), "t"); err != nil || len(found) != 0 {
 		t.Errorf("%v, %v", found, err)
 	}
 }
 
 // In a container network the addresses for clients may not work between nodes.
-func TestNodesAreReachedWhereTheyGossip(t *testing.T) {
-	node := server(t, map[string]string{"/stats": `{"health":"OK"}`})
+func TestUnreachableNodeIsDialledAtGossipHost(t *testing.T) {
+	node := startServer(t, map[string]string{"/stats": `{"health":"OK"}`})
 	_, port, _ := net.SplitHostPort(node)
 	closed := "127.9.9.9" // nothing listens there
-	c := open(t, server(t, map[string]string{
+	c := open(t, startServer(t, map[string]string{
 		"/nodes": fmt.Sprintf(`{"producers":[{"broadcast_address":%q,"tcp_port":%s,"http_port":%s}]}`, closed, port, port),
 		"/mesh":  fmt.Sprintf(`{"members":[{"address":"127.0.0.1:4155","broadcast_address":%q,"tcp_port":%s,"http_port":%s}]}`, closed, port, port),
 	}))
@@ -81,7 +81,7 @@ func TestNodesAreReachedWhereTheyGossip(t *testing.T) {
 	}
 }
 
-func TestWhatARefusalSays(t *testing.T) {
+func TestStatusErrorText(t *testing.T) {
 	status, message := 0, ""
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
@@ -105,7 +105,7 @@ func TestWhatARefusalSays(t *testing.T) {
 	}
 }
 
-func TestAPortThatSpeaksNoHTTP(t *testing.T) {
+func TestNonHTTPPortIsReported(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

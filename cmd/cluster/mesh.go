@@ -49,11 +49,11 @@ func (r *Report) Trouble(expect int) error {
 	case !r.Agree:
 		return errors.New("the members do not know the same topics")
 	}
-	return catalogTrouble(r.Raft)
+	return checkCatalog(r.Raft)
 }
 
-// catalogTrouble returns an error if the catalog group has no quorum or lacks voters.
-func catalogTrouble(g *api.Raft) error {
+// checkCatalog returns an error if the catalog group has no quorum or lacks voters.
+func checkCatalog(g *api.Raft) error {
 	switch {
 	case g == nil || !g.Authority:
 		return nil
@@ -140,7 +140,7 @@ func (c *Cluster) Mesh(ctx context.Context) (*Report, error) {
 		return nil, fmt.Errorf("decode the answer of /mesh: %w", err)
 	}
 	for i := range report.Members {
-		c.API.addDetours(&report.Members[i])
+		c.API.addFallbacks(&report.Members[i])
 	}
 	return report, nil
 }

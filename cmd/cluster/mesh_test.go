@@ -6,7 +6,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-func TestWhenAMeshIsInTrouble(t *testing.T) {
+func TestUnhealthyMeshIsReported(t *testing.T) {
 	members := func(status ...string) (all []api.Member) {
 		for _, s := range status {
 			all = append(all, api.Member{Name: "n", Status: s})
