@@ -83,15 +83,15 @@ func (f keyFile) keys() (all [][]byte) {
 	return all
 }
 
-// first returns the number of the line with the key that encrypts.
-func (f keyFile) first() int {
+// firstKeyLine returns the number of the line with the key that encrypts.
+func (f keyFile) firstKeyLine() int {
 	return slices.IndexFunc(f, func(line keyLine) bool { return line.key != nil })
 }
 
-func (f keyFile) find(print string) (line int, err error) {
-	i := slices.IndexFunc(f, func(line keyLine) bool { return line.key != nil && Fingerprint(line.key) == print })
+func (f keyFile) find(fingerprint string) (line int, err error) {
+	i := slices.IndexFunc(f, func(line keyLine) bool { return line.key != nil && Fingerprint(line.key) == fingerprint })
 	if i < 0 {
-		return 0, fmt.Errorf("no key %s in it", print)
+		return 0, fmt.Errorf("no key %s in it", fingerprint)
 	}
 	return i, nil
 }
@@ -106,24 +106,24 @@ func (f *keyFile) add(key []byte) error {
 }
 
 // use makes a key the first one, which encrypts.
-func (f *keyFile) use(print string) error {
-	i, err := f.find(print)
+func (f *keyFile) use(fingerprint string) error {
+	i, err := f.find(fingerprint)
 	if err != nil {
 		return err
 	}
-	first, line := f.first(), (*f)[i]
+	first, line := f.firstKeyLine(), (*f)[i]
 	*f = slices.Insert(slices.Delete(*f, i, i+1), first, line)
 	return nil
 }
 
 // remove removes a key. It refuses the first one, which encrypts.
-func (f *keyFile) remove(print string) error {
-	i, err := f.find(print)
+func (f *keyFile) remove(fingerprint string) error {
+	i, err := f.find(fingerprint)
 	if err != nil {
 		return err
 	}
-	if i == f.first() {
-		return fmt.Errorf("key %s is the one that encrypts: use another one first", print)
+	if i == f.firstKeyLine() {
+		return fmt.Errorf("key %s is the one that encrypts: use another one first", fingerprint)
 	}
 	*f = slices.Delete(*f, i, i+1)
 	return nil

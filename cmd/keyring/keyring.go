@@ -53,11 +53,11 @@ type keyringTool struct {
 }
 
 func (t *keyringTool) run(_ context.Context, words []string, std cli.Stdio) error {
-	act, id := words[0], words[len(words)-1]
-	if t.file == "" && act != "generate" {
+	verb, id := words[0], words[len(words)-1]
+	if t.file == "" && verb != "generate" {
 		return cli.WrongUsage("--file is missing")
 	}
-	switch act {
+	switch verb {
 	case "generate":
 		return t.generate(std)
 	case "list":
