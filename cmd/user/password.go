@@ -15,14 +15,14 @@ import (
 )
 
 var (
-	errTypedOther  = errors.New("the two passwords differ")
-	errInterrupted = errors.New("interrupted")
+	errPasswordsDiffer = errors.New("the two passwords differ")
+	errInterrupted     = errors.New("interrupted")
 )
 
 // askPassword prompts twice on a terminal, without echo. If the input is not a terminal, it reads the first line.
 func askPassword(ctx context.Context, name string, std cli.Stdio) (string, error) {
 	if in, ok := std.In.(*os.File); ok && term.IsTerminal(int(in.Fd())) {
-		return typedPassword(ctx, name, int(in.Fd()), std.Err)
+		return promptPassword(ctx, name, int(in.Fd()), std.Err)
 	}
 	line, err := bufio.NewReader(io.LimitReader(std.In, 4096)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -31,7 +31,7 @@ func askPassword(ctx context.Context, name string, std cli.Stdio) (string, error
 	return strings.TrimRight(line, "\r\n"), nil
 }
 
-func typedPassword(ctx context.Context, name string, terminal int, prompt io.Writer) (string, error) {
+func promptPassword(ctx context.Context, name string, terminal int, prompt io.Writer) (string, error) {
 	var typed [2]string
 	for i, ask := range []string{"password of " + name + ": ", "once more: "} {
 		fmt.Fprint(prompt, ask)
@@ -43,7 +43,7 @@ func typedPassword(ctx context.Context, name string, terminal int, prompt io.Wri
 		typed[i] = string(line)
 	}
 	if typed[0] != typed[1] {
-		return "", errTypedOther
+		return "", errPasswordsDiffer
 	}
 	return typed[0], nil
 }

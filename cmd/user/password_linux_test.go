@@ -23,8 +23,8 @@ func ioctl(t *testing.T, f *os.File, request uintptr, value unsafe.Pointer) {
 	}
 }
 
-// terminal is both ends of one: where somebody types and reads, and what a program gets.
-func terminal(t *testing.T) (person, program *os.File) {
+// openTerminal is both ends of one: where somebody types and reads, and what a program gets.
+func openTerminal(t *testing.T) (person, program *os.File) {
 	t.Helper()
 	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
@@ -42,8 +42,8 @@ func terminal(t *testing.T) (person, program *os.File) {
 	return person, program
 }
 
-// hidden waits until the terminal does not show what is typed.
-func hidden(t *testing.T, program *os.File) {
+// waitForEchoOff waits until the terminal does not show what is typed.
+func waitForEchoOff(t *testing.T, program *os.File) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		var modes syscall.Termios
@@ -63,10 +63,10 @@ func TestTypedPasswordIsNotShown(t *testing.T) {
 		err           error
 	}{
 		"twice the same": {"secret of anna", "secret of anna", nil},
-		"a slip":         {"secret of anna", "secret of ana", errTypedOther},
+		"a slip":         {"secret of anna", "secret of ana", errPasswordsDiffer},
 	} {
 		t.Run(name, func(t *testing.T) {
-			person, program := terminal(t)
+			person, program := openTerminal(t)
 			prompts, prompt := io.Pipe()
 			type answer struct {
 				password string
@@ -85,7 +85,7 @@ func TestTypedPasswordIsNotShown(t *testing.T) {
 				if _, err := asked.ReadString(' '); err != nil {
 					t.Fatal(err)
 				}
-				hidden(t, program)
+				waitForEchoOff(t, program)
 				if _, err := io.WriteString(person, typed+"\n"); err != nil {
 					t.Fatal(err)
 				}
@@ -108,15 +108,15 @@ func TestTypedPasswordIsNotShown(t *testing.T) {
 	}
 }
 
-func TestCtrlCAtThePasswordLeavesAWorkingTerminal(t *testing.T) {
-	_, program := terminal(t)
+func TestCtrlCAtPasswordPromptRestoresEcho(t *testing.T) {
+	_, program := openTerminal(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
 		_, err := askPassword(ctx, "anna", cli.Stdio{In: program, Err: io.Discard})
 		done <- err
 	}()
-	hidden(t, program)
+	waitForEchoOff(t, program)
 	interrupt()
 	if err := <-done; !errors.Is(err, errInterrupted) {
 		t.Errorf("asking ended with %v", err)
