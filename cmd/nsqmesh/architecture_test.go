@@ -15,8 +15,8 @@ import (
 
 const module = "github.com/nsqmesh/nsqmesh/"
 
-// arrows says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
-var arrows = map[string][]string{
+// allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
+var allowedImports = map[string][]string{
 	"cmd/nsqmesh":     {"node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
 	"cmd/server":      {"node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
@@ -62,8 +62,8 @@ var arrows = map[string][]string{
 	"raftstore/wal/simdisk": {},
 }
 
-// owners says which package alone may import a third-party library.
-var owners = map[string]string{
+// libraryOwners says which package alone may import a third-party library.
+var libraryOwners = map[string]string{
 	"github.com/hashicorp/memberlist":       "gossip",
 	"github.com/hashicorp/raft":             "raftstore",
 	"github.com/hashicorp/raft-boltdb":      "raftstore",
@@ -122,7 +122,7 @@ func TestArchitecture(t *testing.T) {
 
 func checkImports(t *testing.T, rel string, f *ast.File) {
 	dir := path.Dir(rel)
-	allowed, known := arrows[dir]
+	allowed, known := allowedImports[dir]
 	if !known {
 		t.Errorf("%s: the layout has no room %q", rel, dir)
 	}
@@ -135,7 +135,7 @@ func checkImports(t *testing.T, rel string, f *ast.File) {
 			}
 			continue
 		}
-		for library, owner := range owners {
+		for library, owner := range libraryOwners {
 			if (imported == library || strings.HasPrefix(imported, library+"/")) && dir != owner && !strings.HasPrefix(dir, owner+"/") && !test {
 				t.Errorf("%s imports %s, which only %s knows", rel, imported, owner)
 			}

@@ -76,13 +76,13 @@ func validate(o *Options) error {
 	return wrong.orNil()
 }
 
-// advice returns warnings about settings that are valid but probably not intended.
-func advice(o *Options) []string {
+// settingWarnings returns warnings about settings that are valid but probably not intended.
+func settingWarnings(o *Options) []string {
 	var warnings []string
 	for _, a := range [][2]string{
 		{"broadcast-address", o.BroadcastAddress}, {"gossip-advertise", o.GossipAdvertise}, {"cluster-advertise", o.ClusterAdvertise},
 	} {
-		if addressOf(a[1]).IsUnspecified() { // 0.0.0.0 or ::
+		if parseHostIP(a[1]).IsUnspecified() { // 0.0.0.0 or ::
 			warnings = append(warnings, fmt.Sprintf("--%s %s is no address that anybody can dial", a[0], a[1]))
 		}
 	}
@@ -90,17 +90,17 @@ func advice(o *Options) []string {
 		warnings = append(warnings, "--gossip-seed has no effect while --gossip-address is empty")
 	}
 	isElsewhere := func(seed string) bool { // certainly on another host
-		ip := addressOf(seed)
+		ip := parseHostIP(seed)
 		return ip != nil && !ip.IsLoopback()
 	}
-	if b := o.BroadcastAddress; (b == "localhost" || addressOf(b).IsLoopback()) && slices.ContainsFunc(o.GossipSeeds, isElsewhere) {
+	if b := o.BroadcastAddress; (b == "localhost" || parseHostIP(b).IsLoopback()) && slices.ContainsFunc(o.GossipSeeds, isElsewhere) {
 		warnings = append(warnings, fmt.Sprintf("--broadcast-address %s cannot be dialled from other hosts of the mesh", o.BroadcastAddress))
 	}
 	return warnings
 }
 
-// addressOf returns the IP address in a host with or without a port, or nil if it is a name.
-func addressOf(host string) net.IP {
+// parseHostIP returns the IP address in a host with or without a port, or nil if it is a name.
+func parseHostIP(host string) net.IP {
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h
 	}

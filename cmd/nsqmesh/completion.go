@@ -88,7 +88,7 @@ type completionTool struct{}
 
 func (t *completionTool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	if len(words) > 1 && words[0] == "words" {
-		all := newTyped(words[1:]).complete(ctx, std)
+		all := parsePartialLine(words[1:]).complete(ctx, std)
 		return std.Show(append([]string{}, all...), func(std cli.Stdio) {
 			for _, word := range all {
 				fmt.Fprintln(std.Out, word)
@@ -103,8 +103,8 @@ func (t *completionTool) run(ctx context.Context, words []string, std cli.Stdio)
 	return err
 }
 
-// typed is a partly typed command line.
-type typed struct {
+// partialLine is a partly typed command line.
+type partialLine struct {
 	command cli.Command
 	words   []string // without flags and without the last one
 	flags   map[string]string
@@ -113,8 +113,8 @@ type typed struct {
 	before  string // prefix that candidates must repeat, such as "--topic="; empty in bash, which splits at "="
 }
 
-func newTyped(words []string) *typed {
-	t := &typed{flags: map[string]string{}}
+func parsePartialLine(words []string) *partialLine {
+	t := &partialLine{flags: map[string]string{}}
 	for _, c := range commands() {
 		if len(words) > 1 && c.Name == words[0] {
 			t.command = c
@@ -152,7 +152,7 @@ func newTyped(words []string) *typed {
 }
 
 // kind returns the placeholder for a flag's value, as shown in help; empty if the flag takes no value.
-func (t *typed) kind(name string) string {
+func (t *partialLine) kind(name string) string {
 	if t.command.Flags == nil {
 		return ""
 	}
@@ -160,12 +160,12 @@ func (t *typed) kind(name string) string {
 	if f == nil {
 		return ""
 	}
-	kind, _ := explain(f)
+	kind, _ := describeFlag(f)
 	return kind
 }
 
-// explain returns a flag's placeholder and its help text.
-func explain(f *flag.Flag) (kind, usage string) {
+// describeFlag returns a flag's placeholder and its help text.
+func describeFlag(f *flag.Flag) (kind, usage string) {
 	kind, usage = flag.UnquoteUsage(f)
 	if v, ok := f.Value.(cli.Value); ok && !strings.Contains(f.Usage, "`") {
 		kind = v.Kind()
@@ -174,13 +174,13 @@ func explain(f *flag.Flag) (kind, usage string) {
 }
 
 // complete returns the candidates for the last word.
-func (t *typed) complete(ctx context.Context, std cli.Stdio) (all []string) {
+func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string) {
 	switch {
 	case t.flag != "":
 		all = t.values(ctx, t.kind(t.flag), std)
 	case strings.HasPrefix(t.last, "-") && t.command.Flags != nil:
 		t.command.Flags().VisitAll(func(f *flag.Flag) {
-			kind, usage := explain(f)
+			kind, usage := describeFlag(f)
 			name := "--" + f.Name
 			if kind != "" {
 				name += "="
@@ -204,7 +204,7 @@ func (t *typed) complete(ctx context.Context, std cli.Stdio) (all []string) {
 }
 
 // values returns the candidates for a value of the given kind, if they are known.
-func (t *typed) values(ctx context.Context, kind string, std cli.Stdio) []string {
+func (t *partialLine) values(ctx context.Context, kind string, std cli.Stdio) []string {
 	mesh := cluster.NewFlags().Patient(time.Second) // the user is waiting
 	if address := t.flags["lookupd-http-address"]; address != "" {
 		mesh.Lookupds = []string{address}

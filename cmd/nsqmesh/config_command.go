@@ -72,14 +72,14 @@ func (t *configTool) show(ctx context.Context, std cli.Stdio) error {
 			if err != nil {
 				return err
 			}
-			standard := toTOML(o.value())
+			byDefault := toTOML(o.value())
 			if text, isText := o.field.(*string); isText { // sent without quotes
 				*text = answer
 			} else if err := json.Unmarshal([]byte(answer), o.field); err != nil {
 				return fmt.Errorf("decode %s: %w", o.configKey(), err)
 			}
 			text := toTOML(o.value())
-			if !t.all && text == standard {
+			if !t.all && text == byDefault {
 				continue
 			}
 			values[o.configKey()] = o.value().Get()
@@ -118,7 +118,7 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 		}
 	}
 	if err != nil {
-		problems = append(lines(err), problems...)
+		problems = append(splitProblems(err), problems...)
 	}
 	if std.JSON {
 		err := cli.PrintJSON(std.Out, map[string]any{"file": path, "options": len(s.set), "problems": append([]string{}, problems...)})
@@ -129,15 +129,15 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	if len(problems) > 0 {
 		return errors.New(path + ": " + strings.Join(problems, "\n"+path+": "))
 	}
-	for _, a := range advice(s.opts) {
+	for _, a := range settingWarnings(s.opts) {
 		fmt.Fprintf(std.Out, "%s: %s\n", path, a)
 	}
 	fmt.Fprintf(std.Out, "%s: %s, all fine\n", path, cli.Plural(int64(len(s.set)), "option"))
 	return nil
 }
 
-// lines splits an error into its problems.
-func lines(err error) []string {
+// splitProblems splits an error into its problems.
+func splitProblems(err error) []string {
 	var list problems
 	if errors.As(err, &list) {
 		return list

@@ -17,7 +17,7 @@ import (
 
 const deployFolder = "../../deploy"
 
-func deployed(t *testing.T, file string) string {
+func readDeployFile(t *testing.T, file string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(deployFolder, file))
 	if err != nil {
@@ -48,7 +48,7 @@ func TestDeployedCommandLines(t *testing.T) {
 	}
 	for _, file := range []string{"Dockerfile", "compose.yaml", "kubernetes/nodes.yaml", "kubernetes/services.yaml", "kubernetes/protection.yaml", "debian/nsqmesh.service"} {
 		t.Run(file, func(t *testing.T) {
-			text := deployed(t, file)
+			text := readDeployFile(t, file)
 			for _, line := range strings.Split(text, "\n") {
 				if strings.HasPrefix(line, "#") || !strings.Contains(line, "serve") && !strings.Contains(line, "- --") {
 					continue
@@ -70,7 +70,7 @@ func TestDeployedCommandLines(t *testing.T) {
 
 // The config file of the package is understood, with the lines that it only suggests as well.
 func TestDeployedConfig(t *testing.T) {
-	text := deployed(t, "debian/nsqmesh.toml")
+	text := readDeployFile(t, "debian/nsqmesh.toml")
 	all := regexp.MustCompile(`(?m)^# ([a-z_]+ = )`).ReplaceAllString(text, "$1")
 	if all == text {
 		t.Fatal("nothing is suggested")
@@ -122,7 +122,7 @@ func objects(t *testing.T) map[string]object {
 	t.Helper()
 	all := map[string]object{}
 	for _, file := range []string{"namespace.yaml", "services.yaml", "nodes.yaml", "protection.yaml"} {
-		decoder := yaml.NewDecoder(strings.NewReader(deployed(t, "kubernetes/"+file)))
+		decoder := yaml.NewDecoder(strings.NewReader(readDeployFile(t, "kubernetes/"+file)))
 		for {
 			var o object
 			err := decoder.Decode(&o)

@@ -26,14 +26,14 @@ func TestLinksInDocs(t *testing.T) {
 			if strings.Contains(m[1], "://") {
 				continue
 			}
-			path, chapter, _ := strings.Cut(m[1], "#")
+			path, anchor, _ := strings.Cut(m[1], "#")
 			target := file
 			if path != "" {
 				target = filepath.Join(filepath.Dir(file), path)
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: %s leads nowhere", file, m[1])
-			} else if chapter != "" && !chapters(readPage(t, target))[chapter] {
+			} else if anchor != "" && !anchors(readPage(t, target))[anchor] {
 				t.Errorf("%s: %s has no such chapter", file, m[1])
 			}
 		}
@@ -69,7 +69,7 @@ func TestHTTPReferenceIsComplete(t *testing.T) {
 }
 
 // Every command of ours in a page, also one that no test runs, has options and words that exist.
-func TestCommandsInPagesAreOurs(t *testing.T) {
+func TestCommandsInDocsParse(t *testing.T) {
 	files, _ := filepath.Glob("../../docs/*.md")
 	for _, file := range append(files, "../../README.md", "../../deploy/README.md") {
 		for _, words := range exampleCommands(readPage(t, file)) {
@@ -95,8 +95,8 @@ func readPage(t *testing.T, file string) string {
 	return string(b)
 }
 
-// chapters are the headings of a page as links name them.
-func chapters(page string) map[string]bool {
+// anchors are the headings of a page as links name them.
+func anchors(page string) map[string]bool {
 	all := map[string]bool{}
 	odd := regexp.MustCompile(`[^a-z0-9 _-]`)
 	for _, line := range strings.Split(page, "\n") {

@@ -12,8 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// endServe reports why a node failed to start or stopped, and returns the exit status.
-func endServe(std cli.Stdio, err error) int {
+// reportServeError reports why a node failed to start or stopped, and returns the exit status.
+func reportServeError(std cli.Stdio, err error) int {
 	var usage cli.UsageError
 	switch {
 	case err == nil:
@@ -62,8 +62,8 @@ port.
 		fmt.Fprintf(w, "\n%s:\n", s.title)
 		for _, o := range s.options {
 			note := cli.DefaultNote(o.value().String(), o.placeholder())
-			if o.stands != "" {
-				note = " (default: " + o.stands + ")"
+			if o.defaultText != "" {
+				note = " (default: " + o.defaultText + ")"
 			}
 			cli.PrintOption(w, o.name, o.placeholder(), o.help+note)
 		}
@@ -77,17 +77,18 @@ func printDocs(w io.Writer) {
 	for _, s := range defaults().sections() {
 		fmt.Fprintf(w, "\n## %s\n\n| flag | config key | value | default | meaning |\n|---|---|---|---|---|\n", s.title)
 		for _, o := range s.options {
-			key, standard, meaning := code(o.configKey()), code(o.value().String()), o.help
+			key, byDefault, meaning := code(o.configKey()), code(o.value().String()), o.help
 			if o.flagOnly {
 				key = ""
 			}
-			if standard == "``" {
-				standard = "empty"
+			if byDefault == "``" {
+				byDefault = "empty"
 			}
-			if o.ours {
+			if o.nsqmeshOnly {
 				meaning += " *nsqmesh*"
 			}
-			fmt.Fprintf(w, "| `--%s` | %s | %s | %s | %s |\n", o.name, key, cell(cmp.Or(o.placeholder(), "on/off")), cmp.Or(o.stands, standard), cell(meaning))
+			fmt.Fprintf(w, "| `--%s` | %s | %s | %s | %s |\n", o.name, key,
+				escapeCell(cmp.Or(o.placeholder(), "on/off")), cmp.Or(o.defaultText, byDefault), escapeCell(meaning))
 		}
 	}
 }
@@ -119,5 +120,5 @@ Versions: clients, nsqadmin and ` + "`/info`" + ` see the version of nsqd that t
 ` + "`nsqmesh version`" + ` and the log name its own.
 `
 
-// cell escapes vertical bars for a Markdown table.
-func cell(s string) string { return strings.ReplaceAll(s, "|", `\|`) }
+// escapeCell escapes vertical bars for a Markdown table.
+func escapeCell(s string) string { return strings.ReplaceAll(s, "|", `\|`) }

@@ -77,7 +77,7 @@ type journalTopic struct {
 
 func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	if t.dataPath == "" && words[0] == "status" {
-		return t.copies(ctx, std)
+		return t.printCopies(ctx, std)
 	}
 	if t.dataPath == "" {
 		return cli.WrongUsage("--data-path is missing")
@@ -191,8 +191,8 @@ func exportJournal(j *journal.Journal, topics []string, out io.Writer) error {
 	return nil
 }
 
-// copies prints the replicated journals of a mesh, each as its leader reports it.
-func (t *journalTool) copies(ctx context.Context, std cli.Stdio) error {
+// printCopies prints the replicated journals of a mesh, each as its leader reports it.
+func (t *journalTool) printCopies(ctx context.Context, std cli.Stdio) error {
 	c, err := t.cluster.Open(std)
 	if err != nil {
 		return err
@@ -201,7 +201,7 @@ func (t *journalTool) copies(ctx context.Context, std cli.Stdio) error {
 	if err != nil {
 		return err
 	}
-	all, failed := askJournals(ctx, c, nodes)
+	all, failed := fetchJournals(ctx, c, nodes)
 	if len(all) == 0 && failed != nil {
 		return failed
 	}
@@ -213,7 +213,7 @@ func (t *journalTool) copies(ctx context.Context, std cli.Stdio) error {
 	return err
 }
 
-func askJournals(ctx context.Context, c *cluster.Cluster, nodes []cluster.Producer) (all []api.Journal, failed error) {
+func fetchJournals(ctx context.Context, c *cluster.Cluster, nodes []cluster.Producer) (all []api.Journal, failed error) {
 	answers := make([]api.Journals, len(nodes))
 	errs := cluster.InParallel(len(nodes), func(i int) error {
 		if nodes[i].HTTP() == "" {

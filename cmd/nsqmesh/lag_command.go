@@ -72,12 +72,12 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, 
 	if err != nil {
 		return err
 	}
-	judge := admin.New(admin.Options{
-		Name: self.Name, Address: self.HTTP, Nsqd: forward(c.API, self.HTTP), Lookupd: forward(c.API, c.Lookupds[0]),
+	adm := admin.New(admin.Options{
+		Name: self.Name, Address: self.HTTP, Nsqd: reverseProxy(c.API, self.HTTP), Lookupd: reverseProxy(c.API, c.Lookupds[0]),
 		TLS: c.API.HTTP.Transport.(*http.Transport).TLSClientConfig, Alerts: t.limits, Log: slog.New(slog.DiscardHandler),
 	})
-	defer judge.Close()
-	rows, away, err := lagRows(ctx, judge)
+	defer adm.Close()
+	rows, unanswered, err := lagRows(ctx, adm)
 	if err != nil {
 		return err
 	}
@@ -85,16 +85,16 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, 
 		rows = slices.DeleteFunc(rows, func(r lagRow) bool { return !slices.Contains(topics, r.Topic) })
 	}
 	err = std.Show(rows, func(std cli.Stdio) { t.print(rows, std) })
-	if err == nil && len(away) > 0 {
-		err = fmt.Errorf("the numbers are incomplete: node %s: %s", away[0].Name, away[0].Why)
+	if err == nil && len(unanswered) > 0 {
+		err = fmt.Errorf("the numbers are incomplete: node %s: %s", unanswered[0].Name, unanswered[0].Why)
 	}
 	return err
 }
 
 // lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first. It also
 // returns the nodes that did not answer.
-func lagRows(ctx context.Context, judge *admin.Admin) (rows []lagRow, away []admin.NodeRow, err error) {
-	state, err := judge.State(ctx)
+func lagRows(ctx context.Context, adm *admin.Admin) (rows []lagRow, unanswered []admin.NodeRow, err error) {
+	state, err := adm.State(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -127,10 +127,10 @@ func lagRows(ctx context.Context, judge *admin.Admin) (rows []lagRow, away []adm
 	slices.SortFunc(rows[stuck:], func(a, b lagRow) int {
 		return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
 	})
-	away = slices.DeleteFunc(slices.Clone(state.Nodes), func(n admin.NodeRow) bool {
+	unanswered = slices.DeleteFunc(slices.Clone(state.Nodes), func(n admin.NodeRow) bool {
 		return n.Answers || n.Held() == 0 && (n.Status == "left" || n.Status == "unknown") // as after a drain
 	})
-	return rows, away, nil
+	return rows, unanswered, nil
 }
 
 func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
@@ -160,9 +160,9 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 	}
 }
 
-// forward returns a reverse proxy to a node. It switches to HTTPS if the request names a port, as admin's retry does for nodes that
+// reverseProxy returns a reverse proxy to a node. It switches to HTTPS if the request names a port, as admin's retry does for nodes that
 // require TLS.
-func forward(client *cluster.Client, address string) http.Handler {
+func reverseProxy(client *cluster.Client, address string) http.Handler {
 	return &httputil.ReverseProxy{
 		Transport: client.HTTP.Transport,
 		Rewrite: func(r *httputil.ProxyRequest) {

@@ -15,7 +15,7 @@ func newLogger(opts *Options, w io.Writer) (*slog.Logger, *slog.LevelVar) {
 	level := new(slog.LevelVar)
 	level.Set(opts.LogLevel.slogLevel())
 	if opts.LogFormat == "json" {
-		return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: nameLevel})), level
+		return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: replaceLevelName})), level
 	}
 	return slog.New(newLineHandler(w, level, opts.LogPrefix)), level
 }
@@ -35,7 +35,7 @@ func levelName(l slog.Level) string {
 	return "FATAL"
 }
 
-func nameLevel(groups []string, a slog.Attr) slog.Attr {
+func replaceLevelName(groups []string, a slog.Attr) slog.Attr {
 	if l, ok := a.Value.Any().(slog.Level); ok && len(groups) == 0 && a.Key == slog.LevelKey {
 		a.Value = slog.StringValue(levelName(l))
 	}

@@ -93,7 +93,7 @@ func unknownCommand(word string, w io.Writer) int {
 	for _, c := range commands() {
 		names = append(names, c.Name)
 	}
-	near, found := otherWords[strings.ReplaceAll(word, "_", "-")]
+	near, found := commandSuggestions[strings.ReplaceAll(word, "_", "-")]
 	if !found {
 		near, found = cli.Nearest(word, names)
 	}
@@ -105,8 +105,8 @@ func unknownCommand(word string, w io.Writer) int {
 	return cli.ExitUsage
 }
 
-// otherWords maps likely guesses and the names of stock NSQ programs to the command to suggest.
-var otherWords = map[string]string{
+// commandSuggestions maps likely guesses and the names of stock NSQ programs to the command to suggest.
+var commandSuggestions = map[string]string{
 	"start": "serve", "run": "serve", "server": "serve", "daemon": "serve", "join": "serve --gossip-seed=HOST",
 	"nsqd": "serve", "nsqlookupd": "serve", "nsqadmin": "serve",
 	"publish": "pub", "produce": "pub", "send": "pub", "to-nsq": "pub",

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// fact is the public contract of one option: its key, its default and how a value is written in each source.
-type fact struct {
+// optionSpec is the public contract of one option: its key, its default and how a value is written in each source.
+type optionSpec struct {
 	key      string // empty: only a flag
 	def      any
 	flag     string // a value on the command line and in the environment
@@ -22,8 +22,8 @@ const (
 	sec = time.Second
 )
 
-// facts has a row for every option; TestEveryOption fails where one is missing.
-var facts = map[string]fact{
+// optionSpecs has a row for every option; TestEveryOption fails where one is missing.
+var optionSpecs = map[string]optionSpec{
 	"config":    {def: "", flag: "", want: ""},
 	"version":   {def: false, flag: "false", want: false},
 	"verbose":   {def: false, flag: "true", want: true},
@@ -143,22 +143,22 @@ var facts = map[string]fact{
 func TestEveryOption(t *testing.T) {
 	known := map[string]bool{}
 	for _, o := range defaults().table() {
-		f, ok := facts[o.name]
+		f, ok := optionSpecs[o.name]
 		if !ok || known[o.name] {
 			t.Errorf("--%s: has no row in facts, or is in the table twice", o.name)
 			continue
 		}
 		known[o.name] = true
-		t.Run(o.name, func(t *testing.T) { checkFact(t, o, f) })
+		t.Run(o.name, func(t *testing.T) { checkOption(t, o, f) })
 	}
-	for name := range facts {
+	for name := range optionSpecs {
 		if !known[name] {
 			t.Errorf("--%s is not in the table", name)
 		}
 	}
 }
 
-func checkFact(t *testing.T, o option, f fact) {
+func checkOption(t *testing.T, o option, f optionSpec) {
 	if o.help == "" || (f.key == "") != o.flagOnly || (f.key != "" && f.key != o.configKey()) {
 		t.Errorf("help %q, key %q, only a flag %v", o.help, o.configKey(), o.flagOnly)
 	}

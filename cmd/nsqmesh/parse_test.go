@@ -22,7 +22,7 @@ func tempFile(t testing.TB, content string) string {
 	return path
 }
 
-func TestWhichSourceWins(t *testing.T) {
+func TestSourcePrecedence(t *testing.T) {
 	file := tempFile(t, "max_rdy_count = 1\nlookupd_is_not_a_key_xx = 1\nnsqlookupd_tcp_addresses = ['f:1', 'f:2']\nsync_every = 1\n")
 	env := []string{"NSQMESH_MAX_RDY_COUNT=2", "NSQMESH_SYNC_EVERY=2", "NSQMESH_LOOKUPD_TCP_ADDRESS=e:1, e:2", "NSQMESH_CONFIG=" + file}
 	for name, c := range map[string]struct {
@@ -49,14 +49,14 @@ func TestWhichSourceWins(t *testing.T) {
 	}
 }
 
-func TestPercentilesOfFlagsFall(t *testing.T) {
+func TestPercentileFlagsAreSortedDescending(t *testing.T) {
 	opts, err := parseServe([]string{"--e2e-processing-latency-percentile=0.5, 0.99", "--e2e-processing-latency-percentile=1"}, nil, io.Discard)
 	if err != nil || !reflect.DeepEqual(opts.E2EPercentiles, []float64{1, 0.99, 0.5}) {
 		t.Errorf("%v %v", opts, err)
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestInvalidOptionsAreRejected(t *testing.T) {
 	for name, c := range map[string]struct {
 		args []string
 		exit int
@@ -116,10 +116,10 @@ func serveFails(t *testing.T, args, environ []string) (int, string, string) {
 	if err == nil {
 		t.Fatal("accepted")
 	}
-	return endServe(cli.Stdio{Out: &out, Err: &errOut}, err), out.String(), errOut.String()
+	return reportServeError(cli.Stdio{Out: &out, Err: &errOut}, err), out.String(), errOut.String()
 }
 
-func TestQuestions(t *testing.T) {
+func TestServeHelpAndVersion(t *testing.T) {
 	for args, want := range map[string]string{"-h": "--mem-queue-size <messages>", "--help": "usage: nsqmesh serve", "--version": "nsqmesh v"} {
 		status, out, _ := serveFails(t, []string{args, "--msg-timeout=1s"}, nil)
 		if status != 0 || !strings.Contains(out, want) {
@@ -173,7 +173,7 @@ func TestDefaultNodeID(t *testing.T) {
 	}
 }
 
-func TestAdvice(t *testing.T) {
+func TestSettingWarnings(t *testing.T) {
 	for name, c := range map[string]struct {
 		args []string
 		text string

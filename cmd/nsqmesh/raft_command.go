@@ -49,11 +49,11 @@ type raftTool struct {
 }
 
 func (t *raftTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-	act, arg := words[0], strings.Join(words[1:], "")
-	if act == "recover" {
+	verb, arg := words[0], strings.Join(words[1:], "")
+	if verb == "recover" {
 		return t.recover(std)
 	}
-	switch act {
+	switch verb {
 	case "status":
 		var st api.Raft
 		if err := c.Get(ctx, "/raft", nil, &st); err != nil {
@@ -66,7 +66,7 @@ func (t *raftTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 		return cli.Done(std, c.Post(ctx, "/raft/remove", url.Values{"server": {arg}}, nil, nil), "%s is removed", arg)
 	}
 	done := map[string]string{"snapshot": "the snapshot is written", "off": "gossip decides now", "on": "the catalog group decides now"}
-	return cli.Done(std, c.Post(ctx, "/raft/"+act, nil, nil, nil), "%s", done[act])
+	return cli.Done(std, c.Post(ctx, "/raft/"+verb, nil, nil, nil), "%s", done[verb])
 }
 
 func (t *raftTool) recover(std cli.Stdio) error {

@@ -47,10 +47,10 @@ func TestConfigSet(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			opts := defaults()
-			told := any(nil)
+			applied := any(nil)
 			level := new(slog.LevelVar)
 			level.Set(slog.LevelWarn)
-			var config httpapi.Config = newConfig(opts, level, func(addresses []string) { told = addresses })
+			var config httpapi.Config = newConfig(opts, level, func(addresses []string) { applied = addresses })
 			got, err := config.Set(c.key, []byte(c.body))
 			if !errors.Is(err, c.err) || !reflect.DeepEqual(got, c.want) {
 				t.Fatalf("got %#v, %v", got, err)
@@ -59,10 +59,10 @@ func TestConfigSet(t *testing.T) {
 				t.Errorf("then shows %#v", shown)
 			}
 			if level.Level() != slog.LevelWarn {
-				told = level.Level()
+				applied = level.Level()
 			}
-			if (told != nil) != (c.err == nil) {
-				t.Errorf("told %#v", told)
+			if (applied != nil) != (c.err == nil) {
+				t.Errorf("told %#v", applied)
 			}
 			if !reflect.DeepEqual(opts, defaults()) {
 				t.Error("the options of the start were changed")

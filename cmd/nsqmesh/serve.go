@@ -31,7 +31,7 @@ func runServe(args []string, std cli.Stdio) int {
 
 	opts, err := parseServe(args, std.Environ, std.Err)
 	if err != nil {
-		return endServe(std, err)
+		return reportServeError(std, err)
 	}
 	settings := opts.forServer(std.Err)
 	// Sets Go's memory limit to 90% of the container's, unless GOMEMLIMIT is set.
@@ -44,7 +44,7 @@ func runServe(args []string, std cli.Stdio) int {
 	defer close(ended)
 	go handleSignals(signals, ended, node, stop, std.Err)
 	if err := node.Run(ctx); err != nil {
-		return endServe(std, err)
+		return reportServeError(std, err)
 	}
 	return cli.ExitOK
 }
@@ -53,9 +53,9 @@ func runServe(args []string, std cli.Stdio) int {
 func (o *Options) forServer(stderr io.Writer) server.Options {
 	log, level := newLogger(o, stderr)
 	o.Log = log
-	o.Config = func(inForce server.Options, setLookupds func([]string)) httpapi.Config {
+	o.Config = func(effective server.Options, setLookupds func([]string)) httpapi.Config {
 		all := *o
-		all.Options = inForce
+		all.Options = effective
 		return newConfig(&all, level, setLookupds)
 	}
 	return o.Options

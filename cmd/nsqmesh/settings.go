@@ -46,7 +46,7 @@ func (p problems) orNil() error {
 }
 
 // parseServe reads the settings of a node. Flags take precedence over the environment, then the config file, then the defaults. Pass
-// its error to endServe. Warnings are logged to stderr.
+// its error to reportServeError. Warnings are logged to stderr.
 func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 	asked := newSettings()
 	if err := asked.readFlags(args); err != nil { // first, so that a bad file does not hide a bad flag
@@ -67,7 +67,7 @@ func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 		return nil, fmt.Errorf("failed to instantiate nsqd - %w", err)
 	}
 	log, _ := newLogger(s.opts, stderr)
-	for _, w := range slices.Concat(s.warnings, advice(s.opts)) {
+	for _, w := range slices.Concat(s.warnings, settingWarnings(s.opts)) {
 		log.Warn(w)
 	}
 	return s.opts, nil

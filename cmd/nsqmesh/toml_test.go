@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestFilesOfStockNSQ(t *testing.T) {
+func TestStockConfigFilesLoad(t *testing.T) {
 	for _, file := range []string{"testdata/nsqd.cfg", "testdata/nsqlookupd.cfg"} {
 		var log strings.Builder
 		if _, err := parseServe([]string{"--config=" + file}, nil, &log); err != nil || log.Len() > 0 {
@@ -94,7 +94,7 @@ func optionNamed(t testing.TB, opts *Options, name string) option {
 	return option{}
 }
 
-func TestAllMistakesOfAFileAtOnce(t *testing.T) {
+func TestAllConfigFileErrorsAreReported(t *testing.T) {
 	file := tempFile(t, "mem_queue_sise = 1\nnode_id = 2\nlog_level = \"loud\"\nsync_every = true\ncolour = 1\n")
 	status, _, text := serveFails(t, []string{"--config=" + file}, nil)
 	for _, want := range []string{
@@ -113,7 +113,7 @@ func TestAllMistakesOfAFileAtOnce(t *testing.T) {
 	}
 }
 
-func TestForeignKeysAreWarnedAbout(t *testing.T) {
+func TestUnknownKeysCauseWarning(t *testing.T) {
 	var log strings.Builder
 	if _, err := parseServe([]string{"--config=" + tempFile(t, "unknown_key = 'x'\n")}, nil, &log); err != nil {
 		t.Fatal(err)
@@ -131,9 +131,9 @@ func FuzzConfigFile(f *testing.F) {
 		}
 		f.Add(string(text))
 	}
-	for _, fact := range facts {
-		if fact.key != "" {
-			f.Add(fact.key + " = " + fact.toml)
+	for _, spec := range optionSpecs {
+		if spec.key != "" {
+			f.Add(spec.key + " = " + spec.toml)
 		}
 	}
 	f.Add("msg_timeout = 1e999\nid = [[1]]\nsnappy = {a = 1}\ngossip_seeds = ['file:', '[', 'srv+', ':']")
@@ -147,13 +147,13 @@ func FuzzConfigFile(f *testing.F) {
 				t.Errorf("--%s: %v was let through", o.name, o.value().Get())
 			}
 		}
-		advice(s.opts)
+		settingWarnings(s.opts)
 	})
 }
 
 func FuzzFlag(f *testing.F) {
-	for name, fact := range facts {
-		f.Add("--"+name, fact.flag)
+	for name, spec := range optionSpecs {
+		f.Add("--"+name, spec.flag)
 	}
 	f.Fuzz(func(t *testing.T, name, text string) {
 		s := newSettings()
@@ -173,7 +173,7 @@ func FuzzFlag(f *testing.F) {
 	})
 }
 
-func TestPolicyTableOfAConfigFileIsRefused(t *testing.T) {
+func TestInvalidPolicyTableIsRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"policy = 1":                          "table of tables",
 		"[policy]\nmax-depth = 1":             "policy.max-depth is no table",
