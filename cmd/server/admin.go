@@ -59,7 +59,7 @@ func ParsePrefix(text string) (netip.Prefix, error) {
 
 // newAdmin creates the Admin and the history. It runs before the HTTP APIs that the Admin calls are created.
 func (s *Server) newAdmin() error {
-	if s.socks.admin == nil {
+	if s.listeners.admin == nil {
 		return nil
 	}
 	a := admin.New(admin.Options{
@@ -70,12 +70,12 @@ func (s *Server) newAdmin() error {
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, Proxy: s.proxy(), Log: s.log,
 	})
-	s.admin, s.actions = a, a.AuditJSON
+	s.admin, s.auditJSON = a, a.AuditJSON
 	s.history = history.New(history.Options{Queues: s.broker, Quantiles: s.opts.E2EPercentiles, File: s.file("nsqmesh.history"), Log: s.log})
 	if err := s.history.Load(); err != nil {
 		s.log.Warn("failed to load history, starting without", "err", err)
 	}
-	s.past = s.history
+	s.historyAPI = s.history
 	s.life.run("history", s.history.Run)
 	s.life.onStop("admin", func() error {
 		a.Close()
@@ -95,7 +95,7 @@ func (s *Server) startAdmin() error {
 	if a == nil {
 		return nil
 	}
-	s.serveHTTP("admin HTTP", s.socks.admin, a.Handler(pages.New(a).Handler()), s.tls.admin)
+	s.serveHTTP("admin HTTP", s.listeners.admin, a.Handler(pages.New(a).Handler()), s.tls.admin)
 	s.life.run("admin watch", a.Run)
 	s.life.onStop("admin events", func() error {
 		a.End()

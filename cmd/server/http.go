@@ -36,7 +36,7 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 		serve = func() error { return server.ServeTLS(l, "", "") }
 	}
 	s.life.serve(name, func() error { return ignoreClosed(serve()) })
-	s.life.onStop(name, func() error { return drain(server) })
+	s.life.onStop(name, func() error { return shutdownHTTP(server) })
 }
 
 // ignoreClosed returns nil for the errors that a deliberate shutdown causes.
@@ -47,8 +47,8 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// drain shuts a server down and closes the requests that outlast httpGrace, such as streams.
-func drain(server *http.Server) error {
+// shutdownHTTP shuts a server down and closes the requests that outlast httpGrace, such as streams.
+func shutdownHTTP(server *http.Server) error {
 	ctx, cancel := context.WithTimeout(context.Background(), httpGrace)
 	defer cancel()
 	if err := server.Shutdown(ctx); err != nil {

@@ -60,8 +60,8 @@ func (l *lifecycle) run(name string, run func(context.Context) error) {
 	})
 }
 
-// follow calls f after each signal.
-func (l *lifecycle) follow(name string, signal <-chan struct{}, f func()) {
+// onSignal calls f after each signal.
+func (l *lifecycle) onSignal(name string, signal <-chan struct{}, f func()) {
 	l.run(name, func(ctx context.Context) error {
 		for {
 			select {

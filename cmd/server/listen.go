@@ -63,7 +63,7 @@ func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (l *listener
 		if err != nil {
 			return l, fmt.Errorf("listen (%s) failed - %w", one.address, err)
 		}
-		*one.at = withRoom(socket, one.full, log)
+		*one.at = limitConnections(socket, one.full, log)
 	}
 	return l, nil
 }
@@ -125,7 +125,7 @@ type Addresses struct {
 }
 
 func (s *Server) addresses() Addresses {
-	l := s.socks
+	l := s.listeners
 	a := Addresses{
 		TCP: addressOf(l.tcp), HTTP: addressOf(l.http), HTTPS: addressOf(l.https),
 		LookupTCP: addressOf(l.lookupTCP), LookupHTTP: addressOf(l.lookupHTTP), AdminHTTP: addressOf(l.admin),
@@ -144,20 +144,20 @@ func addressOf(l net.Listener) string {
 }
 
 // write atomically writes AddressFile into the data directory, so that readers never see a partial file.
-func (a Addresses) write(folder string) error {
+func (a Addresses) write(dir string) error {
 	b, err := json.Marshal(a)
 	if err != nil {
 		return err
 	}
-	file := filepath.Join(folder, AddressFile)
+	file := filepath.Join(dir, AddressFile)
 	if err := files.Replace(file, append(b, '\n')); err != nil {
 		return fmt.Errorf("write addresses: %w", err)
 	}
 	return nil
 }
 
-func removeAddresses(folder string) error {
-	err := os.Remove(filepath.Join(folder, AddressFile))
+func removeAddresses(dir string) error {
+	err := os.Remove(filepath.Join(dir, AddressFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

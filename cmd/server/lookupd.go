@@ -19,9 +19,9 @@ import (
 func (s *Server) startLookupd() error {
 	tcp := lookupd.New(lookupd.Options{Log: s.log, Daemon: lookupd.Daemon{
 		BroadcastAddress: s.opts.BroadcastAddress, Hostname: s.host, Version: cli.StockVersion,
-		TCPPort: portOf(s.socks.lookupTCP), HTTPPort: portOf(s.socks.lookupHTTP),
+		TCPPort: portOf(s.listeners.lookupTCP), HTTPPort: portOf(s.listeners.lookupHTTP),
 	}}, s.registry)
-	if l := s.socks.lookupTCP; l != nil {
+	if l := s.listeners.lookupTCP; l != nil {
 		s.life.serve("lookupd TCP", func() error { return tcp.Serve(l) })
 	}
 	s.life.onStop("lookupd TCP", func() error {
@@ -30,12 +30,12 @@ func (s *Server) startLookupd() error {
 	})
 	done := make(chan struct{})
 	s.lookupdAPI = s.lookupAPI(done)
-	s.serveHTTP("lookupd HTTP", s.socks.lookupHTTP, s.guard(s.lookupdAPI), nil)
+	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, s.guard(s.lookupdAPI), nil)
 	s.life.onStop("watchers", func() error {
 		close(done)
 		return nil
 	})
-	s.life.onStop("consumers", s.letFinish)
+	s.life.onStop("consumers", s.quiesce)
 	s.join() // late, so that it stops early and other nodes stop sending clients here
 	s.runRaft()
 	return nil

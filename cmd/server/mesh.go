@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	seekTime    = 3 * time.Second  // after this a node that finds none of its seeds advertises its topics anyway
-	catchUpTime = 30 * time.Second // limit for the first sync of a node that has links to others
+	defaultSeedTimeout = 3 * time.Second  // after this a node that finds none of its seeds advertises its topics anyway
+	firstSyncTimeout   = 30 * time.Second // limit for the first sync of a node that has links to others
 )
 
-func (s *Server) meshed() bool { return s.opts.GossipAddress != "" && len(s.opts.GossipSeeds) > 0 }
+func (s *Server) hasSeeds() bool { return s.opts.GossipAddress != "" && len(s.opts.GossipSeeds) > 0 }
 
 // openMesh binds the gossip and link ports. It does not contact other nodes yet.
 func (s *Server) openMesh() error {
@@ -41,7 +41,7 @@ func (s *Server) openMesh() error {
 		Seeds: o.GossipSeeds, MembersFile: s.file("nsqmesh.members"), MeshFile: s.file("nsqmesh.mesh"),
 		Keys: keys, TLS: s.tls.cluster, Profile: o.GossipProfile,
 		State: s.registry, OnChange: s.membersChanged,
-		OnRefused: s.refused, Retired: s.retired, Log: s.log,
+		OnRefused: s.onRefused, Retired: s.retired, Log: s.log,
 	})
 	s.streams = s.mesh
 	if err := s.mesh.Listen(); err != nil {
@@ -61,29 +61,29 @@ func (s *Server) join() {
 	if s.mesh != nil {
 		s.life.run("mesh", s.mesh.Run)
 	}
-	if s.meshed() {
+	if s.hasSeeds() {
 		s.life.run("join the mesh", s.firstSync)
 	} else {
-		s.settled()
+		s.markSynced()
 	}
 }
 
 // firstSync waits until the node is in sync with the mesh or gives up, then applies intents and advertises its topics. It returns an
 // error, which stops the node, if the registry does not admit it.
 func (s *Server) firstSync(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	ctx, cancel := context.WithTimeout(ctx, firstSyncTimeout)
 	defer cancel()
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
 	began := time.Now()
 	for waiting := true; waiting; {
 		select {
 		case <-ctx.Done():
 			waiting = false
-		case <-look.C:
+		case <-tick.C:
 			at := s.mesh.Stats()
 			catchingUp := at.Links > 0 && !at.InSync
-			waiting = catchingUp || time.Since(began) < s.seek && (at.Alive == 0 || !at.InSync || !s.raft.Current())
+			waiting = catchingUp || time.Since(began) < s.seedTimeout && (at.Alive == 0 || !at.InSync || !s.raft.Current())
 		}
 	}
 	if err := s.registry.Admit(); err != nil {
@@ -91,22 +91,22 @@ func (s *Server) firstSync(ctx context.Context) error {
 	}
 	s.node.ApplyIntents()
 	s.registry.Advertise()
-	s.settled()
+	s.markSynced()
 	s.ready.joined.Store(true)
 	return nil
 }
 
-// livePeers counts the other nodes that are up.
-func (s *Server) livePeers() int {
+// liveNodes counts the other nodes that are up.
+func (s *Server) liveNodes() int {
 	if s.mesh == nil {
 		return 0
 	}
 	return s.mesh.Stats().Alive
 }
 
-// refused is called when the node is kept out of the mesh because a live node has the same name or id, and with nil when that ends.
+// onRefused is called when the node is kept out of the mesh because a live node has the same name or id, and with nil when that ends.
 // Publishes are rejected meanwhile, because no consumer would find them.
-func (s *Server) refused(why error) {
+func (s *Server) onRefused(why error) {
 	s.ready.refused.Store(why != nil)
 	switch {
 	case why != nil:
@@ -129,7 +129,7 @@ func (s *Server) retired() bool {
 const (
 	callChannels = "channels" // request: a topic name; response: one channel name per line
 	// How long the first message of a topic on this node waits for the answers of other nodes, which may be down.
-	neighbourPatience = 250 * time.Millisecond
+	neighbourTimeout = 250 * time.Millisecond
 )
 
 // answerNeighbours lets other nodes ask for the channels of a topic.
@@ -147,7 +147,7 @@ func (s *Server) neighbourChannels(topic string) (all []string) {
 	if s.mesh == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), neighbourPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), neighbourTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var asked sync.WaitGroup

@@ -11,10 +11,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// crowded is a mesh whose nodes are all alive, also those that only the registry knows.
-type crowded struct{ *gossip.Mesh }
+// allAliveMesh is a mesh whose nodes are all alive, also those that only the registry knows.
+type allAliveMesh struct{ *gossip.Mesh }
 
-func (crowded) Alive(string) bool { return true }
+func (allAliveMesh) Alive(string) bool { return true }
 
 func TestAFullMeshRefusesANode(t *testing.T) {
 	first := startNode(t, nil)
@@ -31,12 +31,12 @@ func TestAFullMeshRefusesANode(t *testing.T) {
 	opts := loopback(t)
 	opts.GossipSeeds = []string{first.Addresses().Gossip}
 	opts.Config = func(Options, func([]string)) httpapi.Config { // called before the node joins
-		late.registry.Connect(crowded{late.mesh})
+		late.registry.Connect(allAliveMesh{late.mesh})
 		return noConfig{}
 	}
 	late = New(opts)
-	late.seek = patience // on a machine that does much else
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	late.seedTimeout = testTimeout // on a machine that does much else
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := late.Run(ctx); !errors.Is(err, registry.ErrMeshFull) {
 		t.Errorf("it ended with %v", err)

@@ -18,7 +18,7 @@ import (
 // openQueues locks the data directory and loads the queues in it.
 func (s *Server) openQueues() error {
 	o := s.opts
-	garbage := newGarbage()
+	gc := newGCTuner()
 	s.broker = queue.New(queue.Options{
 		DataPath: o.DataPath, NodeID: o.NodeID, Version: cli.StockVersion,
 		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
@@ -32,10 +32,10 @@ func (s *Server) openQueues() error {
 			return s.node.Forward(topic, batch, reason)
 		},
 		Room:       s.hasRoom,
-		OnOverflow: garbage.spill,
+		OnOverflow: gc.onOverflow,
 		Log:        s.log,
 	})
-	s.life.run("garbage", garbage.run)
+	s.life.run("garbage", gc.run)
 	if err := s.broker.Load(); err != nil {
 		return err
 	}
@@ -51,11 +51,11 @@ func (s *Server) openRegistry() error {
 		return err
 	}
 	s.id = identity.ID
-	s.numberNode(identity)
+	s.chooseNodeID(identity)
 	s.registry = registry.New(registry.Options{
 		ID: identity.ID, Generation: identity.Generation, DataPath: s.opts.DataPath,
 		TombstoneLifetime: s.opts.TombstoneLifetime, InactiveProducerTimeout: s.opts.InactiveProducerTimeout,
-		Hold: s.meshed(), Log: s.log,
+		Hold: s.hasSeeds(), Log: s.log,
 	}, nil)
 	if err := s.registry.Load(); err != nil {
 		return err
@@ -64,9 +64,9 @@ func (s *Server) openRegistry() error {
 	return nil
 }
 
-// numberNode picks the initial node id if none was given. A node with seeds does not derive it from its host name, which other nodes
+// chooseNodeID picks the initial node id if none was given. A node with seeds does not derive it from its host name, which other nodes
 // may share.
-func (s *Server) numberNode(identity registry.Identity) {
+func (s *Server) chooseNodeID(identity registry.Identity) {
 	s.nodeIDOrigin = registry.GivenNodeID
 	if s.opts.NodeIDGiven {
 		return
@@ -75,7 +75,7 @@ func (s *Server) numberNode(identity registry.Identity) {
 	switch {
 	case identity.NodeID != nil:
 		s.opts.NodeID = int64(*identity.NodeID)
-	case s.meshed():
+	case s.hasSeeds():
 		s.opts.NodeID = int64(registry.FirstNodeID(identity.ID))
 	}
 }
@@ -86,18 +86,18 @@ func (s *Server) startNode() error {
 	self := registry.Node{
 		Name: s.name(), Hostname: s.host, BroadcastAddress: o.BroadcastAddress,
 		TCPPort: o.BroadcastTCPPort, HTTPPort: o.BroadcastHTTPPort,
-		LookupTCPPort: portOf(s.socks.lookupTCP), LookupHTTPPort: portOf(s.socks.lookupHTTP),
+		LookupTCPPort: portOf(s.listeners.lookupTCP), LookupHTTPPort: portOf(s.listeners.lookupHTTP),
 		Version: cli.StockVersion, Zone: o.TopologyZone, Region: o.TopologyRegion,
 		NodeID: int(o.NodeID), NodeIDOrigin: s.nodeIDOrigin, Relays: o.Relay,
 	}
-	s.stock = lookupd.NewRegistrar(lookupd.RegistrarOptions{
+	s.registrar = lookupd.NewRegistrar(lookupd.RegistrarOptions{
 		Node:        self.Producer(),
 		MaxBodySize: o.MaxBodySize, ConnectTimeout: o.HTTPClientConnectTimeout, RequestTimeout: o.HTTPClientRequestTimeout, Log: s.log,
 	}, brokerNames{s.broker})
-	s.stock.SetPeers(o.LookupdTCPAddresses)
+	s.registrar.SetPeers(o.LookupdTCPAddresses)
 	s.node = node.New(node.Options{
-		Broker: s.broker, Registry: s.registry, LiveNodes: s.livePeers,
-		Known: s.stock.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog, Settled: s.settle(),
+		Broker: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
+		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog, Settled: s.newSyncedSignal(),
 		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})
@@ -106,7 +106,7 @@ func (s *Server) startNode() error {
 	s.registry.SetNode(self)
 	s.node.Start()
 	s.life.run("stock lookupds", func(ctx context.Context) error {
-		return s.stock.Run(ctx, s.broker.Watch())
+		return s.registrar.Run(ctx, s.broker.Watch())
 	})
 	s.life.run("node", s.node.Run)
 	s.life.run("forwarding", s.node.RunForwarding)
@@ -115,11 +115,11 @@ func (s *Server) startNode() error {
 	return nil
 }
 
-// settle sets s.settled and returns the channel that it closes: after the first sync, or when the node stops.
-func (s *Server) settle() <-chan struct{} {
-	settled := make(chan struct{})
-	s.settled = sync.OnceFunc(func() { close(settled) })
-	return settled
+// newSyncedSignal sets s.markSynced and returns the channel that it closes: after the first sync, or when the node stops.
+func (s *Server) newSyncedSignal() <-chan struct{} {
+	synced := make(chan struct{})
+	s.markSynced = sync.OnceFunc(func() { close(synced) })
+	return synced
 }
 
 // brokerNames lists the broker's topics and channels for registration with stock nsqlookupds.

@@ -17,7 +17,7 @@ import (
 func (s *Server) startNsqd() error {
 	var conf httpapi.Config = noConfig{}
 	if s.opts.Config != nil {
-		conf = s.opts.Config(*s.opts, s.stock.SetPeers)
+		conf = s.opts.Config(*s.opts, s.registrar.SetPeers)
 	}
 	s.startReadiness()
 	s.tcp = nsqd.New(s.nsqdOptions(), s.node)
@@ -25,24 +25,24 @@ func (s *Server) startNsqd() error {
 		Queues: relayedQueues{s.broker, s}, Metadata: s.node, Topic: s.node.Topic, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals,
-		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, History: s.past, Audit: s.actions, Log: s.log,
+		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, History: s.historyAPI, Audit: s.auditJSON, Log: s.log,
 	})
 	s.nsqdAPI = nsqdAPI
-	if l := s.socks.tcp; l != nil {
+	if l := s.listeners.tcp; l != nil {
 		s.life.serve("nsqd TCP", func() error { return s.tcp.Serve(l) })
 	}
 	s.life.onStop("nsqd TCP", func() error {
 		s.tcp.Close()
 		return nil
 	})
-	s.serveHTTP("nsqd HTTPS", s.socks.https, s.guard(nsqdAPI), s.tls.clients)
+	s.serveHTTP("nsqd HTTPS", s.listeners.https, s.guard(nsqdAPI), s.tls.clients)
 	plain := s.guard(nsqdAPI)
 	if s.opts.TLSRequired == TLSRequiredEverywhere {
-		plain = nsqdAPI.TLSRequired(max(portOf(s.socks.https), 0))
+		plain = nsqdAPI.TLSRequired(max(portOf(s.listeners.https), 0))
 	}
-	s.serveHTTP("nsqd HTTP", s.socks.http, plain, nil)
+	s.serveHTTP("nsqd HTTP", s.listeners.http, plain, nil)
 	s.life.onStop("settling", func() error { // first, because the servers wait for requests that wait for the first sync
-		s.settled()
+		s.markSynced()
 		return nil
 	})
 	return nil
@@ -74,7 +74,7 @@ func (s *Server) info() api.Info {
 	o := s.opts
 	return api.Info{
 		Version: cli.StockVersion, BroadcastAddress: o.BroadcastAddress, Hostname: s.host,
-		HTTPPort: portOf(s.socks.http), TCPPort: portOf(s.socks.tcp), StartTime: s.started.Unix(),
+		HTTPPort: portOf(s.listeners.http), TCPPort: portOf(s.listeners.tcp), StartTime: s.started.Unix(),
 		Zone: o.TopologyZone, Region: o.TopologyRegion,
 		MaxHeartbeatInterval: o.MaxHeartbeatInterval, MaxOutputBufferSize: o.MaxOutputBufferSize,
 		MaxOutputBufferTimeout: o.MaxOutputBufferTimeout, MaxDeflateLevel: o.MaxDeflateLevel,

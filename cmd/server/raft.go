@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	raftFolder   = "raft"            // in the data directory of a candidate
+	raftDir      = "raft"            // in the data directory of a candidate
 	catalogCache = "nsqmesh.catalog" // the last catalog, on every node
 )
 
@@ -32,9 +32,9 @@ func (s *Server) openRaft() error {
 		s.log.Warn("raft and all else between nodes is not encrypted: give --cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca")
 	}
 	store, err := raftstore.New(raftstore.Options{
-		Expect: o.RaftExpect, Dir: s.file(raftFolder), Cache: s.file(catalogCache),
+		Expect: o.RaftExpect, Dir: s.file(raftDir), Cache: s.file(catalogCache),
 		Spares: o.RaftSpares, Grace: o.RaftGrace, Timeout: o.RaftTimeout,
-		Machine: s.registry.Catalog(), Network: m, Peers: raftPeers{m, s.registry}, Log: s.log,
+		Machine: s.registry.Catalog(), Network: m, Peers: raftMembership{m, s.registry}, Log: s.log,
 	})
 	if err != nil {
 		return err
@@ -69,16 +69,16 @@ func (s *Server) runRaft() {
 	if store == nil {
 		return
 	}
-	s.life.follow("raft notes", s.registry.NotesChanged(), func() {
+	s.life.onSignal("raft notes", s.registry.NotesChanged(), func() {
 		store.Look()
 		s.replicas.Look()
 	})
 	s.life.run("raft", store.Run)
 }
 
-// keepLeadership registers the leadership transfer. It is the last step of a start, so that it runs first at a stop. A drained node
+// transferLeadershipOnStop registers the leadership transfer. It is the last step of a start, so that it runs first at a stop. A drained node
 // leaves the catalog group instead.
-func (s *Server) keepLeadership() error {
+func (s *Server) transferLeadershipOnStop() error {
 	if store := s.raft; store != nil {
 		s.life.onStop("raft leadership", func() error {
 			select {
@@ -107,15 +107,15 @@ type noQuorum struct{ error }
 
 func (noQuorum) Is(target error) bool { return target == node.ErrNoQuorum }
 
-// raftPeers lets raft candidates discover each other through the registry.
-type raftPeers struct {
+// raftMembership lets raft candidates discover each other through the registry.
+type raftMembership struct {
 	mesh     *gossip.Mesh
 	registry *registry.Registry
 }
 
-func (p raftPeers) Announce(note []byte) { p.registry.SetNote(registry.CatalogNote, note) }
+func (p raftMembership) Announce(note []byte) { p.registry.SetNote(registry.CatalogNote, note) }
 
-func (p raftPeers) Members() []raftstore.MeshNode {
+func (p raftMembership) Members() []raftstore.MeshNode {
 	var all []raftstore.MeshNode
 	for _, n := range p.registry.Notes(registry.CatalogNote) {
 		all = append(all, raftstore.MeshNode{
@@ -140,7 +140,7 @@ func (g catalogGroup) Status() api.Raft {
 		Candidate: st.Candidate, Role: st.Role, Authority: st.Authority, ClusterID: st.Cluster, Generation: st.Generation,
 		Leader: st.Leader, LastLeader: st.LastLeader, Quorum: st.Quorum(), Voters: voters, VotersAlive: alive, VotersWanted: st.Wanted, Spares: spares, LeaderlessMs: st.Leaderless.Milliseconds(), Term: st.Term, LastIndex: st.LastIndex,
 		CommitIndex: st.CommitIndex, AppliedIndex: st.Applied, SnapshotIndex: st.Snapshot, Snapshots: st.Snapshots,
-		SnapshotAgeMs: sinceMs(st.SnapshotAge), LastContactMs: sinceMs(st.LastContact),
+		SnapshotAgeMs: ageMs(st.SnapshotAge), LastContactMs: ageMs(st.LastContact),
 		Retired: st.Retired, Servers: []api.RaftServer{},
 	}
 	for _, one := range st.Servers {
@@ -149,8 +149,8 @@ func (g catalogGroup) Status() api.Raft {
 	return r
 }
 
-// sinceMs converts d to milliseconds. A negative d, which means never, becomes -1.
-func sinceMs(d time.Duration) int64 {
+// ageMs converts d to milliseconds. A negative d, which means never, becomes -1.
+func ageMs(d time.Duration) int64 {
 	if d < 0 {
 		return -1
 	}
@@ -180,5 +180,5 @@ func (g catalogGroup) ReadBarrier(ctx context.Context) error {
 func RecoverRaft(dataPath string) (raftstore.Recovered, error) {
 	// The catalog does not depend on the node, so any identity will do.
 	machine := registry.New(registry.Options{ID: strings.Repeat("0", 32), Generation: 1}, nil).Catalog()
-	return raftstore.Recover(filepath.Join(dataPath, raftFolder), filepath.Join(dataPath, catalogCache), machine)
+	return raftstore.Recover(filepath.Join(dataPath, raftDir), filepath.Join(dataPath, catalogCache), machine)
 }

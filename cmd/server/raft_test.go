@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-func TestRecoveryWritesNothingIntoAWrongFolder(t *testing.T) {
+func TestRecoveryLeavesWrongDirectoryUntouched(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := RecoverRaft(dir); !errors.Is(err, raftstore.ErrNothingToRecover) {
 		t.Errorf("recovered with %v", err)

@@ -77,5 +77,5 @@ func (p *diskProbe) write() error {
 // startReadiness creates the state behind /health/ready. The node is ready once it has announced itself.
 func (s *Server) startReadiness() {
 	s.ready = &readiness{draining: s.drainer.Draining, health: s.broker.Health, probe: diskProbe{file: s.file("nsqmesh.probe")}}
-	s.ready.joined.Store(!s.meshed())
+	s.ready.joined.Store(!s.hasSeeds())
 }

@@ -22,7 +22,7 @@ func (s *Server) startRelay() error {
 	}
 	changed := make(chan struct{}, 1)
 	r := relay.New(relay.Options{
-		Broker: s.broker, Owners: s.ownersOf, Peers: s.relaying, Changed: changed,
+		Broker: s.broker, Owners: s.ownersOf, Peers: s.relayDistances, Changed: changed,
 		Channel: func(topic, channel string) (*queue.Channel, error) {
 			if s.broker.FindTopic(topic) == nil {
 				return nil, errNoTopic
@@ -42,7 +42,7 @@ func (s *Server) startRelay() error {
 	s.life.run("relay changes", func(ctx context.Context) error {
 		for {
 			view := s.registry.View()
-			request(changed) // for this view; the next one may be there already
+			notify(changed) // for this view; the next one may be there already
 			select {
 			case <-ctx.Done():
 				return nil
@@ -63,8 +63,8 @@ func (s *Server) ownersOf(topic string) []string {
 	return slices.DeleteFunc(t.Nodes(), func(id string) bool { return id == s.id })
 }
 
-// relaying returns the distance of each live node that relays: 0 in this zone, 1 in this region, 2 elsewhere.
-func (s *Server) relaying() map[string]int {
+// relayDistances returns the distance of each live node that relays: 0 in this zone, 1 in this region, 2 elsewhere.
+func (s *Server) relayDistances() map[string]int {
 	all := map[string]int{}
 	for _, d := range s.registry.Documents() {
 		switch o := s.opts; {

@@ -24,13 +24,13 @@ func (s *Server) newReplicas() {
 		return
 	}
 	s.replicas = replicas.New(replicas.Options{
-		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Nodes: s.copyNodes,
+		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Nodes: s.replicaNodes,
 		Announce: func(note string) { s.registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return s.node.Policies().Replicas() },
-		Open:     s.openCopy, Broker: takenOver{s.broker, s}, Grace: s.opts.ReplicaGrace, Log: s.log,
+		Open:     s.openReplica, Broker: takeoverBroker{s.broker, s}, Grace: s.opts.ReplicaGrace, Log: s.log,
 	})
 	s.mesh.Handle(replicas.CallKind, s.replicas.Answer)
-	s.appeared = make(chan struct{}, 1)
+	s.missingAdded = make(chan struct{}, 1)
 }
 
 // startReplicas opens this node's replicas. At a stop, the node first transfers the leadership of the journals that it leads.
@@ -39,9 +39,9 @@ func (s *Server) startReplicas() error {
 	if r == nil {
 		return nil
 	}
-	s.life.follow("topics of other nodes", s.appeared, s.createNewcomers)
+	s.life.onSignal("topics of other nodes", s.missingAdded, s.createMissingQueues)
 	s.life.run("replicated journals", r.Run)
-	s.life.follow("replicated policies", s.node.PolicyChanges(), r.Look)
+	s.life.onSignal("replicated policies", s.node.PolicyChanges(), r.Look)
 	s.life.onStop("leadership of replicated journals", func() error {
 		ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
 		defer cancel()
@@ -51,8 +51,8 @@ func (s *Server) startReplicas() error {
 	return nil
 }
 
-// copyNodes returns the nodes that can hold journal replicas. Nodes of earlier releases announce nothing and are left out.
-func (s *Server) copyNodes() (all []replicas.Node) {
+// replicaNodes returns the nodes that can hold journal replicas. Nodes of earlier releases announce nothing and are left out.
+func (s *Server) replicaNodes() (all []replicas.Node) {
 	members := map[string]gossip.Member{}
 	for _, m := range s.mesh.Members() {
 		members[m.ID] = m
@@ -67,8 +67,8 @@ func (s *Server) copyNodes() (all []replicas.Node) {
 	return all
 }
 
-// openCopy opens this node's copy of a journal, as a member of its group.
-func (s *Server) openCopy(server, dir string, changed func()) (replicas.Member, replicas.Replica, error) {
+// openReplica opens this node's copy of a journal, as a member of its group.
+func (s *Server) openReplica(server, dir string, changed func()) (replicas.Member, replicas.Replica, error) {
 	purpose := func(server string) string { return "journal/" + replicas.ServerName(server) }
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
@@ -92,8 +92,8 @@ func (s *Server) openCopy(server, dir string, changed func()) (replicas.Member, 
 			return m, nil
 		},
 		Appeared: func(topic, channel string) {
-			s.newcomers.Store(newcomer{topic, channel}, time.Now())
-			request(s.appeared)
+			s.missingQueues.Store(missingQueue{topic, channel}, time.Now())
+			notify(s.missingAdded)
 		},
 	})
 	if err != nil {
@@ -102,13 +102,13 @@ func (s *Server) openCopy(server, dir string, changed func()) (replicas.Member, 
 	return member, r, nil
 }
 
-// takenOver wraps the broker for takeovers. It removes from a journal the topics that were deleted while it had no leader.
-type takenOver struct {
+// takeoverBroker wraps the broker for takeovers. It removes from a journal the topics that were deleted while it had no leader.
+type takeoverBroker struct {
 	*queue.Broker
 	server *Server
 }
 
-func (b takenOver) AddJournal(id string, j *journal.Journal, copies int, own bool) error {
+func (b takeoverBroker) AddJournal(id string, j *journal.Journal, copies int, own bool) error {
 	for _, name := range j.Topics() {
 		topic, _ := queue.SplitQueueName(name)
 		if b.FindTopic(topic) == nil && b.server.registry.RecentlyDeleted(topic) {
@@ -120,33 +120,33 @@ func (b takenOver) AddJournal(id string, j *journal.Journal, copies int, own boo
 	return b.Broker.AddJournal(id, j, copies, own)
 }
 
-// newcomer is a topic or channel in another node's journal that this node may lack. It must exist here before a takeover, because
+// missingQueue is a topic or channel in another node's journal that this node may lack. It must exist here before a takeover, because
 // consumers look for new producers only once a minute.
-type newcomer struct{ topic, channel string }
+type missingQueue struct{ topic, channel string }
 
 const (
-	newcomerPause = 100 * time.Millisecond
-	newcomerTime  = time.Minute // if no node announces it in this time, it was deleted
+	missingQueueRetry   = 100 * time.Millisecond
+	missingQueueTimeout = time.Minute // if no node announces it in this time, it was deleted
 )
 
-// createNewcomers creates the pending newcomers, and schedules a retry for those that it could not create.
-func (s *Server) createNewcomers() {
+// createMissingQueues creates the queues in s.missingQueues, and schedules a retry for those that it could not create.
+func (s *Server) createMissingQueues() {
 	left := false
-	s.newcomers.Range(func(one, since any) bool {
-		if s.createNewcomer(one.(newcomer)) || time.Since(since.(time.Time)) > newcomerTime {
-			s.newcomers.Delete(one)
+	s.missingQueues.Range(func(one, since any) bool {
+		if s.createMissingQueue(one.(missingQueue)) || time.Since(since.(time.Time)) > missingQueueTimeout {
+			s.missingQueues.Delete(one)
 		} else {
 			left = true
 		}
 		return true
 	})
 	if left {
-		time.AfterFunc(newcomerPause, func() { request(s.appeared) })
+		time.AfterFunc(missingQueueRetry, func() { notify(s.missingAdded) })
 	}
 }
 
-// createNewcomer creates a newcomer on this node once the registry lists it, and reports whether it exists now.
-func (s *Server) createNewcomer(n newcomer) bool {
+// createMissingQueue creates a topic or channel on this node once the registry lists it, and reports whether it exists now.
+func (s *Server) createMissingQueue(n missingQueue) bool {
 	t := s.broker.FindTopic(n.topic)
 	if t != nil && (n.channel == "" || t.FindChannel(n.channel) != nil) {
 		return true

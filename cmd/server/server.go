@@ -49,36 +49,36 @@ type Server struct {
 
 	announced     chan struct{}      // closed once the node accepts clients
 	hurry         context.Context    // done when a stop should no longer wait for consumers
-	hurryUp       context.CancelFunc // cancels hurry
+	cancelHurry   context.CancelFunc // cancels hurry
 	reload, drain chan struct{}      // pending requests, capacity 1
 
-	tls   tlsConfigs
-	socks *listeners
-	ready *readiness
+	tls       tlsConfigs
+	listeners *listeners
+	ready     *readiness
 
-	id           string
-	nodeIDOrigin registry.NodeIDOrigin
-	broker       *queue.Broker
-	registry     *registry.Registry
-	mesh         *gossip.Mesh     // nil when gossip is off
-	streams      node.Streams     // mesh as an interface; a true nil without a mesh
-	raft         *raftstore.Store // nil without a mesh
-	catalog      node.Catalog     // raft as an interface; a true nil without a mesh
-	node         *node.Node
-	stock        *lookupd.Registrar
-	seek         time.Duration // how long to look for seeds at startup
-	settled      func()        // called after the first sync with the mesh, or its timeout
-	tcp          *nsqd.Server
-	drainer      *node.Drainer
-	relay        atomic.Pointer[relay.Relay] // nil when it is off
-	replicas     *replicas.Replicas          // nil without a mesh
-	newcomers    sync.Map                    // maps each newcomer to the time it was seen
-	appeared     chan struct{}               // signals new entries in newcomers
+	id            string
+	nodeIDOrigin  registry.NodeIDOrigin
+	broker        *queue.Broker
+	registry      *registry.Registry
+	mesh          *gossip.Mesh     // nil when gossip is off
+	streams       node.Streams     // mesh as an interface; a true nil without a mesh
+	raft          *raftstore.Store // nil without a mesh
+	catalog       node.Catalog     // raft as an interface; a true nil without a mesh
+	node          *node.Node
+	registrar     *lookupd.Registrar
+	seedTimeout   time.Duration // how long to look for seeds at startup
+	markSynced    func()        // called after the first sync with the mesh, or its timeout
+	tcp           *nsqd.Server
+	drainer       *node.Drainer
+	relay         atomic.Pointer[relay.Relay] // nil when it is off
+	replicas      *replicas.Replicas          // nil without a mesh
+	missingQueues sync.Map                    // maps each missingQueue to the time it was seen
+	missingAdded  chan struct{}               // signals new entries in missingQueues
 
 	admin               *admin.Admin    // nil when its pages are off
 	history             *history.Keeper // nil when the admin pages are off
-	past                httpapi.History // history as an interface; a true nil when that is nil
-	actions             func() (json.RawMessage, error)
+	historyAPI          httpapi.History // history as an interface; a true nil when that is nil
+	auditJSON           func() (json.RawMessage, error)
 	users               *admin.Users // nil without a users file
 	nsqdAPI, lookupdAPI http.Handler
 }
@@ -89,15 +89,15 @@ func New(opts Options) *Server {
 		opts.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{opts: &opts, log: opts.Log, life: newLifecycle(opts.Log), announced: make(chan struct{}),
-		reload: make(chan struct{}, 1), drain: make(chan struct{}, 1), seek: seekTime}
-	s.hurry, s.hurryUp = context.WithCancel(context.Background())
+		reload: make(chan struct{}, 1), drain: make(chan struct{}, 1), seedTimeout: defaultSeedTimeout}
+	s.hurry, s.cancelHurry = context.WithCancel(context.Background())
 	return s
 }
 
 // Run starts the node and blocks until ctx is done, the node is drained, or a part of it fails. Then it stops the node, which
 // writes all messages in memory to disk. It can be called once.
 func (s *Server) Run(ctx context.Context) error {
-	defer s.hurryUp()
+	defer s.cancelHurry()
 	s.started = time.Now()
 	s.log.Info("nsqmesh starts", "version", cli.ProductVersion(), "compatible", "nsqd v"+cli.StockVersion)
 	if err := s.start(ctx); err != nil {
@@ -122,15 +122,15 @@ func (s *Server) Ready() <-chan struct{} { return s.announced }
 func (s *Server) Addresses() Addresses { return s.addresses() }
 
 // Hurry makes a stop skip the wait for consumers. Messages in memory are still written to disk.
-func (s *Server) Hurry() { s.hurryUp() }
+func (s *Server) Hurry() { s.cancelHurry() }
 
 // Reload reloads certificates and gossip keys in the background. It never blocks, and calls may coalesce.
-func (s *Server) Reload() { request(s.reload) }
+func (s *Server) Reload() { notify(s.reload) }
 
 // Drain starts draining the node in the background: its messages go to other nodes, and then Run returns. It never blocks.
-func (s *Server) Drain() { request(s.drain) }
+func (s *Server) Drain() { notify(s.drain) }
 
-func request(slot chan struct{}) {
+func notify(slot chan struct{}) {
 	select {
 	case slot <- struct{}{}:
 	default:
@@ -157,10 +157,10 @@ func (s *Server) start(ctx context.Context) error {
 		s.startReplicas,
 		s.startStatsd,
 		s.startAdmin,
-		s.takeRequests,
+		s.handleReloadAndDrain,
 		s.announce,
-		s.keepLeadership,
-		s.giveBack,
+		s.transferLeadershipOnStop,
+		s.releaseStartupMemory,
 	} {
 		if ctx.Err() != nil {
 			return nil
@@ -191,30 +191,30 @@ func (s *Server) prepare() (err error) {
 }
 
 func (s *Server) listen() (err error) {
-	if s.socks, err = listen(s.opts, s.tls.clients, s.log); err != nil {
+	if s.listeners, err = listen(s.opts, s.tls.clients, s.log); err != nil {
 		return err
 	}
 	s.life.onStop("listeners", func() error {
-		s.socks.close()
+		s.listeners.close()
 		return nil
 	})
 	if s.opts.BroadcastTCPPort == 0 {
-		s.opts.BroadcastTCPPort = max(portOf(s.socks.tcp), 0)
+		s.opts.BroadcastTCPPort = max(portOf(s.listeners.tcp), 0)
 	}
 	if s.opts.BroadcastHTTPPort == 0 {
-		s.opts.BroadcastHTTPPort = max(portOf(s.socks.http), 0)
+		s.opts.BroadcastHTTPPort = max(portOf(s.listeners.http), 0)
 	}
 	s.opts.StatsdPrefix = statsd.Prefix(s.opts.StatsdPrefix, s.opts.BroadcastAddress, s.opts.BroadcastHTTPPort)
 	return nil
 }
 
-// takeRequests starts handling Reload and Drain, including calls that were made earlier.
-func (s *Server) takeRequests() error {
-	s.life.follow("reloads", s.reload, func() {
+// handleReloadAndDrain starts handling Reload and Drain, including calls that were made earlier.
+func (s *Server) handleReloadAndDrain() error {
+	s.life.onSignal("reloads", s.reload, func() {
 		s.reloadCertificates()
 		s.reloadKeys()
 	})
-	s.life.follow("drains", s.drain, func() {
+	s.life.onSignal("drains", s.drain, func() {
 		if err := s.drainer.Drain(s.drainer.Usual()); err != nil {
 			s.log.Warn("failed to drain", "err", err)
 		}
@@ -254,8 +254,8 @@ func (s *Server) name() string {
 	return s.id
 }
 
-// letFinish waits up to --stop-grace for consumers to finish their messages in flight.
-func (s *Server) letFinish() error {
+// quiesce waits up to --stop-grace for consumers to finish their messages in flight.
+func (s *Server) quiesce() error {
 	ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
 	defer cancel()
 	s.node.Quiesce(ctx)

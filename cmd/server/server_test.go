@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-const patience = 30 * time.Second // for whatever should take a moment
+const testTimeout = 30 * time.Second // for whatever should take a moment
 
 // testNode is a running node on loopback, on any ports.
 type testNode struct {
@@ -103,9 +103,9 @@ func TestAStartEndsWhenItsContextIsDone(t *testing.T) {
 
 func waitFor(t testing.TB, what string, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !done(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("waited %v for %s", patience, what)
+			t.Fatalf("waited %v for %s", testTimeout, what)
 		}
 	}
 }

@@ -14,32 +14,32 @@ import (
 // nodes.
 type limitedListener struct {
 	net.Listener
-	log  *slog.Logger
-	full string // the response to a rejected client
-	most int    // descriptor limit; a new connection gets the lowest free one, so its number shows the usage
-	told time.Time
+	log         *slog.Logger
+	rejection   string // the response to a rejected client
+	maxFD       int    // descriptor limit; a new connection gets the lowest free one, so its number shows the usage
+	lastWarning time.Time
 }
 
-func withRoom(l net.Listener, full string, log *slog.Logger) net.Listener {
+func limitConnections(l net.Listener, full string, log *slog.Logger) net.Listener {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
 		return l
 	}
-	return &limitedListener{Listener: l, log: log, full: full, most: int(min(limit.Cur, 1<<30) / 8 * 7)}
+	return &limitedListener{Listener: l, log: log, rejection: full, maxFD: int(min(limit.Cur, 1<<30) / 8 * 7)}
 }
 
 // Accept returns the next connection within the limit. Only one goroutine may call it at a time.
 func (l *limitedListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
-		if err != nil || descriptor(c) < l.most {
+		if err != nil || descriptor(c) < l.maxFD {
 			return c, err
 		}
-		_, _ = io.WriteString(c, l.full) // fits into the socket buffer, so it does not block
+		_, _ = io.WriteString(c, l.rejection) // fits into the socket buffer, so it does not block
 		_ = c.Close()
-		if time.Since(l.told) > time.Minute {
-			l.told = time.Now()
-			l.log.Warn("clients are turned away: few files are left to open; raise ulimit -n", "address", l.Addr(), "in use", l.most)
+		if time.Since(l.lastWarning) > time.Minute {
+			l.lastWarning = time.Now()
+			l.log.Warn("clients are turned away: few files are left to open; raise ulimit -n", "address", l.Addr(), "in use", l.maxFD)
 		}
 	}
 }
@@ -54,10 +54,10 @@ func descriptor(c net.Conn) (fd int) {
 	return fd
 }
 
-// diskSpace returns the available and total bytes of the file system that holds folder, or -1 if they are unknown.
-func diskSpace(folder string) (free, total int64) {
+// diskSpace returns the available and total bytes of the file system that holds dir, or -1 if they are unknown.
+func diskSpace(dir string) (free, total int64) {
 	var s syscall.Statfs_t
-	if syscall.Statfs(folder, &s) != nil {
+	if syscall.Statfs(dir, &s) != nil {
 		return -1, -1
 	}
 	size := int64(s.Bsize) //nolint:unconvert // not an int64 on every system

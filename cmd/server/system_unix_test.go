@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-func TestClientsAreTurnedAwayBeforeFilesRunOut(t *testing.T) {
+func TestClientsAreRejectedNearFileLimit(t *testing.T) {
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var said strings.Builder
-	l := withRoom(socket, fullTCP, slog.New(slog.NewTextHandler(&said, nil))).(*limitedListener)
+	var logged strings.Builder
+	l := limitConnections(socket, fullTCP, slog.New(slog.NewTextHandler(&logged, nil))).(*limitedListener)
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", socket.Addr().String())
 		if err != nil {
@@ -32,7 +32,7 @@ func TestClientsAreTurnedAwayBeforeFilesRunOut(t *testing.T) {
 	}
 	defer served.Close()
 
-	l.most = 0
+	l.maxFD = 0
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -47,7 +47,7 @@ func TestClientsAreTurnedAwayBeforeFilesRunOut(t *testing.T) {
 	}
 	_ = socket.Close()
 	<-ended
-	if strings.Count(said.String(), "turned away") != 1 {
-		t.Errorf("the log says %q", said.String())
+	if strings.Count(logged.String(), "turned away") != 1 {
+		t.Errorf("the log says %q", logged.String())
 	}
 }

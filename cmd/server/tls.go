@@ -45,8 +45,8 @@ func (o *Options) CheckFiles() error {
 }
 
 // open loads a certificate and registers it for reloading.
-func (c *tlsConfigs) open(of, cert, key, ca string) (*credentials, error) {
-	own := &credentials{of: of, cert: cert, key: key, ca: ca}
+func (c *tlsConfigs) open(purpose, cert, key, ca string) (*credentials, error) {
+	own := &credentials{purpose: purpose, cert: cert, key: key, ca: ca}
 	c.files = append(c.files, own)
 	return own, own.read()
 }
@@ -65,7 +65,7 @@ func (c *tlsConfigs) loadClients(o *Options) error {
 		c.clients.ClientAuth = tls.RequireAnyClientCert
 	case "require-verify":
 		c.clients.ClientAuth = tls.RequireAndVerifyClientCert
-		c.clients.ClientCAs = own.now.Load().authorities
+		c.clients.ClientCAs = own.current.Load().authorities
 		c.clients.GetConfigForClient = withAuthorities(c.clients.Clone(), own)
 	}
 	return nil
@@ -75,7 +75,7 @@ func (c *tlsConfigs) loadClients(o *Options) error {
 func withAuthorities(base *tls.Config, own *credentials) func(*tls.ClientHelloInfo) (*tls.Config, error) {
 	return func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c := base.Clone()
-		c.ClientCAs = own.now.Load().authorities
+		c.ClientCAs = own.current.Load().authorities
 		return c, nil
 	}
 }
@@ -124,12 +124,12 @@ func (c *tlsConfigs) loadAdmin(o *Options) error {
 // credentials holds a certificate, its key and the authorities that verify the other side. A reload replaces them atomically, and
 // only if all files are valid. New handshakes use the latest ones; existing connections are unaffected.
 type credentials struct {
-	of            string // what they are for, in log lines
+	purpose       string // what they are for, in log lines
 	cert, key, ca string
-	now           atomic.Pointer[loaded]
+	current       atomic.Pointer[keyMaterial]
 }
 
-type loaded struct {
+type keyMaterial struct {
 	pair        tls.Certificate
 	authorities *x509.CertPool // nil is the system's
 }
@@ -143,16 +143,16 @@ func (c *credentials) read() error {
 	if err != nil {
 		return err
 	}
-	c.now.Store(&loaded{pair, authorities})
+	c.current.Store(&keyMaterial{pair, authorities})
 	return nil
 }
 
 func (c *credentials) forClient(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	return &c.now.Load().pair, nil
+	return &c.current.Load().pair, nil
 }
 
 func (c *credentials) forServer(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	return &c.now.Load().pair, nil
+	return &c.current.Load().pair, nil
 }
 
 // verify checks the peer's certificate chain, ignoring host names.
@@ -160,12 +160,12 @@ func (c *credentials) verify(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) == 0 {
 		return errors.New("the other side showed no certificate")
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, cert := range s.PeerCertificates[1:] {
-		between.AddCert(cert)
+		intermediates.AddCert(cert)
 	}
 	_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{
-		Roots: c.now.Load().authorities, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+		Roots: c.current.Load().authorities, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
 	return err
 }
@@ -174,9 +174,9 @@ func (c *credentials) verify(s tls.ConnectionState) error {
 func (s *Server) reloadCertificates() {
 	for _, c := range s.tls.files {
 		if err := c.read(); err != nil {
-			s.log.Error("failed to reload certificate, keeping the old one", "for", c.of, "file", c.cert, "err", err)
+			s.log.Error("failed to reload certificate, keeping the old one", "for", c.purpose, "file", c.cert, "err", err)
 			continue
 		}
-		s.log.Info("certificate reloaded", "for", c.of, "file", c.cert, "until", c.now.Load().pair.Leaf.NotAfter)
+		s.log.Info("certificate reloaded", "for", c.purpose, "file", c.cert, "until", c.current.Load().pair.Leaf.NotAfter)
 	}
 }

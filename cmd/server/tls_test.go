@@ -200,7 +200,7 @@ func tempFile(t *testing.T, content string) string {
 	return path
 }
 
-func TestTLSFilesThatAreNone(t *testing.T) {
+func TestInvalidTLSFilesAreRejected(t *testing.T) {
 	ca := newAuthority(t)
 	cert, key := ca.issue("a")
 	junk := tempFile(t, "no PEM at all")
@@ -224,8 +224,8 @@ func TestTLSFilesThatAreNone(t *testing.T) {
 	}
 }
 
-// renewed puts a new certificate and its key in the place of others.
-func (a *authority) renewed(cert, key, name string) {
+// renew puts a new certificate and its key in the place of others.
+func (a *authority) renew(cert, key, name string) {
 	a.t.Helper()
 	newCert, newKey := a.issue(name)
 	for from, to := range map[string]string{newCert: cert, newKey: key} {
@@ -235,8 +235,8 @@ func (a *authority) renewed(cert, key, name string) {
 	}
 }
 
-// shown is the name in the certificate that a port shows.
-func shown(t *testing.T, address string) string {
+// certificateName is the name in the certificate that a port shows.
+func certificateName(t *testing.T, address string) string {
 	t.Helper()
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", address, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
@@ -269,16 +269,16 @@ func TestCertificatesAreReloaded(t *testing.T) {
 		t.Helper()
 		a := one.Addresses()
 		for port, address := range map[string]string{"client-": a.HTTPS, "admin-": a.AdminHTTP, "link-": a.Cluster} {
-			if got := shown(t, address); got != port+want {
+			if got := certificateName(t, address); got != port+want {
 				t.Errorf("%s shows the certificate of %s, want %s%s", address, got, port, want)
 			}
 		}
 	}
 	see("1")
 
-	ca.renewed(clientCert, clientKey, "client-2")
-	ca.renewed(adminCert, adminKey, "admin-2")
-	ca.renewed(linkCert, linkKey, "link-2")
+	ca.renew(clientCert, clientKey, "client-2")
+	ca.renew(adminCert, adminKey, "admin-2")
+	ca.renew(linkCert, linkKey, "link-2")
 	one.Reload()
 	waitFor(t, "three certificates to be read", func() bool { return strings.Count(one.log.String(), "certificate reloaded") == 3 })
 	see("2")
@@ -287,13 +287,14 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	}
 
 	ca.must(os.WriteFile(adminCert, []byte("no PEM at all\n"), 0o600))
-	ca.renewed(clientCert, clientKey, "client-3")
+	ca.renew(clientCert, clientKey, "client-3")
 	one.Reload()
 	waitFor(t, "a complaint", func() bool {
 		log := one.log.String()
 		return strings.Contains(log, "failed to reload certificate") && strings.Count(log, "certificate reloaded") == 5
 	})
-	if admin, client := shown(t, one.Addresses().AdminHTTP), shown(t, one.Addresses().HTTPS); admin != "admin-2" || client != "client-3" {
+	admin, client := certificateName(t, one.Addresses().AdminHTTP), certificateName(t, one.Addresses().HTTPS)
+	if admin != "admin-2" || client != "client-3" {
 		t.Errorf("after one was broken %s and %s are shown", admin, client)
 	}
 	two.stop()
@@ -302,8 +303,8 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	waitFor(t, "a link with the new certificate", func() bool { return one.mesh.Stats().Alive == 1 && one.linked() })
 }
 
-// TestAuthoritiesAreReadAgain: clients are verified by the authorities of the moment.
-func TestAuthoritiesAreReadAgain(t *testing.T) {
+// TestAuthoritiesAreReloaded: clients are verified by the authorities of the moment.
+func TestAuthoritiesAreReloaded(t *testing.T) {
 	home, away := newAuthority(t), newAuthority(t)
 	cert, key := home.issue("server")
 	ca := tempFile(t, "")

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestAllowedGarbage(t *testing.T) {
+func TestOverflowGCPercent(t *testing.T) {
 	for name, test := range map[string]struct {
 		live uint64
 		want int
@@ -20,7 +20,7 @@ func TestAllowedGarbage(t *testing.T) {
 		"very much":      {80 << 30, 20},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := allowedGarbage(test.live); got != test.want {
+			if got := overflowGCPercent(test.live); got != test.want {
 				t.Errorf("got %d %%, want %d %%", got, test.want)
 			}
 		})
@@ -30,46 +30,46 @@ func TestAllowedGarbage(t *testing.T) {
 	}
 }
 
-func TestGarbageFollowsFullQueues(t *testing.T) {
+func TestGCTightensWhileQueuesOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		live, set := uint64(32<<20), []int(nil)
-		g := newGarbage()
-		g.live, g.percent = func() uint64 { return live }, func(n int) { set = append(set, n) }
+		g := newGCTuner()
+		g.live, g.setPercent = func() uint64 { return live }, func(n int) { set = append(set, n) }
 		t.Setenv("GOGC", "")
 		t.Setenv("GOMEMLIMIT", "")
 		go func() { _ = g.run(ctx) }()
 		want := func(what string, percents ...int) {
 			t.Helper()
-			time.Sleep(10 * garbageLook)
+			time.Sleep(10 * gcTuneInterval)
 			if synctest.Wait(); !slices.Equal(set, percents) {
 				t.Fatalf("%s: set to %v, want %v", what, set, percents)
 			}
 		}
 		want("before")
-		g.spill(true)
+		g.onOverflow(true)
 		want("a queue is full", 50)
 		live = 1 << 30
-		g.spill(true)
+		g.onOverflow(true)
 		want("two are, and hold more", 50, 20)
-		g.spill(false)
+		g.onOverflow(false)
 		want("one is read", 50, 20)
-		g.spill(false)
+		g.onOverflow(false)
 		want("both are", 50, 20, 100)
-		g.spill(true)
+		g.onOverflow(true)
 		want("one is full again", 50, 20, 100, 20)
 		cancel()
 		want("the node stops", 50, 20, 100, 20, 100)
 	})
 }
 
-func TestGarbageIsTheOperators(t *testing.T) {
+func TestGCEnvironmentDisablesTuning(t *testing.T) {
 	for _, name := range []string{"GOGC", "GOMEMLIMIT"} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("GOGC", "")
 			t.Setenv("GOMEMLIMIT", "")
 			t.Setenv(name, "50")
-			if err := newGarbage().run(t.Context()); err != nil { // returns at once
+			if err := newGCTuner().run(t.Context()); err != nil { // returns at once
 				t.Error(err)
 			}
 		})
