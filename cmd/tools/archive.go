@@ -58,7 +58,7 @@ func (a *archive) run(ctx context.Context) (err error) {
 	for err == nil {
 		select {
 		case m := <-a.messages:
-			err = a.take(m)
+			err = a.write(m)
 		case <-tick.C:
 			err = onTick()
 		case <-a.hangup:
@@ -75,10 +75,10 @@ func (a *archive) run(ctx context.Context) (err error) {
 	return err
 }
 
-// take writes a message. It syncs if max-in-flight is reached, because the nodes send no more until messages are finished.
-func (a *archive) take(m *nsq.Message) error {
+// write writes a message. It syncs if max-in-flight is reached, because the nodes send no more until messages are finished.
+func (a *archive) write(m *nsq.Message) error {
 	now := time.Now()
-	if err := a.ready(now); err != nil {
+	if err := a.ensureFile(now); err != nil {
 		return err
 	}
 	if err := a.file.write(m.Body); err != nil {
@@ -95,20 +95,20 @@ func (a *archive) take(m *nsq.Message) error {
 // tick syncs, and closes a file whose time has passed even without new messages.
 func (a *archive) tick() error {
 	now := time.Now()
-	if a.file != nil && !a.file.due(a.nameNow(now), now) {
+	if a.file != nil && !a.file.needsRotation(a.currentName(now), now) {
 		return a.sync()
 	}
 	if a.tool.skipEmpty {
 		return a.close()
 	}
-	return a.ready(now)
+	return a.ensureFile(now)
 }
 
-// ready opens the file for the next message.
-func (a *archive) ready(now time.Time) error {
-	name := a.nameNow(now)
+// ensureFile opens the file for the next message.
+func (a *archive) ensureFile(now time.Time) error {
+	name := a.currentName(now)
 	if a.file != nil {
-		if !a.file.due(name, now) {
+		if !a.file.needsRotation(name, now) {
 			return nil
 		}
 		if err := a.close(); err != nil {
@@ -118,11 +118,11 @@ func (a *archive) ready(now time.Time) error {
 	revision := 0
 	if a.last != nil && a.last.name == name {
 		revision = a.last.revision
-		if a.tool.place.revision {
+		if a.tool.layout.revision {
 			revision++
 		}
 	}
-	file, err := a.tool.place.open(name, revision, now)
+	file, err := a.tool.layout.open(name, revision, now)
 	if err != nil {
 		return err
 	}
@@ -134,10 +134,10 @@ func (a *archive) ready(now time.Time) error {
 	return nil
 }
 
-// nameNow returns the current file name. It is cached for a second, the resolution of strftime.
-func (a *archive) nameNow(now time.Time) string {
+// currentName returns the current file name. It is cached for a second, the resolution of strftime.
+func (a *archive) currentName(now time.Time) string {
 	if second := now.Unix(); a.name == "" || second != a.nameAt {
-		a.name, a.nameAt = a.tool.place.nameAt(a.topic, now), second
+		a.name, a.nameAt = a.tool.layout.nameAt(a.topic, now), second
 	}
 	return a.name
 }
@@ -181,9 +181,9 @@ const (
 	archiveBuffer   = 64 << 10
 )
 
-// archivePlace holds the folders, the names and the format of files. Names follow the rules of nsq_to_file.
-type archivePlace struct {
-	work, output   string // folders of open and of finished files; may be the same
+// archiveLayout holds the directories, the names and the format of files. Names follow the rules of nsq_to_file.
+type archiveLayout struct {
+	work, output   string // directories of open and of finished files; may be the same
 	format         string // of names, with <TOPIC>, <HOST>, <PID>, <DATETIME> and <REV>
 	datetime       string // strftime format
 	host           string
@@ -194,25 +194,25 @@ type archivePlace struct {
 	rotateInterval time.Duration
 }
 
-func (p *archivePlace) moves() bool { return p.work != p.output }
+func (p *archiveLayout) hasWorkDir() bool { return p.work != p.output }
 
-// complete derives the remaining fields from the flags and validates them.
-func (p *archivePlace) complete() (err error) {
+// resolve derives the remaining fields from the flags and validates them.
+func (p *archiveLayout) resolve() (err error) {
 	if p.host, err = hostIdentifier(p.host); err != nil {
 		return err
 	}
 	p.work = cmp.Or(p.work, p.output)
-	p.revision = p.gzip || p.rotateSize > 0 || p.rotateInterval > 0 || p.moves()
+	p.revision = p.gzip || p.rotateSize > 0 || p.rotateInterval > 0 || p.hasWorkDir()
 	if p.revision && !strings.Contains(p.format, "<REV>") {
 		return cli.WrongUsage("missing <REV> in --filename-format when gzip, rotation, or work dir enabled")
 	}
 	return nil
 }
 
-// try creates and removes a file, so that an unusable folder is reported before the first message.
-func (p *archivePlace) try() error {
-	for _, folder := range []string{p.work, p.output} {
-		if err := os.MkdirAll(folder, archiveDirMode); err != nil {
+// checkWritable creates and removes a file, so that an unusable directory is reported before the first message.
+func (p *archiveLayout) checkWritable() error {
+	for _, dir := range []string{p.work, p.output} {
+		if err := os.MkdirAll(dir, archiveDirMode); err != nil {
 			return err
 		}
 	}
@@ -221,7 +221,7 @@ func (p *archivePlace) try() error {
 		return err
 	}
 	err = f.Close()
-	if p.moves() && err == nil {
+	if p.hasWorkDir() && err == nil {
 		finished := filepath.Join(p.output, filepath.Base(f.Name()))
 		if err = os.Link(f.Name(), finished); err == nil {
 			err = os.Remove(finished)
@@ -232,7 +232,7 @@ func (p *archivePlace) try() error {
 
 // archiveFile is an open file of an archive.
 type archiveFile struct {
-	place    *archivePlace
+	layout   *archiveLayout
 	name     string // still with <REV> in it
 	revision int
 	opened   time.Time
@@ -245,14 +245,14 @@ type archiveFile struct {
 }
 
 // open creates a file, or appends to one where that is safe, with this revision or the next free one.
-func (p *archivePlace) open(name string, revision int, now time.Time) (*archiveFile, error) {
+func (p *archiveLayout) open(name string, revision int, now time.Time) (*archiveFile, error) {
 	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
 	if p.gzip || p.rotateInterval > 0 {
 		flags |= os.O_EXCL // after a restart there is a new file
 	}
 	for ; ; revision++ {
-		path := filepath.Join(p.work, revised(name, revision))
-		if p.moves() && exists(filepath.Join(p.output, revised(name, revision))) {
+		path := filepath.Join(p.work, withRevision(name, revision))
+		if p.hasWorkDir() && exists(filepath.Join(p.output, withRevision(name, revision))) {
 			continue
 		}
 		if err := os.MkdirAll(filepath.Dir(path), archiveDirMode); err != nil {
@@ -265,8 +265,8 @@ func (p *archivePlace) open(name string, revision int, now time.Time) (*archiveF
 		if err != nil {
 			return nil, err
 		}
-		a := &archiveFile{place: p, name: name, revision: revision, opened: now, file: file}
-		if err := a.begin(); err != nil {
+		a := &archiveFile{layout: p, name: name, revision: revision, opened: now, file: file}
+		if err := a.prepareAppend(); err != nil {
 			file.Close()
 			return nil, err
 		}
@@ -274,7 +274,7 @@ func (p *archivePlace) open(name string, revision int, now time.Time) (*archiveF
 			file.Close()
 			continue
 		}
-		return a, syncFolders(filepath.Dir(path), p.work)
+		return a, syncDirs(filepath.Dir(path), p.work)
 	}
 }
 
@@ -283,17 +283,17 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// begin prepares an existing file for more messages. If a crash cut off its last line, it ends that line first.
-func (a *archiveFile) begin() error {
+// prepareAppend prepares an existing file for more messages. If a crash cut off its last line, it ends that line first.
+func (a *archiveFile) prepareAppend() error {
 	info, err := a.file.Stat()
 	if err != nil {
 		return err
 	}
 	a.size = info.Size()
 	a.out = bufio.NewWriterSize(a.file, archiveBuffer)
-	if a.place.gzip {
+	if a.layout.gzip {
 		a.open = true // so that gzip can also read a file without messages
-		a.gz, err = gzip.NewWriterLevel(a.out, a.place.gzipLevel)
+		a.gz, err = gzip.NewWriterLevel(a.out, a.layout.gzipLevel)
 		return err
 	}
 	if a.size == 0 {
@@ -344,9 +344,9 @@ func (a *archiveFile) sync() error {
 	return a.file.Sync()
 }
 
-// due reports whether the next message belongs in another file.
-func (a *archiveFile) due(name string, now time.Time) bool {
-	p := a.place
+// needsRotation reports whether the next message belongs in another file.
+func (a *archiveFile) needsRotation(name string, now time.Time) bool {
+	p := a.layout
 	return a.name != name || p.rotateInterval > 0 && now.Sub(a.opened) > p.rotateInterval || p.rotateSize > 0 && a.size > p.rotateSize
 }
 
@@ -358,17 +358,17 @@ func (a *archiveFile) finish() (string, error) {
 	if err := a.file.Close(); err != nil {
 		return "", err
 	}
-	if !a.place.moves() {
+	if !a.layout.hasWorkDir() {
 		return a.file.Name(), nil
 	}
 	return a.move()
 }
 
-// move links the file into the folder of finished files under a free name, and then removes the old name. So a crash cannot lose it, and
+// move links the file into the output directory under a free name, and then removes the old name. So a crash cannot lose it, and
 // it overwrites nothing.
 func (a *archiveFile) move() (string, error) {
 	for revision := a.revision; ; revision++ {
-		path := filepath.Join(a.place.output, revised(a.name, revision))
+		path := filepath.Join(a.layout.output, withRevision(a.name, revision))
 		if err := os.MkdirAll(filepath.Dir(path), archiveDirMode); err != nil {
 			return "", err
 		}
@@ -379,29 +379,29 @@ func (a *archiveFile) move() (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("move finished file: %w", err)
 		}
-		if err := syncFolders(filepath.Dir(path), a.place.output); err != nil {
+		if err := syncDirs(filepath.Dir(path), a.layout.output); err != nil {
 			return "", err
 		}
 		return path, os.Remove(a.file.Name())
 	}
 }
 
-// syncFolders syncs folder and its parents up to root, so that a new file name survives a power cut.
-func syncFolders(folder, root string) error {
+// syncDirs syncs dir and its parents up to root, so that a new file name survives a power cut.
+func syncDirs(dir, root string) error {
 	for {
-		if err := files.SyncDir(folder); err != nil {
+		if err := files.SyncDir(dir); err != nil {
 			return err
 		}
-		parent := filepath.Dir(folder)
-		if rel, err := filepath.Rel(root, folder); err != nil || rel == "." || parent == folder {
+		parent := filepath.Dir(dir)
+		if rel, err := filepath.Rel(root, dir); err != nil || rel == "." || parent == dir {
 			return nil
 		}
-		folder = parent
+		dir = parent
 	}
 }
 
-// nameAt returns the file name for a topic at time t. revised fills in <REV> later.
-func (p *archivePlace) nameAt(topic string, t time.Time) string {
+// nameAt returns the file name for a topic at time t. withRevision fills in <REV> later.
+func (p *archiveLayout) nameAt(topic string, t time.Time) string {
 	name := strings.NewReplacer(
 		"<TOPIC>", topic,
 		"<HOST>", p.host,
@@ -417,8 +417,8 @@ func (p *archivePlace) nameAt(topic string, t time.Time) string {
 	return name
 }
 
-// revised fills in the number of the file among those of the same name.
-func revised(name string, revision int) string {
+// withRevision fills in the number of the file among those of the same name.
+func withRevision(name string, revision int) string {
 	return strings.ReplaceAll(name, "<REV>", fmt.Sprintf("-%06d", revision))
 }
 

@@ -14,14 +14,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-var noon = time.Date(2026, time.November, 8, 15, 4, 5, 0, time.FixedZone("CET", 3600))
+var testTime = time.Date(2026, time.November, 8, 15, 4, 5, 0, time.FixedZone("CET", 3600))
 
 func TestStrftime(t *testing.T) {
 	for format, want := range map[string]string{
 		"%Y-%m-%d_%H": "2026-11-08_15", "%A %a %B %b %I %M %p %S %y %Z %z": "Sunday Sun November Nov 03 04 PM 05 26 CET +0100",
 		"100%%": "100%", "%": "%", "%Q%": "%Q%", "2006 Jan 01": "2006 Jan 01", "": "",
 	} {
-		if got := strftime(format, noon); got != want {
+		if got := strftime(format, testTime); got != want {
 			t.Errorf("%q: got %q, want %q", format, got, want)
 		}
 	}
@@ -30,17 +30,17 @@ func TestStrftime(t *testing.T) {
 func TestArchiveNames(t *testing.T) {
 	standard := "<TOPIC>.<HOST><REV>.<DATETIME>.log"
 	for name, c := range map[string]struct {
-		a    archivePlace
+		a    archiveLayout
 		want string
 	}{
-		"plain":                   {archivePlace{format: standard}, "t#ephemeral.h.2026-11-08_15.log"},
-		"with a revision":         {archivePlace{format: standard, revision: true}, "t#ephemeral.h-000007.2026-11-08_15.log"},
-		"compressed":              {archivePlace{format: standard, revision: true, gzip: true}, "t#ephemeral.h-000007.2026-11-08_15.log.gz"},
-		"compressed and named so": {archivePlace{format: "<TOPIC><REV>.gz", revision: true, gzip: true}, "t#ephemeral-000007.gz"},
-		"in a folder, with a pid": {archivePlace{format: "<TOPIC>/<PID>"}, "t#ephemeral/" + strconv.Itoa(os.Getpid())},
+		"plain":                   {archiveLayout{format: standard}, "t#ephemeral.h.2026-11-08_15.log"},
+		"with a revision":         {archiveLayout{format: standard, revision: true}, "t#ephemeral.h-000007.2026-11-08_15.log"},
+		"compressed":              {archiveLayout{format: standard, revision: true, gzip: true}, "t#ephemeral.h-000007.2026-11-08_15.log.gz"},
+		"compressed and named so": {archiveLayout{format: "<TOPIC><REV>.gz", revision: true, gzip: true}, "t#ephemeral-000007.gz"},
+		"in a folder, with a pid": {archiveLayout{format: "<TOPIC>/<PID>"}, "t#ephemeral/" + strconv.Itoa(os.Getpid())},
 	} {
 		c.a.datetime, c.a.host = "%Y-%m-%d_%H", "h"
-		if got := revised(c.a.nameAt("t#ephemeral", noon), 7); got != c.want {
+		if got := withRevision(c.a.nameAt("t#ephemeral", testTime), 7); got != c.want {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
@@ -56,10 +56,10 @@ func TestHostIdentifier(t *testing.T) {
 	}
 }
 
-// written opens a file at a place, writes lines and finishes it.
-func written(t *testing.T, p *archivePlace, name string, lines ...string) (path string) {
+// writeArchive opens a file at a place, writes lines and finishes it.
+func writeArchive(t *testing.T, p *archiveLayout, name string, lines ...string) (path string) {
 	t.Helper()
-	a, err := p.open(name, 0, noon)
+	a, err := p.open(name, 0, testTime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func written(t *testing.T, p *archivePlace, name string, lines ...string) (path 
 	return path
 }
 
-func holds(t *testing.T, path, want string) {
+func checkContent(t *testing.T, path, want string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil || string(b) != want {
@@ -85,23 +85,23 @@ func holds(t *testing.T, path, want string) {
 	}
 }
 
-func TestArchiveFilesAreContinued(t *testing.T) {
+func TestArchiveAppendsToExistingFile(t *testing.T) {
 	dir := t.TempDir()
-	p := &archivePlace{work: dir, output: dir}
-	path := written(t, p, "a/b.log", "one", "two")
-	if written(t, p, "a/b.log", "three") != path {
+	p := &archiveLayout{work: dir, output: dir}
+	path := writeArchive(t, p, "a/b.log", "one", "two")
+	if writeArchive(t, p, "a/b.log", "three") != path {
 		t.Error("another file")
 	}
-	holds(t, path, "one\ntwo\nthree\n")
+	checkContent(t, path, "one\ntwo\nthree\n")
 	if err := os.WriteFile(path, []byte("one\ncut o"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	written(t, p, "a/b.log", "two")
-	holds(t, path, "one\ncut o\ntwo\n")
+	writeArchive(t, p, "a/b.log", "two")
+	checkContent(t, path, "one\ncut o\ntwo\n")
 }
 
-func TestArchiveFilesAreNotContinued(t *testing.T) {
-	for name, p := range map[string]*archivePlace{
+func TestArchiveStartsNewRevision(t *testing.T) {
+	for name, p := range map[string]*archiveLayout{
 		"with an interval":     {rotateInterval: time.Hour},
 		"compressed":           {gzip: true, gzipLevel: 6},
 		"larger than the size": {rotateSize: 3},
@@ -109,7 +109,7 @@ func TestArchiveFilesAreNotContinued(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p.work, p.output = t.TempDir(), ""
 			p.output = p.work
-			first, second := written(t, p, "a<REV>", "one"), written(t, p, "a<REV>", "two")
+			first, second := writeArchive(t, p, "a<REV>", "one"), writeArchive(t, p, "a<REV>", "two")
 			if filepath.Base(first) != "a-000000" || filepath.Base(second) != "a-000001" {
 				t.Errorf("%s, %s", first, second)
 			}
@@ -119,8 +119,8 @@ func TestArchiveFilesAreNotContinued(t *testing.T) {
 
 func TestCompressedArchivesAreReadableAfterEverySync(t *testing.T) {
 	dir := t.TempDir()
-	p := &archivePlace{gzip: true, gzipLevel: 1, work: dir, output: dir}
-	a, err := p.open("a<REV>.gz", 0, noon)
+	p := &archiveLayout{gzip: true, gzipLevel: 1, work: dir, output: dir}
+	a, err := p.open("a<REV>.gz", 0, testTime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func TestCompressedArchivesAreReadableAfterEverySync(t *testing.T) {
 	if path, err := a.finish(); err != nil || gunzip(t, path) != "line\nline\nline\n" {
 		t.Errorf("after it: %v", err)
 	}
-	if got := gunzip(t, written(t, p, "empty<REV>.gz")); got != "" {
+	if got := gunzip(t, writeArchive(t, p, "empty<REV>.gz")); got != "" {
 		t.Errorf("an empty one: %q", got)
 	}
 }
@@ -163,8 +163,8 @@ func gunzip(t *testing.T, path string) string {
 
 func TestFinishedArchivesMoveAndOverwriteNothing(t *testing.T) {
 	root := t.TempDir()
-	p := &archivePlace{work: filepath.Join(root, "work"), output: filepath.Join(root, "done")}
-	a, err := p.open("x/a<REV>", 0, noon)
+	p := &archiveLayout{work: filepath.Join(root, "work"), output: filepath.Join(root, "done")}
+	a, err := p.open("x/a<REV>", 0, testTime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,12 +182,12 @@ func TestFinishedArchivesMoveAndOverwriteNothing(t *testing.T) {
 	if err != nil || filepath.Base(path) != "a-000001" {
 		t.Fatalf("moved to %s, %v", path, err)
 	}
-	holds(t, path, "mine\n")
-	holds(t, taken, "theirs")
+	checkContent(t, path, "mine\n")
+	checkContent(t, taken, "theirs")
 	if left := filesIn(t, p.work); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
-	if path = written(t, p, "x/a<REV>", "next"); filepath.Base(path) != "a-000002" {
+	if path = writeArchive(t, p, "x/a<REV>", "next"); filepath.Base(path) != "a-000002" {
 		t.Errorf("the next one is %s", path)
 	}
 }
@@ -209,8 +209,8 @@ func filesIn(t *testing.T, dir string) (all []string) {
 	return all
 }
 
-func TestArchiveFilesAreDue(t *testing.T) {
-	p := &archivePlace{rotateSize: 10, rotateInterval: time.Minute}
+func TestArchiveRotation(t *testing.T) {
+	p := &archiveLayout{rotateSize: 10, rotateInterval: time.Minute}
 	for name, c := range map[string]struct {
 		name string
 		size int64
@@ -223,30 +223,30 @@ func TestArchiveFilesAreDue(t *testing.T) {
 		"open too long":  {"a", 0, time.Minute + 1, true},
 		"just been made": {"a", 0, 0, false},
 	} {
-		a := &archiveFile{place: p, name: "a", size: c.size, opened: noon}
-		if a.due(c.name, noon.Add(c.age)) != c.due {
+		a := &archiveFile{layout: p, name: "a", size: c.size, opened: testTime}
+		if a.needsRotation(c.name, testTime.Add(c.age)) != c.due {
 			t.Errorf("%s: due is %v", name, !c.due)
 		}
 	}
-	a := &archiveFile{place: &archivePlace{}, name: "a", size: 1 << 40, opened: noon}
-	if a.due("a", noon.Add(1000*time.Hour)) {
+	a := &archiveFile{layout: &archiveLayout{}, name: "a", size: 1 << 40, opened: testTime}
+	if a.needsRotation("a", testTime.Add(1000*time.Hour)) {
 		t.Error("without limits it is never due")
 	}
 }
 
-func TestArchiveThatCannotBeWritten(t *testing.T) {
+func TestArchiveFailsIfDirectoryIsAFile(t *testing.T) {
 	dir := t.TempDir()
 	blocked := filepath.Join(dir, "file")
 	if err := os.WriteFile(blocked, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := &archivePlace{work: blocked, output: blocked}
-	if _, err := p.open("a", 0, noon); err == nil {
+	p := &archiveLayout{work: blocked, output: blocked}
+	if _, err := p.open("a", 0, testTime); err == nil {
 		t.Error("a folder that is a file")
 	}
 }
 
-func TestAFolderThatCannotBeUsedIsKnownAtOnce(t *testing.T) {
+func TestUnusableDirectoryIsReportedAtStart(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -259,8 +259,8 @@ func TestAFolderThatCannotBeUsedIsKnownAtOnce(t *testing.T) {
 			t.Errorf("%s: ended with %d: %s", flag, status, errOut.String())
 		}
 	}
-	p := archivePlace{work: filepath.Join(dir, "work"), output: filepath.Join(dir, "out")}
-	if err := p.try(); err != nil {
+	p := archiveLayout{work: filepath.Join(dir, "work"), output: filepath.Join(dir, "out")}
+	if err := p.checkWritable(); err != nil {
 		t.Fatal(err)
 	}
 	for _, folder := range []string{p.work, p.output} {
@@ -274,8 +274,8 @@ func BenchmarkArchiveFile(b *testing.B) {
 	for _, gz := range []bool{false, true} {
 		b.Run("gzip "+strconv.FormatBool(gz), func(b *testing.B) {
 			dir := b.TempDir()
-			p := &archivePlace{gzip: gz, gzipLevel: 6, work: dir, output: dir}
-			a, err := p.open("a<REV>", 0, noon)
+			p := &archiveLayout{gzip: gz, gzipLevel: 6, work: dir, output: dir}
+			a, err := p.open("a<REV>", 0, testTime)
 			if err != nil {
 				b.Fatal(err)
 			}

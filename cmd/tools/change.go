@@ -54,13 +54,13 @@ func Channel() cli.Command {
 	return changeCommand("channel", "create, delete, pause or empty a channel", channelManual)
 }
 
-func changeCommand(of, summary, manual string) cli.Command {
-	return cli.ToolCommand(of, summary, manual, func(f *cli.Flags) cli.Run {
-		return cluster.NewFlags().Add(f).With(changeTool{of}.run)
+func changeCommand(kind, summary, manual string) cli.Command {
+	return cli.ToolCommand(kind, summary, manual, func(f *cli.Flags) cli.Run {
+		return cluster.NewFlags().Add(f).With(changeTool{kind}.run)
 	})
 }
 
-type changeTool struct{ of string } // topic or channel
+type changeTool struct{ kind string } // topic or channel
 
 // change is the result for one topic or channel.
 type change struct {
@@ -74,7 +74,7 @@ var doneWords = map[string]string{"create": "created", "delete": "deleted", "pau
 
 func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
 	var all []change
-	if t.of == "topic" {
+	if t.kind == "topic" {
 		for _, name := range words[1:] {
 			all = append(all, change{Topic: name})
 		}
@@ -93,19 +93,19 @@ func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []stri
 	}
 	for i := range all {
 		err := t.change(ctx, mesh, words[0], &all[i])
-		if err := cli.Done(std, err, "%s", all[i].text(t.of)); err != nil {
+		if err := cli.Done(std, err, "%s", all[i].text(t.kind)); err != nil {
 			return err
 		}
 	}
 	return std.Show(all, func(cli.Stdio) {}) // the text output was printed above
 }
 
-func (c *change) text(of string) string {
+func (c *change) text(kind string) string {
 	name := c.Topic
 	if c.Channel != "" {
 		name = c.Channel + " of " + c.Topic
 	}
-	text := fmt.Sprintf("%s %s %s", c.Done, of, name)
+	text := fmt.Sprintf("%s %s %s", c.Done, kind, name)
 	if len(c.Nodes) > 0 {
 		text += " on " + strings.Join(c.Nodes, ", ")
 	}
@@ -132,7 +132,7 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 	}
 	post := func(addresses []string) (done []string, err error) {
 		errs := cluster.InParallel(len(addresses), func(i int) error {
-			return mesh.API.Post(ctx, addresses[i], "/"+t.of+"/"+verb, query, nil, nil)
+			return mesh.API.Post(ctx, addresses[i], "/"+t.kind+"/"+verb, query, nil, nil)
 		})
 		for i, err := range errs {
 			if err == nil {
@@ -148,7 +148,7 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 			return err
 		}
 	}
-	if verb == "create" && t.of == "topic" {
+	if verb == "create" && t.kind == "topic" {
 		return nil // as in stock NSQ, a node creates it with the first message
 	}
 	nodes := topic.Producers

@@ -59,12 +59,12 @@ func (t *channelsTool) run(ctx context.Context, c *cluster.Cluster, words []stri
 		return err
 	}
 	table := channelTable(rows, cli.NewPaint(std.Out, std.Environ))
-	return cmp.Or(table.Show(std, map[string]any{"topic": t.topic, "channels": rows}, "no channels"), incomplete(failed))
+	return cmp.Or(table.Show(std, map[string]any{"topic": t.topic, "channels": rows}, "no channels"), incompleteError(failed))
 }
 
 func (t *channelsTool) rows(ctx context.Context, c *cluster.Cluster) (rows []channelRow, failed []error, err error) {
 	query := url.Values{"topic": {t.topic}}
-	nodes, failed, err := askStats(ctx, c, query)
+	nodes, failed, err := fetchStats(ctx, c, query)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	pollEvery    = 5 * time.Second // interval at which consumers look up their topic
-	pollPatience = 5 * time.Second // timeout of such a lookup
+	pollEvery   = 5 * time.Second // interval at which consumers look up their topic
+	pollTimeout = 5 * time.Second // timeout of such a lookup
 )
 
 // source is the input of the tools that consume topics: their flags and, after open, the mesh.
@@ -36,11 +36,11 @@ type source struct {
 }
 
 // newSource declares the flags of a tool.
-func newSource(f *cli.Flags, tool, channel string, patience time.Duration) *source {
-	s := &source{tool: tool, channel: channel, cluster: cluster.NewFlags().Patient(patience), maxInFlight: 200, opts: nsq.NewConfig()}
+func newSource(f *cli.Flags, tool, channel string, timeout time.Duration) *source {
+	s := &source{tool: tool, channel: channel, cluster: cluster.NewFlags().Patient(timeout), maxInFlight: 200, opts: nsq.NewConfig()}
 	// Retry forever: giving up on a message would lose it.
 	s.opts.MaxAttempts = 0
-	s.opts.LookupdPollInterval, s.opts.LookupdPollTimeout = pollEvery, pollPatience
+	s.opts.LookupdPollInterval, s.opts.LookupdPollTimeout = pollEvery, pollTimeout
 	f.Add(&s.topics, "topic", "`topic` to read; repeat for more", isTopic)
 	f.Add(&cli.Once{Text: &s.channel}, "channel", "`channel` to read them from", isChannel)
 	s.cluster.AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to read from, instead of all that have the topic; repeat for more")
@@ -147,7 +147,7 @@ func (s *source) connect(ctx context.Context, c *client.Consumer) error {
 			continue
 		}
 		failed = append(failed, fmt.Errorf("connect to %s: %w", address, err))
-		go s.dial(ctx, c, address)
+		go s.redial(ctx, c, address)
 	}
 	if len(failed) == len(s.cluster.Nodes) {
 		return errors.Join(failed...)
@@ -158,7 +158,7 @@ func (s *source) connect(ctx context.Context, c *client.Consumer) error {
 	return nil
 }
 
-func (s *source) dial(ctx context.Context, c *client.Consumer, address string) {
+func (s *source) redial(ctx context.Context, c *client.Consumer, address string) {
 	tick := time.NewTicker(s.opts.LookupdPollInterval)
 	defer tick.Stop()
 	for {

@@ -29,9 +29,9 @@ type nodeStats struct {
 	err     error            // why it did not answer
 }
 
-// askStats fetches /stats concurrently from the named nodes or, if there are none, from all nodes in address order. failed has an
+// fetchStats fetches /stats concurrently from the named nodes or, if there are none, from all nodes in address order. failed has an
 // error for each node that did not answer.
-func askStats(ctx context.Context, c *cluster.Cluster, query url.Values) (all []nodeStats, failed []error, err error) {
+func fetchStats(ctx context.Context, c *cluster.Cluster, query url.Values) (all []nodeStats, failed []error, err error) {
 	for _, address := range unique(c.Named) {
 		all = append(all, nodeStats{address: address})
 	}
@@ -45,7 +45,7 @@ func askStats(ctx context.Context, c *cluster.Cluster, query url.Values) (all []
 		}
 	}
 	cluster.InParallel(len(all), func(i int) error {
-		all[i].err = all[i].ask(ctx, c, query)
+		all[i].err = all[i].fetch(ctx, c, query)
 		return nil
 	})
 	for _, n := range all {
@@ -56,7 +56,7 @@ func askStats(ctx context.Context, c *cluster.Cluster, query url.Values) (all []
 	return all, failed, nil
 }
 
-func (n *nodeStats) ask(ctx context.Context, c *cluster.Cluster, query url.Values) error {
+func (n *nodeStats) fetch(ctx context.Context, c *cluster.Cluster, query url.Values) error {
 	if n.address == "" {
 		return fmt.Errorf("node %s: it has no HTTP", n.node.TCP())
 	}
@@ -87,7 +87,7 @@ type counters struct {
 	Paused   int64 `json:"paused_nodes"`
 }
 
-func (c *counters) sum(d counters) {
+func (c *counters) add(d counters) {
 	c.Depth += d.Depth
 	c.Backend += d.Backend
 	c.InFlight += d.InFlight
@@ -133,7 +133,7 @@ func sumByKey(nodes []nodeStats) map[channelKey]counters {
 	for _, n := range nodes {
 		for key, c := range n.byKey() {
 			sum := all[key]
-			sum.sum(c)
+			sum.add(c)
 			all[key] = sum
 		}
 	}

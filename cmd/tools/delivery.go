@@ -29,8 +29,8 @@ type delivery struct {
 
 	delivered, dropped, requeued atomic.Int64
 
-	mu   sync.Mutex
-	took []time.Duration // latencies since the last report
+	mu        sync.Mutex
+	latencies []time.Duration // latencies since the last report
 }
 
 // newDelivery declares the flags of a tool.
@@ -51,7 +51,7 @@ func (d *delivery) run(ctx context.Context, std cli.Stdio, from *source, handler
 	if err != nil {
 		return err
 	}
-	return std.Show(d.sum(), func(cli.Stdio) { d.console.Say("%s", d.status()) })
+	return std.Show(d.summary(), func(cli.Stdio) { d.console.Say("%s", d.status()) })
 }
 
 // rejected wraps an error that is caused by the message, not by the destination.
@@ -72,14 +72,14 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 		err := send(x.name, body)
 		now := time.Now()
 		if err == nil {
-			d.destinations.ok(x, now.Sub(begin))
+			d.destinations.recordSuccess(x, now.Sub(begin))
 			d.delivered.Add(1)
 			m.Finish()
-			d.count(now.Sub(begin))
+			d.recordLatency(now.Sub(begin))
 			return
 		}
 		var refusal rejected
-		if d.destinations.failure(x, now, !errors.As(err, &refusal)) {
+		if d.destinations.recordFailure(x, now, !errors.As(err, &refusal)) {
 			d.console.Say("%s: %v (attempt %d of message %s)", x.name, err, m.Attempts, m.ID[:])
 		}
 	}
@@ -87,18 +87,18 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 	m.Requeue(-1)
 }
 
-func (d *delivery) count(took time.Duration) {
+func (d *delivery) recordLatency(took time.Duration) {
 	if d.statusEvery <= 0 {
 		return
 	}
 	d.mu.Lock()
-	d.took = append(d.took, took)
-	if len(d.took) < d.statusEvery {
+	d.latencies = append(d.latencies, took)
+	if len(d.latencies) < d.statusEvery {
 		d.mu.Unlock()
 		return
 	}
-	batch := d.took
-	d.took = nil
+	batch := d.latencies
+	d.latencies = nil
 	d.mu.Unlock()
 	slices.Sort(batch)
 	var sum time.Duration
@@ -124,7 +124,7 @@ type deliveryOutcome struct {
 	Failed    int64 `json:"failed"`
 }
 
-func (d *delivery) sum() deliverySummary {
+func (d *delivery) summary() deliverySummary {
 	elapsed := time.Since(d.started)
 	s := deliverySummary{
 		Delivered: d.delivered.Load(), Dropped: d.dropped.Load(), Requeued: d.requeued.Load(),
@@ -140,7 +140,7 @@ func (d *delivery) sum() deliverySummary {
 
 // status returns the progress line.
 func (d *delivery) status() string {
-	s := d.sum()
+	s := d.summary()
 	line := fmt.Sprintf("%s delivered, %s/s on average", cli.Plural(s.Delivered, "message"), cli.Grouped(int64(s.PerSecond)))
 	if s.Dropped > 0 {
 		line += fmt.Sprintf(", %s not to be delivered", cli.Grouped(s.Dropped))
@@ -157,10 +157,10 @@ const (
 	epsilonGreedy = "epsilon-greedy"
 	inOrder       = "" // all to the first one, until it fails
 
-	firstRest = 30 * time.Second // pause after a destination fails; each further failure doubles it
-	longRest  = 15 * time.Minute
+	minBackoff = 30 * time.Second // after a destination fails; each further failure doubles it
+	maxBackoff = 15 * time.Minute
 
-	exploring = 0.1 // share of messages that epsilon-greedy sends round-robin, to keep measuring the other destinations
+	exploreShare = 0.1 // share of messages that epsilon-greedy sends round-robin, to keep measuring the other destinations
 )
 
 // destinations is a set of equivalent targets; each message needs to reach only one.
@@ -172,15 +172,15 @@ type destinations struct {
 	turn int
 }
 
-// destination is one of them. The lock of destinations guards it.
+// destination is a node or URL with its backoff and statistics. destinations.mu guards it.
 type destination struct {
-	name    string
-	rests   time.Duration // current backoff after consecutive failures
-	wakes   time.Time
-	latency time.Duration // a moving average; 0 if it is not known
-	told    time.Time
-	done    int64
-	failed  int64
+	name       string
+	backoff    time.Duration // current backoff after consecutive failures
+	backoffEnd time.Time
+	latency    time.Duration // a moving average; 0 if it is not known
+	lastReport time.Time
+	done       int64
+	failed     int64
 }
 
 func newDestinations(mode string, names []string) *destinations {
@@ -204,7 +204,7 @@ func (t *destinations) set(names []string) {
 	t.all = all
 }
 
-// order returns the destinations in the order to try them for one message. Those that pause after a failure come last, so a message is
+// order returns the destinations in the order to try them for one message. Those that are backing off come last, so a message is
 // requeued only when all have refused it.
 func (t *destinations) order(now time.Time) []*destination {
 	t.mu.Lock()
@@ -220,9 +220,9 @@ func (t *destinations) order(now time.Time) []*destination {
 	if t.mode == roundRobin {
 		return order
 	}
-	fastest := t.mode == epsilonGreedy && rand.Float64() >= exploring
+	fastest := t.mode == epsilonGreedy && rand.Float64() >= exploreShare
 	slices.SortStableFunc(order, func(a, b *destination) int {
-		by := a.resting(now) - b.resting(now)
+		by := a.backoffRank(now) - b.backoffRank(now)
 		if by == 0 && fastest {
 			by = cmp.Compare(a.latency, b.latency)
 		}
@@ -231,40 +231,41 @@ func (t *destinations) order(now time.Time) []*destination {
 	return order
 }
 
-func (x *destination) resting(now time.Time) int {
-	if now.Before(x.wakes) {
+// backoffRank returns 1 during a backoff and 0 otherwise, for sorting.
+func (x *destination) backoffRank(now time.Time) int {
+	if now.Before(x.backoffEnd) {
 		return 1
 	}
 	return 0
 }
 
-// ok records a delivery.
-func (t *destinations) ok(x *destination, took time.Duration) {
+// recordSuccess records a delivery.
+func (t *destinations) recordSuccess(x *destination, took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x.done++
-	x.rests, x.wakes = 0, time.Time{}
+	x.backoff, x.backoffEnd = 0, time.Time{}
 	if x.latency == 0 {
 		x.latency = took
 	}
 	x.latency += (took - x.latency) / 10
 }
 
-// failure records a failed delivery and reports whether to print it, at most once per reportEvery. A message that is rejected for
-// its content (itsFault is false) causes no backoff.
-func (t *destinations) failure(x *destination, now time.Time, itsFault bool) (tell bool) {
+// recordFailure records a failed delivery and reports whether to print it, at most once per reportEvery. A message that is rejected for
+// its content (backOff is false) causes no backoff.
+func (t *destinations) recordFailure(x *destination, now time.Time, backOff bool) (report bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x.failed++
 	if t.mode == inOrder {
 		t.all = append(slices.DeleteFunc(t.all, func(y *destination) bool { return x == y }), x)
 	}
-	if itsFault {
-		x.rests = min(max(firstRest, 2*x.rests), longRest)
-		x.wakes = now.Add(x.rests)
+	if backOff {
+		x.backoff = min(max(minBackoff, 2*x.backoff), maxBackoff)
+		x.backoffEnd = now.Add(x.backoff)
 	}
-	if tell = now.Sub(x.told) > reportEvery; tell {
-		x.told = now
+	if report = now.Sub(x.lastReport) > reportEvery; report {
+		x.lastReport = now
 	}
-	return tell
+	return report
 }

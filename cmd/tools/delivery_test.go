@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func firstOf(d *destinations, now time.Time, times int) map[string]int {
+func countFirstChoices(d *destinations, now time.Time, times int) map[string]int {
 	first := map[string]int{}
 	for range times {
 		first[d.order(now)[0].name]++
@@ -18,7 +18,7 @@ func TestDestinationsTakeTurns(t *testing.T) {
 	now := time.Now()
 	for _, mode := range []string{roundRobin, hostPool} {
 		d := newDestinations(mode, []string{"a", "b", "c", "b"})
-		if got := firstOf(d, now, 300); got["a"] != 100 || got["b"] != 100 || got["c"] != 100 {
+		if got := countFirstChoices(d, now, 300); got["a"] != 100 || got["b"] != 100 || got["c"] != 100 {
 			t.Errorf("%s: %v", mode, got)
 		}
 	}
@@ -27,81 +27,83 @@ func TestDestinationsTakeTurns(t *testing.T) {
 	}
 }
 
-func TestDestinationsThatFailRest(t *testing.T) {
+func TestFailedDestinationBacksOff(t *testing.T) {
 	now := time.Now()
 	d := newDestinations(hostPool, []string{"a", "b"})
 	a := d.all[0]
-	for fails, rest := range []time.Duration{30 * time.Second, time.Minute, 2 * time.Minute, 4 * time.Minute, 8 * time.Minute, 15 * time.Minute, 15 * time.Minute} {
-		d.failure(a, now, true)
-		if got := firstOf(d, now.Add(rest-1), 10); got["b"] != 10 {
+	for fails, backoff := range []time.Duration{30 * time.Second, time.Minute, 2 * time.Minute, 4 * time.Minute,
+		8 * time.Minute, 15 * time.Minute, 15 * time.Minute} {
+		d.recordFailure(a, now, true)
+		if got := countFirstChoices(d, now.Add(backoff-1), 10); got["b"] != 10 {
 			t.Errorf("failure %d: %v before the rest is over", fails+1, got)
 		}
-		if got := d.order(now.Add(rest - 1)); len(got) != 2 || got[1] != a {
+		if got := d.order(now.Add(backoff - 1)); len(got) != 2 || got[1] != a {
 			t.Errorf("failure %d: the one that rests is not tried at last", fails+1)
 		}
-		now = now.Add(rest)
-		if got := firstOf(d, now, 10); got["a"] != 5 {
+		now = now.Add(backoff)
+		if got := countFirstChoices(d, now, 10); got["a"] != 5 {
 			t.Errorf("failure %d: %v after it", fails+1, got)
 		}
 	}
-	d.ok(a, time.Millisecond)
-	d.failure(a, now, true)
-	if got := firstOf(d, now.Add(firstRest), 10); got["a"] != 5 {
+	d.recordSuccess(a, time.Millisecond)
+	d.recordFailure(a, now, true)
+	if got := countFirstChoices(d, now.Add(minBackoff), 10); got["a"] != 5 {
 		t.Errorf("a success does not shorten the next rest: %v", got)
 	}
-	d.failure(d.all[1], now, true)
-	if got := firstOf(d, now, 10); got["a"] != 5 || got["b"] != 5 {
+	d.recordFailure(d.all[1], now, true)
+	if got := countFirstChoices(d, now, 10); got["a"] != 5 || got["b"] != 5 {
 		t.Errorf("when all rest: %v", got)
 	}
 }
 
-func TestDestinationsThatRefuseAMessageDoNotRest(t *testing.T) {
+func TestRejectedMessageCausesNoBackoff(t *testing.T) {
 	now := time.Now()
 	d := newDestinations(hostPool, []string{"a", "b"})
-	if !d.failure(d.all[0], now, false) || d.failure(d.all[0], now.Add(time.Second), false) || !d.failure(d.all[0], now.Add(time.Minute), false) {
+	if !d.recordFailure(d.all[0], now, false) || d.recordFailure(d.all[0], now.Add(time.Second), false) ||
+		!d.recordFailure(d.all[0], now.Add(time.Minute), false) {
 		t.Error("failures are to be told once in a while")
 	}
-	if got := firstOf(d, now, 10); got["a"] != 5 {
+	if got := countFirstChoices(d, now, 10); got["a"] != 5 {
 		t.Errorf("%v", got)
 	}
 }
 
-func TestRoundRobinKnowsNoRest(t *testing.T) {
+func TestRoundRobinIgnoresBackoff(t *testing.T) {
 	now := time.Now()
 	d := newDestinations(roundRobin, []string{"a", "b"})
-	d.failure(d.all[0], now, true)
-	if got := firstOf(d, now, 10); got["a"] != 5 {
+	d.recordFailure(d.all[0], now, true)
+	if got := countFirstChoices(d, now, 10); got["a"] != 5 {
 		t.Errorf("%v", got)
 	}
 }
 
-func TestEpsilonGreedyPrefersTheFast(t *testing.T) {
+func TestEpsilonGreedyPrefersFastest(t *testing.T) {
 	now := time.Now()
 	d := newDestinations(epsilonGreedy, []string{"slow", "fast", "dead"})
-	if got := firstOf(d, now, 3000); got["slow"] < 500 || got["fast"] < 500 || got["dead"] < 500 {
+	if got := countFirstChoices(d, now, 3000); got["slow"] < 500 || got["fast"] < 500 || got["dead"] < 500 {
 		t.Errorf("when nothing is known: %v", got)
 	}
 	for range 100 {
-		d.ok(d.all[0], 100*time.Millisecond)
-		d.ok(d.all[1], time.Millisecond)
-		d.failure(d.all[2], now, true)
+		d.recordSuccess(d.all[0], 100*time.Millisecond)
+		d.recordSuccess(d.all[1], time.Millisecond)
+		d.recordFailure(d.all[2], now, true)
 	}
-	got := firstOf(d, now, 3000)
+	got := countFirstChoices(d, now, 3000)
 	if got["fast"] < 2500 || got["slow"] == 0 || got["dead"] > 0 {
 		t.Errorf("%v", got)
 	}
 	for range 100 {
-		d.ok(d.all[0], time.Millisecond/10)
+		d.recordSuccess(d.all[0], time.Millisecond/10)
 	}
-	if got := firstOf(d, now, 3000); got["slow"] < 2500 || got["fast"] == 0 {
+	if got := countFirstChoices(d, now, 3000); got["slow"] < 2500 || got["fast"] == 0 {
 		t.Errorf("after the slow one has become the fastest: %v", got)
 	}
 }
 
-func TestDestinationsThatStayAreRemembered(t *testing.T) {
+func TestSetKeepsBackoffOfKnownDestinations(t *testing.T) {
 	now := time.Now()
 	d := newDestinations(hostPool, []string{"a", "b"})
-	d.failure(d.all[0], now, true)
+	d.recordFailure(d.all[0], now, true)
 	d.set([]string{"c", "a"})
 	var names []string
 	for _, x := range d.order(now) {

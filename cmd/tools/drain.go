@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	drainLook  = 200 * time.Millisecond // interval between progress requests
-	leavePause = 10 * time.Second       // how long a drained node may take to stop
+	drainPollInterval = 200 * time.Millisecond // interval between progress requests
+	leaveTimeout      = 10 * time.Second       // how long a drained node may take to stop
 )
 
 const drainManual = `nsqmesh drain empties a node, stops it and waits until it has left the mesh.
@@ -78,7 +78,7 @@ func (t *drainTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	if len(words) != 1 {
 		return cli.WrongUsage("name one node")
 	}
-	node, err := find(ctx, c, words[0])
+	node, err := findNode(ctx, c, words[0])
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (t *drainTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	return cmp.Or(err, std.Show(report, func(std cli.Stdio) { report.print(std.Out) }))
 }
 
-func find(ctx context.Context, c *cluster.Cluster, word string) (cluster.Member, error) {
+func findNode(ctx context.Context, c *cluster.Cluster, word string) (cluster.Member, error) {
 	report, err := c.Mesh(ctx)
 	if err == nil {
 		var m cluster.Member
@@ -154,35 +154,35 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 		case <-ctx.Done():
 			console.Say("%s goes on draining; nsqmesh drain --cancel %s would stop that", node.Name, node.Name)
 			return last, ctx.Err()
-		case <-time.After(drainLook):
+		case <-time.After(drainPollInterval):
 		}
 		next := &drainReport{Node: node.Name}
 		if err := c.API.Get(ctx, node.HTTP, "/drain", nil, next); err != nil {
 			if ctx.Err() != nil {
 				continue
 			}
-			return gone(ctx, c, node, last, err)
+			return finalReport(ctx, c, node, last, err)
 		}
 		last = next
 		shown.Store(last)
 	}
 }
 
-// gone returns the final report for a node that stopped answering, with an error unless it left cleanly.
-func gone(ctx context.Context, c *cluster.Cluster, node cluster.Member, last *drainReport, trouble error) (*drainReport, error) {
-	if last.State == "drained" || left(ctx, c, node) {
+// finalReport returns the final report for a node that stopped answering, with an error unless it left cleanly.
+func finalReport(ctx context.Context, c *cluster.Cluster, node cluster.Member, last *drainReport, cause error) (*drainReport, error) {
+	if last.State == "drained" || leftCleanly(ctx, c, node) {
 		last.State = "left"
 		return last, nil
 	}
-	return last, fmt.Errorf("%s ended before it was empty: %w", node.Name, trouble)
+	return last, fmt.Errorf("%s ended before it was empty: %w", node.Name, cause)
 }
 
-// left reports whether the other members saw the node leave, rather than crash.
-func left(ctx context.Context, c *cluster.Cluster, node cluster.Member) (left bool) {
+// leftCleanly reports whether the other members saw the node leave, rather than crash.
+func leftCleanly(ctx context.Context, c *cluster.Cluster, node cluster.Member) (left bool) {
 	if node.ID == "" {
 		return false
 	}
-	_ = cluster.Await(ctx, leavePause, func() bool {
+	_ = cluster.Await(ctx, leaveTimeout, func() bool {
 		report, err := c.Mesh(ctx)
 		if err != nil {
 			return false

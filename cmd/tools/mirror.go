@@ -85,7 +85,7 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 	if err := t.check(); err != nil {
 		return err
 	}
-	out, err := newOutlet(t.opts, "mirror")
+	out, err := newProducerPool(t.opts, "mirror")
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 	if err != nil {
 		return err
 	}
-	if err := t.refuseCircle(ctx, nodes); err != nil {
+	if err := t.rejectLoop(ctx, nodes); err != nil {
 		return err
 	}
 	return t.delivery.run(ctx, std, t.source, min(mirrorHandlers, t.source.maxInFlight), func(topic string, m *nsq.Message) {
@@ -108,7 +108,7 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 		}
 		t.delivery.deliver(m, body, func(node string, body []byte) error {
 			err := out.publish(node, t.destinationOf(topic), 0, body)
-			if refused(err) {
+			if messageRejected(err) {
 				return rejected{err}
 			}
 			return err
@@ -152,8 +152,8 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string,
 	return find()
 }
 
-// refuseCircle returns an error if a topic would be copied into itself endlessly.
-func (t *mirrorTool) refuseCircle(ctx context.Context, destinations []string) error {
+// rejectLoop returns an error if a topic would be copied into itself endlessly.
+func (t *mirrorTool) rejectLoop(ctx context.Context, destinations []string) error {
 	nodes := slices.Clone(t.source.cluster.Nodes)
 	if len(nodes) == 0 {
 		found, err := t.source.mesh.Nodes(ctx)

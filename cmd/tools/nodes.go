@@ -47,13 +47,13 @@ type NodeRow struct {
 }
 
 func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdio) error {
-	nodes, failed, err := askStats(ctx, c, nil)
+	nodes, failed, err := fetchStats(ctx, c, nil)
 	if err != nil {
 		return err
 	}
 	rows := nodeRows(nodes)
 	table := nodeTable(rows, cli.NewPaint(std.Out, std.Environ))
-	return cmp.Or(table.Show(std, map[string]any{"nodes": rows}, "no nodes"), unwell(rows, failed))
+	return cmp.Or(table.Show(std, map[string]any{"nodes": rows}, "no nodes"), healthError(rows, failed))
 }
 
 func nodeRows(nodes []nodeStats) []NodeRow {
@@ -90,7 +90,7 @@ func nodeTable(rows []NodeRow, p cli.Paint) *cli.Table {
 	return t
 }
 
-func unwell(rows []NodeRow, failed []error) error {
+func healthError(rows []NodeRow, failed []error) error {
 	if len(failed) > 0 {
 		return errors.Join(failed...)
 	}

@@ -50,11 +50,11 @@ settings:
 // Policy returns the command that shows and changes policies.
 func Policy() cli.Command {
 	return cli.ToolCommand("policy", "show and change the limits of topics", policyManual, func(f *cli.Flags) cli.Run {
-		return cluster.NewFlags().Add(f).With(policies)
+		return cluster.NewFlags().Add(f).With(runPolicy)
 	})
 }
 
-func policies(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+func runPolicy(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
 	switch {
 	case len(words) == 0:
 		return listPolicies(ctx, c, nil, std)

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	retryFor   = 30 * time.Second
-	readerLook = 20 * time.Millisecond // time between checks, after an interrupt, whether the reader blocks
+	defaultRetry       = 30 * time.Second
+	readerPollInterval = 20 * time.Millisecond // time between checks, after an interrupt, whether the reader blocks
 )
 
 const pubManual = `nsqmesh pub publishes lines of its input, or of files, as messages of a topic.
@@ -55,11 +55,12 @@ how many may be duplicates.
 
 func Pub() cli.Command {
 	return cli.ToolCommand("pub", "publish lines of standard input or of files", pubManual, func(f *cli.Flags) cli.Run {
-		t := &pubTool{cluster: cluster.NewFlags().AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to publish to; repeat for more"), retry: retryFor, opts: producerOptions()}
+		t := &pubTool{cluster: cluster.NewFlags().AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to publish to; repeat for more"),
+			retry: defaultRetry, opts: producerOptions()}
 		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic` to publish to")
 		f.Add(&t.all, "all", "publish everything to every node that is named, not only to the first that works")
 		f.Add(&t.delimiter, "delimiter", "`byte` that ends a record; without this flag input is text, whose lines may end in CR LF",
-			cli.Texts(func(s string) bool { _, ok := oneByte(s); return ok }, "must be a single byte, not %q"))
+			cli.Texts(func(s string) bool { _, ok := parseDelimiter(s); return ok }, "must be a single byte, not %q"))
 		f.Lookup("delimiter").DefValue = `\n`
 		f.Add(&t.whole, "whole", "each file, or all of standard input, is one message")
 		f.Add(&t.rate, "rate", "publish at most this `number` of messages a second", cli.NotNegative)
@@ -84,12 +85,12 @@ type pubTool struct {
 	quiet     bool
 
 	console *cli.Console
-	outlet  *outlet
+	pool    *producerPool
 	routes  []*route // a single route, or with --all one per node; each message goes to every route
-	pace    pace
+	pacer   pacer
 	started time.Time
 	total   int64 // bytes of all files, if that is known
-	done    struct{ messages, bytes, empty, foreign, read atomic.Int64 }
+	done    struct{ messages, bytes, empty, notUTF8, read atomic.Int64 }
 	next    position // start of the unpublished input
 }
 
@@ -140,15 +141,16 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 	if err := t.check(files); err != nil {
 		return err
 	}
-	delimiter, _ := oneByte(cmp.Or(t.delimiter, "\n"))
-	t.console, t.pace.perSecond = cli.NewConsole(std), t.rate
+	delimiter, _ := parseDelimiter(cmp.Or(t.delimiter, "\n"))
+	t.console, t.pacer.perSecond = cli.NewConsole(std), t.rate
 	if err := t.findRoutes(ctx, std); err != nil {
 		return err
 	}
-	r := &records{delimiter: delimiter, text: t.isText(), whole: t.whole, most: batchRecords, out: make(chan batch), gone: make(chan struct{})}
-	defer close(r.gone)
+	r := &recordReader{delimiter: delimiter, text: t.isText(), whole: t.whole, maxRecords: batchRecords,
+		out: make(chan batch), receiverDone: make(chan struct{})}
+	defer close(r.receiverDone)
 	if t.rate > 0 {
-		r.most = min(r.most, t.rate) // on Ctrl-C everything already read is still published
+		r.maxRecords = min(r.maxRecords, t.rate) // on Ctrl-C everything already read is still published
 	}
 	if len(files) == 0 && cli.IsTerminal(std.In) {
 		t.console.Say("each line is a message of %s; Ctrl-D ends", t.topic)
@@ -161,10 +163,10 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 	if ended := t.summary(std, err); ended != nil {
 		return ended
 	}
-	if errors.Is(err, errCut) && !slices.ContainsFunc(files, func(f string) bool { return f != "-" }) {
+	if errors.Is(err, errInterrupted) && !slices.ContainsFunc(files, func(f string) bool { return f != "-" }) {
 		return nil // a stream has no position to resume from
 	}
-	if errors.Is(err, errCut) {
+	if errors.Is(err, errInterrupted) {
 		return fmt.Errorf("%w: what is left begins at %s", err, t.next)
 	}
 	return err
@@ -172,7 +174,7 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 
 // findRoutes finds the nodes to publish to. It does not connect to them.
 func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) (err error) {
-	if t.outlet, err = newOutlet(t.opts, "pub"); err != nil {
+	if t.pool, err = newProducerPool(t.opts, "pub"); err != nil {
 		return err
 	}
 	c, err := t.cluster.Open(std)
@@ -192,15 +194,15 @@ func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) (err error) {
 		groups = slices.Collect(slices.Chunk(nodes, 1))
 	}
 	for _, nodes := range groups {
-		t.routes = append(t.routes, &route{t.outlet, newDestinations(inOrder, nodes), t.console, t.retry, find})
+		t.routes = append(t.routes, &route{t.pool, newDestinations(inOrder, nodes), t.console, t.retry, find})
 	}
 	return nil
 }
 
 // publishAll publishes all records. When ctx is done it publishes those that were already read, and returns.
-func (t *pubTool) publishAll(ctx context.Context, r *records) error {
+func (t *pubTool) publishAll(ctx context.Context, r *recordReader) error {
 	interrupted := ctx.Done()
-	var look <-chan time.Time
+	var poll <-chan time.Time
 	for {
 		select {
 		case b, more := <-r.out:
@@ -211,12 +213,12 @@ func (t *pubTool) publishAll(ctx context.Context, r *records) error {
 				return err
 			}
 		case <-interrupted:
-			tick := time.NewTicker(readerLook)
+			tick := time.NewTicker(readerPollInterval)
 			defer tick.Stop()
-			interrupted, look = nil, tick.C
-		case <-look:
-			if r.waits.Load() {
-				return errCut // the read may never return, and everything before it is published
+			interrupted, poll = nil, tick.C
+		case <-poll:
+			if r.blocked.Load() {
+				return errInterrupted // the read may never return, and everything before it is published
 			}
 		}
 	}
@@ -225,11 +227,11 @@ func (t *pubTool) publishAll(ctx context.Context, r *records) error {
 // publish publishes a batch in parts as large as the rate allows.
 func (t *pubTool) publish(ctx context.Context, b batch) error {
 	for rest := b.bodies; len(rest) > 0; {
-		n := t.pace.most(len(rest))
+		n := t.pacer.batchSize(len(rest))
 		if t.deferred > 0 {
 			n = 1
 		}
-		t.pace.wait(ctx, n)
+		t.pacer.wait(ctx, n)
 		if err := t.send(ctx, rest[:n]); err != nil {
 			return fmt.Errorf("%w (read up to %s)", err, b.after)
 		}
@@ -250,7 +252,7 @@ func (t *pubTool) send(ctx context.Context, bodies [][]byte) error {
 		t.count(bodies)
 		return nil
 	}
-	if len(bodies) == 1 || len(t.routes) > 1 || !refused(err) {
+	if len(bodies) == 1 || len(t.routes) > 1 || !messageRejected(err) {
 		return fmt.Errorf("publish message %d (%s): %w", t.done.messages.Load()+1, cli.ByteSize(int64(len(bodies[0]))), err)
 	}
 	for i := range bodies {
@@ -265,7 +267,7 @@ func (t *pubTool) count(bodies [][]byte) {
 	for _, b := range bodies {
 		t.done.bytes.Add(int64(len(b)))
 		if t.isText() && !utf8.Valid(b) {
-			t.done.foreign.Add(1)
+			t.done.notUTF8.Add(1)
 		}
 	}
 	t.done.messages.Add(int64(len(bodies)))
@@ -288,7 +290,7 @@ type PubSummary struct {
 	Messages  int64            `json:"messages"`
 	Bytes     int64            `json:"bytes"`
 	Empty     int64            `json:"empty_skipped"`
-	Foreign   int64            `json:"not_utf8,omitempty"` // messages of a text that are not in UTF-8
+	NotUTF8   int64            `json:"not_utf8,omitempty"` // messages of a text that are not in UTF-8
 	Twice     int64            `json:"maybe_twice"`
 	Seconds   float64          `json:"seconds"`
 	PerSecond float64          `json:"messages_per_second"`
@@ -299,20 +301,20 @@ type PubSummary struct {
 func (t *pubTool) summary(std cli.Stdio, err error) error {
 	elapsed := time.Since(t.started)
 	s := PubSummary{
-		Topic: t.topic, Messages: t.done.messages.Load(), Bytes: t.done.bytes.Load(), Empty: t.done.empty.Load(), Foreign: t.done.foreign.Load(),
-		Seconds: elapsed.Seconds(), PerSecond: cli.PerSecond(t.done.messages.Load(), elapsed), Twice: t.outlet.close(), Nodes: t.outlet.sent,
+		Topic: t.topic, Messages: t.done.messages.Load(), Bytes: t.done.bytes.Load(), Empty: t.done.empty.Load(), NotUTF8: t.done.notUTF8.Load(),
+		Seconds: elapsed.Seconds(), PerSecond: cli.PerSecond(t.done.messages.Load(), elapsed), Twice: t.pool.close(), Nodes: t.pool.sent,
 	}
 	if err != nil {
 		s.Error = err.Error()
 	}
 	return std.Show(s, func(cli.Stdio) {
 		if !t.quiet {
-			t.console.Say("%s", s.text(elapsed, errors.Is(err, errCut)))
+			t.console.Say("%s", s.text(elapsed, errors.Is(err, errInterrupted)))
 		}
 	})
 }
 
-func (s *PubSummary) text(elapsed time.Duration, cut bool) string {
+func (s *PubSummary) text(elapsed time.Duration, interrupted bool) string {
 	text := fmt.Sprintf("published %s (%s) to %s in %s, %s/s", cli.Plural(s.Messages, "message"), cli.ByteSize(s.Bytes), s.Topic,
 		cli.Brief(elapsed), cli.Grouped(int64(s.PerSecond)))
 	if nodes := slices.Sorted(maps.Keys(s.Nodes)); len(nodes) > 0 {
@@ -321,26 +323,26 @@ func (s *PubSummary) text(elapsed time.Duration, cut bool) string {
 	if s.Empty > 0 {
 		text += fmt.Sprintf("; skipped %s", cli.Plural(s.Empty, "empty record"))
 	}
-	if s.Foreign > 0 {
-		text += fmt.Sprintf("; not in UTF-8, and published as they are: %s", cli.Plural(s.Foreign, "message"))
+	if s.NotUTF8 > 0 {
+		text += fmt.Sprintf("; not in UTF-8, and published as they are: %s", cli.Plural(s.NotUTF8, "message"))
 	}
 	if s.Twice > 0 {
 		text += fmt.Sprintf("; up to %s may be there twice", cli.Plural(s.Twice, "message"))
 	}
-	if cut {
+	if interrupted {
 		text += "; interrupted"
 	}
 	return text
 }
 
-// pace limits a rate to perSecond items, spread evenly. Zero means no limit. It is not safe for concurrent use.
-type pace struct {
+// pacer limits a rate to perSecond items, spread evenly. Zero means no limit. It is not safe for concurrent use.
+type pacer struct {
 	perSecond int
 	next      time.Time
 }
 
-// most returns how many of n items may be sent at once, at least one.
-func (p *pace) most(n int) int {
+// batchSize returns how many of n items may be sent at once, at least one.
+func (p *pacer) batchSize(n int) int {
 	if p.perSecond <= 0 {
 		return n
 	}
@@ -348,7 +350,7 @@ func (p *pace) most(n int) int {
 }
 
 // wait blocks until n more items are due or ctx ends.
-func (p *pace) wait(ctx context.Context, n int) {
+func (p *pacer) wait(ctx context.Context, n int) {
 	if p.perSecond <= 0 {
 		return
 	}

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-func TestPace(t *testing.T) {
+func TestPacerLimitsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := pace{perSecond: 100}
+		p := pacer{perSecond: 100}
 		begin, left := time.Now(), 300
 		for left > 0 {
-			n := p.most(left)
+			n := p.batchSize(left)
 			p.wait(t.Context(), n)
 			left -= n
 		}
@@ -26,14 +26,14 @@ func TestPace(t *testing.T) {
 		if took := time.Since(begin); took < 900*time.Millisecond {
 			t.Errorf("after a pause 100 came in %v", took)
 		}
-		free := pace{}
-		if begin = time.Now(); free.most(7) != 7 {
+		free := pacer{}
+		if begin = time.Now(); free.batchSize(7) != 7 {
 			t.Error("no rate is no limit")
 		}
 		if free.wait(t.Context(), 1000); time.Since(begin) > 0 {
 			t.Error("no rate waits")
 		}
-		if slow := (&pace{perSecond: 3}); slow.most(500) != 1 {
+		if slow := (&pacer{perSecond: 3}); slow.batchSize(500) != 1 {
 			t.Error("a slow rate sends one at a time")
 		}
 	})

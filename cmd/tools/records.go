@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	batchRecords = 500
-	batchBytes   = 512 << 10
-	recordBytes  = 64 << 20 // far more than any node accepts
-	inputBuffer  = 256 << 10
-	textHead     = 4 << 10 // bytes that show whether a file is text
+	batchRecords   = 500
+	batchBytes     = 512 << 10
+	maxRecordBytes = 64 << 20 // far more than any node accepts
+	inputBuffer    = 256 << 10
+	textHead       = 4 << 10 // bytes that show whether a file is text
 )
 
 // batch holds records that are published together.
@@ -38,96 +38,96 @@ type position struct {
 
 func (p position) String() string { return fmt.Sprintf("%s, byte %d", p.name, p.offset) }
 
-// records splits inputs into records and sends them in batches. A batch holds the records that have arrived so far, so none waits
+// recordReader splits inputs into records and sends them in batches. A batch holds the records that have arrived so far, so none waits
 // for the next.
-type records struct {
-	delimiter byte
-	text      bool // an input is UTF-8 text, which may begin with a byte-order mark and have lines that end in CR LF
-	whole     bool // an input is one record
-	most      int  // records in a batch
+type recordReader struct {
+	delimiter  byte
+	text       bool // an input is UTF-8 text, which may begin with a byte-order mark and have lines that end in CR LF
+	whole      bool // an input is one record
+	maxRecords int  // records in a batch
 
-	out  chan batch
-	gone chan struct{} // closed when the receiver has ended
-	err  error         // why reading ended, once out is closed
+	out          chan batch
+	receiverDone chan struct{} // closed when the receiver has ended
+	err          error         // why reading ended, once out is closed
 
-	waits atomic.Bool // blocked in a read, with every complete record already sent
-	now   batch
+	blocked atomic.Bool // blocked in a read, with every complete record already sent
+	pending batch
 }
 
 // read reads the files, or in if there are none, to their end or until ctx is done. It still sends the records already read from a
 // stream, because a stream, unlike a file, cannot be read again.
-func (r *records) read(ctx context.Context, files []string, in io.Reader) {
+func (r *recordReader) read(ctx context.Context, files []string, in io.Reader) {
 	defer close(r.out)
 	if len(files) == 0 {
 		files = []string{"-"}
 	}
 	for _, name := range files {
-		if r.err = r.file(ctx, name, in); r.err != nil {
+		if r.err = r.readFile(ctx, name, in); r.err != nil {
 			return
 		}
 	}
 }
 
-func (r *records) file(ctx context.Context, name string, in io.Reader) error {
+func (r *recordReader) readFile(ctx context.Context, name string, in io.Reader) error {
 	if name == "-" {
-		return r.one(ctx, "standard input", in, true)
+		return r.readInput(ctx, "standard input", in, true)
 	}
 	f, err := os.Open(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return r.one(ctx, name, f, false)
+	return r.readInput(ctx, name, f, false)
 }
 
-// errCut means that reading was interrupted.
-var errCut = errors.New("interrupted")
+// errInterrupted means that reading was interrupted.
+var errInterrupted = errors.New("interrupted")
 
-// cutReader returns errCut once ctx is done. It cannot interrupt a Read that blocks, so waits says whether one does.
-type cutReader struct {
-	ctx   context.Context
-	in    io.Reader
-	waits *atomic.Bool
+// interruptibleReader returns errInterrupted once ctx is done. It cannot interrupt a Read that blocks, so blocked says whether one does.
+type interruptibleReader struct {
+	ctx     context.Context
+	in      io.Reader
+	blocked *atomic.Bool
 }
 
-func (c cutReader) Read(p []byte) (int, error) {
+func (c interruptibleReader) Read(p []byte) (int, error) {
 	if c.ctx.Err() != nil {
-		return 0, errCut
+		return 0, errInterrupted
 	}
-	c.waits.Store(true)
-	defer c.waits.Store(false)
+	c.blocked.Store(true)
+	defer c.blocked.Store(false)
 	return c.in.Read(p)
 }
 
-func (r *records) one(ctx context.Context, name string, in io.Reader, stream bool) error {
-	r.now.after = position{name: name}
-	b := bufio.NewReaderSize(cutReader{ctx, in, &r.waits}, inputBuffer)
+func (r *recordReader) readInput(ctx context.Context, name string, in io.Reader, stream bool) error {
+	r.pending.after = position{name: name}
+	b := bufio.NewReaderSize(interruptibleReader{ctx, in, &r.blocked}, inputBuffer)
 	var err error
 	if r.text {
-		err = r.begin(b)
+		err = r.checkTextStart(b)
 	}
 	if r.whole {
-		err = r.all(b)
+		err = r.readWhole(b)
 	} else {
 		for err == nil {
 			if !stream && ctx.Err() != nil {
-				return errCut
+				return errInterrupted
 			}
-			err = r.next(b)
+			err = r.readRecord(b)
 		}
 	}
 	r.flush()
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil
-	case errors.Is(err, errCut):
-		return errCut
+	case errors.Is(err, errInterrupted):
+		return errInterrupted
 	}
 	return fmt.Errorf("read %s: %w", name, err)
 }
 
-// begin skips a byte-order mark and rejects input that is not text. It looks only at the first bytes that arrive.
-func (r *records) begin(b *bufio.Reader) error {
+// checkTextStart skips a byte-order mark and rejects input that is not text. It looks only at the first bytes that arrive.
+func (r *recordReader) checkTextStart(b *bufio.Reader) error {
 	if _, err := b.Peek(1); err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (r *records) begin(b *bufio.Reader) error {
 		return err
 	}
 	_, err = b.Discard(skip)
-	r.now.after.offset = int64(skip)
+	r.pending.after.offset = int64(skip)
 	return err
 }
 
@@ -165,81 +165,81 @@ func checkText(name string) error {
 	return nil
 }
 
-func (r *records) all(b *bufio.Reader) error {
-	body, err := io.ReadAll(io.LimitReader(b, recordBytes+1))
+func (r *recordReader) readWhole(b *bufio.Reader) error {
+	body, err := io.ReadAll(io.LimitReader(b, maxRecordBytes+1))
 	switch {
 	case err != nil:
 		return err
-	case len(body) > recordBytes:
+	case len(body) > maxRecordBytes:
 		return errors.New("it is longer than any message may be")
 	}
-	r.take(body, int64(len(body)))
+	r.add(body, int64(len(body)))
 	return io.EOF
 }
 
-// next reads one record. The last one needs no delimiter, and a newline at its end does not belong to it.
-func (r *records) next(b *bufio.Reader) error {
+// readRecord reads one record. The last one needs no delimiter, and a newline at its end does not belong to it.
+func (r *recordReader) readRecord(b *bufio.Reader) error {
 	var record []byte
 	for {
 		piece, err := b.ReadSlice(r.delimiter)
 		record = append(record, piece...)
 		switch {
-		case len(record) > recordBytes:
-			return fmt.Errorf("record at byte %d is longer than any message may be: is --delimiter right?", r.now.after.offset)
+		case len(record) > maxRecordBytes:
+			return fmt.Errorf("record at byte %d is longer than any message may be: is --delimiter right?", r.pending.after.offset)
 		case errors.Is(err, bufio.ErrBufferFull):
 			continue
 		case err == nil:
-			r.take(r.body(record[:len(record)-1], r.delimiter == '\n'), int64(len(record)))
+			r.add(r.trimCR(record[:len(record)-1], r.delimiter == '\n'), int64(len(record)))
 		case errors.Is(err, io.EOF) && len(record) > 0:
 			body, line := bytes.CutSuffix(record, []byte("\n"))
-			r.take(r.body(body, line || r.delimiter == '\n'), int64(len(record)))
+			r.add(r.trimCR(body, line || r.delimiter == '\n'), int64(len(record)))
 		}
-		if err != nil || !r.another(b) {
+		if err != nil || !r.hasNext(b) {
 			r.flush()
 		}
 		return err
 	}
 }
 
-// body returns a record without the carriage return that ends a line of text before its newline.
-func (r *records) body(record []byte, line bool) []byte {
+// trimCR returns a record without the carriage return that ends a line of text before its newline.
+func (r *recordReader) trimCR(record []byte, line bool) []byte {
 	if r.text && line {
 		return bytes.TrimSuffix(record, []byte("\r"))
 	}
 	return record
 }
 
-// another reports whether the next record has arrived completely.
-func (r *records) another(b *bufio.Reader) bool {
+// hasNext reports whether the next record has arrived completely.
+func (r *recordReader) hasNext(b *bufio.Reader) bool {
 	arrived, _ := b.Peek(b.Buffered())
 	return bytes.IndexByte(arrived, r.delimiter) >= 0
 }
 
-func (r *records) take(body []byte, read int64) {
-	r.now.after.offset += read
+func (r *recordReader) add(body []byte, read int64) {
+	r.pending.after.offset += read
 	if len(body) == 0 {
-		r.now.empty++
+		r.pending.empty++
 		return
 	}
-	r.now.bodies = append(r.now.bodies, body)
-	r.now.bytes += int64(len(body))
-	if len(r.now.bodies) >= r.most || r.now.bytes >= batchBytes {
+	r.pending.bodies = append(r.pending.bodies, body)
+	r.pending.bytes += int64(len(body))
+	if len(r.pending.bodies) >= r.maxRecords || r.pending.bytes >= batchBytes {
 		r.flush()
 	}
 }
 
-func (r *records) flush() {
-	if len(r.now.bodies) > 0 || r.now.empty > 0 {
+func (r *recordReader) flush() {
+	if len(r.pending.bodies) > 0 || r.pending.empty > 0 {
 		select {
-		case r.out <- r.now:
-		case <-r.gone:
+		case r.out <- r.pending:
+		case <-r.receiverDone:
 		}
-		r.now = batch{after: r.now.after}
+		r.pending = batch{after: r.pending.after}
 	}
 }
 
-// oneByte parses a delimiter: a byte, or an escape such as \n, \t or \x00.
-func oneByte(s string) (b byte, ok bool) {
+// parseDelimiter parses a delimiter: a byte, or an escape such as \n, \t or \x00.
+func parseDelimiter(s string) (b byte, ok bool) {
 	if len(s) == 1 {
 		return s[0], true
 	}

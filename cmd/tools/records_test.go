@@ -17,8 +17,8 @@ import (
 )
 
 // readAll collects what records hands over.
-func readAll(ctx context.Context, r *records, files []string, in io.Reader) (bodies []string, batches int, empty int64) {
-	r.out, r.gone = make(chan batch), make(chan struct{})
+func readAll(ctx context.Context, r *recordReader, files []string, in io.Reader) (bodies []string, batches int, empty int64) {
+	r.out, r.receiverDone = make(chan batch), make(chan struct{})
 	go r.read(ctx, files, in)
 	for b := range r.out {
 		batches++
@@ -53,7 +53,7 @@ func TestRecords(t *testing.T) {
 	} {
 		for way, in := range map[string]io.Reader{"at once": strings.NewReader(c.in), "in halves": iotest.HalfReader(strings.NewReader(c.in))} {
 			t.Run(name+", "+way, func(t *testing.T) {
-				r := &records{delimiter: c.delimiter, whole: c.whole, most: batchRecords}
+				r := &recordReader{delimiter: c.delimiter, whole: c.whole, maxRecords: batchRecords}
 				got, _, empty := readAll(t.Context(), r, nil, in)
 				if !slices.Equal(got, c.want) || empty != c.empty || r.err != nil {
 					t.Errorf("got %d records %.80q, %d empty, error %v", len(got), got, empty, r.err)
@@ -63,7 +63,7 @@ func TestRecords(t *testing.T) {
 	}
 }
 
-func TestTextAsWindowsSavesItGivesTheSameMessages(t *testing.T) {
+func TestCRLFAndByteOrderMarkAreStripped(t *testing.T) {
 	for in, want := range map[string][]string{
 		"one\r\ntwo\r\n":              {"one", "two"},
 		"one\r\ntwo\r":                {"one", "two"},
@@ -71,20 +71,21 @@ func TestTextAsWindowsSavesItGivesTheSameMessages(t *testing.T) {
 		"a\rb\r\r\nc\n\r\n":           {"a\rb\r", "c"},
 		"\xef\xbb\xbf\xef\xbb\xbfx\n": {"\xef\xbb\xbfx"},
 	} {
-		r := &records{delimiter: '\n', text: true, most: batchRecords}
-		if got, _, _ := readAll(t.Context(), r, nil, strings.NewReader(in)); !slices.Equal(got, want) || r.err != nil || r.now.after.offset != int64(len(in)) {
-			t.Errorf("%q: got %q, %v, at byte %d", in, got, r.err, r.now.after.offset)
+		r := &recordReader{delimiter: '\n', text: true, maxRecords: batchRecords}
+		if got, _, _ := readAll(t.Context(), r, nil, strings.NewReader(in)); !slices.Equal(got, want) || r.err != nil ||
+			r.pending.after.offset != int64(len(in)) {
+			t.Errorf("%q: got %q, %v, at byte %d", in, got, r.err, r.pending.after.offset)
 		}
 	}
-	r := &records{delimiter: ',', text: true, most: batchRecords}
+	r := &recordReader{delimiter: ',', text: true, maxRecords: batchRecords}
 	if got, _, _ := readAll(t.Context(), r, nil, strings.NewReader("a,b\r\n")); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("with another delimiter: got %q", got)
 	}
 }
 
-func TestWhatIsNoTextIsNotPublished(t *testing.T) {
+func TestBinaryInputIsNotPublished(t *testing.T) {
 	const compressed = "\x1f\x8b\x08\x00\x00\n\x00\n"
-	r := &records{delimiter: '\n', text: true, most: batchRecords}
+	r := &recordReader{delimiter: '\n', text: true, maxRecords: batchRecords}
 	if got, _, _ := readAll(t.Context(), r, nil, strings.NewReader(compressed)); len(got) > 0 || r.err == nil || !strings.Contains(r.err.Error(), "gzip") {
 		t.Errorf("from standard input: got %q, %v", got, r.err)
 	}
@@ -102,7 +103,7 @@ func TestWhatIsNoTextIsNotPublished(t *testing.T) {
 	}
 }
 
-func TestOneTopicOnly(t *testing.T) {
+func TestPubRejectsSecondTopic(t *testing.T) {
 	var errOut bytes.Buffer
 	if status := Pub().Run([]string{"--topic=a", "--topic=b"}, cli.Stdio{Err: &errOut}); status != cli.ExitUsage || !strings.Contains(errOut.String(), "it is a already") {
 		t.Errorf("ended with %d: %s", status, errOut.String())
@@ -112,7 +113,7 @@ func TestOneTopicOnly(t *testing.T) {
 func TestRecordsThatHaveArrivedDoNotWait(t *testing.T) {
 	in, out := io.Pipe()
 	defer out.Close()
-	r := &records{delimiter: '\n', most: batchRecords, out: make(chan batch), gone: make(chan struct{})}
+	r := &recordReader{delimiter: '\n', maxRecords: batchRecords, out: make(chan batch), receiverDone: make(chan struct{})}
 	go r.read(t.Context(), nil, in)
 	for _, line := range []string{"one\n", "two\nthr"} {
 		if _, err := io.WriteString(out, line); err != nil {
@@ -122,7 +123,7 @@ func TestRecordsThatHaveArrivedDoNotWait(t *testing.T) {
 			t.Fatalf("got %q", b.bodies)
 		}
 	}
-	close(r.gone) // the rest has nowhere to go, and reading ends all the same
+	close(r.receiverDone) // the rest has nowhere to go, and reading ends all the same
 	out.Close()
 	for range r.out {
 	}
@@ -131,12 +132,12 @@ func TestRecordsThatHaveArrivedDoNotWait(t *testing.T) {
 func TestBatches(t *testing.T) {
 	lines := strings.Repeat("0123456789\n", 10_000)
 	for most, want := range map[int]int{500: 20, 7: 1429} {
-		r := &records{delimiter: '\n', most: most}
+		r := &recordReader{delimiter: '\n', maxRecords: most}
 		if got, batches, _ := readAll(t.Context(), r, nil, strings.NewReader(lines)); len(got) != 10_000 || batches < want {
 			t.Errorf("at most %d in a batch: %d records in %d batches", most, len(got), batches)
 		}
 	}
-	r := &records{delimiter: '\n', most: batchRecords}
+	r := &recordReader{delimiter: '\n', maxRecords: batchRecords}
 	big := strings.Repeat(strings.Repeat("x", batchBytes/2+1)+"\n", 6)
 	if _, batches, _ := readAll(t.Context(), r, nil, strings.NewReader(big)); batches < 3 {
 		t.Errorf("%d batches of large records", batches)
@@ -150,23 +151,23 @@ func TestRecordsOfFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r := &records{delimiter: '\n', most: batchRecords}
+	r := &recordReader{delimiter: '\n', maxRecords: batchRecords}
 	files := []string{filepath.Join(dir, "a"), "-", filepath.Join(dir, "b")}
 	if got, _, _ := readAll(t.Context(), r, files, strings.NewReader("in\n")); !slices.Equal(got, []string{"1", "2", "in", "3"}) {
 		t.Errorf("got %q", got)
 	}
-	r = &records{delimiter: '\n', most: batchRecords}
+	r = &recordReader{delimiter: '\n', maxRecords: batchRecords}
 	if readAll(t.Context(), r, []string{filepath.Join(dir, "c")}, nil); !errors.Is(r.err, os.ErrNotExist) {
 		t.Errorf("a file that is not there: %v", r.err)
 	}
-	r = &records{delimiter: '\n', most: batchRecords}
+	r = &recordReader{delimiter: '\n', maxRecords: batchRecords}
 	got, _, _ := readAll(t.Context(), r, nil, io.MultiReader(strings.NewReader("a\nb"), iotest.ErrReader(errors.New("the disk is gone"))))
 	if len(got) != 1 || r.err == nil || !strings.Contains(r.err.Error(), "the disk is gone") {
 		t.Errorf("half a line before an error: %q, %v", got, r.err)
 	}
 }
 
-func TestRecordsEndWhenNobodyWantsMore(t *testing.T) {
+func TestReadingStopsOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	read := 0
 	endless := readerFunc(func(p []byte) (int, error) {
@@ -175,9 +176,9 @@ func TestRecordsEndWhenNobodyWantsMore(t *testing.T) {
 		}
 		return copy(p, "a\nb\nc\n"), nil
 	})
-	r := &records{delimiter: '\n', most: batchRecords}
+	r := &recordReader{delimiter: '\n', maxRecords: batchRecords}
 	got, _, _ := readAll(ctx, r, nil, endless)
-	if len(got) != 9 || !errors.Is(r.err, errCut) {
+	if len(got) != 9 || !errors.Is(r.err, errInterrupted) {
 		t.Errorf("%d records, all that was read was 9; error %v", len(got), r.err)
 	}
 }
@@ -188,8 +189,8 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func TestRecordsTooLong(t *testing.T) {
 	for _, whole := range []bool{false, true} {
-		r := &records{delimiter: '\n', whole: whole, most: batchRecords}
-		got, _, _ := readAll(t.Context(), r, nil, io.LimitReader(zeros{}, recordBytes+10))
+		r := &recordReader{delimiter: '\n', whole: whole, maxRecords: batchRecords}
+		got, _, _ := readAll(t.Context(), r, nil, io.LimitReader(zeros{}, maxRecordBytes+10))
 		if len(got) != 0 || r.err == nil || !strings.Contains(r.err.Error(), "longer than any message") {
 			t.Errorf("whole %v: %d records, error %v", whole, len(got), r.err)
 		}
@@ -202,12 +203,12 @@ func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
 func TestDelimiter(t *testing.T) {
 	for s, want := range map[string]byte{"\n": '\n', `\n`: '\n', `\t`: '\t', ",": ',', `\0`: 0, `\x00`: 0, `\x1e`: 0x1e, "\xff": 0xff, `\`: '\\', `"`: '"'} {
-		if got, ok := oneByte(s); got != want || !ok {
+		if got, ok := parseDelimiter(s); got != want || !ok {
 			t.Errorf("%q: got %q, %v", s, got, ok)
 		}
 	}
 	for _, s := range []string{"", "ab", `\q`, "é", `\u00e9`} {
-		if _, ok := oneByte(s); ok {
+		if _, ok := parseDelimiter(s); ok {
 			t.Errorf("%q is no single byte", s)
 		}
 	}
@@ -217,7 +218,7 @@ func BenchmarkRecords(b *testing.B) {
 	lines := bytes.Repeat([]byte("0123456789012345678901234567890123456789\n"), 25_000)
 	b.SetBytes(int64(len(lines)))
 	for b.Loop() {
-		r := &records{delimiter: '\n', most: batchRecords}
+		r := &recordReader{delimiter: '\n', maxRecords: batchRecords}
 		if got, _, _ := readAll(b.Context(), r, nil, bytes.NewReader(lines)); len(got) != 25_000 {
 			b.Fatal(len(got))
 		}

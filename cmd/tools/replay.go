@@ -38,7 +38,7 @@ func Replay() cli.Command {
 		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move; created if it does not exist")
 		f.Add(&cli.Once{Text: &t.from}, "from", "`point` to continue from: start, end, a duration before now, a time or a message id")
 		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
-		return cluster.NewFlags().Patient(pastTimeout).Add(f).With(t.run)
+		return cluster.NewFlags().Patient(historyTimeout).Add(f).With(t.run)
 	})
 }
 
@@ -64,7 +64,7 @@ func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	}
 	var answer api.Replay
 	err := c.Post(ctx, "/channel/replay", query, nil, &answer)
-	if said, _ := cluster.Refused(err); said == "TOPIC_NOT_FOUND" {
+	if code, _ := cluster.Refused(err); code == "TOPIC_NOT_FOUND" {
 		return fmt.Errorf("no node has the topic %s", words[0])
 	}
 	if err == nil {

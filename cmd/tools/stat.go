@@ -33,8 +33,8 @@ usage: nsqmesh stat [options]
         the rates of one interval, for scripts
 `
 
-// firstPause shortens the first interval of a live table, so that it appears quickly.
-const firstPause = 500 * time.Millisecond
+// firstInterval shortens the first interval of a live table, so that it appears quickly.
+const firstInterval = 500 * time.Millisecond
 
 func Stat() cli.Command {
 	return cli.ToolCommand("stat", "a live table of rates and depths", statManual, func(f *cli.Flags) cli.Run {
@@ -71,7 +71,7 @@ func (t *statTool) run(ctx context.Context, c *cluster.Cluster, _ []string, std 
 			return printLine(std.Out, lines, rates[channelKey{t.topic, t.channel}])
 		}
 	case table.live:
-		pause = min(pause, firstPause)
+		pause = min(pause, firstInterval)
 	}
 	return t.loop(ctx, c, pause, show)
 }
@@ -89,7 +89,7 @@ func (t *statTool) loop(ctx context.Context, c *cluster.Cluster, pause time.Dura
 	defer tick.Stop()
 	var m meter
 	for polls := 0; ; polls++ {
-		nodes, failed, err := askStats(ctx, c, query)
+		nodes, failed, err := fetchStats(ctx, c, query)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -146,9 +146,9 @@ func (m *meter) measure(nodes []nodeStats, now time.Time) map[channelKey]rate {
 		next[n.address] = counts
 		for key, c := range counts {
 			r := all[key]
-			r.sum(c)
+			r.add(c)
 			if before, known := m.last[n.address]; known {
-				in, out := moved(before[key], c)
+				in, out := trafficBetween(before[key], c)
 				r.In += cli.PerSecond(in, elapsed)
 				r.Out += cli.PerSecond(out, elapsed)
 			}
@@ -159,8 +159,8 @@ func (m *meter) measure(nodes []nodeStats, now time.Time) map[channelKey]rate {
 	return all
 }
 
-// moved returns the messages that came in and went out. A counter below its earlier value means that the node was restarted.
-func moved(before, now counters) (in, out int64) {
+// trafficBetween returns the messages that came in and went out. A counter below its earlier value means that the node was restarted.
+func trafficBetween(before, now counters) (in, out int64) {
 	if now.Messages < before.Messages {
 		before = counters{}
 	}
@@ -187,12 +187,12 @@ func printRates(out io.Writer, rates map[channelKey]rate, failed []error) error 
 	return cli.PrintJSON(out, map[string]any{"time": time.Now().UTC().Format(time.RFC3339Nano), "rows": rows, "errors": slices.Clip(errs)})
 }
 
-// linesToHead is the number of polls between headers. The first poll prints no line.
-const linesToHead = 25
+// headerEvery is the number of polls between headers. The first poll prints no line.
+const headerEvery = 25
 
 // printLine prints the line of an interval in the columns of nsq_stat.
 func printLine(out io.Writer, line int, r rate) error {
-	if line%linesToHead == 0 || line == 1 {
+	if line%headerEvery == 0 || line == 1 {
 		fmt.Fprintf(out, "%s+%s+%s\n", "------rate------", "----------------depth----------------", "--------------metadata---------------")
 		fmt.Fprintf(out, "%7s %7s | %7s %7s %7s %5s %5s | %7s %7s %12s %7s\n",
 			"ingress", "egress", "total", "mem", "disk", "inflt", "def", "req", "t-o", "msgs", "clients")
@@ -216,7 +216,7 @@ type statTable struct {
 const busyDepth = 10_000
 
 func (s *statTable) show(rates map[channelKey]rate, failed []error) error {
-	keys, left := s.choose(rates)
+	keys, left := s.busiestRows(rates)
 	t := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " IN/S", " OUT/S", " DEPTH", " DISK", " INFLT", " DEF", " REQ", " T-O", " CLIENTS", "STATE"}}
 	topic := ""
 	for _, key := range keys {
@@ -263,8 +263,8 @@ func (s *statTable) show(rates map[channelKey]rate, failed []error) error {
 	return err
 }
 
-// choose returns the busiest rows that fit, sorted by name.
-func (s *statTable) choose(rates map[channelKey]rate) (keys []channelKey, left int) {
+// busiestRows returns the busiest rows that fit, sorted by name.
+func (s *statTable) busiestRows(rates map[channelKey]rate) (keys []channelKey, left int) {
 	keys = sortedChannelKeys(rates)
 	if !s.live || s.top == 0 || len(keys) <= s.top {
 		return keys, 0

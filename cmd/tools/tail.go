@@ -46,7 +46,7 @@ func Tail() cli.Command {
 
 func newTail(f *cli.Flags) cli.Run {
 	channel := fmt.Sprintf("tail%06d#ephemeral", rand.IntN(1_000_000))
-	t := &tailTool{source: newSource(f, "tail", channel, pastTimeout)}
+	t := &tailTool{source: newSource(f, "tail", channel, historyTimeout)}
 	f.Lookup("channel").DefValue = "tailNNNNNN#ephemeral"
 	f.Add(&t.n, "n", "exit after this `number` of messages; 0 means no limit", cli.NotNegative)
 	f.Add(&t.printTopic, "print-topic", "print the topic before each message")
@@ -71,7 +71,7 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	case wrong != "":
 		return cli.WrongUsage("--topic %s", wrong)
 	case t.from != "":
-		return t.printPast(ctx, std)
+		return t.printHistory(ctx, std)
 	case t.until != "":
 		return cli.WrongUsage("--until needs --from")
 	case t.n > 0:
@@ -86,14 +86,14 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	if err := t.source.run(ctx, 1, p.print); err != nil {
 		return err
 	}
-	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, errEnough) {
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, errLimitReached) {
 		return cause
 	}
 	return nil
 }
 
-// errEnough stops a tail that has printed -n messages.
-var errEnough = errors.New("printed all that was asked for")
+// errLimitReached stops a tail that has printed -n messages.
+var errLimitReached = errors.New("printed all that was asked for")
 
 // printer prints messages of all topics, one at a time.
 type printer struct {
@@ -122,7 +122,7 @@ func (p *printer) print(topic string, m *nsq.Message) {
 	}
 	m.Finish()
 	if p.left--; p.left == 0 {
-		p.end(errEnough)
+		p.end(errLimitReached)
 	}
 }
 

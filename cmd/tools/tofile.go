@@ -19,8 +19,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-// usualMsgTimeout is the default --msg-timeout of a node.
-const usualMsgTimeout = time.Minute
+// defaultMsgTimeout is the default --msg-timeout of a node.
+const defaultMsgTimeout = time.Minute
 
 const toFileManual = `nsqmesh to-file writes the messages of topics to files, a line for each. It
 takes the flags of nsq_to_file, names files as it does, and finishes a message
@@ -55,21 +55,21 @@ func ToFile() cli.Command {
 	return cli.ToolCommand("to-file", "archive topics to files", toFileManual, func(f *cli.Flags) cli.Run {
 		t := &toFileTool{
 			source: newSource(f, "to_file", "nsq_to_file", cluster.Patience), refresh: time.Minute, syncEvery: 30 * time.Second,
-			place: archivePlace{
+			layout: archiveLayout{
 				output: "/tmp", gzipLevel: 6, format: "<TOPIC>.<HOST><REV>.<DATETIME>.log", datetime: "%Y-%m-%d_%H",
 			},
 		}
 		f.Add(&t.pattern, "topic-pattern", "`regexp` of topics to archive")
 		f.Add(&t.refresh, "topic-refresh", "look for more topics every `duration`", cli.Positive)
-		f.Add(&t.place.output, "output-dir", "`folder` for files")
-		f.Add(&t.place.work, "work-dir", "`folder` for files that are still being written (default --output-dir)")
-		f.Add(&t.place.format, "filename-format", "`format` of file names, with <TOPIC>, <HOST>, <PID>, <DATETIME> and <REV>")
-		f.Add(&t.place.datetime, "datetime-format", "`format` of <DATETIME>, as for strftime")
-		f.Add(&t.place.host, "host-identifier", "`text` for <HOST>, may hold <SHORT_HOST> and <HOSTNAME> (default <SHORT_HOST>)")
-		f.Add(&t.place.gzip, "gzip", "compress files")
-		f.Add(&t.place.gzipLevel, "gzip-level", "`level` of compression, 1 to 9")
-		f.Add(&t.place.rotateSize, "rotate-size", "start another file after this number of `bytes`; 0 means no limit", cli.NotNegative)
-		f.Add(&t.place.rotateInterval, "rotate-interval", "start another file after this `duration`; 0 means no limit", cli.NotNegative)
+		f.Add(&t.layout.output, "output-dir", "`folder` for files")
+		f.Add(&t.layout.work, "work-dir", "`folder` for files that are still being written (default --output-dir)")
+		f.Add(&t.layout.format, "filename-format", "`format` of file names, with <TOPIC>, <HOST>, <PID>, <DATETIME> and <REV>")
+		f.Add(&t.layout.datetime, "datetime-format", "`format` of <DATETIME>, as for strftime")
+		f.Add(&t.layout.host, "host-identifier", "`text` for <HOST>, may hold <SHORT_HOST> and <HOSTNAME> (default <SHORT_HOST>)")
+		f.Add(&t.layout.gzip, "gzip", "compress files")
+		f.Add(&t.layout.gzipLevel, "gzip-level", "`level` of compression, 1 to 9")
+		f.Add(&t.layout.rotateSize, "rotate-size", "start another file after this number of `bytes`; 0 means no limit", cli.NotNegative)
+		f.Add(&t.layout.rotateInterval, "rotate-interval", "start another file after this `duration`; 0 means no limit", cli.NotNegative)
 		f.Add(&t.syncEvery, "sync-interval", "maximum `duration` between syncs to disk", cli.Positive)
 		f.Add(&t.skipEmpty, "skip-empty-files", "create no file for a period without messages")
 		return t.run
@@ -80,7 +80,7 @@ type toFileTool struct {
 	source    *source
 	pattern   string
 	refresh   time.Duration
-	place     archivePlace
+	layout    archiveLayout
 	syncEvery time.Duration
 	skipEmpty bool
 
@@ -95,8 +95,8 @@ type toFileTool struct {
 
 func (t *toFileTool) check() (err error) {
 	switch {
-	case t.place.gzipLevel < 1 || t.place.gzipLevel > 9:
-		return cli.WrongUsage("invalid --gzip-level value (%d), should be 1-9", t.place.gzipLevel)
+	case t.layout.gzipLevel < 1 || t.layout.gzipLevel > 9:
+		return cli.WrongUsage("invalid --gzip-level value (%d), should be 1-9", t.layout.gzipLevel)
 	case len(t.source.topics) == 0 && t.pattern == "":
 		return cli.WrongUsage("--topic or --topic-pattern required")
 	case len(t.source.topics) == 0 && len(t.source.cluster.Nodes) > 0:
@@ -105,14 +105,14 @@ func (t *toFileTool) check() (err error) {
 	if t.match, err = regexp.Compile(t.pattern); err != nil {
 		return cli.WrongUsage("--topic-pattern: %v", err)
 	}
-	return t.place.complete()
+	return t.layout.resolve()
 }
 
-// warn prints a warning if messages would time out before they are synced.
-func (t *toFileTool) warn() {
-	if asked := t.source.opts.MsgTimeout; t.syncEvery >= cmp.Or(asked, usualMsgTimeout) {
+// warnAboutTimeout prints a warning if messages would time out before they are synced.
+func (t *toFileTool) warnAboutTimeout() {
+	if asked := t.source.opts.MsgTimeout; t.syncEvery >= cmp.Or(asked, defaultMsgTimeout) {
 		t.source.console.Say("--sync-interval %s is no shorter than the message timeout (%s, unless nodes have another): messages will come "+
-			"again before they are safe; see --consumer-opt=msg_timeout,...", t.syncEvery, cmp.Or(asked, usualMsgTimeout))
+			"again before they are safe; see --consumer-opt=msg_timeout,...", t.syncEvery, cmp.Or(asked, defaultMsgTimeout))
 	}
 }
 
@@ -120,14 +120,14 @@ func (t *toFileTool) run(ctx context.Context, _ []string, std cli.Stdio) (err er
 	if err := t.check(); err != nil {
 		return err
 	}
-	if err := t.place.try(); err != nil {
+	if err := t.layout.checkWritable(); err != nil {
 		return fmt.Errorf("prepare --output-dir and --work-dir: %w", err)
 	}
 	t.started = time.Now()
 	if err := t.source.open(ctx, std); err != nil {
 		return err
 	}
-	t.warn()
+	t.warnAboutTimeout()
 	work, fail := context.WithCancelCause(ctx)
 	t.fail = fail
 	defer fail(nil)

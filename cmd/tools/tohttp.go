@@ -46,7 +46,8 @@ A message that no server accepts is requeued and retried without limit.
 func ToHTTP() cli.Command {
 	return cli.ToolCommand("to-http", "send the messages of a topic to HTTP servers", toHTTPManual, func(f *cli.Flags) cli.Run {
 		t := &toHTTPTool{
-			source: newSource(f, "to_http", "nsq_to_http", serverPatience), delivery: newDelivery(f), contentType: defaultContentType, handlers: 100, sample: 1,
+			source: newSource(f, "to_http", "nsq_to_http", serverTimeout), delivery: newDelivery(f),
+			contentType: defaultContentType, handlers: 100, sample: 1,
 		}
 		f.Add(&t.posts, "post", "`url` to POST messages to; repeat for more")
 		f.Add(&t.gets, "get", "`url` to GET, in which %s stands for the message; repeat for more")
@@ -58,8 +59,8 @@ func ToHTTP() cli.Command {
 	})
 }
 
-// serverPatience is the default timeout of HTTP requests, both to the destinations and to nodes.
-const serverPatience = 20 * time.Second
+// serverTimeout is the default timeout of HTTP requests, both to the destinations and to nodes.
+const serverTimeout = 20 * time.Second
 
 const defaultContentType = "application/octet-stream"
 

@@ -61,7 +61,7 @@ func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []str
 	if t.names && len(c.Named) == 0 {
 		return t.printNames(slices.DeleteFunc(known, func(name string) bool { return !matches(name, patterns) }), std)
 	}
-	nodes, failed, err := askStats(ctx, c, nil)
+	nodes, failed, err := fetchStats(ctx, c, nil)
 	if err != nil {
 		return err
 	}
@@ -72,10 +72,10 @@ func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []str
 		for _, r := range rows {
 			all = append(all, r.Topic)
 		}
-		return cmp.Or(t.printNames(all, std), incomplete(failed))
+		return cmp.Or(t.printNames(all, std), incompleteError(failed))
 	}
 	table := topicTable(rows, cli.NewPaint(std.Out, std.Environ))
-	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), incomplete(failed))
+	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), incompleteError(failed))
 }
 
 func (t *topicsTool) printNames(all []string, std cli.Stdio) error {
@@ -122,8 +122,8 @@ func matches(name string, patterns []string) bool {
 	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(p string) bool { ok, _ := path.Match(p, name); return ok })
 }
 
-// incomplete returns an error if nodes did not answer, because their numbers are missing.
-func incomplete(failed []error) error {
+// incompleteError returns an error if nodes did not answer, because their numbers are missing.
+func incompleteError(failed []error) error {
 	switch len(failed) {
 	case 0:
 		return nil

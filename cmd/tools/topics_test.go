@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-func TestIncomplete(t *testing.T) {
-	if incomplete(nil) != nil {
+func TestIncompleteErrorAndTopicJSON(t *testing.T) {
+	if incompleteError(nil) != nil {
 		t.Error("nothing has failed")
 	}
-	if err := incomplete([]error{fmt.Errorf("a"), fmt.Errorf("b")}); err == nil || !strings.Contains(err.Error(), "2 nodes") {
+	if err := incompleteError([]error{fmt.Errorf("a"), fmt.Errorf("b")}); err == nil || !strings.Contains(err.Error(), "2 nodes") {
 		t.Error(err)
 	}
 	b, err := json.Marshal(TopicRow{Topic: "t", Channels: []string{}})

@@ -19,7 +19,7 @@ import (
 const (
 	// A node that is silent for this long counts as dead, and its messages go to another one.
 	producerHeartbeat = 5 * time.Second
-	producerPatience  = 12 * time.Second
+	producerTimeout   = 12 * time.Second
 
 	retryPause    = 100 * time.Millisecond // initial pause after all nodes have failed
 	maxRetryPause = 2 * time.Second
@@ -28,12 +28,12 @@ const (
 // producerOptions returns a go-nsq config that detects a dead node quickly.
 func producerOptions() *nsq.Config {
 	opts := nsq.NewConfig()
-	opts.HeartbeatInterval, opts.ReadTimeout = producerHeartbeat, producerPatience
+	opts.HeartbeatInterval, opts.ReadTimeout = producerHeartbeat, producerTimeout
 	return opts
 }
 
-// outlet publishes to nodes, over a connection to each.
-type outlet struct {
+// producerPool publishes to nodes, over a connection to each.
+type producerPool struct {
 	opts *nsq.Config
 
 	mu          sync.Mutex
@@ -42,15 +42,15 @@ type outlet struct {
 	unconfirmed int64            // messages that a node may have stored without acknowledging them
 }
 
-func newOutlet(opts *nsq.Config, tool string) (*outlet, error) {
+func newProducerPool(opts *nsq.Config, tool string) (*producerPool, error) {
 	opts.UserAgent = cli.UserAgent(tool)
 	if err := opts.Validate(); err != nil {
 		return nil, cli.WrongUsage("%w", err)
 	}
-	return &outlet{opts: opts, producers: map[string]*client.Producer{}, sent: map[string]int64{}}, nil
+	return &producerPool{opts: opts, producers: map[string]*client.Producer{}, sent: map[string]int64{}}, nil
 }
 
-func (o *outlet) producer(node string) (*client.Producer, error) {
+func (o *producerPool) producer(node string) (*client.Producer, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if p := o.producers[node]; p != nil {
@@ -61,13 +61,13 @@ func (o *outlet) producer(node string) (*client.Producer, error) {
 		return nil, err
 	}
 	p.SetLogger(nil, nsq.LogLevelError) // callers report errors
-	p.SetTimeout(producerPatience)
+	p.SetTimeout(producerTimeout)
 	o.producers[node] = p
 	return p, nil
 }
 
 // publish returns when the node has acknowledged all messages. A deferred publish takes exactly one body.
-func (o *outlet) publish(node, topic string, deferred time.Duration, bodies ...[]byte) error {
+func (o *producerPool) publish(node, topic string, deferred time.Duration, bodies ...[]byte) error {
 	p, err := o.producer(node)
 	if err != nil {
 		return err
@@ -92,37 +92,37 @@ func (o *outlet) publish(node, topic string, deferred time.Duration, bodies ...[
 }
 
 // close waits for outstanding answers and returns the number of possible duplicates.
-func (o *outlet) close() (twice int64) {
+func (o *producerPool) close() (duplicates int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	twice = o.unconfirmed
+	duplicates = o.unconfirmed
 	for _, p := range o.producers {
 		p.Stop()
-		twice += p.Repeated()
+		duplicates += p.Repeated()
 	}
-	return twice
+	return duplicates
 }
 
 // route publishes to one node at a time, which keeps messages in order, and fails over to the next.
 type route struct {
-	outlet  *outlet
-	nodes   *destinations
-	console *cli.Console
-	patient time.Duration                               // how long to retry when no node accepts messages
-	find    func(ctx context.Context) ([]string, error) // called again when all nodes have failed; nil if they were named
+	pool     *producerPool
+	nodes    *destinations
+	console  *cli.Console
+	retryFor time.Duration                               // how long to retry when no node accepts messages
+	find     func(ctx context.Context) ([]string, error) // called again when all nodes have failed; nil if they were named
 }
 
-// publish returns when a node has acknowledged all messages, or fails after r.patient. If a node rejects the messages themselves, it
+// publish returns when a node has acknowledged all messages, or fails after r.retryFor. If a node rejects the messages themselves, it
 // does not try another one.
 func (r *route) publish(ctx context.Context, topic string, deferred time.Duration, bodies [][]byte) error {
-	deadline := time.Now().Add(r.patient)
+	deadline := time.Now().Add(r.retryFor)
 	for pause := retryPause; ; pause = min(2*pause, maxRetryPause) {
 		var err error
 		for _, x := range r.nodes.order(time.Now()) {
-			if err = r.outlet.publish(x.name, topic, deferred, bodies...); err == nil || refused(err) {
+			if err = r.pool.publish(x.name, topic, deferred, bodies...); err == nil || messageRejected(err) {
 				return err
 			}
-			if r.nodes.failure(x, time.Now(), true) {
+			if r.nodes.recordFailure(x, time.Now(), true) {
 				r.console.Say("%s does not take messages: %v", x.name, err)
 			}
 		}
@@ -141,8 +141,8 @@ func (r *route) publish(ctx context.Context, topic string, deferred time.Duratio
 	}
 }
 
-// refused reports whether a node rejected the message itself, so that other nodes would do the same.
-func refused(err error) bool {
+// messageRejected reports whether a node rejected the message itself, so that other nodes would do the same.
+func messageRejected(err error) bool {
 	var answer nsq.ErrProtocol
 	if !errors.As(err, &answer) {
 		return false

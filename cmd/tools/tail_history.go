@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	pastPause   = 200 * time.Millisecond // between polls for new messages
-	pastTimeout = 15 * time.Second       // allows a node to query the others, one of which may have just died
-	pastPage    = 10000                  // messages per page: the maximum, because each page queries all nodes
+	historyPollInterval = 200 * time.Millisecond // between polls for new messages
+	historyTimeout      = 15 * time.Second       // allows a node to query the others, one of which may have just died
+	historyPageSize     = 10000                  // messages per page: the maximum, because each page queries all nodes
 )
 
-// past reads the history of one topic, which any node collects from all nodes.
-type past struct {
-	topic   string
-	query   url.Values
-	lines   []message // read and not printed yet
-	looked  time.Time
-	ended   bool   // no more can come
-	missing string // nodes whose messages the last page lacked
+// historyReader reads the history of one topic, which any node collects from all nodes.
+type historyReader struct {
+	topic    string
+	query    url.Values
+	lines    []message // read and not printed yet
+	lastPoll time.Time
+	ended    bool   // no more can come
+	missing  string // nodes whose messages the last page lacked
 }
 
-// printPast prints the retained messages of the topics from --from on, and then new ones, without using a channel.
-func (t *tailTool) printPast(ctx context.Context, std cli.Stdio) error {
+// printHistory prints the retained messages of the topics from --from on, and then new ones, without using a channel.
+func (t *tailTool) printHistory(ctx context.Context, std cli.Stdio) error {
 	if len(t.source.cluster.Nodes) > 0 {
 		return cli.WrongUsage("--from reads from all nodes, so it does not go with --nsqd-tcp-address")
 	}
@@ -39,21 +39,21 @@ func (t *tailTool) printPast(ctx context.Context, std cli.Stdio) error {
 		return err
 	}
 	c.Lookupds = c.More(ctx)
-	var all []*past
+	var all []*historyReader
 	for _, topic := range t.source.topics {
-		most := pastPage
+		most := historyPageSize
 		if t.n > 0 {
-			most = min(t.n, pastPage)
+			most = min(t.n, historyPageSize)
 		}
 		query := url.Values{"topic": {topic}, "from": {t.from}, "max": {strconv.Itoa(most)}}
 		if t.until != "" {
 			query.Set("until", t.until)
 		}
-		all = append(all, &past{topic: topic, query: query})
+		all = append(all, &historyReader{topic: topic, query: query})
 	}
 	p, con := &printer{tool: t, std: std}, cli.NewConsole(std)
 	for printed := 0; t.n == 0 || printed < t.n; {
-		next, waiting, err := nextPast(ctx, c, con, all)
+		next, waiting, err := oldestUnprinted(ctx, c, con, all)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -75,17 +75,17 @@ func (t *tailTool) printPast(ctx context.Context, std cli.Stdio) error {
 		default:
 			select {
 			case <-ctx.Done():
-			case <-time.After(pastPause):
+			case <-time.After(historyPollInterval):
 			}
 		}
 	}
 	return nil
 }
 
-// nextPast returns the topic with the oldest unprinted message, or nil. waiting reports whether more messages may come.
-func nextPast(ctx context.Context, c *cluster.Cluster, con *cli.Console, all []*past) (next *past, waiting bool, err error) {
+// oldestUnprinted returns the topic with the oldest unprinted message, or nil. waiting reports whether more messages may come.
+func oldestUnprinted(ctx context.Context, c *cluster.Cluster, con *cli.Console, all []*historyReader) (next *historyReader, waiting bool, err error) {
 	for _, p := range all {
-		if len(p.lines) == 0 && !p.ended && time.Since(p.looked) > pastPause {
+		if len(p.lines) == 0 && !p.ended && time.Since(p.lastPoll) > historyPollInterval {
 			if err := p.read(ctx, c, con); err != nil {
 				return nil, false, err
 			}
@@ -99,7 +99,7 @@ func nextPast(ctx context.Context, c *cluster.Cluster, con *cli.Console, all []*
 }
 
 // read gets the next page from the first node that answers.
-func (p *past) read(ctx context.Context, c *cluster.Cluster, con *cli.Console) error {
+func (p *historyReader) read(ctx context.Context, c *cluster.Cluster, con *cli.Console) error {
 	nodes, err := c.Lookup(ctx, p.topic)
 	if err == nil {
 		err = fmt.Errorf("no node has the topic %s", p.topic)
@@ -122,7 +122,7 @@ func (p *past) read(ctx context.Context, c *cluster.Cluster, con *cli.Console) e
 			return err
 		}
 		con.Say("%v (trying again)", err)
-		p.looked = time.Now().Add(pollEvery)
+		p.lastPoll = time.Now().Add(pollEvery)
 		return nil
 	}
 	for lines := json.NewDecoder(bytes.NewReader(page.Body)); lines.More(); {
@@ -136,7 +136,7 @@ func (p *past) read(ctx context.Context, c *cluster.Cluster, con *cli.Console) e
 		con.Say("messages of topic %s are missing: %s did not answer", p.topic, page.Missing)
 	}
 	if len(p.lines) == 0 {
-		p.looked = time.Now()
+		p.lastPoll = time.Now()
 	}
 	p.query.Set("next", page.Next)
 	p.missing, p.ended = page.Missing, page.Next == ""
