@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	handshakePatience = 10 * time.Second // for the whole handshake; AUTH makes the server query an HTTP server
-	greetingLimit     = 1 << 20          // bytes of one answer in the handshake
+	handshakeTimeout  = 10 * time.Second // for the whole handshake; AUTH makes the server query an HTTP server
+	maxHandshakeFrame = 1 << 20          // bytes of one answer in the handshake
 	stockMaxReady     = 2500             // assumed if the server does not report its limit
 )
 
@@ -49,9 +49,9 @@ func dial(ctx context.Context, address string, config *nsq.Config) (*conn, error
 		return nil, err
 	}
 	c := &conn{socket: socket.(*net.TCPConn), in: socket, out: socket}
-	_ = socket.SetDeadline(time.Now().Add(handshakePatience))
+	_ = socket.SetDeadline(time.Now().Add(handshakeTimeout))
 	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Unix(1, 0)) })
-	err = c.shakeHands(address, config)
+	err = c.handshake(address, config)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -62,7 +62,7 @@ func dial(ctx context.Context, address string, config *nsq.Config) (*conn, error
 	return c, socket.SetDeadline(time.Time{})
 }
 
-func (c *conn) shakeHands(address string, config *nsq.Config) error {
+func (c *conn) handshake(address string, config *nsq.Config) error {
 	if err := c.identify(config); err != nil {
 		return nsq.ErrIdentify{Reason: err.Error()}
 	}
@@ -76,7 +76,7 @@ func (c *conn) shakeHands(address string, config *nsq.Config) error {
 		return errors.New("Auth Required") // go-nsq's text
 	}
 	command, _ := nsq.Auth(config.AuthSecret) // it cannot fail
-	if _, err := c.ask(nil, command); err != nil {
+	if _, err := c.roundTrip(nil, command); err != nil {
 		return fmt.Errorf("authenticate: %w", err)
 	}
 	return nil
@@ -93,7 +93,7 @@ func (c *conn) identify(config *nsq.Config) error {
 	if err != nil {
 		return err
 	}
-	answer, err := c.ask(nsq.MagicV2, command)
+	answer, err := c.roundTrip(nsq.MagicV2, command)
 	if err != nil {
 		return err
 	}
@@ -137,24 +137,24 @@ func (c *conn) upgrade(address string, config *nsq.Config) error {
 		if err != nil {
 			return err
 		}
-		c.in, c.out = flate.NewReader(c.in), flushing{w}
+		c.in, c.out = flate.NewReader(c.in), flushingWriter{w}
 		return c.expectOK("Deflate")
 	case c.server.Snappy:
-		c.in, c.out = snappy.NewReader(c.in), flushing{snappy.NewBufferedWriter(c.out)}
+		c.in, c.out = snappy.NewReader(c.in), flushingWriter{snappy.NewBufferedWriter(c.out)}
 		return c.expectOK("Snappy")
 	}
 	return nil
 }
 
-// flushing is a writer that flushes after every write.
-type flushing struct {
+// flushingWriter is a writer that flushes after every write.
+type flushingWriter struct {
 	w interface {
 		io.Writer
 		Flush() error
 	}
 }
 
-func (f flushing) Write(b []byte) (int, error) {
+func (f flushingWriter) Write(b []byte) (int, error) {
 	n, err := f.w.Write(b)
 	if err != nil {
 		return n, err
@@ -163,26 +163,26 @@ func (f flushing) Write(b []byte) (int, error) {
 }
 
 func (c *conn) expectOK(upgrade string) error {
-	answer, err := c.answer()
+	answer, err := c.readAnswer()
 	if err == nil && string(answer) != "OK" {
 		err = fmt.Errorf("invalid response from %s upgrade", upgrade)
 	}
 	return err
 }
 
-func (c *conn) ask(before []byte, command *nsq.Command) ([]byte, error) {
+func (c *conn) roundTrip(before []byte, command *nsq.Command) ([]byte, error) {
 	all := bytes.NewBuffer(slices.Clone(before))
 	_, _ = command.WriteTo(all)
 	_, failed := c.out.Write(all.Bytes())
-	answer, err := c.answer() // may explain why the write failed
+	answer, err := c.readAnswer() // may explain why the write failed
 	if err != nil && failed != nil {
 		return nil, errors.Join(failed, err)
 	}
 	return answer, err
 }
 
-// answer reads one frame and not a byte more, because the bytes that follow may be encrypted.
-func (c *conn) answer() ([]byte, error) {
+// readAnswer reads one frame and not a byte more, because the bytes that follow may be encrypted.
+func (c *conn) readAnswer() ([]byte, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(c.in, head[:]); err != nil {
 		return nil, err
@@ -191,7 +191,7 @@ func (c *conn) answer() ([]byte, error) {
 		return nil, errHTTP
 	}
 	size := int32(binary.BigEndian.Uint32(head[:])) - 4
-	if size < 0 || size > greetingLimit {
+	if size < 0 || size > maxHandshakeFrame {
 		return nil, fmt.Errorf("answer of %d bytes", size)
 	}
 	data := make([]byte, size)

@@ -100,7 +100,7 @@ func TestFramesOfAllSizes(t *testing.T) {
 		}
 	}
 	got := map[int]bool{}
-	for _, body := range received(t, len(sizes), n.address) {
+	for _, body := range consumeSorted(t, len(sizes), n.address) {
 		if strings.Trim(body, body[:1]) != "" || body[0] != byte('a'+len(body)%26) {
 			t.Errorf("a message of %d bytes has changed", len(body))
 		}

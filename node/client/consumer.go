@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	partGrace    = 3 * time.Second  // how long the connection to a node stays open after lookups stop listing it
-	stopPatience = 30 * time.Second // for handlers to end
-	minReconnect = 100 * time.Millisecond
-	maxReconnect = 30 * time.Second
+	unlistedGrace = 3 * time.Second  // how long the connection to a node stays open after lookups stop listing it
+	stopTimeout   = 30 * time.Second // for handlers to end
+	minReconnect  = 100 * time.Millisecond
+	maxReconnect  = 30 * time.Second
 )
 
 // Consumer gets the messages of a channel from several nodes and gives them to handlers. It has the methods of nsq.Consumer.
@@ -43,8 +43,8 @@ type Consumer struct {
 	mu            sync.Mutex
 	links         map[string]*link // by address
 	subscriptions []*subscription
-	past          nsq.ConsumerStats // of connections that have ended
-	begun         bool
+	closedStats   nsq.ConsumerStats // of connections that have ended
+	started       bool
 	filter        nsq.DiscoveryFilter
 	mesh          Mesh
 	unfollow      context.CancelFunc
@@ -53,12 +53,12 @@ type Consumer struct {
 
 // link is a node to be connected to.
 type link struct {
-	address string
-	found   bool          // by a lookup
-	tried   chan struct{} // closed after the first attempt
-	ends    *time.Timer   // ends the link; set while the node is not listed
-	ctx     context.Context
-	end     context.CancelFunc
+	address    string
+	discovered bool          // by a lookup
+	tried      chan struct{} // closed after the first attempt
+	endTimer   *time.Timer   // ends the link; set while the node is not listed
+	ctx        context.Context
+	end        context.CancelFunc
 }
 
 // NewConsumer returns a consumer that does nothing yet: add handlers, then connect.
@@ -73,7 +73,7 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 		return nil, errors.New("invalid channel name")
 	}
 	c := &Consumer{topic: topic, channel: channel, config: *config, links: map[string]*link{}, StopChan: make(chan int)}
-	c.most, c.window = config.MaxInFlight, firstWindow
+	c.maxInFlight, c.window = config.MaxInFlight, firstWindow
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logs.start()
 	return c, nil
@@ -86,7 +86,7 @@ func (c *Consumer) AddHandler(h nsq.Handler) { c.AddConcurrentHandlers(h, 1) }
 func (c *Consumer) AddConcurrentHandlers(h nsq.Handler, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.begun {
+	if c.started {
 		panic("already connected")
 	}
 	c.handlers.add(h, n)
@@ -101,7 +101,7 @@ func (c *Consumer) begin() error {
 	if c.handlers.count() == 0 {
 		return errors.New("no handlers")
 	}
-	c.begun = true
+	c.started = true
 	return nil
 }
 
@@ -116,17 +116,17 @@ func (c *Consumer) ConnectToNSQD(address string) error {
 		c.mu.Unlock()
 		return nsq.ErrAlreadyConnected
 	}
-	l := c.link(address)
+	l := c.addLink(address)
 	c.mu.Unlock()
 	s, err := c.subscribe(l)
 	close(l.tried)
 	if err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.unlink(l)
+		c.removeLink(l)
 		return err
 	}
-	c.running.Go(func() { c.keep(l, s) })
+	c.running.Go(func() { c.stayConnected(l, s) })
 	return nil
 }
 
@@ -148,28 +148,28 @@ func (c *Consumer) DisconnectFromNSQD(address string) error {
 	if l == nil {
 		return nsq.ErrNotConnected
 	}
-	c.unlink(l)
+	c.removeLink(l)
 	return nil
 }
 
-// link is called with the lock held.
-func (c *Consumer) link(address string) *link {
+// addLink creates the link to an address. c.mu is held.
+func (c *Consumer) addLink(address string) *link {
 	l := &link{address: address, tried: make(chan struct{})}
 	l.ctx, l.end = context.WithCancel(c.ctx)
 	c.links[address] = l
 	return l
 }
 
-// unlink is called with the lock held.
-func (c *Consumer) unlink(l *link) {
+// removeLink ends a link and its connection. c.mu is held.
+func (c *Consumer) removeLink(l *link) {
 	l.end()
 	if c.links[l.address] == l {
 		delete(c.links, l.address)
 	}
 }
 
-// keep reads from the link's connection and reconnects with backoff, until the link ends.
-func (c *Consumer) keep(l *link, s *subscription) {
+// stayConnected reads from the link's connection and reconnects with backoff, until the link ends.
+func (c *Consumer) stayConnected(l *link, s *subscription) {
 	first := max(min(minReconnect, c.config.LookupdPollInterval), time.Millisecond)
 	pause := first
 	for failed := s == nil; ; {
@@ -203,7 +203,8 @@ func (c *Consumer) subscribe(l *link) (*subscription, error) {
 		return nil, err
 	}
 	s := &subscription{
-		consumer: c, address: l.address, conn: conn, in: frames{in: conn.in}, msgTimeout: time.Duration(conn.server.MsgTimeout) * time.Millisecond,
+		consumer: c, address: l.address, conn: conn, in: frameReader{in: conn.in},
+		msgTimeout: time.Duration(conn.server.MsgTimeout) * time.Millisecond,
 	}
 	if _, err := fmt.Fprintf(conn.out, "SUB %s %s\n", c.topic, c.channel); err != nil {
 		_ = conn.socket.Close()
@@ -215,8 +216,8 @@ func (c *Consumer) subscribe(l *link) (*subscription, error) {
 		}
 		c.since = time.Now()
 		c.subscriptions = append(c.subscriptions, s)
-		if c.level > 0 && !c.pausing && c.trying == nil {
-			c.trying = s
+		if c.backoffLevel > 0 && !c.pausing && c.probe == nil {
+			c.probe = s
 		}
 	})
 	s.unwatch = context.AfterFunc(l.ctx, s.leave)
@@ -224,18 +225,18 @@ func (c *Consumer) subscribe(l *link) (*subscription, error) {
 	return s, nil
 }
 
-// remove is called when a connection has ended.
+// remove forgets a connection that has ended, and keeps its counters.
 func (c *Consumer) remove(s *subscription) {
 	s.unwatch()
 	c.update(func() {
 		c.subscriptions = slices.DeleteFunc(c.subscriptions, func(o *subscription) bool { return o == s })
-		if c.trying == s {
-			c.trying = nil
+		if c.probe == s {
+			c.probe = nil
 			if len(c.subscriptions) > 0 {
-				c.trying = c.subscriptions[0]
+				c.probe = c.subscriptions[0]
 			}
 		}
-		s.addTo(&c.past)
+		s.addTo(&c.closedStats)
 	})
 }
 
@@ -251,7 +252,7 @@ func (s *subscription) addTo(sum *nsq.ConsumerStats) {
 func (c *Consumer) Stats() *nsq.ConsumerStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sum := c.past
+	sum := c.closedStats
 	for _, s := range c.subscriptions {
 		s.addTo(&sum)
 	}
@@ -268,7 +269,7 @@ func (c *Consumer) IsStarved() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.ContainsFunc(c.subscriptions, func(s *subscription) bool {
-		most := min(c.most/len(c.subscriptions), int(s.conn.server.MaxRdyCount))
+		most := min(c.maxInFlight/len(c.subscriptions), int(s.conn.server.MaxRdyCount))
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.inFlight > 0 && s.inFlight >= most*85/100 && !s.leaving
@@ -277,7 +278,7 @@ func (c *Consumer) IsStarved() bool {
 
 // ChangeMaxInFlight sets how many messages may be in flight. 0 pauses the consumer.
 func (c *Consumer) ChangeMaxInFlight(n int) {
-	c.update(func() { c.most = n })
+	c.update(func() { c.maxInFlight = n })
 }
 
 // Stop begins to end the consumer: no more messages come, and those that have come are handled. Receive from StopChan to wait for
@@ -298,7 +299,7 @@ func (c *Consumer) Stop() {
 		}()
 		select {
 		case <-ended:
-		case <-time.After(stopPatience):
+		case <-time.After(stopTimeout):
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			for _, s := range c.subscriptions {
@@ -406,7 +407,7 @@ func (c *Consumer) Follow(m Mesh) error {
 	return err
 }
 
-// follow is called with the lock held.
+// follow starts a watcher for m and stops the previous one. c.mu is held.
 func (c *Consumer) follow(m Mesh) (*watch.Watcher, error) {
 	if err := c.begin(); err != nil {
 		return nil, err
@@ -456,42 +457,42 @@ func (c *Consumer) onReport(r *watch.Report) {
 	}
 	for _, address := range listed {
 		if c.links[address] == nil {
-			l := c.link(address)
-			l.found = true
+			l := c.addLink(address)
+			l.discovered = true
 			c.running.Go(func() {
 				s, err := c.subscribe(l)
 				close(l.tried)
 				if err != nil && l.ctx.Err() == nil {
 					c.log().Error("failed to connect", "node", l.address, "err", err)
 				}
-				c.running.Go(func() { c.keep(l, s) }) // a new goroutine, so that the stack is small again
+				c.running.Go(func() { c.stayConnected(l, s) }) // a new goroutine, so that the stack is small again
 			})
 		}
 	}
 	for _, l := range c.links {
 		switch {
-		case !l.found:
+		case !l.discovered:
 		case slices.Contains(listed, l.address):
-			if l.ends != nil {
-				l.ends.Stop()
-				l.ends = nil
+			if l.endTimer != nil {
+				l.endTimer.Stop()
+				l.endTimer = nil
 			}
 		case t.Deleted:
-			c.unlink(l)
+			c.removeLink(l)
 		case r.Stock && c.connectedTo(l.address): // a lookup may be wrong
-		case l.ends == nil:
-			l.ends = time.AfterFunc(partGrace, func() {
+		case l.endTimer == nil:
+			l.endTimer = time.AfterFunc(unlistedGrace, func() {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				if l.ends != nil {
-					c.unlink(l)
+				if l.endTimer != nil {
+					c.removeLink(l)
 				}
 			})
 		}
 	}
 }
 
-// connectedTo is called with the lock held.
+// connectedTo reports whether there is a connection to address. c.mu is held.
 func (c *Consumer) connectedTo(address string) bool {
 	return slices.ContainsFunc(c.subscriptions, func(s *subscription) bool { return s.address == address })
 }

@@ -38,7 +38,7 @@ func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)
 }
 
 func TestBackoff(t *testing.T) {
-	s := startScriptAs(t, "OK", func(x *scripted) {
+	s := startScriptAs(t, "OK", func(x *scriptConn) {
 		x.expect("RDY 5")
 		for i, body := range []string{"good", "good", "bad", "bad", "good", "good"} {
 			x.message(i, 1, body)
@@ -70,7 +70,7 @@ func TestBackoff(t *testing.T) {
 		"RDY 0", "REQ " + id(2) + " 90000", "RDY 1", "RDY 0", "REQ " + id(3) + " 90000", "RDY 1",
 		"RDY 0", "FIN " + id(4), "RDY 1", "RDY 5", "FIN " + id(5),
 	}
-	until(t, "the last answer", func() bool { return len(s.got()) >= len(want) })
+	waitFor(t, "the last answer", func() bool { return len(s.got()) >= len(want) })
 	if got := s.got(); !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
@@ -78,7 +78,7 @@ func TestBackoff(t *testing.T) {
 
 // The node gets an answer for each message, however it is handled.
 func TestAnswers(t *testing.T) {
-	s := startScript(t, func(x *scripted) {
+	s := startScript(t, func(x *scriptConn) {
 		x.expect("RDY")
 		for i, body := range []string{"finish", "requeue", "later", "too often", "return"} {
 			x.message(i, byte(1+i/3*5), body)
@@ -87,7 +87,7 @@ func TestAnswers(t *testing.T) {
 		x.line()
 	})
 	var failed atomic.Int32
-	h := failures{&failed, func(m *nsq.Message) error {
+	h := failureCounter{&failed, func(m *nsq.Message) error {
 		switch string(m.Body) {
 		case "finish":
 			m.Finish()
@@ -105,7 +105,7 @@ func TestAnswers(t *testing.T) {
 	if err := c.ConnectToNSQD(s.address()); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "all answers", func() bool { return len(s.got()) >= 7 })
+	waitFor(t, "all answers", func() bool { return len(s.got()) >= 7 })
 	want := []string{"FIN 0", "REQ 1 1000", "FIN 2", "FIN 3", "FIN 4"}
 	for i, line := range s.got()[2:] {
 		if verb, rest, _ := strings.Cut(want[i], " "); !strings.HasPrefix(line, verb) || !strings.HasSuffix(line, rest) {
@@ -120,12 +120,12 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-type failures struct {
+type failureCounter struct {
 	n *atomic.Int32
 	nsq.HandlerFunc
 }
 
-func (f failures) LogFailedMessage(*nsq.Message) { f.n.Add(1) }
+func (f failureCounter) LogFailedMessage(*nsq.Message) { f.n.Add(1) }
 
 // A consumer that stops handles and answers the messages it has received, so nothing is delivered twice.
 func TestStopWithoutRedeliveries(t *testing.T) {
@@ -154,7 +154,7 @@ func TestStopWithoutRedeliveries(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := count.Load()
-		until(t, "some messages", func() bool { return count.Load() >= min(all, before+200) })
+		waitFor(t, "some messages", func() bool { return count.Load() >= min(all, before+200) })
 		c.Stop()
 		<-c.StopChan
 	}
@@ -162,7 +162,7 @@ func TestStopWithoutRedeliveries(t *testing.T) {
 
 func TestMessagesAreTouchedWhileAHandlerHasThem(t *testing.T) {
 	touched := make(chan struct{})
-	s := startScriptAs(t, `{"max_rdy_count":2500,"msg_timeout":300}`, func(x *scripted) {
+	s := startScriptAs(t, `{"max_rdy_count":2500,"msg_timeout":300}`, func(x *scriptConn) {
 		x.expect("RDY")
 		x.message(1, 1, "x")
 		if x.line() == "TOUCH "+fmt.Sprintf("%016d", 1) && x.expect("TOUCH") {
@@ -174,7 +174,7 @@ func TestMessagesAreTouchedWhileAHandlerHasThem(t *testing.T) {
 	if err := c.ConnectToNSQD(s.address()); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the answer", func() bool { return c.Stats().MessagesFinished == 1 })
+	waitFor(t, "the answer", func() bool { return c.Stats().MessagesFinished == 1 })
 }
 
 // ready returns the last RDY.
@@ -187,20 +187,20 @@ func (s *script) ready() (last string) {
 	return last
 }
 
-// endless sends messages as RDY allows.
-func endless(x *scripted) {
-	ready, flying, id := 0, 0, 0
+// deliverForever sends messages as RDY allows.
+func deliverForever(x *scriptConn) {
+	ready, inFlight, id := 0, 0, 0
 	for line := x.line(); line != ""; line = x.line() {
 		switch verb, rest, _ := strings.Cut(line, " "); verb {
 		case "RDY":
 			_, _ = fmt.Sscan(rest, &ready)
 		case "FIN", "REQ":
-			flying--
+			inFlight--
 		case "CLS":
 			ready = 0
-			x.say(nsq.FrameTypeResponse, "CLOSE_WAIT")
+			x.send(nsq.FrameTypeResponse, "CLOSE_WAIT")
 		}
-		for ; flying < ready; flying++ {
+		for ; inFlight < ready; inFlight++ {
 			id++
 			x.message(id, 1, "x")
 		}
@@ -208,7 +208,7 @@ func endless(x *scripted) {
 }
 
 func TestReadyFollowsTheHandlers(t *testing.T) {
-	s := startScript(t, endless)
+	s := startScript(t, deliverForever)
 	var pause atomic.Int64
 	c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error {
 		time.Sleep(time.Duration(pause.Load()))
@@ -217,9 +217,9 @@ func TestReadyFollowsTheHandlers(t *testing.T) {
 	if err := c.ConnectToNSQD(s.address()); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "all that is allowed", func() bool { return s.ready() == "1000" })
+	waitFor(t, "all that is allowed", func() bool { return s.ready() == "1000" })
 	pause.Store(int64(20 * time.Millisecond)) // 100 a second
-	until(t, "what they manage", func() bool {
+	waitFor(t, "what they manage", func() bool {
 		var n int
 		_, _ = fmt.Sscan(s.ready(), &n)
 		return n <= 200
@@ -228,8 +228,8 @@ func TestReadyFollowsTheHandlers(t *testing.T) {
 }
 
 // A program that gathers messages gets as many as are allowed, though it answers none.
-func TestReadyForHandlersThatGather(t *testing.T) {
-	s := startScript(t, endless)
+func TestReadyGrowsForBatchingHandlers(t *testing.T) {
+	s := startScript(t, deliverForever)
 	var mu sync.Mutex
 	var kept []*nsq.Message
 	enough := false
@@ -245,7 +245,7 @@ func TestReadyForHandlersThatGather(t *testing.T) {
 	if err := c.ConnectToNSQD(s.address()); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "500 messages", func() bool {
+	waitFor(t, "500 messages", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(kept) == 500
@@ -264,7 +264,7 @@ func TestReadyIsShared(t *testing.T) {
 		func(c *nsq.Config) { c.MaxInFlight, c.LowRdyIdleTimeout = 10, time.Second })
 	share := func(want ...string) {
 		t.Helper()
-		until(t, fmt.Sprint(want), func() bool {
+		waitFor(t, fmt.Sprint(want), func() bool {
 			var got []string
 			for _, s := range all {
 				got = append(got, s.ready())
@@ -272,7 +272,7 @@ func TestReadyIsShared(t *testing.T) {
 			return slices.Equal(got, want)
 		})
 	}
-	idle := func(x *scripted) { x.expect("CLS") }
+	idle := func(x *scriptConn) { x.expect("CLS") }
 	for _, want := range [][]string{{"10"}, {"5", "5"}, {"3", "3", "3"}} {
 		s := startScript(t, idle)
 		all = append(all, s)
@@ -290,17 +290,17 @@ func TestReadyIsShared(t *testing.T) {
 	if err := c.DisconnectFromNSQD(all[2].address()); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "two connections", func() bool { return c.Stats().Connections == 2 })
+	waitFor(t, "two connections", func() bool { return c.Stats().Connections == 2 })
 }
 
 func TestHeartbeatsAreAnsweredWhileHandlersAreBusy(t *testing.T) {
 	answered := make(chan bool, 1)
-	s := startScript(t, func(x *scripted) {
+	s := startScript(t, func(x *scriptConn) {
 		x.expect("RDY")
 		for i := range 5 {
 			x.message(i, 1, "x")
 		}
-		x.say(nsq.FrameTypeResponse, "_heartbeat_")
+		x.send(nsq.FrameTypeResponse, "_heartbeat_")
 		answered <- x.expect("NOP")
 	})
 	hold := make(chan struct{})
@@ -319,15 +319,15 @@ func TestAConsumerFollowsItsNodes(t *testing.T) {
 		return func() bool { return slices.Contains(s.got(), "SUB t c") }
 	}
 	left := make(chan struct{})
-	first := startScript(t, func(x *scripted) { x.expect("RDY") }, func(x *scripted) { // is lost once
+	first := startScript(t, func(x *scriptConn) { x.expect("RDY") }, func(x *scriptConn) { // is lost once
 		if x.expect("CLS") {
-			x.say(nsq.FrameTypeResponse, "CLOSE_WAIT")
+			x.send(nsq.FrameTypeResponse, "CLOSE_WAIT")
 		}
 		if x.line() == "" {
 			close(left)
 		}
 	})
-	second := startScript(t, endless)
+	second := startScript(t, deliverForever)
 	news := make(chan string)
 	lookup := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		token, nodes := req.URL.Query().Get("since"), ""
@@ -351,14 +351,14 @@ func TestAConsumerFollowsItsNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	news <- listed(first)
-	until(t, "a subscription", subscribed(first))
+	waitFor(t, "a subscription", subscribed(first))
 	news <- listed(first) + "," + listed(second)
-	until(t, "a subscription to the new node", subscribed(second))
+	waitFor(t, "a subscription to the new node", subscribed(second))
 	news <- listed(second)
 	select {
 	case <-left:
 	case <-time.After(time.Minute):
 		t.Error("the consumer stays with a node that is gone")
 	}
-	until(t, "one connection", func() bool { return c.Stats().Connections == 1 })
+	waitFor(t, "one connection", func() bool { return c.Stats().Connections == 1 })
 }

@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	quietBuffer = 2 << 10  // for a connection with little to read
-	busyBuffer  = 64 << 10 // a larger frame gets a buffer of its own
+	smallBuffer = 2 << 10  // for a connection with little to read
+	largeBuffer = 64 << 10 // a larger frame gets a buffer of its own
 	frameHead   = 8        // four bytes of size, which do not count themselves, and four of type
 )
 
-var busyBuffers = sync.Pool{New: func() any { return new([busyBuffer]byte) }}
+var largeBuffers = sync.Pool{New: func() any { return new([largeBuffer]byte) }}
 
-// frames reads many frames at once. Its buffer is small until there is much to read.
-type frames struct {
+// frameReader reads many frames at once. Its buffer is small until there is much to read.
+type frameReader struct {
 	in      io.Reader
 	buf     []byte
 	at, end int // buf[at:end] is read but not consumed
@@ -24,9 +24,9 @@ type frames struct {
 }
 
 // next returns the next frame. Its data is valid until the next call.
-func (f *frames) next() (kind int32, data []byte, err error) {
+func (f *frameReader) next() (kind int32, data []byte, err error) {
 	for {
-		if f.whole() {
+		if f.hasFrame() {
 			head := f.buf[f.at:]
 			size := frameHead - 4 + int(binary.BigEndian.Uint32(head))
 			f.at += size
@@ -43,8 +43,8 @@ func (f *frames) next() (kind int32, data []byte, err error) {
 	}
 }
 
-// whole reports whether next returns without reading.
-func (f *frames) whole() bool {
+// hasFrame reports whether next returns without reading.
+func (f *frameReader) hasFrame() bool {
 	left := f.end - f.at
 	if left < frameHead {
 		return false
@@ -54,17 +54,17 @@ func (f *frames) whole() bool {
 }
 
 // count returns how many times next returns without reading.
-func (f *frames) count() (n int) {
-	for g := *f; g.whole(); n++ {
+func (f *frameReader) count() (n int) {
+	for g := *f; g.hasFrame(); n++ {
 		g.at += 4 + int(binary.BigEndian.Uint32(g.buf[g.at:]))
 	}
 	return n
 }
 
 // full reports whether the last read filled the buffer, so that more data is probably waiting.
-func (f *frames) full() bool { return f.end == len(f.buf) }
+func (f *frameReader) full() bool { return f.end == len(f.buf) }
 
-func (f *frames) read() error {
+func (f *frameReader) read() error {
 	f.makeRoom()
 	n, err := f.in.Read(f.buf[f.end:])
 	f.end += n
@@ -76,22 +76,22 @@ func (f *frames) read() error {
 }
 
 // makeRoom sizes the buffer for the next read by the size of the last one.
-func (f *frames) makeRoom() {
+func (f *frameReader) makeRoom() {
 	old, left := f.buf, f.buf[f.at:f.end]
 	switch {
-	case len(left) == 0 && len(old) != quietBuffer && f.last < quietBuffer:
-		f.buf = make([]byte, quietBuffer)
+	case len(left) == 0 && len(old) != smallBuffer && f.last < smallBuffer:
+		f.buf = make([]byte, smallBuffer)
 	case len(left) == len(old): // a frame is larger than the buffer, which grows only as the data arrives
-		f.buf = make([]byte, max(busyBuffer, 2*len(old)))
-	case len(old) < busyBuffer && f.full():
-		f.buf = busyBuffers.Get().(*[busyBuffer]byte)[:]
+		f.buf = make([]byte, max(largeBuffer, 2*len(old)))
+	case len(old) < largeBuffer && f.full():
+		f.buf = largeBuffers.Get().(*[largeBuffer]byte)[:]
 	case f.at == 0:
 		return
 	}
 	f.end = copy(f.buf, left)
 	f.at = 0
-	if len(old) == busyBuffer && &old[0] != &f.buf[0] {
-		busyBuffers.Put((*[busyBuffer]byte)(old))
+	if len(old) == largeBuffer && &old[0] != &f.buf[0] {
+		largeBuffers.Put((*[largeBuffer]byte)(old))
 	}
 }
 

@@ -10,19 +10,19 @@ import (
 
 // batch is messages that arrived together. Handlers take them one by one, without a lock.
 type batch struct {
-	from    *subscription
-	blocks  [][]nsq.Message // all but the last are full
-	count   int
-	taken   atomic.Int64 // messages taken by handlers; may exceed count
-	arrived time.Time
-	begun   atomic.Int64 // nanoseconds from arrived until a handler took the first
-	late    atomic.Bool  // the excessive wait of this batch has been reported
-	after   *batch
+	from      *subscription
+	blocks    [][]nsq.Message // all but the last are full
+	count     int
+	taken     atomic.Int64 // messages taken by handlers; may exceed count
+	arrived   time.Time
+	firstWait atomic.Int64 // nanoseconds from arrived until a handler took the first
+	late      atomic.Bool  // the excessive wait of this batch has been reported
+	next      *batch
 }
 
-// wait estimates how long the last message waits for a handler, when n have been taken after some time.
-func (b *batch) wait(n int, waited time.Duration) time.Duration {
-	begun := time.Duration(b.begun.Load())
+// estimateWait estimates how long the last message waits for a handler, when n have been taken after some time.
+func (b *batch) estimateWait(n int, waited time.Duration) time.Duration {
+	begun := time.Duration(b.firstWait.Load())
 	return begun + (waited-begun)*time.Duration(b.count)/time.Duration(n)
 }
 
@@ -49,7 +49,7 @@ type handlers struct {
 	mu          sync.Mutex
 	all, free   []*worker
 	first, last *batch
-	watched     bool // the timer that touches slow messages is running
+	touching    bool // the timer that touches slow messages is running
 }
 
 type worker struct {
@@ -78,28 +78,28 @@ func (h *handlers) count() int {
 func (h *handlers) waiting() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.skip()
+	h.dropTaken()
 	return h.first != nil
 }
 
-// skip removes leading batches whose messages are all taken. The lock is held.
-func (h *handlers) skip() {
+// dropTaken removes leading batches whose messages are all taken. The lock is held.
+func (h *handlers) dropTaken() {
 	for h.first != nil && !h.first.waiting() {
-		h.first = h.first.after
+		h.first = h.first.next
 	}
 	if h.first == nil {
 		h.last = nil
 	}
 }
 
-// put adds messages and wakes one handler, which wakes others if there is enough to do.
-func (c *Consumer) put(b *batch) {
+// enqueue adds messages and wakes one handler, which wakes others if there is enough to do.
+func (c *Consumer) enqueue(b *batch) {
 	h := &c.handlers
 	h.mu.Lock()
 	if h.first == nil {
 		h.first = b
 	} else {
-		h.last.after = b
+		h.last.next = b
 	}
 	h.last = b
 	h.mu.Unlock()
@@ -120,9 +120,9 @@ func (c *Consumer) wakeHandler() {
 	w := h.free[n-1]
 	h.free = h.free[:n-1]
 	h.idle.Store(int32(n - 1))
-	if !h.watched {
-		h.watched = true
-		time.AfterFunc(c.touchEvery(), c.touch)
+	if !h.touching {
+		h.touching = true
+		time.AfterFunc(c.touchEvery(), c.touchSlowMessages)
 	}
 	c.running.Go(func() { c.work(w) })
 }
@@ -131,7 +131,7 @@ func (c *Consumer) wakeHandler() {
 func (h *handlers) next(w *worker) *batch {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.skip()
+	h.dropTaken()
 	if h.first == nil {
 		w.message.Store(nil)
 		h.free = append(h.free, w)
@@ -152,24 +152,24 @@ func (c *Consumer) work(w *worker) {
 		}
 		waited := time.Since(b.arrived)
 		if i == 0 {
-			b.begun.Store(int64(waited))
+			b.firstWait.Store(int64(waited))
 		}
 		if i == b.count-1 {
-			c.measure(b.count, waited)
+			c.adjustWindow(b.count, waited)
 		} else {
 			c.wakeHandler()
-			if waited > mostWaiting && !b.late.Swap(true) {
-				c.measure(i+1, b.wait(i+1, waited))
+			if waited > maxHandlerWait && !b.late.Swap(true) {
+				c.adjustWindow(i+1, b.estimateWait(i+1, waited))
 			}
 		}
-		if s := b.from; s.over.Load() || s.msgTimeout > 0 && waited > s.msgTimeout {
+		if s := b.from; s.ended.Load() || s.msgTimeout > 0 && waited > s.msgTimeout {
 			s.forget() // the node delivers it again, or has done so
 			continue
 		}
 		c.handle(w, b.at(i))
 	}
 	if last != nil {
-		c.starved(last)
+		c.growIfStarved(last)
 	}
 }
 
@@ -205,8 +205,8 @@ func (c *Consumer) touchEvery() time.Duration {
 	return shortest / 3
 }
 
-// touch runs while there are handlers with work. It keeps their messages from timing out.
-func (c *Consumer) touch() {
+// touchSlowMessages runs while there are handlers with work. It keeps their messages from timing out.
+func (c *Consumer) touchSlowMessages() {
 	h := &c.handlers
 	var slow []*nsq.Message
 	h.mu.Lock()
@@ -217,9 +217,9 @@ func (c *Consumer) touch() {
 		}
 		w.seen = m
 	}
-	h.watched = len(h.free) < len(h.all)
-	if h.watched {
-		time.AfterFunc(c.touchEvery(), c.touch)
+	h.touching = len(h.free) < len(h.all)
+	if h.touching {
+		time.AfterFunc(c.touchEvery(), c.touchSlowMessages)
 	}
 	h.mu.Unlock()
 	if !c.NoTouch {

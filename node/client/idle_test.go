@@ -19,7 +19,7 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 	}
 	go func() { // has nothing for a connection but its socket
 		var conns []net.Conn
-		x := &scripted{in: bufio.NewReader(nil), script: new(script)}
+		x := &scriptConn{in: bufio.NewReader(nil), script: new(script)}
 		for {
 			if x.Conn, err = l.Accept(); err != nil {
 				break
@@ -29,7 +29,7 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 			_, _ = x.in.Discard(len(nsq.MagicV2))
 			x.expect("IDENTIFY")
 			x.body()
-			x.say(nsq.FrameTypeResponse, `{"max_rdy_count":2500,"msg_timeout":60000}`)
+			x.send(nsq.FrameTypeResponse, `{"max_rdy_count":2500,"msg_timeout":60000}`)
 			x.expect("RDY")
 			x.message(1, 1, "x") // a consumer that has worked is larger
 			x.expect("FIN")
@@ -54,8 +54,8 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, "all messages", func() bool { return handled.Load() == n })
-	until(t, "handlers to end", func() bool { return runtime.NumGoroutine() <= goroutines+n })
+	waitFor(t, "all messages", func() bool { return handled.Load() == n })
+	waitFor(t, "handlers to end", func() bool { return runtime.NumGoroutine() <= goroutines+n })
 	defer l.Close()
 	each := (memory() - before) / n
 	t.Logf("%d bytes and %.1f goroutines", each, float64(runtime.NumGoroutine()-goroutines)/n)

@@ -50,22 +50,22 @@ func (l *logs) SetLoggerLevel(level nsq.LogLevel) {
 	l.to.Store(&t)
 }
 
-func (l *logs) log() *slog.Logger { return slog.New(lines{l.to.Load()}) }
+func (l *logs) log() *slog.Logger { return slog.New(lineHandler{l.to.Load()}) }
 
-// lines is a slog.Handler that writes lines as go-nsq does. It ignores WithGroup and WithAttrs, which this package never calls.
-type lines struct{ *logTarget }
+// lineHandler is a slog.Handler that writes lines as go-nsq does. It ignores WithGroup and WithAttrs, which this package never calls.
+type lineHandler struct{ *logTarget }
 
 // levelOf converts a slog level to go-nsq's. Both have the same four levels, and those of slog are four apart.
 func levelOf(l slog.Level) nsq.LogLevel {
 	return nsq.LogLevelInfo + nsq.LogLevel(min(max(l, slog.LevelDebug), slog.LevelError)/4)
 }
 
-func (h lines) Enabled(_ context.Context, l slog.Level) bool {
+func (h lineHandler) Enabled(_ context.Context, l slog.Level) bool {
 	level := levelOf(l)
 	return level >= h.level && h.loggers[level] != nil
 }
 
-func (h lines) Handle(_ context.Context, r slog.Record) error {
+func (h lineHandler) Handle(_ context.Context, r slog.Record) error {
 	level := levelOf(r.Level)
 	line := level.String() + "  " + r.Message
 	r.Attrs(func(a slog.Attr) bool {
@@ -75,5 +75,5 @@ func (h lines) Handle(_ context.Context, r slog.Record) error {
 	return h.loggers[level].Output(2, line)
 }
 
-func (h lines) WithAttrs([]slog.Attr) slog.Handler { return h }
-func (h lines) WithGroup(string) slog.Handler      { return h }
+func (h lineHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
+func (h lineHandler) WithGroup(string) slog.Handler      { return h }

@@ -43,14 +43,14 @@ func (n *node) open(ctx context.Context) (*pipe, error) {
 	switch {
 	case closed:
 		return nil, nsq.ErrNotConnected
-	case x != nil && x.open():
+	case x != nil && x.isOpen():
 		return x, nil
 	}
 	p := n.producer
 	c, err := dial(ctx, n.address, &p.config)
 	if err != nil {
 		if ctx.Err() == nil {
-			n.failed(err)
+			n.markFailed(err)
 		}
 		return nil, err
 	}
@@ -71,8 +71,8 @@ func (n *node) open(ctx context.Context) (*pipe, error) {
 	return x, nil
 }
 
-// failed makes publishes prefer other nodes for a while.
-func (n *node) failed(err error) {
+// markFailed makes publishes prefer other nodes for a while.
+func (n *node) markFailed(err error) {
 	if n.down.Swap(true) {
 		return // only the first of concurrent failures counts
 	}
@@ -95,9 +95,9 @@ func (n *node) startBackoff() {
 // recover ends the backoff. If publishes will move back to this node, it connects first, so that no publish waits for the dial.
 func (n *node) recover() {
 	p := n.producer
-	nodes, inTurn := p.order()
+	nodes, roundRobin := p.order()
 	used := p.current.Load()
-	if len(nodes) > 1 && (inTurn || used != nil && used.node.distance > n.distance) {
+	if len(nodes) > 1 && (roundRobin || used != nil && used.node.distance > n.distance) {
 		if _, err := n.open(context.Background()); err != nil {
 			n.startBackoff()
 			return
@@ -109,7 +109,7 @@ func (n *node) recover() {
 	n.down.Store(false)
 }
 
-// resetBackoff is called when a node has accepted messages.
+// resetBackoff clears the backoff after the node has accepted messages.
 func (n *node) resetBackoff() {
 	if n.backoff.Load() != 0 {
 		n.backoff.Store(0)
@@ -117,8 +117,8 @@ func (n *node) resetBackoff() {
 	}
 }
 
-// ended is called when the node's connection has ended.
-func (n *node) ended(x *pipe) {
+// onPipeEnded retries or fails the unanswered publishes of a connection that has ended.
+func (n *node) onPipeEnded(x *pipe) {
 	p := n.producer
 	p.current.CompareAndSwap(x, nil)
 	n.mu.Lock()
@@ -134,7 +134,7 @@ func (n *node) ended(x *pipe) {
 		p.retry(list)
 		return
 	case len(list) > 0:
-		n.failed(err)
+		n.markFailed(err)
 	}
 	p.fail(n, list, err)
 }

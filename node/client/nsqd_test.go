@@ -75,13 +75,13 @@ type script struct {
 }
 
 // startScript serves each connection with a function of its own, or the last one.
-func startScript(t testing.TB, serve ...func(*scripted)) *script {
+func startScript(t testing.TB, serve ...func(*scriptConn)) *script {
 	t.Helper()
 	return startScriptAs(t, `{"max_rdy_count":2500,"msg_timeout":60000}`, serve...)
 }
 
 // startScriptAs is startScript with a given answer to IDENTIFY.
-func startScriptAs(t testing.TB, identity string, serve ...func(*scripted)) *script {
+func startScriptAs(t testing.TB, identity string, serve ...func(*scriptConn)) *script {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -112,11 +112,11 @@ func startScriptAs(t testing.TB, identity string, serve ...func(*scripted)) *scr
 					case <-served:
 					}
 				}()
-				x := &scripted{Conn: c, in: bufio.NewReader(c), script: s}
+				x := &scriptConn{Conn: c, in: bufio.NewReader(c), script: s}
 				_, _ = x.in.Discard(len(nsq.MagicV2))
 				if x.expect("IDENTIFY") {
 					x.body()
-					x.say(nsq.FrameTypeResponse, identity)
+					x.send(nsq.FrameTypeResponse, identity)
 					serve[min(n, len(serve)-1)](x)
 				}
 			})
@@ -133,26 +133,26 @@ func (s *script) got() []string {
 	return slices.Clone(s.commands)
 }
 
-type scripted struct {
+type scriptConn struct {
 	net.Conn
 	in     *bufio.Reader
 	script *script
 }
 
-func (x *scripted) say(kind int32, text string) {
+func (x *scriptConn) send(kind int32, text string) {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(text)+4))
 	b = binary.BigEndian.AppendUint32(b, uint32(kind))
 	_, _ = x.Write(append(b, text...))
 }
 
-func (x *scripted) ok() { x.say(nsq.FrameTypeResponse, "OK") }
+func (x *scriptConn) ok() { x.send(nsq.FrameTypeResponse, "OK") }
 
-func (x *scripted) message(id int, attempts byte, body string) {
-	x.say(nsq.FrameTypeMessage, "\x00\x00\x00\x00\x00\x00\x00\x01\x00"+string(attempts)+fmt.Sprintf("%016d", id)+body)
+func (x *scriptConn) message(id int, attempts byte, body string) {
+	x.send(nsq.FrameTypeMessage, "\x00\x00\x00\x00\x00\x00\x00\x01\x00"+string(attempts)+fmt.Sprintf("%016d", id)+body)
 }
 
 // line returns the next command; "" is the end.
-func (x *scripted) line() string {
+func (x *scriptConn) line() string {
 	line, err := x.in.ReadString('\n')
 	if err != nil {
 		return ""
@@ -167,7 +167,7 @@ func (x *scripted) line() string {
 }
 
 // expect reads commands up to one with a prefix. It returns false if the connection ends first.
-func (x *scripted) expect(prefix string) bool {
+func (x *scriptConn) expect(prefix string) bool {
 	for {
 		switch line := x.line(); {
 		case line == "":
@@ -178,7 +178,7 @@ func (x *scripted) expect(prefix string) bool {
 	}
 }
 
-func (x *scripted) body() string {
+func (x *scriptConn) body() string {
 	var size [4]byte
 	if _, err := io.ReadFull(x.in, size[:]); err != nil {
 		return ""
@@ -188,10 +188,10 @@ func (x *scripted) body() string {
 	return string(b)
 }
 
-// until waits for a condition that should hold soon.
-func until(t testing.TB, what string, so func() bool) {
+// waitFor waits for a condition that should hold soon.
+func waitFor(t testing.TB, what string, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); !so(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("waited without success for %s", what)
 		}

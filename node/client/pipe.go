@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	roomForPublishes = 1 << 20     // bytes that wait to be written; beyond that callers wait
-	keptBuffer       = 64 << 10    // bytes of a buffer that an idle pipe may keep
-	errorWait        = time.Second // after a write error, for an answer that explains it
+	maxQueuedBytes = 1 << 20     // bytes that wait to be written; beyond that callers wait
+	maxIdleBuffer  = 64 << 10    // bytes of a buffer that an idle pipe may keep
+	errorWait      = time.Second // after a write error, for an answer that explains it
 )
 
 var (
-	errSilent = errors.New("no answer in time")
-	errClosed = errors.New("connection is closing")
+	errAnswerTimeout = errors.New("no answer in time")
+	errClosed        = errors.New("connection is closing")
 )
 
 // pipe publishes over one connection. One goroutine writes the commands that were queued during the last write. Another one matches
 // the answers, which come in order.
 type pipe struct {
-	node *node
-	conn *conn
-	in   frames
-	idle time.Duration // read timeout while no publish is unanswered
-	wait time.Duration // read timeout while a publish is unanswered
+	node          *node
+	conn          *conn
+	in            frameReader
+	idleTimeout   time.Duration // read timeout while no publish is unanswered
+	answerTimeout time.Duration // read timeout while a publish is unanswered
 
 	mu       sync.Mutex
 	out      commands // not written yet
@@ -45,7 +45,7 @@ type pipe struct {
 }
 
 func newPipe(n *node, c *conn, idle, wait time.Duration) *pipe {
-	x := &pipe{node: n, conn: c, in: frames{in: c.in}, idle: idle, wait: wait, wake: make(chan struct{}, 1)}
+	x := &pipe{node: n, conn: c, in: frameReader{in: c.in}, idleTimeout: idle, answerTimeout: wait, wake: make(chan struct{}, 1)}
 	x.setReadTimeout(idle)
 	return x
 }
@@ -55,7 +55,7 @@ func (x *pipe) setReadTimeout(d time.Duration) { _ = x.conn.socket.SetReadDeadli
 // add queues a publish, which the pipe will complete. After an error it is not queued.
 func (x *pipe) add(m *publish) error {
 	x.mu.Lock()
-	for len(x.out.b) > roomForPublishes && x.err == nil && !x.closing {
+	for len(x.out.b) > maxQueuedBytes && x.err == nil && !x.closing {
 		if x.room == nil {
 			x.room = make(chan struct{})
 		}
@@ -84,8 +84,8 @@ func (x *pipe) add(m *publish) error {
 	return nil
 }
 
-// open reports whether the pipe takes publishes.
-func (x *pipe) open() bool {
+// isOpen reports whether the pipe takes publishes.
+func (x *pipe) isOpen() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.err == nil && !x.closing
@@ -100,7 +100,7 @@ func (x *pipe) ping() {
 	x.wakeWriter()
 }
 
-// wakeWriter is called with the lock held.
+// wakeWriter wakes the writer if it is sleeping. x.mu is held.
 func (x *pipe) wakeWriter() {
 	if x.sleeping {
 		x.sleeping = false
@@ -121,11 +121,11 @@ func (x *pipe) write() {
 			x.mu.Lock()
 			continue
 		}
-		b := x.take()
+		b := x.takeQueued()
 		x.mu.Unlock()
 		_, err := x.conn.out.Write(b)
 		x.mu.Lock()
-		if cap(b) <= keptBuffer {
+		if cap(b) <= maxIdleBuffer {
 			x.spare = b[:0]
 		}
 		if err != nil {
@@ -136,11 +136,11 @@ func (x *pipe) write() {
 	}
 }
 
-// take returns the queued commands for writing. The lock is held.
-func (x *pipe) take() []byte {
+// takeQueued returns the queued commands for writing. The lock is held.
+func (x *pipe) takeQueued() []byte {
 	b := x.out.b
 	if x.sizes.len() == 0 && len(x.out.sizes) > 0 {
-		x.setReadTimeout(x.wait)
+		x.setReadTimeout(x.answerTimeout)
 	}
 	for _, n := range x.out.sizes {
 		x.sizes.push(n)
@@ -154,7 +154,7 @@ func (x *pipe) take() []byte {
 	return b
 }
 
-// read handles answers until the pipe ends, and then calls node.ended for the unanswered publishes.
+// read handles answers until the pipe ends, and then calls node.onPipeEnded for the unanswered publishes.
 func (x *pipe) read() {
 	var answered []*publish
 	oks := 0
@@ -167,15 +167,15 @@ func (x *pipe) read() {
 			case x.broken != nil:
 				err = x.broken
 			case errors.Is(err, os.ErrDeadlineExceeded) && x.sizes.len() > 0:
-				err = fmt.Errorf("%w (%v)", errSilent, x.wait)
+				err = fmt.Errorf("%w (%v)", errAnswerTimeout, x.answerTimeout)
 			}
 			x.end(err)
 			x.mu.Unlock()
-			x.node.ended(x)
+			x.node.onPipeEnded(x)
 			return
 		case kind == nsq.FrameTypeError:
-			x.answer(&answered, oks)
-			x.refused(nsq.ErrProtocol{Reason: string(data)})
+			x.confirm(&answered, oks)
+			x.handleError(nsq.ErrProtocol{Reason: string(data)})
 			oks = 0
 			continue
 		case kind == nsq.FrameTypeResponse && string(data) == "OK":
@@ -184,19 +184,19 @@ func (x *pipe) read() {
 			x.ping()
 			x.mu.Lock()
 			if x.sizes.len() == 0 {
-				x.setReadTimeout(x.idle)
+				x.setReadTimeout(x.idleTimeout)
 			}
 			x.mu.Unlock()
 		}
-		if oks > 0 && !x.in.whole() {
-			x.answer(&answered, oks)
+		if oks > 0 && !x.in.hasFrame() {
+			x.confirm(&answered, oks)
 			oks = 0
 		}
 	}
 }
 
-// answer confirms the publishes of the next n commands. list is a reusable buffer, empty before and after.
-func (x *pipe) answer(list *[]*publish, n int) {
+// confirm confirms the publishes of the next n commands. list is a reusable buffer, empty before and after.
+func (x *pipe) confirm(list *[]*publish, n int) {
 	if n == 0 {
 		return
 	}
@@ -207,9 +207,9 @@ func (x *pipe) answer(list *[]*publish, n int) {
 		}
 	}
 	if x.sizes.len() > 0 {
-		x.setReadTimeout(x.wait)
+		x.setReadTimeout(x.answerTimeout)
 	} else {
-		x.setReadTimeout(x.idle)
+		x.setReadTimeout(x.idleTimeout)
 	}
 	x.endIfDone()
 	x.mu.Unlock()
@@ -219,8 +219,8 @@ func (x *pipe) answer(list *[]*publish, n int) {
 	*list = (*list)[:0]
 }
 
-// refused fails the publishes of the next command. The node then closes the connection without processing later commands.
-func (x *pipe) refused(err nsq.ErrProtocol) {
+// handleError fails the publishes of the next command. The node then closes the connection without processing later commands.
+func (x *pipe) handleError(err nsq.ErrProtocol) {
 	x.mu.Lock()
 	if x.sizes.len() == 0 { // the node closes the connection for another reason, and may do so again
 		x.end(fmt.Errorf("hung up: %v", err)) //nolint:errorlint // no publish was refused
@@ -235,7 +235,7 @@ func (x *pipe) refused(err nsq.ErrProtocol) {
 	x.sizes = fifo[int]{} // the node has not processed the later commands
 	x.end(fmt.Errorf("hung up after: %w", err))
 	x.mu.Unlock()
-	if n > 1 && aboutBody(err.Reason) { // one bad message fails the whole MPUB, so retry each by itself
+	if n > 1 && isBodyError(err.Reason) { // one bad message fails the whole MPUB, so retry each by itself
 		for _, m := range list {
 			m.alone = true
 		}
@@ -248,7 +248,7 @@ func (x *pipe) refused(err nsq.ErrProtocol) {
 		}
 	}
 	if retriable(err) {
-		x.node.failed(err)
+		x.node.markFailed(err)
 	}
 	x.node.producer.fail(x.node, list, err)
 }
@@ -261,7 +261,7 @@ func (x *pipe) close() {
 	x.endIfDone()
 }
 
-// endIfDone is called with the lock held.
+// endIfDone ends a closing pipe once all publishes are answered. x.mu is held.
 func (x *pipe) endIfDone() {
 	if x.closing && x.waiting.len() == 0 {
 		x.end(errClosed)

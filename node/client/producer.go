@@ -48,10 +48,10 @@ type producer struct {
 
 	mu           sync.Mutex
 	timeout      time.Duration
-	inTurn       bool
+	roundRobin   bool
 	zone, region string
 	fixed        bool // nodes were named, and are never removed
-	following    context.CancelFunc
+	unfollow     context.CancelFunc
 	nodes        []*node
 }
 
@@ -91,11 +91,11 @@ func (p *Producer) Follow(m Mesh) error {
 	switch {
 	case p.isStopped():
 		return nsq.ErrStopped
-	case p.following != nil:
+	case p.unfollow != nil:
 		return ErrFollowing
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p.following, p.zone, p.region = cancel, m.Zone, m.Region
+	p.unfollow, p.zone, p.region = cancel, m.Zone, m.Region
 	context.AfterFunc(ctx, w.Start())
 	return nil
 }
@@ -111,7 +111,7 @@ func (p *Producer) SetTimeout(d time.Duration) {
 func (p *Producer) UseAllNodes() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inTurn = true
+	p.roundRobin = true
 }
 
 // WithContext returns a Producer that shares p's connections and whose publishes use ctx. When ctx is done, synchronous calls return
@@ -169,8 +169,8 @@ func (p *Producer) Stop() {
 		return
 	}
 	close(p.stopped)
-	if p.following != nil {
-		p.following()
+	if p.unfollow != nil {
+		p.unfollow()
 	}
 	nodes := p.nodes
 	p.mu.Unlock()
@@ -198,7 +198,7 @@ func (p *Producer) new(c command, topic string, delay time.Duration, body []byte
 // call starts a publish and waits for the result.
 func (p *producer) call(m *publish) error {
 	if m.ctx.Done() != nil {
-		m.keep()
+		m.copyBodies()
 	}
 	err := p.begin(m)
 	if err != nil {
@@ -258,12 +258,12 @@ func (p *producer) open(ctx context.Context) (*pipe, error) {
 	if err := p.waitForNodes(ctx); err != nil {
 		return nil, err
 	}
-	nodes, inTurn := p.order()
+	nodes, roundRobin := p.order()
 	var last error
 	for _, n := range nodes {
 		x, err := n.open(ctx)
 		if err == nil {
-			if !inTurn {
+			if !roundRobin {
 				p.current.Store(x)
 			}
 			return x, nil
@@ -311,10 +311,10 @@ func (p *producer) waitForNodes(ctx context.Context) error {
 }
 
 // order returns the nodes in the order to try them: the nearest first, and failed nodes at the end.
-func (p *producer) order() (list []*node, inTurn bool) {
+func (p *producer) order() (list []*node, roundRobin bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.inTurn && len(p.nodes) > 1 {
+	if p.roundRobin && len(p.nodes) > 1 {
 		p.nodes = append(p.nodes[1:], p.nodes[0])
 	}
 	list = slices.Clone(p.nodes)
@@ -324,7 +324,7 @@ func (p *producer) order() (list []*node, inTurn bool) {
 		}
 		return cmp.Compare(a.distance, b.distance)
 	})
-	return list, p.inTurn
+	return list, p.roundRobin
 }
 
 // onReport updates the list of nodes from a lookup's report.
@@ -405,12 +405,12 @@ func (p *producer) fail(n *node, list []*publish, err error) {
 	for _, m := range list {
 		m.failures++
 		// An existing connection may have been dead for a long time, so a single node gets another try with a new one.
-		last := m.failures > nodes || m.failures == nodes && errors.Is(err, errSilent)
+		last := m.failures > nodes || m.failures == nodes && errors.Is(err, errAnswerTimeout)
 		switch {
 		case !retriable(err):
-			p.refuse(m, err)
+			p.finishWithError(m, err)
 		case last || m.ctx.Err() != nil || p.isStopped():
-			p.refuse(m, fmt.Errorf("node %s: %w", n.address, err))
+			p.finishWithError(m, fmt.Errorf("node %s: %w", n.address, err))
 		default:
 			again = append(again, m)
 		}
@@ -420,8 +420,8 @@ func (p *producer) fail(n *node, list []*publish, err error) {
 	}
 }
 
-// refuse ends a publish with an error.
-func (p *producer) refuse(m *publish, err error) {
+// finishWithError ends a publish with an error.
+func (p *producer) finishWithError(m *publish, err error) {
 	if m.unconfirmed {
 		err = fmt.Errorf("%w; %w", err, ErrUnconfirmed)
 	}
@@ -443,7 +443,7 @@ func (p *producer) retry(list []*publish) {
 				p.repeated.Add(int64(m.count()))
 			}
 			if err := p.add(m); err != nil {
-				p.refuse(m, err)
+				p.finishWithError(m, err)
 			}
 		}
 	})

@@ -29,8 +29,8 @@ func newProducer(t testing.TB, addresses ...string) *Producer {
 	return p
 }
 
-// received consumes n messages of topic t and returns them in order of their text.
-func received(t testing.TB, n int, addresses ...string) []string {
+// consumeSorted consumes n messages of topic t and returns them in order of their text.
+func consumeSorted(t testing.TB, n int, addresses ...string) []string {
 	t.Helper()
 	var mu sync.Mutex
 	var got []string
@@ -43,7 +43,7 @@ func received(t testing.TB, n int, addresses ...string) []string {
 	if err := c.ConnectToNSQDs(addresses); err != nil {
 		t.Fatal(err)
 	}
-	until(t, fmt.Sprint(n, " messages"), func() bool {
+	waitFor(t, fmt.Sprint(n, " messages"), func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(got) >= n
@@ -79,7 +79,7 @@ func TestEveryKindOfPublish(t *testing.T) {
 			t.Error(x.Error)
 		}
 	}
-	if got := strings.Join(received(t, 9, n.address), ""); got != "123456789" {
+	if got := strings.Join(consumeSorted(t, 9, n.address), ""); got != "123456789" {
 		t.Errorf("got %s", got)
 	}
 	p.Stop()
@@ -133,12 +133,12 @@ func TestARefusedMessageFailsAlone(t *testing.T) {
 			t.Errorf("message %d: %v is no nsq.ErrProtocol", i, x.Error)
 		}
 	}
-	if got := received(t, all-5, n.address); len(got) != all-5 || len(slices.Compact(got)) != all-5 {
+	if got := consumeSorted(t, all-5, n.address); len(got) != all-5 || len(slices.Compact(got)) != all-5 {
 		t.Errorf("%d messages", len(got))
 	}
 }
 
-func TestPublishesThatNoNodeWouldTake(t *testing.T) {
+func TestInvalidPublishesAreRejected(t *testing.T) {
 	p := newProducer(t, startNode(t).address)
 	for want, err := range map[string]error{
 		`E_BAD_TOPIC PUB topic name "a\nPUB b" is not valid`: p.Publish("a\nPUB b", []byte("x")),
@@ -153,8 +153,8 @@ func TestPublishesThatNoNodeWouldTake(t *testing.T) {
 	}
 }
 
-// take answers publishes for as long as the client likes.
-func take(x *scripted) {
+// acceptAll answers publishes for as long as the client likes.
+func acceptAll(x *scriptConn) {
 	for x.expect("") {
 		if x.body() != "" {
 			x.ok()
@@ -164,19 +164,19 @@ func take(x *scripted) {
 
 func TestFailover(t *testing.T) {
 	for name, c := range map[string]struct {
-		first       func(*scripted)
+		first       func(*scriptConn)
 		unconfirmed bool
 	}{
-		"hangs up before the answer": {func(x *scripted) { x.expect("PUB"); x.body() }, true},
-		"is silent":                  {func(x *scripted) { x.expect("PUB"); _, _ = io.Copy(io.Discard, x.in) }, true},
-		"has a full disk": {func(x *scripted) {
+		"hangs up before the answer": {func(x *scriptConn) { x.expect("PUB"); x.body() }, true},
+		"is silent":                  {func(x *scriptConn) { x.expect("PUB"); _, _ = io.Copy(io.Discard, x.in) }, true},
+		"has a full disk": {func(x *scriptConn) {
 			x.expect("PUB")
 			x.body()
-			x.say(nsq.FrameTypeError, "E_PUB_FAILED PUB failed no space left on device")
+			x.send(nsq.FrameTypeError, "E_PUB_FAILED PUB failed no space left on device")
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bad, good := startScript(t, c.first), startScript(t, take)
+			bad, good := startScript(t, c.first), startScript(t, acceptAll)
 			p := newProducer(t, bad.address(), good.address())
 			p.SetTimeout(time.Second)
 			for range 3 {
@@ -204,8 +204,8 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-func TestAConnectionThatIsLostIsMadeAgain(t *testing.T) {
-	s := startScript(t, func(x *scripted) { x.expect("PUB"); x.body(); x.ok() }, take)
+func TestProducerReconnects(t *testing.T) {
+	s := startScript(t, func(x *scriptConn) { x.expect("PUB"); x.body(); x.ok() }, acceptAll)
 	p := newProducer(t, s.address())
 	for range 2 {
 		if err := p.Publish("t", []byte("x")); err != nil {
@@ -217,13 +217,13 @@ func TestAConnectionThatIsLostIsMadeAgain(t *testing.T) {
 func TestPublishWithContext(t *testing.T) {
 	over := make(chan struct{})
 	defer close(over)
-	silent := startScript(t, func(x *scripted) { x.line(); <-over })
+	silent := startScript(t, func(x *scriptConn) { x.line(); <-over })
 	p := newProducer(t, silent.address())
 	p.SetTimeout(time.Minute)
 	ctx, cancel := context.WithCancel(context.Background())
 	failed := make(chan error)
 	go func() { failed <- p.WithContext(ctx).Publish("t", []byte("x")) }()
-	until(t, "the publish", func() bool { return len(silent.got()) > 0 })
+	waitFor(t, "the publish", func() bool { return len(silent.got()) > 0 })
 	cancel()
 	select {
 	case err := <-failed:
@@ -247,7 +247,7 @@ func TestStopWaitsForAnswers(t *testing.T) {
 		}
 	}
 	p.Stop()
-	if got := received(t, 100, n.address); len(got) != 100 {
+	if got := consumeSorted(t, 100, n.address); len(got) != 100 {
 		t.Errorf("%d messages", len(got))
 	}
 }
@@ -285,7 +285,7 @@ func TestStockLookups(t *testing.T) {
 
 func TestPublishDoesNotAllocate(t *testing.T) {
 	body := make([]byte, 200)
-	s := startScript(t, func(x *scripted) { // without allocations of its own
+	s := startScript(t, func(x *scriptConn) { // without allocations of its own
 		ok := []byte("\x00\x00\x00\x06\x00\x00\x00\x00OK")
 		command := make([]byte, len("PUB t\n")+4+len(body))
 		for {

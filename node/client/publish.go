@@ -40,8 +40,8 @@ type publish struct {
 	alone       bool // refused together with others: send it by itself
 }
 
-// keep copies the bodies, because a caller that returns early when ctx is done may change them.
-func (m *publish) keep() {
+// copyBodies copies the bodies, because a caller that returns early when ctx is done may change them.
+func (m *publish) copyBodies() {
 	m.body = bytes.Clone(m.body)
 	m.bodies = slices.Clone(m.bodies)
 	for i, b := range m.bodies {
@@ -108,15 +108,15 @@ func retriable(err error) bool {
 	return code == "E_PUB_FAILED" || code == "E_MPUB_FAILED" || code == "E_DPUB_FAILED"
 }
 
-// aboutBody reports whether an answer refuses one message of several for its size or content.
-func aboutBody(answer string) bool {
+// isBodyError reports whether an answer refuses one message of several for its size or content.
+func isBodyError(answer string) bool {
 	return strings.HasPrefix(answer, "E_BAD_MESSAGE") || strings.HasPrefix(answer, "E_BAD_BODY")
 }
 
 const (
-	groupBytes    = 64 << 10 // of messages that become one MPUB; far below every --max-body-size
-	groupMessages = 1000
-	groupable     = 16 << 10 // larger messages gain nothing by it, and may exceed --max-msg-size
+	groupBytes     = 64 << 10 // of messages that become one MPUB; far below every --max-body-size
+	groupMessages  = 1000
+	maxGroupedBody = 16 << 10 // larger messages gain nothing by it, and may exceed --max-msg-size
 )
 
 // commands are encoded publishes. Single messages of a topic that follow each other become one MPUB, which costs a node half as
@@ -135,7 +135,7 @@ func (c *commands) add(m *publish) {
 			return
 		}
 		c.topic, c.start = "", len(c.b)
-		if !m.alone && len(m.body) <= groupable {
+		if !m.alone && len(m.body) <= maxGroupedBody {
 			c.topic = m.topic
 		}
 		c.line("PUB ", m.topic)
@@ -163,7 +163,7 @@ func (c *commands) add(m *publish) {
 
 // join adds a message to the last command.
 func (c *commands) join(m *publish) bool {
-	if m.topic != c.topic || m.alone || len(m.body) > groupable {
+	if m.topic != c.topic || m.alone || len(m.body) > maxGroupedBody {
 		return false
 	}
 	last := &c.sizes[len(c.sizes)-1]

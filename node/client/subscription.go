@@ -17,9 +17,9 @@ import (
 const (
 	messageHead = 10 + nsq.MsgIDLength
 
-	answerBytes = 16 << 10         // this many bytes of answers are written without waiting for more
-	answerDelay = time.Millisecond // longest time that an answer is buffered
-	lastAnswers = 5 * time.Second  // for a node to read the last answers and close the connection
+	answerBytes  = 16 << 10         // this many bytes of answers are written without waiting for more
+	answerDelay  = time.Millisecond // longest time that an answer is buffered
+	closeTimeout = 5 * time.Second  // for a node to read the last answers and close the connection
 )
 
 // subscription is a connection that receives messages. It buffers answers until there are half as many as may be in flight, so that
@@ -28,18 +28,18 @@ type subscription struct {
 	consumer   *Consumer
 	address    string
 	conn       *conn
-	in         frames
+	in         frameReader
 	msgTimeout time.Duration // 0 if the node did not say
-	over       atomic.Bool   // the node takes no more answers
+	ended      atomic.Bool   // the node takes no more answers
 	unwatch    func() bool   // stops the connection from ending with its link
 
-	ready    int   // the last RDY; the consumer's lock guards ready and received
-	received int64 // the value of got when RDY was last moved between connections
+	ready          int   // the last RDY; the consumer's lock guards ready and receivedAtTurn
+	receivedAtTurn int64 // the value of got when RDY was last moved between connections
 
 	mu                 sync.Mutex
 	out                []byte
 	unsent             int  // answers in out
-	enough             int  // number of answers that triggers a write: half of RDY
+	flushAt            int  // number of answers that triggers a write: half of RDY
 	more               bool // messages can be read at once
 	urgent             bool // out has a command that must be written at once
 	writing            bool
@@ -68,10 +68,10 @@ func (s *subscription) read() error {
 		}
 	}
 	for {
-		if !s.in.whole() {
+		if !s.in.hasFrame() {
 			deliver()
 			bodies = nil
-			_ = s.conn.socket.SetReadDeadline(time.Now().Add(s.patience()))
+			_ = s.conn.socket.SetReadDeadline(time.Now().Add(s.readTimeout()))
 		}
 		kind, data, err := s.in.next()
 		if err != nil {
@@ -100,16 +100,16 @@ func (s *subscription) read() error {
 			deliver() // first, or CLOSE_WAIT would end the connection before these messages count as in flight
 			s.handleResponse(string(data))
 		case nsq.FrameTypeError:
-			s.refused(string(data))
+			s.logError(string(data))
 		}
 	}
 }
 
-func (s *subscription) patience() time.Duration {
+func (s *subscription) readTimeout() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return lastAnswers
+		return closeTimeout
 	}
 	return s.consumer.config.ReadTimeout
 }
@@ -121,7 +121,7 @@ func (s *subscription) deliver(b *batch) {
 	s.more = s.in.full()
 	s.got += int64(b.count)
 	s.mu.Unlock()
-	s.consumer.put(b)
+	s.consumer.enqueue(b)
 }
 
 func (s *subscription) handleResponse(answer string) {
@@ -136,7 +136,7 @@ func (s *subscription) handleResponse(answer string) {
 	}
 }
 
-func (s *subscription) refused(answer string) {
+func (s *subscription) logError(answer string) {
 	log := s.consumer.log()
 	if strings.HasPrefix(answer, "E_TOUCH_FAILED") || strings.HasPrefix(answer, "E_FIN_FAILED") || strings.HasPrefix(answer, "E_REQ_FAILED") {
 		log.Warn("answer came too late", "node", s.address, "err", answer)
@@ -145,7 +145,7 @@ func (s *subscription) refused(answer string) {
 	log.Error("node returned an error", "node", s.address, "err", answer)
 }
 
-// command writes something now.
+// command writes a command at once.
 func (s *subscription) command(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,7 +154,7 @@ func (s *subscription) command(line string) {
 	s.flush()
 }
 
-// append is called with the lock held.
+// append buffers parts of a command, unless the connection is closed. s.mu is held.
 func (s *subscription) append(parts ...string) {
 	if s.closed {
 		return
@@ -173,7 +173,7 @@ func (s *subscription) setReady(n int) {
 	defer s.mu.Unlock()
 	s.append("RDY ", strconv.Itoa(n), "\n")
 	s.urgent = true
-	s.enough = n / 2
+	s.flushAt = n / 2
 }
 
 // flushNow writes the RDY that setReady has buffered.
@@ -185,11 +185,11 @@ func (s *subscription) flushNow() {
 
 // OnFinish implements nsq.MessageDelegate.
 func (s *subscription) OnFinish(m *nsq.Message) {
-	s.consumer.succeeded()
+	s.consumer.recordSuccess()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.append("FIN ")
-	s.answer(m)
+	s.appendAnswer(m)
 	s.finished++
 	s.flush()
 }
@@ -200,11 +200,11 @@ func (s *subscription) OnRequeue(m *nsq.Message, delay time.Duration, backoff bo
 	if delay == -1 {
 		delay = min(config.DefaultRequeueDelay*time.Duration(m.Attempts), config.MaxRequeueDelay)
 	}
-	s.consumer.failed(backoff)
+	s.consumer.recordFailure(backoff)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.append("REQ ")
-	s.answer(m, " ", strconv.FormatInt(max(0, delay.Milliseconds()), 10))
+	s.appendAnswer(m, " ", strconv.FormatInt(max(0, delay.Milliseconds()), 10))
 	s.requeued++
 	s.flush()
 }
@@ -212,8 +212,8 @@ func (s *subscription) OnRequeue(m *nsq.Message, delay time.Duration, backoff bo
 // OnTouch implements nsq.MessageDelegate.
 func (s *subscription) OnTouch(m *nsq.Message) { s.command("TOUCH " + string(m.ID[:]) + "\n") }
 
-// answer is called with the lock held.
-func (s *subscription) answer(m *nsq.Message, more ...string) {
+// appendAnswer buffers the id and arguments of a FIN or REQ, and counts the message as answered. s.mu is held.
+func (s *subscription) appendAnswer(m *nsq.Message, more ...string) {
 	if !s.closed {
 		s.out = append(s.out, m.ID[:]...)
 		s.append(more...)
@@ -234,8 +234,8 @@ func (s *subscription) forget() {
 // flush writes the buffered commands if they are due. The lock is held, and released during the write.
 func (s *subscription) flush() {
 	for !s.writing && len(s.out) > 0 {
-		if !s.urgent && !s.left && s.unsent < s.enough && (s.inFlight > 0 || s.more) && len(s.out) < answerBytes {
-			s.delay()
+		if !s.urgent && !s.left && s.unsent < s.flushAt && (s.inFlight > 0 || s.more) && len(s.out) < answerBytes {
+			s.delayFlush()
 			return
 		}
 		out := s.out
@@ -255,13 +255,13 @@ func (s *subscription) flush() {
 	}
 	if s.left && s.inFlight <= 0 && !s.writing && !s.closed {
 		s.closed = true
-		_ = s.conn.socket.SetReadDeadline(time.Now().Add(lastAnswers))
+		_ = s.conn.socket.SetReadDeadline(time.Now().Add(closeTimeout))
 		_ = s.conn.socket.CloseWrite() // a full close could make the node lose the last answers
 	}
 }
 
-// delay waits a moment for more answers before they are written. The lock is held.
-func (s *subscription) delay() {
+// delayFlush waits a moment for more answers before they are written. The lock is held.
+func (s *subscription) delayFlush() {
 	switch {
 	case s.waiting:
 		return
@@ -293,7 +293,7 @@ func (s *subscription) leave() {
 
 // end closes the connection after a read error. It reports whether both sides had agreed to close.
 func (s *subscription) end() (agreed bool) {
-	s.over.Store(true)
+	s.ended.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	agreed = s.closed && s.left
