@@ -15,9 +15,9 @@ import (
 // group holds the watchers that share a request. Whenever one joins or leaves, the request is restarted for the new members.
 type group struct {
 	groupKey
-	lookups []*lookup
-	log     *slog.Logger
-	every   time.Duration
+	lookups      []*lookup
+	log          *slog.Logger
+	pollInterval time.Duration
 
 	// Guarded by groups.
 	members []*Watcher
@@ -55,13 +55,13 @@ func (w *Watcher) Start() (stop func()) {
 	defer groups.Unlock()
 	g := groups.all[key]
 	if g == nil {
-		g = &group{groupKey: key, lookups: w.lookups, log: w.mesh.Log, every: w.Poll, at: rand.IntN(len(w.lookups))}
+		g = &group{groupKey: key, lookups: w.lookups, log: w.mesh.Log, pollInterval: w.Poll, at: rand.IntN(len(w.lookups))}
 		groups.all[key] = g
 	}
-	g.change(append(slices.Clip(g.members), w))
+	g.restart(append(slices.Clip(g.members), w))
 	return func() {
 		groups.Lock()
-		g.change(slices.DeleteFunc(slices.Clone(g.members), func(o *Watcher) bool { return o == w }))
+		g.restart(slices.DeleteFunc(slices.Clone(g.members), func(o *Watcher) bool { return o == w }))
 		last, ended := len(g.members) == 0, g.ended
 		if last {
 			delete(groups.all, key)
@@ -73,8 +73,8 @@ func (w *Watcher) Start() (stop func()) {
 	}
 }
 
-// change ends the present run and begins one for the new members. groups is locked.
-func (g *group) change(members []*Watcher) {
+// restart ends the present run and begins one for the new members. groups is locked.
+func (g *group) restart(members []*Watcher) {
 	if g.end != nil {
 		g.end()
 	}
@@ -97,19 +97,19 @@ func (g *group) change(members []*Watcher) {
 // run follows the lookups until ctx ends.
 func (g *group) run(ctx context.Context) {
 	pause := minPause
-	for visits := 1; ; visits++ {
+	for attempts := 1; ; attempts++ {
 		l := g.lookups[g.at%len(g.lookups)]
-		heard, err := g.visit(ctx, l)
+		answered, err := g.longPoll(ctx, l)
 		if ctx.Err() != nil {
 			return // the next run asks the same lookup
 		}
 		g.at++
-		if heard {
+		if answered {
 			pause = minPause
 		}
-		if visits == len(g.lookups) {
+		if attempts == len(g.lookups) {
 			for _, w := range g.watching {
-				w.endTry()
+				w.markTried()
 			}
 		}
 		switch {
@@ -118,10 +118,10 @@ func (g *group) run(ctx context.Context) {
 				g.log.Warn("lookup lost", "lookup", l.url.Host, "err", err)
 			}
 			l.failed = true
-			rest(ctx, pause/2+rand.N(pause/2))
+			sleep(ctx, pause/2+rand.N(pause/2))
 			pause = min(2*pause, maxPause)
-		case !slices.ContainsFunc(g.watching, g.wants):
-			rest(ctx, g.every-g.every/4+rand.N(g.every/4+1))
+		case !slices.ContainsFunc(g.watching, g.needsPoll):
+			sleep(ctx, g.pollInterval-g.pollInterval/4+rand.N(g.pollInterval/4+1))
 			if ctx.Err() == nil {
 				for _, w := range g.watching {
 					w.asked = 0
@@ -131,10 +131,10 @@ func (g *group) run(ctx context.Context) {
 	}
 }
 
-// wants reports whether lookups without /watch have yet to answer a watcher in this round.
-func (g *group) wants(w *Watcher) bool { return w.asked < len(g.lookups) }
+// needsPoll reports whether lookups without /watch have yet to answer a watcher in this round.
+func (g *group) needsPoll(w *Watcher) bool { return w.asked < len(g.lookups) }
 
-func (w *Watcher) tell(r *Report) {
-	w.told(r)
-	w.endTry()
+func (w *Watcher) deliver(r *Report) {
+	w.onReport(r)
+	w.markTried()
 }

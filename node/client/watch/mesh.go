@@ -41,27 +41,27 @@ type Watcher struct {
 	// Tried is closed once a lookup has answered or all have failed.
 	Tried chan struct{}
 
-	mesh    Mesh
-	lookups []*lookup
-	topic   string // the only one of interest, or empty; nodes that accept publishes are always reported
-	told    func(*Report)
-	endTry  func()
+	mesh      Mesh
+	lookups   []*lookup
+	topic     string // the only one of interest, or empty; nodes that accept publishes are always reported
+	onReport  func(*Report)
+	markTried func()
 
 	asked int // lookups without /watch that have answered in this round; only the group's run uses it
 }
 
 var plainClient = &http.Client{}
 
-// New returns a Watcher that calls told with every update about a topic and about the nodes that accept publishes.
-func New(m Mesh, topic string, told func(*Report)) (*Watcher, error) {
+// New returns a Watcher that calls onReport with every update about a topic and about the nodes that accept publishes.
+func New(m Mesh, topic string, onReport func(*Report)) (*Watcher, error) {
 	if m.HTTP == nil {
 		m.HTTP = plainClient
 	}
 	if m.Log == nil {
 		m.Log = slog.Default()
 	}
-	w := &Watcher{Poll: time.Minute, Tried: make(chan struct{}), mesh: m, topic: topic, told: told}
-	w.endTry = sync.OnceFunc(func() { close(w.Tried) })
+	w := &Watcher{Poll: time.Minute, Tried: make(chan struct{}), mesh: m, topic: topic, onReport: onReport}
+	w.markTried = sync.OnceFunc(func() { close(w.Tried) })
 	for _, address := range m.Lookups {
 		u, err := parseLookup(address)
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 
 const (
 	pollWait     = 10 * time.Second      // for updates; an empty answer shows that the lookup is alive
-	patience     = 3 * time.Second       // for a lookup to answer beyond that
+	answerGrace  = 3 * time.Second       // for a lookup to answer beyond that
 	stockTimeout = 12 * time.Second      // for a lookup without /watch
 	minPause     = 50 * time.Millisecond // before the next request; doubled while no lookup answers
 	maxPause     = 5 * time.Second
@@ -35,29 +35,29 @@ type lookup struct {
 	known  bool // it has answered
 }
 
-// visit long-polls one lookup for updates until a request fails.
-func (g *group) visit(ctx context.Context, l *lookup) (heard bool, err error) {
+// longPoll long-polls one lookup for updates until a request fails.
+func (g *group) longPoll(ctx context.Context, l *lookup) (answered bool, err error) {
 	for ctx.Err() == nil {
 		wait := pollWait
-		if !heard {
+		if !answered {
 			wait = 0 // so that a dead lookup is soon known
 		}
-		if err := g.ask(ctx, l, wait); errors.Is(err, errNotFound) {
-			return g.askStock(ctx, l)
+		if err := g.requestWatch(ctx, l, wait); errors.Is(err, errNotFound) {
+			return g.pollStock(ctx, l)
 		} else if err != nil {
-			return heard, err
+			return answered, err
 		}
-		if !heard {
-			heard = true
-			g.greet(l)
+		if !answered {
+			answered = true
+			g.markReachable(l)
 		}
-		rest(ctx, minPause) // changes often come together
+		sleep(ctx, minPause) // changes often come together
 	}
-	return heard, context.Cause(ctx)
+	return answered, context.Cause(ctx)
 }
 
-func (g *group) ask(ctx context.Context, l *lookup, wait time.Duration) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, wait+patience, errSilent)
+func (g *group) requestWatch(ctx context.Context, l *lookup, wait time.Duration) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, wait+answerGrace, errSilent)
 	defer cancel()
 	q := url.Values{"wait": {wait.String()}}
 	for _, w := range g.watching {
@@ -77,28 +77,28 @@ func (g *group) ask(ctx context.Context, l *lookup, wait time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("read answer: %w", err)
 	}
-	return g.take(text)
+	return g.handleReport(text)
 }
 
-// askStock asks a lookup that has no /watch: which nsqds have the topic or, without one, which there are.
-func (g *group) askStock(ctx context.Context, l *lookup) (heard bool, err error) {
-	told := map[string]*Report{}
+// pollStock asks a lookup that has no /watch: which nsqds have the topic or, without one, which there are.
+func (g *group) pollStock(ctx context.Context, l *lookup) (answered bool, err error) {
+	byTopic := map[string]*Report{}
 	for _, w := range g.watching {
-		if !g.wants(w) {
+		if !g.needsPoll(w) {
 			continue
 		}
-		r := told[w.topic]
+		r := byTopic[w.topic]
 		if r == nil {
 			if r, err = g.stockReport(ctx, l, w.topic); err != nil {
 				return false, err
 			}
-			told[w.topic] = r
+			byTopic[w.topic] = r
 		}
-		w.tell(r)
+		w.deliver(r)
 		w.asked++
 	}
 	g.token = ""
-	g.greet(l)
+	g.markReachable(l)
 	return true, errPolled
 }
 
@@ -163,28 +163,28 @@ func (g *group) get(ctx context.Context, l *lookup, path, accept string, query u
 	return nil, fmt.Errorf("%s: %w", path, err)
 }
 
-// take passes a report to the watchers, unless its token is unchanged.
-func (g *group) take(text []byte) error {
+// handleReport passes a report to the watchers, unless its token is unchanged.
+func (g *group) handleReport(text []byte) error {
 	r, err := parseReport(text)
 	if err != nil || r.Token == g.token {
 		return err
 	}
 	g.token = r.Token
 	for _, w := range g.watching {
-		w.tell(r)
+		w.deliver(r)
 	}
 	return nil
 }
 
-func (g *group) greet(l *lookup) {
+func (g *group) markReachable(l *lookup) {
 	if l.failed || !l.known {
 		g.log.Info("watching", "lookup", l.url.Host)
 	}
 	l.failed, l.known = false, true
 }
 
-// rest sleeps for d or until ctx ends.
-func rest(ctx context.Context, d time.Duration) {
+// sleep sleeps for d or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():

@@ -14,23 +14,23 @@ import (
 	"time"
 )
 
-// stage is a network of lookups inside a bubble. Each host answers as its act says.
-type stage struct {
-	acts map[string]func(req *http.Request) (*http.Response, error)
+// fakeLookups is a network of lookups inside a bubble. Each host answers as its act says.
+type fakeLookups struct {
+	handlers map[string]func(req *http.Request) (*http.Response, error)
 
 	mu    sync.Mutex
 	asked []string
 }
 
-func (s *stage) RoundTrip(req *http.Request) (*http.Response, error) {
+func (s *fakeLookups) RoundTrip(req *http.Request) (*http.Response, error) {
 	s.mu.Lock()
 	s.asked = append(s.asked, req.URL.Host+"?"+req.URL.RawQuery)
-	act := s.acts[req.URL.Host]
+	handle := s.handlers[req.URL.Host]
 	s.mu.Unlock()
-	return act(req)
+	return handle(req)
 }
 
-func (s *stage) requests() string {
+func (s *fakeLookups) requests() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return strings.Join(s.asked, " ")
@@ -69,14 +69,14 @@ func hang(req *http.Request) (*http.Response, error) {
 	return nil, req.Context().Err()
 }
 
-// watching runs a watcher; it returns what was told.
-func (s *stage) watching(t *testing.T, hosts ...string) <-chan string {
-	told := make(chan string, 100)
+// startWatcher runs a watcher; it returns what was told.
+func (s *fakeLookups) startWatcher(t *testing.T, hosts ...string) <-chan string {
+	tokens := make(chan string, 100)
 	m := Mesh{HTTP: &http.Client{Transport: s}, Log: slog.New(slog.DiscardHandler)}
 	for _, host := range hosts {
 		m.Lookups = append(m.Lookups, "http://"+host)
 	}
-	w, err := New(m, "t", func(r *Report) { told <- r.Token })
+	w, err := New(m, "t", func(r *Report) { tokens <- r.Token })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,14 +90,14 @@ func (s *stage) watching(t *testing.T, hosts ...string) <-chan string {
 		stop()
 		<-done
 	})
-	return told
+	return tokens
 }
 
-func expect(t *testing.T, told <-chan string, token string, within time.Duration) {
+func expect(t *testing.T, tokens <-chan string, token string, within time.Duration) {
 	t.Helper()
 	begin := time.Now()
 	select {
-	case got := <-told:
+	case got := <-tokens:
 		if got != token {
 			t.Errorf("told %s, want %s", got, token)
 		}
@@ -109,50 +109,50 @@ func expect(t *testing.T, told <-chan string, token string, within time.Duration
 	}
 }
 
-func TestAWatchGoesOnWithAnotherLookup(t *testing.T) {
+func TestWatchFailsOverToAnotherLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second := make(chan string, 9), make(chan string, 9)
 		first <- "a-1"
-		s := &stage{acts: map[string]func(*http.Request) (*http.Response, error){"dead": refuse, "a": reports(first), "b": hang}}
-		told := s.watching(t, "dead", "a", "b")
-		expect(t, told, "a-1", 5*time.Second)
+		s := &fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"dead": refuse, "a": reports(first), "b": hang}}
+		tokens := s.startWatcher(t, "dead", "a", "b")
+		expect(t, tokens, "a-1", 5*time.Second)
 		time.Sleep(time.Minute)
 		first <- "a-2"
-		expect(t, told, "a-2", minPause)
+		expect(t, tokens, "a-2", minPause)
 
 		second <- "b-1"
 		s.mu.Lock()
-		s.acts["b"] = reports(second)
+		s.handlers["b"] = reports(second)
 		s.mu.Unlock()
 		close(first)
-		expect(t, told, "b-1", time.Second)
+		expect(t, tokens, "b-1", time.Second)
 		if all := s.requests(); !strings.Contains(all, "b?since=a-2&topic=t") {
 			t.Errorf("the token is not passed on: %s", all)
 		}
 	})
 }
 
-func TestASilentLookupIsLeft(t *testing.T) {
+func TestWatchLeavesHungLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := make(chan string, 9), make(chan string, 9)
 		a <- "a-1"
-		s := &stage{acts: map[string]func(*http.Request) (*http.Response, error){"a": reports(a), "b": refuse}}
-		told := s.watching(t, "a", "b")
-		expect(t, told, "a-1", time.Second)
+		s := &fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"a": reports(a), "b": refuse}}
+		tokens := s.startWatcher(t, "a", "b")
+		expect(t, tokens, "a-1", time.Second)
 		time.Sleep(150 * time.Second)
 		if all := s.requests(); strings.Contains(all[strings.LastIndex(all, "since"):], "b?") {
 			t.Errorf("a lookup without news is left: %s", all)
 		}
 		b <- "b-1"
 		s.mu.Lock()
-		s.acts["a"], s.acts["b"] = hang, reports(b)
+		s.handlers["a"], s.handlers["b"] = hang, reports(b)
 		s.mu.Unlock()
-		expect(t, told, "b-1", 2*pollWait+patience+time.Second)
+		expect(t, tokens, "b-1", 2*pollWait+answerGrace+time.Second)
 	})
 }
 
 // With nobody there it must neither give up nor ask all the time.
-func TestAWatchIsTriedForEver(t *testing.T) {
+func TestWatchRetriesWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		notFound := func(*http.Request) (*http.Response, error) {
 			return &http.Response{StatusCode: 404, Status: "404 Not Found", Body: io.NopCloser(strings.NewReader("{}"))}, nil
@@ -160,8 +160,8 @@ func TestAWatchIsTriedForEver(t *testing.T) {
 		garbage := func(*http.Request) (*http.Response, error) {
 			return &http.Response{StatusCode: 200, Status: "200 OK", Body: io.NopCloser(strings.NewReader("what?"))}, nil
 		}
-		s := &stage{acts: map[string]func(*http.Request) (*http.Response, error){"a": refuse, "b": notFound, "c": refuse}}
-		told := s.watching(t, "a", "b", "c")
+		s := &fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"a": refuse, "b": notFound, "c": refuse}}
+		tokens := s.startWatcher(t, "a", "b", "c")
 		time.Sleep(time.Hour)
 		if n := len(strings.Fields(s.requests())); n < 700 || n > 1500 {
 			t.Errorf("asked %d times in an hour", n)
@@ -169,9 +169,9 @@ func TestAWatchIsTriedForEver(t *testing.T) {
 		more := make(chan string, 1)
 		more <- "a-1"
 		s.mu.Lock()
-		s.acts["a"], s.acts["c"] = reports(more), garbage
+		s.handlers["a"], s.handlers["c"] = reports(more), garbage
 		s.mu.Unlock()
-		expect(t, told, "a-1", 20*time.Second)
+		expect(t, tokens, "a-1", 20*time.Second)
 	})
 }
 
@@ -179,8 +179,8 @@ func TestAWatchIsTriedForEver(t *testing.T) {
 func TestWatchersShareARequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var open atomic.Int32
-		s := &stage{}
-		s.acts = map[string]func(*http.Request) (*http.Response, error){"a": func(req *http.Request) (*http.Response, error) {
+		s := &fakeLookups{}
+		s.handlers = map[string]func(*http.Request) (*http.Response, error){"a": func(req *http.Request) (*http.Response, error) {
 			open.Add(1)
 			context.AfterFunc(req.Context(), func() { open.Add(-1) })
 			q := req.URL.Query()
@@ -192,7 +192,7 @@ func TestWatchersShareARequest(t *testing.T) {
 		m := Mesh{Lookups: []string{"http://a"}, HTTP: &http.Client{Transport: s}, Log: slog.New(slog.DiscardHandler)}
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		var told []<-chan string
+		var tokens []<-chan string
 		for _, topic := range []string{"x", "y", "x"} {
 			news := make(chan string, 9)
 			w, err := New(m, topic, func(r *Report) { news <- r.Token })
@@ -201,12 +201,12 @@ func TestWatchersShareARequest(t *testing.T) {
 			}
 			running.Go(func() { w.Run(ctx) })
 			<-w.Tried
-			told = append(told, news)
+			tokens = append(tokens, news)
 		}
-		expect(t, told[0], "x", 0)
-		expect(t, told[0], "x+y", 0)
-		expect(t, told[1], "x+y", 0)
-		expect(t, told[2], "x+y", 0)
+		expect(t, tokens[0], "x", 0)
+		expect(t, tokens[0], "x+y", 0)
+		expect(t, tokens[1], "x+y", 0)
+		expect(t, tokens[2], "x+y", 0)
 		time.Sleep(time.Second)
 		if n := open.Load(); n != 1 {
 			t.Errorf("%d requests", n)
