@@ -53,11 +53,11 @@ var (
 // Drainer empties a node before it is removed: publishers are sent elsewhere, consumers take what they can, and the remaining
 // messages are transferred to other nodes.
 type Drainer struct {
-	node    *Node
-	streams Streams
-	usual   DrainOptions
-	log     *slog.Logger
-	left    chan struct{}
+	node     *Node
+	streams  Streams
+	defaults DrainOptions
+	log      *slog.Logger
+	left     chan struct{}
 
 	running context.Context // until Run ends
 	stop    context.CancelFunc
@@ -69,16 +69,17 @@ type Drainer struct {
 	done    chan struct{}      // closed when that, or the last one, has ended
 }
 
-// NewDrainer returns a Drainer that transfers messages over streams, or only waits for consumers if that is nil. usual holds the
-// default options of a drain.
-func NewDrainer(n *Node, streams Streams, usual DrainOptions) *Drainer {
-	d := &Drainer{node: n, streams: streams, usual: usual, log: n.o.Log, left: make(chan struct{}), status: DrainStatus{Drain: api.Drain{State: Serving}}}
+// NewDrainer returns a Drainer that transfers messages over streams, or only waits for consumers if that is nil. Usual returns
+// defaults.
+func NewDrainer(n *Node, streams Streams, defaults DrainOptions) *Drainer {
+	d := &Drainer{node: n, streams: streams, defaults: defaults, log: n.o.Log, left: make(chan struct{}),
+		status: DrainStatus{Drain: api.Drain{State: Serving}}}
 	d.running, d.stop = context.WithCancel(context.Background())
 	return d
 }
 
 // Usual returns the options that were given to NewDrainer.
-func (d *Drainer) Usual() DrainOptions { return d.usual }
+func (d *Drainer) Usual() DrainOptions { return d.defaults }
 
 // Left is closed when the node is empty and should stop.
 func (d *Drainer) Left() <-chan struct{} { return d.left }
@@ -257,7 +258,7 @@ func (d *Drainer) empty(ctx context.Context) error {
 		late := timeout <= 0
 		err := d.transferAll(ctx, sender, late)
 		if err != nil {
-			d.noteProblem(err)
+			d.recordError(err)
 		}
 		switch l := d.node.load(); {
 		case l.durable == 0:
@@ -281,7 +282,7 @@ func (d *Drainer) timeLeft() (wait, timeout time.Duration) {
 	return d.options.Wait - passed, d.options.Timeout - passed
 }
 
-func (d *Drainer) noteProblem(err error) {
+func (d *Drainer) recordError(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.status.Err == nil {
@@ -320,13 +321,13 @@ func sleep(ctx context.Context, t time.Duration) {
 type load struct {
 	waiting, inFlight, deferred int64
 	durable                     int64 // of all these, those that outlive a stop of the node
-	moves                       bool  // consumers are taking some
+	consuming                   bool  // consumers are taking some
 }
 
 func (l load) total() int64 { return l.waiting + l.inFlight + l.deferred }
 
 // stuck reports whether no consumer will take the remaining messages.
-func (l load) stuck() bool { return !l.moves && l.inFlight == 0 }
+func (l load) stuck() bool { return !l.consuming && l.inFlight == 0 }
 
 func (n *Node) load() (sum load) {
 	for _, t := range n.broker.Stats("", "") {
@@ -335,7 +336,7 @@ func (n *Node) load() (sum load) {
 		for _, c := range t.Channels {
 			sum.add(load{
 				waiting: c.Depth, inFlight: c.InFlight, deferred: c.Deferred,
-				moves: c.ClientCount > 0 && !c.Paused && c.Depth+c.InFlight > 0,
+				consuming: c.ClientCount > 0 && !c.Paused && c.Depth+c.InFlight > 0,
 			}, ephemeral || names.Ephemeral(c.Name))
 		}
 	}
@@ -346,7 +347,7 @@ func (l *load) add(m load, ephemeral bool) {
 	l.waiting += m.waiting
 	l.inFlight += m.inFlight
 	l.deferred += m.deferred
-	l.moves = l.moves || m.moves
+	l.consuming = l.consuming || m.consuming
 	if !ephemeral {
 		l.durable += m.total()
 	}

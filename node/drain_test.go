@@ -55,17 +55,17 @@ type closedListener struct{ net.Listener }
 func (closedListener) Accept() (net.Conn, error) { return nil, net.ErrClosed }
 func (closedListener) Close() error              { return nil }
 
-var quickly = DrainOptions{Wait: 50 * time.Millisecond, Timeout: 20 * time.Second, Stay: true}
+var quickDrain = DrainOptions{Wait: 50 * time.Millisecond, Timeout: 20 * time.Second, Stay: true}
 
-// drainer is a running Drainer of the first node, which knows the others.
-func drainer(t *testing.T, nodes ...*testNode) (*Drainer, *testStreams) {
+// startDrainer is a running Drainer of the first node, which knows the others.
+func startDrainer(t *testing.T, nodes ...*testNode) (*Drainer, *testStreams) {
 	t.Helper()
-	meet(t, nodes...)
+	syncRegistries(t, nodes...)
 	r := &testStreams{to: map[string]*testNode{}}
 	for _, n := range nodes[1:] {
 		r.to[n.registry.ID()] = n
 	}
-	d := NewDrainer(nodes[0].Node, r, quickly)
+	d := NewDrainer(nodes[0].Node, r, quickDrain)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -107,14 +107,14 @@ func (n *testNode) put(t *testing.T, topic string, words ...string) {
 	}
 }
 
-type mute struct{}
+type nopConsumer struct{}
 
-func (mute) Wake()  {}
-func (mute) Close() {}
+func (nopConsumer) Wake()  {}
+func (nopConsumer) Close() {}
 
-func consumer(t *testing.T, c *queue.Channel) *queue.Subscription {
+func subscribe(t *testing.T, c *queue.Channel) *queue.Subscription {
 	t.Helper()
-	s, err := c.Subscribe(mute{}, queue.Terms{})
+	s, err := c.Subscribe(nopConsumer{}, queue.Terms{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,8 +122,8 @@ func consumer(t *testing.T, c *queue.Channel) *queue.Subscription {
 	return s
 }
 
-// holds describes what a node has: "topic 2" waits in the topic, "topic:channel 3+1" has one deferred.
-func (n *testNode) holds() (all []string) {
+// contents describes what a node has: "topic 2" waits in the topic, "topic:channel 3+1" has one deferred.
+func (n *testNode) contents() (all []string) {
 	for _, t := range n.broker.Stats("", "") {
 		if t.Depth > 0 {
 			all = append(all, fmt.Sprintf("%s %d", t.Name, t.Depth))
@@ -137,13 +137,13 @@ func (n *testNode) holds() (all []string) {
 	return all
 }
 
-func until(t *testing.T, d *Drainer, s string) DrainStatus {
+func waitForState(t *testing.T, d *Drainer, s string) DrainStatus {
 	t.Helper()
-	soon(t, s, func() bool { return d.Status().State == s })
+	waitFor(t, s, func() bool { return d.Status().State == s })
 	return d.Status()
 }
 
-func TestADrainedNodeHasHandedOver(t *testing.T) {
+func TestDrainTransfersMessages(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(t *testing.T, a *testNode)
 		want   []string // on the other node
@@ -163,7 +163,7 @@ func TestADrainedNodeHasHandedOver(t *testing.T) {
 			a.put(t, "t", "x")
 		}, []string{"t 1"}},
 		"what waits in a paused channel, with a consumer": {func(t *testing.T, a *testNode) {
-			consumer(t, a.channel(t, "t", "c"))
+			subscribe(t, a.channel(t, "t", "c"))
 			must(t, a.PauseChannel(t.Context(), "t", "c", true))
 			a.put(t, "t", "x")
 		}, []string{"t:c 1+0"}},
@@ -187,15 +187,15 @@ func TestADrainedNodeHasHandedOver(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
 			c.before(t, a)
-			soon(t, "a is declared", func() bool { return a.knows("t") })
-			d, _ := drainer(t, a, b)
-			meet(t, a, b)
-			must(t, d.Drain(quickly))
-			s := until(t, d, Drained)
-			if got := b.holds(); !slices.Equal(got, c.want) {
+			waitFor(t, "a is declared", func() bool { return a.knows("t") })
+			d, _ := startDrainer(t, a, b)
+			syncRegistries(t, a, b)
+			must(t, d.Drain(quickDrain))
+			s := waitForState(t, d, Drained)
+			if got := b.contents(); !slices.Equal(got, c.want) {
 				t.Errorf("the other node has %q, want %q; moved %d", got, c.want, s.Moved)
 			}
-			for _, left := range a.holds() {
+			for _, left := range a.contents() {
 				if !strings.Contains(left, "#ephemeral") {
 					t.Errorf("left is %s", left)
 				}
@@ -211,38 +211,38 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestConsumersOfADrainingNodeGetWhatTheyCanTake(t *testing.T) {
+func TestDrainWaitsForConsumers(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	c := a.channel(t, "t", "c")
-	s := consumer(t, c)
+	s := subscribe(t, c)
 	a.put(t, "t", "1", "2", "3")
-	d, _ := drainer(t, a, b)
+	d, _ := startDrainer(t, a, b)
 	must(t, d.Drain(DrainOptions{Wait: time.Minute, Timeout: time.Minute, Stay: true}))
-	soon(t, "it waits", func() bool { return a.broker.Refusal() != nil })
+	waitFor(t, "it waits", func() bool { return a.broker.Refusal() != nil })
 	got := s.Take(make([]message.Message, 0, 10))
 	if len(got) != 3 {
 		t.Fatalf("a consumer got %d", len(got))
 	}
 	ids := []message.ID{got[0].ID, got[1].ID, got[2].ID}
 	s.Finish(ids, func(_ int, err error) { t.Error(err) })
-	if st := until(t, d, Drained); st.Moved != 0 || len(b.holds()) != 0 {
-		t.Errorf("moved %d, %q", st.Moved, b.holds())
+	if st := waitForState(t, d, Drained); st.Moved != 0 || len(b.contents()) != 0 {
+		t.Errorf("moved %d, %q", st.Moved, b.contents())
 	}
 }
 
-func TestWhatIsInFlightMayBeFinishedAndIsMovedWhenItIsNot(t *testing.T) {
+func TestDrainTransfersUnfinishedMessagesAtTimeout(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	s := consumer(t, a.channel(t, "t", "c"))
+	s := subscribe(t, a.channel(t, "t", "c"))
 	a.put(t, "t", "1", "2")
 	got := s.Take(make([]message.Message, 0, 10))
-	d, _ := drainer(t, a, b)
+	d, _ := startDrainer(t, a, b)
 	must(t, d.Drain(DrainOptions{Timeout: time.Second, Stay: true}))
-	soon(t, "it moves", func() bool { return d.Status().State == Moving })
+	waitFor(t, "it moves", func() bool { return d.Status().State == Moving })
 	s.Finish([]message.ID{got[0].ID}, func(_ int, err error) { t.Error(err) })
-	if st := until(t, d, Drained); st.Moved != 1 || !slices.Equal(b.holds(), []string{"t:c 1+0"}) {
-		t.Errorf("moved %d, %q", st.Moved, b.holds())
+	if st := waitForState(t, d, Drained); st.Moved != 1 || !slices.Equal(b.contents(), []string{"t:c 1+0"}) {
+		t.Errorf("moved %d, %q", st.Moved, b.contents())
 	}
-	again := consumer(t, b.channel(t, "t", "c")).Take(make([]message.Message, 0, 10))
+	again := subscribe(t, b.channel(t, "t", "c")).Take(make([]message.Message, 0, 10))
 	if len(again) != 1 || again[0].ID != got[1].ID || again[0].Attempts != 2 {
 		t.Errorf("got %+v", again)
 	}
@@ -250,10 +250,10 @@ func TestWhatIsInFlightMayBeFinishedAndIsMovedWhenItIsNot(t *testing.T) {
 
 func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	d, _ := drainer(t, a, b)
-	must(t, d.Drain(quickly))
-	until(t, d, Drained)
-	meet(t, a, b)
+	d, _ := startDrainer(t, a, b)
+	must(t, d.Drain(quickDrain))
+	waitForState(t, d, Drained)
+	syncRegistries(t, a, b)
 	if !d.Draining() || !slices.ContainsFunc(b.registry.View().Nodes(), draining) {
 		t.Error("nobody sees it")
 	}
@@ -263,7 +263,7 @@ func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
 		t.Error(err)
 	}
 	must(t, d.Cancel())
-	meet(t, a, b)
+	syncRegistries(t, a, b)
 	if d.Draining() || slices.ContainsFunc(b.registry.View().Nodes(), draining) {
 		t.Error("it still counts as draining")
 	}
@@ -280,7 +280,7 @@ func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
 
 func TestANodeLeavesWhenItIsDrained(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	d, _ := drainer(t, a, b)
+	d, _ := startDrainer(t, a, b)
 	must(t, d.Drain(DrainOptions{Timeout: time.Minute}))
 	select {
 	case <-d.Left():
@@ -290,18 +290,18 @@ func TestANodeLeavesWhenItIsDrained(t *testing.T) {
 	if err := d.Cancel(); !errors.Is(err, ErrLeaving) {
 		t.Error(err)
 	}
-	if err := d.Drain(quickly); !errors.Is(err, ErrLeaving) {
+	if err := d.Drain(quickDrain); !errors.Is(err, ErrLeaving) {
 		t.Error(err)
 	}
 }
 
-func TestTheNextNodeTakesWhatTheFirstDoesNot(t *testing.T) {
+func TestTransferFailsOverToNextNode(t *testing.T) {
 	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
 	a.channel(t, "t", "c")
 	for range 2500 {
 		a.put(t, "t", "x")
 	}
-	d, r := drainer(t, a, b, c)
+	d, r := startDrainer(t, a, b, c)
 	var first string
 	batches := 0
 	r.before = func(owner string) error {
@@ -313,8 +313,8 @@ func TestTheNextNodeTakesWhatTheFirstDoesNot(t *testing.T) {
 		}
 		return nil
 	}
-	must(t, d.Drain(quickly))
-	if s := until(t, d, Drained); s.Moved != 2500 || len(s.MovedTo) != 2 {
+	must(t, d.Drain(quickDrain))
+	if s := waitForState(t, d, Drained); s.Moved != 2500 || len(s.MovedTo) != 2 {
 		t.Errorf("moved %d, to %v", s.Moved, s.MovedTo)
 	}
 }
@@ -323,7 +323,7 @@ func TestALostAnswerMakesADuplicateAndLosesNothing(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	a.channel(t, "t", "c")
 	a.put(t, "t", "1", "2")
-	d, r := drainer(t, a, b)
+	d, r := startDrainer(t, a, b)
 	lost := false
 	r.after = func(string) error {
 		if !lost {
@@ -332,20 +332,20 @@ func TestALostAnswerMakesADuplicateAndLosesNothing(t *testing.T) {
 		}
 		return nil
 	}
-	must(t, d.Drain(quickly))
-	until(t, d, Drained)
-	if got := b.holds(); !slices.Equal(got, []string{"t:c 4+0"}) {
+	must(t, d.Drain(quickDrain))
+	waitForState(t, d, Drained)
+	if got := b.contents(); !slices.Equal(got, []string{"t:c 4+0"}) {
 		t.Errorf("the other node has %q", got)
 	}
 }
 
-func TestAloneANodeKeepsWhatItHas(t *testing.T) {
+func TestDrainWithoutOtherNodesKeepsMessages(t *testing.T) {
 	a := newNode(t, 1)
-	s := consumer(t, a.channel(t, "t", "c"))
-	d, _ := drainer(t, a)
+	s := subscribe(t, a.channel(t, "t", "c"))
+	d, _ := startDrainer(t, a)
 	a.put(t, "t", "1", "2")
 	must(t, d.Drain(DrainOptions{Wait: time.Millisecond, Timeout: 300 * time.Millisecond}))
-	st := until(t, d, Failed)
+	st := waitForState(t, d, Failed)
 	if !errors.Is(st.Err, errNoTarget) || !errors.Is(st.Err, ErrDrainTimeout) || st.Waiting != 2 {
 		t.Errorf("%+v", st)
 	}
@@ -356,7 +356,7 @@ func TestAloneANodeKeepsWhatItHas(t *testing.T) {
 	a.put(t, "t", "3")
 }
 
-func TestADrainingNodeTakesNothingOver(t *testing.T) {
+func TestDrainingNodeRejectsTransfers(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	b.refuse(queue.ErrDraining)
 	p := transferBatch{"t", "c", []message.Message{{ID: 1, Body: "x"}}}.encode()
@@ -364,7 +364,7 @@ func TestADrainingNodeTakesNothingOver(t *testing.T) {
 		t.Error(err)
 	}
 	must(t, a.store(p))
-	if got := a.holds(); !slices.Equal(got, []string{"t:c 1+0"}) {
+	if got := a.contents(); !slices.Equal(got, []string{"t:c 1+0"}) {
 		t.Error(got)
 	}
 }
@@ -433,7 +433,7 @@ func TestStreamsBetweenNodes(t *testing.T) {
 	if _, err := huge.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("a batch that is too large: %v", err)
 	}
-	if got := b.holds(); !slices.Equal(got, []string{"t:c 2+0"}) || len(a.holds()) != 0 {
+	if got := b.contents(); !slices.Equal(got, []string{"t:c 2+0"}) || len(a.contents()) != 0 {
 		t.Error(got)
 	}
 	stop()

@@ -17,20 +17,20 @@ const (
 	publishTimeout = 5 * time.Second       // for other nodes to store what this one cannot take
 	targetTimeout  = 2 * time.Second       // for one of them
 	quorumPause    = 20 * time.Millisecond // between two tries to find a quorum, at first
-	longestPause   = 200 * time.Millisecond
+	maxQuorumPause = 200 * time.Millisecond
 )
 
 // Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error wraps reason.
 // Messages that some local channels stored before a disk failure become duplicates, as if the publisher had retried. While a
 // replicated topic has no leader, Forward keeps trying for about publishTimeout.
 func (n *Node) Forward(topic string, batch []message.Message, reason error) error {
-	for pause := quorumPause; ; pause = min(2*pause, longestPause) {
+	for pause := quorumPause; ; pause = min(2*pause, maxQuorumPause) {
 		others, err := n.forward(topic, batch)
 		if err == nil {
-			n.quorum.end()
+			n.outage.end()
 			return nil
 		}
-		if !errors.Is(reason, queue.ErrNoQuorum) || n.quorum.tooLate() {
+		if !errors.Is(reason, queue.ErrNoQuorum) || n.outage.tooLate() {
 			if others == 0 {
 				return reason
 			}
@@ -40,19 +40,19 @@ func (n *Node) Forward(topic string, batch []message.Message, reason error) erro
 		time.Sleep(pause)
 		if t := n.broker.FindTopic(topic); t != nil {
 			if reason = t.PutHere(batch); reason == nil {
-				n.quorum.end()
+				n.outage.end()
 				return nil
 			}
 		}
 	}
 }
 
-var errNobody = errors.New("there is no other node")
+var errNoOtherNode = errors.New("there is no other node")
 
 // forward sends a batch to the first node that accepts it. If none does, it returns how many it tried.
 func (n *Node) forward(topic string, batch []message.Message) (others int, failed error) {
 	if n.publisher.streams == nil {
-		return 0, errNobody
+		return 0, errNoOtherNode
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
 	defer cancel()
@@ -67,7 +67,7 @@ func (n *Node) forward(topic string, batch []message.Message) (others int, faile
 		}
 		failed = errors.Join(failed, fmt.Errorf("%s: %w", to.name, err))
 	}
-	return len(targets), cmp.Or(failed, errNobody)
+	return len(targets), cmp.Or(failed, errNoOtherNode)
 }
 
 // outage tracks a period in which publishes to replicated topics find no quorum. During its first publishTimeout they wait for a
@@ -106,7 +106,7 @@ func (n *Node) RunForwarding(ctx context.Context) error {
 
 // publishHere publishes a forwarded batch on this node. It never forwards it again.
 func (n *Node) publishHere(encoded []byte) error {
-	b, err := n.decode(encoded)
+	b, err := n.decodeAndCheck(encoded)
 	if err != nil {
 		return err
 	}

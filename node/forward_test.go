@@ -14,16 +14,16 @@ import (
 
 func TestPublishGoesToANodeThatCanTakeIt(t *testing.T) {
 	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
-	meet(t, a, b, c)
+	syncRegistries(t, a, b, c)
 	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b, c.registry.ID(): c}}
 	a.publish(t, "t", "here")
 	a.broker.Refuse(queue.ErrDraining)
 	b.broker.Refuse(queue.ErrDraining)
 	a.publish(t, "t", "there")
-	if got := c.holds(); !slices.Equal(got, []string{"t 1"}) {
+	if got := c.contents(); !slices.Equal(got, []string{"t 1"}) {
 		t.Errorf("the third node has %q", got)
 	}
-	if got := a.holds(); !slices.Equal(got, []string{"t 1"}) {
+	if got := a.contents(); !slices.Equal(got, []string{"t 1"}) {
 		t.Errorf("the first node has %q", got)
 	}
 	c.broker.Refuse(errors.New("full disk"))
@@ -64,7 +64,7 @@ func TestPublishWaitsForAQuorumOnlyAtFirst(t *testing.T) {
 
 func TestPublishGoesToANodeThatHasRestarted(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	meet(t, a, b)
+	syncRegistries(t, a, b)
 	broken := false
 	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b}, before: func(string) error {
 		if broken {
@@ -77,7 +77,7 @@ func TestPublishGoesToANodeThatHasRestarted(t *testing.T) {
 	a.publish(t, "t", "before")
 	broken = true
 	a.publish(t, "t", "after")
-	if got := b.holds(); !slices.Equal(got, []string{"t 2"}) {
+	if got := b.contents(); !slices.Equal(got, []string{"t 2"}) {
 		t.Errorf("the other node has %q", got)
 	}
 }

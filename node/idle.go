@@ -85,7 +85,7 @@ func (n *Node) deleteIfIdle(t *queue.Topic, messages uint64, limit time.Duration
 	case err != nil:
 		n.o.Log.Error("failed to delete idle topic", "topic", t.Name(), "err", err)
 	case done:
-		n.publishTopic(t.Name())
+		n.updateRegistry(t.Name())
 		n.o.Log.Info("idle topic deleted", "topic", t.Name(), "idle-delete", limit)
 	}
 }

@@ -35,7 +35,7 @@ func isAlone(ctx context.Context) bool { return ctx.Value(aloneKey{}) != nil }
 func (n *Node) CreateTopic(_ context.Context, topic string) error {
 	_, err := n.broker.Topic(topic)
 	if err == nil {
-		n.publish(topic)
+		n.register(topic)
 	}
 	return err
 }
@@ -48,7 +48,7 @@ func (n *Node) CreateChannel(_ context.Context, topic, channel string) error {
 	}
 	_, err := t.Channel(channel)
 	if err == nil {
-		n.publish(topic)
+		n.register(topic)
 	}
 	return err
 }
@@ -155,7 +155,7 @@ func (n *Node) change(ctx context.Context, i registry.Intent) error {
 
 func (n *Node) commit(ctx context.Context, i registry.Intent) error {
 	n.applying.Lock()
-	n.publishTopic(i.Topic) // so that the intent also covers channels created a moment ago
+	n.updateRegistry(i.Topic) // so that the intent also covers channels created a moment ago
 	cmd := n.registry.Proposal(i)
 	n.applying.Unlock()
 	if _, err := n.o.Catalog.Apply(ctx, cmd); err != nil {
@@ -171,7 +171,7 @@ func (n *Node) gossip(ctx context.Context, i registry.Intent) error {
 	if isAlone(ctx) {
 		return n.apply(i)
 	}
-	n.publishTopic(i.Topic) // as above
+	n.updateRegistry(i.Topic) // as above
 	n.registry.Intend(i)
 	if err := n.apply(i); !errors.Is(err, queue.ErrTopicNotFound) && !errors.Is(err, queue.ErrChannelNotFound) {
 		return err
@@ -206,7 +206,7 @@ func (n *Node) apply(i registry.Intent) error {
 // deleteHere removes the registration first: a topic that somebody creates again meanwhile must not keep the old stamp, which
 // the delete covers.
 func (n *Node) deleteHere(t *queue.Topic, channel string) error {
-	defer n.publishTopic(t.Name())
+	defer n.updateRegistry(t.Name())
 	if channel == "" {
 		n.registry.RemoveTopic(t.Name())
 		return n.broker.DeleteTopic(t.Name())

@@ -9,32 +9,32 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// group is a catalog group from which this node gets commands only when it asks.
-type group struct {
-	n     *testNode
-	log   [][]byte
-	heard int
-	lost  bool
+// fakeCatalog is a catalog group from which this node gets commands only when it asks.
+type fakeCatalog struct {
+	n        *testNode
+	log      [][]byte
+	applied  int
+	noQuorum bool
 }
 
-func (g *group) Active() bool { return true }
+func (g *fakeCatalog) Active() bool { return true }
 
-func (g *group) Apply(ctx context.Context, cmd []byte) ([]byte, error) {
+func (g *fakeCatalog) Apply(ctx context.Context, cmd []byte) ([]byte, error) {
 	g.log = append(g.log, cmd)
 	return nil, g.ReadBarrier(ctx)
 }
 
-func (g *group) ReadBarrier(context.Context) error {
-	if g.lost {
+func (g *fakeCatalog) ReadBarrier(context.Context) error {
+	if g.noQuorum {
 		return ErrNoQuorum
 	}
-	for ; g.heard < len(g.log); g.heard++ {
-		g.n.registry.Catalog().Apply(g.log[g.heard])
+	for ; g.applied < len(g.log); g.applied++ {
+		g.n.registry.Catalog().Apply(g.log[g.applied])
 	}
 	return nil
 }
 
-func TestADeleteMeansWhatAnotherNodeHasJustCreated(t *testing.T) {
+func TestDeleteSeesRecentCreateOnAnotherNode(t *testing.T) {
 	for name, of := range map[string]struct {
 		delete  func(Lookup) error
 		unknown error
@@ -50,7 +50,7 @@ func TestADeleteMeansWhatAnotherNodeHasJustCreated(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, 1)
-			g := &group{n: n}
+			g := &fakeCatalog{n: n}
 			n.o.Catalog = g
 			if err := of.delete(n.Lookup()); !errors.Is(err, of.unknown) {
 				t.Errorf("deleting what nobody has: %v", err)
@@ -63,7 +63,7 @@ func TestADeleteMeansWhatAnotherNodeHasJustCreated(t *testing.T) {
 			if n.registry.Known("t", "c") {
 				t.Error("it is still known")
 			}
-			g.lost = true
+			g.noQuorum = true
 			if err := of.delete(n.Lookup()); !errors.Is(err, ErrNoQuorum) {
 				t.Errorf("deleting without a quorum: %v", err)
 			}

@@ -68,7 +68,7 @@ type Node struct {
 	changes   *queue.Watch
 	policies  policies
 	publisher *sender // of publishes that this node cannot take
-	quorum    outage
+	outage    outage
 	applying  sync.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 }
 
@@ -101,7 +101,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return nil
 		case <-n.changes.C():
 			for _, name := range n.changes.Names() {
-				n.publish(name)
+				n.register(name)
 			}
 		case <-n.registry.C():
 			n.applyRegistry()
@@ -115,16 +115,16 @@ func (n *Node) applyRegistry() {
 	n.ApplyIntents()
 }
 
-// publish updates a topic in the registry and applies the intents that already exist for it. So a channel that is paused in the mesh
+// register updates a topic in the registry and applies the intents that already exist for it. So a channel that is paused in the mesh
 // is paused here as well.
-func (n *Node) publish(topic string) {
+func (n *Node) register(topic string) {
 	n.applying.Lock()
-	n.publishTopic(topic)
+	n.updateRegistry(topic)
 	n.applying.Unlock()
 	n.applyIntentsOf(topic)
 }
 
-func (n *Node) publishTopic(name string) {
+func (n *Node) updateRegistry(name string) {
 	if t := n.broker.FindTopic(name); t != nil {
 		n.registry.SetTopic(name, describe(t))
 	} else {

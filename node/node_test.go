@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// testNode is a node without sockets. meet takes the place of gossip.
+// testNode is a node without sockets. syncRegistries takes the place of gossip.
 type testNode struct {
 	*Node
 	broker    *queue.Broker
@@ -38,7 +38,7 @@ func newNode(t *testing.T, number int, known ...string) *testNode {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.broker.Close() })
-	r := registry.New(registry.Options{ID: fmt.Sprintf("%032x", number), Generation: 1, DataPath: dir, Log: log}, alive{})
+	r := registry.New(registry.Options{ID: fmt.Sprintf("%032x", number), Generation: 1, DataPath: dir, Log: log}, allAlive{})
 	r.SetNode(registry.Node{Name: fmt.Sprint(number), BroadcastAddress: "127.0.0.1", TCPPort: number, HTTPPort: 1000 + number})
 	n.Node = New(Options{
 		Broker: n.broker, Registry: r, LiveNodes: func() int { return n.peers }, Log: log,
@@ -63,17 +63,17 @@ func newNode(t *testing.T, number int, known ...string) *testNode {
 	return n
 }
 
-// alive is a mesh in which nobody is ever down.
-type alive struct{}
+// allAlive is a mesh in which nobody is ever down.
+type allAlive struct{}
 
-func (alive) Broadcast([]byte)              {}
-func (alive) Alive(string) bool             { return true }
-func (alive) Forgotten(string) bool         { return false }
-func (alive) Missing() map[string]time.Time { return nil }
-func (alive) Expect(string, time.Time)      {}
+func (allAlive) Broadcast([]byte)              {}
+func (allAlive) Alive(string) bool             { return true }
+func (allAlive) Forgotten(string) bool         { return false }
+func (allAlive) Missing() map[string]time.Time { return nil }
+func (allAlive) Expect(string, time.Time)      {}
 
-// meet brings each of the nodes up to date with the others.
-func meet(t *testing.T, nodes ...*testNode) {
+// syncRegistries brings each of the nodes up to date with the others.
+func syncRegistries(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	for _, to := range nodes {
 		for _, from := range nodes {
@@ -88,8 +88,8 @@ func meet(t *testing.T, nodes ...*testNode) {
 	}
 }
 
-// soon waits until a node's loop has made a condition true.
-func soon(t *testing.T, what string, holds func() bool) {
+// waitFor waits until a node's loop has made a condition true.
+func waitFor(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
@@ -119,8 +119,8 @@ func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
 	if _, err := a.Channel("t", "short#ephemeral"); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "a declares its channel", func() bool { return slices.Contains(a.registry.Channels("t"), "mesh") })
-	meet(t, a, b)
+	waitFor(t, "a declares its channel", func() bool { return slices.Contains(a.registry.Channels("t"), "mesh") })
+	syncRegistries(t, a, b)
 	b.publish(t, "t", "x")
 	var have []string
 	for _, s := range b.broker.Stats("t", "")[0].Channels {
@@ -171,23 +171,23 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
 			a.publish(t, "t", "1")
 			b.publish(t, "t", "2")
-			soon(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
-			meet(t, a, b)
+			waitFor(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
+			syncRegistries(t, a, b)
 			if err := remove(a); err != nil {
 				t.Fatal(err)
 			}
 			if a.broker.FindTopic("t") != nil {
 				t.Error("the asked node still has the topic when the call returns")
 			}
-			meet(t, a, b)
-			soon(t, "b deletes", func() bool { return b.broker.FindTopic("t") == nil && !b.knows("t") })
-			meet(t, a, b)
+			syncRegistries(t, a, b)
+			waitFor(t, "b deletes", func() bool { return b.broker.FindTopic("t") == nil && !b.knows("t") })
+			syncRegistries(t, a, b)
 			if _, err := b.Channel("t", "c"); !errors.Is(err, ErrDeleted) {
 				t.Errorf("a consumer that comes back gets %v, want ErrDeleted", err)
 			}
 			b.publish(t, "t", "3")
-			soon(t, "b declares anew", func() bool { return b.knows("t") })
-			meet(t, a, b)
+			waitFor(t, "b declares anew", func() bool { return b.knows("t") })
+			syncRegistries(t, a, b)
 			b.ApplyIntents()
 			a.ApplyIntents()
 			if b.broker.FindTopic("t") == nil || !a.knows("t") {
@@ -197,7 +197,7 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 	}
 }
 
-func TestDeletingAgainAtOnce(t *testing.T) {
+func TestRepeatedDeleteAndRecreate(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	for range 50 {
 		a.publish(t, "t", "x")
@@ -217,13 +217,13 @@ func TestDeletingAgainAtOnce(t *testing.T) {
 		}
 	}
 	b.publish(t, "u", "x")
-	soon(t, "b declares", func() bool { return b.knows("u") })
-	meet(t, a, b)
+	waitFor(t, "b declares", func() bool { return b.knows("u") })
+	syncRegistries(t, a, b)
 	if err := a.Lookup().DeleteTopic(t.Context(), "u"); err != nil {
 		t.Fatal(err)
 	}
-	meet(t, a, b)
-	soon(t, "b deletes", func() bool { return b.broker.FindTopic("u") == nil })
+	syncRegistries(t, a, b)
+	waitFor(t, "b deletes", func() bool { return b.broker.FindTopic("u") == nil })
 	if err := b.DeleteTopic(t.Context(), "u"); err != nil {
 		t.Errorf("a tool that goes on to delete node by node gets %v, want nil", err)
 	}
@@ -233,14 +233,14 @@ func TestATombstonedNodeDeletesItsOwnTopicOnly(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	a.publish(t, "t", "1")
 	b.publish(t, "t", "2")
-	soon(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
-	meet(t, a, b)
+	waitFor(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
+	syncRegistries(t, a, b)
 	a.Lookup().TombstoneProducer("t", "127.0.0.1:1002")
-	meet(t, a, b)
+	syncRegistries(t, a, b)
 	if err := b.DeleteTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
-	meet(t, a, b)
+	syncRegistries(t, a, b)
 	a.ApplyIntents()
 	if a.broker.FindTopic("t") == nil {
 		t.Error("the other node's topic went as well")
@@ -250,33 +250,33 @@ func TestATombstonedNodeDeletesItsOwnTopicOnly(t *testing.T) {
 	}
 }
 
-func TestAPauseReachesNodesThatHaveTheChannelAndThoseThatGetItLater(t *testing.T) {
+func TestPauseReachesCurrentAndLaterNodes(t *testing.T) {
 	a, b, late := newNode(t, 1), newNode(t, 2), newNode(t, 3)
 	for _, n := range []*testNode{a, b} {
 		if _, err := n.Channel("t", "c"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	soon(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
-	meet(t, a, b)
+	waitFor(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
+	syncRegistries(t, a, b)
 	if err := a.PauseChannel(t.Context(), "t", "c", true); err != nil {
 		t.Fatal(err)
 	}
-	meet(t, a, b, late)
-	soon(t, "b pauses", func() bool { return b.paused("t", "c") })
+	syncRegistries(t, a, b, late)
+	waitFor(t, "b pauses", func() bool { return b.paused("t", "c") })
 	late.publish(t, "t", "x")
-	soon(t, "the late node pauses", func() bool { return late.paused("t", "c") })
+	waitFor(t, "the late node pauses", func() bool { return late.paused("t", "c") })
 	if err := a.PauseChannel(t.Context(), "t", "none", true); !errors.Is(err, queue.ErrChannelNotFound) {
 		t.Errorf("pausing an unknown channel: %v", err)
 	}
 	if err := b.PauseChannel(t.Context(), "t", "c", false); err != nil {
 		t.Fatal(err)
 	}
-	meet(t, a, b)
-	soon(t, "a resumes", func() bool { return !a.paused("t", "c") })
+	syncRegistries(t, a, b)
+	waitFor(t, "a resumes", func() bool { return !a.paused("t", "c") })
 }
 
-func TestWhatWasCreatedIsKnownAtOnce(t *testing.T) {
+func TestCreateRegistersBeforeReturning(t *testing.T) {
 	n := newNode(t, 1)
 	for i := range 50 {
 		topic := fmt.Sprint("t", i)
@@ -304,8 +304,8 @@ func TestAnyNodeDeletesAndPausesForTheMesh(t *testing.T) {
 		a.channel(t, topic, "c")
 		a.channel(t, topic, "d")
 	}
-	soon(t, "a publishes its topics", func() bool { return a.registry.Known("t", "d") && a.registry.Known("u", "d") })
-	meet(t, a, b)
+	waitFor(t, "a publishes its topics", func() bool { return a.registry.Known("t", "d") && a.registry.Known("u", "d") })
+	syncRegistries(t, a, b)
 	ctx := t.Context()
 	for name, c := range map[string]struct{ got, want error }{
 		"pause a channel":                {b.PauseChannel(ctx, "t", "c", true), nil},
@@ -321,8 +321,8 @@ func TestAnyNodeDeletesAndPausesForTheMesh(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, c.got, c.want)
 		}
 	}
-	meet(t, a, b)
-	soon(t, "a does what b was asked", func() bool {
+	syncRegistries(t, a, b)
+	waitFor(t, "a does what b was asked", func() bool {
 		return a.paused("t", "c") && a.broker.FindTopic("u") == nil && slices.Equal(a.channels("t"), []string{"c"})
 	})
 	if b.broker.FindTopic("t") != nil {
@@ -337,9 +337,9 @@ func TestDeletingOnEveryPortInTurn(t *testing.T) {
 		nodes := []*testNode{newNode(t, 1), newNode(t, 2), newNode(t, 3)}
 		for _, n := range nodes[:2] {
 			n.channel(t, "t", "c")
-			soon(t, "it is published", func() bool { return n.registry.Known("t", "c") })
+			waitFor(t, "it is published", func() bool { return n.registry.Known("t", "c") })
 		}
-		meet(t, nodes...)
+		syncRegistries(t, nodes...)
 		remove := func(port string, n *testNode) error {
 			switch {
 			case port == "lookup" && channel == "":
@@ -356,7 +356,7 @@ func TestDeletingOnEveryPortInTurn(t *testing.T) {
 				if err := remove(port, n); err != nil {
 					t.Errorf("channel %q, %s of node %d: %v", channel, port, n.registry.View().Nodes()[0].TCPPort, err)
 				}
-				meet(t, nodes...)
+				syncRegistries(t, nodes...)
 				for _, n := range nodes {
 					n.ApplyIntents()
 				}
@@ -372,16 +372,16 @@ func TestARepeatedDeleteOnATombstonedNodeLeavesTheOthersAlone(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	for _, n := range []*testNode{a, b} {
 		n.publish(t, "t", "x")
-		soon(t, "it is published", func() bool { return n.knows("t") })
+		waitFor(t, "it is published", func() bool { return n.knows("t") })
 	}
-	meet(t, a, b)
+	syncRegistries(t, a, b)
 	a.Lookup().TombstoneProducer("t", "127.0.0.1:1002")
-	meet(t, a, b)
+	syncRegistries(t, a, b)
 	must(t, b.DeleteTopic(t.Context(), "t"))
 	if err := b.DeleteTopic(t.Context(), "t"); !errors.Is(err, queue.ErrTopicNotFound) {
 		t.Errorf("the second delete: %v", err)
 	}
-	meet(t, a, b)
+	syncRegistries(t, a, b)
 	a.ApplyIntents()
 	if a.broker.FindTopic("t") == nil {
 		t.Error("the other node's topic went as well")

@@ -130,7 +130,7 @@ func (n *Node) applyPolicies() {
 
 // mayCreate returns an error if a topic is unknown and its policy sets auto-create to false.
 func (n *Node) mayCreate(topic string) error {
-	if n.broker.FindTopic(topic) != nil || !n.Policies().For(topic).NoAutoCreate || n.knownSoon(topic) {
+	if n.broker.FindTopic(topic) != nil || !n.Policies().For(topic).NoAutoCreate || n.awaitTopic(topic) {
 		return nil
 	}
 	return fmt.Errorf("%w: topic %q does not exist and policy does not let it be made by publishing or subscribing (auto-create is false)",
@@ -140,8 +140,8 @@ func (n *Node) mayCreate(topic string) error {
 // newTopicWait is how long a topic that was just created on another node may take to become known here.
 const newTopicWait = 500 * time.Millisecond
 
-// knownSoon reports whether any node has a topic. It waits up to newTopicWait for the topic to appear.
-func (n *Node) knownSoon(topic string) bool {
+// awaitTopic reports whether any node has a topic. It waits up to newTopicWait for the topic to appear.
+func (n *Node) awaitTopic(topic string) bool {
 	late := time.After(newTopicWait)
 	for {
 		changed := n.registry.View().Changed()

@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-func TestWithoutAutoCreateATopicThatWasJustCreatedElsewhereIsFound(t *testing.T) {
+func TestNoAutoCreateWaitsForNewTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
 		if err := n.SetPolicy(t.Context(), "*", policy.Policy{"auto-create": "false"}); err != nil {

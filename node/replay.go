@@ -41,10 +41,10 @@ type Copy struct {
 }
 
 const (
-	historyPurpose = "history"
-	historyTimeout = 10 * time.Second // for nodes to find the place on their disks, and for takeovers
-	historyRetry   = 50 * time.Millisecond
-	deadCheck      = 100 * time.Millisecond
+	historyPurpose   = "history"
+	historyTimeout   = 10 * time.Second // for nodes to find the place on their disks, and for takeovers
+	historyRetry     = 50 * time.Millisecond
+	livenessInterval = 100 * time.Millisecond
 )
 
 // question is a request to other nodes: to move a channel, or to read a page.
@@ -88,20 +88,20 @@ func (n *Node) RunHistory(ctx context.Context) error {
 	serveStreams(ctx, n.o.Streams.StreamListener(historyPurpose), func(conn net.Conn) {
 		var q question
 		if err := gob.NewDecoder(conn).Decode(&q); err == nil {
-			_ = gob.NewEncoder(conn).Encode(n.answer(q)) // fails only if the other node is gone
+			_ = gob.NewEncoder(conn).Encode(n.answerHistory(q)) // fails only if the other node is gone
 		}
 	})
 	return nil
 }
 
-// answer answers for the journals that this node leads.
-func (n *Node) answer(q question) (a answer) {
+// answerHistory answers for the journals that this node leads.
+func (n *Node) answerHistory(q question) (a answer) {
 	if n.o.Copies != nil {
 		a.Copies = n.o.Copies(q.Topic) // first, so that a journal whose leader changes now is asked for again
 	}
 	var without []string
 	for _, name := range q.Without {
-		without = append(without, n.ownName(name))
+		without = append(without, n.localName(name))
 	}
 	var err error
 	switch t := n.broker.FindTopic(q.Topic); {
@@ -113,16 +113,16 @@ func (n *Node) answer(q question) (a answer) {
 		r := *q.Reading
 		r.Places = map[string]uint64{}
 		for name, next := range q.Reading.Places {
-			r.Places[n.ownName(name)] = next
+			r.Places[n.localName(name)] = next
 		}
 		a.Pages, err = t.History(r, without...)
 		for i := range a.Pages {
 			a.Journals = append(a.Journals, a.Pages[i].Journal)
-			a.Pages[i].Journal = n.commonName(a.Pages[i].Journal)
+			a.Pages[i].Journal = n.meshName(a.Pages[i].Journal)
 		}
 	}
 	for i := range a.Journals {
-		a.Journals[i] = n.commonName(a.Journals[i])
+		a.Journals[i] = n.meshName(a.Journals[i])
 	}
 	a.Unknown, a.NotRetained = errors.Is(err, queue.ErrTopicNotFound), errors.Is(err, queue.ErrNotRetained)
 	if err != nil {
@@ -134,26 +134,26 @@ func (n *Node) answer(q question) (a answer) {
 	return a
 }
 
-// commonName returns a name for a journal that is unique in the mesh. ownName reverses it.
-func (n *Node) commonName(journal string) string {
+// meshName returns a name for a journal that is unique in the mesh. localName reverses it.
+func (n *Node) meshName(journal string) string {
 	if queue.OnlyHere(journal) {
 		return journal + "@" + n.registry.ID()
 	}
 	return journal
 }
 
-func (n *Node) ownName(journal string) string {
+func (n *Node) localName(journal string) string {
 	return strings.TrimSuffix(journal, "@"+n.registry.ID())
 }
 
 var (
-	errAway  = errors.New("the node is away: replay again when it is back")
-	errUnled = errors.New("no node has taken over its replicated messages yet: replay again")
+	errNodeDown = errors.New("the node is away: replay again when it is back")
+	errNoLeader = errors.New("no node has taken over its replicated messages yet: replay again")
 )
 
-// ask sends q to all nodes that have the topic and calls take with each answer. It returns the errors, by node name, for messages that
+// askAll sends q to all nodes that have the topic and calls take with each answer. It returns the errors, by node name, for messages that
 // no answer covered.
-func (n *Node) ask(ctx context.Context, q question, take func(registry.DocumentStatus, answer)) (missing map[string]error) {
+func (n *Node) askAll(ctx context.Context, q question, take func(registry.DocumentStatus, answer)) (missing map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	began, copies := time.Now(), map[string]Copy{}
@@ -199,7 +199,7 @@ func (n *Node) ask(ctx context.Context, q question, take func(registry.DocumentS
 		for _, c := range copies {
 			if !answered(c) {
 				wait = wait || c.Led
-				missing[cmp.Or(c.Owner, "a removed node")] = errUnled
+				missing[cmp.Or(c.Owner, "a removed node")] = errNoLeader
 			}
 		}
 		if !wait || ctx.Err() != nil {
@@ -216,9 +216,9 @@ func (n *Node) ask(ctx context.Context, q question, take func(registry.DocumentS
 func (n *Node) askNode(ctx context.Context, h registry.DocumentStatus, q question) (a answer, err error) {
 	switch {
 	case h.Owner == n.registry.ID():
-		return n.answer(q), nil
+		return n.answerHistory(q), nil
 	case !h.Alive || n.o.Streams == nil:
-		return a, errAway
+		return a, errNodeDown
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -228,7 +228,7 @@ func (n *Node) askNode(ctx context.Context, h registry.DocumentStatus, q questio
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(deadCheck):
+			case <-time.After(livenessInterval):
 			}
 		}
 	}()
@@ -254,7 +254,7 @@ func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
 		return nil, err
 	}
 	all, err := map[string]*api.ReplayNode{}, queue.ErrTopicNotFound
-	missing := n.ask(ctx, question{Topic: r.Topic, Replay: &r}, func(h registry.DocumentStatus, a answer) {
+	missing := n.askAll(ctx, question{Topic: r.Topic, Replay: &r}, func(h registry.DocumentStatus, a answer) {
 		one := all[h.Node.Name]
 		if failed := a.err(); errors.Is(failed, queue.ErrTopicNotFound) {
 			return
@@ -311,7 +311,7 @@ func (n *Node) replayHere(t *queue.Topic, q question, without []string, a *answe
 		if c, err = t.Channel(r.Channel); err != nil {
 			return err
 		}
-		n.publish(r.Topic)
+		n.register(r.Topic)
 	}
 	moved, journals, err := c.Replay(point, r.Preview, without...)
 	if a.Journals = journals; !a.Created {
@@ -341,7 +341,7 @@ type Page struct {
 func (n *Node) History(ctx context.Context, topic string, r queue.Reading) (Page, error) {
 	pages, nodes := map[string]queue.Page{}, map[string]string{}
 	err, answered := queue.ErrTopicNotFound, map[string]error{}
-	missing := n.ask(ctx, question{Topic: topic, Reading: &r}, func(h registry.DocumentStatus, a answer) {
+	missing := n.askAll(ctx, question{Topic: topic, Reading: &r}, func(h registry.DocumentStatus, a answer) {
 		switch failed := a.err(); {
 		case errors.Is(failed, queue.ErrNotRetained):
 			err = failed

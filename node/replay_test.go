@@ -22,7 +22,7 @@ func pageOf(first uint64, more bool, timestamps ...int64) (p queue.Page) {
 	return p
 }
 
-func TestPagesAreJoinedUpToTheEndOfEach(t *testing.T) {
+func TestJoinPagesKeepsOrder(t *testing.T) {
 	for name, c := range map[string]struct {
 		pages  map[string]queue.Page
 		most   int
@@ -62,13 +62,13 @@ func TestPagesAreJoinedUpToTheEndOfEach(t *testing.T) {
 }
 
 // Its journal is on other nodes, and no answer about it can come.
-func TestAReplicatedTopicThatRetainsNothingIsRefusedAtOnce(t *testing.T) {
+func TestReplayWithoutRetentionFailsAtOnce(t *testing.T) {
 	n := newNode(t, 1)
 	n.o.Copies = func(string) []Copy { return []Copy{{Journal: "j", Owner: "1", Led: true}} }
 	if _, err := n.Channel("t", "c"); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "the topic is known", func() bool { return n.knows("t") })
+	waitFor(t, "the topic is known", func() bool { return n.knows("t") })
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if all, err := n.Replay(ctx, Replay{Topic: "t", Channel: "c", From: "1h", Preview: true}); !errors.Is(err, queue.ErrNotRetained) {

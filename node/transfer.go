@@ -130,7 +130,7 @@ type sender struct {
 	idle map[string][]net.Conn // by node
 }
 
-const mostIdle = 16 // streams to one node
+const maxIdleStreams = 16 // streams to one node
 
 func newSender(s Streams, purpose string) *sender {
 	return &sender{streams: s, purpose: purpose, idle: map[string][]net.Conn{}}
@@ -140,7 +140,7 @@ func newSender(s Streams, purpose string) *sender {
 // duplicates. Streams of an earlier run of that node break at once, and the next one is tried.
 func (s *sender) send(ctx context.Context, owner string, batch []byte) error {
 	for {
-		conn := s.take(owner)
+		conn := s.takeIdle(owner)
 		used := conn != nil
 		if !used {
 			var err error
@@ -151,7 +151,7 @@ func (s *sender) send(ctx context.Context, owner string, batch []byte) error {
 		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 		refusal, err := exchange(conn, batch)
 		if stop() && err == nil {
-			s.keep(owner, conn)
+			s.putIdle(owner, conn)
 			if len(refusal) > 0 {
 				return errors.New(string(refusal))
 			}
@@ -164,8 +164,8 @@ func (s *sender) send(ctx context.Context, owner string, batch []byte) error {
 	}
 }
 
-// take returns an idle stream, or nil.
-func (s *sender) take(owner string) net.Conn {
+// takeIdle returns an idle stream, or nil.
+func (s *sender) takeIdle(owner string) net.Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	idle := s.idle[owner]
@@ -176,10 +176,10 @@ func (s *sender) take(owner string) net.Conn {
 	return idle[len(idle)-1]
 }
 
-func (s *sender) keep(owner string, conn net.Conn) {
+func (s *sender) putIdle(owner string, conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.idle[owner]) < mostIdle {
+	if len(s.idle[owner]) < maxIdleStreams {
 		s.idle[owner] = append(s.idle[owner], conn)
 	} else {
 		_ = conn.Close()
@@ -263,8 +263,8 @@ func serveStreams(ctx context.Context, l net.Listener, serve func(net.Conn)) {
 	}
 }
 
-// decode reads a batch of another node, unless this node must not store it.
-func (n *Node) decode(encoded []byte) (b transferBatch, err error) {
+// decodeAndCheck reads a batch of another node, unless this node must not store it.
+func (n *Node) decodeAndCheck(encoded []byte) (b transferBatch, err error) {
 	if b, err = decodeBatch(encoded); err != nil {
 		return b, err
 	}
@@ -285,7 +285,7 @@ func (n *Node) decode(encoded []byte) (b transferBatch, err error) {
 // store stores a batch of another node: messages of a channel in that channel alone, those of a topic in all of its channels, as
 // if they were published.
 func (n *Node) store(encoded []byte) error {
-	b, err := n.decode(encoded)
+	b, err := n.decodeAndCheck(encoded)
 	if err != nil {
 		return err
 	}
