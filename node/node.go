@@ -27,9 +27,9 @@ type Options struct {
 	Registry  *registry.Registry
 	LiveNodes func() int // live nodes of the mesh besides this one
 
-	// Settled is closed when this node has received the mesh's state, or has waited long enough for it. Until then no topic is
+	// Synced is closed when this node has received the mesh's state, or has waited long enough for it. Until then no topic is
 	// created, because it would lack channels. Nil means no wait.
-	Settled <-chan struct{}
+	Synced <-chan struct{}
 
 	// Known returns the channels that stock nsqlookupds know for a topic. Nil is none.
 	Known func(ctx context.Context, topic string) []string
@@ -166,8 +166,8 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 // may lag, and a missing channel would miss messages. So it also asks the other nodes directly, unless the topic was just deleted and
 // they may still have it.
 func (n *Node) Channels(topic string) []string {
-	if n.o.Settled != nil {
-		<-n.o.Settled
+	if n.o.Synced != nil {
+		<-n.o.Synced
 	}
 	known := n.registry.Channels(topic)
 	if n.o.Neighbours != nil && !n.registry.DeletedLately(topic) {

@@ -97,7 +97,7 @@ func (s *Server) startNode() error {
 	s.registrar.SetPeers(o.LookupdTCPAddresses)
 	s.node = node.New(node.Options{
 		Broker: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
-		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog, Settled: s.newSyncedSignal(),
+		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog, Synced: s.newSyncedSignal(),
 		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})
