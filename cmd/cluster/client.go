@@ -29,12 +29,12 @@ type APIFlags struct {
 	SkipVerify                     bool // of the servers' certificates
 }
 
-// Patience is the default request timeout of the tools.
-const Patience = 5 * time.Second
+// DefaultTimeout is the default request timeout of the tools.
+const DefaultTimeout = 5 * time.Second
 
 // NewAPIFlags returns the default timeouts.
 func NewAPIFlags() APIFlags {
-	return APIFlags{connectTimeout: 2 * time.Second, RequestTimeout: Patience}
+	return APIFlags{connectTimeout: 2 * time.Second, RequestTimeout: DefaultTimeout}
 }
 
 // Add declares the flags of a command.

@@ -44,8 +44,8 @@ type Flags struct {
 // NewFlags returns the defaults.
 func NewFlags() *Flags { return &Flags{API: NewAPIFlags()} }
 
-// Patient sets the default request timeout, which the command line can override.
-func (c *Flags) Patient(d time.Duration) *Flags {
+// WithTimeout sets the default request timeout, which the command line can override.
+func (c *Flags) WithTimeout(d time.Duration) *Flags {
 	c.API.RequestTimeout = d
 	return c
 }
@@ -303,9 +303,9 @@ func Await(ctx context.Context, timeout time.Duration, ask func() (done bool)) e
 	return nil
 }
 
-// More returns the lookup addresses plus a few of other members, so that a long-running tool survives the loss of the node it
+// ExtendedLookupds returns the lookup addresses plus a few of other members, so that a long-running tool survives the loss of the node it
 // started with.
-func (c *Cluster) More(ctx context.Context) []string {
+func (c *Cluster) ExtendedLookupds(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, extraLookupdsTimeout)
 	defer cancel()
 	all := slices.Clone(c.Lookupds)

@@ -27,9 +27,9 @@ func (r *Report) alive() (n int) {
 	return n
 }
 
-// Trouble returns an error if the mesh is unhealthy. A dead member is an error unless expect is set and that many members are alive.
+// Check returns an error if the mesh is unhealthy. A dead member is an error unless expect is set and that many members are alive.
 // A member that left is not.
-func (r *Report) Trouble(expect int) error {
+func (r *Report) Check(expect int) error {
 	if r.Isolated {
 		return errors.New("the node that was asked hears no other member, so this may be out of date")
 	}
@@ -76,7 +76,7 @@ func (r *Report) Print(std cli.Stdio) {
 	}
 	t.Print(std.Out, p)
 	verdict := p.Good("all of them know the same topics")
-	if err := r.Trouble(0); err != nil {
+	if err := r.Check(0); err != nil {
 		verdict = p.Bad(err.Error())
 	}
 	fmt.Fprintf(std.Out, "\n%s, %d alive: %s\n", cli.Plural(int64(len(r.Members)), "member"), r.alive(), verdict)

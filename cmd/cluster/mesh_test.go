@@ -29,7 +29,7 @@ func TestUnhealthyMeshIsReported(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			if err := test.report.Trouble(test.expect); (err != nil) != test.trouble {
+			if err := test.report.Check(test.expect); (err != nil) != test.trouble {
 				t.Errorf("%v", err)
 			}
 		})

@@ -205,7 +205,7 @@ func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string
 
 // values returns the candidates for a value of the given kind, if they are known.
 func (t *partialLine) values(ctx context.Context, kind string, std cli.Stdio) []string {
-	mesh := cluster.NewFlags().Patient(time.Second) // the user is waiting
+	mesh := cluster.NewFlags().WithTimeout(time.Second) // the user is waiting
 	if address := t.flags["lookupd-http-address"]; address != "" {
 		mesh.Lookupds = []string{address}
 	}

@@ -37,7 +37,7 @@ type source struct {
 
 // newSource declares the flags of a tool.
 func newSource(f *cli.Flags, tool, channel string, timeout time.Duration) *source {
-	s := &source{tool: tool, channel: channel, cluster: cluster.NewFlags().Patient(timeout), maxInFlight: 200, opts: nsq.NewConfig()}
+	s := &source{tool: tool, channel: channel, cluster: cluster.NewFlags().WithTimeout(timeout), maxInFlight: 200, opts: nsq.NewConfig()}
 	// Retry forever: giving up on a message would lose it.
 	s.opts.MaxAttempts = 0
 	s.opts.LookupdPollInterval, s.opts.LookupdPollTimeout = pollEvery, pollTimeout
@@ -70,7 +70,7 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 			return err
 		}
 	}
-	s.lookupds = s.mesh.More(ctx)
+	s.lookupds = s.mesh.ExtendedLookupds(ctx)
 	return nil
 }
 

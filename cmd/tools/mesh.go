@@ -54,14 +54,14 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	var report *cluster.Report
 	interrupted := cluster.Await(ctx, t.wait, func() bool {
 		report, err = c.Mesh(ctx)
-		return !t.check || err == nil && report.Trouble(t.expect) == nil
+		return !t.check || err == nil && report.Check(t.expect) == nil
 	})
 	if err = cmp.Or(interrupted, err); err != nil {
 		return err
 	}
 	err = std.Show(report.Raw, func(std cli.Stdio) { report.Print(std) })
 	if err == nil && t.check {
-		err = report.Trouble(t.expect)
+		err = report.Check(t.expect)
 	}
 	return err
 }

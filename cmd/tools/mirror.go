@@ -48,7 +48,7 @@ may be duplicated and out of order.
 func Mirror() cli.Command {
 	return cli.ToolCommand("mirror", "copy topics to another mesh or nsqd", mirrorManual, func(f *cli.Flags) cli.Run {
 		t := &mirrorTool{
-			source: newSource(f, "mirror", "nsq_to_nsq", cluster.Patience), delivery: newDelivery(f), opts: producerOptions(),
+			source: newSource(f, "mirror", "nsq_to_nsq", cluster.DefaultTimeout), delivery: newDelivery(f), opts: producerOptions(),
 		}
 		f.Add(&t.nsqds, "destination-nsqd-tcp-address", "TCP `address` of a node to copy to; repeat for more")
 		f.Add(&t.lookupds, "destination-lookupd-http-address", "lookup `address` of any node of the mesh to copy to; repeat for more")
@@ -129,7 +129,7 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string,
 	if err != nil {
 		return nil, err
 	}
-	c.Lookupds = c.More(ctx)
+	c.Lookupds = c.ExtendedLookupds(ctx)
 	find := func() ([]string, error) {
 		nodes, err := publisherAddresses(ctx, c, t.destinationOf(t.source.topics[0]))
 		if err == nil {

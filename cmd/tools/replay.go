@@ -38,7 +38,7 @@ func Replay() cli.Command {
 		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move; created if it does not exist")
 		f.Add(&cli.Once{Text: &t.from}, "from", "`point` to continue from: start, end, a duration before now, a time or a message id")
 		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
-		return cluster.NewFlags().Patient(historyTimeout).Add(f).With(t.run)
+		return cluster.NewFlags().WithTimeout(historyTimeout).Add(f).With(t.run)
 	})
 }
 

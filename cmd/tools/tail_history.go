@@ -38,7 +38,7 @@ func (t *tailTool) printHistory(ctx context.Context, std cli.Stdio) error {
 	if err != nil {
 		return err
 	}
-	c.Lookupds = c.More(ctx)
+	c.Lookupds = c.ExtendedLookupds(ctx)
 	var all []*historyReader
 	for _, topic := range t.source.topics {
 		most := historyPageSize

@@ -54,7 +54,7 @@ so such a message looks like several.
 func ToFile() cli.Command {
 	return cli.ToolCommand("to-file", "archive topics to files", toFileManual, func(f *cli.Flags) cli.Run {
 		t := &toFileTool{
-			source: newSource(f, "to_file", "nsq_to_file", cluster.Patience), refresh: time.Minute, syncEvery: 30 * time.Second,
+			source: newSource(f, "to_file", "nsq_to_file", cluster.DefaultTimeout), refresh: time.Minute, syncEvery: 30 * time.Second,
 			layout: archiveLayout{
 				output: "/tmp", gzipLevel: 6, format: "<TOPIC>.<HOST><REV>.<DATETIME>.log", datetime: "%Y-%m-%d_%H",
 			},
