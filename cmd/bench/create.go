@@ -28,7 +28,7 @@ deleted, so use a disposable server. Each is named --topic plus a number.
 func (b *bench) createFlags(f *cli.Flags) {
 	b.httpFlags(f, "an nsqd, or of a node's nsqd API")
 	f.Add(&b.topic, "topic", "name prefix of the `topics`",
-		cli.Texts(func(s string) bool { return names.ValidTopic(fmt.Sprint(s, b.topics)) }, "is invalid with a number behind it: %q"))
+		cli.Texts(func(s string) bool { return names.ValidTopic(fmt.Sprint(s, b.topics)) }, "is invalid with a number appended: %q"))
 	f.Add(&b.topics, "topics", "`number` of topics", cli.Positive)
 	f.Add(&b.channels, "channels", "`number` of channels per topic", cli.NotNegative)
 }

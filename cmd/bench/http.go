@@ -35,7 +35,7 @@ type httpConn struct {
 func (b *bench) dialHTTP(ctx context.Context) (*httpConn, error) {
 	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", b.address)
 	if err != nil {
-		return nil, fmt.Errorf("connect (is a server there? --http-address says where): %w", err)
+		return nil, fmt.Errorf("connect (is a server there? check --http-address): %w", err)
 	}
 	return &httpConn{conn, bufio.NewReaderSize(conn, minReadBuffer)}, nil
 }

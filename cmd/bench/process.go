@@ -19,7 +19,7 @@ const (
 func (b *bench) serverUsage() (cpu time.Duration, memory int64, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.pid))
 	if err != nil {
-		return 0, 0, fmt.Errorf("look at the server (--pid): %w", err)
+		return 0, 0, fmt.Errorf("read the server's CPU and memory use (--pid): %w", err)
 	}
 	// The program name is in parentheses and may contain any character.
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
@@ -29,7 +29,7 @@ func (b *bench) serverUsage() (cpu time.Duration, memory int64, err error) {
 			return (user + system) * clockTick, memory * int64(os.Getpagesize()), nil
 		}
 	}
-	return 0, 0, fmt.Errorf("look at the server (--pid): unknown format of /proc/%d/stat", b.pid)
+	return 0, 0, fmt.Errorf("read the server's CPU and memory use (--pid): unknown format of /proc/%d/stat", b.pid)
 }
 
 // serverUsageWhenIdle calls serverUsage once the server is idle, so that delayed work such as disk writes and garbage collection is included.

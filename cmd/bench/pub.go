@@ -167,7 +167,7 @@ func (p *publisher) readAnswers() error {
 				return err
 			}
 			if kind != answerFrame || string(data) != "OK" {
-				return errors.New("the server answered " + strconv.Quote(string(data)) + " where OK was due")
+				return errors.New("the server answered " + strconv.Quote(string(data)) + " instead of OK")
 			}
 			n++
 		}

@@ -8,7 +8,7 @@ import (
 
 // refusalAdvice maps parts of error texts to advice. The first match wins.
 var refusalAdvice = []struct{ words, advice string }{
-	{"TLS required", "bench speaks no TLS; measure a server without --tls-required"},
+	{"TLS required", "bench does not support TLS; measure a server without --tls-required"},
 	{"RDY count", "use a lower --rdy, or raise the server's --max-rdy-count"},
 	{"exceeds limit", "use fewer --conns, or raise the server's --max-channel-consumers"},
 	{"message too big", "use a lower --size, or raise the server's --max-msg-size"},
@@ -19,8 +19,8 @@ var refusalAdvice = []struct{ words, advice string }{
 	{"E_AUTH", "bench has no secret; measure a server without --auth-http-address"},
 	{"E_UNAUTHORIZED", "bench has no secret; measure a server without --auth-http-address"},
 	{"E_SUB_FAILED", "the topic or channel is being deleted; wait a moment or use another --topic"},
-	{"PUB_FAILED", "the server cannot keep messages; look at its log, its disk and its /ping"},
-	{"E_FIN_FAILED", "it gave the message to somebody else first; use a lower --rdy, or raise the server's --msg-timeout"},
+	{"PUB_FAILED", "the server cannot store messages; check its log, its disk and its /ping"},
+	{"E_FIN_FAILED", "the message timed out and went to another consumer; use a lower --rdy, or raise the server's --msg-timeout"},
 }
 
 // explainRefusal turns an error frame into an error, with advice if there is any.

@@ -20,7 +20,7 @@ func TestBenchSaysWhatToDoAboutRefusals(t *testing.T) {
 	}{
 		"a message that is too big": {[]string{"pub", "--batch=1", "--size=1001"}, []string{"E_BAD_MESSAGE PUB message too big 1001 > 1000", "lower --size", "--max-msg-size"}},
 		"a batch that is too big":   {[]string{"pub", "--batch=100"}, []string{"E_BAD_BODY MPUB body too big", "lower --batch", "--max-body-size"}},
-		"nothing to consume":        {[]string{"sub"}, []string{"no messages came", "nsqmesh bench pub"}},
+		"nothing to consume":        {[]string{"sub"}, []string{"no messages arrived", "nsqmesh bench pub"}},
 		"messages of latency":       {[]string{"latency", "--size=2000", "--seconds=20"}, []string{"message too big 2000 > 1000", "lower --size"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestBenchExplainsUnusableServers(t *testing.T) {
 		"an HTTP server":      {startCannedServer(t, "HTTP/1.1 400 Bad Request\r\n\r\n"), "is that its HTTP port?"},
 		"a server that hangs": {startCannedServer(t, ""), "the server closed the connection"},
 		"no negotiation":      {startCannedServer(t, frameOf(0, "OK")), "does not speak protocol V2"},
-		"a server with AUTH":  {startCannedServer(t, frameOf(0, `{"auth_required":true}`)), "wants AUTH"},
+		"a server with AUTH":  {startCannedServer(t, frameOf(0, `{"auth_required":true}`)), "requires AUTH"},
 		"a refusal at once":   {startCannedServer(t, frameOf(1, "E_BAD_PROTOCOL")), "E_BAD_PROTOCOL"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -134,7 +134,7 @@ func TestBenchCommandLines(t *testing.T) {
 		"a bad beginning of names":    {[]string{"create", "--topic=a b"}, cli.ExitUsage, "--topic is invalid"},
 		"empty requests":              {[]string{"httppub", "--batch=0"}, cli.ExitUsage, "--batch should be positive"},
 		"idle without a process":      {[]string{"idle"}, cli.ExitUsage, "--pid is needed"},
-		"a process that is not there": {[]string{"pub", "--pid=999999999"}, cli.ExitFault, "look at the server (--pid)"},
+		"a process that is not there": {[]string{"pub", "--pid=999999999"}, cli.ExitFault, "read the server's CPU and memory use (--pid)"},
 		"no time":                     {[]string{"pub", "--seconds=0"}, cli.ExitUsage, "--seconds should be positive"},
 		"an odd time":                 {[]string{"pub", "--seconds=soon"}, cli.ExitUsage, "must be a number of seconds"},
 		"an address without a port":   {[]string{"pub", "--address=mq1"}, cli.ExitUsage, "must be host:port"},

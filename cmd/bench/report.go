@@ -63,7 +63,7 @@ var figures = []figure{
 // set records a figure, rounded to 3 decimals, or to 6 if it is below 1.
 func (r *benchResult) set(name string, v float64) {
 	if !slices.ContainsFunc(figures, func(f figure) bool { return f.name == name }) {
-		panic("a figure that no report knows: " + name)
+		panic("figure is not listed in figures: " + name)
 	}
 	digits := 3
 	if v < 1 {
@@ -81,7 +81,7 @@ func (r *benchResult) print(w io.Writer) {
 		}
 	}
 	if r.Interrupted {
-		fmt.Fprintln(w, "  interrupted: these are the figures up to then")
+		fmt.Fprintln(w, "  interrupted: the figures cover only the time until then")
 	}
 }
 

@@ -64,7 +64,7 @@ func (b *bench) sub(ctx context.Context) error {
 		return m.run(ctx)
 	})
 	if err == nil && b.done.Load() == 0 {
-		return errors.New("no messages came: put some there with nsqmesh bench pub, on the same topic and channel")
+		return errors.New("no messages arrived: publish some with nsqmesh bench pub, on the same topic and channel")
 	}
 	return errors.Join(err, b.recordMessages(time.Duration(last.Load())))
 }

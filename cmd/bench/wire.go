@@ -48,7 +48,7 @@ func dialWith(ctx context.Context, address string, buffer int, identity string) 
 	dialer := net.Dialer{Timeout: dialTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("connect (is a server there? --address says where): %w", err)
+		return nil, fmt.Errorf("connect (is a server there? check --address): %w", err)
 	}
 	c := &benchConn{Conn: conn, r: bufio.NewReaderSize(conn, buffer)}
 	if err := c.identify(identity); err != nil {
@@ -70,7 +70,7 @@ func (c *benchConn) identify(identity string) error {
 	case json.Unmarshal(data, &answer) != nil:
 		return fmt.Errorf("%s does not speak protocol V2 of nsqd: it answered %.40q", c.RemoteAddr(), data)
 	case answer.AuthRequired:
-		return errors.New("the server wants AUTH, which bench has not: measure one without --auth-http-address")
+		return errors.New("the server requires AUTH, which bench does not support: measure one without --auth-http-address")
 	}
 	c.maxRdy = answer.MaxRdyCount
 	return nil
@@ -85,7 +85,7 @@ func (c *benchConn) roundTrip(command []byte) ([]byte, error) {
 	}
 	kind, data, err := c.readFrame()
 	if err == nil && kind == messageFrame {
-		err = errors.New("a message came where an answer was due")
+		err = errors.New("got a message instead of an answer")
 	}
 	return data, err
 }
@@ -191,7 +191,7 @@ func explainConnError(err error) error {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the server closed the connection (its log says why)")
 	}
-	return fmt.Errorf("lost the server: %w", err)
+	return fmt.Errorf("lost the connection to the server: %w", err)
 }
 
 // The commands.
