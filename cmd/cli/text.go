@@ -28,7 +28,7 @@ func TextStart(head []byte) (skip int, err error) {
 		}
 	}
 	if bytes.IndexByte(head, 0) >= 0 {
-		return 0, errors.New("it holds zero bytes, so it is no text, or UTF-16")
+		return 0, errors.New("it contains zero bytes, so it is binary or UTF-16")
 	}
 	if text := bytes.TrimRight(head, "\r"); bytes.IndexByte(text, '\r') >= 0 && bytes.IndexByte(head, '\n') < 0 {
 		return 0, errors.New("its lines end in a carriage return alone: end them in a newline")

@@ -226,7 +226,7 @@ func (o *Once) Get() any { return *o.Text }
 // Set implements flag.Value.
 func (o *Once) Set(s string) error {
 	if o.given && s != *o.Text {
-		return fmt.Errorf("may be given once, and it is %s already", *o.Text)
+		return fmt.Errorf("may be given only once, and is already set to %s", *o.Text)
 	}
 	*o.Text, o.given = s, true
 	return nil
