@@ -221,7 +221,7 @@ func (c *Client) request(ctx context.Context, method, address, path string, quer
 	case err == nil || errors.As(err, &r) && r.explanation() != "":
 		return err
 	case strings.Contains(err.Error(), "malformed HTTP response"):
-		return cli.WrongUsage("%s is no HTTP port (those of a node are 4151 for nsqd and 4161 for lookups, unless configured otherwise)", address)
+		return cli.WrongUsage("%s is not an HTTP port (those of a node are 4151 for nsqd and 4161 for lookups, unless configured otherwise)", address)
 	case strings.Contains(err.Error(), "://"): // Go's own errors name the URL
 		return err
 	}

@@ -118,7 +118,7 @@ func TestNonHTTPPortIsReported(t *testing.T) {
 			conn.Close()
 		}
 	}()
-	if _, err := open(t, l.Addr().String()).Topics(t.Context()); err == nil || !strings.Contains(err.Error(), "is no HTTP port") {
+	if _, err := open(t, l.Addr().String()).Topics(t.Context()); err == nil || !strings.Contains(err.Error(), "is not an HTTP port") {
 		t.Error(err)
 	}
 }

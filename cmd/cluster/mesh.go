@@ -31,7 +31,7 @@ func (r *Report) alive() (n int) {
 // A member that left is not.
 func (r *Report) Check(expect int) error {
 	if r.Isolated {
-		return errors.New("the node that was asked hears no other member, so this may be out of date")
+		return errors.New("the node that was asked cannot reach any other member, so this may be out of date")
 	}
 	alive := r.alive()
 	for i := range r.Members {
