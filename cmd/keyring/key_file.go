@@ -57,7 +57,7 @@ func parseKeyFile(text string) (*keyFile, error) {
 		f = append(f, keyLine{line, key})
 	}
 	if len(f.keys()) == 0 {
-		return nil, errors.New("no key in it")
+		return nil, errors.New("it contains no key")
 	}
 	return &f, nil
 }
@@ -91,7 +91,7 @@ func (f keyFile) firstKeyLine() int {
 func (f keyFile) find(fingerprint string) (line int, err error) {
 	i := slices.IndexFunc(f, func(line keyLine) bool { return line.key != nil && Fingerprint(line.key) == fingerprint })
 	if i < 0 {
-		return 0, fmt.Errorf("no key %s in it", fingerprint)
+		return 0, fmt.Errorf("no key %s in the file", fingerprint)
 	}
 	return i, nil
 }
@@ -99,7 +99,7 @@ func (f keyFile) find(fingerprint string) (line int, err error) {
 // add appends a key: every node decrypts with it, none encrypts with it yet.
 func (f *keyFile) add(key []byte) error {
 	if _, err := f.find(Fingerprint(key)); err == nil {
-		return fmt.Errorf("key %s is in it already", Fingerprint(key))
+		return fmt.Errorf("key %s is already in the file", Fingerprint(key))
 	}
 	*f = append(*f, keyLine{base64.StdEncoding.EncodeToString(key), key})
 	return nil
@@ -123,7 +123,7 @@ func (f *keyFile) remove(fingerprint string) error {
 		return err
 	}
 	if i == f.firstKeyLine() {
-		return fmt.Errorf("key %s is the one that encrypts: use another one first", fingerprint)
+		return fmt.Errorf("key %s is the one that encrypts: switch to another with keyring use first", fingerprint)
 	}
 	*f = slices.Delete(*f, i, i+1)
 	return nil

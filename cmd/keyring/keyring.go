@@ -86,7 +86,7 @@ func (t *keyringTool) generate(std cli.Stdio) error {
 		return std.Show(map[string]string{"key": text}, func(std cli.Stdio) { fmt.Fprintln(std.Out, text) })
 	}
 	if _, err := os.Lstat(t.file); err == nil {
-		return fmt.Errorf("%s exists: use keyring add for one more key in it", t.file)
+		return fmt.Errorf("%s exists: use keyring add to add a key to it", t.file)
 	}
 	f := &keyFile{}
 	if err := errors.Join(f.add(key), f.write(t.file)); err != nil {
