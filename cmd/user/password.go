@@ -33,7 +33,7 @@ func askPassword(ctx context.Context, name string, std cli.Stdio) (string, error
 
 func promptPassword(ctx context.Context, name string, terminal int, prompt io.Writer) (string, error) {
 	var typed [2]string
-	for i, ask := range []string{"password of " + name + ": ", "once more: "} {
+	for i, ask := range []string{"password of " + name + ": ", "repeat password: "} {
 		fmt.Fprint(prompt, ask)
 		line, err := readHidden(ctx, terminal)
 		fmt.Fprintln(prompt)

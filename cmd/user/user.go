@@ -57,7 +57,7 @@ func (t *tool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	case t.file == "":
 		return cli.WrongUsage("--file is missing")
 	case t.token && t.noPassword:
-		return cli.WrongUsage("--token and --no-password do not go together")
+		return cli.WrongUsage("--token and --no-password cannot be combined")
 	}
 	switch words[0] {
 	case "add":
