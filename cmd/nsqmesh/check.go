@@ -65,7 +65,7 @@ func validate(o *Options) error {
 			"--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca only work together"},
 		{(o.AdminTLSCert == "") != (o.AdminTLSKey == ""), "--admin-tls-cert and --admin-tls-key only work together"},
 		{o.AuthFile == "" && o.AuthGuardAPI, "--auth-guard-api needs --auth-file"},
-		{o.AuthFile == "" && o.AuthProxyHeader != "", "--auth-proxy-header needs --auth-file, which says what users may do"},
+		{o.AuthFile == "" && o.AuthProxyHeader != "", "--auth-proxy-header needs --auth-file, which holds the roles of the users"},
 		{(o.AuthProxyHeader == "") != (len(o.AuthProxyFrom) == 0), "--auth-proxy-header and --auth-proxy-from only work together"},
 		{o.RaftExpect > 0 && (o.GossipAddress == "" || o.ClusterAddress == ""), "--raft-bootstrap-expect needs --gossip-address and --cluster-address"},
 	} {
@@ -83,7 +83,7 @@ func settingWarnings(o *Options) []string {
 		{"broadcast-address", o.BroadcastAddress}, {"gossip-advertise", o.GossipAdvertise}, {"cluster-advertise", o.ClusterAdvertise},
 	} {
 		if parseHostIP(a[1]).IsUnspecified() { // 0.0.0.0 or ::
-			warnings = append(warnings, fmt.Sprintf("--%s %s is no address that anybody can dial", a[0], a[1]))
+			warnings = append(warnings, fmt.Sprintf("--%s %s is not an address that others can dial", a[0], a[1]))
 		}
 	}
 	if len(o.GossipSeeds) > 0 && o.GossipAddress == "" {
@@ -121,7 +121,7 @@ var (
 	checkHostPortOrPath = cli.Texts(orEmpty(isHostPortOrPath), "must be host:port or the path of a Unix socket, with a slash, not %q")
 	checkHost           = cli.Texts(orEmpty(isHost), "must be a host without a port, not %q")
 	checkAdvertised     = cli.Texts(orEmpty(isAdvertised), "must be a host or host:port, not %q")
-	checkName           = cli.Texts(isName, "must be at most 64 letters, digits or signs without spaces, not %q")
+	checkName           = cli.Texts(isName, "must be at most 64 letters, digits or symbols without spaces, not %q")
 	checkBasePath       = cli.Texts(func(s string) bool { return !strings.ContainsAny(s, "?#{} ") }, "must be a path such as /nsq, not %q")
 	checkPrefixes       = cli.Texts(isPrefix, "must be addresses or networks such as 10.0.0.0/8, not %q")
 )

@@ -254,7 +254,7 @@ func (t *journalTool) recover(ids []string, std cli.Stdio) error {
 		if err := server.RecoverJournals(t.dataPath, ids); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintln(std.Out, "start this node: it delivers what its copies have")
+		_, err := fmt.Fprintln(std.Out, "start this node: it delivers the messages in its copies")
 		return err
 	}
 	all, err := server.Copies(t.dataPath)
@@ -263,6 +263,6 @@ func (t *journalTool) recover(ids []string, std cli.Stdio) error {
 	}
 	fmt.Fprintln(std.Out, strings.Join(all, "\n"))
 	fmt.Fprintln(std.Err, "Nothing was changed. Name the journals without a majority (nsqmesh journal status), and only if the other nodes with\n"+
-		"copies are lost for good: messages that only those had are missing then, and others may come again.")
+		"copies are permanently lost. Messages that only they had will be missing, and others may be redelivered.")
 	return nil
 }

@@ -321,7 +321,7 @@ func (o *Options) sections() []section {
 				help: "give ephemeral topics and channels no series of their own in /metrics"},
 			{name: "e2e-processing-latency-percentile", field: &o.E2EPercentiles, key: "e2e_processing_latency_percentiles", defaultText: "off",
 				kind: "numbers", check: checkPercentiles,
-				help:  "percentiles of the time from publish to FIN to measure, each in (0,1]; repeatable, or separated by commas"},
+				help: "percentiles of the time from publish to FIN to measure, each in (0,1]; repeatable, or separated by commas"},
 			{name: "e2e-processing-latency-window-time", field: &o.E2EWindow, check: checkPositive,
 				help: "time span that these percentiles cover"},
 		}},

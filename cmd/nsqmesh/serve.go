@@ -65,7 +65,7 @@ func (o *Options) forServer(stderr io.Writer) server.Options {
 // wait for consumers. The third is for a node that hangs: it exits at once, and messages in memory are lost.
 func handleSignals(signals <-chan os.Signal, ended <-chan struct{}, node *server.Server, stop func(), stderr io.Writer) {
 	stops := []func(){stop, node.Hurry, func() {
-		fmt.Fprintln(stderr, "nsqmesh: third signal, ending at once: messages in memory are lost")
+		fmt.Fprintln(stderr, "nsqmesh: third signal, exiting at once: messages in memory are lost")
 		os.Exit(cli.ExitFault)
 	}}
 	for {

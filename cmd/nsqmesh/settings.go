@@ -19,7 +19,7 @@ import (
 )
 
 // errVersion is returned by parseServe for --version.
-var errVersion = errors.New("version asked for")
+var errVersion = errors.New("version requested")
 
 // settings builds an Options from its sources, lowest precedence first.
 type settings struct {
@@ -266,7 +266,7 @@ func readPolicies(value any) (rules []policy.Rule, wrong problems) {
 	for _, pattern := range sortedKeys(table) {
 		settings, ok := table[pattern].(map[string]any)
 		if !ok {
-			wrong = append(wrong, fmt.Sprintf(`policy.%s is no table; a policy has the form [policy."PATTERN"]`, pattern))
+			wrong = append(wrong, fmt.Sprintf(`policy.%s is not a table; a policy has the form [policy."PATTERN"]`, pattern))
 			continue
 		}
 		p := policy.Policy{}

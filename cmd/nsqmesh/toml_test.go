@@ -176,7 +176,7 @@ func FuzzFlag(f *testing.F) {
 func TestInvalidPolicyTableIsRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"policy = 1":                          "table of tables",
-		"[policy]\nmax-depth = 1":             "policy.max-depth is no table",
+		"[policy]\nmax-depth = 1":             "policy.max-depth is not a table",
 		"[policy.t]\nmax-dept = 1":            "unknown setting max-dept",
 		"[policy.t]\nmessage-ttl = 60":        "such as 90s",
 		"[policy.\"a b\"]\nmax-depth = 1":     "neither a topic's name nor a pattern",
