@@ -21,7 +21,8 @@ func (s *Server) openUsers() (err error) {
 		return nil
 	}
 	if files.Exposed(file) {
-		s.log.Warn("others on this host can read the file of users, which has the secret that signs sessions", "file", file)
+		s.log.Warn("other users can read the users file, which holds the secret that signs sessions: make it readable only by this node",
+			"file", file)
 	}
 	s.users, err = admin.OpenUsers(file, s.log)
 	return err
@@ -73,7 +74,7 @@ func (s *Server) newAdmin() error {
 	s.admin, s.auditJSON = a, a.AuditJSON
 	s.history = history.New(history.Options{Queues: s.broker, Quantiles: s.opts.E2EPercentiles, File: s.file("nsqmesh.history"), Log: s.log})
 	if err := s.history.Load(); err != nil {
-		s.log.Warn("failed to load history, starting without", "err", err)
+		s.log.Warn("failed to load history, starting without it", "err", err)
 	}
 	s.historyAPI = s.history
 	s.life.run("history", s.history.Run)

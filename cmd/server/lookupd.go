@@ -82,7 +82,7 @@ func (m members) Registry() (uint64, []registry.DocumentStatus) {
 	return m.registry.Hash(), m.registry.Documents()
 }
 
-var errShortHash = errors.New("answer is no hash")
+var errShortHash = errors.New("answer is not a registry hash")
 
 func (m members) RegistryHash(ctx context.Context, id string) (uint64, error) {
 	b, err := m.mesh.Call(ctx, id, hashCall, nil)

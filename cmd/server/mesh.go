@@ -32,7 +32,7 @@ func (s *Server) openMesh() error {
 		return err
 	}
 	if files.Exposed(o.GossipKeyFile) {
-		s.log.Warn("others can read the keys of gossip: make the file readable for this node alone", "file", o.GossipKeyFile)
+		s.log.Warn("other users can read the gossip keys: make the file readable only by this node", "file", o.GossipKeyFile)
 	}
 	s.mesh = gossip.New(gossip.Config{
 		ID: s.id, Name: s.name(), Cluster: o.ClusterName,
@@ -158,7 +158,7 @@ func (s *Server) neighbourChannels(topic string) (all []string) {
 		asked.Go(func() {
 			answer, err := s.mesh.Call(ctx, m.ID, callChannels, []byte(topic))
 			if err != nil {
-				s.log.Debug("cannot ask a neighbour for channels", "topic", topic, "node", m.Name, "err", err)
+				s.log.Debug("failed to query node for channels", "topic", topic, "node", m.Name, "err", err)
 				return
 			}
 			mu.Lock()

@@ -35,7 +35,7 @@ func (s *Server) openQueues() error {
 		OnOverflow: gc.onOverflow,
 		Log:        s.log,
 	})
-	s.life.run("garbage", gc.run)
+	s.life.run("gc tuner", gc.run)
 	if err := s.broker.Load(); err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ func (s *Server) startNsqd() error {
 		plain = nsqdAPI.TLSRequired(max(portOf(s.listeners.https), 0))
 	}
 	s.serveHTTP("nsqd HTTP", s.listeners.http, plain, nil)
-	s.life.onStop("settling", func() error { // first, because the servers wait for requests that wait for the first sync
+	s.life.onStop("first sync", func() error { // first, because the servers wait for requests that wait for the first sync
 		s.markSynced()
 		return nil
 	})

@@ -29,7 +29,7 @@ func (s *Server) openRaft() error {
 	}
 	o := s.opts
 	if o.RaftExpect > 0 && s.tls.cluster == nil && !isLoopbackBind(o.ClusterAddress) {
-		s.log.Warn("raft and all else between nodes is not encrypted: give --cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca")
+		s.log.Warn("links between nodes, raft included, are not encrypted: set --cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca")
 	}
 	store, err := raftstore.New(raftstore.Options{
 		Expect: o.RaftExpect, Dir: s.file(raftDir), Cache: s.file(catalogCache),

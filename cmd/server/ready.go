@@ -69,7 +69,7 @@ func (p *diskProbe) write() error {
 		return err
 	}
 	if err := os.Remove(p.file); err != nil {
-		return fmt.Errorf("remove what was written: %w", err)
+		return fmt.Errorf("remove probe file: %w", err)
 	}
 	return nil
 }

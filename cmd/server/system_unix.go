@@ -39,7 +39,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		_ = c.Close()
 		if time.Since(l.lastWarning) > time.Minute {
 			l.lastWarning = time.Now()
-			l.log.Warn("clients are turned away: few files are left to open; raise ulimit -n", "address", l.Addr(), "in use", l.maxFD)
+			l.log.Warn("rejecting clients near the limit of open files: raise ulimit -n", "address", l.Addr(), "open-files", l.maxFD)
 		}
 	}
 }

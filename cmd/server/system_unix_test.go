@@ -47,7 +47,7 @@ func TestClientsAreRejectedNearFileLimit(t *testing.T) {
 	}
 	_ = socket.Close()
 	<-ended
-	if strings.Count(logged.String(), "turned away") != 1 {
+	if strings.Count(logged.String(), "rejecting clients") != 1 {
 		t.Errorf("the log says %q", logged.String())
 	}
 }

@@ -158,7 +158,7 @@ func (c *credentials) forServer(*tls.CertificateRequestInfo) (*tls.Certificate, 
 // verify checks the peer's certificate chain, ignoring host names.
 func (c *credentials) verify(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) == 0 {
-		return errors.New("the other side showed no certificate")
+		return errors.New("peer sent no certificate")
 	}
 	intermediates := x509.NewCertPool()
 	for _, cert := range s.PeerCertificates[1:] {
