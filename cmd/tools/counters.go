@@ -58,7 +58,7 @@ func fetchStats(ctx context.Context, c *cluster.Cluster, query url.Values) (all 
 
 func (n *nodeStats) fetch(ctx context.Context, c *cluster.Cluster, query url.Values) error {
 	if n.address == "" {
-		return fmt.Errorf("node %s: it has no HTTP", n.node.TCP())
+		return fmt.Errorf("node %s has no HTTP port", n.node.TCP())
 	}
 	all := url.Values{"format": {"json"}, "include_clients": {"false"}, "include_mem": {"false"}}
 	maps.Copy(all, query)

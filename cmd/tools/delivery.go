@@ -143,10 +143,10 @@ func (d *delivery) status() string {
 	s := d.summary()
 	line := fmt.Sprintf("%s delivered, %s/s on average", cli.Plural(s.Delivered, "message"), cli.Grouped(int64(s.PerSecond)))
 	if s.Dropped > 0 {
-		line += fmt.Sprintf(", %s not to be delivered", cli.Grouped(s.Dropped))
+		line += fmt.Sprintf(", %s dropped", cli.Grouped(s.Dropped))
 	}
 	if s.Requeued > 0 {
-		line += fmt.Sprintf(", %s sent back to be tried again", cli.Grouped(s.Requeued))
+		line += fmt.Sprintf(", %s requeued", cli.Grouped(s.Requeued))
 	}
 	return line
 }

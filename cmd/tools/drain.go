@@ -146,13 +146,13 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 		case last.State == "failed":
 			return last, fmt.Errorf("%s is not empty: %s", node.Name, last.Error)
 		case last.State == "serving":
-			return last, errors.New("somebody cancelled it")
+			return last, errors.New("the drain was cancelled")
 		case last.State == "drained" && last.Stay:
 			return last, nil
 		}
 		select {
 		case <-ctx.Done():
-			console.Say("%s goes on draining; nsqmesh drain --cancel %s would stop that", node.Name, node.Name)
+			console.Say("%s keeps draining; to stop it, run nsqmesh drain --cancel %s", node.Name, node.Name)
 			return last, ctx.Err()
 		case <-time.After(drainPollInterval):
 		}
@@ -174,7 +174,7 @@ func finalReport(ctx context.Context, c *cluster.Cluster, node cluster.Member, l
 		last.State = "left"
 		return last, nil
 	}
-	return last, fmt.Errorf("%s ended before it was empty: %w", node.Name, cause)
+	return last, fmt.Errorf("%s stopped before it was empty: %w", node.Name, cause)
 }
 
 // leftCleanly reports whether the other members saw the node leave, rather than crash.
@@ -209,6 +209,6 @@ func (r *drainReport) print(w io.Writer) {
 		fmt.Fprintf(w, "    %d to %s\n", r.MovedTo[name], name)
 	}
 	if r.Dropped > 0 {
-		fmt.Fprintf(w, "    %d of ephemeral topics and channels are dropped\n", r.Dropped)
+		fmt.Fprintf(w, "    %d dropped from ephemeral topics and channels\n", r.Dropped)
 	}
 }

@@ -159,7 +159,7 @@ func publisherAddresses(ctx context.Context, c *cluster.Cluster, topic string) (
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, errors.New("find the nodes: there is none that takes messages")
+		return nil, errors.New("find the nodes: none accepts messages")
 	}
 	near := slices.IndexFunc(found, func(p cluster.Producer) bool { return p.Zone != found[0].Zone })
 	if near < 0 {

@@ -112,7 +112,7 @@ func (t *pubTool) check(files []string) error {
 		case err != nil:
 			return err
 		case info.IsDir():
-			return cli.WrongUsage("%s is a folder", name)
+			return cli.WrongUsage("%s is a directory", name)
 		default:
 			t.total += info.Size()
 			if t.isText() && info.Mode().IsRegular() {

@@ -105,7 +105,8 @@ func TestBinaryInputIsNotPublished(t *testing.T) {
 
 func TestPubRejectsSecondTopic(t *testing.T) {
 	var errOut bytes.Buffer
-	if status := Pub().Run([]string{"--topic=a", "--topic=b"}, cli.Stdio{Err: &errOut}); status != cli.ExitUsage || !strings.Contains(errOut.String(), "it is a already") {
+	if status := Pub().Run([]string{"--topic=a", "--topic=b"}, cli.Stdio{Err: &errOut}); status != cli.ExitUsage ||
+		!strings.Contains(errOut.String(), "already set to a") {
 		t.Errorf("ended with %d: %s", status, errOut.String())
 	}
 }

@@ -91,9 +91,9 @@ func (t *replayTool) print(answer api.Replay, std cli.Stdio) {
 		table.Add(n.Node, n.Again, n.Skipped, note)
 	}
 	table.Print(std.Out, cli.NewPaint(std.Out, std.Environ))
-	text := "\n%s come again, %s are skipped\n"
+	text := "\n%s will be redelivered, %s skipped\n"
 	if t.preview {
-		text = "\n%s would come again, %s would be skipped\n"
+		text = "\n%s would be redelivered, %s skipped\n"
 	}
 	fmt.Fprintf(std.Out, text, cli.Plural(answer.Again, "message"), cli.Plural(answer.Skipped, "message"))
 }

@@ -93,7 +93,7 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 }
 
 // errLimitReached stops a tail that has printed -n messages.
-var errLimitReached = errors.New("printed all that was asked for")
+var errLimitReached = errors.New("message limit reached")
 
 // printer prints messages of all topics, one at a time.
 type printer struct {

@@ -32,7 +32,7 @@ type historyReader struct {
 // printHistory prints the retained messages of the topics from --from on, and then new ones, without using a channel.
 func (t *tailTool) printHistory(ctx context.Context, std cli.Stdio) error {
 	if len(t.source.cluster.Nodes) > 0 {
-		return cli.WrongUsage("--from reads from all nodes, so it does not go with --nsqd-tcp-address")
+		return cli.WrongUsage("--from reads from all nodes, so it cannot be combined with --nsqd-tcp-address")
 	}
 	c, err := t.source.cluster.Open(std)
 	if err != nil {
@@ -68,7 +68,7 @@ func (t *tailTool) printHistory(ctx context.Context, std cli.Stdio) error {
 		case !waiting:
 			for _, p := range all {
 				if p.missing != "" {
-					return fmt.Errorf("not all messages of topic %s: %s did not answer", p.topic, p.missing)
+					return fmt.Errorf("messages of topic %s are missing: %s did not answer", p.topic, p.missing)
 				}
 			}
 			return nil

@@ -111,8 +111,8 @@ func (t *toFileTool) check() (err error) {
 // warnAboutTimeout prints a warning if messages would time out before they are synced.
 func (t *toFileTool) warnAboutTimeout() {
 	if asked := t.source.opts.MsgTimeout; t.syncEvery >= cmp.Or(asked, defaultMsgTimeout) {
-		t.source.console.Say("--sync-interval %s is no shorter than the message timeout (%s, unless nodes have another): messages will come "+
-			"again before they are safe; see --consumer-opt=msg_timeout,...", t.syncEvery, cmp.Or(asked, defaultMsgTimeout))
+		t.source.console.Say("--sync-interval %s is not shorter than the message timeout (%s, unless nodes set another): messages will be "+
+			"redelivered before they are synced; see --consumer-opt=msg_timeout,...", t.syncEvery, cmp.Or(asked, defaultMsgTimeout))
 	}
 }
 
@@ -174,7 +174,7 @@ func (t *toFileTool) supervise(ctx context.Context) {
 func (t *toFileTool) discover(ctx context.Context) {
 	topics, err := t.source.mesh.Topics(ctx)
 	if err != nil {
-		t.source.console.Say("could not retrieve topic list: %v", err)
+		t.source.console.Say("failed to list topics: %v", err)
 		return
 	}
 	for _, topic := range topics {
