@@ -192,7 +192,7 @@ func (c *conn) readAnswer() ([]byte, error) {
 	}
 	size := int32(binary.BigEndian.Uint32(head[:])) - 4
 	if size < 0 || size > maxHandshakeFrame {
-		return nil, fmt.Errorf("answer of %d bytes", size)
+		return nil, fmt.Errorf("invalid answer size %d", size)
 	}
 	data := make([]byte, size)
 	if _, err := io.ReadFull(c.in, data); err != nil {

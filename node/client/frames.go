@@ -34,7 +34,7 @@ func (f *frameReader) next() (kind int32, data []byte, err error) {
 		}
 		if f.end-f.at >= 4 {
 			if size := int32(binary.BigEndian.Uint32(f.buf[f.at:])); size < 4 {
-				return 0, nil, fmt.Errorf("frame of %d bytes", size)
+				return 0, nil, fmt.Errorf("invalid frame size %d", size)
 			}
 		}
 		if err := f.read(); err != nil {

@@ -175,7 +175,7 @@ func (c *Consumer) work(w *worker) {
 
 func (c *Consumer) handle(w *worker, m *nsq.Message) {
 	if most := c.config.MaxAttempts; most > 0 && m.Attempts > most {
-		c.log().Warn("giving up message", "id", string(m.ID[:]), "attempts", m.Attempts)
+		c.log().Warn("message dropped after max attempts", "id", string(m.ID[:]), "attempts", m.Attempts)
 		if l, ok := w.Handler.(nsq.FailedMessageLogger); ok {
 			l.LogFailedMessage(m)
 		}

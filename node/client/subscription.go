@@ -84,7 +84,7 @@ func (s *subscription) read() error {
 		case nsq.FrameTypeMessage:
 			if len(data) < messageHead {
 				s.end()
-				return fmt.Errorf("message of %d bytes", len(data))
+				return fmt.Errorf("message frame of %d bytes is too short", len(data))
 			}
 			if b == nil {
 				b = &batch{from: s}
@@ -139,7 +139,7 @@ func (s *subscription) handleResponse(answer string) {
 func (s *subscription) logError(answer string) {
 	log := s.consumer.log()
 	if strings.HasPrefix(answer, "E_TOUCH_FAILED") || strings.HasPrefix(answer, "E_FIN_FAILED") || strings.HasPrefix(answer, "E_REQ_FAILED") {
-		log.Warn("answer came too late", "node", s.address, "err", answer)
+		log.Warn("failed to answer message in time", "node", s.address, "err", answer)
 		return
 	}
 	log.Error("node returned an error", "node", s.address, "err", answer)
