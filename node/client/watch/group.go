@@ -115,7 +115,7 @@ func (g *group) run(ctx context.Context) {
 		switch {
 		case !errors.Is(err, errPolled):
 			if !l.failed {
-				g.log.Warn("lookup lost", "lookup", l.url.Host, "err", err)
+				g.log.Warn("failed to query lookup", "lookup", l.url.Host, "err", err)
 			}
 			l.failed = true
 			sleep(ctx, pause/2+rand.N(pause/2))

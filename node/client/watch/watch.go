@@ -24,7 +24,7 @@ const (
 )
 
 var (
-	errSilent   = errors.New("the lookup is silent")
+	errSilent   = errors.New("lookup did not answer in time")
 	errNotFound = errors.New("not found")
 	errPolled   = errors.New("polled") // nothing failed: the lookup has no /watch, and has answered
 )
