@@ -129,7 +129,7 @@ func (n *Node) answerHistory(q question) (a answer) {
 		a.Error = err.Error()
 	}
 	if err != nil && !a.Unknown && !a.NotRetained {
-		n.o.Log.Error("failed to go back in the history of a topic", "topic", q.Topic, "err", err)
+		n.o.Log.Error("failed to read or replay topic history", "topic", q.Topic, "err", err)
 	}
 	return a
 }

@@ -219,7 +219,7 @@ func readFrame(r io.Reader, limit int64) ([]byte, error) {
 	}
 	n := int64(binary.BigEndian.Uint32(head[:]))
 	if n > limit {
-		return nil, fmt.Errorf("%d bytes are more than %d", n, limit)
+		return nil, fmt.Errorf("frame of %d bytes exceeds the limit of %d", n, limit)
 	}
 	b := make([]byte, n)
 	_, err := io.ReadFull(r, b)
