@@ -75,7 +75,7 @@ func benchmark(ctx context.Context, args ...string) (status int, out, errOut str
 	return status, o.String(), e.String()
 }
 
-// syncBuffer is written to by whoever shows progress.
+// syncBuffer is a buffer that the progress goroutine may write to.
 type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -105,7 +105,7 @@ func figuresOf(t testing.TB, args ...string) map[string]float64 {
 		t.Fatalf("%v in %s", err, out)
 	}
 	if r.Scenario != args[0] || r.Interrupted || r.Server == "" {
-		t.Errorf("bench %v says %s", args, out)
+		t.Errorf("bench %v printed %s, want a complete result", args, out)
 	}
 	return r.Figures
 }
@@ -132,7 +132,7 @@ func TestBenchCountsAcceptedMessages(t *testing.T) {
 				t.Errorf("published %v, want %v; the server has %+v", pub["messages"], c.messages, stats)
 			}
 			if pub["messages_per_second"] <= 0 || pub["seconds"] <= 0 {
-				t.Errorf("%v", pub)
+				t.Errorf("got %v, want a positive rate and duration", pub)
 			}
 			sub := figuresOf(t, append(append([]string{"sub"}, at...), "--size=900000", "--conns=2", "--rdy=100")...)
 			if sub["messages"] != c.messages || sub["messages_per_second"] <= 0 {
@@ -155,7 +155,7 @@ func TestBenchLatency(t *testing.T) {
 	last := 0.0
 	for _, name := range []string{"latency_p50_us", "latency_p99_us", "latency_p999_us", "latency_max_us"} {
 		if f[name] <= 0 || f[name] < last {
-			t.Errorf("%s is %v, after %v", name, f[name], last)
+			t.Errorf("%s is %v, want it positive and at least %v", name, f[name], last)
 		}
 		last = f[name]
 	}
@@ -167,7 +167,7 @@ func TestBenchLatencyIgnoresOlderMessages(t *testing.T) {
 	figuresOf(t, append([]string{"pub", "--count=5000", "--seconds=20"}, at...)...)
 	f := figuresOf(t, append([]string{"latency", "--rate=1000", "--seconds=0.2"}, at...)...)
 	if f["messages"] != f["sent_messages"] || f["messages"] > 300 {
-		t.Errorf("%v of %v messages came", f["messages"], f["sent_messages"])
+		t.Errorf("got %v of %v messages, want all, and at most 300", f["messages"], f["sent_messages"])
 	}
 }
 
@@ -176,29 +176,29 @@ func TestBenchFanout(t *testing.T) {
 	f := figuresOf(t, "fanout", "--address="+s.address, "--topic=fan", "--channels=3", "--count=1000")
 	channels := s.Stats("fan", "")[0].Channels
 	if f["messages"] != 1000 || len(channels) != 3 {
-		t.Fatalf("%v messages to %d channels", f["messages"], len(channels))
+		t.Fatalf("got %v messages and %d channels, want 1000 and 3", f["messages"], len(channels))
 	}
 	for _, c := range channels {
 		if c.Depth != 1000 {
-			t.Errorf("%s has %d messages", c.Name, c.Depth)
+			t.Errorf("%s has %d messages, want 1000", c.Name, c.Depth)
 		}
 	}
 }
 
-// The server is this process, so its CPU and memory are not the server's alone; that they are there is what counts.
+// The server is this process, so its CPU and memory include the client's. Only the presence of the figures is checked.
 func TestBenchMeasuresCPUAndMemory(t *testing.T) {
 	s := startBenchServer(t, unchanged)
 	pid := "--pid=" + strconv.Itoa(os.Getpid())
 	pub := figuresOf(t, "pub", "--address="+s.address, "--count=200000", "--seconds=60", pid)
 	if pub["server_cpu_us_per_message"] <= 0 || pub["server_cpu_seconds"] <= 0 || pub["server_rss_mb"] < 1 {
-		t.Errorf("%v", pub)
+		t.Errorf("got %v, want the server's CPU time and memory", pub)
 	}
 	idle := figuresOf(t, "idle", "--address="+s.address, "--conns=20", "--seconds=0.1", pid)
 	if _, ok := idle["idle_cpu_percent"]; !ok || idle["connections"] != 20 {
-		t.Errorf("%v", idle)
+		t.Errorf("got %v, want idle_cpu_percent and 20 connections", idle)
 	}
 	if _, ok := idle["kb_per_connection"]; !ok {
-		t.Errorf("%v", idle)
+		t.Errorf("got %v, want kb_per_connection", idle)
 	}
 }
 
@@ -219,7 +219,7 @@ func TestBenchLookup(t *testing.T) {
 	f := figuresOf(t, "lookup", "--http-address="+l.Addr().String(), "--topic=a b", "--seconds=0.05", "--pid="+strconv.Itoa(os.Getpid()))
 	for _, request := range []string{"lookup", "topics", "nodes"} {
 		if f[request+"_requests"] < 2 || f[request+"_requests_per_second"] <= 0 {
-			t.Errorf("%s: %v", request, f)
+			t.Errorf("%s: got %v, want at least 2 requests and a rate", request, f)
 		}
 	}
 	for _, path := range []string{"/lookup?topic=a+b", "/topics", "/nodes"} {
@@ -229,7 +229,7 @@ func TestBenchLookup(t *testing.T) {
 	}
 	one := figuresOf(t, "lookup", "--http-address="+l.Addr().String(), "--request=nodes", "--seconds=0.01")
 	if _, ok := one["topics_requests"]; ok || one["nodes_requests"] < 1 {
-		t.Errorf("%v", one)
+		t.Errorf("got %v, want only requests for /nodes", one)
 	}
 	status, _, errOut := benchmark(t.Context(), "lookup", "--http-address="+l.Addr().String(), "--topic=lost")
 	if status != cli.ExitFault || !strings.Contains(errOut, "404") || !strings.Contains(errOut, "--topic that it knows") {
@@ -273,19 +273,19 @@ func TestBenchShowsProgressWhenAskedTo(t *testing.T) {
 		t.Errorf("no progress in %q", errOut)
 	}
 	if _, _, errOut := benchmark(t.Context(), append(flags, "--seconds=0.1")...); errOut != "" {
-		t.Errorf("progress on a stream that is no terminal: %q", errOut)
+		t.Errorf("progress on a stream that is not a terminal: %q", errOut)
 	}
 }
 
-const testTimeout = 30 * time.Second // for whatever should take a moment
+const testTimeout = 30 * time.Second // for things that normally take a moment
 
-// waitFor polls until it is so.
+// waitFor polls until done returns true.
 func waitFor(t testing.TB, what string, done func() bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	for !done() {
 		if time.Since(begin) > testTimeout {
-			t.Fatalf("waited in vain for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 		time.Sleep(2 * time.Millisecond)
 	}

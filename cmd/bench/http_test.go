@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// countingServer is a server that takes everything and counts requests, with the lines of their bodies.
+// countingServer accepts all requests and counts the lines of their bodies, at least one per request.
 type countingServer struct {
 	mu    sync.Mutex
 	lines map[string]int

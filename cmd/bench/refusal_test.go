@@ -55,15 +55,15 @@ func TestEveryRefusalHasAdvice(t *testing.T) {
 		"E_BAD_BODY MPUB body too big 5242881 > 5242880 and whatever follow": "--max-body-size",
 	} {
 		if got := explainRefusal(answer).Error(); !strings.Contains(got, answer) || !strings.Contains(got, advice) {
-			t.Errorf("%s: %s", answer, got)
+			t.Errorf("got %q, want %q with the advice %q", got, answer, advice)
 		}
 	}
 	if got := explainRefusal("E_NEW one").Error(); got != "the server answered E_NEW one" {
-		t.Error(got)
+		t.Errorf("got %q, want the answer without advice", got)
 	}
 }
 
-// startCannedServer is a server that answers each connection with the same bytes.
+// startCannedServer starts a server that answers each connection with the same bytes.
 func startCannedServer(t testing.TB, answer string) (address string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -131,7 +131,7 @@ func TestBenchCommandLines(t *testing.T) {
 		"help for httppub":            {[]string{"httppub", "-h"}, cli.ExitOK, "--batch <messages>"},
 		"help for create":             {[]string{"create", "-h"}, cli.ExitOK, "--channels <number>"},
 		"no topics":                   {[]string{"create", "--topics=0"}, cli.ExitUsage, "--topics should be positive"},
-		"a bad beginning of names":    {[]string{"create", "--topic=a b"}, cli.ExitUsage, "--topic is invalid"},
+		"an invalid name prefix":      {[]string{"create", "--topic=a b"}, cli.ExitUsage, "--topic is invalid"},
 		"empty requests":              {[]string{"httppub", "--batch=0"}, cli.ExitUsage, "--batch should be positive"},
 		"idle without a process":      {[]string{"idle"}, cli.ExitUsage, "--pid is needed"},
 		"a process that is not there": {[]string{"pub", "--pid=999999999"}, cli.ExitFault, "read the server's CPU and memory use (--pid)"},
@@ -141,7 +141,7 @@ func TestBenchCommandLines(t *testing.T) {
 		"a bad topic":                 {[]string{"sub", "--topic=a b"}, cli.ExitUsage, "--topic is invalid"},
 		"a bad channel":               {[]string{"sub", "--channel="}, cli.ExitUsage, "--channel is invalid"},
 		"no connections":              {[]string{"sub", "--conns=0"}, cli.ExitUsage, "--conns should be positive"},
-		"no room for the time":        {[]string{"latency", "--size=15"}, cli.ExitUsage, "--size should be 16 at least"},
+		"a size below the stamp":      {[]string{"latency", "--size=15"}, cli.ExitUsage, "--size should be 16 at least"},
 		"a misspelt flag":             {[]string{"pub", "--bach=1"}, cli.ExitUsage, "did you mean --batch?"},
 		"one file to compare":         {[]string{"--compare", empty}, cli.ExitUsage, "takes two files, not 1"},
 		"a file that is not there":    {[]string{"--compare", empty + "x", empty}, cli.ExitFault, "no such file"},

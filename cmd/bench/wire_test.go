@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// cannedConn is a connection whose other side has said all that it ever will.
+// cannedConn is a connection that reads fixed input and records what is written.
 type cannedConn struct {
 	net.Conn
 	input io.Reader
@@ -56,17 +56,17 @@ func TestBenchReadsFrames(t *testing.T) {
 		}
 	}
 	if sent.sent.String() != "NOP\n" {
-		t.Errorf("answered a heartbeat with %q", sent.sent.String())
+		t.Errorf("answered a heartbeat with %q, want NOP", sent.sent.String())
 	}
 	if _, _, err := c.readFrame(); err == nil || !strings.Contains(err.Error(), "E_BAD_TOPIC x") {
-		t.Errorf("an error frame gave %v", err)
+		t.Errorf("for an error frame got %v, want E_BAD_TOPIC", err)
 	}
 	if _, _, err := c.readFrame(); err == nil || !strings.Contains(err.Error(), "closed the connection") {
-		t.Errorf("the end gave %v", err)
+		t.Errorf("at the end of input got %v, want a closed connection", err)
 	}
 }
 
-// A heartbeat behind the last answer once kept that answer from those who waited for it.
+// A heartbeat behind the last answer must not delay that answer.
 func TestBufferedHeartbeatDoesNotBlockReading(t *testing.T) {
 	beat := frameOf(0, "_heartbeat_")
 	for input, drained := range map[string]bool{
@@ -77,7 +77,7 @@ func TestBufferedHeartbeatDoesNotBlockReading(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := c.bufferEmpty(); got != drained || sent.sent.Len() != strings.Count(input, beat)*len("NOP\n") {
-			t.Errorf("behind %q: drained is %v, sent %q", input, got, sent.sent.String())
+			t.Errorf("before %q: bufferEmpty is %v, want %v; sent %q", input, got, drained, sent.sent.String())
 		}
 	}
 }
@@ -101,7 +101,7 @@ func FuzzBenchFrame(f *testing.F) {
 	})
 }
 
-// What the client costs is taken from the server where both share a machine.
+// On a shared machine, the client's CPU time is taken from the server.
 func TestBenchClientAllocatesNothingPerMessage(t *testing.T) {
 	message := frameOf(2, "TTTTTTTTAA0123456789abcdefbody")
 	c := &benchConn{r: bufio.NewReaderSize(strings.NewReader(strings.Repeat(message, 5000)), minReadBuffer)}
@@ -113,6 +113,6 @@ func TestBenchClientAllocatesNothingPerMessage(t *testing.T) {
 		}
 		fins = appendFin(fins[:0], data)
 	}); n != 0 {
-		t.Errorf("%v allocations a message", n)
+		t.Errorf("got %v allocations per message, want 0", n)
 	}
 }
