@@ -19,9 +19,9 @@ func TestACommandFailsIfItsOutputIsLost(t *testing.T) {
 	}
 	var errOut bytes.Buffer
 	if status := CheckOutput(Stdio{Out: fullDisk{}, Err: &errOut}, print); status != ExitFault || !strings.Contains(errOut.String(), "no space left") {
-		t.Errorf("ended with %d: %s", status, errOut.String())
+		t.Errorf("got status %d and %q, want 1 and the write error", status, errOut.String())
 	}
 	if status := CheckOutput(Stdio{Out: new(bytes.Buffer), Err: &errOut}, print); status != ExitOK {
-		t.Errorf("ended with %d", status)
+		t.Errorf("got status %d, want 0", status)
 	}
 }

@@ -14,7 +14,7 @@ func TestConsoleKeepsProgressLineAtBottom(t *testing.T) {
 	c.show("")
 	c.Say("end")
 	if want := "50%\r\x1b[Khello\n50%\r\x1b[Kend\n"; b.String() != want {
-		t.Errorf("got %q", b.String())
+		t.Errorf("got %q, want %q", b.String(), want)
 	}
 }
 
@@ -25,6 +25,6 @@ func TestDevNullIsNotATerminal(t *testing.T) {
 	}
 	defer f.Close()
 	if IsTerminal(f) {
-		t.Error("it is taken for a terminal")
+		t.Error("IsTerminal is true, want false")
 	}
 }

@@ -9,7 +9,7 @@ func TestNearest(t *testing.T) {
 		"snapy": "snappy", "colour": "", "": "", "ix": "", "unknown_key": "",
 	} {
 		if got, ok := Nearest(word, words); got != want || ok != (want != "") {
-			t.Errorf("%q: got %q", word, got)
+			t.Errorf("%q: got %q, want %q", word, got, want)
 		}
 	}
 	for pair, want := range map[[2]string]int{

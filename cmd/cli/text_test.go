@@ -21,10 +21,10 @@ func TestTextStartNamesOtherFormats(t *testing.T) {
 	} {
 		_, err := TextStart([]byte(head))
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%q: %v", head, err)
+			t.Errorf("%q: got %v, want %q", head, err, want)
 		}
 	}
 	if skip, err := TextStart([]byte("\xef\xbb\xbf{}\n")); skip != 3 || err != nil {
-		t.Errorf("a byte-order mark: skip %d, %v", skip, err)
+		t.Errorf("a byte-order mark: got skip %d, %v, want 3", skip, err)
 	}
 }

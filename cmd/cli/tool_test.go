@@ -22,7 +22,7 @@ func TestWordsAndFlagsMix(t *testing.T) {
 		f.Add(&on, "on", "")
 		f.Add(&n, "n", "")
 		if got, err := f.ParseWords(strings.Fields(line)); !slices.Equal(got, want) || err != nil {
-			t.Errorf("%q: got %q, %v", line, got, err)
+			t.Errorf("%q: got %q, %v, want %q", line, got, err, want)
 		}
 	}
 }
