@@ -48,7 +48,7 @@ func TestNsqdPortIsNotMistakenForEmptyMesh(t *testing.T) {
 		"mesh":       func() error { _, err := c.Mesh(t.Context()); return err },
 	} {
 		if err := ask(); err == nil || !strings.Contains(err.Error(), address+" is the HTTP port of an nsqd") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want an error about the nsqd port", name, err)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestNsqdPortIsNotMistakenForEmptyMesh(t *testing.T) {
 func TestUnknownTopicHasNoProducers(t *testing.T) {
 	c := open(t, startServer(t, map[string]string{"/info": `{"version":"1.3.0"}`}))
 	if found, err := c.Lookup(t.Context(), "t"); err != nil || len(found) != 0 {
-		t.Errorf("%v, %v", found, err)
+		t.Errorf("got %v, %v, want no producers", found, err)
 	}
 }
 
@@ -71,13 +71,13 @@ func TestUnreachableNodeIsDialledAtGossipHost(t *testing.T) {
 	}))
 	nodes, err := c.Nodes(t.Context())
 	if err != nil || len(nodes) != 1 {
-		t.Fatalf("%v, %v", nodes, err)
+		t.Fatalf("got %v, %v, want one node", nodes, err)
 	}
 	if err := c.API.Get(t.Context(), nodes[0].HTTP(), "/stats", nil, nil); err != nil {
 		t.Error(err)
 	}
 	if got := c.Reach(t.Context(), []string{nodes[0].TCP(), "127.0.0.1:1"}); !slices.Equal(got, []string{node, "127.0.0.1:1"}) {
-		t.Errorf("clients are sent to %q", got)
+		t.Errorf("got addresses %q, want %s and 127.0.0.1:1", got, node)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestStatusErrorText(t *testing.T) {
 		status, message = test.status, test.message
 		err := c.API.Post(t.Context(), c.Lookupds[0], "/x", nil, nil, nil)
 		if got, refused := Refused(err); !refused || got != message || err.Error() != test.want {
-			t.Errorf("%s: %v", message, err)
+			t.Errorf("%s: got %v, want %s", message, err, test.want)
 		}
 	}
 }

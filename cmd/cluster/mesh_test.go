@@ -25,12 +25,12 @@ func TestUnhealthyMeshIsReported(t *testing.T) {
 		"members that left or are long gone":   {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "left", "unknown")}}, 0, false},
 		"a suspect":                            {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "alive", "suspect")}}, 2, true},
 		"different topics":                     {Report{Mesh: api.Mesh{Members: members("alive")}}, 0, true},
-		"hears nobody":                         {Report{Mesh: api.Mesh{Agree: true, Isolated: true, Members: members("alive")}}, 0, true},
+		"isolated":                             {Report{Mesh: api.Mesh{Agree: true, Isolated: true, Members: members("alive")}}, 0, true},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			if err := test.report.Check(test.expect); (err != nil) != test.trouble {
-				t.Errorf("%v", err)
+				t.Errorf("got %v, want an error: %v", err, test.trouble)
 			}
 		})
 	}
