@@ -12,14 +12,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// Keyring runs "nsqmesh keyring" with an input.
+// keyring runs "nsqmesh keyring" with an input.
 func keyring(input string, args ...string) (status int, out, errOut string) {
 	var o, e bytes.Buffer
 	status = Command().Run(args, cli.Stdio{In: strings.NewReader(input), Out: &o, Err: &e})
 	return status, o.String(), e.String()
 }
 
-// ids are those that list shows, in order.
+// ids returns the key ids that "keyring list" prints, in order.
 func ids(t testing.TB, file string) (all []string) {
 	t.Helper()
 	status, out, errOut := keyring("", "list", "--file="+file)
@@ -37,13 +37,13 @@ func TestAKeyFileIsEdited(t *testing.T) {
 	_, fresh, _ := keyring("", "generate")
 	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(fresh))
 	if err != nil || len(key) != 32 {
-		t.Fatalf("a key is %q: %v", fresh, err)
+		t.Fatalf("got key %q, %v, want 32 bytes in base64", fresh, err)
 	}
 	if status, out, errOut := keyring("", "generate", "--file="+file); status != 0 || !strings.Contains(out, "  256 bits  encrypts, decrypts\n") {
 		t.Fatalf("generate: %s %s", out, errOut)
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode() != 0o600 {
-		t.Errorf("the file is %v, %v", info.Mode(), err)
+		t.Errorf("got mode %v, %v, want 0600", info.Mode(), err)
 	}
 	old, other := ids(t, file)[0], Fingerprint(key)
 	if err := os.Chmod(file, 0o640); err != nil {
@@ -53,7 +53,7 @@ func TestAKeyFileIsEdited(t *testing.T) {
 		input string
 		args  []string
 		want  []string
-		fails string // what the error says
+		fails string // part of the expected error
 	}{
 		{"", []string{"generate"}, []string{old}, "exists"},
 		{fresh, []string{"add"}, []string{old, other}, ""},
@@ -79,7 +79,7 @@ func TestAKeyFileIsEdited(t *testing.T) {
 		}
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode() != 0o640 {
-		t.Errorf("an edit made the file %v, %v", info.Mode(), err)
+		t.Errorf("after an edit got mode %v, %v, want 0640", info.Mode(), err)
 	}
 	if left, _ := filepath.Glob(file + ".*"); left != nil {
 		t.Errorf("left behind: %v", left)
@@ -96,7 +96,7 @@ func TestAnEditKeepsComments(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, want := string(f.text()), "# ours\n"+two+"\n"+one+"\n\n# the next one\n"; got != want {
-		t.Errorf("got\n%s", got)
+		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestGossipKeys(t *testing.T) {
 		}
 		for i, size := range c.sizes {
 			if len(keys[i]) != size {
-				t.Errorf("%s: key %d has %d bytes", name, i, len(keys[i]))
+				t.Errorf("%s: key %d has %d bytes, want %d", name, i, len(keys[i]), size)
 			}
 		}
 		if err != nil && strings.Contains(err.Error(), strings.TrimSpace(c.text)) {
