@@ -23,7 +23,7 @@ func ioctl(t *testing.T, f *os.File, request uintptr, value unsafe.Pointer) {
 	}
 }
 
-// openTerminal is both ends of one: where somebody types and reads, and what a program gets.
+// openTerminal returns both ends of a pseudo-terminal: the user's and the program's.
 func openTerminal(t *testing.T) (person, program *os.File) {
 	t.Helper()
 	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
@@ -63,7 +63,7 @@ func TestTypedPasswordIsNotShown(t *testing.T) {
 		err           error
 	}{
 		"twice the same": {"secret of anna", "secret of anna", nil},
-		"a slip":         {"secret of anna", "secret of ana", errPasswordsDiffer},
+		"a typo":         {"secret of anna", "secret of ana", errPasswordsDiffer},
 	} {
 		t.Run(name, func(t *testing.T) {
 			person, program := openTerminal(t)
@@ -95,9 +95,9 @@ func TestTypedPasswordIsNotShown(t *testing.T) {
 			}
 			got := <-done
 			if !errors.Is(got.err, test.err) || got.err == nil && got.password != test.first {
-				t.Errorf("%q, %v", got.password, got.err)
+				t.Errorf("got %q, %v, want %q, %v", got.password, got.err, test.first, test.err)
 			}
-			if _, err := io.WriteString(program, "end\n"); err != nil { // what was shown before it is there, too
+			if _, err := io.WriteString(program, "end\n"); err != nil { // any echo arrives before this
 				t.Fatal(err)
 			}
 			shown, err := bufio.NewReader(person).ReadString('d')
@@ -119,7 +119,7 @@ func TestCtrlCAtPasswordPromptRestoresEcho(t *testing.T) {
 	waitForEchoOff(t, program)
 	interrupt()
 	if err := <-done; !errors.Is(err, errInterrupted) {
-		t.Errorf("asking ended with %v", err)
+		t.Errorf("got %v, want errInterrupted", err)
 	}
 	var modes syscall.Termios
 	if ioctl(t, program, syscall.TCGETS, unsafe.Pointer(&modes)); modes.Lflag&syscall.ECHO == 0 {

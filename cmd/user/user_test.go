@@ -29,8 +29,8 @@ func TestUser(t *testing.T) {
 		{"a token", []string{"add", file, "--token", "ci", "viewer"}, "", cli.ExitOK, "nsq_"},
 		{"a user of a proxy", []string{"add", file, "--no-password", "bob", "operator"}, "", cli.ExitOK, ""},
 		{"all of them", []string{"list", file}, "", cli.ExitOK, "anna                     admin     password\nci                       viewer    token\nbob                      operator  proxy\n"},
-		{"one less", []string{"remove", file, "ci"}, "", cli.ExitOK, ""},
-		{"one who is none", []string{"remove", file, "ci"}, "", cli.ExitFault, ""},
+		{"remove a token", []string{"remove", file, "ci"}, "", cli.ExitOK, ""},
+		{"remove an unknown name", []string{"remove", file, "ci"}, "", cli.ExitFault, ""},
 		{"nothing to do", []string{file}, "", cli.ExitUsage, ""},
 		{"no file", []string{"list"}, "", cli.ExitUsage, ""},
 		{"a word too few", []string{"add", file, "anna"}, "", cli.ExitUsage, ""},
@@ -43,7 +43,7 @@ func TestUser(t *testing.T) {
 	}
 	users, err := admin.OpenUsers(strings.TrimPrefix(file, "--file="), slog.New(slog.DiscardHandler))
 	if err != nil || len(users.List()) != 2 {
-		t.Errorf("in the end there are %v, %v", users.List(), err)
+		t.Errorf("got users %v, %v, want 2", users.List(), err)
 	}
 }
 
@@ -59,11 +59,11 @@ func TestSecretsThatCannotBeShownAreNotStored(t *testing.T) {
 	}
 	for _, args := range [][]string{{"add", "--file=" + file, "--token", "ci", "viewer"}, {"list", "--file=" + file}} {
 		if exit := Command().Run(args, cli.Stdio{Out: full, Err: io.Discard}); exit != cli.ExitFault {
-			t.Errorf("%v ends with %d", args, exit)
+			t.Errorf("%v: got status %d, want 1", args, exit)
 		}
 	}
 	users, err := admin.OpenUsers(file, slog.New(slog.DiscardHandler))
 	if err != nil || len(users.List()) != 1 {
-		t.Errorf("the file has %v, %v", users.List(), err)
+		t.Errorf("got users %v, %v, want only bob", users.List(), err)
 	}
 }
