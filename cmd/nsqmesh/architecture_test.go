@@ -124,20 +124,20 @@ func checkImports(t *testing.T, rel string, f *ast.File) {
 	dir := path.Dir(rel)
 	allowed, known := allowedImports[dir]
 	if !known {
-		t.Errorf("%s: the layout has no room %q", rel, dir)
+		t.Errorf("%s: package %q is missing in allowedImports", rel, dir)
 	}
 	test := strings.HasSuffix(rel, "_test.go")
 	for _, spec := range f.Imports {
 		imported := strings.Trim(spec.Path.Value, `"`)
 		if own, ok := strings.CutPrefix(imported, module); ok {
 			if own != dir && !test && !slices.Contains(allowed, own) {
-				t.Errorf("%s imports %s against the arrows", rel, own)
+				t.Errorf("%s imports %s, which allowedImports does not list", rel, own)
 			}
 			continue
 		}
 		for library, owner := range libraryOwners {
 			if (imported == library || strings.HasPrefix(imported, library+"/")) && dir != owner && !strings.HasPrefix(dir, owner+"/") && !test {
-				t.Errorf("%s imports %s, which only %s knows", rel, imported, owner)
+				t.Errorf("%s imports %s, which only %s may import", rel, imported, owner)
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func readDeployFile(t *testing.T, file string) string {
 	return string(b)
 }
 
-// defaultPorts are those that a node listens on unless it is told otherwise.
+// defaultPorts returns the ports that a node listens on by default.
 func defaultPorts() map[int]bool {
 	ports := map[int]bool{4152: true} // HTTPS, which has no default
 	for _, o := range defaults().table() {
@@ -38,7 +38,7 @@ func defaultPorts() map[int]bool {
 	return ports
 }
 
-// What deploy/ tells a node on its command line is what a node understands, and the ports are those that it listens on.
+// The command lines in deploy/ use only existing options and default ports.
 func TestDeployedCommandLines(t *testing.T) {
 	flag := regexp.MustCompile(`--[a-z][a-z-]+=?[^\s,\]"]*`)
 	port := regexp.MustCompile(`\b41[0-9]{2}\b`)
@@ -68,12 +68,12 @@ func TestDeployedCommandLines(t *testing.T) {
 	}
 }
 
-// The config file of the package is understood, with the lines that it only suggests as well.
+// The config file of the package is valid, also with its commented-out options enabled.
 func TestDeployedConfig(t *testing.T) {
 	text := readDeployFile(t, "debian/nsqmesh.toml")
 	all := regexp.MustCompile(`(?m)^# ([a-z_]+ = )`).ReplaceAllString(text, "$1")
 	if all == text {
-		t.Fatal("nothing is suggested")
+		t.Fatal("the file has no commented-out options")
 	}
 	for name, config := range map[string]string{"as it is": text, "with all that it suggests": all} {
 		if _, err := parseServe([]string{"--config", tempFile(t, config)}, nil, io.Discard); err != nil {
@@ -155,7 +155,7 @@ func TestDeployedKubernetes(t *testing.T) {
 	for _, name := range []string{"Service/nsqmesh", "Service/" + set.Spec.ServiceName} {
 		for _, p := range all[name].Spec.Ports {
 			if !has(p) {
-				t.Errorf("%s leads to %s %d, which the pods have not", name, p.Name, p.Port)
+				t.Errorf("%s leads to %s %d, which the pods do not have", name, p.Name, p.Port)
 			}
 		}
 		if len(all[name].Spec.Ports) < 5 || all[name].Spec.Selector["app.kubernetes.io/name"] != labels["app.kubernetes.io/name"] {
@@ -176,12 +176,12 @@ func TestDeployedKubernetes(t *testing.T) {
 	}
 	for path, p := range map[string]probe{"/health/live": pod.Liveness, "/health/ready": pod.Readiness} {
 		if p.HTTPGet.Path != path || p.HTTPGet.Port != "nsqd-http" {
-			t.Errorf("%s is asked for by %+v", path, p)
+			t.Errorf("want a probe of %s on nsqd-http, got %+v", path, p)
 		}
 	}
 }
 
-// The tools of those who will run it have no complaint, where they are installed.
+// The files in deploy/ pass the checks of promtool, kubectl, systemd and the shells, if those are installed.
 func TestDeployedLint(t *testing.T) {
 	for name, line := range map[string]string{
 		"promtool":        "promtool check config prometheus/prometheus.yml",

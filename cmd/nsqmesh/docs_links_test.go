@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// Every link of a page to another one, and to a chapter of it, leads somewhere.
+// Every link of a page to another one, or to a heading, has a target.
 func TestLinksInDocs(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	var files []string
@@ -34,7 +34,7 @@ func TestLinksInDocs(t *testing.T) {
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: %s leads nowhere", file, m[1])
 			} else if anchor != "" && !anchors(readPage(t, target))[anchor] {
-				t.Errorf("%s: %s has no such chapter", file, m[1])
+				t.Errorf("%s: %s has no such heading", file, m[1])
 			}
 		}
 	}
@@ -64,11 +64,11 @@ func TestHTTPReferenceIsComplete(t *testing.T) {
 		}
 	}
 	if found < 80 {
-		t.Errorf("found only %d", found)
+		t.Errorf("found %d paths and arguments, want at least 80", found)
 	}
 }
 
-// Every command of ours in a page, also one that no test runs, has options and words that exist.
+// Every nsqmesh command in the docs parses, including those that no test runs.
 func TestCommandsInDocsParse(t *testing.T) {
 	files, _ := filepath.Glob("../../docs/*.md")
 	for _, file := range append(files, "../../README.md", "../../deploy/README.md") {
@@ -95,7 +95,7 @@ func readPage(t *testing.T, file string) string {
 	return string(b)
 }
 
-// anchors are the headings of a page as links name them.
+// anchors returns the headings of a page as links name them.
 func anchors(page string) map[string]bool {
 	all := map[string]bool{}
 	odd := regexp.MustCompile(`[^a-z0-9 _-]`)

@@ -17,9 +17,9 @@ func TestLogLines(t *testing.T) {
 		"plain":                             {func(l *slog.Logger) { l.Info("topic created", "topic", "orders", "n", 3) }, "INFO: topic created topic=orders n=3"},
 		"a warning has nsqd's word":         {func(l *slog.Logger) { l.Warn("x") }, "WARNING: x"},
 		"an error":                          {func(l *slog.Logger) { l.Error("x", "err", errors.New("disk full")) }, `ERROR: x err="disk full"`},
-		"the last word":                     {func(l *slog.Logger) { l.Log(t.Context(), LogFatal.slogLevel(), "x") }, "FATAL: x"},
+		"fatal":                             {func(l *slog.Logger) { l.Log(t.Context(), LogFatal.slogLevel(), "x") }, "FATAL: x"},
 		"values stay one word":              {func(l *slog.Logger) { l.Info("x", "a", "", "b", "c=d", "e", `"`) }, `INFO: x a="" b="c=d" e="\""`},
-		"nobody forges a line":              {func(l *slog.Logger) { l.Info("a\nb\r", "k", "c\nd") }, `INFO: a\nb\r k="c\nd"`},
+		"line breaks are escaped":           {func(l *slog.Logger) { l.Info("a\nb\r", "k", "c\nd") }, `INFO: a\nb\r k="c\nd"`},
 		"attributes of a logger come first": {func(l *slog.Logger) { l.With("part", "queue").Info("x", "a", 1) }, "INFO: x part=queue a=1"},
 		"groups are prefixes": {func(l *slog.Logger) {
 			l.WithGroup("g").With("a", 1).WithGroup("h").Info("x", "b", 2, slog.Group("i", "c", 3))
@@ -36,7 +36,7 @@ func TestLogLines(t *testing.T) {
 				want = "^$"
 			}
 			if !regexp.MustCompile(want).MatchString(out.String()) {
-				t.Errorf("got %q", out.String())
+				t.Errorf("got %q, want a match of %q", out.String(), want)
 			}
 		})
 	}

@@ -55,7 +55,7 @@ func TestCommandLines(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			status, out, errOut := nsqmesh(c.args...)
 			if status != c.status || !strings.Contains(out, c.out) || !strings.Contains(errOut, c.errOut) {
-				t.Errorf("exit status %d, output %q, errors %q", status, out, errOut)
+				t.Errorf("got status %d, output %q, errors %q, want %d, %q, %q", status, out, errOut, c.status, c.out, c.errOut)
 			}
 			if (c.out == "") != (out == "") || (c.errOut == "") != (errOut == "") {
 				t.Errorf("wrong stream: output %q, errors %q", out, errOut)

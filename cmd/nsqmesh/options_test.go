@@ -145,7 +145,7 @@ func TestEveryOption(t *testing.T) {
 	for _, o := range defaults().table() {
 		f, ok := optionSpecs[o.name]
 		if !ok || known[o.name] {
-			t.Errorf("--%s: has no row in facts, or is in the table twice", o.name)
+			t.Errorf("--%s: has no row in optionSpecs, or is in the table twice", o.name)
 			continue
 		}
 		known[o.name] = true

@@ -43,7 +43,7 @@ func TestSourcePrecedence(t *testing.T) {
 				t.Fatal(err)
 			}
 			if opts.MaxRdyCount != c.rdy || opts.SyncEvery != c.sync || !reflect.DeepEqual(opts.LookupdTCPAddresses, c.lookupds) {
-				t.Errorf("got %d, %d, %q", opts.MaxRdyCount, opts.SyncEvery, opts.LookupdTCPAddresses)
+				t.Errorf("got %d, %d, %q, want %d, %d, %q", opts.MaxRdyCount, opts.SyncEvery, opts.LookupdTCPAddresses, c.rdy, c.sync, c.lookupds)
 			}
 		})
 	}
@@ -52,7 +52,7 @@ func TestSourcePrecedence(t *testing.T) {
 func TestPercentileFlagsAreSortedDescending(t *testing.T) {
 	opts, err := parseServe([]string{"--e2e-processing-latency-percentile=0.5, 0.99", "--e2e-processing-latency-percentile=1"}, nil, io.Discard)
 	if err != nil || !reflect.DeepEqual(opts.E2EPercentiles, []float64{1, 0.99, 0.5}) {
-		t.Errorf("%v %v", opts, err)
+		t.Errorf("got %v, %v, want the percentiles 1, 0.99, 0.5", opts, err)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestInvalidOptionsAreRejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			status, _, text := serveFails(t, c.args, nil)
 			if status != c.exit || !strings.Contains(text, c.text) {
-				t.Errorf("exit status %d with %q", status, text)
+				t.Errorf("got status %d with %q, want %d with %q", status, text, c.exit, c.text)
 			}
 		})
 	}
@@ -114,7 +114,7 @@ func serveFails(t *testing.T, args, environ []string) (int, string, string) {
 	var out, errOut bytes.Buffer
 	_, err := parseServe(args, environ, &errOut)
 	if err == nil {
-		t.Fatal("accepted")
+		t.Fatal("the options were accepted, want an error")
 	}
 	return reportServeError(cli.Stdio{Out: &out, Err: &errOut}, err), out.String(), errOut.String()
 }
@@ -190,7 +190,7 @@ func TestSettingWarnings(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if got := log.String(); !strings.Contains(got, c.text) || (c.text == "") != (got == "") {
-			t.Errorf("%s: logged %q", name, got)
+			t.Errorf("%s: logged %q, want %q", name, got, c.text)
 		}
 	}
 }

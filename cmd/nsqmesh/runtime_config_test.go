@@ -43,7 +43,7 @@ func TestConfigSet(t *testing.T) {
 		"not a list":              {"nsqlookupd_tcp_addresses", `a:1`, nil, httpapi.ErrInvalidValue},
 		"a list of numbers":       {"nsqlookupd_tcp_addresses", `[1]`, nil, httpapi.ErrInvalidValue},
 		"an option that is fixed": {"mem_queue_size", "5", nil, httpapi.ErrFixedOption},
-		"an option of nobody":     {"colour", "5", nil, httpapi.ErrFixedOption},
+		"an unknown option":       {"colour", "5", nil, httpapi.ErrFixedOption},
 	} {
 		t.Run(name, func(t *testing.T) {
 			opts := defaults()
@@ -53,16 +53,16 @@ func TestConfigSet(t *testing.T) {
 			var config httpapi.Config = newConfig(opts, level, func(addresses []string) { applied = addresses })
 			got, err := config.Set(c.key, []byte(c.body))
 			if !errors.Is(err, c.err) || !reflect.DeepEqual(got, c.want) {
-				t.Fatalf("got %#v, %v", got, err)
+				t.Fatalf("got %#v, %v, want %#v, %v", got, err, c.want, c.err)
 			}
 			if shown, _ := config.Get(c.key); c.err == nil && !reflect.DeepEqual(shown, c.want) {
-				t.Errorf("then shows %#v", shown)
+				t.Errorf("Get returns %#v, want %#v", shown, c.want)
 			}
 			if level.Level() != slog.LevelWarn {
 				applied = level.Level()
 			}
 			if (applied != nil) != (c.err == nil) {
-				t.Errorf("told %#v", applied)
+				t.Errorf("applied %#v, want a change only without an error", applied)
 			}
 			if !reflect.DeepEqual(opts, defaults()) {
 				t.Error("the options of the start were changed")

@@ -142,7 +142,7 @@ func FuzzConfigFile(f *testing.F) {
 		if s.readTOML(text) != nil || s.resolve() != nil {
 			return
 		}
-		for _, o := range s.opts.table() { // what was accepted can be shown, and passes when it is given again
+		for _, o := range s.opts.table() { // every accepted value passes its check
 			if o.check != nil && o.check(o.value().Get()) != "" {
 				t.Errorf("--%s: %v was let through", o.name, o.value().Get())
 			}

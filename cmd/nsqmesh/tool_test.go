@@ -79,7 +79,7 @@ func TestToolCommandLines(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			status, out, errOut := nsqmesh(c.args...)
 			if status != c.status || !strings.Contains(out, c.out) || !strings.Contains(errOut, c.errOut) {
-				t.Errorf("exit status %d, output %q, errors %q", status, out, errOut)
+				t.Errorf("got status %d, output %q, errors %q, want %d, %q, %q", status, out, errOut, c.status, c.out, c.errOut)
 			}
 			if (c.out == "") != (out == "") || (c.errOut == "") != (errOut == "") {
 				t.Errorf("wrong stream: output %q, errors %q", out, errOut)
@@ -103,7 +103,7 @@ func TestHelpFitsATerminal(t *testing.T) {
 	}
 }
 
-// What stands in help works: every option of every example is one.
+// Every example in help uses only options that exist.
 func TestExamplesInHelp(t *testing.T) {
 	for _, c := range commands() {
 		if c.Flags == nil {
@@ -117,7 +117,7 @@ func TestExamplesInHelp(t *testing.T) {
 		}
 		for _, words := range examples {
 			if words[0] != c.Name || strings.Contains(strings.Join(words, " "), "$(") {
-				continue // another command, or what only a shell knows
+				continue // another command, or one that needs shell expansion
 			}
 			f := &cli.Flags{FlagSet: c.Flags()}
 			if _, err := f.ParseWords(words[1:]); err != nil {
@@ -127,7 +127,7 @@ func TestExamplesInHelp(t *testing.T) {
 	}
 }
 
-// exampleCommands finds lines that are commands of ours and takes them apart as a shell would.
+// exampleCommands finds the nsqmesh commands in a text and splits them into words as a shell would.
 func exampleCommands(text string) (all [][]string) {
 	text = strings.ReplaceAll(text, "\\\n", " ")
 	for _, line := range strings.Split(text, "\n") {
