@@ -35,11 +35,11 @@ func TestAFullMeshRefusesANode(t *testing.T) {
 		return noConfig{}
 	}
 	late = New(opts)
-	late.seedTimeout = testTimeout // on a machine that does much else
+	late.seedTimeout = testTimeout // the default is too short on a busy machine
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := late.Run(ctx); !errors.Is(err, registry.ErrMeshFull) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("Run returned %v, want ErrMeshFull", err)
 	}
 	for _, d := range first.registry.Documents() {
 		if d.Owner == late.id {

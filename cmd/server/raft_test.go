@@ -11,9 +11,9 @@ import (
 func TestRecoveryLeavesWrongDirectoryUntouched(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := RecoverRaft(dir); !errors.Is(err, raftstore.ErrNothingToRecover) {
-		t.Errorf("recovered with %v", err)
+		t.Errorf("got %v, want ErrNothingToRecover", err)
 	}
 	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
-		t.Errorf("the folder has %v, %v", files, err)
+		t.Errorf("the directory has %v, %v, want it empty", files, err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-const testTimeout = 30 * time.Second // for whatever should take a moment
+const testTimeout = 30 * time.Second // for things that normally take a moment
 
 // testNode is a running node on loopback, on any ports.
 type testNode struct {
@@ -51,7 +51,7 @@ func startNode(t *testing.T, change func(*Options)) testNode {
 			t.Errorf("the node ended with %v", err)
 		}
 		if t.Failed() {
-			t.Logf("the node said:\n%s", n.log)
+			t.Logf("log of the node:\n%s", n.log)
 		}
 	})
 	t.Cleanup(n.stop)
@@ -96,7 +96,7 @@ func TestAStartEndsWhenItsContextIsDone(t *testing.T) {
 	}
 	select {
 	case <-n.Ready():
-		t.Error("it says it is ready")
+		t.Error("Ready is closed after a cancelled start")
 	default:
 	}
 }

@@ -41,13 +41,13 @@ func TestClientsAreRejectedNearFileLimit(t *testing.T) {
 	for range 2 {
 		c := dial()
 		if answer, _ := io.ReadAll(c); string(answer) != fullTCP || int(answer[3]) != len(fullTCP)-4 {
-			t.Errorf("a client that there is no room for is told %q", answer)
+			t.Errorf("a rejected client got %q, want %q", answer, fullTCP)
 		}
 		_ = c.Close()
 	}
 	_ = socket.Close()
 	<-ended
 	if strings.Count(logged.String(), "rejecting clients") != 1 {
-		t.Errorf("the log says %q", logged.String())
+		t.Errorf("got log %q, want one warning", logged.String())
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip"
 )
 
-// authority signs certificates for tests; its own stands in the file ca.
+// authority signs certificates for tests; its own certificate is in the file ca.
 type authority struct {
 	t    *testing.T
 	dir  string
@@ -74,7 +74,7 @@ func (a *authority) must(err error) {
 	}
 }
 
-// handshake lets a client and a server shake hands over loopback, and says whether both were content.
+// handshake reports whether a TLS handshake over loopback succeeds on both sides.
 func handshake(t *testing.T, server, client *tls.Config) bool {
 	t.Helper()
 	l, err := tls.Listen("tcp", "127.0.0.1:0", server)
@@ -137,7 +137,7 @@ func TestClientTLS(t *testing.T) {
 				return &c.client.Certificates[0], nil
 			}
 			if got := handshake(t, configs.clients, client); got != c.ok {
-				t.Errorf("accepted: %v", got)
+				t.Errorf("accepted: %v, want %v", got, c.ok)
 			}
 		})
 	}
@@ -169,7 +169,7 @@ func TestClusterTLS(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := handshake(t, c.server, c.client); got != c.ok {
-				t.Errorf("accepted: %v", got)
+				t.Errorf("accepted: %v, want %v", got, c.ok)
 			}
 		})
 	}
@@ -216,7 +216,7 @@ func TestInvalidTLSFilesAreRejected(t *testing.T) {
 		"no authority of a cluster":      {Options{ClusterTLSCert: cert, ClusterTLSKey: key, ClusterTLSCA: junk}, "failed to build cluster TLS config - failed to append"},
 	} {
 		if _, err := loadTLS(&c.opts); err == nil || !strings.Contains(err.Error(), c.text) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: got %v, want %q", name, err, c.text)
 		}
 	}
 	if c, err := loadTLS(&Options{}); err != nil || c.clients != nil || c.cluster != nil || c.outgoing == nil {
@@ -224,7 +224,7 @@ func TestInvalidTLSFilesAreRejected(t *testing.T) {
 	}
 }
 
-// renew puts a new certificate and its key in the place of others.
+// renew overwrites the files cert and key with a new certificate.
 func (a *authority) renew(cert, key, name string) {
 	a.t.Helper()
 	newCert, newKey := a.issue(name)
@@ -235,7 +235,7 @@ func (a *authority) renew(cert, key, name string) {
 	}
 }
 
-// certificateName is the name in the certificate that a port shows.
+// certificateName returns the common name of the certificate that a port serves.
 func certificateName(t *testing.T, address string) string {
 	t.Helper()
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", address, &tls.Config{InsecureSkipVerify: true})
@@ -289,13 +289,13 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	ca.must(os.WriteFile(adminCert, []byte("no PEM at all\n"), 0o600))
 	ca.renew(clientCert, clientKey, "client-3")
 	one.Reload()
-	waitFor(t, "a complaint", func() bool {
+	waitFor(t, "the reload error", func() bool {
 		log := one.log.String()
 		return strings.Contains(log, "failed to reload certificate") && strings.Count(log, "certificate reloaded") == 5
 	})
 	admin, client := certificateName(t, one.Addresses().AdminHTTP), certificateName(t, one.Addresses().HTTPS)
 	if admin != "admin-2" || client != "client-3" {
-		t.Errorf("after one was broken %s and %s are shown", admin, client)
+		t.Errorf("with a broken admin certificate got %s and %s, want admin-2 and client-3", admin, client)
 	}
 	two.stop()
 	waitFor(t, "the end of the link", func() bool { return !one.linked() })
@@ -303,7 +303,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	waitFor(t, "a link with the new certificate", func() bool { return one.mesh.Stats().Alive == 1 && one.linked() })
 }
 
-// TestAuthoritiesAreReloaded: clients are verified by the authorities of the moment.
+// Clients are verified with the most recently loaded authorities.
 func TestAuthoritiesAreReloaded(t *testing.T) {
 	home, away := newAuthority(t), newAuthority(t)
 	cert, key := home.issue("server")
