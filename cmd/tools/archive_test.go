@@ -41,7 +41,7 @@ func TestArchiveNames(t *testing.T) {
 	} {
 		c.a.datetime, c.a.host = "%Y-%m-%d_%H", "h"
 		if got := withRevision(c.a.nameAt("t#ephemeral", testTime), 7); got != c.want {
-			t.Errorf("%s: got %s", name, got)
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestHostIdentifier(t *testing.T) {
 	}
 }
 
-// writeArchive opens a file at a place, writes lines and finishes it.
+// writeArchive opens a file, writes lines and finishes it.
 func writeArchive(t *testing.T, p *archiveLayout, name string, lines ...string) (path string) {
 	t.Helper()
 	a, err := p.open(name, 0, testTime)
@@ -81,7 +81,7 @@ func checkContent(t *testing.T, path, want string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil || string(b) != want {
-		t.Errorf("%s holds %q, %v", path, b, err)
+		t.Errorf("%s holds %q, %v, want %q", path, b, err, want)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestArchiveAppendsToExistingFile(t *testing.T) {
 	p := &archiveLayout{work: dir, output: dir}
 	path := writeArchive(t, p, "a/b.log", "one", "two")
 	if writeArchive(t, p, "a/b.log", "three") != path {
-		t.Error("another file")
+		t.Error("a new file was created, want an append")
 	}
 	checkContent(t, path, "one\ntwo\nthree\n")
 	if err := os.WriteFile(path, []byte("one\ncut o"), 0o600); err != nil {
@@ -111,7 +111,7 @@ func TestArchiveStartsNewRevision(t *testing.T) {
 			p.output = p.work
 			first, second := writeArchive(t, p, "a<REV>", "one"), writeArchive(t, p, "a<REV>", "two")
 			if filepath.Base(first) != "a-000000" || filepath.Base(second) != "a-000001" {
-				t.Errorf("%s, %s", first, second)
+				t.Errorf("got %s and %s, want revisions 0 and 1", first, second)
 			}
 		})
 	}
@@ -180,7 +180,7 @@ func TestFinishedArchivesMoveAndOverwriteNothing(t *testing.T) {
 	}
 	path, err := a.finish()
 	if err != nil || filepath.Base(path) != "a-000001" {
-		t.Fatalf("moved to %s, %v", path, err)
+		t.Fatalf("moved to %s, %v, want a-000001", path, err)
 	}
 	checkContent(t, path, "mine\n")
 	checkContent(t, taken, "theirs")
@@ -188,11 +188,11 @@ func TestFinishedArchivesMoveAndOverwriteNothing(t *testing.T) {
 		t.Errorf("left behind: %v", left)
 	}
 	if path = writeArchive(t, p, "x/a<REV>", "next"); filepath.Base(path) != "a-000002" {
-		t.Errorf("the next one is %s", path)
+		t.Errorf("the next file is %s, want a-000002", path)
 	}
 }
 
-// filesIn lists the files in a folder and its folders, by their names within it.
+// filesIn returns the relative paths of all files below dir.
 func filesIn(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
@@ -225,12 +225,12 @@ func TestArchiveRotation(t *testing.T) {
 	} {
 		a := &archiveFile{layout: p, name: "a", size: c.size, opened: testTime}
 		if a.needsRotation(c.name, testTime.Add(c.age)) != c.due {
-			t.Errorf("%s: due is %v", name, !c.due)
+			t.Errorf("%s: needsRotation is %v, want %v", name, !c.due, c.due)
 		}
 	}
 	a := &archiveFile{layout: &archiveLayout{}, name: "a", size: 1 << 40, opened: testTime}
 	if a.needsRotation("a", testTime.Add(1000*time.Hour)) {
-		t.Error("without limits it is never due")
+		t.Error("a file without limits needs rotation")
 	}
 }
 
@@ -242,7 +242,7 @@ func TestArchiveFailsIfDirectoryIsAFile(t *testing.T) {
 	}
 	p := &archiveLayout{work: blocked, output: blocked}
 	if _, err := p.open("a", 0, testTime); err == nil {
-		t.Error("a folder that is a file")
+		t.Error("open succeeded although the directory is a file")
 	}
 }
 

@@ -19,11 +19,11 @@ func TestDestinationsTakeTurns(t *testing.T) {
 	for _, mode := range []string{roundRobin, hostPool} {
 		d := newDestinations(mode, []string{"a", "b", "c", "b"})
 		if got := countFirstChoices(d, now, 300); got["a"] != 100 || got["b"] != 100 || got["c"] != 100 {
-			t.Errorf("%s: %v", mode, got)
+			t.Errorf("%s: got %v, want 100 each", mode, got)
 		}
 	}
 	if newDestinations(hostPool, nil).order(now) != nil {
-		t.Error("an order of nothing")
+		t.Error("got an order without destinations, want nil")
 	}
 }
 
@@ -35,24 +35,24 @@ func TestFailedDestinationBacksOff(t *testing.T) {
 		8 * time.Minute, 15 * time.Minute, 15 * time.Minute} {
 		d.recordFailure(a, now, true)
 		if got := countFirstChoices(d, now.Add(backoff-1), 10); got["b"] != 10 {
-			t.Errorf("failure %d: %v before the rest is over", fails+1, got)
+			t.Errorf("failure %d: got %v during the backoff, want only b", fails+1, got)
 		}
 		if got := d.order(now.Add(backoff - 1)); len(got) != 2 || got[1] != a {
-			t.Errorf("failure %d: the one that rests is not tried at last", fails+1)
+			t.Errorf("failure %d: the destination in backoff is not tried last", fails+1)
 		}
 		now = now.Add(backoff)
 		if got := countFirstChoices(d, now, 10); got["a"] != 5 {
-			t.Errorf("failure %d: %v after it", fails+1, got)
+			t.Errorf("failure %d: got %v after the backoff, want 5 each", fails+1, got)
 		}
 	}
 	d.recordSuccess(a, time.Millisecond)
 	d.recordFailure(a, now, true)
 	if got := countFirstChoices(d, now.Add(minBackoff), 10); got["a"] != 5 {
-		t.Errorf("a success does not shorten the next rest: %v", got)
+		t.Errorf("after a success got %v, want 5 each once minBackoff is over", got)
 	}
 	d.recordFailure(d.all[1], now, true)
 	if got := countFirstChoices(d, now, 10); got["a"] != 5 || got["b"] != 5 {
-		t.Errorf("when all rest: %v", got)
+		t.Errorf("with all in backoff got %v, want 5 each", got)
 	}
 }
 
@@ -61,10 +61,10 @@ func TestRejectedMessageCausesNoBackoff(t *testing.T) {
 	d := newDestinations(hostPool, []string{"a", "b"})
 	if !d.recordFailure(d.all[0], now, false) || d.recordFailure(d.all[0], now.Add(time.Second), false) ||
 		!d.recordFailure(d.all[0], now.Add(time.Minute), false) {
-		t.Error("failures are to be told once in a while")
+		t.Error("want a report for the first failure, and then one per reportEvery")
 	}
 	if got := countFirstChoices(d, now, 10); got["a"] != 5 {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want 5 each", got)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestRoundRobinIgnoresBackoff(t *testing.T) {
 	d := newDestinations(roundRobin, []string{"a", "b"})
 	d.recordFailure(d.all[0], now, true)
 	if got := countFirstChoices(d, now, 10); got["a"] != 5 {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want 5 each", got)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestEpsilonGreedyPrefersFastest(t *testing.T) {
 	}
 	got := countFirstChoices(d, now, 3000)
 	if got["fast"] < 2500 || got["slow"] == 0 || got["dead"] > 0 {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want mostly fast, some slow and no dead", got)
 	}
 	for range 100 {
 		d.recordSuccess(d.all[0], time.Millisecond/10)
@@ -110,6 +110,6 @@ func TestSetKeepsBackoffOfKnownDestinations(t *testing.T) {
 		names = append(names, x.name)
 	}
 	if !slices.Equal(names, []string{"c", "a"}) {
-		t.Errorf("%v", names)
+		t.Errorf("got %v, want [c a]", names)
 	}
 }

@@ -24,6 +24,6 @@ func TestHealthOfANodeThatRequiresTLS(t *testing.T) {
 	var out, errOut bytes.Buffer
 	status := Health().Run([]string{"--nsqd-http-address=" + plain.Listener.Addr().String()}, cli.Stdio{Out: &out, Err: &errOut})
 	if status != cli.ExitOK || out.String() != "ready\n" {
-		t.Errorf("ended with %d: %s%s", status, out.String(), errOut.String())
+		t.Errorf("exit status %d: %s%s", status, out.String(), errOut.String())
 	}
 }

@@ -31,11 +31,11 @@ func TestJSONFilter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got, pass := c.filter.apply([]byte(c.body)); string(got) != c.want || pass != c.pass {
-				t.Errorf("got %q, %v", got, pass)
+				t.Errorf("got %q, %v, want %q, %v", got, pass, c.want, c.pass)
 			}
 		})
 	}
 	if err := (&jsonFilter{text: "1"}).check(); err == nil {
-		t.Error("a value without its field")
+		t.Error("a value without a field was accepted")
 	}
 }

@@ -16,7 +16,7 @@ func TestPacerLimitsRate(t *testing.T) {
 			left -= n
 		}
 		if took := time.Since(begin); took < 2900*time.Millisecond || took > 3*time.Second {
-			t.Errorf("300 at 100 a second took %v", took)
+			t.Errorf("300 at 100 a second took %v, want about 3s", took)
 		}
 		time.Sleep(time.Hour)
 		begin = time.Now()
@@ -24,17 +24,17 @@ func TestPacerLimitsRate(t *testing.T) {
 			p.wait(t.Context(), 10)
 		}
 		if took := time.Since(begin); took < 900*time.Millisecond {
-			t.Errorf("after a pause 100 came in %v", took)
+			t.Errorf("after a pause 100 took %v, want at least 900ms", took)
 		}
 		free := pacer{}
 		if begin = time.Now(); free.batchSize(7) != 7 {
-			t.Error("no rate is no limit")
+			t.Error("a pacer without a rate limits the batch")
 		}
 		if free.wait(t.Context(), 1000); time.Since(begin) > 0 {
-			t.Error("no rate waits")
+			t.Error("a pacer without a rate waits")
 		}
 		if slow := (&pacer{perSecond: 3}); slow.batchSize(500) != 1 {
-			t.Error("a slow rate sends one at a time")
+			t.Error("want batches of one at a slow rate")
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// readAll collects what records hands over.
+// readAll collects the batches of a recordReader.
 func readAll(ctx context.Context, r *recordReader, files []string, in io.Reader) (bodies []string, batches int, empty int64) {
 	r.out, r.receiverDone = make(chan batch), make(chan struct{})
 	go r.read(ctx, files, in)
@@ -99,7 +99,7 @@ func TestBinaryInputIsNotPublished(t *testing.T) {
 	var errOut bytes.Buffer
 	args := []string{"--topic=t", "--nsqd-tcp-address=127.0.0.1:1", "--retry=0s", good, bad}
 	if status := Pub().Run(args, cli.Stdio{Err: &errOut}); status != cli.ExitFault || !strings.Contains(errOut.String(), bad+": it is compressed with gzip") {
-		t.Errorf("ended with %d: %s", status, errOut.String())
+		t.Errorf("exit status %d: %s", status, errOut.String())
 	}
 }
 
@@ -107,7 +107,7 @@ func TestPubRejectsSecondTopic(t *testing.T) {
 	var errOut bytes.Buffer
 	if status := Pub().Run([]string{"--topic=a", "--topic=b"}, cli.Stdio{Err: &errOut}); status != cli.ExitUsage ||
 		!strings.Contains(errOut.String(), "already set to a") {
-		t.Errorf("ended with %d: %s", status, errOut.String())
+		t.Errorf("exit status %d: %s", status, errOut.String())
 	}
 }
 
@@ -124,7 +124,7 @@ func TestRecordsThatHaveArrivedDoNotWait(t *testing.T) {
 			t.Fatalf("got %q", b.bodies)
 		}
 	}
-	close(r.receiverDone) // the rest has nowhere to go, and reading ends all the same
+	close(r.receiverDone) // reading must end although nobody receives the last record
 	out.Close()
 	for range r.out {
 	}
@@ -141,7 +141,7 @@ func TestBatches(t *testing.T) {
 	r := &recordReader{delimiter: '\n', maxRecords: batchRecords}
 	big := strings.Repeat(strings.Repeat("x", batchBytes/2+1)+"\n", 6)
 	if _, batches, _ := readAll(t.Context(), r, nil, strings.NewReader(big)); batches < 3 {
-		t.Errorf("%d batches of large records", batches)
+		t.Errorf("got %d batches of large records, want at least 3", batches)
 	}
 }
 
@@ -180,7 +180,7 @@ func TestReadingStopsOnCancel(t *testing.T) {
 	r := &recordReader{delimiter: '\n', maxRecords: batchRecords}
 	got, _, _ := readAll(ctx, r, nil, endless)
 	if len(got) != 9 || !errors.Is(r.err, errInterrupted) {
-		t.Errorf("%d records, all that was read was 9; error %v", len(got), r.err)
+		t.Errorf("got %d records and %v, want 9 and errInterrupted", len(got), r.err)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestDelimiter(t *testing.T) {
 	}
 	for _, s := range []string{"", "ab", `\q`, "é", `\u00e9`} {
 		if _, ok := parseDelimiter(s); ok {
-			t.Errorf("%q is no single byte", s)
+			t.Errorf("%q was accepted as a single byte", s)
 		}
 	}
 }
@@ -226,13 +226,13 @@ func BenchmarkRecords(b *testing.B) {
 	}
 }
 
-// receive takes what a handler has got.
+// receive returns the next value of a channel, or fails after a minute.
 func receive[T any](t testing.TB, from <-chan T) (got T) {
 	t.Helper()
 	select {
 	case got = <-from:
 	case <-time.After(time.Minute):
-		t.Fatal("nothing came")
+		t.Fatal("timed out waiting for a value")
 	}
 	return got
 }

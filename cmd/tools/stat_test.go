@@ -19,8 +19,8 @@ func TestRates(t *testing.T) {
 		nodes   []nodeStats
 		in, out float64
 	}{
-		{[]nodeStats{node("a", 1000, 1000)}, 0, 0},                     // where counters stand
-		{[]nodeStats{node("a", 1100, 1050), node("b", 900, 0)}, 10, 5}, // b is new here, its past is no traffic
+		{[]nodeStats{node("a", 1000, 1000)}, 0, 0},                     // the baseline
+		{[]nodeStats{node("a", 1100, 1050), node("b", 900, 0)}, 10, 5}, // b is new, so its counters are not traffic
 		{[]nodeStats{node("b", 950, 50)}, 5, 0},                        // a is gone
 		{[]nodeStats{node("b", 20, 0)}, 2, 2},                          // b has restarted
 		{[]nodeStats{node("b", 20, 30)}, 0, 0},                         // more on disk than came: never negative
@@ -28,7 +28,7 @@ func TestRates(t *testing.T) {
 		now = now.Add(10 * time.Second)
 		got := m.measure(c.nodes, now)[channelKey{"t", ""}]
 		if got.In != c.in || got.Out != c.out {
-			t.Errorf("step %d: in %v, out %v", step, got.In, got.Out)
+			t.Errorf("step %d: got in %v, out %v, want %v, %v", step, got.In, got.Out, c.in, c.out)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestTailFailsOnALineThatItCannotRead(t *testing.T) {
 	var out, errOut bytes.Buffer
 	status := Tail().Run([]string{"orders", "--from=start", "--until=0s", "--lookupd-http-address=" + address}, cli.Stdio{Out: &out, Err: &errOut})
 	if status == cli.ExitOK || !strings.Contains(errOut.String(), "read messages of topic orders") {
-		t.Errorf("ended with %d, printed %q and said %q", status, out.String(), errOut.String())
+		t.Errorf("exit status %d, printed %q and said %q", status, out.String(), errOut.String())
 	}
 }
 
@@ -62,7 +62,7 @@ func TestInterruptedTailSaysNothing(t *testing.T) {
 	status := cli.RunTool(ctx, "tail", tailManual, newTail,
 		[]string{"orders", "--from=start", "--lookupd-http-address=" + address}, cli.Stdio{Out: &out, Err: &errOut})
 	if status != cli.ExitOK || errOut.Len() > 0 {
-		t.Errorf("ended with %d and said %q", status, errOut.String())
+		t.Errorf("exit status %d and said %q", status, errOut.String())
 	}
 }
 
@@ -76,6 +76,6 @@ func TestReplayNamesAMissingTopic(t *testing.T) {
 	status := Replay().Run([]string{"orders", "--channel=billing", "--from=2h", "--lookupd-http-address=" + node.Listener.Addr().String()},
 		cli.Stdio{Out: &out, Err: &errOut})
 	if status == cli.ExitOK || !strings.Contains(errOut.String(), "no node has the topic orders") {
-		t.Errorf("ended with %d and said %q", status, errOut.String())
+		t.Errorf("exit status %d and said %q", status, errOut.String())
 	}
 }
