@@ -113,10 +113,10 @@ func TestAnswers(t *testing.T) {
 		}
 	}
 	if failed.Load() != 2 {
-		t.Errorf("%d messages given up", failed.Load())
+		t.Errorf("%d messages dropped, want 2", failed.Load())
 	}
 	if n := c.Stats(); n.MessagesReceived != 5 || n.MessagesFinished != 4 || n.MessagesRequeued != 1 {
-		t.Errorf("%+v", n)
+		t.Errorf("got %+v, want 5 received, 4 finished and 1 requeued", n)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestStopWithoutRedeliveries(t *testing.T) {
 		c := newConsumer(t, nsq.HandlerFunc(func(m *nsq.Message) error {
 			i, _ := strconv.Atoi(string(m.Body))
 			if seen[i].Add(1) > 1 || m.Attempts > 1 {
-				t.Errorf("message %d came again", i)
+				t.Errorf("message %d was redelivered", i)
 			}
 			count.Add(1)
 			return nil
@@ -217,9 +217,9 @@ func TestReadyFollowsTheHandlers(t *testing.T) {
 	if err := c.ConnectToNSQD(s.address()); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "all that is allowed", func() bool { return s.ready() == "1000" })
+	waitFor(t, "RDY to reach MaxInFlight", func() bool { return s.ready() == "1000" })
 	pause.Store(int64(20 * time.Millisecond)) // 100 a second
-	waitFor(t, "what they manage", func() bool {
+	waitFor(t, "RDY to fall to the handlers' rate", func() bool {
 		var n int
 		_, _ = fmt.Sscan(s.ready(), &n)
 		return n <= 200
@@ -309,7 +309,7 @@ func TestHeartbeatsAreAnsweredWhileHandlersAreBusy(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !<-answered {
-		t.Error("no answer")
+		t.Error("the heartbeat got no NOP")
 	}
 	close(hold)
 }

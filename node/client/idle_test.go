@@ -17,7 +17,7 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { // has nothing for a connection but its socket
+	go func() { // keeps only the socket of each connection
 		var conns []net.Conn
 		x := &scriptConn{in: bufio.NewReader(nil), script: new(script)}
 		for {
@@ -60,6 +60,6 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 	each := (memory() - before) / n
 	t.Logf("%d bytes and %.1f goroutines", each, float64(runtime.NumGoroutine()-goroutines)/n)
 	if each > 16<<10 {
-		t.Errorf("%d bytes for an idle consumer", each)
+		t.Errorf("got %d bytes per idle consumer, want at most 16 KB", each)
 	}
 }

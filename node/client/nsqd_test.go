@@ -193,7 +193,7 @@ func waitFor(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("waited without success for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }

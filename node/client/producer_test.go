@@ -29,7 +29,7 @@ func newProducer(t testing.TB, addresses ...string) *Producer {
 	return p
 }
 
-// consumeSorted consumes n messages of topic t and returns them in order of their text.
+// consumeSorted consumes n messages of topic t and returns them sorted by body.
 func consumeSorted(t testing.TB, n int, addresses ...string) []string {
 	t.Helper()
 	var mu sync.Mutex
@@ -72,7 +72,7 @@ func TestEveryKindOfPublish(t *testing.T) {
 		t.Fatal(err)
 	}
 	if x := <-done; x.Error != nil || len(x.Args) != 2 || x.Args[0] != "five" {
-		t.Errorf("%+v", x)
+		t.Errorf("got %+v, want no error and the arguments five, 5", x)
 	}
 	for range 2 {
 		if x := <-done; x.Error != nil {
@@ -80,14 +80,14 @@ func TestEveryKindOfPublish(t *testing.T) {
 		}
 	}
 	if got := strings.Join(consumeSorted(t, 9, n.address), ""); got != "123456789" {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want 123456789", got)
 	}
 	p.Stop()
 	if err := p.Publish("t", []byte("x")); err != nsq.ErrStopped {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("after Stop got %v, want ErrStopped", err)
 	}
 	if err := p.Ping(); err != nsq.ErrStopped {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("after Stop got %v, want ErrStopped", err)
 	}
 }
 
@@ -134,7 +134,7 @@ func TestARefusedMessageFailsAlone(t *testing.T) {
 		}
 	}
 	if got := consumeSorted(t, all-5, n.address); len(got) != all-5 || len(slices.Compact(got)) != all-5 {
-		t.Errorf("%d messages", len(got))
+		t.Errorf("got %d messages, want %d different ones", len(got), all-5)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestInvalidPublishesAreRejected(t *testing.T) {
 	}
 }
 
-// acceptAll answers publishes for as long as the client likes.
+// acceptAll answers every publish with OK until the connection ends.
 func acceptAll(x *scriptConn) {
 	for x.expect("") {
 		if x.body() != "" {
@@ -185,7 +185,7 @@ func TestFailover(t *testing.T) {
 				}
 			}
 			if got := good.got(); !slices.Equal(got, []string{"PUB t", "PUB t", "PUB t"}) {
-				t.Errorf("the other node got %q", got)
+				t.Errorf("the other node got %q, want three PUBs", got)
 			}
 			if n := p.Repeated(); (n == 1) != c.unconfirmed {
 				t.Errorf("%d messages repeated", n)
@@ -234,7 +234,7 @@ func TestPublishWithContext(t *testing.T) {
 		t.Error("the publish does not end with its context")
 	}
 	if err := p.WithContext(ctx).Publish("t", []byte("x")); !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnconfirmed) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("after the cancel got %v, want Canceled without ErrUnconfirmed", err)
 	}
 }
 
@@ -248,7 +248,7 @@ func TestStopWaitsForAnswers(t *testing.T) {
 	}
 	p.Stop()
 	if got := consumeSorted(t, 100, n.address); len(got) != 100 {
-		t.Errorf("%d messages", len(got))
+		t.Errorf("got %d messages, want 100", len(got))
 	}
 }
 
@@ -278,7 +278,7 @@ func TestStockLookups(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := c.Stats().Connections; n != 1 {
-		t.Errorf("%d connections", n)
+		t.Errorf("got %d connections, want 1", n)
 	}
 	<-got
 }
@@ -303,6 +303,6 @@ func TestPublishDoesNotAllocate(t *testing.T) {
 	}
 	publish()
 	if n := testing.AllocsPerRun(1000, publish); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want 0", n)
 	}
 }
