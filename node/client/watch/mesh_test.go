@@ -18,10 +18,10 @@ func TestLookupAddresses(t *testing.T) {
 	} {
 		u, err := parseLookup(given)
 		if err == nil && u.String() != want || (err != nil) != (want == "") {
-			t.Errorf("%s is %v, %v", given, u, err)
+			t.Errorf("%s: got %v, %v, want %q", given, u, err, want)
 		}
 		if err != nil && !errors.Is(err, ErrLookup) {
-			t.Errorf("%s: %v", given, err)
+			t.Errorf("%s: got %v, want ErrLookup", given, err)
 		}
 	}
 }

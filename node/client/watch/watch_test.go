@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// fakeLookups is a network of lookups inside a bubble. Each host answers as its act says.
+// fakeLookups is an HTTP transport for synctest with a handler for each host.
 type fakeLookups struct {
 	handlers map[string]func(req *http.Request) (*http.Response, error)
 
@@ -36,7 +36,7 @@ func (s *fakeLookups) requests() string {
 	return strings.Join(s.asked, " ")
 }
 
-// reports answers with the tokens that come from the test, each as soon as it is there. Nothing new is told after the wait.
+// reports answers with the tokens that come from the test, each as soon as it is there. After the wait it repeats the old token.
 func reports(tokens <-chan string) func(*http.Request) (*http.Response, error) {
 	return func(req *http.Request) (*http.Response, error) {
 		wait, err := time.ParseDuration(req.URL.Query().Get("wait"))
@@ -49,7 +49,7 @@ func reports(tokens <-chan string) func(*http.Request) (*http.Response, error) {
 				return refuse(req)
 			}
 			return report(token), nil
-		case <-time.After(wait + time.Millisecond): // what there is comes first
+		case <-time.After(wait + time.Millisecond): // so that a waiting token wins
 			return report(req.URL.Query().Get("since")), nil
 		case <-req.Context().Done():
 			return nil, req.Context().Err()
@@ -69,7 +69,7 @@ func hang(req *http.Request) (*http.Response, error) {
 	return nil, req.Context().Err()
 }
 
-// startWatcher runs a watcher; it returns what was told.
+// startWatcher runs a watcher and returns the tokens of its reports.
 func (s *fakeLookups) startWatcher(t *testing.T, hosts ...string) <-chan string {
 	tokens := make(chan string, 100)
 	m := Mesh{HTTP: &http.Client{Transport: s}, Log: slog.New(slog.DiscardHandler)}
@@ -99,10 +99,10 @@ func expect(t *testing.T, tokens <-chan string, token string, within time.Durati
 	select {
 	case got := <-tokens:
 		if got != token {
-			t.Errorf("told %s, want %s", got, token)
+			t.Errorf("got token %s, want %s", got, token)
 		}
 		if took := time.Since(begin); took > within {
-			t.Errorf("%s took %v", token, took)
+			t.Errorf("%s took %v, want at most %v", token, took, within)
 		}
 	case <-time.After(10 * time.Minute):
 		t.Fatalf("%s never came", token)
@@ -141,7 +141,7 @@ func TestWatchLeavesHungLookup(t *testing.T) {
 		expect(t, tokens, "a-1", time.Second)
 		time.Sleep(150 * time.Second)
 		if all := s.requests(); strings.Contains(all[strings.LastIndex(all, "since"):], "b?") {
-			t.Errorf("a lookup without news is left: %s", all)
+			t.Errorf("the watcher left a healthy lookup without updates: %s", all)
 		}
 		b <- "b-1"
 		s.mu.Lock()
@@ -151,7 +151,7 @@ func TestWatchLeavesHungLookup(t *testing.T) {
 	})
 }
 
-// With nobody there it must neither give up nor ask all the time.
+// If no lookup answers, the watcher must neither give up nor ask constantly.
 func TestWatchRetriesWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		notFound := func(*http.Request) (*http.Response, error) {
@@ -164,7 +164,7 @@ func TestWatchRetriesWithBackoff(t *testing.T) {
 		tokens := s.startWatcher(t, "a", "b", "c")
 		time.Sleep(time.Hour)
 		if n := len(strings.Fields(s.requests())); n < 700 || n > 1500 {
-			t.Errorf("asked %d times in an hour", n)
+			t.Errorf("got %d requests in an hour, want 700 to 1500", n)
 		}
 		more := make(chan string, 1)
 		more <- "a-1"
@@ -175,7 +175,7 @@ func TestWatchRetriesWithBackoff(t *testing.T) {
 	})
 }
 
-// Watchers of the same lookups share a request; one that joins is told everything at once.
+// Watchers of the same lookups share a request; one that joins gets a snapshot at once.
 func TestWatchersShareARequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var open atomic.Int32
@@ -209,7 +209,7 @@ func TestWatchersShareARequest(t *testing.T) {
 		expect(t, tokens[2], "x+y", 0)
 		time.Sleep(time.Second)
 		if n := open.Load(); n != 1 {
-			t.Errorf("%d requests", n)
+			t.Errorf("got %d open requests, want 1", n)
 		}
 		stop()
 		running.Wait()
