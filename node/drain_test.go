@@ -57,7 +57,7 @@ func (closedListener) Close() error              { return nil }
 
 var quickDrain = DrainOptions{Wait: 50 * time.Millisecond, Timeout: 20 * time.Second, Stay: true}
 
-// startDrainer is a running Drainer of the first node, which knows the others.
+// startDrainer runs a Drainer for the first node, which knows the others.
 func startDrainer(t *testing.T, nodes ...*testNode) (*Drainer, *testStreams) {
 	t.Helper()
 	syncRegistries(t, nodes...)
@@ -88,7 +88,7 @@ func (n *testNode) channel(t *testing.T, topic, channel string) *queue.Channel {
 	return c
 }
 
-// put publishes one message for each word; "word@1h" is due so much later.
+// put publishes one message for each word; "word@1h" is deferred by an hour.
 func (n *testNode) put(t *testing.T, topic string, words ...string) {
 	t.Helper()
 	q, err := n.Topic(topic)
@@ -148,26 +148,26 @@ func TestDrainTransfersMessages(t *testing.T) {
 		before func(t *testing.T, a *testNode)
 		want   []string // on the other node
 	}{
-		"what waits in a channel without consumers, to that channel alone": {func(t *testing.T, a *testNode) {
+		"a channel without consumers, to that channel only": {func(t *testing.T, a *testNode) {
 			a.channel(t, "t", "one")
 			a.put(t, "t", "x", "y")
 			a.channel(t, "t", "two")
 		}, []string{"t:one 2+0"}},
-		"what waits in a topic without channels": {func(t *testing.T, a *testNode) {
+		"a topic without channels": {func(t *testing.T, a *testNode) {
 			a.put(t, "t", "x", "y", "z@1h")
 		}, []string{"t 3"}},
-		"what waits in a paused topic, which is paused there": {func(t *testing.T, a *testNode) {
+		"a paused topic, which is paused there": {func(t *testing.T, a *testNode) {
 			a.channel(t, "t", "c")
 			a.channel(t, "t", "d")
 			must(t, a.PauseTopic(t.Context(), "t", true))
 			a.put(t, "t", "x")
 		}, []string{"t 1"}},
-		"what waits in a paused channel, with a consumer": {func(t *testing.T, a *testNode) {
+		"a paused channel, with a consumer": {func(t *testing.T, a *testNode) {
 			subscribe(t, a.channel(t, "t", "c"))
 			must(t, a.PauseChannel(t.Context(), "t", "c", true))
 			a.put(t, "t", "x")
 		}, []string{"t:c 1+0"}},
-		"what is deferred, as such": {func(t *testing.T, a *testNode) {
+		"deferred messages stay deferred": {func(t *testing.T, a *testNode) {
 			a.channel(t, "t", "c")
 			a.put(t, "t", "x@1h", "y@2h")
 		}, []string{"t:c 0+2"}},
@@ -187,7 +187,7 @@ func TestDrainTransfersMessages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
 			c.before(t, a)
-			waitFor(t, "a is declared", func() bool { return a.knows("t") })
+			waitFor(t, "a registers the topic", func() bool { return a.knows("t") })
 			d, _ := startDrainer(t, a, b)
 			syncRegistries(t, a, b)
 			must(t, d.Drain(quickDrain))
@@ -197,7 +197,7 @@ func TestDrainTransfersMessages(t *testing.T) {
 			}
 			for _, left := range a.contents() {
 				if !strings.Contains(left, "#ephemeral") {
-					t.Errorf("left is %s", left)
+					t.Errorf("%s remains on the drained node", left)
 				}
 			}
 		})
@@ -221,12 +221,12 @@ func TestDrainWaitsForConsumers(t *testing.T) {
 	waitFor(t, "it waits", func() bool { return a.broker.Refusal() != nil })
 	got := s.Take(make([]message.Message, 0, 10))
 	if len(got) != 3 {
-		t.Fatalf("a consumer got %d", len(got))
+		t.Fatalf("the consumer got %d messages, want 3", len(got))
 	}
 	ids := []message.ID{got[0].ID, got[1].ID, got[2].ID}
 	s.Finish(ids, func(_ int, err error) { t.Error(err) })
 	if st := waitForState(t, d, Drained); st.Moved != 0 || len(b.contents()) != 0 {
-		t.Errorf("moved %d, %q", st.Moved, b.contents())
+		t.Errorf("moved %d, %q, want nothing", st.Moved, b.contents())
 	}
 }
 
@@ -240,11 +240,11 @@ func TestDrainTransfersUnfinishedMessagesAtTimeout(t *testing.T) {
 	waitFor(t, "it moves", func() bool { return d.Status().State == Moving })
 	s.Finish([]message.ID{got[0].ID}, func(_ int, err error) { t.Error(err) })
 	if st := waitForState(t, d, Drained); st.Moved != 1 || !slices.Equal(b.contents(), []string{"t:c 1+0"}) {
-		t.Errorf("moved %d, %q", st.Moved, b.contents())
+		t.Errorf("moved %d, %q, want one message", st.Moved, b.contents())
 	}
 	again := subscribe(t, b.channel(t, "t", "c")).Take(make([]message.Message, 0, 10))
 	if len(again) != 1 || again[0].ID != got[1].ID || again[0].Attempts != 2 {
-		t.Errorf("got %+v", again)
+		t.Errorf("got %+v, want the unfinished message with 2 attempts", again)
 	}
 }
 
@@ -255,7 +255,7 @@ func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
 	waitForState(t, d, Drained)
 	syncRegistries(t, a, b)
 	if !d.Draining() || !slices.ContainsFunc(b.registry.View().Nodes(), draining) {
-		t.Error("nobody sees it")
+		t.Error("the node is not marked as draining")
 	}
 	topic, err := a.Topic("t")
 	must(t, err)
@@ -273,7 +273,7 @@ func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
 	}
 	select {
 	case <-d.Left():
-		t.Error("it left though it was to stay")
+		t.Error("the node left despite Stay")
 	default:
 	}
 }
@@ -285,7 +285,7 @@ func TestANodeLeavesWhenItIsDrained(t *testing.T) {
 	select {
 	case <-d.Left():
 	case <-time.After(20 * time.Second):
-		t.Fatal("it does not leave")
+		t.Fatal("the drained node did not leave")
 	}
 	if err := d.Cancel(); !errors.Is(err, ErrLeaving) {
 		t.Error(err)
@@ -315,7 +315,7 @@ func TestTransferFailsOverToNextNode(t *testing.T) {
 	}
 	must(t, d.Drain(quickDrain))
 	if s := waitForState(t, d, Drained); s.Moved != 2500 || len(s.MovedTo) != 2 {
-		t.Errorf("moved %d, to %v", s.Moved, s.MovedTo)
+		t.Errorf("moved %d to %v, want 2500 to two nodes", s.Moved, s.MovedTo)
 	}
 }
 
@@ -335,7 +335,7 @@ func TestALostAnswerMakesADuplicateAndLosesNothing(t *testing.T) {
 	must(t, d.Drain(quickDrain))
 	waitForState(t, d, Drained)
 	if got := b.contents(); !slices.Equal(got, []string{"t:c 4+0"}) {
-		t.Errorf("the other node has %q", got)
+		t.Errorf("the other node has %q, want both messages twice", got)
 	}
 }
 
@@ -347,10 +347,10 @@ func TestDrainWithoutOtherNodesKeepsMessages(t *testing.T) {
 	must(t, d.Drain(DrainOptions{Wait: time.Millisecond, Timeout: 300 * time.Millisecond}))
 	st := waitForState(t, d, Failed)
 	if !errors.Is(st.Err, errNoTarget) || !errors.Is(st.Err, ErrDrainTimeout) || st.Waiting != 2 {
-		t.Errorf("%+v", st)
+		t.Errorf("got %+v, want errNoTarget, ErrDrainTimeout and 2 waiting", st)
 	}
 	if got := s.Take(make([]message.Message, 0, 10)); len(got) != 2 {
-		t.Errorf("its consumer got %d", len(got))
+		t.Errorf("the consumer got %d messages, want 2", len(got))
 	}
 	must(t, d.Cancel())
 	a.put(t, "t", "3")
@@ -365,7 +365,7 @@ func TestDrainingNodeRejectsTransfers(t *testing.T) {
 	}
 	must(t, a.store(p))
 	if got := a.contents(); !slices.Equal(got, []string{"t:c 1+0"}) {
-		t.Error(got)
+		t.Errorf("got %q, want one message", got)
 	}
 }
 
@@ -386,7 +386,7 @@ func TestTransferBatch(t *testing.T) {
 	}
 	for n := range b {
 		if _, err := decodeBatch(b[:n]); err == nil {
-			t.Errorf("%d of %d bytes are a batch, too", n, len(b))
+			t.Errorf("the first %d of %d bytes decode without an error", n, len(b))
 		}
 	}
 }
@@ -434,7 +434,7 @@ func TestStreamsBetweenNodes(t *testing.T) {
 		t.Errorf("a batch that is too large: %v", err)
 	}
 	if got := b.contents(); !slices.Equal(got, []string{"t:c 2+0"}) || len(a.contents()) != 0 {
-		t.Error(got)
+		t.Errorf("got %q, want two messages, on b only", got)
 	}
 	stop()
 	<-done

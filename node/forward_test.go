@@ -21,10 +21,10 @@ func TestPublishGoesToANodeThatCanTakeIt(t *testing.T) {
 	b.broker.Refuse(queue.ErrDraining)
 	a.publish(t, "t", "there")
 	if got := c.contents(); !slices.Equal(got, []string{"t 1"}) {
-		t.Errorf("the third node has %q", got)
+		t.Errorf("the third node has %q, want one message", got)
 	}
 	if got := a.contents(); !slices.Equal(got, []string{"t 1"}) {
-		t.Errorf("the first node has %q", got)
+		t.Errorf("the first node has %q, want one message", got)
 	}
 	c.broker.Refuse(errors.New("full disk"))
 	topic, err := a.Topic("t")
@@ -45,7 +45,7 @@ func TestPublishWaitsForAQuorumOnlyAtFirst(t *testing.T) {
 			time.Sleep(quorumPause)
 		}
 		if waited := time.Since(begin); waited < publishTimeout || waited > publishTimeout+time.Second {
-			t.Errorf("waited for %v", waited)
+			t.Errorf("waited for %v, want about %v", waited, publishTimeout)
 		}
 		time.Sleep(time.Second)
 		if !o.tooLate() {
@@ -78,6 +78,6 @@ func TestPublishGoesToANodeThatHasRestarted(t *testing.T) {
 	broken = true
 	a.publish(t, "t", "after")
 	if got := b.contents(); !slices.Equal(got, []string{"t 2"}) {
-		t.Errorf("the other node has %q", got)
+		t.Errorf("the other node has %q, want two messages", got)
 	}
 }

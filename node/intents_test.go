@@ -53,19 +53,19 @@ func TestDeleteSeesRecentCreateOnAnotherNode(t *testing.T) {
 			g := &fakeCatalog{n: n}
 			n.o.Catalog = g
 			if err := of.delete(n.Lookup()); !errors.Is(err, of.unknown) {
-				t.Errorf("deleting what nobody has: %v", err)
+				t.Errorf("delete of an unknown name: got %v, want %v", err, of.unknown)
 			}
 			other := newNode(t, 2)
 			g.log = append(g.log, other.registry.Proposal(registry.Intent{Kind: registry.Create, Topic: "t", Channel: "c"}))
 			if err := of.delete(n.Lookup()); err != nil {
-				t.Errorf("deleting what another node has created: %v", err)
+				t.Errorf("delete after a create on another node: %v", err)
 			}
 			if n.registry.Known("t", "c") {
 				t.Error("it is still known")
 			}
 			g.noQuorum = true
 			if err := of.delete(n.Lookup()); !errors.Is(err, ErrNoQuorum) {
-				t.Errorf("deleting without a quorum: %v", err)
+				t.Errorf("delete without a quorum: got %v, want ErrNoQuorum", err)
 			}
 		})
 	}

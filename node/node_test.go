@@ -93,7 +93,7 @@ func waitFor(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("never: " + what)
+			t.Fatal("timed out waiting until " + what)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
 	if _, err := a.Channel("t", "short#ephemeral"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "a declares its channel", func() bool { return slices.Contains(a.registry.Channels("t"), "mesh") })
+	waitFor(t, "a registers its channel", func() bool { return slices.Contains(a.registry.Channels("t"), "mesh") })
 	syncRegistries(t, a, b)
 	b.publish(t, "t", "x")
 	var have []string
@@ -151,12 +151,12 @@ func TestANewTopicAsksTheNeighbours(t *testing.T) {
 	}
 	b.publish(t, "t", "x") // gossip has brought nothing yet
 	if got := b.channels("t"); !slices.Equal(got, []string{"mesh"}) {
-		t.Errorf("channels %q, want those of the neighbour that last", got)
+		t.Errorf("channels %q, want the neighbour's, without ephemeral ones", got)
 	}
 	if err := b.DeleteTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
-	b.publish(t, "t", "x") // and the neighbour has not heard of the delete
+	b.publish(t, "t", "x") // and the neighbour has not received the delete
 	if got := b.channels("t"); len(got) != 0 {
 		t.Errorf("channels %q are back after they were deleted", got)
 	}
@@ -171,7 +171,7 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
 			a.publish(t, "t", "1")
 			b.publish(t, "t", "2")
-			waitFor(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
+			waitFor(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
 			syncRegistries(t, a, b)
 			if err := remove(a); err != nil {
 				t.Fatal(err)
@@ -186,12 +186,12 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 				t.Errorf("a consumer that comes back gets %v, want ErrDeleted", err)
 			}
 			b.publish(t, "t", "3")
-			waitFor(t, "b declares anew", func() bool { return b.knows("t") })
+			waitFor(t, "b registers the topic again", func() bool { return b.knows("t") })
 			syncRegistries(t, a, b)
 			b.ApplyIntents()
 			a.ApplyIntents()
 			if b.broker.FindTopic("t") == nil || !a.knows("t") {
-				t.Error("the old delete took the new topic along")
+				t.Error("the old delete removed the new topic")
 			}
 		})
 	}
@@ -213,11 +213,11 @@ func TestRepeatedDeleteAndRecreate(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := a.DeleteTopic(t.Context(), "t"); !errors.Is(err, queue.ErrTopicNotFound) {
-			t.Fatalf("deleting what is not there: %v", err)
+			t.Fatalf("second delete: got %v, want ErrTopicNotFound", err)
 		}
 	}
 	b.publish(t, "u", "x")
-	waitFor(t, "b declares", func() bool { return b.knows("u") })
+	waitFor(t, "b registers the topic", func() bool { return b.knows("u") })
 	syncRegistries(t, a, b)
 	if err := a.Lookup().DeleteTopic(t.Context(), "u"); err != nil {
 		t.Fatal(err)
@@ -233,7 +233,7 @@ func TestATombstonedNodeDeletesItsOwnTopicOnly(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	a.publish(t, "t", "1")
 	b.publish(t, "t", "2")
-	waitFor(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
+	waitFor(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
 	syncRegistries(t, a, b)
 	a.Lookup().TombstoneProducer("t", "127.0.0.1:1002")
 	syncRegistries(t, a, b)
@@ -243,7 +243,7 @@ func TestATombstonedNodeDeletesItsOwnTopicOnly(t *testing.T) {
 	syncRegistries(t, a, b)
 	a.ApplyIntents()
 	if a.broker.FindTopic("t") == nil {
-		t.Error("the other node's topic went as well")
+		t.Error("the other node's topic was deleted as well")
 	}
 	if b.broker.FindTopic("t") != nil {
 		t.Error("the node still has its topic")
@@ -257,7 +257,7 @@ func TestPauseReachesCurrentAndLaterNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	waitFor(t, "both declare", func() bool { return a.knows("t") && b.knows("t") })
+	waitFor(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
 	syncRegistries(t, a, b)
 	if err := a.PauseChannel(t.Context(), "t", "c", true); err != nil {
 		t.Fatal(err)
@@ -379,11 +379,11 @@ func TestARepeatedDeleteOnATombstonedNodeLeavesTheOthersAlone(t *testing.T) {
 	syncRegistries(t, a, b)
 	must(t, b.DeleteTopic(t.Context(), "t"))
 	if err := b.DeleteTopic(t.Context(), "t"); !errors.Is(err, queue.ErrTopicNotFound) {
-		t.Errorf("the second delete: %v", err)
+		t.Errorf("second delete: got %v, want ErrTopicNotFound", err)
 	}
 	syncRegistries(t, a, b)
 	a.ApplyIntents()
 	if a.broker.FindTopic("t") == nil {
-		t.Error("the other node's topic went as well")
+		t.Error("the other node's topic was deleted as well")
 	}
 }

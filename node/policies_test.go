@@ -19,11 +19,11 @@ func TestNoAutoCreateWaitsForNewTopic(t *testing.T) {
 		}
 		time.AfterFunc(newTopicWait-time.Millisecond, func() { n.registry.Intend(registry.Intent{Kind: registry.Create, Topic: "new"}) })
 		if _, err := n.Topic("new"); err != nil {
-			t.Errorf("a topic of which the news is under way: %v", err)
+			t.Errorf("topic created during the wait: %v", err)
 		}
 		begin := time.Now()
 		if _, err := n.Topic("unknown"); !errors.Is(err, queue.ErrNoAutoCreate) || time.Since(begin) != newTopicWait {
-			t.Errorf("a topic that nobody has: %v after %v", err, time.Since(begin))
+			t.Errorf("unknown topic: got %v after %v, want ErrNoAutoCreate after %v", err, time.Since(begin), newTopicWait)
 		}
 	})
 }

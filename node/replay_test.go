@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// pageOf returns a page with messages of these timestamps, which are numbered from a number on.
+// pageOf returns a page with messages of these timestamps, numbered from first.
 func pageOf(first uint64, more bool, timestamps ...int64) (p queue.Page) {
 	for i, at := range timestamps {
 		p.Messages = append(p.Messages, message.Message{Timestamp: at})
@@ -38,11 +38,11 @@ func TestJoinPagesKeepsOrder(t *testing.T) {
 			map[string]queue.Page{"a": pageOf(1, false, 10, 30), "b": pageOf(7, false, 20)},
 			2, []int64{10, 20}, map[string]uint64{"a": 2, "b": 8}, true,
 		},
-		"what is later than the end of a page waits": {
+		"messages after the end of a page are held back": {
 			map[string]queue.Page{"a": pageOf(1, true, 10, 20), "b": pageOf(7, false, 15, 25)},
 			5, []int64{10, 15, 20}, map[string]uint64{"a": 3, "b": 8}, true,
 		},
-		"a journal keeps its order, and a page has that of time": {
+		"a journal keeps its order, and a page is sorted by time": {
 			map[string]queue.Page{"a": pageOf(1, false, 12, 10, 30), "b": pageOf(7, false, 11)},
 			3, []int64{10, 11, 12}, map[string]uint64{"a": 3, "b": 8}, true,
 		},
@@ -72,6 +72,6 @@ func TestReplayWithoutRetentionFailsAtOnce(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if all, err := n.Replay(ctx, Replay{Topic: "t", Channel: "c", From: "1h", Preview: true}); !errors.Is(err, queue.ErrNotRetained) {
-		t.Errorf("got %v, %v", all, err)
+		t.Errorf("got %v, %v, want ErrNotRetained", all, err)
 	}
 }
