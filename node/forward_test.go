@@ -16,10 +16,10 @@ func TestPublishGoesToANodeThatCanTakeIt(t *testing.T) {
 	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
 	syncRegistries(t, a, b, c)
 	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b, c.registry.ID(): c}}
-	a.publish(t, "t", "here")
+	a.put(t, "t", "here")
 	a.broker.Refuse(queue.ErrDraining)
 	b.broker.Refuse(queue.ErrDraining)
-	a.publish(t, "t", "there")
+	a.put(t, "t", "there")
 	if got := c.contents(); !slices.Equal(got, []string{"t 1"}) {
 		t.Errorf("the third node has %q, want one message", got)
 	}
@@ -74,9 +74,9 @@ func TestPublishGoesToANodeThatHasRestarted(t *testing.T) {
 		return nil
 	}}
 	a.broker.Refuse(queue.ErrDraining)
-	a.publish(t, "t", "before")
+	a.put(t, "t", "before")
 	broken = true
-	a.publish(t, "t", "after")
+	a.put(t, "t", "after")
 	if got := b.contents(); !slices.Equal(got, []string{"t 2"}) {
 		t.Errorf("the other node has %q, want two messages", got)
 	}

@@ -98,17 +98,6 @@ func waitFor(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-func (n *testNode) publish(t *testing.T, topic, body string) {
-	t.Helper()
-	q, err := n.Topic(topic)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := q.Put([]message.Message{{Body: body}}); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (n *testNode) knows(topic string) bool { return n.registry.View().Topic(topic) != nil }
 
 func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
@@ -121,7 +110,7 @@ func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
 	}
 	waitFor(t, "a registers its channel", func() bool { return slices.Contains(a.registry.Channels("t"), "mesh") })
 	syncRegistries(t, a, b)
-	b.publish(t, "t", "x")
+	b.put(t, "t", "x")
 	var have []string
 	for _, s := range b.broker.Stats("t", "")[0].Channels {
 		have = append(have, s.Name)
@@ -149,14 +138,14 @@ func TestANewTopicAsksTheNeighbours(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b.publish(t, "t", "x") // gossip has brought nothing yet
+	b.put(t, "t", "x") // gossip has brought nothing yet
 	if got := b.channels("t"); !slices.Equal(got, []string{"mesh"}) {
 		t.Errorf("channels %q, want the neighbour's, without ephemeral ones", got)
 	}
 	if err := b.DeleteTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
-	b.publish(t, "t", "x") // and the neighbour has not received the delete
+	b.put(t, "t", "x") // and the neighbour has not received the delete
 	if got := b.channels("t"); len(got) != 0 {
 		t.Errorf("channels %q are back after they were deleted", got)
 	}
@@ -169,8 +158,8 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
-			a.publish(t, "t", "1")
-			b.publish(t, "t", "2")
+			a.put(t, "t", "1")
+			b.put(t, "t", "2")
 			waitFor(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
 			syncRegistries(t, a, b)
 			if err := remove(a); err != nil {
@@ -185,7 +174,7 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 			if _, err := b.Channel("t", "c"); !errors.Is(err, ErrDeleted) {
 				t.Errorf("a consumer that comes back gets %v, want ErrDeleted", err)
 			}
-			b.publish(t, "t", "3")
+			b.put(t, "t", "3")
 			waitFor(t, "b registers the topic again", func() bool { return b.knows("t") })
 			syncRegistries(t, a, b)
 			b.ApplyIntents()
@@ -200,11 +189,11 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 func TestRepeatedDeleteAndRecreate(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	for range 50 {
-		a.publish(t, "t", "x")
+		a.put(t, "t", "x")
 		if err := a.DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
-		a.publish(t, "t", "y")
+		a.put(t, "t", "y")
 		a.ApplyIntents()
 		if a.broker.FindTopic("t") == nil {
 			t.Fatal("a topic made right after a delete was deleted by it")
@@ -216,7 +205,7 @@ func TestRepeatedDeleteAndRecreate(t *testing.T) {
 			t.Fatalf("second delete: got %v, want ErrTopicNotFound", err)
 		}
 	}
-	b.publish(t, "u", "x")
+	b.put(t, "u", "x")
 	waitFor(t, "b registers the topic", func() bool { return b.knows("u") })
 	syncRegistries(t, a, b)
 	if err := a.Lookup().DeleteTopic(t.Context(), "u"); err != nil {
@@ -231,8 +220,8 @@ func TestRepeatedDeleteAndRecreate(t *testing.T) {
 
 func TestATombstonedNodeDeletesItsOwnTopicOnly(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	a.publish(t, "t", "1")
-	b.publish(t, "t", "2")
+	a.put(t, "t", "1")
+	b.put(t, "t", "2")
 	waitFor(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
 	syncRegistries(t, a, b)
 	a.Lookup().TombstoneProducer("t", "127.0.0.1:1002")
@@ -264,7 +253,7 @@ func TestPauseReachesCurrentAndLaterNodes(t *testing.T) {
 	}
 	syncRegistries(t, a, b, late)
 	waitFor(t, "b pauses", func() bool { return b.paused("t", "c") })
-	late.publish(t, "t", "x")
+	late.put(t, "t", "x")
 	waitFor(t, "the late node pauses", func() bool { return late.paused("t", "c") })
 	if err := a.PauseChannel(t.Context(), "t", "none", true); !errors.Is(err, queue.ErrChannelNotFound) {
 		t.Errorf("pausing an unknown channel: %v", err)
@@ -371,7 +360,7 @@ func TestDeletingOnEveryPortInTurn(t *testing.T) {
 func TestARepeatedDeleteOnATombstonedNodeLeavesTheOthersAlone(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	for _, n := range []*testNode{a, b} {
-		n.publish(t, "t", "x")
+		n.put(t, "t", "x")
 		waitFor(t, "it is published", func() bool { return n.knows("t") })
 	}
 	syncRegistries(t, a, b)

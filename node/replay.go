@@ -205,10 +205,7 @@ func (n *Node) askAll(ctx context.Context, q question, take func(registry.Docume
 		if !wait || ctx.Err() != nil {
 			return missing
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(historyRetry):
-		}
+		sleep(ctx, historyRetry)
 	}
 }
 
