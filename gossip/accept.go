@@ -16,18 +16,18 @@ func (k *linker) acceptLink(conn net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	if !membership.group.startIn(k.greeting, func() { k.welcome(membership, conn) }) {
+	if !membership.group.startIn(k.handshakes, func() { k.answerHandshake(membership, conn) }) {
 		_ = conn.Close()
 	}
 }
 
-func (k *linker) welcome(membership *membership, raw net.Conn) {
+func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	stop := context.AfterFunc(membership.ctx, func() { _ = raw.Close() })
-	conn, err := k.secure(context.Background(), raw, tls.Server, k.services.protocols())
+	conn, err := k.wrapTLS(context.Background(), raw, tls.Server, k.services.protocols())
 	var peer hello
-	g := k.greet(membership, "", "")
+	g := k.newHandshake(membership, "", "")
 	if err == nil {
-		peer, err = g.greet(conn, false, greetPatience)
+		peer, err = g.run(conn, false, handshakeTimeout)
 	}
 	if err == nil {
 		err = checkProtocol(conn, peer.purpose)
@@ -42,9 +42,9 @@ func (k *linker) welcome(membership *membership, raw net.Conn) {
 	case peer.instance == g.mine.instance: // this node dialled itself: it now has another member's old address
 		_ = conn.Close()
 		return
-	case g.rival(peer):
+	case g.isRival(peer):
 		_ = conn.Close()
-		_ = k.meetRival(membership, g.mine, peer, peer.link.String())
+		_ = k.resolveRival(membership, g.mine, peer, peer.link.String())
 		return
 	}
 	if peer.purpose != "" {
@@ -62,20 +62,20 @@ func protocol(purpose string) string { return "nsqmesh-" + cmp.Or(purpose, "link
 // checkProtocol returns an error if the negotiated ALPN name does not match the purpose in the peer's hello.
 func checkProtocol(conn net.Conn, purpose string) error {
 	if c, secure := conn.(*tls.Conn); secure && c.ConnectionState().NegotiatedProtocol != protocol(purpose) {
-		return fmt.Errorf("%w: a %s stream under the name of %q", errMalformed, cmp.Or(purpose, "link"), c.ConnectionState().NegotiatedProtocol)
+		return fmt.Errorf("%w: %s stream with ALPN name %q", errMalformed, cmp.Or(purpose, "link"), c.ConnectionState().NegotiatedProtocol)
 	}
 	return nil
 }
 
-// secure puts TLS over a connection, if it is configured. Side is tls.Client or tls.Server.
-func (k *linker) secure(ctx context.Context, raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, protocols []string) (net.Conn, error) {
+// wrapTLS puts TLS over a connection, if it is configured. side is tls.Client or tls.Server.
+func (k *linker) wrapTLS(ctx context.Context, raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, protocols []string) (net.Conn, error) {
 	if k.cfg.TLS == nil {
 		return raw, nil
 	}
 	c := k.cfg.TLS.Clone()
 	c.NextProtos = protocols
 	conn := side(raw, c)
-	ctx, cancel := context.WithTimeout(ctx, greetPatience)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	return conn, conn.HandshakeContext(ctx)
 }

@@ -28,13 +28,13 @@ func (e *RemoteError) Error() string { return e.Text }
 type Handler func(ctx context.Context, from string, body []byte) ([]byte, error)
 
 const (
-	maxBody      = maxChunk + 32<<10
-	maxServing   = 64  // handlers that run at once for other members
-	maxParts     = 256 // buffered parts of one answer; a part is up to 1 MiB of a document
-	callPatience = 30 * time.Second
+	maxBody     = maxChunk + 32<<10
+	maxServing  = 64  // handlers that run at once for other members
+	maxParts    = 256 // buffered parts of one answer; a part is up to 1 MiB of a document
+	callTimeout = 30 * time.Second
 )
 
-var errFlood = errors.New("answer of too many parts")
+var errTooManyParts = errors.New("answer has too many parts")
 
 type answer uint8
 
@@ -66,7 +66,7 @@ func (l *link) stream(ctx context.Context, kind string, body []byte, parts int, 
 	if len(body) > maxBody {
 		return ErrTooLarge
 	}
-	patience := callPatience
+	patience := callTimeout
 	if end, ok := ctx.Deadline(); ok {
 		patience = time.Until(end)
 	}
@@ -147,7 +147,7 @@ func (l *link) call(ctx context.Context, kind string, body []byte) ([]byte, erro
 	return result, err
 }
 
-func (l *link) takeResponse(payload []byte) error {
+func (l *link) handleResponse(payload []byte) error {
 	r := reader{rest: payload}
 	id, kind := r.uint32(), answer(r.uint8())
 	if r.bad {
@@ -161,11 +161,11 @@ func (l *link) takeResponse(payload []byte) error {
 	case c.(call) <- part{kind, r.rest}:
 		return nil
 	default:
-		return errFlood
+		return errTooManyParts
 	}
 }
 
-func (l *link) takeCancel(payload []byte) error {
+func (l *link) handleCancel(payload []byte) error {
 	r := reader{rest: payload}
 	if cancel, serving := l.calls.serving.Load(r.uint32()); serving {
 		cancel.(context.CancelFunc)()
@@ -174,21 +174,21 @@ func (l *link) takeCancel(payload []byte) error {
 }
 
 type request struct {
-	id       uint32
-	patience time.Duration
-	kind     string
-	body     []byte
+	id      uint32
+	timeout time.Duration
+	kind    string
+	body    []byte
 }
 
 func encodeRequest(r request) []byte {
 	b := binary.BigEndian.AppendUint32(nil, r.id)
-	b = binary.BigEndian.AppendUint32(b, uint32(max(0, min(r.patience, time.Hour).Milliseconds())))
+	b = binary.BigEndian.AppendUint32(b, uint32(max(0, min(r.timeout, time.Hour).Milliseconds())))
 	return append(appendText(b, r.kind), r.body...)
 }
 
 func decodeRequest(b []byte) (request, error) {
 	r := reader{rest: b}
-	req := request{id: r.uint32(), patience: time.Duration(r.uint32()) * time.Millisecond, kind: r.text()}
+	req := request{id: r.uint32(), timeout: time.Duration(r.uint32()) * time.Millisecond, kind: r.text()}
 	req.body = r.rest
 	return req, r.err()
 }

@@ -69,7 +69,7 @@ func TestFrames(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			frame := f.frame(framePush, test.payload)
-			if packed := frame[4]&byte(framePacked) != 0; packed != test.packed {
+			if packed := frame[4]&byte(frameCompressed) != 0; packed != test.packed {
 				t.Errorf("packed: %v", packed)
 			}
 			kind, payload, err := readFrame(bytes.NewReader(frame), maxFrame)
@@ -97,15 +97,15 @@ func TestFramesThatAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	bomb := enc.EncodeAll(make([]byte, 100<<20), nil)
-	if _, _, err := f.open(framePush|framePacked, bomb); err == nil {
+	if _, _, err := f.open(framePush|frameCompressed, bomb); err == nil {
 		t.Errorf("%d bytes that become 100 MiB were unpacked", len(bomb))
 	}
 }
 
 func TestRequestSurvivesTheWire(t *testing.T) {
-	want := request{id: 9, patience: 1500 * time.Millisecond, kind: "echo", body: []byte("body")}
+	want := request{id: 9, timeout: 1500 * time.Millisecond, kind: "echo", body: []byte("body")}
 	got, err := decodeRequest(encodeRequest(want))
-	if err != nil || got.id != want.id || got.patience != want.patience || got.kind != want.kind || !bytes.Equal(got.body, want.body) {
+	if err != nil || got.id != want.id || got.timeout != want.timeout || got.kind != want.kind || !bytes.Equal(got.body, want.body) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
@@ -164,7 +164,7 @@ func FuzzLink(f *testing.F) {
 	l := m.newLink(&membership{}, nil, meta{id: "peer", name: "peer"}, true)
 	l.membership.group.closed = true // requests are decoded, and start nothing
 	f.Fuzz(func(t *testing.T, kind byte, b []byte) {
-		_ = l.take(frameType(kind), b)
+		_ = l.handleFrame(frameType(kind), b)
 		for {
 			select {
 			case p := <-m.pushed:

@@ -21,7 +21,7 @@ type State interface {
 	Missing(digest []byte) (want []byte)
 	// Answer returns what a request asks for, in chunks of at most 1 MiB. It may leave out some of it, to be asked for again.
 	Answer(want []byte) (chunks [][]byte)
-	// Merge takes a chunk. It reports whether the chunk announces something that the state still lacks.
+	// Merge applies a chunk. It reports whether the chunk announces something that the state still lacks.
 	Merge(chunk []byte) (lacking bool, err error)
 }
 
@@ -73,7 +73,7 @@ const (
 	defaultCluster = "nsqmesh"
 )
 
-// ErrConfig says that a mesh cannot be made from a Config.
+// ErrConfig means that a Config is not valid.
 var ErrConfig = errors.New("bad gossip configuration")
 
 func (c *Config) check() error {
@@ -91,7 +91,7 @@ func (c *Config) check() error {
 	return nil
 }
 
-func (c *Config) fill() {
+func (c *Config) setDefaults() {
 	if c.Cluster == "" {
 		c.Cluster = defaultCluster
 	}
@@ -127,17 +127,17 @@ type profile struct {
 	confirmSilence time.Duration // a link is silent for this long: ask other members about its peer
 	silence        time.Duration // a link is silent for this long: it no longer proves that its peer is alive
 	rejoin         time.Duration // between two attempts to join while a member is missing
-	calm           time.Duration // the same while none is
-	sync           int           // beats between two comparisons of the state
+	rejoinIdle     time.Duration // the same while none is
+	syncBeats      int           // beats between two comparisons of the state
 	idle           time.Duration // an unneeded link is closed after this long without a call
-	full           int           // in a mesh with up to this many others, every pair is linked
+	fullMesh       int           // in a mesh with up to this many others, every pair is linked
 }
 
 var lan = profile{
 	beat: 400 * time.Millisecond, probeTimeout: 200 * time.Millisecond, suspicion: 3,
 	spread: 50 * time.Millisecond, pushPull: 15 * time.Second, stream: 3 * time.Second,
 	dial: time.Second, confirmSilence: 1300 * time.Millisecond, silence: 1800 * time.Millisecond,
-	rejoin: time.Second, calm: 15 * time.Second, sync: 2, idle: time.Minute, full: fullMesh,
+	rejoin: time.Second, rejoinIdle: 15 * time.Second, syncBeats: 2, idle: time.Minute, fullMesh: fullMesh,
 }
 
 var profiles = map[string]profile{
@@ -147,12 +147,12 @@ var profiles = map[string]profile{
 		beat: 300 * time.Millisecond, probeTimeout: 150 * time.Millisecond, suspicion: 3,
 		spread: 25 * time.Millisecond, pushPull: 15 * time.Second, stream: 2 * time.Second,
 		dial: 500 * time.Millisecond, confirmSilence: 1200 * time.Millisecond, silence: 1500 * time.Millisecond,
-		rejoin: 500 * time.Millisecond, calm: 10 * time.Second, sync: 2, idle: time.Minute, full: fullMesh,
+		rejoin: 500 * time.Millisecond, rejoinIdle: 10 * time.Second, syncBeats: 2, idle: time.Minute, fullMesh: fullMesh,
 	},
 	"wan": {
 		beat: 2 * time.Second, probeTimeout: time.Second, suspicion: 4,
 		spread: 200 * time.Millisecond, pushPull: 60 * time.Second, stream: 15 * time.Second,
 		dial: 5 * time.Second, confirmSilence: 6 * time.Second, silence: 8 * time.Second,
-		rejoin: 3 * time.Second, calm: 30 * time.Second, sync: 1, idle: time.Minute, full: fullMesh,
+		rejoin: 3 * time.Second, rejoinIdle: 30 * time.Second, syncBeats: 1, idle: time.Minute, fullMesh: fullMesh,
 	},
 }

@@ -51,7 +51,7 @@ func (n *node) Missing() map[string]time.Time {
 // Expect records a member that only other nodes have met as missing. Like any missing member it is forgotten after 72 hours.
 func (n *node) Expect(id string, since time.Time) {
 	if _, known := n.table.member(id); !known && id != n.cfg.ID && !n.table.isForgotten(id) {
-		n.table.remember(knownMember{ID: id, LostAt: since.Unix(), addr: nowhere})
+		n.table.remember(knownMember{ID: id, LostAt: since.Unix(), addr: unknownAddr})
 	}
 }
 
@@ -59,11 +59,11 @@ func (n *node) Expect(id string, since time.Time) {
 func (n *node) forget(id string, from *link) {
 	if name, news := n.table.forget(id); news {
 		n.log.Info("member forgotten", "member", name, "id", id)
-		n.tellOthers(from, plainFrame(frameForget, appendText(nil, id)))
+		n.offerToOthers(from, plainFrame(frameForget, appendText(nil, id)))
 	}
 }
 
-func (n *node) tellOthers(from *link, frame []byte) {
+func (n *node) offerToOthers(from *link, frame []byte) {
 	for _, l := range n.links.list() {
 		if l != from {
 			l.offer(frame)
@@ -71,7 +71,7 @@ func (n *node) tellOthers(from *link, frame []byte) {
 	}
 }
 
-func (n *node) takeForget(l *link, payload []byte) error {
+func (n *node) handleForget(l *link, payload []byte) error {
 	r := reader{rest: payload}
 	if id := r.text(); !r.bad && id != "" && id != n.cfg.ID {
 		n.forget(id, l)
@@ -79,34 +79,34 @@ func (n *node) takeForget(l *link, payload []byte) error {
 	return r.err()
 }
 
-// greetForgotten sends the forgotten ids over a new link, because its peer may have missed them.
-func (n *node) greetForgotten(l *link) {
+// sendForgotten sends the forgotten ids over a new link, because its peer may have missed them.
+func (n *node) sendForgotten(l *link) {
 	for _, id := range n.table.forgottenIDs() {
 		l.offer(plainFrame(frameForget, appendText(nil, id)))
 	}
 }
 
-// takeGoodbye handles the goodbye of a link's peer and forwards it. In a large mesh not every member has a link to the peer, and
+// handleGoodbye handles the goodbye of a link's peer and forwards it. In a large mesh not every member has a link to the peer, and
 // memberlist cannot distinguish a goodbye from a death.
-func (n *node) takeGoodbye(l *link, payload []byte) {
-	n.left(l, l.peer.id, l.peer.instance)
+func (n *node) handleGoodbye(l *link, payload []byte) {
+	n.recordGoodbye(l, l.peer.id, l.peer.instance)
 	if len(payload) > 0 && payload[0] == goodbyeForever {
 		n.forget(l.peer.id, l)
 	}
 }
 
-func (n *node) takeLeft(l *link, payload []byte) error {
+func (n *node) handleLeft(l *link, payload []byte) error {
 	r := reader{rest: payload}
 	id, instance := r.text(), r.uint64()
 	if !r.bad && id != n.cfg.ID {
-		n.left(l, id, instance)
+		n.recordGoodbye(l, id, instance)
 	}
 	return r.err()
 }
 
-func (n *node) left(from *link, id string, instance uint64) {
-	if n.table.parted(id, instance) && n.sparse() {
-		n.tellOthers(from, plainFrame(frameLeft, binary.BigEndian.AppendUint64(appendText(nil, id), instance)))
+func (n *node) recordGoodbye(from *link, id string, instance uint64) {
+	if n.table.markLeft(id, instance) && n.hasUnlinked() {
+		n.offerToOthers(from, plainFrame(frameLeft, binary.BigEndian.AppendUint64(appendText(nil, id), instance)))
 	}
 }
 
@@ -119,7 +119,7 @@ type removal struct {
 // removedFor is how long a removal is kept. It is longer than memberlist keeps sending to dead nodes.
 const removedFor = time.Minute
 
-// removeProcess is called with the lock held.
+// removeProcess removes p from byPeer, but keeps its id for envelopes. t.mu is held.
 func (t *table) removeProcess(p *process, now time.Time) {
 	delete(t.byPeer, p.peerName())
 	if p.addressed {
@@ -152,7 +152,7 @@ func (t *table) forgottenIDs() (ids []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id := range t.forgotten {
-		if t.gone(id) {
+		if t.forgottenLocked(id) {
 			ids = append(ids, id)
 		}
 	}
@@ -162,11 +162,11 @@ func (t *table) forgottenIDs() (ids []string) {
 func (t *table) isForgotten(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.gone(id)
+	return t.forgottenLocked(id)
 }
 
-// gone reports whether a member is forgotten and does not count as alive. t.mu is held.
-func (t *table) gone(id string) bool {
+// forgottenLocked reports whether a member is forgotten and does not count as alive. t.mu is held.
+func (t *table) forgottenLocked(id string) bool {
 	r := t.byID[id]
 	return !t.forgotten[id].IsZero() && (r == nil || !r.status.Alive())
 }
@@ -178,7 +178,7 @@ func (t *table) forget(id string) (name string, news bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.byID[id]
-	if !t.forgotten[id].IsZero() || r != nil && r.status.Alive() && r.talks(time.Now(), t.silence) || r == nil && len(t.forgotten) >= maxForgotten {
+	if !t.forgotten[id].IsZero() || r != nil && r.status.Alive() && r.receiving(time.Now(), t.silence) || r == nil && len(t.forgotten) >= maxForgotten {
 		return "", false
 	}
 	t.forgotten[id] = time.Now()

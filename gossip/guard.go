@@ -76,7 +76,7 @@ const (
 	versionFields  = 6
 )
 
-var errGuarded = errors.New("gossip stream refused")
+var errStreamRefused = errors.New("gossip stream refused")
 
 // streamGuard strips the envelope of a memberlist stream and checks the stream, as admitPacket does for packets. It decodes an
 // unencrypted push/pull before memberlist does, because memberlist 0.6 panics on a member without its six version fields and trusts
@@ -139,7 +139,7 @@ func checkStream(r io.Reader) error {
 	case mlPing, mlAck, mlError, mlEncrypted:
 		return nil
 	}
-	return fmt.Errorf("%w: it does not begin as one", errGuarded)
+	return fmt.Errorf("%w: unexpected message type", errStreamRefused)
 }
 
 // streamKind skips the label and returns the message type. Only a stream without a single byte ends in io.EOF.
@@ -162,18 +162,18 @@ func checkPushPull(r io.Reader) error {
 	dec := codec.NewDecoder(r, &codec.MsgpackHandle{})
 	var h listHeader
 	if err := dec.Decode(&h); err != nil {
-		return fmt.Errorf("%w: %w", errGuarded, err)
+		return fmt.Errorf("%w: %w", errStreamRefused, err)
 	}
 	if h.Nodes < 0 || h.Nodes > maxListed || h.UserStateLen < 0 || h.UserStateLen > maxStreamBytes {
-		return fmt.Errorf("%w: %d members and %d bytes of state", errGuarded, h.Nodes, h.UserStateLen)
+		return fmt.Errorf("%w: %d members and %d bytes of state", errStreamRefused, h.Nodes, h.UserStateLen)
 	}
 	for range h.Nodes {
 		var e listEntry
 		if err := dec.Decode(&e); err != nil {
-			return fmt.Errorf("%w: %w", errGuarded, err)
+			return fmt.Errorf("%w: %w", errStreamRefused, err)
 		}
 		if len(e.Vsn) != versionFields {
-			return fmt.Errorf("%w: a member without versions", errGuarded)
+			return fmt.Errorf("%w: a member without versions", errStreamRefused)
 		}
 	}
 	return nil

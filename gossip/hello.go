@@ -105,12 +105,12 @@ func (e errRefused) Error() string {
 	if s, ok := refusals[e.why]; ok {
 		return s
 	}
-	return "it refused for a reason unknown here"
+	return "it refused for an unknown reason"
 }
 
-// greeting is one side of the handshake: hello both ways, then proofs both ways. The dialler speaks first, and shows its
+// handshake is one side of opening a link: hello both ways, then proofs both ways. The dialler speaks first, and shows its
 // proof first, so that a listener gives nothing to strangers but its hello.
-type greeting struct {
+type handshake struct {
 	mine  hello
 	keys  [][]byte // the ring, primary first
 	admit func(hello) error
@@ -121,12 +121,12 @@ func newNonce() (n [nonceSize]byte) {
 	return n
 }
 
-// greet runs the handshake on a fresh connection and returns the peer's hello.
-func (g greeting) greet(conn net.Conn, dialler bool, timeout time.Duration) (peer hello, err error) {
+// run performs the handshake on a new connection and returns the peer's hello.
+func (g handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (peer hello, err error) {
 	defer deadline(conn, timeout)()
 	mine := g.mine.encode()
 	theirs, err := g.exchange(conn, dialler, frameHello, mine, func(theirs []byte) (err error) {
-		peer, err = g.judge(theirs)
+		peer, err = g.checkHello(theirs)
 		return err
 	})
 	if err != nil {
@@ -137,7 +137,7 @@ func (g greeting) greet(conn net.Conn, dialler bool, timeout time.Duration) (pee
 		own, other, both = other, own, [2][]byte{theirs, mine}
 	}
 	_, err = g.exchange(conn, dialler, frameProof, g.prove(own, both[0], both[1]), func(shown []byte) error {
-		if !g.proven(other, both[0], both[1], shown) {
+		if !g.validProof(other, both[0], both[1], shown) {
 			return errRefused{refusedKey}
 		}
 		return nil
@@ -146,13 +146,13 @@ func (g greeting) greet(conn net.Conn, dialler bool, timeout time.Duration) (pee
 }
 
 // exchange sends a frame and receives one of the same type. The second side sends its own only if it accepts that of the first.
-func (g greeting) exchange(conn net.Conn, first bool, t frameType, mine []byte, accept func([]byte) error) (theirs []byte, err error) {
+func (g handshake) exchange(conn net.Conn, first bool, t frameType, mine []byte, accept func([]byte) error) (theirs []byte, err error) {
 	if first {
 		if _, err := conn.Write(plainFrame(t, mine)); err != nil {
 			return nil, err
 		}
 	}
-	if theirs, err = expect(conn, t); err != nil {
+	if theirs, err = expectFrame(conn, t); err != nil {
 		return nil, err
 	}
 	if err := accept(theirs); err != nil {
@@ -164,7 +164,7 @@ func (g greeting) exchange(conn net.Conn, first bool, t frameType, mine []byte, 
 	return theirs, err
 }
 
-func (g greeting) judge(raw []byte) (hello, error) {
+func (g handshake) checkHello(raw []byte) (hello, error) {
 	peer, err := decodeHello(raw)
 	if err != nil {
 		return hello{}, err
@@ -189,15 +189,15 @@ func (g greeting) judge(raw []byte) (hello, error) {
 
 // prove shows that this side holds a key: a MAC over both hellos, hence over both nonces, and over the side, so that a
 // proof cannot be sent back to the one who made it.
-func (g greeting) prove(side string, dialler, listener []byte) []byte {
+func (g handshake) prove(side string, dialler, listener []byte) []byte {
 	if len(g.keys) == 0 {
 		return nil
 	}
 	return proof(g.keys[0], side, dialler, listener)
 }
 
-// proven accepts every key of the ring: while keys are rotated, members have different primaries.
-func (g greeting) proven(side string, dialler, listener, shown []byte) bool {
+// validProof reports whether shown was made with any key of the ring: while keys are rotated, members have different primaries.
+func (g handshake) validProof(side string, dialler, listener, shown []byte) bool {
 	for _, key := range g.keys {
 		if hmac.Equal(shown, proof(key, side, dialler, listener)) {
 			return true
@@ -215,7 +215,7 @@ func proof(key []byte, side string, dialler, listener []byte) []byte {
 }
 
 // refuse sends the reason to the peer if err is an errRefused. It returns err.
-func (g greeting) refuse(conn net.Conn, err error) error {
+func (g handshake) refuse(conn net.Conn, err error) error {
 	var refused errRefused
 	if errors.As(err, &refused) {
 		_, _ = conn.Write(plainFrame(frameRefusal, []byte{byte(refused.why)}))
@@ -223,9 +223,9 @@ func (g greeting) refuse(conn net.Conn, err error) error {
 	return err
 }
 
-// expect reads the next frame of a handshake. It does not buffer, so it consumes nothing beyond that frame.
-func expect(r io.Reader, want frameType) ([]byte, error) {
-	t, payload, err := readFrame(r, maxGreeting)
+// expectFrame reads the next frame of a handshake. It does not buffer, so it consumes nothing beyond that frame.
+func expectFrame(r io.Reader, want frameType) ([]byte, error) {
+	t, payload, err := readFrame(r, maxHandshakeFrame)
 	switch {
 	case err != nil:
 		return nil, err

@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-func side(name string, keys ...[]byte) greeting {
-	return greeting{keys: keys, mine: hello{cluster: "c", meta: meta{id: "id-" + name, name: name}, keyed: len(keys) > 0, nonce: newNonce()}}
+func side(name string, keys ...[]byte) handshake {
+	return handshake{keys: keys, mine: hello{cluster: "c", meta: meta{id: "id-" + name, name: name}, keyed: len(keys) > 0, nonce: newNonce()}}
 }
 
 // shake runs a handshake over a pipe and returns how it went for the dialler and for the listener.
-func shake(dialler, listener greeting) (errD, errL error) {
+func shake(dialler, listener handshake) (errD, errL error) {
 	d, l := net.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		_, err := listener.greet(l, false, time.Second)
+		_, err := listener.run(l, false, time.Second)
 		_ = l.Close()
 		done <- err
 	}()
-	_, errD = dialler.greet(d, true, time.Second)
+	_, errD = dialler.run(d, true, time.Second)
 	_ = d.Close()
 	return errD, <-done
 }
@@ -33,7 +33,7 @@ func TestHandshakes(t *testing.T) {
 	picky := side("b")
 	picky.admit = func(hello) error { return errRefused{refusedPurpose} }
 	tests := map[string]struct {
-		dialler, listener greeting
+		dialler, listener handshake
 		why               refusal // of the dialler; 0: none
 	}{
 		"without keys":                       {side("a"), side("b"), 0},
@@ -68,19 +68,19 @@ func TestHandshakes(t *testing.T) {
 
 func TestAProofIsGoodForOneSideOfOneHandshake(t *testing.T) {
 	a, b := hello{meta: meta{id: "a"}, nonce: newNonce()}.encode(), hello{meta: meta{id: "b"}, nonce: newNonce()}.encode()
-	g := greeting{keys: [][]byte{key(1)}}
+	g := handshake{keys: [][]byte{key(1)}}
 	shown := g.prove("dialler", a, b)
-	if !g.proven("dialler", a, b, shown) {
+	if !g.validProof("dialler", a, b, shown) {
 		t.Error("a good proof is refused")
 	}
 	again := hello{meta: meta{id: "a"}, nonce: newNonce()}.encode()
 	for what, proven := range map[string]bool{
-		"sent back to its maker":    g.proven("listener", a, b, shown),
-		"replayed":                  g.proven("dialler", again, b, shown),
-		"with the ends swapped":     g.proven("dialler", b, a, shown),
-		"made with another key":     g.proven("dialler", a, b, proof(key(2), "dialler", a, b)),
-		"that is empty":             g.proven("dialler", a, b, nil),
-		"made with an empty secret": g.proven("dialler", a, b, proof(nil, "dialler", a, b)),
+		"sent back to its maker":    g.validProof("listener", a, b, shown),
+		"replayed":                  g.validProof("dialler", again, b, shown),
+		"with the ends swapped":     g.validProof("dialler", b, a, shown),
+		"made with another key":     g.validProof("dialler", a, b, proof(key(2), "dialler", a, b)),
+		"that is empty":             g.validProof("dialler", a, b, nil),
+		"made with an empty secret": g.validProof("dialler", a, b, proof(nil, "dialler", a, b)),
 	} {
 		if proven {
 			t.Errorf("a proof %s is accepted", what)
@@ -92,7 +92,7 @@ func TestASilentStrangerIsNotWaitedForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, l := net.Pipe()
 		start := time.Now()
-		if _, err := side("b").greet(l, false, time.Second); err == nil || time.Since(start) != time.Second {
+		if _, err := side("b").run(l, false, time.Second); err == nil || time.Since(start) != time.Second {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
 	})

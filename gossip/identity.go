@@ -33,8 +33,8 @@ func (id meshID) admits(other meshID) bool {
 	return id.number == other.number || !id.final || !other.final
 }
 
-// meet returns the id that is left when two parts of one mesh meet.
-func (id meshID) meet(other meshID) meshID {
+// merge returns the id that wins when two parts of one mesh meet.
+func (id meshID) merge(other meshID) meshID {
 	switch {
 	case other.number == 0 || id.final && id.number != other.number:
 		return id
@@ -51,7 +51,7 @@ type identity struct {
 	file    string        // "": kept in memory alone
 	changed chan struct{} // signals that the id must be saved and announced
 
-	unaware bool // as a release that has no mesh ids; for tests
+	legacy bool // behaves like a release without mesh ids; for tests
 
 	mu sync.Mutex
 	id meshID
@@ -63,26 +63,26 @@ func (i *identity) get() meshID {
 	return i.id
 }
 
-// meet merges a member's mesh id into this node's. It never blocks.
-func (i *identity) meet(other meshID) {
-	if i.unaware {
+// merge adopts a member's mesh id if it wins over this node's. It never blocks.
+func (i *identity) merge(other meshID) {
+	if i.legacy {
 		return
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if id := i.id.meet(other); id != i.id {
+	if id := i.id.merge(other); id != i.id {
 		i.id = id
 		kick(i.changed)
 	}
 }
 
-func (i *identity) create() { i.meet(meshID{number: max(1, rand.Uint64())}) }
+func (i *identity) create() { i.merge(meshID{number: max(1, rand.Uint64())}) }
 
-// finish makes an id final.
-func (i *identity) finish() { i.meet(meshID{i.get().number, true}) }
+// finalize makes an id final.
+func (i *identity) finalize() { i.merge(meshID{i.get().number, true}) }
 
-// provisional is how long all members must have been together until the id of their mesh is final.
-const provisional = time.Minute
+// finalAfter is how long all members must have been together until the id of their mesh is final.
+const finalAfter = time.Minute
 
 // fileFormat is that of the files which this package writes. One with a higher number was written by a later release.
 const fileFormat = 1
@@ -137,8 +137,8 @@ func (i *identity) save() error {
 
 var errOtherMesh = errors.New("it belongs to another mesh")
 
-// refusedMesh logs, once a minute, that a node of another mesh was refused. A seed of either node led to the contact.
-func (j *joiner) refusedMesh(peer meta, addr netip.AddrPort) {
+// logRefusedMesh logs, once a minute, that a node of another mesh was refused. A seed of either node led to the contact.
+func (j *joiner) logRefusedMesh(peer meta, addr netip.AddrPort) {
 	j.warnOnceFor("other mesh"+peer.mesh.String(),
 		"refused a node of another mesh: take its address out of the seeds or, if the two are to be one mesh, "+
 			"stop the nodes of one, remove the file with their mesh id and start them with a seed of the other",
@@ -181,7 +181,7 @@ func (j *joiner) reviewIdentity(members []Member, complete bool) {
 		}
 	case j.completeSince.IsZero():
 		j.completeSince = time.Now()
-	case time.Since(j.completeSince) > provisional:
-		j.identity.finish()
+	case time.Since(j.completeSince) > finalAfter:
+		j.identity.finalize()
 	}
 }

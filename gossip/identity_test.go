@@ -26,11 +26,11 @@ func TestMeshIDsThatMeet(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			if got := test.a.meet(test.b); got != test.want {
+			if got := test.a.merge(test.b); got != test.want {
 				t.Errorf("%v", got)
 			}
-			if test.admits && test.b.meet(test.a) != test.want {
-				t.Errorf("the other way round: %v", test.b.meet(test.a))
+			if test.admits && test.b.merge(test.a) != test.want {
+				t.Errorf("the other way round: %v", test.b.merge(test.a))
 			}
 			if test.a.admits(test.b) != test.admits || test.b.admits(test.a) != test.admits {
 				t.Error("admitted, or not")
@@ -210,7 +210,7 @@ func TestFilesOfALaterReleaseAreLeftAlone(t *testing.T) {
 	log.config(&cfg)
 	m := New(cfg)
 	m.membersFile.load(m.node)
-	m.table.listed(meta{id: "b", name: "b", instance: 1}, m.advertise)
+	m.table.markListed(meta{id: "b", name: "b", instance: 1}, m.advertise)
 	m.membersFile.save(m.node)
 	if b, _ := os.ReadFile(members); !strings.Contains(string(b), "format 2") || log.count("later release") != 1 {
 		t.Errorf("%q, %q", b, log.text)

@@ -7,23 +7,23 @@ import "time"
 // count as alive. Members with a proven end, by a goodbye or a refused connection, do not.
 
 const (
-	together = 30 * time.Second // members that fell silent within this time may have done so for one reason
-	relief   = 5 * time.Second  // how long the others may stay silent after the isolation ends
+	silenceWindow  = 30 * time.Second // members that fell silent within this time may have done so for one reason
+	isolationGrace = 5 * time.Second  // how long the others may stay silent after the isolation ends
 )
 
-// reviewIsolation decides whether this node is isolated. Talking tells whether the link of any member carries data.
+// reviewIsolation decides whether this node is isolated. talking says whether the link of any member carries data.
 func (t *table) reviewIsolation(now time.Time, talking bool) (changed bool) {
 	was := t.isolated
 	if !was && t.wasStalled(now) {
 		return false
 	}
-	t.isolated = !talking && now.Sub(t.answeredAt) >= t.silence && t.missesSomebody(now)
+	t.isolated = !talking && now.Sub(t.answeredAt) >= t.silence && t.silentMayBeAlive(now)
 	switch {
 	case was && !t.isolated:
-		t.relieved = now.Add(relief)
+		t.graceUntil = now.Add(isolationGrace)
 	case t.isolated && !was:
 		for _, r := range t.byID {
-			r.spared = now.Sub(r.aliveAt) < together
+			r.spared = now.Sub(r.aliveAt) < silenceWindow
 		}
 	}
 	return t.isolated != was
@@ -32,28 +32,28 @@ func (t *table) reviewIsolation(now time.Time, talking bool) (changed bool) {
 // wasStalled reports whether this process got no CPU time recently, so that it still has to read what arrived meanwhile.
 func (t *table) wasStalled(now time.Time) bool {
 	if !t.sweptAt.IsZero() && now.Sub(t.sweptAt) > t.silence {
-		t.wakes = now.Add(t.silence)
+		t.stalledUntil = now.Add(t.silence)
 	}
-	return now.Before(t.wakes)
+	return now.Before(t.stalledUntil)
 }
 
-// missesSomebody reports whether a silent member may still be alive.
-func (t *table) missesSomebody(now time.Time) bool {
+// silentMayBeAlive reports whether a silent member may still be alive.
+func (t *table) silentMayBeAlive(now time.Time) bool {
 	for _, r := range t.byID {
-		if !r.proven() && (t.isolated && r.spared || !t.isolated && now.Sub(r.aliveAt) < together) {
+		if !r.provenEnded() && (t.isolated && r.spared || !t.isolated && now.Sub(r.aliveAt) < silenceWindow) {
 			return true
 		}
 	}
 	return false
 }
 
-// proven reports whether the member's latest process has certainly ended.
-func (r *record) proven() bool { return r.shown.left || r.shown.gone }
+// provenEnded reports whether the member's latest process has certainly ended.
+func (r *record) provenEnded() bool { return r.shown.left || r.shown.ended }
 
 // statusOf returns the member's status: its verdict, or Suspect instead of one that an isolated node cannot be sure of.
 func (t *table) statusOf(r *record, now time.Time) Status {
-	r.spared = r.spared && (t.isolated || r.verdict != Alive && now.Before(t.relieved))
-	if r.verdict == Alive && t.isolated || r.verdict == Dead && r.spared && !r.proven() {
+	r.spared = r.spared && (t.isolated || r.verdict != Alive && now.Before(t.graceUntil))
+	if r.verdict == Alive && t.isolated || r.verdict == Dead && r.spared && !r.provenEnded() {
 		return Suspect
 	}
 	return r.verdict

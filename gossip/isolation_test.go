@@ -9,12 +9,12 @@ import (
 )
 
 func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
-	silent := func(s *stand) { s.unlisted(who(1).peerName(), who(1)) }
+	silent := func(s *stand) { s.markUnlisted(who(1).peerName(), who(1)) }
 	tests := map[string]func(*stand){
 		"a member that fell silent before the last one did is back as a suspect": func(s *stand) {
 			silent(s)
 			s.is(Dead)
-			s.pass(together - 5*time.Second)
+			s.pass(silenceWindow - 5*time.Second)
 			s.lonely()
 			s.is(Suspect)
 			time.Sleep(24 * time.Hour)
@@ -22,7 +22,7 @@ func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
 		},
 		"a member that has long been silent is not": func(s *stand) {
 			silent(s)
-			s.pass(together)
+			s.pass(silenceWindow)
 			s.lonely()
 			s.is(Dead)
 			if !s.isAlive("other") || !s.isIsolated() {
@@ -33,16 +33,16 @@ func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
 			silent(s)
 			s.lonely()
 			s.is(Suspect)
-			s.processEnded("id", 1)
+			s.markEnded("id", 1)
 			s.is(Dead)
-			s.conclude("other", other.instance, func(p *process) { p.left = true })
+			s.updateProcess("other", other.instance, func(p *process) { p.left = true })
 			if s.isIsolated() {
 				s.t.Error("isolated from members that are gone")
 			}
 		},
 		"a goodbye of the last one leaves a silent one": func(s *stand) {
 			silent(s)
-			s.parted("other", other.instance)
+			s.markLeft("other", other.instance)
 			s.lonely()
 			s.is(Suspect)
 		},
@@ -50,14 +50,14 @@ func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
 			silent(s)
 			s.lonely()
 			time.Sleep(time.Hour)
-			s.linked(other, at, s.other)
+			s.markLinked(other, at, s.other)
 			s.alone = false
 			s.hear(s.other)
 			s.is(Suspect)
 			if s.isIsolated() {
 				s.t.Error("still isolated")
 			}
-			s.pass(relief - time.Millisecond)
+			s.pass(isolationGrace - time.Millisecond)
 			s.is(Suspect)
 			s.pass(2 * time.Millisecond)
 			s.is(Dead)
@@ -65,7 +65,7 @@ func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
 		"whoever was heard after the end of isolation is judged as always": func(s *stand) {
 			s.lonely()
 			s.is(Suspect)
-			s.linked(other, at, s.other)
+			s.markLinked(other, at, s.other)
 			s.alone = false
 			s.is(Alive)
 			silent(s)
@@ -85,7 +85,7 @@ func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
 			}
 		},
 		"everybody left": func(s *stand) {
-			s.parted("other", other.instance)
+			s.markLeft("other", other.instance)
 			s.lonely()
 			if s.isIsolated() || s.countAlive() != 0 {
 				s.t.Error("isolated from those who said goodbye")
@@ -97,7 +97,7 @@ func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newStand(t)
 				if name != "everybody left" {
-					s.listed(who(1), at)
+					s.markListed(who(1), at)
 				}
 				f(s)
 			})

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	maxJoins     = 3                // attempts at once
-	resolveEvery = lookupPatience   // while a member is missing
-	foreignRest  = time.Minute      // pause before retrying an address that answers but is no member's (our own, a load balancer's)
-	recently     = 10 * time.Minute // every node looks for a member that is missing for less; afterwards they take turns
-	secondLook   = 250 * time.Millisecond
+	maxJoins        = 3                // attempts at once
+	resolveEvery    = lookupTimeout    // while a member is missing
+	foreignRetry    = time.Minute      // pause before retrying an address that answers but is no member's (our own, a load balancer's)
+	recentlyMissing = 10 * time.Minute // all nodes look for a member that is missing for less than this; later they take turns
+	joinCheckDelay  = 250 * time.Millisecond
 )
 
 // joiner finds nodes that should be members. Only joinLoop uses its fields, except for seeds.
@@ -35,8 +35,8 @@ type joiner struct {
 // have forgotten each other.
 func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 	for ctx.Err() == nil {
-		absent, missing := j.missing(l, j.seedAddresses(ctx, l))
-		pause := j.profile.calm
+		absent, missing := j.joinTargets(l, j.seedAddresses(ctx, l))
+		pause := j.profile.rejoinIdle
 		if missing {
 			pause = j.profile.rejoin
 		}
@@ -52,14 +52,14 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 	}
 }
 
-// missing returns the addresses to join now, each with the id of its member. The id is empty for seeds and for releases without
+// joinTargets returns the addresses to join now, each with the id of its member. The id is empty for seeds and for releases without
 // envelopes. It also reports whether to check again soon.
-func (j *joiner) missing(l *membership, seeds []netip.AddrPort) (absent map[netip.AddrPort]string, missing bool) {
+func (j *joiner) joinTargets(l *membership, seeds []netip.AddrPort) (absent map[netip.AddrPort]string, missing bool) {
 	members := j.table.members()
 	alive := map[netip.AddrPort]bool{j.advertise: true}
 	absent = make(map[netip.AddrPort]string)
 	living := j.table.countAlive()
-	share := func(since time.Time) bool { return time.Since(since) < recently || rand.IntN(living+1) == 0 }
+	share := func(since time.Time) bool { return time.Since(since) < recentlyMissing || rand.IntN(living+1) == 0 }
 	for _, o := range members {
 		addr, err := netip.ParseAddrPort(o.Addr)
 		if err != nil || addr.Port() == 0 {
@@ -84,12 +84,12 @@ func (j *joiner) missing(l *membership, seeds []netip.AddrPort) (absent map[neti
 	}
 	unmet := false
 	for _, s := range seeds {
-		if !alive[s] && (living == 0 || time.Since(j.foreign[s]) > foreignRest) {
+		if !alive[s] && (living == 0 || time.Since(j.foreign[s]) > foreignRetry) {
 			absent[s], unmet = "", true
 		}
 	}
 	maps.DeleteFunc(absent, func(a netip.AddrPort, _ string) bool { return alive[a] })
-	j.reviewIdentity(members, !missing && (!unmet || time.Since(j.started) > recently))
+	j.reviewIdentity(members, !missing && (!unmet || time.Since(j.started) > recentlyMissing))
 	sought := len(j.cfg.Seeds) > 0 // which may resolve to more the next time
 	return absent, missing || living == 0 && sought || unmet
 }
@@ -135,7 +135,7 @@ func (j *joiner) join(l *membership, addr netip.AddrPort, id string) (answered b
 		}
 		answered = true
 		kick(j.linkKick)
-		if sleep(l.ctx, secondLook) != nil || j.listedAt(addr) {
+		if sleep(l.ctx, joinCheckDelay) != nil || j.listedAt(addr) {
 			break
 		}
 	}
@@ -161,7 +161,7 @@ func (j *joiner) logJoinFailure(address, id string, err error) {
 	case hungUp:
 		why = "it hung up: its cluster name may be another one"
 	}
-	j.warnOnceFor("cannot join"+address+withoutPorts(why), "failed to join", "address", address, "told_others", j.Addr(), "err", why)
+	j.warnOnceFor("join"+address+withoutPorts(why), "failed to join", "address", address, "told_others", j.Addr(), "err", why)
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

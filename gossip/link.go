@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	smallQueue    = 256
-	smallFrame    = 64 << 10 // larger frames wait behind the small ones, which carry pings
-	writePatience = 5 * time.Second
+	smallQueue   = 256
+	smallFrame   = 64 << 10 // larger frames wait behind the small ones, which carry pings
+	writeTimeout = 5 * time.Second
 )
 
 var errLinkClosed = errors.New("link closed")
@@ -25,39 +25,39 @@ var errLinkClosed = errors.New("link closed")
 // the queue is full, and anti-entropy repairs the loss. send waits for space.
 type link struct {
 	node       *node
-	others     func(*link, frameType, []byte) error // handles the frame types that the link does not
+	fallback   func(*link, frameType, []byte) error // handles the frame types that the link does not
 	membership *membership
 	peer       meta
 	conn       net.Conn
 	dialled    bool // by us
-	born       time.Time
+	created    time.Time
 
 	small, bulk chan []byte
 	ctx         context.Context // ends with the link
 	cancel      context.CancelFunc
 	deliberate  atomic.Bool // closed on purpose: no suspicion follows
 
-	heard atomic.Int64 // when data last arrived, in nanoseconds since born
-	used  atomic.Int64 // when Mesh.Call last used it, in nanoseconds since born
-	rtt   atomic.Int64
+	lastRead atomic.Int64 // when data last arrived, in nanoseconds since born
+	used     atomic.Int64 // when Mesh.Call last used it, in nanoseconds since born
+	rtt      atomic.Int64
 
-	asking atomic.Bool // others are being asked about its silence
+	checkingSilence atomic.Bool // others are being asked about its silence
 
 	calls calls
 }
 
 func (k *linker) newLink(membership *membership, conn net.Conn, peer meta, dialled bool) *link {
 	l := &link{
-		node: k.node, others: k.take, membership: membership, peer: peer, conn: conn, dialled: dialled, born: time.Now(),
+		node: k.node, fallback: k.fallback, membership: membership, peer: peer, conn: conn, dialled: dialled, created: time.Now(),
 		small: make(chan []byte, smallQueue), bulk: make(chan []byte, 1),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
 
-func (l *link) heardAt() time.Time { return l.born.Add(time.Duration(l.heard.Load())) }
-func (l *link) usedAt() time.Time  { return l.born.Add(time.Duration(l.used.Load())) }
-func (l *link) closed() bool       { return l.ctx.Err() != nil }
+func (l *link) lastReadAt() time.Time { return l.created.Add(time.Duration(l.lastRead.Load())) }
+func (l *link) usedAt() time.Time     { return l.created.Add(time.Duration(l.used.Load())) }
+func (l *link) closed() bool          { return l.ctx.Err() != nil }
 
 // close closes the link. It is idempotent and safe for concurrent use.
 func (l *link) close() {
@@ -105,7 +105,7 @@ func (l *link) write() {
 		if frame == nil {
 			return
 		}
-		_ = l.conn.SetWriteDeadline(time.Now().Add(writePatience))
+		_ = l.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if _, err := w.Write(frame); err != nil {
 			return
 		}
@@ -143,7 +143,7 @@ func (l *link) next(w *bufio.Writer) []byte {
 func (l *link) Read(b []byte) (int, error) {
 	n, err := l.conn.Read(b)
 	if n > 0 {
-		l.heard.Store(int64(time.Since(l.born)))
+		l.lastRead.Store(int64(time.Since(l.created)))
 		l.node.stats.linkIn.Add(uint64(n))
 	}
 	return n, err
@@ -159,7 +159,7 @@ func (l *link) read() {
 			t, payload, err = l.node.framer.open(t, payload)
 		}
 		if err == nil {
-			err = l.take(t, payload)
+			err = l.handleFrame(t, payload)
 		}
 		if err != nil {
 			return
@@ -167,33 +167,33 @@ func (l *link) read() {
 	}
 }
 
-// take handles one frame. It must not block, because the peer's pings wait behind it. Unknown types are skipped, so that later
+// handleFrame handles one frame. It must not block, because the peer's pings wait behind it. Unknown types are skipped, so that later
 // releases can add some.
-func (l *link) take(t frameType, payload []byte) error {
+func (l *link) handleFrame(t frameType, payload []byte) error {
 	switch t {
 	case framePing:
 		l.offer(plainFrame(framePong, payload))
 	case framePong:
-		return l.takePong(payload)
+		return l.handlePong(payload)
 	case frameResponse:
-		return l.takeResponse(payload)
+		return l.handleResponse(payload)
 	case frameCancel:
-		return l.takeCancel(payload)
+		return l.handleCancel(payload)
 	default:
-		return l.others(l, t, payload)
+		return l.fallback(l, t, payload)
 	}
 	return nil
 }
 
 // ping sends the link's age, which the pong echoes, to measure the round trip.
 func (l *link) ping() {
-	l.offer(plainFrame(framePing, binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.born)))))
+	l.offer(plainFrame(framePing, binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.created)))))
 }
 
-func (l *link) takePong(payload []byte) error {
+func (l *link) handlePong(payload []byte) error {
 	r := reader{rest: payload}
 	sent := time.Duration(r.uint64())
-	if age := time.Since(l.born); sent >= 0 && sent <= age {
+	if age := time.Since(l.created); sent >= 0 && sent <= age {
 		l.rtt.Store(int64(age - sent))
 	}
 	return r.err()

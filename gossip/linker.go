@@ -22,20 +22,20 @@ type linker struct {
 	prober     *prober
 	services   *services
 	replicator *replicator
-	take       func(*link, frameType, []byte) error // handles the frame types that links do not
-	greeting   chan struct{}                        // handshakes under way
+	fallback   func(*link, frameType, []byte) error // handles the frame types that links do not
+	handshakes chan struct{}                        // handshakes under way
 	dials      singleflight.Group                   // by id
 }
 
-const soundEvery = 16 // beats; then both ends of a link measure the round trip
+const measureEvery = 16 // beats; then both ends of a link measure the round trip
 
-// keepLoop does everything that is due once per beat: it pings, dials, sweeps the table, closes links that are dead or not needed, and
+// maintainLoop does everything that is due once per beat: it pings, dials, sweeps the table, closes links that are dead or not needed, and
 // starts comparisons of the state. Wake-ups are the main cost of an idle node, so it does all of this at once, and at the moment when
 // memberlist is awake anyway because a probe was answered.
-func (k *linker) keepLoop(l *membership) {
+func (k *linker) maintainLoop(l *membership) {
 	ticker := time.NewTicker(k.profile.beat)
 	defer ticker.Stop()
-	tried := make(map[string]*attempts)
+	tried := make(map[string]*dialBackoff)
 	for {
 		tick := ticker.C
 		if len(k.table.members()) == 0 && l.list.NumMembers() <= 1 {
@@ -63,7 +63,7 @@ func (k *linker) keepLoop(l *membership) {
 func (k *linker) nextSilence() <-chan time.Time {
 	next := k.profile.beat
 	for _, link := range k.links.list() {
-		if left := k.profile.confirmSilence - time.Since(link.heardAt()); left > 0 {
+		if left := k.profile.confirmSilence - time.Since(link.lastReadAt()); left > 0 {
 			next = min(next, left)
 		}
 	}
@@ -78,17 +78,17 @@ func (k *linker) beat(l *membership) {
 	l.beats++
 	wanted, all := k.wanted(k.table.members()), k.links.list()
 	for _, link := range all {
-		k.keep(l, link, wanted[link.peer.id])
+		k.maintainLink(l, link, wanted[link.peer.id])
 	}
 	for _, id := range k.table.sweep() {
 		k.forget(id, nil)
 	}
-	if l.beats%k.profile.sync == 0 && len(all) > 0 {
+	if l.beats%k.profile.syncBeats == 0 && len(all) > 0 {
 		kick(k.replicator.wake)
 	}
 }
 
-func (k *linker) keep(l *membership, link *link, wanted bool) {
+func (k *linker) maintainLink(l *membership, link *link, wanted bool) {
 	switch {
 	case k.silentFor(link, 3*k.profile.silence):
 		link.close()
@@ -96,20 +96,20 @@ func (k *linker) keep(l *membership, link *link, wanted bool) {
 	case link.dialled && !wanted && time.Since(link.usedAt()) > k.profile.idle:
 		link.closeUnneeded()
 		return
-	case k.silentFor(link, k.profile.confirmSilence) && link.asking.CompareAndSwap(false, true):
+	case k.silentFor(link, k.profile.confirmSilence) && link.checkingSilence.CompareAndSwap(false, true):
 		if !l.group.start(func() { k.prober.confirmSilence(l, link) }) {
 			return
 		}
 	}
 	// One ping shows both ends that the other is alive.
-	if k.silentFor(link, k.profile.beat*3/4) || l.beats%soundEvery == 0 {
+	if k.silentFor(link, k.profile.beat*3/4) || l.beats%measureEvery == 0 {
 		link.ping()
 	}
 }
 
 const (
-	fullMesh = 30
-	fewLinks = 11 // of each node in a larger mesh
+	fullMesh     = 30
+	linksPerNode = 11 // of each node in a larger mesh
 )
 
 // wanted returns the members to which this node keeps a link.
@@ -120,8 +120,8 @@ func (k *linker) wanted(others []Member) map[string]bool {
 			alive = append(alive, o.ID)
 		}
 	}
-	if len(alive) > k.profile.full {
-		alive = few(k.cfg.ID, alive)
+	if len(alive) > k.profile.fullMesh {
+		alive = pickLinkPeers(k.cfg.ID, alive)
 	}
 	wanted := make(map[string]bool, len(alive))
 	for _, id := range alive {
@@ -132,33 +132,33 @@ func (k *linker) wanted(others []Member) map[string]bool {
 
 var linkSeed = maphash.MakeSeed()
 
-// few picks some members by a hash of the two ids, so that few links change when members come and go. Since every node picks that many
-// others, no part of the mesh stays without links to the rest.
-func few(self string, ids []string) []string {
+// pickLinkPeers picks some members by a hash of the two ids, so that few links change when members come and go. Since every node picks
+// that many others, no part of the mesh stays without links to the rest.
+func pickLinkPeers(self string, ids []string) []string {
 	rank := make(map[string]uint64, len(ids))
 	for _, id := range ids {
 		rank[id] = maphash.String(linkSeed, self+" "+id)
 	}
 	slices.SortFunc(ids, func(a, b string) int { return cmp.Compare(rank[a], rank[b]) })
-	return ids[:fewLinks]
+	return ids[:linksPerNode]
 }
 
 const (
-	patientDial   = time.Second
-	maxGreetings  = 64
-	greetPatience = 3 * time.Second
-	maxBackoff    = 2 * time.Second
+	secondDialDelay  = time.Second
+	maxHandshakes    = 64
+	handshakeTimeout = 3 * time.Second
+	maxBackoff       = 2 * time.Second
 )
 
-// attempts remembers when a link to a member may be tried again.
-type attempts struct {
+// dialBackoff remembers when a link to a member may be tried again.
+type dialBackoff struct {
 	instance uint64 // a new process resets the backoff
 	next     time.Time
 	backoff  time.Duration
 }
 
 // dialWanted starts attempts that are due. In a small mesh the lower id dials first, and the other one only a second later.
-func (k *linker) dialWanted(l *membership, tried map[string]*attempts) {
+func (k *linker) dialWanted(l *membership, tried map[string]*dialBackoff) {
 	if l.leaving.Load() {
 		return
 	}
@@ -174,9 +174,9 @@ func (k *linker) dialWanted(l *membership, tried map[string]*attempts) {
 		unlinked[o.ID] = true
 		a := tried[o.ID]
 		if a == nil || a.instance != o.Instance {
-			a = &attempts{instance: o.Instance, next: now, backoff: 100 * time.Millisecond}
-			if len(others) <= k.profile.full && k.cfg.ID > o.ID {
-				a.next = now.Add(patientDial)
+			a = &dialBackoff{instance: o.Instance, next: now, backoff: 100 * time.Millisecond}
+			if len(others) <= k.profile.fullMesh && k.cfg.ID > o.ID {
+				a.next = now.Add(secondDialDelay)
 			}
 			tried[o.ID] = a
 		}
@@ -187,11 +187,11 @@ func (k *linker) dialWanted(l *membership, tried map[string]*attempts) {
 		a.next = now.Add(jitter(a.backoff))
 		l.group.start(func() { k.tryLink(l, o) })
 	}
-	maps.DeleteFunc(tried, func(id string, _ *attempts) bool { return !unlinked[id] })
+	maps.DeleteFunc(tried, func(id string, _ *dialBackoff) bool { return !unlinked[id] })
 }
 
 func (k *linker) tryLink(l *membership, o Member) {
-	ctx, cancel := context.WithTimeout(l.ctx, k.profile.dial+greetPatience)
+	ctx, cancel := context.WithTimeout(l.ctx, k.profile.dial+handshakeTimeout)
 	defer cancel()
 	_, err := k.connect(ctx, o)
 	if err == nil {
@@ -207,7 +207,7 @@ func (k *linker) tryLink(l *membership, o Member) {
 	}
 }
 
-// linkTo returns the link to a member, made if there is none.
+// linkTo returns the link to a member, and dials one if there is none.
 func (k *linker) linkTo(ctx context.Context, id string) (*link, error) {
 	if l := k.links.get(id); l != nil && !l.closed() {
 		return l, nil
@@ -250,7 +250,7 @@ func (k *linker) dialLink(ctx context.Context, to Member) (*link, error) {
 
 // dialMember connects to a member and makes sure that no other node has its address now.
 func (k *linker) dialMember(ctx context.Context, membership *membership, to Member, purpose string) (net.Conn, hello, error) {
-	conn, peer, err := k.dialGreet(ctx, membership, to.LinkAddr, to.ID, purpose)
+	conn, peer, err := k.dialHandshake(ctx, membership, to.LinkAddr, to.ID, purpose)
 	if err == nil && peer.id != to.ID {
 		_ = conn.Close()
 		return nil, peer, fmt.Errorf("%s has %s's address now", peer.name, to.Name)
@@ -258,8 +258,8 @@ func (k *linker) dialMember(ctx context.Context, membership *membership, to Memb
 	return conn, peer, err
 }
 
-// dialGreet connects and shakes hands.
-func (k *linker) dialGreet(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, hello, error) {
+// dialHandshake connects and runs the handshake.
+func (k *linker) dialHandshake(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, hello, error) {
 	dctx, cancel := context.WithTimeout(ctx, k.profile.dial)
 	defer cancel()
 	raw, err := k.cfg.Network.Dial(dctx, address)
@@ -268,27 +268,27 @@ func (k *linker) dialGreet(ctx context.Context, membership *membership, address,
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stop()
-	conn, err := k.secure(ctx, raw, tls.Client, []string{protocol(purpose)})
+	conn, err := k.wrapTLS(ctx, raw, tls.Client, []string{protocol(purpose)})
 	if err != nil {
 		_ = raw.Close()
 		return nil, hello{}, fmt.Errorf("TLS: %w", err)
 	}
-	g := k.greet(membership, to, purpose)
-	peer, err := g.greet(conn, true, greetPatience)
+	g := k.newHandshake(membership, to, purpose)
+	peer, err := g.run(conn, true, handshakeTimeout)
 	if err != nil {
 		_ = conn.Close()
 		return nil, hello{}, err
 	}
-	if g.rival(peer) {
+	if g.isRival(peer) {
 		_ = conn.Close()
-		return nil, peer, k.meetRival(membership, g.mine, peer, address)
+		return nil, peer, k.resolveRival(membership, g.mine, peer, address)
 	}
 	return conn, peer, nil
 }
 
-func (k *linker) greet(l *membership, to, purpose string) greeting {
+func (k *linker) newHandshake(l *membership, to, purpose string) handshake {
 	keys := k.keyring.GetKeys()
-	return greeting{keys: keys, admit: k.services.admitPurpose, mine: hello{
+	return handshake{keys: keys, admit: k.services.admitPurpose, mine: hello{
 		meta: k.meta(l), cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
 		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to,
 	}}
@@ -308,15 +308,15 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialle
 	if old != nil {
 		old.closeUnneeded()
 	}
-	k.identity.meet(peer.mesh)
-	k.table.linked(peer.meta, peer.gossip, l)
+	k.identity.merge(peer.mesh)
+	k.table.markLinked(peer.meta, peer.gossip, l)
 	if !membership.group.start(l.write) || !membership.group.start(func() { k.serveLink(l) }) {
 		l.closeUnneeded()
 		k.linkEnded(l)
 		return nil, ErrNotRunning
 	}
 	l.ping()
-	k.greetForgotten(l)
+	k.sendForgotten(l)
 	if dialled {
 		k.replicator.compareSoon(peer.id)
 	}
@@ -334,9 +334,9 @@ func (k *linker) serveLink(l *link) {
 // linkEnded suspects the peer if this node did not close the link on purpose.
 func (k *linker) linkEnded(l *link) {
 	current := k.links.remove(l)
-	k.table.unlinked(l)
+	k.table.markUnlinked(l)
 	kick(k.linkKick)
 	if current && !l.deliberate.Load() {
-		l.membership.group.start(func() { k.prober.suspect(l.membership, l.peer) })
+		l.membership.group.start(func() { k.prober.checkEnded(l.membership, l.peer) })
 	}
 }

@@ -11,27 +11,27 @@ import (
 	"time"
 )
 
-// quiet rate-limits log lines to one a minute for each key and quietLines in all, so that repeated bad traffic on a port cannot flood
-// the log.
-type quiet struct {
+// logLimiter rate-limits log lines to one a minute for each key and maxLogLines in all, so that repeated bad traffic on a port cannot
+// flood the log.
+type logLimiter struct {
 	mu         sync.Mutex
 	began      time.Time      // of this minute
 	seen, last map[string]int // lines by key, in this minute and in the one before
 }
 
 const (
-	quietFor   = time.Minute
-	quietLines = 60 // for each minute
+	logWindow   = time.Minute
+	maxLogLines = 60 // for each minute
 )
 
-// pass reports whether a line may be logged, and how many with its key were suppressed in the previous minute.
-func (q *quiet) pass(key string) (suppressed int, ok bool) {
+// allow reports whether a line may be logged, and how many with its key were suppressed in the previous minute.
+func (q *logLimiter) allow(key string) (suppressed int, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if time.Since(q.began) > quietFor {
+	if time.Since(q.began) > logWindow {
 		q.began, q.seen, q.last = time.Now(), make(map[string]int), q.seen
 	}
-	if q.seen[key] == 0 && len(q.seen) >= quietLines {
+	if q.seen[key] == 0 && len(q.seen) >= maxLogLines {
 		return 0, false
 	}
 	q.seen[key]++
@@ -47,7 +47,7 @@ func (n *node) warnOnce(text, who, address string, err error) {
 
 // warnOnceFor logs a warning at most once a minute for each key.
 func (n *node) warnOnceFor(key, text string, args ...any) {
-	if repeated, ok := n.quiet.pass(key); ok {
+	if repeated, ok := n.logLimit.allow(key); ok {
 		n.log.Warn(text, append(args, "repeated", repeated)...)
 	}
 }
@@ -55,7 +55,7 @@ func (n *node) warnOnceFor(key, text string, args ...any) {
 // logWriter turns memberlist's log lines into slog records. Its errors are about other nodes, so they become warnings.
 type logWriter struct {
 	log   *slog.Logger
-	quiet quiet
+	limit logLimiter
 }
 
 const maxLine = 300 // some of memberlist's lines print binary metadata
@@ -72,7 +72,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	if !w.log.Enabled(context.Background(), level) {
 		return len(line), nil
 	}
-	suppressed, ok := w.quiet.pass(withoutPorts(text))
+	suppressed, ok := w.limit.allow(withoutPorts(text))
 	if !ok {
 		return len(line), nil
 	}
@@ -100,7 +100,7 @@ func parseLine(line []byte) (slog.Level, string) {
 	return level, text
 }
 
-var port = regexp.MustCompile(`:[0-9]+`)
+var portPattern = regexp.MustCompile(`:[0-9]+`)
 
 // withoutPorts strips port numbers, so that lines that differ only in a peer's ephemeral port compare equal.
-func withoutPorts(s string) string { return port.ReplaceAllString(s, ":") }
+func withoutPorts(s string) string { return portPattern.ReplaceAllString(s, ":") }

@@ -43,7 +43,7 @@ func TestLinesThatRepeatAreToldOnceAMinute(t *testing.T) {
 		if out.count("10.0.0.1") != 1 || out.count("10.0.0.2") != 1 {
 			t.Errorf("%q", out.text)
 		}
-		time.Sleep(quietFor + time.Second)
+		time.Sleep(logWindow + time.Second)
 		say("bad packet from=10.0.0.1:1")
 		if out.count("repeated=99") != 1 {
 			t.Errorf("%q", out.text)
@@ -51,19 +51,19 @@ func TestLinesThatRepeatAreToldOnceAMinute(t *testing.T) {
 		for i := range 1000 {
 			say(fmt.Sprintf("something new: %dx", i))
 		}
-		if n := out.count("something new"); n > quietLines {
+		if n := out.count("something new"); n > maxLogLines {
 			t.Errorf("%d lines in a minute", n)
 		}
-		time.Sleep(quietFor + time.Second)
+		time.Sleep(logWindow + time.Second)
 		say("and another minute")
 		if out.count("another minute") != 1 {
 			t.Error("silent for ever")
 		}
 		for range 10 {
-			time.Sleep(3 * quietFor)
+			time.Sleep(3 * logWindow)
 			say("now and then")
 		}
-		if n := len(w.quiet.seen); n > 1 {
+		if n := len(w.limit.seen); n > 1 {
 			t.Errorf("%d lines are remembered", n)
 		}
 	})

@@ -56,21 +56,21 @@ type process struct {
 	order       uint64         // creation order; the latest process is shown
 	listed      bool           // memberlist counts it as alive
 	left        bool
-	gone        bool // its host refuses connections, so the process has ended
-	goneAt      time.Time
+	ended       bool // its host refuses connections, so the process has ended
+	endedAt     time.Time
 	silentSince time.Time // no member has received anything from it since then; zero: some member may have
 	lostAt      time.Time // when memberlist and the link had both given it up
 	link        *link
 
-	doubted    time.Time // until then a report of its death does not count
+	doubtUntil time.Time // until then a report of its death does not count
 	answeredAt time.Time // when it last answered a probe of this node
 }
 
-// judge returns the status that follows from the evidence, the strongest first: a goodbye, a refused connection, silence that
+// evaluate returns the status that follows from the evidence, the strongest first: a goodbye, a refused connection, silence that
 // other members confirm, a link that carries data, and memberlist, whose probes may get lost in one direction.
-func (p *process) judge(now time.Time, silence time.Duration) Status {
-	talking := p.talking(now, silence)
-	if p.link != nil && p.link.heardAt().After(p.silentSince) {
+func (p *process) evaluate(now time.Time, silence time.Duration) Status {
+	talking := p.receiving(now, silence)
+	if p.link != nil && p.link.lastReadAt().After(p.silentSince) {
 		p.silentSince = time.Time{}
 	}
 	silent := !p.silentSince.IsZero()
@@ -82,7 +82,7 @@ func (p *process) judge(now time.Time, silence time.Duration) Status {
 	switch {
 	case p.left:
 		return Left
-	case p.gone, silent: // memberlist may not have noticed yet
+	case p.ended, silent: // memberlist may not have noticed yet
 		return Dead
 	case talking:
 		return Alive
@@ -90,14 +90,14 @@ func (p *process) judge(now time.Time, silence time.Duration) Status {
 		return Suspect
 	case p.listed:
 		return Alive
-	case p.trusted(now, silence):
+	case p.deathDoubted(now, silence):
 		return Suspect
 	}
 	return Dead
 }
 
-func (p *process) talking(now time.Time, silence time.Duration) bool {
-	return p.link != nil && now.Sub(p.link.heardAt()) < silence
+func (p *process) receiving(now time.Time, silence time.Duration) bool {
+	return p.link != nil && now.Sub(p.link.lastReadAt()) < silence
 }
 
 // record is one member: its id and the processes that were seen under it.
@@ -112,11 +112,11 @@ type record struct {
 	spared  bool      // silence alone does not make it dead (isolation.go)
 }
 
-// judge gives the member the best status of its processes. Among equals the latest process is shown.
-func (r *record) judge(now time.Time, silence time.Duration) {
+// evaluate gives the member the best status of its processes. Among equals the latest process is shown.
+func (r *record) evaluate(now time.Time, silence time.Duration) {
 	r.shown = nil
 	for _, p := range r.procs {
-		s := p.judge(now, silence)
+		s := p.evaluate(now, silence)
 		if r.shown == nil || s < r.verdict || s == r.verdict && p.order > r.shown.order {
 			r.shown, r.verdict = p, s
 		}
@@ -126,10 +126,10 @@ func (r *record) judge(now time.Time, silence time.Duration) {
 	}
 }
 
-// talks reports whether a link to the member carries data.
-func (r *record) talks(now time.Time, silence time.Duration) bool {
+// receiving reports whether a link to the member carries data.
+func (r *record) receiving(now time.Time, silence time.Duration) bool {
 	for _, p := range r.procs {
-		if p.talking(now, silence) {
+		if p.receiving(now, silence) {
 			return true
 		}
 	}

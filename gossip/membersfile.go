@@ -17,8 +17,8 @@ import (
 //
 // Each line is an address, then "#" and the other fields in JSON. Earlier releases read it as a seed file with comments.
 type membersFile struct {
-	text string // what the file holds
-	off  bool   // the file is of a later release: not written
+	text     string // what the file holds
+	readOnly bool   // the file is of a later release: not written
 }
 
 type knownMember struct {
@@ -29,8 +29,8 @@ type knownMember struct {
 	LostAt    int64  `json:"lost_at,omitempty"` // Unix seconds, by this node's clock
 }
 
-// nowhere stands for the address of a member that this node has not met.
-var nowhere = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
+// unknownAddr stands for the address of a member that this node has not met.
+var unknownAddr = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 
 const membersHeader = "# nsqmesh members, format "
 
@@ -44,7 +44,7 @@ func (f *membersFile) load(n *node) {
 	if err == nil {
 		known, err = parseMembers(string(b), time.Now())
 	}
-	f.off = errors.Is(err, errLaterFormat)
+	f.readOnly = errors.Is(err, errLaterFormat)
 	if err != nil {
 		n.log.Warn("failed to read last known members, going on with the seeds", "file", n.cfg.MembersFile, "err", err)
 	}
@@ -87,7 +87,7 @@ func parseMembers(text string, now time.Time) (known []knownMember, err error) {
 
 // save writes the file when it would change.
 func (f *membersFile) save(n *node) {
-	if n.cfg.MembersFile == "" || f.off {
+	if n.cfg.MembersFile == "" || f.readOnly {
 		return
 	}
 	var b strings.Builder

@@ -24,7 +24,7 @@ type membership struct {
 	list     *memberlist.Memberlist
 	group    group
 	leaving  atomic.Bool
-	beatAt   time.Time // only keepLoop uses beatAt and beats
+	beatAt   time.Time // only maintainLoop uses beatAt and beats
 	beats    int
 }
 
@@ -32,7 +32,7 @@ type membership struct {
 func (n *node) meta(l *membership) meta {
 	return meta{
 		id: n.cfg.ID, name: n.cfg.Name, instance: l.instance, link: n.linkAdvertise, leaving: l.leaving.Load(),
-		addressed: !n.identity.unaware, mesh: n.identity.get(),
+		addressed: !n.identity.legacy, mesh: n.identity.get(),
 	}
 }
 
@@ -77,9 +77,9 @@ func (g *group) wait() {
 	g.wg.Wait()
 }
 
-// live joins, serves until ctx ends or the membership fails, and leaves. It returns a *rivalError if it had to yield to a node with
-// its name or id.
-func (m *Mesh) live(ctx context.Context) error {
+// runMembership joins, serves until ctx ends or the membership fails, and leaves. It returns a *rivalError if it had to yield to a
+// node with its name or id.
+func (m *Mesh) runMembership(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	l := &membership{fail: fail, instance: rand.Uint64()}
@@ -93,7 +93,7 @@ func (m *Mesh) live(ctx context.Context) error {
 	for _, loop := range []func(context.Context){m.antiEntropyLoop, m.mergeLoop, m.notifyLoop} {
 		l.group.start(func() { loop(l.ctx) })
 	}
-	l.group.start(func() { m.keepLoop(l) })
+	l.group.start(func() { m.maintainLoop(l) })
 	l.group.start(func() { m.spreadLoop(l) })
 	l.group.start(func() { m.identityLoop(l) })
 	l.group.start(func() { m.joinLoop(ctx, l) })
@@ -117,7 +117,7 @@ func (m *Mesh) leave(l *membership) {
 		link.offer(plainFrame(frameGoodbye, goodbye))
 	}
 	if err := l.list.Leave(time.Second); err != nil {
-		m.log.Debug("leave", "err", err)
+		m.log.Debug("failed to announce leave", "err", err)
 	}
 	time.Sleep(spreadRounds * m.profile.spread)
 	m.membership.Store(nil)
@@ -173,7 +173,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 		return errForeign
 	}
 	if !d.mesh.identity.get().admits(m.mesh) {
-		d.mesh.table.parted(m.id, m.instance) // if it was one of us before its mesh id became final
+		d.mesh.table.markLeft(m.id, m.instance) // if it was one of us before its mesh id became final
 		return errOtherMesh
 	}
 	return nil
@@ -184,17 +184,17 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	ours := d.mesh.identity.get()
 	for _, n := range nodes {
 		if m, err := decodeMeta(n.Meta); err == nil && n.State == memberlist.StateAlive && !ours.admits(m.mesh) {
-			d.mesh.refusedMesh(m, nodeAddr(n))
+			d.mesh.logRefusedMesh(m, nodeAddr(n))
 			return errOtherMesh
 		}
 	}
 	return nil
 }
 
-func (d delegate) NotifyJoin(n *memberlist.Node)   { d.listed(n) }
-func (d delegate) NotifyUpdate(n *memberlist.Node) { d.listed(n) }
+func (d delegate) NotifyJoin(n *memberlist.Node)   { d.nodeListed(n) }
+func (d delegate) NotifyUpdate(n *memberlist.Node) { d.nodeListed(n) }
 
-func (d delegate) listed(n *memberlist.Node) {
+func (d delegate) nodeListed(n *memberlist.Node) {
 	kick(d.mesh.news)
 	kick(d.mesh.linkKick)
 	m, err := decodeMeta(n.Meta)
@@ -203,11 +203,11 @@ func (d delegate) listed(n *memberlist.Node) {
 	}
 	addr := nodeAddr(n)
 	if m.id == d.mesh.cfg.ID || m.name == d.mesh.cfg.Name {
-		d.mesh.greetRival(d.membership, (&process{meta: m, addr: addr}).linkAddr())
+		d.mesh.contactRival(d.membership, (&process{meta: m, addr: addr}).linkAddr())
 	}
-	d.mesh.identity.meet(m.mesh)
+	d.mesh.identity.merge(m.mesh)
 	if m.id != d.mesh.cfg.ID {
-		d.mesh.table.listed(m, addr)
+		d.mesh.table.markListed(m, addr)
 	}
 }
 
@@ -217,8 +217,8 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 	if err != nil {
 		return
 	}
-	if d.mesh.table.unlisted(n.Name, m) {
-		d.membership.group.start(func() { d.mesh.verify(d.membership, m) })
+	if d.mesh.table.markUnlisted(n.Name, m) {
+		d.membership.group.start(func() { d.mesh.verifyDeath(d.membership, m) })
 	}
 }
 
@@ -226,7 +226,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 func (d delegate) AckPayload() []byte { return nil }
 
 func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
-	d.mesh.table.answered(n.Name)
+	d.mesh.table.markAnswered(n.Name)
 	kick(d.mesh.probed)
 }
 

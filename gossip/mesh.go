@@ -30,8 +30,8 @@ type Mesh struct {
 	*replicator
 	*services
 
-	fault   error // from checking the configuration; Listen returns it
-	changes chan struct{}
+	configErr error // from checking the configuration; Listen returns it
+	changes   chan struct{}
 
 	transport    *transport
 	linkListener net.Listener
@@ -43,7 +43,7 @@ type node struct {
 	cfg      Config
 	profile  profile
 	log      *slog.Logger
-	quiet    quiet
+	logLimit logLimiter
 	started  time.Time
 	keyring  *memberlist.Keyring
 	framer   *framer
@@ -65,19 +65,19 @@ type node struct {
 
 // New returns a mesh. It does no I/O; Listen reports errors in the configuration.
 func New(cfg Config) *Mesh {
-	cfg.fill()
+	cfg.setDefaults()
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	n := &node{
 		cfg: cfg, profile: profiles[cfg.Profile], log: cfg.Log, started: time.Now(), framer: newFramer(), links: &links{byID: make(map[string]*link)},
 		identity: &identity{file: cfg.MeshFile, changed: signal()},
 		linkKick: signal(), joinKick: signal(), news: signal(), probed: signal(),
 	}
-	m := &Mesh{node: n, fault: cfg.check(), changes: signal()}
-	n.table = newTable(n.profile.silence, (hearsayProbes+1)*n.profile.probeTimeout, m.membersChanged)
+	m := &Mesh{node: n, configErr: cfg.check(), changes: signal()}
+	n.table = newTable(n.profile.silence, (verifyProbes+1)*n.profile.probeTimeout, m.membersChanged)
 	n.keyring, _ = memberlist.NewKeyring(nil, nil)
 	for _, key := range cfg.Keys {
-		if err := n.keyring.AddKey(key); err != nil && m.fault == nil {
-			m.fault = fmt.Errorf("%w: %w", ErrConfig, err)
+		if err := n.keyring.AddKey(key); err != nil && m.configErr == nil {
+			m.configErr = fmt.Errorf("%w: %w", ErrConfig, err)
 		}
 	}
 	m.prober = &prober{node: n, probing: make(chan struct{}, maxProbing)}
@@ -87,14 +87,15 @@ func New(cfg Config) *Mesh {
 	m.Handle(kindHash, m.answerHash)
 	m.Handle(kindOffer, m.answerOffer)
 	m.Handle(kindHeard, m.answerHeard)
-	m.linker = &linker{node: n, prober: m.prober, services: m.services, replicator: m.replicator, take: m.takeFrame, greeting: make(chan struct{}, maxGreetings)}
+	m.linker = &linker{node: n, prober: m.prober, services: m.services, replicator: m.replicator,
+		fallback: m.dispatchFrame, handshakes: make(chan struct{}, maxHandshakes)}
 	return m
 }
 
 // Listen binds the sockets, so that the addresses are known before Run announces them.
 func (m *Mesh) Listen() error {
-	if m.fault != nil {
-		return m.fault
+	if m.configErr != nil {
+		return m.configErr
 	}
 	if err := m.identity.load(); err != nil {
 		return err
@@ -147,7 +148,7 @@ func (m *Mesh) advertised(configured string, bound net.Addr) (netip.AddrPort, er
 	case ip.IsUnspecified() && m.advertise.IsValid():
 		ip = m.advertise.Addr()
 	case ip.IsUnspecified():
-		ip = m.foundIP()
+		ip = m.detectIP()
 	}
 	return netip.AddrPortFrom(ip, port), nil
 }
@@ -178,7 +179,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 	}
 	m.membersFile.load(m.node)
 	for {
-		err := m.live(ctx)
+		err := m.runMembership(ctx)
 		var rival *rivalError
 		if !errors.As(err, &rival) {
 			return err
@@ -211,11 +212,11 @@ func (m *Mesh) Members() []Member {
 	if l := m.membership.Load(); l != nil {
 		self.Instance = l.instance
 	}
-	return append([]Member{self}, m.met()...)
+	return append([]Member{self}, m.metMembers()...)
 }
 
-// met leaves out members that only an earlier run of this node has met.
-func (n *node) met() []Member {
+// metMembers returns the other members, except those that only an earlier run of this node has met.
+func (n *node) metMembers() []Member {
 	return slices.DeleteFunc(n.table.members(), func(o Member) bool { return o.Instance == 0 })
 }
 
@@ -252,21 +253,21 @@ func kick(ch chan struct{}) {
 	}
 }
 
-// takeFrame dispatches a frame that the link does not handle itself.
-func (m *Mesh) takeFrame(l *link, t frameType, payload []byte) error {
+// dispatchFrame dispatches a frame that the link does not handle itself.
+func (m *Mesh) dispatchFrame(l *link, t frameType, payload []byte) error {
 	switch t {
 	case framePush:
-		return m.takePush(l, payload)
+		return m.handlePush(l, payload)
 	case frameRequest:
-		return m.takeRequest(l, payload)
+		return m.handleRequest(l, payload)
 	case frameGoodbye:
-		m.takeGoodbye(l, payload)
+		m.handleGoodbye(l, payload)
 	case frameLeft:
-		return m.takeLeft(l, payload)
+		return m.handleLeft(l, payload)
 	case frameForget:
-		return m.takeForget(l, payload)
+		return m.handleForget(l, payload)
 	case frameSuspect:
-		return m.takeSuspect(payload)
+		return m.handleSuspect(payload)
 	}
 	return nil
 }
@@ -315,7 +316,7 @@ func (m *Mesh) Stats() Stats {
 		Merges: c.merges.Load(), BadChunks: c.badChunks.Load(), Syncs: c.syncs.Load(), Pulls: c.pulls.Load(),
 		RefusedCalls: c.refusedCalls.Load(), InSync: c.inSync.Load(),
 	}
-	s.Members = len(m.met())
+	s.Members = len(m.metMembers())
 	for _, l := range m.links.list() {
 		s.MaxRoundTrip = max(s.MaxRoundTrip, time.Duration(l.rtt.Load()))
 	}

@@ -61,8 +61,8 @@ func sourceIP(to netip.AddrPort) netip.Addr {
 	return netip.Addr{}
 }
 
-// anywhere is a reserved address (RFC 5737) that is used to find the default route.
-var anywhere = netip.MustParseAddrPort("192.0.2.1:9")
+// defaultRouteAddr is a reserved address (RFC 5737) that is used to find the default route.
+var defaultRouteAddr = netip.MustParseAddrPort("192.0.2.1:9")
 
 // dockerBridge is the same on every host with Docker, so nobody reaches another host by it.
 var dockerBridge = netip.MustParsePrefix("172.17.0.0/16")

@@ -20,13 +20,13 @@ type prober struct {
 const maxProbing = 32
 
 const (
-	probeListen = 40 * time.Millisecond // a dying process closes its sockets one after another
-	probeAgain  = 2 * time.Millisecond
+	probeWait  = 40 * time.Millisecond // a dying process closes its sockets one after another
+	probeRetry = 2 * time.Millisecond
 )
 
-// suspect checks a peer whose link broke: if its port refuses connections, its process has ended. All other causes are left to
+// checkEnded checks a peer whose link broke: if its port refuses connections, its process has ended. All other causes are left to
 // memberlist and to the next attempt to link.
-func (p *prober) suspect(l *membership, peer meta) {
+func (p *prober) checkEnded(l *membership, peer meta) {
 	member, ok := p.table.member(peer.id)
 	if !ok || member.Instance != peer.instance || member.LinkAddr == "" || !member.Status.Alive() {
 		return
@@ -38,7 +38,7 @@ func (p *prober) suspect(l *membership, peer meta) {
 
 // confirmDead records the proof that a process has ended, and tells members without a link to it.
 func (p *prober) confirmDead(peer meta, address string) {
-	p.table.processEnded(peer.id, peer.instance)
+	p.table.markEnded(peer.id, peer.instance)
 	p.log.Info("member process ended", "member", peer.name, "address", address)
 	p.spreadSuspicion(peer)
 }
@@ -48,7 +48,7 @@ func (p *prober) confirmDead(peer meta, address string) {
 func (p *prober) refuses(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.profile.dial)
 	defer cancel()
-	for again := probeAgain; ctx.Err() == nil; again = min(2*again, probeListen) {
+	for again := probeRetry; ctx.Err() == nil; again = min(2*again, probeWait) {
 		conn, err := p.cfg.Network.Dial(ctx, address)
 		switch {
 		case errors.Is(err, syscall.ECONNREFUSED):
@@ -56,7 +56,7 @@ func (p *prober) refuses(ctx context.Context, address string) bool {
 		case errors.Is(err, syscall.ECONNRESET): // the listener was closed with our connection in its queue
 		case err != nil:
 			return false
-		case !ends(conn):
+		case !closesAtOnce(conn):
 			return false
 		}
 		_ = sleep(ctx, again)
@@ -64,10 +64,10 @@ func (p *prober) refuses(ctx context.Context, address string) bool {
 	return false
 }
 
-// ends reports whether the other side closes a connection before anything was sent.
-func ends(conn net.Conn) bool {
+// closesAtOnce reports whether the other side closes a connection before anything was sent.
+func closesAtOnce(conn net.Conn) bool {
 	defer func() { _ = conn.Close() }()
-	_ = conn.SetReadDeadline(time.Now().Add(probeListen))
+	_ = conn.SetReadDeadline(time.Now().Add(probeWait))
 	_, err := conn.Read(make([]byte, 1))
 	var timeout net.Error
 	return err != nil && !(errors.As(err, &timeout) && timeout.Timeout())
@@ -75,13 +75,13 @@ func ends(conn net.Conn) bool {
 
 // spreadSuspicion makes members without a link to a dead one check it themselves.
 func (p *prober) spreadSuspicion(peer meta) {
-	if p.sparse() {
-		p.tellOthers(nil, plainFrame(frameSuspect, binary.BigEndian.AppendUint64(appendText(nil, peer.id), peer.instance)))
+	if p.hasUnlinked() {
+		p.offerToOthers(nil, plainFrame(frameSuspect, binary.BigEndian.AppendUint64(appendText(nil, peer.id), peer.instance)))
 	}
 }
 
-// takeSuspect handles a suspicion of another member. It counts, and is passed on, only if this node's own check confirms it.
-func (p *prober) takeSuspect(payload []byte) error {
+// handleSuspect handles a suspicion of another member. It counts, and is passed on, only if this node's own check confirms it.
+func (p *prober) handleSuspect(payload []byte) error {
 	r := reader{rest: payload}
 	peer := meta{id: r.text(), instance: r.uint64()}
 	if r.bad {
@@ -92,8 +92,8 @@ func (p *prober) takeSuspect(payload []byte) error {
 		return nil
 	}
 	if l := p.membership.Load(); l != nil {
-		l.group.startIn(p.probing, func() { p.suspect(l, member.meta) })
-		l.group.startIn(p.probing, func() { p.verify(l, member.meta) })
+		l.group.startIn(p.probing, func() { p.checkEnded(l, member.meta) })
+		l.group.startIn(p.probing, func() { p.verifyDeath(l, member.meta) })
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ const (
 // receive nothing from it either. So a path that is broken in one direction, or for one member, makes nobody dead. With
 // nobody to ask, the decision is memberlist's.
 func (p *prober) confirmSilence(l *membership, quiet *link) {
-	defer quiet.asking.Store(false)
+	defer quiet.checkingSilence.Store(false)
 	if p.answersUDP(l, quiet.peer.id) {
 		return
 	}
@@ -127,7 +127,7 @@ func (p *prober) markSilent(peer meta) {
 	}
 }
 
-func (n *node) silentFor(l *link, d time.Duration) bool { return time.Since(l.heardAt()) >= d }
+func (n *node) silentFor(l *link, d time.Duration) bool { return time.Since(l.lastReadAt()) >= d }
 
 func (p *prober) answersUDP(l *membership, id string) bool {
 	member, _ := p.table.member(id)
@@ -137,7 +137,7 @@ func (p *prober) answersUDP(l *membership, id string) bool {
 	}
 	name := member.meta.peerName()
 	if _, err = l.list.Ping(name, net.UDPAddrFromAddrPort(addr)); err == nil {
-		p.table.answered(name)
+		p.table.markAnswered(name)
 	}
 	return err == nil
 }
@@ -147,7 +147,7 @@ func (p *prober) askHeard(l *membership, peer meta) (silent, heard int) {
 	ctx, cancel := context.WithTimeout(l.ctx, p.profile.beat)
 	defer cancel()
 	body := binary.BigEndian.AppendUint64(appendText(nil, peer.id), peer.instance)
-	asked := p.talkative(peer.id)
+	asked := p.pickWitnesses(peer.id)
 	answers := make(chan []byte, len(asked))
 	for _, o := range asked {
 		if !l.group.start(func() {
@@ -171,8 +171,8 @@ func (p *prober) askHeard(l *membership, peer meta) (silent, heard int) {
 	return silent, heard
 }
 
-// talkative picks members to ask, whose own links are not silent.
-func (p *prober) talkative(except string) []*link {
+// pickWitnesses picks members to ask, whose own links are not silent.
+func (p *prober) pickWitnesses(except string) []*link {
 	var picked []*link
 	for _, l := range p.links.list() {
 		if l.peer.id != except && !p.silentFor(l, p.profile.confirmSilence*3/4) {
@@ -191,36 +191,36 @@ func (p *prober) answerHeard(_ context.Context, _ string, body []byte) ([]byte, 
 	if r.bad || l == nil || l.peer.instance != instance {
 		return nil, nil
 	}
-	return binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.heardAt()).Milliseconds())), nil
+	return binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.lastReadAt()).Milliseconds())), nil
 }
 
 // Without a link to a member, a node learns of its death only from others. Such reports are unreliable: a node that was stalled for
 // some seconds reports all the others dead until they have refuted it. So the member is probed before its death counts.
 
 const (
-	hearsayProbes = 3
-	// hearsayPackets are sent for each probe. With one, on a network that loses 5 % of all packets, one healthy member in a
+	verifyProbes = 3
+	// verifyPackets are sent for each probe. With one, on a network that loses 5 % of all packets, one healthy member in a
 	// thousand that were reported dead would count as dead.
-	hearsayPackets = 2
+	verifyPackets = 2
 )
 
-// doubt handles a report of a death by memberlist. It reports whether the member should be probed first.
-func (t *table) doubt(p *process) bool {
-	if p.link != nil || p.left || p.gone || !p.silentSince.IsZero() {
+// doubtDeath handles a report of a death by memberlist. It reports whether the member should be probed first.
+func (t *table) doubtDeath(p *process) bool {
+	if p.link != nil || p.left || p.ended || !p.silentSince.IsZero() {
 		return false
 	}
-	p.doubted = time.Now().Add(t.doubtFor)
+	p.doubtUntil = time.Now().Add(t.doubtFor)
 	return true
 }
 
-// trusted reports whether a reported death does not count, or not yet.
-func (p *process) trusted(now time.Time, silence time.Duration) bool {
-	return now.Before(p.doubted) || p.answeredAt.After(p.lostAt) && now.Sub(p.answeredAt) < silence
+// deathDoubted reports whether a reported death does not count, or not yet.
+func (p *process) deathDoubted(now time.Time, silence time.Duration) bool {
+	return now.Before(p.doubtUntil) || p.answeredAt.After(p.lostAt) && now.Sub(p.answeredAt) < silence
 }
 
-// verify probes a member that others report dead. If it answers, the next join corrects memberlist.
-func (p *prober) verify(l *membership, peer meta) {
-	for range hearsayProbes {
+// verifyDeath probes a member that others report dead. If it answers, the next join corrects memberlist.
+func (p *prober) verifyDeath(l *membership, peer meta) {
+	for range verifyProbes {
 		if p.answersAny(l, peer.id) {
 			kick(p.joinKick)
 			return
@@ -233,13 +233,13 @@ func (p *prober) verify(l *membership, peer meta) {
 
 // answersAny sends several UDP probes at once and reports whether any is answered.
 func (p *prober) answersAny(l *membership, id string) bool {
-	answers := make(chan bool, hearsayPackets)
-	for range hearsayPackets {
+	answers := make(chan bool, verifyPackets)
+	for range verifyPackets {
 		if !l.group.start(func() { answers <- p.answersUDP(l, id) }) {
 			answers <- false
 		}
 	}
-	for range hearsayPackets {
+	for range verifyPackets {
 		if <-answers {
 			return true
 		}
@@ -262,7 +262,7 @@ func (p *prober) spreadLoop(l *membership) {
 		case <-p.news:
 		}
 		for range spreadRounds {
-			for _, id := range p.table.some(spreadTo) {
+			for _, id := range p.table.randomListed(spreadTo) {
 				l.group.start(func() { p.answersUDP(l, id) })
 			}
 			if sleep(l.ctx, p.profile.spread) != nil {

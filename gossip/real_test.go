@@ -127,11 +127,11 @@ func tellsKindsApart(t *testing.T, a, b *realNode) {
 		t.Fatal(err)
 	}
 	defer raw.Close()
-	conn, err := b.secure(t.Context(), raw, tls.Client, []string{protocol("")})
+	conn, err := b.wrapTLS(t.Context(), raw, tls.Client, []string{protocol("")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.greet(b.membership.Load(), "", "ledger").greet(conn, true, greetPatience); err != nil {
+	if _, err := b.newHandshake(b.membership.Load(), "", "ledger").run(conn, true, handshakeTimeout); err != nil {
 		t.Fatal(err)
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))

@@ -60,8 +60,8 @@ func (rp *replicator) pushAll(p push) {
 	}
 }
 
-// takePush queues a push for mergeLoop. It never blocks. The link does not use the payload again.
-func (rp *replicator) takePush(l *link, payload []byte) error {
+// handlePush queues a push for mergeLoop. It never blocks. The link does not use the payload again.
+func (rp *replicator) handlePush(l *link, payload []byte) error {
 	r := reader{rest: payload}
 	r.text() // the key
 	if r.bad {
@@ -92,15 +92,15 @@ func (rp *replicator) mergeLoop(ctx context.Context) {
 			before := rp.cfg.State.Hash()
 			if err := rp.merge(p.from, p.chunk); err != nil {
 				rp.log.Debug("failed to merge chunk", "member", p.from, "err", err)
-			} else if rp.cfg.State.Hash() != before && rp.sparse() {
+			} else if rp.cfg.State.Hash() != before && rp.hasUnlinked() {
 				rp.pushAll(p)
 			}
 		}
 	}
 }
 
-// sparse reports whether there are members that we have no link to.
-func (n *node) sparse() bool { return len(n.links.list()) < n.table.countAlive() }
+// hasUnlinked reports whether there are members that we have no link to.
+func (n *node) hasUnlinked() bool { return len(n.links.list()) < n.table.countAlive() }
 
 // The kinds of calls for anti-entropy. They start with a byte that no caller's kind starts with.
 const (
@@ -110,13 +110,13 @@ const (
 )
 
 const (
-	hashPatience = 2 * time.Second
-	pullPatience = 30 * time.Second
-	stall        = 5 * time.Second // a pull ends if no chunk arrives for this long
-	maxAnswering = 8
-	pullRounds   = 64
+	hashTimeout      = 2 * time.Second
+	pullTimeout      = 30 * time.Second
+	pullStallTimeout = 5 * time.Second // a pull ends if no chunk arrives for this long
+	maxAnswering     = 8
+	pullRounds       = 64
 
-	hashesDiffer = 1 // stands before the digest, which may be empty
+	hashesDiffer = 1 // precedes the digest, which may be empty
 )
 
 // compareSoon asks for a comparison with a member.
@@ -163,7 +163,7 @@ func (rp *replicator) randomLink() *link {
 	return nil
 }
 
-// syncWith reports whether the two states were found equal. If not, the other side compares them as well (answerHash).
+// syncWith pulls missing changes from l's peer and reports whether the states were equal. If not, the peer pulls too (answerHash).
 func (rp *replicator) syncWith(ctx context.Context, l *link) (equal bool) {
 	digest, err := rp.askDigest(ctx, l)
 	if err != nil {
@@ -183,7 +183,7 @@ func (rp *replicator) syncWith(ctx context.Context, l *link) (equal bool) {
 
 // askDigest compares hashes. It returns nil if they are equal.
 func (rp *replicator) askDigest(ctx context.Context, l *link) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, hashPatience)
+	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
 	defer cancel()
 	answer, err := l.call(ctx, kindHash, binary.BigEndian.AppendUint64(nil, rp.cfg.State.Hash()))
 	if err != nil || len(answer) == 0 {
@@ -212,13 +212,13 @@ func (rp *replicator) pullMissing(ctx context.Context, l *link, digest []byte) e
 
 // pull asks for chunks and merges them as they come.
 func (rp *replicator) pull(ctx context.Context, l *link, want []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, pullPatience)
+	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	rp.stats.pulls.Add(1)
-	watch := time.AfterFunc(stall, cancel)
+	watch := time.AfterFunc(pullStallTimeout, cancel)
 	defer watch.Stop()
 	return l.stream(ctx, kindPull, appendBlock(nil, want), maxParts, func(chunk []byte) error {
-		watch.Reset(stall)
+		watch.Reset(pullStallTimeout)
 		if len(chunk) == 0 {
 			return nil
 		}
@@ -226,7 +226,7 @@ func (rp *replicator) pull(ctx context.Context, l *link, want []byte) error {
 	})
 }
 
-// merge takes a chunk from a member. If it says that something is missing here, the two states are compared soon.
+// merge applies a chunk from a member. If it announces something that is missing here, the two states are compared soon.
 func (rp *replicator) merge(from string, chunk []byte) error {
 	rp.stats.merges.Add(1)
 	lacking, err := rp.cfg.State.Merge(chunk)

@@ -15,8 +15,8 @@ const (
 	standBySpan  = time.Minute     // how long a node waits for a rival (a node with its name or id) to go away
 	standByEvery = 2 * time.Second // how often it checks
 
-	rivalGreetings = 5 // attempts until one is answered
-	rivalRest      = 2 * time.Second
+	rivalAttempts = 5 // attempts until one is answered
+	rivalRetry    = 2 * time.Second
 )
 
 // rivalError ends the membership of the younger of two nodes with the same name or id.
@@ -31,29 +31,29 @@ func (e *rivalError) Error() string {
 
 func (e *rivalError) Unwrap() error { return ErrNameTaken }
 
-// greetRival starts a handshake with a node that memberlist lists under this node's name or id. meetRival then decides, on both sides,
+// contactRival starts a handshake with a node that memberlist lists under this node's name or id. resolveRival then decides, on both sides,
 // which one yields. Usually the entry is an earlier process of this node, which does not answer.
-func (k *linker) greetRival(l *membership, address string) {
+func (k *linker) contactRival(l *membership, address string) {
 	if address == "" {
 		return // it takes no links
 	}
 	l.group.start(func() {
-		for range rivalGreetings {
-			ctx, cancel := context.WithTimeout(l.ctx, k.profile.dial+greetPatience)
-			conn, peer, err := k.dialGreet(ctx, l, address, "", "")
+		for range rivalAttempts {
+			ctx, cancel := context.WithTimeout(l.ctx, k.profile.dial+handshakeTimeout)
+			conn, peer, err := k.dialHandshake(ctx, l, address, "", "")
 			cancel()
 			if err == nil {
 				_ = conn.Close()
 			}
-			if peer.id != "" || sleep(l.ctx, rivalRest) != nil {
+			if peer.id != "" || sleep(l.ctx, rivalRetry) != nil {
 				return
 			}
 		}
 	})
 }
 
-// rival reports whether the peer of a handshake is a different process with this node's name or id.
-func (g greeting) rival(peer hello) bool {
+// isRival reports whether the peer of a handshake is a different process with this node's name or id.
+func (g handshake) isRival(peer hello) bool {
 	return peer.instance != g.mine.instance && (peer.id == g.mine.id || peer.name == g.mine.name)
 }
 
@@ -65,7 +65,7 @@ func yields(mine, peer hello) bool {
 	return mine.instance > peer.instance
 }
 
-func (k *linker) meetRival(l *membership, mine, peer hello, address string) error {
+func (k *linker) resolveRival(l *membership, mine, peer hello, address string) error {
 	err := &rivalError{peer: peer.meta, address: address}
 	if yields(mine, peer) {
 		l.fail(err)
@@ -83,7 +83,7 @@ func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 		if sleep(ctx, standByEvery) != nil {
 			return nil
 		}
-		if !m.answersAs(ctx, r) {
+		if !m.rivalAnswers(ctx, r) {
 			m.log.Info("joining: the other node is gone", "name", r.peer.name, "address", r.address)
 			m.cfg.OnRefused(nil)
 			return nil
@@ -92,12 +92,12 @@ func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 	return r
 }
 
-// answersAs reports whether the rival still answers.
-func (m *Mesh) answersAs(ctx context.Context, r *rivalError) bool {
-	ctx, cancel := context.WithTimeout(ctx, m.profile.dial+greetPatience)
+// rivalAnswers reports whether the rival still answers.
+func (m *Mesh) rivalAnswers(ctx context.Context, r *rivalError) bool {
+	ctx, cancel := context.WithTimeout(ctx, m.profile.dial+handshakeTimeout)
 	defer cancel()
 	stand := &membership{instance: rand.Uint64(), fail: func(error) {}}
-	_, _, err := m.dialGreet(ctx, stand, r.address, "", "")
+	_, _, err := m.dialHandshake(ctx, stand, r.address, "", "")
 	var still *rivalError
 	return errors.As(err, &still)
 }

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	lookupPatience = 5 * time.Second
-	seedPatience   = 2 * time.Second // for resolving seeds at the start, to find this node's own address
-	srvPrefix      = "srv+"
-	filePrefix     = "file:"
-	defaultPort    = 4155
+	lookupTimeout = 5 * time.Second
+	seedTimeout   = 2 * time.Second // for resolving seeds at the start, to find this node's own address
+	srvPrefix     = "srv+"
+	filePrefix    = "file:"
+	defaultPort   = 4155
 )
 
 // seedAddresses returns the known addresses, after waiting briefly for a look-up if one is due.
@@ -120,7 +120,7 @@ func readSeeds(path string) (seeds []string, err error) {
 
 // resolve returns every address behind a seed.
 func (j *joiner) resolve(ctx context.Context, seed string) ([]netip.AddrPort, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupPatience)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	if name, ok := strings.CutPrefix(seed, srvPrefix); ok {
 		return j.resolveSRV(ctx, name)
@@ -188,7 +188,7 @@ func atPort(ips []netip.Addr, port uint16) (found []netip.AddrPort) {
 
 // lookupOne resolves the host name that this node advertises.
 func (j *joiner) lookupOne(host string) (netip.Addr, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), lookupPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	ips, err := j.resolveHost(ctx, host)
 	if err != nil {
@@ -197,10 +197,10 @@ func (j *joiner) lookupOne(host string) (netip.Addr, error) {
 	return bestIP(ips).Unmap(), nil
 }
 
-// foundIP returns the IP to advertise when none is configured or bound: the source address of the route to a seed, else that of the
+// detectIP returns the IP to advertise when none is configured or bound: the source address of the route to a seed, else that of the
 // default route.
-func (j *joiner) foundIP() netip.Addr {
-	ctx, cancel := context.WithTimeout(context.Background(), seedPatience)
+func (j *joiner) detectIP() netip.Addr {
+	ctx, cancel := context.WithTimeout(context.Background(), seedTimeout)
 	defer cancel()
 	names := j.seedNames()
 	j.resolveAll(ctx, names)
@@ -211,7 +211,7 @@ func (j *joiner) foundIP() netip.Addr {
 		}
 		guessed = guessed && !seed.Addr().IsLoopback()
 	}
-	ip := sourceIP(anywhere)
+	ip := sourceIP(defaultRouteAddr)
 	if !ip.IsValid() {
 		ips := interfaceIPs()
 		ip, guessed = bestIP(ips), len(ips) > 2

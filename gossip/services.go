@@ -42,7 +42,7 @@ func (m *Mesh) Call(ctx context.Context, id, kind string, body []byte) ([]byte, 
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", kind, err)
 	}
-	l.used.Store(int64(time.Since(l.born)))
+	l.used.Store(int64(time.Since(l.created)))
 	answer, err := l.call(ctx, kind, body)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", kind, err)
@@ -50,8 +50,8 @@ func (m *Mesh) Call(ctx context.Context, id, kind string, body []byte) ([]byte, 
 	return answer, nil
 }
 
-// takeRequest starts a handler, or answers "busy" if too many are running.
-func (sv *services) takeRequest(l *link, payload []byte) error {
+// handleRequest starts a handler, or answers "busy" if too many are running.
+func (sv *services) handleRequest(l *link, payload []byte) error {
 	req, err := decodeRequest(payload)
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (sv *services) takeRequest(l *link, payload []byte) error {
 
 // serve answers a request with what its handler returns, or a pull with chunks of the state.
 func (sv *services) serve(l *link, req request, f Handler) {
-	ctx, cancel := context.WithTimeout(l.ctx, min(req.patience, callPatience))
+	ctx, cancel := context.WithTimeout(l.ctx, min(req.timeout, callTimeout))
 	defer cancel()
 	l.calls.serving.Store(req.id, cancel)
 	defer l.calls.serving.Delete(req.id)

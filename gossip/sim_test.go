@@ -87,9 +87,9 @@ func (s *sim) start(name, ip string, change func(*Config)) *simNode {
 		change(&cfg)
 	}
 	n.Mesh = New(cfg)
-	n.identity.unaware = s.old
+	n.identity.legacy = s.old
 	if s.few {
-		n.profile.full, n.profile.idle = 12, 3*time.Second
+		n.profile.fullMesh, n.profile.idle = 12, 3*time.Second
 	}
 	if err := n.Listen(); err != nil {
 		s.t.Fatal(err)

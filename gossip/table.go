@@ -22,19 +22,19 @@ type table struct {
 	silence, doubtFor time.Duration
 	changed           func() // must not block
 
-	mu     sync.Mutex
-	byID   map[string]*record
-	byPeer map[string]*process // by the name in memberlist
-	orders uint64
+	mu        sync.Mutex
+	byID      map[string]*record
+	byPeer    map[string]*process // by the name in memberlist
+	lastOrder uint64
 
 	removed   map[string]removal   // by the name in memberlist, which may still send to them
 	forgotten map[string]time.Time // ids, and since when
 
-	answeredAt time.Time // when any member last answered by UDP
-	isolated   bool
-	relieved   time.Time // until then members that are still silent stay spared
-	sweptAt    time.Time
-	wakes      time.Time // until then silence may be this node's own fault
+	answeredAt   time.Time // when any member last answered by UDP
+	isolated     bool
+	graceUntil   time.Time // until then members that are still silent stay spared
+	sweptAt      time.Time
+	stalledUntil time.Time // until then silence may be this node's own fault
 }
 
 func newTable(silence, doubtFor time.Duration, changed func()) *table {
@@ -52,8 +52,8 @@ func (t *table) processOf(m meta, addr netip.AddrPort) *process {
 	}
 	p := r.procs[m.instance]
 	if p == nil {
-		t.orders++
-		p = &process{order: t.orders}
+		t.lastOrder++
+		p = &process{order: t.lastOrder}
 		r.procs[m.instance] = p
 		t.byPeer[m.peerName()] = p
 	}
@@ -68,17 +68,17 @@ func (t *table) remember(k knownMember) {
 	t.processOf(meta{id: k.ID, name: k.Name, addressed: k.Addressed}, k.addr)
 	r := t.byID[k.ID]
 	r.status, r.since = Dead, time.Unix(k.LostAt, 0)
-	t.review()
+	t.reevaluate()
 }
 
-// review judges all members, after evidence or the time has changed. t.mu is held.
-func (t *table) review() {
+// reevaluate updates the status of all members, after evidence or the time has changed. t.mu is held.
+func (t *table) reevaluate() {
 	now, changed, talking := time.Now(), false, false
 	for _, r := range t.byID {
 		shown := r.shown
-		r.judge(now, t.silence)
+		r.evaluate(now, t.silence)
 		changed = changed || r.shown != shown
-		talking = talking || r.talks(now, t.silence)
+		talking = talking || r.receiving(now, t.silence)
 	}
 	changed = t.reviewIsolation(now, talking) || changed
 	for _, r := range t.byID {
@@ -97,22 +97,22 @@ func (t *table) review() {
 	}
 }
 
-// listed records that memberlist counts a node as alive.
-func (t *table) listed(m meta, addr netip.AddrPort) {
+// markListed records that memberlist counts a node as alive.
+func (t *table) markListed(m meta, addr netip.AddrPort) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.processOf(m, addr)
 	if !p.listed {
-		p.gone, p.silentSince = false, time.Time{}
+		p.ended, p.silentSince = false, time.Time{}
 	}
 	p.listed, t.answeredAt = true, time.Now()
 	p.left = p.left || m.leaving
-	t.review()
+	t.reevaluate()
 	t.changed() // an address may be new
 }
 
-// unlisted records that memberlist no longer counts a node as alive. It reports whether this node should probe it.
-func (t *table) unlisted(peerName string, m meta) (doubtful bool) {
+// markUnlisted records that memberlist no longer counts a node as alive. It reports whether this node should probe it.
+func (t *table) markUnlisted(peerName string, m meta) (doubtful bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.byPeer[peerName]
@@ -121,64 +121,64 @@ func (t *table) unlisted(peerName string, m meta) (doubtful bool) {
 	}
 	p.listed = false
 	p.left = p.left || m.leaving
-	doubtful = t.doubt(p)
-	t.review()
+	doubtful = t.doubtDeath(p)
+	t.reevaluate()
 	return doubtful
 }
 
-// linked records a new link, unlinked its end. When both ends dial at the same moment, one link is closed before the other is
+// markLinked records a new link, markUnlinked its end. When both ends dial at the same moment, one link is closed before the other is
 // recorded, so the order of these calls does not matter.
-func (t *table) linked(m meta, addr netip.AddrPort, l *link) {
+func (t *table) markLinked(m meta, addr netip.AddrPort, l *link) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.forgotten, m.id) // it is back
 	p := t.processOf(m, addr)
-	p.gone, p.silentSince = false, time.Time{}
+	p.ended, p.silentSince = false, time.Time{}
 	if !l.closed() {
 		p.link = l
 	}
-	t.review()
+	t.reevaluate()
 }
 
-func (t *table) unlinked(l *link) {
-	t.conclude(l.peer.id, l.peer.instance, func(p *process) {
+func (t *table) markUnlinked(l *link) {
+	t.updateProcess(l.peer.id, l.peer.instance, func(p *process) {
 		if p.link == l {
 			p.link = nil
 		}
 	})
 }
 
-// parted records a goodbye. It reports whether that is news.
-func (t *table) parted(id string, instance uint64) (news bool) {
-	t.conclude(id, instance, func(p *process) { news, p.left = !p.left, true })
+// markLeft records a goodbye. It reports whether the goodbye is new.
+func (t *table) markLeft(id string, instance uint64) (news bool) {
+	t.updateProcess(id, instance, func(p *process) { news, p.left = !p.left, true })
 	return news
 }
 
-// processEnded records the proof that a process has ended.
-func (t *table) processEnded(id string, instance uint64) {
-	t.conclude(id, instance, func(p *process) {
+// markEnded records the proof that a process has ended.
+func (t *table) markEnded(id string, instance uint64) {
+	t.updateProcess(id, instance, func(p *process) {
 		if p.link == nil || p.link.closed() { // otherwise it has connected again meanwhile
-			p.gone, p.goneAt = true, time.Now()
+			p.ended, p.endedAt = true, time.Now()
 		}
 	})
 }
 
 // markSilent records that no member receives anything from a process.
 func (t *table) markSilent(id string, instance uint64) {
-	t.conclude(id, instance, func(p *process) { p.silentSince = time.Now() })
+	t.updateProcess(id, instance, func(p *process) { p.silentSince = time.Now() })
 }
 
-func (t *table) conclude(id string, instance uint64, f func(*process)) {
+func (t *table) updateProcess(id string, instance uint64, f func(*process)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r := t.byID[id]; r != nil && r.procs[instance] != nil {
 		f(r.procs[instance])
-		t.review()
+		t.reevaluate()
 	}
 }
 
-// answered records an answer to a UDP probe. It overrules an older proof that the process had ended.
-func (t *table) answered(peerName string) {
+// markAnswered records an answer to a UDP probe. It overrules an older proof that the process had ended.
+func (t *table) markAnswered(peerName string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.byPeer[peerName]
@@ -188,10 +188,10 @@ func (t *table) answered(peerName string) {
 	delete(t.forgotten, p.id)
 	t.answeredAt = time.Now()
 	p.silentSince, p.answeredAt = time.Time{}, t.answeredAt
-	if p.gone && time.Since(p.goneAt) > proofDelay {
-		p.gone = false
+	if p.ended && time.Since(p.endedAt) > proofDelay {
+		p.ended = false
 	}
-	t.review()
+	t.reevaluate()
 }
 
 // sweep updates statuses that depend on time, such as those of silent links. It returns the members that the mesh should forget,
@@ -199,12 +199,12 @@ func (t *table) answered(peerName string) {
 func (t *table) sweep() (gone []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.review()
+	t.reevaluate()
 	now := time.Now()
 	for id, r := range t.byID {
 		switch away := now.Sub(r.since); {
 		case r.status.Alive():
-		case t.gone(id):
+		case t.forgottenLocked(id):
 			t.remove(id)
 		case away > forgetAfter, away > replaceAfter && t.replaced(r):
 			gone = append(gone, id)
@@ -233,7 +233,7 @@ func (t *table) unlistAll() {
 			p.listed = false
 		}
 	}
-	t.review()
+	t.reevaluate()
 }
 
 func (t *table) isAlive(id string) bool {
@@ -243,8 +243,8 @@ func (t *table) isAlive(id string) bool {
 	return r != nil && r.status.Alive()
 }
 
-// some returns up to n members that memberlist counts as alive, in the random order of a map.
-func (t *table) some(n int) (ids []string) {
+// randomListed returns up to n members that memberlist counts as alive, in the random order of a map.
+func (t *table) randomListed(n int) (ids []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, r := range t.byID {
@@ -255,7 +255,7 @@ func (t *table) some(n int) (ids []string) {
 	return ids
 }
 
-// countAlive leaves out members that only an isolated node still counts as alive.
+// countAlive returns the number of live members, without those that count as alive only because this node is isolated.
 func (t *table) countAlive() (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

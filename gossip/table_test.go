@@ -29,13 +29,13 @@ func newStand(t *testing.T) *stand {
 	s := &stand{t: t}
 	s.table = newTable(2*time.Second, 0, func() { s.changes++ })
 	s.other = new(linker).newLink(nil, nil, meta{id: other.id, name: other.name, instance: other.instance}, true)
-	s.linked(other, netip.MustParseAddrPort("10.0.0.9:4155"), s.other)
+	s.markLinked(other, netip.MustParseAddrPort("10.0.0.9:4155"), s.other)
 	return s
 }
 
 func (s *stand) link(instance uint64) *link {
 	l := new(linker).newLink(nil, nil, meta{id: "id", name: "name", instance: instance}, true)
-	s.linked(who(instance), at, l)
+	s.markLinked(who(instance), at, l)
 	return l
 }
 
@@ -46,11 +46,11 @@ func (s *stand) sweep() {
 	}
 }
 
-func (s *stand) hear(l *link) { l.heard.Store(int64(time.Since(l.born))); s.sweep() }
+func (s *stand) hear(l *link) { l.lastRead.Store(int64(time.Since(l.created))); s.sweep() }
 
 // lonely is when nobody talks any more.
 func (s *stand) lonely() {
-	s.unlinked(s.other)
+	s.markUnlinked(s.other)
 	s.alone = true
 	s.pass(s.silence)
 }
@@ -84,9 +84,9 @@ func (s *stand) is(want Status) {
 func TestVerdicts(t *testing.T) {
 	tests := map[string]func(*stand){
 		"whom memberlist lists is alive, and dead when it does not any more": func(s *stand) {
-			s.listed(who(1), at)
+			s.markListed(who(1), at)
 			s.is(Alive)
-			s.unlisted(who(1).peerName(), who(1))
+			s.markUnlisted(who(1).peerName(), who(1))
 			s.is(Dead)
 		},
 		"a link alone keeps alive, as long as it talks": func(s *stand) {
@@ -100,41 +100,41 @@ func TestVerdicts(t *testing.T) {
 			s.is(Alive)
 		},
 		"a silent link makes a suspect of whom memberlist lists": func(s *stand) {
-			s.listed(who(1), at)
+			s.markListed(who(1), at)
 			s.link(1)
 			time.Sleep(3 * time.Second)
 			s.is(Suspect)
 		},
 		"a goodbye is final for that process": func(s *stand) {
-			s.listed(who(1), at)
+			s.markListed(who(1), at)
 			l := s.link(1)
-			s.parted("id", 1)
+			s.markLeft("id", 1)
 			s.hear(l)
 			s.is(Left)
-			s.listed(who(2), at)
+			s.markListed(who(2), at)
 			s.is(Alive)
 		},
 		"a refused connection is death, until memberlist takes it back": func(s *stand) {
-			s.listed(who(1), at)
-			s.processEnded("id", 1)
+			s.markListed(who(1), at)
+			s.markEnded("id", 1)
 			s.is(Dead)
-			s.listed(who(1), at) // what it believed before
+			s.markListed(who(1), at) // what it believed before
 			s.is(Dead)
-			s.unlisted(who(1).peerName(), who(1))
-			s.listed(who(1), at)
+			s.markUnlisted(who(1).peerName(), who(1))
+			s.markListed(who(1), at)
 			s.is(Alive)
 		},
 		"a refused connection is death, unless there is an answer long after it": func(s *stand) {
-			s.listed(who(1), at)
-			s.processEnded("id", 1)
-			s.answered(who(1).peerName())
+			s.markListed(who(1), at)
+			s.markEnded("id", 1)
+			s.markAnswered(who(1).peerName())
 			s.is(Dead)
 			time.Sleep(2 * proofDelay)
-			s.answered(who(1).peerName())
+			s.markAnswered(who(1).peerName())
 			s.is(Alive)
 		},
 		"silence that all agree upon is death, until the link talks": func(s *stand) {
-			s.listed(who(1), at)
+			s.markListed(who(1), at)
 			l := s.link(1)
 			time.Sleep(1500 * time.Millisecond)
 			s.markSilent("id", 1)
@@ -144,10 +144,10 @@ func TestVerdicts(t *testing.T) {
 			s.is(Alive)
 		},
 		"a verdict on an old process does not touch the new one": func(s *stand) {
-			s.listed(who(1), at)
-			s.listed(who(2), at)
-			s.processEnded("id", 1)
-			s.unlisted(who(1).peerName(), who(1))
+			s.markListed(who(1), at)
+			s.markListed(who(2), at)
+			s.markEnded("id", 1)
+			s.markUnlisted(who(1).peerName(), who(1))
 			s.is(Alive)
 			if m, _ := s.member("id"); m.Instance != 2 || len(s.byID["id"].procs) != 1 || len(s.byPeer) != 2 {
 				s.t.Errorf("shown is %d of %d", m.Instance, len(s.byID["id"].procs))
@@ -156,20 +156,20 @@ func TestVerdicts(t *testing.T) {
 		"of two links the one that lost changes nothing": func(s *stand) {
 			old := s.link(1)
 			s.link(1)
-			s.unlinked(old)
+			s.markUnlinked(old)
 			if m, _ := s.member("id"); !m.Linked {
 				s.t.Error("the link is gone")
 			}
 			lost := new(linker).newLink(nil, nil, meta{id: "id", instance: 1}, true)
 			lost.cancel()
-			s.linked(who(1), at, lost)
+			s.markLinked(who(1), at, lost)
 			if s.byID["id"].procs[1].link == lost {
 				s.t.Error("a closed link took the place of another")
 			}
 		},
 		"the dead are remembered for three days": func(s *stand) {
-			s.listed(who(1), at)
-			s.unlisted(who(1).peerName(), who(1))
+			s.markListed(who(1), at)
+			s.markUnlisted(who(1).peerName(), who(1))
 			time.Sleep(forgetAfter - time.Hour)
 			s.is(Dead)
 			time.Sleep(2 * time.Hour)
@@ -179,10 +179,10 @@ func TestVerdicts(t *testing.T) {
 			}
 		},
 		"a forgotten member that is alive by hearsay goes when it is dead": func(s *stand) {
-			s.listed(who(1), at)
+			s.markListed(who(1), at)
 			s.forget("id")
 			s.is(Alive)
-			s.unlisted(who(1).peerName(), who(1))
+			s.markUnlisted(who(1).peerName(), who(1))
 			time.Sleep(time.Minute)
 			s.sweep()
 			s.is(0)
@@ -192,17 +192,17 @@ func TestVerdicts(t *testing.T) {
 		},
 		"a forgotten member that answers is one again": func(s *stand) {
 			s.forget("id")
-			s.listed(who(1), at)
-			s.answered(who(1).peerName())
-			s.unlisted(who(1).peerName(), who(1))
+			s.markListed(who(1), at)
+			s.markAnswered(who(1).peerName())
+			s.markUnlisted(who(1).peerName(), who(1))
 			time.Sleep(time.Minute)
 			s.sweep()
 			s.is(Dead)
 		},
 		"a member of the same name takes the place of one that is gone": func(s *stand) {
-			s.listed(who(1), at)
-			s.parted("id", 1)
-			s.listed(meta{id: "new", name: who(1).name, instance: 7}, at)
+			s.markListed(who(1), at)
+			s.markLeft("id", 1)
+			s.markListed(meta{id: "new", name: who(1).name, instance: 7}, at)
 			time.Sleep(2 * replaceAfter)
 			s.sweep()
 			s.is(0)
@@ -211,11 +211,11 @@ func TestVerdicts(t *testing.T) {
 			}
 		},
 		"what is learnt about strangers changes nothing": func(s *stand) {
-			s.parted("id", 1)
-			s.processEnded("id", 1)
+			s.markLeft("id", 1)
+			s.markEnded("id", 1)
 			s.markSilent("id", 1)
-			s.answered("x")
-			s.unlisted("x", who(1))
+			s.markAnswered("x")
+			s.markUnlisted("x", who(1))
 			s.is(0)
 		},
 	}
@@ -238,19 +238,19 @@ func TestADeathThatIsHearsayIsLookedInto(t *testing.T) {
 		},
 		"and an answer keeps alive until memberlist knows better": func(s *stand) {
 			s.pass(500 * time.Millisecond)
-			s.answered(who(1).peerName())
+			s.markAnswered(who(1).peerName())
 			s.pass(1900 * time.Millisecond)
 			s.is(Suspect)
-			s.listed(who(1), at)
+			s.markListed(who(1), at)
 			s.is(Alive)
 		},
 		"but not for ever": func(s *stand) {
-			s.answered(who(1).peerName())
+			s.markAnswered(who(1).peerName())
 			s.pass(2 * time.Second)
 			s.is(Dead)
 		},
 		"unless there is proof": func(s *stand) {
-			s.processEnded("id", 1)
+			s.markEnded("id", 1)
 			s.is(Dead)
 		},
 	}
@@ -259,10 +259,10 @@ func TestADeathThatIsHearsayIsLookedInto(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newStand(t)
 				s.doubtFor = time.Second
-				s.listed(who(1), at)
-				s.answered(who(1).peerName()) // long before it is no answer
+				s.markListed(who(1), at)
+				s.markAnswered(who(1).peerName()) // long before it is no answer
 				time.Sleep(time.Millisecond)
-				if !s.unlisted(who(1).peerName(), who(1)) {
+				if !s.markUnlisted(who(1).peerName(), who(1)) {
 					t.Error("it is believed")
 				}
 				s.is(Suspect)
@@ -275,13 +275,13 @@ func TestADeathThatIsHearsayIsLookedInto(t *testing.T) {
 func TestChangesAreTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStand(t)
-		s.listed(who(1), at)
+		s.markListed(who(1), at)
 		told := s.changes
 		s.sweep()
 		if s.changes != told {
 			t.Error("told of nothing")
 		}
-		s.unlisted(who(1).peerName(), who(1))
+		s.markUnlisted(who(1).peerName(), who(1))
 		if s.changes == told {
 			t.Error("not told")
 		}
@@ -301,7 +301,7 @@ func TestFewLinksHoldAMeshTogether(t *testing.T) {
 			}
 			for i, id := range ids {
 				others := append(append([]string(nil), ids[:i]...), ids[i+1:]...)
-				for _, o := range few(id, others) {
+				for _, o := range pickLinkPeers(id, others) {
 					peers[id][o], peers[o][id] = true, true
 				}
 			}

@@ -91,16 +91,16 @@ const (
 	frameLeft   // a forwarded goodbye, for members without a link to the node that left
 	frameForget // a member is gone for good
 
-	// framePacked is a bit of the type: the payload is compressed.
-	framePacked frameType = 0x80
+	// frameCompressed is a bit of the type: the payload is compressed.
+	frameCompressed frameType = 0x80
 )
 
 const (
-	maxChunk    = 1 << 20
-	maxFrame    = maxChunk + 64<<10 // a chunk and its headers
-	maxGreeting = 4 << 10           // frames from a peer that has not proved anything yet
-	frameHeader = 5
-	minCompress = 1 << 10 // payloads up to this size are not compressed
+	maxChunk          = 1 << 20
+	maxFrame          = maxChunk + 64<<10 // a chunk and its headers
+	maxHandshakeFrame = 4 << 10           // frames from a peer that has not proved anything yet
+	frameHeader       = 5
+	minCompress       = 1 << 10 // payloads up to this size are not compressed
 )
 
 var errFrameTooLarge = errors.New("frame too large")
@@ -131,7 +131,7 @@ func (f *framer) frame(t frameType, payload []byte) []byte {
 		b := make([]byte, frameHeader, frameHeader+len(payload))
 		b = f.enc.EncodeAll(payload, b)
 		if len(b)-frameHeader < len(payload)-len(payload)/8 {
-			return seal(b, t|framePacked)
+			return putHeader(b, t|frameCompressed)
 		}
 	}
 	return plainFrame(t, payload)
@@ -139,10 +139,10 @@ func (f *framer) frame(t frameType, payload []byte) []byte {
 
 func plainFrame(t frameType, payload []byte) []byte {
 	b := make([]byte, frameHeader, frameHeader+len(payload))
-	return seal(append(b, payload...), t)
+	return putHeader(append(b, payload...), t)
 }
 
-func seal(b []byte, t frameType) []byte {
+func putHeader(b []byte, t frameType) []byte {
 	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 	b[4] = byte(t)
 	return b
@@ -150,7 +150,7 @@ func seal(b []byte, t frameType) []byte {
 
 // open returns a frame's payload as it was before it was compressed.
 func (f *framer) open(t frameType, payload []byte) (frameType, []byte, error) {
-	if t&framePacked == 0 {
+	if t&frameCompressed == 0 {
 		return t, payload, nil
 	}
 	plain, err := f.dec.DecodeAll(payload, nil)
@@ -160,7 +160,7 @@ func (f *framer) open(t frameType, payload []byte) (frameType, []byte, error) {
 	if len(plain) > maxFrame {
 		return 0, nil, errFrameTooLarge
 	}
-	return t &^ framePacked, plain, nil
+	return t &^ frameCompressed, plain, nil
 }
 
 // readFrame reads one frame of at most limit bytes. The caller owns the payload.
