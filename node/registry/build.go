@@ -58,7 +58,7 @@ func (x *index) summarize(topic string) *summary {
 
 // statements returns all statements about a topic.
 func (x *index) statements(topic string) (list []statement) {
-	for _, i := range x.catalog.of(topic) {
+	for _, i := range x.catalog.intentsOf(topic) {
 		list = append(list, statement{doc: x.catalogDoc, subject: i.subject(), stamped: i.value()})
 	}
 	t := x.topics[topic]
@@ -88,8 +88,8 @@ func (s *summary) add(f *statement, own bool) {
 		}
 		return
 	}
-	if f.intent() {
-		s.intend(intentOf(f.subject, f.stamped))
+	if f.isIntent() {
+		s.addIntent(intentOf(f.subject, f.stamped))
 	}
 	ephemeralGone := !f.doc.alive && f.kind != kindCreate && f.ephemeral() // ephemeral names end with their node
 	if f.kind == kindDelete || f.kind == kindPause || ephemeralGone {
@@ -104,7 +104,7 @@ func (s *summary) add(f *statement, own bool) {
 	}
 }
 
-func (s *summary) intend(i Intent) {
+func (s *summary) addIntent(i Intent) {
 	at := slices.IndexFunc(s.intents, func(old Intent) bool { return compareIntents(old, i) == 0 })
 	switch {
 	case at < 0:

@@ -45,7 +45,7 @@ func TestMuchMayWait(t *testing.T) {
 		rest := func() { // as if a rebuild had just taken long
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.index.quietUntil = r.clock.now() + time.Second
+			r.index.postponeUntil = r.clock.now() + time.Second
 		}
 		rest()
 		pull(t, r, other)

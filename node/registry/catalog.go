@@ -42,11 +42,11 @@ func newCatalog() *catalog {
 	return &catalog{intents: newTopicMap[[]Intent](nil), policies: map[string]stamped{}}
 }
 
-// of returns the intents for a topic, sorted.
-func (c *catalog) of(topic string) []Intent { return c.intents.get(topic) }
+// intentsOf returns the intents for a topic, sorted.
+func (c *catalog) intentsOf(topic string) []Intent { return c.intents.get(topic) }
 
 func (c *catalog) has(i Intent) bool {
-	_, found := slices.BinarySearchFunc(c.of(i.Topic), i, compareIntents)
+	_, found := slices.BinarySearchFunc(c.intentsOf(i.Topic), i, compareIntents)
 	return found
 }
 
@@ -57,7 +57,7 @@ func compareIntents(a, b Intent) int {
 // add adds an intent and returns the topics whose intents changed.
 func (c *catalog) add(i Intent) []string {
 	changed := []string{i.Topic}
-	c.set(i.Topic, listWith(c.of(i.Topic), i))
+	c.set(i.Topic, listWith(c.intentsOf(i.Topic), i))
 	if i.Kind != Delete {
 		return changed
 	}
@@ -65,7 +65,7 @@ func (c *catalog) add(i Intent) []string {
 	for len(c.deletes) > maxCatalogDeletes {
 		oldest := c.deletes[0]
 		c.deletes = c.deletes[1:]
-		list := c.of(oldest.Topic)
+		list := c.intentsOf(oldest.Topic)
 		if at := slices.Index(list, oldest); at >= 0 {
 			c.set(oldest.Topic, slices.Delete(slices.Clone(list), at, at+1))
 			changed = append(changed, oldest.Topic)
@@ -149,7 +149,7 @@ func readCatalog(from io.Reader) (*catalog, error) {
 	intents := map[string][]Intent{}
 	for n := in.number(); n > 0 && !in.bad; n-- {
 		switch s, v := in.catalogEntry(); {
-		case s.intent():
+		case s.isIntent():
 			intents[s.topic] = append(intents[s.topic], intentOf(s, v))
 		case s.kind == kindPolicy:
 			v.text = strings.Clone(v.text)
@@ -177,8 +177,8 @@ func readCatalog(from io.Reader) (*catalog, error) {
 	return c, nil
 }
 
-// shared interns a name. There are few channel and node names, and each topic name occurs several times.
-func shared(name string) string { return unique.Make(name).Value() }
+// intern returns a shared copy of a name. There are few channel and node names, and each topic name occurs several times.
+func intern(name string) string { return unique.Make(name).Value() }
 
 func (in *reader) catalogEntry() (subject, stamped) {
 	s, known := parseKey(in.text(maxKey))
@@ -186,14 +186,14 @@ func (in *reader) catalogEntry() (subject, stamped) {
 	if !known || !s.inCatalog() { // of a later release, whose commands are ignored here as well
 		return subject{}, v
 	}
-	s.topic, s.channel, s.pattern = shared(s.topic), shared(s.channel), shared(s.pattern)
-	v.stamp.Node = shared(v.stamp.Node)
+	s.topic, s.channel, s.pattern = intern(s.topic), intern(s.channel), intern(s.pattern)
+	v.stamp.Node = intern(v.stamp.Node)
 	in.bad = in.bad || !validID(v.stamp.Node)
 	return s, v
 }
 
 // inCatalog reports whether entries of this kind belong in the catalog.
-func (s subject) inCatalog() bool { return s.intent() || s.kind == kindPolicy }
+func (s subject) inCatalog() bool { return s.isIntent() || s.kind == kindPolicy }
 
 // Proposal returns the command that adds an intent to the catalog, with a stamp newer than all that this node has seen.
 func (r *Registry) Proposal(i Intent) []byte {
@@ -253,10 +253,10 @@ func (r *Registry) applyCommand(cmd []byte) {
 	}
 	v.stamp = later(v.stamp, Stamp{c.latest.Counter + 1, v.stamp.Node}) // stamps follow the order of commands
 	c.latest = v.stamp
-	r.observe(v.stamp)
+	r.observeStamp(v.stamp)
 	if s.kind == kindPolicy {
 		c.policies[s.pattern] = v
-		r.policySeen(s.pattern, v)
+		r.adoptPolicy(s.pattern, v)
 		return
 	}
 	if s.kind == kindCreate && s.channel != "" { // the topic outlives the channel
@@ -297,18 +297,18 @@ func (c Catalog) Restore(from io.Reader) error {
 	defer r.commit()
 	old := r.index.catalog
 	r.index.catalog = next
-	r.observe(next.latest)
+	r.observeStamp(next.latest)
 	for pattern, v := range next.policies {
-		r.policySeen(pattern, v)
+		r.adoptPolicy(pattern, v)
 	}
 	for topic, list := range next.intents.all() {
-		if !slices.Equal(list, old.of(topic)) {
+		if !slices.Equal(list, old.intentsOf(topic)) {
 			r.index.markTopic(topic)
 			r.index.markIntended(topic)
 		}
 	}
 	for topic := range old.intents.all() {
-		if next.of(topic) == nil {
+		if next.intentsOf(topic) == nil {
 			r.index.markTopic(topic)
 		}
 	}

@@ -26,7 +26,7 @@ func TestAgreedDeleteCoversWhatWasThereAndNothingLater(t *testing.T) {
 	for _, r := range []*Registry{asker, other} {
 		r.SetTopic("t", Topic{Channels: []Channel{{Name: "c"}}})
 	}
-	asker.observe(Stamp{Counter: 10}) // it has heard of all that the other has
+	asker.observeStamp(Stamp{Counter: 10}) // it has heard of all that the other has
 	cmd := propose(asker, Delete, "t", "", false)
 	for _, r := range []*Registry{asker, other} {
 		r.Catalog().Apply(cmd)
@@ -180,8 +180,8 @@ func TestOldestDeletesAreForgotten(t *testing.T) {
 			t.Errorf("a delete of %s changes %v", step.topic, changed)
 		}
 	}
-	if c.of("a") != nil || c.of("c") != nil || len(c.of("b")) != 1 || len(c.deletes) != maxCatalogDeletes {
-		t.Errorf("left %v %v %v, %d deletes", c.of("a"), c.of("b"), c.of("c"), len(c.deletes))
+	if c.intentsOf("a") != nil || c.intentsOf("c") != nil || len(c.intentsOf("b")) != 1 || len(c.deletes) != maxCatalogDeletes {
+		t.Errorf("left %v %v %v, %d deletes", c.intentsOf("a"), c.intentsOf("b"), c.intentsOf("c"), len(c.deletes))
 	}
 }
 

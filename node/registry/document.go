@@ -13,13 +13,13 @@ const maxRecent = 4096
 // document is everything that one node publishes about itself. Only that node changes it; all others keep a copy.
 type document struct {
 	digestEntry
-	node    Node   // decoded from the entry of kindNode
-	floor   uint64 // the oldest version from which a delta can lead to this one
-	entries map[string]entry
-	recent  []change // all changes above floor, by version
-	staged  *staging
-	alive   bool
-	heard   time.Time // shown by /debug only
+	node      Node   // decoded from the entry of kindNode
+	floor     uint64 // the oldest version from which a delta can lead to this one
+	entries   map[string]entry
+	recent    []change // all changes above floor, by version
+	staged    *staging
+	alive     bool
+	updatedAt time.Time // shown by /debug only
 }
 
 // digestEntry identifies one version of a document.
@@ -70,12 +70,12 @@ func (d *document) set(key string, e entry) {
 	d.version = e.version
 	d.recent = append(d.recent, change{e.version, key})
 	if len(d.recent) > maxRecent {
-		d.forget(maxRecent / 2)
+		d.trimRecent(maxRecent / 2)
 	}
 }
 
-// forget drops the n oldest changes and the deleted entries among them.
-func (d *document) forget(n int) {
+// trimRecent drops the n oldest changes and the deleted entries among them.
+func (d *document) trimRecent(n int) {
 	for _, c := range d.recent[:n] {
 		if e := d.entries[c.key]; e.deleted && e.version == c.version {
 			delete(d.entries, c.key)
@@ -87,12 +87,12 @@ func (d *document) forget(n int) {
 
 // restart puts the same entries under a new generation.
 func (d *document) restart(generation uint64) {
-	d.forget(len(d.recent))
+	d.trimRecent(len(d.recent))
 	d.generation, d.floor, d.staged = generation, d.version, nil
 }
 
-// above returns the changes after a version, which is not below the floor. Of each entry only the latest one counts.
-func (d *document) above(version uint64) (found []change) {
+// changesAfter returns the changes after a version, which is not below the floor. Of each entry only the latest one counts.
+func (d *document) changesAfter(version uint64) (found []change) {
 	i, _ := slices.BinarySearchFunc(d.recent, version+1, func(c change, v uint64) int { return cmp.Compare(c.version, v) })
 	for _, c := range d.recent[i:] {
 		if d.entries[c.key].version == c.version {
@@ -104,7 +104,7 @@ func (d *document) above(version uint64) (found []change) {
 
 // deltas calls emit with the delta records that lead from a version to the newest. No record is larger than limit.
 func (d *document) deltas(from uint64, now instant, limit int, emit func(kind byte, body []byte)) {
-	changes := d.above(from)
+	changes := d.changesAfter(from)
 	keys := make([]string, len(changes))
 	for i, c := range changes {
 		keys[i] = c.key
@@ -121,7 +121,7 @@ func (d *document) deltas(from uint64, now instant, limit int, emit func(kind by
 
 // snapshot calls emit with records that hold all live entries. No record is larger than limit.
 func (d *document) snapshot(now instant, limit int, emit func(kind byte, body []byte)) {
-	keys := d.live()
+	keys := d.liveKeys()
 	d.encode(keys, now, limit, func(entries []byte, before, done int) {
 		after := ""
 		if before > 0 {
@@ -159,8 +159,8 @@ func (d *document) count() (n int) {
 	return n
 }
 
-// live returns the keys of all entries that are not deleted, sorted.
-func (d *document) live() []string {
+// liveKeys returns the keys of all entries that are not deleted, sorted.
+func (d *document) liveKeys() []string {
 	keys := make([]string, 0, len(d.entries))
 	for key, e := range d.entries {
 		if !e.deleted {

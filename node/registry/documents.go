@@ -21,24 +21,24 @@ const (
 type documents struct {
 	held     bool // the own document is not shown to others yet
 	all      map[string]*document
-	shares   map[string]uint64 // each document's contribution to sum
+	hashes   map[string]uint64 // each document's contribution to sum
 	sum      atomic.Uint64
 	registry *Registry
 }
 
-// shown reports whether other nodes may see a document.
-func (ds *documents) shown(d *document) bool {
+// visible reports whether other nodes may see a document.
+func (ds *documents) visible(d *document) bool {
 	return d.version > 0 && !(d == ds.registry.own && ds.held) && ds.all[d.owner] == d
 }
 
 // rehash updates the combined hash after one document has changed.
 func (ds *documents) rehash(d *document) {
 	share := d.hash()
-	if !ds.shown(d) {
+	if !ds.visible(d) {
 		share = 0
 	}
-	ds.sum.Store(ds.sum.Load() ^ ds.shares[d.owner] ^ share)
-	ds.shares[d.owner] = share
+	ds.sum.Store(ds.sum.Load() ^ ds.hashes[d.owner] ^ share)
+	ds.hashes[d.owner] = share
 }
 
 // decodeDigest parses a digest. It returns nil if any part is malformed.
@@ -87,7 +87,7 @@ func (ds *documents) request(q *request, owner string, generation, version uint6
 // answer packs a document into chunks: a delta if one leads from the version that the other node has, otherwise a snapshot.
 func (ds *documents) answer(a *answer, m digestEntry) {
 	d := ds.all[m.owner]
-	if d == nil || !ds.shown(d) || !m.behind(d.generation, d.version) {
+	if d == nil || !ds.visible(d) || !m.behind(d.generation, d.version) {
 		return
 	}
 	now := ds.registry.clock.now()
@@ -148,11 +148,11 @@ func (ds *documents) merge(q *request, rec record) {
 // add starts the copy of a document that was not known here.
 func (ds *documents) add(owner string, generation uint64) *document {
 	d := newDocument(owner)
-	d.generation, d.heard = generation, time.Now()
+	d.generation, d.updatedAt = generation, time.Now()
 	ds.all[owner] = d
 	ds.setAlive(d, ds.registry.members != nil && ds.registry.members.Alive(owner))
 	if !d.alive {
-		ds.registry.checkMembers()
+		ds.registry.markMembersStale()
 	}
 	return d
 }
@@ -170,16 +170,16 @@ func (ds *documents) applyDelta(d *document, rec record) {
 		if k.version <= d.version || seeded.Sometimes(seeded.LoseDelta, 10) {
 			continue
 		}
-		e := k.arrived(now)
+		e := k.toLocalClock(now)
 		d.set(k.key, e)
 		ds.registry.entryChanged(d, k.key, e)
 	}
-	d.version, d.heard = rec.to, time.Now()
+	d.version, d.updatedAt = rec.to, time.Now()
 	ds.rehash(d)
 }
 
-// arrived converts the remaining time of a received entry to this node's clock.
-func (k keyedEntry) arrived(now instant) entry {
+// toLocalClock converts the remaining time of a received entry to this node's clock.
+func (k keyedEntry) toLocalClock(now instant) entry {
 	if k.expires != 0 {
 		k.expires += now
 	}
@@ -198,7 +198,7 @@ func (ds *documents) applySnapshot(q *request, d *document, rec record) {
 	}
 	now := ds.registry.clock.now()
 	for _, k := range rec.entries {
-		s.entries[k.key] = k.arrived(now)
+		s.entries[k.key] = k.toLocalClock(now)
 		s.after = max(s.after, k.key)
 	}
 	if rec.last {
@@ -211,7 +211,7 @@ func (ds *documents) replace(d *document, s *staging) {
 	old, same := d.entries, d.generation == s.generation
 	d.entries, d.generation, d.version = s.entries, s.generation, s.version
 	d.floor, d.recent, d.staged = s.version, nil, nil
-	d.heard = time.Now()
+	d.updatedAt = time.Now()
 	for k, e := range old {
 		if _, lives := s.entries[k]; !lives && !e.deleted {
 			ds.registry.entryChanged(d, k, entry{deleted: true})
@@ -240,7 +240,7 @@ func (r *Registry) Digest() []byte {
 	defer r.mu.Unlock()
 	b := []byte{wireVersion}
 	for _, d := range r.docs.all {
-		if r.docs.shown(d) {
+		if r.docs.visible(d) {
 			b = appendHead(b, d.owner, d.generation, d.version)
 		}
 	}

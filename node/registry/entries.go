@@ -36,12 +36,12 @@ type subject struct {
 	pattern        string
 }
 
-func (s subject) intent() bool {
+func (s subject) isIntent() bool {
 	return s.kind == kindCreate || s.kind == kindDelete || s.kind == kindPause
 }
 
-// stamped reports whether the value begins with a stamp that counts.
-func (s subject) stamped() bool { return s.topic != "" && s.kind != kindTombstone }
+// hasStamp reports whether the value begins with a stamp that counts.
+func (s subject) hasStamp() bool { return s.topic != "" && s.kind != kindTombstone }
 
 func (s subject) ephemeral() bool { return names.Ephemeral(s.topic) || names.Ephemeral(s.channel) }
 
@@ -76,18 +76,18 @@ func parseKey(k string) (subject, bool) {
 	case kindNsqdTopic, kindNsqdChannel:
 		s.nsqd = first
 		s.topic, s.channel, _ = strings.Cut(rest, "/")
-		return s, s.nsqd != "" && s.named(s.kind == kindNsqdChannel)
+		return s, s.nsqd != "" && s.validNames(s.kind == kindNsqdChannel)
 	case kindTopic, kindChannel:
 		s.topic, s.channel = first, rest
-		return s, s.named(s.kind == kindChannel)
+		return s, s.validNames(s.kind == kindChannel)
 	case kindName, kindCreate, kindDelete, kindPause:
 		s.topic, s.channel = first, rest
-		return s, s.named(rest != "")
+		return s, s.validNames(rest != "")
 	}
 	return s, false
 }
 
-func (s subject) named(channel bool) bool {
+func (s subject) validNames(channel bool) bool {
 	if !names.ValidTopic(s.topic) {
 		return false
 	}

@@ -32,7 +32,7 @@ func FuzzMerge(f *testing.F) {
 			}
 		}
 		for owner, d := range r.docs.all {
-			if o := other.docs.all[owner]; r.docs.shown(d) && (o == nil || o.version != d.version || o.generation != d.generation) {
+			if o := other.docs.all[owner]; r.docs.visible(d) && (o == nil || o.version != d.version || o.generation != d.generation) {
 				t.Errorf("handed on, the document of %s is not the same", owner)
 			}
 		}

@@ -3,21 +3,21 @@ package registry
 import "time"
 
 const (
-	hintPause = 30 * time.Millisecond // changes within it share one broadcast
-	maxHint   = 8 << 10
-	maxHinted = 128 // more changes than that hardly ever fit
+	hintPause      = 30 * time.Millisecond // changes within it share one broadcast
+	maxHint        = 8 << 10
+	maxHintChanges = 128 // more changes than that hardly ever fit
 )
 
 // hints builds the broadcasts that announce changes in the own document.
 type hints struct {
-	said digestEntry // the version that the last one announced
-	at   instant
+	announced digestEntry // the version that the last one announced
+	at        instant
 }
 
 // next returns the broadcast that is due for a document, nil for none. The first change after a quiet time is sent at once. A
 // small change is sent as a delta, a larger one only as the new version.
 func (h *hints) next(d *document, c *clock) []byte {
-	if h.said == d.digestEntry {
+	if h.announced == d.digestEntry {
 		return nil
 	}
 	now := c.now()
@@ -25,11 +25,11 @@ func (h *hints) next(d *document, c *clock) []byte {
 		c.schedule(next)
 		return nil
 	}
-	from := h.said.version
-	if h.said.generation != d.generation {
+	from := h.announced.version
+	if h.announced.generation != d.generation {
 		from = d.floor
 	}
-	h.said, h.at = d.digestEntry, now
+	h.announced, h.at = d.digestEntry, now
 	if chunk := smallDelta(d, from, now); chunk != nil {
 		return chunk
 	}
@@ -38,7 +38,7 @@ func (h *hints) next(d *document, c *clock) []byte {
 
 // smallDelta returns a chunk with all changes above a version, nil if it would be too large or no delta starts there.
 func smallDelta(d *document, from uint64, now instant) (chunk []byte) {
-	if from < d.floor || from >= d.version || len(d.above(from)) > maxHinted {
+	if from < d.floor || from >= d.version || len(d.changesAfter(from)) > maxHintChanges {
 		return nil
 	}
 	d.deltas(from, now, maxRecord, func(kind byte, body []byte) { chunk = appendRecord([]byte{wireVersion}, kind, body) })

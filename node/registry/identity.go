@@ -115,7 +115,7 @@ const (
 type nodeID struct {
 	initial   int             // when this process started
 	stale     bool            // it must be compared with those of other nodes again
-	changed   bool            // since finish last signalled it
+	changed   bool            // since commitWith last signalled it
 	warned    map[string]bool // owners configured with the same node id, already logged
 	exhausted bool
 }
@@ -201,7 +201,7 @@ func (r *Registry) freeNodeID() (id int, found bool) {
 	return id, found
 }
 
-// ErrMeshFull says that a mesh has no room for a node that starts.
+// ErrMeshFull means that no node id is free for a starting node.
 var ErrMeshFull = fmt.Errorf("the mesh is full: other live nodes have all %d node ids that message ids have room for; "+
 	"drain one of them (nsqmesh drain), or start this node in another mesh", NodeIDs)
 

@@ -11,7 +11,7 @@ import (
 
 const (
 	lazyTopics = 256 // a rebuild of more topics may wait
-	lazyShare  = 4   // for this many times the duration of the last rebuild
+	lazyFactor = 4   // for this many times the duration of the last rebuild
 )
 
 // index arranges the entries of all documents by topic and builds the View from them. Only topics that changed are rebuilt.
@@ -29,7 +29,7 @@ type index struct {
 
 	staleTopics      map[string]struct{}
 	producersChanged bool
-	quietUntil       instant             // no large rebuild starts before this time
+	postponeUntil    instant             // no large rebuild starts before this time
 	intended         map[string]struct{} // topics whose intents may have changed since Intended was called
 	intentsChanged   bool
 }
@@ -76,20 +76,21 @@ func (x *index) set(d *document, k string, s subject, e entry) {
 	switch s.kind {
 	case kindNode:
 		n := decodeNode(e.value)
-		x.describe(e.deleted || n.TCPPort == 0, &producer{Producer: n.Producer(), producerKey: producerKey{owner: d.owner}, doc: d, draining: n.Draining})
+		x.setProducer(e.deleted || n.TCPPort == 0,
+			&producer{Producer: n.Producer(), producerKey: producerKey{owner: d.owner}, doc: d, draining: n.Draining})
 	case kindNsqd:
 		nsqd, silent := decodeNsqd(e.value)
-		x.describe(e.deleted, &producer{Producer: nsqd, producerKey: producerKey{d.owner, s.nsqd}, doc: d, silent: silent})
+		x.setProducer(e.deleted, &producer{Producer: nsqd, producerKey: producerKey{d.owner, s.nsqd}, doc: d, silent: silent})
 	default:
 		x.markTopic(s.topic).set(d, k, e)
-		if s.intent() {
+		if s.isIntent() {
 			x.markIntended(s.topic)
 		}
 	}
 }
 
-// describe replaces the description of a producer, or removes it.
-func (x *index) describe(gone bool, p *producer) {
+// setProducer replaces the description of a producer, or removes it.
+func (x *index) setProducer(gone bool, p *producer) {
 	if gone {
 		delete(x.producers, p.producerKey)
 	} else {
@@ -179,10 +180,10 @@ func (h *expiring) Pop() any {
 	return last
 }
 
-const purgeLeast = 1024
+const minPurge = 1024
 
 func (x *index) expireLater(d *document, k string, e entry) {
-	if len(x.expiring) >= max(x.purgeAt, purgeLeast) {
+	if len(x.expiring) >= max(x.purgeAt, minPurge) {
 		x.expiring = slices.DeleteFunc(x.expiring, expiry.replaced)
 		heap.Init(&x.expiring)
 		x.purgeAt = 2 * len(x.expiring)
@@ -213,11 +214,11 @@ func (x *index) expire(now instant) (own []string) {
 
 // postpone reports whether a large rebuild should wait for more changes. The wait depends on how long the last one took.
 func (x *index) postpone() bool {
-	if len(x.staleTopics) < lazyTopics || x.clock.now() >= x.quietUntil {
+	if len(x.staleTopics) < lazyTopics || x.clock.now() >= x.postponeUntil {
 		return false
 	}
 	x.views.lagging.Store(true)
-	x.clock.schedule(x.quietUntil)
+	x.clock.schedule(x.postponeUntil)
 	return true
 }
 
@@ -252,7 +253,7 @@ func (x *index) publish() {
 	}
 	x.producersChanged = false
 	x.views.lagging.Store(false)
-	x.quietUntil = x.clock.now() + lazyShare*(x.clock.now()-start)
+	x.postponeUntil = x.clock.now() + lazyFactor*(x.clock.now()-start)
 }
 
 // covers reports whether any entry that a delete of the own document hides still exists.

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	intentLife  = 72 * time.Hour // how long a delete is kept for nodes that are away
-	deleteQuiet = 45 * time.Second
+	intentLife   = 72 * time.Hour // how long a delete is kept for nodes that are away
+	recentDelete = 45 * time.Second
 )
 
 // IntentKind says what an intent is for.
@@ -89,21 +89,21 @@ func (r *Registry) Intend(i Intent) Stamp {
 	r.mu.Lock()
 	defer r.commit()
 	if i.Kind == Delete && !r.known(i.Topic, i.Channel) {
-		if old, ok := r.intent(Delete, i.Topic, i.Channel); !ok || !old.ByNsqd || i.ByNsqd {
+		if old, ok := r.findIntent(Delete, i.Topic, i.Channel); !ok || !old.ByNsqd || i.ByNsqd {
 			return Stamp{}
 		}
 	}
 	if i.Kind == Create && i.Channel != "" {
-		r.intend(Intent{Kind: Create, Topic: i.Topic})
+		r.putIntent(Intent{Kind: Create, Topic: i.Topic})
 	}
-	return r.intend(i)
+	return r.putIntent(i)
 }
 
-func (r *Registry) intend(i Intent) Stamp {
+func (r *Registry) putIntent(i Intent) Stamp {
 	life := time.Duration(0)
 	switch i.Kind {
 	case Create:
-		if old, ok := r.intent(Create, i.Topic, i.Channel); ok {
+		if old, ok := r.findIntent(Create, i.Topic, i.Channel); ok {
 			return old.Stamp
 		}
 	case Delete:
@@ -114,8 +114,8 @@ func (r *Registry) intend(i Intent) Stamp {
 	return i.Stamp
 }
 
-// intent returns the intent of that kind and name that is in force.
-func (r *Registry) intent(kind IntentKind, topic, channel string) (Intent, bool) {
+// findIntent returns the intent of that kind and name that is in force.
+func (r *Registry) findIntent(kind IntentKind, topic, channel string) (Intent, bool) {
 	for _, i := range r.index.summarize(topic).intents {
 		if i.Kind == kind && i.Channel == channel {
 			return i, true
@@ -156,9 +156,9 @@ func (r *Registry) Deleted(topic, channel string) (Intent, bool) {
 	if r.known(topic, channel) {
 		return Intent{}, false
 	}
-	i, ok := r.intent(Delete, topic, channel)
+	i, ok := r.findIntent(Delete, topic, channel)
 	if !ok && channel != "" && !r.known(topic, "") {
-		i, ok = r.intent(Delete, topic, "")
+		i, ok = r.findIntent(Delete, topic, "")
 	}
 	return i, ok
 }
@@ -174,7 +174,7 @@ func (r *Registry) LookupJSON(topic string) []byte {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if i, ok := r.intent(Delete, topic, ""); ok && i.ByNsqd {
+	if i, ok := r.findIntent(Delete, topic, ""); ok && i.ByNsqd {
 		return noProducers
 	}
 	return nil
@@ -194,12 +194,12 @@ func (r *Registry) DeletedLately(topic string) bool {
 	if t == nil {
 		return false
 	}
-	if t.deletedAt != 0 && now-t.deletedAt < deleteQuiet {
+	if t.deletedAt != 0 && now-t.deletedAt < recentDelete {
 		return true
 	}
 	k := key(kindDelete, topic)
 	return slices.ContainsFunc(t.entries, func(e topicEntry) bool {
-		return e.key == k && e.expires-now > intentLife-deleteQuiet
+		return e.key == k && e.expires-now > intentLife-recentDelete
 	})
 }
 
@@ -251,9 +251,9 @@ func (r *Registry) Policies() map[string]string {
 	return all
 }
 
-// policySeen adopts a policy of any document if it is the latest of its pattern.
-func (r *Registry) policySeen(pattern string, v stamped) {
-	r.observe(v.stamp)
+// adoptPolicy adopts a policy of any document if it is the latest of its pattern.
+func (r *Registry) adoptPolicy(pattern string, v stamped) {
+	r.observeStamp(v.stamp)
 	if old, known := r.policies[pattern]; known && !old.stamp.Less(v.stamp) || !r.policyFits(pattern, v.text) {
 		return
 	}

@@ -56,7 +56,7 @@ func TestNodeThatWasAwayHasNothingToBringBack(t *testing.T) {
 	deleteTopic(b, "t")
 
 	back := New(Options{ID: id(1), Generation: 2, Hold: true}, &crowd{})
-	back.restore(a.state())
+	back.restore(a.stateToSave())
 	back.SetNode(Node{BroadcastAddress: "10.0.0.1", TCPPort: 1})
 	pull(t, back, b)
 	back.SetTopic("t", with("c"))
@@ -74,7 +74,7 @@ func TestTopicMadeAgainOutlivesRestart(t *testing.T) {
 	a.RemoveTopic("t")
 	a.SetTopic("t", with())
 	again := New(Options{ID: id(1), Generation: 2}, nil)
-	again.restore(a.state())
+	again.restore(a.stateToSave())
 	again.SetNode(Node{BroadcastAddress: "10.0.0.1", TCPPort: 1})
 	again.SetTopic("t", with())
 	expect(t, again, "t", " | 10.0.0.1")
@@ -94,8 +94,8 @@ func TestCreateWithoutProducer(t *testing.T) {
 	deleteTopic(b, "t")
 	pull(t, a, b)
 	expect(t, a, "t", "unknown")
-	if len(a.own.live()) != 1 { // only the node's own entry remains
-		t.Errorf("left are %v", a.own.live())
+	if len(a.own.liveKeys()) != 1 { // only the node's own entry remains
+		t.Errorf("left are %v", a.own.liveKeys())
 	}
 	createTopic(a, "t")
 	expect(t, a, "t", " | ")

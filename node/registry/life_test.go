@@ -134,7 +134,7 @@ func TestBroadcasts(t *testing.T) {
 			t.Error("it speaks with nothing to say")
 		}
 		many := map[string]Topic{}
-		for i := range maxHinted + 1 {
+		for i := range maxHintChanges + 1 {
 			many[fmt.Sprint("topic-", i)] = with()
 		}
 		r.SetTopics(many)

@@ -14,8 +14,8 @@ func (ds *documents) setAlive(d *document, alive bool) {
 	}
 }
 
-// drop removes a document and all its entries.
-func (ds *documents) drop(d *document) {
+// remove deletes a document and all its entries.
+func (ds *documents) remove(d *document) {
 	for k, e := range d.entries {
 		if !e.deleted {
 			ds.registry.entryChanged(d, k, entry{deleted: true})
@@ -23,17 +23,17 @@ func (ds *documents) drop(d *document) {
 	}
 	delete(ds.all, d.owner)
 	ds.rehash(d)
-	delete(ds.shares, d.owner)
+	delete(ds.hashes, d.owner)
 }
 
 // MembersChanged makes Run check again which members are alive.
 func (r *Registry) MembersChanged() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.checkMembers()
+	r.markMembersStale()
 }
 
-func (r *Registry) checkMembers() {
+func (r *Registry) markMembersStale() {
 	r.membersStale = true
 	r.clock.schedule(r.clock.now())
 }
@@ -73,7 +73,7 @@ func (r *Registry) missing() map[string]time.Time {
 // forget drops the document of a node that is gone for good.
 func (r *Registry) forget(d *document) {
 	r.inheritIntents(d)
-	r.docs.drop(d)
+	r.docs.remove(d)
 }
 
 // inheritIntents copies the intents of a document that is about to be dropped: they outlive the node that made them.
@@ -84,7 +84,7 @@ func (r *Registry) inheritIntents(d *document) {
 			continue
 		}
 		v := decodeStamped(e.value, d.owner)
-		if mine, had := r.stamp(k); !had || mine.Less(v.stamp) {
+		if mine, had := r.ownStamp(k); !had || mine.Less(v.stamp) {
 			r.put(k, v.encode(r.own.owner), 0)
 		}
 	}

@@ -26,14 +26,14 @@ func (r *Registry) Identify(p Producer) *RegisteredNsqd {
 	r.lastNsqd++
 	n := &RegisteredNsqd{r: r, id: strconv.FormatUint(r.lastNsqd, 10), producer: p}
 	r.nsqds[n.id] = n
-	n.seen()
+	n.recordPing()
 	n.publish()
 	return n
 }
 
 func (n *RegisteredNsqd) publish() { n.r.put(key(kindNsqd, n.id), encodeNsqd(n.producer, n.silent), 0) }
 
-func (n *RegisteredNsqd) seen() {
+func (n *RegisteredNsqd) recordPing() {
 	n.lastPing, n.pinged = n.r.clock.now(), time.Now()
 	n.r.clock.schedule(n.lastPing + n.r.opts.InactiveProducerTimeout + 1)
 }
@@ -45,7 +45,7 @@ func (n *RegisteredNsqd) Ping() {
 	if n.gone {
 		return
 	}
-	n.seen()
+	n.recordPing()
 	if n.silent {
 		n.silent = false
 		n.publish()
@@ -83,7 +83,7 @@ func (n *RegisteredNsqd) Register(topic, channel string) {
 
 func (n *RegisteredNsqd) register(kind byte, topic, channel string) {
 	for _, k := range []string{key(kind, n.id, topic, channel), key(kindName, topic, channel)} {
-		if _, had := n.r.stamp(k); !had {
+		if _, had := n.r.ownStamp(k); !had {
 			n.r.put(k, stamped{stamp: n.r.nextStamp()}.encode(n.r.own.owner), 0)
 		}
 	}

@@ -77,7 +77,7 @@ func (r *Registry) setTopic(name string, t Topic) {
 
 // register publishes a topic or channel. It keeps its stamp as long as it exists, because deletes depend on it.
 func (r *Registry) register(k string, paused bool) {
-	stamp, had := r.stamp(k)
+	stamp, had := r.ownStamp(k)
 	if !had {
 		if stamp, had = r.created[k]; !had {
 			stamp = r.nextStamp()
@@ -117,7 +117,7 @@ func (r *Registry) Created(topic, channel string) (Stamp, bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s, ok := r.stamp(k); ok {
+	if s, ok := r.ownStamp(k); ok {
 		return s, true
 	}
 	s, ok := r.created[k]

@@ -24,7 +24,7 @@ func TestPolicy(t *testing.T) {
 			a.SetPolicy("orders.*", "first")
 			pull(t, b, a)
 			b.mu.Lock()
-			b.docs.drop(b.docs.all[a.ID()])
+			b.docs.remove(b.docs.all[a.ID()])
 			b.commit()
 			pull(t, c, b)
 		}, first},

@@ -111,9 +111,9 @@ func New(o Options, members Membership) *Registry {
 	}
 	r.nodeID.warned = map[string]bool{}
 	r.own = newDocument(o.ID)
-	r.own.generation, r.own.alive, r.own.heard = o.Generation, true, time.Now()
+	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()
 	r.docs = documents{
-		held: o.Hold, all: map[string]*document{o.ID: r.own}, shares: map[string]uint64{}, registry: r,
+		held: o.Hold, all: map[string]*document{o.ID: r.own}, hashes: map[string]uint64{}, registry: r,
 	}
 	r.index = newIndex(r.own, r.clock, r.remove)
 	return r
@@ -129,7 +129,7 @@ func (r *Registry) View() *View { return r.index.views.current.Load() }
 func (r *Registry) Connect(members Membership) {
 	r.mu.Lock()
 	r.members = members
-	r.checkMembers()
+	r.markMembersStale()
 	r.commit()
 }
 
@@ -142,13 +142,13 @@ func (r *Registry) Advertise() {
 }
 
 // commit ends a critical section: changes become visible here and are sent to the other nodes. It releases r.mu.
-func (r *Registry) commit() { r.finish(false) }
+func (r *Registry) commit() { r.commitWith(false) }
 
 // commitMerge is commit for changes by other nodes. A large rebuild may wait briefly for more changes: a node that joins receives
 // every topic from every node, and rebuilding the view each time would take quadratic time.
-func (r *Registry) commitMerge() { r.finish(true) }
+func (r *Registry) commitMerge() { r.commitWith(true) }
 
-func (r *Registry) finish(mayWait bool) {
+func (r *Registry) commitWith(mayWait bool) {
 	r.chooseNodeID()
 	if !mayWait || !r.index.postpone() {
 		r.index.publish()
@@ -156,7 +156,7 @@ func (r *Registry) finish(mayWait bool) {
 	r.docs.rehash(r.own)
 	var hint []byte
 	members := r.members
-	if members != nil && r.docs.shown(r.own) {
+	if members != nil && r.docs.visible(r.own) {
 		hint = r.hints.next(r.own, r.clock)
 	}
 	intents, notes := r.index.intentsChanged || r.policyChanged || r.nodeID.changed, r.noteChanged
@@ -212,8 +212,8 @@ func (r *Registry) write(k string, e entry) {
 	}
 }
 
-// stamp returns the stamp of an entry of the own document, if it is there.
-func (r *Registry) stamp(k string) (Stamp, bool) {
+// ownStamp returns the stamp of an entry of the own document, if it is there.
+func (r *Registry) ownStamp(k string) (Stamp, bool) {
 	e, ok := r.own.entries[k]
 	if !ok || e.deleted {
 		return Stamp{}, false
@@ -232,7 +232,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		r.noteChanged = r.noteChanged || isNote(k)
 	case s.kind == kindPolicy:
 		if !e.deleted { // a node never takes back a policy: it publishes an empty one
-			r.policySeen(s.pattern, decodeStamped(e.value, d.owner))
+			r.adoptPolicy(s.pattern, decodeStamped(e.value, d.owner))
 		}
 	default:
 		r.index.set(d, k, s, e)
@@ -240,8 +240,8 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 			d.node = decodeNode(e.value)
 			r.nodeID.stale = true
 		}
-		if !e.deleted && s.stamped() {
-			r.observe(decodeStamped(e.value, d.owner).stamp)
+		if !e.deleted && s.hasStamp() {
+			r.observeStamp(decodeStamped(e.value, d.owner).stamp)
 		}
 	}
 }
@@ -258,7 +258,7 @@ func (r *Registry) nextStamp() Stamp {
 	return Stamp{r.counter, r.own.owner}
 }
 
-func (r *Registry) observe(s Stamp) { r.counter = max(r.counter, s.Counter) }
+func (r *Registry) observeStamp(s Stamp) { r.counter = max(r.counter, s.Counter) }
 
 // Run performs timed work until ctx is done: it expires tombstones and intents, hides silent nsqds, sends coalesced changes and writes
 // the store. It sleeps while nothing is due.

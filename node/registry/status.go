@@ -88,7 +88,7 @@ func (r *Registry) Registrations() map[string][]api.Registration {
 }
 
 func (r *Registry) registration(p *producer) api.Registration {
-	heard := p.doc.heard
+	heard := p.doc.updatedAt
 	if n := r.nsqds[p.nsqd]; n != nil && p.doc == r.own {
 		heard = n.pinged
 	}

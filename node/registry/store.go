@@ -20,7 +20,7 @@ const (
 	stateFile   = "nsqmesh.registry"
 	logFile     = "nsqmesh.registry.log"
 	stateFormat = 1
-	leastLog    = 256 << 10 // a smaller log is not worth a new state file
+	minLogSize  = 256 << 10 // a smaller log is not worth a new state file
 
 	retryDelay = 30 * time.Second
 	saveDelay  = 500 * time.Millisecond
@@ -142,8 +142,8 @@ func (r *Registry) restore(s savedState) {
 	}
 }
 
-// saved returns the entry to write for a key.
-func (r *Registry) saved(k string) savedEntry {
+// entryToSave returns the entry to write for a key.
+func (r *Registry) entryToSave(k string) savedEntry {
 	now, s := r.clock.now(), savedEntry{Key: k}
 	e, ok := r.own.entries[k]
 	if !ok || e.deleted {
@@ -161,33 +161,33 @@ func (r *Registry) saved(k string) savedEntry {
 	return s
 }
 
-// state returns the complete state to write.
-func (r *Registry) state() savedState {
+// stateToSave returns the complete state to write.
+func (r *Registry) stateToSave() savedState {
 	s := savedState{Format: stateFormat, Counter: r.counter, Created: map[string]Stamp{}}
 	for k, stamp := range r.created {
 		s.Created[k] = stamp
 	}
 	for k, e := range r.own.entries {
 		switch {
-		case e.deleted || !kept(k):
+		case e.deleted || !persistent(k):
 		case k[0] == kindTopic || k[0] == kindChannel:
 			s.Created[k] = decodeStamped(e.value, r.own.owner).stamp
 		default:
-			s.Entries = append(s.Entries, r.saved(k))
+			s.Entries = append(s.Entries, r.entryToSave(k))
 		}
 	}
 	return s
 }
 
-// kept reports whether an own entry outlives a restart.
-func kept(k string) bool {
+// persistent reports whether an own entry outlives a restart.
+func persistent(k string) bool {
 	s, ok := parseKey(k)
 	return ok && !s.ephemeral() && (s.kind == kindTopic || s.kind == kindChannel || s.inCatalog())
 }
 
 // saveKey makes Run write the state of a key: at once, except for a new topic or channel, which gets a new stamp if it is lost.
 func (r *Registry) saveKey(k string, removed bool) {
-	if r.opts.DataPath == "" || !kept(k) {
+	if r.opts.DataPath == "" || !persistent(k) {
 		return
 	}
 	r.store.changed[k] = struct{}{}
@@ -215,25 +215,25 @@ func (r *Registry) Persist() error { return r.save(math.MaxInt64) }
 func (r *Registry) save(now instant) error {
 	r.store.saving.Lock()
 	defer r.store.saving.Unlock()
-	return r.persist(now)
+	return r.saveLocked(now)
 }
 
-// persist is save for a caller that holds store.saving.
-func (r *Registry) persist(now instant) error {
+// saveLocked is save for a caller that holds store.saving.
+func (r *Registry) saveLocked(now instant) error {
 	r.mu.Lock()
 	st := &r.store
 	if st.saveAt == 0 || st.saveAt > now {
 		r.mu.Unlock()
 		return nil
 	}
-	whole := st.log == nil || st.logged > max(st.size, leastLog)
+	whole := st.log == nil || st.logged > max(st.size, minLogSize)
 	var all savedState
 	c := loggedChange{Counter: r.counter}
 	if whole {
-		all = r.state()
+		all = r.stateToSave()
 	} else {
 		for k := range st.changed {
-			c.Entries = append(c.Entries, r.saved(k))
+			c.Entries = append(c.Entries, r.entryToSave(k))
 		}
 	}
 	id := r.changedIdentity()
@@ -272,7 +272,7 @@ func (r *Registry) closeStore() error {
 		r.mu.Unlock()
 	}
 	st.closeLog() // so that the state file is written
-	err := r.persist(math.MaxInt64)
+	err := r.saveLocked(math.MaxInt64)
 	st.closeLog()
 	if err == nil && r.opts.DataPath != "" {
 		_ = os.Remove(filepath.Join(st.dir, logFile)) // nothing is in it

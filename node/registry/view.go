@@ -186,14 +186,14 @@ func (t *TopicView) ChannelsJSON() []byte {
 }
 
 // cachedJSON holds JSON that is encoded on first use. It takes less memory than a sync.OnceValue, and each topic has two.
-type cachedJSON struct{ made atomic.Pointer[[]byte] }
+type cachedJSON struct{ encoded atomic.Pointer[[]byte] }
 
 func (c *cachedJSON) get(encode func() []byte) []byte {
-	if b := c.made.Load(); b != nil {
+	if b := c.encoded.Load(); b != nil {
 		return *b
 	}
 	b := encode()
-	c.made.Store(&b)
+	c.encoded.Store(&b)
 	return b
 }
 
@@ -237,7 +237,7 @@ func (r *Registry) Channels(topic string) []string {
 	return slices.DeleteFunc(slices.Clone(t.channels), names.Ephemeral)
 }
 
-const maxRevised = 1 << 14
+const maxRevisionsSize = 1 << 14
 
 // views holds the current view, and what the last ones changed.
 type views struct {
@@ -267,7 +267,7 @@ func (vs *views) record(r revision) {
 	defer vs.mu.Unlock()
 	vs.last = append(vs.last, r)
 	vs.size += 1 + len(r.topics)
-	for vs.size > maxRevised {
+	for vs.size > maxRevisionsSize {
 		vs.size -= 1 + len(vs.last[0].topics)
 		vs.last[0] = revision{} // frees its topics
 		vs.last = vs.last[1:]

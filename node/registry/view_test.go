@@ -102,13 +102,13 @@ func TestSince(t *testing.T) {
 	if c.View != r.View() {
 		t.Error("what nobody sees makes a new view")
 	}
-	for i := range maxRevised/2 + 1 {
+	for i := range maxRevisionsSize/2 + 1 {
 		r.SetTopic("a", with(fmt.Sprint("c", i)))
 	}
 	if c := r.Since(start); !c.All {
 		t.Error("what was long ago is still known")
 	}
-	if c := r.Since(r.View().Revision() - maxRevised/2); c.All || len(c.Topics) != 1 {
+	if c := r.Since(r.View().Revision() - maxRevisionsSize/2); c.All || len(c.Topics) != 1 {
 		t.Errorf("what is just known is %+v", c)
 	}
 }
