@@ -56,15 +56,15 @@ type Keeper struct {
 	start time.Time
 	marks queue.Marks // of the last sample; only sample uses it
 
-	mu       sync.Mutex
-	node     tracked
-	topics   map[string]*topic
-	all      values    // of all topics together
-	now      int64     // the newest step; -1 before the first
-	sampled  time.Time // when that step was sampled
-	recorded int64     // number of series
-	share    float64   // fraction of the full time span that is stored; less than 1 while memory is short
-	bytes    int64
+	mu          sync.Mutex
+	node        tracked
+	topics      map[string]*topic
+	all         values    // of all topics together
+	now         int64     // the newest step; -1 before the first
+	sampled     time.Time // when that step was sampled
+	seriesCount int64     // number of series
+	share       float64   // fraction of the full time span that is stored; less than 1 while memory is short
+	bytes       int64
 }
 
 // tracked is a topic, a channel or the node. It has no series until something happens to it.
@@ -140,26 +140,26 @@ func (k *Keeper) sample() {
 	newDay := moment/dayFactor != k.now/dayFactor
 	k.now, k.sampled = moment, at
 	for i := range moved {
-		k.topic(&moved[i])
+		k.recordTopic(&moved[i])
 	}
 	for _, name := range gone {
-		k.forget(name)
+		k.forgetTopic(name)
 	}
-	k.note(&k.node, k.all)
+	k.record(&k.node, k.all)
 	if newDay || moment%6 == 0 || k.bytes > k.o.MaxBytes/2 { // counting is most of the work on an idle node
-		k.fit()
+		k.fitMemory()
 	}
 }
 
-// topic records a topic and its channels. The numbers of its channels are added to its own, except for incoming messages, which
+// recordTopic records a topic and its channels. The numbers of its channels are added to its own, except for incoming messages, which
 // were published once.
-func (k *Keeper) topic(s *api.Topic) {
+func (k *Keeper) recordTopic(s *api.Topic) {
 	t := k.topics[s.Name]
 	if t == nil {
 		t = &topic{tracked: tracked{since: k.now}}
 		k.topics[s.Name] = t
 	}
-	k.match(t, s.Channels)
+	k.matchChannels(t, s.Channels)
 	sum := values{depth: s.Depth, in: s.MessageCount, lost: s.Lost.Dropped()}
 	for i := range s.Channels {
 		c := &s.Channels[i]
@@ -168,20 +168,20 @@ func (k *Keeper) topic(s *api.Topic) {
 			out:      c.MessageCount - c.Depth - c.InFlight - c.Deferred - c.Lost.Total() - c.MovedCount,
 			requeues: c.RequeueCount, timeouts: c.TimeoutCount, lost: c.Lost.Dropped(),
 		}
-		k.latency(&g, c.Latency)
-		k.note(&t.channels[i].tracked, g)
+		k.setLatency(&g, c.Latency)
+		k.record(&t.channels[i].tracked, g)
 		g[in] = 0
 		sum.add(g, 1)
 	}
 	k.all.add(t.sum, -1)
 	k.all.add(sum, 1)
 	t.sum = sum
-	k.latency(&sum, s.Latency)
-	k.note(&t.tracked, sum)
+	k.setLatency(&sum, s.Latency)
+	k.record(&t.tracked, sum)
 }
 
-// match gives a topic the channels that it has now. Both lists are sorted by name.
-func (k *Keeper) match(t *topic, now []api.Channel) {
+// matchChannels gives a topic the channels that it has now. Both lists are sorted by name.
+func (k *Keeper) matchChannels(t *topic, now []api.Channel) {
 	if slices.EqualFunc(t.channels, now, func(c channel, s api.Channel) bool { return c.name == s.Name }) {
 		return
 	}
@@ -189,7 +189,7 @@ func (k *Keeper) match(t *topic, now []api.Channel) {
 	t.channels = make([]channel, len(now))
 	for i := range now {
 		t.channels[i] = channel{name: now[i].Name, tracked: tracked{since: k.now}}
-		if at, found := find(old, now[i].Name); found {
+		if at, found := findChannel(old, now[i].Name); found {
 			t.channels[i], old[at].series = old[at], nil
 		}
 	}
@@ -198,22 +198,22 @@ func (k *Keeper) match(t *topic, now []api.Channel) {
 	}
 }
 
-func find(channels []channel, name string) (at int, found bool) {
+func findChannel(channels []channel, name string) (at int, found bool) {
 	return slices.BinarySearchFunc(channels, name, func(c channel, name string) int { return cmp.Compare(c.name, name) })
 }
 
-func (k *Keeper) forget(name string) {
+func (k *Keeper) forgetTopic(name string) {
 	t := k.topics[name]
 	if t == nil {
 		return
 	}
-	k.match(t, nil)
+	k.matchChannels(t, nil)
 	k.forgetSeries(&t.tracked)
 	k.all.add(t.sum, -1)
 	delete(k.topics, name)
 }
 
-func (k *Keeper) latency(g *values, l api.Latency) {
+func (k *Keeper) setLatency(g *values, l api.Latency) {
 	for i, p := range l.Percentiles {
 		if i < len(k.o.Quantiles) {
 			g[firstLatency+i] = int64(p.Value) / 1000
@@ -221,13 +221,13 @@ func (k *Keeper) latency(g *values, l api.Latency) {
 	}
 }
 
-// note adds the present step to a series, and creates the series if something has happened and there is memory for it.
-func (k *Keeper) note(t *tracked, g values) {
+// record adds the present step to a series, and creates the series if something has happened and there is memory for it.
+func (k *Keeper) record(t *tracked, g values) {
 	if t.series == nil {
 		if g == (values{}) {
 			return
 		}
-		if (k.recorded+1)*minSeries > k.o.MaxBytes && t != &k.node {
+		if (k.seriesCount+1)*minSeries > k.o.MaxBytes && t != &k.node {
 			t.since = k.now + 1 // the time until now stays unknown
 			return
 		}
@@ -235,27 +235,27 @@ func (k *Keeper) note(t *tracked, g values) {
 		if g[out] < 0 {
 			t.series.before[out] = g[out] // messages from before the node started
 		}
-		k.recorded++
+		k.seriesCount++
 	}
 	if s := t.series; s.resumed { // its counters begin again
 		s.resumed, s.before[out] = false, min(g[out], 0)
 	}
-	t.series.note(k.now, g)
+	t.series.record(k.now, g)
 }
 
 // forgetSeries removes what was recorded of a topic or channel.
 func (k *Keeper) forgetSeries(t *tracked) {
 	if t.series != nil {
 		t.series = nil
-		k.recorded--
+		k.seriesCount--
 	}
 }
 
-// steps returns how many of the full number of steps are stored now.
-func (k *Keeper) steps(full int64) int64 { return max(int64(float64(full)*k.share), 1) }
+// storedSteps returns how many of the full number of steps are stored now.
+func (k *Keeper) storedSteps(full int64) int64 { return max(int64(float64(full)*k.share), 1) }
 
-// fit shortens all series until they fit into memory, and lets them grow again when there is room.
-func (k *Keeper) fit() {
+// fitMemory shortens all series until they fit into memory, and lets them grow again when there is room.
+func (k *Keeper) fitMemory() {
 	k.trim()
 	if k.bytes < k.o.MaxBytes*3/4 {
 		k.share = min(k.share*1.02, 1)
@@ -281,8 +281,8 @@ func (k *Keeper) trim() {
 func (k *Keeper) shorten(t *tracked) {
 	k.bytes += queueSize
 	if s := t.series; s != nil {
-		s.hour.trim(k.now + 1 - k.steps(hourSteps))
-		s.day.trim(k.now/dayFactor - k.steps(daySteps))
+		s.hour.trim(k.now + 1 - k.storedSteps(hourSteps))
+		s.day.trim(k.now/dayFactor - k.storedSteps(daySteps))
 		k.bytes += seriesSize + s.hour.size() + s.day.size()
 	}
 }

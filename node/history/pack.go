@@ -26,7 +26,7 @@ type track struct {
 
 // add adds a step. If it does not follow the newest one, it begins a new chunk.
 func (t *track) add(moment int64, v values) {
-	c := t.open(moment)
+	c := t.chunkFor(moment)
 	c.Count++
 	mask := uint64(0)
 	for i := range v {
@@ -67,8 +67,8 @@ func (t *track) repeat(moment, times int64, v values) {
 	}
 }
 
-// open returns the chunk that a new step belongs to.
-func (t *track) open(moment int64) *chunk {
+// chunkFor returns the chunk that a new step belongs to.
+func (t *track) chunkFor(moment int64) *chunk {
 	if n := len(t.chunks); n > 0 {
 		c := &t.chunks[n-1]
 		if c.From+int64(c.Count) == moment && len(c.Data) < chunkBytes {

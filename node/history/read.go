@@ -57,7 +57,7 @@ func (k *Keeper) series(name string) *series {
 		}
 		found = &t.tracked
 		if channel != "" {
-			at, ok := find(t.channels, channel)
+			at, ok := findChannel(t.channels, channel)
 			if !ok {
 				return &series{}
 			}

@@ -56,7 +56,8 @@ func (k *Keeper) snapshot() stored {
 	add := func(topic, channel string, t *tracked) {
 		if s := t.series; s != nil {
 			s.repeatLast(k.now)
-			all.Series = append(all.Series, storedSeries{topic, channel, s.seen, slices.Clone(s.peak[:]), slices.Clone(s.hour.chunks), slices.Clone(s.day.chunks)})
+			all.Series = append(all.Series, storedSeries{topic, channel, s.lastStep, slices.Clone(s.pendingDay[:]),
+				slices.Clone(s.hour.chunks), slices.Clone(s.day.chunks)})
 		}
 	}
 	add("", "", &k.node)
@@ -109,13 +110,13 @@ var errDamaged = errors.New("read history: the file is damaged")
 
 // restore adds a stored series, which continues at step first.
 func (k *Keeper) restore(s storedSeries, first int64) {
-	r := &series{hour: restoreTrack(s.Hour), day: restoreTrack(s.Day), seen: first - 1, resumed: true}
-	copy(r.peak[:], s.Peak)
+	r := &series{hour: restoreTrack(s.Hour), day: restoreTrack(s.Day), lastStep: first - 1, resumed: true}
+	copy(r.pendingDay[:], s.Peak)
 	if s.Seen/dayFactor != first/dayFactor {
-		r.day.add(s.Seen/dayFactor, r.peak)
-		r.peak = values{}
+		r.day.add(s.Seen/dayFactor, r.pendingDay)
+		r.pendingDay = values{}
 	}
-	k.recorded++
+	k.seriesCount++
 	if s.Topic == "" {
 		k.node.series = r
 		return
@@ -130,7 +131,7 @@ func (k *Keeper) restore(s storedSeries, first int64) {
 		t.series = r
 		return
 	}
-	at, _ := find(t.channels, s.Channel)
+	at, _ := findChannel(t.channels, s.Channel)
 	t.channels = slices.Insert(t.channels, at, channel{s.Channel, tracked{first, r}})
 }
 
