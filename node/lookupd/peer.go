@@ -63,7 +63,7 @@ func (x *peer) enqueue(topic string, gone bool) {
 	}
 }
 
-func (x *peer) take() map[string]bool {
+func (x *peer) takeChanged() map[string]bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	changed := x.changed
@@ -73,7 +73,7 @@ func (x *peer) take() map[string]bool {
 
 // run sends changes as they come, and PING every 15 s. If the peer cannot be reached it tries again after a pause.
 func (x *peer) run(ctx context.Context) {
-	defer x.drop()
+	defer x.disconnect()
 	delay := time.Duration(0)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -84,7 +84,7 @@ func (x *peer) run(ctx context.Context) {
 		case <-x.wake:
 		case <-timer.C:
 			if x.conn != nil && x.command("PING") != nil {
-				x.drop()
+				x.disconnect()
 			}
 			timer.Reset(pingPeriod)
 		}
@@ -99,7 +99,7 @@ func (x *peer) run(ctx context.Context) {
 
 // catchUp brings the peer up to date, over a new connection if the old one is broken.
 func (x *peer) catchUp(ctx context.Context) error {
-	changed := x.take()
+	changed := x.takeChanged()
 	if x.conn != nil && x.update(changed) == nil {
 		return nil
 	}
@@ -114,20 +114,20 @@ func (x *peer) catchUp(ctx context.Context) error {
 		x.r.o.Log.Warn("failed to register with nsqlookupd", "address", x.addr, "err", err)
 	}
 	if x.dead = err != nil; x.dead {
-		x.drop()
+		x.disconnect()
 	}
 	return err
 }
 
 // connect identifies this node and registers everything.
 func (x *peer) connect(ctx context.Context) error {
-	x.drop()
+	x.disconnect()
 	dialer := net.Dialer{Timeout: peerTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", x.addr)
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
-	x.use(ctx, conn)
+	x.setConn(ctx, conn)
 	if err := x.write([]byte(magic)); err != nil {
 		return fmt.Errorf("send protocol version: %w", err)
 	}
@@ -141,13 +141,13 @@ func (x *peer) connect(ctx context.Context) error {
 	return x.update(all)
 }
 
-// use switches to a new connection, which is closed when ctx is done.
-func (x *peer) use(ctx context.Context, conn net.Conn) {
+// setConn switches to a new connection, which is closed when ctx is done.
+func (x *peer) setConn(ctx context.Context, conn net.Conn) {
 	x.conn, x.registered = conn, map[string][]string{}
 	x.release = context.AfterFunc(ctx, func() { _ = conn.Close() })
 }
 
-func (x *peer) drop() {
+func (x *peer) disconnect() {
 	if x.conn != nil {
 		x.release()
 		_ = x.conn.Close()
@@ -158,7 +158,7 @@ func (x *peer) drop() {
 // update sends the differences between topics and what is registered, in the order of their names.
 func (x *peer) update(changed map[string]bool) error {
 	for _, topic := range slices.Sorted(maps.Keys(changed)) {
-		for _, line := range x.differences(topic, changed[topic]) {
+		for _, line := range x.commandsFor(topic, changed[topic]) {
 			if err := x.command(line); err != nil {
 				return err
 			}
@@ -167,9 +167,9 @@ func (x *peer) update(changed map[string]bool) error {
 	return nil
 }
 
-// differences returns the commands that bring a topic up to date. One that was gone meanwhile is registered again, because tools
+// commandsFor returns the commands that bring a topic up to date. One that was gone meanwhile is registered again, because tools
 // delete it on the nsqlookupd as well. Registering a channel registers its topic.
-func (x *peer) differences(topic string, gone bool) (lines []string) {
+func (x *peer) commandsFor(topic string, gone bool) (lines []string) {
 	channels, exists := x.r.queues.Channels(topic)
 	registered, known := x.registered[topic]
 	gone = gone || !exists
@@ -202,7 +202,7 @@ func (x *peer) differences(topic string, gone bool) (lines []string) {
 func (x *peer) command(line string) error {
 	err := x.write([]byte(line + "\n"))
 	if err == nil {
-		_, err = x.answer()
+		_, err = x.readAnswer()
 	}
 	if err != nil {
 		return fmt.Errorf("send %s: %w", line, err)
@@ -216,7 +216,7 @@ func (x *peer) write(b []byte) error {
 	return err
 }
 
-func (x *peer) answer() ([]byte, error) {
+func (x *peer) readAnswer() ([]byte, error) {
 	_ = x.conn.SetReadDeadline(time.Now().Add(peerTimeout))
 	var prefix [4]byte
 	if _, err := io.ReadFull(x.conn, prefix[:]); err != nil {
@@ -239,7 +239,7 @@ func (x *peer) identify() error {
 	if err := x.write(append(b, body...)); err != nil {
 		return err
 	}
-	answer, err := x.answer()
+	answer, err := x.readAnswer()
 	if err != nil {
 		return err
 	}

@@ -191,7 +191,7 @@ func TestPingEvery15Seconds(t *testing.T) {
 		here, there := net.Pipe()
 		x := newPeer(NewRegistrar(RegistrarOptions{MaxBodySize: 100, Log: slog.New(slog.DiscardHandler)}, newQueues()), "")
 		ctx, cancel := context.WithCancel(t.Context())
-		x.use(ctx, here)
+		x.setConn(ctx, here)
 		start := time.Now()
 		var pings []time.Duration
 		go func() {

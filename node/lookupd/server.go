@@ -90,12 +90,12 @@ func (s *session) Serve() {
 	log := s.o.Log.With("remote", s.conn.RemoteAddr().String())
 	err := s.readMagic()
 	for err == nil {
-		err = s.command()
+		err = s.handleCommand()
 	}
 	if f, ok := errors.AsType[fatal](err); ok {
 		log.Warn("nsqd sent an invalid command", "err", f)
-		_ = s.answer([]byte(f))
-		s.finish()
+		_ = s.writeAnswer([]byte(f))
+		s.flushAndDiscard()
 	} else if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 		log.Info("connection to nsqd lost", "err", err)
 	}
@@ -105,8 +105,8 @@ func (s *session) Serve() {
 	}
 }
 
-// finish makes sure that the last answer arrives: the system would discard it if the connection were closed with unread input.
-func (s *session) finish() {
+// flushAndDiscard makes sure that the last answer arrives: the system would discard it if the connection were closed with unread input.
+func (s *session) flushAndDiscard() {
 	if s.flush() != nil {
 		return
 	}
@@ -129,8 +129,8 @@ func (s *session) readMagic() error {
 	return s.conn.SetReadDeadline(time.Time{})
 }
 
-// command reads and answers one command.
-func (s *session) command() error {
+// handleCommand reads and answers one command.
+func (s *session) handleCommand() error {
 	line, err := s.r.ReadSlice('\n')
 	switch {
 	case errors.Is(err, bufio.ErrBufferFull):
@@ -155,7 +155,7 @@ func (s *session) command() error {
 	if err != nil {
 		return err
 	}
-	return s.answer(answer)
+	return s.writeAnswer(answer)
 }
 
 func (s *session) register(command string, params []string) error {
@@ -183,8 +183,8 @@ func (s *session) register(command string, params []string) error {
 	return nil
 }
 
-// answer writes a frame. V1 has no frame types: clients recognize errors by their text.
-func (s *session) answer(payload []byte) error {
+// writeAnswer writes a frame. V1 has no frame types: clients recognize errors by their text.
+func (s *session) writeAnswer(payload []byte) error {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(len(payload)))
 	_, err := s.w.Write(append(frame, payload...))
 	return err
