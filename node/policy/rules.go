@@ -33,13 +33,14 @@ func NewRules(rules []Rule) Rules {
 		}
 	}
 	slices.SortFunc(kept, func(a, b Rule) int {
-		return cmp.Or(cmp.Compare(literal(a.Pattern), literal(b.Pattern)), strings.Compare(a.Pattern, b.Pattern), strings.Compare(a.Source, b.Source))
+		return cmp.Or(cmp.Compare(specificity(a.Pattern), specificity(b.Pattern)),
+			strings.Compare(a.Pattern, b.Pattern), strings.Compare(a.Source, b.Source))
 	})
 	return kept
 }
 
-// literal returns how many characters of a name a pattern fixes. A name without stars is more specific than any pattern.
-func literal(pattern string) int {
+// specificity returns how many characters of a name a pattern fixes. A name without stars is more specific than any pattern.
+func specificity(pattern string) int {
 	stars := strings.Count(pattern, "*")
 	if stars == 0 {
 		return 1 << 10

@@ -82,7 +82,7 @@ func Settings() []Setting { return slices.Clone(settings) }
 
 var settings = []Setting{
 	{maxAttempts, "number", "deliveries of a message on a channel; after the last one it is moved to the dead-letter topic, or dropped",
-		func(l *Limits, text string) error { return number(&l.MaxAttempts, text, math.MaxUint16) }},
+		func(l *Limits, text string) error { return parseNumber(&l.MaxAttempts, text, math.MaxUint16) }},
 	{DeadLetter, "topic", "topic for messages that were delivered max-attempts times",
 		func(l *Limits, text string) error {
 			if text != "" && (!names.ValidTopic(text) || names.Ephemeral(text)) {
@@ -92,15 +92,15 @@ var settings = []Setting{
 			return nil
 		}},
 	{"message-ttl", "duration", "age at which a message is dropped instead of delivered",
-		func(l *Limits, text string) error { return duration(&l.MessageTTL, text) }},
+		func(l *Limits, text string) error { return parseDuration(&l.MessageTTL, text) }},
 	{"max-depth", "number", "messages that may wait in one channel, or in a topic without channels",
-		func(l *Limits, text string) error { return number(&l.MaxDepth, text, math.MaxInt64) }},
+		func(l *Limits, text string) error { return parseNumber(&l.MaxDepth, text, math.MaxInt64) }},
 	{"when-full", "refuse or drop-oldest", "what a publish to a full queue does",
 		choice(func(l *Limits, i int) { l.DropOldest = i == 1 }, "refuse", "drop-oldest")},
 	{"idle-delete", "duration", "time without consumers and publishes after which a node deletes an empty topic",
-		func(l *Limits, text string) error { return duration(&l.IdleDelete, text) }},
+		func(l *Limits, text string) error { return parseDuration(&l.IdleDelete, text) }},
 	{"max-defer", "duration", "longest delay of a publish or a requeue",
-		func(l *Limits, text string) error { return duration(&l.MaxDefer, text) }},
+		func(l *Limits, text string) error { return parseDuration(&l.MaxDefer, text) }},
 	{"relay", "true or false", "whether messages that wait on one node go to ready consumers on another",
 		choice(func(l *Limits, i int) { l.NoRelay = i == 1 }, "true", "false")},
 	{"durability", "memory, disk or fsync", "what an acknowledged message survives: a clean stop, a killed process, or a power cut",
@@ -108,9 +108,9 @@ var settings = []Setting{
 	{"replicas", "1, 3 or 5", "nodes that store each message; a publish is answered when most of them have it on disk, whatever durability says",
 		choice(func(l *Limits, i int) { l.Replicas = 1 + 2*i }, "1", "3", "5")},
 	{"retain", "duration", "how long finished messages stay on disk, to be read or delivered again; the topic is durable then",
-		func(l *Limits, text string) error { return duration(&l.Retain, text) }},
+		func(l *Limits, text string) error { return parseDuration(&l.Retain, text) }},
 	{"retain-bytes", "size", "most bytes of a topic that each node keeps; without retain, finished messages stay until this is reached",
-		func(l *Limits, text string) error { return size(&l.RetainBytes, text) }},
+		func(l *Limits, text string) error { return parseSize(&l.RetainBytes, text) }},
 	{"new-channel-from", "start, end or duration", "where a new channel begins in what is retained",
 		func(l *Limits, text string) error {
 			if _, err := time.ParseDuration(text); err != nil && text != "start" && text != "end" {
@@ -123,14 +123,14 @@ var settings = []Setting{
 		choice(func(l *Limits, i int) { l.NoAutoCreate = i == 1 }, "true", "false")},
 	{AlertDepth, "number", "depth at which the admin pages report a channel; 0 is never",
 		func(l *Limits, text string) (err error) {
-			if err = number(&l.AlertDepth, text, math.MaxInt64); err == nil && l.AlertDepth == 0 {
+			if err = parseNumber(&l.AlertDepth, text, math.MaxInt64); err == nil && l.AlertDepth == 0 {
 				l.AlertDepth = -1
 			}
 			return err
 		}},
 	{AlertBehind, "duration", "how far consumers may fall behind before the admin pages report the channel; 0 is never",
 		func(l *Limits, text string) (err error) {
-			if err = duration(&l.AlertBehind, text); err == nil && l.AlertBehind == 0 {
+			if err = parseDuration(&l.AlertBehind, text); err == nil && l.AlertBehind == 0 {
 				l.AlertBehind = -1
 			}
 			return err
@@ -152,8 +152,8 @@ func (l *Limits) set(name, text string) error {
 	return nil
 }
 
-// number parses a limit; 0 is no limit.
-func number[N uint16 | int64](into *N, text string, most int64) error {
+// parseNumber parses a limit; 0 is no limit.
+func parseNumber[N uint16 | int64](into *N, text string, most int64) error {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 || n > most {
 		return fmt.Errorf("must be a number from 0 (no limit) to %d", most)
@@ -162,8 +162,8 @@ func number[N uint16 | int64](into *N, text string, most int64) error {
 	return nil
 }
 
-// size parses bytes with their unit; 0 is no limit.
-func size(into *int64, text string) error {
+// parseSize parses bytes with their unit; 0 is no limit.
+func parseSize(into *int64, text string) error {
 	digits := strings.TrimRight(text, "kKMGTiB")
 	n, err := strconv.ParseInt(digits, 10, 64)
 	unit, known := units[strings.ToUpper(text[len(digits):])]
@@ -178,8 +178,8 @@ var units = map[string]int64{
 	"": 1, "B": 1, "KB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12, "KIB": 1 << 10, "MIB": 1 << 20, "GIB": 1 << 30, "TIB": 1 << 40,
 }
 
-// duration parses a time with its unit; 0 is no limit.
-func duration(into *time.Duration, text string) error {
+// parseDuration parses a time with its unit; 0 is no limit.
+func parseDuration(into *time.Duration, text string) error {
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 {
 		return errors.New("must be a duration such as 90s, 10m or 24h, or 0 for no limit")
