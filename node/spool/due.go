@@ -29,14 +29,14 @@ const (
 // it is obsolete, and removed when nothing is left. It is synced only when it is closed: a power failure may cost a delay, but no
 // message. Its owner guards it.
 type dueFile struct {
-	path     string
-	maxDefer time.Duration
-	loaded   bool
-	due      map[message.ID]int64
-	file     *os.File // open while appending
-	count    int      // entries in the file
-	tidyAt   int      // entries at which to try again after a rewrite failed
-	buf      []byte
+	path      string
+	maxDefer  time.Duration
+	loaded    bool
+	due       map[message.ID]int64
+	file      *os.File // open while appending
+	count     int      // entries in the file
+	compactAt int      // entries at which to try again after a rewrite failed
+	buf       []byte
 }
 
 func (f *queueFiles) due() string { return filepath.Join(f.dir, f.name+".due.dat") }
@@ -78,7 +78,7 @@ func (d *dueFile) load(now int64) error {
 	d.count = len(content) / dueSize
 	if len(content)%dueSize > 0 { // a crash tore the last entry
 		if err := os.Truncate(d.path, int64(d.count)*dueSize); err != nil {
-			return fmt.Errorf("mend due times: %w", err)
+			return fmt.Errorf("truncate due times: %w", err)
 		}
 	}
 	d.due = parseDue(content, now, now+int64(d.maxDefer))
@@ -158,12 +158,12 @@ func (d *dueFile) take(id message.ID, now int64) int64 {
 	return at
 }
 
-// tidy removes the file if it is empty, or rewrites it if most entries are obsolete. It is called after take.
-func (d *dueFile) tidy() error {
+// compact removes the file if it is empty, or rewrites it if most entries are obsolete. It is called after take.
+func (d *dueFile) compact() error {
 	if d.count > 0 && len(d.due) == 0 {
 		return d.remove()
 	}
-	if d.count <= max(2*len(d.due)+dueObsolete, d.tidyAt) {
+	if d.count <= max(2*len(d.due)+dueObsolete, d.compactAt) {
 		return nil
 	}
 	d.closeFile()
@@ -172,10 +172,10 @@ func (d *dueFile) tidy() error {
 		d.buf = appendDue(d.buf, id, at)
 	}
 	if err := files.Replace(d.path, d.buf); err != nil {
-		d.tidyAt = 2 * d.count
+		d.compactAt = 2 * d.count
 		return fmt.Errorf("rewrite due times: %w", err)
 	}
-	d.count, d.tidyAt, d.buf = len(d.due)+1, 0, nil
+	d.count, d.compactAt, d.buf = len(d.due)+1, 0, nil
 	return nil
 }
 

@@ -36,12 +36,12 @@ type state struct {
 	read, write position
 }
 
-// mostFiles is the most data files that a valid meta file may span: 6 TB in files of the default size.
-const mostFiles = 1 << 16
+// maxFiles is the most data files that a valid meta file may span: 6 TB in files of the default size.
+const maxFiles = 1 << 16
 
-func (s state) sound() bool {
+func (s state) valid() bool {
 	return s.read.file >= 0 && s.read.offset >= 0 && s.write.offset >= 0 && !s.write.before(s.read) &&
-		s.write.file-s.read.file <= mostFiles && s.write.file < never-mostFiles
+		s.write.file-s.read.file <= maxFiles && s.write.file < never-maxFiles
 }
 
 func (s state) encode() []byte {
@@ -52,7 +52,7 @@ func parseState(content []byte) (s state, err error) {
 	_, err = fmt.Sscanf(string(content), "%d\n%d,%d\n%d,%d\n",
 		&s.depth, &s.read.file, &s.read.offset, &s.write.file, &s.write.offset)
 	cut := !bytes.HasSuffix(content, []byte("\n")) // the last number may be truncated
-	if err == nil && (cut || !s.sound()) {
+	if err == nil && (cut || !s.valid()) {
 		err = errors.New("positions out of range")
 	}
 	return s, err
@@ -196,7 +196,7 @@ func (f *queueFiles) scan(from position, to int64, visit func(record []byte) boo
 	for more := true; more; {
 		head, err := in.Peek(4)
 		if err != nil {
-			return p, unlessEnd(err)
+			return p, ignoreEOF(err)
 		}
 		size := 4 + int64(int32(binary.BigEndian.Uint32(head)))
 		if size < 4+message.HeaderSize || size > 4+f.maxRecord {
@@ -212,7 +212,7 @@ func (f *queueFiles) scan(from position, to int64, visit func(record []byte) boo
 			}
 		}
 		if err != nil {
-			return p, unlessEnd(err)
+			return p, ignoreEOF(err)
 		}
 		p.records++
 		p.end += size
@@ -220,7 +220,7 @@ func (f *queueFiles) scan(from position, to int64, visit func(record []byte) boo
 	return p, nil
 }
 
-func unlessEnd(err error) error {
+func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil
 	}

@@ -200,7 +200,7 @@ func FuzzParseState(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if s.read.file < 0 || s.read.offset < 0 || s.write.before(s.read) || s.write.file-s.read.file > mostFiles {
+		if s.read.file < 0 || s.read.offset < 0 || s.write.before(s.read) || s.write.file-s.read.file > maxFiles {
 			t.Errorf("%q is taken for %+v", content, s)
 		}
 	})

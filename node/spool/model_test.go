@@ -158,7 +158,7 @@ func (m *model) crash() {
 	dead := m.q
 	dead.mu.Lock()
 	dead.closed = true
-	dead.shut()
+	dead.closeAll()
 	dead.mu.Unlock()
 	m.q = Open("q", &dead.o, nil)
 	again := int(m.q.Depth()) - (len(m.all) - m.read)

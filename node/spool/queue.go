@@ -39,15 +39,15 @@ type Queue struct {
 	pulling atomic.Bool  // the pull goroutine runs
 	halted  atomic.Bool
 
-	handing sync.Mutex // held from reading messages until deliver has returned; above mu
+	deliverMu sync.Mutex // held from reading messages until deliver has returned; above mu
 
 	mu          sync.Mutex // guards what follows; held while waiting for the disk
 	read, write position   // of the next message
-	handed      int64      // messages that are read but still in count
+	delivering  int64      // messages that are read but still in count
 	engine      *engine    // reads the files; nil until a read needs it
 	file        *os.File   // the one that is written, open on demand
 	unsynced    int64      // reads and writes since the last sync
-	saved       int64      // the last file whose entry in the directory was synced
+	savedFile   int64      // the last file whose entry in the directory was synced
 	due         dueFile
 	timer       *time.Timer // nil while nothing is open
 	used        bool        // since the timer was set
@@ -69,7 +69,7 @@ func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 	if recounted {
 		o.Log.Warn("disk queue was not closed properly, its messages were counted", "queue", name, "depth", s.depth)
 	}
-	q.read, q.write, q.saved = s.read, s.write, -1
+	q.read, q.write, q.savedFile = s.read, s.write, -1
 	q.count.Store(s.depth)
 	return q
 }
@@ -78,7 +78,7 @@ func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 func (q *Queue) Depth() int64 { return q.count.Load() }
 
 // state returns the current content for the meta file.
-func (q *Queue) state() state { return state{q.count.Load() - q.handed, q.read, q.write} }
+func (q *Queue) state() state { return state{q.count.Load() - q.delivering, q.read, q.write} }
 
 // Put appends a batch. After an error some of it may be stored.
 func (q *Queue) Put(batch []message.Message) error {
@@ -96,7 +96,7 @@ func (q *Queue) Put(batch []message.Message) error {
 func (q *Queue) store(batch []message.Message) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := q.use(); err != nil {
+	if err := q.markUsed(); err != nil {
 		return err
 	}
 	if err := q.due.add(batch, time.Now().UnixNano()); err != nil {
@@ -125,7 +125,7 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 		next := batch[done:]
 		size := 4 + message.HeaderSize + int64(len(next[0].Body))
 		if size-4 > q.files.maxRecord {
-			return done, fmt.Errorf("message of %d bytes is larger than may be read again", len(next[0].Body))
+			return done, fmt.Errorf("message of %d bytes is too large to be read back", len(next[0].Body))
 		}
 		if q.write.offset > 0 && q.write.offset+size > q.o.MaxBytesPerFile {
 			if err = q.roll(); err != nil {
@@ -139,7 +139,7 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 		} else {
 			n = q.encode(next, min(pullBytes, q.o.MaxBytesPerFile-q.write.offset))
 			size = int64(len(q.buf))
-			err = q.writeOut()
+			err = q.writeBuf()
 		}
 		if err != nil {
 			break
@@ -172,7 +172,7 @@ func (q *Queue) encode(batch []message.Message, room int64) (n int) {
 	return n
 }
 
-func (q *Queue) writeOut() error {
+func (q *Queue) writeBuf() error {
 	if err := q.openFile(); err != nil {
 		return err
 	}
@@ -205,8 +205,8 @@ func (q *Queue) closeFile() {
 	}
 }
 
-// flush makes the current data file survive a power failure.
-func (q *Queue) flush() error {
+// fsyncData makes the current data file survive a power failure.
+func (q *Queue) fsyncData() error {
 	if err := q.openFile(); err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ func (q *Queue) roll() error {
 	if q.read == q.write {
 		return q.clear()
 	}
-	if err := q.flush(); err != nil {
+	if err := q.fsyncData(); err != nil {
 		return err
 	}
 	q.closeFile()
@@ -230,18 +230,18 @@ func (q *Queue) roll() error {
 // closed.
 func (q *Queue) sync() error {
 	if q.write.offset > 0 {
-		if err := q.flush(); err != nil {
+		if err := q.fsyncData(); err != nil {
 			return err
 		}
 	}
 	save := q.files.overwrite
-	if q.saved != q.write.file { // a new file is lost unless its directory is synced
+	if q.savedFile != q.write.file { // a new file is lost unless its directory is synced
 		save = q.files.save
 	}
 	if err := save(q.state()); err != nil {
 		return err
 	}
-	q.saved, q.unsynced = q.write.file, 0
+	q.savedFile, q.unsynced = q.write.file, 0
 	return nil
 }
 
@@ -264,19 +264,19 @@ func (q *Queue) clear() error {
 	err := q.files.remove(q.read.file, q.write.file)
 	q.write = q.write.next()
 	q.read = q.write
-	q.count.Store(q.handed)
+	q.count.Store(q.delivering)
 	q.unsynced = 0
 	return err
 }
 
-// use marks the queue as used and starts its timer. It is called before any access to the files.
-func (q *Queue) use() error {
+// markUsed marks the queue as used and starts its timer. It is called before any access to the files.
+func (q *Queue) markUsed() error {
 	if q.closed {
 		return ErrClosed
 	}
 	q.used = true
 	if q.timer == nil {
-		q.timer = time.AfterFunc(q.interval(), q.tend)
+		q.timer = time.AfterFunc(q.interval(), q.syncOrCloseIdle)
 		q.o.OnUse(true)
 	}
 	return nil
@@ -289,8 +289,8 @@ func (q *Queue) interval() time.Duration {
 	return idleAfter
 }
 
-// tend syncs a queue that was used, and closes its files if it was not.
-func (q *Queue) tend() {
+// syncOrCloseIdle syncs a queue that was used, and closes its files if it was not.
+func (q *Queue) syncOrCloseIdle() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.timer == nil {
@@ -318,14 +318,14 @@ func (q *Queue) closeIdle() (err error) {
 	case q.timer != nil && q.count.Load() == 0:
 		err = errors.Join(q.clear(), q.due.remove())
 	case q.unsynced > 0:
-		q.saved = -1
+		q.savedFile = -1
 		err = errors.Join(q.due.sync(), q.sync())
 	}
-	q.shut()
+	q.closeAll()
 	return err
 }
 
-func (q *Queue) shut() {
+func (q *Queue) closeAll() {
 	if q.timer != nil {
 		q.timer.Stop()
 		q.timer = nil
@@ -339,8 +339,8 @@ func (q *Queue) shut() {
 
 // Empty drops all messages.
 func (q *Queue) Empty() error {
-	q.handing.Lock()
-	defer q.handing.Unlock()
+	q.deliverMu.Lock()
+	defer q.deliverMu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
@@ -372,7 +372,7 @@ func (q *Queue) Remove() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	err := errors.Join(q.clear(), q.due.remove())
-	q.shut()
+	q.closeAll()
 	q.closed = true
 	return err
 }

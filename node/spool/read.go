@@ -38,8 +38,8 @@ func (q *Queue) pull() {
 }
 
 func (q *Queue) pullSome() bool {
-	q.handing.Lock()
-	defer q.handing.Unlock()
+	q.deliverMu.Lock()
+	defer q.deliverMu.Unlock()
 	n := q.wanted()
 	if n <= 0 || q.halted.Load() {
 		return false
@@ -48,7 +48,7 @@ func (q *Queue) pullSome() bool {
 	batch, read, err := q.take(q.batch[:0], n)
 	q.mu.Unlock()
 	if err != nil {
-		q.postpone(err)
+		q.retryLater(err)
 	}
 	q.demand.Add(-int64(len(batch)))
 	if len(batch) > 0 {
@@ -62,8 +62,8 @@ func (q *Queue) pullSome() bool {
 	return true
 }
 
-// postpone stops delivering for a while, because trying again at once would fail as well.
-func (q *Queue) postpone(err error) {
+// retryLater stops delivering for a while, because trying again at once would fail as well.
+func (q *Queue) retryLater(err error) {
 	q.o.Log.Error("failed to read disk queue", "queue", q.files.name, "err", err)
 	n := q.demand.Swap(0)
 	time.AfterFunc(pullRetry, func() {
@@ -76,8 +76,8 @@ func (q *Queue) postpone(err error) {
 // Halt ends deliveries: when it returns, deliver is not running and will not be called again.
 func (q *Queue) Halt() {
 	q.halted.Store(true)
-	q.handing.Lock()
-	defer q.handing.Unlock()
+	q.deliverMu.Lock()
+	defer q.deliverMu.Unlock()
 }
 
 // Take moves up to n messages to the end of into. It takes fewer if they are large, and none only if there are none.
@@ -100,13 +100,13 @@ func (q *Queue) Drop(n int64) int64 {
 
 // release removes messages that take has read from the count, once they are delivered.
 func (q *Queue) release(read int64) {
-	q.handed -= read
+	q.delivering -= read
 	q.count.Add(-read)
 }
 
 // take returns how many messages it has read. They stay in count until release.
 func (q *Queue) take(into []message.Message, n int) (batch []message.Message, read int64, err error) {
-	now, err := q.useDue()
+	now, err := q.beginRead()
 	if err != nil {
 		return into, 0, err
 	}
@@ -126,26 +126,26 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, re
 	}
 	read = int64(len(into) - before)
 	if q.unsynced += read; q.unsynced >= q.o.SyncEvery {
-		q.logged("failed to sync disk queue", q.sync())
+		q.logFailure("failed to sync disk queue", q.sync())
 	}
-	q.logged("failed to tidy disk queue", q.due.tidy())
+	q.logFailure("failed to compact due times of disk queue", q.due.compact())
 	if q.engine != nil && q.engine.left == 0 && q.read.file != q.write.file { // the file is fully read
 		_, err := q.advance()
-		q.logged("failed to read disk queue", err)
+		q.logFailure("failed to read disk queue", err)
 	}
 	return into, read, nil
 }
 
-// useDue calls use, loads the due times for reading, and returns the current time.
-func (q *Queue) useDue() (now int64, err error) {
+// beginRead calls markUsed, loads the due times for reading, and returns the current time.
+func (q *Queue) beginRead() (now int64, err error) {
 	now = time.Now().UnixNano()
-	if err = q.use(); err == nil {
+	if err = q.markUsed(); err == nil {
 		err = q.due.load(now)
 	}
 	return now, err
 }
 
-func (q *Queue) logged(what string, err error) {
+func (q *Queue) logFailure(what string, err error) {
 	if err != nil {
 		q.o.Log.Error(what, "queue", q.files.name, "err", err)
 	}
@@ -164,7 +164,7 @@ func (q *Queue) next() ([]byte, error) {
 		return nil, errUnreadable
 	}
 	q.read.offset += 4 + int64(len(record))
-	q.handed++
+	q.delivering++
 	return record, nil
 }
 
@@ -182,7 +182,7 @@ func (q *Queue) advance() (more bool, err error) {
 			q.write = q.write.next()
 		}
 		if p.records > 0 {
-			q.count.Store(max(q.count.Load(), q.handed+p.records))
+			q.count.Store(max(q.count.Load(), q.delivering+p.records))
 			return true, q.startEngine(p)
 		}
 		if err := q.discard(p); err != nil {
@@ -190,9 +190,9 @@ func (q *Queue) advance() (more bool, err error) {
 		}
 		q.read = q.read.next()
 	}
-	if lost := q.count.Load() - q.handed; lost > 0 {
+	if lost := q.count.Load() - q.delivering; lost > 0 {
 		q.o.Log.Error("disk queue ended early, messages are lost", "queue", q.files.name, "count", lost)
-		q.count.Store(q.handed)
+		q.count.Store(q.delivering)
 	}
 	return false, nil
 }
@@ -210,11 +210,11 @@ func (q *Queue) discard(p part) error {
 // Peek returns copies of up to n of the oldest messages, with bodies of about maxBytes, and a function that removes them. Until
 // then they stay on disk. It returns none only if the queue is empty.
 func (q *Queue) Peek(n, maxBytes int) (batch []message.Message, remove func() error, err error) {
-	q.handing.Lock() // waits for a delivery to the channel that is under way
-	defer q.handing.Unlock()
+	q.deliverMu.Lock() // waits for a delivery to the channel that is under way
+	defer q.deliverMu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now, err := q.useDue()
+	now, err := q.beginRead()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -251,8 +251,8 @@ func (q *Queue) endOf(file int64) int64 {
 
 // removeFrom removes n messages, if nothing was read since from.
 func (q *Queue) removeFrom(from position, n int) error {
-	q.handing.Lock()
-	defer q.handing.Unlock()
+	q.deliverMu.Lock()
+	defer q.deliverMu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.read != from {
