@@ -26,7 +26,7 @@ func BenchmarkBroadcast(b *testing.B) {
 	}
 }
 
-func TestBroadcastAllocatesForTheMessageNotForTheMembers(t *testing.T) {
+func TestBroadcastAllocationsDoNotGrowWithMembers(t *testing.T) {
 	count := func(members int) float64 {
 		m := New(Config{ID: "id", Name: "n"})
 		for i := range members {

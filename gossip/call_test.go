@@ -25,7 +25,7 @@ func TestCalls(t *testing.T) {
 	random := make([]byte, maxBody)
 	_, _ = rand.Read(random)
 	tests := map[string]func(*testing.T, *sim){
-		"come back with the handler's answer": func(t *testing.T, s *sim) {
+		"return the handler's answer": func(t *testing.T, s *sim) {
 			if got, err := call(s, t.Context(), "echo", []byte("x")); string(got) != "id-n00:x" || err != nil {
 				t.Errorf("%q, %v", got, err)
 			}
@@ -35,7 +35,7 @@ func TestCalls(t *testing.T) {
 				t.Errorf("%q, %v", got, err)
 			}
 			if _, err := s.nodes[1].Call(t.Context(), victim, "nothing", nil); !errors.Is(err, ErrNoHandler) {
-				t.Errorf("unknown kind: %v", err)
+				t.Errorf("unknown kind: got %v, want ErrNoHandler", err)
 			}
 		},
 		"carry the handler's error": func(t *testing.T, s *sim) {
@@ -77,10 +77,10 @@ func TestCalls(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 			if n := len(s.nodes[1].serving); n != 0 {
-				t.Errorf("%d handlers are still at work", n)
+				t.Errorf("%d handlers still run, want 0", n)
 			}
 		},
-		"take their handler with them when they are cancelled": func(t *testing.T, s *sim) {
+		"cancel their handler when they are cancelled": func(t *testing.T, s *sim) {
 			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(time.Second, cancel)
 			if _, err := call(s, ctx, "sleep", nil); !errors.Is(err, context.Canceled) {
@@ -88,10 +88,10 @@ func TestCalls(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 			if n := len(s.nodes[1].serving); n != 0 {
-				t.Errorf("%d handlers are still at work", n)
+				t.Errorf("%d handlers still run, want 0", n)
 			}
 		},
-		"beyond the limit are told that the member is busy": func(t *testing.T, s *sim) {
+		"beyond the limit get ErrBusy": func(t *testing.T, s *sim) {
 			for range maxServing {
 				go func() { _, _ = call(s, within(10*time.Second), "sleep", nil) }()
 			}
@@ -115,7 +115,7 @@ func TestCalls(t *testing.T) {
 				t.Errorf("%d bytes, %v", len(got), err)
 			}
 			if sent := s.nodes[0].host.Traffic().StreamBytes - before; sent > 10<<10 {
-				t.Errorf("a megabyte of zeros took %d bytes", sent)
+				t.Errorf("a megabyte of zeros took %d bytes, want at most 10 KiB", sent)
 			}
 		},
 		"that are too large are refused": func(t *testing.T, s *sim) {
@@ -140,15 +140,15 @@ func TestCalls(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 1, func(s *sim) {
 				s.add("n00")
-				handlers(s.add("n01").Mesh)
-				s.whole(10*time.Second, s.nodes...)
+				addHandlers(s.add("n01").Mesh)
+				s.waitConverged(10*time.Second, s.nodes...)
 				f(s.t, s)
 			})
 		})
 	}
 }
 
-func handlers(m *Mesh) {
+func addHandlers(m *Mesh) {
 	m.Handle("echo", func(_ context.Context, from string, body []byte) ([]byte, error) {
 		return fmt.Appendf(nil, "%s:%s", from, body), nil
 	})
@@ -165,22 +165,22 @@ func TestCallsReachMembersWithoutALink(t *testing.T) {
 	skipShort(t)
 	const size = 24
 	simulate(t, 2, func(s *sim) {
-		s.few = true
-		s.mesh(size)
-		time.Sleep(8 * time.Second) // links of the time when the mesh was small are given up
+		s.fewLinks = true
+		s.startMesh(size)
+		time.Sleep(8 * time.Second) // until the links made while the mesh was small are closed
 		caller := s.nodes[5]
 		before := caller.Stats().Links
 		if before == size-1 {
-			t.Fatal("the mesh is full")
+			t.Fatal("the caller already has a link to every member")
 		}
 		for _, n := range s.nodes {
-			handlers(n.Mesh)
+			addHandlers(n.Mesh)
 			if _, err := caller.Call(s.t.Context(), n.cfg.ID, "echo", nil); err != nil {
 				t.Errorf("%s: %v", n.name, err)
 			}
 		}
 		if got := caller.Stats().Links; got != size-1 {
-			t.Errorf("%d links after calls to everybody", got)
+			t.Errorf("got %d links after calling every member, want %d", got, size-1)
 		}
 		time.Sleep(8 * time.Second)
 		if got := caller.Stats().Links; got > before+2 {
@@ -191,10 +191,10 @@ func TestCallsReachMembersWithoutALink(t *testing.T) {
 
 func TestStreamsBetweenMembers(t *testing.T) {
 	simulate(t, 3, func(s *sim) {
-		s.mesh(2)
+		s.startMesh(2)
 		a, b := s.nodes[0], s.nodes[1]
 		if _, err := a.DialStream(s.t.Context(), b.cfg.ID, "raft"); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("a stream that nobody takes: %v", err)
+			t.Errorf("stream without a listener: got %v, want ErrUnreachable", err)
 		}
 		l := b.StreamListener("raft")
 		var from atomic.Value
@@ -225,7 +225,7 @@ func TestStreamsBetweenMembers(t *testing.T) {
 			t.Error("a closed listener accepts")
 		}
 		if _, err := a.DialStream(s.t.Context(), b.cfg.ID, "raft"); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("a stream that nobody takes any more: %v", err)
+			t.Errorf("stream after the listener closed: got %v, want ErrUnreachable", err)
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-func TestMetaSurvivesTheWire(t *testing.T) {
+func TestMetaRoundTrip(t *testing.T) {
 	long := strings.Repeat("x", maxName)
 	tests := map[string]meta{
 		"an IPv4 link":      {id: "id", name: "name", instance: 7, link: netip.MustParseAddrPort("10.1.2.3:4156")},
@@ -22,30 +22,30 @@ func TestMetaSurvivesTheWire(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := want.encode()
 			if len(b) >= 200 {
-				t.Errorf("%d bytes", len(b))
+				t.Errorf("got %d bytes, want fewer than 200", len(b))
 			}
 			if got, err := decodeMeta(b); got != want || err != nil {
-				t.Errorf("%+v, %v", got, err)
+				t.Errorf("got %+v, %v; want %+v", got, err, want)
 			}
 			if got, err := decodeMeta(append(b, "more"...)); got != want || err != nil {
 				t.Errorf("with fields of a later version: %+v, %v", got, err)
 			}
 			if _, err := decodeMeta(b[:len(b)-1]); !errors.Is(err, errMalformed) {
-				t.Errorf("cut off: %v", err)
+				t.Errorf("truncated: got %v, want errMalformed", err)
 			}
 		})
 	}
 }
 
-func TestHelloSurvivesTheWire(t *testing.T) {
+func TestHelloRoundTrip(t *testing.T) {
 	want := hello{cluster: "c", meta: meta{id: "id", name: "n", instance: 3, link: netip.MustParseAddrPort("10.0.0.1:2")},
 		uptime: 4, gossip: netip.MustParseAddrPort("10.0.0.1:1"), purpose: "raft", keyed: true, nonce: [nonceSize]byte{1, 2}}
 	b := want.encode()
 	if got, err := decodeHello(b); got != want || err != nil {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 	if _, err := decodeHello(b[:len(b)-1]); !errors.Is(err, errMalformed) {
-		t.Errorf("cut off: %v", err)
+		t.Errorf("truncated: got %v, want errMalformed", err)
 	}
 	old := bytes.Clone(b)
 	old[len(linkMagic)] = 0
@@ -54,23 +54,23 @@ func TestHelloSurvivesTheWire(t *testing.T) {
 	}
 }
 
-func TestFrames(t *testing.T) {
+func TestFrameRoundTrip(t *testing.T) {
 	f := newFramer()
 	tests := map[string]struct {
 		payload []byte
 		packed  bool
 	}{
 		"nothing":                {nil, false},
-		"a little":               {[]byte("hello"), false},
-		"much that repeats":      {bytes.Repeat([]byte("topic"), 1000), true},
-		"much that does not":     {padding[:5000], false},
-		"as much as is possible": {padding, false},
+		"small":                  {[]byte("hello"), false},
+		"large and compressible": {bytes.Repeat([]byte("topic"), 1000), true},
+		"large and random":       {padding[:5000], false},
+		"the largest chunk":      {padding, false},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			frame := f.frame(framePush, test.payload)
 			if packed := frame[4]&byte(frameCompressed) != 0; packed != test.packed {
-				t.Errorf("packed: %v", packed)
+				t.Errorf("compressed is %v, want %v", packed, test.packed)
 			}
 			kind, payload, err := readFrame(bytes.NewReader(frame), maxFrame)
 			if err != nil {
@@ -84,7 +84,7 @@ func TestFrames(t *testing.T) {
 	}
 }
 
-func TestFramesThatAreRefused(t *testing.T) {
+func TestBadFramesAreRejected(t *testing.T) {
 	f := newFramer()
 	if _, _, err := readFrame(bytes.NewReader(plainFrame(framePush, make([]byte, 101))), 100); !errors.Is(err, errFrameTooLarge) {
 		t.Errorf("too large: %v", err)
@@ -102,20 +102,20 @@ func TestFramesThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestRequestSurvivesTheWire(t *testing.T) {
+func TestRequestRoundTrip(t *testing.T) {
 	want := request{id: 9, timeout: 1500 * time.Millisecond, kind: "echo", body: []byte("body")}
 	got, err := decodeRequest(encodeRequest(want))
 	if err != nil || got.id != want.id || got.timeout != want.timeout || got.kind != want.kind || !bytes.Equal(got.body, want.body) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }
 
 // Earlier releases put several requests into one.
 func TestEveryRequestForChunksIsAnswered(t *testing.T) {
-	m := New(Config{ID: "id", Name: "n", State: newToy()})
+	m := New(Config{ID: "id", Name: "n", State: newCounterState()})
 	want := func(owner string) []byte { return appendText(nil, owner) }
-	m.cfg.State.(*toy).bump("a")
-	m.cfg.State.(*toy).bump("b")
+	m.cfg.State.(*counterState).bump("a")
+	m.cfg.State.(*counterState).bump("b")
 	chunks := 0
 	count := func(kind answer, _ []byte) error {
 		if kind == answerMore {
@@ -125,7 +125,7 @@ func TestEveryRequestForChunksIsAnswered(t *testing.T) {
 	}
 	m.serveChunks(appendBlock(appendBlock(appendBlock(nil, want("a")), nil), want("b")), count)
 	if chunks != 2 {
-		t.Errorf("%d chunks", chunks)
+		t.Errorf("got %d chunks, want 2", chunks)
 	}
 }
 
@@ -160,7 +160,7 @@ func FuzzLink(f *testing.F) {
 	for kind := range byte(16) {
 		f.Add(kind, []byte("\x05hello\x00\x00\x00\x01"))
 	}
-	m := New(Config{ID: "id", Name: "n", State: newToy()})
+	m := New(Config{ID: "id", Name: "n", State: newCounterState()})
 	l := m.newLink(&membership{}, nil, meta{id: "peer", name: "peer"}, true)
 	l.membership.group.closed = true // requests are decoded, and start nothing
 	f.Fuzz(func(t *testing.T, kind byte, b []byte) {

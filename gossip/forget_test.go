@@ -13,15 +13,15 @@ func (s *sim) status(n *simNode, id string) Status {
 	return m.Status
 }
 
-func TestSimForget(t *testing.T) {
+func TestSimForgetReachesAllMembers(t *testing.T) {
 	simulate(t, 21, func(s *sim) {
-		s.mesh(5)
+		s.startMesh(5)
 		a, gone, away := s.nodes[0], s.nodes[3], s.nodes[4]
 		if err := a.Forget(gone.cfg.ID); !errors.Is(err, ErrAlive) {
-			t.Errorf("a live member: %v", err)
+			t.Errorf("forget a live member: got %v, want ErrAlive", err)
 		}
 		if err := a.Forget(a.cfg.ID); !errors.Is(err, ErrAlive) {
-			t.Errorf("itself: %v", err)
+			t.Errorf("forget itself: got %v, want ErrAlive", err)
 		}
 		s.crash(gone)
 		time.Sleep(20 * time.Second)
@@ -30,17 +30,17 @@ func TestSimForget(t *testing.T) {
 		if err := a.Forget(gone.cfg.ID); err != nil {
 			t.Fatal(err)
 		}
-		s.within(100*time.Millisecond, "forgotten by those who are here", func() bool {
+		s.within(100*time.Millisecond, "forgotten by the connected nodes", func() bool {
 			return !slices.ContainsFunc(s.nodes[:3], func(n *simNode) bool { return s.status(n, gone.cfg.ID) != 0 })
 		})
 		if s.status(away, gone.cfg.ID) != Dead {
 			t.Error("it is forgotten on the other side of a partition")
 		}
 		s.net.Heal()
-		s.within(10*time.Second, "forgotten by the one who was away", func() bool { return s.status(away, gone.cfg.ID) == 0 })
+		s.within(10*time.Second, "forgotten by the node that was cut off", func() bool { return s.status(away, gone.cfg.ID) == 0 })
 		again := s.start(gone.name, gone.ip, nil)
 		rest := append(slices.Clone(s.nodes[:3]), away, again)
-		s.whole(10*time.Second, rest...)
+		s.waitConverged(10*time.Second, rest...)
 		if a.Forgotten(again.cfg.ID) {
 			t.Error("still forgotten")
 		}
@@ -49,10 +49,10 @@ func TestSimForget(t *testing.T) {
 
 func TestSimANodeThatIsReplacedOrRetiredIsForgotten(t *testing.T) {
 	simulate(t, 22, func(s *sim) {
-		s.mesh(3)
+		s.startMesh(3)
 		lost := s.nodes[2]
 		retired := s.start("retired", "10.0.0.9", func(c *Config) { c.Retired = func() bool { return true } })
-		s.whole(10*time.Second, s.nodes...)
+		s.waitConverged(10*time.Second, s.nodes...)
 		retired.stop()
 		rest := s.nodes[:2]
 		forgotten := func(id string) func() bool {
@@ -64,17 +64,17 @@ func TestSimANodeThatIsReplacedOrRetiredIsForgotten(t *testing.T) {
 		s.crash(lost)
 		wiped := s.start(lost.name, lost.ip, func(c *Config) { c.ID = "id-after-the-wipe" })
 		s.within(10*time.Second, "the node before the wipe forgotten", forgotten(lost.cfg.ID))
-		s.whole(10*time.Second, rest[0], rest[1], wiped)
+		s.waitConverged(10*time.Second, rest[0], rest[1], wiped)
 	})
 }
 
-func TestSimMissingMembersAreExpectedAlsoAfterARestart(t *testing.T) {
+func TestSimMissingMembersSurviveARestart(t *testing.T) {
 	simulate(t, 24, func(s *sim) {
 		file := filepath.Join(s.t.TempDir(), "members")
 		with := func(c *Config) { c.MembersFile = file }
-		s.mesh(3)
+		s.startMesh(3)
 		n := s.start("n", "10.0.0.9", with)
-		s.whole(10*time.Second, s.nodes...)
+		s.waitConverged(10*time.Second, s.nodes...)
 		died := time.Now().Add(-time.Hour)
 		n.Expect("id-unmet", died)
 		n.Expect("id-n02", died) // which is alive
@@ -90,10 +90,10 @@ func TestSimMissingMembersAreExpectedAlsoAfterARestart(t *testing.T) {
 		expected(n)
 		s.crash(n)
 		again := s.start("n", "10.0.0.9", with)
-		s.whole(10*time.Second, s.nodes[0], again)
+		s.waitConverged(10*time.Second, s.nodes[0], again)
 		expected(again)
 		if len(again.Members()) != 2 {
-			s.t.Errorf("it says it met %v", again.Members())
+			s.t.Errorf("got members %v, want 2", again.Members())
 		}
 	})
 }
@@ -102,8 +102,8 @@ func TestSimMissingMembersAreExpectedAlsoAfterARestart(t *testing.T) {
 func TestSimAGoodbyeReachesMembersWithoutALink(t *testing.T) {
 	skipShort(t)
 	simulate(t, 23, func(s *sim) {
-		s.few = true
-		s.mesh(30)
+		s.fewLinks = true
+		s.startMesh(30)
 		time.Sleep(10 * time.Second)
 		leaving := s.nodes[15]
 		rest := without(s.nodes, leaving)
@@ -114,7 +114,7 @@ func TestSimAGoodbyeReachesMembersWithoutALink(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, n := range rest {
 			if got := s.status(n, leaving.cfg.ID); got != Left {
-				t.Errorf("%s believes that it is %s", n.name, got)
+				t.Errorf("%s: got status %s, want left", n.name, got)
 			}
 		}
 	})

@@ -12,7 +12,7 @@ func labelled(b ...byte) []byte {
 	return append(append([]byte{mlLabel, 1}, 'c'), b...)
 }
 
-func TestPacketsThatAreKeptOut(t *testing.T) {
+func TestGuardRejectsUnsafePackets(t *testing.T) {
 	tests := map[string]struct {
 		packet []byte
 		admit  bool
@@ -37,16 +37,16 @@ func TestPacketsThatAreKeptOut(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			if got := admitPacket(test.packet, "c", false); got != test.admit {
-				t.Errorf("admitted: %v", got)
+				t.Errorf("admitted is %v, want %v", got, test.admit)
 			}
 			if !admitPacket(test.packet, "c", true) {
-				t.Error("an encrypted packet was looked into")
+				t.Error("an encrypted packet was rejected")
 			}
 		})
 	}
 }
 
-// pushPull makes what a memberlist sends.
+// pushPull encodes a push/pull message as memberlist does.
 func pushPull(t testing.TB, h listHeader, entries ...listEntry) []byte {
 	t.Helper()
 	b := bytes.NewBuffer([]byte{mlPushPull})
@@ -66,7 +66,7 @@ func anys(entries []listEntry) (a []any) {
 	return a
 }
 
-func TestStreamsThatAreKeptOut(t *testing.T) {
+func TestGuardRejectsUnsafeStreams(t *testing.T) {
 	good := listEntry{Name: "n", Addr: []byte{10, 0, 0, 1}, Port: 1, Vsn: make([]byte, versionFields)}
 	short := good
 	short.Vsn = []byte{1, 2}
@@ -85,7 +85,7 @@ func TestStreamsThatAreKeptOut(t *testing.T) {
 		"fewer members than it says":        {pushPull(t, listHeader{Nodes: 2}, good), false},
 		"a compressed message":              {labelled(mlCompressed, 1), false},
 		"a message for users":               {labelled(8, 1), false},
-		"what is no msgpack":                {[]byte{mlPushPull, 0xc1, 0xc1}, false},
+		"invalid msgpack":                   {[]byte{mlPushPull, 0xc1, 0xc1}, false},
 		"nothing":                           {nil, true},
 		"a label that ends early":           {[]byte{mlLabel, 9, 'c'}, false},
 		"a label that ends before its size": {[]byte{mlLabel}, false},
@@ -99,7 +99,7 @@ func TestStreamsThatAreKeptOut(t *testing.T) {
 				t.Errorf("%d of %d bytes passed, %v", len(got), len(test.stream), err)
 			}
 			if !test.admit && len(got) > 0 {
-				t.Errorf("%d bytes passed", len(got))
+				t.Errorf("%d bytes passed, want 0", len(got))
 			}
 		})
 	}
@@ -114,7 +114,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	endless := readerFunc(func(b []byte) (int, error) { return len(b), nil })
 	n, err := io.Copy(io.Discard, readerFunc(func(b []byte) (int, error) { return g.read(endless, b) }))
 	if err != nil || n != maxStreamBytes {
-		t.Errorf("%d bytes, %v", n, err)
+		t.Errorf("got %d bytes, %v; want %d", n, err, maxStreamBytes)
 	}
 }
 

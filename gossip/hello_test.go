@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-func side(name string, keys ...[]byte) handshake {
+func newSide(name string, keys ...[]byte) handshake {
 	return handshake{keys: keys, mine: hello{cluster: "c", meta: meta{id: "id-" + name, name: name}, keyed: len(keys) > 0, nonce: newNonce()}}
 }
 
-// shake runs a handshake over a pipe and returns how it went for the dialler and for the listener.
-func shake(dialler, listener handshake) (errD, errL error) {
+// runHandshake runs a handshake over a pipe and returns the errors of the dialler and the listener.
+func runHandshake(dialler, listener handshake) (errD, errL error) {
 	d, l := net.Pipe()
 	done := make(chan error, 1)
 	go func() {
@@ -28,29 +28,29 @@ func shake(dialler, listener handshake) (errD, errL error) {
 }
 
 func TestHandshakes(t *testing.T) {
-	other := side("b")
+	other := newSide("b")
 	other.mine.cluster = "d"
-	picky := side("b")
+	picky := newSide("b")
 	picky.admit = func(hello) error { return errRefused{refusedPurpose} }
 	tests := map[string]struct {
 		dialler, listener handshake
 		why               refusal // of the dialler; 0: none
 	}{
-		"without keys":                       {side("a"), side("b"), 0},
-		"with the same key":                  {side("a", key(1)), side("b", key(1)), 0},
-		"in the middle of a rotation":        {side("a", key(1), key(2)), side("b", key(2), key(1)), 0},
-		"with a primary the other can check": {side("a", key(1)), side("b", key(1), key(2)), 0},
-		"with a primary the other has not":   {side("a", key(2), key(1)), side("b", key(1)), refusedKey},
-		"with other keys":                    {side("a", key(1)), side("b", key(2)), refusedKey},
-		"with a key at one end only":         {side("a"), side("b", key(1)), refusedKey},
-		"with a key at the other end only":   {side("a", key(1)), side("b"), refusedKey},
-		"between clusters":                   {side("a"), other, refusedCluster},
-		"for a purpose that nobody serves":   {side("a"), picky, refusedPurpose},
+		"without keys":                       {newSide("a"), newSide("b"), 0},
+		"with the same key":                  {newSide("a", key(1)), newSide("b", key(1)), 0},
+		"in the middle of a rotation":        {newSide("a", key(1), key(2)), newSide("b", key(2), key(1)), 0},
+		"with a primary the other can check": {newSide("a", key(1)), newSide("b", key(1), key(2)), 0},
+		"with a primary the other lacks":     {newSide("a", key(2), key(1)), newSide("b", key(1)), refusedKey},
+		"with other keys":                    {newSide("a", key(1)), newSide("b", key(2)), refusedKey},
+		"with a key at one end only":         {newSide("a"), newSide("b", key(1)), refusedKey},
+		"with a key at the other end only":   {newSide("a", key(1)), newSide("b"), refusedKey},
+		"between clusters":                   {newSide("a"), other, refusedCluster},
+		"for a purpose that nobody serves":   {newSide("a"), picky, refusedPurpose},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				errD, errL := shake(test.dialler, test.listener)
+				errD, errL := runHandshake(test.dialler, test.listener)
 				if test.why == 0 {
 					if errD != nil || errL != nil {
 						t.Errorf("dialler: %v, listener: %v", errD, errL)
@@ -66,7 +66,7 @@ func TestHandshakes(t *testing.T) {
 	}
 }
 
-func TestAProofIsGoodForOneSideOfOneHandshake(t *testing.T) {
+func TestProofIsValidForOneSideOfOneHandshake(t *testing.T) {
 	a, b := hello{meta: meta{id: "a"}, nonce: newNonce()}.encode(), hello{meta: meta{id: "b"}, nonce: newNonce()}.encode()
 	g := handshake{keys: [][]byte{key(1)}}
 	shown := g.prove("dialler", a, b)
@@ -88,17 +88,17 @@ func TestAProofIsGoodForOneSideOfOneHandshake(t *testing.T) {
 	}
 }
 
-func TestASilentStrangerIsNotWaitedForLong(t *testing.T) {
+func TestHandshakeWithSilentPeerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, l := net.Pipe()
 		start := time.Now()
-		if _, err := side("b").run(l, false, time.Second); err == nil || time.Since(start) != time.Second {
-			t.Errorf("%v after %v", err, time.Since(start))
+		if _, err := newSide("b").run(l, false, time.Second); err == nil || time.Since(start) != time.Second {
+			t.Errorf("got %v after %v, want an error after 1s", err, time.Since(start))
 		}
 	})
 }
 
-func TestARingFollowsItsFile(t *testing.T) {
+func TestSetKeysReplacesTheRing(t *testing.T) {
 	a, b, c := key(1), key(2), key(3)
 	m := New(Config{ID: "i", Name: "n", Keys: [][]byte{a, b}})
 	for _, step := range []struct {
@@ -126,7 +126,7 @@ func TestARingFollowsItsFile(t *testing.T) {
 	}
 }
 
-func TestConfigurationsThatCannotBe(t *testing.T) {
+func TestInvalidConfigIsRejected(t *testing.T) {
 	good := func() Config {
 		return Config{ID: "i", Name: "n", Bind: "127.0.0.1:0", LinkBind: "127.0.0.1:0"}
 	}
@@ -152,9 +152,9 @@ func TestConfigurationsThatCannotBe(t *testing.T) {
 }
 
 func TestAdvertisedAddresses(t *testing.T) {
-	dns := &names{ips: map[string][]string{"me": {"fe80::1", "10.9.9.9"}}}
+	dns := &fakeResolver{ips: map[string][]string{"me": {"fe80::1", "10.9.9.9"}}}
 	tests := map[string]struct{ advertise, link, wantAddr, wantLink string }{
-		"are those bound to":           {"", "", "127.0.0.1:<gossip>", "127.0.0.1:<link>"},
+		"default to the bound ones":    {"", "", "127.0.0.1:<gossip>", "127.0.0.1:<link>"},
 		"may be another host":          {"10.1.1.1", "10.1.1.2", "10.1.1.1:<gossip>", "10.1.1.2:<link>"},
 		"may have another port":        {"10.1.1.1:5", ":6", "10.1.1.1:5", "127.0.0.1:6"},
 		"may be a name, resolved once": {"me:5", "me", "10.9.9.9:5", "10.9.9.9:<link>"},

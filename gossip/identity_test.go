@@ -9,38 +9,38 @@ import (
 	"time"
 )
 
-func TestMeshIDsThatMeet(t *testing.T) {
+func TestMeshIDsMerge(t *testing.T) {
 	none, low, high := meshID{}, meshID{number: 1}, meshID{number: 2}
 	final, other := meshID{2, true}, meshID{1, true}
 	tests := map[string]struct {
 		a, b, want meshID
 		admits     bool
 	}{
-		"none and none":                        {none, none, none, true},
-		"a node without an id takes one":       {none, high, high, true},
-		"a final one as well":                  {none, final, final, true},
-		"of provisional ones the lower counts": {high, low, low, true},
-		"a final one beats a lower one":        {low, final, final, true},
-		"an id becomes final everywhere":       {high, final, final, true},
-		"two final ones stay apart":            {final, other, final, false},
+		"none and none":                      {none, none, none, true},
+		"a node without an id takes one":     {none, high, high, true},
+		"a final one as well":                {none, final, final, true},
+		"of provisional ones the lower wins": {high, low, low, true},
+		"a final one beats a lower one":      {low, final, final, true},
+		"an id becomes final everywhere":     {high, final, final, true},
+		"two final ones stay apart":          {final, other, final, false},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			if got := test.a.merge(test.b); got != test.want {
-				t.Errorf("%v", got)
+				t.Errorf("got %v, want %v", got, test.want)
 			}
 			if test.admits && test.b.merge(test.a) != test.want {
 				t.Errorf("the other way round: %v", test.b.merge(test.a))
 			}
 			if test.a.admits(test.b) != test.admits || test.b.admits(test.a) != test.admits {
-				t.Error("admitted, or not")
+				t.Errorf("admits is not %v in both directions", test.admits)
 			}
 		})
 	}
 }
 
-// oneID waits until all nodes have the same id.
-func (s *sim) oneID(d time.Duration, final bool, nodes ...*simNode) meshID {
+// waitOneID waits until all nodes have the same id.
+func (s *sim) waitOneID(d time.Duration, final bool, nodes ...*simNode) meshID {
 	s.t.Helper()
 	s.within(d, "one mesh id", func() bool {
 		id := nodes[0].identity.get()
@@ -55,7 +55,7 @@ func (s *sim) oneID(d time.Duration, final bool, nodes ...*simNode) meshID {
 }
 
 // A member ends, and its address is given to a node of another mesh, with the same cluster name and default options.
-func TestSimMeshesStayApartWhenAnAddressChangesHands(t *testing.T) {
+func TestSimMeshesStayApartWhenAnAddressIsReused(t *testing.T) {
 	tests := map[string]struct {
 		company time.Duration // of the first mesh, before the member ends
 		seeds   []string      // of the node that gets its address
@@ -69,13 +69,13 @@ func TestSimMeshesStayApartWhenAnAddressChangesHands(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for _, end := range []func(*sim, *simNode){(*sim).crash, func(_ *sim, n *simNode) { n.host.PowerOff(); n.stop() }} {
 				simulate(t, 11, func(s *sim) {
-					s.mesh(3)
+					s.startMesh(3)
 					staging := s.nodes[:2:2]
 					production := s.start("p1", "10.1.0.1", func(c *Config) { c.Seeds = nil })
 					time.Sleep(test.company)
 					freed := s.nodes[2]
 					end(s, freed)
-					time.Sleep(50 * time.Millisecond) // its host gets no rest: the others still believe in it
+					time.Sleep(50 * time.Millisecond) // the address is reused while the others still count it as alive
 					taker := s.start("p2", freed.ip, func(c *Config) { c.Seeds = test.seeds })
 					for range 60 {
 						time.Sleep(time.Second)
@@ -85,11 +85,11 @@ func TestSimMeshesStayApartWhenAnAddressChangesHands(t *testing.T) {
 							}
 						}
 					}
-					s.whole(time.Second, staging...)
+					s.waitConverged(time.Second, staging...)
 					if test.seeds != nil {
-						s.whole(time.Second, production, taker)
+						s.waitConverged(time.Second, production, taker)
 					} else {
-						s.whole(time.Second, taker)
+						s.waitConverged(time.Second, taker)
 					}
 				})
 			}
@@ -97,16 +97,16 @@ func TestSimMeshesStayApartWhenAnAddressChangesHands(t *testing.T) {
 	}
 }
 
-func TestSimMeshesThatASeedBringsTogetherRefuseEachOther(t *testing.T) {
+func TestSimSeedOfAnotherMeshIsRefused(t *testing.T) {
 	simulate(t, 12, func(s *sim) {
-		var log, theirs lines
+		var log, theirs logRecorder
 		a := s.start("a", "10.0.0.1", func(c *Config) { c.Seeds = nil; log.config(c) })
 		b := s.start("b", "10.0.0.2", func(c *Config) { c.Seeds = []string{"10.0.0.1:4155"} })
 		x := s.start("x", "10.1.0.1", func(c *Config) { c.Seeds = nil })
 		file := filepath.Join(s.t.TempDir(), "mesh")
 		y := s.start("y", "10.1.0.2", func(c *Config) { c.Seeds = []string{"10.1.0.1:4155"}; c.MeshFile = file })
 		time.Sleep(2 * time.Minute)
-		if s.oneID(time.Second, true, a, b) == s.oneID(time.Second, true, x, y) {
+		if s.waitOneID(time.Second, true, a, b) == s.waitOneID(time.Second, true, x, y) {
 			t.Fatal("two meshes have one id")
 		}
 		s.crash(y)
@@ -115,11 +115,11 @@ func TestSimMeshesThatASeedBringsTogetherRefuseEachOther(t *testing.T) {
 			theirs.config(c)
 		})
 		time.Sleep(30 * time.Second)
-		s.whole(time.Second, a, b)
-		s.whole(time.Second, x, y)
-		for _, l := range []*lines{&log, &theirs} {
+		s.waitConverged(time.Second, a, b)
+		s.waitConverged(time.Second, x, y)
+		for _, l := range []*logRecorder{&log, &theirs} {
 			if n := l.count("refused a node of another mesh"); n != 1 || l.count("push/pull") != 0 {
-				t.Errorf("told %d times: %s", n, strings.Join(l.text, ""))
+				t.Errorf("refusal logged %d times, want once and no push/pull error: %s", n, strings.Join(l.text, ""))
 			}
 		}
 	})
@@ -129,14 +129,14 @@ func TestSimAMeshAgreesOnOneID(t *testing.T) {
 	skipShort(t)
 	t.Run("formed at once", func(t *testing.T) {
 		simulate(t, 13, func(s *sim) {
-			s.mesh(12)
-			id := s.oneID(2*time.Second, false, s.nodes...)
-			if final := s.oneID(2*time.Minute, true, s.nodes...); final.number != id.number {
+			s.startMesh(12)
+			id := s.waitOneID(2*time.Second, false, s.nodes...)
+			if final := s.waitOneID(2*time.Minute, true, s.nodes...); final.number != id.number {
 				t.Error("the id has changed")
 			}
 			s.nodes = append(s.nodes, s.add("late"))
 			s.nodes = s.nodes[:len(s.nodes)-1]
-			s.oneID(2*time.Second, true, s.nodes...)
+			s.waitOneID(2*time.Second, true, s.nodes...)
 		})
 	})
 	t.Run("formed in two parts", func(t *testing.T) {
@@ -151,19 +151,19 @@ func TestSimAMeshAgreesOnOneID(t *testing.T) {
 			s.net.Split(hosts(s.nodes[:2]), hosts(s.nodes[2:]))
 			time.Sleep(5 * time.Minute)
 			s.net.Heal()
-			s.whole(10*time.Second, s.nodes...)
-			s.oneID(2*time.Second, false, s.nodes...)
-			s.oneID(2*time.Minute, true, s.nodes...)
+			s.waitConverged(10*time.Second, s.nodes...)
+			s.waitOneID(2*time.Second, false, s.nodes...)
+			s.waitOneID(2*time.Minute, true, s.nodes...)
 		})
 	})
 	t.Run("halves of one mesh, an hour later", func(t *testing.T) {
 		simulate(t, 15, func(s *sim) {
-			s.mesh(4)
-			s.oneID(2*time.Minute, true, s.nodes...)
+			s.startMesh(4)
+			s.waitOneID(2*time.Minute, true, s.nodes...)
 			s.net.Split(hosts(s.nodes[:2]), hosts(s.nodes[2:]))
 			time.Sleep(time.Hour)
 			s.net.Heal()
-			s.whole(10*time.Second, s.nodes...)
+			s.waitConverged(10*time.Second, s.nodes...)
 		})
 	})
 }
@@ -173,18 +173,18 @@ func TestSimEarlierReleasesStayMembers(t *testing.T) {
 	skipShort(t)
 	simulate(t, 16, func(s *sim) {
 		for i := range 5 {
-			s.old = i%2 == 0
+			s.legacy = i%2 == 0
 			s.add(string(rune('a' + i)))
 		}
-		s.whole(10*time.Second, s.nodes...)
-		s.oneID(2*time.Minute, true, s.nodes[1], s.nodes[3])
+		s.waitConverged(10*time.Second, s.nodes...)
+		s.waitOneID(2*time.Minute, true, s.nodes[1], s.nodes[3])
 		old, rest := s.nodes[4], s.nodes[:4]
 		s.net.Split(hosts([]*simNode{old}), hosts(rest))
 		time.Sleep(2 * time.Minute)
 		s.net.Heal()
-		s.whole(10*time.Second, s.nodes...)
+		s.waitConverged(10*time.Second, s.nodes...)
 		old.publish()
-		s.equal(5*time.Second, s.nodes...)
+		s.waitEqual(5*time.Second, s.nodes...)
 		if s.nodes[0].identity.get().number != 0 {
 			t.Error("an earlier release has an id")
 		}
@@ -204,9 +204,9 @@ func TestFilesOfALaterReleaseAreLeftAlone(t *testing.T) {
 	write(members, "# nsqmesh members, format 2\n10.0.0.1:1;b\n")
 	cfg := Config{ID: "i", Name: "n", Bind: "127.0.0.1:0", MeshFile: mesh, MembersFile: members}
 	if err := New(cfg).Listen(); !errors.Is(err, errLaterFormat) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want errLaterFormat", err)
 	}
-	var log lines
+	var log logRecorder
 	log.config(&cfg)
 	m := New(cfg)
 	m.membersFile.load(m.node)
@@ -217,11 +217,11 @@ func TestFilesOfALaterReleaseAreLeftAlone(t *testing.T) {
 	}
 	write(mesh, "{")
 	if err := New(cfg).Listen(); err == nil {
-		t.Error("a damaged file is taken")
+		t.Error("a damaged file was accepted")
 	}
 }
 
-func TestLastKnownMembersOfEarlierReleases(t *testing.T) {
+func TestMembersFileOfEarlierReleasesIsRead(t *testing.T) {
 	got, err := parseMembers("10.0.0.4:4155 # n4 id-4\n[fd00::1]:4155 # n5 id-5\n", time.Now())
 	if err != nil || len(got) != 2 || got[0].Name != "n4" || got[0].ID != "id-4" || got[0].Addressed || got[1].addr.Port() != 4155 {
 		t.Errorf("%+v, %v", got, err)

@@ -8,96 +8,96 @@ import (
 	"time"
 )
 
-func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
-	silent := func(s *stand) { s.markUnlisted(who(1).peerName(), who(1)) }
-	tests := map[string]func(*stand){
-		"a member that fell silent before the last one did is back as a suspect": func(s *stand) {
+func TestIsolatedNodeKeepsSilentMembersAlive(t *testing.T) {
+	silent := func(s *tableFixture) { s.markUnlisted(processMeta(1).peerName(), processMeta(1)) }
+	tests := map[string]func(*tableFixture){
+		"a member that fell silent before the last one did is back as a suspect": func(s *tableFixture) {
 			silent(s)
-			s.is(Dead)
-			s.pass(silenceWindow - 5*time.Second)
-			s.lonely()
-			s.is(Suspect)
+			s.wantStatus(Dead)
+			s.advance(silenceWindow - 5*time.Second)
+			s.isolate()
+			s.wantStatus(Suspect)
 			time.Sleep(24 * time.Hour)
-			s.is(Suspect)
+			s.wantStatus(Suspect)
 		},
-		"a member that has long been silent is not": func(s *stand) {
+		"a member that has long been silent is not": func(s *tableFixture) {
 			silent(s)
-			s.pass(silenceWindow)
-			s.lonely()
-			s.is(Dead)
+			s.advance(silenceWindow)
+			s.isolate()
+			s.wantStatus(Dead)
 			if !s.isAlive("other") || !s.isIsolated() {
-				s.t.Error("the last one is taken for dead")
+				s.t.Error("the last member counts as dead, or the node is not isolated")
 			}
 		},
-		"there is proof": func(s *stand) {
+		"proof of an end counts while isolated": func(s *tableFixture) {
 			silent(s)
-			s.lonely()
-			s.is(Suspect)
+			s.isolate()
+			s.wantStatus(Suspect)
 			s.markEnded("id", 1)
-			s.is(Dead)
-			s.updateProcess("other", other.instance, func(p *process) { p.left = true })
+			s.wantStatus(Dead)
+			s.updateProcess("other", otherMeta.instance, func(p *process) { p.left = true })
 			if s.isIsolated() {
 				s.t.Error("isolated from members that are gone")
 			}
 		},
-		"a goodbye of the last one leaves a silent one": func(s *stand) {
+		"a goodbye of the last one leaves a silent one": func(s *tableFixture) {
 			silent(s)
-			s.markLeft("other", other.instance)
-			s.lonely()
-			s.is(Suspect)
+			s.markLeft("other", otherMeta.instance)
+			s.isolate()
+			s.wantStatus(Suspect)
 		},
-		"when one is heard again the others have some time, too": func(s *stand) {
+		"after the isolation ends silent members get a grace period": func(s *tableFixture) {
 			silent(s)
-			s.lonely()
+			s.isolate()
 			time.Sleep(time.Hour)
-			s.markLinked(other, at, s.other)
+			s.markLinked(otherMeta, memberAddr, s.other)
 			s.alone = false
-			s.hear(s.other)
-			s.is(Suspect)
+			s.receive(s.other)
+			s.wantStatus(Suspect)
 			if s.isIsolated() {
 				s.t.Error("still isolated")
 			}
-			s.pass(isolationGrace - time.Millisecond)
-			s.is(Suspect)
-			s.pass(2 * time.Millisecond)
-			s.is(Dead)
+			s.advance(isolationGrace - time.Millisecond)
+			s.wantStatus(Suspect)
+			s.advance(2 * time.Millisecond)
+			s.wantStatus(Dead)
 		},
-		"whoever was heard after the end of isolation is judged as always": func(s *stand) {
-			s.lonely()
-			s.is(Suspect)
-			s.markLinked(other, at, s.other)
+		"a member that sent data after the isolation gets no grace period": func(s *tableFixture) {
+			s.isolate()
+			s.wantStatus(Suspect)
+			s.markLinked(otherMeta, memberAddr, s.other)
 			s.alone = false
-			s.is(Alive)
+			s.wantStatus(Alive)
 			silent(s)
-			s.is(Dead)
+			s.wantStatus(Dead)
 		},
-		"a process that stood still has not heard for a reason": func(s *stand) {
+		"a stalled process does not count as isolated at once": func(s *tableFixture) {
 			s.sweep()
 			time.Sleep(s.silence + time.Second)
 			s.sweep()
 			if s.isIsolated() {
-				s.t.Error("isolated before it had time to listen")
+				s.t.Error("isolated before it had time to read")
 			}
 			time.Sleep(s.silence)
 			s.sweep()
 			if !s.isIsolated() {
-				s.t.Error("not isolated although nobody talks")
+				s.t.Error("not isolated although no member sends data")
 			}
 		},
-		"everybody left": func(s *stand) {
-			s.markLeft("other", other.instance)
-			s.lonely()
+		"everybody left": func(s *tableFixture) {
+			s.markLeft("other", otherMeta.instance)
+			s.isolate()
 			if s.isIsolated() || s.countAlive() != 0 {
-				s.t.Error("isolated from those who said goodbye")
+				s.t.Error("isolated from members that said goodbye")
 			}
 		},
 	}
 	for name, f := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newStand(t)
+				s := newTableFixture(t)
 				if name != "everybody left" {
-					s.markListed(who(1), at)
+					s.markListed(processMeta(1), memberAddr)
 				}
 				f(s)
 			})
@@ -105,25 +105,25 @@ func TestWhoHearsNobodyTakesSilenceForNothing(t *testing.T) {
 	}
 }
 
-func TestSimANodeThatIsCutOffGoesOnWithWhatItKnew(t *testing.T) {
+func TestSimANodeThatIsCutOffKeepsItsMembers(t *testing.T) {
 	skipShort(t)
 	for seed := range *seeds {
 		for _, size := range []int{2, 3, 7} {
 			t.Run(fmt.Sprintf("%d nodes, seed %d", size, seed), func(t *testing.T) {
 				simulate(t, seed, func(s *sim) {
-					s.mesh(size)
+					s.startMesh(size)
 					lost, rest := s.nodes[s.rng.IntN(size)], s.nodes
 					rest = without(rest, lost)
 					s.net.Split(hosts([]*simNode{lost}), hosts(rest))
 					took := s.within(10*time.Second, "isolation", func() bool { return lost.Stats().Isolated })
 					if took > 5*time.Second {
-						t.Errorf("it took %v", took)
+						t.Errorf("isolated after %v, want at most 5s", took)
 					}
 					if size > 2 {
-						s.whole(10*time.Second, rest...)
+						s.waitConverged(10*time.Second, rest...)
 					}
 					knows := func(n *simNode) bool { return lost.Alive(n.cfg.ID) }
-					s.within(3*time.Second, "everybody to count again", func() bool { return all(rest, knows) })
+					s.within(3*time.Second, "all members to count as alive again", func() bool { return all(rest, knows) })
 					for end := time.Now().Add(5 * time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 						if !all(rest, knows) || !lost.Stats().Isolated || lost.Stats().Alive != 0 {
 							t.Fatalf("not isolated any more%s", s.views())
@@ -131,9 +131,9 @@ func TestSimANodeThatIsCutOffGoesOnWithWhatItKnew(t *testing.T) {
 					}
 					s.net.Heal()
 					heal := time.Now()
-					for !wholeNow(s.nodes) {
+					for !converged(s.nodes) {
 						if !all(rest, knows) {
-							t.Fatalf("somebody is missing in the middle of the heal%s", s.views())
+							t.Fatalf("a member is missing while the partition heals%s", s.views())
 						}
 						time.Sleep(5 * time.Millisecond)
 						if time.Since(heal) > 15*time.Second {
@@ -153,10 +153,10 @@ func all(nodes []*simNode, f func(*simNode) bool) bool {
 	return !slices.ContainsFunc(nodes, func(n *simNode) bool { return !f(n) })
 }
 
-// A host that comes back without its node refuses connections: that is the proof which was missing.
+// A host that comes back without its node refuses connections: that proves that the process has ended.
 func TestSimAnIsolatedNodeStillLearnsOfDeaths(t *testing.T) {
 	simulate(t, 3, func(s *sim) {
-		s.mesh(3)
+		s.startMesh(3)
 		for _, n := range s.nodes[1:] {
 			n.host.PowerOff()
 			n.stop()
@@ -164,12 +164,12 @@ func TestSimAnIsolatedNodeStillLearnsOfDeaths(t *testing.T) {
 		s.within(10*time.Second, "isolation", func() bool { return s.nodes[0].Stats().Isolated })
 		time.Sleep(time.Minute)
 		if !s.nodes[0].Alive(s.nodes[1].cfg.ID) {
-			t.Error("it does not count any more")
+			t.Error("a silent member no longer counts as alive")
 		}
 		s.nodes[1].host.PowerOn()
 		s.within(5*time.Second, "one death", func() bool { return !s.nodes[0].Alive(s.nodes[1].cfg.ID) })
 		if !s.nodes[0].Alive(s.nodes[2].cfg.ID) || !s.nodes[0].Stats().Isolated {
-			t.Error("the other one does not count any more")
+			t.Error("the other member no longer counts as alive, or the isolation ended")
 		}
 		s.nodes[2].host.PowerOn()
 		s.within(5*time.Second, "the end of isolation", func() bool {

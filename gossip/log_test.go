@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-func TestLinesOfMemberlistBecomeRecords(t *testing.T) {
+func TestMemberlistLinesBecomeLogRecords(t *testing.T) {
 	tests := map[string]struct{ line, want string }{
 		"a warning":             {"[WARN] memberlist: Refuting a suspect message (from: x)\n", `level=WARN msg="Refuting a suspect message (from: x)"`},
-		"an error is another's": {"[ERR] memberlist: Failed to decode ping: EOF\n", `level=WARN msg="Failed to decode ping: EOF"`},
+		"an error is a warning": {"[ERR] memberlist: Failed to decode ping: EOF\n", `level=WARN msg="Failed to decode ping: EOF"`},
 		"information":           {"[INFO] memberlist: Suspect x\n", `level=INFO msg="Suspect x"`},
 		"debugging":             {"[DEBUG] memberlist: Stream\n", `level=DEBUG msg=Stream`},
 		"without a level":       {"something\n", `level=DEBUG msg=something`},
@@ -25,15 +25,15 @@ func TestLinesOfMemberlistBecomeRecords(t *testing.T) {
 				t.Errorf("%d, %v", n, err)
 			}
 			if !strings.Contains(out.String(), test.want) {
-				t.Error(out.String())
+				t.Errorf("got %q, want %q in it", out.String(), test.want)
 			}
 		})
 	}
 }
 
-func TestLinesThatRepeatAreToldOnceAMinute(t *testing.T) {
+func TestRepeatedLinesAreLoggedOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var out lines
+		var out logRecorder
 		w := &logWriter{log: slog.New(slog.NewTextHandler(&out, nil))}
 		say := func(s string) { _, _ = fmt.Fprintf(w, "[WARN] memberlist: %s\n", s) }
 		for port := range 100 {
@@ -57,7 +57,7 @@ func TestLinesThatRepeatAreToldOnceAMinute(t *testing.T) {
 		time.Sleep(logWindow + time.Second)
 		say("and another minute")
 		if out.count("another minute") != 1 {
-			t.Error("silent for ever")
+			t.Error("no line is logged in the next minute")
 		}
 		for range 10 {
 			time.Sleep(3 * logWindow)

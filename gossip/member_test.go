@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-func TestSimMembersAreDescribedAndChangesTold(t *testing.T) {
+func TestSimMembersAndOnChangeFollowJoinAndDeath(t *testing.T) {
 	simulate(t, 9, func(s *sim) {
-		var told atomic.Int64
-		a := s.start("a", "10.0.0.1", func(c *Config) { c.OnChange = func() { told.Add(1) } })
+		var changes atomic.Int64
+		a := s.start("a", "10.0.0.1", func(c *Config) { c.OnChange = func() { changes.Add(1) } })
 		b := s.start("b", "10.0.0.2", nil)
-		s.whole(10*time.Second, a, b)
-		time.Sleep(2 * time.Minute) // until the id of the mesh is final, which may be told as well
-		joined := told.Load()
+		s.waitConverged(10*time.Second, a, b)
+		time.Sleep(2 * time.Minute) // until the id of the mesh is final, which may call OnChange too
+		joined := changes.Load()
 		if joined == 0 {
-			t.Error("not told of the join")
+			t.Error("OnChange was not called for the join")
 		}
 		time.Sleep(time.Minute)
-		if told.Load() != joined {
-			t.Error("told of nothing")
+		if changes.Load() != joined {
+			t.Error("OnChange was called without a change")
 		}
 		members := a.Members()
 		if len(members) != 2 || !members[0].Self || members[0].ID != "id-a" || members[0].Status != Alive {
@@ -32,8 +32,8 @@ func TestSimMembersAreDescribedAndChangesTold(t *testing.T) {
 		}
 		s.crash(b)
 		time.Sleep(time.Second)
-		if told.Load() == joined {
-			t.Error("not told of the death")
+		if changes.Load() == joined {
+			t.Error("OnChange was not called for the death")
 		}
 		if m := a.Members()[1]; m.Status != Dead || m.Linked || time.Since(m.Since) > time.Second {
 			t.Errorf("%+v", m)
@@ -44,7 +44,7 @@ func TestSimMembersAreDescribedAndChangesTold(t *testing.T) {
 func TestStatusesHaveNames(t *testing.T) {
 	for status, want := range map[Status]string{Alive: "alive", Suspect: "suspect", Dead: "dead", Left: "left", 0: "unknown"} {
 		if status.String() != want {
-			t.Errorf("%d is %s", status, status)
+			t.Errorf("status %d: got %s, want %s", status, status, want)
 		}
 	}
 }

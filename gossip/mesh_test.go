@@ -14,14 +14,14 @@ import (
 // realNode is a node on the loopback.
 type realNode struct {
 	*Mesh
-	state *toy
+	state *counterState
 	stop  context.CancelFunc
 	done  chan error
 }
 
 func startReal(t *testing.T, name string, seeds []string, change func(*Config)) *realNode {
 	t.Helper()
-	state := newToy()
+	state := newCounterState()
 	cfg := Config{
 		ID: "id-" + name, Name: name, Bind: "127.0.0.1:0", LinkBind: "127.0.0.1:0", Seeds: seeds,
 		Profile: "local", State: state, Log: slog.New(slog.NewTextHandler(testWriter{t}, nil)).With("node", name),
@@ -61,7 +61,7 @@ func eventually(t *testing.T, what string, f func() bool) time.Duration {
 	start := time.Now()
 	for !f() {
 		if time.Since(start) > time.Minute {
-			t.Fatalf("waited in vain for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -104,8 +104,8 @@ func TestRealNodesFindEachOtherAndReplicate(t *testing.T) {
 	t.Logf("goodbye took %v", time.Since(start))
 }
 
-// A node that leaves would wait for a conversation that memberlist begins after its end.
-func TestConversationsEndWithTheMembership(t *testing.T) {
+// A node that leaves would wait for a stream that memberlist opens after its shutdown.
+func TestStreamOpenedWithoutMembershipIsClosed(t *testing.T) {
 	m := New(Config{ID: "i", Name: "n"})
 	tr := &transport{node: m.node, open: make(map[*stream]struct{})}
 	here, there := net.Pipe()

@@ -24,14 +24,14 @@ import (
 	"time"
 )
 
-// authority makes certificates of one cluster.
-type authority struct {
+// testCA issues the certificates of one cluster.
+type testCA struct {
 	t    *testing.T
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func newAuthority(t *testing.T) *authority {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -46,10 +46,10 @@ func newAuthority(t *testing.T) *authority {
 		t.Fatal(err)
 	}
 	cert, _ := x509.ParseCertificate(der)
-	return &authority{t: t, cert: cert, key: key}
+	return &testCA{t: t, cert: cert, key: key}
 }
 
-func (a *authority) config(name string) *tls.Config {
+func (a *testCA) config(name string) *tls.Config {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -81,7 +81,7 @@ func linked(n *realNode, links int) func() bool {
 }
 
 func TestRealLinksUnderTLS(t *testing.T) {
-	ours := newAuthority(t)
+	ours := newTestCA(t)
 	with := func(c *tls.Config) func(*Config) {
 		return func(cfg *Config) { cfg.TLS, cfg.Keys = c, [][]byte{key(1)} }
 	}
@@ -90,9 +90,9 @@ func TestRealLinksUnderTLS(t *testing.T) {
 	eventually(t, "link", linked(a, 1))
 	b.Broadcast(b.state.bump("id-b"))
 	eventually(t, "change", func() bool { return a.state.count("id-b") == 1 })
-	tellsKindsApart(t, a, b)
+	checkALPN(t, a, b)
 
-	for name, config := range map[string]*tls.Config{"foreign": newAuthority(t).config("c"), "plain": nil} {
+	for name, config := range map[string]*tls.Config{"foreign": newTestCA(t).config("c"), "plain": nil} {
 		stranger := startReal(t, name, []string{a.Addr()}, with(config))
 		eventually(t, "membership without a link", func() bool { return a.Alive("id-" + name) })
 		time.Sleep(500 * time.Millisecond)
@@ -102,12 +102,12 @@ func TestRealLinksUnderTLS(t *testing.T) {
 		stranger.stop()
 	}
 	if got := a.Stats().Links; got != 1 {
-		t.Errorf("a has %d links", got)
+		t.Errorf("a has %d links, want 1", got)
 	}
 }
 
-// tellsKindsApart checks that links and streams have different ALPN names, and that a wrong name is refused.
-func tellsKindsApart(t *testing.T, a, b *realNode) {
+// checkALPN checks that links and streams have different ALPN names, and that a wrong name is refused.
+func checkALPN(t *testing.T, a, b *realNode) {
 	t.Helper()
 	l := a.StreamListener("ledger")
 	defer l.Close()
@@ -117,10 +117,10 @@ func tellsKindsApart(t *testing.T, a, b *realNode) {
 	}
 	defer stream.Close()
 	if got := stream.(*Stream).Conn.(*tls.Conn).ConnectionState().NegotiatedProtocol; got != "nsqmesh-ledger/1" {
-		t.Errorf("a stream for ledgers goes by the name of %q", got)
+		t.Errorf("got ALPN name %q, want nsqmesh-ledger/1", got)
 	}
 	if _, err := b.DialStream(t.Context(), "id-a", "nothing"); err == nil {
-		t.Error("a stream that nobody takes")
+		t.Error("a stream without a listener was accepted")
 	}
 	raw, err := net.Dial("tcp", a.LinkAddr())
 	if err != nil {
@@ -136,11 +136,11 @@ func tellsKindsApart(t *testing.T, a, b *realNode) {
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
 	if _, err := conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("a stream that TLS takes for a link: %v", err)
+		t.Errorf("stream with the ALPN name of links: got %v, want it closed", err)
 	}
 }
 
-func TestRealGarbageHarmsNobody(t *testing.T) {
+func TestRealNodesSurviveGarbage(t *testing.T) {
 	a := startReal(t, "a", nil, nil)
 	b := startReal(t, "b", []string{a.Addr()}, nil)
 	eventually(t, "link", linked(a, 1))
@@ -152,15 +152,15 @@ func TestRealGarbageHarmsNobody(t *testing.T) {
 		}
 		for _, prefix := range [][]byte{nil, garbageLabel(byte(i % 16)), plainFrame(frameType(i%16), nil)[:5]} {
 			data := append(slices.Clone(prefix), junk...)
-			throw(t, "udp", a.Addr(), data)
-			throw(t, "tcp", a.Addr(), data)
-			throw(t, "tcp", a.LinkAddr(), data)
+			sendBytes(t, "udp", a.Addr(), data)
+			sendBytes(t, "tcp", a.Addr(), data)
+			sendBytes(t, "tcp", a.LinkAddr(), data)
 		}
 	}
 	b.Broadcast(b.state.bump("id-b"))
 	eventually(t, "change", func() bool { return a.state.count("id-b") == 1 })
 	if !a.Alive("id-b") || !b.Alive("id-a") {
-		t.Error("somebody died of it")
+		t.Error("a member counts as dead after the garbage")
 	}
 }
 
@@ -169,7 +169,7 @@ func garbageLabel(kind byte) []byte {
 	return append(append([]byte{mlLabel, byte(len(defaultCluster))}, defaultCluster...), kind)
 }
 
-func throw(t *testing.T, network, address string, data []byte) {
+func sendBytes(t *testing.T, network, address string, data []byte) {
 	t.Helper()
 	conn, err := net.Dial(network, address)
 	if err != nil {
@@ -182,14 +182,14 @@ func throw(t *testing.T, network, address string, data []byte) {
 // TestMain lets the test binary be a node, so that a process can be killed.
 func TestMain(m *testing.M) {
 	if seed := os.Getenv("GOSSIP_TEST_SEED"); seed != "" {
-		beNode(seed)
+		runNode(seed)
 		return
 	}
 	os.Exit(m.Run())
 }
 
-func beNode(seed string) {
-	n := New(Config{ID: "id-victim", Name: "victim", Bind: "127.0.0.1:0", LinkBind: "127.0.0.1:0", Seeds: []string{seed}, State: newToy(),
+func runNode(seed string) {
+	n := New(Config{ID: "id-victim", Name: "victim", Bind: "127.0.0.1:0", LinkBind: "127.0.0.1:0", Seeds: []string{seed}, State: newCounterState(),
 		Log: slog.New(slog.DiscardHandler)})
 	if err := n.Listen(); err != nil {
 		panic(err)
@@ -202,8 +202,8 @@ func beNode(seed string) {
 	select {}
 }
 
-// victim starts a node in a process of its own, linked to both.
-func victim(t *testing.T, a, b *realNode) *exec.Cmd {
+// startVictim starts a node in a process of its own, linked to both.
+func startVictim(t *testing.T, a, b *realNode) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -219,7 +219,7 @@ func victim(t *testing.T, a, b *realNode) *exec.Cmd {
 		t.Fatal(err)
 	}
 	if line, _ := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "linked") {
-		t.Fatalf("the node says %q", line)
+		t.Fatalf("the node printed %q, want linked", line)
 	}
 	eventually(t, "links to the node", func() bool {
 		byA, _ := a.table.member("id-victim")
@@ -229,7 +229,7 @@ func victim(t *testing.T, a, b *realNode) *exec.Cmd {
 	return cmd
 }
 
-func TestRealProcessThatEndsOrStopsIsMissed(t *testing.T) {
+func TestRealKilledOrStoppedProcessIsDetected(t *testing.T) {
 	skipShort(t)
 	lan := func(c *Config) { c.Profile = "lan" }
 	a := startReal(t, "a", nil, lan)
@@ -239,14 +239,14 @@ func TestRealProcessThatEndsOrStopsIsMissed(t *testing.T) {
 
 	var all []time.Duration
 	for range 5 {
-		cmd := victim(t, a, b)
+		cmd := startVictim(t, a, b)
 		_ = cmd.Process.Kill()
 		all = append(all, eventually(t, "death noticed", missed))
 		_ = cmd.Wait()
 	}
 	t.Logf("killed, noticed after %v", all)
 
-	cmd := victim(t, a, b)
+	cmd := startVictim(t, a, b)
 	_ = cmd.Process.Signal(syscall.SIGSTOP)
 	took := eventually(t, "silence noticed", missed)
 	t.Logf("stopped, noticed after %v", took)

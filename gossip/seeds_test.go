@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// names is a resolver of a few names, which may change.
-type names struct {
+// fakeResolver is a resolver of a few names, which may change.
+type fakeResolver struct {
 	mu   sync.Mutex
 	ips  map[string][]string
 	srvs map[string][]*net.SRV
@@ -23,7 +23,7 @@ type names struct {
 
 var errNoName = errors.New("no such name")
 
-func (n *names) LookupNetIP(_ context.Context, _, host string) (found []netip.Addr, err error) {
+func (n *fakeResolver) LookupNetIP(_ context.Context, _, host string) (found []netip.Addr, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, ip := range n.ips[host] {
@@ -35,7 +35,7 @@ func (n *names) LookupNetIP(_ context.Context, _, host string) (found []netip.Ad
 	return found, nil
 }
 
-func (n *names) LookupSRV(_ context.Context, _, _, name string) (string, []*net.SRV, error) {
+func (n *fakeResolver) LookupSRV(_ context.Context, _, _, name string) (string, []*net.SRV, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.srvs[name] == nil {
@@ -44,14 +44,14 @@ func (n *names) LookupSRV(_ context.Context, _, _, name string) (string, []*net.
 	return name, n.srvs[name], nil
 }
 
-func (n *names) set(host string, ips ...string) {
+func (n *fakeResolver) set(host string, ips ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.ips[host] = ips
 }
 
 func TestSeedsResolve(t *testing.T) {
-	dns := &names{
+	dns := &fakeResolver{
 		ips: map[string][]string{"one": {"10.0.0.1"}, "all": {"10.0.0.1", "10.0.0.2", "fd00::1"}, "mapped": {"::ffff:10.0.0.7"}},
 		srvs: map[string][]*net.SRV{"_gossip._tcp.mesh": {
 			{Target: "one.", Port: 1}, {Target: "gone.", Port: 2}, {Target: "all.", Port: 3}}},
@@ -72,7 +72,7 @@ func TestSeedsResolve(t *testing.T) {
 		"a name that is not there":      {"gone:1", "", true},
 		"SRV records that aren't there": {"srv+gone", "", true},
 		"a port without a host":         {":99", "", true},
-		"a port that is none":           {"one:http2", "", true},
+		"an invalid port":               {"one:http2", "", true},
 	}
 	m := New(Config{ID: "i", Name: "n", Bind: "0.0.0.0:7000", Resolver: dns})
 	for name, test := range tests {
@@ -83,13 +83,13 @@ func TestSeedsResolve(t *testing.T) {
 				got = append(got, a.String())
 			}
 			if strings.Join(got, " ") != test.want || (err != nil) != test.bad {
-				t.Errorf("%s, %v", got, err)
+				t.Errorf("got %s, %v; want %q", got, err, test.want)
 			}
 		})
 	}
 }
 
-func TestSeedsFiles(t *testing.T) {
+func TestSeedFileIsReadAgain(t *testing.T) {
 	seeds := filepath.Join(t.TempDir(), "seeds")
 	write := func(text string) {
 		t.Helper()
@@ -119,18 +119,18 @@ func TestSeedsFiles(t *testing.T) {
 	}
 }
 
-func TestSeedsFilesOfAllEditors(t *testing.T) {
+func TestSeedFileEncodings(t *testing.T) {
 	tests := map[string]struct {
 		text string
 		want []string
 		err  error
 	}{
-		"lines as on Windows":    {"a:1\r\nb:1\r\n", []string{"a:1", "b:1"}, nil},
-		"a byte-order mark":      {"\uFEFFa:1\n", []string{"a:1"}, nil},
-		"no end of the last one": {"a:1\nb:1", []string{"a:1", "b:1"}, nil},
-		"UTF-16":                 {"\xff\xfea\x00:\x001\x00", nil, errNotUTF8},
-		"nothing":                {"", nil, errNoSeeds},
-		"comments alone":         {"# a:1\r\n\r\n", nil, errNoSeeds},
+		"lines as on Windows": {"a:1\r\nb:1\r\n", []string{"a:1", "b:1"}, nil},
+		"a byte-order mark":   {"\uFEFFa:1\n", []string{"a:1"}, nil},
+		"no final newline":    {"a:1\nb:1", []string{"a:1", "b:1"}, nil},
+		"UTF-16":              {"\xff\xfea\x00:\x001\x00", nil, errNotUTF8},
+		"nothing":             {"", nil, errNoSeeds},
+		"comments alone":      {"# a:1\r\n\r\n", nil, errNoSeeds},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -139,14 +139,14 @@ func TestSeedsFilesOfAllEditors(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := readSeeds(file); !slices.Equal(got, test.want) || !errors.Is(err, test.err) {
-				t.Errorf("%q, %v", got, err)
+				t.Errorf("got %q, %v; want %q, %v", got, err, test.want, test.err)
 			}
 		})
 	}
 }
 
-func TestASeedsFileWithoutSeedsIsToldOf(t *testing.T) {
-	var log lines
+func TestMissingSeedFileIsLogged(t *testing.T) {
+	var log logRecorder
 	cfg := Config{ID: "i", Name: "n", Seeds: []string{filePrefix + filepath.Join(t.TempDir(), "nosuch")}}
 	log.config(&cfg)
 	New(cfg).seedNames()
@@ -157,65 +157,65 @@ func TestASeedsFileWithoutSeedsIsToldOf(t *testing.T) {
 
 func TestSimNodesFindEachOtherByNamesThatAppearLater(t *testing.T) {
 	simulate(t, 1, func(s *sim) {
-		dns := &names{ips: map[string][]string{}}
+		dns := &fakeResolver{ips: map[string][]string{}}
 		with := func(c *Config) { c.Seeds, c.Resolver = []string{"mesh:4155"}, dns }
 		for i, ip := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"} {
 			s.start(string(rune('a'+i)), ip, with)
 		}
 		time.Sleep(5 * time.Minute)
 		dns.set("mesh", "10.0.0.1", "10.0.0.2", "10.0.0.3")
-		if took := s.whole(time.Minute, s.nodes...); took > 8*time.Second {
-			t.Errorf("whole after %v", took)
+		if took := s.waitConverged(time.Minute, s.nodes...); took > 8*time.Second {
+			t.Errorf("converged after %v, want at most 8s", took)
 		}
 	})
 }
 
-// A resolver that hangs holds up neither the seeds that need none nor those that it knew before.
-func TestSimAResolverThatHangsHoldsUpNobody(t *testing.T) {
+// A resolver that hangs delays neither seeds that are IP addresses nor members that are already known.
+func TestSimHangingResolverDoesNotDelayJoins(t *testing.T) {
 	simulate(t, 5, func(s *sim) {
-		s.mesh(3)
+		s.startMesh(3)
 		late := s.start("late", "10.0.1.1", func(c *Config) {
-			c.Seeds, c.Resolver = []string{"10.0.0.1:4155", "mesh:4155"}, hanging{}
+			c.Seeds, c.Resolver = []string{"10.0.0.1:4155", "mesh:4155"}, hangingResolver{}
 		})
-		if took := s.whole(10*time.Second, s.nodes...); took > 2*time.Second {
+		if took := s.waitConverged(10*time.Second, s.nodes...); took > 2*time.Second {
 			t.Errorf("joined after %v", took)
 		}
 		rest := without(s.nodes, late)
 		s.net.Split(hosts(rest), hosts([]*simNode{late}))
 		time.Sleep(time.Minute)
 		s.net.Heal()
-		if took := s.whole(10*time.Second, s.nodes...); took > 2*time.Second {
+		if took := s.waitConverged(10*time.Second, s.nodes...); took > 2*time.Second {
 			t.Errorf("healed after %v", took)
 		}
 	})
 }
 
-type hanging struct{}
+type hangingResolver struct{}
 
-func (hanging) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+func (hangingResolver) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-func (hanging) LookupSRV(ctx context.Context, _, _, _ string) (string, []*net.SRV, error) {
+func (hangingResolver) LookupSRV(ctx context.Context, _, _, _ string) (string, []*net.SRV, error) {
 	<-ctx.Done()
 	return "", nil, ctx.Err()
 }
 
-func TestSimTheFileOfMembersBringsANodeBackWithoutSeeds(t *testing.T) {
+func TestSimMembersFileLetsANodeRejoinWithoutSeeds(t *testing.T) {
 	simulate(t, 2, func(s *sim) {
 		file := filepath.Join(s.t.TempDir(), "members")
-		s.mesh(2)
+		s.startMesh(2)
 		with := func(c *Config) { c.MembersFile = file }
 		old := s.start("c", "10.0.0.9", with)
-		s.whole(10*time.Second, s.nodes...)
+		s.waitConverged(10*time.Second, s.nodes...)
 		time.Sleep(20 * time.Second)
 		s.crash(old)
 		time.Sleep(time.Minute)
 		s.nodes[0].table.forget("id-c")
 		s.nodes[1].table.forget("id-c")
 		again := s.start("c", "10.0.0.77", func(c *Config) { with(c); c.Seeds = nil })
-		if took := s.whole(10*time.Second, s.nodes[0], s.nodes[1], again); took > time.Second {
+		if took := s.waitConverged(10*time.Second, s.nodes[0], s.nodes[1], again); took > time.Second {
 			t.Errorf("back after %v", took)
 		}
 		data, err := os.ReadFile(file)
@@ -225,11 +225,11 @@ func TestSimTheFileOfMembersBringsANodeBackWithoutSeeds(t *testing.T) {
 	})
 }
 
-// A seed that is this node itself, or a balancer before all of them, is no reason to join again and again.
-func TestSimSeedsThatAreNobodyAreLeftAlone(t *testing.T) {
+// A seed that is this node itself, or a load balancer in front of the mesh, must not cause repeated joins.
+func TestSimSeedThatIsNoMemberIsRarelyRetried(t *testing.T) {
 	simulate(t, 3, func(s *sim) {
 		n := s.start("n", "10.0.0.1", func(c *Config) { c.Seeds = []string{"10.0.0.1:4155"} })
-		s.mesh(2)
+		s.startMesh(2)
 		before := n.Stats().StreamBytesOut
 		time.Sleep(3 * time.Minute)
 		if sent := n.Stats().StreamBytesOut - before; sent > 60<<10 {
@@ -240,10 +240,10 @@ func TestSimSeedsThatAreNobodyAreLeftAlone(t *testing.T) {
 
 func TestSimAMemberThatIsForgottenIsNotLookedFor(t *testing.T) {
 	simulate(t, 4, func(s *sim) {
-		s.mesh(3)
+		s.startMesh(3)
 		s.crash(s.nodes[2])
 		rest := s.nodes[:2]
-		s.whole(10*time.Second, rest...)
+		s.waitConverged(10*time.Second, rest...)
 		time.Sleep(time.Minute)
 		for _, n := range rest {
 			if len(n.Members()) != 3 {

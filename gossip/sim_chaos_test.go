@@ -6,38 +6,38 @@ import (
 	"time"
 )
 
-// TestSimChaos does to a mesh whatever can happen to one, for a while, and then leaves it alone: it must become whole
-// and all states equal, soon. A change that its owner made and then lost with its process may be gone or not.
+// TestSimChaos injects random faults for a while and then stops. Soon all nodes must see each other
+// and have equal states. A change that its owner made and then lost with its process may be gone or not.
 func TestSimChaos(t *testing.T) {
 	skipShort(t)
 	const size = 7
 	for seed := range *seeds {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			simulate(t, 100+seed, func(s *sim) {
-				c := &chaos{sim: s, dns: &names{ips: make(map[string][]string)}}
+				c := &chaos{sim: s, dns: &fakeResolver{ips: make(map[string][]string)}}
 				for i := range size {
 					c.nodes = append(c.nodes, nil)
 					c.join(i, fmt.Sprintf("n%02d", i), fmt.Sprintf("10.0.0.%d", i+1))
 				}
-				s.whole(10*time.Second, c.nodes...)
+				s.waitConverged(10*time.Second, c.nodes...)
 				for range 60 {
 					c.step()
 					time.Sleep(time.Duration(s.rng.IntN(2500)) * time.Millisecond)
 				}
-				c.calm()
-				took := s.whole(20*time.Second, c.nodes...)
-				took += s.equal(20*time.Second, c.nodes...)
-				t.Logf("seed %d: well again after %v: %v", seed, took, c.done)
+				c.endFaults()
+				took := s.waitConverged(20*time.Second, c.nodes...)
+				took += s.waitEqual(20*time.Second, c.nodes...)
+				t.Logf("seed %d: recovered after %v: %v", seed, took, c.done)
 				if took > 5*time.Second {
-					t.Errorf("seed %d: well again after %v: %v", seed, took, c.done)
+					t.Errorf("seed %d: recovered after %v: %v", seed, took, c.done)
 				}
 				time.Sleep(20 * time.Second)
-				if !wholeNow(c.nodes) {
-					t.Error("not for long")
+				if !converged(c.nodes) {
+					t.Error("a member disappeared after the recovery")
 				}
 				for _, n := range c.nodes {
 					if n.Stats().Links != size-1 {
-						t.Errorf("%s has %d links", n.name, n.Stats().Links)
+						t.Errorf("%s has %d links, want %d", n.name, n.Stats().Links, size-1)
 					}
 				}
 			})
@@ -48,7 +48,7 @@ func TestSimChaos(t *testing.T) {
 type chaos struct {
 	*sim
 	nodes []*simNode
-	dns   *names // knows where the nodes are now
+	dns   *fakeResolver // knows where the nodes are now
 	moved int
 	done  []string
 }
@@ -80,7 +80,7 @@ func (c *chaos) step() {
 	act.do()
 }
 
-// restart starts a node with the state that its disk held: what it owns itself.
+// restart starts a node with the state from its disk, which is its own counter.
 func (c *chaos) restart(i int, ip string) {
 	old := c.nodes[i]
 	c.join(i, old.name, ip)
@@ -106,7 +106,7 @@ func (c *chaos) thaw() {
 	}
 }
 
-func (c *chaos) calm() {
+func (c *chaos) endFaults() {
 	c.net.Heal()
 	c.thaw()
 	c.net.SetLoss(0)

@@ -15,17 +15,17 @@ func TestSimOneWayLossHidesNobody(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			simulate(t, seed, func(s *sim) {
-				s.mesh(5)
+				s.startMesh(5)
 				a, b := s.nodes[s.rng.IntN(2)], s.nodes[2+s.rng.IntN(3)]
 				s.net.Cut(a.host, b.host)
 				for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-					if !wholeNow(s.nodes) {
-						t.Fatalf("somebody disappeared %v after the cut", time.Minute-time.Until(end))
+					if !converged(s.nodes) {
+						t.Fatalf("a member disappeared %v after the cut", time.Minute-time.Until(end))
 					}
 				}
 				a.publish()
 				b.publish()
-				s.equal(10*time.Second, s.nodes...) // by way of the others
+				s.waitEqual(10*time.Second, s.nodes...) // by way of the others
 				s.net.Heal()
 				s.within(10*time.Second, "all links back", func() bool {
 					return !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.Stats().Links != 4 })
@@ -39,18 +39,18 @@ func TestSimEveryChangeArrivesDespiteLoss(t *testing.T) {
 	for _, size := range []int{3, 9} {
 		t.Run(fmt.Sprintf("%d nodes", size), func(t *testing.T) {
 			simulate(t, uint64(size), func(s *sim) {
-				s.mesh(size)
+				s.startMesh(size)
 				s.net.SetLoss(50)
 				flaps := 0
 				const changes = 2000
 				for range changes {
 					s.nodes[s.rng.IntN(size)].publish()
 					time.Sleep(3 * time.Millisecond)
-					if !wholeNow(s.nodes) {
+					if !converged(s.nodes) {
 						flaps++
 					}
 				}
-				t.Logf("equal %v after the last change", s.equal(10*time.Second, s.nodes...))
+				t.Logf("equal %v after the last change", s.waitEqual(10*time.Second, s.nodes...))
 				total := uint64(0)
 				for _, n := range s.nodes {
 					total += s.nodes[0].state.count(n.cfg.ID)
@@ -59,7 +59,7 @@ func TestSimEveryChangeArrivesDespiteLoss(t *testing.T) {
 					t.Errorf("%d of %d changes arrived", total, changes)
 				}
 				if flaps > 0 {
-					t.Errorf("somebody was missing in %d of %d looks", flaps, changes)
+					t.Errorf("a member was missing in %d of %d checks", flaps, changes)
 				}
 			})
 		})
@@ -116,27 +116,27 @@ func TestSimMembersComeBack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for seed := range *seeds {
 				simulate(t, seed, func(s *sim) {
-					s.mesh(5)
+					s.startMesh(5)
 					s.nodes[4].publish()
-					s.equal(5*time.Second, s.nodes...)
+					s.waitEqual(5*time.Second, s.nodes...)
 					old := s.nodes[4]
 					again := test.again(s, old)
 					nodes := append(slices.Clone(s.nodes[:4]), again)
-					took := s.whole(30*time.Second, nodes...)
-					took += s.equal(30*time.Second, nodes...)
+					took := s.waitConverged(30*time.Second, nodes...)
+					took += s.waitEqual(30*time.Second, nodes...)
 					t.Logf("seed %d: %v", seed, took)
 					if took > test.within {
-						t.Errorf("seed %d: %v", seed, took)
+						t.Errorf("seed %d: took %v, want at most %v", seed, took, test.within)
 					}
 					for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-						if !wholeNow(nodes) {
+						if !converged(nodes) {
 							t.Fatal("it disappeared again")
 						}
 					}
 					for _, n := range nodes[:4] {
 						m, _ := n.table.member(old.cfg.ID)
 						if m.Addr != again.Addr() || !m.Linked {
-							t.Errorf("%s believes %+v", n.name, m)
+							t.Errorf("%s has the member as %+v", n.name, m)
 						}
 					}
 				})
@@ -147,7 +147,7 @@ func TestSimMembersComeBack(t *testing.T) {
 
 func TestSimAllNodesRestartAtOnce(t *testing.T) {
 	simulate(t, 1, func(s *sim) {
-		s.mesh(6)
+		s.startMesh(6)
 		old := slices.Clone(s.nodes)
 		for _, n := range old {
 			s.crash(n)
@@ -160,27 +160,27 @@ func TestSimAllNodesRestartAtOnce(t *testing.T) {
 				c.Seeds = []string{old[0].ip + ":4155", old[1].ip + ":4155"}
 			}))
 		}
-		if took := s.whole(30*time.Second, again...); took > 2*time.Second {
-			t.Errorf("whole after %v", took)
+		if took := s.waitConverged(30*time.Second, again...); took > 2*time.Second {
+			t.Errorf("converged after %v, want at most 2s", took)
 		}
 		s.nodes = append(s.nodes, old...)
 	})
 }
 
-// lines is a log that records its output.
-type lines struct {
+// logRecorder is a log that records its output.
+type logRecorder struct {
 	mu   sync.Mutex
 	text []string
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logRecorder) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.text = append(l.text, string(b))
 	return len(b), nil
 }
 
-func (l *lines) count(part string) (n int) {
+func (l *logRecorder) count(part string) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.text {
@@ -191,9 +191,9 @@ func (l *lines) count(part string) (n int) {
 	return n
 }
 
-func (l *lines) config(c *Config) { c.Log = slog.New(slog.NewTextHandler(l, nil)) }
+func (l *logRecorder) config(c *Config) { c.Log = slog.New(slog.NewTextHandler(l, nil)) }
 
-func TestSimNamesakesAreRefused(t *testing.T) {
+func TestSimDuplicateNameOrIDIsRefused(t *testing.T) {
 	tests := map[string]func(*Config){
 		"the same name with another id": func(c *Config) { c.ID = "id-other" },
 		"the same id, a clone":          func(*Config) {},
@@ -201,12 +201,12 @@ func TestSimNamesakesAreRefused(t *testing.T) {
 	for name, change := range tests {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 3, func(s *sim) {
-				s.mesh(4)
+				s.startMesh(4)
 				victim := s.nodes[2]
-				var log lines
+				var log logRecorder
 				clone := s.start(victim.name, "10.9.9.9", func(c *Config) { change(c); log.config(c) })
 				time.Sleep(5 * time.Second)
-				s.whole(time.Second, s.nodes[:4]...)
+				s.waitConverged(time.Second, s.nodes[:4]...)
 				if m, _ := s.nodes[0].table.member(victim.cfg.ID); m.Addr != victim.Addr() {
 					t.Errorf("the first one is shown at %s", m.Addr)
 				}
@@ -214,30 +214,30 @@ func TestSimNamesakesAreRefused(t *testing.T) {
 				select {
 				case err := <-clone.done:
 					if !errors.Is(err, ErrNameTaken) {
-						t.Errorf("the later one ended with %v", err)
+						t.Errorf("the later node ended with %v, want ErrNameTaken", err)
 					}
 					clone.done <- err
 				default:
 					t.Error("the later one still runs")
 				}
 				if n := log.count("not joining"); n != 1 {
-					t.Errorf("it said so %d times: %v", n, log.text)
+					t.Errorf("logged %d times, want once: %v", n, log.text)
 				}
-				s.whole(time.Second, s.nodes[:4]...)
+				s.waitConverged(time.Second, s.nodes[:4]...)
 			})
 		})
 	}
 }
 
-func TestSimNamesakeTakesOverWhenTheOtherIsGone(t *testing.T) {
+func TestSimDuplicateJoinsOnceTheOriginalIsGone(t *testing.T) {
 	simulate(t, 4, func(s *sim) {
-		s.mesh(4)
+		s.startMesh(4)
 		victim := s.nodes[3]
 		clone := s.start(victim.name, "10.9.9.9", nil)
 		time.Sleep(20 * time.Second)
 		s.crash(victim)
 		nodes := append(slices.Clone(s.nodes[:3]), clone)
-		if took := s.whole(10*time.Second, nodes...); took > 4*time.Second {
+		if took := s.waitConverged(10*time.Second, nodes...); took > 4*time.Second {
 			t.Errorf("took over after %v", took)
 		}
 	})
@@ -245,7 +245,7 @@ func TestSimNamesakeTakesOverWhenTheOtherIsGone(t *testing.T) {
 
 func key(b byte) []byte { return slices.Repeat([]byte{b}, 32) }
 
-func TestSimStrangersStayOutAndAreToldOfOnce(t *testing.T) {
+func TestSimWrongClusterOrKeyIsRefusedAndLogged(t *testing.T) {
 	skipShort(t)
 	with := func(keys ...[]byte) func(*Config) { return func(c *Config) { c.Keys = keys } }
 	tests := map[string]struct {
@@ -260,7 +260,7 @@ func TestSimStrangersStayOutAndAreToldOfOnce(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 5, func(s *sim) {
-				var log lines
+				var log logRecorder
 				var ours []*simNode
 				for i := range 3 {
 					ours = append(ours, s.start(fmt.Sprint("ours", i), fmt.Sprintf("10.0.0.%d", i+1), func(c *Config) {
@@ -270,12 +270,12 @@ func TestSimStrangersStayOutAndAreToldOfOnce(t *testing.T) {
 						}
 					}))
 				}
-				s.whole(10*time.Second, ours...)
-				var theirs lines
+				s.waitConverged(10*time.Second, ours...)
+				var theirs logRecorder
 				stranger := s.start("stranger", "10.7.7.7", func(c *Config) { test.theirs(c); theirs.config(c) })
 				time.Sleep(150 * time.Second)
-				s.whole(time.Second, ours...)
-				s.whole(time.Second, stranger)
+				s.waitConverged(time.Second, ours...)
+				s.waitConverged(time.Second, stranger)
 				if len(stranger.Members()) != 1 {
 					t.Errorf("the stranger knows %v", stranger.Members())
 				}
@@ -283,35 +283,35 @@ func TestSimStrangersStayOutAndAreToldOfOnce(t *testing.T) {
 					t.Errorf("%d lines in two and a half minutes: %s", n, strings.Join(log.text, ""))
 				}
 				if n := theirs.count(test.why); n < 1 || n > 9 { // about three addresses, once a minute
-					t.Errorf("the stranger is told %d times why: %s", n, strings.Join(theirs.text, ""))
+					t.Errorf("the stranger logged the reason %d times, want 1 to 9: %s", n, strings.Join(theirs.text, ""))
 				}
 			})
 		})
 	}
 }
 
-func TestSimKeysRotateWithoutAnyoneGettingLost(t *testing.T) {
+func TestSimKeyRotationLosesNoMember(t *testing.T) {
 	simulate(t, 6, func(s *sim) {
-		old, hint := key(1), key(2)
+		old, next := key(1), key(2)
 		for i := range 4 {
 			s.start(fmt.Sprint("n", i), fmt.Sprintf("10.0.0.%d", i+1), func(c *Config) { c.Keys = [][]byte{old} })
 		}
-		s.whole(10*time.Second, s.nodes...)
-		for _, keys := range [][][]byte{{old, hint}, {hint, old}, {hint}} {
+		s.waitConverged(10*time.Second, s.nodes...)
+		for _, keys := range [][][]byte{{old, next}, {next, old}, {next}} {
 			for _, n := range s.nodes {
 				if _, _, err := n.SetKeys(keys); err != nil {
 					t.Fatal(err)
 				}
 				for range 20 {
 					time.Sleep(100 * time.Millisecond)
-					if !wholeNow(s.nodes) {
-						t.Fatal("somebody disappeared")
+					if !converged(s.nodes) {
+						t.Fatal("a member disappeared")
 					}
 				}
 			}
 		}
-		late := s.start("late", "10.0.1.1", func(c *Config) { c.Keys = [][]byte{hint} })
-		s.whole(10*time.Second, s.nodes...)
+		late := s.start("late", "10.0.1.1", func(c *Config) { c.Keys = [][]byte{next} })
+		s.waitConverged(10*time.Second, s.nodes...)
 		if len(late.Keys()) != 1 || len(s.nodes[0].Keys()) != 1 {
 			t.Error("a ring has more than one key")
 		}
@@ -322,12 +322,12 @@ func TestSimLargeMeshKeepsFewLinks(t *testing.T) {
 	skipShort(t)
 	const size = 30
 	simulate(t, 8, func(s *sim) {
-		s.few = true
+		s.fewLinks = true
 		for i := range size {
 			s.add(fmt.Sprintf("n%02d", i))
 		}
-		t.Logf("formed in %v", s.whole(time.Minute, s.nodes...))
-		time.Sleep(8 * time.Second) // links that were made on the way there are given up
+		t.Logf("formed in %v", s.waitConverged(time.Minute, s.nodes...))
+		time.Sleep(8 * time.Second) // until the links made while the mesh grew are closed
 		most := 0
 		for _, n := range s.nodes {
 			most = max(most, n.Stats().Links)
@@ -337,18 +337,18 @@ func TestSimLargeMeshKeepsFewLinks(t *testing.T) {
 			t.Errorf("a node has %d links", most)
 		}
 		s.nodes[7].publish()
-		if took := s.equal(10*time.Second, s.nodes...); took > 200*time.Millisecond {
+		if took := s.waitEqual(10*time.Second, s.nodes...); took > 200*time.Millisecond {
 			t.Errorf("one change took %v", took)
 		}
 		victim := s.nodes[13]
 		s.crash(victim)
 		rest := without(s.nodes, victim)
-		if took := s.whole(10*time.Second, rest...); took > 200*time.Millisecond {
+		if took := s.waitConverged(10*time.Second, rest...); took > 200*time.Millisecond {
 			t.Errorf("a crash was known everywhere after %v", took)
 		}
 		frozen := s.nodes[24]
 		frozen.host.Freeze()
-		took := s.whole(20*time.Second, without(rest, frozen)...)
+		took := s.waitConverged(20*time.Second, without(rest, frozen)...)
 		if took > 4*time.Second {
 			t.Errorf("a frozen node was known everywhere after %v", took)
 		}

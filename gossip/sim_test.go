@@ -16,12 +16,12 @@ import (
 
 // sim is a mesh of nodes on a simulated network, inside a bubble.
 type sim struct {
-	t     *testing.T
-	net   *simnet.Network
-	nodes []*simNode
-	rng   *rand.Rand
-	old   bool // nodes are started as of the release before mesh ids
-	few   bool // as if the mesh were a large one: few links, and unused ones given up quickly
+	t        *testing.T
+	net      *simnet.Network
+	nodes    []*simNode
+	rng      *rand.Rand
+	legacy   bool // nodes are started as of the release before mesh ids
+	fewLinks bool // as in a large mesh: few links, and unused ones are closed soon
 }
 
 type simNode struct {
@@ -30,7 +30,7 @@ type simNode struct {
 	name  string
 	host  *simnet.Host
 	ip    string
-	state *toy
+	state *counterState
 	stop  context.CancelFunc
 	done  chan error
 }
@@ -46,7 +46,7 @@ func skipShort(t *testing.T) {
 	}
 }
 
-// simulate runs f in a bubble. When f returns all nodes are stopped and a minute passes, for memberlist does not wait
+// simulate runs f in a bubble. When f returns all nodes are stopped and a minute passes, because memberlist does not wait
 // for its goroutines.
 func simulate(t *testing.T, seed uint64, f func(s *sim)) {
 	t.Helper()
@@ -78,7 +78,7 @@ func (s *sim) add(name string) *simNode {
 
 func (s *sim) start(name, ip string, change func(*Config)) *simNode {
 	s.t.Helper()
-	n := &simNode{sim: s, name: name, host: s.net.Host(ip), ip: ip, state: newToy(), done: make(chan error, 1)}
+	n := &simNode{sim: s, name: name, host: s.net.Host(ip), ip: ip, state: newCounterState(), done: make(chan error, 1)}
 	cfg := Config{
 		ID: "id-" + name, Name: name, Bind: ip + ":4155", LinkBind: ip + ":4156", State: n.state,
 		Network: n.host, Log: slog.New(slog.DiscardHandler), Seeds: s.seeds(),
@@ -87,8 +87,8 @@ func (s *sim) start(name, ip string, change func(*Config)) *simNode {
 		change(&cfg)
 	}
 	n.Mesh = New(cfg)
-	n.identity.legacy = s.old
-	if s.few {
+	n.identity.legacy = s.legacy
+	if s.fewLinks {
 		n.profile.fullMesh, n.profile.idle = 12, 3*time.Second
 	}
 	if err := n.Listen(); err != nil {
@@ -108,14 +108,14 @@ func (s *sim) seeds() (seeds []string) {
 	return seeds
 }
 
-func (s *sim) mesh(n int) {
+func (s *sim) startMesh(n int) {
 	for i := range n {
 		s.add(fmt.Sprintf("n%02d", i))
 	}
-	s.whole(time.Minute, s.nodes...)
+	s.waitConverged(time.Minute, s.nodes...)
 }
 
-// crash kills a node's process and forgets it.
+// crash kills a node's process.
 func (s *sim) crash(n *simNode) {
 	n.host.Crash()
 	n.stop()
@@ -153,13 +153,13 @@ func (s *sim) views() string {
 	return b.String()
 }
 
-// whole waits until all of these see each other as alive, and nobody else.
-func (s *sim) whole(d time.Duration, nodes ...*simNode) time.Duration {
+// waitConverged waits until the nodes count each other, and no others, as alive.
+func (s *sim) waitConverged(d time.Duration, nodes ...*simNode) time.Duration {
 	s.t.Helper()
-	return s.within(d, fmt.Sprintf("a whole mesh of %d", len(nodes)), func() bool { return wholeNow(nodes) })
+	return s.within(d, fmt.Sprintf("a whole mesh of %d", len(nodes)), func() bool { return converged(nodes) })
 }
 
-func wholeNow(nodes []*simNode) bool {
+func converged(nodes []*simNode) bool {
 	for _, n := range nodes {
 		if n.Stats().Alive != len(nodes)-1 {
 			return false
@@ -173,8 +173,8 @@ func wholeNow(nodes []*simNode) bool {
 	return true
 }
 
-// equal waits until the states are equal.
-func (s *sim) equal(d time.Duration, nodes ...*simNode) time.Duration {
+// waitEqual waits until the states are equal.
+func (s *sim) waitEqual(d time.Duration, nodes ...*simNode) time.Duration {
 	s.t.Helper()
 	return s.within(d, "equal states", func() bool {
 		for _, n := range nodes {
@@ -186,7 +186,7 @@ func (s *sim) equal(d time.Duration, nodes ...*simNode) time.Duration {
 	})
 }
 
-// publish makes a change of a node's own and tells the others.
+// publish changes the node's own counter and broadcasts the change.
 func (n *simNode) publish() { n.Broadcast(n.state.bump(n.cfg.ID)) }
 
 func TestSimMeshFormsAndReplicates(t *testing.T) {
@@ -194,14 +194,14 @@ func TestSimMeshFormsAndReplicates(t *testing.T) {
 		t.Run(fmt.Sprintf("%d nodes", size), func(t *testing.T) {
 			simulate(t, uint64(size), func(s *sim) {
 				start := time.Now()
-				s.mesh(size)
+				s.startMesh(size)
 				t.Logf("formed in %v", time.Since(start))
 				for _, n := range s.nodes {
 					n.publish()
 				}
-				t.Logf("replicated in %v", s.equal(5*time.Second, s.nodes...))
+				t.Logf("replicated in %v", s.waitEqual(5*time.Second, s.nodes...))
 				if got := s.nodes[0].state.count("id-n01"); got != 1 {
-					t.Fatalf("counter is %d", got)
+					t.Fatalf("counter is %d, want 1", got)
 				}
 			})
 		})
@@ -213,19 +213,19 @@ func TestSimPartitionOfAMinuteHeals(t *testing.T) {
 		for _, size := range []int{4, 10} {
 			t.Run(fmt.Sprintf("%d nodes, seed %d", size, seed), func(t *testing.T) {
 				simulate(t, seed, func(s *sim) {
-					s.mesh(size)
+					s.startMesh(size)
 					some, others := s.nodes[:size/2], s.nodes[size/2:]
 					s.net.Split(hosts(some), hosts(others))
-					s.whole(10*time.Second, some...)
-					s.whole(10*time.Second, others...)
+					s.waitConverged(10*time.Second, some...)
+					s.waitConverged(10*time.Second, others...)
 					for range 3 {
 						s.nodes[0].publish()
 						s.nodes[size-1].publish()
 					}
 					time.Sleep(time.Minute)
 					s.net.Heal()
-					whole := s.whole(15*time.Second, s.nodes...)
-					equal := s.equal(15*time.Second, s.nodes...)
+					whole := s.waitConverged(15*time.Second, s.nodes...)
+					equal := s.waitEqual(15*time.Second, s.nodes...)
 					t.Logf("whole %v, equal %v after the heal", whole, whole+equal)
 					if whole+equal > 3*time.Second {
 						t.Errorf("the heal took %v", whole+equal)
@@ -262,7 +262,7 @@ func TestSimDeathIsNoticed(t *testing.T) {
 				}
 				for seed := range *seeds {
 					simulate(t, seed, func(s *sim) {
-						s.mesh(size)
+						s.startMesh(size)
 						time.Sleep(time.Duration(s.rng.IntN(3000)) * time.Millisecond)
 						victim := s.nodes[s.rng.IntN(size)]
 						rest := without(s.nodes, victim)
@@ -277,7 +277,7 @@ func TestSimDeathIsNoticed(t *testing.T) {
 						})
 						t.Logf("%d nodes: %v", size, took)
 						if took > test.within {
-							t.Errorf("%d nodes, seed %d: %v", size, seed, took)
+							t.Errorf("%d nodes, seed %d: took %v, want at most %v", size, seed, took, test.within)
 						}
 						victim.host.Thaw()
 					})

@@ -8,68 +8,68 @@ import (
 	"time"
 )
 
-// stand is a table with a member in it, at different times of its life.
-type stand struct {
+// tableFixture is a table in which a test changes the evidence about one member.
+type tableFixture struct {
 	*table
 	t       *testing.T
 	changes int
-	other   *link // of a member that talks all the time: a node that hears nobody judges differently
-	alone   bool  // it does not
+	other   *link // of a second member that keeps sending, so that the node is not isolated
+	alone   bool  // that member has stopped sending
 }
 
-var at = netip.MustParseAddrPort("10.0.0.1:4155")
+var memberAddr = netip.MustParseAddrPort("10.0.0.1:4155")
 
-func who(instance uint64) meta {
+func processMeta(instance uint64) meta {
 	return meta{id: "id", name: "name", instance: instance, link: netip.MustParseAddrPort("10.0.0.1:4156")}
 }
 
-var other = meta{id: "other", name: "other", instance: 9}
+var otherMeta = meta{id: "other", name: "other", instance: 9}
 
-func newStand(t *testing.T) *stand {
-	s := &stand{t: t}
+func newTableFixture(t *testing.T) *tableFixture {
+	s := &tableFixture{t: t}
 	s.table = newTable(2*time.Second, 0, func() { s.changes++ })
-	s.other = new(linker).newLink(nil, nil, meta{id: other.id, name: other.name, instance: other.instance}, true)
-	s.markLinked(other, netip.MustParseAddrPort("10.0.0.9:4155"), s.other)
+	s.other = new(linker).newLink(nil, nil, meta{id: otherMeta.id, name: otherMeta.name, instance: otherMeta.instance}, true)
+	s.markLinked(otherMeta, netip.MustParseAddrPort("10.0.0.9:4155"), s.other)
 	return s
 }
 
-func (s *stand) link(instance uint64) *link {
+func (s *tableFixture) link(instance uint64) *link {
 	l := new(linker).newLink(nil, nil, meta{id: "id", name: "name", instance: instance}, true)
-	s.markLinked(who(instance), at, l)
+	s.markLinked(processMeta(instance), memberAddr, l)
 	return l
 }
 
 // sweep does what the linker does.
-func (s *stand) sweep() {
+func (s *tableFixture) sweep() {
 	for _, id := range s.table.sweep() {
 		s.forget(id)
 	}
 }
 
-func (s *stand) hear(l *link) { l.lastRead.Store(int64(time.Since(l.created))); s.sweep() }
+func (s *tableFixture) receive(l *link) { l.lastRead.Store(int64(time.Since(l.created))); s.sweep() }
 
-// lonely is when nobody talks any more.
-func (s *stand) lonely() {
+// isolate ends the last link that carries data.
+func (s *tableFixture) isolate() {
 	s.markUnlinked(s.other)
 	s.alone = true
-	s.pass(s.silence)
+	s.advance(s.silence)
 }
 
-// pass lets time go by.
-func (s *stand) pass(d time.Duration) {
+// advance lets d go by, with a sweep each second.
+func (s *tableFixture) advance(d time.Duration) {
 	for ; d > 0; d -= time.Second {
 		time.Sleep(min(d, time.Second))
 		if !s.alone {
-			s.hear(s.other)
+			s.receive(s.other)
 		}
 		s.sweep()
 	}
 }
 
-func (s *stand) is(want Status) {
+func (s *tableFixture) wantStatus(want Status) {
 	s.t.Helper()
 	if !s.alone {
-		s.hear(s.other)
+		s.receive(s.other)
 	}
 	s.sweep()
 	m, ok := s.member("id")
@@ -77,83 +77,83 @@ func (s *stand) is(want Status) {
 		return
 	}
 	if !ok || m.Status != want || s.isAlive("id") != want.Alive() {
-		s.t.Errorf("%s, alive %v; want %s", m.Status, s.isAlive("id"), want)
+		s.t.Errorf("got %s, alive %v; want %s", m.Status, s.isAlive("id"), want)
 	}
 }
 
-func TestVerdicts(t *testing.T) {
-	tests := map[string]func(*stand){
-		"whom memberlist lists is alive, and dead when it does not any more": func(s *stand) {
-			s.markListed(who(1), at)
-			s.is(Alive)
-			s.markUnlisted(who(1).peerName(), who(1))
-			s.is(Dead)
+func TestStatusFollowsEvidence(t *testing.T) {
+	tests := map[string]func(*tableFixture){
+		"a member is alive while memberlist lists it": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
+			s.wantStatus(Alive)
+			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
+			s.wantStatus(Dead)
 		},
-		"a link alone keeps alive, as long as it talks": func(s *stand) {
+		"a link alone keeps a member alive while it carries data": func(s *tableFixture) {
 			l := s.link(1)
-			s.is(Alive)
+			s.wantStatus(Alive)
 			time.Sleep(1900 * time.Millisecond)
-			s.is(Alive)
+			s.wantStatus(Alive)
 			time.Sleep(200 * time.Millisecond)
-			s.is(Dead)
-			s.hear(l)
-			s.is(Alive)
+			s.wantStatus(Dead)
+			s.receive(l)
+			s.wantStatus(Alive)
 		},
-		"a silent link makes a suspect of whom memberlist lists": func(s *stand) {
-			s.markListed(who(1), at)
+		"a listed member with a silent link is a suspect": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
 			s.link(1)
 			time.Sleep(3 * time.Second)
-			s.is(Suspect)
+			s.wantStatus(Suspect)
 		},
-		"a goodbye is final for that process": func(s *stand) {
-			s.markListed(who(1), at)
+		"a goodbye is final for that process": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
 			l := s.link(1)
 			s.markLeft("id", 1)
-			s.hear(l)
-			s.is(Left)
-			s.markListed(who(2), at)
-			s.is(Alive)
+			s.receive(l)
+			s.wantStatus(Left)
+			s.markListed(processMeta(2), memberAddr)
+			s.wantStatus(Alive)
 		},
-		"a refused connection is death, until memberlist takes it back": func(s *stand) {
-			s.markListed(who(1), at)
+		"a refused connection is death, until memberlist takes it back": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
 			s.markEnded("id", 1)
-			s.is(Dead)
-			s.markListed(who(1), at) // what it believed before
-			s.is(Dead)
-			s.markUnlisted(who(1).peerName(), who(1))
-			s.markListed(who(1), at)
-			s.is(Alive)
+			s.wantStatus(Dead)
+			s.markListed(processMeta(1), memberAddr) // what it believed before
+			s.wantStatus(Dead)
+			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
+			s.markListed(processMeta(1), memberAddr)
+			s.wantStatus(Alive)
 		},
-		"a refused connection is death, unless there is an answer long after it": func(s *stand) {
-			s.markListed(who(1), at)
+		"a refused connection is death, unless there is an answer long after it": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
 			s.markEnded("id", 1)
-			s.markAnswered(who(1).peerName())
-			s.is(Dead)
+			s.markAnswered(processMeta(1).peerName())
+			s.wantStatus(Dead)
 			time.Sleep(2 * proofDelay)
-			s.markAnswered(who(1).peerName())
-			s.is(Alive)
+			s.markAnswered(processMeta(1).peerName())
+			s.wantStatus(Alive)
 		},
-		"silence that all agree upon is death, until the link talks": func(s *stand) {
-			s.markListed(who(1), at)
+		"confirmed silence is death, until the link carries data": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
 			l := s.link(1)
 			time.Sleep(1500 * time.Millisecond)
 			s.markSilent("id", 1)
-			s.is(Dead)
+			s.wantStatus(Dead)
 			time.Sleep(time.Millisecond)
-			s.hear(l)
-			s.is(Alive)
+			s.receive(l)
+			s.wantStatus(Alive)
 		},
-		"a verdict on an old process does not touch the new one": func(s *stand) {
-			s.markListed(who(1), at)
-			s.markListed(who(2), at)
+		"a verdict on an old process does not affect the new one": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
+			s.markListed(processMeta(2), memberAddr)
 			s.markEnded("id", 1)
-			s.markUnlisted(who(1).peerName(), who(1))
-			s.is(Alive)
+			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
+			s.wantStatus(Alive)
 			if m, _ := s.member("id"); m.Instance != 2 || len(s.byID["id"].procs) != 1 || len(s.byPeer) != 2 {
 				s.t.Errorf("shown is %d of %d", m.Instance, len(s.byID["id"].procs))
 			}
 		},
-		"of two links the one that lost changes nothing": func(s *stand) {
+		"of two links the one that lost changes nothing": func(s *tableFixture) {
 			old := s.link(1)
 			s.link(1)
 			s.markUnlinked(old)
@@ -162,133 +162,133 @@ func TestVerdicts(t *testing.T) {
 			}
 			lost := new(linker).newLink(nil, nil, meta{id: "id", instance: 1}, true)
 			lost.cancel()
-			s.markLinked(who(1), at, lost)
+			s.markLinked(processMeta(1), memberAddr, lost)
 			if s.byID["id"].procs[1].link == lost {
 				s.t.Error("a closed link took the place of another")
 			}
 		},
-		"the dead are remembered for three days": func(s *stand) {
-			s.markListed(who(1), at)
-			s.markUnlisted(who(1).peerName(), who(1))
+		"the dead are remembered for three days": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
+			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
 			time.Sleep(forgetAfter - time.Hour)
-			s.is(Dead)
+			s.wantStatus(Dead)
 			time.Sleep(2 * time.Hour)
-			s.is(0)
+			s.wantStatus(0)
 			if len(s.byPeer) != 1 {
-				s.t.Error("something is left")
+				s.t.Error("a process is left in byPeer")
 			}
 		},
-		"a forgotten member that is alive by hearsay goes when it is dead": func(s *stand) {
-			s.markListed(who(1), at)
+		"a forgotten member that others report alive is removed once it is dead": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
 			s.forget("id")
-			s.is(Alive)
-			s.markUnlisted(who(1).peerName(), who(1))
+			s.wantStatus(Alive)
+			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
 			time.Sleep(time.Minute)
 			s.sweep()
-			s.is(0)
+			s.wantStatus(0)
 			if _, news := s.forget("id"); news {
-				s.t.Error("it is news again")
+				s.t.Error("forgetting it again counts as new")
 			}
 		},
-		"a forgotten member that answers is one again": func(s *stand) {
+		"a forgotten member that answers is a member again": func(s *tableFixture) {
 			s.forget("id")
-			s.markListed(who(1), at)
-			s.markAnswered(who(1).peerName())
-			s.markUnlisted(who(1).peerName(), who(1))
+			s.markListed(processMeta(1), memberAddr)
+			s.markAnswered(processMeta(1).peerName())
+			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
 			time.Sleep(time.Minute)
 			s.sweep()
-			s.is(Dead)
+			s.wantStatus(Dead)
 		},
-		"a member of the same name takes the place of one that is gone": func(s *stand) {
-			s.markListed(who(1), at)
+		"a member of the same name takes the place of one that is gone": func(s *tableFixture) {
+			s.markListed(processMeta(1), memberAddr)
 			s.markLeft("id", 1)
-			s.markListed(meta{id: "new", name: who(1).name, instance: 7}, at)
+			s.markListed(meta{id: "new", name: processMeta(1).name, instance: 7}, memberAddr)
 			time.Sleep(2 * replaceAfter)
 			s.sweep()
-			s.is(0)
+			s.wantStatus(0)
 			if ids := s.forgottenIDs(); len(ids) != 1 || ids[0] != "id" {
 				s.t.Errorf("forgotten: %v", ids)
 			}
 		},
-		"what is learnt about strangers changes nothing": func(s *stand) {
+		"evidence about unknown members changes nothing": func(s *tableFixture) {
 			s.markLeft("id", 1)
 			s.markEnded("id", 1)
 			s.markSilent("id", 1)
 			s.markAnswered("x")
-			s.markUnlisted("x", who(1))
-			s.is(0)
+			s.markUnlisted("x", processMeta(1))
+			s.wantStatus(0)
 		},
 	}
 	for name, f := range tests {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { f(newStand(t)) })
+			synctest.Test(t, func(t *testing.T) { f(newTableFixture(t)) })
 		})
 	}
 }
 
-func TestADeathThatIsHearsayIsLookedInto(t *testing.T) {
-	tests := map[string]func(*stand){
-		"until nobody answers": func(s *stand) {
+func TestReportedDeathIsDoubted(t *testing.T) {
+	tests := map[string]func(*tableFixture){
+		"until silence is confirmed": func(s *tableFixture) {
 			s.markSilent("id", 1)
-			s.is(Dead)
+			s.wantStatus(Dead)
 		},
-		"for so long at the most": func(s *stand) {
-			s.pass(time.Second)
-			s.is(Dead)
+		"for doubtFor at most": func(s *tableFixture) {
+			s.advance(time.Second)
+			s.wantStatus(Dead)
 		},
-		"and an answer keeps alive until memberlist knows better": func(s *stand) {
-			s.pass(500 * time.Millisecond)
-			s.markAnswered(who(1).peerName())
-			s.pass(1900 * time.Millisecond)
-			s.is(Suspect)
-			s.markListed(who(1), at)
-			s.is(Alive)
+		"and an answer keeps it alive until memberlist lists it again": func(s *tableFixture) {
+			s.advance(500 * time.Millisecond)
+			s.markAnswered(processMeta(1).peerName())
+			s.advance(1900 * time.Millisecond)
+			s.wantStatus(Suspect)
+			s.markListed(processMeta(1), memberAddr)
+			s.wantStatus(Alive)
 		},
-		"but not for ever": func(s *stand) {
-			s.markAnswered(who(1).peerName())
-			s.pass(2 * time.Second)
-			s.is(Dead)
+		"but not forever": func(s *tableFixture) {
+			s.markAnswered(processMeta(1).peerName())
+			s.advance(2 * time.Second)
+			s.wantStatus(Dead)
 		},
-		"unless there is proof": func(s *stand) {
+		"unless there is proof": func(s *tableFixture) {
 			s.markEnded("id", 1)
-			s.is(Dead)
+			s.wantStatus(Dead)
 		},
 	}
 	for name, f := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newStand(t)
+				s := newTableFixture(t)
 				s.doubtFor = time.Second
-				s.markListed(who(1), at)
-				s.markAnswered(who(1).peerName()) // long before it is no answer
+				s.markListed(processMeta(1), memberAddr)
+				s.markAnswered(processMeta(1).peerName()) // an answer before the report does not count
 				time.Sleep(time.Millisecond)
-				if !s.markUnlisted(who(1).peerName(), who(1)) {
-					t.Error("it is believed")
+				if !s.markUnlisted(processMeta(1).peerName(), processMeta(1)) {
+					t.Error("the report counts without a probe")
 				}
-				s.is(Suspect)
+				s.wantStatus(Suspect)
 				f(s)
 			})
 		})
 	}
 }
 
-func TestChangesAreTold(t *testing.T) {
+func TestTableReportsOnlyRealChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStand(t)
-		s.markListed(who(1), at)
-		told := s.changes
+		s := newTableFixture(t)
+		s.markListed(processMeta(1), memberAddr)
+		before := s.changes
 		s.sweep()
-		if s.changes != told {
-			t.Error("told of nothing")
+		if s.changes != before {
+			t.Error("changed was called without a change")
 		}
-		s.markUnlisted(who(1).peerName(), who(1))
-		if s.changes == told {
-			t.Error("not told")
+		s.markUnlisted(processMeta(1).peerName(), processMeta(1))
+		if s.changes == before {
+			t.Error("changed was not called for a death")
 		}
 	})
 }
 
-func TestFewLinksHoldAMeshTogether(t *testing.T) {
+func TestFewLinksKeepAMeshConnected(t *testing.T) {
 	for _, size := range []int{32, 100, 500} {
 		t.Run(fmt.Sprint(size, " members"), func(t *testing.T) {
 			ids := make([]string, size)
@@ -310,7 +310,7 @@ func TestFewLinksHoldAMeshTogether(t *testing.T) {
 				most = max(most, len(p))
 			}
 			if most > 45 {
-				t.Errorf("one has %d links", most)
+				t.Errorf("a member has %d links, want at most 45", most)
 			}
 			seen := map[string]bool{ids[0]: true}
 			hops := 0

@@ -114,7 +114,7 @@ func TestStreams(t *testing.T) {
 	}
 }
 
-func TestPacketsObeyTheConditions(t *testing.T) {
+func TestLossAndCutsDropPackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(7)
 		a, b := n.Host("10.0.0.1"), n.Host("10.0.0.2")

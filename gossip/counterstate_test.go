@@ -10,32 +10,32 @@ import (
 	"sync"
 )
 
-// toy is a State of counters, one for each owner; the higher one wins.
-type toy struct {
+// counterState is a State of counters, one for each owner; the higher one wins.
+type counterState struct {
 	mu       sync.Mutex
 	counters map[string]uint64
-	pad      int // bytes that every chunk is longer by
+	pad      int // bytes of padding in every chunk
 }
 
-func newToy() *toy { return &toy{counters: make(map[string]uint64)} }
+func newCounterState() *counterState { return &counterState{counters: make(map[string]uint64)} }
 
-var toySeed = maphash.MakeSeed()
+var counterSeed = maphash.MakeSeed()
 
-func (s *toy) Hash() uint64 {
+func (s *counterState) Hash() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var h uint64
 	for owner, n := range s.counters {
-		h ^= maphash.String(toySeed, string(s.entry(owner, n)))
+		h ^= maphash.String(counterSeed, string(s.entry(owner, n)))
 	}
 	return h
 }
 
-func (s *toy) entry(owner string, n uint64) []byte {
+func (s *counterState) entry(owner string, n uint64) []byte {
 	return binary.BigEndian.AppendUint64(appendText(nil, owner), n)
 }
 
-func (s *toy) Digest() []byte {
+func (s *counterState) Digest() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var b []byte
@@ -45,7 +45,7 @@ func (s *toy) Digest() []byte {
 	return b
 }
 
-func (s *toy) Missing(digest []byte) []byte {
+func (s *counterState) Missing(digest []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var want []byte
@@ -58,7 +58,7 @@ func (s *toy) Missing(digest []byte) []byte {
 	return want
 }
 
-func (s *toy) Answer(want []byte) [][]byte {
+func (s *counterState) Answer(want []byte) [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var chunks [][]byte
@@ -71,8 +71,8 @@ func (s *toy) Answer(want []byte) [][]byte {
 	return chunks
 }
 
-// chunk says either that the owner's counter is at n, or (hint) only that it is there to be asked for.
-func (s *toy) chunk(owner string, n uint64) []byte {
+// chunk returns a chunk that sets the owner's counter to n. A hint only announces that value.
+func (s *counterState) chunk(owner string, n uint64) []byte {
 	return append(append([]byte{'='}, s.entry(owner, n)...), padding[:s.pad]...)
 }
 
@@ -83,13 +83,15 @@ var padding = func() []byte {
 	return b
 }()
 
-func (s *toy) hint(owner string, n uint64) []byte { return append([]byte{'?'}, s.entry(owner, n)...) }
+func (s *counterState) hint(owner string, n uint64) []byte {
+	return append([]byte{'?'}, s.entry(owner, n)...)
+}
 
-func (s *toy) Merge(chunk []byte) (lacking bool, err error) {
+func (s *counterState) Merge(chunk []byte) (lacking bool, err error) {
 	r := reader{rest: chunk}
 	kind, owner, n := r.uint8(), r.text(), r.uint64()
 	if r.bad || kind != '=' && kind != '?' {
-		return false, errors.New("not a chunk of a toy")
+		return false, errors.New("malformed chunk")
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,14 +103,14 @@ func (s *toy) Merge(chunk []byte) (lacking bool, err error) {
 }
 
 // bump raises an owner's counter and returns the chunk that says so.
-func (s *toy) bump(owner string) []byte {
+func (s *counterState) bump(owner string) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.counters[owner]++
 	return s.chunk(owner, s.counters[owner])
 }
 
-func (s *toy) count(owner string) uint64 {
+func (s *counterState) count(owner string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.counters[owner]

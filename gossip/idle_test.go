@@ -17,16 +17,16 @@ func turns() (n uint64) {
 	return n
 }
 
-// TestRestIsCheap counts the wake-ups of an idle node, which are its main cost. A ticker of 50 ms alone
+// TestIdleNodeWakesRarely counts the wake-ups of an idle node, which are its main cost. A ticker of 50 ms alone
 // adds some 2,500 turns a minute.
-func TestRestIsCheap(t *testing.T) {
+func TestIdleNodeWakesRarely(t *testing.T) {
 	skipShort(t)
 	for _, c := range []struct{ nodes, turns, packets uint64 }{{1, 1000, 0}, {3, 7000, 400}} {
 		t.Run(fmt.Sprint(c.nodes), func(t *testing.T) {
 			simulate(t, 1, func(s *sim) {
 				for i := range c.nodes {
 					s.add(fmt.Sprint("n", i))
-					time.Sleep(130 * time.Millisecond) // nodes that begin together do all things together
+					time.Sleep(130 * time.Millisecond) // so that the nodes' timers do not fire together
 				}
 				time.Sleep(time.Minute)
 				const minutes = 10
@@ -34,7 +34,7 @@ func TestRestIsCheap(t *testing.T) {
 				time.Sleep(minutes * time.Minute)
 				ran, sent = (turns()-ran)/minutes/c.nodes, (s.nodes[0].host.Traffic().Packets-sent)/minutes
 				if ran > c.turns || sent > c.packets {
-					t.Errorf("a node had %d turns and sent %d packets in a minute; more than %d and %d", ran, sent, c.turns, c.packets)
+					t.Errorf("a node had %d turns and sent %d packets in a minute, want at most %d and %d", ran, sent, c.turns, c.packets)
 				}
 				t.Log(ran, sent)
 			})

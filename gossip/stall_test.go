@@ -8,15 +8,15 @@ import (
 
 // A node that stalls repeatedly reports all the others dead each time. No member may believe it, although in a large mesh most members
 // know each other only through memberlist.
-func TestSimANodeThatStandsStillKillsNobody(t *testing.T) {
+func TestSimStalledNodeCausesNoFalseDeaths(t *testing.T) {
 	skipShort(t)
-	const size, rounds = 24, 5 // more come with more seeds
+	const size, rounds = 24, 5 // -seeds adds more rounds
 	for seed := range *seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			simulate(t, 40+seed, func(s *sim) {
-				s.few = true
-				s.mesh(size)
-				time.Sleep(8 * time.Second) // links that were made on the way there are given up
+				s.fewLinks = true
+				s.startMesh(size)
+				time.Sleep(8 * time.Second) // until the links made while the mesh grew are closed
 				s.net.SetLoss(50)
 				busy := s.nodes[1]
 				others := without(s.nodes, busy)
@@ -34,7 +34,7 @@ func TestSimANodeThatStandsStillKillsNobody(t *testing.T) {
 					}
 				}
 				if missing > 0 {
-					t.Errorf("somebody was missing in %d of %d looks", missing, 200*rounds)
+					t.Errorf("a member was missing in %d of %d checks", missing, 200*rounds)
 				}
 			})
 		})
