@@ -9,7 +9,7 @@ import (
 
 // BenchmarkJoin measures the merges of a node that joins a mesh of 50 in which every topic is on every node.
 func BenchmarkJoin(b *testing.B) {
-	asks := New(Options{ID: id(0)}, &crowd{})
+	asks := New(Options{ID: id(0)}, &fakeMembership{})
 	var chunks [][]byte
 	for n := range 50 {
 		other, all := newTest(n+1), map[string]Topic{}
@@ -21,7 +21,7 @@ func BenchmarkJoin(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		r := New(Options{ID: id(0)}, &crowd{})
+		r := New(Options{ID: id(0)}, &fakeMembership{})
 		for _, c := range chunks {
 			if _, err := r.Merge(c); err != nil {
 				b.Fatal(err)
@@ -31,42 +31,42 @@ func BenchmarkJoin(b *testing.B) {
 	}
 }
 
-func TestMuchMayWait(t *testing.T) {
+func TestLargeRebuildIsPostponed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := New(Options{ID: id(0)}, &crowd{})
-		running(t, r)
-		synctest.Wait() // its first look must not come in between
+		r := New(Options{ID: id(0)}, &fakeMembership{})
+		runUntilCleanup(t, r)
+		synctest.Wait() // so that the first tick of Run is over
 		other := newTest(1)
 		many := map[string]Topic{}
 		for i := range lazyTopics + 1 {
 			many[fmt.Sprint("t", i)] = with("c")
 		}
 		other.SetTopics(many)
-		rest := func() { // as if a rebuild had just taken long
+		postpone := func() { // as if a rebuild had just taken long
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.index.postponeUntil = r.clock.now() + time.Second
 		}
-		rest()
+		postpone()
 		pull(t, r, other)
 		if got := len(r.View().Topics()); got != 0 || !r.index.views.lagging.Load() {
-			t.Errorf("%d topics did not wait", got)
+			t.Errorf("got %d topics, want 0 while the rebuild is postponed", got)
 		}
 		time.Sleep(time.Second + time.Millisecond)
 		if got := len(r.View().Topics()); got != len(many) {
-			t.Errorf("%d topics are there", got)
+			t.Errorf("got %d topics, want %d", got, len(many))
 		}
 		other.RemoveTopic("t0")
 		other.SetTopic("t1", with("c", "d"))
 		pull(t, r, other)
 		if r.View().Topic("t0") != nil {
-			t.Error("a small change waits")
+			t.Error("a small change was postponed")
 		}
 		for name := range many {
 			many[name] = with("c", "new")
 		}
 		other.SetTopics(many)
-		rest()
+		postpone()
 		pull(t, r, other)
 		if got := r.Channels("t1"); len(got) != 2 || got[1] != "new" {
 			t.Errorf("a new topic would start with %v", got)

@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-func bare(t *testing.T, number int) *Registry {
+func newBare(t *testing.T, number int) *Registry {
 	t.Helper()
 	return New(Options{ID: fmt.Sprintf("%032x", number), Generation: 1}, nil)
 }
 
-func image(t *testing.T, r *Registry) string {
+func catalogBytes(t *testing.T, r *Registry) string {
 	t.Helper()
 	var b bytes.Buffer
 	if err := r.Catalog().Snapshot()(&b); err != nil {
@@ -21,18 +21,18 @@ func image(t *testing.T, r *Registry) string {
 	return b.String()
 }
 
-func TestAgreedDeleteCoversWhatWasThereAndNothingLater(t *testing.T) {
-	asker, other := bare(t, 1), bare(t, 2)
+func TestCatalogDeleteCoversOnlyEarlierTopics(t *testing.T) {
+	asker, other := newBare(t, 1), newBare(t, 2)
 	for _, r := range []*Registry{asker, other} {
 		r.SetTopic("t", Topic{Channels: []Channel{{Name: "c"}}})
 	}
-	asker.observeStamp(Stamp{Counter: 10}) // it has heard of all that the other has
+	asker.observeStamp(Stamp{Counter: 10}) // it has seen all stamps of the other node
 	cmd := propose(asker, Delete, "t", "", false)
 	for _, r := range []*Registry{asker, other} {
 		r.Catalog().Apply(cmd)
 		created, here := r.Created("t", "")
 		if i := r.IntentsOf("t"); !here || len(i) != 1 || !i[0].Covers(created) {
-			t.Errorf("intents %v for what was created at %v", i, created)
+			t.Errorf("intents %v for a topic created at %v", i, created)
 		}
 		if r.View().Topic("t") != nil || !r.DeletedLately("t") {
 			t.Error("a deleted topic is shown")
@@ -40,27 +40,27 @@ func TestAgreedDeleteCoversWhatWasThereAndNothingLater(t *testing.T) {
 		r.RemoveTopic("t")
 		r.SetTopic("t", Topic{})
 		if created, _ := r.Created("t", ""); r.IntentsOf("t")[0].Covers(created) || r.View().Topic("t") == nil {
-			t.Error("the delete covers what was created after it")
+			t.Error("the delete covers a topic created after it")
 		}
 	}
 }
 
-func TestAgreedIntentsAndThoseByGossipAreWeighedTogether(t *testing.T) {
-	r := bare(t, 1)
+func TestLatestIntentWinsAcrossCatalogAndGossip(t *testing.T) {
+	r := newBare(t, 1)
 	pauseTopic(r, "t", true)
 	r.Catalog().Apply(propose(r, Pause, "t", "", false))
 	if i := r.IntentsOf("t"); len(i) != 1 || i[0].Paused {
-		t.Errorf("agreed to resume what gossip paused: %v", i)
+		t.Errorf("after a resume in the catalog: got %v, want one resume", i)
 	}
 	pauseTopic(r, "t", true)
 	if i := r.IntentsOf("t"); len(i) != 1 || !i[0].Paused {
-		t.Errorf("paused by gossip after that: %v", i)
+		t.Errorf("after a later pause by gossip: got %v, want one pause", i)
 	}
 }
 
 func TestATopicMadeWithAChannelOutlivesIt(t *testing.T) {
 	for name, change := range map[string]func(*Registry, IntentKind){
-		"agreed on": func(r *Registry, kind IntentKind) { r.Catalog().Apply(propose(r, kind, "t", "c", false)) },
+		"by the catalog": func(r *Registry, kind IntentKind) { r.Catalog().Apply(propose(r, kind, "t", "c", false)) },
 		"by gossip": func(r *Registry, kind IntentKind) {
 			if kind == Create {
 				createChannel(r, "t", "c")
@@ -70,10 +70,10 @@ func TestATopicMadeWithAChannelOutlivesIt(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := bare(t, 1)
+			r := newBare(t, 1)
 			change(r, Create)
 			if !r.Known("t", "c") || !r.Known("t", "") {
-				t.Error("it is not known")
+				t.Error("the channel or its topic is unknown after the create")
 			}
 			change(r, Delete)
 			if r.Known("t", "c") || !r.Known("t", "") {
@@ -83,11 +83,11 @@ func TestATopicMadeWithAChannelOutlivesIt(t *testing.T) {
 	}
 }
 
-func TestSameCommandsMakeTheSameMachine(t *testing.T) {
+func TestSameCommandsMakeTheSameCatalog(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
-	proposers := []*Registry{bare(t, 1), bare(t, 2), bare(t, 3)}
-	a, b := bare(t, 4), bare(t, 5)
-	b.SetTopic("t1", Topic{Channels: []Channel{{Name: "c0"}}}) // what a node has of its own changes nothing
+	proposers := []*Registry{newBare(t, 1), newBare(t, 2), newBare(t, 3)}
+	a, b := newBare(t, 4), newBare(t, 5)
+	b.SetTopic("t1", Topic{Channels: []Channel{{Name: "c0"}}}) // a node's own topics do not affect the catalog
 	kinds := []IntentKind{Create, Delete, Pause}
 	for i := range 2000 {
 		channel := ""
@@ -103,26 +103,26 @@ func TestSameCommandsMakeTheSameMachine(t *testing.T) {
 		if i%100 != 99 {
 			continue
 		}
-		if image(t, a) != image(t, b) {
-			t.Fatalf("two machines differ after command %d", i)
+		if catalogBytes(t, a) != catalogBytes(t, b) {
+			t.Fatalf("two catalogs differ after command %d", i)
 		}
-		c := bare(t, 6)
-		if err := c.Catalog().Restore(bytes.NewReader([]byte(image(t, a)))); err != nil || image(t, c) != image(t, a) {
-			t.Fatalf("a snapshot does not restore what it was made of: %v", err)
+		c := newBare(t, 6)
+		if err := c.Catalog().Restore(bytes.NewReader([]byte(catalogBytes(t, a)))); err != nil || catalogBytes(t, c) != catalogBytes(t, a) {
+			t.Fatalf("a restored snapshot differs from its catalog: %v", err)
 		}
 		b = c
 	}
 }
 
-func TestAgreedDocumentIsNoNode(t *testing.T) {
-	r, other := bare(t, 1), bare(t, 2)
+func TestCatalogIsNotGossiped(t *testing.T) {
+	r, other := newBare(t, 1), newBare(t, 2)
 	before := r.Hash()
 	r.Catalog().Apply(propose(r, Create, "t", "", false))
 	if r.Hash() != before || len(r.Documents()) != 1 {
-		t.Error("what an authority decided is gossiped")
+		t.Error("the catalog is gossiped")
 	}
 	if r.View().Topic("t") == nil {
-		t.Error("a topic that was agreed on is not known")
+		t.Error("a topic in the catalog is unknown")
 	}
 	r.SetNote(CatalogNote, []byte("hello"))
 	want := other.Missing(r.Digest())
@@ -137,17 +137,17 @@ func TestAgreedDocumentIsNoNode(t *testing.T) {
 	select {
 	case <-other.NotesChanged():
 	default:
-		t.Error("nobody is told of a note")
+		t.Error("NotesChanged did not signal")
 	}
 }
 
-func TestSnapshotIsOfItsMoment(t *testing.T) {
-	r := bare(t, 1)
+func TestSnapshotExcludesLaterCommands(t *testing.T) {
+	r := newBare(t, 1)
 	for n := range 300 { // some in every shard
 		r.Catalog().Apply(propose(r, Create, fmt.Sprintf("t%d", n), "", false))
 	}
 	r.Catalog().Apply(r.PolicyProposal("a*", "one"))
-	want, write := image(t, r), r.Catalog().Snapshot()
+	want, write := catalogBytes(t, r), r.Catalog().Snapshot()
 	for n := range 300 {
 		r.Catalog().Apply(propose(r, []IntentKind{Delete, Pause, Create}[n%3], fmt.Sprintf("t%d", n), "", true))
 	}
@@ -156,8 +156,8 @@ func TestSnapshotIsOfItsMoment(t *testing.T) {
 	if err := write(&b); err != nil || b.String() != want {
 		t.Errorf("commands that came after a snapshot are in it: %v", err)
 	}
-	if image(t, r) == want {
-		t.Error("and not in the catalog")
+	if catalogBytes(t, r) == want {
+		t.Error("the later commands did not change the catalog")
 	}
 }
 
@@ -185,8 +185,8 @@ func TestOldestDeletesAreForgotten(t *testing.T) {
 	}
 }
 
-func TestIntendedNamesWhatChanged(t *testing.T) {
-	r := bare(t, 1)
+func TestIntendedReturnsChangedTopics(t *testing.T) {
+	r := newBare(t, 1)
 	for n := range 3 {
 		r.Catalog().Apply(propose(r, Create, fmt.Sprintf("t%d", n), "", false))
 	}
@@ -194,7 +194,7 @@ func TestIntendedNamesWhatChanged(t *testing.T) {
 		t.Errorf("after a start: %v", all)
 	}
 	r.Catalog().Apply(propose(r, Pause, "t1", "", true))
-	r.Catalog().Apply(propose(r, Create, "t2", "", false)) // it stands
+	r.Catalog().Apply(propose(r, Create, "t2", "", false)) // it exists already
 	r.SetTopic("t0", Topic{})
 	if changed := r.Intended(); len(changed) != 1 || changed[0] != "t1" {
 		t.Errorf("one was paused: %v", changed)
@@ -204,27 +204,27 @@ func TestIntendedNamesWhatChanged(t *testing.T) {
 	}
 }
 
-func FuzzAgreedApply(f *testing.F) {
+func FuzzCatalogApply(f *testing.F) {
 	seed := New(Options{ID: id(1), Generation: 1}, nil)
 	for _, kind := range []IntentKind{Create, Delete, Pause} {
 		f.Add(propose(seed, kind, "t", "c", true), propose(seed, kind, "t", "", false))
 	}
 	f.Add(seed.PolicyProposal("t*", "max_age=1h"), seed.PolicyProposal("*", ""))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		a, b := bare(t, 1), bare(t, 2)
-		b.SetTopic("t", Topic{Channels: []Channel{{Name: "c"}}}) // what a node has of its own changes nothing
+		a, b := newBare(t, 1), newBare(t, 2)
+		b.SetTopic("t", Topic{Channels: []Channel{{Name: "c"}}}) // a node's own topics do not affect the catalog
 		for _, cmd := range [][]byte{propose(seed, Create, "t", "c", false), first, second, first} {
 			a.Catalog().Apply(cmd)
 			b.Catalog().Apply(cmd)
 		}
-		if image(t, a) != image(t, b) {
-			t.Error("the same commands make two machines")
+		if catalogBytes(t, a) != catalogBytes(t, b) {
+			t.Error("the same commands give different catalogs")
 		}
-		restoresItself(t, a)
+		wantRestorable(t, a)
 	})
 }
 
-func FuzzAgreedRestore(f *testing.F) {
+func FuzzCatalogRestore(f *testing.F) {
 	seed := New(Options{ID: id(1), Generation: 1}, nil)
 	for _, cmd := range [][]byte{propose(seed, Pause, "t", "c", true), propose(seed, Delete, "u", "c", false), seed.PolicyProposal("t*", "x")} {
 		seed.Catalog().Apply(cmd)
@@ -233,23 +233,23 @@ func FuzzAgreedRestore(f *testing.F) {
 	_ = seed.Catalog().Snapshot()(&b)
 	f.Add(b.Bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r := bare(t, 1)
+		r := newBare(t, 1)
 		r.Catalog().Apply(propose(r, Create, "before", "", false))
-		before := image(t, r)
+		before := catalogBytes(t, r)
 		if r.Catalog().Restore(bytes.NewReader(b)) != nil {
-			if image(t, r) != before || r.View().Topic("before") == nil {
-				t.Error("what cannot be read changed something")
+			if catalogBytes(t, r) != before || r.View().Topic("before") == nil {
+				t.Error("a malformed snapshot changed the catalog")
 			}
 			return
 		}
-		restoresItself(t, r)
+		wantRestorable(t, r)
 	})
 }
 
-func restoresItself(t *testing.T, r *Registry) {
+func wantRestorable(t *testing.T, r *Registry) {
 	t.Helper()
-	again := bare(t, 3)
-	if err := again.Catalog().Restore(bytes.NewReader([]byte(image(t, r)))); err != nil || image(t, again) != image(t, r) {
+	again := newBare(t, 3)
+	if err := again.Catalog().Restore(bytes.NewReader([]byte(catalogBytes(t, r)))); err != nil || catalogBytes(t, again) != catalogBytes(t, r) {
 		t.Errorf("its own snapshot does not restore it: %v", err)
 	}
 }

@@ -11,18 +11,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 )
 
-// started is a node with a registry and gossip, on a simulated network.
-type started struct {
+// gossipNode is a node with a registry and gossip, on a simulated network.
+type gossipNode struct {
 	*Registry
 	mesh *gossip.Mesh
 	host *simnet.Host
 	stop context.CancelFunc
 }
 
-func startNode(t *testing.T, net *simnet.Network, place, number int) *started {
+func startNode(t *testing.T, net *simnet.Network, place, number int) *gossipNode {
 	ctx, stop := context.WithCancel(t.Context())
 	ip := fmt.Sprintf("10.0.0.%d", place)
-	n := &started{Registry: New(Options{ID: id(number), Generation: 1}, nil), host: net.Host(ip), stop: stop}
+	n := &gossipNode{Registry: New(Options{ID: id(number), Generation: 1}, nil), host: net.Host(ip), stop: stop}
 	n.mesh = gossip.New(gossip.Config{
 		ID: id(number), Name: fmt.Sprint("node-", place), Bind: ip + ":4155", LinkBind: ip + ":4156", Network: n.host,
 		Seeds: []string{"10.0.0.1:4155", "10.0.0.2:4155", "10.0.0.3:4155"}, State: n.Registry, OnChange: n.MembersChanged,
@@ -37,12 +37,12 @@ func startNode(t *testing.T, net *simnet.Network, place, number int) *started {
 	return n
 }
 
-// A node that comes back with an empty disk is another one. What its predecessor had is gone, on every node: also on one
-// that is so new itself that it never met the predecessor, and heard of its topics from others.
+// A node that comes back with an empty disk is a new node. Its predecessor's topics disappear on every node, even on one
+// that never met the predecessor and received its document from others.
 func TestNodesAgreeAfterDisksWereWiped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(1)
-		nodes := map[int]*started{}
+		nodes := map[int]*gossipNode{}
 		for place := 1; place <= 3; place++ {
 			nodes[place] = startNode(t, net, place, place)
 		}
@@ -66,29 +66,29 @@ func TestNodesAgreeAfterDisksWereWiped(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		for place, n := range nodes {
 			if n.Hash() != nodes[3].Hash() {
-				t.Errorf("node %d knows of other documents than node 3", place)
+				t.Errorf("node %d has other documents than node 3", place)
 			}
-			expect(t, n.Registry, "t", "unknown")
+			wantLookup(t, n.Registry, "t", "unknown")
 		}
 	})
 }
 
 func TestDocumentsOfForgottenNodesAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		peers := &crowd{}
-		a, b, other := New(Options{ID: id(1)}, peers), New(Options{ID: id(2)}, &crowd{}), newTest(3)
-		running(t, a)
+		peers := &fakeMembership{}
+		a, b, other := New(Options{ID: id(1)}, peers), New(Options{ID: id(2)}, &fakeMembership{}), newTest(3)
+		runUntilCleanup(t, a)
 		other.SetTopic("t", with("c"))
 		pull(t, a, other)
 		pull(t, b, other)
 		peers.forget(id(3))
 		a.MembersChanged()
 		synctest.Wait()
-		expect(t, a, "t", "c | 10.0.0.3") // it is alive
-		peers.kill(id(3), true)
+		wantLookup(t, a, "t", "c | 10.0.0.3") // it is alive
+		peers.setDead(id(3), true)
 		a.MembersChanged()
 		synctest.Wait()
-		expect(t, a, "t", "unknown")
+		wantLookup(t, a, "t", "unknown")
 		if want := a.Missing(b.Digest()); want != nil {
 			t.Error("a node that has not yet forgotten it brings it back")
 		}
@@ -97,6 +97,6 @@ func TestDocumentsOfForgottenNodesAreDropped(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		expect(t, a, "t", "unknown")
+		wantLookup(t, a, "t", "unknown")
 	})
 }

@@ -8,11 +8,11 @@ import (
 )
 
 func FuzzMerge(f *testing.F) {
-	_, chunks := life(rand.New(rand.NewPCG(1, 1)), 1)
+	_, chunks := randomHistory(rand.New(rand.NewPCG(1, 1)), 1)
 	for _, c := range chunks {
 		f.Add(c)
 	}
-	f.Add(whole(id(7), 1, 9, says(5, "t/a"), says(6, "x/a/"+id(7))))
+	f.Add(snapshotChunk(id(7), 1, 9, liveEntry(5, "t/a"), liveEntry(6, "x/a/"+id(7))))
 	f.Fuzz(func(t *testing.T, chunk []byte) {
 		r := newTest(2)
 		r.SetTopic("t", with("c"))
@@ -25,19 +25,19 @@ func FuzzMerge(f *testing.F) {
 			return
 		}
 		// Whatever was merged can be passed on to another registry, with the same result.
-		other := New(Options{ID: id(60)}, &crowd{})
+		other := New(Options{ID: id(60)}, &fakeMembership{})
 		for _, c := range r.Answer(other.Missing(r.Digest())) {
 			if _, err := other.Merge(c); err != nil {
-				t.Errorf("handed on, it is not understood: %v", err)
+				t.Errorf("failed to merge a forwarded chunk: %v", err)
 			}
 		}
 		for owner, d := range r.docs.all {
 			if o := other.docs.all[owner]; r.docs.visible(d) && (o == nil || o.version != d.version || o.generation != d.generation) {
-				t.Errorf("handed on, the document of %s is not the same", owner)
+				t.Errorf("the forwarded document of %s differs", owner)
 			}
 		}
 		if v := r.View(); bytes.Contains(v.NodesJSON(), []byte("\n")) {
-			t.Error("names get out unchecked")
+			t.Error("an unchecked name is in the JSON")
 		}
 	})
 }
@@ -66,15 +66,15 @@ func FuzzValues(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value string) {
 		n := decodeNode(value)
 		if decodeNode(n.encode()) != n {
-			t.Errorf("%+v does not come back", n)
+			t.Errorf("%+v changes when encoded and decoded", n)
 		}
 		g, silent := decodeNsqd(value)
 		if again, s := decodeNsqd(encodeNsqd(g, silent)); again != g || s != silent {
-			t.Errorf("%+v does not come back", g)
+			t.Errorf("%+v changes when encoded and decoded", g)
 		}
 		b := decodeTombstone(value, id(1))
 		if b.stamp.Node != "" && decodeTombstone(b.encode(id(1)), id(1)) != b {
-			t.Errorf("%+v does not come back", b)
+			t.Errorf("%+v changes when encoded and decoded", b)
 		}
 	})
 }
@@ -111,7 +111,7 @@ func TestStampText(t *testing.T) {
 	}
 	for _, bad := range []string{"", "1", "1.x", "x." + id(1), "-1." + id(1), "9999999999999999999." + id(1)} {
 		if err := again.UnmarshalText([]byte(bad)); err == nil {
-			t.Errorf("%q was taken", bad)
+			t.Errorf("%q was accepted", bad)
 		}
 	}
 }

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-func TestDeleteHidesWhatIsOlder(t *testing.T) {
+func TestDeleteHidesOlderTopics(t *testing.T) {
 	a, b := newTest(1), newTest(2)
 	a.SetTopic("t", with("c"))
 	pull(t, b, a)
 	deleteTopic(b, "t")
-	expect(t, b, "t", "unknown")
-	expect(t, a, "t", "c | 10.0.0.1")
+	wantLookup(t, b, "t", "unknown")
+	wantLookup(t, a, "t", "c | 10.0.0.1")
 	pull(t, a, b)
-	expect(t, a, "t", "unknown")
+	wantLookup(t, a, "t", "unknown")
 	created, _ := a.Created("t", "")
 	if i := a.IntentsOf("t"); len(i) != 1 || i[0].Kind != Delete || !i[0].Covers(created) {
 		t.Fatalf("intents are %+v", i)
@@ -27,10 +27,10 @@ func TestDeleteHidesWhatIsOlder(t *testing.T) {
 	a.SetTopic("t", with("d"))
 	pull(t, b, a)
 	for _, r := range []*Registry{a, b} {
-		expect(t, r, "t", "d | 10.0.0.1")
+		wantLookup(t, r, "t", "d | 10.0.0.1")
 	}
 	if created, _ := a.Created("t", ""); a.IntentsOf("t")[0].Covers(created) {
-		t.Error("a delete covers what was made after it")
+		t.Error("a delete covers a topic created after it")
 	}
 }
 
@@ -39,35 +39,35 @@ func TestDeleteOfAChannelHidesItOnly(t *testing.T) {
 	a.SetTopic("t", with("c", "d"))
 	pull(t, b, a)
 	if s := deleteChannel(b, "t", "x"); !s.IsZero() {
-		t.Error("a channel that nobody has was known")
+		t.Error("deleting an unknown channel returned a stamp")
 	}
 	deleteChannel(b, "t", "c")
 	pull(t, a, b)
-	expect(t, a, "t", "d | 10.0.0.1")
+	wantLookup(t, a, "t", "d | 10.0.0.1")
 	a.SetTopic("t", with("d"))
 	a.SetTopic("t", with("c", "d"))
-	expect(t, a, "t", "c,d | 10.0.0.1")
+	wantLookup(t, a, "t", "c,d | 10.0.0.1")
 }
 
-func TestNodeThatWasAwayHasNothingToBringBack(t *testing.T) {
+func TestReturningNodeDoesNotRestoreDeletedTopic(t *testing.T) {
 	a, b := newTest(1), newTest(2)
 	a.SetTopic("t", with("c"))
 	pull(t, b, a)
 	deleteTopic(b, "t")
 
-	back := New(Options{ID: id(1), Generation: 2, Hold: true}, &crowd{})
+	back := New(Options{ID: id(1), Generation: 2, Hold: true}, &fakeMembership{})
 	back.restore(a.stateToSave())
 	back.SetNode(Node{BroadcastAddress: "10.0.0.1", TCPPort: 1})
 	pull(t, back, b)
 	back.SetTopic("t", with("c"))
-	expect(t, back, "t", "unknown")
+	wantLookup(t, back, "t", "unknown")
 	created, _ := back.Created("t", "c")
 	if !back.IntentsOf("t")[0].Covers(created) {
 		t.Error("the stamp did not outlive the restart")
 	}
 }
 
-func TestTopicMadeAgainOutlivesRestart(t *testing.T) {
+func TestRecreatedTopicSurvivesRestart(t *testing.T) {
 	a := newTest(1)
 	a.SetTopic("t", with())
 	deleteTopic(a, "t")
@@ -77,28 +77,28 @@ func TestTopicMadeAgainOutlivesRestart(t *testing.T) {
 	again.restore(a.stateToSave())
 	again.SetNode(Node{BroadcastAddress: "10.0.0.1", TCPPort: 1})
 	again.SetTopic("t", with())
-	expect(t, again, "t", " | 10.0.0.1")
+	wantLookup(t, again, "t", " | 10.0.0.1")
 }
 
 func TestCreateWithoutProducer(t *testing.T) {
 	a, b := newTest(1), newTest(2)
 	first := createChannel(a, "t", "c")
 	if again := createChannel(a, "t", "c"); again != first {
-		t.Error("creating again is not the same")
+		t.Error("a second create returned another stamp")
 	}
 	if bad := createTopic(a, "*"); !bad.IsZero() {
 		t.Error("a star was created")
 	}
 	pull(t, b, a)
-	expect(t, b, "t", "c | ")
+	wantLookup(t, b, "t", "c | ")
 	deleteTopic(b, "t")
 	pull(t, a, b)
-	expect(t, a, "t", "unknown")
+	wantLookup(t, a, "t", "unknown")
 	if len(a.own.liveKeys()) != 1 { // only the node's own entry remains
-		t.Errorf("left are %v", a.own.liveKeys())
+		t.Errorf("got keys %v, want one", a.own.liveKeys())
 	}
 	createTopic(a, "t")
-	expect(t, a, "t", " | ")
+	wantLookup(t, a, "t", " | ")
 }
 
 func TestLatestPauseWins(t *testing.T) {
@@ -116,12 +116,12 @@ func TestLatestPauseWins(t *testing.T) {
 		got[i].Stamp = Stamp{}
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("intents are %+v", got)
+		t.Errorf("got intents %+v, want %+v", got, want)
 	}
 	select {
 	case <-c.C():
 	default:
-		t.Error("nobody was told")
+		t.Error("C did not signal")
 	}
 	deleteTopic(c, "t")
 	if got := c.IntentsOf("t"); len(got) != 1 || got[0].Kind != Delete {
@@ -144,22 +144,22 @@ func TestRecentlyDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, late := newTest(1), newTest(2), newTest(3)
 		for _, r := range []*Registry{a, b, late} {
-			running(t, r)
+			runUntilCleanup(t, r)
 		}
 		if a.RecentlyDeleted("t") {
-			t.Error("never heard of it")
+			t.Error("an unknown topic counts as recently deleted")
 		}
 		a.SetTopic("t", with())
 		deleteTopic(a, "t")
 		pull(t, b, a)
 		time.Sleep(44 * time.Second)
 		if !a.RecentlyDeleted("t") || !b.RecentlyDeleted("t") {
-			t.Error("44 s are recent")
+			t.Error("not recently deleted after 44 s")
 		}
 		time.Sleep(2 * time.Second)
 		pull(t, late, b)
 		if a.RecentlyDeleted("t") || b.RecentlyDeleted("t") || late.RecentlyDeleted("t") {
-			t.Error("46 s are not recent, whenever one heard of it")
+			t.Error("still recently deleted after 46 s on some node")
 		}
 		a.RemoveTopic("t")
 		b.SetTopic("t", with())
@@ -167,7 +167,7 @@ func TestRecentlyDeleted(t *testing.T) {
 		b.RemoveTopic("t")
 		b.SetTopic("t", with())
 		if b.RecentlyDeleted("t") {
-			t.Error("somebody made it again")
+			t.Error("a topic that exists again counts as recently deleted")
 		}
 	})
 }
@@ -175,8 +175,8 @@ func TestRecentlyDeleted(t *testing.T) {
 func TestATopicDeletedThroughAnNsqdIsStillKnownToLookups(t *testing.T) {
 	byNsqd := Intent{Kind: Delete, Topic: "t", ByNsqd: true}
 	for name, remove := range map[string]func(*Registry, Intent){
-		"by gossip":   func(r *Registry, i Intent) { r.Intend(i) },
-		"by the raft": func(r *Registry, i Intent) { r.Catalog().Apply(r.Proposal(i)) },
+		"by gossip":      func(r *Registry, i Intent) { r.Intend(i) },
+		"by the catalog": func(r *Registry, i Intent) { r.Catalog().Apply(r.Proposal(i)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newTest(1)
@@ -194,7 +194,7 @@ func TestATopicDeletedThroughAnNsqdIsStillKnownToLookups(t *testing.T) {
 	}
 }
 
-func TestDeletedSaysWhyANameIsUnknown(t *testing.T) {
+func TestDeletedReportsOnlyDeletedNames(t *testing.T) {
 	r := newTest(1)
 	r.SetTopic("t", with("c", "d"))
 	deleteChannel(r, "t", "c")
@@ -209,7 +209,7 @@ func TestDeletedSaysWhyANameIsUnknown(t *testing.T) {
 		"a topic that never did": {"u", "", false},
 	} {
 		if _, got := r.Deleted(c.topic, c.channel); got != c.want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
 	deleteTopic(r, "t")

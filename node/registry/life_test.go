@@ -17,40 +17,40 @@ import (
 
 func TestDeadNodeIsHiddenAndItsChannelsStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		peers := &crowd{}
+		peers := &fakeMembership{}
 		r, other := New(Options{ID: id(1)}, peers), newTest(2)
-		running(t, r)
+		runUntilCleanup(t, r)
 		other.SetTopic("t", with("c", "e#ephemeral"))
 		other.SetTopic("u#ephemeral", with("c"))
 		createTopic(other, "made")
 		pauseTopic(other, "made", true)
 		pull(t, r, other)
-		expect(t, r, "t", "c,e#ephemeral | 10.0.0.2")
+		wantLookup(t, r, "t", "c,e#ephemeral | 10.0.0.2")
 
-		peers.kill(id(2), true)
+		peers.setDead(id(2), true)
 		r.MembersChanged()
 		synctest.Wait()
-		expect(t, r, "t", "c | ")
-		expect(t, r, "u#ephemeral", "unknown")
+		wantLookup(t, r, "t", "c | ")
+		wantLookup(t, r, "u#ephemeral", "unknown")
 		if got := string(r.View().NodesJSON()); got != `{"producers":[]}` {
 			t.Errorf("nodes are %s", got)
 		}
 
 		time.Sleep(71 * time.Hour)
-		expect(t, r, "t", "c | ")
-		peers.kill(id(2), false)
+		wantLookup(t, r, "t", "c | ")
+		peers.setDead(id(2), false)
 		r.MembersChanged()
 		synctest.Wait()
-		expect(t, r, "t", "c,e#ephemeral | 10.0.0.2")
+		wantLookup(t, r, "t", "c,e#ephemeral | 10.0.0.2")
 
-		peers.kill(id(2), true)
+		peers.setDead(id(2), true)
 		r.MembersChanged()
 		time.Sleep(72 * time.Hour)
 		peers.forget(id(2))
 		r.MembersChanged()
 		synctest.Wait()
-		expect(t, r, "t", "unknown")
-		expect(t, r, "made", " | ") // what nodes agreed on outlives them
+		wantLookup(t, r, "t", "unknown")
+		wantLookup(t, r, "made", " | ") // intents outlive their node
 		if i := r.IntentsOf("made"); len(i) != 2 || !i[1].Paused {
 			t.Errorf("intents are %+v", i)
 		}
@@ -58,53 +58,53 @@ func TestDeadNodeIsHiddenAndItsChannelsStay(t *testing.T) {
 			t.Error("a node with a slower clock brings it back")
 		}
 		other.refute(other.own.generation, other.own.version+1) // it starts again
-		peers.kill(id(2), false)
+		peers.setDead(id(2), false)
 		pull(t, r, other)
 		if d := r.docs.all[id(2)]; d == nil || len(d.entries) == 0 {
-			t.Error("it does not come back")
+			t.Error("the document of the restarted node is missing")
 		}
 	})
 }
 
-// dying is a crowd in which a member dies right after Alive has answered for it.
-type dying struct {
-	crowd
+// dyingMembership is a membership in which a member dies right after Alive has answered for it.
+type dyingMembership struct {
+	fakeMembership
 	r    *Registry
 	next string
 }
 
-func (d *dying) Alive(owner string) bool {
-	alive := d.crowd.Alive(owner)
+func (d *dyingMembership) Alive(owner string) bool {
+	alive := d.fakeMembership.Alive(owner)
 	if owner == d.next {
 		d.next = ""
-		d.kill(owner, true)
+		d.setDead(owner, true)
 		go d.r.MembersChanged()
 	}
 	return alive
 }
 
-func TestWhoDiesWhileOthersAreAskedForIsMissed(t *testing.T) {
+func TestDeathDuringLivenessCheckIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		peers, other := &dying{}, newTest(2)
+		peers, other := &dyingMembership{}, newTest(2)
 		peers.r = New(Options{ID: id(1)}, peers)
-		running(t, peers.r)
+		runUntilCleanup(t, peers.r)
 		other.SetTopic("t", with("c"))
 		pull(t, peers.r, other)
 		synctest.Wait()
 		peers.next = id(2)
 		peers.r.MembersChanged()
 		synctest.Wait()
-		expect(t, peers.r, "t", "c | ")
+		wantLookup(t, peers.r, "t", "c | ")
 	})
 }
 
-func TestBroadcasts(t *testing.T) {
+func TestBroadcastsCoalesceChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		peers, other := &crowd{}, newTest(2)
+		peers, other := &fakeMembership{}, newTest(2)
 		r := New(Options{ID: id(9)}, peers)
-		running(t, r)
-		told := func() int {
-			chunks := peers.heard()
+		runUntilCleanup(t, r)
+		deliver := func() int {
+			chunks := peers.takeBroadcasts()
 			for _, chunk := range chunks {
 				if lacking, err := other.Merge(chunk); err != nil || lacking {
 					t.Errorf("hint leaves %v, %v", lacking, err)
@@ -113,34 +113,34 @@ func TestBroadcasts(t *testing.T) {
 			return len(chunks)
 		}
 		time.Sleep(time.Second)
-		told()
+		deliver()
 		r.SetTopic("t", with())
-		if told() != 1 {
+		if deliver() != 1 {
 			t.Error("the first change after a quiet time waits")
 		}
 		for _, name := range []string{"a", "b", "c"} {
 			r.SetTopic(name, with())
 		}
-		if told() != 0 {
+		if deliver() != 0 {
 			t.Error("changes in a burst do not wait for each other")
 		}
 		time.Sleep(hintPause)
 		synctest.Wait()
-		if told() != 1 || !slices.Equal(other.View().Topics(), []string{"a", "b", "c", "t"}) {
+		if deliver() != 1 || !slices.Equal(other.View().Topics(), []string{"a", "b", "c", "t"}) {
 			t.Errorf("a burst led to %v", other.View().Topics())
 		}
 		time.Sleep(2 * time.Second)
-		if told() != 0 {
-			t.Error("it speaks with nothing to say")
+		if deliver() != 0 {
+			t.Error("a broadcast was sent without a change")
 		}
 		many := map[string]Topic{}
 		for i := range maxHintChanges + 1 {
 			many[fmt.Sprint("topic-", i)] = with()
 		}
 		r.SetTopics(many)
-		chunks := peers.heard()
+		chunks := peers.takeBroadcasts()
 		if len(chunks) != 1 || len(chunks[0]) > 40 {
-			t.Fatalf("much is told by %d chunks", len(chunks))
+			t.Fatalf("a large change took %d chunks, want one of at most 40 bytes", len(chunks))
 		}
 		lacking, err := other.Merge(chunks[0])
 		if !lacking || err != nil {
@@ -149,7 +149,7 @@ func TestBroadcasts(t *testing.T) {
 	})
 }
 
-func TestIdentity(t *testing.T) {
+func TestIdentityKeepsIDAndRaisesGeneration(t *testing.T) {
 	dir := t.TempDir()
 	first, err := OpenIdentity(dir)
 	if err != nil || !validID(first.ID) {
@@ -172,11 +172,11 @@ func TestIdentity(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := OpenIdentity(dir); err == nil {
-			t.Errorf("%q was taken", bad) // a new id would leave the old document behind for days
+			t.Errorf("%q was accepted", bad) // a new id would leave the old document behind for days
 		}
 	}
 	if _, err := OpenIdentity(filepath.Join(dir, "missing")); err == nil {
-		t.Error("a folder that is not there was taken")
+		t.Error("a missing directory was accepted")
 	}
 }
 
@@ -184,12 +184,12 @@ func TestStateOutlivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
-		running(t, r)
+		runUntilCleanup(t, r)
 		r.SetTopic("t", with("c", "e#ephemeral"))
 		createTopic(r, "made")
 		r.SetTopic("gone", with())
 		deleteTopic(r, "gone")
-		_, _ = r.Merge(at(id(1), 7, 1))
+		_, _ = r.Merge(versionChunk(id(1), 7, 1))
 		time.Sleep(2 * saveDelay)
 		if _, err := os.Stat(filepath.Join(dir, stateFile)); err != nil {
 			t.Error("nothing is written while it runs")
@@ -200,7 +200,7 @@ func TestStateOutlivesRestart(t *testing.T) {
 	if err := again.Load(); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, again, "made", " | ")
+	wantLookup(t, again, "made", " | ")
 	if len(again.IntentsOf("gone")) != 1 || len(again.IntentsOf("made")) != 2 || len(again.created) != 3 {
 		t.Errorf("loaded %+v, %v", again.Intended(), again.created)
 	}
@@ -214,7 +214,7 @@ func TestStateOutlivesRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := again.Load(); err == nil {
-		t.Error("a broken file was taken")
+		t.Error("a damaged file was accepted")
 	}
 }
 
@@ -228,13 +228,13 @@ func reopened(t *testing.T, dir string) *Registry {
 	return r
 }
 
-func TestWhatIsWrittenAndWhen(t *testing.T) {
+func TestOnlyPersistentEntriesAreSavedInTime(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
-		running(t, r)
+		runUntilCleanup(t, r)
 		r.SetTopic("t#ephemeral", with("c"))
-		guest(r, "a").Register("t", "c")
+		identifyNsqd(r, "a").Register("t", "c")
 		time.Sleep(time.Hour)
 		if _, err := os.Stat(filepath.Join(dir, stateFile)); err == nil {
 			t.Error("something is written that does not outlive a restart")
@@ -305,7 +305,7 @@ func TestAStopLeavesOneFileForOlderReleases(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
-		running(t, r)
+		runUntilCleanup(t, r)
 		createTopic(r, "a")
 		time.Sleep(time.Second)
 		createTopic(r, "b")
@@ -329,7 +329,7 @@ func TestAStopLeavesOneFileForOlderReleases(t *testing.T) {
 	}
 }
 
-func TestAChangeCostsTheSameHoweverMuchWasDeleted(t *testing.T) {
+func TestSaveSizeDoesNotGrowWithDeletes(t *testing.T) {
 	dir := t.TempDir()
 	r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
 	job := func(n int) {
@@ -359,7 +359,7 @@ func TestAChangeCostsTheSameHoweverMuchWasDeleted(t *testing.T) {
 	}
 }
 
-func TestFilesOfOtherReleases(t *testing.T) {
+func TestOlderFilesAreReadAndNewerRefused(t *testing.T) {
 	first := map[string]string{
 		stateFile:    `{"counter":7,"created":{"t/t":"1.` + id(1) + `"},"intents":[{"key":"d/gone","stamp":"6.` + id(1) + `","remaining_ms":1000},{"key":"q/*","stamp":"7.` + id(1) + `","policy":"x"}]}`,
 		identityFile: `{"id":"` + id(1) + `","generation":65537}`,
@@ -405,11 +405,11 @@ func TestDeletesAreKeptForNodesThatAreAway(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				peers := &crowd{}
+				peers := &fakeMembership{}
 				r, other := New(Options{ID: id(1)}, peers), newTest(2)
-				running(t, r)
+				runUntilCleanup(t, r)
 				pull(t, r, other)
-				peers.kill(id(2), c.away > 0)
+				peers.setDead(id(2), c.away > 0)
 				r.MembersChanged()
 				synctest.Wait()
 				r.SetTopic("t", with())
@@ -417,7 +417,7 @@ func TestDeletesAreKeptForNodesThatAreAway(t *testing.T) {
 				r.RemoveTopic("t")
 				if c.away < intentLife {
 					time.AfterFunc(c.away, func() {
-						peers.kill(id(2), false)
+						peers.setDead(id(2), false)
 						r.MembersChanged()
 					})
 				}
@@ -434,20 +434,20 @@ func TestDeletesAreKeptForNodesThatAreAway(t *testing.T) {
 	}
 }
 
-func TestAfterARestartOfTheWholeMeshAnAbsentNodeIsStillExpected(t *testing.T) {
+func TestDeletesAreKeptForAbsentNodeWithoutDocument(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		peers := &crowd{}
-		peers.kill(id(2), true) // no node has its document
+		peers := &fakeMembership{}
+		peers.setDead(id(2), true) // no node has its document
 		r := New(Options{ID: id(1)}, peers)
-		running(t, r)
+		runUntilCleanup(t, r)
 		r.SetTopic("t", with())
 		deleteTopic(r, "t")
 		r.RemoveTopic("t")
 		time.Sleep(2 * appliedLife)
 		if _, ok := r.Deleted("t", ""); !ok {
-			t.Error("a delete is forgotten that the absent node needs")
+			t.Error("a delete that the absent node needs was forgotten")
 		}
-		peers.kill(id(2), false)
+		peers.setDead(id(2), false)
 		r.MembersChanged()
 		time.Sleep(appliedLife + 2*time.Minute)
 		if _, ok := r.Deleted("t", ""); ok {

@@ -9,24 +9,24 @@ import (
 	"time"
 )
 
-// mesh is registries that exchange what gossip would, over a network that loses some of it.
+// mesh holds registries that exchange chunks as gossip does, over a network that loses some.
 type mesh struct {
 	rng   *rand.Rand
 	nodes []*Registry
 	loss  float64
 }
 
-type wire struct {
+type lossyMembership struct {
 	m  *mesh
 	of int
 }
 
-func (w wire) Alive(string) bool             { return true }
-func (w wire) Forgotten(string) bool         { return false }
-func (w wire) Missing() map[string]time.Time { return nil }
-func (w wire) Expect(string, time.Time)      {}
+func (w lossyMembership) Alive(string) bool             { return true }
+func (w lossyMembership) Forgotten(string) bool         { return false }
+func (w lossyMembership) Missing() map[string]time.Time { return nil }
+func (w lossyMembership) Expect(string, time.Time)      {}
 
-func (w wire) Broadcast(chunk []byte) {
+func (w lossyMembership) Broadcast(chunk []byte) {
 	for i, r := range w.m.nodes {
 		if i == w.of || r == nil || w.m.rng.Float64() < w.m.loss {
 			continue
@@ -72,7 +72,7 @@ func TestMeshConverges(t *testing.T) {
 			m.nodes = append(m.nodes, nil)
 			r := New(Options{ID: id(n), Generation: 1}, nil)
 			m.nodes[n] = r
-			r.Connect(wire{m, n})
+			r.Connect(lossyMembership{m, n})
 		}
 		for i, r := range m.nodes {
 			r.SetNode(Node{BroadcastAddress: fmt.Sprint("h", i), TCPPort: 1, HTTPPort: 2})
@@ -102,7 +102,7 @@ func TestMeshConverges(t *testing.T) {
 			t.Fatalf("seed %d: no agreement", seed)
 		}
 		for _, r := range m.nodes {
-			if !maps.Equal(shownBy(r), shownBy(m.nodes[0])) {
+			if !maps.Equal(lookupAnswers(r), lookupAnswers(m.nodes[0])) {
 				t.Fatalf("seed %d: equal hashes, different views", seed)
 			}
 		}

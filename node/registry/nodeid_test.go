@@ -12,21 +12,21 @@ import (
 )
 
 func newNumbered(n, nodeID int, origin NodeIDOrigin) *Registry {
-	r := New(Options{ID: id(n), Generation: 1}, &crowd{})
+	r := New(Options{ID: id(n), Generation: 1}, &fakeMembership{})
 	r.SetNode(Node{Name: fmt.Sprint("node", n), BroadcastAddress: "127.0.0.1", TCPPort: n, NodeID: nodeID, NodeIDOrigin: origin})
 	return r
 }
 
-func TestTwoNodesWithOneNodeID(t *testing.T) {
+func TestNodeIDConflictIsResolved(t *testing.T) {
 	for name, c := range map[string]struct {
 		low, high       NodeIDOrigin
-		lowOff, highOff bool // who takes another one
+		lowOff, highOff bool // which node changes its node id
 	}{
-		"the higher one moves":                     {low: ChosenNodeID, high: ChosenNodeID, highOff: true},
-		"not if it was given its own":              {low: ChosenNodeID, high: GivenNodeID, lowOff: true},
-		"nor if both were: that is only warned of": {low: GivenNodeID, high: GivenNodeID},
-		"a given one stays":                        {low: GivenNodeID, high: ChosenNodeID, highOff: true},
-		"a node without message ids harms nobody":  {low: NoNodeID, high: ChosenNodeID},
+		"the higher one moves":                          {low: ChosenNodeID, high: ChosenNodeID, highOff: true},
+		"not if it was given its own":                   {low: ChosenNodeID, high: GivenNodeID, lowOff: true},
+		"nor if both were: that only logs a warning":    {low: GivenNodeID, high: GivenNodeID},
+		"a given one stays":                             {low: GivenNodeID, high: ChosenNodeID, highOff: true},
+		"a node without message ids causes no conflict": {low: NoNodeID, high: ChosenNodeID},
 	} {
 		t.Run(name, func(t *testing.T) {
 			low, high := newNumbered(1, 7, c.low), newNumbered(2, 7, c.high)
@@ -38,7 +38,7 @@ func TestTwoNodesWithOneNodeID(t *testing.T) {
 			}
 			for _, d := range low.Documents() {
 				if d.Owner == id(2) && d.Node.NodeID != high.NodeID() {
-					t.Errorf("the other one believes in %d", d.Node.NodeID)
+					t.Errorf("the other node has node id %d for it, want %d", d.Node.NodeID, high.NodeID())
 				}
 			}
 		})
@@ -59,7 +59,7 @@ func TestManyNodesOfOneHostAgreeOnNodeIDs(t *testing.T) {
 	}
 	for round := 0; !different(); round++ {
 		if round == 20 {
-			t.Fatal("they do not come to an end")
+			t.Fatal("node ids still conflict after 20 rounds")
 		}
 		for _, to := range nodes {
 			for _, from := range nodes {
@@ -70,24 +70,24 @@ func TestManyNodesOfOneHostAgreeOnNodeIDs(t *testing.T) {
 }
 
 func TestANodeIDOfADeadNodeIsNotTaken(t *testing.T) {
-	peers := &crowd{}
+	peers := &fakeMembership{}
 	r := New(Options{ID: id(9), Generation: 1}, peers)
-	peers.kill(id(1), true)
+	peers.setDead(id(1), true)
 	pull(t, r, newNumbered(1, 7, ChosenNodeID))
 	r.SetNode(Node{TCPPort: 9, NodeID: 7, NodeIDOrigin: ChosenNodeID})
 	if r.NodeID() != 7 {
-		t.Error("the dead do not contend")
+		t.Error("the node id changed because of a dead node")
 	}
 	first := FirstNodeID(id(9))
-	peers.kill(id(2), true)
+	peers.setDead(id(2), true)
 	pull(t, r, newNumbered(2, first, ChosenNodeID))
 	pull(t, r, newNumbered(3, 7, ChosenNodeID))
 	if got := r.NodeID(); got == 7 || got == first {
-		t.Errorf("took %d, which is somebody's", got)
+		t.Errorf("took %d, which another node has", got)
 	}
 }
 
-func TestWithAllNodeIDsTakenANodeStaysAsItIs(t *testing.T) {
+func TestNodeIDStaysWhenAllAreTaken(t *testing.T) {
 	r := newNumbered(NodeIDs+1, 7, ChosenNodeID)
 	for n := range NodeIDs {
 		pull(t, r, newNumbered(n, n, GivenNodeID))
@@ -99,19 +99,19 @@ func TestWithAllNodeIDsTakenANodeStaysAsItIs(t *testing.T) {
 	}
 }
 
-func TestATakenNodeIDIsKept(t *testing.T) {
+func TestChangedNodeIDIsSaved(t *testing.T) {
 	dir := t.TempDir()
 	identity, err := OpenIdentity(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := New(Options{ID: identity.ID, Generation: identity.Generation, DataPath: dir}, &crowd{})
+	r := New(Options{ID: identity.ID, Generation: identity.Generation, DataPath: dir}, &fakeMembership{})
 	r.SetNode(Node{TCPPort: 1, NodeID: 7, NodeIDOrigin: ChosenNodeID})
 	pull(t, r, newNumbered(0, 7, GivenNodeID))
 	select {
 	case <-r.C():
 	default:
-		t.Error("nobody is told")
+		t.Error("C did not signal")
 	}
 	if err := r.save(math.MaxInt64); err != nil {
 		t.Fatal(err)
@@ -123,32 +123,32 @@ func TestATakenNodeIDIsKept(t *testing.T) {
 	}
 }
 
-func TestNodeIDsOfDeadNodesAreTakenAgain(t *testing.T) {
+func TestNodeIDsOfDeadNodesAreReusedLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		start := func(n int, peers *crowd) *Registry {
+		start := func(n int, peers *fakeMembership) *Registry {
 			r := New(Options{ID: id(n), Generation: 1}, peers)
-			running(t, r)
+			runUntilCleanup(t, r)
 			return r
 		}
-		peers := &crowd{}
+		peers := &fakeMembership{}
 		r := start(NodeIDs, peers)
 		for n := range NodeIDs {
 			pull(t, r, newNumbered(n, n, ChosenNodeID))
 		}
 		if err := r.Admit(); !errors.Is(err, ErrMeshFull) {
-			t.Errorf("a further node gets %v", err)
+			t.Errorf("Admit: got %v, want ErrMeshFull", err)
 		}
-		met := &crowd{}
+		met := &fakeMembership{}
 		for _, n := range []int{500, 20, 900} {
-			peers.kill(id(n), true)
+			peers.setDead(id(n), true)
 			r.MembersChanged()
 			time.Sleep(time.Hour)
-			met.kill(id(n), true)
+			met.setDead(id(n), true)
 		}
 		if err := r.Admit(); err != nil {
 			t.Error(err)
 		}
-		newcomer := start(NodeIDs+1, met) // the first one tells it who died when
+		newcomer := start(NodeIDs+1, met) // it learns the times of the deaths from r
 		for _, next := range []struct {
 			*Registry
 			want int
@@ -167,9 +167,9 @@ func TestAFullMeshAdmitsItsOwnNodes(t *testing.T) {
 	for n := range NodeIDs {
 		pull(t, known, newNumbered(n, n, ChosenNodeID))
 	}
-	again := New(Options{ID: id(NodeIDs), Generation: 2, Hold: true}, &crowd{})
+	again := New(Options{ID: id(NodeIDs), Generation: 2, Hold: true}, &fakeMembership{})
 	pull(t, again, known)
 	if err := again.Admit(); err != nil {
-		t.Errorf("a node that returns gets %v", err)
+		t.Errorf("Admit of a returning node: got %v, want nil", err)
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-func guest(r *Registry, address string) *RegisteredNsqd {
+func identifyNsqd(r *Registry, address string) *RegisteredNsqd {
 	return r.Identify(Producer{RemoteAddress: address + ":9999", BroadcastAddress: address, TCPPort: 1, HTTPPort: 2, Version: "x"})
 }
 
-// TestGuests checks what lookups list after various commands of stock nsqds.
-func TestGuests(t *testing.T) {
+// TestLookupsFollowRegisteredNsqds checks what lookups list after various commands of stock nsqds.
+func TestLookupsFollowRegisteredNsqds(t *testing.T) {
 	cases := map[string]struct {
 		play func(r *Registry, a, b *RegisteredNsqd)
 		want string // of topic t
@@ -33,7 +33,7 @@ func TestGuests(t *testing.T) {
 			a.Register("t", "c#ephemeral")
 			a.Disconnect()
 		}, "c#ephemeral | "},
-		"leaving what was never there": {func(_ *Registry, a, _ *RegisteredNsqd) {
+		"leaving an unknown topic": {func(_ *Registry, a, _ *RegisteredNsqd) {
 			a.Unregister("t", "")
 			a.Unregister("t", "c")
 		}, "unknown"},
@@ -94,50 +94,50 @@ func TestGuests(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			r := New(Options{ID: id(1)}, nil)
-			c.play(r, guest(r, "a"), guest(r, "b"))
-			expect(t, r, "t", c.want)
+			c.play(r, identifyNsqd(r, "a"), identifyNsqd(r, "b"))
+			wantLookup(t, r, "t", c.want)
 			far := newTest(2)
 			pull(t, far, r)
-			expect(t, far, "t", c.want)
+			wantLookup(t, far, "t", c.want)
 		})
 	}
 }
 
 func TestEphemeralTopicGoesWithItsChannels(t *testing.T) {
 	r := New(Options{ID: id(1)}, nil)
-	a := guest(r, "a")
+	a := identifyNsqd(r, "a")
 	a.Register("t#ephemeral", "c")
 	a.Unregister("t#ephemeral", "")
-	expect(t, r, "t#ephemeral", "unknown")
+	wantLookup(t, r, "t#ephemeral", "unknown")
 }
 
-func TestDisconnectedGuestSaysNothing(t *testing.T) {
+func TestDisconnectedNsqdIsIgnored(t *testing.T) {
 	r := New(Options{ID: id(1)}, nil)
-	a := guest(r, "a")
+	a := identifyNsqd(r, "a")
 	a.Disconnect()
 	a.Register("t", "c")
 	a.Ping()
 	a.Disconnect()
-	expect(t, r, "t", "unknown")
+	wantLookup(t, r, "t", "unknown")
 	if len(r.nsqds) != 0 || len(r.index.producers) != 0 {
 		t.Errorf("left: %v, %v", r.nsqds, r.index.producers)
 	}
 }
 
-func TestTombstoneTakesBracketsOrNot(t *testing.T) {
+func TestTombstoneAcceptsIPv6WithOrWithoutBrackets(t *testing.T) {
 	for _, node := range []string{"fd00::1:2", "[fd00::1]:2"} {
 		r := New(Options{ID: id(1)}, nil)
-		guest(r, "fd00::1").Register("t", "")
+		identifyNsqd(r, "fd00::1").Register("t", "")
 		r.TombstoneProducer("t", node)
-		expect(t, r, "t", " | ")
+		wantLookup(t, r, "t", " | ")
 		if nodes := string(r.View().NodesJSON()); !strings.Contains(nodes, `"tombstones":[true],"topics":["t"]`) {
 			t.Errorf("%s: %s", node, nodes)
 		}
 	}
 }
 
-// running runs a registry in a bubble until the test ends.
-func running(t *testing.T, r *Registry) {
+// runUntilCleanup runs a registry in a bubble until the test ends.
+func runUntilCleanup(t *testing.T, r *Registry) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- r.Run(ctx) }()
@@ -149,51 +149,51 @@ func running(t *testing.T, r *Registry) {
 	})
 }
 
-func TestTombstoneEnds(t *testing.T) {
+func TestTombstoneExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, far := newTest(1), newTest(2)
-		running(t, r)
-		running(t, far)
+		runUntilCleanup(t, r)
+		runUntilCleanup(t, far)
 		r.SetTopic("t", with())
 		r.TombstoneProducer("t", "10.0.0.1:4151")
 		pull(t, far, r)
 		time.Sleep(30 * time.Second)
 		r.TombstoneProducer("t", "10.0.0.1:4151") // restarts the lifetime; the other node does not receive this
-		expect(t, r, "t", " | ")
-		expect(t, far, "t", " | ")
+		wantLookup(t, r, "t", " | ")
+		wantLookup(t, far, "t", " | ")
 		time.Sleep(15*time.Second + time.Millisecond)
-		expect(t, r, "t", " | ")
-		expect(t, far, "t", " | 10.0.0.1")
+		wantLookup(t, r, "t", " | ")
+		wantLookup(t, far, "t", " | 10.0.0.1")
 		time.Sleep(30 * time.Second)
-		expect(t, r, "t", " | 10.0.0.1")
+		wantLookup(t, r, "t", " | 10.0.0.1")
 	})
 }
 
-func TestSilentGuestIsHidden(t *testing.T) {
+func TestSilentNsqdIsHidden(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTest(1)
-		running(t, r)
-		a := guest(r, "a")
+		runUntilCleanup(t, r)
+		a := identifyNsqd(r, "a")
 		a.Register("t", "c")
 		time.Sleep(4 * time.Minute)
 		a.Ping()
 		time.Sleep(4 * time.Minute)
 		a.Register("t", "d") // no sign of life
 		time.Sleep(time.Minute)
-		expect(t, r, "t", "c,d | a")
+		wantLookup(t, r, "t", "c,d | a")
 		time.Sleep(time.Millisecond)
-		expect(t, r, "t", "c,d | ")
+		wantLookup(t, r, "t", "c,d | ")
 		if got := len(r.View().Nodes()); got != 1 {
-			t.Errorf("%d nodes are listed", got)
+			t.Errorf("got %d nodes, want 1", got)
 		}
 		a.Ping()
-		expect(t, r, "t", "c,d | a")
+		wantLookup(t, r, "t", "c,d | a")
 	})
 }
 
 func TestRegistrations(t *testing.T) {
 	r := New(Options{ID: id(1)}, nil)
-	a := guest(r, "a")
+	a := identifyNsqd(r, "a")
 	a.Register("t", "c")
 	a.Register("u", "")
 	createTopic(r, "nobody")

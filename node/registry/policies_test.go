@@ -20,7 +20,7 @@ func TestPolicy(t *testing.T) {
 		happens func(t *testing.T, a, b, c *Registry)
 		want    map[string]string
 	}{
-		"reaches a node that only heard of it from a third one": {func(t *testing.T, a, b, c *Registry) {
+		"reaches a node through a third one": {func(t *testing.T, a, b, c *Registry) {
 			a.SetPolicy("orders.*", "first")
 			pull(t, b, a)
 			b.mu.Lock()
@@ -28,14 +28,14 @@ func TestPolicy(t *testing.T) {
 			b.commit()
 			pull(t, c, b)
 		}, first},
-		"that is later counts, whoever is heard first": {func(t *testing.T, a, b, c *Registry) {
+		"that is later wins, in any order of arrival": {func(t *testing.T, a, b, c *Registry) {
 			a.SetPolicy("orders.*", "old")
 			pull(t, b, a)
 			b.SetPolicy("orders.*", "first")
 			pull(t, c, b)
 			pull(t, c, a)
 		}, first},
-		"that was removed does not come back from who did not hear of that": {func(t *testing.T, a, b, c *Registry) {
+		"that was removed does not come back from a node that missed the removal": {func(t *testing.T, a, b, c *Registry) {
 			a.SetPolicy("orders.*", "first")
 			pull(t, b, a)
 			pull(t, c, a)
@@ -43,12 +43,12 @@ func TestPolicy(t *testing.T) {
 			pull(t, c, b)
 			pull(t, c, a)
 		}, map[string]string{}},
-		"by an authority reaches those who do not follow it": {func(t *testing.T, a, b, c *Registry) {
+		"in the catalog reaches nodes without the catalog": {func(t *testing.T, a, b, c *Registry) {
 			a.SetPolicy("orders.*", "old")
 			a.Catalog().Apply(a.PolicyProposal("orders.*", "first"))
 			pull(t, c, a)
 		}, first},
-		"by an authority is in the snapshot": {func(t *testing.T, a, b, c *Registry) {
+		"in the catalog is in the snapshot": {func(t *testing.T, a, b, c *Registry) {
 			a.Catalog().Apply(a.PolicyProposal("orders.*", "first"))
 			var image bytes.Buffer
 			if err := a.Catalog().Snapshot()(&image); err != nil {
@@ -58,7 +58,7 @@ func TestPolicy(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, first},
-		"for what is no pattern is refused": {func(t *testing.T, a, b, c *Registry) {
+		"with an invalid pattern is refused": {func(t *testing.T, a, b, c *Registry) {
 			for _, pattern := range []string{"", "a/b", "a b", string(make([]byte, 65))} {
 				if c.SetPolicy(pattern, "x") || c.PolicyProposal(pattern, "x") != nil {
 					t.Errorf("took %q", pattern)

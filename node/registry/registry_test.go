@@ -12,8 +12,8 @@ import (
 // id makes an owner id that is easy to read in a failure.
 func id(n int) string { return fmt.Sprintf("%032x", n+1) }
 
-// crowd is a Membership that records broadcasts. All nodes are alive but those that were killed.
-type crowd struct {
+// fakeMembership is a Membership that records broadcasts. All nodes are alive but those that were killed.
+type fakeMembership struct {
 	mu        sync.Mutex
 	dead      map[string]bool
 	since     map[string]time.Time
@@ -21,7 +21,7 @@ type crowd struct {
 	chunks    [][]byte
 }
 
-func (c *crowd) Missing() map[string]time.Time {
+func (c *fakeMembership) Missing() map[string]time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	missing := map[string]time.Time{}
@@ -33,7 +33,7 @@ func (c *crowd) Missing() map[string]time.Time {
 	return missing
 }
 
-func (c *crowd) Expect(owner string, since time.Time) {
+func (c *fakeMembership) Expect(owner string, since time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.since[owner]; !known {
@@ -41,31 +41,31 @@ func (c *crowd) Expect(owner string, since time.Time) {
 	}
 }
 
-func (c *crowd) forget(owner string) {
+func (c *fakeMembership) forget(owner string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.forgotten = append(c.forgotten, owner)
 }
 
-func (c *crowd) Forgotten(owner string) bool {
+func (c *fakeMembership) Forgotten(owner string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Contains(c.forgotten, owner)
 }
 
-func (c *crowd) Broadcast(chunk []byte) {
+func (c *fakeMembership) Broadcast(chunk []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.chunks = append(c.chunks, chunk)
 }
 
-func (c *crowd) Alive(owner string) bool {
+func (c *fakeMembership) Alive(owner string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.dead[owner]
 }
 
-func (c *crowd) kill(owner string, dead bool) {
+func (c *fakeMembership) setDead(owner string, dead bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.dead == nil {
@@ -75,8 +75,8 @@ func (c *crowd) kill(owner string, dead bool) {
 	delete(c.since, owner)
 }
 
-// heard returns what was broadcast since the last call.
-func (c *crowd) heard() [][]byte {
+// takeBroadcasts returns the chunks broadcast since the last call.
+func (c *fakeMembership) takeBroadcasts() [][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	chunks := c.chunks
@@ -85,7 +85,7 @@ func (c *crowd) heard() [][]byte {
 }
 
 func newTest(n int) *Registry {
-	r := New(Options{ID: id(n), Generation: 1}, &crowd{})
+	r := New(Options{ID: id(n), Generation: 1}, &fakeMembership{})
 	r.SetNode(Node{
 		Name: fmt.Sprintf("node-%d", n), Hostname: fmt.Sprintf("host-%d", n), BroadcastAddress: fmt.Sprintf("10.0.0.%d", n),
 		TCPPort: 4150, HTTPPort: 4151, Version: "1.0.0",
@@ -107,7 +107,7 @@ func pull(t *testing.T, to, from *Registry) {
 			}
 		}
 	}
-	t.Fatal("something is missing for ever")
+	t.Fatal("documents are still missing after 10 pulls")
 }
 
 func lookup(r *Registry, topic string) string {
@@ -122,7 +122,7 @@ func lookup(r *Registry, topic string) string {
 	return strings.Join(t.Channels(), ",") + " | " + strings.Join(producers, ",")
 }
 
-func expect(t *testing.T, r *Registry, topic, want string) {
+func wantLookup(t *testing.T, r *Registry, topic, want string) {
 	t.Helper()
 	if got := lookup(r, topic); got != want {
 		t.Errorf("%s is %q, want %q", topic, got, want)
@@ -140,19 +140,19 @@ func with(channels ...string) Topic {
 func TestOwnTopics(t *testing.T) {
 	r := newTest(1)
 	r.SetTopic("orders", with("billing", "archive"))
-	expect(t, r, "orders", "archive,billing | 10.0.0.1")
+	wantLookup(t, r, "orders", "archive,billing | 10.0.0.1")
 	r.SetTopic("orders", with("billing", "tail#ephemeral"))
-	expect(t, r, "orders", "billing,tail#ephemeral | 10.0.0.1")
+	wantLookup(t, r, "orders", "billing,tail#ephemeral | 10.0.0.1")
 	if got := r.Channels("orders"); !slices.Equal(got, []string{"billing"}) {
 		t.Errorf("channels for a new topic are %v", got)
 	}
 	before := r.own.version
 	r.SetTopic("orders", with("tail#ephemeral", "billing"))
 	if r.own.version != before {
-		t.Error("saying the same again made a new version")
+		t.Error("setting the same topic again made a new version")
 	}
 	r.RemoveTopic("orders")
-	expect(t, r, "orders", "unknown")
+	wantLookup(t, r, "orders", "unknown")
 	if len(r.index.topics) != 0 {
 		t.Errorf("an index is left: %v", r.index.topics)
 	}
@@ -166,18 +166,18 @@ func TestOthersSeeTopics(t *testing.T) {
 	pull(t, a, b)
 	pull(t, b, a)
 	for _, r := range []*Registry{a, b} {
-		expect(t, r, "orders", "archive,billing | 10.0.0.1,10.0.0.2")
-		expect(t, r, "audit", " | 10.0.0.2")
+		wantLookup(t, r, "orders", "archive,billing | 10.0.0.1,10.0.0.2")
+		wantLookup(t, r, "audit", " | 10.0.0.2")
 	}
 	if a.Hash() != b.Hash() || a.Hash() == 0 {
 		t.Errorf("hashes are %x and %x", a.Hash(), b.Hash())
 	}
 	b.RemoveTopic("orders")
 	pull(t, a, b)
-	expect(t, a, "orders", "billing | 10.0.0.1")
+	wantLookup(t, a, "orders", "billing | 10.0.0.1")
 }
 
-func TestNodeWithoutQueuesListsNobody(t *testing.T) {
+func TestNodeWithoutNsqdIsNoProducer(t *testing.T) {
 	r := New(Options{ID: id(1)}, nil)
 	r.SetNode(Node{Name: "n", BroadcastAddress: "a"})
 	if got := string(r.View().NodesJSON()); got != `{"producers":[]}` {
@@ -188,24 +188,24 @@ func TestNodeWithoutQueuesListsNobody(t *testing.T) {
 	}
 }
 
-func TestHeldDocumentStaysHere(t *testing.T) {
+func TestHeldDocumentIsHiddenUntilAdvertise(t *testing.T) {
 	a, b := newTest(1), newTest(2)
-	held := New(Options{ID: id(3), Generation: 5, Hold: true}, &crowd{})
+	held := New(Options{ID: id(3), Generation: 5, Hold: true}, &fakeMembership{})
 	held.SetNode(Node{BroadcastAddress: "10.0.0.3", TCPPort: 1})
 	held.SetTopic("late", with())
-	expect(t, held, "late", " | 10.0.0.3")
+	wantLookup(t, held, "late", " | 10.0.0.3")
 	pull(t, a, held)
-	expect(t, a, "late", "unknown")
+	wantLookup(t, a, "late", "unknown")
 	held.Advertise()
 	pull(t, b, held)
-	expect(t, b, "late", " | 10.0.0.3")
+	wantLookup(t, b, "late", " | 10.0.0.3")
 }
 
 func TestBadOwnNamesAreLeftOut(t *testing.T) {
 	r := newTest(1)
 	r.SetTopic("a/b", with())
 	r.SetTopic("ok", with("fine", "not/fine"))
-	expect(t, r, "ok", "fine | 10.0.0.1")
+	wantLookup(t, r, "ok", "fine | 10.0.0.1")
 	if got := r.View().Topics(); !slices.Equal(got, []string{"ok"}) {
 		t.Errorf("topics are %v", got)
 	}

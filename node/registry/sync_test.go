@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// said is a chunk of one record, as some owner would send it.
-func said(kind byte, owner string, numbers []uint64, after string, entries ...keyedEntry) []byte {
+// recordChunk returns a chunk of one record, as an owner would send it.
+func recordChunk(kind byte, owner string, numbers []uint64, after string, entries ...keyedEntry) []byte {
 	body := appendHead(nil, owner, numbers...)
 	if kind == recordSnapshot {
 		body = appendText(body, after)
@@ -22,61 +22,67 @@ func said(kind byte, owner string, numbers []uint64, after string, entries ...ke
 	return appendRecord([]byte{wireVersion}, kind, body)
 }
 
-func delta(owner string, generation, from, to uint64, entries ...keyedEntry) []byte {
-	return said(recordDelta, owner, []uint64{generation, from, to}, "", entries...)
+func deltaChunk(owner string, generation, from, to uint64, entries ...keyedEntry) []byte {
+	return recordChunk(recordDelta, owner, []uint64{generation, from, to}, "", entries...)
 }
 
-func whole(owner string, generation, to uint64, entries ...keyedEntry) []byte {
-	return said(recordSnapshot, owner, []uint64{generation, to, 1}, "", entries...)
+func snapshotChunk(owner string, generation, to uint64, entries ...keyedEntry) []byte {
+	return recordChunk(recordSnapshot, owner, []uint64{generation, to, 1}, "", entries...)
 }
 
-func at(owner string, generation, version uint64) []byte {
-	return said(recordVersion, owner, []uint64{generation, version}, "")
+func versionChunk(owner string, generation, version uint64) []byte {
+	return recordChunk(recordVersion, owner, []uint64{generation, version}, "")
 }
 
-func says(version uint64, k string) keyedEntry {
+func liveEntry(version uint64, k string) keyedEntry {
 	return keyedEntry{key: k, entry: entry{version: version, value: stamped{stamp: Stamp{version, id(7)}}.encode(id(7))}}
 }
 
-func unsays(version uint64, k string) keyedEntry {
+func deletedEntry(version uint64, k string) keyedEntry {
 	return keyedEntry{key: k, entry: entry{version: version, deleted: true}}
 }
 
-func TestApply(t *testing.T) {
+func TestMergeAppliesOnlyNewerRecords(t *testing.T) {
 	const gen = 5
-	base := []keyedEntry{says(1, "t/a"), says(2, "t/b")} // all cases start with generation 5, version 2
+	base := []keyedEntry{liveEntry(1, "t/a"), liveEntry(2, "t/b")} // all cases start with generation 5, version 2
 	cases := map[string]struct {
 		chunk   []byte
 		version uint64
 		gen     uint64
 		topics  []string
-		want    bool // that something is asked for
+		want    bool // Merge reports lacking
 	}{
-		"a delta that follows is applied":                {delta(id(7), gen, 2, 3, says(3, "t/c")), 3, gen, []string{"a", "b", "c"}, false},
-		"a delta that overlaps is applied":               {delta(id(7), gen, 0, 3, says(1, "t/a"), says(3, "t/c")), 3, gen, []string{"a", "b", "c"}, false},
-		"a delta that is known already is refused":       {delta(id(7), gen, 0, 2, unsays(1, "t/a")), 2, gen, []string{"a", "b"}, false},
-		"a delta beyond a gap is asked for":              {delta(id(7), gen, 3, 4, says(4, "t/d")), 2, gen, []string{"a", "b"}, true},
-		"a delta of an older generation is refused":      {delta(id(7), gen-1, 2, 9, says(9, "t/x")), 2, gen, []string{"a", "b"}, false},
-		"a delta of a newer generation asks for all":     {delta(id(7), gen+1, 0, 1, says(1, "t/x")), 2, gen, []string{"a", "b"}, true},
-		"an announcement of what is known is ignored":    {at(id(7), gen, 2), 2, gen, []string{"a", "b"}, false},
-		"an announcement of news asks":                   {at(id(7), gen, 3), 2, gen, []string{"a", "b"}, true},
-		"an announcement of a new generation asks":       {at(id(7), gen+1, 1), 2, gen, []string{"a", "b"}, true},
-		"an announcement of an old generation is stale":  {at(id(7), gen-1, 100), 2, gen, []string{"a", "b"}, false},
-		"a delete in a delta deletes":                    {delta(id(7), gen, 2, 3, unsays(3, "t/a")), 3, gen, []string{"b"}, false},
-		"what a snapshot omits does not exist":           {whole(id(7), gen, 3, says(3, "t/c")), 3, gen, []string{"c"}, false},
-		"a snapshot of an older version is refused":      {whole(id(7), gen, 1, says(1, "t/x")), 2, gen, []string{"a", "b"}, false},
-		"a snapshot of an older generation is refused":   {whole(id(7), gen-1, 99, says(1, "t/x")), 2, gen, []string{"a", "b"}, false},
-		"a snapshot of a newer generation replaces all":  {whole(id(7), gen+1, 1, says(1, "t/x")), 1, gen + 1, []string{"x"}, false},
-		"a first part of a snapshot changes nothing yet": {said(recordSnapshot, id(7), []uint64{gen, 9, 0}, "", says(3, "t/c")), 2, gen, []string{"a", "b"}, false},
-		"a last part without the first is asked for":     {said(recordSnapshot, id(7), []uint64{gen, 9, 1}, "t/b", says(3, "t/c")), 2, gen, []string{"a", "b"}, true},
-		"an unknown version of a chunk is passed over":   {append([]byte{99}, delta(id(7), gen, 2, 3, says(3, "t/c"))[1:]...), 2, gen, []string{"a", "b"}, false},
-		"an unknown record is passed over":               {appendRecord(appendRecord([]byte{wireVersion}, 77, []byte("?")), recordVersion, at(id(7), gen, 2)[3:]), 2, gen, []string{"a", "b"}, false},
-		"an entry of an unknown kind is kept":            {delta(id(7), gen, 2, 3, says(3, "Z/what")), 3, gen, []string{"a", "b"}, false},
+		"a delta that follows is applied": {deltaChunk(id(7), gen, 2, 3, liveEntry(3, "t/c")), 3, gen, []string{"a", "b", "c"}, false},
+		"a delta that overlaps is applied": {
+			deltaChunk(id(7), gen, 0, 3, liveEntry(1, "t/a"), liveEntry(3, "t/c")), 3, gen, []string{"a", "b", "c"}, false},
+		"a delta that is known already is refused":      {deltaChunk(id(7), gen, 0, 2, deletedEntry(1, "t/a")), 2, gen, []string{"a", "b"}, false},
+		"a delta beyond a gap is asked for":             {deltaChunk(id(7), gen, 3, 4, liveEntry(4, "t/d")), 2, gen, []string{"a", "b"}, true},
+		"a delta of an older generation is refused":     {deltaChunk(id(7), gen-1, 2, 9, liveEntry(9, "t/x")), 2, gen, []string{"a", "b"}, false},
+		"a delta of a newer generation asks for all":    {deltaChunk(id(7), gen+1, 0, 1, liveEntry(1, "t/x")), 2, gen, []string{"a", "b"}, true},
+		"an announcement of a known version is ignored": {versionChunk(id(7), gen, 2), 2, gen, []string{"a", "b"}, false},
+		"an announcement of a new version asks":         {versionChunk(id(7), gen, 3), 2, gen, []string{"a", "b"}, true},
+		"an announcement of a new generation asks":      {versionChunk(id(7), gen+1, 1), 2, gen, []string{"a", "b"}, true},
+		"an announcement of an old generation is stale": {versionChunk(id(7), gen-1, 100), 2, gen, []string{"a", "b"}, false},
+		"a delete in a delta deletes":                   {deltaChunk(id(7), gen, 2, 3, deletedEntry(3, "t/a")), 3, gen, []string{"b"}, false},
+		"a snapshot removes the entries that it omits":  {snapshotChunk(id(7), gen, 3, liveEntry(3, "t/c")), 3, gen, []string{"c"}, false},
+		"a snapshot of an older version is refused":     {snapshotChunk(id(7), gen, 1, liveEntry(1, "t/x")), 2, gen, []string{"a", "b"}, false},
+		"a snapshot of an older generation is refused":  {snapshotChunk(id(7), gen-1, 99, liveEntry(1, "t/x")), 2, gen, []string{"a", "b"}, false},
+		"a snapshot of a newer generation replaces all": {snapshotChunk(id(7), gen+1, 1, liveEntry(1, "t/x")), 1, gen + 1, []string{"x"}, false},
+		"a first part of a snapshot changes nothing yet": {
+			recordChunk(recordSnapshot, id(7), []uint64{gen, 9, 0}, "", liveEntry(3, "t/c")), 2, gen, []string{"a", "b"}, false},
+		"a last part without the first is asked for": {
+			recordChunk(recordSnapshot, id(7), []uint64{gen, 9, 1}, "t/b", liveEntry(3, "t/c")), 2, gen, []string{"a", "b"}, true},
+		"an unknown version of a chunk is skipped": {
+			append([]byte{99}, deltaChunk(id(7), gen, 2, 3, liveEntry(3, "t/c"))[1:]...), 2, gen, []string{"a", "b"}, false},
+		"an unknown record is skipped": {
+			appendRecord(appendRecord([]byte{wireVersion}, 77, []byte("?")), recordVersion, versionChunk(id(7), gen, 2)[3:]),
+			2, gen, []string{"a", "b"}, false},
+		"an entry of an unknown kind is kept": {deltaChunk(id(7), gen, 2, 3, liveEntry(3, "Z/what")), 3, gen, []string{"a", "b"}, false},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			r := newTest(1)
-			if _, err := r.Merge(delta(id(7), gen, 0, 2, base...)); err != nil {
+			if _, err := r.Merge(deltaChunk(id(7), gen, 0, 2, base...)); err != nil {
 				t.Fatal(err)
 			}
 			lacking, err := r.Merge(c.chunk)
@@ -85,7 +91,7 @@ func TestApply(t *testing.T) {
 			}
 			d := r.docs.all[id(7)]
 			if d.version != c.version || d.generation != c.gen || lacking != c.want {
-				t.Errorf("is at %d/%d, asks %v", d.generation, d.version, lacking)
+				t.Errorf("got %d/%d, lacking %v; want %d/%d, %v", d.generation, d.version, lacking, c.gen, c.version, c.want)
 			}
 			if got := r.View().Topics(); !slices.Equal(got, c.topics) {
 				t.Errorf("topics are %v", got)
@@ -97,18 +103,18 @@ func TestApply(t *testing.T) {
 func TestSnapshotInParts(t *testing.T) {
 	r := newTest(1)
 	part := func(last uint64, after string, e ...keyedEntry) {
-		if _, err := r.Merge(said(recordSnapshot, id(7), []uint64{2, 9, last}, after, e...)); err != nil {
+		if _, err := r.Merge(recordChunk(recordSnapshot, id(7), []uint64{2, 9, last}, after, e...)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	part(0, "", says(5, "t/a"))
-	part(0, "", says(5, "t/a")) // a second sender is a little behind the first
-	part(0, "t/a", says(6, "t/b"))
-	part(0, "t/a", says(6, "t/b"))
+	part(0, "", liveEntry(5, "t/a"))
+	part(0, "", liveEntry(5, "t/a")) // a second sender is a little behind the first
+	part(0, "t/a", liveEntry(6, "t/b"))
+	part(0, "t/a", liveEntry(6, "t/b"))
 	if got := r.View().Topics(); len(got) != 0 {
 		t.Errorf("half a snapshot shows %v", got)
 	}
-	part(1, "t/b", says(9, "t/c"))
+	part(1, "t/b", liveEntry(9, "t/c"))
 	if got := r.View().Topics(); !slices.Equal(got, []string{"a", "b", "c"}) {
 		t.Errorf("topics are %v", got)
 	}
@@ -128,14 +134,14 @@ func TestLargeDocumentsComeInChunks(t *testing.T) {
 		}
 	}
 	pull(t, b, a)     // deltas from 0
-	b.Channels("any") // the view may wait while building it is slow, but not for those who must know
+	b.Channels("any") // forces a postponed rebuild of the view
 	if got := len(b.View().Topics()); got != len(many) {
 		t.Errorf("%d topics came by delta", got)
 	}
 	a.refute(a.own.generation, a.own.version+1)
 	a.SetTopic("one.more", with())
 	pull(t, b, a)     // a snapshot
-	b.Channels("any") // the view may wait while building it is slow, but not for those who must know
+	b.Channels("any") // forces a postponed rebuild of the view
 	if got := len(b.View().Topics()); got != len(many)+1 {
 		t.Errorf("%d topics came by snapshot", got)
 	}
@@ -145,7 +151,7 @@ func TestLargeDocumentsComeInChunks(t *testing.T) {
 	}
 }
 
-func TestBehindTheFloorIsASnapshot(t *testing.T) {
+func TestNodeBehindTheFloorGetsASnapshot(t *testing.T) {
 	a, b := newTest(1), newTest(2)
 	a.SetTopic("stays", with())
 	a.SetTopic("goes", with())
@@ -170,21 +176,21 @@ func TestBehindTheFloorIsASnapshot(t *testing.T) {
 	}
 }
 
-func TestRefutation(t *testing.T) {
+func TestNewerCopyOfOwnDocumentRaisesGeneration(t *testing.T) {
 	r := newTest(1)
 	r.SetTopic("mine", with())
 	r.SetTopic("past", with())
 	r.RemoveTopic("past")
-	if lacking, _ := r.Merge(delta(id(1), 9, 0, 4, says(4, "t/forged"))); lacking {
+	if lacking, _ := r.Merge(deltaChunk(id(1), 9, 0, 4, liveEntry(4, "t/forged"))); lacking {
 		t.Error("a node asks others for its own document")
 	}
 	if r.own.generation != 10 {
-		t.Fatalf("generation is %d", r.own.generation)
+		t.Fatalf("generation is %d, want 10", r.own.generation)
 	}
 	if got := r.View().Topics(); !slices.Equal(got, []string{"mine"}) {
 		t.Errorf("topics are %v", got)
 	}
-	r.Merge(at(id(1), 10, r.own.version+1)) // a clone that says more under the same generation
+	r.Merge(versionChunk(id(1), 10, r.own.version+1)) // a clone with a higher version under the same generation
 	if r.own.generation != 11 || r.contested() {
 		t.Fatalf("generation is %d, contested %v", r.own.generation, r.contested())
 	}
@@ -192,15 +198,15 @@ func TestRefutation(t *testing.T) {
 	if r.own.generation != 13 || !r.contested() {
 		t.Fatalf("generation is %d, contested %v", r.own.generation, r.contested())
 	}
-	r.Merge(at(id(1), 20, 1))
+	r.Merge(versionChunk(id(1), 20, 1))
 	if r.own.generation != 13 {
-		t.Error("two clones would raise their generations for ever")
+		t.Error("two clones would raise their generations forever")
 	}
 }
 
-// life lets one owner do random things and records all that it sends.
-func life(rng *rand.Rand, n int) (*Registry, [][]byte) {
-	peers := &crowd{}
+// randomHistory lets one owner do random things and records all that it sends.
+func randomHistory(rng *rand.Rand, n int) (*Registry, [][]byte) {
+	peers := &fakeMembership{}
 	r := New(Options{ID: id(n), Generation: 1}, peers)
 	var sent [][]byte
 	for range 20 + rng.IntN(40) {
@@ -231,7 +237,7 @@ func life(rng *rand.Rand, n int) (*Registry, [][]byte) {
 		}
 	}
 	sent = append(sent, r.Answer(appendHead([]byte{wireVersion}, id(n), 0, 0))...)
-	return r, append(sent, peers.heard()...)
+	return r, append(sent, peers.takeBroadcasts()...)
 }
 
 // content returns a registry's entries of all owners but itself.
@@ -251,7 +257,7 @@ func content(r *Registry) map[string]string {
 	return all
 }
 
-func shownBy(r *Registry) map[string]string {
+func lookupAnswers(r *Registry) map[string]string {
 	all := map[string]string{}
 	for _, topic := range r.View().Topics() {
 		all[topic] = string(r.View().Topic(topic).LookupJSON())
@@ -276,12 +282,12 @@ func TestAnyOrderLeadsToOneState(t *testing.T) {
 		var chunks [][]byte
 		var owners []*Registry
 		for n := range 3 {
-			r, sent := life(rng, n)
+			r, sent := randomHistory(rng, n)
 			owners, chunks = append(owners, r), append(chunks, sent...)
 		}
 		var first *Registry
 		for range 2 {
-			r := New(Options{ID: id(50)}, &crowd{})
+			r := New(Options{ID: id(50)}, &fakeMembership{})
 			for i := range len(chunks) { // with repeats
 				if _, err := r.Merge(chunks[rng.IntN(len(chunks))]); err != nil {
 					t.Fatalf("seed %d, chunk %d: %v", seed, i, err)
@@ -294,7 +300,7 @@ func TestAnyOrderLeadsToOneState(t *testing.T) {
 				}
 			}
 			for k, e := range r.own.entries {
-				t.Fatalf("seed %d: it says something itself: %s %v", seed, k, e)
+				t.Fatalf("seed %d: its own document has an entry: %s %v", seed, k, e)
 			}
 			if first == nil {
 				first = r
@@ -303,8 +309,8 @@ func TestAnyOrderLeadsToOneState(t *testing.T) {
 			if !maps.Equal(content(r), content(first)) || r.Hash() != first.Hash() {
 				t.Fatalf("seed %d: states differ\n%v\n%v", seed, content(r), content(first))
 			}
-			if !maps.Equal(shownBy(r), shownBy(first)) {
-				t.Fatalf("seed %d: views differ\n%v\n%v", seed, shownBy(r), shownBy(first))
+			if !maps.Equal(lookupAnswers(r), lookupAnswers(first)) {
+				t.Fatalf("seed %d: views differ\n%v\n%v", seed, lookupAnswers(r), lookupAnswers(first))
 			}
 		}
 	}
@@ -312,8 +318,8 @@ func TestAnyOrderLeadsToOneState(t *testing.T) {
 
 func TestVersionsNeverGoBack(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
-	_, chunks := life(rng, 1)
-	r := New(Options{ID: id(50)}, &crowd{})
+	_, chunks := randomHistory(rng, 1)
+	r := New(Options{ID: id(50)}, &fakeMembership{})
 	var generation, version uint64
 	for range 5000 {
 		r.Merge(chunks[rng.IntN(len(chunks))])
@@ -328,7 +334,7 @@ func TestVersionsNeverGoBack(t *testing.T) {
 	}
 }
 
-func TestTimeLeftTravels(t *testing.T) {
+func TestExpiryIsSentAsRemainingTime(t *testing.T) {
 	a, b, c := newTest(1), newTest(2), newTest(3)
 	a.SetTopic("t", with())
 	begin := time.Now()
@@ -339,7 +345,7 @@ func TestTimeLeftTravels(t *testing.T) {
 	pull(t, c, b)
 	k := key(kindTombstone, "t", id(1))
 	if left := c.docs.all[id(1)].entries[k].expires - c.clock.now(); left < 14*time.Second-time.Since(begin) || left > 15*time.Second {
-		t.Errorf("%v are left", left)
+		t.Errorf("%v are left, want about 15s", left)
 	}
 	b.mu.Lock()
 	want := appendHead([]byte{wireVersion}, id(1), 0, 0)

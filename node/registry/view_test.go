@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestAnswers(t *testing.T) {
+func TestViewEncodesLookupAnswers(t *testing.T) {
 	r := New(Options{ID: id(1)}, nil)
 	r.SetNode(Node{
 		Hostname: `h"1`, BroadcastAddress: "n1", TCPPort: 4150, HTTPPort: 4151, Version: "1.2.3", Zone: "z", Region: "r",
@@ -40,7 +40,7 @@ func TestAnswers(t *testing.T) {
 }
 
 func TestPublishersAreNearFirst(t *testing.T) {
-	r := New(Options{ID: id(1)}, &crowd{})
+	r := New(Options{ID: id(1)}, &fakeMembership{})
 	r.SetNode(Node{BroadcastAddress: "me", TCPPort: 1, Zone: "z1", Region: "r1"})
 	for i, n := range []Node{
 		{BroadcastAddress: "a-far", Zone: "z9", Region: "r9"},
@@ -49,7 +49,7 @@ func TestPublishersAreNearFirst(t *testing.T) {
 		{BroadcastAddress: "d-draining", Zone: "z1", Region: "r1", Draining: true},
 		{BroadcastAddress: "e-namesake", Zone: "z1", Region: "r9"},
 	} {
-		other := New(Options{ID: id(10 + i)}, &crowd{})
+		other := New(Options{ID: id(10 + i)}, &fakeMembership{})
 		n.TCPPort = 1
 		other.SetNode(n)
 		other.SetTopic("t", with())
@@ -66,7 +66,7 @@ func TestPublishersAreNearFirst(t *testing.T) {
 	if want := []string{"c-zone", "me", "b-region", "a-far", "e-namesake"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	expect(t, r, "t", " | a-far,b-region,c-zone,d-draining,e-namesake") // a draining one is still consumed from
+	wantLookup(t, r, "t", " | a-far,b-region,c-zone,d-draining,e-namesake") // a draining one is still consumed from
 }
 
 func TestSince(t *testing.T) {
@@ -77,7 +77,7 @@ func TestSince(t *testing.T) {
 	select {
 	case <-changed:
 	default:
-		t.Fatal("nobody is woken")
+		t.Fatal("Changed was not closed")
 	}
 	r.SetTopic("b", with())
 	r.SetTopic("a", with("c"))
@@ -89,32 +89,32 @@ func TestSince(t *testing.T) {
 	r.SetDraining(true)
 	c = r.Since(c.View.Revision())
 	slices.Sort(c.Topics)
-	if c.All || !c.Nodes || !slices.Equal(c.Topics, []string{"a", "b"}) { // which name it
+	if c.All || !c.Nodes || !slices.Equal(c.Topics, []string{"a", "b"}) { // their lookups list the node
 		t.Errorf("changes of a node are %+v", c)
 	}
 	if c := r.Since(c.View.Revision()); c.All || c.Nodes || c.Topics != nil {
 		t.Errorf("nothing changed, but %+v", c)
 	}
 	if c := r.Since(c.View.Revision() + 5); !c.All {
-		t.Error("a revision of the future is taken")
+		t.Error("a future revision does not report All")
 	}
 	pauseTopic(r, "a", true)
 	if c.View != r.View() {
-		t.Error("what nobody sees makes a new view")
+		t.Error("a change that lookups do not show made a new view")
 	}
 	for i := range maxRevisionsSize/2 + 1 {
 		r.SetTopic("a", with(fmt.Sprint("c", i)))
 	}
 	if c := r.Since(start); !c.All {
-		t.Error("what was long ago is still known")
+		t.Error("an expired revision does not report All")
 	}
 	if c := r.Since(r.View().Revision() - maxRevisionsSize/2); c.All || len(c.Topics) != 1 {
-		t.Errorf("what is just known is %+v", c)
+		t.Errorf("oldest kept revision: got %+v, want one topic", c)
 	}
 }
 
-// TestReadersWhileItChanges is for the race detector: views are read without a lock.
-func TestReadersWhileItChanges(t *testing.T) {
+// TestViewsAreReadDuringChanges is for the race detector: views are read without a lock.
+func TestViewsAreReadDuringChanges(t *testing.T) {
 	r := newTest(1)
 	var writers, readers sync.WaitGroup
 	done := make(chan struct{})
@@ -159,8 +159,8 @@ func TestReadersWhileItChanges(t *testing.T) {
 	readers.Wait()
 }
 
-// TestListsAreLikeRebuilt compares the lists that are kept up to date with what a new registry makes of the same documents.
-func TestListsAreLikeRebuilt(t *testing.T) {
+// TestUpdatedViewEqualsRebuiltView compares the lists that are kept up to date with those that a new registry builds from the same documents.
+func TestUpdatedViewEqualsRebuiltView(t *testing.T) {
 	r := newTest(1)
 	for i := range 200 {
 		name := fmt.Sprint("t", i*7919%60)
@@ -187,9 +187,9 @@ func TestListsAreLikeRebuilt(t *testing.T) {
 	}
 }
 
-// big is a registry that knows topics, each of them on all nodes.
-func big(b *testing.B, topics, nodes int) *Registry {
-	r := New(Options{ID: id(0)}, &crowd{})
+// largeRegistry returns a registry in which every topic is on all nodes.
+func largeRegistry(b *testing.B, topics, nodes int) *Registry {
+	r := New(Options{ID: id(0)}, &fakeMembership{})
 	for n := range nodes {
 		other := newTest(n + 1)
 		all := map[string]Topic{}
@@ -208,7 +208,7 @@ func big(b *testing.B, topics, nodes int) *Registry {
 }
 
 func BenchmarkRead(b *testing.B) {
-	r := big(b, 1000, 10)
+	r := largeRegistry(b, 1000, 10)
 	b.Run("lookup", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
@@ -226,7 +226,7 @@ func BenchmarkRead(b *testing.B) {
 func BenchmarkChange(b *testing.B) {
 	for _, topics := range []int{1000, 20000} {
 		b.Run(fmt.Sprint(topics), func(b *testing.B) {
-			r := big(b, topics, 3)
+			r := largeRegistry(b, topics, 3)
 			paused := false
 			b.ReportAllocs()
 			b.ResetTimer()
@@ -252,6 +252,6 @@ func TestReadsDoNotAllocate(t *testing.T) {
 		v.NodesJSON()
 	})
 	if n != 0 {
-		t.Errorf("reads allocate %v times", n)
+		t.Errorf("reads allocate %v times, want 0", n)
 	}
 }
