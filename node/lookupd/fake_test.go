@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// fake is a fake nsqlookupd that logs the commands it receives.
-type fake struct {
+// fakeLookupd is an nsqlookupd that logs the commands it receives.
+type fakeLookupd struct {
 	l    net.Listener
 	info string
 
@@ -24,24 +24,24 @@ type fake struct {
 	mute  bool
 }
 
-func newFake(t *testing.T, httpAddr string) *fake {
+func newFakeLookupd(t *testing.T, httpAddr string) *fakeLookupd {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fake{l: l, info: `{"broadcast_address":"","tcp_port":1,"http_port":2,"version":"x"}`}
+	f := &fakeLookupd{l: l, info: `{"broadcast_address":"","tcp_port":1,"http_port":2,"version":"x"}`}
 	if httpAddr != "" {
 		host, port, _ := net.SplitHostPort(httpAddr)
 		f.info = fmt.Sprintf(`{"broadcast_address":%q,"tcp_port":1,"http_port":%s,"version":"x"}`, host, port)
 	}
 	go f.serve()
-	t.Cleanup(func() { _ = l.Close(); f.drop() })
+	t.Cleanup(func() { _ = l.Close(); f.closeConns() })
 	return f
 }
 
-func (f *fake) addr() string { return f.l.Addr().String() }
+func (f *fakeLookupd) addr() string { return f.l.Addr().String() }
 
-func (f *fake) serve() {
+func (f *fakeLookupd) serve() {
 	for {
 		c, err := f.l.Accept()
 		if err != nil {
@@ -54,17 +54,17 @@ func (f *fake) serve() {
 	}
 }
 
-func (f *fake) session(c net.Conn) {
+func (f *fakeLookupd) session(c net.Conn) {
 	r := bufio.NewReader(c)
 	head := make([]byte, 4)
 	if _, err := io.ReadFull(r, head); err != nil {
 		return
 	}
-	f.note("magic " + string(head))
+	f.record("magic " + string(head))
 	for {
 		line, err := r.ReadString('\n')
 		if err != nil {
-			f.note("closed")
+			f.record("closed")
 			return
 		}
 		answer := "E_WHATEVER not today"
@@ -81,7 +81,7 @@ func (f *fake) session(c net.Conn) {
 
 // answer logs a line and answers it in one step, so that a test that has seen the line can close the connection without losing the
 // answer.
-func (f *fake) answer(c net.Conn, line, answer string) {
+func (f *fakeLookupd) answer(c net.Conn, line, answer string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.log = append(f.log, line)
@@ -90,19 +90,19 @@ func (f *fake) answer(c net.Conn, line, answer string) {
 	}
 }
 
-func (f *fake) note(s string) {
+func (f *fakeLookupd) record(s string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.log = append(f.log, s)
 }
 
-func (f *fake) setMute(mute bool) {
+func (f *fakeLookupd) setMute(mute bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mute = mute
 }
 
-func (f *fake) drop() {
+func (f *fakeLookupd) closeConns() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.conns {
@@ -111,8 +111,8 @@ func (f *fake) drop() {
 	f.conns = nil
 }
 
-// heard waits until the log holds all of want, in that order, and forgets what it holds.
-func (f *fake) heard(t *testing.T, want ...string) []string {
+// waitFor waits until the log holds all of want, in that order, then returns and clears it.
+func (f *fakeLookupd) waitFor(t *testing.T, want ...string) []string {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		f.mu.Lock()
@@ -131,7 +131,7 @@ func (f *fake) heard(t *testing.T, want ...string) []string {
 		log := slices.Clone(f.log)
 		f.mu.Unlock()
 		if time.Now().After(end) {
-			t.Fatalf("not heard: %q\nonly: %q", rest, log)
+			t.Fatalf("got %q\nstill want %q", log, rest)
 		}
 	}
 }

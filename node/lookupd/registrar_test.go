@@ -72,7 +72,7 @@ func (q *queues) change(topic string, f func()) {
 	}
 }
 
-func runPeers(t *testing.T, q *queues, addrs ...string) *Registrar {
+func runRegistrar(t *testing.T, q *queues, addrs ...string) *Registrar {
 	p := NewRegistrar(RegistrarOptions{
 		Node: registry.Producer{
 			BroadcastAddress: "192.0.2.4", Hostname: "h", TCPPort: 4150, HTTPPort: 4151, Version: "1.2.3", TopologyZone: "z", TopologyRegion: "r",
@@ -88,30 +88,30 @@ func runPeers(t *testing.T, q *queues, addrs ...string) *Registrar {
 	return p
 }
 
-const greeting = `IDENTIFY {"remote_address":"","hostname":"h","broadcast_address":"192.0.2.4","tcp_port":4150,"http_port":4151,` +
+const wantIdentify = `IDENTIFY {"remote_address":"","hostname":"h","broadcast_address":"192.0.2.4","tcp_port":4150,"http_port":4151,` +
 	`"version":"1.2.3","topology_zone":"z","topology_region":"r"}`
 
-func TestPeerIsToldEverything(t *testing.T) {
+func TestRegistrarSendsAllTopicsAndChanges(t *testing.T) {
 	q := newQueues()
 	q.set("bare")
 	q.set("full", "c", "d#ephemeral")
-	f := newFake(t, "")
-	runPeers(t, q, f.addr(), f.addr())
-	log := f.heard(t, "magic   V1", greeting, "REGISTER bare", "REGISTER full c", "REGISTER full d#ephemeral")
+	f := newFakeLookupd(t, "")
+	runRegistrar(t, q, f.addr(), f.addr())
+	log := f.waitFor(t, "magic   V1", wantIdentify, "REGISTER bare", "REGISTER full c", "REGISTER full d#ephemeral")
 	if slices.Contains(log, "REGISTER full") {
-		t.Error("at first a topic with channels is not registered by name")
+		t.Error("a topic with channels was also registered by itself")
 	}
 	q.set("new", "c")
-	f.heard(t, "REGISTER new c")
+	f.waitFor(t, "REGISTER new c")
 	q.set("new", "c", "e")
-	if log := f.heard(t, "REGISTER new e"); slices.Contains(log, "REGISTER new c") {
-		t.Errorf("said twice: %q", log)
+	if log := f.waitFor(t, "REGISTER new e"); slices.Contains(log, "REGISTER new c") {
+		t.Errorf("a channel was registered twice: %q", log)
 	}
 	q.set("new", "e")
-	f.heard(t, "UNREGISTER new c")
+	f.waitFor(t, "UNREGISTER new c")
 	q.remove("full")
-	f.heard(t, "UNREGISTER full")
-	if strings.Count(strings.Join(f.heard(t), "\n"), "magic") != 0 {
+	f.waitFor(t, "UNREGISTER full")
+	if strings.Count(strings.Join(f.waitFor(t), "\n"), "magic") != 0 {
 		t.Error("a repeated address is connected twice")
 	}
 }
@@ -119,70 +119,70 @@ func TestPeerIsToldEverything(t *testing.T) {
 func TestPeerIsReconnectedWithTheNextEvent(t *testing.T) {
 	q := newQueues()
 	q.topics["old"] = nil // there from the start: an event still under way would connect again at once
-	f := newFake(t, "")
-	runPeers(t, q, f.addr())
-	f.heard(t, "REGISTER old")
-	f.drop()
-	f.heard(t, "closed")
+	f := newFakeLookupd(t, "")
+	runRegistrar(t, q, f.addr())
+	f.waitFor(t, "REGISTER old")
+	f.closeConns()
+	f.waitFor(t, "closed")
 	time.Sleep(20 * time.Millisecond)
-	if log := f.heard(t); len(log) != 0 {
-		t.Errorf("with nothing to say it says %q", log)
+	if log := f.waitFor(t); len(log) != 0 {
+		t.Errorf("got %q without a change, want nothing", log)
 	}
 	q.set("one")
-	f.heard(t, "magic   V1", "IDENTIFY*", "REGISTER old", "REGISTER one")
+	f.waitFor(t, "magic   V1", "IDENTIFY*", "REGISTER old", "REGISTER one")
 }
 
-func TestDeadAndSlowPeersDelayNobody(t *testing.T) {
+func TestDeadAndSlowPeersDoNotDelayOthers(t *testing.T) {
 	q := newQueues()
 	dead, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = dead.Close()
-	f := newFake(t, "")
+	f := newFakeLookupd(t, "")
 	addrs := []string{dead.Addr().String()}
-	var slow []*fake
-	for range 12 { // a second each: were they waited for in turn, f would not be told in the time that heard gives it
-		mute := newFake(t, "")
+	var slow []*fakeLookupd
+	for range 12 { // a second each: if they were served in turn, f would get its commands late
+		mute := newFakeLookupd(t, "")
 		mute.setMute(true)
 		slow, addrs = append(slow, mute), append(addrs, mute.addr())
 	}
-	p := runPeers(t, q, append(addrs, f.addr())...)
-	f.heard(t, "IDENTIFY*")
+	p := runRegistrar(t, q, append(addrs, f.addr())...)
+	f.waitFor(t, "IDENTIFY*")
 	for _, mute := range slow {
-		mute.heard(t, "IDENTIFY*")
+		mute.waitFor(t, "IDENTIFY*")
 	}
 	q.set("t")
-	f.heard(t, "REGISTER t")
+	f.waitFor(t, "REGISTER t")
 	slow[0].setMute(false)
-	slow[0].heard(t, "IDENTIFY*", "REGISTER t") // tried again without an event
+	slow[0].waitFor(t, "IDENTIFY*", "REGISTER t") // tried again without an event
 	p.SetPeers([]string{slow[0].addr()})
-	f.heard(t, "closed")
+	f.waitFor(t, "closed")
 }
 
 func TestPeersAreSetWhileRunning(t *testing.T) {
 	q := newQueues()
 	q.set("t")
-	a, b := newFake(t, ""), newFake(t, "")
-	p := runPeers(t, q, a.addr())
-	a.heard(t, "REGISTER t")
+	a, b := newFakeLookupd(t, ""), newFakeLookupd(t, "")
+	p := runRegistrar(t, q, a.addr())
+	a.waitFor(t, "REGISTER t")
 	p.SetPeers([]string{b.addr()})
-	b.heard(t, "magic   V1", "IDENTIFY*", "REGISTER t")
-	log := a.heard(t, "closed")
+	b.waitFor(t, "magic   V1", "IDENTIFY*", "REGISTER t")
+	log := a.waitFor(t, "closed")
 	if slices.ContainsFunc(log, func(s string) bool { return strings.HasPrefix(s, "UNREGISTER") }) {
-		t.Errorf("a dropped peer hears %q", log)
+		t.Errorf("a removed peer got %q, want no UNREGISTER", log)
 	}
 }
 
-func TestBadGreetingsAreTriedAgain(t *testing.T) {
+func TestBadIdentifyAnswerIsRetried(t *testing.T) {
 	for _, info := range []string{"E_INVALID", "OK", strings.Repeat("x", 2<<20)} {
 		q := newQueues()
-		f := newFake(t, "")
+		f := newFakeLookupd(t, "")
 		f.mu.Lock()
 		f.info = info
 		f.mu.Unlock()
-		runPeers(t, q, f.addr())
-		f.heard(t, "IDENTIFY*", "IDENTIFY*")
+		runRegistrar(t, q, f.addr())
+		f.waitFor(t, "IDENTIFY*", "IDENTIFY*")
 	}
 }
 
@@ -207,12 +207,12 @@ func TestPingEvery15Seconds(t *testing.T) {
 		}()
 		x.run(ctx)
 		if want := []time.Duration{0, pingPeriod, 2 * pingPeriod, 3 * pingPeriod}; !slices.Equal(pings, want) {
-			t.Errorf("pings came at %v", pings)
+			t.Errorf("pings came at %v, want %v", pings, want)
 		}
 	})
 }
 
-func TestChannelsAreAskedFor(t *testing.T) {
+func TestChannelsCombinesAllAnswers(t *testing.T) {
 	names := func(list string) http.HandlerFunc {
 		return func(w http.ResponseWriter, req *http.Request) {
 			if req.Header.Get("Accept") != "application/vnd.nsq; version=1.0" || req.URL.RawQuery != "topic=t%23ephemeral" || req.URL.Path != "/channels" {
@@ -229,10 +229,10 @@ func TestChannelsAreAskedFor(t *testing.T) {
 		"one that fails does no harm": {[]http.HandlerFunc{names(`{"channels":["a"]}`), func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, `{"message":"INTERNAL_ERROR"}`, http.StatusInternalServerError)
 		}}, []string{"a"}},
-		"nobody knows":         {[]http.HandlerFunc{names(`{"channels":[]}`), names(`{}`)}, nil},
-		"garbage":              {[]http.HandlerFunc{names(`{"channels":"a"}`), names(`<html>`)}, nil},
-		"names that are none":  {[]http.HandlerFunc{names(`{"channels":["a/b","ok"]}`)}, []string{"ok"}},
-		"nobody is configured": {nil, nil},
+		"no channels":    {[]http.HandlerFunc{names(`{"channels":[]}`), names(`{}`)}, nil},
+		"garbage":        {[]http.HandlerFunc{names(`{"channels":"a"}`), names(`<html>`)}, nil},
+		"invalid names":  {[]http.HandlerFunc{names(`{"channels":["a/b","ok"]}`)}, []string{"ok"}},
+		"no nsqlookupds": {nil, nil},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -241,9 +241,9 @@ func TestChannelsAreAskedFor(t *testing.T) {
 			for _, h := range c.answers {
 				web := httptest.NewServer(h)
 				defer web.Close()
-				addrs = append(addrs, newFake(t, web.Listener.Addr().String()).addr())
+				addrs = append(addrs, newFakeLookupd(t, web.Listener.Addr().String()).addr())
 			}
-			p := runPeers(t, q, addrs...)
+			p := runRegistrar(t, q, addrs...)
 			eventually(t, func() bool {
 				return len(p.list()) == len(addrs) && !slices.ContainsFunc(p.list(), func(x *peer) bool { return x.info.Load() == nil })
 			})
@@ -265,19 +265,19 @@ func TestChannelsOverHTTPSWhenPlainIsRefused(t *testing.T) {
 		_, _ = io.WriteString(w, `{"message": "TLS_REQUIRED", "https_port": `+port+`}`)
 	}))
 	defer plain.Close()
-	p := runPeers(t, newQueues(), newFake(t, plain.Listener.Addr().String()).addr())
+	p := runRegistrar(t, newQueues(), newFakeLookupd(t, plain.Listener.Addr().String()).addr())
 	p.client = secure.Client() // which trusts the test's certificate
 	eventually(t, func() bool { return slices.Equal(p.Channels(t.Context(), "t"), []string{"safe"}) })
 }
 
-// TestBothSides registers a Registrar with a Server.
-func TestBothSides(t *testing.T) {
+// TestRegistrarRegistersWithServer registers a Registrar with a Server.
+func TestRegistrarRegistersWithServer(t *testing.T) {
 	_, r, addr := serve(t)
 	q := newQueues()
 	for i := range 300 {
 		q.set("t"+strconv.Itoa(i), "c")
 	}
-	runPeers(t, q, addr)
+	runRegistrar(t, q, addr)
 	eventually(t, func() bool { return len(r.View().Topics()) == 300 })
 	q.remove("t7")
 	eventually(t, func() bool { return len(r.View().Topic("t7").Producers()) == 0 })

@@ -55,8 +55,8 @@ func hello(json string) string {
 
 const n1 = `{"broadcast_address":"n1","hostname":"h1","tcp_port":4150,"http_port":4151,"version":"1.3.0"}`
 
-// answers reads n frames; with n < 0 all until the end.
-func answers(t testing.TB, c net.Conn, n int) []string {
+// readAnswers reads n frames; with n < 0 all until the end.
+func readAnswers(t testing.TB, c net.Conn, n int) []string {
 	t.Helper()
 	var got []string
 	for len(got) != n {
@@ -76,7 +76,7 @@ func answers(t testing.TB, c net.Conn, n int) []string {
 	return got
 }
 
-func TestSession(t *testing.T) {
+func TestSessionAnswersCommands(t *testing.T) {
 	size := func(n int32) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }
 	cases := map[string]struct {
 		send string
@@ -116,9 +116,9 @@ func TestSession(t *testing.T) {
 		"REGISTER of a bad channel":          {magic + hello(n1) + "REGISTER t c:\n", []string{self, "E_BAD_CHANNEL REGISTER channel name 'c:' is not valid"}},
 		"UNREGISTER of a bad topic":          {magic + hello(n1) + "UNREGISTER *\n", []string{self, "E_BAD_TOPIC UNREGISTER topic name '*' is not valid"}},
 		"UNREGISTER of a bad channel":        {magic + hello(n1) + "UNREGISTER t c=\n", []string{self, "E_BAD_CHANNEL UNREGISTER channel name 'c=' is not valid"}},
-		"UNREGISTER of what is unknown":      {magic + hello(n1) + "UNREGISTER t\nUNREGISTER t c\n", []string{self, "OK", "OK"}},
+		"UNREGISTER of unknown names":        {magic + hello(n1) + "UNREGISTER t\nUNREGISTER t c\n", []string{self, "OK", "OK"}},
 		"many commands at once":              {magic + "PING\n" + hello(n1) + "REGISTER t c more\nREGISTER t \nUNREGISTER t c\nPING\n", []string{"OK", self, "OK", "OK", "OK", "OK"}},
-		"what follows an error is not heard": {magic + "NOP\nPING\n", []string{"E_INVALID invalid command NOP"}},
+		"input after an error is not parsed": {magic + "NOP\nPING\n", []string{"E_INVALID invalid command NOP"}},
 	}
 	_, _, addr := serve(t)
 	for name, c := range cases {
@@ -129,7 +129,7 @@ func TestSession(t *testing.T) {
 				t.Fatal(err)
 			}
 			_ = conn.CloseWrite()
-			if got := answers(t, conn, -1); fmt.Sprintf("%q", got) != fmt.Sprintf("%q", c.want) {
+			if got := readAnswers(t, conn, -1); fmt.Sprintf("%q", got) != fmt.Sprintf("%q", c.want) {
 				t.Errorf("got  %q\nwant %q", got, c.want)
 			}
 		})
@@ -142,8 +142,8 @@ func TestErrorEndsTheSession(t *testing.T) {
 	if _, err := io.WriteString(conn, magic+"NOP\n"); err != nil {
 		t.Fatal(err)
 	}
-	if got := answers(t, conn, -1); len(got) != 1 { // though this side stays open
-		t.Errorf("got %q", got)
+	if got := readAnswers(t, conn, -1); len(got) != 1 { // though this side stays open
+		t.Errorf("got %q, want one answer", got)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestRegistrationsAreSeenAtOnce(t *testing.T) {
 	if _, err := io.WriteString(conn, magic+hello(strings.Replace(n1, "{", `{"remote_address":"1.2.3.4:5",`, 1))+"REGISTER t c\n"); err != nil {
 		t.Fatal(err)
 	}
-	answers(t, conn, 2)
+	readAnswers(t, conn, 2)
 	want := fmt.Sprintf(`{"channels":["c"],"producers":[{"remote_address":%q,"hostname":"h1","broadcast_address":"n1",`+
 		`"tcp_port":4150,"http_port":4151,"version":"1.3.0","topology_zone":"","topology_region":""}]}`, conn.LocalAddr())
 	if got := string(r.View().Topic("t").LookupJSON()); got != want {
@@ -168,7 +168,7 @@ func TestRegistrationsAreSeenAtOnce(t *testing.T) {
 	}
 	eventually(t, func() bool { return len(r.View().Nodes()) == 0 && len(r.View().Topic("t").Producers()) == 0 })
 	if got := r.View().Topic("t").Channels(); len(got) != 1 {
-		t.Errorf("channels are %v", got)
+		t.Errorf("got channels %v, want one", got)
 	}
 }
 
@@ -176,26 +176,26 @@ func eventually(t *testing.T, holds func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("it does not come to that")
+			t.Fatal("the condition did not hold within a minute")
 		}
 	}
 }
 
-func TestCloseDoesNotWaitForTheSilent(t *testing.T) {
+func TestStopDoesNotWaitForSilentClients(t *testing.T) {
 	s, r, addr := serve(t)
 	dial(t, addr)
 	half := dial(t, addr)
-	said := dial(t, addr)
+	identified := dial(t, addr)
 	_, _ = io.WriteString(half, magic+"IDENTIFY\n\x00\x00\x01\x00{")
-	_, _ = io.WriteString(said, magic+hello(n1))
-	answers(t, said, 1)
+	_, _ = io.WriteString(identified, magic+hello(n1))
+	readAnswers(t, identified, 1)
 	start := time.Now()
 	s.Stop(0)
 	if took := time.Since(start); took > 30*time.Second {
 		t.Errorf("closing took %v", took)
 	}
 	if n := len(r.View().Nodes()); n != 0 {
-		t.Errorf("%d guests are left", n)
+		t.Errorf("%d nsqds are still registered, want 0", n)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
