@@ -15,8 +15,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-func TestWhatIsPackedComesOutAgain(t *testing.T) {
-	for name, change := range map[string]int{"that never stands still": 1, "that moves now and then": 20, "that hardly moves": 300} {
+func TestTrackRoundTrip(t *testing.T) {
+	for name, change := range map[string]int{"that always changes": 1, "that sometimes changes": 20, "that rarely changes": 300} {
 		t.Run("a series "+name, func(t *testing.T) {
 			r := rand.New(rand.NewPCG(1, uint64(change)))
 			want := map[int64]values{}
@@ -49,7 +49,7 @@ func TestWhatIsPackedComesOutAgain(t *testing.T) {
 	}
 }
 
-// queues are topics as a test wants them.
+// queues is a Sampler whose topics the test sets.
 type queues struct {
 	mu     sync.Mutex
 	topics []api.Topic
@@ -109,7 +109,7 @@ func run(t *testing.T, k *Keeper) {
 	synctest.Wait()
 }
 
-func TestKeeper(t *testing.T) {
+func TestKeeperRecordsChannelsTopicsAndNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := oneTopic()
 		q.publish(5, -7) // 12 messages were there when the node started and are gone
@@ -135,14 +135,14 @@ func TestKeeper(t *testing.T) {
 			{"a channel", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}, nil},
 			{"a topic", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}, nil},
 			{"the node", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}, nil},
-			{"what is not there", []int64{-1, -1, -1, -1, -1}, []int64{-1, -1, -1, -1, -1}, []int64{-1, -1, -1, -1, -1}, nil},
+			{"an unknown name", []int64{-1, -1, -1, -1, -1}, []int64{-1, -1, -1, -1, -1}, []int64{-1, -1, -1, -1, -1}, nil},
 		} {
 			p, last := list[i], hourSteps-5
 			if !slices.Equal(p.Depth[last:], c.depth) || !slices.Equal(p.In[last:], c.in) || !slices.Equal(p.Out[last:], c.out) {
 				t.Errorf("%s had depth %v, in %v, out %v; want %v, %v, %v", c.name, p.Depth[last:], p.In[last:], p.Out[last:], c.depth, c.in, c.out)
 			}
 			if p.Depth[last-1] != -1 {
-				t.Errorf("%s has a past before it was", c.name)
+				t.Errorf("%s has values from before it existed", c.name)
 			}
 		}
 		base := k.Base().Topics
@@ -155,12 +155,12 @@ func TestKeeper(t *testing.T) {
 		time.Sleep(step)
 		synctest.Wait()
 		if base := k.Base().Topics; len(base) != 0 {
-			t.Errorf("what was deleted is remembered: %+v", base)
+			t.Errorf("got %+v after the delete, want no topics", base)
 		}
 	})
 }
 
-func TestADayIsTheHighestAndTheSums(t *testing.T) {
+func TestDayHasPeakDepthsAndSummedCounters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := oneTopic()
 		k := New(Options{Queues: q})
@@ -188,15 +188,15 @@ func TestADayIsTheHighestAndTheSums(t *testing.T) {
 	})
 }
 
-// TestRestIsRemembered compares a keeper that samples only changed topics with one that samples all.
-func TestRestIsRemembered(t *testing.T) {
+// TestIdleStepsAreFilledIn compares a keeper that samples only changed topics with one that samples all.
+func TestIdleStepsAreFilledIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, r := busy(4), rand.New(rand.NewPCG(1, 2))
+		q, r := manyTopics(4), rand.New(rand.NewPCG(1, 2))
 		names := []string{"", "topic-0", "topic-0:archive", "topic-1:metrics", "topic-3", "topic-3:archive"}
-		lazy, eager := New(Options{Queues: q}), New(Options{Queues: &everything{q}})
+		lazy, eager := New(Options{Queues: q}), New(Options{Queues: &allChanged{q}})
 		run(t, lazy)
 		run(t, eager)
-		time.Sleep(step / 2) // nothing changes while they look
+		time.Sleep(step / 2) // so that no change coincides with a sample
 		for range 200 {
 			time.Sleep(time.Duration(r.IntN(100)) * step)
 			q.mu.Lock()
@@ -224,16 +224,16 @@ func TestRestIsRemembered(t *testing.T) {
 	})
 }
 
-// everything reports every topic as changed each time.
-type everything struct{ *queues }
+// allChanged reports every topic as changed each time.
+type allChanged struct{ *queues }
 
-func (e *everything) Moved(marks queue.Marks) (moved []api.Topic, gone []string) {
+func (e *allChanged) Moved(marks queue.Marks) (moved []api.Topic, gone []string) {
 	clear(marks)
 	return e.queues.Moved(marks)
 }
 
-// busy is a mesh in which every number of every channel changes all the time.
-func busy(topics int) *queues {
+// manyTopics returns topics with two channels each, for churn to change.
+func manyTopics(topics int) *queues {
 	q := &queues{}
 	for i := range topics {
 		t := api.Topic{Name: fmt.Sprintf("topic-%d", i)}
@@ -265,7 +265,7 @@ func (q *queues) churn(r *rand.Rand) {
 func TestMemoryIsBounded(t *testing.T) {
 	const topics, limit = 300, 2 << 20
 	synctest.Test(t, func(t *testing.T) {
-		q, r := busy(topics), rand.New(rand.NewPCG(1, 2))
+		q, r := manyTopics(topics), rand.New(rand.NewPCG(1, 2))
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)
@@ -282,11 +282,11 @@ func TestMemoryIsBounded(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		if grown := int64(after.HeapAlloc) - int64(before.HeapAlloc); grown > 2*limit {
-			t.Errorf("the heap grew by %d bytes, said are %d", grown, k.Bytes())
+			t.Errorf("the heap grew by %d bytes, Bytes reports %d", grown, k.Bytes())
 		}
 		list := k.Read([]string{"topic-7:metrics"}, false, 0).Series
 		if kept := hourSteps - slices.Index(list[0].In, list[0].In[hourSteps-1]); kept < 1 || list[0].In[hourSteps-1] < 0 {
-			t.Error("nothing is left of the past")
+			t.Error("the newest step was not kept")
 		}
 	})
 }
@@ -295,7 +295,7 @@ func TestMemoryIsBounded(t *testing.T) {
 func BenchmarkSample(b *testing.B) {
 	for name, moving := range map[string]bool{"idle": false, "busy": true} {
 		b.Run(name, func(b *testing.B) {
-			q, r := busy(5000), rand.New(rand.NewPCG(1, 2))
+			q, r := manyTopics(5000), rand.New(rand.NewPCG(1, 2))
 			k := New(Options{Queues: q, MaxBytes: 1 << 30})
 			b.ReportAllocs()
 			for b.Loop() {
@@ -312,7 +312,7 @@ func BenchmarkSample(b *testing.B) {
 	}
 }
 
-func TestTrendsTellWhatStandsStill(t *testing.T) {
+func TestTrendsReportGrowthAndIdleTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := oneTopic()
 		k := New(Options{Queues: q})
@@ -327,7 +327,7 @@ func TestTrendsTellWhatStandsStill(t *testing.T) {
 		}
 		want := api.Trend{Topic: "t", Channel: "c", SpanMs: trendSpan.Milliseconds(), In: 300, Out: 60, Grown: 29 * 8}
 		if all := k.Trends(); len(all.Channels) != 1 || all.Channels[0] != want || all.AgeMs > step.Milliseconds() {
-			t.Errorf("while it grows: %+v", all)
+			t.Errorf("while it grows: got %+v, want %+v", all, want)
 		}
 		time.Sleep(time.Minute)
 		if list := k.Trends().Channels; list[0].IdleMs != time.Minute.Milliseconds() || list[0].In != 240 {

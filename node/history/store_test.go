@@ -23,7 +23,7 @@ func TestHistorySurvivesARestart(t *testing.T) {
 		if err := first.save(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(10 * step) // it is away
+		time.Sleep(10 * step) // the node is down
 
 		o.Queues = oneTopic() // whose counters begin again, with 400 messages from disk
 		o.Queues.(*queues).publish(0, 400)
@@ -36,10 +36,10 @@ func TestHistorySurvivesARestart(t *testing.T) {
 			past := second.Read([]string{name}, false, 0).Series[0]
 			n := len(past.Depth)
 			if got := past.Depth[n-1]; got != 400 {
-				t.Errorf("%q: depth is %d", name, got)
+				t.Errorf("%q: depth is %d, want 400", name, got)
 			}
 			if gap, before := past.Depth[n-5], past.Depth[n-14]; gap != -1 || before != 500 {
-				t.Errorf("%q: %d while it was away and %d before, in %v", name, gap, before, past.Depth[n-20:])
+				t.Errorf("%q: %d while it was down and %d before, want -1 and 500, in %v", name, gap, before, past.Depth[n-20:])
 			}
 			if in, out := past.In[n-1], past.Out[n-1]; in != 0 || out != 0 {
 				t.Errorf("%q: the restart looks like %d in and %d out", name, in, out)
