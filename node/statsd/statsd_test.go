@@ -17,22 +17,22 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// figures is a Source that the test sets.
-type figures struct {
+// fakeStats is a StatsReader that the test sets.
+type fakeStats struct {
 	mu     sync.Mutex
 	topics []api.Topic
 }
 
-func (f *figures) Stats(topic, channel string) []api.Topic {
+func (f *fakeStats) Stats(topic, channel string) []api.Topic {
 	if topic != "" || channel != "" {
-		panic("asked for a part")
+		panic("Stats was called with a filter")
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.topics)
 }
 
-func (f *figures) set(topics ...api.Topic) {
+func (f *fakeStats) set(topics ...api.Topic) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.topics = topics
@@ -86,14 +86,14 @@ func TestIntervalMustBePositive(t *testing.T) {
 	for interval, valid := range map[time.Duration]bool{-1: false, 0: false, 1: true, time.Second: true} {
 		o := options()
 		o.Interval = interval
-		if _, err := New(o, &figures{}); (err == nil) != valid {
+		if _, err := New(o, &fakeStats{}); (err == nil) != valid {
 			t.Errorf("interval %s: error %v", interval, err)
 		}
 	}
 }
 
 func TestLinesInOrder(t *testing.T) {
-	f := &figures{}
+	f := &fakeStats{}
 	percentiles := []api.Percentile{{Quantile: 0.999, Value: 1234.9}, {Quantile: 0.5, Value: 0}}
 	f.set(api.Topic{
 		Name: "web", Depth: 2, BackendDepth: 1, MessageCount: 4, MessageBytes: 40,
@@ -127,7 +127,7 @@ func TestLinesInOrder(t *testing.T) {
 }
 
 func TestEphemeralIsLeftOut(t *testing.T) {
-	f := &figures{}
+	f := &fakeStats{}
 	f.set(api.Topic{Name: "t", Channels: []api.Channel{{Name: "e#ephemeral"}, {Name: "solid"}}},
 		api.Topic{Name: "x#ephemeral", Channels: []api.Channel{{Name: "solid"}}})
 	o := options()
@@ -139,7 +139,7 @@ func TestEphemeralIsLeftOut(t *testing.T) {
 }
 
 func TestCountersAreDifferences(t *testing.T) {
-	f := &figures{}
+	f := &fakeStats{}
 	p := pusher(t, options(), f)
 	for _, step := range []struct {
 		about string
@@ -167,7 +167,7 @@ func TestCountersAreDifferences(t *testing.T) {
 func TestMemoryLines(t *testing.T) {
 	o := options()
 	o.MemStats = true
-	p := pusher(t, o, &figures{})
+	p := pusher(t, o, &fakeStats{})
 	var names []string
 	for _, line := range lines(p.report()) {
 		name, value, _ := strings.Cut(line, ":")
@@ -199,7 +199,7 @@ func TestPercentile(t *testing.T) {
 }
 
 func TestPacketsBreakAtLines(t *testing.T) {
-	f := &figures{}
+	f := &fakeStats{}
 	f.set(api.Topic{Name: "a"}, api.Topic{Name: strings.Repeat("long", 16)}, api.Topic{Name: "b"})
 	for _, size := range []int{0, 30, 60, 508} {
 		o := options()
@@ -220,13 +220,13 @@ func TestPacketsBreakAtLines(t *testing.T) {
 			}
 		}
 		if got := len(lines(packets)); got != 12 {
-			t.Errorf("size %d: %d lines", size, got)
+			t.Errorf("size %d: got %d lines, want 12", size, got)
 		}
 	}
 }
 
-// wire stands for the socket of one push after another and notes when what was sent.
-type wire struct {
+// fakeConn replaces the socket of every push and records when datagrams are sent.
+type fakeConn struct {
 	net.Conn
 	start  time.Time
 	sent   []time.Duration
@@ -234,12 +234,12 @@ type wire struct {
 	err    error
 }
 
-func (w *wire) Write(b []byte) (int, error) {
+func (w *fakeConn) Write(b []byte) (int, error) {
 	w.sent = append(w.sent, time.Since(w.start))
 	return len(b), w.err
 }
 
-func (w *wire) Close() error { w.closed++; return nil }
+func (w *fakeConn) Close() error { w.closed++; return nil }
 
 func TestPushesAreSpread(t *testing.T) {
 	tests := map[string]struct {
@@ -254,12 +254,12 @@ func TestPushesAreSpread(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := &figures{}
+				f := &fakeStats{}
 				f.set(api.Topic{Name: "t"})
 				o := options()
 				o.Interval, o.PacketSize = test.interval, 1
 				p := pusher(t, o, f)
-				w := &wire{start: time.Now(), err: errors.New("nobody listens")}
+				w := &fakeConn{start: time.Now(), err: errors.New("nobody listens")}
 				p.dial = func(context.Context) (net.Conn, error) { return w, nil }
 				ctx, cancel := context.WithTimeout(t.Context(), 3*test.interval-1)
 				defer cancel()
@@ -280,12 +280,12 @@ func TestPushesAreSpread(t *testing.T) {
 
 func TestStopDuringAPush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &figures{}
+		f := &fakeStats{}
 		f.set(api.Topic{Name: "t"})
 		o := options()
 		o.PacketSize = 1
 		p := pusher(t, o, f)
-		w := &wire{start: time.Now()}
+		w := &fakeConn{start: time.Now()}
 		p.dial = func(context.Context) (net.Conn, error) { return w, nil }
 		ctx, cancel := context.WithTimeout(t.Context(), 61*time.Second)
 		defer cancel()
@@ -299,15 +299,15 @@ func TestStopDuringAPush(t *testing.T) {
 }
 
 func TestFailedDialKeepsTheCounters(t *testing.T) {
-	f := &figures{}
+	f := &fakeStats{}
 	f.set(api.Topic{Name: "t", MessageCount: 7})
 	p := pusher(t, options(), f)
 	p.dial = func(context.Context) (net.Conn, error) { return nil, io.ErrUnexpectedEOF }
 	if err := p.push(t.Context()); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("got error %v", err)
+		t.Errorf("got error %v, want io.ErrUnexpectedEOF", err)
 	}
 	if got := lines(p.report())[0]; got != "p.topic.t.message_count:7|c" {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want a count of 7", got)
 	}
 }
 
@@ -317,7 +317,7 @@ func TestPushOverUDP(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
-	f := &figures{}
+	f := &fakeStats{}
 	f.set(api.Topic{Name: "t", MessageCount: 7})
 	o := options()
 	o.Address, o.Interval = server.LocalAddr().String(), time.Millisecond
