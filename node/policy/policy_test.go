@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestCheck(t *testing.T) {
+func TestCheckRejectsInvalidPolicies(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pattern string
 		policy  Policy
@@ -69,7 +69,7 @@ func TestMatches(t *testing.T) {
 	}
 }
 
-func TestTheMostParticularRuleThatSetsSomethingCounts(t *testing.T) {
+func TestMostSpecificPolicyWins(t *testing.T) {
 	rules := NewRules([]Rule{
 		{"orders.eu", Policy{"max-depth": "4"}, Mesh},
 		{"*", Policy{"max-depth": "1", "message-ttl": "1h", "auto-create": "false", "dead-letter-topic": "dead", "max-attempts": "3"}, File},
@@ -91,11 +91,11 @@ func TestTheMostParticularRuleThatSetsSomethingCounts(t *testing.T) {
 		}
 	}
 	if got := NewRules(nil).For("t"); got != (Limits{}) {
-		t.Errorf("without rules: %+v", got)
+		t.Errorf("without rules: got %+v, want no limits", got)
 	}
 }
 
-func TestEncodedPolicyIsReadAsItWas(t *testing.T) {
+func TestEncodeRoundTrip(t *testing.T) {
 	p := Policy{"max-depth": "1", "when-full": "refuse", "later": "kept"}
 	got, err := Decode(p.Encode())
 	if err != nil || got.Encode() != p.Encode() || got.String() != "later=kept max-depth=1 when-full=refuse" {
@@ -130,7 +130,7 @@ func FuzzMatches(f *testing.F) {
 	})
 }
 
-func TestHeldTellsWhereASettingComesFrom(t *testing.T) {
+func TestEffectiveNamesTheSourceOfEachSetting(t *testing.T) {
 	rules := NewRules([]Rule{
 		{"*", Policy{"max-depth": "100", "max-attempts": "9"}, File},
 		{"orders.*", Policy{"max-attempts": "5", "dead-letter-topic": "orders.dead"}, Mesh},
@@ -154,11 +154,11 @@ func TestHeldTellsWhereASettingComesFrom(t *testing.T) {
 				again[0].Policy[h.Setting] = h.Value
 			}
 			if again.For(topic) != rules.For(topic) {
-				t.Errorf("what is held adds up to %v, not %v", again.For(topic), rules.For(topic))
+				t.Errorf("the effective settings add up to %v, want %v", again.For(topic), rules.For(topic))
 			}
 		})
 	}
-	if held := NewRules(nil).Effective("t"); held != nil {
-		t.Errorf("without rules: %v", held)
+	if got := NewRules(nil).Effective("t"); got != nil {
+		t.Errorf("without rules: got %v, want nil", got)
 	}
 }
