@@ -38,19 +38,19 @@ func TestDueTimesSurvive(t *testing.T) {
 	for name, between := range map[string]func(*testing.T, *Queue) *Queue{
 		"waiting":       func(_ *testing.T, d *Queue) *Queue { return d },
 		"a file rolled": func(t *testing.T, d *Queue) *Queue { d.mu.Lock(); defer d.mu.Unlock(); d.roll(); return d },
-		"rest":          func(t *testing.T, d *Queue) *Queue { rest(t, d); return d },
-		"a clean stop":  func(t *testing.T, d *Queue) *Queue { d.Close(nil); return testDisk(t, &d.o, nil) },
+		"idle":          func(t *testing.T, d *Queue) *Queue { closeAsIdle(t, d); return d },
+		"a clean stop":  func(t *testing.T, d *Queue) *Queue { d.Close(nil); return openQueue(t, &d.o, nil) },
 		"a kill": func(t *testing.T, d *Queue) *Queue {
 			o := d.o
 			o.Dir = t.TempDir()
 			if err := os.CopyFS(o.Dir, os.DirFS(d.o.Dir)); err != nil {
 				t.Fatal(err)
 			}
-			return testDisk(t, &o, nil)
+			return openQueue(t, &o, nil)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := testDisk(t, testOptions(t), nil)
+			d := openQueue(t, testOptions(t), nil)
 			batch, due := deferredBy(1, 0, -1, 5, 3)
 			putOrFail(t, d, batch)
 			d = between(t, d)
@@ -75,13 +75,13 @@ func TestDueTimesThatPassedAreForgotten(t *testing.T) {
 	d.Close(nil)
 	for time.Now().UnixNano() <= batch[0].Due {
 	}
-	again := testDisk(t, o, nil)
+	again := openQueue(t, o, nil)
 	got := takeFrom(t, again, 1)
 	if n := len(again.due.due); n != 1 {
 		t.Errorf("%d entries loaded, want 1", n)
 	}
 	if got = append(got, takeFrom(t, again, 1)...); !slices.Equal(duesOf(got), []int64{0, batch[1].Due}) {
-		t.Errorf("due %d", duesOf(got))
+		t.Errorf("due %d, want 0 and %d", duesOf(got), batch[1].Due)
 	}
 }
 
@@ -99,10 +99,10 @@ func TestDueFileAfterACrash(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := testOptions(t)
-			folder{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: rawRecords(1, 2), "q.due.dat": c.content}.write(t, o.Dir)
-			d := testDisk(t, o, nil)
+			dirContent{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: rawRecords(1, 2), "q.due.dat": c.content}.write(t, o.Dir)
+			d := openQueue(t, o, nil)
 			putOrFail(t, d, []message.Message{{ID: 3, Due: future + 2}})
-			rest(t, d)
+			closeAsIdle(t, d)
 			if got := duesOf(takeFrom(t, d, 10)); !slices.Equal(got, c.want) {
 				t.Errorf("due %d, want %d", got, c.want)
 			}
@@ -110,19 +110,19 @@ func TestDueFileAfterACrash(t *testing.T) {
 	}
 }
 
-func TestDueTimesOfAWrongClockAreBounded(t *testing.T) {
+func TestDueTimesAreCappedAtMaxDefer(t *testing.T) {
 	o := testOptions(t)
 	future := time.Now().Add(1000 * time.Hour).UnixNano()
-	folder{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 1), "q.due.dat": appendDue(nil, 1, future)}.write(t, o.Dir)
+	dirContent{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 1), "q.due.dat": appendDue(nil, 1, future)}.write(t, o.Dir)
 	o.MaxDefer = time.Hour
-	due := takeFrom(t, testDisk(t, o, nil), 1)[0].Due
+	due := takeFrom(t, openQueue(t, o, nil), 1)[0].Due
 	if left := time.Until(time.Unix(0, due)); left <= 0 || left > o.MaxDefer {
-		t.Errorf("due in %v", left)
+		t.Errorf("due in %v, want within %v", left, o.MaxDefer)
 	}
 }
 
-func TestDueFileStaysInProportion(t *testing.T) {
-	d := testDisk(t, testOptions(t), nil)
+func TestDueFileSizeIsBounded(t *testing.T) {
+	d := openQueue(t, testOptions(t), nil)
 	future := time.Now().Add(time.Hour).UnixNano()
 	publish := func(first message.ID) {
 		batch := numbered(first, 100)
@@ -151,7 +151,7 @@ func TestDueFileStaysInProportion(t *testing.T) {
 	}
 }
 
-func TestDueFileThatCannotBeWritten(t *testing.T) {
+func TestPutFailsIfDueFileCannotBeWritten(t *testing.T) {
 	o := testOptions(t)
 	d := Open("q", o, nil)
 	defer d.Remove()
@@ -197,7 +197,7 @@ func chunked(b []byte) (all []string) {
 func TestNewerFormatOfDueTimesIsRefused(t *testing.T) {
 	o := testOptions(t)
 	content := appendDue(appendDue(nil, 0, dueFormat+1), 1, 5)
-	folder{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 1), "q.due.dat": content}.write(t, o.Dir)
+	dirContent{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 1), "q.due.dat": content}.write(t, o.Dir)
 	if err := Check(o.Dir); err == nil || !strings.Contains(err.Error(), "q.due.dat has format 2") {
 		t.Errorf("checked: %v", err)
 	}
@@ -217,11 +217,11 @@ func TestNewerFormatOfDueTimesIsRefused(t *testing.T) {
 	}
 }
 
-// TestDueTimesWithoutAFormat are those of releases before there were formats.
-func TestDueTimesWithoutAFormat(t *testing.T) {
+// TestDueFileWithoutFormatIsRead reads a file of a release that wrote no format number.
+func TestDueFileWithoutFormatIsRead(t *testing.T) {
 	o := testOptions(t)
 	due := time.Now().Add(time.Hour).UnixNano()
-	folder{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 1), "q.due.dat": appendDue(nil, 1, due)}.write(t, o.Dir)
+	dirContent{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 1), "q.due.dat": appendDue(nil, 1, due)}.write(t, o.Dir)
 	if err := Check(o.Dir); err != nil {
 		t.Error(err)
 	}
@@ -230,7 +230,7 @@ func TestDueTimesWithoutAFormat(t *testing.T) {
 	if err := q.Close(nil); err != nil {
 		t.Error(err)
 	}
-	if got := duesOf(takeFrom(t, testDisk(t, o, nil), 5)); !slices.Equal(got, []int64{due, due + 1}) {
+	if got := duesOf(takeFrom(t, openQueue(t, o, nil), 5)); !slices.Equal(got, []int64{due, due + 1}) {
 		t.Errorf("due %d, want %d", got, due)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// rawRecord is one record as documented, made without the code under test.
+// rawRecord returns one record as documented, made without the code under test.
 func rawRecord(timestamp int64, attempts uint16, id, body string) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(26+len(body)))
 	b = binary.BigEndian.AppendUint64(b, uint64(timestamp))
@@ -23,7 +23,7 @@ func rawRecord(timestamp int64, attempts uint16, id, body string) []byte {
 	return append(append(b, id...), body...)
 }
 
-// rawRecords are n records of 31 bytes with the ids from first on.
+// rawRecords returns n records of 31 bytes with the ids from first on.
 func rawRecords(first, n int) (b []byte) {
 	for i := range n {
 		b = append(b, rawRecord(int64(first+i), 0, fmt.Sprintf("%016x", first+i), "x")...)
@@ -33,10 +33,10 @@ func rawRecords(first, n int) (b []byte) {
 
 const rawSize = 31
 
-// folder holds the contents of a directory's files, by name.
-type folder map[string][]byte
+// dirContent holds the contents of a directory's files, by name.
+type dirContent map[string][]byte
 
-func (f folder) write(t testing.TB, dir string) {
+func (f dirContent) write(t testing.TB, dir string) {
 	t.Helper()
 	for name, content := range f {
 		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
@@ -65,76 +65,76 @@ func idRange(from, to message.ID) (ids []message.ID) {
 	return ids
 }
 
-// TestRestore opens what a clean stop or a crash may leave behind.
+// TestRestore opens the files that a clean stop or a crash may leave behind.
 func TestRestore(t *testing.T) {
 	for name, c := range map[string]struct {
-		folder folder
+		folder dirContent
 		want   []message.ID
 	}{
-		"nothing": {folder{}, nil},
+		"nothing": {dirContent{}, nil},
 		"a clean stop": {
-			folder{metaName: metaOf(4, 0, rawSize, 1, 3*rawSize), file0: rawRecords(1, 2), file1: rawRecords(3, 3)},
+			dirContent{metaName: metaOf(4, 0, rawSize, 1, 3*rawSize), file0: rawRecords(1, 2), file1: rawRecords(3, 3)},
 			idRange(2, 5),
 		},
 		"all was read": {
-			folder{metaName: metaOf(0, 0, 2*rawSize, 0, 2*rawSize), file0: rawRecords(1, 2)}, nil,
+			dirContent{metaName: metaOf(0, 0, 2*rawSize, 0, 2*rawSize), file0: rawRecords(1, 2)}, nil,
 		},
 		"all was read and the file is gone": {
-			folder{metaName: metaOf(0, 7, 62, 7, 62)}, nil,
+			dirContent{metaName: metaOf(0, 7, 62, 7, 62)}, nil,
 		},
-		"a stock nsqd rolled at the reader's heels": {
-			folder{metaName: metaOf(2, 0, 2*rawSize, 1, 2*rawSize), file0: rawRecords(1, 2), file1: rawRecords(3, 2)},
+		"a stock nsqd began a new file when the old one was fully read": {
+			dirContent{metaName: metaOf(2, 0, 2*rawSize, 1, 2*rawSize), file0: rawRecords(1, 2), file1: rawRecords(3, 2)},
 			idRange(3, 4),
 		},
 		"records behind the write position": {
-			folder{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: rawRecords(1, 5)}, idRange(1, 5),
+			dirContent{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: rawRecords(1, 5)}, idRange(1, 5),
 		},
 		"files behind the write file": {
-			folder{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 2), file1: rawRecords(3, 2), file2: rawRecords(5, 1)},
+			dirContent{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 2), file1: rawRecords(3, 2), file2: rawRecords(5, 1)},
 			idRange(1, 5),
 		},
 		"a torn record at the end": {
-			folder{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), rawRecords(4, 1)[:20])}, idRange(1, 3),
+			dirContent{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), rawRecords(4, 1)[:20])}, idRange(1, 3),
 		},
 		"a torn length at the end": {
-			folder{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), []byte{0, 0})}, idRange(1, 3),
+			dirContent{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), []byte{0, 0})}, idRange(1, 3),
 		},
 		"rubbish at the end": {
-			folder{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), bytes.Repeat([]byte{0xee}, 50))}, idRange(1, 3),
+			dirContent{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), bytes.Repeat([]byte{0xee}, 50))}, idRange(1, 3),
 		},
 		"no meta file yet": {
-			folder{file0: rawRecords(1, 3), file1: rawRecords(4, 1)}, idRange(1, 4),
+			dirContent{file0: rawRecords(1, 3), file1: rawRecords(4, 1)}, idRange(1, 4),
 		},
 		"an unreadable meta file": {
-			folder{metaName: []byte("12\nx"), file1: rawRecords(3, 2), file2: rawRecords(5, 1)}, idRange(3, 5),
+			dirContent{metaName: []byte("12\nx"), file1: rawRecords(3, 2), file2: rawRecords(5, 1)}, idRange(3, 5),
 		},
-		"an empty meta file and no data": {folder{metaName: nil}, nil},
+		"an empty meta file and no data": {dirContent{metaName: nil}, nil},
 		"a meta file with impossible positions": {
-			folder{metaName: metaOf(3, 1, 0, 0, 0), file0: rawRecords(1, 3)}, idRange(1, 3),
+			dirContent{metaName: metaOf(3, 1, 0, 0, 0), file0: rawRecords(1, 3)}, idRange(1, 3),
 		},
 		"a finished file is removed, which the meta file does not know": {
-			folder{metaName: metaOf(5, 0, rawSize, 1, 2*rawSize), file1: rawRecords(4, 2)}, idRange(4, 5),
+			dirContent{metaName: metaOf(5, 0, rawSize, 1, 2*rawSize), file1: rawRecords(4, 2)}, idRange(4, 5),
 		},
 		"a write file shorter than its position": {
-			folder{metaName: metaOf(5, 0, rawSize, 0, 6*rawSize), file0: rawRecords(1, 3)}, idRange(2, 3),
+			dirContent{metaName: metaOf(5, 0, rawSize, 0, 6*rawSize), file0: rawRecords(1, 3)}, idRange(2, 3),
 		},
 		"a write file shorter than the read position": {
-			folder{metaName: metaOf(2, 0, 4*rawSize, 0, 6*rawSize), file0: rawRecords(1, 3)}, nil,
+			dirContent{metaName: metaOf(2, 0, 4*rawSize, 0, 6*rawSize), file0: rawRecords(1, 3)}, nil,
 		},
 		"a depth of 0 with records": {
-			folder{metaName: metaOf(0, 0, 0, 0, 2*rawSize), file0: rawRecords(1, 2)}, idRange(1, 2),
+			dirContent{metaName: metaOf(0, 0, 0, 0, 2*rawSize), file0: rawRecords(1, 2)}, idRange(1, 2),
 		},
 		"a depth without records": {
-			folder{metaName: metaOf(4, 0, 2*rawSize, 0, 2*rawSize), file0: rawRecords(1, 2)}, nil,
+			dirContent{metaName: metaOf(4, 0, 2*rawSize, 0, 2*rawSize), file0: rawRecords(1, 2)}, nil,
 		},
 		"left-overs of interrupted writes": {
-			folder{metaName: metaOf(1, 0, 0, 0, rawSize), metaName + ".123.tmp": []byte("9"), file0: rawRecords(1, 1)}, idRange(1, 1),
+			dirContent{metaName: metaOf(1, 0, 0, 0, rawSize), metaName + ".123.tmp": []byte("9"), file0: rawRecords(1, 1)}, idRange(1, 1),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := testOptions(t)
 			c.folder.write(t, o.Dir)
-			d := testDisk(t, o, nil)
+			d := openQueue(t, o, nil)
 			wantDepth(t, d, int64(len(c.want)))
 			putOrFail(t, d, numbered(100, 2))
 			want := append(c.want, 100, 101)
@@ -155,7 +155,7 @@ func TestRestoreAfterKill(t *testing.T) {
 			if syncEvery == 0 {
 				o.SyncEvery = never
 			}
-			d := testDisk(t, o, nil)
+			d := openQueue(t, o, nil)
 			putOrFail(t, d, numbered(1, 40))
 			read := takeFrom(t, d, 10)
 
@@ -164,7 +164,7 @@ func TestRestoreAfterKill(t *testing.T) {
 			if err := os.CopyFS(killed.Dir, os.DirFS(o.Dir)); err != nil {
 				t.Fatal(err)
 			}
-			again := testDisk(t, &killed, nil)
+			again := openQueue(t, &killed, nil)
 			depth := again.Depth()
 			got := message.IDs(takeFrom(t, again, 100))
 			if len(got) < 30 || len(got) > 40 || int64(len(got)) != depth || got[len(got)-1] != 40 {
@@ -177,14 +177,14 @@ func TestRestoreAfterKill(t *testing.T) {
 	}
 }
 
-// TestStrangeFileIsNotOverwritten: a file with the next number is from another time. Its records are read, too;
+// TestLeftoverFileIsNotOverwritten adds a leftover file with the next number. Its records are read too;
 // writing into it would mix records of both.
-func TestStrangeFileIsNotOverwritten(t *testing.T) {
+func TestLeftoverFileIsNotOverwritten(t *testing.T) {
 	o := testOptions(t)
 	o.MaxBytesPerFile = 3 * rawSize
-	d := testDisk(t, o, nil)
+	d := openQueue(t, o, nil)
 	putOrFail(t, d, numbered(1, 2))
-	folder{file1: rawRecords(70, 9)}.write(t, o.Dir)
+	dirContent{file1: rawRecords(70, 9)}.write(t, o.Dir)
 	putOrFail(t, d, numbered(3, 3))
 	got := takeFrom(t, d, 100)
 	slices.SortFunc(got, func(a, b message.Message) int { return cmp.Compare(a.ID, b.ID) })
@@ -212,7 +212,7 @@ func FuzzRecords(f *testing.F) {
 	f.Add(bytes.Repeat([]byte{0, 0, 0, 26}, 20))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		f := queueFiles{dir: t.TempDir(), name: "q", maxRecord: 100}
-		folder{file0: content}.write(t, f.dir)
+		dirContent{file0: content}.write(t, f.dir)
 		p, err := f.scan(position{}, never, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -244,8 +244,8 @@ func FuzzDamagedQueue(f *testing.F) {
 	f.Fuzz(func(t *testing.T, meta, zero, one []byte) {
 		o := testOptions(t)
 		o.MaxMsgSize = 1000
-		folder{metaName: meta, file0: zero, file1: one}.write(t, o.Dir)
-		d := testDisk(t, o, nil)
+		dirContent{metaName: meta, file0: zero, file1: one}.write(t, o.Dir)
+		d := openQueue(t, o, nil)
 		putOrFail(t, d, numbered(0x7777777700000000, 1))
 		var got []message.Message
 		for deadline := time.Now().Add(time.Minute); d.Depth() > 0; {
@@ -260,24 +260,24 @@ func FuzzDamagedQueue(f *testing.F) {
 	})
 }
 
-// A folder in the place of a file can be opened and not read, as a file on a disk that fails.
-func TestWhatCannotBeReadIsReadLater(t *testing.T) {
+// A directory in the place of a file can be opened but not read, like a file on a failing disk.
+func TestUnreadableFileIsReadLater(t *testing.T) {
 	for name, open := range map[string]bool{"while it is open": true, "while it is closed": false} {
 		t.Run(name, func(t *testing.T) {
 			o := testOptions(t)
 			o.MaxBytesPerFile = 200
-			var spilling atomic.Int64
+			var inUse atomic.Int64
 			o.OnUse = func(begins bool) {
 				if begins {
-					spilling.Add(1)
+					inUse.Add(1)
 				} else {
-					spilling.Add(-1)
+					inUse.Add(-1)
 				}
 			}
-			d := testDisk(t, o, nil)
+			d := openQueue(t, o, nil)
 			putOrFail(t, d, numbered(1, 20))
 			if !open {
-				rest(t, d)
+				closeAsIdle(t, d)
 			}
 			file := d.files.data(1)
 			move(t, file, file+".away")
@@ -310,8 +310,8 @@ func TestWhatCannotBeReadIsReadLater(t *testing.T) {
 			if !slices.Equal(ids, message.IDs(numbered(1, 20))) {
 				t.Errorf("got messages %d", message.IDs(got))
 			}
-			if rest(t, d); spilling.Load() != 0 {
-				t.Errorf("its files count as in use %d times", spilling.Load())
+			if closeAsIdle(t, d); inUse.Load() != 0 {
+				t.Errorf("its files count as in use %d times", inUse.Load())
 			}
 			if bad := filesLike(t, o, "*.bad"); bad != nil {
 				t.Errorf("files set aside: %v", bad)

@@ -34,7 +34,7 @@ func fill(t testing.TB, dir string) {
 	}
 }
 
-// TestFullDiskDeliversOnce: what was accepted before the disk was full comes once, in order, and makes room for more.
+// TestFullDiskDeliversOnce checks that accepted messages are read once, in order, and that reading frees space.
 func TestFullDiskDeliversOnce(t *testing.T) {
 	for _, put := range []int{1, 100} {
 		for name, c := range map[string]struct {
@@ -43,7 +43,7 @@ func TestFullDiskDeliversOnce(t *testing.T) {
 		}{
 			"by the queue":                   {pause: func(_ *testing.T, q *Queue) *Queue { return q }},
 			"by others":                      {true, func(_ *testing.T, q *Queue) *Queue { return q }},
-			"by others, with slow consumers": {true, func(t *testing.T, q *Queue) *Queue { rest(t, q); return q }},
+			"by others, with slow consumers": {true, func(t *testing.T, q *Queue) *Queue { closeAsIdle(t, q); return q }},
 			"by others, with restarts": {true, func(t *testing.T, q *Queue) *Queue {
 				if err := q.Close(nil); err != nil {
 					t.Fatal(err)
@@ -72,7 +72,7 @@ func TestFullDiskDeliversOnce(t *testing.T) {
 					}
 				}
 				if q.o.Health.Err() == nil {
-					t.Error("a full disk is healthy")
+					t.Error("Health reports no error on a full disk")
 				}
 				want := message.ID(1)
 				for round := 0; q.Depth() > 0 && round < 400; round++ {
@@ -110,7 +110,7 @@ func TestFilesThatCannotGrow(t *testing.T) {
 		}
 		return
 	}
-	q := testDisk(t, testOptions(t), nil)
+	q := openQueue(t, testOptions(t), nil)
 	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 10_000, Max: 10_000}); err != nil {
 		t.Skip(err)
 	}
@@ -129,7 +129,7 @@ func TestFilesThatCannotGrow(t *testing.T) {
 	}
 }
 
-// TestDueTimesOnAFullDisk: entries whose time has come are no reason to write, for there is no room.
+// TestDueTimesOnAFullDisk checks that loading expired entries needs no free space.
 func TestDueTimesOnAFullDisk(t *testing.T) {
 	o := testOptions(t)
 	o.Dir = smallFileSystem(t, 256<<10)
@@ -140,9 +140,9 @@ func TestDueTimesOnAFullDisk(t *testing.T) {
 	if err := q.Close(nil); err != nil {
 		t.Fatal(err)
 	}
-	folder{"q.due.dat": content}.write(t, o.Dir)
+	dirContent{"q.due.dat": content}.write(t, o.Dir)
 	fill(t, o.Dir)
-	if got := duesOf(takeFrom(t, testDisk(t, o, nil), 5)); !slices.Equal(got, due) {
+	if got := duesOf(takeFrom(t, openQueue(t, o, nil), 5)); !slices.Equal(got, due) {
 		t.Errorf("due %d, want %d", got, due)
 	}
 }

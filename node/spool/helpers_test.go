@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// testOptions are generous; a test narrows what it is about.
+// testOptions returns generous limits; each test lowers those that it checks.
 func testOptions(t testing.TB) *Options {
 	return &Options{
 		Dir:        t.TempDir(),
@@ -23,7 +23,7 @@ func testOptions(t testing.TB) *Options {
 	}
 }
 
-// numbered are n messages with the ids from first on.
+// numbered returns n messages with the ids from first on.
 func numbered(first message.ID, n int) []message.Message {
 	batch := make([]message.Message, n)
 	for i := range batch {

@@ -21,7 +21,7 @@ type model struct {
 	history []string
 }
 
-func TestModel(t *testing.T) {
+func TestQueueMatchesModel(t *testing.T) {
 	for name, c := range map[string]struct {
 		disk  func(*testing.T) string
 		seeds uint64
@@ -71,8 +71,8 @@ func (m *model) step() {
 	case 7, 8, 9, 10, 11, 12, 13:
 		m.take(n)
 	case 14:
-		m.note("rest")
-		rest(m.t, m.q)
+		m.note("close idle")
+		closeAsIdle(m.t, m.q)
 	case 15:
 		m.peek(n)
 	case 16:
@@ -108,7 +108,7 @@ func (m *model) put(n int) {
 	stored := m.q.Depth() - before
 	m.note("put %d of %d", stored, n)
 	if err == nil && stored != int64(n) {
-		m.fatalf("not all was stored")
+		m.fatalf("Put returned no error but stored only part of the batch")
 	}
 	if err != nil {
 		_ = os.Remove(m.q.files.dir + "/other")
@@ -118,10 +118,10 @@ func (m *model) put(n int) {
 
 func (m *model) take(n int) {
 	m.note("take %d", n)
-	m.got(message.IDs(takeFrom(m.t, m.q, n)), n)
+	m.wantNext(message.IDs(takeFrom(m.t, m.q, n)), n)
 }
 
-func (m *model) got(got []message.ID, n int) {
+func (m *model) wantNext(got []message.ID, n int) {
 	m.t.Helper()
 	if want := m.all[m.read:min(m.read+n, len(m.all))]; !slices.Equal(got, want) {
 		m.fatalf("got %d, want %d", got, want)
@@ -140,7 +140,7 @@ func (m *model) peek(n int) {
 		if err := remove(); err != nil {
 			m.fatalf("remove: %v", err)
 		}
-		m.got(message.IDs(batch), len(batch))
+		m.wantNext(message.IDs(batch), len(batch))
 	}
 }
 
@@ -152,7 +152,7 @@ func (m *model) restart() {
 	m.q = Open("q", &m.q.o, nil)
 }
 
-// crash goes on with the files as they are. Messages that were taken since the last sync come again.
+// crash goes on with the files as they are. Messages that were taken since the last sync are read again.
 func (m *model) crash() {
 	m.note("crash")
 	dead := m.q

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-func testDisk(t testing.TB, o *Options, deliver func([]message.Message)) *Queue {
+func openQueue(t testing.TB, o *Options, deliver func([]message.Message)) *Queue {
 	d := Open("q", o, deliver)
 	t.Cleanup(func() {
 		if err := d.Remove(); err != nil {
@@ -57,7 +57,7 @@ func filesLike(t testing.TB, o *Options, pattern string) []string {
 	return found
 }
 
-// inbox collects what is delivered.
+// inbox collects delivered messages.
 type inbox struct {
 	mu  sync.Mutex
 	all []message.Message
@@ -75,8 +75,8 @@ func (in *inbox) messages() []message.Message {
 	return slices.Clone(in.all)
 }
 
-func TestDiskKeepsWhatAMessageIs(t *testing.T) {
-	d := testDisk(t, testOptions(t), nil)
+func TestMessageRoundTrip(t *testing.T) {
+	d := openQueue(t, testOptions(t), nil)
 	sent := []message.Message{
 		{ID: 0x18a433d50f669000, Timestamp: 1700000000123456789, Attempts: 7, Body: "m5"},
 		{ID: 1, Timestamp: -1, Body: ""},
@@ -84,7 +84,7 @@ func TestDiskKeepsWhatAMessageIs(t *testing.T) {
 	}
 	putOrFail(t, d, sent)
 	if got := takeFrom(t, d, 10); !slices.Equal(got, sent) {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want %v", got, sent)
 	}
 	wantDepth(t, d, 0)
 }
@@ -95,7 +95,7 @@ func TestDiskRollsWithoutDamage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := testOptions(t)
 			o.MaxBytesPerFile = 130
-			d := testDisk(t, o, nil)
+			d := openQueue(t, o, nil)
 			var got []message.Message
 			for i := range message.ID(60) {
 				putOrFail(t, d, numbered(i+1, 1))
@@ -116,7 +116,7 @@ func TestDiskRollsWithoutDamageWhileRead(t *testing.T) {
 	o := testOptions(t)
 	o.MaxBytesPerFile = 500
 	var in inbox
-	d := testDisk(t, o, in.deliver)
+	d := openQueue(t, o, in.deliver)
 	d.Want(1 << 30)
 	r := rand.New(rand.NewPCG(1, 2))
 	const total = 400
@@ -135,8 +135,8 @@ func TestDiskRollsWithoutDamageWhileRead(t *testing.T) {
 	}
 }
 
-// rest closes the files, as some time without use does.
-func rest(t testing.TB, d *Queue) {
+// closeAsIdle closes the files, as the idle timer does.
+func closeAsIdle(t testing.TB, d *Queue) {
 	t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -154,10 +154,10 @@ func waitDrained(t testing.TB, d *Queue) {
 	}
 }
 
-func TestDiskDeliversOnlyWhatIsWanted(t *testing.T) {
+func TestDiskDeliversOnlyWantedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var in inbox
-		d := testDisk(t, testOptions(t), in.deliver)
+		d := openQueue(t, testOptions(t), in.deliver)
 		putOrFail(t, d, numbered(1, 10))
 		delivered := func(want ...message.ID) {
 			t.Helper()
@@ -181,10 +181,10 @@ func TestDiskDeliversOnlyWhatIsWanted(t *testing.T) {
 	})
 }
 
-func TestDiskCountsWhatIsBeingDelivered(t *testing.T) {
+func TestDepthIncludesMessagesBeingDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		entered, leave := make(chan bool), make(chan bool)
-		d := testDisk(t, testOptions(t), func([]message.Message) { entered <- true; <-leave })
+		d := openQueue(t, testOptions(t), func([]message.Message) { entered <- true; <-leave })
 		putOrFail(t, d, numbered(1, 3))
 		d.Want(2)
 		<-entered
@@ -200,7 +200,7 @@ func TestDiskCountsWhatIsBeingDelivered(t *testing.T) {
 func TestDiskHaltWaitsForDelivery(t *testing.T) {
 	entered, leave, halted := make(chan bool), make(chan bool), make(chan bool)
 	calls := 0
-	d := testDisk(t, testOptions(t), func([]message.Message) { calls++; entered <- true; <-leave })
+	d := openQueue(t, testOptions(t), func([]message.Message) { calls++; entered <- true; <-leave })
 	putOrFail(t, d, numbered(1, 600))
 	d.Want(600)
 	<-entered
@@ -224,26 +224,26 @@ func TestDiskHaltWaitsForDelivery(t *testing.T) {
 	}
 }
 
-// TestDiskAtRest checks that an unused queue has no goroutine and no open file, whether it is empty or not.
-func TestDiskAtRest(t *testing.T) {
+// TestIdleQueueClosesItsFiles checks that an unused queue has no goroutine and no open file, whether it is empty or not.
+func TestIdleQueueClosesItsFiles(t *testing.T) {
 	for name, left := range map[string]int{"empty": 0, "holding messages": 4} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o := testOptions(t)
 				o.SyncTimeout = 2 * time.Second
 				before := runtime.NumGoroutine()
-				d := testDisk(t, o, nil)
+				d := openQueue(t, o, nil)
 				putOrFail(t, d, numbered(1, 5))
 				takeFrom(t, d, 5-left)
 				time.Sleep(idleAfter * 2)
 				synctest.Wait()
 				if d.engine != nil || d.timer != nil {
-					t.Fatal("open at rest")
+					t.Fatal("an idle queue is still open")
 				}
 				wantGoroutines(t, before)
 				wantDepth(t, d, int64(left))
 				if data := filesLike(t, o, "q.diskqueue.0*"); len(data) != min(left, 1) {
-					t.Errorf("data files at rest: %v", data)
+					t.Errorf("data files of an idle queue: %v", data)
 				}
 				putOrFail(t, d, numbered(6, 1))
 				wantIDs(t, takeFrom(t, d, 9), message.IDs(numbered(message.ID(6-left), left+1))...)
@@ -254,7 +254,7 @@ func TestDiskAtRest(t *testing.T) {
 
 func TestDiskInUseStaysOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := testDisk(t, testOptions(t), nil)
+		d := openQueue(t, testOptions(t), nil)
 		putOrFail(t, d, numbered(1, 2))
 		takeFrom(t, d, 1)
 		engine := d.engine
@@ -271,7 +271,7 @@ func TestDiskInUseStaysOpen(t *testing.T) {
 func TestDiskEmpty(t *testing.T) {
 	o := testOptions(t)
 	o.MaxBytesPerFile = 100
-	d := testDisk(t, o, nil)
+	d := openQueue(t, o, nil)
 	for range 2 {
 		putOrFail(t, d, numbered(1, 20))
 		takeFrom(t, d, 3)
@@ -291,7 +291,7 @@ func TestDiskRemoveLeavesNothing(t *testing.T) {
 	for name, prepare := range map[string]func(*Queue){
 		"never used": func(*Queue) {},
 		"open":       func(d *Queue) { putOrFail(t, d, numbered(1, 20)) },
-		"at rest":    func(d *Queue) { putOrFail(t, d, numbered(1, 20)); rest(t, d) },
+		"idle":       func(d *Queue) { putOrFail(t, d, numbered(1, 20)); closeAsIdle(t, d) },
 		"emptied":    func(d *Queue) { putOrFail(t, d, numbered(1, 20)); d.Empty() },
 		"with due times": func(d *Queue) {
 			putOrFail(t, d, []message.Message{{ID: 1, Due: time.Now().Add(time.Hour).UnixNano()}})
@@ -323,18 +323,18 @@ func TestDiskCloseKeepsAll(t *testing.T) {
 	if err := d.Close(numbered(6, 2)); err != nil {
 		t.Fatal(err)
 	}
-	again := testDisk(t, o, nil)
+	again := openQueue(t, o, nil)
 	wantDepth(t, again, 5)
 	wantIDs(t, takeFrom(t, again, 10), 3, 4, 5, 6, 7)
 }
 
-// TestDiskSurvivesDamage: whatever is in the files, reading ends, and what comes after the damage is there.
+// TestDiskSurvivesDamage checks that reading ends and that messages after the damage are delivered.
 func TestDiskSurvivesDamage(t *testing.T) {
 	for name, damage := range map[string]func([]byte) []byte{
-		"a length that cannot be": func(b []byte) []byte { b[31] = 0xff; return b }, // of the second record
-		"nothing but zeros":       func(b []byte) []byte { clear(b); return b },
-		"an empty file":           func([]byte) []byte { return nil },
-		"half a file":             func(b []byte) []byte { return b[:len(b)/2+3] },
+		"an impossible length": func(b []byte) []byte { b[31] = 0xff; return b }, // of the second record
+		"nothing but zeros":    func(b []byte) []byte { clear(b); return b },
+		"an empty file":        func([]byte) []byte { return nil },
+		"half a file":          func(b []byte) []byte { return b[:len(b)/2+3] },
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := testOptions(t)
@@ -352,7 +352,7 @@ func TestDiskSurvivesDamage(t *testing.T) {
 			if err := os.WriteFile(file, damage(content), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			again := testDisk(t, o, nil)
+			again := openQueue(t, o, nil)
 			putOrFail(t, again, numbered(21, 1))
 			got := message.IDs(takeFrom(t, again, 100))
 			wantDepth(t, again, 0)
@@ -363,10 +363,10 @@ func TestDiskSurvivesDamage(t *testing.T) {
 	}
 }
 
-// TestDiskTakesWhatThereIs checks that asking for more messages than there are returns at once and is not treated as damage.
-func TestDiskTakesWhatThereIs(t *testing.T) {
+// TestTakeReturnsFewerWithoutWaiting checks that asking for more messages than there are returns at once and is not treated as damage.
+func TestTakeReturnsFewerWithoutWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := testDisk(t, testOptions(t), nil)
+		d := openQueue(t, testOptions(t), nil)
 		putOrFail(t, d, numbered(1, 3))
 		start := time.Now()
 		wantIDs(t, takeFrom(t, d, 100), 1, 2, 3)
@@ -377,11 +377,11 @@ func TestDiskTakesWhatThereIs(t *testing.T) {
 	})
 }
 
-// A sync writes the meta file last, so the meta file tells what was synced.
-func TestASyncForEachMessageIsDoneBeforePutReturns(t *testing.T) {
+// A sync writes the meta file last, so the meta file shows what was synced.
+func TestSyncEveryOneSyncsBeforePutReturns(t *testing.T) {
 	o := testOptions(t)
 	o.SyncEvery = 1
-	d := testDisk(t, o, nil)
+	d := openQueue(t, o, nil)
 	for n := int64(1); n <= 50; n++ {
 		if err := d.Put([]message.Message{{ID: message.ID(n), Body: "x"}}); err != nil {
 			t.Fatal(err)
@@ -391,7 +391,7 @@ func TestASyncForEachMessageIsDoneBeforePutReturns(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s, err := parseState(content); err != nil || s.depth != n {
-			t.Fatalf("after message %d the files know of %d, %v", n, s.depth, err)
+			t.Fatalf("after message %d the meta file has depth %d, %v", n, s.depth, err)
 		}
 	}
 }

@@ -23,8 +23,8 @@ func stockQueue(t *testing.T, o *Options) diskqueue.Interface {
 		})
 }
 
-// TestStockQueueGoesOn hands a queue to and fro between this package and go-diskqueue.
-func TestStockQueueGoesOn(t *testing.T) {
+// TestFilesAreCompatibleWithStockQueue passes a queue back and forth between this package and go-diskqueue.
+func TestFilesAreCompatibleWithStockQueue(t *testing.T) {
 	var log bytes.Buffer
 	o := testOptions(t)
 	o.MaxBytesPerFile, o.Log = 700, slog.New(slog.NewTextHandler(&log, nil))
@@ -62,14 +62,14 @@ func TestStockQueueGoesOn(t *testing.T) {
 		}
 	}
 	if log.Len() > 0 {
-		t.Errorf("a clean stop was taken for something else:\n%s", &log)
+		t.Errorf("got log lines after clean stops, want none:\n%s", &log)
 	}
 }
 
 // A killed process may leave a partial record, which a stock nsqd must not find.
-func TestAStockQueueFindsNoHalfRecord(t *testing.T) {
+func TestStockQueueFindsNoPartialRecord(t *testing.T) {
 	o := testOptions(t)
-	folder{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), rawRecords(4, 1)[:20])}.write(t, o.Dir)
+	dirContent{metaName: metaOf(2, 0, 0, 0, 2*rawSize), file0: join(rawRecords(1, 3), rawRecords(4, 1)[:20])}.write(t, o.Dir)
 	if err := Open("q", o, nil).Close(numbered(4, 1)); err != nil {
 		t.Fatal(err)
 	}
@@ -84,23 +84,23 @@ func TestAStockQueueFindsNoHalfRecord(t *testing.T) {
 	}
 }
 
-// TestDamageIsReportedOnce, whatever else happens to the queue.
+// TestDamageIsReportedOnce closes and reopens the files around the damage.
 func TestDamageIsReportedOnce(t *testing.T) {
 	var log bytes.Buffer
 	o := testOptions(t)
 	o.Log = slog.New(slog.NewTextHandler(&log, nil))
-	folder{
+	dirContent{
 		metaName: metaOf(10, 0, 0, 1, 5*rawSize),
 		file0:    join(rawRecords(1, 3), bytes.Repeat([]byte{0xee}, 2*rawSize)),
 		file1:    rawRecords(6, 5),
 	}.write(t, o.Dir)
-	q := testDisk(t, o, nil)
+	q := openQueue(t, o, nil)
 	wantIDs(t, takeFrom(t, q, 3), 1, 2, 3)
-	rest(t, q)
+	closeAsIdle(t, q)
 	wantIDs(t, takeFrom(t, q, 100), 6, 7, 8, 9, 10)
-	rest(t, q)
+	closeAsIdle(t, q)
 	if n := strings.Count(log.String(), "damaged"); n != 1 || strings.Count(log.String(), "\n") > 2 {
-		t.Errorf("the log says\n%s", &log)
+		t.Errorf("want one line about damage, got\n%s", &log)
 	}
 	if bad := filesLike(t, o, "*.bad"); len(bad) != 1 {
 		t.Errorf("files set aside: %v", bad)
