@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// echo answers each line with itself, once it may.
+// echo answers each line with itself, once may is closed.
 type echo struct {
 	conn net.Conn
 	may  <-chan struct{}
@@ -34,10 +34,10 @@ func newEchoes(may <-chan struct{}) *Server[*echo] {
 	return New(slog.New(slog.DiscardHandler), func(c net.Conn) *echo { return &echo{c, may} })
 }
 
-// failing is a listener that fails in given ways before it has one connection, and is then closed.
-type failing struct{ errs []error }
+// failingListener is a listener that returns the given errors, then one connection, then net.ErrClosed.
+type failingListener struct{ errs []error }
 
-func (f *failing) Accept() (net.Conn, error) {
+func (f *failingListener) Accept() (net.Conn, error) {
 	if len(f.errs) == 0 {
 		f.errs = []error{net.ErrClosed}
 		ours, theirs := net.Pipe()
@@ -49,15 +49,15 @@ func (f *failing) Accept() (net.Conn, error) {
 	return nil, &net.OpError{Op: "accept", Err: err}
 }
 
-func (f *failing) Close() error   { return nil }
-func (f *failing) Addr() net.Addr { return &net.UnixAddr{Name: "failing"} }
+func (f *failingListener) Close() error   { return nil }
+func (f *failingListener) Addr() net.Addr { return &net.UnixAddr{Name: "failing"} }
 
 func TestAcceptingGoesOnAfterTemporaryErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, s := time.Now(), newEchoes(nil)
-		err := s.Serve(&failing{[]error{syscall.EMFILE, syscall.ECONNABORTED, syscall.EPROTO, syscall.EPERM, syscall.EHOSTUNREACH}})
+		err := s.Serve(&failingListener{[]error{syscall.EMFILE, syscall.ECONNABORTED, syscall.EPROTO, syscall.EPERM, syscall.EHOSTUNREACH}})
 		if took := time.Since(start); err != nil || s.count != 1 || took != 155*time.Millisecond {
-			t.Errorf("%d connections after %v, %v", s.count, took, err)
+			t.Errorf("got %d connections after %v, %v; want 1 after 155ms", s.count, took, err)
 		}
 		s.Stop(0)
 	})
@@ -65,7 +65,7 @@ func TestAcceptingGoesOnAfterTemporaryErrors(t *testing.T) {
 
 func TestABrokenListenerIsAnError(t *testing.T) {
 	for _, broken := range []error{syscall.EBADF, syscall.EINVAL, errors.New("no idea")} {
-		if err := newEchoes(nil).Serve(&failing{[]error{broken}}); !errors.Is(err, broken) {
+		if err := newEchoes(nil).Serve(&failingListener{[]error{broken}}); !errors.Is(err, broken) {
 			t.Errorf("got %v, want %v", err, broken)
 		}
 	}
@@ -96,7 +96,7 @@ func listen(t *testing.T, s *Server[*echo]) func() *net.TCPConn {
 	}
 }
 
-func TestAStopAnswersWhatHasArrived(t *testing.T) {
+func TestStopAnswersPendingInput(t *testing.T) {
 	may := make(chan struct{})
 	s := newEchoes(may)
 	dial := listen(t, s)
@@ -135,7 +135,7 @@ func (s stuck) Serve() {
 	}
 }
 
-func TestGraceEnds(t *testing.T) {
+func TestStopClosesStuckSessionsAfterGrace(t *testing.T) {
 	s := New(slog.New(slog.DiscardHandler), func(c net.Conn) stuck { return stuck{c} })
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -151,7 +151,7 @@ func TestGraceEnds(t *testing.T) {
 	s.Stop(10 * time.Millisecond)
 }
 
-func TestSessionsStandInOrder(t *testing.T) {
+func TestSessionsAreInAcceptOrder(t *testing.T) {
 	s := newEchoes(nil)
 	defer s.Stop(0)
 	var want []net.Conn
@@ -163,7 +163,7 @@ func TestSessionsStandInOrder(t *testing.T) {
 	}
 	for i, e := range s.Sessions() {
 		if e.conn != want[i] {
-			t.Fatalf("session %d is another one", i)
+			t.Fatalf("session %d has the wrong connection", i)
 		}
 	}
 }
