@@ -109,7 +109,7 @@ func TestIDHex(t *testing.T) {
 	}
 }
 
-func TestParseIDRefuses(t *testing.T) {
+func TestParseIDRejectsMalformedIDs(t *testing.T) {
 	for name, text := range map[string]string{
 		"nothing":               "",
 		"too few digits":        "18a433d50f66900",

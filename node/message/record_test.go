@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestForeignIDsBecomeNumbers(t *testing.T) {
+func TestMalformedIDIsReplacedByAHash(t *testing.T) {
 	record := AppendRecord(nil, &Message{Body: "x"})
 	copy(record[10:], "NOT-HEXADECIMAL!")
 	if m, err := ParseRecord(record); err != nil || m.Body != "x" || m.ID == 0 {
@@ -14,7 +14,7 @@ func TestForeignIDsBecomeNumbers(t *testing.T) {
 	}
 }
 
-func TestRecordsAreThoseOfAppendRecord(t *testing.T) {
+func TestAppendRecordsMatchesAppendRecord(t *testing.T) {
 	batch := []Message{{ID: 1<<32 - 1, Timestamp: 8, Attempts: 1, Body: "x"}, {ID: 1 << 32}, {ID: 1<<32 + 1, Body: strings.Repeat("y", 300)}}
 	var want []byte
 	for i := range batch {
