@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestServerIDLivesAndDiesWithTheFolder(t *testing.T) {
+func TestServerIDBelongsToTheDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
 	open := func() string {
 		t.Helper()
@@ -27,7 +27,7 @@ func TestServerIDLivesAndDiesWithTheFolder(t *testing.T) {
 	}
 	first := open()
 	if again := open(); again != first {
-		t.Errorf("the same folder is server %s and then %s", first, again)
+		t.Errorf("the same directory is server %s and then %s", first, again)
 	}
 	if err := os.Remove(filepath.Join(dir, fileServer)); err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func TestServerIDLivesAndDiesWithTheFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again := open(); again == first {
-		t.Error("a wiped folder is the same server")
+		t.Error("a wiped directory has the same server id")
 	}
 }
 
@@ -53,7 +53,7 @@ func TestPromiseIsGivenOnceAndKept(t *testing.T) {
 		t.Errorf("the same promise again: %v", err)
 	}
 	if err := s.promise([]string{"a", "c"}); err == nil {
-		t.Error("two promises")
+		t.Error("a second, different promise was accepted")
 	}
 	if p, err := loadPromise(dir); err != nil || len(p.Servers) != 2 || p.Servers[1] != "b" {
 		t.Errorf("on disk: %v, %v", p, err)
@@ -124,7 +124,7 @@ func TestFilesOfANewerReleaseAreRefusedAndKept(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := c.open(dir); !errors.Is(err, ErrNewerFormat) {
-				t.Errorf("opened with %v", err)
+				t.Errorf("got %v, want ErrNewerFormat", err)
 			}
 			if b, err := os.ReadFile(path); err != nil || string(b) != c.content {
 				t.Errorf("the file is now %q, %v", b, err)
@@ -133,7 +133,7 @@ func TestFilesOfANewerReleaseAreRefusedAndKept(t *testing.T) {
 	}
 }
 
-func TestNothingIsSavedAfterTheEnd(t *testing.T) {
+func TestNoTermIsSavedAfterClose(t *testing.T) {
 	d, _, err := openDisk(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -174,9 +174,9 @@ func TestLateSnapshotIsRefused(t *testing.T) {
 		write func(raft.SnapshotSink) error
 		late  bool
 	}{
-		"from the leader, of before":  {9, raft.SnapshotSink.Close, true},
-		"from the leader, of now":     {10, raft.SnapshotSink.Close, false},
-		"from the leader, of later":   {11, raft.SnapshotSink.Close, false},
+		"from the leader, older":      {9, raft.SnapshotSink.Close, true},
+		"from the leader, current":    {10, raft.SnapshotSink.Close, false},
+		"from the leader, newer":      {11, raft.SnapshotSink.Close, false},
 		"written here, a moment late": {9, own.Persist, false},
 	} {
 		sink, err := snaps.Create(1, c.index, 1, raft.Configuration{}, 1, transport)
@@ -188,6 +188,6 @@ func TestLateSnapshotIsRefused(t *testing.T) {
 		}
 	}
 	if n := snaps.kept.Load(); n != 3 {
-		t.Errorf("%d snapshots were kept", n)
+		t.Errorf("%d snapshots were kept, want 3", n)
 	}
 }

@@ -8,15 +8,15 @@ import (
 )
 
 // tape is a machine whose state is the commands it was given.
-type tape struct{ said []byte }
+type tape struct{ applied []byte }
 
 func (m *tape) Apply(cmds ...[]byte) [][]byte {
-	m.said = appendBlocks(m.said, cmds)
+	m.applied = appendBlocks(m.applied, cmds)
 	return cmds
 }
 
 func (m *tape) Snapshot() func(io.Writer) error {
-	said := bytes.Clone(m.said)
+	said := bytes.Clone(m.applied)
 	return func(w io.Writer) error {
 		_, err := w.Write(said)
 		return err
@@ -29,7 +29,7 @@ func (m *tape) Restore(r io.Reader) error {
 		err = errors.New("bad")
 	}
 	if err == nil {
-		m.said = b
+		m.applied = b
 	}
 	return err
 }
@@ -45,7 +45,7 @@ func newTape(t *testing.T) *replica {
 	return r
 }
 
-func image(t *testing.T, r *replica) []byte {
+func snapshotBytes(t *testing.T, r *replica) []byte {
 	t.Helper()
 	_, b, err := r.bytes()
 	if err != nil {
@@ -67,7 +67,7 @@ func FuzzEntries(f *testing.F) {
 			}
 			b.apply(uint64(n+3), entry) // a second time, as after a restart
 		}
-		if !bytes.Equal(image(t, a), image(t, b)) {
+		if !bytes.Equal(snapshotBytes(t, a), snapshotBytes(t, b)) {
 			t.Error("the same entries make two states")
 		}
 	})
@@ -86,10 +86,10 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add([]byte(snapshotMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := newTape(t)
-		before := image(t, r)
+		before := snapshotBytes(t, r)
 		if r.restore(bytes.NewReader(b), false) != nil {
-			if !bytes.Equal(image(t, r), before) {
-				t.Error("what cannot be read changed something")
+			if !bytes.Equal(snapshotBytes(t, r), before) {
+				t.Error("a malformed snapshot changed the state")
 			}
 			return
 		}
@@ -97,10 +97,10 @@ func FuzzSnapshot(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := again.restore(bytes.NewReader(image(t, r)), false); err != nil {
+		if err := again.restore(bytes.NewReader(snapshotBytes(t, r)), false); err != nil {
 			t.Fatalf("its own snapshot is refused: %v", err)
 		}
-		if again.position() != (position{}) && !bytes.Equal(image(t, again), image(t, r)) {
+		if again.position() != (position{}) && !bytes.Equal(snapshotBytes(t, again), snapshotBytes(t, r)) {
 			t.Error("its own snapshot does not restore it")
 		}
 	})

@@ -16,18 +16,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// What a group commits for 64 clients that each wait for their own command: one that replicates nothing, which is raft and
-// its log on disk, and one of stores with the catalog that ships. All servers are in this process and speak over loopback.
+// BenchmarkGroup measures commits for 64 clients that each wait for their own command: in a bare group, which is only raft and
+// its log on disk, and in a group of stores with the real catalog. All servers are in this process and connect over loopback.
 func BenchmarkGroup(b *testing.B) {
 	for _, servers := range []int{1, 3} {
 		bare := bareGroup(b, servers)
 		b.Run(fmt.Sprint("bare, servers ", servers), func(b *testing.B) {
-			haveClients(b, func(int64) error { return bare.Apply(make([]byte, 80), 0).Error() })
+			runClients(b, func(int64) error { return bare.Apply(make([]byte, 80), 0).Error() })
 		})
 		leader, catalog := catalogGroup(b, servers)
 		b.Run(fmt.Sprint("catalog, servers ", servers), func(b *testing.B) {
 			round := newID()
-			haveClients(b, func(n int64) error {
+			runClients(b, func(n int64) error {
 				_, err := leader.Apply(b.Context(), catalog.Proposal(registry.Intent{Kind: registry.Create, Topic: fmt.Sprint(round[:8], n)}))
 				return err
 			})
@@ -35,7 +35,7 @@ func BenchmarkGroup(b *testing.B) {
 	}
 }
 
-func haveClients(b *testing.B, command func(n int64) error) {
+func runClients(b *testing.B, command func(n int64) error) {
 	var begun atomic.Int64
 	var clients sync.WaitGroup
 	b.ResetTimer()
@@ -69,7 +69,7 @@ func bareGroup(b *testing.B, servers int) *raft.Raft {
 		one := &group{o: groupOptions{MemberOptions: MemberOptions{Server: id, Timeout: time.Second}}}
 		c := one.config(hclog.NewNullLogger())
 		c.BatchApplyCh = true // for many clients without an outbox
-		r, err := raft.NewRaft(c, nothing{}, d.logs, d.stable, d.snaps, transport)
+		r, err := raft.NewRaft(c, nopMachine{}, d.logs, d.stable, d.snaps, transport)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -94,14 +94,14 @@ func bareGroup(b *testing.B, servers int) *raft.Raft {
 	}
 }
 
-// nothing is a machine without a state.
-type nothing struct{}
+// nopMachine is a machine without a state.
+type nopMachine struct{}
 
-func (nothing) Apply(*raft.Log) any                 { return nil }
-func (nothing) Restore(io.ReadCloser) error         { return nil }
-func (nothing) Snapshot() (raft.FSMSnapshot, error) { return nothing{}, nil }
-func (nothing) Persist(s raft.SnapshotSink) error   { return s.Close() }
-func (nothing) Release()                            {}
+func (nopMachine) Apply(*raft.Log) any                 { return nil }
+func (nopMachine) Restore(io.ReadCloser) error         { return nil }
+func (nopMachine) Snapshot() (raft.FSMSnapshot, error) { return nopMachine{}, nil }
+func (nopMachine) Persist(s raft.SnapshotSink) error   { return s.Close() }
+func (nopMachine) Release()                            {}
 
 // catalogGroup starts stores and returns the one that leads, and its registry.
 func catalogGroup(b *testing.B, servers int) (*Store, *registry.Registry) {
@@ -149,7 +149,7 @@ func catalogGroup(b *testing.B, servers int) (*Store, *registry.Registry) {
 	}
 }
 
-// loopback is a mesh in which everybody is alive.
+// loopback is a mesh in which all nodes are alive.
 type loopback struct {
 	mu    sync.Mutex
 	nodes []*loopNode
@@ -200,7 +200,7 @@ func (n *loopNode) Members() (all []MeshNode) {
 	return all
 }
 
-// What the log does by itself, one entry at a time and as many as 64 clients write at the same time.
+// BenchmarkLogAlone measures the log without raft, with one entry at a time and with batches of 64.
 func BenchmarkLogAlone(b *testing.B) {
 	for _, batch := range []int{1, 64} {
 		b.Run(fmt.Sprint("batch of ", batch), func(b *testing.B) {

@@ -40,13 +40,13 @@ func TestThreeFreshNodesFormOneGroupInAnyOrder(t *testing.T) {
 				for i := range 3 {
 					s.nodes[i].must(i, "create", "t")
 				}
-				s.agreed()
+				s.waitAgreed()
 			})
 		})
 	}
 }
 
-func TestFourthAndFifthStandByAndOthersFollow(t *testing.T) {
+func TestExtraCandidatesBecomeSparesAndOthersFollow(t *testing.T) {
 	simulate(t, 2, func(s *sim) {
 		for i := range 5 {
 			s.start(i, 3)
@@ -54,11 +54,11 @@ func TestFourthAndFifthStandByAndOthersFollow(t *testing.T) {
 		outside := s.start(5, 0)
 		s.formed(3, 2)
 		outside.must(1, "create", "t")
-		s.agreed()
+		s.waitAgreed()
 		late := s.start(6, 0)
 		s.within(10*time.Second, "a late node has what was committed before", func() bool { return late.ledger.has("t") })
 		late.must(2, "delete", "t")
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
@@ -74,10 +74,10 @@ func TestWriteReturnsAtOnceOnEveryNode(t *testing.T) {
 			begin := time.Now()
 			s.nodes[i].must(i, "create", fmt.Sprint("t", i))
 			if took := time.Since(begin); took > 10*time.Millisecond {
-				t.Errorf("%s waited %v for nothing", s.nodes[i].name, took)
+				t.Errorf("a write on %s took %v, want at most 10ms", s.nodes[i].name, took)
 			}
 		}
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
@@ -100,7 +100,7 @@ func TestKilledVoterIsReplacedAfterTheGrace(t *testing.T) {
 			t.Fatalf("%d servers in the group before the grace is over", n)
 		}
 		s.formed(3, 0)
-		s.within(5*time.Second, "who is outside knows that the dead one has no seat", func() bool {
+		s.within(5*time.Second, "a follower sees that the dead voter was removed", func() bool {
 			st := outside.Status()
 			voters, alive, spares := st.Seats()
 			return voters == 3 && alive == 3 && spares == 0 && st.Quorum()
@@ -108,7 +108,7 @@ func TestKilledVoterIsReplacedAfterTheGrace(t *testing.T) {
 		s.leader().must(1, "create", "t")
 		s.start(dead.index(), 3) // which comes back as a spare
 		s.formed(3, 1)
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
@@ -148,7 +148,7 @@ func TestWipedDiskIsANewServerAtOnce(t *testing.T) {
 				t.Errorf("the lost server %s is still in the group", one.ID)
 			}
 		}
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
@@ -170,11 +170,11 @@ func TestAllNodesRestartWithOtherAddresses(t *testing.T) {
 		s.start(3, 0)
 		s.formed(3, 0)
 		s.nodes[3].must(2, "create", "u")
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
-func TestNoQuorumIsSaidInTimeAndReadsGoOn(t *testing.T) {
+func TestWritesFailInTimeWithoutQuorumAndReadsWork(t *testing.T) {
 	simulate(t, 6, func(s *sim) {
 		for i := range 3 {
 			s.start(i, 3)
@@ -197,7 +197,7 @@ func TestNoQuorumIsSaidInTimeAndReadsGoOn(t *testing.T) {
 				t.Fatalf("%s: %v, want ErrNoQuorum", n.name, err)
 			}
 			if d := time.Since(begin); d > 5*time.Second {
-				t.Errorf("%s said so after %v", n.name, d)
+				t.Errorf("%s returned ErrNoQuorum after %v, want at most 5s", n.name, d)
 			}
 			if !regexp.MustCompile(`^no quorum: .*; voters seen: \S+; not seen: \S+ \S+$`).MatchString(err.Error()) {
 				t.Errorf("%s: %v", n.name, err)
@@ -211,11 +211,11 @@ func TestNoQuorumIsSaidInTimeAndReadsGoOn(t *testing.T) {
 			_, err := again.do(3, "create", "v")
 			return err == nil
 		})
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
-func TestStoppedLeaderHandsOver(t *testing.T) {
+func TestStoppedLeaderTransfersLeadership(t *testing.T) {
 	simulate(t, 7, func(s *sim) {
 		for i := range 3 {
 			s.start(i, 3)
@@ -232,14 +232,14 @@ func TestStoppedLeaderHandsOver(t *testing.T) {
 	})
 }
 
-func TestAuthorityIsGivenBackAndTakenAgain(t *testing.T) {
+func TestCatalogIsSwitchedOffAndOn(t *testing.T) {
 	simulate(t, 8, func(s *sim) {
 		for i := range 3 {
 			s.start(i, 3)
 		}
 		outside := s.start(3, 0)
 		if outside.Active() {
-			t.Error("authority before there is a group")
+			t.Error("the catalog is active before there is a group")
 		}
 		s.formed(3, 0)
 		s.within(10*time.Second, "all know of the group", func() bool { return outside.Active() })
@@ -248,7 +248,7 @@ func TestAuthorityIsGivenBackAndTakenAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, n := range s.running() {
-				s.within(5*time.Second, "all know who decides", func() bool { return n.Active() == !off })
+				s.within(5*time.Second, "the switch reaches all nodes", func() bool { return n.Active() == !off })
 			}
 		}
 	})
@@ -279,7 +279,7 @@ func TestGroupsThatMeetRefuseEachOther(t *testing.T) {
 	})
 }
 
-func TestCommandsAtTheSameTimeShareEntries(t *testing.T) {
+func TestConcurrentCommandsShareEntries(t *testing.T) {
 	simulate(t, 14, func(s *sim) {
 		for i := range 3 {
 			s.start(i, 3)
@@ -300,13 +300,13 @@ func TestCommandsAtTheSameTimeShareEntries(t *testing.T) {
 		}
 		clients.Wait()
 		if n := s.leader().group.Load().raft.LastIndex() - before; n > 10 {
-			t.Errorf("200 commands are %d entries", n)
+			t.Errorf("200 commands took %d entries, want at most 10", n)
 		}
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
-func TestNobodyWaitsBehindASilentLeader(t *testing.T) {
+func TestLostAnswerDoesNotDelayLaterWrites(t *testing.T) {
 	simulate(t, 15, func(s *sim) {
 		for i := range 3 {
 			s.start(i, 3)
@@ -314,7 +314,7 @@ func TestNobodyWaitsBehindASilentLeader(t *testing.T) {
 		outside := s.start(3, 0)
 		s.formed(3, 0)
 		l := s.leader()
-		s.net.Cut(l.host, outside.host) // it is asked, and its answers are lost
+		s.net.Cut(l.host, outside.host) // requests reach the leader, but its answers are lost
 		go func() { _, _ = outside.do(1, "create", "first") }()
 		time.Sleep(200 * time.Millisecond)
 		s.heal()
@@ -327,7 +327,7 @@ func TestNobodyWaitsBehindASilentLeader(t *testing.T) {
 }
 
 // synctest fails the test if a goroutine waits forever.
-func TestWhoAsksRaftWhenItEndsIsAnswered(t *testing.T) {
+func TestRequestsAfterShutdownAreAnswered(t *testing.T) {
 	simulate(t, 16, func(s *sim) {
 		n := s.start(0, 1)
 		s.formed(1, 0)
@@ -335,13 +335,13 @@ func TestWhoAsksRaftWhenItEndsIsAnswered(t *testing.T) {
 		n.halt()
 		for range 20 {
 			if err := await(context.Background(), r.raft.Apply([]byte("late"), time.Second)); !errors.Is(err, raft.ErrRaftShutdown) {
-				t.Errorf("asked when raft had ended: %v", err)
+				t.Errorf("request after shutdown: got %v, want ErrRaftShutdown", err)
 			}
 		}
 	})
 }
 
-func TestOperatorsAreToldThatThereIsNoGroup(t *testing.T) {
+func TestOperationsWithoutGroupFailAtOnce(t *testing.T) {
 	simulate(t, 17, func(s *sim) {
 		n := s.start(0, 0)
 		time.Sleep(time.Second)
@@ -351,11 +351,11 @@ func TestOperatorsAreToldThatThereIsNoGroup(t *testing.T) {
 			"off": n.Release(context.Background(), true), "snapshot": n.Snapshot(),
 		} {
 			if !errors.Is(err, ErrNoGroup) {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s: got %v, want ErrNoGroup", what, err)
 			}
 		}
 		if took := time.Since(begin); took > 0 {
-			t.Errorf("they waited %v", took)
+			t.Errorf("the calls took %v, want no wait", took)
 		}
 	})
 }
@@ -373,7 +373,7 @@ func TestLeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 		if _, err := other.do(1, "create", "t"); err == nil {
 			t.Fatal("a write was committed though the leader's disk hangs")
 		}
-		s.within(20*time.Second, "somebody else leads", func() bool {
+		s.within(20*time.Second, "another node leads", func() bool {
 			l := s.leader()
 			return l != nil && l != stuck
 		})
@@ -381,7 +381,7 @@ func TestLeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 		stuck.must(3, "create", "v") // at the one that is cut off, too, which follows the others
 		heal()
 		s.formed(3, 0)
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
@@ -405,7 +405,7 @@ func TestLeaderWhoseDiskHangsWhileItsGroupChangesIsReplaced(t *testing.T) {
 }
 
 // In virtual time, only waiting for a timeout takes long.
-func TestLeaderHandsOverToWhoIsThere(t *testing.T) {
+func TestLeadershipGoesToALiveVoter(t *testing.T) {
 	for name, crash := range map[string]bool{"all voters live": false, "one of them died in step": true} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 12, func(s *sim) {

@@ -20,13 +20,13 @@ type history struct {
 	stale bool // reads do not ask the leader, which is not linearizable
 }
 
-type asked struct {
+type clientRequest struct {
 	op, name string
 	id       int
 }
 
-// told is the state of a name in an answer. For a change, it is the state before.
-type told struct {
+// nameState is the state of a name in an answer. For a change, it is the state before.
+type nameState struct {
 	Is, Paused bool
 	unknown    bool // no answer arrived
 }
@@ -46,12 +46,12 @@ func (h *history) nextID() int {
 	return h.ids
 }
 
-// names is the model: a name is there or not, and paused or not.
-var names = porcupine.Model{
+// nameModel is the model: a name is there or not, and paused or not.
+var nameModel = porcupine.Model{
 	Partition: func(all []porcupine.Operation) [][]porcupine.Operation {
 		byName := map[string][]porcupine.Operation{}
 		for _, o := range all {
-			name := o.Input.(asked).name
+			name := o.Input.(clientRequest).name
 			byName[name] = append(byName[name], o)
 		}
 		var parts [][]porcupine.Operation
@@ -60,15 +60,15 @@ var names = porcupine.Model{
 		}
 		return parts
 	},
-	Init: func() any { return told{} },
+	Init: func() any { return nameState{} },
 	Step: func(state, input, output any) (bool, any) {
-		is, in, out := state.(told), input.(asked), output.(told)
+		is, in, out := state.(nameState), input.(clientRequest), output.(nameState)
 		next := is
 		switch in.op {
 		case "create":
 			next.Is = true
 		case "delete":
-			next = told{}
+			next = nameState{}
 		case "pause", "resume":
 			next.Paused = in.op == "pause"
 		}
@@ -77,7 +77,7 @@ var names = porcupine.Model{
 	DescribeOperation: func(input, output any) string { return fmt.Sprint(input, output) },
 }
 
-// client asks random nodes for random things until done is closed, at times for several at once, which go together then.
+// client sends random requests to random nodes until done is closed, sometimes several at once, so that they share an entry.
 func (s *sim) client(who int, rng *rand.Rand, h *history, done <-chan struct{}) {
 	for {
 		select {
@@ -92,7 +92,7 @@ func (s *sim) client(who int, rng *rand.Rand, h *history, done <-chan struct{}) 
 		n := up[rng.IntN(len(up))]
 		var all sync.WaitGroup
 		for range 1 + rng.IntN(2)*rng.IntN(4) {
-			in := asked{operations[rng.IntN(len(operations))], fmt.Sprintf("t%d", rng.IntN(4)), h.nextID()}
+			in := clientRequest{operations[rng.IntN(len(operations))], fmt.Sprintf("t%d", rng.IntN(4)), h.nextID()}
 			all.Go(func() { h.ask(who, n, in) })
 		}
 		all.Wait()
@@ -100,7 +100,7 @@ func (s *sim) client(who int, rng *rand.Rand, h *history, done <-chan struct{}) 
 }
 
 // ask sends a request to a node and records it with its answer.
-func (h *history) ask(who int, n *simNode, in asked) {
+func (h *history) ask(who int, n *simNode, in clientRequest) {
 	begin := time.Now().UnixNano()
 	out, err := n.request(in, h.stale)
 	end := time.Now().UnixNano()
@@ -111,14 +111,14 @@ func (h *history) ask(who int, n *simNode, in asked) {
 		if in.op == "read" {
 			return
 		}
-		out, end = told{unknown: true}, time.Unix(1<<32, 0).UnixNano() // it may happen any time later
+		out, end = nameState{unknown: true}, time.Unix(1<<32, 0).UnixNano() // it may happen any time later
 	} else if in.op != "read" && !n.sim.truth.applied(in.id) {
 		n.sim.t.Errorf("%v was acknowledged by %s and never applied", in, n.name)
 	}
 	h.add(porcupine.Operation{ClientId: who, Input: in, Call: begin, Output: out, Return: end})
 }
 
-func (n *simNode) request(in asked, stale bool) (out told, err error) {
+func (n *simNode) request(in clientRequest, stale bool) (out nameState, err error) {
 	n.sim.mu.Lock()
 	st, l := n.Store, n.ledger
 	n.sim.mu.Unlock()
@@ -126,7 +126,7 @@ func (n *simNode) request(in asked, stale bool) (out told, err error) {
 		if !stale {
 			err = st.ReadBarrier(context.Background())
 		}
-		return l.look(in.name), err
+		return l.lookup(in.name), err
 	}
 	answer, err := st.Apply(context.Background(), l.command(in.id, in.op, in.name))
 	if err == nil {
@@ -135,12 +135,12 @@ func (n *simNode) request(in asked, stale bool) (out told, err error) {
 	return out, err
 }
 
-// linearizable complains unless there is an order of all operations that explains what every client was told.
+// linearizable fails the test unless some order of all operations explains every answer.
 func (s *sim) linearizable(h *history) {
 	s.t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if result := porcupine.CheckOperationsTimeout(names, h.ops, time.Minute); result != porcupine.Ok {
+	if result := porcupine.CheckOperationsTimeout(nameModel, h.ops, time.Minute); result != porcupine.Ok {
 		s.t.Errorf("the history of %d operations is not linearizable: %v", len(h.ops), result)
 	}
 }

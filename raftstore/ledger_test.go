@@ -13,24 +13,24 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// ledger is a machine that creates, deletes and pauses topics, in the catalog that ships and in one that is too simple to
-// be wrong. It checks every command that it is given against the truth.
+// ledger is a machine that creates, deletes and pauses topics, in the real catalog and in a simple model.
+// It checks every command against the order that the other nodes applied.
 type ledger struct {
 	truth   *truth
 	mu      sync.Mutex
 	state   ledgerState
 	catalog *registry.Registry
-	broken  func(*ledger, *ledgerCommand) // by tests of the tests; nil breaks nothing
+	broken  func(*ledger, *ledgerCommand) // set by tests of the simulation itself; nil breaks nothing
 }
 
 type ledgerState struct {
 	At      uint64 // how many commands there were
-	Names   map[string]held
+	Names   map[string]modelName
 	Catalog []byte // only in snapshots
 }
 
-// held is the state of a name.
-type held struct {
+// modelName is the state of a name.
+type modelName struct {
 	Created uint64 // number of the command that created it, 0 if it is not there
 	Paused  bool
 }
@@ -44,7 +44,7 @@ type ledgerCommand struct {
 
 func newLedger(t *truth) *ledger {
 	return &ledger{
-		truth: t, state: ledgerState{Names: map[string]held{}},
+		truth: t, state: ledgerState{Names: map[string]modelName{}},
 		catalog: registry.New(registry.Options{ID: newID(), Generation: 1}, nil),
 	}
 }
@@ -81,26 +81,26 @@ func (l *ledger) apply(cmd []byte) (answer, proposal []byte) {
 	}
 	was := l.state.Names[c.Name]
 	l.state.Names[c.Name] = was.after(c.Op, l.state.At)
-	answer, _ = json.Marshal(told{Is: was.Created > 0, Paused: was.Paused})
+	answer, _ = json.Marshal(nameState{Is: was.Created > 0, Paused: was.Paused})
 	return answer, c.Proposal
 }
 
-func (h held) after(op string, index uint64) held {
+func (h modelName) after(op string, index uint64) modelName {
 	switch op {
 	case "create":
 		if h.Created == 0 {
 			h.Created = index
 		}
 	case "delete":
-		h = held{}
+		h = modelName{}
 	default:
 		h.Paused = op == "pause"
 	}
 	return h
 }
 
-// look returns this node's local state of a name.
-func (l *ledger) look(name string) told {
+// lookup returns this node's local state of a name.
+func (l *ledger) lookup(name string) nameState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := l.state.Names[name]
@@ -111,10 +111,10 @@ func (l *ledger) look(name string) told {
 	if is != (h.Created > 0) || paused != h.Paused {
 		l.truth.t.Errorf("%s at %d: the catalog has %v, paused %v; it should have %+v", name, l.state.At, is, paused, h)
 	}
-	return told{Is: is, Paused: paused}
+	return nameState{Is: is, Paused: paused}
 }
 
-func (l *ledger) has(name string) bool { return l.look(name).Is }
+func (l *ledger) has(name string) bool { return l.lookup(name).Is }
 
 func (l *ledger) dump() string {
 	l.mu.Lock()
@@ -149,7 +149,7 @@ func (l *ledger) Restore(r io.Reader) error {
 		return err
 	}
 	if s.Names == nil { // as a fuzzer may have it
-		s.Names = map[string]held{}
+		s.Names = map[string]modelName{}
 	}
 	s.Catalog = nil
 	l.state = s
@@ -187,7 +187,7 @@ func (t *truth) applied(id int) bool {
 	return ok
 }
 
-// replay is a ledger that was told everything, in order, and never stopped or restored.
+// replay returns a ledger that applied all commands in order and was never stopped or restored.
 func (t *truth) replay() *ledger {
 	t.mu.Lock()
 	cmds := maps.Clone(t.cmds)

@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-// heap is a machine that only counts.
-type heap struct{ bytes int }
+// countingMachine is a machine that only counts.
+type countingMachine struct{ bytes int }
 
-func (h *heap) Apply(_ uint64, entry []byte) error { h.bytes += len(entry); return nil }
-func (*heap) Restore(io.Reader) error              { return nil }
-func (*heap) Capture() (func(io.Writer) error, error) {
+func (h *countingMachine) Apply(_ uint64, entry []byte) error { h.bytes += len(entry); return nil }
+func (*countingMachine) Restore(io.Reader) error              { return nil }
+func (*countingMachine) Capture() (func(io.Writer) error, error) {
 	return func(io.Writer) error { return nil }, nil
 }
-func (*heap) Portable(n int64, state io.ReadCloser) (int64, io.ReadCloser, error) {
+func (*countingMachine) Portable(n int64, state io.ReadCloser) (int64, io.ReadCloser, error) {
 	return n, state, nil
 }
 
@@ -37,7 +37,7 @@ func loopbackMembers(b testing.TB, n int) *Member {
 		id := fmt.Sprint("m", i)
 		at[id] = l.Addr().String()
 		m, err := OpenMember(MemberOptions{
-			Dir: filepath.Join(b.TempDir(), id), Server: id, Machine: &heap{}, Timeout: time.Second, Listener: l, Log: discard, Changed: func() {},
+			Dir: filepath.Join(b.TempDir(), id), Server: id, Machine: &countingMachine{}, Timeout: time.Second, Listener: l, Log: discard, Changed: func() {},
 			Dial: func(server string, timeout time.Duration) (net.Conn, error) {
 				return net.DialTimeout("tcp", at[server], timeout)
 			},
@@ -55,7 +55,7 @@ func loopbackMembers(b testing.TB, n int) *Member {
 		voters = 0
 		for i := range n {
 			if all[0].Leads() {
-				_ = seat(all[0], fmt.Sprint("m", i))
+				_ = promoteStep(all[0], fmt.Sprint("m", i))
 			}
 		}
 		for _, s := range all[0].Status().Members {
@@ -67,7 +67,7 @@ func loopbackMembers(b testing.TB, n int) *Member {
 	return all[0]
 }
 
-// What one leader appends, for entries of 200 messages and of a megabyte, with one append or two in progress.
+// BenchmarkMember measures one leader's appends, for entries of 200 messages and of a megabyte, with one append or two in progress.
 func BenchmarkMember(b *testing.B) {
 	for _, members := range []int{1, 3} {
 		for _, size := range []int{230, 46_000, 1 << 20} {
@@ -110,7 +110,7 @@ func BenchmarkMember(b *testing.B) {
 	}
 }
 
-// What groups cost that have nothing to do: one node with a member of each of three groups.
+// BenchmarkIdleMembers measures the CPU cost of idle groups: one node with a member of each of three groups.
 func BenchmarkIdleMembers(b *testing.B) {
 	const groups, members = 3, 3
 	for range groups {

@@ -17,17 +17,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-// TestGroupsKeepWhatTheyAcknowledged cuts the power of, or kills, one or all members of a group, at any operation of their
+// TestGroupsKeepAcknowledgedEntries cuts the power of, or kills, one or all members of a group, at any operation of their
 // disks, with full disks, cut connections and elections in between. Every entry that Append has returned for must be in all
 // members' logs afterwards, once and in order.
-func TestGroupsKeepWhatTheyAcknowledged(t *testing.T) {
+func TestGroupsKeepAcknowledgedEntries(t *testing.T) {
 	n := *seeds
 	if testing.Short() {
 		n = min(n, 3)
 	}
 	acked := 0
 	for seed := *first; seed < *first+n; seed++ {
-		entries, err := storm(t, seed, false)
+		entries, err := runWithFaults(t, seed, false)
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
@@ -36,26 +36,26 @@ func TestGroupsKeepWhatTheyAcknowledged(t *testing.T) {
 	t.Logf("%d entries were acknowledged", acked)
 }
 
-// TestGroupsLoseEntriesOnDisksThatLie is the control.
+// TestGroupsLoseEntriesOnDisksThatLie checks that the simulation notices lost entries.
 func TestGroupsLoseEntriesOnDisksThatLie(t *testing.T) {
 	for seed := range uint64(100) {
-		if _, err := storm(t, seed, true); errors.Is(err, errLost) {
+		if _, err := runWithFaults(t, seed, true); errors.Is(err, errLost) {
 			return
 		} else {
 			t.Log(err)
 		}
 	}
-	t.Error("no run noticed")
+	t.Error("no run lost an entry")
 }
 
 var errLost = errors.New("an entry was acknowledged and is lost")
 
-// storm returns how many entries were acknowledged.
-func storm(t *testing.T, seed uint64, lying bool) (acked int, err error) {
+// runWithFaults runs a group through random faults and returns how many entries were acknowledged.
+func runWithFaults(t *testing.T, seed uint64, lying bool) (acked int, err error) {
 	dir := filepath.Join(memoryDir(t), fmt.Sprint(seed))
 	defer os.RemoveAll(dir)
 	synctest.Test(t, func(t *testing.T) {
-		w := &weather{crew: &crew{t, simnet.New(seed), map[string]*hand{}}, rnd: rand.New(rand.NewPCG(seed, 7))}
+		w := &faultyGroup{memberSim: &memberSim{t, simnet.New(seed), map[string]*memberHost{}}, rnd: rand.New(rand.NewPCG(seed, 7))}
 		for i := range 3 {
 			h := w.add(i, dir)
 			h.disk = simdisk.New(rand.New(rand.NewPCG(seed, uint64(i))))
@@ -63,12 +63,12 @@ func storm(t *testing.T, seed uint64, lying bool) (acked int, err error) {
 				h.disk.Lies = true
 				h.segment = 1 << 20 // a file that is complete is missed when the log is opened
 			}
-			w.hands = append(w.hands, h)
+			w.hosts = append(w.hosts, h)
 		}
 		w.formed(3)
 		err = w.run()
 		acked = len(w.acked)
-		for _, h := range w.hands {
+		for _, h := range w.hosts {
 			w.crash(h)
 		}
 		time.Sleep(time.Minute)
@@ -76,16 +76,16 @@ func storm(t *testing.T, seed uint64, lying bool) (acked int, err error) {
 	return acked, err
 }
 
-// weather is a group in a storm.
-type weather struct {
-	*crew
+// faultyGroup is a group that is exposed to random faults.
+type faultyGroup struct {
+	*memberSim
 	rnd   *rand.Rand
-	hands []*hand
-	mu    sync.Mutex // guards the members of hands, which writers look at
+	hosts []*memberHost
+	mu    sync.Mutex // guards each host's Member, which writers read
 	acked []string
 }
 
-func (w *weather) run() error {
+func (w *faultyGroup) run() error {
 	var writers sync.WaitGroup
 	over := make(chan struct{})
 	end := sync.OnceFunc(func() {
@@ -97,10 +97,10 @@ func (w *weather) run() error {
 		writers.Go(func() { w.write(i, over) })
 	}
 	for range 12 {
-		w.trouble()
+		w.injectFault()
 		for range 1 + w.rnd.IntN(200) {
 			time.Sleep(20 * time.Millisecond)
-			for _, h := range w.hands {
+			for _, h := range w.hosts {
 				if h.disk.Off() {
 					w.crash(h)
 				}
@@ -114,8 +114,8 @@ func (w *weather) run() error {
 	return w.check()
 }
 
-// write appends entries at the leader, whoever that is.
-func (w *weather) write(writer int, over chan struct{}) {
+// write appends entries at the current leader.
+func (w *faultyGroup) write(writer int, over chan struct{}) {
 	for n := 0; ; n++ {
 		select {
 		case <-over:
@@ -141,8 +141,8 @@ func (w *weather) write(writer int, over chan struct{}) {
 	}
 }
 
-func (w *weather) trouble() {
-	one := w.hands[w.rnd.IntN(len(w.hands))]
+func (w *faultyGroup) injectFault() {
+	one := w.hosts[w.rnd.IntN(len(w.hosts))]
 	if one.Member == nil {
 		return
 	}
@@ -153,7 +153,7 @@ func (w *weather) trouble() {
 	case 0, 1:
 		one.disk.CutPower(w.rnd.IntN(40))
 	case 2, 3:
-		for _, h := range w.hands {
+		for _, h := range w.hosts {
 			h.disk.CutPower(w.rnd.IntN(10))
 		}
 	case 4:
@@ -167,8 +167,8 @@ func (w *weather) trouble() {
 	}
 }
 
-func (w *weather) others(one *hand) (all []*simnet.Host) {
-	for _, h := range w.hands {
+func (w *faultyGroup) others(one *memberHost) (all []*simnet.Host) {
+	for _, h := range w.hosts {
 		if h != one {
 			all = append(all, h.host)
 		}
@@ -176,7 +176,7 @@ func (w *weather) others(one *hand) (all []*simnet.Host) {
 	return all
 }
 
-func (w *weather) crash(h *hand) {
+func (w *faultyGroup) crash(h *memberHost) {
 	w.mu.Lock()
 	m := h.Member
 	h.Member = nil
@@ -187,10 +187,10 @@ func (w *weather) crash(h *hand) {
 	}
 }
 
-// restart ends all trouble.
-func (w *weather) restart() error {
+// restart ends all faults and starts the members that are down.
+func (w *faultyGroup) restart() error {
 	w.net.Heal()
-	for _, h := range w.hands {
+	for _, h := range w.hosts {
 		h.disk.Full.Store(false)
 		if h.Member != nil {
 			if err := h.Failure(); err != nil && !h.disk.Off() {
@@ -214,8 +214,8 @@ func (w *weather) restart() error {
 	return nil
 }
 
-func (w *weather) check() error {
-	for _, h := range w.hands {
+func (w *faultyGroup) check() error {
+	for _, h := range w.hosts {
 		for h.disk.Off() || h.Member == nil {
 			w.crash(h)
 			if err := w.restart(); err != nil {
@@ -231,7 +231,7 @@ func (w *weather) check() error {
 			break
 		}
 		if time.Now().After(end) {
-			return errors.New("no leader a minute after the storm")
+			return errors.New("no leader a minute after the last fault")
 		}
 	}
 	places := map[string]int{}
@@ -246,7 +246,7 @@ func (w *weather) check() error {
 			return fmt.Errorf("%w: %.10s; %d are there", errLost, entry, len(all))
 		}
 	}
-	for _, h := range w.hands {
+	for _, h := range w.hosts {
 		for end := time.Now().Add(time.Minute); !slices.Equal(h.state.entries(), all); time.Sleep(100 * time.Millisecond) {
 			if time.Now().After(end) {
 				return fmt.Errorf("%s has %d entries after a minute, the leader %d", h.id, len(h.state.entries()), len(all))

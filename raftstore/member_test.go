@@ -22,8 +22,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-// list is a LogMachine: the entries as they are. Its portable snapshots look different.
-type list struct {
+// listMachine is a LogMachine that stores its entries. Its portable snapshots look different.
+type listMachine struct {
 	mu  sync.Mutex
 	at  uint64
 	all []string
@@ -31,7 +31,7 @@ type list struct {
 	delay time.Duration // of each Apply
 }
 
-func (l *list) Apply(index uint64, entry []byte) error {
+func (l *listMachine) Apply(index uint64, entry []byte) error {
 	time.Sleep(l.delay)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,14 +48,14 @@ type listState struct {
 	All      []string
 }
 
-func (l *list) Capture() (func(io.Writer) error, error) {
+func (l *listMachine) Capture() (func(io.Writer) error, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := listState{At: l.at, All: slices.Clone(l.all)}
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(s) }, nil
 }
 
-func (l *list) Restore(from io.Reader) error {
+func (l *listMachine) Restore(from io.Reader) error {
 	var s listState
 	if err := json.NewDecoder(from).Decode(&s); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (l *list) Restore(from io.Reader) error {
 	return nil
 }
 
-func (l *list) Portable(_ int64, state io.ReadCloser) (int64, io.ReadCloser, error) {
+func (l *listMachine) Portable(_ int64, state io.ReadCloser) (int64, io.ReadCloser, error) {
 	defer state.Close()
 	var s listState
 	if err := json.NewDecoder(state).Decode(&s); err != nil {
@@ -79,23 +79,23 @@ func (l *list) Portable(_ int64, state io.ReadCloser) (int64, io.ReadCloser, err
 	return int64(len(b)), r, err
 }
 
-func (l *list) entries() []string {
+func (l *listMachine) entries() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.all)
 }
 
-// crew is a group of members on a simulated network, inside a bubble.
-type crew struct {
+// memberSim is a group of members on a simulated network, inside a bubble.
+type memberSim struct {
 	t   *testing.T
 	net *simnet.Network
-	all map[string]*hand
+	all map[string]*memberHost
 }
 
-// hand is one machine with its disk.
-type hand struct {
+// memberHost is one machine with its disk.
+type memberHost struct {
 	*Member
-	crew    *crew
+	crew    *memberSim
 	id      string
 	dir     string
 	ip      string
@@ -103,16 +103,16 @@ type hand struct {
 	disk    *simdisk.Disk // of the log; nil: that of the test
 	segment int
 	delay   time.Duration // of its machine, for each entry
-	state   *list
+	state   *listMachine
 }
 
-const crewTimeout = time.Second
+const memberTimeout = time.Second
 
-func muster(t *testing.T, f func(*crew)) {
+func simulateMembers(t *testing.T, f func(*memberSim)) {
 	t.Helper()
 	dir := memoryDir(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := &crew{t, simnet.New(1), map[string]*hand{}}
+		c := &memberSim{t, simnet.New(1), map[string]*memberHost{}}
 		defer func() {
 			for _, h := range c.all {
 				h.close()
@@ -126,14 +126,14 @@ func muster(t *testing.T, f func(*crew)) {
 	})
 }
 
-func (c *crew) add(i int, dir string) *hand {
+func (c *memberSim) add(i int, dir string) *memberHost {
 	id := fmt.Sprint("m", i)
-	h := &hand{crew: c, id: id, dir: filepath.Join(dir, id), ip: fmt.Sprint("10.2.0.", i+1)}
+	h := &memberHost{crew: c, id: id, dir: filepath.Join(dir, id), ip: fmt.Sprint("10.2.0.", i+1)}
 	c.all[id] = h
 	return h
 }
 
-func (h *hand) open() *hand {
+func (h *memberHost) open() *memberHost {
 	h.crew.t.Helper()
 	if err := h.start(); err != nil {
 		h.crew.t.Fatal(err)
@@ -141,7 +141,7 @@ func (h *hand) open() *hand {
 	return h
 }
 
-func (h *hand) start() error {
+func (h *memberHost) start() error {
 	h.host = h.crew.net.Host(h.ip)
 	l, err := h.host.Listen("0.0.0.0:1000")
 	if err != nil {
@@ -151,13 +151,13 @@ func (h *hand) start() error {
 	if h.disk != nil {
 		files.Disk = h.disk
 	}
-	h.state = &list{delay: h.delay}
+	h.state = &listMachine{delay: h.delay}
 	log := discard
 	if *verbose {
 		log = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelDebug})).With("member", h.id)
 	}
 	h.Member, err = OpenMember(MemberOptions{
-		Dir: h.dir, Server: h.id, Machine: h.state, Timeout: crewTimeout, Listener: l, Log: log, Changed: func() {}, files: files,
+		Dir: h.dir, Server: h.id, Machine: h.state, Timeout: memberTimeout, Listener: l, Log: log, Changed: func() {}, files: files,
 		Dial: func(server string, timeout time.Duration) (net.Conn, error) {
 			to := h.crew.all[server]
 			if to == nil {
@@ -171,14 +171,14 @@ func (h *hand) start() error {
 	return err
 }
 
-func (h *hand) close() {
+func (h *memberHost) close() {
 	if h.Member != nil {
 		_ = h.Close()
 		h.Member = nil
 	}
 }
 
-func (c *crew) within(d time.Duration, what string, done func() bool) {
+func (c *memberSim) within(d time.Duration, what string, done func() bool) {
 	c.t.Helper()
 	for end := time.Now().Add(d); !done(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -187,7 +187,7 @@ func (c *crew) within(d time.Duration, what string, done func() bool) {
 	}
 }
 
-func (c *crew) leader() *hand {
+func (c *memberSim) leader() *memberHost {
 	for _, h := range c.all {
 		if h.Member != nil && h.Leads() {
 			return h
@@ -197,7 +197,7 @@ func (c *crew) leader() *hand {
 }
 
 // formed opens n members and makes them one group.
-func (c *crew) formed(n int) (all []*hand) {
+func (c *memberSim) formed(n int) (all []*memberHost) {
 	c.t.Helper()
 	for i := range n {
 		all = append(all, c.all[fmt.Sprint("m", i)].open())
@@ -212,22 +212,22 @@ func (c *crew) formed(n int) (all []*hand) {
 	return all
 }
 
-func (c *crew) join(h *hand) {
+func (c *memberSim) join(h *memberHost) {
 	c.t.Helper()
 	c.within(20*time.Second, h.id+" votes", func() bool {
 		l := c.leader()
 		if l == nil {
 			return false
 		}
-		if err := seat(l.Member, h.id); err != nil {
+		if err := promoteStep(l.Member, h.id); err != nil {
 			c.t.Log(err)
 		}
 		return slices.ContainsFunc(l.Status().Members, func(m ReplicaStatus) bool { return m.Server == h.id && m.Voter })
 	})
 }
 
-// seat makes one step to have a server as a voter.
-func seat(leader *Member, server string) error {
+// promoteStep takes the next step toward making a server a voter.
+func promoteStep(leader *Member, server string) error {
 	all := leader.Status().Members
 	switch i := slices.IndexFunc(all, func(m ReplicaStatus) bool { return m.Server == server }); {
 	case i < 0:
@@ -238,7 +238,7 @@ func seat(leader *Member, server string) error {
 	return nil
 }
 
-func (h *hand) append(entries ...string) {
+func (h *memberHost) append(entries ...string) {
 	h.crew.t.Helper()
 	for _, e := range entries {
 		if _, err := h.Append([]byte(e)); err != nil {
@@ -247,7 +247,7 @@ func (h *hand) append(entries ...string) {
 	}
 }
 
-func (c *crew) have(want []string, hands ...*hand) {
+func (c *memberSim) wantEntries(want []string, hands ...*memberHost) {
 	c.t.Helper()
 	for _, h := range hands {
 		c.within(20*time.Second, h.id+" has all entries", func() bool { return len(h.state.entries()) == len(want) })
@@ -265,7 +265,7 @@ func numbers(from, to int) (all []string) {
 }
 
 func TestMembersReplicate(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(3)
 		if !all[2].HasState() {
 			t.Error("a member of the group knows no group")
@@ -274,7 +274,7 @@ func TestMembersReplicate(t *testing.T) {
 		if got := all[0].state.entries(); len(got) != 20 {
 			t.Errorf("the leader has applied %d of 20 entries", len(got))
 		}
-		c.have(numbers(0, 20), all...)
+		c.wantEntries(numbers(0, 20), all...)
 		if _, err := all[1].Append([]byte("x")); err == nil {
 			t.Error("a follower took an entry")
 		}
@@ -287,18 +287,18 @@ func TestMembersReplicate(t *testing.T) {
 		for _, h := range all {
 			h.open()
 		}
-		c.within(10*time.Second, "somebody leads", func() bool { return c.leader() != nil })
+		c.within(10*time.Second, "a member leads", func() bool { return c.leader() != nil })
 		l := c.leader()
 		if err := l.CatchUp(context.Background()); err != nil {
 			t.Error(err)
 		}
 		l.append("20")
-		c.have(numbers(0, 21), all...)
+		c.wantEntries(numbers(0, 21), all...)
 	})
 }
 
 func TestCatchUpWaitsForALongLog(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		const entries = 1500 // raft blocks when more than 1,024 wait for the machine
 		h := c.formed(1)[0]
 		h.append(numbers(0, entries)...)
@@ -313,7 +313,7 @@ func TestCatchUpWaitsForALongLog(t *testing.T) {
 }
 
 func TestMemberElectsItselfAtOnce(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(3)
 		all[0].append(numbers(0, 3)...)
 		all[0].host.Crash()
@@ -324,12 +324,12 @@ func TestMemberElectsItselfAtOnce(t *testing.T) {
 		if took := time.Since(begin); took > 100*time.Millisecond {
 			t.Errorf("the first entry after an election took %v", took)
 		}
-		c.have(numbers(0, 4), all[1:]...)
+		c.wantEntries(numbers(0, 4), all[1:]...)
 	})
 }
 
 func TestNewMemberGetsAPortableSnapshot(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(1)
 		for i := range 4 {
 			all[0].append(numbers(10*i, 10*i+10)...)
@@ -339,7 +339,7 @@ func TestNewMemberGetsAPortableSnapshot(t *testing.T) {
 		}
 		h := c.all["m1"].open()
 		c.join(h)
-		c.have(numbers(0, 40), h)
+		c.wantEntries(numbers(0, 40), h)
 		if err := all[0].Transfer(context.Background(), h.id); err != nil {
 			t.Error(err)
 		}
@@ -358,14 +358,14 @@ func TestNewMemberGetsAPortableSnapshot(t *testing.T) {
 	})
 }
 
-func TestTheLastMemberGoesOnAlone(t *testing.T) {
+func TestLastMemberIsRecoveredAlone(t *testing.T) {
 	for name, saved := range map[string]bool{"with its log": false, "with a snapshot": true} {
 		t.Run(name, func(t *testing.T) {
-			muster(t, func(c *crew) {
+			simulateMembers(t, func(c *memberSim) {
 				all := c.formed(3)
 				all[0].append(numbers(0, 20)...)
 				last := all[2]
-				c.have(numbers(0, 20), last)
+				c.wantEntries(numbers(0, 20), last)
 				if saved {
 					if err := last.Save(); err != nil {
 						t.Fatal(err)
@@ -383,16 +383,16 @@ func TestTheLastMemberGoesOnAlone(t *testing.T) {
 				all[0].open() // which belongs to another group now
 				c.within(10*time.Second, "it leads", last.Leads)
 				last.append("20")
-				c.have(numbers(0, 21), last)
+				c.wantEntries(numbers(0, 21), last)
 				c.join(c.all["m4"].open())
-				c.have(numbers(0, 21), c.all["m4"])
+				c.wantEntries(numbers(0, 21), c.all["m4"])
 			})
 		})
 	}
 }
 
 func TestAGroupThatWasFoundedHalfwayIsDamaged(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		h := c.all["m0"].open()
 		if err := h.log.SetUint64([]byte("CurrentTerm"), 1); err != nil { // which raft does before it writes the first entry
 			t.Fatal(err)

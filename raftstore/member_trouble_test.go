@@ -14,27 +14,27 @@ import (
 )
 
 // onDisks gives all members simulated disks.
-func (c *crew) onDisks(seed uint64) {
+func (c *memberSim) onDisks(seed uint64) {
 	for _, h := range c.all {
 		h.disk = simdisk.New(rand.New(rand.NewPCG(seed, uint64(h.id[1]))))
 	}
 }
 
-func (c *crew) newLeader(but *hand) *hand {
+func (c *memberSim) newLeader(but *memberHost) *memberHost {
 	c.t.Helper()
 	c.within(10*time.Second, "another member leads", func() bool { l := c.leader(); return l != nil && l != but })
 	return c.leader()
 }
 
 func TestMemberWithAFullDiskStaysAMember(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		c.onDisks(1)
 		all := c.formed(3)
 		var want []string
 		for i := range 20 { // which takes several files, of which Save removes the old ones
 			want = append(want, fmt.Sprintf("%05000d", i))
 			all[0].append(want[i])
-			c.have(want, all...)
+			c.wantEntries(want, all...)
 			for _, h := range all {
 				if err := h.Save(); err != nil {
 					t.Fatal(err)
@@ -54,9 +54,9 @@ func TestMemberWithAFullDiskStaysAMember(t *testing.T) {
 			t.Error("the leader changed while a disk was full")
 		}
 		all[0].disk.Full.Store(false)
-		c.have(want, all...)
+		c.wantEntries(want, all...)
 		if all[0].snapshots.kept.Load() != saved {
-			t.Error("it got a snapshot for a moment without room")
+			t.Error("the member needed a snapshot after its disk was briefly full")
 		}
 		if err := all[0].Failure(); err != nil {
 			t.Error(err)
@@ -66,54 +66,54 @@ func TestMemberWithAFullDiskStaysAMember(t *testing.T) {
 
 func TestMemberWithAFullDiskDoesNotStandForElection(t *testing.T) {
 	for range 5 { // it would be elected every other time
-		muster(t, func(c *crew) {
+		simulateMembers(t, func(c *memberSim) {
 			c.onDisks(3)
 			all := c.formed(3)
 			all[0].append("0")
-			c.have(numbers(0, 1), all...)
+			c.wantEntries(numbers(0, 1), all...)
 			all[2].host.Crash()
 			all[0].disk.Full.Store(true)
 			term := all[0].Status().Term
 			_, _ = all[0].Append([]byte("refused"))
 			if n := c.newLeader(all[0]).Status().Term - term; n != 1 {
-				t.Errorf("%d elections", n)
+				t.Errorf("got %d elections, want 1", n)
 			}
 		})
 	}
 }
 
-func TestMembersChangeOnlyIfThatIsWritten(t *testing.T) {
-	muster(t, func(c *crew) {
+func TestUnwrittenMemberChangeHasNoEffect(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
 		c.onDisks(2)
 		all := c.formed(3)
 		all[0].append("0")
 		all[0].disk.Full.Store(true)
 		if err := all[0].Change(RemoveServer, all[1].id); err == nil {
-			t.Error("removed a member without a note of it")
+			t.Error("removed a member although the change was not written")
 		}
 		l := c.newLeader(all[0])
 		l.append("1")
 		all[0].disk.Full.Store(false)
-		c.have(numbers(0, 2), all...)
+		c.wantEntries(numbers(0, 2), all...)
 		for _, h := range all {
 			if n := len(h.Status().Members); n != 3 {
-				t.Errorf("%s knows %d members", h.id, n)
+				t.Errorf("%s knows %d members, want 3", h.id, n)
 			}
 		}
 	})
 }
 
-func TestDamagedMemberFailsAndTellsNobodyNonsense(t *testing.T) {
+func TestDamagedMemberFailsWithoutCorruptingOthers(t *testing.T) {
 	found, runs := 0, uint64(40)
 	if testing.Short() {
 		runs = 10
 	}
 	for seed := range runs {
-		muster(t, func(c *crew) {
+		simulateMembers(t, func(c *memberSim) {
 			c.onDisks(seed)
 			all := c.formed(3)
 			all[0].append(numbers(0, 30)...)
-			c.have(numbers(0, 30), all...)
+			c.wantEntries(numbers(0, 30), all...)
 			damaged := all[seed%3]
 			damaged.disk.FlipBit()
 			damaged.close()
@@ -132,7 +132,7 @@ func TestDamagedMemberFailsAndTellsNobodyNonsense(t *testing.T) {
 			want := numbers(0, 31)
 			for _, h := range all {
 				if h != damaged || err == nil {
-					c.have(want, h)
+					c.wantEntries(want, h)
 				}
 			}
 			if err != nil && !errors.Is(err, ErrDamaged) {
@@ -146,10 +146,10 @@ func TestDamagedMemberFailsAndTellsNobodyNonsense(t *testing.T) {
 }
 
 func TestMemberThatWasAwayForAMomentNeedsNoSnapshot(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(3)
 		all[0].append(numbers(0, 10)...)
-		c.have(numbers(0, 10), all...)
+		c.wantEntries(numbers(0, 10), all...)
 		if err := all[0].Save(); err != nil {
 			t.Fatal(err)
 		}
@@ -160,7 +160,7 @@ func TestMemberThatWasAwayForAMomentNeedsNoSnapshot(t *testing.T) {
 		}
 		all[0].append(numbers(20, 30)...)
 		all[2].open()
-		c.have(numbers(0, 30), all...)
+		c.wantEntries(numbers(0, 30), all...)
 		if saved, err := all[2].snapshots.List(); err != nil || len(saved) > 0 {
 			t.Errorf("it got %d snapshots, %v", len(saved), err)
 		}
@@ -170,8 +170,8 @@ func TestMemberThatWasAwayForAMomentNeedsNoSnapshot(t *testing.T) {
 	})
 }
 
-func TestStatusTellsWhoIsBehind(t *testing.T) {
-	muster(t, func(c *crew) {
+func TestStatusShowsLaggingMembers(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(3)
 		all[2].host.Crash()
 		all[0].append(numbers(0, 10)...)
@@ -191,7 +191,7 @@ func TestStatusTellsWhoIsBehind(t *testing.T) {
 // TestMemberThatReturnsCountsAtOnce kills a member a second after another has returned, so that the majority needs the latter.
 func TestMemberThatReturnsCountsAtOnce(t *testing.T) {
 	for _, away := range []time.Duration{time.Second, 5 * time.Second, 12 * time.Second, 20 * time.Second, time.Minute} {
-		muster(t, func(c *crew) {
+		simulateMembers(t, func(c *memberSim) {
 			all := c.formed(3)
 			all[0].append("0")
 			all[2].close()
@@ -203,37 +203,37 @@ func TestMemberThatReturnsCountsAtOnce(t *testing.T) {
 			all[1].host.Crash()
 			begin := time.Now()
 			all[0].append("2")
-			if took := time.Since(begin); took > crewTimeout {
+			if took := time.Since(begin); took > memberTimeout {
 				t.Errorf("away for %v: the next entry took %v", away, took)
 			}
-			c.have(numbers(0, 3), all[0], all[2])
+			c.wantEntries(numbers(0, 3), all[0], all[2])
 		})
 	}
 }
 
 func TestAStopDoesNotWaitForASilentMember(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(3)
 		all[2].host.PowerOff()
 		all[0].append("0")
 		time.Sleep(10 * time.Second)
 		begin := time.Now()
 		all[0].close()
-		if took := time.Since(begin); took > 2*crewTimeout { // its last heartbeat takes one
+		if took := time.Since(begin); took > 2*memberTimeout { // its last heartbeat takes one
 			t.Errorf("the stop took %v", took)
 		}
 	})
 }
 
-// TestMemberThatWentAnotherWayIsDamaged cuts the leader off with entries that nobody else gets. The others go on, and have only a
+// TestMemberWithDivergedLogIsDamaged cuts the leader off with entries that nobody else gets. The others go on, and have only a
 // snapshot from the middle of them when it returns.
-func TestMemberThatWentAnotherWayIsDamaged(t *testing.T) {
-	muster(t, func(c *crew) {
+func TestMemberWithDivergedLogIsDamaged(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(3)
 		old := all[0]
 		old.append("0")
 		want := []string{"0"}
-		c.have(want, all...)
+		c.wantEntries(want, all...)
 		c.net.Split([]*simnet.Host{old.host}, []*simnet.Host{all[1].host, all[2].host})
 		for range 40 {
 			go func() { _, _ = old.Append([]byte("lost")) }()
@@ -242,7 +242,7 @@ func TestMemberThatWentAnotherWayIsDamaged(t *testing.T) {
 		for i := range 20 { // which takes several files, of which Save removes the old ones
 			want = append(want, fmt.Sprintf("%05000d", i))
 			l.append(want[i+1])
-			c.have(want, all[1:]...)
+			c.wantEntries(want, all[1:]...)
 			for _, h := range all[1:] {
 				if err := h.Save(); err != nil {
 					t.Fatal(err)
@@ -252,17 +252,17 @@ func TestMemberThatWentAnotherWayIsDamaged(t *testing.T) {
 		if err := l.Transfer(context.Background(), ""); err != nil {
 			t.Fatal(err)
 		}
-		l = c.newLeader(l) // the last one still has the first entries in hand
+		l = c.newLeader(l) // the last one still has the first entries in memory
 		c.net.Heal()
 		c.within(time.Minute, "it notices", func() bool { return errors.Is(old.Failure(), ErrDamaged) })
 		l.append("last")
-		c.have(append(want, "last"), all[1:]...)
+		c.wantEntries(append(want, "last"), all[1:]...)
 	})
 }
 
-// TestSaveStoresWhatTheMachineChangedByItself saves twice without an entry in between.
-func TestSaveStoresWhatTheMachineChangedByItself(t *testing.T) {
-	muster(t, func(c *crew) {
+// TestSaveStoresChangesMadeWithoutEntries saves twice without an entry in between.
+func TestSaveStoresChangesMadeWithoutEntries(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
 		h := c.formed(1)[0]
 		h.append("0")
 		for range 2 {
@@ -277,7 +277,7 @@ func TestSaveStoresWhatTheMachineChangedByItself(t *testing.T) {
 		h.close()
 		h.open()
 		if got := h.state.entries(); !slices.Equal(got, []string{"0xx"}) {
-			t.Errorf("after a restart it has %q", got)
+			t.Errorf("after a restart: got %q, want 0xx", got)
 		}
 	})
 }

@@ -19,7 +19,7 @@ func TestLostMajorityIsRecoveredFromOneServer(t *testing.T) {
 		outside := s.start(3, 0)
 		s.formed(3, 0)
 		outside.must(1, "create", "kept")
-		s.agreed()
+		s.waitAgreed()
 		before := outside.replica.position()
 		time.Sleep(time.Minute) // all have written their caches
 		for i := range 3 {
@@ -49,24 +49,24 @@ func TestLostMajorityIsRecoveredFromOneServer(t *testing.T) {
 		if !outside.ledger.has("kept") || !outside.ledger.has("new") {
 			t.Error("a follower lacks something after the recovery")
 		}
-		s.agreed()
+		s.waitAgreed()
 
-		// The third comes back with its old folder: it is told, and steps aside.
+		// The third comes back with its old directory, learns of the recovery, and retires.
 		old := s.start(2, 3)
-		s.within(20*time.Second, "the old server is at rest and follows", func() bool {
+		s.within(20*time.Second, "the old server has retired and follows", func() bool {
 			return old.Status().Retired != "" && old.ledger.has("new")
 		})
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
 func TestRecoverNeedsAGroup(t *testing.T) {
 	if _, err := Recover(t.TempDir(), "", newLedger(newTruth(t))); !errors.Is(err, ErrNothingToRecover) {
-		t.Errorf("recovering an empty folder: %v", err)
+		t.Errorf("recover an empty directory: got %v, want ErrNothingToRecover", err)
 	}
 }
 
-func TestRecoveredStateNeverHasAnIndexThatIsStillToCome(t *testing.T) {
+func TestRecoveredIndexDoesNotExceedTheLog(t *testing.T) {
 	d, server, err := newSimDisk().open(t.TempDir(), &gate{})
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// simDisk is a log that is written at once and survives crashes. A life that crashed writes nothing more.
+// simDisk is a log that is written at once and survives crashes. A process that crashed writes nothing more.
 type simDisk struct {
 	mu     sync.Mutex
 	logs   map[uint64]raft.Log
@@ -30,12 +30,12 @@ func (d *simDisk) open(dir string, g *gate) (disk, string, error) {
 		return disk{}, "", err
 	}
 	snaps, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir), keptSnapshots, hclog.NewNullLogger())
-	life := simLife{d, g}
+	life := diskHandle{d, g}
 	return disk{life, life, snaps, func() error { return nil }}, server, err
 }
 
-// step sets the clock of the node wrong. The log is the only place where raft writes down a time of day.
-func (d *simDisk) step(to time.Duration) {
+// setClockOffset sets the clock of the node wrong. The log is the only place where raft writes down a time of day.
+func (d *simDisk) setClockOffset(to time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.clock = to
@@ -58,7 +58,7 @@ func (d *simDisk) forget(entries uint64) {
 	}
 }
 
-// gate is closed when a life ends. A disk that hangs lets nothing through until hangs is closed.
+// gate is closed when a process ends. A disk that hangs lets nothing through until hangs is closed.
 type gate struct {
 	mu     sync.Mutex
 	closed bool
@@ -93,14 +93,14 @@ func (g *gate) close() {
 	}
 }
 
-type simLife struct {
+type diskHandle struct {
 	*simDisk
 	gate *gate
 }
 
 var errCrashed = errors.New("the node of this disk has crashed")
 
-func (l simLife) write(f func()) error {
+func (l diskHandle) write(f func()) error {
 	l.gate.wait()
 	l.gate.mu.Lock()
 	defer l.gate.mu.Unlock()
@@ -113,19 +113,19 @@ func (l simLife) write(f func()) error {
 	return nil
 }
 
-func (l simLife) FirstIndex() (uint64, error) {
+func (l diskHandle) FirstIndex() (uint64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lo, nil
 }
 
-func (l simLife) LastIndex() (uint64, error) {
+func (l diskHandle) LastIndex() (uint64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.hi, nil
 }
 
-func (l simLife) GetLog(index uint64, log *raft.Log) error {
+func (l diskHandle) GetLog(index uint64, log *raft.Log) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	found, ok := l.logs[index]
@@ -136,9 +136,9 @@ func (l simLife) GetLog(index uint64, log *raft.Log) error {
 	return nil
 }
 
-func (l simLife) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l diskHandle) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-func (l simLife) StoreLogs(logs []*raft.Log) error {
+func (l diskHandle) StoreLogs(logs []*raft.Log) error {
 	return l.write(func() {
 		for _, log := range logs {
 			kept := *log
@@ -152,7 +152,7 @@ func (l simLife) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-func (l simLife) DeleteRange(lo, hi uint64) error {
+func (l diskHandle) DeleteRange(lo, hi uint64) error {
 	return l.write(func() {
 		for i := lo; i <= hi; i++ {
 			delete(l.logs, i)
@@ -171,7 +171,7 @@ func (l simLife) DeleteRange(lo, hi uint64) error {
 
 var errNotFound = errors.New("not found") // raft compares the text
 
-func (l simLife) Set(key, val []byte) (err error) {
+func (l diskHandle) Set(key, val []byte) (err error) {
 	return errors.Join(l.write(func() {
 		if err = l.broken; err == nil {
 			l.keys[string(key)] = bytes.Clone(val)
@@ -179,7 +179,7 @@ func (l simLife) Set(key, val []byte) (err error) {
 	}), err)
 }
 
-func (l simLife) Get(key []byte) ([]byte, error) {
+func (l diskHandle) Get(key []byte) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	v, ok := l.keys[string(key)]
@@ -189,11 +189,11 @@ func (l simLife) Get(key []byte) ([]byte, error) {
 	return v, nil
 }
 
-func (l simLife) SetUint64(key []byte, val uint64) error {
+func (l diskHandle) SetUint64(key []byte, val uint64) error {
 	return l.Set(key, binary.BigEndian.AppendUint64(nil, val))
 }
 
-func (l simLife) GetUint64(key []byte) (uint64, error) {
+func (l diskHandle) GetUint64(key []byte) (uint64, error) {
 	v, err := l.Get(key)
 	if err != nil {
 		return 0, err

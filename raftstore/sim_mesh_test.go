@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 )
 
-// simMesh is the mesh as one life of a node sees it.
+// simMesh is the mesh as one process of a node sees it.
 type simMesh struct {
 	*simNode
 	host *simnet.Host
@@ -59,7 +59,7 @@ func (m simMesh) Call(ctx context.Context, node, kind string, body []byte) ([]by
 	if err := json.NewEncoder(conn).Encode(body); err != nil {
 		return nil, err
 	}
-	var a answered
+	var a callAnswer
 	if err := json.NewDecoder(conn).Decode(&a); err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (m simMesh) Call(ctx context.Context, node, kind string, body []byte) ([]by
 
 var errAnswerLost = errors.New("the answer was lost")
 
-type answered struct {
+type callAnswer struct {
 	Body  []byte
 	Error string
 }
@@ -94,7 +94,7 @@ func serveCalls(l net.Listener, st *Store) {
 			if err := json.NewDecoder(io.LimitReader(conn, 1<<20)).Decode(&body); err != nil {
 				return
 			}
-			var a answered
+			var a callAnswer
 			if a.Body, err = st.Answer(ctx, "", body); err != nil {
 				a.Error = err.Error()
 			}
@@ -106,7 +106,7 @@ func serveCalls(l net.Listener, st *Store) {
 func (m simMesh) Announce(note []byte) {
 	m.sim.mu.Lock()
 	defer m.sim.mu.Unlock()
-	if m.simNode.host == m.host { // not a life that has crashed
+	if m.simNode.host == m.host { // not a process that has crashed
 		m.simNode.note = note
 		for _, n := range m.sim.nodes {
 			if n.Store != nil {
@@ -120,7 +120,7 @@ func (m simMesh) Members() (all []MeshNode) {
 	m.sim.mu.Lock()
 	defer m.sim.mu.Unlock()
 	for _, n := range m.sim.nodes {
-		if n.lives == 0 || n.forgotten {
+		if n.starts == 0 || n.forgotten {
 			continue
 		}
 		self := n == m.simNode

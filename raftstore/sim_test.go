@@ -21,12 +21,12 @@ import (
 )
 
 var (
-	seeds   = flag.Uint64("seeds", 3, "how many simulations, with other dice each time")
-	first   = flag.Uint64("first-seed", 1, "the first of them")
+	seeds   = flag.Uint64("seeds", 3, "number of simulations, each with another random seed")
+	first   = flag.Uint64("first-seed", 1, "seed of the first simulation")
 	verbose = flag.Bool("sim-log", false, "print what simulated nodes log")
 )
 
-// sim is a mesh of stores on a simulated network, inside a bubble. What gossip would know is known at once.
+// sim is a mesh of stores on a simulated network, inside a bubble. Membership changes reach all nodes at once.
 type sim struct {
 	t     testing.TB
 	net   *simnet.Network
@@ -51,23 +51,23 @@ type sim struct {
 // simNode is one machine with its disk; its store changes with every start.
 type simNode struct {
 	*Store
-	sim       *sim
-	name      string // its id
-	label     string // what operators call it
-	expect    int
-	dir       string
-	ip        string
-	opens     time.Duration // how long the node needs until its store runs
-	lives     int
-	disk      *simDisk
-	gate      *gate
-	host      *simnet.Host
-	ledger    *ledger
-	up        bool
-	forgotten bool // by gossip
-	note      []byte
-	seen      map[string][]byte // notes of others, as last heard
-	stop      context.CancelFunc
+	sim        *sim
+	name       string // its id
+	label      string // what operators call it
+	expect     int
+	dir        string
+	ip         string
+	startDelay time.Duration // how long the node needs until its store runs
+	starts     int
+	disk       *simDisk
+	gate       *gate
+	host       *simnet.Host
+	ledger     *ledger
+	up         bool
+	forgotten  bool // by gossip
+	note       []byte
+	seen       map[string][]byte // notes of others, as last received
+	stop       context.CancelFunc
 }
 
 func simulate(t *testing.T, seed uint64, f func(s *sim)) {
@@ -92,7 +92,7 @@ func simulate(t *testing.T, seed uint64, f func(s *sim)) {
 	})
 }
 
-// memoryDir is a folder in memory where there is one: simulated disks are as fast as one likes.
+// memoryDir returns a directory in memory if the system has one, so that simulated disks are fast.
 func memoryDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "raftstore")
 	if err != nil {
@@ -118,8 +118,8 @@ func (s *sim) start(i, expect int) *simNode {
 		s.t.Fatal(err)
 	}
 	s.mu.Lock()
-	n.lives++
-	n.ip = fmt.Sprintf("10.%d.0.%d", n.lives+1, i+1)
+	n.starts++
+	n.ip = fmt.Sprintf("10.%d.0.%d", n.starts+1, i+1)
 	n.host, n.expect, n.up, n.note = s.net.Host(n.ip), expect, true, nil
 	n.gate = &gate{}
 	n.ledger = newLedger(s.truth)
@@ -143,7 +143,7 @@ func (s *sim) start(i, expect int) *simNode {
 		open: func() (disk, string, error) { return n.disk.open(n.dir, g) },
 		tune: func(c *raft.Config) {
 			// Raft sends a snapshot forever, or panics, where the log has less left than a leader without a quorum had
-			// written: some hundred entries at most in earnest, of 10240; some dozen here.
+			// written: some hundred entries at most in production, of 10240; some dozen here.
 			c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 40, 10*time.Second, 100
 		},
 	})
@@ -165,7 +165,7 @@ func (s *sim) start(i, expect int) *simNode {
 	}
 	s.runs.Go(func() { serveCalls(calls, st) })
 	s.runs.Go(func() {
-		sleep(ctx, n.opens)
+		sleep(ctx, n.startDelay)
 		if err := st.Run(ctx); err != nil {
 			s.t.Errorf("%s: %v", n.name, err)
 		}
@@ -174,7 +174,7 @@ func (s *sim) start(i, expect int) *simNode {
 	return n
 }
 
-// crash ends a node without a word. What it wrote before is on its disk, what it still writes is not.
+// crash kills a node. Earlier writes stay on its disk, later ones are lost.
 func (n *simNode) crash() {
 	n.sim.mu.Lock()
 	n.up = false
@@ -188,7 +188,7 @@ func (n *simNode) crash() {
 	n.sim.look()
 }
 
-// halt stops a node in order.
+// halt stops a node cleanly.
 func (n *simNode) halt() {
 	n.stop()
 	synctest.Wait()
@@ -231,7 +231,7 @@ func (s *sim) heal() {
 	s.look()
 }
 
-// look tells all that something about the members may have changed.
+// look signals a possible membership change to all stores.
 func (s *sim) look() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -253,7 +253,7 @@ func (s *sim) running() (all []*simNode) {
 	return all
 }
 
-// leader is the node that leads with the highest term.
+// leader returns the node that leads with the highest term.
 func (s *sim) leader() (best *simNode) {
 	term := uint64(0)
 	for _, n := range s.running() {
@@ -303,8 +303,8 @@ func (s *sim) formed(voters, spares int) time.Duration {
 	})
 }
 
-// agreed waits until all running nodes have applied exactly the committed commands.
-func (s *sim) agreed() {
+// waitAgreed waits until all running nodes have applied exactly the committed commands.
+func (s *sim) waitAgreed() {
 	s.t.Helper()
 	s.within(2*time.Minute, "one catalog on all nodes", func() bool {
 		want := position{}
@@ -322,7 +322,7 @@ func (s *sim) agreed() {
 	want := s.truth.replay().dump()
 	for _, n := range s.running() {
 		if got := n.ledger.dump(); got != want {
-			s.t.Errorf("%s has %s, agreed was %s", n.name, got, want)
+			s.t.Errorf("%s has %s, want %s", n.name, got, want)
 		}
 	}
 }

@@ -23,16 +23,16 @@ func TestStatusCountsSeats(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			voters, alive, spares := test.status.Seats()
 			if voters != test.voters || alive != test.alive || spares != test.spares {
-				t.Errorf("%d voters, %d alive, %d spares", voters, alive, spares)
+				t.Errorf("got %d voters, %d alive, %d spares; want %d, %d, %d", voters, alive, spares, test.voters, test.alive, test.spares)
 			}
 			if got := test.status.Quorum(); got != test.quorum {
-				t.Errorf("quorum is %v", got)
+				t.Errorf("quorum is %v, want %v", got, test.quorum)
 			}
 		})
 	}
 }
 
-func TestStatusTellsOfSnapshots(t *testing.T) {
+func TestStatusReportsSnapshots(t *testing.T) {
 	simulate(t, 5, func(s *sim) {
 		for i := range 3 {
 			s.start(i, 3)
@@ -54,7 +54,7 @@ func TestStatusTellsOfSnapshots(t *testing.T) {
 		s.start(0, 3)
 		s.within(time.Minute, "it votes again", func() bool { return s.nodes[0].Status().Role != "follower" })
 		if st := s.nodes[0].Status(); st.Snapshots != 0 || st.SnapshotAge < time.Minute {
-			t.Errorf("after a restart: %d in this life, the last %v old", st.Snapshots, st.SnapshotAge)
+			t.Errorf("after a restart: %d since the start, the last %v old", st.Snapshots, st.SnapshotAge)
 		}
 	})
 }

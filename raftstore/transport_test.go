@@ -7,7 +7,7 @@ import (
 )
 
 func TestElectionAfterAnotherMemberWasOpenedAgain(t *testing.T) {
-	muster(t, func(c *crew) {
+	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(3)
 		all[0].append("0")
 		if err := all[0].Transfer(context.Background(), all[1].id); err != nil {

@@ -19,23 +19,23 @@ import (
 var troubles = map[string]func(s *sim, n *simNode, rng *rand.Rand, more func()){
 	"crash": func(s *sim, n *simNode, rng *rand.Rand, _ func()) {
 		n.crash()
-		some(rng, 40*time.Second) // longer than the grace, at times
+		sleepUpTo(rng, 40*time.Second) // longer than the grace, at times
 		s.start(n.index(), n.expect)
 	},
 	"crash of several": func(s *sim, n *simNode, rng *rand.Rand, more func()) {
 		other := s.nodes[(n.index()+1+rng.IntN(s.size-1))%s.size]
 		n.crash()
 		other.crash()
-		some(rng, 15*time.Second)
+		sleepUpTo(rng, 15*time.Second)
 		s.start(n.index(), n.expect)
-		some(rng, 3*time.Second)
+		sleepUpTo(rng, 3*time.Second)
 		s.start(other.index(), other.expect)
 	},
 	"wiped disk": func(s *sim, n *simNode, rng *rand.Rand, _ func()) {
 		if s.safeToWipe(n) {
 			n.crash()
 			n.wipe()
-			some(rng, 5*time.Second)
+			sleepUpTo(rng, 5*time.Second)
 			s.start(n.index(), n.expect)
 		}
 	},
@@ -44,14 +44,14 @@ var troubles = map[string]func(s *sim, n *simNode, rng *rand.Rand, more func()){
 		at := slices.Clone(s.nodes[:s.size])
 		rng.Shuffle(len(at), func(i, j int) { at[i], at[j] = at[j], at[i] })
 		s.split(at[:k], at[k:])
-		some(rng, 45*time.Second)
+		sleepUpTo(rng, 45*time.Second)
 		more()
-		some(rng, 5*time.Second)
+		sleepUpTo(rng, 5*time.Second)
 		s.heal()
 	},
 	"one-way cut": func(s *sim, n *simNode, rng *rand.Rand, more func()) {
 		s.cut(n, s.nodes[(n.index()+1+rng.IntN(s.size-1))%s.size])
-		some(rng, 20*time.Second)
+		sleepUpTo(rng, 20*time.Second)
 		more()
 		s.heal()
 	},
@@ -60,44 +60,46 @@ var troubles = map[string]func(s *sim, n *simNode, rng *rand.Rand, more func()){
 		for _, n := range all {
 			n.crash()
 		}
-		some(rng, 5*time.Second)
+		sleepUpTo(rng, 5*time.Second)
 		rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		for _, n := range all {
 			s.start(n.index(), n.expect)
-			some(rng, 2*time.Second)
+			sleepUpTo(rng, 2*time.Second)
 		}
 	},
 	"stop of the leader": func(s *sim, n *simNode, rng *rand.Rand, _ func()) {
 		if l := s.leader(); l != nil {
 			l.halt()
-			some(rng, 2*time.Second)
+			sleepUpTo(rng, 2*time.Second)
 			s.start(l.index(), l.expect)
 		}
 	},
 	"loss": func(s *sim, n *simNode, rng *rand.Rand, more func()) {
 		s.net.SetLoss(rng.IntN(150))
-		some(rng, 10*time.Second)
+		sleepUpTo(rng, 10*time.Second)
 		more()
 		s.net.SetLoss(0)
 	},
 	"lost answers": func(s *sim, n *simNode, rng *rand.Rand, more func()) {
 		s.losing.Store(true)
-		some(rng, 10*time.Second)
+		sleepUpTo(rng, 10*time.Second)
 		more()
 		s.losing.Store(false)
 	},
 	"disk that hangs": func(s *sim, n *simNode, rng *rand.Rand, more func()) {
 		heal := n.gate.hang()
-		some(rng, 25*time.Second)
+		sleepUpTo(rng, 25*time.Second)
 		more()
 		heal()
 	},
 	"step of a clock": func(s *sim, n *simNode, rng *rand.Rand, _ func()) {
-		n.disk.step(time.Duration(rng.IntN(20_000)-10_000) * time.Hour)
+		n.disk.setClockOffset(time.Duration(rng.IntN(20_000)-10_000) * time.Hour)
 	},
 }
 
-func some(rng *rand.Rand, most time.Duration) { time.Sleep(time.Duration(rng.Int64N(int64(most)))) }
+func sleepUpTo(rng *rand.Rand, most time.Duration) {
+	time.Sleep(time.Duration(rng.Int64N(int64(most))))
+}
 
 // trouble injects one fault, and sometimes another one in the middle of it. It returns their names.
 func (s *sim) trouble(rng *rand.Rand, depth int) (story string) {
@@ -143,8 +145,8 @@ func (s *sim) safeToWipe(n *simNode) bool {
 	return inStep > voters/2
 }
 
-// chaos is a mesh of four candidates, of which three vote, and one node that only follows. Clients go on through all
-// kinds of trouble; then nothing that was agreed may be missing, and nothing else be there.
+// chaos runs four candidates, of which three vote, and one follower. Clients keep working through all
+// kinds of faults; afterwards every node must have exactly the committed commands.
 func chaos(s *sim, seed uint64, h *history) {
 	const candidates = 4
 	s.size = candidates + 1
@@ -159,7 +161,7 @@ func chaos(s *sim, seed uint64, h *history) {
 		clients.Go(func() { s.client(who, rng, h, done) })
 	}
 	for range s.rounds {
-		some(s.rng, 8*time.Second)
+		sleepUpTo(s.rng, 8*time.Second)
 		s.t.Log(s.trouble(s.rng, 0))
 	}
 	s.within(time.Minute, "a write after all trouble", func() bool {
@@ -168,7 +170,7 @@ func chaos(s *sim, seed uint64, h *history) {
 	})
 	close(done)
 	clients.Wait()
-	s.agreed()
+	s.waitAgreed()
 	for _, n := range s.running() {
 		if !n.ledger.has("last") {
 			s.t.Errorf("%s lacks what was written last", n.name)
@@ -212,8 +214,8 @@ func (f *findings) Fatalf(format string, args ...any) {
 
 func (f *findings) Fatal(args ...any) { f.Fatalf("%s", fmt.Sprint(args...)) }
 
-// found returns the failures that chaos reports after the simulation was broken on purpose.
-func found(t *testing.T, seed uint64, h *history, breaks func(*sim)) []string {
+// chaosFailures returns the failures that chaos reports after the simulation was broken on purpose.
+func chaosFailures(t *testing.T, seed uint64, h *history, breaks func(*sim)) []string {
 	f := &findings{TB: t}
 	simulate(t, seed, func(s *sim) {
 		s.t, s.truth.t, s.rounds = f, f, 4
@@ -246,7 +248,7 @@ func (s *sim) each(do func(*Store)) {
 }
 
 // A passing simulation proves nothing unless it fails when something is broken.
-func TestTroubleFindsWhatIsBroken(t *testing.T) {
+func TestSimulationFindsInjectedBugs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes dozens of simulations")
 	}
@@ -283,7 +285,7 @@ func TestTroubleFindsWhatIsBroken(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(20) {
 				h := &history{}
-				if all := found(t, seed+1, h, func(s *sim) { breaks(s, h) }); len(all) > 0 {
+				if all := chaosFailures(t, seed+1, h, func(s *sim) { breaks(s, h) }); len(all) > 0 {
 					t.Logf("found with seed %d: %.300s", seed+1, all[0])
 					return
 				}

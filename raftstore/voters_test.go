@@ -101,7 +101,7 @@ func TestAllMachinesAreReplacedOneAfterAnother(t *testing.T) {
 						s.formed(3, size-3)
 						s.nodes[size+i].must(i, "create", fmt.Sprint("t", i))
 					}
-					s.agreed()
+					s.waitAgreed()
 				})
 			})
 		}
@@ -123,7 +123,7 @@ func TestMachineWithAnEmptyDiskTakesTheSeatOfItsName(t *testing.T) {
 			}
 			s.nodes[3+i].must(i, "create", fmt.Sprint("t", i))
 		}
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
@@ -144,7 +144,7 @@ func TestLastVoterLeavesOnlyWhenAnotherHasTheCatalog(t *testing.T) {
 		only.halt()
 		s.formed(1, 0)
 		next.must(2, "create", "u")
-		s.agreed()
+		s.waitAgreed()
 	})
 }
 
@@ -177,7 +177,7 @@ func TestVoterThatStartsSlowlyKeepsItsSeat(t *testing.T) {
 		s.formed(3, 0)
 		slow := s.leader().others()[0]
 		slow.crash()
-		slow.opens = 20 * time.Second
+		slow.startDelay = 20 * time.Second
 		s.start(slow.index(), 3)
 		for range 25 {
 			time.Sleep(time.Second)

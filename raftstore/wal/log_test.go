@@ -131,8 +131,8 @@ func TestAFileOfALaterReleaseStaysAsItIs(t *testing.T) {
 	}
 }
 
-// TestTheFirstEntryOfEarlierReleasesIsNoMessage reads a log that begins as that of a raft group.
-func TestTheFirstEntryOfEarlierReleasesIsNoMessage(t *testing.T) {
+// TestConfigurationEntryOfEarlierReleasesIsSkipped reads a log that begins as that of a raft group.
+func TestConfigurationEntryOfEarlierReleasesIsSkipped(t *testing.T) {
 	l := open(t, t.TempDir(), Options{})
 	if err := l.store.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: []byte("members")}); err != nil {
 		t.Fatal(err)
