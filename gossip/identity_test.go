@@ -134,8 +134,7 @@ func TestSimAMeshAgreesOnOneID(t *testing.T) {
 			if final := s.waitOneID(2*time.Minute, true, s.nodes...); final.number != id.number {
 				t.Error("the id has changed")
 			}
-			s.nodes = append(s.nodes, s.add("late"))
-			s.nodes = s.nodes[:len(s.nodes)-1]
+			s.add("late")
 			s.waitOneID(2*time.Second, true, s.nodes...)
 		})
 	})

@@ -129,13 +129,13 @@ func TestKeeperRecordsChannelsTopicsAndNode(t *testing.T) {
 			t.Errorf("%d values, one each %d ms, the last %d ms ago", len(list[0].Depth), read.StepMs, read.AgeMs)
 		}
 		for i, c := range []struct {
-			name              string
-			depth, in, out, _ []int64
+			name           string
+			depth, in, out []int64
 		}{
-			{"a channel", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}, nil},
-			{"a topic", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}, nil},
-			{"the node", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}, nil},
-			{"an unknown name", []int64{-1, -1, -1, -1, -1}, []int64{-1, -1, -1, -1, -1}, []int64{-1, -1, -1, -1, -1}, nil},
+			{"a channel", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}},
+			{"a topic", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}},
+			{"the node", []int64{12, 20, 21, 22, 23}, []int64{5, 10, 10, 10, 10}, []int64{0, 2, 9, 9, 9}},
+			{"an unknown name", []int64{-1, -1, -1, -1, -1}, []int64{-1, -1, -1, -1, -1}, []int64{-1, -1, -1, -1, -1}},
 		} {
 			p, last := list[i], hourSteps-5
 			if !slices.Equal(p.Depth[last:], c.depth) || !slices.Equal(p.In[last:], c.in) || !slices.Equal(p.Out[last:], c.out) {

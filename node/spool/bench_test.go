@@ -56,13 +56,11 @@ func BenchmarkPut(b *testing.B) {
 func BenchmarkShortQueue(b *testing.B) {
 	for _, size := range benchSizes {
 		b.Run(strconv.Itoa(size), func(b *testing.B) {
-			into := make([]message.Message, 0, size)
 			benchmarkQueue(b, size, func(q *Queue, batch []message.Message) {
 				putOrFail(b, q, batch)
 				if got := takeFrom(b, q, size); len(got) != size {
 					b.Fatal(len(got))
 				}
-				_ = into
 			})
 		})
 	}

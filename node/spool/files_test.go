@@ -152,9 +152,6 @@ func TestRestoreAfterKill(t *testing.T) {
 			o := testOptions(t)
 
 			o.MaxBytesPerFile, o.SyncEvery = 200, syncEvery
-			if syncEvery == 0 {
-				o.SyncEvery = never
-			}
 			d := openQueue(t, o, nil)
 			putOrFail(t, d, numbered(1, 40))
 			read := takeFrom(t, d, 10)
