@@ -62,10 +62,10 @@ const (
 
 // Errors of the users file.
 var (
-	ErrNoUser  = errors.New("no such user")
-	ErrBadName = errors.New("a name must be 1 to 64 letters, digits or .-_@+")
-	ErrBadRole = errors.New("a role must be viewer, operator or admin")
-	ErrWeak    = errors.New("a password must be 8 to 72 bytes long")
+	ErrNoUser         = errors.New("no such user")
+	ErrBadName        = errors.New("a name must be 1 to 64 letters, digits or .-_@+")
+	ErrBadRole        = errors.New("a role must be viewer, operator or admin")
+	ErrPasswordLength = errors.New("a password must be 8 to 72 bytes long")
 )
 
 // usersReloadInterval is the interval at which the file is checked for changes.
@@ -235,7 +235,7 @@ func AddUser(file, name string, role Role, password string) error {
 	hash := "-"
 	if password != "" {
 		if len(password) < 8 || len(password) > 72 {
-			return ErrWeak
+			return ErrPasswordLength
 		}
 		h, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
 		if err != nil {

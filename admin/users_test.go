@@ -87,7 +87,7 @@ func TestUsersFile(t *testing.T) {
 			t.Errorf("bad name: got %v", err)
 		}
 	}
-	if err := AddUser(file, "a", Viewer, "short"); err != ErrWeak {
+	if err := AddUser(file, "a", Viewer, "short"); err != ErrPasswordLength {
 		t.Errorf("short password: got %v", err)
 	}
 }

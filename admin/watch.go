@@ -164,9 +164,9 @@ func (k Kind) IsEvent() bool {
 	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died, Upgraded}, k)
 }
 
-// Witness wraps an HTTP API of this node and records the changes that do not come from the admin UI, such as those from curl,
+// RecordChanges wraps an HTTP API of this node and records the changes that do not come from the admin UI, such as those from curl,
 // nsqadmin or the CLI. Creates and publishes are not recorded.
-func (a *Admin) Witness(h http.Handler) http.Handler {
+func (a *Admin) RecordChanges(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		kind := kindOf(req.URL.Path)
 		recorded := kind != "" && !slices.Contains([]Kind{CreateTopic, CreateChannel, Publish}, kind)

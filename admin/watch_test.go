@@ -52,7 +52,7 @@ func TestNodeEventsAreRecorded(t *testing.T) {
 
 func TestHTTPChangesAreRecorded(t *testing.T) {
 	a := newFakeFleet(1, fakeStats(1)).admin()
-	h := a.Witness(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+	h := a.RecordChanges(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if req.URL.Query().Get("topic") == "none" {
 			w.WriteHeader(http.StatusNotFound)
 		}

@@ -8,7 +8,7 @@ import (
 
 // Draining empties the node before it is removed.
 type Draining interface {
-	Usual() node.DrainOptions
+	Defaults() node.DrainOptions
 	Drain(node.DrainOptions) error
 	Cancel() error
 	Draining() bool
@@ -22,7 +22,7 @@ var (
 
 // drain starts draining and returns at once. GET /drain shows the progress.
 func (a *Nsqd) drain(_ *http.Request, q *params) (any, error) {
-	o := a.Draining.Usual()
+	o := a.Draining.Defaults()
 	o.Wait = q.duration("wait", o.Wait, 0, errInvalidWait)
 	o.Timeout = q.duration("timeout", o.Timeout, 1, errInvalidTimeout)
 	o.Stay = q.optIn("stay")

@@ -142,7 +142,7 @@ func parseNext(text string) (r queue.Reading, err error) {
 	return r, json.Unmarshal(b, &r)
 }
 
-func messageLine(topic string, m *node.Kept) []byte {
+func messageLine(topic string, m *node.RetainedMessage) []byte {
 	line := api.KeptMessage{Topic: topic, ID: m.ID.String(), Timestamp: time.Unix(0, m.Timestamp).UTC(), Node: m.Node}
 	if utf8.ValidString(m.Body) {
 		line.Body = &m.Body

@@ -69,7 +69,7 @@ type Drainer struct {
 	done    chan struct{}      // closed when that, or the last one, has ended
 }
 
-// NewDrainer returns a Drainer that transfers messages over streams, or only waits for consumers if that is nil. Usual returns
+// NewDrainer returns a Drainer that transfers messages over streams, or only waits for consumers if that is nil. Defaults returns
 // defaults.
 func NewDrainer(n *Node, streams Streams, defaults DrainOptions) *Drainer {
 	d := &Drainer{node: n, streams: streams, defaults: defaults, log: n.o.Log, left: make(chan struct{}),
@@ -78,8 +78,8 @@ func NewDrainer(n *Node, streams Streams, defaults DrainOptions) *Drainer {
 	return d
 }
 
-// Usual returns the options that were given to NewDrainer.
-func (d *Drainer) Usual() DrainOptions { return d.defaults }
+// Defaults returns the options that were given to NewDrainer.
+func (d *Drainer) Defaults() DrainOptions { return d.defaults }
 
 // Left is closed when the node is empty and should stop.
 func (d *Drainer) Left() <-chan struct{} { return d.left }

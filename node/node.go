@@ -152,7 +152,7 @@ func (n *Node) Topic(name string) (*queue.Topic, error) {
 // deleted a moment ago, because consumers reconnect before they learn of the delete. A node that is alone always creates it, like a
 // stock nsqd.
 func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
-	if n.broker.FindTopic(topic) == nil && n.o.LiveNodes() > 0 && n.registry.RecentlyDeleted(topic) {
+	if n.broker.FindTopic(topic) == nil && n.o.LiveNodes() > 0 && n.registry.StillDeleted(topic) {
 		return nil, ErrDeleted
 	}
 	t, err := n.Topic(topic)
@@ -170,7 +170,7 @@ func (n *Node) Channels(topic string) []string {
 		<-n.o.Synced
 	}
 	known := n.registry.Channels(topic)
-	if n.o.Neighbours != nil && !n.registry.DeletedLately(topic) {
+	if n.o.Neighbours != nil && !n.registry.RecentlyDeleted(topic) {
 		known = append(known, n.o.Neighbours(topic)...)
 	}
 	if n.o.Known != nil {

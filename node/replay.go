@@ -320,15 +320,15 @@ func (n *Node) replayHere(t *queue.Topic, q question, without []string, a *answe
 	return err
 }
 
-// Kept is a message of a topic's history.
-type Kept struct {
+// RetainedMessage is a message of a topic's history.
+type RetainedMessage struct {
 	message.Message
 	Node string // TCP address of the node that has it
 }
 
 // Page is a part of a topic's history, in the order of the timestamps.
 type Page struct {
-	Messages []Kept
+	Messages []RetainedMessage
 	Places   map[string]uint64 // next position in each journal
 	More     bool              // there are later messages
 	Missing  []string          // nodes whose messages no answer covered
@@ -396,12 +396,12 @@ func joinPages(pages map[string]queue.Page, nodes map[string]string, most int) P
 	})
 	for n, c := range all {
 		if p := pages[c.journal]; n < most && c.at <= last {
-			joined.Messages = append(joined.Messages, Kept{p.Messages[c.i], nodes[c.journal]})
+			joined.Messages = append(joined.Messages, RetainedMessage{p.Messages[c.i], nodes[c.journal]})
 		} else {
 			joined.More = true
 			joined.Places[c.journal] = min(joined.Places[c.journal], p.Numbers[c.i])
 		}
 	}
-	slices.SortStableFunc(joined.Messages, func(a, b Kept) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
+	slices.SortStableFunc(joined.Messages, func(a, b RetainedMessage) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
 	return joined
 }

@@ -276,7 +276,7 @@ func (n *Node) decodeAndCheck(encoded []byte) (b transferBatch, err error) {
 			return b, fmt.Errorf("message too big %d > %d", len(b.messages[i].Body), limit)
 		}
 	}
-	if n.broker.FindTopic(b.topic) == nil && n.registry.RecentlyDeleted(b.topic) {
+	if n.broker.FindTopic(b.topic) == nil && n.registry.StillDeleted(b.topic) {
 		return b, ErrDeleted
 	}
 	return b, nil

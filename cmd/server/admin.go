@@ -31,7 +31,7 @@ func (s *Server) openUsers() (err error) {
 // guard wraps an HTTP API: it records changes in the admin's event log and, if there is a users file, checks tokens.
 func (s *Server) guard(api http.Handler) http.Handler {
 	if s.admin != nil {
-		api = s.admin.Witness(api)
+		api = s.admin.RecordChanges(api)
 	}
 	if s.users == nil {
 		return api

@@ -111,7 +111,7 @@ type takeoverBroker struct {
 func (b takeoverBroker) AddJournal(id string, j *journal.Journal, copies int, own bool) error {
 	for _, name := range j.Topics() {
 		topic, _ := queue.SplitQueueName(name)
-		if b.FindTopic(topic) == nil && b.server.registry.RecentlyDeleted(topic) {
+		if b.FindTopic(topic) == nil && b.server.registry.StillDeleted(topic) {
 			if err := j.Topic(name).Remove(); err != nil {
 				return err
 			}
@@ -151,7 +151,7 @@ func (s *Server) createMissingQueue(n missingQueue) bool {
 	if t != nil && (n.channel == "" || t.FindChannel(n.channel) != nil) {
 		return true
 	}
-	if !s.registry.Known(n.topic, n.channel) || s.registry.DeletedLately(n.topic) {
+	if !s.registry.Known(n.topic, n.channel) || s.registry.RecentlyDeleted(n.topic) {
 		return false
 	}
 	var err error

@@ -215,7 +215,7 @@ func (s *Server) handleReloadAndDrain() error {
 		s.reloadKeys()
 	})
 	s.life.onSignal("drains", s.drain, func() {
-		if err := s.drainer.Drain(s.drainer.Usual()); err != nil {
+		if err := s.drainer.Drain(s.drainer.Defaults()); err != nil {
 			s.log.Warn("failed to drain", "err", err)
 		}
 	})

@@ -286,23 +286,23 @@ func (t *pubTool) status() string {
 
 // PubSummary is the result of pub.
 type PubSummary struct {
-	Topic     string           `json:"topic"`
-	Messages  int64            `json:"messages"`
-	Bytes     int64            `json:"bytes"`
-	Empty     int64            `json:"empty_skipped"`
-	NotUTF8   int64            `json:"not_utf8,omitempty"` // messages of a text that are not in UTF-8
-	Twice     int64            `json:"maybe_twice"`
-	Seconds   float64          `json:"seconds"`
-	PerSecond float64          `json:"messages_per_second"`
-	Nodes     map[string]int64 `json:"nodes"`
-	Error     string           `json:"error,omitempty"`
+	Topic          string           `json:"topic"`
+	Messages       int64            `json:"messages"`
+	Bytes          int64            `json:"bytes"`
+	Empty          int64            `json:"empty_skipped"`
+	NotUTF8        int64            `json:"not_utf8,omitempty"` // messages of a text that are not in UTF-8
+	MaybeDuplicate int64            `json:"maybe_twice"`
+	Seconds        float64          `json:"seconds"`
+	PerSecond      float64          `json:"messages_per_second"`
+	Nodes          map[string]int64 `json:"nodes"`
+	Error          string           `json:"error,omitempty"`
 }
 
 func (t *pubTool) summary(std cli.Stdio, err error) error {
 	elapsed := time.Since(t.started)
 	s := PubSummary{
 		Topic: t.topic, Messages: t.done.messages.Load(), Bytes: t.done.bytes.Load(), Empty: t.done.empty.Load(), NotUTF8: t.done.notUTF8.Load(),
-		Seconds: elapsed.Seconds(), PerSecond: cli.PerSecond(t.done.messages.Load(), elapsed), Twice: t.pool.close(), Nodes: t.pool.sent,
+		Seconds: elapsed.Seconds(), PerSecond: cli.PerSecond(t.done.messages.Load(), elapsed), MaybeDuplicate: t.pool.close(), Nodes: t.pool.sent,
 	}
 	if err != nil {
 		s.Error = err.Error()
@@ -326,8 +326,8 @@ func (s *PubSummary) text(elapsed time.Duration, interrupted bool) string {
 	if s.NotUTF8 > 0 {
 		text += fmt.Sprintf("; not in UTF-8, and published as they are: %s", cli.Plural(s.NotUTF8, "message"))
 	}
-	if s.Twice > 0 {
-		text += fmt.Sprintf("; up to %s may be there twice", cli.Plural(s.Twice, "message"))
+	if s.MaybeDuplicate > 0 {
+		text += fmt.Sprintf("; up to %s may be there twice", cli.Plural(s.MaybeDuplicate, "message"))
 	}
 	if interrupted {
 		text += "; interrupted"

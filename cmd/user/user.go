@@ -87,7 +87,7 @@ func (t *tool) add(ctx context.Context, name, word string, std cli.Stdio) error 
 		return err
 	}
 	if password == "" {
-		return admin.ErrWeak
+		return admin.ErrPasswordLength
 	}
 	return cli.Done(std, admin.AddUser(t.file, name, role, password), "added %s as %s", name, role)
 }

@@ -34,7 +34,7 @@ func TestCatalogDeleteCoversOnlyEarlierTopics(t *testing.T) {
 		if i := r.IntentsOf("t"); !here || len(i) != 1 || !i[0].Covers(created) {
 			t.Errorf("intents %v for a topic created at %v", i, created)
 		}
-		if r.View().Topic("t") != nil || !r.DeletedLately("t") {
+		if r.View().Topic("t") != nil || !r.RecentlyDeleted("t") {
 			t.Error("a deleted topic is shown")
 		}
 		r.RemoveTopic("t")

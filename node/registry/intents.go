@@ -180,14 +180,14 @@ func (r *Registry) LookupJSON(topic string) []byte {
 	return nil
 }
 
-// RecentlyDeleted reports whether a topic was deleted in the last 45 s and does not exist again. A consumer that returns to such
+// StillDeleted reports whether a topic was deleted in the last 45 s and does not exist again. A consumer that returns to such
 // a topic does not mean to create it.
-func (r *Registry) RecentlyDeleted(topic string) bool {
-	return r.View().Topic(topic) == nil && r.DeletedLately(topic)
+func (r *Registry) StillDeleted(topic string) bool {
+	return r.View().Topic(topic) == nil && r.RecentlyDeleted(topic)
 }
 
-// DeletedLately reports whether a topic was deleted in the last 45 s, whether or not it exists again.
-func (r *Registry) DeletedLately(topic string) bool {
+// RecentlyDeleted reports whether a topic was deleted in the last 45 s, whether or not it exists again.
+func (r *Registry) RecentlyDeleted(topic string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t, now := r.index.topics[topic], r.clock.now()

@@ -140,25 +140,25 @@ func TestConcurrentIntentsAgree(t *testing.T) {
 	}
 }
 
-func TestRecentlyDeleted(t *testing.T) {
+func TestDeleteIsRememberedFor45Seconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, late := newTest(1), newTest(2), newTest(3)
 		for _, r := range []*Registry{a, b, late} {
 			runUntilCleanup(t, r)
 		}
-		if a.RecentlyDeleted("t") {
+		if a.StillDeleted("t") {
 			t.Error("an unknown topic counts as recently deleted")
 		}
 		a.SetTopic("t", with())
 		deleteTopic(a, "t")
 		pull(t, b, a)
 		time.Sleep(44 * time.Second)
-		if !a.RecentlyDeleted("t") || !b.RecentlyDeleted("t") {
+		if !a.StillDeleted("t") || !b.StillDeleted("t") {
 			t.Error("not recently deleted after 44 s")
 		}
 		time.Sleep(2 * time.Second)
 		pull(t, late, b)
-		if a.RecentlyDeleted("t") || b.RecentlyDeleted("t") || late.RecentlyDeleted("t") {
+		if a.StillDeleted("t") || b.StillDeleted("t") || late.StillDeleted("t") {
 			t.Error("still recently deleted after 46 s on some node")
 		}
 		a.RemoveTopic("t")
@@ -166,7 +166,7 @@ func TestRecentlyDeleted(t *testing.T) {
 		deleteTopic(b, "t")
 		b.RemoveTopic("t")
 		b.SetTopic("t", with())
-		if b.RecentlyDeleted("t") {
+		if b.StillDeleted("t") {
 			t.Error("a topic that exists again counts as recently deleted")
 		}
 	})

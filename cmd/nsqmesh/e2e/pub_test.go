@@ -30,7 +30,7 @@ func TestPub(t *testing.T) {
 	t.Run("lines of standard input", func(t *testing.T) {
 		var s tools.PubSummary
 		mustUse(t, node, "one\n\ntwo\nthree", &s, "pub", "--topic=lines")
-		if s.Messages != 3 || s.Bytes != 11 || s.Empty != 1 || s.Twice != 0 || s.Nodes[node.addr.TCP] != 3 {
+		if s.Messages != 3 || s.Bytes != 11 || s.Empty != 1 || s.MaybeDuplicate != 0 || s.Nodes[node.addr.TCP] != 3 {
 			t.Errorf("%+v", s)
 		}
 		if got := takeAll(t, node, "lines", 3); !slices.Equal(got, []string{"one", "two", "three"}) {
