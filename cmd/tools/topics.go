@@ -87,7 +87,8 @@ func (t *topicsTool) printNames(all []string, std cli.Stdio) error {
 }
 
 // topicRows returns the topics of lookups and of nodes.
-func topicRows(known []string, sums map[channelKey]counters) (rows []TopicRow) {
+func topicRows(known []string, sums map[channelKey]counters) []TopicRow {
+	rows := []TopicRow{}          // never null in JSON
 	for _, topic := range known { // which may be on no node
 		if key := (channelKey{topic, ""}); sums[key].Nodes == 0 {
 			sums[key] = counters{}

@@ -17,6 +17,10 @@ import (
 func TestToolsThatLook(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
+	var none struct{ Topics []tools.TopicRow }
+	if mustUse(t, nodes[0], "", &none, "topics"); none.Topics == nil {
+		t.Error("without topics the JSON has null, want an empty list")
+	}
 	for i, n := range nodes {
 		post(t, n.nsqd("/topic/create?topic=orders"), "")
 		post(t, n.nsqd("/channel/create?topic=orders&channel=billing"), "")
