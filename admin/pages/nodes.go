@@ -174,6 +174,6 @@ func (p *Pages) drain(v *visit) error {
 	}
 	body.Channels = table{list: unsorted, Caption: "Channels with messages", Noun: "channel", Rows: p.addSparklines(v, rows),
 		Empty: "No messages remain."}
-	v.Title, v.JSON, v.Body = "Drain "+n.Name, "/api/v1/nodes/"+n.Name, body
+	v.Title, v.JSON, v.Body = "Drain "+n.Name, "/api/v1/nodes/"+url.PathEscape(n.Name), body
 	return nil
 }
