@@ -111,8 +111,10 @@ func TestRegistrarSendsAllTopicsAndChanges(t *testing.T) {
 	f.waitFor(t, "UNREGISTER new c")
 	q.remove("full")
 	f.waitFor(t, "UNREGISTER full")
-	if strings.Count(strings.Join(f.waitFor(t), "\n"), "magic") != 0 {
-		t.Error("a repeated address is connected twice")
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.conns) != 1 {
+		t.Errorf("an address that is listed twice got %d connections, want 1", len(f.conns))
 	}
 }
 
