@@ -298,7 +298,7 @@ func (c *conn) authenticate(parameter []byte) error {
 	if parameter != nil {
 		return fail(invalid, "AUTH invalid number of parameters")
 	}
-	secret, err := c.readDocument("AUTH")
+	secret, err := c.readBody("AUTH")
 	if err != nil {
 		return err
 	}
@@ -345,7 +345,7 @@ func (c *conn) authorize() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.auth = a
-	c.known.Authed, c.known.AuthIdentity, c.known.AuthIdentityURL = true, a.Identity, a.IdentityURL
+	c.info.Authed, c.info.AuthIdentity, c.info.AuthIdentityURL = true, a.Identity, a.IdentityURL
 	return nil
 }
 

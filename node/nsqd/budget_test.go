@@ -20,7 +20,7 @@ func still(t testing.TB, h *harness) *conn {
 	c.in.buf = &buffer{make([]byte, sharedBuffer)}
 	c.out.dst = io.Discard
 	c.work = new(work)
-	c.consumer.refuse = c.refuse
+	c.consumer.refuse = c.refuseResponse
 	ch, err := realBroker{h.broker}.Channel("t", "c")
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func (c *conn) commands(t testing.TB, text string) {
 	for len(c.in.unread) > 0 {
 		line, err := c.in.line()
 		if err == nil {
-			err = c.do(line)
+			err = c.handleCommand(line)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -75,7 +75,7 @@ func TestAllocations(t *testing.T) {
 		for range (runs + 2) * deliveryMessages / batch {
 			c.commands(t, pubs)
 		}
-		p := deliveries.Get().(*delivery)
+		p := deliveryBuffers.Get().(*deliveryBuffer)
 		within(t, 0, func() {
 			if !c.consumer.deliverBatch(p) {
 				t.Fatal("nothing to deliver")

@@ -43,7 +43,7 @@ type conn struct {
 	auth *Authorization
 
 	mu        sync.Mutex  // guards what follows. Only the connection's goroutine writes, so it reads without the lock
-	known     ClientStats // without the counters that change with every message
+	info      ClientStats // without the counters that change with every message
 	published map[string]*destination
 }
 
@@ -60,7 +60,9 @@ func newConn(s *Server, raw net.Conn) *conn {
 	}
 	c.consumer.out = &c.out
 	host := remoteHost(raw)
-	c.known = ClientStats{Client: api.Client{ClientID: host, Hostname: host, Version: "V2", RemoteAddress: raw.RemoteAddr().String(), Connected: time.Now().Unix()}}
+	c.info = ClientStats{Client: api.Client{
+		ClientID: host, Hostname: host, Version: "V2", RemoteAddress: raw.RemoteAddr().String(), Connected: time.Now().Unix(),
+	}}
 	return c
 }
 
@@ -77,14 +79,14 @@ func remoteHost(c net.Conn) string {
 // that idle connections need no bigger stack.
 func (c *conn) Serve() {
 	c.server.o.Log.Debug("client connected", "client", c.raw.RemoteAddr())
-	err := c.converse()
-	if pending := c.execute(); pending != nil { // commands from before the end
+	err := c.commandLoop()
+	if pending := c.executeGathered(); pending != nil { // commands from before the end
 		err = pending
 	}
 	c.out.setHeartbeat(0)
 	c.consumer.end()
 	if !c.endedByStop(err) {
-		c.explain(err)
+		c.sendFinalError(err)
 	}
 	c.raw.Close()
 	c.consumer.delivering.Wait()
@@ -105,8 +107,8 @@ func (c *conn) logEnd(err error) {
 	log.Debug("client disconnected", "err", err)
 }
 
-// converse reads and executes commands until there are no more, or one is fatal.
-func (c *conn) converse() error {
+// commandLoop reads and executes commands until there are no more, or one is fatal.
+func (c *conn) commandLoop() error {
 	c.in.setDeadline(time.Now().Add(c.server.o.ClientTimeout))
 	magic, _, err := c.in.next(len(magicV2))
 	if err != nil {
@@ -121,8 +123,8 @@ func (c *conn) converse() error {
 			if err := c.flush(); err != nil {
 				return err
 			}
-			if w := c.work; w != nil && cap(w.messages) <= mostKept && cap(w.answers) <= 16*mostKept {
-				works.Put(w)
+			if w := c.work; w != nil && cap(w.messages) <= maxPooledMessages && cap(w.answers) <= 16*maxPooledMessages {
+				workPool.Put(w)
 			}
 			c.work = nil
 		}
@@ -130,7 +132,7 @@ func (c *conn) converse() error {
 		if err != nil {
 			return err
 		}
-		if err := c.do(line); err != nil {
+		if err := c.handleCommand(line); err != nil {
 			return err
 		}
 	}
@@ -142,12 +144,12 @@ func (c *conn) setHeartbeat() {
 	c.out.setHeartbeat(c.agreed.heartbeat)
 }
 
-// do executes one command. Publishes and FIN, REQ, TOUCH are gathered as long as the same command follows.
+// handleCommand executes one command. Publishes and FIN, REQ, TOUCH are gathered as long as the same command follows.
 //
 // Every single space of a line separates two words, so two spaces in a row have an empty one between them. A missing parameter is nil.
-func (c *conn) do(line []byte) error {
+func (c *conn) handleCommand(line []byte) error {
 	if c.work == nil {
-		c.work = works.Get().(*work)
+		c.work = workPool.Get().(*work)
 	}
 	verb, rest, _ := bytes.Cut(line, space)
 	first, rest, _ := bytes.Cut(rest, space)
@@ -171,7 +173,7 @@ func (c *conn) do(line []byte) error {
 		k = touch
 	}
 	if k != c.work.kind {
-		if err := c.execute(); err != nil {
+		if err := c.executeGathered(); err != nil {
 			return err
 		}
 	}
@@ -179,7 +181,7 @@ func (c *conn) do(line []byte) error {
 	case pub, dpub, mpub:
 		return c.publish(k, first, second)
 	case fin, req, touch:
-		return c.respond(k, first, second)
+		return c.gatherResponse(k, first, second)
 	}
 	switch string(verb) {
 	case "NOP":
@@ -241,17 +243,17 @@ var kinds = [...]struct {
 	touch: {"TOUCH", touchFailed},
 }
 
-// mostKept is the largest work that returns to the pool, in messages. An unusually big MPUB makes larger ones.
-const mostKept = 8 << 10
+// maxPooledMessages is the largest work that returns to the pool, in messages. An unusually big MPUB makes larger ones.
+const maxPooledMessages = 8 << 10
 
-var works = sync.Pool{New: func() any { return new(work) }}
+var workPool = sync.Pool{New: func() any { return new(work) }}
 
 // flush executes the gathered commands and sends all answers.
 func (c *conn) flush() error {
 	if c.work == nil {
 		return nil
 	}
-	err := c.execute()
+	err := c.executeGathered()
 	if err != nil || len(c.work.answers) == 0 {
 		return err
 	}
@@ -262,8 +264,8 @@ func (c *conn) flush() error {
 	return err
 }
 
-// execute executes the gathered commands and keeps their answers.
-func (c *conn) execute() (err error) {
+// executeGathered executes the gathered commands and keeps their answers.
+func (c *conn) executeGathered() (err error) {
 	w := c.work
 	if w == nil || w.kind == other {
 		return nil
@@ -273,7 +275,7 @@ func (c *conn) execute() (err error) {
 		clear(w.messages) // so that the pool holds no bodies
 		w.messages, w.bodies, w.ends = w.messages[:0], w.bodies[:0], w.ends[:0]
 	} else {
-		err = c.settle()
+		err = c.applyResponses()
 		w.ids, w.delays = w.ids[:0], w.delays[:0]
 	}
 	w.kind = other
@@ -286,9 +288,9 @@ const (
 	lingerBytes = 8 << 20
 )
 
-// explain sends the client the error that ends the connection, and gives it time to read it: closing a socket with unread input would
+// sendFinalError sends the client the error that ends the connection, and gives it time to read it: closing a socket with unread input would
 // reset the connection and could destroy the frame in transit.
-func (c *conn) explain(err error) {
+func (c *conn) sendFinalError(err error) {
 	var f *failure
 	refused := errors.As(err, &f)
 	if !refused && !errors.Is(err, errLineTooLong) {

@@ -15,19 +15,19 @@ import (
 
 // consumer delivers the messages of a channel. When the channel wakes it, a second goroutine delivers until nothing is left, and exits.
 // But a FIN makes room, so the channel wakes the consumer that sent it, and starting a goroutine for that costs more than delivering. So
-// while the connection executes FINs, REQs or TOUCHes (settling), Wake only records the call (owed), and the connection's own goroutine
-// delivers right afterwards. After a few batches it leaves the rest to the second goroutine, because it must keep reading.
+// while the connection executes FINs, REQs or TOUCHes (responding), Wake only records the call (wakePending), and the connection's own
+// goroutine delivers right afterwards. After a few batches it leaves the rest to the second goroutine, because it must keep reading.
 // BenchmarkConsume, RDY 1 and 100: a fifth and a quarter less CPU per message, client included.
 type consumer struct {
 	sub    *queue.Subscription // nil before SUB
 	out    *writer
 	refuse func(i int, err error) // appends the error frame for the ith gathered id
 
-	settling, owed atomic.Bool
+	responding, wakePending atomic.Bool
 
 	mu         sync.Mutex // guards what follows
 	running    bool       // the second goroutine exists
-	again      bool       // it was woken since it took messages last
+	woken      bool       // it was woken since it took messages last
 	ended      bool       // nothing will be delivered any more
 	delivering sync.WaitGroup
 }
@@ -43,15 +43,15 @@ const (
 	directBody       = 32 << 10
 )
 
-// delivery holds the buffers for delivering: the messages taken and their frames. Consumers share them through a pool.
-type delivery struct {
+// deliveryBuffer holds the buffers for delivering: the messages taken and their frames. Consumers share them through a pool.
+type deliveryBuffer struct {
 	messages []message.Message
 	used     int // messages that may hold bodies
 	frames   []byte
 }
 
-var deliveries = sync.Pool{New: func() any {
-	return &delivery{messages: make([]message.Message, 0, deliveryMessages), frames: make([]byte, 0, deliveryBytes)}
+var deliveryBuffers = sync.Pool{New: func() any {
+	return &deliveryBuffer{messages: make([]message.Message, 0, deliveryMessages), frames: make([]byte, 0, deliveryBytes)}
 }}
 
 // String returns the client's address.
@@ -62,15 +62,15 @@ func (s *consumer) Close() { s.out.conn.Close() }
 
 // Wake signals that the channel has messages for this consumer. It never blocks, and calls may coalesce.
 func (s *consumer) Wake() {
-	if s.settling.Load() {
-		s.owed.Store(true)
-		if s.settling.Load() || !s.owed.Swap(false) {
+	if s.responding.Load() {
+		s.wakePending.Store(true)
+		if s.responding.Load() || !s.wakePending.Swap(false) {
 			return // the connection's goroutine will see it, or has seen it
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.again = true
+	s.woken = true
 	if !s.running && !s.ended {
 		s.running = true
 		s.delivering.Go(s.run)
@@ -81,8 +81,8 @@ func (s *consumer) Wake() {
 func (s *consumer) run() {
 	for {
 		s.mu.Lock()
-		s.running = s.again && !s.ended
-		s.again = false
+		s.running = s.woken && !s.ended
+		s.woken = false
 		done := !s.running
 		s.mu.Unlock()
 		if done {
@@ -105,19 +105,19 @@ func (s *consumer) end() {
 
 // deliver delivers up to the given number of batches and reports whether there may be more.
 func (s *consumer) deliver(batches int) bool {
-	d, more := deliveries.Get().(*delivery), true
+	d, more := deliveryBuffers.Get().(*deliveryBuffer), true
 	for ; more && batches > 0; batches-- {
 		more = s.deliverBatch(d)
 	}
 	clear(d.messages[:d.used]) // so that the pool holds no bodies
 	d.used = 0
-	deliveries.Put(d)
+	deliveryBuffers.Put(d)
 	return more
 }
 
 // deliverBatch takes the messages that the consumer may have and writes them at once; waiting for more would only delay them. It
 // holds the writer's lock meanwhile, so that no message can follow CLOSE_WAIT.
-func (s *consumer) deliverBatch(d *delivery) bool {
+func (s *consumer) deliverBatch(d *deliveryBuffer) bool {
 	s.out.Lock()
 	defer s.out.Unlock()
 	if s.out.closed {
@@ -156,8 +156,8 @@ func (s *consumer) deliverBatch(d *delivery) bool {
 
 const idLength = 16
 
-// respond checks a FIN, REQ or TOUCH and gathers it.
-func (c *conn) respond(k kind, text, delay []byte) error {
+// gatherResponse checks a FIN, REQ or TOUCH and gathers it.
+func (c *conn) gatherResponse(k kind, text, delay []byte) error {
 	verb := kinds[k].verb
 	if c.state.Load() == stateInit {
 		return fail(invalid, "cannot %s in current state", verb)
@@ -178,8 +178,8 @@ func (c *conn) respond(k kind, text, delay []byte) error {
 	w := c.work
 	id, valid := message.ParseID(text)
 	if !valid { // no message has such an id
-		err := c.execute()
-		w.answers = appendNotSettled(w.answers, k, text, queue.ErrNotInFlight)
+		err := c.executeGathered()
+		w.answers = appendResponseError(w.answers, k, text, queue.ErrNotInFlight)
 		return err
 	}
 	w.ids, w.kind = append(w.ids, id), k
@@ -190,15 +190,15 @@ func (c *conn) respond(k kind, text, delay []byte) error {
 	return nil
 }
 
-// appendNotSettled appends the error frame of a FIN, REQ or TOUCH that found no message. The connection goes on.
-func appendNotSettled(b []byte, k kind, id []byte, err error) []byte {
+// appendResponseError appends the error frame of a FIN, REQ or TOUCH that found no message. The connection goes on.
+func appendResponseError(b []byte, k kind, id []byte, err error) []byte {
 	return appendFrame(b, frameError, string(kinds[k].failed)+" "+kinds[k].verb+" "+string(id)+" failed "+err.Error())
 }
 
-// settle finishes, requeues or touches the gathered messages, and delivers if that made room. Answers come first.
-func (c *conn) settle() error {
+// applyResponses finishes, requeues or touches the gathered messages, and delivers if that made room. Answers come first.
+func (c *conn) applyResponses() error {
 	w, s := c.work, &c.consumer
-	s.settling.Store(true)
+	s.responding.Store(true)
 	switch w.kind {
 	case fin:
 		c.in.pace.useful = s.sub.Finish(w.ids, s.refuse) / 4 // the consumer has work for a while
@@ -207,8 +207,8 @@ func (c *conn) settle() error {
 	case touch:
 		s.sub.Touch(w.ids, s.refuse)
 	}
-	s.settling.Store(false)
-	if !s.owed.Swap(false) {
+	s.responding.Store(false)
+	if !s.wakePending.Swap(false) {
 		return nil
 	}
 	w.kind = other // so that flush only sends
@@ -221,10 +221,10 @@ func (c *conn) settle() error {
 	return nil
 }
 
-// refuse appends the error frame for the ith gathered FIN, REQ or TOUCH.
-func (c *conn) refuse(i int, err error) {
+// refuseResponse appends the error frame for the ith gathered FIN, REQ or TOUCH.
+func (c *conn) refuseResponse(i int, err error) {
 	var id [idLength]byte
-	c.work.answers = appendNotSettled(c.work.answers, c.work.kind, c.work.ids[i].AppendHex(id[:0]), err)
+	c.work.answers = appendResponseError(c.work.answers, c.work.kind, c.work.ids[i].AppendHex(id[:0]), err)
 }
 
 // subscribe handles SUB, which is allowed once per connection.
@@ -253,14 +253,14 @@ func (c *conn) subscribe(first, second []byte) error {
 	if err := c.flush(); err != nil { // creating a topic may take long
 		return err
 	}
-	c.consumer.refuse = c.refuse
+	c.consumer.refuse = c.refuseResponse
 	sub, err := c.join(topic, channel)
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
 	c.consumer.sub = sub
-	c.known.Topic, c.known.Channel = topic, channel
+	c.info.Topic, c.info.Channel = topic, channel
 	c.mu.Unlock()
 	c.state.Store(stateSubscribed)
 	c.work.answers = append(c.work.answers, okFrame...)
@@ -311,8 +311,8 @@ func (c *conn) ready(text []byte) error {
 			return fail(invalid, "RDY could not parse count %s", text)
 		}
 	}
-	if most := c.server.o.MaxRdyCount; count < 0 || count > most {
-		return fail(invalid, "RDY count %d out of range 0-%d", count, most)
+	if limit := c.server.o.MaxRdyCount; count < 0 || count > limit {
+		return fail(invalid, "RDY count %d out of range 0-%d", count, limit)
 	}
 	if err := c.flush(); err != nil {
 		return err

@@ -63,9 +63,9 @@ var (
 	errClosed      = errors.New("connection is closed")
 )
 
-// reading returns the failure for an error while reading a part of a command. If the error comes from an earlier command, which was
+// readFailure returns the failure for an error while reading a part of a command. If the error comes from an earlier command, which was
 // executed before waiting for input, it stays as it is.
-func reading(err error, c code, format string, args ...any) error {
+func readFailure(err error, c code, format string, args ...any) error {
 	var before *failure
 	if errors.As(err, &before) {
 		return before

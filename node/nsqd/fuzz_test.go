@@ -45,7 +45,7 @@ func FuzzCommands(f *testing.F) {
 		case <-time.After(time.Minute):
 			t.Fatal("the connection outlives its input")
 		}
-		if got, most := allocated()-before, uint64(8<<20+200*len(input)); got > most && !raceEnabled {
+		if got, limit := allocated()-before, uint64(8<<20+200*len(input)); got > limit && !raceEnabled {
 			t.Errorf("%d bytes of input took %d of memory", len(input), got)
 		}
 		for _, topic := range h.broker.Topics() {

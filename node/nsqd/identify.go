@@ -65,7 +65,7 @@ func (c *conn) identify() error {
 	if c.state.Load() != stateInit {
 		return fail(invalid, "cannot IDENTIFY in current state")
 	}
-	body, err := c.readDocument("IDENTIFY")
+	body, err := c.readBody("IDENTIFY")
 	if err != nil {
 		return err
 	}
@@ -73,13 +73,13 @@ func (c *conn) identify() error {
 	if err := json.Unmarshal(body, &id); err != nil {
 		return fail(badBody, "IDENTIFY failed to decode JSON body").because(err)
 	}
-	if err := c.agreed.take(&id, &c.server.o); err != nil {
+	if err := c.agreed.apply(&id, &c.server.o); err != nil {
 		return err
 	}
 	c.mu.Lock()
-	c.known.ClientID, c.known.Hostname, c.known.UserAgent = id.ClientID, id.Hostname, id.UserAgent
-	c.known.Zone, c.known.Region = id.TopologyZone, id.TopologyRegion
-	c.known.SampleRate = c.agreed.terms.SampleRate
+	c.info.ClientID, c.info.Hostname, c.info.UserAgent = id.ClientID, id.Hostname, id.UserAgent
+	c.info.Zone, c.info.Region = id.TopologyZone, id.TopologyRegion
+	c.info.SampleRate = c.agreed.terms.SampleRate
 	c.mu.Unlock()
 	c.setHeartbeat()
 	if !id.FeatureNegotiation {
@@ -89,21 +89,21 @@ func (c *conn) identify() error {
 	return c.negotiate(&id)
 }
 
-// readDocument reads the body of IDENTIFY or AUTH. It is valid until more is read.
-func (c *conn) readDocument(verb string) ([]byte, error) {
-	n, err := c.size(verb, "body", c.server.o.MaxBodySize)
+// readBody reads the body of IDENTIFY or AUTH. It is valid until more is read.
+func (c *conn) readBody(verb string) ([]byte, error) {
+	n, err := c.readSize(verb, "body", c.server.o.MaxBodySize)
 	if err != nil {
 		return nil, err
 	}
 	b, _, err := c.in.next(n)
 	if err != nil {
-		return nil, reading(err, badBody, "%s failed to read body", verb)
+		return nil, readFailure(err, badBody, "%s failed to read body", verb)
 	}
 	return b, nil
 }
 
-// take checks and adopts the settings that a client asks for. The order decides which of several mistakes is reported.
-func (a *agreement) take(id *identity, o *Options) error {
+// apply checks and adopts the settings that a client asks for. The order decides which of several mistakes is reported.
+func (a *agreement) apply(id *identity, o *Options) error {
 	switch n := id.HeartbeatInterval; {
 	case n == 0:
 	case n == -1:
@@ -172,7 +172,7 @@ const defaultDeflateLevel = 6
 func (c *conn) negotiate(id *identity) error {
 	o := &c.server.o
 	// Layers that the connection has already are not granted again: the client would start a second one inside the first.
-	compressed := c.known.Deflate || c.known.Snappy
+	compressed := c.info.Deflate || c.info.Snappy
 	f := features{
 		MaxRdyCount:         o.MaxRdyCount,
 		Version:             o.Version,
@@ -225,7 +225,7 @@ func (c *conn) upgrade(f *features) error {
 		return err
 	}
 	c.work.answers = c.work.answers[:0]
-	early := c.in.replace() // sent before the client knew the answer, so it belongs to the new layer
+	early := c.in.prepareForLayer() // sent before the client knew the answer, so it belongs to the new layer
 	if f.TLS {
 		if err := c.startTLS(early); err != nil {
 			return err
@@ -253,10 +253,10 @@ func (c *conn) upgrade(f *features) error {
 		}
 		layer, c.in.src = w, flate.NewReader(in)
 	}
-	c.out.cover(out, out.Flush)
-	c.out.cover(layer, layer.Flush)
+	c.out.addLayer(out, out.Flush)
+	c.out.addLayer(layer, layer.Flush)
 	c.mu.Lock()
-	c.known.Snappy, c.known.Deflate = f.Snappy, f.Deflate
+	c.info.Snappy, c.info.Deflate = f.Snappy, f.Deflate
 	c.mu.Unlock()
 	return c.out.write(okFrame, true)
 }
@@ -275,10 +275,10 @@ func (c *conn) startTLS(early []byte) error {
 	}
 	below.records = newGather(c.raw)
 	c.in.src = t
-	c.out.cover(t, below.records.Flush)
+	c.out.addLayer(t, below.records.Flush)
 	c.tls = t
 	c.mu.Lock()
-	c.known.secure(t.ConnectionState())
+	c.info.setTLS(t.ConnectionState())
 	c.mu.Unlock()
 	return c.out.write(okFrame, true)
 }

@@ -28,7 +28,7 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 		return fail(invalid, "%s insufficient number of parameters", verb)
 	}
 	if c.to == nil || c.to.name != string(topic) {
-		if err := c.address(verb, topic); err != nil {
+		if err := c.setDestination(verb, topic); err != nil {
 			return err
 		}
 	}
@@ -41,17 +41,17 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 		if ms, ok = parseNumber(delay); !ok {
 			return fail(invalid, "%s could not parse timeout %s", verb, delay)
 		}
-		if most := c.server.o.MaxReqTimeout.Milliseconds(); ms < 0 || ms > most {
-			return fail(invalid, "%s timeout %d out of range 0-%d", verb, ms, most)
+		if limit := c.server.o.MaxReqTimeout.Milliseconds(); ms < 0 || ms > limit {
+			return fail(invalid, "%s timeout %d out of range 0-%d", verb, ms, limit)
 		}
 	}
-	n, err := c.size(verb, "message body", c.server.o.MaxMsgSize)
+	n, err := c.readSize(verb, "message body", c.server.o.MaxMsgSize)
 	if err != nil {
 		return err
 	}
 	body, own, err := c.in.next(n)
 	if err != nil {
-		return reading(err, badMessage, "%s failed to read message body", verb)
+		return readFailure(err, badMessage, "%s failed to read message body", verb)
 	}
 	if c.server.o.Auth != nil {
 		if err := c.mayPublish(verb); err != nil {
@@ -59,7 +59,7 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 		}
 	}
 	if c.to.topic == nil {
-		if err := c.open(k); err != nil {
+		if err := c.openTopic(k); err != nil {
 			return err
 		}
 	}
@@ -77,29 +77,29 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	return nil
 }
 
-// size reads the size of a body, of a message or of a whole command.
-func (c *conn) size(verb, what string, most int64) (int, error) {
+// readSize reads the size of a body, of a message or of a whole command.
+func (c *conn) readSize(verb, what string, limit int64) (int, error) {
 	code, short := badMessage, "message"
 	if what == "body" {
 		code, short = badBody, "body"
 	}
 	b, _, err := c.in.next(4)
 	if err != nil {
-		return 0, reading(err, code, "%s failed to read %s size", verb, what)
+		return 0, readFailure(err, code, "%s failed to read %s size", verb, what)
 	}
 	n := int64(int32(binary.BigEndian.Uint32(b)))
 	switch {
 	case n <= 0:
 		return 0, fail(code, "%s invalid %s size %d", verb, what, n)
-	case n > most:
-		return 0, fail(code, "%s %s too big %d > %d", verb, short, n, most)
+	case n > limit:
+		return 0, fail(code, "%s %s too big %d > %d", verb, short, n, limit)
 	}
 	return int(n), nil
 }
 
-// address executes the commands gathered for the previous topic and makes topic the destination.
-func (c *conn) address(verb string, topic []byte) error {
-	if err := c.execute(); err != nil {
+// setDestination executes the commands gathered for the previous topic and makes topic the destination.
+func (c *conn) setDestination(verb string, topic []byte) error {
+	if err := c.executeGathered(); err != nil {
 		return err
 	}
 	if c.to = c.published[string(topic)]; c.to != nil {
@@ -113,8 +113,8 @@ func (c *conn) address(verb string, topic []byte) error {
 	return nil
 }
 
-// open finds or creates the topic at the first publish to it. That may take long, so it sends pending answers first.
-func (c *conn) open(k kind) error {
+// openTopic finds or creates the topic at the first publish to it. That may take long, so it sends pending answers first.
+func (c *conn) openTopic(k kind) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
@@ -211,11 +211,11 @@ func (c *conn) publishMany() error {
 		}
 	}
 	if c.to.topic == nil {
-		if err := c.open(mpub); err != nil {
+		if err := c.openTopic(mpub); err != nil {
 			return err
 		}
 	}
-	size, err := c.size("MPUB", "body", c.server.o.MaxBodySize)
+	size, err := c.readSize("MPUB", "body", c.server.o.MaxBodySize)
 	if err != nil {
 		return err
 	}
@@ -229,8 +229,8 @@ func (c *conn) publishMany() error {
 	return nil
 }
 
-// mostMessages is how many messages fit in a body: each has a size and at least one byte.
-func mostMessages(maxBodySize int64) int64 { return (maxBodySize - 4) / 5 }
+// maxMessages is how many messages fit in a body: each has a size and at least one byte.
+func maxMessages(maxBodySize int64) int64 { return (maxBodySize - 4) / 5 }
 
 // addWhole adds the messages of an MPUB that b begins with and returns its size. It adds nothing and returns 0 if a part is
 // missing or wrong.
@@ -240,7 +240,7 @@ func (w *work) addWhole(b []byte, o *Options) int {
 		return 0
 	}
 	count := int64(int32(binary.BigEndian.Uint32(b)))
-	if count <= 0 || count > mostMessages(o.MaxBodySize) {
+	if count <= 0 || count > maxMessages(o.MaxBodySize) {
 		return 0
 	}
 	for range count {
@@ -267,28 +267,28 @@ func (c *conn) addPieces(size int) error {
 	}
 	b, _, err := c.in.next(4)
 	if err != nil {
-		return reading(err, badBody, "MPUB failed to read message count")
+		return readFailure(err, badBody, "MPUB failed to read message count")
 	}
 	count := int32(binary.BigEndian.Uint32(b))
-	if count <= 0 || int64(count) > mostMessages(c.server.o.MaxBodySize) {
+	if count <= 0 || int64(count) > maxMessages(c.server.o.MaxBodySize) {
 		return fail(badBody, "MPUB invalid message count %d", count)
 	}
 	w, bodies := c.work, slab{left: size}
 	for i := range count {
 		b, _, err := c.in.next(4)
 		if err != nil {
-			return reading(err, badMessage, "MPUB failed to read message(%d) body size", i)
+			return readFailure(err, badMessage, "MPUB failed to read message(%d) body size", i)
 		}
 		n := int(int32(binary.BigEndian.Uint32(b)))
 		if n <= 0 {
 			return fail(badMessage, "MPUB invalid message(%d) body size %d", i, n)
 		}
-		if most := c.server.o.MaxMsgSize; int64(n) > most {
-			return fail(badMessage, "MPUB message too big %d > %d", n, most)
+		if limit := c.server.o.MaxMsgSize; int64(n) > limit {
+			return fail(badMessage, "MPUB message too big %d > %d", n, limit)
 		}
 		b, own, err := c.in.next(n)
 		if err != nil {
-			return reading(err, badMessage, "MPUB failed to read message body")
+			return readFailure(err, badMessage, "MPUB failed to read message body")
 		}
 		body := ""
 		if own {

@@ -76,7 +76,7 @@ func (r *reader) line() ([]byte, error) {
 func (r *reader) next(n int) (b []byte, own bool, err error) {
 	for len(r.unread) < n {
 		if n > ownBuffer {
-			b, err = r.long(n)
+			b, err = r.readLong(n)
 			return b, true, err
 		}
 		if err := r.fill(); err != nil {
@@ -87,9 +87,9 @@ func (r *reader) next(n int) (b []byte, own bool, err error) {
 	return b, false, nil
 }
 
-// long reads n bytes into an allocation of their own.
-func (r *reader) long(n int) ([]byte, error) {
-	if err := r.prepare(); err != nil {
+// readLong reads n bytes into an allocation of their own.
+func (r *reader) readLong(n int) ([]byte, error) {
+	if err := r.prepareRead(); err != nil {
 		return nil, err
 	}
 	b := append(make([]byte, 0, min(n, max(firstPart, len(r.unread)))), r.unread...)
@@ -109,7 +109,7 @@ func (r *reader) long(n int) ([]byte, error) {
 
 // fill waits for more input.
 func (r *reader) fill() error {
-	if err := r.prepare(); err != nil {
+	if err := r.prepareRead(); err != nil {
 		return err
 	}
 	if len(r.unread) == 0 && r.waiter != nil {
@@ -165,10 +165,10 @@ func (r *reader) setDeadline(t time.Time) {
 	r.conn.SetReadDeadline(t)
 }
 
-// prepare must be called before reading from the connection. A client that has sent a command since the last call gets the whole timeout
-// for the next one. Setting the deadline for every command would be a tenth of the cost of a single message, so the timeout may fire
-// slightly late.
-func (r *reader) prepare() error {
+// prepareRead flushes and renews the deadline. It must be called before reading from the connection. A client that has sent a command
+// since the last call gets the whole timeout for the next one. Setting the deadline for every command would be a tenth of the cost of a
+// single message, so the timeout may fire slightly late.
+func (r *reader) prepareRead() error {
 	if err := r.flush(); err != nil {
 		return err
 	}
@@ -205,9 +205,9 @@ func (r *reader) read(b []byte) (int, error) {
 	return 0, io.ErrNoProgress
 }
 
-// replace returns the input that is already buffered, and prepares for reading from a layer on top of the connection. From then on the
+// prepareForLayer returns the input that is already buffered, and prepares for reading from a layer on top of the connection. From then on the
 // connection keeps its buffer, because only the layer knows when there is input.
-func (r *reader) replace() (early []byte) {
+func (r *reader) prepareForLayer() (early []byte) {
 	early, r.unread = bytes.Clone(r.unread), nil
 	if r.waiter != nil {
 		r.stopCoalescing()

@@ -15,7 +15,7 @@ type ClientStats struct {
 
 func (c *conn) stats() ClientStats {
 	c.mu.Lock()
-	s, sub := c.known, c.consumer.sub
+	s, sub := c.info, c.consumer.sub
 	for _, to := range c.published {
 		if n := to.count.Load(); n > 0 {
 			s.PubCounts = append(s.PubCounts, api.PubCount{Topic: to.name, Count: n})
@@ -31,8 +31,8 @@ func (c *conn) stats() ClientStats {
 	return s
 }
 
-// secure adds the TLS details of the connection. TLS 1.3 cipher suites get their names, where a stock nsqd shows "Unknown 4865".
-func (s *ClientStats) secure(t tls.ConnectionState) {
+// setTLS adds the TLS details of the connection. TLS 1.3 cipher suites get their names, where a stock nsqd shows "Unknown 4865".
+func (s *ClientStats) setTLS(t tls.ConnectionState) {
 	s.TLS = true
 	s.CipherSuite = tls.CipherSuiteName(t.CipherSuite)
 	s.TLSVersion = tlsVersion(t.Version)

@@ -94,8 +94,8 @@ func (w *writer) setHeartbeat(interval time.Duration) {
 	})
 }
 
-// cover sends all further output through a layer on top of the connection. flush passes on the layer's buffered output.
-func (w *writer) cover(layer io.Writer, flush func() error) {
+// addLayer sends all further output through a layer on top of the connection. flush passes on the layer's buffered output.
+func (w *writer) addLayer(layer io.Writer, flush func() error) {
 	below := w.flush
 	w.dst, w.flush = layer, func() error {
 		if err := flush(); err != nil || below == nil {
