@@ -168,8 +168,8 @@ func (b *Broker) Topic(name string) (*Topic, error) {
 	return t, nil
 }
 
-// findOrAdd returns a topic, and adds it if it is missing. most limits the number of topics; 0 is no limit.
-func (b *Broker) findOrAdd(name string, most int) (t *Topic, added bool, err error) {
+// findOrAdd returns a topic, and adds it if it is missing. limit is the maximum number of topics; 0 is no limit.
+func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err error) {
 	if t := b.FindTopic(name); t != nil {
 		return t, false, nil
 	}
@@ -178,7 +178,7 @@ func (b *Broker) findOrAdd(name string, most int) (t *Topic, added bool, err err
 		b.free.Wait()
 	}
 	t, closed := b.topics[name], b.closed
-	full := most > 0 && len(b.topics)+len(b.busy) >= most
+	full := limit > 0 && len(b.topics)+len(b.busy) >= limit
 	if t == nil && !closed && !full {
 		b.busy[name] = true
 	}
@@ -189,7 +189,7 @@ func (b *Broker) findOrAdd(name string, most int) (t *Topic, added bool, err err
 	case closed:
 		return nil, false, ErrExiting
 	case full:
-		return nil, false, fmt.Errorf("%w topics: this node may have %d (max-topics)", ErrTooMany, most)
+		return nil, false, fmt.Errorf("%w topics: this node may have %d (max-topics)", ErrTooMany, limit)
 	}
 	t, err = b.addTopic(name)
 	return t, err == nil, err
@@ -197,7 +197,7 @@ func (b *Broker) findOrAdd(name string, most int) (t *Topic, added bool, err err
 
 // addTopic opens a topic, whose name the caller has made busy.
 func (b *Broker) addTopic(name string) (*Topic, error) {
-	t := newTopic(name, &b.options, b.ids, &b.health, func(durable bool) { b.changed(name, durable) }, b.retire)
+	t := newTopic(name, &b.options, b.ids, &b.health, func(durable bool) { b.changed(name, durable) }, b.removeEphemeral)
 	failed := t.openStreams(t.route.Load().policy)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -256,8 +256,8 @@ func (b *Broker) DeleteIdle(t *Topic, messages uint64) (bool, error) {
 	return true, b.removeTopic(t)
 }
 
-// retire removes an ephemeral topic that has lost its last channel, unless it has a new one.
-func (b *Broker) retire(t *Topic) {
+// removeEphemeral removes an ephemeral topic that has lost its last channel, unless it has a new one.
+func (b *Broker) removeEphemeral(t *Topic) {
 	if !t.stopIf(func() bool { return len(t.Channels()) == 0 }) {
 		return
 	}

@@ -25,16 +25,16 @@ import (
 type Channel struct {
 	waitingQueue // its mu guards what follows, and all of each Subscription
 
-	topic, name string
-	latency     *latency // nil if none is measured
-	health      *spool.Health
-	changed     func()         // the channel was paused or resumed
-	staffed     func()         // the first consumer of this node came, or one with a longer timeout, or the last one left; may be nil
-	onIdle      func(*Channel) // the last consumer left an ephemeral channel
-	start       time.Time      // zero of the monotonic clock
+	topic, name      string
+	latency          *latency // nil if none is measured
+	health           *spool.Health
+	changed          func()         // the channel was paused or resumed
+	consumersChanged func()         // the first consumer of this node came, or one with a longer timeout, or the last one left; may be nil
+	onIdle           func(*Channel) // the last consumer left an ephemeral channel
+	start            time.Time      // zero of the monotonic clock
 
-	entering sync.Mutex     // held while own is opened; above mu
-	own      *journal.Topic // messages that only this channel gets; nil is none
+	opening  sync.Mutex     // held while ownTopic is opened; above mu
+	ownTopic *journal.Topic // messages that only this channel gets; nil is none
 
 	inFlight      inFlight
 	deferred      deferred
@@ -55,7 +55,7 @@ type Channel struct {
 	ended         bool         // closed or removed
 	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a Source
 	counts        counts
-	front         int64         // publish time of the last delivered message
+	lastTimestamp int64         // publish time of the last delivered message
 	moved         atomic.Uint64 // messages that were sent to another node or topic
 }
 
@@ -202,8 +202,8 @@ func (c *Channel) deliver(batch []message.Message, origin message.Origin) {
 	c.unlock(0)
 }
 
-// mostWanted bounds how many messages leave the disk before they are delivered.
-const mostWanted = 256
+// maxWanted bounds how many messages leave the disk before they are delivered.
+const maxWanted = 256
 
 // unlock ends every critical section that may change the supply of messages or the demand for them. It wakes the next consumer, or asks
 // the disk queue for as many messages as consumers have room for. Messages leave the disk only when memory is empty and a consumer is
@@ -220,8 +220,8 @@ func (c *Channel) unlock(taking int) {
 	case waiting > 0:
 		next = c.callNext(waiting)
 	case !c.exiting && c.disk.Depth() > 0:
-		want = min(taking, mostWanted)
-		want += c.ready.room(mostWanted - want)
+		want = min(taking, maxWanted)
+		want += c.ready.room(maxWanted - want)
 	}
 	if want > 0 || c.wanted > 0 {
 		c.wanted = want
@@ -250,21 +250,21 @@ func (c *Channel) Empty() error {
 	}
 	c.emptied.Add(uint64(c.inFlight.own() + len(c.deferred.heap)))
 	c.answerAll(Finished)
-	if c.disk.places() != nil {
+	if c.disk.cursors() != nil {
 		c.disk.finish(message.IDs(c.deferred.heap)...)
 		for i := range c.inFlight.slots {
-			c.forgetDurable(&c.inFlight.slots[i].message)
+			c.finishDurable(&c.inFlight.slots[i].message)
 		}
 	}
-	c.forget()
+	c.dropInFlightAndDeferred()
 	for _, s := range c.consumers {
-		s.become(s.attention)
+		s.setAttention(s.attention)
 	}
 	return err
 }
 
-// forget drops the messages in flight and deferred.
-func (c *Channel) forget() {
+// dropInFlightAndDeferred removes those messages from memory, without an answer to their journal or source.
+func (c *Channel) dropInFlightAndDeferred() {
 	c.deferred = deferred{}
 	c.inFlight = inFlight{}
 	clear(c.diedAfter)
@@ -324,7 +324,7 @@ func (c *Channel) close() error {
 			rest = append(rest, m)
 		}
 	}
-	c.forget()
+	c.dropInFlightAndDeferred()
 	if seeded.Sometimes(seeded.SkipFlush, 1) {
 		c.memory.drop(math.MaxInt)
 		rest = nil
@@ -338,10 +338,10 @@ func (c *Channel) remove() error {
 	if !c.end() {
 		return nil
 	}
-	err := errors.Join(c.waitingQueue.remove(), c.removeOwn())
+	err := errors.Join(c.waitingQueue.remove(), c.removeOwnTopics())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forget()
+	c.dropInFlightAndDeferred()
 	return err
 }
 
@@ -375,9 +375,9 @@ type alarm struct {
 }
 
 const (
-	grain       = int64(time.Millisecond) // precision of the alarm: all that is due within one grain is handled at its end
-	mostExpired = 1024                    // messages that one alarm handles under the lock; the next fires at once
-	idleTime    = 10 * time.Second        // without deliveries, after which a channel frees the memory for messages in flight
+	grain      = int64(time.Millisecond) // precision of the alarm: all that is due within one grain is handled at its end
+	maxExpired = 1024                    // messages that one alarm handles under the lock; the next fires at once
+	idleTime   = 10 * time.Second        // without deliveries, after which a channel frees the memory for messages in flight
 )
 
 // arm sets the alarm for at, unless it already fires earlier.
@@ -407,9 +407,9 @@ func (c *Channel) expire() {
 	}
 	c.alarm.at = never
 	wall, now := c.clock()
-	c.recall()
+	c.expireCalls()
 	var back []message.Message
-	for len(back) < mostExpired && c.deferred.earliest() <= now {
+	for len(back) < maxExpired && c.deferred.earliest() <= now {
 		m := c.deferred.pop()
 		m.Due = 0
 		back = append(back, m)
@@ -435,7 +435,7 @@ func (c *Channel) takeTimedOut(back []message.Message, now int64) []message.Mess
 	for _, consumers := range [][]*Subscription{c.consumers, c.departed} {
 		for _, s := range consumers {
 			slot, deadline := c.inFlight.earliest(&s.deadlines)
-			for ; deadline <= now && timedOut < mostExpired; slot, deadline = c.inFlight.earliest(&s.deadlines) {
+			for ; deadline <= now && timedOut < maxExpired; slot, deadline = c.inFlight.earliest(&s.deadlines) {
 				m := c.inFlight.slots[slot].message
 				c.inFlight.remove(slot)
 				timedOut++
@@ -445,7 +445,7 @@ func (c *Channel) takeTimedOut(back []message.Message, now int64) []message.Mess
 				}
 			}
 			next = min(next, deadline)
-			s.become(s.attention)
+			s.setAttention(s.attention)
 		}
 	}
 	c.counts.timeouts += uint64(timedOut)

@@ -20,34 +20,34 @@ import (
 // a nil store, which is always empty and must not be written to.
 type store struct {
 	*spool.Queue
-	journaled atomic.Pointer[places] // nil is none
+	inJournals atomic.Pointer[cursorSet] // nil is none
 }
 
-// places holds a channel's cursors in journals. It is replaced, never modified.
-type places struct {
+// cursorSet holds a channel's cursors in journals. It is replaced, never modified.
+type cursorSet struct {
 	cursors []*journal.Cursor // the oldest first
 	current bool              // new messages go to one of them, so that the disk queue has the older ones
 }
 
-func (s *store) places() []*journal.Cursor {
-	if s == nil || s.journaled.Load() == nil {
+func (s *store) cursors() []*journal.Cursor {
+	if s == nil || s.inJournals.Load() == nil {
 		return nil
 	}
-	return s.journaled.Load().cursors
+	return s.inJournals.Load().cursors
 }
 
-// setPlaces applies change to a copy of the places and stores the copy. change may be called more than once.
-func (s *store) setPlaces(change func(*places)) {
+// setCursors applies change to a copy of the cursor set and stores the copy. change may be called more than once.
+func (s *store) setCursors(change func(*cursorSet)) {
 	for {
-		old := s.journaled.Load()
-		next := &places{}
+		old := s.inJournals.Load()
+		next := &cursorSet{}
 		if old != nil {
-			*next = places{slices.Clone(old.cursors), old.current}
+			*next = cursorSet{slices.Clone(old.cursors), old.current}
 		}
 		if change(next); len(next.cursors) == 0 {
 			next = nil
 		}
-		if s.journaled.CompareAndSwap(old, next) {
+		if s.inJournals.CompareAndSwap(old, next) {
 			return
 		}
 	}
@@ -59,7 +59,7 @@ func (s *store) Depth() int64 {
 		return 0
 	}
 	n := s.Queue.Depth()
-	if p := s.journaled.Load(); p != nil {
+	if p := s.inJournals.Load(); p != nil {
 		for _, c := range p.cursors {
 			n += c.Depth()
 		}
@@ -69,17 +69,17 @@ func (s *store) Depth() int64 {
 
 // Put returns messages that came from a journal to their cursor, and writes the others to the disk queue.
 func (s *store) Put(batch []message.Message) error {
-	batch = s.giveBack(batch)
+	batch = s.returnToJournals(batch)
 	if len(batch) == 0 {
 		return nil
 	}
 	return s.Queue.Put(batch)
 }
 
-// giveBack returns messages to the journals they came from, and the others to the caller. A journal message that no cursor knows is
+// returnToJournals returns messages to the journals they came from, and the others to the caller. A journal message that no cursor knows is
 // dropped: the channel was emptied, or another node delivers it.
-func (s *store) giveBack(batch []message.Message) []message.Message {
-	for _, c := range s.places() {
+func (s *store) returnToJournals(batch []message.Message) []message.Message {
+	for _, c := range s.cursors() {
 		batch = c.Return(batch)
 	}
 	return slices.DeleteFunc(batch, func(m message.Message) bool { return m.Origin == message.FromJournal })
@@ -87,19 +87,19 @@ func (s *store) giveBack(batch []message.Message) []message.Message {
 
 // Want asks for the older messages first.
 func (s *store) Want(n int) {
-	p := s.journaled.Load()
+	p := s.inJournals.Load()
 	if p == nil {
 		s.Queue.Want(n)
 		return
 	}
-	ofJournals := n
+	fromJournals := n
 	if p.current && s.Queue.Depth() > 0 {
-		ofJournals = 0
+		fromJournals = 0
 	}
 	for _, c := range p.cursors {
-		if ofJournals > 0 && c.Depth() > 0 {
-			c.Want(ofJournals)
-			n, ofJournals = 0, 0
+		if fromJournals > 0 && c.Depth() > 0 {
+			c.Want(fromJournals)
+			n, fromJournals = 0, 0
 		} else {
 			c.Want(0)
 		}
@@ -109,14 +109,14 @@ func (s *store) Want(n int) {
 
 // finish removes messages from the journal that has them.
 func (s *store) finish(ids ...message.ID) {
-	for _, c := range s.places() {
+	for _, c := range s.cursors() {
 		c.Finish(ids...)
 	}
 }
 
 // update notes the attempts and due times of messages that the channel has in memory.
 func (s *store) update(batch []message.Message) {
-	for _, c := range s.places() {
+	for _, c := range s.cursors() {
 		c.Update(batch)
 	}
 }
@@ -126,7 +126,7 @@ func (s *store) Drop(n int64) int64 {
 	if s == nil {
 		return 0
 	}
-	p := s.journaled.Load()
+	p := s.inJournals.Load()
 	if p == nil {
 		return s.Queue.Drop(n)
 	}
@@ -136,7 +136,7 @@ func (s *store) Drop(n int64) int64 {
 	}
 	for _, c := range p.cursors {
 		for dropped < n {
-			batch, err := c.Take(int(min(n-dropped, mostDropped)))
+			batch, err := c.Take(int(min(n-dropped, maxDropped)))
 			if err != nil || len(batch) == 0 {
 				break
 			}
@@ -155,7 +155,7 @@ func (s *store) oldest() (batch []message.Message, remove func() error, err erro
 	if s.Queue.Depth() > 0 {
 		return s.Queue.Peek(transferMessages, transferBytes)
 	}
-	for _, c := range s.places() {
+	for _, c := range s.cursors() {
 		batch, drop, err := c.Oldest(transferMessages)
 		if err != nil || len(batch) > 0 {
 			return batch, func() error { drop(); return nil }, err
@@ -170,7 +170,7 @@ func (s *store) Empty() error {
 		return nil
 	}
 	err := s.Queue.Empty()
-	for _, c := range s.places() {
+	for _, c := range s.cursors() {
 		err = errors.Join(err, c.Empty())
 	}
 	return err
@@ -182,7 +182,7 @@ func (s *store) Halt() {
 		return
 	}
 	s.Queue.Halt()
-	for _, c := range s.places() {
+	for _, c := range s.cursors() {
 		c.Halt()
 	}
 }
@@ -192,7 +192,7 @@ func (s *store) Close(rest []message.Message) error {
 	if s == nil {
 		return nil
 	}
-	return s.Queue.Close(s.giveBack(rest))
+	return s.Queue.Close(s.returnToJournals(rest))
 }
 
 // Remove drops everything, with the files.
@@ -201,15 +201,15 @@ func (s *store) Remove() error {
 		return nil
 	}
 	err := s.Queue.Remove()
-	for _, c := range s.places() {
+	for _, c := range s.cursors() {
 		err = errors.Join(err, c.Remove())
 	}
 	return err
 }
 
-// enter gives the channel a cursor in a topic's journal. It waits for the disk. A journal that another node left behind (left) is read
+// openCursor gives the channel a cursor in a topic's journal. It waits for the disk. A journal that another node left behind (left) is read
 // first, because it only shrinks.
-func (c *Channel) enter(t *journal.Topic, left bool) error {
+func (c *Channel) openCursor(t *journal.Topic, left bool) error {
 	if c.disk == nil {
 		t.Follow(c.name, func(batch []message.Message) bool { return !errors.Is(c.put(batch, nil, false), ErrExiting) })
 		return nil
@@ -218,7 +218,7 @@ func (c *Channel) enter(t *journal.Topic, left bool) error {
 	if err != nil {
 		return fmt.Errorf("open channel %s in the journal: %w", c.name, err)
 	}
-	c.disk.setPlaces(func(p *places) {
+	c.disk.setCursors(func(p *cursorSet) {
 		if left {
 			p.cursors = slices.Insert(p.cursors, 0, cursor)
 		} else {
@@ -240,7 +240,7 @@ type stream struct {
 	*journal.Topic
 }
 
-// oldest returns the oldest messages that wait in the topic itself.
+// oldest returns the oldest messages of the topic queue in this journal.
 func (s stream) oldest() (batch []message.Message, remove func() error, err error) {
 	return s.Oldest(transferMessages)
 }
@@ -254,8 +254,8 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 	if name := t.options.journals.wanted(p); name != "" && !slices.Contains(wanted, name) {
 		wanted = append(wanted, name)
 	}
-	t.entering.Lock()
-	defer t.entering.Unlock()
+	t.opening.Lock()
+	defer t.opening.Unlock()
 	for _, name := range wanted {
 		if t.route.Load().exiting || slices.ContainsFunc(t.openedStreams(), func(s stream) bool { return s.journal == name }) {
 			continue
@@ -266,7 +266,7 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 		}
 		s := stream{name, j.Topic(t.name)}
 		for _, c := range t.Channels() {
-			if err := c.enter(s.Topic, c.options.journals.isOthers(s.journal)); err != nil {
+			if err := c.openCursor(s.Topic, c.options.journals.ownedByOther(s.journal)); err != nil {
 				return err
 			}
 		}
@@ -282,14 +282,14 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 func (t *Topic) leaveStreams(p *policy.Limits) error {
 	js := t.options.journals
 	unneeded := func(s stream) bool {
-		return s.journal != js.wanted(p) && !js.isOthers(s.journal) && s.Idle() && s.Retained() == 0
+		return s.journal != js.wanted(p) && !js.ownedByOther(s.journal) && s.Idle() && s.Retained() == 0
 	}
 	if !slices.ContainsFunc(t.openedStreams(), unneeded) {
 		return nil
 	}
 	t.awaitPublishers() // they may still publish there
-	t.entering.Lock()
-	defer t.entering.Unlock()
+	t.opening.Lock()
+	defer t.opening.Unlock()
 	var failed error
 	for _, s := range t.openedStreams() {
 		if t.route.Load().exiting || !unneeded(s) {
@@ -300,7 +300,7 @@ func (t *Topic) leaveStreams(p *policy.Limits) error {
 		})
 		for _, c := range t.Channels() {
 			if c.disk != nil {
-				c.disk.setPlaces(func(p *places) { p.cursors = slices.DeleteFunc(p.cursors, s.Owns) })
+				c.disk.setCursors(func(p *cursorSet) { p.cursors = slices.DeleteFunc(p.cursors, s.Owns) })
 			}
 		}
 		failed = errors.Join(failed, s.Remove())
@@ -308,14 +308,14 @@ func (t *Topic) leaveStreams(p *policy.Limits) error {
 	return failed
 }
 
-// journaled identifies messages of a channel in journals.
-type journaled struct {
+// journalMessages identifies messages of a channel in journals.
+type journalMessages struct {
 	ids     []message.ID
 	cursors []*journal.Cursor
 }
 
 // storeDurably publishes a batch to the journal and wakes the channels.
-func (t *Topic) storeDurably(r *route, batch []message.Message, replaced journaled) error {
+func (t *Topic) storeDurably(r *route, batch []message.Message, replaced journalMessages) error {
 	if err := r.stream.Move(batch, replaced.ids, replaced.cursors...); err != nil {
 		return err
 	}
@@ -367,18 +367,18 @@ func (t *Topic) depth() int64 {
 	return n
 }
 
-// enterAll gives a new channel a cursor in each of the topic's journals, and reopens its own topics in the journals that have one.
-func (c *Channel) enterAll(streams []stream) error {
+// openCursors gives a new channel a cursor in each of the topic's journals, and reopens its own topics in the journals that have one.
+func (c *Channel) openCursors(streams []stream) error {
 	for _, s := range streams {
-		if err := c.enter(s.Topic, c.options.journals.isOthers(s.journal)); err != nil {
+		if err := c.openCursor(s.Topic, c.options.journals.ownedByOther(s.journal)); err != nil {
 			return err
 		}
 	}
 	if c.disk == nil || c.options.journals == nil {
 		return nil
 	}
-	for _, name := range c.options.journals.holding(c.ownName()) {
-		if err := c.enterOwn(name); err != nil {
+	for _, name := range c.options.journals.holding(c.ownTopicName()) {
+		if err := c.openOwnTopic(name); err != nil {
 			return err
 		}
 	}
@@ -387,33 +387,32 @@ func (c *Channel) enterAll(streams []stream) error {
 
 // ownName returns the name of the channel's own journal topic, which no real topic can have. It holds the messages that a channel of a
 // durable topic receives when another node is drained.
+func (c *Channel) ownTopicName() string { return queueName(c.topic, c.name) }
 
-func (c *Channel) ownName() string { return queueName(c.topic, c.name) }
-
-// enterOwn opens the channel's own topic in a journal. It waits for the disk.
-func (c *Channel) enterOwn(name string) error {
+// openOwnTopic opens the channel's own topic in a journal. It waits for the disk.
+func (c *Channel) openOwnTopic(name string) error {
 	j, err := c.options.journals.get(name)
 	if err != nil {
 		return err
 	}
-	own := j.Topic(c.ownName())
-	if err := c.enter(own, false); err != nil {
+	own := j.Topic(c.ownTopicName())
+	if err := c.openCursor(own, false); err != nil {
 		return err
 	}
 	own.SetOpen(true)
-	c.own = own
+	c.ownTopic = own
 	return nil
 }
 
-// removeOwn removes the channel's own topics from the journals.
-func (c *Channel) removeOwn() (failed error) {
+// removeOwnTopics removes the channel's own topics from the journals.
+func (c *Channel) removeOwnTopics() (failed error) {
 	if c.disk == nil || c.options.journals == nil {
 		return nil
 	}
-	for _, name := range c.options.journals.holding(c.ownName()) {
+	for _, name := range c.options.journals.holding(c.ownTopicName()) {
 		j, err := c.options.journals.get(name)
 		if err == nil {
-			err = j.Topic(c.ownName()).Remove()
+			err = j.Topic(c.ownTopicName()).Remove()
 		}
 		failed = errors.Join(failed, err)
 	}
@@ -428,12 +427,12 @@ func (c *Channel) acceptDurable(batch []message.Message) (stored bool, err error
 	if p == nil || !p.Durable() || c.disk == nil {
 		return false, nil
 	}
-	c.entering.Lock()
-	if c.own == nil {
-		err = c.enterOwn(c.options.journals.wanted(p))
+	c.opening.Lock()
+	if c.ownTopic == nil {
+		err = c.openOwnTopic(c.options.journals.wanted(p))
 	}
-	own := c.own
-	c.entering.Unlock()
+	own := c.ownTopic
+	c.opening.Unlock()
 	if err != nil {
 		return false, err
 	}
@@ -446,8 +445,8 @@ func (c *Channel) acceptDurable(batch []message.Message) (stored bool, err error
 	return true, nil
 }
 
-// forgetDurable finishes m in the journal, if it came from one. c.mu is held.
-func (c *Channel) forgetDurable(m *message.Message) {
+// finishDurable finishes m in the journal, if it came from one. c.mu is held.
+func (c *Channel) finishDurable(m *message.Message) {
 	if m.Origin == message.FromJournal {
 		c.disk.finish(m.ID)
 	}

@@ -73,7 +73,7 @@ func TestAJournalForgetsATopicThatIsOrdinaryAgainAndEmpty(t *testing.T) {
 	got := takeBodies(t, s, w, 1)
 	s.Finish([]message.ID{got[0].ID}, noFailure(t))
 	b.Enforce()
-	if n := len(b.options.journals.holding("orders")); n != 0 || c.disk.places() != nil {
+	if n := len(b.options.journals.holding("orders")); n != 0 || c.disk.cursors() != nil {
 		t.Errorf("%d journals still have the topic", n)
 	}
 	setDurability(policy.Synced)
@@ -169,7 +169,7 @@ func TestNothingOfADeletedChannelStaysInTheJournal(t *testing.T) {
 	if err := tp.DeleteChannel("billing"); err != nil {
 		t.Fatal(err)
 	}
-	if _, c = durableChannel(t, b, "orders", "billing"); c.Depth() != 0 || len(b.options.journals.holding(c.ownName())) > 0 {
+	if _, c = durableChannel(t, b, "orders", "billing"); c.Depth() != 0 || len(b.options.journals.holding(c.ownTopicName())) > 0 {
 		t.Errorf("a new channel of that name has %d messages", c.Depth())
 	}
 }

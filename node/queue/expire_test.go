@@ -130,7 +130,7 @@ func TestTouchUpToCapKeepsOrderOfDeadlines(t *testing.T) {
 
 func TestManyTimeoutsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const n = 3*mostExpired + 5
+		const n = 3*maxExpired + 5
 		c := testChannel(t, testOptions(t))
 		s, _ := subscribe(t, c, n, Terms{})
 		put(t, c, numbered(1, n))

@@ -67,8 +67,8 @@ func (c *Channel) peekMemory(state string, n int) (some []Peeked, total, onDisk 
 	}
 	total = c.depth()
 	batch := c.memory.peek(n, math.MaxInt)
-	for _, place := range c.disk.places() {
-		batch = append(batch, place.Peek(n-len(batch))...)
+	for _, cursor := range c.disk.cursors() {
+		batch = append(batch, cursor.Peek(n-len(batch))...)
 	}
 	return peeked(batch), total, max(total-int64(c.memory.count), 0)
 }
@@ -166,13 +166,13 @@ type Reclaim struct {
 	Consumer string // as in Peeked
 }
 
-// mostReclaimed bounds how many messages are reclaimed under one lock.
-const mostReclaimed = 1024
+// maxReclaimed bounds how many messages are reclaimed under one lock.
+const maxReclaimed = 1024
 
 // Reclaim returns messages in flight to the channel, for any consumer that is ready, and returns how many. The consumers are
 // not told: their answers come too late, as after a timeout.
 func (c *Channel) Reclaim(r Reclaim) (n int) {
-	for ids := range slices.Chunk(c.inFlightIDs(r), mostReclaimed) {
+	for ids := range slices.Chunk(c.inFlightIDs(r), maxReclaimed) {
 		c.mu.Lock()
 		if c.exiting {
 			c.mu.Unlock()
@@ -190,7 +190,7 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 // Move publishes messages in flight on another topic, as new ones, and returns how many. They leave the channel once the topic
 // has them, so that none is lost; one that times out at that moment is in both.
 func (c *Channel) Move(r Reclaim, to *Topic) (n int, err error) {
-	for ids := range slices.Chunk(c.inFlightIDs(r), mostReclaimed) {
+	for ids := range slices.Chunk(c.inFlightIDs(r), maxReclaimed) {
 		copies := make([]message.Message, 0, len(ids))
 		c.mu.Lock()
 		ids = slices.DeleteFunc(ids, func(id message.ID) bool {
@@ -251,10 +251,10 @@ func (c *Channel) takeInFlight(ids []message.ID, outcome Outcome) []message.Mess
 		}
 		consumer, m := f.consumer, f.message
 		c.inFlight.remove(slot)
-		consumer.become(consumer.attention)
+		consumer.setAttention(consumer.attention)
 		if !c.answerSource(&m, outcome, 0) {
 			if outcome == Finished {
-				c.forgetDurable(&m)
+				c.finishDurable(&m)
 			}
 			m.Due = 0
 			back = append(back, m)

@@ -126,16 +126,16 @@ func (js *journals) get(name string) (*journal.Journal, error) {
 	return j, nil
 }
 
-// isOthers reports whether another node owns a journal that this one leads.
-func (js *journals) isOthers(name string) bool {
+// ownedByOther reports whether another node owns a journal that this one leads.
+func (js *journals) ownedByOther(name string) bool {
 	j := js.opened()[name]
 	return j.replicated && j.replicas == 0
 }
 
-// nameOf returns the name of the journal that a channel's place is in, or "" if another node now leads it.
-func (js *journals) nameOf(place *journal.Cursor) string {
+// nameOf returns the name of the journal that a channel's cursor is in, or "" if another node now leads it.
+func (js *journals) nameOf(cursor *journal.Cursor) string {
 	for name, j := range js.opened() {
-		if place.In(j.Journal) {
+		if cursor.In(j.Journal) {
 			return name
 		}
 	}
@@ -157,7 +157,7 @@ func (js *journals) close() (failed error) {
 	js.opening.Lock()
 	defer js.opening.Unlock()
 	js.closed = true
-	for name, j := range js.own() {
+	for name, j := range js.local() {
 		if err := j.Close(); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("close journal %s: %w", name, err))
 		}
@@ -165,8 +165,8 @@ func (js *journals) close() (failed error) {
 	return failed
 }
 
-// own returns the journals that only this node has.
-func (js *journals) own() map[string]openJournal {
+// local returns the journals that only this node has.
+func (js *journals) local() map[string]openJournal {
 	own := maps.Clone(js.opened())
 	maps.DeleteFunc(own, func(_ string, j openJournal) bool { return j.replicated })
 	return own
@@ -174,7 +174,7 @@ func (js *journals) own() map[string]openJournal {
 
 // err returns why a journal refuses messages, or nil. A replicated one that cannot write is not this node's fault.
 func (js *journals) err() error {
-	for _, j := range js.own() {
+	for _, j := range js.local() {
 		if err := j.Err(); err != nil {
 			return err
 		}
@@ -212,7 +212,7 @@ func addTopics(known []metaTopic, j *journal.Journal) []metaTopic {
 // JournalStats returns figures of the journals that only this node has, by durability.
 func (b *Broker) JournalStats() map[string]journal.Stats {
 	all := map[string]journal.Stats{}
-	for name, j := range b.options.journals.own() {
+	for name, j := range b.options.journals.local() {
 		all[name] = j.Stats()
 	}
 	return all

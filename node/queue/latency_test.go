@@ -47,9 +47,9 @@ func TestLatencyWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const half = time.Minute
 		l := testLatency(2*half, 1)
-		expect := func(count int, most float64) {
+		expect := func(count int, limit float64) {
 			t.Helper()
-			wantLatency(t, mergeLatency([]*latency{l}), count, percentile(1, most))
+			wantLatency(t, mergeLatency([]*latency{l}), count, percentile(1, limit))
 		}
 		l.add(1)
 		time.Sleep(half)

@@ -70,7 +70,7 @@ func (l *letters) add(batch []Letter) {
 		l.byID[one.ID] = one
 	}
 	if err := l.write(batch); err != nil {
-		l.log.Error("failed to note the origin of dead letters", "err", err)
+		l.log.Error("failed to record the origin of dead letters", "err", err)
 	}
 }
 

@@ -61,7 +61,7 @@ type Options struct {
 	Room func() bool
 
 	journals   *journals
-	deadLetter func(topic string, batch []message.Message, replaced journaled, from []Letter) error // the broker's own
+	deadLetter func(topic string, batch []message.Message, replaced journalMessages, from []Letter) error // the broker's own
 }
 
 // never is a time that does not come.

@@ -34,30 +34,30 @@ func (c *Channel) Unserved() (unserved, busy bool) {
 		if s.room() > 0 {
 			return false, false
 		}
-		busy = busy || s.level > 0
+		busy = busy || s.readyCount > 0
 	}
 	return true, busy
 }
 
-// Staff describes the consumers of a channel that are connected to this node.
-type Staff struct {
-	Consumers int
-	Ready     int           // the sum of their RDY
-	Timeout   time.Duration // the longest
+// LocalConsumers describes the consumers of a channel that are connected to this node.
+type LocalConsumers struct {
+	Count   int
+	Ready   int           // the sum of their RDY
+	Timeout time.Duration // the longest
 }
 
-// Staff returns a summary of the channel's local consumers.
-func (c *Channel) Staff() Staff {
+// LocalConsumers returns a summary of the channel's local consumers.
+func (c *Channel) LocalConsumers() LocalConsumers {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.staff()
+	return c.localConsumers()
 }
 
-func (c *Channel) staff() (all Staff) {
+func (c *Channel) localConsumers() (all LocalConsumers) {
 	for _, s := range c.consumers {
 		if s.zone != remote {
-			all.Consumers++
-			all.Ready += s.level
+			all.Count++
+			all.Ready += s.readyCount
 			all.Timeout = max(all.Timeout, time.Duration(s.timeout))
 		}
 	}
@@ -77,7 +77,7 @@ func (s *Subscription) Return(ids []message.ID) {
 			back = append(back, m)
 		}
 	}
-	s.become(s.attention)
+	s.setAttention(s.attention)
 	c.unlockWith(back)
 }
 

@@ -40,8 +40,8 @@ func (t *Topic) enforce() {
 // setPolicy makes the channel follow a policy. c.mu is held.
 func (c *Channel) setPolicy(p *policy.Limits) {
 	c.policy = p
-	if c.disk.places() != nil {
-		c.disk.setPlaces(func(places *places) { places.current = p != nil && p.Durable() })
+	if c.disk.cursors() != nil {
+		c.disk.setCursors(func(places *cursorSet) { places.current = p != nil && p.Durable() })
 	}
 }
 
@@ -68,12 +68,12 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 	switch {
 	case p.MessageTTL > 0 && wall-m.Timestamp > int64(p.MessageTTL):
 		c.counts.lost.Expired++
-		c.forgetDurable(m)
+		c.finishDurable(m)
 	case p.MaxAttempts == 0 || m.Attempts < p.MaxAttempts:
 		return false
 	case p.DeadLetter == "":
 		c.counts.lost.Discarded++
-		c.forgetDurable(m)
+		c.finishDurable(m)
 	default:
 		c.markDead(m, after)
 	}
@@ -111,7 +111,7 @@ func (c *Channel) publishDead() {
 		if len(ids) == 0 {
 			return
 		}
-		if err := c.options.deadLetter(to, copies, journaled{ids, c.disk.places()}, letters); err != nil {
+		if err := c.options.deadLetter(to, copies, journalMessages{ids, c.disk.cursors()}, letters); err != nil {
 			c.options.Log.Error("failed to publish dead letters, retrying", "topic", c.topic, "channel", c.name, "to", to, "err", err)
 			time.AfterFunc(deadRetry, c.publishDead)
 			return
@@ -155,7 +155,7 @@ func (c *Channel) removeDead(ids []message.ID) {
 	defer c.unlock(0)
 	for _, id := range ids {
 		if f, slot := c.inFlight.get(id); f != nil && f.consumer == c.dead {
-			c.forgetDurable(&f.message)
+			c.finishDurable(&f.message)
 			c.inFlight.remove(slot)
 			delete(c.diedAfter, id)
 			c.counts.lost.DeadLettered++
@@ -164,7 +164,7 @@ func (c *Channel) removeDead(ids []message.ID) {
 }
 
 // deadLetter publishes dead letters on a topic, which is made if it is missing.
-func (b *Broker) deadLetter(topic string, batch []message.Message, replaced journaled, from []Letter) error {
+func (b *Broker) deadLetter(topic string, batch []message.Message, replaced journalMessages, from []Letter) error {
 	t, err := b.Topic(topic)
 	if err != nil {
 		return err

@@ -48,8 +48,8 @@ func (t *Topic) retains() bool {
 	return slices.ContainsFunc(t.openedStreams(), func(s stream) bool { return s.Retained() > 0 })
 }
 
-// firstPlace returns where a new channel begins if a policy says so.
-func (t *Topic) firstPlace(channel string) *Point {
+// startPoint returns where a new channel begins if a policy says so.
+func (t *Topic) startPoint(channel string) *Point {
 	r := t.route.Load()
 	if r.policy == nil || r.policy.NewChannelFrom == "" || !r.policy.Retains() || names.Ephemeral(channel) {
 		return nil
@@ -70,15 +70,15 @@ func (c *Channel) Replay(p Point, preview bool, without ...string) (all Moved, j
 		return all, nil, ErrNotRetained
 	}
 	retained := len(without) > 0
-	for _, place := range c.disk.places() {
-		name := c.options.journals.nameOf(place)
+	for _, cursor := range c.disk.cursors() {
+		name := c.options.journals.nameOf(cursor)
 		if slices.Contains(without, name) {
 			continue
 		}
-		if place.Retains() || p.End {
+		if cursor.Retains() || p.End {
 			retained = true
-			moved, err := c.move(place, p, preview)
-			if errors.Is(err, journal.ErrLost) || c.options.journals.nameOf(place) == "" {
+			moved, err := c.moveCursor(cursor, p, preview)
+			if errors.Is(err, journal.ErrLost) || c.options.journals.nameOf(cursor) == "" {
 				continue
 			}
 			if err != nil {
@@ -87,7 +87,7 @@ func (c *Channel) Replay(p Point, preview bool, without ...string) (all Moved, j
 			all.Again += moved.Again
 			all.Skipped += moved.Skipped
 		}
-		if place.Topic() == c.topic {
+		if cursor.Topic() == c.topic {
 			journals = append(journals, name)
 		}
 	}
@@ -125,21 +125,21 @@ func (c *Channel) skipUnjournaled(preview bool) (n int64, err error) {
 	return n, err
 }
 
-func (c *Channel) move(place *journal.Cursor, p Point, preview bool) (Moved, error) {
-	to, err := place.Find(p)
+func (c *Channel) moveCursor(cursor *journal.Cursor, p Point, preview bool) (Moved, error) {
+	to, err := cursor.Find(p)
 	if err != nil {
 		return Moved{}, fmt.Errorf("find the place in the journal: %w", err)
 	}
-	moved := place.Preview(to)
+	moved := cursor.Preview(to)
 	if preview {
 		return moved, nil
 	}
-	place.Halt()
+	cursor.Halt()
 	c.mu.Lock()
-	c.forgetCopies(place.Move(to))
+	c.forgetCopies(cursor.Move(to))
 	c.unlock(0)
-	place.Resume()
-	return moved, place.Flush()
+	cursor.Resume()
+	return moved, cursor.Flush()
 }
 
 // forgetCopies removes messages from the channel's memory that a journal delivers again. c.mu is held.
@@ -151,7 +151,7 @@ func (c *Channel) forgetCopies(which map[message.ID]bool) {
 		}
 	}
 	for _, s := range c.consumers {
-		s.become(s.attention)
+		s.setAttention(s.attention)
 	}
 }
 

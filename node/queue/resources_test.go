@@ -119,7 +119,7 @@ func TestOverloadKeepsMemoryBounded(t *testing.T) {
 	topic := testTopic(t, o)
 	c := channelOf(t, topic, "c")
 	s, _ := subscribe(t, c, batch, Terms{})
-	before, most := heapInUse(), int64(0)
+	before, limit := heapInUse(), int64(0)
 	into := make([]message.Message, 0, batch)
 	for round := range 16 * bound / (batch * size) {
 		slab := strings.Repeat("x", batch*size) // as a connection hands over what arrived together
@@ -132,11 +132,11 @@ func TestOverloadKeepsMemoryBounded(t *testing.T) {
 		}
 		s.Finish(message.IDs(s.Take(into[:0:batch/2])), noFailure(t))
 		if round%64 == 63 {
-			most = max(most, heapInUse()-before)
+			limit = max(limit, heapInUse()-before)
 		}
 	}
-	if most > bound*12/10+slack {
-		t.Errorf("%d bytes in memory, where %d are allowed", most, bound)
+	if limit > bound*12/10+slack {
+		t.Errorf("%d bytes in memory, where %d are allowed", limit, bound)
 	}
 	if c.stats().BackendDepth == 0 {
 		t.Error("nothing went to disk: this was no overload")

@@ -73,7 +73,7 @@ func (t *Topic) stats(only string) api.Topic {
 func (c *Channel) stats() api.Channel {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	depth, staff := c.depth(), c.staff()
+	depth, local := c.depth(), c.localConsumers()
 	lost := c.counts.lost
 	lost.Overflowed, lost.Emptied = int64(c.trimmed.Load()), int64(c.emptied.Load())
 	return api.Channel{
@@ -90,8 +90,8 @@ func (c *Channel) stats() api.Channel {
 		TimeoutCount:     int64(c.counts.timeouts),
 		Lost:             lost,
 		MovedCount:       int64(c.moved.Load()),
-		ClientCount:      int64(staff.Consumers),
-		ReadyCount:       int64(staff.Ready),
+		ClientCount:      int64(local.Count),
+		ReadyCount:       int64(local.Ready),
 		Oldest:           c.oldestWaiting(),
 		Paused:           c.held&paused != 0,
 	}
@@ -103,7 +103,7 @@ func (c *Channel) oldestWaiting() int64 {
 	if at := c.memory.oldest(); at != 0 || c.depth() == 0 {
 		return at
 	}
-	return c.front
+	return c.lastTimestamp
 }
 
 // Stats returns the consumer's counters.
@@ -111,7 +111,7 @@ func (s *Subscription) Stats() SubscriptionStats {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
 	return SubscriptionStats{
-		Ready:        s.level,
+		Ready:        s.readyCount,
 		InFlight:     s.deadlines.count,
 		MessageCount: s.messages,
 		FinishCount:  s.finishes,
@@ -130,7 +130,7 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 	topics := slices.AppendSeq(make([]*Topic, 0, len(b.topics)), maps.Values(b.topics))
 	b.mu.RUnlock()
 	for _, t := range topics {
-		now := t.mark()
+		now := t.statsHash()
 		if before, known := marks[t.name]; known && before == now && now != alwaysMoved {
 			continue
 		}
@@ -148,11 +148,11 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 	return moved, gone
 }
 
-// alwaysMoved is the mark of a topic that counts as changed each time.
+// alwaysMoved is the hash of a topic that counts as changed each time.
 const alwaysMoved = 0
 
-// mark returns a hash of the topic's counters.
-func (t *Topic) mark() uint64 {
+// statsHash returns a hash of the topic's counters.
+func (t *Topic) statsHash() uint64 {
 	m := mix(mix(1, t.messages.Load()), uint64(t.depth()))
 	m = mix(mix(m, t.refusals.Load()), t.queue.trimmed.Load()+t.queue.emptied.Load())
 	r := t.route.Load()
@@ -163,12 +163,12 @@ func (t *Topic) mark() uint64 {
 		if c.latency.measures() {
 			return alwaysMoved
 		}
-		m = c.mark(m)
+		m = c.statsHash(m)
 	}
 	return m
 }
 
-func (c *Channel) mark(m uint64) uint64 {
+func (c *Channel) statsHash(m uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range [...]uint64{
@@ -179,7 +179,7 @@ func (c *Channel) mark(m uint64) uint64 {
 		m = mix(m, n)
 	}
 	for _, s := range c.consumers {
-		m = mix(m, s.messages+uint64(s.level)<<32)
+		m = mix(m, s.messages+uint64(s.readyCount)<<32)
 	}
 	return m
 }

@@ -25,7 +25,7 @@ type Terms struct {
 	Remote      bool // another node takes messages for its consumers: it is served last, and is no client of the channel
 }
 
-// Subscription is one consumer's place in a channel. Its methods may be called from several goroutines.
+// Subscription is one consumer's membership of a channel. Its methods may be called from several goroutines.
 type Subscription struct {
 	channel    *Channel
 	consumer   Consumer
@@ -33,12 +33,12 @@ type Subscription struct {
 	sampleRate int
 
 	// Guarded by Channel.mu.
-	level     int // the RDY count
-	deadlines deadlines
-	zone      zone // set once
-	attention attention
-	place     place // in line; zero if it is in none
-	gone      bool
+	readyCount int // set by RDY
+	deadlines  deadlines
+	zone       zone // set once
+	attention  attention
+	entry      lineEntry // in line; zero if it is in none
+	closed     bool
 
 	borrows atomic.Bool // it has taken messages of a Source since the last Release
 
@@ -64,33 +64,33 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 	if c.exiting {
 		return nil, ErrExiting
 	}
-	others := c.staff()
-	if limit := c.options.MaxChannelConsumers; limit > 0 && others.Consumers >= limit && !terms.Remote {
+	others := c.localConsumers()
+	if limit := c.options.MaxChannelConsumers; limit > 0 && others.Count >= limit && !terms.Remote {
 		return nil, ErrTooManyConsumers
 	}
 	c.consumers = append(c.consumers, s)
-	if !terms.Remote && s.timeout > int64(others.Timeout) && c.staffed != nil {
-		c.staffed()
+	if !terms.Remote && s.timeout > int64(others.Timeout) && c.consumersChanged != nil {
+		c.consumersChanged()
 	}
 	return s, nil
 }
 
 // room returns how many more messages may be in flight to the consumer.
 func (s *Subscription) room() int {
-	if s.gone {
+	if s.closed {
 		return 0
 	}
-	return max(s.level-s.deadlines.count, 0)
+	return max(s.readyCount-s.deadlines.count, 0)
 }
 
 // SetReady sets how many messages may be in flight to the consumer, a level and not a credit.
 func (s *Subscription) SetReady(n int) {
 	s.channel.mu.Lock()
-	s.level = n
+	s.readyCount = n
 	if s.room() == 0 {
-		s.become(asleep) // a consumer without room is not counted on
+		s.setAttention(asleep) // a consumer without room is not counted on
 	} else {
-		s.become(s.attention)
+		s.setAttention(s.attention)
 	}
 	s.channel.unlock(0)
 }
@@ -104,7 +104,7 @@ const takeBytes = 128 << 10
 func (s *Subscription) Take(into []message.Message) []message.Message {
 	c := s.channel
 	c.mu.Lock()
-	s.become(awake)
+	s.setAttention(awake)
 	before := len(into)
 	for c.held == 0 && len(into) == before { // sampling may drop all of a turn
 		waiting := c.memory.count
@@ -125,7 +125,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	room := s.room()
 	if len(into) == before || room == 0 {
 		room = 0
-		s.become(asleep)
+		s.setAttention(asleep)
 	}
 	c.unlock(room)
 	return into
@@ -151,7 +151,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		}
 		if s.sampleRate > 0 && rand.IntN(100) > s.sampleRate { // gone for good, neither in flight nor counted
 			c.answerSource(m, Finished, 0)
-			c.forgetDurable(m)
+			c.finishDurable(m)
 			continue
 		}
 		if own {
@@ -171,7 +171,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		c.disk.update(into[from:kept])
 	}
 	if kept > from {
-		c.front = into[kept-1].Timestamp
+		c.lastTimestamp = into[kept-1].Timestamp
 	}
 	s.messages += uint64(kept - from)
 	if s.zone == remote {
@@ -245,7 +245,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		c.disk.finish(durable...)
 	}
 	s.finishes += uint64(len(ids) - refused)
-	s.become(s.attention)
+	s.setAttention(s.attention)
 	inFlight = s.deadlines.count
 	c.unlock(0)
 	return inFlight
@@ -291,7 +291,7 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	s.requeues += done
 	c.counts.requeues += done
 	c.arm(now, c.deferred.earliest())
-	s.become(s.attention)
+	s.setAttention(s.attention)
 	c.unlockWith(back)
 }
 
@@ -321,15 +321,15 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 func (s *Subscription) Close() {
 	c := s.channel
 	c.mu.Lock()
-	if s.gone {
+	if s.closed {
 		c.mu.Unlock()
 		return
 	}
-	s.gone = true
-	s.become(asleep)
+	s.closed = true
+	s.setAttention(asleep)
 	c.consumers = slices.DeleteFunc(c.consumers, func(other *Subscription) bool { return other == s })
-	if s.zone != remote && c.staff().Consumers == 0 && c.staffed != nil {
-		c.staffed()
+	if s.zone != remote && c.localConsumers().Count == 0 && c.consumersChanged != nil {
+		c.consumersChanged()
 	}
 	if s.deadlines.count > 0 {
 		c.departed = append(c.departed, s)
@@ -373,27 +373,27 @@ const (
 // has not taken by then no longer counts as called.
 type ready struct {
 	lines   [zones]line
-	watched bool // the alarm is set for patience
+	watched bool // the alarm is set for callTimeout
 }
 
-const patience = 10 * time.Millisecond
+const callTimeout = 10 * time.Millisecond
 
-// line holds the waiting consumers of one zone, as a ring with a sentinel (ends).
+// line holds the waiting consumers of one zone, as a ring with a sentinel entry.
 type line struct {
-	ends   place
-	count  int32
-	called int32 // consumers of the zone that were called
+	sentinel lineEntry
+	count    int32
+	called   int32 // consumers of the zone that were called
 }
 
-type place struct {
-	consumer      *Subscription
-	ahead, behind *place
+type lineEntry struct {
+	consumer   *Subscription
+	prev, next *lineEntry
 }
 
 func (r *ready) init() {
 	for z := range r.lines {
-		ends := &r.lines[z].ends
-		ends.ahead, ends.behind = ends, ends
+		ends := &r.lines[z].sentinel
+		ends.prev, ends.next = ends, ends
 	}
 }
 
@@ -411,17 +411,17 @@ func (r *ready) share(waiting int, z zone) int {
 func (r *ready) room(maximum int) int {
 	sum := 0
 	for z := range r.lines {
-		for p := r.lines[z].ends.behind; p.consumer != nil && sum < maximum; p = p.behind {
+		for p := r.lines[z].sentinel.next; p.consumer != nil && sum < maximum; p = p.next {
 			sum += p.consumer.room()
 		}
 	}
 	return min(sum, maximum)
 }
 
-// become sets a consumer's attention, and keeps it in line exactly while it is asleep and has room. So it must also be called, with the
+// setAttention sets a consumer's attention, and keeps it in line exactly while it is asleep and has room. So it must also be called, with the
 // current attention, after every change of that room.
-func (s *Subscription) become(a attention) {
-	l, p := &s.channel.ready.lines[s.zone], &s.place
+func (s *Subscription) setAttention(a attention) {
+	l, p := &s.channel.ready.lines[s.zone], &s.entry
 	if s.attention == called {
 		l.called--
 	}
@@ -432,12 +432,12 @@ func (s *Subscription) become(a attention) {
 	waits := a == asleep && s.room() > 0
 	switch {
 	case waits && p.consumer == nil:
-		*p = place{s, l.ends.ahead, &l.ends}
-		p.ahead.behind, p.behind.ahead = p, p
+		*p = lineEntry{s, l.sentinel.prev, &l.sentinel}
+		p.prev.next, p.next.prev = p, p
 		l.count++
 	case !waits && p.consumer != nil:
-		p.ahead.behind, p.behind.ahead = p.behind, p.ahead
-		*p = place{}
+		p.prev.next, p.next.prev = p.next, p.prev
+		*p = lineEntry{}
 		l.count--
 	}
 }
@@ -450,12 +450,12 @@ func (c *Channel) callNext(waiting int) *Subscription {
 	for z := range r.lines {
 		l := &r.lines[z]
 		if next == nil {
-			next = l.ends.behind.consumer
+			next = l.sentinel.next.consumer
 		}
 		inLine, taking = inLine+l.count, taking+l.called
 	}
 	if next != nil && int(taking) < waiting {
-		next.become(called)
+		next.setAttention(called)
 		inLine--
 	} else {
 		next = nil
@@ -463,17 +463,17 @@ func (c *Channel) callNext(waiting int) *Subscription {
 	if inLine > 0 && !r.watched {
 		r.watched = true
 		_, now := c.clock()
-		c.arm(now, now+int64(patience))
+		c.arm(now, now+int64(callTimeout))
 	}
 	return next
 }
 
-// recall stops counting on consumers that were woken and have not called Take.
-func (c *Channel) recall() {
+// expireCalls stops counting on consumers that were woken and have not called Take.
+func (c *Channel) expireCalls() {
 	c.ready.watched = false
 	for _, s := range c.consumers {
 		if s.attention == called {
-			s.become(awake)
+			s.setAttention(awake)
 		}
 	}
 }

@@ -128,7 +128,7 @@ func TestStuckConsumerDelaysNoOther(t *testing.T) {
 		if !stuck.wasWoken() || w.wasWoken() {
 			t.Fatal("the first in line should have been woken")
 		}
-		time.Sleep(patience)
+		time.Sleep(callTimeout)
 		synctest.Wait()
 		if !w.wasWoken() {
 			t.Fatal("the second was not woken when the first did not come")
@@ -157,7 +157,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 		}
 		serve := func(i int) {
 			room := subs[i].room() > 0
-			for room && !subs[i].gone {
+			for room && !subs[i].closed {
 				got := subs[i].Take(make([]message.Message, 0, 1+r.IntN(5)))
 				held[i] = append(held[i], message.IDs(got)...)
 				room = len(got) > 0 && subs[i].room() > 0
@@ -294,14 +294,14 @@ func TestConsumersShareFairly(t *testing.T) {
 		time.Sleep(time.Second)
 		close(stop)
 		synctest.Wait()
-		least, most, sum := counts[0], counts[0], 0
+		least, limit, sum := counts[0], counts[0], 0
 		for _, n := range counts {
-			least, most, sum = min(least, n), max(most, n), sum+n
+			least, limit, sum = min(least, n), max(limit, n), sum+n
 		}
 		if message.ID(sum) != id-1 {
 			t.Fatalf("%d of %d delivered", sum, id-1)
 		}
-		if float64(most) > 1.5*float64(least) {
+		if float64(limit) > 1.5*float64(least) {
 			t.Errorf("shares are %v", counts)
 		}
 	})

@@ -50,8 +50,8 @@ func (b *Broker) RemoveJournal(id string) {
 }
 
 func (t *Topic) leaveJournal(j *journal.Journal) {
-	t.entering.Lock()
-	defer t.entering.Unlock()
+	t.opening.Lock()
+	defer t.opening.Unlock()
 	t.set(func(r *route) {
 		r.streams = slices.DeleteFunc(slices.Clone(r.streams), func(s stream) bool { return s.In(j) })
 	})
@@ -61,28 +61,28 @@ func (t *Topic) leaveJournal(j *journal.Journal) {
 }
 
 func (c *Channel) leaveJournal(j *journal.Journal) {
-	c.entering.Lock()
-	if c.own != nil && c.own.In(j) {
-		c.own = nil
+	c.opening.Lock()
+	if c.ownTopic != nil && c.ownTopic.In(j) {
+		c.ownTopic = nil
 	}
-	c.entering.Unlock()
-	for _, place := range c.placesIn(j) {
-		place.Halt()
-		theirs := place.Unfinished()
+	c.opening.Unlock()
+	for _, cursor := range c.cursorsIn(j) {
+		cursor.Halt()
+		theirs := cursor.Unfinished()
 		c.mu.Lock()
 		c.forgetCopies(theirs)
-		c.disk.setPlaces(func(p *places) {
-			p.cursors = slices.DeleteFunc(p.cursors, func(other *journal.Cursor) bool { return other == place })
+		c.disk.setCursors(func(p *cursorSet) {
+			p.cursors = slices.DeleteFunc(p.cursors, func(other *journal.Cursor) bool { return other == cursor })
 		})
 		c.unlock(0)
 	}
 }
 
-// placesIn returns the channel's places in one journal.
-func (c *Channel) placesIn(j *journal.Journal) (all []*journal.Cursor) {
-	for _, place := range c.disk.places() {
-		if place.In(j) {
-			all = append(all, place)
+// cursorsIn returns the channel's cursors in one journal.
+func (c *Channel) cursorsIn(j *journal.Journal) (all []*journal.Cursor) {
+	for _, cursor := range c.disk.cursors() {
+		if cursor.In(j) {
+			all = append(all, cursor)
 		}
 	}
 	return all
@@ -106,7 +106,7 @@ func (c *Channel) takeWaiting(which map[message.ID]bool) (taken []message.Messag
 	return taken
 }
 
-const answersCheck = 5 * time.Millisecond
+const answerPollInterval = 5 * time.Millisecond
 
 // PauseJournal prepares a change of leader that delivers nothing twice: it stops deliveries from a replicated journal, and returns
 // when consumers have answered its messages in flight, or ctx is done, and the journal has recorded the answers. If the leader does not
@@ -117,18 +117,18 @@ func (b *Broker) PauseJournal(ctx context.Context, id string) error {
 		return errNoJournal
 	}
 	var held []*journal.Cursor
-	for c, place := range b.placesIn(j.Journal) {
-		place.Halt()
+	for c, cursor := range b.cursorsIn(j.Journal) {
+		cursor.Halt()
 		c.mu.Lock()
-		waiting := c.takeWaiting(place.Unfinished())
+		waiting := c.takeWaiting(cursor.Unfinished())
 		c.unlock(0)
-		place.Return(waiting)
-		held = append(held, place)
+		cursor.Return(waiting)
+		held = append(held, cursor)
 	}
-	check := time.NewTicker(answersCheck)
+	check := time.NewTicker(answerPollInterval)
 	defer check.Stop()
-	for _, place := range held {
-		for len(place.Unfinished()) > 0 {
+	for _, cursor := range held {
+		for len(cursor.Unfinished()) > 0 {
 			select {
 			case <-ctx.Done():
 				return errors.Join(ctx.Err(), j.Flush())
@@ -145,18 +145,18 @@ func (b *Broker) ResumeJournal(id string) {
 	if !ok {
 		return
 	}
-	for _, place := range b.placesIn(j.Journal) {
-		place.Resume()
+	for _, cursor := range b.cursorsIn(j.Journal) {
+		cursor.Resume()
 	}
 }
 
-// placesIn returns the places of all channels in one journal.
-func (b *Broker) placesIn(j *journal.Journal) iter.Seq2[*Channel, *journal.Cursor] {
+// cursorsIn returns the cursors of all channels in one journal.
+func (b *Broker) cursorsIn(j *journal.Journal) iter.Seq2[*Channel, *journal.Cursor] {
 	return func(yield func(*Channel, *journal.Cursor) bool) {
 		for _, t := range b.Topics() {
 			for _, c := range t.Channels() {
-				for _, place := range c.placesIn(j) {
-					if !yield(c, place) {
+				for _, cursor := range c.cursorsIn(j) {
+					if !yield(c, cursor) {
 						return
 					}
 				}

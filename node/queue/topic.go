@@ -25,12 +25,12 @@ import (
 // route: a channel created later does not get it, and one that is deleted meanwhile does not need it. Messages go to the topic queue while
 // the channels cannot take them (there is none, or the topic is paused or starting), and until the channels have received all older ones.
 type Topic struct {
-	name    string
-	options *Options
-	ids     *message.IDSource
-	health  *spool.Health
-	changed func(durable bool) // the topic or a channel was made, deleted or paused
-	retire  func(*Topic)       // the last channel of an ephemeral topic was deleted
+	name         string
+	options      *Options
+	ids          *message.IDSource
+	health       *spool.Health
+	changed      func(durable bool) // the topic or a channel was made, deleted or paused
+	onNoChannels func(*Topic)       // the last channel of an ephemeral topic was deleted
 
 	messages, bytes atomic.Uint64
 	refusals        atomic.Uint64 // publishes refused because the topic was full
@@ -39,7 +39,7 @@ type Topic struct {
 	route      atomic.Pointer[route]
 	queue      topicQueue
 
-	entering sync.Mutex // held while channels get their cursors in journals; above mu
+	opening sync.Mutex // held while channels get their cursors in journals; above mu
 
 	mu      sync.Mutex      // guards changes of route, and what follows; never held while waiting for the disk
 	busy    map[string]bool // names of channels that are being opened or deleted
@@ -66,7 +66,7 @@ type route struct {
 
 func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, changed func(durable bool), retire func(*Topic)) *Topic {
 	t := &Topic{
-		name: name, options: o, ids: ids, health: h, changed: changed, retire: retire,
+		name: name, options: o, ids: ids, health: h, changed: changed, onNoChannels: retire,
 		busy: map[string]bool{},
 	}
 	t.free = sync.NewCond(&t.mu)
@@ -82,30 +82,32 @@ func (t *Topic) Name() string { return t.name }
 // Put publishes a batch here, or on another node if this one cannot take it and Options.Forward is set. A batch that a policy refuses is
 // not forwarded: a limit that only moves publishers to the next node would apply no backpressure. See PutHere.
 func (t *Topic) Put(batch []message.Message) error {
-	err := t.publish(batch, client, journaled{})
+	err := t.publish(batch, client, journalMessages{})
 	if err == nil || t.options.Forward == nil || errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrExiting) {
 		return err
 	}
 	return t.options.Forward(t.name, batch, err)
 }
 
-// behindFrom is the depth from which consumers will not be ready for another message within a moment.
-const behindFrom = 1000
+// behindDepth is the depth from which consumers will not be ready for another message within a moment.
+const behindDepth = 1000
 
 // Behind reports whether a message published now would wait in every channel, so that delaying it slightly costs nothing.
 func (t *Topic) Behind() bool {
 	r := t.route.Load()
-	return !r.open || !slices.ContainsFunc(r.channels, func(c *Channel) bool { return c.Depth() < behindFrom })
+	return !r.open || !slices.ContainsFunc(r.channels, func(c *Channel) bool { return c.Depth() < behindDepth })
 }
 
 // PutHere publishes a batch. When it returns nil, every message is in every channel, in memory or handed to the operating system. It sets
 // ID in each message, and Timestamp where that is 0; the slice may be reused afterwards. After an error some messages may be stored, but
 // none after ErrFull or ErrTooLate. It returns ErrExiting while the topic is being deleted or closed.
-func (t *Topic) PutHere(batch []message.Message) error { return t.publish(batch, client, journaled{}) }
+func (t *Topic) PutHere(batch []message.Message) error {
+	return t.publish(batch, client, journalMessages{})
+}
 
 // Accept stores messages that another node transfers. They keep their ids, attempts and due times.
 func (t *Topic) Accept(batch []message.Message) error {
-	return t.publish(batch, otherNode, journaled{})
+	return t.publish(batch, otherNode, journalMessages{})
 }
 
 // publisher says where a batch comes from.
@@ -119,7 +121,7 @@ const (
 
 // publish puts a batch into every channel, even if one of them fails, or into the topic queue. The replaced messages are finished
 // atomically with it if they are in the topic's journal.
-func (t *Topic) publish(batch []message.Message, from publisher, replaced journaled) error {
+func (t *Topic) publish(batch []message.Message, from publisher, replaced journalMessages) error {
 	if len(batch) == 0 {
 		return nil
 	}
@@ -214,15 +216,15 @@ func (t *Topic) Channel(name string) (*Channel, error) {
 	return t.findOrAdd(name, t.options.MaxTopicChannels)
 }
 
-// findOrAdd is like Channel, but fails with ErrTooMany instead of exceeding most channels. 0 means no limit.
-func (t *Topic) findOrAdd(name string, most int) (*Channel, error) {
+// findOrAdd is like Channel, but fails with ErrTooMany instead of exceeding limit channels. 0 means no limit.
+func (t *Topic) findOrAdd(name string, limit int) (*Channel, error) {
 	t.mu.Lock()
 	for t.busy[name] {
 		t.free.Wait()
 	}
 	now := t.route.Load()
 	c := t.FindChannel(name)
-	full := most > 0 && len(now.channels)+len(t.busy) >= most
+	full := limit > 0 && len(now.channels)+len(t.busy) >= limit
 	if c == nil && !now.exiting && !full {
 		t.busy[name] = true
 	}
@@ -233,20 +235,20 @@ func (t *Topic) findOrAdd(name string, most int) (*Channel, error) {
 	case c != nil:
 		return c, nil
 	case full:
-		return nil, fmt.Errorf("%w channels: a topic may have %d on this node (max-topic-channels)", ErrTooMany, most)
+		return nil, fmt.Errorf("%w channels: a topic may have %d on this node (max-topic-channels)", ErrTooMany, limit)
 	}
 	return t.addChannel(name)
 }
 
 // addChannel opens a channel, whose name the caller has made busy, without a lock: the disk may be slow.
 func (t *Topic) addChannel(name string) (*Channel, error) {
-	durable := t.isDurable(name)
+	durable := t.inMetadata(name)
 	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(durable) }, t.removeIdle)
-	c.staffed = func() { t.changed(false) }
-	t.entering.Lock()
-	defer t.entering.Unlock()
-	first := t.firstPlace(name)
-	failed := c.enterAll(t.openedStreams())
+	c.consumersChanged = func() { t.changed(false) }
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	first := t.startPoint(name)
+	failed := c.openCursors(t.openedStreams())
 	if failed == nil && first != nil {
 		_, _, failed = c.Replay(*first, false)
 	}
@@ -270,8 +272,8 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 	return c, nil
 }
 
-// isDurable reports whether a channel is in nsqd.dat.
-func (t *Topic) isDurable(channel string) bool {
+// inMetadata reports whether a channel is in nsqd.dat.
+func (t *Topic) inMetadata(channel string) bool {
 	return !names.Ephemeral(t.name) && !names.Ephemeral(channel)
 }
 
@@ -319,7 +321,7 @@ func (t *Topic) removeChannel(c *Channel) error {
 		return ErrChannelNotFound
 	}
 
-	t.changed(t.isDurable(c.name))
+	t.changed(t.inMetadata(c.name))
 	err := c.remove()
 
 	t.mu.Lock()
@@ -327,7 +329,7 @@ func (t *Topic) removeChannel(c *Channel) error {
 	r := t.route.Load()
 	t.mu.Unlock()
 	if len(r.channels) == 0 && !r.exiting && names.Ephemeral(t.name) {
-		go t.retire(t)
+		go t.onNoChannels(t)
 	}
 	return err
 }
@@ -379,7 +381,7 @@ func (t *Topic) metadata() metaTopic {
 	r := t.route.Load()
 	m := metaTopic{Name: t.name, Paused: t.Paused()}
 	for _, c := range r.channels {
-		if t.isDurable(c.name) {
+		if t.inMetadata(c.name) {
 			m.Channels = append(m.Channels, metaChannel{Name: c.name, Paused: c.Paused()})
 		}
 	}
@@ -413,8 +415,8 @@ func (t *Topic) close() error {
 
 // remove drops everything, with the files. It follows stop.
 func (t *Topic) remove() error {
-	t.entering.Lock()   // waits for channels that are getting a cursor in a journal
-	t.entering.Unlock() //nolint:staticcheck // an empty critical section is the point
+	t.opening.Lock()   // waits for channels that are getting a cursor in a journal
+	t.opening.Unlock() //nolint:staticcheck // an empty critical section is the point
 	return t.end((*Channel).remove, func() error {
 		failed := t.queue.remove()
 		for _, s := range t.openedStreams() {

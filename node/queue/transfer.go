@@ -151,7 +151,7 @@ func (c *Channel) lastDeferred() (batch []message.Message, remove func() error) 
 	return batch, func() error {
 		c.mu.Lock()
 		for i := range batch {
-			c.forgetDurable(&batch[i])
+			c.finishDurable(&batch[i])
 		}
 		c.deferred.remove(batch)
 		c.unlock(0)

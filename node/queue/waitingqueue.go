@@ -94,16 +94,16 @@ func (q *waitingQueue) unlockWith(back []message.Message) {
 // depth returns the number of waiting messages. mu is held.
 func (q *waitingQueue) depth() int64 { return int64(q.memory.count) + q.disk.Depth() }
 
-// mostDropped bounds how many messages are dropped under one lock.
-const mostDropped = 4096
+// maxDropped bounds how many messages are dropped under one lock.
+const maxDropped = 4096
 
 // trim drops the oldest messages beyond a number.
 func (q *waitingQueue) trim(limit int64) {
 	for {
 		q.mu.Lock()
 		excess := q.depth() - limit
-		dropped := min(max(excess, 0), int64(q.memory.count), mostDropped)
-		if q.disk.places() != nil {
+		dropped := min(max(excess, 0), int64(q.memory.count), maxDropped)
+		if q.disk.cursors() != nil {
 			q.disk.finish(message.IDs(q.memory.peek(int(dropped), math.MaxInt))...)
 		}
 		q.memory.drop(int(dropped))
@@ -151,7 +151,7 @@ func (q *waitingQueue) empty() error {
 	memory := q.memory
 	q.emptied.Add(uint64(memory.count))
 	q.memory = memoryQueue{}
-	if q.disk.places() != nil { // a journal may have delivered some after it was emptied
+	if q.disk.cursors() != nil { // a journal may have delivered some after it was emptied
 		q.disk.finish(message.IDs(memory.peek(math.MaxInt, math.MaxInt))...)
 	}
 	q.unlockAndWake()

@@ -22,14 +22,14 @@ type Withdrawal struct {
 	Back bool         // return dead letters to their channels; those of unknown origin stay
 }
 
-// mostSearched limits the messages on disk that are searched for IDs. Users choose from those that Peek shows.
-const mostSearched = 1000
+// maxSearched limits the messages on disk that are searched for IDs. Users choose from those that Peek shows.
+const maxSearched = 1000
 
 // withdrawal is the state of a running Withdraw.
 type withdrawal struct {
 	wants func(*message.Message) bool
 	send  func([]message.Message) error
-	most  int // 0 is no limit
+	limit int // 0 is no limit
 	done  int
 }
 
@@ -40,7 +40,7 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 	for _, id := range o.IDs {
 		ids[id] = true
 	}
-	w := withdrawal{most: len(ids), send: func([]message.Message) error { return nil }}
+	w := withdrawal{limit: len(ids), send: func([]message.Message) error { return nil }}
 	w.wants = func(m *message.Message) bool {
 		known := true
 		if o.Back {
@@ -109,8 +109,8 @@ func (t *Topic) withdraw(w *withdrawal) error {
 func (q *waitingQueue) withdraw(w *withdrawal) error {
 	q.mu.Lock()
 	left := q.disk.Depth()
-	if w.most > 0 {
-		left = min(left, mostSearched)
+	if w.limit > 0 {
+		left = min(left, maxSearched)
 	}
 	wanted := q.memory.extract(w.wants)
 	q.unlockAndWake()
@@ -126,7 +126,7 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 		w.done += len(batch)
 		wanted = wanted[len(batch):]
 	}
-	if q.disk.places() != nil {
+	if q.disk.cursors() != nil {
 		return w.take(left, q.disk.oldest, nil)
 	}
 	return w.take(left, q.disk.oldest, q.disk.Put)
@@ -136,7 +136,7 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 // queue. If it is nil, there may be no others.
 func (w *withdrawal) take(left int64, next func() (batch []message.Message, remove func() error, err error),
 	putBack func([]message.Message) error) error {
-	for left > 0 && (w.most == 0 || w.done < w.most) {
+	for left > 0 && (w.limit == 0 || w.done < w.limit) {
 		batch, remove, err := next()
 		if err != nil || len(batch) == 0 {
 			return err

@@ -20,9 +20,9 @@ import (
 const (
 	pullMessages  = 2500
 	pullBytes     = 1 << 20
-	busyPatience  = 10 * time.Millisecond  // how long a busy local consumer gets to become ready again
-	diskPatience  = 100 * time.Millisecond // for messages to come from disk
-	nearPatience  = time.Millisecond       // how much earlier nearer nodes get an offer
+	busyWait      = 10 * time.Millisecond  // how long a busy local consumer gets to become ready again
+	diskWait      = 100 * time.Millisecond // for messages to come from disk
+	nearHeadStart = time.Millisecond       // how much earlier nearer nodes get an offer
 	receivedDelay = 250 * time.Millisecond // until answers are confirmed, unless the confirmation is sent along with messages
 	timeoutGrace  = time.Second            // for the consumer's node to report a timeout, before the owner times the message out
 	sessionLife   = time.Minute            // for a node whose stream broke to come back, and for answers of a channel that it left
@@ -37,13 +37,13 @@ func (r *Relay) serve(ctx context.Context) {
 		conn, err := r.o.Listen.Accept()
 		if err != nil {
 			if !errors.Is(err, net.ErrClosed) {
-				r.o.Log.Error("accept relay streams", "err", err)
+				r.o.Log.Error("failed to accept relay stream", "err", err)
 			}
 			return
 		}
 		serving.Go(func() {
 			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-			r.converse(conn)
+			r.serveStream(conn)
 		})
 	}
 }
@@ -56,20 +56,20 @@ type session struct {
 	distance int
 	upstream uint64 // id
 
-	mu       sync.Mutex
-	stream   *stream
-	loans    map[uint64]*loan
-	received uint64 // number of the last answers
-	expiry   *time.Timer
+	mu        sync.Mutex
+	stream    *stream
+	consumers map[uint64]*remoteConsumer
+	received  uint64 // number of the last answers
+	expiry    *time.Timer
 }
 
-func (r *Relay) converse(conn net.Conn) {
+func (r *Relay) serveStream(conn net.Conn) {
 	stream := newStream(conn, receivedDelay)
-	go stream.write()
+	go stream.writeLoop()
 	defer stream.close()
 	var s *session
-	var answers run // its memory serves all frames
-	err := stream.read(r.mostFrame(), func(kind byte, in *frame) error {
+	var answers answerRun // its memory serves all frames
+	err := stream.read(r.maxFrameSize(), func(kind byte, in *frame) error {
 		defer recycle(in.memory)
 		if s == nil {
 			if kind != frameHello {
@@ -89,7 +89,7 @@ func (r *Relay) converse(conn net.Conn) {
 		return nil
 	})
 	if s != nil {
-		s.lost(stream)
+		s.streamLost(stream)
 		r.o.Log.Debug("relay stream ended", "node", s.node, "err", err)
 	}
 }
@@ -101,11 +101,11 @@ func (r *Relay) session(node string, upstream uint64, numbers []uint64, stream *
 	if !known {
 		distance = distances - 1
 	}
-	r.lending.Lock()
+	r.ownerMu.Lock()
 	s := r.sessions[node]
 	old := s
 	if s == nil || s.upstream != upstream {
-		s = &session{relay: r, node: node, distance: distance, upstream: upstream, loans: map[uint64]*loan{}}
+		s = &session{relay: r, node: node, distance: distance, upstream: upstream, consumers: map[uint64]*remoteConsumer{}}
 		r.sessions[node] = s
 	}
 	s.mu.Lock()
@@ -116,24 +116,24 @@ func (r *Relay) session(node string, upstream uint64, numbers []uint64, stream *
 	if s.expiry != nil {
 		s.expiry.Stop()
 	}
-	loans := maps.Clone(s.loans)
+	consumers := maps.Clone(s.consumers)
 	s.mu.Unlock()
-	r.lending.Unlock()
+	r.ownerMu.Unlock()
 	if old != nil && old != s {
 		old.end()
 	}
-	for number, l := range loans {
+	for number, rc := range consumers {
 		if slices.Contains(numbers, number) {
-			l.reset()
+			rc.reset()
 		} else {
-			l.leave()
+			rc.leave()
 		}
 	}
 	return s
 }
 
-// lost ends the session unless the node comes back.
-func (s *session) lost(stream *stream) {
+// streamLost ends the session unless the node comes back.
+func (s *session) streamLost(stream *stream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stream != stream {
@@ -141,14 +141,14 @@ func (s *session) lost(stream *stream) {
 	}
 	s.stream = nil
 	s.expiry = time.AfterFunc(sessionLife, func() {
-		s.relay.lending.Lock()
+		s.relay.ownerMu.Lock()
 		s.mu.Lock()
 		over := s.stream == nil
 		if over && s.relay.sessions[s.node] == s {
 			delete(s.relay.sessions, s.node)
 		}
 		s.mu.Unlock()
-		s.relay.lending.Unlock()
+		s.relay.ownerMu.Unlock()
 		if over {
 			s.end()
 		}
@@ -161,25 +161,25 @@ func (s *session) end() {
 	if s.stream != nil {
 		s.stream.close()
 	}
-	loans := s.loans
-	s.loans = map[uint64]*loan{}
+	consumers := s.consumers
+	s.consumers = map[uint64]*remoteConsumer{}
 	s.mu.Unlock()
-	for _, l := range loans {
-		l.leave()
+	for _, rc := range consumers {
+		rc.leave()
 	}
 }
 
-func (s *session) loan(number uint64) *loan {
+func (s *session) consumer(number uint64) *remoteConsumer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.loans[number]
+	return s.consumers[number]
 }
 
-func (s *session) forget(l *loan) {
+func (s *session) forget(rc *remoteConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.loans[l.number] == l {
-		delete(s.loans, l.number)
+	if s.consumers[rc.number] == rc {
+		delete(s.consumers, rc.number)
 	}
 }
 
@@ -194,7 +194,7 @@ func (s *session) send(how func(*stream, byte, func([]byte) []byte), kind byte, 
 	return true
 }
 
-func (s *session) receive(kind byte, in *message.Reader, answers *run) {
+func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 	number := in.Uint()
 	switch kind {
 	case frameSubscribe:
@@ -204,31 +204,31 @@ func (s *session) receive(kind byte, in *message.Reader, answers *run) {
 			s.subscribe(number, topic, channel, timeout)
 		}
 	case frameUnsubscribe:
-		if l := s.loan(number); l != nil {
-			l.leave()
+		if rc := s.consumer(number); rc != nil {
+			rc.leave()
 		}
 	case framePull:
 		n := in.Uint()
-		if l := s.loan(number); l != nil {
-			l.pull(int(min(n, pullMessages)))
+		if rc := s.consumer(number); rc != nil {
+			rc.pull(int(min(n, pullMessages)))
 		}
 	case frameAnswers:
-		l := s.loan(in.Uint())
+		rc := s.consumer(in.Uint())
 		s.mu.Lock()
 		again := number <= s.received
 		s.received = max(s.received, number)
 		s.mu.Unlock()
-		for l != nil && !again && answers.read(in) {
-			l.answer(answers)
+		for rc != nil && !again && answers.read(in) {
+			rc.answer(answers)
 		}
 		s.send((*stream).sendLater, frameReceived, appendNumber(number))
 	}
 }
 
 func (s *session) subscribe(number uint64, topic, channel string, timeout time.Duration) {
-	if l := s.loan(number); l != nil {
-		l.subscription.RaiseTimeout(timeout)
-		l.reset()
+	if rc := s.consumer(number); rc != nil {
+		rc.subscription.RaiseTimeout(timeout)
+		rc.reset()
 		return
 	}
 	c, err := s.relay.o.Channel(topic, channel)
@@ -236,7 +236,7 @@ func (s *session) subscribe(number uint64, topic, channel string, timeout time.D
 		err = errors.New("the policy of the topic forbids relays")
 	}
 	if err == nil {
-		err = s.lend(&loan{session: s, number: number, channel: c}, timeout)
+		err = s.addConsumer(&remoteConsumer{session: s, number: number, channel: c}, timeout)
 	}
 	if err != nil {
 		s.relay.o.Log.Debug("relay refused", "node", s.node, "topic", topic, "channel", channel, "err", err)
@@ -244,21 +244,21 @@ func (s *session) subscribe(number uint64, topic, channel string, timeout time.D
 	}
 }
 
-func (s *session) lend(l *loan, timeout time.Duration) (err error) {
-	l.mu.Lock() // the channel may be closed at any time, and then the loan leaves
-	defer l.mu.Unlock()
-	if l.subscription, err = l.channel.Subscribe(l, queue.Terms{MsgTimeout: timeout, Remote: true}); err != nil {
+func (s *session) addConsumer(rc *remoteConsumer, timeout time.Duration) (err error) {
+	rc.mu.Lock() // the channel may be closed at any time, and then rc leaves it
+	defer rc.mu.Unlock()
+	if rc.subscription, err = rc.channel.Subscribe(rc, queue.Terms{MsgTimeout: timeout, Remote: true}); err != nil {
 		return err
 	}
 	s.mu.Lock()
-	s.loans[l.number] = l
+	s.consumers[rc.number] = rc
 	s.mu.Unlock()
-	s.relay.join(l)
+	s.relay.joinOutlet(rc)
 	return nil
 }
 
-// loan is the subscription of another node to one channel, on behalf of its consumers.
-type loan struct {
+// remoteConsumer is the subscription of another node to one channel, on behalf of its consumers.
+type remoteConsumer struct {
 	session      *session
 	number       uint64
 	channel      *queue.Channel
@@ -269,78 +269,78 @@ type loan struct {
 	since   time.Time         // when it asked for them
 	batch   []message.Message // buffer of pull, reused
 	left    bool
-	offered bool // the node knows that messages wait; guarded by lender.mu
+	offered bool // the node knows that messages wait; guarded by outlet.mu
 }
 
 // String returns the consumer name shown in lists of messages in flight.
-func (l *loan) String() string { return "another node" }
+func (rc *remoteConsumer) String() string { return "another node" }
 
 // Wake implements queue.Consumer: messages have come from disk.
-func (l *loan) Wake() { go l.pull(0) }
+func (rc *remoteConsumer) Wake() { go rc.pull(0) }
 
 // Close implements queue.Consumer: the channel is gone.
-func (l *loan) Close() {
+func (rc *remoteConsumer) Close() {
 	go func() {
-		l.session.send((*stream).send, frameEnd, appendNumber(l.number))
-		l.leave()
-		l.session.forget(l)
+		rc.session.send((*stream).send, frameEnd, appendNumber(rc.number))
+		rc.leave()
+		rc.session.forget(rc)
 	}()
 }
 
 // leave stops deliveries. Answers still count for a while, because the node may hold messages.
-func (l *loan) leave() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.left {
+func (rc *remoteConsumer) leave() {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	if rc.left {
 		return
 	}
-	l.left = true
-	l.session.relay.leave(l)
-	l.subscription.Close()
-	time.AfterFunc(sessionLife, func() { l.session.forget(l) })
+	rc.left = true
+	rc.session.relay.leaveOutlet(rc)
+	rc.subscription.Close()
+	time.AfterFunc(sessionLife, func() { rc.session.forget(rc) })
 }
 
 // reset cancels the pull and the offer of a stream that broke.
-func (l *loan) reset() {
-	l.mu.Lock()
-	l.pulled = 0
-	l.subscription.SetReady(0)
-	l.mu.Unlock()
-	l.session.relay.withdraw(l)
+func (rc *remoteConsumer) reset() {
+	rc.mu.Lock()
+	rc.pulled = 0
+	rc.subscription.SetReady(0)
+	rc.mu.Unlock()
+	rc.session.relay.clearOffer(rc)
 }
 
 // pull sends up to n messages, or as many as were pulled before if n is 0. It gives none while a consumer here is ready, and
 // waits a while for messages that are on disk.
-func (l *loan) pull(n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (rc *remoteConsumer) pull(n int) {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
 	if n > 0 {
-		l.pulled, l.since = n, time.Now()
+		rc.pulled, rc.since = n, time.Now()
 	}
-	if l.pulled == 0 {
+	if rc.pulled == 0 {
 		return
 	}
 	var batch []message.Message
-	more, _ := l.channel.Unserved()
+	more, _ := rc.channel.Unserved()
 	if more {
-		l.subscription.SetReady(l.subscription.Stats().InFlight + l.pulled)
-		batch = l.take()
-		if len(batch) == 0 && l.channel.Depth() > 0 && time.Since(l.since) < diskPatience {
-			time.AfterFunc(diskPatience, l.Wake)
+		rc.subscription.SetReady(rc.subscription.Stats().InFlight + rc.pulled)
+		batch = rc.take()
+		if len(batch) == 0 && rc.channel.Depth() > 0 && time.Since(rc.since) < diskWait {
+			time.AfterFunc(diskWait, rc.Wake)
 			return
 		}
 	}
-	l.pulled = 0
-	l.subscription.SetReady(0) // also if an earlier call raised it, so that the channel does not count on it
+	rc.pulled = 0
+	rc.subscription.SetReady(0) // also if an earlier call raised it, so that the channel does not count on it
 	if more {
-		more, _ = l.channel.Unserved()
+		more, _ = rc.channel.Unserved()
 	}
 	how := (*stream).send
 	if n > 0 {
-		how = (*stream).add // converse flushes
+		how = (*stream).add // serveStream flushes
 	}
-	if l.session.send(how, frameMessages, func(b []byte) []byte {
-		b = binary.AppendUvarint(b, l.number)
+	if rc.session.send(how, frameMessages, func(b []byte) []byte {
+		b = binary.AppendUvarint(b, rc.number)
 		if more {
 			b = append(b, 1)
 		} else {
@@ -348,27 +348,27 @@ func (l *loan) pull(n int) {
 		}
 		return message.AppendRecords(b, batch)
 	}) {
-		l.session.relay.traffic.add(channelName{l.channel.Topic(), l.channel.Name()}, l.session.node, 0, len(batch))
+		rc.session.relay.traffic.add(channelName{rc.channel.Topic(), rc.channel.Name()}, rc.session.node, 0, len(batch))
 	} else {
-		l.subscription.Return(message.IDs(batch))
+		rc.subscription.Return(message.IDs(batch))
 	}
 	if seeded.Sometimes(seeded.FinishRelayed, 1) {
-		l.answer(&run{outcome: queue.Finished, ids: message.IDs(batch)})
+		rc.answer(&answerRun{outcome: queue.Finished, ids: message.IDs(batch)})
 	}
-	l.subscription.Release()
+	rc.subscription.Release()
 	clear(batch)
-	l.batch = batch[:0]
+	rc.batch = batch[:0]
 	if !more {
-		l.session.relay.withdraw(l) // after the frame, which ends the previous offer
+		rc.session.relay.clearOffer(rc) // after the frame, which ends the previous offer
 	}
 }
 
-// take returns up to l.pulled messages, as many as are available and fit into a frame.
-func (l *loan) take() []message.Message {
-	batch := slices.Grow(l.batch[:0], l.pulled)[:0:l.pulled]
+// take returns up to rc.pulled messages, as many as are available and fit into a frame.
+func (rc *remoteConsumer) take() []message.Message {
+	batch := slices.Grow(rc.batch[:0], rc.pulled)[:0:rc.pulled]
 	for size := 0; size < pullBytes; {
 		before := len(batch)
-		if batch = l.subscription.Take(batch); len(batch) == before {
+		if batch = rc.subscription.Take(batch); len(batch) == before {
 			break
 		}
 		for i := range batch[before:] {
@@ -379,133 +379,133 @@ func (l *loan) take() []message.Message {
 }
 
 // answer applies a run of answers from the node's consumers.
-func (l *loan) answer(a *run) {
+func (rc *remoteConsumer) answer(a *answerRun) {
 	late := func(int, error) {} // the message has timed out, and is delivered again
 	switch a.outcome {
 	case queue.Finished:
-		l.subscription.Finish(a.ids, late)
+		rc.subscription.Finish(a.ids, late)
 	case queue.Requeued, queue.TimedOut:
-		l.subscription.Requeue(a.ids, a.delays, late)
+		rc.subscription.Requeue(a.ids, a.delays, late)
 	case queue.Touched:
-		l.subscription.Touch(a.ids, late)
+		rc.subscription.Touch(a.ids, late)
 	case queue.Returned:
-		l.subscription.Return(a.ids)
+		rc.subscription.Return(a.ids)
 	}
 }
 
-// lender makes the offers of a channel.
-type lender struct {
-	channel *queue.Channel
-	silent  atomic.Int64 // loans without an offer
-	asked   atomic.Bool  // Unserved was called since run last checked
-	running atomic.Bool
+// outlet offers a channel's waiting messages to other nodes.
+type outlet struct {
+	channel   *queue.Channel
+	unoffered atomic.Int64 // consumers without an offer
+	asked     atomic.Bool  // Unserved was called since run last checked
+	running   atomic.Bool
 
-	mu    sync.Mutex // above the locks of queues
-	loans []*loan    // nearest first
+	mu        sync.Mutex        // above the locks of queues
+	consumers []*remoteConsumer // nearest first
 }
 
-// join adds a loan to the channel's lender.
-func (r *Relay) join(l *loan) {
-	r.lending.Lock()
-	defer r.lending.Unlock()
-	n := r.lenders[l.channel]
-	if n == nil {
-		n = &lender{channel: l.channel}
-		r.lenders[l.channel] = n
+// joinOutlet adds a remote consumer to the channel's outlet, which it creates if it is missing.
+func (r *Relay) joinOutlet(rc *remoteConsumer) {
+	r.ownerMu.Lock()
+	defer r.ownerMu.Unlock()
+	o := r.outlets[rc.channel]
+	if o == nil {
+		o = &outlet{channel: rc.channel}
+		r.outlets[rc.channel] = o
 	}
-	n.mu.Lock()
-	n.loans = append(n.loans, l)
-	n.silent.Add(1)
-	n.mu.Unlock()
-	n.channel.SetOutlet(n) // also checks for messages that are already waiting
+	o.mu.Lock()
+	o.consumers = append(o.consumers, rc)
+	o.unoffered.Add(1)
+	o.mu.Unlock()
+	o.channel.SetOutlet(o) // also checks for messages that are already waiting
 }
 
-// leave removes a loan, and the lender with its last one.
-func (r *Relay) leave(l *loan) {
-	r.lending.Lock()
-	defer r.lending.Unlock()
-	n := r.lenders[l.channel]
-	if n == nil {
+// leaveOutlet removes a remote consumer, and the outlet with its last one.
+func (r *Relay) leaveOutlet(rc *remoteConsumer) {
+	r.ownerMu.Lock()
+	defer r.ownerMu.Unlock()
+	o := r.outlets[rc.channel]
+	if o == nil {
 		return
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if i := slices.Index(n.loans, l); i >= 0 {
-		n.loans = slices.Delete(n.loans, i, i+1)
-		if !l.offered {
-			n.silent.Add(-1)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if i := slices.Index(o.consumers, rc); i >= 0 {
+		o.consumers = slices.Delete(o.consumers, i, i+1)
+		if !rc.offered {
+			o.unoffered.Add(-1)
 		}
 	}
-	if len(n.loans) == 0 {
-		delete(r.lenders, l.channel)
-		n.channel.SetOutlet(nil)
+	if len(o.consumers) == 0 {
+		delete(r.outlets, rc.channel)
+		o.channel.SetOutlet(nil)
 	}
 }
 
-// withdraw clears the loan's offer, so that the node gets a new one when messages are waiting again.
-func (r *Relay) withdraw(l *loan) {
-	r.lending.Lock()
-	n := r.lenders[l.channel]
-	r.lending.Unlock()
-	if n == nil {
+// clearOffer clears a remote consumer's offer, so that the node gets a new one when messages are waiting again.
+func (r *Relay) clearOffer(rc *remoteConsumer) {
+	r.ownerMu.Lock()
+	o := r.outlets[rc.channel]
+	r.ownerMu.Unlock()
+	if o == nil {
 		return
 	}
-	n.mu.Lock()
-	if l.offered && slices.Contains(n.loans, l) {
-		l.offered = false
-		n.silent.Add(1)
+	o.mu.Lock()
+	if rc.offered && slices.Contains(o.consumers, rc) {
+		rc.offered = false
+		o.unoffered.Add(1)
 	}
-	n.mu.Unlock()
-	n.Unserved()
+	o.mu.Unlock()
+	o.Unserved()
 }
 
 // Unserved implements queue.Outlet.
-func (n *lender) Unserved() {
-	if n.silent.Load() == 0 || n.asked.Swap(true) {
+func (o *outlet) Unserved() {
+	if o.unoffered.Load() == 0 || o.asked.Swap(true) {
 		return
 	}
-	if n.running.CompareAndSwap(false, true) {
-		go n.run()
+	if o.running.CompareAndSwap(false, true) {
+		go o.run()
 	}
 }
 
 // run makes offers until no call of Unserved is pending.
-func (n *lender) run() {
+func (o *outlet) run() {
 	for {
-		for n.asked.Swap(false) {
-			if !n.offer() {
-				time.Sleep(nearPatience) // a consumer here is about to take them: do not ask again for each message
+		for o.asked.Swap(false) {
+			if !o.offer() {
+				time.Sleep(nearHeadStart) // a consumer here is about to take them: do not ask again for each message
 			}
 		}
-		n.running.Store(false)
-		if !n.asked.Load() || !n.running.CompareAndSwap(false, true) {
+		o.running.Store(false)
+		if !o.asked.Load() || !o.running.CompareAndSwap(false, true) {
 			return
 		}
 	}
 }
 
 // offer sends offers to one group of nodes after another, nearest first, while messages are waiting and no local consumer is ready.
-func (n *lender) offer() (told bool) {
-	if unserved, busy := n.channel.Unserved(); unserved && busy {
-		time.Sleep(busyPatience)
+func (o *outlet) offer() (offered bool) {
+	if unserved, busy := o.channel.Unserved(); unserved && busy {
+		time.Sleep(busyWait)
 	}
 	for distance := range distances {
-		if unserved, _ := n.channel.Unserved(); !unserved {
-			return told
+		if unserved, _ := o.channel.Unserved(); !unserved {
+			return offered
 		}
 		group := false
-		n.mu.Lock()
-		for _, l := range n.loans {
-			if !l.offered && l.session.distance == distance && l.session.send((*stream).send, frameOffer, appendNumber(l.number)) {
-				l.offered, group = true, true
-				n.silent.Add(-1)
+		o.mu.Lock()
+		for _, rc := range o.consumers {
+			if !rc.offered && rc.session.distance == distance && rc.session.send((*stream).send, frameOffer, appendNumber(rc.number)) {
+				rc.offered, group = true, true
+				o.unoffered.Add(-1)
 			}
 		}
-		n.mu.Unlock()
+		o.mu.Unlock()
 		if group {
-			told = true
-			time.Sleep(nearPatience)
+			offered = true
+			time.Sleep(nearHeadStart)
 		}
 	}
-	return told
+	return offered
 }

@@ -83,15 +83,15 @@ func appendAnswers(b []byte, answers []queue.Answer) []byte {
 	return b
 }
 
-// run is a series of answers with the same outcome, in the form that a subscription takes.
-type run struct {
+// answerRun is a series of answers with the same outcome, in the form that a subscription takes.
+type answerRun struct {
 	outcome queue.Outcome
 	ids     []message.ID
 	delays  []time.Duration
 }
 
 // read replaces the run with the next one of a frame, and reports whether there is one.
-func (a *run) read(r *message.Reader) bool {
+func (a *answerRun) read(r *message.Reader) bool {
 	b, ids, delays := r.Rest, a.ids[:0], a.delays[:0]
 	for len(b) > 0 {
 		id, n := binary.Uvarint(b)

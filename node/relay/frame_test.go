@@ -20,7 +20,7 @@ func plainAnswers(answers []queue.Answer) (b []byte) {
 }
 
 func readAnswers(r *message.Reader) (answers []queue.Answer) {
-	for a := (run{}); a.read(r); {
+	for a := (answerRun{}); a.read(r); {
 		for i, id := range a.ids {
 			answers = append(answers, queue.Answer{ID: id, Outcome: a.outcome, Delay: a.delays[i]})
 		}
@@ -81,7 +81,7 @@ func BenchmarkAnswers(b *testing.B) {
 		answers[i].ID = 0x18a433d50f669000 + message.ID(i)
 	}
 	var encoded []byte
-	var a run
+	var a answerRun
 	for b.Loop() {
 		encoded = appendAnswers(encoded[:0], answers)
 		a.read(&message.Reader{Rest: encoded})

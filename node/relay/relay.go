@@ -64,9 +64,9 @@ type Relay struct {
 	sources   map[channelName]*source
 	refused   chan struct{} // receives a while after an owner has ended a subscription
 
-	lending  sync.Mutex
+	ownerMu  sync.Mutex
 	sessions map[string]*session // by node whose consumers get messages of this one
-	lenders  map[*queue.Channel]*lender
+	outlets  map[*queue.Channel]*outlet
 
 	traffic traffic
 }
@@ -79,7 +79,7 @@ type channelName struct{ topic, channel string }
 func New(o Options) *Relay {
 	return &Relay{
 		o: o, upstreams: map[string]*upstream{}, sources: map[channelName]*source{}, refused: make(chan struct{}, 1),
-		sessions: map[string]*session{}, lenders: map[*queue.Channel]*lender{},
+		sessions: map[string]*session{}, outlets: map[*queue.Channel]*outlet{},
 		traffic: traffic{all: map[trafficKey]*Traffic{}},
 	}
 }
@@ -122,15 +122,15 @@ func (r *Relay) check() {
 	defer r.mu.Unlock()
 	for node, u := range r.upstreams {
 		u.closeIfSilent()
-		if u.useless() && !r.expects(u) {
+		if u.unneeded() && !r.holdsMessagesOf(u) {
 			u.cancel()
 			delete(r.upstreams, node)
 		}
 	}
 }
 
-// expects reports whether local consumers hold messages of an owner, which still needs their answers. r.mu is held.
-func (r *Relay) expects(u *upstream) bool {
+// holdsMessagesOf reports whether local consumers hold messages of an owner, which still needs their answers. r.mu is held.
+func (r *Relay) holdsMessagesOf(u *upstream) bool {
 	for _, s := range r.sources {
 		if s.has(u) {
 			return true
@@ -145,12 +145,12 @@ func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 	peers := r.o.Peers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	staffed := map[channelName]bool{}
+	consumed := map[channelName]bool{}
 	for _, t := range r.o.Broker.Topics() {
 		var owners []string
 		for _, c := range t.Channels() {
-			staff := c.Staff()
-			if staff.Consumers == 0 {
+			local := c.LocalConsumers()
+			if local.Count == 0 {
 				continue
 			}
 			if owners == nil && r.o.Allowed(t.Name()) {
@@ -162,8 +162,8 @@ func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 				s = &source{relay: r, channel: c}
 				r.sources[name] = s
 			}
-			staffed[name] = true
-			one := subscription{name, s, staff.Timeout + answerTime}
+			consumed[name] = true
+			one := subscription{name, s, local.Timeout + answerTime}
 			for _, node := range owners {
 				if _, relays := peers[node]; !relays {
 					continue
@@ -175,7 +175,7 @@ func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 			}
 		}
 	}
-	maps.DeleteFunc(r.sources, func(name channelName, s *source) bool { return !staffed[name] && s.retire() })
+	maps.DeleteFunc(r.sources, func(name channelName, s *source) bool { return !consumed[name] && s.retire() })
 	for node, channels := range wanted {
 		u := r.upstreams[node]
 		if u == nil {

@@ -579,7 +579,7 @@ func randomMesh(t *testing.T, seed uint64) {
 			}
 		}
 	}
-	consume(2 * silence)
+	consume(2 * replyTimeout)
 	for _, name := range names {
 		if d := m.channel(name, "t", "c").Depth(); d > 0 {
 			t.Errorf("%d messages of %s wait although a consumer is ready", d, name)

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	savingDelay = time.Millisecond // for more consumers to be ready before messages are pulled
-	idleDelay   = time.Second      // until a channel without offers closes its inlet, which slows it down
-	mostSpent   = 8                // frames that wait to be recycled; more are left to the garbage collector
+	pullDelay = time.Millisecond // for more consumers to be ready before messages are pulled
+	idleDelay = time.Second      // until a channel without offers closes its inlet, which slows it down
+	maxSpent  = 8                // frames that wait to be recycled; more are left to the garbage collector
 )
 
 // source gets messages of other nodes for a channel of this one.
@@ -24,15 +24,15 @@ type source struct {
 	inlet     *queue.Inlet
 	retired   bool // another source may follow for the channel
 
-	mu      sync.Mutex // guards what follows; below the channel's lock
-	wanted  int
-	offers  []offer // nodes that have messages
-	pulling *upstream
-	lots    []lot     // by the number that messages carry as their Source
-	spent   []*[]byte // memory of answered lots, which a consumer may still be writing to its connection
-	held    int       // messages in the channel
-	resting bool      // detach is scheduled
-	saving  bool      // pull waits for more consumers to be ready
+	mu          sync.Mutex // guards what follows; below the channel's lock
+	wanted      int
+	offers      []offer // nodes that have messages
+	pulling     *upstream
+	lots        []lot     // by the number that messages carry as their Source
+	spent       []*[]byte // memory of answered lots, which a consumer may still be writing to its connection
+	held        int       // messages in the channel
+	detaching   bool      // detach is scheduled
+	pullDelayed bool      // pull waits for more consumers to be ready
 }
 
 type offer struct {
@@ -59,15 +59,15 @@ func (s *source) Want(n int) {
 // of many small ones. s.mu is held.
 func (s *source) pull() {
 	switch {
-	case s.wanted == 0 || s.pulling != nil || len(s.offers) == 0 || s.saving:
+	case s.wanted == 0 || s.pulling != nil || len(s.offers) == 0 || s.pullDelayed:
 	case s.wanted >= s.held:
 		s.pullNow()
 	default:
-		s.saving = true
-		time.AfterFunc(savingDelay, func() {
+		s.pullDelayed = true
+		time.AfterFunc(pullDelay, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.saving = false
+			s.pullDelayed = false
 			s.pullNow()
 		})
 	}
@@ -108,12 +108,12 @@ func (s *source) offer(from *upstream, number uint64) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.offers = append(s.withdraw(from), offer{from, number})
+	s.offers = append(s.offersWithout(from), offer{from, number})
 	s.pull()
 }
 
-// withdraw returns the offers without those of a node. s.mu is held.
-func (s *source) withdraw(node *upstream) []offer {
+// offersWithout returns the offers without those of a node. s.mu is held.
+func (s *source) offersWithout(node *upstream) []offer {
 	return slices.DeleteFunc(s.offers, func(o offer) bool { return o.from == node })
 }
 
@@ -141,7 +141,7 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.offers = s.withdraw(from)
+	s.offers = s.offersWithout(from)
 	if more {
 		s.offers = append(s.offers, o) // at the end, so that nodes take turns
 	}
@@ -194,7 +194,7 @@ func (s *source) Answer(answers []queue.Answer) {
 		to.held -= ended
 		s.held -= ended
 		if to.held == 0 && to.memory != nil {
-			if len(s.spent) < mostSpent {
+			if len(s.spent) < maxSpent {
 				s.spent = append(s.spent, to.memory)
 			}
 			to.memory = nil
@@ -207,11 +207,11 @@ func (s *source) Answer(answers []queue.Answer) {
 	s.detachLater()
 }
 
-// lost removes the offers of a node, and pulls from another one if a pull to it was outstanding.
-func (s *source) lost(node *upstream) {
+// upstreamLost removes the offers of a node, and pulls from another one if a pull to it was outstanding.
+func (s *source) upstreamLost(node *upstream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.offers = s.withdraw(node)
+	s.offers = s.offersWithout(node)
 	if s.pulling == node {
 		s.pulling = nil
 	}
@@ -239,8 +239,8 @@ func (s *source) retire() bool {
 
 // detachLater disconnects the source if nothing is relayed in a while. s.mu is held.
 func (s *source) detachLater() {
-	if s.idle() && !s.resting {
-		s.resting = true
+	if s.idle() && !s.detaching {
+		s.detaching = true
 		time.AfterFunc(idleDelay, s.detach)
 	}
 }
@@ -249,7 +249,7 @@ func (s *source) detach() {
 	s.attaching.Lock()
 	defer s.attaching.Unlock()
 	s.mu.Lock()
-	s.resting = false
+	s.detaching = false
 	idle := s.idle()
 	s.mu.Unlock()
 	if s.inlet == nil || !idle {

@@ -23,14 +23,14 @@ const (
 type stream struct {
 	conn   net.Conn
 	linger time.Duration // how long a frame that is not urgent waits for one that is
-	wake   chan struct{} // of write
+	wake   chan struct{} // of writeLoop
 
 	writing sync.Mutex // held while frames are written; guards spare; above mu
 	spare   []byte
 
 	mu        sync.Mutex // guards what follows
 	buf       []byte     // frames that are not written yet
-	lingering bool       // a timer will wake write
+	lingering bool       // a timer will wake writeLoop
 	closed    bool
 }
 
@@ -78,8 +78,8 @@ func (s *stream) signal() {
 	}
 }
 
-// write flushes on behalf of callers that must not block, until the stream is closed.
-func (s *stream) write() {
+// writeLoop flushes on behalf of callers that must not block, until the stream is closed.
+func (s *stream) writeLoop() {
 	for range s.wake {
 		if !s.flush() {
 			return
@@ -115,16 +115,16 @@ func (s *stream) close() {
 	s.signal()
 }
 
-// read calls handle for each frame until the connection ends. A frame longer than most ends it. handle may keep the frame.
-func (s *stream) read(most int64, handle func(kind byte, f *frame) error) error {
+// read calls handle for each frame until the connection ends. A frame longer than limit ends it. handle may keep the frame.
+func (s *stream) read(limit int64, handle func(kind byte, f *frame) error) error {
 	in, head := bufio.NewReaderSize(s.conn, readBuffer), make([]byte, 5)
 	for {
 		if _, err := io.ReadFull(in, head); err != nil {
 			return err
 		}
 		n := int64(binary.LittleEndian.Uint32(head[1:]))
-		if n > most {
-			return fmt.Errorf("%w: %d bytes are more than %d", errFrame, n, most)
+		if n > limit {
+			return fmt.Errorf("%w: %d bytes are more than %d", errFrame, n, limit)
 		}
 		f := newFrame(int(n))
 		if _, err := io.ReadFull(in, f.Rest); err != nil {

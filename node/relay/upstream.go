@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	firstRetry  = 50 * time.Millisecond
-	lastRetry   = 5 * time.Second
-	silence     = 10 * time.Second     // an owner that owes a reply this long is disconnected, even if the connection looks fine
-	answerLife  = time.Minute          // how long answers are kept for an owner that is away
-	finishDelay = 5 * time.Millisecond // how long a FIN waits for the next pull, while the owner has more messages
-	answerTime  = time.Second          // for a timeout here to reach the owner, before the message times out there as well
+	minRetry     = 50 * time.Millisecond
+	maxRetry     = 5 * time.Second
+	replyTimeout = 10 * time.Second     // an owner that owes a reply this long is disconnected, even if the connection looks fine
+	answerLife   = time.Minute          // how long answers are kept for an owner that is away
+	finishDelay  = 5 * time.Millisecond // how long a FIN waits for the next pull, while the owner has more messages
+	answerTime   = time.Second          // for a timeout here to reach the owner, before the message times out there as well
 )
 
 // upstream is the stream to one owner of messages. The lock order is: locks of queues, source.mu, upstream.mu.
@@ -27,15 +27,15 @@ type upstream struct {
 	id       uint64 // lets the owner distinguish a new upstream from a reconnect
 	distance int
 
-	mu       sync.Mutex
-	stream   *stream // nil while there is none
-	channels map[uint64]*subscription
-	numbers  uint64             // the last number given to a channel
-	answers  []answerFrame      // not yet confirmed by the owner
-	answered uint64             // number of the last frame of answers
-	lostAt   time.Time          // when the stream was lost
-	askedAt  time.Time          // since when a reply is outstanding; zero if none is
-	cancel   context.CancelFunc // of run
+	mu          sync.Mutex
+	stream      *stream // nil while there is none
+	channels    map[uint64]*subscription
+	lastChannel uint64             // the last number given to a channel
+	answers     []answerFrame      // not yet confirmed by the owner
+	answered    uint64             // number of the last frame of answers
+	lostAt      time.Time          // when the stream was lost
+	askedAt     time.Time          // since when a reply is outstanding; zero if none is
+	cancel      context.CancelFunc // of run
 
 	batch []message.Message // buffer of receive, used only by its goroutine
 }
@@ -62,28 +62,28 @@ func newUpstream(r *Relay, node string, distance int, cancel context.CancelFunc)
 // run keeps a stream to the owner open, reconnecting with backoff.
 func (u *upstream) run(ctx context.Context) {
 	defer u.cancel()
-	for retry := firstRetry; ctx.Err() == nil; {
+	for retry := minRetry; ctx.Err() == nil; {
 		began := time.Now()
-		err := u.converse(ctx)
+		err := u.runStream(ctx)
 		u.relay.o.Log.Debug("relay stream ended", "node", u.node, "err", err)
 		if time.Since(began) > time.Second {
-			retry = firstRetry
+			retry = minRetry
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(retry):
 		}
-		retry = min(2*retry, lastRetry)
+		retry = min(2*retry, maxRetry)
 	}
 }
 
-func (u *upstream) converse(ctx context.Context) error {
+func (u *upstream) runStream(ctx context.Context) error {
 	conn, err := u.relay.o.Dial(ctx, u.node)
 	if err != nil {
 		return err
 	}
 	s := newStream(conn, finishDelay)
-	go s.write()
+	go s.writeLoop()
 	defer s.close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	u.mu.Lock()
@@ -105,7 +105,7 @@ func (u *upstream) converse(ctx context.Context) error {
 		u.askedAt = time.Now()
 	}
 	u.mu.Unlock()
-	err = s.read(u.relay.mostFrame(), u.receive)
+	err = s.read(u.relay.maxFrameSize(), u.receive)
 	u.mu.Lock()
 	u.stream, u.lostAt, u.askedAt = nil, time.Now(), time.Time{}
 	var sources []*source
@@ -114,13 +114,13 @@ func (u *upstream) converse(ctx context.Context) error {
 	}
 	u.mu.Unlock()
 	for _, one := range sources {
-		one.lost(u)
+		one.upstreamLost(u)
 	}
 	return err
 }
 
-// mostFrame returns the size limit of a frame of messages: the bytes of one pull, and one message more.
-func (r *Relay) mostFrame() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 1<<20) }
+// maxFrameSize returns the size limit of a frame of messages: the bytes of one pull, and one message more.
+func (r *Relay) maxFrameSize() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 1<<20) }
 
 func (one *subscription) send(s *stream, number uint64) {
 	s.send(frameSubscribe, func(b []byte) []byte {
@@ -140,13 +140,13 @@ func appendNumber(number uint64) func([]byte) []byte {
 
 // subscribe sets the channels that want messages from this owner.
 func (u *upstream) subscribe(channels map[channelName]subscription) {
-	for _, s := range u.follow(channels) {
-		s.lost(u)
+	for _, s := range u.updateSubscriptions(channels) {
+		s.upstreamLost(u)
 	}
 }
 
-// follow updates the subscriptions and returns the sources that no longer get messages from this owner.
-func (u *upstream) follow(channels map[channelName]subscription) (left []*source) {
+// updateSubscriptions updates the subscriptions and returns the sources that no longer get messages from this owner.
+func (u *upstream) updateSubscriptions(channels map[channelName]subscription) (left []*source) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	has := map[channelName]bool{}
@@ -172,17 +172,17 @@ func (u *upstream) follow(channels map[channelName]subscription) (left []*source
 		if has[name] {
 			continue
 		}
-		u.numbers++
-		u.channels[u.numbers] = &one
+		u.lastChannel++
+		u.channels[u.lastChannel] = &one
 		if u.stream != nil {
-			one.send(u.stream, u.numbers)
+			one.send(u.stream, u.lastChannel)
 		}
 	}
 	return left
 }
 
-// useless reports whether no channel wants messages of this owner, and no answer is on its way to it.
-func (u *upstream) useless() bool {
+// unneeded reports whether no channel wants messages of this owner, and no answer is on its way to it.
+func (u *upstream) unneeded() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return len(u.channels) == 0 && (len(u.answers) == 0 || u.stream == nil && time.Since(u.lostAt) > answerLife)
@@ -192,13 +192,13 @@ func (u *upstream) useless() bool {
 func (u *upstream) closeIfSilent() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.stream != nil && !u.askedAt.IsZero() && time.Since(u.askedAt) > silence {
+	if u.stream != nil && !u.askedAt.IsZero() && time.Since(u.askedAt) > replyTimeout {
 		u.stream.close()
 	}
 }
 
-// ask records that a reply from the owner is outstanding. u.mu is held.
-func (u *upstream) ask() {
+// expectReply records that a reply from the owner is outstanding. u.mu is held.
+func (u *upstream) expectReply() {
 	if u.askedAt.IsZero() {
 		u.askedAt = time.Now()
 	}
@@ -232,7 +232,7 @@ func (u *upstream) receive(kind byte, r *frame) error {
 		clear(u.batch)
 	case frameEnd:
 		if one != nil {
-			one.source.lost(u)
+			one.source.upstreamLost(u)
 			time.AfterFunc(refusedDelay, func() { // Run subscribes again if there are still consumers
 				select {
 				case u.relay.refused <- struct{}{}:
@@ -259,7 +259,7 @@ func (u *upstream) pull(number uint64, n int) bool {
 	if u.stream == nil {
 		return false
 	}
-	u.ask()
+	u.expectReply()
 	u.stream.send(framePull, func(b []byte) []byte { return binary.AppendUvarint(binary.AppendUvarint(b, number), uint64(n)) })
 	return true
 }
@@ -277,7 +277,7 @@ func (u *upstream) answer(number uint64, answers []queue.Answer, urgent bool) {
 	if u.stream == nil {
 		return
 	}
-	u.ask()
+	u.expectReply()
 	if urgent {
 		u.stream.send(frameAnswers, f.append)
 	} else {
