@@ -153,7 +153,7 @@ func TestChannelAllocatesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkTopicPut measures publishing alone: what the channels got is dropped now and then, untimed.
+// BenchmarkTopicPut measures publishing alone: the channels are emptied now and then, outside the timer.
 func BenchmarkTopicPut(b *testing.B) {
 	for _, channels := range []int{1, 8} {
 		for _, size := range []int{1, benchBatch} {

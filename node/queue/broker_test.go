@@ -31,7 +31,7 @@ func loadBroker(t testing.TB, o *Options) *Broker {
 	return b
 }
 
-// reload closes a broker and loads another from the same folder.
+// reload closes a broker and loads another from the same data directory.
 func reload(t testing.TB, b *Broker) *Broker {
 	t.Helper()
 	if err := b.Close(); err != nil {
@@ -56,7 +56,7 @@ func topicNames(b *Broker) (all []string) {
 	return all
 }
 
-func TestRestartKeeps(t *testing.T) {
+func TestRestartKeepsMessagesAndPauses(t *testing.T) {
 	due := time.Now().Add(time.Hour).UnixNano()
 	b := loadBroker(t, testOptions(t))
 	waiting := topicOf(t, b, "waiting")
@@ -87,18 +87,18 @@ func TestRestartKeeps(t *testing.T) {
 	b = reload(t, b)
 	<-w.closed
 	if got := topicNames(b); !slices.Equal(got, []string{"busy", "paused", "waiting"}) {
-		t.Errorf("topics %q", got)
+		t.Errorf("topics %q, want [busy paused waiting]", got)
 	}
 	stats := b.Stats("", "")
 	if s := stats[0]; s.Depth != 0 || s.MessageCount != 0 || len(s.Channels) != 2 || s.Channels[0].Depth != 3 ||
 		!s.Channels[1].Paused || s.Channels[1].Depth != 3 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v", s)
 	}
 	if s := stats[1]; !s.Paused || s.Depth != 1 || s.Channels[0].Depth != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v", s)
 	}
 	if s := stats[2]; s.Depth != 2 || s.Paused {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v", s)
 	}
 	c = b.FindTopic("busy").FindChannel("c")
 	got := map[string]message.Message{}
@@ -145,21 +145,21 @@ func TestDeleteTopic(t *testing.T) {
 	}
 	<-w.closed
 	if err := b.DeleteTopic("t"); !errors.Is(err, ErrTopicNotFound) {
-		t.Errorf("deleted twice: %v", err)
+		t.Errorf("deleted twice: %v, want ErrTopicNotFound", err)
 	}
 	if err := topic.Put(bodies(0, "z")); !errors.Is(err, ErrExiting) {
-		t.Errorf("published to a deleted topic: %v", err)
+		t.Errorf("published to a deleted topic: %v, want ErrExiting", err)
 	}
 	if files := filesLike(t, o, "t*"); files != nil {
-		t.Errorf("files left: %v", files)
+		t.Errorf("got files %v, want none", files)
 	}
 	if s := topicOf(t, b, "t").stats(""); s.Depth != 0 || s.MessageCount != 0 || len(s.Channels) != 0 {
 		t.Errorf("made again: %+v", s)
 	}
 }
 
-// TestNewTopicGetsTheChannelsOfTheMesh: the creator waits for the answer, others do not, and no known channel misses a message.
-func TestNewTopicGetsTheChannelsOfTheMesh(t *testing.T) {
+// TestNewTopicGetsChannelsKnownToMesh: the creator waits for the answer, others do not, and no known channel misses a message.
+func TestNewTopicGetsChannelsKnownToMesh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, answer := make(chan string, 1), make(chan []string)
 		o := testOptions(t)
@@ -168,7 +168,7 @@ func TestNewTopicGetsTheChannelsOfTheMesh(t *testing.T) {
 		created := make(chan bool)
 		go func() { _, _ = b.Topic("t"); close(created) }()
 		if name := <-asked; name != "t" {
-			t.Errorf("asked for %q", name)
+			t.Errorf("asked for %q, want t", name)
 		}
 		topic := topicOf(t, b, "t")
 		early := channelOf(t, topic, "early")
@@ -196,7 +196,7 @@ func TestLoadedTopicsDoNotQueryChannels(t *testing.T) {
 	o := testOptions(t)
 	b := loadBroker(t, o)
 	topicOf(t, b, "t")
-	b.options.Channels = func(string) []string { t.Error("asked"); return nil }
+	b.options.Channels = func(string) []string { t.Error("Options.Channels was called"); return nil }
 	b = reload(t, b)
 	topicOf(t, b, "t")
 }
@@ -209,7 +209,7 @@ func TestEphemeralTopicIsDeletedWithItsLastChannel(t *testing.T) {
 		topic := topicOf(t, b, "t#ephemeral")
 		synctest.Wait()
 		if b.FindTopic("t#ephemeral") == nil {
-			t.Fatal("gone before it ever had a channel")
+			t.Fatal("the topic was deleted before it ever had a channel")
 		}
 		channelOf(t, topic, "a")
 		c := channelOf(t, topic, "b#ephemeral")
@@ -220,17 +220,17 @@ func TestEphemeralTopicIsDeletedWithItsLastChannel(t *testing.T) {
 		}
 		synctest.Wait()
 		if b.FindTopic("t#ephemeral") == nil {
-			t.Fatal("gone with a channel left")
+			t.Fatal("the topic was deleted with a channel left")
 		}
 		s.Close()
 		time.Sleep(time.Second)
 		if b.FindTopic("t#ephemeral") != nil || len(b.busy) != 0 {
-			t.Error("still there")
+			t.Error("not deleted")
 		}
 	})
 }
 
-func TestOnlyAnIdleTopicIsDeletedAsIdle(t *testing.T) {
+func TestDeleteIdleDeletesOnlyIdleTopics(t *testing.T) {
 	b := loadBroker(t, testOptions(t))
 	topic := topicOf(t, b, "t")
 	channelOf(t, topic, "c")
@@ -262,31 +262,31 @@ func TestEphemeralTopicLeavesNoFiles(t *testing.T) {
 	}
 	reload(t, b)
 	if files := filesLike(t, o, "t#*"); files != nil {
-		t.Errorf("files left: %v", files)
+		t.Errorf("got files %v, want none", files)
 	}
 }
 
-func TestClosedBrokerRefuses(t *testing.T) {
+func TestClosedBrokerRefusesChanges(t *testing.T) {
 	b := loadBroker(t, testOptions(t))
 	topic := topicOf(t, b, "t")
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := b.Topic("u"); !errors.Is(err, ErrExiting) {
-		t.Errorf("Topic: %v", err)
+		t.Errorf("Topic: %v, want ErrExiting", err)
 	}
 	if err := b.DeleteTopic("t"); !errors.Is(err, ErrExiting) {
-		t.Errorf("DeleteTopic: %v", err)
+		t.Errorf("DeleteTopic: %v, want ErrExiting", err)
 	}
 	if err := topic.Put(bodies(0, "x")); !errors.Is(err, ErrExiting) {
-		t.Errorf("Put: %v", err)
+		t.Errorf("Put: %v, want ErrExiting", err)
 	}
 	if err := b.Close(); err != nil {
 		t.Errorf("Close: %v", err)
 	}
 }
 
-// TestCloseReportsLostMessages: a queue that cannot be written does not keep the others from it.
+// TestCloseReportsLostMessages: if one queue cannot be written, the others still are.
 func TestCloseReportsLostMessages(t *testing.T) {
 	b := New(*testOptions(t))
 	if err := b.Load(); err != nil {
@@ -305,7 +305,7 @@ func TestCloseReportsLostMessages(t *testing.T) {
 	}
 }
 
-func TestBrokerInParallel(t *testing.T) {
+func TestBrokerIsSafeForConcurrentUse(t *testing.T) {
 	o := testOptions(t)
 	o.MemQueueSize = 10
 	b := loadBroker(t, o)
@@ -324,7 +324,7 @@ func TestBrokerInParallel(t *testing.T) {
 					_, err = topic.Channel("c")
 				}
 				if err == nil {
-					err = topic.Put(bodies(0, counted(1, 20)...))
+					err = topic.Put(bodies(0, numberedBodies(1, 20)...))
 				}
 				if i%7 == 0 {
 					err = errors.Join(err, b.DeleteTopic(name))
@@ -349,7 +349,7 @@ func TestBrokerInParallel(t *testing.T) {
 		t.Error(err)
 	}
 	if files := filesLike(t, o, "t*"); files != nil {
-		t.Errorf("files left: %v", files)
+		t.Errorf("got files %v, want none", files)
 	}
 }
 
@@ -395,7 +395,7 @@ func TestFindingTopicsDoesNotWaitForTheDisk(t *testing.T) {
 	proceed()
 	group.Wait()
 	if n := topicDepth(b.FindTopic("slow")); n != 0 {
-		t.Errorf("the topic made again has %d messages", n)
+		t.Errorf("the topic made again has %d messages, want 0", n)
 	}
 }
 
@@ -484,7 +484,7 @@ func TestDataPathIsLocked(t *testing.T) {
 	loadBroker(t, o)
 }
 
-func TestLoadRefuses(t *testing.T) {
+func TestLoadRefusesBadOptionsAndFiles(t *testing.T) {
 	for name, c := range map[string]struct {
 		prepare func(*Options)
 		want    string
@@ -517,7 +517,7 @@ func nsqdDat(content string) func(*Options) {
 	return func(o *Options) { os.WriteFile(filepath.Join(o.DataPath, "nsqd.dat"), []byte(content), 0o600) }
 }
 
-// TestFailedLoadOverwritesNothing: whoever closes the broker all the same must not lose what it could not read.
+// TestFailedLoadOverwritesNothing: Close after a failed Load must not overwrite the unread files.
 func TestFailedLoadOverwritesNothing(t *testing.T) {
 	for content, want := range map[string]string{
 		"half a file {": "invalid character",
@@ -540,9 +540,9 @@ func TestFailedLoadOverwritesNothing(t *testing.T) {
 
 func TestLoadRemovesLeftovers(t *testing.T) {
 	o := testOptions(t)
-	kept := folder{"nsqd.dat.tmp": nil, "t.diskqueue.000000.dat.1.tmp": nil, "notes.5.tmp": nil, "t.due.dat": nil}
+	kept := dirContents{"nsqd.dat.tmp": nil, "t.diskqueue.000000.dat.1.tmp": nil, "notes.5.tmp": nil, "t.due.dat": nil}
 	kept.write(t, o.DataPath)
-	folder{"nsqd.dat.55.tmp": nil, "t:c.diskqueue.meta.dat.123.tmp": nil, "t.due.dat.7.tmp": nil}.write(t, o.DataPath)
+	dirContents{"nsqd.dat.55.tmp": nil, "t:c.diskqueue.meta.dat.123.tmp": nil, "t.due.dat.7.tmp": nil}.write(t, o.DataPath)
 	b := loadBroker(t, o)
 	if got := filesLike(t, o, "*"); len(got) != len(kept)+1 { // and nsqd.dat
 		t.Errorf("files: %q", got)
@@ -558,7 +558,7 @@ func TestTopicsAndChannelsHaveLimits(t *testing.T) {
 		one := topicOf(t, b, "one")
 		topicOf(t, b, "two")
 		if _, err := b.Topic("three"); !errors.Is(err, ErrTooMany) {
-			t.Errorf("a third topic: %v", err)
+			t.Errorf("a third topic: %v, want ErrTooMany", err)
 		}
 		for _, name := range []string{"a", "b", "a"} {
 			if _, err := one.Channel(name); err != nil {
@@ -566,7 +566,7 @@ func TestTopicsAndChannelsHaveLimits(t *testing.T) {
 			}
 		}
 		if _, err := one.Channel("c"); !errors.Is(err, ErrTooMany) {
-			t.Errorf("a third channel: %v", err)
+			t.Errorf("a third channel: %v, want ErrTooMany", err)
 		}
 		if err := b.DeleteTopic("two"); err != nil {
 			t.Error(err)

@@ -13,7 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
-// testOptions are generous; a test narrows what it is about.
+// testOptions returns generous limits. A test lowers the ones it checks.
 func testOptions(t testing.TB) *Options {
 	o := Options{
 		DataPath:      t.TempDir(),
@@ -36,7 +36,7 @@ func testChannel(t testing.TB, o *Options) *Channel {
 	return c
 }
 
-// waker is a consumer that notes what it is told.
+// waker is a consumer that records calls of Wake and Close.
 type waker struct {
 	woken  chan struct{}
 	closed chan struct{}
@@ -80,7 +80,7 @@ func put(t testing.TB, c *Channel, batch []message.Message) {
 	}
 }
 
-// numbered is a batch of n messages with ids from first on.
+// numbered returns a batch of n messages with ids from first on.
 func numbered(first message.ID, n int) []message.Message {
 	texts := make([]string, n)
 	for i := range texts {
@@ -98,7 +98,7 @@ func wantIDs(t testing.TB, batch []message.Message, want ...message.ID) {
 	}
 }
 
-// noFailure is for answers that must succeed.
+// noFailure returns a callback that fails the test if an answer is refused.
 func noFailure(t testing.TB) func(int, error) {
 	return func(i int, err error) {
 		t.Helper()
@@ -106,12 +106,12 @@ func noFailure(t testing.TB) func(int, error) {
 	}
 }
 
-// failures notes what failed.
+// failures records the errors of refused answers, by index.
 type failures map[int]error
 
-func (f failures) note(i int, err error) { f[i] = err }
+func (f failures) record(i int, err error) { f[i] = err }
 
-func TestTakeIsBoundedBy(t *testing.T) {
+func TestTakeRespectsItsLimits(t *testing.T) {
 	large := string(make([]byte, takeBytes))
 	for name, c := range map[string]struct {
 		batch  []message.Message
@@ -144,7 +144,7 @@ func TestTakeIsBoundedBy(t *testing.T) {
 	}
 }
 
-func TestMessagesComeInOrder(t *testing.T) {
+func TestMessagesAreDeliveredInOrder(t *testing.T) {
 	c := testChannel(t, testOptions(t))
 	s, _ := subscribe(t, c, 1000, Terms{})
 	put(t, c, numbered(1, 3))
@@ -166,7 +166,7 @@ func TestTakeCountsAttempts(t *testing.T) {
 	}
 }
 
-func TestPublishedWithDelay(t *testing.T) {
+func TestDeferredMessageIsDeliveredWhenDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testChannel(t, testOptions(t))
 		s, w := subscribe(t, c, 10, Terms{})
@@ -175,7 +175,7 @@ func TestPublishedWithDelay(t *testing.T) {
 		batch[1].Due = time.Now().Add(-time.Second).UnixNano()
 		put(t, c, batch)
 		if st := c.stats(); st.Deferred != 1 || st.Depth != 2 || st.MessageCount != 3 {
-			t.Errorf("counters are %+v", st)
+			t.Errorf("counters are %+v, want Deferred 1, Depth 2, MessageCount 3", st)
 		}
 		wantIDs(t, take(s), 2, 3)
 		wantIDs(t, take(s))
@@ -189,7 +189,7 @@ func TestPublishedWithDelay(t *testing.T) {
 	})
 }
 
-// The test simulates a clock that is set: the difference to the monotonic clock was another one until now.
+// The test simulates a clock that is set: it changes the last known difference to the monotonic clock.
 func TestSettingTheClockChangesNoDelay(t *testing.T) {
 	for name, by := range map[string]time.Duration{"an hour on": time.Hour, "an hour back": -time.Hour, "a second on": time.Second, "a second back": -time.Second} {
 		t.Run(name, func(t *testing.T) {
@@ -230,8 +230,8 @@ func TestSettingTheClockChangesNoDelay(t *testing.T) {
 	}
 }
 
-// What waits in a journal or on disk has the due time of the clock as it was when it was published.
-func TestMessagesOfAClockThatWasAheadComeInTime(t *testing.T) {
+// A message in a journal or on disk has a due time by the wall clock at the time of its publish.
+func TestDeferredMessagesAreOnTimeAfterClockIsSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testChannel(t, testOptions(t))
 		s, _ := subscribe(t, c, 10, Terms{})
@@ -250,7 +250,7 @@ func TestMessagesOfAClockThatWasAheadComeInTime(t *testing.T) {
 	})
 }
 
-func TestEmpty(t *testing.T) {
+func TestEmptyDropsAllMessages(t *testing.T) {
 	c := testChannel(t, testOptions(t))
 	s, w := subscribe(t, c, 2, Terms{})
 	batch := numbered(1, 5)
@@ -261,10 +261,10 @@ func TestEmpty(t *testing.T) {
 		t.Fatal(err)
 	}
 	if st := c.stats(); st.Depth != 0 || st.InFlight != 0 || st.Deferred != 0 || st.MessageCount != 5 {
-		t.Errorf("counters are %+v", st)
+		t.Errorf("counters are %+v, want Depth 0, InFlight 0, Deferred 0, MessageCount 5", st)
 	}
 	got := failures{}
-	s.Finish([]message.ID{1}, got.note)
+	s.Finish([]message.ID{1}, got.record)
 	if got[0] != ErrNotInFlight {
 		t.Errorf("finishing an emptied message: %v", got[0])
 	}
@@ -276,7 +276,7 @@ func TestEmpty(t *testing.T) {
 	wantIDs(t, take(s), 6, 7)
 }
 
-func TestPause(t *testing.T) {
+func TestPausedChannelDeliversNothing(t *testing.T) {
 	changes := 0
 	c := newChannel("t", "c", testOptions(t), &spool.Health{}, func() { changes++ }, nil)
 	defer c.remove()
@@ -303,7 +303,7 @@ func TestSubscribeIsRefused(t *testing.T) {
 	c := testChannel(t, o)
 	s, _ := subscribe(t, c, 1, Terms{})
 	if _, err := c.Subscribe(newWaker(), Terms{}); !errors.Is(err, ErrTooManyConsumers) {
-		t.Errorf("second consumer: %v", err)
+		t.Errorf("second consumer: %v, want ErrTooManyConsumers", err)
 	}
 	s.Close()
 	s.Close()
@@ -315,14 +315,14 @@ func TestSubscribeIsRefused(t *testing.T) {
 		t.Error("the consumer was not closed")
 	}
 	if _, err := c.Subscribe(newWaker(), Terms{}); !errors.Is(err, ErrExiting) {
-		t.Errorf("consumer of a closed channel: %v", err)
+		t.Errorf("consumer of a closed channel: %v, want ErrExiting", err)
 	}
 	if err := c.put(numbered(1, 1), nil, false); !errors.Is(err, ErrExiting) {
-		t.Errorf("put on a closed channel: %v", err)
+		t.Errorf("put on a closed channel: %v, want ErrExiting", err)
 	}
 }
 
-func TestCopyOfMessageInFlightWaits(t *testing.T) {
+func TestDuplicateOfMessageInFlightIsDeferred(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testChannel(t, testOptions(t))
 		s, _ := subscribe(t, c, 10, Terms{})
@@ -355,12 +355,12 @@ func TestSampling(t *testing.T) {
 	}
 }
 
-func TestSamplingNeverShowsNothingWhileMessagesWait(t *testing.T) {
+func TestSampledTakeContinuesUntilItKeepsAMessage(t *testing.T) {
 	c := testChannel(t, testOptions(t))
 	s, _ := subscribe(t, c, 1, Terms{SampleRate: 1})
 	put(t, c, numbered(1, 5000))
 	if got := take(s); len(got) != 1 {
-		t.Errorf("took %d", len(got))
+		t.Errorf("took %d, want 1", len(got))
 	}
 }
 
@@ -407,7 +407,7 @@ func TestEphemeralChannelDropsOverflow(t *testing.T) {
 	}
 }
 
-func TestEphemeralChannelKeepsWhatComesBack(t *testing.T) {
+func TestFullEphemeralChannelKeepsRequeuedMessages(t *testing.T) {
 	o := testOptions(t)
 	o.MemQueueSize = 1
 	c := newChannel("t", "c#ephemeral", o, &spool.Health{}, func() {}, nil)
@@ -427,15 +427,15 @@ func TestEphemeralChannelEndsWithItsLastConsumer(t *testing.T) {
 	b, _ := subscribe(t, c, 1, Terms{})
 	a.Close()
 	if len(idle) > 0 {
-		t.Fatal("told to be idle with a consumer left")
+		t.Fatal("onIdle was called with a consumer left")
 	}
 	b.Close()
 	b.Close()
 	if len(idle) != 1 || idle[0] != c {
-		t.Fatalf("told to be idle %d times", len(idle))
+		t.Fatalf("onIdle was called %d times, want 1", len(idle))
 	}
 	if _, err := c.Subscribe(newWaker(), Terms{}); !errors.Is(err, ErrExiting) {
-		t.Errorf("consumer of a channel that ends: %v", err)
+		t.Errorf("consumer of a channel that ends: %v, want ErrExiting", err)
 	}
 	if err := c.remove(); err != nil {
 		t.Error(err)
@@ -457,7 +457,7 @@ func TestCloseKeepsEverything(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := failures{}
-		s.Finish([]message.ID{1}, got.note)
+		s.Finish([]message.ID{1}, got.record)
 		if got[0] == nil {
 			t.Error("a message was finished on a closed channel")
 		}
@@ -494,7 +494,7 @@ func TestCloseKeepsEverything(t *testing.T) {
 	})
 }
 
-func TestCloseTwice(t *testing.T) {
+func TestSecondCloseSucceeds(t *testing.T) {
 	c := testChannel(t, testOptions(t))
 	for range 2 {
 		if err := c.close(); err != nil {
@@ -516,10 +516,10 @@ func TestRemoveLeavesNoFile(t *testing.T) {
 		t.Error("the consumer was not closed")
 	}
 	if files, _ := os.ReadDir(o.DataPath); len(files) > 0 {
-		t.Errorf("files left: %v", files)
+		t.Errorf("got files %v, want none", files)
 	}
 	if err := c.Empty(); !errors.Is(err, ErrExiting) {
-		t.Errorf("empty on a removed channel: %v", err)
+		t.Errorf("empty on a removed channel: %v, want ErrExiting", err)
 	}
 }
 

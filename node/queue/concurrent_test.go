@@ -12,7 +12,7 @@ import (
 )
 
 // worker consumes until stop is closed: it finishes most messages, requeues some, lets some time out, and now and then leaves
-// and comes again.
+// and subscribes again.
 type worker struct {
 	c        *Channel
 	r        *rand.Rand
@@ -48,7 +48,7 @@ func (w *worker) answer(s *Subscription, got []message.Message) {
 	var done, back []message.ID
 	for _, m := range got {
 		if _, was := w.finished.Load(m.ID); was {
-			w.t.Errorf("message %s came again", m.ID)
+			w.t.Errorf("message %s was redelivered", m.ID)
 		}
 		switch w.r.IntN(10) {
 		case 0:

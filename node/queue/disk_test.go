@@ -41,8 +41,8 @@ func TestHealthFollowsTheLastWrite(t *testing.T) {
 	}
 }
 
-// TestFullDisk publishes to a file system of some pages: what was acknowledged is there, what was refused was refused clearly,
-// and with space again all goes on.
+// TestFullDisk publishes to a file system of a few pages: acknowledged messages are kept, the others get a clear error,
+// and publishing resumes once there is space.
 func TestFullDisk(t *testing.T) {
 	o := testOptions(t)
 	o.DataPath = smallFileSystem(t, 256<<10)

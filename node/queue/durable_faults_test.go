@@ -13,8 +13,8 @@ import (
 
 var synced = policy.Limits{Durability: policy.Synced}
 
-// changeable makes the durability of all topics the one that the returned function sets.
-func changeable(b *Broker) func(policy.Durability) {
+// switchDurability returns a function that sets the durability of all topics.
+func switchDurability(b *Broker) func(policy.Durability) {
 	var now atomic.Int64
 	now.Store(int64(policy.Synced))
 	b.options.Policy = func(string) *policy.Limits { return &policy.Limits{Durability: policy.Durability(now.Load())} }
@@ -24,7 +24,7 @@ func changeable(b *Broker) func(policy.Durability) {
 	}
 }
 
-func TestConsumersOfADurableTopicGetWhatWaitedForTheEndOfAPause(t *testing.T) {
+func TestDurableTopicDeliversAfterPause(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	_, short := durableChannel(t, b, "orders", "short#ephemeral")
@@ -33,36 +33,36 @@ func TestConsumersOfADurableTopicGetWhatWaitedForTheEndOfAPause(t *testing.T) {
 	tp.Pause(true)
 	putBodies(t, tp, "1", "2")
 	if n := short.Depth(); n != 0 {
-		t.Errorf("an ephemeral channel of a paused topic has %d messages", n)
+		t.Errorf("an ephemeral channel of a paused topic has %d messages, want 0", n)
 	}
 	if some, total, _ := tp.Peek(10); len(some) != 2 || total != 2 {
 		t.Errorf("%d of %d messages are shown", len(some), total)
 	}
 	tp.Pause(false)
 	if got := bodiesOf(takeBodies(t, s, w, 2)); !slices.Equal(got, []string{"1", "2"}) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want [1 2]", got)
 	}
 	if got := bodiesOf(takeBodies(t, es, ew, 2)); !slices.Equal(got, []string{"1", "2"}) {
-		t.Errorf("the ephemeral channel got %q", got)
+		t.Errorf("the ephemeral channel got %q, want [1 2]", got)
 	}
 }
 
-func TestOlderDurableMessagesComeFirstWhenATopicReturnsToMemory(t *testing.T) {
+func TestOrderIsKeptWhenDurabilityIsTurnedOff(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
-	setDurability := changeable(b)
+	setDurability := switchDurability(b)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1", "2")
 	setDurability(policy.InMemory)
 	putBodies(t, tp, "3", "4")
 	s, w := subscribe(t, c, 10, Terms{})
 	if got := bodiesOf(takeBodies(t, s, w, 4)); !slices.Equal(got, []string{"1", "2", "3", "4"}) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want [1 2 3 4]", got)
 	}
 }
 
-func TestAJournalForgetsATopicThatIsOrdinaryAgainAndEmpty(t *testing.T) {
+func TestEmptyTopicLeavesJournalWhenNoLongerDurable(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
-	setDurability := changeable(b)
+	setDurability := switchDurability(b)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1")
 	setDurability(policy.InMemory)
@@ -79,11 +79,11 @@ func TestAJournalForgetsATopicThatIsOrdinaryAgainAndEmpty(t *testing.T) {
 	setDurability(policy.Synced)
 	putBodies(t, tp, "2")
 	if got := bodiesOf(takeBodies(t, s, w, 1)); !slices.Equal(got, []string{"2"}) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want [2]", got)
 	}
 }
 
-func TestADurableChannelIsEmptiedUnderTraffic(t *testing.T) {
+func TestDurableChannelIsEmptiedUnderTraffic(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	s, w := subscribe(t, c, 1000, Terms{})
@@ -112,17 +112,17 @@ func TestADurableChannelIsEmptiedUnderTraffic(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.SetReady(0)
-	b = durableBroker(t, crashed(t, b), synced)
+	b = durableBroker(t, crashedDataDir(t, b), synced)
 	_, c = durableChannel(t, b, "orders", "billing")
 	if n := c.Depth(); n != 0 {
-		t.Errorf("%d messages come again after the channel was emptied", n)
+		t.Errorf("%d messages are redelivered after the channel was emptied, want 0", n)
 	}
 	_ = w
 }
 
 func TestDeletedChannelsAndTopicsStayDeletedWhilePoliciesChange(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
-	setDurability := changeable(b)
+	setDurability := switchDurability(b)
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -160,7 +160,7 @@ func TestDeletedChannelsAndTopicsStayDeletedWhilePoliciesChange(t *testing.T) {
 	}
 }
 
-func TestNothingOfADeletedChannelStaysInTheJournal(t *testing.T) {
+func TestDeletedChannelLeavesNothingInJournal(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	if err := c.Accept([]message.Message{{ID: 7, Body: "from another node", Timestamp: 1}}); err != nil {

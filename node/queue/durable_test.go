@@ -30,8 +30,8 @@ func durableBroker(t *testing.T, dir string, limits policy.Limits) *Broker {
 	return b
 }
 
-// crashed returns the data directory as a killed process leaves it, without nsqd.dat, which is written with a delay.
-func crashed(t *testing.T, b *Broker) string {
+// crashedDataDir returns the data directory as a killed process leaves it, without nsqd.dat, which is written with a delay.
+func crashedDataDir(t *testing.T, b *Broker) string {
 	t.Helper()
 	copied := t.TempDir()
 	if err := os.CopyFS(copied, os.DirFS(b.options.DataPath)); err != nil {
@@ -103,7 +103,7 @@ func TestDurableMessagesSurviveACrash(t *testing.T) {
 			if err := tp.Put(batch); err != nil {
 				t.Fatal(err)
 			}
-			b = durableBroker(t, crashed(t, b), policy.Limits{Durability: durability})
+			b = durableBroker(t, crashedDataDir(t, b), policy.Limits{Durability: durability})
 			if b.FindTopic("orders") == nil {
 				t.Fatal("the topic is lost")
 			}
@@ -118,39 +118,39 @@ func TestDurableMessagesSurviveACrash(t *testing.T) {
 				t.Errorf("deliveries %v, want %v", attempts, want)
 			}
 			if st := c.stats(); st.Deferred != 2 || st.Depth != 0 {
-				t.Errorf("deferred messages are lost: %+v", st)
+				t.Errorf("deferred messages are lost: %+v, want Deferred 2, Depth 0", st)
 			}
 		})
 	}
 }
 
-func TestDurableTopicKeepsToItsPolicy(t *testing.T) {
+func TestDurableTopicAppliesItsPolicy(t *testing.T) {
 	limits := policy.Limits{Durability: policy.Synced, MaxAttempts: 1, DeadLetter: "dead", MaxDepth: 3, DropOldest: true}
 	b := durableBroker(t, t.TempDir(), limits)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	_, dead := durableChannel(t, b, "dead", "all")
 	putBodies(t, tp, "1", "2", "3", "4", "5")
 	if st := c.stats(); st.Depth != 3 || st.Lost.Overflowed != 2 {
-		t.Errorf("after drop-oldest: %+v", st)
+		t.Errorf("after drop-oldest: %+v, want Depth 3, Lost.Overflowed 2", st)
 	}
 	s, w := subscribe(t, c, 1, Terms{})
 	got := takeBodies(t, s, w, 1)
 	if got[0].Body != "3" {
-		t.Errorf("got %q", got[0].Body)
+		t.Errorf("got %q, want 3", got[0].Body)
 	}
 	s.Requeue([]message.ID{got[0].ID}, []time.Duration{0}, noFailure(t))
 	ds, dw := subscribe(t, dead, 1, Terms{})
 	if got := takeBodies(t, ds, dw, 1); got[0].Body != "3" {
-		t.Errorf("dead letter %q", got[0].Body)
+		t.Errorf("dead letter %q, want 3", got[0].Body)
 	}
 	if err := c.Empty(); err != nil {
 		t.Fatal(err)
 	}
 	s.SetReady(0)
-	b = durableBroker(t, crashed(t, b), limits)
+	b = durableBroker(t, crashedDataDir(t, b), limits)
 	_, c = durableChannel(t, b, "orders", "billing")
 	if st := c.stats(); st.Depth != 0 {
-		t.Errorf("an emptied channel has messages again: %+v", st)
+		t.Errorf("an emptied channel has messages again: %+v, want Depth 0", st)
 	}
 }
 
@@ -200,13 +200,13 @@ func TestDurableTopicIsTransferred(t *testing.T) {
 	if c.Depth() != 0 || other.depth() != 0 {
 		t.Errorf("%d and %d messages are left", c.Depth(), other.depth())
 	}
-	to = durableBroker(t, crashed(t, to), limits)
+	to = durableBroker(t, crashedDataDir(t, to), limits)
 	_, target = durableChannel(t, to, "orders", "billing")
 	s, w := subscribe(t, target, 10, Terms{})
 	if got := bodiesOf(takeBodies(t, s, w, 3)); !slices.Equal(got, []string{"1", "2", "3"}) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want [1 2 3]", got)
 	}
 	if n := to.FindTopic("waits").depth(); n != 2 {
-		t.Errorf("%d messages wait in the topic", n)
+		t.Errorf("%d messages wait in the topic, want 2", n)
 	}
 }

@@ -25,18 +25,18 @@ func TestMessageTimesOut(t *testing.T) {
 		time.Sleep(time.Second - 1)
 		synctest.Wait()
 		if st := c.stats(); st.InFlight != 3 || st.TimeoutCount != 0 {
-			t.Fatalf("counters before the timeout are %+v", st)
+			t.Fatalf("counters before the timeout are %+v, want InFlight 3, TimeoutCount 0", st)
 		}
 		time.Sleep(1)
 		synctest.Wait()
 		if st := c.stats(); st.InFlight != 2 || st.TimeoutCount != 1 || st.RequeueCount != 0 || st.Depth != 1 {
-			t.Fatalf("counters after the timeout are %+v", st)
+			t.Fatalf("counters after the timeout are %+v, want InFlight 2, TimeoutCount 1, RequeueCount 0, Depth 1", st)
 		}
 		if !w.wasWoken() {
 			t.Error("not woken for what timed out")
 		}
 		got := failures{}
-		quick.Finish([]message.ID{2}, got.note)
+		quick.Finish([]message.ID{2}, got.record)
 		if got[0] != ErrNotInFlight {
 			t.Errorf("finishing what timed out: %v", got[0])
 		}
@@ -55,10 +55,10 @@ func TestMessageOfDepartedConsumerTimesOut(t *testing.T) {
 		s.Close()
 		other, w := subscribe(t, c, 5, Terms{})
 		if st := c.stats(); st.InFlight != 2 || st.Depth != 0 || st.ClientCount != 1 {
-			t.Errorf("counters after the consumer left are %+v", st)
+			t.Errorf("counters after the consumer left are %+v, want InFlight 2, Depth 0, ClientCount 1", st)
 		}
 		got := failures{}
-		other.Finish([]message.ID{1}, got.note)
+		other.Finish([]message.ID{1}, got.record)
 		if got[0] != ErrNotOwner {
 			t.Errorf("finishing another's message: %v", got[0])
 		}
@@ -144,7 +144,7 @@ func TestManyTimeoutsAtOnce(t *testing.T) {
 	})
 }
 
-func TestQuietChannelHoldsNothingAndHasNoTimer(t *testing.T) {
+func TestIdleChannelFreesMemoryAndTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testChannel(t, testOptions(t))
 		s, _ := subscribe(t, c, 5000, Terms{})
@@ -171,7 +171,7 @@ func burst(t *testing.T, c *Channel, s *Subscription, n int) {
 	}
 }
 
-func TestQuietChannelIsSmall(t *testing.T) {
+func TestIdleChannelIsSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n, limit = 1000, 2048
 		o := testOptions(t)
@@ -179,7 +179,7 @@ func TestQuietChannelIsSmall(t *testing.T) {
 		before := heapInUse()
 		for i := range channels {
 			c := newChannel("t", strconv.Itoa(i), o, &spool.Health{}, func() {}, nil)
-			s, err := c.Subscribe(nobody{}, Terms{})
+			s, err := c.Subscribe(nopConsumer{}, Terms{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -196,14 +196,14 @@ func TestQuietChannelIsSmall(t *testing.T) {
 	})
 }
 
-type nobody struct{}
+type nopConsumer struct{}
 
-func (nobody) Wake()  {}
-func (nobody) Close() {}
+func (nopConsumer) Wake()  {}
+func (nopConsumer) Close() {}
 
 func heapInUse() int64 {
 	var m runtime.MemStats
-	for range 3 { // pools let go of what they hold after two
+	for range 3 { // pools are empty after two collections
 		runtime.GC()
 	}
 	runtime.ReadMemStats(&m)

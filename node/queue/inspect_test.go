@@ -8,15 +8,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// named is a consumer that says who it is.
-type named string
+// namedConsumer is a consumer with a name.
+type namedConsumer string
 
-func (named) Wake()            {}
-func (named) Close()           {}
-func (n named) String() string { return string(n) }
+func (namedConsumer) Wake()            {}
+func (namedConsumer) Close()           {}
+func (n namedConsumer) String() string { return string(n) }
 
-// spread makes a channel with two messages waiting, two in flight to "one", one to "two", and one deferred.
-func spread(t *testing.T) (*Topic, *Channel, *Subscription) {
+// channelInAllStates makes a channel with two messages waiting, two in flight to "one", one to "two", and one deferred.
+func channelInAllStates(t *testing.T) (*Topic, *Channel, *Subscription) {
 	t.Helper()
 	b := New(Options{DataPath: t.TempDir(), MemQueueSize: 100, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour})
 	topic, err := b.Topic("t")
@@ -33,7 +33,7 @@ func spread(t *testing.T) (*Topic, *Channel, *Subscription) {
 			t.Fatal(err)
 		}
 	}
-	take := func(who named, n int) *Subscription {
+	take := func(who namedConsumer, n int) *Subscription {
 		s, err := c.Subscribe(who, Terms{})
 		if err != nil {
 			t.Fatal(err)
@@ -53,7 +53,7 @@ func spread(t *testing.T) (*Topic, *Channel, *Subscription) {
 	return topic, c, one
 }
 
-func peeks(some []Peeked) (all string) {
+func formatPeeked(some []Peeked) (all string) {
 	for _, p := range some {
 		all += p.Body
 		if p.Consumer != "" {
@@ -63,38 +63,38 @@ func peeks(some []Peeked) (all string) {
 	return all
 }
 
-func TestPeekTakesNothing(t *testing.T) {
+func TestPeekRemovesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, c, _ := spread(t)
+		_, c, _ := channelInAllStates(t)
 		for range 2 {
 			for state, want := range map[string]string{Waiting: "de", InFlight: "a(one)b(one)c(two)", Deferred: "f"} {
 				some, total, onDisk := c.Peek(state, 10)
-				if got := peeks(some); got != want || total != int64(len(some)) || onDisk != 0 {
+				if got := formatPeeked(some); got != want || total != int64(len(some)) || onDisk != 0 {
 					t.Errorf("state %s shows %s, %d in all, %d on disk; want %s", state, got, total, onDisk, want)
 				}
 			}
 		}
-		if some, total, _ := c.Peek(Waiting, 1); peeks(some) != "d" || total != 2 {
-			t.Errorf("a look at one message shows %s of %d", peeks(some), total)
+		if some, total, _ := c.Peek(Waiting, 1); formatPeeked(some) != "d" || total != 2 {
+			t.Errorf("a look at one message shows %s of %d", formatPeeked(some), total)
 		}
 	})
 }
 
 func TestReclaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, c, one := spread(t)
+		_, c, one := channelInAllStates(t)
 		inFlight, _, _ := c.Peek(InFlight, 10)
 		if n := c.Reclaim(Reclaim{IDs: []message.ID{inFlight[1].ID, inFlight[1].ID, 7}}); n != 1 {
-			t.Errorf("%d messages were reclaimed by the id of one", n)
+			t.Errorf("%d messages were reclaimed by the id of one, want 1", n)
 		}
 		if n := c.Reclaim(Reclaim{Consumer: "two"}); n != 1 {
-			t.Errorf("%d messages were reclaimed of a consumer with one", n)
+			t.Errorf("%d messages were reclaimed of a consumer with one, want 1", n)
 		}
 		if n := c.Reclaim(Reclaim{}); n != 1 {
-			t.Errorf("%d messages were reclaimed of the one left", n)
+			t.Errorf("%d messages were reclaimed of the one left, want 1", n)
 		}
-		if some, _, _ := c.Peek(Waiting, 10); peeks(some) != "debca" {
-			t.Errorf("%s wait after all, want debca", peeks(some))
+		if some, _, _ := c.Peek(Waiting, 10); formatPeeked(some) != "debca" {
+			t.Errorf("%s wait after all, want debca", formatPeeked(some))
 		}
 		refused := 0
 		one.Finish([]message.ID{inFlight[1].ID}, func(int, error) { refused++ })
@@ -106,7 +106,7 @@ func TestReclaim(t *testing.T) {
 
 func TestMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		topic, c, _ := spread(t)
+		topic, c, _ := channelInAllStates(t)
 		to, err := New(Options{DataPath: t.TempDir(), MemQueueSize: 100}).Topic("other")
 		if err != nil {
 			t.Fatal(err)
@@ -115,8 +115,8 @@ func TestMove(t *testing.T) {
 		if n != 2 || err != nil {
 			t.Fatalf("moved %d: %v", n, err)
 		}
-		if some, total, _ := to.Peek(10); peeks(some) != "ab" || total != 2 {
-			t.Errorf("%s came to the other topic", peeks(some))
+		if some, total, _ := to.Peek(10); formatPeeked(some) != "ab" || total != 2 {
+			t.Errorf("%s came to the other topic", formatPeeked(some))
 		}
 		if s := topic.stats("").Channels[0]; s.InFlight != 1 || s.Depth != 2 {
 			t.Errorf("%d in flight and %d waiting stayed, want 1 and 2", s.InFlight, s.Depth)

@@ -26,7 +26,7 @@ func wantLatency(t *testing.T, got api.Latency, count int, percentiles ...api.Pe
 	}
 }
 
-func TestLatencyOff(t *testing.T) {
+func TestLatencyIsOffWithoutQuantiles(t *testing.T) {
 	if l := newLatency(&Options{LatencyWindow: time.Minute}); l != nil {
 		t.Error("measures without quantiles")
 	}
@@ -77,7 +77,7 @@ func TestLatencyOfATopicCoversAllChannels(t *testing.T) {
 	}
 	got := mergeLatency([]*latency{a, b})
 	if got.Count != 10000 || math.Abs(got.Percentiles[0].Value-9900) > 300 || math.Abs(got.Percentiles[1].Value-5000) > 300 {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v", got)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestLatencyInStats(t *testing.T) {
 	stats := topic.stats("c")
 	for _, l := range []api.Latency{stats.Latency, stats.Channels[0].Latency} {
 		if l.Count != 1 || l.Percentiles[0].Value < float64(time.Minute) || l.Percentiles[0].Value > float64(time.Hour) {
-			t.Errorf("%+v", l)
+			t.Errorf("got %+v", l)
 		}
 	}
 	wantLatency(t, topic.stats("d").Channels[0].Latency, 0, percentile(1, 0), percentile(0.5, 0))

@@ -24,7 +24,7 @@ func TestLettersAreForgottenOldestFirst(t *testing.T) {
 	l := open()
 	l.add([]Letter{{ID: 2, Topic: "t", Channel: "c", Attempts: 5}})
 	if l = open(); len(l.byID) != 2 || l.byID[2].Attempts != 5 || l.byID[1].Died != 3 {
-		t.Fatalf("behind half a line there are %v", l.byID)
+		t.Fatalf("after a torn line the letters are %v", l.byID)
 	}
 	var many []Letter
 	for id := range message.ID(2*lettersKept - 1) {

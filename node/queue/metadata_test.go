@@ -66,11 +66,11 @@ func TestLoadSkipsInvalidNames(t *testing.T) {
 		`"channels":[{"name":"c"},{"name":"bad/name","paused":true}]},{"name":"u","paused":true}]}`)(o)
 	b := loadBroker(t, o)
 	if s := b.Stats("", ""); len(s) != 2 || s[0].Name != "t" || len(s[0].Channels) != 1 || !s[1].Paused {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v", s)
 	}
 }
 
-func TestRunWritesAfterChanges(t *testing.T) {
+func TestRunWritesMetadataAfterChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t)
 		b := loadBroker(t, o)
@@ -83,7 +83,7 @@ func TestRunWritesAfterChanges(t *testing.T) {
 	})
 }
 
-func TestRunTriesAgain(t *testing.T) {
+func TestRunRetriesFailedMetadataWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		failures := 0

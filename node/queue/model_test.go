@@ -15,8 +15,8 @@ import (
 )
 
 // model is a naive channel: a map with the state of each message. Random operations on both
-// must agree at each step on every counter, and in the end on every message: what was published is delivered, what
-// was finished never comes again.
+// must agree at each step on every counter, and in the end on every message: published messages are delivered, and
+// finished ones are never redelivered.
 type model struct {
 	t       *testing.T
 	r       *rand.Rand
@@ -52,7 +52,7 @@ func (m *model) openDurable(dir string) {
 type modelConsumer struct {
 	*Subscription
 	timeout time.Duration
-	held    []message.ID // what it ever got and has not answered, timed out or not
+	held    []message.ID // messages it received and has not answered, timed out or not
 }
 
 type modelMessage struct {
@@ -118,7 +118,7 @@ func (m *model) take(s *modelConsumer) int {
 		want := m.live[message.ID]
 		switch {
 		case want == nil:
-			m.fatalf("message %d came again", message.ID)
+			m.fatalf("message %d was redelivered", message.ID)
 		case want.owner != nil:
 			m.fatalf("message %d was delivered while in flight", message.ID)
 		case want.due.After(time.Now()):
@@ -134,7 +134,7 @@ func (m *model) take(s *modelConsumer) int {
 	return len(got)
 }
 
-// answer picks some of what a consumer got and removes them from what it holds.
+// answer picks some of a consumer's unanswered messages and removes them from its list.
 func (m *model) answer(s *modelConsumer) []message.ID {
 	m.r.Shuffle(len(s.held), func(i, j int) { s.held[i], s.held[j] = s.held[j], s.held[i] })
 	n := m.r.IntN(len(s.held) + 1)
@@ -156,7 +156,7 @@ func (m *model) expect(s *modelConsumer, ids []message.ID) (failed func(int, err
 			want[i] = ErrNotInFlight
 		}
 	}
-	return got.note, func() {
+	return got.record, func() {
 		m.t.Helper()
 		if !maps.Equal(got, want) {
 			m.fatalf("failures %v, want %v", got, want)
@@ -206,7 +206,7 @@ func (m *model) touch(s *modelConsumer) {
 	ids := s.held
 	m.note("touch %v", ids)
 	got := failures{}
-	s.Touch(ids, got.note)
+	s.Touch(ids, got.record)
 	for _, id := range ids {
 		if message := m.owns(s, id); message != nil {
 			limit := message.delivered.Add(m.c.options.MaxMsgTimeout)
@@ -276,7 +276,7 @@ func (m *model) check() {
 		}
 	}
 	got := m.c.stats()
-	if m.restarted { // what was deferred counts as waiting until it is read from disk
+	if m.restarted { // deferred messages count as waiting until they are read from disk
 		want.Depth, want.Deferred = want.Depth+want.Deferred, 0
 		got.Depth, got.Deferred = got.Depth+got.Deferred, 0
 	}
@@ -368,7 +368,7 @@ func (v modelVariant) run(t *testing.T, seed int) {
 	m.note("seed %d", seed)
 	if v.durable {
 		m.openDurable(t.TempDir())
-		m.restarted = true // what is deferred counts as waiting until it has left the journal
+		m.restarted = true // deferred messages count as waiting until they have left the journal
 		defer func() {
 			if err := m.c.close(); err != nil {
 				t.Error(err)

@@ -4,7 +4,7 @@ package queue
 
 import "testing"
 
-// smallFileSystem is for Linux alone.
+// smallFileSystem skips the test: it needs Linux.
 func smallFileSystem(t testing.TB, _ int) string {
 	t.Helper()
 	t.Skip("no small file system on this system")

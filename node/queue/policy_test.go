@@ -10,8 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// governed is a broker whose topics follow the policies of a map.
-func governed(t testing.TB, o *Options, policies map[string]*policy.Limits) *Broker {
+// brokerWithPolicies returns a broker whose topics follow the policies of a map.
+func brokerWithPolicies(t testing.TB, o *Options, policies map[string]*policy.Limits) *Broker {
 	t.Helper()
 	o.Policy = func(topic string) *policy.Limits { return policies[topic] }
 	return loadBroker(t, o)
@@ -27,7 +27,7 @@ func deliver(t testing.TB, s *Subscription, times int, answer func(ids []message
 	return delivered
 }
 
-func TestFullQueue(t *testing.T) {
+func TestMaxDepthRefusesOrDropsMessages(t *testing.T) {
 	small := func(o *Options) { o.MemQueueSize = 2 }
 	for name, tc := range map[string]struct {
 		policy   policy.Limits
@@ -68,7 +68,7 @@ func TestFullQueue(t *testing.T) {
 				if tc.options != nil {
 					tc.options(o)
 				}
-				b := governed(t, o, map[string]*policy.Limits{"t": &tc.policy})
+				b := brokerWithPolicies(t, o, map[string]*policy.Limits{"t": &tc.policy})
 				topic := topicOf(t, b, "t")
 				for _, c := range tc.channels {
 					channelOf(t, topic, c)
@@ -109,12 +109,12 @@ func TestMaxAttempts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := governed(t, testOptions(t), map[string]*policy.Limits{"t": {MaxAttempts: 3, DeadLetter: tc.to}})
+				b := brokerWithPolicies(t, testOptions(t), map[string]*policy.Limits{"t": {MaxAttempts: 3, DeadLetter: tc.to}})
 				c := channelOf(t, topicOf(t, b, "t"), "c")
 				publish(t, topicOf(t, b, "t"), "poison")
 				s, _ := subscribe(t, c, 1, Terms{MsgTimeout: time.Minute})
 				if n := deliver(t, s, 5, tc.answer(s)); n != 3 {
-					t.Errorf("delivered %d times", n)
+					t.Errorf("delivered %d times, want 3", n)
 				}
 				synctest.Wait()
 				st := c.stats()
@@ -128,7 +128,7 @@ func TestMaxAttempts(t *testing.T) {
 					return
 				}
 				if st.Lost.DeadLettered != 1 {
-					t.Errorf("counters are %+v", st)
+					t.Errorf("counters are %+v, want Lost.DeadLettered 1", st)
 				}
 				wantBodies(t, drain(t, channelOf(t, b.FindTopic(tc.to), "c")), "poison")
 			})
@@ -139,7 +139,7 @@ func TestMaxAttempts(t *testing.T) {
 func TestDeadLetterWaitsWhileItsTopicIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		policies := map[string]*policy.Limits{"t": {MaxAttempts: 1, DeadLetter: "dead"}, "dead": {MaxDepth: 1}}
-		b := governed(t, testOptions(t), policies)
+		b := brokerWithPolicies(t, testOptions(t), policies)
 		c := channelOf(t, topicOf(t, b, "t"), "c")
 		publish(t, topicOf(t, b, "dead"), "first")
 		publish(t, topicOf(t, b, "t"), "second")
@@ -147,12 +147,12 @@ func TestDeadLetterWaitsWhileItsTopicIsFull(t *testing.T) {
 		deliver(t, s, 1, func(ids []message.ID) { s.Requeue(ids, []time.Duration{0}, noFailure(t)) })
 		time.Sleep(5 * deadRetry)
 		if st := c.stats(); st.InFlight != 1 || st.Lost.DeadLettered != 0 {
-			t.Fatalf("while the dead-letter topic is full: %+v", st)
+			t.Fatalf("while the dead-letter topic is full: %+v, want InFlight 1, Lost.DeadLettered 0", st)
 		}
 		b = reload(t, b)
 		c = b.FindTopic("t").FindChannel("c")
 		if st := c.stats(); st.Depth != 1 {
-			t.Fatalf("after a restart: %+v", st)
+			t.Fatalf("after a restart: %+v, want Depth 1", st)
 		}
 		delete(policies, "dead")
 		b.Enforce()
@@ -173,7 +173,7 @@ func TestDeadLetterWaitsWhileItsTopicIsFull(t *testing.T) {
 func TestDeadLetterReturnsWithoutThePolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		policies := map[string]*policy.Limits{"t": {MaxAttempts: 1, DeadLetter: "dead"}, "dead": {MaxDepth: 1}}
-		b := governed(t, testOptions(t), policies)
+		b := brokerWithPolicies(t, testOptions(t), policies)
 		c := channelOf(t, topicOf(t, b, "t"), "c")
 		publish(t, topicOf(t, b, "dead"), "first")
 		publish(t, topicOf(t, b, "t"), "second")
@@ -192,7 +192,7 @@ func TestDeadLetterReturnsWithoutThePolicy(t *testing.T) {
 
 func TestMessageTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := governed(t, testOptions(t), map[string]*policy.Limits{"t": {MessageTTL: time.Minute}})
+		b := brokerWithPolicies(t, testOptions(t), map[string]*policy.Limits{"t": {MessageTTL: time.Minute}})
 		topic := topicOf(t, b, "t")
 		c := channelOf(t, topic, "c")
 		publish(t, topic, "old", "older")
@@ -204,18 +204,18 @@ func TestMessageTTL(t *testing.T) {
 			t.Errorf("took %v", got)
 		}
 		if st := c.stats(); st.Lost.Expired != 2 || st.Depth != 0 {
-			t.Errorf("counters are %+v", st)
+			t.Errorf("counters are %+v, want Lost.Expired 2, Depth 0", st)
 		}
 	})
 }
 
 func TestMaxDefer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := governed(t, testOptions(t), map[string]*policy.Limits{"t": {MaxDefer: time.Second}})
+		b := brokerWithPolicies(t, testOptions(t), map[string]*policy.Limits{"t": {MaxDefer: time.Second}})
 		topic := topicOf(t, b, "t")
 		c := channelOf(t, topic, "c")
 		if err := topic.Put([]message.Message{{Body: "x", Due: time.Now().Add(time.Minute).UnixNano()}}); !errors.Is(err, ErrTooLate) {
-			t.Errorf("deferred too long: %v", err)
+			t.Errorf("deferred too long: %v, want ErrTooLate", err)
 		}
 		if err := topic.Put([]message.Message{{Body: "x", Due: time.Now().Add(time.Second).UnixNano()}}); err != nil {
 			t.Errorf("deferred as long as allowed: %v", err)
@@ -238,7 +238,7 @@ func TestPolicyCostsNoAllocation(t *testing.T) {
 		"all":  {MaxAttempts: 5, DeadLetter: "dead", MessageTTL: time.Hour, MaxDepth: 1000, MaxDefer: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := governed(t, testOptions(t), map[string]*policy.Limits{"t": p})
+			b := brokerWithPolicies(t, testOptions(t), map[string]*policy.Limits{"t": p})
 			topic := topicOf(t, b, "t")
 			s, _ := subscribe(t, channelOf(t, topic, "c"), 100, Terms{})
 			batch, into, ids := []message.Message{{Body: "x"}}, make([]message.Message, 0, 1), []message.ID{0}
@@ -246,14 +246,14 @@ func TestPolicyCostsNoAllocation(t *testing.T) {
 			n := testing.AllocsPerRun(1000, func() {
 				batch[0].Timestamp = 0
 				if topic.Put(batch) != nil {
-					t.Fatal("refused")
+					t.Fatal("Put failed")
 				}
 				into = s.Take(into[:0])
 				ids[0] = into[0].ID
 				s.Finish(ids, failed)
 			})
 			if n != 0 {
-				t.Errorf("%v allocations a message", n)
+				t.Errorf("%v allocations a message, want 0", n)
 			}
 		})
 	}

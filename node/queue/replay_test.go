@@ -16,7 +16,7 @@ func finishAll(t *testing.T, s *Subscription, got []message.Message) {
 	s.Finish(message.IDs(got), noFailure(t))
 }
 
-func TestAChannelGoesBackWhileItIsConsumed(t *testing.T) {
+func TestReplayWhileConsuming(t *testing.T) {
 	dir := t.TempDir()
 	limits := policy.Limits{Durability: policy.Synced, Retain: time.Hour}
 	b := durableBroker(t, dir, limits)
@@ -33,7 +33,7 @@ func TestAChannelGoesBackWhileItIsConsumed(t *testing.T) {
 	failed := 0
 	s.Finish(message.IDs(inHand[1:]), func(int, error) { failed++ })
 	if failed != 1 {
-		t.Error("a message could be finished that comes again")
+		t.Error("a message that will be redelivered could be finished")
 	}
 	for len(all) < 4 {
 		got := takeBodies(t, s, w, 1)
@@ -41,7 +41,7 @@ func TestAChannelGoesBackWhileItIsConsumed(t *testing.T) {
 		finishAll(t, s, got)
 	}
 	if !slices.Equal(all, []string{"3", "4", "4", "5"}) {
-		t.Errorf("got %q", all)
+		t.Errorf("got %q, want [3 4 4 5]", all)
 	}
 
 	if moved, _, err := c.Replay(journal.Point{}, true); err != nil || moved != (journal.Moved{Again: 5}) || c.Depth() != 0 {
@@ -50,12 +50,12 @@ func TestAChannelGoesBackWhileItIsConsumed(t *testing.T) {
 	if _, _, err := c.Replay(journal.Point{}, false); err != nil {
 		t.Fatal(err)
 	}
-	b = durableBroker(t, crashed(t, b), limits)
+	b = durableBroker(t, crashedDataDir(t, b), limits)
 	tp, c = durableChannel(t, b, "orders", "billing")
 	s, w = subscribe(t, c, 10, Terms{})
 	got := takeBodies(t, s, w, 5)
 	if !slices.Equal(bodiesOf(got), []string{"1", "2", "3", "4", "5"}) {
-		t.Errorf("after a crash came %q", bodiesOf(got))
+		t.Errorf("after a crash came %q, want [1 2 3 4 5]", bodiesOf(got))
 	}
 	finishAll(t, s, got)
 	if b.FindTopic("orders").isIdle() {
@@ -71,7 +71,7 @@ func TestAChannelGoesBackWhileItIsConsumed(t *testing.T) {
 	}
 }
 
-func TestANewChannelBeginsInThePastIfAPolicySaysSo(t *testing.T) {
+func TestPolicySetsStartOfNewChannel(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), policy.Limits{Durability: policy.Synced, Retain: time.Hour, NewChannelFrom: "start"})
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1", "2")
@@ -80,14 +80,14 @@ func TestANewChannelBeginsInThePastIfAPolicySaysSo(t *testing.T) {
 	_, later := durableChannel(t, b, "orders", "report")
 	s, w = subscribe(t, later, 10, Terms{})
 	if got := bodiesOf(takeBodies(t, s, w, 2)); !slices.Equal(got, []string{"1", "2"}) {
-		t.Errorf("a new channel got %q", got)
+		t.Errorf("a new channel got %q, want [1 2]", got)
 	}
 	if d := c.Depth(); d != 0 {
-		t.Errorf("the other channel has %d", d)
+		t.Errorf("the other channel has %d, want 0", d)
 	}
 }
 
-func TestAChannelSkipsWhatItGotBeforeTheTopicWasDurable(t *testing.T) {
+func TestReplayToEndSkipsNonDurableMessages(t *testing.T) {
 	o := *testOptions(t)
 	o.DataPath, o.MemQueueSize = t.TempDir(), 3
 	limits := &policy.Limits{}
@@ -105,16 +105,16 @@ func TestAChannelSkipsWhatItGotBeforeTheTopicWasDurable(t *testing.T) {
 		}
 	}
 	if d := c.Depth(); d != 0 {
-		t.Errorf("%d messages wait", d)
+		t.Errorf("%d messages wait, want 0", d)
 	}
 	putBodies(t, tp, "8")
 	s, w := subscribe(t, c, 10, Terms{})
 	if got := bodiesOf(takeBodies(t, s, w, 1)); !slices.Equal(got, []string{"8"}) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want [8]", got)
 	}
 }
 
-func TestReplayOfWhatIsNotKept(t *testing.T) {
+func TestReplayWithoutRetentionCanOnlySkipToEnd(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1", "2")

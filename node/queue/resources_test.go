@@ -25,7 +25,7 @@ func wantGoroutines(t testing.TB, limit int) {
 	t.Errorf("%d goroutines, want %d", runtime.NumGoroutine(), limit)
 }
 
-// TestManyTopics: ten thousand topics with two channels each load quickly, rest without a goroutine and are made
+// TestManyTopics: ten thousand topics with two channels each load quickly, need no goroutine while idle and are created
 // without writing nsqd.dat each time.
 func TestManyTopics(t *testing.T) {
 	topics := 10000

@@ -64,7 +64,7 @@ func (f *fakeSource) wantWanted(want int) {
 	}
 }
 
-func TestSourceIsAskedForWhatConsumersHaveRoomFor(t *testing.T) {
+func TestSourceDemandFollowsConsumerRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, f := withSource(t, testOptions(t))
 		f.wantWanted(0)
@@ -79,11 +79,11 @@ func TestSourceIsAskedForWhatConsumersHaveRoomFor(t *testing.T) {
 
 		wa.wasWoken()
 		if n := f.inlet.Deliver(numbered(100, 9)); n != 4 {
-			t.Errorf("%d messages taken with room for 4", n)
+			t.Errorf("%d messages taken, want 4", n)
 		}
 		f.wantWanted(0)
 		if st := c.stats(); st.Depth != 0 || st.MessageCount != 1 {
-			t.Errorf("messages of the source are counted: %+v", st)
+			t.Errorf("messages of the source are counted: %+v, want Depth 0, MessageCount 1", st)
 		}
 		time.Sleep(time.Second) // the others are called when the first does not take
 		wantIDs(t, take(a), 100, 101)
@@ -123,7 +123,7 @@ func TestSourceGetsTheAnswers(t *testing.T) {
 			t.Errorf("the channel keeps messages of the source: %+v", st)
 		}
 		if n := c.Reclaim(Reclaim{}); n != 1 {
-			t.Errorf("%d reclaimed", n)
+			t.Errorf("%d reclaimed, want 1", n)
 		}
 		f.wantAnswers(Answer{ID: 6, Outcome: Requeued})
 	})
@@ -165,13 +165,13 @@ func TestSourceGetsMessagesBack(t *testing.T) {
 				t.Fatal(err)
 			}
 			if st := testChannel(t, o).stats(); st.Depth != 0 {
-				t.Errorf("%d messages of the source are on disk here", st.Depth)
+				t.Errorf("%d messages of the source are on disk here, want 0", st.Depth)
 			}
 		})
 	}
 }
 
-func TestSecondCopyFromASourceWaitsThere(t *testing.T) {
+func TestDuplicateFromSourceIsRequeuedThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, f := withSource(t, testOptions(t))
 		s, _ := subscribe(t, c, 5, Terms{MsgTimeout: time.Minute})

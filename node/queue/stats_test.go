@@ -75,10 +75,10 @@ func TestStatsDoNotWaitForTheDisk(t *testing.T) {
 	select {
 	case s := <-done:
 		if s[0].Depth != 1 {
-			t.Errorf("%+v", s)
+			t.Errorf("got %+v", s)
 		}
 	case <-time.After(10 * time.Second):
-		t.Fatal("waited")
+		t.Fatal("Stats blocked for 10 s")
 	}
 	proceed()
 	if err := <-blocked; err != nil {
@@ -86,7 +86,7 @@ func TestStatsDoNotWaitForTheDisk(t *testing.T) {
 	}
 }
 
-func TestMoved(t *testing.T) {
+func TestMovedReportsChangedTopics(t *testing.T) {
 	b := loadBroker(t, testOptions(t))
 	for _, name := range []string{"rests", "moves"} {
 		channelOf(t, topicOf(t, b, name), "c")
@@ -151,7 +151,7 @@ func BenchmarkMovedAtRest(b *testing.B) {
 
 func TestLostMessagesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := governed(t, testOptions(t), map[string]*policy.Limits{"t": {MessageTTL: time.Minute}})
+		b := brokerWithPolicies(t, testOptions(t), map[string]*policy.Limits{"t": {MessageTTL: time.Minute}})
 		topic := topicOf(t, b, "t")
 		publish(t, topic, "in the topic")
 		if err := topic.Empty(); err != nil {

@@ -15,10 +15,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
-// folder holds the contents of a directory's files, by name.
-type folder map[string][]byte
+// dirContents holds the contents of a directory's files, by name.
+type dirContents map[string][]byte
 
-func (f folder) write(t testing.TB, dir string) {
+func (f dirContents) write(t testing.TB, dir string) {
 	t.Helper()
 	for name, content := range f {
 		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
@@ -61,8 +61,8 @@ func rawRecord(timestamp int64, attempts uint16, id, body string) []byte {
 }
 
 // stockDirectory returns the files of a stock nsqd after a clean stop, byte for byte.
-func stockDirectory() folder {
-	return folder{
+func stockDirectory() dirContents {
+	return dirContents{
 		"nsqd.dat": []byte(`{"topics":[` +
 			`{"name":"orders","paused":false,"channels":[{"name":"billing","paused":true},{"name":"mail","paused":false}]},` +
 			`{"name":"audit.log","paused":true,"channels":null}],"version":"1.3.0"}`),
@@ -94,7 +94,7 @@ func TestStockDirectoryOpens(t *testing.T) {
 	stats := b.Stats("", "")
 	if len(stats) != 2 || stats[0].Name != "audit.log" || !stats[0].Paused || stats[0].Depth != 2 || stats[0].BackendDepth != 2 ||
 		stats[1].Depth != 0 || !stats[1].Channels[0].Paused || stats[1].Channels[0].Depth != 3 || stats[1].Channels[1].Depth != 1 {
-		t.Errorf("%+v", stats)
+		t.Errorf("got %+v", stats)
 	}
 	billing := b.FindTopic("orders").FindChannel("billing")
 	mail := b.FindTopic("orders").FindChannel("mail")
@@ -196,8 +196,8 @@ func TestStockNSQDCanContinue(t *testing.T) {
 	}
 }
 
-// TestQueueThatStockNSQDHasUsed: due times of messages that another nsqd has delivered since do no harm.
-func TestQueueThatStockNSQDHasUsed(t *testing.T) {
+// TestStaleDueTimesAreIgnoredAfterStockNSQD: due times of messages that another nsqd has delivered since do no harm.
+func TestStaleDueTimesAreIgnoredAfterStockNSQD(t *testing.T) {
 	o := testOptions(t)
 	b := loadBroker(t, o)
 	batch := bodies(0, "x", "y")
@@ -210,7 +210,7 @@ func TestQueueThatStockNSQDHasUsed(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	folder{
+	dirContents{
 		"t:c.diskqueue.meta.dat":   []byte("1\n3,0\n3,30\n"),
 		"t:c.diskqueue.000003.dat": rawRecord(4, 0, "00000000000000aa", ""),
 	}.write(t, o.DataPath)

@@ -207,7 +207,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 	}
 }
 
-// TestSlowConsumerDelaysNoOther: beside one that takes a tenth of a second for a message the others finish all the rest, as fast
+// TestSlowConsumerDelaysNoOther: while one consumer takes 100 ms per message, the others finish the remaining ones as fast
 // as they would without it.
 func TestSlowConsumerDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -317,11 +317,11 @@ func TestFinishedMessagesAreGone(t *testing.T) {
 		t.Errorf("in flight %d, depth %d", st.InFlight, st.Depth)
 	}
 	if st := s.Stats(); st.InFlight != 1 || st.FinishCount != 2 || st.MessageCount != 3 {
-		t.Errorf("consumer's counters are %+v", st)
+		t.Errorf("consumer's counters are %+v, want InFlight 1, FinishCount 2, MessageCount 3", st)
 	}
 }
 
-func TestAnswersAreRefused(t *testing.T) {
+func TestAnswersNeedAMessageInFlightToTheConsumer(t *testing.T) {
 	answers := map[string]func(s *Subscription, ids []message.ID, failed func(int, error)){
 		"finish": func(s *Subscription, ids []message.ID, failed func(int, error)) { s.Finish(ids, failed) },
 		"touch":  (*Subscription).Touch,
@@ -338,7 +338,7 @@ func TestAnswersAreRefused(t *testing.T) {
 			wantIDs(t, take(s), 1, 2)
 			wantIDs(t, take(other), 3, 4)
 			got := failures{}
-			answer(s, []message.ID{1, 99, 3, 0}, got.note)
+			answer(s, []message.ID{1, 99, 3, 0}, got.record)
 			if len(got) != 3 || got[1] != ErrNotInFlight || got[2] != ErrNotOwner || got[3] != ErrNotInFlight {
 				t.Errorf("failures are %v", got)
 			}
@@ -349,7 +349,7 @@ func TestAnswersAreRefused(t *testing.T) {
 	}
 }
 
-func TestRequeuedGoToTheEnd(t *testing.T) {
+func TestRequeuedMessagesGoToTheEnd(t *testing.T) {
 	c := testChannel(t, testOptions(t))
 	s, _ := subscribe(t, c, 2, Terms{})
 	put(t, c, numbered(1, 4))
@@ -358,7 +358,7 @@ func TestRequeuedGoToTheEnd(t *testing.T) {
 	s.SetReady(10)
 	wantIDs(t, take(s), 3, 4, 1, 2)
 	if st := c.stats(); st.RequeueCount != 2 || st.MessageCount != 4 {
-		t.Errorf("counters are %+v", st)
+		t.Errorf("counters are %+v, want RequeueCount 2, MessageCount 4", st)
 	}
 }
 

@@ -18,23 +18,23 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// agreement stands for a raft group of some nodes: all have an entry when the leader's Append returns.
-type agreement struct {
+// fakeGroup stands for a raft group of some nodes: all have an entry when the leader's Append returns.
+type fakeGroup struct {
 	mu      sync.Mutex
 	entries [][]byte
-	members []*agreeing
-	leader  *agreeing
+	members []*fakeReplica
+	leader  *fakeReplica
 }
 
-type agreeing struct {
-	all     *agreement
+type fakeReplica struct {
+	all     *fakeGroup
 	replica *journal.Replica
 	applied int
 }
 
 var errNotLeader = errors.New("not the leader")
 
-func (a *agreeing) Append(entry []byte) (uint64, error) {
+func (a *fakeReplica) Append(entry []byte) (uint64, error) {
 	a.all.mu.Lock()
 	defer a.all.mu.Unlock()
 	if a.all.leader != a {
@@ -49,7 +49,7 @@ func (a *agreeing) Append(entry []byte) (uint64, error) {
 	return uint64(len(a.all.entries)), nil
 }
 
-func (a *agreeing) apply() error {
+func (a *fakeReplica) apply() error {
 	for a.applied < len(a.all.entries) {
 		a.applied++
 		if err := a.replica.Apply(uint64(a.applied), bytes.Clone(a.all.entries[a.applied-1])); err != nil {
@@ -59,15 +59,15 @@ func (a *agreeing) apply() error {
 	return nil
 }
 
-func (a *agreeing) CatchUp(context.Context) error { return nil }
-func (a *agreeing) Save() error                   { return errors.New("not needed here") }
-func (a *agreeing) Fail(error)                    {}
-func (a *agreeing) Close() error                  { return nil }
+func (a *fakeReplica) CatchUp(context.Context) error { return nil }
+func (a *fakeReplica) Save() error                   { return errors.New("not needed here") }
+func (a *fakeReplica) Fail(error)                    {}
+func (a *fakeReplica) Close() error                  { return nil }
 
 // follow opens a node's copy, which has everything when it returns.
-func (all *agreement) follow(t *testing.T, b *Broker) *agreeing {
+func (all *fakeGroup) follow(t *testing.T, b *Broker) *fakeReplica {
 	t.Helper()
-	a := &agreeing{all: all}
+	a := &fakeReplica{all: all}
 	_, err := journal.OpenReplica(journal.ReplicaOptions{
 		Options: journal.Options{Dir: t.TempDir(), Log: b.options.Log},
 		Member: func(r *journal.Replica) (journal.Member, error) {
@@ -88,7 +88,7 @@ func (all *agreement) follow(t *testing.T, b *Broker) *agreeing {
 }
 
 // lead makes a member the leader and gives its journal to its broker.
-func (a *agreeing) lead(t *testing.T, b *Broker, own bool) {
+func (a *fakeReplica) lead(t *testing.T, b *Broker, own bool) {
 	t.Helper()
 	a.all.mu.Lock()
 	a.all.leader = a
@@ -102,8 +102,8 @@ func (a *agreeing) lead(t *testing.T, b *Broker, own bool) {
 	}
 }
 
-// customer is a consumer of one node. It answers some messages and keeps others.
-type customer struct {
+// takeoverConsumer is a consumer of one node. It answers some messages and keeps others.
+type takeoverConsumer struct {
 	*Subscription
 	*waker
 	held []message.Message
@@ -111,32 +111,32 @@ type customer struct {
 
 // TestTakeoversWithConsumers moves a replicated journal between two nodes at random, planned or by a crash, while it is published
 // to and consumers on both nodes are connected to the channel, which has messages of its own as well. No message is lost. One that
-// was finished comes again only after a crash, and not if the journal had noted it.
+// was finished is redelivered only after a crash, and not if the journal had recorded the FIN.
 func TestTakeoversWithConsumers(t *testing.T) {
 	for seed := range uint64(10) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { takeovers(t, rand.New(rand.NewPCG(seed, 3))) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runTakeovers(t, rand.New(rand.NewPCG(seed, 3))) })
 	}
 }
 
-func takeovers(t *testing.T, rnd *rand.Rand) {
+func runTakeovers(t *testing.T, rnd *rand.Rand) {
 	brokers := []*Broker{
 		durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3}), // the owner
 		durableBroker(t, t.TempDir(), policy.Limits{}),            // where the topic has ordinary messages
 	}
-	all := &agreement{}
-	members := []*agreeing{all.follow(t, brokers[0]), all.follow(t, brokers[1])}
+	all := &fakeGroup{}
+	members := []*fakeReplica{all.follow(t, brokers[0]), all.follow(t, brokers[1])}
 	members[0].lead(t, brokers[0], true)
 	leader := 0
 	var topics []*Topic
-	var customers []*customer
+	var customers []*takeoverConsumer
 	for i, b := range brokers {
 		b.SetNodeID(int64(i))
 		topic, channel := durableChannel(t, b, "orders", "billing")
 		s, w := subscribe(t, channel, 0, Terms{})
-		topics, customers = append(topics, topic), append(customers, &customer{Subscription: s, waker: w})
+		topics, customers = append(topics, topic), append(customers, &takeoverConsumer{Subscription: s, waker: w})
 	}
 	waiting := map[string]bool{}  // acknowledged and not finished
-	finished := map[string]bool{} // and the journal has noted it
+	finished := map[string]bool{} // and the journal has recorded it
 	var lately []string           // finished since the journal wrote something
 	sent := 0
 	take := func(node int) {
@@ -144,11 +144,11 @@ func takeovers(t *testing.T, rnd *rand.Rand) {
 		got := c.Take(make([]message.Message, 0, 50))
 		for _, m := range got {
 			if finished[m.Body] {
-				t.Fatalf("%s came again after it was finished", m.Body)
+				t.Fatalf("%s was redelivered after it was finished", m.Body)
 			}
 			for _, h := range c.held {
 				if h.ID == m.ID {
-					t.Fatalf("%s came twice", m.Body)
+					t.Fatalf("%s was delivered twice", m.Body)
 				}
 			}
 		}
@@ -184,7 +184,7 @@ func takeovers(t *testing.T, rnd *rand.Rand) {
 	moved := func() {
 		c := customers[leader]
 		c.held = slices.DeleteFunc(c.held, func(m message.Message) bool { return journaled[m.Body] })
-		leader = move(t, all, members, brokers, leader)
+		leader = moveJournal(t, all, members, brokers, leader)
 	}
 	for range 200 {
 		node := rnd.IntN(2)
@@ -231,7 +231,7 @@ func takeovers(t *testing.T, rnd *rand.Rand) {
 			noted()
 			moved()
 		default:
-			lately = nil // the dead leader may have noted them or not
+			lately = nil // the dead leader may have recorded them or not
 			moved()
 		}
 	}
@@ -249,11 +249,11 @@ func takeovers(t *testing.T, rnd *rand.Rand) {
 	}
 }
 
-// A node that stops gives its journal away even if a consumer keeps a message. Only that message may come again.
+// A node that stops gives its journal away even if a consumer keeps a message. Only that message may be redelivered.
 func TestPauseThatTimesOutRecordsEarlierFinishes(t *testing.T) {
 	brokers := []*Broker{durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3}), durableBroker(t, t.TempDir(), policy.Limits{})}
-	all := &agreement{}
-	members := []*agreeing{all.follow(t, brokers[0]), all.follow(t, brokers[1])}
+	all := &fakeGroup{}
+	members := []*fakeReplica{all.follow(t, brokers[0]), all.follow(t, brokers[1])}
 	members[0].lead(t, brokers[0], true)
 	topic, channel := durableChannel(t, brokers[0], "orders", "billing")
 	putBodies(t, topic, "finished", "kept")
@@ -265,7 +265,7 @@ func TestPauseThatTimesOutRecordsEarlierFinishes(t *testing.T) {
 	if err := brokers[0].PauseJournal(ctx, "group"); !errors.Is(err, context.Canceled) {
 		t.Fatalf("PauseJournal returned %v with a message in flight, want context.Canceled", err)
 	}
-	move(t, all, members, brokers, 0)
+	moveJournal(t, all, members, brokers, 0)
 	_, channel = durableChannel(t, brokers[1], "orders", "billing")
 	s, w = subscribe(t, channel, 1, Terms{})
 	if got := takeBodies(t, s, w, 1)[0].Body; got != "kept" {
@@ -273,13 +273,13 @@ func TestPauseThatTimesOutRecordsEarlierFinishes(t *testing.T) {
 	}
 }
 
-// move gives the journal to the other node. The one that had it follows with a new copy.
-func move(t *testing.T, all *agreement, members []*agreeing, brokers []*Broker, from int) int {
+// moveJournal gives the journal to the other node. The one that had it follows with a new copy.
+func moveJournal(t *testing.T, all *fakeGroup, members []*fakeReplica, brokers []*Broker, from int) int {
 	t.Helper()
 	to := 1 - from
 	all.mu.Lock()
 	all.leader = members[to]
-	all.members = slices.DeleteFunc(all.members, func(m *agreeing) bool { return m == members[from] })
+	all.members = slices.DeleteFunc(all.members, func(m *fakeReplica) bool { return m == members[from] })
 	all.mu.Unlock()
 	brokers[from].RemoveJournal("group")
 	if err := members[from].replica.Close(); err != nil && !errors.Is(err, io.EOF) {

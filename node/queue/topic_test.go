@@ -47,7 +47,7 @@ func publish(t testing.TB, topic *Topic, texts ...string) {
 	}
 }
 
-func counted(from, to int) (texts []string) {
+func numberedBodies(from, to int) (texts []string) {
 	for i := from; i <= to; i++ {
 		texts = append(texts, strconv.Itoa(i))
 	}
@@ -100,7 +100,7 @@ func TestPutGivesIDsAndTime(t *testing.T) {
 		t.Errorf("batch %+v", batch)
 	}
 	if s := topic.stats(""); s.MessageCount != 3 || s.MessageBytes != 6 || s.Depth != 3 {
-		t.Errorf("stats %+v", s)
+		t.Errorf("stats %+v, want MessageCount 3, MessageBytes 6, Depth 3", s)
 	}
 }
 
@@ -150,25 +150,25 @@ func TestFirstChannelGetsTheTopicQueue(t *testing.T) {
 				o := testOptions(t)
 				o.MemQueueSize = size
 				topic := testTopic(t, o)
-				publish(t, topic, counted(1, 7)...)
-				for _, text := range counted(8, 30) {
+				publish(t, topic, numberedBodies(1, 7)...)
+				for _, text := range numberedBodies(8, 30) {
 					publish(t, topic, text)
 				}
 				if s := topic.stats(""); s.Depth != 30 || s.BackendDepth != 30-min(size, 30) {
 					t.Errorf("depth %d, on disk %d", s.Depth, s.BackendDepth)
 				}
 				c := channelOf(t, topic, "c")
-				publish(t, topic, counted(31, 33)...)
-				wantBodies(t, drain(t, c), counted(1, 33)...)
+				publish(t, topic, numberedBodies(31, 33)...)
+				wantBodies(t, drain(t, c), numberedBodies(1, 33)...)
 				if d := topicDepth(topic); d != 0 {
-					t.Errorf("%d left in the topic", d)
+					t.Errorf("%d left in the topic, want 0", d)
 				}
 			})
 		})
 	}
 }
 
-func TestPausedTopicHolds(t *testing.T) {
+func TestPausedTopicKeepsMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		topic := testTopic(t, testOptions(t))
 		c := channelOf(t, topic, "c")
@@ -213,11 +213,11 @@ func TestDelayCountsFromPublishing(t *testing.T) {
 			c := channelOf(t, topic, "c")
 			time.Sleep(3 * time.Second)
 			if s := c.stats(); s.Deferred != 1 || s.Depth != 0 {
-				t.Errorf("a second too early: %+v", s)
+				t.Errorf("a second too early: %+v, want Deferred 1, Depth 0", s)
 			}
 			time.Sleep(2 * time.Second)
 			if s := c.stats(); s.Deferred != 0 || s.Depth != 1 {
-				t.Errorf("a second later: %+v", s)
+				t.Errorf("a second later: %+v, want Deferred 0, Depth 1", s)
 			}
 		}
 	})
@@ -238,7 +238,7 @@ func TestEmptyTopicLeavesChannels(t *testing.T) {
 					t.Fatal(err)
 				}
 				if s := topic.stats(""); s.Depth != 0 || s.MessageCount != 3 {
-					t.Errorf("%+v", s)
+					t.Errorf("got %+v, want Depth 0, MessageCount 3", s)
 				}
 				topic.Pause(false)
 				publish(t, topic, "4")
@@ -260,10 +260,10 @@ func TestDeleteChannel(t *testing.T) {
 	}
 	<-w.closed
 	if files := filesLike(t, o, "t:c*"); files != nil {
-		t.Errorf("files left: %v", files)
+		t.Errorf("got files %v, want none", files)
 	}
 	if err := topic.DeleteChannel("c"); !errors.Is(err, ErrChannelNotFound) {
-		t.Errorf("deleted twice: %v", err)
+		t.Errorf("deleted twice: %v, want ErrChannelNotFound", err)
 	}
 	again := channelOf(t, topic, "c")
 	if s := again.stats(); again == c || s.Depth != 0 || s.MessageCount != 0 {
@@ -277,10 +277,10 @@ func TestEphemeralTopicDropsOverflow(t *testing.T) {
 	topic := testTopicNamed(t, "t#ephemeral", o)
 	publish(t, topic, "1", "2", "3", "4", "5")
 	if s := topic.stats(""); s.Depth != 3 || s.BackendDepth != 0 || s.MessageCount != 5 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want Depth 3, BackendDepth 0, MessageCount 5", s)
 	}
 	if files := filesLike(t, o, "*"); files != nil {
-		t.Errorf("files: %v", files)
+		t.Errorf("got files %v, want none", files)
 	}
 }
 
@@ -293,35 +293,35 @@ func TestEphemeralChannelIsDeletedWithItsLastConsumer(t *testing.T) {
 		a.Close()
 		synctest.Wait()
 		if topic.FindChannel("c#ephemeral") != c {
-			t.Error("gone with a consumer left")
+			t.Error("the channel was deleted with a consumer left")
 		}
 		b.Close()
 		synctest.Wait()
 		if topic.FindChannel("c#ephemeral") != nil {
-			t.Error("still there")
+			t.Error("not deleted")
 		}
 		publish(t, topic, "x") // is for nobody, so it waits
 		if topicDepth(topic) != 1 {
-			t.Errorf("depth %d", topicDepth(topic))
+			t.Errorf("depth %d, want 1", topicDepth(topic))
 		}
 	})
 }
 
-func TestStoppedTopicRefuses(t *testing.T) {
+func TestStoppedTopicRefusesChanges(t *testing.T) {
 	topic := testTopic(t, testOptions(t))
 	channelOf(t, topic, "c")
 	topic.stop()
 	if err := topic.Put(bodies(0, "x")); !errors.Is(err, ErrExiting) {
-		t.Errorf("Put: %v", err)
+		t.Errorf("Put: %v, want ErrExiting", err)
 	}
 	if _, err := topic.Channel("d"); !errors.Is(err, ErrExiting) {
-		t.Errorf("Channel: %v", err)
+		t.Errorf("Channel: %v, want ErrExiting", err)
 	}
 	if err := topic.DeleteChannel("c"); !errors.Is(err, ErrExiting) {
-		t.Errorf("DeleteChannel: %v", err)
+		t.Errorf("DeleteChannel: %v, want ErrExiting", err)
 	}
 	if err := topic.Empty(); !errors.Is(err, ErrExiting) {
-		t.Errorf("Empty: %v", err)
+		t.Errorf("Empty: %v, want ErrExiting", err)
 	}
 }
 
@@ -336,7 +336,7 @@ func TestPublishWhileChannelsChange(t *testing.T) {
 	for p := range 4 {
 		group.Go(func() {
 			for i := range 50 {
-				publish(t, topic, counted(p*1000+i*10, p*1000+i*10+9)...)
+				publish(t, topic, numberedBodies(p*1000+i*10, p*1000+i*10+9)...)
 			}
 		})
 	}
@@ -391,13 +391,13 @@ func TestOrderWhileTopicQueueIsCopied(t *testing.T) {
 	o := testOptions(t)
 	o.MemQueueSize = 50
 	topic := testTopic(t, o)
-	publish(t, topic, counted(1, 2000)...)
+	publish(t, topic, numberedBodies(1, 2000)...)
 	o.MemQueueSize = 1 << 20 // for the channels
-	topic.Pause(true)        // lest the first channel has some of it before the second is there
+	topic.Pause(true)        // so that the first channel gets nothing before the second exists
 	a, b := channelOf(t, topic, "a"), channelOf(t, topic, "b")
 	topic.Pause(false)
 	for i := 2001; i <= 6000; i += 50 {
-		publish(t, topic, counted(i, i+49)...)
+		publish(t, topic, numberedBodies(i, i+49)...)
 	}
 	for deadline := time.Now().Add(20 * time.Second); !topic.queue.isEmpty(); runtime.Gosched() {
 		if time.Now().After(deadline) {
@@ -409,11 +409,11 @@ func TestOrderWhileTopicQueueIsCopied(t *testing.T) {
 		for _, m := range c.memory.take(nil, math.MaxInt, math.MaxInt) {
 			texts = append(texts, m.Body)
 		}
-		wantBodies(t, texts, counted(1, 6000)...)
+		wantBodies(t, texts, numberedBodies(1, 6000)...)
 	}
 }
 
-// blockDisk puts a folder where the disk queue of that name wants its first file. It returns what takes it away.
+// blockDisk puts a directory in place of the named disk queue's first file. unblock removes it.
 func blockDisk(t testing.TB, o *Options, name string) (unblock func()) {
 	t.Helper()
 	inTheWay := filepath.Join(o.DataPath, name+".diskqueue.000000.dat")
@@ -427,7 +427,7 @@ func blockDisk(t testing.TB, o *Options, name string) (unblock func()) {
 	}
 }
 
-func TestDiskErrorOfOneChannel(t *testing.T) {
+func TestDiskErrorOfOneChannelFailsPublish(t *testing.T) {
 	o := testOptions(t)
 	o.MemQueueSize = 0
 	topic := testTopic(t, o)
@@ -446,12 +446,12 @@ func TestDiskErrorOfOneChannel(t *testing.T) {
 	}
 }
 
-// TestTopicQueueSurvivesItsChannel: what the only channel could not take waits for the next one.
+// TestTopicQueueSurvivesItsChannel: messages that the only channel could not store wait for the next one.
 func TestTopicQueueSurvivesItsChannel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t)
 		topic := testTopic(t, o)
-		publish(t, topic, counted(1, 5)...)
+		publish(t, topic, numberedBodies(1, 5)...)
 		o.MemQueueSize = 0
 		unblock := blockDisk(t, o, "t:bad")
 		channelOf(t, topic, "bad")
@@ -462,7 +462,7 @@ func TestTopicQueueSurvivesItsChannel(t *testing.T) {
 		}
 		good := channelOf(t, topic, "good")
 		time.Sleep(2 * copyRetry)
-		wantBodies(t, drain(t, good), counted(1, 5)...)
+		wantBodies(t, drain(t, good), numberedBodies(1, 5)...)
 	})
 }
 
@@ -474,7 +474,7 @@ func TestTopicQueueSurvivesDiskError(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o := testOptions(t)
 				topic := testTopic(t, o)
-				publish(t, topic, counted(1, 5)...)
+				publish(t, topic, numberedBodies(1, 5)...)
 				o.MemQueueSize = size
 				unblock := blockDisk(t, o, "t:bad")
 				topic.Pause(true)
@@ -487,8 +487,8 @@ func TestTopicQueueSurvivesDiskError(t *testing.T) {
 				publish(t, topic, "6")
 				unblock()
 				time.Sleep(2 * copyRetry)
-				wantBodies(t, drain(t, bad), counted(1, 6)...)
-				wantBodies(t, drain(t, good), counted(1, 6)...)
+				wantBodies(t, drain(t, bad), numberedBodies(1, 6)...)
+				wantBodies(t, drain(t, good), numberedBodies(1, 6)...)
 			})
 		})
 	}

@@ -43,7 +43,7 @@ func suspendedChannel(t *testing.T, memory int64, n int) (*Broker, *Channel) {
 	b := loadBroker(t, o)
 	topic := topicOf(t, b, "t")
 	c := channelOf(t, topic, "c")
-	for _, text := range counted(1, n) {
+	for _, text := range numberedBodies(1, n) {
 		publish(t, topic, text)
 	}
 	b.Suspend(true)
@@ -57,11 +57,11 @@ func TestTransferKeepsOrder(t *testing.T) {
 			h := receiver{left: -1}
 			given, err := c.Transfer(h.take, false)
 			if err != nil || given != 120 {
-				t.Fatalf("gave %d: %v", given, err)
+				t.Fatalf("transferred %d, err %v", given, err)
 			}
-			wantBodies(t, h.bodies(), counted(1, 120)...)
+			wantBodies(t, h.bodies(), numberedBodies(1, 120)...)
 			if d := c.stats().Depth; d != 0 {
-				t.Errorf("%d are left", d)
+				t.Errorf("%d are left, want 0", d)
 			}
 			b.Suspend(false)
 			publish(t, topicOf(t, b, "t"), "121") // the files go on where they should
@@ -83,13 +83,13 @@ func TestRefusedBatchStays(t *testing.T) {
 			h := receiver{left: 1}
 			given, err := c.Transfer(h.take, false)
 			if !errors.Is(err, errReceiverGone) || given != transferMessages {
-				t.Fatalf("gave %d: %v", given, err)
+				t.Fatalf("transferred %d, err %v", given, err)
 			}
 			second := receiver{left: -1}
 			if _, err := c.Transfer(second.take, false); err != nil {
 				t.Fatal(err)
 			}
-			wantBodies(t, append(h.bodies(), second.bodies()...), counted(1, transferMessages+7)...)
+			wantBodies(t, append(h.bodies(), second.bodies()...), numberedBodies(1, transferMessages+7)...)
 		})
 	}
 }
@@ -114,7 +114,7 @@ func TestBatchStaysOnDiskUntilItIsStored(t *testing.T) {
 		t.Fatal(looked, err)
 	}
 	if d := reload(t, b).FindTopic("t").FindChannel("c").depth(); d != 50 {
-		t.Errorf("%d are left", d)
+		t.Errorf("%d are left, want 50", d)
 	}
 }
 
@@ -147,14 +147,14 @@ func TestTransferOfDeferredAndInFlight(t *testing.T) {
 		t.Fatal(err)
 	}
 	if last := h.got[3]; last.Body != "flies" || last.Attempts != 1 {
-		t.Fatalf("got %+v", last)
+		t.Fatalf("got %+v, want Body flies, Attempts 1", last)
 	}
 	if st := c.stats(); st.Depth != 0 || st.InFlight != 0 || st.Deferred != 0 {
-		t.Fatalf("left are %+v", st)
+		t.Fatalf("left are %+v, want Depth 0, InFlight 0, Deferred 0", st)
 	}
 }
 
-func TestDeferredOnDiskKeepTheirTime(t *testing.T) {
+func TestDeferredMessagesOnDiskKeepDueTime(t *testing.T) {
 	o := testOptions(t)
 	o.MemQueueSize = 0
 	b := loadBroker(t, o)
@@ -238,7 +238,7 @@ func TestTransferSkipsDamagedFiles(t *testing.T) {
 	}
 }
 
-func TestRefusedPublishes(t *testing.T) {
+func TestRefuseRejectsPublishesUntilCleared(t *testing.T) {
 	b := loadBroker(t, testOptions(t))
 	old := topicOf(t, b, "old")
 	b.Refuse(ErrDraining)
@@ -250,7 +250,7 @@ func TestRefusedPublishes(t *testing.T) {
 	b.Refuse(nil)
 	publish(t, old, "x")
 	if d := old.queue.depth(); d != 1 {
-		t.Errorf("%d messages", d)
+		t.Errorf("%d messages, want 1", d)
 	}
 }
 
@@ -276,13 +276,13 @@ func TestAcceptedMessagesKeepTheirIdentity(t *testing.T) {
 		}
 	}
 	if d := other.stats().Depth; d != 0 {
-		t.Errorf("the other channel got %d", d)
+		t.Errorf("the other channel got %d, want 0", d)
 	}
 	if err := topic.Accept([]message.Message{{ID: 9, Body: "all"}}); err != nil {
 		t.Fatal(err)
 	}
 	if d := other.stats().Depth; d != 1 {
-		t.Errorf("the other channel got %d", d)
+		t.Errorf("the other channel got %d, want 1", d)
 	}
 }
 

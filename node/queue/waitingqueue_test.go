@@ -21,7 +21,7 @@ func bodies(first message.ID, texts ...string) []message.Message {
 	return batch
 }
 
-func TestMemoryFits(t *testing.T) {
+func TestMemoryQueueRespectsItsLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		size, bytes int64
 		held, batch []string
@@ -152,7 +152,7 @@ func TestSharedBlocksEqualCopies(t *testing.T) {
 	}
 }
 
-// TestSharedBlocksAreFreedByTheLastReader: they let go of the bodies then, and no sooner.
+// TestSharedBlocksAreFreedByTheLastReader: the blocks release their bodies then, and no sooner.
 func TestSharedBlocksAreFreedByTheLastReader(t *testing.T) {
 	var a, b memoryQueue
 	batch := numbered(1, 100)
@@ -174,13 +174,13 @@ func TestSharedBlocksAreFreedByTheLastReader(t *testing.T) {
 	}
 }
 
-func TestNotShared(t *testing.T) {
+func TestSmallBatchIsNotShared(t *testing.T) {
 	if share(numbered(1, shareFrom-1), 8) != nil {
-		t.Error("blocks would stand almost empty")
+		t.Error("a batch below shareFrom was shared")
 	}
 }
 
-// TestSlowChannelDelaysNoOther: the others have at once what is published, however much of it a channel that nobody reads
+// TestSlowChannelDelaysNoOther: the other channels get each message at once, however many a channel without consumers
 // has on disk, and that one loses nothing.
 func TestSlowChannelDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

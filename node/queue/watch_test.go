@@ -18,7 +18,7 @@ func changedNames(w *Watch) []string {
 	return names
 }
 
-func TestWatchReports(t *testing.T) {
+func TestWatchReportsChangedTopics(t *testing.T) {
 	b := loadBroker(t, testOptions(t))
 	topicOf(t, b, "before")
 	w := b.Watch()
@@ -46,10 +46,10 @@ func TestWatchReports(t *testing.T) {
 	w.Close()
 	topicOf(t, b, "later")
 	if got := changedNames(w); got != nil {
-		t.Errorf("heard of %q after Close", got)
+		t.Errorf("watch reported %q after Close, want nothing", got)
 	}
 	if got := changedNames(other); !slices.Equal(got, []string{"later"}) {
-		t.Errorf("the other watcher heard of %q", got)
+		t.Errorf("the other watch reported %q, want [later]", got)
 	}
 	other.Close()
 }
@@ -62,9 +62,9 @@ func TestWatchCoalescesChanges(t *testing.T) {
 		ws.add(fmt.Sprint(i % 5000))
 	}
 	if got := changedNames(w); len(got) != 5000 {
-		t.Errorf("heard of %d names", len(got))
+		t.Errorf("watch reported %d names, want 5000", len(got))
 	}
 	if got := changedNames(w); got != nil {
-		t.Errorf("and then of %q", got)
+		t.Errorf("watch then reported %q, want nothing", got)
 	}
 }

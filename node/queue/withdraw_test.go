@@ -13,7 +13,7 @@ import (
 
 func TestDeadLettersGoBackToTheirChannel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := governed(t, testOptions(t), map[string]*policy.Limits{"t": {MaxAttempts: 2, DeadLetter: "dead"}})
+		b := brokerWithPolicies(t, testOptions(t), map[string]*policy.Limits{"t": {MaxAttempts: 2, DeadLetter: "dead"}})
 		topic := topicOf(t, b, "t")
 		c := channelOf(t, topic, "c")
 		publish(t, topic, "poison")
@@ -78,16 +78,16 @@ func TestWaitingMessagesAreMovedAndDropped(t *testing.T) {
 				pick(Withdrawal{IDs: []message.ID{some[4].ID, some[1].ID, 12345}, To: to}, 2)
 				pick(Withdrawal{IDs: []message.ID{some[0].ID}}, 1)
 				if st := c.stats(); st.Lost.Emptied != 1 || st.MovedCount != 2 || st.Depth != 6 {
-					t.Errorf("counters are %+v", st)
+					t.Errorf("counters are %+v, want Lost.Emptied 1, MovedCount 2, Depth 6", st)
 				}
 				moved := drain(t, channelOf(t, to, "c"))
 				slices.Sort(moved)
 				if !slices.Equal(moved, []string{"1", "4"}) {
-					t.Errorf("moved %q", moved)
+					t.Errorf("moved %q, want [1 4]", moved)
 				}
 				pick(Withdrawal{}, 6)
 				if c.Depth() != 0 {
-					t.Errorf("%d are left", c.Depth())
+					t.Errorf("%d are left, want 0", c.Depth())
 				}
 				publish(t, topic, "later")
 				wantBodies(t, drain(t, c), "later")
