@@ -46,7 +46,7 @@ func newAuthServer(t *testing.T, status int, body string) *authServer {
 
 func (s *authServer) addr() string { return strings.TrimPrefix(s.URL, "http://") }
 
-func askWith(t *testing.T, o AuthOptions) *AuthServers {
+func testAuthServers(t *testing.T, o AuthOptions) *AuthServers {
 	o.ConnectTimeout, o.RequestTimeout, o.Log = time.Second, 5*time.Second, slog.New(slog.DiscardHandler)
 	s := NewAuthServers(o)
 	t.Cleanup(s.client.CloseIdleConnections)
@@ -57,7 +57,7 @@ var query = AuthQuery{RemoteIP: "192.0.2.7", TLS: true, CommonName: "c n", Secre
 
 func TestAuthQueryByGet(t *testing.T) {
 	server := newAuthServer(t, 200, grantAll)
-	a, err := askWith(t, AuthOptions{Addresses: []string{server.addr()}}).Query(t.Context(), query)
+	a, err := testAuthServers(t, AuthOptions{Addresses: []string{server.addr()}}).Query(t.Context(), query)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestAuthQueryByGet(t *testing.T) {
 
 func TestAuthQueryByPost(t *testing.T) {
 	server := newAuthServer(t, 200, grantAll)
-	servers := askWith(t, AuthOptions{Addresses: []string{server.URL + "/v1/check"}, Post: true})
+	servers := testAuthServers(t, AuthOptions{Addresses: []string{server.URL + "/v1/check"}, Post: true})
 	if _, err := servers.Query(t.Context(), AuthQuery{RemoteIP: "192.0.2.7", Secret: "hush"}); err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestAuthQueryByPost(t *testing.T) {
 
 func TestAuthURLWithQueryGetsASecondQuestionMark(t *testing.T) {
 	server := newAuthServer(t, 200, grantAll)
-	servers := askWith(t, AuthOptions{Addresses: []string{server.URL + "/x?site=1"}})
+	servers := testAuthServers(t, AuthOptions{Addresses: []string{server.URL + "/x?site=1"}})
 	if _, err := servers.Query(t.Context(), AuthQuery{}); err != nil {
 		t.Fatal(err)
 	}
@@ -102,14 +102,14 @@ func TestAuthURLWithQueryGetsASecondQuestionMark(t *testing.T) {
 	}
 }
 
-func TestAuthServersStandInForEachOther(t *testing.T) {
+func TestAuthFailsOverToAnotherServer(t *testing.T) {
 	dead, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	dead.Close()
 	broken, good := newAuthServer(t, 500, "{}"), newAuthServer(t, 200, grantAll)
-	servers := askWith(t, AuthOptions{Addresses: []string{dead.Addr().String(), broken.addr(), good.addr()}})
+	servers := testAuthServers(t, AuthOptions{Addresses: []string{dead.Addr().String(), broken.addr(), good.addr()}})
 	const queries = 40
 	for range queries {
 		if _, err := servers.Query(t.Context(), query); err != nil {
@@ -121,12 +121,12 @@ func TestAuthServersStandInForEachOther(t *testing.T) {
 	}
 }
 
-func TestAuthFailureKeepsTheSecret(t *testing.T) {
+func TestAuthErrorOmitsSecret(t *testing.T) {
 	broken := newAuthServer(t, 500, "{}")
-	servers := askWith(t, AuthOptions{Addresses: []string{broken.addr(), "127.0.0.1:1", "http://bad host"}})
+	servers := testAuthServers(t, AuthOptions{Addresses: []string{broken.addr(), "127.0.0.1:1", "http://bad host"}})
 	_, err := servers.Query(t.Context(), AuthQuery{Secret: "hush-hush"})
 	if err == nil {
-		t.Fatal("no error")
+		t.Fatal("got no error, want one")
 	}
 	if strings.Contains(err.Error(), "hush") {
 		t.Errorf("secret in %q", err)
@@ -142,10 +142,10 @@ func TestAuthEndsWithItsContext(t *testing.T) {
 	server := newAuthServer(t, 200, grantAll)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := askWith(t, AuthOptions{Addresses: []string{server.addr()}}).Query(ctx, query); err == nil {
-		t.Error("no error")
+	if _, err := testAuthServers(t, AuthOptions{Addresses: []string{server.addr()}}).Query(ctx, query); err == nil {
+		t.Error("got no error, want one")
 	}
-	if _, err := askWith(t, AuthOptions{}).Query(t.Context(), query); err == nil {
+	if _, err := testAuthServers(t, AuthOptions{}).Query(t.Context(), query); err == nil {
 		t.Error("no error without servers")
 	}
 }
@@ -161,7 +161,7 @@ func TestAuthFollowsToHTTPS(t *testing.T) {
 	roots.AddCert(secure.Certificate())
 
 	for _, post := range []bool{false, true} {
-		servers := askWith(t, AuthOptions{Addresses: []string{plain.URL + "/p"}, Post: post, TLS: &tls.Config{RootCAs: roots}})
+		servers := testAuthServers(t, AuthOptions{Addresses: []string{plain.URL + "/p"}, Post: post, TLS: &tls.Config{RootCAs: roots}})
 		if _, err := servers.Query(t.Context(), query); err != nil {
 			t.Fatal(err)
 		}
@@ -172,16 +172,16 @@ func TestAuthFollowsToHTTPS(t *testing.T) {
 			t.Errorf("sent %s over HTTPS, %s before", secure.payload, plain.payload)
 		}
 	}
-	if _, err := askWith(t, AuthOptions{Addresses: []string{plain.addr()}}).Query(t.Context(), query); err == nil {
+	if _, err := testAuthServers(t, AuthOptions{Addresses: []string{plain.addr()}}).Query(t.Context(), query); err == nil {
 		t.Error("trusted an unknown authority")
 	}
 	plain.body = `{"https_port":0}`
-	if _, err := askWith(t, AuthOptions{Addresses: []string{plain.addr()}}).Query(t.Context(), query); err == nil {
+	if _, err := testAuthServers(t, AuthOptions{Addresses: []string{plain.addr()}}).Query(t.Context(), query); err == nil {
 		t.Error("403 without a port was accepted")
 	}
 }
 
-func TestAuthAnswers(t *testing.T) {
+func TestAuthAnswersAreValidated(t *testing.T) {
 	entry := func(topic, permissions, channels string) string {
 		return fmt.Sprintf(`{"ttl":5,"authorizations":[{"topic":%q,"permissions":[%s],"channels":[%s]}]}`, topic, permissions, channels)
 	}
@@ -259,7 +259,7 @@ func TestAuthorizationGrants(t *testing.T) {
 				t.Fatal(err)
 			}
 			if a.Count() != 2 {
-				t.Errorf("Count() = %d", a.Count())
+				t.Errorf("Count() = %d, want 2", a.Count())
 			}
 			if got := a.MayPublish("pay_in"); got != test.publish {
 				t.Errorf("MayPublish = %t", got)

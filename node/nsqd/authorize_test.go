@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// scripted answers every query with what parseAuthorization makes of its reply, and remembers the queries.
-type scripted struct {
+// fakeAuthorizer answers every query with its parsed reply, and remembers the queries.
+type fakeAuthorizer struct {
 	mu      sync.Mutex
 	reply   string // "" is a failure
 	queries []AuthQuery
 }
 
-func (s *scripted) Query(_ context.Context, q AuthQuery) (*Authorization, error) {
+func (s *fakeAuthorizer) Query(_ context.Context, q AuthQuery) (*Authorization, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.queries = append(s.queries, q)
@@ -28,13 +28,13 @@ func (s *scripted) Query(_ context.Context, q AuthQuery) (*Authorization, error)
 	return parseAuthorization([]byte(s.reply), time.Now())
 }
 
-func (s *scripted) set(reply string) {
+func (s *fakeAuthorizer) set(reply string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reply = reply
 }
 
-// granting allows permissions on topics and channels that match.
+// granting returns a reply that grants permissions on matching topics and channels.
 func granting(topic, channel string, permissions ...string) string {
 	return fmt.Sprintf(`{"ttl":60,"identity":"ops","identity_url":"http://x.example/ops","authorizations":[{"topic":%q,"permissions":["%s"],"channels":[%q]}]}`,
 		topic, strings.Join(permissions, `","`), channel)
@@ -72,22 +72,22 @@ func TestAuthorization(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			o := testOptions()
-			o.Auth = &scripted{reply: test.reply}
+			o.Auth = &fakeAuthorizer{reply: test.reply}
 			inBubble(t, o, func(t *testing.T, h *harness) {
 				c := h.open()
 				c.send(test.send)
 				c.expect(test.want...)
 				if strings.HasPrefix(test.want[len(test.want)-1], "error") {
-					c.ends()
+					c.expectClosed()
 				}
 			})
 		})
 	}
 }
 
-func TestAuthorizationIsAskedAgain(t *testing.T) {
+func TestExpiredAuthorizationIsRenewed(t *testing.T) {
 	o := testOptions()
-	server := &scripted{reply: granting(".*", ".*", "publish")}
+	server := &fakeAuthorizer{reply: granting(".*", ".*", "publish")}
 	o.Auth = server
 	inBubble(t, o, func(t *testing.T, h *harness) {
 		c := h.open()
@@ -113,13 +113,13 @@ func TestAuthorizationIsAskedAgain(t *testing.T) {
 		time.Sleep(time.Second)
 		c.send("PUB other\n", sized("x"), "PUB t\n", sized("x"))
 		c.expect("response OK", `error E_UNAUTHORIZED AUTH failed for PUB on "t" ""`)
-		c.ends()
+		c.expectClosed()
 	})
 }
 
-func TestAuthorizationExpiredAndGone(t *testing.T) {
+func TestFailedAuthRenewalEndsConnection(t *testing.T) {
 	o := testOptions()
-	server := &scripted{reply: granting(".*", ".*", "publish")}
+	server := &fakeAuthorizer{reply: granting(".*", ".*", "publish")}
 	o.Auth = server
 	inBubble(t, o, func(t *testing.T, h *harness) {
 		c := h.open()
@@ -130,14 +130,14 @@ func TestAuthorizationExpiredAndGone(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.send("PUB t\n", sized("x"))
 		c.expect("error E_AUTH_FAILED AUTH failed")
-		c.ends()
+		c.expectClosed()
 	})
 }
 
-// TestAuthQueryTellsOfTLS asks with the name of the client's certificate.
-func TestAuthQueryTellsOfTLS(t *testing.T) {
+// TestAuthQueryIncludesTLSDetails asks with the name of the client's certificate.
+func TestAuthQueryIncludesTLSDetails(t *testing.T) {
 	o := tlsOptions(t)
-	server := &scripted{reply: granting(".*", ".*", "publish")}
+	server := &fakeAuthorizer{reply: granting(".*", ".*", "publish")}
 	o.Auth = server
 	o.TLS.ClientAuth = tls.RequireAnyClientCert
 	h := newHarness(t, o)

@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// benchServer is a server on loopback and a topic with one channel.
+// benchServer returns a server on loopback and a topic with one channel.
 func benchServer(b *testing.B) (*harness, net.Listener, *queue.Topic) {
 	h := newHarness(b, testOptions(), func(o *queue.Options) { o.MemQueueSize = 1 << 30 })
 	topic, err := h.broker.Topic("bench")
@@ -72,7 +72,7 @@ func BenchmarkPublish(b *testing.B) {
 	})
 }
 
-// BenchmarkConsume is a message delivered and finished, with so many in flight at most.
+// BenchmarkConsume measures delivering and finishing a message, at several RDY counts.
 func BenchmarkConsume(b *testing.B) {
 	for _, ready := range []int{1, 10, 100, 2500} {
 		b.Run(fmt.Sprint("RDY ", ready), func(b *testing.B) {
@@ -121,12 +121,12 @@ func consume(b *testing.B, conn net.Conn, n int) {
 // BenchmarkIdleConsumers opens consumers that wait; "B/consumer" is what each costs, with the client's end of it.
 func BenchmarkIdleConsumers(b *testing.B) {
 	h, l, _ := benchServer(b)
-	before := inUse()
+	before := memoryInUse()
 	conns := make([]*client, b.N)
 	for i := range conns {
 		conns[i] = h.dial(l)
 		conns[i].send("SUB bench ch\nRDY 1\n")
 		conns[i].expect("response OK")
 	}
-	b.ReportMetric(float64(inUse()-before)/float64(b.N), "B/consumer")
+	b.ReportMetric(float64(memoryInUse()-before)/float64(b.N), "B/consumer")
 }

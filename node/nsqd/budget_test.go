@@ -12,8 +12,8 @@ import (
 
 const budgetRuns = 200
 
-// still is a connection that nobody serves, subscribed to t/c, whose output goes nowhere.
-func still(t testing.TB, h *harness) *conn {
+// unservedConn returns a connection without a goroutine, subscribed to t/c, whose output is discarded.
+func unservedConn(t testing.TB, h *harness) *conn {
 	t.Helper()
 	_, theirs := net.Pipe()
 	c := newConn(h.server, theirs)
@@ -25,7 +25,7 @@ func still(t testing.TB, h *harness) *conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.consumer.sub, err = ch.Subscribe(deaf{}, queue.Terms{}); err != nil {
+	if c.consumer.sub, err = ch.Subscribe(nopConsumer{}, queue.Terms{}); err != nil {
 		t.Fatal(err)
 	}
 	c.consumer.sub.SetReady(1 << 30)
@@ -33,7 +33,7 @@ func still(t testing.TB, h *harness) *conn {
 	return c
 }
 
-// commands does what is in text, as if it had arrived in one piece.
+// commands executes the commands in text, as if they had arrived in one piece.
 func (c *conn) commands(t testing.TB, text string) {
 	c.in.unread = c.in.buf.b[:copy(c.in.buf.b, text)]
 	for len(c.in.unread) > 0 {
@@ -50,14 +50,14 @@ func (c *conn) commands(t testing.TB, text string) {
 	}
 }
 
-// TestAllocations holds the paths that every message takes to their budgets. The queue's share is in them.
+// TestAllocations checks the allocation budgets of the paths that every message takes, including the queue's share.
 func TestAllocations(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector allocates")
 	}
 	const batch, runs = 100, budgetRuns
 	h := newHarness(t, testOptions(), func(o *queue.Options) { o.MemQueueSize = 1 << 20 })
-	c := still(t, h)
+	c := unservedConn(t, h)
 	body := strings.Repeat("b", 100)
 	bodies := make([]string, batch)
 	for i := range bodies {
@@ -67,16 +67,16 @@ func TestAllocations(t *testing.T) {
 	c.commands(t, pubs)
 	t.Run("publishing a batch allocates its slab, and room to wait in for 64 messages at a time", func(t *testing.T) {
 		const most = 1 + (batch+63)/64 // chunks, which are used again once messages leave
-		within(t, most, func() { c.commands(t, pubs) })
+		wantAllocs(t, most, func() { c.commands(t, pubs) })
 		mpub := "MPUB t\n" + mpubBody(bodies...)
-		within(t, most, func() { c.commands(t, mpub) })
+		wantAllocs(t, most, func() { c.commands(t, mpub) })
 	})
 	t.Run("delivering allocates nothing", func(t *testing.T) {
 		for range (runs + 2) * deliveryMessages / batch {
 			c.commands(t, pubs)
 		}
 		p := deliveryBuffers.Get().(*deliveryBuffer)
-		within(t, 0, func() {
+		wantAllocs(t, 0, func() {
 			if !c.consumer.deliverBatch(p) {
 				t.Fatal("nothing to deliver")
 			}
@@ -93,7 +93,7 @@ func TestAllocations(t *testing.T) {
 			}
 			fins = append(fins, text.String())
 		}
-		within(t, 0, func() {
+		wantAllocs(t, 0, func() {
 			c.commands(t, fins[0])
 			fins = fins[1:]
 		})
@@ -103,7 +103,7 @@ func TestAllocations(t *testing.T) {
 	})
 }
 
-func within(t *testing.T, budget float64, f func()) {
+func wantAllocs(t *testing.T, budget float64, f func()) {
 	t.Helper()
 	if got := testing.AllocsPerRun(budgetRuns, f); got > budget {
 		t.Errorf("%v allocations, want at most %v", got, budget)

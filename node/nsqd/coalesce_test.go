@@ -41,7 +41,7 @@ func (p *pacedClient) run(window, useful int, d time.Duration) (perRead, stalled
 	return float64(commands) / float64(reads), idle.Seconds() / d.Seconds()
 }
 
-func TestCoalescingNeverHoldsAClientUpForLong(t *testing.T) {
+func TestCoalescingRarelyStallsClient(t *testing.T) {
 	windows := []int{1, 2, 5, 15, 16, 40, 64, 1000}
 	for _, before := range windows {
 		for _, window := range windows {
@@ -54,7 +54,7 @@ func TestCoalescingNeverHoldsAClientUpForLong(t *testing.T) {
 	}
 }
 
-func TestCoalescingTakesHalfOfWhatAClientSendsAtOnce(t *testing.T) {
+func TestCoalescingWaitsForHalfOfClientWindow(t *testing.T) {
 	for _, c := range []struct {
 		window, useful int
 		least, most    float64
@@ -72,12 +72,12 @@ func TestCoalescingTakesHalfOfWhatAClientSendsAtOnce(t *testing.T) {
 	}
 }
 
-func TestClientThatWritesInBatchesIsNotWaitedFor(t *testing.T) {
+func TestBatchingClientIsNotCoalesced(t *testing.T) {
 	var c coalescer
 	for range 3 {
 		c.useful, c.commands, c.bytes = mostCoalesced, 64, 64*commandSize
 		if n := c.next(time.Now); n != 0 {
-			t.Errorf("waits for %d bytes", n)
+			t.Errorf("waits for %d bytes, want 0", n)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func TestReaderGetsTheCommandThatEndsAStream(t *testing.T) {
 
 func TestPublishesCoalesceOnlyWhileAllChannelsAreBehind(t *testing.T) {
 	h := newHarness(t, testOptions(), func(o *queue.Options) { o.MemQueueSize = 1 << 20 })
-	c := still(t, h)
+	c := unservedConn(t, h)
 	c.in.waiter = &waiter{coalesces: true}
 	publish := func(n int) bool {
 		c.in.pace = coalescer{}

@@ -49,7 +49,7 @@ func TestReadyIsALevel(t *testing.T) {
 		first, second := c.message(), c.message()
 		synctest.Wait()
 		if s := h.server.Clients()[0]; s.InFlight != 2 || s.ReadyCount != 2 || s.MessageCount != 2 {
-			t.Fatalf("got %+v", s)
+			t.Fatalf("got %+v, want InFlight 2, ReadyCount 2, MessageCount 2", s)
 		}
 		c.send("FIN ", first.id, "\nFIN ", second.id, "\nFIN ", second.id, "\n")
 		c.expect("error E_FIN_FAILED FIN "+second.id+" failed ID not in flight", "message #1 3")
@@ -58,7 +58,7 @@ func TestReadyIsALevel(t *testing.T) {
 		c.expect("message #1 5", "message #2 4")
 		time.Sleep(time.Second)
 		if s := h.server.Clients()[0]; s.InFlight != 3 || s.FinishCount != 2 || s.RequeueCount != 1 {
-			t.Fatalf("got %+v", s)
+			t.Fatalf("got %+v, want InFlight 3, FinishCount 2, RequeueCount 1", s)
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestRequeueDelays(t *testing.T) {
 				m := c.message()
 				start := time.Now()
 				c.send("REQ ", m.id, " ", test.timeout, "\n")
-				c.at(start, test.after, "message #2 x")
+				c.expectAt(start, test.after, "message #2 x")
 			})
 		})
 	}
@@ -118,7 +118,7 @@ func TestTouch(t *testing.T) {
 		m := c.message()
 		time.Sleep(time.Second)
 		c.send("TOUCH ", m.id, "\n")
-		c.at(start, 2500*time.Millisecond, "message #2 x")
+		c.expectAt(start, 2500*time.Millisecond, "message #2 x")
 	})
 }
 
@@ -203,7 +203,7 @@ func slicesRepeat(s string, n int) (many []string) {
 	return many
 }
 
-func TestDeletedChannelEndsItsConsumers(t *testing.T) {
+func TestDeletingChannelDisconnectsConsumers(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		c.send("SUB t c\nRDY 1\n")
@@ -212,7 +212,7 @@ func TestDeletedChannelEndsItsConsumers(t *testing.T) {
 		if err := h.broker.FindTopic("t").DeleteChannel("c"); err != nil {
 			t.Fatal(err)
 		}
-		c.ends()
+		c.expectClosed()
 	})
 }
 
@@ -227,11 +227,11 @@ func TestDisconnectKeepsMessagesInFlight(t *testing.T) {
 		b := h.open()
 		b.send("SUB t c\nRDY 1\n")
 		b.expect("response OK")
-		b.at(start, 2*time.Second, "message #2 orphan")
+		b.expectAt(start, 2*time.Second, "message #2 orphan")
 	})
 }
 
-func TestEphemeralChannelGoesWithItsLastConsumer(t *testing.T) {
+func TestEphemeralChannelIsDeletedWithItsLastConsumer(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		for range 20 { // SUB right behind the last consumer's end has to wait for the new channel
 			c := h.open()
@@ -252,7 +252,7 @@ func TestConsumerLimit(t *testing.T) {
 		a.expect("response OK")
 		b.send("SUB t c\n")
 		b.expect("error E_SUB_FAILED SUB failed consumers for t:c exceeds limit of 1")
-		b.ends()
+		b.expectClosed()
 		c.send("SUB t other\n")
 		c.expect("response OK")
 	}, func(q *queue.Options) { q.MaxChannelConsumers = 1 })

@@ -12,7 +12,7 @@ import (
 )
 
 // FuzzCommands sends anything, in pieces of any size. The connection must come to an end when its input does, whatever that
-// was, and must not take memory for what was only announced.
+// was, and must not allocate memory for sizes that were only announced.
 func FuzzCommands(f *testing.F) {
 	for _, seed := range []string{
 		"PUB t\n" + sized("body") + "DPUB t 10\n" + sized("x") + "MPUB t\n" + mpubBody("a", "b"),
@@ -77,8 +77,8 @@ func allocated() uint64 {
 	return m.TotalAlloc
 }
 
-// TestAnnouncedIsNotAllocated has clients that announce megabytes and send a few bytes.
-func TestAnnouncedIsNotAllocated(t *testing.T) {
+// TestAnnouncedBodySizeIsNotAllocated has clients that announce megabytes and send a few bytes.
+func TestAnnouncedBodySizeIsNotAllocated(t *testing.T) {
 	if raceEnabled {
 		t.Skip("measures memory")
 	}

@@ -103,7 +103,7 @@ func (h *harness) listen(network, address string) net.Listener {
 func (h *harness) pipe() net.Conn {
 	ours, theirs := net.Pipe()
 	h.server.tcp.Start(theirs)
-	return newWire(ours)
+	return newBufferedPipe(ours)
 }
 
 // open connects over a pipe and sends the magic.
@@ -129,15 +129,15 @@ func (h *harness) dialRaw(l net.Listener) *client {
 	return newClient(h.t, conn)
 }
 
-// wire gives a pipe the buffers of a socket: neither end waits for the other.
-type wire struct {
+// bufferedPipe gives a pipe the buffers of a socket: neither end waits for the other.
+type bufferedPipe struct {
 	net.Conn
 	in, out chan []byte
 	rest    []byte
 }
 
-func newWire(c net.Conn) *wire {
-	w := &wire{Conn: c, in: make(chan []byte, 4096), out: make(chan []byte, 4096)}
+func newBufferedPipe(c net.Conn) *bufferedPipe {
+	w := &bufferedPipe{Conn: c, in: make(chan []byte, 4096), out: make(chan []byte, 4096)}
 	go func() {
 		defer close(w.in)
 		for {
@@ -160,7 +160,7 @@ func newWire(c net.Conn) *wire {
 	return w
 }
 
-func (w *wire) Read(b []byte) (int, error) {
+func (w *bufferedPipe) Read(b []byte) (int, error) {
 	if len(w.rest) == 0 {
 		var ok bool
 		if w.rest, ok = <-w.in; !ok {
@@ -172,12 +172,12 @@ func (w *wire) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func (w *wire) Write(b []byte) (int, error) {
+func (w *bufferedPipe) Write(b []byte) (int, error) {
 	w.out <- bytes.Clone(b)
 	return len(b), nil
 }
 
-func (w *wire) Close() error {
+func (w *bufferedPipe) Close() error {
 	close(w.out)
 	return w.Conn.Close()
 }
@@ -208,7 +208,7 @@ func (c *client) send(parts ...string) {
 	}
 }
 
-// sized is a body behind its size.
+// sized returns a body prefixed with its size.
 func sized(body string) string { return int32Bytes(len(body)) + body }
 
 func int32Bytes(n int) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }
@@ -294,8 +294,8 @@ func (c *client) message() received {
 	return parseMessage(data)
 }
 
-// ends expects that the server has nothing more to say.
-func (c *client) ends() {
+// expectClosed expects the server to close the connection without another frame.
+func (c *client) expectClosed() {
 	c.t.Helper()
 	kind, data, err := c.frame()
 	if err == nil {
@@ -326,5 +326,5 @@ func waitFor(t testing.TB, met func() bool) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	t.Fatal("not within half a minute")
+	t.Fatal("condition not met within 30 s")
 }

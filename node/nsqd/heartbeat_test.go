@@ -8,8 +8,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// at expects frames at a time after start.
-func (c *client) at(start time.Time, after time.Duration, frames ...string) {
+// expectAt expects frames at a time after start.
+func (c *client) expectAt(start time.Time, after time.Duration, frames ...string) {
 	c.t.Helper()
 	c.expect(frames...)
 	if got := time.Since(start); got != after {
@@ -17,10 +17,10 @@ func (c *client) at(start time.Time, after time.Duration, frames ...string) {
 	}
 }
 
-// endsAt expects the end of the connection at a time after start, or a little later.
-func (c *client) endsAt(start time.Time, after, slack time.Duration) {
+// expectClosedAt expects the end of the connection at a time after start, or a little later.
+func (c *client) expectClosedAt(start time.Time, after, slack time.Duration) {
 	c.t.Helper()
-	c.ends()
+	c.expectClosed()
 	if got := time.Since(start); got < after || got > after+slack {
 		c.t.Fatalf("ended after %v, want %v", got, after)
 	}
@@ -30,33 +30,33 @@ func TestHeartbeatTimes(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		start := time.Now()
-		c.at(start, 30*time.Second, "response _heartbeat_")
+		c.expectAt(start, 30*time.Second, "response _heartbeat_")
 		time.Sleep(time.Second)
 		c.send("NOP\n")
-		c.at(start, 60*time.Second, "response _heartbeat_")
-		c.at(start, 90*time.Second, "response _heartbeat_")
-		c.endsAt(start, 91*time.Second, time.Second)
+		c.expectAt(start, 60*time.Second, "response _heartbeat_")
+		c.expectAt(start, 90*time.Second, "response _heartbeat_")
+		c.expectClosedAt(start, 91*time.Second, time.Second)
 	})
 }
 
-func TestHeartbeatAsAgreed(t *testing.T) {
+func TestHeartbeatUsesNegotiatedInterval(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		time.Sleep(5 * time.Second)
 		start := time.Now()
 		c.identify(`{"heartbeat_interval":1000}`)
-		c.at(start, 1*time.Second, "response _heartbeat_")
+		c.expectAt(start, 1*time.Second, "response _heartbeat_")
 		time.Sleep(500 * time.Millisecond)
 		c.send("PUB t\n", sized("any command counts"))
 		c.expect("response OK")
-		c.at(start, 2*time.Second, "response _heartbeat_")
-		c.at(start, 3*time.Second, "response _heartbeat_")
-		c.endsAt(start, 3500*time.Millisecond, 20*time.Millisecond)
+		c.expectAt(start, 2*time.Second, "response _heartbeat_")
+		c.expectAt(start, 3*time.Second, "response _heartbeat_")
+		c.expectClosedAt(start, 3500*time.Millisecond, 20*time.Millisecond)
 	})
 }
 
-// TestEveryCommandCounts sends commands so often that the deadline isn't set anew for each.
-func TestEveryCommandCounts(t *testing.T) {
+// TestEveryCommandRenewsTimeout sends commands so often that the deadline is not renewed for each.
+func TestEveryCommandRenewsTimeout(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":1000}`)
@@ -68,11 +68,11 @@ func TestEveryCommandCounts(t *testing.T) {
 		for range 8 {
 			c.expect("response _heartbeat_")
 		}
-		c.endsAt(last, 2*time.Second, 20*time.Millisecond)
+		c.expectClosedAt(last, 2*time.Second, 20*time.Millisecond)
 	})
 }
 
-func TestLaterIdentifyHolds(t *testing.T) {
+func TestLastIdentifyWins(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":1000,"msg_timeout":1000}`)
@@ -80,10 +80,10 @@ func TestLaterIdentifyHolds(t *testing.T) {
 		c.identify(`{"heartbeat_interval":10000,"msg_timeout":2000}`)
 		c.send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
 		c.expect("response OK", "response OK")
-		c.at(start, 0, "message #1 x")
-		c.at(start, 2*time.Second, "message #2 x")
+		c.expectAt(start, 0, "message #1 x")
+		c.expectAt(start, 2*time.Second, "message #2 x")
 		for n := 4; n < 10; n += 2 {
-			c.at(start, time.Duration(n)*time.Second, "message #"+string(rune('1'+n/2))+" x")
+			c.expectAt(start, time.Duration(n)*time.Second, "message #"+string(rune('1'+n/2))+" x")
 		}
 	})
 }
@@ -96,7 +96,7 @@ func TestNoHeartbeats(t *testing.T) {
 		c.send("PUB t\n", sized("x"))
 		c.expect("response OK")
 		c.identify(`{"heartbeat_interval":1000}`)
-		c.at(time.Now(), time.Second, "response _heartbeat_")
+		c.expectAt(time.Now(), time.Second, "response _heartbeat_")
 		c.identify(`{"heartbeat_interval":-1}`)
 		time.Sleep(time.Hour)
 		c.send("PUB t\n", sized("x"))
@@ -110,11 +110,11 @@ func TestSilenceWithinABody(t *testing.T) {
 		c.identify(`{"heartbeat_interval":1000}`)
 		start := time.Now()
 		c.send("PUB t\n", int32Bytes(10), "abc")
-		c.at(start, 1*time.Second, "response _heartbeat_")
+		c.expectAt(start, 1*time.Second, "response _heartbeat_")
 		c.send("def") // a body that trickles in doesn't renew the deadline
-		c.at(start, 2*time.Second, "response _heartbeat_")
+		c.expectAt(start, 2*time.Second, "response _heartbeat_")
 		c.expect("error E_BAD_MESSAGE PUB failed to read message body")
-		c.endsAt(start, 2*time.Second, 20*time.Millisecond)
+		c.expectClosedAt(start, 2*time.Second, 20*time.Millisecond)
 	})
 }
 
@@ -123,7 +123,7 @@ func TestMagicHasADeadline(t *testing.T) {
 		start := time.Now()
 		c := newClient(t, h.pipe())
 		c.send("  V")
-		c.endsAt(start, time.Minute, 0)
+		c.expectClosedAt(start, time.Minute, 0)
 	})
 }
 
@@ -151,7 +151,7 @@ func TestDeadConsumerLosesItsConnection(t *testing.T) {
 	}
 }
 
-func TestABodyMustNotTakeForEver(t *testing.T) {
+func TestSlowBodyTimesOut(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := newClient(t, h.pipe())
 		start := time.Now()
@@ -162,15 +162,15 @@ func TestABodyMustNotTakeForEver(t *testing.T) {
 				c.send("x")
 			}
 		}()
-		c.at(start, 30*time.Second, "response _heartbeat_")
-		c.at(start, 60*time.Second, "response _heartbeat_")
+		c.expectAt(start, 30*time.Second, "response _heartbeat_")
+		c.expectAt(start, 60*time.Second, "response _heartbeat_")
 		c.expect("error E_BAD_MESSAGE PUB failed to read message body")
-		c.endsAt(start, 60*time.Second, time.Second)
+		c.expectClosedAt(start, 60*time.Second, time.Second)
 	})
 }
 
-// TestWhoIsNeverBetweenCommandsIsHeard has each packet end in the middle of a body, so that the next command is always there.
-func TestWhoIsNeverBetweenCommandsIsHeard(t *testing.T) {
+// TestClientThatIsAlwaysMidCommandDoesNotTimeOut has each packet end in the middle of a body, so that the next command is always there.
+func TestClientThatIsAlwaysMidCommandDoesNotTimeOut(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":1000}`)

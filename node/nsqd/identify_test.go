@@ -94,7 +94,7 @@ func TestIdentify(t *testing.T) {
 				case data != test.want:
 					t.Fatalf("got %s, want %s", data, test.want)
 				case kind == frameError:
-					c.ends()
+					c.expectClosed()
 				}
 			})
 		})
@@ -112,7 +112,7 @@ func TestIdentifyBodySize(t *testing.T) {
 			c := h.open()
 			c.send("IDENTIFY\n", int32Bytes(n))
 			c.expect("error E_BAD_BODY IDENTIFY " + want)
-			c.ends()
+			c.expectClosed()
 		})
 	}
 	inBubble(t, o, func(t *testing.T, h *harness) {
@@ -120,7 +120,7 @@ func TestIdentifyBodySize(t *testing.T) {
 	})
 }
 
-func TestClientFacts(t *testing.T) {
+func TestClientStatsDescribeConnection(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		born := time.Now()
 		producer, consumer := h.open(), h.open()

@@ -118,7 +118,7 @@ func TestAnswers(t *testing.T) {
 					}
 					c.expect(test.want...)
 					if fatal {
-						c.ends()
+						c.expectClosed()
 					}
 					c.close()
 				}

@@ -13,14 +13,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// isStored empties a topic through a new channel and compares the bodies, in order.
-func isStored(t testing.TB, h *harness, topic string, want []string) {
+// wantStored empties a topic through a new channel and compares the bodies, in order.
+func wantStored(t testing.TB, h *harness, topic string, want []string) {
 	t.Helper()
 	ch, err := realBroker{h.broker}.Channel(topic, "all")
 	if err != nil {
 		t.Fatal(err)
 	}
-	sub, err := ch.Subscribe(deaf{}, queue.Terms{})
+	sub, err := ch.Subscribe(nopConsumer{}, queue.Terms{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,10 +41,10 @@ func isStored(t testing.TB, h *harness, topic string, want []string) {
 	})
 }
 
-type deaf struct{}
+type nopConsumer struct{}
 
-func (deaf) Wake()  {}
-func (deaf) Close() {}
+func (nopConsumer) Wake()  {}
+func (nopConsumer) Close() {}
 
 // TestEverySizeInAnyPieces publishes bodies around all the borders between buffer, slab and own allocation, by every
 // command, cut into random pieces.
@@ -104,8 +104,8 @@ func TestEverySizeInAnyPieces(t *testing.T) {
 				}
 			}()
 			c.expect(frames...)
-			c.ends()
-			isStored(t, h, "t", want)
+			c.expectClosed()
+			wantStored(t, h, "t", want)
 			h.broker.DeleteTopic("t")
 		})
 	}
@@ -126,14 +126,14 @@ func TestMPUBIsAllOrNothing(t *testing.T) {
 				if kind, data, _ := c.frame(); kind != frameError || !strings.HasPrefix(data, "E_BAD_MESSAGE MPUB ") {
 					t.Fatalf("got %s", show(kind, data))
 				}
-				c.ends()
-				isStored(t, h, "t", []string{"before"})
+				c.expectClosed()
+				wantStored(t, h, "t", []string{"before"})
 			})
 		})
 	}
 }
 
-func TestMPUBMakesTheTopicBeforeItsBody(t *testing.T) {
+func TestMPUBCreatesTopicBeforeReadingBody(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		c.send("MPUB early\n", int32Bytes(0))
@@ -158,9 +158,9 @@ func TestDeferredPublish(t *testing.T) {
 		start := time.Now()
 		p.send("DPUB t 600\n", sized("late"), "PUB t\n", sized("now"), "DPUB t 300\n", sized("later"))
 		p.expect("response OK", "response OK", "response OK")
-		c.at(start, 0, "message #1 now")
-		c.at(start, 300*time.Millisecond, "message #1 later")
-		c.at(start, 600*time.Millisecond, "message #1 late")
+		c.expectAt(start, 0, "message #1 now")
+		c.expectAt(start, 300*time.Millisecond, "message #1 later")
+		c.expectAt(start, 600*time.Millisecond, "message #1 late")
 	})
 }
 
@@ -175,17 +175,17 @@ func TestPublishesToADeletedTopic(t *testing.T) {
 		}
 		c.send("PUB t\n", sized("new"), "PUB t\n", sized("newer"))
 		c.expect("response OK", "response OK")
-		isStored(t, h, "t", []string{"new", "newer"})
+		wantStored(t, h, "t", []string{"new", "newer"})
 	})
 }
 
-// brokenBroker has no topics, for a reason.
+// brokenBroker fails every call with err.
 type brokenBroker struct{ err error }
 
 func (b brokenBroker) Topic(string) (*queue.Topic, error)             { return nil, b.err }
 func (b brokenBroker) Channel(string, string) (*queue.Channel, error) { return nil, b.err }
 
-func TestBrokerRefuses(t *testing.T) {
+func TestBrokerErrorsReachClient(t *testing.T) {
 	tests := map[string]string{
 		"PUB t\n" + sized("x"):               "error E_PUB_FAILED PUB failed exiting",
 		"DPUB t 1\n" + sized("x"):            "error E_DPUB_FAILED DPUB failed exiting",
@@ -201,14 +201,14 @@ func TestBrokerRefuses(t *testing.T) {
 				c := h.open()
 				c.send(send)
 				c.expect(want)
-				c.ends()
+				c.expectClosed()
 			})
 		})
 	}
 }
 
-// TestTopicFails has the disk fail under publishes that came in one piece: the first is told, none is answered with OK.
-func TestTopicFails(t *testing.T) {
+// TestDiskErrorFailsPipelinedPublishes fails the disk under publishes sent in one write: the first gets an error, none gets OK.
+func TestDiskErrorFailsPipelinedPublishes(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		c.send("PUB t\n", sized("x"))
@@ -219,7 +219,7 @@ func TestTopicFails(t *testing.T) {
 		}
 		c.send("DPUB t 0\n", sized("1"), "PUB t\n", sized("2"), "BAD\n")
 		c.expect("error E_DPUB_FAILED DPUB failed find topic: disk full")
-		c.ends()
+		c.expectClosed()
 	})
 }
 
@@ -248,7 +248,7 @@ func TestRefusedPublishEndsConnection(t *testing.T) {
 			if err != nil || kind != frameError || !strings.HasPrefix(data, "E_"+verb+"_FAILED "+verb+" failed ") {
 				t.Fatalf("%s: got %s, %v", verb, show(kind, data), err)
 			}
-			c.ends()
+			c.expectClosed()
 			if n := h.broker.Stats("t", "")[0].MessageCount; n != 2 {
 				t.Errorf("%s: %d messages were stored", verb, n)
 			}

@@ -25,13 +25,13 @@ func TestCloseLeavesNothing(t *testing.T) {
 		synctest.Wait()
 		h.server.Close()
 		for _, c := range []*client{silent, halfMagic, consumer} {
-			c.ends()
+			c.expectClosed()
 		}
 		if n := len(h.server.Clients()); n != 0 {
-			t.Errorf("%d clients are left", n)
+			t.Errorf("%d clients are left, want 0", n)
 		}
 		late := newClient(t, h.pipe())
-		late.ends()
+		late.expectClosed()
 	})
 }
 
@@ -47,7 +47,7 @@ func TestCloseEndsSockets(t *testing.T) {
 	}
 	h.close()
 	for _, c := range clients {
-		c.ends()
+		c.expectClosed()
 	}
 	if conn, err := net.Dial("tcp", l.Addr().String()); err == nil {
 		conn.Close()
@@ -67,7 +67,7 @@ func TestIdleConsumersAreCheap(t *testing.T) {
 	const consumers = 500
 	h := newHarness(t, testOptions())
 	l := h.listen("tcp", "127.0.0.1:0")
-	before, goroutines := inUse(), runtime.NumGoroutine()
+	before, goroutines := memoryInUse(), runtime.NumGoroutine()
 	conns := make([]net.Conn, consumers)
 	for i := range conns {
 		conn, err := net.Dial("tcp", l.Addr().String())
@@ -89,7 +89,7 @@ func TestIdleConsumersAreCheap(t *testing.T) {
 		}
 	}
 	time.Sleep(100 * time.Millisecond)
-	each := (inUse() - before) / consumers
+	each := (memoryInUse() - before) / consumers
 	if n := runtime.NumGoroutine() - goroutines; n > consumers {
 		t.Errorf("%d goroutines for %d idle consumers, want one each", n, consumers)
 	}
@@ -99,7 +99,7 @@ func TestIdleConsumersAreCheap(t *testing.T) {
 	}
 }
 
-func inUse() int {
+func memoryInUse() int {
 	for range 3 {
 		runtime.GC()
 	}
@@ -108,8 +108,8 @@ func inUse() int {
 	return int(m.HeapInuse + m.StackInuse)
 }
 
-// TestCloseAnswersWhatHasArrived closes the server while a publish waits for its topic.
-func TestCloseAnswersWhatHasArrived(t *testing.T) {
+// TestCloseAnswersReceivedCommands closes the server while a publish waits for its topic.
+func TestCloseAnswersReceivedCommands(t *testing.T) {
 	h := newHarness(t, testOptions())
 	slow := slowBroker{realBroker{h.broker}, make(chan struct{}), make(chan struct{})}
 	h.server.broker = slow
@@ -123,10 +123,10 @@ func TestCloseAnswersWhatHasArrived(t *testing.T) {
 		h.server.Close()
 		close(closed)
 	}()
-	half.ends() // without an error frame, for the client has done nothing wrong
+	half.expectClosed() // without an error frame, because the client has done nothing wrong
 	close(slow.answer)
 	c.expect("response OK")
-	c.ends()
+	c.expectClosed()
 	<-closed
 }
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestCutShort sends the beginning of a command and closes the sending side.
-func TestCutShort(t *testing.T) {
+// TestTruncatedCommands sends the beginning of a command and closes the sending side.
+func TestTruncatedCommands(t *testing.T) {
 	tests := map[string]struct {
 		send string
 		want []string
@@ -48,21 +48,21 @@ func TestCutShort(t *testing.T) {
 				c.send(test.send)
 				conn.(interface{ CloseWrite() error }).CloseWrite()
 				c.expect(test.want...)
-				c.ends()
+				c.expectClosed()
 			})
 		}
 	}
 }
 
-// TestRefusalIsSeen has a client that is still writing, and reads only afterwards: a reset must not destroy the answer.
-func TestRefusalIsSeen(t *testing.T) {
+// TestErrorReachesClientThatIsStillWriting has a client that is still writing, and reads only afterwards: a reset must not destroy the answer.
+func TestErrorReachesClientThatIsStillWriting(t *testing.T) {
 	h := newHarness(t, testOptions())
 	l := h.listen("tcp", "127.0.0.1:0")
 	for range 20 {
 		c := h.dial(l)
 		c.send("PUB t\n", int32Bytes(1<<20+1), strings.Repeat("x", 1<<20+1))
 		c.expect("error E_BAD_MESSAGE PUB message too big 1048577 > 1048576")
-		c.ends()
+		c.expectClosed()
 	}
 }
 
@@ -73,15 +73,15 @@ func TestLongLines(t *testing.T) {
 		c.expect("response OK")
 		c.send("PUB t\n", sized("b"), "NOP ", strings.Repeat("x", maxLine-4), "\n")
 		c.expect("response OK")
-		c.ends()
+		c.expectClosed()
 		c = h.open()
 		c.send(strings.Repeat("x", maxLine))
-		c.ends()
+		c.expectClosed()
 	})
 	h := newHarness(t, testOptions())
 	l := h.listen("tcp", "127.0.0.1:0")
 	c := h.dial(l)
 	c.send("PUB t\n", sized("b"), "NOP ", strings.Repeat("x", maxLine-4), "\nPUB t\n", sized("c"))
 	c.expect("response OK")
-	c.ends()
+	c.expectClosed()
 }

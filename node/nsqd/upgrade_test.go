@@ -24,7 +24,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// certificate makes a self-signed one.
+// certificate returns a self-signed certificate.
 func certificate(t testing.TB, name string) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -62,12 +62,12 @@ func (c *client) startDeflate() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.in, c.out = flate.NewReader(c.in), flushing{w}
+	c.in, c.out = flate.NewReader(c.in), flushingWriter{w}
 }
 
-type flushing struct{ *flate.Writer }
+type flushingWriter struct{ *flate.Writer }
 
-func (f flushing) Write(b []byte) (int, error) {
+func (f flushingWriter) Write(b []byte) (int, error) {
 	n, err := f.Writer.Write(b)
 	if err == nil {
 		err = f.Flush()
@@ -124,14 +124,14 @@ func TestUpgrades(t *testing.T) {
 				}
 				c.send("NOP\nFIN " + id16 + "\nBAD\n")
 				c.expect("error E_FIN_FAILED FIN "+id16+" failed ID not in flight", "error E_INVALID invalid command BAD")
-				c.ends()
+				c.expectClosed()
 			})
 		}
 	}
 }
 
-// TestEarlyBytes sends the first bytes of the new layer in one piece with IDENTIFY: they are not lost.
-func TestEarlyBytes(t *testing.T) {
+// TestBytesSentWithIdentifyReachNewLayer sends the first bytes of the new layer in one piece with IDENTIFY: they are not lost.
+func TestBytesSentWithIdentifyReachNewLayer(t *testing.T) {
 	t.Run("deflate", func(t *testing.T) {
 		h := newHarness(t, testOptions())
 		c := h.open()
@@ -145,31 +145,31 @@ func TestEarlyBytes(t *testing.T) {
 		}
 		c.startDeflate()
 		c.expect("response OK", "response OK")
-		isStored(t, h, "t", []string{"early"})
+		wantStored(t, h, "t", []string{"early"})
 	})
 	t.Run("TLS", func(t *testing.T) {
 		h := newHarness(t, tlsOptions(t))
 		c := newClient(t, h.pipe())
-		c.conn = &hasty{Conn: c.conn, first: "  V2IDENTIFY\n" + sized(`{"feature_negotiation":true,"tls_v1":true}`)}
+		c.conn = &earlyWriter{Conn: c.conn, first: "  V2IDENTIFY\n" + sized(`{"feature_negotiation":true,"tls_v1":true}`)}
 		c.startTLS(&tls.Config{InsecureSkipVerify: true})
 		c.expect("response OK")
 	})
 }
 
-// hasty sends first in one piece with the first bytes written, and passes over the frame that answers it.
-type hasty struct {
+// earlyWriter sends first in one piece with the first bytes written, and passes over the frame that answers it.
+type earlyWriter struct {
 	net.Conn
 	first    string
 	answered bool
 }
 
-func (c *hasty) Write(b []byte) (int, error) {
+func (c *earlyWriter) Write(b []byte) (int, error) {
 	_, err := c.Conn.Write(append([]byte(c.first), b...))
 	c.first = ""
 	return len(b), err
 }
 
-func (c *hasty) Read(b []byte) (int, error) {
+func (c *earlyWriter) Read(b []byte) (int, error) {
 	if !c.answered {
 		c.answered = true
 		var head [4]byte
@@ -222,7 +222,7 @@ func TestRefusedUpgrades(t *testing.T) {
 					}
 					c.expect(want)
 				}
-				c.ends()
+				c.expectClosed()
 				if name == "silence instead of a handshake" && time.Since(start) != handshakeTimeout {
 					t.Errorf("gave up after %v", time.Since(start))
 				}
@@ -248,8 +248,8 @@ func TestUpgradeIsGrantedOnce(t *testing.T) {
 	c.expect("response OK")
 }
 
-// TestHeartbeatsKeepOutOfUpgrades has one come due during a handshake: it is sent in the new form, after the OK.
-func TestHeartbeatsKeepOutOfUpgrades(t *testing.T) {
+// TestHeartbeatWaitsForUpgrade makes a heartbeat due during a handshake: it is sent in the new form, after the OK.
+func TestHeartbeatWaitsForUpgrade(t *testing.T) {
 	h := newHarness(t, tlsOptions(t))
 	c := h.dial(h.listen("tcp", "127.0.0.1:0"))
 	c.identify(`{"feature_negotiation":true,"tls_v1":true,"heartbeat_interval":1000}`)
@@ -258,7 +258,7 @@ func TestHeartbeatsKeepOutOfUpgrades(t *testing.T) {
 	c.expect("response OK", "response _heartbeat_")
 }
 
-func TestTLSFacts(t *testing.T) {
+func TestClientStatsIncludeTLSDetails(t *testing.T) {
 	for version, want := range map[uint16]string{tls.VersionTLS12: "TLS1.2", tls.VersionTLS13: "TLS1.3"} {
 		h := newHarness(t, tlsOptions(t))
 		c := h.open()
@@ -272,8 +272,8 @@ func TestTLSFacts(t *testing.T) {
 	}
 }
 
-// TestCompressedFlood sends some kilobytes that unpack to 50 MB of one command line: it is cut off as any long line is.
-func TestCompressedFlood(t *testing.T) {
+// TestLongCompressedLineIsCutOff sends some kilobytes that unpack to 50 MB of one command line: it is cut off as any long line is.
+func TestLongCompressedLineIsCutOff(t *testing.T) {
 	if raceEnabled {
 		t.Skip("measures memory")
 	}
@@ -298,19 +298,19 @@ func TestCompressedFlood(t *testing.T) {
 	if _, err := raw.Write(flood.Bytes()); err != nil {
 		t.Fatal(err)
 	}
-	c.ends()
+	c.expectClosed()
 	if got := allocated() - before; got > 1<<20 {
 		t.Errorf("took %d bytes", got)
 	}
 }
 
-// counted is a connection that counts its writes.
-type counted struct {
+// countingConn is a connection that counts its writes.
+type countingConn struct {
 	net.Conn
 	writes atomic.Int64
 }
 
-func (c *counted) Write(b []byte) (int, error) {
+func (c *countingConn) Write(b []byte) (int, error) {
 	c.writes.Add(1)
 	return c.Conn.Write(b)
 }
@@ -323,9 +323,9 @@ func TestLayersWriteInOnePiece(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newHarness(t, tlsOptions(t))
 			ours, theirs := net.Pipe()
-			conn := &counted{Conn: theirs}
+			conn := &countingConn{Conn: theirs}
 			h.server.tcp.Start(conn)
-			c := newClient(t, newWire(ours))
+			c := newClient(t, newBufferedPipe(ours))
 			c.send("  V2")
 			c.identify(`{"feature_negotiation":true,` + ask + `}`)
 			if strings.Contains(ask, "tls") {

@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// delivering tells whether the only connection has its second goroutine.
+// delivering reports whether the only connection has its second goroutine.
 func (h *harness) delivering() bool {
 	synctest.Wait()
 	for _, c := range h.server.tcp.Sessions() {
