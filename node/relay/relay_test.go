@@ -22,7 +22,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// mesh is nodes that reach each other over pipes.
+// mesh is a set of nodes that reach each other over pipes.
 type mesh struct {
 	t      testing.TB
 	tcp    bool // instead of pipes
@@ -122,7 +122,7 @@ func connect(t testing.TB) (near, far net.Conn) {
 	return near, far
 }
 
-// muteStreams has all streams lose what is sent, while both ends believe that they are fine.
+// muteStreams makes all streams discard writes, without an error at either end.
 func (m *mesh) muteStreams() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -131,7 +131,7 @@ func (m *mesh) muteStreams() {
 	}
 }
 
-// forbid sets the policy, and tells the nodes.
+// forbid sets the policy, and notifies the nodes.
 func (m *mesh) forbid(forbidden bool) {
 	m.forbidden.Store(forbidden)
 	m.signal()
@@ -315,7 +315,7 @@ func bodies(batch []message.Message) (all []string) {
 	return all
 }
 
-func refuse(t *testing.T) func(int, error) {
+func noFailure(t *testing.T) func(int, error) {
 	return func(_ int, err error) { t.Errorf("answer refused: %v", err) }
 }
 
@@ -334,26 +334,26 @@ func TestReadyConsumerGetsMessagesOfAnotherNode(t *testing.T) {
 		}
 		owner := m.channel("b", "t", "c")
 		if st := m.nodes["b"].broker.Load().Stats("t", "c")[0].Channels[0]; st.InFlight != 2 || st.Depth != 0 || st.ClientCount != 0 {
-			t.Errorf("at the owner: %+v", st)
+			t.Errorf("at the owner: %+v, want InFlight 2, Depth 0, ClientCount 0", st)
 		}
 		if st := m.nodes["a"].broker.Load().Stats("t", "c")[0].Channels[0]; st.InFlight != 0 || st.Depth != 0 {
-			t.Errorf("the messages are counted once more at the consumer's node: %+v", st)
+			t.Errorf("the messages are counted once more at the consumer's node: %+v, want InFlight 0, Depth 0", st)
 		}
-		c.subscription.Finish(message.IDs(got[:2]), refuse(t))
-		c.subscription.Requeue(message.IDs(got[2:]), []time.Duration{time.Minute}, refuse(t))
+		c.subscription.Finish(message.IDs(got[:2]), noFailure(t))
+		c.subscription.Requeue(message.IDs(got[2:]), []time.Duration{time.Minute}, noFailure(t))
 		synctest.Wait()
 		if st := m.nodes["b"].broker.Load().Stats("t", "c")[0].Channels[0]; st.InFlight != 0 || st.Deferred != 1 {
-			t.Errorf("at the owner after FIN and REQ: %+v", st)
+			t.Errorf("at the owner after FIN and REQ: %+v, want InFlight 0, Deferred 1", st)
 		}
 		time.Sleep(time.Minute)
 		again := c.take()
 		if len(again) != 1 || again[0].ID != got[2].ID || again[0].Attempts != 2 || again[0].Timestamp != got[2].Timestamp {
 			t.Errorf("requeued message came as %+v", again)
 		}
-		c.subscription.Finish(message.IDs(again), refuse(t))
+		c.subscription.Finish(message.IDs(again), noFailure(t))
 		synctest.Wait()
 		if d := owner.Depth(); d != 0 {
-			t.Errorf("depth %d", d)
+			t.Errorf("depth %d, want 0", d)
 		}
 	})
 }
@@ -375,7 +375,7 @@ func TestNothingIsSentWhileConsumersAreReady(t *testing.T) {
 				if len(got) != 1 {
 					t.Fatalf("%s got %d messages", node, len(got))
 				}
-				c.subscription.Finish(message.IDs(got), refuse(t))
+				c.subscription.Finish(message.IDs(got), noFailure(t))
 			}
 		}
 		m.mu.Lock()
@@ -401,7 +401,7 @@ func TestConsumerGetsNoMoreThanItsReadyCount(t *testing.T) {
 				t.Fatalf("got %+v after %d", got, len(seen))
 			}
 			seen[got[0].Body] = true
-			c.subscription.Finish(message.IDs(got), refuse(t))
+			c.subscription.Finish(message.IDs(got), noFailure(t))
 		}
 	})
 }
@@ -441,12 +441,12 @@ func TestAnswersSurviveABrokenStream(t *testing.T) {
 		m.publish("b", "finished", "lost")
 		got := c.take()
 		m.breakStreams(true)
-		c.subscription.Finish(message.IDs(got[:1]), refuse(t))
+		c.subscription.Finish(message.IDs(got[:1]), noFailure(t))
 		time.Sleep(10 * time.Second)
 		m.breakStreams(false)
 		time.Sleep(20 * time.Second)
 		if st := m.nodes["b"].broker.Load().Stats("t", "c")[0].Channels[0]; st.InFlight != 1 {
-			t.Errorf("after the stream was back: %+v", st)
+			t.Errorf("after the stream was back: %+v, want InFlight 1", st)
 		}
 		time.Sleep(time.Minute)
 		again := c.take()
@@ -573,7 +573,7 @@ func randomMesh(t *testing.T, seed uint64) {
 	consume := func(d time.Duration) {
 		for end := time.Now().Add(d); time.Now().Before(end); {
 			got := last.take()
-			last.subscription.Finish(message.IDs(got), refuse(t))
+			last.subscription.Finish(message.IDs(got), noFailure(t))
 			for _, msg := range got {
 				handled.Store(msg.Body, true)
 			}
@@ -606,8 +606,8 @@ func randomMesh(t *testing.T, seed uint64) {
 	}
 }
 
-// TestManyMessagesComeWithoutAPause finds wake-ups that get lost until some timer repairs them: time stands still here while anybody works.
-func TestManyMessagesComeWithoutAPause(t *testing.T) {
+// TestNoWakeUpIsLost finds wake-ups that get lost until some timer repairs them: time stands still here while anybody works.
+func TestNoWakeUpIsLost(t *testing.T) {
 	const count, longest = 10_000, 10 * time.Millisecond
 	for seed := range uint64(5) {
 		synctest.Test(t, func(t *testing.T) {
@@ -636,7 +636,7 @@ func TestManyMessagesComeWithoutAPause(t *testing.T) {
 						arrived <- len(batch)
 						for all := message.IDs(batch); len(all) > 0; {
 							n := 1 + rnd.IntN(len(all))
-							c.subscription.Finish(all[:n], refuse(t))
+							c.subscription.Finish(all[:n], noFailure(t))
 							all = all[n:]
 						}
 					}
@@ -652,7 +652,7 @@ func TestManyMessagesComeWithoutAPause(t *testing.T) {
 	}
 }
 
-func TestNextConsumerGetsWhatWaits(t *testing.T) {
+func TestNextConsumerGetsWaitingMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, "a", "b")
 		defer m.end()
@@ -669,7 +669,7 @@ func TestNextConsumerGetsWhatWaits(t *testing.T) {
 			if len(got) != 1 || got[0].Attempts != 1 {
 				t.Fatalf("consumer %d got %+v", i+1, got)
 			}
-			c.subscription.Finish(message.IDs(got), refuse(t))
+			c.subscription.Finish(message.IDs(got), noFailure(t))
 			c.subscription.Close()
 			time.Sleep(3 * time.Second)
 		}
@@ -689,7 +689,7 @@ func TestConsumersComeAndGo(t *testing.T) {
 				if len(got) != 1 || got[0].Attempts != 1 {
 					t.Fatalf("consumer %d got %+v", i, got)
 				}
-				c.subscription.Finish(message.IDs(got), refuse(t))
+				c.subscription.Finish(message.IDs(got), noFailure(t))
 			}
 			c.subscription.Close()
 			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
@@ -705,7 +705,7 @@ func TestMovingMessagesInFlightMovesRelayedOnesOnce(t *testing.T) {
 		m.publish("b", "one", "two")
 		c.take()
 		var listed, moved int
-		for _, node := range []string{"a", "b"} { // the owner has not heard of the other node's move yet
+		for _, node := range []string{"a", "b"} { // the owner does not know about the other node's move yet
 			some, _, _ := m.channel(node, "t", "c").Peek(queue.InFlight, 10)
 			m.breakStreams(true)
 			n, err := m.channel(node, "t", "c").Move(queue.Reclaim{}, m.topic(node, "elsewhere"))
@@ -720,9 +720,9 @@ func TestMovingMessagesInFlightMovesRelayedOnesOnce(t *testing.T) {
 	})
 }
 
-// TestBodiesStayUntilTheyAreReleased has a consumer that is stuck in its write while its messages time out, and many more
+// TestBodiesAreNotReusedBeforeRelease has a consumer that is stuck in its write while its messages time out, and many more
 // frames come for another consumer.
-func TestBodiesStayUntilTheyAreReleased(t *testing.T) {
+func TestBodiesAreNotReusedBeforeRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, "a", "b")
 		defer m.end()
@@ -739,7 +739,7 @@ func TestBodiesStayUntilTheyAreReleased(t *testing.T) {
 				t.Fatalf("got %d messages, or another body", len(got))
 			}
 			other.subscription.Release()
-			other.subscription.Finish(message.IDs(got), refuse(t))
+			other.subscription.Finish(message.IDs(got), noFailure(t))
 			return unsafe.StringData(got[0].Body)
 		}
 		consume(large(0))
@@ -763,7 +763,7 @@ func TestBodiesStayUntilTheyAreReleased(t *testing.T) {
 	})
 }
 
-// BenchmarkRelay is what both nodes do for a message that waits on one of them and goes to a consumer of the other one.
+// BenchmarkRelay measures the work of both nodes for a message that waits on one of them and goes to a consumer of the other one.
 func BenchmarkRelay(b *testing.B) {
 	m := &mesh{t: b, tcp: true, memory: b.N + 1, nodes: map[string]*node{}}
 	m.start("a", "b")
