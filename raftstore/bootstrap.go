@@ -41,12 +41,12 @@ func (s *Store) eligible(peers []peer) []string {
 	return slices.Compact(servers)[:s.o.Expect]
 }
 
-func (s *Store) considerGroup(g *group, peers []peer) {
+func (s *Store) maybeFormGroup(g *group, peers []peer) {
 	servers := s.eligible(peers)
 	if !slices.Equal(servers, s.seen) {
 		s.seen, s.seenSince = servers, time.Now()
 	}
-	if servers == nil || time.Since(s.seenSince) < settle || servers[0] != g.o.Server {
+	if servers == nil || time.Since(s.seenSince) < bootstrapDelay || servers[0] != g.o.Server {
 		return
 	}
 	if err := s.formGroup(g, servers, peers); err != nil {
@@ -67,7 +67,7 @@ func (s *Store) formGroup(g *group, servers []string, peers []peer) error {
 			continue
 		}
 		p, _ := byServer(peers, server)
-		ctx, cancel := context.WithTimeout(s.life, 2*time.Second)
+		ctx, cancel := context.WithTimeout(s.runCtx, 2*time.Second)
 		_, err := s.ask(ctx, p.Node, askPromise, body)
 		cancel()
 		if err != nil {
@@ -78,7 +78,7 @@ func (s *Store) formGroup(g *group, servers []string, peers []peer) error {
 	if time.Since(begin) > promiseUse || s.hasState() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.life, promiseUse)
+	ctx, cancel := context.WithTimeout(s.runCtx, promiseUse)
 	defer cancel()
 	if err := await(ctx, g.raft.BootstrapCluster(c)); err != nil {
 		return err
@@ -122,14 +122,14 @@ func (s *Store) answerPromise(body []byte) error {
 	return s.promise(p.Servers)
 }
 
-// identify gives a new group its identity.
-func (s *Store) identify(g *group) {
-	if s.replica.isProven() {
+// ensureIdentity gives a new group its identity.
+func (s *Store) ensureIdentity(g *group) {
+	if s.replica.isConfirmed() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.life, 2*s.o.Timeout)
+	ctx, cancel := context.WithTimeout(s.runCtx, 2*s.o.Timeout)
 	defer cancel()
-	if err := await(ctx, g.raft.Barrier(s.o.Timeout)); err != nil || s.replica.isProven() {
+	if err := await(ctx, g.raft.Barrier(s.o.Timeout)); err != nil || s.replica.isConfirmed() {
 		return
 	}
 	id := identity{Cluster: newID(), Generation: 1}

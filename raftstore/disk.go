@@ -46,7 +46,7 @@ type disk struct {
 // openDisk opens the directory. Its server id is made with the directory and lost with it.
 func openDisk(dir string) (d disk, server string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return d, "", fmt.Errorf("make the raft directory: %w", err)
+		return d, "", fmt.Errorf("create the raft directory: %w", err)
 	}
 	if server, err = serverID(dir); err != nil {
 		return d, "", err
@@ -138,8 +138,8 @@ type watchedSnapshots struct {
 }
 
 var (
-	errLate     = errors.New("this server is ahead of that snapshot")
-	errDiverged = fmt.Errorf("%w: it has other entries than the group has committed", ErrDamaged)
+	errStaleSnapshot = errors.New("this server is ahead of that snapshot")
+	errDiverged      = fmt.Errorf("%w: it has other entries than the group has committed", ErrDamaged)
 )
 
 // watchSnapshots wraps the snapshot store of d, starting with the time of its newest snapshot.
@@ -164,7 +164,7 @@ func (w *watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint
 	if err != nil {
 		return nil, err
 	}
-	return &watchedSink{SnapshotSink: sink, of: w, index: index, term: term}, nil
+	return &watchedSink{SnapshotSink: sink, store: w, index: index, term: term}, nil
 }
 
 // check returns an error if raft could not continue from a snapshot that a leader has sent. If this server is already ahead of the
@@ -172,7 +172,7 @@ func (w *watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint
 // server has many entries that were never committed: raft would keep them, and ask for the snapshot forever.
 func (w *watchedSnapshots) check(index, term uint64) error {
 	if index < w.applied() {
-		return errLate
+		return errStaleSnapshot
 	}
 	var l raft.Log
 	if err := w.log.GetLog(index, &l); err == nil && l.Term != term {
@@ -194,29 +194,29 @@ func (w *watchedSnapshots) age() time.Duration {
 // watchedSink reports a snapshot when it is complete. Raft closes it again after that, or after it was cancelled.
 type watchedSink struct {
 	raft.SnapshotSink
-	of          *watchedSnapshots
+	store       *watchedSnapshots
 	index, term uint64
-	own         bool // written here
-	over        bool
+	local       bool // written here
+	closed      bool
 }
 
 func (s *watchedSink) Close() error {
-	if !s.over && !s.own {
-		if err := s.of.check(s.index, s.term); err != nil {
+	if !s.closed && !s.local {
+		if err := s.store.check(s.index, s.term); err != nil {
 			return errors.Join(err, s.Cancel())
 		}
 	}
 	err := s.SnapshotSink.Close()
-	if err == nil && !s.over {
+	if err == nil && !s.closed {
 		now := time.Now()
-		s.of.last.Store(&now)
-		s.of.kept.Add(1)
+		s.store.last.Store(&now)
+		s.store.kept.Add(1)
 	}
-	s.over = true
+	s.closed = true
 	return err
 }
 
 func (s *watchedSink) Cancel() error {
-	s.over = true
+	s.closed = true
 	return s.SnapshotSink.Cancel()
 }

@@ -60,7 +60,7 @@ func (s *Store) serveFollower(ctx context.Context, conn net.Conn) error {
 	writeFrame(w, frameBeat, s.replica.position().At, nil) // the index that the follower must reach
 	for {
 		entries, next, err := s.replica.since(at)
-		if errors.Is(err, errSnapshot) {
+		if errors.Is(err, errNeedSnapshot) {
 			var b []byte
 			at, b, err = s.replica.bytes()
 			writeFrame(w, frameSnapshot, at.At, b)
@@ -108,22 +108,22 @@ func (s *Store) followLoop(ctx context.Context) {
 			}
 			continue
 		}
-		if !s.group.Load().inTouch() {
+		if !s.group.Load().fedByRaft() {
 			if err := s.follow(ctx, p); err != nil && ctx.Err() == nil {
 				s.log.Debug("failed to follow the catalog group", "node", p.Name, "err", err)
 			}
 		}
-		sleep(ctx, pace/2)
+		sleep(ctx, reconcileEvery/2)
 	}
 }
 
 // Current reports whether this node has applied all that was committed when it started, or has no member to follow.
 func (s *Store) Current() bool {
-	if _, found := s.findMember(); !found || s.current.Load() {
+	if _, found := s.findMember(); !found || s.caughtUp.Load() {
 		return true
 	}
 	g := s.group.Load()
-	return g.inTouch() && g.raft.AppliedIndex() >= g.raft.CommitIndex() && s.replica.isProven()
+	return g.fedByRaft() && g.raft.AppliedIndex() >= g.raft.CommitIndex() && s.replica.isConfirmed()
 }
 
 // findMember picks any member of the group to follow, of the latest recovery.
@@ -141,7 +141,7 @@ func (s *Store) findMember() (peer, bool) {
 
 // follow applies entries from a member until the stream ends, or raft feeds this node itself.
 func (s *Store) follow(ctx context.Context, p peer) error {
-	dial, cancel := context.WithTimeout(ctx, attempt)
+	dial, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	conn, err := s.o.Network.DialStream(dial, p.Node, PurposeFollow)
 	if err != nil {
@@ -158,16 +158,16 @@ func (s *Store) follow(ctx context.Context, p peer) error {
 		return err
 	}
 	in := bufio.NewReader(conn)
-	for !s.group.Load().inTouch() {
+	for !s.group.Load().fedByRaft() {
 		_ = conn.SetReadDeadline(time.Now().Add(beatMissed))
-		if err := s.takeFrame(in); err != nil {
+		if err := s.applyFrame(in); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Store) takeFrame(in *bufio.Reader) error {
+func (s *Store) applyFrame(in *bufio.Reader) error {
 	kind, err := in.ReadByte()
 	if err != nil {
 		return err
@@ -182,14 +182,14 @@ func (s *Store) takeFrame(in *bufio.Reader) error {
 	}
 	switch kind {
 	case frameBeat:
-		s.behind.Store(index)
+		s.targetIndex.Store(index)
 	case frameSnapshot:
 		err = s.replica.restore(bytes.NewReader(block), false)
 	case frameEntry:
 		s.replica.apply(index, block)
 	}
-	if s.replica.position().At >= s.behind.Load() {
-		s.current.Store(true)
+	if s.replica.position().At >= s.targetIndex.Load() {
+		s.caughtUp.Store(true)
 	}
 	return err
 }

@@ -40,7 +40,7 @@ func newTape(t *testing.T) *replica {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.adopt(identity{Cluster: "c", Generation: 1})
+	r.adoptIdentity(identity{Cluster: "c", Generation: 1})
 	r.apply(2, encodeCommands(request{1}, []byte("one")))
 	return r
 }
@@ -78,7 +78,7 @@ func FuzzSnapshot(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	r.adopt(identity{Cluster: "c", Generation: 2})
+	r.adoptIdentity(identity{Cluster: "c", Generation: 2})
 	r.apply(9, encodeCommands(request{1}, []byte("one")))
 	_, b, _ := r.bytes()
 	f.Add(b)

@@ -121,7 +121,7 @@ func (g *group) Failure() error { return g.disk.failure() }
 
 // Close ends this member until it is opened again. The others notice that it is away.
 func (g *group) Close() error {
-	g.disk.ending.Store(true)
+	g.disk.closing.Store(true)
 	err := errors.Join(shutdown(g.raft), g.transport.Close())
 	g.transport.CloseStreams()
 	g.disk.close()
@@ -165,13 +165,13 @@ func (g *group) Leads() bool {
 	return g != nil && g.raft.State() == raft.Leader && !g.hung() && g.disk.failure() == nil
 }
 
-// inTouch reports whether this server currently receives committed entries through raft. A removed server is not notified: the leader
+// fedByRaft reports whether this server currently receives committed entries through raft. A removed server is not notified: the leader
 // just stops contacting it.
-func (g *group) inTouch() bool {
+func (g *group) fedByRaft() bool {
 	if g == nil {
 		return false
 	}
-	_, member := g.seat(g.o.Server)
+	_, member := g.suffrage(g.o.Server)
 	return member && !g.hung() && (g.raft.State() == raft.Leader || time.Since(g.raft.LastContact()) < 5*g.o.Timeout)
 }
 
@@ -183,8 +183,8 @@ func (g *group) servers() []raft.Server {
 	return f.Configuration().Servers
 }
 
-// seat returns a server's suffrage, and whether it is in the group.
-func (g *group) seat(server string) (raft.ServerSuffrage, bool) {
+// suffrage returns whether a server votes, and whether it is in the group.
+func (g *group) suffrage(server string) (raft.ServerSuffrage, bool) {
 	for _, one := range g.servers() {
 		if string(one.ID) == server {
 			return one.Suffrage, true
@@ -199,7 +199,7 @@ func (g *group) sendsTo(id raft.ServerID, term uint64) bool {
 	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term {
 		return false
 	}
-	_, member := g.seat(string(id))
+	_, member := g.suffrage(string(id))
 	return member
 }
 
@@ -255,20 +255,20 @@ func timeLeft(ctx context.Context) time.Duration {
 	if at, ok := ctx.Deadline(); ok {
 		return max(time.Until(at), time.Millisecond)
 	}
-	return attempt
+	return attemptTimeout
 }
 
 // guardedDisk wraps raft's stores for the log, terms and votes.
 type guardedDisk struct {
 	raft.LogStore
 	raft.StableStore
-	snaps   raft.SnapshotStore
-	changed func()
-	writing atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
-	failed  atomic.Pointer[error]     // why this server cannot continue
-	refused atomic.Bool               // the last write to the log failed
-	ending  atomic.Bool
-	raft    *atomic.Pointer[raft.Raft] // nil until it has started
+	snaps       raft.SnapshotStore
+	changed     func()
+	writing     atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
+	failed      atomic.Pointer[error]     // why this server cannot continue
+	writeFailed atomic.Bool               // the last write to the log failed
+	closing     atomic.Bool
+	raft        *atomic.Pointer[raft.Raft] // nil until it has started
 
 	mu     sync.RWMutex // held for reading while a term is written
 	closed bool
@@ -300,8 +300,8 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 		slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	for {
 		err := d.LogStore.StoreLogs(logs)
-		d.refused.Store(err != nil)
-		if err == nil || !insist || d.ending.Load() {
+		d.writeFailed.Store(err != nil)
+		if err == nil || !insist || d.closing.Load() {
 			return err
 		}
 		d.writing.Store(&time.Time{}) // hung, so that the others elect another leader
@@ -313,7 +313,7 @@ const retryWrite = 100 * time.Millisecond
 
 // probe returns nil if the log accepts entries, as far as it can check without writing one.
 func (d *guardedDisk) probe() error {
-	if !d.refused.Load() {
+	if !d.writeFailed.Load() {
 		return nil
 	}
 	return d.LogStore.StoreLogs(nil)

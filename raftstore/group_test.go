@@ -273,8 +273,8 @@ func TestGroupsThatMeetRefuseEachOther(t *testing.T) {
 		if s.nodes[0].replica.position().Cluster != first || s.nodes[1].replica.position().Cluster != second {
 			t.Error("one group took over the other")
 		}
-		if len(s.nodes[0].Status().Servers) != 1 || len(s.nodes[0].strangers) == 0 {
-			t.Errorf("group %+v, strangers %v", s.nodes[0].Status().Servers, s.nodes[0].strangers)
+		if len(s.nodes[0].Status().Servers) != 1 || len(s.nodes[0].loggedForeign) == 0 {
+			t.Errorf("group %+v, strangers %v", s.nodes[0].Status().Servers, s.nodes[0].loggedForeign)
 		}
 	})
 }

@@ -46,18 +46,18 @@ func (g *group) Status() MemberStatus {
 	return s
 }
 
-const closeBehind = 100 // how many entries behind still count as in step
+const maxInStepLag = 100 // how many entries behind still count as in step
 
 // inStep reports whether a member answers and has nearly all of this leader's entries.
 func (g *group) inStep(server string) bool {
 	p := g.transport.progress(raft.ServerID(server), g.raft.CurrentTerm())
-	return p.matched > 0 && p.matched+closeBehind >= g.raft.LastIndex() && time.Since(p.heard) < g.o.Timeout
+	return p.matched > 0 && p.matched+maxInStepLag >= g.raft.LastIndex() && time.Since(p.heard) < g.o.Timeout
 }
 
 // Elect starts an election now, without waiting for the leader to time out, as raft does in a leadership transfer. The caller must
 // have proof that the leader is dead, because a live one is deposed as well.
 func (g *group) Elect() {
-	if suffrage, member := g.seat(g.o.Server); !member || suffrage != raft.Voter || g.raft.State() == raft.Leader {
+	if suffrage, member := g.suffrage(g.o.Server); !member || suffrage != raft.Voter || g.raft.State() == raft.Leader {
 		return
 	}
 	q := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.o.Server), Addr: []byte(g.o.Server)}}

@@ -103,7 +103,7 @@ func (s *Store) dial(server string, timeout time.Duration) (net.Conn, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %s", errNoServer, server)
 	}
-	ctx, cancel := context.WithTimeout(s.life, timeout)
+	ctx, cancel := context.WithTimeout(s.runCtx, timeout)
 	defer cancel()
 	return s.o.Network.DialStream(ctx, p.Node, PurposeRaft)
 }
@@ -144,9 +144,9 @@ func (s *Store) checkLeader(peers []peer) {
 	}
 }
 
-// checkStrangers logs nodes of other groups. They are never added or followed. An empty raft directory does not keep a node out
+// checkOtherGroups logs nodes of other groups. They are never added or followed. An empty raft directory does not keep a node out
 // of a group that was recovered, though it still has the old catalog.
-func (s *Store) checkStrangers(peers []peer) {
+func (s *Store) checkOtherGroups(peers []peer) {
 	at := s.replica.position()
 	for _, p := range peers {
 		if p.Cluster == at.Cluster && !s.group.Load().HasState() {
@@ -155,9 +155,9 @@ func (s *Store) checkStrangers(peers []peer) {
 		if p.Self || !p.Alive || p.Cluster == "" || at.Cluster == "" || p.Cluster == at.Cluster && p.Generation <= at.Generation {
 			continue
 		}
-		if !s.strangers[p.Node+p.Cluster] {
-			s.strangers[p.Node+p.Cluster] = true
-			text := "a node of the mesh belongs to another catalog group: give one of the two up"
+		if !s.loggedForeign[p.Node+p.Cluster] {
+			s.loggedForeign[p.Node+p.Cluster] = true
+			text := "a node of the mesh belongs to another catalog group: remove one of the two groups"
 			if p.Cluster == at.Cluster {
 				text = "the catalog group was recovered without this node: remove its raft directory and restart it"
 			}

@@ -13,8 +13,8 @@ import (
 // This file has the operators' commands for the group, and the steps of a node that stops.
 
 const (
-	transferPatience = 3 * time.Second
-	leavePatience    = 20 * time.Second // longer than a spare takes to get a vote
+	transferTimeout = 3 * time.Second
+	leaveTimeout    = 20 * time.Second // longer than a spare takes to get a vote
 )
 
 var (
@@ -23,17 +23,17 @@ var (
 	// ErrUnknownServer means that no server of the group has that name.
 	ErrUnknownServer = errors.New("no such server in the catalog group")
 
-	errLastVoter = errors.New("it is the last voter, and no other candidate is there")
+	errLastVoter = errors.New("it is the last voter, and no other candidate is available")
 )
 
 // Transfer gives the leadership to another voter: the named one, or any for "".
 func (s *Store) Transfer(ctx context.Context, to string) error {
-	return s.operate(ctx, askTransfer, to)
+	return s.askAboutServer(ctx, askTransfer, to)
 }
 
 // Remove takes a server out of the group at once. If its node lives and is a candidate, it comes back as a spare.
 func (s *Store) Remove(ctx context.Context, name string) error {
-	return s.operate(ctx, askRemove, name)
+	return s.askAboutServer(ctx, askRemove, name)
 }
 
 // Release turns the catalog off for the whole mesh, or on again.
@@ -64,7 +64,7 @@ func (s *Store) Snapshot() error {
 	return nil
 }
 
-func (s *Store) operate(ctx context.Context, kind byte, name string) error {
+func (s *Store) askAboutServer(ctx context.Context, kind byte, name string) error {
 	if !s.groupExists() {
 		return ErrNoGroup
 	}
@@ -106,7 +106,7 @@ func (s *Store) TransferLeadership() {
 	if g == nil || g.raft.State() != raft.Leader {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), transferPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	defer cancel()
 	if err := g.Transfer(ctx, s.successor(g)); err != nil {
 		s.log.Info("failed to transfer the leadership of the catalog group", "err", err)
@@ -119,7 +119,7 @@ func (s *Store) TransferLeadership() {
 func (s *Store) successor(g *group) (server string) {
 	var latest time.Time
 	for _, p := range s.peers() {
-		suffrage, member := g.seat(p.Server)
+		suffrage, member := g.suffrage(p.Server)
 		answered := g.transport.progress(raft.ServerID(p.Server), g.raft.CurrentTerm()).answered
 		if member && suffrage == raft.Voter && p.Alive && !p.Self && !p.Leaving && g.inStep(p.Server) && answered.After(latest) {
 			server, latest = p.Server, answered
@@ -128,17 +128,17 @@ func (s *Store) successor(g *group) (server string) {
 	return server
 }
 
-// Leave gives this node's seat up for good, so that a spare or another candidate takes it at once. The last voter waits
+// Leave removes this node from the group for good, so that a spare or another candidate replaces it at once. The last voter waits
 // until another one has the catalog.
 func (s *Store) Leave(ctx context.Context) error {
 	g := s.group.Load()
 	if g == nil {
 		return nil
 	}
-	if _, member := g.seat(g.o.Server); !member {
+	if _, member := g.suffrage(g.o.Server); !member {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, leavePatience)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	s.leaving.Store(true)
 	s.Look()
@@ -152,7 +152,7 @@ func (s *Store) Leave(ctx context.Context) error {
 			s.log.Info("this node has left the catalog group")
 			return nil
 		}
-		sleep(ctx, retryAtMost)
+		sleep(ctx, maxRetryDelay)
 	}
 	return s.noQuorum()
 }

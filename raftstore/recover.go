@@ -95,10 +95,10 @@ func RecoverMember(dir, server string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(foundAgain(log, dir, server), log.Close())
+	return errors.Join(resetMembers(log, dir, server), log.Close())
 }
 
-func foundAgain(log *wal.Store, dir, server string) error {
+func resetMembers(log *wal.Store, dir, server string) error {
 	snaps, err := openMemberSnapshots(dir)
 	if err != nil {
 		return err

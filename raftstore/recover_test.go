@@ -82,7 +82,7 @@ func TestRecoveredIndexDoesNotExceedTheLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ahead.adopt(identity{Cluster: "c", Generation: 1})
+	ahead.adoptIdentity(identity{Cluster: "c", Generation: 1})
 	ahead.apply(9, encodeSwitch(entryOff)) // which the leader said is committed; the log here ends at 1
 	sink, err := d.snaps.Create(1, 1, 1, alone, 1, transport)
 	if err != nil {

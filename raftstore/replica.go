@@ -34,17 +34,17 @@ const (
 // replica is the machine of this node and its position. It gets entries from raft on members of the group, and from a stream on
 // followers. Before that it is loaded from the cache.
 type replica struct {
-	mu      sync.Mutex
-	machine Machine
-	empty   []byte // the machine's snapshot before anything happened
-	id      identity
-	proven  bool   // the group itself, not only the cache, has confirmed the state
-	at      uint64 // index of the last entry that is in the state
-	answers answers
-	recent  recent
-	moved   signal       // the position has changed
-	dirty   bool         // the cache is behind
-	size    atomic.Int64 // of the last snapshot in memory
+	mu        sync.Mutex
+	machine   Machine
+	empty     []byte // the machine's snapshot before anything happened
+	id        identity
+	confirmed bool   // the group itself, not only the cache, has confirmed the state
+	at        uint64 // index of the last entry that is in the state
+	answers   answers
+	recent    recent
+	advanced  signal       // the position has changed
+	dirty     bool         // the cache is behind
+	size      atomic.Int64 // of the last snapshot in memory
 }
 
 func newReplica(m Machine) (*replica, error) {
@@ -67,10 +67,10 @@ func (r *replica) position() position {
 	return position{r.id, r.at}
 }
 
-func (r *replica) isProven() bool {
+func (r *replica) isConfirmed() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.proven
+	return r.confirmed
 }
 
 // apply takes an entry that the group has committed and returns the machine's answers as blocks.
@@ -82,8 +82,8 @@ func (r *replica) apply(index uint64, data []byte) []byte {
 
 func (r *replica) applyLocked(index uint64, data []byte) []byte {
 	e, err := decodeEntry(data)
-	if e.kind == entryIdentity && err == nil && !r.proven {
-		r.adopt(e.identity)
+	if e.kind == entryIdentity && err == nil && !r.confirmed {
+		r.adoptIdentity(e.identity)
 	}
 	if index <= r.at {
 		return r.answers.known[e.id]
@@ -106,9 +106,9 @@ func (r *replica) applyLocked(index uint64, data []byte) []byte {
 	return nil
 }
 
-// adopt takes the identity that a group begins with. A cached state of another history is dropped.
-func (r *replica) adopt(id identity) {
-	r.proven = true
+// adoptIdentity takes the identity that a group begins with. A cached state of another history is dropped.
+func (r *replica) adoptIdentity(id identity) {
+	r.confirmed = true
 	if r.id.same(id) {
 		return
 	}
@@ -122,13 +122,13 @@ func (r *replica) adopt(id identity) {
 // wake wakes all goroutines that wait for a position. r.mu is held, so the entry is applied before any of them checks.
 func (r *replica) wake() {
 	r.dirty = true
-	r.moved.wake()
+	r.advanced.wake()
 }
 
 // wait blocks until the state holds an entry.
 func (r *replica) wait(ctx context.Context, p position) error {
 	for {
-		moved, at := r.moved.next(), r.position()
+		moved, at := r.advanced.next(), r.position()
 		if at.Generation >= p.Generation && (!at.same(p.identity) || at.At >= p.At) {
 			return nil
 		}
@@ -150,9 +150,9 @@ func (r *replica) before(index uint64) uint64 {
 	return min(r.recent.floor, index-1)
 }
 
-// anticipate applies an entry that the leader committed for this node as soon as it is the next one. Raft itself reports a commit to
+// applyEarly applies an entry that the leader committed for this node as soon as it is the next one. Raft itself reports a commit to
 // other servers only with the next entry, or after a pause.
-func (r *replica) anticipate(ctx context.Context, done reply, data []byte) {
+func (r *replica) applyEarly(ctx context.Context, done reply, data []byte) {
 	if r.wait(ctx, position{done.Position.identity, done.Before}) != nil {
 		return
 	}
@@ -163,20 +163,20 @@ func (r *replica) anticipate(ctx context.Context, done reply, data []byte) {
 	}
 }
 
-// errSnapshot means that only a snapshot brings a follower up to date.
-var errSnapshot = errors.New("too far behind for single entries")
+// errNeedSnapshot means that only a snapshot brings a follower up to date.
+var errNeedSnapshot = errors.New("too far behind for single entries")
 
 // since returns up to 256 entries above a position. If there is none, it returns a channel that is closed when there is.
-func (r *replica) since(p position) ([]logged, <-chan struct{}, error) {
+func (r *replica) since(p position) ([]recentEntry, <-chan struct{}, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case !r.id.same(p.identity) || p.At > r.at:
-		return nil, nil, errSnapshot
+		return nil, nil, errNeedSnapshot
 	case p.At == r.at:
-		return nil, r.moved.next(), nil
+		return nil, r.advanced.next(), nil
 	case p.At < r.recent.floor:
-		return nil, nil, errSnapshot
+		return nil, nil, errNeedSnapshot
 	}
 	all := r.recent.entries[r.recent.above(p.At):]
 	return slices.Clone(all[:min(len(all), 256)]), nil, nil
@@ -184,12 +184,12 @@ func (r *replica) since(p position) ([]logged, <-chan struct{}, error) {
 
 // recent are the last entries, for followers.
 type recent struct {
-	entries []logged
+	entries []recentEntry
 	bytes   int
 	floor   uint64 // entries above it are all there
 }
 
-type logged struct {
+type recentEntry struct {
 	index uint64
 	data  []byte
 }
@@ -198,7 +198,7 @@ func (r *recent) add(index uint64, data []byte) {
 	if r.floor == 0 && len(r.entries) == 0 {
 		r.floor = index - 1
 	}
-	r.entries = append(r.entries, logged{index, bytes.Clone(data)})
+	r.entries = append(r.entries, recentEntry{index, bytes.Clone(data)})
 	r.bytes += len(data)
 	n := 0
 	for len(r.entries)-n > keptEntries || r.bytes > keptBytes && n < len(r.entries)-1 {
@@ -211,7 +211,7 @@ func (r *recent) add(index uint64, data []byte) {
 
 // above returns the place of the first entry above an index.
 func (r *recent) above(index uint64) int {
-	n, _ := slices.BinarySearchFunc(r.entries, index+1, func(l logged, i uint64) int { return cmp.Compare(l.index, i) })
+	n, _ := slices.BinarySearchFunc(r.entries, index+1, func(l recentEntry, i uint64) int { return cmp.Compare(l.index, i) })
 	return n
 }
 
@@ -298,7 +298,7 @@ type fsmSnapshot struct{ write func(io.Writer) error }
 
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if w, watched := sink.(*watchedSink); watched {
-		w.own = true
+		w.local = true
 	}
 	if err := s.write(sink); err != nil {
 		_ = sink.Cancel()

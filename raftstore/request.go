@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	patience    = 4500 * time.Millisecond // of a write or a consistent read, below the 5 s that are promised
-	attempt     = 1500 * time.Millisecond // of one node, which may hang
-	retryAtOnce = 20 * time.Millisecond
-	retryAtMost = 200 * time.Millisecond
+	requestTimeout = 4500 * time.Millisecond // of a write or a consistent read, below the 5 s that are promised
+	attemptTimeout = 1500 * time.Millisecond // of one node, which may hang
+	minRetryDelay  = 20 * time.Millisecond
+	maxRetryDelay  = 200 * time.Millisecond
 
-	maxEntry = 32 << 10               // bytes of commands in one entry, unless a single one is longer
-	slow     = 100 * time.Millisecond // after this long, the next batch stops waiting for the previous one
+	maxEntry  = 32 << 10               // bytes of commands in one entry, unless a single one is longer
+	batchWait = 100 * time.Millisecond // after this long, the next batch stops waiting for the previous one
 )
 
 // Kinds of requests between stores; the first byte of a call.
@@ -86,7 +86,7 @@ type outbox struct {
 type batch struct {
 	cmds    [][]byte
 	size    int
-	left    bool
+	sent    bool
 	done    chan struct{}
 	answers [][]byte
 	err     error
@@ -95,9 +95,9 @@ type batch struct {
 // Apply commits a command and returns the machine's answer once this node's machine has applied it. It may be called on any node.
 // After ErrNoQuorum the command may still be applied.
 func (s *Store) Apply(ctx context.Context, cmd []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	b, place := s.gather(cmd)
+	b, place := s.addToBatch(cmd)
 	select {
 	case <-b.done:
 	case <-ctx.Done():
@@ -109,12 +109,12 @@ func (s *Store) Apply(ctx context.Context, cmd []byte) ([]byte, error) {
 	return b.answers[place], nil
 }
 
-// gather adds a command to the batch that waits, or begins one.
-func (s *Store) gather(cmd []byte) (b *batch, place int) {
+// addToBatch adds a command to the batch that waits, or begins one.
+func (s *Store) addToBatch(cmd []byte) (b *batch, place int) {
 	o := &s.outbox
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if b = o.last; b == nil || b.left || b.size+len(cmd) > maxEntry {
+	if b = o.last; b == nil || b.sent || b.size+len(cmd) > maxEntry {
 		before := b
 		b = &batch{done: make(chan struct{})}
 		o.last = b
@@ -129,11 +129,11 @@ func (s *Store) send(b, before *batch) {
 	if before != nil {
 		select {
 		case <-before.done:
-		case <-time.After(slow):
+		case <-time.After(batchWait):
 		}
 	}
 	s.outbox.mu.Lock()
-	b.left = true
+	b.sent = true
 	s.outbox.mu.Unlock()
 	r, err := s.askLeader(context.Background(), askApply, encodeCommands(newRequest(), b.cmds...))
 	if err == nil {
@@ -152,9 +152,9 @@ func (s *Store) ReadBarrier(ctx context.Context) error {
 // askLeader sends a request to the leader, retrying while there is none, and returns when this node has applied what the
 // reply refers to. After at most 4.5 s it returns ErrNoQuorum.
 func (s *Store) askLeader(ctx context.Context, kind byte, body []byte) (r reply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	for pause := retryAtOnce; ; pause = min(2*pause, retryAtMost) {
+	for pause := minRetryDelay; ; pause = min(2*pause, maxRetryDelay) {
 		changed := s.changed.next()
 		r, err = s.tryLeader(ctx, kind, body)
 		if err == nil {
@@ -171,7 +171,7 @@ func (s *Store) askLeader(ctx context.Context, kind byte, body []byte) (r reply,
 		}
 	}
 	if kind == askApply {
-		s.replica.anticipate(ctx, r, body)
+		s.replica.applyEarly(ctx, r, body)
 	}
 	if err := s.replica.wait(ctx, r.Position); err != nil {
 		if kind != askApply {
@@ -183,7 +183,7 @@ func (s *Store) askLeader(ctx context.Context, kind byte, body []byte) (r reply,
 }
 
 func (s *Store) tryLeader(ctx context.Context, kind byte, body []byte) (reply, error) {
-	ctx, cancel := context.WithTimeout(ctx, attempt)
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	if s.group.Load().Leads() {
 		return s.serve(ctx, kind, body)
@@ -240,7 +240,7 @@ func (s *Store) serve(ctx context.Context, kind byte, body []byte) (reply, error
 			st.Contact = time.Since(at)
 		}
 		return reply{Position: s.replica.position(), State: st}, nil
-	case !g.Leads() || !s.replica.isProven():
+	case !g.Leads() || !s.replica.isConfirmed():
 		return reply{}, errNotLeader
 	}
 	switch kind {
@@ -249,7 +249,7 @@ func (s *Store) serve(ctx context.Context, kind byte, body []byte) (reply, error
 		at := position{s.replica.position().identity, index}
 		return reply{Position: at, Before: s.replica.before(index), Answer: answer}, leaderError(err)
 	case askRead:
-		at, err := s.readHere(ctx, g)
+		at, err := s.readPosition(ctx, g)
 		return reply{Position: at}, leaderError(err)
 	case askTransfer:
 		if string(body) == g.o.Server {
@@ -262,9 +262,9 @@ func (s *Store) serve(ctx context.Context, kind byte, body []byte) (reply, error
 	return reply{}, errEntry
 }
 
-// readHere finds the position that holds everything committed before the call. The barrier makes sure that the entries of
+// readPosition finds the position that holds everything committed before the call. The barrier makes sure that the entries of
 // earlier terms are committed, and heartbeats from a quorum prove that no other node leads.
-func (s *Store) readHere(ctx context.Context, g *group) (position, error) {
+func (s *Store) readPosition(ctx context.Context, g *group) (position, error) {
 	if err := g.CatchUp(ctx); err != nil {
 		return position{}, err
 	}

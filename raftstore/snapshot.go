@@ -53,8 +53,8 @@ func (r *replica) snapshot() (position, func(io.Writer) error) {
 	}
 }
 
-// restore loads a snapshot unless the state already includes it. proven says that it comes from the group, not from the cache.
-func (r *replica) restore(from io.Reader, proven bool) error {
+// restore loads a snapshot unless the state already includes it. confirmed says that it comes from the group, not from the cache.
+func (r *replica) restore(from io.Reader, confirmed bool) error {
 	in := bufio.NewReader(from)
 	at, answers, err := readSnapshotHead(in)
 	if err != nil {
@@ -62,7 +62,7 @@ func (r *replica) restore(from io.Reader, proven bool) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.proven = r.proven || proven
+	r.confirmed = r.confirmed || confirmed
 	if r.id.same(at.identity) && at.At <= r.at {
 		_, err := io.Copy(io.Discard, in)
 		return err
@@ -184,7 +184,7 @@ func (s *Store) cacheLoop(ctx context.Context) {
 	}
 	defer save()
 	for ctx.Err() == nil {
-		moved := s.replica.moved.next()
+		moved := s.replica.advanced.next()
 		took := save()
 		select {
 		case <-ctx.Done():

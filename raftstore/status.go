@@ -99,7 +99,7 @@ func (s *Store) Status() Status {
 		st.Leaderless = time.Since(s.leaderless)
 	}
 	s.mu.Unlock()
-	st.Servers, st.Wanted = announced(peers, at)
+	st.Servers, st.Wanted = announcedServers(peers, at)
 	g := s.group.Load()
 	if g == nil {
 		return st
@@ -125,8 +125,8 @@ func (s *Store) Status() Status {
 	return st
 }
 
-// announced returns the group as its last leader described it, alive or not, or else as the candidate with the latest term did.
-func announced(peers []peer, at position) (all []Server, wanted int) {
+// announcedServers returns the group as its last leader described it, alive or not, or else as the candidate with the latest term did.
+func announcedServers(peers []peer, at position) (all []Server, wanted int) {
 	var latest note
 	for _, p := range peers {
 		if (at.Cluster == "" || p.Cluster == at.Cluster) && p.newer(latest) {

@@ -35,7 +35,7 @@ type Options struct {
 	Cache  string // file with the last committed state; "" keeps none
 
 	Spares  int           // how many candidates without a vote keep a copy
-	Grace   time.Duration // how long a voter may be away before a spare takes its seat
+	Grace   time.Duration // how long a voter may be away before a spare replaces it
 	Timeout time.Duration // a leader that is silent for this long is replaced
 
 	Machine Machine
@@ -47,30 +47,30 @@ type Options struct {
 	tune func(*raft.Config)
 }
 
-const pace = time.Second // between a candidate's regular checks of the group
+const reconcileEvery = time.Second // between a candidate's regular checks of the group
 
 var discard = slog.New(slog.DiscardHandler)
 
 // Store keeps the machine of one node in step with the others.
 type Store struct {
-	o       Options
-	log     *slog.Logger
-	replica *replica
-	group   atomic.Pointer[group] // nil on a node that is no candidate, before Run and after
-	life    context.Context       // of Run
-	changed signal                // a leader, a note or the members may have changed
-	leaving atomic.Bool           // this node gives its seat up
-	behind  atomic.Uint64         // the index that a follower must reach
-	current atomic.Bool           // it has reached it
-	outbox  outbox
+	o           Options
+	log         *slog.Logger
+	replica     *replica
+	group       atomic.Pointer[group] // nil on a node that is no candidate, before Run and after
+	runCtx      context.Context       // of Run
+	changed     signal                // a leader, a note or the members may have changed
+	leaving     atomic.Bool           // this node is leaving the group for good
+	targetIndex atomic.Uint64         // the index that a follower must reach
+	caughtUp    atomic.Bool           // it has reached it
+	outbox      outbox
 
 	// Only the goroutine of reconcileLoop uses these.
-	announced string
-	hung      bool
-	seen      []string // servers that could form a group
-	seenSince time.Time
-	since     Times           // since when servers are dead or in step, as long as this one leads
-	strangers map[string]bool // nodes of other groups that were logged
+	announced     string
+	hung          bool
+	seen          []string // servers that could form a group
+	seenSince     time.Time
+	since         Times           // since when servers are dead or in step, as long as this one leads
+	loggedForeign map[string]bool // nodes of other groups that were logged
 
 	promising sync.Mutex // held while a promise is written
 	promiseAt time.Time  // when the last one was given; for one from an earlier run, the start of this one
@@ -94,8 +94,8 @@ func New(o Options) (*Store, error) {
 		return nil, err
 	}
 	return &Store{
-		o: o, log: o.Log, replica: r, leaderless: time.Now(), life: context.Background(),
-		since: Times{}, strangers: map[string]bool{}, promiseAt: time.Now(),
+		o: o, log: o.Log, replica: r, leaderless: time.Now(), runCtx: context.Background(),
+		since: Times{}, loggedForeign: map[string]bool{}, promiseAt: time.Now(),
 	}, nil
 }
 
@@ -120,7 +120,7 @@ func (s *Store) Load() error {
 // follower.
 func (s *Store) Run(ctx context.Context) error {
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	s.life = life
+	s.runCtx = life
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	defer cancel()
@@ -149,7 +149,7 @@ func (s *Store) reconcileLoop(ctx context.Context) {
 		s.reconcile()
 		var due <-chan time.Time
 		if s.o.Expect > 0 {
-			due = time.After(pace)
+			due = time.After(reconcileEvery)
 		}
 		select {
 		case <-ctx.Done():
@@ -172,7 +172,7 @@ func (s *Store) reconcile() {
 		} else if hung := g.hung(); hung != s.hung {
 			s.hung = hung
 			if hung {
-				s.log.Error("this node keeps out of the catalog group until its disk answers", "err", errHung)
+				s.log.Error("this node stays out of the catalog group until its disk responds", "err", errHung)
 			} else {
 				s.log.Info("the disk of raft's log answers again")
 			}
@@ -184,11 +184,11 @@ func (s *Store) reconcile() {
 	if g == nil {
 		return
 	}
-	s.checkStrangers(peers)
+	s.checkOtherGroups(peers)
 	switch {
 	case s.group.Load() == nil: // it has just left
 	case !s.hasState():
-		s.considerGroup(g, peers)
+		s.maybeFormGroup(g, peers)
 	case g.Leads():
 		s.lead(g, peers)
 	default:
@@ -215,7 +215,7 @@ func (s *Store) join() error {
 	return nil
 }
 
-// retire ends raft on this node until its next start. The node goes on as a follower, and a spare may take its seat.
+// retire ends raft on this node until its next start. The node goes on as a follower, and a spare may replace it.
 func (s *Store) retire(why string) {
 	s.mu.Lock()
 	s.retired = why

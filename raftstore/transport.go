@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	pooledConns = 3                      // which raft keeps to each server
-	atOnce      = 100 * time.Millisecond // a slower failure is not caused by a stale connection
+	pooledConns     = 3                      // which raft keeps to each server
+	staleConnWithin = 100 * time.Millisecond // a slower failure is not caused by a stale connection
 )
 
 // transport wraps raft's transport and tracks the progress of other members, which raft does not expose.
@@ -150,7 +150,7 @@ func (t *transport) RequestVote(id raft.ServerID, at raft.ServerAddress, q *raft
 func retryStale(ask func() error) (err error) {
 	for range pooledConns + 1 {
 		begin := time.Now()
-		if err = ask(); err == nil || time.Since(begin) > atOnce {
+		if err = ask(); err == nil || time.Since(begin) > staleConnWithin {
 			break
 		}
 	}

@@ -9,17 +9,17 @@ import (
 
 // The leader of a group compares it with the nodes of the mesh, and makes one change at a time:
 //
-//   - A newcomer first gets a copy without a vote. It gets a vote once it is in step and a seat is free.
-//   - A server that will not come back loses its seat at once. Its node was drained or forgotten, its disk was wiped, or
+//   - A newcomer first gets a copy without a vote. It gets a vote once it is in step and the group lacks a voter.
+//   - A server that will not come back is removed at once. Its node was drained or forgotten, its disk was wiped, or
 //     another node has taken its name. The group is never less safe without a dead server than with it.
 //   - A voter that is away for longer than the grace, and may come back, is replaced by a spare if one is ready.
 
-// Seat is a server of a group as its leader sees it.
-type Seat struct {
+// ServerState is a server of a group as its leader sees it.
+type ServerState struct {
 	Server  string
 	Voter   bool
 	Alive   bool
-	Leaving bool // another server is to take its seat
+	Leaving bool // another server is to replace it
 	Gone    bool // it will not come back
 	Overdue bool // dead for longer than the grace, or leaving for good
 	Ready   bool // a spare that may vote
@@ -38,17 +38,17 @@ const (
 
 // Roster is a group as its leader sees it, and as it should be.
 type Roster struct {
-	Seats  []Seat
-	Voters int // wanted
-	Spares int // wanted beside them
-	Least  int // minimum number of voters
+	Servers   []ServerState
+	Voters    int // wanted
+	Spares    int // wanted beside them
+	MinVoters int // minimum number of voters
 }
 
 // Decide returns the one change that brings the group closer to what it should be. Which spare to add is up to the caller.
 func (r Roster) Decide() (Change, string) {
 	var voters, alive, staying, spares int
 	var gone, overdue, ready string
-	for _, s := range r.Seats {
+	for _, s := range r.Servers {
 		switch {
 		case !s.Voter && (s.Gone || s.Overdue):
 			return RemoveServer, s.Server
@@ -74,7 +74,7 @@ func (r Roster) Decide() (Change, string) {
 		gone = overdue
 	}
 	switch {
-	case gone != "" && 2*alive > voters-1 && voters > r.Least:
+	case gone != "" && 2*alive > voters-1 && voters > r.MinVoters:
 		return RemoveServer, gone
 	case staying < r.Voters && ready != "" && 2*(alive+1) > voters+1:
 		return PromoteSpare, ready
@@ -102,22 +102,22 @@ func (t Times) Lasts(what string, is bool) time.Duration {
 }
 
 const (
-	settle = 3 * time.Second  // how long a candidate's announcement may be missing, and how long candidates are the same before they form a group
-	stable = 10 * time.Second // how long a spare of the catalog group is in step before it may vote
+	bootstrapDelay = 3 * time.Second  // how long candidates must be unchanged to form a group; also how long a note may be missing
+	promoteDelay   = 10 * time.Second // how long a spare of the catalog group is in step before it may vote
 )
 
 // lead performs the leader's tasks for the catalog group: it names the group and makes one change of members.
 func (s *Store) lead(g *group, peers []peer) {
-	if s.identify(g); !s.replica.isProven() {
+	if s.ensureIdentity(g); !s.replica.isConfirmed() {
 		return
 	}
 	r := Roster{Voters: s.o.Expect, Spares: s.o.Spares}
 	for _, one := range g.servers() {
-		r.Seats = append(r.Seats, s.seatOf(g, one, peers))
+		r.Servers = append(r.Servers, s.serverState(g, one, peers))
 	}
 	what, server := r.Decide()
 	if what == AddSpare {
-		server = s.applicant(g, peers)
+		server = s.nextSpare(g, peers)
 	}
 	if server == "" {
 		return
@@ -133,12 +133,12 @@ func (s *Store) lead(g *group, peers []peer) {
 	s.Look()
 }
 
-// applicant returns the first candidate that has no seat and may have one, or "".
-func (s *Store) applicant(g *group, peers []peer) (first string) {
+// nextSpare returns the first candidate that is not a member and may become one, or "".
+func (s *Store) nextSpare(g *group, peers []peer) (first string) {
 	at := s.replica.position()
 	for _, p := range peers {
-		_, seated := g.seat(p.Server)
-		if p.Alive && !p.Leaving && !seated && (first == "" || p.Server < first) &&
+		_, member := g.suffrage(p.Server)
+		if p.Alive && !p.Leaving && !member && (first == "" || p.Server < first) &&
 			(p.Cluster == "" || p.Cluster == at.Cluster && (p.Generation == at.Generation || !p.State)) {
 			first = p.Server
 		}
@@ -146,24 +146,24 @@ func (s *Store) applicant(g *group, peers []peer) (first string) {
 	return first
 }
 
-// seatOf combines what raft, the mesh and the leader's memory know of a server.
-func (s *Store) seatOf(g *group, one raft.Server, peers []peer) Seat {
+// serverState combines what raft, the mesh and the leader's memory know of a server.
+func (s *Store) serverState(g *group, one raft.Server, peers []peer) ServerState {
 	server := string(one.ID)
 	p, known := byServer(peers, server)
 	dead := s.since.Lasts("dead "+server, !p.Alive)
 	inStep := s.since.Lasts("in step "+server, p.Alive && g.inStep(server))
-	return Seat{
+	return ServerState{
 		Server: server, Voter: one.Suffrage == raft.Voter, Alive: p.Alive, Leaving: p.Leaving,
-		Gone:    !p.Alive && (p.Leaving || !known && dead >= settle || replaced(g, p, peers)),
+		Gone:    !p.Alive && (p.Leaving || !known && dead >= bootstrapDelay || replaced(g, p, peers)),
 		Overdue: dead > s.o.Grace,
-		Ready:   !p.Leaving && inStep >= stable,
+		Ready:   !p.Leaving && inStep >= promoteDelay,
 	}
 }
 
 // replaced reports whether an alive candidate without a vote has the name of a dead one: a new machine in its place.
 func replaced(g *group, dead peer, peers []peer) bool {
 	return dead.Name != "" && slices.ContainsFunc(peers, func(p peer) bool {
-		suffrage, seated := g.seat(p.Server)
-		return p.Alive && p.Name == dead.Name && (!seated || suffrage != raft.Voter)
+		suffrage, member := g.suffrage(p.Server)
+		return p.Alive && p.Name == dead.Name && (!member || suffrage != raft.Voter)
 	})
 }

@@ -9,52 +9,53 @@ import (
 )
 
 func TestLeaderChangesOneThingAtATime(t *testing.T) {
-	voter := func(id string) Seat { return Seat{Server: id, Voter: true, Alive: true} }
-	away := func(id string) Seat { return Seat{Server: id, Voter: true} }
-	dead := func(id string) Seat { return Seat{Server: id, Voter: true, Overdue: true} }
-	gone := func(id string) Seat { return Seat{Server: id, Voter: true, Gone: true} }
-	spare := func(id string, ready bool) Seat { return Seat{Server: id, Alive: true, Ready: ready} }
+	voter := func(id string) ServerState { return ServerState{Server: id, Voter: true, Alive: true} }
+	away := func(id string) ServerState { return ServerState{Server: id, Voter: true} }
+	dead := func(id string) ServerState { return ServerState{Server: id, Voter: true, Overdue: true} }
+	gone := func(id string) ServerState { return ServerState{Server: id, Voter: true, Gone: true} }
+	spare := func(id string, ready bool) ServerState { return ServerState{Server: id, Alive: true, Ready: ready} }
 	for name, c := range map[string]struct {
 		roster Roster
 		what   Change
 		server string
 	}{
-		"a whole group is left alone":      {Roster{Seats: []Seat{voter("a"), voter("b"), voter("c")}, Voters: 3}, ChangeNothing, ""},
-		"a newcomer gets no vote at first": {Roster{Seats: []Seat{voter("a")}, Voters: 3}, AddSpare, ""},
+		"a whole group is left alone":      {Roster{Servers: []ServerState{voter("a"), voter("b"), voter("c")}, Voters: 3}, ChangeNothing, ""},
+		"a newcomer gets no vote at first": {Roster{Servers: []ServerState{voter("a")}, Voters: 3}, AddSpare, ""},
 		"a newcomer beyond the spares waits": {
-			Roster{Seats: []Seat{voter("a"), spare("b", true)}, Voters: 1, Spares: 1}, ChangeNothing, ""},
-		"a spare that is in step takes a free seat": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), spare("c", true)}, Voters: 3}, PromoteSpare, "c"},
+			Roster{Servers: []ServerState{voter("a"), spare("b", true)}, Voters: 1, Spares: 1}, ChangeNothing, ""},
+		"a spare that is in step fills a vacancy": {
+			Roster{Servers: []ServerState{voter("a"), voter("b"), spare("c", true)}, Voters: 3}, PromoteSpare, "c"},
 		"a spare that lags does not": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), spare("c", false)}, Voters: 3}, ChangeNothing, ""},
-		"all free seats get a spare at once": {
-			Roster{Seats: []Seat{voter("a"), spare("b", false)}, Voters: 3}, AddSpare, ""},
-		"a dead voter keeps its seat until there is a spare": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), dead("c")}, Voters: 3}, AddSpare, ""},
+			Roster{Servers: []ServerState{voter("a"), voter("b"), spare("c", false)}, Voters: 3}, ChangeNothing, ""},
+		"all vacancies get a spare at once": {
+			Roster{Servers: []ServerState{voter("a"), spare("b", false)}, Voters: 3}, AddSpare, ""},
+		"a dead voter stays until there is a spare": {
+			Roster{Servers: []ServerState{voter("a"), voter("b"), dead("c")}, Voters: 3}, AddSpare, ""},
 		"a dead voter keeps it while the spare lags": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), dead("c"), spare("d", false)}, Voters: 3}, ChangeNothing, ""},
+			Roster{Servers: []ServerState{voter("a"), voter("b"), dead("c"), spare("d", false)}, Voters: 3}, ChangeNothing, ""},
 		"a dead voter loses it when a spare is ready": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), dead("c"), spare("d", true)}, Voters: 3}, RemoveServer, "c"},
+			Roster{Servers: []ServerState{voter("a"), voter("b"), dead("c"), spare("d", true)}, Voters: 3}, RemoveServer, "c"},
 		"a voter that will not come back loses it without a spare": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), gone("c")}, Voters: 3}, RemoveServer, "c"},
+			Roster{Servers: []ServerState{voter("a"), voter("b"), gone("c")}, Voters: 3}, RemoveServer, "c"},
 		"a voter that leaves is replaced while it is alive": {
-			Roster{Seats: []Seat{{Server: "a", Voter: true, Alive: true, Leaving: true}, spare("b", true)}, Voters: 1}, PromoteSpare, "b"},
+			Roster{Servers: []ServerState{{Server: "a", Voter: true, Alive: true, Leaving: true}, spare("b", true)}, Voters: 1}, PromoteSpare, "b"},
 		"a voter that is away for less than the grace stays": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), away("c"), spare("d", true)}, Voters: 3}, ChangeNothing, ""},
+			Roster{Servers: []ServerState{voter("a"), voter("b"), away("c"), spare("d", true)}, Voters: 3}, ChangeNothing, ""},
 		"a server whose disk was wiped goes before one that is away": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), voter("e"), dead("c"), gone("d"), voter("f")}, Voters: 5}, RemoveServer, "d"},
+			Roster{Servers: []ServerState{voter("a"), voter("b"), voter("e"), dead("c"), gone("d"), voter("f")}, Voters: 5}, RemoveServer, "d"},
 		"nothing is removed where a majority is not alive": {
-			Roster{Seats: []Seat{voter("a"), dead("b"), dead("c"), dead("d"), spare("e", false), spare("f", false)}, Voters: 3}, ChangeNothing, ""},
+			Roster{Servers: []ServerState{voter("a"), dead("b"), dead("c"), dead("d"), spare("e", false), spare("f", false)}, Voters: 3},
+			ChangeNothing, ""},
 		"a second voter is not added to one that is dead": {
-			Roster{Seats: []Seat{voter("a"), dead("b"), dead("c"), spare("d", true), spare("e", true)}, Voters: 3}, ChangeNothing, ""},
+			Roster{Servers: []ServerState{voter("a"), dead("b"), dead("c"), spare("d", true), spare("e", true)}, Voters: 3}, ChangeNothing, ""},
 		"a dead spare makes room": {
-			Roster{Seats: []Seat{voter("a"), {Server: "b", Overdue: true}}, Voters: 1, Spares: 1}, RemoveServer, "b"},
+			Roster{Servers: []ServerState{voter("a"), {Server: "b", Overdue: true}}, Voters: 1, Spares: 1}, RemoveServer, "b"},
 		"two voters stay although one is gone": {
-			Roster{Seats: []Seat{voter("a"), gone("b")}, Voters: 3, Least: 2}, AddSpare, ""},
+			Roster{Servers: []ServerState{voter("a"), gone("b")}, Voters: 3, MinVoters: 2}, AddSpare, ""},
 		"a third voter comes before that one goes": {
-			Roster{Seats: []Seat{voter("a"), gone("b"), spare("c", true), spare("d", false)}, Voters: 3, Least: 2}, PromoteSpare, "c"},
+			Roster{Servers: []ServerState{voter("a"), gone("b"), spare("c", true), spare("d", false)}, Voters: 3, MinVoters: 2}, PromoteSpare, "c"},
 		"three voters stay of five": {
-			Roster{Seats: []Seat{voter("a"), voter("b"), voter("c"), gone("d"), dead("e")}, Voters: 5, Least: 3}, RemoveServer, "d"},
+			Roster{Servers: []ServerState{voter("a"), voter("b"), voter("c"), gone("d"), dead("e")}, Voters: 5, MinVoters: 3}, RemoveServer, "d"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if what, server := c.roster.Decide(); what != c.what || server != c.server {

@@ -89,7 +89,7 @@ func (t *tender) lead(ctx context.Context) (more bool) {
 		return false
 	}
 	s := t.g.seat()
-	r := raftstore.Roster{Seats: t.seats(st, nodes), Voters: s.Replicas, Least: s.Replicas/2 + 1} // no entry may ever be on only one disk
+	r := raftstore.Roster{Servers: t.seats(st, nodes), Voters: s.Replicas, MinVoters: s.Replicas/2 + 1} // no entry may ever be on only one disk
 	what, server := r.Decide()
 	more = slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return !m.Voter })
 	var err error
@@ -113,7 +113,7 @@ func (t *tender) lead(ctx context.Context) (more bool) {
 }
 
 // seats combines what raft, the mesh and the leader's memory know of the members.
-func (t *tender) seats(st raftstore.MemberStatus, nodes map[string]Node) (all []raftstore.Seat) {
+func (t *tender) seats(st raftstore.MemberStatus, nodes map[string]Node) (all []raftstore.ServerState) {
 	names := map[string]bool{} // of live nodes
 	for _, n := range nodes {
 		if n.Alive {
@@ -130,7 +130,7 @@ func (t *tender) seats(st raftstore.MemberStatus, nodes map[string]Node) (all []
 			grace = min(grace, spareGrace)
 		}
 		replaced := !node.Alive && names[node.Name]
-		all = append(all, raftstore.Seat{
+		all = append(all, raftstore.ServerState{
 			Server: m.Server, Voter: m.Voter, Alive: node.Alive, Ready: m.InStep,
 			Gone: !self && (t.since.Lasts("unknown "+m.Server, !known || replaced) > settled || node.Alive && has && strings.ContainsRune(letters, noteLeaving) ||
 				t.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < mostAnnounced) > 2*settled),
