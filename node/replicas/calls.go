@@ -16,8 +16,8 @@ import (
 const CallKind = "journal"
 
 const (
-	invitePatience = 5 * time.Second
-	askPatience    = time.Second
+	inviteTimeout = 5 * time.Second
+	askTimeout    = time.Second
 )
 
 // request asks another node about one journal. A field that this release does not know is ignored.
@@ -57,8 +57,8 @@ func (r *Replicas) ask(ctx context.Context, node string, q request) (a answer, e
 }
 
 // askAll asks nodes at the same time and returns the answers of those that gave one in time.
-func (r *Replicas) askAll(ctx context.Context, patience time.Duration, nodes []string, q request) map[string]answer {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (r *Replicas) askAll(ctx context.Context, timeout time.Duration, nodes []string, q request) map[string]answer {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var mu sync.Mutex
 	var asked sync.WaitGroup
@@ -76,7 +76,7 @@ func (r *Replicas) askAll(ctx context.Context, patience time.Duration, nodes []s
 	return all
 }
 
-var errNotNow = errors.New("this node cannot accept a copy now")
+var errCannotAccept = errors.New("this node cannot accept a copy now")
 
 // Answer answers a call of another node.
 func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, error) {
@@ -93,8 +93,8 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 			}
 			g = r.group(q.ID)
 		}
-		if s := g.seat(); s.Damaged || s.Ended != 0 {
-			return nil, errNotNow
+		if s := g.membership(); s.Damaged || s.Ended != 0 {
+			return nil, errCannotAccept
 		}
 	case doDrop:
 		if g != nil {
@@ -111,7 +111,7 @@ func (g *group) answer() (a answer) {
 	if g == nil {
 		return a
 	}
-	s := g.now()
+	s := g.currentState()
 	if a = (answer{Server: s.Server, Ended: s.Ended != 0}); a.Ended {
 		return a
 	}
@@ -138,13 +138,14 @@ func (r *Replicas) accept(q request) error {
 	running := r.ctx != nil && r.ctx.Err() == nil
 	r.mu.Unlock()
 	if !running || r.yielding.Load() || q.Replicas < 2 || ServerName(q.Owner) == "" {
-		return errNotNow
+		return errCannotAccept
 	}
-	s := seat{Format: seatFormat, ID: q.ID, Owner: q.Owner, Replicas: q.Replicas, Server: r.o.Node + "/" + newID(), Since: time.Now().Unix()}
+	server := r.o.Node + "/" + newID()
+	s := membership{Format: membershipFormat, ID: q.ID, Owner: q.Owner, Replicas: q.Replicas, Server: server, Since: time.Now().Unix()}
 	if err := r.join(s); err != nil {
 		return err
 	}
-	r.o.Log.Info("this node gets a copy of a replicated journal", "journal", q.ID, "owner", NodeOf(q.Owner))
+	r.o.Log.Info("copy of a replicated journal accepted", "journal", q.ID, "owner", NodeOf(q.Owner))
 	return nil
 }
 
@@ -154,24 +155,24 @@ func validID(id string) bool {
 
 // drop ends the journal on this node, after another node has found it empty and unused.
 func (g *group) drop() {
-	if err := g.saveSeat(func(s *seat) { s.Ended = time.Now().Unix() }); err != nil {
+	if err := g.saveMembership(func(s *membership) { s.Ended = time.Now().Unix() }); err != nil {
 		g.log.Error("failed to drop a journal", "err", err)
 		return
 	}
-	if end := g.now().end; end != nil {
+	if end := g.currentState().end; end != nil {
 		end(errRemoved)
 	}
 }
 
-// dropAt tells the other members that the journal has ended. Those that are away ask when they are back.
-func (g *group) dropAt(members []raftstore.ReplicaStatus) {
+// dropOnOthers tells the other members that the journal has ended. Those that are away ask when they are back.
+func (g *group) dropOnOthers(members []raftstore.ReplicaStatus) {
 	var nodes []string
 	for _, m := range members {
 		if node := NodeOf(m.Server); node != g.o.Node {
 			nodes = append(nodes, node)
 		}
 	}
-	g.r.askAll(context.Background(), askPatience, nodes, request{Do: doDrop, ID: g.id})
+	g.r.askAll(context.Background(), askTimeout, nodes, request{Do: doDrop, ID: g.id})
 }
 
 // isRemoved reports whether this member was removed from the group, or the group has ended.
@@ -182,8 +183,8 @@ func (g *group) isRemoved(ctx context.Context) bool {
 			nodes = append(nodes, n.ID)
 		}
 	}
-	server := g.seat().Server
-	for _, a := range g.r.askAll(ctx, askPatience, nodes, request{Do: doAsk, ID: g.id}) {
+	server := g.membership().Server
+	for _, a := range g.r.askAll(ctx, askTimeout, nodes, request{Do: doAsk, ID: g.id}) {
 		if a.Ended || a.Leads && len(a.Members) > 0 && !slices.Contains(a.Members, server) {
 			return true
 		}

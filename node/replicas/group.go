@@ -37,12 +37,12 @@ type Replica interface {
 
 // group is one group that this node is a member of.
 type group struct {
-	id   string
-	r    *Replicas
-	o    *Options
-	log  *slog.Logger
-	wake chan struct{} // for serve
-	duty chan struct{} // for tend
+	id          string
+	r           *Replicas
+	o           *Options
+	log         *slog.Logger
+	wakeServe   chan struct{} // for serve
+	wakeManager chan struct{} // for manage
 
 	mu    sync.Mutex // guards what follows
 	state state
@@ -50,12 +50,12 @@ type group struct {
 
 // state holds this node's part of a group.
 type state struct {
-	seat
-	member Member // nil while it is closed
-	copy   Replica
-	end    context.CancelCauseFunc // closes it for good, with one of the reasons below
-	added  bool                    // the broker has the journal
-	fault  string                  // why the member is closed
+	membership
+	member     Member // nil while it is closed
+	replica    Replica
+	end        context.CancelCauseFunc // closes it for good, with one of the reasons below
+	delivering bool                    // the broker has the journal
+	fault      string                  // why the member is closed
 }
 
 const retryOpen = 5 * time.Second
@@ -66,39 +66,39 @@ var (
 	errUnused  = errors.New("the journal is empty, and nobody publishes to it any more")
 )
 
-func newGroup(r *Replicas, s seat) *group {
-	signal := func() chan struct{} { return make(chan struct{}, 1) }
-	return &group{id: s.ID, r: r, o: &r.o, log: r.o.Log.With("journal", s.ID), wake: signal(), duty: signal(), state: state{seat: s}}
+func newGroup(r *Replicas, s membership) *group {
+	serve, manager := make(chan struct{}, 1), make(chan struct{}, 1)
+	return &group{id: s.ID, r: r, o: &r.o, log: r.o.Log.With("journal", s.ID), wakeServe: serve, wakeManager: manager, state: state{membership: s}}
 }
 
-func (g *group) look() {
-	signal(g.wake)
-	signal(g.duty)
+func (g *group) wake() {
+	signal(g.wakeServe)
+	signal(g.wakeManager)
 }
 
-func (g *group) now() state {
+func (g *group) currentState() state {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.state
 }
 
-func (g *group) seat() seat { return g.now().seat }
+func (g *group) membership() membership { return g.currentState().membership }
 
-func (g *group) set(change func(*state)) {
+func (g *group) update(change func(*state)) {
 	g.mu.Lock()
 	change(&g.state)
 	g.mu.Unlock()
-	signal(g.r.wake) // the note may be another one
+	signal(g.r.wake) // the note may have changed
 }
 
-// saveSeat changes the seat, first on disk and then in memory.
-func (g *group) saveSeat(change func(*seat)) error {
-	s := g.seat()
+// saveMembership changes the membership, first on disk and then in memory.
+func (g *group) saveMembership(change func(*membership)) error {
+	s := g.membership()
 	change(&s)
 	if err := s.write(g.r.dir(g.id)); err != nil {
 		return err
 	}
-	g.set(func(now *state) { now.seat = s })
+	g.update(func(st *state) { st.membership = s })
 	return nil
 }
 
@@ -109,7 +109,7 @@ func (g *group) run(ctx context.Context) {
 		opened := time.Now()
 		err := g.serve(ctx)
 		if errors.Is(err, errRemoved) || errors.Is(err, errUnused) {
-			g.leave()
+			g.removeCopy()
 			return
 		}
 		if err == nil {
@@ -119,11 +119,11 @@ func (g *group) run(ctx context.Context) {
 			continue
 		}
 		g.log.Error("failed to open the copy of a replicated journal", "err", err)
-		g.set(func(now *state) { now.fault = err.Error() })
+		g.update(func(st *state) { st.fault = err.Error() })
 		if errors.Is(err, raftstore.ErrDamaged) {
 			g.log.Warn("discarding the damaged copy of a replicated journal, other nodes will send a new one")
-			if err := g.saveSeat(func(s *seat) { s.Damaged = true }); err != nil {
-				g.log.Error("failed to give up a copy", "err", err)
+			if err := g.saveMembership(func(s *membership) { s.Damaged = true }); err != nil {
+				g.log.Error("failed to mark the copy of a journal as damaged", "err", err)
 			}
 		}
 		sleep(ctx, retryOpen)
@@ -133,31 +133,31 @@ func (g *group) run(ctx context.Context) {
 // serve opens the member, follows the leader, and leads when elected. It returns when it loses the leadership, because the journal
 // must then be read again from the group's committed state.
 func (g *group) serve(ctx context.Context) error {
-	s := g.seat()
+	s := g.membership()
 	if s.Damaged {
 		return g.awaitRemoval(ctx)
 	}
-	member, replica, err := g.o.Open(s.Server, g.files(), g.look)
+	member, replica, err := g.o.Open(s.Server, g.memberDir(), g.wake)
 	if err != nil {
 		return err
 	}
-	if err = begin(s, member); err == nil {
-		err = g.takePart(ctx, member, replica)
+	if err = foundIfNew(s, member); err == nil {
+		err = g.followAndLead(ctx, member, replica)
 	}
-	g.set(func(now *state) { now.member, now.copy = nil, nil })
+	g.update(func(st *state) { st.member, st.replica = nil, nil })
 	if err := replica.Close(); err != nil {
 		g.log.Warn("failed to close a replicated journal", "err", err)
 	}
 	return err
 }
 
-// begin founds the group of a new journal.
-func begin(s seat, m Member) error {
+// foundIfNew founds the group of a new journal.
+func foundIfNew(s membership, m Member) error {
 	switch {
 	case m.HasState():
 	case s.Joined:
 		return fmt.Errorf("%w: its files are gone", raftstore.ErrDamaged)
-	case s.own():
+	case s.isOwner():
 		if err := m.Found(); errors.Is(err, raftstore.ErrDamaged) {
 			return errRemoved // it never held anything, and a new journal replaces it
 		} else if err != nil {
@@ -168,20 +168,20 @@ func begin(s seat, m Member) error {
 	return nil
 }
 
-func (g *group) takePart(ctx context.Context, member Member, replica Replica) error {
+func (g *group) followAndLead(ctx context.Context, member Member, replica Replica) error {
 	ctx, end := context.WithCancelCause(ctx)
-	g.set(func(now *state) { now.member, now.copy, now.end, now.fault = member, replica, end, "" })
-	if g.seat().Ended != 0 {
+	g.update(func(st *state) { st.member, st.replica, st.end, st.fault = member, replica, end, "" })
+	if g.membership().Ended != 0 {
 		end(errRemoved)
 	}
-	var duties sync.WaitGroup
-	duties.Go(func() { g.tend(ctx, end, member, replica) })
+	var managing sync.WaitGroup
+	managing.Go(func() { g.manage(ctx, end, member, replica) })
 	err := g.follow(ctx, member)
 	if err == nil && ctx.Err() == nil {
 		err = g.lead(ctx, member, replica)
 	}
 	end(nil)
-	duties.Wait()
+	managing.Wait()
 	switch why := context.Cause(ctx); {
 	case errors.Is(why, errRemoved):
 		return why
@@ -189,25 +189,25 @@ func (g *group) takePart(ctx context.Context, member Member, replica Replica) er
 		return err
 	}
 	members := member.Status().Members
-	if err := g.saveSeat(func(s *seat) { s.Ended = time.Now().Unix() }); err != nil {
+	if err := g.saveMembership(func(s *membership) { s.Ended = time.Now().Unix() }); err != nil {
 		return err
 	}
-	g.dropAt(members)
+	g.dropOnOthers(members)
 	return errUnused
 }
 
-// follow returns when this member leads and the group is safe, or ctx is done.
+// follow returns when this member leads and the group can accept messages, or ctx is done.
 func (g *group) follow(ctx context.Context, member Member) error {
-	for !member.Leads() || !g.safe(member) {
-		if !g.seat().Joined && member.HasState() {
-			if err := g.saveSeat(func(s *seat) { s.Joined = true }); err != nil {
+	for !member.Leads() || !g.canAcceptMessages(member) {
+		if !g.membership().Joined && member.HasState() {
+			if err := g.saveMembership(func(s *membership) { s.Joined = true }); err != nil {
 				return err
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-g.wake:
+		case <-g.wakeServe:
 		}
 		if err := member.Failure(); err != nil {
 			return err
@@ -218,7 +218,7 @@ func (g *group) follow(ctx context.Context, member Member) error {
 
 // lead delivers the messages of the journal until another member leads it, or ctx is done.
 func (g *group) lead(ctx context.Context, member Member, replica Replica) error {
-	s, term := g.seat(), member.Status().Term
+	s, term := g.membership(), member.Status().Term
 	j, err := replica.Lead(ctx)
 	if err != nil {
 		if ctx.Err() == nil && member.Leads() {
@@ -226,13 +226,13 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 		}
 		return nil
 	}
-	if err := g.o.Broker.AddJournal(g.id, j, s.Replicas, s.own()); err != nil {
+	if err := g.o.Broker.AddJournal(g.id, j, s.Replicas, s.isOwner()); err != nil {
 		return fmt.Errorf("deliver messages: %w", err)
 	}
-	g.log.Info("this node leads a replicated journal", "own", s.own())
-	g.set(func(now *state) { now.added = true })
+	g.log.Info("this node leads a replicated journal", "own", s.isOwner())
+	g.update(func(st *state) { st.delivering = true })
 	defer func() {
-		g.set(func(now *state) { now.added = false })
+		g.update(func(st *state) { st.delivering = false })
 		g.o.Broker.RemoveJournal(g.id) // so that nothing more is published to it
 	}()
 	for lost := false; !lost && member.Leads() && member.Status().Term == term; { // another node may have led meanwhile
@@ -241,24 +241,24 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 			return nil
 		case <-replica.Lost():
 			lost = true
-		case <-g.wake:
+		case <-g.wakeServe:
 		}
 	}
-	g.log.Info("this node no longer leads a replicated journal", "own", s.own())
+	g.log.Info("this node no longer leads a replicated journal", "own", s.isOwner())
 	return nil
 }
 
-// files returns the directory of this member.
-func (g *group) files() string {
-	s := g.seat()
+// memberDir returns the directory of this member.
+func (g *group) memberDir() string {
+	s := g.membership()
 	return filepath.Join(g.r.dir(g.id), ServerName(s.Server))
 }
 
-// safe reports whether the group may accept messages: a committed entry is on the disks of a majority, and the death of a member does
+// canAcceptMessages reports whether a committed entry would be on the disks of a majority, so that the death of a member does
 // not stop the group. A new group is smaller than its policy asks for, and first waits for the live nodes to join. A group without its
-// owner gets no publishes, so it is always safe.
-func (g *group) safe(m Member) bool {
-	voters, live, owned, s := 0, 0, false, g.seat()
+// owner gets no publishes, so the answer is always true.
+func (g *group) canAcceptMessages(m Member) bool {
+	voters, live, owned, s := 0, 0, false, g.membership()
 	for _, one := range m.Status().Members {
 		if one.Voter {
 			voters++
@@ -270,17 +270,17 @@ func (g *group) safe(m Member) bool {
 			live++
 		}
 	}
-	young := time.Since(time.Unix(s.Since, 0)) < 2*settled
+	young := time.Since(time.Unix(s.Since, 0)) < 2*gossipDelay
 	return !owned || voters > s.Replicas/2 && (!young || voters >= min(s.Replicas, live))
 }
 
 // needed reports whether messages would be delayed or lost without this node. In doubt they would.
 func (g *group) needed(nodes map[string]Node) bool {
-	now := g.now()
-	if now.member == nil { // unless the copy is of no use, it is being opened, as after each loss of the leadership
-		return now.Ended == 0 && !now.Damaged && now.fault == ""
+	s := g.currentState()
+	if s.member == nil { // unless the copy is of no use, it is being opened, as after each loss of the leadership
+		return s.Ended == 0 && !s.Damaged && s.fault == ""
 	}
-	st := now.member.Status()
+	st := s.member.Status()
 	voters, others, gone := 0, 0, 0
 	for _, one := range st.Members {
 		if one.Voter {
@@ -293,18 +293,18 @@ func (g *group) needed(nodes map[string]Node) bool {
 		}
 	}
 	deciding := 2*others <= voters
-	if st.Unapplied || !now.copy.Idle() { // a copy that is opened without a majority cannot apply its log, and so looks empty
-		return deciding || now.member.Leads()
+	if st.Unapplied || !s.replica.Idle() { // a copy that is opened without a majority cannot apply its log, and so looks empty
+		return deciding || s.member.Leads()
 	}
 	// Messages may come at any moment. An empty journal is left without a majority only if it has lost that for good, or if the mesh
 	// is shrinking.
 	return deciding && 2*gone < voters && len(candidates(st, nodes)) > 0
 }
 
-// leave removes the copy. The seat of a journal that has ended stays, to tell members that were away.
-func (g *group) leave() {
-	gone := g.files()
-	ended := g.seat().Ended != 0
+// removeCopy removes the copy. The membership file of a journal that has ended stays, to tell members that were away.
+func (g *group) removeCopy() {
+	gone := g.memberDir()
+	ended := g.membership().Ended != 0
 	if !ended {
 		gone = g.r.dir(g.id)
 	}

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	gathering  = time.Second           // a new journal waits this long for nodes that start with this one and may be in other zones
-	settled    = 5 * time.Second       // how long a condition must hold before it counts, because gossip takes a moment
-	leaving    = 15 * time.Second      // a node that drains for longer is not just restarting
-	catchUp    = 50 * time.Millisecond // between checks of a new member
-	spareGrace = time.Minute           // a spare that is dead for longer is replaced by another one
-	pauseTime  = 2 * time.Second       // for consumers to answer messages in flight before a leadership transfer
-	mostPause  = 10 * time.Minute      // longest wait between two attempts at a transfer
+	inviteDelay  = time.Second           // a new journal waits this long for nodes that start with this one and may be in other zones
+	gossipDelay  = 5 * time.Second       // how long a condition must hold before it counts, because gossip takes a moment
+	drainGrace   = 15 * time.Second      // a node that drains for longer is not just restarting
+	catchUpCheck = 50 * time.Millisecond // between checks of a new member
+	spareGrace   = time.Minute           // a spare that is dead for longer is replaced by another one
+	pauseTimeout = 2 * time.Second       // for consumers to answer messages in flight before a leadership transfer
+	maxBackoff   = 10 * time.Minute      // longest wait between two attempts at a transfer
 )
 
-// tender manages a group's membership and leadership. One goroutine uses it.
-type tender struct {
+// manager manages a group's membership and leadership. One goroutine uses it.
+type manager struct {
 	g        *group
 	end      context.CancelCauseFunc // removes this node's copy
 	member   Member
@@ -31,89 +31,91 @@ type tender struct {
 	takeover takeover
 	since    raftstore.Times
 	nextTry  time.Time     // to transfer the leadership back to the owner
-	pause    time.Duration // before the try after that
+	backoff  time.Duration // before the try after that
 	warned   bool          // that there is no majority
 }
 
-// tend runs a tender for the group until ctx is done.
-func (g *group) tend(ctx context.Context, end context.CancelCauseFunc, m Member, r Replica) {
-	t := &tender{g: g, end: end, member: m, replica: r, takeover: takeover{g: g}, since: raftstore.Times{}}
+// manage runs a manager for the group until ctx is done.
+func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Member, r Replica) {
+	mg := &manager{g: g, end: end, member: m, replica: r, takeover: takeover{g: g}, since: raftstore.Times{}}
 	timer := time.NewTimer(tick)
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		next := tick
 		if m.Leads() {
-			if t.lead(ctx) {
-				next = catchUp
+			if mg.lead(ctx) {
+				next = catchUpCheck
 			}
 		} else {
-			if soon := t.takeover.check(ctx, m); soon > 0 {
+			if soon := mg.takeover.check(ctx, m); soon > 0 {
 				next = min(next, soon)
 			}
-			t.follow(ctx)
+			mg.follow(ctx)
 		}
 		timer.Reset(next)
 		select {
 		case <-ctx.Done():
-		case <-g.duty:
+		case <-g.wakeManager:
 		case <-timer.C:
-			signal(g.wake) // raft does not signal every change, such as that of the voters
+			signal(g.wakeServe) // raft does not signal every change, such as that of the voters
 		}
 	}
 }
 
 // follow detects that this member was removed from the group, and warns once if there is no majority.
-func (t *tender) follow(ctx context.Context) {
-	st, server := t.member.Status(), t.g.seat().Server
+func (mg *manager) follow(ctx context.Context) {
+	st, server := mg.member.Status(), mg.g.membership().Server
 	outside := !slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == server })
-	t.warned = t.warned && st.Leader == ""
-	if t.since.Lasts("alone", st.Leader == "" || outside) < 2*settled {
+	mg.warned = mg.warned && st.Leader == ""
+	if mg.since.Lasts("alone", st.Leader == "" || outside) < 2*gossipDelay {
 		return
 	}
-	delete(t.since, "alone") // ask again later
+	delete(mg.since, "alone") // ask again later
 	switch {
-	case t.g.isRemoved(ctx):
-		t.end(errRemoved)
-	case st.Leader == "" && !t.warned:
-		t.warned = true
-		t.g.log.Warn("a replicated journal has no majority, so its messages wait for the nodes with the other copies; nsqmesh journal status names them")
+	case mg.g.isRemoved(ctx):
+		mg.end(errRemoved)
+	case st.Leader == "" && !mg.warned:
+		mg.warned = true
+		mg.g.log.Warn("a replicated journal has no majority, so its messages wait for the nodes with the other copies; " +
+			"nsqmesh journal status names them")
 	}
 }
 
 // lead performs one of the leader's tasks: a leadership transfer or a change of members. It reports whether there may soon be more to
 // do.
-func (t *tender) lead(ctx context.Context) (more bool) {
-	st, nodes := t.member.Status(), t.g.r.nodes()
-	if to, now := t.successor(st, nodes); to != "" {
-		t.transferLeadership(ctx, to, now)
+func (mg *manager) lead(ctx context.Context) (more bool) {
+	st, nodes := mg.member.Status(), mg.g.r.nodes()
+	if to, must := mg.successor(st, nodes); to != "" {
+		mg.transferLeadership(ctx, to, must)
 		return false
 	}
-	s := t.g.seat()
-	r := raftstore.Roster{Servers: t.seats(st, nodes), Voters: s.Replicas, MinVoters: s.Replicas/2 + 1} // no entry may ever be on only one disk
+	s := mg.g.membership()
+	// No entry may ever be on only one disk.
+	r := raftstore.Roster{Servers: mg.serverStates(st, nodes), Voters: s.Replicas, MinVoters: s.Replicas/2 + 1}
 	what, server := r.Decide()
 	more = slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return !m.Voter })
 	var err error
 	switch {
-	case what == raftstore.AddSpare && time.Since(time.Unix(s.Since, 0)) > gathering:
-		err = t.invite(ctx, st, nodes)
+	case what == raftstore.AddSpare && time.Since(time.Unix(s.Since, 0)) > inviteDelay:
+		err = mg.invite(ctx, st, nodes)
 	case server != "":
-		if err = t.member.Change(what, server); err == nil && what == raftstore.RemoveServer {
-			t.g.log.Info("member removed from a replicated journal", "node", nodes[NodeOf(server)].Name, "server", server)
+		if err = mg.member.Change(what, server); err == nil && what == raftstore.RemoveServer {
+			mg.g.log.Info("member removed from a replicated journal", "node", nodes[NodeOf(server)].Name, "server", server)
 		}
 	}
 	if err != nil && ctx.Err() == nil {
-		t.g.log.Warn("failed to change the members of a replicated journal", "err", err)
+		mg.g.log.Warn("failed to change the members of a replicated journal", "err", err)
 	}
 	owned := slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == s.Owner })
-	needed := owned && (!s.own() || slices.Contains(t.g.o.Wanted(), s.Replicas))
-	if t.since.Lasts("unused", !needed && t.g.now().added && t.replica.Idle()) > 2*settled {
-		t.end(errUnused)
+	needed := owned && (!s.isOwner() || slices.Contains(mg.g.o.Wanted(), s.Replicas))
+	if mg.since.Lasts("unused", !needed && mg.g.currentState().delivering && mg.replica.Idle()) > 2*gossipDelay {
+		mg.end(errUnused)
 	}
 	return more && err == nil
 }
 
-// seats combines what raft, the mesh and the leader's memory know of the members.
-func (t *tender) seats(st raftstore.MemberStatus, nodes map[string]Node) (all []raftstore.ServerState) {
+// serverStates combines what raft, the mesh and the leader's memory know of the members.
+func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node) (all []raftstore.ServerState) {
 	names := map[string]bool{} // of live nodes
 	for _, n := range nodes {
 		if n.Alive {
@@ -122,19 +124,21 @@ func (t *tender) seats(st raftstore.MemberStatus, nodes map[string]Node) (all []
 	}
 	for _, m := range st.Members {
 		node, known := nodes[NodeOf(m.Server)]
-		server, letters := node.copyOf(t.g.id)
+		server, letters := node.copyOf(mg.g.id)
 		has := server == m.Server
-		self := m.Server == t.g.seat().Server
-		grace := t.g.o.Grace
+		self := m.Server == mg.g.membership().Server
+		grace := mg.g.o.Grace
 		if !m.Voter {
 			grace = min(grace, spareGrace)
 		}
 		replaced := !node.Alive && names[node.Name]
 		all = append(all, raftstore.ServerState{
 			Server: m.Server, Voter: m.Voter, Alive: node.Alive, Ready: m.InStep,
-			Gone: !self && (t.since.Lasts("unknown "+m.Server, !known || replaced) > settled || node.Alive && has && strings.ContainsRune(letters, noteLeaving) ||
-				t.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < mostAnnounced) > 2*settled),
-			Overdue: !self && (t.since.Lasts("dead "+m.Server, !node.Alive) > grace || t.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > leaving),
+			Gone: !self && (mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay ||
+				node.Alive && has && strings.ContainsRune(letters, noteDamaged) ||
+				mg.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < maxAnnounced) > 2*gossipDelay),
+			Overdue: !self && (mg.since.Lasts("dead "+m.Server, !node.Alive) > grace ||
+				mg.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > drainGrace),
 		})
 	}
 	return all
@@ -152,7 +156,7 @@ func candidates(st raftstore.MemberStatus, nodes map[string]Node) (all []Node) {
 }
 
 // invite finds a node for another member: in a zone that has fewest of them, and with few copies.
-func (t *tender) invite(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) error {
+func (mg *manager) invite(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) error {
 	zones := map[string]int{}
 	for _, m := range st.Members {
 		if n := nodes[NodeOf(m.Server)]; n.Alive {
@@ -160,42 +164,42 @@ func (t *tender) invite(ctx context.Context, st raftstore.MemberStatus, nodes ma
 		}
 	}
 	all := candidates(st, nodes)
-	order := func(n Node) uint32 { return crc32.ChecksumIEEE([]byte(t.g.id + n.ID)) } // random, but the same for one journal
+	order := func(n Node) uint32 { return crc32.ChecksumIEEE([]byte(mg.g.id + n.ID)) } // random, but the same for one journal
 	slices.SortFunc(all, func(a, b Node) int {
 		return cmp.Or(cmp.Compare(zones[a.Zone], zones[b.Zone]), cmp.Compare(a.copies(), b.copies()), cmp.Compare(order(a), order(b)))
 	})
-	s := t.g.seat()
+	s := mg.g.membership()
 	var failed []string
 	for _, c := range all {
-		one, cancel := context.WithTimeout(ctx, invitePatience)
-		a, err := t.g.r.ask(one, c.ID, request{Do: doInvite, ID: s.ID, Owner: s.Owner, Replicas: s.Replicas})
+		one, cancel := context.WithTimeout(ctx, inviteTimeout)
+		a, err := mg.g.r.ask(one, c.ID, request{Do: doInvite, ID: s.ID, Owner: s.Owner, Replicas: s.Replicas})
 		cancel()
 		if err != nil {
 			failed = append(failed, fmt.Sprintf("%s: %v", c.Name, err))
 			continue
 		}
-		if err := t.member.Change(raftstore.AddSpare, a.Server); err != nil {
+		if err := mg.member.Change(raftstore.AddSpare, a.Server); err != nil {
 			return err
 		}
-		t.g.log.Info("member added to a replicated journal", "node", c.Name, "server", a.Server)
+		mg.g.log.Info("member added to a replicated journal", "node", c.Name, "server", a.Server)
 		return nil
 	}
 	if len(failed) > 0 {
-		return fmt.Errorf("no node takes a copy: %s", strings.Join(failed, "; "))
+		return fmt.Errorf("no node accepted a copy: %s", strings.Join(failed, "; "))
 	}
 	return nil
 }
 
 // successor returns the member that should lead instead of this one: the owner, when it has been back for a while, or any if this
-// node is about to stop. now reports that the transfer must happen even if consumers do not answer in time.
-func (t *tender) successor(st raftstore.MemberStatus, nodes map[string]Node) (server string, now bool) {
-	s := t.g.seat()
-	if to := t.g.drainSuccessor(st, nodes); to != "" {
+// node is about to stop. must reports that the transfer must happen even if consumers do not answer in time.
+func (mg *manager) successor(st raftstore.MemberStatus, nodes map[string]Node) (server string, must bool) {
+	s := mg.g.membership()
+	if to := mg.g.drainSuccessor(st, nodes); to != "" {
 		return to, true
 	}
 	i := slices.IndexFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == s.Owner })
-	back := i >= 0 && !s.own() && mayLead(st.Members[i], nodes)
-	if t.since.Lasts("owner", back) > settled && !time.Now().Before(t.nextTry) {
+	back := i >= 0 && !s.isOwner() && mayLead(st.Members[i], nodes)
+	if mg.since.Lasts("owner", back) > gossipDelay && !time.Now().Before(mg.nextTry) {
 		return s.Owner, false
 	}
 	return "", false
@@ -212,7 +216,7 @@ func (g *group) drainSuccessor(st raftstore.MemberStatus, nodes map[string]Node)
 	if !g.r.yielding.Load() && !nodes[g.o.Node].Draining {
 		return ""
 	}
-	s := g.seat()
+	s := g.membership()
 	var found raftstore.ReplicaStatus
 	for _, m := range st.Members {
 		if m.Server != s.Server && mayLead(m, nodes) && (found.Server == "" || m.Server == s.Owner || found.Server != s.Owner && m.Behind < found.Behind) {
@@ -224,36 +228,36 @@ func (g *group) drainSuccessor(st raftstore.MemberStatus, nodes map[string]Node)
 
 // canYield reports whether this member leads and another one could.
 func (g *group) canYield() bool {
-	m := g.now().member
+	m := g.currentState().member
 	return m != nil && m.Leads() && g.drainSuccessor(m.Status(), g.r.nodes()) != ""
 }
 
 // transferLeadership transfers the leadership once consumers have answered the journal's messages in flight, so that nothing is
 // delivered twice. If they take too long, it transfers only if must is set.
-func (t *tender) transferLeadership(ctx context.Context, to string, must bool) {
-	g := t.g
-	added := g.now().added
+func (mg *manager) transferLeadership(ctx context.Context, to string, must bool) {
+	g := mg.g
+	added := g.currentState().delivering
 	name := g.r.nodes()[NodeOf(to)].Name
 	if added {
-		patience, cancel := context.WithTimeout(ctx, pauseTime)
-		err := g.o.Broker.PauseJournal(patience, g.id)
+		pause, cancel := context.WithTimeout(ctx, pauseTimeout)
+		err := g.o.Broker.PauseJournal(pause, g.id)
 		cancel()
 		if err != nil && !must {
 			g.o.Broker.ResumeJournal(g.id)
-			t.pause = min(max(2*t.pause, 2*settled), mostPause)
-			t.nextTry = time.Now().Add(t.pause)
-			g.log.Info("postponed returning a journal to its owner, consumers are busy", "owner", name, "again", t.pause)
+			mg.backoff = min(max(2*mg.backoff, 2*gossipDelay), maxBackoff)
+			mg.nextTry = time.Now().Add(mg.backoff)
+			g.log.Info("postponed returning a journal to its owner, consumers are busy", "owner", name, "again", mg.backoff)
 			return
 		}
 	}
-	if err := t.member.Transfer(ctx, to); err != nil && ctx.Err() == nil && t.member.Leads() {
+	if err := mg.member.Transfer(ctx, to); err != nil && ctx.Err() == nil && mg.member.Leads() {
 		if added {
 			g.o.Broker.ResumeJournal(g.id)
 		}
-		t.nextTry = time.Now().Add(2 * settled)
-		g.log.Warn("failed to give the leadership of a replicated journal to another node", "node", name, "err", err)
+		mg.nextTry = time.Now().Add(2 * gossipDelay)
+		g.log.Warn("failed to transfer the leadership of a replicated journal", "node", name, "err", err)
 		return
 	}
-	t.pause = 0
+	mg.backoff = 0
 	g.log.Info("leadership of a replicated journal transferred", "node", name)
 }

@@ -18,22 +18,24 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// reality holds real raft groups and journals, on a simulated network.
-type reality struct {
+// realGroups holds real raft groups and journals, on a simulated network.
+type realGroups struct {
 	net *simnet.Network
 
 	mu    sync.Mutex
 	ports map[string]int             // by server
-	led   map[*host]*journal.Journal // its own one, if it leads that
+	led   map[*host]*journal.Journal // the host's own journal, while it leads it
 }
 
-func newReality() *reality {
-	return &reality{net: simnet.New(1), ports: map[string]int{}, led: map[*host]*journal.Journal{}}
+func newRealGroups() *realGroups {
+	return &realGroups{net: simnet.New(1), ports: map[string]int{}, led: map[*host]*journal.Journal{}}
 }
 
-func (r *reality) host(name string) *simnet.Host { return r.net.Host(fmt.Sprint("10.3.0.", name[0])) }
+func (r *realGroups) host(name string) *simnet.Host {
+	return r.net.Host(fmt.Sprint("10.3.0.", name[0]))
+}
 
-func (r *reality) address(server string) string {
+func (r *realGroups) address(server string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ports[server] == 0 {
@@ -42,7 +44,7 @@ func (r *reality) address(server string) string {
 	return fmt.Sprintf("10.3.0.%d:%d", server[0], r.ports[server])
 }
 
-func (r *reality) open(h *host, server, dir string, changed func()) (Member, Replica, error) {
+func (r *realGroups) open(h *host, server, dir string, changed func()) (Member, Replica, error) {
 	machine := r.host(h.node.Name)
 	var member *raftstore.Member
 	replica, err := journal.OpenReplica(journal.ReplicaOptions{
@@ -70,14 +72,14 @@ func (r *reality) open(h *host, server, dir string, changed func()) (Member, Rep
 	return member, replica, nil
 }
 
-func (r *reality) lead(h *host, own *journal.Journal) {
+func (r *realGroups) lead(h *host, own *journal.Journal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.led[h] = own
 }
 
 // publish publishes on a node as its broker does, to its own journal.
-func (r *reality) publish(h *host) error {
+func (r *realGroups) publish(h *host) error {
 	r.mu.Lock()
 	to := r.led[h]
 	r.mu.Unlock()
@@ -87,12 +89,12 @@ func (r *reality) publish(h *host) error {
 	return to.Topic("orders").Publish([]message.Message{{ID: 1, Body: "x"}})
 }
 
-// TestNodesTakeMessagesWhileOthersDie kills one of three nodes as soon as the last one is back. A publish on the other two is to succeed,
+// TestPublishesSucceedWhileNodesDie kills one of three nodes as soon as the previous one is back. A publish on the other two must succeed,
 // there or on the next node.
-func TestNodesTakeMessagesWhileOthersDie(t *testing.T) {
+func TestPublishesSucceedWhileNodesDie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		w.real = newReality()
+		w := newTestMesh(t, 3)
+		w.real = newRealGroups()
 		names := []string{"a", "b", "c"}
 		for _, name := range names {
 			w.boot(name)
@@ -120,7 +122,7 @@ func TestNodesTakeMessagesWhileOthersDie(t *testing.T) {
 }
 
 // keepPublishing publishes on a node as long as it is alive, and otherwise on the next one, as nodes do.
-func (w *world) keepPublishing(ctx context.Context, name string) {
+func (w *testMesh) keepPublishing(ctx context.Context, name string) {
 	alive := func(name string) bool {
 		return slices.ContainsFunc(w.list(), func(n Node) bool { return n.Name == name && n.Alive })
 	}
@@ -137,7 +139,7 @@ func (w *world) keepPublishing(ctx context.Context, name string) {
 				continue
 			}
 			if took := time.Since(last); took > 3*time.Second {
-				w.t.Errorf("%s took no message for %v", name, took)
+				w.t.Errorf("%s accepted no message for %v, want at most 3s", name, took)
 			}
 			last = time.Now()
 			break

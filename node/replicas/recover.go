@@ -17,10 +17,10 @@ var ErrNoCopy = errors.New("no copy of that journal")
 
 // Copies returns the journals of which a stopped node has a copy.
 func Copies(dataPath string) (ids []string, err error) {
-	names, err := filepath.Glob(filepath.Join(dataPath, folder, "*", seatFile))
+	names, err := filepath.Glob(filepath.Join(dataPath, replicasDir, "*", membershipFile))
 	for _, name := range names {
 		dir := filepath.Dir(name)
-		if s, err := readSeat(dir); err == nil && s.Ended == 0 && s.Joined {
+		if s, err := readMembership(dir); err == nil && s.Ended == 0 && s.Joined {
 			if _, err := os.Stat(filepath.Join(dir, ServerName(s.Server))); err == nil {
 				ids = append(ids, s.ID)
 			}
@@ -35,18 +35,18 @@ func Recover(dataPath, id string) error {
 	if all, err := Copies(dataPath); err != nil || !slices.Contains(all, id) {
 		return errors.Join(fmt.Errorf("%w: %s", ErrNoCopy, id), err)
 	}
-	old := filepath.Join(dataPath, folder, id)
-	s, err := readSeat(old)
+	old := filepath.Join(dataPath, replicasDir, id)
+	s, err := readMembership(old)
 	if err != nil {
 		return err
 	}
 	from := filepath.Join(old, ServerName(s.Server))
 	s.ID, s.Server, s.Since, s.Damaged = newID(), NodeOf(s.Server)+"/"+newID(), time.Now().Unix(), false
-	next := filepath.Join(dataPath, folder, s.ID)
+	next := filepath.Join(dataPath, replicasDir, s.ID)
 	if err := raftstore.RecoverMember(filepath.Join(from, "log"), s.Server); err != nil {
 		return err
 	}
-	// A crash in between leaves the files in one of the two places, with a seat that names them.
+	// A crash in between leaves the files in one of the two places, with a membership file that names them.
 	if err := s.write(next); err != nil {
 		return err
 	}

@@ -101,8 +101,8 @@ type Replicas struct {
 }
 
 const (
-	tick     = time.Second
-	endedFor = 30 * 24 * time.Hour // how long a node remembers that a journal has ended, for members that were away
+	tick          = time.Second
+	rememberEnded = 30 * 24 * time.Hour // how long a node remembers that a journal has ended, for members that were away
 )
 
 // New returns Replicas that do nothing before Run.
@@ -114,7 +114,7 @@ func New(o Options) *Replicas {
 func (r *Replicas) Look() {
 	signal(r.wake)
 	for _, g := range r.all() {
-		g.look()
+		g.wake()
 	}
 }
 
@@ -141,7 +141,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 	ticks := time.NewTicker(tick)
 	defer ticks.Stop()
 	for {
-		if err := r.found(); err != nil {
+		if err := r.createWanted(); err != nil {
 			r.o.Log.Error("failed to create a replicated journal", "err", err)
 		}
 		r.announce()
@@ -156,19 +156,19 @@ func (r *Replicas) Run(ctx context.Context) error {
 
 // load starts the groups that are on disk.
 func (r *Replicas) load() error {
-	found, err := os.ReadDir(filepath.Join(r.o.DataPath, folder))
+	found, err := os.ReadDir(filepath.Join(r.o.DataPath, replicasDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read replicated journals: %w", err)
 	}
 	for _, d := range found {
 		dir := r.dir(d.Name())
-		s, err := readSeat(dir)
+		s, err := readMembership(dir)
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // created or removed halfway
 			_ = os.RemoveAll(dir)
 		case err != nil:
 			r.o.Log.Error("failed to read a replicated journal, it stays closed", "dir", dir, "err", err)
-		case s.Ended != 0 && time.Since(time.Unix(s.Ended, 0)) > endedFor:
+		case s.Ended != 0 && time.Since(time.Unix(s.Ended, 0)) > rememberEnded:
 			_ = os.RemoveAll(dir)
 		default:
 			r.start(s)
@@ -177,20 +177,21 @@ func (r *Replicas) load() error {
 	return nil
 }
 
-// found creates the journals of this node that policies ask for.
-func (r *Replicas) found() error {
+// createWanted creates the journals of this node that policies ask for.
+func (r *Replicas) createWanted() error {
 	if r.yielding.Load() {
 		return nil
 	}
 	for _, replicas := range r.o.Wanted() {
 		if slices.ContainsFunc(r.all(), func(g *group) bool {
-			s := g.seat()
-			return s.own() && s.Replicas == replicas && s.Ended == 0 && !s.Damaged
+			s := g.membership()
+			return s.isOwner() && s.Replicas == replicas && s.Ended == 0 && !s.Damaged
 		}) {
 			continue
 		}
 		id := newID()
-		s := seat{Format: seatFormat, ID: id, Owner: r.o.Node + "/" + id, Replicas: replicas, Server: r.o.Node + "/" + id, Since: time.Now().Unix()}
+		server := r.o.Node + "/" + id
+		s := membership{Format: membershipFormat, ID: id, Owner: server, Replicas: replicas, Server: server, Since: time.Now().Unix()}
 		if err := r.join(s); err != nil {
 			return err
 		}
@@ -199,10 +200,10 @@ func (r *Replicas) found() error {
 	return nil
 }
 
-// join stores a seat and starts its group.
-func (r *Replicas) join(s seat) error {
+// join stores a membership and starts its group.
+func (r *Replicas) join(s membership) error {
 	err := s.write(r.dir(s.ID))
-	for _, parent := range []string{"", "journal", folder} { // which may be new
+	for _, parent := range []string{"", "journal", replicasDir} { // which may be new
 		err = errors.Join(err, files.SyncDir(filepath.Join(r.o.DataPath, parent)))
 	}
 	if err != nil {
@@ -212,13 +213,13 @@ func (r *Replicas) join(s seat) error {
 	return nil
 }
 
-// folder is the directory of the copies, relative to the data directory.
-var folder = filepath.Join("journal", "replicas")
+// replicasDir is the directory of the copies, relative to the data directory.
+var replicasDir = filepath.Join("journal", "replicas")
 
-func (r *Replicas) dir(id string) string { return filepath.Join(r.o.DataPath, folder, id) }
+func (r *Replicas) dir(id string) string { return filepath.Join(r.o.DataPath, replicasDir, id) }
 
 // start runs a group, unless it has ended or Run has.
-func (r *Replicas) start(s seat) {
+func (r *Replicas) start(s membership) {
 	g := newGroup(r, s)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -288,21 +289,21 @@ func sleep(ctx context.Context, d time.Duration) {
 // A note says which copies a node has: a version, and for each copy a space, the journal, a slash, the server without its node,
 // and letters. It fits into 4 KB with 100 copies; more are not announced.
 const (
-	noteVersion   = "1"
-	noteLeaving   = 'x' // the copy is damaged and is to be removed from the group
-	mostAnnounced = 100
+	noteVersion  = "1"
+	noteDamaged  = 'x' // the copy is damaged and is to be removed from the group
+	maxAnnounced = 100
 )
 
 func (r *Replicas) announce() {
 	note := noteVersion
 	for _, g := range r.all() {
-		s := g.seat()
-		if s.Ended != 0 || strings.Count(note, " ") == mostAnnounced {
+		s := g.membership()
+		if s.Ended != 0 || strings.Count(note, " ") == maxAnnounced {
 			continue
 		}
 		note += " " + s.ID + "/" + ServerName(s.Server)
 		if s.Damaged {
-			note += string(noteLeaving)
+			note += string(noteDamaged)
 		}
 	}
 	if note != r.note {
@@ -343,8 +344,8 @@ func newID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// seat is this node's part in a group, as it is on disk.
-type seat struct {
+// membership holds the stored facts about this node's member of a group.
+type membership struct {
 	Format   int    `json:"format"`
 	ID       string `json:"id"`
 	Owner    string `json:"owner"` // the server that founded the group
@@ -357,32 +358,32 @@ type seat struct {
 }
 
 const (
-	seatFormat = 1
-	seatFile   = "group"
+	membershipFormat = 1
+	membershipFile   = "group"
 )
 
-func (s seat) own() bool { return s.Owner == s.Server }
+func (s membership) isOwner() bool { return s.Owner == s.Server }
 
-func readSeat(dir string) (s seat, err error) {
-	b, err := os.ReadFile(filepath.Join(dir, seatFile))
+func readMembership(dir string) (s membership, err error) {
+	b, err := os.ReadFile(filepath.Join(dir, membershipFile))
 	if err != nil {
 		return s, err
 	}
 	if err := json.Unmarshal(b, &s); err != nil {
-		return s, fmt.Errorf("read %s: %w", seatFile, err)
+		return s, fmt.Errorf("read %s: %w", membershipFile, err)
 	}
-	if s.Format != seatFormat || s.ID != filepath.Base(dir) || ServerName(s.Server) == "" {
-		return s, fmt.Errorf("read %s: unknown format", seatFile)
+	if s.Format != membershipFormat || s.ID != filepath.Base(dir) || ServerName(s.Server) == "" {
+		return s, fmt.Errorf("read %s: unknown format", membershipFile)
 	}
 	return s, nil
 }
 
-func (s seat) write(dir string) error {
+func (s membership) write(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create replicated journal: %w", err)
 	}
 	b, _ := json.Marshal(s) // cannot fail
-	if err := files.Replace(filepath.Join(dir, seatFile), b); err != nil {
+	if err := files.Replace(filepath.Join(dir, membershipFile), b); err != nil {
 		return fmt.Errorf("write replicated journal: %w", err)
 	}
 	return nil

@@ -19,14 +19,14 @@ func wait(d time.Duration) {
 
 func TestEachNodeGetsAJournalWithThreeCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a")
+		w := newTestMesh(t, 3, "a")
 		wait(time.Minute)
 		if l := w.leaders(); len(l) != 0 {
-			t.Errorf("a lone node delivers %v, which is on one disk", l)
+			t.Errorf("a lone node delivers %v, want nothing while there is only one copy", l)
 		}
 		for _, j := range w.nodes["a"].replicas.Status() {
 			if text := strings.Join(j.Warnings, "; "); j.Majority || !strings.Contains(text, "1 of 3 copies") || strings.Contains(text, "recover") {
-				t.Errorf("the status of a journal without copies yet: %q", text)
+				t.Errorf("got majority %t and warnings %q, want false and 1 of 3 copies without advice to recover", j.Majority, text)
 			}
 		}
 		w.boot("b")
@@ -35,31 +35,31 @@ func TestEachNodeGetsAJournalWithThreeCopies(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			id := w.journalOf(name)
 			if m := w.members(id); !slices.Equal(m, []string{"a", "b", "c"}) || w.leaders()[id] != name {
-				t.Errorf("the journal of %s is on %v, led by %s", name, m, w.leaders()[id])
+				t.Errorf("the journal of %s is on %v, led by %s; want a, b and c, led by its owner", name, m, w.leaders()[id])
 			}
 		}
 		if l := w.leaders(); len(l) != 3 {
-			t.Errorf("journals: %v", l)
+			t.Errorf("got leaders %v, want 3", l)
 		}
 	})
 }
 
-func TestAJournalThatWasFoundedHalfwayIsReplaced(t *testing.T) {
+func TestHalfCreatedJournalIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "b", "c")
+		w := newTestMesh(t, 3, "b", "c")
 		wait(time.Minute)
-		w.change(func() { w.halfway = true })
+		w.change(func() { w.failFound = true })
 		w.boot("a")
 		wait(time.Minute)
 		if l := w.leaders()[w.journalOf("a")]; l != "a" {
-			t.Errorf("%q leads the journal of a", l)
+			t.Errorf("got leader %q, want a", l)
 		}
 	})
 }
 
-func TestAJournalThatHasJustBegunSurvivesTheEndOfItsOwner(t *testing.T) {
+func TestNewJournalSurvivesTheDeathOfItsOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(0)
 		id := w.journalOf("a")
 		for w.leaders()[id] == "" {
@@ -73,9 +73,9 @@ func TestAJournalThatHasJustBegunSurvivesTheEndOfItsOwner(t *testing.T) {
 	})
 }
 
-func TestAJournalGetsItsCopiesWhileNodesRestartAllTheTime(t *testing.T) {
+func TestJournalGetsCopiesWhileANodeKeepsRestarting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		for range 8 {
 			wait(time.Second)
 			w.kill("c")
@@ -89,9 +89,9 @@ func TestAJournalGetsItsCopiesWhileNodesRestartAllTheTime(t *testing.T) {
 	})
 }
 
-func TestAMemberWithTheWholeLogTakesOverAtOnce(t *testing.T) {
+func TestMemberWithTheWholeLogTakesOverAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
 		id := w.journalOf("a")
 		w.mu.Lock()
@@ -110,9 +110,9 @@ func TestAMemberWithTheWholeLogTakesOverAtOnce(t *testing.T) {
 	})
 }
 
-func TestTheOwnerGetsItsJournalBack(t *testing.T) {
+func TestOwnerGetsItsJournalBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
 		id := w.journalOf("a")
 		w.kill("a")
@@ -124,7 +124,7 @@ func TestTheOwnerGetsItsJournalBack(t *testing.T) {
 		w.boot("a")
 		wait(30 * time.Second)
 		if got := w.leaders()[id]; got != other {
-			t.Errorf("%q leads although consumers of %s are busy", got, other)
+			t.Errorf("got leader %q, want %s while its consumers are busy", got, other)
 		}
 		w.mu.Lock()
 		if w.nodes[other].paused[id] {
@@ -134,14 +134,14 @@ func TestTheOwnerGetsItsJournalBack(t *testing.T) {
 		w.mu.Unlock()
 		wait(5 * time.Minute)
 		if got := w.leaders()[id]; got != "a" {
-			t.Errorf("%q leads", got)
+			t.Errorf("got leader %q, want a", got)
 		}
 	})
 }
 
-func TestAProcessThatRestartsQuicklyIsReplaced(t *testing.T) {
+func TestLeaderIsReplacedAfterAQuickRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
 		id := w.journalOf("a")
 		h := w.nodes["a"]
@@ -153,41 +153,41 @@ func TestAProcessThatRestartsQuicklyIsReplaced(t *testing.T) {
 		w.boot("a") // before anybody has noticed
 		wait(20 * time.Millisecond)
 		if got := w.leaders()[id]; got != "b" && got != "c" {
-			t.Errorf("%q leads", got)
+			t.Errorf("got leader %q, want b or c", got)
 		}
 	})
 }
 
-// TestLateNewsOfALeaderDeposesNobody lets nodes learn late of a new process on the leader's node, when that process already leads.
-func TestLateNewsOfALeaderDeposesNobody(t *testing.T) {
+// TestLateNewsOfARestartCausesNoElection lets nodes learn late of a new process on the leader's node, when that process already leads.
+func TestLateNewsOfARestartCausesNoElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
 		id := w.journalOf("a")
 		term := w.rafts[id].term
 		w.change(func() { w.nodes["a"].node.Instance++ })
 		wait(10 * time.Second)
 		if now := w.rafts[id].term; now != term || w.leaders()[id] != "a" {
-			t.Errorf("%d elections, %q leads", now-term, w.leaders()[id])
+			t.Errorf("got %d elections and leader %q, want 0 and a", now-term, w.leaders()[id])
 		}
 	})
 }
 
-func TestANodeThatIsGoneIsReplaced(t *testing.T) {
+func TestDeadMemberIsReplaced(t *testing.T) {
 	for name, forget := range map[string]bool{"after the grace": false, "once it is forgotten": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 3, "a", "b", "c")
+				w := newTestMesh(t, 3, "a", "b", "c")
 				wait(time.Minute)
 				id := w.journalOf("a")
 				w.mu.Lock()
-				w.messages[id] = 1 // so it is served on
+				w.messages[id] = 1 // so that the journal does not end
 				w.mu.Unlock()
 				w.kill("c")
 				w.boot("d")
 				wait(9 * time.Minute)
 				if m := w.members(id); !slices.Equal(m, []string{"a", "b", "c"}) {
-					t.Fatalf("before the grace: %v", m)
+					t.Fatalf("before the grace got members %v, want a, b and c", m)
 				}
 				if forget {
 					w.forget("c")
@@ -196,22 +196,22 @@ func TestANodeThatIsGoneIsReplaced(t *testing.T) {
 					wait(2 * time.Minute)
 				}
 				if m := w.members(id); !slices.Equal(m, []string{"a", "b", "d"}) {
-					t.Errorf("%v", m)
+					t.Errorf("got members %v, want a, b and d", m)
 				}
 			})
 		})
 	}
 }
 
-func TestANodeIsNeededForWhatItsCopyMayHold(t *testing.T) {
+func TestNodeIsNeededWhileItsCopyMayHoldMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
 		needed := func(want bool, when string) {
 			t.Helper()
 			synctest.Wait()
 			if n := w.nodes["a"].replicas.Needed(); n > 0 != want {
-				t.Errorf("%s: %d journals need the node", when, n)
+				t.Errorf("%s: %d journals need the node, want needed = %t", when, n, want)
 			}
 		}
 		needed(false, "all journals are empty")
@@ -231,9 +231,9 @@ func TestANodeIsNeededForWhatItsCopyMayHold(t *testing.T) {
 	})
 }
 
-func TestAJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
+func TestJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c", "d")
+		w := newTestMesh(t, 3, "a", "b", "c", "d")
 		wait(time.Minute)
 		id := w.journalOf("a")
 		w.mu.Lock()
@@ -244,7 +244,7 @@ func TestAJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 		w.forget("a")
 		wait(5 * time.Minute)
 		if l := w.leaders()[id]; l == "" || len(w.members(id)) != 3 {
-			t.Fatalf("%q serves the journal on %v", l, w.members(id))
+			t.Fatalf("got leader %q and members %v, want a leader and 3 members", l, w.members(id))
 		}
 		w.mu.Lock()
 		w.messages[id] = 0
@@ -256,7 +256,7 @@ func TestAJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 		w.change(func() { w.nodes["a"] = old }) // it comes back, with the old copy
 		w.boot("a")
 		wait(time.Minute)
-		if _, err := os.Stat(filepath.Join(old.dir, folder, id)); err == nil {
+		if _, err := os.Stat(filepath.Join(old.dir, replicasDir, id)); err == nil {
 			t.Error("the old copy is still there")
 		}
 		if now := w.journalOf("a"); now == id || w.leaders()[now] != "a" {
@@ -267,7 +267,7 @@ func TestAJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 
 func TestJournalsEndWithTheirPolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
 		ids := []string{w.journalOf("a"), w.journalOf("b"), w.journalOf("c")}
 		w.kill("c")
@@ -276,32 +276,32 @@ func TestJournalsEndWithTheirPolicy(t *testing.T) {
 		w.boot("c")
 		wait(5 * time.Minute)
 		if l := w.leaders(); len(l) != 0 {
-			t.Errorf("%v", l)
+			t.Errorf("got leaders %v, want none", l)
 		}
 		for name, h := range w.nodes {
 			for _, id := range ids {
-				if files, _ := filepath.Glob(filepath.Join(h.dir, folder, id, "*")); len(files) > 1 {
-					t.Errorf("%s: %v", name, files)
+				if files, _ := filepath.Glob(filepath.Join(h.dir, replicasDir, id, "*")); len(files) > 1 {
+					t.Errorf("%s has files %v, want at most the membership file", name, files)
 				}
 			}
 			if h.node.Note != noteVersion {
-				t.Errorf("%s announces %s", name, h.node.Note)
+				t.Errorf("%s announces %q, want no copies", name, h.node.Note)
 			}
 		}
 		w.change(func() { w.wanted = []int{3} })
 		wait(time.Minute)
 		if l := w.leaders(); len(l) != 3 {
-			t.Errorf("%v", l)
+			t.Errorf("got leaders %v, want 3", l)
 		}
 	})
 }
 
-func TestADamagedCopyIsReplaced(t *testing.T) {
-	for name, damage := range map[string]func(w *world, r *raft, server string){
-		"found while it runs": func(w *world, r *raft, server string) {
+func TestDamagedCopyIsReplaced(t *testing.T) {
+	for name, damage := range map[string]func(w *testMesh, r *fakeGroup, server string){
+		"found while it runs": func(w *testMesh, r *fakeGroup, server string) {
 			w.change(func() { r.open[server].broken = raftstore.ErrDamaged })
 		},
-		"files that are gone": func(w *world, r *raft, server string) {
+		"files that are gone": func(w *testMesh, r *fakeGroup, server string) {
 			w.kill("b")
 			w.mu.Lock()
 			delete(r.disks, server)
@@ -311,7 +311,7 @@ func TestADamagedCopyIsReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 3, "a", "b", "c")
+				w := newTestMesh(t, 3, "a", "b", "c")
 				wait(time.Minute)
 				id := w.journalOf("a")
 				r := w.rafts[id]
@@ -321,9 +321,9 @@ func TestADamagedCopyIsReplaced(t *testing.T) {
 				wait(time.Minute)
 				again := slices.ContainsFunc(r.members, func(m raftstore.ReplicaStatus) bool { return m.Server == broken })
 				if m := w.members(id); again || !slices.Equal(m, []string{"a", "b", "c"}) {
-					t.Errorf("%v, with the damaged one: %t", m, again)
+					t.Errorf("got members %v (damaged one among them: %t), want a, b and c without it", m, again)
 				}
-				if _, err := os.Stat(filepath.Join(w.nodes["b"].dir, folder, id, ServerName(broken))); err == nil {
+				if _, err := os.Stat(filepath.Join(w.nodes["b"].dir, replicasDir, id, ServerName(broken))); err == nil {
 					t.Error("the damaged copy is still there")
 				}
 			})
@@ -331,29 +331,29 @@ func TestADamagedCopyIsReplaced(t *testing.T) {
 	}
 }
 
-func TestANodeThatStopsGivesItsJournalsAway(t *testing.T) {
+func TestStoppingNodeTransfersLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b", "c")
+		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
 		id := w.journalOf("a")
 		w.nodes["a"].replicas.Yield(t.Context())
 		wait(0)
 		if l := w.leaders()[id]; l != "b" && l != "c" {
-			t.Errorf("%q leads", l)
+			t.Errorf("got leader %q, want b or c", l)
 		}
 		w.kill("b")
 		w.kill("c")
 		begin := time.Now()
 		w.nodes["a"].replicas.Yield(t.Context())
 		if time.Since(begin) > time.Second {
-			t.Error("it waits for nodes that are gone")
+			t.Error("Yield waited for dead nodes")
 		}
 	})
 }
 
 func TestNewMembersAreInOtherZonesAndHaveFewCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
+		w := newTestMesh(t, 3)
 		for name, zone := range map[string]string{"a1": "a", "a2": "a", "b1": "b", "b2": "b", "c1": "c", "c2": "c"} {
 			w.nodes[name] = &host{w: w, dir: t.TempDir(), node: Node{Zone: zone}, replicas: New(Options{})}
 		}
@@ -369,12 +369,12 @@ func TestNewMembersAreInOtherZonesAndHaveFewCopies(t *testing.T) {
 				copies[m]++
 			}
 			if len(zones) != 3 {
-				t.Errorf("the journal of %s is on %v", name, w.members(w.journalOf(name)))
+				t.Errorf("the journal of %s is on %v, want 3 zones", name, w.members(w.journalOf(name)))
 			}
 		}
 		for name, n := range copies {
 			if n > 5 {
-				t.Errorf("%s has %d copies: %v", name, n, copies)
+				t.Errorf("%s has %d copies, want at most 5: %v", name, n, copies)
 			}
 		}
 	})

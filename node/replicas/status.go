@@ -37,7 +37,7 @@ type Copy struct {
 func (r *Replicas) Status() (all []Journal) {
 	nodes := r.nodes()
 	for _, g := range r.all() {
-		if g.seat().Ended == 0 {
+		if g.membership().Ended == 0 {
 			all = append(all, g.status(nodes))
 		}
 	}
@@ -50,12 +50,12 @@ func (r *Replicas) Holds(id, topic string) bool {
 	if g == nil {
 		return false
 	}
-	held := g.now().copy
-	return held != nil && held.Has(topic)
+	replica := g.currentState().replica
+	return replica != nil && replica.Has(topic)
 }
 
 func (g *group) status(nodes map[string]Node) Journal {
-	s := g.now()
+	s := g.currentState()
 	m := s.member
 	name := func(server string) string {
 		if n := nodes[NodeOf(server)]; n.Name != "" {
@@ -64,7 +64,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 		return NodeOf(server)
 	}
 	j := Journal{ID: s.ID, Owner: nodes[NodeOf(s.Owner)].Name, Replicas: s.Replicas, Role: RoleClosed, Members: []Copy{}, Warnings: []string{}}
-	young := time.Since(time.Unix(s.Since, 0)) < settled // it is still being created
+	young := time.Since(time.Unix(s.Since, 0)) < gossipDelay // it is still being created
 	warn := func(format string, args ...any) {
 		if !young {
 			j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
@@ -79,7 +79,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 	st := m.Status()
 	j.Role = RoleFollower
 	leads := m.Leads()
-	if leads && s.added { // only then are its messages counted and delivered
+	if leads && s.delivering { // only then are its messages counted and delivered
 		j.Role = RoleLeader
 	}
 	if st.Leader != "" {
@@ -102,7 +102,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 			warn("the copy on %s does not answer", c.Node)
 		}
 	}
-	j.Majority, j.Missing = j.Leader != "" && 2*alive > voters && g.safe(m), max(0, s.Replicas-alive)
+	j.Majority, j.Missing = j.Leader != "" && 2*alive > voters && g.canAcceptMessages(m), max(0, s.Replicas-alive)
 	switch {
 	case j.Leader == "" || 2*alive <= voters:
 		warn("no majority: %d of %d copies can be reached, so nothing can be published to it or delivered; if the others are lost for good: "+

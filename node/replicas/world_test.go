@@ -16,22 +16,22 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// world is a mesh.
-type world struct {
+// testMesh is a simulated mesh of hosts.
+type testMesh struct {
 	t *testing.T
 
-	mu       sync.Mutex // guards what follows
-	nodes    map[string]*host
-	rafts    map[string]*raft // by journal
-	messages map[string]int   // by journal
-	wanted   []int
-	halfway  bool // the next journal cannot be founded, because its process ended while it was
+	mu        sync.Mutex // guards what follows
+	nodes     map[string]*host
+	rafts     map[string]*fakeGroup // by journal
+	messages  map[string]int        // by journal
+	wanted    []int
+	failFound bool // the next Found fails, as if the process had died during an earlier attempt
 
-	real *reality // nil: raft groups that behave like raft's, as far as this package can see them
+	real *realGroups // if nil, the hosts use fakeGroup instead of raft
 }
 
-func newWorld(t *testing.T, replicas int, names ...string) *world {
-	w := &world{t: t, nodes: map[string]*host{}, rafts: map[string]*raft{}, messages: map[string]int{}, wanted: []int{replicas}}
+func newTestMesh(t *testing.T, replicas int, names ...string) *testMesh {
+	w := &testMesh{t: t, nodes: map[string]*host{}, rafts: map[string]*fakeGroup{}, messages: map[string]int{}, wanted: []int{replicas}}
 	for _, name := range names {
 		w.boot(name)
 	}
@@ -46,7 +46,7 @@ func newWorld(t *testing.T, replicas int, names ...string) *world {
 
 // host is a node with its disk.
 type host struct {
-	w        *world
+	w        *testMesh
 	node     Node
 	dir      string
 	replicas *Replicas
@@ -58,7 +58,7 @@ type host struct {
 	paused   map[string]bool
 }
 
-func (w *world) boot(name string) *host {
+func (w *testMesh) boot(name string) *host {
 	w.mu.Lock()
 	h := w.nodes[name]
 	if h == nil {
@@ -97,8 +97,8 @@ func (h *host) log() *slog.Logger {
 	return slog.New(slog.NewTextHandler(h.w.t.Output(), nil)).With("node", h.node.Name)
 }
 
-// change changes the mesh and tells everybody.
-func (w *world) change(f func()) {
+// change calls f under the lock, and then wakes all nodes.
+func (w *testMesh) change(f func()) {
 	w.mu.Lock()
 	f()
 	all := slices.Collect(maps.Values(w.nodes))
@@ -108,8 +108,8 @@ func (w *world) change(f func()) {
 	}
 }
 
-// kill ends a node. The others know at once.
-func (w *world) kill(name string) {
+// kill ends a node. The others notice at once.
+func (w *testMesh) kill(name string) {
 	h := w.nodes[name]
 	w.mu.Lock()
 	for _, r := range w.rafts {
@@ -124,9 +124,9 @@ func (w *world) kill(name string) {
 	<-h.stopped
 }
 
-func (w *world) forget(name string) { w.change(func() { delete(w.nodes, name) }) }
+func (w *testMesh) forget(name string) { w.change(func() { delete(w.nodes, name) }) }
 
-func (w *world) list() (all []Node) {
+func (w *testMesh) list() (all []Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, h := range w.nodes {
@@ -135,7 +135,7 @@ func (w *world) list() (all []Node) {
 	return all
 }
 
-func (w *world) Call(ctx context.Context, node, kind string, body []byte) ([]byte, error) {
+func (w *testMesh) Call(ctx context.Context, node, kind string, body []byte) ([]byte, error) {
 	w.mu.Lock()
 	h := w.nodes[node]
 	alive := h != nil && h.node.Alive
@@ -147,8 +147,8 @@ func (w *world) Call(ctx context.Context, node, kind string, body []byte) ([]byt
 	return h.replicas.Answer(ctx, "", body)
 }
 
-// leaders returns which node delivers each journal, with its owner.
-func (w *world) leaders() map[string]string {
+// leaders returns the node that delivers each journal, and checks that it knows whether it is the owner.
+func (w *testMesh) leaders() map[string]string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := map[string]string{}
@@ -158,7 +158,7 @@ func (w *world) leaders() map[string]string {
 				w.t.Errorf("%s and %s deliver %s", all[id], name, id)
 			}
 			if all[id] = name; own != (w.rafts[id].owner == name) {
-				w.t.Errorf("%s: own is %t", name, own)
+				w.t.Errorf("%s: got own = %t, want %t", name, own, !own)
 			}
 		}
 	}
@@ -166,9 +166,9 @@ func (w *world) leaders() map[string]string {
 }
 
 // journalOf returns the journal that a node owns.
-func (w *world) journalOf(name string) string {
+func (w *testMesh) journalOf(name string) string {
 	for _, g := range w.nodes[name].replicas.all() {
-		if s := g.seat(); s.own() && s.Ended == 0 {
+		if s := g.membership(); s.isOwner() && s.Ended == 0 {
 			return s.ID
 		}
 	}
@@ -176,7 +176,7 @@ func (w *world) journalOf(name string) string {
 	return ""
 }
 
-func (w *world) members(id string) (all []string) {
+func (w *testMesh) members(id string) (all []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, m := range w.rafts[id].members {
@@ -227,26 +227,26 @@ func (h *host) RemoveJournal(id string) {
 	delete(h.paused, id)
 }
 
-// raft is a group. world.mu guards it.
-type raft struct {
+// fakeGroup imitates a raft group, as far as this package can see one. testMesh.mu guards it.
+type fakeGroup struct {
 	owner   string
 	members []raftstore.ReplicaStatus
-	open    map[string]*raftMember
+	open    map[string]*fakeMember
 	disks   map[string]uint64 // last entry of each server that has state
 	leader  string
 	term    uint64
 }
 
-type raftMember struct {
-	w       *world
+type fakeMember struct {
+	w       *testMesh
 	id      string
-	r       *raft
+	r       *fakeGroup
 	server  string
 	changed func()
 	opened  time.Time
 	lost    chan struct{}
 	broken  error
-	applied bool // its log, which it can only once there is a leader
+	applied bool // it has applied its log, which requires a leader
 }
 
 func (h *host) open(server, dir string, changed func()) (Member, Replica, error) {
@@ -259,23 +259,23 @@ func (h *host) open(server, dir string, changed func()) (Member, Replica, error)
 	id := filepath.Base(filepath.Dir(dir))
 	r := w.rafts[id]
 	if r == nil {
-		r = &raft{owner: NodeOf(server), open: map[string]*raftMember{}, disks: map[string]uint64{}}
+		r = &fakeGroup{owner: NodeOf(server), open: map[string]*fakeMember{}, disks: map[string]uint64{}}
 		w.rafts[id] = r
 	}
 	if r.open[server] != nil {
-		return nil, nil, errors.New("is open already")
+		return nil, nil, errors.New("member is already open")
 	}
-	m := &raftMember{w: w, id: id, r: r, server: server, changed: changed, opened: time.Now(), lost: make(chan struct{})}
+	m := &fakeMember{w: w, id: id, r: r, server: server, changed: changed, opened: time.Now(), lost: make(chan struct{})}
 	r.open[server] = m
 	if r.leader == server { // before it ended
 		r.leader = ""
 	}
-	r.timeout(w)
+	r.electAfterTimeout(w)
 	return m, m, nil
 }
 
 // elect makes a server lead if a majority would vote for it.
-func (r *raft) elect(server string) bool {
+func (r *fakeGroup) elect(server string) bool {
 	votes, voters := 0, 0
 	for _, m := range r.members {
 		if m.Voter {
@@ -297,7 +297,7 @@ func (r *raft) elect(server string) bool {
 	return true
 }
 
-func (r *raft) depose() {
+func (r *fakeGroup) depose() {
 	if m := r.open[r.leader]; m != nil {
 		close(m.lost)
 		m.lost = make(chan struct{})
@@ -305,8 +305,8 @@ func (r *raft) depose() {
 	r.leader = ""
 }
 
-// timeout holds an election as raft does, if there is still no leader then.
-func (r *raft) timeout(w *world) {
+// electAfterTimeout holds an election as raft does, if there is still no leader then.
+func (r *fakeGroup) electAfterTimeout(w *testMesh) {
 	time.AfterFunc(1500*time.Millisecond, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -319,7 +319,7 @@ func (r *raft) timeout(w *world) {
 	})
 }
 
-func (r *raft) crash(node string) {
+func (r *fakeGroup) crash(node string) {
 	for server := range r.open {
 		if NodeOf(server) == node {
 			delete(r.open, server)
@@ -327,16 +327,16 @@ func (r *raft) crash(node string) {
 	}
 }
 
-func (m *raftMember) locked(f func()) {
+func (m *fakeMember) locked(f func()) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	f()
 }
 
-func (m *raftMember) Found() (err error) {
+func (m *fakeMember) Found() (err error) {
 	m.locked(func() {
-		if m.w.halfway {
-			m.w.halfway, err = false, raftstore.ErrDamaged
+		if m.w.failFound {
+			m.w.failFound, err = false, raftstore.ErrDamaged
 			return
 		}
 		m.r.members = []raftstore.ReplicaStatus{{Server: m.server, Voter: true}}
@@ -346,22 +346,22 @@ func (m *raftMember) Found() (err error) {
 	return err
 }
 
-func (m *raftMember) HasState() (has bool) {
+func (m *fakeMember) HasState() (has bool) {
 	m.locked(func() { has = m.r.disks[m.server] > 0 })
 	return has
 }
 
-func (m *raftMember) Leads() (leads bool) {
+func (m *fakeMember) Leads() (leads bool) {
 	m.locked(func() { leads = m.r.leader == m.server && m.r.open[m.server] == m })
 	return leads
 }
 
-func (m *raftMember) Failure() (err error) {
+func (m *fakeMember) Failure() (err error) {
 	m.locked(func() { err = m.broken })
 	return err
 }
 
-func (m *raftMember) Status() (s raftstore.MemberStatus) {
+func (m *fakeMember) Status() (s raftstore.MemberStatus) {
 	m.locked(func() {
 		s = raftstore.MemberStatus{Leader: m.r.leader, Term: m.r.term, Last: m.r.disks[m.server]}
 		if m.r.disks[m.server] == 0 {
@@ -378,7 +378,7 @@ func (m *raftMember) Status() (s raftstore.MemberStatus) {
 	return s
 }
 
-func (m *raftMember) change(f func() error) (err error) {
+func (m *fakeMember) asLeader(f func() error) (err error) {
 	m.locked(func() {
 		if m.r.leader != m.server {
 			err = errors.New("not the leader")
@@ -389,12 +389,12 @@ func (m *raftMember) change(f func() error) (err error) {
 	return err
 }
 
-// Change tells of members that come and go, as raft does, and not of votes.
-func (m *raftMember) Change(what raftstore.Change, server string) error {
+// Change signals added and removed members but not promotions, like raft.
+func (m *fakeMember) Change(what raftstore.Change, server string) error {
 	if what != raftstore.PromoteSpare {
 		defer m.changed()
 	}
-	return m.change(func() error {
+	return m.asLeader(func() error {
 		i := slices.IndexFunc(m.r.members, func(o raftstore.ReplicaStatus) bool { return o.Server == server })
 		switch what {
 		case raftstore.AddSpare:
@@ -411,8 +411,8 @@ func (m *raftMember) Change(what raftstore.Change, server string) error {
 	})
 }
 
-func (m *raftMember) Transfer(_ context.Context, server string) error {
-	return m.change(func() error {
+func (m *fakeMember) Transfer(_ context.Context, server string) error {
+	return m.asLeader(func() error {
 		m.r.disks[server] = m.r.disks[m.server]
 		if !m.r.elect(server) {
 			return fmt.Errorf("%s cannot lead", server)
@@ -421,28 +421,28 @@ func (m *raftMember) Transfer(_ context.Context, server string) error {
 	})
 }
 
-func (m *raftMember) Elect() { m.locked(func() { m.r.elect(m.server) }) }
+func (m *fakeMember) Elect() { m.locked(func() { m.r.elect(m.server) }) }
 
-func (m *raftMember) Lead(context.Context) (*journal.Journal, error) { return nil, nil }
+func (m *fakeMember) Lead(context.Context) (*journal.Journal, error) { return nil, nil }
 
-func (m *raftMember) Lost() (lost <-chan struct{}) {
+func (m *fakeMember) Lost() (lost <-chan struct{}) {
 	m.locked(func() { lost = m.lost })
 	return lost
 }
 
-func (*raftMember) Has(string) bool { return true }
+func (*fakeMember) Has(string) bool { return true }
 
-func (m *raftMember) Idle() (idle bool) {
+func (m *fakeMember) Idle() (idle bool) {
 	m.locked(func() { idle = m.w.messages[m.id] == 0 })
 	return idle
 }
 
-func (m *raftMember) Close() error {
+func (m *fakeMember) Close() error {
 	m.locked(func() {
 		if m.r.open[m.server] == m {
 			delete(m.r.open, m.server)
 			if m.r.leader == m.server {
-				m.r.timeout(m.w)
+				m.r.electAfterTimeout(m.w)
 			}
 		}
 	})
