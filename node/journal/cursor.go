@@ -17,7 +17,7 @@ const (
 	readMessages = 256     // most messages in one read
 	readBytes    = 1 << 20 // of bodies, about
 	readRetry    = time.Second
-	mostChanges  = 1 << 19 // of a cursor in one record, which limits the record to about 20 MB
+	maxChanges   = 1 << 19 // of a cursor in one record, which limits the record to about 20 MB
 )
 
 // Cursor is the position of a channel in its topic: the next message to deliver, and the earlier ones that are not finished. Its size
@@ -27,26 +27,26 @@ type Cursor struct {
 	channel string
 	deliver func([]message.Message)
 
-	demand  atomic.Int64 // messages that deliver may still be given
-	pulling atomic.Bool
-	halted  atomic.Bool
-	handing sync.Mutex // held while messages are on their way to deliver; above Topic.mu
+	demand     atomic.Int64 // messages that deliver may still be given
+	pulling    atomic.Bool
+	halted     atomic.Bool
+	delivering sync.Mutex // held while messages are on their way to deliver; above Topic.mu
 
 	// The rest is guarded by Topic.mu.
-	next      uint64 // number of the first message that was never delivered
-	delivered map[message.ID]*unfinished
-	returned  []*unfinished // to be delivered again
-	ended     bool
-	replayed  map[uint64]*unfinished // by number, while the journal is being read
-	volatile  bool                   // of an ephemeral channel: neither the cursor nor its deliveries are stored
-	doubtful  bool                   // a damaged entry was skipped since the last record of this cursor
+	next        uint64 // number of the first message that was never delivered
+	delivered   map[message.ID]*unfinished
+	returned    []*unfinished // to be delivered again
+	ended       bool
+	replayed    map[uint64]*unfinished // by number, while the journal is being read
+	ephemeral   bool                   // of an ephemeral channel: neither the cursor nor its deliveries are stored
+	afterDamage bool                   // a damaged entry was skipped since the last record of this cursor
 
 	// Changes that are not in the log yet.
-	changed []*unfinished
-	gone    []uint64 // finished
-	unknown bool     // the log may have nothing of the cursor: write all of it
-	logged  uint64   // the value of next in the log
-	dirty   bool     // listed in Journal.dirty
+	changed    []*unfinished
+	finished   []uint64 // numbers of finished messages
+	writeAll   bool     // the log may have nothing of the cursor: write all of it
+	loggedNext uint64   // the value of next in the log
+	dirty      bool     // listed in Journal.dirty
 }
 
 // unfinished is a message that was delivered and not finished.
@@ -54,7 +54,7 @@ type unfinished struct {
 	number   uint64
 	due      int64
 	attempts uint16
-	known    bool // the log has it
+	logged   bool // the log has it
 	listed   bool // in Cursor.changed
 	finished bool
 }
@@ -68,8 +68,8 @@ func (t *Topic) Cursor(channel string, deliver func([]message.Message)) (*Cursor
 	if isNew {
 		c = t.newCursor(channel)
 		c.next = t.released + 1
-		c.unknown = true
-		c.touch()
+		c.writeAll = true
+		c.markDirty()
 	}
 	c.deliver = deliver
 	t.mu.Unlock()
@@ -88,7 +88,7 @@ func (t *Topic) Follow(channel string, deliver func([]message.Message) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.newCursor(channel)
-	c.next, c.volatile = t.released+1, true
+	c.next, c.ephemeral = t.released+1, true
 	c.demand.Store(math.MaxInt64 / 2)
 	c.deliver = func(batch []message.Message) {
 		if !deliver(batch) {
@@ -138,11 +138,11 @@ func (c *Cursor) pullIfWanted() {
 
 // pull delivers one batch. It returns false when there is no demand or no message left, and after a read error.
 func (c *Cursor) pull() bool {
-	c.handing.Lock()
-	defer c.handing.Unlock()
+	c.delivering.Lock()
+	defer c.delivering.Unlock()
 	batch, err := c.read(int(min(c.demand.Load(), readMessages)))
 	if err != nil {
-		c.topic.journal.o.Log.Error("read journal", "topic", c.topic.name, "channel", c.channel, "err", err)
+		c.topic.journal.o.Log.Error("failed to read the journal", "topic", c.topic.name, "channel", c.channel, "err", err)
 		time.AfterFunc(readRetry, func() {
 			c.pulling.Store(false)
 			c.pullIfWanted()
@@ -162,8 +162,8 @@ func (c *Cursor) pull() bool {
 
 // Take returns up to n messages, as if they were delivered. Nothing else is delivered meanwhile.
 func (c *Cursor) Take(n int) ([]message.Message, error) {
-	c.handing.Lock()
-	defer c.handing.Unlock()
+	c.delivering.Lock()
+	defer c.delivering.Unlock()
 	return c.read(n)
 }
 
@@ -192,7 +192,7 @@ func (c *Cursor) Oldest(n int) (batch []message.Message, remove func(), err erro
 		for _, u := range taken {
 			c.finish(u)
 		}
-		c.touch()
+		c.markDirty()
 	}, nil
 }
 
@@ -224,7 +224,7 @@ func (c *Cursor) read(n int) (batch []message.Message, err error) {
 			continue // load may have released the lock
 		}
 		m := messages[u.number-at.first]
-		c.take(u, &m)
+		c.markDelivered(u, &m)
 		batch = append(batch, m)
 		size += len(m.Body)
 	}
@@ -255,23 +255,23 @@ func (c *Cursor) advance() {
 	} else {
 		c.next++
 	}
-	c.touch()
+	c.markDirty()
 }
 
-// take notes that a message is being delivered.
-func (c *Cursor) take(u *unfinished, m *message.Message) {
+// markDelivered advances the cursor past a message, and tracks the message until it is finished.
+func (c *Cursor) markDelivered(u *unfinished, m *message.Message) {
 	if len(c.returned) > 0 {
 		m.Attempts, m.Due = u.attempts, u.due
 	}
 	c.advance()
-	if !c.volatile {
+	if !c.ephemeral {
 		c.delivered[m.ID] = u
-		c.change(u, m)
+		c.markChanged(u, m)
 	}
 }
 
-// change notes the attempts and the due time of a message.
-func (c *Cursor) change(u *unfinished, m *message.Message) {
+// markChanged records the attempts and the due time of a message for the next entry.
+func (c *Cursor) markChanged(u *unfinished, m *message.Message) {
 	u.attempts, u.due = m.Attempts, m.Due
 	if !u.listed {
 		u.listed = true
@@ -281,8 +281,8 @@ func (c *Cursor) change(u *unfinished, m *message.Message) {
 
 func (c *Cursor) finish(u *unfinished) {
 	u.finished = true
-	if u.known {
-		c.gone = append(c.gone, u.number)
+	if u.logged {
+		c.finished = append(c.finished, u.number)
 	}
 }
 
@@ -296,7 +296,7 @@ func (c *Cursor) Finish(ids ...message.ID) {
 			c.finish(u)
 		}
 	}
-	c.touch()
+	c.markDirty()
 }
 
 // Update notes the attempts and due times of messages that the channel has.
@@ -305,10 +305,10 @@ func (c *Cursor) Update(batch []message.Message) {
 	defer c.topic.mu.Unlock()
 	for i := range batch {
 		if u := c.delivered[batch[i].ID]; u != nil {
-			c.change(u, &batch[i])
+			c.markChanged(u, &batch[i])
 		}
 	}
-	c.touch()
+	c.markDirty()
 }
 
 // Return takes messages back, to redeliver them on demand. It returns those that do not belong to this cursor.
@@ -323,9 +323,9 @@ func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
 		}
 		delete(c.delivered, batch[i].ID)
 		c.returned = append(c.returned, u)
-		c.change(u, &batch[i])
+		c.markChanged(u, &batch[i])
 	}
-	c.touch()
+	c.markDirty()
 	return others
 }
 
@@ -345,15 +345,15 @@ func (c *Cursor) Peek(n int) (batch []message.Message) {
 
 // Empty drops all messages of the channel, those in flight as well.
 func (c *Cursor) Empty() error {
-	c.handing.Lock() // waits for a delivery in progress
-	defer c.handing.Unlock()
+	c.delivering.Lock() // waits for a delivery in progress
+	defer c.delivering.Unlock()
 	t := c.topic
 	t.mu.Lock()
 	c.next = t.released + 1
-	c.returned, c.gone, c.changed = nil, nil, nil
+	c.returned, c.finished, c.changed = nil, nil, nil
 	clear(c.delivered)
-	c.unknown = true
-	c.touch()
+	c.writeAll = true
+	c.markDirty()
 	t.mu.Unlock()
 	return t.journal.Flush()
 }
@@ -364,7 +364,7 @@ func (c *Cursor) Remove() error {
 	if !c.topic.removeCursor(c) {
 		return nil
 	}
-	return c.topic.change(kindRemoveChannel, func(b []byte) []byte { return message.AppendText(b, c.channel) })
+	return c.topic.logChange(kindRemoveChannel, func(b []byte) []byte { return message.AppendText(b, c.channel) })
 }
 
 // removeCursor reports whether the cursor was still there.
@@ -382,8 +382,8 @@ func (t *Topic) removeCursor(c *Cursor) bool {
 // Halt stops deliveries: when it returns, deliver is not running and will not be called before Resume.
 func (c *Cursor) Halt() {
 	c.halted.Store(true)
-	c.handing.Lock()
-	defer c.handing.Unlock()
+	c.delivering.Lock()
+	defer c.delivering.Unlock()
 }
 
 // Resume delivers again after Halt.
@@ -406,11 +406,11 @@ func (c *Cursor) Unfinished() map[message.ID]bool {
 	return all
 }
 
-// touch schedules the cursor's changes for the next entry. Topic.mu is held.
-func (c *Cursor) touch() {
-	if !c.dirty && !c.ended && !c.volatile {
+// markDirty schedules the cursor's changes for the next entry. Topic.mu is held.
+func (c *Cursor) markDirty() {
+	if !c.dirty && !c.ended && !c.ephemeral {
 		c.dirty = true
-		c.topic.journal.noteCursor(c)
+		c.topic.journal.addDirty(c)
 	}
 }
 
@@ -425,74 +425,75 @@ func (c *Cursor) appendChanges(b []byte) (_ []byte, more bool) {
 	if c.ended {
 		return b, false
 	}
-	all, next, most := c.unknown, c.next, t.journal.o.mostChanges
+	all, next, most := c.writeAll, c.next, t.journal.o.maxChanges
 	if all {
-		c.changed, c.gone = c.all(), nil
+		c.changed, c.finished = c.allUnfinished(), nil
 	}
 	list := slices.DeleteFunc(c.changed, func(u *unfinished) bool {
 		u.listed = false
 		return u.finished
 	})
-	gone := c.gone
-	c.changed, c.gone, c.unknown = nil, nil, false
+	gone := c.finished
+	c.changed, c.finished, c.writeAll = nil, nil, false
 	if len(list) > most {
 		slices.SortFunc(list, func(a, b *unfinished) int { return cmp.Compare(a.number, b.number) })
 		list, c.changed = list[:most:most], list[most:]
 		if next = min(next, c.changed[0].number); !all {
-			next = max(next, c.logged)
+			next = max(next, c.loggedNext)
 		}
 		for _, u := range c.changed {
 			u.listed = true
 		}
 	}
 	if len(gone) > most {
-		gone, c.gone = gone[:most:most], gone[most:]
+		gone, c.finished = gone[:most:most], gone[most:]
 	}
 	for _, u := range list {
-		u.known = true
+		u.logged = true
 	}
-	c.logged = next
+	c.loggedNext = next
 	return appendRecord(b, kindCursor, func(b []byte) []byte {
 		b = binary.AppendUvarint(appendBool(message.AppendText(message.AppendText(b, t.name), c.channel), all), next)
 		return appendUnfinished(appendNumbers(b, gone), list)
-	}), len(c.changed)+len(c.gone) > 0
+	}), len(c.changed)+len(c.finished) > 0
 }
 
 // rewrite makes the next entry store the whole cursor, because an entry with some of its changes failed.
 func (c *Cursor) rewrite() {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	c.unknown = true
+	c.writeAll = true
 	c.dirty = false // append has taken it out of Journal.dirty
-	c.touch()
+	c.markDirty()
 }
 
-// moved holds messages that are finished in a cursor if, and only if, the entry with their copies is stored.
-type moved struct {
+// pendingMove holds messages that are finished in a cursor if, and only if, the entry with their copies is stored.
+type pendingMove struct {
 	from *Cursor
 	ids  []message.ID
 	list []*unfinished
 }
 
 // append appends the changes of the cursor, those messages first.
-func (m *moved) append(b []byte) []byte {
+func (m *pendingMove) append(b []byte) []byte {
 	c := m.from
 	c.topic.mu.Lock()
-	later := c.gone
-	c.gone = nil
+	later := c.finished
+	c.finished = nil
 	for _, id := range m.ids {
 		if u := c.delivered[id]; u != nil {
 			m.list = append(m.list, u)
 			c.finish(u)
 		}
 	}
-	c.gone = append(c.gone, later...)
+	c.finished = append(c.finished, later...)
 	c.topic.mu.Unlock()
 	b, _ = c.appendChanges(b)
 	return b
 }
 
-func (m *moved) wrote(stored bool) {
+// complete removes the messages from the cursor if the entry was stored, and marks them unfinished again if not.
+func (m *pendingMove) complete(stored bool) {
 	c := m.from
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
@@ -510,15 +511,15 @@ func (m *moved) wrote(stored bool) {
 
 // appendAll appends the whole cursor and marks its unfinished messages as stored. Topic.mu is held.
 func (c *Cursor) appendAll(b []byte) []byte {
-	list := c.all()
+	list := c.allUnfinished()
 	for _, u := range list {
-		u.known = true
+		u.logged = true
 	}
 	return appendUnfinished(appendNumbers(binary.AppendUvarint(append(b, 1), c.next), nil), list)
 }
 
-// all returns the messages that were delivered and not finished. Topic.mu is held.
-func (c *Cursor) all() []*unfinished {
+// allUnfinished returns the messages that were delivered and not finished. Topic.mu is held.
+func (c *Cursor) allUnfinished() []*unfinished {
 	return slices.Concat(slices.Collect(maps.Values(c.delivered)), c.returned, slices.Collect(maps.Values(c.replayed)))
 }
 

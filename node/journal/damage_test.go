@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// breakLog makes the next write fail, as a disk does that is full or broken for a moment.
+// breakLog makes the next write fail, like a disk that is briefly full or broken.
 func breakLog(t *testing.T, j *Journal) {
 	t.Helper()
 	if err := j.submit(func(e *entry) {
@@ -40,7 +40,7 @@ func breakLog(t *testing.T, j *Journal) {
 	}
 }
 
-func TestWhatHappenedDuringAFailedWriteIsWrittenLater(t *testing.T) {
+func TestChangesAreWrittenAfterAFailedWrite(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})
 	topic, gone := j.Topic("orders"), j.Topic("gone")
@@ -48,7 +48,7 @@ func TestWhatHappenedDuringAFailedWriteIsWrittenLater(t *testing.T) {
 	old := subscribe(t, topic, "old")
 	publish(t, gone, numbered(0, 3)...)
 	breakLog(t, j)
-	topic.SetOpen(false) // as its last channel goes
+	topic.SetOpen(false) // as when its last channel is removed
 	if old.cursor.Remove() == nil || gone.Remove() == nil {
 		t.Error("a failed write was not reported")
 	}
@@ -56,10 +56,10 @@ func TestWhatHappenedDuringAFailedWriteIsWrittenLater(t *testing.T) {
 		t.Error("published in the second after a failed write")
 	}
 	topic.SetOpen(true)
-	again := subscribeLater(t, topic, "old")
+	again := subscribeWithRetry(t, topic, "old")
 	publish(t, topic, numbered(3, 5)...)
 	if got := again.take(t, 2); !slices.Equal(got, numbered(3, 5)) {
-		t.Errorf("a channel that was made again got %q", got)
+		t.Errorf("a re-created channel got %q, want messages 3 and 4", got)
 	}
 	topic.SetOpen(false)
 	publish(t, topic, numbered(5, 7)...)
@@ -68,15 +68,15 @@ func TestWhatHappenedDuringAFailedWriteIsWrittenLater(t *testing.T) {
 	}
 	j = open(t, dir, Options{})
 	if names := j.Topics(); !slices.Equal(names, []string{"orders"}) {
-		t.Errorf("topics %q", names)
+		t.Errorf("got topics %q, want only orders", names)
 	}
 	if n := j.Topic("orders").Waiting(); n != 2 {
 		t.Errorf("%d messages wait in the topic, want 2", n)
 	}
 }
 
-// subscribeLater tries until the journal writes again.
-func subscribeLater(t *testing.T, topic *Topic, channel string) *consumer {
+// subscribeWithRetry subscribes as soon as the journal can write again.
+func subscribeWithRetry(t *testing.T, topic *Topic, channel string) *consumer {
 	t.Helper()
 	for {
 		if c, err := topic.Cursor(channel, func([]message.Message) {}); err == nil {
@@ -89,7 +89,7 @@ func subscribeLater(t *testing.T, topic *Topic, channel string) *consumer {
 	}
 }
 
-func TestAChannelKeepsItsMessagesThroughAFailedWrite(t *testing.T) {
+func TestChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
@@ -102,11 +102,11 @@ func TestAChannelKeepsItsMessagesThroughAFailedWrite(t *testing.T) {
 	}
 	_, _ = topic.Cursor("billing", c.receive)
 	if got := c.take(t, 3); !slices.Equal(got, numbered(0, 3)) || !slices.Contains(topic.Channels(), "billing") {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q and channels %q, want messages 0 to 2 and billing", got, topic.Channels())
 	}
 }
 
-func TestADamagedEntryCostsOnlyItsOwnMessages(t *testing.T) {
+func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})
 	topic := j.Topic("orders")
@@ -127,10 +127,10 @@ func TestADamagedEntryCostsOnlyItsOwnMessages(t *testing.T) {
 	flipBit(t, filepath.Join(dir, "log", "*.wal"), "damaged")
 	j = open(t, dir, Options{})
 	if j.damaged.Load() != 1 {
-		t.Errorf("%d entries are damaged", j.damaged.Load())
+		t.Errorf("got %d damaged entries, want 1", j.damaged.Load())
 	}
 	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 3); !slices.Equal(got, []string{"second", "third", "fifth"}) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want second, third and fifth", got)
 	}
 }
 
@@ -153,7 +153,7 @@ func flipBit(t *testing.T, pattern, at string) {
 	t.Fatalf("%q is in no file", at)
 }
 
-func TestALogThatLostItsEndAfterASnapshotGoesOn(t *testing.T) {
+func TestLogThatEndsBeforeItsSnapshotAcceptsNewEntries(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})
 	topic := j.Topic("orders")
@@ -200,11 +200,11 @@ func TestALogThatLostItsEndAfterASnapshotGoesOn(t *testing.T) {
 	}
 	j = open(t, short, Options{})
 	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 12); !slices.Equal(got, numbered(0, 12)) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want messages 0 to 11", got)
 	}
 }
 
-func TestADataFileThatCouldNotBeSyncedIsWrittenAgain(t *testing.T) {
+func TestDataFileIsRewrittenAfterAFailedFsync(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{memoryBytes: 1, logBytes: 1 << 30}
 	j := open(t, dir, o)
@@ -233,11 +233,11 @@ func TestADataFileThatCouldNotBeSyncedIsWrittenAgain(t *testing.T) {
 	j.Close()
 	j = open(t, dir, o)
 	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 10); !slices.Equal(got, numbered(0, 10)) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want messages 0 to 9", got)
 	}
 }
 
-func TestADamagedDataFileHoldsUpNobody(t *testing.T) {
+func TestDamagedChunkIsSkipped(t *testing.T) {
 	j := open(t, t.TempDir(), Options{memoryBytes: 1, logBytes: 1 << 30})
 	topic := j.Topic("orders")
 	publish(t, topic, "damaged")
@@ -248,22 +248,22 @@ func TestADamagedDataFileHoldsUpNobody(t *testing.T) {
 	flipBit(t, filepath.Join(j.o.Dir, "data", "*.dat"), "damaged")
 	got, remove, err := topic.Oldest(10)
 	if err != nil || len(got) != 3 {
-		t.Fatalf("%d messages, %v", len(got), err)
+		t.Fatalf("got %d messages and error %v, want 3 and nil", len(got), err)
 	}
 	if err := remove(); err != nil || topic.Waiting() != 0 {
-		t.Errorf("%d messages wait, %v", topic.Waiting(), err)
+		t.Errorf("got %d waiting messages and error %v, want 0 and nil", topic.Waiting(), err)
 	}
 }
 
-// do runs something between two entries.
-func do(t *testing.T, j *Journal, what func()) {
+// betweenEntries calls a function on the journal's run loop, between two entries.
+func betweenEntries(t *testing.T, j *Journal, what func()) {
 	t.Helper()
 	if err := j.submit(func(e *entry) { e.applied = append(e.applied, what) }); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestADamagedSnapshotIsReplacedByAnEarlierOne(t *testing.T) {
+func TestDamagedSnapshotFallsBackToThePreviousOne(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{memoryBytes: 1, logBytes: 1 << 30, segmentBytes: 32 << 10}
 	j := open(t, dir, o)
@@ -277,8 +277,8 @@ func TestADamagedSnapshotIsReplacedByAnEarlierOne(t *testing.T) {
 		fast.finish(bodies...)
 		slow.take(t, i*100+50)
 		slow.finish(numbered(0, i*100+50)...)
-		do(t, j, func() {
-			j.tidy()
+		betweenEntries(t, j, func() {
+			j.reclaim()
 			j.startSnapshot()
 			j.snapshotSaved(<-j.saved)
 		})
@@ -301,16 +301,16 @@ func TestADamagedSnapshotIsReplacedByAnEarlierOne(t *testing.T) {
 		}
 	}
 	want := append(numbered(550, 600), "last")
-	for range 2 { // the second time from what the first one has left
+	for range 2 { // the second round starts from the files that the first one left
 		damage(1)
 		j = open(t, dir, o)
 		if got := subscribe(t, j.Topic("orders"), "slow").take(t, 51); !slices.Equal(got, want) {
-			t.Errorf("got %d messages: %q", len(got), got)
+			t.Errorf("got %q, want %q", got, want)
 		}
 		if d := subscribe(t, j.Topic("orders"), "fast").cursor.Depth(); d != 1 || j.damaged.Load() != 1 {
-			t.Errorf("the other channel has %d messages, and %d parts are damaged", d, j.damaged.Load())
+			t.Errorf("got depth %d in the other channel and %d damaged parts, want 1 and 1", d, j.damaged.Load())
 		}
-		do(t, j, func() {
+		betweenEntries(t, j, func() {
 			j.startSnapshot()
 			j.snapshotSaved(<-j.saved)
 		})
@@ -321,12 +321,12 @@ func TestADamagedSnapshotIsReplacedByAnEarlierOne(t *testing.T) {
 	damage(2)
 	o.Dir, o.Log = dir, j.o.Log
 	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "restore this directory from a copy") {
-		t.Errorf("without a snapshot: %v", err)
+		t.Errorf("without a snapshot got %v, want advice to restore the directory", err)
 	}
 }
 
-// TestADeadLetterIsInOneTopic loses the entry that moves a message: then it is where it was.
-func TestADeadLetterIsInOneTopic(t *testing.T) {
+// TestDeadLetterIsInExactlyOneTopic checks that a message stays in its channel if the entry that moves it is lost.
+func TestDeadLetterIsInExactlyOneTopic(t *testing.T) {
 	for name, lost := range map[string]bool{"stored": false, "lost": true} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -342,7 +342,7 @@ func TestADeadLetterIsInOneTopic(t *testing.T) {
 				}
 			}
 			if n := len(c.cursor.delivered); n > 0 || dead.Waiting() != 1 {
-				t.Errorf("the channel has %d messages, the other topic %d", n, dead.Waiting())
+				t.Errorf("the channel has %d messages, the other topic %d, want 0 and 1", n, dead.Waiting())
 			}
 			if err := j.Close(); err != nil {
 				t.Fatal(err)
@@ -360,7 +360,7 @@ func TestADeadLetterIsInOneTopic(t *testing.T) {
 	}
 }
 
-func TestADeadLetterStaysWhereItIsWhenTheWriteFails(t *testing.T) {
+func TestDeadLetterStaysInItsChannelWhenTheWriteFails(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})
 	topic := j.Topic("orders")
@@ -374,20 +374,20 @@ func TestADeadLetterStaysWhereItIsWhenTheWriteFails(t *testing.T) {
 			t.Error("the write did not fail")
 		}
 	}
-	subscribeLater(t, topic, "other")
+	subscribeWithRetry(t, topic, "other")
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
 	j = open(t, dir, Options{})
 	if d, n := subscribe(t, j.Topic("orders"), "billing").cursor.Depth(), j.Topic("dead").Waiting(); d != 1 || n != 0 {
-		t.Errorf("the channel has %d messages, the other topic %d", d, n)
+		t.Errorf("the channel has %d messages, the other topic %d, want 1 and 0", d, n)
 	}
 }
 
-// TestALargeCursorIsWrittenInParts has more unfinished messages than a record takes, after a write that failed.
-func TestALargeCursorIsWrittenInParts(t *testing.T) {
+// TestLargeCursorIsWrittenInParts rewrites a cursor after a failed write, with more unfinished messages than fit into a record.
+func TestLargeCursorIsWrittenInParts(t *testing.T) {
 	dir := t.TempDir()
-	o := Options{mostChanges: 50}
+	o := Options{maxChanges: 50}
 	j := open(t, dir, o)
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
@@ -396,16 +396,16 @@ func TestALargeCursorIsWrittenInParts(t *testing.T) {
 	breakLog(t, j)
 	c.take(t, 1000)
 	c.finish(numbered(300, 600)...)
-	subscribeLater(t, topic, "other")
+	subscribeWithRetry(t, topic, "other")
 	c.finish(numbered(600, 900)...)
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if j.index < 20 {
-		t.Errorf("%d entries have it all", j.index)
+		t.Errorf("got %d entries, want at least 20", j.index)
 	}
 	j = open(t, dir, o)
 	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 400); !slices.Equal(got, append(numbered(0, 300), numbered(900, 1000)...)) {
-		t.Errorf("got %d messages", len(got))
+		t.Errorf("got %d messages, want messages 0 to 299 and 900 to 999", len(got))
 	}
 }

@@ -23,15 +23,15 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // dataFile holds chunks, of any topic, that have overflowed from memory. It only grows, and is removed when none of its chunks is needed.
 type dataFile struct {
-	path    string
-	number  uint64 // from 1, never used again
-	size    int64
-	used    int64 // bytes of chunks that are needed
-	file    *os.File
-	isDirty bool // not synced
-	spare   bool // the last snapshot does not need it, the one before it may
-	damaged bool // has a chunk that cannot be read
-	failed  bool // its fsync failed, so readable data may not be on disk, and never will be
+	path     string
+	number   uint64 // from 1, never used again
+	size     int64
+	used     int64 // bytes of chunks that are needed
+	file     *os.File
+	isDirty  bool // not synced
+	obsolete bool // the last snapshot does not need it, the one before it may
+	damaged  bool // has a chunk that cannot be read
+	failed   bool // its fsync failed, so readable data may not be on disk, and never will be
 }
 
 func (j *Journal) dataPath(number uint64) string {
@@ -61,7 +61,7 @@ func (c *chunk) load() ([]message.Message, error) {
 	}
 	batch := newReader(b[chunkHead:]).messages()
 	if len(batch) != c.count {
-		return nil, errTorn
+		return nil, errDamaged
 	}
 	return batch, nil
 }
@@ -70,7 +70,7 @@ func (c *chunk) load() ([]message.Message, error) {
 func (c *chunk) read() ([]byte, error) {
 	f, err := os.Open(c.file.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.Join(err, errTorn)
+		return nil, errors.Join(err, errDamaged)
 	}
 	if err != nil {
 		return nil, err
@@ -78,11 +78,11 @@ func (c *chunk) read() ([]byte, error) {
 	defer f.Close()
 	b := make([]byte, c.length)
 	if n, err := f.ReadAt(b, c.offset); n < len(b) {
-		return nil, fmt.Errorf("read %d bytes at %d: %w", len(b), c.offset, errors.Join(err, errTorn))
+		return nil, fmt.Errorf("read %d bytes at %d: %w", len(b), c.offset, errors.Join(err, errDamaged))
 	}
 	if len(b) < chunkHead || int(binary.LittleEndian.Uint32(b)) != len(b)-chunkHead ||
 		crc32.Checksum(b[chunkHead:], castagnoli) != binary.LittleEndian.Uint32(b[4:]) {
-		return nil, errTorn
+		return nil, errDamaged
 	}
 	return b, nil
 }

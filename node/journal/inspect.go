@@ -46,7 +46,7 @@ func (t *Topic) unfinished() (unread uint64, delivered map[uint64]map[string]*un
 	unread, delivered = t.released+1, map[uint64]map[string]*unfinished{}
 	for name, c := range t.cursors {
 		unread = min(unread, c.next)
-		for _, u := range c.all() {
+		for _, u := range c.allUnfinished() {
 			if delivered[u.number] == nil {
 				delivered[u.number] = map[string]*unfinished{}
 			}

@@ -10,8 +10,8 @@
 //
 // Several nodes can have a copy of a journal: see Replica.
 //
-// The goroutine of run writes everything. The lock order is: Cursor.handing, locks of queues, Journal.mu, Topic.mu,
-// Journal.noting.
+// The goroutine of run writes everything. The lock order is: Cursor.delivering, locks of queues, Journal.mu, Topic.mu,
+// Journal.dirtyMu.
 package journal
 
 import (
@@ -44,7 +44,7 @@ var ErrFull = errors.New("disk is nearly full")
 const (
 	entryBytes    = 1 << 20                // an entry of this size accepts no more publishes
 	flushDelay    = 20 * time.Millisecond  // until changes of cursors are written without a publish
-	tidyDelay     = 250 * time.Millisecond // between scans for messages that are no longer needed
+	reclaimDelay  = 250 * time.Millisecond // between scans for messages that are no longer needed
 	freePause     = 20                     // the pause between two such scans of a topic, as a multiple of the last one's duration
 	snapshotRetry = 5 * time.Second        // after a failed snapshot
 	gatherTurns   = 500                    // yields while waiting for publishers: about 0.1 ms, a fraction of an fsync
@@ -68,7 +68,7 @@ type Options struct {
 
 	memoryBytes, logBytes int64 // for tests; 0 is the default
 	segmentBytes          int   // the same
-	mostChanges           int   // the same
+	maxChanges            int   // the same
 }
 
 // store holds the entries and snapshots of a journal.
@@ -80,13 +80,13 @@ type store interface {
 	Close() error
 }
 
-// own is the store of a journal that only this node has.
-type own struct {
+// localStore is the store of a journal that only this node has.
+type localStore struct {
 	*wal.Log
 	journal *Journal
 }
 
-func (o own) Save() error {
+func (o localStore) Save() error {
 	s := o.journal.saving.Swap(nil)
 	o.journal.capture(s)
 	return o.Log.Save(s.index, s.write)
@@ -104,34 +104,34 @@ type Journal struct {
 
 	saving atomic.Pointer[snapshot] // to be captured as soon as the store is ready for it
 
-	mu     sync.Mutex // guards what follows
-	next   *entry     // collects what the run loop writes next
-	room   *sync.Cond // signals that next has room again
-	topics map[string]*Topic
-	ended  error // why nothing can be written any more; nil if it can
+	mu      sync.Mutex // guards what follows
+	next    *entry     // collects what the run loop writes next
+	hasRoom *sync.Cond // signals that next has room again
+	topics  map[string]*Topic
+	ended   error // why nothing can be written any more; nil if it can
 
-	noting sync.Mutex // guards dirty
-	dirty  []*Cursor
+	dirtyMu sync.Mutex // guards dirty
+	dirty   []*Cursor
 
-	wake chan struct{} // something to write at once
-	soon chan struct{} // something to write within flushDelay
-	done chan struct{} // closed when run has ended
+	wake      chan struct{} // something to write at once
+	flushSoon chan struct{} // something to write within flushDelay
+	done      chan struct{} // closed when run has ended
 
 	// Only the run loop uses the rest, and Open before it starts.
-	answered int32     // how many waiters the last entry answered
-	retry    time.Time // when to write again after a failure
-	index    uint64    // of the newest entry that is applied
-	memory   int64     // bytes of messages in memory
-	written  int64     // bytes of log since the last snapshot
-	scratch  scratch   // buffer for the entry or chunk being written
-	spare    []byte    // for the publishes of the entry after the next one
-	touched  map[*Topic]bool
-	files    map[uint64]*dataFile
-	wasteful bool // the data files have enough unused space to make compaction worthwhile
-	writing  *dataFile
-	lastFile uint64
-	restored uint64         // lastFile of the snapshot that was read
-	saved    chan *snapshot // receives the snapshot being written when it is done; nil if there is none
+	answered         int32     // how many waiters the last entry answered
+	retryAt          time.Time // when to write again after a failure
+	index            uint64    // of the newest entry that is applied
+	memory           int64     // bytes of messages in memory
+	written          int64     // bytes of log since the last snapshot
+	scratch          scratch   // buffer for the entry or chunk being written
+	spare            []byte    // for the publishes of the entry after the next one
+	toFree           map[*Topic]bool
+	files            map[uint64]*dataFile
+	shouldCompact    bool // the data files have enough unused space to make compaction worthwhile
+	writing          *dataFile
+	lastFile         uint64
+	restoredLastFile uint64         // lastFile of the snapshot that was read
+	saved            chan *snapshot // receives the snapshot being written when it is done; nil if there is none
 
 	replica *Replica // of a journal that several nodes have; nil otherwise
 }
@@ -142,7 +142,7 @@ type entry struct {
 	changes   []byte
 	published []byte
 	batches   []published
-	moved     []*moved
+	moves     []*pendingMove
 	applied   []func() // run once changes are durable
 	done      chan struct{}
 	err       error
@@ -170,7 +170,7 @@ func Open(o Options) (*Journal, error) {
 			return nil, errors.Join(fmt.Errorf("open journal: %w", err), log.Close())
 		}
 	}
-	j.store = own{log, j}
+	j.store = localStore{log, j}
 	if err := j.restore(log); err != nil {
 		return nil, errors.Join(fmt.Errorf("read journal %s: %w", o.Dir, err), log.Close())
 	}
@@ -183,12 +183,12 @@ func newJournal(o Options) (*Journal, error) {
 	o.memoryBytes = cmp.Or(o.memoryBytes, memoryBytes)
 	o.logBytes = cmp.Or(o.logBytes, logBytes)
 	o.segmentBytes = cmp.Or(o.segmentBytes, segmentSize)
-	o.mostChanges = cmp.Or(o.mostChanges, mostChanges)
+	o.maxChanges = cmp.Or(o.maxChanges, maxChanges)
 	j := &Journal{
-		o: o, next: newEntry(), topics: map[string]*Topic{}, touched: map[*Topic]bool{}, files: map[uint64]*dataFile{},
-		wake: make(chan struct{}, 1), soon: make(chan struct{}, 1), done: make(chan struct{}),
+		o: o, next: newEntry(), topics: map[string]*Topic{}, toFree: map[*Topic]bool{}, files: map[uint64]*dataFile{},
+		wake: make(chan struct{}, 1), flushSoon: make(chan struct{}, 1), done: make(chan struct{}),
 	}
-	j.room = sync.NewCond(&j.mu)
+	j.hasRoom = sync.NewCond(&j.mu)
 	return j, os.MkdirAll(filepath.Join(o.Dir, "data"), 0o700)
 }
 
@@ -228,7 +228,7 @@ func (j *Journal) allTopics() []*Topic {
 func (j *Journal) submit(add func(*entry)) error {
 	j.mu.Lock()
 	for j.ended == nil && len(j.next.published) >= entryBytes {
-		j.room.Wait()
+		j.hasRoom.Wait()
 	}
 	if j.ended != nil {
 		defer j.mu.Unlock()
@@ -253,58 +253,58 @@ func signal(c chan struct{}) {
 	}
 }
 
-func (j *Journal) noteCursor(c *Cursor) {
-	j.noting.Lock()
+func (j *Journal) addDirty(c *Cursor) {
+	j.dirtyMu.Lock()
 	j.dirty = append(j.dirty, c)
-	j.noting.Unlock()
-	signal(j.soon)
+	j.dirtyMu.Unlock()
+	signal(j.flushSoon)
 }
 
 // run writes entries until the journal is closed.
 func (j *Journal) run() {
 	defer close(j.done)
-	var flush, tidy <-chan time.Time
-	start(&tidy, tidyDelay)
+	var flush, reclaim <-chan time.Time
+	startTimer(&reclaim, reclaimDelay)
 	for open := true; open; {
 		select {
 		case <-j.wake:
-			j.gather()
+			j.awaitPublishers()
 			open = j.write(&flush)
-			start(&tidy, tidyDelay)
-		case <-j.soon:
-			start(&flush, flushDelay)
+			startTimer(&reclaim, reclaimDelay)
+		case <-j.flushSoon:
+			startTimer(&flush, flushDelay)
 		case <-flush:
 			open = j.write(&flush)
-			start(&tidy, tidyDelay)
-		case <-tidy:
-			tidy = nil
+			startTimer(&reclaim, reclaimDelay)
+		case <-reclaim:
+			reclaim = nil
 			retained := j.expire()
-			if j.tidy(); len(j.touched) > 0 {
-				start(&tidy, tidyDelay)
+			if j.reclaim(); len(j.toFree) > 0 {
+				startTimer(&reclaim, reclaimDelay)
 			} else if retained {
-				start(&tidy, retainCheck)
+				startTimer(&reclaim, retainCheck)
 			}
 		case s := <-j.saved:
 			j.snapshotSaved(s)
 			if s.err != nil {
-				tidy = time.After(snapshotRetry)
+				reclaim = time.After(snapshotRetry)
 			} else {
-				start(&tidy, tidyDelay) // there may be more to free by now
+				startTimer(&reclaim, reclaimDelay) // there may be more to free by now
 			}
 		}
 	}
 }
 
-// start starts a timer unless it runs already.
-func start(t *<-chan time.Time, d time.Duration) {
+// startTimer starts a timer unless it runs already.
+func startTimer(t *<-chan time.Time, d time.Duration) {
 	if *t == nil {
 		*t = time.After(d)
 	}
 }
 
-// gather briefly waits for the publishers that the last entry answered to publish again: one that just misses an entry waits for two
+// awaitPublishers briefly waits for the publishers that the last entry answered to publish again: one that just misses an entry waits for two
 // fsyncs. It spins, because a sleep takes a millisecond.
-func (j *Journal) gather() {
+func (j *Journal) awaitPublishers() {
 	if j.o.Lazy || j.waiting.Load() >= j.answered {
 		return
 	}
@@ -323,22 +323,22 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 	j.next = newEntry()
 	j.next.published = j.spare[:0]
 	j.mu.Unlock()
-	if j.spare = e.published; cap(j.spare) > keptScratch { // it is free by the time the next entry is taken
+	if j.spare = e.published; cap(j.spare) > maxScratch { // it is free by the time the next entry is taken
 		j.spare = nil
 	}
-	j.room.Broadcast()
+	j.hasRoom.Broadcast()
 	stored, failure := false, j.failure.Load()
-	if wait := time.Until(j.retry); failure != nil && wait > 0 && !closed {
+	if wait := time.Until(j.retryAt); failure != nil && wait > 0 && !closed {
 		e.err = *failure
-		start(again, wait)
+		startTimer(again, wait)
 	} else if stored, e.err = j.append(e); e.err == nil {
 		j.failure.Store(nil)
 	} else if j.replica == nil { // otherwise another node leads by now, and this was the last write
 		j.failures.Add(1)
 		j.o.Log.Error("failed to write to the journal", "dir", j.o.Dir, "err", e.err)
 		j.failure.Store(&e.err)
-		j.retry = time.Now().Add(retryDelay)
-		start(again, retryDelay)
+		j.retryAt = time.Now().Add(retryDelay)
+		startTimer(again, retryDelay)
 	}
 	if stored {
 		for _, p := range e.batches {
@@ -351,7 +351,7 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 	if e.err != nil && j.replica != nil {
 		e.err = fmt.Errorf("%w: %w", ErrLost, e.err)
 		close(e.done)
-		j.lose(e.err)
+		j.markLost(e.err)
 		return false
 	}
 	if !stored {
@@ -362,7 +362,7 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 	}
 	close(e.done)
 	if j.memory > j.o.memoryBytes {
-		j.tidy()
+		j.reclaim()
 	}
 	return !closed
 }
@@ -370,10 +370,10 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 // append writes an entry with the changes of all cursors. If there are too many changes, more entries follow. It reports whether the first
 // entry, which holds everything else, was stored.
 func (j *Journal) append(e *entry) (stored bool, err error) {
-	j.noting.Lock()
+	j.dirtyMu.Lock()
 	dirty := j.dirty
 	j.dirty = nil
-	j.noting.Unlock()
+	j.dirtyMu.Unlock()
 	b := append(append(j.buffer(1+len(e.changes)+len(e.published)+64*len(dirty)+64), entryFormat), e.changes...)
 	for _, p := range e.batches {
 		if t := p.topic; t.numbered != e {
@@ -382,7 +382,7 @@ func (j *Journal) append(e *entry) (stored bool, err error) {
 		}
 	}
 	b = append(b, e.published...)
-	for _, m := range e.moved {
+	for _, m := range e.moves {
 		b = m.append(b)
 		dirty = append(dirty, m.from)
 	}
@@ -397,7 +397,7 @@ func (j *Journal) append(e *entry) (stored bool, err error) {
 		return nil
 	}
 	for _, c := range dirty {
-		j.touched[c.topic] = true
+		j.toFree[c.topic] = true
 		for more := true; more && err == nil; {
 			if len(b) > partBytes {
 				err = store()
@@ -415,8 +415,8 @@ func (j *Journal) append(e *entry) (stored bool, err error) {
 			c.rewrite()
 		}
 	}
-	for _, m := range e.moved {
-		m.wrote(stored)
+	for _, m := range e.moves {
+		m.complete(stored)
 	}
 	return stored || err == nil, err
 }
@@ -433,24 +433,24 @@ func (j *Journal) buffer(size int) []byte {
 // and collecting it.
 type scratch []byte
 
-const keptScratch = 2 << 20 // larger buffers are not kept, which bounds the memory of an idle journal
+const maxScratch = 2 << 20 // larger buffers are not kept, which bounds the memory of an idle journal
 
 func (s *scratch) empty(size int) []byte {
-	if size > keptScratch {
+	if size > maxScratch {
 		return make([]byte, 0, size)
 	}
 	*s = slices.Grow((*s)[:0], size)
 	return *s
 }
 
-// tidy frees messages that are no longer needed, moves messages from memory to disk if there are too many, and starts a snapshot if the
+// reclaim frees messages that are no longer needed, moves messages from memory to disk if there are too many, and starts a snapshot if the
 // log is long or the data files have much unused space.
-func (j *Journal) tidy() {
-	for t := range j.touched {
+func (j *Journal) reclaim() {
+	for t := range j.toFree {
 		if begin := time.Now(); !begin.Before(t.nextFree) {
 			t.free()
 			t.nextFree = begin.Add(freePause * time.Since(begin))
-			delete(j.touched, t)
+			delete(j.toFree, t)
 		}
 	}
 	if j.memory > j.o.memoryBytes {
@@ -465,8 +465,8 @@ func (j *Journal) tidy() {
 		limit = min(limit, int64(j.o.segmentBytes))
 		tolerated = limit
 	}
-	j.wasteful = unused > tolerated
-	if j.saved == nil && j.sending.Load() == 0 && (j.written > limit || j.wasteful) {
+	j.shouldCompact = unused > tolerated
+	if j.saved == nil && j.sending.Load() == 0 && (j.written > limit || j.shouldCompact) {
 		j.startSnapshot()
 	}
 }
@@ -525,7 +525,7 @@ func (j *Journal) Close() error {
 	if closed {
 		return nil
 	}
-	j.room.Broadcast()
+	j.hasRoom.Broadcast()
 	signal(j.wake)
 	<-j.done
 	if j.saved != nil {

@@ -46,16 +46,16 @@ func batch(bodies ...string) []message.Message {
 
 // consumer takes messages from a cursor.
 type consumer struct {
-	cursor *Cursor
-	mu     sync.Mutex
-	got    map[message.ID]message.Message // and not finished
-	order  []string
-	news   chan struct{}
+	cursor   *Cursor
+	mu       sync.Mutex
+	got      map[message.ID]message.Message // received and not finished
+	order    []string
+	received chan struct{}
 }
 
 func subscribe(t testing.TB, topic *Topic, channel string) *consumer {
 	t.Helper()
-	c := &consumer{got: map[message.ID]message.Message{}, news: make(chan struct{}, 1)}
+	c := &consumer{got: map[message.ID]message.Message{}, received: make(chan struct{}, 1)}
 	var err error
 	if c.cursor, err = topic.Cursor(channel, c.receive); err != nil {
 		t.Fatal(err)
@@ -70,19 +70,19 @@ func (c *consumer) receive(batch []message.Message) {
 		c.got[m.ID] = m
 		c.order = append(c.order, m.Body)
 	}
-	signal(c.news)
+	signal(c.received)
 }
 
-// take waits until n messages have come in all.
+// take waits until n messages have arrived in total, and returns their bodies.
 func (c *consumer) take(t testing.TB, n int) []string {
 	t.Helper()
 	c.cursor.Want(n - c.count())
 	end := time.After(time.Minute)
 	for c.count() < n {
 		select {
-		case <-c.news:
+		case <-c.received:
 		case <-end:
-			t.Fatalf("%d of %d messages came; %d wait", c.count(), n, c.cursor.Depth())
+			t.Fatalf("got %d messages, want %d; %d are waiting", c.count(), n, c.cursor.Depth())
 		}
 	}
 	c.mu.Lock()
@@ -123,7 +123,7 @@ func numbered(from, to int) (bodies []string) {
 	return bodies
 }
 
-func TestMessagesComeInOrderAndOutliveTheProcess(t *testing.T) {
+func TestMessagesKeepTheirOrderAndSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})
 	topic := j.Topic("orders")
@@ -132,7 +132,7 @@ func TestMessagesComeInOrderAndOutliveTheProcess(t *testing.T) {
 	publish(t, topic, numbered(0, 3)...)
 	publish(t, topic, numbered(3, 10)...)
 	if got := c.take(t, 4); !slices.Equal(got, numbered(0, 4)) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want messages 0 to 3", got)
 	}
 	c.finish("message 0", "message 2")
 	for _, m := range c.got {
@@ -150,7 +150,7 @@ func TestMessagesComeInOrderAndOutliveTheProcess(t *testing.T) {
 
 	j = open(t, dir, Options{})
 	if names := j.Topics(); !slices.Equal(names, []string{"orders"}) {
-		t.Errorf("topics %q", names)
+		t.Errorf("got topics %q, want only orders", names)
 	}
 	c = subscribe(t, j.Topic("orders"), "billing")
 	if d := c.cursor.Depth(); d != 8 {
@@ -158,7 +158,7 @@ func TestMessagesComeInOrderAndOutliveTheProcess(t *testing.T) {
 	}
 	got := c.take(t, 8)
 	if want := append([]string{"message 1"}, numbered(3, 10)...); !slices.Equal(got, want) {
-		t.Errorf("after a restart %q", got)
+		t.Errorf("after a restart got %q, want %q", got, want)
 	}
 	for _, m := range c.got {
 		want := uint16(0)
@@ -171,7 +171,7 @@ func TestMessagesComeInOrderAndOutliveTheProcess(t *testing.T) {
 	}
 }
 
-func TestATopicKeepsMessagesUntilItHasAChannel(t *testing.T) {
+func TestTopicKeepsMessagesUntilItHasAChannel(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
 	topic := j.Topic("orders")
 	publish(t, topic, numbered(0, 5)...)
@@ -185,19 +185,19 @@ func TestATopicKeepsMessagesUntilItHasAChannel(t *testing.T) {
 	first := subscribe(t, topic, "first")
 	topic.SetOpen(true)
 	if got := first.take(t, 3); !slices.Equal(got, numbered(5, 8)) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want messages 5 to 7", got)
 	}
 	second := subscribe(t, topic, "second")
 	publish(t, topic, numbered(8, 9)...)
 	if got := second.take(t, 1); !slices.Equal(got, numbered(8, 9)) {
-		t.Errorf("a later channel got %q", got)
+		t.Errorf("a later channel got %q, want only message 8", got)
 	}
 	if n := topic.Waiting(); n != 0 {
-		t.Errorf("%d wait in the topic", n)
+		t.Errorf("%d wait in the topic, want 0", n)
 	}
 }
 
-func TestABacklogIsLargerThanMemory(t *testing.T) {
+func TestBacklogOverflowsToDisk(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{memoryBytes: 64 << 10, logBytes: 256 << 10}
 	j := open(t, dir, o)
@@ -220,38 +220,38 @@ func TestABacklogIsLargerThanMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if j.memory > o.memoryBytes {
-		t.Errorf("%d bytes in memory, more than %d", j.memory, o.memoryBytes)
+		t.Errorf("got %d bytes in memory, want at most %d", j.memory, o.memoryBytes)
 	}
 	j = open(t, dir, o)
 	topic = j.Topic("orders")
 	slow := subscribe(t, topic, "slow")
 	if got := slow.take(t, len(want)); !slices.Equal(got, want) {
-		t.Errorf("%d messages, not those that were published", len(got))
+		t.Errorf("got %d messages, want the %d published ones in order", len(got), len(want))
 	}
 	slow.finish(want...)
 	fast = subscribe(t, topic, "fast")
 	if d := fast.cursor.Depth(); d != 0 {
-		t.Errorf("the other channel has %d", d)
+		t.Errorf("the other channel has depth %d, want 0", d)
 	}
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
 	topic.free()
 	if n := len(topic.chunks); n > 0 {
-		t.Errorf("%d chunks are kept for nobody", n)
+		t.Errorf("got %d chunks after all messages were finished, want 0", n)
 	}
 }
 
-// model is what a channel must deliver.
+// model holds the messages that a channel must and must not deliver.
 type model struct {
-	waiting  map[string]bool // acknowledged and not finished
-	finished map[string]bool // in an entry that is on disk, so they must not come again
-	lately   []string        // finished since
+	waiting   map[string]bool // acknowledged and not finished
+	finished  map[string]bool // in an entry that is on disk, so they must not be redelivered
+	unflushed []string        // finished since the last entry
 }
 
-// TestCrashes publishes, delivers, finishes and requeues at random, with channels that come and go, and goes on with a copy
-// of the files now and then, as after a crash. Every acknowledged message must come to each channel, and a finished one
-// only again if the log could not know that it was.
+// TestCrashes publishes, delivers, finishes and requeues at random, while channels are created and removed. Now and then it continues
+// with a copy of the files, as after a crash. Each channel must receive every acknowledged message. A finished message may be
+// redelivered only if the finish was not in the log yet.
 func TestCrashes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("random crashes belong to make long")
@@ -261,7 +261,7 @@ func TestCrashes(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			o := Options{memoryBytes: 8 << 10, logBytes: 64 << 10, segmentBytes: 32 << 10, Lazy: seed%2 == 1}
 			dir := t.TempDir()
-			crash(t, seed, open(t, dir, o), func(j *Journal) *Journal {
+			runWithCrashes(t, seed, open(t, dir, o), func(j *Journal) *Journal {
 				copied := t.TempDir()
 				ok := false
 				if err := j.submit(func(e *entry) {
@@ -289,8 +289,8 @@ func TestCrashes(t *testing.T) {
 	}
 }
 
-// crash uses a journal that is lost now and then: takeOver returns the one that goes on, or nil if that is not possible now.
-func crash(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journal) {
+// runWithCrashes runs random operations on j. takeOver simulates a crash and returns the next journal, or nil if it cannot crash now.
+func runWithCrashes(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journal) {
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	topic := j.Topic("t")
 	topic.SetOpen(true)
@@ -304,10 +304,10 @@ func crash(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journ
 	sent := 0
 	flushed := func() { // an entry was written, with all that was finished before
 		for _, m := range models {
-			for _, body := range m.lately {
+			for _, body := range m.unflushed {
 				m.finished[body] = true
 			}
-			m.lately = nil
+			m.unflushed = nil
 		}
 	}
 	check := func(name string, c *consumer) {
@@ -315,7 +315,7 @@ func crash(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journ
 		defer c.mu.Unlock()
 		for _, m := range c.got {
 			if models[name].finished[m.Body] {
-				t.Fatalf("%s: %.20q came again after it was finished", name, m.Body)
+				t.Fatalf("%s: %.20q was redelivered after it was finished", name, m.Body)
 			}
 		}
 	}
@@ -353,7 +353,7 @@ func crash(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journ
 				switch rnd.IntN(3) {
 				case 0:
 					done = append(done, id)
-					models[name].lately = append(models[name].lately, m.Body)
+					models[name].unflushed = append(models[name].unflushed, m.Body)
 					delete(models[name].waiting, m.Body)
 					delete(c.got, id)
 				case 1:
@@ -374,7 +374,7 @@ func crash(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journ
 			}
 			c.mu.Unlock()
 			if others := c.cursor.Return(again); len(others) > 0 {
-				t.Fatalf("%d messages are not known", len(others))
+				t.Fatalf("Return rejected %d messages, want 0", len(others))
 			}
 		case r < 86 && retains && len(all) > 0:
 			to := 1 + rnd.IntN(len(all)+1)
@@ -391,8 +391,8 @@ func crash(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journ
 				delete(m.finished, body)
 				m.waiting[body] = true
 			}
-			m.lately = slices.DeleteFunc(m.lately, func(body string) bool { return m.waiting[body] })
-			for _, body := range all[:to-1] { // but what it has in hand, or has returned, stays
+			m.unflushed = slices.DeleteFunc(m.unflushed, func(body string) bool { return m.waiting[body] })
+			for _, body := range all[:to-1] { // messages in flight and returned ones stay
 				delete(m.waiting, body)
 			}
 			for _, one := range c.got {
@@ -460,7 +460,7 @@ func TestPublishingAfterCloseFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := j.Topic("t").Publish(batch("x")); !errors.Is(err, ErrClosed) {
-		t.Errorf("published to a closed journal: %v", err)
+		t.Errorf("got %v, want ErrClosed", err)
 	}
 }
 
@@ -473,11 +473,11 @@ func TestWantIsNeverMissed(t *testing.T) {
 	publish(t, topic, numbered(0, n)...)
 	end := time.After(time.Minute)
 	for range n {
-		c.cursor.Want(1) // while the delivery before is just ending
+		c.cursor.Want(1) // while the previous delivery is just ending
 		select {
-		case <-c.news:
+		case <-c.received:
 		case <-end:
-			t.Fatalf("%d of %d messages came", c.count(), n)
+			t.Fatalf("got %d messages, want %d", c.count(), n)
 		}
 	}
 }

@@ -23,9 +23,9 @@ const (
 	kindRetain        = 'k' // topic, whether finished messages stay, number of the first that does
 )
 
-var errFormat = errors.New("the journal has records that this release does not know: use a later one")
+var errFormat = errors.New("the journal has records that this release does not know: use a later release")
 
-var errTorn = errors.New("record of the journal is damaged")
+var errDamaged = errors.New("record of the journal is damaged")
 
 // appendRecord appends a record whose content write appends.
 func appendRecord(b []byte, kind byte, write func([]byte) []byte) []byte {
@@ -36,8 +36,8 @@ func appendRecord(b []byte, kind byte, write func([]byte) []byte) []byte {
 	return b
 }
 
-// records calls apply for each record of an entry.
-func records(entry []byte, apply func(kind byte, r *reader) error) error {
+// forEachRecord calls apply for each record of an entry.
+func forEachRecord(entry []byte, apply func(kind byte, r *reader) error) error {
 	if len(entry) == 0 {
 		return nil
 	}
@@ -46,18 +46,18 @@ func records(entry []byte, apply func(kind byte, r *reader) error) error {
 	}
 	for b := entry[1:]; len(b) > 0; {
 		if len(b) < 5 {
-			return errTorn
+			return errDamaged
 		}
 		n := binary.LittleEndian.Uint32(b[1:])
 		if uint64(n) > uint64(len(b)-5) {
-			return errTorn
+			return errDamaged
 		}
 		r := newReader(b[5 : 5+n])
 		if err := apply(b[0], r); err != nil {
 			return err
 		}
 		if r.Bad {
-			return errTorn
+			return errDamaged
 		}
 		b = b[5+n:]
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// FuzzReplay replays any entry: a damaged or foreign one is an error or does something, but never ends the process.
+// FuzzReplay replays any entry: a damaged or foreign one may return an error, but must never panic.
 func FuzzReplay(f *testing.F) {
 	publish := appendRecord([]byte{entryFormat}, kindPublish, func(b []byte) []byte {
 		return appendMessages(message.AppendText(b, "t"), batch("one", "two"))
@@ -19,12 +19,12 @@ func FuzzReplay(f *testing.F) {
 	}))
 	f.Add(appendRecord([]byte{entryFormat}, kindOpen, func(b []byte) []byte { return appendBool(message.AppendText(b, "t"), true) }))
 	f.Fuzz(func(t *testing.T, entry []byte) {
-		j := &Journal{topics: map[string]*Topic{}, touched: map[*Topic]bool{}, files: map[uint64]*dataFile{}}
-		if records(entry, j.replay) != nil {
+		j := &Journal{topics: map[string]*Topic{}, toFree: map[*Topic]bool{}, files: map[uint64]*dataFile{}}
+		if forEachRecord(entry, j.replay) != nil {
 			return
 		}
 		for _, topic := range j.topics {
-			topic.restored()
+			topic.finishRestore()
 			topic.free()
 		}
 	})

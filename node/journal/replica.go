@@ -13,7 +13,7 @@ import (
 // The last entry may or may not have been stored.
 var ErrLost = errors.New("no quorum for the journal of this topic")
 
-var errRole = errors.New("the journal has another leader by now")
+var errLeaderChanged = errors.New("the journal's leader has changed")
 
 // Replica is this node's copy of a replicated journal. While another member leads, it applies the leader's entries. A member that is
 // elected calls Lead and has an ordinary journal until it loses the leadership. The leader's state in memory is ahead of the committed
@@ -90,7 +90,7 @@ func (r *Replica) Lead(ctx context.Context) (*Journal, error) {
 	r.leads = true
 	j.index = r.applied
 	for _, t := range j.allTopics() {
-		t.restored()
+		t.finishRestore()
 	}
 	go j.run()
 	return j, nil
@@ -99,8 +99,8 @@ func (r *Replica) Lead(ctx context.Context) (*Journal, error) {
 // Lost returns a channel that is closed when the journal cannot write any more.
 func (r *Replica) Lost() <-chan struct{} { return r.lost }
 
-// lose ends a journal that could not write an entry.
-func (j *Journal) lose(err error) {
+// markLost ends a journal that could not write an entry.
+func (j *Journal) markLost(err error) {
 	j.mu.Lock()
 	last := j.next
 	if j.ended == nil {
@@ -108,7 +108,7 @@ func (j *Journal) lose(err error) {
 	}
 	last.err = j.ended
 	j.mu.Unlock()
-	j.room.Broadcast()
+	j.hasRoom.Broadcast()
 	close(last.done)
 	close(j.replica.lost)
 }
@@ -185,15 +185,15 @@ func (r *Replica) Apply(index uint64, entry []byte) error {
 	}
 	j.index = index
 	j.written += int64(len(entry))
-	if err := records(entry, j.replay); err != nil {
+	if err := forEachRecord(entry, j.replay); err != nil {
 		return fmt.Errorf("entry %d of the journal: %w", index, err)
 	}
-	j.tidy()
+	j.reclaim()
 	return nil
 }
 
-// giveUp discards a damaged replica, so that it is rebuilt from other nodes. It returns false if the journal is not replicated.
-func (j *Journal) giveUp(damage error) bool {
+// failReplica discards a damaged replica, so that it is rebuilt from other nodes. It returns false if the journal is not replicated.
+func (j *Journal) failReplica(damage error) bool {
 	if j.replica == nil {
 		return false
 	}
@@ -210,7 +210,7 @@ func (r *Replica) Capture() (func(io.Writer) error, error) {
 	defer r.mu.Unlock()
 	s := r.journal.saving.Swap(nil)
 	if s == nil || s.leads != r.leads || r.leads && r.journal.index != r.applied { // raft may ask by itself
-		return nil, errRole
+		return nil, errLeaderChanged
 	}
 	r.journal.capture(s)
 	return s.write, nil

@@ -14,8 +14,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// lead opens a journal with three members in this process, which speak over loopback, and returns that of the leader.
-func lead(b *testing.B) *journal.Journal {
+// openLeader opens a journal with three members in this process, connected over loopback, and returns the leader's journal.
+func openLeader(b *testing.B) *journal.Journal {
 	b.Helper()
 	log := slog.New(slog.DiscardHandler)
 	listeners := map[string]net.Listener{}
@@ -87,14 +87,14 @@ func lead(b *testing.B) *journal.Journal {
 	return j
 }
 
-// BenchmarkReplicas publishes 200 bytes a message to a journal of three, beside one that only this node has.
+// BenchmarkReplicas publishes messages of 200 bytes to a journal with three replicas, and to an unreplicated one.
 func BenchmarkReplicas(b *testing.B) {
 	for _, replicas := range []int{1, 3} {
 		for _, c := range []struct{ publishers, batch int }{{1, 1}, {16, 1}, {256, 1}, {8, 200}} {
 			b.Run(fmt.Sprintf("replicas=%d/publishers=%d/batch=%d", replicas, c.publishers, c.batch), func(b *testing.B) {
 				var j *journal.Journal
 				if replicas == 3 {
-					j = lead(b)
+					j = openLeader(b)
 				} else {
 					var err error
 					if j, err = journal.Open(journal.Options{Dir: b.TempDir(), Log: slog.New(slog.DiscardHandler)}); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// group stands for a raft group: it agrees at once on what the leader appends. Other members get entries a little later, or a
+// group is a fake raft group that commits the leader's entries at once. Other members get entries a little later, or a
 // snapshot if the log no longer has them.
 type group struct {
 	t       *testing.T
@@ -154,12 +154,12 @@ func (m *groupMember) portable() ([]byte, int) {
 	}
 	b, err := io.ReadAll(state)
 	if err != nil || int64(len(b)) != size {
-		m.group.t.Fatalf("%d bytes instead of %d, %v", len(b), size, err)
+		m.group.t.Fatalf("got %d bytes and error %v, want %d and nil", len(b), err, size)
 	}
 	return b, m.at
 }
 
-// takeOver kills the leader, and has another member lead. The dead one comes back as it was, or empty.
+// takeOver kills the leader and makes another member lead. The old leader restarts with its files, or without them if wiped.
 func (g *group) takeOver(leader *groupMember, wiped bool) (*groupMember, *Journal) {
 	leader.mu.Lock()
 	leader.dead = true
@@ -178,7 +178,7 @@ func (g *group) takeOver(leader *groupMember, wiped bool) (*groupMember, *Journa
 	return next, j
 }
 
-// TestTakeovers is TestCrashes with a journal that three nodes have: when its leader dies, another one goes on.
+// TestTakeovers is TestCrashes with three replicas: when the leader dies, another replica takes over.
 func TestTakeovers(t *testing.T) {
 	n := *seeds
 	if testing.Short() {
@@ -192,7 +192,7 @@ func TestTakeovers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			crash(t, seed, j, func(j *Journal) (next *Journal) {
+			runWithCrashes(t, seed, j, func(j *Journal) (next *Journal) {
 				for _, c := range j.Topic("t").cursors {
 					c.Halt()
 				}
@@ -203,8 +203,8 @@ func TestTakeovers(t *testing.T) {
 	}
 }
 
-// TestACopyCanBeLookedAtWhileItFollows ends the process if one goroutine reads a map that another one changes.
-func TestACopyCanBeLookedAtWhileItFollows(t *testing.T) {
+// TestReplicaCanBeReadWhileItFollows crashes if one goroutine reads a map that another one changes.
+func TestReplicaCanBeReadWhileItFollows(t *testing.T) {
 	copied := newGroup(t, 1, Options{}).members[1].machine
 	done := make(chan struct{})
 	go func() {
@@ -231,9 +231,9 @@ func TestACopyCanBeLookedAtWhileItFollows(t *testing.T) {
 	}
 }
 
-func TestRaftMayAskForASnapshotByItself(t *testing.T) {
+func TestCaptureFailsUnlessASnapshotWasStarted(t *testing.T) {
 	copied := newGroup(t, 1, Options{}).members[1].machine
-	if _, err := copied.Capture(); !errors.Is(err, errRole) {
-		t.Errorf("captured a snapshot that nobody has begun: %v", err)
+	if _, err := copied.Capture(); !errors.Is(err, errLeaderChanged) {
+		t.Errorf("got %v, want errLeaderChanged", err)
 	}
 }

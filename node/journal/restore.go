@@ -38,7 +38,7 @@ func (j *Journal) restore(log *wal.Log) error {
 			return err
 		}
 		if err != nil {
-			j.o.Log.Error("a snapshot of the journal is damaged, trying an earlier one", "dir", j.o.Dir, "index", s.Index, "err", err)
+			j.o.Log.Error("failed to read a journal snapshot, trying an earlier one", "dir", j.o.Dir, "index", s.Index, "err", err)
 			j.damaged.Add(1)
 			failed = errors.Join(failed, err)
 			continue
@@ -72,7 +72,7 @@ func (j *Journal) reset() {
 	j.mu.Lock()
 	j.topics = map[string]*Topic{}
 	j.mu.Unlock()
-	clear(j.touched)
+	clear(j.toFree)
 	j.files, j.writing, j.memory = map[uint64]*dataFile{}, nil, 0
 }
 
@@ -84,7 +84,7 @@ func (j *Journal) replayLog(log *wal.Log, from, last uint64) (err error) {
 		}
 		j.index++
 		if j.memory > j.o.memoryBytes {
-			j.tidy()
+			j.reclaim()
 		}
 	}
 	for last < j.index { // the log ends before the snapshot: pad it, or a later start would take new entries for old ones
@@ -93,7 +93,7 @@ func (j *Journal) replayLog(log *wal.Log, from, last uint64) (err error) {
 		}
 	}
 	for _, t := range j.topics {
-		t.restored()
+		t.finishRestore()
 	}
 	return nil
 }
@@ -101,11 +101,11 @@ func (j *Journal) replayLog(log *wal.Log, from, last uint64) (err error) {
 func (j *Journal) replayEntry(log *wal.Log, index uint64) error {
 	b, err := log.Read(index)
 	if errors.Is(err, wal.ErrDamaged) {
-		j.o.Log.Error("an entry of the journal is damaged and left out", "entry", index)
+		j.o.Log.Error("damaged journal entry skipped", "entry", index)
 		j.damaged.Add(1)
 		for _, t := range j.topics {
 			for _, c := range t.cursors {
-				c.doubtful = true
+				c.afterDamage = true
 			}
 		}
 		return nil
@@ -114,13 +114,13 @@ func (j *Journal) replayEntry(log *wal.Log, index uint64) error {
 		return err
 	}
 	j.written += int64(len(b))
-	return records(b, j.replay)
+	return forEachRecord(b, j.replay)
 }
 
 // replay applies a record as it was applied when it was written.
 func (j *Journal) replay(kind byte, r *reader) error {
 	t := j.readTopic(r)
-	j.touched[t] = true
+	j.toFree[t] = true
 	set := func(change func()) { // other goroutines may read a replica while it follows
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -148,7 +148,7 @@ func (j *Journal) replay(kind byte, r *reader) error {
 			t.removeCursor(c)
 		}
 	case kindRetain:
-		set(func() { t.retains, t.kept = r.bool(), r.Uint() })
+		set(func() { t.retains, t.firstRetained = r.bool(), r.Uint() })
 	case kindCursor:
 		set(func() { t.replayCursor(r) })
 	default:
@@ -187,7 +187,7 @@ func (r *reader) unfinished() []*unfinished {
 	last := uint64(0)
 	for i := range list {
 		last += uint64(r.int())
-		list[i] = &unfinished{number: last, attempts: uint16(min(r.Uint(), math.MaxUint16)), due: r.int(), known: true}
+		list[i] = &unfinished{number: last, attempts: uint16(min(r.Uint(), math.MaxUint16)), due: r.int(), logged: true}
 	}
 	return list
 }
@@ -203,12 +203,12 @@ func (t *Topic) replayCursor(r *reader) {
 	all, next := r.bool(), r.Uint()
 	if all || c.replayed == nil {
 		c.replayed = map[uint64]*unfinished{}
-	} else if c.doubtful {
+	} else if c.afterDamage {
 		for n := c.next; n < next; n++ {
-			c.replayed[n] = &unfinished{number: n, known: true}
+			c.replayed[n] = &unfinished{number: n, logged: true}
 		}
 	}
-	c.next, c.doubtful = next, false
+	c.next, c.afterDamage = next, false
 	gone := uint64(0)
 	for range r.count(1) {
 		gone += uint64(r.int())
@@ -219,13 +219,13 @@ func (t *Topic) replayCursor(r *reader) {
 	}
 }
 
-// restored prepares the topic for its channels: messages that were in flight are redelivered.
-func (t *Topic) restored() {
+// finishRestore prepares the topic for its channels: messages that were in flight are redelivered.
+func (t *Topic) finishRestore() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.cursors {
 		c.returned = slices.SortedFunc(maps.Values(c.replayed), func(a, b *unfinished) int { return cmp.Compare(a.number, b.number) })
-		c.replayed, c.logged = nil, c.next
+		c.replayed, c.loggedNext = nil, c.next
 	}
 }
 
@@ -247,10 +247,10 @@ func (j *Journal) readSnapshot(state io.Reader) error {
 			}
 			j.written += int64(len(b)) // a snapshot of another node has all messages: the next one refers to data files
 			if c.messages = newReader(b).messages(); len(c.messages) != c.count {
-				return errTorn
+				return errDamaged
 			}
 			c.size = sizeOf(c.messages)
-			if t.hold(c.size); j.memory > j.o.memoryBytes { // the sender may have had more of them on disk
+			if t.addMemory(c.size); j.memory > j.o.memoryBytes { // the sender may have had more of them on disk
 				if err := j.overflow(); err != nil {
 					return err
 				}
@@ -270,13 +270,13 @@ func (j *Journal) readHead(in io.Reader) (topics []*Topic, length int, err error
 		return nil, 0, errFormat
 	}
 	r := newReader(head[1:])
-	j.restored = r.Uint()
-	j.lastFile = max(j.lastFile, j.restored)
+	j.restoredLastFile = r.Uint()
+	j.lastFile = max(j.lastFile, j.restoredLastFile)
 	for range r.count(1) {
 		topics = append(topics, j.readIndex(r, head[0]))
 	}
 	if r.Bad {
-		return nil, 0, errTorn
+		return nil, 0, errDamaged
 	}
 	return topics, len(head), nil
 }
@@ -307,7 +307,7 @@ func (j *Journal) readIndex(r *reader, format byte) *Topic {
 		}
 	}
 	if format > 1 {
-		t.retains, t.kept = r.bool(), r.Uint()
+		t.retains, t.firstRetained = r.bool(), r.Uint()
 	}
 	return t
 }
@@ -334,9 +334,9 @@ func (j *Journal) removeStrays() error {
 			continue
 		}
 		info, failed := os.Stat(name)
-		if failed == nil && number > 0 && number <= j.restored {
+		if failed == nil && number > 0 && number <= j.restoredLastFile {
 			f := j.restoredFile(number)
-			f.size, f.spare = info.Size(), true
+			f.size, f.obsolete = info.Size(), true
 		} else {
 			err = errors.Join(err, os.Remove(name))
 		}

@@ -34,14 +34,14 @@ func (t *Topic) Retain(r Retention) {
 	if on == t.retains {
 		return
 	}
-	t.keepFrom(on, t.unread())
-	j.next.applied = append(j.next.applied, func() { j.touched[t] = true })
-	signal(j.soon)
+	t.retainFrom(on, t.firstUnread())
+	j.next.applied = append(j.next.applied, func() { j.toFree[t] = true })
+	signal(j.flushSoon)
 }
 
-// keepFrom records in the next entry whether finished messages are retained, and from which number on. j.mu and t.mu are held.
-func (t *Topic) keepFrom(on bool, kept uint64) {
-	t.retains, t.kept = on, kept
+// retainFrom records in the next entry whether finished messages are retained, and from which number on. j.mu and t.mu are held.
+func (t *Topic) retainFrom(on bool, kept uint64) {
+	t.retains, t.firstRetained = on, kept
 	e := t.journal.next
 	e.changes = appendRecord(e.changes, kindRetain, func(b []byte) []byte {
 		return binary.AppendUvarint(appendBool(message.AppendText(b, t.name), on), kept)
@@ -55,8 +55,8 @@ func (t *Topic) Retains() bool {
 	return t.retains
 }
 
-// unread returns the number of the first message that some channel, or the topic, has not read. t.mu is held.
-func (t *Topic) unread() uint64 {
+// firstUnread returns the number of the first message that some channel, or the topic, has not read. t.mu is held.
+func (t *Topic) firstUnread() uint64 {
 	first := t.released + 1
 	for _, c := range t.cursors {
 		first = min(first, c.next)
@@ -72,7 +72,7 @@ func (j *Journal) expire() (again bool) {
 	full := j.o.Room != nil && !j.o.Room() && j.saved == nil && unused <= int64(j.o.segmentBytes)
 	for _, t := range j.allTopics() {
 		t.mu.Lock()
-		r, retains, kept := t.retention, t.retains, t.kept
+		r, retains, kept := t.retention, t.retains, t.firstRetained
 		t.mu.Unlock()
 		if !retains {
 			continue
@@ -81,7 +81,7 @@ func (j *Journal) expire() (again bool) {
 		if r == (Retention{}) || now.Before(t.nextExpiry) {
 			continue // the retention is not set yet, or the next scan is not due
 		}
-		through := t.expired(r, now, full)
+		through := t.firstUnexpired(r, now, full)
 		t.nextExpiry = now.Add(freePause * time.Since(now))
 		if through <= kept {
 			continue
@@ -89,18 +89,18 @@ func (j *Journal) expire() (again bool) {
 		j.mu.Lock()
 		t.mu.Lock()
 		if t.retains {
-			t.keepFrom(true, through)
-			j.touched[t] = true
+			t.retainFrom(true, through)
+			j.toFree[t] = true
 		}
 		t.mu.Unlock()
 		j.mu.Unlock()
-		signal(j.soon)
+		signal(j.flushSoon)
 	}
 	return again
 }
 
-// expired returns the number of the first message to keep.
-func (t *Topic) expired(r Retention, now time.Time, full bool) uint64 {
+// firstUnexpired returns the number of the first message to keep.
+func (t *Topic) firstUnexpired(r Retention, now time.Time, full bool) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	size := int64(0)
@@ -112,8 +112,8 @@ func (t *Topic) expired(r Retention, now time.Time, full bool) uint64 {
 	if full {
 		r.Bytes = max(1, size-size/4)
 	}
-	kept := t.kept
-	for i := t.find(kept); i < len(t.chunks); i++ {
+	kept := t.firstRetained
+	for i := t.chunkIndex(kept); i < len(t.chunks); i++ {
 		c := t.chunks[i]
 		old := r.Age > 0 && now.UnixNano()-t.newestOf(c) > int64(r.Age)
 		if !old && (r.Bytes == 0 || size <= r.Bytes) {
@@ -193,7 +193,7 @@ func (t *Topic) Find(p Point) (uint64, error) {
 	const late = int64(time.Second) // concurrent publishes may be stored out of id order
 	byTime := uint64(0)
 	for next := found; ; {
-		if i := t.find(next); i < len(t.chunks) {
+		if i := t.chunkIndex(next); i < len(t.chunks) {
 			c := t.chunks[i]
 			if newest := t.newestOf(c); newest > 0 && newest < p.Time-late {
 				next = c.end()
@@ -222,7 +222,7 @@ func (t *Topic) Find(p Point) (uint64, error) {
 // oldest returns the number of the first message that can be delivered again, or for the first time. t.mu is held.
 func (t *Topic) oldest() uint64 {
 	if t.retains {
-		return t.kept
+		return t.firstRetained
 	}
 	return t.released + 1
 }
@@ -245,7 +245,7 @@ func (t *Topic) History(from uint64) (first uint64, batch []message.Message, err
 // read is like History, but is not limited to retained and waiting messages. t.mu is held, but released while a file is read.
 func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err error) {
 	for {
-		i := t.find(from)
+		i := t.chunkIndex(from)
 		if i == len(t.chunks) {
 			return from, nil, nil
 		}
@@ -288,7 +288,7 @@ func (c *Cursor) Preview(to uint64) Moved {
 	t := c.topic
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	to = c.reachable(to)
+	to = c.clamp(to)
 	between := func(from, to uint64) int64 { return int64(to-from) - t.droppedBetween(from-1, to-1) }
 	if to < c.next {
 		return Moved{Again: between(to, c.next)}
@@ -296,7 +296,8 @@ func (c *Cursor) Preview(to uint64) Moved {
 	return Moved{Skipped: between(c.next, to)}
 }
 
-func (c *Cursor) reachable(to uint64) uint64 {
+// clamp limits a message number to the range that the cursor can move to. Topic.mu is held.
+func (c *Cursor) clamp(to uint64) uint64 {
 	return min(max(to, min(c.topic.oldest(), c.next)), c.topic.released+1)
 }
 
@@ -306,23 +307,23 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 	t := c.topic
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	to = c.reachable(to)
+	to = c.clamp(to)
 	again := map[message.ID]bool{}
-	comes := func(u *unfinished) bool {
+	finishIfAhead := func(u *unfinished) bool {
 		if u.number >= to {
 			c.finish(u)
 		}
 		return u.number >= to
 	}
 	maps.DeleteFunc(c.delivered, func(id message.ID, u *unfinished) bool {
-		if comes(u) {
+		if finishIfAhead(u) {
 			again[id] = true
 		}
 		return again[id]
 	})
-	c.returned = slices.DeleteFunc(c.returned, comes)
-	c.next, c.logged = to, min(c.logged, to)
-	c.touch()
+	c.returned = slices.DeleteFunc(c.returned, finishIfAhead)
+	c.next, c.loggedNext = to, min(c.loggedNext, to)
+	c.markDirty()
 	return again
 }
 
@@ -345,5 +346,5 @@ func (t *Topic) Retained() int64 {
 	if !t.retains {
 		return 0
 	}
-	return max(0, int64(t.unread()-t.kept))
+	return max(0, int64(t.firstUnread()-t.firstRetained))
 }

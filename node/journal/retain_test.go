@@ -13,7 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// publishOld publishes messages that are as old as given.
+// publishOld publishes messages with timestamps that are age in the past.
 func publishOld(t *testing.T, topic *Topic, age time.Duration, bodies ...string) []message.Message {
 	t.Helper()
 	b := batch(bodies...)
@@ -28,7 +28,7 @@ func publishOld(t *testing.T, topic *Topic, age time.Duration, bodies ...string)
 	return b
 }
 
-// rewind moves a channel to a point and returns what comes then.
+// rewind moves a channel to a point and returns the bodies that are delivered from there.
 func rewind(t *testing.T, c *consumer, point string, want int) []string {
 	t.Helper()
 	p, err := ParsePoint(point, time.Now())
@@ -40,10 +40,10 @@ func rewind(t *testing.T, c *consumer, point string, want int) []string {
 		t.Fatal(err)
 	}
 	c.cursor.Halt()
-	says := c.cursor.Preview(to)
+	preview := c.cursor.Preview(to)
 	c.cursor.Move(to)
 	if d := c.cursor.Depth(); d != int64(want) {
-		t.Errorf("from %s: depth %d, want %d; the preview said %+v", point, d, want, says)
+		t.Errorf("from %s: depth %d, want %d; preview %+v", point, d, want, preview)
 	}
 	c.cursor.Resume()
 	c.mu.Lock()
@@ -52,7 +52,7 @@ func rewind(t *testing.T, c *consumer, point string, want int) []string {
 	return c.take(t, want)
 }
 
-func TestFinishedMessagesComeAgain(t *testing.T) {
+func TestRetainedMessagesCanBeReplayed(t *testing.T) {
 	for name, o := range map[string]Options{"from memory": {}, "from disk": {memoryBytes: 1}} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -87,11 +87,11 @@ func TestFinishedMessagesComeAgain(t *testing.T) {
 					{time.Now().Add(-90 * time.Minute).Format(time.RFC3339), all[4:]},
 				} {
 					if got := rewind(t, c, tc.from, len(tc.want)); !slices.Equal(got, tc.want) {
-						t.Errorf("from %s came %q, want %q", tc.from, got, tc.want)
+						t.Errorf("from %s got %q, want %q", tc.from, got, tc.want)
 					}
 					for _, m := range c.got {
 						if m.Attempts != 0 {
-							t.Errorf("%s has %d attempts", m.Body, m.Attempts)
+							t.Errorf("%s has %d attempts, want 0", m.Body, m.Attempts)
 						}
 					}
 					c.finish(tc.want...)
@@ -111,13 +111,13 @@ func TestFinishedMessagesComeAgain(t *testing.T) {
 				}
 			}
 			if !slices.Equal(history, all) {
-				t.Errorf("the history is %q", history)
+				t.Errorf("got history %q, want %q", history, all)
 			}
 		})
 	}
 }
 
-func TestAChannelMovesWithMessagesInHand(t *testing.T) {
+func TestCursorMovesWithMessagesInFlight(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
@@ -127,45 +127,45 @@ func TestAChannelMovesWithMessagesInHand(t *testing.T) {
 	c.take(t, 6)
 	c.finish("message 0", "message 3", "message 5")
 	c.cursor.Halt()
-	if says := c.cursor.Preview(4); says != (Moved{Again: 3}) { // the message 3 has the number 4
-		t.Errorf("the preview says %+v", says)
+	if preview := c.cursor.Preview(4); preview != (Moved{Again: 3}) { // "message 3" has number 4
+		t.Errorf("got preview %+v, want 3 again", preview)
 	}
 	again := c.cursor.Move(4)
 	for id, m := range c.got {
 		if again[id] != (m.Body == "message 4") {
-			t.Errorf("%s comes again: %v", m.Body, again[id])
+			t.Errorf("%s: got redelivery %v, want it only for message 4", m.Body, again[id])
 		}
 	}
 	c.cursor.Resume()
 	if got := c.take(t, 13)[6:]; !slices.Equal(got, numbered(3, 10)) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want messages 3 to 9", got)
 	}
 	c.finish(numbered(0, 10)...)
 	publish(t, topic, numbered(10, 20)...)
 	c.cursor.Halt()
-	if says := c.cursor.Preview(16); says != (Moved{Skipped: 5}) {
-		t.Errorf("the preview says %+v", says)
+	if preview := c.cursor.Preview(16); preview != (Moved{Skipped: 5}) {
+		t.Errorf("got preview %+v, want 5 skipped", preview)
 	}
 	c.cursor.Move(16)
 	c.cursor.Resume()
 	if got := c.take(t, 18)[13:]; !slices.Equal(got, numbered(15, 20)) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want messages 15 to 19", got)
 	}
 }
 
-// expireNow looks for messages that were kept long enough.
+// expireNow expires and frees the messages whose retention has ended.
 func expireNow(t *testing.T, j *Journal) {
 	t.Helper()
-	do(t, j, func() { j.expire() })
+	betweenEntries(t, j, func() { j.expire() })
 	if err := j.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	do(t, j, j.tidy)
+	betweenEntries(t, j, j.reclaim)
 	time.Sleep(time.Millisecond)
-	do(t, j, j.tidy)
+	betweenEntries(t, j, j.reclaim)
 }
 
-func TestFinishedMessagesGoInTime(t *testing.T) {
+func TestRetainedMessagesExpire(t *testing.T) {
 	for name, tc := range map[string]struct {
 		r    Retention
 		want int
@@ -184,7 +184,7 @@ func TestFinishedMessagesGoInTime(t *testing.T) {
 			c := subscribe(t, topic, "billing")
 			for i := range 5 { // each is a chunk
 				publishOld(t, topic, time.Duration(5-i)*30*time.Minute, fmt.Sprint(i, strings.Repeat("x", 1000)))
-				do(t, j, j.tidy)
+				betweenEntries(t, j, j.reclaim)
 			}
 			c.take(t, 5)
 			for _, m := range slices.Collect(maps.Values(c.got)) {
@@ -203,7 +203,7 @@ func TestFinishedMessagesGoInTime(t *testing.T) {
 	}
 }
 
-func TestRetainedMessagesGoEarlyWhenTheDiskIsFull(t *testing.T) {
+func TestRetainedMessagesExpireEarlyWhenTheDiskIsFull(t *testing.T) {
 	var full atomic.Bool
 	j := open(t, t.TempDir(), Options{memoryBytes: 1, segmentBytes: 16 << 10, Room: func() bool { return !full.Load() }})
 	topic := j.Topic("orders")
@@ -212,7 +212,7 @@ func TestRetainedMessagesGoEarlyWhenTheDiskIsFull(t *testing.T) {
 	c := subscribe(t, topic, "billing")
 	for i := range 100 {
 		publish(t, topic, fmt.Sprint(i, strings.Repeat("x", 4000)))
-		do(t, j, j.tidy)
+		betweenEntries(t, j, j.reclaim)
 	}
 	c.take(t, 100)
 	for _, m := range slices.Collect(maps.Values(c.got)) {
@@ -222,11 +222,11 @@ func TestRetainedMessagesGoEarlyWhenTheDiskIsFull(t *testing.T) {
 	full.Store(true)
 	expireNow(t, j)
 	if after := topic.Retained(); before != 100 || after > 80 {
-		t.Errorf("%d of %d messages are retained", after, before)
+		t.Errorf("got %d retained messages before and %d after, want 100 and at most 80", before, after)
 	}
 }
 
-func TestTheHistoryHasWaitingMessagesAndNoDroppedOnes(t *testing.T) {
+func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
 	for name, o := range map[string]Options{"from memory": {}, "from disk": {memoryBytes: 1}} {
 		t.Run(name, func(t *testing.T) {
 			j := open(t, t.TempDir(), o)
@@ -237,7 +237,7 @@ func TestTheHistoryHasWaitingMessagesAndNoDroppedOnes(t *testing.T) {
 				t.Fatal(err)
 			}
 			publish(t, topic, numbered(3, 6)...)
-			do(t, j, j.tidy)
+			betweenEntries(t, j, j.reclaim)
 			var got []string
 			for next := uint64(0); ; {
 				first, some, err := topic.History(next)
@@ -253,13 +253,13 @@ func TestTheHistoryHasWaitingMessagesAndNoDroppedOnes(t *testing.T) {
 				next = first + uint64(len(some))
 			}
 			if !slices.Equal(got, numbered(3, 6)) {
-				t.Errorf("the history is %q", got)
+				t.Errorf("got history %q, want messages 3 to 5", got)
 			}
 		})
 	}
 }
 
-func TestAJournalWithRetainedMessagesIsNotIdle(t *testing.T) {
+func TestJournalWithRetainedMessagesIsNotIdle(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
 	copied := &Replica{journal: j}
 	topic := j.Topic("orders")
@@ -270,10 +270,10 @@ func TestAJournalWithRetainedMessagesIsNotIdle(t *testing.T) {
 	c.take(t, 2)
 	c.cursor.Finish(messages[0].ID, messages[1].ID)
 	if copied.Idle() {
-		t.Error("a journal would end whose messages can be read again")
+		t.Error("a journal with retained messages is idle")
 	}
 	topic.Retain(Retention{})
 	if !copied.Idle() {
-		t.Error("a journal without messages goes on")
+		t.Error("a journal without messages is not idle")
 	}
 }

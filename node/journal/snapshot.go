@@ -28,7 +28,7 @@ const (
 func (j *Journal) overflow() error {
 	topics := j.allTopics()
 	slices.SortFunc(topics, func(a, b *Topic) int { return cmp.Compare(b.memory, a.memory) })
-	enough := j.o.memoryBytes - min(j.o.memoryBytes/4, diskChunk+overflowEach*int64(len(topics)))
+	enough := j.o.memoryBytes - min(j.o.memoryBytes/4, diskChunk+overflowPerTopic*int64(len(topics)))
 	for _, t := range topics {
 		for first := t.firstInMemory(); first < len(t.chunks) && t.chunks[first].messages != nil; first = t.firstInMemory() {
 			if j.memory <= enough {
@@ -42,8 +42,8 @@ func (j *Journal) overflow() error {
 	return nil
 }
 
-// overflowEach is the extra number of bytes that overflow frees per topic, because each call visits all topics.
-const overflowEach = 1 << 10
+// overflowPerTopic is the extra number of bytes that overflow frees per topic, because each call visits all topics.
+const overflowPerTopic = 1 << 10
 
 // moveToDisk writes neighbouring chunks together, up to a megabyte.
 func (j *Journal) moveToDisk(t *Topic, first int) error {
@@ -76,7 +76,7 @@ func (j *Journal) replaceChunks(t *Topic, first, n int, batch []message.Message)
 		return err
 	}
 	for _, c := range old {
-		t.letGo(c)
+		t.subtractUsage(c)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -84,18 +84,18 @@ func (j *Journal) replaceChunks(t *Topic, first, n int, batch []message.Message)
 	return nil
 }
 
-const joined = 8 // small chunks that become one
+const chunksPerJoin = 8 // small chunks that become one
 
 // joinChunks merges the chunk at index last with those before it, if enough of them have about the same size. With thousands of topics,
 // each has only a few messages in memory when memory is full, so a large backlog would have too many chunks. Merging only similar sizes
 // writes each message two or three times at most.
 func (j *Journal) joinChunks(t *Topic, last int) error {
-	for first := last - joined + 1; first >= 0; last, first = first, first-joined+1 {
+	for first := last - chunksPerJoin + 1; first >= 0; last, first = first, first-chunksPerJoin+1 {
 		small := t.chunks[first : last+1] // only this goroutine changes them
 		size := 0
 		for i, c := range small {
 			size += c.length
-			if c.file == nil || c.damaged || c.sizeClass() != small[joined-1].sizeClass() || i > 0 && c.first != small[i-1].end() {
+			if c.file == nil || c.damaged || c.sizeClass() != small[chunksPerJoin-1].sizeClass() || i > 0 && c.first != small[i-1].end() {
 				return nil
 			}
 		}
@@ -110,7 +110,7 @@ func (j *Journal) joinChunks(t *Topic, last int) error {
 			}
 			batch = append(batch, messages...)
 		}
-		if err := j.replaceChunks(t, first, joined, batch); err != nil {
+		if err := j.replaceChunks(t, first, chunksPerJoin, batch); err != nil {
 			return err
 		}
 	}
@@ -267,7 +267,7 @@ func (j *Journal) snapshotSaved(s *snapshot) {
 		for _, f := range s.dirty {
 			f.isDirty = true
 		}
-		if !errors.Is(s.err, errRole) {
+		if !errors.Is(s.err, errLeaderChanged) {
 			j.failures.Add(1)
 			j.o.Log.Error("failed to save a snapshot of the journal", "err", s.err)
 		}
@@ -285,8 +285,8 @@ func (j *Journal) snapshotSaved(s *snapshot) {
 		}
 	}
 	for _, f := range s.unused {
-		if !f.spare || j.sending.Load() > 0 { // the next snapshot removes them
-			f.spare = true
+		if !f.obsolete || j.sending.Load() > 0 { // the next snapshot removes them
+			f.obsolete = true
 			continue
 		}
 		delete(j.files, f.number)
@@ -310,7 +310,7 @@ func (f *dataFile) remove() error {
 func (j *Journal) compactFiles() error {
 	sparse := map[*dataFile]bool{}
 	for _, f := range j.files {
-		if j.wasteful && f != j.writing && f.isSparse() || f.failed && f.used > 0 {
+		if j.shouldCompact && f != j.writing && f.isSparse() || f.failed && f.used > 0 {
 			sparse[f] = true
 		}
 	}
@@ -323,7 +323,7 @@ func (j *Journal) compactFiles() error {
 				continue
 			}
 			batch, err := c.load()
-			if errors.Is(err, errTorn) && !c.file.failed && !j.giveUp(err) {
+			if errors.Is(err, errDamaged) && !c.file.failed && !j.failReplica(err) {
 				t.mu.Lock()
 				t.setDamaged(c, err)
 				t.mu.Unlock()

@@ -39,9 +39,9 @@ type Topic struct {
 	cursors  map[string]*Cursor
 	removed  bool
 
-	retention Retention
-	retains   bool   // finished messages are retained
-	kept      uint64 // number of the first retained message
+	retention     Retention
+	retains       bool   // finished messages are retained
+	firstRetained uint64 // number of the first retained message
 }
 
 // span is a range of message numbers, both included.
@@ -83,18 +83,18 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 		e.batches = append(e.batches, published{t, batch})
 		for _, c := range from {
 			if c.topic.journal == t.journal {
-				e.moved = append(e.moved, &moved{from: c, ids: ids})
+				e.moves = append(e.moves, &pendingMove{from: c, ids: ids})
 			}
 		}
 	})
 }
 
-// change records a topic change that has already taken effect, with the next entry that succeeds. It returns the error of the first
+// logChange records a topic change that has already taken effect, with the next entry that succeeds. It returns the error of the first
 // attempt. The run loop then frees messages that are no longer needed.
-func (t *Topic) change(kind byte, write func([]byte) []byte) error {
+func (t *Topic) logChange(kind byte, write func([]byte) []byte) error {
 	return t.journal.submit(func(e *entry) {
 		e.changes = appendRecord(e.changes, kind, func(b []byte) []byte { return write(message.AppendText(b, t.name)) })
-		e.applied = append(e.applied, func() { t.journal.touched[t] = true })
+		e.applied = append(e.applied, func() { t.journal.toFree[t] = true })
 	})
 }
 
@@ -121,8 +121,8 @@ func (t *Topic) add(batch []message.Message) {
 		t.release()
 	}
 	t.mu.Unlock()
-	t.hold(size)
-	t.journal.touched[t] = true
+	t.addMemory(size)
+	t.journal.toFree[t] = true
 }
 
 // sizeOf returns about how much memory messages take.
@@ -163,7 +163,7 @@ func (t *Topic) SetOpen(open bool) (released bool) {
 		return binary.AppendUvarint(appendBool(message.AppendText(b, t.name), open), after)
 	})
 	j.mu.Unlock()
-	signal(j.soon)
+	signal(j.flushSoon)
 	return after > before
 }
 
@@ -180,7 +180,7 @@ func (t *Topic) Channels() []string {
 	defer t.mu.Unlock()
 	names := make([]string, 0, len(t.cursors))
 	for name, c := range t.cursors {
-		if !c.volatile {
+		if !c.ephemeral {
 			names = append(names, name)
 		}
 	}
@@ -239,7 +239,7 @@ func (t *Topic) Empty() error {
 
 func (t *Topic) dropWaiting(last uint64) error {
 	t.drop(last)
-	return t.change(kindDropWaiting, func(b []byte) []byte { return binary.AppendUvarint(b, last) })
+	return t.logChange(kindDropWaiting, func(b []byte) []byte { return binary.AppendUvarint(b, last) })
 }
 
 // drop drops the messages that wait in the topic, up to a number.
@@ -303,10 +303,10 @@ func (t *Topic) load(at *chunk) ([]message.Message, error) {
 		at.decoded = weak.Make(&messages)
 		return messages, nil
 	}
-	if i := t.find(at.first); i == len(t.chunks) || t.chunks[i] != at {
+	if i := t.chunkIndex(at.first); i == len(t.chunks) || t.chunks[i] != at {
 		return nil, nil
 	}
-	if errors.Is(err, errTorn) && !t.journal.giveUp(err) {
+	if errors.Is(err, errDamaged) && !t.journal.failReplica(err) {
 		t.setDamaged(at, err)
 		return nil, nil
 	}
@@ -318,14 +318,14 @@ func (t *Topic) setDamaged(c *chunk, err error) {
 	if !c.damaged {
 		c.damaged = true
 		t.journal.damaged.Add(1)
-		t.journal.o.Log.Error("messages of the journal are damaged and left out", "topic", t.name, "file", c.file.path, "messages", c.count, "err", err)
+		t.journal.o.Log.Error("damaged journal messages skipped", "topic", t.name, "file", c.file.path, "messages", c.count, "err", err)
 	}
 }
 
 // Remove drops the topic with its channels and messages. Afterwards its name stands for a new topic.
 func (t *Topic) Remove() error {
 	t.remove()
-	return t.change(kindRemoveTopic, func(b []byte) []byte { return b })
+	return t.logChange(kindRemoveTopic, func(b []byte) []byte { return b })
 }
 
 func (t *Topic) remove() {
@@ -344,39 +344,39 @@ func (t *Topic) remove() {
 	t.released, t.dropped, t.removed, t.retains = t.last, nil, true, false
 }
 
-// find returns the index of the chunk that has a message, or of the next one after it. t.mu is held.
-func (t *Topic) find(number uint64) int {
+// chunkIndex returns the index of the chunk that has a message, or of the next one after it. t.mu is held.
+func (t *Topic) chunkIndex(number uint64) int {
 	return sort.Search(len(t.chunks), func(i int) bool { return t.chunks[i].end() > number })
 }
 
 // chunkOf returns the chunk that has a message, or nil if it is lost. t.mu is held.
 func (t *Topic) chunkOf(number uint64) *chunk {
-	if i := t.find(number); i < len(t.chunks) && t.chunks[i].first <= number && !t.chunks[i].damaged {
+	if i := t.chunkIndex(number); i < len(t.chunks) && t.chunks[i].first <= number && !t.chunks[i].damaged {
 		return t.chunks[i]
 	}
 	return nil
 }
 
-// needed returns which chunks have messages that some channel, or the topic itself, has yet to deliver or to finish.
+// neededChunks returns which chunks have messages that some channel, or the topic itself, has yet to deliver or to finish.
 // t.mu is held.
-func (t *Topic) needed() []bool {
+func (t *Topic) neededChunks() []bool {
 	need := make([]bool, len(t.chunks))
 	oldest := t.last + 1 // the first message that some channel has not read
 	if !t.removed {
 		oldest = t.released + 1
 	}
 	if t.retains {
-		oldest = min(oldest, t.kept)
+		oldest = min(oldest, t.firstRetained)
 	}
 	for _, c := range t.cursors {
 		oldest = min(oldest, c.next)
-		for _, u := range c.all() {
-			if i := t.find(u.number); i < len(need) {
+		for _, u := range c.allUnfinished() {
+			if i := t.chunkIndex(u.number); i < len(need) {
 				need[i] = true
 			}
 		}
 	}
-	for i := t.find(oldest); i < len(need); i++ {
+	for i := t.chunkIndex(oldest); i < len(need); i++ {
 		need[i] = true
 	}
 	return need
@@ -386,13 +386,13 @@ func (t *Topic) needed() []bool {
 func (t *Topic) free() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	need := t.needed()
+	need := t.neededChunks()
 	kept := t.chunks[:0]
 	for i, c := range t.chunks {
 		if need[i] {
 			kept = append(kept, c)
 		} else {
-			t.letGo(c)
+			t.subtractUsage(c)
 		}
 	}
 	clear(t.chunks[len(kept):])
@@ -400,19 +400,19 @@ func (t *Topic) free() {
 	if len(kept) == 0 {
 		t.chunks = nil
 	}
-	oldest := t.unread() - 1
+	oldest := t.firstUnread() - 1
 	if t.retains {
-		oldest = min(oldest, t.kept-1)
+		oldest = min(oldest, t.firstRetained-1)
 	}
 	t.dropped = slices.DeleteFunc(t.dropped, func(s span) bool { return s.to <= oldest })
 }
 
-// letGo subtracts the size of a chunk from the usage of memory or of its data file.
-func (t *Topic) letGo(c *chunk) {
+// subtractUsage subtracts the size of a chunk from the usage of memory or of its data file.
+func (t *Topic) subtractUsage(c *chunk) {
 	if c.file != nil {
 		c.file.used -= int64(c.length)
 	} else {
-		t.hold(-c.size)
+		t.addMemory(-c.size)
 	}
 }
 
@@ -421,8 +421,8 @@ func (t *Topic) firstInMemory() int {
 	return sort.Search(len(t.chunks), func(i int) bool { return t.chunks[i].file == nil })
 }
 
-// hold adds n to the bytes of messages in memory.
-func (t *Topic) hold(n int64) {
+// addMemory adds n to the bytes of messages in memory.
+func (t *Topic) addMemory(n int64) {
 	t.memory += n
 	t.journal.memory += n
 }
@@ -440,7 +440,7 @@ func (t *Topic) appendIndex(b []byte, format byte, portable bool) (_ []byte, fol
 	for _, s := range t.dropped {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, s.from), s.to)
 	}
-	stored := slices.DeleteFunc(slices.Collect(maps.Values(t.cursors)), func(c *Cursor) bool { return c.volatile })
+	stored := slices.DeleteFunc(slices.Collect(maps.Values(t.cursors)), func(c *Cursor) bool { return c.ephemeral })
 	b = binary.AppendUvarint(b, uint64(len(stored)))
 	for _, c := range stored {
 		b = c.appendAll(message.AppendText(b, c.channel))
@@ -461,7 +461,7 @@ func (t *Topic) appendIndex(b []byte, format byte, portable bool) (_ []byte, fol
 		}
 	}
 	if format > 1 {
-		b = binary.AppendUvarint(appendBool(b, t.retains), t.kept)
+		b = binary.AppendUvarint(appendBool(b, t.retains), t.firstRetained)
 	}
 	return b, follow
 }
