@@ -212,14 +212,8 @@ func TestDataFileIsRewrittenAfterAFailedFsync(t *testing.T) {
 	topic.SetOpen(true)
 	subscribe(t, topic, "billing")
 	publish(t, topic, numbered(0, 10)...) // goes to a data file at once
-	run := func(do func()) {
-		t.Helper()
-		if err := j.submit(func(e *entry) { e.applied = append(e.applied, do) }); err != nil {
-			t.Fatal(err)
-		}
-	}
 	var failed string
-	run(func() {
+	betweenEntries(t, j, func() {
 		failed = j.writing.path
 		j.writing.file.Close() // so that its sync fails
 		j.startSnapshot()

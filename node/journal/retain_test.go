@@ -52,6 +52,24 @@ func rewind(t *testing.T, c *consumer, point string, want int) []string {
 	return c.take(t, want)
 }
 
+// readHistory returns the bodies of all messages in the history of a topic.
+func readHistory(t *testing.T, topic *Topic) (bodies []string) {
+	t.Helper()
+	for next := uint64(0); ; {
+		first, some, err := topic.History(next)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(some) == 0 {
+			return bodies
+		}
+		for _, m := range some {
+			bodies = append(bodies, m.Body)
+		}
+		next = first + uint64(len(some))
+	}
+}
+
 func TestRetainedMessagesCanBeReplayed(t *testing.T) {
 	for name, o := range map[string]Options{"from memory": {}, "from disk": {memoryBytes: 1}} {
 		t.Run(name, func(t *testing.T) {
@@ -97,20 +115,7 @@ func TestRetainedMessagesCanBeReplayed(t *testing.T) {
 					c.finish(tc.want...)
 				}
 			}
-			var history []string
-			for next := uint64(0); ; {
-				first, some, err := topic.History(next)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if next = first + uint64(len(some)); len(some) == 0 {
-					break
-				}
-				for _, m := range some {
-					history = append(history, m.Body)
-				}
-			}
-			if !slices.Equal(history, all) {
+			if history := readHistory(t, topic); !slices.Equal(history, all) {
 				t.Errorf("got history %q, want %q", history, all)
 			}
 		})
@@ -238,21 +243,7 @@ func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
 			}
 			publish(t, topic, numbered(3, 6)...)
 			betweenEntries(t, j, j.reclaim)
-			var got []string
-			for next := uint64(0); ; {
-				first, some, err := topic.History(next)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if len(some) == 0 {
-					break
-				}
-				for _, m := range some {
-					got = append(got, m.Body)
-				}
-				next = first + uint64(len(some))
-			}
-			if !slices.Equal(got, numbered(3, 6)) {
+			if got := readHistory(t, topic); !slices.Equal(got, numbered(3, 6)) {
 				t.Errorf("got history %q, want messages 3 to 5", got)
 			}
 		})
