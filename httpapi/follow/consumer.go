@@ -133,9 +133,10 @@ func (c *Consumer) update(r *watch.Report) {
 			l.removeTimer = time.AfterFunc(c.grace, func() {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				if l.removeTimer != nil {
+				if l.removeTimer != nil && !(r.Stock && l.connected.Load()) { // it may have connected since the report
 					c.removeLink(address, l)
 				}
+				l.removeTimer = nil
 			})
 		}
 	}

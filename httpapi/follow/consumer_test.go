@@ -104,6 +104,7 @@ func TestNodesUnknownToOneStockLookupdStayConnected(t *testing.T) {
 	m := Mesh{Log: slog.New(slog.DiscardHandler)}
 	for range 2 {
 		f := startNsqd(t, "127.0.0.1:0")
+		f.mu.Lock() // it answers only after both lookups have
 		all = append(all, f)
 		lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.Path != "/lookup" {
@@ -115,16 +116,30 @@ func TestNodesUnknownToOneStockLookupdStayConnected(t *testing.T) {
 		t.Cleanup(lookupd.Close)
 		m.Lookups = append(m.Lookups, lookupd.URL)
 	}
-	follower(t, m, ignore, func(c *Consumer) { c.grace = 100 * time.Millisecond })
+	c := follower(t, m, ignore, func(c *Consumer) { c.grace = time.Hour })
+	waitFor(t, "both reports", func() bool { return countLinks(c, func(*link) bool { return true }) == 2 })
 	for _, f := range all {
-		waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
+		f.mu.Unlock()
 	}
-	time.Sleep(300 * time.Millisecond)
-	for i, f := range all {
-		if n := f.subscribed(); n != 1 {
-			t.Errorf("%d connections to node %d", n, i)
+	waitFor(t, "connections to both nodes", func() bool {
+		return countLinks(c, func(l *link) bool { return l.connected.Load() }) == 2
+	})
+	countLinks(c, func(l *link) bool { return l.removeTimer != nil && l.removeTimer.Reset(0) })
+	waitFor(t, "the end of the grace", func() bool { return countLinks(c, func(l *link) bool { return l.removeTimer != nil }) == 0 })
+	if n := countLinks(c, func(*link) bool { return true }); n != 2 {
+		t.Errorf("got %d links, want 2", n)
+	}
+}
+
+func countLinks(c *Consumer, match func(*link) bool) (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, l := range c.links {
+		if match(l) {
+			n++
 		}
 	}
+	return n
 }
 
 func TestConsumerReconnects(t *testing.T) {

@@ -484,9 +484,10 @@ func (c *Consumer) onReport(r *watch.Report) {
 			l.endTimer = time.AfterFunc(unlistedGrace, func() {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				if l.endTimer != nil {
+				if l.endTimer != nil && !(r.Stock && c.connectedTo(l.address)) { // it may have connected since the report
 					c.removeLink(l)
 				}
+				l.endTimer = nil
 			})
 		}
 	}

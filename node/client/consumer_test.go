@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/client/watch"
 )
 
 func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)) *Consumer {
@@ -361,4 +363,37 @@ func TestAConsumerFollowsItsNodes(t *testing.T) {
 		t.Error("the consumer stays with a node that is gone")
 	}
 	waitFor(t, "one connection", func() bool { return c.Stats().Connections == 1 })
+}
+
+// Each of several stock nsqlookupds may know some nodes only, and may answer before the connection to another's node is made.
+func TestNodeUnknownToOneStockLookupdStaysConnected(t *testing.T) {
+	reported := make(chan struct{})
+	s := startScript(t, func(x *scriptConn) {
+		<-reported
+		x.expect("SUB")
+		x.ok()
+		for x.line() != "" {
+		}
+	})
+	node := watch.Node{BroadcastAddress: "127.0.0.1", TCPPort: s.Addr().(*net.TCPAddr).Port}
+	c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error { return nil }), 1)
+	c.onReport(&watch.Report{Stock: true, Topics: []watch.Topic{{Topic: "t", Producers: []watch.Node{node}}}})
+	c.onReport(&watch.Report{Stock: true, Topics: []watch.Topic{{Topic: "t"}}})
+	c.mu.Lock()
+	l := c.links[s.address()]
+	grace := l.endTimer
+	grace.Stop()
+	c.mu.Unlock()
+	close(reported)
+	waitFor(t, "the connection", func() bool { return c.Stats().Connections == 1 })
+	grace.Reset(0)
+	waitFor(t, "the end of the grace", func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return l.endTimer == nil
+	})
+	if l.ctx.Err() != nil {
+		t.Error("the link was ended, want it to stay")
+	}
+	_ = c.DisconnectFromNSQD(s.address())
 }
