@@ -75,10 +75,10 @@ func (t *torture) newNode(index int, name string) (*node, error) {
 }
 
 // Ids of the mesh and of the second one of strikeReuse.
-const ourMesh, strangeMesh = "00000000000000a1", "00000000000000b2"
+const ourMesh, otherMesh = "00000000000000a1", "00000000000000b2"
 
-// settle gives a new node the final mesh id that it would have after a minute. Younger meshes may still be merged by a seed.
-func (n *node) settle(mesh string) error {
+// writeMeshID gives a new node the final mesh id that it would have after a minute. Younger meshes may still be merged by a seed.
+func (n *node) writeMeshID(mesh string) error {
 	f, err := os.Create(filepath.Join(n.dir, "nsqmesh.mesh"))
 	if err != nil {
 		return err
@@ -124,5 +124,5 @@ func freePort(host string) (int, error) {
 			return port, nil
 		}
 	}
-	return 0, fmt.Errorf("no port is free")
+	return 0, fmt.Errorf("found no free port")
 }

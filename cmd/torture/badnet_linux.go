@@ -36,8 +36,8 @@ func (w badWire) forward() {
 	}
 }
 
-// spoil routes all packets through a badWire: those between hosts, and those between hosts and this process.
-func (w *network) spoil() (mend func(), err error) {
+// degrade routes all packets through a badWire: those between hosts, and those between hosts and this process.
+func (w *namespaces) degrade() (mend func(), err error) {
 	device, err := openDevice(badDevice)
 	if err != nil {
 		return nil, fmt.Errorf("open a network device: %w", err)
@@ -58,7 +58,8 @@ func (w *network) spoil() (mend func(), err error) {
 		time.Sleep(mostLate) // lets delayed packets arrive
 		_ = device.Close()   // removes the device
 	}
-	err = errors.Join(takeBack(badDevice), ip("link", "set", badDevice, "up"), ip("route", "add", "default", "dev", badDevice, "table", badRoutes))
+	err = errors.Join(acceptOwnPackets(badDevice), ip("link", "set", badDevice, "up"),
+		ip("route", "add", "default", "dev", badDevice, "table", badRoutes))
 	if err == nil {
 		err = change("add")
 	}
@@ -85,8 +86,8 @@ func openDevice(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// takeBack makes the kernel accept packets from a device that it routed there itself.
-func takeBack(device string) (err error) {
+// acceptOwnPackets makes the kernel accept packets from a device that it routed there itself.
+func acceptOwnPackets(device string) (err error) {
 	for file, value := range map[string]string{"all/rp_filter": "0", device + "/rp_filter": "0", device + "/accept_local": "1"} {
 		err = errors.Join(err, os.WriteFile("/proc/sys/net/ipv4/conf/"+file, []byte(value), 0))
 	}

@@ -25,7 +25,7 @@ func (d device) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestABadWireLosesSomeAndShufflesTheRest(t *testing.T) {
+func TestBadWireDropsAndReordersPackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := device{make(chan byte, 250), make(chan byte, 250)}
 		for i := range 250 {
@@ -35,7 +35,7 @@ func TestABadWireLosesSomeAndShufflesTheRest(t *testing.T) {
 		begin := time.Now()
 		badWire{d}.forward()
 		if first := <-d.out; time.Since(begin) < leastLate {
-			t.Errorf("packet %d came after %v", first, time.Since(begin))
+			t.Errorf("packet %d arrived after %v, want at least %v", first, time.Since(begin), leastLate)
 		}
 		time.Sleep(mostLate)
 		close(d.out)
@@ -44,7 +44,7 @@ func TestABadWireLosesSomeAndShufflesTheRest(t *testing.T) {
 			came = append(came, b)
 		}
 		if len(came) < 200 || len(came) > 248 || slices.IsSorted(came) {
-			t.Errorf("%d of 250 came, in order: %t", len(came), slices.IsSorted(came))
+			t.Errorf("got %d of 250 packets, in order: %t; want 200 to 248, reordered", len(came), slices.IsSorted(came))
 		}
 	})
 }

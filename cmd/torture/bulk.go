@@ -89,7 +89,7 @@ func (b *bulk) publish(ctx context.Context) error {
 		}
 		first := b.numbered.Add(bulkBatch) - bulkBatch
 		if first+bulkBatch > int64(64*len(b.acked)) {
-			return errors.New("the bulk load has no more numbers")
+			return errors.New("the bulk load ran out of message numbers")
 		}
 		if p.MultiPublish(bulkTopic, bulkBodies(uint64(first))) != nil {
 			sleep(ctx, 20*time.Millisecond)
@@ -128,10 +128,10 @@ func (b *bulk) check(v *verdict) {
 		lost, excused = 0, lost
 	}
 	if lost > 0 {
-		v.complain("%d messages of the bulk load are lost", lost)
+		v.addViolation("%d messages of the bulk load are lost", lost)
 	}
 	if n := b.foreign.Load(); n > 0 && !v.run.events.between(everyNode, 0, forever, damaged) {
-		v.complain("%d messages of the bulk load are not as they were sent", n)
+		v.addViolation("%d messages of the bulk load are not as they were sent", n)
 	}
 	v.bulk = fmt.Sprintf("bulk load: %d acknowledged, %d lost, %d lost as may be, %d duplicates", acked, lost, excused, twice)
 }

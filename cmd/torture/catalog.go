@@ -28,22 +28,22 @@ const (
 	barrierPatience = 3 * time.Second // a change that took longer may not be applied on the node that was asked
 )
 
-// asked is the input of one call.
-type asked struct {
-	name string // of the topic
-	what string // create, delete, read; pause, unpause, paused
-	on   string // a channel, or "" for the topic itself
+// catalogRequest is the input of one call.
+type catalogRequest struct {
+	name    string // of the topic
+	action  string // create, delete, read; pause, unpause, paused
+	channel string // a channel, or "" for the topic itself
 }
 
-// told is the result of one call.
-type told struct {
+// catalogResult is the result of one call.
+type catalogResult struct {
 	unknown  bool
 	notFound bool   // a delete found nothing
-	is       bool   // for a read: the topic exists, or is paused
+	yes      bool   // for a read: the topic exists, or is paused
 	channels string // for a read of channels: their names, sorted
 }
 
-func (c *catalog) add(client int, in asked, call time.Duration, out told, end time.Duration) {
+func (c *catalog) add(client int, in catalogRequest, call time.Duration, out catalogResult, end time.Duration) {
 	if out.unknown {
 		end = 1 << 62 // it may happen at any later time
 	}
@@ -52,13 +52,13 @@ func (c *catalog) add(client int, in asked, call time.Duration, out told, end ti
 	c.ops = append(c.ops, porcupine.Operation{ClientId: client, Input: in, Call: int64(call), Output: out, Return: int64(end)})
 }
 
-// intend starts clients that change and read the catalog until stop is called. It starts none without raft.
-func (t *torture) intend(ctx context.Context) (stop func()) {
+// startCatalogClients starts clients that change and read the catalog until stop is called. It starts none without raft.
+func (t *torture) startCatalogClients(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	if settings[t.cfg.setting].raft {
 		for i := range catalogClients {
-			all.Go(func() { t.ask(ctx, i) })
+			all.Go(func() { t.runCatalogClient(ctx, i) })
 		}
 	}
 	return func() {
@@ -67,8 +67,8 @@ func (t *torture) intend(ctx context.Context) (stop func()) {
 	}
 }
 
-// ask sends random changes and reads to random nodes until ctx ends.
-func (t *torture) ask(ctx context.Context, client int) {
+// runCatalogClient sends random changes and reads to random nodes until ctx ends.
+func (t *torture) runCatalogClient(ctx context.Context, client int) {
 	for ctx.Err() == nil {
 		at := t.anyNode()
 		if rand.IntN(3) == 0 {
@@ -76,12 +76,12 @@ func (t *torture) ask(ctx context.Context, client int) {
 			continue
 		}
 		name := fmt.Sprintf("catalog%d-%d", t.ledger.now()/catalogSpan, rand.IntN(catalogTopics))
-		in := asked{name: name, what: []string{"create", "create", "delete", "read", "read"}[rand.IntN(5)]}
+		in := catalogRequest{name: name, action: []string{"create", "create", "delete", "read", "read"}[rand.IntN(5)]}
 		if rand.IntN(2) == 0 {
-			in.on = []string{"a", "b"}[rand.IntN(2)]
+			in.channel = []string{"a", "b"}[rand.IntN(2)]
 		}
-		if in.what == "read" {
-			t.look(ctx, client, at, in)
+		if in.action == "read" {
+			t.read(ctx, client, at, in)
 		} else {
 			t.change(ctx, client, at, in)
 		}
@@ -89,54 +89,54 @@ func (t *torture) ask(ctx context.Context, client int) {
 	}
 }
 
-// lookEverywhere reads the most recently used names on every node.
-func (t *torture) lookEverywhere(ctx context.Context) {
+// readEverywhere reads the most recently used names on every node.
+func (t *torture) readEverywhere(ctx context.Context) {
 	last := t.ledger.now() / catalogSpan
 	for _, n := range t.members() {
 		for i := range catalogTopics {
 			for _, on := range []string{"", "a"} {
-				t.look(ctx, catalogClients, n, asked{name: fmt.Sprintf("catalog%d-%d", last, i), what: "read", on: on})
+				t.read(ctx, catalogClients, n, catalogRequest{name: fmt.Sprintf("catalog%d-%d", last, i), action: "read", channel: on})
 			}
 		}
 	}
 }
 
 // change requests a change and records the result. It reports whether the node has certainly applied it.
-func (t *torture) change(ctx context.Context, client int, at *node, in asked) bool {
-	path := fmt.Sprintf("/topic/%s?topic=%s", in.what, in.name)
-	if in.on != "" {
-		path = fmt.Sprintf("/channel/%s?topic=%s&channel=%s", in.what, in.name, in.on)
+func (t *torture) change(ctx context.Context, client int, at *node, in catalogRequest) bool {
+	path := fmt.Sprintf("/topic/%s?topic=%s", in.action, in.name)
+	if in.channel != "" {
+		path = fmt.Sprintf("/channel/%s?topic=%s&channel=%s", in.action, in.name, in.channel)
 	}
 	base := "http://" + at.where().lookup
-	if in.what == "pause" || in.what == "unpause" {
+	if in.action == "pause" || in.action == "unpause" {
 		base = "http://" + at.where().http
 	}
 	call := t.ledger.now()
-	a, err := ask(ctx, http.MethodPost, base+path, nil)
+	a, err := request(ctx, http.MethodPost, base+path, nil)
 	end := t.ledger.now()
-	out := told{}
+	out := catalogResult{}
 	switch {
-	case sentNothing(err) || a.status == http.StatusNotFound && in.what != "delete": // the topic is gone with its node's disk
+	case sentNothing(err) || a.status == http.StatusNotFound && in.action != "delete": // the topic is gone with its node's disk
 		return false
 	case err != nil || a.status == http.StatusServiceUnavailable || a.status == http.StatusInternalServerError && t.disksFail():
 		out.unknown = true
 	case a.status == http.StatusNotFound:
 		out.notFound = true
 	case a.status != http.StatusOK:
-		t.fault(fmt.Errorf("%v answers %s with %d %s", at, path, a.status, a.text))
+		t.fail(fmt.Errorf("%v answers %s with %d %s", at, path, a.status, a.text))
 	}
 	t.catalog.add(client, in, call, out, end)
 	return !out.unknown && end-call < barrierPatience
 }
 
-// look reads a name on a node. A node has applied a change when it answers it, so look first creates another name as a barrier: then the
+// read reads a name on a node. A node has applied a change when it answers it, so read first creates another name as a barrier: then the
 // node has everything that was committed before.
-func (t *torture) look(ctx context.Context, client int, at *node, in asked) {
+func (t *torture) read(ctx context.Context, client int, at *node, in catalogRequest) {
 	call := t.ledger.now()
-	if !t.change(ctx, client, at, asked{name: fmt.Sprintf("barrier%d-%d", t.ledger.now()/catalogSpan, client), what: "create"}) {
+	if !t.change(ctx, client, at, catalogRequest{name: fmt.Sprintf("barrier%d-%d", t.ledger.now()/catalogSpan, client), action: "create"}) {
 		return
 	}
-	out, err := at.told(ctx, in)
+	out, err := at.readCatalog(ctx, in)
 	if err == nil {
 		t.catalog.add(client, in, call, out, t.ledger.now())
 	}
@@ -146,25 +146,26 @@ func (t *torture) look(ctx context.Context, client int, at *node, in asked) {
 func (t *torture) pause(ctx context.Context, client int, at *node) {
 	name := fmt.Sprint("paused", t.ledger.now()/catalogSpan)
 	call := t.ledger.now()
-	if at.post("/topic/create?topic="+name, nil) != nil || !t.change(ctx, client, at, asked{name: name, what: []string{"pause", "unpause"}[rand.IntN(2)]}) {
+	if at.post("/topic/create?topic="+name, nil) != nil ||
+		!t.change(ctx, client, at, catalogRequest{name: name, action: []string{"pause", "unpause"}[rand.IntN(2)]}) {
 		return
 	}
 	var stats api.Stats
 	if err := get(ctx, "http://"+at.where().http+"/stats?format=json&topic="+name, &stats); err == nil && len(stats.Topics) == 1 {
-		t.catalog.add(client, asked{name: name, what: "paused"}, call, told{is: stats.Topics[0].Paused}, t.ledger.now())
+		t.catalog.add(client, catalogRequest{name: name, action: "paused"}, call, catalogResult{yes: stats.Topics[0].Paused}, t.ledger.now())
 	}
 }
 
-func (n *node) told(ctx context.Context, in asked) (out told, err error) {
-	if in.on != "" {
+func (n *node) readCatalog(ctx context.Context, in catalogRequest) (out catalogResult, err error) {
+	if in.channel != "" {
 		var list api.Lookup
 		err := get(ctx, "http://"+n.where().lookup+"/channels?topic="+in.name, &list)
 		slices.Sort(list.Channels)
-		return told{channels: strings.Join(list.Channels, "")}, err
+		return catalogResult{channels: strings.Join(list.Channels, "")}, err
 	}
-	a, err := demand(ctx, http.MethodGet, "http://"+n.where().lookup+"/lookup?topic="+in.name, nil)
+	a, err := requestOK(ctx, http.MethodGet, "http://"+n.where().lookup+"/lookup?topic="+in.name, nil)
 	if a.status == http.StatusNotFound {
 		err = nil
 	}
-	return told{is: a.status == http.StatusOK}, err
+	return catalogResult{yes: a.status == http.StatusOK}, err
 }

@@ -23,7 +23,7 @@ var catalogModel = porcupine.Model{
 	Partition: func(all []porcupine.Operation) (parts [][]porcupine.Operation) {
 		byName := map[string][]porcupine.Operation{}
 		for _, o := range all {
-			name := o.Input.(asked).name
+			name := o.Input.(catalogRequest).name
 			byName[name] = append(byName[name], o)
 		}
 		for _, p := range byName {
@@ -33,43 +33,43 @@ var catalogModel = porcupine.Model{
 	},
 	Init: func() any { return catalogState{} },
 	Step: func(state, input, output any) (bool, any) {
-		is, in, out := state.(catalogState), input.(asked), output.(told)
+		is, in, out := state.(catalogState), input.(catalogRequest), output.(catalogResult)
 		return is.step(in, out)
 	},
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v: %+v", input, output) },
 }
 
-func (s catalogState) step(in asked, out told) (bool, any) {
-	has := s.is && in.on == "" || strings.Contains(s.channels, in.on) && in.on != ""
+func (s catalogState) step(in catalogRequest, out catalogResult) (bool, any) {
+	has := s.is && in.channel == "" || strings.Contains(s.channels, in.channel) && in.channel != ""
 	switch {
-	case in.what == "paused":
-		return out.is == s.paused, s
-	case in.what == "pause" || in.what == "unpause":
-		s.paused = in.what == "pause"
-	case in.what == "read" && in.on != "":
+	case in.action == "paused":
+		return out.yes == s.paused, s
+	case in.action == "pause" || in.action == "unpause":
+		s.paused = in.action == "pause"
+	case in.action == "read" && in.channel != "":
 		return out.channels == s.channels, s
-	case in.what == "read":
-		return out.is == s.is, s
+	case in.action == "read":
+		return out.yes == s.is, s
 	case out.notFound:
 		return !has, s
-	case in.what == "create":
+	case in.action == "create":
 		s.is = true
-		if in.on != "" && !has {
-			both := []string{s.channels, in.on}
+		if in.channel != "" && !has {
+			both := []string{s.channels, in.channel}
 			slices.Sort(both)
 			s.channels = strings.Join(both, "")
 		}
-	case in.on == "":
+	case in.channel == "":
 		s = catalogState{}
 	default:
-		s.channels = strings.ReplaceAll(s.channels, in.on, "")
+		s.channels = strings.ReplaceAll(s.channels, in.channel, "")
 	}
 	return true, s
 }
 
 const checkPatience = 30 * time.Second
 
-var errHistory = errors.New("what nodes told of creates and deletes cannot have been agreed on in any order")
+var errHistory = errors.New("the answers to catalog calls are not linearizable")
 
 // check looks for an order of all calls that explains every answer.
 func (c *catalog) check() (checked bool, err error) {

@@ -6,34 +6,36 @@ import (
 	"time"
 )
 
-// call is one of a history, in milliseconds.
+// call is one entry of a history. Its times are in milliseconds.
 type call struct {
 	from, to int
-	in       asked
-	out      told
+	in       catalogRequest
+	out      catalogResult
 }
 
-func TestHistoriesOfTheCatalog(t *testing.T) {
-	create, remove, read := asked{"t", "create", ""}, asked{"t", "delete", ""}, asked{"t", "read", ""}
-	createA, removeA, readA := asked{"t", "create", "a"}, asked{"t", "delete", "a"}, asked{"t", "read", "a"}
-	done := told{}
+func TestCatalogHistoryMustBeLinearizable(t *testing.T) {
+	create, remove, read := catalogRequest{"t", "create", ""}, catalogRequest{"t", "delete", ""}, catalogRequest{"t", "read", ""}
+	createA, removeA, readA := catalogRequest{"t", "create", "a"}, catalogRequest{"t", "delete", "a"}, catalogRequest{"t", "read", "a"}
+	pause, paused := catalogRequest{"p", "pause", ""}, catalogRequest{"p", "paused", ""}
+	done, no, yes, unanswered := catalogResult{}, catalogResult{}, catalogResult{yes: true}, catalogResult{unknown: true}
 	for name, c := range map[string]struct {
 		calls []call
 		bad   bool
 	}{
-		"what is created is there":                     {calls: []call{{0, 1, create, done}, {2, 3, read, told{is: true}}}},
-		"what is created is not there":                 {calls: []call{{0, 1, create, done}, {2, 3, read, told{}}}, bad: true},
-		"a read beside a create sees it or not":        {calls: []call{{0, 9, create, done}, {1, 2, read, told{}}, {3, 4, read, told{is: true}}}},
-		"a read sees it, and a later one does not":     {calls: []call{{0, 9, create, done}, {1, 2, read, told{is: true}}, {3, 4, read, told{}}}, bad: true},
-		"what nobody answered happens":                 {calls: []call{{0, 1, create, told{unknown: true}}, {5, 6, read, told{is: true}}}},
-		"what nobody answered happens not":             {calls: []call{{0, 1, create, told{unknown: true}}, {5, 6, read, told{}}}},
-		"a channel makes its topic, which outlives it": {calls: []call{{0, 1, createA, done}, {2, 3, removeA, done}, {4, 5, read, told{is: true}}, {6, 7, readA, told{}}}},
-		"a topic goes with its channels":               {calls: []call{{0, 1, createA, done}, {2, 3, remove, done}, {4, 5, create, done}, {6, 7, readA, told{}}}},
-		"a channel is not found that was just created": {calls: []call{{0, 1, createA, done}, {2, 3, removeA, told{notFound: true}}}, bad: true},
-		"a topic is paused by whoever asked last":      {calls: []call{{0, 1, asked{"p", "pause", ""}, done}, {2, 3, asked{"p", "paused", ""}, told{is: true}}}},
-		"a topic is paused, and nobody resumed it":     {calls: []call{{0, 1, asked{"p", "pause", ""}, done}, {2, 3, asked{"p", "paused", ""}, told{}}}, bad: true},
-		"names have nothing to do with each other":     {calls: []call{{0, 1, create, done}, {2, 3, asked{"u", "read", ""}, told{}}}},
-		"what is asked for later is there":             {calls: []call{{3, 4, create, told{unknown: true}}, {1, 2, read, told{is: true}}}, bad: true},
+		"a created topic exists":                {calls: []call{{0, 1, create, done}, {2, 3, read, yes}}},
+		"a created topic is missing":            {calls: []call{{0, 1, create, done}, {2, 3, read, no}}, bad: true},
+		"a read during a create sees it or not": {calls: []call{{0, 9, create, done}, {1, 2, read, no}, {3, 4, read, yes}}},
+		"a later read misses the topic":         {calls: []call{{0, 9, create, done}, {1, 2, read, yes}, {3, 4, read, no}}, bad: true},
+		"an unanswered create takes effect":     {calls: []call{{0, 1, create, unanswered}, {5, 6, read, yes}}},
+		"an unanswered create has no effect":    {calls: []call{{0, 1, create, unanswered}, {5, 6, read, no}}},
+		"a topic outlives its first channel":    {calls: []call{{0, 1, createA, done}, {2, 3, removeA, done}, {4, 5, read, yes}, {6, 7, readA, no}}},
+		"a topic goes with its channels": {calls: []call{{0, 1, createA, done}, {2, 3, remove, done}, {4, 5, create, done},
+			{6, 7, readA, no}}},
+		"a new channel is not found":          {calls: []call{{0, 1, createA, done}, {2, 3, removeA, catalogResult{notFound: true}}}, bad: true},
+		"a paused topic reads as paused":      {calls: []call{{0, 1, pause, done}, {2, 3, paused, yes}}},
+		"a paused topic reads as unpaused":    {calls: []call{{0, 1, pause, done}, {2, 3, paused, no}}, bad: true},
+		"topics are independent":              {calls: []call{{0, 1, create, done}, {2, 3, catalogRequest{"u", "read", ""}, no}}},
+		"a topic exists before it is created": {calls: []call{{3, 4, create, unanswered}, {1, 2, read, yes}}, bad: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var h catalog
@@ -41,7 +43,7 @@ func TestHistoriesOfTheCatalog(t *testing.T) {
 				h.add(i, o.in, time.Duration(o.from)*time.Millisecond, o.out, time.Duration(o.to)*time.Millisecond)
 			}
 			if checked, err := h.check(); !checked || errors.Is(err, errHistory) != c.bad {
-				t.Errorf("checked %t: %v", checked, err)
+				t.Errorf("got completed %t, error %v, want a completed check with violation %t", checked, err, c.bad)
 			}
 		})
 	}

@@ -8,13 +8,13 @@ import (
 
 // verdict is the result of a run.
 type verdict struct {
-	run    *torture
-	healed time.Duration
-	equal  bool
-	told   time.Duration // how long after the heal all nodes gave the same answers
-	ended  time.Duration // producers were stopped
-	differ string
-	left   int64 // messages that nobody could drain
+	run         *torture
+	healed      time.Duration
+	equal       bool
+	agreedAfter time.Duration // how long after the heal all nodes gave the same answers
+	ended       time.Duration // producers were stopped
+	difference  string
+	left        int64 // messages that nobody could drain
 
 	rows         []row
 	excusedFin   int // redeliveries after a FIN that a fault explains
@@ -23,7 +23,7 @@ type verdict struct {
 	firstOK      time.Duration // after the heal
 	checked      bool          // the linearizability check of the catalog completed
 	bulk         string        // summary of the bulk load
-	wrong        []string
+	violations   []string
 }
 
 // row holds the counts for one channel of one topic on one node.
@@ -32,7 +32,7 @@ type row struct {
 	acked, unknown, delivered   int
 	recovered                   int    // of the unknown ones, those that were delivered
 	duplicates                  int    // beyond the redeliveries that consumers caused
-	baseless                    int    // of these, without a fault since the delivery before
+	unexplained                 int    // of these, without a fault since the delivery before
 	excused, left               int    // lost: with and without a fault that allows it
 	prefix, middle, tail        int    // of left: before, between and after the delivered messages
 	example, twice              string // examples: a lost message, and a duplicate without a fault
@@ -53,11 +53,12 @@ func (v *verdict) check() {
 	l := v.run.ledger
 	for _, r := range v.rows {
 		if lost := r.left + r.overBudget; lost > 0 {
-			v.complain("%d messages lost: node %d, %s, %s (%d before, %d between, %d after what was delivered), e.g. %s",
+			v.addViolation("%d messages lost: node %d, %s, %s (%d before, %d between, %d after the delivered ones), e.g. %s",
 				lost, r.node, topicName(r.topic), channelName(r.channel), r.prefix, r.middle, r.tail, r.example)
 		}
-		if r.baseless > 0 {
-			v.complain("%d duplicates without a fault: node %d, %s, %s, e.g. %s", r.baseless, r.node, topicName(r.topic), channelName(r.channel), r.twice)
+		if r.unexplained > 0 {
+			v.addViolation("%d duplicates without a fault: node %d, %s, %s, e.g. %s", r.unexplained, r.node, topicName(r.topic),
+				channelName(r.channel), r.twice)
 		}
 	}
 	disk, durable := settings[v.run.cfg.setting].disk, settings[v.run.cfg.setting].durable()
@@ -65,13 +66,14 @@ func (v *verdict) check() {
 		// A due time may be only in memory, or on disk by a clock that has been set since.
 		e := &v.run.events
 		excused := func(h home) bool {
-			return !durable && e.again(h.node, h.from, a.at, false) || e.between(h.node, h.from, a.at, jumped) && (durable || e.between(h.node, h.from, a.at, stopped))
+			return !durable && e.mayReread(h.node, h.from, a.at, false) || e.between(h.node, h.from, a.at, jumped) &&
+				(durable || e.between(h.node, h.from, a.at, stopped))
 		}
 		if slices.ContainsFunc(v.homes(int(a.node), a.sent), excused) {
 			v.excusedEarly++
 			continue
 		}
-		v.complain("message %s came %v early on node %d", a.name, a.from-a.at, a.node)
+		v.addViolation("message %s was delivered %v early on node %d", a.name, a.from-a.at, a.node)
 	}
 	for _, a := range l.afterFin {
 		// A kill loses the read position of a disk queue, and requeued messages are in it twice.
@@ -80,38 +82,39 @@ func (v *verdict) check() {
 			if durable && !settings[v.run.cfg.setting].replicated() { // without a majority no FIN can be stored
 				return e.between(h.node, max(h.from, a.from-finishDelay), min(a.at, a.from+finishDelay), killed, wiped) || e.between(h.node, h.from, a.at, damaged)
 			}
-			return e.again(h.node, h.from, a.at, disk) || durable && v.stoppedUnstored(h.node, a)
+			return e.mayReread(h.node, h.from, a.at, disk) || durable && v.stoppedUnstored(h.node, a)
 		}
 		moved := e.moved(int(a.node), a.sent) >= 0 // so the FIN was relayed, and may have been under way
 		if moved || v.twoCopiesAway(a.from) || slices.ContainsFunc(v.homes(int(a.node), a.sent), excused) {
 			v.excusedFin++
 			continue
 		}
-		v.complain("message %s, sent at %v, came again at %v after it was finished at %v on node %d, channel %d", a.name, a.sent, a.at, a.from, a.node, a.channel)
+		v.addViolation("message %s, sent at %v, was redelivered at %v after it was finished at %v on node %d, channel %d", a.name, a.sent, a.at,
+			a.from, a.node, a.channel)
 	}
 	if !v.run.events.between(everyNode, 0, forever, damaged) { // records on disk have no checksum
 		for _, what := range l.unexpected {
-			v.complain("%s", what)
+			v.addViolation("%s", what)
 		}
 	}
 	var err error
 	if v.checked, err = v.run.catalog.check(); err != nil {
-		v.complain("%v", err)
+		v.addViolation("%v", err)
 	}
 	if !v.equal {
-		v.complain("the nodes do not tell the same %v after all was healed: %s", v.run.cfg.equal, v.differ)
+		v.addViolation("the nodes still disagree %v after the heal: %s", v.run.cfg.equal, v.difference)
 	}
 	if v.left > 0 {
-		v.complain("%d messages are still there after %v", v.left, v.run.cfg.drain)
+		v.addViolation("%d messages remain unconsumed after %v", v.left, v.run.cfg.drain)
 	}
 	for _, err := range v.run.broken {
-		v.complain("%v", err)
+		v.addViolation("%v", err)
 	}
 }
 
 // stoppedUnstored reports whether a node stopped before it could store a FIN of a replicated topic. That needs a quorum, as publishing
 // does, so it is assumed if no publish was acknowledged in between.
-func (v *verdict) stoppedUnstored(node int, a again) bool {
+func (v *verdict) stoppedUnstored(node int, a wrongDelivery) bool {
 	return slices.ContainsFunc(v.run.events.all, func(ev event) bool {
 		published := func(at time.Duration) bool { return at > a.from && at < ev.at }
 		return ev.kind == stopped && ev.node == node && ev.at > a.from && ev.at < a.at && !slices.ContainsFunc(v.run.ledger.oks, published)
@@ -129,7 +132,7 @@ func (v *verdict) twoCopiesAway(finished time.Duration) bool {
 
 // noteStalls records slow publishes as faults: while a node or its machine is stalled, messages in flight time out, too.
 func (v *verdict) noteStalls() {
-	for _, b := range v.run.ledger.books {
+	for _, b := range v.run.ledger.messages {
 		for _, m := range b {
 			if m.end-m.start > messageTimeout/4 {
 				v.run.events.all = append(v.run.events.all, event{struck, int(m.node), m.start, m.end + 2*messageTimeout})
@@ -138,17 +141,17 @@ func (v *verdict) noteStalls() {
 	}
 }
 
-func (v *verdict) complain(format string, args ...any) {
-	v.wrong = append(v.wrong, fmt.Sprintf(format, args...))
+func (v *verdict) addViolation(format string, args ...any) {
+	v.violations = append(v.violations, fmt.Sprintf(format, args...))
 }
 
-func (v *verdict) good() bool { return len(v.wrong) == 0 }
+func (v *verdict) good() bool { return len(v.violations) == 0 }
 
 func (v *verdict) checkChannel(node, topic, channel int) row {
 	r := row{node: node, topic: topic, channel: channel}
 	first, last := forever, time.Duration(0) // range of the acknowledgement times of delivered messages
 	var lost []time.Duration                 // acknowledgement times of lost messages
-	for producer, b := range v.run.ledger.books {
+	for producer, b := range v.run.ledger.messages {
 		for counter, m := range b {
 			if int(m.node) != node || int(m.topic) != topic || m.outcome == refused {
 				continue
@@ -157,8 +160,8 @@ func (v *verdict) checkChannel(node, topic, channel int) row {
 			if len(s.at) > 0 {
 				r.delivered++
 				r.duplicates += max(0, len(s.at)-1-s.expected)
-				if n := v.baseless(&m, s.at) - s.expected; n > 0 {
-					r.baseless += n
+				if n := v.countUnexplained(&m, s.at) - s.expected; n > 0 {
+					r.unexplained += n
 					r.twice = fmt.Sprintf("%d-%d, sent at %v, delivered %v", producer, counter, m.start, s.at)
 				}
 			}
@@ -239,13 +242,13 @@ func (v *verdict) excuse(m *message) (excused, counted bool) {
 	return true, false
 }
 
-// baseless counts the redeliveries of a message for which no fault struck its node, or the consumer's, since the previous delivery.
-func (v *verdict) baseless(m *message, at []delivery) (n int) {
+// countUnexplained counts the redeliveries of a message for which no fault struck its node, or the consumer's, since the previous delivery.
+func (v *verdict) countUnexplained(m *message, at []delivery) (n int) {
 	e, disk := &v.run.events, settings[v.run.cfg.setting].disk
 	for i := 1; i < len(at); i++ {
 		from, to := at[i-1].at, at[i].at
 		explained := func(h home) bool {
-			return e.between(h.node, from, to, struck) || e.again(h.node, h.from, to, disk)
+			return e.between(h.node, from, to, struck) || e.mayReread(h.node, h.from, to, disk)
 		}
 		if !e.between(at[i-1].via, from, to, struck) && !slices.ContainsFunc(v.homes(int(m.node), m.start), explained) {
 			n++
@@ -266,6 +269,6 @@ func (v *verdict) checkAvailability() {
 	}
 	v.blackout = max(v.blackout, v.ended-last)
 	if v.firstOK == 0 {
-		v.complain("nothing was acknowledged within %v after all was healed", v.ended-v.healed)
+		v.addViolation("nothing was acknowledged within %v of the heal", v.ended-v.healed)
 	}
 }

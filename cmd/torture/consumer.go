@@ -19,11 +19,11 @@ func (t *torture) answer(m *nsq.Message, r *receipt) (finished bool) {
 	switch {
 	case r == nil || t.calm.Load():
 	case what < 3:
-		r.expect()
+		r.expectRedelivery()
 		m.RequeueWithoutBackoff(rand.N(500 * time.Millisecond))
 		return false
 	case what < 4: // lets it time out
-		r.expect()
+		r.expectRedelivery()
 		return false
 	case what < 7:
 		m.Touch()
@@ -74,7 +74,7 @@ func (s *session) consume(ctx context.Context, address string) (err error) {
 	}
 	if err != nil || crash {
 		for _, r := range s.finished {
-			r.expect() // the FIN may not have arrived
+			r.expectRedelivery() // the FIN may not have arrived
 		}
 	}
 	return err
@@ -126,7 +126,7 @@ func (s *session) refused(data []byte) {
 			continue
 		}
 		if r := s.finished[nsq.MessageID(f)]; r != nil {
-			r.expect()
+			r.expectRedelivery()
 			delete(s.finished, nsq.MessageID(f))
 		}
 	}
@@ -145,7 +145,7 @@ func (s *session) close() error {
 		switch {
 		case kind == nsq.FrameTypeMessage: // was already in transit
 			if _, r, err := s.delivered(data); err == nil && r != nil {
-				r.expect()
+				r.expectRedelivery()
 			}
 		case kind == nsq.FrameTypeError:
 			s.refused(data)

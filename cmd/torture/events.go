@@ -91,9 +91,9 @@ func (e *events) homes(node int, sent time.Duration) []home {
 	return all
 }
 
-// again reports whether a node may have lost the read position and due times of its messages on disk: it was killed between sent and at,
+// mayReread reports whether a node may have lost the read position and due times of its messages on disk: it was killed between sent and at,
 // when the message may have been on disk.
-func (e *events) again(node int, sent, at time.Duration, onDisk bool) bool {
+func (e *events) mayReread(node int, sent, at time.Duration, onDisk bool) bool {
 	return slices.ContainsFunc(e.all, func(ev event) bool {
 		ended := ev.kind == killed || ev.kind == wiped || ev.kind == damaged
 		return ended && ev.node == node && ev.at >= sent && ev.at <= at && (onDisk || e.between(node, sent, ev.at, stopped))

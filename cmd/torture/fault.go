@@ -64,12 +64,12 @@ func faultNamed(name string) *fault {
 	return all[slices.IndexFunc(all, func(f *fault) bool { return f.name == name })]
 }
 
-// cannot returns why a fault is not possible in this run, or "" if it is.
-func (t *torture) cannot(f *fault) string {
+// whyImpossible returns why a fault is not possible in this run, or "" if it is.
+func (t *torture) whyImpossible(f *fault) string {
 	switch {
 	case f.needs == "namespaces" && t.net == nil:
 		return "it needs root and the command ip"
-	case f.needs == "clocks" && !t.clocks():
+	case f.needs == "clocks" && !t.hasClocks():
 		return "it needs -seeded and linux/amd64"
 	case f.needs == "other" && t.cfg.other == "":
 		return "it needs -other"
@@ -146,7 +146,7 @@ func strikeRolling(t *torture, ctx context.Context, _ *node, _ time.Duration, _ 
 func strikeUpgrade(t *torture, ctx context.Context, _ *node, d time.Duration, _ *rand.Rand) error {
 	err := t.restartAll(ctx, func(n *node) { n.other = t.cfg.other })
 	if err == nil {
-		t.cfg.say("all nodes run the other version")
+		t.cfg.logf("all nodes run the other version")
 		sleep(ctx, d)
 	}
 	return errors.Join(err, t.restartAll(ctx, func(n *node) { n.other = "" }))

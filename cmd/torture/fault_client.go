@@ -67,7 +67,7 @@ func strikeFlood(t *torture, ctx context.Context, n *node, d time.Duration, rng 
 		defer c.Close()
 		open++
 	}
-	t.cfg.say("%d connections to %s", open, address)
+	t.cfg.logf("%d connections to %s", open, address)
 	sleep(ctx, d)
 	return nil
 }
@@ -104,7 +104,7 @@ func strikeKeys(t *torture, ctx context.Context, _ *node, _ time.Duration, _ *ra
 	if _, err := t.keyring("add", key); err != nil {
 		return err
 	}
-	t.reread(ctx)
+	t.reloadKeys(ctx)
 	list, err := t.keyring("list", "")
 	if err != nil {
 		return err
@@ -115,13 +115,13 @@ func strikeKeys(t *torture, ctx context.Context, _ *node, _ time.Duration, _ *ra
 		if _, err := t.keyring(step[0], "", id); err != nil {
 			return err
 		}
-		t.reread(ctx)
+		t.reloadKeys(ctx)
 	}
 	return nil
 }
 
-// reread makes all nodes reload their keys, and gives them time for that.
-func (t *torture) reread(ctx context.Context) {
+// reloadKeys makes all nodes reload their keys, and gives them time for that.
+func (t *torture) reloadKeys(ctx context.Context) {
 	for _, n := range t.members() {
 		n.signal(syscall.SIGHUP)
 	}

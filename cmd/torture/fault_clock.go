@@ -14,14 +14,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// clocks reports whether nodes have clocks that can be set. They then run the seeded build, with none of its bugs turned on.
-func (t *torture) clocks() bool {
+// hasClocks reports whether nodes have clocks that can be set. They then run the seeded build, with none of its bugs turned on.
+func (t *torture) hasClocks() bool {
 	return t.cfg.seeded != "" && runtime.GOOS == "linux" && runtime.GOARCH == "amd64" && slices.Contains(t.cfg.faults, "clock")
 }
 
 // giveClock gives a node a clock of its own. The machine's is never touched.
 func (t *torture) giveClock(n *node) error {
-	if !t.clocks() {
+	if !t.hasClocks() {
 		return nil
 	}
 	n.clock = filepath.Join(t.cfg.dir, fmt.Sprintf("node%d.clock", n.index))
@@ -48,7 +48,7 @@ func strikeClock(t *torture, ctx context.Context, n *node, d time.Duration, rng 
 	if due, _ := filepath.Glob(filepath.Join(n.dir, "*.due.dat")); len(due) > 0 {
 		by = max(min(by, 1), -1)
 	}
-	t.cfg.say("the clock of %v is set by %d s", n, by)
+	t.cfg.logf("moved the clock of %v by %d s", n, by)
 	t.events.add(jumped, n)
 	if err := n.setClock(by); err != nil {
 		return err

@@ -50,11 +50,11 @@ func (t *torture) spoil(n *node, rng *rand.Rand) error {
 	}
 	at := rng.IntN(used)
 	if rng.IntN(2) == 0 {
-		t.cfg.say("%s is cut at %d of %d", filepath.Base(path), at, len(b))
+		t.cfg.logf("truncated %s at byte %d of %d", filepath.Base(path), at, len(b))
 		return os.Truncate(path, int64(at))
 	}
 	b[at] ^= 1 << rng.IntN(8)
-	t.cfg.say("%s has another bit at %d of %d", filepath.Base(path), at, len(b))
+	t.cfg.logf("flipped a bit in %s at byte %d of %d", filepath.Base(path), at, len(b))
 	return os.WriteFile(path, b, 0o600)
 }
 
@@ -86,7 +86,7 @@ func (t *torture) mount(n *node) error {
 			size = copiesDiskSize
 		}
 		if err := command("mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", size), "torture", folder); err != nil {
-			t.cfg.say("without full disks: %v", err)
+			t.cfg.logf("cannot simulate full disks: %v", err)
 		} else {
 			n.small = folder
 		}
@@ -94,7 +94,7 @@ func (t *torture) mount(n *node) error {
 	if folder != n.dir {
 		var err error
 		if n.disk, err = mountDisk(folder, n.dir); err != nil {
-			t.cfg.say("without errors of the disk: %v", err)
+			t.cfg.logf("cannot simulate disk errors: %v", err)
 			n.disk = nil
 			return nil
 		}
@@ -128,7 +128,8 @@ func strikeIOError(t *torture, ctx context.Context, n *node, d time.Duration, rn
 		return nil
 	}
 	what := []breakage{reads, writes, syncs, reads | writes | syncs, speed}[rng.IntN(5)]
-	t.cfg.say("the disk of %v fails: reads %t, writes %t, syncs %t, speed %t", n, what&reads != 0, what&writes != 0, what&syncs != 0, what&speed != 0)
+	t.cfg.logf("the disk of %v fails: reads %t, writes %t, syncs %t, speed %t", n, what&reads != 0, what&writes != 0, what&syncs != 0,
+		what&speed != 0)
 	defer t.events.drain(n)() // a node whose journal fails forwards publishes to others
 	n.disk.set(what)
 	sleep(ctx, d)
@@ -143,7 +144,7 @@ func strikePowerCut(t *torture, ctx context.Context, n *node, d time.Duration, r
 	}
 	return t.crash(ctx, n, killed, d/10, func() error {
 		lost, err := n.disk.cutPower(rng)
-		t.cfg.say("the disk of %v has lost %d writes", n, lost)
+		t.cfg.logf("the disk of %v has lost %d writes", n, lost)
 		return err
 	})
 }

@@ -53,9 +53,9 @@ func cutWhere(lost func(from, to, nodes int) bool, what ...string) strike {
 
 // strikeBadNet drops, delays and reorders packets on all paths, those of clients too.
 func strikeBadNet(t *torture, ctx context.Context, _ *node, d time.Duration, _ *rand.Rand) error {
-	mend, err := t.net.spoil()
+	mend, err := t.net.degrade()
 	if err != nil {
-		t.cfg.say("without a bad network: %v", err)
+		t.cfg.logf("cannot simulate a bad network: %v", err)
 		return nil
 	}
 	defer mend()

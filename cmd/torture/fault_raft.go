@@ -9,13 +9,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// awaitAuthority waits until the voters have formed their group.
-func (t *torture) awaitAuthority(ctx context.Context) error {
+// awaitCatalogGroup waits until the voters have formed their group.
+func (t *torture) awaitCatalogGroup(ctx context.Context) error {
 	if !settings[t.cfg.setting].raft {
 		return nil
 	}
 	if !until(ctx, patience, 50*time.Millisecond, func() bool { n, _ := t.leader(ctx); return n != nil }) {
-		return errors.New("no group of voters forms")
+		return errors.New("the catalog group did not form")
 	}
 	return nil
 }
@@ -54,6 +54,6 @@ func strikeLeader(t *torture, ctx context.Context, _ *node, d time.Duration, rng
 	if !n.running() {
 		return nil
 	}
-	t.cfg.say("%v leads", n)
+	t.cfg.logf("%v leads", n)
 	return strikeKill(t, ctx, n, d, rng)
 }

@@ -32,8 +32,8 @@ func strikeReplace(t *torture, ctx context.Context, _ *node, _ time.Duration, _ 
 }
 
 func (t *torture) replace(ctx context.Context, n *node) error {
-	t.alone("keys").Lock() // the new node would miss a key rotation
-	defer t.alone("keys").Unlock()
+	t.resourceLock("keys").Lock() // the new node would miss a key rotation
+	defer t.resourceLock("keys").Unlock()
 	t.revive(n)
 	t.awaitReady(ctx, n)
 	fresh, err := t.newNode(n.index, fmt.Sprintf("node%d-%d", n.index, t.ledger.now().Milliseconds()))
@@ -53,7 +53,7 @@ func (t *torture) replace(ctx context.Context, n *node) error {
 	defer ended()
 	gone := &node{small: n.small, disk: n.disk}
 	if err = n.drainAway(ctx); err == nil {
-		n.become(fresh)
+		n.replaceWith(fresh)
 	} else {
 		gone, err = fresh, errors.Join(err, fresh.stop())
 	}
@@ -81,8 +81,8 @@ func (n *node) drainAway(ctx context.Context) error {
 	return nil
 }
 
-// become replaces n's process, which has ended, with that of fresh, along with its disk and address.
-func (n *node) become(fresh *node) {
+// replaceWith replaces n's process, which has ended, with that of fresh, along with its disk and address.
+func (n *node) replaceWith(fresh *node) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.dir, n.flags, n.env, n.clock, n.small, n.disk = fresh.dir, fresh.flags, fresh.env, fresh.clock, fresh.small, fresh.disk
@@ -135,7 +135,7 @@ func (t *torture) launchStranger(host *node, i int, at *address, seeds ...string
 		at = addressOf(host.where().host, ports)
 	}
 	s.address.Store(at)
-	return s, errors.Join(s.settle(strangeMesh), s.launch())
+	return s, errors.Join(s.writeMeshID(otherMesh), s.launch())
 }
 
 // awaitApart watches a node of the second mesh for d, and returns an error if it lists nodes of the first.
@@ -146,7 +146,7 @@ func (n *node) awaitApart(ctx context.Context, d time.Duration) error {
 		return get(ctx, "http://"+n.where().lookup+"/nodes", &nodes) == nil && len(nodes.Producers) > 2
 	})
 	if met {
-		return fmt.Errorf("two meshes became one: %s", producerNames(nodes))
+		return fmt.Errorf("two meshes merged: %s", producerNames(nodes))
 	}
 	return nil
 }

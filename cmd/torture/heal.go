@@ -32,7 +32,7 @@ func (t *torture) awaitEqual(ctx context.Context) (equal bool, differ string) {
 		for _, n := range t.members() { // an end may take its time
 			t.revive(n)
 		}
-		differ = t.differ(ctx)
+		differ = t.findDifference(ctx)
 		return differ == ""
 	})
 	return equal, differ
@@ -41,12 +41,12 @@ func (t *torture) awaitEqual(ctx context.Context) (equal bool, differ string) {
 // awaitReady waits until a node has heard from the mesh, or should have.
 func (t *torture) awaitReady(ctx context.Context, n *node) {
 	until(ctx, t.cfg.equal, 50*time.Millisecond, func() bool {
-		a, _ := ask(ctx, http.MethodGet, "http://"+n.where().http+"/health/ready", nil)
+		a, _ := request(ctx, http.MethodGet, "http://"+n.where().http+"/health/ready", nil)
 		return a.status == http.StatusOK
 	})
 }
 
-func (t *torture) differ(ctx context.Context) string {
+func (t *torture) findDifference(ctx context.Context) string {
 	nodes := t.members()
 	views := make([][]string, len(nodes))
 	var work sync.WaitGroup

@@ -21,11 +21,11 @@ func (t *torture) checkHistory(ctx context.Context) {
 	for topic := range topics {
 		there, err := t.readHistory(ctx, topicName(topic))
 		if err != nil {
-			t.fault(fmt.Errorf("read the history of %s: %w", topicName(topic), err))
+			t.fail(fmt.Errorf("read the history of %s: %w", topicName(topic), err))
 			continue
 		}
 		missing, example := 0, ""
-		for producer, b := range t.ledger.books {
+		for producer, b := range t.ledger.messages {
 			for counter, m := range b {
 				name := [2]int{producer, counter}
 				gone := t.events.moved(int(m.node), m.start) >= 0 || t.events.between(int(m.node), m.start, forever, wiped, damaged) // with its disk or node
@@ -37,7 +37,7 @@ func (t *torture) checkHistory(ctx context.Context) {
 			}
 		}
 		if missing > 0 {
-			t.fault(fmt.Errorf("%d messages are not in the history of %s, e.g. %s", missing, topicName(topic), example))
+			t.fail(fmt.Errorf("%d messages are not in the history of %s, e.g. %s", missing, topicName(topic), example))
 		}
 	}
 }
@@ -47,7 +47,7 @@ func (t *torture) readHistory(ctx context.Context, topic string) (map[[2]int]boo
 	there := map[[2]int]bool{}
 	query := url.Values{"topic": {topic}, "from": {"start"}, "until": {"0s"}, "max": {"10000"}}
 	for {
-		a, err := demand(ctx, http.MethodGet, "http://"+t.members()[0].where().http+"/messages?"+query.Encode(), nil)
+		a, err := requestOK(ctx, http.MethodGet, "http://"+t.members()[0].where().http+"/messages?"+query.Encode(), nil)
 		if err != nil {
 			return nil, err
 		}
@@ -58,7 +58,7 @@ func (t *torture) readHistory(ctx context.Context, topic string) (map[[2]int]boo
 			}
 			producer, counter, ok := decode([]byte(m.Body))
 			if !ok {
-				return nil, fmt.Errorf("it has a body that nobody sent: %.80q", m.Body)
+				return nil, fmt.Errorf("found a body that no producer sent: %.80q", m.Body)
 			}
 			there[[2]int{producer, counter}] = true
 		}

@@ -47,8 +47,8 @@ func (d delivery) String() string {
 	return fmt.Sprintf("at %v by node %d (attempt %d)", d.at, d.via, d.attempt)
 }
 
-// again is a delivery of a message that its channel had certainly finished, or that was not due yet.
-type again struct {
+// wrongDelivery is a delivery of a message that its channel had certainly finished, or that was not due yet.
+type wrongDelivery struct {
 	name     string
 	channel  int
 	node     uint8
@@ -61,15 +61,15 @@ type ledger struct {
 	begun time.Time
 
 	mu         sync.Mutex
-	books      [][]message // of each producer
+	messages   [][]message // of each producer
 	unexpected []string    // never attempted, or not as they were sent
-	early      []again
-	afterFin   []again
+	early      []wrongDelivery
+	afterFin   []wrongDelivery
 	oks        []time.Duration // of every acknowledged call
 }
 
 func newLedger(producers int) *ledger {
-	return &ledger{begun: time.Now(), books: make([][]message, producers)}
+	return &ledger{begun: time.Now(), messages: make([][]message, producers)}
 }
 
 func (l *ledger) now() time.Duration { return time.Since(l.begun) }
@@ -78,21 +78,21 @@ func (l *ledger) now() time.Duration { return time.Since(l.begun) }
 func (l *ledger) attempt(producer, n int, m message, padding func() int) (first int, bodies [][]byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first = len(l.books[producer])
+	first = len(l.messages[producer])
 	m.start = l.now()
 	for i := range n {
-		l.books[producer] = append(l.books[producer], m)
+		l.messages[producer] = append(l.messages[producer], m)
 		bodies = append(bodies, encode(producer, first+i, padding()))
 	}
 	return first, bodies
 }
 
-func (l *ledger) settle(producer, first, n int, o outcome) {
+func (l *ledger) recordOutcome(producer, first, n int, o outcome) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
 	for i := first; i < first+n; i++ {
-		l.books[producer][i].outcome, l.books[producer][i].end = o, now
+		l.messages[producer][i].outcome, l.messages[producer][i].end = o, now
 	}
 	if o == acked {
 		l.oks = append(l.oks, now)
@@ -133,11 +133,11 @@ func (l *ledger) delivered(topic, channel, via int, attempt uint16, body []byte)
 	producer, counter, ok := decode(body)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !ok || producer >= len(l.books) {
-		l.unexpected = append(l.unexpected, fmt.Sprintf("topic %d: a body that nobody sent: %.80q", topic, body))
+	if !ok || producer >= len(l.messages) {
+		l.unexpected = append(l.unexpected, fmt.Sprintf("topic %d: got a body that no producer sent: %.80q", topic, body))
 		return nil
 	}
-	book := l.books[producer]
+	book := l.messages[producer]
 	if counter >= len(book) || int(book[counter].topic) != topic || book[counter].outcome == refused {
 		l.unexpected = append(l.unexpected, fmt.Sprintf("topic %d: message %d-%d was not sent there", topic, producer, counter))
 		return nil
@@ -146,10 +146,10 @@ func (l *ledger) delivered(topic, channel, via int, attempt uint16, body []byte)
 	s := &m.seen[channel]
 	s.at = append(s.at, delivery{now, via, attempt})
 	if now < m.due {
-		l.early = append(l.early, again{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, m.due, now})
+		l.early = append(l.early, wrongDelivery{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, m.due, now})
 	}
 	if s.finished != 0 && attempt >= s.attempt { // an earlier attempt may have been in transit all along
-		l.afterFin = append(l.afterFin, again{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, s.finished, now})
+		l.afterFin = append(l.afterFin, wrongDelivery{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, s.finished, now})
 	}
 	return &receipt{l, producer, counter, channel, via, attempt}
 }
@@ -162,11 +162,11 @@ type receipt struct {
 	attempt                    uint16 // the node's count of deliveries
 }
 
-// expect records that a redelivery is expected, because the consumer did not finish the message.
-func (r *receipt) expect() {
+// expectRedelivery records that a redelivery is expected, because the consumer did not finish the message.
+func (r *receipt) expectRedelivery() {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
-	r.ledger.books[r.producer][r.counter].seen[r.channel].expected++
+	r.ledger.messages[r.producer][r.counter].seen[r.channel].expected++
 }
 
 // finished records that the consumer's node has certainly processed the FIN. That counts only if the message is stored on that node: a
@@ -174,7 +174,7 @@ func (r *receipt) expect() {
 func (r *receipt) finished(at time.Duration) {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
-	m := &r.ledger.books[r.producer][r.counter]
+	m := &r.ledger.messages[r.producer][r.counter]
 	if int(m.node) == r.via {
 		s := &m.seen[r.channel]
 		s.finished, s.attempt = at, r.attempt

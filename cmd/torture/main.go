@@ -68,18 +68,18 @@ func parse(args []string) (config, error) {
 	var c config
 	flags := flag.NewFlagSet("torture", flag.ContinueOnError)
 	flags.StringVar(&c.bin, "bin", "bin/nsqmesh", "the `program` whose nodes are tortured")
-	flags.StringVar(&c.seeded, "seeded", "", "the same `program` built with -tags=seeded, which nodes run whose clock is set")
+	flags.StringVar(&c.seeded, "seeded", "", "the same `program` built with -tags=seeded, which the nodes run for the fault clock")
 	flags.StringVar(&c.other, "other", "", "another version of the `program`, which all nodes run for a while (fault upgrade)")
 	flags.IntVar(&c.nodes, "nodes", 3, "how many nodes, 2 to 9")
 	seconds := flags.Int("seconds", 60, "how long faults strike")
 	flags.DurationVar(&c.gap, "gap", 600*time.Millisecond, "time between faults, on average")
-	flags.Uint64Var(&c.seed, "seed", 0, "makes the plan of faults; 0 takes any and prints it")
+	flags.Uint64Var(&c.seed, "seed", 0, "seed for the plan of faults; 0 picks one and prints it")
 	names := flags.String("faults", "all", "all, none, or some of: "+strings.Join(faultNames(), ","))
 	flags.StringVar(&c.setting, "setting", "memory", "how the nodes keep messages: "+strings.Join(settingNames(), ", "))
 	flags.IntVar(&c.rate, "rate", 1500, "messages a second, all producers together")
 	flags.BoolVar(&c.bulk, "bulk", false, "publish as many more messages as the nodes take, in batches, and count those that are lost")
 	flags.StringVar(&c.dir, "dir", "", "where data and logs of the nodes go and stay; a temporary folder otherwise, kept if the check fails")
-	flags.BoolVar(&c.quiet, "quiet", false, "print the table alone")
+	flags.BoolVar(&c.quiet, "quiet", false, "print only the results")
 	if err := flags.Parse(args); err != nil {
 		return c, err
 	}
@@ -113,7 +113,7 @@ func (c *config) check(names string) error {
 	return nil
 }
 
-func (c *config) say(format string, args ...any) {
+func (c *config) logf(format string, args ...any) {
 	if !c.quiet {
 		fmt.Printf("%s "+format+"\n", append([]any{time.Now().Format("15:04:05.000")}, args...)...)
 	}

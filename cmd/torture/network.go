@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// network consists of a host for each node, in its own namespace, and a hub that routes all their packets. The run itself is in the hub,
+// namespaces consists of a host for each node, in its own namespace, and a hub that routes all their packets. The run itself is in the hub,
 // so producers, consumers and the check reach every node whatever happens between nodes.
-type network struct{ prefix string }
+type namespaces struct{ prefix string }
 
 const (
 	hubVariable = "NSQMESH_TORTURE_HUB" // set inside the hub: the prefix of the namespace names
@@ -32,7 +32,7 @@ func enterHub(ctx context.Context, cfg config) (done bool, err error) {
 	}
 	prefix := fmt.Sprintf("torture%d-", os.Getpid())
 	if out, err := exec.Command("ip", "netns", "add", prefix+"hub").CombinedOutput(); err != nil {
-		cfg.say("no network namespaces here: %s", strings.TrimSpace(string(out)))
+		cfg.logf("no network namespaces here: %s", strings.TrimSpace(string(out)))
 		return false, nil
 	}
 	defer func() { _ = ip("netns", "del", prefix+"hub") }()
@@ -99,12 +99,12 @@ func command(name string, args ...string) error {
 }
 
 // within returns the command prefix that runs a program on host i.
-func (w *network) within(i int) []string {
+func (w *namespaces) within(i int) []string {
 	return []string{"ip", "netns", "exec", fmt.Sprint(w.prefix, i)}
 }
 
 // cut silently drops the packets from one host to another. It returns a function that repairs the cut.
-func (w *network) cut(from, to int, what ...string) (mend func(), err error) {
+func (w *namespaces) cut(from, to int, what ...string) (mend func(), err error) {
 	rule := slices.Concat([]string{"pref", faultsFirst, "from", bothAddresses(from), "to", bothAddresses(to)}, what, []string{"blackhole"})
 	if err := ip(append([]string{"rule", "add"}, rule...)...); err != nil {
 		return func() {}, err

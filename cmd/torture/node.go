@@ -84,13 +84,13 @@ func (n *node) launch() error {
 func (n *node) await() error {
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		if !n.running() {
-			return fmt.Errorf("%v does not get ready: it ended with %v", n, n.cmd.ProcessState)
+			return fmt.Errorf("%v exited before it was ready: %v", n, n.cmd.ProcessState)
 		}
-		if _, err := ask(context.Background(), http.MethodGet, "http://"+n.where().http+"/ping", nil); err == nil {
+		if _, err := request(context.Background(), http.MethodGet, "http://"+n.where().http+"/ping", nil); err == nil {
 			return nil
 		}
 	}
-	return fmt.Errorf("%v does not get ready", n)
+	return fmt.Errorf("%v did not become ready", n)
 }
 
 func (n *node) running() bool {
@@ -120,12 +120,12 @@ func (n *node) stop() error {
 	select {
 	case <-n.exited:
 		if !n.cmd.ProcessState.Success() {
-			return fmt.Errorf("%v: a stop ended with %v", n, n.cmd.ProcessState)
+			return fmt.Errorf("%v did not stop cleanly: %v", n, n.cmd.ProcessState)
 		}
 		return nil
 	case <-time.After(patience):
 		n.kill()
-		return fmt.Errorf("%v: it did not stop within %v", n, patience)
+		return fmt.Errorf("%v did not stop within %v", n, patience)
 	}
 }
 
@@ -140,12 +140,12 @@ func (n *node) create(topic, channel string) error {
 }
 
 func (n *node) post(path string, body []byte) error {
-	_, err := demand(context.Background(), http.MethodPost, "http://"+n.where().http+path, body)
+	_, err := requestOK(context.Background(), http.MethodPost, "http://"+n.where().http+path, body)
 	return err
 }
 
 func get(ctx context.Context, url string, into any) error {
-	a, err := demand(ctx, http.MethodGet, url, nil)
+	a, err := requestOK(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
@@ -159,16 +159,16 @@ type answer struct {
 	text   []byte
 }
 
-// demand makes a request and returns an error unless the status is 200.
-func demand(ctx context.Context, method, url string, body []byte) (answer, error) {
-	a, err := ask(ctx, method, url, body)
+// requestOK makes a request and returns an error unless the status is 200.
+func requestOK(ctx context.Context, method, url string, body []byte) (answer, error) {
+	a, err := request(ctx, method, url, body)
 	if err == nil && a.status != http.StatusOK {
 		err = fmt.Errorf("%d %s", a.status, a.text)
 	}
 	return a, err
 }
 
-func ask(ctx context.Context, method, url string, body []byte) (a answer, err error) {
+func request(ctx context.Context, method, url string, body []byte) (a answer, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
 		return a, err

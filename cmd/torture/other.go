@@ -12,7 +12,7 @@ import (
 
 var errNotHere = errors.New("it needs Linux")
 
-func (w *network) spoil() (func(), error) { return nil, errNotHere }
+func (w *namespaces) degrade() (func(), error) { return nil, errNotHere }
 
 // dieWithParent does nothing: nodes outlive a run that is killed.
 func dieWithParent(*exec.Cmd) {}

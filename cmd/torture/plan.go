@@ -41,8 +41,8 @@ func (t *torture) plan(rng *rand.Rand) (steps []step) {
 	var usable []*fault
 	for _, name := range t.cfg.faults {
 		f := faultNamed(name)
-		if why := t.cannot(f); why != "" {
-			t.cfg.say("without %s: %s", name, why)
+		if why := t.whyImpossible(f); why != "" {
+			t.cfg.logf("without %s: %s", name, why)
 			continue
 		}
 		usable = append(usable, f)
@@ -72,11 +72,11 @@ func (t *torture) strike(ctx context.Context, rng *rand.Rand) {
 		if ctx.Err() != nil {
 			break
 		}
-		under.Go(func() { t.take(ctx, s) })
+		under.Go(func() { t.runStep(ctx, s) })
 	}
 	sleep(ctx, t.cfg.load-t.ledger.now())
 	under.Wait()
-	t.cfg.say("healed")
+	t.cfg.logf("healed")
 	for _, n := range t.members() {
 		if ctx.Err() == nil {
 			t.revive(n)
@@ -90,48 +90,48 @@ func (t *torture) revive(n *node) {
 		return
 	}
 	if settings[t.cfg.setting].raft && slices.Contains(t.cfg.faults, "ioerror") {
-		t.cfg.say("%v ended with its disk", n)
+		t.cfg.logf("%v exited when its disk failed", n)
 		t.events.add(killed, n)
 	} else {
-		t.fault(fmt.Errorf("%v ended by itself: %v", n, n.cmd.ProcessState))
+		t.fail(fmt.Errorf("%v exited unexpectedly: %v", n, n.cmd.ProcessState))
 	}
 	if err := n.launch(); err != nil {
-		t.fault(err)
+		t.fail(err)
 	}
 }
 
-// alone returns the lock of a resource that only one fault at a time may use.
-func (t *torture) alone(what string) *sync.Mutex {
+// resourceLock returns the lock of a resource that only one fault at a time may use.
+func (t *torture) resourceLock(what string) *sync.Mutex {
 	lock, _ := t.locks.LoadOrStore(what, new(sync.Mutex))
 	return lock.(*sync.Mutex)
 }
 
-// take carries out one step, unless its node is busy with another one.
-func (t *torture) take(ctx context.Context, s step) {
+// runStep carries out one step, unless its node is busy with another one.
+func (t *torture) runStep(ctx context.Context, s step) {
 	n := t.members()[s.node]
 	if s.fault.alone != "" {
-		if !t.alone(s.fault.alone).TryLock() {
-			t.cfg.say("left out, for another fault has the %s: %v", s.fault.alone, s)
+		if !t.resourceLock(s.fault.alone).TryLock() {
+			t.cfg.logf("skipped, because another fault is using the %s: %v", s.fault.alone, s)
 			return
 		}
-		defer t.alone(s.fault.alone).Unlock()
+		defer t.resourceLock(s.fault.alone).Unlock()
 	}
 	if !s.fault.whole {
 		if !n.fault.TryLock() {
-			t.cfg.say("left out, for the node is busy: %v", s)
+			t.cfg.logf("skipped, because the node is busy: %v", s)
 			return
 		}
 		defer n.fault.Unlock()
 		t.revive(n)
 	}
-	t.cfg.say("%v", s)
+	t.cfg.logf("%v", s)
 	where, from := s.node, t.ledger.now()
 	if s.fault.whole {
 		where = everyNode
 	}
 	defer func() { t.events.strike(where, from) }()
 	if err := s.fault.strike(t, ctx, n, s.d, rand.New(rand.NewPCG(s.seed, 0))); err != nil && ctx.Err() == nil {
-		t.fault(fmt.Errorf("%v: %w", s, err))
+		t.fail(fmt.Errorf("%v: %w", s, err))
 	}
 }
 

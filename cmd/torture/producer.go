@@ -73,7 +73,7 @@ func (p *producer) send(at *node, m message, n int, padding func() int, call fun
 	case err != nil:
 		o = unknown
 	}
-	p.run.ledger.settle(p.index, first, n, o)
+	p.run.ledger.recordOutcome(p.index, first, n, o)
 	if err != nil {
 		p.run.noteError(at, err)
 		time.Sleep(20 * time.Millisecond)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-const maxComplaints = 20
+const maxViolations = 20
 
 // print writes the table of results and the violations.
 func (v *verdict) print(out io.Writer) {
@@ -32,23 +32,23 @@ func (v *verdict) print(out io.Writer) {
 	fmt.Fprintln(w)
 	_ = w.Flush()
 	fmt.Fprintf(out, "\nsetting %s, seed %d, %v of faults %v\n", v.run.cfg.setting, v.run.cfg.seed, v.run.cfg.load, v.run.cfg.faults)
-	fmt.Fprintf(out, "unexpected %d, early %d, again after a FIN %d (%d and %d more that a kill or another clock explains)\n",
+	fmt.Fprintf(out, "unexpected %d, early %d, redelivered after a FIN %d (a kill or a clock change explains %d more early, %d more redelivered)\n",
 		len(l.unexpected), len(l.early)-v.excusedEarly, len(l.afterFin)-v.excusedFin, v.excusedEarly, v.excusedFin)
-	told := "not"
+	agreed := "never"
 	if v.equal {
-		told = v.told.Round(time.Millisecond).String()
+		agreed = "after " + v.agreedAfter.Round(time.Millisecond).String()
 	}
-	fmt.Fprintf(out, "longest time without an acknowledged publish %v, the first one %v after the heal; nodes told the same after %s\n",
-		v.blackout.Round(time.Millisecond), v.firstOK.Round(time.Millisecond), told)
+	fmt.Fprintf(out, "longest time without an acknowledged publish %v, the first one %v after the heal; nodes agreed %s\n",
+		v.blackout.Round(time.Millisecond), v.firstOK.Round(time.Millisecond), agreed)
 	if v.bulk != "" {
 		fmt.Fprintln(out, v.bulk)
 	}
 	if settings[v.run.cfg.setting].raft {
-		fmt.Fprintf(out, "%d calls for the catalog, checked for an order that explains them: %t\n", len(v.run.catalog.ops), v.checked)
+		fmt.Fprintf(out, "%d catalog calls, linearizability check completed: %t\n", len(v.run.catalog.ops), v.checked)
 	}
-	for i, what := range v.wrong {
-		if i == maxComplaints {
-			fmt.Fprintf(out, "and %d more\n", len(v.wrong)-i)
+	for i, what := range v.violations {
+		if i == maxViolations {
+			fmt.Fprintf(out, "and %d more\n", len(v.violations)-i)
 			break
 		}
 		fmt.Fprintln(out, "WRONG:", what)
@@ -57,7 +57,7 @@ func (v *verdict) print(out io.Writer) {
 		fmt.Fprintln(out, "good")
 		return
 	}
-	fmt.Fprintln(out, "what calls said:")
+	fmt.Fprintln(out, "errors of calls:")
 	for _, text := range slices.Sorted(maps.Keys(v.run.errors)) {
 		fmt.Fprintf(out, "%6d  %s\n", v.run.errors[text], text)
 	}

@@ -31,7 +31,7 @@ type torture struct {
 	cfg      *config
 	ledger   *ledger
 	catalog  catalog
-	net      *network // nil without namespaces
+	net      *namespaces // nil without namespaces
 	calm     atomic.Bool
 	overload atomic.Int32 // active faults that make producers publish at full speed
 	events   events
@@ -53,7 +53,7 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.say("seed %d, %d nodes, %s, data in %s", cfg.seed, cfg.nodes, cfg.setting, cfg.dir)
+	cfg.logf("seed %d, %d nodes, %s, data in %s", cfg.seed, cfg.nodes, cfg.setting, cfg.dir)
 	defer t.end()
 	if err := t.build(ctx); err != nil {
 		return nil, err
@@ -81,21 +81,21 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 			t.work(&load, func() error { return b.publish(producing) })
 		}
 	}
-	stopIntending := t.intend(ctx)
+	stopIntending := t.startCatalogClients(ctx)
 	t.strike(ctx, rand.New(rand.NewPCG(cfg.seed, 2))) // only the plan is seeded: the rest depends mostly on the machine's timing
 	v := &verdict{run: t, healed: t.ledger.now()}
 	stopIntending()
-	v.equal, v.differ = t.awaitEqual(ctx)
-	v.told = t.ledger.now() - v.healed
+	v.equal, v.difference = t.awaitEqual(ctx)
+	v.agreedAfter = t.ledger.now() - v.healed
 	until(ctx, cfg.equal, 50*time.Millisecond, func() bool { return t.ledger.acknowledgedAfter(v.healed) })
 	sleep(ctx, time.Second)
 	v.ended = t.ledger.now()
 	stopProducing()
 	load.Wait()
 	if settings[cfg.setting].raft {
-		t.lookEverywhere(ctx)
+		t.readEverywhere(ctx)
 	}
-	cfg.say("drain")
+	cfg.logf("drain")
 	v.left = t.drain(ctx)
 	stopConsuming()
 	consumers.Wait()
@@ -118,7 +118,7 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 func (t *torture) work(all *sync.WaitGroup, do func() error) {
 	all.Go(func() {
 		if err := do(); err != nil {
-			t.fault(err)
+			t.fail(err)
 		}
 	})
 }
@@ -135,7 +135,7 @@ func (t *torture) folder() (remove func(), err error) {
 // build starts the nodes and creates all topics and channels on each.
 func (t *torture) build(ctx context.Context) error {
 	if prefix := os.Getenv(hubVariable); prefix != "" { // otherwise nodes are on loopback
-		t.net = &network{prefix: prefix}
+		t.net = &namespaces{prefix: prefix}
 	}
 	if err := t.makeKey(); err != nil {
 		return err
@@ -147,9 +147,9 @@ func (t *torture) build(ctx context.Context) error {
 	}
 	equal, differ := t.awaitEqual(ctx)
 	if !equal {
-		return fmt.Errorf("the mesh does not come together: %s", differ)
+		return fmt.Errorf("the mesh did not converge: %s", differ)
 	}
-	return errors.Join(t.awaitAuthority(ctx), t.setPolicy())
+	return errors.Join(t.awaitCatalogGroup(ctx), t.setPolicy())
 }
 
 // add starts one more node and creates all topics and channels on it.
@@ -159,7 +159,7 @@ func (t *torture) add() (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(n.settle(ourMesh), n.launch()); err != nil {
+	if err := errors.Join(n.writeMeshID(ourMesh), n.launch()); err != nil {
 		return nil, err
 	}
 	for topic := range topics {
@@ -251,9 +251,9 @@ func (t *torture) noteError(at *node, err error) {
 	t.errors[fmt.Sprintf("%v: %.120s", at, what)]++
 }
 
-// fault records behaviour that no injected fault excuses. It fails the run.
-func (t *torture) fault(err error) {
-	t.cfg.say("BROKEN: %v", err)
+// fail records behaviour that no injected fault excuses. It fails the run.
+func (t *torture) fail(err error) {
+	t.cfg.logf("BROKEN: %v", err)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.broken = append(t.broken, err)
@@ -264,7 +264,7 @@ func (t *torture) stopAll() {
 		n.fault.Lock()
 		if n.running() {
 			if err := n.stop(); err != nil {
-				t.fault(err)
+				t.fail(err)
 			}
 		}
 		n.fault.Unlock()

@@ -14,8 +14,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// built is where the nodes that ship are, those that can break promises, and this program; each is linked once.
-var built = sync.OnceValue(func() (err error) {
+// buildPrograms builds nsqmesh, its seeded build and this program, once.
+var buildPrograms = sync.OnceValue(func() (err error) {
 	if programs, err = os.MkdirTemp("", "torture"); err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ var built = sync.OnceValue(func() (err error) {
 	return nil
 })
 
-var programs string // the folder that they are in
+var programs string // the directory that buildPrograms fills
 
 func TestMain(m *testing.M) {
 	status := m.Run()
@@ -41,13 +41,13 @@ func TestMain(m *testing.M) {
 
 func program(t *testing.T, name string) string {
 	t.Helper()
-	if err := built(); err != nil {
+	if err := buildPrograms(); err != nil {
 		t.Fatal(err)
 	}
 	return filepath.Join(programs, name)
 }
 
-func torturing(t *testing.T, cfg config) *verdict {
+func runTorture(t *testing.T, cfg config) *verdict {
 	t.Helper()
 	cfg.nodes, cfg.rate, cfg.gap, cfg.quiet, cfg.dir = 3, 500, 600*time.Millisecond, true, t.TempDir()
 	if cfg.equal == 0 {
@@ -66,7 +66,7 @@ func torturing(t *testing.T, cfg config) *verdict {
 	return v
 }
 
-func TestNodesKeepWhatTheyPromise(t *testing.T) {
+func TestNodesKeepTheirGuarantees(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long: make check runs it")
 	}
@@ -81,15 +81,16 @@ func TestNodesKeepWhatTheyPromise(t *testing.T) {
 	} {
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()
-			if v := torturing(t, config{bin: bin, setting: setting, faults: faults, seed: 3, load: 6 * time.Second, bulk: setting == "fsync"}); !v.good() {
-				t.Error(v.wrong[0])
+			if v := runTorture(t, config{bin: bin, setting: setting, faults: faults, seed: 3, load: 6 * time.Second,
+				bulk: setting == "fsync"}); !v.good() {
+				t.Error(v.violations[0])
 			}
 		})
 	}
 }
 
-// The program itself, with what needs root and namespaces where they can be had.
-func TestTheProgramWithEveryFault(t *testing.T) {
+// This runs the command itself, including the faults that need root and namespaces where those are available.
+func TestCommandPassesWithAllFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long: make check runs it")
 	}
@@ -101,26 +102,26 @@ func TestTheProgramWithEveryFault(t *testing.T) {
 	}
 }
 
-// A suite that notices nothing is worth nothing: nodes that break a promise on purpose must be found out.
-func TestNodesThatBreakPromisesAreFoundOut(t *testing.T) {
+// The suite must detect nodes that break a guarantee on purpose, or a passing run would prove nothing.
+func TestSeededBugsAreDetected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long: make check runs it")
 	}
 	bin := program(t, "seeded")
-	for fault, sign := range map[seeded.Fault]string{
+	for fault, want := range map[seeded.Fault]string{
 		seeded.AckBeforeAppend: "messages lost",
 		seeded.ForgetFinish:    "after it was finished",
 		seeded.DropDeferred:    "messages lost",
-		seeded.LoseDelta:       "do not tell the same",
+		seeded.LoseDelta:       "nodes still disagree",
 		seeded.SkipFlush:       "messages lost",
 		seeded.DeferByWall:     " early on ",
-		seeded.SkipApply:       "agreed on in any order",
+		seeded.SkipApply:       "not linearizable",
 		seeded.FinishRelayed:   "messages lost",
 		seeded.SkipSync:        "messages lost",
 		seeded.OneCopy:         "messages lost",
 		seeded.ForgetRetained:  "not in the history",
 		"upgrade":              "messages lost", // to a node that keeps nothing at a stop
-		"a disk that lies":     "",              // of a node that does what it should
+		"a disk that lies":     "",              // under a correct node
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()
@@ -160,22 +161,22 @@ func TestNodesThatBreakPromisesAreFoundOut(t *testing.T) {
 			const tries = 10 // a busy machine may give a node too little to do for its fault to show
 			for range tries {
 				cfg.seed++
-				if v := torturing(t, cfg); !v.good() && strings.Contains(strings.Join(v.wrong, "\n"), sign) {
+				if v := runTorture(t, cfg); !v.good() && strings.Contains(strings.Join(v.violations, "\n"), want) {
 					return
 				}
 			}
-			t.Error("no sign of it")
+			t.Errorf("none of %d runs reported a violation with %q", tries, want)
 		})
 	}
 }
 
-// The check itself, on what it is told, without any node.
-func TestTheCheckFindsWhatIsWrong(t *testing.T) {
+// The check runs on a handwritten ledger, without any node.
+func TestCheckFindsLossesAndDuplicates(t *testing.T) {
 	const none = everyNode - 1
 	for name, c := range map[string]struct {
 		via   []int // the consumers' nodes of all deliveries on channel 0
 		fault int   // the node that is struck between them, or none
-		sign  string
+		want  string
 	}{
 		"delivered once":                                {[]int{0}, none, ""},
 		"never delivered":                               {nil, none, "1 messages lost"},
@@ -188,7 +189,7 @@ func TestTheCheckFindsWhatIsWrong(t *testing.T) {
 			run := &torture{cfg: &config{setting: "memory", nodes: 2}, ledger: newLedger(1), nodes: []*node{{index: 0}, {index: 1}}}
 			run.events.begun = run.ledger.begun
 			first, bodies := run.ledger.attempt(0, 1, message{}, func() int { return 0 })
-			run.ledger.settle(0, first, 1, acked)
+			run.ledger.recordOutcome(0, first, 1, acked)
 			run.ledger.delivered(0, 1, 0, 1, bodies[0])
 			for i, via := range c.via {
 				run.ledger.delivered(0, 0, via, uint16(i+1), bodies[0])
@@ -198,19 +199,19 @@ func TestTheCheckFindsWhatIsWrong(t *testing.T) {
 			}
 			v := &verdict{run: run, equal: true, healed: -1}
 			v.check()
-			if got := strings.Join(v.wrong, "\n"); !strings.Contains(got, c.sign) || (c.sign == "") != (got == "") {
-				t.Errorf("the verdict is %q", got)
+			if got := strings.Join(v.violations, "\n"); !strings.Contains(got, c.want) || (c.want == "") != (got == "") {
+				t.Errorf("got verdict %q, want %q", got, c.want)
 			}
 		})
 	}
 }
 
-func TestTheBulkLoadIsCounted(t *testing.T) {
+func TestBulkLoadIsCounted(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault eventKind
 		come  []int // which messages of the batch, in order
 		alter bool
-		sign  string
+		want  string
 	}{
 		"all came":           {struck, []int{0, 1, 2}, false, "3 acknowledged, 0 lost, 0 lost as may be, 0 duplicates"},
 		"one came twice":     {struck, []int{0, 1, 2, 1}, false, "3 acknowledged, 0 lost, 0 lost as may be, 1 duplicates"},
@@ -231,22 +232,22 @@ func TestTheBulkLoadIsCounted(t *testing.T) {
 				b.arrive(bodies[i])
 			}
 			b.check(v)
-			if got := v.bulk + strings.Join(v.wrong, "\n"); !strings.Contains(got, c.sign) {
-				t.Errorf("the verdict is %q", got)
+			if got := v.bulk + strings.Join(v.violations, "\n"); !strings.Contains(got, c.want) {
+				t.Errorf("got verdict %q, want %q", got, c.want)
 			}
 		})
 	}
 }
 
-func TestFlags(t *testing.T) {
+func TestFlagsAreValidated(t *testing.T) {
 	for _, bad := range [][]string{{"-faults=nothing"}, {"-setting=x"}, {"-nodes=1"}, {"-seconds=0"}, {"-rate=0"}, {"-gap=0"}, {"-x"}} {
 		if _, err := parse(bad); err == nil {
-			t.Errorf("%v was taken", bad)
+			t.Errorf("parse(%v) succeeded, want an error", bad)
 		}
 	}
 	a, err := parse([]string{"-faults=kill,pause", "-seed=5"})
 	if err != nil || len(a.faults) != 2 || a.seed != 5 {
-		t.Errorf("%+v, %v", a, err)
+		t.Errorf("got %+v, %v, want 2 faults and seed 5", a, err)
 	}
 	(&verdict{run: &torture{cfg: &a, ledger: newLedger(1)}}).print(io.Discard)
 }

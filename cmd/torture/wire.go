@@ -73,7 +73,7 @@ func (w *wire) call(c *nsq.Command) error {
 	}
 	kind, data, err := w.frame(callPatience)
 	if err == nil && (kind != nsq.FrameTypeResponse || string(data) != "OK") {
-		err = fmt.Errorf("the answer is %.100s", data)
+		err = fmt.Errorf("unexpected answer: %.100s", data)
 	}
 	return err
 }
