@@ -12,7 +12,7 @@ import (
 )
 
 // The test runs itself as a subprocess, because the clock is chosen when a program starts.
-func TestTheWallsClockIsSetAndTheSteadyOneGoesOn(t *testing.T) {
+func TestSettingWallClockLeavesMonotonicClockAlone(t *testing.T) {
 	if path := os.Getenv(ClockVariable); path != "" {
 		setClock(t, path)
 		return
@@ -40,12 +40,12 @@ func setClock(t *testing.T, path string) {
 			t.Fatal(err)
 		}
 		now := time.Now()
-		steady, wall := now.Sub(begin), now.Round(0).Sub(begin.Round(0))
-		if ahead := wall - steady; (ahead - time.Duration(by)*time.Second).Abs() > 400*time.Millisecond {
-			t.Errorf("%v ahead, want %d s", ahead, by)
+		monotonic, wall := now.Sub(begin), now.Round(0).Sub(begin.Round(0))
+		if ahead := wall - monotonic; (ahead - time.Duration(by)*time.Second).Abs() > 400*time.Millisecond {
+			t.Errorf("the wall clock is %v ahead, want %d s", ahead, by)
 		}
-		if steady < 0 || steady > time.Minute {
-			t.Errorf("%v passed", steady)
+		if monotonic < 0 || monotonic > time.Minute {
+			t.Errorf("the monotonic clock advanced by %v, want 0 to 1m", monotonic)
 		}
 	}
 }

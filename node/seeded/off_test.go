@@ -4,12 +4,12 @@ package seeded
 
 import "testing"
 
-func TestWithoutTheTagThereAreNoFaults(t *testing.T) {
+func TestFaultsAreOffWithoutBuildTag(t *testing.T) {
 	for _, f := range Faults() {
 		t.Setenv(Variable, string(f))
 		for range 10 {
 			if Sometimes(f, 1) {
-				t.Errorf("%s is committed", f)
+				t.Errorf("Sometimes(%s) = true, want false", f)
 			}
 		}
 	}
