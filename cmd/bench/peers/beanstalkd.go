@@ -62,7 +62,7 @@ func (b beanstalkServer) consume(j *job) (stop func(), err error) {
 			defer c.Close()
 			for !ended.Load() {
 				if id, body, err := c.Reserve(time.Second); err == nil {
-					j.arrive(body)
+					j.recordArrival(body)
 					_ = c.Delete(id)
 				}
 			}

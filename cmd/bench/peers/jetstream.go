@@ -121,7 +121,7 @@ func (n natsServer) publish(j *job, window int, batch bool) error {
 		return publishFast(js, j, window)
 	}
 	open := make(chan jetstream.PubAckFuture, window)
-	return j.slide(window,
+	return j.publishWindowed(window,
 		func(body []byte) error {
 			answer, err := js.PublishAsync("bench", body)
 			open <- answer
@@ -177,6 +177,6 @@ func (n natsServer) consume(j *job) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	sub, err := consumer.Consume(func(m jetstream.Msg) { j.arrive(m.Data()); _ = m.Ack() }, jetstream.PullMaxMessages(prefetch))
+	sub, err := consumer.Consume(func(m jetstream.Msg) { j.recordArrival(m.Data()); _ = m.Ack() }, jetstream.PullMaxMessages(prefetch))
 	return func() { sub.Drain(); <-sub.Closed(); _ = c.Flush(); c.Close() }, err
 }

@@ -90,8 +90,8 @@ func (j *job) end() {
 	j.count = j.sent
 }
 
-// slide publishes one message after the other with up to window unconfirmed. wait returns when the oldest of them is confirmed.
-func (j *job) slide(window int, send func([]byte) error, wait func() error) error {
+// publishWindowed publishes one message after the other with up to window unconfirmed. wait returns when the oldest of them is confirmed.
+func (j *job) publishWindowed(window int, send func([]byte) error, wait func() error) error {
 	for open := 0; ; open++ {
 		m := j.next(1)
 		for ; open > 0 && (open == window || m == nil); open-- {
@@ -109,8 +109,8 @@ func (j *job) slide(window int, send func([]byte) error, wait func() error) erro
 	}
 }
 
-// arrive counts a message that a consumer received.
-func (j *job) arrive(body []byte) {
+// recordArrival counts a message that a consumer received.
+func (j *job) recordArrival(body []byte) {
 	if j.hold != nil {
 		j.held.Add(1)
 		<-j.hold

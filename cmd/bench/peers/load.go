@@ -22,8 +22,8 @@ const (
 
 var errLost = errors.New("confirmed messages did not arrive")
 
-// load returns the steps that publish and consume on an empty server, and add what that took.
-func load(v *server, b broker, add func(column string, figures ...float64)) []func() error {
+// loadSteps returns the steps that publish and consume on an empty server, and add what that took.
+func loadSteps(v *server, b broker, add func(column string, figures ...float64)) []func() error {
 	var j *job // from its publishers to its consumers
 	return []func() error{
 		func() error { return latency(b, add) },
@@ -81,7 +81,7 @@ func measureJob(v *server, add func(column string, figures ...float64), column s
 
 // replay has messages consumed, and then delivered once more.
 func replay(v *server, b broker, add func(column string, figures ...float64)) error {
-	again, err := consumed(b, most)
+	again, err := publishAndConsume(b, most)
 	if err != nil {
 		return err
 	}
@@ -93,8 +93,8 @@ func replay(v *server, b broker, add func(column string, figures ...float64)) er
 	})
 }
 
-// consumed publishes messages and has them consumed. It returns a job that counts them when they come again.
-func consumed(b broker, count int64) (again *job, err error) {
+// publishAndConsume publishes and consumes count messages. It returns a job that counts them when they are redelivered.
+func publishAndConsume(b broker, count int64) (again *job, err error) {
 	first := newJob(count, time.Hour)
 	if err := publish(b, first, 200, true); err != nil {
 		return nil, err
@@ -110,47 +110,48 @@ func consumed(b broker, count int64) (again *job, err error) {
 	return again, nil
 }
 
-// A crowd is what one publisher that waits for each answer notices of others, which publish as fast as they can.
-type crowd struct {
+// publishStats holds the figures of one publisher that waits for each answer while others publish as fast as they can.
+type publishStats struct {
 	wait   time.Duration // for an answer; 99 % take less
 	memory int64         // most bytes that the server had
 	rate   float64       // messages a second that all have published
 }
 
-func (c crowd) String() string {
-	return fmt.Sprintf("99 %% of publishes take less than %s ms; %s messages/s, %d MB", short(c.wait.Seconds()*1000), short(c.rate), c.memory>>20)
+func (c publishStats) String() string {
+	return fmt.Sprintf("99 %% of publishes take less than %s ms; %s messages/s, %d MB", formatNumber(c.wait.Seconds()*1000), formatNumber(c.rate),
+		c.memory>>20)
 }
 
-// history has messages delivered once more while others are published and consumed, and returns how that was before and meanwhile.
-func history(v *server, b broker, count int64) (before, meanwhile crowd, err error) {
+// measureDuringReplay replays messages while others are published and consumed. It returns the figures before and during the replay.
+func measureDuringReplay(v *server, b broker, count int64) (before, meanwhile publishStats, err error) {
 	past, can := b.(rewinder)
 	if !can {
-		return before, meanwhile, errors.New("consumers cannot go back")
+		return before, meanwhile, errors.New("this broker cannot replay messages")
 	}
-	again, err := consumed(b, count)
+	again, err := publishAndConsume(b, count)
 	if err != nil {
 		return before, meanwhile, err
 	}
 	err = consume(b, again, consumers, func() error {
 		defer again.confirmed.Store(0) // the newer messages need not all be consumed
 		end := time.Now().Add(longest)
-		if before, err = publishAmong(v, b, func() bool { return time.Now().After(end) }); err != nil {
+		if before, err = publishUnderLoad(v, b, func() bool { return time.Now().After(end) }); err != nil {
 			return err
 		}
 		if err := past.rewind(); err != nil {
 			return err
 		}
 		end = time.Now().Add(30 * longest)
-		meanwhile, err = publishAmong(v, b, func() bool { return again.missing() == 0 || time.Now().After(end) })
+		meanwhile, err = publishUnderLoad(v, b, func() bool { return again.missing() == 0 || time.Now().After(end) })
 		if n := again.missing(); err == nil && n > 0 {
-			err = fmt.Errorf("%d messages have not come again", n)
+			err = fmt.Errorf("%d messages were not redelivered", n)
 		}
 		return err
 	})
 	return before, meanwhile, err
 }
 
-func publishAmong(v *server, b broker, over func() bool) (c crowd, err error) {
+func publishUnderLoad(v *server, b broker, over func() bool) (c publishStats, err error) {
 	others, one := newJob(mostSent, time.Hour), newJob(mostSent, time.Hour)
 	one.turns = []time.Duration{}
 	errs := make(chan error, 2)
@@ -171,9 +172,9 @@ func publishAmong(v *server, b broker, over func() bool) (c crowd, err error) {
 	return c, err
 }
 
-// crash kills a server while a consumer has messages that it has not acknowledged, starts it again, and counts the confirmed messages
+// countLostInCrash kills a server while a consumer has messages that it has not acknowledged, starts it again, and counts the confirmed messages
 // that no consumer gets. Of a cluster it kills the leader, for good.
-func crash(v *server, b broker, restart func() (broker, error)) (lost int64, err error) {
+func countLostInCrash(v *server, b broker, restart func() (broker, error)) (lost int64, err error) {
 	before := newJob(10*prefetch, 3*time.Second)
 	if err := publish(b, before, 64, false); err != nil {
 		return 0, err

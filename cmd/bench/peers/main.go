@@ -113,7 +113,7 @@ func main() {
 			var err error
 			if *past > 0 {
 				err = withServer(s, l, true, func(v *server, b broker) error {
-					before, meanwhile, err := history(v, b, *past)
+					before, meanwhile, err := measureDuringReplay(v, b, *past)
 					log.Printf("%s, %s\n  before:    %v\n  meanwhile: %v", s.name, l, before, meanwhile)
 					return err
 				})
@@ -133,7 +133,8 @@ func main() {
 			log.Printf("--compare: %v", err)
 		}
 	}
-	fmt.Printf("\n%s.\n%s. Other programs used %.0f %% of the machine meanwhile.\n", versions(here), machine(), share(otherCPU()-busy, time.Since(begin))*100)
+	fmt.Printf("\n%s.\n%s. Other programs used %.0f %% of the machine meanwhile.\n", versions(here), machine(),
+		cpuShare(otherCPU()-busy, time.Since(begin))*100)
 }
 
 // takeTurns gives each step to one system after the other, in short turns. The speed of a virtual machine changes within seconds, and
@@ -151,7 +152,7 @@ func takeTurns(systems []system, l level, rounds int, results table) {
 			log.Printf("%s, %s: %v", s.name, l, err)
 			continue
 		}
-		all = append(all, &loading{s.name, slices.Repeat(load(v, b, results.adder(l, s.name)), rounds)})
+		all = append(all, &loading{s.name, slices.Repeat(loadSteps(v, b, results.adder(l, s.name)), rounds)})
 	}
 	for len(all) > 0 {
 		all = slices.DeleteFunc(all, func(one *loading) bool {
@@ -177,7 +178,7 @@ func measure(s system, l level, jobs *regexp.Regexp, results table) (failed erro
 		run("replay", true, func(v *server, b broker) error { return replay(v, b, add) })
 	}
 	run("crash", false, func(v *server, b broker) error {
-		lost, err := crash(v, b, func() (broker, error) { return s.start(v, l) })
+		lost, err := countLostInCrash(v, b, func() (broker, error) { return s.start(v, l) })
 		if err == nil {
 			add("kill -9", float64(lost))
 		}

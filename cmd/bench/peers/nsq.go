@@ -114,7 +114,7 @@ func startNSQ(v *server, name string, words ...string) (n nsqd, web string, err 
 		err = v.run(tcp, nil, words...)
 	}
 	if err == nil {
-		err = listening(http)
+		err = awaitListening(http)
 	}
 	return nsqd{address: tcp}, "http://" + http, err
 }
@@ -169,7 +169,7 @@ func (n nsqd) publish(j *job, window int, batch bool) error {
 		return nil
 	}
 	done := make(chan *nsq.ProducerTransaction, window)
-	return j.slide(window,
+	return j.publishWindowed(window,
 		func(body []byte) error { return p.PublishAsync("bench", body, done) },
 		func() error { return (<-done).Error })
 }
@@ -180,7 +180,7 @@ func (n nsqd) consume(j *job) (stop func(), err error) {
 	if j.took != nil {
 		config.OutputBufferSize = -1 // nsqd holds messages back otherwise, until it has 16 KB of them or for 250 ms
 	}
-	handler := nsq.HandlerFunc(func(m *nsq.Message) error { j.arrive(m.Body); return nil })
+	handler := nsq.HandlerFunc(func(m *nsq.Message) error { j.recordArrival(m.Body); return nil })
 	if n.own {
 		c, err := client.NewConsumer("bench", "c", config)
 		if err != nil {

@@ -88,7 +88,7 @@ func (r rabbitServer) publish(j *job, window int, _ bool) error {
 		return err
 	}
 	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, window))
-	return j.slide(window,
+	return j.publishWindowed(window,
 		func(body []byte) error {
 			return ch.Publish("", "bench", false, false, amqp.Publishing{DeliveryMode: r.mode, Body: body})
 		},
@@ -117,7 +117,7 @@ func (r rabbitServer) consume(j *job) (stop func(), err error) {
 		defer close(ended)
 		open := 0
 		for m := range messages {
-			j.arrive(m.Body)
+			j.recordArrival(m.Body)
 			if open++; open == prefetch/10 || len(messages) == 0 {
 				_ = m.Ack(true) // with all before it
 				open = 0

@@ -76,7 +76,7 @@ func (r redisServer) consume(j *job) (stop func(), err error) {
 		ids := make([]string, len(messages))
 		for i, m := range messages {
 			ids[i] = m.ID
-			j.arrive([]byte(m.Values["b"].(string)))
+			j.recordArrival([]byte(m.Values["b"].(string)))
 		}
 		_, _ = c.Pipelined(context.Background(), func(p redis.Pipeliner) error {
 			p.XAck(ctx, "bench", "c", ids...)

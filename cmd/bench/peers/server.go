@@ -44,7 +44,7 @@ func (v *server) run(address string, env []string, words ...string) error {
 		return err
 	}
 	v.groups = append(v.groups, c)
-	return listening(address)
+	return awaitListening(address)
 }
 
 func (v *server) lastLog() []byte {
@@ -134,8 +134,8 @@ func retry(try func() error) (err error) {
 	return err
 }
 
-// listening waits until somebody accepts connections at an address.
-func listening(address string) error {
+// awaitListening waits until somebody accepts connections at an address.
+func awaitListening(address string) error {
 	return retry(func() error {
 		c, err := net.Dial("tcp", address)
 		if err != nil {
@@ -170,7 +170,7 @@ func otherCPU() time.Duration {
 	return sum
 }
 
-func share(cpu, took time.Duration) float64 {
+func cpuShare(cpu, took time.Duration) float64 {
 	return max(0, cpu.Seconds()/took.Seconds()/float64(runtime.NumCPU()))
 }
 

@@ -95,7 +95,7 @@ func (t table) compareAndSave(w io.Writer, file string) error {
 		}
 		if compared++; math.Abs(now[name]/before[name]-1) > tolerance {
 			far++
-			fmt.Fprintf(w, "\n%s: %s times that of nsqmesh, %s in the last run", name, short(now[name]), short(before[name]))
+			fmt.Fprintf(w, "\n%s: %s times that of nsqmesh, %s in the last run", name, formatNumber(now[name]), formatNumber(before[name]))
 		}
 	}
 	if compared > 0 {
@@ -115,13 +115,13 @@ func cell(column string, f []float64) string {
 	case column == "kill -9":
 		return fmt.Sprintf("%.0f", f[0])
 	case column == "latency":
-		return short(f[0]) + ", " + short(f[1]) + " ms"
+		return formatNumber(f[0]) + ", " + formatNumber(f[1]) + " ms"
 	}
-	return short(f[0]) + "/s, " + short(f[1]) + " us"
+	return formatNumber(f[0]) + "/s, " + formatNumber(f[1]) + " us"
 }
 
-// short writes three digits or so: 0.042, 4.27, 42.7, 427, 13,200, 1,230,000.
-func short(x float64) string {
+// formatNumber writes three digits or so: 0.042, 4.27, 42.7, 427, 13,200, 1,230,000.
+func formatNumber(x float64) string {
 	switch {
 	case x < 0.1:
 		return fmt.Sprintf("%.3f", x)
