@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 )
 
-// The admin pages, as somebody sees them who has a browser and a mesh in use.
+// These tests use the admin pages of a busy mesh in a browser.
 
 // everyPage is every kind of page of the shop.
 var everyPage = []string{
@@ -33,25 +33,25 @@ func TestPagesInABrowser(t *testing.T) {
 	page := b.open("http://"+s.nodes[0].addr.AdminHTTP, 1280, 900)
 	waitFor(t, "messages in all channels", func() bool { return s.nodes[1].topic("reports").channel("archive").Depth > 3 })
 
-	t.Run("each is quiet, fits the window, and asks no other origin", func(t *testing.T) {
+	t.Run("each logs no error, fits the window, and loads nothing from other origins", func(t *testing.T) {
 		page.t = t
 		for _, path := range everyPage {
 			page.visit(path)
-			page.accessible()
-			page.quiet()
+			page.checkAccessibility()
+			page.checkNoErrors()
 		}
 	})
 	t.Run("each fits a phone, light or dark", func(t *testing.T) {
 		page.t = t
-		page.darken()
+		page.useDarkPhone()
 		for _, path := range []string{"/topics", "/topics/orders", "/nodes/anna", "/mesh", "/messages?topic=reports&channel=archive"} {
 			page.visit(path)
-			page.accessible()
-			page.quiet()
+			page.checkAccessibility()
+			page.checkNoErrors()
 		}
-		page.wide(1280, 900)
+		page.resize(1280, 900)
 	})
-	t.Run("numbers move by themselves", func(t *testing.T) {
+	t.Run("numbers update without a reload", func(t *testing.T) {
 		page.t = t
 		page.visit("/topics/orders")
 		page.value("window.here = 'the same page'")
@@ -59,19 +59,19 @@ func TestPagesInABrowser(t *testing.T) {
 		before := page.text(messages)
 		waitFor(t, "another number of messages", func() bool { return page.text(messages) != before })
 		if page.value("window.here") != "the same page" {
-			t.Error("the page was loaded anew")
+			t.Error("the page was reloaded")
 		}
 		waitFor(t, "a curve", func() bool {
 			return page.value(`document.querySelectorAll("svg.spark path").length > 0`) == "true"
 		})
-		page.quiet()
+		page.checkNoErrors()
 	})
-	t.Run("a topic that comes is shown without reloading", func(t *testing.T) {
+	t.Run("a new topic is shown without reloading", func(t *testing.T) {
 		page.t = t
 		page.visit("/topics")
 		post(t, s.nodes[2].nsqd("/topic/create?topic=novelties"), "")
 		waitFor(t, "the new topic on the page", func() bool { return strings.Contains(page.text("main"), "novelties") })
-		page.quiet()
+		page.checkNoErrors()
 	})
 	t.Run("actions do what they say", func(t *testing.T) {
 		page.t = t
@@ -81,7 +81,7 @@ func TestPagesInABrowser(t *testing.T) {
 		page.t = t
 		testJobs(t, page, s)
 	})
-	t.Run("a dead node is missed and named", func(t *testing.T) {
+	t.Run("a dead node is reported by name", func(t *testing.T) {
 		page.t = t
 		s.nodes[2].kill()
 		waitFor(t, "an alert", func() bool {
@@ -92,34 +92,34 @@ func TestPagesInABrowser(t *testing.T) {
 		if missing := page.text("main .notice.warn"); !strings.Contains(missing, "carl") {
 			t.Errorf("the page of a topic does not say what is missing: %q", missing)
 		}
-		page.quiet()
+		page.checkNoErrors()
 	})
 }
 
-// TestPagesAreAccessible has a checker look at every page, light and dark. That takes a minute, and .ci/run leaves it out.
+// TestPagesAreAccessible runs axe on every page in the light theme, and on one in the dark. That takes a minute, so .ci/run skips it.
 func TestPagesAreAccessible(t *testing.T) {
 	long(t)
-	checker := axe(t)
+	checker := installAxe(t)
 	b := startBrowser(t)
 	s := startShop(t)
 	page := b.open("http://"+s.nodes[0].addr.AdminHTTP, 1280, 900)
 	waitFor(t, "messages in all channels", func() bool { return s.nodes[1].topic("reports").channel("archive").Depth > 3 })
 	for _, path := range everyPage {
 		page.visit(path)
-		page.passes(checker)
+		page.checkWithAxe(checker)
 	}
-	page.darken()
-	page.passes(checker)
+	page.useDarkPhone()
+	page.checkWithAxe(checker)
 }
 
-// darken makes the window a phone, and presses the button for dark on its first page.
-func (p *tab) darken() {
+// useDarkPhone resizes the window to a phone's and switches to the dark theme.
+func (p *tab) useDarkPhone() {
 	p.t.Helper()
-	p.wide(375, 700)
+	p.resize(375, 700)
 	p.visit("/")
 	p.click(`button[name=theme]`)
 	if theme := p.value("document.documentElement.dataset.theme"); theme != "dark" {
-		p.t.Errorf("the theme is %q after the button for dark", theme)
+		p.t.Errorf("the theme is %q after switching, want dark", theme)
 	}
 }
 
@@ -127,14 +127,14 @@ func (p *tab) darken() {
 func testActions(t *testing.T, page *tab, s *shop) {
 	s.stop()
 	reports := func() topicStats { return s.nodes[1].topic("reports") }
-	confirm := func(verb, button string, so func() bool) {
+	confirm := func(verb, button string, cond func() bool) {
 		t.Helper()
 		page.press(verb)
 		page.press(button)
 		if done := page.text(".notice.good"); done == "" {
 			t.Errorf("%s: not done: %s", verb, page.text("main"))
 		}
-		waitFor(t, "the effect of "+verb, so)
+		waitFor(t, "the effect of "+verb, cond)
 	}
 	page.visit("/topics/reports/archive")
 	confirm("Pause", "Pause the channel", func() bool { return reports().channel("archive").Paused })
@@ -161,9 +161,9 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.visit("/topics/reports/archive")
 	confirm("Empty", "Empty the channel", func() bool { return reports().channel("archive").Depth == 0 })
 	page.visit("/topics/reports")
-	confirm("Tombstone", "Tombstone", func() bool { return s.nodes[0].names("reports") })
+	confirm("Tombstone", "Tombstone", func() bool { return s.nodes[0].listsProducers("reports") })
 	page.visit("/topics/reports")
-	confirm("Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].names("reports", s.nodes[1]) })
+	confirm("Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].listsProducers("reports", s.nodes[1]) })
 	page.visit("/topics/orders/billing")
 	confirm("Disconnect", "Disconnect", func() bool { return true })
 	page.visit("/topics/reports/archive")
@@ -174,7 +174,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.press("Create a topic or channel")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=topic]"), "returns"), chromedp.SendKeys(chromedp.CSS("main input[name=channel]"), "clerk"))
 	page.press("Create")
-	waitFor(t, "the topic that was created", func() bool { return s.nodes[0].knows("returns") })
+	waitFor(t, "the topic that was created", func() bool { return s.nodes[0].knowsTopic("returns") })
 	page.visit("/policies")
 	page.press("Set a policy")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=pattern]"), "ret*"), chromedp.SendKeys(chromedp.CSS(`input[name="set.max-depth"]`), "7x"))
@@ -186,8 +186,8 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.press("Set the policy")
 	waitFor(t, "the policy on another node", func() bool { return strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
 	page.visit("/topics/returns")
-	if said := page.text("main"); !strings.Contains(said, "ret*") {
-		t.Errorf("the topic's page does not have its policy: %s", said)
+	if text := page.text("main"); !strings.Contains(text, "ret*") {
+		t.Errorf("the topic's page does not have its policy: %s", text)
 	}
 	page.visit("/policies")
 	confirm("Remove", "Remove the policy", func() bool { return !strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
@@ -197,10 +197,10 @@ func testActions(t *testing.T, page *tab, s *shop) {
 			t.Errorf("the audit log does not have %q", want)
 		}
 	}
-	page.quiet()
+	page.checkNoErrors()
 }
 
-func TestLogInAndRolesInABrowser(t *testing.T) {
+func TestLoginAndRolesInABrowser(t *testing.T) {
 	long(t)
 	b := startBrowser(t)
 	file := filepath.Join(t.TempDir(), "users")
@@ -219,22 +219,22 @@ func TestLogInAndRolesInABrowser(t *testing.T) {
 		page.press("Log in")
 	}
 	logIn("vera", "wrong")
-	if said := page.text(".notice.bad"); said == "" {
-		t.Errorf("a wrong password is not told of: %s", page.text("main"))
+	if text := page.text(".notice.bad"); text == "" {
+		t.Errorf("got no error notice for a wrong password: %s", page.text("main"))
 	}
 	logIn("vera", "secret of vera")
 	if page.path() != "/topics/orders" {
-		t.Errorf("after logging in the browser is at %s, not where it wanted to go", page.path())
+		t.Errorf("after logging in the browser is at %s, want /topics/orders", page.path())
 	}
 	if page.text(".bar") != "" || page.text("#publish") != "" {
 		t.Errorf("a viewer is offered actions: %s %s", page.text(".bar"), page.text("#publish"))
 	}
 	page.visit("/actions/delete-topic?topic=orders")
-	if said := page.text("main"); !strings.Contains(said, "vera has the role viewer") {
-		t.Errorf("a viewer who wants to delete is told %q", said)
+	if text := page.text("main"); !strings.Contains(text, "vera has the role viewer") {
+		t.Errorf("got %q, want a notice that a viewer may not delete", text)
 	}
 	page.mu.Lock()
-	page.complaints = nil // of the answer 403, which was meant
+	page.problems = nil // the 403 was expected
 	page.mu.Unlock()
 	page.click(`form[action="/logout"] button`)
 	logIn("adam", "secret of adam")
@@ -242,13 +242,13 @@ func TestLogInAndRolesInABrowser(t *testing.T) {
 	page.press("Delete the topic orders")
 	waitFor(t, "the topic to go", func() bool { return node.topic("orders").Name == "" })
 	page.visit("/audit")
-	if said := page.text("main"); !strings.Contains(said, "adam") || !strings.Contains(said, "Delete topic") {
-		t.Errorf("the audit log does not say who deleted the topic: %s", said)
+	if text := page.text("main"); !strings.Contains(text, "adam") || !strings.Contains(text, "Delete topic") {
+		t.Errorf("the audit log does not say who deleted the topic: %s", text)
 	}
-	page.quiet()
+	page.checkNoErrors()
 }
 
-// testJobs does by the pages alone what brings operators to them, beyond the plain actions of testActions.
+// testJobs carries out an operator's tasks of several steps, using only the pages.
 func testJobs(t *testing.T, page *tab, s *shop) {
 	anna, bert := s.nodes[0], s.nodes[1]
 	says := func(path, want string) {
@@ -285,8 +285,9 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 	post(t, anna.nsqd("/pub?topic=letters"), "to whom it may concern")
 	says("/", "1 dead letter of letters")
 	page.visit("/messages?topic=letters.dead")
-	if said := page.text(".letter"); !strings.Contains(said, "Dead-lettered by letters / work") || !strings.Contains(said, "after 1 attempt, the last one requeued") {
-		t.Errorf("the dead letter does not say where it comes from: %q", said)
+	if text := page.text(".letter"); !strings.Contains(text, "Dead-lettered by letters / work") ||
+		!strings.Contains(text, "after 1 attempt, the last one requeued") {
+		t.Errorf("the dead letter does not say where it comes from: %q", text)
 	}
 	healthy.Store(true)
 	page.run(chromedp.Click(chromedp.CSS("main input[name=id]")))
@@ -316,7 +317,7 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 	page.press("Move")
 	done()
 	if moved, left := anna.topic("right").MessageCount, anna.topic("wrong").channel("c").Depth; moved != 3 || left != 0 {
-		t.Errorf("%d were moved, %d are left", moved, left)
+		t.Errorf("got %d moved and %d left, want 3 and 0", moved, left)
 	}
 
 	t.Log("see why messages were lost")
@@ -350,10 +351,10 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 	page.press("Cancel the drain")
 	done()
 	says("/events", "Cancel drain")
-	page.quiet()
+	page.checkNoErrors()
 }
 
-// shop is a mesh of three nodes with what a shop would do with it, so that the admin pages have something to show.
+// shop is a mesh of three nodes with the traffic of a web shop, so that the admin pages have something to show.
 type shop struct {
 	nodes []*process
 	stop  func() // ends the traffic
@@ -368,18 +369,18 @@ func startShop(t testing.TB, flags ...string) *shop {
 		s.nodes = append(s.nodes, startNode(t, t.TempDir(), append(flags, seed, "--node-name="+name, "--topology-zone=eu-2")...))
 	}
 	waitForNodes(t, 3, s.nodes...)
-	s.trade(t)
+	s.startTraffic(t)
 	return s
 }
 
-// trade publishes and consumes until it is stopped.
-func (s *shop) trade(t testing.TB) {
+// startTraffic publishes and consumes until it is stopped.
+func (s *shop) startTraffic(t testing.TB) {
 	t.Helper()
 	closing := make(chan struct{})
 	var sellers sync.WaitGroup
 	for i, node := range s.nodes {
 		producer := newProducer(t, node.addr.TCP)
-		sellers.Go(func() { sell(producer, i, closing) })
+		sellers.Go(func() { publishShopMessages(producer, i, closing) })
 	}
 	s.stop = sync.OnceFunc(func() {
 		close(closing)
@@ -418,8 +419,8 @@ func (s *shop) consume(t testing.TB, topic, channel string, inFlight int, handle
 	}
 }
 
-// sell publishes a few messages of each kind every now and then. A node that is killed takes none, which is no fault here.
-func sell(p *nsq.Producer, shop int, closing chan struct{}) {
+// publishShopMessages publishes a few messages of each kind every 100 ms. It ignores errors, because tests kill nodes.
+func publishShopMessages(p *nsq.Producer, shop int, closing chan struct{}) {
 	pause := time.NewTicker(100 * time.Millisecond)
 	defer pause.Stop()
 	for n := 0; ; n++ {

@@ -22,73 +22,73 @@ func adminAPI[T any](t *testing.T, p *process, path string) (answer T) {
 	return answer
 }
 
-func do(t *testing.T, p *process, act admin.Action) (r admin.Result) {
+func runAction(t *testing.T, p *process, act admin.Action) (r admin.Result) {
 	t.Helper()
 	body, err := json.Marshal(act)
 	if err != nil {
 		t.Fatal(err)
 	}
-	status, answer := ask("POST", "http://"+p.addr.AdminHTTP+"/api/v1/actions", strings.NewReader(string(body)))
+	status, answer := request("POST", "http://"+p.addr.AdminHTTP+"/api/v1/actions", strings.NewReader(string(body)))
 	if err := json.Unmarshal([]byte(answer), &r); status != 200 || err != nil {
 		t.Fatalf("%s: %d %s", act.Kind, status, answer)
 	}
 	return r
 }
 
-// done is do where every node must have done it.
-func done(t *testing.T, p *process, act admin.Action) {
+// mustRunAction runs an action and fails the test unless it succeeded on every node.
+func mustRunAction(t *testing.T, p *process, act admin.Action) {
 	t.Helper()
-	if r := do(t, p, act); !r.OK {
+	if r := runAction(t, p, act); !r.OK {
 		t.Fatalf("%s: %+v", act.Kind, r)
 	}
 }
 
-// TestAdminActs does everything that can be done through the third node, and looks at the other two for what it did.
-func TestAdminActs(t *testing.T) {
+// TestAdminActionsReachOtherNodes runs the actions through the third node and checks their effect on the other two.
+func TestAdminActionsReachOtherNodes(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
 	one, two, three := nodes[0], nodes[1], nodes[2]
 	at := one.addr.HTTP
-	done(t, three, admin.Action{Kind: admin.CreateTopic, Topic: "t", Nodes: []string{at, two.addr.HTTP}})
-	done(t, three, admin.Action{Kind: admin.CreateChannel, Topic: "t", Channel: "c"})
+	mustRunAction(t, three, admin.Action{Kind: admin.CreateTopic, Topic: "t", Nodes: []string{at, two.addr.HTTP}})
+	mustRunAction(t, three, admin.Action{Kind: admin.CreateChannel, Topic: "t", Channel: "c"})
 	for _, p := range []*process{one, two} {
 		if p.topic("t").channel("c").Name != "c" {
 			t.Fatalf("%s has no channel", p.addr.HTTP)
 		}
 	}
-	done(t, three, admin.Action{Kind: admin.PauseChannel, Topic: "t", Channel: "c"})
+	mustRunAction(t, three, admin.Action{Kind: admin.PauseChannel, Topic: "t", Channel: "c"})
 	if !one.topic("t").channel("c").Paused || !two.topic("t").channel("c").Paused {
 		t.Error("the channel is not paused everywhere")
 	}
-	done(t, three, admin.Action{Kind: admin.UnpauseChannel, Topic: "t", Channel: "c"})
+	mustRunAction(t, three, admin.Action{Kind: admin.UnpauseChannel, Topic: "t", Channel: "c"})
 	for range 3 {
-		done(t, three, admin.Action{Kind: admin.Publish, Topic: "t", Body: "hello", Nodes: []string{at}})
+		mustRunAction(t, three, admin.Action{Kind: admin.Publish, Topic: "t", Body: "hello", Nodes: []string{at}})
 	}
 	seen := adminAPI[admin.Peek](t, three, "/topics/t/channels/c/messages")
 	if seen.Total != 3 || len(seen.Messages) != 3 || string(seen.Messages[0].Body) != "hello" {
-		t.Errorf("waiting are %+v", seen)
+		t.Errorf("got waiting messages %+v, want 3 with body hello", seen)
 	}
 	if d := adminAPI[admin.TopicDetail](t, two, "/topics/t"); d.Depth != 3 || len(d.OnNodes) != 2 {
-		t.Errorf("the topic is %+v", d)
+		t.Errorf("got topic %+v, want depth 3 on 2 nodes", d)
 	}
 	checkInFlight(t, three, one)
 
-	done(t, three, admin.Action{Kind: admin.Tombstone, Topic: "t", Nodes: []string{at}})
-	if !three.names("t", two) {
+	mustRunAction(t, three, admin.Action{Kind: admin.Tombstone, Topic: "t", Nodes: []string{at}})
+	if !three.listsProducers("t", two) {
 		t.Error("a tombstoned node is found")
 	}
-	done(t, two, admin.Action{Kind: admin.Untombstone, Topic: "t", Nodes: []string{at}})
-	waitFor(t, "the node to be found again", func() bool { return three.names("t", one, two) })
-	done(t, three, admin.Action{Kind: admin.EmptyChannel, Topic: "t", Channel: "c"})
+	mustRunAction(t, two, admin.Action{Kind: admin.Untombstone, Topic: "t", Nodes: []string{at}})
+	waitFor(t, "the node to be found again", func() bool { return three.listsProducers("t", one, two) })
+	mustRunAction(t, three, admin.Action{Kind: admin.EmptyChannel, Topic: "t", Channel: "c"})
 	if d := one.topic("t").channel("c").Depth; d != 0 {
-		t.Errorf("%d messages are left", d)
+		t.Errorf("got depth %d after emptying, want 0", d)
 	}
-	done(t, three, admin.Action{Kind: admin.DeleteTopic, Topic: "t"})
+	mustRunAction(t, three, admin.Action{Kind: admin.DeleteTopic, Topic: "t"})
 	if one.topic("t").Name != "" || two.topic("t").Name != "" {
 		t.Error("the topic is still there")
 	}
 	if log := adminAPI[admin.Audit](t, one, "/audit"); len(log.Entries) < 10 || log.Entries[0].Action.Kind != admin.Untombstone && log.Entries[0].Action.Kind != admin.DeleteTopic {
-		t.Errorf("the log of actions has %d entries", len(log.Entries))
+		t.Errorf("got %d audit entries, want at least 10 with an untombstone or delete first", len(log.Entries))
 	}
 }
 
@@ -114,32 +114,33 @@ func checkInFlight(t *testing.T, through, at *process) {
 	client := adminAPI[admin.ChannelDetail](t, through, "/topics/t/channels/c").ClientRows[0]
 	inFlight := adminAPI[admin.Peek](t, through, "/topics/t/channels/c/messages?state=in_flight")
 	if len(inFlight.Messages) != 3 || inFlight.Messages[0].Client != client.RemoteAddress {
-		t.Fatalf("in flight are %+v", inFlight)
+		t.Fatalf("got %+v in flight, want 3 messages of the one consumer", inFlight)
 	}
-	done(t, through, admin.Action{Kind: admin.Move, Topic: "t", Channel: "c", To: "aside", IDs: []string{inFlight.Messages[0].ID}, Nodes: []string{at.addr.HTTP}})
+	mustRunAction(t, through, admin.Action{Kind: admin.Move, Topic: "t", Channel: "c", To: "aside", IDs: []string{inFlight.Messages[0].ID},
+		Nodes: []string{at.addr.HTTP}})
 	if n := at.topic("aside").Depth; n != 1 {
-		t.Errorf("aside has %d messages", n)
+		t.Errorf("topic aside has %d messages, want 1", n)
 	}
-	done(t, through, admin.Action{Kind: admin.Requeue, Topic: "t", Channel: "c"})
+	mustRunAction(t, through, admin.Action{Kind: admin.Requeue, Topic: "t", Channel: "c"})
 	for range 2 {
 		had = append(had, receive(t, kept)) // the same consumer has room again
 	}
-	done(t, through, admin.Action{Kind: admin.Disconnect, Nodes: []string{at.addr.HTTP}, Client: client.RemoteAddress})
+	mustRunAction(t, through, admin.Action{Kind: admin.Disconnect, Nodes: []string{at.addr.HTTP}, Client: client.RemoteAddress})
 	c.Stop()
 	for _, m := range had {
 		m.Finish() // for which the library would wait half a minute
 	}
 }
 
-// TestAdminWithoutANode has one node that hangs and then is dead: it is missed, and holds nobody up for long.
-func TestAdminWithoutANode(t *testing.T) {
+// A node hangs and is then declared dead. The admin API must report it as missing and not wait long for it.
+func TestAdminReportsUnreachableNode(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
 	one, three := nodes[0], nodes[2]
-	done(t, one, admin.Action{Kind: admin.CreateTopic, Topic: "t", Nodes: []string{one.addr.HTTP, three.addr.HTTP}})
+	mustRunAction(t, one, admin.Action{Kind: admin.CreateTopic, Topic: "t", Nodes: []string{one.addr.HTTP, three.addr.HTTP}})
 	three.hang()
 	t.Cleanup(func() { three.signal(syscall.SIGCONT) })
-	waitFor(t, "the node to be missed", func() bool {
+	waitFor(t, "the node to be reported as missing", func() bool {
 		v := adminAPI[admin.Overview](t, one, "/overview")
 		return len(v.Missing) == 1 && v.Missing[0].Address == three.addr.HTTP && v.Answering == 2
 	})
@@ -150,19 +151,19 @@ func TestAdminWithoutANode(t *testing.T) {
 	began := time.Now()
 	adminAPI[admin.TopicDetail](t, one, "/topics/t")
 	t.Logf("a page took %v with a dead node", time.Since(began))
-	r := do(t, one, admin.Action{Kind: admin.PauseTopic, Topic: "t"})
+	r := runAction(t, one, admin.Action{Kind: admin.PauseTopic, Topic: "t"})
 	if r.OK || len(r.Nodes) != 2 {
 		t.Errorf("pausing with a dead node: %+v", r)
 	}
 	three.signal(syscall.SIGCONT)
-	waitFor(t, "the node to hear of it", func() bool { return three.topic("t").Paused })
-	waitFor(t, "the node to be missed no more", func() bool {
+	waitFor(t, "the node to apply the pause", func() bool { return three.topic("t").Paused })
+	waitFor(t, "the node to be reported as present", func() bool {
 		return len(adminAPI[admin.Overview](t, one, "/overview").Missing) == 0
 	})
 }
 
-// TestStockAdminAsksAnyNode makes the calls of a stock nsqadmin, with what it would do after each.
-func TestStockAdminAsksAnyNode(t *testing.T) {
+// TestStockNsqadminCallsWorkOnAnyNode makes the calls of a stock nsqadmin, with what it would do after each.
+func TestStockNsqadminCallsWorkOnAnyNode(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	one, two := nodes[0], nodes[1]
@@ -192,11 +193,11 @@ func TestStockAdminAsksAnyNode(t *testing.T) {
 		{"POST", two.lookupd("/topic/delete?topic=u")},
 		{"POST", one.nsqd("/topic/delete?topic=u")}, // after the mesh did it
 	} {
-		if status, answer := ask(call.method, call.address, nil); status != http.StatusOK {
+		if status, answer := request(call.method, call.address, nil); status != http.StatusOK {
 			t.Errorf("%s %s: %d %s", call.method, call.address, status, answer)
 		}
 		if strings.Contains(call.address, "topic/create?topic=u") {
-			waitFor(t, "the topic to be known", func() bool { return two.names("u", one) })
+			waitFor(t, "the topic to be known", func() bool { return two.listsProducers("u", one) })
 		}
 	}
 	var stats struct {
@@ -212,10 +213,10 @@ func TestStockAdminAsksAnyNode(t *testing.T) {
 	if err := json.Unmarshal([]byte(get(t, one.nsqd("/stats?format=json"))), &stats); err != nil {
 		t.Fatal(err)
 	}
-	for _, topic := range stats.Topics { // a stock nsqadmin ends where one is missing
+	for _, topic := range stats.Topics { // a stock nsqadmin exits if a latency is missing
 		for _, c := range topic.Channels {
 			if !strings.HasPrefix(string(c.Latency), "{") || !strings.HasPrefix(string(topic.Latency), "{") {
-				t.Errorf("latency is %s and %s", topic.Latency, c.Latency)
+				t.Errorf("got latencies %s and %s, want JSON objects", topic.Latency, c.Latency)
 			}
 		}
 	}

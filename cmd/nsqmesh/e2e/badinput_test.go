@@ -61,8 +61,8 @@ func badInput() map[string][]byte {
 	}
 }
 
-// calm is a producer and a consumer that should notice nothing of what others do to their node.
-type calm struct {
+// bystander is a publisher and a consumer that other clients of their node must not affect.
+type bystander struct {
 	t     testing.TB
 	worst time.Duration
 	stop  chan struct{}
@@ -70,9 +70,9 @@ type calm struct {
 	done  sync.WaitGroup
 }
 
-func startCalm(t testing.TB, node *process) *calm {
+func startBystander(t testing.TB, node *process) *bystander {
 	t.Helper()
-	c := &calm{t: t, stop: make(chan struct{})}
+	c := &bystander{t: t, stop: make(chan struct{})}
 	got := make(chan string, 10)
 	consumer := newConsumer(t, "calm", "c", 10, func(m *nsq.Message) error {
 		got <- string(m.Body)
@@ -86,7 +86,7 @@ func startCalm(t testing.TB, node *process) *calm {
 	return c
 }
 
-func (c *calm) run(producer *nsq.Producer, got <-chan string) {
+func (c *bystander) run(producer *nsq.Producer, got <-chan string) {
 	for n := 0; ; n++ {
 		select {
 		case <-c.stop:
@@ -113,15 +113,15 @@ func (c *calm) run(producer *nsq.Producer, got <-chan string) {
 	}
 }
 
-func (c *calm) end() {
+func (c *bystander) end() {
 	c.once.Do(func() { close(c.stop) })
 	c.done.Wait()
 }
 
-func TestBadInputHarmsNobodyElse(t *testing.T) {
+func TestBadInputDoesNotAffectOtherClients(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, t.TempDir())
-	client := startCalm(t, node)
+	client := startBystander(t, node)
 	t.Cleanup(client.end)
 	addresses := map[string]string{
 		"nsqd": node.addr.TCP, "nsqd HTTP": node.addr.HTTP, "lookupd": node.addr.LookupTCP, "lookupd HTTP": node.addr.LookupHTTP,
@@ -136,10 +136,10 @@ func TestBadInputHarmsNobodyElse(t *testing.T) {
 	for name, input := range badInput() {
 		t.Run("gossip, a datagram: "+name, func(t *testing.T) { sendDatagram(t, node.addr.Gossip, input) })
 	}
-	waitFor(t, "all of it forgotten", func() bool { return node.goroutines() <= before+spare })
+	waitFor(t, "the goroutines of the connections to end", func() bool { return node.goroutines() <= before+goroutineSlack })
 }
 
-// sendBytes sends input and goes away without waiting for more than the answer to it.
+// sendBytes sends input, closes its side of the connection, and waits for the node to close the other.
 func sendBytes(t *testing.T, address string, input []byte) {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
@@ -148,11 +148,11 @@ func sendBytes(t *testing.T, address string, input []byte) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(patience))
 	if _, err := conn.Write(input); err != nil {
-		return // hung up on, as it may be
+		return // the node may hang up first
 	}
 	_ = conn.(*net.TCPConn).CloseWrite()
 	if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error("the node does not hang up on who has hung up")
+		t.Error("the node kept the connection open after the client closed it")
 	}
 }
 
@@ -165,9 +165,9 @@ func sendDatagram(t *testing.T, address string, input []byte) {
 	_, _ = conn.Write(input[:min(len(input), 60_000)])
 }
 
-const spare = 20 // goroutines more or less mean nothing
+const goroutineSlack = 20 // the normal variation in the number of goroutines
 
-// goroutines is the number of them in the node.
+// goroutines returns the number of goroutines in the node.
 func (p *process) goroutines() (n int) {
 	p.t.Helper()
 	head := get(p.t, p.nsqd("/debug/pprof/goroutine?debug=1"))
@@ -202,10 +202,10 @@ func raceDetector() bool {
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-func TestSilentConnectionsHarmNobodyElse(t *testing.T) {
+func TestSilentConnectionsDoNotAffectOtherClients(t *testing.T) {
 	long(t)
 	node := startNode(t, t.TempDir())
-	client := startCalm(t, node)
+	client := startBystander(t, node)
 	t.Cleanup(client.end)
 	report := func(n int) (heap, resident int) {
 		heap, resident = node.memory()
@@ -216,22 +216,22 @@ func TestSilentConnectionsHarmNobodyElse(t *testing.T) {
 	goroutines := node.goroutines()
 	heap, resident := report(0)
 	silent := openSilent(t, 3000, node.addr.TCP, node.addr.LookupTCP)
-	waitFor(t, "connections that are served", func() bool { return node.goroutines() >= goroutines+len(silent)-spare })
+	waitFor(t, "connections that are served", func() bool { return node.goroutines() >= goroutines+len(silent)-goroutineSlack })
 	report(len(silent))
 	rest := silent[len(silent)-len(silent)/10:]
 	for _, conn := range silent[:len(silent)-len(rest)] {
 		conn.Close()
 	}
-	waitFor(t, "goroutines that end", func() bool { return node.goroutines() <= goroutines+2*len(rest)+spare })
-	if h, r := report(len(rest)); h > heap+moreMemory || r > resident+moreMemory {
-		t.Error("memory does not come back")
+	waitFor(t, "goroutines that end", func() bool { return node.goroutines() <= goroutines+2*len(rest)+goroutineSlack })
+	if h, r := report(len(rest)); h > heap+memorySlack || r > resident+memorySlack {
+		t.Errorf("got heap %d MiB, resident %d MiB, want at most %d and %d", h, r, heap+memorySlack, resident+memorySlack)
 	}
 
 	client.end()
 	t.Logf("stopped in %v, while there are silent connections", node.stop())
 }
 
-const moreMemory = 48 // MiB
+const memorySlack = 48 // MiB
 
 // openSilent opens n connections that say nothing, or half as many as this process may have.
 func openSilent(t *testing.T, n int, addresses ...string) (all []net.Conn) {

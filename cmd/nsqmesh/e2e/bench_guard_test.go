@@ -63,16 +63,16 @@ func TestCostGuard(t *testing.T) {
 		}
 	}
 	for i, c := range costLimits {
-		ratio := middle(ratios[i])
+		ratio := median(ratios[i])
 		t.Logf("%-30s %.2f times a bare broker (limit %.1f; rounds %.2f; CPU %.2f and %.2f us)",
-			c.what, ratio, c.limit, ratios[i], middle(nodes[i]), middle(bares[i]))
+			c.what, ratio, c.limit, ratios[i], median(nodes[i]), median(bares[i]))
 		if ratio > c.limit {
 			t.Errorf("%s: a node needs %.2f times the CPU of a bare broker, more than %.1f", c.what, ratio, c.limit)
 		}
 	}
 }
 
-func middle(rounds []float64) float64 {
+func median(rounds []float64) float64 {
 	slices.Sort(rounds)
 	return rounds[len(rounds)/2]
 }
@@ -88,7 +88,7 @@ func costsOfBare(t *testing.T) []float64 {
 	return costsOf(t, startBare)
 }
 
-// costsOf are the microseconds of CPU that a message costs a server, in the order of costLimits.
+// costsOf returns a server's CPU time per message in microseconds, in the order of costLimits.
 func costsOf(t *testing.T, start func(testing.TB) (address string, pid int)) (costs []float64) {
 	var address string
 	var pid int
@@ -116,16 +116,15 @@ func benchFigures(t *testing.T, args ...string) map[string]float64 {
 	return result.Figures
 }
 
-// A bare broker: one queue in memory, handed on in batches, and nothing else. No topics, disk, timeouts or figures. What
-// a message costs it is about the least that the protocol costs, on whatever machine this runs, so it is what a node is
-// compared with.
+// The bare broker has one queue in memory and delivers it in batches, without topics, disk, timeouts or statistics. Its cost per message is
+// about the minimum for the protocol on this machine, so it is the baseline for a node.
 
-const bareVariable = "NSQMESH_TEST_BARE" // set for a process that is to be one
+const bareVariable = "NSQMESH_TEST_BARE" // set in the bare broker's process
 
-// TestBareBroker is the bare broker in a process that startBare has started, and nothing in others.
+// TestBareBroker runs the bare broker in the process that startBare starts. Otherwise it is skipped.
 func TestBareBroker(t *testing.T) {
 	if os.Getenv(bareVariable) == "" {
-		t.Skip("this is no process of a bare broker")
+		t.Skip("runs only in the process that startBare starts")
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -143,7 +142,7 @@ func TestBareBroker(t *testing.T) {
 	}
 }
 
-// startBare returns its address and process id.
+// startBare starts a bare broker and returns its address and process id.
 func startBare(t testing.TB) (address string, pid int) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestBareBroker$")
@@ -196,7 +195,7 @@ func (b *bareBroker) put(bodies [][]byte) {
 	b.change.Broadcast()
 }
 
-// take waits for messages and for room for them; none is the end.
+// take waits until there are messages and c has room for them. It returns nil when c is gone.
 func (b *bareBroker) take(c *bareConsumer, batch []bareMessage) []bareMessage {
 	const most = 256
 	b.mu.Lock()
@@ -219,7 +218,7 @@ func (b *bareBroker) take(c *bareConsumer, batch []bareMessage) []bareMessage {
 	return batch
 }
 
-// adjust changes a consumer and lets it look again.
+// adjust calls change with the lock held and wakes all consumers.
 func (b *bareBroker) adjust(change func()) {
 	b.mu.Lock()
 	change()
@@ -244,7 +243,7 @@ func (b *bareBroker) deliver(w io.Writer, c *bareConsumer) error {
 	return nil
 }
 
-// bareConn collects what has come in until nothing more is there, and then acts once.
+// bareConn collects commands until its read buffer is empty, and then executes them together.
 type bareConn struct {
 	net.Conn
 	in       *bufio.Reader

@@ -54,19 +54,19 @@ func startBrowser(t testing.TB) *browser {
 	return &browser{t, ctx}
 }
 
-// tab is one page that somebody looks at. It keeps what the page complained of and where it went for what it needs.
+// tab is a browser tab. It records the page's errors and warnings, and its requests to other origins.
 type tab struct {
 	t    testing.TB
 	ctx  context.Context
 	base string // of the node that serves it
 
-	mu         sync.Mutex
-	complaints []string
-	foreign    []string
-	requests   int
+	mu       sync.Mutex
+	problems []string
+	foreign  []string
+	requests int
 }
 
-// open makes a tab for the admin pages of a node, as wide as told.
+// open opens a tab of the given size for the admin pages of a node.
 func (b *browser) open(base string, width, height int64) *tab {
 	b.t.Helper()
 	ctx, end := chromedp.NewContext(b.ctx)
@@ -75,7 +75,7 @@ func (b *browser) open(base string, width, height int64) *tab {
 	if err := chromedp.Do(ctx); err != nil {
 		b.t.Fatalf("open a tab: %v", err)
 	}
-	if err := chromedp.Listen(ctx, page.heard); err != nil {
+	if err := chromedp.Listen(ctx, page.recordEvent); err != nil {
 		b.t.Fatalf("listen to a tab: %v", err)
 	}
 	for _, domain := range []cdp.Command[cdp.Empty, cdp.Empty]{runtime.Enable, log.Enable} {
@@ -86,12 +86,12 @@ func (b *browser) open(base string, width, height int64) *tab {
 	if _, err := chromedp.Call(ctx, network.Enable, network.EnableParams{}); err != nil {
 		b.t.Fatalf("watch the requests of a tab: %v", err)
 	}
-	page.wide(width, height)
+	page.resize(width, height)
 	return page
 }
 
-// wide makes the window as large as told; a narrow one is a phone.
-func (p *tab) wide(width, height int64) {
+// resize sets the size of the window. Below a width of 600 it emulates a phone.
+func (p *tab) resize(width, height int64) {
 	p.t.Helper()
 	if width < 600 {
 		p.run(chromedp.EmulateViewport(width, height, chromedp.EmulateMobile, chromedp.EmulatePortrait))
@@ -100,23 +100,23 @@ func (p *tab) wide(width, height int64) {
 	p.run(chromedp.EmulateViewport(width, height))
 }
 
-func (p *tab) heard(event any) {
+func (p *tab) recordEvent(event any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
-		p.complaints = append(p.complaints, e.ExceptionDetails.Text)
+		p.problems = append(p.problems, e.ExceptionDetails.Text)
 	case *runtime.EventConsoleAPICalled:
 		if e.Type == runtime.ConsoleAPICalledTypeError || e.Type == runtime.ConsoleAPICalledTypeWarning {
 			var words []string
 			for _, arg := range e.Args {
 				words = append(words, string(arg.Value))
 			}
-			p.complaints = append(p.complaints, strings.Join(words, " "))
+			p.problems = append(p.problems, strings.Join(words, " "))
 		}
 	case *log.EventEntryAdded:
 		if e.Entry.Level == log.EntryLevelError || e.Entry.Level == log.EntryLevelWarning {
-			p.complaints = append(p.complaints, e.Entry.Text+" "+e.Entry.URL)
+			p.problems = append(p.problems, e.Entry.Text+" "+e.Entry.URL)
 		}
 	case *network.EventRequestWillBeSent:
 		p.requests++
@@ -126,18 +126,18 @@ func (p *tab) heard(event any) {
 	}
 }
 
-// quiet fails the test if the page complained or asked another origin.
-func (p *tab) quiet() {
+// checkNoErrors fails the test if the page logged an error or a warning, or sent a request to another origin.
+func (p *tab) checkNoErrors() {
 	p.t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, complaint := range p.complaints {
+	for _, complaint := range p.problems {
 		p.t.Errorf("the browser complains: %s", complaint)
 	}
 	for _, address := range p.foreign {
 		p.t.Errorf("the page asked another origin: %s", address)
 	}
-	p.complaints, p.foreign = nil, nil
+	p.problems, p.foreign = nil, nil
 }
 
 func (p *tab) run(steps ...chromedp.Action[chromedp.Void]) {
@@ -145,11 +145,11 @@ func (p *tab) run(steps ...chromedp.Action[chromedp.Void]) {
 	ctx, cancel := context.WithTimeout(p.ctx, patience)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		p.t.Fatalf("browser at %s: %v", p.where(), err)
+		p.t.Fatalf("browser at %s: %v", p.location(), err)
 	}
 }
 
-func (p *tab) where() string {
+func (p *tab) location() string {
 	ctx, cancel := context.WithTimeout(p.ctx, time.Second)
 	defer cancel()
 	address, _ := chromedp.Run(ctx, chromedp.Location())
@@ -174,7 +174,7 @@ func (p *tab) evaluate(script string, options ...chromedp.EvaluateOption) string
 	defer cancel()
 	result, err := chromedp.Run(ctx, chromedp.Evaluate[string](script, options...))
 	if err != nil {
-		p.t.Fatalf("a script at %s: %v", p.where(), err)
+		p.t.Fatalf("a script at %s: %v", p.location(), err)
 	}
 	return result
 }
@@ -192,13 +192,13 @@ func (p *tab) click(selector string) {
 	ctx, cancel := context.WithTimeout(p.ctx, patience)
 	defer cancel()
 	if _, err := chromedp.RunResponse(ctx, chromedp.Click(chromedp.CSS(selector), chromedp.NodeVisible)); err != nil {
-		p.t.Fatalf("click %s at %s: %v", selector, p.where(), err)
+		p.t.Fatalf("click %s at %s: %v", selector, p.location(), err)
 	}
 	p.run(chromedp.WaitReady(chromedp.CSS("main h1")))
 }
 
-// press clicks the link or button that reads so, and waits for the page that comes. It finds and clicks in one step, because a page that
-// is up to date again has lost what a test marked.
+// press clicks the link or button with the given text and waits for the next page. It finds and clicks in one step, because a refresh in
+// between would replace the element.
 func (p *tab) press(words string) {
 	p.t.Helper()
 	quoted, _ := json.Marshal(words)
@@ -213,13 +213,13 @@ func (p *tab) press(words string) {
 		return none, err
 	})
 	if err != nil {
-		p.t.Fatalf("press %q at %s: %v:\n%s", words, p.where(), err, p.text("main"))
+		p.t.Fatalf("press %q at %s: %v:\n%s", words, p.location(), err, p.text("main"))
 	}
 	p.run(chromedp.WaitReady(chromedp.CSS("main h1")))
 }
 
-// axe is the source of the accessibility checker. It skips a test where npm cannot bring it.
-func axe(t testing.TB) string {
+// installAxe returns the source of the accessibility checker. It skips the test if npm cannot install it.
+func installAxe(t testing.TB) string {
 	folder := t.TempDir()
 	if err := os.CopyFS(folder, os.DirFS(filepath.Join("testdata", "axe"))); err != nil {
 		t.Fatal(err)
@@ -229,7 +229,7 @@ func axe(t testing.TB) string {
 	npm := exec.CommandContext(ctx, "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
 	npm.Dir = folder
 	if out, err := npm.CombinedOutput(); err != nil {
-		t.Skipf("npm cannot bring axe-core: %v:\n%s", err, out)
+		t.Skipf("npm cannot install axe-core: %v:\n%s", err, out)
 	}
 	source, err := os.ReadFile(filepath.Join(folder, "node_modules", "axe-core", "axe.min.js"))
 	if err != nil {
@@ -238,20 +238,20 @@ func axe(t testing.TB) string {
 	return string(source)
 }
 
-// accessible fails the test for what our own checks find.
-func (p *tab) accessible() {
+// checkAccessibility fails the test if ownChecks finds a problem.
+func (p *tab) checkAccessibility() {
 	p.t.Helper()
 	if found := p.value(ownChecks); found != "" {
-		p.t.Errorf("%s: %s", p.where(), found)
+		p.t.Errorf("%s: %s", p.location(), found)
 	}
 }
 
-// passes fails the test for everything that axe finds.
-func (p *tab) passes(axe string) {
+// checkWithAxe fails the test for everything that axe finds.
+func (p *tab) checkWithAxe(axe string) {
 	p.t.Helper()
 	p.evaluate(axe + ";''")
 	if found := p.evaluate(axeRun, chromedp.EvalAwaitPromise); found != "" {
-		p.t.Errorf("%s is not accessible:\n%s", p.where(), found)
+		p.t.Errorf("%s is not accessible:\n%s", p.location(), found)
 	}
 }
 
@@ -259,7 +259,7 @@ func (p *tab) passes(axe string) {
 const axeRun = `axe.run({exclude: [[".readouts"]]}, {resultTypes: ["violations"]}).then(r => r.violations.map(v =>
 	v.id + ": " + v.help + "\n  " + v.nodes.slice(0, 4).map(n => n.html.slice(0, 160) + " " + (n.any[0]?.message ?? "")).join("\n  ")).join("\n"))`
 
-// ownChecks find what everybody who cannot see the page, or has no mouse, would miss first.
+// ownChecks finds the worst obstacles for users of a screen reader or a keyboard.
 const ownChecks = `(() => { const wrong = [];
 	if (document.querySelectorAll("h1").length !== 1) wrong.push("there is not one heading of the first level");
 	for (const e of document.querySelectorAll("input:not([type=hidden]), select, textarea"))
@@ -271,7 +271,7 @@ const ownChecks = `(() => { const wrong = [];
 
 // path is where the tab is, without the host.
 func (p *tab) path() string {
-	u, err := url.Parse(p.where())
+	u, err := url.Parse(p.location())
 	if err != nil {
 		p.t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 
 // Every command that a page shows for a shell works, in the order of the page, for a user with an empty folder and a mesh of three
 // whose ports are those of make cluster. docs/raft.md has a test of its own.
-func TestCommandsInPages(t *testing.T) {
+func TestCommandsInDocsWork(t *testing.T) {
 	long(t)
 	for _, tool := range []string{"curl", "jq", "make", "openssl"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -50,11 +50,11 @@ func TestCommandsInPages(t *testing.T) {
 		})
 	}
 	if ran < 100 {
-		t.Errorf("only %d commands", ran)
+		t.Errorf("ran %d commands, want at least 100", ran)
 	}
 }
 
-// shellLines are the commands of a page that are meant for a shell, each with its continuation and input.
+// shellLines returns the shell commands of a page, each with its continuation lines and here-document.
 func shellLines(page string) (all []string) {
 	for i, part := range strings.Split(page, "```") {
 		block, isShell := strings.CutPrefix(part, "sh\n")
@@ -77,13 +77,13 @@ func shellLines(page string) (all []string) {
 
 // pageMesh is the mesh that the commands of a docs page assume.
 type pageMesh struct {
-	nodes  []*process
-	places []string
+	nodes        []*process
+	replacements []string
 }
 
 func newPageMesh(t *testing.T) *pageMesh {
 	elsewhere, sink := startNode(t, t.TempDir()), newSink(t, 200)
-	m := &pageMesh{places: []string{"10.1.0.7:4161", elsewhere.addr.LookupHTTP, "127.0.0.1:8080", strings.TrimPrefix(sink.URL, "http://")}}
+	m := &pageMesh{replacements: []string{"10.1.0.7:4161", elsewhere.addr.LookupHTTP, "127.0.0.1:8080", strings.TrimPrefix(sink.URL, "http://")}}
 	var seeds []string
 	for _, name := range []string{"node-a", "node-b", "node-c"} {
 		m.nodes = append(m.nodes, startNode(t, t.TempDir(), append(seeds, "--node-name="+name)...))
@@ -95,42 +95,42 @@ func newPageMesh(t *testing.T) *pageMesh {
 
 // pageShell is where the commands of a page are run.
 type pageShell struct {
-	t         *testing.T
-	root, dir string
-	places    []string // what pages call things, and what they are here
-	node      *process // that of "this host"
-	served    []*process
+	t            *testing.T
+	root, dir    string
+	replacements []string // pairs of an address in the docs and its counterpart in the test
+	node         *process // that of "this host"
+	served       []*process
 }
 
 // shell returns a shell in a folder of its own, when all nodes are there: the page before may have drained one.
 func (m *pageMesh) shell(t *testing.T, root string) *pageShell {
-	s := &pageShell{t: t, root: root, dir: t.TempDir(), places: m.places, node: m.nodes[0]}
+	s := &pageShell{t: t, root: root, dir: t.TempDir(), replacements: m.replacements, node: m.nodes[0]}
 	for i, node := range m.nodes {
 		if !node.running() {
 			node.start()
 		}
-		s.know(node, fmt.Sprint(i+1))
+		s.mapAddresses(node, fmt.Sprint(i+1))
 	}
 	waitFor(t, "three nodes that agree", func() bool {
-		status, _, _ := useTool(t, s.node, "", "mesh", "--check", "--expect=3")
+		status, _, _ := runTool(t, s.node, "", "mesh", "--check", "--expect=3")
 		return status == 0
 	})
-	s.files()
+	s.createFiles()
 	return s
 }
 
-// know makes the addresses that pages use those of a node. The first one that is known counts.
-func (s *pageShell) know(node *process, digit string) {
+// mapAddresses maps addresses in the docs to those of a node. The latest mapping of an address wins.
+func (s *pageShell) mapAddresses(node *process, digit string) {
 	a := node.addr
-	s.places = append([]string{
+	s.replacements = append([]string{
 		"127.0.0.1:4" + digit + "50", a.TCP, "127.0.0.1:4" + digit + "51", a.HTTP, "127.0.0.1:4" + digit + "52", a.HTTPS,
 		"127.0.0.1:4" + digit + "61", a.LookupHTTP, "127.0.0.1:4" + digit + "71", a.AdminHTTP,
-	}, s.places...)
+	}, s.replacements...)
 }
 
-// files creates the files that the docs assume: the reader's own, the release archives, and those that the Debian package installs.
+// createFiles creates the files that the docs assume: the reader's own, the release archives, and those that the Debian package installs.
 // The program in the archives is a symlink, because compressing it takes a second.
-func (s *pageShell) files() {
+func (s *pageShell) createFiles() {
 	s.t.Helper()
 	script := `mkdir -p etc/nsqmesh usr/local/bin var/log var/lib nsqmesh-1.0-linux-amd64
 printf '{}\n{}\n' | tee monday.log tuesday.log a.png b.png > /dev/null
@@ -147,17 +147,17 @@ tar czf nsqmesh-1.0-linux-amd64.tar.gz nsqmesh-1.0-linux-amd64`
 var (
 	// endless commands end with Ctrl-C.
 	endless = regexp.MustCompile(`^(nsqmesh (tail|stat|to-file|to-http|mirror) |curl -N)`)
-	ends    = regexp.MustCompile(` (-n \d|--count)`)
-	// machine commands change the machine, or need a service that tests do not have.
-	machine = regexp.MustCompile(`^sudo (apt-get|systemctl)|^docker`)
+	limited = regexp.MustCompile(` (-n \d|--count)`)
+	// needsHost matches commands that change the machine, or need a service that tests do not have.
+	needsHost = regexp.MustCompile(`^sudo (apt-get|systemctl)|^docker`)
 )
 
 // run runs a command to its end, or until it has had time to work.
 func (s *pageShell) run(line string) {
 	s.t.Helper()
-	command := s.here(line)
+	command := s.substitute(line)
 	switch {
-	case machine.MatchString(line):
+	case needsHost.MatchString(line):
 		return
 	case strings.HasPrefix(line, "nsqmesh serve"):
 		s.serve(strings.Fields(command)[2:])
@@ -170,7 +170,7 @@ func (s *pageShell) run(line string) {
 	case strings.HasPrefix(line, "nsqmesh health"):
 		command = strings.TrimSpace(command) + " --nsqd-http-address=" + s.node.addr.HTTP
 	}
-	forever := endless.MatchString(line) && !ends.MatchString(line)
+	forever := endless.MatchString(line) && !limited.MatchString(line)
 	limit := patience
 	if forever {
 		limit = time.Second
@@ -190,9 +190,9 @@ func (s *pageShell) run(line string) {
 	}
 }
 
-// here puts the addresses, folders and keys that are here in the place of those that a page names.
-func (s *pageShell) here(line string) string {
-	places := append(slices.Clone(s.places), "sudo ", "", "curl ", "curl -sSf ", "mq1:4155", s.node.addr.Gossip,
+// substitute replaces the addresses, directories and keys of the docs with those of the test.
+func (s *pageShell) substitute(line string) string {
+	places := append(slices.Clone(s.replacements), "sudo ", "", "curl ", "curl -sSf ", "mq1:4155", s.node.addr.Gossip,
 		"/etc/nsqmesh", s.dir+"/etc/nsqmesh", "/usr/local/bin", s.dir+"/usr/local/bin", "=/var/", "="+s.dir+"/var/", " /var/", " "+s.dir+"/var/")
 	if keys := filepath.Join(s.dir, "etc/nsqmesh/gossip.keys"); strings.Contains(line, "-ID") {
 		places = append(places, "NEW-ID", keyIDs(s.t, keys)[1], "OLD-ID", keyIDs(s.t, keys)[1]) // use puts the new one first
@@ -214,7 +214,7 @@ func (s *pageShell) serve(flags []string) {
 	s.served = append(s.served, node)
 	if !joins {
 		s.node = node
-		s.know(node, "1")
+		s.mapAddresses(node, "1")
 	}
 }
 
@@ -230,7 +230,7 @@ func feed(t *testing.T, node *process, topics ...string) {
 		defer close(ended)
 		for ctx.Err() == nil {
 			for _, topic := range topics {
-				ask("POST", node.nsqd("/pub?topic="+topic), strings.NewReader(`{"region":"eu"}`))
+				request("POST", node.nsqd("/pub?topic="+topic), strings.NewReader(`{"region":"eu"}`))
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -241,8 +241,8 @@ func feed(t *testing.T, node *process, topics ...string) {
 	})
 }
 
-// The commands of docs/raft.md work, in the order of the page, when what the page says about them is so.
-func TestCommandsInTheRaftPage(t *testing.T) {
+// The commands of docs/raft.md work in the order of the page, each in the situation that the page describes.
+func TestCommandsInRaftDocsWork(t *testing.T) {
 	long(t)
 	page, err := os.ReadFile("../../../docs/raft.md")
 	if err != nil {
@@ -250,7 +250,7 @@ func TestCommandsInTheRaftPage(t *testing.T) {
 	}
 	commands := shellLines(string(page))
 	if len(commands) < 8 {
-		t.Fatalf("%d commands in docs/raft.md", len(commands))
+		t.Fatalf("found %d commands in docs/raft.md, want at least 8", len(commands))
 	}
 	nodes := startCandidates(t, 3, 0)
 	post(t, nodes[2].lookupd("/topic/create?topic=kept"), "")
@@ -265,7 +265,8 @@ func TestCommandsInTheRaftPage(t *testing.T) {
 			nodes[0].kill()
 			nodes[1].kill()
 		}
-		if status, out, errOut := useTool(t, nodes[0], "", words[1:]...); status != 0 || strings.Contains(line, "status") && !strings.Contains(out, "n0") {
+		if status, out, errOut := runTool(t, nodes[0], "", words[1:]...); status != 0 || strings.Contains(line, "status") &&
+			!strings.Contains(out, "n0") {
 			t.Errorf("%s: %d %s%s", line, status, out, errOut)
 		}
 		if strings.Contains(line, "raft recover") {
@@ -276,7 +277,7 @@ func TestCommandsInTheRaftPage(t *testing.T) {
 	if nodes[0].raft().Authority || !strings.Contains(get(t, nodes[0].lookupd("/topics")), "kept") {
 		t.Errorf("after raft off: %+v", nodes[0].raft())
 	}
-	if status, answer := ask(http.MethodPost, nodes[0].lookupd("/topic/delete?topic=kept"), nil); status != http.StatusOK {
+	if status, answer := request(http.MethodPost, nodes[0].lookupd("/topic/delete?topic=kept"), nil); status != http.StatusOK {
 		t.Errorf("delete by gossip of what raft created: %d %s", status, answer)
 	}
 	if strings.Contains(get(t, nodes[0].lookupd("/topics")), "kept") {

@@ -16,9 +16,9 @@ import (
 
 // tally counts how often each numbered message came.
 type tally struct {
-	times []atomic.Uint32
-	first atomic.Int64 // messages that came
-	again atomic.Int64 // deliveries beyond the first
+	times      []atomic.Uint32
+	distinct   atomic.Int64 // messages that came
+	duplicates atomic.Int64 // deliveries beyond the first
 }
 
 func newTally(n int) *tally { return &tally{times: make([]atomic.Uint32, n)} }
@@ -29,9 +29,9 @@ func (c *tally) handle(m *nsq.Message) error {
 		return fmt.Errorf("not a message of ours: %q", m.Body)
 	}
 	if c.times[n].Add(1) == 1 {
-		c.first.Add(1)
+		c.distinct.Add(1)
 	} else {
-		c.again.Add(1)
+		c.duplicates.Add(1)
 	}
 	return nil
 }
@@ -45,10 +45,10 @@ func (c *tally) missing() (numbers []int) {
 	return numbers
 }
 
-// span are the numbers of the messages that one producer publishes.
+// span is the range of message numbers that one publisher sends.
 type span struct{ from, to int }
 
-// part is share i of the numbers, of which shares are per cent.
+// parts splits s into consecutive spans of the given percentages.
 func (s span) parts(percent ...int) (all []span) {
 	from, total := s.from, s.to-s.from
 	for _, p := range percent {
@@ -106,7 +106,7 @@ func publishBatches(p *nsq.Producer, topic string, s span) error {
 
 func postEach(node *process, topic string, s span) error {
 	for _, body := range s.bodies() {
-		if status, answer := ask(http.MethodPost, node.nsqd("/pub?topic="+topic), bytes.NewReader(body)); status != http.StatusOK {
+		if status, answer := request(http.MethodPost, node.nsqd("/pub?topic="+topic), bytes.NewReader(body)); status != http.StatusOK {
 			return fmt.Errorf("/pub: %d %s", status, answer)
 		}
 	}
@@ -120,7 +120,7 @@ func postBatches(node *process, topic string, s span) error {
 		if i%2 == 1 {
 			path, body = path+"&binary=true", binaryBatch(batch.bodies())
 		}
-		if status, answer := ask(http.MethodPost, node.nsqd(path), bytes.NewReader(body)); status != http.StatusOK {
+		if status, answer := request(http.MethodPost, node.nsqd(path), bytes.NewReader(body)); status != http.StatusOK {
 			return fmt.Errorf("/mpub: %d %s", status, answer)
 		}
 	}
@@ -155,7 +155,7 @@ func publishAll(t testing.TB, node *process, topic string, parts []span) *sync.W
 	return &all
 }
 
-// consumers are all consumers of a story, and what has come to each channel.
+// consumers holds the consumers of a test and the deliveries on each channel.
 type consumers struct {
 	t        testing.TB
 	all      []*nsq.Consumer
@@ -174,30 +174,30 @@ func (c *consumers) join(topic, channel string, lookupd *process, n int) {
 	c.all = append(c.all, one)
 }
 
-// connected waits until each consumer has n nodes.
-func (c *consumers) connected(n int) {
+// awaitConnections waits until each consumer has n nodes.
+func (c *consumers) awaitConnections(n int) {
 	c.t.Helper()
 	waitFor(c.t, fmt.Sprintf("consumers of %d nodes", n), func() bool {
 		return !slices.ContainsFunc(c.all, func(one *nsq.Consumer) bool { return one.Stats().Connections != n })
 	})
 }
 
-// got waits until n different messages have come to each channel.
-func (c *consumers) got(n int) {
+// awaitMessages waits until n different messages have come to each channel.
+func (c *consumers) awaitMessages(n int) {
 	c.t.Helper()
 	for name, tally := range c.channels {
-		waitFor(c.t, fmt.Sprintf("%d messages on channel %s", n, name), func() bool { return tally.first.Load() >= int64(n) })
+		waitFor(c.t, fmt.Sprintf("%d messages on channel %s", n, name), func() bool { return tally.distinct.Load() >= int64(n) })
 	}
 }
 
 func (c *consumers) report() {
 	for name, tally := range c.channels {
-		c.t.Logf("channel %s: %d messages, %d deliveries too many, missing %v", name, tally.first.Load(), tally.again.Load(), tally.missing())
+		c.t.Logf("channel %s: %d messages, %d duplicates, missing %v", name, tally.distinct.Load(), tally.duplicates.Load(), tally.missing())
 	}
 }
 
-// All that is published to one node reaches every channel, through consumers that know another node only, while a
-// third node that has the topic, too, is killed and comes back.
+// Every message that is published to one node reaches every channel, although the consumers know only another node, and a third node that
+// also has the topic is killed and restarted.
 func TestEveryMessageArrivesWhileANodeDies(t *testing.T) {
 	long(t)
 	const topic, total = "numbers", 20_000
@@ -205,35 +205,35 @@ func TestEveryMessageArrivesWhileANodeDies(t *testing.T) {
 	for _, n := range nodes[:2] {
 		post(t, n.nsqd("/topic/create?topic="+topic), "")
 	}
-	waitFor(t, "both producers", func() bool { return nodes[2].names(topic, nodes[0], nodes[1]) && nodes[1].remembers(topic) })
+	waitFor(t, "both producers", func() bool { return nodes[2].listsProducers(topic, nodes[0], nodes[1]) && nodes[1].hasPersisted(topic) })
 	all := consumers{t: t, channels: map[string]*tally{}}
 	t.Cleanup(all.report)
 	for _, channel := range []string{"work", "archive", "archive"} { // two share a channel
 		all.join(topic, channel, nodes[2], total+1)
 	}
-	all.connected(2)
+	all.awaitConnections(2)
 
 	parts := span{0, total}.parts(20, 15, 4, 11, 20, 15, 4, 11)
 	first := publishAll(t, nodes[0], topic, parts[:4])
-	all.got(total / 20)
+	all.awaitMessages(total / 20)
 	nodes[1].kill()
 	first.Wait()
-	all.connected(1)
+	all.awaitConnections(1)
 	second := publishAll(t, nodes[0], topic, parts[4:])
-	all.got(total * 6 / 10)
+	all.awaitMessages(total * 6 / 10)
 	nodes[1].start() // on other ports
 	second.Wait()
-	all.got(total)
+	all.awaitMessages(total)
 
-	all.connected(2)
+	all.awaitConnections(2)
 	post(t, nodes[1].nsqd("/pub?topic="+topic), strconv.Itoa(total)) // and the one that came back serves them, too
-	all.got(total + 1)
+	all.awaitMessages(total + 1)
 	for name, tally := range all.channels {
 		waitFor(t, "nothing left on channel "+name, func() bool {
 			left := nodes[0].topic(topic).channel(name)
 			return left.Depth == 0 && left.InFlight == 0 && left.Deferred == 0
 		})
-		if tally.again.Load() > 0 { // the node that died had none of them
+		if tally.duplicates.Load() > 0 { // the node that died had none of them
 			t.Errorf("channel %s: messages were delivered again", name)
 		}
 	}

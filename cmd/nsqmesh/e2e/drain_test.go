@@ -15,7 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// Nodes that go, by real processes: every message that was acknowledged is delivered at least once.
+// These tests drain and stop real processes. Every acknowledged message must be delivered at least once.
 
 // drainAnswer is the JSON of /drain and nsqmesh drain.
 type drainAnswer struct {
@@ -26,8 +26,8 @@ type drainAnswer struct {
 	Error                      string
 }
 
-func (p *process) draining() (a drainAnswer) {
-	if status, answer := ask(http.MethodGet, p.nsqd("/drain"), nil); status == http.StatusOK {
+func (p *process) drainStatus() (a drainAnswer) {
+	if status, answer := request(http.MethodGet, p.nsqd("/drain"), nil); status == http.StatusOK {
 		if err := json.Unmarshal([]byte(answer), &a); err != nil {
 			p.t.Errorf("GET /drain: %v in %s", err, answer)
 		}
@@ -35,7 +35,7 @@ func (p *process) draining() (a drainAnswer) {
 	return a
 }
 
-func TestADrainedNodeLeavesNothingBehind(t *testing.T) {
+func TestDrainTransfersAllMessages(t *testing.T) {
 	long(t)
 	nodes := startMesh(t, 3, "--mem-queue-size=500")
 	source := nodes[2]
@@ -54,13 +54,13 @@ func TestADrainedNodeLeavesNothingBehind(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	status, out, errOut := useTool(t, nodes[0], "", "drain", "--wait=0", "--output=json", source.addr.TCP)
-	var told drainAnswer
-	if err := json.Unmarshal([]byte(out), &told); err != nil || status != cli.ExitOK {
+	status, out, errOut := runTool(t, nodes[0], "", "drain", "--wait=0", "--output=json", source.addr.TCP)
+	var got drainAnswer
+	if err := json.Unmarshal([]byte(out), &got); err != nil || status != cli.ExitOK {
 		t.Fatalf("drain ended with %d: %s %s", status, out, errOut)
 	}
-	if told.State != "left" || told.Moved != 2*2001+30 || told.Dropped != 5 {
-		t.Errorf("it tells of %+v", told)
+	if got.State != "left" || got.Moved != 2*2001+30 || got.Dropped != 5 {
+		t.Errorf("got %+v, want state left, 4032 moved and 5 dropped", got)
 	}
 	source.await()
 	if !source.cmd.ProcessState.Success() {
@@ -83,11 +83,11 @@ func TestADrainedNodeLeavesNothingBehind(t *testing.T) {
 	waitFor(t, "a mesh that knows it left", func() bool { return len(nodes[0].producers("/nodes")) == 2 })
 	source.start()
 	if s := source.stats(); len(s) > 0 && (source.topic("orders").channel("c").Depth > 0 || source.topic("alone").Depth > 0) {
-		t.Errorf("it came back with %+v", s)
+		t.Errorf("got %+v after a restart, want no messages", s)
 	}
 }
 
-func TestDrainingIsMarkedForwardsPublishesAndCanBeUndone(t *testing.T) {
+func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	source := nodes[1]
@@ -96,10 +96,10 @@ func TestDrainingIsMarkedForwardsPublishesAndCanBeUndone(t *testing.T) {
 	waitFor(t, "both as publishers", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
 	source.signal(syscall.SIGUSR1)
 	waitFor(t, "no more than one to publish to", func() bool { return len(nodes[0].producers(forPublish)) == 1 })
-	if status, out, errOut := useTool(t, nodes[0], "", "drain", "--stay", "--wait=1h", "--detach", source.addr.HTTP); status != cli.ExitOK {
-		t.Fatal(out, errOut) // it changes its mind about leaving
+	if status, out, errOut := runTool(t, nodes[0], "", "drain", "--stay", "--wait=1h", "--detach", source.addr.HTTP); status != cli.ExitOK {
+		t.Fatal(out, errOut) // --stay cancels the exit that SIGUSR1 asked for
 	}
-	waitFor(t, "a drained node", func() bool { return source.draining().State == "drained" })
+	waitFor(t, "a drained node", func() bool { return source.drainStatus().State == "drained" })
 	before := nodes[0].topic("orders").MessageCount
 	post(t, source.nsqd("/pub?topic=orders"), "x")
 	if err := newProducer(t, source.addr.TCP).Publish("orders", []byte("x")); err != nil {
@@ -111,17 +111,17 @@ func TestDrainingIsMarkedForwardsPublishesAndCanBeUndone(t *testing.T) {
 	if info := get(t, source.nsqd("/info")); !strings.Contains(info, `"draining":true`) {
 		t.Errorf("/info: %s", info)
 	}
-	waitFor(t, "the admin API of the other node tells that it is drained", func() bool {
+	waitFor(t, "the other node's admin API to show the drain", func() bool {
 		return strings.Contains(get(t, "http://"+nodes[0].addr.AdminHTTP+"/api/v1/nodes"), `"drain":{"state":"drained"`)
 	})
-	if status, out, errOut := useTool(t, nodes[0], "", "drain", "--undo", source.addr.HTTP); status != cli.ExitOK {
+	if status, out, errOut := runTool(t, nodes[0], "", "drain", "--undo", source.addr.HTTP); status != cli.ExitOK {
 		t.Fatal(out, errOut)
 	}
 	waitFor(t, "both as publishers again", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
 	post(t, source.nsqd("/pub?topic=orders"), "x")
 }
 
-func TestAKillWhileMessagesMoveLosesNone(t *testing.T) {
+func TestKillDuringTransferLosesNothing(t *testing.T) {
 	long(t)
 	const n = 20000
 	for _, victim := range []string{"source", "target"} {
@@ -140,7 +140,7 @@ func TestAKillWhileMessagesMoveLosesNone(t *testing.T) {
 				t.Fatal(err)
 			}
 			post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
-			waitFor(t, "some that moved", func() bool { return source.draining().Moved > 0 })
+			waitFor(t, "some that moved", func() bool { return source.drainStatus().Moved > 0 })
 			killed := source
 			if victim == "target" {
 				for _, other := range []*process{nodes[0], nodes[2]} {
@@ -149,13 +149,13 @@ func TestAKillWhileMessagesMoveLosesNone(t *testing.T) {
 					}
 				}
 			}
-			before := source.draining()
+			before := source.drainStatus()
 			killed.kill()
 			killed.start()
 			if killed == source {
 				post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
 			}
-			waitFor(t, "a drained node", func() bool { return source.draining().State == "drained" })
+			waitFor(t, "a drained node", func() bool { return source.drainStatus().State == "drained" })
 
 			all := newTally(n)
 			c := newConsumer(t, "orders", "c", 1000, all.handle)
@@ -164,10 +164,10 @@ func TestAKillWhileMessagesMoveLosesNone(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			waitFor(t, "every message", func() bool { return all.first.Load() == n })
-			t.Logf("killed when %d of %d had moved; %d came twice", before.Moved, n, all.again.Load())
-			if all.again.Load() > 3000 {
-				t.Errorf("%d came twice, which are more than were on their way", all.again.Load())
+			waitFor(t, "every message", func() bool { return all.distinct.Load() == n })
+			t.Logf("killed when %d of %d had moved; %d duplicates", before.Moved, n, all.duplicates.Load())
+			if all.duplicates.Load() > 3000 {
+				t.Errorf("got %d duplicates, want at most the 3000 that can be in transit", all.duplicates.Load())
 			}
 		})
 	}
@@ -175,11 +175,11 @@ func TestAKillWhileMessagesMoveLosesNone(t *testing.T) {
 
 // Each of three nodes is taken down and started again while producers, which try another node when one refuses, and
 // consumers go on.
-func TestARollingRestartLosesNothing(t *testing.T) {
+func TestRollingRestartLosesNothing(t *testing.T) {
 	long(t)
 	for name, takeDown := range map[string]func(t *testing.T, p, other *process){
 		"drained": func(t *testing.T, p, other *process) {
-			if status, out, errOut := useTool(t, other, "", "drain", "--wait=2s", p.addr.TCP); status != cli.ExitOK {
+			if status, out, errOut := runTool(t, other, "", "drain", "--wait=2s", p.addr.TCP); status != cli.ExitOK {
 				t.Fatalf("drain: %s %s", out, errOut)
 			}
 			p.await()
@@ -217,14 +217,14 @@ func TestARollingRestartLosesNothing(t *testing.T) {
 			}
 			sent, refused := load.end()
 			waitFor(t, "every acknowledged message", func() bool {
-				return !load.missing(all)
+				return !load.anyMissing(all)
 			})
-			t.Logf("%d acknowledged, %d times another node was tried, %d came twice", sent, refused, all.again.Load())
+			t.Logf("%d acknowledged, %d times another node was tried, %d duplicates", sent, refused, all.duplicates.Load())
 		})
 	}
 }
 
-// load publishes until it is ended. What a node does not acknowledge goes to the next one.
+// load publishes until end is called. It retries an unacknowledged message on the next node.
 type load struct {
 	t          testing.TB
 	nodes      []*process
@@ -304,7 +304,7 @@ func (l *load) end() (sent, refused int64) {
 	return l.sent.Load(), l.refused.Load()
 }
 
-func (l *load) missing(all *tally) bool {
+func (l *load) anyMissing(all *tally) bool {
 	for n := range l.acked {
 		if l.acked[n].Load() && all.times[n].Load() == 0 {
 			return true
@@ -313,7 +313,7 @@ func (l *load) missing(all *tally) bool {
 	return false
 }
 
-func TestAStopLetsConsumersFinish(t *testing.T) {
+func TestStopLetsConsumersFinish(t *testing.T) {
 	t.Parallel()
 	p := startNode(t, t.TempDir(), "--stop-grace=20s")
 	post(t, p.nsqd("/topic/create?topic=orders"), "")
@@ -324,7 +324,7 @@ func TestAStopLetsConsumersFinish(t *testing.T) {
 	got := w.messages(2)
 	p.signal(syscall.SIGTERM)
 	waitFor(t, "a node that refuses", func() bool {
-		status, _ := ask(http.MethodPost, p.nsqd("/pub?topic=probe%23ephemeral"), strings.NewReader("x"))
+		status, _ := request(http.MethodPost, p.nsqd("/pub?topic=probe%23ephemeral"), strings.NewReader("x"))
 		return status == http.StatusServiceUnavailable
 	})
 	for _, m := range got {
@@ -336,11 +336,11 @@ func TestAStopLetsConsumersFinish(t *testing.T) {
 	}
 	p.start()
 	if c := p.topic("orders").channel("c"); c.Depth != 1 {
-		t.Errorf("%d are left of 3, of which 2 were finished", c.Depth)
+		t.Errorf("got depth %d, want 1: 2 of 3 messages were finished", c.Depth)
 	}
 }
 
-func TestASecondSignalHurriesAStop(t *testing.T) {
+func TestSecondSignalSkipsStopGrace(t *testing.T) {
 	t.Parallel()
 	p := startNode(t, t.TempDir(), "--stop-grace=1h")
 	post(t, p.nsqd("/topic/create?topic=orders"), "")
@@ -351,13 +351,13 @@ func TestASecondSignalHurriesAStop(t *testing.T) {
 	w.messages(2)
 	p.signal(syscall.SIGTERM)
 	waitFor(t, "a node that refuses", func() bool {
-		status, _ := ask(http.MethodPost, p.nsqd("/pub?topic=probe%23ephemeral"), strings.NewReader("x"))
+		status, _ := request(http.MethodPost, p.nsqd("/pub?topic=probe%23ephemeral"), strings.NewReader("x"))
 		return status == http.StatusServiceUnavailable
 	})
 	p.signal(syscall.SIGTERM)
 	p.await()
 	p.start()
 	if c := p.topic("orders").channel("c"); c.Depth != 3 {
-		t.Errorf("%d are left of 3", c.Depth)
+		t.Errorf("got depth %d, want 3", c.Depth)
 	}
 }

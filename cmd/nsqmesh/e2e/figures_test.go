@@ -58,7 +58,8 @@ func TestTakeoverFigures(t *testing.T) {
 			}
 			t.Log(all)
 			slices.Sort(all)
-			t.Logf("| %s | %s | %s | %s |", name, precise(all[len(all)/2]), precise(all[len(all)*9/10]), precise(all[len(all)-1]))
+			t.Logf("| %s | %s | %s | %s |", name, formatDuration(all[len(all)/2]), formatDuration(all[len(all)*9/10]),
+				formatDuration(all[len(all)-1]))
 		})
 	}
 }
@@ -117,7 +118,7 @@ func firstWrite(t *testing.T, nodes []*process, how string, round int, end sysca
 	nodes[i].signal(end)
 	begin := time.Now()
 	for n := 0; ; n++ {
-		status, _ := ask(http.MethodPost, other.lookupd(fmt.Sprintf("/topic/create?topic=f.%d.%d.%d", len(how), round, n)), nil)
+		status, _ := request(http.MethodPost, other.lookupd(fmt.Sprintf("/topic/create?topic=f.%d.%d.%d", len(how), round, n)), nil)
 		if status == http.StatusOK {
 			break
 		}
@@ -177,7 +178,7 @@ func startStock(t *testing.T, name string, flags ...string) (tcp, web string) {
 	}
 	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	waitFor(t, name, func() bool {
-		status, _ := ask(http.MethodGet, "http://"+web+"/ping", nil)
+		status, _ := request(http.MethodGet, "http://"+web+"/ping", nil)
 		return status == http.StatusOK
 	})
 	return tcp, web
@@ -205,7 +206,7 @@ func measureDefaultConsumer(t *testing.T, connect func(*nsq.Consumer) error, nsq
 		if i >= len(all) {
 			return "not within a minute"
 		}
-		return precise(all[i])
+		return formatDuration(all[i])
 	}
 	t.Logf("| %s | %s | %s | %s |", at(n/2), at(n*9/10), at(n*99/100), at(n-1))
 }
@@ -225,7 +226,7 @@ func measureRelayCost(t *testing.T) {
 			costs[where] = append(costs[where], float64((cpuOf(t, nodes)-before).Microseconds())/f["messages"])
 		}
 	}
-	local, relayed := middle(slices.Clone(costs[0])), middle(slices.Clone(costs[1]))
+	local, relayed := median(slices.Clone(costs[0])), median(slices.Clone(costs[1]))
 	t.Logf("local %.2f us %.2f, relayed %.2f us %.2f: %.2f times", local, costs[0], relayed, costs[1], relayed/local)
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/follow"
 )
 
-// meshOf is where a following client asks.
+// meshOf returns a follow.Mesh with the lookup addresses of nodes.
 func meshOf(nodes ...*process) follow.Mesh {
 	m := follow.Mesh{Log: slog.New(slog.DiscardHandler)}
 	for _, n := range nodes {
@@ -42,7 +42,7 @@ func followAll(t testing.TB, m follow.Mesh, topic string) *received {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLogger(quiet{}, nsq.LogLevelError)
+	c.SetLogger(discardLogger{}, nsq.LogLevelError)
 	r := &received{bodies: map[string]time.Time{}}
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		r.mu.Lock()
@@ -73,9 +73,9 @@ func followingProducer(t testing.TB, m follow.Mesh) *follow.Producer {
 	return p
 }
 
-// A topic that a node has never had is consumed there without anybody polling, and a killed node, be it the one that is
-// watched, holds up neither producers nor consumers.
-func TestFollowingClients(t *testing.T) {
+// A consumer finds a topic that is new on a node without polling. A killed node, even the watched one, stalls neither publishers nor
+// consumers.
+func TestFollowClientsSurviveKilledNodes(t *testing.T) {
 	long(t)
 	const topic = "orders"
 	const quick = "--msg-timeout=3s" // a message that was relayed through a killed node stays in flight until then
@@ -139,6 +139,6 @@ func TestFollowingClients(t *testing.T) {
 	}
 	t.Logf("%d published, %d of them went with a process that was killed", len(acknowledged), lost)
 	if lost > len(acknowledged)/10 {
-		t.Error("that is too many: they waited, although there was a consumer")
+		t.Errorf("lost %d messages, want at most a tenth: they waited although there was a consumer", lost)
 	}
 }

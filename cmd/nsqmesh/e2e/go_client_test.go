@@ -16,7 +16,7 @@ import (
 )
 
 // The program of docs/go-client.md, on a mesh. Then the node that takes its messages is killed.
-func TestGoClient(t *testing.T) {
+func TestGoClientFailsOver(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
 	got := make(chan string, 1000)
@@ -42,7 +42,7 @@ func TestGoClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	if body := receive(t, got); body != "hello world 1" {
-		t.Errorf("got %q", body)
+		t.Errorf("got %q, want hello world 1", body)
 	}
 
 	nodes[0].kill()
@@ -90,12 +90,12 @@ func TestClientFigures(t *testing.T) {
 	clients := []goClient{{
 		func(a string) publisher {
 			p, _ := nsq.NewProducer(a, config)
-			p.SetLogger(quiet{}, nsq.LogLevelError)
+			p.SetLogger(discardLogger{}, nsq.LogLevelError)
 			return p
 		},
 		func() subscriber {
 			c, _ := nsq.NewConsumer("t", "c", config)
-			c.SetLogger(quiet{}, nsq.LogLevelError)
+			c.SetLogger(discardLogger{}, nsq.LogLevelError)
 			return c
 		},
 	}, {
@@ -125,11 +125,12 @@ func TestClientFigures(t *testing.T) {
 			node.stop()
 		}
 	}
-	median := func(i, at int) float64 { return middle(slices.Clone(figures[i][at])) }
+	medianOf := func(i, at int) float64 { return median(slices.Clone(figures[i][at])) }
 	for i, what := range []string{"publish", "consume"} {
 		rate, cpu := 2*i, 2*i+1
-		t.Logf("| %s | %.0f/s, %.2f us | %.0f/s, %.2f us | %.1f times | %.1f times |", what, median(0, rate), median(0, cpu), median(1, rate), median(1, cpu),
-			median(1, rate)/median(0, rate), median(0, cpu)/median(1, cpu))
+		t.Logf("| %s | %.0f/s, %.2f us | %.0f/s, %.2f us | %.1f times | %.1f times |", what, medianOf(0, rate), medianOf(0, cpu), medianOf(1, rate),
+			medianOf(1, cpu),
+			medianOf(1, rate)/medianOf(0, rate), medianOf(0, cpu)/medianOf(1, cpu))
 	}
 }
 

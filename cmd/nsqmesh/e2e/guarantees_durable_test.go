@@ -20,32 +20,32 @@ func durablePolicy(t testing.TB, durability string) string {
 	return "--config=" + tempFile(t, "[policy.\"*\"]\ndurability = \""+durability+"\"\n")
 }
 
-func TestDurableMessagesSurviveTheEndOfANode(t *testing.T) {
+func TestDurableMessagesSurviveStopAndKill(t *testing.T) {
 	t.Parallel()
 	for _, end := range []struct {
 		name, durability string
 		how              func(*process)
 	}{{"kill -9", "disk", (*process).kill}, {"kill -9", "fsync", (*process).kill}, {"SIGTERM", "fsync", func(p *process) { p.stop() }}} {
-		for name, f := range map[string]fate{
-			"waiting":                           {before: waiting, killed: left{100, 0}},
-			"in flight":                         {before: inFlight, killed: left{100, 0}},
-			"finished":                          {before: finished, killed: left{60, 0}},
-			"requeued":                          {before: putBack, killed: left{100, 0}},
-			"requeued with a delay":             {before: putBackLater, killed: left{60, 40}},
-			"deferred":                          {before: deferred, killed: left{0, 100}},
-			"on a topic without channel":        {before: alone, killed: left{100, 0}},
-			"deferred on one without a channel": {before: aloneDeferred, killed: left{0, 100}},
+		for name, f := range map[string]survivalCase{
+			"waiting":                           {before: waiting, killed: remaining{100, 0}},
+			"in flight":                         {before: inFlight, killed: remaining{100, 0}},
+			"finished":                          {before: finished, killed: remaining{60, 0}},
+			"requeued":                          {before: requeued, killed: remaining{100, 0}},
+			"requeued with a delay":             {before: requeuedWithDelay, killed: remaining{60, 40}},
+			"deferred":                          {before: deferred, killed: remaining{0, 100}},
+			"on a topic without channel":        {before: noChannel, killed: remaining{100, 0}},
+			"deferred on one without a channel": {before: deferredNoChannel, killed: remaining{0, 100}},
 		} {
 			t.Run(end.durability+", "+name+", "+end.name, func(t *testing.T) {
 				t.Parallel()
 				f.channel = "c"
-				n := &fated{t: t, fate: f, node: startNode(t, t.TempDir(), "--gossip-address=", durablePolicy(t, end.durability))}
+				n := &survivalRun{t: t, survivalCase: f, node: startNode(t, t.TempDir(), "--gossip-address=", durablePolicy(t, end.durability))}
 				f.before(n)
 				post(t, n.node.nsqd("/pub?topic=other"), "written together with all that happened before")
 				end.how(n.node)
 				n.node.start()
 				if got := n.consume(f.killed); got != f.killed {
-					t.Errorf("left are %+v, want %+v", got, f.killed)
+					t.Errorf("got remaining messages %+v, want %+v", got, f.killed)
 				}
 			})
 		}
@@ -163,7 +163,7 @@ func (l *ledger) finish(m *nsq.Message) {
 	l.finished[string(m.Body)] = true
 }
 
-func TestAFullDiskRefusesDurableMessagesAndRecovers(t *testing.T) {
+func TestFullDiskRejectsDurableMessagesAndRecovers(t *testing.T) {
 	long(t)
 	dir := smallDisk(t, "400m")
 	node := startNode(t, dir, "--gossip-address=", durablePolicy(t, "fsync"))
@@ -173,14 +173,15 @@ func TestAFullDiskRefusesDurableMessagesAndRecovers(t *testing.T) {
 	acknowledged := 0
 	status, answer := 0, ""
 	for ; ; acknowledged++ {
-		if status, answer = ask(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader(padding)); status != http.StatusOK {
+		if status, answer = request(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader(padding)); status != http.StatusOK {
 			break
 		}
 	}
 	if status != http.StatusServiceUnavailable || acknowledged < 50 {
 		t.Errorf("after %d messages /pub says %d %s", acknowledged, status, answer)
 	}
-	if status, answer := ask(http.MethodGet, node.nsqd("/ping"), nil); status != http.StatusInternalServerError || !strings.Contains(answer, "disk is nearly full") {
+	if status, answer := request(http.MethodGet, node.nsqd("/ping"), nil); status != http.StatusInternalServerError ||
+		!strings.Contains(answer, "disk is nearly full") {
 		t.Errorf("/ping: %d %s", status, answer)
 	}
 	producer := dialWire(t, node.addr.TCP)
@@ -195,7 +196,7 @@ func TestAFullDiskRefusesDurableMessagesAndRecovers(t *testing.T) {
 	}
 	waitFor(t, fmt.Sprintf("%d messages", acknowledged), func() bool { return came.Load() >= int64(acknowledged) })
 	waitFor(t, "room for more", func() bool {
-		status, _ := ask(http.MethodGet, node.nsqd("/ping"), nil)
+		status, _ := request(http.MethodGet, node.nsqd("/ping"), nil)
 		return status == http.StatusOK
 	})
 	post(t, node.nsqd("/pub?topic=orders"), "again")
@@ -205,13 +206,13 @@ func TestAFullDiskRefusesDurableMessagesAndRecovers(t *testing.T) {
 func smallDisk(t *testing.T, size string) string {
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", dir).CombinedOutput(); err != nil {
-		t.Skipf("no small disks here: %v: %s", err, out)
+		t.Skipf("cannot mount a tmpfs: %v: %s", err, out)
 	}
 	t.Cleanup(func() { mustRun(t, exec.Command("umount", dir)) })
 	return dir
 }
 
-func TestTheJournalOfAStoppedNode(t *testing.T) {
+func TestJournalCommandsReadStoppedNode(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, t.TempDir(), "--gossip-address=", durablePolicy(t, "fsync"))
 	post(t, node.nsqd("/topic/create?topic=orders"), "")

@@ -21,105 +21,105 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// The lines of docs/guarantees.md that can be shown without cutting the power. Each begins with a hundred messages on
-// topic orders, channel c, that a node has said OK to.
+// These tests check the rows of docs/guarantees.md that need no power cut. Each begins with a hundred acknowledged messages on topic orders,
+// channel c.
 
 const (
-	hundred = 100
-	taken   = 40        // by a consumer, in those lines that have one
-	longer  = time.Hour // than any test
+	hundred   = 100
+	taken     = 40        // by a consumer, in the cases that have one
+	longDelay = time.Hour // longer than any test
 )
 
-// left counts the messages in a channel after a restart of the node.
-type left struct{ waiting, deferred int }
+// remaining counts the messages in a channel after a restart of the node.
+type remaining struct{ waiting, deferred int }
 
-// fate is a line of the table: what was done before the end, and what is left after a SIGTERM or a kill -9.
-type fate struct {
+// survivalCase is a row of the table: the setup, and the messages that remain after a SIGTERM and after a kill -9.
+type survivalCase struct {
 	flags           string
 	channel         string
-	before          func(*fated)
-	stopped, killed left
+	before          func(*survivalRun)
+	stopped, killed remaining
 }
 
-// A disk queue tells its files what was read when it syncs. Both sides of that moment are shown.
+// A disk queue saves its read position when it syncs. The cases cover a stop before and after that.
 const (
 	synced   = "--mem-queue-size=0 --sync-timeout=50ms"
 	unsynced = "--mem-queue-size=0 --sync-timeout=1h"
 )
 
-var fates = map[string]fate{
-	"in memory, waiting":                    {"", "c", waiting, left{100, 0}, left{}},
-	"in memory, in flight":                  {"", "c", inFlight, left{100, 0}, left{}},
-	"in memory, finished":                   {"", "c", finished, left{60, 0}, left{}},
-	"in memory, put back with a delay":      {"", "c", putBackLater, left{60, 40}, left{}},
-	"in memory, deferred":                   {"", "c", deferred, left{0, 100}, left{}},
-	"in memory, on a topic without channel": {"", "c", alone, left{100, 0}, left{}},
-	"in memory and beyond, waiting":         {"--mem-queue-size=10", "c", waiting, left{100, 0}, left{90, 0}},
-	"in memory by bytes and beyond":         {"--mem-queue-bytes=20", "c", waiting, left{100, 0}, left{90, 0}},
-	"an ephemeral channel":                  {"", "c#ephemeral", waiting, left{}, left{}},
+var survivalCases = map[string]survivalCase{
+	"in memory, waiting":                    {"", "c", waiting, remaining{100, 0}, remaining{}},
+	"in memory, in flight":                  {"", "c", inFlight, remaining{100, 0}, remaining{}},
+	"in memory, finished":                   {"", "c", finished, remaining{60, 0}, remaining{}},
+	"in memory, requeued with a delay":      {"", "c", requeuedWithDelay, remaining{60, 40}, remaining{}},
+	"in memory, deferred":                   {"", "c", deferred, remaining{0, 100}, remaining{}},
+	"in memory, on a topic without channel": {"", "c", noChannel, remaining{100, 0}, remaining{}},
+	"in memory and beyond, waiting":         {"--mem-queue-size=10", "c", waiting, remaining{100, 0}, remaining{90, 0}},
+	"in memory by bytes and beyond":         {"--mem-queue-bytes=20", "c", waiting, remaining{100, 0}, remaining{90, 0}},
+	"an ephemeral channel":                  {"", "c#ephemeral", waiting, remaining{}, remaining{}},
 
-	"on disk, waiting":                             {unsynced, "c", waiting, left{100, 0}, left{100, 0}},
-	"on disk, on a topic without channel":          {unsynced, "c", alone, left{100, 0}, left{100, 0}},
-	"on disk, deferred without channel":            {unsynced, "c", aloneDeferred, left{0, 100}, left{0, 100}},
-	"disk only, deferred":                          {unsynced, "c", deferred, left{0, 100}, left{}},
-	"disk only, in flight, not synced":             {unsynced, "c", inFlight, left{100, 0}, left{100, 0}},
-	"disk only, in flight, synced":                 {synced, "c", inFlight, left{100, 0}, left{60, 0}},
-	"disk only, finished, not synced":              {unsynced, "c", finished, left{60, 0}, left{100, 0}},
-	"disk only, finished, synced":                  {synced, "c", finished, left{60, 0}, left{60, 0}},
-	"disk only, put back, not synced":              {unsynced, "c", putBack, left{100, 0}, left{140, 0}},
-	"disk only, put back, synced":                  {synced, "c", putBack, left{100, 0}, left{100, 0}},
-	"disk only, put back with a delay, not synced": {unsynced, "c", putBackLater, left{60, 40}, left{100, 0}},
-	"disk only, put back with a delay, synced":     {synced, "c", putBackLater, left{60, 40}, left{60, 0}},
-	"an ephemeral channel, disk only":              {unsynced, "c#ephemeral", waiting, left{}, left{}},
+	"on disk, waiting":                             {unsynced, "c", waiting, remaining{100, 0}, remaining{100, 0}},
+	"on disk, on a topic without channel":          {unsynced, "c", noChannel, remaining{100, 0}, remaining{100, 0}},
+	"on disk, deferred without channel":            {unsynced, "c", deferredNoChannel, remaining{0, 100}, remaining{0, 100}},
+	"disk only, deferred":                          {unsynced, "c", deferred, remaining{0, 100}, remaining{}},
+	"disk only, in flight, not synced":             {unsynced, "c", inFlight, remaining{100, 0}, remaining{100, 0}},
+	"disk only, in flight, synced":                 {synced, "c", inFlight, remaining{100, 0}, remaining{60, 0}},
+	"disk only, finished, not synced":              {unsynced, "c", finished, remaining{60, 0}, remaining{100, 0}},
+	"disk only, finished, synced":                  {synced, "c", finished, remaining{60, 0}, remaining{60, 0}},
+	"disk only, requeued, not synced":              {unsynced, "c", requeued, remaining{100, 0}, remaining{140, 0}},
+	"disk only, requeued, synced":                  {synced, "c", requeued, remaining{100, 0}, remaining{100, 0}},
+	"disk only, requeued with a delay, not synced": {unsynced, "c", requeuedWithDelay, remaining{60, 40}, remaining{100, 0}},
+	"disk only, requeued with a delay, synced":     {synced, "c", requeuedWithDelay, remaining{60, 40}, remaining{60, 0}},
+	"an ephemeral channel, disk only":              {unsynced, "c#ephemeral", waiting, remaining{}, remaining{}},
 }
 
-func TestWhatSurvivesTheEndOfANode(t *testing.T) {
+func TestMessagesSurviveStopAndKillAsDocumented(t *testing.T) {
 	t.Parallel()
-	for name, f := range fates {
-		for end, want := range map[string]left{"SIGTERM": f.stopped, "kill -9": f.killed} {
+	for name, f := range survivalCases {
+		for end, want := range map[string]remaining{"SIGTERM": f.stopped, "kill -9": f.killed} {
 			t.Run(name+", "+end, func(t *testing.T) {
 				t.Parallel()
-				n := &fated{t: t, fate: f, node: startNode(t, t.TempDir(), strings.Fields(f.flags+" --gossip-address=")...)}
+				n := &survivalRun{t: t, survivalCase: f, node: startNode(t, t.TempDir(), strings.Fields(f.flags+" --gossip-address=")...)}
 				f.before(n)
-				n.settle()
+				n.awaitPersisted()
 				if end == "SIGTERM" {
 					n.node.stop()
 				} else {
 					n.node.kill()
 				}
-				n.node.start("--msg-timeout=1s") // for copies, which wait until the first one has had its time
+				n.node.start("--msg-timeout=1s") // a second copy waits until the first one times out
 				if got := n.consume(want); got != want {
-					t.Errorf("left are %+v, want %+v", got, want)
+					t.Errorf("got remaining messages %+v, want %+v", got, want)
 				}
 			})
 		}
 	}
 }
 
-// fated is a node that comes to its end.
-type fated struct {
+// survivalRun runs a survivalCase on a node.
+type survivalRun struct {
 	t testing.TB
-	fate
+	survivalCase
 	node *process
 	read int // messages that were read from disk
 }
 
-func waiting(f *fated) {
+func waiting(f *survivalRun) {
 	f.create()
 	f.publish(0)
 }
 
-func deferred(f *fated) {
+func deferred(f *survivalRun) {
 	f.create()
-	f.publish(longer)
+	f.publish(longDelay)
 }
 
-func alone(f *fated)         { f.publish(0) }
-func aloneDeferred(f *fated) { f.publish(longer) }
+func noChannel(f *survivalRun)         { f.publish(0) }
+func deferredNoChannel(f *survivalRun) { f.publish(longDelay) }
 
-func inFlight(f *fated) { f.take() }
+func inFlight(f *survivalRun) { f.take() }
 
-func finished(f *fated) {
+func finished(f *survivalRun) {
 	w, all := f.take()
 	for _, m := range all {
 		w.send("FIN %s\n", m.id)
@@ -127,7 +127,7 @@ func finished(f *fated) {
 	f.await(channelStats{Depth: hundred - taken, Clients: 1})
 }
 
-func putBack(f *fated) {
+func requeued(f *survivalRun) {
 	w, all := f.take()
 	for _, m := range all {
 		w.send("REQ %s 0\n", m.id)
@@ -135,25 +135,25 @@ func putBack(f *fated) {
 	f.await(channelStats{Depth: hundred, Clients: 1})
 }
 
-func putBackLater(f *fated) {
+func requeuedWithDelay(f *survivalRun) {
 	w, all := f.take()
 	for _, m := range all {
-		w.send("REQ %s %d\n", m.id, longer.Milliseconds())
+		w.send("REQ %s %d\n", m.id, longDelay.Milliseconds())
 	}
 	f.await(channelStats{Depth: hundred - taken, Deferred: taken, Clients: 1})
 }
 
-func (f *fated) create() {
+func (f *survivalRun) create() {
 	post(f.t, f.node.nsqd("/topic/create?topic=orders"), "")
 	post(f.t, f.node.nsqd("/channel/create?"+f.names()), "")
 }
 
-func (f *fated) names() string {
+func (f *survivalRun) names() string {
 	return url.Values{"topic": {"orders"}, "channel": {f.channel}}.Encode()
 }
 
 // publish returns when the node has said OK a hundred times.
-func (f *fated) publish(delay time.Duration) {
+func (f *survivalRun) publish(delay time.Duration) {
 	f.t.Helper()
 	w := dialWire(f.t, f.node.addr.TCP)
 	for n := range hundred {
@@ -171,8 +171,8 @@ func (f *fated) publish(delay time.Duration) {
 	}
 }
 
-// take has a consumer take its share and no more.
-func (f *fated) take() (*wire, []wireMessage) {
+// take publishes, and returns a consumer that holds the first messages in flight and accepts no more.
+func (f *survivalRun) take() (*wire, []wireMessage) {
 	f.create()
 	f.publish(0)
 	w := dialWire(f.t, f.node.addr.TCP)
@@ -184,14 +184,14 @@ func (f *fated) take() (*wire, []wireMessage) {
 	return w, all
 }
 
-func (f *fated) await(want channelStats) {
+func (f *survivalRun) await(want channelStats) {
 	f.t.Helper()
 	want.Name = f.channel
 	waitFor(f.t, fmt.Sprintf("a channel with %+v", want), func() bool { return f.node.topic("orders").channel(f.channel) == want })
 }
 
-// settle waits until the disk knows what it soon will: names of topics, and in lines that sync what was read.
-func (f *fated) settle() {
+// awaitPersisted waits until the topic is in nsqd.dat and, in the synced cases, the read position is on disk.
+func (f *survivalRun) awaitPersisted() {
 	waitFor(f.t, "the topic in nsqd.dat", func() bool { return strings.Contains(f.file("nsqd.dat"), `"orders"`) })
 	if f.flags != synced {
 		return
@@ -203,7 +203,7 @@ func (f *fated) settle() {
 	})
 }
 
-func (f *fated) file(name string) string {
+func (f *survivalRun) file(name string) string {
 	b, err := os.ReadFile(filepath.Join(f.node.dir, name))
 	if err != nil && !os.IsNotExist(err) {
 		f.t.Fatal(err)
@@ -211,9 +211,9 @@ func (f *fated) file(name string) string {
 	return string(b)
 }
 
-// consume takes all that comes, so that what is left is not only said to be there, until the channel has nothing but what
-// is deferred for long. It waits for what it wants first: a message on its way back to disk is in no count for a moment.
-func (f *fated) consume(want left) left {
+// consume consumes until the channel has only deferred messages, which proves that the remaining ones can be delivered. It waits for the
+// wanted number first, because a message on its way back to disk is briefly in no count.
+func (f *survivalRun) consume(want remaining) remaining {
 	f.t.Helper()
 	f.create()
 	f.node.awaitDistribution("orders")
@@ -227,10 +227,10 @@ func (f *fated) consume(want left) left {
 	}
 	waitFor(f.t, fmt.Sprintf("%d messages", want.waiting), func() bool { return came.Load() >= int64(want.waiting) })
 	f.await(channelStats{Deferred: want.deferred, Clients: 1})
-	return left{int(came.Load()), want.deferred}
+	return remaining{int(came.Load()), want.deferred}
 }
 
-// awaitDistribution waits until a topic has handed all on to its channels.
+// awaitDistribution waits until a topic has copied its queue to its channels.
 func (p *process) awaitDistribution(topic string) {
 	p.t.Helper()
 	waitFor(p.t, "messages in the channel", func() bool { return p.topic(topic).Depth == 0 })
@@ -241,9 +241,9 @@ func (p *process) awaitDistribution(topic string) {
 // A pause is on disk before it is answered, a name some milliseconds after it was made.
 func TestPausesAndNamesSurviveAKill(t *testing.T) {
 	t.Parallel()
-	f := &fated{t: t, fate: fate{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=0", "--gossip-address=")}
+	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=0", "--gossip-address=")}
 	f.create()
-	f.settle()
+	f.awaitPersisted()
 	post(t, f.node.nsqd("/topic/pause?topic=orders"), "")
 	f.node.kill()
 	f.node.start()
@@ -255,16 +255,16 @@ func TestPausesAndNamesSurviveAKill(t *testing.T) {
 	f.node.kill()
 	f.node.start()
 	if o := f.node.topic("orders"); o.Paused || !o.channel("c").Paused {
-		t.Errorf("after a kill: %+v", o)
+		t.Errorf("got %+v after a kill, want only the channel paused", o)
 	}
 }
 
-// A name that was made too late to be in nsqd.dat has its messages when it is used again.
-func TestMessagesOfAForgottenNameAreFound(t *testing.T) {
+// A topic that was created too late to be in nsqd.dat gets its messages back when it is used again.
+func TestTopicMissingFromMetadataKeepsItsMessages(t *testing.T) {
 	t.Parallel()
-	f := &fated{t: t, fate: fate{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=0", "--gossip-address=")}
+	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=0", "--gossip-address=")}
 	waiting(f)
-	f.settle()
+	f.awaitPersisted()
 	f.node.kill()
 	if err := os.WriteFile(filepath.Join(f.node.dir, "nsqd.dat"), []byte(`{"topics":null,"version":"1.3.0"}`), 0o600); err != nil {
 		t.Fatal(err)
@@ -273,16 +273,16 @@ func TestMessagesOfAForgottenNameAreFound(t *testing.T) {
 	if got := f.node.stats(); len(got) != 0 {
 		t.Fatalf("a node that has forgotten its topics knows %+v", got)
 	}
-	if want := (left{waiting: hundred}); f.consume(want) != want {
+	if want := (remaining{waiting: hundred}); f.consume(want) != want {
 		t.Error("found more messages than there were")
 	}
 }
 
-// With one publisher a channel's messages come in the order of publishing, be they in memory, on disk or both. What is put
-// back goes to the end. A clean stop appends what was in memory to what was on disk.
-func TestOrder(t *testing.T) {
+// With one publisher, a channel delivers in publish order from memory, disk or both. A requeued message goes to the end. A clean stop
+// appends the memory queue to the disk queue.
+func TestMessagesArriveInPublishOrder(t *testing.T) {
 	t.Parallel()
-	f := &fated{t: t, fate: fate{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=10", "--gossip-address=")}
+	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=10", "--gossip-address=")}
 	waiting(f)
 	w := dialWire(t, f.node.addr.TCP)
 	w.send("SUB orders c\nRDY 1\n")
@@ -298,7 +298,7 @@ func TestOrder(t *testing.T) {
 	}
 	want := append(published(0, hundred), "05")
 	if !slices.Equal(got, want) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want %q", got, want)
 	}
 
 	w.Close()
@@ -315,7 +315,7 @@ func TestOrder(t *testing.T) {
 		got = append(got, m.body)
 	}
 	if want := append(published(10, hundred), published(0, 10)...); !slices.Equal(got, want) {
-		t.Errorf("after a stop: got %q", got)
+		t.Errorf("after a stop: got %q, want %q", got, want)
 	}
 }
 
@@ -333,15 +333,14 @@ func fullDisk(t *testing.T) string {
 	}
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", dir).CombinedOutput(); err != nil {
-		t.Skipf("no small disks here: %v: %s", err, out)
+		t.Skipf("cannot mount a tmpfs: %v: %s", err, out)
 	}
 	t.Cleanup(func() { mustRun(t, exec.Command("umount", dir)) })
 	return dir
 }
 
-// When the disk is full publishers are told so, whatever they were told OK to is delivered, and a disk with room again is
-// used again.
-func TestAFullDiskLosesNothing(t *testing.T) {
+// On a full disk publishers get an error, all acknowledged messages are delivered, and publishing resumes when there is space.
+func TestFullDiskLosesNothing(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, fullDisk(t), "--mem-queue-size=10", "--gossip-address=")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
@@ -352,14 +351,15 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	var answer string
 	for ; ; acknowledged++ {
 		body := bytes.NewBufferString(strconv.Itoa(acknowledged) + padding)
-		if status, answer = ask(http.MethodPost, node.nsqd("/pub?topic=orders"), body); status != http.StatusOK {
+		if status, answer = request(http.MethodPost, node.nsqd("/pub?topic=orders"), body); status != http.StatusOK {
 			break
 		}
 	}
 	if status != http.StatusServiceUnavailable || answer != `{"message":"EXITING"}` {
 		t.Errorf("/pub on a full disk: %d %s", status, answer)
 	}
-	if status, answer := ask(http.MethodGet, node.nsqd("/ping"), nil); status != http.StatusInternalServerError || !strings.HasSuffix(answer, "no space left on device") {
+	if status, answer := request(http.MethodGet, node.nsqd("/ping"), nil); status != http.StatusInternalServerError ||
+		!strings.HasSuffix(answer, "no space left on device") {
 		t.Errorf("/ping: %d %s", status, answer)
 	}
 	producer := dialWire(t, node.addr.TCP)
@@ -380,45 +380,45 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	consumer.send("RDY 0\n")
 	waitFor(t, "a file that was read to go, and room for more messages than memory takes", func() bool {
 		for range 11 {
-			if status, _ := ask(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader(padding)); status != http.StatusOK {
+			if status, _ := request(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader(padding)); status != http.StatusOK {
 				return false
 			}
 		}
-		status, _ := ask(http.MethodGet, node.nsqd("/ping"), nil)
+		status, _ := request(http.MethodGet, node.nsqd("/ping"), nil)
 		return status == http.StatusOK
 	})
 }
 
 // Each node deletes the topic as it is when the delete arrives, including messages that were published there after the delete was
 // issued. A topic that is created again later stays.
-func TestADeleteTakesWhatIsThereWhenItArrives(t *testing.T) {
+func TestLateDeleteRemovesNewerMessagesToo(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2, "--mem-queue-size=0")
 	for _, n := range nodes {
 		post(t, n.nsqd("/pub?topic=orders"), "x")
 	}
-	waitFor(t, "both producers", func() bool { return nodes[0].names("orders", nodes...) })
+	waitFor(t, "both producers", func() bool { return nodes[0].listsProducers("orders", nodes...) })
 	away := nodes[1]
 	away.stop()
 	post(t, nodes[0].lookupd("/topic/delete?topic=orders"), "")
 	away.start("--gossip-address=")
 	post(t, away.nsqd("/pub?topic=orders"), "not knowing")
 	if got := away.topic("orders").Depth; got != 2 {
-		t.Fatalf("the node that is away has %d messages", got)
+		t.Fatalf("the node that missed the delete has %d messages, want 2", got)
 	}
 	away.stop()
 	away.start()
-	waitFor(t, "the topic's end", func() bool { return away.topic("orders").Name == "" })
+	waitFor(t, "the topic to be deleted", func() bool { return away.topic("orders").Name == "" })
 	post(t, away.nsqd("/pub?topic=orders"), "knowing")
-	waitFor(t, "the new topic", func() bool { return nodes[0].names("orders", away) })
+	waitFor(t, "the new topic", func() bool { return nodes[0].listsProducers("orders", away) })
 	if got := away.topic("orders").Depth; got != 1 {
-		t.Errorf("the new topic has %d messages", got)
+		t.Errorf("the new topic has %d messages, want 1", got)
 	}
 }
 
-// A stop cannot save what is in memory when the disk is full. It says so, and does not pretend to have ended well. What
-// was on disk is there again once there is room for a node to start.
-func TestAStopOnAFullDisk(t *testing.T) {
+// On a full disk a stop cannot save the memory queue, so the node logs that and exits with an error. The messages on disk are back once
+// there is space to start.
+func TestStopOnFullDiskReportsFailure(t *testing.T) {
 	t.Parallel()
 	disk := fullDisk(t)
 	others := filepath.Join(disk, "others")
@@ -430,7 +430,7 @@ func TestAStopOnAFullDisk(t *testing.T) {
 	post(t, node.nsqd("/channel/create?topic=orders&channel=c"), "")
 	acknowledged := 0
 	for body := strings.Repeat("x", 5000); ; acknowledged++ {
-		if status, _ := ask(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader(body)); status != http.StatusOK {
+		if status, _ := request(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader(body)); status != http.StatusOK {
 			break
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // A mesh gets another key while it runs, and nobody notices.
-func TestKeysAreRotatedUnderWay(t *testing.T) {
+func TestKeyRotationKeepsMeshConnected(t *testing.T) {
 	long(t)
 	const topic = "orders"
 	var nodes []*process
@@ -32,11 +32,11 @@ func TestKeysAreRotatedUnderWay(t *testing.T) {
 		post(t, n.nsqd("/pub?topic="+topic), "x")
 	}
 	for _, n := range nodes {
-		waitFor(t, "all producers", func() bool { return n.names(topic, nodes...) })
+		waitFor(t, "all producers", func() bool { return n.listsProducers(topic, nodes...) })
 	}
 	var ends []func()
 	for i, n := range nodes {
-		ends = append(ends, watch(t, n, topic, nodes[(i+1)%3]), watch(t, n, topic, nodes[(i+2)%3]))
+		ends = append(ends, watchProducer(t, n, topic, nodes[(i+1)%3]), watchProducer(t, n, topic, nodes[(i+2)%3]))
 	}
 	old, fresh := keyIDs(t, files[0])[0], ""
 	times := 0
@@ -65,13 +65,13 @@ func TestKeysAreRotatedUnderWay(t *testing.T) {
 	stranger := startNode(t, t.TempDir(), "--gossip-key-file="+tempFile(t, first), "--gossip-seed="+nodes[0].addr.Gossip)
 	time.Sleep(2 * time.Second)
 	if got := stranger.producers("/nodes"); len(got) != 1 {
-		t.Errorf("with the old key one still sees %v", got)
+		t.Errorf("a node with the old key sees %v, want only itself", got)
 	}
 	waitForNodes(t, 4, append(nodes, late)...)
 }
 
 // A file that cannot be read leaves a node with the keys that it has.
-func TestABrokenKeyFileChangesNothing(t *testing.T) {
+func TestBrokenKeyFileKeepsOldKeys(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "gossip.keys")
 	editKeys("", "generate", "--file="+file)
@@ -85,7 +85,7 @@ func TestABrokenKeyFileChangesNothing(t *testing.T) {
 	waitFor(t, "a complaint", func() bool { return strings.Contains(one.log.String(), "failed to reload gossip keys") })
 	time.Sleep(time.Second)
 	if got := one.producers("/nodes"); len(got) != 2 {
-		t.Errorf("it sees %v", got)
+		t.Errorf("got nodes %v, want both", got)
 	}
 }
 
@@ -94,7 +94,7 @@ func editKeys(input string, args ...string) (status int, out, errOut string) {
 	return nsqmesh(input, append([]string{"keyring"}, args...)...)
 }
 
-// keyIDs are those that nsqmesh keyring list shows, in order.
+// keyIDs returns the IDs that nsqmesh keyring list shows, in order.
 func keyIDs(t testing.TB, file string) (all []string) {
 	t.Helper()
 	status, out, errOut := editKeys("", "list", "--file="+file)

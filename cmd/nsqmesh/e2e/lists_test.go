@@ -13,12 +13,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/tools"
 )
 
-// The tools that look: topics, channels, nodes, mesh, stat, and what the completion of shells makes of them.
-func TestToolsThatLook(t *testing.T) {
+// These tests cover the read-only tools (topics, channels, nodes, mesh, stat) and shell completion.
+func TestListingToolsShowTheMesh(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	var none struct{ Topics []tools.TopicRow }
-	if mustUse(t, nodes[0], "", &none, "topics"); none.Topics == nil {
+	if runToolJSON(t, nodes[0], "", &none, "topics"); none.Topics == nil {
 		t.Error("without topics the JSON has null, want an empty list")
 	}
 	for i, n := range nodes {
@@ -29,34 +29,36 @@ func TestToolsThatLook(t *testing.T) {
 	post(t, nodes[1].nsqd("/topic/create?topic=other"), "")
 	post(t, nodes[1].nsqd("/channel/pause?topic=orders&channel=billing"), "")
 	waitFor(t, "both topics", func() bool {
-		return nodes[0].names("other", nodes[1]) && nodes[0].names("orders", nodes...)
+		return nodes[0].listsProducers("other", nodes[1]) && nodes[0].listsProducers("orders", nodes...)
 	})
 	waitFor(t, "the pause on both", func() bool { return nodes[0].topic("orders").channel("billing").Paused })
 
 	t.Run("topics", func(t *testing.T) {
 		var got struct{ Topics []tools.TopicRow }
-		mustUse(t, nodes[0], "", &got, "topics")
+		runToolJSON(t, nodes[0], "", &got, "topics")
 		if len(got.Topics) != 2 || got.Topics[0].Topic != "orders" || got.Topics[0].Messages != 7 || got.Topics[0].Nodes != 2 ||
 			got.Topics[0].Backlog != 7 || !slices.Equal(got.Topics[0].Channels, []string{"billing"}) || got.Topics[1].Topic != "other" {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want orders with 7 messages on 2 nodes and channel billing, then other", got)
 		}
-		if _, out, _ := useTool(t, nodes[0], "", "topics", "--names", "o*s"); out != "orders\n" {
+		if _, out, _ := runTool(t, nodes[0], "", "topics", "--names", "o*s"); out != "orders\n" {
 			t.Errorf("names: %q", out)
 		}
-		if _, out, _ := useTool(t, nodes[0], "", "topics", "--nsqd-http-address="+nodes[0].addr.HTTP); strings.Count(out, "\n") != 2 || !strings.Contains(out, "orders") {
+		if _, out, _ := runTool(t, nodes[0], "", "topics", "--nsqd-http-address="+nodes[0].addr.HTTP); strings.Count(out, "\n") != 2 ||
+			!strings.Contains(out, "orders") {
 			t.Errorf("of one node: %q", out)
 		}
 	})
 	t.Run("channels", func(t *testing.T) {
-		_, out, _ := useTool(t, nodes[0], "", "channels", "orders")
+		_, out, _ := runTool(t, nodes[0], "", "channels", "orders")
 		if f := strings.Fields(strings.Split(out, "\n")[1]); f[0] != "billing" || f[1] != "7" || f[len(f)-1] != "paused" {
-			t.Errorf("%s", out)
+			t.Errorf("got %s, want billing, paused with depth 7", out)
 		}
 		if strings.Contains(out, "\x1b") {
 			t.Error("colours where there is no terminal")
 		}
-		if status, _, errOut := useTool(t, nodes[0], "", "channels", "nothing"); status != cli.ExitFault || !strings.Contains(errOut, "topic nothing is not known") {
-			t.Errorf("ended with %d: %s", status, errOut)
+		if status, _, errOut := runTool(t, nodes[0], "", "channels", "nothing"); status != cli.ExitFault ||
+			!strings.Contains(errOut, "topic nothing is not known") {
+			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 	})
 	t.Run("lag", func(t *testing.T) {
@@ -64,58 +66,61 @@ func TestToolsThatLook(t *testing.T) {
 			Topic, Channel, Stuck, Why string
 			Waiting                    int64
 		}
-		mustUse(t, nodes[0], "", &got, "lag")
+		runToolJSON(t, nodes[0], "", &got, "lag")
 		if len(got) != 1 || got[0].Channel != "billing" || got[0].Waiting != 7 || got[0].Stuck != "paused" || got[0].Why != "paused with 7 messages waiting" {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want only billing, paused with 7 messages waiting", got)
 		}
 	})
 	t.Run("stat", func(t *testing.T) {
 		var got struct{ Rows []tools.StatRow }
-		mustUse(t, nodes[0], "", &got, "stat", "--count=1", "--interval=50ms", "--topic=orders")
+		runToolJSON(t, nodes[0], "", &got, "stat", "--count=1", "--interval=50ms", "--topic=orders")
 		if len(got.Rows) != 2 || got.Rows[1].Channel != "billing" || got.Rows[1].Depth != 7 || got.Rows[1].In != 0 {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want 2 rows, the second for billing with depth 7 and rate 0", got)
 		}
-		_, out, _ := useTool(t, nodes[0], "", "stat", "--count=2", "--interval=50ms", "--topic=orders", "--channel=billing")
+		_, out, _ := runTool(t, nodes[0], "", "stat", "--count=2", "--interval=50ms", "--topic=orders", "--channel=billing")
 		lines := strings.Split(out, "\n")
 		want := "      0       0 |       7       7       0     0     0 |       0       0            7       0"
 		if len(lines) != 5 || !strings.HasPrefix(lines[0], "------rate------+") || lines[2] != want || lines[3] != want {
-			t.Errorf("%s", out)
+			t.Errorf("got\n%s\nwant a header and two rows with depth 7", out)
 		}
 		p := startTool(t, nodes[0], "stat", "--interval=50ms")
 		waitFor(t, "two tables", func() bool { return strings.Count(p.out.String(), "TOPIC") >= 2 })
 		p.interrupt()
-		if status, _, errOut := useTool(t, nodes[0], "", "stat", "--topic=orders", "--channel=nothing"); status != cli.ExitFault || !strings.Contains(errOut, "failed to find channel(nothing)") {
-			t.Errorf("ended with %d: %s", status, errOut)
+		if status, _, errOut := runTool(t, nodes[0], "", "stat", "--topic=orders", "--channel=nothing"); status != cli.ExitFault ||
+			!strings.Contains(errOut, "failed to find channel(nothing)") {
+			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 	})
-	t.Run("completion", func(t *testing.T) { completesInShells(t, nodes[0]) })
+	t.Run("completion", func(t *testing.T) { checkShellCompletion(t, nodes[0]) })
 	t.Run("nodes and mesh", func(t *testing.T) {
 		var got struct{ Nodes []tools.NodeRow }
-		mustUse(t, nodes[0], "", &got, "nodes")
+		runToolJSON(t, nodes[0], "", &got, "nodes")
 		if len(got.Nodes) != 2 || got.Nodes[0].Health != "OK" || got.Nodes[0].HTTP == "" || got.Nodes[0].Depth+got.Nodes[1].Depth != 7 {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want 2 nodes, the first healthy, with a total depth of 7", got)
 		}
 		var mesh cluster.Report
-		mustUse(t, nodes[1], "", &mesh, "mesh", "--check", "--expect=2", "--wait=20s")
+		runToolJSON(t, nodes[1], "", &mesh, "mesh", "--check", "--expect=2", "--wait=20s")
 		if len(mesh.Members) != 2 || !mesh.Agree {
-			t.Errorf("%+v", mesh)
+			t.Errorf("got %+v, want 2 members that agree", mesh)
 		}
-		if status, _, errOut := useTool(t, nodes[1], "", "mesh", "--check", "--expect=3", "--wait=100ms"); status != cli.ExitFault || !strings.Contains(errOut, "2 of 3 members are alive") {
-			t.Errorf("ended with %d: %s", status, errOut)
+		if status, _, errOut := runTool(t, nodes[1], "", "mesh", "--check", "--expect=3", "--wait=100ms"); status != cli.ExitFault ||
+			!strings.Contains(errOut, "2 of 3 members are alive") {
+			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 		nodes[1].kill()
 		waitFor(t, "the death to be known", func() bool {
-			status, out, _ := useTool(t, nodes[0], "", "mesh", "--check")
+			status, out, _ := runTool(t, nodes[0], "", "mesh", "--check")
 			return status == cli.ExitFault && strings.Contains(out, "1 alive")
 		})
-		if status, _, errOut := useTool(t, nodes[0], "", "topics", "--nsqd-http-address="+nodes[1].addr.HTTP); status != cli.ExitFault || !strings.Contains(errOut, "incomplete") {
-			t.Errorf("ended with %d: %s", status, errOut)
+		if status, _, errOut := runTool(t, nodes[0], "", "topics", "--nsqd-http-address="+nodes[1].addr.HTTP); status != cli.ExitFault ||
+			!strings.Contains(errOut, "incomplete") {
+			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 	})
 }
 
 // Shells complete commands, flags, topics, channels and nodes, with a command of our name in the path.
-func completesInShells(t *testing.T, node *process) {
+func checkShellCompletion(t *testing.T, node *process) {
 	scripts := map[string]string{
 		"bash": `source <(nsqmesh completion bash)
 try() { COMP_WORDS=("$@"); COMP_CWORD=$(($#-1)); _nsqmesh; echo "${COMPREPLY[@]}"; }
@@ -158,7 +163,7 @@ try nsqmesh completion ""
 		cmd := exec.Command(path, "-c", script+more)
 		cmd.Env = []string{"PATH=" + filepath.Dir(program) + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
 		p := startCommand(t, node, cmd)
-		status, got := p.status(), p.out.lines()
+		status, got := p.wait(), p.out.lines()
 		if status != cli.ExitOK || len(got) != len(want) {
 			t.Errorf("%s ended with %d: %q; %s", shell, status, got, p.err.String())
 			continue
@@ -169,19 +174,20 @@ try nsqmesh completion ""
 			wanted := strings.Fields(want[i])
 			slices.Sort(wanted)
 			if !slices.Equal(words, wanted) && (want[i] != "NODES" || len(words) != 2 || len(words[0]) != 32) {
-				t.Errorf("%s, line %d: %q instead of %q", shell, i+1, got[i], want[i])
+				t.Errorf("%s, line %d: got %q, want %q", shell, i+1, got[i], want[i])
 			}
 		}
 	}
 }
 
 // Topics and channels are created, paused, emptied and deleted on all nodes, by way of any.
-func TestToolsThatChange(t *testing.T) {
+func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	do := func(want string, words ...string) {
 		t.Helper()
-		if status, out, errOut := useTool(t, nodes[1], "", words...); (status == cli.ExitOK) != (errOut == "") || !strings.Contains(out+errOut, want) {
+		if status, out, errOut := runTool(t, nodes[1], "", words...); (status == cli.ExitOK) != (errOut == "") ||
+			!strings.Contains(out+errOut, want) {
 			t.Errorf("%v ended with %d: %s%s", words, status, out, errOut)
 		}
 	}
@@ -193,7 +199,7 @@ func TestToolsThatChange(t *testing.T) {
 	for _, n := range nodes { // each makes the channel with the topic
 		post(t, n.nsqd("/mpub?topic=orders"), "1\n2")
 	}
-	waitFor(t, "both nodes", func() bool { return nodes[1].names("orders", nodes...) })
+	waitFor(t, "both nodes", func() bool { return nodes[1].listsProducers("orders", nodes...) })
 	do("paused channel", "channel", "pause", "orders", "billing")
 	for _, n := range nodes {
 		if c := n.topic("orders").channel("billing"); !c.Paused || c.Depth != 2 {
@@ -211,7 +217,7 @@ func TestToolsThatChange(t *testing.T) {
 	refuses := func(why string, words ...string) {
 		t.Helper()
 		waitFor(t, why, func() bool { // once all nodes say that it is gone
-			_, _, errOut := useTool(t, nodes[1], "", words...)
+			_, _, errOut := runTool(t, nodes[1], "", words...)
 			return strings.Contains(errOut, why)
 		})
 	}
@@ -223,8 +229,8 @@ func TestToolsThatChange(t *testing.T) {
 	refuses("there is no topic refunds", "topic", "empty", "refunds")
 }
 
-// A node tells its options as a config file.
-func TestConfigShow(t *testing.T) {
+// config show prints a node's options as a config file.
+func TestConfigShowPrintsValidConfigFile(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, t.TempDir(), "--msg-timeout=90s", "--log-level=warn", "--node-name=one")
 	_, out, errOut := nsqmesh("", "config", "show", "--nsqd-http-address="+node.addr.HTTP)
@@ -238,6 +244,6 @@ func TestConfigShow(t *testing.T) {
 		t.Fatal(err)
 	}
 	if status, out, errOut := nsqmesh("", "config", "check", file); status != cli.ExitOK {
-		t.Errorf("what it tells is no config file: %s%s", out, errOut)
+		t.Errorf("config check rejects the output of config show: %s%s", out, errOut)
 	}
 }

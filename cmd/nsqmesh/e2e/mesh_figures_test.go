@@ -48,14 +48,14 @@ func (f *figureTable) String() string {
 	return "| what | where | aim | measured |\n|---|---|---|---|\n" + strings.Join(f.rows, "\n")
 }
 
-// spread is median / 99 %.
-func spread(all []time.Duration) string {
+// percentiles formats the median, the 99th percentile and the number of samples. It sorts all.
+func percentiles(all []time.Duration) string {
 	slices.Sort(all)
 	at := func(share float64) time.Duration { return all[int(math.Ceil(share*float64(len(all))))-1] }
-	return fmt.Sprintf("%s / %s of %d", precise(at(0.5)), precise(at(0.99)), len(all))
+	return fmt.Sprintf("%s / %s of %d", formatDuration(at(0.5)), formatDuration(at(0.99)), len(all))
 }
 
-func precise(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	switch {
 	case d < 10*time.Millisecond:
 		return d.Round(100 * time.Microsecond).String()
@@ -91,18 +91,18 @@ func measureProcesses(t *testing.T, table *figureTable) {
 	waitForNodes(t, size, nodes...)
 	time.Sleep(2 * time.Second)
 
-	table.add(t, "new topic in every /lookup", where, "25 / 100 ms", spread(repeat(200, func(i int) time.Duration {
+	table.add(t, "new topic in every /lookup", where, "25 / 100 ms", percentiles(repeat(200, func(i int) time.Duration {
 		topic, at := fmt.Sprint("topic", i), nodes[i%size]
 		begin := time.Now()
 		post(t, at.nsqd("/pub?topic="+topic), "x")
-		return everywhere(begin, nodes, func(n *process) bool { return len(n.producers(lookupPath(topic))) == 1 })
+		return timeUntilAll(begin, nodes, func(n *process) bool { return len(n.producers(lookupPath(topic))) == 1 })
 	})))
-	table.add(t, "new channel in every /lookup", where, "25 / 100 ms", spread(repeat(200, func(i int) time.Duration {
+	table.add(t, "new channel in every /lookup", where, "25 / 100 ms", percentiles(repeat(200, func(i int) time.Duration {
 		channel, at := fmt.Sprint("channel", i), nodes[i%size]
 		begin := time.Now()
 		post(t, at.nsqd("/channel/create?topic="+fmt.Sprint("topic", i)+"&channel="+channel), "")
-		return everywhere(begin, nodes, func(n *process) bool {
-			return slices.Contains(n.look(lookupPath(fmt.Sprint("topic", i))).Channels, channel)
+		return timeUntilAll(begin, nodes, func(n *process) bool {
+			return slices.Contains(n.queryLookup(lookupPath(fmt.Sprint("topic", i))).Channels, channel)
 		})
 	})))
 
@@ -112,28 +112,28 @@ func measureProcesses(t *testing.T, table *figureTable) {
 	gone := func(i int, end func(*process)) time.Duration {
 		victim := nodes[1+i%(size-1)] // the first one is everybody's seed
 		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *process) bool { return n == victim })
-		everywhere(time.Now(), nodes, func(n *process) bool { return n.names("all", nodes...) })
+		timeUntilAll(time.Now(), nodes, func(n *process) bool { return n.listsProducers("all", nodes...) })
 		time.Sleep(1500 * time.Millisecond)
 		begin := time.Now()
 		end(victim)
-		return everywhere(begin, rest, func(n *process) bool { return n.names("all", rest...) })
+		return timeUntilAll(begin, rest, func(n *process) bool { return n.listsProducers("all", rest...) })
 	}
 	again := func(i int) {
 		victim := nodes[1+i%(size-1)]
 		victim.await()
 		victim.start()
 	}
-	table.add(t, "stopped (SIGTERM): gone from every /lookup", where, "50 / 150 ms", spread(repeat(20, func(i int) time.Duration {
+	table.add(t, "stopped (SIGTERM): gone from every /lookup", where, "50 / 150 ms", percentiles(repeat(20, func(i int) time.Duration {
 		took := gone(i, func(p *process) { p.signal(syscall.SIGTERM) })
 		again(i)
 		return took
 	})))
-	table.add(t, "killed: gone from every /lookup", where, "100 / 300 ms", spread(repeat(20, func(i int) time.Duration {
+	table.add(t, "killed: gone from every /lookup", where, "100 / 300 ms", percentiles(repeat(20, func(i int) time.Duration {
 		took := gone(i, func(p *process) { p.signal(syscall.SIGKILL) })
 		again(i)
 		return took
 	})))
-	table.add(t, "hanging (SIGSTOP): gone from every /lookup", where, "1.5 / 2.5 s", spread(repeat(10, func(i int) time.Duration {
+	table.add(t, "hanging (SIGSTOP): gone from every /lookup", where, "1.5 / 2.5 s", percentiles(repeat(10, func(i int) time.Duration {
 		took := gone(i, func(p *process) { p.hang() })
 		nodes[1+i%(size-1)].signal(syscall.SIGCONT)
 		return took
@@ -157,7 +157,7 @@ func measureRestart(t *testing.T, table *figureTable, nodes []*process) {
 	}
 	work.Wait()
 	full := func(n *process) bool { return n.entries(nodes[0]) >= topics*(1+channels) }
-	everywhere(time.Now(), nodes, full)
+	timeUntilAll(time.Now(), nodes, full)
 	back := nodes[4]
 	var took []time.Duration
 	var read uint64
@@ -169,20 +169,20 @@ func measureRestart(t *testing.T, table *figureTable, nodes []*process) {
 		_ = os.Remove(back.dir + "/" + server.AddressFile)
 		back.launch(nil)
 		waitFor(t, "the node to listen", func() bool { // not for its file, which comes last
-			status, _ := ask("GET", back.lookupd("/ping"), nil)
+			status, _ := request("GET", back.lookupd("/ping"), nil)
 			return status == 200
 		})
-		took = append(took, everywhere(begin, []*process{back}, full))
+		took = append(took, timeUntilAll(begin, []*process{back}, full))
 		read = max(read, back.bytesRead())
 	}
 	table.add(t, "restarted: the whole registry, 10,000 topics x 3 channels", "5 processes", "1 s, 10 MB",
-		fmt.Sprintf("%s, %.1f MB read", spread(took), float64(read)/1e6))
+		fmt.Sprintf("%s, %.1f MB read", percentiles(took), float64(read)/1e6))
 }
 
 // entries returns how many entries of another node's document this node has.
 func (p *process) entries(of *process) int {
 	var report cluster.Report
-	status, answer := ask("GET", p.lookupd("/mesh"), nil)
+	status, answer := request("GET", p.lookupd("/mesh"), nil)
 	if status != 200 || json.Unmarshal([]byte(answer), &report) != nil {
 		return 0
 	}
@@ -194,7 +194,7 @@ func (p *process) entries(of *process) int {
 	return 0
 }
 
-// bytesRead are all that the process has read, from files as well.
+// bytesRead returns how many bytes the process has read, including from files.
 func (p *process) bytesRead() uint64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.cmd.Process.Pid))
 	if err != nil {
@@ -212,13 +212,13 @@ func repeat(n int, measure func(i int) time.Duration) (all []time.Duration) {
 	return all
 }
 
-// everywhere waits until it is so on all nodes, each looked at for itself, and returns how long that took.
-func everywhere(begin time.Time, nodes []*process, so func(*process) bool) time.Duration {
+// timeUntilAll polls each node until cond holds for it or patience runs out, and returns the longest time since begin.
+func timeUntilAll(begin time.Time, nodes []*process, cond func(*process) bool) time.Duration {
 	took := make([]time.Duration, len(nodes))
 	var work sync.WaitGroup
 	for i, n := range nodes {
 		work.Go(func() {
-			for !so(n) && time.Since(begin) < patience {
+			for !cond(n) && time.Since(begin) < patience {
 				time.Sleep(time.Millisecond)
 			}
 			took[i] = time.Since(begin)
@@ -234,7 +234,7 @@ func measureSimulated(t *testing.T, table *figureTable, size int) {
 	aims := map[int]string{5: "25 / 100 ms", 50: "120 / 250 ms"}
 	silence := map[int]string{5: "1.5 / 2.5 s", 50: "2 / 3.5 s"}
 	simulate(t, size, func(s *simulated) {
-		table.add(t, "new topic in every view", where, aims[size], spread(repeat(200, func(i int) time.Duration {
+		table.add(t, "new topic in every view", where, aims[size], percentiles(repeat(200, func(i int) time.Duration {
 			at := s.pick()
 			topic := s.change(at, 1000)
 			took := s.await("a topic everywhere", func() bool { return s.everybodyKnows(topic) })
@@ -243,20 +243,20 @@ func measureSimulated(t *testing.T, table *figureTable, size int) {
 		})))
 	})
 	simulate(t, size, func(s *simulated) {
-		table.add(t, "silent host gone from every view", where, silence[size], spread(repeat(20, func(int) time.Duration {
+		table.add(t, "silent host gone from every view", where, silence[size], percentiles(repeat(20, func(int) time.Duration {
 			return s.silence(s.pick())
 		})))
 	})
 	simulate(t, size, func(s *simulated) { measureLoss(t, s, table, where) })
 	simulate(t, size, func(s *simulated) {
-		table.add(t, "equal views after a partition of 60 s", where, "2 s", spread(repeat(5, func(int) time.Duration {
+		table.add(t, "equal views after a partition of 60 s", where, "2 s", percentiles(repeat(5, func(int) time.Duration {
 			s.net.Split(s.hosts(0, size/2), s.hosts(size/2, size))
 			for range 600 {
 				s.change(s.pick(), 1000)
 				time.Sleep(100 * time.Millisecond)
 			}
 			s.net.Heal()
-			took := s.await("equal views", func() bool { return s.equal() && s.whole(s.nodes) })
+			took := s.await("equal views", func() bool { return s.viewsEqual() && s.allAlive(s.nodes) })
 			time.Sleep(20 * time.Second)
 			return took
 		})))
@@ -276,7 +276,7 @@ func (s *simulated) silence(victim *simulatedNode) time.Duration {
 		return true
 	})
 	victim.host.Thaw()
-	s.await("a host that talks again to be back", func() bool { return s.whole(s.nodes) })
+	s.await("a host that talks again to be back", func() bool { return s.allAlive(s.nodes) })
 	time.Sleep(time.Duration(10000+s.rng.IntN(1000)) * time.Millisecond)
 	return took
 }
@@ -303,12 +303,13 @@ func measureLoss(t *testing.T, s *simulated, table *figureTable, where string) {
 		if i%10 == 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
-		if i%500 == 0 && !s.whole(s.nodes) {
+		if i%500 == 0 && !s.allAlive(s.nodes) {
 			dead++
 		}
 	}
-	took := s.await("equal views", s.equal)
-	table.add(t, fmt.Sprintf("5 %% loss, %d changes, 1,000 a second: all of them everywhere after the last one", changes), where, "2 s", precise(took))
+	took := s.await("equal views", s.viewsEqual)
+	table.add(t, fmt.Sprintf("5 %% loss, %d changes, 1,000 a second: all of them everywhere after the last one", changes), where, "2 s",
+		formatDuration(took))
 	table.add(t, "the same: looks at which a node was missing", where, "0", fmt.Sprintf("%d of %d", dead, changes/500))
 }
 
@@ -324,7 +325,7 @@ func measureHour(t *testing.T, s *simulated, table *figureTable, where string) {
 				busy.host.Thaw()
 			}
 			time.Sleep(100 * time.Millisecond)
-			if !s.whole(others) {
+			if !s.allAlive(others) {
 				dead++
 			}
 		}
@@ -340,9 +341,9 @@ func measureLarge(t *testing.T, table *figureTable, size int) {
 		for _, n := range s.nodes {
 			s.change(n, 1000)
 		}
-		table.add(t, "every node has a new topic at once: equal views", where, "", precise(s.await("equal views", s.equal)))
+		table.add(t, "every node has a new topic at once: equal views", where, "", formatDuration(s.await("equal views", s.viewsEqual)))
 		time.Sleep(2 * time.Minute) // links that were made meanwhile are given up
-		table.add(t, "new topic in every view", where, "", spread(repeat(20, func(int) time.Duration {
+		table.add(t, "new topic in every view", where, "", percentiles(repeat(20, func(int) time.Duration {
 			topic := s.change(s.pick(), 1000)
 			took := s.await("a topic everywhere", func() bool { return s.everybodyKnows(topic) })
 			time.Sleep(time.Second)
@@ -353,7 +354,7 @@ func measureLarge(t *testing.T, table *figureTable, size int) {
 		time.Sleep(rest)
 		perSecond := float64(s.sent()-before) / rest.Seconds() / float64(size)
 		table.add(t, "traffic at rest, sent by a node", where, "20 KB/s", fmt.Sprintf("%.1f KB/s", perSecond/1000))
-		table.add(t, "silent host gone from every view", where, "", spread(repeat(3, func(int) time.Duration { return s.silence(s.pick()) })))
+		table.add(t, "silent host gone from every view", where, "", percentiles(repeat(3, func(int) time.Duration { return s.silence(s.pick()) })))
 		var memory runtime.MemStats
 		runtime.ReadMemStats(&memory)
 		t.Logf("%d MB for %d nodes", memory.HeapInuse>>20, size)
@@ -399,7 +400,7 @@ func simulate(t *testing.T, size int, f func(s *simulated)) {
 		for i := range size {
 			s.add(ctx, i)
 		}
-		s.await("a whole mesh", func() bool { return s.whole(s.nodes) && s.equal() })
+		s.await("a whole mesh", func() bool { return s.allAlive(s.nodes) && s.viewsEqual() })
 		time.Sleep(10 * time.Second)
 		f(s)
 	})
@@ -427,7 +428,7 @@ func (s *simulated) add(ctx context.Context, i int) {
 	s.nodes = append(s.nodes, n)
 }
 
-// change gives a node something new to tell: the next of its topics gets another channel.
+// change adds a channel to the next of a node's topics, and returns that topic.
 func (s *simulated) change(n *simulatedNode, topics int) (topic string) {
 	n.count++
 	topic = fmt.Sprintf("topic.%s.%d", n.id[28:], n.count%topics)
@@ -435,7 +436,7 @@ func (s *simulated) change(n *simulatedNode, topics int) (topic string) {
 	return topic
 }
 
-func (s *simulated) whole(nodes []*simulatedNode) bool {
+func (s *simulated) allAlive(nodes []*simulatedNode) bool {
 	for _, n := range nodes {
 		for _, o := range nodes {
 			if !n.mesh.Alive(o.id) {
@@ -446,16 +447,16 @@ func (s *simulated) whole(nodes []*simulatedNode) bool {
 	return true
 }
 
-func (s *simulated) equal() bool {
+func (s *simulated) viewsEqual() bool {
 	return !slices.ContainsFunc(s.nodes, func(n *simulatedNode) bool { return n.Hash() != s.nodes[0].Hash() })
 }
 
-func (s *simulated) await(what string, so func() bool) time.Duration {
+func (s *simulated) await(what string, cond func() bool) time.Duration {
 	s.t.Helper()
 	begin := time.Now()
-	for !so() {
+	for !cond() {
 		if time.Since(begin) > 5*time.Minute {
-			s.t.Fatalf("waited in vain for %s", what)
+			s.t.Fatalf("timed out waiting for %s", what)
 		}
 		time.Sleep(time.Millisecond * time.Duration(1+len(s.nodes)/100))
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// What tests ask of nodes, as their users do: over HTTP and with the stock client.
+// These helpers talk to nodes as users do: over HTTP and with the stock client.
 
 var httpClient = &http.Client{Timeout: patience}
 
@@ -37,8 +37,8 @@ func waitForNodes(t testing.TB, n int, nodes ...*process) time.Duration {
 	})
 }
 
-// ask returns status 0 where there is no answer.
-func ask(method, address string, body io.Reader) (status int, answer string) {
+// request sends an HTTP request. If that fails, it returns status 0 and the text of the error.
+func request(method, address string, body io.Reader) (status int, answer string) {
 	req, err := http.NewRequest(method, address, body)
 	if err != nil {
 		return 0, err.Error()
@@ -57,7 +57,7 @@ func ask(method, address string, body io.Reader) (status int, answer string) {
 
 func get(t testing.TB, address string) string {
 	t.Helper()
-	status, answer := ask(http.MethodGet, address, nil)
+	status, answer := request(http.MethodGet, address, nil)
 	if status != http.StatusOK {
 		t.Fatalf("GET %s: %d %s", address, status, answer)
 	}
@@ -66,7 +66,7 @@ func get(t testing.TB, address string) string {
 
 func post(t testing.TB, address, body string) string {
 	t.Helper()
-	status, answer := ask(http.MethodPost, address, strings.NewReader(body))
+	status, answer := request(http.MethodPost, address, strings.NewReader(body))
 	if status != http.StatusOK {
 		t.Fatalf("POST %s: %d %s", address, status, answer)
 	}
@@ -76,7 +76,7 @@ func post(t testing.TB, address, body string) string {
 func (p *process) nsqd(path string) string    { return "http://" + p.addr.HTTP + path }
 func (p *process) lookupd(path string) string { return "http://" + p.addr.LookupHTTP + path }
 
-// lookupAnswer is of /lookup and /nodes alike.
+// lookupAnswer is the JSON of /lookup and /nodes.
 type lookupAnswer struct {
 	Channels  []string
 	Producers []struct {
@@ -88,9 +88,9 @@ type lookupAnswer struct {
 	}
 }
 
-// look asks the lookup side, which answers nothing for a topic that it does not know.
-func (p *process) look(path string) (a lookupAnswer) {
-	status, answer := ask(http.MethodGet, p.lookupd(path), nil)
+// queryLookup gets a path from the lookup API. The answer is empty for an unknown topic.
+func (p *process) queryLookup(path string) (a lookupAnswer) {
+	status, answer := request(http.MethodGet, p.lookupd(path), nil)
 	if status == http.StatusOK {
 		if err := json.Unmarshal([]byte(answer), &a); err != nil {
 			p.t.Errorf("GET %s: %v in %s", path, err, answer)
@@ -99,10 +99,10 @@ func (p *process) look(path string) (a lookupAnswer) {
 	return a
 }
 
-// producers are the TCP addresses that the lookup side gives to clients.
+// producers returns the sorted TCP addresses that the lookup API lists at path.
 func (p *process) producers(path string) []string {
 	var all []string
-	for _, one := range p.look(path).Producers {
+	for _, one := range p.queryLookup(path).Producers {
 		all = append(all, fmt.Sprintf("%s:%d", one.BroadcastAddress, one.TCPPort))
 	}
 	slices.Sort(all)
@@ -111,8 +111,8 @@ func (p *process) producers(path string) []string {
 
 func lookupPath(topic string) string { return "/lookup?topic=" + url.QueryEscape(topic) }
 
-// names tells whether node p sends the consumers of a topic to exactly these nodes.
-func (p *process) names(topic string, nodes ...*process) bool {
+// listsProducers reports whether p's /lookup lists exactly these nodes for a topic.
+func (p *process) listsProducers(topic string, nodes ...*process) bool {
 	var want []string
 	for _, n := range nodes {
 		want = append(want, n.addr.TCP)
@@ -148,7 +148,7 @@ func (p *process) stats() []topicStats {
 	return all.Topics
 }
 
-// topic is the zero topicStats where the node has none of that name.
+// topic returns the statistics of a topic, or the zero value if the node does not have it.
 func (p *process) topic(name string) topicStats {
 	p.t.Helper()
 	for _, one := range p.stats() {
@@ -168,10 +168,10 @@ func (s topicStats) channel(name string) channelStats {
 	return channelStats{}
 }
 
-// quiet keeps what go-nsq logs about killed nodes out of the tests' output.
-type quiet struct{}
+// discardLogger keeps what go-nsq logs about killed nodes out of the tests' output.
+type discardLogger struct{}
 
-func (quiet) Output(int, string) error { return nil }
+func (discardLogger) Output(int, string) error { return nil }
 
 func newProducer(t testing.TB, address string) *nsq.Producer {
 	t.Helper()
@@ -179,12 +179,12 @@ func newProducer(t testing.TB, address string) *nsq.Producer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.SetLogger(quiet{}, nsq.LogLevelError)
+	p.SetLogger(discardLogger{}, nsq.LogLevelError)
 	t.Cleanup(p.Stop)
 	return p
 }
 
-// newConsumer is connected to nothing yet. It asks for nodes often, as nobody wants to wait for it here, but not so often that nodes do little else.
+// newConsumer returns an unconnected consumer. It polls lookups often enough for quick tests, but without keeping the nodes busy.
 func newConsumer(t testing.TB, topic, channel string, inFlight int, handle nsq.HandlerFunc) *nsq.Consumer {
 	t.Helper()
 	cfg := nsq.NewConfig()
@@ -197,7 +197,7 @@ func newConsumer(t testing.TB, topic, channel string, inFlight int, handle nsq.H
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLogger(quiet{}, nsq.LogLevelError)
+	c.SetLogger(discardLogger{}, nsq.LogLevelError)
 	c.AddHandler(handle)
 	t.Cleanup(func() {
 		c.Stop()
@@ -206,13 +206,13 @@ func newConsumer(t testing.TB, topic, channel string, inFlight int, handle nsq.H
 	return c
 }
 
-// receive takes what a handler has got.
+// receive returns the next value of a channel, and fails the test if none arrives in time.
 func receive[T any](t testing.TB, from <-chan T) (got T) {
 	t.Helper()
 	select {
 	case got = <-from:
 	case <-time.After(patience):
-		t.Fatal("nothing came")
+		t.Fatal("timed out waiting for a message")
 	}
 	return got
 }

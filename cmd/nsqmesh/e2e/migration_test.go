@@ -10,9 +10,9 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// Lines of docs/migration.md that need a whole node, or several, to be seen.
+// These tests check the statements of docs/migration.md that need one or more whole nodes.
 
-func TestRequestsThatStockAnswersOddly(t *testing.T) {
+func TestEdgeCaseRequestsMatchMigrationDocs(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, t.TempDir(), "--gossip-address=", "--max-body-size=1000", "--max-msg-size=900")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
@@ -32,24 +32,24 @@ func TestRequestsThatStockAnswersOddly(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			lengthless := io.MultiReader(strings.NewReader(c.body))
-			if status, answer := ask(c.method, c.address, lengthless); status != c.status || answer != c.answer {
+			if status, answer := request(c.method, c.address, lengthless); status != c.status || answer != c.answer {
 				t.Errorf("got %d %s, want %d %s", status, answer, c.status, c.answer)
 			}
 		})
 	}
-	if !node.knows("orders") || node.topic("orders").Depth != 0 {
+	if !node.knowsTopic("orders") || node.topic("orders").Depth != 0 {
 		t.Errorf("the topic is now %+v", node.topic("orders"))
 	}
 }
 
 // A consumer does not bring back what was deleted a moment ago; a producer does.
-func TestAConsumerThatComesBackAfterADelete(t *testing.T) {
+func TestConsumerDoesNotRecreateDeletedTopic(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	post(t, nodes[0].nsqd("/pub?topic=orders"), "x")
-	waitFor(t, "the topic", func() bool { return nodes[1].names("orders", nodes[0]) })
+	waitFor(t, "the topic", func() bool { return nodes[1].listsProducers("orders", nodes[0]) })
 	post(t, nodes[1].lookupd("/topic/delete?topic=orders"), "")
-	waitFor(t, "its end", func() bool { return nodes[0].topic("orders").Name == "" && !nodes[0].knows("orders") })
+	waitFor(t, "its end", func() bool { return nodes[0].topic("orders").Name == "" && !nodes[0].knowsTopic("orders") })
 	consumer := dialWire(t, nodes[0].addr.TCP)
 	consumer.send("SUB orders c\n")
 	if answer := consumer.answer(); answer != "E_SUB_FAILED SUB failed topic was deleted a moment ago" {
@@ -59,19 +59,21 @@ func TestAConsumerThatComesBackAfterADelete(t *testing.T) {
 	consumer = dialWire(t, nodes[0].addr.TCP)
 	consumer.send("SUB orders c\nRDY 1\n")
 	if m := consumer.message(); m.body != "y" {
-		t.Errorf("got %+v", m)
+		t.Errorf("got %+v, want body y", m)
 	}
 }
 
-// What an nsqd is asked to delete or pause, all nodes delete or pause; a node that is tombstoned deletes its own alone.
-func TestDeletesAndPausesOfOneNodeAreThoseOfAll(t *testing.T) {
+// A delete or pause on one node applies to all. A tombstoned node deletes only its own topic.
+func TestDeletesAndPausesApplyToAllNodes(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	for _, n := range nodes {
 		post(t, n.nsqd("/topic/create?topic=orders"), "")
 		post(t, n.nsqd("/channel/create?topic=orders&channel=c"), "")
 	}
-	waitFor(t, "both producers", func() bool { return nodes[0].names("orders", nodes...) && nodes[1].names("orders", nodes...) })
+	waitFor(t, "both producers", func() bool {
+		return nodes[0].listsProducers("orders", nodes...) && nodes[1].listsProducers("orders", nodes...)
+	})
 	one, two := nodes[0], nodes[1]
 	post(t, one.nsqd("/channel/pause?topic=orders&channel=c"), "")
 	waitFor(t, "the pause", func() bool { return two.topic("orders").channel("c").Paused })
@@ -80,27 +82,27 @@ func TestDeletesAndPausesOfOneNodeAreThoseOfAll(t *testing.T) {
 
 	tombstone := fmt.Sprintf("/topic/tombstone?topic=orders&node=%s", one.addr.HTTP)
 	post(t, two.lookupd(tombstone), "")
-	waitFor(t, "the tombstone", func() bool { return one.names("orders", two) })
+	waitFor(t, "the tombstone", func() bool { return one.listsProducers("orders", two) })
 	post(t, one.nsqd("/topic/delete?topic=orders"), "")
 	if one.topic("orders").Name != "" {
 		t.Error("the topic is still there")
 	}
-	post(t, two.nsqd("/pub?topic=later"), "x") // comes behind what would be told of the delete
-	waitFor(t, "what is told", func() bool { return one.names("later", two) })
+	post(t, two.nsqd("/pub?topic=later"), "x") // a delete would be gossiped before this topic
+	waitFor(t, "the later topic on the other node", func() bool { return one.listsProducers("later", two) })
 	if two.topic("orders").Name == "" {
 		t.Error("a tombstoned node deletes the topic of the others")
 	}
 	post(t, one.nsqd("/topic/create?topic=orders"), "")
-	waitFor(t, "the new topic", func() bool { return two.names("orders", nodes...) })
+	waitFor(t, "the new topic", func() bool { return two.listsProducers("orders", nodes...) })
 	post(t, two.nsqd("/topic/delete?topic=orders"), "")
 	waitFor(t, "its end everywhere", func() bool { return one.topic("orders").Name == "" })
-	if status, _ := ask(http.MethodPost, one.nsqd("/pub?topic=orders"), strings.NewReader("x")); status != http.StatusOK {
+	if status, _ := request(http.MethodPost, one.nsqd("/pub?topic=orders"), strings.NewReader("x")); status != http.StatusOK {
 		t.Errorf("/pub after the delete: %d", status)
 	}
 }
 
 // A program that was written for nsqd, on one node: nothing in it knows of a mesh.
-func TestProgramsOfNSQWorkUnchanged(t *testing.T) {
+func TestNSQProgramsWorkUnchanged(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, t.TempDir())
 	got := make(chan string, 10)

@@ -15,7 +15,7 @@ func TestMirror(t *testing.T) {
 	here, there := startNode(t, t.TempDir()), startMesh(t, 2)
 	start := func(t *testing.T, args ...string) *toolProcess {
 		t.Helper()
-		return startTool(t, here, slices.Concat([]string{"mirror", "--channel=m"}, soon, args)...)
+		return startTool(t, here, slices.Concat([]string{"mirror", "--channel=m"}, fastConsumerFlags, args)...)
 	}
 	left := func(topic string) int {
 		c := here.topic(topic).channel("m")
@@ -30,22 +30,22 @@ func TestMirror(t *testing.T) {
 		})
 		p.interrupt()
 		if n := left("copied"); n != 0 {
-			t.Errorf("%d are left", n)
+			t.Errorf("got %d remaining messages, want 0", n)
 		}
 		for _, n := range there {
 			if c := n.topic("copied").MessageCount; c < total/3 {
-				t.Errorf("one node got %d", c)
+				t.Errorf("one node got %d messages, want at least %d", c, total/3)
 			}
 		}
 		if !strings.Contains(p.out.String(), `"delivered":`+strconv.Itoa(total)+`,"dropped":0,"requeued":0`) {
-			t.Errorf("printed %s", p.out.String())
+			t.Errorf("unexpected stdout: %s", p.out.String())
 		}
 		got := map[string]bool{}
 		for _, line := range takeAll(t, there[0], "copied", total) {
 			got[line] = true
 		}
 		if len(got) != total {
-			t.Errorf("%d different messages", len(got))
+			t.Errorf("got %d distinct messages, want %d", len(got), total)
 		}
 	})
 	t.Run("what passes a filter, to another topic of the same node", func(t *testing.T) {
@@ -54,17 +54,18 @@ func TestMirror(t *testing.T) {
 			"--require-json-field=r", "--require-json-value=eu", "--whitelist-json-field=id", "--output=json")
 		waitFor(t, "all to be handled", func() bool { return here.topic("raw").channel("m").Clients == 1 && left("raw") == 0 })
 		p.interrupt()
-		if got := takeAll(t, here, "cooked", 1); !slices.Equal(got, []string{`{"id":1}`}) {
-			t.Errorf("got %q", got)
+		if got, want := takeAll(t, here, "cooked", 1), []string{`{"id":1}`}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
 		}
 		if !strings.Contains(p.out.String(), `"delivered":1,"dropped":2`) {
-			t.Errorf("printed %s", p.out.String())
+			t.Errorf("unexpected stdout: %s", p.out.String())
 		}
 	})
 	t.Run("into itself is refused", func(t *testing.T) {
 		for _, to := range []string{"--destination-nsqd-tcp-address=" + here.addr.TCP, "--destination-lookupd-http-address=" + here.addr.LookupHTTP} {
-			if status, _, errOut := useTool(t, here, "", "mirror", "--topic=copied", to); status != cli.ExitUsage || !strings.Contains(errOut, "copied into itself") {
-				t.Errorf("ended with %d: %s", status, errOut)
+			if status, _, errOut := runTool(t, here, "", "mirror", "--topic=copied", to); status != cli.ExitUsage ||
+				!strings.Contains(errOut, "copied into itself") {
+				t.Errorf("got exit status %d, stderr: %s", status, errOut)
 			}
 		}
 	})
@@ -77,7 +78,7 @@ func TestMirror(t *testing.T) {
 		p := start(t, "--topic=patient", "--destination-nsqd-tcp-address="+port, "--mode=epsilon-greedy")
 		waitFor(t, "a failure", func() bool { return strings.Contains(p.err.String(), port+": ") })
 		if n := left("patient"); n != 20 {
-			t.Errorf("%d are left", n)
+			t.Errorf("got %d remaining messages, want 20", n)
 		}
 		there[0].start("--tcp-address=" + port)
 		waitFor(t, "all to be copied", func() bool { return left("patient") == 0 && there[0].topic("patient").MessageCount >= 20 })

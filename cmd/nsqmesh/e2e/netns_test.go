@@ -14,7 +14,7 @@ import (
 // Hosts and a network of a test's own: a namespace for each node, and one, the hub, through which all of their packets go.
 // The test itself runs in the hub, so it reaches every node whatever happens between them. All addresses are inside.
 
-const hubVariable = "NSQMESH_TEST_HUB" // set for a test that runs in a hub: how its namespaces are called
+const hubVariable = "NSQMESH_TEST_HUB" // set for a test that runs in a hub: the prefix of its namespaces
 
 // inHub reruns a test in the hub of a network with the given number of hosts, and reports whether this is that rerun.
 func inHub(t *testing.T, hosts int) bool {
@@ -100,7 +100,7 @@ func startHost(t *testing.T, i int) *process {
 	return p
 }
 
-// cut loses all packets from one host to another, without a word to either. It returns what mends it.
+// cut silently drops all packets from one host to another. It returns a function that repairs the cut.
 func cut(t *testing.T, from, to int) (mend func()) {
 	t.Helper()
 	rule := []string{"from", hostAddress(from), "to", hostAddress(to), "blackhole"}
@@ -124,8 +124,8 @@ func split(t *testing.T, some, others []int) (mend func()) {
 	}
 }
 
-// worsen makes the way to and from all hosts lossy and slow, as far as this kernel can.
-func worsen(t *testing.T, hosts int, how ...string) (mend func()) {
+// degradeNetwork makes the way to and from all hosts lossy and slow, as far as this kernel can.
+func degradeNetwork(t *testing.T, hosts int, how ...string) (mend func()) {
 	t.Helper()
 	if _, err := exec.LookPath("tc"); err != nil {
 		t.Skip("a bad network needs tc (Debian: iproute2)")
@@ -143,17 +143,16 @@ func worsen(t *testing.T, hosts int, how ...string) (mend func()) {
 	}
 }
 
-// during watches for a while that something stays as it is. On a busy machine a node may miss another one for a moment, so most looks
-// count.
-func during(t *testing.T, d time.Duration, what string, so func() bool) {
+// checkMostly samples cond for d and fails unless it holds in most samples. On a busy machine a node may briefly miss another.
+func checkMostly(t *testing.T, d time.Duration, what string, cond func() bool) {
 	t.Helper()
 	looks, good := 0, 0
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if looks++; so() {
+		if looks++; cond() {
 			good++
 		}
 	}
 	if good <= looks/2 {
-		t.Errorf("%s only in %d of %d looks", what, good, looks)
+		t.Errorf("%s in %d of %d samples, want more than half", what, good, looks)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-// Real processes on a real network that breaks. Rules in the hub lose packets as a network does: in silence.
-func TestOnANetworkThatBreaks(t *testing.T) {
+// Real processes run on a real network, in which routing rules in the hub drop packets silently.
+func TestMeshSurvivesNetworkFaults(t *testing.T) {
 	long(t)
 	const hosts = 4
 	if !inHub(t, hosts) {
@@ -28,7 +28,7 @@ func TestOnANetworkThatBreaks(t *testing.T) {
 		post(t, n.nsqd("/pub?topic="+topic), "x")
 	}
 	sees := func(by []*process, want []*process) bool {
-		return !slices.ContainsFunc(by, func(n *process) bool { return !n.names(topic, want...) })
+		return !slices.ContainsFunc(by, func(n *process) bool { return !n.listsProducers(topic, want...) })
 	}
 	allSee := func(by []*process, want ...*process) time.Duration {
 		t.Helper()
@@ -39,11 +39,11 @@ func TestOnANetworkThatBreaks(t *testing.T) {
 	t.Run("one direction between two hosts is lost", func(t *testing.T) {
 		mend := cut(t, 1, 2)
 		defer mend()
-		during(t, 6*time.Second, "all there", func() bool { return sees(nodes, nodes) })
+		checkMostly(t, 6*time.Second, "all there", func() bool { return sees(nodes, nodes) })
 		post(t, nodes[0].nsqd("/pub?topic=oneway1"), "x")
 		post(t, nodes[1].nsqd("/pub?topic=oneway2"), "x")
 		took := waitFor(t, "news by way of the others", func() bool {
-			return nodes[1].names("oneway1", nodes[0]) && nodes[0].names("oneway2", nodes[1])
+			return nodes[1].listsProducers("oneway1", nodes[0]) && nodes[0].listsProducers("oneway2", nodes[1])
 		})
 		t.Logf("news take %v around the cut", took)
 	})
@@ -60,7 +60,7 @@ func TestOnANetworkThatBreaks(t *testing.T) {
 		mend()
 		took = allSee(nodes, nodes...) + waitFor(t, "the topics of the other half", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *process) bool {
-				return !n.names("left", left[0]) || !n.names("right", right[0]) || !slices.Contains(n.topics(), "wanted")
+				return !n.listsProducers("left", left[0]) || !n.listsProducers("right", right[0]) || !slices.Contains(n.topics(), "wanted")
 			})
 		})
 		t.Logf("equal %v after the heal", took)
@@ -72,14 +72,14 @@ func TestOnANetworkThatBreaks(t *testing.T) {
 		t.Logf("dropped after %v", allSee(rest, rest...))
 		waitFor(t, "isolation", lost.isolated)
 		allSee(nodes[3:], nodes...)
-		during(t, 3*time.Second, "all known to the one that is cut off", func() bool { return sees(nodes[3:], nodes) })
+		checkMostly(t, 3*time.Second, "all known to the one that is cut off", func() bool { return sees(nodes[3:], nodes) })
 		mend()
 		t.Logf("back %v after the heal", allSee(nodes, nodes...))
 		waitFor(t, "the end of isolation", func() bool { return !lost.isolated() })
 	})
 
 	t.Run("a bad network", func(t *testing.T) {
-		mend := worsen(t, hosts, "loss", "5%", "delay", "5ms", "5ms")
+		mend := degradeNetwork(t, hosts, "loss", "5%", "delay", "5ms", "5ms")
 		defer mend()
 		for i := range 200 {
 			post(t, nodes[i%hosts].nsqd(fmt.Sprintf("/pub?topic=lossy%d", i)), "x")
@@ -94,7 +94,7 @@ func TestOnANetworkThatBreaks(t *testing.T) {
 	})
 }
 
-// topics are all that a node knows of.
+// topics returns the topics that the node's lookup API lists.
 func (p *process) topics() []string {
 	p.t.Helper()
 	var answer struct{ Topics []string }
@@ -114,7 +114,7 @@ func (p *process) isolated() (isolated bool) {
 }
 
 // A node from which all others are cut off must not tell its clients that there is nobody else.
-func TestANodeThatHearsNobodyAnswersFromWhatItKnew(t *testing.T) {
+func TestIsolatedNodeAnswersFromLastView(t *testing.T) {
 	long(t)
 	const topic = "orders"
 	nodes := startMesh(t, 3)
@@ -122,7 +122,7 @@ func TestANodeThatHearsNobodyAnswersFromWhatItKnew(t *testing.T) {
 	for _, n := range nodes {
 		post(t, n.nsqd("/pub?topic="+topic), "x")
 	}
-	waitFor(t, "all producers", func() bool { return one.names(topic, nodes...) })
+	waitFor(t, "all producers", func() bool { return one.listsProducers(topic, nodes...) })
 	if one.isolated() {
 		t.Error("a node among others is isolated")
 	}
@@ -135,17 +135,17 @@ func TestANodeThatHearsNobodyAnswersFromWhatItKnew(t *testing.T) {
 		})
 	}
 	t.Logf("isolated after %v", waitFor(t, "isolation", one.isolated))
-	waitFor(t, "all producers still", func() bool { return one.names(topic, nodes...) })
+	waitFor(t, "all producers still", func() bool { return one.listsProducers(topic, nodes...) })
 	for end := time.Now().Add(4 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if !one.names(topic, nodes...) {
+		if !one.listsProducers(topic, nodes...) {
 			t.Fatalf("only %v are left", one.producers(lookupPath(topic)))
 		}
 	}
-	others[0].kill() // that can be told even now
-	waitFor(t, "the killed one to be gone", func() bool { return one.names(topic, one, others[1]) })
+	others[0].kill() // even an isolated node detects a kill
+	waitFor(t, "the killed one to be gone", func() bool { return one.listsProducers(topic, one, others[1]) })
 	others[1].signal(syscall.SIGCONT)
 	t.Logf("running again: no longer isolated after %v", waitFor(t, "the end of isolation", func() bool { return !one.isolated() }))
-	if !one.names(topic, one, others[1]) {
+	if !one.listsProducers(topic, one, others[1]) {
 		t.Errorf("in the end there are %v", one.producers(lookupPath(topic)))
 	}
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// Policies are the same by gossip and by an authority, so each is shown in both.
-func TestPolicies(t *testing.T) {
+// Policies work the same with gossip and with a catalog, so both are tested.
+func TestPoliciesAreEnforced(t *testing.T) {
 	t.Parallel()
 	t.Run("by gossip", func(t *testing.T) {
 		t.Parallel()
-		showPolicies(t, startMesh(t, 2))
+		checkPolicies(t, startMesh(t, 2))
 	})
-	t.Run("by an authority", func(t *testing.T) {
+	t.Run("by the catalog", func(t *testing.T) {
 		t.Parallel()
-		showPolicies(t, startCandidates(t, 3, 0))
+		checkPolicies(t, startCandidates(t, 3, 0))
 	})
 }
 
-func showPolicies(t *testing.T, nodes []*process) {
+func checkPolicies(t *testing.T, nodes []*process) {
 	first, last := nodes[0], nodes[len(nodes)-1]
 	setPolicy(t, nodes, "poison*", `{"max-attempts": 2, "dead-letter-topic": "dead"}`)
 	setPolicy(t, nodes, "small", `{"max-depth": 2}`)
@@ -34,11 +34,12 @@ func showPolicies(t *testing.T, nodes []*process) {
 	setPolicy(t, nodes, "known.*", `{"auto-create": false}`)
 	setPolicy(t, nodes, "idle", `{"idle-delete": "200ms"}`)
 
-	showDeadLetter(t, last)
-	showFullQueue(t, last)
-	showTTL(t, last)
-	showAutoCreate(t, first, last)
-	if status, answer := ask(http.MethodPost, last.nsqd("/pub?topic=prompt&defer=2000"), strings.NewReader("x")); status != 400 || !strings.Contains(answer, "max-defer") {
+	checkDeadLetter(t, last)
+	checkFullQueue(t, last)
+	checkTTL(t, last)
+	checkAutoCreate(t, first, last)
+	if status, answer := request(http.MethodPost, last.nsqd("/pub?topic=prompt&defer=2000"), strings.NewReader("x")); status != 400 ||
+		!strings.Contains(answer, "max-defer") {
 		t.Errorf("deferred too long: %d %s", status, answer)
 	}
 	post(t, last.nsqd("/topic/create?topic=idle"), "")
@@ -47,7 +48,7 @@ func showPolicies(t *testing.T, nodes []*process) {
 	post(t, first.nsqd("/policy/delete?pattern=small"), "")
 	waitFor(t, "the end of a policy", func() bool { return !strings.Contains(get(t, last.nsqd("/policy")), `"small"`) })
 	post(t, last.nsqd("/pub?topic=small"), "4")
-	if status, answer := ask(http.MethodPost, first.nsqd("/policy/delete?pattern=small"), nil); status != 404 {
+	if status, answer := request(http.MethodPost, first.nsqd("/policy/delete?pattern=small"), nil); status != 404 {
 		t.Errorf("deleting a policy that is not there: %d %s", status, answer)
 	}
 }
@@ -61,7 +62,7 @@ func setPolicy(t *testing.T, nodes []*process, pattern, settings string) {
 	}
 }
 
-func showDeadLetter(t *testing.T, n *process) {
+func checkDeadLetter(t *testing.T, n *process) {
 	t.Helper()
 	deliveries, dead := make(chan uint16, 10), make(chan string, 10)
 	failing := newConsumer(t, "poison.eu", "c", 1, func(m *nsq.Message) error {
@@ -69,11 +70,11 @@ func showDeadLetter(t *testing.T, n *process) {
 		m.RequeueWithoutBackoff(0)
 		return nil
 	})
-	burials := newConsumer(t, "dead", "c", 1, func(m *nsq.Message) error {
+	deadLetters := newConsumer(t, "dead", "c", 1, func(m *nsq.Message) error {
 		dead <- string(m.Body)
 		return nil
 	})
-	for _, c := range []*nsq.Consumer{failing, burials} {
+	for _, c := range []*nsq.Consumer{failing, deadLetters} {
 		if err := c.ConnectToNSQD(n.addr.TCP); err != nil {
 			t.Fatal(err)
 		}
@@ -83,18 +84,18 @@ func showDeadLetter(t *testing.T, n *process) {
 	}
 	for want := uint16(1); want <= 2; want++ {
 		if got := receive(t, deliveries); got != want {
-			t.Errorf("delivery %d where %d was due", got, want)
+			t.Errorf("got attempt %d, want %d", got, want)
 		}
 	}
 	if body := receive(t, dead); body != "poison" {
-		t.Errorf("the dead-letter topic has %q", body)
+		t.Errorf("got dead letter %q, want poison", body)
 	}
 	if len(deliveries) > 0 {
 		t.Error("delivered more than max-attempts")
 	}
 }
 
-func showFullQueue(t *testing.T, n *process) {
+func checkFullQueue(t *testing.T, n *process) {
 	t.Helper()
 	p := newProducer(t, n.addr.TCP)
 	for _, topic := range []string{"small", "latest"} {
@@ -112,7 +113,8 @@ func showFullQueue(t *testing.T, n *process) {
 	if err := p.Publish("small", []byte("3")); err == nil || !strings.Contains(err.Error(), "channel c of topic small may hold 2 messages (max-depth)") {
 		t.Errorf("published to a full queue: %v", err)
 	}
-	if status, answer := ask(http.MethodPost, n.nsqd("/pub?topic=small"), strings.NewReader("3")); status != 429 || !strings.Contains(answer, "QUEUE_FULL") {
+	if status, answer := request(http.MethodPost, n.nsqd("/pub?topic=small"), strings.NewReader("3")); status != 429 ||
+		!strings.Contains(answer, "QUEUE_FULL") {
 		t.Errorf("published to a full queue by HTTP: %d %s", status, answer)
 	}
 	got := make(chan string, 10)
@@ -130,7 +132,7 @@ func showFullQueue(t *testing.T, n *process) {
 	}
 }
 
-func showTTL(t *testing.T, n *process) {
+func checkTTL(t *testing.T, n *process) {
 	t.Helper()
 	post(t, n.nsqd("/topic/create?topic=fresh"), "")
 	post(t, n.nsqd("/channel/create?topic=fresh&channel=c"), "")
@@ -146,7 +148,7 @@ func showTTL(t *testing.T, n *process) {
 	waitFor(t, "the stale message to go", func() bool { return n.topic("fresh").channel("c").Depth == 0 })
 }
 
-func showAutoCreate(t *testing.T, first, last *process) {
+func checkAutoCreate(t *testing.T, first, last *process) {
 	t.Helper()
 	for _, command := range []string{"SUB known.a c\n", "PUB known.a\n\x00\x00\x00\x01x"} {
 		w := dialWire(t, last.addr.TCP)
@@ -155,17 +157,18 @@ func showAutoCreate(t *testing.T, first, last *process) {
 			t.Errorf("%q is answered by %q", command, answer)
 		}
 	}
-	if status, answer := ask(http.MethodPost, last.nsqd("/pub?topic=known.a"), strings.NewReader("x")); status != 404 || !strings.Contains(answer, "auto-create") {
+	if status, answer := request(http.MethodPost, last.nsqd("/pub?topic=known.a"), strings.NewReader("x")); status != 404 ||
+		!strings.Contains(answer, "auto-create") {
 		t.Errorf("published to an unknown topic by HTTP: %d %s", status, answer)
 	}
 	post(t, first.lookupd("/topic/create?topic=known.a"), "")
-	waitFor(t, "the topic is known", func() bool { return last.knows("known.a") })
+	waitFor(t, "the topic is known", func() bool { return last.knowsTopic("known.a") })
 	if err := newProducer(t, last.addr.TCP).Publish("known.a", []byte("x")); err != nil {
 		t.Errorf("published to a topic that was created: %v", err)
 	}
 }
 
-func TestPoliciesOfAConfigFile(t *testing.T) {
+func TestMeshPolicyOverridesConfigFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "nsqd.cfg")
@@ -177,28 +180,29 @@ func TestPoliciesOfAConfigFile(t *testing.T) {
 	for _, topic := range []string{"t", "free.t"} {
 		post(t, n.nsqd("/pub?topic="+topic), "1")
 	}
-	if status, _ := ask(http.MethodPost, n.nsqd("/pub?topic=t"), strings.NewReader("2")); status != 429 {
-		t.Errorf("a rule of the file does not hold: %d", status)
+	if status, _ := request(http.MethodPost, n.nsqd("/pub?topic=t"), strings.NewReader("2")); status != 429 {
+		t.Errorf("got status %d, want 429 from the config file's policy", status)
 	}
 	post(t, n.nsqd("/pub?topic=free.t"), "2")
 
-	if status, out, errOut := useTool(t, n, "", "policy", "set", "*", "max-depth=2", "message-ttl=1h"); status != 0 {
+	if status, out, errOut := runTool(t, n, "", "policy", "set", "*", "max-depth=2", "message-ttl=1h"); status != 0 {
 		t.Fatalf("policy set: %s%s", out, errOut)
 	}
 	post(t, n.nsqd("/pub?topic=t"), "2")
-	_, out, _ := useTool(t, n, "", "policy", "list", "t")
+	_, out, _ := runTool(t, n, "", "policy", "list", "t")
 	if !strings.Contains(out, "max-depth=2 message-ttl=1h") || strings.Contains(out, "free") {
 		t.Errorf("policy list shows\n%s", out)
 	}
 	n.stop()
 	n.start()
-	if status, _ := ask(http.MethodPost, n.nsqd("/pub?topic=t"), strings.NewReader("3")); status != 429 {
-		t.Errorf("a rule of the mesh does not hold after a restart: %d", status)
+	if status, _ := request(http.MethodPost, n.nsqd("/pub?topic=t"), strings.NewReader("3")); status != 429 {
+		t.Errorf("got status %d after a restart, want 429 from the mesh's policy", status)
 	}
 	for args, want := range map[string]string{
 		"set t max-dept=1": "unknown setting max-dept", "set t": "usage: nsqmesh policy set", "delete nothing": "there is no policy for nothing",
 	} {
-		if status, _, errOut := useTool(t, n, "", append([]string{"policy"}, strings.Fields(args)...)...); status == 0 || !strings.Contains(errOut, want) {
+		if status, _, errOut := runTool(t, n, "", append([]string{"policy"}, strings.Fields(args)...)...); status == 0 ||
+			!strings.Contains(errOut, want) {
 			t.Errorf("policy %s: %d %s", args, status, errOut)
 		}
 	}

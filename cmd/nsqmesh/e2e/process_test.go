@@ -29,7 +29,7 @@ var program = os.Getenv(binaryVariable)
 
 const (
 	binaryVariable = "NSQMESH_TEST_BINARY"
-	// patience is for whatever should take a moment. It ends before the usual timeout of messages, which would hide a loss.
+	// patience limits every wait that should be short. It is below the default message timeout, which would hide a loss.
 	patience = 55 * time.Second
 )
 
@@ -56,7 +56,7 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-// diesWithParent returns what ends a process whose test was cut off and could not stop it, where the system can.
+// diesWithParent returns attributes that kill a process when the test binary dies, on systems that support it.
 func diesWithParent() *syscall.SysProcAttr {
 	attr := new(syscall.SysProcAttr)
 	if linux := reflect.ValueOf(attr).Elem().FieldByName("Pdeathsig"); linux.IsValid() {
@@ -133,7 +133,7 @@ func startNode(t testing.TB, dir string, flags ...string) *process {
 	return p
 }
 
-// start runs the node with its flags and more, of which the last one of a name counts.
+// start runs the node with its flags and more, and waits until it is ready. Of repeated flags the last wins.
 func (p *process) start(more ...string) {
 	p.t.Helper()
 	_ = os.Remove(filepath.Join(p.dir, server.AddressFile)) // that of a killed node
@@ -183,7 +183,7 @@ func (p *process) running() bool {
 	}
 }
 
-// kill is kill -9: the node can do nothing about it.
+// kill sends SIGKILL and waits for the node to exit.
 func (p *process) kill() {
 	p.t.Helper()
 	p.signal(syscall.SIGKILL)
@@ -197,7 +197,7 @@ func (p *process) signal(s syscall.Signal) {
 	}
 }
 
-// hang is SIGSTOP, and returns when the whole node stands still: on a busy machine some of its threads run on for a while.
+// hang sends SIGSTOP and waits until all threads have stopped, which takes a while on a busy machine.
 func (p *process) hang() {
 	p.t.Helper()
 	p.signal(syscall.SIGSTOP)
@@ -211,7 +211,7 @@ func (p *process) hang() {
 	}
 }
 
-// stop is SIGTERM: the node must end by itself, soon and in order. It returns how long that took.
+// stop sends SIGTERM, checks that the node exits cleanly, and returns how long that took.
 func (p *process) stop() time.Duration {
 	p.t.Helper()
 	begin := time.Now()
@@ -231,7 +231,7 @@ func (p *process) await() {
 	select {
 	case <-p.exited:
 	case <-time.After(patience):
-		p.t.Fatal("the node does not end")
+		p.t.Fatal("timed out waiting for the node to exit")
 	}
 }
 
@@ -242,7 +242,7 @@ var anyPorts = []string{
 	"--gossip-address=127.0.0.1:0", "--cluster-address=127.0.0.1:0",
 }
 
-// fixedPorts are for a node that is to come back where it was.
+// fixedPorts returns flags with reserved ports, for a node that must restart on the same addresses.
 func fixedPorts(t testing.TB) (flags []string) {
 	t.Helper()
 	for _, listener := range []string{"tcp", "http", "lookup-tcp", "lookup-http", "gossip", "cluster"} {
@@ -284,14 +284,14 @@ func freePort(t testing.TB) int {
 	}
 }
 
-// end stops what still runs, and tells what the node logged when the test failed.
+// end stops the node if it still runs, and prints its log if the test failed.
 func (p *process) end() {
 	if p.cmd == nil || p.cmd.Process == nil {
 		return
 	}
 	if p.running() {
 		if p.t.Failed() {
-			_, view := ask("GET", p.lookupd("/mesh"), nil)
+			_, view := request("GET", p.lookupd("/mesh"), nil)
 			p.t.Logf("the node in %s sees this mesh:\n%s", p.dir, view)
 		}
 		_ = p.cmd.Process.Signal(syscall.SIGTERM)
@@ -303,12 +303,12 @@ func (p *process) end() {
 		p.t.Error("the node did not end on SIGTERM")
 		<-p.exited
 	}
-	said := p.log.String()
-	if strings.Contains(said, "DATA RACE") || strings.Contains(said, "panic:") {
+	text := p.log.String()
+	if strings.Contains(text, "DATA RACE") || strings.Contains(text, "panic:") {
 		p.t.Error("the node crashed or has a data race")
 	}
 	if p.t.Failed() {
-		p.t.Logf("the node in %s said:\n%s", p.dir, said)
+		p.t.Logf("the node in %s said:\n%s", p.dir, text)
 	}
 }
 
@@ -336,13 +336,13 @@ func (l *processLog) String() string {
 	return string(l.text)
 }
 
-// waitFor polls until it is so, more and more rarely: nodes share the processors with whoever asks them.
-func waitFor(t testing.TB, what string, so func() bool) time.Duration {
+// waitFor polls cond until it is true and returns how long that took. It backs off, because polling takes CPU time from the nodes.
+func waitFor(t testing.TB, what string, cond func() bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
-	for pause := 2 * time.Millisecond; !so(); pause = min(pause*6/5, 30*time.Millisecond) {
+	for pause := 2 * time.Millisecond; !cond(); pause = min(pause*6/5, 30*time.Millisecond) {
 		if time.Since(begin) > patience {
-			t.Fatalf("waited in vain for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 		time.Sleep(pause)
 	}

@@ -17,7 +17,7 @@ import (
 // takeAll takes n messages of a topic with tail, on a channel that stays.
 func takeAll(t testing.TB, node *process, topic string, n int) []string {
 	t.Helper()
-	status, out, errOut := useTool(t, node, "", "tail", "--channel=drain", "-n", strconv.Itoa(n), topic)
+	status, out, errOut := runTool(t, node, "", "tail", "--channel=drain", "-n", strconv.Itoa(n), topic)
 	if status != cli.ExitOK {
 		t.Fatalf("tail ended with %d: %s", status, errOut)
 	}
@@ -29,12 +29,12 @@ func TestPub(t *testing.T) {
 	node := startNode(t, t.TempDir(), "--max-msg-size=1000")
 	t.Run("lines of standard input", func(t *testing.T) {
 		var s tools.PubSummary
-		mustUse(t, node, "one\n\ntwo\nthree", &s, "pub", "--topic=lines")
+		runToolJSON(t, node, "one\n\ntwo\nthree", &s, "pub", "--topic=lines")
 		if s.Messages != 3 || s.Bytes != 11 || s.Empty != 1 || s.MaybeDuplicate != 0 || s.Nodes[node.addr.TCP] != 3 {
-			t.Errorf("%+v", s)
+			t.Errorf("got %+v, want 3 messages of 11 bytes on this node and 1 empty line", s)
 		}
-		if got := takeAll(t, node, "lines", 3); !slices.Equal(got, []string{"one", "two", "three"}) {
-			t.Errorf("got %q", got)
+		if got, want := takeAll(t, node, "lines", 3), []string{"one", "two", "three"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	})
 	t.Run("files, in order, to a node by name", func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestPub(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		status, out, errOut := useTool(t, node, "", "pub", "files", "--nsqd-tcp-address="+node.addr.TCP,
+		status, out, errOut := runTool(t, node, "", "pub", "files", "--nsqd-tcp-address="+node.addr.TCP,
 			filepath.Join(dir, "a"), filepath.Join(dir, "b"))
 		if status != cli.ExitOK || out != "" || !strings.Contains(errOut, "published 6,000 messages") {
 			t.Errorf("ended with %d: %q, %q", status, out, errOut)
@@ -60,23 +60,23 @@ func TestPub(t *testing.T) {
 		}
 	})
 	t.Run("a message that is too large is found among others", func(t *testing.T) {
-		status, _, errOut := useTool(t, node, "1\n2\n"+strings.Repeat("x", 1001)+"\n4\n", "pub", "--topic=large")
+		status, _, errOut := runTool(t, node, "1\n2\n"+strings.Repeat("x", 1001)+"\n4\n", "pub", "--topic=large")
 		if status != cli.ExitFault || !strings.Contains(errOut, "message 3 (1001 B): E_BAD_MESSAGE") || !strings.Contains(errOut, "published 2 messages") {
-			t.Errorf("ended with %d: %s", status, errOut)
+			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
-		if got := takeAll(t, node, "large", 2); !slices.Equal(got, []string{"1", "2"}) {
-			t.Errorf("got %q", got)
+		if got, want := takeAll(t, node, "large", 2), []string{"1", "2"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	})
 	t.Run("a rate", func(t *testing.T) {
 		var s tools.PubSummary
-		mustUse(t, node, strings.Repeat("x\n", 40), &s, "pub", "--topic=slow", "--rate=100")
+		runToolJSON(t, node, strings.Repeat("x\n", 40), &s, "pub", "--topic=slow", "--rate=100")
 		if s.Seconds < 0.3 || s.Seconds > 5 {
 			t.Errorf("40 messages at 100 a second took %v s", s.Seconds)
 		}
 	})
 	t.Run("deferred", func(t *testing.T) {
-		mustUse(t, node, "a\nb\n", new(tools.PubSummary), "pub", "--topic=later", "--defer=1h")
+		runToolJSON(t, node, "a\nb\n", new(tools.PubSummary), "pub", "--topic=later", "--defer=1h")
 		post(t, node.nsqd("/channel/create?topic=later&channel=c"), "")
 		waitFor(t, "two deferred messages", func() bool { return node.topic("later").channel("c").Deferred == 2 })
 	})
@@ -91,7 +91,7 @@ func TestPub(t *testing.T) {
 	})
 }
 
-func TestPubOfAFileThatIsCut(t *testing.T) {
+func TestInterruptedPubReportsFileOffset(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, t.TempDir())
 	file := filepath.Join(t.TempDir(), "file")
@@ -101,7 +101,7 @@ func TestPubOfAFileThatIsCut(t *testing.T) {
 	p := startTool(t, node, "pub", "--topic=file", "--rate=20", file)
 	waitFor(t, "the first message", func() bool { return node.topic("file").MessageCount > 0 })
 	p.signal(syscall.SIGINT)
-	if status := p.status(); status != cli.ExitFault {
+	if status := p.wait(); status != cli.ExitFault {
 		t.Errorf("ended with %d", status)
 	}
 	n := node.topic("file").MessageCount
@@ -114,9 +114,10 @@ func TestPubFailsOver(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	t.Run("from a node that is down", func(t *testing.T) {
-		status, _, errOut := useTool(t, nodes[0], "x\n", "pub", "--topic=down", "--nsqd-tcp-address=127.0.0.1:1", "--nsqd-tcp-address="+nodes[1].addr.TCP)
+		status, _, errOut := runTool(t, nodes[0], "x\n", "pub", "--topic=down", "--nsqd-tcp-address=127.0.0.1:1",
+			"--nsqd-tcp-address="+nodes[1].addr.TCP)
 		if status != cli.ExitOK || !strings.Contains(errOut, "127.0.0.1:1 does not take messages") {
-			t.Errorf("ended with %d: %s", status, errOut)
+			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 		if nodes[1].topic("down").MessageCount != 1 {
 			t.Error("the message is not there")
@@ -124,15 +125,16 @@ func TestPubFailsOver(t *testing.T) {
 	})
 	t.Run("to every node", func(t *testing.T) {
 		var s tools.PubSummary
-		mustUse(t, nodes[0], "x\ny\n", &s, "pub", "--topic=every", "--all", "--nsqd-tcp-address="+nodes[0].addr.TCP, "--nsqd-tcp-address="+nodes[1].addr.TCP)
+		runToolJSON(t, nodes[0], "x\ny\n", &s, "pub", "--topic=every", "--all", "--nsqd-tcp-address="+nodes[0].addr.TCP,
+			"--nsqd-tcp-address="+nodes[1].addr.TCP)
 		if s.Messages != 2 || nodes[0].topic("every").MessageCount != 2 || nodes[1].topic("every").MessageCount != 2 {
-			t.Errorf("%+v", s)
+			t.Errorf("got %+v, want 2 messages, stored on both nodes", s)
 		}
 	})
 	t.Run("when all are down", func(t *testing.T) {
-		status, _, errOut := useTool(t, nodes[0], "x\n", "pub", "--topic=down", "--nsqd-tcp-address=127.0.0.1:1", "--retry=300ms")
+		status, _, errOut := runTool(t, nodes[0], "x\n", "pub", "--topic=down", "--nsqd-tcp-address=127.0.0.1:1", "--retry=300ms")
 		if status != cli.ExitFault || !strings.Contains(errOut, "no node takes messages") || strings.Count(errOut, "does not take") != 1 {
-			t.Errorf("ended with %d: %s", status, errOut)
+			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 	})
 	t.Run("from a node that says nothing any more", func(t *testing.T) {
@@ -145,7 +147,7 @@ func TestPubFailsOver(t *testing.T) {
 		nodes[1].signal(syscall.SIGCONT)
 		p.interrupt()
 		if !strings.Contains(p.err.String(), "published 2 messages") || !strings.Contains(p.err.String(), "up to 1 message may be there twice") {
-			t.Errorf("said %s", p.err.String())
+			t.Errorf("unexpected stderr: %s", p.err.String())
 		}
 	})
 	t.Run("from a node that is killed", func(t *testing.T) {
@@ -162,7 +164,7 @@ func TestPubFailsOver(t *testing.T) {
 			fmt.Fprintf(p.in, "%d\n", i)
 		}
 		p.in.Close()
-		if status := p.status(); status != cli.ExitOK {
+		if status := p.wait(); status != cli.ExitOK {
 			t.Fatalf("ended with %d: %s", status, p.err.String())
 		}
 		if n := nodes[0].topic("killed").MessageCount; taken+n < total/2 || n < total/2 {

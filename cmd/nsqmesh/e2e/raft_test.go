@@ -23,12 +23,12 @@ import (
 
 // raft returns the node's response to /raft.
 func (p *process) raft() (st api.Raft) {
-	_, answer := ask(http.MethodGet, p.lookupd("/raft"), nil)
+	_, answer := request(http.MethodGet, p.lookupd("/raft"), nil)
 	_ = json.Unmarshal([]byte(answer), &st)
 	return st
 }
 
-// startCandidates starts nodes, of which n are candidates for a group of three and the others none.
+// startCandidates starts n candidates for a catalog group of three, and other nodes that are not candidates.
 func startCandidates(t *testing.T, n, others int, flags ...string) []*process {
 	t.Helper()
 	flags = append([]string{"--gossip-profile=local", "--raft-timeout=500ms"}, flags...)
@@ -114,11 +114,12 @@ func TestDeletesAndPausesGoThroughRaft(t *testing.T) {
 		t.Errorf("/mesh of a node that is no candidate: %+v, %v", mesh.Raft, err)
 	}
 	for _, p := range nodes {
-		if told := get(t, p.nsqd("/metrics")); !strings.Contains(told, "\nnsqmesh_raft_has_leader 1\n") || !strings.Contains(told, `nsqmesh_raft_voters{alive="yes"} 3`) {
-			t.Errorf("/metrics of %s does not tell of the group", p.addr.HTTP)
+		if got := get(t, p.nsqd("/metrics")); !strings.Contains(got, "\nnsqmesh_raft_has_leader 1\n") ||
+			!strings.Contains(got, `nsqmesh_raft_voters{alive="yes"} 3`) {
+			t.Errorf("/metrics of %s does not show a leader and 3 live voters", p.addr.HTTP)
 		}
 	}
-	waitFor(t, "the admin API tells the part of each node", func() bool {
+	waitFor(t, "the admin API to show each node's role", func() bool {
 		var view admin.MeshView
 		err := json.Unmarshal([]byte(get(t, "http://"+nodes[3].addr.AdminHTTP+"/api/v1/mesh")), &view)
 		roles := map[string]int{}
@@ -129,32 +130,32 @@ func TestDeletesAndPausesGoThroughRaft(t *testing.T) {
 	})
 }
 
-func TestSleeperDropsWhatWasDeletedMeanwhile(t *testing.T) {
+func TestRestartedNodeAppliesMissedDelete(t *testing.T) {
 	long(t)
 	nodes := startCandidates(t, 3, 1)
-	sleeper := nodes[3]
-	post(t, sleeper.nsqd("/pub?topic=t"), "old")
-	waitFor(t, "others know the topic", func() bool { return nodes[0].names("t", sleeper) })
-	sleeper.stop()
+	offline := nodes[3]
+	post(t, offline.nsqd("/pub?topic=t"), "old")
+	waitFor(t, "others know the topic", func() bool { return nodes[0].listsProducers("t", offline) })
+	offline.stop()
 	waitFor(t, "the topic is known without its producer", func() bool { return strings.Contains(get(t, nodes[0].lookupd("/topics")), `"t"`) })
 	post(t, nodes[0].lookupd("/topic/delete?topic=t"), "")
 	// A publish where the delete is not known yet would be covered by it.
 	waitFor(t, "the delete is known", func() bool { return !strings.Contains(get(t, nodes[1].lookupd("/topics")), `"t"`) })
 	post(t, nodes[1].nsqd("/pub?topic=t"), "new")
-	sleeper.start("--gossip-seed=" + nodes[1].addr.Gossip)
-	waitFor(t, "the old topic is dropped", func() bool { return sleeper.topic("t").Name == "" })
-	waitFor(t, "that is said", func() bool { return strings.Contains(sleeper.log.String(), "applied intent of another node") })
+	offline.start("--gossip-seed=" + nodes[1].addr.Gossip)
+	waitFor(t, "the old topic is dropped", func() bool { return offline.topic("t").Name == "" })
+	waitFor(t, "the log line for the delete", func() bool { return strings.Contains(offline.log.String(), "applied intent of another node") })
 	if got := nodes[1].topic("t"); got.Depth != 1 {
-		t.Errorf("the new topic: %+v", got)
+		t.Errorf("got new topic %+v, want depth 1", got)
 	}
 }
 
-func TestNoQuorumRefusesOnlyWhatIsForAll(t *testing.T) {
+func TestNoQuorumRejectsOnlyCatalogRequests(t *testing.T) {
 	long(t)
 	nodes := startCandidates(t, 3, 1)
 	post(t, nodes[3].nsqd("/pub?topic=t"), "x")
 	post(t, nodes[3].nsqd("/channel/create?topic=t&channel=c"), "")
-	waitFor(t, "the topic is known", func() bool { return nodes[0].names("t", nodes[3]) })
+	waitFor(t, "the topic is known", func() bool { return nodes[0].listsProducers("t", nodes[3]) })
 	traffic := startTraffic(t, nodes[0], nodes[3])
 	if list := get(t, nodes[3].lookupd("/topics?consistent=1")); !strings.Contains(list, `"t"`) {
 		t.Errorf("a consistent read: %s", list)
@@ -163,16 +164,17 @@ func TestNoQuorumRefusesOnlyWhatIsForAll(t *testing.T) {
 	nodes[1].kill()
 	nodes[2].kill()
 	for _, p := range []*process{nodes[0], nodes[3]} {
-		status, answer := ask(http.MethodPost, p.lookupd("/topic/delete?topic=t"), nil)
+		status, answer := request(http.MethodPost, p.lookupd("/topic/delete?topic=t"), nil)
 		if status != http.StatusServiceUnavailable || !strings.Contains(answer, "NO_QUORUM") || !strings.Contains(answer, "not seen: n1 n2") && !strings.Contains(answer, "not seen: n2 n1") {
 			t.Errorf("delete without a quorum: %d %s", status, answer)
 		}
-		if status, answer := ask(http.MethodGet, p.lookupd("/topics?consistent=1"), nil); status != http.StatusServiceUnavailable || !strings.Contains(answer, "NO_QUORUM") {
+		if status, answer := request(http.MethodGet, p.lookupd("/topics?consistent=1"), nil); status != http.StatusServiceUnavailable ||
+			!strings.Contains(answer, "NO_QUORUM") {
 			t.Errorf("a consistent read without a quorum: %d %s", status, answer)
 		}
 		post(t, p.nsqd("/pub?topic=t"), "y")
 		post(t, p.nsqd("/pub?topic=fresh"), "y")
-		if !p.names("t", nodes[0], nodes[3]) && !p.names("t", nodes[3]) {
+		if !p.listsProducers("t", nodes[0], nodes[3]) && !p.listsProducers("t", nodes[3]) {
 			t.Errorf("lookups without a quorum: %v", p.producers(lookupPath("t")))
 		}
 		get(t, p.lookupd("/mesh"))
@@ -181,7 +183,7 @@ func TestNoQuorumRefusesOnlyWhatIsForAll(t *testing.T) {
 		t.Errorf("%.0f messages/s without a quorum, %.0f before", without, before)
 	}
 	if got := takeAll(t, nodes[3], "fresh", 1); got[0] != "y" {
-		t.Errorf("a topic and a channel that came to be without a quorum: %q", got)
+		t.Errorf("a topic and a channel created without a quorum: got %q, want y", got)
 	}
 	post(t, nodes[3].nsqd("/channel/pause?topic=t&channel=c&scope=local"), "")
 	if !nodes[3].topic("t").channel("c").Paused {
@@ -190,12 +192,12 @@ func TestNoQuorumRefusesOnlyWhatIsForAll(t *testing.T) {
 	nodes[1].start("--gossip-seed=" + nodes[0].addr.Gossip)
 	traffic.advance("with a quorum again")
 	waitFor(t, "deletes go on with a quorum", func() bool {
-		status, _ := ask(http.MethodPost, nodes[3].lookupd("/topic/delete?topic=t"), nil)
+		status, _ := request(http.MethodPost, nodes[3].lookupd("/topic/delete?topic=t"), nil)
 		return status == http.StatusOK
 	})
 }
 
-func TestLostMajorityIsRecovered(t *testing.T) {
+func TestLostQuorumIsRecovered(t *testing.T) {
 	long(t)
 	nodes := startCandidates(t, 3, 1)
 	post(t, nodes[3].lookupd("/topic/create?topic=kept"), "")
@@ -208,13 +210,13 @@ func TestLostMajorityIsRecovered(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	status, out, errOut := useTool(t, nodes[3], "", "raft", "recover", "--data-path="+nodes[0].dir)
+	status, out, errOut := runTool(t, nodes[3], "", "raft", "recover", "--data-path="+nodes[0].dir)
 	if status != 0 || !strings.Contains(out, "only voter") {
 		t.Fatalf("recover: %d\n%s%s", status, out, errOut)
 	}
 	nodes[0].start("--gossip-seed=" + nodes[3].addr.Gossip)
 	waitFor(t, "one voter decides", func() bool {
-		status, _ := ask(http.MethodPost, nodes[3].lookupd("/topic/create?topic=new"), nil)
+		status, _ := request(http.MethodPost, nodes[3].lookupd("/topic/create?topic=new"), nil)
 		return status == http.StatusOK
 	})
 	for _, p := range nodes[1:3] {
@@ -239,17 +241,16 @@ func (p *process) server(of string) api.RaftServer {
 	return api.RaftServer{}
 }
 
-// What happens to the machines of a group within a year happens to this one within a minute: a voter is lost and its spare
-// takes over, a disk is replaced, all nodes get new addresses at once. What was agreed outlives all of it, and a node that
-// has nothing to do with raft changes and sees the same as the others throughout.
-func TestGroupOutlivesItsMachines(t *testing.T) {
+// A voter is lost and its spare takes over, a disk is replaced, and all nodes get new addresses at once. The catalog survives all of it, and
+// a node outside the group can change and read it throughout.
+func TestCatalogSurvivesMachineReplacement(t *testing.T) {
 	long(t)
 	nodes := startCandidates(t, 4, 1, "--raft-dead-voter-grace=1s", "--raft-timeout=1s")
 	outside := nodes[4]
 	agree := func(topic string) {
 		t.Helper()
 		waitFor(t, "a change is agreed on", func() bool {
-			status, _ := ask(http.MethodPost, outside.lookupd("/topic/create?topic="+topic), nil)
+			status, _ := request(http.MethodPost, outside.lookupd("/topic/create?topic="+topic), nil)
 			return status == http.StatusOK
 		})
 	}
@@ -300,7 +301,7 @@ func TestGroupOutlivesItsMachines(t *testing.T) {
 	}
 }
 
-// restartAll has all nodes come back where they never were: not one of their old addresses answers.
+// restartAll kills all nodes and starts them on new addresses.
 func restartAll(t *testing.T, nodes []*process) {
 	t.Helper()
 	was := map[string]bool{}
@@ -319,8 +320,7 @@ func restartAll(t *testing.T, nodes []*process) {
 	}
 }
 
-// docs/raft.md, "Turning it on" and "Turning it off", step by step, in a mesh with clients of whom nobody restarts and, where
-// the node does not, nobody reconnects.
+// This follows "Turning it on" and "Turning it off" in docs/raft.md. No client restarts, and none reconnects unless its node restarts.
 func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 	long(t)
 	flags := []string{"--gossip-profile=local", "--raft-timeout=500ms"}
@@ -340,7 +340,7 @@ func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 	post(t, stays.nsqd("/channel/pause?topic=orders&channel=idle"), "")
 	asBefore := func(when string) {
 		t.Helper()
-		clients.goOn()
+		clients.exchangeMessages()
 		for _, p := range nodes {
 			waitFor(t, when+" what was decided before is in force", func() bool {
 				return strings.Contains(get(t, p.lookupd("/topics")), "by-gossip") && p.topic("orders").channel("idle").Paused
@@ -352,13 +352,13 @@ func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 			p.stop()
 			p.start(more...)
 			waitForNodes(t, 4, nodes...)
-			clients.goOn()
+			clients.exchangeMessages()
 		}
 	}
 
 	restart("--raft-bootstrap-expect=3") // "the same option, one after another"
 	waitForGroup(t, 3, 0, nodes...)
-	if status, out, errOut := useTool(t, stays, "", "raft", "status"); status != 0 || !strings.Contains(out, "led by n") {
+	if status, out, errOut := runTool(t, stays, "", "raft", "status"); status != 0 || !strings.Contains(out, "led by n") {
 		t.Errorf("raft status: %d %s%s", status, out, errOut)
 	}
 	asBefore("with raft on,")
@@ -366,7 +366,7 @@ func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 	post(t, stays.lookupd("/topic/create?topic=deleted-by-raft"), "")
 	post(t, stays.lookupd("/topic/delete?topic=deleted-by-raft"), "")
 
-	if status, out, errOut := useTool(t, stays, "", "raft", "off"); status != 0 {
+	if status, out, errOut := runTool(t, stays, "", "raft", "off"); status != 0 {
 		t.Errorf("raft off: %d %s%s", status, out, errOut)
 	}
 	waitFor(t, "all know that gossip decides", func() bool {
@@ -412,8 +412,8 @@ func startClients(t *testing.T, stays *process, others []*process) *steadyClient
 	return c
 }
 
-// goOn publishes and consumes a few messages over the existing connections.
-func (c *steadyClients) goOn() {
+// exchangeMessages publishes and consumes a few messages over the existing connections.
+func (c *steadyClients) exchangeMessages() {
 	c.t.Helper()
 	_ = c.out.SetDeadline(time.Now().Add(patience))
 	_ = c.in.SetDeadline(time.Now().Add(patience))
@@ -434,13 +434,12 @@ func (c *steadyClients) goOn() {
 
 func (c *steadyClients) end() {
 	c.t.Helper()
-	waitFor(c.t, "the consumer that goes by lookups has all", func() bool { return c.tally.first.Load() == int64(c.number) })
+	waitFor(c.t, "the consumer that goes by lookups has all", func() bool { return c.tally.distinct.Load() == int64(c.number) })
 }
 
 var withoutQuorum = flag.Duration("raft-without-quorum", 0, "how long publishing is measured with a quorum, and then without one (0: it is not measured)")
 
-// traffic is messages of one topic that are published at some nodes and consumed from all of them: as fast as they go where
-// that is measured.
+// traffic publishes to one topic on some nodes and consumes from all. With -raft-without-quorum it runs at full speed.
 type traffic struct {
 	t        *testing.T
 	consumed atomic.Int64

@@ -19,9 +19,9 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// What one node is told, all nodes know soon.
+// These tests check that a change on one node soon reaches all others.
 
-func TestANewTopicIsKnownEverywhereInABlink(t *testing.T) {
+func TestNewTopicReachesOtherNodesQuickly(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
 	producer := newProducer(t, nodes[0].addr.TCP)
@@ -35,19 +35,19 @@ func TestANewTopicIsKnownEverywhereInABlink(t *testing.T) {
 		if err := producer.Publish(topic, []byte("x")); err != nil {
 			t.Fatal(err)
 		}
-		waitFor(t, topic+" at node 3", func() bool { return nodes[2].names(topic, nodes[0]) })
+		waitFor(t, topic+" at node 3", func() bool { return nodes[2].listsProducers(topic, nodes[0]) })
 		took = append(took, time.Since(begin))
 	}
 	slices.Sort(took)
 	median := took[len(took)/2]
 	t.Logf("from the first PUB to the other node's /lookup: median %v, worst %v", median, took[len(took)-1])
 	if median > 5*time.Second {
-		t.Errorf("half of the topics took %v", median)
+		t.Errorf("got a median of %v, want at most 5s", median)
 	}
 }
 
-// A watch asks one node again and again who produces a topic, and complains when one is missing that must be there.
-func watch(t testing.TB, asked *process, topic string, always *process) (end func()) {
+// watchProducer polls a node's /lookup for a topic until end is called, and fails the test if the node always is ever missing.
+func watchProducer(t testing.TB, via *process, topic string, always *process) (end func()) {
 	stop := make(chan struct{})
 	var done sync.WaitGroup
 	done.Go(func() {
@@ -58,7 +58,7 @@ func watch(t testing.TB, asked *process, topic string, always *process) (end fun
 				return
 			case <-time.After(2 * time.Millisecond):
 			}
-			if got := asked.producers(lookupPath(topic)); !slices.Contains(got, always.addr.TCP) {
+			if got := via.producers(lookupPath(topic)); !slices.Contains(got, always.addr.TCP) {
 				t.Errorf("%s is missing for a moment in %v", always.addr.TCP, got)
 				<-stop
 				return
@@ -71,7 +71,7 @@ func watch(t testing.TB, asked *process, topic string, always *process) (end fun
 	}
 }
 
-func TestNodesThatComeAndGo(t *testing.T) {
+func TestLookupsFollowNodeRestarts(t *testing.T) {
 	t.Parallel()
 	const topic = "orders"
 	nodes := startMesh(t, 2)
@@ -81,14 +81,14 @@ func TestNodesThatComeAndGo(t *testing.T) {
 	}
 	named := func(by *process, want ...*process) time.Duration {
 		t.Helper()
-		return waitFor(t, "the right producers in /lookup", func() bool { return by.names(topic, want...) })
+		return waitFor(t, "the right producers in /lookup", func() bool { return by.listsProducers(topic, want...) })
 	}
 	for _, n := range nodes {
 		named(n, nodes...)
-		waitFor(t, "the topic's name on disk", func() bool { return n.remembers(topic) })
+		waitFor(t, "the topic's name on disk", func() bool { return n.hasPersisted(topic) })
 	}
 	one, three, two := nodes[0], nodes[1], nodes[2]
-	endWatches := []func(){watch(t, one, topic, three), watch(t, three, topic, one), watch(t, one, topic, one)}
+	endWatches := []func(){watchProducer(t, one, topic, three), watchProducer(t, three, topic, one), watchProducer(t, one, topic, one)}
 
 	two.kill()
 	t.Logf("killed: node 1 drops it after %v", named(one, one, three))
@@ -111,14 +111,14 @@ func TestNodesThatComeAndGo(t *testing.T) {
 	named(two, nodes...)
 	for _, path := range []string{"/nodes", lookupPath(topic), "/topics", "/channels?topic=" + topic} {
 		waitFor(t, "the same answer of all to "+path, func() bool {
-			want := inOrder(t, get(t, one.lookupd(path)))
-			return want == inOrder(t, get(t, two.lookupd(path))) && want == inOrder(t, get(t, three.lookupd(path)))
+			want := sortedAnswer(t, get(t, one.lookupd(path)))
+			return want == sortedAnswer(t, get(t, two.lookupd(path))) && want == sortedAnswer(t, get(t, three.lookupd(path)))
 		})
 	}
 }
 
-// A node that does not run but is still there is found out by its silence.
-func TestANodeThatHangs(t *testing.T) {
+// The other nodes detect a hung process by its silence.
+func TestHungNodeLeavesLookupsAndReturns(t *testing.T) {
 	t.Parallel()
 	const topic = "orders"
 	nodes := startMesh(t, 3)
@@ -128,7 +128,7 @@ func TestANodeThatHangs(t *testing.T) {
 	named := func(want ...*process) (took time.Duration) {
 		t.Helper()
 		for _, by := range nodes[:2] {
-			took += waitFor(t, "the right producers in /lookup", func() bool { return by.names(topic, want...) })
+			took += waitFor(t, "the right producers in /lookup", func() bool { return by.listsProducers(topic, want...) })
 		}
 		return took
 	}
@@ -142,17 +142,17 @@ func TestANodeThatHangs(t *testing.T) {
 	t.Logf("a new topic on another node waits %v for it", time.Since(begin))
 	hung.signal(syscall.SIGCONT)
 	t.Logf("running again: the others name it after %v", named(nodes...))
-	waitFor(t, "the same on the node that hung", func() bool { return hung.names(topic, nodes...) && hung.names("new", nodes[0]) })
+	waitFor(t, "the same on the node that hung", func() bool { return hung.listsProducers(topic, nodes...) && hung.listsProducers("new", nodes[0]) })
 }
 
-// remembers tells whether a node will know the topic after a kill.
-func (p *process) remembers(topic string) bool {
+// hasPersisted reports whether the topic is in the node's nsqd.dat, and so survives a kill.
+func (p *process) hasPersisted(topic string) bool {
 	b, err := os.ReadFile(filepath.Join(p.dir, "nsqd.dat"))
 	return err == nil && strings.Contains(string(b), strconv.Quote(topic))
 }
 
-// inOrder makes answers comparable whose arrays may come in any order.
-func inOrder(t testing.TB, answer string) string {
+// sortedAnswer makes answers comparable whose arrays may come in any order.
+func sortedAnswer(t testing.TB, answer string) string {
 	t.Helper()
 	var lists map[string][]any
 	if err := json.Unmarshal([]byte(answer), &lists); err != nil {
@@ -164,7 +164,7 @@ func inOrder(t testing.TB, answer string) string {
 	return fmt.Sprint(lists)
 }
 
-func TestASeedThatStartsLater(t *testing.T) {
+func TestLateSeedIsFound(t *testing.T) {
 	t.Parallel()
 	port := freePort(t)
 	seed := fmt.Sprintf("localhost:%d", port)
@@ -184,7 +184,7 @@ func TestASeedThatStartsLater(t *testing.T) {
 // The channels of a topic belong to the whole mesh: the first message of a node that never had the topic goes to the
 // channels which consumers have just made on another one, however soon it comes. The node asks the others, who get 250 ms to answer: a
 // publish that took longer on a busy machine proves nothing, and is made again with another topic.
-func TestTheFirstMessageOnANewNodeReachesTheChannelsOfTheOthers(t *testing.T) {
+func TestFirstMessageReachesChannelsCreatedElsewhere(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
 	producer := newProducer(t, nodes[1].addr.TCP)
@@ -217,7 +217,7 @@ func TestTheFirstMessageOnANewNodeReachesTheChannelsOfTheOthers(t *testing.T) {
 	}
 }
 
-// subscribe has made the channel when it returns.
+// subscribe opens a connection and subscribes. The channel exists when it returns.
 func subscribe(t testing.TB, node *process, topic, channel string) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", node.addr.TCP)
@@ -245,7 +245,7 @@ func nextMessage(t testing.TB, conn net.Conn) string {
 	}
 	kind, frame, err := nsq.ReadUnpackedResponse(conn)
 	if err != nil || kind != nsq.FrameTypeMessage {
-		t.Fatalf("instead of a message came %q, %v", frame, err)
+		t.Fatalf("got %q, %v, want a message", frame, err)
 	}
 	m, err := nsq.DecodeMessage(frame)
 	if err != nil {
@@ -255,7 +255,7 @@ func nextMessage(t testing.TB, conn net.Conn) string {
 }
 
 // A topic that is deleted through any node is gone on every node, and a node that was away does not bring it back.
-func TestADeletedTopicStaysDeleted(t *testing.T) {
+func TestDeletedTopicStaysDeleted(t *testing.T) {
 	t.Parallel()
 	const topic = "orders"
 	nodes := startMesh(t, 3)
@@ -265,7 +265,7 @@ func TestADeletedTopicStaysDeleted(t *testing.T) {
 		post(t, n.nsqd("/pub?topic="+topic), "old")
 	}
 	for _, n := range nodes {
-		waitFor(t, "all producers", func() bool { return n.names(topic, nodes...) })
+		waitFor(t, "all producers", func() bool { return n.listsProducers(topic, nodes...) })
 	}
 	away := nodes[1]
 	away.stop()
@@ -273,7 +273,7 @@ func TestADeletedTopicStaysDeleted(t *testing.T) {
 	gone := func(nodes ...*process) {
 		t.Helper()
 		for _, n := range nodes {
-			waitFor(t, "the topic's end", func() bool { return n.topic(topic).Name == "" && !n.knows(topic) })
+			waitFor(t, "the topic to be deleted", func() bool { return n.topic(topic).Name == "" && !n.knowsTopic(topic) })
 		}
 	}
 	gone(nodes[0], nodes[2])
@@ -281,18 +281,18 @@ func TestADeletedTopicStaysDeleted(t *testing.T) {
 	away.start()
 	waitForNodes(t, 3, nodes...)
 	gone(nodes...)
-	// What the node says from now on comes behind all that it said when it came back.
+	// This topic is gossiped after everything that the node sent when it came back.
 	post(t, away.nsqd("/pub?topic=later"), "x")
 	for _, n := range nodes {
-		waitFor(t, "what the node says", func() bool { return n.names("later", away) })
-		if n.knows(topic) || n.topic(topic).Name != "" {
+		waitFor(t, "the later topic", func() bool { return n.listsProducers("later", away) })
+		if n.knowsTopic(topic) || n.topic(topic).Name != "" {
 			t.Error("the node that was away brings the topic back")
 		}
 	}
 
 	post(t, away.nsqd("/pub?topic="+topic), "new")
 	for _, n := range nodes {
-		waitFor(t, "the new topic", func() bool { return n.names(topic, away) })
+		waitFor(t, "the new topic", func() bool { return n.listsProducers(topic, away) })
 	}
 	got := make(chan string, 10)
 	c := newConsumer(t, topic, "billing", 10, func(m *nsq.Message) error {
@@ -303,12 +303,12 @@ func TestADeletedTopicStaysDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if body := receive(t, got); body != "new" {
-		t.Errorf("a consumer of the new topic gets %q", body)
+		t.Errorf("a consumer of the new topic got %q, want new", body)
 	}
 }
 
-// knows tells whether the lookup side has heard of a topic.
-func (p *process) knows(topic string) bool {
+// knowsTopic reports whether the node's lookup API lists a topic.
+func (p *process) knowsTopic(topic string) bool {
 	var all struct{ Topics []string }
 	if err := json.Unmarshal([]byte(get(p.t, p.lookupd("/topics"))), &all); err != nil {
 		p.t.Error(err)
@@ -316,15 +316,15 @@ func (p *process) knows(topic string) bool {
 	return slices.Contains(all.Topics, topic)
 }
 
-// guest registers over protocol V1 as a stock nsqd does with a lookupd.
-type guest struct {
+// registeredNsqd registers over protocol V1 as a stock nsqd does with a lookupd.
+type registeredNsqd struct {
 	t    *testing.T
 	port int // by which lookups tell it from others
 	net.Conn
 }
 
-// register connects to a node, says who it is, and what it has.
-func (g *guest) register(at *process, topic, channel string) {
+// register connects to a node, identifies itself, and registers a topic and a channel.
+func (g *registeredNsqd) register(at *process, topic, channel string) {
 	g.t.Helper()
 	conn, err := net.Dial("tcp", at.addr.LookupTCP)
 	if err != nil {
@@ -339,7 +339,7 @@ func (g *guest) register(at *process, topic, channel string) {
 	g.send("PING\n")
 }
 
-func (g *guest) send(command string) {
+func (g *registeredNsqd) send(command string) {
 	g.t.Helper()
 	if _, err := io.WriteString(g, command); err != nil {
 		g.t.Fatal(err)
@@ -354,20 +354,20 @@ func (g *guest) send(command string) {
 	}
 }
 
-func (g *guest) address() string { return fmt.Sprintf("guest.example:%d", g.port) }
+func (g *registeredNsqd) address() string { return fmt.Sprintf("guest.example:%d", g.port) }
 
-func TestStockNsqdsThatRegisterWithAnyNodeAreKnownToAll(t *testing.T) {
+func TestRegisteredNsqdsAreListedByAllNodes(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
-	var guests []*guest
+	var nsqds []*registeredNsqd
 	for i, n := range nodes {
-		g := &guest{t: t, port: 7000 + 10*i}
+		g := &registeredNsqd{t: t, port: 7000 + 10*i}
 		g.register(n, "shared", fmt.Sprint("channel", i))
-		guests = append(guests, g)
+		nsqds = append(nsqds, g)
 	}
-	shown := func(by []*process, guests ...*guest) func() bool {
+	shown := func(by []*process, nsqds ...*registeredNsqd) func() bool {
 		var want []string
-		for _, g := range guests {
+		for _, g := range nsqds {
 			want = append(want, g.address())
 		}
 		return func() bool {
@@ -377,26 +377,26 @@ func TestStockNsqdsThatRegisterWithAnyNodeAreKnownToAll(t *testing.T) {
 			})
 		}
 	}
-	waitFor(t, "all guests at all nodes", shown(nodes, guests...))
-	if got := nodes[0].look(lookupPath("shared")).Channels; !slices.Equal(got, []string{"channel0", "channel1", "channel2"}) {
-		t.Errorf("channels are %v", got)
+	waitFor(t, "all registered nsqds at all nodes", shown(nodes, nsqds...))
+	if got := nodes[0].queryLookup(lookupPath("shared")).Channels; !slices.Equal(got, []string{"channel0", "channel1", "channel2"}) {
+		t.Errorf("got channels %v, want channel0 to channel2", got)
 	}
 
-	lost, rest := guests[2], nodes[:2]
+	lost, rest := nsqds[2], nodes[:2]
 	nodes[2].kill()
-	waitFor(t, "the guest of the dead node to be gone", shown(rest, guests[:2]...))
+	waitFor(t, "the nsqd of the dead node to be gone", shown(rest, nsqds[:2]...))
 	if _, err := lost.Read(make([]byte, 1)); err == nil {
-		t.Error("its connection lives")
+		t.Error("the connection to the killed node is still open")
 	}
 	lost.register(nodes[0], "shared", "channel2")
-	waitFor(t, "the guest to be back by way of another node", shown(rest, guests...))
+	waitFor(t, "the nsqd to be back by way of another node", shown(rest, nsqds...))
 
 	lost.Close()
-	waitFor(t, "a guest that has left to be gone", shown(rest, guests[:2]...))
+	waitFor(t, "an nsqd that has left to be gone", shown(rest, nsqds[:2]...))
 }
 
 // A node that begins with an empty folder must not make a topic before it has heard which channels there are.
-func TestTheFirstMessageOnANodeWithAnEmptyFolderReachesAllChannels(t *testing.T) {
+func TestFirstMessageOnWipedNodeReachesAllChannels(t *testing.T) {
 	t.Parallel()
 	first := startNode(t, t.TempDir(), fixedPorts(t)...)
 	seed := "--gossip-seed=" + first.addr.Gossip
@@ -416,7 +416,7 @@ func TestTheFirstMessageOnANodeWithAnEmptyFolderReachesAllChannels(t *testing.T)
 		}
 		second.launch(nil)
 		waitFor(t, "the node to take a message", func() bool {
-			status, _ := ask("POST", second.nsqd("/pub?topic=orders"), nil)
+			status, _ := request("POST", second.nsqd("/pub?topic=orders"), nil)
 			if status == 400 { // it serves; an empty message is none
 				post(t, second.nsqd("/pub?topic=orders"), "x")
 			}
@@ -424,12 +424,12 @@ func TestTheFirstMessageOnANodeWithAnEmptyFolderReachesAllChannels(t *testing.T)
 		})
 		c := second.topic("orders").channel("billing")
 		if c.Depth != 1 {
-			t.Errorf("the channel has %d messages", c.Depth)
+			t.Errorf("the channel has %d messages, want 1", c.Depth)
 		}
 	}
 }
 
-// nodeIDs are those of all nodes, as one of them knows them, by TCP port.
+// nodeIDs returns the node id of every member that p knows, by TCP address.
 func (p *process) nodeIDs() map[string]int {
 	p.t.Helper()
 	var answer struct {
@@ -458,7 +458,7 @@ func TestMessageIDsAreUniqueInAMeshOfOneHost(t *testing.T) {
 	given := startNode(t, t.TempDir(), append(fixedPorts(t), seed, fmt.Sprint("--node-id=", had))...)
 	third := startNode(t, t.TempDir(), append(fixedPorts(t), seed)...)
 	nodes := []*process{first, given, third}
-	settled := func() bool {
+	idsUnique := func() bool {
 		ids := third.nodeIDs()
 		different := map[int]bool{}
 		for _, n := range ids {
@@ -466,7 +466,7 @@ func TestMessageIDsAreUniqueInAMeshOfOneHost(t *testing.T) {
 		}
 		return len(ids) == len(nodes) && len(different) == len(nodes) && ids[given.addr.TCP] == had
 	}
-	waitFor(t, "a node id for each", settled)
+	waitFor(t, "a node id for each", idsUnique)
 
 	const messages = 50
 	seen := map[string]string{}
@@ -487,7 +487,7 @@ func TestMessageIDsAreUniqueInAMeshOfOneHost(t *testing.T) {
 	taken := third.nodeIDs()[first.addr.TCP]
 	first.kill()
 	first.start()
-	waitFor(t, "a node id for each", settled)
+	waitFor(t, "a node id for each", idsUnique)
 	if now := third.nodeIDs()[first.addr.TCP]; now != taken {
 		t.Errorf("the node id that was taken, %d, became %d with a restart", taken, now)
 	}

@@ -17,32 +17,32 @@ import (
 
 // arrivals notes which messages came and how long after they were published.
 type arrivals struct {
-	mu    sync.Mutex
-	after map[string]time.Duration
-	twice int
+	mu         sync.Mutex
+	latency    map[string]time.Duration
+	duplicates int
 }
 
 func (a *arrivals) HandleMessage(m *nsq.Message) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if _, again := a.after[string(m.Body)]; again {
-		a.twice++
+	if _, again := a.latency[string(m.Body)]; again {
+		a.duplicates++
 	}
-	a.after[string(m.Body)] = time.Since(time.Unix(0, m.Timestamp))
+	a.latency[string(m.Body)] = time.Since(time.Unix(0, m.Timestamp))
 	return nil
 }
 
 func (a *arrivals) count() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.after)
+	return len(a.latency)
 }
 
 // sorted returns how long the messages took, the quickest first.
 func (a *arrivals) sorted() (all []time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, d := range a.after {
+	for _, d := range a.latency {
 		all = append(all, d)
 	}
 	slices.Sort(all)
@@ -52,7 +52,7 @@ func (a *arrivals) sorted() (all []time.Duration) {
 // consumeDefault consumes as go-nsq does by default: one message at a time for all its connections.
 func consumeDefault(t *testing.T, topic, channel string, connect func(*nsq.Consumer) error) *arrivals {
 	t.Helper()
-	a := &arrivals{after: map[string]time.Duration{}}
+	a := &arrivals{latency: map[string]time.Duration{}}
 	c, err := nsq.NewConsumer(topic, channel, nsq.NewConfig())
 	if err != nil {
 		t.Fatal(err)
@@ -89,14 +89,14 @@ func TestConsumerGetsMessagesOfAllNodes(t *testing.T) {
 			waitFor(t, "all messages", func() bool { return a.count() == n+3 })
 			all := a.sorted()
 			t.Logf("median %v, 90 of 100 %v, slowest %v", all[n/2], all[n*9/10], all[n+2])
-			if a.twice > 0 {
-				t.Errorf("%d messages came twice", a.twice)
+			if a.duplicates > 0 {
+				t.Errorf("got %d duplicates, want none", a.duplicates)
 			}
 		})
 	}
 }
 
-// relayMesh is two nodes: messages are published on the owner, and the consumer knows only the other one.
+// relayMesh starts two nodes. Tests publish on the owner and consume from the other.
 func relayMesh(t *testing.T) (owner, other *process) {
 	t.Helper()
 	quick := "--msg-timeout=2s"
@@ -116,7 +116,7 @@ func postAll(t *testing.T, node *process, topic, prefix string, n int) {
 	post(t, node.nsqd("/mpub?topic="+topic), strings.Join(bodies, "\n"))
 }
 
-func TestRelayedMessagesSurviveTheConsumersNode(t *testing.T) {
+func TestRelayedMessagesSurviveKillOfRelay(t *testing.T) {
 	long(t)
 	owner, other := relayMesh(t)
 	post(t, owner.nsqd("/topic/create?topic=t"), "")
@@ -132,12 +132,12 @@ func TestRelayedMessagesSurviveTheConsumersNode(t *testing.T) {
 	other.kill()
 	a := consumeDefault(t, "t", "c", func(c *nsq.Consumer) error { return c.ConnectToNSQD(owner.addr.TCP) })
 	waitFor(t, "all messages", func() bool { return a.count() == 20 })
-	if a.twice > 0 {
-		t.Errorf("%d messages came twice", a.twice)
+	if a.duplicates > 0 {
+		t.Errorf("got %d duplicates, want none", a.duplicates)
 	}
 }
 
-func TestRelaysGoOnAfterTheOwnerRestarts(t *testing.T) {
+func TestRelaysResumeAfterOwnerRestarts(t *testing.T) {
 	long(t)
 	owner, other := relayMesh(t)
 	a := consumeDefault(t, "t", "c", func(c *nsq.Consumer) error { return c.ConnectToNSQD(other.addr.TCP) })
@@ -209,8 +209,8 @@ func (c *cable) cut(on bool) {
 	c.conns, c.isCut = nil, on
 }
 
-// TestAnswersToRelayedMessagesOutlastACutLink has timeouts that never come, so the owner can only let go of a message by its FIN.
-func TestAnswersToRelayedMessagesOutlastACutLink(t *testing.T) {
+// The message timeout outlasts the test, so only a FIN can remove a message from the owner.
+func TestRelayedFINsSurviveCutLink(t *testing.T) {
 	long(t)
 	const window, all = 5, 20
 	behind := fmt.Sprint("127.0.0.1:", freePort(t))
@@ -218,7 +218,7 @@ func TestAnswersToRelayedMessagesOutlastACutLink(t *testing.T) {
 	other := startNode(t, t.TempDir(), "--msg-timeout=10m")
 	owner := startNode(t, t.TempDir(), "--cluster-address="+behind, "--cluster-advertise="+address, "--gossip-seed="+other.addr.Gossip)
 	waitForNodes(t, 2, owner, other)
-	a, held := &arrivals{after: map[string]time.Duration{}}, make(chan struct{})
+	a, held := &arrivals{latency: map[string]time.Duration{}}, make(chan struct{})
 	release := sync.OnceFunc(func() { close(held) })
 	defer release()
 	c := newConsumer(t, "t", "c", window, func(m *nsq.Message) error { <-held; return a.HandleMessage(m) })
@@ -247,8 +247,8 @@ func TestAnswersToRelayedMessagesOutlastACutLink(t *testing.T) {
 		c := owner.topic("t").Channels[0]
 		return c.Depth+c.InFlight == 0
 	})
-	if a.count() != all || a.twice > 0 {
-		t.Errorf("%d of %d messages came, and %d twice", a.count(), all, a.twice)
+	if a.count() != all || a.duplicates > 0 {
+		t.Errorf("got %d of %d messages and %d duplicates, want all once", a.count(), all, a.duplicates)
 	}
 }
 
@@ -271,7 +271,7 @@ func TestRelayedMessageTimesOutOnce(t *testing.T) {
 		select {
 		case got := <-attempts:
 			if got.Attempts != want+1 {
-				t.Errorf("attempt %d came as %d", want+1, got.Attempts)
+				t.Errorf("got attempt %d, want %d", got.Attempts, want+1)
 			}
 			if want == 0 {
 				defer got.Finish() // or the consumer would wait for it
@@ -286,8 +286,8 @@ func TestRelayedMessageTimesOutOnce(t *testing.T) {
 	})
 }
 
-// TestRelaysUnderLoad has three channels, each with a default consumer that takes one message at a time.
-func TestRelaysUnderLoad(t *testing.T) {
+// TestRelaysDeliverOnceUnderLoad has three channels, each with a default consumer that takes one message at a time.
+func TestRelaysDeliverOnceUnderLoad(t *testing.T) {
 	long(t)
 	nodes := startMesh(t, 3)
 	channels := []string{"c1", "c2", "c3"}
@@ -313,14 +313,14 @@ func TestRelaysUnderLoad(t *testing.T) {
 	publishing.Wait()
 	for i, a := range all {
 		waitFor(t, "all messages of "+channels[i], func() bool { return a.count() == 3*each })
-		if a.twice > 0 {
-			t.Errorf("%d messages of %s came twice", a.twice, channels[i])
+		if a.duplicates > 0 {
+			t.Errorf("got %d duplicates on %s, want none", a.duplicates, channels[i])
 		}
 	}
 }
 
-// TestPublisherNoticesNoDrain: it stays connected to the node that is drained.
-func TestPublisherNoticesNoDrain(t *testing.T) {
+// The publisher stays connected to the node that is drained.
+func TestDrainDoesNotInterruptPublisher(t *testing.T) {
 	long(t)
 	nodes := startMesh(t, 3)
 	source := nodes[2]
@@ -331,7 +331,7 @@ func TestPublisherNoticesNoDrain(t *testing.T) {
 	sent, drained := 0, make(chan struct{})
 	time.AfterFunc(100*time.Millisecond, func() {
 		defer close(drained)
-		if status, out, errOut := useTool(t, nodes[0], "", "drain", "--stay", source.addr.TCP); status != cli.ExitOK {
+		if status, out, errOut := runTool(t, nodes[0], "", "drain", "--stay", source.addr.TCP); status != cli.ExitOK {
 			t.Errorf("drain: %s %s", out, errOut)
 		}
 	})

@@ -86,8 +86,8 @@ func replayAll(t *testing.T, node *process, channel, from string) (answer api.Re
 	return answer
 }
 
-// TestReplay goes back over three nodes, one of which has the topic in two journals, and kills one of them right after the answer.
-func TestReplay(t *testing.T) {
+// The replay spans three nodes, one of which has the topic in two journals. One node is killed right after the answer.
+func TestReplayRewindsChannelOnAllNodes(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 1)
 	for len(nodes) < 3 {
@@ -112,10 +112,10 @@ func TestReplay(t *testing.T) {
 	billing.await(t, "the later messages again", later)
 	answer := replayAll(t, nodes[2], "report", "start")
 	if answer.Again != 450 || len(answer.Nodes) != 3 {
-		t.Errorf("a new channel gets %+v", answer)
+		t.Errorf("got %+v for a new channel, want 450 messages on 3 nodes", answer)
 	}
 	nodes[1].kill()
-	if status, text := ask(http.MethodPost, nodes[0].lookupd("/channel/replay?topic=orders&channel=billing&from=end"), nil); status != 200 ||
+	if status, text := request(http.MethodPost, nodes[0].lookupd("/channel/replay?topic=orders&channel=billing&from=end"), nil); status != 200 ||
 		!strings.Contains(text, "replay again when it is back") {
 		t.Errorf("with a dead node: %d %s", status, text)
 	}
@@ -123,7 +123,7 @@ func TestReplay(t *testing.T) {
 	waitForNodes(t, 3, nodes...)
 	readChannel(t, "report", nodes).await(t, "all messages on a new channel", append(old, later...))
 
-	status, out, errOut := useTool(t, nodes[0], "", "tail", "orders", "--from=start", "--until=0s")
+	status, out, errOut := runTool(t, nodes[0], "", "tail", "orders", "--from=start", "--until=0s")
 	if lines := strings.Fields(out); status != 0 || len(lines) != 450 || !slices.Contains(lines, "later2-99") {
 		t.Errorf("tail printed %d lines and ended with %d: %s", len(lines), status, errOut)
 	}
@@ -133,14 +133,14 @@ func TestReplay(t *testing.T) {
 		"/channel/replay?topic=nope&channel=billing&from=1h":         "TOPIC_NOT_FOUND",
 		"/channel/replay?topic=orders&channel=x%23ephemeral&from=1h": "INVALID_ARG_CHANNEL",
 	} {
-		if _, text := ask(http.MethodPost, nodes[0].nsqd(path), nil); !strings.Contains(text, want) {
-			t.Errorf("%s says %s", path, text)
+		if _, text := request(http.MethodPost, nodes[0].nsqd(path), nil); !strings.Contains(text, want) {
+			t.Errorf("%s: got %s, want %s", path, text, want)
 		}
 	}
 }
 
-// TestReplayThroughATakeover kills the leader of a journal right after the answer: the next one goes on from there.
-func TestReplayThroughATakeover(t *testing.T) {
+// TestReplaySurvivesTakeover kills the leader of a journal right after the answer: the next one goes on from there.
+func TestReplaySurvivesTakeover(t *testing.T) {
 	long(t)
 	r := startReplicas(t)
 	setPolicy(t, r.nodes, "orders", `{"retain": "1h", "replicas": "3"}`)
@@ -190,7 +190,7 @@ func bodies(all []api.KeptMessage) (texts []string) {
 	return texts
 }
 
-func TestAnyNodeShowsTheMessagesOfAll(t *testing.T) {
+func TestAnyNodeListsMessagesOfAllNodes(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
 	setPolicy(t, nodes, "orders", `{"retain": "1h"}`)
@@ -215,7 +215,7 @@ func TestAnyNodeShowsTheMessagesOfAll(t *testing.T) {
 		if got, _ := readHistory(t, nodes[0], url.Values{"topic": {"orders"}, "until": {"0s"}, "scope": {"local"}}); len(got) != own || got[0].Node != nodes[0].addr.TCP {
 			t.Errorf("one node has %+v", got)
 		}
-		status, out, errOut := useTool(t, nodes[2], "", "tail", "orders", "--from=5m", "--until=0s")
+		status, out, errOut := runTool(t, nodes[2], "", "tail", "orders", "--from=5m", "--until=0s")
 		if status != 0 || !slices.Equal(strings.Fields(out), want) {
 			t.Errorf("tail ended with %d and printed %q: %s", status, out, errOut)
 		}
@@ -227,8 +227,8 @@ func TestAnyNodeShowsTheMessagesOfAll(t *testing.T) {
 		"topic=nope": "TOPIC_NOT_FOUND", "topic=orders&from=yore": "INVALID_FROM", "topic=orders&until=yore": "INVALID_UNTIL",
 		"topic=orders&next=1": "INVALID_NEXT", "topic=orders&next=start,end,x": "INVALID_NEXT", "topic=orders&max=0": "INVALID_MAX", "": "MISSING_ARG_TOPIC",
 	} {
-		if _, text := ask(http.MethodGet, nodes[2].nsqd("/messages?"+query), nil); !strings.Contains(text, says) {
-			t.Errorf("/messages?%s says %s", query, text)
+		if _, text := request(http.MethodGet, nodes[2].nsqd("/messages?"+query), nil); !strings.Contains(text, says) {
+			t.Errorf("/messages?%s: got %s, want %s", query, text, says)
 		}
 	}
 	nodes[1].kill()
@@ -236,7 +236,8 @@ func TestAnyNodeShowsTheMessagesOfAll(t *testing.T) {
 	if len(got) != own || missing == "" {
 		t.Errorf("with a dead node: %d messages, missing %q", len(got), missing)
 	}
-	if status, out, errOut := useTool(t, nodes[2], "", "tail", "orders", "--from=5m", "--until=0s"); status == 0 || len(strings.Fields(out)) != own || !strings.Contains(errOut, "did not answer") {
+	if status, out, errOut := runTool(t, nodes[2], "", "tail", "orders", "--from=5m", "--until=0s"); status == 0 ||
+		len(strings.Fields(out)) != own || !strings.Contains(errOut, "did not answer") {
 		t.Errorf("tail ended with %d after %d messages: %s", status, len(strings.Fields(out)), errOut)
 	}
 }
@@ -248,9 +249,9 @@ type rewound struct {
 	tooOld atomic.Int64
 }
 
-// TestTheHistoryDuringATakeover moves a channel and reads messages while the leader of a journal dies or hangs, and publishers and
+// TestHistoryIsCompleteDuringTakeover moves a channel and reads messages while the leader of a journal dies or hangs, and publishers and
 // consumers go on.
-func TestTheHistoryDuringATakeover(t *testing.T) {
+func TestHistoryIsCompleteDuringTakeover(t *testing.T) {
 	long(t)
 	r := startReplicated(t)
 	setPolicy(t, r.nodes, "orders", `{"retain": "1h", "replicas": "3"}`)
@@ -280,34 +281,34 @@ func TestTheHistoryDuringATakeover(t *testing.T) {
 		}
 		return all
 	}
-	replay := func(asked *process, from time.Time) {
+	replay := func(via *process, from time.Time) {
 		t.Helper()
-		replayAll(t, asked, "billing", url.QueryEscape(from.UTC().Format(time.RFC3339Nano)))
+		replayAll(t, via, "billing", url.QueryEscape(from.UTC().Format(time.RFC3339Nano)))
 	}
 	since := int64(math.MaxInt64) // the first message that the channel must have had
 	for i, fault := range []struct {
 		name string
-		do   func(victim, asked *process, from time.Time)
+		do   func(victim, via *process, from time.Time)
 	}{
-		{"killed before", func(victim, asked *process, from time.Time) {
+		{"killed before", func(victim, via *process, from time.Time) {
 			victim.kill()
-			replay(asked, from)
+			replay(via, from)
 		}},
-		{"killed meanwhile", func(victim, asked *process, from time.Time) {
+		{"killed meanwhile", func(victim, via *process, from time.Time) {
 			time.AfterFunc(2*time.Millisecond, func() { victim.signal(syscall.SIGKILL) })
-			replay(asked, from)
+			replay(via, from)
 			victim.await()
 		}},
-		{"killed afterwards", func(victim, asked *process, from time.Time) {
-			replay(asked, from)
+		{"killed afterwards", func(victim, via *process, from time.Time) {
+			replay(via, from)
 			victim.kill()
 		}},
-		{"hung", func(victim, asked *process, from time.Time) {
+		{"hung", func(victim, via *process, from time.Time) {
 			victim.hang()
-			replay(asked, from)
+			replay(via, from)
 		}},
 	} {
-		victim, asked := r.nodes[i%3], r.nodes[(i+1)%3]
+		victim, via := r.nodes[i%3], r.nodes[(i+1)%3]
 		r.load.advance(300)
 		from, first := time.Now(), r.load.next.Load()+int64(len(r.nodes)) // some are on their way
 		r.load.advance(300)
@@ -318,9 +319,9 @@ func TestTheHistoryDuringATakeover(t *testing.T) {
 		since = first
 		again := &rewound{from: from, all: newTally(len(r.load.acked))}
 		now.Store(again)
-		fault.do(victim, asked, from)
+		fault.do(victim, via, from)
 		want := acked(first)
-		history, missing := readHistory(t, asked, url.Values{"topic": {"orders"}, "from": {from.UTC().Format(time.RFC3339Nano)}, "until": {"0s"}})
+		history, missing := readHistory(t, via, url.Values{"topic": {"orders"}, "from": {from.UTC().Format(time.RFC3339Nano)}, "until": {"0s"}})
 		found, ids := map[int]bool{}, map[string]bool{}
 		for j, m := range history {
 			n, _ := strconv.Atoi(*m.Body)

@@ -61,7 +61,7 @@ func startReplicas(t *testing.T, flags ...string) *replicated {
 	}
 	waitForNodes(t, 3, r.nodes...)
 	waitFor(t, "a mesh that takes the policy", func() bool {
-		status, _ := ask(http.MethodPost, r.nodes[0].nsqd("/policy/set?pattern=orders"), strings.NewReader(`{"replicas":"3"}`))
+		status, _ := request(http.MethodPost, r.nodes[0].nsqd("/policy/set?pattern=orders"), strings.NewReader(`{"replicas":"3"}`))
 		return status == http.StatusOK
 	})
 	r.awaitFullGroups()
@@ -70,7 +70,7 @@ func startReplicas(t *testing.T, flags ...string) *replicated {
 
 func (p *process) journals() (all []api.Journal) {
 	var a api.Journals
-	if status, answer := ask(http.MethodGet, p.nsqd("/journals"), nil); status == http.StatusOK {
+	if status, answer := request(http.MethodGet, p.nsqd("/journals"), nil); status == http.StatusOK {
 		if err := json.Unmarshal([]byte(answer), &a); err != nil {
 			p.t.Error(err)
 		}
@@ -99,7 +99,7 @@ func (r *replicated) awaitFullGroups() {
 	})
 }
 
-func TestReplicatedMessagesSurviveTheEndOfTheirNode(t *testing.T) {
+func TestReplicatedMessagesSurviveKillOfOwner(t *testing.T) {
 	t.Parallel()
 	r := startReplicated(t)
 	r.load.advance(300)
@@ -114,7 +114,8 @@ func TestReplicatedMessagesSurviveTheEndOfTheirNode(t *testing.T) {
 	r.nodes[0].kill()
 	r.load.advance(300)
 	status(1, "does not answer")
-	if got, answer := ask(http.MethodPost, r.nodes[1].nsqd("/policy/set?pattern=orders"), strings.NewReader(`{"replicas":"5"}`)); got != http.StatusBadRequest ||
+	if got, answer := request(http.MethodPost, r.nodes[1].nsqd("/policy/set?pattern=orders"),
+		strings.NewReader(`{"replicas":"5"}`)); got != http.StatusBadRequest ||
 		!strings.Contains(answer, "needs 5 nodes") {
 		t.Errorf("more replicas than nodes: %d %s", got, answer)
 	}
@@ -125,14 +126,14 @@ func TestReplicatedMessagesSurviveTheEndOfTheirNode(t *testing.T) {
 func (r *replicated) end() (twice int64) {
 	r.t.Helper()
 	sent, refused := r.load.end()
-	waitFor(r.t, "every acknowledged message", func() bool { return !r.load.missing(r.all) })
-	twice = r.all.again.Load()
-	r.t.Logf("%d acknowledged, %d times another node was tried, %d came twice", sent, refused, twice)
+	waitFor(r.t, "every acknowledged message", func() bool { return !r.load.anyMissing(r.all) })
+	twice = r.all.duplicates.Load()
+	r.t.Logf("%d acknowledged, %d times another node was tried, %d duplicates", sent, refused, twice)
 	return twice
 }
 
-// What the end or a hang of single nodes costs is in TestTheHistoryDuringATakeover.
-func TestReplicatedMessagesSurviveTheEndOfAllNodesAndTheLossOfAMachine(t *testing.T) {
+// TestHistoryIsCompleteDuringTakeover covers the kill or hang of a single node.
+func TestReplicatedMessagesSurviveOutageAndLostMachine(t *testing.T) {
 	long(t)
 	r := startReplicated(t)
 	r.load.advance(300)
@@ -155,7 +156,7 @@ func TestReplicatedMessagesSurviveTheEndOfAllNodesAndTheLossOfAMachine(t *testin
 	lost.kill()
 	r.nodes[2] = startNode(t, t.TempDir(), append(fixedPorts(t), r.seeds...)...)
 	waitFor(t, "the mesh to forget a machine", func() bool {
-		status, _ := ask(http.MethodPost, r.nodes[0].lookupd("/mesh/forget?node="+lost.addr.Gossip), nil)
+		status, _ := request(http.MethodPost, r.nodes[0].lookupd("/mesh/forget?node="+lost.addr.Gossip), nil)
 		return status == http.StatusOK
 	})
 	r.load.advance(300)
@@ -163,7 +164,7 @@ func TestReplicatedMessagesSurviveTheEndOfAllNodesAndTheLossOfAMachine(t *testin
 	r.end()
 }
 
-func TestARollingRestartDeliversReplicatedMessagesOnce(t *testing.T) {
+func TestRollingRestartDeliversReplicatedMessagesOnce(t *testing.T) {
 	long(t)
 	r := startReplicated(t)
 	for _, p := range r.nodes {
@@ -176,11 +177,11 @@ func TestARollingRestartDeliversReplicatedMessagesOnce(t *testing.T) {
 	// A node that is too busy to answer is taken for dead, and then messages may come twice.
 	elects := func(p *process) bool { return strings.Contains(p.log.String(), "this node holds an election") }
 	if n := r.end(); n > 0 && !slices.ContainsFunc(r.nodes, elects) {
-		t.Errorf("%d messages came twice", n)
+		t.Errorf("got %d duplicates, want none", n)
 	}
 }
 
-func TestTheLastCopyIsDelivered(t *testing.T) {
+func TestJournalIsRecoveredFromLastReplica(t *testing.T) {
 	t.Parallel()
 	r := startReplicas(t)
 	post(t, r.nodes[0].nsqd("/topic/create?topic=orders"), "")

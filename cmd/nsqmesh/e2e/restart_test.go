@@ -13,8 +13,8 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// What was there when a node was stopped is there when it starts again, as it was.
-func TestACleanRestartKeepsEverything(t *testing.T) {
+// After a clean stop, a node starts with the same topics, channels and messages.
+func TestCleanRestartKeepsEverything(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string][]string{
 		"messages in memory":     nil,
@@ -32,20 +32,20 @@ func TestACleanRestartKeepsEverything(t *testing.T) {
 			if after := contents(r.node.stats()); after != before {
 				t.Errorf("before:\n%safter:\n%s", before, after)
 			}
-			r.billingGetsTheRest()
-			r.othersGetAll()
+			r.checkBilling()
+			r.checkOtherChannels()
 		})
 	}
 }
 
-// restart is the story of one node with a hundred orders and a deferred one. The channel billing has dealt with some of
+// restart tests one node with a hundred orders and a deferred one. The channel billing has dealt with some of
 // them; the channel audit is paused. There is a topic that is paused and one that has no channel.
 type restart struct {
 	t    testing.TB
 	node *process
 
 	deferred time.Time               // when the deferred order was published
-	requeued map[string]time.Time    // when it was put back, by body
+	requeued map[string]time.Time    // when it was requeued, by body
 	held     map[string]*nsq.Message // in flight when the node stopped, by body
 	finished map[string]bool
 }
@@ -76,7 +76,7 @@ func (r *restart) fill() {
 	}
 }
 
-// work lets billing finish 20 orders, put back 5 and keep 10 until the node has stopped.
+// work lets billing finish 20 orders, requeued 5 and keep 10 until the node has stopped.
 func (r *restart) work() {
 	r.held, r.requeued, r.finished = map[string]*nsq.Message{}, map[string]time.Time{}, map[string]bool{}
 	seen := make(chan *nsq.Message, orders)
@@ -115,7 +115,7 @@ func (r *restart) stop() {
 	}
 }
 
-// contents says what a node has, leaving out who is connected.
+// contents formats a node's topics and channels, without their clients.
 func contents(topics []topicStats) string {
 	var b strings.Builder
 	for _, t := range topics {
@@ -158,7 +158,7 @@ func (r *restart) drain(topic, channel string, n int) map[string]arrival {
 	return all
 }
 
-func (r *restart) billingGetsTheRest() {
+func (r *restart) checkBilling() {
 	due := map[string]time.Time{"deferred": r.deferred.Add(deferral)}
 	for body, at := range r.requeued {
 		due[body] = at.Add(deferral)
@@ -183,7 +183,7 @@ func (r *restart) billingGetsTheRest() {
 	}
 }
 
-func (r *restart) othersGetAll() {
+func (r *restart) checkOtherChannels() {
 	if a := r.node.topic("orders").channel("audit"); a.Depth+a.Deferred != orders+1 {
 		r.t.Errorf("the paused channel has %+v", a)
 	}
@@ -191,7 +191,7 @@ func (r *restart) othersGetAll() {
 	post(r.t, r.node.nsqd("/topic/unpause?topic=paused"), "")
 	for body, m := range r.drain("orders", "audit", orders+1) {
 		if m.Attempts != 1 {
-			r.t.Errorf("order %s comes to audit with attempts %d", body, m.Attempts)
+			r.t.Errorf("order %s reached audit with attempts %d, want 1", body, m.Attempts)
 		}
 	}
 	for topic, n := range map[string]int{"paused": 5, "alone": 7} {
@@ -206,12 +206,12 @@ func (r *restart) othersGetAll() {
 
 // Producers and consumers that go on while their node is stopped and started again, as for an upgrade, lose nothing that
 // was acknowledged. What was not, they publish again.
-func TestARestartUnderLoadLosesNothing(t *testing.T) {
+func TestRestartUnderLoadLosesNothing(t *testing.T) {
 	t.Parallel()
 	const topic, total = "numbers", 30_000
 	node := startNode(t, t.TempDir(), append(fixedPorts(t), "--mem-queue-size=500")...)
 	tally := newTally(total)
-	t.Cleanup(func() { t.Logf("%d deliveries too many, missing %v", tally.again.Load(), tally.missing()) })
+	t.Cleanup(func() { t.Logf("%d duplicates, missing %v", tally.duplicates.Load(), tally.missing()) })
 	consumer := newConsumer(t, topic, "c", 200, tally.handle)
 	if err := consumer.ConnectToNSQD(node.addr.TCP); err != nil {
 		t.Fatal(err)
@@ -235,7 +235,7 @@ func TestARestartUnderLoadLosesNothing(t *testing.T) {
 		return p.do(func(p *nsq.Producer) error { return p.Publish(topic, s.bodies()[0]) })
 	})
 	insist(parts[1], 1, func(s span) error {
-		if status, answer := ask(http.MethodPost, pub, bytes.NewReader(s.bodies()[0])); status != http.StatusOK {
+		if status, answer := request(http.MethodPost, pub, bytes.NewReader(s.bodies()[0])); status != http.StatusOK {
 			return fmt.Errorf("/pub: %d %s", status, answer)
 		}
 		return nil
@@ -245,12 +245,12 @@ func TestARestartUnderLoadLosesNothing(t *testing.T) {
 	})
 
 	for part := range int64(3) {
-		waitFor(t, "messages", func() bool { return tally.first.Load() > (part+1)*total/5 })
+		waitFor(t, "messages", func() bool { return tally.distinct.Load() > (part+1)*total/5 })
 		node.stop()
 		node.start()
 	}
 	publishing.Wait()
-	waitFor(t, "all messages", func() bool { return tally.first.Load() == total })
+	waitFor(t, "all messages", func() bool { return tally.distinct.Load() == total })
 }
 
 func untilAcknowledged(publish func() error) error {

@@ -49,22 +49,22 @@ func TestScreenshots(t *testing.T) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(pictures)) {
 			page.visit(pictures[name])
-			page.take(name + "-" + theme)
+			page.screenshot(name + "-" + theme)
 		}
 	}
-	page.wide(390, 844)
+	page.resize(390, 844)
 	page.visit("/")
-	page.take("phone-dark")
+	page.screenshot("phone-dark")
 }
 
-// take writes what is in the window with few colours, for a page has few.
-func (p *tab) take(name string) {
+// screenshot saves the window as a PNG with a palette, which is enough for these pages.
+func (p *tab) screenshot(name string) {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.ctx, patience)
 	defer cancel()
 	picture, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
 	if err != nil {
-		p.t.Fatalf("take a picture of %s: %v", p.where(), err)
+		p.t.Fatalf("take a picture of %s: %v", p.location(), err)
 	}
 	taken, err := png.Decode(bytes.NewReader(picture))
 	if err != nil {
@@ -79,7 +79,7 @@ func (p *tab) take(name string) {
 	}
 }
 
-// fewColours keeps the 256 colours that are there most.
+// fewColours reduces a picture to its 256 most frequent colours.
 func fewColours(picture image.Image) *image.Paletted {
 	bounds := picture.Bounds()
 	count := map[color.RGBA]int{}

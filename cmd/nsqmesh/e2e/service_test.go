@@ -17,10 +17,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// What a supervisor, a shell or a container does to a node.
+// These tests treat a node as a supervisor, a shell or a container does.
 
 // make run starts a node and prints commands that show it at work. Here the node takes any ports, and the commands those.
-func TestTheStartExampleWorks(t *testing.T) {
+func TestMakeRunExampleWorks(t *testing.T) {
 	t.Parallel()
 	cmd := exec.Command("../../../deploy/run-one", program)
 	cmd.SysProcAttr = diesWithParent()
@@ -53,7 +53,7 @@ func TestTheStartExampleWorks(t *testing.T) {
 			method = "POST"
 		}
 		waitFor(t, "an answer to"+command[0], func() bool { // a lookup knows a new topic a moment later
-			status, answer := ask(method, ports.Replace(command[2]), strings.NewReader(command[1]))
+			status, answer := request(method, ports.Replace(command[2]), strings.NewReader(command[1]))
 			if status == 200 {
 				answers += answer
 			}
@@ -67,7 +67,7 @@ func TestTheStartExampleWorks(t *testing.T) {
 }
 
 // Only a stop ends a node: not a reload without anything to reload, a closed terminal or a reader of the log that is gone.
-func TestOnlyAStopEndsANode(t *testing.T) {
+func TestNodeSurvivesSIGHUPAndClosedLog(t *testing.T) {
 	t.Parallel()
 	read, write, err := os.Pipe()
 	if err != nil {
@@ -99,7 +99,7 @@ func TestOnlyAStopEndsANode(t *testing.T) {
 	}
 }
 
-func TestAStopDuringTheStartIsAStop(t *testing.T) {
+func TestStopDuringStartupExitsCleanly(t *testing.T) {
 	t.Parallel()
 	p := newNode(t, t.TempDir(), "--gossip-seed=127.0.0.1:1")
 	p.launch(nil)
@@ -108,7 +108,7 @@ func TestAStopDuringTheStartIsAStop(t *testing.T) {
 }
 
 // A killed node leaves its Unix sockets behind, and its supervisor starts it again.
-func TestAKilledNodeTakesItsUnixSocketBack(t *testing.T) {
+func TestKilledNodeReusesItsUnixSocket(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	socket := filepath.Join(dir, "nsqd.sock")
@@ -124,12 +124,12 @@ func TestAKilledNodeTakesItsUnixSocketBack(t *testing.T) {
 	first := dialWire(t, socket)
 	first.send("SUB orders billing\n")
 	if answer := first.answer(); answer != "OK" {
-		t.Errorf("the first one answers %q", answer)
+		t.Errorf("the first node answered %q, want OK", answer)
 	}
 }
 
 // Programs that start an nsqd on port 0 read from its log where it listens.
-func TestTheLogNamesPortsLikeStock(t *testing.T) {
+func TestLogShowsPortsLikeStockNsqd(t *testing.T) {
 	t.Parallel()
 	p := startNode(t, t.TempDir())
 	for name, address := range map[string]string{"TCP": p.addr.TCP, "HTTP": p.addr.HTTP} {
@@ -142,7 +142,7 @@ func TestTheLogNamesPortsLikeStock(t *testing.T) {
 }
 
 // Go collects garbage in time only if it knows how much memory its container has.
-func TestGoKnowsTheMemoryLimitOfItsContainer(t *testing.T) {
+func TestMemoryLimitFollowsCgroup(t *testing.T) {
 	const limit = 512 << 20
 	group, file := "/sys/fs/cgroup/memory/nsqmesh-test-"+strconv.Itoa(os.Getpid()), "memory.limit_in_bytes"
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err == nil {
@@ -160,20 +160,20 @@ func TestGoKnowsTheMemoryLimitOfItsContainer(t *testing.T) {
 	p.start()
 	metric := regexp.MustCompile(`(?m)^go_gc_gomemlimit_bytes (\S+)$`).FindStringSubmatch(get(t, p.nsqd("/metrics")))
 	if n, err := strconv.ParseFloat(metric[1], 64); err != nil || n < limit/2 || n >= limit {
-		t.Errorf("Go was told %s bytes of %d", metric[1], limit)
+		t.Errorf("got a Go memory limit of %s bytes, want at least half of %d and less than all", metric[1], limit)
 	}
 	p.stop()
 }
 
 // A node says whether it should get messages, and why not; the command says the same.
-func TestReady(t *testing.T) {
+func TestReadinessFailsOnUnwritableDisk(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, t.TempDir())
-	if status, answer := ask(http.MethodGet, node.nsqd("/health/ready"), nil); status != 200 || !strings.Contains(answer, `"ready"`) {
+	if status, answer := request(http.MethodGet, node.nsqd("/health/ready"), nil); status != 200 || !strings.Contains(answer, `"ready"`) {
 		t.Errorf("got %d %s", status, answer)
 	}
 	address := "--nsqd-http-address=" + node.addr.HTTP
-	if status, out, errOut := useTool(t, node, "", "health", address, "--wait=20s"); status != cli.ExitOK || out != "ready\n" {
+	if status, out, errOut := runTool(t, node, "", "health", address, "--wait=20s"); status != cli.ExitOK || out != "ready\n" {
 		t.Errorf("ended with %d: %s %s", status, out, errOut)
 	}
 	probe := filepath.Join(node.dir, "nsqmesh.probe")
@@ -184,23 +184,23 @@ func TestReady(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitFor(t, "a node that cannot write", func() bool {
-		status, _ := ask(http.MethodGet, node.nsqd("/health/ready"), nil)
+		status, _ := request(http.MethodGet, node.nsqd("/health/ready"), nil)
 		return status == http.StatusServiceUnavailable
 	})
-	status, _, errOut := useTool(t, node, "", "health", address)
+	status, _, errOut := runTool(t, node, "", "health", address)
 	if status != cli.ExitFault || !strings.Contains(errOut, "503 the disk: ") || !strings.Contains(errOut, "is a directory") {
-		t.Errorf("ended with %d: %s", status, errOut)
+		t.Errorf("got exit status %d, stderr: %s", status, errOut)
 	}
-	if status, out, errOut := useTool(t, node, "", "health", address, "--live"); status != cli.ExitOK || out != "live\n" {
+	if status, out, errOut := runTool(t, node, "", "health", address, "--live"); status != cli.ExitOK || out != "live\n" {
 		t.Errorf("ended with %d: %s %s", status, out, errOut)
 	}
-	if status, answer := ask(http.MethodGet, node.nsqd("/metrics"), nil); !strings.Contains(answer, "\nnsqmesh_ready 0\n") {
+	if status, answer := request(http.MethodGet, node.nsqd("/metrics"), nil); !strings.Contains(answer, "\nnsqmesh_ready 0\n") {
 		t.Errorf("metrics do not say so: %d %.200s", status, answer)
 	}
 }
 
-// What a node does shows in its metrics, and what all nodes are in those of each.
-func TestMetricsOfAMesh(t *testing.T) {
+// A node's metrics show its own activity and the state of the mesh.
+func TestMetricsCoverNodeAndMesh(t *testing.T) {
 	t.Parallel()
 	first := startNode(t, t.TempDir(), "--node-name=first")
 	second := startNode(t, t.TempDir(), "--gossip-seed="+first.addr.Gossip, "--metrics-max-queues=2")
@@ -218,7 +218,7 @@ func TestMetricsOfAMesh(t *testing.T) {
 	}
 	var missing string
 	waitFor(t, "all metrics", func() bool {
-		_, answer := ask(http.MethodGet, second.nsqd("/metrics"), nil)
+		_, answer := request(http.MethodGet, second.nsqd("/metrics"), nil)
 		for _, missing = range all {
 			if !strings.Contains(answer, "\n"+missing) {
 				t.Logf("not yet: %s", missing)

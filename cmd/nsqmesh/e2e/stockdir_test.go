@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// The data directory of a stock nsqd, written and read here byte by byte as a stock nsqd does, by nothing of ours.
+// These tests write and read the data directory of a stock nsqd byte by byte, without any nsqmesh code.
 
 // stockQueue is a disk queue: the records of each of its files, and what its meta file says.
 type stockQueue struct {
@@ -65,8 +65,8 @@ const stockMetadata = `{"topics":[` +
 	`{"name":"alone","paused":false,"channels":null}` +
 	`],"version":"1.2.1"}`
 
-// stockDirectory is one that was left by a stock nsqd: a queue over three files of which two messages have been read, one
-// that was not synced when the nsqd was killed, and what waited in topics. Leavings are nobody's concern.
+// stockDirectory creates a directory as a stock nsqd leaves it: a queue of three files with two messages read, a queue that was not synced
+// before a kill, topic queues, and stray files that a node must ignore.
 func stockDirectory(t *testing.T) string {
 	dir := t.TempDir()
 	writeFixture(t, dir, "nsqd.dat", []byte(stockMetadata))
@@ -75,19 +75,19 @@ func stockDirectory(t *testing.T) string {
 	stockQueue{[][]wireMessage{stockMessages(30, 34, 0)}, "4\n0,0\n0,128\n"}.write(t, dir, "held")
 	stockQueue{[][]wireMessage{stockMessages(40, 43, 0)}, "3\n0,0\n0,96\n"}.write(t, dir, "alone")
 	stockQueue{[][]wireMessage{stockMessages(50, 52, 0)}, "2\n0,0\n0,64\n"}.write(t, dir, "unnamed")
-	for name, content := range leavings {
+	for name, content := range strayFiles {
 		writeFixture(t, dir, name, []byte(content))
 	}
 	writeFixture(t, dir, "nsqd.dat.4711.tmp", []byte(`{"topics":[{"na`)) // a write that was cut off
 	return dir
 }
 
-var leavings = map[string]string{
+var strayFiles = map[string]string{
 	"orders:billing.diskqueue.000000.dat.bad": "rubbish",
 	"nsqd.617.dat": "of a nsqd long ago",
 }
 
-func TestADirectoryOfAStockNsqd(t *testing.T) {
+func TestDataDirectoryIsCompatibleWithStockNsqd(t *testing.T) {
 	t.Parallel()
 	dir := stockDirectory(t)
 	node := startNode(t, dir, "--gossip-address=")
@@ -129,7 +129,7 @@ topic orders: 0 messages, paused false
 		t.Errorf("topic alone holds %+v", all)
 	}
 	wantMetadata(t, dir)
-	for name, content := range leavings {
+	for name, content := range strayFiles {
 		if b, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(b) != content {
 			t.Errorf("%s: %q, %v", name, b, err)
 		}
@@ -145,7 +145,7 @@ func wantDelivered(t *testing.T, got, want []wireMessage) {
 	}
 }
 
-// wantStock compares what a stock nsqd would find, in any order: a stop appends what was in flight in none.
+// wantStock checks the messages that a stock nsqd would find. It ignores their order, because a stop appends those in flight in any order.
 func wantStock(t *testing.T, dir, name string, want ...wireMessage) {
 	t.Helper()
 	byID := func(a, b wireMessage) int { return slices.Compare([]byte(a.id), []byte(b.id)) }
@@ -189,7 +189,7 @@ func readRecords(t *testing.T, name string, content []byte) (all []wireMessage) 
 	t.Helper()
 	for len(content) > 0 {
 		if len(content) < 4+26 || int(binary.BigEndian.Uint32(content)) > len(content)-4 {
-			t.Fatalf("%s has a record that is none: %x", name, content)
+			t.Fatalf("%s has an invalid record: %x", name, content)
 		}
 		end := 4 + int(binary.BigEndian.Uint32(content))
 		all = append(all, parseMessage(content[4:end]))

@@ -32,7 +32,7 @@ func TestTail(t *testing.T) {
 		post(t, nodes[0].nsqd("/topic/create?topic=ten"), "")
 		post(t, nodes[0].nsqd("/channel/create?topic=ten&channel=c"), "")
 		post(t, nodes[0].nsqd("/mpub?topic=ten"), "0\n1\n2\n3\n4\n5\n6\n7\n8\n9")
-		status, out, errOut := useTool(t, nodes[1], "", "tail", "--channel=c", "-n", "3", "--print-topic", "ten")
+		status, out, errOut := runTool(t, nodes[1], "", "tail", "--channel=c", "-n", "3", "--print-topic", "ten")
 		if status != cli.ExitOK || out != "ten | 0\nten | 1\nten | 2\n" {
 			t.Errorf("ended with %d, printed %q; %s", status, out, errOut)
 		}
@@ -46,9 +46,9 @@ func TestTail(t *testing.T) {
 			post(t, nodes[0].nsqd("/pub?topic=bytes"), body)
 		}
 		begin := time.Now().Add(-time.Minute)
-		status, out, errOut := useTool(t, nodes[1], "", "tail", "-n", "2", "--output=json", "--nsqd-tcp-address="+nodes[0].addr.TCP, "bytes")
+		status, out, errOut := runTool(t, nodes[1], "", "tail", "-n", "2", "--output=json", "--nsqd-tcp-address="+nodes[0].addr.TCP, "bytes")
 		if status != cli.ExitOK {
-			t.Fatalf("ended with %d: %s", status, errOut)
+			t.Fatalf("got exit status %d, stderr: %s", status, errOut)
 		}
 		for i, line := range strings.Split(strings.TrimSuffix(out, "\n"), "\n") {
 			var m struct {
@@ -62,10 +62,10 @@ func TestTail(t *testing.T) {
 				t.Fatal(err)
 			}
 			if m.Topic != "bytes" || len(m.ID) != 16 || m.Attempts != 1 || m.Node != nodes[0].addr.TCP || m.Timestamp.Before(begin) {
-				t.Errorf("%+v", m)
+				t.Errorf("got %+v, want a recent first attempt on topic bytes from the first node", m)
 			}
 			if i == 0 && (m.Body == nil || *m.Body != "text ü \"" || m.Base64 != nil) || i == 1 && (m.Body != nil || string(m.Base64) != "\xff\x00") {
-				t.Errorf("%s", line)
+				t.Errorf("got %s, want text in body and binary data in body_base64", line)
 			}
 		}
 	})

@@ -17,7 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// archived are the lines of all files of a folder, in order.
+// archived returns the sorted lines of all files in a directory.
 func archived(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	for _, name := range filesIn(t, dir) {
@@ -89,15 +89,15 @@ func TestToFile(t *testing.T) {
 		}
 		p.interrupt()
 		if got := archived(t, dir); !slices.Equal(got, want) {
-			t.Errorf("%d lines in files", len(got))
+			t.Errorf("got %d lines in files, want the %d published", len(got), len(want))
 		}
 		waitFor(t, "all to be finished", func() bool { s := state("safe"); return s.Depth+s.InFlight+s.Deferred == 0 })
 		names := filesIn(t, dir)
 		if len(names) != 1 || !regexp.MustCompile(`^safe\.h\.\d{4}-\d\d-\d\d_\d\d\.log$`).MatchString(names[0]) {
-			t.Errorf("files %q", names)
+			t.Errorf("got files %q, want one named safe.h.DATE_HOUR.log", names)
 		}
 		if !strings.Contains(p.err.String(), "archived 1,000 messages of 1 topic in 1 file") {
-			t.Errorf("said %s", p.err.String())
+			t.Errorf("unexpected stderr: %s", p.err.String())
 		}
 	})
 	t.Run("a kill loses nothing", func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestToFile(t *testing.T) {
 		p := start(t, dir, args...)
 		waitFor(t, "some to be finished", func() bool { s := state("killed"); return s.Clients == 1 && s.Depth < 3500 })
 		p.signal(syscall.SIGKILL)
-		p.status()
+		p.wait()
 		p = start(t, dir, append(args, "--sync-interval=50ms")...)
 		waitFor(t, "all to be finished", func() bool {
 			if got("killed") != 5000 {
@@ -144,13 +144,13 @@ func TestToFile(t *testing.T) {
 		p.interrupt()
 		names, year := filesIn(t, dir), time.Now().Format("2006")
 		if len(names) != 7 || names[0] != "rotated/"+year+"-000000" || names[6] != "rotated/"+year+"-000006" {
-			t.Errorf("files %q", names)
+			t.Errorf("got files %q, want revisions 000000 to 000006", names)
 		}
 		if got := archived(t, dir); !slices.Equal(got, want) || len(filesIn(t, work)) > 0 {
 			t.Errorf("%d lines; left behind: %v", len(got), filesIn(t, work))
 		}
 		if !strings.Contains(p.out.String(), `"messages":1000,"files":7,"topics":{"rotated":1000}`) {
-			t.Errorf("printed %s", p.out.String())
+			t.Errorf("unexpected stdout: %s", p.out.String())
 		}
 	})
 	t.Run("SIGHUP closes files", func(t *testing.T) {
@@ -171,7 +171,7 @@ func TestToFile(t *testing.T) {
 		post(t, node.nsqd("/pub?topic=moved"), "next")
 		waitFor(t, "a file of the same name", func() bool { return len(filesIn(t, dir)) == 2 })
 		p.interrupt()
-		holds(t, filepath.Join(dir, filesIn(t, dir)[0]), "next\n")
+		checkFileContent(t, filepath.Join(dir, filesIn(t, dir)[0]), "next\n")
 	})
 	t.Run("topics by pattern, also those that come later", func(t *testing.T) {
 		dir := t.TempDir()
@@ -202,7 +202,7 @@ func TestToFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := start(t, dir, "--topic=lost", "--filename-format=<TOPIC>/log")
-		if status := p.status(); status != cli.ExitFault || !strings.Contains(p.err.String(), "archive topic lost") {
+		if status := p.wait(); status != cli.ExitFault || !strings.Contains(p.err.String(), "archive topic lost") {
 			t.Errorf("ended with %d: %s", status, p.err.String())
 		}
 		if s := state("lost"); s.Depth+s.InFlight != 1 {
@@ -211,7 +211,7 @@ func TestToFile(t *testing.T) {
 	})
 }
 
-// readableGzip is all up to where a kill has cut the file off.
+// readableGzip returns the content of a gzip file, up to where a kill has cut it off.
 func readableGzip(t *testing.T, path string) string {
 	t.Helper()
 	f, err := os.Open(path)
@@ -244,10 +244,10 @@ func filesIn(t *testing.T, dir string) (all []string) {
 	return all
 }
 
-func holds(t *testing.T, path, want string) {
+func checkFileContent(t *testing.T, path, want string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil || string(b) != want {
-		t.Errorf("%s holds %q, %v", path, b, err)
+		t.Errorf("%s holds %q, %v, want %q", path, b, err, want)
 	}
 }

@@ -38,14 +38,14 @@ func (s *httpSink) requests() []string {
 	return slices.Sorted(slices.Values(s.got))
 }
 
-func (s *httpSink) answer(status int) {
+func (s *httpSink) setStatus(status int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status = status
 }
 
-// soon are options of go-nsq with which a test does not wait.
-var soon = []string{
+// fastConsumerFlags shortens go-nsq's poll interval, requeue delay and backoff.
+var fastConsumerFlags = []string{
 	"--consumer-opt=lookupd_poll_interval,50ms", "--consumer-opt=lookupd_poll_jitter,0",
 	"--consumer-opt=default_requeue_delay,50ms", "--consumer-opt=backoff_multiplier,10ms",
 }
@@ -64,7 +64,7 @@ func TestToHTTP(t *testing.T) {
 		post(t, node.nsqd("/topic/create?topic="+topic), "")
 		post(t, node.nsqd("/channel/create?topic="+topic+"&channel=nsq_to_http"), "")
 		post(t, node.nsqd("/mpub?topic="+topic), "a&b\nc d")
-		return startTool(t, node, slices.Concat([]string{"to-http", "--topic=" + topic, "--output=json"}, soon, args)...)
+		return startTool(t, node, slices.Concat([]string{"to-http", "--topic=" + topic, "--output=json"}, fastConsumerFlags, args)...)
 	}
 	t.Run("POST", func(t *testing.T) {
 		sink := newSink(t, 204)
@@ -73,10 +73,10 @@ func TestToHTTP(t *testing.T) {
 		p.interrupt()
 		want := []string{"POST /in?x=1 [text/plain] [s:1] a&b", "POST /in?x=1 [text/plain] [s:1] c d"}
 		if got := sink.requests(); !slices.Equal(got, want) {
-			t.Errorf("got %q", got)
+			t.Errorf("got %q, want %q", got, want)
 		}
 		if !strings.HasPrefix(p.out.String(), `{"delivered":2,"dropped":0,"requeued":0,`) {
-			t.Errorf("printed %s", p.out.String())
+			t.Errorf("unexpected stdout: %s", p.out.String())
 		}
 	})
 	t.Run("GET", func(t *testing.T) {
@@ -85,21 +85,21 @@ func TestToHTTP(t *testing.T) {
 		waitFor(t, "all to be delivered", done("get"))
 		p.interrupt()
 		if got := sink.requests(); !slices.Equal(got, []string{"GET /100%25/in?m=a%26b&x=1 [] [] ", "GET /100%25/in?m=c+d&x=1 [] [] "}) {
-			t.Errorf("got %q", got)
+			t.Errorf("got %q, want two GETs with the escaped messages", got)
 		}
 	})
-	t.Run("what fails comes again", func(t *testing.T) {
+	t.Run("a failed message is retried", func(t *testing.T) {
 		sink := newSink(t, 500)
 		p := start(t, "again", "--post="+sink.URL)
 		waitFor(t, "more attempts than messages", func() bool { return len(sink.requests()) > 3 })
 		if done("again")() {
 			t.Error("messages that failed are gone")
 		}
-		sink.answer(200)
+		sink.setStatus(200)
 		waitFor(t, "all to be delivered", done("again"))
 		p.interrupt()
 		if !strings.Contains(p.err.String(), sink.URL+": POST answers 500") || strings.Count(p.err.String(), "answers 500") > 2 {
-			t.Errorf("said %s", p.err.String())
+			t.Errorf("unexpected stderr: %s", p.err.String())
 		}
 	})
 	t.Run("to another server when one fails", func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestToHTTP(t *testing.T) {
 			t.Errorf("good got %q, bad got %q", good.requests(), bad.requests())
 		}
 		if !strings.Contains(p.err.String(), "finished 2 - 99th: ") {
-			t.Errorf("said %s", p.err.String())
+			t.Errorf("unexpected stderr: %s", p.err.String())
 		}
 	})
 	t.Run("a sample of none", func(t *testing.T) {

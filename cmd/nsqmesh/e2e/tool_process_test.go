@@ -67,8 +67,8 @@ func (p *toolProcess) signal(s syscall.Signal) {
 	}
 }
 
-// status waits for the end.
-func (p *toolProcess) status() int {
+// wait waits for the tool to exit and returns its exit status.
+func (p *toolProcess) wait() int {
 	p.t.Helper()
 	select {
 	case <-p.exited:
@@ -78,31 +78,31 @@ func (p *toolProcess) status() int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// interrupt is Ctrl-C, after which a tool must end well.
+// interrupt sends SIGINT and checks that the tool exits with status 0.
 func (p *toolProcess) interrupt() {
 	p.t.Helper()
 	p.signal(syscall.SIGINT)
-	if status := p.status(); status != cli.ExitOK {
+	if status := p.wait(); status != cli.ExitOK {
 		p.t.Fatalf("%v ended with %d on Ctrl-C: %s", p.cmd.Args[1:], status, p.err.String())
 	}
 }
 
-// useTool runs a tool to its end.
-func useTool(t testing.TB, node *process, in string, args ...string) (status int, out, errOut string) {
+// runTool runs a tool to its end.
+func runTool(t testing.TB, node *process, in string, args ...string) (status int, out, errOut string) {
 	t.Helper()
 	p := startTool(t, node, args...)
 	if _, err := io.WriteString(p.in, in); err != nil && !strings.Contains(err.Error(), "pipe") {
 		t.Fatal(err)
 	}
 	p.in.Close()
-	status = p.status()
+	status = p.wait()
 	return status, p.out.String(), p.err.String()
 }
 
-// mustUse is useTool for what has to work, with its output as JSON.
-func mustUse(t testing.TB, node *process, in string, into any, args ...string) {
+// runToolJSON runs a tool that must succeed, and decodes its JSON output.
+func runToolJSON(t testing.TB, node *process, in string, into any, args ...string) {
 	t.Helper()
-	status, out, errOut := useTool(t, node, in, append(args, "--output=json")...)
+	status, out, errOut := runTool(t, node, in, append(args, "--output=json")...)
 	if status != cli.ExitOK {
 		t.Fatalf("%v ended with %d: %s", args, status, errOut)
 	}

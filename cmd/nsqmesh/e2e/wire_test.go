@@ -69,7 +69,7 @@ type wireMessage struct {
 	id, body  string
 }
 
-// message skips what is no message.
+// message returns the next message and skips responses. An error frame fails the test.
 func (w *wire) message() wireMessage {
 	w.t.Helper()
 	for {
@@ -99,7 +99,7 @@ func (w *wire) messages(n int) (all []wireMessage) {
 	return all
 }
 
-// answer is the next frame but heartbeats and messages, with its error code if it is an error.
+// answer returns the next response or error, and skips heartbeats and messages.
 func (w *wire) answer() string {
 	w.t.Helper()
 	for {
