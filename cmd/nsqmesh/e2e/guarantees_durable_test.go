@@ -202,7 +202,7 @@ func TestFullDiskRejectsDurableMessagesAndRecovers(t *testing.T) {
 	post(t, node.nsqd("/pub?topic=orders"), "again")
 }
 
-// smallDisk is a folder with no more room than that.
+// smallDisk mounts a tmpfs of the given size and returns its path. It skips the test if it cannot, as without root.
 func smallDisk(t *testing.T, size string) string {
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", dir).CombinedOutput(); err != nil {

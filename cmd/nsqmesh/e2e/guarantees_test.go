@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -326,23 +325,10 @@ func published(from, to int) (bodies []string) {
 	return bodies
 }
 
-// fullDisk is a folder with no more room than a megabyte.
-func fullDisk(t *testing.T) string {
-	if os.Geteuid() != 0 {
-		t.Skip("only root may make a small disk")
-	}
-	dir := t.TempDir()
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", dir).CombinedOutput(); err != nil {
-		t.Skipf("cannot mount a tmpfs: %v: %s", err, out)
-	}
-	t.Cleanup(func() { mustRun(t, exec.Command("umount", dir)) })
-	return dir
-}
-
 // On a full disk publishers get an error, all acknowledged messages are delivered, and publishing resumes when there is space.
 func TestFullDiskLosesNothing(t *testing.T) {
 	t.Parallel()
-	node := startNode(t, fullDisk(t), "--mem-queue-size=10", "--gossip-address=")
+	node := startNode(t, smallDisk(t, "1m"), "--mem-queue-size=10", "--gossip-address=")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
 	post(t, node.nsqd("/channel/create?topic=orders&channel=c"), "")
 	padding := strings.Repeat(" ", 5000)
@@ -420,7 +406,7 @@ func TestLateDeleteRemovesNewerMessagesToo(t *testing.T) {
 // there is space to start.
 func TestStopOnFullDiskReportsFailure(t *testing.T) {
 	t.Parallel()
-	disk := fullDisk(t)
+	disk := smallDisk(t, "1m")
 	others := filepath.Join(disk, "others")
 	if err := os.WriteFile(others, make([]byte, 100_000), 0o600); err != nil {
 		t.Fatal(err)

@@ -309,11 +309,7 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 
 // knowsTopic reports whether the node's lookup API lists a topic.
 func (p *process) knowsTopic(topic string) bool {
-	var all struct{ Topics []string }
-	if err := json.Unmarshal([]byte(get(p.t, p.lookupd("/topics"))), &all); err != nil {
-		p.t.Error(err)
-	}
-	return slices.Contains(all.Topics, topic)
+	return slices.Contains(p.topics(), topic)
 }
 
 // registeredNsqd registers over protocol V1 as a stock nsqd does with a lookupd.
