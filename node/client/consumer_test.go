@@ -372,8 +372,7 @@ func TestNodeUnknownToOneStockLookupdStaysConnected(t *testing.T) {
 		<-reported
 		x.expect("SUB")
 		x.ok()
-		for x.line() != "" {
-		}
+		x.expect("CLS")
 	})
 	node := watch.Node{BroadcastAddress: "127.0.0.1", TCPPort: s.Addr().(*net.TCPAddr).Port}
 	c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error { return nil }), 1)
@@ -395,5 +394,4 @@ func TestNodeUnknownToOneStockLookupdStaysConnected(t *testing.T) {
 	if l.ctx.Err() != nil {
 		t.Error("the link was ended, want it to stay")
 	}
-	_ = c.DisconnectFromNSQD(s.address())
 }
