@@ -129,8 +129,8 @@ func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
 	if j.damaged.Load() != 1 {
 		t.Errorf("got %d damaged entries, want 1", j.damaged.Load())
 	}
-	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 3); !slices.Equal(got, []string{"second", "third", "fifth"}) {
-		t.Errorf("got %q, want second, third and fifth", got)
+	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 4); !slices.Equal(got, []string{"second", "third", "fifth", "sixth"}) {
+		t.Errorf("got %q, want second, third, fifth and sixth", got)
 	}
 }
 

@@ -400,8 +400,8 @@ type outlet struct {
 	asked     atomic.Bool  // Unserved was called since run last checked
 	running   atomic.Bool
 
-	mu        sync.Mutex        // above the locks of queues
-	consumers []*remoteConsumer // nearest first
+	mu        sync.Mutex // above the locks of queues
+	consumers []*remoteConsumer
 }
 
 // joinOutlet adds a remote consumer to the channel's outlet, which it creates if it is missing.

@@ -341,10 +341,10 @@ func TestStoppingNodeTransfersLeadership(t *testing.T) {
 		if l := w.leaders()[id]; l != "b" && l != "c" {
 			t.Errorf("got leader %q, want b or c", l)
 		}
+		w.kill("a")
 		w.kill("b")
-		w.kill("c")
 		begin := time.Now()
-		w.nodes["a"].replicas.Yield(t.Context())
+		w.nodes["c"].replicas.Yield(t.Context()) // it still leads its own journal
 		if time.Since(begin) > time.Second {
 			t.Error("Yield waited for dead nodes")
 		}

@@ -1,9 +1,11 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +16,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // These tests use the admin pages of a busy mesh in a browser.
@@ -164,8 +167,27 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	confirm("Tombstone", "Tombstone", func() bool { return s.nodes[0].listsProducers("reports") })
 	page.visit("/topics/reports")
 	confirm("Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].listsProducers("reports", s.nodes[1]) })
+	consumers := func() (addresses []string) {
+		for _, n := range s.nodes {
+			var stats api.Stats
+			if err := json.Unmarshal([]byte(get(t, n.nsqd("/stats?format=json&topic=orders&channel=billing"))), &stats); err != nil {
+				t.Fatal(err)
+			}
+			for _, c := range stats.Topics[0].Channels[0].Clients {
+				addresses = append(addresses, c.RemoteAddress)
+			}
+		}
+		return addresses
+	}
+	for _, n := range s.nodes {
+		waitFor(t, "a consumer on each node", func() bool { return n.topic("orders").channel("billing").Clients == 1 })
+	}
+	connected := consumers()
 	page.visit("/topics/orders/billing")
-	confirm("Disconnect", "Disconnect", func() bool { return true })
+	confirm("Disconnect", "Disconnect", func() bool { // the consumer may be back, from another port
+		now := consumers()
+		return slices.ContainsFunc(connected, func(address string) bool { return !slices.Contains(now, address) })
+	})
 	page.visit("/topics/reports/archive")
 	confirm("Delete", "Delete the channel archive", func() bool { return len(reports().Channels) == 0 })
 	page.visit("/topics/reports")

@@ -212,14 +212,17 @@ func repeat(n int, measure func(i int) time.Duration) (all []time.Duration) {
 	return all
 }
 
-// timeUntilAll polls each node until cond holds for it or patience runs out, and returns the longest time since begin.
+// timeUntilAll polls each node until cond holds for it, and returns the longest time since begin.
 func timeUntilAll(begin time.Time, nodes []*process, cond func(*process) bool) time.Duration {
 	took := make([]time.Duration, len(nodes))
 	var work sync.WaitGroup
 	for i, n := range nodes {
 		work.Go(func() {
-			for !cond(n) && time.Since(begin) < patience {
-				time.Sleep(time.Millisecond)
+			for ; !cond(n); time.Sleep(time.Millisecond) {
+				if time.Since(begin) > patience {
+					n.t.Errorf("a node has not caught up after %v", patience)
+					break
+				}
 			}
 			took[i] = time.Since(begin)
 		})

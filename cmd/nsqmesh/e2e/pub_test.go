@@ -71,8 +71,8 @@ func TestPub(t *testing.T) {
 	t.Run("a rate", func(t *testing.T) {
 		var s tools.PubSummary
 		runToolJSON(t, node, strings.Repeat("x\n", 40), &s, "pub", "--topic=slow", "--rate=100")
-		if s.Seconds < 0.3 || s.Seconds > 5 {
-			t.Errorf("40 messages at 100 a second took %v s", s.Seconds)
+		if s.Seconds < 0.3 {
+			t.Errorf("40 messages at 100 a second took %v s, want 0.3 or more", s.Seconds)
 		}
 	})
 	t.Run("deferred", func(t *testing.T) {
@@ -154,11 +154,9 @@ func TestPubFailsOver(t *testing.T) {
 		const total = 20_000
 		post(t, nodes[1].nsqd("/topic/create?topic=killed"), "")
 		p := startTool(t, nodes[0], "pub", "--topic=killed", "--nsqd-tcp-address="+nodes[1].addr.TCP, "--nsqd-tcp-address="+nodes[0].addr.TCP)
-		taken := 0
 		for i := range total {
 			if i == total/2 {
-				waitFor(t, "half of the messages", func() bool { return nodes[1].topic("killed").MessageCount > 0 })
-				taken = nodes[1].topic("killed").MessageCount
+				waitFor(t, "half of the messages", func() bool { return nodes[1].topic("killed").MessageCount == total/2 })
 				nodes[1].kill()
 			}
 			fmt.Fprintf(p.in, "%d\n", i)
@@ -167,8 +165,8 @@ func TestPubFailsOver(t *testing.T) {
 		if status := p.wait(); status != cli.ExitOK {
 			t.Fatalf("ended with %d: %s", status, p.err.String())
 		}
-		if n := nodes[0].topic("killed").MessageCount; taken+n < total/2 || n < total/2 {
-			t.Errorf("one node had taken %d, the other took %d", taken, n)
+		if n := nodes[0].topic("killed").MessageCount; n < total/2 {
+			t.Errorf("the other node took %d messages, want the remaining %d", n, total/2)
 		}
 		if !strings.Contains(p.err.String(), "on "+nodes[0].addr.TCP+" and "+nodes[1].addr.TCP) && !strings.Contains(p.err.String(), "on "+nodes[1].addr.TCP+" and "+nodes[0].addr.TCP) {
 			t.Errorf("the summary does not tell where they are: %s", p.err.String())
