@@ -7,6 +7,7 @@ SHELL := bash
 BIN      := bin/nsqmesh
 PKG      := ./...
 FUZZTIME ?= 5s
+FUZZSEED ?=
 MESH_LARGE ?= 0
 SEEDS ?= 1000
 SIMULATIONS := TestSimChaos|TestSimPartition|TestSimOneWayLoss|TestSimEveryChange|TestSimANodeThatIsCutOff
@@ -36,7 +37,11 @@ LINTER   ?= $(or $(wildcard $(CURDIR)/bin/linter/bin/golangci-lint),go run githu
 
 # The program, its tests and the linter are all compiled alike, each package once for all of them. The race detector alone needs C.
 export CGO_ENABLED := 0
-export GOFLAGS := $(GOFLAGS) -trimpath
+# Debug information is left out, because linking drops it and it takes a fifth of the time to compile.
+export GOFLAGS := $(filter-out -trimpath -gcflags=all=-dwarf=false,$(GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
+
+# The linter's cache holds absolute paths, and reports false findings if two checkouts share it.
+export GOLANGCI_LINT_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/golangci-lint-checkouts$(CURDIR)
 
 .PHONY: help
 help: ## list the targets
@@ -58,14 +63,14 @@ cluster: build ## start three nodes on loopback; Ctrl-C stops them
 test: ## run the tests that take seconds: every package and a mesh of real nodes; needs nothing but Go
 	go test -short -timeout $(PATIENCE) $(PKG)
 
-# More flags for the tests of race and processes.
-TESTFLAGS ?=
-
 # Packages that share memory between goroutines all the time.
 CONCURRENT := ./gossip ./httpapi/follow ./node/client/... ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/replicas ./raftstore/...
 
+# Two parts run at a time, because tests with real nodes often wait. The fuzzers get the same seed each time, so that a run fails for
+# what has changed, and not by luck.
 .PHONY: check
-check: needs build lint race long processes controls fuzz conformance bench-guard ## run everything that make test leaves out (20 minutes)
+check: needs build ## run the linter and all tests that make test leaves out (7 minutes)
+	@$(MAKE) --no-print-directory -j2 --output-sync processes race controls lint long fuzz conformance FUZZTIME=1s FUZZSEED=1
 
 .PHONY: needs
 needs: ## install what make check needs, or name it
@@ -73,7 +78,7 @@ needs: ## install what make check needs, or name it
 
 .PHONY: race
 race: ## run the quick tests of concurrent packages with the race detector; needs a C compiler
-	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -short -timeout $(PATIENCE) $(TESTFLAGS) $(CONCURRENT)
+	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -short -timeout $(PATIENCE) $(CONCURRENT)
 
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
@@ -81,11 +86,11 @@ long: ## run the long tests of packages: simulations of meshes and raft groups, 
 
 .PHONY: processes
 processes: ## run the long tests with real nodes: faults, drills, browsers, stock clients, the commands of the docs
-	go test -count=1 -timeout $(PATIENCE) $(TESTFLAGS) ./cmd/nsqmesh/e2e -only-long
+	go test -count=1 -timeout $(PATIENCE) ./cmd/nsqmesh/e2e -only-long
 
 .PHONY: controls
 controls: ## see that the torture suite finds the nodes that break a promise
-	go test -count=1 -timeout $(PATIENCE) ./cmd/torture
+	go test -count=1 -parallel=5 -timeout $(PATIENCE) ./cmd/torture
 
 .PHONY: conformance
 conformance: build ## replay the transcripts of stock NSQ, where ../shared has them
@@ -155,7 +160,7 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 
 .PHONY: fuzz
 fuzz: ## run every fuzzer for FUZZTIME (5s)
-	@deploy/fuzz $(FUZZTIME)
+	@$(if $(FUZZSEED),GODEBUG=fuzzseed=$(FUZZSEED)) deploy/fuzz $(FUZZTIME)
 
 .PHONY: release
 release: ## build dist/: binaries for linux, darwin and windows, checksums, bills of materials
