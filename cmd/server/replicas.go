@@ -24,7 +24,7 @@ func (s *Server) newReplicas() {
 		return
 	}
 	s.replicas = replicas.New(replicas.Options{
-		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Nodes: s.replicaNodes,
+		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Forgotten: s.mesh.Forgotten, Nodes: s.replicaNodes,
 		Announce: func(note string) { s.registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return s.node.Policies().Replicas() },
 		Open:     s.openReplica, Broker: takeoverBroker{s.broker, s}, Grace: s.opts.ReplicaGrace, Log: s.log,

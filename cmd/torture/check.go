@@ -121,12 +121,12 @@ func (v *verdict) stoppedUnstored(node int, a wrongDelivery) bool {
 	})
 }
 
-// twoCopiesAway reports whether a replicated journal may have had no majority for a FIN: a drain leaves journals with two copies for a
-// while, and another node went down just then.
+// twoCopiesAway reports whether a replicated journal may have had no majority for a FIN: a drain leaves journals with two copies until
+// a moment after its end, and another node went down just then.
 func (v *verdict) twoCopiesAway(finished time.Duration) bool {
 	const stopTime = 3 * time.Second
 	e := &v.run.events
-	return settings[v.run.cfg.setting].replicated() && e.between(everyNode, finished, finished, drained) &&
+	return settings[v.run.cfg.setting].replicated() && e.between(everyNode, finished-stopTime, finished, drained) &&
 		e.between(everyNode, finished-stopTime, finished+stopTime, stopped, killed, wiped, damaged)
 }
 

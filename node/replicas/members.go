@@ -134,7 +134,7 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 		replaced := !node.Alive && names[node.Name]
 		all = append(all, raftstore.ServerState{
 			Server: m.Server, Voter: m.Voter, Alive: node.Alive, Ready: m.InStep,
-			Gone: !self && (mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay ||
+			Gone: !self && (mg.g.o.Forgotten(NodeOf(m.Server)) || mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay ||
 				node.Alive && has && strings.ContainsRune(letters, noteDamaged) ||
 				mg.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < maxAnnounced) > 2*gossipDelay),
 			Overdue: !self && (mg.since.Lasts("dead "+m.Server, !node.Alive) > grace ||

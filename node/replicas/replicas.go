@@ -72,6 +72,9 @@ type Options struct {
 	Nodes    func() []Node     // that have announced something and are not forgotten, this one among them
 	Announce func(note string) // publishes what other nodes get as Node.Note
 
+	// Forgotten reports whether a node was drained or is gone for good. One that is only missing from Nodes may not be known yet.
+	Forgotten func(node string) bool
+
 	// Wanted returns the numbers of replicas that policies ask for.
 	Wanted func() []int
 

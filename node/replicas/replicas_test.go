@@ -191,7 +191,7 @@ func TestDeadMemberIsReplaced(t *testing.T) {
 				}
 				if forget {
 					w.forget("c")
-					wait(30 * time.Second)
+					wait(2 * time.Second) // a restart of a or b would stop the journal until then
 				} else {
 					wait(2 * time.Minute)
 				}

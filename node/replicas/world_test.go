@@ -70,6 +70,11 @@ func (w *testMesh) boot(name string) *host {
 	h.replicas = New(Options{
 		DataPath: h.dir, Node: name, Mesh: w, Nodes: w.list, Open: h.open, Broker: h, Grace: 10 * time.Minute,
 		Announce: func(note string) { w.change(func() { h.node.Note = note }) },
+		Forgotten: func(node string) bool {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			return w.nodes[node] == nil
+		},
 		Wanted: func() []int {
 			w.mu.Lock()
 			defer w.mu.Unlock()
