@@ -158,7 +158,7 @@ func (c *conn) put() error {
 	if done > 0 {
 		c.to.count.Add(uint64(w.ends[done-1]))
 	}
-	if w.kind != mpub && c.in.canCoalesce() && c.in.pace.streams() && c.to.topic.Behind() {
+	if w.kind != mpub && c.in.pace.streams() && c.in.canCoalesce() && c.to.topic.Behind() {
 		c.in.pace.useful = mostCoalesced
 	}
 	for range done {

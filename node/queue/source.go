@@ -100,21 +100,6 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 	return taken
 }
 
-// borrow records that the consumer may read bodies of the source until it calls Release.
-func (s *Subscription) borrow() {
-	if !s.borrows.Swap(true) {
-		s.channel.borrowers.Add(1)
-	}
-}
-
-// Release signals that the consumer no longer reads the bodies of the messages it has taken. It is optional, but without it a Source needs
-// new memory for every batch.
-func (s *Subscription) Release() {
-	if s.borrows.Load() && s.borrows.Swap(false) {
-		s.channel.borrowers.Add(-1)
-	}
-}
-
 // Borrowed reports whether a consumer may be reading bodies that a Source has delivered. It takes no lock.
 //
 // A source may overwrite a body once it has the answer that ends its delivery and Borrowed has been false since. The answer alone

@@ -131,6 +131,21 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	return into
 }
 
+// borrow records that the consumer may read bodies of the source until it calls Release.
+func (s *Subscription) borrow() {
+	if !s.borrows.Swap(true) {
+		s.channel.borrowers.Add(1)
+	}
+}
+
+// Release signals that the consumer no longer reads the bodies of the messages it has taken. It is optional, but without it a Source needs
+// new memory for every batch.
+func (s *Subscription) Release() {
+	if s.borrows.Load() && s.borrows.Swap(false) {
+		s.channel.borrowers.Add(-1)
+	}
+}
+
 // markInFlight puts the messages of into[from:] in flight, and removes those that are dropped or deferred instead.
 func (s *Subscription) markInFlight(into []message.Message, from int) []message.Message {
 	c := s.channel
