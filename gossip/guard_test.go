@@ -121,13 +121,19 @@ func TestStreamsAreBounded(t *testing.T) {
 func FuzzGuards(f *testing.F) {
 	f.Add(labelled(mlCompound, 2, 0, 1, 0, 2, mlPing, mlPing, 9))
 	f.Add(pushPull(f, listHeader{Nodes: 1}, listEntry{Name: "n", Vsn: make([]byte, versionFields)}))
+	f.Add(append(envelope(""), labelled(mlPing, 1)...))
+	f.Add(envelope("another")[:2])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		admitPacket(b, "c", false)
 		g := streamGuard{plain: true}
 		r := bytes.NewReader(b)
 		got, err := io.ReadAll(readerFunc(func(p []byte) (int, error) { return g.read(r, p) }))
-		if err == nil && !bytes.Equal(got, b) {
-			t.Errorf("%x became %x", b, got)
+		want, forUs := openPacket(b, g.self)
+		if !forUs {
+			want = nil
+		}
+		if err == nil && !bytes.Equal(got, want) {
+			t.Errorf("%x became %x, want %x", b, got, want)
 		}
 	})
 }
