@@ -7,7 +7,6 @@ SHELL := bash
 BIN      := bin/nsqmesh
 PKG      := ./...
 FUZZTIME ?= 5s
-FUZZSEED ?=
 MESH_LARGE ?= 0
 SEEDS ?= 1000
 SIMULATIONS := TestSimChaos|TestSimPartition|TestSimOneWayLoss|TestSimEveryChange|TestSimANodeThatIsCutOff
@@ -66,11 +65,10 @@ test: ## run the tests that take seconds: every package and a mesh of real nodes
 # Packages that share memory between goroutines all the time.
 CONCURRENT := ./gossip ./httpapi/follow ./node/client/... ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/replicas ./raftstore/...
 
-# Two parts run at a time, because tests with real nodes often wait. The fuzzers get the same seed each time, so that a run fails for
-# what has changed, and not by luck.
+# Two parts run at a time, because tests with real nodes often wait.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out (7 minutes)
-	@$(MAKE) --no-print-directory -j2 --output-sync processes race controls lint long fuzz conformance FUZZTIME=1s FUZZSEED=1
+	@$(MAKE) --no-print-directory -j2 --output-sync processes race controls lint long fuzz conformance FUZZTIME=1s
 
 .PHONY: needs
 needs: ## install what make check needs, or name it
@@ -160,7 +158,7 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 
 .PHONY: fuzz
 fuzz: ## run every fuzzer for FUZZTIME (5s)
-	@$(if $(FUZZSEED),GODEBUG=fuzzseed=$(FUZZSEED)) deploy/fuzz $(FUZZTIME)
+	@deploy/fuzz $(FUZZTIME)
 
 .PHONY: release
 release: ## build dist/: binaries for linux, darwin and windows, checksums, bills of materials
