@@ -116,7 +116,7 @@ func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 // browserAccount finds the user by the proxy's header or the session cookie. of is the value that CSRF tokens are bound to.
 func (a *Admin) browserAccount(req *http.Request) (account Account, of string, ok bool) {
 	if name := a.Proxy.user(req); name != "" {
-		account, ok = a.Users.find(name, false)
+		account, ok = a.Users.find(name)
 		return account, "proxy " + name, ok
 	}
 	c, err := req.Cookie(sessionCookie)
@@ -135,7 +135,7 @@ func (a *Admin) anonymousFormToken(w http.ResponseWriter, req *http.Request) str
 	if !isSafeMethod(req.Method) || a.isAPI(req.URL.Path) || !strings.Contains(req.Header.Get("Accept"), "text/html") {
 		return ""
 	}
-	c := a.cookie(formCookie, rand.Text(), a.encrypted(req))
+	c := a.cookie(req, formCookie, rand.Text())
 	http.SetCookie(w, c)
 	return c.Value
 }
@@ -296,22 +296,17 @@ func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	a.Log.Info("logged in", "user", name, "from", from)
-	c := a.cookie(sessionCookie, a.Users.session(account, time.Now().Add(sessionLife)), a.encrypted(req))
+	c := a.cookie(req, sessionCookie, a.Users.session(account, time.Now().Add(sessionLife)))
 	c.MaxAge = int(sessionLife.Seconds())
 	http.SetCookie(w, c)
 	http.Redirect(w, req, next, http.StatusSeeOther)
 }
 
 func (a *Admin) logout(w http.ResponseWriter, req *http.Request) {
-	c := a.cookie(sessionCookie, "", a.encrypted(req))
+	c := a.cookie(req, sessionCookie, "")
 	c.MaxAge = -1
 	http.SetCookie(w, c)
 	http.Redirect(w, req, a.loginPath("", ""), http.StatusSeeOther)
-}
-
-// encrypted reports whether the browser used HTTPS, to this node or to a trusted proxy.
-func (a *Admin) encrypted(req *http.Request) bool {
-	return req.TLS != nil || a.Proxy.trusts(req) && req.Header.Get("X-Forwarded-Proto") == "https"
 }
 
 // loginPath returns the address of the login page. failed is "1" after a wrong password and "later" after too many.
@@ -414,7 +409,7 @@ func (u *Users) resume(value string, now time.Time) (Account, bool) {
 	if err != nil || now.Unix() >= until {
 		return Account{}, false
 	}
-	a, known := u.find(parts[0], false)
+	a, known := u.find(parts[0])
 	if !known || !equal(parts[2], u.sign("session", a.Name, parts[1], a.hash, a.Role.String())) {
 		return Account{}, false
 	}
@@ -439,7 +434,9 @@ func (u *Users) bearer(req *http.Request) (Account, bool) {
 	return u.token(token)
 }
 
-// cookie returns an HttpOnly cookie that is limited to the admin's base path.
-func (a *Admin) cookie(name, value string, secure bool) *http.Cookie {
+// cookie returns an HttpOnly cookie that is limited to the admin's base path. It is Secure if the browser used HTTPS, to this node or
+// to a trusted proxy.
+func (a *Admin) cookie(req *http.Request, name, value string) *http.Cookie {
+	secure := req.TLS != nil || a.Proxy.trusts(req) && req.Header.Get("X-Forwarded-Proto") == "https"
 	return &http.Cookie{Name: name, Value: value, Path: a.BasePath + "/", HttpOnly: true, Secure: secure, SameSite: http.SameSiteLaxMode}
 }

@@ -275,7 +275,7 @@ func TestFormsWorkBehindAProxyThatReplacesHost(t *testing.T) {
 
 func TestSessionsEnd(t *testing.T) {
 	g := newGuarded(t)
-	anna, _ := g.users.find("anna", false)
+	anna, _ := g.users.find("anna")
 	now := time.Now()
 	value := g.users.session(anna, now.Add(time.Hour))
 	if _, ok := g.users.resume(value, now.Add(2*time.Hour)); ok {

@@ -184,9 +184,10 @@ func (u *Users) current() (secret string, accounts []Account) {
 	return u.secret, u.accounts
 }
 
-func (u *Users) find(name string, token bool) (Account, bool) {
+// find returns the user with a name. It ignores tokens.
+func (u *Users) find(name string) (Account, bool) {
 	_, accounts := u.current()
-	i := slices.IndexFunc(accounts, func(a Account) bool { return a.Name == name && a.Token == token })
+	i := slices.IndexFunc(accounts, func(a Account) bool { return a.Name == name && !a.Token })
 	if i < 0 {
 		return Account{}, false
 	}
@@ -201,7 +202,7 @@ var dummyHash = sync.OnceValue(func() []byte {
 
 // checkPassword returns the user of that name if the password is theirs.
 func (u *Users) checkPassword(name, password string) (Account, bool) {
-	a, known := u.find(name, false)
+	a, known := u.find(name)
 	if !known || a.Passwordless() {
 		_ = bcrypt.CompareHashAndPassword(dummyHash(), []byte(password))
 		return Account{}, false
