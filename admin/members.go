@@ -77,15 +77,10 @@ func (l memberList) lookupds() []string {
 	return addresses
 }
 
-// topics returns the names of the topics that a member has, as lookups know them.
-func (m *member) topics() []string {
-	if m.producer == nil {
-		return nil
-	}
-	return m.producer.Topics
+// has reports whether lookups know that the member has a topic.
+func (m *member) has(topic string) bool {
+	return m.producer != nil && slices.Contains(m.producer.Topics, topic)
 }
-
-func (m *member) has(topic string) bool { return slices.Contains(m.topics(), topic) }
 
 // hides reports whether lookups of a topic leave the member out.
 func (m *member) hides(topic string) bool { return slices.Contains(m.Tombstoned, topic) }

@@ -369,7 +369,14 @@ func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, no
 	replies := askAll[api.Peek](ctx, a, targets, target)
 	p := &Peek{Coverage: replies.coverage(""), Topic: topic, Channel: channel, State: state, Messages: []Message{}}
 	for m, answer := range replies.answered() {
-		p.add(m, answer)
+		p.Total += answer.Total
+		p.Hidden += answer.OnDisk
+		for _, one := range answer.Messages {
+			p.Messages = append(p.Messages, Message{
+				Node: m.Name, ID: one.ID, Timestamp: time.Unix(0, one.Timestamp).UTC(), Attempts: one.Attempts, Size: one.Size,
+				Body: one.Body, Cut: one.Cut, Client: one.Client, Left: time.Duration(one.LeftMs) * time.Millisecond, Letter: one.Letter,
+			})
+		}
 	}
 	slices.SortStableFunc(p.Messages, func(x, y Message) int { return x.Timestamp.Compare(y.Timestamp) })
 	return p, nil
@@ -393,15 +400,4 @@ func (a *Admin) Find(ctx context.Context, id string) ([]Place, error) {
 		}
 	}
 	return list, nil
-}
-
-func (p *Peek) add(m *member, answer *api.Peek) {
-	p.Total += answer.Total
-	p.Hidden += answer.OnDisk
-	for _, one := range answer.Messages {
-		p.Messages = append(p.Messages, Message{
-			Node: m.Name, ID: one.ID, Timestamp: time.Unix(0, one.Timestamp).UTC(), Attempts: one.Attempts, Size: one.Size,
-			Body: one.Body, Cut: one.Cut, Client: one.Client, Left: time.Duration(one.LeftMs) * time.Millisecond, Letter: one.Letter,
-		})
-	}
 }
