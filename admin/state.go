@@ -289,7 +289,7 @@ func (l statsPair) countsOf(t *api.Topic) (all Counts, each []Counts) {
 				b = &api.Channel{}
 			}
 			each[i].Rates = Rates{
-				In: perSecond(c.MessageCount-b.MessageCount, seconds), Out: perSecond(finished(c)-finished(b), seconds),
+				In: perSecond(c.MessageCount-b.MessageCount, seconds), Out: perSecond(c.Finished()-b.Finished(), seconds),
 				Requeues: perSecond(c.RequeueCount-b.RequeueCount, seconds), Timeouts: perSecond(c.TimeoutCount-b.TimeoutCount, seconds),
 			}
 		}
@@ -333,11 +333,6 @@ func channelCounts(c *api.Channel) Counts {
 		Depth: c.Depth, OnDisk: c.BackendDepth, InFlight: c.InFlight, Deferred: c.Deferred, Messages: c.MessageCount,
 		Requeues: c.RequeueCount, Timeouts: c.TimeoutCount, Clients: c.ClientCount, Ready: c.ReadyCount, Lost: c.Lost, Rates: unknownRates,
 	}
-}
-
-// finished returns the number of finished messages.
-func finished(c *api.Channel) int64 {
-	return c.MessageCount - c.Depth - c.InFlight - c.Deferred - c.Lost.Total() - c.MovedCount
 }
 
 func zonesOf(c *api.Channel) Zones { return Zones{c.ZoneLocalCount, c.RegionLocalCount, c.GlobalCount} }

@@ -74,6 +74,11 @@ type Channel struct {
 	Latency          Latency   `json:"e2e_processing_latency"`
 }
 
+// Finished returns the number of finished messages: those received that are not held, lost or moved.
+func (c *Channel) Finished() int64 {
+	return c.MessageCount - c.Depth - c.InFlight - c.Deferred - c.Lost.Total() - c.MovedCount
+}
+
 // Lost counts messages that left a queue without being finished, since the node started.
 type Lost struct {
 	Expired      int64 `json:"expired,omitempty"`       // older than message-ttl

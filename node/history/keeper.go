@@ -164,8 +164,7 @@ func (k *Keeper) recordTopic(s *api.Topic) {
 	for i := range s.Channels {
 		c := &s.Channels[i]
 		g := values{
-			depth: c.Depth, inFlight: c.InFlight, in: c.MessageCount,
-			out:      c.MessageCount - c.Depth - c.InFlight - c.Deferred - c.Lost.Total() - c.MovedCount,
+			depth: c.Depth, inFlight: c.InFlight, in: c.MessageCount, out: c.Finished(),
 			requeues: c.RequeueCount, timeouts: c.TimeoutCount, lost: c.Lost.Dropped(),
 		}
 		k.setLatency(&g, c.Latency)
