@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
 	"net/url"
@@ -38,11 +39,8 @@ type list struct {
 func readList(u *url.URL, byDefault string) *list {
 	q := u.Query()
 	l := &list{
-		Query: strings.TrimSpace(q.Get("q")), Regexp: q.Get("regexp") != "", sort: q.Get("sort"),
+		Query: strings.TrimSpace(q.Get("q")), Regexp: q.Get("regexp") != "", sort: cmp.Or(q.Get("sort"), byDefault),
 		page: positive(q.Get("page"), 1), per: min(positive(q.Get("per"), perPage), maxPerPage), url: u,
-	}
-	if l.sort == "" {
-		l.sort = byDefault
 	}
 	l.ascending = isTextColumn(l.sort) != (q.Get("order") == "turned")
 	if l.Regexp && l.Query != "" {
@@ -78,9 +76,8 @@ func (l *list) matches(text string) bool {
 // window says which of n rows are on this page.
 func (l *list) window(n int) (from, to int) {
 	l.total = n
-	if last := max(1, (n+l.per-1)/l.per); l.page > last {
-		l.page = last
-	}
+	last := max(1, (n+l.per-1)/l.per)
+	l.page = min(l.page, last)
 	from = (l.page - 1) * l.per
 	return from, min(from+l.per, n)
 }

@@ -63,11 +63,10 @@ func catalogOf(m *admin.MeshView) catalog {
 	if r == nil {
 		return catalog{Verdict: "Raft is off: every node can create, delete and pause, and the latest change wins. Start a few nodes with --raft-bootstrap-expect to use raft."}
 	}
-	foremost := r.CommitIndex
+	c := catalog{MaxIndex: r.CommitIndex}
 	for _, n := range m.RaftNodes {
-		foremost = max(foremost, n.CommitIndex, n.AppliedIndex)
+		c.MaxIndex = max(c.MaxIndex, n.CommitIndex, n.AppliedIndex)
 	}
-	c := catalog{MaxIndex: foremost}
 	trouble, grave := admin.RaftProblem(r)
 	switch {
 	case r.ClusterID == "":

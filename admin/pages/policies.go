@@ -35,11 +35,8 @@ func (p *Pages) patternLink(pattern string) string {
 	if !strings.Contains(pattern, "*") {
 		return p.topicLink(pattern)
 	}
-	var parts []string
-	for part := range strings.SplitSeq(pattern, "*") {
-		parts = append(parts, strings.ReplaceAll(part, ".", `\.`))
-	}
-	return p.BasePath + "/topics" + admin.Query("q", "^"+strings.Join(parts, ".*")+"$", "regexp", "1")
+	expression := strings.NewReplacer(".", `\.`, "*", ".*").Replace(pattern)
+	return p.BasePath + "/topics" + admin.Query("q", "^"+expression+"$", "regexp", "1")
 }
 
 // policySource describes where a policy is defined. nodes lists the nodes that have it, and is empty if all do.
