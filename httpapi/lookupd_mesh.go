@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,9 +102,7 @@ func mergeMembers(members []api.Member, documents []registry.DocumentStatus) []a
 // addDocument adds what a member publishes about itself.
 func addDocument(m *api.Member, d registry.DocumentStatus) {
 	n := d.Node
-	if m.Name == "" {
-		m.Name = n.Name
-	}
+	m.Name = cmp.Or(m.Name, n.Name)
 	m.Hostname, m.BroadcastAddress, m.Version = n.Hostname, n.BroadcastAddress, n.Version
 	m.TCPPort, m.HTTPPort, m.LookupTCPPort, m.LookupHTTPPort = n.TCPPort, n.HTTPPort, n.LookupTCPPort, n.LookupHTTPPort
 	m.Zone, m.Region, m.Draining = n.Zone, n.Region, n.Draining

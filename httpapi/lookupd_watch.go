@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -39,12 +40,8 @@ func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
 		writeError(w, errInvalidRequest)
 		return
 	}
-	token := q.Get("since")
-	if last := req.Header.Get("Last-Event-Id"); last != "" {
-		token = last
-	}
 	x := &watcher{a: a, topics: q.all("topic")}
-	x.resume(token)
+	x.resume(cmp.Or(req.Header.Get("Last-Event-Id"), q.Get("since")))
 	ctx, cancel := context.WithCancel(req.Context())
 	defer cancel()
 	go func() { // ends the watch when the node stops
@@ -78,7 +75,7 @@ func (x *watcher) token() string { return x.a.instance + "-" + strconv.FormatUin
 func (x *watcher) poll(ctx context.Context, w http.ResponseWriter, wait time.Duration) {
 	news := x.await(ctx, wait)
 	if news == nil {
-		news = x.report(false, nil, nil)
+		news = x.report(false, []json.RawMessage{}, nil)
 	}
 	w.Header()[markerHeader] = markerValue
 	write(w, http.StatusOK, jsonType, news)
@@ -184,9 +181,6 @@ func entries(v *registry.View, topics []string, gone bool) []json.RawMessage {
 // report encodes the body of an event or poll response. publishers lists the nodes that accept publishes; it is sent only in
 // snapshots and when it changes.
 func (x *watcher) report(snapshot bool, topics []json.RawMessage, publishers json.RawMessage) []byte {
-	if topics == nil {
-		topics = []json.RawMessage{}
-	}
 	b, _ := json.Marshal(struct { // its parts are JSON already
 		Token      string            `json:"token"`
 		Snapshot   bool              `json:"snapshot"`
