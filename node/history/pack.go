@@ -119,9 +119,7 @@ func (c *chunk) each(from int64, f func(moment int64, v *values)) {
 			n -= int(skip)
 		}
 		for range n {
-			if moment >= from {
-				f(moment, &v)
-			}
+			f(moment, &v)
 			moment++
 		}
 	}
