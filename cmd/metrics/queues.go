@@ -9,7 +9,7 @@ import (
 
 // queues sends the metrics of up to limit topics and channels, and the totals of all.
 func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
-	var topics, channels int // all of them
+	var channels int // of all topics
 	var depth, onDisk, inFlight, deferred int64
 	var topicsShown, channelsShown int
 	shows := func(name string) bool {
@@ -17,7 +17,6 @@ func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
 	}
 	for i := range all {
 		t := &all[i]
-		topics++
 		depth += t.Depth
 		onDisk += t.BackendDepth
 		if shows(t.Name) {
@@ -37,7 +36,7 @@ func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
 			}
 		}
 	}
-	gauge(s, "topics", "Topics on this node.", topics)
+	gauge(s, "topics", "Topics on this node.", len(all))
 	gauge(s, "channels", "Channels on this node.", channels)
 	gauge(s, "depth_messages", "Waiting messages in all topics and channels of this node, in memory and on disk.", depth)
 	gauge(s, "backend_depth_messages", "Waiting messages on disk, in all topics and channels of this node.", onDisk)
@@ -47,7 +46,7 @@ func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
 		gauge(s, "metrics_left_out", "Topics and channels without their own series, because of --metrics-max-queues or --metrics-exclude-ephemeral.",
 			n, "kind", kind)
 	}
-	leftOut(topics-topicsShown, "topic")
+	leftOut(len(all)-topicsShown, "topic")
 	leftOut(channels-channelsShown, "channel")
 }
 
