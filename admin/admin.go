@@ -113,11 +113,8 @@ func (a *Admin) remote(m *member, address string) caller {
 	return c
 }
 
-// Handler serves the API and passes all other paths unchanged to pages, which may be nil. It authenticates requests to both.
+// Handler serves the API and passes all other paths unchanged to pages. It authenticates requests to both.
 func (a *Admin) Handler(pages http.Handler) http.Handler {
-	if pages == nil {
-		pages = http.NotFoundHandler()
-	}
 	base := a.BasePath
 	mux := http.NewServeMux()
 	mux.Handle(base+"/", pages)

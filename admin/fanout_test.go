@@ -227,7 +227,7 @@ func TestInvalidActionsAreRejected(t *testing.T) {
 
 func TestListsAreSearchedSortedAndPaged(t *testing.T) {
 	a := newFakeFleet(2, fakeStats(300)).patientAdmin()
-	h := a.Handler(nil)
+	h := a.Handler(http.NotFoundHandler())
 	for target, want := range map[string]string{
 		"topics?per_page=2":                         "known-only,topic-0000 of 301",
 		"topics?per_page=2&page=151":                "topic-0299 of 301",
@@ -307,7 +307,7 @@ func TestStreamsEndWithTheNode(t *testing.T) {
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			a.Handler(nil).ServeHTTP(w, httptest.NewRequest("GET", apiBase+"/events", nil))
+			a.Handler(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest("GET", apiBase+"/events", nil))
 		}()
 		time.Sleep(time.Second)
 		a.End()
@@ -321,7 +321,7 @@ func TestStreamsEndWithTheNode(t *testing.T) {
 // TestFiveThousandTopics runs three nodes with 5,000 topics of two channels each. Response times are logged but not checked,
 // because they depend on the machine's load.
 func TestFiveThousandTopics(t *testing.T) {
-	h := newFakeFleet(3, fakeStats(5000)).patientAdmin().Handler(nil)
+	h := newFakeFleet(3, fakeStats(5000)).patientAdmin().Handler(http.NotFoundHandler())
 	for _, target := range []string{"overview", "topics?sort=-depth&per_page=50", "topics/topic-4321", "channels?search=432"} {
 		began := time.Now()
 		w := httptest.NewRecorder()

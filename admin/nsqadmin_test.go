@@ -23,7 +23,7 @@ func stockCall(a *Admin, role Role, method, path, body string) *httptest.Respons
 	}
 	req.RemoteAddr = "127.0.0.1:9"
 	w := httptest.NewRecorder()
-	a.Handler(nil).ServeHTTP(w, req)
+	a.Handler(http.NotFoundHandler()).ServeHTTP(w, req)
 	return w
 }
 
@@ -156,7 +156,7 @@ func TestConfigIsLimitedToLoopbackAndAdmins(t *testing.T) {
 		req := httptest.NewRequest("GET", "/config/nsqlookupd_http_addresses", nil)
 		req.RemoteAddr = from
 		w := httptest.NewRecorder()
-		a.Handler(nil).ServeHTTP(w, req)
+		a.Handler(http.NotFoundHandler()).ServeHTTP(w, req)
 		if w.Code != code {
 			t.Errorf("from %s: %d %s", from, w.Code, w.Body)
 		}
