@@ -269,7 +269,8 @@ func TestMemoryIsBounded(t *testing.T) {
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		k := New(Options{Queues: q, MaxBytes: limit})
+		k := New(Options{Queues: q})
+		k.maxBytes = limit
 		run(t, k)
 		for i := range 3 * hourSteps {
 			q.churn(r)
@@ -296,7 +297,8 @@ func BenchmarkSample(b *testing.B) {
 	for name, moving := range map[string]bool{"idle": false, "busy": true} {
 		b.Run(name, func(b *testing.B) {
 			q, r := manyTopics(5000), rand.New(rand.NewPCG(1, 2))
-			k := New(Options{Queues: q, MaxBytes: 1 << 30})
+			k := New(Options{Queues: q})
+			k.maxBytes = 1 << 30
 			b.ReportAllocs()
 			for b.Loop() {
 				if moving {

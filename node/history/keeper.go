@@ -3,7 +3,7 @@
 //
 // A Keeper samples the queues only while Run runs, so a node without admin pages pays nothing. Each sample records only the queues
 // in which something changed; the others are filled in when they are read or change again. Series are packed, and one that does
-// not change takes no further memory. If Options.MaxBytes is not enough, all series are shortened alike, and in the end new ones
+// not change takes no further memory. If the memory limit is not enough, all series are shortened alike, and in the end new ones
 // are not recorded.
 package history
 
@@ -32,8 +32,8 @@ const (
 	// minSeries is the size of a series with one full chunk for the hour and one for the day.
 	minSeries = seriesSize + 2*(chunkSize+256+16)
 
-	// DefaultMaxBytes is nearly enough for 5,000 topics with two channels each, if all of their numbers change all the time.
-	DefaultMaxBytes = 64 << 20
+	// defaultMaxBytes is nearly enough for 5,000 topics with two channels each, if all of their numbers change all the time.
+	defaultMaxBytes = 64 << 20
 )
 
 // Sampler returns the queues in which something changed.
@@ -45,16 +45,16 @@ type Sampler interface {
 type Options struct {
 	Queues    Sampler
 	Quantiles []float64 // of the latency that the queues measure; the first four are stored
-	MaxBytes  int64     // 0 is DefaultMaxBytes
 	File      string    // keeps the history across restarts; empty means memory only
 	Log       *slog.Logger
 }
 
 // Keeper stores the history of all queues.
 type Keeper struct {
-	o     Options
-	start time.Time
-	marks queue.Marks // of the last sample; only sample uses it
+	o        Options
+	maxBytes int64 // memory limit; tests change it
+	start    time.Time
+	marks    queue.Marks // of the last sample; only sample uses it
 
 	mu          sync.Mutex
 	node        tracked
@@ -86,11 +86,8 @@ type channel struct {
 
 // New returns an empty Keeper.
 func New(o Options) *Keeper {
-	if o.MaxBytes <= 0 {
-		o.MaxBytes = DefaultMaxBytes
-	}
 	o.Quantiles = o.Quantiles[:min(len(o.Quantiles), maxQuantiles)]
-	return &Keeper{o: o, start: time.Now(), marks: queue.Marks{}, topics: map[string]*topic{}, now: -1, share: 1}
+	return &Keeper{o: o, maxBytes: defaultMaxBytes, start: time.Now(), marks: queue.Marks{}, topics: map[string]*topic{}, now: -1, share: 1}
 }
 
 // Run samples the queues until ctx is done.
@@ -146,7 +143,7 @@ func (k *Keeper) sample() {
 		k.forgetTopic(name)
 	}
 	k.record(&k.node, k.all)
-	if newDay || moment%6 == 0 || k.bytes > k.o.MaxBytes/2 { // counting is most of the work on an idle node
+	if newDay || moment%6 == 0 || k.bytes > k.maxBytes/2 { // counting is most of the work on an idle node
 		k.fitMemory()
 	}
 }
@@ -226,7 +223,7 @@ func (k *Keeper) record(t *tracked, g values) {
 		if g == (values{}) {
 			return
 		}
-		if (k.seriesCount+1)*minSeries > k.o.MaxBytes && t != &k.node {
+		if (k.seriesCount+1)*minSeries > k.maxBytes && t != &k.node {
 			t.since = k.now + 1 // the time until now stays unknown
 			return
 		}
@@ -256,10 +253,10 @@ func (k *Keeper) storedSteps(full int64) int64 { return max(int64(float64(full)*
 // fitMemory shortens all series until they fit into memory, and lets them grow again when there is room.
 func (k *Keeper) fitMemory() {
 	k.trim()
-	if k.bytes < k.o.MaxBytes*3/4 {
+	if k.bytes < k.maxBytes*3/4 {
 		k.share = min(k.share*1.02, 1)
 	}
-	for k.bytes > k.o.MaxBytes && k.share > 0.01 {
+	for k.bytes > k.maxBytes && k.share > 0.01 {
 		k.share *= 0.9
 		k.trim()
 	}
