@@ -78,10 +78,7 @@ func (s *Server) newAdmin() error {
 	}
 	s.historyAPI = s.history
 	s.life.run("history", s.history.Run)
-	s.life.onStop("admin", func() error {
-		a.Close()
-		return nil
-	})
+	s.life.onStop("admin", a.Close)
 	return a.Load()
 }
 
@@ -98,10 +95,7 @@ func (s *Server) startAdmin() error {
 	}
 	s.serveHTTP("admin HTTP", s.listeners.admin, a.Handler(pages.New(a).Handler()), s.tls.admin)
 	s.life.run("admin watch", a.Run)
-	s.life.onStop("admin events", func() error {
-		a.End()
-		return nil
-	})
+	s.life.onStop("admin events", a.End)
 	return nil
 }
 

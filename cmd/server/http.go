@@ -36,7 +36,7 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 		serve = func() error { return server.ServeTLS(l, "", "") }
 	}
 	s.life.serve(name, func() error { return ignoreClosed(serve()) })
-	s.life.onStop(name, func() error { return shutdownHTTP(server) })
+	s.life.onStopErr(name, func() error { return shutdownHTTP(server) })
 }
 
 // ignoreClosed returns nil for the errors that a deliberate shutdown causes.

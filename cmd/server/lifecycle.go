@@ -29,7 +29,15 @@ func newLifecycle(log *slog.Logger) *lifecycle {
 }
 
 // onStop registers the stop function of a part. Call it when the part is created.
-func (l *lifecycle) onStop(name string, stop func() error) {
+func (l *lifecycle) onStop(name string, stop func()) {
+	l.onStopErr(name, func() error {
+		stop()
+		return nil
+	})
+}
+
+// onStopErr is like onStop, for a stop function that can fail.
+func (l *lifecycle) onStopErr(name string, stop func() error) {
 	l.stops = append(l.stops, namedStop{name, stop})
 }
 
@@ -53,10 +61,9 @@ func (l *lifecycle) run(name string, run func(context.Context) error) {
 		}
 		return nil
 	})
-	l.onStop(name, func() error {
+	l.onStop(name, func() {
 		cancel()
 		<-done
-		return nil
 	})
 }
 

@@ -24,17 +24,11 @@ func (s *Server) startLookupd() error {
 	if l := s.listeners.lookupTCP; l != nil {
 		s.life.serve("lookupd TCP", func() error { return tcp.Serve(l) })
 	}
-	s.life.onStop("lookupd TCP", func() error {
-		tcp.Stop(0)
-		return nil
-	})
+	s.life.onStop("lookupd TCP", func() { tcp.Stop(0) })
 	done := make(chan struct{})
 	s.lookupdAPI = s.lookupAPI(done)
 	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, s.guard(s.lookupdAPI), nil)
-	s.life.onStop("watchers", func() error {
-		close(done)
-		return nil
-	})
+	s.life.onStop("watchers", func() { close(done) })
 	s.life.onStop("consumers", s.quiesce)
 	s.join() // late, so that it stops early and other nodes stop sending clients here
 	s.runRaft()

@@ -47,10 +47,7 @@ func (s *Server) openMesh() error {
 	if err := s.mesh.Listen(); err != nil {
 		return err
 	}
-	s.life.onStop("mesh ports", func() error {
-		s.mesh.Close()
-		return nil
-	})
+	s.life.onStop("mesh ports", s.mesh.Close)
 	s.registry.Connect(s.mesh)
 	return nil
 }

@@ -39,7 +39,7 @@ func (s *Server) openQueues() error {
 	if err := s.broker.Load(); err != nil {
 		return err
 	}
-	s.life.onStop("queues", s.broker.Close)
+	s.life.onStopErr("queues", s.broker.Close)
 	s.life.run("metadata", s.broker.Run)
 	return nil
 }

@@ -31,20 +31,14 @@ func (s *Server) startNsqd() error {
 	if l := s.listeners.tcp; l != nil {
 		s.life.serve("nsqd TCP", func() error { return s.tcp.Serve(l) })
 	}
-	s.life.onStop("nsqd TCP", func() error {
-		s.tcp.Close()
-		return nil
-	})
+	s.life.onStop("nsqd TCP", s.tcp.Close)
 	s.serveHTTP("nsqd HTTPS", s.listeners.https, s.guard(nsqdAPI), s.tls.clients)
 	plain := s.guard(nsqdAPI)
 	if s.opts.TLSRequired == TLSRequiredEverywhere {
 		plain = nsqdAPI.TLSRequired(max(portOf(s.listeners.https), 0))
 	}
 	s.serveHTTP("nsqd HTTP", s.listeners.http, plain, nil)
-	s.life.onStop("first sync", func() error { // first, because the servers wait for requests that wait for the first sync
-		s.markSynced()
-		return nil
-	})
+	s.life.onStop("first sync", s.markSynced) // first, because the servers wait for requests that wait for the first sync
 	return nil
 }
 

@@ -80,16 +80,12 @@ func (s *Server) runRaft() {
 // leaves the catalog group instead.
 func (s *Server) transferLeadershipOnStop() error {
 	if store := s.raft; store != nil {
-		s.life.onStop("raft leadership", func() error {
-			select {
-			case <-s.drainer.Left():
-				if err := store.Leave(s.hurry); err != nil {
-					s.log.Warn("failed to leave the catalog group, this node keeps its seat", "err", err)
-				}
-			default:
+		s.life.onStop("raft leadership", func() {
+			if !s.retired() {
 				store.TransferLeadership()
+			} else if err := store.Leave(s.hurry); err != nil {
+				s.log.Warn("failed to leave the catalog group, this node keeps its seat", "err", err)
 			}
-			return nil
 		})
 	}
 	return nil

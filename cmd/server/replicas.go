@@ -42,11 +42,10 @@ func (s *Server) startReplicas() error {
 	s.life.onSignal("topics of other nodes", s.missingAdded, s.createMissingQueues)
 	s.life.run("replicated journals", r.Run)
 	s.life.onSignal("replicated policies", s.node.PolicyChanges(), r.Look)
-	s.life.onStop("leadership of replicated journals", func() error {
+	s.life.onStop("leadership of replicated journals", func() {
 		ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
 		defer cancel()
 		r.Yield(ctx)
-		return nil
 	})
 	return nil
 }

@@ -194,10 +194,7 @@ func (s *Server) listen() (err error) {
 	if s.listeners, err = listen(s.opts, s.tls.clients, s.log); err != nil {
 		return err
 	}
-	s.life.onStop("listeners", func() error {
-		s.listeners.close()
-		return nil
-	})
+	s.life.onStop("listeners", s.listeners.close)
 	if s.opts.BroadcastTCPPort == 0 {
 		s.opts.BroadcastTCPPort = max(portOf(s.listeners.tcp), 0)
 	}
@@ -230,7 +227,7 @@ func (s *Server) announce() error {
 	if err := a.write(s.opts.DataPath); err != nil {
 		return err
 	}
-	s.life.onStop(AddressFile, func() error { return removeAddresses(s.opts.DataPath) })
+	s.life.onStopErr(AddressFile, func() error { return removeAddresses(s.opts.DataPath) })
 	for _, l := range [][2]string{{"TCP", a.TCP}, {"HTTP", a.HTTP}, {"HTTPS", a.HTTPS}} {
 		if l[1] != "" {
 			s.log.Info(l[0] + ": listening on " + l[1]) // in stock nsqd's words: programs that start one on port 0 read the port here
@@ -238,10 +235,7 @@ func (s *Server) announce() error {
 	}
 	s.log.Info("ready", "name", s.name(), "node-id", s.registry.NodeID(), "tcp", a.TCP, "http", a.HTTP, "https", a.HTTPS,
 		"lookup-tcp", a.LookupTCP, "lookup-http", a.LookupHTTP, "admin", a.AdminHTTP, "gossip", a.Gossip, "cluster", a.Cluster)
-	s.life.onStop("readiness", func() error {
-		s.ready.stopping.Store(true)
-		return nil
-	})
+	s.life.onStop("readiness", func() { s.ready.stopping.Store(true) })
 	close(s.announced)
 	return nil
 }
@@ -255,9 +249,8 @@ func (s *Server) name() string {
 }
 
 // quiesce waits up to --stop-grace for consumers to finish their messages in flight.
-func (s *Server) quiesce() error {
+func (s *Server) quiesce() {
 	ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
 	defer cancel()
 	s.node.Quiesce(ctx)
-	return nil
 }
