@@ -5,18 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 )
 
 // lifecycle starts the parts of a node in order and stops them in reverse. The first part that fails stops the node.
 type lifecycle struct {
-	log   *slog.Logger
-	stops []namedStop
-	runs  sync.WaitGroup
-
-	once   sync.Once
-	failed chan struct{}
-	err    error
+	log    *slog.Logger
+	stops  []namedStop
+	runs   sync.WaitGroup
+	failed chan error // capacity 1: the error of the part that failed first
 }
 
 type namedStop struct {
@@ -25,7 +23,7 @@ type namedStop struct {
 }
 
 func newLifecycle(log *slog.Logger) *lifecycle {
-	return &lifecycle{log: log, failed: make(chan struct{})}
+	return &lifecycle{log: log, failed: make(chan error, 1)}
 }
 
 // onStop registers the stop function of a part. Call it when the part is created.
@@ -45,7 +43,10 @@ func (l *lifecycle) onStopErr(name string, stop func() error) {
 func (l *lifecycle) serve(name string, run func() error) {
 	l.runs.Go(func() {
 		if err := run(); err != nil {
-			l.fail(fmt.Errorf("%s: %w", name, err))
+			select {
+			case l.failed <- fmt.Errorf("%s: %w", name, err):
+			default:
+			}
 		}
 	})
 }
@@ -81,13 +82,6 @@ func (l *lifecycle) onSignal(name string, signal <-chan struct{}, f func()) {
 	})
 }
 
-func (l *lifecycle) fail(err error) {
-	l.once.Do(func() {
-		l.err = err
-		close(l.failed)
-	})
-}
-
 // wait returns nil when ctx ends or left is closed, or the error of the part that failed first.
 func (l *lifecycle) wait(ctx context.Context, left <-chan struct{}) error {
 	select {
@@ -95,16 +89,15 @@ func (l *lifecycle) wait(ctx context.Context, left <-chan struct{}) error {
 		return nil
 	case <-left:
 		return nil
-	case <-l.failed:
-		return l.err
+	case err := <-l.failed:
+		return err
 	}
 }
 
 // stop ends all parts, the last one first, and waits for them. An error of one does not keep the others from being stopped.
 func (l *lifecycle) stop() error {
 	var all []error
-	for i := len(l.stops) - 1; i >= 0; i-- {
-		s := l.stops[i]
+	for _, s := range slices.Backward(l.stops) {
 		l.log.Debug("stopping", "part", s.name)
 		if err := s.stop(); err != nil {
 			all = append(all, fmt.Errorf("stop %s: %w", s.name, err))
