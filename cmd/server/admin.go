@@ -71,12 +71,11 @@ func (s *Server) newAdmin() error {
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, Proxy: s.proxy(), Log: s.log,
 	})
-	s.admin, s.auditJSON = a, a.AuditJSON
+	s.admin = a
 	s.history = history.New(history.Options{Queues: s.broker, Quantiles: s.opts.E2EPercentiles, File: s.file("nsqmesh.history"), Log: s.log})
 	if err := s.history.Load(); err != nil {
 		s.log.Warn("failed to load history, starting without it", "err", err)
 	}
-	s.historyAPI = s.history
 	s.life.run("history", s.history.Run)
 	s.life.onStop("admin", a.Close)
 	return a.Load()

@@ -32,13 +32,8 @@ type listeners struct {
 }
 
 // listen binds all addresses in opts. After an error nothing stays bound.
-func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (l *listeners, err error) {
-	l = new(listeners)
-	defer func() {
-		if err != nil {
-			l.close()
-		}
-	}()
+func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (*listeners, error) {
+	l := new(listeners)
 	https := opts.HTTPSAddress
 	if clientTLS == nil { // there is no certificate to serve it with
 		https = ""
@@ -61,7 +56,8 @@ func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (l *listener
 		}
 		socket, err := listenAt(one.address, one.tcpOnly)
 		if err != nil {
-			return l, fmt.Errorf("listen (%s) failed - %w", one.address, err)
+			l.close()
+			return nil, fmt.Errorf("listen (%s) failed - %w", one.address, err)
 		}
 		*one.at = limitConnections(socket, one.full, log)
 	}
@@ -124,7 +120,8 @@ type Addresses struct {
 	Cluster    string `json:"cluster,omitempty"`
 }
 
-func (s *Server) addresses() Addresses {
+// Addresses returns where the node listens, with real ports. Call it after Ready.
+func (s *Server) Addresses() Addresses {
 	l := s.listeners
 	a := Addresses{
 		TCP: addressOf(l.tcp), HTTP: addressOf(l.http), HTTPS: addressOf(l.https),

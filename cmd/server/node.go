@@ -95,9 +95,11 @@ func (s *Server) startNode() error {
 		MaxBodySize: o.MaxBodySize, ConnectTimeout: o.HTTPClientConnectTimeout, RequestTimeout: o.HTTPClientRequestTimeout, Log: s.log,
 	}, brokerNames{s.broker})
 	s.registrar.SetPeers(o.LookupdTCPAddresses)
+	synced := make(chan struct{}) // closed after the first sync, or when the node stops
+	s.markSynced = sync.OnceFunc(func() { close(synced) })
 	s.node = node.New(node.Options{
 		Broker: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
-		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog, Synced: s.newSyncedSignal(),
+		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog, Synced: synced,
 		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})
@@ -113,13 +115,6 @@ func (s *Server) startNode() error {
 	s.life.run("history of topics", s.node.RunHistory)
 	s.life.run("idle topics", s.node.RunIdle)
 	return nil
-}
-
-// newSyncedSignal sets s.markSynced and returns the channel that it closes: after the first sync, or when the node stops.
-func (s *Server) newSyncedSignal() <-chan struct{} {
-	synced := make(chan struct{})
-	s.markSynced = sync.OnceFunc(func() { close(synced) })
-	return synced
 }
 
 // brokerNames lists the broker's topics and channels for registration with stock nsqlookupds.

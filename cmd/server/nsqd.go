@@ -21,12 +21,16 @@ func (s *Server) startNsqd() error {
 	}
 	s.startReadiness()
 	s.tcp = nsqd.New(s.nsqdOptions(), s.node)
-	nsqdAPI := httpapi.NewNsqd(httpapi.NsqdOptions{
+	o := httpapi.NsqdOptions{
 		Queues: relayedQueues{s.broker, s}, Metadata: s.node, Topic: s.node.Topic, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals,
-		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, History: s.historyAPI, Audit: s.auditJSON, Log: s.log,
-	})
+		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Log: s.log,
+	}
+	if s.admin != nil {
+		o.History, o.Audit = s.history, s.admin.AuditJSON
+	}
+	nsqdAPI := httpapi.NewNsqd(o)
 	s.nsqdAPI = nsqdAPI
 	if l := s.listeners.tcp; l != nil {
 		s.life.serve("nsqd TCP", func() error { return s.tcp.Serve(l) })

@@ -11,11 +11,12 @@
 package server
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -24,7 +25,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/history"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
@@ -35,8 +35,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
 	"github.com/nsqmesh/nsqmesh/raftstore"
-
-	"net/http"
 )
 
 // Server is one node.
@@ -77,9 +75,7 @@ type Server struct {
 
 	admin               *admin.Admin    // nil when its pages are off
 	history             *history.Keeper // nil when the admin pages are off
-	historyAPI          httpapi.History // history as an interface; a true nil when that is nil
-	auditJSON           func() (json.RawMessage, error)
-	users               *admin.Users // nil without a users file
+	users               *admin.Users    // nil without a users file
 	nsqdAPI, lookupdAPI http.Handler
 }
 
@@ -117,9 +113,6 @@ func (s *Server) Run(ctx context.Context) error {
 
 // Ready returns a channel that is closed once the node serves clients. It stays open if the start fails, so also wait for Run.
 func (s *Server) Ready() <-chan struct{} { return s.announced }
-
-// Addresses returns where the node listens, with real ports. Call it after Ready.
-func (s *Server) Addresses() Addresses { return s.addresses() }
 
 // Hurry makes a stop skip the wait for consumers. Messages in memory are still written to disk.
 func (s *Server) Hurry() { s.cancelHurry() }
@@ -177,12 +170,8 @@ func (s *Server) prepare() (err error) {
 		return fmt.Errorf("read host name: %w", err)
 	}
 	o := s.opts
-	if o.DataPath == "" {
-		o.DataPath = "."
-	}
-	if o.BroadcastAddress == "" {
-		o.BroadcastAddress = s.host
-	}
+	o.DataPath = cmp.Or(o.DataPath, ".")
+	o.BroadcastAddress = cmp.Or(o.BroadcastAddress, s.host)
 	if o.TLSClientAuthPolicy != "" && o.TLSRequired == TLSNotRequired {
 		o.TLSRequired = TLSRequiredEverywhere
 	}
@@ -195,12 +184,8 @@ func (s *Server) listen() (err error) {
 		return err
 	}
 	s.life.onStop("listeners", s.listeners.close)
-	if s.opts.BroadcastTCPPort == 0 {
-		s.opts.BroadcastTCPPort = max(portOf(s.listeners.tcp), 0)
-	}
-	if s.opts.BroadcastHTTPPort == 0 {
-		s.opts.BroadcastHTTPPort = max(portOf(s.listeners.http), 0)
-	}
+	s.opts.BroadcastTCPPort = cmp.Or(s.opts.BroadcastTCPPort, max(portOf(s.listeners.tcp), 0))
+	s.opts.BroadcastHTTPPort = cmp.Or(s.opts.BroadcastHTTPPort, max(portOf(s.listeners.http), 0))
 	s.opts.StatsdPrefix = statsd.Prefix(s.opts.StatsdPrefix, s.opts.BroadcastAddress, s.opts.BroadcastHTTPPort)
 	return nil
 }
@@ -223,7 +208,7 @@ func (s *Server) handleReloadAndDrain() error {
 // addresses also finds the node ready. At a stop, readiness is withdrawn before any server closes.
 func (s *Server) announce() error {
 	s.ready.started.Store(true)
-	a := s.addresses()
+	a := s.Addresses()
 	if err := a.write(s.opts.DataPath); err != nil {
 		return err
 	}
@@ -241,12 +226,7 @@ func (s *Server) announce() error {
 }
 
 // name returns --node-name or, if that is empty, the node's id.
-func (s *Server) name() string {
-	if s.opts.NodeName != "" {
-		return s.opts.NodeName
-	}
-	return s.id
-}
+func (s *Server) name() string { return cmp.Or(s.opts.NodeName, s.id) }
 
 // quiesce waits up to --stop-grace for consumers to finish their messages in flight.
 func (s *Server) quiesce() {

@@ -104,7 +104,7 @@ func (c *tlsConfigs) loadCluster(o *Options) error {
 		MinVersion:           tls.VersionTLS13,
 		ClientAuth:           tls.RequireAnyClientCert,
 		InsecureSkipVerify:   true, // of the name only: VerifyConnection checks the chain, on both ends
-		VerifyConnection:     func(s tls.ConnectionState) error { return own.verify(s) },
+		VerifyConnection:     own.verify,
 	}
 	return nil
 }
