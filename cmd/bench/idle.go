@@ -39,11 +39,11 @@ func (b *bench) idle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	sleep(ctx, warmUp)
+	_ = cli.Sleep(ctx, warmUp)
 	if err := b.begin(); err != nil {
 		return err
 	}
-	sleep(ctx, time.Duration(b.seconds))
+	_ = cli.Sleep(ctx, time.Duration(b.seconds))
 	took := b.elapsed()
 	used, after, err := b.serverUsage()
 	if err != nil {
@@ -75,12 +75,4 @@ func (b *bench) connectIdle(ctx context.Context) (all benchConns, err error) {
 		go func() { _ = (&consumer{conn: c}).run(context.WithoutCancel(ctx)) }()
 	}
 	return all, nil
-}
-
-// sleep waits for d or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -294,10 +294,8 @@ func InParallel(n int, do func(i int) error) []error {
 func Await(ctx context.Context, timeout time.Duration, ask func() (done bool)) error {
 	deadline := time.Now().Add(timeout)
 	for !ask() && time.Now().Before(deadline) {
-		select {
-		case <-time.After(min(awaitInterval, time.Until(deadline))):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := cli.Sleep(ctx, min(awaitInterval, time.Until(deadline))); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -150,11 +150,9 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 		case last.State == "drained" && last.Stay:
 			return last, nil
 		}
-		select {
-		case <-ctx.Done():
+		if err := cli.Sleep(ctx, drainPollInterval); err != nil {
 			console.Say("%s keeps draining; to stop it, run nsqmesh drain --cancel %s", node.Name, node.Name)
-			return last, ctx.Err()
-		case <-time.After(drainPollInterval):
+			return last, err
 		}
 		next := &drainReport{Node: node.Name}
 		if err := c.API.Get(ctx, node.HTTP, "/drain", nil, next); err != nil {

@@ -129,10 +129,7 @@ func (r *route) publish(ctx context.Context, topic string, deferred time.Duratio
 		if !time.Now().Before(deadline) || ctx.Err() != nil {
 			return fmt.Errorf("no node takes messages: %w", err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done(): // one last attempt for this batch
-		}
+		_ = cli.Sleep(ctx, pause) // if ctx ends, this batch gets one last attempt
 		if r.find != nil {
 			if nodes, err := r.find(ctx); err == nil {
 				r.nodes.set(nodes)

@@ -361,9 +361,6 @@ func (p *pacer) wait(ctx context.Context, n int) {
 	due := p.next
 	p.next = p.next.Add(time.Duration(n) * time.Second / time.Duration(p.perSecond))
 	if due.After(now) {
-		select {
-		case <-time.After(due.Sub(now)):
-		case <-ctx.Done():
-		}
+		_ = cli.Sleep(ctx, due.Sub(now))
 	}
 }

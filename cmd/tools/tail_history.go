@@ -73,10 +73,7 @@ func (t *tailTool) printHistory(ctx context.Context, std cli.Stdio) error {
 			}
 			return nil
 		default:
-			select {
-			case <-ctx.Done():
-			case <-time.After(historyPollInterval):
-			}
+			_ = cli.Sleep(ctx, historyPollInterval)
 		}
 	}
 	return nil
