@@ -455,8 +455,7 @@ func strftime(format string, t time.Time) string {
 		case format[i] == '%':
 			b.WriteByte('%')
 		default:
-			b.WriteByte('%')
-			b.WriteByte(format[i])
+			b.WriteString(format[i-1 : i+1])
 		}
 	}
 	return b.String()

@@ -78,8 +78,8 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 			d.recordLatency(now.Sub(begin))
 			return
 		}
-		var refusal rejected
-		if d.destinations.recordFailure(x, now, !errors.As(err, &refusal)) {
+		_, refused := errors.AsType[rejected](err)
+		if d.destinations.recordFailure(x, now, !refused) {
 			d.console.Say("%s: %v (attempt %d of message %s)", x.name, err, m.Attempts, m.ID[:])
 		}
 	}
@@ -222,21 +222,13 @@ func (t *destinations) order(now time.Time) []*destination {
 	}
 	fastest := t.mode == epsilonGreedy && rand.Float64() >= exploreShare
 	slices.SortStableFunc(order, func(a, b *destination) int {
-		by := a.backoffRank(now) - b.backoffRank(now)
+		by := cmp.Compare(oneIf(now.Before(a.backoffEnd)), oneIf(now.Before(b.backoffEnd)))
 		if by == 0 && fastest {
 			by = cmp.Compare(a.latency, b.latency)
 		}
 		return by
 	})
 	return order
-}
-
-// backoffRank returns 1 during a backoff and 0 otherwise, for sorting.
-func (x *destination) backoffRank(now time.Time) int {
-	if now.Before(x.backoffEnd) {
-		return 1
-	}
-	return 0
 }
 
 // recordSuccess records a delivery.

@@ -108,10 +108,9 @@ func findNode(ctx context.Context, c *cluster.Cluster, word string) (cluster.Mem
 
 func (t *drainTool) begin(ctx context.Context, c *cluster.Cluster, node cluster.Member) (*drainReport, error) {
 	path, query := "/drain", url.Values{}
-	switch {
-	case t.cancel:
+	if t.cancel {
 		path = "/drain/cancel"
-	default:
+	} else {
 		if t.wait != unset {
 			query.Set("wait", t.wait.String())
 		}

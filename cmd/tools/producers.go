@@ -140,8 +140,8 @@ func (r *route) publish(ctx context.Context, topic string, deferred time.Duratio
 
 // messageRejected reports whether a node rejected the message itself, so that other nodes would do the same.
 func messageRejected(err error) bool {
-	var answer nsq.ErrProtocol
-	if !errors.As(err, &answer) {
+	answer, ok := errors.AsType[nsq.ErrProtocol](err)
+	if !ok {
 		return false
 	}
 	word, _, _ := strings.Cut(answer.Reason, " ")

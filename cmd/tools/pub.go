@@ -213,9 +213,7 @@ func (t *pubTool) publishAll(ctx context.Context, r *recordReader) error {
 				return err
 			}
 		case <-interrupted:
-			tick := time.NewTicker(readerPollInterval)
-			defer tick.Stop()
-			interrupted, poll = nil, tick.C
+			interrupted, poll = nil, time.Tick(readerPollInterval)
 		case <-poll:
 			if r.blocked.Load() {
 				return errInterrupted // the read may never return, and everything before it is published

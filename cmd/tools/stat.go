@@ -184,7 +184,7 @@ func printRates(out io.Writer, rates map[channelKey]rate, failed []error) error 
 	for _, err := range failed {
 		errs = append(errs, err.Error())
 	}
-	return cli.PrintJSON(out, map[string]any{"time": time.Now().UTC().Format(time.RFC3339Nano), "rows": rows, "errors": slices.Clip(errs)})
+	return cli.PrintJSON(out, map[string]any{"time": time.Now().UTC().Format(time.RFC3339Nano), "rows": rows, "errors": errs})
 }
 
 // headerEvery is the number of polls between headers. The first poll prints no line.

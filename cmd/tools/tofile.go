@@ -110,9 +110,9 @@ func (t *toFileTool) check() (err error) {
 
 // warnAboutTimeout prints a warning if messages would time out before they are synced.
 func (t *toFileTool) warnAboutTimeout() {
-	if asked := t.source.opts.MsgTimeout; t.syncEvery >= cmp.Or(asked, defaultMsgTimeout) {
+	if timeout := cmp.Or(t.source.opts.MsgTimeout, defaultMsgTimeout); t.syncEvery >= timeout {
 		t.source.console.Say("--sync-interval %s is not shorter than the message timeout (%s, unless nodes set another): messages will be "+
-			"redelivered before they are synced; see --consumer-opt=msg_timeout,...", t.syncEvery, cmp.Or(asked, defaultMsgTimeout))
+			"redelivered before they are synced; see --consumer-opt=msg_timeout,...", t.syncEvery, timeout)
 	}
 }
 
@@ -132,9 +132,7 @@ func (t *toFileTool) run(ctx context.Context, _ []string, std cli.Stdio) (err er
 	t.fail = fail
 	defer fail(nil)
 	for _, topic := range t.source.topics {
-		if t.match.MatchString(topic) {
-			t.start(work, topic)
-		}
+		t.start(work, topic)
 	}
 	endStatus := t.source.console.Follow(t.status)
 	t.supervise(work)
@@ -143,7 +141,7 @@ func (t *toFileTool) run(ctx context.Context, _ []string, std cli.Stdio) (err er
 	if cause := context.Cause(work); cause != nil && !errors.Is(cause, context.Canceled) {
 		err = cause
 	}
-	return errors.Join(err, t.summary(std))
+	return errors.Join(err, std.Show(t.sum(), func(cli.Stdio) { t.source.console.Say("archived %s", t.status()) }))
 }
 
 // supervise discovers topics and forwards SIGHUP to the archives until ctx ends.
@@ -153,9 +151,7 @@ func (t *toFileTool) supervise(ctx context.Context) {
 	defer signal.Stop(hangups)
 	var refresh <-chan time.Time
 	if len(t.source.topics) == 0 {
-		tick := time.NewTicker(t.refresh)
-		defer tick.Stop()
-		refresh = tick.C
+		refresh = time.Tick(t.refresh)
 		t.discover(ctx)
 	}
 	for {
@@ -178,14 +174,13 @@ func (t *toFileTool) discover(ctx context.Context) {
 		return
 	}
 	for _, topic := range topics {
-		if t.match.MatchString(topic) {
-			t.start(ctx, topic)
-		}
+		t.start(ctx, topic)
 	}
 }
 
+// start starts the archive of a topic that matches --topic-pattern and has none yet.
 func (t *toFileTool) start(ctx context.Context, topic string) {
-	if slices.ContainsFunc(t.archives, func(a *archive) bool { return a.topic == topic }) {
+	if !t.match.MatchString(topic) || slices.ContainsFunc(t.archives, func(a *archive) bool { return a.topic == topic }) {
 		return
 	}
 	a := &archive{tool: t, topic: topic, messages: make(chan *nsq.Message), hangup: make(chan struct{}, 1)}
@@ -242,8 +237,4 @@ func (t *toFileTool) status() string {
 	s := t.sum()
 	return fmt.Sprintf("%s of %s in %s, %s/s on average", cli.Plural(s.Messages, "message"),
 		cli.Plural(int64(len(s.Topics)), "topic"), cli.Plural(s.Files, "file"), cli.Grouped(int64(s.PerSecond)))
-}
-
-func (t *toFileTool) summary(std cli.Stdio) error {
-	return std.Show(t.sum(), func(cli.Stdio) { t.source.console.Say("archived %s", t.status()) })
 }

@@ -133,32 +133,24 @@ func (t *toHTTPTool) run(ctx context.Context, _ []string, std cli.Stdio) (err er
 	if err := t.source.open(ctx, std); err != nil {
 		return err
 	}
-	send := t.post
-	if len(t.gets) > 0 {
-		send = t.get
-	}
 	t.delivery.destinations = newDestinations(t.delivery.mode.Word, slices.Concat(t.posts, t.gets))
 	return t.delivery.run(ctx, std, t.source, t.handlers, func(_ string, m *nsq.Message) {
 		if t.sample < 1 && rand.Float64() >= t.sample {
 			t.delivery.drop(m)
 		} else {
-			t.delivery.deliver(m, m.Body, send)
+			t.delivery.deliver(m, m.Body, t.send)
 		}
 	})
 }
 
-func (t *toHTTPTool) post(address string, body []byte) error {
-	return t.request(http.MethodPost, address, bytes.NewReader(body), func(status int) bool { return status/100 == 2 })
-}
-
-func (t *toHTTPTool) get(address string, body []byte) error {
-	address = strings.Replace(address, "%s", url.QueryEscape(string(body)), 1)
-	return t.request(http.MethodGet, address, nil, func(status int) bool { return status == http.StatusOK })
-}
-
-// request sends one request. It takes no context, so a stop waits for it to finish or time out.
-func (t *toHTTPTool) request(method, address string, body io.Reader, good func(status int) bool) error {
-	req, err := http.NewRequest(method, address, body)
+// send sends a message in one request. It takes no context, so a stop waits for it to finish or time out.
+func (t *toHTTPTool) send(address string, body []byte) error {
+	method, content := http.MethodPost, io.Reader(bytes.NewReader(body))
+	if len(t.gets) > 0 {
+		method, content = http.MethodGet, nil
+		address = strings.Replace(address, "%s", url.QueryEscape(string(body)), 1)
+	}
+	req, err := http.NewRequest(method, address, content)
 	if err != nil {
 		return rejected{err}
 	}
@@ -173,7 +165,7 @@ func (t *toHTTPTool) request(method, address string, body io.Reader, good func(s
 	defer resp.Body.Close()
 	_, err = io.Copy(io.Discard, resp.Body) // so that the connection can be used again
 	switch status := resp.StatusCode; {
-	case good(status):
+	case status == http.StatusOK, method == http.MethodPost && status/100 == 2:
 		return nil // errors in reading the body do not matter
 	case err != nil:
 		return err
