@@ -211,14 +211,13 @@ func (c *Client) request(ctx context.Context, method, address, path string, quer
 		return err
 	}
 	err = c.requestOnce(ctx, method, base, path, query, content, into)
-	if r := new(statusError); errors.As(err, &r) && r.status == http.StatusForbidden && r.port > 0 {
+	if r, ok := errors.AsType[*statusError](err); ok && r.status == http.StatusForbidden && r.port > 0 {
 		secure := *base
 		secure.Scheme, secure.Host = "https", net.JoinHostPort(base.Hostname(), strconv.Itoa(r.port))
 		err = c.requestOnce(ctx, method, &secure, path, query, content, into)
 	}
-	r := new(statusError)
-	switch {
-	case err == nil || errors.As(err, &r) && r.explanation() != "":
+	switch r, refused := errors.AsType[*statusError](err); {
+	case err == nil || refused && r.explanation() != "":
 		return err
 	case strings.Contains(err.Error(), "malformed HTTP response"):
 		return cli.WrongUsage("%s is not an HTTP port (those of a node are 4151 for nsqd and 4161 for lookups, unless configured otherwise)", address)
@@ -296,7 +295,7 @@ func parseStatusError(status int, body []byte) error {
 
 // Refused reports whether a node answered with an error, and its message.
 func Refused(err error) (message string, refused bool) {
-	if r := new(statusError); errors.As(err, &r) {
+	if r, ok := errors.AsType[*statusError](err); ok {
 		return r.message, true
 	}
 	return "", false
@@ -304,8 +303,8 @@ func Refused(err error) (message string, refused bool) {
 
 // IsNotFound reports whether a node answered 404.
 func IsNotFound(err error) bool {
-	r := new(statusError)
-	return errors.As(err, &r) && r.status == http.StatusNotFound
+	r, ok := errors.AsType[*statusError](err)
+	return ok && r.status == http.StatusNotFound
 }
 
 // Authorities reads a PEM file of certificates. Without a file it returns nil, which stands for the system's authorities.

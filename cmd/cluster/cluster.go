@@ -187,7 +187,7 @@ func (c *Cluster) tryLookupds(ctx context.Context, do func(address string) error
 	var failed []error
 	for _, address := range c.Lookupds {
 		err := do(address)
-		if r := new(statusError); errors.As(err, &r) {
+		if _, refused := Refused(err); refused {
 			return cmp.Or(c.CheckPort(ctx, address), err)
 		}
 		if err == nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -82,12 +83,7 @@ func (r *Report) Print(std cli.Stdio) {
 	fmt.Fprintf(std.Out, "\n%s, %d alive: %s\n", cli.Plural(int64(len(r.Members)), "member"), r.alive(), verdict)
 }
 
-func label(m *api.Member) string {
-	if m.Name != "" {
-		return m.Name
-	}
-	return m.ID
-}
+func label(m *api.Member) string { return cmp.Or(m.Name, m.ID) }
 
 func status(m *api.Member, p cli.Paint) string {
 	switch m.Status {
