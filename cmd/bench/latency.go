@@ -62,7 +62,7 @@ func (b *bench) latency(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer producer.close()
+	defer producer.Close()
 	if err := b.begin(); err != nil {
 		return err
 	}

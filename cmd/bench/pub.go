@@ -58,7 +58,7 @@ func (b *bench) ensureChannel(ctx context.Context, channel string) error {
 	if err != nil {
 		return err
 	}
-	defer c.close()
+	defer c.Close()
 	return c.subscribe(b.topic, channel)
 }
 

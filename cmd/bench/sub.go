@@ -119,7 +119,8 @@ type consumer struct {
 
 // run consumes until ctx ends.
 func (m *consumer) run(ctx context.Context) error {
-	defer m.conn.closeOn(ctx)()
+	stop := context.AfterFunc(ctx, func() { m.conn.Close() }) // unblocks reads and writes
+	defer stop()
 	fins := make([]byte, 0, finBytes+1024)
 	for {
 		var n int64

@@ -52,7 +52,7 @@ func dialWith(ctx context.Context, address string, buffer int, identity string) 
 	}
 	c := &benchConn{Conn: conn, r: bufio.NewReaderSize(conn, buffer)}
 	if err := c.identify(identity); err != nil {
-		c.close()
+		c.Close()
 		return nil, err
 	}
 	return c, nil
@@ -166,18 +166,11 @@ func (c *benchConn) bufferEmpty() bool {
 	return true
 }
 
-func (c *benchConn) close() { c.Close() }
-
-// closeOn closes the connection when ctx ends, which unblocks reads and writes.
-func (c *benchConn) closeOn(ctx context.Context) (stop func() bool) {
-	return context.AfterFunc(ctx, c.close)
-}
-
 type benchConns []*benchConn
 
 func (all benchConns) close() {
 	for _, c := range all {
-		c.close()
+		c.Close()
 	}
 }
 
