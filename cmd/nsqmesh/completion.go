@@ -78,15 +78,10 @@ complete -c nsqmesh -f -a '(__nsqmesh)'
 }
 
 func completionCommand() cli.Command {
-	return cli.ToolCommand("completion", "print a shell completion script", completionManual, func(f *cli.Flags) cli.Run {
-		t := &completionTool{}
-		return t.run
-	})
+	return cli.ToolCommand("completion", "print a shell completion script", completionManual, func(*cli.Flags) cli.Run { return runCompletion })
 }
 
-type completionTool struct{}
-
-func (t *completionTool) run(ctx context.Context, words []string, std cli.Stdio) error {
+func runCompletion(ctx context.Context, words []string, std cli.Stdio) error {
 	if len(words) > 1 && words[0] == "words" {
 		all := parsePartialLine(words[1:]).complete(ctx, std)
 		return std.Show(append([]string{}, all...), func(std cli.Stdio) {

@@ -138,8 +138,7 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 
 // splitProblems splits an error into its problems.
 func splitProblems(err error) []string {
-	var list problems
-	if errors.As(err, &list) {
+	if list, ok := errors.AsType[problems](err); ok {
 		return list
 	}
 	return strings.Split(err.Error(), "\n")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -49,12 +50,7 @@ type option struct {
 func (o option) value() cli.Value { return cli.ValueOf(o.field) }
 
 // configKey is the option's name in the config file and for /config.
-func (o option) configKey() string {
-	if o.key != "" {
-		return o.key
-	}
-	return strings.ReplaceAll(o.name, "-", "_")
-}
+func (o option) configKey() string { return cmp.Or(o.key, strings.ReplaceAll(o.name, "-", "_")) }
 
 // variable is the option's name in the environment.
 func (o option) variable() string {
@@ -62,12 +58,7 @@ func (o option) variable() string {
 }
 
 // placeholder returns the name of the value in help. It is empty for on/off options.
-func (o option) placeholder() string {
-	if o.kind != "" {
-		return o.kind
-	}
-	return o.value().Kind()
-}
+func (o option) placeholder() string { return cmp.Or(o.kind, o.value().Kind()) }
 
 // table returns all options without their sections.
 func (o *Options) table() (all []option) {

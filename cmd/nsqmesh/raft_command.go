@@ -50,10 +50,9 @@ type raftTool struct {
 
 func (t *raftTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
 	verb, arg := words[0], strings.Join(words[1:], "")
-	if verb == "recover" {
-		return t.recover(std)
-	}
 	switch verb {
+	case "recover":
+		return t.recover(std)
 	case "status":
 		var st api.Raft
 		if err := c.Get(ctx, "/raft", nil, &st); err != nil {

@@ -51,28 +51,19 @@ func (c *runtimeConfig) Set(key string, body []byte) (any, error) {
 	defer c.mu.Unlock()
 	switch key {
 	case keyLogLevel:
-		return c.changeLogLevel(body)
+		if c.opts.LogLevel.Set(string(body)) != nil {
+			return nil, httpapi.ErrInvalidValue
+		}
+		c.level.Set(c.opts.LogLevel.slogLevel())
 	case keyLookupds:
-		return c.changeLookupds(body)
+		var addresses []string // a JSON array; null means an empty list
+		if json.Unmarshal(body, &addresses) != nil {
+			return nil, httpapi.ErrInvalidValue
+		}
+		c.opts.LookupdTCPAddresses = addresses
+		c.setLookupds(slices.Clone(addresses))
+	default:
+		return nil, httpapi.ErrFixedOption
 	}
-	return nil, httpapi.ErrFixedOption
-}
-
-func (c *runtimeConfig) changeLogLevel(word []byte) (any, error) {
-	if c.opts.LogLevel.Set(string(word)) != nil {
-		return nil, httpapi.ErrInvalidValue
-	}
-	c.level.Set(c.opts.LogLevel.slogLevel())
-	return c.opts.LogLevel.Get(), nil
-}
-
-// changeLookupds sets the stock nsqlookupds from a JSON array; null means an empty list.
-func (c *runtimeConfig) changeLookupds(body []byte) (any, error) {
-	var addresses []string
-	if json.Unmarshal(body, &addresses) != nil {
-		return nil, httpapi.ErrInvalidValue
-	}
-	c.opts.LookupdTCPAddresses = addresses
-	c.setLookupds(slices.Clone(addresses))
-	return c.options[keyLookupds].value().Get(), nil
+	return c.options[key].value().Get(), nil
 }

@@ -43,10 +43,7 @@ func runServe(args []string, std cli.Stdio) int {
 	ended := make(chan struct{})
 	defer close(ended)
 	go handleSignals(signals, ended, node, stop, std.Err)
-	if err := node.Run(ctx); err != nil {
-		return reportServeError(std, err)
-	}
-	return cli.ExitOK
+	return reportServeError(std, node.Run(ctx))
 }
 
 // forServer returns the node's options with Log and Config set.

@@ -60,9 +60,18 @@ func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 	if !asked.set["config"] {
 		file = cli.LookupVariable(environ, cli.EnvPrefix+"CONFIG")
 	}
-	if err := s.readSources(file, environ, args); err != nil {
+	if file != "" {
+		if err := s.readFile(file); err != nil {
+			return nil, fmt.Errorf("failed to load config file %s - %w", file, err)
+		}
+	}
+	if err := s.readEnvironment(environ); err != nil {
+		return nil, fmt.Errorf("failed to read the environment - %w", err)
+	}
+	if err := s.readFlags(args); err != nil {
 		return nil, err
 	}
+	s.opts.ConfigFile = file
 	if err := s.resolve(); err != nil {
 		return nil, fmt.Errorf("failed to instantiate nsqd - %w", err)
 	}
@@ -71,22 +80,6 @@ func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 		log.Warn(w)
 	}
 	return s.opts, nil
-}
-
-func (s *settings) readSources(file string, environ, args []string) error {
-	if file != "" {
-		if err := s.readFile(file); err != nil {
-			return fmt.Errorf("failed to load config file %s - %w", file, err)
-		}
-	}
-	if err := s.readEnvironment(environ); err != nil {
-		return fmt.Errorf("failed to read the environment - %w", err)
-	}
-	if err := s.readFlags(args); err != nil {
-		return err
-	}
-	s.opts.ConfigFile = file
-	return nil
 }
 
 // readFlags parses a command line with Go's flag package, as every NSQ program does. It rejects arguments after the flags: stock
