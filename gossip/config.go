@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -92,9 +93,7 @@ func (c *Config) check() error {
 }
 
 func (c *Config) setDefaults() {
-	if c.Cluster == "" {
-		c.Cluster = defaultCluster
-	}
+	c.Cluster = cmp.Or(c.Cluster, defaultCluster)
 	if c.OnChange == nil {
 		c.OnChange = func() {}
 	}

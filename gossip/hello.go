@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bytes"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -156,7 +155,10 @@ func (g handshake) exchange(conn net.Conn, first bool, t frameType, mine []byte,
 		return nil, err
 	}
 	if err := accept(theirs); err != nil {
-		return nil, g.refuse(conn, err)
+		if refused, ok := errors.AsType[errRefused](err); ok { // the peer gets the reason
+			_, _ = conn.Write(plainFrame(frameRefusal, []byte{byte(refused.why)}))
+		}
+		return nil, err
 	}
 	if !first {
 		_, err = conn.Write(plainFrame(t, mine))
@@ -214,15 +216,6 @@ func proof(key []byte, side string, dialler, listener []byte) []byte {
 	return mac.Sum(nil)
 }
 
-// refuse sends the reason to the peer if err is an errRefused. It returns err.
-func (g handshake) refuse(conn net.Conn, err error) error {
-	var refused errRefused
-	if errors.As(err, &refused) {
-		_, _ = conn.Write(plainFrame(frameRefusal, []byte{byte(refused.why)}))
-	}
-	return err
-}
-
 // expectFrame reads the next frame of a handshake. It does not buffer, so it consumes nothing beyond that frame.
 func expectFrame(r io.Reader, want frameType) ([]byte, error) {
 	t, payload, err := readFrame(r, maxHandshakeFrame)
@@ -234,7 +227,7 @@ func expectFrame(r io.Reader, want frameType) ([]byte, error) {
 	case t != want:
 		return nil, fmt.Errorf("%w: frame %d in a handshake", errMalformed, t)
 	}
-	return bytes.Clone(payload), nil
+	return payload, nil
 }
 
 func deadline(conn net.Conn, timeout time.Duration) func() {

@@ -99,8 +99,7 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 	l.group.start(func() { m.joinLoop(ctx, l) })
 	<-ctx.Done()
 	m.leave(l)
-	var rival *rivalError
-	if errors.As(context.Cause(ctx), &rival) {
+	if rival, ok := errors.AsType[*rivalError](context.Cause(ctx)); ok {
 		return rival
 	}
 	return nil

@@ -82,7 +82,7 @@ func New(cfg Config) *Mesh {
 	}
 	m.prober = &prober{node: n, probing: make(chan struct{}, maxProbing)}
 	m.joiner = &joiner{node: n, prober: m.prober, foreign: make(map[netip.AddrPort]time.Time)}
-	m.replicator = newReplicator(n)
+	m.replicator = &replicator{node: n, pushed: make(chan push, maxPushed), wake: signal(), answering: make(chan struct{}, maxAnswering)}
 	m.services = &services{node: n, replicator: m.replicator, serving: make(chan struct{}, maxServing)}
 	m.Handle(kindHash, m.answerHash)
 	m.Handle(kindOffer, m.answerOffer)
@@ -180,8 +180,8 @@ func (m *Mesh) Run(ctx context.Context) error {
 	m.membersFile.load(m.node)
 	for {
 		err := m.runMembership(ctx)
-		var rival *rivalError
-		if !errors.As(err, &rival) {
+		rival, yielded := errors.AsType[*rivalError](err)
+		if !yielded {
 			return err
 		}
 		if err := m.standBy(ctx, rival); err != nil || ctx.Err() != nil {

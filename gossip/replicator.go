@@ -20,12 +20,6 @@ type replicator struct {
 	due       sync.Map // ids of members to compare with
 }
 
-func newReplicator(n *node) *replicator {
-	return &replicator{
-		node: n, pushed: make(chan push, maxPushed), wake: make(chan struct{}, 1), answering: make(chan struct{}, maxAnswering),
-	}
-}
-
 const (
 	maxPush   = 16 << 10 // bytes of a chunk
 	maxPushed = 1024     // that wait to be merged

@@ -2,14 +2,13 @@ package gossip
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -118,7 +117,7 @@ func readSeeds(path string) (seeds []string, err error) {
 	return seeds, nil
 }
 
-// resolve returns every address behind a seed.
+// resolve returns every address behind a seed. A seed without a port gets the one in Config.Bind, or else defaultPort.
 func (j *joiner) resolve(ctx context.Context, seed string) ([]netip.AddrPort, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -132,21 +131,9 @@ func (j *joiner) resolve(ctx context.Context, seed string) ([]netip.AddrPort, er
 	if host == "" {
 		return nil, fmt.Errorf("seed %q names no host", seed)
 	}
-	if port == 0 {
-		port = j.seedPort()
-	}
+	_, ownPort, _ := splitAddress(j.cfg.Bind) // 0 if it is missing or invalid
 	ips, err := j.resolveHost(ctx, host)
-	return atPort(ips, port), err
-}
-
-// seedPort returns the port for a seed without one: the port in Config.Bind, or defaultPort if that is 0 or missing.
-func (j *joiner) seedPort() uint16 {
-	if _, port, err := net.SplitHostPort(j.cfg.Bind); err == nil {
-		if n, err := strconv.ParseUint(port, 10, 16); err == nil && n != 0 {
-			return uint16(n)
-		}
-	}
-	return defaultPort
+	return atPort(ips, cmp.Or(port, ownPort, defaultPort)), err
 }
 
 func (j *joiner) resolveSRV(ctx context.Context, name string) ([]netip.AddrPort, error) {

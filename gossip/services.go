@@ -58,12 +58,12 @@ func (sv *services) handleRequest(l *link, payload []byte) error {
 	}
 	f := sv.handler(req.kind)
 	if f == nil && req.kind != kindPull {
-		l.respond(req.id, answerUnknown, nil)
+		l.offer(l.responseFrame(req.id, answerUnknown, nil))
 		return nil
 	}
 	if !l.membership.group.startIn(sv.serving, func() { sv.serve(l, req, f) }) {
 		sv.stats.refusedCalls.Add(1)
-		l.respond(req.id, answerBusy, nil)
+		l.offer(l.responseFrame(req.id, answerBusy, nil))
 	}
 	return nil
 }
@@ -91,8 +91,6 @@ func (sv *services) serve(l *link, req request, f Handler) {
 	frame := l.responseFrame(req.id, kind, body)
 	_ = l.send(ctx, l.queueFor(frame), frame)
 }
-
-func (l *link) respond(id uint32, kind answer, body []byte) { l.offer(l.responseFrame(id, kind, body)) }
 
 func (l *link) responseFrame(id uint32, kind answer, body []byte) []byte {
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, 5+len(body)), id)
