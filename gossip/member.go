@@ -100,9 +100,8 @@ func (p *process) receiving(now time.Time, silence time.Duration) bool {
 	return p.link != nil && now.Sub(p.link.lastReadAt()) < silence
 }
 
-// record is one member: its id and the processes that were seen under it.
+// record is one member: the processes that were seen under its id.
 type record struct {
-	id      string
 	procs   map[uint64]*process
 	shown   *process
 	status  Status
@@ -139,7 +138,7 @@ func (r *record) receiving(now time.Time, silence time.Duration) bool {
 func (r *record) member() Member {
 	p := r.shown
 	m := Member{
-		ID: r.id, Name: p.name, Instance: p.instance, Addr: p.addr.String(), LinkAddr: p.linkAddr(),
+		ID: p.id, Name: p.name, Instance: p.instance, Addr: p.addr.String(), LinkAddr: p.linkAddr(),
 		Status: r.status, Since: r.since, Linked: p.link != nil, meta: p.meta, listed: p.listed,
 	}
 	if p.link != nil {

@@ -47,7 +47,7 @@ func newTable(silence, doubtFor time.Duration, changed func()) *table {
 func (t *table) processOf(m meta, addr netip.AddrPort) *process {
 	r := t.byID[m.id]
 	if r == nil {
-		r = &record{id: m.id, procs: make(map[uint64]*process)}
+		r = &record{procs: make(map[uint64]*process)}
 		t.byID[m.id] = r
 	}
 	p := r.procs[m.instance]
