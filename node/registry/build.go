@@ -136,7 +136,7 @@ func (x *index) build(name string) *TopicView {
 	if !s.known {
 		return nil
 	}
-	t := &TopicView{name: name, channels: slices.Sorted(maps.Keys(s.channels))}
+	t := &TopicView{channels: slices.Sorted(maps.Keys(s.channels))}
 	for k, reg := range s.holders {
 		switch p := x.producers[k]; {
 		case p == nil || !p.up():

@@ -139,16 +139,12 @@ func (v *View) PublishJSON(topic string) []byte {
 
 // TopicView is a topic as lookups see it. It never changes.
 type TopicView struct {
-	name       string
 	channels   []string
 	producers  []*producer
 	tombstoned []*producer
 	lookup     cachedJSON
 	list       cachedJSON
 }
-
-// Name returns the topic's name.
-func (t *TopicView) Name() string { return t.name }
 
 // Channels returns the names of all channels, sorted. The caller must not change it.
 func (t *TopicView) Channels() []string { return t.channels }
