@@ -19,6 +19,7 @@ type document struct {
 	recent    []change // all changes above floor, by version
 	staged    *staging
 	alive     bool
+	share     uint64    // its contribution to documents.sum
 	updatedAt time.Time // shown by /debug only
 }
 

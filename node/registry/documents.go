@@ -21,7 +21,6 @@ const (
 type documents struct {
 	held     bool // the own document is not shown to others yet
 	all      map[string]*document
-	hashes   map[string]uint64 // each document's contribution to sum
 	sum      atomic.Uint64
 	registry *Registry
 }
@@ -37,8 +36,8 @@ func (ds *documents) rehash(d *document) {
 	if !ds.visible(d) {
 		share = 0
 	}
-	ds.sum.Store(ds.sum.Load() ^ ds.hashes[d.owner] ^ share)
-	ds.hashes[d.owner] = share
+	ds.sum.Store(ds.sum.Load() ^ d.share ^ share)
+	d.share = share
 }
 
 // decodeDigest parses a digest. It returns nil if any part is malformed.

@@ -23,7 +23,6 @@ func (ds *documents) remove(d *document) {
 	}
 	delete(ds.all, d.owner)
 	ds.rehash(d)
-	delete(ds.hashes, d.owner)
 }
 
 // MembersChanged makes Run check again which members are alive.

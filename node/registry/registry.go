@@ -112,9 +112,7 @@ func New(o Options, members Membership) *Registry {
 	r.nodeID.warned = map[string]bool{}
 	r.own = newDocument(o.ID)
 	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()
-	r.docs = documents{
-		held: o.Hold, all: map[string]*document{o.ID: r.own}, hashes: map[string]uint64{}, registry: r,
-	}
+	r.docs = documents{held: o.Hold, all: map[string]*document{o.ID: r.own}, registry: r}
 	r.index = newIndex(r.own, r.clock, r.remove)
 	return r
 }
