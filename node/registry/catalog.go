@@ -114,25 +114,25 @@ func (c *catalog) write(w io.Writer) error {
 	b := appendText([]byte{catalogVersion}, stamped{stamp: c.latest}.encode(catalogOwner))
 	_, _ = out.Write(binary.AppendUvarint(b, uint64(size)))
 	for _, pattern := range slices.Sorted(maps.Keys(c.policies)) {
-		b = appendText(b[:0], key(kindPolicy, pattern))
-		_, _ = out.Write(appendText(b, c.policies[pattern].encode(catalogOwner)))
+		b = appendCatalogEntry(b[:0], key(kindPolicy, pattern), c.policies[pattern])
+		_, _ = out.Write(b)
 	}
 	for _, list := range c.intents.all() {
 		for _, i := range list {
-			b = appendIntent(b[:0], i)
+			b = appendCatalogEntry(b[:0], i.key(), i.value())
 			_, _ = out.Write(b)
 		}
 	}
 	_, _ = out.Write(binary.AppendUvarint(b[:0], uint64(len(c.deletes))))
 	for _, i := range c.deletes {
-		b = appendIntent(b[:0], i)
+		b = appendCatalogEntry(b[:0], i.key(), i.value())
 		_, _ = out.Write(b)
 	}
 	return out.Flush()
 }
 
-func appendIntent(b []byte, i Intent) []byte {
-	return appendText(appendText(b, i.key()), i.value().encode(catalogOwner))
+func appendCatalogEntry(b []byte, k string, v stamped) []byte {
+	return appendText(appendText(b, k), v.encode(catalogOwner))
 }
 
 func readCatalog(from io.Reader) (*catalog, error) {
@@ -200,7 +200,7 @@ func (r *Registry) Proposal(i Intent) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i.Stamp = r.nextStamp()
-	return encodeProposal(i.key(), i.value())
+	return appendCatalogEntry([]byte{catalogVersion}, i.key(), i.value())
 }
 
 // PolicyProposal returns the catalog command equivalent to SetPolicy, or nil if SetPolicy would return false.
@@ -210,11 +210,7 @@ func (r *Registry) PolicyProposal(pattern, text string) []byte {
 	if !r.policyFits(pattern, text) {
 		return nil
 	}
-	return encodeProposal(key(kindPolicy, pattern), stamped{stamp: r.nextStamp(), text: text})
-}
-
-func encodeProposal(k string, v stamped) []byte {
-	return appendText(appendText([]byte{catalogVersion}, k), v.encode(catalogOwner))
+	return appendCatalogEntry([]byte{catalogVersion}, key(kindPolicy, pattern), stamped{stamp: r.nextStamp(), text: text})
 }
 
 func decodeProposal(cmd []byte) (s subject, v stamped, err error) {

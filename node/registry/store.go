@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -163,10 +164,7 @@ func (r *Registry) entryToSave(k string) savedEntry {
 
 // stateToSave returns the complete state to write.
 func (r *Registry) stateToSave() savedState {
-	s := savedState{Format: stateFormat, Counter: r.counter, Created: map[string]Stamp{}}
-	for k, stamp := range r.created {
-		s.Created[k] = stamp
-	}
+	s := savedState{Format: stateFormat, Counter: r.counter, Created: maps.Clone(r.created)}
 	for k, e := range r.own.entries {
 		switch {
 		case e.deleted || !persistent(k):
