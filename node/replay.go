@@ -10,7 +10,6 @@ import (
 	"math"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -348,7 +347,7 @@ func (n *Node) History(ctx context.Context, topic string, r queue.Reading) (Page
 		for _, p := range a.Pages {
 			if known, found := pages[p.Journal]; !found || known.Next < p.Next { // a node that was cut off may not know yet that another one leads
 				pages[p.Journal] = p
-				nodes[p.Journal] = net.JoinHostPort(h.Node.BroadcastAddress, strconv.Itoa(h.Node.TCPPort))
+				nodes[p.Journal] = h.Node.Producer().RemoteAddress
 			}
 		}
 	})

@@ -11,7 +11,6 @@ import (
 	"math"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -104,10 +103,9 @@ func (n *Node) targets(topic, channel string) (all []target) {
 		if !doc.Alive || doc.Node.Draining || doc.Owner == n.registry.ID() {
 			continue
 		}
-		address := net.JoinHostPort(doc.Node.BroadcastAddress, strconv.Itoa(doc.Node.TCPPort))
 		h := fnv.New64a()
 		_, _ = h.Write([]byte(doc.Owner + topic + ":" + channel))
-		all = append(all, target{doc.Owner, doc.Node.Name, has[address], h.Sum64()})
+		all = append(all, target{doc.Owner, doc.Node.Name, has[doc.Node.Producer().RemoteAddress], h.Sum64()})
 	}
 	slices.SortFunc(all, func(a, b target) int {
 		if a.hasTopic != b.hasTopic {
