@@ -150,11 +150,7 @@ func (s *Store) follow(ctx context.Context, p peer) error {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	b, err := json.Marshal(s.replica.position())
-	if err != nil {
-		return err
-	}
-	if _, err := conn.Write(append(b, '\n')); err != nil {
+	if err := json.NewEncoder(conn).Encode(s.replica.position()); err != nil {
 		return err
 	}
 	in := bufio.NewReader(conn)

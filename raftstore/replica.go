@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -250,7 +251,7 @@ func (a *answers) encode() []byte {
 
 const maxAnswer = 1 << 20
 
-func readAnswers(r reader) (a answers, err error) {
+func readAnswers(r *bufio.Reader) (a answers, err error) {
 	a = newAnswers()
 	n, err := binary.ReadUvarint(r)
 	if err != nil || n > keptAnswers {

@@ -28,11 +28,6 @@ const (
 
 var errSnapshotFormat = errors.New("not a snapshot of the catalog")
 
-type reader interface {
-	io.Reader
-	io.ByteReader
-}
-
 // snapshot returns quickly. The function that it returns writes the state of this moment.
 func (r *replica) snapshot() (position, func(io.Writer) error) {
 	r.mu.Lock()
@@ -114,7 +109,7 @@ func (r *replica) bytes() (position, []byte, error) {
 	return at, b.Bytes(), err
 }
 
-func readBlock(r reader, limit uint64) ([]byte, error) {
+func readBlock(r *bufio.Reader, limit uint64) ([]byte, error) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, err
@@ -195,10 +190,8 @@ func (s *Store) cacheLoop(ctx context.Context) {
 }
 
 func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
-	case <-t.C:
+	case <-time.After(d):
 	}
 }
