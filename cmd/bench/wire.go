@@ -148,7 +148,7 @@ func (c *benchConn) readBytes(n int) ([]byte, error) {
 	return b, err
 }
 
-// bufferEmpty reports whether no further answer or message is buffered. It answers buffered heartbeats, because frame would block after
+// bufferEmpty reports whether no further answer or message is buffered. It answers buffered heartbeats, because readFrame would block after
 // them.
 func (c *benchConn) bufferEmpty() bool {
 	const beat = "\x00\x00\x00\x0f\x00\x00\x00\x00_heartbeat_"

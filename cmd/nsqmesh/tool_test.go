@@ -65,6 +65,7 @@ func TestToolCommandLines(t *testing.T) {
 		"topic without a name":             {[]string{"topic", "create"}, 2, "", "usage: nsqmesh topic create TOPIC..."},
 		"a channel without a name":         {[]string{"channel", "pause", "t"}, 2, "", "nsqmesh channel pause TOPIC CHANNEL..."},
 		"a topic that cannot be":           {[]string{"topic", "create", "a b"}, 2, "", `no topic can have the name "a b"`},
+		"a channel with an empty name":     {[]string{"channel", "delete", "t", ""}, 2, "", `no channel can have the name ""`},
 		"a command of stock NSQ":           {[]string{"nsq_to_file"}, 2, "", "did you mean to-file?"},
 		"channels of nothing":              {[]string{"channels"}, 2, "", "which topic?"},
 		"channels of two":                  {[]string{"channels", "a", "b"}, 2, "", "which topic?"},

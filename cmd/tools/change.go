@@ -87,7 +87,7 @@ func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []stri
 		if !names.ValidTopic(c.Topic) {
 			return cli.WrongUsage("no topic can have the name %q", c.Topic)
 		}
-		if c.Channel != "" && !names.ValidChannel(c.Channel) {
+		if t.kind == "channel" && !names.ValidChannel(c.Channel) {
 			return cli.WrongUsage("no channel can have the name %q", c.Channel)
 		}
 	}
