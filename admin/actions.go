@@ -103,6 +103,18 @@ func (act *Action) check() error {
 	return nil
 }
 
+// HasSubject reports whether the action names the kind of object that it applies to. What it creates or sets may be named later.
+func (act *Action) HasSubject() bool {
+	switch about := actions[act.Kind].about; {
+	case act.Kind == CreateTopic, act.Kind == CreateChannel, about == ofPattern:
+		return true
+	case about >= ofNode:
+		return len(act.Nodes) == 1 && (about == ofClient || act.Topic+act.Channel == "")
+	default:
+		return act.Topic != "" && (about == ofQueue || (about == ofChannel) == (act.Channel != ""))
+	}
+}
+
 // message returns the body to publish.
 func (act *Action) message() ([]byte, error) {
 	body := []byte(act.Body)

@@ -281,14 +281,14 @@ func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 	name, password, next := req.PostFormValue("user"), req.PostFormValue("password"), a.LocalPath(req.PostFormValue("next"))
 	name = name[:min(len(name), maxNameLength)]
 	from := a.Proxy.client(req)
+	a.logins.busy <- struct{}{} // first, so that attempts that arrive together see each other's failures
+	defer func() { <-a.logins.busy }()
 	if !a.logins.allows(time.Now(), name, from) {
 		a.Log.Warn("too many failed logins", "user", name, "from", from)
 		http.Redirect(w, req, a.loginPath("later", next), http.StatusSeeOther)
 		return
 	}
-	a.logins.busy <- struct{}{}
 	account, ok := a.Users.checkPassword(name, password)
-	<-a.logins.busy
 	a.logins.record(time.Now(), ok, name, from)
 	if !ok {
 		a.Log.Warn("failed to log in", "user", name, "from", from)
@@ -317,10 +317,11 @@ func (a *Admin) loginPath(failed, next string) string {
 	return a.BasePath + "/login" + Query("failed", failed, "next", next)
 }
 
-// LocalPath returns next if it is a path of these pages, and the first page otherwise.
+// LocalPath returns next if it is a path of these pages, and the first page otherwise. Browsers read a backslash as a slash and skip tabs
+// and line breaks, so those could name another host.
 func (a *Admin) LocalPath(next string) string {
 	home := a.BasePath + "/"
-	if !strings.HasPrefix(next, home) || strings.HasPrefix(next, "//") || strings.ContainsAny(next, "\\\r\n") {
+	if !strings.HasPrefix(next, home) || strings.HasPrefix(next, "//") || strings.ContainsAny(next, "\\\t\r\n") {
 		return home
 	}
 	return next

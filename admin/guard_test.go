@@ -9,7 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
@@ -20,6 +22,8 @@ type guarded struct {
 	h     http.Handler
 	users *Users
 	token string
+
+	logins *loginLimiter
 }
 
 func newGuarded(t *testing.T, adapt ...func(*Options)) *guarded {
@@ -50,7 +54,8 @@ func newGuarded(t *testing.T, adapt ...func(*Options)) *guarded {
 		u := UserOf(req.Context())
 		_, _ = w.Write([]byte(u.Name + " " + u.Role.String() + " " + FormToken(req.Context())))
 	})
-	return &guarded{New(o).Handler(pages), users, token}
+	a := New(o)
+	return &guarded{a.Handler(pages), users, token, a.logins}
 }
 
 func (g *guarded) ask(method, path, body string, set ...func(*http.Request)) *httptest.ResponseRecorder {
@@ -186,6 +191,39 @@ func TestLoginAttemptsAreLimited(t *testing.T) {
 	}
 	if w := g.ask("POST", "/nsq/login", "user=anna&password=secret12345", from("10.9.9.9:1")); w.Header().Get("Location") != "/nsq/" {
 		t.Errorf("from elsewhere the right password leads to %s", w.Header().Get("Location"))
+	}
+}
+
+func TestSimultaneousLoginAttemptsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGuarded(t)
+		busy := g.logins.busy
+		for range cap(busy) {
+			busy <- struct{}{}
+		}
+		var checked atomic.Int64
+		for range 5 * loginTries {
+			go func() {
+				if g.ask("POST", "/nsq/login", "user=anna&password=no").Header().Get("Location") == "/nsq/login?failed=1" {
+					checked.Add(1)
+				}
+			}()
+		}
+		synctest.Wait()
+		<-busy // they take turns
+		synctest.Wait()
+		if n := checked.Load(); n != loginTries {
+			t.Errorf("%d passwords were checked, want %d", n, loginTries)
+		}
+	})
+}
+
+func TestLocalPathNamesNoOtherHost(t *testing.T) {
+	a := New(Options{Log: slog.New(slog.DiscardHandler)})
+	for _, next := range []string{"//other.example", "/\\other.example", "/\t/other.example", "/\n/other.example"} {
+		if got := a.LocalPath(next); got != "/" {
+			t.Errorf("%q leads to %q, want /", next, got)
+		}
 	}
 }
 

@@ -82,6 +82,9 @@ func (p *Pages) confirm(v *visit, a admin.Action, wrong string) error {
 	if !v.May(a.Kind) {
 		return v.refusal(a.Kind)
 	}
+	if !a.HasSubject() {
+		return fmt.Errorf("this address does not name the right topic, channel or node for the action %s: %w", a.Kind, admin.ErrNotFound)
+	}
 	q := confirmation{Action: a, Problem: wrong, Back: p.cameFrom(v, a)}
 	err := p.prepare(v, &q)
 	v.Title, v.Body = kindLabel(a.Kind)+" "+subject(a), q

@@ -124,8 +124,8 @@ func (p *Pages) Handler() http.Handler {
 
 // notFound answers requests for unknown pages. It redirects a path with a trailing slash to the path without it.
 func (p *Pages) notFound(w http.ResponseWriter, req *http.Request) {
-	if path := req.URL.Path; len(path) > len(p.BasePath)+1 && path[len(path)-1] == '/' && path[1] != '/' {
-		http.Redirect(w, req, path[:len(path)-1], http.StatusMovedPermanently)
+	if path, slash := strings.CutSuffix(req.URL.Path, "/"); slash && p.Admin.LocalPath(path) == path {
+		http.Redirect(w, req, path, http.StatusMovedPermanently)
 		return
 	}
 	v := p.visit(req)

@@ -2,6 +2,8 @@ package pages
 
 import (
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -72,6 +74,27 @@ func TestEveryPageRenders(t *testing.T) {
 			checkAccessibility(t, page)
 		})
 	}
+	t.Run("an action with any subject or none", func(t *testing.T) {
+		for _, kind := range []admin.Kind{admin.CreateTopic, admin.CreateChannel, admin.DeleteTopic, admin.PauseChannel, admin.EmptyTopic,
+			admin.EmptyChannel, admin.Tombstone, admin.Publish, admin.Requeue, admin.Move, admin.DropWaiting, admin.DrainNode, admin.Disconnect} {
+			for _, query := range []string{"", "topic=orders", "topic=orders&channel=billing", "node=n1", "topic=orders&node=n1"} {
+				w := httptest.NewRecorder()
+				h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/actions/"+string(kind)+"?"+query, nil))
+				if w.Code != http.StatusOK && w.Code != http.StatusNotFound {
+					t.Errorf("%s?%s: got status %d, want 200 or 404", kind, query, w.Code)
+				}
+			}
+		}
+	})
+	t.Run("a trailing slash", func(t *testing.T) {
+		for path, want := range map[string]string{"/topics/": "/topics", "/%5Cother.example/": "", "/%09/other.example/": ""} {
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+			if got := w.Header().Get("Location"); got != want {
+				t.Errorf("%s leads to %q, want %q", path, got, want)
+			}
+		}
+	})
 }
 
 var (
