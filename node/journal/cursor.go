@@ -28,6 +28,7 @@ type Cursor struct {
 	deliver func([]message.Message)
 
 	demand     atomic.Int64 // messages that deliver may still be given
+	underWay   atomic.Int64 // messages that were read for deliver and have not arrived yet
 	pulling    atomic.Bool
 	halted     atomic.Bool
 	delivering sync.Mutex // held while messages are on their way to deliver; above Topic.mu
@@ -107,8 +108,11 @@ func (t *Topic) newCursor(channel string) *Cursor {
 func (c *Cursor) Depth() int64 {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	return c.depth()
+	return c.depth() + c.underWay.Load()
 }
+
+// Arrived signals, from within deliver, that its batch no longer counts for Depth. Until then nothing newer must overtake it.
+func (c *Cursor) Arrived() { c.underWay.Store(0) }
 
 func (c *Cursor) depth() int64 {
 	t := c.topic
@@ -140,7 +144,7 @@ func (c *Cursor) pullIfWanted() {
 func (c *Cursor) pull() bool {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()
-	batch, err := c.read(int(min(c.demand.Load(), readMessages)))
+	batch, err := c.read(int(min(c.demand.Load(), readMessages)), true)
 	if err != nil {
 		c.topic.journal.o.Log.Error("failed to read the journal", "topic", c.topic.name, "channel", c.channel, "err", err)
 		time.AfterFunc(readRetry, func() {
@@ -157,6 +161,7 @@ func (c *Cursor) pull() bool {
 	}
 	c.demand.Add(-int64(len(batch)))
 	c.deliver(batch)
+	c.Arrived()
 	return true
 }
 
@@ -164,7 +169,7 @@ func (c *Cursor) pull() bool {
 func (c *Cursor) Take(n int) ([]message.Message, error) {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()
-	return c.read(n)
+	return c.read(n, false)
 }
 
 // Oldest returns up to n messages without removing them, and a function that removes them. The caller ensures that nothing is delivered
@@ -197,7 +202,7 @@ func (c *Cursor) Oldest(n int) (batch []message.Message, remove func(), err erro
 }
 
 // read takes up to n messages. When it returns none and no error, pulling is over.
-func (c *Cursor) read(n int) (batch []message.Message, err error) {
+func (c *Cursor) read(n int, forDeliver bool) (batch []message.Message, err error) {
 	t := c.topic
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -230,6 +235,8 @@ func (c *Cursor) read(n int) (batch []message.Message, err error) {
 	}
 	if len(batch) == 0 {
 		c.pulling.Store(false) // under the lock, so that a message that is added now starts it again
+	} else if forDeliver {
+		c.underWay.Store(int64(len(batch)))
 	}
 	return batch, nil
 }

@@ -481,3 +481,24 @@ func TestWantIsNeverMissed(t *testing.T) {
 		}
 	}
 }
+
+// A channel asks its other storage for newer messages once the depth is 0.
+func TestDepthIncludesABatchUntilItHasArrived(t *testing.T) {
+	topic := open(t, t.TempDir(), Options{}).Topic("orders")
+	topic.SetOpen(true)
+	depths := make(chan [2]int64, 1)
+	var c *Cursor
+	c, err := topic.Cursor("billing", func([]message.Message) {
+		before := c.Depth()
+		c.Arrived()
+		depths <- [2]int64{before, c.Depth()}
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	publish(t, topic, "first", "second")
+	c.Want(2)
+	if got := <-depths; got != [2]int64{2, 0} {
+		t.Errorf("got the depths %v before and after the arrival, want 2 and 0", got)
+	}
+}

@@ -93,7 +93,7 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 	c.ready.init()
 	if !names.Ephemeral(name) {
 		c.disk = &store{Queue: spool.Open(queueName(topic, name), o.spool(h), func(batch []message.Message) {
-			c.deliver(batch, message.FromDisk)
+			c.deliver(batch, nil)
 		})}
 	}
 	return c
@@ -187,14 +187,20 @@ func (c *Channel) deliverOrDrop(rest []message.Message) {
 	}
 }
 
-// deliver appends messages read from the disk queue or a journal.
-func (c *Channel) deliver(batch []message.Message, origin message.Origin) {
-	deferred := false
+// deliver appends messages read from a journal or, if from is nil, from the disk queue.
+func (c *Channel) deliver(batch []message.Message, from *journal.Cursor) {
+	origin, deferred := message.FromDisk, false
+	if from != nil {
+		origin = message.FromJournal
+	}
 	for i := range batch {
 		batch[i].Origin = origin
 		deferred = deferred || batch[i].Due != 0
 	}
 	c.mu.Lock()
+	if from != nil {
+		from.Arrived()
+	}
 	if deferred {
 		batch = c.takeDeferred(batch)
 	}

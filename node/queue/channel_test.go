@@ -240,7 +240,7 @@ func TestDeferredMessagesAreOnTimeAfterClockIsSetBack(t *testing.T) {
 			batch[i].Timestamp = time.Now().Add(time.Hour).UnixNano()
 			batch[i].Due = batch[i].Timestamp + int64(i+1)*int64(time.Second)
 		}
-		c.deliver(batch, message.FromDisk)
+		c.deliver(batch, nil)
 		wantIDs(t, take(s))
 		for id := range message.ID(2) {
 			time.Sleep(time.Second + time.Millisecond)

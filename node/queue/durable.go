@@ -214,7 +214,8 @@ func (c *Channel) openCursor(t *journal.Topic, left bool) error {
 		t.Follow(c.name, func(batch []message.Message) bool { return !errors.Is(c.put(batch, nil, false), ErrExiting) })
 		return nil
 	}
-	cursor, err := t.Cursor(c.name, func(batch []message.Message) { c.deliver(batch, message.FromJournal) })
+	var cursor *journal.Cursor // set before anything is asked of it
+	cursor, err := t.Cursor(c.name, func(batch []message.Message) { c.deliver(batch, cursor) })
 	if err != nil {
 		return fmt.Errorf("open channel %s in the journal: %w", c.name, err)
 	}

@@ -650,7 +650,7 @@ func (q *topicQueue) finishCopy() {
 	defer q.copying.Unlock()
 	if q.reached {
 		for _, c := range q.missing {
-			c.deliver(slices.Clone(q.batch), message.FromDisk)
+			c.deliver(slices.Clone(q.batch), nil)
 		}
 	}
 	q.mu.Lock()
