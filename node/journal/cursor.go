@@ -60,6 +60,13 @@ type unfinished struct {
 	finished bool
 }
 
+// applyTo gives m its latest attempts and due time. If a damaged entry took those away, m keeps the ones that it was published with.
+func (u *unfinished) applyTo(m *message.Message) {
+	if u.attempts != 0 || u.due != 0 {
+		m.Attempts, m.Due = u.attempts, u.due
+	}
+}
+
 // Cursor returns the cursor of a channel. A new one starts with the messages waiting in the topic, and is durable when this returns.
 // Another goroutine passes messages to deliver, as many as Want allows.
 func (t *Topic) Cursor(channel string, deliver func([]message.Message)) (*Cursor, error) {
@@ -268,7 +275,7 @@ func (c *Cursor) advance() {
 // markDelivered advances the cursor past a message, and tracks the message until it is finished.
 func (c *Cursor) markDelivered(u *unfinished, m *message.Message) {
 	if len(c.returned) > 0 {
-		m.Attempts, m.Due = u.attempts, u.due
+		u.applyTo(m)
 	}
 	c.advance()
 	if !c.ephemeral {
@@ -343,7 +350,7 @@ func (c *Cursor) Peek(n int) (batch []message.Message) {
 	defer t.mu.Unlock()
 	for _, u := range c.returned[:min(n, len(c.returned))] {
 		for _, m := range t.peek(u.number, u.number, 1) {
-			m.Attempts, m.Due = u.attempts, u.due
+			u.applyTo(&m)
 			batch = append(batch, m)
 		}
 	}

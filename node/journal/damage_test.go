@@ -134,6 +134,29 @@ func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
 	}
 }
 
+func TestDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {
+	dir := t.TempDir()
+	j := open(t, dir, Options{})
+	topic := j.Topic("orders")
+	topic.SetOpen(true)
+	c := subscribe(t, topic, "billing")
+	const due = 1 << 62
+	if err := topic.Publish([]message.Message{{ID: 1 << 40, Body: "later", Due: due}}); err != nil {
+		t.Fatal(err)
+	}
+	c.take(t, 1)
+	publish(t, topic, "damaged") // in one entry with that delivery
+	c.take(t, 2)
+	if err := j.Close(); err != nil {
+		t.Fatal(err)
+	}
+	flipBit(t, filepath.Join(dir, "log", "*.wal"), "damaged")
+	got, err := subscribe(t, open(t, dir, Options{}).Topic("orders"), "billing").cursor.Take(1)
+	if err != nil || len(got) != 1 || got[0].Due != due {
+		t.Errorf("got %+v, %v; want the deferred message with its due time", got, err)
+	}
+}
+
 func flipBit(t *testing.T, pattern, at string) {
 	t.Helper()
 	names, _ := filepath.Glob(pattern)
