@@ -40,12 +40,12 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 	}()
 	var handled atomic.Int32
 	h := nsq.HandlerFunc(func(*nsq.Message) error { handled.Add(1); return nil })
-	memory := func() uint64 {
+	memory := func() int64 { // signed: it may fall, when something of an earlier test is freed
 		runtime.GC()
 		runtime.GC()
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
-		return m.HeapAlloc + m.StackInuse
+		return int64(m.HeapAlloc + m.StackInuse)
 	}
 	before, goroutines := memory(), runtime.NumGoroutine()
 	for range n {
