@@ -24,10 +24,8 @@ func runServe(args []string, std cli.Stdio) int {
 	if drainSignal != nil {
 		signal.Notify(signals, drainSignal)
 	}
-	defer func() {
-		signal.Ignore(syscall.SIGHUP) // until the very end
-		signal.Stop(signals)
-	}()
+	defer signal.Stop(signals)
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // until the very end; a SIGHUP during signal.Ignore would end the process
 
 	opts, err := parseServe(args, std.Environ, std.Err)
 	if err != nil {
