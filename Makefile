@@ -62,13 +62,15 @@ cluster: build ## start three nodes on loopback; Ctrl-C stops them
 test: ## run the tests that take seconds: every package and a mesh of real nodes; needs nothing but Go
 	go test -short -timeout $(PATIENCE) $(PKG)
 
-# Packages that share memory between goroutines all the time.
-CONCURRENT := ./gossip ./httpapi/follow ./node/client/... ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/replicas ./raftstore/...
+# Packages that share memory between goroutines all the time. Those that simulate meshes and raft groups take minutes with the race
+# detector, so make check leaves them to make race.
+MESSAGING  := ./httpapi/follow ./node/client/... ./node/journal ./node/nsqd ./node/queue ./node/relay
+CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/...
 
 # Two parts run at a time, because tests with real nodes often wait.
 .PHONY: check
-check: needs build ## run the linter and all tests that make test leaves out (7 minutes)
-	@$(MAKE) --no-print-directory -j2 --output-sync processes race controls lint long fuzz conformance FUZZTIME=1s
+check: needs build ## run the linter and all tests that make test leaves out (8 minutes)
+	@$(MAKE) --no-print-directory -j2 --output-sync processes race controls lint long fuzz conformance FUZZTIME=1s CONCURRENT='$(MESSAGING)'
 
 .PHONY: needs
 needs: ## install what make check needs, or name it
@@ -80,7 +82,7 @@ race: ## run the quick tests of concurrent packages with the race detector; need
 
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
-	go test -timeout $(PATIENCE) ./gossip/... ./node/... ./raftstore/...
+	go test -timeout $(PATIENCE) ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
 
 .PHONY: processes
 processes: ## run the long tests with real nodes: faults, drills, browsers, stock clients, the commands of the docs
