@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -46,7 +48,7 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 		select {
 		case <-ctx.Done():
 		case <-j.joinKick: // changes come in bursts
-			_ = sleep(ctx, j.profile.rejoin/10)
+			sleep.For(ctx, j.profile.rejoin/10)
 		case <-next:
 		}
 	}
@@ -135,7 +137,7 @@ func (j *joiner) join(l *membership, addr netip.AddrPort, id string) (answered b
 		}
 		answered = true
 		kick(j.linkKick)
-		if sleep(l.ctx, joinCheckDelay) != nil || j.listedAt(addr) {
+		if !sleep.For(l.ctx, joinCheckDelay) || j.listedAt(addr) {
 			break
 		}
 	}
@@ -162,13 +164,4 @@ func (j *joiner) logJoinFailure(address, id string, err error) {
 		why = "it hung up: its cluster name may be another one"
 	}
 	j.warnOnceFor("join"+address+withoutPorts(why), "failed to join", "address", address, "told_others", j.Addr(), "err", why)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }

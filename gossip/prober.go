@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // prober finds out whether a silent member is dead. Its probes also carry memberlist's queued updates.
@@ -59,7 +61,7 @@ func (p *prober) refuses(ctx context.Context, address string) bool {
 		case !closesAtOnce(conn):
 			return false
 		}
-		_ = sleep(ctx, again)
+		sleep.For(ctx, again)
 	}
 	return false
 }
@@ -265,7 +267,7 @@ func (p *prober) spreadLoop(l *membership) {
 			for _, id := range p.table.randomListed(spreadTo) {
 				l.group.start(func() { p.answersUDP(l, id) })
 			}
-			if sleep(l.ctx, p.profile.spread) != nil {
+			if !sleep.For(l.ctx, p.profile.spread) {
 				return
 			}
 		}

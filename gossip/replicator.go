@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // replicator makes the state equal on all members. A change is pushed over the links, without any guarantee. Anti-entropy repairs
@@ -144,7 +146,7 @@ func (rp *replicator) antiEntropyLoop(ctx context.Context) {
 		if l := rp.randomLink(); !compared && l != nil && !rp.syncWith(ctx, l) {
 			kick(rp.wake)
 		}
-		if sleep(ctx, jitter(rp.profile.rejoin/10)) != nil {
+		if !sleep.For(ctx, jitter(rp.profile.rejoin/10)) {
 			return
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // ErrNameTaken says that another live node has this node's name or id, and had it first.
@@ -45,7 +47,7 @@ func (k *linker) contactRival(l *membership, address string) {
 			if err == nil {
 				_ = conn.Close()
 			}
-			if peer.id != "" || sleep(l.ctx, rivalRetry) != nil {
+			if peer.id != "" || !sleep.For(l.ctx, rivalRetry) {
 				return
 			}
 		}
@@ -80,7 +82,7 @@ func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 	m.cfg.OnRefused(r)
 	end := time.Now().Add(standBySpan)
 	for time.Now().Before(end) {
-		if sleep(ctx, standByEvery) != nil {
+		if !sleep.For(ctx, standByEvery) {
 			return nil
 		}
 		if !m.rivalAnswers(ctx, r) {

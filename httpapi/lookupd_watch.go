@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -120,10 +121,7 @@ func (x *watcher) stream(ctx context.Context, w http.ResponseWriter) {
 		if _, err := w.Write(event); err != nil || out.Flush() != nil {
 			return
 		}
-		select { // pause to batch changes
-		case <-time.After(watchPause):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, watchPause) // pause to batch changes
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // The states of a drain. docs/operations.md says what happens in each.
@@ -185,7 +186,7 @@ func (d *Drainer) drain(ctx context.Context) {
 	err := d.empty(ctx)
 	d.node.broker.Suspend(false)
 	if d.finish(ctx, err) {
-		sleep(ctx, drainLinger)
+		sleep.For(ctx, drainLinger)
 	}
 
 	d.mu.Lock()
@@ -229,7 +230,7 @@ func (d *Drainer) leaveJournals(ctx context.Context) error {
 		if _, timeout := d.timeLeft(); timeout <= 0 {
 			return fmt.Errorf("%d replicated journals have too few copies on other nodes: %w", n, ErrDrainTimeout)
 		}
-		sleep(ctx, drainPoll)
+		sleep.For(ctx, drainPoll)
 	}
 	return ctx.Err()
 }
@@ -244,7 +245,7 @@ func (d *Drainer) empty(ctx context.Context) error {
 		if l := d.node.load(); wait <= 0 || l.total() == 0 || l.stuck() {
 			break
 		}
-		sleep(ctx, drainPoll)
+		sleep.For(ctx, drainPoll)
 	}
 	d.mu.Lock()
 	d.status.State = Moving
@@ -266,9 +267,9 @@ func (d *Drainer) empty(ctx context.Context) error {
 		case late:
 			return fmt.Errorf("%d messages remain: %w", l.durable, errors.Join(err, ErrDrainTimeout))
 		case err != nil:
-			sleep(ctx, min(drainRetry, max(timeout, drainPoll)))
+			sleep.For(ctx, min(drainRetry, max(timeout, drainPoll)))
 		default:
-			sleep(ctx, drainPoll) // messages in flight are finished or requeued
+			sleep.For(ctx, drainPoll) // messages in flight are finished or requeued
 		}
 	}
 	return ctx.Err()
@@ -300,7 +301,7 @@ func (n *Node) Quiesce(ctx context.Context) {
 	n.refuse(queue.ErrExiting)
 	n.broker.Suspend(true)
 	for ctx.Err() == nil && n.broker.InFlight() > 0 {
-		sleep(ctx, drainPoll)
+		sleep.For(ctx, drainPoll)
 	}
 }
 
@@ -308,13 +309,6 @@ func (n *Node) Quiesce(ctx context.Context) {
 func (n *Node) refuse(reason error) {
 	n.registry.SetDraining(reason != nil)
 	n.broker.Refuse(reason)
-}
-
-func sleep(ctx context.Context, t time.Duration) {
-	select {
-	case <-time.After(t):
-	case <-ctx.Done():
-	}
 }
 
 // load counts the messages of a node.

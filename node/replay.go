@@ -18,6 +18,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // The history of a topic is in the journals of several nodes. To read it, or to move a channel in it, a node asks all nodes that have
@@ -204,7 +205,7 @@ func (n *Node) askAll(ctx context.Context, q question, take func(registry.Docume
 		if !wait || ctx.Err() != nil {
 			return missing
 		}
-		sleep(ctx, historyRetry)
+		sleep.For(ctx, historyRetry)
 	}
 }
 
@@ -221,10 +222,8 @@ func (n *Node) askNode(ctx context.Context, h registry.DocumentStatus, q questio
 	go func() {
 		defer cancel()
 		for slices.ContainsFunc(n.registry.Holders(q.Topic), func(now registry.DocumentStatus) bool { return now.Owner == h.Owner && now.Alive }) {
-			select {
-			case <-ctx.Done():
+			if !sleep.For(ctx, livenessInterval) {
 				return
-			case <-time.After(livenessInterval):
 			}
 		}
 	}()

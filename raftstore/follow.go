@@ -14,6 +14,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A follower opens a stream to a member of the group and sends its position, a line of JSON. The member answers with frames: a kind,
@@ -113,7 +115,7 @@ func (s *Store) followLoop(ctx context.Context) {
 				s.log.Debug("failed to follow the catalog group", "node", p.Name, "err", err)
 			}
 		}
-		sleep(ctx, reconcileEvery/2)
+		sleep.For(ctx, reconcileEvery/2)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // This file has the operators' commands for the group, and the steps of a node that stops.
@@ -153,7 +155,7 @@ func (s *Store) Leave(ctx context.Context) error {
 			s.log.Info("this node has left the catalog group")
 			return nil
 		}
-		sleep(ctx, maxRetryDelay)
+		sleep.For(ctx, maxRetryDelay)
 	}
 	return s.noQuorum()
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 var (
@@ -165,7 +166,7 @@ func (s *sim) start(i, expect int) *simNode {
 	}
 	s.runs.Go(func() { serveCalls(calls, st) })
 	s.runs.Go(func() {
-		sleep(ctx, n.startDelay)
+		sleep.For(ctx, n.startDelay)
 		if err := st.Run(ctx); err != nil {
 			s.t.Errorf("%s: %v", n.name, err)
 		}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A snapshot is a line with its format, a block of JSON with its position, the last answers, and the machine's own state.
@@ -184,14 +185,7 @@ func (s *Store) cacheLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-moved:
-			sleep(ctx, max(cacheEvery, cacheShare*took))
+			sleep.For(ctx, max(cacheEvery, cacheShare*took))
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -39,11 +40,11 @@ func (b *bench) idle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_ = cli.Sleep(ctx, warmUp)
+	sleep.For(ctx, warmUp)
 	if err := b.begin(); err != nil {
 		return err
 	}
-	_ = cli.Sleep(ctx, time.Duration(b.seconds))
+	sleep.For(ctx, time.Duration(b.seconds))
 	took := b.elapsed()
 	used, after, err := b.serverUsage()
 	if err != nil {

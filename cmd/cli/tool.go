@@ -42,16 +42,6 @@ func UntilSignal(run func(ctx context.Context) (status int)) int {
 	return run(ctx)
 }
 
-// Sleep waits for d. If ctx ends first, it returns the error of ctx.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 func RunTool(ctx context.Context, name, manual string, t Tool, args []string, std Stdio) int {
 	table := NewFlags(name, t)
 	words, err := table.ParseWords(args)

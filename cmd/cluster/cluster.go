@@ -18,6 +18,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -294,8 +295,8 @@ func InParallel(n int, do func(i int) error) []error {
 func Await(ctx context.Context, timeout time.Duration, ask func() (done bool)) error {
 	deadline := time.Now().Add(timeout)
 	for !ask() && time.Now().Before(deadline) {
-		if err := cli.Sleep(ctx, min(awaitInterval, time.Until(deadline))); err != nil {
-			return err
+		if !sleep.For(ctx, min(awaitInterval, time.Until(deadline))) {
+			return ctx.Err()
 		}
 	}
 	return nil

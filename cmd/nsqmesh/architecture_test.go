@@ -51,6 +51,7 @@ var allowedImports = map[string][]string{
 	"node/policy":     {"node/names"},
 	"node/names":      {},
 	"node/files":      {},
+	"node/sleep":      {},
 	"node/seeded":     {},
 	"gossip":          {"gossip/simnet", "node/files"},
 	"gossip/simnet":   {},
@@ -61,6 +62,9 @@ var allowedImports = map[string][]string{
 	"node/client/watch":     {},
 	"raftstore/wal/simdisk": {},
 }
+
+// anywhere is the package that all others may import.
+const anywhere = "node/sleep"
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{
@@ -130,7 +134,7 @@ func checkImports(t *testing.T, rel string, f *ast.File) {
 	for _, spec := range f.Imports {
 		imported := strings.Trim(spec.Path.Value, `"`)
 		if own, ok := strings.CutPrefix(imported, module); ok {
-			if own != dir && !test && !slices.Contains(allowed, own) {
+			if own != dir && own != anywhere && !test && !slices.Contains(allowed, own) {
 				t.Errorf("%s imports %s, which allowedImports does not list", rel, own)
 			}
 			continue

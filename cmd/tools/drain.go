@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -149,9 +150,9 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 		case last.State == "drained" && last.Stay:
 			return last, nil
 		}
-		if err := cli.Sleep(ctx, drainPollInterval); err != nil {
+		if !sleep.For(ctx, drainPollInterval) {
 			console.Say("%s keeps draining; to stop it, run nsqmesh drain --cancel %s", node.Name, node.Name)
-			return last, err
+			return last, ctx.Err()
 		}
 		next := &drainReport{Node: node.Name}
 		if err := c.API.Get(ctx, node.HTTP, "/drain", nil, next); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/client"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -129,7 +130,7 @@ func (r *route) publish(ctx context.Context, topic string, deferred time.Duratio
 		if !time.Now().Before(deadline) || ctx.Err() != nil {
 			return fmt.Errorf("no node takes messages: %w", err)
 		}
-		_ = cli.Sleep(ctx, pause) // if ctx ends, this batch gets one last attempt
+		sleep.For(ctx, pause) // if ctx ends, this batch gets one last attempt
 		if r.find != nil {
 			if nodes, err := r.find(ctx); err == nil {
 				r.nodes.set(nodes)

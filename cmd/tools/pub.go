@@ -19,6 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -359,6 +360,6 @@ func (p *pacer) wait(ctx context.Context, n int) {
 	due := p.next
 	p.next = p.next.Add(time.Duration(n) * time.Second / time.Duration(p.perSecond))
 	if due.After(now) {
-		_ = cli.Sleep(ctx, due.Sub(now))
+		sleep.For(ctx, due.Sub(now))
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -73,7 +74,7 @@ func (t *tailTool) printHistory(ctx context.Context, std cli.Stdio) error {
 			}
 			return nil
 		default:
-			_ = cli.Sleep(ctx, historyPollInterval)
+			sleep.For(ctx, historyPollInterval)
 		}
 	}
 	return nil

@@ -13,6 +13,8 @@ import (
 
 	"github.com/nsqio/go-nsq"
 	nsqmesh "github.com/nsqmesh/nsqmesh/node/client"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -84,7 +86,7 @@ func (b *bulk) publish(ctx context.Context) error {
 	p.UseAllNodes()
 	for ctx.Err() == nil {
 		if b.confirmed.Load()-b.arrivals.Load() > bulkAhead {
-			sleep(ctx, time.Millisecond)
+			sleep.For(ctx, time.Millisecond)
 			continue
 		}
 		first := b.numbered.Add(bulkBatch) - bulkBatch
@@ -92,7 +94,7 @@ func (b *bulk) publish(ctx context.Context) error {
 			return errors.New("the bulk load ran out of message numbers")
 		}
 		if p.MultiPublish(bulkTopic, bulkBodies(uint64(first))) != nil {
-			sleep(ctx, 20*time.Millisecond)
+			sleep.For(ctx, 20*time.Millisecond)
 			continue
 		}
 		for n := first; n < first+bulkBatch; n++ {

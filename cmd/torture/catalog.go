@@ -13,6 +13,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // catalog records the clients' calls to the catalog group and their results, for names that nobody publishes to.
@@ -85,7 +86,7 @@ func (t *torture) runCatalogClient(ctx context.Context, client int) {
 		} else {
 			t.change(ctx, client, at, in)
 		}
-		sleep(ctx, time.Duration(20+rand.IntN(60))*time.Millisecond)
+		sleep.For(ctx, time.Duration(20+rand.IntN(60))*time.Millisecond)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	nsqmesh "github.com/nsqmesh/nsqmesh/node/client"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // answer finishes most messages, and requeues, touches or ignores some. A delivery is recorded before it is answered, so no message counts
@@ -42,7 +44,7 @@ func (t *torture) rawConsumer(ctx context.Context, topic, channel int) {
 		}
 		s := &session{run: t, topic: topic, channel: channel, via: at.index, finished: map[nsq.MessageID]*receipt{}}
 		if err := s.consume(ctx, at.where().tcp); err != nil {
-			sleep(ctx, 50*time.Millisecond)
+			sleep.For(ctx, 50*time.Millisecond)
 		}
 	}
 }
@@ -217,7 +219,7 @@ func (t *torture) libraryConsumer(ctx context.Context, ours bool, topic, channel
 			}
 			address = now
 		}
-		sleep(ctx, lookupPause)
+		sleep.For(ctx, lookupPause)
 	}
 	stopLibrary(c, stopped)
 	return nil
@@ -234,11 +236,4 @@ func stopLibrary(c library, stopped chan int) {
 func isTimeout(err error) bool {
 	var t interface{ Timeout() bool }
 	return errors.As(err, &t) && t.Timeout()
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // allFaults returns all faults that can be chosen. Each is repaired by the time its strike returns.
@@ -97,7 +99,7 @@ func (t *torture) crash(ctx context.Context, n *node, what eventKind, away time.
 	if err := do(); err != nil {
 		return err
 	}
-	sleep(ctx, away)
+	sleep.For(ctx, away)
 	return n.launch()
 }
 
@@ -107,7 +109,7 @@ func strikePause(_ *torture, ctx context.Context, n *node, d time.Duration, rng 
 		d *= 6
 	}
 	n.signal(syscall.SIGSTOP)
-	sleep(ctx, max(d, time.Second))
+	sleep.For(ctx, max(d, time.Second))
 	n.signal(syscall.SIGCONT)
 	return nil
 }
@@ -123,7 +125,7 @@ func (t *torture) restart(ctx context.Context, n *node, away time.Duration) erro
 		return err
 	}
 	t.events.add(stopped, n)
-	sleep(ctx, away)
+	sleep.For(ctx, away)
 	return n.launch()
 }
 
@@ -147,7 +149,7 @@ func strikeUpgrade(t *torture, ctx context.Context, _ *node, d time.Duration, _ 
 	err := t.restartAll(ctx, func(n *node) { n.other = t.cfg.other })
 	if err == nil {
 		t.cfg.logf("all nodes run the other version")
-		sleep(ctx, d)
+		sleep.For(ctx, d)
 	}
 	return errors.Join(err, t.restartAll(ctx, func(n *node) { n.other = "" }))
 }
@@ -204,7 +206,7 @@ func strikeDrain(t *torture, ctx context.Context, n *node, d time.Duration, _ *r
 	if err := n.post("/drain?stay=true&wait=100ms", nil); err != nil {
 		return fmt.Errorf("drain: %w", err)
 	}
-	sleep(ctx, max(d, time.Second))
+	sleep.For(ctx, max(d, time.Second))
 	if err := n.post("/drain/cancel", nil); err != nil {
 		return fmt.Errorf("end draining: %w", err)
 	}

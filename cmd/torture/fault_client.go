@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // strikeGarbage opens many connections to every port, which send garbage or nothing at all.
@@ -48,7 +50,7 @@ func strikeGarbage(_ *torture, ctx context.Context, n *node, d time.Duration, rn
 			_, _ = u.Write(noise[:rng.IntN(1400)])
 		}
 	}
-	sleep(ctx, d)
+	sleep.For(ctx, d)
 	return nil
 }
 
@@ -68,7 +70,7 @@ func strikeFlood(t *torture, ctx context.Context, n *node, d time.Duration, rng 
 		open++
 	}
 	t.cfg.logf("%d connections to %s", open, address)
-	sleep(ctx, d)
+	sleep.For(ctx, d)
 	return nil
 }
 
@@ -83,14 +85,14 @@ func strikeSlow(_ *torture, ctx context.Context, n *node, d time.Duration, rng *
 		_ = w.call(nsq.Subscribe(topicName(rng.IntN(topics)), channelName(rng.IntN(channels))))
 		_ = w.send(nsq.Ready(100))
 	}
-	sleep(ctx, d)
+	sleep.For(ctx, d)
 	return nil
 }
 
 // strikeOverload makes producers publish as fast as they can.
 func strikeOverload(t *torture, ctx context.Context, _ *node, d time.Duration, _ *rand.Rand) error {
 	t.overload.Add(1)
-	sleep(ctx, d/2)
+	sleep.For(ctx, d/2)
 	t.overload.Add(-1)
 	return nil
 }
@@ -125,7 +127,7 @@ func (t *torture) reloadKeys(ctx context.Context) {
 	for _, n := range t.members() {
 		n.signal(syscall.SIGHUP)
 	}
-	sleep(ctx, time.Second)
+	sleep.For(ctx, time.Second)
 }
 
 func (t *torture) keyring(verb, input string, args ...string) (string, error) {

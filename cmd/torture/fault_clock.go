@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // hasClocks reports whether nodes have clocks that can be set. They then run the seeded build, with none of its bugs turned on.
@@ -53,7 +54,7 @@ func strikeClock(t *torture, ctx context.Context, n *node, d time.Duration, rng 
 	if err := n.setClock(by); err != nil {
 		return err
 	}
-	sleep(ctx, d)
+	sleep.For(ctx, d)
 	t.events.add(jumped, n)
 	return n.setClock(0)
 }

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // emptyFolder removes the contents of a directory but not the directory, which may be a mount point.
@@ -132,7 +134,7 @@ func strikeIOError(t *torture, ctx context.Context, n *node, d time.Duration, rn
 		what&speed != 0)
 	defer t.events.drain(n)() // a node whose journal fails forwards publishes to others
 	n.disk.set(what)
-	sleep(ctx, d)
+	sleep.For(ctx, d)
 	n.disk.set(0)
 	return nil
 }
@@ -159,7 +161,7 @@ func strikeFull(t *torture, ctx context.Context, n *node, d time.Duration, _ *ra
 	defer t.events.drain(n)()
 	free, err := n.fillDisk(0)
 	if err == nil {
-		sleep(ctx, d)
+		sleep.For(ctx, d)
 		free()
 	}
 	return err
@@ -187,7 +189,7 @@ func strikeCrumbs(t *torture, ctx context.Context, n *node, d time.Duration, rng
 	for _, w := range p.conns {
 		w.Close()
 	}
-	sleep(ctx, time.Until(end))
+	sleep.For(ctx, time.Until(end))
 	return nil
 }
 

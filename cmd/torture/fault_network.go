@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // These network faults affect only the traffic between nodes.
@@ -46,7 +48,7 @@ func cutWhere(lost func(from, to, nodes int) bool, what ...string) strike {
 				}
 			}
 		}
-		sleep(ctx, d)
+		sleep.For(ctx, d)
 		return err
 	}
 }
@@ -59,6 +61,6 @@ func strikeBadNet(t *torture, ctx context.Context, _ *node, d time.Duration, _ *
 		return nil
 	}
 	defer mend()
-	sleep(ctx, d)
+	sleep.For(ctx, d)
 	return nil
 }

@@ -13,11 +13,12 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // until polls done, and reports whether it became true within patience.
 func until(ctx context.Context, patience, pause time.Duration, done func() bool) bool {
-	for end := time.Now().Add(patience); time.Now().Before(end) && ctx.Err() == nil; sleep(ctx, pause) {
+	for end := time.Now().Add(patience); time.Now().Before(end) && ctx.Err() == nil; sleep.For(ctx, pause) {
 		if done() {
 			return true
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // fault is a failure that is injected into a node, or the whole mesh, for a while. It is repaired before strike returns.
@@ -68,13 +70,13 @@ func (t *torture) strike(ctx context.Context, rng *rand.Rand) {
 	var under sync.WaitGroup
 	under.Go(func() { t.churn(ctx) })
 	for _, s := range t.plan(rng) {
-		sleep(ctx, s.at-t.ledger.now())
+		sleep.For(ctx, s.at-t.ledger.now())
 		if ctx.Err() != nil {
 			break
 		}
 		under.Go(func() { t.runStep(ctx, s) })
 	}
-	sleep(ctx, t.cfg.load-t.ledger.now())
+	sleep.For(ctx, t.cfg.load-t.ledger.now())
 	under.Wait()
 	t.cfg.logf("healed")
 	for _, n := range t.members() {
@@ -143,6 +145,6 @@ func (t *torture) churn(ctx context.Context) {
 		if err := at.post("/topic/create?topic="+topic, nil); err == nil {
 			_ = at.post(fmt.Sprintf("/channel/create?topic=%s&channel=c%d", topic, i%3), nil)
 		}
-		sleep(ctx, 150*time.Millisecond)
+		sleep.For(ctx, 150*time.Millisecond)
 	}
 }

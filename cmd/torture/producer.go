@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // producer publishes to random nodes with random commands, one call at a time, and records each outcome.
@@ -32,7 +34,7 @@ func (p *producer) produce(ctx context.Context) {
 		n := p.publish()
 		next = next.Add(time.Duration(n) * pace)
 		if wait := time.Until(next); wait > 0 && p.run.overload.Load() == 0 {
-			sleep(ctx, wait)
+			sleep.For(ctx, wait)
 		} else {
 			next = time.Now() // do not catch up on time lost to a fault
 		}

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -88,7 +90,7 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 	v.equal, v.difference = t.awaitEqual(ctx)
 	v.agreedAfter = t.ledger.now() - v.healed
 	until(ctx, cfg.equal, 50*time.Millisecond, func() bool { return t.ledger.acknowledgedAfter(v.healed) })
-	sleep(ctx, time.Second)
+	sleep.For(ctx, time.Second)
 	v.ended = t.ledger.now()
 	stopProducing()
 	load.Wait()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/client"
 	"github.com/nsqmesh/nsqmesh/node/client/watch"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -164,10 +165,7 @@ func (c *Consumer) maintain(ctx context.Context, address string, l *link) {
 			failed = true
 			c.log.Warn("failed to connect", "topic", c.topic, "node", address, "err", err)
 		}
-		select {
-		case <-time.After(reconnectInterval):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, reconnectInterval)
 	}
 	if c.ctx.Err() == nil { // otherwise nsq.Consumer.Stop closes all connections
 		_ = c.DisconnectFromNSQD(address)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/client/watch"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -184,7 +185,7 @@ func (c *Consumer) stayConnected(l *link, s *subscription) {
 				c.log().Warn("connection lost", "node", l.address, "err", err)
 			}
 		}
-		if !sleep(l.ctx, pause) {
+		if !sleep.For(l.ctx, pause) {
 			return
 		}
 		pause = min(2*pause, max(first, min(maxReconnect, c.config.LookupdPollInterval)))
@@ -307,16 +308,6 @@ func (c *Consumer) Stop() {
 			}
 		}
 	}()
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // SetBehaviorDelegate takes an nsq.DiscoveryFilter, which may change the addresses that lookups return.

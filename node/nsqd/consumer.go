@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // consumer delivers the messages of a channel. When the channel wakes it, a second goroutine delivers until nothing is left, and exits.
@@ -288,10 +289,7 @@ func (c *conn) join(topic, channel string) (*queue.Subscription, error) {
 		case !ephemeral || !errors.Is(err, queue.ErrExiting):
 			return nil, fail(subFailed, "SUB failed %v", err).because(err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-c.server.tcp.Context().Done():
-		}
+		sleep.For(c.server.tcp.Context(), pause)
 	}
 	return nil, fail(subFailed, "SUB failed to deleted topic/channel")
 }

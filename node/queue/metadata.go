@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -91,14 +92,7 @@ func (m *metadata) run(ctx context.Context, failed func(error)) {
 			failed(err)
 			retry = time.After(retryMetadata)
 		}
-		sleep(ctx, pauseMetadata*time.Since(begin))
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		sleep.For(ctx, pauseMetadata*time.Since(begin))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -69,10 +70,7 @@ func (u *upstream) run(ctx context.Context) {
 		if time.Since(began) > time.Second {
 			retry = minRetry
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(retry):
-		}
+		sleep.For(ctx, retry)
 		retry = min(2*retry, maxRetry)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
@@ -114,7 +115,7 @@ func (g *group) run(ctx context.Context) {
 		}
 		if err == nil {
 			if time.Since(opened) < tick { // another member was elected at once, or this one has no majority
-				sleep(ctx, tick/10)
+				sleep.For(ctx, tick/10)
 			}
 			continue
 		}
@@ -126,7 +127,7 @@ func (g *group) run(ctx context.Context) {
 				g.log.Error("failed to mark the copy of a journal as damaged", "err", err)
 			}
 		}
-		sleep(ctx, retryOpen)
+		sleep.For(ctx, retryOpen)
 	}
 }
 
@@ -325,10 +326,7 @@ func (g *group) awaitRemoval(ctx context.Context) error {
 		if g.isRemoved(ctx) {
 			return errRemoved
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(tick):
-		}
+		sleep.For(ctx, tick)
 	}
 	return nil
 }

@@ -38,6 +38,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Node is a node of the mesh, as far as this package needs to know it.
@@ -267,7 +268,7 @@ func (r *Replicas) Yield(ctx context.Context) {
 	r.yielding.Store(true)
 	r.Look()
 	for ctx.Err() == nil && slices.ContainsFunc(r.all(), (*group).canYield) {
-		sleep(ctx, 5*time.Millisecond)
+		sleep.For(ctx, 5*time.Millisecond)
 	}
 }
 
@@ -280,13 +281,6 @@ func (r *Replicas) Needed() (n int) {
 		}
 	}
 	return n
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 // A note says which copies a node has: a version, and for each copy a space, the journal, a slash, the server without its node,

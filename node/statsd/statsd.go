@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // StatsReader provides the counters.
@@ -99,10 +100,8 @@ func (p *Pusher) send(ctx context.Context, conn net.Conn, packets [][]byte) erro
 	var failed error
 	for i, packet := range packets {
 		if i > 0 {
-			select {
-			case <-ctx.Done():
+			if !sleep.For(ctx, pause) {
 				return ctx.Err()
-			case <-time.After(pause):
 			}
 		}
 		if _, err := conn.Write(packet); err != nil {

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Session speaks a protocol on one connection.
@@ -83,10 +85,7 @@ func (s *Server[S]) Serve(l net.Listener) error {
 		default:
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 			s.log.Error("failed to accept a connection, trying again", "address", l.Addr(), "err", err, "pause", pause)
-			select {
-			case <-time.After(pause):
-			case <-s.ctx.Done():
-			}
+			sleep.For(s.ctx, pause)
 		}
 	}
 }

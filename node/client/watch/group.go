@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // group holds the watchers that share a request. Whenever one joins or leaves, the request is restarted for the new members.
@@ -118,10 +120,10 @@ func (g *group) run(ctx context.Context) {
 				g.log.Warn("failed to query lookup", "lookup", l.url.Host, "err", err)
 			}
 			l.failed = true
-			sleep(ctx, pause/2+rand.N(pause/2))
+			sleep.For(ctx, pause/2+rand.N(pause/2))
 			pause = min(2*pause, maxPause)
 		case !slices.ContainsFunc(g.watching, g.needsPoll):
-			sleep(ctx, g.pollInterval-g.pollInterval/4+rand.N(g.pollInterval/4+1))
+			sleep.For(ctx, g.pollInterval-g.pollInterval/4+rand.N(g.pollInterval/4+1))
 			if ctx.Err() == nil {
 				for _, w := range g.watching {
 					w.asked = 0

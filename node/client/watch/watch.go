@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -51,7 +53,7 @@ func (g *group) longPoll(ctx context.Context, l *lookup) (answered bool, err err
 			answered = true
 			g.markReachable(l)
 		}
-		sleep(ctx, minPause) // changes often come together
+		sleep.For(ctx, minPause) // changes often come together
 	}
 	return answered, context.Cause(ctx)
 }
@@ -181,12 +183,4 @@ func (g *group) markReachable(l *lookup) {
 		g.log.Info("watching", "lookup", l.url.Host)
 	}
 	l.failed, l.known = false, true
-}
-
-// sleep sleeps for d or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
