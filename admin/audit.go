@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
@@ -156,6 +157,7 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 		all.Entries = append(all.Entries, answer.Entries...)
 		all.Events = append(all.Events, answer.Events...)
 	}
+	all.Events = slices.DeleteFunc(all.Events, func(e AuditEntry) bool { return slices.ContainsFunc(all.Entries, e.isPartOf) })
 	sortNewestFirst(all.Entries)
 	all.Entries, all.Events = all.Entries[:min(len(all.Entries), maxAuditEntries)], mergeDuplicates(all.Events)
 	return all, nil
@@ -189,6 +191,16 @@ func mergeDuplicates(list []AuditEntry) []AuditEntry {
 
 // duplicateWindow is the window in which different nodes record the same event, or a program such as nsqadmin calls all of them.
 const duplicateWindow = 10 * time.Second
+
+// isPartOf reports whether e is one of the HTTP calls by which the pages of another node performed an action.
+func (e AuditEntry) isPartOf(action AuditEntry) bool {
+	if e.Through != "HTTP "+api.QuietAgent || e.When.Sub(action.When).Abs() >= duplicateWindow {
+		return false
+	}
+	call, act := &e.Action, &action.Action
+	sameKind := call.Kind == act.Kind || call.Kind == DeleteTopic && act.Kind == Tombstone && act.Delete
+	return sameKind && (call.Topic == "" || call.Topic == act.Topic && call.Channel == act.Channel)
+}
 
 // sameAs reports whether two entries describe the same event, or the same change made on several nodes.
 func (e AuditEntry) sameAs(f AuditEntry) bool {

@@ -143,9 +143,12 @@ func (c caller) callOnce(ctx context.Context, base, method, target string, body 
 	return nil
 }
 
+// localCaller is the RemoteAddr of the requests that the pages pass to this node's own handlers. No connection has that address.
+const localCaller = "admin"
+
 func (c caller) exchange(req *http.Request) (status int, answer []byte, err error) {
 	if c.own != nil {
-		req.RequestURI, req.RemoteAddr = req.URL.RequestURI(), "admin"
+		req.RequestURI, req.RemoteAddr = req.URL.RequestURI(), localCaller
 		w := &localResponse{header: http.Header{}, status: http.StatusOK}
 		c.own.ServeHTTP(w, req)
 		return w.status, w.Bytes(), nil

@@ -164,14 +164,15 @@ func (k Kind) IsEvent() bool {
 	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died, Upgraded}, k)
 }
 
-// RecordChanges wraps an HTTP API of this node and records the changes that do not come from the admin UI, such as those from curl,
-// nsqadmin or the CLI. Creates and publishes are not recorded.
+// RecordChanges wraps an HTTP API of this node and records the changes that arrive over the network, such as those from curl, nsqadmin
+// or the CLI. That includes the calls of other nodes' pages, because any client can send their user agent; mergeLogs leaves out those
+// that an action explains. Creates and publishes are not recorded.
 func (a *Admin) RecordChanges(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		kind := kindOf(req.URL.Path)
 		recorded := kind != "" && !slices.Contains([]Kind{CreateTopic, CreateChannel, Publish}, kind)
 		preview := req.URL.Query().Get("preview") == "true" // which changes nothing
-		if !recorded || preview || req.Method != http.MethodPost || req.UserAgent() == api.QuietAgent {
+		if !recorded || preview || req.Method != http.MethodPost || req.RemoteAddr == localCaller {
 			h.ServeHTTP(w, req)
 			return
 		}

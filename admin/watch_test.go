@@ -60,7 +60,8 @@ func TestHTTPChangesAreRecorded(t *testing.T) {
 	for _, c := range []struct{ method, target, agent string }{
 		{"POST", "/topic/delete?topic=old", "curl/8"},
 		{"POST", "/topic/delete?topic=none", "curl/8"},
-		{"POST", "/topic/delete?topic=by-the-pages", api.QuietAgent},
+		{"POST", "/topic/delete?topic=disguised", api.QuietAgent},
+		{"POST", "/topic/delete?topic=by-the-own-pages", api.QuietAgent},
 		{"POST", "/pub?topic=old", "curl/8"},
 		{"GET", "/topic/delete?topic=old", "curl/8"},
 		{"POST", "/channel/replay?topic=old&channel=c&from=1h&preview=true", "curl/8"},
@@ -68,14 +69,38 @@ func TestHTTPChangesAreRecorded(t *testing.T) {
 	} {
 		req := httptest.NewRequest(c.method, c.target, nil)
 		req.Header.Set("User-Agent", c.agent)
+		if strings.HasSuffix(c.target, "by-the-own-pages") {
+			req.RemoteAddr = localCaller
+		}
 		h.ServeHTTP(httptest.NewRecorder(), req)
 	}
 	var got []string
 	for _, e := range a.events.latest(maxAuditEntries) {
 		got = append(got, string(e.Action.Kind)+" "+e.Action.Topic+e.Action.Channel+" "+e.Through)
 	}
-	if want := []string{"drop-waiting oldc HTTP curl/8", "delete-topic old HTTP curl/8"}; !slices.Equal(got, want) {
+	if want := []string{"drop-waiting oldc HTTP curl/8", "delete-topic disguised HTTP nsqmesh-admin", "delete-topic old HTTP curl/8"}; !slices.Equal(got, want) {
 		t.Errorf("recorded %q, want %q", got, want)
+	}
+}
+
+func TestOnlyAnActionExplainsACallOfThePages(t *testing.T) {
+	now := time.Now()
+	call := AuditEntry{When: now, Through: "HTTP " + api.QuietAgent, Action: Action{Kind: DeleteTopic, Topic: "t"}}
+	for name, c := range map[string]struct {
+		action Action
+		after  time.Duration
+		want   bool
+	}{
+		"the same action":           {Action{Kind: DeleteTopic, Topic: "t"}, time.Second, true},
+		"a tombstone that deletes":  {Action{Kind: Tombstone, Topic: "t", Delete: true}, time.Second, true},
+		"a tombstone that does not": {Action{Kind: Tombstone, Topic: "t"}, time.Second, false},
+		"another topic":             {Action{Kind: DeleteTopic, Topic: "u"}, time.Second, false},
+		"another kind":              {Action{Kind: PauseTopic, Topic: "t"}, time.Second, false},
+		"another time":              {Action{Kind: DeleteTopic, Topic: "t"}, time.Minute, false},
+	} {
+		if got := call.isPartOf(AuditEntry{When: now.Add(c.after), Action: c.action}); got != c.want {
+			t.Errorf("%s explains the call: got %v, want %v", name, got, c.want)
+		}
 	}
 }
 
