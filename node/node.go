@@ -70,6 +70,8 @@ type Node struct {
 	publisher *sender // of publishes that this node cannot take
 	outage    outage
 	applying  sync.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
+
+	forwardFailures failureCount
 }
 
 // New returns a node whose broker is loaded and whose registry has its identity.
