@@ -58,7 +58,9 @@ func (n *node) Expect(id string, since time.Time) {
 // forget forgets a member and, unless it was already forgotten, forwards that over all links except from.
 func (n *node) forget(id string, from *link) {
 	if name, news := n.table.forget(id); news {
-		n.log.Info("member forgotten", "member", name, "id", id)
+		if name != "" { // after a start, other members send all forgotten ids again
+			n.log.Info("member forgotten", "member", name, "id", id)
+		}
 		n.offerToOthers(from, plainFrame(frameForget, appendText(nil, id)))
 	}
 }
