@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node"
@@ -141,10 +142,19 @@ func (b brokerNames) Channels(topic string) ([]string, bool) {
 }
 
 // hasRoom reports whether the disk has room for more durable messages. The reserve lets consumers finish existing ones: a journal
-// needs up to 192 MB to free space.
+// needs up to 192 MB to free space. Each publish calls it, so it spares the system call while the disk is far from full.
 func (s *Server) hasRoom() bool {
+	const ample, ampleFor = 2 << 30, 100 * time.Millisecond // no node writes that much in that time
+	now := time.Since(s.started)
+	if now < time.Duration(s.roomUntil.Load()) {
+		return true
+	}
 	free, total := diskSpace(s.opts.DataPath)
-	return free < 0 || free >= max(min(1<<30, total/20), min(192<<20, total/2))
+	reserve := max(min(1<<30, total/20), min(192<<20, total/2))
+	if free >= reserve+ample {
+		s.roomUntil.Store(int64(now + ampleFor))
+	}
+	return free < 0 || free >= reserve
 }
 
 // startDrainer starts the drainer, which drains this node on request and stores the messages of other draining nodes.

@@ -72,6 +72,7 @@ type Server struct {
 	replicas      *replicas.Replicas          // nil without a mesh
 	missingQueues sync.Map                    // maps each missingQueue to the time it was seen
 	missingAdded  chan struct{}               // signals new entries in missingQueues
+	roomUntil     atomic.Int64                // nanoseconds after the start until which hasRoom need not ask the disk
 
 	admin               *admin.Admin    // nil when its pages are off
 	history             *history.Keeper // nil when the admin pages are off
