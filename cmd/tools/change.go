@@ -151,18 +151,33 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 	if verb == "create" && t.kind == "topic" {
 		return nil // as in stock NSQ, a node creates it with the first message
 	}
-	nodes := topic.Producers
-	if len(nodes) == 0 && (verb == "pause" || verb == "unpause") { // any node propagates it, also to nodes that get the topic later
-		if nodes, err = mesh.Nodes(ctx); err != nil {
+	addresses, errNoPort := httpAddresses(topic.Producers)
+	if len(addresses) == 0 && (verb == "pause" || verb == "unpause") { // any node propagates it, also to nodes that get the topic later
+		nodes, err := mesh.Nodes(ctx)
+		if err != nil {
 			return err
 		}
-		nodes = nodes[:min(len(nodes), 1)]
-	}
-	var addresses []string
-	for _, n := range nodes {
-		addresses = append(addresses, n.HTTP())
+		if addresses, err = httpAddresses(nodes); len(addresses) == 0 {
+			return err
+		}
+		addresses = addresses[:1]
 	}
 	done, err := post(addresses)
 	c.Nodes = append(c.Nodes, done...)
+	if verb == "empty" {
+		return errors.Join(err, errNoPort)
+	}
 	return err
+}
+
+// httpAddresses returns the HTTP addresses of nodes, and an error that names those that have none.
+func httpAddresses(nodes []cluster.Producer) (addresses []string, err error) {
+	for _, n := range nodes {
+		if n.HTTP() == "" {
+			err = errors.Join(err, fmt.Errorf("node %s has no HTTP port", n.TCP()))
+		} else {
+			addresses = append(addresses, n.HTTP())
+		}
+	}
+	return addresses, err
 }

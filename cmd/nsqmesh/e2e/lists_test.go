@@ -229,6 +229,34 @@ func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 	refuses("there is no topic refunds", "topic", "empty", "refunds")
 }
 
+// A node without an HTTP port gets changes from the other nodes. Only emptying needs a call to each node.
+func TestChangesReachANodeWithoutHTTPPort(t *testing.T) {
+	t.Parallel()
+	first := startNode(t, t.TempDir())
+	closed := startNode(t, t.TempDir(), "--http-address=", "--gossip-seed="+first.addr.Gossip)
+	waitForNodes(t, 2, first, closed)
+	do := func(want int, words ...string) (errOut string) {
+		t.Helper()
+		status, out, errOut := runTool(t, first, "", words...)
+		if status != want {
+			t.Fatalf("%v ended with %d, want %d: %s%s", words, status, want, out, errOut)
+		}
+		return errOut
+	}
+	if err := newProducer(t, closed.addr.TCP).Publish("orders", []byte("1")); err != nil {
+		t.Fatal(err)
+	}
+	waitFor(t, "the topic in lookups", func() bool { return len(first.producers(lookupPath("orders"))) == 1 })
+	do(cli.ExitOK, "channel", "create", "orders", "billing")
+	do(cli.ExitOK, "topic", "pause", "orders")
+	waitFor(t, "the pause on the node without the port", func() bool { return strings.Contains(closed.log.String(), "applied intent of another node") })
+	if got, want := do(cli.ExitFault, "topic", "empty", "orders"), closed.addr.TCP+" has no HTTP port"; !strings.Contains(got, want) {
+		t.Errorf("topic empty said %q, want %q", got, want)
+	}
+	do(cli.ExitOK, "topic", "delete", "orders")
+	waitFor(t, "the topic gone from its node", func() bool { return len(closed.producers(lookupPath("orders"))) == 0 })
+}
+
 // config show prints a node's options as a config file.
 func TestConfigShowPrintsValidConfigFile(t *testing.T) {
 	t.Parallel()
