@@ -11,6 +11,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // adminAPI asks the admin of a node.
@@ -87,7 +88,13 @@ func TestAdminActionsReachOtherNodes(t *testing.T) {
 	if one.topic("t").Name != "" || two.topic("t").Name != "" {
 		t.Error("the topic is still there")
 	}
-	if log := adminAPI[admin.Audit](t, one, "/audit"); len(log.Entries) < 10 || log.Entries[0].Action.Kind != admin.Untombstone && log.Entries[0].Action.Kind != admin.DeleteTopic {
+	log := adminAPI[admin.Audit](t, one, "/audit")
+	for _, e := range log.Events {
+		if e.Through == "HTTP "+api.QuietAgent {
+			t.Errorf("an action of the pages is also listed as a call by HTTP: %+v", e)
+		}
+	}
+	if len(log.Entries) < 10 || log.Entries[0].Action.Kind != admin.Untombstone && log.Entries[0].Action.Kind != admin.DeleteTopic {
 		t.Errorf("got %d audit entries, want at least 10 with an untombstone or delete first", len(log.Entries))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -97,27 +98,32 @@ func TestFollowClientsSurviveKilledNodes(t *testing.T) {
 
 	producer := followingProducer(t, meshOf(nodes...))
 	stop := make(chan struct{})
-	var acknowledged []string
+	var newest atomic.Int64 // the number of the message that is being published
 	var publishing sync.WaitGroup
+	tenMoreArrive := func() { // they go to the nodes in turn
+		t.Helper()
+		for i, last := newest.Load()+1, newest.Load()+10; i <= last; i++ {
+			arrives(fmt.Sprint("message ", i))
+		}
+	}
 	publishing.Go(func() {
-		for i := 0; ; i++ {
+		for i := int64(0); ; i++ {
 			select {
 			case <-stop:
 				return
 			case <-time.After(2 * time.Millisecond):
 			}
-			body := fmt.Sprint("message ", i)
-			if err := producer.Publish(topic, []byte(body)); err != nil {
-				t.Errorf("%s: %v", body, err)
-				continue
+			newest.Store(i)
+			if err := producer.Publish(topic, fmt.Append(nil, "message ", i)); err != nil {
+				t.Errorf("message %d: %v", i, err)
 			}
-			acknowledged = append(acknowledged, body)
 		}
 	})
 	for _, victim := range nodes { // each of them was watched by somebody or is now
-		time.Sleep(300 * time.Millisecond)
+		tenMoreArrive()
 		victim.kill()
 		waitForNodes(t, 2, slices.DeleteFunc(slices.Clone(nodes), func(n *process) bool { return n == victim })...)
+		tenMoreArrive()
 		victim.start()
 		waitForNodes(t, 3, nodes...)
 	}
@@ -130,15 +136,5 @@ func TestFollowClientsSurviveKilledNodes(t *testing.T) {
 			c := n.topic(topic).channel("c")
 			return c.Depth+c.InFlight+c.Deferred == 0
 		})
-	}
-	lost := 0
-	for _, body := range acknowledged {
-		if got.at(body).IsZero() {
-			lost++
-		}
-	}
-	t.Logf("%d published, %d of them went with a process that was killed", len(acknowledged), lost)
-	if lost > len(acknowledged)/10 {
-		t.Errorf("lost %d messages, want at most a tenth: they waited although there was a consumer", lost)
 	}
 }

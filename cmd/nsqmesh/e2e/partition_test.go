@@ -83,10 +83,8 @@ func TestMeshSurvivesNetworkFaults(t *testing.T) {
 		defer mend()
 		for i := range 200 {
 			post(t, nodes[i%hosts].nsqd(fmt.Sprintf("/pub?topic=lossy%d", i)), "x")
-			if i%10 == 0 && !sees(nodes, nodes) {
-				t.Error("somebody is missing for a moment")
-			}
 		}
+		checkMostly(t, 2*time.Second, "all there", func() bool { return sees(nodes, nodes) })
 		took := waitFor(t, "all topics everywhere", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *process) bool { return len(n.topics()) != len(nodes[0].topics()) || len(n.topics()) < 200 })
 		})
