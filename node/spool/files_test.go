@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -254,6 +255,59 @@ func FuzzDamagedQueue(f *testing.F) {
 		if len(got) == 0 || got[len(got)-1].ID != 0x7777777700000000 {
 			t.Errorf("the new message was not read: %v", got)
 		}
+	})
+}
+
+// replaceByDirectory makes a file fail reads and writes until restore is called.
+func replaceByDirectory(t *testing.T, file string) (restore func()) {
+	t.Helper()
+	move(t, file, file+".away")
+	if err := os.Mkdir(file, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return func() {
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+		move(t, file+".away", file)
+	}
+}
+
+func TestReadFailsWhileTheMetaFileCannotBeWritten(t *testing.T) {
+	d := openQueue(t, testOptions(t), nil)
+	putOrFail(t, d, numbered(1, 3))
+	closeAsIdle(t, d)
+	restore := replaceByDirectory(t, d.files.meta())
+	if batch, err := d.Take(nil, 3); err == nil || len(batch) > 0 {
+		t.Errorf("got %d messages and the error %v, want none and an error", len(batch), err)
+	}
+	restore()
+	batch, _ := d.Take(nil, 3)
+	wantIDs(t, batch, 1, 2, 3)
+}
+
+func TestQueueThatFailedToOpenKeepsItsMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		d := openQueue(t, o, nil)
+		putOrFail(t, d, numbered(1, 3))
+		if err := d.Close(nil); err != nil {
+			t.Fatal(err)
+		}
+		restore := replaceByDirectory(t, d.files.meta())
+		d = openQueue(t, o, nil)
+		if d.Put(numbered(9, 1)) == nil || d.Empty() == nil {
+			t.Error("a queue that does not know its files changed them")
+		}
+		time.Sleep(time.Minute)
+		restore()
+		time.Sleep(2 * pullRetry)
+		if d.Depth() != 3 {
+			t.Errorf("got depth %d once the files can be read, want 3", d.Depth())
+		}
+		putOrFail(t, d, numbered(4, 1))
+		batch, _ := d.Take(nil, 10)
+		wantIDs(t, batch, 1, 2, 3, 4)
 	})
 }
 

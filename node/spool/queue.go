@@ -51,6 +51,7 @@ type Queue struct {
 	due         dueFile
 	timer       *time.Timer // nil while nothing is open
 	used        bool        // since the timer was set
+	loaded      bool        // the positions are known
 	closed      bool
 	buf         []byte
 	batch       []message.Message
@@ -62,16 +63,37 @@ func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 	q := &Queue{o: o.withDefaults(), deliver: deliver}
 	q.files = queueFiles{dir: o.Dir, name: name, maxRecord: o.MaxMsgSize + message.HeaderSize}
 	q.due = dueFile{path: q.files.due(), maxDefer: o.MaxDefer}
+	if err := q.load(); err != nil {
+		o.Log.Error("failed to open disk queue, trying again every second", "queue", name, "err", err)
+		time.AfterFunc(pullRetry, q.retryLoad)
+	}
+	return q
+}
+
+// load finds the messages in the files, once. Until it succeeds the queue looks empty and writes nothing: with unknown positions a
+// write would hide those messages for good.
+func (q *Queue) load() error {
+	if q.loaded {
+		return nil
+	}
 	s, recounted, err := q.files.load()
 	if err != nil {
-		o.Log.Error("failed to open disk queue", "queue", name, "err", err)
+		return fmt.Errorf("open disk queue %s: %w", q.files.name, err)
 	}
 	if recounted {
-		o.Log.Warn("disk queue was not closed properly, its messages were counted", "queue", name, "depth", s.depth)
+		q.o.Log.Warn("disk queue was not closed properly, its messages were counted", "queue", q.files.name, "depth", s.depth)
 	}
-	q.read, q.write, q.savedFile = s.read, s.write, -1
+	q.read, q.write, q.savedFile, q.loaded = s.read, s.write, -1, true
 	q.count.Store(s.depth)
-	return q
+	return nil
+}
+
+func (q *Queue) retryLoad() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.closed && q.load() != nil {
+		time.AfterFunc(pullRetry, q.retryLoad)
+	}
 }
 
 // Depth returns the number of messages on disk, including those being delivered.
@@ -274,6 +296,9 @@ func (q *Queue) markUsed() error {
 	if q.closed {
 		return ErrClosed
 	}
+	if err := q.load(); err != nil {
+		return err
+	}
 	q.used = true
 	if q.timer == nil {
 		q.timer = time.AfterFunc(q.interval(), q.syncOrCloseIdle)
@@ -346,8 +371,8 @@ func (q *Queue) Empty() error {
 	if q.closed {
 		return ErrClosed
 	}
-	if q.timer == nil && q.count.Load() == 0 {
-		return nil
+	if err := q.load(); err != nil || q.timer == nil && q.count.Load() == 0 {
+		return err
 	}
 	return errors.Join(q.clear(), q.due.remove())
 }

@@ -154,7 +154,7 @@ func (q *Queue) logFailure(what string, err error) {
 // next returns the next record, or nil if there is none or it cannot be read now.
 func (q *Queue) next() ([]byte, error) {
 	if q.engine == nil || q.engine.left == 0 {
-		if more, err := q.advance(); !more {
+		if _, err := q.advance(); q.engine == nil {
 			return nil, err
 		}
 	}
