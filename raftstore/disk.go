@@ -60,14 +60,15 @@ func openDisk(dir string) (d disk, server string, err error) {
 	if err != nil {
 		return d, "", fmt.Errorf("open raft's log: %w", err)
 	}
-	cached, err := raft.NewLogCache(512, bolt)
+	store := &mappedStore{bolt: bolt}
+	cached, err := raft.NewLogCache(512, store)
 	if err == nil {
 		d.snaps, err = raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, hclog.NewNullLogger())
 	}
 	if err != nil {
 		return d, "", errors.Join(fmt.Errorf("open raft's snapshots: %w", err), bolt.Close())
 	}
-	d.logs, d.stable, d.close = cached, bolt, bolt.Close
+	d.logs, d.stable, d.close = cached, store, store.Close
 	return d, server, nil
 }
 

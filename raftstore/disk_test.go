@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
+	"sync/atomic"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -40,6 +42,37 @@ func TestServerIDBelongsToTheDirectory(t *testing.T) {
 	}
 	if again := open(); again == first {
 		t.Error("a wiped directory has the same server id")
+	}
+}
+
+// Reading a mapped file beyond its end raises the same signal as a disk that fails.
+func TestFailedReadOfTheMappedLogIsAnError(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("a mapped file cannot be truncated")
+	}
+	for name, call := range map[string]func(disk) error{
+		"read an entry": func(d disk) error { return d.logs.GetLog(1, new(raft.Log)) },
+		"store an entry": func(d disk) error {
+			guarded := &guardedDisk{LogStore: d.logs, StableStore: d.stable, changed: func() {}, raft: new(atomic.Pointer[raft.Raft])}
+			_ = guarded.StoreLog(&raft.Log{Index: 1})
+			return guarded.failure() // which makes the node leave the group
+		},
+		"store a term": func(d disk) error { return d.stable.SetUint64([]byte("term"), 1) },
+	} {
+		dir := t.TempDir()
+		d, _, err := openDisk(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Truncate(filepath.Join(dir, fileLog), 0); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 { // the second call would wait for a lock that the first one still holds
+			if err := call(d); !errors.Is(err, errUnreadable) {
+				t.Errorf("%s: got %v, want %v", name, err, errUnreadable)
+			}
+		}
+		_ = d.close() // must return as well
 	}
 }
 

@@ -301,6 +301,9 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	for {
 		err := d.LogStore.StoreLogs(logs)
 		d.writeFailed.Store(err != nil)
+		if mapped, is := d.StableStore.(*mappedStore); is && mapped.unreadable.Load() { // raft's cache hides the error in a text
+			d.fail(errUnreadable)
+		}
 		if err == nil || !insist || d.closing.Load() {
 			return err
 		}
