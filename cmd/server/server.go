@@ -210,8 +210,8 @@ func (s *Server) handleReloadAndDrain() error {
 func (s *Server) announce() error {
 	s.ready.started.Store(true)
 	a := s.Addresses()
-	if err := a.write(s.opts.DataPath); err != nil {
-		return err
+	if err := a.write(s.opts.DataPath); err != nil { // not fatal: the node has accepted messages by now, and a stop could not save them
+		s.log.Error("failed to write the address file, continuing without it", "err", err)
 	}
 	s.life.onStopErr(AddressFile, func() error { return removeAddresses(s.opts.DataPath) })
 	for _, l := range [][2]string{{"TCP", a.TCP}, {"HTTP", a.HTTP}, {"HTTPS", a.HTTPS}} {
