@@ -36,10 +36,11 @@ type node struct {
 
 	address atomic.Pointer[address]
 
-	fault  sync.Mutex // held by the fault that strikes the node
-	mu     sync.Mutex // guards cmd; held while the process starts, because it must get no signal before it is ready
-	cmd    *exec.Cmd
-	exited chan struct{}
+	fault    sync.Mutex // held by the fault that strikes the node
+	mu       sync.Mutex // guards cmd; held while the process starts, because it must get no signal before it is ready
+	cmd      *exec.Cmd
+	exited   chan struct{}
+	logStart int64 // where the log of cmd begins in logFile
 }
 
 const patience = 30 * time.Second
@@ -52,11 +53,14 @@ func (n *node) String() string { return fmt.Sprint("node ", n.index) }
 func (n *node) launch() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	log, err := os.OpenFile(filepath.Join(n.cfg.dir, fmt.Sprintf("node%d.log", n.index)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(n.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
+	if n.logStart, err = log.Seek(0, io.SeekEnd); err != nil {
+		return err
+	}
 	command := slices.Concat(n.within, []string{cmp.Or(n.other, n.bin), "serve", "--data-path=" + n.dir, "--node-name=" + filepath.Base(n.dir),
 		"--msg-timeout=" + messageTimeout.String(), "--sync-timeout=500ms", "--log-level=info"}, n.flags, n.where().flags())
 	if n.cfg.keyFile != "" {
@@ -78,6 +82,15 @@ func (n *node) launch() error {
 		close(exited)
 	}(n.cmd, n.exited)
 	return n.await()
+}
+
+func (n *node) logFile() string { return filepath.Join(n.cfg.dir, fmt.Sprintf("node%d.log", n.index)) }
+
+// failedToScanRaftLog reports whether the node's last run ended with a failed read in the goroutine in which bbolt scans its file.
+func (n *node) failedToScanRaftLog() bool {
+	log, _ := os.ReadFile(n.logFile())
+	_, trace, _ := bytes.Cut(log[min(n.logStart, int64(len(log))):], []byte("[signal SIGBUS"))
+	return bytes.Contains(trace, []byte("created by go.etcd.io/bbolt.(*DB).freepages"))
 }
 
 // await waits until the node serves, or has ended.

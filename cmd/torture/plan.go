@@ -86,13 +86,13 @@ func (t *torture) strike(ctx context.Context, rng *rand.Rand) {
 	}
 }
 
-// revive restarts a node that has exited by itself. That fails the run, except for voters whose disk may fail.
+// revive restarts a node that has exited by itself. That fails the run, except for the one exit that docs/storage.md describes.
 func (t *torture) revive(n *node) {
 	if n.running() {
 		return
 	}
-	if settings[t.cfg.setting].raft && slices.Contains(t.cfg.faults, "ioerror") {
-		t.cfg.logf("%v exited when its disk failed", n)
+	if slices.Contains(t.cfg.faults, "ioerror") && n.failedToScanRaftLog() {
+		t.cfg.logf("%v exited when it failed to scan the log of the catalog group", n)
 		t.events.add(killed, n)
 	} else {
 		t.fail(fmt.Errorf("%v exited unexpectedly: %v", n, n.cmd.ProcessState))
