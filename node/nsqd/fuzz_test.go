@@ -1,6 +1,7 @@
 package nsqd
 
 import (
+	"errors"
 	"io"
 	"net"
 	"runtime"
@@ -49,7 +50,7 @@ func FuzzCommands(f *testing.F) {
 			t.Errorf("%d bytes of input took %d of memory", len(input), got)
 		}
 		for _, topic := range h.broker.Topics() {
-			if err := h.broker.DeleteTopic(topic.Name()); err != nil {
+			if err := h.broker.DeleteTopic(topic.Name()); err != nil && !errors.Is(err, queue.ErrTopicNotFound) { // an ephemeral one may go by itself
 				t.Error(err)
 			}
 		}
