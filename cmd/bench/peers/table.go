@@ -29,18 +29,29 @@ func (t table) adder(l level, system string) func(column string, figures ...floa
 	}
 }
 
-// medians returns the median of each figure of a cell, or nil if it was not measured.
-func (t table) medians(l level, system, column string) (figures []float64) {
+// averages returns the average of each figure of a cell, or nil if it was not measured.
+func (t table) averages(l level, system, column string) (figures []float64) {
 	rounds := t[key(l, system, column)]
 	for i := 0; rounds != nil && i < len(rounds[0]); i++ {
 		var xs []float64
 		for _, r := range rounds {
 			xs = append(xs, r[i])
 		}
-		slices.Sort(xs)
-		figures = append(figures, (xs[(len(xs)-1)/2]+xs[len(xs)/2])/2)
+		figures = append(figures, trimmedMean(xs))
 	}
 	return figures
+}
+
+// trimmedMean returns the geometric mean of xs without their highest and lowest fifth. Like a median it ignores a turn that the host
+// disturbed, but it changes less from run to run. It sorts xs.
+func trimmedMean(xs []float64) float64 {
+	slices.Sort(xs)
+	xs = xs[len(xs)/5 : len(xs)-len(xs)/5]
+	var sum float64
+	for _, x := range xs {
+		sum += math.Log(x)
+	}
+	return math.Exp(sum / float64(len(xs)))
 }
 
 // print writes the table in Markdown.
@@ -51,7 +62,7 @@ func (t table) print(w io.Writer, systems []system) {
 		for _, s := range systems {
 			row, measured := fmt.Sprintf("| %s | %s |", meaning[l], s.name), false
 			for _, c := range columns {
-				figures := t.medians(l, s.name, c)
+				figures := t.averages(l, s.name, c)
 				measured = measured || figures != nil
 				row += " " + cell(c, figures) + " |"
 			}
@@ -67,9 +78,9 @@ func (t table) ratios() map[string]float64 {
 	all := map[string]float64{}
 	for _, l := range levels {
 		for _, c := range []string{"publish", "batches", "consume", "both"} {
-			ours := t.medians(l, systems[0].name, c)
+			ours := t.averages(l, systems[0].name, c)
 			for _, s := range systems[1:] {
-				if theirs := t.medians(l, s.name, c); ours != nil && theirs != nil {
+				if theirs := t.averages(l, s.name, c); ours != nil && theirs != nil {
 					all[key(l, s.name, c)+"; rate"], all[key(l, s.name, c)+"; CPU"] = theirs[0]/ours[0], theirs[1]/ours[1]
 				}
 			}
