@@ -45,8 +45,13 @@ func (e *events) add(kind eventKind, n *node) {
 	e.all = append(e.all, event{kind, n.index, now, now})
 }
 
-// drain records that a node drains or has a full disk, until ended is called. Meanwhile it forwards publishes to other nodes.
-func (e *events) drain(n *node) (ended func()) {
+// drain records that a node drains, until ended is called. Meanwhile it forwards publishes to other nodes.
+func (e *events) drain(n *node) (ended func()) { return e.forwarding(n, 0) }
+
+// diskFails is like drain for a disk that is full or fails. A journal tries to write once a second, so the node forwards a little longer.
+func (e *events) diskFails(n *node) (ended func()) { return e.forwarding(n, 2*time.Second) }
+
+func (e *events) forwarding(n *node, longer time.Duration) (ended func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	i := len(e.all)
@@ -54,7 +59,7 @@ func (e *events) drain(n *node) (ended func()) {
 	return func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		e.all[i].end = time.Since(e.begun)
+		e.all[i].end = time.Since(e.begun) + longer
 	}
 }
 

@@ -132,7 +132,7 @@ func strikeIOError(t *torture, ctx context.Context, n *node, d time.Duration, rn
 	what := []breakage{reads, writes, syncs, reads | writes | syncs, speed}[rng.IntN(5)]
 	t.cfg.logf("the disk of %v fails: reads %t, writes %t, syncs %t, speed %t", n, what&reads != 0, what&writes != 0, what&syncs != 0,
 		what&speed != 0)
-	defer t.events.drain(n)() // a node whose journal fails forwards publishes to others
+	defer t.events.diskFails(n)()
 	n.disk.set(what)
 	sleep.For(ctx, d)
 	n.disk.set(0)
@@ -158,7 +158,7 @@ func (t *torture) disksFail() bool {
 
 // strikeFull fills the disk of a node for a while. That must not lose acknowledged messages.
 func strikeFull(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
-	defer t.events.drain(n)()
+	defer t.events.diskFails(n)()
 	free, err := n.fillDisk(0)
 	if err == nil {
 		sleep.For(ctx, d)
@@ -172,7 +172,7 @@ const crumbsRoom, crumbsBatch, crumbsMax = 256 << 10, 200, 20_000
 
 // strikeCrumbs fills the last free space of a disk by publishing messages of a few bytes, so that the node's files end at arbitrary bytes.
 func strikeCrumbs(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
-	defer t.events.drain(n)()
+	defer t.events.diskFails(n)()
 	free, err := n.fillDisk(crumbsRoom)
 	if err != nil {
 		return err
