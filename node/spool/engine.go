@@ -14,6 +14,9 @@ import (
 //
 // By default go-diskqueue would also sync, begin new files, delete old ones and write the meta file. It is configured never to do so.
 // The Queue does that instead, because it also knows the later records and handles a full disk.
+//
+// go-diskqueue reads ahead on its own goroutine. If that fails, it logs an error, renames the file to .bad, moves its positions to the
+// next file and writes them to the meta file. stopEngine undoes that, and nothing that the engine did after the error is trusted.
 type engine struct {
 	queue  diskqueue.Interface
 	left   int64    // unread records
@@ -35,7 +38,10 @@ func (q *Queue) startEngine(p part) error {
 	var once sync.Once
 	log := func(level diskqueue.LogLevel, _ string, _ ...any) {
 		if level >= diskqueue.ERROR {
-			once.Do(func() { close(e.failed) })
+			once.Do(func() {
+				close(e.failed)
+				go q.stopFailedEngine(e)
+			})
 		}
 	}
 	e.queue = diskqueue.New(q.files.name, q.files.dir, never, message.HeaderSize, int32(min(q.files.maxRecord, math.MaxInt32)), never, never, log)
@@ -61,16 +67,41 @@ func (e *engine) next() []byte {
 	}
 }
 
+func (e *engine) hasFailed() bool {
+	select {
+	case <-e.failed:
+		return true
+	default:
+		return false
+	}
+}
+
+// put appends a record. After errUnreadable it may be in the wrong file.
 func (e *engine) put(record []byte) error {
+	if e.hasFailed() {
+		return errUnreadable
+	}
 	if err := e.queue.Put(record); err != nil {
 		return err
+	}
+	if e.hasFailed() {
+		return errUnreadable
 	}
 	e.left++
 	e.end.offset += 4 + int64(len(record))
 	return nil
 }
 
-// stopEngine stops go-diskqueue. If that renamed an unreadable file to .bad, it restores the name.
+// stopFailedEngine repairs the files without waiting for the next read, because a process that starts now would skip messages.
+func (q *Queue) stopFailedEngine(e *engine) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.engine == e {
+		q.stopEngine()
+	}
+}
+
+// stopEngine stops go-diskqueue. If that has failed, it restores the name of its file and the meta file.
 func (q *Queue) stopEngine() {
 	e := q.engine
 	if e == nil {
@@ -78,7 +109,11 @@ func (q *Queue) stopEngine() {
 	}
 	q.engine = nil
 	_ = e.queue.Delete() // which deletes nothing; Close would write the meta file
-	if q.files.size(e.end.file) < 0 {
-		_ = os.Rename(q.files.data(e.end.file)+".bad", q.files.data(e.end.file))
+	if !e.hasFailed() {
+		return
 	}
+	if q.files.size(e.end.file) < 0 {
+		_ = os.Rename(q.files.data(e.end.file)+".bad", q.files.data(e.end.file)) // the file may have been gone before
+	}
+	q.logFailure("failed to sync disk queue", q.files.overwrite(q.state()))
 }

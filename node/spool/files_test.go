@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -308,6 +310,65 @@ func TestQueueThatFailedToOpenKeepsItsMessages(t *testing.T) {
 		putOrFail(t, d, numbered(4, 1))
 		batch, _ := d.Take(nil, 10)
 		wantIDs(t, batch, 1, 2, 3, 4)
+	})
+}
+
+// failReadAhead stores messages 1 to 3, takes two, and makes go-diskqueue fail once while it reads the third. It returns with d.mu held,
+// so the queue has not reacted yet.
+func failReadAhead(t *testing.T, d *Queue) {
+	t.Helper()
+	batch := numbered(1, 3)
+	for i := range batch {
+		batch[i].Body = strings.Repeat("x", 20000) // more than go-diskqueue buffers
+	}
+	putOrFail(t, d, batch)
+	closeAsIdle(t, d)
+	path := d.files.data(d.read.file)
+	whole, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	wantIDs(t, takeFrom(t, d, 1), 1)
+	d.mu.Lock()
+	errTruncate := file.Truncate(int64(len(whole) - 100))
+	_, read, errTake := d.take(nil, 1)
+	d.release(read)
+	d.engine.queue.Depth() // which is answered after the failed read
+	_, errWrite := file.WriteAt(whole, 0)
+	if err := errors.Join(errTruncate, errTake, errWrite); err != nil || !d.engine.hasFailed() {
+		d.mu.Unlock()
+		t.Fatal("failed to fail a read: ", err)
+	}
+}
+
+// After a failed read go-diskqueue renames its file and turns to the next one, at a time of its own choosing.
+func TestFailedReadAheadLosesNothing(t *testing.T) {
+	for name, count := range map[string]int{"a message for go-diskqueue": 1, "a batch that is written directly": 2 * shortPut} {
+		t.Run(name, func(t *testing.T) {
+			d := openQueue(t, testOptions(t), nil)
+			failReadAhead(t, d)
+			_, err := d.append(numbered(4, count))
+			d.mu.Unlock()
+			if err != nil {
+				t.Fatal(err)
+			}
+			putOrFail(t, d, numbered(message.ID(4+count), shortPut))
+			wantIDs(t, takeFrom(t, d, 1000), message.IDs(numbered(3, 1+count+shortPut))...)
+		})
+	}
+	t.Run("a crash", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			d := openQueue(t, testOptions(t), nil)
+			failReadAhead(t, d)
+			d.mu.Unlock()
+			synctest.Wait()
+			wantIDs(t, takeFrom(t, openQueue(t, &d.o, nil), 10), 3)
+		})
 	})
 }
 

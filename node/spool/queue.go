@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -157,7 +158,10 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 		n := 1
 		if e := q.engine; e != nil && e.end == q.write && e.left+int64(len(next)) < shortPut {
 			q.buf = message.AppendRecord(q.buf[:0], &next[0])
-			err = e.put(q.buf)
+			if err = e.put(q.buf); errors.Is(err, errUnreadable) {
+				q.stopEngine()
+				continue
+			}
 		} else {
 			n = q.encode(next, min(pullBytes, q.o.MaxBytesPerFile-q.write.offset))
 			size = int64(len(q.buf))
@@ -216,7 +220,14 @@ func (q *Queue) openFile() (err error) {
 			return err
 		}
 	}
-	q.file, err = os.OpenFile(q.files.data(q.write.file), os.O_RDWR|os.O_CREATE, 0o600)
+	path := q.files.data(q.write.file)
+	if q.engine != nil && q.engine.end.file == q.write.file {
+		if q.file, err = os.OpenFile(path, os.O_RDWR, 0); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		q.stopEngine() // it has renamed the file
+	}
+	q.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	return err
 }
 

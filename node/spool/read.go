@@ -235,6 +235,9 @@ func (q *Queue) Peek(n, maxBytes int) (batch []message.Message, remove func() er
 			return len(batch) < n && maxBytes > 0
 		})
 	}
+	if q.engine != nil && q.engine.hasFailed() { // so the scan may have missed the first file
+		return nil, nil, errUnreadable
+	}
 	if len(batch) > 0 {
 		err = nil // the error will recur on the next call
 	}
