@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -91,6 +92,21 @@ func TestPromiseIsGivenOnceAndKept(t *testing.T) {
 	if p, err := loadPromise(dir); err != nil || len(p.Servers) != 2 || p.Servers[1] != "b" {
 		t.Errorf("on disk: %v, %v", p, err)
 	}
+}
+
+func TestCacheHasANewGroupAtOnce(t *testing.T) {
+	simulate(t, 7, func(s *sim) {
+		s.start(0, 1)
+		n := s.nodes[0]
+		for !n.Active() {
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(cacheEvery / 10)
+		r, _ := newReplica(&tape{})
+		if err := r.loadCache(n.o.Cache); err != nil || r.position().Cluster == "" {
+			t.Errorf("a node that crashed now would not know the group: %+v, %v", r.position(), err)
+		}
+	})
 }
 
 func TestCacheIsReadBackOrRefused(t *testing.T) {

@@ -180,12 +180,14 @@ func (s *Store) cacheLoop(ctx context.Context) {
 	}
 	defer save()
 	for ctx.Err() == nil {
-		moved := s.replica.advanced.next()
+		moved, active := s.replica.advanced.next(), s.Active()
 		took := save()
 		select {
 		case <-ctx.Done():
 		case <-moved:
-			sleep.For(ctx, max(cacheEvery, cacheShare*took))
+			if active { // otherwise hurry: after a crash, a node whose cache knows no group lets gossip decide
+				sleep.For(ctx, max(cacheEvery, cacheShare*took))
+			}
 		}
 	}
 }
