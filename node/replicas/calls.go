@@ -164,7 +164,7 @@ func (g *group) drop() {
 	}
 }
 
-// dropOnOthers tells the other members that the journal has ended. Those that are away ask when they are back.
+// dropOnOthers tells the other members that the journal has ended. Those that are away hear of it from dropLateCopies.
 func (g *group) dropOnOthers(members []raftstore.ReplicaStatus) {
 	var nodes []string
 	for _, m := range members {
@@ -173,6 +173,21 @@ func (g *group) dropOnOthers(members []raftstore.ReplicaStatus) {
 		}
 	}
 	g.r.askAll(context.Background(), askTimeout, nodes, request{Do: doDrop, ID: g.id})
+}
+
+// dropLateCopies tells nodes that still announce a copy of a journal that it has ended. They would ask by themselves, but only after a
+// while, and by then the nodes that know may have been replaced.
+func (r *Replicas) dropLateCopies(ctx context.Context) {
+	for _, g := range r.all() {
+		if g.membership().Ended == 0 {
+			continue
+		}
+		for _, n := range r.o.Nodes() {
+			if server, _ := n.copyOf(g.id); server != "" && n.Alive && n.ID != r.o.Node {
+				r.runs.Go(func() { r.askAll(ctx, askTimeout, []string{n.ID}, request{Do: doDrop, ID: g.id}) })
+			}
+		}
+	}
 }
 
 // isRemoved reports whether this member was removed from the group, or the group has ended.

@@ -154,6 +154,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 			return nil
 		case <-r.wake:
 		case <-ticks.C:
+			r.dropLateCopies(ctx)
 		}
 	}
 }
@@ -181,7 +182,7 @@ func (r *Replicas) load() error {
 	return nil
 }
 
-// createWanted creates the journals of this node that policies ask for.
+// createWanted creates the journals of this node that policies ask for, unless it takes no publishes.
 func (r *Replicas) createWanted() error {
 	if r.yielding.Load() {
 		return nil
@@ -190,7 +191,7 @@ func (r *Replicas) createWanted() error {
 		if slices.ContainsFunc(r.all(), func(g *group) bool {
 			s := g.membership()
 			return s.isOwner() && s.Replicas == replicas && s.Ended == 0 && !s.Damaged
-		}) {
+		}) || r.nodes()[r.o.Node].Draining {
 			continue
 		}
 		id := newID()
@@ -351,7 +352,7 @@ type membership struct {
 	Since    int64  `json:"since"`             // in Unix seconds
 	Joined   bool   `json:"joined,omitempty"`  // the member has a log, and must never start with an empty one
 	Damaged  bool   `json:"damaged,omitempty"` // waits to be removed from the group
-	Ended    int64  `json:"ended,omitempty"`   // when the journal was dropped everywhere, or this member was removed
+	Ended    int64  `json:"ended,omitempty"`   // when the journal was dropped everywhere
 }
 
 const (

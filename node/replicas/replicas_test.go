@@ -256,8 +256,8 @@ func TestJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 		w.change(func() { w.nodes["a"] = old }) // it comes back, with the old copy
 		w.boot("a")
 		wait(time.Minute)
-		if _, err := os.Stat(filepath.Join(old.dir, replicasDir, id)); err == nil {
-			t.Error("the old copy is still there")
+		if files, _ := filepath.Glob(filepath.Join(old.dir, replicasDir, id, "*")); len(files) > 1 {
+			t.Errorf("the old copy has the files %v, want at most the membership file", files)
 		}
 		if now := w.journalOf("a"); now == id || w.leaders()[now] != "a" {
 			t.Error("the node that returned has no new journal")
@@ -292,6 +292,51 @@ func TestJournalsEndWithTheirPolicy(t *testing.T) {
 		wait(time.Minute)
 		if l := w.leaders(); len(l) != 3 {
 			t.Errorf("got leaders %v, want 3", l)
+		}
+	})
+}
+
+// If the nodes that know of the end were replaced first, the copy would wait for a majority for good, and block every drain.
+func TestReturningNodeSoonLearnsThatAJournalHasEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		id := w.journalOf("a")
+		w.kill("c")
+		w.change(func() { w.wanted = nil })
+		wait(time.Minute)
+		c := w.boot("c")
+		wait(2 * tick)
+		if c.replicas.group(id).membership().Ended == 0 {
+			t.Error("c still has its copy")
+		}
+	})
+}
+
+func TestDrainingNodeCreatesNoJournal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c", "d")
+		wait(time.Minute)
+		a := w.nodes["a"]
+		owned := map[string]bool{}
+		journalsAfter := func(d time.Duration) int {
+			for range d / tick {
+				for _, g := range a.replicas.all() {
+					if g.membership().isOwner() {
+						owned[g.id] = true
+					}
+				}
+				wait(tick)
+			}
+			return len(owned)
+		}
+		w.change(func() { a.node.Draining = true })
+		if n := journalsAfter(2 * time.Minute); n != 1 {
+			t.Errorf("a has created %d journals, want only the one from before the drain", n)
+		}
+		w.change(func() { a.node.Draining = false })
+		if n := journalsAfter(time.Minute); n != 2 {
+			t.Errorf("a has created %d journals, want a second one after the drain was cancelled", n)
 		}
 	})
 }
