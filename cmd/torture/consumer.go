@@ -111,7 +111,7 @@ func (s *session) delivered(data []byte) (*nsq.Message, *receipt, error) {
 		return nil, nil, err
 	}
 	m.Delegate = s
-	return m, s.run.ledger.delivered(s.topic, s.channel, s.via, m.Attempts, m.Body), nil
+	return m, s.run.ledger.delivered(s.topic, s.channel, s.via, m), nil
 }
 
 // A session is the nsq.MessageDelegate of its messages. If it cannot write, it will not be able to read either.
@@ -204,7 +204,7 @@ func (t *torture) libraryConsumer(ctx context.Context, ours bool, topic, channel
 	}
 	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error {
 		m.DisableAutoResponse()
-		t.answer(m, t.ledger.delivered(topic, channel, t.nodeAt(m.NSQDAddress), m.Attempts, m.Body))
+		t.answer(m, t.ledger.delivered(topic, channel, t.nodeAt(m.NSQDAddress), m))
 		return nil
 	}), 4)
 	address := ""

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/nsqio/go-nsq"
 )
 
 // outcome is the result of a publish, as its producer sees it.
@@ -32,6 +34,7 @@ type sighting struct {
 	at       []delivery
 	expected int           // redeliveries that consumers caused: by a requeue, a timeout or a disconnect
 	finished time.Duration // when the node had certainly processed a FIN; 0 is unknown
+	id       nsq.MessageID // of the copy that was finished: a publish that was forwarded after a failure may be stored twice
 	attempt  uint16        // that was finished
 }
 
@@ -128,8 +131,8 @@ func decode(body []byte) (producer, counter int, ok bool) {
 }
 
 // delivered records a delivery before it is answered. It returns nil if no producer sent such a message.
-func (l *ledger) delivered(topic, channel, via int, attempt uint16, body []byte) *receipt {
-	now := l.now()
+func (l *ledger) delivered(topic, channel, via int, got *nsq.Message) *receipt {
+	now, attempt, body := l.now(), got.Attempts, got.Body
 	producer, counter, ok := decode(body)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -148,10 +151,10 @@ func (l *ledger) delivered(topic, channel, via int, attempt uint16, body []byte)
 	if now < m.due {
 		l.early = append(l.early, wrongDelivery{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, m.due, now})
 	}
-	if s.finished != 0 && attempt >= s.attempt { // an earlier attempt may have been in transit all along
+	if s.finished != 0 && got.ID == s.id && attempt >= s.attempt { // an earlier attempt may have been in transit all along
 		l.afterFin = append(l.afterFin, wrongDelivery{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, s.finished, now})
 	}
-	return &receipt{l, producer, counter, channel, via, attempt}
+	return &receipt{l, producer, counter, channel, via, got.ID, attempt}
 }
 
 // receipt stands for a delivery that has yet to be answered.
@@ -159,6 +162,7 @@ type receipt struct {
 	ledger                     *ledger
 	producer, counter, channel int
 	via                        int
+	id                         nsq.MessageID
 	attempt                    uint16 // the node's count of deliveries
 }
 
@@ -177,6 +181,6 @@ func (r *receipt) finished(at time.Duration) {
 	m := &r.ledger.messages[r.producer][r.counter]
 	if int(m.node) == r.via {
 		s := &m.seen[r.channel]
-		s.finished, s.attempt = at, r.attempt
+		s.finished, s.id, s.attempt = at, r.id, r.attempt
 	}
 }

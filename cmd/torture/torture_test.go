@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqio/go-nsq"
+
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
@@ -190,9 +192,9 @@ func TestCheckFindsLossesAndDuplicates(t *testing.T) {
 			run.events.begun = run.ledger.begun
 			first, bodies := run.ledger.attempt(0, 1, message{}, func() int { return 0 })
 			run.ledger.recordOutcome(0, first, 1, acked)
-			run.ledger.delivered(0, 1, 0, 1, bodies[0])
+			run.ledger.delivered(0, 1, 0, &nsq.Message{Attempts: 1, Body: bodies[0]})
 			for i, via := range c.via {
-				run.ledger.delivered(0, 0, via, uint16(i+1), bodies[0])
+				run.ledger.delivered(0, 0, via, &nsq.Message{Attempts: uint16(i + 1), Body: bodies[0]})
 				if c.fault != none {
 					run.events.strike(c.fault, run.ledger.now())
 				}
