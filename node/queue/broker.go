@@ -157,6 +157,7 @@ func (b *Broker) Topic(name string) (*Topic, error) {
 	if !added {
 		return t, err
 	}
+	t.enforce() // Enforce misses a topic while it is being opened
 	if b.options.Channels != nil {
 		for _, channel := range b.options.Channels(name) {
 			if names.ValidChannel(channel) && !names.Ephemeral(channel) {

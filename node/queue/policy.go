@@ -18,6 +18,8 @@ func (b *Broker) Enforce() {
 const enforceRetry = time.Second
 
 func (t *Topic) enforce() {
+	t.enforcing.Lock()
+	defer t.enforcing.Unlock()
 	p := t.options.policy(t.name)
 	err := t.openStreams(p)
 	t.set(func(r *route) { r.policy = p })

@@ -27,6 +27,24 @@ func deliver(t testing.TB, s *Subscription, times int, answer func(ids []message
 	return delivered
 }
 
+func TestTopicGetsAPolicyThatIsSetWhileItIsOpened(t *testing.T) {
+	var b *Broker
+	var current *policy.Limits
+	o := testOptions(t)
+	o.Policy = func(string) *policy.Limits {
+		old := current
+		if old == nil {
+			current = &policy.Limits{MaxDepth: 1}
+			b.Enforce()
+		}
+		return old
+	}
+	b = loadBroker(t, o)
+	if err := topicOf(t, b, "t").Put(make([]message.Message, 2)); !errors.Is(err, ErrFull) {
+		t.Errorf("got %v, want %v", err, ErrFull)
+	}
+}
+
 func TestMaxDepthRefusesOrDropsMessages(t *testing.T) {
 	small := func(o *Options) { o.MemQueueSize = 2 }
 	for name, tc := range map[string]struct {
