@@ -131,6 +131,10 @@ func (n *Node) publishHere(encoded []byte) error {
 	if err != nil {
 		return err
 	}
+	now := time.Now().UnixNano()
+	for i := range b.messages {
+		b.messages[i].Timestamp = now // by the clock of its due time, so that a channel notices if that clock is set back
+	}
 	t, err := n.Topic(b.topic)
 	if err != nil {
 		return err

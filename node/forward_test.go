@@ -37,6 +37,20 @@ func TestPublishGoesToANodeThatCanTakeIt(t *testing.T) {
 	}
 }
 
+// A channel compares the two to notice that the clock was set back.
+func TestForwardedMessageHasTimestampAndDueTimeOfOneClock(t *testing.T) {
+	n := newNode(t, 1)
+	c := n.channel(t, "t", "c")
+	before := time.Now()
+	batch := []message.Message{{Body: "x", Timestamp: before.Add(-time.Hour).UnixNano()}} // by the clock of the other node
+	if err := n.publishHere(transferBatch{"t", "", batch}.encode()); err != nil {
+		t.Fatal(err)
+	}
+	if got, _, _ := c.Peek(queue.Waiting, 1); len(got) != 1 || got[0].Timestamp < before.UnixNano() {
+		t.Errorf("got %+v, want one message with a timestamp of this node", got)
+	}
+}
+
 func TestFailedForwardsAreLoggedTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f failureCount
