@@ -28,7 +28,7 @@ type Options struct {
 	LiveNodes func() int // live nodes of the mesh besides this one
 
 	// Synced is closed when this node has received the mesh's state, or has waited long enough for it. Until then no topic is
-	// created, because it would lack channels. Nil means no wait.
+	// created, because it would lack channels and its policy. Nil means no wait.
 	Synced <-chan struct{}
 
 	// Known returns the channels that stock nsqlookupds know for a topic. Nil is none.
@@ -85,7 +85,7 @@ func New(o Options) *Node {
 // Start applies the registry's saved intents and policies and publishes all topics. It is called once, before the mesh knows this
 // node.
 func (n *Node) Start() {
-	n.applyRegistry()
+	n.ApplyRegistry()
 	n.changes.Names()
 	all := map[string]registry.Topic{}
 	for _, t := range n.broker.Topics() {
@@ -106,12 +106,13 @@ func (n *Node) Run(ctx context.Context) error {
 				n.register(name)
 			}
 		case <-n.registry.C():
-			n.applyRegistry()
+			n.ApplyRegistry()
 		}
 	}
 }
 
-func (n *Node) applyRegistry() {
+// ApplyRegistry applies the node id, the policies and the intents that the registry has now.
+func (n *Node) ApplyRegistry() {
 	n.broker.SetNodeID(int64(n.registry.NodeID()))
 	n.applyPolicies()
 	n.ApplyIntents()
@@ -168,9 +169,7 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 // may lag, and a missing channel would miss messages. So it also asks the other nodes directly, unless the topic was just deleted and
 // they may still have it.
 func (n *Node) Channels(topic string) []string {
-	if n.o.Synced != nil {
-		<-n.o.Synced
-	}
+	n.awaitSync()
 	known := n.registry.Channels(topic)
 	if n.o.Neighbours != nil && !n.registry.RecentlyDeleted(topic) {
 		known = append(known, n.o.Neighbours(topic)...)
@@ -179,6 +178,20 @@ func (n *Node) Channels(topic string) []string {
 		known = append(known, n.o.Known(context.Background(), topic)...)
 	}
 	return slices.DeleteFunc(known, names.Ephemeral)
+}
+
+func (n *Node) awaitSync() {
+	if n.o.Synced != nil {
+		<-n.o.Synced
+	}
+}
+
+// openTopic is like Topic, but also creates a topic whose policy sets auto-create to false.
+func (n *Node) openTopic(name string) (*queue.Topic, error) {
+	if n.broker.FindTopic(name) == nil {
+		n.awaitSync()
+	}
+	return n.broker.Topic(name)
 }
 
 // KnownChannels returns the channels of a topic on this node or in its registry. Other nodes ask for them in Channels.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -121,6 +122,25 @@ func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
 	if want := []string{"mesh", "stock"}; !slices.Equal(have, want) {
 		t.Errorf("channels %q, want %q", have, want)
 	}
+}
+
+// A topic that existed before the first sync would take the messages of further publishers without its policy.
+func TestNoTopicIsCreatedBeforeTheFirstSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, synced := newNode(t, 1), make(chan struct{})
+		n.o.Synced = synced
+		errs := make(chan error, 2)
+		go func() { _, err := n.Topic("published"); errs <- err }()
+		go func() { errs <- n.CreateTopic(t.Context(), "created") }()
+		synctest.Wait()
+		if all := n.broker.Topics(); len(all) > 0 {
+			t.Errorf("got %d topics before the sync, want none", len(all))
+		}
+		close(synced)
+		if err := errors.Join(<-errs, <-errs); err != nil || len(n.broker.Topics()) != 2 {
+			t.Errorf("got %d topics after the sync, want 2: %v", len(n.broker.Topics()), err)
+		}
+	})
 }
 
 func (n *testNode) channels(topic string) (names []string) {

@@ -128,9 +128,14 @@ func (n *Node) applyPolicies() {
 	}
 }
 
-// mayCreate returns an error if a topic is unknown and its policy sets auto-create to false.
+// mayCreate returns an error if a topic is unknown and its policy sets auto-create to false. For a new topic it waits until this node
+// has the policies of the mesh.
 func (n *Node) mayCreate(topic string) error {
-	if n.broker.FindTopic(topic) != nil || !n.Policies().For(topic).NoAutoCreate || n.awaitTopic(topic) {
+	if n.broker.FindTopic(topic) != nil {
+		return nil
+	}
+	n.awaitSync()
+	if !n.Policies().For(topic).NoAutoCreate || n.awaitTopic(topic) {
 		return nil
 	}
 	return fmt.Errorf("%w: topic %q does not exist and policy does not let it be made by publishing or subscribing (auto-create is false)",

@@ -65,7 +65,7 @@ func (s *Server) join() {
 	}
 }
 
-// firstSync waits until the node is in sync with the mesh or gives up, then applies intents and advertises its topics. It returns an
+// firstSync waits until the node is in sync with the mesh or gives up, then applies policies and intents and advertises its topics. It returns an
 // error, which stops the node, if the registry does not admit it.
 func (s *Server) firstSync(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, firstSyncTimeout)
@@ -86,7 +86,7 @@ func (s *Server) firstSync(ctx context.Context) error {
 	if err := s.registry.Admit(); err != nil {
 		return err
 	}
-	s.node.ApplyIntents()
+	s.node.ApplyRegistry()
 	s.registry.Advertise()
 	s.markSynced()
 	s.ready.joined.Store(true)
