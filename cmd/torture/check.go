@@ -85,7 +85,7 @@ func (v *verdict) check() {
 			return e.mayReread(h.node, h.from, a.at, disk) || durable && v.stoppedUnstored(h.node, a)
 		}
 		moved := e.moved(int(a.node), a.sent) >= 0 // so the FIN was relayed, and may have been under way
-		if moved || v.twoCopiesAway(a.from) || slices.ContainsFunc(v.homes(int(a.node), a.sent), excused) {
+		if moved || v.mayLackMajority(a.from) || slices.ContainsFunc(v.homes(int(a.node), a.sent), excused) {
 			v.excusedFin++
 			continue
 		}
@@ -121,13 +121,21 @@ func (v *verdict) stoppedUnstored(node int, a wrongDelivery) bool {
 	})
 }
 
-// twoCopiesAway reports whether a replicated journal may have had no majority for a FIN: a drain leaves journals with two copies until
-// a moment after its end, and another node went down just then.
-func (v *verdict) twoCopiesAway(finished time.Duration) bool {
+// mayLackMajority reports whether a replicated journal may have had no majority for a FIN: a node was cut off, or it went down while
+// another one was down or had just been drained.
+func (v *verdict) mayLackMajority(finished time.Duration) bool {
 	const stopTime = 3 * time.Second
-	e := &v.run.events
-	return settings[v.run.cfg.setting].replicated() && e.between(everyNode, finished-stopTime, finished, drained) &&
-		e.between(everyNode, finished-stopTime, finished+stopTime, stopped, killed, wiped, damaged)
+	if !settings[v.run.cfg.setting].replicated() {
+		return false
+	}
+	e, down := &v.run.events, 0
+	for node := range v.run.nodes {
+		if e.between(node, finished-stopTime, finished+stopTime, stopped, killed, wiped, damaged) {
+			down++
+		}
+	}
+	return down > 1 || down == 1 && e.between(everyNode, finished-stopTime, finished, drained) ||
+		e.between(everyNode, finished, finished+finishDelay, cutOff)
 }
 
 // noteStalls records slow publishes as faults: while a node or its machine is stalled, messages in flight time out, too.
@@ -186,6 +194,9 @@ func (v *verdict) checkChannel(node, topic, channel int) row {
 				lost = append(lost, m.end)
 			}
 			r.example = fmt.Sprintf("%d-%d, acknowledged at %v", producer, counter, m.end)
+			if m.due != 0 {
+				r.example += fmt.Sprint(" and deferred until ", m.due)
+			}
 		}
 	}
 	r.left = len(lost)

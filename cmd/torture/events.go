@@ -17,6 +17,7 @@ const (
 	stopped                  // cleanly: the messages in memory were written to disk
 	jumped                   // the wall clock was set, which shifts the due times on disk
 	drained                  // its messages may be on any node from then on
+	cutOff                   // paused, or on a broken network: as a leader it takes FINs for a moment that it cannot store
 	struck                   // any fault that may keep messages in flight from being finished
 )
 
@@ -69,10 +70,10 @@ func (e *events) moved(node int, sent time.Duration) int {
 }
 
 // strike records a fault that has just ended. The event lasts longer, because messages that it left in flight still time out.
-func (e *events) strike(node int, from time.Duration) {
+func (e *events) strike(kind eventKind, node int, from time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.all = append(e.all, event{struck, node, from, time.Since(e.begun) + 2*messageTimeout})
+	e.all = append(e.all, event{kind, node, from, time.Since(e.begun) + 2*messageTimeout})
 }
 
 // home is a node that a message may be on since a time.

@@ -131,7 +131,10 @@ func (t *torture) runStep(ctx context.Context, s step) {
 	if s.fault.whole {
 		where = everyNode
 	}
-	defer func() { t.events.strike(where, from) }()
+	defer t.events.strike(struck, where, from)
+	if s.fault.alone == "network" || s.fault.name == "pause" {
+		defer t.events.strike(cutOff, where, from)
+	}
 	if err := s.fault.strike(t, ctx, n, s.d, rand.New(rand.NewPCG(s.seed, 0))); err != nil && ctx.Err() == nil {
 		t.fail(fmt.Errorf("%v: %w", s, err))
 	}

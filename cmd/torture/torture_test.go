@@ -196,7 +196,7 @@ func TestCheckFindsLossesAndDuplicates(t *testing.T) {
 			for i, via := range c.via {
 				run.ledger.delivered(0, 0, via, &nsq.Message{Attempts: uint16(i + 1), Body: bodies[0]})
 				if c.fault != none {
-					run.events.strike(c.fault, run.ledger.now())
+					run.events.strike(struck, c.fault, run.ledger.now())
 				}
 			}
 			v := &verdict{run: run, equal: true, healed: -1}
