@@ -14,6 +14,7 @@ import (
 // disk is a FUSE file system on top of a directory, which fails on demand.
 type disk struct {
 	server *fuse.Server
+	where  string // the mount point
 	broken atomic.Uint32 // breakages
 	lies   bool          // syncs do nothing
 
@@ -31,14 +32,18 @@ func mountDisk(folder, where string) (*disk, error) {
 		return nil, err
 	}
 	plain := root.(*fs.LoopbackNode)
-	d := &disk{files: map[uint64]*unsynced{}}
+	d := &disk{where: where, files: map[uint64]*unsynced{}}
 	top := &diskNode{LoopbackNode: fs.LoopbackNode{RootData: plain.RootData}, disk: d}
 	plain.RootData.RootNode = top
 	d.server, err = fs.Mount(where, top, &fs.Options{MountOptions: fuse.MountOptions{FsName: "torture", DirectMountStrict: true}})
 	return d, err
 }
 
-func (d *disk) unmount() { _ = d.server.Unmount() }
+func (d *disk) unmount() {
+	if d.server.Unmount() != nil { // busy: it gives up after a moment, and any process of the machine may be looking at the disk
+		_ = syscall.Unmount(d.where, syscall.MNT_DETACH)
+	}
+}
 
 func (d *disk) set(b breakage) { d.broken.Store(uint32(b)) }
 

@@ -110,7 +110,7 @@ func (n *node) unmount() {
 		n.disk.unmount()
 	}
 	if n.small != "" {
-		_ = exec.Command("umount", n.small).Run()
+		_ = exec.Command("umount", "--lazy", n.small).Run()
 	}
 }
 

@@ -208,7 +208,7 @@ func smallDisk(t *testing.T, size string) string {
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", dir).CombinedOutput(); err != nil {
 		t.Skipf("cannot mount a tmpfs: %v: %s", err, out)
 	}
-	t.Cleanup(func() { mustRun(t, exec.Command("umount", dir)) })
+	t.Cleanup(func() { mustRun(t, exec.Command("umount", "--lazy", dir)) })
 	return dir
 }
 
