@@ -22,7 +22,7 @@ SETTING ?= memory
 OTHER ?=
 MATRIX_SECONDS ?= 60
 
-ROUNDS  ?= 14
+ROUNDS  ?= 10
 SYSTEMS ?=
 LEVELS  ?= memory,files,fsync,replicas
 JOBS    ?=
@@ -133,7 +133,7 @@ limits: build ## measure what a node takes at its limits, and see it refuse more
 	@deploy/limits $(BIN)
 
 .PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (45 minutes; ROUNDS=3, SYSTEMS=redis, LEVELS=fsync, JOBS=replay, HISTORY=10000000)
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (35 minutes; ROUNDS=3, SYSTEMS=redis, LEVELS=fsync, JOBS=replay, HISTORY=10000000)
 	cmd/bench/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-compare=bin/peers/last.json

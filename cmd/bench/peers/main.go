@@ -74,7 +74,7 @@ var systems = []system{
 
 func main() {
 	log.SetFlags(log.Ltime)
-	rounds := flag.Int("rounds", 14, "how many turns each system gets with each load; the table shows their average")
+	rounds := flag.Int("rounds", 10, "how many turns each system gets with each load; the table shows their average")
 	only := flag.String("systems", "", "regular expression that selects systems")
 	where := flag.String("levels", "memory,files,fsync,replicas", "where confirmed messages are")
 	what := flag.String("jobs", "", "regular expression that selects jobs: load, replay, crash")
