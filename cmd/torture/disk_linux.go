@@ -14,7 +14,7 @@ import (
 // disk is a FUSE file system on top of a directory, which fails on demand.
 type disk struct {
 	server *fuse.Server
-	where  string // the mount point
+	where  string        // the mount point
 	broken atomic.Uint32 // breakages
 	lies   bool          // syncs do nothing
 
