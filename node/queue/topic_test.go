@@ -380,8 +380,12 @@ func TestPublishWhileChannelsChange(t *testing.T) {
 			t.Fatalf("%d messages came, %d wait in the channel and %d in the topic", got, stays.Depth(), topicDepth(topic))
 		}
 	}
-	if s := stays.stats(); s.MessageCount != 2000 || s.Depth != 0 || topicDepth(topic) != 0 {
-		t.Errorf("the channel has %+v", s)
+	for deadline := time.Now().Add(time.Minute); ; runtime.Gosched() { // a batch is counted where it came from until its delivery has returned
+		if s := stays.stats(); s.MessageCount == 2000 && s.Depth == 0 && topicDepth(topic) == 0 {
+			break
+		} else if time.Now().After(deadline) {
+			t.Fatalf("the channel has %+v", s)
+		}
 	}
 }
 
