@@ -295,6 +295,7 @@ func TestDamagedSnapshotFallsBackToThePreviousOne(t *testing.T) {
 		slow.take(t, i*100+50)
 		slow.finish(numbered(0, i*100+50)...)
 		betweenEntries(t, j, func() {
+			endPauses(j)
 			j.reclaim()
 			j.startSnapshot()
 			j.snapshotSaved(<-j.saved)

@@ -161,13 +161,23 @@ func TestCursorMovesWithMessagesInFlight(t *testing.T) {
 // expireNow expires and frees the messages whose retention has ended.
 func expireNow(t *testing.T, j *Journal) {
 	t.Helper()
-	betweenEntries(t, j, func() { j.expire() })
+	betweenEntries(t, j, func() { endPauses(j); j.expire() })
 	if err := j.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	betweenEntries(t, j, j.reclaim)
-	time.Sleep(time.Millisecond)
-	betweenEntries(t, j, j.reclaim)
+	reclaimNow(t, j)
+}
+
+func reclaimNow(t *testing.T, j *Journal) {
+	t.Helper()
+	betweenEntries(t, j, func() { endPauses(j); j.reclaim() })
+}
+
+// endPauses makes the next scan of each topic due. The pauses grow with the time that a scan took, so they are long on a busy machine.
+func endPauses(j *Journal) {
+	for _, topic := range j.allTopics() {
+		topic.nextExpiry, topic.nextFree = time.Time{}, time.Time{}
+	}
 }
 
 func TestRetainedMessagesExpire(t *testing.T) {
@@ -189,7 +199,7 @@ func TestRetainedMessagesExpire(t *testing.T) {
 			c := subscribe(t, topic, "billing")
 			for i := range 5 { // each is a chunk
 				publishOld(t, topic, time.Duration(5-i)*30*time.Minute, fmt.Sprint(i, strings.Repeat("x", 1000)))
-				betweenEntries(t, j, j.reclaim)
+				reclaimNow(t, j)
 			}
 			c.take(t, 5)
 			for _, m := range slices.Collect(maps.Values(c.got)) {
@@ -217,7 +227,7 @@ func TestRetainedMessagesExpireEarlyWhenTheDiskIsFull(t *testing.T) {
 	c := subscribe(t, topic, "billing")
 	for i := range 100 {
 		publish(t, topic, fmt.Sprint(i, strings.Repeat("x", 4000)))
-		betweenEntries(t, j, j.reclaim)
+		reclaimNow(t, j)
 	}
 	c.take(t, 100)
 	for _, m := range slices.Collect(maps.Values(c.got)) {
@@ -242,7 +252,7 @@ func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
 				t.Fatal(err)
 			}
 			publish(t, topic, numbered(3, 6)...)
-			betweenEntries(t, j, j.reclaim)
+			reclaimNow(t, j)
 			if got := readHistory(t, topic); !slices.Equal(got, numbered(3, 6)) {
 				t.Errorf("got history %q, want messages 3 to 5", got)
 			}
