@@ -7,36 +7,9 @@ import (
 	"log/slog"
 	"regexp"
 	"strings"
-	"sync"
-	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
-
-// logLimiter rate-limits log lines to one a minute for each key and maxLogLines in all, so that repeated bad traffic on a port cannot
-// flood the log.
-type logLimiter struct {
-	mu         sync.Mutex
-	began      time.Time      // of this minute
-	seen, last map[string]int // lines by key, in this minute and in the one before
-}
-
-const (
-	logWindow   = time.Minute
-	maxLogLines = 60 // for each minute
-)
-
-// allow reports whether a line may be logged, and how many with its key were suppressed in the previous minute.
-func (q *logLimiter) allow(key string) (suppressed int, ok bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if time.Since(q.began) > logWindow {
-		q.began, q.seen, q.last = time.Now(), make(map[string]int), q.seen
-	}
-	if q.seen[key] == 0 && len(q.seen) >= maxLogLines {
-		return 0, false
-	}
-	q.seen[key]++
-	return max(0, q.last[key]-1), q.seen[key] == 1
-}
 
 // warnOnce logs a warning at most once a minute.
 func (n *node) warnOnce(text, who, address string, err error) {
@@ -47,7 +20,7 @@ func (n *node) warnOnce(text, who, address string, err error) {
 
 // warnOnceFor logs a warning at most once a minute for each key.
 func (n *node) warnOnceFor(key, text string, args ...any) {
-	if repeated, ok := n.logLimit.allow(key); ok {
+	if repeated, ok := n.logLimit.Allow(key); ok {
 		n.log.Warn(text, append(args, "repeated", repeated)...)
 	}
 }
@@ -55,7 +28,7 @@ func (n *node) warnOnceFor(key, text string, args ...any) {
 // logWriter turns memberlist's log lines into slog records. Its errors are about other nodes, so they become warnings.
 type logWriter struct {
 	log   *slog.Logger
-	limit logLimiter
+	limit loglimit.Limiter
 }
 
 const maxLine = 300 // some of memberlist's lines print binary metadata
@@ -72,7 +45,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	if !w.log.Enabled(context.Background(), level) {
 		return len(line), nil
 	}
-	suppressed, ok := w.limit.allow(withoutPorts(text))
+	suppressed, ok := w.limit.Allow(withoutPorts(text))
 	if !ok {
 		return len(line), nil
 	}

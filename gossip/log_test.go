@@ -43,28 +43,10 @@ func TestRepeatedLinesAreLoggedOnceAMinute(t *testing.T) {
 		if out.count("10.0.0.1") != 1 || out.count("10.0.0.2") != 1 {
 			t.Errorf("%q", out.text)
 		}
-		time.Sleep(logWindow + time.Second)
+		time.Sleep(time.Minute + time.Second)
 		say("bad packet from=10.0.0.1:1")
 		if out.count("repeated=99") != 1 {
 			t.Errorf("%q", out.text)
-		}
-		for i := range 1000 {
-			say(fmt.Sprintf("something new: %dx", i))
-		}
-		if n := out.count("something new"); n > maxLogLines {
-			t.Errorf("%d lines in a minute", n)
-		}
-		time.Sleep(logWindow + time.Second)
-		say("and another minute")
-		if out.count("another minute") != 1 {
-			t.Error("no line is logged in the next minute")
-		}
-		for range 10 {
-			time.Sleep(3 * logWindow)
-			say("now and then")
-		}
-		if n := len(w.limit.seen); n > 1 {
-			t.Errorf("%d lines are remembered", n)
 		}
 	})
 }

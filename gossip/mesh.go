@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
 
 // Mesh is this node's part in a mesh. Each of its parts has one job and a file of its own:
@@ -43,7 +45,7 @@ type node struct {
 	cfg      Config
 	profile  profile
 	log      *slog.Logger
-	logLimit logLimiter
+	logLimit loglimit.Limiter
 	started  time.Time
 	keyring  *memberlist.Keyring
 	framer   *framer

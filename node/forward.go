@@ -18,8 +18,6 @@ const (
 	targetTimeout  = 2 * time.Second       // for one of them
 	quorumPause    = 20 * time.Millisecond // between two tries to find a quorum, at first
 	maxQuorumPause = 200 * time.Millisecond
-
-	failureLogInterval = 10 * time.Second
 )
 
 // Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error wraps reason.
@@ -36,8 +34,8 @@ func (n *Node) Forward(topic string, batch []message.Message, reason error) erro
 			if others == 0 {
 				return reason
 			}
-			if count := n.forwardFailures.add(); count > 0 {
-				n.o.Log.Warn("failed to forward publish", "topic", topic, "reason", reason, "err", err, "publishes", count)
+			if repeated, ok := n.logLimit.Allow(topic); ok {
+				n.o.Log.Warn("failed to forward publish", "topic", topic, "reason", reason, "err", err, "repeated", repeated)
 			}
 			return fmt.Errorf("%w, and %d other nodes cannot take it either", reason, others)
 		}
@@ -96,23 +94,6 @@ func (o *outage) tooLate() bool {
 	}
 	o.last = now
 	return now.Sub(o.began) > publishTimeout
-}
-
-// failureCount limits the log to one line every failureLogInterval, because publishers may retry thousands of times a second.
-type failureCount struct {
-	mu       sync.Mutex
-	loggedAt time.Time
-	unlogged int
-}
-
-// add counts a failure. If a line is due it returns the number of failures since the previous one, and otherwise 0.
-func (f *failureCount) add() (count int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.unlogged++; time.Since(f.loggedAt) >= failureLogInterval {
-		count, f.unlogged, f.loggedAt = f.unlogged, 0, time.Now()
-	}
-	return count
 }
 
 // RunForwarding accepts publishes that other nodes forward, until ctx is done.

@@ -51,22 +51,6 @@ func TestForwardedMessageHasTimestampAndDueTimeOfOneClock(t *testing.T) {
 	}
 }
 
-func TestFailedForwardsAreLoggedTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var f failureCount
-		var lines []int
-		for range 25 {
-			if count := f.add(); count > 0 {
-				lines = append(lines, count)
-			}
-			time.Sleep(time.Second)
-		}
-		if want := []int{1, 10, 10}; !slices.Equal(lines, want) {
-			t.Errorf("a failure every second was logged with the counts %v, want %v", lines, want)
-		}
-	})
-}
-
 func TestPublishWaitsForAQuorumOnlyAtFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var o outage

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -69,9 +70,8 @@ type Node struct {
 	policies  policies
 	publisher *sender // of publishes that this node cannot take
 	outage    outage
-	applying  sync.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
-
-	forwardFailures failureCount
+	applying  sync.Mutex       // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
+	logLimit  loglimit.Limiter // publishers may retry thousands of times a second
 }
 
 // New returns a node whose broker is loaded and whose registry has its identity.

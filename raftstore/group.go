@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
 
 // group is this node's server in one raft group, which other packages use as a Member. It knows neither what is replicated nor how other
@@ -394,9 +396,9 @@ func (m guardedMachine) Restore(from io.ReadCloser) error {
 // raftLog passes raft's errors on as warnings, each at most once a minute: raft repeats them as long as a server is away.
 // Everything else is for debugging, because the store itself logs what matters.
 type raftLog struct {
-	log    *slog.Logger
-	quiet  bool     // errors are for debugging as well
-	logged sync.Map // message to when it was last logged
+	log   *slog.Logger
+	quiet bool // errors are for debugging as well
+	limit loglimit.Limiter
 }
 
 func newRaftLog(log *slog.Logger, quiet bool) hclog.Logger {
@@ -407,10 +409,11 @@ func newRaftLog(log *slog.Logger, quiet bool) hclog.Logger {
 
 // Accept implements hclog.SinkAdapter.
 func (l *raftLog) Accept(_ string, level hclog.Level, msg string, args ...any) {
-	if last, known := l.logged.Load(msg); level < hclog.Error || l.quiet || known && time.Since(last.(time.Time)) < time.Minute {
-		l.log.Debug("raft: "+msg, args...)
-		return
+	if level >= hclog.Error && !l.quiet {
+		if _, ok := l.limit.Allow(msg); ok {
+			l.log.Warn("raft: "+msg, args...)
+			return
+		}
 	}
-	l.logged.Store(msg, time.Now())
-	l.log.Warn("raft: "+msg, args...)
+	l.log.Debug("raft: "+msg, args...)
 }

@@ -51,6 +51,7 @@ var allowedImports = map[string][]string{
 	"node/policy":     {"node/names"},
 	"node/names":      {},
 	"node/files":      {},
+	"node/loglimit":   {},
 	"node/sleep":      {},
 	"node/seeded":     {},
 	"gossip":          {"gossip/simnet", "node/files"},
@@ -63,8 +64,8 @@ var allowedImports = map[string][]string{
 	"raftstore/wal/simdisk": {},
 }
 
-// anywhere is the package that all others may import.
-const anywhere = "node/sleep"
+// anywhere are the packages that all others may import.
+var anywhere = []string{"node/loglimit", "node/sleep"}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{
@@ -134,7 +135,7 @@ func checkImports(t *testing.T, rel string, f *ast.File) {
 	for _, spec := range f.Imports {
 		imported := strings.Trim(spec.Path.Value, `"`)
 		if own, ok := strings.CutPrefix(imported, module); ok {
-			if own != dir && own != anywhere && !test && !slices.Contains(allowed, own) {
+			if own != dir && !slices.Contains(anywhere, own) && !test && !slices.Contains(allowed, own) {
 				t.Errorf("%s imports %s, which allowedImports does not list", rel, own)
 			}
 			continue
