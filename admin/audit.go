@@ -157,7 +157,9 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 		all.Entries = append(all.Entries, answer.Entries...)
 		all.Events = append(all.Events, answer.Events...)
 	}
-	all.Events = slices.DeleteFunc(all.Events, func(e AuditEntry) bool { return slices.ContainsFunc(all.Entries, e.isPartOf) })
+	all.Events = slices.DeleteFunc(all.Events, func(e AuditEntry) bool {
+		return e.Through == "HTTP "+api.QuietAgent && slices.ContainsFunc(all.Entries, e.isPartOf)
+	})
 	sortNewestFirst(all.Entries)
 	all.Entries, all.Events = all.Entries[:min(len(all.Entries), maxAuditEntries)], mergeDuplicates(all.Events)
 	return all, nil
@@ -192,9 +194,9 @@ func mergeDuplicates(list []AuditEntry) []AuditEntry {
 // duplicateWindow is the window in which different nodes record the same event, or a program such as nsqadmin calls all of them.
 const duplicateWindow = 10 * time.Second
 
-// isPartOf reports whether e is one of the HTTP calls by which the pages of another node performed an action.
+// isPartOf reports whether e, an HTTP call from the pages of another node, is one of those that performed an action.
 func (e AuditEntry) isPartOf(action AuditEntry) bool {
-	if e.Through != "HTTP "+api.QuietAgent || e.When.Sub(action.When).Abs() >= duplicateWindow {
+	if e.When.Sub(action.When).Abs() >= duplicateWindow {
 		return false
 	}
 	call, act := &e.Action, &action.Action
