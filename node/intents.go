@@ -33,7 +33,7 @@ func isAlone(ctx context.Context) bool { return ctx.Value(aloneKey{}) != nil }
 
 // CreateTopic creates a topic on this node. Lookups know it when this returns.
 func (n *Node) CreateTopic(_ context.Context, topic string) error {
-	_, err := n.openTopic(topic)
+	_, err := n.broker.Topic(topic)
 	if err == nil {
 		n.register(topic)
 	}

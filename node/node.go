@@ -28,10 +28,6 @@ type Options struct {
 	Registry  *registry.Registry
 	LiveNodes func() int // live nodes of the mesh besides this one
 
-	// Synced is closed when this node has received the mesh's state, or has waited long enough for it. Until then no topic is
-	// created, because it would lack channels and its policy. Nil means no wait.
-	Synced <-chan struct{}
-
 	// Known returns the channels that stock nsqlookupds know for a topic. Nil is none.
 	Known func(ctx context.Context, topic string) []string
 
@@ -169,7 +165,6 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 // may lag, and a missing channel would miss messages. So it also asks the other nodes directly, unless the topic was just deleted and
 // they may still have it.
 func (n *Node) Channels(topic string) []string {
-	n.awaitSync()
 	known := n.registry.Channels(topic)
 	if n.o.Neighbours != nil && !n.registry.RecentlyDeleted(topic) {
 		known = append(known, n.o.Neighbours(topic)...)
@@ -178,20 +173,6 @@ func (n *Node) Channels(topic string) []string {
 		known = append(known, n.o.Known(context.Background(), topic)...)
 	}
 	return slices.DeleteFunc(known, names.Ephemeral)
-}
-
-func (n *Node) awaitSync() {
-	if n.o.Synced != nil {
-		<-n.o.Synced
-	}
-}
-
-// openTopic is like Topic, but also creates a topic whose policy sets auto-create to false.
-func (n *Node) openTopic(name string) (*queue.Topic, error) {
-	if n.broker.FindTopic(name) == nil {
-		n.awaitSync()
-	}
-	return n.broker.Topic(name)
 }
 
 // KnownChannels returns the channels of a topic on this node or in its registry. Other nodes ask for them in Channels.

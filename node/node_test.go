@@ -25,11 +25,18 @@ type testNode struct {
 
 func newNode(t *testing.T, number int, known ...string) *testNode {
 	t.Helper()
+	return newJoiningNode(t, number, nil, known...)
+}
+
+// newJoiningNode returns a node that has the state of the mesh once synced is closed.
+func newJoiningNode(t *testing.T, number int, synced <-chan struct{}, known ...string) *testNode {
+	t.Helper()
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	n := &testNode{peers: 1}
 	n.broker = queue.New(queue.Options{
 		DataPath: dir, NodeID: int64(number), MemQueueSize: 100, MaxBytesPerFile: 1 << 20, SyncEvery: 100, SyncTimeout: time.Second,
 		MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour, Log: log,
+		Synced:   synced,
 		Channels: func(topic string) []string { return n.Channels(topic) },
 		Forward: func(topic string, batch []message.Message, reason error) error {
 			return n.Forward(topic, batch, reason)
@@ -127,9 +134,10 @@ func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
 // A topic that existed before the first sync would take the messages of further publishers without its policy.
 func TestNoTopicIsCreatedBeforeTheFirstSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, synced := newNode(t, 1), make(chan struct{})
-		n.o.Synced = synced
-		errs := make(chan error, 2)
+		synced := make(chan struct{})
+		n := newJoiningNode(t, 1, synced)
+		errs := make(chan error, 3)
+		go func() { _, err := n.broker.Topic("dead-letters"); errs <- err }() // the broker creates those itself
 		go func() { _, err := n.Topic("published"); errs <- err }()
 		go func() { errs <- n.CreateTopic(t.Context(), "created") }()
 		synctest.Wait()
@@ -137,8 +145,8 @@ func TestNoTopicIsCreatedBeforeTheFirstSync(t *testing.T) {
 			t.Errorf("got %d topics before the sync, want none", len(all))
 		}
 		close(synced)
-		if err := errors.Join(<-errs, <-errs); err != nil || len(n.broker.Topics()) != 2 {
-			t.Errorf("got %d topics after the sync, want 2: %v", len(n.broker.Topics()), err)
+		if err := errors.Join(<-errs, <-errs, <-errs); err != nil || len(n.broker.Topics()) != 3 {
+			t.Errorf("got %d topics after the sync, want 3: %v", len(n.broker.Topics()), err)
 		}
 	})
 }

@@ -134,7 +134,7 @@ func (n *Node) mayCreate(topic string) error {
 	if n.broker.FindTopic(topic) != nil {
 		return nil
 	}
-	n.awaitSync()
+	n.broker.AwaitSync()
 	if !n.Policies().For(topic).NoAutoCreate || n.awaitTopic(topic) {
 		return nil
 	}

@@ -287,7 +287,7 @@ func (n *Node) store(encoded []byte) error {
 	if err != nil {
 		return err
 	}
-	t, err := n.openTopic(b.topic)
+	t, err := n.broker.Topic(b.topic)
 	if err != nil {
 		return err
 	}

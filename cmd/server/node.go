@@ -20,6 +20,8 @@ import (
 func (s *Server) openQueues() error {
 	o := s.opts
 	gc := newGCTuner()
+	synced := make(chan struct{}) // closed after the first sync, or when the node stops
+	s.markSynced = sync.OnceFunc(func() { close(synced) })
 	s.broker = queue.New(queue.Options{
 		DataPath: o.DataPath, NodeID: o.NodeID, Version: cli.StockVersion,
 		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
@@ -27,6 +29,7 @@ func (s *Server) openQueues() error {
 		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,
 		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow,
+		Synced:   synced,
 		Channels: func(topic string) []string { return s.node.Channels(topic) },
 		Policy:   func(topic string) *policy.Limits { return s.node.PolicyOf(topic) },
 		Forward: func(topic string, batch []message.Message, reason error) error {
@@ -96,11 +99,9 @@ func (s *Server) startNode() error {
 		MaxBodySize: o.MaxBodySize, ConnectTimeout: o.HTTPClientConnectTimeout, RequestTimeout: o.HTTPClientRequestTimeout, Log: s.log,
 	}, brokerNames{s.broker})
 	s.registrar.SetPeers(o.LookupdTCPAddresses)
-	synced := make(chan struct{}) // closed after the first sync, or when the node stops
-	s.markSynced = sync.OnceFunc(func() { close(synced) })
 	s.node = node.New(node.Options{
 		Broker: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
-		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog, Synced: synced,
+		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog,
 		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})

@@ -150,9 +150,13 @@ func (b *Broker) Health() error {
 func (b *Broker) Watch() *Watch { return b.watchers.join() }
 
 // Topic returns the topic of that (valid) name, made if it is missing. A new topic first gets the channels that
-// Options.Channels names, so that they miss no message; other callers use it meanwhile. Topic waits while one of that name is
-// being deleted. It refuses a new topic beyond Options.MaxTopics with ErrTooMany.
+// Options.Channels names, so that they miss no message; other callers use it meanwhile. Topic waits for Options.Synced, and while
+// one of that name is being deleted. It refuses a new topic beyond Options.MaxTopics with ErrTooMany.
 func (b *Broker) Topic(name string) (*Topic, error) {
+	if t := b.FindTopic(name); t != nil {
+		return t, nil
+	}
+	b.AwaitSync()
 	t, added, err := b.findOrAdd(name, b.options.MaxTopics)
 	if !added {
 		return t, err
@@ -169,11 +173,15 @@ func (b *Broker) Topic(name string) (*Topic, error) {
 	return t, nil
 }
 
+// AwaitSync returns once Options.Synced is closed.
+func (b *Broker) AwaitSync() {
+	if b.options.Synced != nil {
+		<-b.options.Synced
+	}
+}
+
 // findOrAdd returns a topic, and adds it if it is missing. limit is the maximum number of topics; 0 is no limit.
 func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err error) {
-	if t := b.FindTopic(name); t != nil {
-		return t, false, nil
-	}
 	b.mu.Lock()
 	for b.busy[name] {
 		b.free.Wait()

@@ -40,6 +40,10 @@ type Options struct {
 	LatencyPercentiles []float64 // of the time from publish to FIN; empty is off
 	LatencyWindow      time.Duration
 
+	// Synced is closed when Channels and Policy know what the mesh does. Until then no topic is created, because it would take
+	// messages without its policy. Nil means no wait.
+	Synced <-chan struct{}
+
 	// Channels returns the names of the channels that the mesh knows for a topic. It is called once, when a topic is created
 	// here and not loaded, and may block; the topic's channels get nothing until it returns. Nil is none.
 	Channels func(topic string) []string
