@@ -16,6 +16,7 @@ type document struct {
 	node      Node   // decoded from the entry of kindNode
 	floor     uint64 // the oldest version from which a delta can lead to this one
 	entries   map[string]entry
+	live      int      // entries that are not deleted; counted as they change, because every forwarded publish lists the documents
 	recent    []change // all changes above floor, by version
 	staged    *staging
 	alive     bool
@@ -67,6 +68,12 @@ func newDocument(owner string) *document {
 
 // set writes an entry whose version is above all others.
 func (d *document) set(key string, e entry) {
+	if old, had := d.entries[key]; had && !old.deleted {
+		d.live--
+	}
+	if !e.deleted {
+		d.live++
+	}
 	d.entries[key] = e
 	d.version = e.version
 	d.recent = append(d.recent, change{e.version, key})

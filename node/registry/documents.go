@@ -224,6 +224,7 @@ func (ds *documents) replace(d *document, s *staging) {
 		}
 		ds.registry.entryChanged(d, k, e)
 	}
+	d.live = d.count()
 	if !same {
 		ds.registry.documentChanged(d) // a tombstone is for a registration of one generation
 	}

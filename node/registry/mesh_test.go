@@ -105,6 +105,16 @@ func TestMeshConverges(t *testing.T) {
 			if !maps.Equal(lookupAnswers(r), lookupAnswers(m.nodes[0])) {
 				t.Fatalf("seed %d: equal hashes, different views", seed)
 			}
+			checkEntryCounts(t, r)
+		}
+	}
+}
+
+func checkEntryCounts(t *testing.T, r *Registry) {
+	t.Helper()
+	for _, d := range r.Documents() {
+		if want := r.docs.all[d.Owner].count(); d.Entries != want {
+			t.Errorf("document %s reports %d entries, want %d", d.Owner, d.Entries, want)
 		}
 	}
 }

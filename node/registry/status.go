@@ -42,7 +42,7 @@ func (r *Registry) documents(which func(*document) bool) []DocumentStatus {
 		list = append(list, DocumentStatus{
 			Owner: owner, Node: d.node,
 			Generation: d.generation, Version: d.version,
-			Entries: d.count(), Alive: d.alive,
+			Entries: d.live, Alive: d.alive,
 		})
 	}
 	return list

@@ -169,6 +169,8 @@ func TestNodeBehindTheFloorGetsASnapshot(t *testing.T) {
 	if got := b.View().Topics(); !slices.Equal(got, []string{"stays"}) {
 		t.Errorf("topics are %v", got)
 	}
+	checkEntryCounts(t, a)
+	checkEntryCounts(t, b)
 	c := newTest(3) // from one that has itself only a snapshot
 	pull(t, c, b)
 	if c.docs.all[id(1)].version != a.own.version {
