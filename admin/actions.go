@@ -179,15 +179,17 @@ var actions = map[Kind]actionSpec{
 	Disconnect:     {path: "/client/disconnect", done: "disconnected", about: ofClient, minRole: Operator},
 }
 
-// kindOf returns the Kind of action that a POST to path performs, or "" if there is none.
-func kindOf(path string) Kind {
+// kindByPath holds the Kind of action that a POST to each path performs. Every request to the HTTP APIs is looked up in it.
+var kindByPath = func() map[string]Kind {
+	all := map[string]Kind{}
 	for kind, spec := range actions {
-		if path == spec.path || spec.about == ofQueue && (path == "/topic"+spec.path || path == "/channel"+spec.path) {
-			return kind
+		all[spec.path] = kind
+		if spec.about == ofQueue {
+			all["/topic"+spec.path], all["/channel"+spec.path] = kind, kind
 		}
 	}
-	return ""
-}
+	return all
+}()
 
 // Known reports whether there is such an action.
 func (k Kind) Known() bool { return actions[k].path != "" }

@@ -187,12 +187,12 @@ func minRoleFor(req *http.Request) Role {
 	case isSafeMethod(req.Method):
 		return Nobody
 	}
-	return kindOf(path).MinRole()
+	return kindByPath[path].MinRole()
 }
 
 // isPrivate reports whether a path needs a token wherever there is a users file. Stock clients do not use these paths.
 func isPrivate(path string) bool {
-	switch kindOf(path) {
+	switch kindByPath[path] {
 	case Requeue, Move, MoveWaiting, DropWaiting, SendBack, Disconnect:
 		return true
 	}

@@ -169,16 +169,15 @@ func (k Kind) IsEvent() bool {
 // that an action explains. Creates and publishes are not recorded.
 func (a *Admin) RecordChanges(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		kind := kindOf(req.URL.Path)
+		kind := kindByPath[req.URL.Path]
 		recorded := kind != "" && !slices.Contains([]Kind{CreateTopic, CreateChannel, Publish}, kind)
-		preview := req.URL.Query().Get("preview") == "true" // which changes nothing
-		if !recorded || preview || req.Method != http.MethodPost || req.RemoteAddr == localCaller {
+		if !recorded || req.Method != http.MethodPost || req.RemoteAddr == localCaller {
 			h.ServeHTTP(w, req)
 			return
 		}
 		q, answer := req.URL.Query(), &statusWriter{ResponseWriter: w, status: http.StatusOK}
 		h.ServeHTTP(answer, req)
-		if answer.status != http.StatusOK {
+		if answer.status != http.StatusOK || q.Get("preview") == "true" { // a preview changes nothing
 			return
 		}
 		e := AuditEntry{When: time.Now(), From: a.Proxy.client(req), Via: a.Name, Through: "HTTP " + req.UserAgent()}

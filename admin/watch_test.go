@@ -83,6 +83,16 @@ func TestHTTPChangesAreRecorded(t *testing.T) {
 	}
 }
 
+func TestPublishesAndLookupsPassWithoutAllocations(t *testing.T) {
+	h := newFakeFleet(1, fakeStats(1)).admin().RecordChanges(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	for method, target := range map[string]string{"POST": "/pub?topic=t", "GET": "/lookup?topic=t"} {
+		w, req := httptest.NewRecorder(), httptest.NewRequest(method, target, nil)
+		if got := testing.AllocsPerRun(1000, func() { h.ServeHTTP(w, req) }); got > 0 {
+			t.Errorf("%s %s: got %v allocations, want none", method, target, got)
+		}
+	}
+}
+
 func TestOnlyAnActionExplainsACallOfThePages(t *testing.T) {
 	now := time.Now()
 	call := AuditEntry{When: now, Through: "HTTP " + api.QuietAgent, Action: Action{Kind: DeleteTopic, Topic: "t"}}
