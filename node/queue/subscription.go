@@ -69,7 +69,7 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 		return nil, ErrTooManyConsumers
 	}
 	c.consumers = append(c.consumers, s)
-	if !terms.Remote && s.timeout > int64(others.Timeout) && c.consumersChanged != nil {
+	if !terms.Remote && (others.Count == 0 || s.timeout > int64(others.Timeout)) && c.consumersChanged != nil {
 		c.consumersChanged()
 	}
 	return s, nil

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Watch tells one reader which topics were created, deleted or paused, or had a channel created, deleted or paused. It keeps
-// names and no events, so a slow reader costs nothing and misses no topic.
+// Watch tells one reader which topics were created, deleted or paused, or had a channel that was, or that got its first local consumer
+// or lost its last. It keeps names and no events, so a slow reader costs nothing and misses no topic.
 type Watch struct {
 	c     chan struct{}
 	leave func()

@@ -22,10 +22,12 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Purpose names the streams of this protocol between nodes.
@@ -57,7 +59,8 @@ type Options struct {
 
 // Relay runs both sides of the protocol for one node.
 type Relay struct {
-	o Options
+	o      Options
+	topics map[string]bool // those that may have local consumers, so that all others cost nothing; only Run uses it
 
 	mu        sync.Mutex
 	upstreams map[string]*upstream // by node
@@ -78,7 +81,8 @@ type channelName struct{ topic, channel string }
 // New returns a relay that does nothing before Run.
 func New(o Options) *Relay {
 	return &Relay{
-		o: o, upstreams: map[string]*upstream{}, sources: map[channelName]*source{}, refused: make(chan struct{}, 1),
+		o: o, topics: map[string]bool{},
+		upstreams: map[string]*upstream{}, sources: map[channelName]*source{}, refused: make(chan struct{}, 1),
 		sessions: map[string]*session{}, outlets: map[*queue.Channel]*outlet{},
 		traffic: traffic{all: map[trafficKey]*Traffic{}},
 	}
@@ -87,6 +91,10 @@ func New(o Options) *Relay {
 const (
 	checkPeriod  = 5 * time.Second // how often upstreams are checked for silence, and closed if they are of no more use
 	refusedDelay = time.Second     // before subscribing again after the owner ended a subscription, maybe permanently
+
+	// After each connect Run rests four times as long as that took, but at most maxRest. So while thousands of consumers arrive,
+	// it handles many at once, with a fifth of a core.
+	maxRest = 100 * time.Millisecond
 )
 
 // Run relays until ctx ends.
@@ -100,13 +108,20 @@ func (r *Relay) Run(ctx context.Context) error {
 	running.Go(func() { r.serve(ctx) })
 	check := time.NewTicker(checkPeriod)
 	defer check.Stop()
+	for _, t := range r.o.Broker.Topics() {
+		r.topics[t.Name()] = true
+	}
 	for {
+		for _, name := range watch.Names() {
+			r.topics[name] = true
+		}
+		began := time.Now()
 		r.connect(ctx, &running)
+		sleep.For(ctx, min(4*time.Since(began), maxRest))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-watch.C():
-			watch.Names()
 		case <-r.o.Changed:
 		case <-r.refused:
 		case <-check.C:
@@ -146,24 +161,25 @@ func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	consumed := map[channelName]bool{}
-	for _, t := range r.o.Broker.Topics() {
+	for topic := range r.topics {
+		channels := r.consumedChannels(topic)
+		if len(channels) == 0 {
+			delete(r.topics, topic) // the watch names it again with its first consumer
+			continue
+		}
 		var owners []string
-		for _, c := range t.Channels() {
-			local := c.LocalConsumers()
-			if local.Count == 0 {
-				continue
-			}
-			if owners == nil && r.o.Allowed(t.Name()) {
-				owners = r.o.Owners(t.Name())
-			}
-			name := channelName{t.Name(), c.Name()}
+		if r.o.Allowed(topic) {
+			owners = r.o.Owners(topic)
+		}
+		for _, c := range channels {
+			name := channelName{topic, c.Name()}
 			s := r.sources[name]
 			if s == nil || s.channel != c {
 				s = &source{relay: r, channel: c}
 				r.sources[name] = s
 			}
 			consumed[name] = true
-			one := subscription{name, s, local.Timeout + answerTime}
+			one := subscription{name, s, c.LocalConsumers().Timeout + answerTime}
 			for _, node := range owners {
 				if _, relays := peers[node]; !relays {
 					continue
@@ -191,4 +207,13 @@ func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 			u.subscribe(nil)
 		}
 	}
+}
+
+// consumedChannels returns the channels of a topic that have local consumers.
+func (r *Relay) consumedChannels(topic string) []*queue.Channel {
+	t := r.o.Broker.FindTopic(topic)
+	if t == nil {
+		return nil
+	}
+	return slices.DeleteFunc(t.Channels(), func(c *queue.Channel) bool { return c.LocalConsumers().Count == 0 })
 }

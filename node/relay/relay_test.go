@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -354,6 +355,30 @@ func TestReadyConsumerGetsMessagesOfAnotherNode(t *testing.T) {
 		synctest.Wait()
 		if d := owner.Depth(); d != 0 {
 			t.Errorf("depth %d, want 0", d)
+		}
+	})
+}
+
+func TestOnlyTopicsWithConsumersAreLookedAt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		watched := func() []string { synctest.Wait(); return slices.Sorted(maps.Keys(m.nodes["a"].relay.topics)) }
+		for i := range 20 {
+			m.channel("a", fmt.Sprint("idle", i), "c")
+		}
+		for _, body := range []string{"for the first consumer", "for one that comes after it has left"} {
+			m.publish("b", body)
+			c := m.consume("a", 1)
+			got := c.take()
+			if !slices.Equal(bodies(got), []string{body}) || !slices.Equal(watched(), []string{"t"}) {
+				t.Fatalf("got %q and the topics %q, want %q and t alone", bodies(got), watched(), body)
+			}
+			c.subscription.Finish(message.IDs(got), noFailure(t))
+			c.subscription.Close()
+			if left := watched(); len(left) > 0 {
+				t.Fatalf("got the topics %q without a consumer, want none", left)
+			}
 		}
 	})
 }
