@@ -226,7 +226,7 @@ func (s *Store) Answer(ctx context.Context, _ string, body []byte) ([]byte, erro
 	return json.Marshal(r)
 }
 
-// serve executes a request on this node.
+// serve executes a request on this node. All but askPromise and askState need it to be the leader.
 func (s *Store) serve(ctx context.Context, kind byte, body []byte) (reply, error) {
 	g := s.group.Load()
 	switch {

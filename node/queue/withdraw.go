@@ -73,6 +73,7 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 	return w.done, err
 }
 
+// withdraw stops deliveries while it takes messages out. It returns ErrBusy if a drain or another withdrawal has stopped them.
 func (c *Channel) withdraw(w *withdrawal) error {
 	c.mu.Lock()
 	busy := c.exiting || c.held&(suspended|frozen) != 0
