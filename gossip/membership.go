@@ -205,8 +205,8 @@ func (d delegate) nodeListed(n *memberlist.Node) {
 		d.mesh.contactRival(d.membership, (&process{meta: m, addr: addr}).linkAddr())
 	}
 	d.mesh.identity.merge(m.mesh)
-	if m.id != d.mesh.cfg.ID {
-		d.mesh.table.markListed(m, addr)
+	if m.id != d.mesh.cfg.ID && d.mesh.table.markListed(m, addr) {
+		d.membership.group.start(func() { d.mesh.verifyReturn(d.membership, m.id) })
 	}
 }
 

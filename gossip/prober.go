@@ -233,6 +233,16 @@ func (p *prober) verifyDeath(l *membership, peer meta) {
 	}
 }
 
+// verifyReturn probes a member that others report alive although its port refused a connection, as a firewall may have done.
+func (p *prober) verifyReturn(l *membership, id string) {
+	for range verifyProbes {
+		p.answersAny(l, id)
+		if p.table.isAlive(id) || !sleep.For(l.ctx, proofDelay) {
+			return
+		}
+	}
+}
+
 // answersAny sends several UDP probes at once and reports whether any is answered.
 func (p *prober) answersAny(l *membership, id string) bool {
 	answers := make(chan bool, verifyPackets)

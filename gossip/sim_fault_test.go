@@ -354,3 +354,23 @@ func TestSimLargeMeshKeepsFewLinks(t *testing.T) {
 		}
 	})
 }
+
+// memberlist probes one member a beat, which in a large mesh would take minutes for all.
+func TestSimMembersThatAFirewallRefusedAreProbedAtOnce(t *testing.T) {
+	simulate(t, 1, func(s *sim) {
+		s.startMesh(9)
+		time.Sleep(10 * time.Second) // until the news of the joins has been spread
+		n := s.nodes[0]
+		n.table.mu.Lock()
+		for _, p := range n.table.byPeer {
+			p.listed, p.ended = false, true
+		}
+		n.table.reevaluate()
+		n.table.mu.Unlock()
+		l := n.membership.Load()
+		for _, listed := range l.list.Members() {
+			delegate{n.Mesh, l}.NotifyJoin(listed)
+		}
+		s.waitConverged(n.profile.spread/2, s.nodes...)
+	})
+}

@@ -97,18 +97,20 @@ func (t *table) reevaluate() {
 	}
 }
 
-// markListed records that memberlist counts a node as alive.
-func (t *table) markListed(m meta, addr netip.AddrPort) {
+// markListed records that memberlist counts a node as alive. It reports whether this node should probe it: the news may be older than
+// the proof that the process has ended, so only an answer overrules that.
+func (t *table) markListed(m meta, addr netip.AddrPort) (doubtful bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.processOf(m, addr)
 	if !p.listed {
-		p.ended, p.silentSince = false, time.Time{}
+		doubtful, p.silentSince = p.ended, time.Time{}
 	}
 	p.listed, t.answeredAt = true, time.Now()
 	p.left = p.left || m.leaving
 	t.reevaluate()
 	t.changed() // an address may be new
+	return doubtful
 }
 
 // markUnlisted records that memberlist no longer counts a node as alive. It reports whether this node should probe it.

@@ -114,15 +114,17 @@ func TestStatusFollowsEvidence(t *testing.T) {
 			s.markListed(processMeta(2), memberAddr)
 			s.wantStatus(Alive)
 		},
-		"a refused connection is death, until memberlist takes it back": func(s *tableFixture) {
+		"a refused connection is death, whatever others report": func(s *tableFixture) {
 			s.markListed(processMeta(1), memberAddr)
 			s.markEnded("id", 1)
 			s.wantStatus(Dead)
-			s.markListed(processMeta(1), memberAddr) // what it believed before
+			s.markListed(processMeta(1), memberAddr) // what memberlist believed before
 			s.wantStatus(Dead)
 			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
-			s.markListed(processMeta(1), memberAddr)
-			s.wantStatus(Alive)
+			if !s.markListed(processMeta(1), memberAddr) { // from a member that was stalled meanwhile
+				s.t.Error("the member is not probed")
+			}
+			s.wantStatus(Dead)
 		},
 		"a refused connection is death, unless there is an answer long after it": func(s *tableFixture) {
 			s.markListed(processMeta(1), memberAddr)
