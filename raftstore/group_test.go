@@ -256,11 +256,9 @@ func TestCatalogIsSwitchedOffAndOn(t *testing.T) {
 
 func TestGroupsThatMeetRefuseEachOther(t *testing.T) {
 	simulate(t, 9, func(s *sim) {
+		s.split(s.nodes[:1], s.nodes[1:2]) // before they start, or the first may take the second as its spare
 		for i := range 2 {
 			s.start(i, 1)
-			if i > 0 {
-				s.split(s.nodes[i:i+1], s.nodes[:i])
-			}
 			time.Sleep(10 * time.Second)
 		}
 		first := s.nodes[0].replica.position().Cluster
