@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"fmt"
+	"runtime"
 	"runtime/metrics"
 	"testing"
 	"time"
@@ -21,7 +22,10 @@ func turns() (n uint64) {
 // adds some 2,500 turns a minute.
 func TestIdleNodeWakesRarely(t *testing.T) {
 	skipShort(t)
-	for _, c := range []struct{ nodes, turns, packets uint64 }{{1, 1000, 0}, {3, 7000, 400}} {
+	// On several processors, goroutines also take turns at locks and with the garbage collector. That adds up to a half,
+	// depending on the machine. On one, the count varies by a hundredth.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	for _, c := range []struct{ nodes, turns, packets uint64 }{{1, 1000, 0}, {3, 6000, 400}} {
 		t.Run(fmt.Sprint(c.nodes), func(t *testing.T) {
 			simulate(t, 1, func(s *sim) {
 				for i := range c.nodes {
