@@ -277,6 +277,28 @@ func TestGroupsThatMeetRefuseEachOther(t *testing.T) {
 	})
 }
 
+// A candidate that is cut off just after a leader has added it knows nothing of that, and may form a group of its own.
+func TestSpareThatFormedAnotherGroupIsLeftAlone(t *testing.T) {
+	simulate(t, 9, func(s *sim) {
+		first := s.start(0, 1)
+		s.formed(1, 0)
+		second := s.start(1, 1)
+		s.net.Cut(first.host, second.host) // its note gets through, raft does not
+		s.formed(1, 1)
+		s.split(s.nodes[:1], s.nodes[1:2])
+		s.within(20*time.Second, "a second group", func() bool { return second.Active() && second.Status().Role == string(roleLeader) })
+		before := second.Status()
+		s.heal()
+		time.Sleep(time.Minute)
+		if got := first.Status().Servers; len(got) != 1 {
+			t.Errorf("the first group has the servers %+v, want its own only", got)
+		}
+		if got := second.Status(); got.Role != before.Role || got.Term != before.Term || got.LastIndex != before.LastIndex {
+			t.Errorf("the second group was %+v and is %+v", before, got)
+		}
+	})
+}
+
 func TestConcurrentCommandsShareEntries(t *testing.T) {
 	simulate(t, 14, func(s *sim) {
 		for i := range 3 {

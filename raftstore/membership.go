@@ -95,9 +95,19 @@ func byServer(peers []peer, server string) (peer, bool) {
 	return peer{}, false
 }
 
-var errNoServer = errors.New("no node of the mesh has that raft server")
+// foreign reports whether a candidate belongs to another catalog group than this node.
+func (s *Store) foreign(p peer) bool {
+	own := s.replica.position().Cluster
+	return own != "" && p.Cluster != "" && p.Cluster != own
+}
 
-// dial connects raft to a server, wherever its node is now.
+var (
+	errNoServer = errors.New("no node of the mesh has that raft server")
+	errForeign  = errors.New("that raft server belongs to another catalog group")
+)
+
+// dial connects raft to a server, wherever its node is now. Raft cannot tell groups apart: a member that never heard of its place in
+// this group, and formed another, would obey this group's leader.
 func (s *Store) dial(server string, timeout time.Duration) (net.Conn, error) {
 	p, ok := byServer(s.peers(), server)
 	if !ok {
@@ -105,7 +115,15 @@ func (s *Store) dial(server string, timeout time.Duration) (net.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(s.runCtx, timeout)
 	defer cancel()
-	return s.o.Network.DialStream(ctx, p.Node, PurposeRaft)
+	conn, err := s.o.Network.DialStream(ctx, p.Node, PurposeRaft)
+	if err != nil {
+		return nil, err
+	}
+	if p, _ := byServer(s.peers(), server); s.foreign(p) { // only now, because a dial may outlast a partition
+		_ = conn.Close()
+		return nil, fmt.Errorf("%w: %s", errForeign, server)
+	}
+	return conn, nil
 }
 
 // leader returns the node that leads the group, as far as this node knows.

@@ -10,8 +10,8 @@ import (
 // The leader of a group compares it with the nodes of the mesh, and makes one change at a time:
 //
 //   - A newcomer first gets a copy without a vote. It gets a vote once it is in step and the group lacks a voter.
-//   - A server that will not come back is removed at once. Its node was drained or forgotten, its disk was wiped, or
-//     another node has taken its name. The group is never less safe without a dead server than with it.
+//   - A server that will not come back is removed at once. Its node was drained or forgotten, its disk was wiped, it is in
+//     another group, or another node has taken its name. The group is never less safe without a dead server than with it.
 //   - A voter that is away for longer than the grace, and may come back, is replaced by a spare if one is ready.
 
 // ServerState is a server of a group as its leader sees it.
@@ -150,6 +150,9 @@ func (s *Store) nextSpare(g *group, peers []peer) (first string) {
 func (s *Store) serverState(g *group, one raft.Server, peers []peer) ServerState {
 	server := string(one.ID)
 	p, known := byServer(peers, server)
+	if s.foreign(p) {
+		return ServerState{Server: server, Voter: one.Suffrage == raft.Voter, Gone: true}
+	}
 	dead := s.since.Lasts("dead "+server, !p.Alive)
 	inStep := s.since.Lasts("in step "+server, p.Alive && g.inStep(server))
 	return ServerState{
