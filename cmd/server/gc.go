@@ -8,6 +8,8 @@ import (
 	"runtime/metrics"
 	"sync/atomic"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // gcTuner tunes the garbage collector to keep a node with full memory queues close to their size limit. By default Go lets garbage
@@ -18,6 +20,7 @@ import (
 // Setting GOGC or GOMEMLIMIT turns this off.
 type gcTuner struct {
 	overflowing atomic.Int64  // queues that overflow to disk
+	began       chan struct{} // wakes run when the first queue overflows
 	live        func() uint64 // bytes in use after the latest collection
 	setPercent  func(int)
 }
@@ -32,15 +35,18 @@ const (
 )
 
 func newGCTuner() *gcTuner {
-	return &gcTuner{live: liveHeap, setPercent: func(n int) { debug.SetGCPercent(n) }}
+	return &gcTuner{began: make(chan struct{}, 1), live: liveHeap, setPercent: func(n int) { debug.SetGCPercent(n) }}
 }
 
 // onOverflow is called whenever a queue starts or stops overflowing to disk.
 func (g *gcTuner) onOverflow(begins bool) {
-	if begins {
-		g.overflowing.Add(1)
-	} else {
+	if !begins {
 		g.overflowing.Add(-1)
+	} else if g.overflowing.Add(1) == 1 {
+		select {
+		case g.began <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -51,11 +57,10 @@ func (g *gcTuner) run(ctx context.Context) error {
 		return nil
 	}
 	defer runtime.KeepAlive(make([]byte, ballastSize))
-	tick := time.NewTicker(gcTuneInterval)
-	defer tick.Stop()
 	for current := defaultGCPercent; ; {
 		want := defaultGCPercent
-		if g.overflowing.Load() > 0 && ctx.Err() == nil {
+		overflows := g.overflowing.Load() > 0 && ctx.Err() == nil
+		if overflows {
 			want = overflowGCPercent(g.live())
 		}
 		if want != current {
@@ -65,10 +70,13 @@ func (g *gcTuner) run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
+		if !overflows { // a node at rest is not woken
+			select {
+			case <-ctx.Done():
+			case <-g.began:
+			}
 		}
+		sleep.For(ctx, gcTuneInterval)
 	}
 }
 

@@ -40,8 +40,8 @@ func (s *Server) startReplicas() error {
 		return nil
 	}
 	s.life.onSignal("topics of other nodes", s.missingAdded, s.createMissingQueues)
+	s.life.onSignal("replicated policies", s.node.PolicyChanges(), r.Look) // first, or Run could miss a change
 	s.life.run("replicated journals", r.Run)
-	s.life.onSignal("replicated policies", s.node.PolicyChanges(), r.Look)
 	s.life.onStop("leadership of replicated journals", func() {
 		ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
 		defer cancel()

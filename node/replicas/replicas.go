@@ -149,11 +149,15 @@ func (r *Replicas) Run(ctx context.Context) error {
 			r.o.Log.Error("failed to create a replicated journal", "err", err)
 		}
 		r.announce()
+		due := ticks.C
+		if len(r.all()) == 0 && len(r.o.Wanted()) == 0 {
+			due = nil // a node without replicas is not woken
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.wake:
-		case <-ticks.C:
+		case <-due:
 			r.dropLateCopies(ctx)
 		}
 	}
@@ -215,6 +219,7 @@ func (r *Replicas) join(s membership) error {
 		return err
 	}
 	r.start(s)
+	signal(r.wake) // to announce it
 	return nil
 }
 

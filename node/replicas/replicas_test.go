@@ -296,6 +296,34 @@ func TestJournalsEndWithTheirPolicy(t *testing.T) {
 	})
 }
 
+func TestNodeWithoutReplicasSleepsUntilItGetsOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3)
+		w.wanted = nil
+		a := w.boot("a")
+		asked := func() (n int) {
+			wait(time.Minute)
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			n, w.asked = w.asked, 0
+			return n
+		}
+		asked()
+		if n := asked(); n > 0 {
+			t.Errorf("read the policies %d times in a minute at rest", n)
+		}
+		// The owner may know of a policy before this node does.
+		id := newID()
+		if err := a.replicas.accept(request{ID: id, Owner: "b/" + id, Replicas: 3}); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if server, _ := w.list()[0].copyOf(id); server == "" {
+			t.Error("the copy is not announced")
+		}
+	})
+}
+
 // If the nodes that know of the end were replaced first, the copy would wait for a majority for good, and block every drain.
 func TestReturningNodeSoonLearnsThatAJournalHasEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -25,6 +25,7 @@ type testMesh struct {
 	rafts     map[string]*fakeGroup // by journal
 	messages  map[string]int        // by journal
 	wanted    []int
+	asked     int  // calls of Options.Wanted
 	failFound bool // the next Found fails, as if the process had died during an earlier attempt
 
 	real *realGroups // if nil, the hosts use fakeGroup instead of raft
@@ -78,6 +79,7 @@ func (w *testMesh) boot(name string) *host {
 		Wanted: func() []int {
 			w.mu.Lock()
 			defer w.mu.Unlock()
+			w.asked++
 			return w.wanted
 		},
 		Log: h.log(),
