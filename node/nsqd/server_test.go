@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -65,6 +64,7 @@ func TestIdleConsumersAreCheap(t *testing.T) {
 		t.Skip("measures memory")
 	}
 	const consumers = 500
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // each processor holds memory of its own, which would be counted
 	h := newHarness(t, testOptions())
 	l := h.listen("tcp", "127.0.0.1:0")
 	before, goroutines := memoryInUse(), runtime.NumGoroutine()
@@ -88,11 +88,8 @@ func TestIdleConsumersAreCheap(t *testing.T) {
 			}
 		}
 	}
-	time.Sleep(100 * time.Millisecond)
+	waitFor(t, func() bool { return runtime.NumGoroutine() <= goroutines+consumers }) // an idle consumer has one goroutine
 	each := (memoryInUse() - before) / consumers
-	if n := runtime.NumGoroutine() - goroutines; n > consumers {
-		t.Errorf("%d goroutines for %d idle consumers, want one each", n, consumers)
-	}
 	t.Logf("%d bytes each", each)
 	if each > 8<<10 {
 		t.Errorf("an idle consumer costs %d bytes", each)
