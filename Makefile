@@ -69,7 +69,7 @@ CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/
 
 # Two parts run at a time, because tests with real nodes often wait.
 .PHONY: check
-check: needs build ## run the linter and all tests that make test leaves out (11 minutes with empty caches)
+check: needs build ## run the linter and all tests that make test leaves out (11 to 15 minutes with empty caches)
 	@$(MAKE) --no-print-directory -j2 --output-sync processes race controls lint long fuzz conformance FUZZTIME=1s CONCURRENT='$(MESSAGING)'
 
 .PHONY: needs
