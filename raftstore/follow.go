@@ -132,7 +132,7 @@ func (s *Store) Current() bool {
 func (s *Store) findMember() (peer, bool) {
 	at := s.replica.position()
 	all := slices.DeleteFunc(s.peers(), func(p peer) bool {
-		return !p.Alive || p.Self || p.Cluster == "" || p.Role == roleNone || at.Cluster != "" && p.Cluster != at.Cluster || p.Generation < at.Generation
+		return !p.Alive || p.Self || p.Cluster == "" || p.Role == roleNone || p.foreignTo(at.Cluster) || p.Generation < at.Generation
 	})
 	if len(all) == 0 {
 		return peer{}, false

@@ -69,6 +69,11 @@ func (n note) newer(o note) bool {
 	return later > 0 || later == 0 && n.Role == roleLeader
 }
 
+// foreignTo reports whether n belongs to another catalog group than cluster. A node that knows no group yet is foreign to none.
+func (n note) foreignTo(cluster string) bool {
+	return cluster != "" && n.Cluster != "" && n.Cluster != cluster
+}
+
 // peer is a member that is a candidate.
 type peer struct {
 	MeshNode
@@ -95,12 +100,6 @@ func byServer(peers []peer, server string) (peer, bool) {
 	return peer{}, false
 }
 
-// foreign reports whether a candidate belongs to another catalog group than this node.
-func (s *Store) foreign(p peer) bool {
-	own := s.replica.position().Cluster
-	return own != "" && p.Cluster != "" && p.Cluster != own
-}
-
 var (
 	errNoServer = errors.New("no node of the mesh has that raft server")
 	errForeign  = errors.New("that raft server belongs to another catalog group")
@@ -119,7 +118,7 @@ func (s *Store) dial(server string, timeout time.Duration) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p, _ := byServer(s.peers(), server); s.foreign(p) { // only now, because a dial may outlast a partition
+	if p, _ := byServer(s.peers(), server); p.foreignTo(s.replica.position().Cluster) { // only now, because a dial may outlast a partition
 		_ = conn.Close()
 		return nil, fmt.Errorf("%w: %s", errForeign, server)
 	}

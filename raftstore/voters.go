@@ -150,7 +150,7 @@ func (s *Store) nextSpare(g *group, peers []peer) (first string) {
 func (s *Store) serverState(g *group, one raft.Server, peers []peer) ServerState {
 	server := string(one.ID)
 	p, known := byServer(peers, server)
-	if s.foreign(p) {
+	if p.foreignTo(s.replica.position().Cluster) {
 		return ServerState{Server: server, Voter: one.Suffrage == raft.Voter, Gone: true}
 	}
 	dead := s.since.Lasts("dead "+server, !p.Alive)
