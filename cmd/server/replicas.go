@@ -107,7 +107,7 @@ type takeoverBroker struct {
 	server *Server
 }
 
-func (b takeoverBroker) AddJournal(id string, j *journal.Journal, copies int, own bool) error {
+func (b takeoverBroker) AddJournal(id string, j *journal.Journal) error {
 	for _, name := range j.Topics() {
 		topic, _ := queue.SplitQueueName(name)
 		if b.FindTopic(topic) == nil && b.server.registry.StillDeleted(topic) {
@@ -116,7 +116,7 @@ func (b takeoverBroker) AddJournal(id string, j *journal.Journal, copies int, ow
 			}
 		}
 	}
-	return b.Broker.AddJournal(id, j, copies, own)
+	return b.Broker.AddJournal(id, j)
 }
 
 // missingQueue is a topic or channel in another node's journal that this node may lack. It must exist here before a takeover, because

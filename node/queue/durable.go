@@ -207,9 +207,8 @@ func (s *store) Remove() error {
 	return err
 }
 
-// openCursor gives the channel a cursor in a topic's journal. It waits for the disk. A journal that another node left behind (left) is read
-// first, because it only shrinks.
-func (c *Channel) openCursor(t *journal.Topic, left bool) error {
+// openCursor gives the channel a cursor in a topic's journal. It waits for the disk.
+func (c *Channel) openCursor(t *journal.Topic) error {
 	if c.disk == nil {
 		t.Follow(c.name, func(batch []message.Message) bool { return !errors.Is(c.put(batch, nil, false), ErrExiting) })
 		return nil
@@ -219,13 +218,7 @@ func (c *Channel) openCursor(t *journal.Topic, left bool) error {
 	if err != nil {
 		return fmt.Errorf("open channel %s in the journal: %w", c.name, err)
 	}
-	c.disk.setCursors(func(p *cursorSet) {
-		if left {
-			p.cursors = slices.Insert(p.cursors, 0, cursor)
-		} else {
-			p.cursors = append(p.cursors, cursor)
-		}
-	})
+	c.disk.setCursors(func(p *cursorSet) { p.cursors = append(p.cursors, cursor) })
 	c.mu.Lock()
 	removed := c.exiting
 	c.mu.Unlock()
@@ -267,7 +260,7 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 		}
 		s := stream{name, j.Topic(t.name)}
 		for _, c := range t.Channels() {
-			if err := c.openCursor(s.Topic, c.options.journals.ownedByOther(s.journal)); err != nil {
+			if err := c.openCursor(s.Topic); err != nil {
 				return err
 			}
 		}
@@ -283,7 +276,7 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 func (t *Topic) leaveStreams(p *policy.Limits) error {
 	js := t.options.journals
 	unneeded := func(s stream) bool {
-		return s.journal != js.wanted(p) && !js.ownedByOther(s.journal) && s.Idle() && s.Retained() == 0
+		return s.journal != js.wanted(p) && !js.onlyDelivers(s.journal) && s.Idle() && s.Retained() == 0
 	}
 	if !slices.ContainsFunc(t.openedStreams(), unneeded) {
 		return nil
@@ -371,7 +364,7 @@ func (t *Topic) depth() int64 {
 // openCursors gives a new channel a cursor in each of the topic's journals, and reopens its own topics in the journals that have one.
 func (c *Channel) openCursors(streams []stream) error {
 	for _, s := range streams {
-		if err := c.openCursor(s.Topic, c.options.journals.ownedByOther(s.journal)); err != nil {
+		if err := c.openCursor(s.Topic); err != nil {
 			return err
 		}
 	}
@@ -397,7 +390,7 @@ func (c *Channel) openOwnTopic(name string) error {
 		return err
 	}
 	own := j.Topic(c.ownTopicName())
-	if err := c.openCursor(own, false); err != nil {
+	if err := c.openCursor(own); err != nil {
 		return err
 	}
 	own.SetOpen(true)

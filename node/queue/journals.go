@@ -27,8 +27,9 @@ type journals struct {
 	opening sync.Mutex // held while one is opened; above mu; guards closed
 	closed  bool
 
-	mu  sync.Mutex // guards all
-	all map[string]openJournal
+	mu      sync.Mutex // guards what follows
+	all     map[string]openJournal
+	targets map[int]string // the replicated journals that take publishes, by number of replicas
 }
 
 func newJournals(dir string, log *slog.Logger, room func() bool) *journals {
@@ -38,7 +39,6 @@ func newJournals(dir string, log *slog.Logger, room func() bool) *journals {
 type openJournal struct {
 	*journal.Journal
 	replicated bool
-	replicas   int // topics whose policy asks for this number publish to the journal; 0 if it has no copies, or another node owns it
 }
 
 // The journals that only this node has, by durability.
@@ -79,18 +79,24 @@ func (js *journals) set(name string, j openJournal) {
 	}
 }
 
+func (js *journals) setTargets(targets map[int]string) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	js.targets = targets
+}
+
 // wanted returns the name of the journal for messages that are published under a policy. It is empty if they are not durable, or
-// if this node does not lead its replicated journal.
+// if this node leads no replicated journal that takes them.
 func (js *journals) wanted(p *policy.Limits) string {
 	switch {
 	case p == nil:
 	case p.Replicas > 1 && seeded.Sometimes(seeded.OneCopy, 1):
 		return fsyncJournal
 	case p.Replicas > 1:
-		for name, j := range js.opened() {
-			if j.replicas == p.Replicas {
-				return name
-			}
+		js.mu.Lock()
+		defer js.mu.Unlock()
+		if name := js.targets[p.Replicas]; js.all[name].replicated {
+			return name
 		}
 	case p.Durability == policy.OnDisk:
 		return diskJournal
@@ -126,10 +132,11 @@ func (js *journals) get(name string) (*journal.Journal, error) {
 	return j, nil
 }
 
-// ownedByOther reports whether another node owns a journal that this one leads.
-func (js *journals) ownedByOther(name string) bool {
-	j := js.opened()[name]
-	return j.replicated && j.replicas == 0
+// onlyDelivers reports whether this node leads a replicated journal without publishing to it.
+func (js *journals) onlyDelivers(name string) bool {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	return js.all[name].replicated && !slices.Contains(slices.Collect(maps.Values(js.targets)), name)
 }
 
 // nameOf returns the name of the journal that a channel's cursor is in, or "" if another node now leads it.

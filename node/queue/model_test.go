@@ -44,7 +44,7 @@ func (m *model) openDurable(dir string) {
 	}
 	m.stream = j.Topic("topic")
 	m.stream.SetOpen(true)
-	if err := m.c.openCursor(m.stream, false); err != nil {
+	if err := m.c.openCursor(m.stream); err != nil {
 		m.fatalf("enter the journal: %v", err)
 	}
 }

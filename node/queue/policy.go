@@ -1,8 +1,10 @@
 package queue
 
 import (
+	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -42,9 +44,16 @@ func (t *Topic) enforce() {
 // setPolicy makes the channel follow a policy. c.mu is held.
 func (c *Channel) setPolicy(p *policy.Limits) {
 	c.policy = p
-	if c.disk.cursors() != nil {
-		c.disk.setCursors(func(places *cursorSet) { places.current = p != nil && p.Durable() })
+	if c.disk.cursors() == nil {
+		return
 	}
+	growing := c.options.journals.opened()[c.options.journals.wanted(p)].Journal
+	c.disk.setCursors(func(places *cursorSet) {
+		places.current = p != nil && p.Durable()
+		// The other journals only shrink, so they are read first: behind one that grows they could wait forever.
+		others := slices.DeleteFunc(slices.Clone(places.cursors), func(c *journal.Cursor) bool { return c.In(growing) })
+		places.cursors = append(others, slices.DeleteFunc(places.cursors, func(c *journal.Cursor) bool { return !c.In(growing) })...)
+	})
 }
 
 func (o *Options) policy(topic string) *policy.Limits {

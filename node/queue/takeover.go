@@ -15,13 +15,10 @@ import (
 // each topic in it gets another stream, and each channel another cursor, while consumers stay connected and take messages of other
 // journals. When the leadership ends, the journal's messages are removed from memory: the next leader delivers them.
 
-// AddJournal gives the broker a replicated journal that this node leads from now on. If it is this node's own, topics whose policy
-// asks for that number of replicas publish to it. Topics and channels that only the journal has are created.
-func (b *Broker) AddJournal(id string, j *journal.Journal, replicas int, own bool) error {
-	if !own {
-		replicas = 0
-	}
-	b.options.journals.set(id, openJournal{j, true, replicas})
+// AddJournal gives the broker a replicated journal that this node leads from now on. Topics and channels that only the journal has
+// are created. It takes publishes once PublishTo names it.
+func (b *Broker) AddJournal(id string, j *journal.Journal) error {
+	b.options.journals.set(id, openJournal{j, true})
 	for _, m := range addTopics(nil, j) {
 		t, err := b.Topic(m.Name)
 		if err != nil {
@@ -35,6 +32,13 @@ func (b *Broker) AddJournal(id string, j *journal.Journal, replicas int, own boo
 	}
 	b.Enforce()
 	return nil
+}
+
+// PublishTo names the replicated journal that takes publishes, for each number of replicas that a policy may ask for. The caller must not
+// change the map afterwards.
+func (b *Broker) PublishTo(journals map[int]string) {
+	b.options.journals.setTargets(journals)
+	b.Enforce()
 }
 
 // RemoveJournal forgets all messages of a replicated journal, which another node leads or will lead.

@@ -95,10 +95,13 @@ func (a *fakeReplica) lead(t *testing.T, b *Broker, own bool) {
 	a.all.mu.Unlock()
 	j, err := a.replica.Lead(t.Context())
 	if err == nil {
-		err = b.AddJournal("group", j, 3, own)
+		err = b.AddJournal("group", j)
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+	if own {
+		b.PublishTo(map[int]string{3: "group"})
 	}
 }
 
@@ -288,4 +291,39 @@ func moveJournal(t *testing.T, all *fakeGroup, members []*fakeReplica, brokers [
 	members[to].lead(t, brokers[to], to == 0)
 	members[from] = all.follow(t, brokers[from])
 	return to
+}
+
+// TestPublishesMoveBetweenJournals lets a node publish to one of its journals and then to the other. The one that no longer grows is
+// delivered first.
+func TestPublishesMoveBetweenJournals(t *testing.T) {
+	b := durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3})
+	topic, channel := durableChannel(t, b, "orders", "billing")
+	for _, id := range []string{"first", "second"} {
+		a := (&fakeGroup{}).follow(t, b)
+		a.all.leader = a
+		j, err := a.replica.Lead(t.Context())
+		if err == nil {
+			err = b.AddJournal(id, j)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = a.replica.Close() })
+	}
+	if err := topic.PutHere([]message.Message{{Body: "refused"}}); !errors.Is(err, ErrNoQuorum) {
+		t.Fatalf("got %v while no journal takes publishes, want ErrNoQuorum", err)
+	}
+	for _, id := range []string{"second", "first"} {
+		b.PublishTo(map[int]string{3: id})
+		if err := topic.PutHere([]message.Message{{Body: id}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var order []string
+	for _, cursor := range channel.disk.cursors() {
+		order = append(order, fmt.Sprint(b.options.journals.nameOf(cursor), " has ", cursor.Depth()))
+	}
+	if want := []string{"second has 1", "first has 1"}; !slices.Equal(order, want) {
+		t.Errorf("the channel reads %q, want %q", order, want)
+	}
 }

@@ -52,11 +52,12 @@ type group struct {
 // state holds this node's part of a group.
 type state struct {
 	membership
-	member     Member // nil while it is closed
-	replica    Replica
-	end        context.CancelCauseFunc // closes it for good, with one of the reasons below
-	delivering bool                    // the broker has the journal
-	fault      string                  // why the member is closed
+	member       Member // nil while it is closed
+	replica      Replica
+	end          context.CancelCauseFunc // closes it for good, with one of the reasons below
+	delivering   bool                    // the broker has the journal
+	transferring bool                    // another member is about to lead
+	fault        string                  // why the member is closed
 }
 
 const retryOpen = 5 * time.Second
@@ -197,9 +198,9 @@ func (g *group) followAndLead(ctx context.Context, member Member, replica Replic
 	return errUnused
 }
 
-// follow returns when this member leads and the group can accept messages, or ctx is done.
+// follow returns when this member leads a group that is established, or ctx is done.
 func (g *group) follow(ctx context.Context, member Member) error {
-	for !member.Leads() || !g.canAcceptMessages(member) {
+	for !member.Leads() || !g.isEstablished(member.Status()) {
 		if !g.membership().Joined && member.HasState() {
 			if err := g.saveMembership(func(s *membership) { s.Joined = true }); err != nil {
 				return err
@@ -225,18 +226,20 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 		if ctx.Err() == nil && member.Leads() {
 			return fmt.Errorf("lead: %w", err)
 		}
-		return nil
+		return member.Failure()
 	}
-	if err := g.o.Broker.AddJournal(g.id, j, s.Replicas, s.isOwner()); err != nil {
+	if err := g.o.Broker.AddJournal(g.id, j); err != nil {
 		return fmt.Errorf("deliver messages: %w", err)
 	}
 	g.log.Info("this node leads a replicated journal", "own", s.isOwner())
 	g.update(func(st *state) { st.delivering = true })
 	defer func() {
-		g.update(func(st *state) { st.delivering = false })
+		g.update(func(st *state) { st.delivering, st.transferring = false, false })
 		g.o.Broker.RemoveJournal(g.id) // so that nothing more is published to it
+		g.r.routePublishes()
 	}()
 	for lost := false; !lost && member.Leads() && member.Status().Term == term; { // another node may have led meanwhile
+		g.r.routePublishes()
 		select {
 		case <-ctx.Done():
 			return nil
@@ -246,7 +249,7 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 		}
 	}
 	g.log.Info("this node no longer leads a replicated journal", "own", s.isOwner())
-	return nil
+	return member.Failure()
 }
 
 // memberDir returns the directory of this member.
@@ -255,24 +258,17 @@ func (g *group) memberDir() string {
 	return filepath.Join(g.r.dir(g.id), ServerName(s.Server))
 }
 
-// canAcceptMessages reports whether a committed entry would be on the disks of a majority, so that the death of a member does
-// not stop the group. A new group is smaller than its policy asks for, and first waits for the live nodes to join. A group without its
-// owner gets no publishes, so the answer is always true.
-func (g *group) canAcceptMessages(m Member) bool {
-	voters, live, owned, s := 0, 0, false, g.membership()
-	for _, one := range m.Status().Members {
-		if one.Voter {
-			voters++
-		}
-		owned = owned || one.Server == s.Owner
-	}
+// isEstablished reports whether a leader may serve the journal. A new group is smaller than its policy asks for, and first waits for the
+// live nodes to join, so that the death of a member does not stop it. A group without its owner is not new, and is delivered at any size.
+func (g *group) isEstablished(st raftstore.MemberStatus) bool {
+	live, s := 0, g.membership()
 	for _, n := range g.o.Nodes() {
 		if n.Alive {
 			live++
 		}
 	}
 	young := time.Since(time.Unix(s.Since, 0)) < 2*gossipDelay
-	return !owned || voters > s.Replicas/2 && (!young || voters >= min(s.Replicas, live))
+	return !isMember(st, s.Owner) || voters(st) > s.Replicas/2 && (!young || voters(st) >= min(s.Replicas, live))
 }
 
 // needed reports whether messages would be delayed or lost without this node. In doubt they would.

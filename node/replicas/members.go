@@ -65,7 +65,7 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 // follow detects that this member was removed from the group, and warns once if there is no majority.
 func (mg *manager) follow(ctx context.Context) {
 	st, server := mg.member.Status(), mg.g.membership().Server
-	outside := !slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == server })
+	outside := !isMember(st, server)
 	mg.warned = mg.warned && st.Leader == ""
 	if mg.since.Lasts("alone", st.Leader == "" || outside) < 2*gossipDelay {
 		return
@@ -106,8 +106,8 @@ func (mg *manager) lead(ctx context.Context) (more bool) {
 	if err != nil && ctx.Err() == nil {
 		mg.g.log.Warn("failed to change the members of a replicated journal", "err", err)
 	}
-	owned := slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == s.Owner })
-	needed := owned && (!s.isOwner() || slices.Contains(mg.g.o.Wanted(), s.Replicas))
+	needed := !s.isOwner() && isMember(st, s.Owner) || // the owner decides
+		slices.Contains(mg.g.o.Wanted(), s.Replicas) && (s.isOwner() || mg.g.r.takesPublishes(s))
 	if mg.since.Lasts("unused", !needed && mg.g.currentState().delivering && mg.replica.Idle()) > 2*gossipDelay {
 		mg.end(errUnused)
 	}
@@ -249,9 +249,15 @@ func (mg *manager) transferLeadership(ctx context.Context, to string, must bool)
 			g.log.Info("postponed returning a journal to its owner, consumers are busy", "owner", name, "again", mg.backoff)
 			return
 		}
+		// A publish that meets the transfer may be stored and still fail, and its retry would be a duplicate.
+		g.update(func(st *state) { st.transferring = st.delivering })
+		g.r.routePublishes()
+		_ = g.o.Broker.PauseJournal(pause, g.id) // only waits for the last publishes, because pause is done
 	}
 	if err := mg.member.Transfer(ctx, to); err != nil && ctx.Err() == nil && mg.member.Leads() {
 		if added {
+			g.update(func(st *state) { st.transferring = false })
+			g.r.routePublishes()
 			g.o.Broker.ResumeJournal(g.id)
 		}
 		mg.nextTry = time.Now().Add(2 * gossipDelay)

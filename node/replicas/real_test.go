@@ -23,12 +23,11 @@ type realGroups struct {
 	net *simnet.Network
 
 	mu    sync.Mutex
-	ports map[string]int             // by server
-	led   map[*host]*journal.Journal // the host's own journal, while it leads it
+	ports map[string]int // by server
 }
 
 func newRealGroups() *realGroups {
-	return &realGroups{net: simnet.New(1), ports: map[string]int{}, led: map[*host]*journal.Journal{}}
+	return &realGroups{net: simnet.New(1), ports: map[string]int{}}
 }
 
 func (r *realGroups) host(name string) *simnet.Host {
@@ -72,19 +71,11 @@ func (r *realGroups) open(h *host, server, dir string, changed func()) (Member, 
 	return member, replica, nil
 }
 
-func (r *realGroups) lead(h *host, own *journal.Journal) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.led[h] = own
-}
-
-// publish publishes on a node as its broker does, to its own journal.
-func (r *realGroups) publish(h *host) error {
-	r.mu.Lock()
-	to := r.led[h]
-	r.mu.Unlock()
+// publish publishes on a node as its broker does.
+func (h *host) publish() error {
+	_, to := h.target()
 	if to == nil {
-		return errors.New("this node does not lead its journal")
+		return errors.New("this node leads no journal")
 	}
 	return to.Topic("orders").Publish([]message.Message{{ID: 1, Body: "x"}})
 }
@@ -135,7 +126,7 @@ func (w *testMesh) keepPublishing(ctx context.Context, name string) {
 			w.mu.Lock()
 			h := w.nodes[at]
 			w.mu.Unlock()
-			if !alive(name) || !alive(at) || w.real.publish(h) != nil {
+			if !alive(name) || !alive(at) || h.publish() != nil {
 				continue
 			}
 			if took := time.Since(last); took > 3*time.Second {

@@ -1,7 +1,7 @@
 // Package replicas keeps copies of journals on several nodes: it decides which nodes have one, and which one leads.
 //
 // A node with a policy of replicas=3 has a journal of its own, a raft group that it founds and to which it invites two other
-// nodes. The leader of the group delivers the messages to its consumers. That is the owner while it is up; when it dies, one of
+// nodes. The leader of the group takes publishes and delivers the messages. The owner is the preferred leader; when it dies, one of
 // the other members takes over within milliseconds, and gives the journal back when the owner has returned. A member that is
 // gone for good is replaced. A journal without an owner is served until it is empty.
 //
@@ -10,6 +10,7 @@
 //
 //	replicas.go   creates, loads and announces the groups of this node
 //	group.go      the life cycle of one group: follow, lead, close, reopen
+//	publish.go    which of the journals that this node leads take its publishes
 //	takeover.go   the election after a leader has died
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	calls.go      requests between nodes
@@ -53,7 +54,8 @@ type Node struct {
 
 // Broker delivers the messages of journals that this node leads.
 type Broker interface {
-	AddJournal(id string, j *journal.Journal, replicas int, own bool) error
+	AddJournal(id string, j *journal.Journal) error
+	PublishTo(journals map[int]string)
 	PauseJournal(ctx context.Context, id string) error
 	ResumeJournal(id string)
 	RemoveJournal(id string)
@@ -95,6 +97,9 @@ type Replicas struct {
 	yielding atomic.Bool // this node is stopping, so others should lead
 
 	joining sync.Mutex // held while a group begins; above mu
+
+	routing sync.Mutex     // held while the broker is told where to publish; above mu
+	targets map[int]string // the last argument of Broker.PublishTo
 
 	mu     sync.Mutex // guards what follows
 	groups map[string]*group

@@ -452,3 +452,77 @@ func TestNewMembersAreInOtherZonesAndHaveFewCopies(t *testing.T) {
 		}
 	})
 }
+
+// elect makes a node the leader of a journal, as an election after a restart of all nodes may.
+func (w *testMesh) elect(id, name string) {
+	server := w.nodes[name].replicas.group(id).membership().Server
+	w.change(func() { w.rafts[id].elect(server) })
+}
+
+func TestAnyLeaderTakesPublishes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		next := map[string]string{"a": "b", "b": "c", "c": "a"}
+		for owner, leader := range next {
+			w.change(func() { w.nodes[leader].busy = true })
+			w.elect(w.journalOf(owner), leader)
+		}
+		for range 60 {
+			wait(time.Second)
+			for owner, leader := range next {
+				if got, _ := w.nodes[leader].target(); got != w.journalOf(owner) {
+					t.Fatalf("%s publishes to %q, want the journal of %s, which it leads", leader, got, owner)
+				}
+			}
+		}
+		w.elect(w.journalOf("b"), "b")
+		w.elect(w.journalOf("c"), "b")
+		wait(time.Second)
+		if got, _ := w.nodes["b"].target(); got != w.journalOf("b") {
+			t.Errorf("b leads all journals and publishes to %q, want its own", got)
+		}
+	})
+}
+
+func TestJournalWithoutOwnerTakesPublishesOnlyAsTheLastOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		id := w.journalOf("a")
+		w.change(func() { w.messages[id] = 1 })
+		w.kill("a")
+		w.forget("a")
+		wait(time.Minute)
+		w.elect(id, "b")
+		wait(time.Second)
+		if got, _ := w.nodes["b"].target(); got != w.journalOf("b") {
+			t.Errorf("b publishes to %q, want its own journal", got)
+		}
+		w.change(func() { w.nodes["c"].busy, w.messages[id] = true, 0 })
+		w.elect(w.journalOf("b"), "c")
+		wait(time.Minute)
+		if got, _ := w.nodes["b"].target(); got != id {
+			t.Errorf("b publishes to %q, want the only journal that it leads", got)
+		}
+	})
+}
+
+func TestDamagedLeaderGivesUpItsCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		id := w.journalOf("a")
+		r := w.rafts[id]
+		damaged := r.leader
+		w.change(func() {
+			r.open[damaged].broken = raftstore.ErrDamaged
+			r.depose()
+			r.electAfterTimeout(w)
+		})
+		wait(time.Minute)
+		if isMember(raftstore.MemberStatus{Members: r.members}, damaged) {
+			t.Error("the damaged copy is still a member")
+		}
+	})
+}

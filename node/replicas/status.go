@@ -102,7 +102,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 			warn("the copy on %s does not answer", c.Node)
 		}
 	}
-	j.Majority, j.Missing = j.Leader != "" && 2*alive > voters && g.canAcceptMessages(m), max(0, s.Replicas-alive)
+	j.Majority, j.Missing = j.Leader != "" && 2*alive > voters && g.isEstablished(st), max(0, s.Replicas-alive)
 	switch {
 	case j.Leader == "" || 2*alive <= voters:
 		warn("no majority: %d of %d copies can be reached, so nothing can be published to it or delivered; if the others are lost for good: "+

@@ -54,8 +54,9 @@ type host struct {
 	stop     context.CancelFunc
 	stopped  chan struct{}
 
-	journals map[string]bool // that its broker delivers, by id: whether it owns them
-	busy     bool            // its consumers do not answer
+	journals map[string]*journal.Journal // that its broker delivers, by id; nil without real groups
+	targets  map[int]string              // that take its publishes
+	busy     bool                        // its consumers do not answer
 	paused   map[string]bool
 }
 
@@ -67,7 +68,7 @@ func (w *testMesh) boot(name string) *host {
 		w.nodes[name] = h
 	}
 	h.node = Node{ID: name, Name: name, Zone: h.node.Zone, Instance: h.node.Instance + 1, Alive: true, Note: h.node.Note}
-	h.journals, h.paused = map[string]bool{}, map[string]bool{}
+	h.journals, h.targets, h.paused = map[string]*journal.Journal{}, nil, map[string]bool{}
 	h.replicas = New(Options{
 		DataPath: h.dir, Node: name, Mesh: w, Nodes: w.list, Open: h.open, Broker: h, Grace: 10 * time.Minute,
 		Announce: func(note string) { w.change(func() { h.node.Note = note }) },
@@ -154,19 +155,17 @@ func (w *testMesh) Call(ctx context.Context, node, kind string, body []byte) ([]
 	return h.replicas.Answer(ctx, "", body)
 }
 
-// leaders returns the node that delivers each journal, and checks that it knows whether it is the owner.
+// leaders returns the node that delivers each journal.
 func (w *testMesh) leaders() map[string]string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := map[string]string{}
 	for name, h := range w.nodes {
-		for id, own := range h.journals {
+		for id := range h.journals {
 			if all[id] != "" {
 				w.t.Errorf("%s and %s deliver %s", all[id], name, id)
 			}
-			if all[id] = name; own != (w.rafts[id].owner == name) {
-				w.t.Errorf("%s: got own = %t, want %t", name, own, !own)
-			}
+			all[id] = name
 		}
 	}
 	return all
@@ -197,14 +196,24 @@ func (w *testMesh) members(id string) (all []string) {
 
 // The host is the broker of its node.
 
-func (h *host) AddJournal(id string, j *journal.Journal, _ int, own bool) error {
-	if own && h.w.real != nil {
-		h.w.real.lead(h, j)
-	}
+func (h *host) AddJournal(id string, j *journal.Journal) error {
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()
-	h.journals[id] = own
+	h.journals[id] = j
 	return nil
+}
+
+func (h *host) PublishTo(journals map[int]string) {
+	h.w.mu.Lock()
+	defer h.w.mu.Unlock()
+	h.targets = journals
+}
+
+// target returns the journal that takes the node's publishes with three replicas.
+func (h *host) target() (id string, j *journal.Journal) {
+	h.w.mu.Lock()
+	defer h.w.mu.Unlock()
+	return h.targets[3], h.journals[h.targets[3]]
 }
 
 func (h *host) PauseJournal(ctx context.Context, id string) error {
@@ -227,16 +236,12 @@ func (h *host) ResumeJournal(id string) {
 func (h *host) RemoveJournal(id string) {
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()
-	if h.journals[id] && h.w.real != nil {
-		h.w.real.lead(h, nil)
-	}
 	delete(h.journals, id)
 	delete(h.paused, id)
 }
 
 // fakeGroup imitates a raft group, as far as this package can see one. testMesh.mu guards it.
 type fakeGroup struct {
-	owner   string
 	members []raftstore.ReplicaStatus
 	open    map[string]*fakeMember
 	disks   map[string]uint64 // last entry of each server that has state
@@ -266,7 +271,7 @@ func (h *host) open(server, dir string, changed func()) (Member, Replica, error)
 	id := filepath.Base(filepath.Dir(dir))
 	r := w.rafts[id]
 	if r == nil {
-		r = &fakeGroup{owner: NodeOf(server), open: map[string]*fakeMember{}, disks: map[string]uint64{}}
+		r = &fakeGroup{open: map[string]*fakeMember{}, disks: map[string]uint64{}}
 		w.rafts[id] = r
 	}
 	if r.open[server] != nil {

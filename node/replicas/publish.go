@@ -1,0 +1,72 @@
+package replicas
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/raftstore"
+)
+
+// A node publishes to any journal that it leads, so the mesh takes publishes while one journal has a majority, whoever was elected. A
+// node that leads none forwards them.
+
+// preference says how well a journal suits this node's publishes. Higher is better.
+type preference int
+
+const (
+	unsuited    preference = iota
+	ownerless              // it is to become empty and end
+	otherOwners            // it is to return to its owner
+	own
+)
+
+// preference rates a journal that this member leads.
+func (s state) preference(st raftstore.MemberStatus) preference {
+	switch {
+	case !s.delivering || s.transferring || voters(st) <= s.Replicas/2: // a recovered journal begins with one copy
+		return unsuited
+	case s.isOwner():
+		return own
+	case isMember(st, s.Owner):
+		return otherOwners
+	}
+	return ownerless
+}
+
+// routePublishes tells the broker where to publish, if that has changed. It waits for the journals.
+func (r *Replicas) routePublishes() {
+	r.routing.Lock()
+	defer r.routing.Unlock()
+	targets, best := map[int]string{}, map[int]preference{}
+	for _, g := range r.all() {
+		if s := g.currentState(); s.delivering {
+			if p := s.preference(s.member.Status()); p > best[s.Replicas] {
+				targets[s.Replicas], best[s.Replicas] = s.ID, p
+			}
+		}
+	}
+	if !maps.Equal(targets, r.targets) {
+		r.targets = targets
+		r.o.Broker.PublishTo(targets)
+	}
+}
+
+// takesPublishes reports whether this node publishes to a journal.
+func (r *Replicas) takesPublishes(s membership) bool {
+	r.routing.Lock()
+	defer r.routing.Unlock()
+	return r.targets[s.Replicas] == s.ID
+}
+
+func isMember(st raftstore.MemberStatus, server string) bool {
+	return slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == server })
+}
+
+func voters(st raftstore.MemberStatus) (n int) {
+	for _, m := range st.Members {
+		if m.Voter {
+			n++
+		}
+	}
+	return n
+}
