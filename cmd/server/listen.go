@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
@@ -32,7 +33,7 @@ type listeners struct {
 }
 
 // listen binds all addresses in opts. After an error nothing stays bound.
-func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (*listeners, error) {
+func listen(network gossip.Network, opts *Options, clientTLS *tls.Config, log *slog.Logger) (*listeners, error) {
 	l := new(listeners)
 	https := opts.HTTPSAddress
 	if clientTLS == nil { // there is no certificate to serve it with
@@ -54,7 +55,7 @@ func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (*listeners,
 		if one.address == "" {
 			continue
 		}
-		socket, err := listenAt(one.address, one.tcpOnly)
+		socket, err := listenAt(network, one.address, one.tcpOnly)
 		if err != nil {
 			l.close()
 			return nil, fmt.Errorf("listen (%s) failed - %w", one.address, err)
@@ -66,7 +67,10 @@ func listen(opts *Options, clientTLS *tls.Config, log *slog.Logger) (*listeners,
 
 // listenAt listens on host:port and, unless tcpOnly, treats any other address as the path of a Unix socket, as NSQ does. A killed
 // node leaves its socket file behind, so one that refuses connections is replaced.
-func listenAt(address string, tcpOnly bool) (net.Listener, error) {
+func listenAt(network gossip.Network, address string, tcpOnly bool) (net.Listener, error) {
+	if network != nil {
+		return network.Listen(address)
+	}
 	if _, _, err := net.SplitHostPort(address); err == nil || tcpOnly {
 		return net.Listen("tcp", address)
 	}

@@ -39,7 +39,7 @@ func (s *Server) openMesh() error {
 		Bind: o.GossipAddress, Advertise: o.GossipAdvertise,
 		LinkBind: o.ClusterAddress, LinkAdvertise: o.ClusterAdvertise,
 		Seeds: o.GossipSeeds, MembersFile: s.file("nsqmesh.members"), MeshFile: s.file("nsqmesh.mesh"),
-		Keys: keys, TLS: s.tls.cluster, Profile: o.GossipProfile,
+		Keys: keys, TLS: s.tls.cluster, Profile: o.GossipProfile, Network: s.network,
 		State: s.registry, OnChange: s.membersChanged,
 		OnRefused: s.onRefused, Retired: s.retired, Log: s.log,
 	})

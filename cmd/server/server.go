@@ -24,6 +24,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/history"
@@ -44,6 +45,7 @@ type Server struct {
 	life    *lifecycle
 	started time.Time
 	host    string
+	network gossip.Network // nil is the operating system's
 
 	announced     chan struct{}      // closed once the node accepts clients
 	hurry         context.Context    // done when a stop should no longer wait for consumers
@@ -95,7 +97,7 @@ func New(opts Options) *Server {
 // writes all messages in memory to disk. It can be called once.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.cancelHurry()
-	s.started = time.Now()
+	s.started, s.network = time.Now(), sockets.Of(ctx)
 	s.log.Info("nsqmesh starts", "version", cli.ProductVersion(), "compatible", "nsqd v"+cli.StockVersion)
 	if err := s.start(ctx); err != nil {
 		return errors.Join(fmt.Errorf("failed to instantiate nsqd - %w", err), s.life.stop())
@@ -181,7 +183,7 @@ func (s *Server) prepare() (err error) {
 }
 
 func (s *Server) listen() (err error) {
-	if s.listeners, err = listen(s.opts, s.tls.clients, s.log); err != nil {
+	if s.listeners, err = listen(s.network, s.opts, s.tls.clients, s.log); err != nil {
 		return err
 	}
 	s.life.onStop("listeners", s.listeners.close)
