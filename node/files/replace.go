@@ -21,13 +21,14 @@ func Replace(path string, content []byte) error {
 	} else if dir, dirErr := os.Stat(filepath.Dir(path)); dirErr == nil && os.Geteuid() == 0 {
 		_ = keepOwner(f, dir) // fails if root lacks the privilege to chown
 	}
+	file := Through(f.Name(), f)
 	if err == nil {
-		_, err = f.Write(content)
+		_, err = file.WriteAt(content, 0)
 	}
 	if err == nil {
-		err = f.Sync()
+		err = file.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err == nil {
+	if err = errors.Join(err, file.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {

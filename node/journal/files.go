@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -27,7 +28,7 @@ type dataFile struct {
 	number   uint64 // from 1, never used again
 	size     int64
 	used     int64 // bytes of chunks that are needed
-	file     *os.File
+	file     files.File
 	isDirty  bool // not synced
 	obsolete bool // the last snapshot does not need it, the one before it may
 	damaged  bool // has a chunk that cannot be read
@@ -89,16 +90,17 @@ func (c *chunk) read() ([]byte, error) {
 
 // dataFile returns the file that messages go to.
 func (j *Journal) dataFile() (*dataFile, error) {
-	if f := j.writing; f != nil && f.size < dataFileBytes {
+	if f := j.writing; f != nil && f.size < int64(files.Scale(j.o.Dir, dataFileBytes)) {
 		return f, nil
 	}
 	number := j.lastFile + 1
 	path := j.dataPath(number)
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	created, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := file.WriteString(dataHeader); err != nil {
+	file := files.Through(path, created)
+	if _, err := file.WriteAt([]byte(dataHeader), 0); err != nil {
 		return nil, errors.Join(err, file.Close(), os.Remove(path))
 	}
 	f := &dataFile{path: path, number: number, size: int64(len(dataHeader)), file: file, isDirty: true}

@@ -180,9 +180,9 @@ func Open(o Options) (*Journal, error) {
 
 // newJournal returns an empty journal without a store.
 func newJournal(o Options) (*Journal, error) {
-	o.memoryBytes = cmp.Or(o.memoryBytes, memoryBytes)
-	o.logBytes = cmp.Or(o.logBytes, logBytes)
-	o.segmentBytes = cmp.Or(o.segmentBytes, segmentSize)
+	o.memoryBytes = cmp.Or(o.memoryBytes, int64(files.Scale(o.Dir, memoryBytes)))
+	o.logBytes = cmp.Or(o.logBytes, int64(files.Scale(o.Dir, logBytes)))
+	o.segmentBytes = cmp.Or(o.segmentBytes, files.Scale(o.Dir, segmentSize))
 	o.maxChanges = cmp.Or(o.maxChanges, maxChanges)
 	j := &Journal{
 		o: o, next: newEntry(), topics: map[string]*Topic{}, toFree: map[*Topic]bool{}, files: map[uint64]*dataFile{},

@@ -12,12 +12,14 @@ import (
 
 	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 const lazyDelay = time.Second
 
-// files is the types.VFS for the real file system.
-type files struct {
+// fileSystem is the types.VFS for the real file system.
+type fileSystem struct {
 	*fs.FS
 	lazy bool
 	room uint64 // most bytes to preallocate for a file
@@ -25,29 +27,32 @@ type files struct {
 	last atomic.Pointer[lazyFile] // the last one opened for writing; the others are closed, or complete and synced
 }
 
-func newFiles(o Options) *files {
-	return &files{FS: fs.New(), lazy: o.Lazy, room: uint64(o.SegmentSize), log: o.Log}
+func newFiles(o Options) *fileSystem {
+	return &fileSystem{FS: fs.New(), lazy: o.Lazy, room: uint64(o.SegmentSize), log: o.Log}
 }
 
 // Create implements types.VFS. It preallocates size bytes, which makes syncs faster; on a full disk it does without.
-func (f *files) Create(dir, name string, size uint64) (types.WritableFile, error) {
+func (f *fileSystem) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	file, err := f.FS.Create(dir, name, min(size, f.room))
 	if errors.Is(err, syscall.ENOSPC) {
 		_ = os.Remove(filepath.Join(dir, name))
 		file, err = f.FS.Create(dir, name, 0)
 	}
-	return f.written(name, file, err)
+	return f.written(dir, name, file, err)
 }
 
 // OpenWriter implements types.VFS.
-func (f *files) OpenWriter(dir, name string) (types.WritableFile, error) {
+func (f *fileSystem) OpenWriter(dir, name string) (types.WritableFile, error) {
 	file, err := f.FS.OpenWriter(dir, name)
-	return f.written(name, file, err)
+	return f.written(dir, name, file, err)
 }
 
-func (f *files) written(name string, file types.WritableFile, err error) (types.WritableFile, error) {
-	if err != nil || !f.lazy || name == metaName {
-		return file, err
+func (f *fileSystem) written(dir, name string, file types.WritableFile, err error) (types.WritableFile, error) {
+	if err != nil {
+		return nil, err
+	}
+	if file = files.Through(filepath.Join(dir, name), file); !f.lazy || name == metaName {
+		return file, nil
 	}
 	l := &lazyFile{WritableFile: file, log: f.log}
 	f.last.Store(l)
@@ -55,7 +60,7 @@ func (f *files) written(name string, file types.WritableFile, err error) (types.
 }
 
 // flush syncs the file that was written last, if its writes are not synced at once.
-func (f *files) flush() error {
+func (f *fileSystem) flush() error {
 	if l := f.last.Load(); l != nil {
 		return l.flush()
 	}

@@ -17,6 +17,8 @@ import (
 	raftwal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // Store is the log of one member of a raft group, with its term and its votes: a raft.LogStore and a raft.StableStore with the guards of
@@ -41,7 +43,7 @@ type Store struct {
 // OpenStore opens the log in dir and creates it if there is none.
 func OpenStore(dir string, o Options) (*Store, error) {
 	if o.SegmentSize == 0 {
-		o.SegmentSize = defaultSegmentSize
+		o.SegmentSize = files.Scale(dir, defaultSegmentSize)
 	}
 	s := &Store{dir: filepath.Join(dir, "log"), o: o, disk: o.Disk}
 	flush := func() error { return nil }

@@ -1,0 +1,71 @@
+package files
+
+import (
+	"io"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+)
+
+// File is a file that is open for reading and writing.
+type File interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+	Sync() error
+}
+
+// Disk is a simulated disk under a directory. The files are real ones, because libraries open some of them; a Disk sees what is written
+// and synced, and can delay it, fail it, or take it back at a power cut.
+type Disk interface {
+	// Through returns a file whose writes and syncs pass through the disk on their way to f.
+	Through(path string, f File) File
+	// Space returns the free and total bytes that the disk pretends to have.
+	Space() (free, total int64)
+	// Scale returns the size that stands for n bytes, so that a few messages fill a file.
+	Scale(n int) int
+}
+
+var (
+	mounts  sync.Map     // of Disk, by directory
+	mounted atomic.Int64 // their number, which is 0 outside tests
+)
+
+// Mount puts a simulated disk under dir, which is a clean path, until unmount is called.
+func Mount(dir string, d Disk) (unmount func()) {
+	mounts.Store(dir, d)
+	mounted.Add(1)
+	return func() {
+		mounts.Delete(dir)
+		mounted.Add(-1)
+	}
+}
+
+// Mounted returns the simulated disk under a path, or nil if the disk is real.
+func Mounted(path string) Disk {
+	if mounted.Load() == 0 {
+		return nil
+	}
+	for below := ""; path != below; path, below = filepath.Dir(path), path {
+		if d, ok := mounts.Load(path); ok {
+			return d.(Disk)
+		}
+	}
+	return nil
+}
+
+// Through returns the file to use for f, which was opened at path. On a real disk that is f.
+func Through(path string, f File) File {
+	if d := Mounted(path); d != nil {
+		return d.Through(path, f)
+	}
+	return f
+}
+
+// Scale returns the size to use for a limit of n bytes on the files under path. On a real disk that is n.
+func Scale(path string, n int) int {
+	if d := Mounted(path); d != nil {
+		return d.Scale(n)
+	}
+	return n
+}
