@@ -99,7 +99,7 @@ func (j *Journal) expire() (again bool) {
 	return again
 }
 
-// firstUnexpired returns the number of the first message to keep.
+// firstUnexpired returns the number of the first message to keep. It never passes a message that some channel has not read.
 func (t *Topic) firstUnexpired(r Retention, now time.Time, full bool) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,8 +112,8 @@ func (t *Topic) firstUnexpired(r Retention, now time.Time, full bool) uint64 {
 	if full {
 		r.Bytes = max(1, size-size/4)
 	}
-	kept := t.firstRetained
-	for i := t.chunkIndex(kept); i < len(t.chunks); i++ {
+	kept, unread := t.firstRetained, t.firstUnread()
+	for i := t.chunkIndex(kept); i < len(t.chunks) && kept < unread; i++ {
 		c := t.chunks[i]
 		old := r.Age > 0 && now.UnixNano()-t.newestOf(c) > int64(r.Age)
 		if !old && (r.Bytes == 0 || size <= r.Bytes) {
@@ -121,7 +121,7 @@ func (t *Topic) firstUnexpired(r Retention, now time.Time, full bool) uint64 {
 		}
 		size -= c.bytes()
 		if c.sealed = true; kept < c.end() { // sealed, so that later messages do not expire with it
-			kept = c.end()
+			kept = min(c.end(), unread)
 		}
 	}
 	return kept
@@ -179,20 +179,20 @@ func ParsePoint(text string, now time.Time) (Point, error) {
 	return Point{}, fmt.Errorf("%q: %w", text, ErrPoint)
 }
 
-// Find returns the number of the message at a point. It reads the messages around it from disk.
+// Find returns the number of the message at a point. It reads the messages around it from disk. The number may be lower than that of the
+// oldest retained message, because an unfinished message can be older.
 func (t *Topic) Find(p Point) (uint64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p.End {
 		return t.last + 1, nil
 	}
-	found := t.oldest()
 	if p.Time == 0 {
-		return found, nil
+		return 1, nil
 	}
 	const late = int64(time.Second) // concurrent publishes may be stored out of id order
 	byTime := uint64(0)
-	for next := found; ; {
+	for next := uint64(1); ; {
 		if i := t.chunkIndex(next); i < len(t.chunks) {
 			c := t.chunks[i]
 			if newest := t.newestOf(c); newest > 0 && newest < p.Time-late {
@@ -219,30 +219,71 @@ func (t *Topic) Find(p Point) (uint64, error) {
 	}
 }
 
-// oldest returns the number of the first message that can be delivered again, or for the first time. t.mu is held.
+// oldest returns the number from which on all messages can be delivered, again or for the first time. t.mu is held.
 func (t *Topic) oldest() uint64 {
 	if t.retains {
-		return t.firstRetained
+		return min(t.firstRetained, t.firstUnread()) // earlier releases let firstRetained pass unread messages
 	}
-	return t.released + 1
+	return t.firstUnread()
 }
 
-// Count returns the number of messages numbered from or higher.
+// Count returns how many messages a new channel gets if it begins at a number.
 func (t *Topic) Count(from uint64) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.count(from)
+	return t.count(max(from, t.oldest()))
 }
 
-// History returns consecutive messages as they were published, and the number of the first, which is the next available one at or after
-// from. At the end of the topic it returns none. The caller must not modify them.
-func (t *Topic) History(from uint64) (first uint64, batch []message.Message, err error) {
+// History calls yield with the retained and the unfinished messages from a number on, as they were published, until it returns false.
+// It returns the number at which to continue: that of the message for which yield returned false, or of the next one to be published.
+func (t *Topic) History(from uint64, yield func(number uint64, m *message.Message) bool) (next uint64, err error) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.read(max(from, t.oldest()))
+	oldest := t.oldest()
+	older := t.unfinishedBetween(from, oldest)
+	t.mu.Unlock()
+	for next = from; ; {
+		for len(older) > 0 && older[0] < next {
+			older = older[1:]
+		}
+		if len(older) > 0 {
+			next = older[0]
+		} else {
+			next = max(next, oldest)
+		}
+		t.mu.Lock()
+		first, batch, err := t.read(next)
+		t.mu.Unlock()
+		if err != nil || len(batch) == 0 {
+			return first, err
+		}
+		for i := range batch {
+			next = first + uint64(i)
+			if _, unfinished := slices.BinarySearch(older, next); (unfinished || next >= oldest) && !yield(next, &batch[i]) {
+				return next, nil
+			}
+		}
+		next++
+	}
 }
 
-// read is like History, but is not limited to retained and waiting messages. t.mu is held, but released while a file is read.
+// unfinishedBetween returns the sorted numbers in [from, to) of messages that were delivered and not finished. t.mu is held.
+func (t *Topic) unfinishedBetween(from, to uint64) (numbers []uint64) {
+	if from >= to {
+		return nil
+	}
+	for _, c := range t.cursors {
+		for _, u := range c.allUnfinished() {
+			if from <= u.number && u.number < to {
+				numbers = append(numbers, u.number)
+			}
+		}
+	}
+	slices.Sort(numbers)
+	return numbers
+}
+
+// read returns consecutive messages and the number of the first, which is the next stored one at or after from. At the end of the topic it
+// returns none. The caller must not modify them. t.mu is held, but released while a file is read.
 func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err error) {
 	for {
 		i := t.chunkIndex(from)
@@ -298,7 +339,7 @@ func (c *Cursor) Preview(to uint64) Moved {
 
 // clamp limits a message number to the range that the cursor can move to. Topic.mu is held.
 func (c *Cursor) clamp(to uint64) uint64 {
-	return min(max(to, min(c.topic.oldest(), c.next)), c.topic.released+1)
+	return min(max(to, c.topic.oldest()), c.topic.released+1)
 }
 
 // Move makes the channel continue at message number to. Earlier messages that are delivered and not finished are kept. It returns the ids
@@ -343,8 +384,5 @@ func (c *Cursor) Flush() error { return c.topic.journal.Flush() }
 func (t *Topic) Retained() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.retains {
-		return 0
-	}
-	return max(0, int64(t.firstUnread()-t.firstRetained))
+	return int64(t.firstUnread() - t.oldest())
 }

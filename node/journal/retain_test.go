@@ -55,19 +55,14 @@ func rewind(t *testing.T, c *consumer, point string, want int) []string {
 // readHistory returns the bodies of all messages in the history of a topic.
 func readHistory(t *testing.T, topic *Topic) (bodies []string) {
 	t.Helper()
-	for next := uint64(0); ; {
-		first, some, err := topic.History(next)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(some) == 0 {
-			return bodies
-		}
-		for _, m := range some {
-			bodies = append(bodies, m.Body)
-		}
-		next = first + uint64(len(some))
+	_, err := topic.History(0, func(_ uint64, m *message.Message) bool {
+		bodies = append(bodies, m.Body)
+		return true
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
+	return bodies
 }
 
 func TestRetainedMessagesCanBeReplayed(t *testing.T) {
@@ -276,5 +271,50 @@ func TestJournalWithRetainedMessagesIsNotIdle(t *testing.T) {
 	topic.Retain(Retention{})
 	if !copied.Idle() {
 		t.Error("a journal without messages is not idle")
+	}
+}
+
+func TestRetentionStopsAtUnfinishedMessages(t *testing.T) {
+	for name, r := range map[string]Retention{"by age": {Age: time.Minute}, "by bytes": {Bytes: 1}} {
+		t.Run(name, func(t *testing.T) {
+			j := open(t, t.TempDir(), Options{memoryBytes: 1})
+			topic := j.Topic("orders")
+			topic.SetOpen(true)
+			topic.Retain(r)
+			c := subscribe(t, topic, "billing")
+			publishOld(t, topic, 90*time.Minute, numbered(0, 4)...)
+			reclaimNow(t, j)
+			publishOld(t, topic, time.Hour, numbered(4, 10)...)
+			c.take(t, 6)
+			c.finish("message 0", "message 2", "message 3", "message 5")
+			expireNow(t, j)
+
+			want := append([]string{"message 1", "message 4"}, numbered(6, 10)...)
+			if got := readHistory(t, topic); !slices.Equal(got, want) {
+				t.Errorf("got history %q, want the unfinished messages %q", got, want)
+			}
+			if n := topic.Count(1); n != 4 || topic.Retained() != 0 {
+				t.Errorf("a new channel would get %d messages and %d are retained, want 4 and 0", n, topic.Retained())
+			}
+			for _, point := range []string{"start", "2h"} {
+				if got := rewind(t, c, point, 4); !slices.Equal(got, numbered(6, 10)) {
+					t.Errorf("from %s got %q, want messages 6 to 9", point, got)
+				}
+			}
+		})
+	}
+}
+
+func TestStoredRetentionMarkCannotSkipUnreadMessages(t *testing.T) {
+	j := open(t, t.TempDir(), Options{})
+	topic := j.Topic("orders")
+	topic.SetOpen(true)
+	c := subscribe(t, topic, "billing")
+	publish(t, topic, numbered(0, 5)...)
+	topic.mu.Lock()
+	topic.retains, topic.firstRetained = true, 6 // as an earlier release wrote it
+	topic.mu.Unlock()
+	if got := rewind(t, c, "start", 5); !slices.Equal(got, numbered(0, 5)) {
+		t.Errorf("got %q, want all five", got)
 	}
 }

@@ -235,30 +235,22 @@ func (s stream) read(r *Reading) (p Page, err error) {
 			return p, err
 		}
 	}
-	for size := 0; ; {
-		first, batch, err := s.Topic.History(next)
-		next = first
-		if p.Next = next; err != nil || len(batch) == 0 {
-			return p, err
+	size := 0
+	p.Next, err = s.History(next, func(number uint64, m *message.Message) bool {
+		switch {
+		case !r.Until.End && m.Timestamp > r.Until.Time+int64(Disorder):
+			return false
+		case !r.Until.End && m.Timestamp >= r.Until.Time || r.From.ID == 0 && m.Timestamp < r.From.Time:
+			return true
+		case len(p.Messages) == r.Most || size > pageBytes:
+			p.More = true
+			return false
 		}
-		for i := range batch {
-			m := &batch[i]
-			p.Next = next + uint64(i)
-			if !r.Until.End && m.Timestamp > r.Until.Time+int64(Disorder) {
-				return p, nil
-			}
-			if !r.Until.End && m.Timestamp >= r.Until.Time || r.From.ID == 0 && m.Timestamp < r.From.Time {
-				continue
-			}
-			if len(p.Messages) == r.Most || size > pageBytes {
-				p.More = true
-				return p, nil
-			}
-			p.Messages, p.Numbers = append(p.Messages, *m), append(p.Numbers, p.Next)
-			size += len(m.Body)
-		}
-		next += uint64(len(batch))
-	}
+		p.Messages, p.Numbers = append(p.Messages, *m), append(p.Numbers, number)
+		size += len(m.Body)
+		return true
+	})
+	return p, err
 }
 
 // OnlyHere reports whether a journal name is that of a local journal, of which each node has its own.
