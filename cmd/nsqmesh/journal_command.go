@@ -43,8 +43,7 @@ usage: nsqmesh journal status                   copies of replicated topics
 Without --data-path, status asks the nodes of a mesh, and fails (exit status 1)
 if a copy is missing or a journal has no majority.
 
-With --data-path, a log whose end a crash left incomplete is repaired, as at a
-start of the node. No command removes a message.
+With --data-path, status, verify and export change no file.
 
 recover without a JOURNAL lists the journals of which the node has a copy. With
 one, the node delivers that journal's messages after its next start. Use it only

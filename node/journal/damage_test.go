@@ -2,6 +2,10 @@ package journal
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -425,5 +429,146 @@ func TestLargeCursorIsWrittenInParts(t *testing.T) {
 	j = open(t, dir, o)
 	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 400); !slices.Equal(got, append(numbered(0, 300), numbered(900, 1000)...)) {
 		t.Errorf("got %d messages, want messages 0 to 299 and 900 to 999", len(got))
+	}
+}
+
+// withTwoSnapshots returns the directory of a closed journal with a backlog of 300 messages: a third before each snapshot, and a third after.
+func withTwoSnapshots(t *testing.T) (dir, newest string) {
+	t.Helper()
+	dir = t.TempDir()
+	j := open(t, dir, Options{memoryBytes: 1 << 10, logBytes: 1 << 30, segmentBytes: 4 << 10})
+	topic := j.Topic("orders")
+	topic.SetOpen(true)
+	subscribe(t, topic, "billing")
+	for i := range 30 {
+		publish(t, topic, numbered(i*10, i*10+10)...)
+		if i == 9 || i == 19 {
+			betweenEntries(t, j, func() {
+				j.startSnapshot()
+				j.snapshotSaved(<-j.saved)
+			})
+		}
+	}
+	list, err := j.store.(localStore).Snapshots()
+	if err := errors.Join(err, j.Close()); err != nil || len(list) != 2 {
+		t.Fatalf("got %d snapshots and %v, want 2", len(list), err)
+	}
+	names, _ := filepath.Glob(filepath.Join(dir, "snapshots", fmt.Sprintf("1-%d-*", list[0].Index)))
+	return dir, names[0]
+}
+
+func TestOneWrongBitInASnapshotLosesNothing(t *testing.T) {
+	for name, at := range map[string]struct{ file, after string }{
+		"messages": {"state.bin", "orders"},
+		"syntax":   {"meta.json", ""},
+		"id":       {"meta.json", `"ID":"1-`},
+		"index":    {"meta.json", `"Index":`},
+		"term":     {"meta.json", `"Term":`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, newest := withTwoSnapshots(t)
+			path := filepath.Join(newest, at.file)
+			b, err := os.ReadFile(path)
+			if err != nil || !bytes.Contains(b, []byte(at.after)) {
+				t.Fatalf("no %s in %s: %v", at.after, path, err)
+			}
+			b[bytes.Index(b, []byte(at.after))+len(at.after)] ^= 2
+			if err := os.WriteFile(path, b, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			for start := range 3 {
+				j := open(t, dir, Options{memoryBytes: 1, logBytes: 1, segmentBytes: 4 << 10}) // a snapshot is due from the first entry on
+				if got := subscribe(t, j.Topic("orders"), "billing").take(t, 300); !slices.Equal(got, numbered(0, 300)) {
+					t.Fatalf("start %d: got %q, want messages 0 to 299", start, got)
+				}
+				if n := j.damaged.Load(); (n == 1) != (start == 0) {
+					t.Errorf("start %d: %d damaged parts, want one at the first start only", start, n)
+				}
+				reclaimNow(t, j)
+				if err := j.Close(); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
+// describeFiles returns name, time of the last change and content of everything in a directory.
+func describeFiles(t *testing.T, dir string) (all []string) {
+	t.Helper()
+	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+		if err == nil {
+			content, _ := os.ReadFile(path) // none for a directory
+			all = append(all, fmt.Sprintf("%s %v %x", path, info.ModTime(), sha256.Sum256(content)))
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+func TestInspectChangesNoFile(t *testing.T) {
+	dir, newest := withTwoSnapshots(t)
+	for _, damaged := range []int64{0, 1} {
+		before, messages := describeFiles(t, dir), 0
+		err := Inspect(dir, slog.New(slog.DiscardHandler), func(j *Journal) error {
+			if n := j.Stats().Damaged; n != damaged {
+				t.Errorf("%d damaged parts, want %d", n, damaged)
+			}
+			return j.Topic("orders").Read(func(Stored) error { messages++; return nil })
+		})
+		if err != nil || messages != 300 {
+			t.Errorf("read %d messages, want 300: %v", messages, err)
+		}
+		if after := describeFiles(t, dir); !slices.Equal(after, before) {
+			t.Errorf("the files were\n%s\nand are\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
+		}
+		if err := os.Truncate(filepath.Join(newest, "state.bin"), 20); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestFailedReadIsNotDamage(t *testing.T) {
+	j := open(t, t.TempDir(), Options{memoryBytes: 1})
+	topic := j.Topic("orders")
+	topic.SetOpen(true)
+	c := subscribe(t, topic, "billing")
+	publish(t, topic, numbered(0, 5)...)
+	reclaimNow(t, j)
+	path := j.dataPath(1)
+	if err := errors.Join(os.Rename(path, path+".away"), os.Mkdir(path, 0o700)); err != nil { // it can be opened, but not read
+		t.Fatal(err)
+	}
+	if got, err := c.cursor.Take(5); err == nil {
+		t.Fatalf("got %d messages and no error from a file that cannot be read", len(got))
+	}
+	if err := errors.Join(os.Remove(path), os.Rename(path+".away", path)); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.take(t, 5); !slices.Equal(got, numbered(0, 5)) || j.damaged.Load() != 0 {
+		t.Errorf("got %q and %d damaged parts, want all five and none", got, j.damaged.Load())
+	}
+}
+
+func TestLargestBatchIsReadBackAndALargerOneRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 120 MB")
+	}
+	dir := t.TempDir()
+	j := open(t, dir, Options{})
+	body := strings.Repeat("x", MaxBatch/2-64)
+	if err := j.Topic("orders").Publish(batch(body, body, body[:128])); !errors.Is(err, ErrTooLarge) {
+		t.Errorf("got %v, want ErrTooLarge", err)
+	}
+	publish(t, j.Topic("orders"), body, body)
+	if err := j.Close(); err != nil {
+		t.Fatal(err)
+	}
+	j = open(t, dir, Options{})
+	if n := j.Topic("orders").Waiting(); n != 2 || j.damaged.Load() != 0 {
+		t.Errorf("got %d messages and %d damaged parts after a restart, want 2 and none", n, j.damaged.Load())
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -79,7 +80,10 @@ func (c *chunk) read() ([]byte, error) {
 	defer f.Close()
 	b := make([]byte, c.length)
 	if n, err := f.ReadAt(b, c.offset); n < len(b) {
-		return nil, fmt.Errorf("read %d bytes at %d: %w", len(b), c.offset, errors.Join(err, errDamaged))
+		if errors.Is(err, io.EOF) { // any other error may pass, and says nothing about the file
+			err = errDamaged
+		}
+		return nil, fmt.Errorf("read %d bytes at %d: %w", len(b), c.offset, err)
 	}
 	if len(b) < chunkHead || int(binary.LittleEndian.Uint32(b)) != len(b)-chunkHead ||
 		crc32.Checksum(b[chunkHead:], castagnoli) != binary.LittleEndian.Uint32(b[4:]) {

@@ -1,10 +1,31 @@
 package journal
 
 import (
+	"fmt"
+	"log/slog"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
+
+// Inspect calls use with the journal in a directory, and changes no file. use may only read.
+func Inspect(dir string, log *slog.Logger, use func(*Journal) error) error {
+	files, err := wal.Open(dir, wal.Options{ReadOnly: true, Log: log})
+	if err != nil {
+		return fmt.Errorf("open journal: %w", err)
+	}
+	defer func() { _ = files.Close() }() // nothing was written
+	j := emptyJournal(Options{Dir: dir, Log: log})
+	j.readOnly = true
+	if err := j.restore(files); err != nil {
+		return fmt.Errorf("read journal %s: %w", dir, err)
+	}
+	for _, t := range j.allTopics() {
+		t.free()
+	}
+	return use(j)
+}
 
 // Stored is a message that is not finished.
 type Stored struct {

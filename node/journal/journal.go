@@ -41,6 +41,12 @@ var ErrClosed = errors.New("journal is closed")
 // ErrFull is returned for a publish when the disk has little room left. Messages can still be finished, which frees some.
 var ErrFull = errors.New("disk is nearly full")
 
+// ErrTooLarge is returned for a publish of more than MaxBatch.
+var ErrTooLarge = errors.New("too large for a durable topic")
+
+// MaxBatch limits the encoded size of one publish, which shares an entry of the log with other publishes and changes.
+const MaxBatch = 60 << 20
+
 const (
 	entryBytes    = 1 << 20                // an entry of this size accepts no more publishes
 	flushDelay    = 20 * time.Millisecond  // until changes of cursors are written without a publish
@@ -96,6 +102,7 @@ func (o localStore) Save() error {
 type Journal struct {
 	o        Options
 	store    store
+	readOnly bool                  // opened by Inspect
 	damaged  atomic.Int64          // entries and chunks that could not be read
 	failures atomic.Int64          // writes that failed
 	failure  atomic.Pointer[error] // of the last write; nil if it succeeded
@@ -178,8 +185,12 @@ func Open(o Options) (*Journal, error) {
 	return j, nil
 }
 
-// newJournal returns an empty journal without a store.
+// newJournal creates the directory of a journal, and returns an empty journal without a store.
 func newJournal(o Options) (*Journal, error) {
+	return emptyJournal(o), os.MkdirAll(filepath.Join(o.Dir, "data"), 0o700)
+}
+
+func emptyJournal(o Options) *Journal {
 	o.memoryBytes = cmp.Or(o.memoryBytes, int64(files.Scale(o.Dir, memoryBytes)))
 	o.logBytes = cmp.Or(o.logBytes, int64(files.Scale(o.Dir, logBytes)))
 	o.segmentBytes = cmp.Or(o.segmentBytes, files.Scale(o.Dir, segmentSize))
@@ -189,7 +200,7 @@ func newJournal(o Options) (*Journal, error) {
 		wake: make(chan struct{}, 1), flushSoon: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	j.hasRoom = sync.NewCond(&j.mu)
-	return j, os.MkdirAll(filepath.Join(o.Dir, "data"), 0o700)
+	return j
 }
 
 // Topics returns the names of all topics that have messages or channels here.
@@ -443,9 +454,8 @@ func (s *scratch) empty(size int) []byte {
 	return *s
 }
 
-// reclaim frees messages that are no longer needed, moves messages from memory to disk if there are too many, and starts a snapshot if the
-// log is long or the data files have much unused space.
-func (j *Journal) reclaim() {
+// reclaimMemory frees messages that are no longer needed, and moves messages from memory to disk if there are too many.
+func (j *Journal) reclaimMemory() {
 	for t := range j.toFree {
 		if begin := time.Now(); !begin.Before(t.nextFree) {
 			t.free()
@@ -458,6 +468,11 @@ func (j *Journal) reclaim() {
 			j.o.Log.Error("failed to move messages of the journal from memory to disk", "err", err)
 		}
 	}
+}
+
+// reclaim frees memory, and starts a snapshot if the log is long or the data files have much unused space.
+func (j *Journal) reclaim() {
+	j.reclaimMemory()
 	limit := j.o.logBytes
 	used, unused := j.usage()
 	tolerated := max(limit, used/4)     // so that a large backlog is not copied again and again

@@ -70,14 +70,31 @@ func appendMessages(b []byte, batch []message.Message) []byte {
 	var last message.Message
 	for i := range batch {
 		m := &batch[i]
-		b = binary.AppendVarint(b, int64(m.ID-last.ID))
-		b = binary.AppendVarint(b, m.Timestamp-last.Timestamp)
-		b = binary.AppendVarint(b, m.Due)
-		b = binary.AppendUvarint(b, uint64(m.Attempts))
-		b = message.AppendText(b, m.Body)
+		b = append(appendMessageHead(b, m, &last), m.Body...)
 		last = *m
 	}
 	return b
+}
+
+// appendMessageHead appends all of a message that comes before its body.
+func appendMessageHead(b []byte, m, last *message.Message) []byte {
+	b = binary.AppendVarint(b, int64(m.ID-last.ID))
+	b = binary.AppendVarint(b, m.Timestamp-last.Timestamp)
+	b = binary.AppendVarint(b, m.Due)
+	b = binary.AppendUvarint(b, uint64(m.Attempts))
+	return binary.AppendUvarint(b, uint64(len(m.Body)))
+}
+
+// encodedSize returns how many bytes appendMessages appends for the messages of a batch.
+func encodedSize(batch []message.Message) (size int) {
+	var head []byte
+	last := &message.Message{}
+	for i := range batch {
+		head = appendMessageHead(head[:0], &batch[i], last)
+		last = &batch[i]
+		size += len(head) + len(last.Body)
+	}
+	return size
 }
 
 // reader extends message.Reader with the types that only journals use.

@@ -18,7 +18,7 @@ import (
 )
 
 // restore reads the last snapshot and the log after it. If that snapshot is damaged, it begins with the one before it, or with the whole
-// log.
+// log. It saves no snapshot: that would remove the files that it is reading.
 func (j *Journal) restore(log *wal.Log) error {
 	first, last, err := log.Range()
 	if err != nil {
@@ -26,10 +26,10 @@ func (j *Journal) restore(log *wal.Log) error {
 	}
 	list, err := log.Snapshots()
 	if err != nil {
-		return fmt.Errorf("list snapshots: %w", err)
+		return err
 	}
 	var failed error
-	for i, s := range append(list, &wal.Snapshot{}) {
+	for i, s := range append(list, wal.Snapshot{}) {
 		if first > s.Index+1 {
 			break
 		}
@@ -43,19 +43,24 @@ func (j *Journal) restore(log *wal.Log) error {
 			failed = errors.Join(failed, err)
 			continue
 		}
+		if j.readOnly {
+			return j.replayLog(log, s.Index, last)
+		}
+		for _, damaged := range list[:i] { // first, because the replay overwrites data files that they refer to
+			if err := log.RemoveSnapshot(damaged); err != nil {
+				return err
+			}
+		}
 		if err := j.replayLog(log, s.Index, last); err != nil {
 			return err
 		}
-		for _, damaged := range list[:i] {
-			err = errors.Join(err, log.RemoveSnapshot(damaged))
-		}
-		return errors.Join(err, j.removeStrays())
+		return errors.Join(j.padLog(log, last), j.removeStrays())
 	}
 	return errors.Join(fmt.Errorf("no snapshot can be read, and the log begins only with entry %d: restore this directory from a copy, "+
 		"or move it away to start without its messages", first), failed)
 }
 
-func (j *Journal) restoreSnapshot(log *wal.Log, s *wal.Snapshot) error {
+func (j *Journal) restoreSnapshot(log *wal.Log, s wal.Snapshot) error {
 	j.reset()
 	if s.Index == 0 {
 		return nil
@@ -77,25 +82,28 @@ func (j *Journal) reset() {
 }
 
 // replayLog applies the entries after a snapshot.
-func (j *Journal) replayLog(log *wal.Log, from, last uint64) (err error) {
+func (j *Journal) replayLog(log *wal.Log, from, last uint64) error {
 	for j.index = from; j.index < last; {
 		if err := j.replayEntry(log, j.index+1); err != nil {
 			return fmt.Errorf("entry %d: %w", j.index+1, err)
 		}
 		j.index++
 		if j.memory > j.o.memoryBytes {
-			j.reclaim()
-		}
-	}
-	for last < j.index { // the log ends before the snapshot: pad it, or a later start would take new entries for old ones
-		if last, err = log.Append([]byte{entryFormat}); err != nil {
-			return err
+			j.reclaimMemory()
 		}
 	}
 	for _, t := range j.topics {
 		t.finishRestore()
 	}
 	return nil
+}
+
+// padLog fills up a log that ends before the snapshot, or a later start would take new entries for old ones.
+func (j *Journal) padLog(log *wal.Log, last uint64) (err error) {
+	for last < j.index && err == nil {
+		last, err = log.Append([]byte{entryFormat})
+	}
+	return err
 }
 
 func (j *Journal) replayEntry(log *wal.Log, index uint64) error {

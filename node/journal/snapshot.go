@@ -26,6 +26,9 @@ const (
 // overflow writes the oldest messages in memory to data files, those of the largest topics first. It frees only a little more than
 // needed, because publishers wait for it.
 func (j *Journal) overflow() error {
+	if j.readOnly { // it holds no more than a snapshot and the log after it
+		return nil
+	}
 	topics := j.allTopics()
 	slices.SortFunc(topics, func(a, b *Topic) int { return cmp.Compare(b.memory, a.memory) })
 	enough := j.o.memoryBytes - min(j.o.memoryBytes/4, diskChunk+overflowPerTopic*int64(len(topics)))

@@ -3,6 +3,7 @@ package journal
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sort"
@@ -78,6 +79,9 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 	if room := t.journal.o.Room; room != nil && !room() {
 		return ErrFull
 	}
+	if err := checkSize(batch); err != nil {
+		return err
+	}
 	return t.journal.submit(func(e *entry) {
 		e.published = appendRecord(e.published, kindPublish, func(b []byte) []byte { return appendMessages(message.AppendText(b, t.name), batch) })
 		e.batches = append(e.batches, published{t, batch})
@@ -87,6 +91,17 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 			}
 		}
 	})
+}
+
+// checkSize refuses a batch that the log could not read back.
+func checkSize(batch []message.Message) error {
+	if sizeOf(batch) <= MaxBatch { // a message takes more room in memory than in the log
+		return nil
+	}
+	if size := encodedSize(batch); size > MaxBatch {
+		return fmt.Errorf("%w: the batch has %d bytes, and one publish may have %d", ErrTooLarge, size, MaxBatch)
+	}
+	return nil
 }
 
 // logChange records a topic change that has already taken effect, with the next entry that succeeds. It returns the error of the first
@@ -252,7 +267,7 @@ func (t *Topic) drop(last uint64) {
 	}
 }
 
-// Oldest returns up to n messages that wait in the topic, and a function that removes them. The topic is not open.
+// Oldest returns up to n messages that wait in the topic, with a bounded size, and a function that removes them. The topic is not open.
 func (t *Topic) Oldest(n int) (batch []message.Message, remove func() error, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -260,7 +275,7 @@ func (t *Topic) Oldest(n int) (batch []message.Message, remove func() error, err
 	if err != nil || len(batch) == 0 {
 		return nil, nil, err
 	}
-	batch = slices.Clone(batch[:min(n, len(batch))])
+	batch = slices.Clone(message.Front(batch, n, readBytes))
 	last := first + uint64(len(batch)) - 1
 	return batch, func() error { return t.dropWaiting(last) }, nil
 }

@@ -67,6 +67,17 @@ func IDs(batch []Message) []ID {
 	return ids
 }
 
+// Front returns the beginning of a batch: up to n messages with up to maxBytes of bodies, or the first message if that alone is larger.
+func Front(batch []Message, n, maxBytes int) []Message {
+	batch = batch[:min(n, len(batch))]
+	for i := range batch {
+		if maxBytes -= len(batch[i].Body); maxBytes < 0 && i > 0 {
+			return batch[:i]
+		}
+	}
+	return batch
+}
+
 // storedID parses an id. A malformed one is replaced by a hash of its bytes: a changed id is better than a lost message.
 func storedID(b []byte) ID {
 	if id, ok := ParseID(b); ok {

@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -225,20 +226,19 @@ func (b *Broker) JournalStats() map[string]journal.Stats {
 	return all
 }
 
-// InspectJournals calls use with each journal of a stopped node, and its durability.
-func InspectJournals(dataPath string, log *slog.Logger, use func(durability string, j *journal.Journal) error) (failed error) {
+// InspectJournals calls use with each journal of a stopped node, and its durability. It changes no file.
+func InspectJournals(dataPath string, log *slog.Logger, use func(durability string, j *journal.Journal) error) error {
 	lock, err := LockDir(dataPath)
 	if err != nil {
 		return fmt.Errorf("lock %s, which a running node uses: %w", dataPath, err)
 	}
 	defer lock.Close()
-	js := newJournals(dataPath, log, nil)
-	defer func() { failed = errors.Join(failed, js.close()) }()
-	if err := js.load(); err != nil {
-		return err
-	}
-	for _, name := range slices.Sorted(maps.Keys(js.all)) {
-		if err := use(name, js.all[name].Journal); err != nil {
+	for _, name := range []string{diskJournal, fsyncJournal} {
+		dir := filepath.Join(dataPath, "journal", name)
+		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err := journal.Inspect(dir, log, func(j *journal.Journal) error { return use(name, j) }); err != nil {
 			return err
 		}
 	}

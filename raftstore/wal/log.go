@@ -14,18 +14,18 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 )
 
 // ErrDamaged is returned when data on disk differs from what was written.
 var ErrDamaged = errors.New("the log is damaged")
+
+// MaxEntry is the size of the largest entry. raft-wal writes larger ones, but cannot read them.
+const MaxEntry = segment.MaxEntrySize - 1<<10 // the rest is for index, term and checksums
 
 const defaultSegmentSize = 64 << 20
 
@@ -36,6 +36,9 @@ type Options struct {
 	SegmentSize int // bytes of a file; 0 is 64 MB
 	Log         *slog.Logger
 
+	// ReadOnly leaves all files as they are. Nothing may be appended or saved.
+	ReadOnly bool
+
 	Disk types.VFS // for tests: a disk that loses power, without snapshots. Nil is the file system
 
 	trusting bool // skips renewTail, for the test that shows why it is needed
@@ -43,22 +46,14 @@ type Options struct {
 
 // Log is a write-ahead log. Only one goroutine may append; all other methods may run concurrently.
 type Log struct {
-	store     *Store
-	dir       string
-	snapshots *raft.FileSnapshotStore
+	store *Store
+	dir   string
 }
 
 // Open opens the log in dir and creates it if there is none.
 func Open(dir string, o Options) (*Log, error) {
 	s, err := OpenStore(dir, o)
-	if err != nil || o.Disk != nil {
-		return &Log{store: s}, err
-	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, hclog.NewNullLogger())
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open snapshots: %w", err), s.Close())
-	}
-	return &Log{s, dir, snapshots}, nil
+	return &Log{s, dir}, err
 }
 
 // Seal appends the checksum that an entry has in the log. It may use the spare capacity of entry.
@@ -101,49 +96,6 @@ func (l *Log) Read(index uint64) ([]byte, error) {
 func (l *Log) Range() (first, last uint64, err error) {
 	first, err = l.store.FirstIndex()
 	return first, l.store.last.Load(), err
-}
-
-// keptSnapshots is how many snapshots are kept: if the newest is damaged, the previous one and the log after it restore everything.
-const keptSnapshots = 2
-
-// Snapshot describes the state after the entry at its Index.
-type Snapshot = raft.SnapshotMeta
-
-// Save stores a snapshot of the state after the entry at index, which write produces. Once it is complete, only the previous snapshot and
-// the log after that are kept.
-func (l *Log) Save(index uint64, write func(io.Writer) error) error {
-	before, err := l.snapshots.List()
-	if err != nil {
-		return fmt.Errorf("list snapshots: %w", err)
-	}
-	sink, err := l.snapshots.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil) // no members, and no transport to name them
-	if err != nil {
-		return fmt.Errorf("create snapshot: %w", err)
-	}
-	if err := write(sink); err != nil {
-		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
-	}
-	if err := sink.Close(); err != nil {
-		return fmt.Errorf("finish snapshot: %w", err)
-	}
-	if len(before) == 0 {
-		return nil
-	}
-	return l.store.Compact(before[0].Index)
-}
-
-// Snapshots returns the snapshots, the newest first.
-func (l *Log) Snapshots() ([]*Snapshot, error) { return l.snapshots.List() }
-
-// OpenSnapshot reads a snapshot. It fails if the file is damaged.
-func (l *Log) OpenSnapshot(one *Snapshot) (io.ReadCloser, error) {
-	_, state, err := l.snapshots.Open(one.ID)
-	return state, err
-}
-
-// RemoveSnapshot removes a damaged snapshot, so that it does not count as one.
-func (l *Log) RemoveSnapshot(one *Snapshot) error {
-	return os.RemoveAll(filepath.Join(l.dir, "snapshots", one.ID))
 }
 
 // Close closes the files. Entries that Lazy has not synced yet are synced.

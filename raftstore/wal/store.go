@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftwal "github.com/hashicorp/raft-wal"
+	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
@@ -47,7 +48,9 @@ func OpenStore(dir string, o Options) (*Store, error) {
 	}
 	s := &Store{dir: filepath.Join(dir, "log"), o: o, disk: o.Disk}
 	flush := func() error { return nil }
-	if o.Disk == nil {
+	if o.ReadOnly {
+		s.disk = readOnlyFiles{walfs.New()}
+	} else if o.Disk == nil {
 		if err := os.MkdirAll(s.dir, 0o700); err != nil {
 			return nil, err
 		}
@@ -77,7 +80,7 @@ func (sharedMeta) Close() error { return nil }
 // open opens the files, without the entries after last. The previously open files stay readable until it succeeds.
 func (s *Store) open(last uint64) error {
 	filer := segment.NewFiler(s.dir, s.disk)
-	if !s.o.trusting {
+	if !s.o.trusting && !s.o.ReadOnly {
 		if err := renewTail(s.meta, filer, last); err != nil {
 			return err
 		}
@@ -134,6 +137,9 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	sealed := make([]*raft.Log, len(logs))
 	for i, l := range logs {
+		if len(l.Data) > MaxEntry {
+			return fmt.Errorf("entry of %d bytes: %w", len(l.Data), segment.ErrTooBig)
+		}
 		one := *l
 		one.Extensions = binary.LittleEndian.AppendUint32(nil, checksum(l))
 		sealed[i] = &one
