@@ -49,7 +49,7 @@ linters:
           files: ["!**/node/spool/*.go"]
           deny: [{pkg: github.com/nsqio/go-diskqueue, desc: only node/spool knows the files of disk queues}]
         prometheus:
-          files: ["!**/cmd/metrics/*.go"]
+          files: ["!**/cmd/metrics/*.go", "!**/cmd/metrics/process/*.go"]
           deny: [{pkg: github.com/prometheus, desc: only cmd/metrics speaks to Prometheus}]
         httprouter:
           files: ["!**/httpapi/*.go"]

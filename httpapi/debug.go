@@ -2,25 +2,39 @@ package httpapi
 
 import (
 	"net/http"
-	"net/http/pprof"
+	"net/url"
 	"runtime"
 	"runtime/debug"
 	"strconv"
+	"strings"
 )
 
-// maxSymbolBody limits request bodies of the debug endpoints.
-const maxSymbolBody = 1 << 20
+const (
+	pprofPath     = "/debug/pprof/"
+	maxSymbolBody = 1 << 20 // limits request bodies of the debug endpoints
+)
 
 // addPprof adds Go's profiles. The two daemons of stock NSQ have their index at different paths.
 func addPprof(r *router, index string) {
-	r.HandlerFunc("GET", index, pprof.Index)
-	r.HandlerFunc("GET", "/debug/pprof/cmdline", pprof.Cmdline)
-	r.HandlerFunc("GET", "/debug/pprof/profile", pprof.Profile)
-	r.HandlerFunc("GET", "/debug/pprof/symbol", pprof.Symbol)
-	r.Handler("POST", "/debug/pprof/symbol", http.MaxBytesHandler(http.HandlerFunc(pprof.Symbol), maxSymbolBody))
-	for _, profile := range []string{"heap", "goroutine", "block", "threadcreate"} {
-		r.Handler("GET", "/debug/pprof/"+profile, pprof.Handler(profile))
+	r.HandlerFunc("GET", index, servePprof)
+	r.Handler("POST", pprofPath+"symbol", http.MaxBytesHandler(http.HandlerFunc(servePprof), maxSymbolBody))
+	for _, name := range []string{"cmdline", "profile", "symbol", "heap", "goroutine", "block", "threadcreate"} {
+		r.HandlerFunc("GET", pprofPath+name, servePprof)
 	}
+}
+
+// servePprof serves a profile if the program imports net/http/pprof. That import changes http.DefaultServeMux, so it is left to the
+// program: a node may be embedded in one that must not show its profiles.
+func servePprof(w http.ResponseWriter, req *http.Request) {
+	route := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: req.URL.Path}} // as net/http/pprof registers it
+	if route.URL.Path+"/" == pprofPath {
+		route.URL.Path = pprofPath
+	}
+	if h, pattern := http.DefaultServeMux.Handler(route); strings.Contains(pattern, pprofPath) {
+		h.ServeHTTP(w, req)
+		return
+	}
+	writeError(w, errNotFound)
 }
 
 // setBlockRate sets the rate of the block profile. It also accepts the rate in a form body, as some tools send it.

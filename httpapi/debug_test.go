@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http/httptest"
+	_ "net/http/pprof"
 	"runtime"
 	"strings"
 	"testing"

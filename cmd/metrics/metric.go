@@ -1,20 +1,30 @@
 package metrics
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"io"
+	"maps"
+	"slices"
+	"strings"
 
-// metric describes one metric.
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
+)
+
+// metric is one metric with the series of a scrape.
 type metric struct {
 	name, help string
 	labels     []string
-	kind       prometheus.ValueType
-	desc       *prometheus.Desc
+	kind       dto.MetricType
+	series     []*dto.Metric
 }
 
-// scrape sends the metrics of one request to Prometheus.
+// scrape gathers the metrics of one request.
 type scrape struct {
-	out     chan<- prometheus.Metric
-	metrics map[string]*metric // sent so far, by name
+	metrics map[string]*metric // by name
+	order   []*metric          // as first sent
 }
+
+func newScrape() *scrape { return &scrape{metrics: map[string]*metric{}} }
 
 type number interface {
 	~int | ~int64 | ~uint64 | ~float64
@@ -22,25 +32,42 @@ type number interface {
 
 // gauge sends a gauge. labels are name, value pairs; a metric must always have the same label names.
 func gauge[T number](s *scrape, name, help string, value T, labels ...string) {
-	s.send(prometheus.GaugeValue, name, help, float64(value), labels)
+	s.send(dto.MetricType_GAUGE, name, help, labels).Gauge = &dto.Gauge{Value: new(float64(value))}
 }
 
 // counter sends a counter. labels are as for gauge.
 func counter[T number](s *scrape, name, help string, value T, labels ...string) {
-	s.send(prometheus.CounterValue, name, help, float64(value), labels)
+	s.send(dto.MetricType_COUNTER, name, help, labels).Counter = &dto.Counter{Value: new(float64(value))}
 }
 
-func (s *scrape) send(kind prometheus.ValueType, name, help string, value float64, labels []string) {
-	var names, values []string
-	for i := 0; i < len(labels); i += 2 {
-		names, values = append(names, labels[i]), append(values, labels[i+1])
-	}
+// send adds a series that has no value yet. Prometheus requires labels in UTF-8, and a zone may be any bytes.
+func (s *scrape) send(kind dto.MetricType, name, help string, labels []string) *dto.Metric {
 	m := s.metrics[name]
 	if m == nil {
-		m = &metric{"nsqmesh_" + name, help, names, kind, prometheus.NewDesc("nsqmesh_"+name, help, names, nil)}
-		s.metrics[name] = m
+		m = &metric{name: "nsqmesh_" + name, help: help, kind: kind}
+		for pair := range slices.Chunk(labels, 2) {
+			m.labels = append(m.labels, pair[0])
+		}
+		s.metrics[name], s.order = m, append(s.order, m)
 	}
-	s.out <- prometheus.MustNewConstMetric(m.desc, kind, value, values...)
+	series := new(dto.Metric)
+	for pair := range slices.Chunk(labels, 2) {
+		series.Label = append(series.Label, &dto.LabelPair{Name: &pair[0], Value: new(strings.ToValidUTF8(pair[1], "?"))})
+	}
+	slices.SortFunc(series.Label, func(a, b *dto.LabelPair) int { return strings.Compare(*a.Name, *b.Name) })
+	m.series = append(m.series, series)
+	return series
+}
+
+// write writes the metrics in Prometheus's text format, sorted by name.
+func (s *scrape) write(w io.Writer) error {
+	for _, name := range slices.Sorted(maps.Keys(s.metrics)) {
+		m := s.metrics[name]
+		if _, err := expfmt.MetricFamilyToText(w, &dto.MetricFamily{Name: &m.name, Help: &m.help, Type: &m.kind, Metric: m.series}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func oneIf(b bool) int {

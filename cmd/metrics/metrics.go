@@ -6,12 +6,13 @@
 package metrics
 
 import (
+	"compress/gzip"
+	"io"
 	"log/slog"
 	"net/http"
+	"strings"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/prometheus/common/expfmt"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -30,6 +31,8 @@ type Source struct {
 	Mesh     func() Mesh             // nil for a node without a mesh
 	Raft     func() raftstore.Status // nil for a node without a mesh
 	Registry func() Registry         // this node's copy of the registry
+
+	Process func(io.Writer) error // writes the metrics of the process; may be nil
 
 	Build Build
 	Log   *slog.Logger
@@ -62,25 +65,39 @@ type Registry struct {
 	Garbage, Foreign   uint64
 }
 
-// Handler serves the metrics in Prometheus format.
+// Handler serves the metrics in Prometheus's text format.
 func Handler(s Source) http.Handler {
-	r := prometheus.NewRegistry()
-	r.MustRegister(&collector{s}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return promhttp.HandlerFor(r, promhttp.HandlerOpts{
-		ErrorLog:            slog.NewLogLogger(s.Log.Handler(), slog.LevelWarn),
-		MaxRequestsInFlight: maxScrapes,
+	scrapes := make(chan struct{}, maxScrapes)
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		select {
+		case scrapes <- struct{}{}:
+			defer func() { <-scrapes }()
+		default:
+			http.Error(w, "too many scrapes at the same time, try again later", http.StatusServiceUnavailable)
+			return
+		}
+		w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))
+		out := io.Writer(w)
+		if strings.Contains(req.Header.Get("Accept-Encoding"), "gzip") {
+			w.Header().Set("Content-Encoding", "gzip")
+			packed := gzip.NewWriter(w)
+			defer func() { _ = packed.Close() }()
+			out = packed
+		}
+		if err := s.write(out); err != nil {
+			s.Log.Warn("failed to write metrics", "err", err)
+		}
 	})
 }
 
-// collector builds all metrics from scratch on each scrape.
-type collector struct{ source Source }
-
-// Describe sends nothing, which makes the collector unchecked: the set of metrics depends on the node's state.
-func (c *collector) Describe(chan<- *prometheus.Desc) {}
-
-// Collect reads and sends the current values.
-func (c *collector) Collect(out chan<- prometheus.Metric) {
-	now, s := &scrape{out, map[string]*metric{}}, c.source
+// write reads the current values and writes them.
+func (s *Source) write(w io.Writer) error {
+	if s.Process != nil {
+		if err := s.Process(w); err != nil {
+			return err
+		}
+	}
+	now := newScrape()
 	now.build(s.Build)
 	node := s.Node()
 	now.node(node)
@@ -97,4 +114,5 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 	now.queues(s.Queues(), s.MaxQueues, s.ExcludeEphemeral)
+	return now.write(w)
 }

@@ -4,17 +4,17 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http/httptest"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
+	"github.com/nsqmesh/nsqmesh/cmd/metrics/process"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -142,7 +142,7 @@ func TestMetrics(t *testing.T) {
 			[]string{"nsqmesh_mesh_links 2"}, []string{"nsqmesh_raft"}},
 		"the registry": {nil, []string{"nsqmesh_registry_documents 3", "nsqmesh_registry_entries 12",
 			`nsqmesh_registry_rejected_total{reason="garbage"} 1`}, nil},
-		"Go and the process": {nil, []string{"go_goroutines ", "go_memstats_heap_alloc_bytes ", "go_info{"}, nil},
+		"Go and the process": {func(s *Source) { s.Process = process.WriteMetrics }, []string{"go_goroutines ", "go_memstats_heap_alloc_bytes ", "go_info{"}, nil},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestMetrics(t *testing.T) {
 
 // TestNames runs Prometheus's linter for names, units and help texts.
 func TestNames(t *testing.T) {
-	problems, err := testutil.CollectAndLint(&collector{busy()})
+	problems, err := promlint.New(strings.NewReader(pageOf(t, busy()))).Lint()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -209,6 +209,19 @@ func TestManyTopics(t *testing.T) {
 	}
 }
 
+func TestScrapesAreCompressedOnRequest(t *testing.T) {
+	s := httptest.NewServer(Handler(busy()))
+	defer s.Close()
+	resp, err := s.Client().Get(s.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if page, err := io.ReadAll(resp.Body); err != nil || !resp.Uncompressed || !bytes.Contains(page, []byte("nsqmesh_topics 2")) {
+		t.Errorf("compressed: %v, error: %v, page: %.100s", resp.Uncompressed, err, page)
+	}
+}
+
 // sections are the metrics in the order of docs/metrics.md.
 var sections = []struct {
 	title string
@@ -228,19 +241,10 @@ var sections = []struct {
 }
 
 // metricsOf returns the metrics of a section, in the order in which they are sent.
-func metricsOf(send func(*scrape, Source)) (all []*metric) {
-	out := make(chan prometheus.Metric, 100)
-	now := &scrape{out, map[string]*metric{}}
+func metricsOf(send func(*scrape, Source)) []*metric {
+	now := newScrape()
 	send(now, busy())
-	close(out)
-	for sent := range out {
-		for _, m := range now.metrics {
-			if m.desc == sent.Desc() && !slices.Contains(all, m) {
-				all = append(all, m)
-			}
-		}
-	}
-	return all
+	return now.order
 }
 
 func allMetrics() (all []*metric) {
@@ -261,10 +265,7 @@ func TestDocs(t *testing.T) {
 	for _, c := range sections {
 		fmt.Fprintf(b, "\n## %s\n\n| metric | kind | labels | meaning |\n|---|---|---|---|\n", c.title)
 		for _, m := range metricsOf(c.send) {
-			kind := "gauge"
-			if m.kind == prometheus.CounterValue {
-				kind = "counter"
-			}
+			kind := strings.ToLower(m.kind.String())
 			fmt.Fprintf(b, "| `%s` | %s | %s | %s |\n", m.name, kind, strings.Join(m.labels, ", "), m.help)
 		}
 	}

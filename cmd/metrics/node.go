@@ -4,7 +4,6 @@ import (
 	"maps"
 	"runtime"
 	"slices"
-	"strings"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
@@ -14,11 +13,8 @@ func (s *scrape) build(b Build) {
 	gauge(s, "build_info", "Always 1. The labels name this release and the nsqd version that it is compatible with.", 1,
 		"version", b.Version, "nsqd_version", b.Nsqd, "goversion", runtime.Version())
 	gauge(s, "node_info", "Always 1. The labels identify this node.", 1,
-		"node", b.Name, "cluster", b.Cluster, "zone", validUTF8(b.Zone), "region", validUTF8(b.Region))
+		"node", b.Name, "cluster", b.Cluster, "zone", b.Zone, "region", b.Region)
 }
-
-// validUTF8 makes name valid UTF-8, as Prometheus requires of labels. Zones and regions may be any bytes.
-func validUTF8(name string) string { return strings.ToValidUTF8(name, "?") }
 
 func (s *scrape) node(n Node) {
 	gauge(s, "healthy", "1 if the last disk write succeeded, as /ping reports.", oneIf(n.Healthy))

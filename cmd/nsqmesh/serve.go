@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	_ "net/http/pprof" // the profiles that the HTTP APIs serve
 	"os"
 	"os/signal"
 	"syscall"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/metrics/process"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 )
@@ -36,6 +38,7 @@ func runServe(args []string, std cli.Stdio) int {
 	if _, err := memlimit.Set(); err != nil && !errors.Is(err, memlimit.ErrNoCgroup) {
 		settings.Log.Warn("failed to read the memory limit of the container", "err", err)
 	}
+	settings.TuneGC, settings.ProcessMetrics = true, process.WriteMetrics
 	node := server.New(settings)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan struct{})

@@ -17,7 +17,7 @@ import (
 // cut to a fifth of the live heap, but not below minGarbage. A node at a limit of 80 MB peaked at 115 MB instead of 156 to 181,
 // at the same cost per message.
 //
-// Setting GOGC or GOMEMLIMIT turns this off.
+// It runs only with Options.TuneGC. Setting GOGC or GOMEMLIMIT turns it off.
 type gcTuner struct {
 	overflowing atomic.Int64  // queues that overflow to disk
 	began       chan struct{} // wakes run when the first queue overflows
@@ -83,6 +83,9 @@ func (g *gcTuner) run(ctx context.Context) error {
 // releaseStartupMemory returns the memory used during startup to the OS, once the queues have been announced. Go would keep as much again as is
 // in use.
 func (s *Server) releaseStartupMemory() error {
+	if !s.opts.TuneGC {
+		return nil
+	}
 	s.life.run("memory", func(ctx context.Context) error {
 		select {
 		case <-ctx.Done():

@@ -39,7 +39,9 @@ func (s *Server) openQueues() error {
 		OnOverflow: gc.onOverflow,
 		Log:        s.log,
 	})
-	s.life.run("gc tuner", gc.run)
+	if o.TuneGC {
+		s.life.run("gc tuner", gc.run)
+	}
 	if err := s.broker.Load(); err != nil {
 		return err
 	}

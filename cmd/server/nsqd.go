@@ -116,6 +116,7 @@ func (s *Server) metrics() http.Handler {
 	if raft := s.raft; raft != nil {
 		source.Raft = raft.Status
 	}
+	source.Process = s.opts.ProcessMetrics
 	return metrics.Handler(source)
 }
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/tls"
+	"io"
 	"log/slog"
 	"time"
 
@@ -19,6 +20,12 @@ type Options struct {
 	// Config returns the backend of /config/KEY on the nsqd API. It is called once, with the effective options: real ports and names
 	// instead of empty ones. If it is nil, every key is unknown.
 	Config func(inForce Options, setLookupds func([]string)) httpapi.Config
+
+	// TuneGC lets the node adjust the garbage collector. Set it only if the node has the process to itself.
+	TuneGC bool
+
+	// ProcessMetrics writes metrics in Prometheus's text format, which /metrics shows before the node's own. It may be nil.
+	ProcessMetrics func(io.Writer) error
 
 	// Stop and drain
 	StopGrace    time.Duration

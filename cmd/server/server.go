@@ -1,10 +1,17 @@
-// Package server builds a node from its parts and runs it from start to stop.
+// Package server runs a node inside a Go program. For tests, package servertest does that in one line.
 //
 //	opts := server.Defaults()
 //	opts.DataPath = "/var/lib/nsqmesh"
 //	node := server.New(opts)
 //	go func() { <-node.Ready(); fmt.Println(node.Addresses().TCP) }()
 //	err := node.Run(ctx)
+//
+// A node leaves its host alone: it handles no signals, logs only to Options.Log, adds nothing to http.DefaultServeMux, and changes the
+// garbage collector only with Options.TuneGC. It serves /debug/pprof only if the program imports net/http/pprof.
+//
+// The exported API of this package is stable: programs that use it keep working with later releases.
+//
+// # Inside
 //
 // Server.start lists the steps of a start in order. Each part gets only the values that it needs, and registers its stop
 // function when it is created. This package contains no message handling.
