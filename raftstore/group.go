@@ -30,6 +30,7 @@ type group struct {
 	disk      *guardedDisk
 	snapshots *watchedSnapshots
 	transport *transport
+	lease     atomic.Pointer[lease]
 	started   atomic.Pointer[raft.Raft] // the same as raft, for raft's own goroutines, which start before that is set
 }
 

@@ -82,8 +82,9 @@ func OpenMember(o MemberOptions) (*Member, error) {
 		tune: func(c *raft.Config) {
 			c.NoSnapshotRestoreOnStart = true // restoreLast did it
 			c.SnapshotThreshold = math.MaxUint64
-			c.TrailingLogs = math.MaxUint64 // Save removes the log
-			c.MaxAppendEntries = 8          // of a megabyte each, in one request
+			c.TrailingLogs = math.MaxUint64  // Save removes the log
+			c.MaxAppendEntries = 1           // transport.fill adds more
+			c.LeaderLeaseTimeout = o.Timeout // a leader gives up no sooner than its followers would
 			c.CommitTimeout = o.Timeout / 2
 		},
 	})
@@ -202,29 +203,32 @@ type MemberStatus struct {
 	Members []ReplicaStatus
 
 	Unapplied bool // its log has entries that it has not passed to the state machine
+	CaughtUp  bool // as a follower, it has had all committed entries at some moment since it was opened
 }
 
 // ReplicaStatus is one member of a group.
 type ReplicaStatus struct {
-	Server string
-	Voter  bool
-	Behind uint64        // on the leader: entries that it lacks
-	Silent time.Duration // on the leader: since its last answer; 0 while it answers
-	InStep bool          // on the leader: it answers and has nearly all entries, or is the leader
+	Server  string
+	Voter   bool
+	Behind  uint64        // on the leader: entries that it lacks
+	Lag     time.Duration // on the leader: for how long, at most, it has lacked one
+	Silent  time.Duration // on the leader: since its last answer; 0 while it answers
+	Refuses bool          // on the leader: it cannot write entries
+	InStep  bool          // on the leader: it answers, can write and has all but the latest entries, or is the leader
 }
 
 // Status returns this member's view of its group. All members list the group in the same order.
 func (g *group) Status() MemberStatus {
 	_, leader := g.raft.LeaderWithID()
 	s := MemberStatus{Leader: string(leader), Term: g.raft.CurrentTerm(), Last: g.raft.LastIndex()}
-	s.Unapplied = g.raft.AppliedIndex() < s.Last
+	s.Unapplied, s.CaughtUp = g.raft.AppliedIndex() < s.Last, g.transport.caughtUp()
 	leads := g.Leads()
 	for _, one := range g.servers() {
 		r := ReplicaStatus{Server: string(one.ID), Voter: one.Suffrage == raft.Voter}
 		r.InStep = leads && (r.Server == g.o.Server || g.inStep(r.Server))
 		if leads && r.Server != g.o.Server {
 			p := g.transport.progress(one.ID, s.Term)
-			r.Behind = s.Last - min(p.matched, s.Last)
+			r.Behind, r.Lag, r.Refuses = s.Last-min(p.matched, s.Last), p.lag(s.Last), p.refuses
 			if silent := p.silent(); silent > g.o.Timeout {
 				r.Silent = silent
 			}
@@ -234,16 +238,9 @@ func (g *group) Status() MemberStatus {
 	return s
 }
 
-const maxInStepLag = 100 // how many entries behind still count as in step
-
-// inStep reports whether a member answers and has nearly all of this leader's entries.
-func (g *group) inStep(server string) bool {
-	p := g.transport.progress(raft.ServerID(server), g.raft.CurrentTerm())
-	return p.matched > 0 && p.matched+maxInStepLag >= g.raft.LastIndex() && time.Since(p.heard) < g.o.Timeout
-}
-
 // Elect starts an election now, without waiting for the leader to time out, as raft does in a leadership transfer. The caller must
-// have proof that the leader is dead, because a live one is deposed as well.
+// have proof that the leader is dead, and that a majority would vote: the new term deposes a live leader, also one that is reached
+// only later.
 func (g *group) Elect() {
 	if suffrage, member := g.suffrage(g.o.Server); !member || suffrage != raft.Voter || g.raft.State() == raft.Leader {
 		return

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -95,15 +96,17 @@ type memberSim struct {
 // memberHost is one machine with its disk.
 type memberHost struct {
 	*Member
-	crew    *memberSim
-	id      string
-	dir     string
-	ip      string
-	host    *simnet.Host
-	disk    *simdisk.Disk // of the log; nil: that of the test
-	segment int
-	delay   time.Duration // of its machine, for each entry
-	state   *listMachine
+	crew     *memberSim
+	id       string
+	dir      string
+	ip       string
+	host     *simnet.Host
+	disk     *simdisk.Disk // of the log; nil: that of the test
+	segment  int
+	delay    time.Duration // of its machine, for each entry
+	state    *listMachine
+	link     atomic.Int64 // bytes a second that others can send to it; 0 is no limit
+	distance atomic.Int64 // nanoseconds that its answers take
 }
 
 const memberTimeout = time.Second
@@ -165,10 +168,33 @@ func (h *memberHost) start() error {
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), timeout)
 			defer cancel()
-			return h.host.Dial(ctx, to.ip+":1000")
+			conn, err := h.host.Dial(ctx, to.ip+":1000")
+			if err != nil {
+				return nil, err
+			}
+			return limitedConn{conn, to}, nil
 		},
 	})
 	return err
+}
+
+// limitedConn is a connection to a host whose link may be slow or long.
+type limitedConn struct {
+	net.Conn
+	to *memberHost
+}
+
+func (c limitedConn) Write(b []byte) (int, error) {
+	if rate := c.to.link.Load(); rate > 0 {
+		time.Sleep(time.Duration(int64(len(b)) * int64(time.Second) / rate))
+	}
+	return c.Conn.Write(b)
+}
+
+func (c limitedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	time.Sleep(time.Duration(c.to.distance.Load()))
+	return n, err
 }
 
 func (h *memberHost) close() {

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"time"
 
@@ -12,6 +11,8 @@ import (
 
 const (
 	pooledConns     = 3                      // which raft keeps to each server
+	requestBytes    = 4 << 20                // a request of this size takes no further entry
+	entryOverhead   = 256                    // counted for each entry, which also bounds their number
 	staleConnWithin = 100 * time.Millisecond // a slower failure is not caused by a stale connection
 )
 
@@ -23,23 +24,7 @@ type transport struct {
 	end      func()
 	mu       sync.Mutex
 	peers    map[raft.ServerID]progress
-}
-
-// progress holds the leader's view of another member.
-type progress struct {
-	term    uint64    // of the leader
-	matched uint64    // the newest entry that both have; 0 is unknown
-	heard   time.Time // its last answer, or when the leader began to ask
-
-	answered time.Time // when it last accepted a request of the leader
-}
-
-// silent returns how long ago the last answer was; 0 if the leader has not asked yet.
-func (p progress) silent() time.Duration {
-	if p.heard.IsZero() {
-		return 0
-	}
-	return time.Since(p.heard)
+	catchUp  catchUp
 }
 
 func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {
@@ -59,6 +44,10 @@ func (t *transport) receive(ctx context.Context) {
 	for {
 		select {
 		case q := <-t.NetworkTransport.Consumer():
+			if entries, is := q.Command.(*raft.AppendEntriesRequest); is {
+				t.caughtUp() // with the request before: under load the latest one is never finished
+				t.catchUp.announced.Store(entries.LeaderCommitIndex)
+			}
 			select {
 			case t.requests <- q:
 			case <-ctx.Done():
@@ -70,55 +59,84 @@ func (t *transport) receive(ctx context.Context) {
 	}
 }
 
+// caughtUp reports whether this server has had all that its leader had committed, at some moment since it was opened.
+func (t *transport) caughtUp() bool {
+	r := t.group.started.Load()
+	return r != nil && t.catchUp.reached(r.CommitIndex())
+}
+
 func (t *transport) Close() error {
 	t.end()
 	return t.NetworkTransport.Close()
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-	heartbeat := q.PrevLogEntry == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0
-	if !heartbeat {
-		if err := t.awaitAnswer(id, q.Term); err != nil {
-			return err
-		}
-	} else if time.Since(t.progress(id, q.Term).answered) < t.group.o.beat {
+	if isHeartbeat(q) && time.Since(t.progress(id, q.Term).answered) < t.group.o.beat {
 		a.Term, a.Success = q.Term, true
 		return nil // raft sends ten heartbeats in the time that a follower waits for one, even if entries flow
 	}
-	err := t.NetworkTransport.AppendEntries(id, at, q, a)
-	if err == nil && !a.Success && !a.NoRetryBackoff && a.Term == q.Term && len(q.Entries) > 0 {
-		err = errNotWritten
-	}
-	matched := uint64(0)
-	if err == nil && a.Success {
-		matched = q.PrevLogEntry // 0 in a heartbeat
-		if n := len(q.Entries); n > 0 {
-			matched = q.Entries[n-1].Index
+	if r := t.group.started.Load(); r != nil && !isHeartbeat(q) {
+		if err := t.awaitAnswer(id, q.Term); err != nil {
+			return err
 		}
+		last := r.LastIndex()
+		t.update(id, q.Term, func(p *progress) { p.aim(last) })
+		t.fill(r, id, q, last)
 	}
+	sent := time.Now()
+	err := t.NetworkTransport.AppendEntries(id, at, q, a)
+	t.update(id, q.Term, func(p *progress) {
+		if err == nil {
+			p.record(sent, q, a)
+		}
+	})
+	if err == nil && notWritten(q, a) {
+		return errNotWritten
+	}
+	return err
+}
+
+// fill adds entries to a request, up to last or requestBytes. Raft can limit only their number, and any number is too few for small
+// entries over a long distance or too many for large ones. It looks at the request after sending it, so it counts the added ones too.
+func (t *transport) fill(r *raft.Raft, id raft.ServerID, q *raft.AppendEntriesRequest, last uint64) {
+	if p := t.progress(id, q.Term); p.matched != q.PrevLogEntry || p.refuses || len(q.Entries) == 0 {
+		return // it may well be refused
+	}
+	entries, size := q.Entries, 0
+	for _, l := range entries {
+		size += entryOverhead + len(l.Data)
+	}
+	for index := q.PrevLogEntry + uint64(len(entries)) + 1; index <= last && size < requestBytes; index++ {
+		l := new(raft.Log)
+		if t.group.disk.LogStore.GetLog(index, l) != nil {
+			break // raft deals with that when it gets there
+		}
+		entries, size = append(entries, l), size+entryOverhead+len(l.Data)
+	}
+	if r.CurrentTerm() == q.Term { // otherwise some may be a later leader's
+		q.Entries = entries
+	}
+}
+
+// update changes a server's progress in a term.
+func (t *transport) update(id raft.ServerID, term uint64, change func(*progress)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.peers[id]
-	if q.Term != p.term {
-		p = progress{term: q.Term, heard: time.Now()}
+	if term < p.term {
+		return
 	}
-	if err == nil {
-		p.heard = time.Now()
+	if now := time.Now(); term > p.term {
+		p = progress{term: term, began: now, heard: now}
 	}
-	if err == nil && a.Success {
-		p.answered = p.heard
-	}
-	if matched > 0 {
-		p.matched = matched
-	}
+	change(&p)
 	t.peers[id] = p
-	return err
 }
 
 // awaitAnswer holds entries back from a member that does not answer heartbeats. Raft would try to send them, less and less often, and
 // a member that is back would get none, and so not count for a majority, for up to ten seconds.
 func (t *transport) awaitAnswer(id raft.ServerID, term uint64) error {
-	for t.progress(id, term).silent() > t.group.o.Timeout {
+	for p := t.progress(id, term); p.silent() > t.group.o.Timeout; p = t.progress(id, term) {
 		if !t.group.sendsTo(id, term) {
 			return errSilent
 		}
@@ -128,6 +146,15 @@ func (t *transport) awaitAnswer(id raft.ServerID, term uint64) error {
 }
 
 var errSilent = errors.New("that server has stopped answering")
+
+func isHeartbeat(q *raft.AppendEntriesRequest) bool {
+	return q.PrevLogEntry == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0
+}
+
+// notWritten reports whether a server has refused entries that fit its log.
+func notWritten(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) bool {
+	return !a.Success && !a.NoRetryBackoff && a.Term == q.Term && len(q.Entries) > 0
+}
 
 // errNotWritten replaces the answer of a server that could not write the entries to its disk. Raft would take that answer to mean that
 // the logs differ: the leader would go back an entry each time, and replace the other's log by an old snapshot in the end.
@@ -165,45 +192,4 @@ func (t *transport) progress(id raft.ServerID, term uint64) progress {
 		return p
 	}
 	return progress{}
-}
-
-// streams are the connections between servers, for raft's transport.
-type streams struct {
-	net.Listener
-	group *group
-}
-
-type address string
-
-func (address) Network() string  { return "raft" }
-func (a address) String() string { return string(a) }
-
-func (s streams) Addr() net.Addr { return address(s.group.o.Server) }
-
-func (s streams) Accept() (net.Conn, error) { return s.wrap(s.Listener.Accept()) }
-
-func (s streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	return s.wrap(s.group.o.Dial(string(to), timeout))
-}
-
-func (s streams) wrap(c net.Conn, err error) (net.Conn, error) {
-	if err != nil {
-		return nil, err
-	}
-	return stream{c, s.group}, nil
-}
-
-type stream struct {
-	net.Conn
-	group *group
-}
-
-func (s stream) Write(b []byte) (int, error) {
-	if s.group.hung() {
-		return 0, errHung
-	}
-	if err := s.group.disk.failure(); err != nil {
-		return 0, err
-	}
-	return s.Conn.Write(b)
 }

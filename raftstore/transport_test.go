@@ -2,6 +2,8 @@ package raftstore
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -24,5 +26,79 @@ func TestElectionAfterAnotherMemberWasOpenedAgain(t *testing.T) {
 		if took := time.Since(begin); took > 100*time.Millisecond {
 			t.Errorf("the election took %v", took)
 		}
+	})
+}
+
+// seenBy returns a member as its leader sees it.
+func (h *memberHost) seenBy(leader *memberHost) ReplicaStatus {
+	all := leader.Status().Members
+	return all[slices.IndexFunc(all, func(m ReplicaStatus) bool { return m.Server == h.id })]
+}
+
+func TestDistantMemberKeepsUp(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		all[2].distance.Store(int64(200 * time.Millisecond))
+		for range 600 {
+			all[0].append("x")
+			time.Sleep(5 * time.Millisecond)
+		}
+		if far := all[2].seenBy(all[0]); far.Behind > 100 || !far.InStep {
+			t.Errorf("got %+v, want a member in step that lacks the entries of two round trips", far)
+		}
+	})
+}
+
+func TestMemberCatchesUpOverASlowLink(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		all[2].close()
+		want := slices.Repeat([]string{strings.Repeat("x", 1<<20)}, 8)
+		all[0].append(want...)
+		time.Sleep(5 * time.Second)
+		all[2].link.Store(256 << 10) // twice a request's time for one entry
+		all[2].open()
+		for range 25 {
+			time.Sleep(time.Second)
+			if slow := all[2].seenBy(all[0]); slow.InStep || slow.Lag < 5*time.Second || all[2].Status().CaughtUp {
+				t.Fatalf("got %+v and caught up = %t while it lacks entries", slow, all[2].Status().CaughtUp)
+			}
+		}
+		c.within(10*time.Second, "it is in step", func() bool { return all[2].seenBy(all[0]).InStep && all[2].Status().CaughtUp })
+		c.wantEntries(want, all[2])
+	})
+}
+
+func TestShortPauseCostsNoLeadership(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		term := all[0].Status().Term
+		for range 20 {
+			all[0].append("x")
+			all[0].host.Freeze()
+			time.Sleep(600 * time.Millisecond)
+			all[0].host.Thaw()
+			time.Sleep(1130 * time.Millisecond)
+		}
+		if !all[0].Confirmed() || all[0].Status().Term != term {
+			t.Errorf("got %+v, want the same leader in term %d", all[0].Status(), term)
+		}
+	})
+}
+
+func TestLeaderIsConfirmedOnlyWhileNoOtherCanBeElected(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		for range 500 {
+			if time.Sleep(10 * time.Millisecond); !all[0].Confirmed() {
+				t.Fatal("a leader at rest is not confirmed")
+			}
+		}
+		all[0].host.Freeze()
+		time.Sleep(memberTimeout)
+		if all[0].Confirmed() || all[1].Confirmed() {
+			t.Error("a member is confirmed although no majority has answered it for a timeout")
+		}
+		all[0].host.Thaw()
 	})
 }

@@ -1,0 +1,130 @@
+package raftstore
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// progress holds the leader's view of another member.
+type progress struct {
+	term     uint64    // of the leader
+	began    time.Time // when the leader first asked
+	heard    time.Time // the member's last answer, or began
+	answered time.Time // when the leader sent the last request that the member accepted
+	matched  uint64    // the newest entry that both have; 0 is unknown
+	refuses  bool      // it could not write the last entries
+
+	// A lag is a time, because entries have any size and rate. The leader notes the end of its log as a goal, and the next one when
+	// the member has got there.
+	goal   uint64 // 0 is none
+	goalAt time.Time
+	had    time.Time // the member has all that the leader had then; zero is never
+}
+
+// aim records that the leader is about to send entries, and that its log ends with last.
+func (p *progress) aim(last uint64) {
+	if p.goal == 0 {
+		p.goal, p.goalAt = last, time.Now()
+	}
+}
+
+// record records the answer to a request that left at sent.
+func (p *progress) record(sent time.Time, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) {
+	p.heard = time.Now()
+	if a.Success && sent.After(p.answered) {
+		p.answered = sent
+	}
+	if isHeartbeat(q) {
+		return
+	}
+	if p.refuses = notWritten(q, a); !a.Success {
+		p.matched = min(p.matched, a.LastLog)
+		return
+	}
+	if p.matched = q.PrevLogEntry + uint64(len(q.Entries)); p.matched >= p.goal {
+		p.goal, p.had = 0, p.goalAt
+	}
+}
+
+// silent returns how long ago the last answer was; 0 if the leader has not asked yet.
+func (p *progress) silent() time.Duration {
+	if p.heard.IsZero() {
+		return 0
+	}
+	return time.Since(p.heard)
+}
+
+// lag returns for how long, at most, the member has lacked an entry of a log that ends with last.
+func (p *progress) lag(last uint64) time.Duration {
+	switch {
+	case p.matched >= last || p.began.IsZero():
+		return 0
+	case p.had.IsZero():
+		return time.Since(p.began)
+	}
+	return time.Since(p.had)
+}
+
+// maxLag is the lag that still counts as in step, in raft timeouts. At rest a goal is up to one timeout old.
+const maxLag = 2
+
+// inStep reports whether a member answers, can write, and has all but this leader's latest entries.
+func (g *group) inStep(server string) bool {
+	p := g.transport.progress(raft.ServerID(server), g.raft.CurrentTerm())
+	return !p.had.IsZero() && !p.refuses && p.silent() < g.o.Timeout && p.lag(g.raft.LastIndex()) < maxLag*g.o.Timeout
+}
+
+// lease caches until when no other member can be elected by a timeout.
+type lease struct {
+	term  uint64
+	until time.Time
+}
+
+// Confirmed reports whether this member leads, and a majority has said so within the last timeout. Leads alone is still true for a moment
+// after a process or its network has stood still, while another member has long taken over.
+func (g *group) Confirmed() bool {
+	term := g.raft.CurrentTerm()
+	if g.raft.State() != raft.Leader {
+		return false
+	}
+	if l := g.lease.Load(); l != nil && l.term == term && time.Now().Before(l.until) {
+		return true
+	}
+	now := time.Now()
+	voters, confirming, oldest := 0, 0, now
+	for _, one := range g.servers() {
+		if one.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if string(one.ID) == g.o.Server {
+			confirming++
+		} else if at := g.transport.progress(one.ID, term).answered; now.Sub(at) < g.o.Timeout {
+			confirming++
+			if at.Before(oldest) {
+				oldest = at
+			}
+		}
+	}
+	if 2*confirming <= voters {
+		return false
+	}
+	g.lease.Store(&lease{term, oldest.Add(g.o.Timeout)})
+	return true
+}
+
+// catchUp tracks on a follower whether it has reached its leader.
+type catchUp struct {
+	announced atomic.Uint64 // the leader's commit index in its last request; 0 is unknown
+	done      atomic.Bool
+}
+
+// reached reports whether this member, whose commit index is given, has ever had all that its leader had committed.
+func (c *catchUp) reached(committed uint64) bool {
+	if goal := c.announced.Load(); goal > 0 && committed >= goal {
+		c.done.Store(true)
+	}
+	return c.done.Load()
+}

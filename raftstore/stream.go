@@ -1,0 +1,99 @@
+package raftstore
+
+import (
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// streams are the connections between servers, for raft's transport.
+type streams struct {
+	net.Listener
+	group *group
+}
+
+type address string
+
+func (address) Network() string  { return "raft" }
+func (a address) String() string { return string(a) }
+
+func (s streams) Addr() net.Addr { return address(s.group.o.Server) }
+
+func (s streams) Accept() (net.Conn, error) {
+	c, err := s.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return stream{c, s.group}, nil
+}
+
+func (s streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	c, err := s.group.o.Dial(string(to), timeout)
+	if err != nil {
+		return nil, err
+	}
+	return &requestStream{Conn: stream{c, s.group}, timeout: timeout}, nil
+}
+
+// stream sends nothing while this server must stay out of the group.
+type stream struct {
+	net.Conn
+	group *group
+}
+
+func (s stream) Write(b []byte) (int, error) {
+	if s.group.hung() {
+		return 0, errHung
+	}
+	if err := s.group.disk.failure(); err != nil {
+		return 0, err
+	}
+	return s.Conn.Write(b)
+}
+
+// requestStream carries this server's requests, one at a time. Its deadline follows their progress. Raft gives each request a fixed
+// time, in which a large one may never get through a slow link, and a snapshot so much that a server that hangs holds it for hours.
+type requestStream struct {
+	net.Conn
+	timeout time.Duration
+	sent    int64 // bytes of the current request
+}
+
+const (
+	writeBytes  = 64 << 10 // each of which extends the deadline
+	bufferBytes = 4 << 20  // that the operating system may have accepted and not sent yet
+	slowestLink = 64 << 10 // bytes a second
+)
+
+// SetDeadline only notes that a request begins, which is when raft calls it.
+func (s *requestStream) SetDeadline(time.Time) error {
+	s.sent = 0
+	return nil
+}
+
+// allow sets a deadline by which the other server can have worked off some bytes.
+func (s *requestStream) allow(bytes int64) error {
+	return s.Conn.SetDeadline(time.Now().Add(s.timeout + time.Duration(bytes/(slowestLink/1000))*time.Millisecond))
+}
+
+func (s *requestStream) Write(b []byte) (written int, err error) {
+	for written < len(b) && err == nil {
+		piece := b[written:min(written+writeBytes, len(b))]
+		s.sent += int64(len(piece))
+		if err = s.allow(min(s.sent, bufferBytes)); err == nil {
+			var n int
+			n, err = s.Conn.Write(piece)
+			written += n
+		}
+	}
+	return written, err
+}
+
+// Read waits for the answer, which comes when the other server has stored the whole request.
+func (s *requestStream) Read(b []byte) (int, error) {
+	if err := s.allow(s.sent); err != nil {
+		return 0, err
+	}
+	return s.Conn.Read(b)
+}
