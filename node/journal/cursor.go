@@ -17,7 +17,8 @@ const (
 	readMessages = 256     // most messages in one read
 	readBytes    = 1 << 20 // of bodies, about
 	readRetry    = time.Second
-	maxChanges   = 1 << 19 // of a cursor in one record, which limits the record to about 20 MB
+	doubtRetry   = 20 * time.Millisecond // while another node may lead
+	maxChanges   = 1 << 19               // of a cursor in one record, which limits the record to about 20 MB
 )
 
 // Cursor is the position of a channel in its topic: the next message to deliver, and the earlier ones that are not finished. Its size
@@ -151,13 +152,14 @@ func (c *Cursor) pullIfWanted() {
 func (c *Cursor) pull() bool {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()
+	if c.InDoubt() && c.Depth() > 0 {
+		c.pullAfter(doubtRetry)
+		return false
+	}
 	batch, err := c.read(int(min(c.demand.Load(), readMessages)), true)
 	if err != nil {
 		c.topic.journal.o.Log.Error("failed to read the journal", "topic", c.topic.name, "channel", c.channel, "err", err)
-		time.AfterFunc(readRetry, func() {
-			c.pulling.Store(false)
-			c.pullIfWanted()
-		})
+		c.pullAfter(readRetry)
 		return false
 	}
 	if len(batch) == 0 {
@@ -170,6 +172,20 @@ func (c *Cursor) pull() bool {
 	c.deliver(batch)
 	c.Arrived()
 	return true
+}
+
+// pullAfter ends the pulling, and starts it again after a pause.
+func (c *Cursor) pullAfter(pause time.Duration) {
+	time.AfterFunc(pause, func() {
+		c.pulling.Store(false)
+		c.pullIfWanted()
+	})
+}
+
+// InDoubt reports whether another node may lead the journal by now, and may have delivered the cursor's messages.
+func (c *Cursor) InDoubt() bool {
+	r := c.topic.journal.replica
+	return r != nil && !c.ephemeral && !r.member.Confirmed()
 }
 
 // Take returns up to n messages, as if they were delivered. Nothing else is delivered meanwhile.

@@ -125,7 +125,8 @@ type Journal struct {
 	done      chan struct{} // closed when run has ended
 
 	// Only the run loop uses the rest, and Open before it starts.
-	answered         int32     // how many waiters the last entry answered
+	expected         int32     // how many waiters the next entry should answer
+	gatherUntil      time.Time // when a replicated journal writes it without them
 	retryAt          time.Time // when to write again after a failure
 	index            uint64    // of the newest entry that is applied
 	memory           int64     // bytes of messages in memory
@@ -316,11 +317,14 @@ func startTimer(t *<-chan time.Time, d time.Duration) {
 // awaitPublishers briefly waits for the publishers that the last entry answered to publish again: one that just misses an entry waits for two
 // fsyncs. It spins, because a sleep takes a millisecond.
 func (j *Journal) awaitPublishers() {
-	if j.o.Lazy || j.waiting.Load() >= j.answered {
+	if j.replica != nil {
+		j.gather()
+	}
+	if j.o.Lazy || j.waiting.Load() >= j.expected {
 		return
 	}
 	begin := time.Now()
-	for turn := 0; turn < gatherTurns && j.waiting.Load() < j.answered && time.Since(begin) < gatherTime; turn++ {
+	for turn := 0; turn < gatherTurns && j.waiting.Load() < j.expected && time.Since(begin) < gatherTime; turn++ {
 		runtime.Gosched()
 	}
 }
@@ -329,7 +333,7 @@ func (j *Journal) awaitPublishers() {
 func (j *Journal) write(again *<-chan time.Time) bool {
 	*again = nil
 	j.mu.Lock()
-	j.answered = j.waiting.Swap(0)
+	j.expected = j.waiting.Swap(0)
 	e, closed := j.next, j.ended != nil
 	j.next = newEntry()
 	j.next.published = j.spare[:0]
@@ -338,7 +342,7 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 		j.spare = nil
 	}
 	j.hasRoom.Broadcast()
-	stored, failure := false, j.failure.Load()
+	stored, failure, began := false, j.failure.Load(), time.Now()
 	if wait := time.Until(j.retryAt); failure != nil && wait > 0 && !closed {
 		e.err = *failure
 		startTimer(again, wait)
@@ -370,6 +374,9 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 		j.next.changes = append(e.changes, j.next.changes...)
 		j.next.applied = append(e.applied, j.next.applied...)
 		j.mu.Unlock()
+	}
+	if j.replica != nil {
+		j.expected, j.gatherUntil = j.expected+j.waiting.Load(), time.Now().Add(time.Since(began)/4)
 	}
 	close(e.done)
 	if j.memory > j.o.memoryBytes {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 )
 
 // ErrLost is returned when a write fails because another node leads the journal now, or because a majority of its members is unreachable.
@@ -47,6 +48,8 @@ type Member interface {
 	Append(entry []byte) (index uint64, err error)
 	// CatchUp returns when the state machine has all entries of earlier leaders.
 	CatchUp(ctx context.Context) error
+	// Confirmed reports whether a majority has confirmed just now that this member leads. It does not block.
+	Confirmed() bool
 	// Save stores a snapshot from the state machine's Capture, and removes the log before it.
 	Save() error
 	// Fail stops this member because its data is damaged.
@@ -94,6 +97,30 @@ func (r *Replica) Lead(ctx context.Context) (*Journal, error) {
 	}
 	go j.run()
 	return j, nil
+}
+
+// gather waits until the publishers that the last entry answered have joined those that waited meanwhile, for at most a quarter of that
+// entry's time. Without that they form two halves that take turns, and each pays two round trips between nodes.
+func (j *Journal) gather() {
+	left := time.Until(j.gatherUntil)
+	if left < gatherTime { // too short for a sleep
+		return
+	}
+	timeout := time.NewTimer(left)
+	defer timeout.Stop()
+	for j.waiting.Load() < j.expected && !j.nextIsFull() {
+		select {
+		case <-j.wake:
+		case <-timeout.C:
+			return
+		}
+	}
+}
+
+func (j *Journal) nextIsFull() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return len(j.next.published) >= entryBytes
 }
 
 // Lost returns a channel that is closed when the journal cannot write any more.

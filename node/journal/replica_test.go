@@ -12,6 +12,8 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -19,12 +21,13 @@ import (
 // group is a fake raft group that commits the leader's entries at once. Other members get entries a little later, or a
 // snapshot if the log no longer has them.
 type group struct {
-	t       *testing.T
-	o       Options
-	rnd     *rand.Rand
-	mu      sync.Mutex
-	entries [][]byte // the first has index 1
-	members []*groupMember
+	t         *testing.T
+	o         Options
+	rnd       *rand.Rand
+	mu        sync.Mutex
+	entries   [][]byte      // the first has index 1
+	roundTrip time.Duration // of each entry
+	members   []*groupMember
 }
 
 type groupMember struct {
@@ -97,6 +100,7 @@ func (m *groupMember) Append(entry []byte) (uint64, error) {
 		return 0, errors.New("this node is dead")
 	}
 	g := m.group
+	time.Sleep(g.roundTrip)
 	g.mu.Lock()
 	g.entries = append(g.entries, bytes.Clone(entry))
 	index := len(g.entries)
@@ -111,6 +115,8 @@ func (m *groupMember) Append(entry []byte) (uint64, error) {
 	}
 	return uint64(index), nil
 }
+
+func (*groupMember) Confirmed() bool { return true }
 
 func (m *groupMember) CatchUp(context.Context) error {
 	m.group.mu.Lock()
@@ -235,5 +241,35 @@ func TestCaptureFailsUnlessASnapshotWasStarted(t *testing.T) {
 	copied := newGroup(t, 1, Options{}).members[1].machine
 	if _, err := copied.Capture(); !errors.Is(err, errLeaderChanged) {
 		t.Errorf("got %v, want errLeaderChanged", err)
+	}
+}
+
+func TestWaitingPublishersPayOneRoundTrip(t *testing.T) {
+	for _, publishers := range []int{1, 64} {
+		synctest.Test(t, func(t *testing.T) {
+			const rounds = 50
+			g := newGroup(t, 1, Options{})
+			g.roundTrip = 10 * time.Millisecond
+			j, err := g.members[0].machine.Lead(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			begin := time.Now()
+			var all sync.WaitGroup
+			for i := range publishers {
+				all.Go(func() {
+					for range rounds {
+						time.Sleep(time.Duration(i) * 10 * time.Microsecond) // the way to the client and back
+						if err := j.Topic("orders").Publish([]message.Message{{ID: 1, Body: "x"}}); err != nil {
+							t.Error(err)
+						}
+					}
+				})
+			}
+			all.Wait()
+			if trips := float64(time.Since(begin)) / float64(rounds*g.roundTrip); trips > 1.2 {
+				t.Errorf("each of %d publishers paid %.2f round trips for a publish, want about one", publishers, trips)
+			}
+		})
 	}
 }

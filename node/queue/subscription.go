@@ -151,12 +151,15 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	c := s.channel
 	wall, now := c.clock()
 	deadline := now + s.timeout
-	kept, durable := from, false
+	kept, durable, doubted := from, false, c.cursorsInDoubt()
 	for i := from; i < len(into); i++ {
 		m := &into[i]
 		own, fromDisk := m.Origin != message.FromSource, m.Origin == message.FromDisk
 		if fromDisk {
 			m.Origin = message.FromTopic
+		}
+		if doubted != nil && withhold(doubted, m) {
+			continue
 		}
 		if own && c.policy != nil && c.applyPolicy(m, wall, Returned) {
 			continue

@@ -92,6 +92,22 @@ func (c *Channel) cursorsIn(j *journal.Journal) (all []*journal.Cursor) {
 	return all
 }
 
+// cursorsInDoubt returns the channel's cursors in journals that another node may lead by now.
+func (c *Channel) cursorsInDoubt() (all []*journal.Cursor) {
+	for _, cursor := range c.disk.cursors() {
+		if cursor.InDoubt() {
+			all = append(all, cursor)
+		}
+	}
+	return all
+}
+
+// withhold returns a message to its cursor instead of delivering it, if that is one of these, and reports whether it did.
+func withhold(cursors []*journal.Cursor, m *message.Message) bool {
+	return m.Origin == message.FromJournal &&
+		slices.ContainsFunc(cursors, func(c *journal.Cursor) bool { return len(c.Return([]message.Message{*m})) == 0 })
+}
+
 // takeWaiting removes some messages from the channel's memory and returns them: those that wait and those that are deferred. c.mu is
 // held.
 func (c *Channel) takeWaiting(which map[message.ID]bool) (taken []message.Message) {

@@ -10,7 +10,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -30,6 +32,7 @@ type fakeReplica struct {
 	all     *fakeGroup
 	replica *journal.Replica
 	applied int
+	doubts  atomic.Bool // no majority has answered lately
 }
 
 var errNotLeader = errors.New("not the leader")
@@ -60,6 +63,7 @@ func (a *fakeReplica) apply() error {
 }
 
 func (a *fakeReplica) CatchUp(context.Context) error { return nil }
+func (a *fakeReplica) Confirmed() bool               { return !a.doubts.Load() }
 func (a *fakeReplica) Save() error                   { return errors.New("not needed here") }
 func (a *fakeReplica) Fail(error)                    {}
 func (a *fakeReplica) Close() error                  { return nil }
@@ -326,4 +330,31 @@ func TestPublishesMoveBetweenJournals(t *testing.T) {
 	if want := []string{"second has 1", "first has 1"}; !slices.Equal(order, want) {
 		t.Errorf("the channel reads %q, want %q", order, want)
 	}
+}
+
+func TestLeaderInDoubtDeliversNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3})
+		topic, channel := durableChannel(t, b, "orders", "billing")
+		a := (&fakeGroup{}).follow(t, b)
+		a.lead(t, b, true)
+		defer a.replica.Close()
+		s, w := subscribe(t, channel, 10, Terms{})
+		putBodies(t, topic, "in memory")
+		synctest.Wait()
+		a.doubts.Store(true)
+		putBodies(t, topic, "in the journal")
+		for range 10 {
+			if got := take(s); len(got) > 0 {
+				t.Fatalf("got %q while another node may lead", got[0].Body)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		a.doubts.Store(false)
+		for i, m := range takeBodies(t, s, w, 2) {
+			if want := []string{"in memory", "in the journal"}[i]; m.Body != want || m.Attempts != 1 {
+				t.Errorf("got %q with %d attempts, want %q with 1", m.Body, m.Attempts, want)
+			}
+		}
+	})
 }
