@@ -14,10 +14,11 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// ErrForbidden is returned for an action that the user's role does not allow, and for every action in read-only mode.
+// ErrForbidden is returned for an action that the user's rights do not allow, and for every action in read-only mode.
 var ErrForbidden error = errForbidden
 
 var (
@@ -36,8 +37,11 @@ const actionTimeout = 8 * time.Second
 // Do performs an action as the user of ctx. An error means that nothing was changed; otherwise the result reports on each node.
 func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	u := UserOf(ctx)
-	if a.ReadOnly || !u.May(act.Kind) {
+	if a.ReadOnly {
 		return nil, ErrForbidden
+	}
+	if err := a.Allow(ctx, act.needs()...); err != nil {
+		return nil, err
 	}
 	if err := act.check(); err != nil {
 		return nil, err
@@ -147,8 +151,8 @@ type actionSpec struct {
 	path     string // of the HTTP call that performs it
 	done     string // result text on success
 	about    subject
-	minRole  Role // minimum role; zero means AdminRole
-	meshWide bool // members propagate it to the whole mesh
+	rights   access.Rights // to its subject; zero means Manage
+	meshWide bool          // members propagate it to the whole mesh
 }
 
 var actions = map[Kind]actionSpec{
@@ -156,30 +160,30 @@ var actions = map[Kind]actionSpec{
 	CreateChannel:  {path: "/channel/create", done: "created", about: ofChannel},
 	DeleteTopic:    {path: "/topic/delete", done: "deleted", meshWide: true},
 	DeleteChannel:  {path: "/channel/delete", done: "deleted", about: ofChannel, meshWide: true},
-	PauseTopic:     {path: "/topic/pause", done: "paused", minRole: Operator, meshWide: true},
-	UnpauseTopic:   {path: "/topic/unpause", done: "unpaused", minRole: Operator, meshWide: true},
-	PauseChannel:   {path: "/channel/pause", done: "paused", about: ofChannel, minRole: Operator, meshWide: true},
-	UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, minRole: Operator, meshWide: true},
+	PauseTopic:     {path: "/topic/pause", done: "paused", rights: access.Pause, meshWide: true},
+	UnpauseTopic:   {path: "/topic/unpause", done: "unpaused", rights: access.Pause, meshWide: true},
+	PauseChannel:   {path: "/channel/pause", done: "paused", about: ofChannel, rights: access.Pause, meshWide: true},
+	UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, rights: access.Pause, meshWide: true},
 	EmptyTopic:     {path: "/topic/empty", done: "emptied"},
 	EmptyChannel:   {path: "/channel/empty", done: "emptied", about: ofChannel},
-	Replay:         {path: "/channel/replay", done: "moved", about: ofChannel},
+	Replay:         {path: "/channel/replay", done: "moved", about: ofChannel, rights: access.Move | access.Consume},
 	Tombstone:      {path: "/topic/tombstone", done: "tombstoned"},
 	Untombstone:    {path: "/topic/untombstone", done: "no longer tombstoned"},
-	Publish:        {path: "/pub", done: "published", minRole: Operator},
-	Requeue:        {path: "/channel/requeue", done: "requeued", about: ofChannel, minRole: Operator},
-	Move:           {path: "/channel/move", done: "moved", about: ofChannel},
-	MoveWaiting:    {path: "/waiting/move", done: "moved", about: ofQueue}, // below /topic or /channel
-	DropWaiting:    {path: "/waiting/drop", done: "deleted", about: ofQueue},
-	SendBack:       {path: "/waiting/return", done: "sent back", about: ofQueue, minRole: Operator},
+	Publish:        {path: "/pub", done: "published", rights: access.Publish},
+	Requeue:        {path: "/channel/requeue", done: "requeued", about: ofChannel, rights: access.Requeue},
+	Move:           {path: "/channel/move", done: "moved", about: ofChannel, rights: access.Move | access.Consume},
+	MoveWaiting:    {path: "/waiting/move", done: "moved", about: ofQueue, rights: access.Move | access.Consume}, // below /topic or /channel
+	DropWaiting:    {path: "/waiting/drop", done: "deleted", about: ofQueue, rights: access.Move},
+	SendBack:       {path: "/waiting/return", done: "sent back", about: ofQueue, rights: access.Requeue},
 	SetPolicy:      {path: "/policy/set", done: "set for the whole mesh", about: ofPattern},
 	DeletePolicy:   {path: "/policy/delete", done: "removed for the whole mesh", about: ofPattern},
 	DrainNode:      {path: "/drain", done: "draining", about: ofNode},
 	CancelDrain:    {path: "/drain/cancel", done: "no longer draining", about: ofNode},
 	ForgetNode:     {path: "/mesh/forget", done: "forgotten", about: ofNode},
-	Disconnect:     {path: "/client/disconnect", done: "disconnected", about: ofClient, minRole: Operator},
+	Disconnect:     {path: "/client/disconnect", done: "disconnected", about: ofClient, rights: access.Requeue},
 }
 
-// kindByPath holds the Kind of action that a POST to each path performs. Every request to the HTTP APIs is looked up in it.
+// kindByPath holds the Kind of action that a POST to each path performs.
 var kindByPath = func() map[string]Kind {
 	all := map[string]Kind{}
 	for kind, spec := range actions {
@@ -193,9 +197,6 @@ var kindByPath = func() map[string]Kind {
 
 // Known reports whether there is such an action.
 func (k Kind) Known() bool { return actions[k].path != "" }
-
-// MinRole returns the minimum role for the action.
-func (k Kind) MinRole() Role { return cmp.Or(actions[k].minRole, AdminRole) }
 
 // requestURI returns the path and query of the action's HTTP call. more holds extra parameters as name, value pairs.
 func (act *Action) requestURI(more ...string) string {

@@ -1,5 +1,5 @@
 // Package admin implements the admin API of a node. It queries all nodes of the mesh over their HTTP APIs, merges their answers,
-// performs actions and checks roles. Handler serves this as JSON under /api/v1, and also serves the API of a stock nsqadmin. Package
+// performs actions and checks rights. Handler serves this as JSON under /api/v1, and also serves the API of a stock nsqadmin. Package
 // pages renders the same data as HTML.
 //
 // Nodes are queried concurrently and on demand, apart from a background poll (Run); the local node is called in process. Answers are
@@ -17,6 +17,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 const (
@@ -44,9 +46,10 @@ type Options struct {
 
 	Alerts Thresholds
 
-	ReadOnly bool   // rejects all actions
-	Users    *Users // accounts and roles; nil gives everyone full access
-	Proxy    Proxy  // reverse proxies that are trusted to name the user
+	ReadOnly bool          // rejects all actions
+	Users    *access.Users // nil gives everyone the rights of a stranger at the Gate
+	Gate     *access.Gate  // nil gives a stranger all rights
+	Proxy    Proxy         // reverse proxies that are trusted to name the user
 	Log      *slog.Logger
 }
 
@@ -69,6 +72,9 @@ type Admin struct {
 func New(o Options) *Admin {
 	if o.Timeout <= 0 {
 		o.Timeout = defaultTimeout
+	}
+	if o.Gate == nil {
+		o.Gate = access.NewGate(access.Options{Users: o.Users, Log: o.Log})
 	}
 	a := &Admin{
 		Options: o, http: newClient(o.Timeout, o.TLS), logins: newLoginLimiter(), ended: make(chan struct{}),

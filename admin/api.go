@@ -15,12 +15,13 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // route is one operation of the API. A test checks that the routes match openapi.json.
 type route struct {
 	method, path string
-	role         Role // minimum role
+	need         Need
 	answer       func(*http.Request) (any, error)
 	stream       http.HandlerFunc // instead of answer
 }
@@ -29,30 +30,30 @@ const apiBase = "/api/v1"
 
 func (a *Admin) routes() []route {
 	return []route{
-		{"GET", apiBase + "/overview", Viewer, show(ofState(a, (*MeshState).Overview)), nil},
-		{"GET", apiBase + "/topics", Viewer, listHandler(ofState(a, (*MeshState).topicList), TopicColumns,
+		{"GET", apiBase + "/overview", ViewsAll, show(ofState(a, (*MeshState).Overview)), nil},
+		{"GET", apiBase + "/topics", ViewsAll, listHandler(ofState(a, (*MeshState).topicList), TopicColumns,
 			func(l *TopicList) (*[]TopicRow, **Page) { return &l.Topics, &l.Page }), nil},
-		{"GET", apiBase + "/topics/{topic}", Viewer, func(req *http.Request) (any, error) { return a.Topic(req.Context(), req.PathValue("topic")) }, nil},
-		{"GET", apiBase + "/topics/{topic}/channels/{channel}", Viewer, func(req *http.Request) (any, error) {
+		{"GET", apiBase + "/topics/{topic}", ViewsAll, func(req *http.Request) (any, error) { return a.Topic(req.Context(), req.PathValue("topic")) }, nil},
+		{"GET", apiBase + "/topics/{topic}/channels/{channel}", ViewsAll, func(req *http.Request) (any, error) {
 			return a.Channel(req.Context(), req.PathValue("topic"), req.PathValue("channel"))
 		}, nil},
-		{"GET", apiBase + "/channels", Viewer, listHandler(ofState(a, (*MeshState).channelList), ChannelColumns,
+		{"GET", apiBase + "/channels", ViewsAll, listHandler(ofState(a, (*MeshState).channelList), ChannelColumns,
 			func(l *ChannelList) (*[]ChannelRow, **Page) { return &l.Channels, &l.Page }), nil},
-		{"GET", apiBase + "/nodes", Viewer, listHandler(ofState(a, (*MeshState).nodeList), NodeColumns,
+		{"GET", apiBase + "/nodes", ViewsAll, listHandler(ofState(a, (*MeshState).nodeList), NodeColumns,
 			func(l *NodeList) (*[]NodeRow, **Page) { return &l.Nodes, &l.Page }), nil},
-		{"GET", apiBase + "/nodes/{node}", Viewer, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
-		{"GET", apiBase + "/consumers", Viewer, listHandler(a.Clients, ClientColumns,
+		{"GET", apiBase + "/nodes/{node}", ViewsAll, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
+		{"GET", apiBase + "/consumers", ViewsAll, listHandler(a.Clients, ClientColumns,
 			func(l *ClientList) (*[]ClientRow, **Page) { return &l.Clients, &l.Page }), nil},
-		{"GET", apiBase + "/mesh", Viewer, show(a.Mesh), nil},
-		{"GET", apiBase + "/policies", Viewer, show(a.Policies), nil},
-		{"GET", apiBase + "/lookup", Viewer, show(a.Lookup), nil},
-		{"GET", apiBase + "/counter", Viewer, show(ofState(a, (*MeshState).Counter)), nil},
-		{"GET", apiBase + "/history", Viewer, a.showHistory, nil},
-		{"GET", apiBase + "/audit", Viewer, show(a.Audit), nil},
-		{"GET", apiBase + "/topics/{topic}/messages", Operator, a.showMessages, nil},
-		{"GET", apiBase + "/topics/{topic}/channels/{channel}/messages", Operator, a.showMessages, nil},
-		{"GET", apiBase + "/events", Viewer, nil, a.stream},
-		{"POST", apiBase + "/actions", Viewer, a.act, nil},
+		{"GET", apiBase + "/mesh", ViewsAll, show(a.Mesh), nil},
+		{"GET", apiBase + "/policies", ViewsAll, show(a.Policies), nil},
+		{"GET", apiBase + "/lookup", ViewsAll, show(a.Lookup), nil},
+		{"GET", apiBase + "/counter", ViewsAll, show(ofState(a, (*MeshState).Counter)), nil},
+		{"GET", apiBase + "/history", ViewsAll, a.showHistory, nil},
+		{"GET", apiBase + "/audit", ViewsAll, show(a.Audit), nil},
+		{"GET", apiBase + "/topics/{topic}/messages", ofPath(access.Consume), a.showMessages, nil},
+		{"GET", apiBase + "/topics/{topic}/channels/{channel}/messages", ofPath(access.Consume), a.showMessages, nil},
+		{"GET", apiBase + "/events", ViewsAll, nil, a.stream},
+		{"POST", apiBase + "/actions", ofSomeTopic(access.View), a.act, nil},
 	}
 }
 
@@ -94,7 +95,7 @@ func (a *Admin) showMessages(req *http.Request) (any, error) {
 // maxActionBytes limits the request body of an action, which may include a message to publish.
 const maxActionBytes = 8 << 20
 
-// act performs an Action. Do checks the role, which depends on the action's kind.
+// act performs an Action. Do checks the rights, which depend on the action's kind.
 func (a *Admin) act(req *http.Request) (any, error) {
 	var act Action
 	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes)).Decode(&act); err != nil {
@@ -138,17 +139,19 @@ var (
 // routeHandler returns the handler of a route. An error that is not an apiError is logged and becomes a 500.
 func (a *Admin) routeHandler(r route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if UserOf(req.Context()).Role < r.role {
-			writeError(w, errForbidden)
-			return
-		}
-		if r.stream != nil {
+		var value any
+		err := a.Allow(req.Context(), r.need(req))
+		if err == nil && r.stream != nil {
 			r.stream(w, req)
 			return
 		}
-		value, err := r.answer(req)
+		if err == nil {
+			value, err = r.answer(req)
+		}
 		e, ok := errors.AsType[*apiError](err)
-		switch {
+		switch r, refused := errors.AsType[refusal](err); {
+		case refused:
+			writeJSON(w, e.status, api.Refusal{Message: e.text, Reasons: []string{r.Error()}})
 		case err == nil:
 			writeJSON(w, http.StatusOK, value)
 		case !ok:

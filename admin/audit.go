@@ -23,6 +23,9 @@ const maxAuditEntries = 1000
 // auditFormat is the format of the lines that this program writes. Without a number a line has format 1.
 const auditFormat = 1
 
+// byteOrderMark begins files that some editors save.
+const byteOrderMark = "\ufeff"
+
 // auditLine is an action in the file.
 type auditLine struct {
 	Format int `json:"format,omitempty"`

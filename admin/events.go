@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -44,8 +45,12 @@ func (a *Admin) stream(w http.ResponseWriter, req *http.Request) {
 	out := http.NewResponseController(w)
 	tick := time.NewTicker(eventInterval)
 	defer tick.Stop()
-	for sent := time.Now(); stillAllowed(req.Context()); {
-		message := f.next(req)
+	for sent := time.Now(); ; {
+		ctx := refreshed(req.Context())
+		if a.Allow(ctx, ViewsAll(req)) != nil {
+			return
+		}
+		message := f.next(ctx)
 		if message == nil && time.Since(sent) >= keepAliveInterval {
 			message = []byte(":\n\n")
 		}
@@ -67,8 +72,8 @@ func (a *Admin) stream(w http.ResponseWriter, req *http.Request) {
 }
 
 // next returns the next event, or nil if nothing changed.
-func (f *eventStream) next(req *http.Request) []byte {
-	s, err := f.a.State(req.Context())
+func (f *eventStream) next(ctx context.Context) []byte {
+	s, err := f.a.State(ctx)
 	if err != nil {
 		return nil
 	}

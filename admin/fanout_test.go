@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -9,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // overview returns the overview and how long the call took.
@@ -161,7 +164,7 @@ func TestCancelledViewerDoesNotCancelSharedRequest(t *testing.T) {
 }
 
 func asUser(t *testing.T, role Role) context.Context {
-	return WithUser(t.Context(), User{Name: "anna", Role: role})
+	return WithUser(t.Context(), User{Principal: access.Principal{Name: "anna", Role: role}})
 }
 
 func TestActionsReportResultPerNode(t *testing.T) {
@@ -214,7 +217,7 @@ func TestInvalidActionsAreRejected(t *testing.T) {
 			"an empty message":           {AdminRole, Action{Kind: Publish, Topic: "t"}, errInvalidBody},
 			"a move to the same topic":   {AdminRole, Action{Kind: Move, Topic: "t", Channel: "c", To: "t"}, errInvalidTopic},
 		} {
-			if _, err := a.Do(asUser(t, c.role), c.act); err != c.err {
+			if _, err := a.Do(asUser(t, c.role), c.act); !errors.Is(err, c.err) {
 				t.Errorf("%s: %v, want %v", name, err, c.err)
 			}
 		}
@@ -261,7 +264,7 @@ func TestEventsReportChanges(t *testing.T) {
 		a := f.admin()
 		req := httptest.NewRequest("GET", apiBase+"/events?of=topic-0001&of=topic-0002:metrics", nil)
 		follow := &eventStream{a: a, wants: map[string]bool{"topic-0001": true, "topic-0002:metrics": true}, sent: map[string][]byte{}}
-		first := string(follow.next(req))
+		first := string(follow.next(req.Context()))
 		for _, part := range []string{"event: change\ndata: {", `"totals":{`, `"name":"topic-0001"`, `"topic":"topic-0002"`} {
 			if !strings.Contains(first, part) {
 				t.Errorf("the first event lacks %s: %s", part, first)
@@ -271,14 +274,14 @@ func TestEventsReportChanges(t *testing.T) {
 			t.Error("the event includes rows that were not requested")
 		}
 		time.Sleep(10 * time.Second)
-		follow.next(req) // rates are known now
+		follow.next(req.Context()) // rates are known now
 		time.Sleep(10 * time.Second)
-		if again := follow.next(req); again != nil {
+		if again := follow.next(req.Context()); again != nil {
 			t.Errorf("event without a change: %s", again)
 		}
 		f.set(1, func(n *fakeNode) { n.status = "dead" })
 		time.Sleep(10 * time.Second)
-		if gone := string(follow.next(req)); !strings.Contains(gone, `"missing":[{"node":"n2"`) {
+		if gone := string(follow.next(req.Context())); !strings.Contains(gone, `"missing":[{"node":"n2"`) {
 			t.Errorf("event for a dead node: %s", gone)
 		}
 	})
@@ -291,10 +294,10 @@ func TestTopicNamesDoNotCollideWithEventParts(t *testing.T) {
 		follow := &eventStream{a: f.admin(), wants: map[string]bool{"*": true}, sent: map[string][]byte{}}
 		req := httptest.NewRequest("GET", apiBase+"/events?of=*", nil)
 		for range 3 { // until rates are known
-			follow.next(req)
+			follow.next(req.Context())
 			time.Sleep(10 * time.Second)
 		}
-		if again := follow.next(req); again != nil {
+		if again := follow.next(req.Context()); again != nil {
 			t.Errorf("event without a change: %s", again)
 		}
 	})

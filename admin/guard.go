@@ -2,20 +2,17 @@ package admin
 
 import (
 	"context"
-	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha256"
 	"crypto/subtle"
-	"encoding/base64"
-	"encoding/hex"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // visitor is the sender of a request.
@@ -26,7 +23,7 @@ type visitor struct {
 	form     string // the CSRF token for this visitor's forms
 	needForm bool   // changes require the CSRF token
 
-	recheck func() bool // for stillAllowed
+	refresh func() User // identifies the user again
 }
 
 type visitorKey struct{}
@@ -36,10 +33,12 @@ func visitorOf(ctx context.Context) visitor {
 	return v
 }
 
-// stillAllowed reports whether the user of a long request has not been removed or demoted since it began.
-func stillAllowed(ctx context.Context) bool {
-	v := visitorOf(ctx)
-	return v.recheck == nil || v.recheck()
+// refreshed returns the context of a long request with its user's present rights, which are none if she has been removed.
+func refreshed(ctx context.Context) context.Context {
+	if v := visitorOf(ctx); v.refresh != nil {
+		return WithUser(ctx, v.refresh())
+	}
+	return ctx
 }
 
 // UserOf returns the user of a request that came through Handler.
@@ -67,7 +66,7 @@ func (a *Admin) identify(h http.Handler) http.Handler {
 		case forged:
 			http.Error(w, "This form is out of date, or another site sent it. Go back, reload the page and try again.", http.StatusForbidden)
 		case v.known || a.isPublic(req.URL.Path):
-			v.recheck = func() bool { return a.authenticate(w, req).user.Role >= v.user.Role }
+			v.refresh = func() User { return a.authenticate(w, req).user }
 			h.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), visitorKey{}, v)))
 		case api:
 			w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
@@ -93,20 +92,21 @@ func pageOf(req *http.Request) string {
 }
 
 func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
-	v, account, of := visitor{known: true}, Account{Role: AdminRole}, ""
-	if a.Users != nil {
-		if account, v.program = a.Users.bearer(req); !v.program {
-			account, of, v.known = a.browserAccount(req)
-			v.needForm = v.known
-		}
+	v, of := visitor{user: User{From: a.Proxy.client(req)}}, ""
+	if a.Users == nil {
+		v.user.Principal, v.known = a.Gate.Stranger(), true
+	} else if account := a.Users.ByToken(access.BearerToken(req)); account != nil {
+		v.user.Principal, v.known, v.program = account.Principal, true, true
+	} else if account, of = a.browserAccount(req); account != nil {
+		v.user.Principal, v.known, v.needForm = account.Principal, true, true
 	}
-	v.user = User{account.Name, account.Role, a.Proxy.client(req)}
 	if a.ReadOnly {
+		v.user.Principal = v.user.Without(access.AllRights &^ access.View)
 		v.user.Role = min(v.user.Role, Viewer)
 	}
 	switch {
 	case v.needForm:
-		v.form = a.Users.formToken(of)
+		v.form = a.Users.FormToken(of)
 	case !v.program:
 		v.form = a.anonymousFormToken(w, req)
 	}
@@ -114,17 +114,15 @@ func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 }
 
 // browserAccount finds the user by the proxy's header or the session cookie. of is the value that CSRF tokens are bound to.
-func (a *Admin) browserAccount(req *http.Request) (account Account, of string, ok bool) {
+func (a *Admin) browserAccount(req *http.Request) (account *access.Account, of string) {
 	if name := a.Proxy.user(req); name != "" {
-		account, ok = a.Users.find(name)
-		return account, "proxy " + name, ok
+		return a.Users.ByName(name), "proxy " + name
 	}
 	c, err := req.Cookie(sessionCookie)
 	if err != nil {
-		return account, "", false
+		return nil, ""
 	}
-	account, ok = a.Users.resume(c.Value, time.Now())
-	return account, "session " + c.Value, ok
+	return a.Users.BySession(c.Value, time.Now()), "session " + c.Value
 }
 
 // anonymousFormToken returns the CSRF token for a browser that is not logged in. It is stored in a cookie that other sites cannot read.
@@ -176,49 +174,6 @@ func sentToken(req *http.Request) string {
 	}
 	req.Body = http.MaxBytesReader(nil, req.Body, 2*maxActionBytes)
 	return req.PostFormValue(TokenField)
-}
-
-// minRoleFor returns the minimum role for a request to the nsqd or nsqlookupd HTTP API. Nobody means that it is open to all.
-func minRoleFor(req *http.Request) Role {
-	path := req.URL.Path
-	switch {
-	case strings.HasSuffix(path, "/peek"), path == "/audit", strings.HasPrefix(path, "/debug/"), path == "/mpub":
-		return Operator
-	case isSafeMethod(req.Method):
-		return Nobody
-	}
-	return kindByPath[path].MinRole()
-}
-
-// isPrivate reports whether a path needs a token wherever there is a users file. Stock clients do not use these paths.
-func isPrivate(path string) bool {
-	switch kindByPath[path] {
-	case Requeue, Move, MoveWaiting, DropWaiting, SendBack, Disconnect:
-		return true
-	}
-	return strings.HasSuffix(path, "/peek") || path == "/audit"
-}
-
-// GuardAPI protects an HTTP API by tokens: with all, every request that changes something, otherwise only private paths. This node's
-// own requests are made in process and bypass it.
-func GuardAPI(h http.Handler, users *Users, all bool) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		role := minRoleFor(req)
-		if role == Nobody || !all && !isPrivate(req.URL.Path) {
-			h.ServeHTTP(w, req)
-			return
-		}
-		account, known := users.bearer(req)
-		switch {
-		case !known:
-			w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
-			writeError(w, errUnauthorized)
-		case account.Role < role:
-			writeError(w, errForbidden)
-		default:
-			h.ServeHTTP(w, req)
-		}
-	})
 }
 
 const (
@@ -279,7 +234,7 @@ func (g *loginLimiter) record(now time.Time, ok bool, user, from string) {
 func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 	req.Body = http.MaxBytesReader(w, req.Body, maxLoginBody)
 	name, password, next := req.PostFormValue("user"), req.PostFormValue("password"), a.LocalPath(req.PostFormValue("next"))
-	name = name[:min(len(name), maxNameLength)]
+	name = name[:min(len(name), access.MaxNameLength)]
 	from := a.Proxy.client(req)
 	a.logins.busy <- struct{}{} // first, so that attempts that arrive together see each other's failures
 	defer func() { <-a.logins.busy }()
@@ -288,15 +243,15 @@ func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 		http.Redirect(w, req, a.loginPath("later", next), http.StatusSeeOther)
 		return
 	}
-	account, ok := a.Users.checkPassword(name, password)
-	a.logins.record(time.Now(), ok, name, from)
-	if !ok {
+	account := a.Users.ByPassword(name, password)
+	a.logins.record(time.Now(), account != nil, name, from)
+	if account == nil {
 		a.Log.Warn("failed to log in", "user", name, "from", from)
 		http.Redirect(w, req, a.loginPath("1", next), http.StatusSeeOther)
 		return
 	}
 	a.Log.Info("logged in", "user", name, "from", from)
-	c := a.cookie(req, sessionCookie, a.Users.session(account, time.Now().Add(sessionLife)))
+	c := a.cookie(req, sessionCookie, account.Session(time.Now().Add(sessionLife)))
 	c.MaxAge = int(sessionLife.Seconds())
 	http.SetCookie(w, c)
 	http.Redirect(w, req, next, http.StatusSeeOther)
@@ -370,9 +325,6 @@ func (p Proxy) user(req *http.Request) string {
 	return ""
 }
 
-// A session is a cookie with the user's name and an expiry time, signed with the secret of the users file. Nodes store nothing, so
-// it is valid on every node with the same file. It ends when the user's password or role changes.
-
 const (
 	sessionCookie = "nsqmesh_session"
 	sessionLife   = 12 * time.Hour
@@ -380,60 +332,7 @@ const (
 	tokenHeader   = "X-Csrf-Token" // for scripts, instead of TokenField
 )
 
-// sign returns an HMAC of words, which must not contain line breaks.
-func (u *Users) sign(words ...string) string {
-	secret, _ := u.current()
-	mac := hmac.New(sha256.New, []byte(secret))
-	mac.Write([]byte(strings.Join(words, "\n")))
-	return hex.EncodeToString(mac.Sum(nil))
-}
-
 func equal(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
-
-// session returns the value of the session cookie for an account.
-func (u *Users) session(a Account, until time.Time) string {
-	end := strconv.FormatInt(until.Unix(), 10)
-	return base64.RawURLEncoding.EncodeToString([]byte(a.Name + "|" + end + "|" + u.sign("session", a.Name, end, a.hash, a.Role.String())))
-}
-
-// resume returns the account of a session cookie.
-func (u *Users) resume(value string, now time.Time) (Account, bool) {
-	b, err := base64.RawURLEncoding.DecodeString(value)
-	if err != nil {
-		return Account{}, false
-	}
-	parts := strings.Split(string(b), "|")
-	if len(parts) != 3 {
-		return Account{}, false
-	}
-	until, err := strconv.ParseInt(parts[1], 10, 64)
-	if err != nil || now.Unix() >= until {
-		return Account{}, false
-	}
-	a, known := u.find(parts[0])
-	if !known || !equal(parts[2], u.sign("session", a.Name, parts[1], a.hash, a.Role.String())) {
-		return Account{}, false
-	}
-	return a, true
-}
-
-// formToken returns the token that proves that a form comes from a page for the same session.
-func (u *Users) formToken(of string) string { return u.sign("form", of)[:32] }
-
-// NodeToken returns the token that nodes use among themselves.
-func (u *Users) NodeToken() string { return "node_" + u.sign("node") }
-
-// bearer returns the account of the token in a request.
-func (u *Users) bearer(req *http.Request) (Account, bool) {
-	token, ok := strings.CutPrefix(req.Header.Get("Authorization"), "Bearer ")
-	if !ok {
-		return Account{}, false
-	}
-	if strings.HasPrefix(token, "node_") && equal(token, u.NodeToken()) {
-		return Account{Name: "a node", Role: AdminRole, Token: true}, true
-	}
-	return u.token(token)
-}
 
 // cookie returns an HttpOnly cookie that is limited to the admin's base path. It is Secure if the browser used HTTPS, to this node or
 // to a trusted proxy.

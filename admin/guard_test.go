@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -15,12 +16,14 @@ import (
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // guarded is an Admin whose users are anna (admin), bob (operator, by proxy) and a token of a viewer.
 type guarded struct {
 	h     http.Handler
-	users *Users
+	users *access.Users
 	token string
 
 	logins *loginLimiter
@@ -34,11 +37,11 @@ func newGuarded(t *testing.T, adapt ...func(*Options)) *guarded {
 		t.Fatal(err)
 	}
 	const token = "nsq_token-of-ci"
-	text := "secret " + strings.Repeat("s", 40) + "\nuser anna admin " + string(hash) + "\nuser bob operator -\ntoken ci viewer " + tokenHash(token)
+	text := "secret " + strings.Repeat("s", 40) + "\nuser anna admin " + string(hash) + "\nuser bob operator -\ntoken ci viewer " + fmt.Sprintf("%x", sha256.Sum256([]byte(token)))
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	users, err := OpenUsers(file, slog.New(slog.DiscardHandler))
+	users, err := access.OpenUsers(file, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -311,32 +314,6 @@ func TestFormsWorkBehindAProxyThatReplacesHost(t *testing.T) {
 	}
 }
 
-func TestSessionsEnd(t *testing.T) {
-	g := newGuarded(t)
-	anna, _ := g.users.find("anna")
-	now := time.Now()
-	value := g.users.session(anna, now.Add(time.Hour))
-	if _, ok := g.users.resume(value, now.Add(2*time.Hour)); ok {
-		t.Error("a session does not expire")
-	}
-	if a, ok := g.users.resume(value, now); !ok || a.Name != "anna" {
-		t.Error("a valid session is rejected")
-	}
-	if err := AddUser(g.users.file, "anna", Viewer, "another-password"); err != nil {
-		t.Fatal(err)
-	}
-	g.users.changed, g.users.read = time.Time{}, time.Time{}
-	if _, ok := g.users.resume(value, now); ok {
-		t.Error("a session outlives the password")
-	}
-	if err := Remove(g.users.file, "anna"); err != nil {
-		t.Fatal(err)
-	}
-	if err := Remove(g.users.file, "anna"); err != ErrNoUser {
-		t.Errorf("removing an unknown user: %v", err)
-	}
-}
-
 func TestReadOnlyMakesEveryoneAViewer(t *testing.T) {
 	g := newGuarded(t, func(o *Options) { o.ReadOnly = true })
 	session := g.session(t)
@@ -346,49 +323,5 @@ func TestReadOnlyMakesEveryoneAViewer(t *testing.T) {
 	g = newGuarded(t, func(o *Options) { o.Users = nil })
 	if says := g.ask("GET", "/nsq/", "").Body.String(); says != " admin " {
 		t.Errorf("without users everybody is %q", says)
-	}
-}
-
-func TestGuardedAPI(t *testing.T) {
-	g := newGuarded(t)
-	operator := ""
-	if err := AddToken(g.users.file, "op", Operator, func(token string) error { operator = token; return nil }); err != nil {
-		t.Fatal(err)
-	}
-	g.users.changed, g.users.read = time.Time{}, time.Time{}
-	reached := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })
-	for _, c := range []struct {
-		method, path, token string
-		all                 bool
-		code                int
-	}{
-		{"GET", "/stats", "", true, 418},
-		{"GET", "/lookup?topic=t", "", true, 418},
-		{"POST", "/pub?topic=t", "", true, 401},
-		{"POST", "/pub?topic=t", g.token, true, 403},
-		{"POST", "/pub?topic=t", operator, true, 418},
-		{"POST", "/pub?topic=t", "", false, 418},
-		{"POST", "/channel/pause", operator, true, 418},
-		{"POST", "/topic/unpause", operator, true, 418},
-		{"POST", "/topic/delete", operator, true, 403},
-		{"POST", "/topic/delete", g.users.NodeToken(), true, 418},
-		{"PUT", "/config/log_level", operator, true, 403},
-		{"GET", "/channel/peek", "", false, 401},
-		{"GET", "/channel/peek", operator, false, 418},
-		{"GET", "/audit", g.token, false, 403},
-		{"POST", "/client/disconnect", "", false, 401},
-		{"POST", "/channel/move", operator, false, 403},
-		{"GET", "/debug/pprof/", "", true, 401},
-		{"GET", "/debug/pprof/", "", false, 418},
-	} {
-		req := httptest.NewRequest(c.method, c.path, nil)
-		if c.token != "" {
-			req.Header.Set("Authorization", "Bearer "+c.token)
-		}
-		w := httptest.NewRecorder()
-		GuardAPI(reached, g.users, c.all).ServeHTTP(w, req)
-		if w.Code != c.code {
-			t.Errorf("%s %s with %q, all %v: %d, want %d", c.method, c.path, c.token, c.all, w.Code, c.code)
-		}
 	}
 }

@@ -15,26 +15,27 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // This file implements the API of a stock nsqadmin, for existing programs. It answers like an nsqadmin whose only nsqlookupd is this
 // node, errors included. New programs should use /api/v1.
 
-// nsqadminRoutes returns the operations by method and path. The role is checked before the body is read.
+// nsqadminRoutes returns the operations by method and path. Those that change something are checked again by Do.
 func (a *Admin) nsqadminRoutes() []route {
 	return []route{
-		{"GET", "/api/topics", Viewer, a.stockTopics, nil},
-		{"GET", "/api/topics/{topic}", Viewer, a.stockTopic, nil},
-		{"GET", "/api/topics/{topic}/{channel}", Viewer, a.stockTopic, nil},
-		{"GET", "/api/nodes", Viewer, a.stockNodes, nil},
-		{"GET", "/api/nodes/{node}", Viewer, a.stockNode, nil},
-		{"GET", "/api/counter", Viewer, a.stockCounter, nil},
-		{"POST", "/api/topics", CreateTopic.MinRole(), a.stockCreate, nil},
-		{"POST", "/api/topics/{topic}", PauseTopic.MinRole(), a.stockAct, nil},
-		{"POST", "/api/topics/{topic}/{channel}", PauseChannel.MinRole(), a.stockAct, nil},
-		{"DELETE", "/api/topics/{topic}", DeleteTopic.MinRole(), a.stockDelete, nil},
-		{"DELETE", "/api/topics/{topic}/{channel}", DeleteChannel.MinRole(), a.stockDelete, nil},
-		{"DELETE", "/api/nodes/{node}", Tombstone.MinRole(), a.stockTombstone, nil},
+		{"GET", "/api/topics", ViewsAll, a.stockTopics, nil},
+		{"GET", "/api/topics/{topic}", ViewsAll, a.stockTopic, nil},
+		{"GET", "/api/topics/{topic}/{channel}", ViewsAll, a.stockTopic, nil},
+		{"GET", "/api/nodes", ViewsAll, a.stockNodes, nil},
+		{"GET", "/api/nodes/{node}", ViewsAll, a.stockNode, nil},
+		{"GET", "/api/counter", ViewsAll, a.stockCounter, nil},
+		{"POST", "/api/topics", ofSomeTopic(access.Manage), a.stockCreate, nil},
+		{"POST", "/api/topics/{topic}", ofPath(access.Pause), a.stockAct, nil},
+		{"POST", "/api/topics/{topic}/{channel}", ofPath(access.Pause), a.stockAct, nil},
+		{"DELETE", "/api/topics/{topic}", ofPath(access.Manage), a.stockDelete, nil},
+		{"DELETE", "/api/topics/{topic}/{channel}", ofPath(access.Manage), a.stockDelete, nil},
+		{"DELETE", "/api/nodes/{node}", ofSomeTopic(access.Manage), a.stockTombstone, nil},
 	}
 }
 
@@ -464,11 +465,11 @@ func (a *Admin) serveConfig(w http.ResponseWriter, req *http.Request) {
 	u := UserOf(req.Context())
 	from, err := netip.ParseAddr(u.From)
 	switch {
-	case u.Role < AdminRole, u.Name == "" && (err != nil || !from.IsLoopback()):
+	case !u.May(access.Need{Rights: access.Manage}), u.Name == "" && (err != nil || !from.IsLoopback()):
 		writeError(w, errForbidden)
 		return
 	case req.PathValue("option") == "nsqlookupd_http_addresses":
-		a.routeHandler(route{answer: a.lookupdAddresses}).ServeHTTP(w, req)
+		a.routeHandler(route{need: ViewsAll, answer: a.lookupdAddresses}).ServeHTTP(w, req)
 		return
 	}
 	asked := req.Clone(req.Context())

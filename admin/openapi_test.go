@@ -7,6 +7,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"net/http"
 	"os"
 	"reflect"
 	"regexp"
@@ -188,7 +189,7 @@ func (s *schemas) operation(r route, o operation) object {
 	failure := object{"description": "an error", "content": object{"application/json": object{"schema": object{
 		"type": "object", "properties": object{"message": object{"type": "string"}},
 	}}}}
-	doc := object{"summary": o.summary, "description": "Needs the role " + r.role.String() + ".", "parameters": parameters, "responses": object{"200": ok, "default": failure}}
+	doc := object{"summary": o.summary, "description": "Needs the role " + r.need(new(http.Request)).Rights.Role().String() + ".", "parameters": parameters, "responses": object{"200": ok, "default": failure}}
 	if o.body != nil {
 		doc["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": s.of(reflect.TypeOf(o.body))}}}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -86,7 +87,7 @@ func TestPolicyActions(t *testing.T) {
 	}{
 		"set":                 {AdminRole, Action{Kind: SetPolicy, Pattern: "orders.*", Policy: map[string]string{"max-depth": "5"}}, `/policy/set?pattern=orders.%2A {"max-depth":"5"}`, ""},
 		"remove":              {AdminRole, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "/policy/delete?pattern=orders.%2A ", ""},
-		"an operator may not": {Operator, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "", "FORBIDDEN"},
+		"an operator may not": {Operator, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "", "the right to manage on the whole mesh"},
 		"nothing set":         {AdminRole, Action{Kind: SetPolicy, Pattern: "orders.*"}, "", "INVALID_POLICY"},
 		"an invalid value":    {AdminRole, Action{Kind: SetPolicy, Pattern: "t", Policy: map[string]string{"max-depth": "much"}}, "", "INVALID_POLICY"},
 		"no pattern":          {AdminRole, Action{Kind: DeletePolicy}, "", "INVALID_PATTERN"},
@@ -104,7 +105,7 @@ func TestPolicyActions(t *testing.T) {
 				}
 				f.lookup(w, req)
 			})
-			r, err := a.Do(WithUser(t.Context(), User{Role: test.role}), test.act)
+			r, err := a.Do(WithUser(t.Context(), User{Principal: access.Principal{Role: test.role}}), test.act)
 			if test.err != "" {
 				if err == nil || !strings.Contains(err.Error(), test.err) || posted != nil {
 					t.Errorf("error %v, posted %q", err, posted)

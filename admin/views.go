@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // overviewRows is the number of channels and topics on the overview.
@@ -351,8 +352,8 @@ func nodeAlerts(n *NodeRow) (list []Alert) {
 
 // Peek returns messages of a channel or, without one, of the topic queue, from the named nodes or from all.
 func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, nodes []string, most int) (*Peek, error) {
-	if !UserOf(ctx).MayPeek() {
-		return nil, ErrForbidden
+	if err := a.Allow(ctx, access.Need{Rights: access.Consume, Topic: topic, Channel: channel}); err != nil {
+		return nil, err
 	}
 	s, err := a.State(ctx)
 	if err != nil {
@@ -386,7 +387,8 @@ var messageID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
 // Find returns the places where nodes hold the message with this id in memory. It returns none if id is not a message id.
 func (a *Admin) Find(ctx context.Context, id string) ([]Place, error) {
-	if !messageID.MatchString(id) || !UserOf(ctx).MayPeek() {
+	u := UserOf(ctx)
+	if !messageID.MatchString(id) || !u.May(access.Need{Rights: access.Consume, SomeTopic: true}) {
 		return nil, nil
 	}
 	s, err := a.State(ctx)
@@ -396,7 +398,9 @@ func (a *Admin) Find(ctx context.Context, id string) ([]Place, error) {
 	var list []Place
 	for m, answer := range askAll[api.Places](ctx, a, s.members.withoutStock(), "/message/peek?id="+id).answered() {
 		for _, one := range answer.Places {
-			list = append(list, Place{m.Name, one})
+			if u.May(access.Need{Rights: access.Consume, Topic: one.Topic, Channel: one.Channel}) {
+				list = append(list, Place{m.Name, one})
+			}
 		}
 	}
 	return list, nil

@@ -181,10 +181,7 @@ func (a *Admin) RecordChanges(h http.Handler) http.Handler {
 			return
 		}
 		e := AuditEntry{When: time.Now(), From: a.Proxy.client(req), Via: a.Name, Through: "HTTP " + req.UserAgent()}
-		if a.Users != nil {
-			account, _ := a.Users.bearer(req)
-			e.Who = account.Name
-		}
+		e.Who = a.Gate.Sender(req).Name
 		e.Action = Action{Kind: kind, Topic: q.Get("topic"), Channel: q.Get("channel"), Pattern: q.Get("pattern"), To: q.Get("to"), Client: q.Get("address")}
 		if node := q.Get("node"); node != "" {
 			e.Action.Nodes = []string{node}

@@ -16,10 +16,10 @@ const (
 
 // addPprof adds Go's profiles. The two daemons of stock NSQ have their index at different paths.
 func addPprof(r *router, index string) {
-	r.HandlerFunc("GET", index, servePprof)
-	r.Handler("POST", pprofPath+"symbol", http.MaxBytesHandler(http.HandlerFunc(servePprof), maxSymbolBody))
+	r.raw("GET", index, profiles, servePprof)
+	r.raw("POST", pprofPath+"symbol", profiles, http.MaxBytesHandler(http.HandlerFunc(servePprof), maxSymbolBody).ServeHTTP)
 	for _, name := range []string{"cmdline", "profile", "symbol", "heap", "goroutine", "block", "threadcreate"} {
-		r.HandlerFunc("GET", pprofPath+name, servePprof)
+		r.raw("GET", pprofPath+name, profiles, servePprof)
 	}
 }
 

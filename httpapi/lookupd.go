@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -36,6 +37,7 @@ type LookupdOptions struct {
 	Node      *node.Node // has the policies and the history of topics
 	Version   string
 	Done      <-chan struct{} // closed when the node stops, which ends all watches
+	Gate      *access.Gate    // nil lets everybody in
 	Log       *slog.Logger
 }
 
@@ -48,30 +50,30 @@ type lookupdAPI struct {
 // NewLookupd returns the HTTP API of an nsqlookupd, with additions for meshes: /watch, /mesh and lookups for publishers.
 func NewLookupd(o LookupdOptions) http.Handler {
 	a := &lookupdAPI{LookupdOptions: o, instance: rand.Text()[:8]}
-	r := newRouter(o.Log)
-	r.plain("GET", "/ping", func(*http.Request, *params) (any, error) { return healthy, nil })
-	r.api("GET", "/info", func(*http.Request, *params) (any, error) { return map[string]string{"version": a.Version}, nil })
-	r.quiet("GET", "/topics", a.consistent(func(*http.Request, *params) (any, error) {
+	r := newRouter(o.Gate, o.Log)
+	r.plain("GET", "/ping", nothing, func(*http.Request, *params) (any, error) { return healthy, nil })
+	r.api("GET", "/info", nothing, func(*http.Request, *params) (any, error) { return map[string]string{"version": a.Version}, nil })
+	r.quiet("GET", "/topics", viewsAll, a.consistent(func(*http.Request, *params) (any, error) {
 		return json.RawMessage(a.Directory.View().TopicsJSON()), nil
 	}))
-	r.quiet("GET", "/channels", a.consistent(a.channels))
-	r.quiet("GET", "/lookup", a.consistent(a.lookup))
-	r.quiet("GET", "/nodes", a.consistent(func(*http.Request, *params) (any, error) {
+	r.quiet("GET", "/channels", nothing, a.consistent(a.channels))
+	r.quiet("GET", "/lookup", nothing, a.consistent(a.lookup))
+	r.quiet("GET", "/nodes", viewsAll, a.consistent(func(*http.Request, *params) (any, error) {
 		return json.RawMessage(a.Directory.View().NodesJSON()), nil
 	}))
-	r.api("GET", "/debug", func(*http.Request, *params) (any, error) { return a.Directory.Registrations(), nil })
+	r.api("GET", "/debug", viewsAll, func(*http.Request, *params) (any, error) { return a.Directory.Registrations(), nil })
 	m := a.Metadata
-	r.api("POST", "/topic/create", onTopic(errInvalidArgTopic, m.CreateTopic))
-	r.api("POST", "/topic/delete", onTopic(nil, a.deleteTopic))
-	r.api("POST", "/topic/tombstone", onProducer(m.TombstoneProducer))
-	r.api("POST", "/topic/untombstone", onProducer(m.UntombstoneProducer))
-	r.api("POST", "/channel/create", createFrom(onChannel(m.CreateChannel), a.Node))
-	r.api("POST", "/channel/replay", replay(a.Node))
-	r.api("POST", "/channel/delete", onChannel(a.deleteChannel))
-	r.HandlerFunc("GET", "/watch", a.watch)
-	r.api("GET", "/mesh", a.mesh)
+	r.api("POST", "/topic/create", ofTopic(access.Manage), onTopic(errInvalidArgTopic, m.CreateTopic))
+	r.api("POST", "/topic/delete", ofTopic(access.Manage), onTopic(nil, a.deleteTopic))
+	r.api("POST", "/topic/tombstone", ofTopic(access.Manage), onProducer(m.TombstoneProducer))
+	r.api("POST", "/topic/untombstone", ofTopic(access.Manage), onProducer(m.UntombstoneProducer))
+	r.api("POST", "/channel/create", createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
+	r.api("POST", "/channel/replay", replays, replay(a.Node))
+	r.api("POST", "/channel/delete", ofChannel(access.Manage), onChannel(a.deleteChannel))
+	r.raw("GET", "/watch", viewsAll, a.watch)
+	r.api("GET", "/mesh", nothing, a.mesh)
 	if a.Mesh != nil {
-		r.api("POST", "/mesh/forget", a.forget)
+		r.api("POST", "/mesh/forget", managesAll, a.forget)
 	}
 	if a.Raft != nil {
 		a.addRaft(r)

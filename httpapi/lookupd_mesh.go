@@ -153,12 +153,12 @@ type Raft interface {
 }
 
 func (a *lookupdAPI) addRaft(r *router) {
-	r.api("GET", "/raft", func(*http.Request, *params) (any, error) { return a.Raft.Status(), nil })
-	r.api("POST", "/raft/transfer", onRaft("to", a.Raft.Transfer))
-	r.api("POST", "/raft/remove", onRaft("server", a.Raft.Remove))
-	r.api("POST", "/raft/snapshot", onRaft("", func(context.Context, string) error { return a.Raft.Snapshot() }))
-	r.api("POST", "/raft/on", onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, false) }))
-	r.api("POST", "/raft/off", onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, true) }))
+	r.api("GET", "/raft", viewsAll, func(*http.Request, *params) (any, error) { return a.Raft.Status(), nil })
+	r.api("POST", "/raft/transfer", managesAll, onRaft("to", a.Raft.Transfer))
+	r.api("POST", "/raft/remove", managesAll, onRaft("server", a.Raft.Remove))
+	r.api("POST", "/raft/snapshot", managesAll, onRaft("", func(context.Context, string) error { return a.Raft.Snapshot() }))
+	r.api("POST", "/raft/on", managesAll, onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, false) }))
+	r.api("POST", "/raft/off", managesAll, onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, true) }))
 }
 
 // onRaft shows the text of unexpected errors, because these requests come from operators.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -84,6 +85,7 @@ type NsqdOptions struct {
 	Vitals   func() api.Vitals               // without the numbers of the Go runtime
 	History  History                         // nil leaves out /history
 	Audit    func() (json.RawMessage, error) // returns the log of actions taken on this node; nil leaves out /audit
+	Gate     *access.Gate                    // nil lets everybody in
 	Log      *slog.Logger
 }
 
@@ -100,39 +102,39 @@ type Nsqd struct {
 func NewNsqd(o NsqdOptions) *Nsqd {
 	a := &Nsqd{NsqdOptions: o, changes: newChanges()}
 	a.batches.New = func() any { return new(batch) }
-	r := newRouter(o.Log)
+	r := newRouter(o.Gate, o.Log)
 	a.routes = r
-	r.plain("GET", "/ping", a.ping)
-	r.api("GET", "/info", a.info)
-	r.api("GET", "/stats", a.stats)
-	r.quiet("GET", "/drain", a.drainStatus)
-	r.api("POST", "/drain", a.drain)
-	r.api("POST", "/drain/cancel", a.cancelDrain)
-	r.quiet("GET", "/journals", func(*http.Request, *params) (any, error) { return api.Journals{Journals: a.Journals()}, nil })
-	r.quiet("GET", "/vitals", a.vitals)
+	r.plain("GET", "/ping", nothing, a.ping)
+	r.api("GET", "/info", nothing, a.info)
+	r.api("GET", "/stats", viewsAll, a.stats)
+	r.quiet("GET", "/drain", viewsAll, a.drainStatus)
+	r.api("POST", "/drain", managesAll, a.drain)
+	r.api("POST", "/drain/cancel", managesAll, a.cancelDrain)
+	r.quiet("GET", "/journals", viewsAll, func(*http.Request, *params) (any, error) { return api.Journals{Journals: a.Journals()}, nil })
+	r.quiet("GET", "/vitals", viewsAll, a.vitals)
 	if a.History != nil {
-		r.quiet("GET", "/history", a.history)
-		r.quiet("GET", "/history/base", a.historyBase)
-		r.quiet("GET", "/history/trends", func(*http.Request, *params) (any, error) { return a.History.Trends(), nil })
+		r.quiet("GET", "/history", viewsAll, a.history)
+		r.quiet("GET", "/history/base", viewsAll, a.historyBase)
+		r.quiet("GET", "/history/trends", viewsAll, func(*http.Request, *params) (any, error) { return a.History.Trends(), nil })
 	}
 	if a.Audit != nil {
-		r.quiet("GET", "/audit", func(*http.Request, *params) (any, error) { return a.Audit() })
+		r.quiet("GET", "/audit", ofMesh(access.Audit), func(*http.Request, *params) (any, error) { return a.Audit() })
 	}
-	r.quiet("GET", "/health/live", func(*http.Request, *params) (any, error) {
+	r.quiet("GET", "/health/live", nothing, func(*http.Request, *params) (any, error) {
 		return api.Health{Status: "live", Reasons: []string{}}, nil
 	})
-	r.route("GET", "/health/ready", a.readiness(true))
-	r.Handler("GET", "/metrics", a.Metrics)
-	r.quiet("POST", "/pub", a.pub)
-	r.quiet("POST", "/mpub", a.mpub)
+	r.route("GET", "/health/ready", nothing, a.readiness(true))
+	r.raw("GET", "/metrics", viewsAll, func(w http.ResponseWriter, req *http.Request) { a.Metrics.ServeHTTP(w, req) })
+	r.quiet("POST", "/pub", ofTopic(access.Publish), a.pub)
+	r.quiet("POST", "/mpub", ofTopic(access.Publish), a.mpub)
 	a.addTopics(r)
 	addPolicies(r, a.Node)
 	a.addMessages(r)
-	r.api("GET", "/config/:opt", a.getConfig)
-	r.api("PUT", "/config/:opt", a.putConfig)
+	r.api("GET", "/config/:opt", viewsAll, a.getConfig)
+	r.api("PUT", "/config/:opt", managesAll, a.putConfig)
 	addPprof(r, "/debug/pprof/")
-	r.plain("PUT", "/debug/setblockrate", setBlockRate)
-	r.plain("POST", "/debug/freememory", freeMemory)
+	r.plain("PUT", "/debug/setblockrate", profiles, setBlockRate)
+	r.plain("POST", "/debug/freememory", profiles, freeMemory)
 	return a
 }
 

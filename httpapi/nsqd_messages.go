@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -29,16 +30,18 @@ var (
 
 // addMessages adds the routes for single messages and connections, which a stock nsqd does not have.
 func (a *Nsqd) addMessages(r *router) {
-	r.api("GET", "/topic/peek", a.peekTopic)
-	r.api("GET", "/channel/peek", a.peekChannel)
-	r.api("GET", "/message/peek", a.findMessage)
-	r.api("POST", "/channel/requeue", a.requeueInFlight)
-	r.api("POST", "/channel/move", a.moveInFlight)
-	for _, verb := range []string{"move", "drop", "return"} {
-		r.api("POST", "/topic/waiting/"+verb, a.withdraw(verb))
-		r.api("POST", "/channel/waiting/"+verb, a.withdraw(verb))
-	}
-	r.api("POST", "/client/disconnect", a.disconnect)
+	r.api("GET", "/topic/peek", ofTopic(access.Consume), a.peekTopic)
+	r.api("GET", "/channel/peek", ofChannel(access.Consume), a.peekChannel)
+	r.api("GET", "/message/peek", ofMesh(access.Consume), a.findMessage)
+	r.api("POST", "/channel/requeue", ofChannel(access.Requeue), a.requeueInFlight)
+	r.api("POST", "/channel/move", movesChannel, a.moveInFlight)
+	r.api("POST", "/topic/waiting/move", movesTopic, a.withdraw("move"))
+	r.api("POST", "/topic/waiting/drop", ofTopic(access.Move), a.withdraw("drop"))
+	r.api("POST", "/topic/waiting/return", ofTopic(access.Requeue), a.withdraw("return"))
+	r.api("POST", "/channel/waiting/move", movesChannel, a.withdraw("move"))
+	r.api("POST", "/channel/waiting/drop", ofChannel(access.Move), a.withdraw("drop"))
+	r.api("POST", "/channel/waiting/return", ofChannel(access.Requeue), a.withdraw("return"))
+	r.api("POST", "/client/disconnect", ofMesh(access.Requeue), a.disconnect)
 }
 
 func (a *Nsqd) peekAnswer(some []queue.Peeked, total, onDisk int64) api.Peek {

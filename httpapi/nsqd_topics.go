@@ -6,24 +6,25 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 func (a *Nsqd) addTopics(r *router) {
 	m := a.Metadata
-	r.api("POST", "/topic/create", onTopic(errInvalidTopic, m.CreateTopic))
-	r.api("POST", "/topic/delete", onTopic(nil, m.DeleteTopic))
-	r.api("POST", "/topic/empty", a.emptyTopic)
-	r.api("POST", "/channel/create", createFrom(onChannel(m.CreateChannel), a.Node))
-	r.api("POST", "/channel/replay", replay(a.Node))
-	r.route("GET", "/messages", r.logged(a.messages))
-	r.api("POST", "/channel/delete", onChannel(m.DeleteChannel))
-	r.api("POST", "/channel/empty", a.emptyChannel)
+	r.api("POST", "/topic/create", ofTopic(access.Manage), onTopic(errInvalidTopic, m.CreateTopic))
+	r.api("POST", "/topic/delete", ofTopic(access.Manage), onTopic(nil, m.DeleteTopic))
+	r.api("POST", "/topic/empty", ofTopic(access.Manage), a.emptyTopic)
+	r.api("POST", "/channel/create", createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
+	r.api("POST", "/channel/replay", replays, replay(a.Node))
+	r.route("GET", "/messages", ofTopic(access.Consume), r.logged(a.messages))
+	r.api("POST", "/channel/delete", ofChannel(access.Manage), onChannel(m.DeleteChannel))
+	r.api("POST", "/channel/empty", ofChannel(access.Manage), a.emptyChannel)
 	for verb, paused := range map[string]bool{"pause": true, "unpause": false} {
-		r.api("POST", "/topic/"+verb, onTopic(nil, func(ctx context.Context, topic string) error {
+		r.api("POST", "/topic/"+verb, ofTopic(access.Pause), onTopic(nil, func(ctx context.Context, topic string) error {
 			return m.PauseTopic(ctx, topic, paused)
 		}))
-		r.api("POST", "/channel/"+verb, onChannel(func(ctx context.Context, topic, channel string) error {
+		r.api("POST", "/channel/"+verb, ofChannel(access.Pause), onChannel(func(ctx context.Context, topic, channel string) error {
 			return m.PauseChannel(ctx, topic, channel, paused)
 		}))
 	}

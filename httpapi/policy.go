@@ -8,6 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -18,9 +19,9 @@ type policyAPI struct{ *node.Node }
 
 func addPolicies(r *router, n *node.Node) {
 	a := policyAPI{n}
-	r.api("GET", "/policy", a.list)
-	r.api("POST", "/policy/set", a.set)
-	r.api("POST", "/policy/delete", a.delete)
+	r.api("GET", "/policy", ofTopic(access.View), a.list)
+	r.api("POST", "/policy/set", changesPolicy, a.set)
+	r.api("POST", "/policy/delete", managesAll, a.delete)
 }
 
 // list returns all policies, or those that match a topic, the most general first.

@@ -1,8 +1,8 @@
 // Package httpapi serves the HTTP APIs of a node: that of an nsqd and that of an nsqlookupd, on one small router.
 //
 // It owns routes, parameters and status codes; the JSON documents are in package api. It reads and changes the node through small
-// interfaces that it declares and package node satisfies, and keeps no state of its own. It never listens and never
-// authenticates: the HTTP API of NSQ is open to everybody who reaches the port.
+// interfaces that it declares and package node satisfies, and keeps no state of its own. It never listens. Each route
+// declares the rights that it needs (needs.go), and the node's access.Gate decides.
 package httpapi
 
 import (
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/julienschmidt/httprouter"
+	"github.com/nsqmesh/nsqmesh/node/access"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
@@ -46,34 +47,55 @@ var (
 // router wraps httprouter with NSQ's conventions for unknown paths, wrong methods, panics, redirects to the canonical path (301 for
 // GET, 307 otherwise) and the access log.
 type router struct {
-	*httprouter.Router
-	log *slog.Logger
+	mux    *httprouter.Router
+	gate   *access.Gate
+	log    *slog.Logger
+	routes []string // method and path of each
 }
 
-func newRouter(log *slog.Logger) *router {
-	r := &router{Router: httprouter.New(), log: log}
-	r.NotFound = r.logged(r.respond(failWith(errNotFound), false))
-	r.MethodNotAllowed = r.logged(r.respond(failWith(errMethodNotAllowed), false))
-	r.PanicHandler = r.panicked
+// newRouter returns a router without routes. A nil gate lets everybody in.
+func newRouter(gate *access.Gate, log *slog.Logger) *router {
+	if gate == nil {
+		gate = access.NewGate(access.Options{})
+	}
+	r := &router{mux: httprouter.New(), gate: gate, log: log}
+	r.mux.NotFound = r.logged(r.respond(failWith(errNotFound), false))
+	r.mux.MethodNotAllowed = r.logged(r.respond(failWith(errMethodNotAllowed), false))
+	r.mux.PanicHandler = r.panicked
 	return r
 }
 
 // api adds a route with V1 answers and an access log line: nearly every route.
-func (r *router) api(method, path string, h handler) {
-	r.route(method, path, r.logged(r.respond(h, false)))
+func (r *router) api(method, path string, n need, h handler) {
+	r.route(method, path, n, r.logged(r.respond(h, false)))
 }
 
 // quiet adds a route with V1 answers that is too busy for the access log.
-func (r *router) quiet(method, path string, h handler) { r.route(method, path, r.respond(h, false)) }
+func (r *router) quiet(method, path string, n need, h handler) {
+	r.route(method, path, n, r.respond(h, false))
+}
 
 // plain adds a route whose answers and errors are bare text, for people and load balancers.
-func (r *router) plain(method, path string, h handler) {
-	r.route(method, path, r.logged(r.respond(h, true)))
+func (r *router) plain(method, path string, n need, h handler) {
+	r.route(method, path, n, r.logged(r.respond(h, true)))
 }
 
-func (r *router) route(method, path string, a answerer) {
-	r.Handle(method, path, func(w http.ResponseWriter, req *http.Request, _ httprouter.Params) { a(w, req) })
+// raw adds a route that writes its own answer.
+func (r *router) raw(method, path string, n need, h http.HandlerFunc) {
+	r.route(method, path, n, func(w http.ResponseWriter, req *http.Request) int {
+		h(w, req)
+		return http.StatusOK // not logged
+	})
 }
+
+// route is the only way to add a route, so each one is guarded.
+func (r *router) route(method, path string, n need, a answerer) {
+	r.routes, a = append(r.routes, method+" "+path), r.guarded(n, a)
+	r.mux.Handle(method, path, func(w http.ResponseWriter, req *http.Request, _ httprouter.Params) { a(w, req) })
+}
+
+// ServeHTTP implements http.Handler.
+func (r *router) ServeHTTP(w http.ResponseWriter, req *http.Request) { r.mux.ServeHTTP(w, req) }
 
 // answerer writes the answer to a request and returns its status.
 type answerer func(http.ResponseWriter, *http.Request) int

@@ -68,27 +68,27 @@ func (e exchange) ask(t *testing.T, server string) {
 }
 
 func testRouter(log *slog.Logger) *router {
-	r := newRouter(log)
+	r := newRouter(nil, log)
 	answer := func(value any, err error) handler {
 		return func(*http.Request, *params) (any, error) { return value, err }
 	}
-	r.api("GET", "/string", answer("text <b>", nil))
-	r.api("GET", "/bytes", answer([]byte("bytes"), nil))
-	r.api("GET", "/json", answer(map[string]string{"a": "<&>"}, nil))
-	r.api("GET", "/encoded", answer(json.RawMessage(`{"b": 1}`), nil))
-	r.api("POST", "/nothing", answer(nil, nil))
-	r.api("GET", "/empty", answer("", nil))
-	r.api("GET", "/known", answer(nil, &apiError{http.StatusTeapot, `SAYS "NO"`}))
-	r.api("GET", "/wrapped", answer(nil, errors.Join(errors.New("x"), errNotFound)))
-	r.api("GET", "/unknown", answer(nil, errors.New("secret detail")))
-	r.api("GET", "/unencodable", answer(make(chan int), nil))
-	r.api("GET", "/panic", func(*http.Request, *params) (any, error) { panic("at the disco") })
-	r.plain("GET", "/plain", answer("fine", nil))
-	r.plain("GET", "/plain/error", answer(nil, &apiError{http.StatusInternalServerError, "NOK - full"}))
-	r.plain("PUT", "/plain/nothing", answer(nil, nil))
-	r.quiet("POST", "/quiet", answer("OK", nil))
-	r.api("GET", "/both/:arg", func(req *http.Request, _ *params) (any, error) { return path.Base(req.URL.Path), nil })
-	r.api("PUT", "/both/:arg", answer(nil, nil))
+	r.api("GET", "/string", nothing, answer("text <b>", nil))
+	r.api("GET", "/bytes", nothing, answer([]byte("bytes"), nil))
+	r.api("GET", "/json", nothing, answer(map[string]string{"a": "<&>"}, nil))
+	r.api("GET", "/encoded", nothing, answer(json.RawMessage(`{"b": 1}`), nil))
+	r.api("POST", "/nothing", nothing, answer(nil, nil))
+	r.api("GET", "/empty", nothing, answer("", nil))
+	r.api("GET", "/known", nothing, answer(nil, &apiError{http.StatusTeapot, `SAYS "NO"`}))
+	r.api("GET", "/wrapped", nothing, answer(nil, errors.Join(errors.New("x"), errNotFound)))
+	r.api("GET", "/unknown", nothing, answer(nil, errors.New("secret detail")))
+	r.api("GET", "/unencodable", nothing, answer(make(chan int), nil))
+	r.api("GET", "/panic", nothing, func(*http.Request, *params) (any, error) { panic("at the disco") })
+	r.plain("GET", "/plain", nothing, answer("fine", nil))
+	r.plain("GET", "/plain/error", nothing, answer(nil, &apiError{http.StatusInternalServerError, "NOK - full"}))
+	r.plain("PUT", "/plain/nothing", nothing, answer(nil, nil))
+	r.quiet("POST", "/quiet", nothing, answer("OK", nil))
+	r.api("GET", "/both/:arg", nothing, func(req *http.Request, _ *params) (any, error) { return path.Base(req.URL.Path), nil })
+	r.api("PUT", "/both/:arg", nothing, answer(nil, nil))
 	return r
 }
 
@@ -165,7 +165,7 @@ func TestAccessLog(t *testing.T) {
 
 func TestAbortHandlerPanicIsPassedOn(t *testing.T) {
 	r := testRouter(slog.New(slog.DiscardHandler))
-	r.HandlerFunc("GET", "/abort", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	r.raw("GET", "/abort", nothing, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	defer func() {
 		if err, _ := recover().(error); !errors.Is(err, http.ErrAbortHandler) {
 			t.Error("the abort did not reach net/http")

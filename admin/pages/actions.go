@@ -2,6 +2,7 @@ package pages
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // parseAction reads an action from the request's form or query.
@@ -79,8 +81,8 @@ func (p *Pages) confirm(v *visit, a admin.Action, wrong string) error {
 	if !a.Kind.Known() {
 		return fmt.Errorf("there is no action %s: %w", a.Kind, admin.ErrNotFound)
 	}
-	if !v.May(a.Kind) {
-		return v.refusal(a.Kind)
+	if err := p.Admin.Allow(v.ctx(), a.Kind.Need(a.Topic, a.Channel)); err != nil {
+		return err
 	}
 	if !a.HasSubject() {
 		return fmt.Errorf("this address does not name the right topic, channel or node for the action %s: %w", a.Kind, admin.ErrNotFound)
@@ -187,16 +189,18 @@ func (p *Pages) cameFrom(v *visit, a admin.Action) string {
 	return p.BasePath + "/"
 }
 
-// refusal says why the user cannot do this.
-func (v *visit) refusal(k admin.Kind) error {
-	why := fmt.Sprintf("This needs the role %s.", k.MinRole())
-	if v.User.Name != "" {
-		why = fmt.Sprintf("This needs the role %s, and %s has the role %s.", k.MinRole(), v.User.Name, v.User.Role)
+// explain says why the user is refused.
+func (v *visit) explain(err error) string {
+	r, known := errors.AsType[*access.Refusal](err)
+	switch {
+	case !known, v.ReadOnly && r.Need.Rights != access.View:
+		return "Actions and messages are turned off on this node (--admin-read-only)."
+	case v.Open && r.Need.Rights&access.Consume != 0:
+		return "An authorization server guards the messages of this mesh, and these pages have no login. Give them users with --auth-file."
+	case v.User.Name == "" || v.User.Role == access.Nobody:
+		return fmt.Sprintf("This needs the role %s, or %s.", r.Need.Rights.Role(), r.Need)
 	}
-	if v.ReadOnly {
-		why = "Actions are turned off on this node (--admin-read-only)."
-	}
-	return fmt.Errorf("%s%w", why, admin.ErrForbidden)
+	return fmt.Sprintf("This needs the role %s, and %s has the role %s.", r.Need.Rights.Role(), v.User.Name, v.User.Role)
 }
 
 // outcome is the result of an action, shown on top of the page that the user came from.
@@ -209,15 +213,15 @@ type outcome struct {
 // again with the submitted values.
 func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 	v, a := p.visit(req), parseAction(req)
-	if !v.May(a.Kind) {
-		p.fail(w, v, v.refusal(a.Kind))
-		return
-	}
 	what := a
 	if a.Kind == admin.Disconnect { // a connection belongs to a node; the channel only serves the redirect
 		what.Topic, what.Channel = "", ""
 	}
 	result, err := p.Admin.Do(req.Context(), what)
+	if errors.Is(err, admin.ErrForbidden) {
+		p.fail(w, v, err)
+		return
+	}
 	if err != nil {
 		p.page("confirm", "", func(v *visit) error { return p.confirm(v, a, "Not done: "+err.Error()) })(w, req)
 		return
@@ -254,11 +258,11 @@ func (p *Pages) actionBar(v *visit, topic, channel string, paused, nodes int, in
 		if channel != "" {
 			kind = ofChannel
 		}
-		if kind != "" && v.May(kind) {
+		if kind != "" && v.MayOn(kind, topic, channel) {
 			bar = append(bar, link{Label: word, Path: p.actionLink(kind, "topic", topic, "channel", channel), Danger: danger})
 		}
 	}
-	if v.User.MayPeek() {
+	if v.User.May(access.Need{Rights: access.Consume, Topic: topic, Channel: channel}) {
 		bar = append(bar, link{Label: "View messages", Path: p.BasePath + "/messages" + admin.Query("topic", topic, "channel", channel)})
 	}
 	if paused > 0 {

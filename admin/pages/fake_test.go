@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // fakeNode holds the responses of the local node, by method and path.
@@ -54,7 +55,7 @@ func site(t *testing.T, node http.Handler, role admin.Role) http.Handler {
 	a := admin.New(admin.Options{Name: "n1", Address: "10.0.0.1:4151", Nsqd: node, Lookupd: node, Log: log})
 	h := New(a).Handler()
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		h.ServeHTTP(w, req.WithContext(admin.WithUser(req.Context(), admin.User{Role: role})))
+		h.ServeHTTP(w, req.WithContext(admin.WithUser(req.Context(), admin.User{Principal: access.Principal{Role: role}})))
 	})
 }
 

@@ -77,7 +77,7 @@ func (p *Pages) addMessageActions(v *visit, body *messages, node string, letters
 		kinds = kinds[1:]
 	}
 	for _, k := range kinds {
-		if !v.May(k) {
+		if !v.MayOn(k, body.Topic, body.Channel) {
 			continue
 		}
 		body.Actions = append(body.Actions, link{Label: words[k], Path: p.actionLink(k)})

@@ -1,12 +1,11 @@
 // Package pages renders the admin UI: HTML templates, a style sheet, and a small script that keeps numbers up to date.
 //
-// It gets its data from package admin, which also carries out all actions and checks roles. Every page works without the script,
+// It gets its data from package admin, which also carries out all actions and checks rights. Every page works without the script,
 // which asks for the page again every two seconds. A Pages never changes after New, so it needs no lock.
 package pages
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"embed"
@@ -70,8 +69,13 @@ type visit struct {
 	mesh *admin.MeshState
 }
 
-// May reports whether the user may perform an action. Pages offer only permitted actions.
-func (v *visit) May(k admin.Kind) bool { return v.User.May(k) }
+// May reports whether the user may perform an action on some topic, or on a node. Pages offer only permitted actions.
+func (v *visit) May(k admin.Kind) bool { return v.MayOn(k, "", "") }
+
+// MayOn is May for a topic or a channel.
+func (v *visit) MayOn(k admin.Kind, topic, channel string) bool {
+	return v.User.May(k.Need(topic, channel))
+}
 
 // link points to a page or to the confirmation of an action.
 type link struct {
@@ -174,8 +178,11 @@ func (p *Pages) page(name, here string, draw pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		v, began := p.visit(req), time.Now()
 		v.Here = here
-		var err error
-		if v.mesh, err = p.Admin.State(v.ctx()); err == nil {
+		err := p.Admin.Allow(v.ctx(), admin.ViewsAll(req))
+		if err == nil {
+			v.mesh, err = p.Admin.State(v.ctx())
+		}
+		if err == nil {
 			err = draw(v)
 		}
 		if err != nil {
@@ -199,8 +206,7 @@ func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 	case missing:
 		status, title, text = http.StatusNotFound, "Not found", gone
 	case errors.Is(err, admin.ErrForbidden):
-		why := strings.TrimSuffix(text, admin.ErrForbidden.Error())
-		status, title, text = http.StatusForbidden, "Not allowed", cmp.Or(why, "Your role does not allow you to view this page.")
+		status, title, text = http.StatusForbidden, "Not allowed", v.explain(err)
 	case errors.Is(err, admin.ErrNotRetained):
 		status, title = http.StatusConflict, "Nothing to deliver again"
 	case errors.Is(err, context.Canceled):

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 func TestEveryPageRenders(t *testing.T) {
@@ -151,11 +152,11 @@ func TestActionRedirectsToPreviousPage(t *testing.T) {
 
 func TestLoginPage(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users")
-	if err := admin.AddUser(file, "anna", admin.Viewer, ""); err != nil {
+	if err := access.AddUser(file, "anna", admin.Viewer, ""); err != nil {
 		t.Fatal(err)
 	}
 	log := slog.New(slog.DiscardHandler)
-	users, err := admin.OpenUsers(file, log)
+	users, err := access.OpenUsers(file, log)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ const module = "github.com/nsqmesh/nsqmesh/"
 // allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
 	"cmd/nsqmesh":     {"node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
+	"cmd/server":      {"node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"httpapi/api", "node/client", "node/seeded"},
 	"cmd/tools":       {"node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names"},
@@ -26,18 +26,18 @@ var allowedImports = map[string][]string{
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"cmd/cli", "httpapi/api"},
 	"cmd/keyring":     {"cmd/cli", "node/files"},
-	"cmd/user":        {"cmd/cli", "admin"},
+	"cmd/user":        {"cmd/cli", "node/access"},
 	"cmd/metrics":     {"gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},
 	"cmd/cli":         {},
-	"admin":           {"httpapi", "httpapi/api", "node/names", "node/policy", "node/files"},
+	"admin":           {"node/access", "httpapi", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
-	"admin/pages":     {"admin", "admin/chart", "httpapi/api"},
-	"httpapi":         {"httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names"},
+	"admin/pages":     {"node/access", "admin", "admin/chart", "httpapi/api"},
+	"httpapi":         {"node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names"},
 	"httpapi/api":     {},
 	"httpapi/follow":  {"node/client", "node/client/watch"},
 	"node":            {"httpapi/api", "node/message", "node/nsqd", "node/lookupd", "node/queue", "node/relay", "node/registry", "node/policy", "node/names"},
 	"node/relay":      {"node/message", "node/queue", "node/names", "node/seeded"},
-	"node/nsqd":       {"httpapi/api", "node/message", "node/queue", "node/names", "node/tcpserver"},
+	"node/nsqd":       {"node/access", "httpapi/api", "node/message", "node/queue", "node/names", "node/tcpserver"},
 	"node/lookupd":    {"node/registry", "node/names", "node/tcpserver"},
 	"node/tcpserver":  {},
 	"node/statsd":     {"httpapi/api", "node/names"},
@@ -48,6 +48,7 @@ var allowedImports = map[string][]string{
 	"node/replicas":   {"node/journal", "node/files", "raftstore"},
 	"node/message":    {},
 	"node/registry":   {"httpapi/api", "node/names", "node/seeded", "node/files"},
+	"node/access":     {"node/policy", "node/files"},
 	"node/policy":     {"node/names"},
 	"node/names":      {},
 	"node/files":      {},
@@ -91,7 +92,7 @@ var libraryOwners = map[string]string{
 	"github.com/klauspost/compress/snappy":  "node/nsqd",
 	"github.com/klauspost/compress/flate":   "node/nsqd",
 	"html/template":                         "admin",
-	"golang.org/x/crypto":                   "admin",
+	"golang.org/x/crypto":                   "node/access",
 }
 
 func TestArchitecture(t *testing.T) {

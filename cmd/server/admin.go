@@ -10,33 +10,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/pages"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/history"
 )
 
-// openUsers loads the users file, if there is one.
-func (s *Server) openUsers() (err error) {
-	file := s.opts.AuthFile
-	if file == "" {
-		return nil
-	}
-	if files.Exposed(file) {
-		s.log.Warn("other users can read the users file, which holds the secret that signs sessions: make it readable only by this node",
-			"file", file)
-	}
-	s.users, err = admin.OpenUsers(file, s.log)
-	return err
-}
-
-// guard wraps an HTTP API: it records changes in the admin's event log and, if there is a users file, checks tokens.
-func (s *Server) guard(api http.Handler) http.Handler {
-	if s.admin != nil {
-		api = s.admin.RecordChanges(api)
-	}
-	if s.users == nil {
+// recorded wraps an HTTP API, so that changes appear in the admin's event log.
+func (s *Server) recorded(api http.Handler) http.Handler {
+	if s.admin == nil {
 		return api
 	}
-	return admin.GuardAPI(api, s.users, s.opts.AuthGuardAPI)
+	return s.admin.RecordChanges(api)
 }
 
 // proxy returns the reverse proxies that are trusted to name the user.
@@ -69,7 +52,7 @@ func (s *Server) newAdmin() error {
 		Nsqd: lateHandler{&s.nsqdAPI}, Lookupd: lateHandler{&s.lookupdAPI}, TLS: s.tls.outgoing,
 		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file("nsqmesh.events"), BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
-		Users:  s.users, Proxy: s.proxy(), Log: s.log,
+		Users:  s.users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,
 	})
 	s.admin = a
 	s.history = history.New(history.Options{Queues: s.broker, Quantiles: s.opts.E2EPercentiles, File: s.file("nsqmesh.history"), Log: s.log})
@@ -81,10 +64,12 @@ func (s *Server) newAdmin() error {
 	return a.Load()
 }
 
-// lateHandler forwards to a handler that is set later.
+// lateHandler forwards the Admin's requests to an API of this node that is set later. The Admin has checked its user.
 type lateHandler struct{ api *http.Handler }
 
-func (l lateHandler) ServeHTTP(w http.ResponseWriter, req *http.Request) { (*l.api).ServeHTTP(w, req) }
+func (l lateHandler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	(*l.api).ServeHTTP(w, req.WithContext(access.Trusted(req.Context())))
+}
 
 // startAdmin serves the admin pages and their API.
 func (s *Server) startAdmin() error {

@@ -27,7 +27,7 @@ func (s *Server) startLookupd() error {
 	s.life.onStop("lookupd TCP", func() { tcp.Stop(0) })
 	done := make(chan struct{})
 	s.lookupdAPI = s.lookupAPI(done)
-	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, s.guard(s.lookupdAPI), nil)
+	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, s.recorded(s.lookupdAPI), nil)
 	s.life.onStop("watchers", func() { close(done) })
 	s.life.onStop("consumers", s.quiesce)
 	s.join() // late, so that it stops early and other nodes stop sending clients here
@@ -39,7 +39,7 @@ func (s *Server) startLookupd() error {
 func (s *Server) lookupAPI(done <-chan struct{}) http.Handler {
 	o := httpapi.LookupdOptions{
 		Directory: s.registry, Metadata: s.node.Lookup(),
-		Node: s.node, Version: cli.StockVersion, Done: done, Log: s.log,
+		Node: s.node, Version: cli.StockVersion, Done: done, Gate: s.gate, Log: s.log,
 	}
 	if s.mesh != nil {
 		s.mesh.Handle(hashCall, s.answerHash)

@@ -25,7 +25,7 @@ func (s *Server) startNsqd() error {
 		Queues: relayedQueues{s.broker, s}, Metadata: s.node, Topic: s.node.Topic, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals,
-		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Log: s.log,
+		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
 	}
 	if s.admin != nil {
 		o.History, o.Audit = s.history, s.admin.AuditJSON
@@ -36,8 +36,8 @@ func (s *Server) startNsqd() error {
 		s.life.serve("nsqd TCP", func() error { return s.tcp.Serve(l) })
 	}
 	s.life.onStop("nsqd TCP", s.tcp.Close)
-	s.serveHTTP("nsqd HTTPS", s.listeners.https, s.guard(nsqdAPI), s.tls.clients)
-	plain := s.guard(nsqdAPI)
+	s.serveHTTP("nsqd HTTPS", s.listeners.https, s.recorded(nsqdAPI), s.tls.clients)
+	plain := s.recorded(nsqdAPI)
 	if s.opts.TLSRequired == TLSRequiredEverywhere {
 		plain = nsqdAPI.TLSRequired(max(portOf(s.listeners.https), 0))
 	}
@@ -59,11 +59,7 @@ func (s *Server) nsqdOptions() nsqd.Options {
 	n.TLS, n.TLSRequired = s.tls.clients, o.TLSRequired != TLSNotRequired
 	n.TopologyAware = slices.Contains(o.Experiments, "topology-aware-consumption")
 	if len(o.AuthHTTPAddresses) > 0 {
-		n.Auth = nsqd.NewAuthServers(nsqd.AuthOptions{
-			Addresses: o.AuthHTTPAddresses, Post: o.AuthHTTPRequestMethod == "post",
-			ConnectTimeout: o.HTTPClientConnectTimeout, RequestTimeout: o.HTTPClientRequestTimeout,
-			TLS: s.tls.outgoing, Log: s.log,
-		})
+		n.Auth = s.gate
 	}
 	return n
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/history"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
@@ -85,7 +86,8 @@ type Server struct {
 
 	admin               *admin.Admin    // nil when its pages are off
 	history             *history.Keeper // nil when the admin pages are off
-	users               *admin.Users    // nil without a users file
+	users               *access.Users   // nil without a users file
+	gate                *access.Gate
 	nsqdAPI, lookupdAPI http.Handler
 }
 
@@ -151,7 +153,7 @@ func (s *Server) start(ctx context.Context) error {
 		s.openMesh,
 		s.openRaft,
 		s.startNode,
-		s.openUsers,
+		s.openGate,
 		s.startDrainer,
 		s.newAdmin,
 		s.startNsqd,

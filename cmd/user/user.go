@@ -1,4 +1,4 @@
-// Package user implements "nsqmesh user", which edits the users file for the admin pages and the guarded HTTP APIs. Package admin
+// Package user implements "nsqmesh user", which edits the users file for the admin pages and the guarded HTTP APIs. Package access
 // defines the file's format and checks credentials. A password is never taken from the command line, where all users of the host
 // could see it.
 package user
@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 const manual = `nsqmesh user edits the file that --auth-file names: the accounts for the admin
@@ -63,37 +63,37 @@ func (t *tool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	case "add":
 		return t.add(ctx, words[1], words[2], std)
 	case "remove":
-		return cli.Done(std, admin.Remove(t.file, words[1]), "removed %s", words[1])
+		return cli.Done(std, access.Remove(t.file, words[1]), "removed %s", words[1])
 	}
 	return t.list(std)
 }
 
 func (t *tool) add(ctx context.Context, name, word string, std cli.Stdio) error {
-	role, err := admin.ParseRole(word)
+	role, err := access.ParseRole(word)
 	if err != nil {
 		return cli.WrongUsage("%s: %v", word, err)
 	}
 	switch {
 	case t.token:
-		return admin.AddToken(t.file, name, role, func(token string) error {
+		return access.AddToken(t.file, name, role, func(token string) error {
 			// A token that was not printed is not stored.
 			return std.Show(map[string]string{"name": name, "role": word, "token": token}, func(std cli.Stdio) { fmt.Fprintln(std.Out, token) })
 		})
 	case t.noPassword:
-		return cli.Done(std, admin.AddUser(t.file, name, role, ""), "added %s as %s", name, role)
+		return cli.Done(std, access.AddUser(t.file, name, role, ""), "added %s as %s", name, role)
 	}
 	password, err := askPassword(ctx, name, std)
 	if err != nil {
 		return err
 	}
 	if password == "" {
-		return admin.ErrPasswordLength
+		return access.ErrPasswordLength
 	}
-	return cli.Done(std, admin.AddUser(t.file, name, role, password), "added %s as %s", name, role)
+	return cli.Done(std, access.AddUser(t.file, name, role, password), "added %s as %s", name, role)
 }
 
 func (t *tool) list(std cli.Stdio) error {
-	users, err := admin.OpenUsers(t.file, slog.New(slog.DiscardHandler)) // it is read once
+	users, err := access.OpenUsers(t.file, slog.New(slog.DiscardHandler)) // it is read once
 	if err != nil {
 		return err
 	}

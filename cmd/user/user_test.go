@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 func TestUser(t *testing.T) {
@@ -41,7 +41,7 @@ func TestUser(t *testing.T) {
 			t.Errorf("%s: exit %d, %q, %s", c.says, exit, out.String(), errs.String())
 		}
 	}
-	users, err := admin.OpenUsers(strings.TrimPrefix(file, "--file="), slog.New(slog.DiscardHandler))
+	users, err := access.OpenUsers(strings.TrimPrefix(file, "--file="), slog.New(slog.DiscardHandler))
 	if err != nil || len(users.List()) != 2 {
 		t.Errorf("got users %v, %v, want 2", users.List(), err)
 	}
@@ -54,7 +54,7 @@ func TestSecretsThatCannotBeShownAreNotStored(t *testing.T) {
 	}
 	defer full.Close()
 	file := filepath.Join(t.TempDir(), "users")
-	if err := admin.AddUser(file, "bob", admin.Viewer, ""); err != nil {
+	if err := access.AddUser(file, "bob", access.Viewer, ""); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"add", "--file=" + file, "--token", "ci", "viewer"}, {"list", "--file=" + file}} {
@@ -62,7 +62,7 @@ func TestSecretsThatCannotBeShownAreNotStored(t *testing.T) {
 			t.Errorf("%v: got status %d, want 1", args, exit)
 		}
 	}
-	users, err := admin.OpenUsers(file, slog.New(slog.DiscardHandler))
+	users, err := access.OpenUsers(file, slog.New(slog.DiscardHandler))
 	if err != nil || len(users.List()) != 1 {
 		t.Errorf("got users %v, %v, want only bob", users.List(), err)
 	}

@@ -29,3 +29,9 @@ type PolicyRule struct {
 	Policy  map[string]string `json:"policy"`
 	Source  string            `json:"source"` // mesh or file
 }
+
+// Refusal is the answer with status 401 or 403 to a request that lacks a right.
+type Refusal struct {
+	Message string   `json:"message"` // UNAUTHORIZED or FORBIDDEN
+	Reasons []string `json:"reasons"` // the missing right, in words
+}

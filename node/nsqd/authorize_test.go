@@ -9,23 +9,29 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // fakeAuthorizer answers every query with its parsed reply, and remembers the queries.
 type fakeAuthorizer struct {
 	mu      sync.Mutex
 	reply   string // "" is a failure
-	queries []AuthQuery
+	queries []access.Credentials
 }
 
-func (s *fakeAuthorizer) Query(_ context.Context, q AuthQuery) (*Authorization, error) {
+func (s *fakeAuthorizer) Identify(_ context.Context, q access.Credentials) (*access.Principal, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.queries = append(s.queries, q)
 	if s.reply == "" {
 		return nil, errors.New("authorization server is down")
 	}
-	return parseAuthorization([]byte(s.reply), time.Now())
+	return access.ParseAuthorization([]byte(s.reply), time.Now())
+}
+
+func (*fakeAuthorizer) Check(door access.Door, from string, p *access.Principal, needs ...access.Need) error {
+	return access.NewGate(access.Options{}).Check(door, from, p, needs...)
 }
 
 func (s *fakeAuthorizer) set(reply string) {
@@ -103,7 +109,7 @@ func TestExpiredAuthorizationIsRenewed(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		c.send("PUB t\n", sized("x"))
 		c.expect("response OK")
-		if len(server.queries) != 2 || server.queries[1] != (AuthQuery{Secret: "a&b"}) {
+		if len(server.queries) != 2 || server.queries[1] != (access.Credentials{Secret: "a&b"}) {
 			t.Errorf("queries %+v", server.queries)
 		}
 		time.Sleep(59 * time.Second)
@@ -149,7 +155,7 @@ func TestAuthQueryIncludesTLSDetails(t *testing.T) {
 	c.expect("response OK")
 	c.send("AUTH\n", sized("k"))
 	c.expect(granted)
-	want := AuthQuery{RemoteIP: "127.0.0.1", TLS: true, CommonName: "client.example", Secret: "k"}
+	want := access.Credentials{RemoteIP: "127.0.0.1", TLS: true, CommonName: "client.example", Secret: "k"}
 	if len(server.queries) != 1 || server.queries[0] != want {
 		t.Errorf("queries %+v", server.queries)
 	}

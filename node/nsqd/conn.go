@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -36,11 +37,11 @@ type conn struct {
 
 	work   *work        // nil while the connection is idle
 	to     *destination // of the last publish, and of those that are gathered
-	secret string       // of AUTH
 	agreed agreement
 
-	tls  *tls.Conn // nil without
-	auth *Authorization
+	tls         *tls.Conn           // nil without
+	credentials *access.Credentials // nil before AUTH
+	auth        *access.Principal
 
 	mu        sync.Mutex  // guards what follows. Only the connection's goroutine writes, so it reads without the lock
 	info      ClientStats // without the counters that change with every message

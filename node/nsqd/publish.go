@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -16,9 +17,9 @@ import (
 // destination is a topic that this connection publishes to.
 type destination struct {
 	name    string
-	topic   *queue.Topic   // nil before the first publish
-	allowed *Authorization // the last authorization that allowed publishing here
-	count   atomic.Uint64  // messages published
+	topic   *queue.Topic      // nil before the first publish
+	allowed *access.Principal // the last one that was allowed to publish here
+	count   atomic.Uint64     // messages published
 }
 
 // publish reads a PUB, DPUB or MPUB and gathers its messages.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/nsqio/go-nsq"
+	"github.com/nsqmesh/nsqmesh/node/access"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -227,7 +228,7 @@ func TestLoginAndRolesInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	file := filepath.Join(t.TempDir(), "users")
 	for name, role := range map[string]admin.Role{"vera": admin.Viewer, "adam": admin.AdminRole} {
-		if err := admin.AddUser(file, name, role, "secret of "+name); err != nil {
+		if err := access.AddUser(file, name, role, "secret of "+name); err != nil {
 			t.Fatal(err)
 		}
 	}

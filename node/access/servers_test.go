@@ -1,4 +1,4 @@
-package nsqd
+package access
 
 import (
 	"context"
@@ -46,22 +46,22 @@ func newAuthServer(t *testing.T, status int, body string) *authServer {
 
 func (s *authServer) addr() string { return strings.TrimPrefix(s.URL, "http://") }
 
-func testAuthServers(t *testing.T, o AuthOptions) *AuthServers {
+func testAuthServers(t *testing.T, o ServerOptions) *Servers {
 	o.ConnectTimeout, o.RequestTimeout, o.Log = time.Second, 5*time.Second, slog.New(slog.DiscardHandler)
-	s := NewAuthServers(o)
+	s := NewServers(o)
 	t.Cleanup(s.client.CloseIdleConnections)
 	return s
 }
 
-var query = AuthQuery{RemoteIP: "192.0.2.7", TLS: true, CommonName: "c n", Secret: "a&b=c/d"}
+var query = Credentials{RemoteIP: "192.0.2.7", TLS: true, CommonName: "c n", Secret: "a&b=c/d"}
 
 func TestAuthQueryByGet(t *testing.T) {
 	server := newAuthServer(t, 200, grantAll)
-	a, err := testAuthServers(t, AuthOptions{Addresses: []string{server.addr()}}).Query(t.Context(), query)
+	a, err := testAuthServers(t, ServerOptions{Addresses: []string{server.addr()}}).Query(t.Context(), query)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a.Identity != "ops" || a.IdentityURL != "http://x/ops" || a.Count() != 1 {
+	if a.Name != "ops" || a.URL != "http://x/ops" || a.Count() != 1 {
 		t.Errorf("got %+v", a)
 	}
 	want := "GET /auth?common_name=c+n&remote_ip=192.0.2.7&secret=a%26b%3Dc%2Fd&tls=true"
@@ -75,8 +75,8 @@ func TestAuthQueryByGet(t *testing.T) {
 
 func TestAuthQueryByPost(t *testing.T) {
 	server := newAuthServer(t, 200, grantAll)
-	servers := testAuthServers(t, AuthOptions{Addresses: []string{server.URL + "/v1/check"}, Post: true})
-	if _, err := servers.Query(t.Context(), AuthQuery{RemoteIP: "192.0.2.7", Secret: "hush"}); err != nil {
+	servers := testAuthServers(t, ServerOptions{Addresses: []string{server.URL + "/v1/check"}, Post: true})
+	if _, err := servers.Query(t.Context(), Credentials{RemoteIP: "192.0.2.7", Secret: "hush"}); err != nil {
 		t.Fatal(err)
 	}
 	if got := server.request.Method + " " + server.request.RequestURI; got != "POST /v1/check" {
@@ -93,8 +93,8 @@ func TestAuthQueryByPost(t *testing.T) {
 
 func TestAuthURLWithQueryGetsASecondQuestionMark(t *testing.T) {
 	server := newAuthServer(t, 200, grantAll)
-	servers := testAuthServers(t, AuthOptions{Addresses: []string{server.URL + "/x?site=1"}})
-	if _, err := servers.Query(t.Context(), AuthQuery{}); err != nil {
+	servers := testAuthServers(t, ServerOptions{Addresses: []string{server.URL + "/x?site=1"}})
+	if _, err := servers.Query(t.Context(), Credentials{}); err != nil {
 		t.Fatal(err)
 	}
 	if want := "/x?site=1?common_name=&remote_ip=&secret=&tls=false"; server.request.RequestURI != want {
@@ -109,7 +109,7 @@ func TestAuthFailsOverToAnotherServer(t *testing.T) {
 	}
 	dead.Close()
 	broken, good := newAuthServer(t, 500, "{}"), newAuthServer(t, 200, grantAll)
-	servers := testAuthServers(t, AuthOptions{Addresses: []string{dead.Addr().String(), broken.addr(), good.addr()}})
+	servers := testAuthServers(t, ServerOptions{Addresses: []string{dead.Addr().String(), broken.addr(), good.addr()}})
 	const queries = 40
 	for range queries {
 		if _, err := servers.Query(t.Context(), query); err != nil {
@@ -123,8 +123,8 @@ func TestAuthFailsOverToAnotherServer(t *testing.T) {
 
 func TestAuthErrorOmitsSecret(t *testing.T) {
 	broken := newAuthServer(t, 500, "{}")
-	servers := testAuthServers(t, AuthOptions{Addresses: []string{broken.addr(), "127.0.0.1:1", "http://bad host"}})
-	_, err := servers.Query(t.Context(), AuthQuery{Secret: "hush-hush"})
+	servers := testAuthServers(t, ServerOptions{Addresses: []string{broken.addr(), "127.0.0.1:1", "http://bad host"}})
+	_, err := servers.Query(t.Context(), Credentials{Secret: "hush-hush"})
 	if err == nil {
 		t.Fatal("got no error, want one")
 	}
@@ -142,10 +142,10 @@ func TestAuthEndsWithItsContext(t *testing.T) {
 	server := newAuthServer(t, 200, grantAll)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := testAuthServers(t, AuthOptions{Addresses: []string{server.addr()}}).Query(ctx, query); err == nil {
+	if _, err := testAuthServers(t, ServerOptions{Addresses: []string{server.addr()}}).Query(ctx, query); err == nil {
 		t.Error("got no error, want one")
 	}
-	if _, err := testAuthServers(t, AuthOptions{}).Query(t.Context(), query); err == nil {
+	if _, err := testAuthServers(t, ServerOptions{}).Query(t.Context(), query); err == nil {
 		t.Error("no error without servers")
 	}
 }
@@ -161,7 +161,7 @@ func TestAuthFollowsToHTTPS(t *testing.T) {
 	roots.AddCert(secure.Certificate())
 
 	for _, post := range []bool{false, true} {
-		servers := testAuthServers(t, AuthOptions{Addresses: []string{plain.URL + "/p"}, Post: post, TLS: &tls.Config{RootCAs: roots}})
+		servers := testAuthServers(t, ServerOptions{Addresses: []string{plain.URL + "/p"}, Post: post, TLS: &tls.Config{RootCAs: roots}})
 		if _, err := servers.Query(t.Context(), query); err != nil {
 			t.Fatal(err)
 		}
@@ -172,11 +172,11 @@ func TestAuthFollowsToHTTPS(t *testing.T) {
 			t.Errorf("sent %s over HTTPS, %s before", secure.payload, plain.payload)
 		}
 	}
-	if _, err := testAuthServers(t, AuthOptions{Addresses: []string{plain.addr()}}).Query(t.Context(), query); err == nil {
+	if _, err := testAuthServers(t, ServerOptions{Addresses: []string{plain.addr()}}).Query(t.Context(), query); err == nil {
 		t.Error("trusted an unknown authority")
 	}
 	plain.body = `{"https_port":0}`
-	if _, err := testAuthServers(t, AuthOptions{Addresses: []string{plain.addr()}}).Query(t.Context(), query); err == nil {
+	if _, err := testAuthServers(t, ServerOptions{Addresses: []string{plain.addr()}}).Query(t.Context(), query); err == nil {
 		t.Error("403 without a port was accepted")
 	}
 }
@@ -205,7 +205,7 @@ func TestAuthAnswersAreValidated(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			a, err := parseAuthorization([]byte(test.body), time.Now())
+			a, err := ParseAuthorization([]byte(test.body), time.Now())
 			if (err == nil) != test.valid {
 				t.Fatalf("error %v", err)
 			}
@@ -218,7 +218,7 @@ func TestAuthAnswersAreValidated(t *testing.T) {
 
 func TestAuthorizationExpires(t *testing.T) {
 	now := time.Now()
-	a, err := parseAuthorization([]byte(grantAll), now)
+	a, err := ParseAuthorization([]byte(grantAll), now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,18 +254,18 @@ func TestAuthorizationGrants(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			a, err := parseAuthorization(body, time.Now())
+			a, err := ParseAuthorization(body, time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
 			if a.Count() != 2 {
 				t.Errorf("Count() = %d, want 2", a.Count())
 			}
-			if got := a.MayPublish("pay_in"); got != test.publish {
-				t.Errorf("MayPublish = %t", got)
+			if got := a.May(Need{Rights: Publish, Topic: "pay_in"}); got != test.publish {
+				t.Errorf("may publish: %t", got)
 			}
-			if got := a.MaySubscribe("pay_in", "c"); got != test.subscribe {
-				t.Errorf("MaySubscribe = %t", got)
+			if got := a.May(Need{Rights: Consume, Topic: "pay_in", Channel: "c"}); got != test.subscribe {
+				t.Errorf("may consume: %t", got)
 			}
 		})
 	}
@@ -275,14 +275,15 @@ func FuzzParseAuthorization(f *testing.F) {
 	f.Add([]byte(grantAll))
 	f.Add([]byte(`{"ttl":1,"authorizations":[{"topic":"("}]}`))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		a, err := parseAuthorization(body, time.Now())
+		a, err := ParseAuthorization(body, time.Now())
 		if err != nil {
 			return
 		}
 		if a.Expired(time.Now().Add(-time.Hour)) {
 			t.Error("a valid answer is expired before it came")
 		}
-		a.MayPublish("t")
-		a.MaySubscribe("t", "c")
+		if a.May(Need{Rights: Manage, Topic: "t"}) || a.May(Need{Rights: Consume, Topic: "t", Channel: "c"}) && !a.Sees("t") {
+			t.Error("the answer gives other rights than it names")
+		}
 	})
 }

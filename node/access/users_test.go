@@ -1,4 +1,4 @@
-package admin
+package access
 
 import (
 	"bytes"
@@ -15,14 +15,9 @@ import (
 func TestUsersReloadFailureIsLoggedOnce(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users")
 	good := "secret " + strings.Repeat("s", 40) + "\nuser anna admin -\n"
-	at := time.Now()
 	write := func(text string) {
 		t.Helper()
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		at = at.Add(time.Second)
-		if err := os.Chtimes(file, at, at); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -32,10 +27,8 @@ func TestUsersReloadFailureIsLoggedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	look := func() []Account {
-		u.mu.Lock()
-		u.read = time.Time{} // long ago
-		u.mu.Unlock()
+	look := func() []*Account {
+		u.due.Store(0)
 		return u.List()
 	}
 	for _, step := range []struct {
@@ -63,21 +56,32 @@ func TestUsersReloadFailureIsLoggedOnce(t *testing.T) {
 func TestUsersFile(t *testing.T) {
 	secret := "secret " + strings.Repeat("x", 32) + "\n"
 	for name, c := range map[string]struct{ text, fault string }{
-		"every kind of line":  {"# c\n\n" + secret + "user a viewer -\ntoken a admin x\n", ""},
-		"no secret":           {"user a viewer -\n", "no secret"},
-		"a short secret":      {"secret x\n", "line 1"},
-		"an unknown role":     {secret + "user a root -\n", "line 2: a role must be"},
-		"a line of few words": {secret + "user a\n", "line 2: expected"},
-		"from Windows":        {"\ufeff" + strings.ReplaceAll(secret+"user a viewer -\n", "\n", "\r\n"), ""},
-		"as UTF-16":           {"s\x00e\x00", "save it as UTF-8"},
-		"this format":         {"# nsqmesh users, format 1\n" + secret, ""},
-		"a newer format":      {"# nsqmesh users, format 2\n" + secret, "format 2, which a newer nsqmesh wrote"},
-		"a very long line":    {secret + "# " + strings.Repeat("x", 100_000) + "\nuser a root -\n", "line 3"},
+		"every kind of line":      {"# c\n\n" + secret + "user a viewer -\ntoken a admin x\n", ""},
+		"no secret":               {"user a viewer -\n", "no secret"},
+		"a short secret":          {"secret x\n", "line 1"},
+		"an unknown role":         {secret + "user a root -\n", "line 2: a role must be"},
+		"a line of few words":     {secret + "user a\n", "line 2: expected"},
+		"from Windows":            {"\ufeff" + strings.ReplaceAll(secret+"user a viewer -\n", "\n", "\r\n"), ""},
+		"as UTF-16":               {"s\x00e\x00", "save it as UTF-8"},
+		"this format":             {"# nsqmesh users, format 1\n" + secret, ""},
+		"a newer format":          {"# nsqmesh users, format 3\n" + secret, "format 3, which a newer nsqmesh wrote"},
+		"with CR line ends":       {"# nsqmesh users, format 1\r" + strings.ReplaceAll(secret, "\n", "\r"), "CR alone"},
+		"without line ends":       {"# nsqmesh users, format 1 " + secret, "must be a number"},
+		"with grants":             {secret + "token a nobody x publish=in* consume=out*:a\n", ""},
+		"without any right":       {secret + "token a nobody x\n", "a role must be"},
+		"an unknown grant":        {secret + "token a viewer x " + secret[7:], "a grant must be"},
+		"an empty pattern":        {secret + "token a viewer x consume=\n", "must be a name"},
+		"an empty channel":        {secret + "token a viewer x consume=a:\n", "must be a name"},
+		"publishing to a channel": {secret + "token a viewer x publish=a:b\n", "without a channel"},
+		"a very long line":        {secret + "# " + strings.Repeat("x", 100_000) + "\nuser a root -\n", "line 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, _, err := parseUsers([]byte(c.text))
+			_, err := parseUsers([]byte(c.text))
 			if (err == nil) != (c.fault == "") || err != nil && !strings.Contains(err.Error(), c.fault) {
 				t.Errorf("got error %v", err)
+			}
+			if err != nil && strings.Contains(err.Error(), "xxxx") {
+				t.Errorf("the error shows the secret: %v", err)
 			}
 		})
 	}
@@ -129,4 +133,46 @@ func TestEditingUsersKeepsTheRestOfTheFile(t *testing.T) {
 		t.Error("a newer file was edited")
 	}
 	holds(newer)
+}
+
+func TestSessionsEnd(t *testing.T) {
+	users, _ := testUsers(t)
+	now := time.Now()
+	value := users.ByName("anna").Session(now.Add(time.Hour))
+	if users.BySession(value, now.Add(2*time.Hour)) != nil {
+		t.Error("a session does not expire")
+	}
+	if a := users.BySession(value, now); a == nil || a.Name != "anna" {
+		t.Error("a valid session is rejected")
+	}
+	if err := AddUser(users.path, "anna", Admin, "another-password"); err != nil {
+		t.Fatal(err)
+	}
+	users.Reload()
+	if users.BySession(value, now) != nil {
+		t.Error("a session outlives the password")
+	}
+	if err := Remove(users.path, "anna"); err != nil {
+		t.Fatal(err)
+	}
+	if err := Remove(users.path, "anna"); err != ErrNoUser {
+		t.Errorf("removing an unknown user: %v", err)
+	}
+}
+
+// testUsers returns a file with the admin anna, who has no password, and the token of billing.
+func testUsers(t *testing.T) (users *Users, token string) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "users")
+	publishes, _ := ParseGrant("publish", "invoices*")
+	consumes, _ := ParseGrant("consume", "orders*:billing")
+	err := errors.Join(AddUser(path, "anna", Admin, ""),
+		AddToken(path, "billing", Nobody, func(made string) error { token = made; return nil }, publishes, consumes))
+	if err == nil {
+		users, err = OpenUsers(path, slog.New(slog.DiscardHandler))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return users, token
 }

@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Role is a set of rights to all topics.
+type Role = access.Role
+
+// The roles.
+const (
+	Nobody    = access.Nobody
+	Viewer    = access.Viewer
+	Operator  = access.Operator
+	AdminRole = access.Admin
+)
+
+// User is the sender of a request. Her name is empty if no login is required.
+type User struct {
+	access.Principal
+	From string // remote address
+}
+
+// Need says which rights a request for a page or to the API requires.
+type Need func(*http.Request) access.Need
+
+// ViewsAll is the need of an answer that may name any topic.
+func ViewsAll(*http.Request) access.Need { return access.Need{Rights: access.View} }
+
+// ofPath needs rights to the topic and the channel in the path.
+func ofPath(r access.Rights) Need {
+	return func(req *http.Request) access.Need {
+		return access.Need{Rights: r, Topic: req.PathValue("topic"), Channel: req.PathValue("channel")}
+	}
+}
+
+// ofSomeTopic needs rights to any one topic. The route's handler decides about each topic.
+func ofSomeTopic(r access.Rights) Need {
+	return func(*http.Request) access.Need { return access.Need{Rights: r, SomeTopic: true} }
+}
+
+// Allow returns nil if the user of ctx meets the needs. Otherwise its error is ErrForbidden, and says which right is missing.
+func (a *Admin) Allow(ctx context.Context, needs ...access.Need) error {
+	u := UserOf(ctx)
+	if err := a.Gate.Check(access.Pages, u.From, &u.Principal, needs...); err != nil {
+		return refusal{err}
+	}
+	return nil
+}
+
+// refusal is ErrForbidden with its reason.
+type refusal struct{ reason error }
+
+func (r refusal) Error() string   { return r.reason.Error() }
+func (r refusal) Unwrap() []error { return []error{ErrForbidden, r.reason} }
+
+// rights returns the rights that an action needs to its subject.
+func (k Kind) rights() access.Rights { return cmp.Or(actions[k].rights, access.Manage) }
+
+// Need returns what a user must have to be offered an action on a topic and channel. Without a topic, any one is enough.
+func (k Kind) Need(topic, channel string) access.Need {
+	switch about := actions[k].about; {
+	case about >= ofNode:
+		return access.Need{Rights: k.rights()}
+	case about == ofTopic:
+		channel = ""
+	}
+	return access.Need{Rights: k.rights(), Topic: topic, Channel: channel, SomeTopic: topic == ""}
+}
+
+// needs returns all that the action requires. It is what the nodes' own routes ask for, which the Admin calls with the rights of a node.
+func (act *Action) needs() []access.Need {
+	switch {
+	case act.Kind == Move || act.Kind == MoveWaiting:
+		return access.ToMove(act.Topic, act.Channel, act.To)
+	case actions[act.Kind].about == ofPattern:
+		return access.ToSetPolicy(act.Pattern, act.Policy[policy.DeadLetter])
+	}
+	n := act.Kind.Need(act.Topic, act.Channel)
+	n.SomeTopic = false
+	return []access.Need{n}
+}

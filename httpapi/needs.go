@@ -1,0 +1,112 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// need says which rights a request requires. No route can be added without one. It reads parameters as the route's handler does, and
+// one that is missing or malformed asks for more rights, never for fewer.
+type need func(*http.Request, *params) []access.Need
+
+// nothing is the need of lookups and health checks, which stock clients and orchestrators send without credentials.
+func nothing(*http.Request, *params) []access.Need { return nil }
+
+// ofMesh needs rights to all topics.
+func ofMesh(r access.Rights) need {
+	return func(*http.Request, *params) []access.Need { return []access.Need{{Rights: r}} }
+}
+
+// ofTopic needs rights to the topic of the request.
+func ofTopic(r access.Rights) need {
+	return func(_ *http.Request, q *params) []access.Need {
+		return []access.Need{{Rights: r, Topic: q.Get("topic")}}
+	}
+}
+
+// ofChannel needs rights to the channel of the request.
+func ofChannel(r access.Rights) need {
+	return func(_ *http.Request, q *params) []access.Need {
+		return []access.Need{{Rights: r, Topic: q.Get("topic"), Channel: q.Get("channel")}}
+	}
+}
+
+var (
+	viewsAll   = ofMesh(access.View)
+	managesAll = ofMesh(access.Manage)
+	profiles   = ofMesh(access.Profile)
+	replays    = ofChannel(access.Move | access.Consume)
+)
+
+func movesTopic(_ *http.Request, q *params) []access.Need {
+	return access.ToMove(q.Get("topic"), "", q.Get("to"))
+}
+
+func movesChannel(_ *http.Request, q *params) []access.Need {
+	return access.ToMove(q.Get("topic"), q.Get("channel"), q.Get("to"))
+}
+
+// createsChannel is also a replay if the channel is to begin in the past.
+func createsChannel(req *http.Request, q *params) []access.Need {
+	needs := ofChannel(access.Manage)(req, q)
+	if _, fromPast := q.lookup("from"); fromPast {
+		needs = append(needs, replays(req, q)...)
+	}
+	return needs
+}
+
+// changesPolicy reads the settings ahead of the handler, because a dead-letter topic among them diverts messages.
+func changesPolicy(req *http.Request, q *params) []access.Need {
+	body, _ := readBody(req, maxPolicyBody)
+	req.Body = io.NopCloser(strings.NewReader(body))
+	needs := access.ToSetPolicy(q.Get("pattern"), "")
+	// By tokens, so that the setting is found however the handler's document nests or repeats it.
+	in := json.NewDecoder(strings.NewReader(body))
+	in.UseNumber()
+	var before json.Token
+	for token, err := in.Token(); err == nil; token, err = in.Token() {
+		if _, nests := token.(json.Delim); before == policy.DeadLetter && !nests {
+			needs = append(needs, access.ToSetPolicy(q.Get("pattern"), fmt.Sprint(token))...)
+		}
+		before = token
+	}
+	return needs
+}
+
+// guarded answers only the requests that meet a need.
+func (r *router) guarded(n need, a answerer) answerer {
+	if r.gate.Stranger().May(access.Need{Rights: access.AllRights}) {
+		return a
+	}
+	return func(w http.ResponseWriter, req *http.Request) int {
+		q := queries.Get().(*params)
+		*q = query(req)
+		err := r.gate.Admit(req, n(req, q)...)
+		queries.Put(q)
+		if err != nil {
+			return refuse(w, err)
+		}
+		return a(w, req)
+	}
+}
+
+// refuse answers with 401 or 403, and names the missing right.
+func refuse(w http.ResponseWriter, err error) int {
+	status, code := http.StatusForbidden, "FORBIDDEN"
+	if r, ok := errors.AsType[*access.Refusal](err); ok && r.Stranger {
+		status, code = http.StatusUnauthorized, "UNAUTHORIZED"
+		w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
+	}
+	body, _ := json.Marshal(api.Refusal{Message: code, Reasons: []string{err.Error()}}) // strings cannot fail
+	w.Header()[markerHeader] = markerValue
+	write(w, status, jsonType, body)
+	return status
+}

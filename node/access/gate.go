@@ -1,0 +1,262 @@
+package access
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
+)
+
+// Options says what guards a node.
+type Options struct {
+	Users   *Users   // nil without a users file
+	Servers *Servers // nil without authorization servers
+
+	Changes bool // every change by HTTP needs a user
+	Clients bool // every client needs one, on TCP and HTTP; only lookups and health checks are open
+
+	Log *slog.Logger
+}
+
+// Gate decides for all doors of a node.
+type Gate struct {
+	o        Options
+	stranger Principal // a client of HTTP who does not say who she is
+	lines    loglimit.Limiter
+
+	mu       sync.Mutex
+	refusals map[Refused]uint64
+	answers  map[Credentials]*Principal // of authorization servers, for HTTP, where no connection keeps them
+}
+
+// NewGate returns a gate. With the zero Options it lets everybody do everything.
+func NewGate(o Options) *Gate {
+	var guarded Rights
+	switch {
+	case o.Clients:
+		guarded = AllRights
+	case o.Changes:
+		guarded = AllRights &^ View
+	case o.Users != nil:
+		guarded = Consume | Requeue | Move | Audit
+	case o.Servers != nil: // all that a stock nsqd offers by HTTP stays open
+		guarded = Consume
+	}
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	return &Gate{o: o, stranger: Principal{Role: Admin}.Without(guarded), refusals: map[Refused]uint64{}, answers: map[Credentials]*Principal{}}
+}
+
+// Stranger returns what a client of HTTP may do without saying who she is.
+func (g *Gate) Stranger() Principal { return g.stranger }
+
+// Credentials is what a client has shown.
+type Credentials struct {
+	RemoteIP   string // empty on a Unix socket
+	TLS        bool
+	CommonName string // of the client's certificate, if it showed one
+	Verified   bool   // one of our authorities signed that certificate
+	Secret     string // the body of AUTH, or a bearer token
+}
+
+// NewCredentials returns the credentials of a connection. state is nil without TLS.
+func NewCredentials(remoteAddress string, state *tls.ConnectionState, secret string) Credentials {
+	c := Credentials{TLS: state != nil, Secret: secret}
+	c.RemoteIP, _, _ = net.SplitHostPort(remoteAddress)
+	if state != nil && len(state.PeerCertificates) > 0 {
+		c.CommonName, c.Verified = state.PeerCertificates[0].Subject.CommonName, len(state.VerifiedChains) > 0
+	}
+	return c
+}
+
+// BearerToken returns the token of a request, or nothing.
+func BearerToken(req *http.Request) string {
+	if token, ok := strings.CutPrefix(req.Header.Get("Authorization"), "Bearer "); ok {
+		return token
+	}
+	return ""
+}
+
+// ErrUnknown means that credentials name nobody, as opposed to an authorization server that could not be asked.
+var ErrUnknown = errors.New("the credentials are not known")
+
+// Identify returns the principal of a client of the TCP protocol.
+func (g *Gate) Identify(ctx context.Context, c Credentials) (p *Principal, err error) {
+	if g.o.Clients {
+		if p = g.user(c); p != nil {
+			return p, nil
+		}
+	}
+	if err = ErrUnknown; g.o.Servers != nil {
+		p, err = g.o.Servers.Query(ctx, c)
+	}
+	if err != nil {
+		g.record(Refused{TCP, login}, c.RemoteIP, "", err)
+	}
+	return p, err
+}
+
+// user returns the user of the file that a token or a verified certificate names, or nil.
+func (g *Gate) user(c Credentials) *Principal {
+	if g.o.Users == nil {
+		return nil
+	}
+	a := g.o.Users.ByToken(c.Secret)
+	if a == nil && g.o.Clients && c.Verified {
+		a = g.o.Users.ByName(c.CommonName)
+	}
+	if a == nil {
+		return nil
+	}
+	return &a.Principal
+}
+
+// Admit checks a request to an HTTP API. It returns nil or a *Refusal. Everybody has the rights of a stranger, so credentials are
+// looked at only if those are not enough.
+func (g *Gate) Admit(req *http.Request, needs ...Need) error {
+	if g.stranger.May(needs...) {
+		return nil
+	}
+	p, cause := g.sender(req)
+	for _, n := range needs {
+		if n.Rights = g.stranger.lacks(n); n.Rights == 0 {
+			continue
+		}
+		if cause != nil {
+			g.record(Refused{HTTP, login}, req.RemoteAddr, "", cause)
+			return &Refusal{Need: n, Stranger: true}
+		}
+		if err := g.Check(HTTP, req.RemoteAddr, p, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Sender returns the principal of a request to an HTTP API, or the stranger.
+func (g *Gate) Sender(req *http.Request) *Principal {
+	if p, err := g.sender(req); err == nil {
+		return p
+	}
+	return &g.stranger
+}
+
+var (
+	errNoToken = errors.New("no token was sent")
+	crossSite  = http.NewCrossOriginProtection()
+	thisNode   = Principal{Name: nodeName, Role: Admin}
+)
+
+func (g *Gate) sender(req *http.Request) (*Principal, error) {
+	if req.Context().Value(trustedKey{}) != nil {
+		return &thisNode, nil
+	}
+	c := NewCredentials(req.RemoteAddr, req.TLS, BearerToken(req))
+	c.Verified = c.Verified && crossSite.Check(req) == nil // a browser shows its certificate for the forms of any site
+	switch p := g.user(c); {
+	case p != nil:
+		return p, nil
+	case c.Secret == "":
+		return nil, errNoToken
+	case g.o.Servers == nil:
+		return nil, ErrUnknown
+	}
+	return g.askServers(req.Context(), c)
+}
+
+// maxAnswers limits the answers of authorization servers that are kept.
+const maxAnswers = 1000
+
+// askServers returns the answer of an authorization server, and keeps it until it expires.
+func (g *Gate) askServers(ctx context.Context, c Credentials) (*Principal, error) {
+	g.mu.Lock()
+	p := g.answers[c]
+	g.mu.Unlock()
+	if p != nil && !p.Expired(time.Now()) {
+		return p, nil
+	}
+	p, err := g.o.Servers.Query(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.answers) >= maxAnswers {
+		clear(g.answers)
+	}
+	g.answers[c] = p
+	return p, nil
+}
+
+// Check returns a *Refusal for the first need that the principal does not meet. from is her address, for the log.
+func (g *Gate) Check(door Door, from string, p *Principal, needs ...Need) error {
+	for _, n := range needs {
+		if n.Rights = p.lacks(n); n.Rights != 0 {
+			r := &Refusal{Who: p.Name, Need: n}
+			g.record(Refused{door, n.Rights.first().String()}, from, p.Name, r)
+			return r
+		}
+	}
+	return nil
+}
+
+// Refusal says which right is missing.
+type Refusal struct {
+	Who      string
+	Stranger bool // she sent no credentials, or unknown ones
+	Need     Need // with the missing rights only
+}
+
+func (r *Refusal) Error() string {
+	switch {
+	case r.Stranger:
+		return "this needs a token with " + r.Need.String()
+	case r.Who == "":
+		return "this needs " + r.Need.String()
+	}
+	return r.Who + " lacks " + r.Need.String()
+}
+
+// Door is a way into a node.
+type Door string
+
+// The doors.
+const (
+	TCP   Door = "tcp"
+	HTTP  Door = "http"  // of nsqd and of lookups
+	Pages Door = "admin" // and their API
+)
+
+// Refused is a kind of refusal: where, and the right that was missing or "login".
+type Refused struct {
+	Door  Door
+	Right string
+}
+
+const login = "login"
+
+// Refusals returns the number of refusals of each kind since the start.
+func (g *Gate) Refusals() map[Refused]uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return maps.Clone(g.refusals)
+}
+
+// record counts a refusal, and logs one a minute for each user and kind.
+func (g *Gate) record(kind Refused, from, who string, why error) {
+	g.mu.Lock()
+	g.refusals[kind]++
+	g.mu.Unlock()
+	if suppressed, ok := g.lines.Allow(string(kind.Door) + " " + kind.Right + " " + who); ok {
+		g.o.Log.Warn("access refused", "door", kind.Door, "from", from, "err", why, "suppressed", suppressed)
+	}
+}

@@ -1,0 +1,56 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Grant gives a user of the users file rights to the topics that match a pattern.
+type Grant struct {
+	kind           string
+	rights         Rights
+	topic, channel string // patterns, as those of policies; an empty channel is all of them, and the topic itself
+}
+
+var grantRights = map[string]Rights{"view": View, "publish": View | Publish, "consume": View | Consume, "manage": AllRights}
+
+// ParseGrant reads a grant of the kind view, publish, consume or manage. The pattern of the last two may be TOPIC:CHANNEL.
+func ParseGrant(kind, pattern string) (Grant, error) {
+	topic, channel, ofChannel := strings.Cut(pattern, ":")
+	g := Grant{kind, grantRights[kind], topic, channel}
+	switch {
+	case g.rights == 0:
+		return Grant{}, errors.New("a grant must be view, publish, consume or manage")
+	case ofChannel && g.rights&Consume == 0:
+		return Grant{}, fmt.Errorf("%s takes a topic without a channel", kind)
+	case !policy.ValidPattern(topic) || ofChannel && !policy.ValidPattern(channel):
+		return Grant{}, fmt.Errorf("the pattern of %s must be a name, in which * stands for any characters", kind)
+	}
+	return g, nil
+}
+
+// String returns the grant as the users file has it: consume=orders*:billing.
+func (g Grant) String() string { return g.kind + "=" + strings.TrimSuffix(g.topic+":"+g.channel, ":") }
+
+// allows matches a pattern in the need as if it were a name. Only a star of the grant matches its stars, so the grant then covers all
+// topics that the pattern does.
+func (g Grant) allows(n Need) bool {
+	switch {
+	case g.rights&n.Rights == 0:
+		return false
+	case n.SomeTopic:
+		return true
+	case !policy.Matches(g.topic, n.Topic):
+		return false
+	}
+	return g.channel == "" || n.anyChannelWillDo() || policy.Matches(g.channel, n.Channel)
+}
+
+// anyChannelWillDo reports whether the right to one channel of the topic is enough. Every channel receives all messages of its topic, so
+// that holds for the topic's own messages and its history.
+func (n Need) anyChannelWillDo() bool {
+	return n.Rights == View || n.Rights == Consume && n.Channel == ""
+}

@@ -1,0 +1,84 @@
+package access
+
+import (
+	"context"
+	"time"
+)
+
+// Principal is somebody who asks, with her rights. Its zero value may do nothing. It does not change: when it has expired, the Gate
+// gives a new one.
+type Principal struct {
+	Name string
+	URL  string // where an authorization server says more about her
+	Role Role
+
+	grants   []grant
+	withheld Rights
+
+	file    *usersFile // the version of the users file that she is from, if any
+	expires time.Time  // of an authorization server's answer
+}
+
+// grant gives rights to some topics.
+type grant interface {
+	// allows is asked for one right at a time.
+	allows(Need) bool
+}
+
+// May reports whether she has all that the needs ask for.
+func (p Principal) May(needs ...Need) bool {
+	for _, n := range needs {
+		if p.lacks(n) != 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// Sees reports whether she may know of a topic. The empty name stands for all.
+func (p Principal) Sees(topic string) bool { return p.May(Need{Rights: View, Topic: topic}) }
+
+// lacks returns the rights of a need that she does not have.
+func (p *Principal) lacks(n Need) Rights {
+	missing := n.Rights & p.withheld
+	for open := n.Rights &^ roleRights[p.Role]; open != 0; open &^= open.first() {
+		if n.Rights = open.first(); !p.granted(n) {
+			missing |= n.Rights
+		}
+	}
+	return missing
+}
+
+func (p *Principal) granted(n Need) bool {
+	for _, g := range p.grants {
+		if g.allows(n) {
+			return true
+		}
+	}
+	return false
+}
+
+// Without returns a copy that never has these rights.
+func (p Principal) Without(r Rights) Principal {
+	p.withheld |= r
+	return p
+}
+
+// Count returns the number of her grants, a role included. With none she may do nothing.
+func (p *Principal) Count() int { return len(p.grants) + min(int(p.Role), 1) }
+
+// BuiltIn reports whether she is from the users file.
+func (p *Principal) BuiltIn() bool { return p.file != nil }
+
+// Expired reports whether her rights may have changed, so that she must be identified again.
+func (p *Principal) Expired(now time.Time) bool {
+	if p.file != nil {
+		return p.file != p.file.users.at(now)
+	}
+	return !now.Before(p.expires)
+}
+
+type trustedKey struct{}
+
+// Trusted returns a context for requests that a node makes to its own HTTP APIs in process. Gate.Admit lets them pass.
+func Trusted(ctx context.Context) context.Context { return context.WithValue(ctx, trustedKey{}, true) }

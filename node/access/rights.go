@@ -1,0 +1,122 @@
+// Package access knows who asks, and whether she may.
+//
+// A Principal is a user of the users file (users.go), known by a token, a password, a certificate or a trusted proxy, or a client that an
+// authorization server vouches for (servers.go). Every door of a node states what a request requires as a Need, and asks the node's one
+// Gate (gate.go), which counts and logs refusals.
+//
+// Only the node that has the client's connection asks. Members of a mesh trust each other, so relays, forwarded publishes and dead
+// letters are not checked again.
+package access
+
+import (
+	"errors"
+	"math/bits"
+	"slices"
+	"strings"
+)
+
+// Rights is a set of things that a principal may do.
+type Rights uint
+
+// The rights. Requeue and Move are apart from Pause and Manage because no stock client uses them, so a users file alone can guard them.
+const (
+	View    Rights = 1 << iota // names and numbers
+	Publish                    // messages
+	Consume                    // messages, or see their bodies in any other way
+	Pause                      // and unpause
+	Requeue                    // messages in flight, send dead letters back, disconnect clients
+	Move                       // or drop chosen messages, replay a channel
+	Manage                     // create, delete, empty, tombstone; for the whole mesh also policies, nodes and options
+	Profile                    // the process
+	Audit                      // read a node's own log of actions
+
+	AllRights = Audit<<1 - 1
+)
+
+var rightNames = [...]string{"view", "publish", "consume", "pause", "requeue", "move", "manage", "profile", "audit"}
+
+// first returns the lowest right of the set.
+func (r Rights) first() Rights { return r & -r }
+
+// String returns the names of the rights.
+func (r Rights) String() string {
+	var names []string
+	for ; r != 0; r &^= r.first() {
+		names = append(names, rightNames[bits.TrailingZeros(uint(r))])
+	}
+	return strings.Join(names, " and ")
+}
+
+// Role returns the lowest role that has all these rights.
+func (r Rights) Role() Role {
+	return Role(slices.IndexFunc(roleRights[:], func(has Rights) bool { return r&^has == 0 }))
+}
+
+// Role is a set of rights to all topics.
+type Role int
+
+// Each role includes the rights of the ones before it.
+const (
+	Nobody Role = iota
+	Viewer
+	Operator
+	Admin
+)
+
+var (
+	roleNames  = []string{"nobody", "viewer", "operator", "admin"}
+	roleRights = [...]Rights{Viewer: View, Operator: AllRights &^ (Move | Manage), Admin: AllRights}
+)
+
+// String returns the role's name as used in the users file.
+func (r Role) String() string { return roleNames[r] }
+
+// ErrBadRole is returned for a word that is no role.
+var ErrBadRole = errors.New("a role must be viewer, operator or admin")
+
+// ParseRole reads viewer, operator or admin.
+func ParseRole(word string) (Role, error) {
+	if i := slices.Index(roleNames, word); i > 0 {
+		return Role(i), nil
+	}
+	return Nobody, ErrBadRole
+}
+
+// Need is a question: may somebody do this to that topic and channel? A name that is left out asks for more, never for less.
+type Need struct {
+	Rights  Rights
+	Topic   string // a name or a pattern; empty is the whole mesh
+	Channel string // empty is the topic itself
+
+	// SomeTopic makes the rights to any one topic enough. Whoever asks so must leave the other topics out of the answer.
+	SomeTopic bool
+}
+
+// String returns the need in words: "the right to consume on orders:billing".
+func (n Need) String() string {
+	on := n.Topic
+	switch {
+	case n.SomeTopic:
+		on = "any topic"
+	case n.Topic == "":
+		on = "the whole mesh"
+	case n.Channel != "":
+		on += ":" + n.Channel
+	}
+	const longest = 2*64 + 1 // a request may name anything, and refusals are logged
+	return "the right to " + n.Rights.String() + " on " + on[:min(len(on), longest)]
+}
+
+// ToMove returns the needs of moving messages to another topic. Whoever may consume that topic sees them afterwards.
+func ToMove(topic, channel, to string) []Need {
+	return []Need{{Rights: Move | Consume, Topic: topic, Channel: channel}, {Rights: Publish, Topic: to}}
+}
+
+// ToSetPolicy returns the needs of changing the policy for a pattern. One that names a dead-letter topic moves messages there.
+func ToSetPolicy(pattern, deadLetterTopic string) []Need {
+	needs := []Need{{Rights: Manage}}
+	if deadLetterTopic != "" {
+		needs = append(needs, Need{Rights: Consume, Topic: pattern}, Need{Rights: Publish, Topic: deadLetterTopic})
+	}
+	return needs
+}

@@ -1,0 +1,151 @@
+package access
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/crypto/bcrypt"
+)
+
+// ReloadInterval is the interval at which the users file is checked for changes, while it is in use.
+const ReloadInterval = 2 * time.Second
+
+// Account is a user or a token of the file. It does not change.
+type Account struct {
+	Principal
+	Grants []Grant
+	Token  bool
+	hash   string
+}
+
+// Passwordless reports whether the user can log in only through a proxy or with a certificate.
+func (a *Account) Passwordless() bool { return !a.Token && a.hash == noPassword }
+
+// Users holds the accounts of a users file, which is reloaded when it changes.
+type Users struct {
+	path   string
+	log    *slog.Logger
+	opened time.Time
+
+	file atomic.Pointer[usersFile]
+	due  atomic.Int64 // nanoseconds after opened at which the file is read again
+
+	reading sync.Mutex // guards what follows
+	text    []byte     // of file
+	failure string     // of the last attempt to read it
+}
+
+// OpenUsers reads a users file, which must exist.
+func OpenUsers(path string, log *slog.Logger) (*Users, error) {
+	u := &Users{path: path, log: log, opened: time.Now()}
+	u.due.Store(int64(ReloadInterval))
+	if _, err := u.load(); err != nil {
+		return nil, err
+	}
+	return u, nil
+}
+
+// load reads the file and reports whether it has changed. It compares the text, because a copy may keep the time of a file.
+func (u *Users) load() (changed bool, err error) {
+	text, err := os.ReadFile(u.path)
+	if err != nil {
+		return false, fmt.Errorf("read users: %w", err)
+	}
+	if u.text != nil && bytes.Equal(text, u.text) {
+		return false, nil
+	}
+	f, err := parseUsers(text)
+	if err != nil {
+		return false, fmt.Errorf("read users from %s: %w", u.path, err)
+	}
+	f.users, u.text = u, text
+	u.file.Store(f)
+	return true, nil
+}
+
+// Reload reads the file now. If that fails, the last valid users stay, and the log says so once.
+func (u *Users) Reload() {
+	u.reading.Lock()
+	defer u.reading.Unlock()
+	u.reload()
+}
+
+func (u *Users) reload() {
+	changed, err := u.load()
+	failure := ""
+	if err != nil {
+		failure = err.Error()
+	}
+	switch {
+	case err != nil && failure != u.failure:
+		u.log.Error("failed to read users, keeping the old ones", "file", u.path, "err", err)
+	case err == nil && (changed || u.failure != ""):
+		u.log.Info("users file reloaded", "file", u.path, "accounts", len(u.file.Load().accounts))
+	}
+	u.failure = failure
+	u.due.Store(int64(time.Since(u.opened) + ReloadInterval))
+}
+
+// at returns the file as it was at most ReloadInterval before now. Every publish calls it, so it takes no lock in between. Callers that
+// come during a reload wait for it: after a quiet night, the old file may be hours old.
+func (u *Users) at(now time.Time) *usersFile {
+	if age := int64(now.Sub(u.opened)); age > u.due.Load() {
+		u.reading.Lock()
+		defer u.reading.Unlock()
+		if age > u.due.Load() {
+			u.reload()
+		}
+	}
+	return u.file.Load()
+}
+
+func (u *Users) current() *usersFile { return u.at(time.Now()) }
+
+// List returns all accounts, in the order of the file.
+func (u *Users) List() []*Account { return slices.Clone(u.current().accounts) }
+
+// ByName returns the user with a name, or nil. It ignores tokens.
+func (u *Users) ByName(name string) *Account { return u.current().byName[name] }
+
+// ByToken returns the account of a token, or nil. The time that it takes depends on the token's hash alone, which reveals nothing.
+func (u *Users) ByToken(token string) *Account {
+	if token == "" {
+		return nil
+	}
+	return u.current().byHash[tokenHash(token)]
+}
+
+func tokenHash(token string) string {
+	sum := sha256.Sum256([]byte(token))
+	return hex.EncodeToString(sum[:])
+}
+
+func newSecret() string { return rand.Text() + rand.Text() }
+
+// dummyHash takes as long to compare as a user's hash, so that timing reveals no names.
+var dummyHash = sync.OnceValue(func() []byte {
+	h, _ := bcrypt.GenerateFromPassword([]byte("nobody"), bcrypt.DefaultCost) // a password so short cannot fail
+	return h
+})
+
+// ByPassword returns the user of that name if the password is hers, and nil otherwise.
+func (u *Users) ByPassword(name, password string) *Account {
+	a := u.ByName(name)
+	if a == nil || a.Passwordless() {
+		_ = bcrypt.CompareHashAndPassword(dummyHash(), []byte(password))
+		return nil
+	}
+	if bcrypt.CompareHashAndPassword([]byte(a.hash), []byte(password)) != nil {
+		return nil
+	}
+	return a
+}
