@@ -40,6 +40,7 @@ var errorResponses = []struct {
 	{queue.ErrBusy, http.StatusConflict, "BUSY: the node is draining, or messages of this queue are already being moved"},
 	{queue.ErrOnlyAll, http.StatusConflict, "ONLY_ALL: messages of a durable topic that are not in memory can only be taken all at once"},
 	{queue.ErrPoint, http.StatusBadRequest, "INVALID_FROM: "},
+	{queue.ErrTooLarge, http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: "},
 	{queue.ErrTooLate, http.StatusBadRequest, "INVALID_DEFER: "},
 	{policy.ErrInvalid, http.StatusBadRequest, "INVALID_POLICY: "},
 	{ErrFixedOption, http.StatusBadRequest, "INVALID_OPTION"},

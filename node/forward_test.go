@@ -95,3 +95,15 @@ func TestPublishGoesToANodeThatHasRestarted(t *testing.T) {
 		t.Errorf("the other node has %q, want two messages", got)
 	}
 }
+
+func TestLargeBatchIsForwarded(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	b.o.MaxMsgSize = 1 << 10
+	syncRegistries(t, a, b)
+	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b}}
+	a.broker.Refuse(queue.ErrDraining)
+	a.put(t, "t", slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 5<<10)...) // the default of --max-body-size
+	if got := b.contents(); !slices.Equal(got, []string{"t 5120"}) {
+		t.Errorf("the other node has %q, want the whole batch", got)
+	}
+}

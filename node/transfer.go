@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -30,7 +31,7 @@ type Streams interface {
 const (
 	transferPurpose  = "hand-over"
 	transferTimeout  = 30 * time.Second // for one batch to be stored
-	transferOverhead = 2 << 20          // of a batch, in addition to its largest message
+	maxTransfer      = 256 << 20        // of a batch, in addition to its largest message: enough for the largest publish of a durable topic
 	maxTransferError = 1 << 10
 )
 
@@ -219,16 +220,16 @@ func readFrame(r io.Reader, limit int64) ([]byte, error) {
 	if n > limit {
 		return nil, fmt.Errorf("frame of %d bytes exceeds the limit of %d", n, limit)
 	}
-	b := make([]byte, n)
-	_, err := io.ReadFull(r, b)
-	return b, err
+	b := bytes.NewBuffer(make([]byte, 0, min(n, 1<<20)+bytes.MinRead)) // a length alone must not cost much memory
+	_, err := io.CopyN(b, r, n)
+	return b.Bytes(), err
 }
 
 // receiveBatches stores batches of other nodes until ctx is done. It waits for those that are being stored.
 func (n *Node) receiveBatches(ctx context.Context, l net.Listener, store func(batch []byte) error) {
 	serveStreams(ctx, l, func(conn net.Conn) {
 		for {
-			batch, err := readFrame(conn, n.o.MaxMsgSize+transferOverhead)
+			batch, err := readFrame(conn, n.o.MaxMsgSize+maxTransfer)
 			if err != nil {
 				return
 			}

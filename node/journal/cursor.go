@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -40,7 +39,6 @@ type Cursor struct {
 	returned    []*unfinished // to be delivered again
 	ended       bool
 	replayed    map[uint64]*unfinished // by number, while the journal is being read
-	ephemeral   bool                   // of an ephemeral channel: neither the cursor nor its deliveries are stored
 	afterDamage bool                   // a damaged entry was skipped since the last record of this cursor
 
 	// Changes that are not in the log yet.
@@ -90,20 +88,6 @@ func (t *Topic) Cursor(channel string, deliver func([]message.Message)) (*Cursor
 		return nil, err
 	}
 	return c, nil
-}
-
-// Follow passes all new messages to an ephemeral channel, without tracking them, until deliver returns false.
-func (t *Topic) Follow(channel string, deliver func([]message.Message) bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	c := t.newCursor(channel)
-	c.next, c.ephemeral = t.released+1, true
-	c.demand.Store(math.MaxInt64 / 2)
-	c.deliver = func(batch []message.Message) {
-		if !deliver(batch) {
-			t.removeCursor(c)
-		}
-	}
 }
 
 func (t *Topic) newCursor(channel string) *Cursor {
@@ -185,7 +169,7 @@ func (c *Cursor) pullAfter(pause time.Duration) {
 // InDoubt reports whether another node may lead the journal by now, and may have delivered the cursor's messages.
 func (c *Cursor) InDoubt() bool {
 	r := c.topic.journal.replica
-	return r != nil && !c.ephemeral && !r.member.Confirmed()
+	return r != nil && !r.member.Confirmed()
 }
 
 // Take returns up to n messages, as if they were delivered. Nothing else is delivered meanwhile.
@@ -294,10 +278,8 @@ func (c *Cursor) markDelivered(u *unfinished, m *message.Message) {
 		u.applyTo(m)
 	}
 	c.advance()
-	if !c.ephemeral {
-		c.delivered[m.ID] = u
-		c.markChanged(u, m)
-	}
+	c.delivered[m.ID] = u
+	c.markChanged(u, m)
 }
 
 // markChanged records the attempts and the due time of a message for the next entry.
@@ -438,7 +420,7 @@ func (c *Cursor) Unfinished() map[message.ID]bool {
 
 // markDirty schedules the cursor's changes for the next entry. Topic.mu is held.
 func (c *Cursor) markDirty() {
-	if !c.dirty && !c.ended && !c.ephemeral {
+	if !c.dirty && !c.ended {
 		c.dirty = true
 		c.topic.journal.addDirty(c)
 	}

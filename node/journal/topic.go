@@ -193,14 +193,7 @@ func appendBool(b []byte, v bool) []byte {
 func (t *Topic) Channels() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	names := make([]string, 0, len(t.cursors))
-	for name, c := range t.cursors {
-		if !c.ephemeral {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(t.cursors))
 }
 
 // Owns reports whether c belongs to this topic.
@@ -278,6 +271,25 @@ func (t *Topic) Oldest(n int) (batch []message.Message, remove func() error, err
 	batch = slices.Clone(message.Front(batch, n, readBytes))
 	last := first + uint64(len(batch)) - 1
 	return batch, func() error { return t.dropWaiting(last) }, nil
+}
+
+// Scan returns a function that returns the messages that wait in the topic now, batch by batch, and none at the end. They stay where they
+// are, and the caller must not modify them.
+func (t *Topic) Scan() func() ([]message.Message, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	next, last := t.released+1, t.last
+	return func() ([]message.Message, error) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		first, batch, err := t.read(next)
+		if err != nil || first > last {
+			return nil, err
+		}
+		batch = message.Front(batch, int(min(last-first+1, readMessages)), readBytes)
+		next = first + uint64(len(batch))
+		return batch, nil
+	}
 }
 
 // Peek returns copies of up to n messages that wait in the topic, as far as they are in memory.
@@ -455,9 +467,8 @@ func (t *Topic) appendIndex(b []byte, format byte, portable bool) (_ []byte, fol
 	for _, s := range t.dropped {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, s.from), s.to)
 	}
-	stored := slices.DeleteFunc(slices.Collect(maps.Values(t.cursors)), func(c *Cursor) bool { return c.ephemeral })
-	b = binary.AppendUvarint(b, uint64(len(stored)))
-	for _, c := range stored {
+	b = binary.AppendUvarint(b, uint64(len(t.cursors)))
+	for _, c := range t.cursors {
 		b = c.appendAll(message.AppendText(b, c.channel))
 	}
 	b = binary.AppendUvarint(b, uint64(len(t.chunks)))

@@ -38,3 +38,10 @@ var allowed = func() (t [256]bool) {
 	}
 	return t
 }()
+
+// Tail reports whether a channel is that of a tail command: "tail", six digits and "#ephemeral", as stock nsq_tail names it too.
+func Tail(channel string) bool {
+	digits, prefixed := strings.CutPrefix(channel, "tail")
+	digits, suffixed := strings.CutSuffix(digits, "#ephemeral")
+	return prefixed && suffixed && len(digits) == 6 && strings.Trim(digits, "0123456789") == ""
+}

@@ -190,7 +190,7 @@ func (c *conn) putAgain(refusal error) (done int, err error) {
 			return len(w.ends), nil
 		}
 	}
-	if len(w.ends) == 1 || !errors.Is(refusal, queue.ErrFull) && !errors.Is(refusal, queue.ErrTooLate) {
+	if len(w.ends) == 1 || !queue.Refused(refusal) {
 		return 0, refusal
 	}
 	start := 0

@@ -33,8 +33,7 @@ type Channel struct {
 	onIdle           func(*Channel) // the last consumer left an ephemeral channel
 	start            time.Time      // zero of the monotonic clock
 
-	opening  sync.Mutex     // held while ownTopic is opened; above mu
-	ownTopic *journal.Topic // messages that only this channel gets; nil is none
+	opening sync.Mutex // held while one of the channel's own topics in journals is opened; above mu
 
 	inFlight      inFlight
 	deferred      deferred
@@ -44,6 +43,7 @@ type Channel struct {
 	ready         ready
 	alarm         alarm
 	wanted        int                    // the last value passed to disk.Want
+	view          *view                  // nil unless the channel is ephemeral
 	inlet         *Inlet                 // nil without a Source
 	outlet        Outlet                 // nil is none
 	policy        *policy.Limits         // nil is none
@@ -215,6 +215,9 @@ const maxWanted = 256
 // the disk queue for as many messages as consumers have room for. Messages leave the disk only when memory is empty and a consumer is
 // ready. taking is the room of a consumer that will call Take again by itself.
 func (c *Channel) unlock(taking int) {
+	if c.view != nil && c.memory.count == 0 {
+		c.refill()
+	}
 	waiting := c.memory.count
 	if c.inlet != nil {
 		waiting += c.inlet.arrived.count
@@ -244,6 +247,12 @@ func (c *Channel) unlock(taking int) {
 	if next != nil {
 		next.consumer.Wake()
 	}
+}
+
+// dispatch makes the channel look for messages, after a change outside it.
+func (c *Channel) dispatch() {
+	c.mu.Lock()
+	c.unlock(0)
 }
 
 // Empty drops all messages: waiting, in flight and deferred.

@@ -209,8 +209,7 @@ func (s *store) Remove() error {
 
 // openCursor gives the channel a cursor in a topic's journal. It waits for the disk.
 func (c *Channel) openCursor(t *journal.Topic) error {
-	if c.disk == nil {
-		t.Follow(c.name, func(batch []message.Message) bool { return !errors.Is(c.put(batch, nil, false), ErrExiting) })
+	if c.disk == nil { // an observer
 		return nil
 	}
 	var cursor *journal.Cursor // set before anything is asked of it
@@ -269,6 +268,11 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 	if p != nil { // policies are not known yet while topics are loaded
 		t.retain(p)
 	}
+	for _, c := range t.Channels() {
+		if err := c.openOwnTopics(); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -313,10 +317,7 @@ func (t *Topic) storeDurably(r *route, batch []message.Message, replaced journal
 	if err := r.stream.Move(batch, replaced.ids, replaced.cursors...); err != nil {
 		return err
 	}
-	for _, c := range r.channels {
-		if c.disk == nil {
-			continue // it follows the journal
-		}
+	for _, c := range r.takers {
 		c.mu.Lock()
 		c.stored += uint64(len(batch))
 		c.unlock(0)
@@ -329,7 +330,7 @@ func (t *Topic) storeDurably(r *route, batch []message.Message, replaced journal
 
 // rerouteStreams picks the route's stream from the topic's policy, and opens or closes all streams to match the route. t.mu is held.
 func (t *Topic) rerouteStreams(r *route) {
-	durable := r.policy != nil && r.policy.Durable() && !names.Ephemeral(t.name)
+	durable := t.wantsJournal(r.policy)
 	released := false
 	r.stream = nil
 	for _, s := range r.streams {
@@ -341,12 +342,16 @@ func (t *Topic) rerouteStreams(r *route) {
 	r.unavailable = durable && r.stream == nil
 	if released {
 		t.copiers.Go(func() { // without t.mu
-			for _, c := range r.channels {
-				c.mu.Lock()
-				c.unlock(0)
+			for _, c := range r.takers {
+				c.dispatch()
 			}
 		})
 	}
+}
+
+// wantsJournal reports whether new messages of the topic are durable under a policy.
+func (t *Topic) wantsJournal(p *policy.Limits) bool {
+	return p != nil && p.Durable() && !names.Ephemeral(t.name)
 }
 
 // openedStreams takes no lock: stopIf asks for the depth with t.mu held.
@@ -368,34 +373,42 @@ func (c *Channel) openCursors(streams []stream) error {
 			return err
 		}
 	}
+	return c.openOwnTopics()
+}
+
+// ownTopicName returns the name of the channel's own journal topic, which no real topic can have. It holds the messages that are for this
+// channel alone: dead letters that were sent back, and those of a drained node.
+func (c *Channel) ownTopicName() string { return queueName(c.topic, c.name) }
+
+// openOwnTopics opens the channel's own topic in each journal that has one.
+func (c *Channel) openOwnTopics() error {
 	if c.disk == nil || c.options.journals == nil {
 		return nil
 	}
 	for _, name := range c.options.journals.holding(c.ownTopicName()) {
-		if err := c.openOwnTopic(name); err != nil {
+		if _, err := c.ownTopic(name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ownName returns the name of the channel's own journal topic, which no real topic can have. It holds the messages that a channel of a
-// durable topic receives when another node is drained.
-func (c *Channel) ownTopicName() string { return queueName(c.topic, c.name) }
-
-// openOwnTopic opens the channel's own topic in a journal. It waits for the disk.
-func (c *Channel) openOwnTopic(name string) error {
-	j, err := c.options.journals.get(name)
+// ownTopic returns the channel's own topic in a journal, and opens it if necessary. It waits for the disk.
+func (c *Channel) ownTopic(journalName string) (*journal.Topic, error) {
+	c.opening.Lock()
+	defer c.opening.Unlock()
+	j, err := c.options.journals.get(journalName)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	own := j.Topic(c.ownTopicName())
-	if err := c.openCursor(own); err != nil {
-		return err
+	if !slices.ContainsFunc(c.disk.cursors(), own.Owns) {
+		if err := c.openCursor(own); err != nil {
+			return nil, err
+		}
+		own.SetOpen(true)
 	}
-	own.SetOpen(true)
-	c.ownTopic = own
-	return nil
+	return own, nil
 }
 
 // removeOwnTopics removes the channel's own topics from the journals.
@@ -418,15 +431,14 @@ func (c *Channel) acceptDurable(batch []message.Message) (stored bool, err error
 	c.mu.Lock()
 	p := c.policy
 	c.mu.Unlock()
-	if p == nil || !p.Durable() || c.disk == nil {
+	if p == nil || !p.Durable() || c.disk == nil || names.Ephemeral(c.topic) {
 		return false, nil
 	}
-	c.opening.Lock()
-	if c.ownTopic == nil {
-		err = c.openOwnTopic(c.options.journals.wanted(p))
+	name := c.options.journals.wanted(p)
+	if name == "" {
+		return false, ErrNoQuorum
 	}
-	own := c.ownTopic
-	c.opening.Unlock()
+	own, err := c.ownTopic(name)
 	if err != nil {
 		return false, err
 	}

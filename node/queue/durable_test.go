@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -208,5 +209,39 @@ func TestDurableTopicIsTransferred(t *testing.T) {
 	}
 	if n := to.FindTopic("waits").depth(); n != 2 {
 		t.Errorf("%d messages wait in the topic, want 2", n)
+	}
+}
+
+// Together these messages are more than one entry of a journal holds.
+func TestManyLargeMessagesMoveToADurableTopic(t *testing.T) {
+	bodies := slices.Repeat([]string{strings.Repeat("x", 1<<20)}, 64)
+	for name, move := range map[string]func(*testing.T, *Broker, *Channel){
+		"as dead letters": func(t *testing.T, _ *Broker, c *Channel) {
+			s, w := subscribe(t, c, 64, Terms{})
+			s.Requeue(message.IDs(takeBodies(t, s, w, 64)), make([]time.Duration, 64), noFailure(t))
+		},
+		"in flight": func(t *testing.T, b *Broker, c *Channel) {
+			s, w := subscribe(t, c, 64, Terms{})
+			takeBodies(t, s, w, 64)
+			if _, err := c.Move(Reclaim{}, topicOf(t, b, "dead")); err != nil {
+				t.Error(err)
+			}
+		},
+		"waiting": func(t *testing.T, b *Broker, c *Channel) {
+			if _, err := b.Withdraw(b.FindTopic("orders"), c, Withdrawal{To: topicOf(t, b, "dead")}); err != nil {
+				t.Error(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := testOptions(t)
+			o.MemQueueBytes = 0
+			b := brokerWithPolicies(t, o, map[string]*policy.Limits{"orders": {MaxAttempts: 1, DeadLetter: "dead"}, "dead": {Durability: policy.OnDisk}})
+			tp, c := durableChannel(t, b, "orders", "billing")
+			_, dead := durableChannel(t, b, "dead", "look")
+			putBodies(t, tp, bodies...)
+			move(t, b, c)
+			consumeBodies(t, dead, 64)
+		})
 	}
 }

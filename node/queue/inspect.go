@@ -190,17 +190,21 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 // Move publishes messages in flight on another topic, as new ones, and returns how many. They leave the channel once the topic
 // has them, so that none is lost; one that times out at that moment is in both.
 func (c *Channel) Move(r Reclaim, to *Topic) (n int, err error) {
-	for ids := range slices.Chunk(c.inFlightIDs(r), maxReclaimed) {
-		copies := make([]message.Message, 0, len(ids))
+	for left := c.inFlightIDs(r); len(left) > 0; {
+		var ids []message.ID
+		var copies []message.Message
 		c.mu.Lock()
-		ids = slices.DeleteFunc(ids, func(id message.ID) bool {
-			f, _ := c.inFlight.get(id)
+		for size := 0; len(left) > 0 && len(ids) < maxReclaimed; left = left[1:] {
+			f, _ := c.inFlight.get(left[0])
 			if f == nil || f.message.Origin == message.FromSource && r.Consumer == "" { // its owner moves it
-				return true
+				continue
 			}
+			if size += len(f.message.Body); size > transferBytes && len(ids) > 0 {
+				break
+			}
+			ids = append(ids, left[0])
 			copies = append(copies, message.Message{Body: strings.Clone(f.message.Body)}) // a Source may use the memory again
-			return false
-		})
+		}
 		c.mu.Unlock()
 		if err := to.Put(copies); err != nil {
 			return n, fmt.Errorf("move messages of %s:%s to %s: %w", c.topic, c.name, to.name, err)

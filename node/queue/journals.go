@@ -13,7 +13,6 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
@@ -198,15 +197,17 @@ func (js *journals) topics(known []metaTopic) []metaTopic {
 	return known
 }
 
+// addTopics adds the topics and channels of a journal to a list.
 func addTopics(known []metaTopic, j *journal.Journal) []metaTopic {
 	for _, name := range j.Topics() {
-		if !names.ValidTopic(name) {
-			continue // a stream for a single channel, not a topic
+		topic, only := SplitQueueName(name)
+		if only != "" && j.Topic(name).Idle() {
+			continue // it may have outlived its channel
 		}
-		i := slices.IndexFunc(known, func(m metaTopic) bool { return m.Name == name })
+		i := slices.IndexFunc(known, func(m metaTopic) bool { return m.Name == topic })
 		if i < 0 {
 			i = len(known)
-			known = append(known, metaTopic{Name: name})
+			known = append(known, metaTopic{Name: topic})
 		}
 		for _, channel := range j.Topic(name).Channels() {
 			if !slices.ContainsFunc(known[i].Channels, func(c metaChannel) bool { return c.Name == channel }) {

@@ -89,8 +89,14 @@ var (
 var (
 	ErrFull      = errors.New("full")
 	ErrTooLate   = errors.New("deferred too long")
+	ErrTooLarge  = journal.ErrTooLarge
 	ErrHasSource = errors.New("channel has a source already")
 )
+
+// Refused reports whether a publish failed because of a limit. Nothing of it was stored, and another node would refuse it too.
+func Refused(err error) bool {
+	return errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrTooLarge)
+}
 
 // withDefaults returns the options with the optional ones filled in.
 func (o Options) withDefaults() Options {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -43,6 +44,9 @@ func (t *Topic) enforce() {
 
 // setPolicy makes the channel follow a policy. c.mu is held.
 func (c *Channel) setPolicy(p *policy.Limits) {
+	if names.Tail(c.name) { // it has only copies, which must not become dead letters
+		return
+	}
 	c.policy = p
 	if c.disk.cursors() == nil {
 		return
@@ -143,8 +147,12 @@ func (c *Channel) nextDead() (ids []message.ID, copies []message.Message, letter
 		to = c.policy.DeadLetter
 	}
 	now, _ := c.clock()
+	size := 0
 	for slot := c.dead.deadlines.first; slot != 0 && len(ids) < deadBatch; slot = c.inFlight.slots[slot].after {
 		m := &c.inFlight.slots[slot].message
+		if size += len(m.Body); size > transferBytes && len(ids) > 0 {
+			break
+		}
 		ids, copies = append(ids, m.ID), append(copies, message.Message{Body: m.Body})
 		letters = append(letters, Letter{Topic: c.topic, Channel: c.name, Attempts: m.Attempts, Published: m.Timestamp, Died: now, After: c.diedAfter[m.ID]})
 	}

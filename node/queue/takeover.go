@@ -65,11 +65,8 @@ func (t *Topic) leaveJournal(j *journal.Journal) {
 }
 
 func (c *Channel) leaveJournal(j *journal.Journal) {
-	c.opening.Lock()
-	if c.ownTopic != nil && c.ownTopic.In(j) {
-		c.ownTopic = nil
-	}
-	c.opening.Unlock()
+	c.opening.Lock() // so that no cursor is being opened there
+	defer c.opening.Unlock()
 	for _, cursor := range c.cursorsIn(j) {
 		cursor.Halt()
 		theirs := cursor.Unfinished()

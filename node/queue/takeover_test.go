@@ -358,3 +358,28 @@ func TestLeaderInDoubtDeliversNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestMessagesOfOneChannelSurviveATakeover(t *testing.T) {
+	for name, known := range map[string]bool{"the next leader has the channel": true, "it does not": false} {
+		t.Run(name, func(t *testing.T) {
+			all := &fakeGroup{}
+			first, second := durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3}), durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3})
+			leader, follower := all.follow(t, first), all.follow(t, second)
+			t.Cleanup(func() { _, _ = leader.replica.Close(), follower.replica.Close() })
+			leader.lead(t, first, true)
+			if known {
+				durableChannel(t, second, "orders", "billing")
+			}
+			_, c := durableChannel(t, first, "orders", "billing")
+			if err := c.Accept(numbered(1, 3)); err != nil {
+				t.Fatal(err)
+			}
+			first.RemoveJournal("group")
+			follower.lead(t, second, false)
+			second.Enforce() // must not open it twice
+			if n := second.FindTopic("orders").FindChannel("billing").Depth(); n != 3 {
+				t.Errorf("the next leader has %d messages, want 3", n)
+			}
+		})
+	}
+}

@@ -60,7 +60,10 @@ type route struct {
 	streams  []stream       // the topic in journals
 
 	// Derived from the fields above.
-	open        bool           // the channels may be given messages
+	durable     bool           // the topic has messages in a journal, or its policy asks for one
+	takers      []*Channel     // the channels that take messages away from the topic
+	observers   []*Channel     // the others, which get copies
+	open        bool           // the takers may be given messages
 	stream      *journal.Topic // receives publishes; nil if the topic is not durable
 	unavailable bool           // the topic is durable and has no stream
 }
@@ -84,7 +87,7 @@ func (t *Topic) Name() string { return t.name }
 // not forwarded: a limit that only moves publishers to the next node would apply no backpressure. See PutHere.
 func (t *Topic) Put(batch []message.Message) error {
 	err := t.publish(batch, client, journalMessages{})
-	if err == nil || t.options.Forward == nil || errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrExiting) {
+	if err == nil || t.options.Forward == nil || Refused(err) || errors.Is(err, ErrExiting) {
 		return err
 	}
 	return t.options.Forward(t.name, batch, err)
@@ -96,12 +99,12 @@ const behindDepth = 1000
 // Behind reports whether a message published now would wait in every channel, so that delaying it slightly costs nothing.
 func (t *Topic) Behind() bool {
 	r := t.route.Load()
-	return !r.open || !slices.ContainsFunc(r.channels, func(c *Channel) bool { return c.Depth() < behindDepth })
+	return !r.open || !slices.ContainsFunc(r.takers, func(c *Channel) bool { return c.Depth() < behindDepth })
 }
 
 // PutHere publishes a batch. When it returns nil, every message is in every channel, in memory or handed to the operating system. It sets
 // ID in each message, and Timestamp where that is 0; the slice may be reused afterwards. After an error some messages may be stored, but
-// none after ErrFull or ErrTooLate. It returns ErrExiting while the topic is being deleted or closed.
+// none if the batch was Refused. It returns ErrExiting while the topic is being deleted or closed.
 func (t *Topic) PutHere(batch []message.Message) error {
 	return t.publish(batch, client, journalMessages{})
 }
@@ -170,10 +173,10 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced journa
 		failed = t.storeDurably(r, batch, replaced)
 	} else if r.open && t.queue.isEmpty() {
 		var shared *block
-		if len(r.channels) > 1 && !deferred { // every channel keeps such messages for itself
-			shared = share(batch, len(r.channels))
+		if len(r.takers) > 1 && !deferred { // every channel keeps such messages for itself
+			shared = share(batch, len(r.takers))
 		}
-		for _, c := range r.channels {
+		for _, c := range r.takers {
 			if err := c.put(batch, shared, false); err != nil && !errors.Is(err, ErrExiting) {
 				failed = errors.Join(failed, err)
 			}
@@ -181,11 +184,15 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced journa
 	} else {
 		failed = t.enqueue(batch)
 	}
-	if failed == nil {
-		t.messages.Add(uint64(len(batch)))
-		t.bytes.Add(uint64(size))
+	if failed != nil {
+		return failed
 	}
-	return failed
+	t.messages.Add(uint64(len(batch)))
+	t.bytes.Add(uint64(size))
+	for _, c := range r.observers {
+		c.observe(batch)
+	}
+	return nil
 }
 
 // set changes the route, and starts copying the topic queue to the channels if that is possible now. change must not modify the slices of
@@ -200,7 +207,9 @@ func (t *Topic) set(change func(r *route)) {
 func (t *Topic) reroute(change func(r *route)) {
 	r := *t.route.Load()
 	change(&r)
-	r.open = r.started && r.held == 0 && !r.exiting && len(r.channels) > 0
+	r.durable = len(r.streams) > 0 || t.wantsJournal(r.policy)
+	r.splitChannels()
+	r.open = r.started && r.held == 0 && !r.exiting && len(r.takers) > 0
 	t.rerouteStreams(&r)
 	t.route.Store(&r)
 	t.startCopier()
@@ -246,31 +255,52 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 	durable := t.inMetadata(name)
 	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(durable) }, t.removeIdle)
 	c.consumersChanged = func() { t.changed(false) }
+	var err error
+	if names.Ephemeral(name) {
+		err = t.addEphemeral(c)
+	} else {
+		err = t.addLasting(c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	t.changed(durable)
+	return c, nil
+}
+
+// addLasting gives a channel its cursors in the topic's journals, and adds it to the route.
+func (t *Topic) addLasting(c *Channel) error {
 	t.opening.Lock()
 	defer t.opening.Unlock()
-	first := t.startPoint(name)
+	first := t.startPoint(c.name)
 	failed := c.openCursors(t.openedStreams())
 	if failed == nil && first != nil {
 		_, _, failed = c.Replay(*first, false)
 	}
+	return t.insert(c, failed)
+}
+
+// insert releases a channel's name, and adds the channel to the route unless opening it has failed.
+func (t *Topic) insert(c *Channel, failed error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.release(name)
+	t.release(c.name)
 	now := t.route.Load()
 	if now.exiting {
-		return nil, ErrExiting
+		return ErrExiting
 	}
 	if failed != nil {
-		return nil, failed
+		return failed
 	}
+	c.mu.Lock()
 	c.setPolicy(now.policy)
-	c.suspend(now.held&suspended != 0)
+	c.held.set(suspended, now.held&suspended != 0 && c.disk != nil)
+	c.unlock(0)
 	t.reroute(func(r *route) {
-		at, _ := r.find(name)
+		at, _ := r.find(c.name)
 		r.channels = slices.Insert(slices.Clone(r.channels), at, c)
 	})
-	t.changed(durable)
-	return c, nil
+	return nil
 }
 
 // inMetadata reports whether a channel is in nsqd.dat.
@@ -329,7 +359,8 @@ func (t *Topic) removeChannel(c *Channel) error {
 	t.release(c.name)
 	r := t.route.Load()
 	t.mu.Unlock()
-	if len(r.channels) == 0 && !r.exiting && names.Ephemeral(t.name) {
+	onlyLooked := names.Tail(c.name) && t.depth() > 0
+	if len(r.channels) == 0 && !r.exiting && names.Ephemeral(t.name) && !onlyLooked {
 		go t.onNoChannels(t)
 	}
 	return err
@@ -352,10 +383,13 @@ func (t *Topic) removeIdle(c *Channel) {
 // Pause stops or resumes the deliveries to channels. It is in nsqd.dat after Broker.Persist.
 func (t *Topic) Pause(on bool) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	if on != t.Paused() {
 		t.reroute(func(r *route) { r.held.set(paused, on) })
 		t.changed(!names.Ephemeral(t.name))
+	}
+	t.mu.Unlock()
+	for _, c := range t.route.Load().observers {
+		c.dispatch()
 	}
 }
 
@@ -459,7 +493,7 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	if n := int64(len(batch)); t.depth()+n > p.MaxDepth {
 		full = "topic " + t.name
 	} else {
-		for _, c := range r.channels {
+		for _, c := range r.takers {
 			if c.Depth()+n > p.MaxDepth {
 				full = "channel " + c.name + " of topic " + t.name
 				break
@@ -585,7 +619,7 @@ func (t *Topic) copyQueued(n int) (more bool) {
 			return false
 		}
 		if !q.reached { // also on a retry: the set of channels may have changed
-			q.missing = append(q.missing[:0], r.channels...)
+			q.missing = append(q.missing[:0], r.takers...)
 		}
 		n -= len(q.batch)
 		if err == nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 // A withdrawal takes waiting messages out of a queue because a user wants them elsewhere, or gone. They leave only when send has stored
@@ -19,7 +20,7 @@ var ErrOnlyAll = errors.New("of a durable topic, messages on disk can only be ta
 type Withdrawal struct {
 	IDs  []message.ID // none means all
 	To   *Topic       // as new messages of this topic
-	Back bool         // return dead letters to their channels; those of unknown origin stay
+	Back bool         // return dead letters to their channels; those of unknown or ephemeral origin stay
 }
 
 // maxSearched limits the messages on disk that are searched for IDs. Users choose from those that Peek shows.
@@ -44,7 +45,8 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 	w.wants = func(m *message.Message) bool {
 		known := true
 		if o.Back {
-			_, known = b.Letter(m.ID)
+			l, found := b.Letter(m.ID)
+			known = found && !names.Ephemeral(l.Topic) && !names.Ephemeral(l.Channel) // which is gone, or could drop it
 		}
 		return known && (len(ids) == 0 || ids[m.ID])
 	}
@@ -116,7 +118,7 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 	wanted := q.memory.extract(w.wants)
 	q.unlockAndWake()
 	for len(wanted) > 0 {
-		batch := wanted[:min(len(wanted), transferMessages)]
+		batch := message.Front(wanted, transferMessages, transferBytes)
 		if err := w.send(batch); err != nil {
 			q.mu.Lock()
 			q.memory.pushFront(wanted)

@@ -30,6 +30,14 @@ func (p position) before(q position) bool {
 	return p.file < q.file || p.file == q.file && p.offset < q.offset
 }
 
+// limitFor returns an upper bound for the end of a file's records that lie before p.
+func (p position) limitFor(file int64) int64 {
+	if file == p.file {
+		return p.offset
+	}
+	return never
+}
+
 // state is the content of a meta file.
 type state struct {
 	depth       int64

@@ -173,7 +173,7 @@ func (q *Queue) next() ([]byte, error) {
 func (q *Queue) advance() (more bool, err error) {
 	q.stopEngine()
 	for q.read != q.write {
-		p, err := q.files.scan(q.read, q.endOf(q.read.file), nil)
+		p, err := q.files.scan(q.read, q.write.limitFor(q.read.file), nil)
 		if err != nil {
 			return false, err
 		}
@@ -224,32 +224,58 @@ func (q *Queue) Peek(n, maxBytes int) (batch []message.Message, remove func() er
 		}
 	}
 	from := q.read
-	for at := from; at.before(q.write) && len(batch) < n && maxBytes > 0 && err == nil; at = at.next() {
-		_, err = q.files.scan(at, q.endOf(at.file), func(record []byte) bool {
+	batch, _, err = q.copyBetween(from, q.write, n, maxBytes, now)
+	if q.engine != nil && q.engine.hasFailed() { // so the scan may have missed the first file
+		return nil, nil, errUnreadable
+	}
+	return batch, func() error { return q.removeFrom(from, len(batch)) }, err
+}
+
+// Scan returns a function that returns copies of the messages that are in the queue now, batch by batch, and none at the end. It skips
+// those that leave the queue meanwhile.
+func (q *Queue) Scan() func() ([]message.Message, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	at, end := q.read, q.write
+	return func() (batch []message.Message, err error) {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.closed {
+			return nil, nil
+		}
+		now, err := q.beginRead()
+		if err != nil {
+			return nil, err
+		}
+		if at.before(q.read) {
+			at = q.read
+		}
+		batch, at, err = q.copyBetween(at, end, pullBatch, pullBytes, now)
+		return batch, err
+	}
+}
+
+// copyBetween returns up to n messages between two positions, with bodies of about maxBytes, and the position after them.
+func (q *Queue) copyBetween(at, end position, n, maxBytes int, now int64) (batch []message.Message, _ position, _ error) {
+	wantsMore := func() bool { return len(batch) < n && maxBytes > 0 }
+	for ; at.before(end); at = at.next() {
+		p, err := q.files.scan(at, end.limitFor(at.file), func(record []byte) bool {
 			m, _ := message.ParseRecord(record) // it is long enough, or it would be damage
 			if due := q.due.due[m.ID]; due > now {
 				m.Due = due
 			}
 			batch = append(batch, m)
 			maxBytes -= len(m.Body)
-			return len(batch) < n && maxBytes > 0
+			return wantsMore()
 		})
+		if err != nil && len(batch) == 0 {
+			return nil, at, err
+		}
+		if err != nil || !wantsMore() { // an error will recur on the next call
+			return batch, position{at.file, p.end}, nil
+		}
 	}
-	if q.engine != nil && q.engine.hasFailed() { // so the scan may have missed the first file
-		return nil, nil, errUnreadable
-	}
-	if len(batch) > 0 {
-		err = nil // the error will recur on the next call
-	}
-	return batch, func() error { return q.removeFrom(from, len(batch)) }, err
-}
-
-// endOf returns an upper bound for the end of a file's records.
-func (q *Queue) endOf(file int64) int64 {
-	if file == q.write.file {
-		return q.write.offset
-	}
-	return never
+	return batch, at, nil
 }
 
 // removeFrom removes n messages, if nothing was read since from.

@@ -1,0 +1,137 @@
+package queue
+
+import (
+	"math"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// An observer is an ephemeral channel that gets copies of a topic's messages and takes none away: the topic keeps them for its other
+// channels, or for the first one to come. The channel of a tail command is always an observer. Any other ephemeral channel is one while its
+// topic is durable; on a memory topic it takes messages, as in a stock nsqd.
+//
+// An observer first gets the messages that were in the topic queue when it was created, as fast as its consumers take them, and then each
+// new batch from its publisher.
+
+// view holds the messages that an ephemeral channel is yet to get as an observer. Channel.mu guards it.
+type view struct {
+	backlog []scanner   // of the topic queue, the oldest part first
+	later   memoryQueue // published while the backlog is read or the topic is paused
+	loading bool        // showBacklog runs
+	paused  func() bool
+}
+
+// scanner returns the next messages of a queue and leaves them there. At the end it returns none.
+type scanner = func() ([]message.Message, error)
+
+// Limits of view.later. An observer misses new messages beyond them, like any ephemeral channel that is full.
+const (
+	laterMessages = 100_000
+	laterBytes    = 64 << 20
+)
+
+// isObserver reports whether a channel of that name takes no messages away from the topic.
+func (r *route) isObserver(channel string) bool {
+	return names.Tail(channel) || r.durable && names.Ephemeral(channel)
+}
+
+// splitChannels divides the channels into takers and observers.
+func (r *route) splitChannels() {
+	observes := func(c *Channel) bool { return r.isObserver(c.name) }
+	r.takers, r.observers = r.channels, nil
+	if slices.ContainsFunc(r.channels, observes) {
+		r.takers = slices.DeleteFunc(slices.Clone(r.channels), observes)
+		r.observers = slices.DeleteFunc(slices.Clone(r.channels), func(c *Channel) bool { return !observes(c) })
+	}
+}
+
+// addEphemeral adds an ephemeral channel to the route. If it is an observer and messages wait in the topic, publishers wait meanwhile, so
+// that each message is either in the backlog or new.
+func (t *Topic) addEphemeral(c *Channel) error {
+	c.view = &view{paused: func() bool { return t.Paused() && !names.Tail(c.name) }}
+	if r := t.route.Load(); r.isObserver(c.name) && (!r.open || t.depth() > 0) {
+		t.publishing.Lock()
+		defer t.publishing.Unlock()
+		c.view.backlog = t.scanBacklog()
+	}
+	return t.insert(c, nil)
+}
+
+// scanBacklog returns scanners for the messages that are in the topic queue now.
+func (t *Topic) scanBacklog() (all []scanner) {
+	q := &t.queue
+	q.mu.Lock()
+	inMemory := slices.Concat(q.batch, q.memory.peek(math.MaxInt, math.MaxInt))
+	q.mu.Unlock()
+	if len(inMemory) > 0 {
+		all = append(all, func() (batch []message.Message, _ error) {
+			n := min(len(inMemory), maxWanted)
+			batch, inMemory = inMemory[:n], inMemory[n:]
+			return batch, nil
+		})
+	}
+	if q.disk.Depth() > 0 {
+		all = append(all, q.disk.Scan())
+	}
+	for _, s := range t.openedStreams() {
+		if s.Waiting() > 0 {
+			all = append(all, s.Scan())
+		}
+	}
+	return all
+}
+
+// observe gives an observer a batch that the topic has stored.
+func (c *Channel) observe(batch []message.Message) {
+	c.mu.Lock()
+	v := c.view
+	if len(v.backlog) == 0 && v.later.count == 0 && !v.paused() {
+		c.mu.Unlock()
+		_ = c.put(batch, nil, false) // fails only if the channel has ended
+		return
+	}
+	if v.later.count < laterMessages && v.later.bytes < laterBytes {
+		v.later.push(batch, nil)
+	} else {
+		c.trimmed.Add(uint64(len(batch)))
+	}
+	c.unlock(0)
+}
+
+// refill moves the next messages of the view to the channel's memory, which is empty, or starts reading them. c.mu is held.
+func (c *Channel) refill() {
+	v := c.view
+	if c.exiting || v.paused() {
+		return
+	}
+	if len(v.backlog) > 0 && !v.loading {
+		v.loading = true
+		go c.showBacklog(v.backlog[0])
+	}
+	for len(v.backlog) == 0 && v.later.count > 0 && c.memory.count == 0 {
+		c.show(v.later.take(nil, maxWanted, math.MaxInt))
+	}
+}
+
+// showBacklog reads one batch of the backlog, without a lock, because it may be on disk.
+func (c *Channel) showBacklog(next scanner) {
+	batch, err := next()
+	if err != nil {
+		c.options.Log.Error("failed to read the backlog for an ephemeral channel", "topic", c.topic, "channel", c.name, "err", err)
+	}
+	c.mu.Lock()
+	c.view.loading = false
+	if len(batch) == 0 {
+		c.view.backlog = c.view.backlog[1:]
+	}
+	c.show(batch)
+	c.unlock(0)
+}
+
+// show appends messages to memory, whatever its limits are. c.mu is held.
+func (c *Channel) show(batch []message.Message) {
+	c.stored += uint64(len(batch))
+	c.memory.push(c.takeDeferred(batch), nil)
+}
