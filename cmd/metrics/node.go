@@ -4,6 +4,7 @@ import (
 	"maps"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
@@ -40,19 +41,31 @@ func (s *scrape) journals(n Node) {
 		counter(s, "journal_damaged_total", "Damaged parts of a journal, whose messages could not be read.", j.Damaged, "durability", durability)
 	}
 	roles := map[string]int{}
-	stuck, missing := 0, 0
+	var stuck, missing, atRisk int
+	var waiting int64
+	var lag time.Duration
 	for _, j := range n.Replicated {
 		roles[j.Role]++
 		stuck += oneIf(!j.Majority)
 		if j.Role == replicas.RoleLeader {
-			missing += j.Missing
+			missing, atRisk, lag = missing+j.Missing, atRisk+oneIf(j.AtRisk), max(lag, j.Lag)
+		}
+		for _, n := range j.Waiting {
+			waiting += n
 		}
 	}
 	for _, role := range []string{replicas.RoleLeader, replicas.RoleFollower, replicas.RoleClosed} {
 		gauge(s, "replicated_journals", "Journal replicas on this node, by role. Closed ones cannot be used.", roles[role], "role", role)
 	}
 	gauge(s, "replicated_journals_stuck", "Replicated journals on this node without a quorum. They cannot accept or deliver messages.", stuck)
-	gauge(s, "replicated_copies_missing", "Missing or unreachable replicas of the journals that this node leads.", missing)
+	gauge(s, "replicated_copies_missing",
+		"Replicas of the journals that this node leads that are missing, unreachable, behind or unable to write.", missing)
+	gauge(s, "replicated_journals_at_risk",
+		"Journals that this node leads and that the loss of one more node would stop, or that of a zone if the mesh has enough zones.", atRisk)
+	gauge(s, "replicated_lag_seconds",
+		"For how long the slowest reachable replica of a journal that this node leads has lacked an entry. Below 2 when in step.", lag.Seconds())
+	gauge(s, "replicated_waiting_messages",
+		"Messages that this node knows of in journals without a quorum. They are in no depth, and each replica reports them.", waiting)
 }
 
 func (s *scrape) registry(r Registry) {

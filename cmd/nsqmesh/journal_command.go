@@ -41,7 +41,11 @@ usage: nsqmesh journal status                   copies of replicated topics
         another node or a stock nsqd
 
 Without --data-path, status asks the nodes of a mesh, and fails (exit status 1)
-if a copy is missing or a journal has no majority.
+unless every journal survives the next loss: all its copies must be complete, in
+step and able to write, and spread over zones if the mesh has enough of them.
+
+    nsqmesh journal status --wait=10m
+        wait for that, before you stop the next node
 
 With --data-path, status, verify and export change no file.
 
@@ -56,6 +60,7 @@ func journalCommand() cli.Command {
 		func(f *cli.Flags) cli.Run {
 			t := &journalTool{cluster: cluster.NewFlags().Add(f)}
 			f.Add(&t.dataPath, "data-path", "the data `directory` of the stopped node")
+			f.Add(&t.wait, "wait", "with status, wait up to this `duration` for all copies to be in step")
 			return t.run
 		})
 }
@@ -63,6 +68,7 @@ func journalCommand() cli.Command {
 type journalTool struct {
 	cluster  *cluster.Flags
 	dataPath string
+	wait     time.Duration
 }
 
 // journalTopic is a row of "journal status".
@@ -196,38 +202,31 @@ func (t *journalTool) printCopies(ctx context.Context, std cli.Stdio) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := c.Nodes(ctx)
-	if err != nil {
-		return err
-	}
-	all, failed := fetchJournals(ctx, c, nodes)
-	if len(all) == 0 && failed != nil {
-		return failed
+	var all []api.Journal
+	var failed error
+	err = cluster.Await(ctx, t.wait, func() bool {
+		all, failed = c.Journals(ctx)
+		return failed == nil && cluster.CheckJournals(all) == nil
+	})
+	if err != nil || len(all) == 0 && failed != nil {
+		return cmp.Or(err, failed)
 	}
 	err = journalTable(all, cli.NewPaint(std.Out, std.Environ)).Show(std, api.Journals{Journals: all},
 		"no replicated topics (nsqmesh policy set TOPIC replicas=3)")
-	if err = cmp.Or(err, failed); err == nil && slices.ContainsFunc(all, func(j api.Journal) bool { return len(j.Warnings) > 0 }) {
-		err = errors.New("copies are missing")
+	if !std.JSON {
+		printWaiting(all, std.Out)
 	}
-	return err
+	return cmp.Or(err, failed, cluster.CheckJournals(all))
 }
 
-func fetchJournals(ctx context.Context, c *cluster.Cluster, nodes []cluster.Producer) (all []api.Journal, failed error) {
-	answers := make([]api.Journals, len(nodes))
-	errs := cluster.InParallel(len(nodes), func(i int) error {
-		if nodes[i].HTTP() == "" {
-			return nil
+// printWaiting names the messages of journals without a majority, which no depth shows.
+func printWaiting(all []api.Journal, out io.Writer) {
+	for i := range all {
+		for _, w := range all[i].Waiting {
+			fmt.Fprintf(out, "waiting in the journal of %s: at least %s of topic %s\n",
+				cmp.Or(all[i].Owner, "a removed node"), cli.Plural(w.Messages, "message"), w.Topic)
 		}
-		return c.API.Get(ctx, nodes[i].HTTP(), "/journals", nil, &answers[i])
-	})
-	all = []api.Journal{}
-	for i, err := range errs {
-		if _, refused := cluster.Refused(err); err != nil && !refused { // an earlier release, or a stock nsqd, has none
-			failed = errors.Join(failed, err)
-		}
-		all = append(all, answers[i].Journals...)
 	}
-	return api.MergeJournals(all), failed
 }
 
 func journalTable(all []api.Journal, p cli.Paint) *cli.Table {

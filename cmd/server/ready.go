@@ -15,7 +15,7 @@ const probeEvery = time.Second
 type readiness struct {
 	started, joined, stopping atomic.Bool
 	refused                   atomic.Bool // by the mesh (mesh.go)
-	draining                  func() bool
+	draining, catchingUp      func() bool
 	health                    func() error
 	probe                     diskProbe
 }
@@ -29,6 +29,8 @@ func (r *readiness) reasons() (all []string) {
 		all = append(all, "starting")
 	case !r.joined.Load():
 		all = append(all, "has not yet heard from the mesh")
+	case r.catchingUp():
+		all = append(all, "copies of replicated journals are catching up")
 	}
 	if r.refused.Load() {
 		all = append(all, "not let into the mesh: another live node has this name or id")
@@ -74,8 +76,10 @@ func (p *diskProbe) write() error {
 	return nil
 }
 
-// startReadiness creates the state behind /health/ready. The node is ready once it has announced itself.
+// startReadiness creates the state behind /health/ready. The node is ready once it has announced itself and its replicas have caught up.
 func (s *Server) startReadiness() {
-	s.ready = &readiness{draining: s.drainer.Draining, health: s.broker.Health, probe: diskProbe{file: s.file("nsqmesh.probe")}}
+	s.ready = &readiness{
+		draining: s.drainer.Draining, catchingUp: s.catchingUp, health: s.broker.Health, probe: diskProbe{file: s.file("nsqmesh.probe")},
+	}
 	s.ready.joined.Store(!s.hasSeeds())
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
@@ -27,7 +29,7 @@ func (s *Server) newReplicas() {
 		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Forgotten: s.mesh.Forgotten, Nodes: s.replicaNodes,
 		Announce: func(note string) { s.registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return s.node.Policies().Replicas() },
-		Open:     s.openReplica, Broker: takeoverBroker{s.broker, s}, Grace: s.opts.ReplicaGrace, Log: s.log,
+		Open:     s.openReplica, Room: s.hasRoom, Broker: takeoverBroker{s.broker, s}, Grace: s.opts.ReplicaGrace, Log: s.log,
 	})
 	s.mesh.Handle(replicas.CallKind, s.replicas.Answer)
 	s.missingAdded = make(chan struct{}, 1)
@@ -170,6 +172,9 @@ func (s *Server) neededJournals() int {
 	return s.replicas.Needed()
 }
 
+// catchingUp reports whether this node's replicas have yet to reach their leaders after its start.
+func (s *Server) catchingUp() bool { return s.replicas != nil && s.replicas.CatchingUp() }
+
 func (s *Server) copies() []replicas.Journal {
 	if s.replicas == nil {
 		return nil
@@ -202,10 +207,24 @@ func (s *Server) journals() []api.Journal {
 	all := []api.Journal{}
 	for _, j := range s.copies() {
 		one := api.Journal{ID: j.ID, Owner: j.Owner, Replicas: j.Replicas, Role: j.Role, Leader: j.Leader, Members: []api.JournalCopy{}, Warnings: j.Warnings}
+		one.AtRisk, one.LagMs, one.Waiting = j.AtRisk, j.Lag.Milliseconds(), waitingByTopic(j.Waiting)
 		for _, c := range j.Members {
 			one.Members = append(one.Members, api.JournalCopy(c))
 		}
 		all = append(all, one)
+	}
+	return all
+}
+
+// waitingByTopic adds the messages that only one channel gets to those of its topic.
+func waitingByTopic(byName map[string]int64) (all []api.JournalTopic) {
+	byTopic := map[string]int64{}
+	for name, n := range byName {
+		topic, _ := queue.SplitQueueName(name)
+		byTopic[topic] += n
+	}
+	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
+		all = append(all, api.JournalTopic{Topic: topic, Messages: byTopic[topic]})
 	}
 	return all
 }

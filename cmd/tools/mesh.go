@@ -20,8 +20,8 @@ usage: nsqmesh mesh [options]
         as the node on this host sees it
 
     nsqmesh mesh --check --expect=3 --wait=30s
-        wait until three members are alive and agree, and fail if that takes
-        longer: for scripts
+        wait until three members are alive and agree, and all copies of
+        replicated topics are in step; fail if that takes longer: for scripts
 
     nsqmesh mesh --output=json
         everything that the node knows about its mesh
@@ -34,7 +34,7 @@ usage: nsqmesh mesh [options]
 func Mesh() cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
 		t := &meshTool{}
-		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree")
+		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, and replicated topics have all copies in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
 		return cluster.NewFlags().Add(f).With(t.run)
@@ -52,18 +52,30 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 		return t.forget(ctx, c, words[1], std)
 	}
 	var report *cluster.Report
+	var unhealthy error
 	interrupted := cluster.Await(ctx, t.wait, func() bool {
 		report, err = c.Mesh(ctx)
-		return !t.check || err == nil && report.Check(t.expect) == nil
+		if t.check && err == nil {
+			unhealthy = t.checkAll(ctx, c, report)
+		}
+		return !t.check || err == nil && unhealthy == nil
 	})
 	if err = cmp.Or(interrupted, err); err != nil {
 		return err
 	}
-	err = std.Show(report.Raw, func(std cli.Stdio) { report.Print(std) })
-	if err == nil && t.check {
-		err = report.Check(t.expect)
+	return cmp.Or(std.Show(report.Raw, func(std cli.Stdio) { report.Print(std) }), unhealthy)
+}
+
+// checkAll returns an error if the mesh or one of its replicated journals is unhealthy.
+func (t *meshTool) checkAll(ctx context.Context, c *cluster.Cluster, report *cluster.Report) error {
+	if err := report.Check(t.expect); err != nil {
+		return err
 	}
-	return err
+	journals, failed := c.Journals(ctx)
+	if len(journals) == 0 {
+		return nil // a mesh without them can be checked from where only the lookup address is reachable
+	}
+	return cmp.Or(failed, cluster.CheckJournals(journals))
 }
 
 // forget makes the mesh forget a member.

@@ -45,13 +45,7 @@ func (j *Journal) Contents() (all []Contents) {
 	for _, name := range j.Topics() {
 		t := j.Topic(name)
 		t.mu.Lock()
-		unread, unfinished := t.unfinished()
-		c := Contents{Topic: name, Messages: t.count(unread)}
-		for number := range unfinished {
-			if number < unread {
-				c.Messages++
-			}
-		}
+		c := Contents{Topic: name, Messages: t.countUnfinished()}
 		for _, chunk := range t.chunks {
 			c.Bytes += max(chunk.size, int64(chunk.length))
 		}
@@ -59,6 +53,18 @@ func (j *Journal) Contents() (all []Contents) {
 		all = append(all, c)
 	}
 	return all
+}
+
+// countUnfinished counts the messages that some channel has yet to finish, or that wait in the topic. t.mu is held.
+func (t *Topic) countUnfinished() int64 {
+	unread, delivered := t.unfinished()
+	n := t.count(unread)
+	for number := range delivered {
+		if number < unread {
+			n++
+		}
+	}
+	return n
 }
 
 // unfinished returns the number of the first message that some channel, or the topic, has not read, and for each message that was

@@ -150,6 +150,20 @@ func (r *Replica) Idle() bool {
 	return true
 }
 
+// Unfinished counts the unfinished messages of each topic that has some. A copy that was opened without a majority knows only those of its
+// last snapshot.
+func (r *Replica) Unfinished() map[string]int64 {
+	all := map[string]int64{}
+	for _, t := range r.journal.allTopics() {
+		t.mu.Lock()
+		if n := t.countUnfinished(); n > 0 {
+			all[t.name] = n
+		}
+		t.mu.Unlock()
+	}
+	return all
+}
+
 // Has reports whether a topic has messages or channels in this copy.
 func (r *Replica) Has(topic string) bool { return r.journal.Has(topic) }
 

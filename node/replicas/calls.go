@@ -26,6 +26,7 @@ type request struct {
 	ID       string `json:"id"`
 	Owner    string `json:"owner,omitempty"`
 	Replicas int    `json:"replicas,omitempty"`
+	Server   string `json:"server,omitempty"` // the member that is meant
 }
 
 // The kinds of requests.
@@ -33,12 +34,14 @@ const (
 	doInvite = "invite" // create a member of the group
 	doAsk    = "ask"    // report the member's progress
 	doDrop   = "drop"   // remove the copy, because the journal has ended
+	doLeave  = "leave"  // remove the copy, because it is no longer a member
 )
 
 // answer describes the member of the node that was asked.
 type answer struct {
 	Server  string   `json:"server,omitempty"` // empty: it has none
 	Leads   bool     `json:"leads,omitempty"`
+	Follows bool     `json:"follows,omitempty"` // it has a leader that it believes to be alive
 	Last    uint64   `json:"last,omitempty"`    // index of its last entry
 	Members []string `json:"members,omitempty"` // of its group, if it leads
 	Ended   bool     `json:"ended,omitempty"`
@@ -100,6 +103,10 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 		if g != nil {
 			g.drop()
 		}
+	case doLeave:
+		if g != nil {
+			g.leave(q.Server)
+		}
 	case doAsk:
 	default:
 		return nil, fmt.Errorf("unknown request for a journal: %q", q.Do)
@@ -117,7 +124,7 @@ func (g *group) answer() (a answer) {
 	}
 	if m := s.member; m != nil {
 		st := m.Status()
-		a.Last, a.Leads = st.Last, m.Leads()
+		a.Last, a.Leads, a.Follows = st.Last, m.Leads(), st.Leader != "" && !g.leaderDead.Load()
 		for _, one := range st.Members {
 			if a.Leads {
 				a.Members = append(a.Members, one.Server)
@@ -161,6 +168,13 @@ func (g *group) drop() {
 	}
 	if end := g.currentState().end; end != nil {
 		end(errRemoved)
+	}
+}
+
+// leave removes this node's copy if it is the server that the leader has removed.
+func (g *group) leave(server string) {
+	if s := g.currentState(); s.Server == server && s.end != nil {
+		s.end(errRemoved)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -32,6 +33,7 @@ type Replica interface {
 	Lead(ctx context.Context) (*journal.Journal, error)
 	Lost() <-chan struct{}
 	Idle() bool
+	Unfinished() map[string]int64
 	Has(topic string) bool
 	Close() error
 }
@@ -45,6 +47,9 @@ type group struct {
 	wakeServe   chan struct{} // for serve
 	wakeManager chan struct{} // for manage
 
+	returning  atomic.Bool // it was on disk at the start, and has not caught up since
+	leaderDead atomic.Bool // this member believes that the process of its leader has ended
+
 	mu    sync.Mutex // guards what follows
 	state state
 }
@@ -57,8 +62,12 @@ type state struct {
 	end          context.CancelCauseFunc // closes it for good, with one of the reasons below
 	delivering   bool                    // the broker has the journal
 	transferring bool                    // another member is about to lead
+	move         rune                    // the note's letter for a move of a copy; 0 is none
 	fault        string                  // why the member is closed
 }
+
+// isUsable reports whether the copy is open or being opened, as after each loss of the leadership.
+func (s state) isUsable() bool { return s.Ended == 0 && !s.Damaged && s.fault == "" }
 
 const retryOpen = 5 * time.Second
 
@@ -146,7 +155,7 @@ func (g *group) serve(ctx context.Context) error {
 	if err = foundIfNew(s, member); err == nil {
 		err = g.followAndLead(ctx, member, replica)
 	}
-	g.update(func(st *state) { st.member, st.replica = nil, nil })
+	g.update(func(st *state) { st.member, st.replica, st.move = nil, nil, 0 })
 	if err := replica.Close(); err != nil {
 		g.log.Warn("failed to close a replicated journal", "err", err)
 	}
@@ -274,8 +283,8 @@ func (g *group) isEstablished(st raftstore.MemberStatus) bool {
 // needed reports whether messages would be delayed or lost without this node. In doubt they would.
 func (g *group) needed(nodes map[string]Node) bool {
 	s := g.currentState()
-	if s.member == nil { // unless the copy is of no use, it is being opened, as after each loss of the leadership
-		return s.Ended == 0 && !s.Damaged && s.fault == ""
+	if s.member == nil {
+		return s.isUsable()
 	}
 	st := s.member.Status()
 	voters, others, gone := 0, 0, 0

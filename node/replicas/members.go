@@ -1,10 +1,8 @@
 package replicas
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"strings"
 	"time"
@@ -32,6 +30,8 @@ type manager struct {
 	since    raftstore.Times
 	nextTry  time.Time     // to transfer the leadership back to the owner
 	backoff  time.Duration // before the try after that
+	movedAt  time.Time     // when the last move of a copy ended
+	nextMove time.Time     // after one that failed
 	warned   bool          // that there is no majority
 }
 
@@ -50,6 +50,7 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 			if soon := mg.takeover.check(ctx, m); soon > 0 {
 				next = min(next, soon)
 			}
+			g.announceMove(0)
 			mg.follow(ctx)
 		}
 		timer.Reset(next)
@@ -93,15 +94,17 @@ func (mg *manager) lead(ctx context.Context) (more bool) {
 	// No entry may ever be on only one disk.
 	r := raftstore.Roster{Servers: mg.serverStates(st, nodes), Voters: s.Replicas, MinVoters: s.Replicas/2 + 1}
 	what, server := r.Decide()
-	more = slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return !m.Voter })
 	var err error
 	switch {
 	case what == raftstore.AddSpare && time.Since(time.Unix(s.Since, 0)) > inviteDelay:
-		err = mg.invite(ctx, st, nodes)
+		err = mg.invite(ctx, mg.g.newcomers(st, nodes))
 	case server != "":
-		if err = mg.member.Change(what, server); err == nil && what == raftstore.RemoveServer {
-			mg.g.log.Info("member removed from a replicated journal", "node", nodes[NodeOf(server)].Name, "server", server)
-		}
+		err = mg.change(what, server)
+	case what == raftstore.ChangeNothing:
+		err = mg.rebalance(ctx, st, nodes)
+	}
+	if what != raftstore.ChangeNothing { // a repair takes no turn, and may never end
+		mg.g.announceMove(0)
 	}
 	if err != nil && ctx.Err() == nil {
 		mg.g.log.Warn("failed to change the members of a replicated journal", "err", err)
@@ -111,7 +114,7 @@ func (mg *manager) lead(ctx context.Context) (more bool) {
 	if mg.since.Lasts("unused", !needed && mg.g.currentState().delivering && mg.replica.Idle()) > 2*gossipDelay {
 		mg.end(errUnused)
 	}
-	return more && err == nil
+	return err == nil && (voters(st) < len(st.Members) || mg.g.currentState().move == noteMoving)
 }
 
 // serverStates combines what raft, the mesh and the leader's memory know of the members.
@@ -144,30 +147,17 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 	return all
 }
 
-// candidates returns the nodes that could become members.
-func candidates(st raftstore.MemberStatus, nodes map[string]Node) (all []Node) {
-	for id, n := range nodes {
-		isMember := slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return NodeOf(m.Server) == id })
-		if n.Alive && !n.Draining && !isMember {
-			all = append(all, n)
-		}
+// change changes the group's members.
+func (mg *manager) change(what raftstore.Change, server string) error {
+	err := mg.member.Change(what, server)
+	if err == nil && what == raftstore.RemoveServer {
+		mg.g.log.Info("member removed from a replicated journal", "node", nameOf(server, mg.g.r.nodes()), "server", server)
 	}
-	return all
+	return err
 }
 
-// invite finds a node for another member: in a zone that has fewest of them, and with few copies.
-func (mg *manager) invite(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) error {
-	zones := map[string]int{}
-	for _, m := range st.Members {
-		if n := nodes[NodeOf(m.Server)]; n.Alive {
-			zones[n.Zone]++
-		}
-	}
-	all := candidates(st, nodes)
-	order := func(n Node) uint32 { return crc32.ChecksumIEEE([]byte(mg.g.id + n.ID)) } // random, but the same for one journal
-	slices.SortFunc(all, func(a, b Node) int {
-		return cmp.Or(cmp.Compare(zones[a.Zone], zones[b.Zone]), cmp.Compare(a.copies(), b.copies()), cmp.Compare(order(a), order(b)))
-	})
+// invite makes the first node that accepts it a spare.
+func (mg *manager) invite(ctx context.Context, all []Node) error {
 	s := mg.g.membership()
 	var failed []string
 	for _, c := range all {

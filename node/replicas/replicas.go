@@ -8,11 +8,14 @@
 // A member is named NODE/RANDOM, its server, and is lost or kept as a whole: a node that lost one joins as another server. The
 // owner is the server that founded the group, so a group whose owner was removed never has an owner again.
 //
-//	replicas.go   creates, loads and announces the groups of this node
+//	replicas.go   creates and loads the groups of this node
 //	group.go      the life cycle of one group: follow, lead, close, reopen
 //	publish.go    which of the journals that this node leads take its publishes
 //	takeover.go   the election after a leader has died
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
+//	placement.go  where copies belong, and how they move there
+//	status.go     whether the next loss would be survived
+//	note.go       what a node announces about its copies
 //	calls.go      requests between nodes
 //
 // Every loop compares the actual with the intended state, after each signal and once a second. Replicas.mu and group.mu are never held
@@ -85,6 +88,8 @@ type Options struct {
 	// called when the member's role, leader or group may have changed.
 	Open func(server, dir string, changed func()) (Member, Replica, error)
 
+	Room func() bool // reports whether the disk has room for more messages
+
 	Broker Broker
 	Grace  time.Duration // a member that is dead for longer is replaced
 	Log    *slog.Logger
@@ -94,7 +99,8 @@ type Options struct {
 type Replicas struct {
 	o        Options
 	wake     chan struct{}
-	yielding atomic.Bool // this node is stopping, so others should lead
+	yielding atomic.Bool               // this node is stopping, so others should lead
+	loadedAt atomic.Pointer[time.Time] // when Run had started the groups that were on disk
 
 	joining sync.Mutex // held while a group begins; above mu
 
@@ -147,6 +153,8 @@ func (r *Replicas) Run(ctx context.Context) error {
 	if err := r.load(); err != nil {
 		return err
 	}
+	now := time.Now()
+	r.loadedAt.Store(&now)
 	ticks := time.NewTicker(tick)
 	defer ticks.Stop()
 	for {
@@ -164,6 +172,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 		case <-r.wake:
 		case <-due:
 			r.dropLateCopies(ctx)
+			r.CatchingUp() // it remembers copies that have caught up, even if nobody asks
 		}
 	}
 }
@@ -185,7 +194,7 @@ func (r *Replicas) load() error {
 		case s.Ended != 0 && time.Since(time.Unix(s.Ended, 0)) > rememberEnded:
 			_ = os.RemoveAll(dir)
 		default:
-			r.start(s)
+			r.start(s).returning.Store(true)
 		}
 	}
 	return nil
@@ -234,7 +243,7 @@ var replicasDir = filepath.Join("journal", "replicas")
 func (r *Replicas) dir(id string) string { return filepath.Join(r.o.DataPath, replicasDir, id) }
 
 // start runs a group, unless it has ended or Run has.
-func (r *Replicas) start(s membership) {
+func (r *Replicas) start(s membership) *group {
 	g := newGroup(r, s)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -242,6 +251,7 @@ func (r *Replicas) start(s membership) {
 	if s.Ended == 0 && r.ctx.Err() == nil {
 		r.runs.Go(func() { g.run(r.ctx) })
 	}
+	return g
 }
 
 func (r *Replicas) forget(g *group) {
@@ -294,45 +304,6 @@ func (r *Replicas) Needed() (n int) {
 	return n
 }
 
-// A note says which copies a node has: a version, and for each copy a space, the journal, a slash, the server without its node,
-// and letters. It fits into 4 KB with 100 copies; more are not announced.
-const (
-	noteVersion  = "1"
-	noteDamaged  = 'x' // the copy is damaged and is to be removed from the group
-	maxAnnounced = 100
-)
-
-func (r *Replicas) announce() {
-	note := noteVersion
-	for _, g := range r.all() {
-		s := g.membership()
-		if s.Ended != 0 || strings.Count(note, " ") == maxAnnounced {
-			continue
-		}
-		note += " " + s.ID + "/" + ServerName(s.Server)
-		if s.Damaged {
-			note += string(noteDamaged)
-		}
-	}
-	if note != r.note {
-		r.note = note
-		r.o.Announce(note)
-	}
-}
-
-// copies counts the copies that a node announces.
-func (n Node) copies() int { return strings.Count(n.Note, " ") }
-
-// copyOf returns the server of a node that has a copy of a journal, and the letters of its note; "" is none.
-func (n Node) copyOf(id string) (server, letters string) {
-	_, found, _ := strings.Cut(n.Note, " "+id+"/")
-	found, _, _ = strings.Cut(found, " ")
-	if len(found) < idLength {
-		return "", ""
-	}
-	return n.ID + "/" + found[:idLength], found[idLength:]
-}
-
 // NodeOf returns the node of a server, and ServerName the rest, which no other server has.
 func NodeOf(server string) string {
 	node, _, _ := strings.Cut(server, "/")
@@ -358,11 +329,12 @@ type membership struct {
 	ID       string `json:"id"`
 	Owner    string `json:"owner"` // the server that founded the group
 	Replicas int    `json:"replicas"`
-	Server   string `json:"server"`            // of this node
-	Since    int64  `json:"since"`             // in Unix seconds
-	Joined   bool   `json:"joined,omitempty"`  // the member has a log, and must never start with an empty one
-	Damaged  bool   `json:"damaged,omitempty"` // waits to be removed from the group
-	Ended    int64  `json:"ended,omitempty"`   // when the journal was dropped everywhere
+	Server   string `json:"server"`             // of this node
+	Since    int64  `json:"since"`              // in Unix seconds
+	Joined   bool   `json:"joined,omitempty"`   // the member has a log, and must never start with an empty one
+	Damaged  bool   `json:"damaged,omitempty"`  // waits to be removed from the group
+	SetBack  bool   `json:"set_back,omitempty"` // it is damaged because it was restored from a backup
+	Ended    int64  `json:"ended,omitempty"`    // when the journal was dropped everywhere
 }
 
 const (

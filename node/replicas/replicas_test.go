@@ -526,3 +526,21 @@ func TestDamagedLeaderGivesUpItsCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestMemberThatAloneMissesItsLeaderHoldsNoElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		id := w.journalOf("a")
+		term := w.rafts[id].term
+		w.change(func() { w.hidden = map[string]string{"b": "a"} })
+		wait(10 * time.Second)
+		if now := w.rafts[id].term; now != term {
+			t.Fatalf("got %d elections, want none", now-term)
+		}
+		w.kill("a")
+		if wait(2 * time.Second); w.leaders()[id] == "" {
+			t.Error("nobody leads after the leader has really died")
+		}
+	})
+}

@@ -2,10 +2,16 @@ package replicas
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// Journal describes this node's copy of a replicated journal and, if known, its group.
+// Journal describes this node's copy of a replicated journal and, if known, its group. Without warnings from its leader, it survives the
+// next loss.
 type Journal struct {
 	ID       string
 	Owner    string // node; empty if it is gone for good
@@ -13,9 +19,14 @@ type Journal struct {
 	Role     string
 	Leader   string // node; empty if none is known
 	Members  []Copy
-	Majority bool // it can be published to and delivered
-	Missing  int  // copies that are not there or do not answer
+	Majority bool             // it can be published to and delivered
+	Waiting  map[string]int64 // without a majority: the messages that this copy knows of, by name in the journal
 	Warnings []string
+
+	// Only the leader knows the rest.
+	Missing int           // copies that are not there or do not count
+	AtRisk  bool          // the loss of one more node would stop it, or that of a zone, if the mesh has zones enough to avoid that
+	Lag     time.Duration // of the slowest copy that answers
 }
 
 // Roles of a copy.
@@ -31,6 +42,7 @@ type Copy struct {
 	Voter  bool // a spare gets a vote when it has caught up
 	Alive  bool
 	Behind int64 // entries that it lacks; -1 if this node does not lead
+	InStep bool  // it counts: it votes, answers, can write and has all but the latest entries; false if this node does not lead
 }
 
 // Status describes all copies on this node.
@@ -54,63 +66,149 @@ func (r *Replicas) Holds(id, topic string) bool {
 	return replica != nil && replica.Has(topic)
 }
 
+func (j *Journal) warn(format string, args ...any) {
+	j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
+}
+
 func (g *group) status(nodes map[string]Node) Journal {
 	s := g.currentState()
-	m := s.member
-	name := func(server string) string {
-		if n := nodes[NodeOf(server)]; n.Name != "" {
-			return n.Name
-		}
-		return NodeOf(server)
-	}
 	j := Journal{ID: s.ID, Owner: nodes[NodeOf(s.Owner)].Name, Replicas: s.Replicas, Role: RoleClosed, Members: []Copy{}, Warnings: []string{}}
-	young := time.Since(time.Unix(s.Since, 0)) < gossipDelay // it is still being created
-	warn := func(format string, args ...any) {
-		if !young {
-			j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
-		}
+	switch {
+	case s.SetBack:
+		j.warn("the copy on %s was set back in time and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
+			nameOf(s.Server, nodes), s.ID)
+	case s.fault != "":
+		j.warn("the copy on this node cannot be used: %s", s.fault)
 	}
-	if s.fault != "" {
-		warn("the copy on this node cannot be used: %s", s.fault)
-	}
-	if m == nil {
+	if s.member == nil {
 		return j
 	}
-	st := m.Status()
-	j.Role = RoleFollower
-	leads := m.Leads()
+	st, leads := s.member.Status(), s.member.Leads()
+	j.Role, j.Leader = RoleFollower, nameOf(st.Leader, nodes)
 	if leads && s.delivering { // only then are its messages counted and delivered
 		j.Role = RoleLeader
 	}
-	if st.Leader != "" {
-		j.Leader = name(st.Leader)
-	}
-	voters, alive := 0, 0
-	for _, one := range st.Members {
-		c := Copy{Node: name(one.Server), Voter: one.Voter, Alive: nodes[NodeOf(one.Server)].Alive, Behind: -1}
-		if leads {
-			c.Behind = int64(one.Behind)
-			c.Alive = c.Alive && one.Silent < time.Minute
-		}
-		if j.Members = append(j.Members, c); c.Voter {
-			voters++
-			if c.Alive {
-				alive++
-			}
-		}
-		if !c.Alive {
-			warn("the copy on %s does not answer", c.Node)
-		}
-	}
-	j.Majority, j.Missing = j.Leader != "" && 2*alive > voters && g.isEstablished(st), max(0, s.Replicas-alive)
+	alive := j.describeCopies(st, nodes, leads)
+	reachable := j.Leader != "" && 2*alive > voters(st)
+	j.Majority = reachable && g.isEstablished(st)
 	switch {
-	case j.Leader == "" || 2*alive <= voters:
-		warn("no majority: %d of %d copies can be reached, so nothing can be published to it or delivered; if the others are lost for good: "+
+	case time.Since(time.Unix(s.Since, 0)) < gossipDelay && voters(st) < s.Replicas:
+		j.Warnings = []string{"it is being created"}
+	case !reachable:
+		j.Waiting = s.replica.Unfinished()
+		j.warn("no majority: %d of %d copies can be reached, so nothing can be published to it or delivered; if the others are lost for good: "+
 			"nsqmesh journal recover %s", alive, s.Replicas, s.ID)
 	case !j.Majority: // it is new, or its policy asks for more copies than there are nodes
-		warn("%d of %d copies: nothing can be published to it until another node has one", voters, s.Replicas)
-	case voters < s.Replicas:
-		warn("%d of %d copies: another node is needed", voters, s.Replicas)
+		j.warn("%d of %d copies: nothing can be published to it until another node has one", voters(st), s.Replicas)
+	case len(st.Members) < s.Replicas:
+		j.warn("%d of %d copies: another node is needed", voters(st), s.Replicas)
 	}
 	return j
+}
+
+// describeCopies fills in the members and what is wrong with them. It returns how many voters can be reached.
+func (j *Journal) describeCopies(st raftstore.MemberStatus, nodes map[string]Node, leads bool) (alive int) {
+	good, zones := 0, map[string]int{}
+	for _, m := range st.Members {
+		node := nodes[NodeOf(m.Server)]
+		c := Copy{Node: nameOf(m.Server, nodes), Voter: m.Voter, Alive: node.Alive && m.Silent < time.Minute, Behind: -1}
+		flaw := flawOf(m, node)
+		if leads {
+			c.Behind, c.InStep = int64(m.Behind), flaw == ""
+		}
+		j.Members = append(j.Members, c)
+		if c.Voter && c.Alive {
+			alive++
+		}
+		if c.InStep {
+			good++
+			zones[node.Zone]++
+		}
+		if node.Alive && m.Silent == 0 {
+			j.Lag = max(j.Lag, m.Lag)
+		}
+		moving := !m.Voter && voters(st) >= j.Replicas // nothing depends on it yet
+		if flaw != "" && !moving && (leads || !node.Alive) {
+			j.warn("the copy on %s %s", c.Node, flaw)
+		}
+	}
+	if !leads {
+		return alive
+	}
+	survives := func(loss int) bool { return 2*(good-loss) > voters(st) }
+	j.Missing, j.AtRisk = max(0, j.Replicas-good), !survives(1)
+	for _, zone := range slices.Sorted(maps.Keys(zones)) {
+		if zones[zone] > 1 && !survives(zones[zone]) && hasZonesFor(j.Replicas, nodes) {
+			j.AtRisk = true
+			j.warn("%d of its copies are in zone %s, whose loss would stop it", zones[zone], strings.Trim(zone, "/"))
+		}
+	}
+	return alive
+}
+
+// flawOf says why a member would not help its leader's group to survive a loss, or returns "".
+func flawOf(m raftstore.ReplicaStatus, node Node) string {
+	switch {
+	case !node.Alive || m.Silent > 0:
+		return "does not answer"
+	case m.Refuses:
+		return "cannot be written"
+	case node.isFull():
+		return "is on a disk that is nearly full"
+	case node.Draining:
+		return "is on a node that is leaving"
+	case !m.Voter || !m.InStep:
+		return fmt.Sprintf("is catching up, %v behind", m.Lag.Round(time.Second))
+	}
+	return ""
+}
+
+// nameOf returns the name of a server's node, or its id if the name is not known.
+func nameOf(server string, nodes map[string]Node) string {
+	if n := nodes[NodeOf(server)]; n.Name != "" {
+		return n.Name
+	}
+	return NodeOf(server)
+}
+
+// How long a node that has started waits to hear of a journal's leader before it counts as ready.
+const (
+	leaderDelay   = 2 * time.Second
+	electionDelay = 2 * gossipDelay // if a majority is up
+)
+
+// CatchingUp reports whether a copy that this node had at its start has yet to reach its leader, so that no other node should stop. A
+// journal without a majority does not count, because it may wait for a node that starts only when this one is ready.
+func (r *Replicas) CatchingUp() bool {
+	since := r.loadedAt.Load()
+	if since == nil {
+		return true
+	}
+	some := false
+	for _, g := range r.all() {
+		if g.returning.Load() && !g.lags(time.Since(*since)) {
+			g.returning.Store(false)
+		}
+		some = some || g.returning.Load()
+	}
+	return some
+}
+
+// lags reports whether this member, on a node that has run for some time, may still lack committed entries that it can get.
+func (g *group) lags(uptime time.Duration) bool {
+	s := g.currentState()
+	if s.member == nil {
+		return s.isUsable()
+	}
+	st, nodes := s.member.Status(), g.r.nodes()
+	if st.Leader != "" {
+		return !st.CaughtUp && !s.member.Leads()
+	}
+	alive := 0
+	for _, m := range st.Members {
+		if m.Voter && nodes[NodeOf(m.Server)].Alive {
+			alive++
+		}
+	}
+	return uptime < leaderDelay || uptime < electionDelay && 2*alive > voters(st)
 }

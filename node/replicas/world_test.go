@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,6 +25,8 @@ type testMesh struct {
 	nodes     map[string]*host
 	rafts     map[string]*fakeGroup // by journal
 	messages  map[string]int        // by journal
+	slow      map[string]bool       // nodes whose copies do not catch up
+	hidden    map[string]string     // by node: another one that it cannot reach, and believes dead
 	wanted    []int
 	asked     int  // calls of Options.Wanted
 	failFound bool // the next Found fails, as if the process had died during an earlier attempt
@@ -53,6 +56,7 @@ type host struct {
 	replicas *Replicas
 	stop     context.CancelFunc
 	stopped  chan struct{}
+	full     atomic.Bool // its disk
 
 	journals map[string]*journal.Journal // that its broker delivers, by id; nil without real groups
 	targets  map[int]string              // that take its publishes
@@ -70,7 +74,7 @@ func (w *testMesh) boot(name string) *host {
 	h.node = Node{ID: name, Name: name, Zone: h.node.Zone, Instance: h.node.Instance + 1, Alive: true, Note: h.node.Note}
 	h.journals, h.targets, h.paused = map[string]*journal.Journal{}, nil, map[string]bool{}
 	h.replicas = New(Options{
-		DataPath: h.dir, Node: name, Mesh: w, Nodes: w.list, Open: h.open, Broker: h, Grace: 10 * time.Minute,
+		DataPath: h.dir, Node: name, Mesh: w, Nodes: h.view, Open: h.open, Broker: h, Grace: 10 * time.Minute,
 		Announce: func(note string) { w.change(func() { h.node.Note = note }) },
 		Forgotten: func(node string) bool {
 			w.mu.Lock()
@@ -83,7 +87,8 @@ func (w *testMesh) boot(name string) *host {
 			w.asked++
 			return w.wanted
 		},
-		Log: h.log(),
+		Room: func() bool { return !h.full.Load() },
+		Log:  h.log(),
 	})
 	ctx, cancel := context.WithCancel(w.t.Context())
 	h.stop, h.stopped = cancel, make(chan struct{})
@@ -139,6 +144,17 @@ func (w *testMesh) list() (all []Node) {
 	defer w.mu.Unlock()
 	for _, h := range w.nodes {
 		all = append(all, h.node)
+	}
+	return all
+}
+
+// view returns the nodes as this one sees them.
+func (h *host) view() []Node {
+	all := h.w.list()
+	h.w.mu.Lock()
+	defer h.w.mu.Unlock()
+	for i := range all {
+		all[i].Alive = all[i].Alive && h.w.hidden[h.node.ID] != all[i].ID
 	}
 	return all
 }
@@ -380,14 +396,18 @@ func (m *fakeMember) Status() (s raftstore.MemberStatus) {
 			return
 		}
 		m.applied = m.applied || m.r.leader != ""
-		s.Unapplied = !m.applied
+		s.Unapplied, s.CaughtUp = !m.applied, m.r.leader != "" && m.inStep()
 		for _, one := range m.r.members {
 			other := m.r.open[one.Server]
-			one.InStep = other != nil && time.Since(other.opened) > 80*time.Millisecond
+			one.InStep = other != nil && other.inStep()
 			s.Members = append(s.Members, one)
 		}
 	})
 	return s
+}
+
+func (m *fakeMember) inStep() bool {
+	return time.Since(m.opened) > 80*time.Millisecond && !m.w.slow[NodeOf(m.server)]
 }
 
 func (m *fakeMember) asLeader(f func() error) (err error) {
@@ -443,6 +463,11 @@ func (m *fakeMember) Lost() (lost <-chan struct{}) {
 }
 
 func (*fakeMember) Has(string) bool { return true }
+
+func (m *fakeMember) Unfinished() (all map[string]int64) {
+	m.locked(func() { all = map[string]int64{"orders": int64(m.w.messages[m.id])} })
+	return all
+}
 
 func (m *fakeMember) Idle() (idle bool) {
 	m.locked(func() { idle = m.w.messages[m.id] == 0 })

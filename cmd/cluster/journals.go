@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// Journals returns the replicated journals of the mesh, each as its leader reports it. If some nodes do not answer, it returns what the
+// others know, and an error.
+func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error) {
+	nodes, err := c.Nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	answers := make([]api.Journals, len(nodes))
+	errs := InParallel(len(nodes), func(i int) error {
+		if nodes[i].HTTP() == "" {
+			return nil
+		}
+		return c.API.Get(ctx, nodes[i].HTTP(), "/journals", nil, &answers[i])
+	})
+	all = []api.Journal{}
+	for i, err := range errs {
+		if err != nil && !IsNotFound(err) { // 0.1.0 has no journals, nor has a stock nsqd
+			failed = errors.Join(failed, err)
+		}
+		all = append(all, answers[i].Journals...)
+	}
+	return api.MergeJournals(all), failed
+}
+
+// CheckJournals returns an error unless every journal has all its copies in step, so that it survives the next loss.
+func CheckJournals(all []api.Journal) error {
+	for i := range all {
+		if j := &all[i]; len(j.Warnings) > 0 {
+			return fmt.Errorf("copies are missing: the journal of %s: %s", cmp.Or(j.Owner, "a removed node"), j.Warnings[len(j.Warnings)-1])
+		}
+	}
+	return nil
+}

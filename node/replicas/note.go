@@ -1,0 +1,73 @@
+package replicas
+
+import (
+	"iter"
+	"strings"
+)
+
+// A note says which copies a node has: a version with letters, and for each copy a space, the journal, a slash, the server without its
+// node, and letters. Unknown letters are ignored. It fits into 4 KB with 100 copies; more are not announced.
+const (
+	noteVersion = "1"
+	noteFull    = 'f' // after the version: the node's disk has reached its reserve
+
+	noteDamaged = 'x' // the copy is damaged and is to be removed from the group
+	noteWishing = 'w' // it leads, and waits for its turn to move another copy
+	noteMoving  = 'm' // it leads, and moves another copy
+
+	maxAnnounced = 100
+)
+
+func (r *Replicas) announce() {
+	note, groups := noteVersion, r.all()
+	if len(groups) > 0 && !r.o.Room() { // a node without copies sleeps, and would not take it back
+		note += string(noteFull)
+	}
+	for _, g := range groups {
+		s := g.currentState()
+		if s.Ended != 0 || strings.Count(note, " ") == maxAnnounced {
+			continue
+		}
+		note += " " + s.ID + "/" + ServerName(s.Server)
+		if s.Damaged {
+			note += string(noteDamaged)
+		}
+		if s.move != 0 {
+			note += string(s.move)
+		}
+	}
+	if note != r.note {
+		r.note = note
+		r.o.Announce(note)
+	}
+}
+
+// isFull reports whether a node's disk is nearly full.
+func (n Node) isFull() bool {
+	version, _, _ := strings.Cut(n.Note, " ")
+	return strings.ContainsRune(version, noteFull)
+}
+
+// copies counts the copies that a node announces.
+func (n Node) copies() int { return strings.Count(n.Note, " ") }
+
+// copyOf returns the server of a node that has a copy of a journal, and the letters of its note; "" is none.
+func (n Node) copyOf(id string) (server, letters string) {
+	_, found, _ := strings.Cut(n.Note, " "+id+"/")
+	found, _, _ = strings.Cut(found, " ")
+	if len(found) < idLength {
+		return "", ""
+	}
+	return n.ID + "/" + found[:idLength], found[idLength:]
+}
+
+// letters returns the journals of which a node has a copy, with the letters of each.
+func (n Node) letters() iter.Seq2[string, string] {
+	return func(yield func(id, letters string) bool) {
+		for word := range strings.FieldsSeq(n.Note) {
+			if id, rest, _ := strings.Cut(word, "/"); len(rest) >= idLength && !yield(id, rest[idLength:]) {
+				return
+			}
+		}
+	}
+}

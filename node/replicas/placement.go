@@ -1,0 +1,196 @@
+package replicas
+
+import (
+	"cmp"
+	"context"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/raftstore"
+)
+
+// The copies of a journal belong in as many zones as possible, and then on the nodes with the fewest other copies. A leader moves a copy
+// if that gains either: it adds a spare, gives it a vote when it is in step, and only then removes the other. Each step follows from the
+// members alone, so the next leader completes a move.
+//
+// One journal of the mesh moves at a time, or all would pick the same node. Leaders announce that they wish to move, and the lowest id
+// goes first.
+
+const (
+	afterMove  = 500 * time.Millisecond // until the next journal's turn, so that its leader knows the new numbers of copies
+	refusedFor = time.Minute            // how long a journal gives up its turn after a move has failed
+)
+
+// placement rates the nodes of a journal's copies. Less is better.
+type placement struct {
+	crowding int // pairs of copies that share a zone
+	load     int // copies of other journals on those nodes
+}
+
+func (p placement) compare(other placement) int {
+	return cmp.Or(cmp.Compare(p.crowding, other.crowding), cmp.Compare(p.load, other.load))
+}
+
+func (g *group) rate(nodes []Node) (p placement) {
+	zones := map[string]int{}
+	for _, n := range nodes {
+		p.crowding += zones[n.Zone]
+		zones[n.Zone]++
+		p.load += n.copies()
+		if server, _ := n.copyOf(g.id); server != "" {
+			p.load--
+		}
+	}
+	return p
+}
+
+// hasZonesFor reports whether the nodes can hold so many copies that a majority is left after the loss of any zone. Dead nodes count
+// until they are forgotten.
+func hasZonesFor(replicas int, nodes map[string]Node) bool {
+	zones, places := map[string]int{}, 0
+	for _, n := range nodes {
+		if !n.Draining && zones[n.Zone] < (replicas-1)/2 {
+			zones[n.Zone]++
+			places++
+		}
+	}
+	return places >= replicas
+}
+
+// candidates returns the nodes that could become members.
+func candidates(st raftstore.MemberStatus, nodes map[string]Node) (all []Node) {
+	for id, n := range nodes {
+		isMember := slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return NodeOf(m.Server) == id })
+		if n.Alive && !n.Draining && !isMember {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// staying returns the nodes of the members that are up and not leaving, in the order of the group.
+func staying(st raftstore.MemberStatus, nodes map[string]Node) (all []Node) {
+	for _, m := range st.Members {
+		if n := nodes[NodeOf(m.Server)]; n.Alive && !n.Draining {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// newcomers returns the candidates for an additional copy, the best first.
+func (g *group) newcomers(st raftstore.MemberStatus, nodes map[string]Node) []Node {
+	members := slices.Clip(staying(st, nodes))
+	return g.sortCandidates(candidates(st, nodes), func(n Node) placement { return g.rate(append(members, n)) })
+}
+
+// improvers returns the candidates that would be better than one of the members, the best first.
+func (g *group) improvers(st raftstore.MemberStatus, nodes map[string]Node) []Node {
+	members := slices.Clip(staying(st, nodes))
+	now, after := g.rate(members), func(n Node) placement {
+		_, rest := g.surplus(append(members, n))
+		return rest
+	}
+	better := slices.DeleteFunc(candidates(st, nodes), func(n Node) bool { return n.isFull() || after(n).compare(now) >= 0 })
+	return g.sortCandidates(better, after)
+}
+
+func (g *group) sortCandidates(all []Node, rate func(Node) placement) []Node {
+	full := func(n Node) int {
+		if n.isFull() {
+			return 1
+		}
+		return 0
+	}
+	order := func(n Node) uint32 { return crc32.ChecksumIEEE([]byte(g.id + n.ID)) } // random, but the same for one journal
+	slices.SortFunc(all, func(a, b Node) int {
+		return cmp.Or(cmp.Compare(full(a), full(b)), rate(a).compare(rate(b)), cmp.Compare(order(a), order(b)))
+	})
+	return all
+}
+
+// surplus returns the node that the journal can best do without, the last among equals, and how the others rate. That is never this node,
+// which leads, nor the owner's.
+func (g *group) surplus(members []Node) (index int, rest placement) {
+	index = -1
+	owner := g.membership().Owner
+	for i, n := range members {
+		if server, _ := n.copyOf(g.id); n.ID == g.o.Node || server == owner {
+			continue
+		}
+		if p := g.rate(slices.Delete(slices.Clone(members), i, i+1)); index < 0 || p.compare(rest) <= 0 {
+			index, rest = i, p
+		}
+	}
+	return index, rest
+}
+
+// rebalance takes the next step in moving a copy, for a group that lacks nothing.
+func (mg *manager) rebalance(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) error {
+	g, replicas := mg.g, mg.g.membership().Replicas
+	healthy := voters(st) >= replicas && len(staying(st, nodes)) == len(st.Members) &&
+		!slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Voter && !m.InStep })
+	var targets []Node
+	if healthy && len(st.Members) == replicas && time.Now().After(mg.nextMove) {
+		targets = g.improvers(st, nodes)
+	}
+	wished := mg.since.Lasts("move", len(targets) > 0)
+	switch {
+	case len(st.Members) > replicas && healthy:
+		g.announceMove(noteMoving)
+		return mg.completeMove(ctx, st, nodes)
+	case time.Since(mg.movedAt) < afterMove:
+	case len(targets) == 0:
+		g.announceMove(0)
+	case wished < gossipDelay || !g.hasTurn(nodes):
+		g.announceMove(noteWishing)
+	default:
+		g.announceMove(noteMoving)
+		err := mg.invite(ctx, targets[:1])
+		if err != nil {
+			mg.nextMove = time.Now().Add(refusedFor)
+		}
+		return err
+	}
+	return nil
+}
+
+// completeMove takes the next step in a healthy group with too many members. Those also remain when a dead member returns while it is being
+// replaced.
+func (mg *manager) completeMove(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) error {
+	out, _ := mg.g.surplus(staying(st, nodes))
+	if spare := slices.IndexFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return !m.Voter }); spare >= 0 && st.Members[out].Voter {
+		if !st.Members[spare].InStep {
+			return nil
+		}
+		return mg.change(raftstore.PromoteSpare, st.Members[spare].Server)
+	}
+	server := st.Members[out].Server
+	if err := mg.change(raftstore.RemoveServer, server); err != nil {
+		return err
+	}
+	// It would find out by itself, but until then its copy would count as a load.
+	mg.g.r.askAll(ctx, askTimeout, []string{NodeOf(server)}, request{Do: doLeave, ID: mg.g.id, Server: server})
+	mg.movedAt = time.Now()
+	return nil
+}
+
+func (g *group) announceMove(letter rune) {
+	if g.currentState().move != letter {
+		g.update(func(st *state) { st.move = letter })
+	}
+}
+
+// hasTurn reports whether no other journal moves a copy, and none with a lower id wishes to.
+func (g *group) hasTurn(nodes map[string]Node) bool {
+	for _, n := range nodes {
+		for id, letters := range n.letters() {
+			if n.Alive && id != g.id && (strings.ContainsRune(letters, noteMoving) || strings.ContainsRune(letters, noteWishing) && id < g.id) {
+				return false
+			}
+		}
+	}
+	return true
+}
