@@ -59,7 +59,7 @@ func (n *Node) forward(topic string, batch []message.Message) (others int, faile
 	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
 	defer cancel()
 	encoded := transferBatch{topic, "", batch}.encode()
-	targets := n.targets(topic, "")
+	targets := n.publisher.answeringFirst(n.targets(topic, ""))
 	for _, to := range targets {
 		one, cancel := context.WithTimeout(ctx, targetTimeout)
 		err := n.publisher.send(one, to.owner, encoded)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -105,5 +106,26 @@ func TestLargeBatchIsForwarded(t *testing.T) {
 	a.put(t, "t", slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 5<<10)...) // the default of --max-body-size
 	if got := b.contents(); !slices.Equal(got, []string{"t 5120"}) {
 		t.Errorf("the other node has %q, want the whole batch", got)
+	}
+}
+
+func TestNodeThatGaveNoAnswerIsAskedLast(t *testing.T) {
+	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
+	syncRegistries(t, a, b, c)
+	unreachable := a.targets("t", "")[0].owner
+	var asked atomic.Int32
+	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b, c.registry.ID(): c}, before: func(owner string) error {
+		if owner != unreachable {
+			return nil
+		}
+		asked.Add(1)
+		return errors.New("no way there")
+	}}
+	a.broker.Refuse(queue.ErrDraining)
+	for range 5 {
+		a.put(t, "t", "x")
+	}
+	if n := asked.Load(); n != 1 {
+		t.Errorf("%d publishes waited for the unreachable node, want 1", n)
 	}
 }

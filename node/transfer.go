@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
+	"maps"
 	"math"
 	"net"
 	"slices"
@@ -63,7 +64,7 @@ func (d *Drainer) send(ctx context.Context, to *sender, topic, channel string) f
 	var targets []target
 	return func(batch []message.Message) error {
 		if targets == nil && to.streams != nil {
-			targets = d.node.targets(topic, channel)
+			targets = to.answeringFirst(d.node.targets(topic, channel))
 		}
 		failed := errNoTarget
 		for len(targets) > 0 && ctx.Err() == nil {
@@ -125,14 +126,36 @@ type sender struct {
 	streams Streams // nil if there are no other nodes
 	purpose string
 
-	mu   sync.Mutex
-	idle map[string][]net.Conn // by node
+	mu       sync.Mutex
+	idle     map[string][]net.Conn // by node
+	failedAt map[string]time.Time  // by node: when it last gave no answer
 }
 
-const maxIdleStreams = 16 // streams to one node
+const (
+	maxIdleStreams = 16          // streams to one node
+	avoidFor       = time.Minute // a node that gave no answer is asked last for this long
+)
 
 func newSender(s Streams, purpose string) *sender {
-	return &sender{streams: s, purpose: purpose, idle: map[string][]net.Conn{}}
+	return &sender{streams: s, purpose: purpose, idle: map[string][]net.Conn{}, failedAt: map[string]time.Time{}}
+}
+
+// answeringFirst moves the nodes that lately gave no answer to the end. The mesh calls a node alive as long as any other one reaches it, and
+// each batch would wait for it first.
+func (s *sender) answeringFirst(all []target) []target {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.failedAt, func(_ string, at time.Time) bool { return time.Since(at) > avoidFor })
+	slices.SortStableFunc(all, func(a, b target) int { return s.failedAt[a.owner].Compare(s.failedAt[b.owner]) })
+	return all
+}
+
+// failed notes that a node gave no answer, and returns why.
+func (s *sender) failed(owner string, err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failedAt[owner] = time.Now()
+	return err
 }
 
 // send returns once the other node has stored the batch. After an error it may have stored it as well, so a retry can create
@@ -144,7 +167,7 @@ func (s *sender) send(ctx context.Context, owner string, batch []byte) error {
 		if !used {
 			var err error
 			if conn, err = s.streams.DialStream(ctx, owner, s.purpose); err != nil {
-				return err
+				return s.failed(owner, err)
 			}
 		}
 		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
@@ -158,7 +181,7 @@ func (s *sender) send(ctx context.Context, owner string, batch []byte) error {
 		}
 		_ = conn.Close()
 		if !used || ctx.Err() != nil {
-			return errors.Join(err, ctx.Err())
+			return s.failed(owner, errors.Join(err, ctx.Err()))
 		}
 	}
 }

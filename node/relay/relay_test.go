@@ -823,3 +823,31 @@ func BenchmarkRelay(b *testing.B) {
 	}
 	b.StopTimer()
 }
+
+func TestSilentNodeHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a", "b", "c")
+		defer m.end()
+		m.publish("b", "b1", "b2")
+		m.topic("c", "t")
+		c := m.consume("a", 1)
+		first := c.take()
+		m.mu.Lock()
+		for _, p := range m.conns {
+			p.mute.Store(p.peer == "b")
+		}
+		m.mu.Unlock()
+		c.subscription.Finish(message.IDs(first), noFailure(t)) // which makes a pull from b that gets lost
+		synctest.Wait()
+		m.publish("c", "c1")
+		got := c.take()
+		if !slices.Equal(bodies(got), []string{"c1"}) {
+			t.Fatalf("got %q while b is silent, want the message of c", bodies(got))
+		}
+		c.subscription.Finish(message.IDs(got), noFailure(t))
+		time.Sleep(replyTimeout + 2*checkPeriod)
+		if got := bodies(c.take()); !slices.Equal(got, []string{"b2"}) {
+			t.Errorf("got %q after a new stream to b, want its other message", got)
+		}
+	})
+}

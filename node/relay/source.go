@@ -12,6 +12,7 @@ import (
 const (
 	pullDelay = time.Millisecond // for more consumers to be ready before messages are pulled
 	idleDelay = time.Second      // until a channel without offers closes its inlet, which slows it down
+	patience  = time.Second      // how long a node that owes messages keeps the others from being asked
 	maxSpent  = 8                // frames that wait to be recycled; more are left to the garbage collector
 )
 
@@ -28,11 +29,14 @@ type source struct {
 	wanted      int
 	offers      []offer // nodes that have messages
 	pulling     *upstream
-	lots        []lot     // by the number that messages carry as their Source
-	spent       []*[]byte // memory of answered lots, which a consumer may still be writing to its connection
-	held        int       // messages in the channel
-	detaching   bool      // detach is scheduled
-	pullDelayed bool      // pull waits for more consumers to be ready
+	pulledAt    time.Time
+	overdue     []*upstream // did not answer a pull in time, and get no other before they do
+	lots        []lot       // by the number that messages carry as their Source
+	spent       []*[]byte   // memory of answered lots, which a consumer may still be writing to its connection
+	held        int         // messages in the channel
+	detaching   bool        // detach is scheduled
+	watching    bool        // checkPull is scheduled
+	pullDelayed bool        // pull waits for more consumers to be ready
 }
 
 type offer struct {
@@ -77,19 +81,53 @@ func (s *source) pull() {
 func (s *source) pullNow() {
 	s.recycle()
 	for s.wanted > 0 && s.pulling == nil && len(s.offers) > 0 {
-		best := 0
+		best := -1
 		for i, o := range s.offers {
-			if o.from.distance < s.offers[best].from.distance {
+			if !slices.Contains(s.overdue, o.from) && (best < 0 || o.from.distance < s.offers[best].from.distance) {
 				best = i
 			}
 		}
+		if best < 0 {
+			return
+		}
 		o := s.offers[best]
 		if o.from.pull(o.number, s.wanted) {
-			s.pulling = o.from
+			s.pulling, s.pulledAt = o.from, time.Now()
+			s.watchPull()
 			return
 		}
 		s.offers = slices.Delete(s.offers, best, best+1)
 	}
+}
+
+// watchPull schedules checkPull for the pull under way. One timer serves many pulls. s.mu is held.
+func (s *source) watchPull() {
+	if s.pulling != nil && !s.watching {
+		s.watching = true
+		time.AfterFunc(patience-time.Since(s.pulledAt), s.checkPull)
+	}
+}
+
+// checkPull turns to the other nodes if one does not answer. Messages that it sends later are returned if no consumer has room by then.
+func (s *source) checkPull() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.watching = false
+	if s.pulling != nil && time.Since(s.pulledAt) >= patience {
+		s.pulling, s.overdue = nil, append(s.overdue, s.pulling)
+		s.pull()
+	}
+	s.watchPull()
+}
+
+// endPull notes that a node owes no messages any more, and pulls again. s.mu is held.
+func (s *source) endPull(node *upstream) {
+	if s.pulling == node {
+		s.pulling = nil
+	}
+	s.overdue = slices.DeleteFunc(s.overdue, func(u *upstream) bool { return u == node })
+	s.pull()
+	s.detachLater()
 }
 
 // offer notes that a node has messages.
@@ -145,11 +183,7 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	if more {
 		s.offers = append(s.offers, o) // at the end, so that nodes take turns
 	}
-	if s.pulling == from {
-		s.pulling = nil
-	}
-	s.pull()
-	s.detachLater()
+	s.endPull(from)
 }
 
 // lot returns the number of the lot for a frame. It stays valid while the channel holds messages of the lot. s.mu is held.
@@ -212,11 +246,7 @@ func (s *source) upstreamLost(node *upstream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.offers = s.offersWithout(node)
-	if s.pulling == node {
-		s.pulling = nil
-	}
-	s.pull()
-	s.detachLater()
+	s.endPull(node)
 }
 
 // has reports whether messages of a node are here.
