@@ -27,7 +27,7 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	var peer hello
 	g := k.newHandshake(membership, "", "")
 	if err == nil {
-		peer, err = g.run(conn, false, handshakeTimeout)
+		conn, peer, err = g.run(conn, false, handshakeTimeout)
 	}
 	if err == nil {
 		err = checkProtocol(conn, peer.purpose)

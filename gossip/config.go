@@ -55,7 +55,7 @@ type Config struct {
 	MeshFile    string   // the id of the mesh, written here; optional
 
 	Keys    [][]byte    // gossip keys of 16, 24 or 32 bytes, the first encrypts; none: plain gossip
-	TLS     *tls.Config // for both ends of links; it has to verify the other end, whatever its address; nil: plain links
+	TLS     *tls.Config // for both ends of links; it has to verify the other end, whatever its address; nil: Keys secure them
 	Profile string      // "local", "lan" (also if empty) or "wan"
 
 	State     State

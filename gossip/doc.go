@@ -14,7 +14,6 @@
 // while another one is taken or while anything blocks. memberlist calls its delegates with its own lock held, so the delegates
 // (membership.go) take only leaf locks, never block and never call memberlist. A State may call Alive while it holds its own lock.
 //
-// The package never compares the clocks of two nodes and never puts content of the state into memberlist's push/pull. Gossip is
-// encrypted when keys are set. Links are encrypted by TLS only: with keys and no TLS, both ends of a link prove that they hold a
-// key of the ring, but what they send afterwards can be read and altered on the way.
+// The package never compares the clocks of two nodes and never puts content of the state into memberlist's push/pull. With keys,
+// gossip is encrypted, and links are by TLS without certificates (encrypt.go). Config.TLS uses certificates for links instead.
 package gossip

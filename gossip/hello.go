@@ -29,6 +29,8 @@ type hello struct {
 	keyed   bool           // the node wants a proof that the other holds a gossip key
 	nonce   [nonceSize]byte
 	to      string // the id of the node that is expected to answer, if that is known
+
+	encrypts bool // the node offers to go on in TLS without certificates (encrypt.go)
 }
 
 func (h hello) encode() []byte {
@@ -48,7 +50,7 @@ func (h hello) encode() []byte {
 	}
 	b = binary.BigEndian.AppendUint64(b, h.mesh.number)
 	b = append(b, bit(h.mesh.final, 1))
-	return appendText(b, h.to)
+	return append(appendText(b, h.to), bit(h.encrypts, 1))
 }
 
 // decodeHello parses a hello. It ignores trailing bytes, so that later releases can add fields.
@@ -69,6 +71,9 @@ func decodeHello(b []byte) (hello, error) {
 	}
 	if len(r.rest) > 0 {
 		h.addressed, h.mesh, h.to = true, meshID{r.uint64(), r.uint8() == 1}, r.text()
+	}
+	if len(r.rest) > 0 {
+		h.encrypts = r.uint8() == 1
 	}
 	return h, r.err()
 }
@@ -120,8 +125,8 @@ func newNonce() (n [nonceSize]byte) {
 	return n
 }
 
-// run performs the handshake on a new connection and returns the peer's hello.
-func (g handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (peer hello, err error) {
+// run performs the handshake on a new connection. It returns the connection to go on with, and the peer's hello.
+func (g handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer hello, err error) {
 	defer deadline(conn, timeout)()
 	mine := g.mine.encode()
 	theirs, err := g.exchange(conn, dialler, frameHello, mine, func(theirs []byte) (err error) {
@@ -129,19 +134,31 @@ func (g handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (peer
 		return err
 	})
 	if err != nil {
-		return hello{}, err
+		return nil, hello{}, err
 	}
-	own, other, both := "dialler", "listener", [2][]byte{mine, theirs}
+	hellos := [2][]byte{theirs, mine}
+	if dialler {
+		hellos = [2][]byte{mine, theirs}
+	}
+	if err = g.exchangeProofs(conn, dialler, hellos, ""); err == nil && g.mine.encrypts && peer.encrypts {
+		conn, err = g.encrypt(conn, dialler, hellos)
+	}
+	return conn, peer, err
+}
+
+// exchangeProofs shows and checks that both ends hold a key. The dialler's hello comes first. The proofs are valid for this binding only.
+func (g handshake) exchangeProofs(conn net.Conn, dialler bool, hellos [2][]byte, binding string) error {
+	own, other := "dialler"+binding, "listener"+binding
 	if !dialler {
-		own, other, both = other, own, [2][]byte{theirs, mine}
+		own, other = other, own
 	}
-	_, err = g.exchange(conn, dialler, frameProof, g.prove(own, both[0], both[1]), func(shown []byte) error {
-		if !g.validProof(other, both[0], both[1], shown) {
+	_, err := g.exchange(conn, dialler, frameProof, g.prove(own, hellos[0], hellos[1]), func(shown []byte) error {
+		if !g.validProof(other, hellos[0], hellos[1], shown) {
 			return errRefused{refusedKey}
 		}
 		return nil
 	})
-	return peer, err
+	return err
 }
 
 // exchange sends a frame and receives one of the same type. The second side sends its own only if it accepts that of the first.

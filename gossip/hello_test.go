@@ -18,11 +18,11 @@ func runHandshake(dialler, listener handshake) (errD, errL error) {
 	d, l := net.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		_, err := listener.run(l, false, time.Second)
+		_, _, err := listener.run(l, false, time.Second)
 		_ = l.Close()
 		done <- err
 	}()
-	_, errD = dialler.run(d, true, time.Second)
+	_, _, errD = dialler.run(d, true, time.Second)
 	_ = d.Close()
 	return errD, <-done
 }
@@ -92,7 +92,7 @@ func TestHandshakeWithSilentPeerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, l := net.Pipe()
 		start := time.Now()
-		if _, err := newSide("b").run(l, false, time.Second); err == nil || time.Since(start) != time.Second {
+		if _, _, err := newSide("b").run(l, false, time.Second); err == nil || time.Since(start) != time.Second {
 			t.Errorf("got %v after %v, want an error after 1s", err, time.Since(start))
 		}
 	})

@@ -274,9 +274,9 @@ func (k *linker) dialHandshake(ctx context.Context, membership *membership, addr
 		return nil, hello{}, fmt.Errorf("TLS: %w", err)
 	}
 	g := k.newHandshake(membership, to, purpose)
-	peer, err := g.run(conn, true, handshakeTimeout)
+	conn, peer, err := g.run(conn, true, handshakeTimeout)
 	if err != nil {
-		_ = conn.Close()
+		_ = raw.Close()
 		return nil, hello{}, err
 	}
 	if g.isRival(peer) {
@@ -291,8 +291,11 @@ func (k *linker) newHandshake(l *membership, to, purpose string) handshake {
 	return handshake{keys: keys, admit: k.services.admitPurpose, mine: hello{
 		meta: k.meta(l), cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
 		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to,
+		encrypts: len(keys) > 0 && k.cfg.TLS == nil && !k.identity.legacy,
 	}}
 }
+
+var errCannotEncrypt = errors.New("the member runs a release that encrypts links only with certificates: upgrade it")
 
 // adopt turns a connection into the link to its peer, after the handshake.
 func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialled bool) (*link, error) {
@@ -307,6 +310,9 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialle
 	}
 	if old != nil {
 		old.closeUnneeded()
+	}
+	if peer.keyed && !peer.encrypts && k.cfg.TLS == nil {
+		k.warnOnce("link is not encrypted", peer.name, conn.RemoteAddr().String(), errCannotEncrypt)
 	}
 	k.identity.merge(peer.mesh)
 	k.table.markLinked(peer.meta, peer.gossip, l)

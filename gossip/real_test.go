@@ -131,7 +131,7 @@ func checkALPN(t *testing.T, a, b *realNode) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.newHandshake(b.membership.Load(), "", "ledger").run(conn, true, handshakeTimeout); err != nil {
+	if _, _, err := b.newHandshake(b.membership.Load(), "", "ledger").run(conn, true, handshakeTimeout); err != nil {
 		t.Fatal(err)
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))

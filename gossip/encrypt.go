@@ -1,0 +1,58 @@
+package gossip
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"sync"
+)
+
+// With gossip keys and no certificates, a link continues in TLS 1.3 after its handshake. Neither end looks at a certificate. Instead both
+// prove again that they hold a gossip key, this time over a secret that only the two ends of this TLS session can derive (channel binding,
+// RFC 9266). Somebody in the middle has a different session with each end, so the proofs do not fit. He cannot keep the link plain either,
+// because the first proofs cover both hellos with their offers to encrypt.
+
+// anonymousTLS returns the configuration for both ends. TLS needs some certificate, so the process makes one.
+var anonymousTLS = sync.OnceValues(func() (*tls.Config, error) {
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	blank := new(x509.Certificate)
+	cert, err := x509.CreateCertificate(rand.Reader, blank, blank, public, private)
+	return &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: private}},
+		MinVersion:   tls.VersionTLS13, SessionTicketsDisabled: true,
+		InsecureSkipVerify: true, // the proofs in encrypt identify the peer
+	}, err
+})
+
+// encrypt starts TLS on a connection whose ends have exchanged these hellos.
+func (g handshake) encrypt(raw net.Conn, dialler bool, hellos [2][]byte) (net.Conn, error) {
+	config, err := anonymousTLS()
+	if err != nil {
+		return nil, fmt.Errorf("make a certificate: %w", err)
+	}
+	side := tls.Server
+	if dialler {
+		side = tls.Client
+	}
+	conn := side(raw, config)
+	if err := conn.Handshake(); err != nil {
+		return nil, fmt.Errorf("TLS: %w", err)
+	}
+	state := conn.ConnectionState()
+	binding, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
+	if err != nil {
+		return nil, fmt.Errorf("TLS: %w", err)
+	}
+	return encryptedConn{conn}, g.exchangeProofs(conn, dialler, hellos, string(binding))
+}
+
+// encryptedConn closes at once, as a plain connection does. TLS would wait to say goodbye to a peer that does not read.
+type encryptedConn struct{ *tls.Conn }
+
+func (c encryptedConn) Close() error { return c.NetConn().Close() }
