@@ -37,8 +37,9 @@ type Options struct {
 	Nsqd    http.Handler // the local APIs, called in process and without authentication
 	Lookupd http.Handler
 
-	Timeout time.Duration // timeout of a request to one node; 0 means 2 s
-	TLS     *tls.Config   // for nodes that require HTTPS
+	Timeout     time.Duration // timeout of a request to one node; 0 means 2 s
+	TLS         *tls.Config   // for nodes that require HTTPS
+	TLSRequired bool          // this node does, so the token of nodes is never sent without it
 
 	BasePath  string // "" or "/nsq"
 	AuditFile string // the log of actions; empty keeps it in memory only
@@ -114,7 +115,7 @@ func (a *Admin) lookupd(m *member) caller {
 func (a *Admin) remote(m *member, address string) caller {
 	c := caller{client: a.http, base: "http://" + address, gossip: m.gossip}
 	if a.Users != nil && !m.Stock {
-		c.token = a.Users.NodeToken()
+		c.token, c.tokenNeedsTLS = a.Users.NodeToken(), a.TLSRequired
 	}
 	return c
 }

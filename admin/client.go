@@ -32,6 +32,8 @@ type caller struct {
 	base   string       // "http://host:port", as clients reach the node
 	gossip string       // host where other members reach it
 	token  string       // of this node; empty if none is required
+
+	tokenNeedsTLS bool
 }
 
 // statusError is a response with a status other than 200.
@@ -123,7 +125,7 @@ func (c caller) callOnce(ctx context.Context, base, method, target string, body 
 	}
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	req.Header.Set("User-Agent", api.QuietAgent)
-	if c.token != "" {
+	if c.token != "" && (req.URL.Scheme == "https" || !c.tokenNeedsTLS) {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
 	status, answer, err := c.exchange(req)

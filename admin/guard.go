@@ -94,7 +94,7 @@ func pageOf(req *http.Request) string {
 func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 	v, of := visitor{user: User{From: a.Proxy.client(req)}}, ""
 	if a.Users == nil {
-		v.user.Principal, v.known = a.Gate.Stranger(), true
+		v.user.Principal, v.known = a.Gate.Stranger(req), true
 	} else if account := a.Users.ByToken(access.BearerToken(req)); account != nil {
 		v.user.Principal, v.known, v.program = account.Principal, true, true
 	} else if account, of = a.browserAccount(req); account != nil {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -36,6 +37,7 @@ type LookupdOptions struct {
 	Raft      Raft       // nil if the node has no raft
 	Node      *node.Node // has the policies and the history of topics
 	Version   string
+	HTTPSPort int             // where the same API is served with TLS; 0 if it is not
 	Done      <-chan struct{} // closed when the node stops, which ends all watches
 	Gate      *access.Gate    // nil lets everybody in
 	Log       *slog.Logger
@@ -52,7 +54,9 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	a := &lookupdAPI{LookupdOptions: o, instance: rand.Text()[:8]}
 	r := newRouter(o.Gate, o.Log)
 	r.plain("GET", "/ping", nothing, func(*http.Request, *params) (any, error) { return healthy, nil })
-	r.api("GET", "/info", nothing, func(*http.Request, *params) (any, error) { return map[string]string{"version": a.Version}, nil })
+	r.api("GET", "/info", nothing, func(*http.Request, *params) (any, error) {
+		return api.LookupInfo{Version: a.Version, HTTPSPort: a.HTTPSPort}, nil
+	})
 	r.quiet("GET", "/topics", viewsAll, a.consistent(func(*http.Request, *params) (any, error) {
 		return json.RawMessage(a.Directory.View().TopicsJSON()), nil
 	}))

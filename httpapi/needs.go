@@ -83,7 +83,7 @@ func changesPolicy(req *http.Request, q *params) []access.Need {
 
 // guarded answers only the requests that meet a need.
 func (r *router) guarded(n need, a answerer) answerer {
-	if r.gate.Stranger().May(access.Need{Rights: access.AllRights}) {
+	if r.gate.Open() {
 		return a
 	}
 	return func(w http.ResponseWriter, req *http.Request) int {

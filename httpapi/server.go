@@ -57,8 +57,6 @@ func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 // is 0 if there is no HTTPS listener, as clients of stock NSQ expect. Only /health/ is served, because orchestrators often cannot
 // present a certificate or verify ours; the reasons are shown only over TLS.
 func (a *Nsqd) TLSRequired(httpsPort int) http.Handler {
-	// Written by hand to match the spacing and field order of stock nsqd.
-	refusal := fmt.Appendf(nil, `{"message": "TLS_REQUIRED", "https_port": %d}`, httpsPort)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch req.Method + req.URL.Path {
 		case "GET/health/live":
@@ -66,8 +64,24 @@ func (a *Nsqd) TLSRequired(httpsPort int) http.Handler {
 		case "GET/health/ready":
 			a.readiness(false)(w, req)
 		default:
-			w.Header()[markerHeader] = markerValue
-			write(w, http.StatusForbidden, jsonType, refusal)
+			demandTLS(w, httpsPort)
 		}
 	})
+}
+
+// ReadsOnly returns the handler for the plain listener of an API that is also served over HTTPS. Stock consumers go on asking there.
+func ReadsOnly(h http.Handler, httpsPort int) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.Method == http.MethodGet {
+			h.ServeHTTP(w, req)
+		} else {
+			demandTLS(w, httpsPort)
+		}
+	})
+}
+
+// demandTLS writes its answer by hand, to match the spacing and field order of stock nsqd.
+func demandTLS(w http.ResponseWriter, httpsPort int) {
+	w.Header()[markerHeader] = markerValue
+	write(w, http.StatusForbidden, jsonType, fmt.Appendf(nil, `{"message": "TLS_REQUIRED", "https_port": %d}`, httpsPort))
 }

@@ -195,8 +195,8 @@ func (v *visit) explain(err error) string {
 	switch {
 	case !known, v.ReadOnly && r.Need.Rights != access.View:
 		return "Actions and messages are turned off on this node (--admin-read-only)."
-	case v.Open && r.Need.Rights&access.Consume != 0:
-		return "An authorization server guards the messages of this mesh, and these pages have no login. Give them users with --auth-file."
+	case v.Open && v.User.Role == access.Admin:
+		return "This node checks its clients, and these pages have no login. Give them users with --auth-file."
 	case v.User.Name == "" || v.User.Role == access.Nobody:
 		return fmt.Sprintf("This needs the role %s, or %s.", r.Need.Rights.Role(), r.Need)
 	}

@@ -120,8 +120,14 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	if err != nil {
 		problems = append(splitProblems(err), problems...)
 	}
+	warnings := settingWarnings(s.opts)
+	if text, _ := s.opts.Exposure(); text != "" {
+		warnings = append(warnings, text)
+	}
 	if std.JSON {
-		err := cli.PrintJSON(std.Out, map[string]any{"file": path, "options": len(s.set), "problems": append([]string{}, problems...)})
+		err := cli.PrintJSON(std.Out, map[string]any{
+			"file": path, "options": len(s.set), "problems": append([]string{}, problems...), "warnings": append([]string{}, warnings...),
+		})
 		if err != nil || len(problems) == 0 {
 			return err
 		}
@@ -129,7 +135,7 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	if len(problems) > 0 {
 		return errors.New(path + ": " + strings.Join(problems, "\n"+path+": "))
 	}
-	for _, a := range settingWarnings(s.opts) {
+	for _, a := range warnings {
 		fmt.Fprintf(std.Out, "%s: %s\n", path, a)
 	}
 	fmt.Fprintf(std.Out, "%s: %s, all fine\n", path, cli.Plural(int64(len(s.set)), "option"))

@@ -38,7 +38,8 @@ var optionSpecs = map[string]optionSpec{
 	"drain-wait":          {key: "drain_wait", def: 30 * time.Second, flag: "1m", toml: `"1m"`, want: time.Minute},
 	"drain-timeout":       {key: "drain_timeout", def: 5 * time.Minute, flag: "1m", toml: `"1m"`, want: time.Minute},
 
-	"admin-http-address": {key: "admin_http_address", def: "0.0.0.0:4171", flag: ":0", toml: `":0"`, want: ":0"},
+	"lookup-https-address": {key: "lookup_https_address", def: "", flag: ":0", toml: `":0"`, want: ":0", alsoOpts: []string{"--tls-cert=c", "--tls-key=k"}},
+	"admin-http-address":   {key: "admin_http_address", def: "0.0.0.0:4171", flag: ":0", toml: `":0"`, want: ":0"},
 
 	"admin-base-path":    {key: "admin_base_path", def: "/", flag: "nsq", toml: `"nsq"`, want: "nsq"},
 	"admin-read-only":    {key: "admin_read_only", def: false, flag: "true", toml: "true", want: true},

@@ -18,6 +18,8 @@ func (s *Server) openGate() (err error) {
 		}
 	}
 	guards := access.Options{Users: s.users, Changes: o.AuthGuardAPI && s.users != nil, Log: s.log}
+	guards.CertificateOnTCP = o.TLSClientAuthPolicy != ""
+	guards.CertificateOnHTTP = guards.CertificateOnTCP && o.TLSRequired == TLSRequiredEverywhere
 	if len(o.AuthHTTPAddresses) > 0 {
 		guards.Servers = access.NewServers(access.ServerOptions{
 			Addresses: o.AuthHTTPAddresses, Post: o.AuthHTTPRequestMethod == "post",

@@ -49,7 +49,8 @@ func (s *Server) newAdmin() error {
 	a := admin.New(admin.Options{
 		Name: s.name(), Address: net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(s.opts.BroadcastHTTPPort)),
 		Version: cli.ProductVersion(), Cluster: s.opts.ClusterName,
-		Nsqd: lateHandler{&s.nsqdAPI}, Lookupd: lateHandler{&s.lookupdAPI}, TLS: s.tls.outgoing,
+		Nsqd: lateHandler{&s.nsqdAPI}, Lookupd: lateHandler{&s.lookupdAPI},
+		TLS: s.tls.peers, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
 		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file("nsqmesh.events"), BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,

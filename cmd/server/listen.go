@@ -29,15 +29,15 @@ const (
 
 // listeners holds the node's sockets, except those of the mesh. A disabled one is nil.
 type listeners struct {
-	tcp, http, https, lookupTCP, lookupHTTP, admin net.Listener
+	tcp, http, https, lookupTCP, lookupHTTP, lookupHTTPS, admin net.Listener
 }
 
 // listen binds all addresses in opts. After an error nothing stays bound.
 func listen(network gossip.Network, opts *Options, clientTLS *tls.Config, log *slog.Logger) (*listeners, error) {
 	l := new(listeners)
-	https := opts.HTTPSAddress
-	if clientTLS == nil { // there is no certificate to serve it with
-		https = ""
+	https, lookupHTTPS := opts.HTTPSAddress, opts.LookupHTTPSAddress
+	if clientTLS == nil { // there is no certificate to serve them with
+		https, lookupHTTPS = "", ""
 	}
 	for _, one := range []struct {
 		address string
@@ -50,6 +50,7 @@ func listen(network gossip.Network, opts *Options, clientTLS *tls.Config, log *s
 		{https, &l.https, true, ""},
 		{opts.LookupTCPAddress, &l.lookupTCP, true, ""},
 		{opts.LookupHTTPAddress, &l.lookupHTTP, true, fullHTTP},
+		{lookupHTTPS, &l.lookupHTTPS, true, ""},
 		{opts.AdminHTTPAddress, &l.admin, true, ""}, // it may speak TLS
 	} {
 		if one.address == "" {
@@ -94,7 +95,7 @@ func listenAt(network gossip.Network, address string, tcpOnly bool) (net.Listene
 }
 
 func (l *listeners) close() {
-	for _, one := range []net.Listener{l.tcp, l.http, l.https, l.lookupTCP, l.lookupHTTP, l.admin} {
+	for _, one := range []net.Listener{l.tcp, l.http, l.https, l.lookupTCP, l.lookupHTTP, l.lookupHTTPS, l.admin} {
 		if one != nil {
 			one.Close()
 		}
@@ -122,6 +123,8 @@ type Addresses struct {
 	AdminHTTP  string `json:"admin_http,omitempty"`
 	Gossip     string `json:"gossip,omitempty"`
 	Cluster    string `json:"cluster,omitempty"`
+
+	LookupHTTPS string `json:"lookup_https,omitempty"`
 }
 
 // Addresses returns where the node listens, with real ports. Call it after Ready.
@@ -129,7 +132,7 @@ func (s *Server) Addresses() Addresses {
 	l := s.listeners
 	a := Addresses{
 		TCP: addressOf(l.tcp), HTTP: addressOf(l.http), HTTPS: addressOf(l.https),
-		LookupTCP: addressOf(l.lookupTCP), LookupHTTP: addressOf(l.lookupHTTP), AdminHTTP: addressOf(l.admin),
+		LookupTCP: addressOf(l.lookupTCP), LookupHTTP: addressOf(l.lookupHTTP), LookupHTTPS: addressOf(l.lookupHTTPS), AdminHTTP: addressOf(l.admin),
 	}
 	if s.mesh != nil {
 		a.Gossip, a.Cluster = s.mesh.Addr(), s.mesh.LinkAddr()

@@ -27,7 +27,12 @@ func (s *Server) startLookupd() error {
 	s.life.onStop("lookupd TCP", func() { tcp.Stop(0) })
 	done := make(chan struct{})
 	s.lookupdAPI = s.lookupAPI(done)
-	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, s.recorded(s.lookupdAPI), nil)
+	plain := s.recorded(s.lookupdAPI)
+	s.serveHTTP("lookupd HTTPS", s.listeners.lookupHTTPS, plain, s.tls.clients)
+	if l := s.listeners.lookupHTTPS; l != nil {
+		plain = httpapi.ReadsOnly(s.lookupdAPI, portOf(l))
+	}
+	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, plain, nil)
 	s.life.onStop("watchers", func() { close(done) })
 	s.life.onStop("consumers", s.quiesce)
 	s.join() // late, so that it stops early and other nodes stop sending clients here
@@ -39,7 +44,7 @@ func (s *Server) startLookupd() error {
 func (s *Server) lookupAPI(done <-chan struct{}) http.Handler {
 	o := httpapi.LookupdOptions{
 		Directory: s.registry, Metadata: s.node.Lookup(),
-		Node: s.node, Version: cli.StockVersion, Done: done, Gate: s.gate, Log: s.log,
+		Node: s.node, Version: cli.StockVersion, HTTPSPort: portOf(s.listeners.lookupHTTPS), Done: done, Gate: s.gate, Log: s.log,
 	}
 	if s.mesh != nil {
 		s.mesh.Handle(hashCall, s.answerHash)

@@ -79,7 +79,7 @@ func (s *Server) info() api.Info {
 func (s *Server) vitals() api.Vitals {
 	free, total := diskSpace(s.opts.DataPath)
 	v := api.Vitals{Product: cli.ProductVersion(), Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
-		StartTime: s.started.Unix(), UptimeMs: time.Since(s.started).Milliseconds()}
+		StartTime: s.started.Unix(), UptimeMs: time.Since(s.started).Milliseconds(), Exposure: s.exposure}
 	if s.history != nil {
 		v.History = s.history.Bytes()
 	}

@@ -43,12 +43,13 @@ type Options struct {
 	Experiments       []string
 
 	// Listeners; an empty address is off
-	TCPAddress        string
-	HTTPAddress       string
-	HTTPSAddress      string
-	LookupTCPAddress  string
-	LookupHTTPAddress string
-	AdminHTTPAddress  string
+	TCPAddress         string
+	HTTPAddress        string
+	HTTPSAddress       string
+	LookupTCPAddress   string
+	LookupHTTPAddress  string
+	LookupHTTPSAddress string
+	AdminHTTPAddress   string
 
 	// Admin pages
 	AdminBasePath    string
@@ -65,6 +66,7 @@ type Options struct {
 	Policies []policy.Rule // of the config file
 
 	// Mesh
+	MeshGiven        bool // an option of the mesh was set, if only to its default; see Exposure
 	GossipAddress    string
 	GossipAdvertise  string
 	GossipSeeds      []string

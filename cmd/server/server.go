@@ -63,6 +63,7 @@ type Server struct {
 	tls       tlsConfigs
 	listeners *listeners
 	ready     *readiness
+	exposure  string // why anybody can read the messages of a node that checks its clients; empty otherwise
 
 	id            string
 	nodeIDOrigin  registry.NodeIDOrigin
@@ -147,6 +148,7 @@ func notify(slot chan struct{}) {
 func (s *Server) start(ctx context.Context) error {
 	for _, step := range []func() error{
 		s.prepare,
+		s.guardMesh,
 		s.openQueues,
 		s.listen,
 		s.openRegistry,
@@ -231,7 +233,8 @@ func (s *Server) announce() error {
 		}
 	}
 	s.log.Info("ready", "name", s.name(), "node-id", s.registry.NodeID(), "tcp", a.TCP, "http", a.HTTP, "https", a.HTTPS,
-		"lookup-tcp", a.LookupTCP, "lookup-http", a.LookupHTTP, "admin", a.AdminHTTP, "gossip", a.Gossip, "cluster", a.Cluster)
+		"lookup-tcp", a.LookupTCP, "lookup-http", a.LookupHTTP, "lookup-https", a.LookupHTTPS,
+		"admin", a.AdminHTTP, "gossip", a.Gossip, "cluster", a.Cluster)
 	s.life.onStop("readiness", func() { s.ready.stopping.Store(true) })
 	close(s.announced)
 	return nil

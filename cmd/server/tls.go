@@ -15,6 +15,7 @@ import (
 type tlsConfigs struct {
 	clients  *tls.Config // of the TCP protocol and HTTPS; nil is off
 	outgoing *tls.Config // requests to authorization servers
+	peers    *tls.Config // requests of the admin pages to other nodes
 	cluster  *tls.Config // links between nodes, both ends; nil is off
 	admin    *tls.Config // of the admin pages; nil is off
 	files    []*credentials
@@ -27,6 +28,9 @@ func loadTLS(o *Options) (c tlsConfigs, err error) {
 	}
 	if c.outgoing, err = outgoingTLS(o); err != nil {
 		return c, fmt.Errorf("failed to build client TLS config - %w", err)
+	}
+	if c.peers = c.outgoing.Clone(); c.clients != nil { // they may ask their clients for a certificate
+		c.peers.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.clients.GetCertificate(nil) }
 	}
 	if err := c.loadCluster(o); err != nil {
 		return c, fmt.Errorf("failed to build cluster TLS config - %w", err)

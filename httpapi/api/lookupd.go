@@ -125,3 +125,9 @@ func (s RaftServer) Role() string {
 	}
 	return "spare"
 }
+
+// LookupInfo is the answer of /info on a lookup port.
+type LookupInfo struct {
+	Version   string `json:"version"`
+	HTTPSPort int    `json:"https_port,omitempty"` // where tokens and changes should go instead
+}

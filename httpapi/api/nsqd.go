@@ -188,6 +188,8 @@ type Vitals struct {
 
 	StuckJournals int `json:"stuck_journals,omitempty"` // replicated journals without a majority, as far as this node knows
 	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
+
+	Exposure string `json:"exposure,omitempty"` // why anybody can read the messages of a node that checks its clients
 }
 
 // Drain is the answer of /drain: the progress of draining the node.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"time"
@@ -22,6 +23,10 @@ type Options struct {
 
 	Changes bool // every change by HTTP needs a user
 	Clients bool // every client needs one, on TCP and HTTP; only lookups and health checks are open
+
+	// The node's own ports refuse clients without a certificate: that of the TCP protocol, and that of nsqd's HTTP API. The lookup port and
+	// the pages, which a stock nsqd does not have, must not be a way around them.
+	CertificateOnTCP, CertificateOnHTTP bool
 
 	Log *slog.Logger
 }
@@ -56,8 +61,19 @@ func NewGate(o Options) *Gate {
 	return &Gate{o: o, stranger: Principal{Role: Admin}.Without(guarded), refusals: map[Refused]uint64{}, answers: map[Credentials]*Principal{}}
 }
 
-// Stranger returns what a client of HTTP may do without saying who she is.
-func (g *Gate) Stranger() Principal { return g.stranger }
+// Open reports whether nothing guards HTTP.
+func (g *Gate) Open() bool { return g.stranger.withheld == 0 && !g.o.CertificateOnTCP }
+
+// Stranger returns what the sender of a request may do without saying who she is.
+func (g *Gate) Stranger(req *http.Request) Principal {
+	if !g.o.CertificateOnTCP || req.TLS != nil && len(req.TLS.PeerCertificates) > 0 {
+		return g.stranger
+	}
+	if from, _ := netip.ParseAddrPort(req.RemoteAddr); g.o.CertificateOnHTTP && !from.Addr().IsLoopback() {
+		return g.stranger.Without(AllRights &^ View)
+	}
+	return g.stranger.Without(Consume)
+}
 
 // Credentials is what a client has shown.
 type Credentials struct {
@@ -123,12 +139,13 @@ func (g *Gate) user(c Credentials) *Principal {
 // Admit checks a request to an HTTP API. It returns nil or a *Refusal. Everybody has the rights of a stranger, so credentials are
 // looked at only if those are not enough.
 func (g *Gate) Admit(req *http.Request, needs ...Need) error {
-	if g.stranger.May(needs...) {
+	stranger := g.Stranger(req)
+	if stranger.May(needs...) {
 		return nil
 	}
 	p, cause := g.sender(req)
 	for _, n := range needs {
-		if n.Rights = g.stranger.lacks(n); n.Rights == 0 {
+		if n.Rights = stranger.lacks(n); n.Rights == 0 {
 			continue
 		}
 		if cause != nil {
@@ -147,7 +164,7 @@ func (g *Gate) Sender(req *http.Request) *Principal {
 	if p, err := g.sender(req); err == nil {
 		return p
 	}
-	return &g.stranger
+	return new(g.Stranger(req))
 }
 
 var (
@@ -219,7 +236,7 @@ type Refusal struct {
 func (r *Refusal) Error() string {
 	switch {
 	case r.Stranger:
-		return "this needs a token with " + r.Need.String()
+		return "this needs credentials with " + r.Need.String()
 	case r.Who == "":
 		return "this needs " + r.Need.String()
 	}
