@@ -10,13 +10,13 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // ErrDeleted refuses a consumer that reconnects to a topic that was just deleted, so that it does not create the topic again.
@@ -66,7 +66,7 @@ type Node struct {
 	policies  policies
 	publisher *sender // of publishes that this node cannot take
 	outage    outage
-	applying  sync.Mutex       // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
+	applying  sleep.Mutex      // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 	logLimit  loglimit.Limiter // publishers may retry thousands of times a second
 }
 

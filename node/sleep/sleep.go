@@ -1,4 +1,4 @@
-// Package sleep waits for a while, unless a context ends first.
+// Package sleep has two ways to wait: for a while, unless a context ends first, and for a lock whose holder may wait itself.
 package sleep
 
 import (
