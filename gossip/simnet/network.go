@@ -19,14 +19,18 @@ type Network struct {
 	cuts     map[[2]*Host]bool // from, to
 	latency  time.Duration
 	perMille int
+	rate     int // bytes a second on each stream; 0 is no limit
 	halves   map[*half]struct{}
 }
 
-// New makes a network without loss and with 200 µs of latency. The seed decides which packets get lost.
+// DefaultLatency is that of a new network.
+const DefaultLatency = 200 * time.Microsecond
+
+// New makes a network without loss. The seed decides which packets get lost.
 func New(seed uint64) *Network {
 	return &Network{
 		rng: rand.New(rand.NewPCG(seed, 1)), hosts: make(map[string]*Host), cuts: make(map[[2]*Host]bool),
-		latency: 200 * time.Microsecond, halves: make(map[*half]struct{}),
+		latency: DefaultLatency, halves: make(map[*half]struct{}),
 	}
 }
 
@@ -48,6 +52,9 @@ func (n *Network) SetLatency(d time.Duration) { n.change(func() { n.latency = d 
 
 // SetLoss sets how many of a thousand packets get lost, and how many writes on a stream need a retransmission.
 func (n *Network) SetLoss(perMille int) { n.change(func() { n.perMille = perMille }) }
+
+// SetBandwidth sets how many bytes each direction of a stream carries in a second. 0 is no limit.
+func (n *Network) SetBandwidth(bytes int) { n.change(func() { n.rate = bytes }) }
 
 // Cut lets nothing through from one host to another. The other direction stays.
 func (n *Network) Cut(from, to *Host) { n.change(func() { n.cuts[[2]*Host{from, to}] = true }) }

@@ -123,6 +123,9 @@ func (h *half) append(s segment) {
 	if s.ready.Before(h.ready) {
 		s.ready = h.ready
 	}
+	if rate := h.from.net.rate; rate > 0 {
+		s.ready = s.ready.Add(time.Duration(len(s.data)) * time.Second / time.Duration(rate))
+	}
 	h.ready = s.ready
 	h.buffered += len(s.data)
 	h.segments = append(h.segments, s)
