@@ -22,8 +22,12 @@ func (b *bench) httpFlags(f *cli.Flags, server string) {
 }
 
 func (b *bench) request(method, path, body string) []byte {
-	return fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\nContent-Length: %d\r\n\r\n%s",
-		method, path, b.address, cli.UserAgent("bench"), len(body), body)
+	login := ""
+	if b.token != "" {
+		login = "Authorization: Bearer " + b.token + "\r\n"
+	}
+	return fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\n%sContent-Length: %d\r\n\r\n%s",
+		method, path, b.address, cli.UserAgent("bench"), login, len(body), body)
 }
 
 // httpConn is an HTTP connection with one request outstanding at a time.

@@ -61,7 +61,7 @@ func (b *bench) idle(ctx context.Context) error {
 // connectIdle opens quiet consumers, each with a goroutine that answers its heartbeats.
 func (b *bench) connectIdle(ctx context.Context) (all benchConns, err error) {
 	for n := range b.conns {
-		c, err := dialWith(ctx, b.address, idleBuffer, `{"client_id":"nsqmesh bench","heartbeat_interval":60000,"feature_negotiation":true}`)
+		c, err := b.dialWith(ctx, idleBuffer, `{"client_id":"nsqmesh bench","heartbeat_interval":60000,"feature_negotiation":true}`)
 		if err == nil {
 			all = append(all, c)
 			err = c.subscribe(b.topic, b.channel)

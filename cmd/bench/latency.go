@@ -58,7 +58,7 @@ func (b *bench) latency(ctx context.Context) error {
 		return err
 	}
 	defer consumers.close()
-	producer, err := dialServer(ctx, b.address, b.size)
+	producer, err := b.dialServer(ctx)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func (b *bench) pub(ctx context.Context) error {
 
 // ensureChannel creates the topic and a channel by subscribing briefly.
 func (b *bench) ensureChannel(ctx context.Context, channel string) error {
-	c, err := dialServer(ctx, b.address, b.size)
+	c, err := b.dialServer(ctx)
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,8 @@ type bench struct {
 	seconds  secondsFlag
 	pid      int // of the server; 0 if its CPU and memory are not measured
 	progress bool
+	login    cli.Token
+	token    string
 
 	result  *benchResult
 	started atomic.Pointer[time.Time]
@@ -46,6 +48,7 @@ func newBench(name string) cli.Tool {
 		f.Add(&b.seconds, "seconds", "measure for `N` seconds", cli.Positive)
 		f.Add(&b.pid, "pid", "process `id` of the server, when it runs on this machine: its CPU and memory are measured, too")
 		f.Add(&b.progress, "progress", "show progress even if standard error is not a terminal")
+		b.login.Add(f, "token", "to log in with")
 		s.flags(b, f)
 		return b.run
 	}
@@ -68,6 +71,10 @@ func (b *bench) run(ctx context.Context, words []string, std cli.Stdio) error {
 	if err := cli.NoWords(words); err != nil {
 		return err
 	}
+	var err error
+	if b.token, err = b.login.Read(std); err != nil {
+		return err
+	}
 	if b.pid != 0 {
 		if _, _, err := b.serverUsage(); err != nil {
 			return err
@@ -77,7 +84,7 @@ func (b *bench) run(ctx context.Context, words []string, std cli.Stdio) error {
 	con := cli.NewConsole(std)
 	con.Lines = b.progress
 	endStatus := con.Follow(b.status)
-	err := b.scenario.run(b, ctx)
+	err = b.scenario.run(b, ctx)
 	endStatus()
 	if err != nil && (b.done.Load() == 0 || len(b.result.Figures) == 0) {
 		return err

@@ -72,7 +72,7 @@ func (b *bench) sub(ctx context.Context) error {
 // dial opens all connections, or none.
 func (b *bench) dial(ctx context.Context) (all benchConns, err error) {
 	for range b.conns {
-		c, err := dialServer(ctx, b.address, b.size)
+		c, err := b.dialServer(ctx)
 		if err != nil {
 			all.close()
 			return nil, err

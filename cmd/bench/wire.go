@@ -38,27 +38,27 @@ type benchConn struct {
 	maxRdy int // the server's max_rdy_count
 }
 
-// dialServer connects and sends IDENTIFY. size is the expected message size, for the read buffer.
-func dialServer(ctx context.Context, address string, size int) (*benchConn, error) {
-	return dialWith(ctx, address, max(minReadBuffer, 16*size),
+// dialServer connects and sends IDENTIFY, and AUTH if the server requires it.
+func (b *bench) dialServer(ctx context.Context) (*benchConn, error) {
+	return b.dialWith(ctx, max(minReadBuffer, 16*b.size),
 		`{"client_id":"nsqmesh bench","user_agent":"`+cli.UserAgent("bench")+`","feature_negotiation":true}`)
 }
 
-func dialWith(ctx context.Context, address string, buffer int, identity string) (*benchConn, error) {
+func (b *bench) dialWith(ctx context.Context, buffer int, identity string) (*benchConn, error) {
 	dialer := net.Dialer{Timeout: dialTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	conn, err := dialer.DialContext(ctx, "tcp", b.address)
 	if err != nil {
 		return nil, fmt.Errorf("connect (is a server there? check --address): %w", err)
 	}
 	c := &benchConn{Conn: conn, r: bufio.NewReaderSize(conn, buffer)}
-	if err := c.identify(identity); err != nil {
+	if err := c.identify(identity, b.token); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-func (c *benchConn) identify(identity string) error {
+func (c *benchConn) identify(identity, token string) error {
 	var answer struct {
 		MaxRdyCount  int  `json:"max_rdy_count"`
 		AuthRequired bool `json:"auth_required"`
@@ -69,11 +69,13 @@ func (c *benchConn) identify(identity string) error {
 		return err
 	case json.Unmarshal(data, &answer) != nil:
 		return fmt.Errorf("%s does not speak protocol V2 of nsqd: it answered %.40q", c.RemoteAddr(), data)
+	case answer.AuthRequired && token == "":
+		return errors.New("the server requires AUTH: give a token with --token-file")
 	case answer.AuthRequired:
-		return errors.New("the server requires AUTH, which bench does not support: measure one without --auth-http-address")
+		_, err = c.roundTrip(appendBody([]byte("AUTH\n"), token))
 	}
 	c.maxRdy = answer.MaxRdyCount
-	return nil
+	return err
 }
 
 // roundTrip sends a command and waits for its answer.

@@ -68,12 +68,12 @@ func reportError(name string, err error, w io.Writer) int {
 	case err == nil:
 		return ExitOK
 	case errors.As(err, &usage):
-		fmt.Fprintf(w, "nsqmesh %s: %v (nsqmesh %s -h explains)\n", name, err, name)
+		fmt.Fprintf(w, "nsqmesh %s: %s (nsqmesh %s -h explains)\n", name, HideSecrets(err.Error()), name)
 		return ExitUsage
 	case errors.Is(err, context.Canceled):
 		err = errors.New("interrupted")
 	}
-	fmt.Fprintf(w, "nsqmesh %s: %v\n", name, err)
+	fmt.Fprintf(w, "nsqmesh %s: %s\n", name, HideSecrets(err.Error()))
 	return ExitFault
 }
 

@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -27,6 +26,7 @@ type APIFlags struct {
 	connectTimeout, RequestTimeout time.Duration
 	rootCA, cert, key              string
 	SkipVerify                     bool // of the servers' certificates
+	Token                          cli.Token
 }
 
 // DefaultTimeout is the default request timeout of the tools.
@@ -45,10 +45,15 @@ func (a *APIFlags) Add(f *cli.Flags) {
 	f.Add(&a.cert, "http-client-tls-cert", "PEM `file` of the client certificate")
 	f.Add(&a.key, "http-client-tls-key", "PEM `file` of the client certificate's key")
 	f.Add(&a.SkipVerify, "http-client-tls-insecure-skip-verify", "accept any certificate")
+	a.Token.Add(f, "token", "to log in with")
 }
 
 // Client returns an HTTP client, or an error if files that the flags name cannot be used.
-func (a *APIFlags) Client() (*Client, error) {
+func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
+	token, err := a.Token.Read(std)
+	if err != nil {
+		return nil, err
+	}
 	pool, err := Authorities(a.rootCA)
 	if err != nil {
 		return nil, fmt.Errorf("read --http-client-tls-root-ca-file: %w", err)
@@ -61,7 +66,7 @@ func (a *APIFlags) Client() (*Client, error) {
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
-	c := &Client{dialer: net.Dialer{Timeout: a.connectTimeout}}
+	c := &Client{dialer: net.Dialer{Timeout: a.connectTimeout}, token: token}
 	c.HTTP = http.Client{
 		Timeout:   a.RequestTimeout,
 		Transport: &http.Transport{DialContext: c.dial, TLSClientConfig: config, IdleConnTimeout: time.Minute},
@@ -96,11 +101,15 @@ func (n *NodeFlags) Get(ctx context.Context, client *Client, path string, into a
 
 // Client sends HTTP requests to nodes and stock daemons.
 type Client struct {
-	HTTP   http.Client
+	HTTP   http.Client // it adds no token, so it serves for other hosts, too
 	dialer net.Dialer
 
 	// fallbacks maps a node's client address to the same port on its gossip host, or to "" if it has no other address.
 	fallbacks sync.Map
+
+	token      string
+	secure     sync.Map // maps a plain base URL to the one that gets the token
+	registered sync.Map // has the addresses of nsqds that are not members
 }
 
 // firstDialTimeout is the timeout for connecting to the client address when there is a second address to try.
@@ -210,11 +219,12 @@ func (c *Client) request(ctx context.Context, method, address, path string, quer
 	if err != nil {
 		return err
 	}
-	err = c.requestOnce(ctx, method, base, path, query, content, into)
+	base, token, err := c.destination(ctx, base)
+	if err == nil {
+		err = c.requestOnce(ctx, method, base, token, path, query, content, into)
+	}
 	if r, ok := errors.AsType[*statusError](err); ok && r.status == http.StatusForbidden && r.port > 0 {
-		secure := *base
-		secure.Scheme, secure.Host = "https", net.JoinHostPort(base.Hostname(), strconv.Itoa(r.port))
-		err = c.requestOnce(ctx, method, &secure, path, query, content, into)
+		err = c.requestOnce(ctx, method, overHTTPS(base, r.port), token, path, query, content, into)
 	}
 	switch r, refused := errors.AsType[*statusError](err); {
 	case err == nil || refused && r.explanation() != "":
@@ -243,7 +253,7 @@ func BaseURL(address string) (*url.URL, error) {
 	return u, nil
 }
 
-func (c *Client) requestOnce(ctx context.Context, method string, base *url.URL, path string, query url.Values, content []byte, into any) error {
+func (c *Client) requestOnce(ctx context.Context, method string, base *url.URL, token, path string, query url.Values, content []byte, into any) error {
 	target := *base
 	target.Path, target.RawQuery = base.Path+path, query.Encode()
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(content))
@@ -251,6 +261,9 @@ func (c *Client) requestOnce(ctx context.Context, method string, base *url.URL, 
 		return err
 	}
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
 	resp, err := c.HTTP.Do(req)
 	if err != nil {
 		return err
@@ -290,6 +303,9 @@ func parseStatusError(status int, body []byte) error {
 	if len(answer.Reasons) > 0 {
 		answer.Message = strings.Join(answer.Reasons, "; ")
 	}
+	if status == http.StatusUnauthorized {
+		answer.Message += " (give a valid token with --token-file or $" + cli.EnvPrefix + "TOKEN)"
+	}
 	return &statusError{status, answer.Message, answer.HTTPSPort}
 }
 
@@ -321,4 +337,10 @@ func Authorities(file string) (*x509.CertPool, error) {
 		return nil, errors.New("failed to append certificate to pool")
 	}
 	return pool, nil
+}
+
+// IsForbidden reports whether a node answered that a token or a right is missing.
+func IsForbidden(err error) bool {
+	r, ok := errors.AsType[*statusError](err)
+	return ok && (r.status == http.StatusUnauthorized || r.status == http.StatusForbidden)
 }

@@ -90,7 +90,7 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	if len(c.Nodes) > 0 && len(c.Lookupds) > 0 {
 		return nil, cli.WrongUsage("use --%s or --lookupd-http-address not both", c.nodesFlag)
 	}
-	client, err := c.API.Client()
+	client, err := c.API.Client(std)
 	if err != nil {
 		return nil, err
 	}
@@ -171,6 +171,7 @@ func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all l
 	if !answered && !unknown {
 		return all, false, c.unreachableError(failed)
 	}
+	c.noteRegistered(ctx, all.Producers)
 	return all, !answered, nil
 }
 

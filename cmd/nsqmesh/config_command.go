@@ -53,7 +53,7 @@ func (t *configTool) run(ctx context.Context, words []string, std cli.Stdio) err
 
 // show prints the options of a running node. A stock nsqd reports only some of them.
 func (t *configTool) show(ctx context.Context, std cli.Stdio) error {
-	client, err := t.node.Client()
+	client, err := t.node.Client(std)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (t *configTool) show(ctx context.Context, std cli.Stdio) error {
 			}
 			var answer string
 			err := t.node.Get(ctx, client, "/config/"+o.configKey(), &answer)
-			if _, refused := cluster.Refused(err); refused {
+			if _, refused := cluster.Refused(err); refused && !cluster.IsForbidden(err) {
 				continue
 			}
 			if err != nil {

@@ -48,7 +48,8 @@ func (t *healthTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 	if host, _, err := net.SplitHostPort(t.node.Address); err == nil && net.ParseIP(host).IsLoopback() {
 		t.node.SkipVerify = true // certificates name the host as others see it
 	}
-	client, err := t.node.Client()
+	t.node.Token = cli.Token{} // health checks need none, and must not depend on one
+	client, err := t.node.Client(std)
 	if err != nil {
 		return err
 	}

@@ -53,6 +53,7 @@ func Mirror() cli.Command {
 		f.Add(&t.nsqds, "destination-nsqd-tcp-address", "TCP `address` of a node to copy to; repeat for more")
 		f.Add(&t.lookupds, "destination-lookupd-http-address", "lookup `address` of any node of the mesh to copy to; repeat for more")
 		f.Add(&cli.Once{Text: &t.topic}, "destination-topic", "`topic` to copy to (default: the source topic)", isTopic)
+		t.token.Add(f, "destination-token", "to log in with at the destination")
 		t.filter.add(f)
 		f.Add(&nsq.ConfigFlag{Config: t.opts}, "producer-opt", "`name,value` of an option of go-nsq for the destination; repeat for more")
 		return t.run
@@ -67,6 +68,7 @@ type mirrorTool struct {
 	topic    string
 	filter   jsonFilter
 	opts     *nsq.Config
+	token    cli.Token
 }
 
 func (t *mirrorTool) check() error {
@@ -121,13 +123,14 @@ func (t *mirrorTool) destinationOf(topic string) string { return cmp.Or(t.topic,
 // destinations returns the nodes to copy to. If they come from lookups, it refreshes them until ctx ends.
 func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string, error) {
 	t.delivery.destinations = newDestinations(t.delivery.mode.Word, t.nsqds)
-	if len(t.nsqds) > 0 {
-		return t.nsqds, nil
-	}
 	flags := cluster.Flags{Lookupds: t.lookupds, API: t.source.cluster.API}
+	flags.API.Token = t.token // that of the source must not go to another mesh
 	c, err := flags.Open(std)
 	if err != nil {
 		return nil, err
+	}
+	if c.API.LogIn(t.opts); len(t.nsqds) > 0 {
+		return t.nsqds, nil
 	}
 	c.Lookupds = c.ExtendedLookupds(ctx)
 	find := func() ([]string, error) {

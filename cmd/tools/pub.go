@@ -182,6 +182,7 @@ func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) (err error) {
 	if err != nil {
 		return err
 	}
+	c.API.LogIn(t.opts)
 	nodes := unique(t.cluster.Nodes)
 	var find func(context.Context) ([]string, error)
 	if len(nodes) == 0 {

@@ -1,0 +1,82 @@
+package cluster
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+)
+
+// tokenServer counts the requests that carry the token.
+type tokenServer struct {
+	*httptest.Server
+	port   int
+	tokens atomic.Int64
+}
+
+func newTokenServer(t *testing.T, start func(http.Handler) *httptest.Server, answer http.HandlerFunc) *tokenServer {
+	s := new(tokenServer)
+	s.Server = start(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.Header.Get("Authorization") == "Bearer secret" {
+			s.tokens.Add(1)
+		}
+		answer(w, req)
+	}))
+	t.Cleanup(s.Close)
+	s.port = s.Listener.Addr().(*net.TCPAddr).Port
+	return s
+}
+
+func emptyAnswer(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") }
+
+func openWithToken(t *testing.T, lookupd string) *Cluster {
+	t.Helper()
+	var flags *Flags
+	cli.NewFlags("x", func(f *cli.Flags) cli.Run { flags = NewFlags().Add(f); return nil })
+	flags.Lookupds, flags.API.SkipVerify = []string{lookupd}, true
+	c, err := flags.Open(cli.Stdio{Environ: []string{"NSQMESH_TOKEN=secret"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.API.HTTP.CloseIdleConnections)
+	return c
+}
+
+func TestTheTokenIsNotSentInTheClearToANodeWithHTTPS(t *testing.T) {
+	for name, status := range map[string]int{"a lookup port": http.StatusOK, "an nsqd that requires TLS": http.StatusForbidden} {
+		secure := newTokenServer(t, httptest.NewTLSServer, emptyAnswer)
+		plain := newTokenServer(t, httptest.NewServer, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			fmt.Fprintf(w, `{"https_port":%d}`, secure.port)
+		})
+		err := openWithToken(t, plain.URL).Post(t.Context(), "/topic/create", nil, nil, nil)
+		if err != nil || plain.tokens.Load() != 0 || secure.tokens.Load() != 1 {
+			t.Errorf("%s: %v; %d tokens in the clear, %d over TLS", name, err, plain.tokens.Load(), secure.tokens.Load())
+		}
+	}
+}
+
+func TestTheTokenIsNotSentToARegisteredNsqd(t *testing.T) {
+	member, registered := newTokenServer(t, httptest.NewServer, emptyAnswer), newTokenServer(t, httptest.NewServer, emptyAnswer)
+	lookupd := newTokenServer(t, httptest.NewServer, func(w http.ResponseWriter, _ *http.Request) {
+		const node = `{"broadcast_address":"127.0.0.1","http_port":%d}`
+		fmt.Fprintf(w, `{"members":[`+node+`],"producers":[`+node+`,`+node+`]}`, member.port, member.port, registered.port)
+	})
+	c := openWithToken(t, lookupd.URL)
+	nodes, err := c.Nodes(t.Context())
+	if err != nil || len(nodes) != 2 {
+		t.Fatalf("nodes: %v, %v", nodes, err)
+	}
+	for _, n := range nodes {
+		if err := c.API.Get(t.Context(), n.HTTP(), "/stats", nil, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if member.tokens.Load() != 1 || registered.tokens.Load() != 0 {
+		t.Errorf("the member got %d tokens, the registered nsqd %d", member.tokens.Load(), registered.tokens.Load())
+	}
+}
