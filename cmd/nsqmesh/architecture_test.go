@@ -61,13 +61,14 @@ var allowedImports = map[string][]string{
 	"raftstore/wal":   {"node/files"},
 	"node/client":     {"node/client/watch", "node/names"},
 
-	"cmd/metrics/process":   {},
-	"cmd/server/servertest": {"cmd/server"},
-	"node/client/watch":     {},
-	"raftstore/wal/simdisk": {},
-	"cmd/internal/sockets":  {"gossip"},
-	"cmd/internal/model":    {},
-	"cmd/internal/sim":      {"cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/files", "node/policy"},
+	"cmd/metrics/process":     {},
+	"cmd/server/servertest":   {"cmd/server"},
+	"node/client/integration": {},
+	"node/client/watch":       {},
+	"raftstore/wal/simdisk":   {},
+	"cmd/internal/sockets":    {"gossip"},
+	"cmd/internal/model":      {},
+	"cmd/internal/sim":        {"cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/files", "node/policy"},
 }
 
 // anywhere are the packages that all others may import.

@@ -34,17 +34,18 @@ type Mesh = client.Mesh
 type Consumer struct {
 	*nsq.Consumer
 
-	topic string
-	log   *slog.Logger
-	ctx   context.Context // ends with Stop
-	stop  context.CancelFunc
-	work  sync.WaitGroup
+	topic  string
+	config nsq.Config
+	log    *slog.Logger
+	ctx    context.Context // ends with Stop
+	stop   context.CancelFunc
+	work   sync.WaitGroup
 
 	grace time.Duration // unlistedGrace, except in tests
 
-	mu        sync.Mutex
-	following bool
-	links     map[string]*link // by address
+	mu      sync.Mutex
+	watcher *watch.Watcher   // nil before Follow
+	links   map[string]*link // by address
 
 	rdyMu    sync.Mutex // never taken together with mu: RDYs are written under it
 	inFlight int
@@ -55,6 +56,7 @@ type link struct {
 	cancel      context.CancelFunc
 	removeTimer *time.Timer // drops the link; nil while the node is listed
 	connected   atomic.Bool
+	listed      bool // by a lookup, since removeUnlessListed last asked
 }
 
 // NewConsumer returns an unconnected consumer: add handlers, then call Follow.
@@ -63,7 +65,7 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Consumer{Consumer: inner, topic: topic, links: make(map[string]*link), inFlight: config.MaxInFlight, grace: unlistedGrace}
+	c := &Consumer{Consumer: inner, topic: topic, config: *config, links: make(map[string]*link), inFlight: config.MaxInFlight, grace: unlistedGrace}
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	return c, nil
 }
@@ -74,15 +76,16 @@ func (c *Consumer) Follow(m Mesh) error {
 	if err != nil {
 		return err
 	}
+	w.Configure(&c.config)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.ctx.Err() != nil:
 		return nsq.ErrStopped
-	case c.following:
+	case c.watcher != nil:
 		return ErrFollowing
 	}
-	c.following, c.log = true, cmp.Or(m.Log, slog.Default())
+	c.watcher, c.log = w, cmp.Or(m.Log, slog.Default())
 	c.work.Go(func() { w.Run(c.ctx) })
 	return nil
 }
@@ -123,6 +126,7 @@ func (c *Consumer) update(r *watch.Report) {
 	for address, l := range c.links {
 		switch {
 		case listed[address]:
+			l.listed = true
 			if l.removeTimer != nil {
 				l.removeTimer.Stop()
 				l.removeTimer = nil
@@ -165,11 +169,40 @@ func (c *Consumer) maintain(ctx context.Context, address string, l *link) {
 			failed = true
 			c.log.Warn("failed to connect", "topic", c.topic, "node", address, "err", err)
 		}
-		sleep.For(ctx, reconnectInterval)
+		if sleep.For(ctx, reconnectInterval) && c.mayBeLost(l) {
+			c.removeUnlessListed(ctx, address, l)
+		}
 	}
 	if c.ctx.Err() == nil { // otherwise nsq.Consumer.Stop closes all connections
 		_ = c.DisconnectFromNSQD(address)
 		c.log.Info("disconnected", "topic", c.topic, "node", address)
+	}
+}
+
+// mayBeLost reports whether l may have no connection. go-nsq only says how many there are.
+func (c *Consumer) mayBeLost(l *link) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	expected := 0
+	for _, other := range c.links {
+		if other.connected.Load() {
+			expected++
+		}
+	}
+	return !l.connected.Load() || c.Stats().Connections < expected
+}
+
+// removeUnlessListed asks the lookups before a node is dialled again. The connection may have ended because the topic was deleted, and
+// SUB would create it again.
+func (c *Consumer) removeUnlessListed(ctx context.Context, address string, l *link) {
+	c.mu.Lock()
+	l.listed = false
+	c.mu.Unlock()
+	answered := c.watcher.Refresh(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if answered && !l.listed {
+		c.removeLink(address, l)
 	}
 }
 

@@ -159,6 +159,18 @@ func TestConsumerReconnects(t *testing.T) {
 	t.Logf("a restarted nsqd: connected after %v", waitFor(t, "a connection", func() bool { return again.subscribed() == 1 }))
 }
 
+// SUB would create a deleted topic again.
+func TestAnUnlistedNodeIsNotDialledAgain(t *testing.T) {
+	d := startDirectory(t)
+	f := startNsqd(t, "127.0.0.1:0")
+	g := d.add(f, "", "", "t")
+	c := follower(t, mesh(d), ignore, func(c *Consumer) { c.grace = time.Hour })
+	waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
+	g.Disconnect()
+	f.cut()
+	waitFor(t, "the end of the link", func() bool { return countLinks(c, func(*link) bool { return true }) == 0 })
+}
+
 func TestMessagesAreHandled(t *testing.T) {
 	d := startDirectory(t)
 	f := startNsqd(t, "127.0.0.1:0")

@@ -2,9 +2,15 @@
 // disconnects from nodes that are gone; a Producer publishes to any node that accepts a message. Neither polls: both follow
 // GET /watch of a node, and switch to another node when that one stops.
 //
+//	consumer, err := follow.NewConsumer("orders", "billing", nsq.NewConfig())
+//	consumer.AddHandler(handler)
+//	err = consumer.Follow(follow.Mesh{Lookups: []string{"10.0.0.1:4161", "10.0.0.2:4161"}})
+//
 // It is a thin layer: a Consumer is an *nsq.Consumer, whose other methods and settings stay as they are, and a Producer is a
 // client.Producer that uses all nodes in turn. Constructors do no I/O; Follow starts, Stop ends. Package node/client does the same
 // without go-nsq's connections, and consumes several times as fast.
+//
+// The exported API of this package is stable: programs that use it keep working with later releases.
 //
 // # How changes are received
 //

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	handshakeTimeout  = 10 * time.Second // for the whole handshake; AUTH makes the server query an HTTP server
+	handshakeTimeout  = 10 * time.Second // for a consumer's whole handshake; AUTH makes the server query an HTTP server
 	maxHandshakeFrame = 1 << 20          // bytes of one answer in the handshake
 	stockMaxReady     = 2500             // assumed if the server does not report its limit
 )
@@ -29,7 +29,7 @@ var errHTTP = errors.New("unexpected HTTP response, a nsqd TCP endpoint is requi
 
 // conn is a connection to an nsqd after the handshake.
 type conn struct {
-	socket *net.TCPConn
+	socket *socket
 	in     io.Reader
 	out    io.Writer // every write is sent at once
 	server identity
@@ -41,25 +41,25 @@ type identity struct {
 	MsgTimeout int64 `json:"msg_timeout"` // in ms; 0 if the server does not say
 }
 
-// dial connects to a node and agrees with it on encryption, compression and everything else in config.
-func dial(ctx context.Context, address string, config *nsq.Config) (*conn, error) {
-	d := net.Dialer{LocalAddr: config.LocalAddr, Timeout: config.DialTimeout}
-	socket, err := d.DialContext(ctx, "tcp", address)
+// dial connects to a node and agrees with it on encryption, compression and everything else in config, within timeout. open may be nil.
+func dial(ctx context.Context, open Dialer, address string, config *nsq.Config, timeout time.Duration) (*conn, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errAnswerTimeout)
+	defer cancel()
+	s, err := openSocket(ctx, open, address, config)
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{socket: socket.(*net.TCPConn), in: socket, out: socket}
-	_ = socket.SetDeadline(time.Now().Add(handshakeTimeout))
-	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Unix(1, 0)) })
+	c := &conn{socket: s, in: s, out: s}
+	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
 	err = c.handshake(address, config)
-	if !stop() && err == nil {
-		err = ctx.Err()
+	if !stop() {
+		return nil, fmt.Errorf("handshake with %s: %w", address, context.Cause(ctx))
 	}
 	if err != nil {
-		_ = socket.Close()
+		_ = s.Close()
 		return nil, err
 	}
-	return c, socket.SetDeadline(time.Time{})
+	return c, nil
 }
 
 func (c *conn) handshake(address string, config *nsq.Config) error {

@@ -3,9 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,17 +10,11 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/node/client/watch"
 	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-const (
-	unlistedGrace = 3 * time.Second  // how long the connection to a node stays open after lookups stop listing it
-	stopTimeout   = 30 * time.Second // for handlers to end
-	minReconnect  = 100 * time.Millisecond
-	maxReconnect  = 30 * time.Second
-)
+// stopTimeout is how long Stop waits for handlers.
+const stopTimeout = 30 * time.Second
 
 // Consumer gets the messages of a channel from several nodes and gives them to handlers. It has the methods of nsq.Consumer.
 type Consumer struct {
@@ -42,24 +33,14 @@ type Consumer struct {
 	running         sync.WaitGroup
 
 	mu            sync.Mutex
+	dialer        Dialer
 	links         map[string]*link // by address
+	unreached     []string         // addresses for which ConnectToNSQD has failed
 	subscriptions []*subscription
 	closedStats   nsq.ConsumerStats // of connections that have ended
 	started       bool
-	filter        nsq.DiscoveryFilter
-	mesh          Mesh
-	unfollow      context.CancelFunc
+	discovery
 	readiness
-}
-
-// link is a node to be connected to.
-type link struct {
-	address    string
-	discovered bool          // by a lookup
-	tried      chan struct{} // closed after the first attempt
-	endTimer   *time.Timer   // ends the link; set while the node is not listed
-	ctx        context.Context
-	end        context.CancelFunc
 }
 
 // NewConsumer returns a consumer that does nothing yet: add handlers, then connect.
@@ -76,7 +57,7 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 	c := &Consumer{topic: topic, channel: channel, config: *config, links: map[string]*link{}, StopChan: make(chan int)}
 	c.maxInFlight, c.window = config.MaxInFlight, firstWindow
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.logs.start()
+	c.logs.start(" topic=" + topic + " channel=" + channel)
 	return c, nil
 }
 
@@ -92,6 +73,13 @@ func (c *Consumer) AddConcurrentHandlers(h nsq.Handler, n int) {
 	}
 	c.handlers.add(h, n)
 	c.window = max(firstWindow, c.handlers.count())
+}
+
+// SetDialer sets the function that opens connections to nodes, for example through a proxy. It replaces Config.LocalAddr.
+func (c *Consumer) SetDialer(d Dialer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dialer = d
 }
 
 // begin checks that the consumer may connect. c.mu is held.
@@ -118,6 +106,9 @@ func (c *Consumer) ConnectToNSQD(address string) error {
 		return nsq.ErrAlreadyConnected
 	}
 	l := c.addLink(address)
+	c.unreached = without(c.unreached, address)
+	c.running.Add(1) // with the lock, so that Stop waits for it
+	defer c.running.Done()
 	c.mu.Unlock()
 	s, err := c.subscribe(l)
 	close(l.tried)
@@ -125,6 +116,7 @@ func (c *Consumer) ConnectToNSQD(address string) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.removeLink(l)
+		c.unreached = append(c.unreached, address)
 		return err
 	}
 	c.running.Go(func() { c.stayConnected(l, s) })
@@ -145,108 +137,16 @@ func (c *Consumer) ConnectToNSQDs(addresses []string) error {
 func (c *Consumer) DisconnectFromNSQD(address string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.links[address]
-	if l == nil {
+	if l := c.links[address]; l != nil {
+		c.removeLink(l)
+		return nil
+	}
+	i := slices.Index(c.unreached, address)
+	if i < 0 {
 		return nsq.ErrNotConnected
 	}
-	c.removeLink(l)
+	c.unreached = slices.Delete(c.unreached, i, i+1) // go-nsq counts it as added, too
 	return nil
-}
-
-// addLink creates the link to an address. c.mu is held.
-func (c *Consumer) addLink(address string) *link {
-	l := &link{address: address, tried: make(chan struct{})}
-	l.ctx, l.end = context.WithCancel(c.ctx)
-	c.links[address] = l
-	return l
-}
-
-// removeLink ends a link and its connection. c.mu is held.
-func (c *Consumer) removeLink(l *link) {
-	l.end()
-	if c.links[l.address] == l {
-		delete(c.links, l.address)
-	}
-}
-
-// stayConnected reads from the link's connection and reconnects with backoff, until the link ends.
-func (c *Consumer) stayConnected(l *link, s *subscription) {
-	first := max(min(minReconnect, c.config.LookupdPollInterval), time.Millisecond)
-	pause := first
-	for failed := s == nil; ; {
-		if s != nil {
-			begin := time.Now()
-			err := s.read()
-			c.remove(s)
-			if time.Since(begin) > pause {
-				pause = first
-			}
-			if l.ctx.Err() == nil {
-				c.log().Warn("connection lost", "node", l.address, "err", err)
-			}
-		}
-		if !sleep.For(l.ctx, pause) {
-			return
-		}
-		pause = min(2*pause, max(first, min(maxReconnect, c.config.LookupdPollInterval)))
-		var err error
-		if s, err = c.subscribe(l); err != nil && !failed && l.ctx.Err() == nil {
-			c.log().Error("failed to connect", "node", l.address, "err", err)
-		}
-		failed = err != nil
-	}
-}
-
-// subscribe connects to a link's node and sends SUB.
-func (c *Consumer) subscribe(l *link) (*subscription, error) {
-	conn, err := dial(l.ctx, l.address, &c.config)
-	if err != nil {
-		return nil, err
-	}
-	s := &subscription{
-		consumer: c, address: l.address, conn: conn, in: frameReader{in: conn.in},
-		msgTimeout: time.Duration(conn.server.MsgTimeout) * time.Millisecond,
-	}
-	if _, err := fmt.Fprintf(conn.out, "SUB %s %s\n", c.topic, c.channel); err != nil {
-		_ = conn.socket.Close()
-		return nil, err
-	}
-	c.update(func() {
-		if old := c.shortestTimeout.Load(); s.msgTimeout > 0 && (old == 0 || int64(s.msgTimeout) < old) {
-			c.shortestTimeout.Store(int64(s.msgTimeout))
-		}
-		c.since = time.Now()
-		c.subscriptions = append(c.subscriptions, s)
-		if c.backoffLevel > 0 && !c.pausing && c.probe == nil {
-			c.probe = s
-		}
-	})
-	s.unwatch = context.AfterFunc(l.ctx, s.leave)
-	c.log().Info("connected", "node", l.address)
-	return s, nil
-}
-
-// remove forgets a connection that has ended, and keeps its counters.
-func (c *Consumer) remove(s *subscription) {
-	s.unwatch()
-	c.update(func() {
-		c.subscriptions = slices.DeleteFunc(c.subscriptions, func(o *subscription) bool { return o == s })
-		if c.probe == s {
-			c.probe = nil
-			if len(c.subscriptions) > 0 {
-				c.probe = c.subscriptions[0]
-			}
-		}
-		s.addTo(&c.closedStats)
-	})
-}
-
-func (s *subscription) addTo(sum *nsq.ConsumerStats) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sum.MessagesReceived += uint64(s.got)
-	sum.MessagesFinished += uint64(s.finished)
-	sum.MessagesRequeued += uint64(s.requeued)
 }
 
 // Stats returns the message counters and the number of connections.
@@ -269,11 +169,12 @@ func (c *Consumer) IsStarved() bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.subscriptions, func(s *subscription) bool {
-		most := min(c.maxInFlight/len(c.subscriptions), int(s.conn.server.MaxRdyCount))
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return s.inFlight > 0 && s.inFlight >= most*85/100 && !s.leaving
+	return slices.ContainsFunc(c.active, func(s *subscription) bool {
+		most := min(c.windowLimit(), int(s.conn.server.MaxRdyCount))
+		if c.backoffLevel > 0 {
+			most = 1
+		}
+		return s.atLimit(most * 85 / 100)
 	})
 }
 
@@ -308,183 +209,4 @@ func (c *Consumer) Stop() {
 			}
 		}
 	}()
-}
-
-// SetBehaviorDelegate takes an nsq.DiscoveryFilter, which may change the addresses that lookups return.
-func (c *Consumer) SetBehaviorDelegate(d any) {
-	f, ok := d.(nsq.DiscoveryFilter)
-	if !ok {
-		panic("behavior delegate does not have any recognized methods")
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.filter = f
-}
-
-// SetLookupdHttpClient sets the HTTP client for lookups. Its Timeout is ignored, because a watch is a long-running request.
-func (c *Consumer) SetLookupdHttpClient(h *http.Client) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	own := *h
-	own.Timeout = 0
-	c.mesh.HTTP = &own
-}
-
-// ConnectToNSQLookupd connects to all nodes that have the topic, now or later. The address is that of a node's lookup, or of a stock
-// nsqlookupd.
-func (c *Consumer) ConnectToNSQLookupd(address string) error {
-	return c.ConnectToNSQLookupds([]string{address})
-}
-
-// ConnectToNSQLookupds is ConnectToNSQLookupd for several addresses. It returns when a lookup has answered and its nodes have been tried,
-// or no lookup can be reached.
-func (c *Consumer) ConnectToNSQLookupds(addresses []string) error {
-	c.mu.Lock()
-	m := c.mesh
-	for _, a := range addresses {
-		if !slices.Contains(m.Lookups, a) {
-			m.Lookups = append(slices.Clip(m.Lookups), a)
-		}
-	}
-	if len(m.Lookups) == len(c.mesh.Lookups) && len(addresses) > 0 {
-		defer c.mu.Unlock()
-		return c.begin()
-	}
-	w, err := c.follow(m)
-	c.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	select {
-	case <-w.Tried:
-	case <-c.ctx.Done():
-	}
-	c.mu.Lock()
-	links := slices.Collect(maps.Values(c.links))
-	c.mu.Unlock()
-	for _, l := range links {
-		select {
-		case <-l.tried:
-		case <-l.ctx.Done():
-		}
-	}
-	return nil
-}
-
-// DisconnectFromNSQLookupd stops querying a lookup. The last one cannot be removed.
-func (c *Consumer) DisconnectFromNSQLookupd(address string) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	m := c.mesh
-	switch {
-	case !slices.Contains(m.Lookups, address):
-		return nsq.ErrNotConnected
-	case len(m.Lookups) == 1:
-		return fmt.Errorf("cannot disconnect from only remaining nsqlookupd HTTP address %s", address)
-	}
-	m.Lookups = slices.DeleteFunc(slices.Clone(m.Lookups), func(a string) bool { return a == address })
-	_, err := c.follow(m)
-	return err
-}
-
-// Follow connects to all nodes of a mesh that have the topic, now or later. It does not wait for them.
-func (c *Consumer) Follow(m Mesh) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.unfollow != nil {
-		return ErrFollowing
-	}
-	_, err := c.follow(m)
-	return err
-}
-
-// follow starts a watcher for m and stops the previous one. c.mu is held.
-func (c *Consumer) follow(m Mesh) (*watch.Watcher, error) {
-	if err := c.begin(); err != nil {
-		return nil, err
-	}
-	own := m
-	if own.Log == nil {
-		own.Log = c.log()
-	}
-	w, err := watch.New(own, c.topic, c.onReport)
-	if err != nil {
-		return nil, err
-	}
-	w.Poll = c.config.LookupdPollInterval
-	if c.config.LookupdAuthorization {
-		w.Secret = c.config.AuthSecret
-	}
-	if c.unfollow != nil {
-		c.unfollow()
-	}
-	c.mesh = m
-	ctx, cancel := context.WithCancel(c.ctx)
-	c.unfollow = cancel
-	context.AfterFunc(ctx, w.Start())
-	return w, nil
-}
-
-// onReport adds links to the nodes listed for the topic, and schedules the end of links to nodes that are not.
-func (c *Consumer) onReport(r *watch.Report) {
-	t := r.Find(c.topic)
-	if t == nil {
-		return
-	}
-	var listed []string
-	for i := range t.Producers {
-		listed = append(listed, t.Producers[i].Address())
-	}
-	c.mu.Lock()
-	filter := c.filter
-	c.mu.Unlock()
-	if filter != nil {
-		listed = filter.Filter(listed)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ctx.Err() != nil {
-		return
-	}
-	for _, address := range listed {
-		if c.links[address] == nil {
-			l := c.addLink(address)
-			l.discovered = true
-			c.running.Go(func() {
-				s, err := c.subscribe(l)
-				close(l.tried)
-				if err != nil && l.ctx.Err() == nil {
-					c.log().Error("failed to connect", "node", l.address, "err", err)
-				}
-				c.running.Go(func() { c.stayConnected(l, s) }) // a new goroutine, so that the stack is small again
-			})
-		}
-	}
-	for _, l := range c.links {
-		switch {
-		case !l.discovered:
-		case slices.Contains(listed, l.address):
-			if l.endTimer != nil {
-				l.endTimer.Stop()
-				l.endTimer = nil
-			}
-		case t.Deleted:
-			c.removeLink(l)
-		case r.Stock && c.connectedTo(l.address): // a lookup may be wrong
-		case l.endTimer == nil:
-			l.endTimer = time.AfterFunc(unlistedGrace, func() {
-				c.mu.Lock()
-				defer c.mu.Unlock()
-				if l.endTimer != nil && !(r.Stock && c.connectedTo(l.address)) { // it may have connected since the report
-					c.removeLink(l)
-				}
-				l.endTimer = nil
-			})
-		}
-	}
-}
-
-// connectedTo reports whether there is a connection to address. c.mu is held.
-func (c *Consumer) connectedTo(address string) bool {
-	return slices.ContainsFunc(c.subscriptions, func(s *subscription) bool { return s.address == address })
 }

@@ -3,11 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
-	"net/http/httptest"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,8 +11,6 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
-
-	"github.com/nsqmesh/nsqmesh/node/client/watch"
 )
 
 func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)) *Consumer {
@@ -129,39 +123,6 @@ type failureCounter struct {
 
 func (f failureCounter) LogFailedMessage(*nsq.Message) { f.n.Add(1) }
 
-// A consumer that stops handles and answers the messages it has received, so nothing is delivered twice.
-func TestStopWithoutRedeliveries(t *testing.T) {
-	n := startNode(t)
-	p := newProducer(t, n.address)
-	const all = 3000
-	bodies := make([][]byte, all)
-	for i := range bodies {
-		bodies[i] = fmt.Appendf(nil, "%04d", i)
-	}
-	if err := p.MultiPublish("t", bodies); err != nil {
-		t.Fatal(err)
-	}
-	var seen [all]atomic.Int32
-	var count atomic.Int32
-	for count.Load() < all {
-		c := newConsumer(t, nsq.HandlerFunc(func(m *nsq.Message) error {
-			i, _ := strconv.Atoi(string(m.Body))
-			if seen[i].Add(1) > 1 || m.Attempts > 1 {
-				t.Errorf("message %d was redelivered", i)
-			}
-			count.Add(1)
-			return nil
-		}), 4)
-		if err := c.ConnectToNSQD(n.address); err != nil {
-			t.Fatal(err)
-		}
-		before := count.Load()
-		waitFor(t, "some messages", func() bool { return count.Load() >= min(all, before+200) })
-		c.Stop()
-		<-c.StopChan
-	}
-}
-
 func TestMessagesAreTouchedWhileAHandlerHasThem(t *testing.T) {
 	touched := make(chan struct{})
 	s := startScriptAs(t, `{"max_rdy_count":2500,"msg_timeout":300}`, func(x *scriptConn) {
@@ -260,41 +221,6 @@ func TestReadyGrowsForBatchingHandlers(t *testing.T) {
 	}
 }
 
-func TestReadyIsShared(t *testing.T) {
-	var all []*script
-	c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error { return nil }), 1,
-		func(c *nsq.Config) { c.MaxInFlight, c.LowRdyIdleTimeout = 10, time.Second })
-	share := func(want ...string) {
-		t.Helper()
-		waitFor(t, fmt.Sprint(want), func() bool {
-			var got []string
-			for _, s := range all {
-				got = append(got, s.ready())
-			}
-			return slices.Equal(got, want)
-		})
-	}
-	idle := func(x *scriptConn) { x.expect("CLS") }
-	for _, want := range [][]string{{"10"}, {"5", "5"}, {"3", "3", "3"}} {
-		s := startScript(t, idle)
-		all = append(all, s)
-		if err := c.ConnectToNSQD(s.address()); err != nil {
-			t.Fatal(err)
-		}
-		share(want...)
-	}
-	c.ChangeMaxInFlight(0)
-	share("0", "0", "0")
-	c.ChangeMaxInFlight(1) // each gets its turn
-	share("1", "0", "0")
-	share("0", "1", "0")
-	share("0", "0", "1")
-	if err := c.DisconnectFromNSQD(all[2].address()); err != nil {
-		t.Fatal(err)
-	}
-	waitFor(t, "two connections", func() bool { return c.Stats().Connections == 2 })
-}
-
 func TestHeartbeatsAreAnsweredWhileHandlersAreBusy(t *testing.T) {
 	answered := make(chan bool, 1)
 	s := startScript(t, func(x *scriptConn) {
@@ -314,84 +240,4 @@ func TestHeartbeatsAreAnsweredWhileHandlersAreBusy(t *testing.T) {
 		t.Error("the heartbeat got no NOP")
 	}
 	close(hold)
-}
-
-func TestAConsumerFollowsItsNodes(t *testing.T) {
-	subscribed := func(s *script) func() bool {
-		return func() bool { return slices.Contains(s.got(), "SUB t c") }
-	}
-	left := make(chan struct{})
-	first := startScript(t, func(x *scriptConn) { x.expect("RDY") }, func(x *scriptConn) { // is lost once
-		if x.expect("CLS") {
-			x.send(nsq.FrameTypeResponse, "CLOSE_WAIT")
-		}
-		if x.line() == "" {
-			close(left)
-		}
-	})
-	second := startScript(t, deliverForever)
-	news := make(chan string)
-	lookup := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		token, nodes := req.URL.Query().Get("since"), ""
-		if wait, _ := time.ParseDuration(req.URL.Query().Get("wait")); wait > 0 || token == "" {
-			select {
-			case nodes = <-news:
-				token += "x"
-			case <-req.Context().Done():
-				return
-			}
-		}
-		fmt.Fprintf(w, `{"token":%q,"topics":[{"topic":"t","producers":[%s]}]}`, token, nodes)
-	}))
-	defer lookup.Close()
-	defer lookup.CloseClientConnections()
-	listed := func(s *script) string {
-		return fmt.Sprintf(`{"broadcast_address":"127.0.0.1","tcp_port":%d}`, s.Addr().(*net.TCPAddr).Port)
-	}
-	c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error { return nil }), 1)
-	if err := c.Follow(Mesh{Lookups: []string{lookup.URL}}); err != nil {
-		t.Fatal(err)
-	}
-	news <- listed(first)
-	waitFor(t, "a subscription", subscribed(first))
-	news <- listed(first) + "," + listed(second)
-	waitFor(t, "a subscription to the new node", subscribed(second))
-	news <- listed(second)
-	select {
-	case <-left:
-	case <-time.After(time.Minute):
-		t.Error("the consumer stays with a node that is gone")
-	}
-	waitFor(t, "one connection", func() bool { return c.Stats().Connections == 1 })
-}
-
-// Each of several stock nsqlookupds may know some nodes only, and may answer before the connection to another's node is made.
-func TestNodeUnknownToOneStockLookupdStaysConnected(t *testing.T) {
-	reported := make(chan struct{})
-	s := startScript(t, func(x *scriptConn) {
-		<-reported
-		x.expect("SUB")
-		x.ok()
-		x.expect("CLS")
-	})
-	node := watch.Node{BroadcastAddress: "127.0.0.1", TCPPort: s.Addr().(*net.TCPAddr).Port}
-	c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error { return nil }), 1)
-	c.onReport(&watch.Report{Stock: true, Topics: []watch.Topic{{Topic: "t", Producers: []watch.Node{node}}}})
-	c.onReport(&watch.Report{Stock: true, Topics: []watch.Topic{{Topic: "t"}}})
-	c.mu.Lock()
-	l := c.links[s.address()]
-	grace := l.endTimer
-	grace.Stop()
-	c.mu.Unlock()
-	close(reported)
-	waitFor(t, "the connection", func() bool { return c.Stats().Connections == 1 })
-	grace.Reset(0)
-	waitFor(t, "the end of the grace", func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return l.endTimer == nil
-	})
-	if l.ctx.Err() != nil {
-		t.Error("the link was ended, want it to stay")
-	}
 }

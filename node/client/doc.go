@@ -1,22 +1,36 @@
-// Package client publishes to nsqmesh and to stock nsqd, and consumes from them, as fast as they are. It takes the place of go-nsq, whose
-// Message, Handler and Config it uses: a program changes an import and its constructors, and keeps its handlers.
+// Package client publishes to nsqmesh and to stock nsqd, and consumes from them. It takes the place of go-nsq, whose Message, Handler
+// and Config it uses, and is several times as fast.
 //
-// It is below node because it speaks the protocol of node/nsqd, and because httpapi/follow depends on it.
+//	consumer, err := client.NewConsumer("orders", "billing", nsq.NewConfig())
+//	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
+//		return bill(m.Body) // nil finishes the message, an error requeues it
+//	}))
+//	err = consumer.ConnectToNSQLookupd("10.0.0.1:4161") // any node of the mesh
 //
-// # Producer
+//	producer, err := client.NewProducer("10.0.0.1:4150,10.0.0.2:4150", nsq.NewConfig())
+//	err = producer.Publish("orders", []byte("two coffees"))
 //
-// One goroutine for each connection writes the publishes that were queued during the last write (pipe.write), so batches grow with
-// the load and a lone message leaves at once. Messages of one topic become one MPUB (commands.join). Answers come in order and need
-// no ids. A publish that fails goes to the next node (producer.fail); if the first one may have it, Repeated counts it, and the error, if
-// there is one in the end, is ErrUnconfirmed.
+// A [Producer] moves to the next node when one fails. Publishes are at least once: see [ErrUnconfirmed] and [Producer.Repeated]. It
+// batches by itself, so publish from many goroutines or with [Producer.PublishAsync].
 //
-// # Consumer
+// A [Consumer] connects to a node as soon as it has the topic, and serves every node that has messages. Set Config.MaxInFlight to at
+// least twice the number of handlers. No more messages than that wait for handlers, and they do not time out while they wait.
 //
-// One goroutine for each connection reads many messages at once (subscription.read) and never waits for handlers, so heartbeats are
-// always answered. Handlers take messages one by one from a batch (Consumer.work), and a handler writes the buffered answers once
-// there are enough (subscription.flush). RDY follows the handlers' throughput (readiness).
+// Both may be used from several goroutines. docs/go-client.md lists the differences from go-nsq. For tests, package
+// cmd/server/servertest starts a node or a mesh in one line.
 //
-// An idle connection costs one goroutine and no timer but the deadline for heartbeats.
-//
-// Locks: Consumer.mu before subscription.mu; producer.mu, node.mu and pipe.mu in this order. None is held during I/O.
+// The exported API of this package is stable: programs that use it keep working with later releases.
 package client
+
+// How it works
+//
+// Producer: one goroutine for each connection writes the publishes that were queued during the last write (pipe.write), so batches grow
+// with the load and a lone message leaves at once. Messages of one topic become one MPUB (commands.join). Answers come in order and need
+// no ids. A publish that fails goes to the next node (producer.fail). All who need a node share one dial (node.open).
+//
+// Consumer: one goroutine for each connection reads many messages at once (subscription.read) and never waits for handlers, so
+// heartbeats are always answered. Handlers take messages one by one from a batch (Consumer.work), and a handler writes the buffered
+// answers once there are enough (subscription.flush). RDY follows the handlers' throughput (readiness). An idle connection costs one
+// goroutine and no timer but the deadline for heartbeats.
+//
+// Locks: Consumer.mu before handlers.mu and subscription.mu; producer.mu, node.mu and pipe.mu in this order. None is held during I/O.

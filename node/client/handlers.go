@@ -49,7 +49,7 @@ type handlers struct {
 	mu          sync.Mutex
 	all, free   []*worker
 	first, last *batch
-	touching    bool // the timer that touches slow messages is running
+	touching    bool // the timer of watchSlowHandlers is running
 }
 
 type worker struct {
@@ -80,6 +80,21 @@ func (h *handlers) waiting() bool {
 	defer h.mu.Unlock()
 	h.dropTaken()
 	return h.first != nil
+}
+
+// countWaiting returns how many messages of each connection no handler has taken.
+func (h *handlers) countWaiting() (counts map[*subscription]int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for b := h.first; b != nil; b = b.next {
+		if n := b.count - int(b.taken.Load()); n > 0 {
+			if counts == nil {
+				counts = map[*subscription]int{}
+			}
+			counts[b.from] += n
+		}
+	}
+	return counts
 }
 
 // dropTaken removes leading batches whose messages are all taken. The lock is held.
@@ -122,7 +137,7 @@ func (c *Consumer) wakeHandler() {
 	h.idle.Store(int32(n - 1))
 	if !h.touching {
 		h.touching = true
-		time.AfterFunc(c.touchEvery(), c.touchSlowMessages)
+		time.AfterFunc(c.touchEvery(), c.watchSlowHandlers)
 	}
 	c.running.Go(func() { c.work(w) })
 }
@@ -142,11 +157,9 @@ func (h *handlers) next(w *worker) *batch {
 
 // work handles messages until none waits.
 func (c *Consumer) work(w *worker) {
-	var last *subscription
 	for b := c.handlers.next(w); b != nil; {
 		i := int(b.taken.Add(1)) - 1
 		if i >= b.count {
-			last = b.from
 			b = c.handlers.next(w)
 			continue
 		}
@@ -162,15 +175,20 @@ func (c *Consumer) work(w *worker) {
 				c.adjustWindow(i+1, b.estimateWait(i+1, waited))
 			}
 		}
-		if s := b.from; s.ended.Load() || s.msgTimeout > 0 && waited > s.msgTimeout {
-			s.forget() // the node delivers it again, or has done so
-			continue
+		if m := b.at(i); b.from.ended.Load() && c.canSpareAttempt(m) {
+			b.from.forget() // the node delivers it again
+		} else {
+			c.handle(w, m)
 		}
-		c.handle(w, b.at(i))
 	}
-	if last != nil {
-		c.growIfStarved(last)
-	}
+	c.growIfStarved()
+}
+
+// canSpareAttempt reports whether m may go back to its node without a handler having seen it. That uses up an attempt, so with a
+// limit on attempts it is allowed only for the first of several: a message cannot reach the limit while it waits for a handler.
+func (c *Consumer) canSpareAttempt(m *nsq.Message) bool {
+	most := c.config.MaxAttempts
+	return most == 0 || most > 1 && m.Attempts == 1
 }
 
 func (c *Consumer) handle(w *worker, m *nsq.Message) {
@@ -193,38 +211,5 @@ func (c *Consumer) handle(w *worker, m *nsq.Message) {
 		m.Requeue(-1)
 	default:
 		m.Finish()
-	}
-}
-
-// touchEvery returns a third of the shortest message timeout. Two periods and the wait for a handler must fit in the timeout.
-func (c *Consumer) touchEvery() time.Duration {
-	shortest := time.Duration(c.shortestTimeout.Load())
-	if shortest == 0 {
-		shortest = time.Minute
-	}
-	return shortest / 3
-}
-
-// touchSlowMessages runs while there are handlers with work. It keeps their messages from timing out.
-func (c *Consumer) touchSlowMessages() {
-	h := &c.handlers
-	var slow []*nsq.Message
-	h.mu.Lock()
-	for _, w := range h.all {
-		m := w.message.Load()
-		if m != nil && m == w.seen {
-			slow = append(slow, m)
-		}
-		w.seen = m
-	}
-	h.touching = len(h.free) < len(h.all)
-	if h.touching {
-		time.AfterFunc(c.touchEvery(), c.touchSlowMessages)
-	}
-	h.mu.Unlock()
-	if !c.NoTouch {
-		for _, m := range slow {
-			m.Touch()
-		}
 	}
 }

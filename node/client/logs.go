@@ -16,14 +16,18 @@ type Logger interface {
 }
 
 // logs implements go-nsq's methods for setting the logger and the level. The default is standard error at level Info.
-type logs struct{ to atomic.Pointer[logTarget] }
+type logs struct {
+	to      atomic.Pointer[logTarget]
+	subject string // key=value pairs that every line has
+}
 
 type logTarget struct {
 	loggers [nsq.LogLevelMax + 1]Logger
 	level   nsq.LogLevel
 }
 
-func (l *logs) start() {
+func (l *logs) start(subject string) {
+	l.subject = subject
 	l.SetLogger(log.New(os.Stderr, "", log.Flags()), nsq.LogLevelInfo)
 }
 
@@ -50,10 +54,10 @@ func (l *logs) SetLoggerLevel(level nsq.LogLevel) {
 	l.to.Store(&t)
 }
 
-func (l *logs) log() *slog.Logger { return slog.New(lineHandler{l.to.Load()}) }
+func (l *logs) log() *slog.Logger { return slog.New(lineHandler{l}) }
 
 // lineHandler is a slog.Handler that writes lines as go-nsq does. It ignores WithGroup and WithAttrs, which this package never calls.
-type lineHandler struct{ *logTarget }
+type lineHandler struct{ *logs }
 
 // levelOf converts a slog level to go-nsq's. Both have the same four levels, and those of slog are four apart.
 func levelOf(l slog.Level) nsq.LogLevel {
@@ -61,18 +65,29 @@ func levelOf(l slog.Level) nsq.LogLevel {
 }
 
 func (h lineHandler) Enabled(_ context.Context, l slog.Level) bool {
-	level := levelOf(l)
-	return level >= h.level && h.loggers[level] != nil
+	return h.loggerFor(levelOf(l)) != nil
+}
+
+// loggerFor returns nil if the level is not logged.
+func (h lineHandler) loggerFor(level nsq.LogLevel) Logger {
+	if t := h.to.Load(); level >= t.level {
+		return t.loggers[level]
+	}
+	return nil
 }
 
 func (h lineHandler) Handle(_ context.Context, r slog.Record) error {
 	level := levelOf(r.Level)
-	line := level.String() + "  " + r.Message
+	to := h.loggerFor(level)
+	if to == nil {
+		return nil
+	}
+	line := level.String() + "  " + r.Message + h.subject
 	r.Attrs(func(a slog.Attr) bool {
 		line += " " + a.String()
 		return true
 	})
-	return h.loggers[level].Output(2, line)
+	return to.Output(2, line)
 }
 
 func (h lineHandler) WithAttrs([]slog.Attr) slog.Handler { return h }

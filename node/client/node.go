@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,55 +21,94 @@ type node struct {
 	producer *producer
 	address  string
 	distance int
-	dialing  chan struct{} // holds a value during a dial
-	down     atomic.Bool   // it has failed, and its backoff is running
-	backoff  atomic.Int64  // the last backoff; 0 if it has not failed since it last accepted messages
+	down     atomic.Bool  // it has failed, and its backoff is running
+	backoff  atomic.Int64 // the last backoff; 0 if it has not failed since it last accepted messages
 
-	mu     sync.Mutex
-	pipe   *pipe // nil: not needed yet, or ended
-	closed bool
+	mu      sync.Mutex
+	pipe    *pipe    // nil: not needed yet, or ended
+	dialing *attempt // nil unless a dial is under way
+	hungAt  int64    // the producer's count of timeouts after this node's last one
+	hungErr error
+	closed  bool
 }
 
-// open returns the connection, and makes it if there is none.
-func (n *node) open(ctx context.Context) (*pipe, error) {
+// attempt is a dial, whose result all who need the node meanwhile share.
+type attempt struct {
+	done chan struct{}
+	pipe *pipe
+	err  error
+}
+
+// open returns the connection, and makes it if there is none. It fails at once if the node has timed out since the count began.
+func (n *node) open(ctx context.Context, began int64) (*pipe, error) {
+	x, a, err := n.find(began)
+	if a == nil {
+		return x, err
+	}
 	select {
-	case n.dialing <- struct{}{}:
+	case <-a.done:
+		return a.pipe, a.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	defer func() { <-n.dialing }()
-	n.mu.Lock()
-	x, closed := n.pipe, n.closed
-	n.mu.Unlock()
-	switch {
-	case closed:
-		return nil, nsq.ErrNotConnected
-	case x != nil && x.isOpen():
-		return x, nil
-	}
+}
+
+// find returns the open connection, or a dial to wait for, or an error.
+func (n *node) find(began int64) (*pipe, *attempt, error) {
 	p := n.producer
-	c, err := dial(ctx, n.address, &p.config)
-	if err != nil {
-		if ctx.Err() == nil {
-			n.markFailed(err)
-		}
-		return nil, err
-	}
-	p.mu.Lock()
-	wait := p.timeout
-	p.mu.Unlock()
-	x = newPipe(n, c, p.config.ReadTimeout, wait)
+	p.mu.Lock() // so that Stop waits for a dial, or prevents it
+	defer p.mu.Unlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.closed || p.isStopped() {
-		_ = c.socket.Close()
-		return nil, nsq.ErrStopped
+	switch {
+	case n.closed || p.isStopped():
+		return nil, nil, nsq.ErrNotConnected
+	case n.pipe != nil && n.pipe.isOpen():
+		return n.pipe, nil, nil
+	case n.hungAt > began:
+		return nil, nil, n.hungErr
+	case n.dialing == nil:
+		a, dialer, timeout := &attempt{done: make(chan struct{})}, p.dialer, p.timeout
+		n.dialing = a
+		p.running.Go(func() { n.connect(a, dialer, timeout) })
 	}
-	n.pipe = x
-	p.running.Go(x.write)
-	p.running.Go(x.read)
-	p.log().Info("connected", "node", n.address)
-	return x, nil
+	return nil, n.dialing, nil
+}
+
+// connect dials. It does not end with the context of the publish that caused it, because others may wait for it, too.
+func (n *node) connect(a *attempt, dialer Dialer, timeout time.Duration) {
+	defer close(a.done)
+	p := n.producer
+	c, err := dial(p.life, dialer, n.address, &p.config, timeout)
+	if err != nil && !p.isStopped() {
+		n.noteTimeout(err)
+		n.markFailed(err)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.dialing = nil
+	switch {
+	case err != nil:
+		a.err = err
+	case n.closed:
+		_ = c.socket.Close()
+		a.err = nsq.ErrNotConnected
+	default:
+		a.pipe = newPipe(n, c, p.config.ReadTimeout, timeout)
+		n.pipe = a.pipe
+		p.running.Go(a.pipe.write)
+		p.running.Go(a.pipe.read)
+		p.log().Info("connected", "node", n.address)
+	}
+}
+
+// noteTimeout keeps the publishes under way from waiting for this node again, if err says that it did not answer.
+func (n *node) noteTimeout(err error) {
+	if slow, ok := errors.AsType[net.Error](err); errors.Is(err, errAnswerTimeout) || ok && slow.Timeout() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.hungAt, n.hungErr = n.producer.timeouts.Add(1), err
+	}
 }
 
 // markFailed makes publishes prefer other nodes for a while.
@@ -98,7 +138,7 @@ func (n *node) recover() {
 	nodes, roundRobin := p.order()
 	used := p.current.Load()
 	if len(nodes) > 1 && (roundRobin || used != nil && used.node.distance > n.distance) {
-		if _, err := n.open(context.Background()); err != nil {
+		if _, err := n.open(p.life, p.timeouts.Load()); err != nil {
 			n.startBackoff()
 			return
 		}

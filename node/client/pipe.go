@@ -31,26 +31,52 @@ type pipe struct {
 	idleTimeout   time.Duration // read timeout while no publish is unanswered
 	answerTimeout time.Duration // read timeout while a publish is unanswered
 
-	mu       sync.Mutex
-	out      commands // not written yet
-	spare    []byte   // second buffer, swapped with out's
-	waiting  fifo[*publish]
-	sizes    fifo[int]     // number of publishes in each unanswered command that is written or being written
-	wake     chan struct{} // signals that the writer has work, or that the pipe has ended
-	sleeping bool          // the writer waits on wake
-	room     chan struct{} // closed when there is room again; nil if nobody waits
-	closing  bool          // accept no more publishes, and end after the last answer
-	broken   error         // the write error; an answer may still explain it
-	err      error         // why it has ended
+	mu        sync.Mutex
+	out       commands // not written yet
+	spare     []byte   // second buffer, swapped with out's
+	waiting   fifo[*publish]
+	sizes     fifo[int]     // number of publishes in each unanswered command that is written or being written
+	wake      chan struct{} // signals that the writer has work, or that the pipe has ended
+	sleeping  bool          // the writer waits on wake
+	room      chan struct{} // closed when there is room again; nil if nobody waits
+	heartbeat *time.Timer
+	closing   bool  // accept no more publishes, and end after the last answer
+	broken    error // the write error; an answer may still explain it
+	err       error // why it has ended
 }
 
 func newPipe(n *node, c *conn, idle, wait time.Duration) *pipe {
 	x := &pipe{node: n, conn: c, in: frameReader{in: c.in}, idleTimeout: idle, answerTimeout: wait, wake: make(chan struct{}, 1)}
 	x.setReadTimeout(idle)
+	x.sendHeartbeats(n.producer.config.HeartbeatInterval)
 	return x
 }
 
-func (x *pipe) setReadTimeout(d time.Duration) { _ = x.conn.socket.SetReadDeadline(time.Now().Add(d)) }
+func (x *pipe) setReadTimeout(d time.Duration) { x.conn.socket.setReadTimeout(d) }
+
+// restartTimeout gives the node its full time again. x.mu is held.
+func (x *pipe) restartTimeout() {
+	switch {
+	case x.broken != nil:
+		x.setReadTimeout(errorWait)
+	case x.sizes.len() > 0:
+		x.setReadTimeout(x.answerTimeout)
+	default:
+		x.setReadTimeout(x.idleTimeout)
+	}
+}
+
+// sendHeartbeats keeps the connection alive. It does not rely on the reader, which may be waiting for the program to take an answer.
+func (x *pipe) sendHeartbeats(every time.Duration) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.err == nil && every > 0 {
+		x.heartbeat = time.AfterFunc(every, func() {
+			x.ping()
+			x.sendHeartbeats(every)
+		})
+	}
+}
 
 // add queues a publish, which the pipe will complete. After an error it is not queued.
 func (x *pipe) add(m *publish) error {
@@ -162,15 +188,7 @@ func (x *pipe) read() {
 		kind, data, err := x.in.next()
 		switch {
 		case err != nil:
-			x.mu.Lock()
-			switch {
-			case x.broken != nil:
-				err = x.broken
-			case errors.Is(err, os.ErrDeadlineExceeded) && x.sizes.len() > 0:
-				err = fmt.Errorf("%w (%v)", errAnswerTimeout, x.answerTimeout)
-			}
-			x.end(err)
-			x.mu.Unlock()
+			x.endAfterRead(err)
 			x.node.onPipeEnded(x)
 			return
 		case kind == nsq.FrameTypeError:
@@ -195,6 +213,24 @@ func (x *pipe) read() {
 	}
 }
 
+// endAfterRead ends the pipe after a failed read.
+func (x *pipe) endAfterRead(err error) {
+	x.mu.Lock()
+	switch {
+	case x.broken != nil:
+		err = x.broken
+	case errors.Is(err, os.ErrDeadlineExceeded) && x.sizes.len() > 0:
+		err = fmt.Errorf("%w (%v)", errAnswerTimeout, x.answerTimeout)
+	}
+	x.mu.Unlock()
+	if errors.Is(err, errAnswerTimeout) {
+		x.node.noteTimeout(err) // first, or the callers that wait for room would dial it again
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.end(err)
+}
+
 // confirm confirms the publishes of the next n commands. list is a reusable buffer, empty before and after.
 func (x *pipe) confirm(list *[]*publish, n int) {
 	if n == 0 {
@@ -206,15 +242,13 @@ func (x *pipe) confirm(list *[]*publish, n int) {
 			*list = append(*list, x.waiting.pop())
 		}
 	}
-	if x.sizes.len() > 0 {
-		x.setReadTimeout(x.answerTimeout)
-	} else {
-		x.setReadTimeout(x.idleTimeout)
-	}
-	x.endIfDone()
 	x.mu.Unlock()
 	x.node.resetBackoff()
 	x.node.producer.confirm(*list)
+	x.mu.Lock()
+	x.restartTimeout() // only now: the program may have been slow to take the answers
+	x.endIfDone()
+	x.mu.Unlock()
 	clear(*list)
 	*list = (*list)[:0]
 }
@@ -274,6 +308,7 @@ func (x *pipe) end(err error) {
 		return
 	}
 	x.err = err
+	stopTimer(&x.heartbeat)
 	_ = x.conn.socket.Close()
 	x.wakeWriter()
 	if x.room != nil {

@@ -26,9 +26,6 @@ var ErrNoNodes = errors.New("no node is known")
 // ErrFollowing says that Follow was called before.
 var ErrFollowing = errors.New("already following")
 
-// Mesh holds the lookup addresses of a mesh and the client's location.
-type Mesh = watch.Mesh
-
 // Producer publishes to one of several nodes, and to the next one when that fails. It has the methods of nsq.Producer.
 type Producer struct {
 	*producer
@@ -38,20 +35,24 @@ type Producer struct {
 // producer is the state shared by a Producer and its copies from WithContext.
 type producer struct {
 	logs
-	config  nsq.Config
-	current atomic.Pointer[pipe] // the pipe for new publishes
+	config    nsq.Config
+	publishes sync.Pool            // not global: their channels must not move between the bubbles of testing/synctest
+	current   atomic.Pointer[pipe] // the pipe for new publishes
 
 	repeated atomic.Int64
-	stopped  chan struct{}
+	timeouts atomic.Int64    // counts the times that a node has not answered; it orders them and the starts of publishes
+	life     context.Context // ends with Stop
+	stop     context.CancelFunc
 	known    chan struct{} // closed once there are nodes, or a lookup said that there is none
 	running  sync.WaitGroup
 
 	mu           sync.Mutex
 	timeout      time.Duration
+	dialer       Dialer
 	roundRobin   bool
 	zone, region string
 	fixed        bool // nodes were named, and are never removed
-	unfollow     context.CancelFunc
+	following    bool
 	nodes        []*node
 }
 
@@ -61,11 +62,13 @@ func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	p := &producer{config: *config, timeout: DefaultTimeout, stopped: make(chan struct{}), known: make(chan struct{})}
-	p.logs.start()
+	p := &producer{config: *config, timeout: DefaultTimeout, known: make(chan struct{})}
+	p.life, p.stop = context.WithCancel(context.Background())
+	p.publishes.New = func() any { return &publish{pool: &p.publishes, result: make(chan error, 1)} }
+	p.logs.start("")
 	for address := range strings.SplitSeq(addresses, ",") {
 		if address = strings.TrimSpace(address); address != "" {
-			p.nodes = append(p.nodes, &node{producer: p, address: address, dialing: make(chan struct{}, 1)})
+			p.nodes = append(p.nodes, &node{producer: p, address: address})
 		}
 	}
 	if p.nodes != nil {
@@ -78,29 +81,43 @@ func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 // Follow watches lookups for the nodes that accept publishes. Nodes in the client's own zone are preferred, then
 // those in its region.
 func (p *Producer) Follow(m Mesh) error {
-	if m.Log == nil {
-		m.Log = p.log()
-	}
-	w, err := watch.New(m, "", p.onReport)
+	w, err := newWatcher(m, "", &p.config, p.log(), p.onReport)
 	if err != nil {
 		return err
 	}
-	w.Poll = p.config.LookupdPollInterval
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.isStopped():
 		return nsq.ErrStopped
-	case p.unfollow != nil:
+	case p.following:
 		return ErrFollowing
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	p.unfollow, p.zone, p.region = cancel, m.Zone, m.Region
-	context.AfterFunc(ctx, w.Start())
+	p.following, p.zone, p.region = true, m.Zone, m.Region
+	context.AfterFunc(p.life, w.Start())
 	return nil
 }
 
-// SetTimeout sets how long a node may take to answer a publish before the next one gets it. Call it before the first publish.
+// String returns the addresses of the nodes, separated by commas.
+func (p *Producer) String() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var addresses []string
+	for _, n := range p.nodes {
+		addresses = append(addresses, n.address)
+	}
+	return strings.Join(addresses, ",")
+}
+
+// SetDialer sets the function that opens connections to nodes, for example through a proxy. It replaces Config.LocalAddr.
+func (p *Producer) SetDialer(d Dialer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dialer = d
+}
+
+// SetTimeout sets how long a node may take to accept a connection, or to answer a publish, before the next one is tried. Call it before
+// the first publish.
 func (p *Producer) SetTimeout(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -154,7 +171,7 @@ func (p *Producer) DeferredPublishAsync(topic string, delay time.Duration, body 
 
 // Ping connects to a node if there is no connection, and returns why that fails.
 func (p *Producer) Ping() error {
-	x, err := p.open(p.ctx)
+	x, err := p.open(p.ctx, p.timeouts.Load())
 	if err == nil {
 		x.ping()
 	}
@@ -168,11 +185,8 @@ func (p *Producer) Stop() {
 		p.mu.Unlock()
 		return
 	}
-	close(p.stopped)
-	if p.unfollow != nil {
-		p.unfollow()
-	}
-	nodes := p.nodes
+	p.stop()
+	nodes := slices.Clone(p.nodes)
 	p.mu.Unlock()
 	for _, n := range nodes {
 		n.close()
@@ -180,18 +194,12 @@ func (p *Producer) Stop() {
 	p.running.Wait()
 }
 
-func (p *producer) isStopped() bool {
-	select {
-	case <-p.stopped:
-		return true
-	default:
-		return false
-	}
-}
+func (p *producer) isStopped() bool { return p.life.Err() != nil }
 
 func (p *Producer) new(c command, topic string, delay time.Duration, body []byte, bodies ...[]byte) *publish {
-	m := publishes.Get().(*publish)
+	m := p.publishes.Get().(*publish)
 	m.ctx, m.command, m.topic, m.delay, m.body, m.bodies = p.ctx, c, topic, delay, body, bodies
+	m.began = p.timeouts.Load()
 	return m
 }
 
@@ -247,21 +255,22 @@ func (p *producer) add(m *publish) error {
 			}
 		}
 		var err error
-		if x, err = p.open(m.ctx); err != nil {
+		if x, err = p.open(m.ctx, m.began); err != nil {
 			return err
 		}
 	}
 }
 
-// open returns a connection to the best node that can be reached.
-func (p *producer) open(ctx context.Context) (*pipe, error) {
+// open returns a connection to the best node that can be reached. It skips nodes that have timed out since p.timeouts was began, so a node
+// that hangs costs each caller one timeout.
+func (p *producer) open(ctx context.Context, began int64) (*pipe, error) {
 	if err := p.waitForNodes(ctx); err != nil {
 		return nil, err
 	}
 	nodes, roundRobin := p.order()
 	var last error
 	for _, n := range nodes {
-		x, err := n.open(ctx)
+		x, err := n.open(ctx, began)
 		if err == nil {
 			if !roundRobin {
 				p.current.Store(x)
@@ -288,7 +297,7 @@ func (p *producer) open(ctx context.Context) (*pipe, error) {
 // waitForNodes waits until the list of nodes is known, at most for the timeout.
 func (p *producer) waitForNodes(ctx context.Context) error {
 	select {
-	case <-p.stopped:
+	case <-p.life.Done():
 		return nsq.ErrStopped
 	case <-p.known:
 		return nil
@@ -299,7 +308,7 @@ func (p *producer) waitForNodes(ctx context.Context) error {
 	p.mu.Unlock()
 	defer timer.Stop()
 	select {
-	case <-p.stopped:
+	case <-p.life.Done():
 		return nsq.ErrStopped
 	case <-p.known:
 		return nil
@@ -343,7 +352,7 @@ func (p *producer) onReport(r *watch.Report) {
 		one := &r.Publishers[i]
 		address := one.Address()
 		if !listed[address] && !slices.ContainsFunc(p.nodes, func(n *node) bool { return n.address == address }) {
-			p.nodes = append(p.nodes, &node{producer: p, address: address, distance: p.distance(one), dialing: make(chan struct{}, 1)})
+			p.nodes = append(p.nodes, &node{producer: p, address: address, distance: p.distance(one)})
 		}
 		listed[address] = true
 	}
@@ -404,12 +413,10 @@ func (p *producer) fail(n *node, list []*publish, err error) {
 	p.mu.Unlock()
 	for _, m := range list {
 		m.failures++
-		// An existing connection may have been dead for a long time, so a single node gets another try with a new one.
-		last := m.failures > nodes || m.failures == nodes && errors.Is(err, errAnswerTimeout)
 		switch {
 		case !retriable(err):
 			p.finishWithError(m, err)
-		case last || m.ctx.Err() != nil || p.isStopped():
+		case m.failures > nodes || m.ctx.Err() != nil || p.isStopped(): // one try more than nodes: a connection may have been long dead
 			p.finishWithError(m, fmt.Errorf("node %s: %w", n.address, err))
 		default:
 			again = append(again, m)
@@ -435,16 +442,35 @@ func (p *producer) finishWithError(m *publish, err error) {
 	m.free()
 }
 
-// retry gives publishes to other nodes, in their order.
+// retry gives publishes to other nodes, in their order. If no node can be reached for one, the others fail with it.
 func (p *producer) retry(list []*publish) {
 	p.running.Go(func() {
+		var unreachable error
 		for _, m := range list {
-			if m.unconfirmed { // count first: after add, m may already be freed
-				p.repeated.Add(int64(m.count()))
+			err := unreachable
+			if err == nil {
+				err = p.repeat(m)
 			}
-			if err := p.add(m); err != nil {
+			if err != nil {
+				if m.ctx.Err() == nil {
+					unreachable = err
+				}
 				p.finishWithError(m, err)
 			}
 		}
 	})
+}
+
+// repeat queues a publish again.
+func (p *producer) repeat(m *publish) error {
+	var duplicates int64
+	if m.unconfirmed {
+		duplicates = int64(m.count())
+	}
+	p.repeated.Add(duplicates) // first: the caller may have its answer before add returns
+	err := p.add(m)
+	if err != nil {
+		p.repeated.Add(-duplicates)
+	}
+	return err
 }

@@ -23,6 +23,7 @@ var ErrUnconfirmed = errors.New("the message may have been published")
 
 // publish is one call of a program: a message, or several of a MultiPublish.
 type publish struct {
+	pool    *sync.Pool
 	ctx     context.Context
 	command command
 	topic   string
@@ -35,6 +36,7 @@ type publish struct {
 	done   chan *nsq.ProducerTransaction // for an asynchronous caller; may be nil
 	args   []any
 
+	began       int64 // the producer's count of timeouts at the call
 	failures    int
 	unconfirmed bool // a node may have it
 	alone       bool // refused together with others: send it by itself
@@ -57,12 +59,10 @@ const (
 	dpub
 )
 
-var publishes = sync.Pool{New: func() any { return &publish{result: make(chan error, 1)} }}
-
 // free returns a publish to the pool. Nothing else may refer to it.
 func (m *publish) free() {
-	*m = publish{result: m.result}
-	publishes.Put(m)
+	*m = publish{pool: m.pool, result: m.result}
+	m.pool.Put(m)
 }
 
 // count returns how many messages there are.

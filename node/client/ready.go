@@ -1,36 +1,42 @@
 package client
 
 import (
-	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	firstWindow    = 16          // messages in flight at first, however many are allowed
-	maxHandlerWait = time.Second // longest wait of a message for a handler before the window shrinks
+	firstWindow    = 16                     // messages in flight on a connection at first, however many are allowed
+	maxWindow      = 1 << 20                // far above what any node allows
+	maxHandlerWait = time.Second            // longest wait of a message for a handler before the window shrinks
+	minTurn        = 100 * time.Millisecond // lets a node notice its RDY
 )
 
 // readiness decides how many messages each connection may have in flight. Guarded by the consumer's lock.
 //
-// The window is for all connections together. It begins small and doubles while handlers are done with it quickly, up to
-// MaxInFlight; it shrinks when messages wait for a handler for more than a second.
+// Every change of this state goes through update, which derives all RDY counts from it. There are three cases:
+//
+//   - Normally each connection gets an equal part of MaxInFlight, but no more than the window. That begins small, doubles while handlers
+//     are quickly done with it, and shrinks when messages wait for a handler for more than a second.
+//   - If there are fewer messages to give than connections, as during a backoff, the connections take turns.
+//   - Nobody gets any during the pause of a backoff, or while the handlers are stalled.
 type readiness struct {
+	active      []*subscription // those that are not leaving, in the order of their turns
 	maxInFlight int
 	window      int
 	taken       int       // messages that handlers have taken
 	since       time.Time // when taken was last reset
-	windowAtMax atomic.Bool
+	stalled     bool      // messages have waited for a handler for long, and some still do
+	turnTimer   bool      // a timer will check the turns
+
+	// steady is set if RDY cannot rise, so that handlers that keep up need not take the lock.
+	steady atomic.Bool
 
 	// After failures one message at a time is tried, with pauses between.
 	backoffLevel int
 	pausing      bool
-	probe        *subscription
 	backingOff   atomic.Bool // backoffLevel > 0
-
-	turn      int // rotates RDY among the connections if there are too many for each to get a message
-	rotating  bool
-	turnStart time.Time
 }
 
 // update calls change with the lock held, and then sends the RDY counts that changed.
@@ -46,69 +52,112 @@ func (c *Consumer) update(change func()) {
 
 // distribute sets RDY where it changes: first where it falls, so that there are never too many messages. c.mu is held.
 func (c *Consumer) distribute() (changed []*subscription) {
-	c.windowAtMax.Store(c.window >= c.maxInFlight)
-	for _, falls := range []bool{true, false} {
-		for i, s := range c.subscriptions {
-			n := min(c.share(i), int(s.conn.server.MaxRdyCount))
-			if n != s.ready && n < s.ready == falls {
-				s.ready = n
-				s.setReady(n)
-				changed = append(changed, s)
+	c.steady.Store(false) // first, so that a handler that makes room from now on calls update again
+	c.stalled = c.stalled && c.handlers.waiting()
+	each, served := c.shares()
+	takingTurns := served > 0 && served < len(c.active)
+	if takingTurns {
+		c.passTurns()
+	}
+	share := func(i int) int {
+		if i >= served {
+			return 0
+		}
+		return min(each, int(c.active[i].conn.server.MaxRdyCount))
+	}
+	set := func(s *subscription, n int) {
+		s.ready = n
+		s.setReady(n)
+		changed = append(changed, s)
+	}
+	rises := false
+	for i, s := range c.active {
+		if share(i) < s.ready {
+			set(s, share(i))
+		}
+		rises = rises || share(i) > s.ready
+	}
+	cramped := false
+	if rises {
+		waiting, room := c.room()
+		for i, s := range c.active {
+			has := max(s.ready, waiting[s])
+			if n := min(share(i), has+max(room, 0)); n > s.ready {
+				room -= max(n-has, 0)
+				set(s, n)
 			}
+			cramped = cramped || s.ready < share(i)
 		}
 	}
+	for _, s := range c.active {
+		switch {
+		case served == len(c.active):
+			s.turnStart = time.Time{}
+		case s.ready > 0 && s.turnStart.IsZero():
+			s.turnStart = time.Now()
+		}
+	}
+	c.steady.Store(!cramped && !c.stalled && c.window >= c.windowLimit())
 	return changed
 }
 
-// share returns the RDY count for connection i.
-func (c *Consumer) share(i int) int {
-	n, total := len(c.subscriptions), min(c.window, c.maxInFlight)
+// shares says that the first served connections of c.active should have a RDY of each, and the others none.
+func (c *Consumer) shares() (each, served int) {
 	switch {
-	case c.pausing || total == 0:
-		return 0
+	case c.pausing || c.stalled || c.maxInFlight <= 0:
+		return 0, 0
 	case c.backoffLevel > 0:
-		if c.probe == c.subscriptions[i] {
-			return 1
-		}
-		return 0
-	case n <= total:
-		return total / n
+		return 1, min(1, len(c.active))
 	}
-	if !c.rotating {
-		c.rotating, c.turnStart = true, time.Now()
-		time.AfterFunc(c.config.LowRdyIdleTimeout, c.rotateReady)
-	}
-	if (i-c.turn%n+n)%n < total {
-		return 1
-	}
-	return 0
+	return min(c.window, c.windowLimit()), min(c.maxInFlight, len(c.active))
 }
 
-// rotateReady gives other connections a turn, unless those that have it are busy and have not had it for long.
-func (c *Consumer) rotateReady() {
-	c.update(func() {
-		c.rotating = false
-		busy := false
-		for _, s := range c.subscriptions {
-			s.mu.Lock()
-			busy = busy || s.ready > 0 && s.got != s.receivedAtTurn
-			s.receivedAtTurn = s.got
-			s.mu.Unlock()
-		}
-		if !busy || time.Since(c.turnStart) > c.config.LowRdyTimeout {
-			c.turn += min(c.window, c.maxInFlight)
-			c.turnStart = time.Now()
-		}
-	})
+// windowLimit returns a connection's part of MaxInFlight, which is at least one message when it is its turn.
+func (c *Consumer) windowLimit() int {
+	return min(max(c.maxInFlight/max(len(c.active), 1), 1), maxWindow)
 }
+
+// room returns by how much RDY may rise in all without more than MaxInFlight messages waiting for handlers. Those that wait count even
+// if their connection has lost its RDY or has ended.
+func (c *Consumer) room() (waiting map[*subscription]int, room int) {
+	waiting, room = c.handlers.countWaiting(), c.maxInFlight
+	for _, n := range waiting {
+		room -= n
+	}
+	for _, s := range c.active {
+		room -= max(s.ready-waiting[s], 0)
+	}
+	return waiting, room
+}
+
+// passTurns moves the connections whose turn is over to the end of the line, and makes sure that it is called again.
+func (c *Consumer) passTurns() {
+	now, period := time.Now(), max(c.config.RDYRedistributeInterval, minTurn)
+	var over []*subscription
+	c.active = slices.DeleteFunc(c.active, func(s *subscription) bool {
+		s.mu.Lock()
+		idle := now.Sub(s.lastMessage) >= c.config.LowRdyIdleTimeout
+		s.mu.Unlock()
+		if had := now.Sub(s.turnStart); s.turnStart.IsZero() || had < period || !idle && had < c.config.LowRdyTimeout {
+			return false
+		}
+		s.turnStart, over = time.Time{}, append(over, s)
+		return true
+	})
+	c.active = append(c.active, over...)
+	if !c.turnTimer {
+		c.turnTimer = true
+		time.AfterFunc(period, func() { c.update(func() { c.turnTimer = false }) })
+	}
+}
+
+// stall stops all deliveries until no message waits for a handler.
+func (c *Consumer) stall() { c.update(func() { c.stalled = true }) }
 
 // adjustWindow adjusts the window, given how long the last of n messages waited for a handler.
 func (c *Consumer) adjustWindow(n int, waited time.Duration) {
-	most := maxHandlerWait
-	if t := time.Duration(c.shortestTimeout.Load()); t > 0 {
-		most = min(most, t/4)
-	}
-	if waited <= most && c.windowAtMax.Load() {
+	most := min(maxHandlerWait, c.msgTimeout()/4)
+	if waited <= most && c.steady.Load() {
 		return
 	}
 	handlers := c.handlers.count()
@@ -116,27 +165,27 @@ func (c *Consumer) adjustWindow(n int, waited time.Duration) {
 		c.taken += n
 		now := time.Now()
 		switch {
-		case waited > most:
-			c.window = max(handlers, int(float64(min(c.window, c.maxInFlight))*float64(most)/float64(waited)), 1)
+		case waited > most: // one node alone must be able to keep all handlers busy
+			c.window = max(handlers, int(float64(min(c.window, c.windowLimit()))*float64(most)/float64(waited)))
 		case 2*c.taken < c.window:
 			return
 		case now.Sub(c.since) < most/2:
-			c.window = min(2*c.window, c.maxInFlight)
+			c.growWindow()
 		}
 		c.taken, c.since = 0, now
 	})
 }
 
-// growIfStarved is called when a handler is idle. It doubles the window if s is at its RDY limit, as when handlers answer later.
-func (c *Consumer) growIfStarved(s *subscription) {
-	if c.windowAtMax.Load() {
+func (c *Consumer) growWindow() { c.window = max(c.window, min(2*c.window, c.windowLimit())) }
+
+// growIfStarved is called when a handler is idle. It doubles the window if a connection is at its RDY, as when handlers answer later.
+func (c *Consumer) growIfStarved() {
+	if c.steady.Load() {
 		return
 	}
 	c.update(func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.ready > 0 && s.inFlight >= s.ready {
-			c.window = min(2*c.window, c.maxInFlight)
+		if slices.ContainsFunc(c.active, func(s *subscription) bool { return s.atLimit(c.window) }) {
+			c.growWindow()
 		}
 	})
 }
@@ -154,14 +203,17 @@ func (c *Consumer) recordSuccess() {
 	})
 }
 
-// recordFailure raises the backoff level if backoff is set, and pauses. It runs before a message is requeued.
-func (c *Consumer) recordFailure(backoff bool) {
+// recordFailure raises the backoff level if backoff is set, and pauses. It runs before a message of s is requeued.
+func (c *Consumer) recordFailure(s *subscription, backoff bool) {
 	if !backoff && !c.backingOff.Load() {
 		return
 	}
 	c.update(func() {
 		if c.pausing {
 			return
+		}
+		if i := slices.Index(c.active, s); i > 0 && s.ready > 0 { // the first turn goes to a node that is known to have messages
+			c.active = slices.Insert(slices.Delete(c.active, i, i+1), 0, s)
 		}
 		if backoff && c.config.BackoffStrategy.Calculate(c.backoffLevel+1) <= c.config.MaxBackoffDuration {
 			c.backoffLevel++
@@ -177,14 +229,7 @@ func (c *Consumer) backOff() {
 		return
 	}
 	d := min(c.config.BackoffStrategy.Calculate(c.backoffLevel), c.config.MaxBackoffDuration)
-	c.pausing, c.probe = true, nil
+	c.pausing = true
 	c.log().Warn("backing off", "for", d, "level", c.backoffLevel)
-	time.AfterFunc(d, func() {
-		c.update(func() {
-			c.pausing = false
-			if n := len(c.subscriptions); n > 0 {
-				c.probe = c.subscriptions[rand.IntN(n)]
-			}
-		})
-	})
+	time.AfterFunc(d, func() { c.update(func() { c.pausing = false }) })
 }

@@ -19,22 +19,22 @@ const (
 
 	answerBytes  = 16 << 10         // this many bytes of answers are written without waiting for more
 	answerDelay  = time.Millisecond // longest time that an answer is buffered
-	closeTimeout = 5 * time.Second  // for a node to read the last answers and close the connection
+	closeTimeout = 5 * time.Second  // for a node to answer CLS, and to close the connection after the last answers
 )
 
 // subscription is a connection that receives messages. It buffers answers until there are half as many as may be in flight, so that
 // the node can send more while the other half is handled. It writes them earlier if no message is left, or after a millisecond.
 type subscription struct {
-	consumer   *Consumer
-	address    string
-	conn       *conn
-	in         frameReader
-	msgTimeout time.Duration // 0 if the node did not say
-	ended      atomic.Bool   // the node takes no more answers
-	unwatch    func() bool   // stops the connection from ending with its link
+	consumer *Consumer
+	address  string
+	conn     *conn
+	in       frameReader
+	ended    atomic.Bool // the node takes no more answers
+	unwatch  func() bool // stops the connection from ending with its link
 
-	ready          int   // the last RDY; the consumer's lock guards ready and receivedAtTurn
-	receivedAtTurn int64 // the value of got when RDY was last moved between connections
+	// Guarded by the consumer's lock.
+	ready     int       // the last RDY
+	turnStart time.Time // when it got RDY that others wait for; zero if it is not its turn
 
 	mu                 sync.Mutex
 	out                []byte
@@ -47,9 +47,10 @@ type subscription struct {
 	waiting            bool        // for timer
 	inFlight           int         // messages without an answer
 	got                int64
+	lastMessage        time.Time
 	finished, requeued int64
-	leaving            bool // CLS was sent
 	left               bool // the node sends no more messages
+	silent             bool // it has not answered CLS in time
 	closed             bool // nothing will be written
 }
 
@@ -71,7 +72,7 @@ func (s *subscription) read() error {
 		if !s.in.hasFrame() {
 			deliver()
 			bodies = nil
-			_ = s.conn.socket.SetReadDeadline(time.Now().Add(s.readTimeout()))
+			s.resetReadTimeout()
 		}
 		kind, data, err := s.in.next()
 		if err != nil {
@@ -105,13 +106,12 @@ func (s *subscription) read() error {
 	}
 }
 
-func (s *subscription) readTimeout() time.Duration {
+func (s *subscription) resetReadTimeout() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
-		return closeTimeout
+	if !s.closed { // otherwise closeTimeout is running
+		s.conn.socket.setReadTimeout(s.consumer.config.ReadTimeout)
 	}
-	return s.consumer.config.ReadTimeout
 }
 
 func (s *subscription) deliver(b *batch) {
@@ -120,6 +120,7 @@ func (s *subscription) deliver(b *batch) {
 	s.inFlight += b.count
 	s.more = s.in.full()
 	s.got += int64(b.count)
+	s.lastMessage = b.arrived
 	s.mu.Unlock()
 	s.consumer.enqueue(b)
 }
@@ -200,7 +201,11 @@ func (s *subscription) OnRequeue(m *nsq.Message, delay time.Duration, backoff bo
 	if delay == -1 {
 		delay = min(config.DefaultRequeueDelay*time.Duration(m.Attempts), config.MaxRequeueDelay)
 	}
-	s.consumer.recordFailure(backoff)
+	s.consumer.recordFailure(s, backoff)
+	s.requeue(m, delay)
+}
+
+func (s *subscription) requeue(m *nsq.Message, delay time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.append("REQ ")
@@ -255,8 +260,12 @@ func (s *subscription) flush() {
 	}
 	if s.left && s.inFlight <= 0 && !s.writing && !s.closed {
 		s.closed = true
-		_ = s.conn.socket.SetReadDeadline(time.Now().Add(closeTimeout))
-		_ = s.conn.socket.CloseWrite() // a full close could make the node lose the last answers
+		wait := closeTimeout
+		if s.silent {
+			wait = 0 // it has had its time
+		}
+		s.conn.socket.setReadTimeout(wait)
+		s.conn.socket.closeWrite()
 	}
 }
 
@@ -281,14 +290,31 @@ func (s *subscription) delayFlush() {
 
 // leave asks the node for no more messages. The connection ends when all are answered.
 func (s *subscription) leave() {
+	s.command("CLS\n")
+	time.AfterFunc(closeTimeout, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if !s.left {
+			s.left, s.silent = true, true
+			s.flush()
+		}
+	})
+}
+
+// atLimit reports whether at least limit messages are unanswered, and at least one.
+func (s *subscription) atLimit(limit int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.leaving {
-		s.leaving = true
-		s.append("CLS\n")
-		s.urgent = true
-		s.flush()
-	}
+	return s.inFlight >= max(limit, 1)
+}
+
+// addTo adds the connection's counters to sum.
+func (s *subscription) addTo(sum *nsq.ConsumerStats) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sum.MessagesReceived += uint64(s.got)
+	sum.MessagesFinished += uint64(s.finished)
+	sum.MessagesRequeued += uint64(s.requeued)
 }
 
 // end closes the connection after a read error. It reports whether both sides had agreed to close.

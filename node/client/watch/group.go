@@ -2,46 +2,58 @@ package watch
 
 import (
 	"context"
-	"errors"
-	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// group holds the watchers that share a request. Whenever one joins or leaves, the request is restarted for the new members.
+// groupTopics limits the topics of a request. Each new member causes a snapshot for its group, so this bounds the cost of a start, and
+// it keeps the URL short enough for any proxy.
+const groupTopics = 50
+
+// group holds the watchers that share a request. One goroutine asks the lookups for all of them.
 type group struct {
 	groupKey
-	lookups      []*lookup
-	log          *slog.Logger
-	pollInterval time.Duration
+	stop  context.CancelFunc
+	ended chan struct{} // closed when run has returned
 
 	// Guarded by groups.
-	members []*Watcher
-	end     context.CancelFunc // of the present run
-	ended   chan struct{}      // closed when that has ended
+	members   []*Watcher
+	topics    map[string]int // number of members by topic
+	requests  []request
+	interrupt context.CancelFunc // ends run's wait for updates
 
-	// Only run uses these, and one run waits for the end of the last one.
-	watching []*Watcher
-	at       int    // number of the lookup that is asked
-	token    string // of the last report. A lookup that does not know it sends a snapshot
+	// Only run uses these.
+	lookups  []*lookup
+	at       int           // number of the lookup that is asked first
+	watching []*Watcher    // the members when the round began
+	token    string        // of the last report. A lookup that does not know it sends a snapshot
+	patience time.Duration // how long a lookup may take to answer
+	nextPoll time.Time     // of stock lookups; zero if none answers
 }
 
+// groupKey holds the settings in which the members of a group agree.
 type groupKey struct {
-	addresses string
-	client    *http.Client
-	secret    string
+	addresses     string
+	client        *http.Client
+	secret        string
+	poll, timeout time.Duration
+	jitter        float64
+}
+
+// request asks for a complete report for a watcher.
+type request struct {
+	watcher  *Watcher
+	answered chan bool // capacity 1: whether any lookup has answered
 }
 
 var groups = struct {
 	sync.Mutex
-	all map[groupKey]*group
-}{all: map[groupKey]*group{}}
+	all map[groupKey][]*group
+}{all: map[groupKey][]*group{}}
 
 // Run reports updates until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
@@ -52,91 +64,107 @@ func (w *Watcher) Run(ctx context.Context) {
 
 // Start reports updates in the background until stop is called. The caller needs no goroutine of its own.
 func (w *Watcher) Start() (stop func()) {
-	key := groupKey{strings.Join(w.mesh.Lookups, " "), w.mesh.HTTP, w.Secret}
 	groups.Lock()
 	defer groups.Unlock()
-	g := groups.all[key]
+	g := groupFor(w)
+	w.group, g.members = g, append(g.members, w)
+	g.topics[w.topic]++
+	g.ask(w)
+	return sync.OnceFunc(func() {
+		if g.remove(w) {
+			g.stop()
+			<-g.ended
+		}
+	})
+}
+
+// Refresh asks the lookups now, and returns when the watcher has got their answer as a complete report. It returns false if no
+// lookup answers, if ctx ends first, or if the watcher is not running. The function that gets the reports must not call it.
+func (w *Watcher) Refresh(ctx context.Context) bool {
+	groups.Lock()
+	g := w.group
 	if g == nil {
-		g = &group{groupKey: key, lookups: w.lookups, log: w.mesh.Log, pollInterval: w.Poll, at: rand.IntN(len(w.lookups))}
-		groups.all[key] = g
-	}
-	g.restart(append(slices.Clip(g.members), w))
-	return func() {
-		groups.Lock()
-		g.restart(slices.DeleteFunc(slices.Clone(g.members), func(o *Watcher) bool { return o == w }))
-		last, ended := len(g.members) == 0, g.ended
-		if last {
-			delete(groups.all, key)
-		}
 		groups.Unlock()
-		if last {
-			<-ended
-		}
+		return false
 	}
+	answered := g.ask(w)
+	groups.Unlock()
+	select {
+	case ok := <-answered:
+		return ok
+	case <-g.ended:
+	case <-ctx.Done():
+	}
+	return false
 }
 
-// restart ends the present run and begins one for the new members. groups is locked.
-func (g *group) restart(members []*Watcher) {
-	if g.end != nil {
-		g.end()
+// groupFor returns a group with room for w, and starts one if there is none. groups is locked.
+func groupFor(w *Watcher) *group {
+	key := groupKey{strings.Join(w.mesh.Lookups, " "), w.mesh.HTTP, w.Secret, w.Poll, w.Timeout, w.Jitter}
+	for _, g := range groups.all[key] {
+		if g.topics[w.topic] > 0 || len(g.topics) < groupTopics {
+			return g
+		}
 	}
-	last, ended := g.ended, make(chan struct{})
-	ctx, end := context.WithCancel(context.Background())
-	g.members, g.end, g.ended = members, end, ended
+	g := &group{groupKey: key, ended: make(chan struct{}), topics: map[string]int{}, interrupt: func() {}, at: rand.IntN(len(w.lookups))}
+	for _, u := range w.lookups {
+		g.lookups = append(g.lookups, &lookup{url: u})
+	}
+	groups.all[key] = append(groups.all[key], g)
+	ctx, stop := context.WithCancel(context.Background())
+	g.stop = stop
 	go func() {
-		defer close(ended)
-		defer end()
-		if last != nil {
-			<-last
-		}
-		if len(members) > 0 {
-			g.watching, g.token = members, ""
-			g.run(ctx)
-		}
+		defer close(g.ended)
+		g.run(ctx)
 	}()
+	return g
 }
 
-// run follows the lookups until ctx ends.
-func (g *group) run(ctx context.Context) {
-	pause := minPause
-	for attempts := 1; ; attempts++ {
-		l := g.lookups[g.at%len(g.lookups)]
-		answered, err := g.longPoll(ctx, l)
-		if ctx.Err() != nil {
-			return // the next run asks the same lookup
-		}
-		g.at++
-		if answered {
-			pause = minPause
-		}
-		if attempts == len(g.lookups) {
-			for _, w := range g.watching {
-				w.markTried()
-			}
-		}
-		switch {
-		case !errors.Is(err, errPolled):
-			if !l.failed {
-				g.log.Warn("failed to query lookup", "lookup", l.url.Host, "err", err)
-			}
-			l.failed = true
-			sleep.For(ctx, pause/2+rand.N(pause/2))
-			pause = min(2*pause, maxPause)
-		case !slices.ContainsFunc(g.watching, g.needsPoll):
-			sleep.For(ctx, g.pollInterval-g.pollInterval/4+rand.N(g.pollInterval/4+1))
-			if ctx.Err() == nil {
-				for _, w := range g.watching {
-					w.asked = 0
-				}
-			}
-		}
+// ask queues a request for the next round. groups is locked.
+func (g *group) ask(w *Watcher) (answered <-chan bool) {
+	r := request{w, make(chan bool, 1)}
+	g.requests = append(g.requests, r)
+	g.interrupt()
+	return r.answered
+}
+
+// remove takes a watcher out of the group, and reports whether it was the last one.
+func (g *group) remove(w *Watcher) (last bool) {
+	groups.Lock()
+	defer groups.Unlock()
+	w.group = nil
+	g.members = slices.DeleteFunc(g.members, func(o *Watcher) bool { return o == w })
+	if g.topics[w.topic]--; g.topics[w.topic] == 0 {
+		delete(g.topics, w.topic)
 	}
+	if len(g.members) > 0 {
+		return false
+	}
+	groups.all[g.groupKey] = slices.DeleteFunc(groups.all[g.groupKey], func(o *group) bool { return o == g })
+	if len(groups.all[g.groupKey]) == 0 {
+		delete(groups.all, g.groupKey)
+	}
+	return true
 }
 
-// needsPoll reports whether lookups without /watch have yet to answer a watcher in this round.
-func (g *group) needsPoll(w *Watcher) bool { return w.asked < len(g.lookups) }
+// beginRound takes the members and their requests. The context that it returns ends with the next request.
+func (g *group) beginRound(ctx context.Context) (idle context.Context, requests []request) {
+	groups.Lock()
+	defer groups.Unlock()
+	g.interrupt()
+	idle, g.interrupt = context.WithCancel(ctx)
+	g.watching = slices.Clone(g.members)
+	requests, g.requests = g.requests, nil
+	return idle, requests
+}
 
+// deliver passes a report on, unless the watcher has been stopped.
 func (w *Watcher) deliver(r *Report) {
-	w.onReport(r)
-	w.markTried()
+	groups.Lock()
+	running := w.group != nil
+	groups.Unlock()
+	if running {
+		w.onReport(r)
+		w.markTried()
+	}
 }

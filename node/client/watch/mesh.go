@@ -1,5 +1,16 @@
-// Package watch finds the nodes of a mesh, or the nsqds of stock nsqlookupds, for client libraries: those that have a topic and those that
-// accept publishes. It long-polls GET /watch of one lookup at a time, and regularly polls lookups that have no /watch.
+// Package watch tells a program which nodes have a topic and which accept publishes, as soon as that changes. It is for authors of
+// client libraries; node/client and httpapi/follow use it.
+//
+//	w, err := watch.New(watch.Mesh{Lookups: []string{"10.0.0.1:4161"}}, "orders", func(r *watch.Report) {
+//		if t := r.Find("orders"); t != nil {
+//			connectTo(t.Producers)
+//		}
+//	})
+//	w.Run(ctx)
+//
+// It long-polls GET /watch of one lookup at a time, and regularly polls stock nsqlookupds, which have no /watch.
+//
+// The exported API of this package is stable: programs that use it keep working with later releases.
 package watch
 
 import (
@@ -12,6 +23,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/nsqio/go-nsq"
 )
 
 // ErrLookup is returned for an invalid lookup address.
@@ -26,14 +39,24 @@ type Mesh struct {
 	// Zone and Region are those of the client; a Producer prefers nodes with the same ones.
 	Zone, Region string
 
-	HTTP *http.Client // for lookups; a plain one if nil. It must not have a Timeout, because watches are long polls
-	Log  *slog.Logger // slog.Default() if nil
+	// HTTP is the client for lookups. It must not have a Timeout, because watches are long polls. The default ignores HTTP_PROXY, so
+	// that no secret reaches a proxy unasked.
+	HTTP *http.Client
+
+	Log *slog.Logger // slog.Default() if nil
 }
 
-// Watcher follows the lookups of a Mesh. All Watchers of a process with the same lookups, http.Client and Secret share one request.
+// Watcher follows the lookups of a Mesh. Watchers with the same settings share one request for up to 50 topics.
 type Watcher struct {
 	// Poll is the interval for polling lookups without /watch, a minute by default. Change it before Run.
 	Poll time.Duration
+
+	// Jitter is the fraction of Poll by which the intervals vary, 0.3 by default. Change it before Run.
+	Jitter float64
+
+	// Timeout limits how long a lookup may take to answer, a minute by default. A lookup gets three seconds at first, and more only
+	// while none answers in time. Change it before Run.
+	Timeout time.Duration
 
 	// Secret is sent to the lookups, as go-nsq does, unless it is empty. Set it before Run.
 	Secret string
@@ -42,15 +65,15 @@ type Watcher struct {
 	Tried chan struct{}
 
 	mesh      Mesh
-	lookups   []*lookup
+	lookups   []*url.URL
 	topic     string // the only one of interest, or empty; nodes that accept publishes are always reported
 	onReport  func(*Report)
 	markTried func()
 
-	asked int // lookups without /watch that have answered in this round; only the group's run uses it
+	group *group // nil unless it is running; guarded by groups
 }
 
-var plainClient = &http.Client{}
+var plainClient = &http.Client{Transport: &http.Transport{IdleConnTimeout: 90 * time.Second, ForceAttemptHTTP2: true}}
 
 // New returns a Watcher that calls onReport with every update about a topic and about the nodes that accept publishes.
 func New(m Mesh, topic string, onReport func(*Report)) (*Watcher, error) {
@@ -60,19 +83,27 @@ func New(m Mesh, topic string, onReport func(*Report)) (*Watcher, error) {
 	if m.Log == nil {
 		m.Log = slog.Default()
 	}
-	w := &Watcher{Poll: time.Minute, Tried: make(chan struct{}), mesh: m, topic: topic, onReport: onReport}
+	w := &Watcher{Poll: time.Minute, Jitter: 0.3, Timeout: time.Minute, Tried: make(chan struct{}), mesh: m, topic: topic, onReport: onReport}
 	w.markTried = sync.OnceFunc(func() { close(w.Tried) })
 	for _, address := range m.Lookups {
 		u, err := parseLookup(address)
 		if err != nil {
 			return nil, err
 		}
-		w.lookups = append(w.lookups, &lookup{url: u})
+		w.lookups = append(w.lookups, u)
 	}
 	if w.lookups == nil {
 		return nil, fmt.Errorf("%w: there is none", ErrLookup)
 	}
 	return w, nil
+}
+
+// Configure sets Poll, Jitter, Timeout and Secret as go-nsq would from config. Call it before Run.
+func (w *Watcher) Configure(config *nsq.Config) {
+	w.Poll, w.Jitter, w.Timeout = config.LookupdPollInterval, config.LookupdPollJitter, config.LookupdPollTimeout
+	if config.LookupdAuthorization {
+		w.Secret = config.AuthSecret
+	}
 }
 
 // parseLookup accepts the same nsqlookupd addresses as go-nsq, and returns the base URL of the endpoints.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"slices"
@@ -17,49 +18,136 @@ import (
 )
 
 const (
-	pollWait     = 10 * time.Second      // for updates; an empty answer shows that the lookup is alive
-	answerGrace  = 3 * time.Second       // for a lookup to answer beyond that
-	stockTimeout = 12 * time.Second      // for a lookup without /watch
-	minPause     = 50 * time.Millisecond // before the next request; doubled while no lookup answers
-	maxPause     = 5 * time.Second
-	maxReport    = 16 << 20 // bounds what a lookup can make a client keep
+	pollWait    = 10 * time.Second      // for updates; an empty answer shows that the lookup is alive
+	minPatience = 3 * time.Second       // for a lookup to answer; doubled while none does
+	minPause    = 50 * time.Millisecond // before the next request; doubled while no lookup answers
+	maxPause    = 5 * time.Second
+	maxReport   = 16 << 20 // bounds what a lookup can make a client keep
 )
 
 var (
 	errSilent   = errors.New("lookup did not answer in time")
 	errNotFound = errors.New("not found")
-	errPolled   = errors.New("polled") // nothing failed: the lookup has no /watch, and has answered
 )
 
 type lookup struct {
 	url    *url.URL
 	failed bool // its last request failed, and that was logged
 	known  bool // it has answered
+	stock  bool // it has no /watch
 }
 
-// longPoll long-polls one lookup for updates until a request fails.
-func (g *group) longPoll(ctx context.Context, l *lookup) (answered bool, err error) {
-	for ctx.Err() == nil {
-		wait := pollWait
-		if !answered {
-			wait = 0 // so that a dead lookup is soon known
+// run follows the lookups until ctx ends. Each round asks for the present state, and then waits for updates or for the next poll. A
+// new request ends only the wait, so a lookup that hangs is noticed however often members come and go.
+func (g *group) run(ctx context.Context) {
+	g.setPatience(0)
+	for pause := minPause; ; {
+		idle, requests := g.beginRound(ctx)
+		if len(g.watching) == 0 {
+			return
 		}
-		if err := g.requestWatch(ctx, l, wait); errors.Is(err, errNotFound) {
-			return g.pollStock(ctx, l)
-		} else if err != nil {
-			return answered, err
+		watched, answered := g.askLookups(ctx, requests)
+		if ctx.Err() != nil {
+			return
 		}
-		if !answered {
-			answered = true
-			g.markReachable(l)
+		for _, r := range requests {
+			r.watcher.markTried()
+			r.answered <- answered
 		}
-		sleep.For(ctx, minPause) // changes often come together
+		switch {
+		case watched != nil:
+			pause = minPause
+			g.longPoll(idle, watched)
+		case answered:
+			pause = minPause
+			sleep.For(idle, time.Until(g.nextPoll))
+		default:
+			sleep.For(idle, pause/2+rand.N(pause/2))
+			pause = min(2*pause, maxPause)
+		}
 	}
-	return answered, context.Cause(ctx)
+}
+
+// askLookups asks the lookups in turn, up to the first that has /watch, which it returns. Stock lookups are all asked, because each may
+// know other nodes.
+func (g *group) askLookups(ctx context.Context, requests []request) (watched *lookup, answered bool) {
+	due := g.watching
+	betweenPolls := time.Now().Before(g.nextPoll)
+	if betweenPolls {
+		due = nil
+		for _, r := range requests {
+			due = append(due, r.watcher)
+		}
+	}
+	if len(requests) > 0 {
+		g.token = ""
+	}
+	silent := false
+	for range g.lookups {
+		l := g.lookups[g.at]
+		if !betweenPolls || !l.failed { // or one that hangs would delay every new member
+			err := g.askLookup(ctx, l, due, betweenPolls)
+			if ctx.Err() != nil {
+				return nil, false
+			}
+			g.record(l, err)
+			if err == nil && !l.stock {
+				g.nextPoll = time.Time{}
+				return l, true
+			}
+			answered, silent = answered || err == nil, silent || errors.Is(err, errSilent)
+		}
+		g.at = (g.at + 1) % len(g.lookups)
+	}
+	switch {
+	case !answered:
+		g.nextPoll = time.Time{}
+		if silent {
+			g.setPatience(g.patience)
+		}
+	case !betweenPolls:
+		g.nextPoll = time.Now().Add(max(minPause, time.Duration(float64(g.poll)*(1+g.jitter*(rand.Float64()-0.5)))))
+	}
+	return nil, answered
+}
+
+// askLookup asks for the present state. A stock lookup is tried for /watch at each poll, since a node may have replaced it.
+func (g *group) askLookup(ctx context.Context, l *lookup, due []*Watcher, betweenPolls bool) error {
+	if !l.stock || !betweenPolls {
+		begin := time.Now()
+		err := g.requestWatch(ctx, l, 0)
+		if err == nil {
+			g.setPatience(time.Since(begin))
+		}
+		if l.stock = errors.Is(err, errNotFound); !l.stock {
+			return err
+		}
+	}
+	g.token = ""
+	return g.pollStock(ctx, l, due)
+}
+
+// setPatience gives lookups twice the time that one has taken. So one that hangs is left soon, and slow ones are heard nevertheless.
+func (g *group) setPatience(took time.Duration) {
+	g.patience = max(minPatience, 2*took)
+	if g.timeout > 0 {
+		g.patience = min(g.patience, g.timeout)
+	}
+}
+
+// longPoll asks one lookup for updates until a request fails or ctx ends.
+func (g *group) longPoll(ctx context.Context, l *lookup) {
+	for sleep.For(ctx, minPause) { // changes often come together
+		if err := g.requestWatch(ctx, l, pollWait); err != nil && ctx.Err() == nil {
+			g.record(l, err)
+			g.at = (g.at + 1) % len(g.lookups)
+			return
+		}
+	}
 }
 
 func (g *group) requestWatch(ctx context.Context, l *lookup, wait time.Duration) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, wait+answerGrace, errSilent)
+	ctx, cancel := context.WithTimeoutCause(ctx, wait+g.patience, errSilent)
 	defer cancel()
 	q := url.Values{"wait": {wait.String()}}
 	for _, w := range g.watching {
@@ -83,29 +171,22 @@ func (g *group) requestWatch(ctx context.Context, l *lookup, wait time.Duration)
 }
 
 // pollStock asks a lookup that has no /watch: which nsqds have the topic or, without one, which there are.
-func (g *group) pollStock(ctx context.Context, l *lookup) (answered bool, err error) {
+func (g *group) pollStock(ctx context.Context, l *lookup, due []*Watcher) (err error) {
 	byTopic := map[string]*Report{}
-	for _, w := range g.watching {
-		if !g.needsPoll(w) {
-			continue
-		}
-		r := byTopic[w.topic]
-		if r == nil {
-			if r, err = g.stockReport(ctx, l, w.topic); err != nil {
-				return false, err
+	for _, w := range due {
+		if byTopic[w.topic] == nil {
+			if byTopic[w.topic], err = g.stockReport(ctx, l, w.topic); err != nil {
+				return err
 			}
-			byTopic[w.topic] = r
 		}
-		w.deliver(r)
-		w.asked++
+		w.deliver(byTopic[w.topic])
 	}
-	g.token = ""
-	g.markReachable(l)
-	return true, errPolled
+	return nil
 }
 
 func (g *group) stockReport(ctx context.Context, l *lookup, topic string) (*Report, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, stockTimeout, errSilent)
+	begin := time.Now()
+	ctx, cancel := context.WithTimeoutCause(ctx, g.patience, errSilent)
 	defer cancel()
 	path := "lookup"
 	if topic == "" {
@@ -120,6 +201,7 @@ func (g *group) stockReport(ctx context.Context, l *lookup, topic string) (*Repo
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxReport)).Decode(&t); err != nil {
 		return nil, fmt.Errorf("read answer: %w", err)
 	}
+	g.setPatience(time.Since(begin))
 	t.Topic = topic
 	r := &Report{Stock: true, Topics: []Topic{t}}
 	if topic == "" {
@@ -178,9 +260,13 @@ func (g *group) handleReport(text []byte) error {
 	return nil
 }
 
-func (g *group) markReachable(l *lookup) {
-	if l.failed || !l.known {
-		g.log.Info("watching", "lookup", l.url.Host)
+// record notes the result of a request, and logs it if it differs from the last one.
+func (g *group) record(l *lookup, err error) {
+	switch log := g.watching[0].mesh.Log; {
+	case err != nil && !l.failed:
+		log.Warn("failed to query lookup", "lookup", l.url.Host, "err", err)
+	case err == nil && (l.failed || !l.known):
+		log.Info("watching", "lookup", l.url.Host)
 	}
-	l.failed, l.known = false, true
+	l.failed, l.known = err != nil, l.known || err == nil
 }

@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -12,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // fakeLookups is an HTTP transport for synctest with a handler for each host.
@@ -147,7 +150,7 @@ func TestWatchLeavesHungLookup(t *testing.T) {
 		s.mu.Lock()
 		s.handlers["a"], s.handlers["b"] = hang, reports(b)
 		s.mu.Unlock()
-		expect(t, tokens, "b-1", 2*pollWait+answerGrace+time.Second)
+		expect(t, tokens, "b-1", 2*pollWait+minPatience+time.Second)
 	})
 }
 
@@ -163,8 +166,8 @@ func TestWatchRetriesWithBackoff(t *testing.T) {
 		s := &fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"a": refuse, "b": notFound, "c": refuse}}
 		tokens := s.startWatcher(t, "a", "b", "c")
 		time.Sleep(time.Hour)
-		if n := len(strings.Fields(s.requests())); n < 700 || n > 1500 {
-			t.Errorf("got %d requests in an hour, want 700 to 1500", n)
+		if n := len(strings.Fields(s.requests())); n < 3000 || n > 5000 {
+			t.Errorf("got %d requests in an hour, want a round of four about every four seconds", n)
 		}
 		more := make(chan string, 1)
 		more <- "a-1"
@@ -218,6 +221,119 @@ func TestWatchersShareARequest(t *testing.T) {
 			t.Errorf("%d requests and %d groups after the end", n, len(groups.all))
 		}
 	})
+}
+
+// start runs a watcher of a topic until the test ends, and waits until it has tried the lookups.
+func start(t *testing.T, m Mesh, topic string, onReport func(*Report)) *Watcher {
+	w, err := New(m, topic, onReport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.Start())
+	<-w.Tried
+	return w
+}
+
+func (s *fakeLookups) mesh() Mesh {
+	m := Mesh{HTTP: &http.Client{Transport: s}, Log: slog.New(slog.DiscardHandler)}
+	for host := range s.handlers {
+		m.Lookups = append(m.Lookups, "http://"+host)
+	}
+	return m
+}
+
+// snapshots answers like a node in a mesh where nothing changes.
+func snapshots(req *http.Request) (*http.Response, error) {
+	if req.URL.Query().Has("since") {
+		return reports(nil)(req)
+	}
+	return report("a-1"), nil
+}
+
+// stock answers like a stock nsqlookupd that knows no node.
+func stock(req *http.Request) (*http.Response, error) {
+	resp := report("")
+	if req.URL.Path == "/watch" {
+		resp.StatusCode = http.StatusNotFound
+	}
+	return resp, nil
+}
+
+func TestTheCostOfAStartDoesNotGrowWithTheWatchers(t *testing.T) {
+	for name, answer := range map[string]func(*http.Request) (*http.Response, error){"mesh": snapshots, "stock": stock} {
+		synctest.Test(t, func(t *testing.T) {
+			const all = 1000
+			s := &fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"a": answer, "hung": hang}}
+			m, begin := s.mesh(), time.Now()
+			var delivered atomic.Int32
+			for i := range all {
+				start(t, m, fmt.Sprint("topic-", i), func(*Report) { delivered.Add(1) })
+			}
+			if n := delivered.Load(); n < all || n > all*groupTopics {
+				t.Errorf("%s: got %d reports for %d watchers", name, n, all)
+			}
+			if took := time.Since(begin); took > all/groupTopics*minPatience {
+				t.Errorf("%s: took %v, want one timeout for each group at most", name, took)
+			}
+			for request := range strings.FieldsSeq(s.requests()) {
+				if strings.Count(request, "topic=") > groupTopics {
+					t.Fatalf("%s: asked for %s", name, request)
+				}
+			}
+		})
+	}
+}
+
+func TestNewWatchersDoNotDelayPolls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := (&fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"a": stock}}).mesh()
+		var polls atomic.Int32
+		start(t, m, "t", func(*Report) { polls.Add(1) })
+		for range 60 {
+			time.Sleep(10 * time.Second)
+			start(t, m, "other", func(*Report) {})
+		}
+		if n := polls.Load(); n < 9 || n > 12 {
+			t.Errorf("got %d polls in ten minutes, want one a minute", n)
+		}
+	})
+}
+
+func TestASlowLookupIsHeard(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"a": func(req *http.Request) (*http.Response, error) {
+			if !sleep.For(req.Context(), 20*time.Second) {
+				return hang(req)
+			}
+			return snapshots(req)
+		}}}
+		expect(t, s.startWatcher(t, "a"), "a-1", time.Minute)
+	})
+}
+
+func TestRefreshReportsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"a": snapshots}}
+		var delivered atomic.Int32
+		w := start(t, s.mesh(), "t", func(*Report) { delivered.Add(1) })
+		time.Sleep(time.Second)
+		if !w.Refresh(t.Context()) || delivered.Load() != 2 {
+			t.Errorf("got %d reports, want 2", delivered.Load())
+		}
+		s.mu.Lock()
+		s.handlers["a"] = hang
+		s.mu.Unlock()
+		if w.Refresh(t.Context()) {
+			t.Error("a lookup that hangs has answered")
+		}
+	})
+}
+
+func TestTheDefaultClientUsesNoProxy(t *testing.T) {
+	w, _ := New(Mesh{Lookups: []string{"a:4161"}}, "t", nil)
+	if transport, ok := w.mesh.HTTP.Transport.(*http.Transport); !ok || transport.Proxy != nil {
+		t.Error("HTTP_PROXY would get the secret")
+	}
 }
 
 func FuzzReports(f *testing.F) {

@@ -1,4 +1,4 @@
-package client
+package integration
 
 import (
 	"sync/atomic"

@@ -4,8 +4,6 @@ import (
 	"bufio"
 	"encoding/binary"
 	"fmt"
-	"io"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -14,57 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
-
-	"github.com/nsqmesh/nsqmesh/node/nsqd"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 )
-
-// testNode is the nsqd role of a node.
-type testNode struct {
-	*queue.Broker
-	address string
-	stop    func()
-}
-
-// Channel implements nsqd.Broker.
-func (n *testNode) Channel(topic, channel string) (*queue.Channel, error) {
-	t, err := n.Topic(topic)
-	if err != nil {
-		return nil, err
-	}
-	return t.Channel(channel)
-}
-
-func startNode(t testing.TB, change ...func(*nsqd.Options)) *testNode {
-	t.Helper()
-	o := nsqd.Defaults()
-	o.Log = slog.New(slog.DiscardHandler)
-	for _, f := range change {
-		f(&o)
-	}
-	n := &testNode{Broker: queue.New(queue.Options{
-		DataPath: t.TempDir(), MemQueueSize: 1_000_000, MaxBytesPerFile: 100 << 20, SyncEvery: 2500, SyncTimeout: 2 * time.Second,
-		MaxMsgSize: o.MaxMsgSize, MsgTimeout: o.MsgTimeout, MaxMsgTimeout: 15 * time.Minute, MaxReqTimeout: time.Hour,
-	})}
-	if err := n.Load(); err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.address = l.Addr().String()
-	s := nsqd.New(o, n)
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = s.Serve(l) })
-	n.stop = sync.OnceFunc(func() {
-		s.Close()
-		serving.Wait()
-		_ = n.Close()
-	})
-	t.Cleanup(n.stop)
-	return n
-}
 
 // script is a fake nsqd that follows a script: each step runs when the client has sent the expected command.
 type script struct {
@@ -139,11 +87,12 @@ type scriptConn struct {
 	script *script
 }
 
-func (x *scriptConn) send(kind int32, text string) {
+func frame(kind int32, text string) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(text)+4))
-	b = binary.BigEndian.AppendUint32(b, uint32(kind))
-	_, _ = x.Write(append(b, text...))
+	return append(binary.BigEndian.AppendUint32(b, uint32(kind)), text...)
 }
+
+func (x *scriptConn) send(kind int32, text string) { _, _ = x.Write(frame(kind, text)) }
 
 func (x *scriptConn) ok() { x.send(nsq.FrameTypeResponse, "OK") }
 
@@ -178,15 +127,7 @@ func (x *scriptConn) expect(prefix string) bool {
 	}
 }
 
-func (x *scriptConn) body() string {
-	var size [4]byte
-	if _, err := io.ReadFull(x.in, size[:]); err != nil {
-		return ""
-	}
-	b := make([]byte, binary.BigEndian.Uint32(size[:]))
-	_, _ = io.ReadFull(x.in, b)
-	return string(b)
-}
+func (x *scriptConn) body() string { return string(readBody(x.in)) }
 
 // waitFor waits for a condition that should hold soon.
 func waitFor(t testing.TB, what string, done func() bool) {

@@ -1,4 +1,4 @@
-package client
+package integration
 
 import (
 	"crypto/tls"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/node/client"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 )
 
@@ -52,7 +53,7 @@ func TestNegotiation(t *testing.T) {
 		}
 		config := nsq.NewConfig()
 		all(config)
-		p, err := NewProducer(n.address, config)
+		p, err := client.NewProducer(n.address, config)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,14 +79,14 @@ func TestNegotiation(t *testing.T) {
 	for secret, want := range map[string]string{"": "Auth Required", "guessed": "E_AUTH_FAILED"} {
 		config := nsq.NewConfig()
 		config.AuthSecret = secret
-		p, _ := NewProducer(n.address, config)
+		p, _ := client.NewProducer(n.address, config)
 		p.SetLogger(nil, nsq.LogLevelError)
 		if err := p.Publish("t", []byte("x")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("with secret %q: %v", secret, err)
 		}
 		p.Stop()
 	}
-	if err := newProducer(t, strings.TrimPrefix(authority.URL, "http://")).Ping(); err == nil || !strings.Contains(err.Error(), errHTTP.Error()) {
+	if err := newProducer(t, strings.TrimPrefix(authority.URL, "http://")).Ping(); err == nil || !strings.Contains(err.Error(), "unexpected HTTP response") {
 		t.Errorf("an HTTP server: %v", err)
 	}
 }

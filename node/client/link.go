@@ -1,0 +1,116 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+const (
+	minReconnect = 100 * time.Millisecond
+	maxReconnect = 30 * time.Second
+)
+
+// link is a node that a consumer should be connected to.
+type link struct {
+	address string
+	tried   chan struct{} // closed after the first attempt
+	ctx     context.Context
+	end     context.CancelFunc
+
+	// Guarded by the consumer's lock.
+	discovered bool        // by a lookup
+	listed     bool        // by a lookup, since stillListed last asked
+	endTimer   *time.Timer // ends the link; set while a mesh does not list the node
+}
+
+// addLink creates the link to an address. c.mu is held.
+func (c *Consumer) addLink(address string) *link {
+	l := &link{address: address, tried: make(chan struct{})}
+	l.ctx, l.end = context.WithCancel(c.ctx)
+	c.links[address] = l
+	return l
+}
+
+// removeLink ends a link and its connection. c.mu is held.
+func (c *Consumer) removeLink(l *link) {
+	l.end()
+	if c.links[l.address] == l {
+		delete(c.links, l.address)
+	}
+}
+
+// stayConnected reads from the link's connection and reconnects with backoff, until the link ends.
+func (c *Consumer) stayConnected(l *link, s *subscription) {
+	first := max(min(minReconnect, c.config.LookupdPollInterval), time.Millisecond)
+	pause := first
+	for failed := s == nil; ; {
+		if s != nil {
+			begin := time.Now()
+			err := s.read()
+			c.remove(s)
+			if time.Since(begin) > pause {
+				pause = first
+			}
+			if l.ctx.Err() == nil {
+				c.log().Warn("connection lost", "node", l.address, "err", err)
+			}
+		}
+		if !sleep.For(l.ctx, pause) || !c.stillListed(l) {
+			return
+		}
+		pause = min(2*pause, max(first, min(maxReconnect, c.config.LookupdPollInterval)))
+		var err error
+		if s, err = c.subscribe(l); err != nil && !failed && l.ctx.Err() == nil {
+			c.log().Error("failed to connect", "node", l.address, "err", err)
+		}
+		failed = err != nil
+	}
+}
+
+// subscribe connects to a link's node and sends SUB.
+func (c *Consumer) subscribe(l *link) (*subscription, error) {
+	c.mu.Lock()
+	dialer := c.dialer
+	c.mu.Unlock()
+	conn, err := dial(l.ctx, dialer, l.address, &c.config, c.config.DialTimeout+min(handshakeTimeout, c.config.ReadTimeout))
+	if err != nil {
+		return nil, err
+	}
+	if _, err := fmt.Fprintf(conn.out, "SUB %s %s\n", c.topic, c.channel); err != nil {
+		_ = conn.socket.Close()
+		return nil, err
+	}
+	s := &subscription{consumer: c, address: l.address, conn: conn, in: frameReader{in: conn.in}}
+	c.update(func() {
+		timeout := conn.server.MsgTimeout * int64(time.Millisecond)
+		if old := c.shortestTimeout.Load(); timeout > 0 && (old == 0 || timeout < old) {
+			c.shortestTimeout.Store(timeout)
+		}
+		c.since = time.Now()
+		c.subscriptions, c.active = append(c.subscriptions, s), append(c.active, s)
+	})
+	s.unwatch = context.AfterFunc(l.ctx, func() {
+		c.update(func() { c.active = without(c.active, s) })
+		s.leave()
+	})
+	c.log().Info("connected", "node", l.address)
+	return s, nil
+}
+
+// remove forgets a connection that has ended, and keeps its counters.
+func (c *Consumer) remove(s *subscription) {
+	s.unwatch()
+	c.update(func() {
+		c.subscriptions, c.active = without(c.subscriptions, s), without(c.active, s)
+		s.addTo(&c.closedStats)
+	})
+}
+
+// without removes x from list, in place.
+func without[T comparable](list []T, x T) []T {
+	return slices.DeleteFunc(list, func(o T) bool { return o == x })
+}
