@@ -117,10 +117,12 @@ func (s *source) consumer(ctx context.Context, topic string, handlers int, handl
 		return nil
 	}), handlers)
 	if len(s.lookupds) > 0 {
-		if found, err := s.mesh.Lookup(ctx, topic); err == nil && len(found) == 0 {
-			s.console.Say("no node has the topic %s yet: waiting for it", topic)
-		}
-		err = c.ConnectToNSQLookupds(s.lookupds)
+		go func() {
+			if found, err := s.mesh.Lookup(ctx, topic); err == nil && len(found) == 0 {
+				s.console.Say("no node has the topic %s yet: waiting for it", topic)
+			}
+		}()
+		err = c.Follow(client.Mesh{Lookups: s.lookupds}) // it does not wait, so a node that hangs delays no other topic
 	} else {
 		err = s.connect(ctx, c)
 	}
@@ -137,25 +139,41 @@ type discovery func(found []string) []string
 // Filter implements nsq.DiscoveryFilter.
 func (d discovery) Filter(found []string) []string { return d(found) }
 
-// connect dials the named nodes, and fails if none is reachable. The consumer reconnects by itself to nodes that it has reached
-// once; dial retries the others.
+// connect dials the named nodes at the same time. It returns when one is reached, and fails if none is. The consumer reconnects by
+// itself to nodes that it has reached once; redial retries the others.
 func (s *source) connect(ctx context.Context, c *client.Consumer) error {
+	nodes := unique(s.cluster.Nodes)
+	results := make(chan error, len(nodes))
+	reached := make(chan struct{})
+	for _, address := range nodes {
+		go func() {
+			err := c.ConnectToNSQD(address)
+			if err == nil {
+				results <- nil
+				return
+			}
+			err = fmt.Errorf("connect to %s: %w", address, err)
+			results <- err
+			select {
+			case <-reached:
+				if ctx.Err() == nil {
+					s.console.Say("%v (trying again)", err)
+					s.redial(ctx, c, address)
+				}
+			case <-c.StopChan:
+			}
+		}()
+	}
 	var failed []error
-	for _, address := range s.cluster.Nodes {
-		err := c.ConnectToNSQD(address)
-		if err == nil || errors.Is(err, nsq.ErrAlreadyConnected) {
-			continue
+	for range nodes {
+		err := <-results
+		if err == nil {
+			close(reached)
+			return nil
 		}
-		failed = append(failed, fmt.Errorf("connect to %s: %w", address, err))
-		go s.redial(ctx, c, address)
+		failed = append(failed, err)
 	}
-	if len(failed) == len(s.cluster.Nodes) {
-		return errors.Join(failed...)
-	}
-	for _, err := range failed {
-		s.console.Say("%v (trying again)", err)
-	}
-	return nil
+	return errors.Join(failed...)
 }
 
 func (s *source) redial(ctx context.Context, c *client.Consumer, address string) {

@@ -37,7 +37,7 @@ type delivery struct {
 func newDelivery(f *cli.Flags) *delivery {
 	d := &delivery{mode: cli.OneOf(hostPool, roundRobin, epsilonGreedy), statusEvery: 250}
 	f.Add(&d.mode, "mode", "spread messages over destinations by `mode`: hostpool (in turn, avoiding failed ones for a while), "+
-		"round-robin (in turn) or epsilon-greedy (mostly to the fastest)")
+		"round-robin (in turn, avoiding only those that hang) or epsilon-greedy (mostly to the fastest)")
 	f.Add(&d.statusEvery, "status-every", "print latency statistics every `number` of messages; 0 turns them off")
 	return d
 }
@@ -79,7 +79,7 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 			return
 		}
 		_, refused := errors.AsType[rejected](err)
-		if d.destinations.recordFailure(x, now, !refused) {
+		if d.destinations.recordFailure(x, now, now.Sub(begin), !refused) {
 			d.console.Say("%s: %v (attempt %d of message %s)", x.name, err, m.Attempts, m.ID[:])
 		}
 	}
@@ -159,6 +159,7 @@ const (
 
 	minBackoff = 30 * time.Second // after a destination fails; each further failure doubles it
 	maxBackoff = 15 * time.Minute
+	hungAfter  = 3 * time.Second // a destination that takes this long to fail is avoided in every mode
 
 	exploreShare = 0.1 // share of messages that epsilon-greedy sends round-robin, to keep measuring the other destinations
 )
@@ -177,6 +178,8 @@ type destination struct {
 	name       string
 	backoff    time.Duration // current backoff after consecutive failures
 	backoffEnd time.Time
+	failedAt   time.Time     // of the failure that set the backoff
+	hung       bool          // that failure took long
 	latency    time.Duration // a moving average; 0 if it is not known
 	lastReport time.Time
 	done       int64
@@ -217,17 +220,18 @@ func (t *destinations) order(now time.Time) []*destination {
 	}
 	t.turn = (t.turn + 1) % len(t.all)
 	order := slices.Concat(t.all[t.turn:], t.all[:t.turn])
-	if t.mode == roundRobin {
-		return order
-	}
+	avoided := func(x *destination) int64 { return oneIf(now.Before(x.backoffEnd) && (x.hung || t.mode != roundRobin)) }
 	fastest := t.mode == epsilonGreedy && rand.Float64() >= exploreShare
 	slices.SortStableFunc(order, func(a, b *destination) int {
-		by := cmp.Compare(oneIf(now.Before(a.backoffEnd)), oneIf(now.Before(b.backoffEnd)))
+		by := cmp.Compare(avoided(a), avoided(b))
 		if by == 0 && fastest {
 			by = cmp.Compare(a.latency, b.latency)
 		}
 		return by
 	})
+	if first := order[0]; first.hung && !now.Before(first.backoffEnd) {
+		first.backoffEnd = now.Add(first.backoff) // one message tries it, or all handlers would wait for it again
+	}
 	return order
 }
 
@@ -236,7 +240,7 @@ func (t *destinations) recordSuccess(x *destination, took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x.done++
-	x.backoff, x.backoffEnd = 0, time.Time{}
+	x.backoff, x.backoffEnd, x.hung = 0, time.Time{}, false
 	if x.latency == 0 {
 		x.latency = took
 	}
@@ -244,15 +248,16 @@ func (t *destinations) recordSuccess(x *destination, took time.Duration) {
 }
 
 // recordFailure records a failed delivery and reports whether to print it, at most once per reportEvery. A message that is rejected for
-// its content (backOff is false) causes no backoff.
-func (t *destinations) recordFailure(x *destination, now time.Time, backOff bool) (report bool) {
+// its content (backOff is false) causes no backoff. Deliveries that were under way together count as one failure.
+func (t *destinations) recordFailure(x *destination, now time.Time, took time.Duration, backOff bool) (report bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x.failed++
 	if t.mode == inOrder {
 		t.all = append(slices.DeleteFunc(t.all, func(y *destination) bool { return x == y }), x)
 	}
-	if backOff {
+	if backOff && !now.Add(-took).Before(x.failedAt) {
+		x.failedAt, x.hung = now, took >= hungAfter
 		x.backoff = min(max(minBackoff, 2*x.backoff), maxBackoff)
 		x.backoffEnd = now.Add(x.backoff)
 	}

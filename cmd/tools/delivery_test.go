@@ -33,7 +33,7 @@ func TestFailedDestinationBacksOff(t *testing.T) {
 	a := d.all[0]
 	for fails, backoff := range []time.Duration{30 * time.Second, time.Minute, 2 * time.Minute, 4 * time.Minute,
 		8 * time.Minute, 15 * time.Minute, 15 * time.Minute} {
-		d.recordFailure(a, now, true)
+		d.recordFailure(a, now, 0, true)
 		if got := countFirstChoices(d, now.Add(backoff-1), 10); got["b"] != 10 {
 			t.Errorf("failure %d: got %v during the backoff, want only b", fails+1, got)
 		}
@@ -46,11 +46,11 @@ func TestFailedDestinationBacksOff(t *testing.T) {
 		}
 	}
 	d.recordSuccess(a, time.Millisecond)
-	d.recordFailure(a, now, true)
+	d.recordFailure(a, now, 0, true)
 	if got := countFirstChoices(d, now.Add(minBackoff), 10); got["a"] != 5 {
 		t.Errorf("after a success got %v, want 5 each once minBackoff is over", got)
 	}
-	d.recordFailure(d.all[1], now, true)
+	d.recordFailure(d.all[1], now, 0, true)
 	if got := countFirstChoices(d, now, 10); got["a"] != 5 || got["b"] != 5 {
 		t.Errorf("with all in backoff got %v, want 5 each", got)
 	}
@@ -59,8 +59,8 @@ func TestFailedDestinationBacksOff(t *testing.T) {
 func TestRejectedMessageCausesNoBackoff(t *testing.T) {
 	now := time.Now()
 	d := newDestinations(hostPool, []string{"a", "b"})
-	if !d.recordFailure(d.all[0], now, false) || d.recordFailure(d.all[0], now.Add(time.Second), false) ||
-		!d.recordFailure(d.all[0], now.Add(time.Minute), false) {
+	if !d.recordFailure(d.all[0], now, 0, false) || d.recordFailure(d.all[0], now.Add(time.Second), 0, false) ||
+		!d.recordFailure(d.all[0], now.Add(time.Minute), 0, false) {
 		t.Error("want a report for the first failure, and then one per reportEvery")
 	}
 	if got := countFirstChoices(d, now, 10); got["a"] != 5 {
@@ -71,9 +71,25 @@ func TestRejectedMessageCausesNoBackoff(t *testing.T) {
 func TestRoundRobinIgnoresBackoff(t *testing.T) {
 	now := time.Now()
 	d := newDestinations(roundRobin, []string{"a", "b"})
-	d.recordFailure(d.all[0], now, true)
+	d.recordFailure(d.all[0], now, 0, true)
 	if got := countFirstChoices(d, now, 10); got["a"] != 5 {
 		t.Errorf("got %v, want 5 each", got)
+	}
+}
+
+func TestAHungDestinationHoldsUpOneMessageAtATime(t *testing.T) {
+	for _, mode := range []string{roundRobin, hostPool, epsilonGreedy} {
+		now := time.Now()
+		d := newDestinations(mode, []string{"hung", "good"})
+		for range 100 { // handlers that waited for it together
+			d.recordFailure(d.all[0], now, producerTimeout, true)
+		}
+		if got := countFirstChoices(d, now.Add(minBackoff-1), 100); got["hung"] != 0 {
+			t.Errorf("%s: got %v during the backoff, want only good", mode, got)
+		}
+		if got := countFirstChoices(d, now.Add(minBackoff), 100); got["hung"] != 1 {
+			t.Errorf("%s: got %v after the backoff, want one try", mode, got)
+		}
 	}
 }
 
@@ -86,7 +102,7 @@ func TestEpsilonGreedyPrefersFastest(t *testing.T) {
 	for range 100 {
 		d.recordSuccess(d.all[0], 100*time.Millisecond)
 		d.recordSuccess(d.all[1], time.Millisecond)
-		d.recordFailure(d.all[2], now, true)
+		d.recordFailure(d.all[2], now, 0, true)
 	}
 	got := countFirstChoices(d, now, 3000)
 	if got["fast"] < 2500 || got["slow"] == 0 || got["dead"] > 0 {
@@ -103,7 +119,7 @@ func TestEpsilonGreedyPrefersFastest(t *testing.T) {
 func TestSetKeepsBackoffOfKnownDestinations(t *testing.T) {
 	now := time.Now()
 	d := newDestinations(hostPool, []string{"a", "b"})
-	d.recordFailure(d.all[0], now, true)
+	d.recordFailure(d.all[0], now, 0, true)
 	d.set([]string{"c", "a"})
 	var names []string
 	for _, x := range d.order(now) {

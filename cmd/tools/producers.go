@@ -123,7 +123,7 @@ func (r *route) publish(ctx context.Context, topic string, deferred time.Duratio
 			if err = r.pool.publish(x.name, topic, deferred, bodies...); err == nil || messageRejected(err) {
 				return err
 			}
-			if r.nodes.recordFailure(x, time.Now(), true) {
+			if r.nodes.recordFailure(x, time.Now(), 0, true) {
 				r.console.Say("%s does not take messages: %v", x.name, err)
 			}
 		}

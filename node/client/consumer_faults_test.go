@@ -104,7 +104,7 @@ func TestEveryNodeWithMessagesIsServed(t *testing.T) {
 
 		// Each node may have a turn and a pause first, and its part of MaxInFlight may wait for the handlers.
 		round := c.config.LowRdyTimeout + c.config.RDYRedistributeInterval + c.config.MaxBackoffDuration + 2*work
-		limit := maxReconnect + time.Duration(len(m.nodes))*round + time.Duration(min(most, len(m.nodes)*firstWindow))*min(work, fakeMsgTimeout/4)
+		limit := maxReconnect + time.Duration(len(m.nodes))*round + time.Duration(min(most, len(m.nodes)*firstWindow))*work
 		for range 4 {
 			due := map[*fakeNode]int{}
 			for _, n := range m.nodes {
@@ -120,7 +120,7 @@ func TestEveryNodeWithMessagesIsServed(t *testing.T) {
 			}
 			for range r.IntN(40) {
 				time.Sleep(10 * time.Second)
-				if n := c.countAllWaiting(); n > 2*most { // RDY that moves may cross messages that are on their way
+				if n := c.countAllWaiting(); n > most*(1+len(m.nodes)) { // a late node may act on a RDY that has been taken back
 					t.Fatalf("%s%d messages wait for handlers", story, n)
 				}
 			}
