@@ -9,7 +9,7 @@ import (
 
 // BenchmarkPublishAsync is one program that publishes as fast as it can to a node that takes everything.
 func BenchmarkPublishAsync(b *testing.B) {
-	p := newProducer(b, startNode(b).address)
+	p := newProducer(b, startNode(b))
 	done, body := make(chan *nsq.ProducerTransaction, 10_000), make([]byte, 200)
 	b.ReportAllocs()
 	sent := 0
@@ -30,7 +30,7 @@ func BenchmarkPublishAsync(b *testing.B) {
 
 // BenchmarkPublish is many callers that wait for the answer to each message.
 func BenchmarkPublish(b *testing.B) {
-	p, body := newProducer(b, startNode(b).address), make([]byte, 200)
+	p, body := newProducer(b, startNode(b)), make([]byte, 200)
 	b.SetParallelism(100)
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
@@ -44,8 +44,8 @@ func BenchmarkPublish(b *testing.B) {
 
 // BenchmarkConsume is a consumer whose handler does nothing.
 func BenchmarkConsume(b *testing.B) {
-	n := startNode(b)
-	p, bodies := newProducer(b, n.address), make([][]byte, 1000)
+	address := startNode(b)
+	p, bodies := newProducer(b, address), make([][]byte, 1000)
 	for i := range bodies {
 		bodies[i] = make([]byte, 200)
 	}
@@ -64,7 +64,7 @@ func BenchmarkConsume(b *testing.B) {
 	}), 2500)
 	b.ReportAllocs()
 	b.ResetTimer()
-	if err := c.ConnectToNSQD(n.address); err != nil {
+	if err := c.ConnectToNSQD(address); err != nil {
 		b.Fatal(err)
 	}
 	<-ended

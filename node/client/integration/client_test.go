@@ -14,13 +14,13 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/node/client"
-	"github.com/nsqmesh/nsqmesh/node/nsqd"
 )
 
 func TestEveryKindOfPublish(t *testing.T) {
-	n := startNode(t)
-	p := newProducer(t, n.address)
+	address := startNode(t)
+	p := newProducer(t, address)
 	done := make(chan *nsq.ProducerTransaction, 3)
 	err := errors.Join(
 		p.Ping(),
@@ -43,7 +43,7 @@ func TestEveryKindOfPublish(t *testing.T) {
 			t.Error(x.Error)
 		}
 	}
-	if got := strings.Join(consumeSorted(t, 9, n.address), ""); got != "123456789" {
+	if got := strings.Join(consumeSorted(t, 9, address), ""); got != "123456789" {
 		t.Errorf("got %s, want 123456789", got)
 	}
 	p.Stop()
@@ -57,8 +57,8 @@ func TestEveryKindOfPublish(t *testing.T) {
 
 // A message that a node refuses does no harm to those that were sent together with it.
 func TestARefusedMessageFailsAlone(t *testing.T) {
-	n := startNode(t, func(o *nsqd.Options) { o.MaxMsgSize = 100 })
-	p := newProducer(t, n.address)
+	address := startNode(t, func(o *server.Options) { o.MaxMsgSize = 100 })
+	p := newProducer(t, address)
 	const all = 500
 	done := make(chan *nsq.ProducerTransaction, all)
 	for i := range all {
@@ -78,13 +78,13 @@ func TestARefusedMessageFailsAlone(t *testing.T) {
 			t.Errorf("message %d: %v is no nsq.ErrProtocol", i, x.Error)
 		}
 	}
-	if got := consumeSorted(t, all-5, n.address); len(got) != all-5 || len(slices.Compact(got)) != all-5 {
+	if got := consumeSorted(t, all-5, address); len(got) != all-5 || len(slices.Compact(got)) != all-5 {
 		t.Errorf("got %d messages, want %d different ones", len(got), all-5)
 	}
 }
 
 func TestInvalidPublishesAreRejected(t *testing.T) {
-	p := newProducer(t, startNode(t).address)
+	p := newProducer(t, startNode(t))
 	for want, err := range map[string]error{
 		`E_BAD_TOPIC PUB topic name "a\nPUB b" is not valid`: p.Publish("a\nPUB b", []byte("x")),
 		"E_BAD_MESSAGE PUB invalid message body size 0":      p.Publish("t", nil),
@@ -99,23 +99,23 @@ func TestInvalidPublishesAreRejected(t *testing.T) {
 }
 
 func TestStopWaitsForAnswers(t *testing.T) {
-	n := startNode(t)
-	p := newProducer(t, n.address)
+	address := startNode(t)
+	p := newProducer(t, address)
 	for i := range 100 {
 		if err := p.PublishAsync("t", fmt.Appendf(nil, "%02d", i), nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	p.Stop()
-	if got := consumeSorted(t, 100, n.address); len(got) != 100 {
+	if got := consumeSorted(t, 100, address); len(got) != 100 {
 		t.Errorf("got %d messages, want 100", len(got))
 	}
 }
 
 // A stock nsqlookupd has no /watch.
 func TestStockLookups(t *testing.T) {
-	n := startNode(t)
-	host, port, _ := strings.Cut(n.address, ":")
+	address := startNode(t)
+	host, port, _ := strings.Cut(address, ":")
 	lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch req.URL.Path {
 		case "/nodes", "/lookup":
@@ -145,8 +145,8 @@ func TestStockLookups(t *testing.T) {
 
 // A consumer that stops handles and answers the messages it has received, so nothing is delivered twice.
 func TestStopWithoutRedeliveries(t *testing.T) {
-	n := startNode(t)
-	p := newProducer(t, n.address)
+	address := startNode(t)
+	p := newProducer(t, address)
 	const all = 3000
 	bodies := make([][]byte, all)
 	for i := range bodies {
@@ -166,7 +166,7 @@ func TestStopWithoutRedeliveries(t *testing.T) {
 			count.Add(1)
 			return nil
 		}), 4)
-		if err := c.ConnectToNSQD(n.address); err != nil {
+		if err := c.ConnectToNSQD(address); err != nil {
 			t.Fatal(err)
 		}
 		before := count.Load()

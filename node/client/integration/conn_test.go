@@ -3,19 +3,20 @@ package integration
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/node/client"
-	"github.com/nsqmesh/nsqmesh/node/nsqd"
 )
 
 // Encryption, compression and authorization, alone and together, for both directions.
@@ -24,6 +25,12 @@ func TestNegotiation(t *testing.T) {
 	defer web.Close()
 	roots := x509.NewCertPool()
 	roots.AddCert(web.Certificate())
+	key, _ := x509.MarshalPKCS8PrivateKey(web.TLS.Certificates[0].PrivateKey)
+	pemFile := filepath.Join(t.TempDir(), "node.pem")
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})
+	if err := os.WriteFile(pemFile, append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	authority := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if req.FormValue("secret") != "open sesame" {
 			w.WriteHeader(http.StatusForbidden)
@@ -32,12 +39,8 @@ func TestNegotiation(t *testing.T) {
 		_, _ = io.WriteString(w, `{"ttl":60,"identity":"x","authorizations":[{"topic":".*","permissions":["publish","subscribe"],"channels":[".*"]}]}`)
 	}))
 	defer authority.Close()
-	n := startNode(t, func(o *nsqd.Options) {
-		o.TLS = &tls.Config{Certificates: web.TLS.Certificates}
-		o.Auth = nsqd.NewAuthServers(nsqd.AuthOptions{
-			Addresses: []string{strings.TrimPrefix(authority.URL, "http://")}, ConnectTimeout: time.Second, RequestTimeout: 5 * time.Second,
-			Log: slog.New(slog.DiscardHandler),
-		})
+	address := startNode(t, func(o *server.Options) {
+		o.TLSCert, o.TLSKey, o.AuthHTTPAddresses = pemFile, pemFile, []string{authority.URL}
 	})
 	for i, change := range []func(*nsq.Config){
 		func(*nsq.Config) {},
@@ -53,14 +56,14 @@ func TestNegotiation(t *testing.T) {
 		}
 		config := nsq.NewConfig()
 		all(config)
-		p, err := client.NewProducer(n.address, config)
+		p, err := client.NewProducer(address, config)
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.SetLogger(nil, nsq.LogLevelError)
 		got := make(chan string, 1000)
 		c := newConsumer(t, nsq.HandlerFunc(func(m *nsq.Message) error { got <- string(m.Body); return nil }), 1, all)
-		if err := c.ConnectToNSQD(n.address); err != nil {
+		if err := c.ConnectToNSQD(address); err != nil {
 			t.Fatalf("%d: %v", i, err)
 		}
 		for k := range 1000 {
@@ -79,7 +82,7 @@ func TestNegotiation(t *testing.T) {
 	for secret, want := range map[string]string{"": "Auth Required", "guessed": "E_AUTH_FAILED"} {
 		config := nsq.NewConfig()
 		config.AuthSecret = secret
-		p, _ := client.NewProducer(n.address, config)
+		p, _ := client.NewProducer(address, config)
 		p.SetLogger(nil, nsq.LogLevelError)
 		if err := p.Publish("t", []byte("x")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("with secret %q: %v", secret, err)
@@ -92,8 +95,8 @@ func TestNegotiation(t *testing.T) {
 }
 
 func TestFramesOfAllSizes(t *testing.T) {
-	n := startNode(t, func(o *nsqd.Options) { o.MaxMsgSize = 5 << 20 })
-	p := newProducer(t, n.address)
+	address := startNode(t, func(o *server.Options) { o.MaxMsgSize = 5 << 20 })
+	p := newProducer(t, address)
 	sizes := []int{1, 2000, 2048, 60_000, 70_000, 1 << 20, 5 << 20, 7, 65_528, 16 << 10}
 	for _, size := range sizes {
 		if err := p.Publish("t", []byte(strings.Repeat(string(rune('a'+size%26)), size))); err != nil {
@@ -101,7 +104,7 @@ func TestFramesOfAllSizes(t *testing.T) {
 		}
 	}
 	got := map[int]bool{}
-	for _, body := range consumeSorted(t, len(sizes), n.address) {
+	for _, body := range consumeSorted(t, len(sizes), address) {
 		if strings.Trim(body, body[:1]) != "" || body[0] != byte('a'+len(body)%26) {
 			t.Errorf("a message of %d bytes has changed", len(body))
 		}

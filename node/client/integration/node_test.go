@@ -1,11 +1,9 @@
-// Package integration tests the client against the nsqd role of a node. These tests are not in the client's package, because Go would
+// Package integration tests the client against a real node. These tests are not in the client's package, because Go would
 // then add the server's dependencies to the go.sum of every program that imports it.
 package integration
 
 import (
 	"fmt"
-	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -14,56 +12,15 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 	"github.com/nsqmesh/nsqmesh/node/client"
-	"github.com/nsqmesh/nsqmesh/node/nsqd"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// testNode is the nsqd role of a node.
-type testNode struct {
-	*queue.Broker
-	address string
-	stop    func()
-}
-
-// Channel implements nsqd.Broker.
-func (n *testNode) Channel(topic, channel string) (*queue.Channel, error) {
-	t, err := n.Topic(topic)
-	if err != nil {
-		return nil, err
-	}
-	return t.Channel(channel)
-}
-
-func startNode(t testing.TB, change ...func(*nsqd.Options)) *testNode {
-	t.Helper()
-	o := nsqd.Defaults()
-	o.Log = slog.New(slog.DiscardHandler)
-	for _, f := range change {
-		f(&o)
-	}
-	n := &testNode{Broker: queue.New(queue.Options{
-		DataPath: t.TempDir(), MemQueueSize: 1_000_000, MaxBytesPerFile: 100 << 20, SyncEvery: 2500, SyncTimeout: 2 * time.Second,
-		MaxMsgSize: o.MaxMsgSize, MsgTimeout: o.MsgTimeout, MaxMsgTimeout: 15 * time.Minute, MaxReqTimeout: time.Hour,
-	})}
-	if err := n.Load(); err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.address = l.Addr().String()
-	s := nsqd.New(o, n)
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = s.Serve(l) })
-	n.stop = sync.OnceFunc(func() {
-		s.Close()
-		serving.Wait()
-		_ = n.Close()
-	})
-	t.Cleanup(n.stop)
-	return n
+// startNode starts a node without a mesh, and returns its TCP address.
+func startNode(t testing.TB, change ...func(*server.Options)) string {
+	alone := func(o *server.Options) { o.GossipAddress, o.AdminHTTPAddress, o.MemQueueSize = "", "", 1_000_000 }
+	return servertest.Start(t, append(change, alone)...).TCP
 }
 
 func newProducer(t testing.TB, addresses ...string) *client.Producer {
