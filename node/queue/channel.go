@@ -105,6 +105,9 @@ func (c *Channel) Name() string { return c.name }
 // Topic returns the name of the channel's topic.
 func (c *Channel) Topic() string { return c.topic }
 
+// Ephemeral reports whether the channel ends with its last consumer.
+func (c *Channel) Ephemeral() bool { return c.disk == nil }
+
 // clock reads both clocks once for a batch: the wall clock, for times that clients and the disk see, and the monotonic clock since the
 // channel's start, for durations. So setting the wall clock neither shortens nor extends a timeout or a delay. c.mu is held.
 func (c *Channel) clock() (wall, now int64) {

@@ -132,12 +132,25 @@ func (r *Relay) session(node string, upstream uint64, numbers []uint64, stream *
 	return s
 }
 
-// streamLost ends the session unless the node comes back.
+// streamLost ends the session unless the node comes back. It leaves ephemeral channels at once, as a consumer does whose connection breaks.
 func (s *session) streamLost(stream *stream) {
+	for _, rc := range s.detach(stream) {
+		rc.leave()
+	}
+}
+
+// detach forgets a stream that broke, and the consumers of ephemeral channels, which it returns.
+func (s *session) detach(stream *stream) (ephemeral []*remoteConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stream != stream {
-		return
+		return nil
+	}
+	for number, rc := range s.consumers {
+		if rc.channel.Ephemeral() {
+			ephemeral = append(ephemeral, rc)
+			delete(s.consumers, number)
+		}
 	}
 	s.stream = nil
 	s.expiry = time.AfterFunc(sessionLife, func() {
@@ -153,6 +166,7 @@ func (s *session) streamLost(stream *stream) {
 			s.end()
 		}
 	})
+	return ephemeral
 }
 
 // end leaves all channels. Messages in flight stay so until their timeout.
@@ -225,15 +239,18 @@ func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 	}
 }
 
+var errForbidden = errors.New("the policy of the topic forbids relays")
+
 func (s *session) subscribe(number uint64, topic, channel string, timeout time.Duration) {
 	if rc := s.consumer(number); rc != nil {
 		rc.subscription.RaiseTimeout(timeout)
 		rc.reset()
 		return
 	}
-	c, err := s.relay.o.Channel(topic, channel)
-	if err == nil && !s.relay.o.Allowed(topic) {
-		err = errors.New("the policy of the topic forbids relays")
+	var c *queue.Channel
+	err := errForbidden
+	if s.relay.o.Allowed(topic) { // first, because an ephemeral channel that never had a consumer would stay
+		c, err = s.relay.o.Channel(topic, channel)
 	}
 	if err == nil {
 		err = s.addConsumer(&remoteConsumer{session: s, number: number, channel: c}, timeout)

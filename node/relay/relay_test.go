@@ -851,3 +851,30 @@ func TestSilentNodeHoldsUpNoOther(t *testing.T) {
 		}
 	})
 }
+
+func TestEphemeralChannelEndsWithTheStreamOfItsLastConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const name = "c#ephemeral"
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		there := m.topic("b", "t")
+		c := &consumer{wake: make(chan struct{}, 1)}
+		c.subscription, _ = m.channel("a", "t", name).Subscribe(c, queue.Terms{})
+		for _, step := range []struct {
+			what   string
+			do     func()
+			exists bool
+		}{
+			{"with a consumer on another node", m.signal, true},
+			{"when that node is gone", func() { m.breakStreams(true) }, false},
+			{"when it is back", func() { m.breakStreams(false) }, true},
+			{"when its consumer has left", c.subscription.Close, false},
+		} {
+			step.do()
+			time.Sleep(maxRetry + time.Second)
+			if exists := there.FindChannel(name) != nil; exists != step.exists {
+				t.Errorf("%s: the channel exists: %v, want %v", step.what, exists, step.exists)
+			}
+		}
+	})
+}

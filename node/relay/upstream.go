@@ -117,8 +117,9 @@ func (u *upstream) runStream(ctx context.Context) error {
 	return err
 }
 
-// maxFrameSize returns the size limit of a frame of messages: the bytes of one pull, and one message more.
-func (r *Relay) maxFrameSize() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 1<<20) }
+// maxFrameSize returns the size limit of a frame of messages: the bytes of one pull, and one message more. The owner may accept larger
+// messages than this node does.
+func (r *Relay) maxFrameSize() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 32<<20) }
 
 func (one *subscription) send(s *stream, number uint64) {
 	s.send(frameSubscribe, func(b []byte) []byte {
