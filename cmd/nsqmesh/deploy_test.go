@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bufio"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -10,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"go.yaml.in/yaml/v2"
@@ -203,7 +206,7 @@ func TestDeployedLint(t *testing.T) {
 	}
 }
 
-// make cluster ends with the reason when a node ends, which it does if its ports are in use.
+// make cluster ends with the reason when a node does not start, as when its ports are in use.
 func TestTheClusterScriptNamesTheNodeThatEnded(t *testing.T) {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip("there is no bash")
@@ -216,4 +219,43 @@ func TestTheClusterScriptNamesTheNodeThatEnded(t *testing.T) {
 	if err == nil || !strings.Contains(string(out), "node1 has ended") || !strings.Contains(string(out), "address already in use") {
 		t.Errorf("%v: %s", err, out)
 	}
+}
+
+func TestTheClusterScriptGoesOnWithoutANode(t *testing.T) {
+	if _, err := exec.LookPath("bash"); err != nil {
+		t.Skip("there is no bash")
+	}
+	node := filepath.Join(t.TempDir(), "node")
+	if err := os.WriteFile(node, []byte("#!/bin/sh\necho ' ready name=' >&2\nexec sleep 120\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	script := exec.Command("bash", filepath.Join(deployFolder, "run-cluster"), node)
+	out, err := script.StdoutPipe()
+	script.Stderr = script.Stdout
+	if err := errors.Join(err, script.Start()); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		_ = script.Process.Signal(syscall.SIGTERM)
+		_ = script.Wait()
+	}()
+	var nodes []*os.Process
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		var number, pid int
+		switch _, err := fmt.Sscanf(lines.Text(), " node%d pid %d", &number, &pid); {
+		case err == nil:
+			p, _ := os.FindProcess(pid)
+			nodes = append(nodes, p)
+		case strings.Contains(lines.Text(), "Ctrl-C"):
+			_ = nodes[1].Kill()
+		case strings.HasPrefix(lines.Text(), "node2 has ended."):
+			_ = nodes[0].Kill() // the script can only notice that if it has gone on
+		case strings.HasPrefix(lines.Text(), "node1 has ended."):
+			if err := nodes[2].Signal(syscall.Signal(0)); err != nil {
+				t.Errorf("node3 has ended, too: %v", err)
+			}
+			return
+		}
+	}
+	t.Error("the script has ended with a node")
 }
