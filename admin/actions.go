@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -176,6 +175,7 @@ var actions = map[Kind]actionSpec{
 	DropWaiting:    {path: "/waiting/drop", done: "deleted", about: ofQueue, rights: access.Move},
 	SendBack:       {path: "/waiting/return", done: "sent back", about: ofQueue, rights: access.Requeue},
 	SetPolicy:      {path: "/policy/set", done: "set for the whole mesh", about: ofPattern},
+	ChangePolicy:   {path: "/policy/change", done: "changed for the whole mesh", about: ofPattern},
 	DeletePolicy:   {path: "/policy/delete", done: "removed for the whole mesh", about: ofPattern},
 	DrainNode:      {path: "/drain", done: "draining", about: ofNode},
 	CancelDrain:    {path: "/drain/cancel", done: "no longer draining", about: ofNode},
@@ -227,11 +227,8 @@ func (a *Admin) perform(ctx context.Context, mesh memberList, act Action) ([]Nod
 		return a.takeMessages(ctx, mesh, act)
 	case Replay:
 		return a.replay(ctx, mesh, act), nil
-	case SetPolicy:
-		body, _ := json.Marshal(act.Policy) // a map of strings cannot fail
-		return a.onLookupd(ctx, mesh, act, body, ""), nil
-	case DeletePolicy:
-		return a.onLookupd(ctx, mesh, act, nil, ""), nil
+	case SetPolicy, ChangePolicy, DeletePolicy:
+		return a.changePolicy(ctx, mesh, act), nil
 	case Publish:
 		if act.Defer > 0 {
 			more = []string{"defer", strconv.FormatInt(act.Defer.Milliseconds(), 10)}
@@ -412,7 +409,7 @@ func (r *Result) summarize() {
 	r.OK = failed == 0
 	switch {
 	case r.OK && all == 1 && spec.about == ofPattern:
-		r.Summary = spec.done
+		r.Summary = r.Nodes[0].Text
 	case r.OK && all == 1:
 		r.Summary = r.Nodes[0].Text + " on " + r.Nodes[0].Node
 	case r.OK && messages > 0:

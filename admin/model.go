@@ -362,7 +362,8 @@ const (
 	DropWaiting    Kind = "drop-waiting"  // the same, but they are deleted
 	SendBack       Kind = "send-back"     // the same, but dead letters return to their original channels
 	Replay         Kind = "replay"        // moves a channel to position From in its topic's history, on all nodes
-	SetPolicy      Kind = "set-policy"    // Policy replaces the mesh's policy for Pattern
+	SetPolicy      Kind = "set-policy"    // Policy replaces the mesh's policy for Pattern; durability, replicas and retention stay unless named
+	ChangePolicy   Kind = "change-policy" // changes the settings in Policy, removes those in Unset, and leaves the others
 	DeletePolicy   Kind = "delete-policy" // removes the mesh's policy for Pattern
 	DrainNode      Kind = "drain"         // moves the messages of Nodes[0] to other nodes; the node rejects publishes and keeps running
 	CancelDrain    Kind = "cancel-drain"  // cancels a drain; the node accepts publishes again
@@ -386,6 +387,7 @@ type Action struct {
 	Client  string        `json:"client,omitempty"`  // remote address, as ClientRow has it
 	Pattern string        `json:"pattern,omitempty"` // of a policy
 	Policy  policy.Policy `json:"policy,omitempty"`  // value by setting
+	Unset   []string      `json:"unset,omitempty"`   // names of settings to remove from a policy
 }
 
 // Result is the result of an action.

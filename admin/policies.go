@@ -1,9 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/http"
+	"path"
+	"slices"
+	"strings"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -83,15 +89,47 @@ func unlessAll(nodes []string, c Coverage) []string {
 	return nodes
 }
 
+// policyChange returns the change that an action on a pattern stands for.
+func (act *Action) policyChange() policy.Change {
+	return policy.Change{Verb: policy.Verb(path.Base(actions[act.Kind].path)), Pattern: act.Pattern, Set: act.Policy, Unset: act.Unset}
+}
+
 // checkPolicy refuses a policy that no node would accept.
 func (act *Action) checkPolicy() error {
-	switch {
-	case act.Kind == SetPolicy:
-		if err := policy.Check(act.Pattern, act.Policy); err != nil {
-			return &apiError{http.StatusBadRequest, "INVALID_POLICY: " + err.Error()}
-		}
-	case !policy.ValidPattern(act.Pattern):
+	if err := act.policyChange().Check(); err != nil {
+		return &apiError{http.StatusBadRequest, "INVALID_POLICY: " + err.Error()}
+	}
+	if !policy.ValidPattern(act.Pattern) {
 		return &apiError{http.StatusBadRequest, "INVALID_PATTERN"}
 	}
 	return nil
+}
+
+// PreviewPolicy returns what an action on a policy would do, and changes nothing.
+func (a *Admin) PreviewPolicy(ctx context.Context, act Action) (report api.PolicyChange, err error) {
+	if a.ReadOnly {
+		return report, ErrForbidden
+	}
+	if err := cmp.Or(a.Allow(ctx, act.needs()...), act.checkPolicy()); err != nil {
+		return report, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(a.Timeout, actionTimeout))
+	defer cancel()
+	c := act.policyChange()
+	return report, a.own.lookupd.post(ctx, "/policy/preview"+Query("pattern", c.Pattern, "action", string(c.Verb)), c.Body(), &report)
+}
+
+// changePolicy performs an action on a policy. Its text has the previous settings, so that the change can be undone from the log.
+func (a *Admin) changePolicy(ctx context.Context, mesh memberList, act Action) []NodeResult {
+	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, r *NodeResult) error {
+		var report api.PolicyChange
+		err := a.own.lookupd.post(ctx, act.requestURI(), act.policyChange().Body(), &report)
+		r.Text = describeChange(act.Kind, report)
+		return err
+	})
+}
+
+func describeChange(kind Kind, r api.PolicyChange) string {
+	values := fmt.Sprintf("before: %s; after: %s", cmp.Or(policy.Policy(r.Before).String(), "none"), cmp.Or(policy.Policy(r.After).String(), "none"))
+	return strings.Join(slices.Concat([]string{actions[kind].done, values}, r.Warnings(), r.Notes), "; ")
 }

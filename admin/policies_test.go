@@ -86,6 +86,7 @@ func TestPolicyActions(t *testing.T) {
 		err    string
 	}{
 		"set":                 {AdminRole, Action{Kind: SetPolicy, Pattern: "orders.*", Policy: map[string]string{"max-depth": "5"}}, `/policy/set?pattern=orders.%2A {"max-depth":"5"}`, ""},
+		"change":              {AdminRole, Action{Kind: ChangePolicy, Pattern: "t", Unset: []string{"retain"}}, `/policy/change?pattern=t {"retain":null}`, ""},
 		"remove":              {AdminRole, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "/policy/delete?pattern=orders.%2A ", ""},
 		"an operator may not": {Operator, Action{Kind: DeletePolicy, Pattern: "orders.*"}, "", "the right to manage on the whole mesh"},
 		"nothing set":         {AdminRole, Action{Kind: SetPolicy, Pattern: "orders.*"}, "", "INVALID_POLICY"},
@@ -102,6 +103,8 @@ func TestPolicyActions(t *testing.T) {
 					body := make([]byte, max(req.ContentLength, 0))
 					_, _ = req.Body.Read(body)
 					posted = append(posted, req.URL.RequestURI()+" "+string(body))
+					fmt.Fprint(w, `{"before": {"max-depth": "9"}}`)
+					return
 				}
 				f.lookup(w, req)
 			})
@@ -112,7 +115,7 @@ func TestPolicyActions(t *testing.T) {
 				}
 				return
 			}
-			if err != nil || !r.OK || !slices.Equal(posted, []string{test.posted}) {
+			if err != nil || !r.OK || !strings.Contains(r.Summary, "before: max-depth=9") || !slices.Equal(posted, []string{test.posted}) {
 				t.Errorf("%v, %v, posted %q", err, r, posted)
 			}
 			if log := a.audit.latest(1); len(log) != 1 || log[0].Action.Pattern != test.act.Pattern {

@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"net/http"
 	"slices"
 	"time"
@@ -176,8 +178,12 @@ func (a *Admin) RecordChanges(h http.Handler) http.Handler {
 			return
 		}
 		q, answer := req.URL.Query(), &statusWriter{ResponseWriter: w, status: http.StatusOK}
+		ofPolicy := actions[kind].about == ofPattern
+		if ofPolicy {
+			answer.body = &bytes.Buffer{}
+		}
 		h.ServeHTTP(answer, req)
-		if answer.status != http.StatusOK || q.Get("preview") == "true" { // a preview changes nothing
+		if answer.status != http.StatusOK || q.Get("preview") == "true" && (kind == Replay || ofPolicy) { // a preview changes nothing
 			return
 		}
 		e := AuditEntry{When: time.Now(), From: a.Proxy.client(req), Via: a.Name, Through: "HTTP " + req.UserAgent()}
@@ -189,6 +195,9 @@ func (a *Admin) RecordChanges(h http.Handler) http.Handler {
 			e.Action.Nodes = []string{a.Name}
 		}
 		e.Result = Result{OK: true, Summary: actions[kind].done}
+		if report := (api.PolicyChange{}); ofPolicy && json.Unmarshal(answer.body.Bytes(), &report) == nil {
+			e.Result.Summary = describeChange(kind, report)
+		}
 		a.events.add(e)
 	})
 }
@@ -197,6 +206,14 @@ func (a *Admin) RecordChanges(h http.Handler) http.Handler {
 type statusWriter struct {
 	http.ResponseWriter
 	status int
+	body   *bytes.Buffer // gets a copy; may be nil
+}
+
+func (w *statusWriter) Write(b []byte) (int, error) {
+	if w.body != nil {
+		w.body.Write(b)
+	}
+	return w.ResponseWriter.Write(b)
 }
 
 func (w *statusWriter) WriteHeader(status int) {

@@ -59,6 +59,7 @@ var rules = map[rule]string{
 	{topicAdmins, byGuardAPI}: "POST /topic/create, POST /topic/delete, POST /topic/empty, POST /topic/tombstone, POST /topic/untombstone, " +
 		"POST /channel/create, POST /channel/delete, POST /channel/empty",
 	{admins, byGuardAPI}: "POST /drain, POST /drain/cancel, PUT /config/:opt, POST /mesh/forget, POST /policy/set, POST /policy/delete, " +
+		"POST /policy/change, POST /policy/preview, " +
 		"POST /raft/transfer, POST /raft/remove, POST /raft/snapshot, POST /raft/on, POST /raft/off",
 
 	{topicOperator, byUsersFile}: "POST /channel/requeue, POST /topic/waiting/return, POST /channel/waiting/return",

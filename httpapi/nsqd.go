@@ -187,6 +187,7 @@ func (a *Nsqd) vitals(*http.Request, *params) (any, error) {
 	}
 	metrics.Read(samples)
 	answer := a.Vitals()
+	answer.TailLooks = true
 	answer.HeapBytes, answer.SystemBytes, answer.Goroutines = samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
 	if a.Draining.Draining() { // not always, because it visits all queues
 		status := a.Draining.Status()

@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"strings"
 
@@ -20,8 +18,10 @@ type policyAPI struct{ *node.Node }
 func addPolicies(r *router, n *node.Node) {
 	a := policyAPI{n}
 	r.api("GET", "/policy", ofTopic(access.View), a.list)
-	r.api("POST", "/policy/set", changesPolicy, a.set)
-	r.api("POST", "/policy/delete", managesAll, a.delete)
+	r.api("POST", "/policy/set", changesPolicy, a.change(policy.Replace))
+	r.api("POST", "/policy/change", changesPolicy, a.change(policy.Merge))
+	r.api("POST", "/policy/delete", managesAll, a.change(policy.Delete))
+	r.api("POST", "/policy/preview", changesPolicy, a.preview) // safe on earlier releases too, which ignore preview=true
 }
 
 // list returns all policies, or those that match a topic, the most general first.
@@ -35,33 +35,35 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	return answer, nil
 }
 
-// set reads the settings from a JSON object; numbers and booleans need no quotes.
-func (a policyAPI) set(req *http.Request, q *params) (any, error) {
+func (a policyAPI) change(verb policy.Verb) handler {
+	return func(req *http.Request, q *params) (any, error) {
+		c, err := readChange(verb, req, q)
+		if err != nil {
+			return nil, err
+		}
+		if q.optIn("preview") {
+			return a.PreviewPolicy(req.Context(), c)
+		}
+		return a.ChangePolicy(req.Context(), c)
+	}
+}
+
+func (a policyAPI) preview(req *http.Request, q *params) (any, error) {
+	c, err := readChange(policy.Verb(orElse(q, "action", string(policy.Merge))), req, q)
+	if err != nil {
+		return nil, err
+	}
+	return a.PreviewPolicy(req.Context(), c)
+}
+
+func readChange(verb policy.Verb, req *http.Request, q *params) (policy.Change, error) {
 	pattern := q.required("pattern")
 	if q.err != nil {
-		return nil, q.err
+		return policy.Change{}, q.err
 	}
 	body, err := readBody(req, maxPolicyBody)
 	if err != nil {
-		return nil, errInternal
+		return policy.Change{}, errInternal
 	}
-	var settings map[string]any
-	in := json.NewDecoder(strings.NewReader(body))
-	in.UseNumber()
-	if err := in.Decode(&settings); err != nil {
-		return nil, &apiError{http.StatusBadRequest, "INVALID_POLICY: the body must be a JSON object of settings"}
-	}
-	texts := policy.Policy{}
-	for name, value := range settings {
-		texts[name] = fmt.Sprint(value)
-	}
-	return nil, a.SetPolicy(req.Context(), strings.Clone(pattern), texts) // so that the policy does not keep the request in memory
-}
-
-func (a policyAPI) delete(req *http.Request, q *params) (any, error) {
-	pattern := q.required("pattern")
-	if q.err != nil {
-		return nil, q.err
-	}
-	return nil, a.DeletePolicy(req.Context(), strings.Clone(pattern))
+	return policy.ParseChange(verb, strings.Clone(pattern), []byte(body)) // so that the policy does not keep the request in memory
 }

@@ -2,27 +2,24 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
-
-// ErrNoPolicy means that the mesh has no policy for a pattern. Those of a node's config file are changed there.
-var ErrNoPolicy = errors.New("no such policy in the mesh")
 
 // policies holds the policies of this node's config file and those of the mesh.
 type policies struct {
 	file []policy.Rule
 	all  atomic.Pointer[policy.Rules]
 
-	mu      sync.Mutex        // held while policies are applied
+	changing sleep.Mutex // held while a change is judged and stored; above mu
+
+	mu      sleep.Mutex       // held while policies are applied
 	applied map[string]string // those of the mesh, by pattern
 	readers []chan struct{}
 }
@@ -51,29 +48,8 @@ func (n *Node) PolicyOf(topic string) *policy.Limits {
 	return &l
 }
 
-// SetPolicy replaces the policy of a pattern on all nodes, on this one before it returns. Its errors are policy.ErrInvalid and
-// ErrNoQuorum.
-func (n *Node) SetPolicy(ctx context.Context, pattern string, p policy.Policy) error {
-	if err := policy.Check(pattern, p); err != nil {
-		return err
-	}
-	for _, wanted := range policy.NewRules([]policy.Rule{{Pattern: pattern, Policy: p}}).Replicas() {
-		if nodes := max(1, len(n.registry.Notes(registry.JournalNote))); nodes < wanted {
-			return fmt.Errorf("%w: replicas=%d needs %d nodes, and this mesh has %d", policy.ErrInvalid, wanted, wanted, nodes)
-		}
-	}
-	return n.setPolicy(ctx, pattern, p.Encode())
-}
-
-// DeletePolicy removes the policy of a pattern from all nodes.
-func (n *Node) DeletePolicy(ctx context.Context, pattern string) error {
-	if n.registry.Policies()[pattern] == "" {
-		return fmt.Errorf("%w: %s", ErrNoPolicy, pattern)
-	}
-	return n.setPolicy(ctx, pattern, "")
-}
-
-func (n *Node) setPolicy(ctx context.Context, pattern, text string) error {
+// storePolicy gives all nodes the encoded policy of a pattern. An empty text removes it.
+func (n *Node) storePolicy(ctx context.Context, pattern, text string) error {
 	tooMany := fmt.Errorf("%w: there are too many", policy.ErrInvalid)
 	if c := n.o.Catalog; c != nil && c.Active() {
 		cmd := n.registry.PolicyProposal(pattern, text)

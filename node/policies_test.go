@@ -14,7 +14,7 @@ import (
 func TestNoAutoCreateWaitsForNewTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		if err := n.SetPolicy(t.Context(), "*", policy.Policy{"auto-create": "false"}); err != nil {
+		if _, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Replace, Pattern: "*", Set: policy.Policy{"auto-create": "false"}}); err != nil {
 			t.Fatal(err)
 		}
 		time.AfterFunc(newTopicWait-time.Millisecond, func() { n.registry.Intend(registry.Intent{Kind: registry.Create, Topic: "new"}) })

@@ -24,8 +24,8 @@ func parseAction(req *http.Request) admin.Action {
 		Nodes: formValues(req, "node"), Delete: req.FormValue("delete") != "", Body: req.FormValue("body"), IDs: formValues(req, "id"),
 		To: strings.TrimSpace(req.FormValue("to")), From: req.FormValue("from"), Client: req.FormValue("client"), Pattern: strings.TrimSpace(req.FormValue("pattern")),
 	}
-	if a.Kind == admin.SetPolicy {
-		a.Policy = parsePolicy(req)
+	if a.Kind == admin.SetPolicy || a.Kind == admin.ChangePolicy {
+		a.Policy, a.Unset = parsePolicy(req)
 	}
 	if ms, err := strconv.ParseInt(req.FormValue("defer"), 10, 64); err == nil {
 		a.Defer = time.Duration(ms) * time.Millisecond
@@ -52,6 +52,8 @@ type confirmation struct {
 	Choices   []choice              // of nodes, topics or times, as the action needs them
 	Rule      admin.PolicyRule      // the current policy
 	Settings  []admin.PolicySetting // that a policy can have
+	Values    map[string]string     // of the form's settings
+	Warnings  []string              // what the change of a policy does to stored messages
 }
 
 // On returns the nodes that the action concerns.
@@ -130,20 +132,8 @@ func (p *Pages) prepare(v *visit, q *confirmation) (err error) {
 		}
 	case admin.Replay:
 		return p.previewReplay(v, q)
-	case admin.SetPolicy, admin.DeletePolicy:
-		all, err := p.Admin.Policies(v.ctx())
-		if err != nil {
-			return err
-		}
-		q.Settings = all.Settings
-		if i := slices.IndexFunc(all.Rules, func(r admin.PolicyRule) bool { return r.Pattern == q.Pattern && r.Source == meshSource }); i >= 0 {
-			q.Rule = all.Rules[i]
-		} else if q.Kind == admin.DeletePolicy {
-			return fmt.Errorf("the mesh has no policy for %s: %w", q.Pattern, admin.ErrNotFound)
-		}
-		if len(q.Policy) == 0 { // otherwise a submission was rejected, and the form keeps its values
-			q.Policy = q.Rule.Policy
-		}
+	case admin.SetPolicy, admin.ChangePolicy, admin.DeletePolicy:
+		return p.preparePolicy(v, q)
 	}
 	return nil
 }
@@ -217,7 +207,15 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 	if a.Kind == admin.Disconnect { // a connection belongs to a node; the channel only serves the redirect
 		what.Topic, what.Channel = "", ""
 	}
-	result, err := p.Admin.Do(req.Context(), what)
+	mustAsk, err := p.needsConsent(req, a)
+	if mustAsk {
+		p.page("confirm", "", func(v *visit) error { return p.confirm(v, a, "") })(w, req)
+		return
+	}
+	var result *admin.Result
+	if err == nil {
+		result, err = p.Admin.Do(req.Context(), what)
+	}
 	if errors.Is(err, admin.ErrForbidden) {
 		p.fail(w, v, err)
 		return

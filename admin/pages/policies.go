@@ -1,7 +1,10 @@
 package pages
 
 import (
+	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -22,7 +25,7 @@ func (p *Pages) policies(v *visit) error {
 	v.addCoverage(all.Coverage)
 	body := policies{PolicyList: all, Edit: v.May(admin.SetPolicy)}
 	if body.Edit {
-		body.Bar = []link{{Label: "Set a policy", Path: p.actionLink(admin.SetPolicy)}}
+		body.Bar = []link{{Label: "Set a policy", Path: p.actionLink(admin.ChangePolicy)}}
 	}
 	v.Title, v.JSON, v.Body = "Policies", "/api/v1/policies", body
 	return nil
@@ -52,15 +55,62 @@ func policySource(source string, nodes []string) string {
 	return "the config file of every node"
 }
 
-// parsePolicy reads the settings of a form. An empty field sets nothing.
-func parsePolicy(req *http.Request) map[string]string {
+// parsePolicy reads the settings of a form that differ from those which it began with, in the fields was.NAME. So it leaves alone what
+// somebody else has changed meanwhile, and an empty field removes only a setting that the user has seen.
+func parsePolicy(req *http.Request) (set map[string]string, unset []string) {
 	_ = req.ParseForm()
-	policy := map[string]string{}
-	for name, values := range req.Form {
-		setting, is := strings.CutPrefix(name, "set.")
-		if value := strings.TrimSpace(values[0]); is && value != "" {
-			policy[setting] = value
+	set = map[string]string{}
+	for _, field := range slices.Sorted(maps.Keys(req.Form)) {
+		name, is := strings.CutPrefix(field, "set.")
+		switch value := strings.TrimSpace(req.Form.Get(field)); {
+		case !is || value == req.Form.Get("was."+name):
+		case value == "":
+			unset = append(unset, name)
+		default:
+			set[name] = value
 		}
 	}
-	return policy
+	return set, unset
+}
+
+// preparePolicy fills in the form of a policy: the current settings with the user's changes, and what those do to stored messages.
+func (p *Pages) preparePolicy(v *visit, q *confirmation) error {
+	all, err := p.Admin.Policies(v.ctx())
+	if err != nil {
+		return err
+	}
+	q.Settings = all.Settings
+	if i := slices.IndexFunc(all.Rules, func(r admin.PolicyRule) bool { return r.Pattern == q.Pattern && r.Source == meshSource }); i >= 0 {
+		q.Rule = all.Rules[i]
+	} else if q.Kind == admin.DeletePolicy {
+		return fmt.Errorf("the mesh has no policy for %s: %w", q.Pattern, admin.ErrNotFound)
+	}
+	if q.Kind == admin.SetPolicy { // the form shows all settings, and sends only those that change
+		q.Kind = admin.ChangePolicy
+	}
+	q.Values = map[string]string{}
+	maps.Copy(q.Values, q.Rule.Policy)
+	maps.Copy(q.Values, q.Policy)
+	for _, name := range q.Unset {
+		delete(q.Values, name)
+	}
+	if q.Problem == "" && (q.Kind == admin.DeletePolicy || len(q.Policy)+len(q.Unset) > 0) {
+		report, _ := p.Admin.PreviewPolicy(v.ctx(), q.Action) // an error is shown when the form is sent
+		q.Warnings = report.Warnings()
+	}
+	return nil
+}
+
+// Consent returns the value of the form's field that says which change the warnings were shown for.
+func (q confirmation) Consent() string { return consentFor(q.Action) }
+
+func consentFor(a admin.Action) string { return fmt.Sprint(a.Pattern, " ", a.Policy, " ", a.Unset) }
+
+// needsConsent reports whether an action changes a policy in a way that the user has to be warned of first.
+func (p *Pages) needsConsent(req *http.Request, a admin.Action) (bool, error) {
+	if a.Kind != admin.SetPolicy && a.Kind != admin.ChangePolicy && a.Kind != admin.DeletePolicy || req.FormValue("consent") == consentFor(a) {
+		return false, nil
+	}
+	report, err := p.Admin.PreviewPolicy(req.Context(), a)
+	return len(report.Warnings()) > 0, err
 }

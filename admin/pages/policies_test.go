@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // withPolicies returns a node with one policy in its config file and one of the mesh. It records changes in posted.
@@ -14,14 +15,20 @@ func withPolicies(posted *[]string) fakeNode {
 	took := func(req *http.Request) any {
 		body, _ := io.ReadAll(req.Body)
 		*posted = append(*posted, strings.TrimSpace(req.URL.Path+" "+req.URL.Query().Get("pattern")+" "+string(body)))
-		return nil
+		return api.PolicyChange{}
 	}
 	return singleNode(fakeNode{
 		"GET /policy": map[string]any{"rules": []map[string]any{
 			{"pattern": "*", "source": "file", "policy": map[string]string{"max-depth": "99", "message-ttl": "1h"}},
 			{"pattern": "ord*", "source": "mesh", "policy": map[string]string{"max-depth": "10"}},
 		}},
-		"POST /policy/set": took, "POST /policy/delete": took,
+		"POST /policy/change": took, "POST /policy/delete": took,
+		"POST /policy/preview": func(req *http.Request) any {
+			if body, _ := io.ReadAll(req.Body); strings.Contains(string(body), "message-ttl") {
+				return api.PolicyChange{Losses: []api.PolicyLoss{{Text: "orders: 7 messages will be dropped"}}}
+			}
+			return api.PolicyChange{}
+		},
 	})
 }
 
@@ -37,9 +44,9 @@ func TestPoliciesAreShownWithTheirSource(t *testing.T) {
 			"ord* max-depth=10 the mesh 1 Change Remove", "longest delay of a publish or a requeue"}, nil},
 		"a viewer is offered nothing": {admin.Viewer, "/policies", []string{"ord*"}, []string{"Change", "Set a policy"}},
 		"a topic's effective policy":  {admin.Viewer, "/topics/orders", []string{"message-ttl 1h * the config file of every node", "max-depth 10 ord* the mesh"}, nil},
-		"a change starts from the current values": {admin.AdminRole, "/actions/set-policy?pattern=ord*", []string{"Set the policy for ord*?",
-			"It replaces the current settings: max-depth=10", `name="set.max-depth" value="10"`, `name="set.message-ttl" value=""`}, nil},
-		"a new one begins empty": {admin.AdminRole, "/actions/set-policy?pattern=new", []string{`name="set.max-depth" value=""`}, []string{"It replaces"}},
+		"a change starts from the current values": {admin.AdminRole, "/actions/set-policy?pattern=ord*", []string{"Change the policy for ord*?",
+			"Its settings now: max-depth=10", `name="was.max-depth" value="10"`, `name="set.max-depth" value="10"`, `name="set.message-ttl" value=""`}, nil},
+		"a new one begins empty": {admin.AdminRole, "/actions/set-policy?pattern=new", []string{`name="set.max-depth" value=""`}, []string{"Its settings now"}},
 		"choices, and what only looks like some": {admin.AdminRole, "/actions/set-policy?pattern=new&set.new-channel-from=2h&set.when-full=drop-oldest",
 			[]string{`name="set.new-channel-from" value="2h"`, `<option selected>drop-oldest`}, nil},
 		"a removal lists the settings": {admin.AdminRole, "/actions/delete-policy?pattern=ord*", []string{"Remove the policy for ord*?", "(now 1)", "Its settings: max-depth=10"}, nil},
@@ -69,8 +76,15 @@ func TestPolicyIsChangedWhenConfirmed(t *testing.T) {
 		path, form   string
 		shows, wants string
 	}{
-		"set": {admin.AdminRole, "/actions/set-policy", "pattern=ord*&set.max-depth=5&set.message-ttl=+&set.when-full=drop-oldest", "set for the whole mesh",
-			`/policy/set ord* {"max-depth":"5","when-full":"drop-oldest"}`},
+		"only filled fields of a blank form": {admin.AdminRole, "/actions/change-policy", "pattern=ord*&set.max-depth=&set.retain=+&set.when-full=drop-oldest",
+			"changed for the whole mesh", `/policy/change ord* {"when-full":"drop-oldest"}`},
+		"only changed fields": {admin.AdminRole, "/actions/change-policy", "pattern=ord*&was.max-depth=10&set.max-depth=&was.retain=1h&set.retain=1h",
+			"changed for the whole mesh", `/policy/change ord* {"max-depth":null}`},
+		"a loss is shown first": {admin.AdminRole, "/actions/change-policy", "pattern=ord*&set.message-ttl=1s", "orders: 7 messages will be dropped", ""},
+		"and then accepted": {admin.AdminRole, "/actions/change-policy", "pattern=ord*&set.message-ttl=1s&consent=ord*+message-ttl%3D1s+[]",
+			"changed for the whole mesh", `/policy/change ord* {"message-ttl":"1s"}`},
+		"but not for another value": {admin.AdminRole, "/actions/change-policy", "pattern=ord*&set.message-ttl=2s&consent=ord*+message-ttl%3D1s+[]",
+			"7 messages will be dropped", ""},
 		"removed":          {admin.AdminRole, "/actions/delete-policy", "pattern=ord*", "removed for the whole mesh", "/policy/delete ord*"},
 		"an invalid value": {admin.AdminRole, "/actions/set-policy", "pattern=ord*&set.max-depth=much", "must be a number", ""},
 		"by an operator":   {admin.Operator, "/actions/set-policy", "pattern=ord*&set.max-depth=5", "This needs the role admin", ""},

@@ -29,6 +29,7 @@ type source struct {
 	maxInFlight int
 	opts        *nsq.Config
 	verbose     bool
+	consent     *cli.Consent // to create a channel; nil if the tool only says so
 
 	mesh     *cluster.Cluster
 	lookupds []string // none if nodes were named
@@ -62,8 +63,14 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 	if err := s.opts.Validate(); err != nil {
 		return cli.WrongUsage("%w", err)
 	}
-	if s.mesh, err = s.cluster.Open(std); err != nil || len(s.cluster.Nodes) > 0 {
+	if s.mesh, err = s.cluster.Open(std); err != nil {
 		return err
+	}
+	if len(s.cluster.Nodes) > 0 {
+		if s.consent != nil && !names.Ephemeral(s.channel) { // a TCP port cannot be asked for its channels
+			s.console.Say("channel %s is created if it is missing, and stays", s.channel)
+		}
+		return nil
 	}
 	for _, address := range s.mesh.Lookupds {
 		if err := s.mesh.CheckPort(ctx, address); err != nil {
@@ -71,7 +78,11 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 		}
 	}
 	s.lookupds = s.mesh.ExtendedLookupds(ctx)
-	return nil
+	var warnings []string
+	for _, topic := range s.topics {
+		warnings = append(warnings, newChannelWarning(ctx, s.mesh, topic, s.channel)...)
+	}
+	return s.consent.Ask(ctx, std, "Create it?", warnings)
 }
 
 // run passes the messages of all topics to handle until ctx ends, then waits for running handlers. handle must finish or requeue

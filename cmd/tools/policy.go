@@ -1,17 +1,16 @@
 package tools
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"maps"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const policyManual = `nsqmesh policy shows and changes the limits of topics, by name or pattern. A
@@ -19,16 +18,26 @@ change applies to the whole mesh and survives restarts.
 
 usage: nsqmesh policy                 all policies
        nsqmesh policy list [TOPIC]    those that apply to a topic
+       nsqmesh policy change PATTERN SETTING=VALUE...
+       nsqmesh policy unset PATTERN SETTING...
        nsqmesh policy set PATTERN SETTING=VALUE...
        nsqmesh policy delete PATTERN
+
+    nsqmesh policy change 'orders*' max-attempts=5 dead-letter-topic=failed
+        add or change these settings, and leave the others
+
+    nsqmesh policy unset 'orders*' retain --preview
+        show what would happen without this setting, and change nothing
+
+    nsqmesh policy set 'orders*' max-depth=100000
+        replace the policy; durability, replicas, retain and retain-bytes stay
+        unless they are named
 
     nsqmesh policy list orders.eu
         most general first; for each setting, the most specific policy wins
 
-    nsqmesh policy set 'orders.*' max-attempts=5 dead-letter-topic=orders_dead
-        replace the policy for orders.* with these settings
-
-    nsqmesh policy delete 'orders.*'
+A change that removes stored messages or makes topics less safe says how many
+messages it concerns. At a terminal it asks first.
 
 settings:
     replicas=3                 messages survive the loss of a machine
@@ -50,44 +59,98 @@ settings:
 // Policy returns the command that shows and changes policies.
 func Policy() cli.Command {
 	return cli.ToolCommand("policy", "show and change the limits of topics", policyManual, func(f *cli.Flags) cli.Run {
-		return cluster.NewFlags().Add(f).With(runPolicy)
+		t := &policyTool{consent: cli.NewConsent(f)}
+		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
+		return cluster.NewFlags().WithTimeout(historyTimeout).Add(f).With(t.run)
 	})
 }
 
-func runPolicy(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-	switch {
-	case len(words) == 0:
-		return listPolicies(ctx, c, nil, std)
-	case words[0] == "set":
-		return setPolicy(ctx, c, words[1], words[2:], std)
-	case words[0] == "delete":
-		err := c.Post(ctx, "/policy/delete", url.Values{"pattern": words[1:]}, nil, nil)
-		if cluster.IsNotFound(err) {
-			return fmt.Errorf("there is no policy for %s", words[1])
-		}
-		return cli.Done(std, err, "deleted the policy for %s", words[1])
-	}
-	return listPolicies(ctx, c, words[1:], std)
+type policyTool struct {
+	consent *cli.Consent
+	preview bool
 }
 
-func setPolicy(ctx context.Context, c *cluster.Cluster, pattern string, pairs []string, std cli.Stdio) error {
-	settings := map[string]string{}
-	for _, pair := range pairs {
-		name, value, ok := strings.Cut(pair, "=")
-		if !ok {
-			return cli.WrongUsage("%s is not of the form SETTING=VALUE", pair)
-		}
-		settings[name] = value
+func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	if len(words) == 0 || words[0] == "list" {
+		return listPolicies(ctx, c, words[min(1, len(words)):], std)
 	}
-	body, err := json.Marshal(settings)
+	change, err := parseChange(words[0], words[1], words[2:])
 	if err != nil {
-		return fmt.Errorf("encode settings: %w", err)
+		return err
 	}
-	err = c.Post(ctx, "/policy/set", url.Values{"pattern": {pattern}}, body, nil)
-	if name, all := strings.CutSuffix(pattern, ".*"); all { // users may expect "orders.*" to match "orders"
-		return cli.Done(std, err, "set the policy for %s, which does not match %s", pattern, name)
+	var report api.PolicyChange
+	err = c.Post(ctx, "/policy/preview", url.Values{"pattern": {change.Pattern}, "action": {string(change.Verb)}}, change.Body(), &report)
+	if code, _ := cluster.Refused(err); code == "NOT_FOUND" {
+		change, report, err = forEarlierRelease(ctx, c, change)
 	}
-	return cli.Done(std, err, "set the policy for %s", pattern)
+	if cluster.IsNotFound(err) || err == nil && len(report.Before)+len(report.After) == 0 {
+		return fmt.Errorf("there is no policy for %s", change.Pattern)
+	}
+	if err != nil {
+		return err
+	}
+	if t.preview {
+		return std.Show(report, func(std cli.Stdio) { printChange(std, "would change", report, report.Warnings()) })
+	}
+	if err := t.consent.Ask(ctx, std, "Change the policy for "+change.Pattern+"?", report.Warnings()); err != nil {
+		return err
+	}
+	if err := c.Post(ctx, "/policy/"+string(change.Verb), url.Values{"pattern": {change.Pattern}}, change.Body(), nil); err != nil {
+		return err
+	}
+	done := map[string]string{"set": "set", "change": "changed", "unset": "changed", "delete": "deleted"}[words[0]]
+	return std.Show(report, func(std cli.Stdio) { printChange(std, done, report, nil) })
+}
+
+func parseChange(verb, pattern string, settings []string) (policy.Change, error) {
+	change := policy.Change{Verb: policy.Verb(verb), Pattern: pattern, Set: policy.Policy{}}
+	for _, word := range settings {
+		name, value, hasValue := strings.Cut(word, "=")
+		switch {
+		case verb == "unset" && hasValue:
+			return change, cli.WrongUsage("name the setting without a value: %s", name)
+		case verb == "unset":
+			change.Verb, change.Unset = policy.Merge, append(change.Unset, name)
+		case !hasValue:
+			return change, cli.WrongUsage("%s is not of the form SETTING=VALUE", word)
+		default:
+			change.Set[name] = value
+		}
+	}
+	return change, nil
+}
+
+// forEarlierRelease returns the same change for a node that can only replace and delete policies, and what is known of its effects.
+func forEarlierRelease(ctx context.Context, c *cluster.Cluster, change policy.Change) (policy.Change, api.PolicyChange, error) {
+	var answer struct{ Rules policy.Rules }
+	if err := c.Get(ctx, "/policy", nil, &answer); err != nil {
+		return change, api.PolicyChange{}, err
+	}
+	rules := policy.NewRules(answer.Rules)
+	before := rules.Of(change.Pattern)
+	whole := policy.Change{Verb: policy.Replace, Pattern: change.Pattern, Set: change.Apply(before)}
+	if len(whole.Set) == 0 {
+		whole.Verb = policy.Delete
+	}
+	report := api.PolicyChange{Pattern: change.Pattern, Before: before, After: whole.Set}
+	if rules.For(change.Pattern).MayLoseUnder(rules.With(change.Pattern, whole.Set).For(change.Pattern)) {
+		report.Uncounted = []string{"nodes of an earlier release"}
+	}
+	return whole, report, nil
+}
+
+func printChange(std cli.Stdio, done string, r api.PolicyChange, warnings []string) {
+	fmt.Fprintf(std.Out, "%s the policy for %s", done, r.Pattern)
+	if name, all := strings.CutSuffix(r.Pattern, ".*"); all && len(r.Before) == 0 { // users may expect "orders.*" to match "orders"
+		fmt.Fprintf(std.Out, ", which does not match %s", name)
+	}
+	fmt.Fprintf(std.Out, "\n  before: %s\n  after:  %s\n", cmp.Or(policy.Policy(r.Before).String(), "none"), cmp.Or(policy.Policy(r.After).String(), "none"))
+	for _, w := range warnings {
+		fmt.Fprintf(std.Out, "  warning: %s\n", w)
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintf(std.Out, "  note: %s\n", note)
+	}
 }
 
 func listPolicies(ctx context.Context, c *cluster.Cluster, topic []string, std cli.Stdio) error {
@@ -101,11 +164,7 @@ func listPolicies(ctx context.Context, c *cluster.Cluster, topic []string, std c
 	}
 	table := &cli.Table{Head: []string{"PATTERN", "SOURCE", "SETTINGS"}}
 	for _, r := range answer.Rules {
-		var settings []string
-		for _, name := range slices.Sorted(maps.Keys(r.Policy)) {
-			settings = append(settings, name+"="+r.Policy[name])
-		}
-		table.Add(r.Pattern, r.Source, strings.Join(settings, " "))
+		table.Add(r.Pattern, r.Source, policy.Policy(r.Policy).String())
 	}
 	return table.Show(std, answer, "no policies")
 }

@@ -3,6 +3,7 @@ package tools
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/url"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -15,7 +16,7 @@ const replayManual = `nsqmesh replay redelivers the messages that a topic retain
 
 usage: nsqmesh replay [options] TOPIC --channel=CHANNEL --from=POINT
 
-    nsqmesh policy set 'orders*' retain=24h
+    nsqmesh policy change 'orders*' retain=24h
         keep finished messages for a day
 
     nsqmesh replay orders --channel=billing --from=2h --preview
@@ -29,12 +30,13 @@ usage: nsqmesh replay [options] TOPIC --channel=CHANNEL --from=POINT
 
 POINT is start, end, a duration before now (15m), a time
 (2006-01-02T15:04:05Z), or a message id. Publishing and consuming continue.
+At a terminal it asks before it creates a channel or skips messages.
 `
 
 // Replay returns the command that moves a channel to another place in its topic.
 func Replay() cli.Command {
 	return cli.ToolCommand("replay", "redeliver the messages that a topic retains", replayManual, func(f *cli.Flags) cli.Run {
-		t := &replayTool{}
+		t := &replayTool{consent: cli.NewConsent(f)}
 		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move; created if it does not exist")
 		f.Add(&cli.Once{Text: &t.from}, "from", "`point` to continue from: start, end, a duration before now, a time or a message id")
 		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
@@ -45,6 +47,7 @@ func Replay() cli.Command {
 type replayTool struct {
 	channel, from string
 	preview       bool
+	consent       *cli.Consent
 }
 
 func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
@@ -61,6 +64,8 @@ func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	query := url.Values{"topic": words, "channel": {t.channel}, "from": {t.from}}
 	if t.preview {
 		query.Set("preview", "true")
+	} else if err := t.consent.Ask(ctx, std, "Move the channel?", t.warnings(ctx, c, query, std)); err != nil {
+		return err
 	}
 	var answer api.Replay
 	err := c.Post(ctx, "/channel/replay", query, nil, &answer)
@@ -79,6 +84,24 @@ func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string
 		}
 	}
 	return nil
+}
+
+// warnings returns what the move would do that cannot be taken back. Scripts read the number of skipped messages in the result.
+func (t *replayTool) warnings(ctx context.Context, c *cluster.Cluster, query url.Values, std cli.Stdio) []string {
+	query = maps.Clone(query)
+	query.Set("preview", "true")
+	warnings := newChannelWarning(ctx, c, query.Get("topic"), t.channel)
+	if len(warnings) == 0 && !t.consent.Asks(std) {
+		return nil
+	}
+	var answer api.Replay
+	if err := c.Post(ctx, "/channel/replay", query, nil, &answer); err != nil {
+		return nil // the move fails too, and says why
+	}
+	if answer.Skipped > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s that %s has not received will be skipped", cli.Plural(answer.Skipped, "message"), t.channel))
+	}
+	return warnings
 }
 
 func (t *replayTool) print(answer api.Replay, std cli.Stdio) {

@@ -1,11 +1,13 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/url"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -13,6 +15,9 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 const tailManual = `nsqmesh tail prints the messages of topics, each with a newline, as they arrive.
@@ -20,7 +25,7 @@ const tailManual = `nsqmesh tail prints the messages of topics, each with a newl
 usage: nsqmesh tail [options] TOPIC...
 
     nsqmesh tail orders
-        new messages, until Ctrl-C; other consumers get them too
+        the messages that wait in the topic, then new ones, until Ctrl-C
 
     nsqmesh tail -n 10 orders refunds --print-topic
         ten messages of two topics, each line with its topic
@@ -29,15 +34,15 @@ usage: nsqmesh tail [options] TOPIC...
         with id, time, attempts and node, one JSON object a line
 
     nsqmesh tail --channel=billing orders
-        consume the messages of an existing channel
+        consume the messages of a channel; a new one stays after the command
 
     nsqmesh tail orders --from=15m --until=5m
         the retained messages of that period, without a channel; without --until
         it continues with new messages
 
-Without --channel it uses an ephemeral channel, which is deleted on exit. If
-that is the topic's first channel, it gets the whole backlog of the topic. It
-finishes exactly the messages that it prints.
+Without --channel it only looks: it gets copies, and all messages stay for the
+topic's channels, or for its first one. With --channel it finishes exactly the
+messages that it prints.
 `
 
 func Tail() cli.Command {
@@ -47,6 +52,7 @@ func Tail() cli.Command {
 func newTail(f *cli.Flags) cli.Run {
 	channel := fmt.Sprintf("tail%06d#ephemeral", rand.IntN(1_000_000))
 	t := &tailTool{source: newSource(f, "tail", channel, historyTimeout)}
+	t.source.consent = cli.NewConsent(f)
 	f.Lookup("channel").DefValue = "tailNNNNNN#ephemeral"
 	f.Add(&t.n, "n", "exit after this `number` of messages; 0 means no limit", cli.NotNegative)
 	f.Add(&t.printTopic, "print-topic", "print the topic before each message")
@@ -80,6 +86,9 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	if err := t.source.open(ctx, std); err != nil {
 		return err
 	}
+	if err := t.checkOnlyLooks(ctx); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	p := &printer{tool: t, std: std, left: t.n, end: cancel}
@@ -91,6 +100,40 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	}
 	return nil
 }
+
+// checkOnlyLooks refuses to subscribe where that would drop a backlog: a stock nsqd, and a node of an earlier release, gives it to the first
+// channel of any kind.
+func (t *tailTool) checkOnlyLooks(ctx context.Context) error {
+	mesh := t.source.mesh
+	if !names.Tail(t.source.channel) || len(t.source.lookupds) == 0 {
+		return nil
+	}
+	for _, topic := range t.source.topics {
+		nodes, _ := mesh.Lookup(ctx, topic) // the consumer reports errors
+		errs := cluster.InParallel(len(nodes), func(i int) error {
+			ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+			defer cancel()
+			var vitals api.Vitals
+			if nodes[i].HTTP() == "" || mesh.API.Get(ctx, nodes[i].HTTP(), "/vitals", nil, &vitals) == nil && vitals.TailLooks {
+				return nil
+			}
+			var stats api.Stats
+			_ = mesh.API.Get(ctx, nodes[i].HTTP(), "/stats", url.Values{"format": {"json"}, "topic": {topic}}, &stats)
+			if len(stats.Topics) != 1 || stats.Topics[0].Depth == 0 || len(stats.Topics[0].Channels) > 0 {
+				return nil
+			}
+			return fmt.Errorf("%s would drop the backlog of topic %s (%s), because it is a stock nsqd or an earlier release: name a channel with --channel",
+				nodes[i].TCP(), topic, cli.Plural(stats.Topics[0].Depth, "message"))
+		})
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkTimeout limits how long a hung node delays the start.
+const checkTimeout = 2 * time.Second
 
 // errLimitReached stops a tail that has printed -n messages.
 var errLimitReached = errors.New("message limit reached")

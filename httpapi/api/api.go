@@ -3,6 +3,8 @@
 // does not know.
 package api
 
+import "strings"
+
 // Error is the body of every answer that is not 200, except for the plain-text endpoints.
 type Error struct {
 	Message   string `json:"message"`
@@ -28,6 +30,36 @@ type PolicyRule struct {
 	Pattern string            `json:"pattern"`
 	Policy  map[string]string `json:"policy"`
 	Source  string            `json:"source"` // mesh or file
+}
+
+// PolicyChange is the answer of /policy/set, /policy/change, /policy/delete and /policy/preview.
+type PolicyChange struct {
+	Pattern   string            `json:"pattern"`
+	Before    map[string]string `json:"before"` // empty if there was no policy
+	After     map[string]string `json:"after"`  // empty if none is left
+	Losses    []PolicyLoss      `json:"losses,omitempty"`
+	Uncounted []string          `json:"uncounted,omitempty"` // nodes that did not answer, so that their messages are not in Losses
+	Notes     []string          `json:"notes,omitempty"`     // other things that a user may not expect
+}
+
+// PolicyLoss is one way in which a change of a policy removes stored messages or makes them less safe.
+type PolicyLoss struct {
+	Setting    string   `json:"setting"`
+	Messages   int64    `json:"messages"`    // on all nodes, counted for each channel
+	Topics     []string `json:"topics"`      // the first five
+	TopicCount int      `json:"topic_count"` // of all
+	Text       string   `json:"text"`        // all of this in a sentence
+}
+
+// Warnings returns the sentences to show before the change is made.
+func (c PolicyChange) Warnings() (all []string) {
+	for _, l := range c.Losses {
+		all = append(all, l.Text)
+	}
+	if len(c.Uncounted) > 0 {
+		all = append(all, "messages on "+strings.Join(c.Uncounted, ", ")+" could not be counted")
+	}
+	return all
 }
 
 // Refusal is the answer with status 401 or 403 to a request that lacks a right.

@@ -186,6 +186,8 @@ type Vitals struct {
 	Goroutines  uint64 `json:"goroutines"`
 	Drain       *Drain `json:"drain"` // null unless the node is being drained
 
+	TailLooks bool `json:"tail_looks,omitempty"` // the channel of a tail command takes no messages away
+
 	StuckJournals int `json:"stuck_journals,omitempty"` // replicated journals without a majority, as far as this node knows
 	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
 

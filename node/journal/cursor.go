@@ -355,6 +355,32 @@ func (c *Cursor) Peek(n int) (batch []message.Message) {
 	return append(batch, t.peek(c.next, t.released, n-len(batch))...)
 }
 
+// Scan is like Topic.Scan, for the messages that wait in the cursor now.
+func (c *Cursor) Scan() func() ([]message.Message, error) {
+	t := c.topic
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	returned, unread := slices.Clone(c.returned), t.scan(c.next, t.released)
+	return func() ([]message.Message, error) {
+		for len(returned) > 0 {
+			u := returned[0]
+			returned = returned[1:]
+			batch, err := t.scan(u.number, u.number)()
+			if err != nil {
+				return nil, err
+			}
+			if len(batch) > 0 {
+				m := batch[0]
+				t.mu.Lock()
+				u.applyTo(&m)
+				t.mu.Unlock()
+				return []message.Message{m}, nil
+			}
+		}
+		return unread()
+	}
+}
+
 // Empty drops all messages of the channel, those in flight as well.
 func (c *Cursor) Empty() error {
 	c.delivering.Lock() // waits for a delivery in progress

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -90,6 +91,9 @@ func (j *Journal) expire() (again bool) {
 		t.mu.Lock()
 		if t.retains {
 			t.retainFrom(true, through)
+			if c := t.chunkOf(through - 1); c != nil {
+				c.sealed = true // so that later messages do not keep it, and do not expire with it
+			}
 			j.toFree[t] = true
 		}
 		t.mu.Unlock()
@@ -120,11 +124,22 @@ func (t *Topic) firstUnexpired(r Retention, now time.Time, full bool) uint64 {
 			break
 		}
 		size -= c.bytes()
-		if c.sealed = true; kept < c.end() { // sealed, so that later messages do not expire with it
-			kept = min(c.end(), unread)
-		}
+		kept = min(c.end(), unread)
 	}
 	return kept
+}
+
+// Expiring returns how many finished messages another retention would remove now.
+func (t *Topic) Expiring(r Retention) int64 {
+	through := uint64(math.MaxUint64)
+	if r != (Retention{}) {
+		through = t.firstUnexpired(r, time.Now(), false)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	from := t.oldest()
+	through = max(from, min(through, t.firstUnread()))
+	return t.count(from) - t.count(through) - int64(len(slices.Compact(t.unfinishedBetween(from, through))))
 }
 
 func (c *chunk) bytes() int64 { return cmp.Or(int64(c.length), c.size) }

@@ -278,7 +278,11 @@ func (t *Topic) Oldest(n int) (batch []message.Message, remove func() error, err
 func (t *Topic) Scan() func() ([]message.Message, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	next, last := t.released+1, t.last
+	return t.scan(t.released+1, t.last)
+}
+
+// scan returns a function that returns the messages with numbers in a range, batch by batch, and none at the end.
+func (t *Topic) scan(next, last uint64) func() ([]message.Message, error) {
 	return func() ([]message.Message, error) {
 		t.mu.Lock()
 		defer t.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package policy defines the policies of topics: their settings (setting.go), and which policies apply to a topic (rules.go).
-// It only reads and combines them; node/queue and node enforce the result.
+// Package policy defines the policies of topics: their settings (setting.go), which policies apply to a topic (rules.go,
+// deadletter.go), and how users change them (change.go). It only reads and combines them; node/queue and node enforce the result.
 package policy
 
 import (

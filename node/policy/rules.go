@@ -49,21 +49,13 @@ func specificity(pattern string) int {
 }
 
 // For returns the effective policy of a topic.
-func (r Rules) For(topic string) (l Limits) {
-	for _, e := range r.Effective(topic) {
-		_ = l.set(e.Setting, e.Value) // Effective has validated it
-	}
-	if l.Retains() && l.Durability == InMemory {
-		l.Durability = OnDisk // there is nothing to retain in memory
-	}
-	return l
-}
+func (r Rules) For(topic string) Limits { return r.inForce(topic).limits() }
 
 // Replicas returns the numbers of replicas, above 1, that any rule asks for.
 func (r Rules) Replicas() (all []int) {
 	for _, rule := range r {
 		var l Limits
-		if text, sets := rule.Policy["replicas"]; sets && l.set("replicas", text) == nil && l.Replicas > 1 && !slices.Contains(all, l.Replicas) {
+		if text, sets := rule.Policy[replicas]; sets && l.set(replicas, text) == nil && l.Replicas > 1 && !slices.Contains(all, l.Replicas) {
 			all = append(all, l.Replicas)
 		}
 	}
@@ -104,28 +96,53 @@ func Matches(pattern, topic string) bool {
 // Effective is one setting of an effective policy, and the rule that it comes from.
 type Effective struct{ Setting, Value, Pattern, Source string }
 
-// Effective returns the settings of a topic's effective policy in the order of Settings, without those that no rule sets. For each
-// setting, the most specific rule wins. A topic is never its own dead-letter topic, because its messages would then be delivered forever.
+// Effective returns the settings of a topic's effective policy in the order of Settings, without those that no rule sets.
 func (r Rules) Effective(topic string) (all []Effective) {
-	inForce := map[string]Effective{}
+	found := r.inForce(topic)
+	for _, s := range settings {
+		if e, sets := found[s.Name]; sets {
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+// inForce holds the settings of a topic by name.
+type inForce map[string]Effective
+
+func (r Rules) inForce(topic string) inForce {
+	found := r.own(topic)
+	r.inheritSafety(topic, found, nil)
+	return found
+}
+
+// own returns the settings of the rules that match a topic. For each setting, the most specific rule wins. A topic is never its own
+// dead-letter topic, because its messages would then be delivered forever.
+func (r Rules) own(topic string) inForce {
+	found := inForce{}
 	for _, rule := range r {
 		if !Matches(rule.Pattern, topic) {
 			continue
 		}
 		for name, text := range rule.Policy {
 			if new(Limits).set(name, text) == nil { // a value that this release cannot read is ignored
-				inForce[name] = Effective{name, text, rule.Pattern, rule.Source}
+				found[name] = Effective{name, text, rule.Pattern, rule.Source}
 			}
 		}
 	}
-	if inForce[DeadLetter].Value == topic {
-		delete(inForce, DeadLetter)
-		delete(inForce, maxAttempts)
+	if found[DeadLetter].Value == topic {
+		delete(found, DeadLetter)
+		delete(found, maxAttempts)
 	}
-	for _, s := range settings {
-		if e, sets := inForce[s.Name]; sets {
-			all = append(all, e)
-		}
+	return found
+}
+
+func (f inForce) limits() (l Limits) {
+	for _, e := range f {
+		_ = l.set(e.Setting, e.Value) // own has validated it
 	}
-	return all
+	if l.Retains() && l.Durability == InMemory {
+		l.Durability = OnDisk // there is nothing to retain in memory
+	}
+	return l
 }

@@ -43,6 +43,30 @@ const (
 	Synced                     // a power cut as well: the disk has it
 )
 
+var durabilities = []string{"memory", "disk", "fsync"}
+
+// String returns the value of the setting.
+func (d Durability) String() string { return durabilities[d] }
+
+// Safety orders policies by what an acknowledged message survives: the three durabilities, and above them the numbers of replicas.
+type Safety int
+
+// Safety returns how safe new messages are under l.
+func (l Limits) Safety() Safety {
+	if l.Replicas > 1 {
+		return Safety(l.Replicas)
+	}
+	return Safety(l.Durability)
+}
+
+// String returns the setting that asks for s.
+func (s Safety) String() string {
+	if s > Safety(Synced) {
+		return fmt.Sprintf("%s=%d", replicas, int(s))
+	}
+	return durability + "=" + Durability(s).String()
+}
+
 // Queues reports whether l has a limit that the queues enforce. The node enforces the others.
 func (l Limits) Queues() bool {
 	return l.MaxAttempts > 0 || l.MessageTTL > 0 || l.MaxDepth > 0 || l.MaxDefer > 0 || l.Durable()
@@ -73,6 +97,10 @@ func (s Setting) Choices() []string {
 const (
 	maxAttempts = "max-attempts"
 	DeadLetter  = "dead-letter-topic"
+	durability  = "durability"
+	replicas    = "replicas"
+	retain      = "retain"
+	retainBytes = "retain-bytes"
 	AlertDepth  = "alert-depth"
 	AlertBehind = "alert-behind"
 )
@@ -103,13 +131,13 @@ var settings = []Setting{
 		func(l *Limits, text string) error { return parseDuration(&l.MaxDefer, text) }},
 	{"relay", "true or false", "whether messages that wait on one node go to ready consumers on another",
 		choice(func(l *Limits, i int) { l.NoRelay = i == 1 }, "true", "false")},
-	{"durability", "memory, disk or fsync", "what an acknowledged message survives: a clean stop, a killed process, or a power cut",
-		choice(func(l *Limits, i int) { l.Durability = Durability(i) }, "memory", "disk", "fsync")},
-	{"replicas", "1, 3 or 5", "nodes that store each message; a publish is answered when most of them have it on disk, whatever durability says",
+	{durability, "memory, disk or fsync", "what an acknowledged message survives: a clean stop, a killed process, or a power cut",
+		choice(func(l *Limits, i int) { l.Durability = Durability(i) }, durabilities...)},
+	{replicas, "1, 3 or 5", "nodes that store each message; a publish is answered when most of them have it on disk, whatever durability says",
 		choice(func(l *Limits, i int) { l.Replicas = 1 + 2*i }, "1", "3", "5")},
-	{"retain", "duration", "how long finished messages stay on disk, to be read or delivered again; the topic is durable then",
+	{retain, "duration", "how long finished messages stay on disk, to be read or delivered again; the topic is durable then",
 		func(l *Limits, text string) error { return parseDuration(&l.Retain, text) }},
-	{"retain-bytes", "size", "most bytes of a topic that each node keeps; without retain, finished messages stay until this is reached",
+	{retainBytes, "size", "most bytes of a topic that each node keeps; without retain, finished messages stay until this is reached",
 		func(l *Limits, text string) error { return parseSize(&l.RetainBytes, text) }},
 	{"new-channel-from", "start, end or duration", "where a new channel begins in what is retained",
 		func(l *Limits, text string) error {
@@ -137,16 +165,24 @@ var settings = []Setting{
 		}},
 }
 
-func (l *Limits) set(name, text string) error {
+func findSetting(name string) (*Setting, error) {
 	i := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name })
 	if i < 0 {
 		var known []string
 		for _, s := range settings {
 			known = append(known, s.Name)
 		}
-		return fmt.Errorf("unknown setting %s (known are %s)", name, strings.Join(known, ", "))
+		return nil, fmt.Errorf("unknown setting %s (known are %s)", name, strings.Join(known, ", "))
 	}
-	if err := settings[i].set(l, text); err != nil {
+	return &settings[i], nil
+}
+
+func (l *Limits) set(name, text string) error {
+	s, err := findSetting(name)
+	if err != nil {
+		return err
+	}
+	if err := s.set(l, text); err != nil {
 		return fmt.Errorf("%s: %q %w", name, text, err)
 	}
 	return nil

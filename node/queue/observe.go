@@ -26,6 +26,14 @@ type view struct {
 // scanner returns the next messages of a queue and leaves them there. At the end it returns none.
 type scanner = func() ([]message.Message, error)
 
+func scanSlice(rest []message.Message) scanner {
+	return func() (batch []message.Message, _ error) {
+		n := min(len(rest), maxWanted)
+		batch, rest = rest[:n], rest[n:]
+		return batch, nil
+	}
+}
+
 // Limits of view.later. An observer misses new messages beyond them, like any ephemeral channel that is full.
 const (
 	laterMessages = 100_000
@@ -66,11 +74,7 @@ func (t *Topic) scanBacklog() (all []scanner) {
 	inMemory := slices.Concat(q.batch, q.memory.peek(math.MaxInt, math.MaxInt))
 	q.mu.Unlock()
 	if len(inMemory) > 0 {
-		all = append(all, func() (batch []message.Message, _ error) {
-			n := min(len(inMemory), maxWanted)
-			batch, inMemory = inMemory[:n], inMemory[n:]
-			return batch, nil
-		})
+		all = append(all, scanSlice(inMemory))
 	}
 	if q.disk.Depth() > 0 {
 		all = append(all, q.disk.Scan())

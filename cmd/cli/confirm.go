@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// ErrDeclined means that a person did not agree to what a command was about to do.
+var ErrDeclined = errors.New("nothing was changed")
+
+// Consent asks a person at a terminal before a command does something that cannot be taken back. Scripts are never asked, and a
+// nil Consent asks nobody.
+type Consent struct{ yes bool }
+
+// NewConsent declares the flag that answers the question in advance.
+func NewConsent(f *Flags) *Consent {
+	c := &Consent{}
+	f.Add(&c.yes, "yes", "do not ask at a terminal")
+	return c
+}
+
+// Asks reports whether Ask would wait for an answer.
+func (c *Consent) Asks(std Stdio) bool {
+	return c != nil && !c.yes && IsTerminal(std.In) && IsTerminal(std.Err)
+}
+
+// Ask prints warnings. If there are any and a person is there, it asks the question and returns ErrDeclined unless the answer is yes.
+func (c *Consent) Ask(ctx context.Context, std Stdio, question string, warnings []string) error {
+	for _, w := range warnings {
+		fmt.Fprintln(std.Err, NewPaint(std.Err, std.Environ).Warn("warning:"), w)
+	}
+	if len(warnings) == 0 || !c.Asks(std) {
+		return nil
+	}
+	fmt.Fprintf(std.Err, "%s [y/N] ", question)
+	answer := make(chan string, 1)
+	go func() { // a read cannot be interrupted
+		line, _ := bufio.NewReader(std.In).ReadString('\n')
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case word := <-answer:
+		if word == "y" || word == "yes" {
+			return nil
+		}
+	case <-ctx.Done():
+		fmt.Fprintln(std.Err)
+	}
+	return ErrDeclined
+}

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// openTerminal returns both ends of a new pseudo-terminal.
+func openTerminal(t *testing.T) (keyboard, terminal *os.File) {
+	t.Helper()
+	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		t.Skip("no pseudo-terminals: ", err)
+	}
+	t.Cleanup(func() { keyboard.Close() })
+	n, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPTN)
+	if err = errors.Join(err, unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0)); err == nil {
+		terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { terminal.Close() })
+	return keyboard, terminal
+}
+
+func TestOnlyAPersonIsAsked(t *testing.T) {
+	warnings := []string{"5 messages will be removed"}
+	for name, tc := range map[string]struct {
+		consent  *Consent
+		warnings []string
+		typed    string
+		want     error
+	}{
+		"yes":            {&Consent{}, warnings, "Y\n", nil},
+		"no":             {&Consent{}, warnings, "n\n", ErrDeclined},
+		"only return":    {&Consent{}, warnings, "\n", ErrDeclined},
+		"yes in advance": {&Consent{yes: true}, warnings, "n\n", nil},
+		"no warnings":    {&Consent{}, nil, "n\n", nil},
+	} {
+		keyboard, terminal := openTerminal(t)
+		fmt.Fprint(keyboard, tc.typed)
+		if err := tc.consent.Ask(t.Context(), Stdio{In: terminal, Err: terminal}, "Go on?", tc.warnings); !errors.Is(err, tc.want) {
+			t.Errorf("%s: got %v, want %v", name, err, tc.want)
+		}
+	}
+	var said strings.Builder
+	err := new(Consent).Ask(t.Context(), Stdio{In: strings.NewReader("n\n"), Err: &said}, "Go on?", warnings)
+	if err != nil || said.String() != "warning: 5 messages will be removed\n" {
+		t.Errorf("a script got %v and %q, want only the warning", err, said.String())
+	}
+}

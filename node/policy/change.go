@@ -1,0 +1,215 @@
+package policy
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// Change is a user's change of the mesh's policy for a pattern.
+type Change struct {
+	Verb    Verb
+	Pattern string
+	Set     Policy
+	Unset   []string // names of settings
+}
+
+// Verb says what a Change does with the settings that it does not name. It is the last part of the HTTP path.
+type Verb string
+
+const (
+	Replace Verb = "set"    // removes them, except those that keep messages safe
+	Merge   Verb = "change" // leaves them
+	Delete  Verb = "delete" // removes them all
+)
+
+// kept lists the settings that only go when a user names them, because messages depend on them.
+var kept = []string{durability, replicas, retain, retainBytes}
+
+// only returns the settings with these names.
+func (p Policy) only(names []string) Policy {
+	some := Policy{}
+	for _, name := range names {
+		if value, sets := p[name]; sets {
+			some[name] = value
+		}
+	}
+	return some
+}
+
+// ParseChange reads the settings of a change from a JSON object. Numbers and booleans need no quotes, and null removes a setting.
+func ParseChange(verb Verb, pattern string, body []byte) (Change, error) {
+	c := Change{Verb: verb, Pattern: pattern, Set: Policy{}}
+	if verb == Delete {
+		return c, nil
+	}
+	var values map[string]any
+	in := json.NewDecoder(bytes.NewReader(body))
+	in.UseNumber()
+	if err := in.Decode(&values); err != nil {
+		return c, fmt.Errorf("%w: the body must be a JSON object of settings", ErrInvalid)
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if values[name] == nil {
+			c.Unset = append(c.Unset, name)
+		} else {
+			c.Set[name] = fmt.Sprint(values[name])
+		}
+	}
+	return c, nil
+}
+
+// Body returns what ParseChange reads.
+func (c Change) Body() []byte {
+	if c.Verb == Delete {
+		return nil
+	}
+	values := map[string]any{}
+	for _, name := range c.Unset {
+		values[name] = nil
+	}
+	for name, value := range c.Set {
+		values[name] = value
+	}
+	b, _ := json.Marshal(values) // strings cannot fail
+	return b
+}
+
+// Check returns an error if the change is not valid, whatever the other policies are.
+func (c Change) Check() error {
+	switch {
+	case c.Verb != Replace && c.Verb != Merge && c.Verb != Delete:
+		return fmt.Errorf("%w: a change must be set, change or delete", ErrInvalid)
+	case c.Verb == Delete, len(c.Set) == 0 && len(c.Unset) > 0:
+	default:
+		if err := Check(c.Pattern, c.Set); err != nil {
+			return err
+		}
+	}
+	for _, name := range c.Unset {
+		if _, err := findSetting(name); err != nil {
+			return fmt.Errorf("%w: %s: %w", ErrInvalid, c.Pattern, err)
+		}
+	}
+	return nil
+}
+
+// Apply returns the policy after the change, which is empty if none is left.
+func (c Change) Apply(before Policy) Policy {
+	after := Policy{}
+	switch c.Verb {
+	case Delete:
+		return after
+	case Replace:
+		after = before.only(kept)
+	case Merge:
+		maps.Copy(after, before)
+	}
+	for _, name := range c.Unset {
+		delete(after, name)
+	}
+	maps.Copy(after, c.Set)
+	return after
+}
+
+// MayLoseUnder reports whether a change from l to next can remove stored messages or make new ones less safe.
+func (l Limits) MayLoseUnder(next Limits) bool {
+	return next.Safety() < l.Safety() || l.RetainsMoreThan(next) || next.ExpiresSoonerThan(l) || next.TrimsMoreThan(l) || next.GivesUpSoonerThan(l)
+}
+
+// lower reports whether the limit a is lower than b. 0 is no limit.
+func lower[N ~int64 | ~uint16](a, b N) bool { return a > 0 && (b == 0 || a < b) }
+
+// RetainsMoreThan reports whether l keeps finished messages that o does not.
+func (l Limits) RetainsMoreThan(o Limits) bool {
+	return l.Retains() && (!o.Retains() || lower(o.Retain, l.Retain) || lower(o.RetainBytes, l.RetainBytes))
+}
+
+// ExpiresSoonerThan reports whether l drops messages for their age that o does not.
+func (l Limits) ExpiresSoonerThan(o Limits) bool { return lower(l.MessageTTL, o.MessageTTL) }
+
+// TrimsMoreThan reports whether l drops messages for max-depth that o does not.
+func (l Limits) TrimsMoreThan(o Limits) bool {
+	return l.DropOldest && l.MaxDepth > 0 && (!o.DropOldest || lower(l.MaxDepth, o.MaxDepth))
+}
+
+// GivesUpSoonerThan reports whether l drops messages for max-attempts that o does not.
+func (l Limits) GivesUpSoonerThan(o Limits) bool {
+	return l.MaxAttempts > 0 && l.DeadLetter == "" && (o.DeadLetter != "" || lower(l.MaxAttempts, o.MaxAttempts))
+}
+
+// Of returns the mesh's policy for a pattern, or nil.
+func (r Rules) Of(pattern string) Policy {
+	if i := slices.IndexFunc(r, func(one Rule) bool { return one.Pattern == pattern && one.Source == Mesh }); i >= 0 {
+		return r[i].Policy
+	}
+	return nil
+}
+
+// With returns the rules with another policy of the mesh for a pattern, or without one if p is empty.
+func (r Rules) With(pattern string, p Policy) Rules {
+	others := slices.DeleteFunc(slices.Clone(r), func(one Rule) bool { return one.Pattern == pattern && one.Source == Mesh })
+	if len(p) > 0 {
+		others = append(others, Rule{pattern, p, Mesh})
+	}
+	return NewRules(others)
+}
+
+// Judge returns an error if a change cannot work together with the rules. Otherwise it returns notes on what a user may not expect. Faults
+// that the rules have already do not count, so that they can be mended one at a time.
+func (r Rules) Judge(c Change) (notes []string, err error) {
+	own := c.Apply(r.Of(c.Pattern))
+	after := r.With(c.Pattern, own)
+	refuse := func(format string, args ...any) ([]string, error) {
+		return nil, fmt.Errorf("%w: %s: %s", ErrInvalid, c.Pattern, fmt.Sprintf(format, args...))
+	}
+	switch {
+	case len(own.Encode()) > maxSize:
+		return refuse("it would be too long")
+	case c.Set[DeadLetter] == c.Pattern:
+		return refuse("a topic cannot be its own dead-letter topic")
+	case names.Ephemeral(c.Pattern) && NewRules([]Rule{{Pattern: c.Pattern, Policy: c.Set}}).For(c.Pattern).Durable():
+		return refuse("an ephemeral topic keeps nothing on disk, so it cannot be durable, replicated or retained")
+	}
+	known := r.circles()
+	for _, circle := range after.circles() {
+		if !slices.Contains(known, circle) {
+			return refuse("dead letters would go round forever (%s): set max-attempts=0 for one of these topics", circle)
+		}
+	}
+	return after.notes(c, own), nil
+}
+
+// notes returns what a user should know about a change that has led to r, and to the policy own.
+func (r Rules) notes(c Change, own Policy) (all []string) {
+	if stay := own.only(kept); c.Verb == Replace {
+		maps.DeleteFunc(stay, func(name, _ string) bool { return c.Set[name] != "" })
+		if len(stay) > 0 {
+			all = append(all, fmt.Sprintf("kept %v; nsqmesh policy unset removes such settings", stay))
+		}
+	}
+	l := r.For(c.Pattern) // as for a topic that no more specific pattern matches
+	for _, idle := range []struct {
+		is              bool
+		setting, needed string
+	}{
+		{l.DeadLetter != "" && l.MaxAttempts == 0, DeadLetter, maxAttempts},
+		{l.DropOldest && l.MaxDepth == 0, "when-full", "max-depth"},
+		{l.NewChannelFrom != "" && l.NewChannelFrom != "end" && !l.Retains(), "new-channel-from", "retain or retain-bytes"},
+	} {
+		if idle.is && own[idle.setting] != "" {
+			all = append(all, fmt.Sprintf("%s has no effect on topics without %s", idle.setting, idle.needed))
+		}
+	}
+	if l.MaxAttempts > 0 && l.DeadLetter == "" && c.Set[maxAttempts] != "" {
+		all = append(all, fmt.Sprintf("without a %s, a message is dropped after its last attempt", DeadLetter))
+	}
+	if to := l.DeadLetter; to != "" && r.For(to).Safety() > r.own(to).limits().Safety() {
+		all = append(all, fmt.Sprintf("%s gets %v, so that dead letters are as safe as their messages were", to, r.For(to).Safety()))
+	}
+	return all
+}

@@ -1,0 +1,220 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// A change of a policy is judged as a whole: against the other policies, and against the messages that all nodes hold.
+
+// ErrNoPolicy means that the mesh has no policy for a pattern. Those of a node's config file are changed there.
+var ErrNoPolicy = errors.New("no such policy in the mesh")
+
+// ChangePolicy changes a policy on all nodes, on this one before it returns, and reports what that means. Its errors are policy.ErrInvalid,
+// ErrNoPolicy and ErrNoQuorum.
+func (n *Node) ChangePolicy(ctx context.Context, c policy.Change) (api.PolicyChange, error) {
+	n.policies.changing.Lock()
+	defer n.policies.changing.Unlock()
+	report, err := n.PreviewPolicy(ctx, c)
+	if err != nil {
+		return report, err
+	}
+	text := ""
+	if len(report.After) > 0 {
+		text = policy.Policy(report.After).Encode()
+	}
+	if err := n.storePolicy(ctx, c.Pattern, text); err != nil {
+		return report, err
+	}
+	for _, loss := range report.Losses {
+		n.o.Log.Warn("policy change affects stored messages", "pattern", c.Pattern, "effect", loss.Text)
+	}
+	return report, nil
+}
+
+// PreviewPolicy returns what ChangePolicy would, and changes nothing.
+func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (report api.PolicyChange, err error) {
+	if err := c.Check(); err != nil {
+		return report, err
+	}
+	n.broker.AwaitSync() // the change builds on the current policy, so this node must know it
+	if catalog := n.o.Catalog; catalog != nil && catalog.Active() {
+		if err := catalog.ReadBarrier(ctx); err != nil {
+			return report, err
+		}
+	}
+	n.applyPolicies()
+	rules := n.Policies()
+	before := rules.Of(c.Pattern)
+	if before == nil && len(c.Set) == 0 {
+		return report, fmt.Errorf("%w: %s", ErrNoPolicy, c.Pattern)
+	}
+	for _, wanted := range policy.NewRules([]policy.Rule{{Pattern: c.Pattern, Policy: c.Set}}).Replicas() {
+		if nodes := max(1, len(n.registry.Notes(registry.JournalNote))); nodes < wanted {
+			return report, fmt.Errorf("%w: replicas=%d needs %d nodes, and this mesh has %d", policy.ErrInvalid, wanted, wanted, nodes)
+		}
+	}
+	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Change{Verb: policy.Merge}.Apply(before), After: c.Apply(before)}
+	if report.Notes, err = rules.Judge(c); err != nil {
+		return report, err
+	}
+	if maps.Equal(report.Before, report.After) {
+		return report, nil
+	}
+	report.Losses, report.Uncounted = n.meshLosses(ctx, lossQuestion{c.Pattern, report.After})
+	if report.Losses == nil && !rules.For(c.Pattern).MayLoseUnder(rules.With(c.Pattern, report.After).For(c.Pattern)) {
+		report.Uncounted = nil // whatever those nodes hold
+	}
+	return report, nil
+}
+
+const (
+	lossPurpose   = "policy-losses"
+	lossScanTime  = time.Second     // for a node to read messages on its disk
+	lossTimeout   = 2 * time.Second // for its answer
+	maxLossAnswer = 64 << 20
+	namedTopics   = 5 // of a loss
+)
+
+// lossQuestion asks a node what a new policy would do to its messages. It travels as JSON, and the answer is a list of topicLoss.
+type lossQuestion struct {
+	Pattern string        `json:"pattern"`
+	Policy  policy.Policy `json:"policy"`
+}
+
+type topicLoss struct {
+	Topic    string `json:"topic"`
+	Setting  string `json:"setting"`
+	Messages int64  `json:"messages"`
+	Effect   string `json:"effect"` // follows the number of messages in a sentence
+}
+
+// lossesHere judges by this node's own rules, which include those of its config file.
+func (n *Node) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss) {
+	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
+	defer cancel()
+	rules := n.Policies()
+	changed := rules.With(q.Pattern, q.Policy)
+	for _, t := range n.broker.Topics() {
+		now, next := rules.For(t.Name()), changed.For(t.Name())
+		if !now.MayLoseUnder(next) || names.Ephemeral(t.Name()) {
+			continue
+		}
+		l := t.Losses(ctx, now, next)
+		add := func(applies bool, setting string, messages int64, effect string, args ...any) {
+			if applies {
+				all = append(all, topicLoss{t.Name(), setting, messages, fmt.Sprintf(effect, args...)})
+			}
+		}
+		add(l.Retained > 0, "retain", l.Retained, "retained for replay will be removed")
+		add(l.Expired > 0, "message-ttl", l.Expired, "older than message-ttl will be dropped")
+		add(l.Overflowed > 0, "max-depth", l.Overflowed, "beyond max-depth will be dropped")
+		add(l.Exhausted > 0, "max-attempts", l.Exhausted, "at max-attempts will be dropped")
+		add(now.MaxAttempts > 0 && now.DeadLetter != "" && next.GivesUpSoonerThan(now), policy.DeadLetter, l.Unfinished,
+			"and all new ones will be dropped after the last attempt, instead of going to %s", now.DeadLetter)
+		add(next.Safety() < now.Safety(), "durability", l.Unfinished,
+			"stored now will keep %v, but new ones, and those that are moved, get only %v", now.Safety(), next.Safety())
+	}
+	return all
+}
+
+// RunPolicyAnswers tells other nodes what their changes of policies would do here, until ctx is done.
+func (n *Node) RunPolicyAnswers(ctx context.Context) error {
+	if n.o.Streams == nil {
+		return nil
+	}
+	serveStreams(ctx, n.o.Streams.StreamListener(lossPurpose), func(conn net.Conn) {
+		var q lossQuestion
+		if err := json.NewDecoder(io.LimitReader(conn, 1<<16)).Decode(&q); err == nil {
+			_ = json.NewEncoder(conn).Encode(n.lossesHere(ctx, q)) // fails only if the other node is gone
+		}
+	})
+	return nil
+}
+
+func (n *Node) askLosses(ctx context.Context, node registry.DocumentStatus, q lossQuestion) (all []topicLoss, err error) {
+	switch {
+	case node.Owner == n.registry.ID():
+		return n.lossesHere(ctx, q), nil
+	case !node.Alive || n.o.Streams == nil:
+		return nil, errNodeDown
+	}
+	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
+	defer cancel()
+	conn, err := n.o.Streams.DialStream(ctx, node.Owner, lossPurpose)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	defer func() { _ = conn.Close() }()
+	if err := json.NewEncoder(conn).Encode(q); err != nil {
+		return nil, err
+	}
+	err = json.NewDecoder(io.LimitReader(conn, maxLossAnswer)).Decode(&all)
+	return all, err
+}
+
+// meshLosses adds up the losses of all nodes, and names the nodes that did not answer.
+func (n *Node) meshLosses(ctx context.Context, q lossQuestion) (losses []api.PolicyLoss, uncounted []string) {
+	nodes := n.registry.Documents()
+	answers, errs := make([][]topicLoss, len(nodes)), make([]error, len(nodes))
+	var calls sync.WaitGroup
+	for i, node := range nodes {
+		calls.Go(func() { answers[i], errs[i] = n.askLosses(ctx, node, q) })
+	}
+	calls.Wait()
+	for i, node := range nodes {
+		if errs[i] != nil {
+			uncounted = append(uncounted, node.Node.Name)
+		}
+	}
+	slices.Sort(uncounted)
+	return sumLosses(slices.Concat(answers...)), uncounted
+}
+
+// sumLosses returns one loss for each effect.
+func sumLosses(all []topicLoss) (sums []api.PolicyLoss) {
+	slices.SortFunc(all, func(a, b topicLoss) int {
+		return cmp.Or(cmp.Compare(a.Effect, b.Effect), cmp.Compare(a.Topic, b.Topic))
+	})
+	for len(all) > 0 {
+		first := all[0]
+		sum := api.PolicyLoss{Setting: first.Setting}
+		var topics []string
+		for ; len(all) > 0 && all[0].Effect == first.Effect; all = all[1:] {
+			sum.Messages += all[0].Messages
+			topics = append(topics, all[0].Topic)
+		}
+		topics = slices.Compact(topics)
+		sum.Topics, sum.TopicCount = topics[:min(len(topics), namedTopics)], len(topics)
+		sum.Text = describeLoss(sum, first.Effect)
+		sums = append(sums, sum)
+	}
+	return sums
+}
+
+func describeLoss(l api.PolicyLoss, effect string) string {
+	topics, noun := strings.Join(l.Topics, ", "), "messages"
+	if more := l.TopicCount - len(l.Topics); more > 0 {
+		topics += fmt.Sprintf(" and %d more", more)
+	}
+	if l.Messages == 1 {
+		noun = "message"
+	}
+	return fmt.Sprintf("%s: %d %s %s", topics, l.Messages, noun, effect)
+}
