@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
-	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // quiet discards go-nsq's log lines.
@@ -57,15 +56,15 @@ func TestAConsumerFollowsTheMesh(t *testing.T) {
 		waitFor(t, "the right number of subscriptions", func() bool { return f.subscribed() == n })
 	}
 
-	first := d.add(a, "", "", "t")
+	remove := d.add(a, "", "", "t")
 	connected(a, 1)
-	d.add(b, "", "", "other").Register("t", "")
+	d.add(b, "", "", "other", "t")
 	connected(b, 1)
-	first.Disconnect()
+	remove()
 	connected(a, 0)
 	d.add(a, "", "", "t")
 	connected(a, 1)
-	d.Intend(registry.Intent{Kind: registry.Delete, Topic: "t"})
+	d.deleteTopics()
 	connected(a, 0)
 	connected(b, 0)
 	waitFor(t, "go-nsq to know of no connection", func() bool { return c.Stats().Connections == 0 })
@@ -74,7 +73,7 @@ func TestAConsumerFollowsTheMesh(t *testing.T) {
 func TestBrieflyUnlistedNodeStaysConnected(t *testing.T) {
 	d := startDirectory(t)
 	f := startNsqd(t, "127.0.0.1:0")
-	g := d.add(f, "", "", "t")
+	remove := d.add(f, "", "", "t")
 	c := follower(t, mesh(d), ignore, func(c *Consumer) { c.grace = time.Hour })
 	waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
 	missed := func(want bool) {
@@ -86,9 +85,9 @@ func TestBrieflyUnlistedNodeStaysConnected(t *testing.T) {
 		})
 	}
 	for range 2 {
-		g.Disconnect() // it may be the lookup that is wrong
+		remove() // it may be the lookup that is wrong
 		missed(true)
-		g = d.add(f, "", "", "t")
+		remove = d.add(f, "", "", "t")
 		missed(false)
 	}
 	f.set(func() {
@@ -163,10 +162,10 @@ func TestConsumerReconnects(t *testing.T) {
 func TestAnUnlistedNodeIsNotDialledAgain(t *testing.T) {
 	d := startDirectory(t)
 	f := startNsqd(t, "127.0.0.1:0")
-	g := d.add(f, "", "", "t")
+	remove := d.add(f, "", "", "t")
 	c := follower(t, mesh(d), ignore, func(c *Consumer) { c.grace = time.Hour })
 	waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
-	g.Disconnect()
+	remove()
 	f.cut()
 	waitFor(t, "the end of the link", func() bool { return countLinks(c, func(*link) bool { return true }) == 0 })
 }

@@ -241,9 +241,9 @@ func TestPublishingWhileNodesComeAndGo(t *testing.T) {
 		all[1].stop()
 		extra := startNsqd(t, "127.0.0.1:0")
 		all = append(all, extra)
-		g := d.add(extra, "", "")
+		remove := d.add(extra, "", "")
 		time.Sleep(20 * time.Millisecond)
-		g.Disconnect()
+		remove()
 	}
 	work.Wait()
 	got := map[string]bool{}
