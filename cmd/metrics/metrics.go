@@ -51,6 +51,7 @@ type Node struct {
 	DiskFree, DiskTotal      int64                    // bytes; -1 if not known
 	Journals                 map[string]journal.Stats // by durability
 	Replicated               []replicas.Journal
+	DeadLetterTopics         []string // that policies name, each once
 }
 
 // Mesh holds the node's gossip statistics and member list.

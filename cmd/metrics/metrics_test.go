@@ -39,7 +39,7 @@ func busy() Source {
 			}
 		},
 		Node: func() Node {
-			return Node{Healthy: true, Ready: true, Connections: 2, DiskFree: 5, DiskTotal: 10,
+			return Node{Healthy: true, Ready: true, Connections: 2, DiskFree: 5, DiskTotal: 10, DeadLetterTopics: []string{"letters"},
 				Journals: map[string]journal.Stats{"fsync": {Bytes: 6, Retained: 5, Damaged: 7, Failures: 8}}}
 		},
 		Mesh: func() Mesh {
@@ -91,6 +91,12 @@ func TestMetrics(t *testing.T) {
 			`nsqmesh_channel_lost_messages_total{channel="billing",reason="expired",topic="orders"} 13`,
 			`nsqmesh_channel_lost_messages_total{channel="billing",reason="dead-lettered",topic="orders"} 14`,
 			`nsqmesh_channel_ready_messages{channel="billing",topic="orders"} 15`}, []string{`channel="billing",reason="emptied"`}},
+		"the age of the oldest message": {func(s *Source) {
+			s.Queues = func() []api.Topic {
+				return []api.Topic{{Name: "t", Channels: []api.Channel{{Name: "late", Oldest: time.Now().Add(-50000 * time.Second).UnixNano()}, {Name: "empty"}}}}
+			}
+		}, []string{`nsqmesh_channel_oldest_message_age_seconds{channel="late",topic="t"} 500`,
+			`nsqmesh_channel_oldest_message_age_seconds{channel="empty",topic="t"} 0`}, nil},
 		"messages that were lost in a topic": {nil, []string{`nsqmesh_topic_lost_messages_total{reason="emptied",topic="orders"} 16`}, nil},
 		"latency is in seconds, by percentile": {nil, []string{
 			`nsqmesh_channel_processing_latency_seconds{channel="billing",percentile="99.9",topic="orders"} 0.025`}, nil},
@@ -112,7 +118,7 @@ func TestMetrics(t *testing.T) {
 		"without ephemeral ones": {func(s *Source) { s.ExcludeEphemeral = true },
 			[]string{`nsqmesh_metrics_left_out{kind="channel"} 1`, "nsqmesh_channels 2", "nsqmesh_depth_messages 11"}, []string{"tail"}},
 		"the node": {nil, []string{"nsqmesh_healthy 1", "nsqmesh_ready 1", "nsqmesh_draining 0", "nsqmesh_connections 2",
-			"nsqmesh_disk_free_bytes 5", "nsqmesh_disk_size_bytes 10",
+			"nsqmesh_disk_free_bytes 5", "nsqmesh_disk_size_bytes 10", `nsqmesh_dead_letter_topic{topic="letters"} 1`,
 			`nsqmesh_journal_size_bytes{durability="fsync"} 6`, `nsqmesh_journal_retained_messages{durability="fsync"} 5`, `nsqmesh_journal_damaged_total{durability="fsync"} 7`, `nsqmesh_journal_failures_total{durability="fsync"} 8`,
 			`nsqmesh_node_info{cluster="shop",node="node1",region="eu",zone="a"} 1`, `nsqd_version="1.3.0",version="1.2.3"`}, nil},
 		"a disk of unknown size is not shown": {func(s *Source) { s.Node = func() Node { return Node{DiskFree: -1, DiskTotal: -1} } },

@@ -20,8 +20,11 @@ func (s *scrape) build(b Build) {
 func (s *scrape) node(n Node) {
 	gauge(s, "healthy", "1 if the last disk write succeeded, as /ping reports.", oneIf(n.Healthy))
 	gauge(s, "ready", "1 if the node accepts messages, as /health/ready reports.", oneIf(n.Ready))
-	gauge(s, "draining", "1 if the node is draining and rejects publishes.", oneIf(n.Draining))
+	gauge(s, "draining", "1 if the node is draining, and forwards publishes to other nodes.", oneIf(n.Draining))
 	gauge(s, "connections", "Open TCP connections of publishers and consumers.", n.Connections)
+	for _, topic := range n.DeadLetterTopics {
+		gauge(s, "dead_letter_topic", "Always 1. A policy names this topic as its dead-letter-topic, so its depth counts dead letters.", 1, "topic", topic)
+	}
 	if n.DiskFree >= 0 {
 		gauge(s, "disk_free_bytes", "Free space on the disk of the data directory. Absent on Windows.", n.DiskFree)
 	}
@@ -33,8 +36,8 @@ func (s *scrape) node(n Node) {
 func (s *scrape) journals(n Node) {
 	for _, durability := range slices.Sorted(maps.Keys(n.Journals)) {
 		j := n.Journals[durability]
-		gauge(s, "journal_size_bytes", "Size of the journal files, which store durable topics.", j.Bytes, "durability", durability)
-		gauge(s, "journal_retained_messages", "Messages that all channels have finished, retained for replay.",
+		gauge(s, "journal_size_bytes", "Size of the journal files, reserved space included. Durability is disk, fsync, or replicated for all replicas on this node.", j.Bytes, "durability", durability)
+		gauge(s, "journal_retained_messages", "Messages that all channels have finished, retained for replay. Only its leader counts those of a replicated journal.",
 			j.Retained, "durability", durability)
 		counter(s, "journal_failures_total", "Failed journal writes and fsyncs. Publishes that waited for them were rejected.",
 			j.Failures, "durability", durability)

@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -71,6 +72,8 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	gauge(s, "channel_backend_depth_messages", "Waiting messages of the channel that are on disk.", c.BackendDepth, of...)
 	gauge(s, "channel_in_flight_messages", "Messages sent to consumers and not yet answered.", c.InFlight, of...)
 	gauge(s, "channel_deferred_messages", "Deferred messages that are not yet due.", c.Deferred, of...)
+	gauge(s, "channel_oldest_message_age_seconds", "Time since the first waiting message was published, delays and earlier attempts included; 0 if none waits.",
+		age(c.Oldest).Seconds(), of...)
 	counter(s, "channel_messages_total", "Messages that the channel received.", c.MessageCount, of...)
 	counter(s, "channel_requeues_total", "Messages that consumers requeued.", c.RequeueCount, of...)
 	counter(s, "channel_timeouts_total", "Messages that timed out in flight.", c.TimeoutCount, of...)
@@ -96,6 +99,14 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 		gauge(s, "channel_processing_latency_seconds", "Time from publish to FIN at the percentiles of --e2e-processing-latency-percentile, over its window.",
 			p.Value/1e9, with("percentile", percent)...)
 	}
+}
+
+// age returns the time since a moment in Unix nanoseconds. It is 0 for the moment 0, and for one that another node's clock put ahead.
+func age(published int64) time.Duration {
+	if published == 0 {
+		return 0
+	}
+	return max(0, time.Since(time.Unix(0, published)))
 }
 
 // lost sends one counter per reason for which messages were lost.

@@ -9,7 +9,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/metrics"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
@@ -122,8 +124,29 @@ func (s *Server) nodeMetrics() metrics.Node {
 		Healthy: s.broker.Health() == nil, Ready: len(s.ready.reasons()) == 0,
 		Draining:    s.ready.draining(),
 		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
-		Journals: s.broker.JournalStats(), Replicated: s.copies(),
+		Journals: s.journalStats(), Replicated: s.copies(), DeadLetterTopics: s.deadLetterTopics(),
 	}
+}
+
+func (s *Server) deadLetterTopics() (all []string) {
+	for _, rule := range s.node.Policies() {
+		if topic := rule.Policy[policy.DeadLetter]; topic != "" {
+			all = append(all, topic)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// journalStats returns the figures of the journals by durability. All replicas on this node count as one journal, "replicated".
+func (s *Server) journalStats() map[string]journal.Stats {
+	all := s.broker.JournalStats()
+	if s.replicas != nil {
+		replicated := s.replicas.JournalStats()
+		replicated.Retained = s.broker.ReplicatedRetained()
+		all["replicated"] = replicated
+	}
+	return all
 }
 
 func (s *Server) registryMetrics() (r metrics.Registry) {

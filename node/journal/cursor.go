@@ -38,6 +38,7 @@ type Cursor struct {
 	delivered   map[message.ID]*unfinished
 	returned    []*unfinished // to be delivered again
 	ended       bool
+	front       frontTime
 	replayed    map[uint64]*unfinished // by number, while the journal is being read
 	afterDamage bool                   // a damaged entry was skipped since the last record of this cursor
 

@@ -510,15 +510,21 @@ func (j *Journal) Stats() Stats {
 	for _, t := range j.allTopics() {
 		s.Retained += t.Retained()
 	}
-	_ = filepath.WalkDir(j.o.Dir, func(_ string, d fs.DirEntry, err error) error {
+	s.Bytes = DirSize(j.o.Dir)
+	return s
+}
+
+// DirSize returns the size of all files below a directory.
+func DirSize(dir string) (bytes int64) {
+	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			if info, err := d.Info(); err == nil {
-				s.Bytes += info.Size()
+				bytes += info.Size()
 			}
 		}
 		return nil // files come and go
 	})
-	return s
+	return bytes
 }
 
 // Err returns why messages are refused now, or nil.

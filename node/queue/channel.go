@@ -55,7 +55,6 @@ type Channel struct {
 	ended         bool         // closed or removed
 	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a Source
 	counts        counts
-	lastTimestamp int64         // publish time of the last delivered message
 	moved         atomic.Uint64 // messages that were sent to another node or topic
 }
 

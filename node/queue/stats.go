@@ -37,6 +37,16 @@ func (b *Broker) Stats(topic, channel string) []api.Topic {
 	return all
 }
 
+// ReplicatedRetained counts the retained messages of the replicated journals that this node leads.
+func (b *Broker) ReplicatedRetained() (n int64) {
+	for _, j := range b.options.journals.opened() {
+		if j.replicated {
+			n += j.Stats().Retained
+		}
+	}
+	return n
+}
+
 func (t *Topic) stats(only string) api.Topic {
 	r := t.route.Load()
 	s := api.Topic{
@@ -97,13 +107,22 @@ func (c *Channel) stats() api.Channel {
 	}
 }
 
-// oldestWaiting returns when the first waiting message was published. If all are on disk, it returns the time of the last message read
-// from there. c.mu is held.
+// oldestWaiting returns the earliest publish time among the first messages in memory, in the disk queue and in each journal, or 0 if
+// none waits. c.mu is held.
 func (c *Channel) oldestWaiting() int64 {
-	if at := c.memory.oldest(); at != 0 || c.depth() == 0 {
-		return at
+	oldest := c.memory.oldest()
+	include := func(published int64) {
+		if published != 0 && (oldest == 0 || published < oldest) {
+			oldest = published
+		}
 	}
-	return c.lastTimestamp
+	if c.disk != nil {
+		include(c.disk.OldestTime())
+	}
+	for _, cursor := range c.disk.cursors() {
+		include(cursor.OldestTime())
+	}
+	return oldest
 }
 
 // Stats returns the consumer's counters.
@@ -175,6 +194,7 @@ func (c *Channel) statsHash(m uint64) uint64 {
 		uint64(c.start.UnixNano()), // distinguishes it from a deleted one of the same name
 		c.stored, c.counts.requeues, c.counts.timeouts, uint64(c.counts.lost.Expired), c.trimmed.Load(), c.emptied.Load(), c.moved.Load(),
 		uint64(c.held), uint64(c.depth()), uint64(c.inFlight.count), uint64(len(c.deferred.heap)), c.counts.relayed, uint64(len(c.consumers)),
+		uint64(c.oldestWaiting()), // a journal may find it later
 	} {
 		m = mix(m, n)
 	}

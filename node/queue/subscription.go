@@ -188,9 +188,6 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	if durable {
 		c.disk.update(into[from:kept])
 	}
-	if kept > from {
-		c.lastTimestamp = into[kept-1].Timestamp
-	}
 	s.messages += uint64(kept - from)
 	if s.zone == remote {
 		c.counts.relayed += uint64(kept - from)

@@ -36,6 +36,7 @@ type Queue struct {
 	deliver func([]message.Message)
 
 	count   atomic.Int64 // messages on disk, and those that deliver has not returned from
+	oldest  atomic.Int64 // see OldestTime
 	demand  atomic.Int64 // messages that deliver may still be given
 	pulling atomic.Bool  // the pull goroutine runs
 	halted  atomic.Bool
@@ -86,6 +87,9 @@ func (q *Queue) load() error {
 	}
 	q.read, q.write, q.savedFile, q.loaded = s.read, s.write, -1, true
 	q.count.Store(s.depth)
+	if s.depth > 0 {
+		q.readOldestTime()
+	}
 	return nil
 }
 
@@ -99,6 +103,26 @@ func (q *Queue) retryLoad() {
 
 // Depth returns the number of messages on disk, including those being delivered.
 func (q *Queue) Depth() int64 { return q.count.Load() }
+
+// OldestTime returns when the first message was published, in Unix nanoseconds, or 0 if the queue is empty. Once the queue is being read
+// it returns the time of the message before, so that it never waits for the disk.
+func (q *Queue) OldestTime() int64 {
+	if q.Depth() == 0 {
+		return 0
+	}
+	return q.oldest.Load()
+}
+
+// readOldestTime sets oldest from the first record. It leaves errors to the first delivery, which reports them.
+func (q *Queue) readOldestTime() {
+	for at := q.read; at.before(q.write) && q.oldest.Load() == 0 && at.file <= q.read.file+1; at = at.next() { // the first file may be used up
+		_, _ = q.files.scan(at, q.write.limitFor(at.file), func(record []byte) bool {
+			m, _ := message.ParseRecord(record) // scan has checked the length
+			q.oldest.Store(m.Timestamp)
+			return false
+		})
+	}
+}
 
 // state returns the current content for the meta file.
 func (q *Queue) state() state { return state{q.count.Load() - q.delivering, q.read, q.write} }
@@ -124,6 +148,9 @@ func (q *Queue) store(batch []message.Message) error {
 	}
 	if err := q.due.add(batch, time.Now().UnixNano()); err != nil {
 		return err
+	}
+	if len(batch) > 0 && q.count.Load() == q.delivering {
+		q.oldest.Store(batch[0].Timestamp)
 	}
 	n, err := q.append(batch)
 	if err != nil && q.reclaim() {

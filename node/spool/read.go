@@ -124,7 +124,9 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, re
 		into = append(into, m)
 		size += len(record)
 	}
-	read = int64(len(into) - before)
+	if read = int64(len(into) - before); read > 0 {
+		q.oldest.Store(into[len(into)-1].Timestamp)
+	}
 	if q.unsynced += read; q.unsynced >= q.o.SyncEvery {
 		q.logFailure("failed to sync disk queue", q.sync())
 	}

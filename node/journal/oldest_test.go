@@ -1,0 +1,38 @@
+package journal
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestOldestTimeOfABacklogOnDisk(t *testing.T) {
+	dir, o := t.TempDir(), Options{memoryBytes: 16 << 10, logBytes: 64 << 10}
+	j := open(t, dir, o)
+	j.Topic("orders").SetOpen(true)
+	subscribe(t, j.Topic("orders"), "slow")
+	for i := range 100 {
+		b := batch(strings.Repeat("x", 4<<10))
+		b[0].Timestamp = int64(i + 1)
+		if err := j.Topic("orders").Publish(b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := j.Close(); err != nil {
+		t.Fatal(err)
+	}
+	c := subscribe(t, open(t, dir, o).Topic("orders"), "slow").cursor
+	for published := range int64(100) {
+		for end := time.Now().Add(time.Minute); c.OldestTime() != published+1; time.Sleep(time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatalf("got time %d, want %d", c.OldestTime(), published+1)
+			}
+		}
+		if _, err := c.Take(1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := c.OldestTime(); got != 0 {
+		t.Errorf("got time %d without a waiting message", got)
+	}
+}
