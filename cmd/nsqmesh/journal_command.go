@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -249,6 +251,9 @@ func journalTable(all []api.Journal, p cli.Paint) *cli.Table {
 
 func (t *journalTool) recover(ids []string, std cli.Stdio) error {
 	if len(ids) > 0 {
+		if err := files.CheckOwner(filepath.Join(t.dataPath, "journal")); err != nil {
+			return err
+		}
 		if err := server.RecoverJournals(t.dataPath, ids); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 const raftManual = `nsqmesh raft shows and operates the catalog group of a mesh: the few nodes with
@@ -71,6 +73,9 @@ func (t *raftTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 func (t *raftTool) recover(std cli.Stdio) error {
 	if t.dataPath == "" {
 		return cli.WrongUsage("--data-path is missing")
+	}
+	if err := files.CheckOwner(filepath.Join(t.dataPath, "raft")); err != nil {
+		return err
 	}
 	r, err := server.RecoverRaft(t.dataPath)
 	if err != nil {

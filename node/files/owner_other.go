@@ -12,3 +12,6 @@ func keepOwner(*os.File, fs.FileInfo) error { return nil }
 
 // Exposed returns false: on these systems the file mode does not show who may read a file.
 func Exposed(string) bool { return false }
+
+// CheckOwner returns nil: on these systems new files get their rights from the directory.
+func CheckOwner(string) error { return nil }

@@ -3,6 +3,7 @@
 package files
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"syscall"
@@ -21,4 +22,16 @@ func keepOwner(f *os.File, old fs.FileInfo) error {
 func Exposed(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode().Perm()&0o077 != 0
+}
+
+// CheckOwner returns an error if a directory belongs to another user, who could not open the files that this process would write there.
+func CheckOwner(dir string) error {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return nil // its user reports that
+	}
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok && int(owner.Uid) != os.Geteuid() {
+		return fmt.Errorf("%s belongs to user %d, who could not open new files of yours: run the command as that user (sudo -u '#%[2]d')", dir, owner.Uid)
+	}
+	return nil
 }
