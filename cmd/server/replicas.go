@@ -69,22 +69,25 @@ func (s *Server) replicaNodes() (all []replicas.Node) {
 }
 
 // openReplica opens this node's copy of a journal, as a member of its group.
-func (s *Server) openReplica(server, dir string, changed func()) (replicas.Member, replicas.Replica, error) {
+func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Replica, error) {
 	purpose := func(server string) string { return "journal/" + replicas.ServerName(server) }
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
-		Options: journal.Options{Dir: dir, Room: s.hasRoom, Log: s.log},
+		Options: journal.Options{Dir: o.Dir, Room: s.hasRoom, Log: s.log},
 		Member: func(machine *journal.Replica) (journal.Member, error) {
-			listener := s.mesh.StreamListener(purpose(server))
+			listener := s.mesh.StreamListener(purpose(o.Server))
 			m, err := raftstore.OpenMember(raftstore.MemberOptions{
-				Dir: filepath.Join(dir, "log"), Server: server, Machine: machine, Timeout: s.opts.RaftTimeout,
+				Dir: filepath.Join(o.Dir, "log"), Server: o.Server, Machine: machine, Timeout: s.opts.RaftTimeout,
 				Listener: listener,
 				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)
 					defer cancel()
+					if err := o.Admit(ctx, to); err != nil {
+						return nil, err
+					}
 					return s.mesh.DialStream(ctx, replicas.NodeOf(to), purpose(to))
 				},
-				Changed: changed, Log: s.log,
+				Changed: o.Changed, Log: s.log,
 			})
 			if err != nil {
 				return nil, errors.Join(err, listener.Close())

@@ -27,6 +27,9 @@ type request struct {
 	Owner    string `json:"owner,omitempty"`
 	Replicas int    `json:"replicas,omitempty"`
 	Server   string `json:"server,omitempty"` // the member that is meant
+
+	From       string `json:"from,omitempty"`      // the member that asks, if it compares marks
+	Remembered mark   `json:"remembered,omitzero"` // the latest of Server that it knows
 }
 
 // The kinds of requests.
@@ -45,6 +48,9 @@ type answer struct {
 	Last    uint64   `json:"last,omitempty"`    // index of its last entry
 	Members []string `json:"members,omitempty"` // of its group, if it leads
 	Ended   bool     `json:"ended,omitempty"`
+
+	Mark       mark `json:"mark,omitzero"`       // its latest
+	Remembered mark `json:"remembered,omitzero"` // the latest that it knows of the member that asked
 }
 
 // ask sends a request to another node.
@@ -108,18 +114,23 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 			g.leave(q.Server)
 		}
 	case doAsk:
+		if g != nil && q.From != "" && q.Server == g.membership().Server {
+			if err := g.checkMark(q.Remembered); err != nil {
+				return nil, err
+			}
+		}
 	default:
 		return nil, fmt.Errorf("unknown request for a journal: %q", q.Do)
 	}
-	return json.Marshal(g.answer())
+	return json.Marshal(g.answer(q.From))
 }
 
-func (g *group) answer() (a answer) {
+func (g *group) answer(to string) (a answer) {
 	if g == nil {
 		return a
 	}
 	s := g.currentState()
-	if a = (answer{Server: s.Server, Ended: s.Ended != 0}); a.Ended {
+	if a = (answer{Server: s.Server, Ended: s.Ended != 0, Mark: s.lastMark(), Remembered: s.Remembered[to]}); a.Ended {
 		return a
 	}
 	if m := s.member; m != nil {

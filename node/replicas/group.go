@@ -25,6 +25,7 @@ type Member interface {
 	Change(what raftstore.Change, server string) error
 	Transfer(ctx context.Context, server string) error
 	Elect()
+	Fail(err error)
 	Failure() error
 }
 
@@ -49,6 +50,11 @@ type group struct {
 
 	returning  atomic.Bool // it was on disk at the start, and has not caught up since
 	leaderDead atomic.Bool // this member believes that the process of its leader has ended
+
+	meetings sync.Map // the last meeting, by server
+
+	saving  sync.Mutex // held while the membership is written; above mu; guards removed
+	removed bool       // its files are gone
 
 	mu    sync.Mutex // guards what follows
 	state state
@@ -104,6 +110,11 @@ func (g *group) update(change func(*state)) {
 
 // saveMembership changes the membership, first on disk and then in memory.
 func (g *group) saveMembership(change func(*membership)) error {
+	g.saving.Lock()
+	defer g.saving.Unlock()
+	if g.removed {
+		return errRemoved
+	}
 	s := g.membership()
 	change(&s)
 	if err := s.write(g.r.dir(g.id)); err != nil {
@@ -148,7 +159,7 @@ func (g *group) serve(ctx context.Context) error {
 	if s.Damaged {
 		return g.awaitRemoval(ctx)
 	}
-	member, replica, err := g.o.Open(s.Server, g.memberDir(), g.wake)
+	member, replica, err := g.o.Open(Opening{Server: s.Server, Dir: g.memberDir(), Changed: g.wake, Admit: g.admit})
 	if err != nil {
 		return err
 	}
@@ -182,8 +193,10 @@ func foundIfNew(s membership, m Member) error {
 func (g *group) followAndLead(ctx context.Context, member Member, replica Replica) error {
 	ctx, end := context.WithCancelCause(ctx)
 	g.update(func(st *state) { st.member, st.replica, st.end, st.fault = member, replica, end, "" })
-	if g.membership().Ended != 0 {
+	if s := g.membership(); s.Ended != 0 { // while the member was being opened
 		end(errRemoved)
+	} else if s.SetBack {
+		member.Fail(errSetBack)
 	}
 	var managing sync.WaitGroup
 	managing.Go(func() { g.manage(ctx, end, member, replica) })
@@ -309,6 +322,9 @@ func (g *group) needed(nodes map[string]Node) bool {
 
 // removeCopy removes the copy. The membership file of a journal that has ended stays, to tell members that were away.
 func (g *group) removeCopy() {
+	g.saving.Lock()
+	g.removed = true
+	g.saving.Unlock()
 	gone := g.memberDir()
 	ended := g.membership().Ended != 0
 	if !ended {

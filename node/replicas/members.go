@@ -38,6 +38,8 @@ type manager struct {
 // manage runs a manager for the group until ctx is done.
 func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Member, r Replica) {
 	mg := &manager{g: g, end: end, member: m, replica: r, takeover: takeover{g: g}, since: raftstore.Times{}}
+	marks := &marker{g: g, at: time.Now()}
+	defer marks.rounds.Wait()
 	timer := time.NewTimer(tick)
 	defer timer.Stop()
 	for ctx.Err() == nil {
@@ -53,6 +55,7 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 			g.announceMove(0)
 			mg.follow(ctx)
 		}
+		marks.start(ctx, m.Status())
 		timer.Reset(next)
 		select {
 		case <-ctx.Done():

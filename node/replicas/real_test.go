@@ -43,24 +43,27 @@ func (r *realGroups) address(server string) string {
 	return fmt.Sprintf("10.3.0.%d:%d", server[0], r.ports[server])
 }
 
-func (r *realGroups) open(h *host, server, dir string, changed func()) (Member, Replica, error) {
+func (r *realGroups) open(h *host, o Opening) (Member, Replica, error) {
 	machine := r.host(h.node.Name)
 	var member *raftstore.Member
 	replica, err := journal.OpenReplica(journal.ReplicaOptions{
-		Options: journal.Options{Dir: dir, Log: h.log()},
+		Options: journal.Options{Dir: o.Dir, Log: h.log()},
 		Member: func(state *journal.Replica) (journal.Member, error) {
-			listener, err := machine.Listen(r.address(server))
+			listener, err := machine.Listen(r.address(o.Server))
 			if err != nil {
 				return nil, err
 			}
 			member, err = raftstore.OpenMember(raftstore.MemberOptions{
-				Dir: filepath.Join(dir, "log"), Server: server, Machine: state, Timeout: time.Second, Listener: listener,
+				Dir: filepath.Join(o.Dir, "log"), Server: o.Server, Machine: state, Timeout: time.Second, Listener: listener,
 				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)
 					defer cancel()
+					if err := o.Admit(ctx, to); err != nil {
+						return nil, err
+					}
 					return machine.Dial(ctx, r.address(to))
 				},
-				Changed: changed, Log: h.log(),
+				Changed: o.Changed, Log: h.log(),
 			})
 			return member, err
 		},

@@ -41,7 +41,8 @@ func Recover(dataPath, id string) error {
 		return err
 	}
 	from := filepath.Join(old, ServerName(s.Server))
-	s.ID, s.Server, s.Since, s.Damaged = newID(), NodeOf(s.Server)+"/"+newID(), time.Now().Unix(), false
+	s.ID, s.Server, s.Since = newID(), NodeOf(s.Server)+"/"+newID(), time.Now().Unix()
+	s.Damaged, s.SetBack, s.Remembered = false, false, nil
 	next := filepath.Join(dataPath, replicasDir, s.ID)
 	if err := raftstore.RecoverMember(filepath.Join(from, "log"), s.Server); err != nil {
 		return err

@@ -14,6 +14,7 @@
 //	takeover.go   the election after a leader has died
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	placement.go  where copies belong, and how they move there
+//	marks.go      how a copy that was set back in time is found
 //	status.go     whether the next loss would be survived
 //	note.go       what a node announces about its copies
 //	calls.go      requests between nodes
@@ -84,15 +85,21 @@ type Options struct {
 	// Wanted returns the numbers of replicas that policies ask for.
 	Wanted func() []int
 
-	// Open opens this node's member of a group, in a directory of its own, and the journal on it. It must arrange for changed to be
-	// called when the member's role, leader or group may have changed.
-	Open func(server, dir string, changed func()) (Member, Replica, error)
+	// Open opens this node's member of a group, in a directory of its own, and the journal on it.
+	Open func(Opening) (Member, Replica, error)
 
 	Room func() bool // reports whether the disk has room for more messages
 
 	Broker Broker
 	Grace  time.Duration // a member that is dead for longer is replaced
 	Log    *slog.Logger
+}
+
+// Opening describes a member for Options.Open.
+type Opening struct {
+	Server, Dir string
+	Changed     func()                                         // to be called when the member's role, leader or group may have changed
+	Admit       func(ctx context.Context, server string) error // to be asked before each connection to another member
 }
 
 // Replicas are the copies of journals on one node.
@@ -194,10 +201,20 @@ func (r *Replicas) load() error {
 		case s.Ended != 0 && time.Since(time.Unix(s.Ended, 0)) > rememberEnded:
 			_ = os.RemoveAll(dir)
 		default:
-			r.start(s).returning.Store(true)
+			r.start(r.marked(s)).returning.Store(true)
 		}
 	}
 	return nil
+}
+
+// marked returns a membership with a new mark on disk, or as it is if that cannot be written.
+func (r *Replicas) marked(s membership) membership {
+	next := s
+	next.addMark()
+	if s.Ended != 0 || next.write(r.dir(s.ID)) != nil {
+		return s
+	}
+	return next
 }
 
 // createWanted creates the journals of this node that policies ask for, unless it takes no publishes.
@@ -225,6 +242,7 @@ func (r *Replicas) createWanted() error {
 
 // join stores a membership and starts its group.
 func (r *Replicas) join(s membership) error {
+	s.addMark()
 	err := s.write(r.dir(s.ID))
 	for _, parent := range []string{"", "journal", replicasDir} { // which may be new
 		err = errors.Join(err, files.SyncDir(filepath.Join(r.o.DataPath, parent)))
@@ -335,6 +353,10 @@ type membership struct {
 	Damaged  bool   `json:"damaged,omitempty"`  // waits to be removed from the group
 	SetBack  bool   `json:"set_back,omitempty"` // it is damaged because it was restored from a backup
 	Ended    int64  `json:"ended,omitempty"`    // when the journal was dropped everywhere
+
+	// These are replaced, never modified.
+	Marks      []mark          `json:"marks,omitempty"`      // the latest of this copy, the oldest first
+	Remembered map[string]mark `json:"remembered,omitempty"` // the latest of each other member
 }
 
 const (

@@ -277,14 +277,14 @@ type fakeMember struct {
 	applied bool // it has applied its log, which requires a leader
 }
 
-func (h *host) open(server, dir string, changed func()) (Member, Replica, error) {
-	w := h.w
+func (h *host) open(o Opening) (Member, Replica, error) {
+	w, server := h.w, o.Server
 	if w.real != nil {
-		return w.real.open(h, server, dir, changed)
+		return w.real.open(h, o)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	id := filepath.Base(filepath.Dir(dir))
+	id := filepath.Base(filepath.Dir(o.Dir))
 	r := w.rafts[id]
 	if r == nil {
 		r = &fakeGroup{open: map[string]*fakeMember{}, disks: map[string]uint64{}}
@@ -293,7 +293,7 @@ func (h *host) open(server, dir string, changed func()) (Member, Replica, error)
 	if r.open[server] != nil {
 		return nil, nil, errors.New("member is already open")
 	}
-	m := &fakeMember{w: w, id: id, r: r, server: server, changed: changed, opened: time.Now(), lost: make(chan struct{})}
+	m := &fakeMember{w: w, id: id, r: r, server: server, changed: o.Changed, opened: time.Now(), lost: make(chan struct{})}
 	r.open[server] = m
 	if r.leader == server { // before it ended
 		r.leader = ""
@@ -382,6 +382,11 @@ func (m *fakeMember) HasState() (has bool) {
 func (m *fakeMember) Leads() (leads bool) {
 	m.locked(func() { leads = m.r.leader == m.server && m.r.open[m.server] == m })
 	return leads
+}
+
+func (m *fakeMember) Fail(err error) {
+	m.locked(func() { m.broken = errors.Join(raftstore.ErrDamaged, err) })
+	m.changed()
 }
 
 func (m *fakeMember) Failure() (err error) {
