@@ -105,6 +105,7 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 		if s := g.membership(); s.Damaged || s.Ended != 0 {
 			return nil, errCannotAccept
 		}
+		g.update(func(st *state) { st.invitedAt = time.Now() })
 	case doDrop:
 		if g != nil {
 			g.drop()
@@ -225,7 +226,8 @@ func (g *group) isRemoved(ctx context.Context) bool {
 	}
 	server := g.membership().Server
 	for _, a := range g.r.askAll(ctx, askTimeout, nodes, request{Do: doAsk, ID: g.id}) {
-		if a.Ended || a.Leads && len(a.Members) > 0 && !slices.Contains(a.Members, server) {
+		returning := time.Since(g.currentState().invitedAt) < inviteTimeout // a copy that was removed may be on its way back in
+		if a.Ended || a.Leads && len(a.Members) > 0 && !slices.Contains(a.Members, server) && !returning {
 			return true
 		}
 	}

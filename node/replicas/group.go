@@ -68,6 +68,7 @@ type state struct {
 	end          context.CancelCauseFunc // closes it for good, with one of the reasons below
 	delivering   bool                    // the broker has the journal
 	transferring bool                    // another member is about to lead
+	invitedAt    time.Time               // when a leader last asked for this copy
 	move         rune                    // the note's letter for a move of a copy; 0 is none
 	fault        string                  // why the member is closed
 }

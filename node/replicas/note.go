@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"iter"
+	"slices"
 	"strings"
 )
 
@@ -11,9 +12,10 @@ const (
 	noteVersion = "1"
 	noteFull    = 'f' // after the version: the node's disk has reached its reserve
 
-	noteDamaged = 'x' // the copy is damaged and is to be removed from the group
-	noteWishing = 'w' // it leads, and waits for its turn to move another copy
-	noteMoving  = 'm' // it leads, and moves another copy
+	noteDamaged   = 'x' // the copy is damaged and is to be removed from the group
+	noteWantsZone = 'z' // it leads, and waits for its turn to move another copy to a better zone
+	noteWantsRoom = 'w' // the same, to a node with fewer copies
+	noteMoving    = 'm' // it leads, and moves another copy
 
 	maxAnnounced = 100
 )
@@ -61,12 +63,15 @@ func (n Node) copyOf(id string) (server, letters string) {
 	return n.ID + "/" + found[:idLength], found[idLength:]
 }
 
-// letters returns the journals of which a node has a copy, with the letters of each.
-func (n Node) letters() iter.Seq2[string, string] {
-	return func(yield func(id, letters string) bool) {
+// moves returns the journals for which a node announces a move, with its letter.
+func (n Node) moves() iter.Seq2[string, rune] {
+	return func(yield func(id string, letter rune) bool) {
 		for word := range strings.FieldsSeq(n.Note) {
-			if id, rest, _ := strings.Cut(word, "/"); len(rest) >= idLength && !yield(id, rest[idLength:]) {
-				return
+			id, rest, _ := strings.Cut(word, "/")
+			for _, letter := range rest[min(idLength, len(rest)):] {
+				if slices.Contains(moveOrder, letter) && !yield(id, letter) {
+					return
+				}
 			}
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"hash/crc32"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/raftstore"
@@ -15,8 +14,8 @@ import (
 // if that gains either: it adds a spare, gives it a vote when it is in step, and only then removes the other. Each step follows from the
 // members alone, so the next leader completes a move.
 //
-// One journal of the mesh moves at a time, or all would pick the same node. Leaders announce that they wish to move, and the lowest id
-// goes first.
+// One journal of the mesh moves at a time, or all would pick the same node. Leaders announce that they wish to move. Those that gain a
+// zone go first, and then the lowest id.
 
 const (
 	afterMove  = 500 * time.Millisecond // until the next journal's turn, so that its leader knows the new numbers of copies
@@ -88,13 +87,16 @@ func (g *group) newcomers(st raftstore.MemberStatus, nodes map[string]Node) []No
 
 // improvers returns the candidates that would be better than one of the members, the best first.
 func (g *group) improvers(st raftstore.MemberStatus, nodes map[string]Node) []Node {
-	members := slices.Clip(staying(st, nodes))
-	now, after := g.rate(members), func(n Node) placement {
-		_, rest := g.surplus(append(members, n))
-		return rest
-	}
+	members := staying(st, nodes)
+	now, after := g.rate(members), func(n Node) placement { return g.rateMove(members, n) }
 	better := slices.DeleteFunc(candidates(st, nodes), func(n Node) bool { return n.isFull() || after(n).compare(now) >= 0 })
 	return g.sortCandidates(better, after)
+}
+
+// rateMove rates the members after a node has replaced one of them.
+func (g *group) rateMove(members []Node, to Node) placement {
+	_, rest := g.surplus(append(slices.Clip(members), to))
+	return rest
 }
 
 func (g *group) sortCandidates(all []Node, rate func(Node) placement) []Node {
@@ -136,7 +138,10 @@ func (mg *manager) rebalance(ctx context.Context, st raftstore.MemberStatus, nod
 	if healthy && len(st.Members) == replicas && time.Now().After(mg.nextMove) {
 		targets = g.improvers(st, nodes)
 	}
-	wished := mg.since.Lasts("move", len(targets) > 0)
+	wished, wish, delay := mg.since.Lasts("move", len(targets) > 0), noteWantsRoom, gossipDelay
+	if members := staying(st, nodes); len(targets) > 0 && g.rateMove(members, targets[0]).crowding < g.rate(members).crowding {
+		wish, delay = noteWantsZone, inviteDelay
+	}
 	switch {
 	case len(st.Members) > replicas && healthy:
 		g.announceMove(noteMoving)
@@ -144,8 +149,8 @@ func (mg *manager) rebalance(ctx context.Context, st raftstore.MemberStatus, nod
 	case time.Since(mg.movedAt) < afterMove:
 	case len(targets) == 0:
 		g.announceMove(0)
-	case wished < gossipDelay || !g.hasTurn(nodes):
-		g.announceMove(noteWishing)
+	case wished < delay || !g.hasTurn(wish, nodes):
+		g.announceMove(wish)
 	default:
 		g.announceMove(noteMoving)
 		err := mg.invite(ctx, targets[:1])
@@ -183,11 +188,14 @@ func (g *group) announceMove(letter rune) {
 	}
 }
 
-// hasTurn reports whether no other journal moves a copy, and none with a lower id wishes to.
-func (g *group) hasTurn(nodes map[string]Node) bool {
+// moveOrder lists the letters of moves, the most urgent first.
+var moveOrder = []rune{noteMoving, noteWantsZone, noteWantsRoom}
+
+// hasTurn reports whether no other journal moves a copy, and none comes before this one's wish.
+func (g *group) hasTurn(wish rune, nodes map[string]Node) bool {
 	for _, n := range nodes {
-		for id, letters := range n.letters() {
-			if n.Alive && id != g.id && (strings.ContainsRune(letters, noteMoving) || strings.ContainsRune(letters, noteWishing) && id < g.id) {
+		for id, letter := range n.moves() {
+			if n.Alive && id != g.id && cmp.Or(slices.Index(moveOrder, letter)-slices.Index(moveOrder, wish), cmp.Compare(id, g.id)) < 0 {
 				return false
 			}
 		}

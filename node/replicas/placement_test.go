@@ -67,6 +67,7 @@ func TestCopiesReturnToAZoneThatWasAway(t *testing.T) {
 			t.Fatalf("without zone c, %d journals are crowded and a1 warns of %q; want 3 and zone a", crowded, w.warnings("a1"))
 		}
 		w.boot("c1")
+		w.watchMoves(10 * time.Second)
 		wait(time.Minute)
 		if copies, crowded := w.spread(); crowded != 0 || w.warnings("a1") != "" {
 			t.Errorf("got %d crowded journals with copies %v, and the warnings %q; want none", crowded, copies, w.warnings("a1"))
