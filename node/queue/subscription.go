@@ -197,10 +197,14 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	return into[:kept]
 }
 
-// deferDuplicate defers a second copy of a message in flight until the first one times out.
+// deferDuplicate defers a second copy of a message in flight until the first one times out. One from a journal is tried again
+// sooner: the first was relayed from an earlier leader, which can no longer take its FIN.
 func (c *Channel) deferDuplicate(m message.Message, now int64) {
 	first, _ := c.inFlight.get(m.ID)
 	deadline := max(first.deadline, now)
+	if m.Origin == message.FromJournal {
+		deadline = min(deadline, now+int64(time.Second))
+	}
 	if c.answerSource(&m, Requeued, time.Duration(deadline-now)) {
 		return
 	}
