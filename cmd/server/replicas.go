@@ -74,6 +74,7 @@ func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Repl
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
 		Options: journal.Options{Dir: o.Dir, Room: s.hasRoom, Log: s.log},
+		Salvage: o.Recovered,
 		Member: func(machine *journal.Replica) (journal.Member, error) {
 			listener := s.mesh.StreamListener(purpose(o.Server))
 			m, err := raftstore.OpenMember(raftstore.MemberOptions{

@@ -161,6 +161,28 @@ type published struct {
 	batch []message.Message
 }
 
+// dropRemoved drops the publishes to topics that were removed meanwhile. In the log they would follow the removal, and so belong to a new
+// topic of that name.
+func (e *entry) dropRemoved() {
+	before := len(e.batches)
+	e.batches = slices.DeleteFunc(e.batches, func(p published) bool {
+		p.topic.mu.Lock()
+		defer p.topic.mu.Unlock()
+		return p.topic.removed
+	})
+	if len(e.batches) == before {
+		return
+	}
+	e.published = e.published[:0]
+	for _, p := range e.batches {
+		e.published = p.append(e.published)
+	}
+}
+
+func (p published) append(b []byte) []byte {
+	return appendRecord(b, kindPublish, func(b []byte) []byte { return appendMessages(message.AppendText(b, p.topic.name), p.batch) })
+}
+
 func newEntry() *entry { return &entry{done: make(chan struct{})} }
 
 // Open opens the journal in a directory, or creates one.
@@ -392,6 +414,7 @@ func (j *Journal) append(e *entry) (stored bool, err error) {
 	dirty := j.dirty
 	j.dirty = nil
 	j.dirtyMu.Unlock()
+	e.dropRemoved()
 	b := append(append(j.buffer(1+len(e.changes)+len(e.published)+64*len(dirty)+64), entryFormat), e.changes...)
 	for _, p := range e.batches {
 		if t := p.topic; t.numbered != e {

@@ -25,6 +25,7 @@ type Replica struct {
 	opened   chan struct{} // closed when member is set
 	lost     chan struct{}
 	appeared func(topic, channel string)
+	salvage  bool
 
 	mu      sync.Mutex // held while an entry is applied
 	leads   bool       // written with mu held
@@ -40,6 +41,9 @@ type ReplicaOptions struct {
 
 	// Appeared is called for new topics (with channel "") and channels while another member leads. It must not block.
 	Appeared func(topic, channel string)
+
+	// Salvage makes the best of entries that contradict the state, for a journal without a better copy. Otherwise they are damage.
+	Salvage bool
 }
 
 // Member is a node's member of the group that agrees on the entries of a journal.
@@ -63,7 +67,7 @@ func OpenReplica(o ReplicaOptions) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
-	r := &Replica{journal: j, opened: make(chan struct{}), lost: make(chan struct{}), appeared: o.Appeared}
+	r := &Replica{journal: j, opened: make(chan struct{}), lost: make(chan struct{}), appeared: o.Appeared, salvage: o.Salvage}
 	j.replica = r
 	member, err := o.Member(r)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // group is a fake raft group that commits the leader's entries at once. Other members get entries a little later, or a
@@ -271,5 +272,47 @@ func TestWaitingPublishersPayOneRoundTrip(t *testing.T) {
 				t.Errorf("each of %d publishers paid %.2f round trips for a publish, want about one", publishers, trips)
 			}
 		})
+	}
+}
+
+func TestContradictingEntryIsDamage(t *testing.T) {
+	g := newGroup(t, 1, Options{})
+	j, err := g.members[0].machine.Lead(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if err := j.Topic("orders").Publish([]message.Message{{ID: 1, Body: "x"}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, order := range map[string][]int{"an entry is missing": {1}, "an entry comes again": {0, 1, 0}} {
+		for _, salvage := range []bool{false, true} {
+			r, err := OpenReplica(ReplicaOptions{
+				Options: Options{Dir: t.TempDir(), Log: j.o.Log}, Salvage: salvage, Member: func(*Replica) (Member, error) { return &groupMember{}, nil },
+			})
+			for i := 0; i < len(order) && err == nil; i++ {
+				err = r.Apply(uint64(i+1), bytes.Clone(g.entries[order[i]]))
+			}
+			if salvage && err != nil || !salvage && !errors.Is(err, wal.ErrDamaged) {
+				t.Errorf("%s: got %v with Salvage = %t", name, err, salvage)
+			}
+		}
+	}
+}
+
+func TestPublishToARemovedTopicReachesNoReplica(t *testing.T) {
+	g := newGroup(t, 1, Options{})
+	j, err := g.members[0].machine.Lead(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	old, batch := j.Topic("orders"), []message.Message{{ID: 1, Body: "x"}}
+	if err := errors.Join(old.Publish(batch), old.Remove(), old.Publish(batch), j.Topic("orders").Publish(batch)); err != nil {
+		t.Fatal(err)
+	}
+	g.members[1].apply(len(g.entries))
+	if got := g.members[1].machine.Unfinished()["orders"]; got != 1 {
+		t.Errorf("the follower has %d messages, want that of the new topic", got)
 	}
 }

@@ -136,7 +136,7 @@ func (j *Journal) replay(kind byte, r *reader) error {
 	}
 	switch kind {
 	case kindNumber:
-		j.replayNumber(t, r.Uint())
+		return j.replayNumber(t, r.Uint())
 	case kindPublish:
 		t.add(r.messages())
 	case kindOpen:
@@ -174,8 +174,12 @@ func (j *Journal) readTopic(r *reader) *Topic {
 	return j.Topic(name)
 }
 
-// replayNumber corrects the numbers of a topic after a damaged entry, so that cursors do not mistake one message for another.
-func (j *Journal) replayNumber(t *Topic, last uint64) {
+// replayNumber corrects the numbers of a topic after a damaged entry, so that cursors do not mistake one message for another. A replica
+// skips no entry, so there a wrong number means that it differs from the other replicas.
+func (j *Journal) replayNumber(t *Topic, last uint64) error {
+	if last != t.last && j.replica != nil && !j.replica.salvage {
+		return fmt.Errorf("%w: topic %s has had %d messages here, and %d on the leader", wal.ErrDamaged, t.name, t.last, last)
+	}
 	if last < t.last { // the entry removed the topic
 		t.remove()
 		t = j.Topic(t.name)
@@ -188,6 +192,7 @@ func (j *Journal) replayNumber(t *Topic, last uint64) {
 			t.released = last
 		}
 	}
+	return nil
 }
 
 func (r *reader) unfinished() []*unfinished {

@@ -83,7 +83,7 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 		return err
 	}
 	return t.journal.submit(func(e *entry) {
-		e.published = appendRecord(e.published, kindPublish, func(b []byte) []byte { return appendMessages(message.AppendText(b, t.name), batch) })
+		e.published = published{t, batch}.append(e.published)
 		e.batches = append(e.batches, published{t, batch})
 		for _, c := range from {
 			if c.topic.journal == t.journal {

@@ -160,7 +160,7 @@ func (g *group) serve(ctx context.Context) error {
 	if s.Damaged {
 		return g.awaitRemoval(ctx)
 	}
-	member, replica, err := g.o.Open(Opening{Server: s.Server, Dir: g.memberDir(), Changed: g.wake, Admit: g.admit})
+	member, replica, err := g.o.Open(Opening{Server: s.Server, Dir: g.memberDir(), Recovered: s.isRecovered(), Changed: g.wake, Admit: g.admit})
 	if err != nil {
 		return err
 	}

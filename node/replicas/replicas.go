@@ -98,6 +98,7 @@ type Options struct {
 // Opening describes a member for Options.Open.
 type Opening struct {
 	Server, Dir string
+	Recovered   bool                                           // the journal was made of one copy by Recover
 	Changed     func()                                         // to be called when the member's role, leader or group may have changed
 	Admit       func(ctx context.Context, server string) error // to be asked before each connection to another member
 }
@@ -365,6 +366,9 @@ const (
 )
 
 func (s membership) isOwner() bool { return s.Owner == s.Server }
+
+// isRecovered reports whether Recover made the journal. Any other one is named like the server that founded it.
+func (s membership) isRecovered() bool { return s.ID != ServerName(s.Owner) }
 
 func readMembership(dir string) (s membership, err error) {
 	b, err := os.ReadFile(filepath.Join(dir, membershipFile))
