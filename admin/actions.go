@@ -39,7 +39,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	if a.ReadOnly {
 		return nil, ErrForbidden
 	}
-	if err := a.Allow(ctx, act.needs()...); err != nil {
+	if err := a.Allow(ctx, a.needs(ctx, &act)...); err != nil {
 		return nil, err
 	}
 	if err := act.check(); err != nil {

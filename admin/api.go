@@ -30,30 +30,30 @@ const apiBase = "/api/v1"
 
 func (a *Admin) routes() []route {
 	return []route{
-		{"GET", apiBase + "/overview", ViewsAll, show(ofState(a, (*MeshState).Overview)), nil},
-		{"GET", apiBase + "/topics", ViewsAll, listHandler(ofState(a, (*MeshState).topicList), TopicColumns,
+		{"GET", apiBase + "/overview", ViewsSome, show(ofState(a, (*MeshState).Overview)), nil},
+		{"GET", apiBase + "/topics", ViewsSome, listHandler(ofState(a, (*MeshState).topicList), TopicColumns,
 			func(l *TopicList) (*[]TopicRow, **Page) { return &l.Topics, &l.Page }), nil},
-		{"GET", apiBase + "/topics/{topic}", ViewsAll, func(req *http.Request) (any, error) { return a.Topic(req.Context(), req.PathValue("topic")) }, nil},
-		{"GET", apiBase + "/topics/{topic}/channels/{channel}", ViewsAll, func(req *http.Request) (any, error) {
+		{"GET", apiBase + "/topics/{topic}", ofPath(access.View), func(req *http.Request) (any, error) { return a.Topic(req.Context(), req.PathValue("topic")) }, nil},
+		{"GET", apiBase + "/topics/{topic}/channels/{channel}", ofPath(access.View), func(req *http.Request) (any, error) {
 			return a.Channel(req.Context(), req.PathValue("topic"), req.PathValue("channel"))
 		}, nil},
-		{"GET", apiBase + "/channels", ViewsAll, listHandler(ofState(a, (*MeshState).channelList), ChannelColumns,
+		{"GET", apiBase + "/channels", ViewsSome, listHandler(ofState(a, (*MeshState).channelList), ChannelColumns,
 			func(l *ChannelList) (*[]ChannelRow, **Page) { return &l.Channels, &l.Page }), nil},
-		{"GET", apiBase + "/nodes", ViewsAll, listHandler(ofState(a, (*MeshState).nodeList), NodeColumns,
+		{"GET", apiBase + "/nodes", ViewsSome, listHandler(ofState(a, (*MeshState).nodeList), NodeColumns,
 			func(l *NodeList) (*[]NodeRow, **Page) { return &l.Nodes, &l.Page }), nil},
-		{"GET", apiBase + "/nodes/{node}", ViewsAll, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
-		{"GET", apiBase + "/consumers", ViewsAll, listHandler(a.Clients, ClientColumns,
+		{"GET", apiBase + "/nodes/{node}", ViewsSome, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
+		{"GET", apiBase + "/consumers", ViewsSome, listHandler(a.Clients, ClientColumns,
 			func(l *ClientList) (*[]ClientRow, **Page) { return &l.Clients, &l.Page }), nil},
 		{"GET", apiBase + "/mesh", ViewsAll, show(a.Mesh), nil},
 		{"GET", apiBase + "/policies", ViewsAll, show(a.Policies), nil},
-		{"GET", apiBase + "/lookup", ViewsAll, show(a.Lookup), nil},
-		{"GET", apiBase + "/counter", ViewsAll, show(ofState(a, (*MeshState).Counter)), nil},
-		{"GET", apiBase + "/history", ViewsAll, a.showHistory, nil},
-		{"GET", apiBase + "/audit", ViewsAll, show(a.Audit), nil},
+		{"GET", apiBase + "/lookup", ViewsSome, show(a.Lookup), nil},
+		{"GET", apiBase + "/counter", ViewsSome, show(ofState(a, (*MeshState).Counter)), nil},
+		{"GET", apiBase + "/history", ViewsSome, a.showHistory, nil},
+		{"GET", apiBase + "/audit", ViewsSome, show(a.Audit), nil},
 		{"GET", apiBase + "/topics/{topic}/messages", ofPath(access.Consume), a.showMessages, nil},
 		{"GET", apiBase + "/topics/{topic}/channels/{channel}/messages", ofPath(access.Consume), a.showMessages, nil},
-		{"GET", apiBase + "/events", ViewsAll, nil, a.stream},
-		{"POST", apiBase + "/actions", ofSomeTopic(access.View), a.act, nil},
+		{"GET", apiBase + "/events", ViewsSome, nil, a.stream},
+		{"POST", apiBase + "/actions", ViewsSome, a.act, nil},
 	}
 }
 

@@ -146,11 +146,15 @@ const auditTTL = 10 * time.Second
 
 // Audit returns the actions and events of all nodes, each timed by the clock of the node that recorded it.
 func (a *Admin) Audit(ctx context.Context) (*Audit, error) {
-	return cached(ctx, a.cache, cacheKey{target: "merged logs"}, auditTTL, func() (*Audit, error) { return a.mergeLogs(context.WithoutCancel(ctx)) })
+	all, err := cached(ctx, a.cache, cacheKey{target: "merged logs"}, auditTTL, func() (*Audit, error) { return a.mergeLogs(context.Background()) })
+	if err == nil && sightOf(ctx) != nil {
+		return all.only(ctx), nil
+	}
+	return all, err
 }
 
 func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
-	s, err := a.State(ctx)
+	s, err := a.wholeState(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -47,7 +47,7 @@ func (a *Admin) stream(w http.ResponseWriter, req *http.Request) {
 	defer tick.Stop()
 	for sent := time.Now(); ; {
 		ctx := refreshed(req.Context())
-		if a.Allow(ctx, ViewsAll(req)) != nil {
+		if a.Allow(ctx, ViewsSome(req)) != nil {
 			return
 		}
 		message := f.next(ctx)

@@ -69,6 +69,7 @@ func (a *Admin) identify(h http.Handler) http.Handler {
 			v.refresh = func() User { return a.authenticate(w, req).user }
 			h.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), visitorKey{}, v)))
 		case api:
+			a.Gate.RecordStranger(access.Pages, v.user.From, access.ErrUnknown)
 			w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
 			writeError(w, errUnauthorized)
 		default:

@@ -22,8 +22,14 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 		return nil, err
 	}
 	h := &History{Series: make([]Series, len(of))}
-	places := map[*member][]int{} // indexes into of, by the node to query
+	names := map[*member][]string{} // of the series to ask each node for
+	places := map[*member][]int{}   // for each of those, the index into of
 	for i, one := range of {
+		if one.Topic != "" {
+			if err := a.allowView(ctx, one.Topic); err != nil {
+				return nil, err
+			}
+		}
 		h.Series[i] = Series{Of: one, Gaps: []Gap{}, Latency: []LatencySeries{}}
 		nodes := s.members.withoutStock()
 		if one.Node != "" {
@@ -33,17 +39,13 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 			}
 			nodes = memberList{m}
 		}
-		for _, m := range nodes {
-			places[m] = append(places[m], i)
+		for _, name := range s.seriesNames(ctx, one) {
+			for _, m := range nodes {
+				names[m], places[m] = append(names[m], name), append(places[m], i)
+			}
 		}
 	}
-	target := func(m *member) string {
-		names := make([]string, len(places[m]))
-		for i, place := range places[m] {
-			names[i] = of[place].name()
-		}
-		return historyTarget(span, points, names...)
-	}
+	target := func(m *member) string { return historyTarget(span, points, names[m]...) }
 	asked := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return places[m] == nil })
 	replies := ask(asked, func(m *member) (*api.History, error) { return fetch[api.History](ctx, a, m, a.nsqd(m), target(m)) })
 	for _, r := range replies {
@@ -114,7 +116,11 @@ func (s *Series) add(p *storedHistory, i int, node string) {
 		past = shiftSeries(past, missed)
 	}
 	waiting, inFlight := slices.Clone(past.Depth), slices.Clone(past.InFlight) // answers are shared
-	s.Gaps = append(s.Gaps, s.fillGaps(waiting, node)...)
+	for _, gap := range s.fillGaps(waiting, node) {
+		if !slices.Contains(s.Gaps, gap) { // the topics of a sum have the same gaps
+			s.Gaps = append(s.Gaps, gap)
+		}
+	}
 	s.fillGaps(inFlight, node)
 	sum := func(x, y float64) float64 { return x + y }
 	s.Depth.merge(waiting, 1, sum)

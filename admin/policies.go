@@ -110,7 +110,7 @@ func (a *Admin) PreviewPolicy(ctx context.Context, act Action) (report api.Polic
 	if a.ReadOnly {
 		return report, ErrForbidden
 	}
-	if err := cmp.Or(a.Allow(ctx, act.needs()...), act.checkPolicy()); err != nil {
+	if err := cmp.Or(a.Allow(ctx, a.needs(ctx, &act)...), act.checkPolicy()); err != nil {
 		return report, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(a.Timeout, actionTimeout))

@@ -32,6 +32,9 @@ type Need func(*http.Request) access.Need
 // ViewsAll is the need of an answer that may name any topic.
 func ViewsAll(*http.Request) access.Need { return access.Need{Rights: access.View} }
 
+// ViewsSome is the need of an answer that has only the topics which its user sees (limited.go).
+func ViewsSome(*http.Request) access.Need { return access.Need{Rights: access.View, SomeTopic: true} }
+
 // ofPath needs rights to the topic and the channel in the path.
 func ofPath(r access.Rights) Need {
 	return func(req *http.Request) access.Need {
@@ -73,8 +76,8 @@ func (k Kind) Need(topic, channel string) access.Need {
 	return access.Need{Rights: k.rights(), Topic: topic, Channel: channel, SomeTopic: topic == ""}
 }
 
-// needs returns all that the action requires. It is what the nodes' own routes ask for, which the Admin calls with the rights of a node.
-func (act *Action) needs() []access.Need {
+// needs returns all that an action requires. It is what the nodes' own routes ask for, which the Admin calls with the rights of a node.
+func (a *Admin) needs(ctx context.Context, act *Action) []access.Need {
 	switch {
 	case act.Kind == Move || act.Kind == MoveWaiting:
 		return access.ToMove(act.Topic, act.Channel, act.To)
@@ -83,5 +86,10 @@ func (act *Action) needs() []access.Need {
 	}
 	n := act.Kind.Need(act.Topic, act.Channel)
 	n.SomeTopic = false
-	return []access.Need{n}
+	if act.Kind != SendBack {
+		return []access.Need{n}
+	}
+	var own policyAnswer
+	_ = a.own.nsqd.get(ctx, "/policy", &own) // without policies it needs more
+	return append([]access.Need{n}, access.ToSendBack(act.Topic, own.Rules)...)
 }

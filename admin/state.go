@@ -42,8 +42,8 @@ const (
 	maxPause   = 15 * time.Second
 )
 
-// State returns a recent state. While a page is open, its refreshes do not wait for nodes.
-func (a *Admin) State(ctx context.Context) (*MeshState, error) {
+// wholeState returns a recent state with all topics. While a page is open, its refreshes do not wait for nodes.
+func (a *Admin) wholeState(ctx context.Context) (*MeshState, error) {
 	next := func(ctx context.Context) (*MeshState, error) {
 		return cached(ctx, a.cache, cacheKey{target: "state"}, 0, a.buildState)
 	}
@@ -65,6 +65,9 @@ func (a *Admin) State(ctx context.Context) (*MeshState, error) {
 // topic that /topics lists, so a topic causes at most one rebuild. /lookup would not do, because it also answers for some deleted
 // topics.
 func (a *Admin) stateWith(ctx context.Context, topic string) (*MeshState, error) {
+	if err := a.allowView(ctx, topic); err != nil {
+		return nil, err
+	}
 	s, err := a.State(ctx)
 	if err != nil || s.topic(topic) != nil {
 		return s, err
@@ -245,7 +248,6 @@ func (j *aggregator) finish(s *MeshState, judge *stuckDetector) {
 	for _, name := range s.known {
 		j.topic(name)
 	}
-	s.Totals.Rates = unknownRates
 	s.Channels = make([]ChannelRow, 0, len(j.channels))
 	for _, c := range slices.SortedFunc(maps.Values(j.channels), func(a, b *ChannelRow) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), strings.Compare(a.Name, b.Name))
@@ -253,14 +255,24 @@ func (j *aggregator) finish(s *MeshState, judge *stuckDetector) {
 		judge.channel(c)
 		s.Channels = append(s.Channels, *c)
 		j.topics[c.Topic].Channels++
-		s.Totals.Paused += min(c.Paused, 1)
 	}
 	s.Topics = make([]TopicRow, 0, len(j.topics))
 	for _, t := range slices.SortedFunc(maps.Values(j.topics), func(a, b *TopicRow) int { return strings.Compare(a.Name, b.Name) }) {
 		judge.topic(t)
 		s.Topics = append(s.Topics, *t)
-		s.Totals.Counts.add(t.Counts)
-		s.Totals.Paused += min(t.Paused, 1)
+	}
+	s.addUp()
+}
+
+// addUp adds the topics and channels to the totals.
+func (s *MeshState) addUp() {
+	s.Totals.Rates = unknownRates
+	for i := range s.Channels {
+		s.Totals.Paused += min(s.Channels[i].Paused, 1)
+	}
+	for i := range s.Topics {
+		s.Totals.Counts.add(s.Topics[i].Counts)
+		s.Totals.Paused += min(s.Topics[i].Paused, 1)
 	}
 	s.Totals.Topics, s.Totals.Channels = len(s.Topics), len(s.Channels)
 }

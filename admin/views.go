@@ -154,7 +154,7 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 	}
 	replies := askAll[statsAnswer](ctx, a, holders, "/stats?format=json&topic="+url.QueryEscape(topic)+"&channel="+url.QueryEscape(name))
 	d.Coverage = s.And(replies.coverage(""))
-	d.ClientRows = consumersOf(replies)
+	d.ClientRows = visibleClients(ctx, consumersOf(replies))
 	return d, nil
 }
 
@@ -165,7 +165,7 @@ func (a *Admin) Clients(ctx context.Context) (*ClientList, error) {
 		return nil, err
 	}
 	replies := askAll[statsAnswer](ctx, a, s.members, "/stats?format=json")
-	return &ClientList{Coverage: replies.coverage(""), Clients: consumersOf(replies)}, nil
+	return &ClientList{Coverage: replies.coverage(""), Clients: visibleClients(ctx, consumersOf(replies))}, nil
 }
 
 // consumersOf returns all consumers, sorted by topic, channel, node and how near they are.
@@ -245,6 +245,7 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 			d.ClientRows = append(d.ClientRows, row)
 		}
 	}
+	d.ClientRows = visibleClients(ctx, d.ClientRows)
 	return d, nil
 }
 

@@ -46,25 +46,22 @@ type LookupdOptions struct {
 // lookupdAPI holds the immutable state of the nsqlookupd handlers.
 type lookupdAPI struct {
 	LookupdOptions
+	routes   *router
 	instance string // part of resume tokens, which are valid only for this process
 }
 
 // NewLookupd returns the HTTP API of an nsqlookupd, with additions for meshes: /watch, /mesh and lookups for publishers.
 func NewLookupd(o LookupdOptions) http.Handler {
-	a := &lookupdAPI{LookupdOptions: o, instance: rand.Text()[:8]}
 	r := newRouter(o.Gate, o.Log)
+	a := &lookupdAPI{LookupdOptions: o, routes: r, instance: rand.Text()[:8]}
 	r.plain("GET", "/ping", nothing, func(*http.Request, *params) (any, error) { return healthy, nil })
 	r.api("GET", "/info", nothing, func(*http.Request, *params) (any, error) {
 		return api.LookupInfo{Version: a.Version, HTTPSPort: a.HTTPSPort}, nil
 	})
-	r.quiet("GET", "/topics", viewsAll, a.consistent(func(*http.Request, *params) (any, error) {
-		return json.RawMessage(a.Directory.View().TopicsJSON()), nil
-	}))
+	r.quiet("GET", "/topics", viewsSome, a.consistent(a.topics))
 	r.quiet("GET", "/channels", nothing, a.consistent(a.channels))
 	r.quiet("GET", "/lookup", nothing, a.consistent(a.lookup))
-	r.quiet("GET", "/nodes", viewsAll, a.consistent(func(*http.Request, *params) (any, error) {
-		return json.RawMessage(a.Directory.View().NodesJSON()), nil
-	}))
+	r.quiet("GET", "/nodes", nothing, a.consistent(a.nodes))
 	r.api("GET", "/debug", viewsAll, func(*http.Request, *params) (any, error) { return a.Directory.Registrations(), nil })
 	m := a.Metadata
 	r.api("POST", "/topic/create", ofTopic(access.Manage), onTopic(errInvalidArgTopic, m.CreateTopic))
@@ -74,7 +71,7 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	r.api("POST", "/channel/create", createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
 	r.api("POST", "/channel/replay", replays, replay(a.Node))
 	r.api("POST", "/channel/delete", ofChannel(access.Manage), onChannel(a.deleteChannel))
-	r.raw("GET", "/watch", viewsAll, a.watch)
+	r.raw("GET", "/watch", nothing, a.watch)
 	r.api("GET", "/mesh", nothing, a.mesh)
 	if a.Mesh != nil {
 		r.api("POST", "/mesh/forget", managesAll, a.forget)

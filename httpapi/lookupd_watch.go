@@ -27,6 +27,7 @@ var errInvalidArgWait = &apiError{http.StatusBadRequest, "INVALID_ARG_WAIT"}
 // watcher follows the directory for one client.
 type watcher struct {
 	a             *lookupdAPI
+	req           *http.Request
 	topics        []string // only these; empty means all
 	revision      uint64   // revision that the client has
 	needsSnapshot bool     // the client needs a snapshot
@@ -41,7 +42,7 @@ func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
 		writeError(w, errInvalidRequest)
 		return
 	}
-	x := &watcher{a: a, topics: q.all("topic")}
+	x := &watcher{a: a, req: req, topics: q.all("topic")}
 	x.resume(cmp.Or(req.Header.Get("Last-Event-Id"), q.Get("since")))
 	ctx, cancel := context.WithCancel(req.Context())
 	defer cancel()
@@ -143,6 +144,8 @@ func (x *watcher) next() []byte {
 	changed := c.Topics
 	if len(x.topics) > 0 {
 		changed = slices.DeleteFunc(changed, func(t string) bool { return !slices.Contains(x.topics, t) })
+	} else if hidden := x.a.routes.hidden(x.req); hidden != nil {
+		changed = slices.DeleteFunc(changed, hidden)
 	}
 	if len(changed) == 0 && publishers == nil {
 		return nil
@@ -157,6 +160,9 @@ func (x *watcher) snapshot() []byte {
 	topics := x.topics
 	if len(topics) == 0 {
 		topics = v.Topics()
+		if hidden := x.a.routes.hidden(x.req); hidden != nil {
+			topics = visibleTopics(v, hidden)
+		}
 	}
 	return x.report(true, entries(v, topics, false), x.publishers)
 }

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -67,18 +66,15 @@ func createsChannel(req *http.Request, q *params) []access.Need {
 func changesPolicy(req *http.Request, q *params) []access.Need {
 	body, _ := readBody(req, maxPolicyBody)
 	req.Body = io.NopCloser(strings.NewReader(body))
-	needs := access.ToSetPolicy(q.Get("pattern"), "")
-	// By tokens, so that the setting is found however the handler's document nests or repeats it.
-	in := json.NewDecoder(strings.NewReader(body))
-	in.UseNumber()
-	var before json.Token
-	for token, err := in.Token(); err == nil; token, err = in.Token() {
-		if _, nests := token.(json.Delim); before == policy.DeadLetter && !nests {
-			needs = append(needs, access.ToSetPolicy(q.Get("pattern"), fmt.Sprint(token))...)
-		}
-		before = token
+	change, _ := policy.ParseChange(policy.Merge, q.Get("pattern"), []byte(body)) // the handler refuses what cannot be read
+	return access.ToSetPolicy(change.Pattern, change.Set[policy.DeadLetter])
+}
+
+// sendsBack is the need of returning dead letters. queue is ofTopic or ofChannel.
+func (a *Nsqd) sendsBack(queue func(access.Rights) need) need {
+	return func(req *http.Request, q *params) []access.Need {
+		return append(queue(access.Requeue)(req, q), access.ToSendBack(q.Get("topic"), a.Policies())...)
 	}
-	return needs
 }
 
 // guarded answers only the requests that meet a need.

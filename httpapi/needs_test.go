@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // Who may call a route for the topic orders and its channel billing, if every client must log in.
@@ -46,9 +47,11 @@ type rule struct {
 
 // rules has every route of both APIs, and the variants of some. A new route fails the test until it is listed here.
 var rules = map[rule]string{
-	{anybody, never}:              "GET /ping, GET /info, GET /health/live, GET /health/ready, GET /lookup, GET /channels, GET /mesh",
+	{anybody, never}: "GET /ping, GET /info, GET /health/live, GET /health/ready, GET /lookup, GET /channels, GET /mesh, " +
+		"GET /nodes, GET /watch",
+	{viewers, byAuthClients}:      "GET /topics, GET /stats, GET /vitals",
 	{topicViewers, byAuthClients}: "GET /policy",
-	{meshViewers, byAuthClients}: "GET /stats, GET /topics, GET /nodes, GET /watch, GET /drain, GET /journals, GET /vitals, GET /history, GET /history/base, " +
+	{meshViewers, byAuthClients}: "GET /drain, GET /journals, GET /history, GET /history/base, " +
 		"GET /history/trends, GET /metrics, GET /config/:opt, GET /debug, GET /raft",
 
 	{publishers, byGuardAPI}:    "POST /pub, POST /mpub",
@@ -64,14 +67,16 @@ var rules = map[rule]string{
 
 	{topicOperator, byUsersFile}: "POST /channel/requeue, POST /topic/waiting/return, POST /channel/waiting/return",
 	{topicAdmins, byUsersFile}:   "POST /topic/waiting/drop, POST /channel/waiting/drop",
-	{operators, byUsersFile}:     "GET /audit, POST /client/disconnect",
+	{operators, byUsersFile}: "GET /audit, POST /client/disconnect, " +
+		"POST /topic/waiting/return topic=orders_of_all, POST /channel/waiting/return topic=orders_of_none",
 
 	{topicReaders, byAuthServer}:  "GET /messages, GET /topic/peek",
 	{channelReader, byAuthServer}: "GET /channel/peek",
 	{operators, byAuthServer}:     "GET /message/peek",
 	{topicAdmins, byAuthServer}: "POST /channel/replay, POST /channel/create from=start, " +
 		"POST /channel/move to=orders2, POST /topic/waiting/move to=orders2, POST /channel/waiting/move to=orders2",
-	{admins, byAuthServer}: `POST /channel/move, POST /topic/waiting/move, POST /channel/waiting/move, POST /policy/set {"dead\u002dletter-topic":"a"}`,
+	{admins, byAuthServer}: `POST /channel/move, POST /topic/waiting/move, POST /channel/waiting/move, POST /policy/set {"dead\u002dletter-topic":"a"}, ` +
+		`POST /policy/change {"dead-letter-topic":7}`,
 }
 
 // testUsers returns a users file with a token for every kind of user.
@@ -105,9 +110,17 @@ func testUsers(t *testing.T) (*access.Users, map[string]string) {
 // fullRouters returns both APIs with all optional routes. Nothing is behind them.
 func fullRouters(gate *access.Gate) []*router {
 	log := slog.New(slog.DiscardHandler)
-	nsqd := NewNsqd(NsqdOptions{Metadata: struct{ Metadata }{}, History: struct{ History }{}, Audit: noAudit, Gate: gate, Log: log})
+	nsqd := NewNsqd(NsqdOptions{Metadata: struct{ Metadata }{}, History: struct{ History }{}, Audit: noAudit,
+		Policies: deadLetterRules, Gate: gate, Log: log})
 	lookupd := NewLookupd(LookupdOptions{Metadata: struct{ LookupdMetadata }{}, Mesh: struct{ Mesh }{}, Raft: struct{ Raft }{}, Gate: gate, Log: log})
 	return []*router{nsqd.routes, lookupd.(*router)}
+}
+
+func deadLetterRules() policy.Rules {
+	return policy.Rules{
+		{Pattern: "orders_in*", Policy: policy.Policy{policy.DeadLetter: "orders"}},
+		{Pattern: "*", Policy: policy.Policy{policy.DeadLetter: "orders_of_all"}},
+	}
 }
 
 func noAudit() (json.RawMessage, error) { return nil, nil }

@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -85,6 +86,7 @@ type NsqdOptions struct {
 	Vitals   func() api.Vitals               // without the numbers of the Go runtime
 	History  History                         // nil leaves out /history
 	Audit    func() (json.RawMessage, error) // returns the log of actions taken on this node; nil leaves out /audit
+	Policies func() policy.Rules             // say which topics send their dead letters where
 	Gate     *access.Gate                    // nil lets everybody in
 	Log      *slog.Logger
 }
@@ -106,12 +108,12 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	a.routes = r
 	r.plain("GET", "/ping", nothing, a.ping)
 	r.api("GET", "/info", nothing, a.info)
-	r.api("GET", "/stats", viewsAll, a.stats)
+	r.api("GET", "/stats", viewsSome, a.stats)
 	r.quiet("GET", "/drain", viewsAll, a.drainStatus)
 	r.api("POST", "/drain", managesAll, a.drain)
 	r.api("POST", "/drain/cancel", managesAll, a.cancelDrain)
 	r.quiet("GET", "/journals", viewsAll, func(*http.Request, *params) (any, error) { return api.Journals{Journals: a.Journals()}, nil })
-	r.quiet("GET", "/vitals", viewsAll, a.vitals)
+	r.quiet("GET", "/vitals", viewsSome, a.vitals)
 	if a.History != nil {
 		r.quiet("GET", "/history", viewsAll, a.history)
 		r.quiet("GET", "/history/base", viewsAll, a.historyBase)
@@ -181,7 +183,7 @@ func (a *Nsqd) info(*http.Request, *params) (any, error) {
 }
 
 // vitals serves /vitals. It is polled, so it uses runtime/metrics, which does not stop the world.
-func (a *Nsqd) vitals(*http.Request, *params) (any, error) {
+func (a *Nsqd) vitals(req *http.Request, _ *params) (any, error) {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/sched/goroutines:goroutines"},
 	}
@@ -189,7 +191,7 @@ func (a *Nsqd) vitals(*http.Request, *params) (any, error) {
 	answer := a.Vitals()
 	answer.TailLooks = true
 	answer.HeapBytes, answer.SystemBytes, answer.Goroutines = samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
-	if a.Draining.Draining() { // not always, because it visits all queues
+	if a.Draining.Draining() && a.routes.hidden(req) == nil { // not always, because it visits all queues; its errors may name any
 		status := a.Draining.Status()
 		answer.Drain = &status.Drain
 	}

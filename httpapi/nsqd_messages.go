@@ -37,10 +37,10 @@ func (a *Nsqd) addMessages(r *router) {
 	r.api("POST", "/channel/move", movesChannel, a.moveInFlight)
 	r.api("POST", "/topic/waiting/move", movesTopic, a.withdraw("move"))
 	r.api("POST", "/topic/waiting/drop", ofTopic(access.Move), a.withdraw("drop"))
-	r.api("POST", "/topic/waiting/return", ofTopic(access.Requeue), a.withdraw("return"))
+	r.api("POST", "/topic/waiting/return", a.sendsBack(ofTopic), a.withdraw("return"))
 	r.api("POST", "/channel/waiting/move", movesChannel, a.withdraw("move"))
 	r.api("POST", "/channel/waiting/drop", ofChannel(access.Move), a.withdraw("drop"))
-	r.api("POST", "/channel/waiting/return", ofChannel(access.Requeue), a.withdraw("return"))
+	r.api("POST", "/channel/waiting/return", a.sendsBack(ofChannel), a.withdraw("return"))
 	r.api("POST", "/client/disconnect", ofMesh(access.Requeue), a.disconnect)
 }
 

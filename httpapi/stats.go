@@ -9,8 +9,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/statsd"
 )
 
-func (a *Nsqd) stats(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) stats(req *http.Request, q *params) (any, error) {
 	stats := a.readStats(q)
+	if hidden := a.routes.hidden(req); hidden != nil {
+		hideStats(stats, hidden)
+	}
 	if q.Get("format") == "json" {
 		return stats, nil
 	}

@@ -84,7 +84,7 @@ func (p *Pages) node(v *visit) error {
 	body := node{n, p.detail(v, admin.Of{Node: n.Name}, n.Counts, countTile("Topics", len(n.TopicRows)),
 		countTile("Channels", len(n.ChannelRows)), countTile("Consumers", n.Counts.Clients))}
 	body.Topics, body.Channels, body.Clients = p.topicsOn(v, n), p.channelsOn(v, n), p.connectionsOf(v, n)
-	if v.May(admin.Tombstone) {
+	if v.May(admin.DrainNode) {
 		body.Bar = p.nodeBar(n)
 	}
 	v.Title, v.JSON, v.Body = n.Name, "/api/v1/nodes/"+url.PathEscape(n.Name), body

@@ -90,40 +90,59 @@ var navigation = []link{
 	{Label: "Lookup", Path: "/lookup"}, {Label: "Counter", Path: "/counter"}, {Label: "Events", Path: "/events"},
 }
 
+// route is a page.
+type route struct {
+	path, template, here string
+	need                 admin.Need
+	draw                 pageFunc
+}
+
+func (p *Pages) routes() []route {
+	return []route{
+		{"/{$}", "overview", "/", admin.ViewsSome, p.overview},
+		{"/channels", "channels", "/channels", admin.ViewsSome, p.channels},
+		{"/topics", "topics", "/topics", admin.ViewsSome, p.topics},
+		{"/topics/{topic}", "topic", "/topics", admin.ViewsSome, p.topic},
+		{"/topics/{topic}/{channel}", "channel", "/topics", admin.ViewsSome, p.channel},
+		{"/nodes", "nodes_page", "/nodes", admin.ViewsSome, p.nodes},
+		{"/nodes/{node}", "node", "/nodes", admin.ViewsSome, p.node},
+		{"/nodes/{node}/drain", "drain", "/nodes", admin.ViewsAll, p.drain},
+		{"/consumers", "consumers", "/consumers", admin.ViewsSome, p.consumers},
+		{"/policies", "policies", "/policies", admin.ViewsAll, p.policies},
+		{"/mesh", "mesh", "/mesh", admin.ViewsAll, p.mesh},
+		{"/lookup", "lookup", "/lookup", admin.ViewsSome, p.lookup},
+		{"/counter", "counter", "/counter", admin.ViewsSome, p.counter},
+		{"/events", "audit", "/events", admin.ViewsSome, p.audit},
+		{"/audit", "audit", "/events", admin.ViewsSome, p.audit},
+		{"/messages", "peek", "/topics", admin.ViewsSome, p.messages},
+		{"/search", "search", "", admin.ViewsSome, p.search},
+		{"/actions/{kind}", "confirm", "", admin.ViewsSome, p.showConfirmation},
+	}
+}
+
 // Handler serves the pages. Package admin has already identified the user.
 func (p *Pages) Handler() http.Handler {
 	mux := http.NewServeMux()
-	for _, page := range []struct {
-		path, template, here string
-		draw                 pageFunc
-	}{
-		{"/{$}", "overview", "/", p.overview},
-		{"/channels", "channels", "/channels", p.channels},
-		{"/topics", "topics", "/topics", p.topics},
-		{"/topics/{topic}", "topic", "/topics", p.topic},
-		{"/topics/{topic}/{channel}", "channel", "/topics", p.channel},
-		{"/nodes", "nodes_page", "/nodes", p.nodes},
-		{"/nodes/{node}", "node", "/nodes", p.node},
-		{"/nodes/{node}/drain", "drain", "/nodes", p.drain},
-		{"/consumers", "consumers", "/consumers", p.consumers},
-		{"/policies", "policies", "/policies", p.policies},
-		{"/mesh", "mesh", "/mesh", p.mesh},
-		{"/lookup", "lookup", "/lookup", p.lookup},
-		{"/counter", "counter", "/counter", p.counter},
-		{"/events", "audit", "/events", p.audit},
-		{"/audit", "audit", "/events", p.audit},
-		{"/messages", "peek", "/topics", p.messages},
-		{"/search", "search", "", p.search},
-		{"/actions/{kind}", "confirm", "", p.showConfirmation},
-	} {
-		mux.HandleFunc("GET "+p.BasePath+page.path, p.page(page.template, page.here, page.draw))
+	for _, page := range p.routes() {
+		mux.HandleFunc("GET "+p.BasePath+page.path, p.guarded(page.need, p.page(page.template, page.here, page.draw)))
 	}
 	mux.HandleFunc("GET "+p.BasePath+"/login", p.login)
-	mux.HandleFunc("POST "+p.BasePath+"/actions/{kind}", p.do)
+	mux.HandleFunc("POST "+p.BasePath+"/actions/{kind}", p.guarded(admin.ViewsSome, p.do))
 	mux.HandleFunc("POST "+p.BasePath+"/theme", p.setTheme)
 	mux.HandleFunc("GET "+p.BasePath+"/assets/{name}", serveAsset)
 	mux.HandleFunc(p.BasePath+"/", p.notFound)
 	return mux
+}
+
+// guarded answers only the users who meet a need.
+func (p *Pages) guarded(need admin.Need, h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		if err := p.Admin.Allow(req.Context(), need(req)); err != nil {
+			p.fail(w, p.visit(req), err)
+			return
+		}
+		h(w, req)
+	}
 }
 
 // notFound answers requests for unknown pages. It redirects a path with a trailing slash to the path without it.
@@ -161,12 +180,15 @@ func (p *Pages) visit(req *http.Request) *visit {
 		Theme: theme(req), Nav: navigation, Token: admin.FormToken(req.Context()),
 		User: admin.UserOf(req.Context()), Open: p.Users == nil, ReadOnly: p.ReadOnly, req: req,
 	}
+	if !v.User.Sees("") {
+		v.Nav = slices.DeleteFunc(slices.Clone(navigation), func(l link) bool { return l.Path == "/policies" || l.Path == "/mesh" })
+	}
 	if req.Method != http.MethodGet {
 		v.Back = p.BasePath + "/"
 	}
 	v.NextTheme = map[string]string{"": "dark", "dark": "light", "light": "auto"}[v.Theme]
 	if key := req.URL.Query().Get("done"); key != "" {
-		if r := p.Admin.RecentResult(key); r != nil {
+		if r := p.Admin.RecentResult(key); r != nil && admin.Shows(req.Context(), &r.Action) {
 			v.Done = &outcome{r, kindLabel(r.Action.Kind) + " " + subject(r.Action) + ": " + r.Summary + "."}
 		}
 	}
@@ -178,11 +200,8 @@ func (p *Pages) page(name, here string, draw pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		v, began := p.visit(req), time.Now()
 		v.Here = here
-		err := p.Admin.Allow(v.ctx(), admin.ViewsAll(req))
-		if err == nil {
-			v.mesh, err = p.Admin.State(v.ctx())
-		}
-		if err == nil {
+		var err error
+		if v.mesh, err = p.Admin.State(v.ctx()); err == nil {
 			err = draw(v)
 		}
 		if err != nil {

@@ -138,7 +138,7 @@ func (p *Pages) nodeTable(v *visit, of admin.Of, nodes []admin.OnNode, total row
 	})
 	return table{list: unsorted, Caption: "Nodes that have " + cmp.Or(of.Channel, of.Topic), Noun: "node",
 		Rows: p.addSparklines(v, rows), Total: &total,
-		Actions: of.Channel == "" && v.May(admin.Tombstone), Zones: localityBar(total.Zones) != "", Empty: "None."}
+		Actions: of.Channel == "" && v.MayOn(admin.Tombstone, of.Topic, ""), Zones: localityBar(total.Zones) != "", Empty: "None."}
 }
 
 type channel struct {

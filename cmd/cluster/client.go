@@ -66,7 +66,7 @@ func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
-	c := &Client{dialer: net.Dialer{Timeout: a.connectTimeout}, token: token}
+	c := &Client{dialer: net.Dialer{Timeout: a.connectTimeout}, token: token, tls: config.Clone()}
 	c.HTTP = http.Client{
 		Timeout:   a.RequestTimeout,
 		Transport: &http.Transport{DialContext: c.dial, TLSClientConfig: config, IdleConnTimeout: time.Minute},
@@ -108,6 +108,7 @@ type Client struct {
 	fallbacks sync.Map
 
 	token      string
+	tls        *tls.Config
 	secure     sync.Map // maps a plain base URL to the one that gets the token
 	registered sync.Map // has the addresses of nsqds that are not members
 }

@@ -12,10 +12,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// LogIn makes the token the secret of AUTH, unless config has one.
+// LogIn makes the token the secret of AUTH, unless config has one. If flags say how to use TLS for HTTP, it is used for TCP as well, so that
+// the token is not sent in the clear there.
 func (c *Client) LogIn(config *nsq.Config) {
-	if config.AuthSecret == "" {
-		config.AuthSecret, config.LookupdAuthorization = c.token, false // lookups need none, and may be plain HTTP
+	if c.token == "" || config.AuthSecret != "" {
+		return
+	}
+	config.AuthSecret, config.LookupdAuthorization = c.token, false // lookups need none, and may be plain HTTP
+	if !config.TlsV1 && (c.tls.RootCAs != nil || c.tls.InsecureSkipVerify || len(c.tls.Certificates) > 0) {
+		config.TlsV1, config.TlsConfig = true, c.tls
 	}
 }
 

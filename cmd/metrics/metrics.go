@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
@@ -52,6 +53,7 @@ type Node struct {
 	Journals                 map[string]journal.Stats // by durability
 	Replicated               []replicas.Journal
 	DeadLetterTopics         []string // that policies name, each once
+	Refusals                 map[access.Refused]uint64
 }
 
 // Mesh holds the node's gossip statistics and member list.

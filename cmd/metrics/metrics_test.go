@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/nsqmesh/nsqmesh/cmd/metrics/process"
@@ -40,6 +41,7 @@ func busy() Source {
 		},
 		Node: func() Node {
 			return Node{Healthy: true, Ready: true, Connections: 2, DiskFree: 5, DiskTotal: 10, DeadLetterTopics: []string{"letters"},
+				Refusals: map[access.Refused]uint64{{Door: access.TCP, Right: "publish"}: 1},
 				Journals: map[string]journal.Stats{"fsync": {Bytes: 6, Retained: 5, Damaged: 7, Failures: 8}}}
 		},
 		Mesh: func() Mesh {

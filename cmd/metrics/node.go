@@ -1,12 +1,14 @@
 package metrics
 
 import (
+	"cmp"
 	"maps"
 	"runtime"
 	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
@@ -24,6 +26,12 @@ func (s *scrape) node(n Node) {
 	gauge(s, "connections", "Open TCP connections of publishers and consumers.", n.Connections)
 	for _, topic := range n.DeadLetterTopics {
 		gauge(s, "dead_letter_topic", "Always 1. A policy names this topic as its dead-letter-topic, so its depth counts dead letters.", 1, "topic", topic)
+	}
+	for _, kind := range slices.SortedFunc(maps.Keys(n.Refusals), func(a, b access.Refused) int {
+		return cmp.Or(cmp.Compare(a.Door, b.Door), cmp.Compare(a.Right, b.Right))
+	}) {
+		counter(s, "access_refusals_total", "Requests refused at tcp, http or admin, by the right that was missing; login means no valid credentials.",
+			n.Refusals[kind], "door", string(kind.Door), "right", kind.Right)
 	}
 	if n.DiskFree >= 0 {
 		gauge(s, "disk_free_bytes", "Free space on the disk of the data directory. Absent on Windows.", n.DiskFree)

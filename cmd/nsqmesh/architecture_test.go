@@ -27,7 +27,7 @@ var allowedImports = map[string][]string{
 	"cmd/cluster":     {"cmd/cli", "httpapi/api"},
 	"cmd/keyring":     {"cmd/cli", "node/files"},
 	"cmd/user":        {"cmd/cli", "node/access"},
-	"cmd/metrics":     {"gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},
+	"cmd/metrics":     {"node/access", "gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},
 	"cmd/cli":         {},
 	"admin":           {"node/access", "httpapi", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},

@@ -33,6 +33,9 @@ func (s *settings) resolve() error {
 	if o.TLSClientAuthPolicy != "" && o.TLSRequired == server.TLSNotRequired {
 		o.TLSRequired = server.TLSRequiredEverywhere
 	}
+	if o.AuthClients && !s.set["lookup-tcp-address"] { // anybody could register there as a producer, and be sent the tokens of its consumers
+		o.LookupTCPAddress = ""
+	}
 	for name := range s.set {
 		o.MeshGiven = o.MeshGiven || slices.Contains([]string{"gossip", "cluster", "raft"}, strings.Split(name, "-")[0])
 	}
@@ -68,6 +71,7 @@ func validate(o *Options) error {
 			"--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca only work together"},
 		{(o.AdminTLSCert == "") != (o.AdminTLSKey == ""), "--admin-tls-cert and --admin-tls-key only work together"},
 		{o.LookupHTTPSAddress != "" && o.TLSCert == "", "--lookup-https-address needs --tls-cert and --tls-key"},
+		{o.AuthFile == "" && o.AuthClients, "--auth-clients needs --auth-file"},
 		{o.AuthFile == "" && o.AuthGuardAPI, "--auth-guard-api needs --auth-file"},
 		{o.AuthFile == "" && o.AuthProxyHeader != "", "--auth-proxy-header needs --auth-file, which holds the roles of the users"},
 		{(o.AuthProxyHeader == "") != (len(o.AuthProxyFrom) == 0), "--auth-proxy-header and --auth-proxy-from only work together"},

@@ -262,9 +262,12 @@ func (o *Options) sections() []section {
 			{name: "admin-tls-key", field: &o.AdminTLSKey, kind: "file", defaultText: "off", nsqmeshOnly: true,
 				help: "private key of that certificate, PEM"},
 			{name: "auth-file", field: &o.AuthFile, kind: "file", defaultText: "open to everybody", nsqmeshOnly: true,
-				help: "file with the users, roles and tokens of the admin pages, written by nsqmesh user; use the same on all nodes"},
+				help: "file with users, tokens and their rights, written by nsqmesh user; use the same on all nodes"},
 			{name: "auth-guard-api", field: &o.AuthGuardAPI, nsqmeshOnly: true,
 				help: "require a token of that file for changes and publishes on the HTTP APIs of nsqd and nsqlookupd"},
+			{name: "auth-clients", field: &o.AuthClients, nsqmeshOnly: true,
+				help: "require a user of that file from every client, on TCP and HTTP, except for lookups and health checks; " +
+					"turns --lookup-tcp-address off unless it is given"},
 			{name: "auth-proxy-header", field: &o.AuthProxyHeader, kind: "header", defaultText: "none", nsqmeshOnly: true,
 				help: "header in which a proxy names the logged-in user, who must be in --auth-file"},
 			{name: "auth-proxy-from", field: &o.AuthProxyFrom, kind: "CIDR", defaultText: "nobody", check: checkPrefixes, nsqmeshOnly: true,

@@ -50,6 +50,7 @@ var optionSpecs = map[string]optionSpec{
 
 	"auth-file":         {key: "auth_file", def: "", flag: "u", toml: `"u"`, want: "u"},
 	"auth-guard-api":    {key: "auth_guard_api", def: false, flag: "true", toml: "true", want: true, alsoOpts: []string{"--auth-file=u"}},
+	"auth-clients":      {key: "auth_clients", def: false, flag: "true", toml: "true", want: true, alsoOpts: []string{"--auth-file=u"}},
 	"auth-proxy-header": {key: "auth_proxy_header", def: "", flag: "X-User", toml: `"X-User"`, want: "X-User", alsoOpts: []string{"--auth-file=u", "--auth-proxy-from=::1"}},
 	"auth-proxy-from":   {key: "auth_proxy_from", def: []string{}, flag: "10.0.0.0/8", toml: `["10.0.0.0/8"]`, want: []string{"10.0.0.0/8"}, alsoOpts: []string{"--auth-file=u", "--auth-proxy-header=X-User"}},
 

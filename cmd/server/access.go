@@ -17,7 +17,7 @@ func (s *Server) openGate() (err error) {
 			return err
 		}
 	}
-	guards := access.Options{Users: s.users, Changes: o.AuthGuardAPI && s.users != nil, Log: s.log}
+	guards := access.Options{Users: s.users, Changes: o.AuthGuardAPI && s.users != nil, Clients: o.AuthClients, Log: s.log}
 	guards.CertificateOnTCP = o.TLSClientAuthPolicy != ""
 	guards.CertificateOnHTTP = guards.CertificateOnTCP && o.TLSRequired == TLSRequiredEverywhere
 	if len(o.AuthHTTPAddresses) > 0 {

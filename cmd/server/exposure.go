@@ -14,7 +14,7 @@ const membersFile = "nsqmesh.members"
 
 // guardsClients reports whether clients of the TCP protocol must prove who they are.
 func (o *Options) guardsClients() bool {
-	return o.TLSClientAuthPolicy != "" || len(o.AuthHTTPAddresses) > 0
+	return o.TLSClientAuthPolicy != "" || len(o.AuthHTTPAddresses) > 0 || o.AuthClients
 }
 
 // meshIsOpen reports whether the node guards its clients, but would link to any node.

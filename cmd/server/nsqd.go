@@ -27,7 +27,7 @@ func (s *Server) startNsqd() error {
 		Queues: relayedQueues{s.broker, s}, Metadata: s.node, Topic: s.node.Topic, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals,
-		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
+		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
 	}
 	if s.admin != nil {
 		o.History, o.Audit = s.history, s.admin.AuditJSON
@@ -38,6 +38,9 @@ func (s *Server) startNsqd() error {
 		s.life.serve("nsqd TCP", func() error { return s.tcp.Serve(l) })
 	}
 	s.life.onStop("nsqd TCP", s.tcp.Close)
+	if s.opts.AuthClients {
+		s.life.run("rights of consumers", s.tcp.RecheckConsumers)
+	}
 	s.serveHTTP("nsqd HTTPS", s.listeners.https, s.recorded(nsqdAPI), s.tls.clients)
 	plain := s.recorded(nsqdAPI)
 	if s.opts.TLSRequired == TLSRequiredEverywhere {
@@ -60,7 +63,7 @@ func (s *Server) nsqdOptions() nsqd.Options {
 	n.Version, n.Log = cli.StockVersion, s.log
 	n.TLS, n.TLSRequired = s.tls.clients, o.TLSRequired != TLSNotRequired
 	n.TopologyAware = slices.Contains(o.Experiments, "topology-aware-consumption")
-	if len(o.AuthHTTPAddresses) > 0 {
+	if len(o.AuthHTTPAddresses) > 0 || o.AuthClients {
 		n.Auth = s.gate
 	}
 	return n
@@ -124,7 +127,7 @@ func (s *Server) nodeMetrics() metrics.Node {
 		Healthy: s.broker.Health() == nil, Ready: len(s.ready.reasons()) == 0,
 		Draining:    s.ready.draining(),
 		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
-		Journals: s.journalStats(), Replicated: s.copies(), DeadLetterTopics: s.deadLetterTopics(),
+		Journals: s.journalStats(), Replicated: s.copies(), DeadLetterTopics: s.deadLetterTopics(), Refusals: s.gate.Refusals(),
 	}
 }
 

@@ -60,6 +60,7 @@ type Options struct {
 	AdminTLSKey      string
 	AuthFile         string
 	AuthGuardAPI     bool
+	AuthClients      bool // LookupTCPAddress has no login, so turn it off as well
 	AuthProxyHeader  string
 	AuthProxyFrom    []string
 

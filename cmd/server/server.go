@@ -130,7 +130,7 @@ func (s *Server) Ready() <-chan struct{} { return s.announced }
 // Hurry makes a stop skip the wait for consumers. Messages in memory are still written to disk.
 func (s *Server) Hurry() { s.cancelHurry() }
 
-// Reload reloads certificates and gossip keys in the background. It never blocks, and calls may coalesce.
+// Reload reloads certificates, gossip keys and users in the background. It never blocks, and calls may coalesce.
 func (s *Server) Reload() { notify(s.reload) }
 
 // Drain starts draining the node in the background: its messages go to other nodes, and then Run returns. It never blocks.
@@ -209,6 +209,9 @@ func (s *Server) handleReloadAndDrain() error {
 	s.life.onSignal("reloads", s.reload, func() {
 		s.reloadCertificates()
 		s.reloadKeys()
+		if s.users != nil {
+			s.users.Reload()
+		}
 	})
 	s.life.onSignal("drains", s.drain, func() {
 		if err := s.drainer.Drain(s.drainer.Defaults()); err != nil {

@@ -66,6 +66,7 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 	if s.mesh, err = s.cluster.Open(std); err != nil {
 		return err
 	}
+	s.mesh.API.LogIn(s.opts)
 	if len(s.cluster.Nodes) > 0 {
 		if s.consent != nil && !names.Ephemeral(s.channel) { // a TCP port cannot be asked for its channels
 			s.console.Say("channel %s is created if it is missing, and stays", s.channel)

@@ -31,9 +31,14 @@ func TestUser(t *testing.T) {
 		{"all of them", []string{"list", file}, "", cli.ExitOK, "anna                     admin     password\nci                       viewer    token\nbob                      operator  proxy\n"},
 		{"remove a token", []string{"remove", file, "ci"}, "", cli.ExitOK, ""},
 		{"remove an unknown name", []string{"remove", file, "ci"}, "", cli.ExitFault, ""},
+		{"a token with grants", []string{"add", file, "--token", "billing", "--publish=in*", "--consume=out*:billing"}, "", cli.ExitOK, "nsq_"},
+		{"a grant with a bad pattern", []string{"add", file, "--token", "eve", "--publish=a b"}, "", cli.ExitUsage, ""},
+		{"other rights", []string{"set", file, "billing", "viewer", "--manage=out*"}, "", cli.ExitOK, "set billing to viewer manage=out*\n"},
+		{"rights of an unknown name", []string{"set", file, "eve", "admin"}, "", cli.ExitFault, ""},
+		{"remove that token", []string{"remove", file, "billing"}, "", cli.ExitOK, ""},
 		{"nothing to do", []string{file}, "", cli.ExitUsage, ""},
 		{"no file", []string{"list"}, "", cli.ExitUsage, ""},
-		{"a word too few", []string{"add", file, "anna"}, "", cli.ExitUsage, ""},
+		{"neither a role nor a grant", []string{"add", file, "anna"}, "", cli.ExitUsage, ""},
 	} {
 		var out, errs bytes.Buffer
 		exit := Command().Run(c.args, cli.Stdio{In: strings.NewReader(c.input), Out: &out, Err: &errs})

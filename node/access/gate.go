@@ -116,7 +116,7 @@ func (g *Gate) Identify(ctx context.Context, c Credentials) (p *Principal, err e
 		p, err = g.o.Servers.Query(ctx, c)
 	}
 	if err != nil {
-		g.record(Refused{TCP, login}, c.RemoteIP, "", err)
+		g.RecordStranger(TCP, c.RemoteIP, err)
 	}
 	return p, err
 }
@@ -149,7 +149,7 @@ func (g *Gate) Admit(req *http.Request, needs ...Need) error {
 			continue
 		}
 		if cause != nil {
-			g.record(Refused{HTTP, login}, req.RemoteAddr, "", cause)
+			g.RecordStranger(HTTP, req.RemoteAddr, cause)
 			return &Refusal{Need: n, Stranger: true}
 		}
 		if err := g.Check(HTTP, req.RemoteAddr, p, n); err != nil {
@@ -259,13 +259,16 @@ type Refused struct {
 	Right string
 }
 
-const login = "login"
-
 // Refusals returns the number of refusals of each kind since the start.
 func (g *Gate) Refusals() map[Refused]uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return maps.Clone(g.refusals)
+}
+
+// RecordStranger counts and logs that somebody was refused for want of valid credentials.
+func (g *Gate) RecordStranger(door Door, from string, why error) {
+	g.record(Refused{door, "login"}, from, "", why)
 }
 
 // record counts a refusal, and logs one a minute for each user and kind.

@@ -4,8 +4,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -42,6 +45,74 @@ func TestOtherPortsAreNoWayAroundCertificates(t *testing.T) {
 		}
 		if has != c.has || gate.Open() {
 			t.Errorf("%s: may %s, want %s", name, has, c.has)
+		}
+	}
+}
+
+func TestWhoAClientIs(t *testing.T) {
+	users, token := testUsers(t)
+	server := newAuthServer(t, http.StatusOK, grantAll)
+	servers := testAuthServers(t, ServerOptions{Addresses: []string{server.addr()}})
+	builtIn, both := Options{Users: users, Clients: true}, Options{Users: users, Clients: true, Servers: servers}
+	for name, c := range map[string]struct {
+		o      Options
+		secret string
+		tls    *tls.ConnectionState
+		want   string // empty for nobody
+	}{
+		"a token":                           {builtIn, token, nil, "billing"},
+		"the hash of a token":               {builtIn, tokenHash(token), nil, ""},
+		"a verified certificate":            {builtIn, "any", withCertificate("anna", true), "anna"},
+		"a certificate that anybody signed": {builtIn, "any", withCertificate("anna", false), ""},
+		"a certificate with a token's name": {builtIn, "any", withCertificate("billing", true), ""},
+		"a token beside a certificate":      {builtIn, token, withCertificate("anna", true), "billing"},
+		"a token beside a server":           {both, token, nil, "billing"},
+		"another secret beside a server":    {both, "other", nil, "ops"},
+		"a certificate without the option":  {Options{Users: users}, "any", withCertificate("anna", true), ""},
+	} {
+		gate, got := NewGate(c.o), ""
+		if p, err := gate.Identify(t.Context(), NewCredentials("192.0.2.1:1", c.tls, c.secret)); err == nil {
+			got = p.Name
+		}
+		req := httptest.NewRequest(http.MethodPost, "/", nil)
+		req.TLS = c.tls
+		req.Header.Set("Authorization", "Bearer "+c.secret)
+		if byHTTP := gate.Sender(req).Name; got != c.want || byHTTP != c.want {
+			t.Errorf("%s: %q on TCP and %q on HTTP, want %q", name, got, byHTTP, c.want)
+		}
+	}
+}
+
+func TestACertificateDoesNotCountForTheFormsOfOtherSites(t *testing.T) {
+	users, _ := testUsers(t)
+	req := httptest.NewRequest(http.MethodPost, "/", nil)
+	req.TLS = withCertificate("anna", true)
+	req.Header.Set("Sec-Fetch-Site", "cross-site")
+	if NewGate(Options{Users: users, Clients: true}).Admit(req, Need{Rights: Manage}) == nil {
+		t.Error("the request was admitted")
+	}
+}
+
+func TestRefusalsAreAllCountedAndLoggedOnce(t *testing.T) {
+	users, token := testUsers(t)
+	var log strings.Builder
+	gate := NewGate(Options{Users: users, Clients: true, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	const why = "billing lacks the right to consume on orders:mail"
+	for range 3 {
+		if err := gate.Check(TCP, "", &users.ByToken(token).Principal, Need{Rights: Consume, Topic: "orders", Channel: "mail"}); err == nil || err.Error() != why {
+			t.Errorf("got %v", err)
+		}
+	}
+	if n := gate.Refusals()[Refused{TCP, "consume"}]; n != 3 || strings.Count(log.String(), why) != 1 {
+		t.Errorf("counted %d, and logged %s", n, &log)
+	}
+}
+
+func TestOnlyAnExpressionForEveryNameCoversAPattern(t *testing.T) {
+	for expression, want := range map[string]bool{".*": true, "^.+$": true, "": true, "^$": false, "^orders.$": false, "^[a-z*]*$": false} {
+		p := Principal{grants: []grant{&serverGrant{Consume, regexp.MustCompile(expression), []*regexp.Regexp{everyName}}}}
+		if got := p.May(Need{Rights: Consume, Topic: "orders*"}); got != want {
+			t.Errorf("%q covers orders*: %t", expression, got)
 		}
 	}
 }

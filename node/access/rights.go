@@ -13,6 +13,8 @@ import (
 	"math/bits"
 	"slices"
 	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // Rights is a set of things that a principal may do.
@@ -117,6 +119,20 @@ func ToSetPolicy(pattern, deadLetterTopic string) []Need {
 	needs := []Need{{Rights: Manage}}
 	if deadLetterTopic != "" {
 		needs = append(needs, Need{Rights: Consume, Topic: pattern}, Need{Rights: Publish, Topic: deadLetterTopic})
+	}
+	return needs
+}
+
+// ToSendBack returns what sending back the dead letters in a topic needs, besides the right to that topic: they go to the topics whose
+// policies name it. If none does any more, they may go anywhere.
+func ToSendBack(topic string, rules policy.Rules) (needs []Need) {
+	for _, r := range rules {
+		if r.Policy[policy.DeadLetter] == topic {
+			needs = append(needs, Need{Rights: Requeue, Topic: r.Pattern})
+		}
+	}
+	if needs == nil {
+		return []Need{{Rights: Requeue}}
 	}
 	return needs
 }

@@ -83,7 +83,7 @@ func (s *Servers) Query(ctx context.Context, q Credentials) (*Principal, error) 
 			}
 			return a, nil
 		}
-		failures = append(failures, fmt.Errorf("query authorization server %s: %w", server, err))
+		failures = append(failures, fmt.Errorf("query authorization server %s: %w", withoutPassword(server), err))
 	}
 	return nil, errors.Join(failures...)
 }
@@ -145,6 +145,13 @@ func withoutURL(err error) error {
 		return fmt.Errorf("%s: %w", strings.ToLower(e.Op), e.Err)
 	}
 	return err
+}
+
+func withoutPassword(server string) string {
+	if u, err := url.Parse(server); err == nil {
+		return u.Redacted()
+	}
+	return server
 }
 
 // onHTTPS returns the HTTPS form of a plain URL if the body of a refusal names a port for it.

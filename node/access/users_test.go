@@ -176,3 +176,37 @@ func testUsers(t *testing.T) (users *Users, token string) {
 	}
 	return users, token
 }
+
+func TestOnlyGrantsRaiseTheFormat(t *testing.T) {
+	users, token := testUsers(t)
+	hasFormat := func(format string) {
+		t.Helper()
+		if text, err := os.ReadFile(users.path); err != nil || !strings.HasPrefix(string(text), usersHead+format+"\n") {
+			t.Errorf("the file is %q, %v; want format %s", text, err, format)
+		}
+	}
+	hasFormat("2")
+	if err := SetRights(users.path, "billing", Viewer); err != nil {
+		t.Fatal(err)
+	}
+	hasFormat("1")
+	users.Reload()
+	if a := users.ByToken(token); a == nil || !a.Sees("") || a.May(Need{Rights: Publish, Topic: "invoices"}) {
+		t.Errorf("the token now belongs to %+v", a)
+	}
+}
+
+func FuzzParseUsers(f *testing.F) {
+	f.Add("secret " + strings.Repeat("s", 32) + "\ntoken a nobody x publish=a* consume=b:c\nuser b admin -\n")
+	f.Fuzz(func(t *testing.T, text string) {
+		file, err := parseUsers([]byte(text))
+		if err != nil {
+			return
+		}
+		for _, a := range file.accounts {
+			if again := accountOf(a.line()); again == nil || again.line() != a.line() || a.Count() == 0 {
+				t.Errorf("%q does not survive being written", a.line())
+			}
+		}
+	})
+}

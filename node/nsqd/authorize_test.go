@@ -16,7 +16,7 @@ import (
 // fakeAuthorizer answers every query with its parsed reply, and remembers the queries.
 type fakeAuthorizer struct {
 	mu      sync.Mutex
-	reply   string // "" is a failure
+	reply   string // "" is a failure, "unknown" a refusal
 	queries []access.Credentials
 }
 
@@ -24,6 +24,9 @@ func (s *fakeAuthorizer) Identify(_ context.Context, q access.Credentials) (*acc
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.queries = append(s.queries, q)
+	if s.reply == "unknown" {
+		return nil, access.ErrUnknown
+	}
 	if s.reply == "" {
 		return nil, errors.New("authorization server is down")
 	}
@@ -158,5 +161,35 @@ func TestAuthQueryIncludesTLSDetails(t *testing.T) {
 	want := access.Credentials{RemoteIP: "127.0.0.1", TLS: true, CommonName: "client.example", Secret: "k"}
 	if len(server.queries) != 1 || server.queries[0] != want {
 		t.Errorf("queries %+v", server.queries)
+	}
+}
+
+func TestConsumersAreRechecked(t *testing.T) {
+	for name, test := range map[string]struct{ reply, want string }{
+		"the right is kept":     {granting("t", "c", "subscribe"), ""},
+		"the server is down":    {"", ""},
+		"the right is taken":    {granting("t", "other", "subscribe"), `error E_UNAUTHORIZED AUTH failed for SUB on "t" "c"`},
+		"the secret is revoked": {"unknown", "error E_AUTH_FAILED AUTH failed"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o, server := testOptions(), &fakeAuthorizer{reply: granting("t", "c", "subscribe")}
+			o.Auth, o.ClientTimeout = server, time.Hour
+			inBubble(t, o, func(t *testing.T, h *harness) {
+				go func() { _ = h.server.RecheckConsumers(t.Context()) }()
+				c := h.open()
+				c.send("AUTH\n", sized("k"), "SUB t c\n")
+				c.expect(granted, "response OK")
+				server.set(test.reply)
+				time.Sleep(time.Minute + recheckInterval/2) // the ttl has just ended
+				if test.want == "" {
+					c.send("CLS\n")
+					c.expect("response CLOSE_WAIT")
+					return
+				}
+				c.expect(test.want)
+				time.Sleep(lingerTime)
+				c.expectClosed()
+			})
+		})
 	}
 }

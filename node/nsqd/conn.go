@@ -43,6 +43,8 @@ type conn struct {
 	credentials *access.Credentials // nil before AUTH
 	auth        *access.Principal
 
+	subscriber atomic.Pointer[access.Principal] // whose right to the channel was last checked; nil before SUB and during a check
+
 	mu        sync.Mutex  // guards what follows. Only the connection's goroutine writes, so it reads without the lock
 	info      ClientStats // without the counters that change with every message
 	published map[string]*destination

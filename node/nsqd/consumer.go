@@ -263,6 +263,7 @@ func (c *conn) subscribe(first, second []byte) error {
 	c.consumer.sub = sub
 	c.info.Topic, c.info.Channel = topic, channel
 	c.mu.Unlock()
+	c.subscriber.Store(c.auth)
 	c.state.Store(stateSubscribed)
 	c.work.answers = append(c.work.answers, okFrame...)
 	return nil

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,17 +43,26 @@ var costLimits = []struct {
 
 const guardRounds = 5
 
-var guard = flag.Bool("guard", false, "run TestCostGuard, which takes a minute and wants a machine that is not too busy")
+var guard = flag.Bool("guard", false, "run TestCostGuard, which takes two minutes and wants a machine that is not too busy")
 
 // TestCostGuard checks costLimits. make bench-guard runs it.
 func TestCostGuard(t *testing.T) {
 	if !*guard {
 		t.Skip("only with -guard")
 	}
+	t.Run("open", func(t *testing.T) { checkCosts(t, "") })
+	t.Run("with users", func(t *testing.T) {
+		users := filepath.Join(t.TempDir(), "users")
+		_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "bench", "--publish=*", "--consume=*")
+		checkCosts(t, strings.TrimSpace(token), "--auth-file="+users, "--auth-clients")
+	})
+}
+
+func checkCosts(t *testing.T, token string, flags ...string) {
 	ratios, nodes, bares := make([][]float64, len(costLimits)), make([][]float64, len(costLimits)), make([][]float64, len(costLimits))
 	for range guardRounds {
 		var node, bare []float64
-		t.Run("node", func(t *testing.T) { node = costsOfNode(t) })
+		t.Run("node", func(t *testing.T) { node = costsOfNode(t, token, flags) })
 		t.Run("bare broker", func(t *testing.T) { bare = costsOfBare(t) })
 		if t.Failed() {
 			return
@@ -77,26 +87,26 @@ func median(rounds []float64) float64 {
 	return rounds[len(rounds)/2]
 }
 
-func costsOfNode(t *testing.T) []float64 {
-	return costsOf(t, func(t testing.TB) (string, int) {
-		node := startNode(t, t.TempDir(), "--mem-queue-size=10000000")
+func costsOfNode(t *testing.T, token string, flags []string) []float64 {
+	return costsOf(t, token, func(t testing.TB) (string, int) {
+		node := startNode(t, t.TempDir(), append(flags, "--mem-queue-size=10000000")...)
 		return node.addr.TCP, node.cmd.Process.Pid
 	})
 }
 
 func costsOfBare(t *testing.T) []float64 {
-	return costsOf(t, startBare)
+	return costsOf(t, "", startBare)
 }
 
 // costsOf returns a server's CPU time per message in microseconds, in the order of costLimits.
-func costsOf(t *testing.T, start func(testing.TB) (address string, pid int)) (costs []float64) {
+func costsOf(t *testing.T, token string, start func(testing.TB) (address string, pid int)) (costs []float64) {
 	var address string
 	var pid int
 	for _, c := range costLimits {
 		if c.fresh {
 			address, pid = start(t)
 		}
-		f := benchFigures(t, append(c.flags, "--address="+address, "--pid="+strconv.Itoa(pid))...)
+		f := benchFigures(t, append(c.flags, "--token="+token, "--address="+address, "--pid="+strconv.Itoa(pid))...)
 		if f["server_cpu_us_per_message"] <= 0 {
 			t.Fatalf("%s cost nothing: %v", c.what, f)
 		}

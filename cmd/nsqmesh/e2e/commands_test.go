@@ -192,7 +192,7 @@ func (s *pageShell) run(line string) {
 
 // substitute replaces the addresses, directories and keys of the docs with those of the test.
 func (s *pageShell) substitute(line string) string {
-	places := append(slices.Clone(s.replacements), "sudo ", "", "curl ", "curl -sSf ", "mq1:4155", s.node.addr.Gossip,
+	places := append(slices.Clone(s.replacements), "sudo ", "", "curl ", "curl -sSf ", "mq1:4155", s.node.addr.Gossip, "0.0.0.0:4162", "127.0.0.1:0",
 		"/etc/nsqmesh", s.dir+"/etc/nsqmesh", "/usr/local/bin", s.dir+"/usr/local/bin", "=/var/", "="+s.dir+"/var/", " /var/", " "+s.dir+"/var/")
 	if keys := filepath.Join(s.dir, "etc/nsqmesh/gossip.keys"); strings.Contains(line, "-ID") {
 		places = append(places, "NEW-ID", keyIDs(s.t, keys)[1], "OLD-ID", keyIDs(s.t, keys)[1]) // use puts the new one first

@@ -116,6 +116,23 @@ func TestJavaScriptClient(t *testing.T) {
 	}
 }
 
+// TestJavaScriptClientLogsIn does the same with a built-in user, and is refused another topic.
+func TestJavaScriptClientLogsIn(t *testing.T) {
+	long(t)
+	folder, users := installNSQJS(t), filepath.Join(t.TempDir(), "users")
+	_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "js", "--publish=mine", "--consume=mine:print")
+	nodes := startMesh(t, 2, "--auth-file="+users, "--auth-clients")
+	roundTrip := func(topic string) *exec.Cmd {
+		return inFolder(folder, "node", "roundtrip.js", nodes[0].addr.TCP, nodes[1].addr.LookupHTTP, topic, `{"authSecret": "`+strings.TrimSpace(token)+`"}`)
+	}
+	if out := mustRun(t, roundTrip("mine")); len(strings.Fields(out)) != 4 {
+		t.Errorf("got %q, want four messages", out)
+	}
+	if out, err := roundTrip("theirs").CombinedOutput(); err == nil || !strings.Contains(string(out), "js lacks the right to publish on theirs") {
+		t.Errorf("another topic: %v: %s", err, out)
+	}
+}
+
 // installNSQJS returns a folder with the program and the client at the version that the lock file says.
 func installNSQJS(t *testing.T) (folder string) {
 	for _, command := range []string{"npm", "node"} {

@@ -1,0 +1,130 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// Answers are fetched with the rights of a node and cached for all users. For a user who may see only some topics, they are cut down on
+// their way out, as if the mesh had no others.
+
+// sight reports whether a user may know of a topic.
+type sight func(topic string) bool
+
+// sightOf returns nil for a user who sees all topics, and for the Admin's own work, which has no user.
+func sightOf(ctx context.Context) sight {
+	if v, ok := ctx.Value(visitorKey{}).(visitor); ok && !v.user.Sees("") {
+		return v.user.Sees
+	}
+	return nil
+}
+
+// visible returns the rows whose topics the user sees. It does not change rows.
+func visible[T any](sees sight, rows []T, topic func(T) string) []T {
+	if sees == nil {
+		return rows
+	}
+	kept := []T{}
+	for _, row := range rows {
+		if sees(topic(row)) {
+			kept = append(kept, row)
+		}
+	}
+	return kept
+}
+
+// allowView returns an error unless the user may know of a topic. Whether it exists makes no difference.
+func (a *Admin) allowView(ctx context.Context, topic string) error {
+	if sightOf(ctx) == nil {
+		return nil
+	}
+	return a.Allow(ctx, access.Need{Rights: access.View, Topic: topic})
+}
+
+// State returns a recent state, with the topics that the user of ctx may see.
+func (a *Admin) State(ctx context.Context) (*MeshState, error) {
+	s, err := a.wholeState(ctx)
+	if sees := sightOf(ctx); err == nil && sees != nil {
+		return s.only(sees), nil
+	}
+	return s, err
+}
+
+func (s *MeshState) only(sees sight) *MeshState {
+	part := &MeshState{
+		Coverage: s.Coverage, Totals: Totals{Nodes: s.Totals.Nodes, Answering: s.Totals.Answering},
+		Topics:   visible(sees, s.Topics, func(t TopicRow) string { return t.Name }),
+		Channels: visible(sees, s.Channels, func(c ChannelRow) string { return c.Topic }),
+		raft:     s.raft, stats: map[*member]statsPair{},
+	}
+	sums := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}
+	for _, whole := range s.members {
+		m := whole.only(sees)
+		if at, seen := s.stats[whole]; seen {
+			part.stats[m] = statsPair{at.now.only(sees), at.before}
+			sums.node(m, part.stats[m])
+		}
+		part.members, part.Nodes = append(part.members, m), append(part.Nodes, m.NodeRow)
+	}
+	part.addUp()
+	part.Alerts = sync.OnceValue(part.findAlerts)
+	return part
+}
+
+// only returns a copy without counters, and without the texts that may name any topic.
+func (m member) only(sees sight) *member {
+	m.Counts = Counts{Rates: unknownRates}
+	m.Tombstoned = visible(sees, m.Tombstoned, func(topic string) string { return topic })
+	m.Health, _, _ = strings.Cut(m.Health, " - ")
+	if m.Vitals != nil {
+		m.Vitals = new(*m.Vitals)
+		m.Vitals.Drain = nil
+	}
+	return &m
+}
+
+func (s statsAnswer) only(sees sight) *statsAnswer {
+	s.Topics = visible(sees, s.Topics, func(t api.Topic) string { return t.Name })
+	return &s
+}
+
+func visibleClients(ctx context.Context, rows []ClientRow) []ClientRow {
+	sees := sightOf(ctx)
+	rows = visible(sees, rows, func(c ClientRow) string { return c.Topic })
+	for i := 0; sees != nil && i < len(rows); i++ { // a consumer may publish, too
+		rows[i].PubCounts = visible(sees, rows[i].PubCounts, func(p api.PubCount) string { return p.Topic })
+	}
+	return rows
+}
+
+// Shows reports whether the user of ctx may know of an action or event.
+func Shows(ctx context.Context, act *Action) bool {
+	sees := sightOf(ctx)
+	return sees == nil || act.Kind.IsEvent() || actions[act.Kind].about < ofNode && sees(act.Topic) && (act.To == "" || sees(act.To))
+}
+
+func (a Audit) only(ctx context.Context) *Audit {
+	hidden := func(e AuditEntry) bool { return !Shows(ctx, &e.Action) }
+	a.Entries, a.Events = slices.DeleteFunc(slices.Clone(a.Entries), hidden), slices.DeleteFunc(slices.Clone(a.Events), hidden)
+	return &a
+}
+
+// maxSummed limits the series that stand in for "all topics", because their names go into one URL.
+const maxSummed = 500
+
+// seriesNames returns the series that add up to a subject. The sum of all topics is, for a user who sees only some, the sum of those. With
+// too many of them it stays empty.
+func (s *MeshState) seriesNames(ctx context.Context, of Of) (names []string) {
+	if of.Topic != "" || sightOf(ctx) == nil {
+		return []string{of.name()}
+	}
+	for i := 0; i < len(s.Topics) && len(s.Topics) <= maxSummed; i++ {
+		names = append(names, s.Topics[i].Name)
+	}
+	return names
+}

@@ -1,0 +1,81 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// Lists show a user who may see only some topics just those.
+
+// viewsSome is the need of a list that leaves out what hidden reports.
+func viewsSome(*http.Request, *params) []access.Need {
+	return []access.Need{{Rights: access.View, SomeTopic: true}}
+}
+
+// hidden returns a function that reports the topics which the sender must not see, or nil if she sees all.
+func (r *router) hidden(req *http.Request) func(topic string) bool {
+	if r.gate.Stranger(req).Sees("") {
+		return nil
+	}
+	if p := r.gate.Sender(req); !p.Sees("") {
+		return func(topic string) bool { return !p.Sees(topic) }
+	}
+	return nil
+}
+
+func hideStats(stats *api.Stats, hidden func(string) bool) {
+	stats.Topics = slices.DeleteFunc(stats.Topics, func(t api.Topic) bool { return hidden(t.Name) })
+	stats.Deleted = slices.DeleteFunc(stats.Deleted, hidden)
+	hiddenCount := func(p api.PubCount) bool { return hidden(p.Topic) }
+	stats.Producers = slices.DeleteFunc(stats.Producers, func(c api.Client) bool {
+		return len(c.PubCounts) == 0 || slices.ContainsFunc(c.PubCounts, hiddenCount)
+	})
+	for _, t := range stats.Topics {
+		for _, c := range t.Channels {
+			for i := range c.Clients { // a consumer may publish, too
+				c.Clients[i].PubCounts = slices.DeleteFunc(slices.Clone(c.Clients[i].PubCounts), hiddenCount)
+			}
+		}
+	}
+}
+
+func visibleTopics(v *registry.View, hidden func(string) bool) []string {
+	return slices.DeleteFunc(append([]string{}, v.Topics()...), hidden)
+}
+
+func (a *lookupdAPI) topics(req *http.Request, _ *params) (any, error) {
+	v := a.Directory.View()
+	if hidden := a.routes.hidden(req); hidden != nil {
+		return map[string][]string{"topics": visibleTopics(v, hidden)}, nil
+	}
+	return json.RawMessage(v.TopicsJSON()), nil
+}
+
+// nodes answers strangers, too, because some clients find the nodes to publish to here.
+func (a *lookupdAPI) nodes(req *http.Request, _ *params) (any, error) {
+	v, hidden := a.Directory.View(), a.routes.hidden(req)
+	if hidden == nil {
+		return json.RawMessage(v.NodesJSON()), nil
+	}
+	type node struct {
+		registry.Producer
+		Tombstones []bool   `json:"tombstones"`
+		Topics     []string `json:"topics"`
+	}
+	list := []node{}
+	for _, whole := range v.Nodes() {
+		n := node{whole.Producer, []bool{}, []string{}}
+		for i, topic := range whole.Topics {
+			if !hidden(topic) {
+				n.Tombstones, n.Topics = append(n.Tombstones, whole.Tombstones[i]), append(n.Topics, topic)
+			}
+		}
+		list = append(list, n)
+	}
+	return map[string][]node{"producers": list}, nil
+}

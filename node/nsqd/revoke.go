@@ -1,0 +1,65 @@
+package nsqd
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+const (
+	recheckInterval = time.Second
+	recheckBackoff  = 10 * time.Second // after an authorization server could not be asked
+)
+
+// RecheckConsumers disconnects consumers that have lost the right to their channel, until ctx is done. Without it a consumer is checked
+// only at SUB, as by a stock nsqd. Publishers need no such loop, because each publish is checked.
+func (s *Server) RecheckConsumers(ctx context.Context) error {
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	for sleep.For(ctx, recheckInterval) {
+		now := time.Now()
+		for _, c := range s.tcp.Sessions() {
+			if p := c.subscriber.Load(); p != nil && p.Expired(now) {
+				c.subscriber.Store(nil)
+				checks.Go(func() { c.subscriber.Store(c.recheck(ctx, p)) })
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// recheck identifies a consumer again and returns its principal, or disconnects it and returns nil. An authorization server that is down
+// takes no right away.
+func (c *conn) recheck(ctx context.Context, old *access.Principal) *access.Principal {
+	p, err := c.server.o.Auth.Identify(ctx, *c.credentials)
+	switch {
+	case err == nil:
+		c.mu.Lock()
+		need := access.Need{Rights: access.Consume, Topic: c.info.Topic, Channel: c.info.Channel}
+		c.mu.Unlock()
+		if err = c.check("SUB", p, need); err == nil {
+			return p
+		}
+	case old.BuiltIn() || errors.Is(err, access.ErrUnknown):
+		err = fail(authFailed, "AUTH failed")
+	default:
+		sleep.For(ctx, recheckBackoff)
+		return old
+	}
+	c.server.o.Log.Info("consumer disconnected, because it has lost its right", "client", c.raw.RemoteAddr(), "user", old.Name)
+	c.dismiss(err)
+	return nil
+}
+
+// dismiss sends an error as the last frame, and closes the connection once the client has had time to read it.
+func (c *conn) dismiss(why error) {
+	time.AfterFunc(lingerTime, func() { c.raw.Close() }) // first, because a client that does not read holds the writer's lock
+	c.out.Lock()
+	defer c.out.Unlock()
+	_ = c.out.write(appendFrame(nil, frameError, why.Error()), true)
+	c.out.closed = true
+}
