@@ -28,6 +28,7 @@ const (
 	drainPoll   = 50 * time.Millisecond
 	drainRetry  = 500 * time.Millisecond // after no other node took a batch
 	drainLinger = time.Second            // lets clients that poll the status see that the node is drained
+	drainNews   = time.Second            // to learn of drains that began at the same moment, as those of a scale-down do
 )
 
 // DrainOptions configures a drain.
@@ -222,6 +223,9 @@ func (d *Drainer) finish(ctx context.Context, err error) bool {
 
 // leaveJournals waits until other nodes lead all replicated journals. Their messages are there already.
 func (d *Drainer) leaveJournals(ctx context.Context) error {
+	if d.node.o.Replicated != nil { // two nodes must not each leave the quorum to the other
+		sleep.For(ctx, drainNews-time.Since(d.Status().Started))
+	}
 	for d.node.o.Replicated != nil && ctx.Err() == nil {
 		n := d.node.o.Replicated()
 		if n == 0 {

@@ -143,7 +143,10 @@ func (g *group) run(ctx context.Context) {
 		}
 		g.log.Error("failed to open the copy of a replicated journal", "err", err)
 		g.update(func(st *state) { st.fault = err.Error() })
-		if errors.Is(err, raftstore.ErrDamaged) {
+		if !errors.Is(err, raftstore.ErrDamaged) {
+			g.r.failures.Add(1)
+		} else {
+			g.r.damaged.Add(1)
 			g.log.Warn("discarding the damaged copy of a replicated journal, other nodes will send a new one")
 			if err := g.saveMembership(func(s *membership) { s.Damaged = true }); err != nil {
 				g.log.Error("failed to mark the copy of a journal as damaged", "err", err)
@@ -307,7 +310,7 @@ func (g *group) needed(nodes map[string]Node) bool {
 			voters++
 			if node, known := nodes[NodeOf(one.Server)]; !known {
 				gone++
-			} else if node.ID != g.o.Node && node.Alive {
+			} else if node.ID != g.o.Node && node.Alive && !node.Draining {
 				others++
 			}
 		}

@@ -110,6 +110,8 @@ type Replicas struct {
 	yielding atomic.Bool               // this node is stopping, so others should lead
 	loadedAt atomic.Pointer[time.Time] // when Run had started the groups that were on disk
 
+	damaged, failures atomic.Int64 // see JournalStats
+
 	joining sync.Mutex // held while a group begins; above mu
 
 	routing sync.Mutex     // held while the broker is told where to publish; above mu

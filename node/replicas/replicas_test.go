@@ -231,6 +231,25 @@ func TestNodeIsNeededWhileItsCopyMayHoldMessages(t *testing.T) {
 	})
 }
 
+func TestTwoDrainingNodesDoNotRelyOnEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		a, b := w.nodes["a"], w.nodes["b"]
+		w.change(func() { a.node.Draining, b.node.Draining = true, true })
+		w.boot("d")
+		w.boot("e")
+		synctest.Wait()
+		if a.replicas.Needed() == 0 || b.replicas.Needed() == 0 {
+			t.Error("a node may leave although the quorum rests on another one that leaves")
+		}
+		wait(2 * time.Minute)
+		if n := a.replicas.Needed() + b.replicas.Needed(); n > 0 {
+			t.Errorf("the draining nodes are still needed %d times", n)
+		}
+	})
+}
+
 func TestJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestMesh(t, 3, "a", "b", "c", "d")
