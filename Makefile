@@ -29,6 +29,7 @@ JOBS    ?=
 HISTORY ?= 0
 
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+IMAGE    ?= nsqmesh:dev
 LDFLAGS  := -s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=$(VERSION)
 
 # The linter that .ci/needs installed, or one built from source (some minutes), which needs nothing but Go.
@@ -38,6 +39,9 @@ LINTER   ?= $(or $(wildcard $(CURDIR)/bin/linter/bin/golangci-lint),go run githu
 export CGO_ENABLED := 0
 # Debug information is left out, because linking drops it and it takes a fifth of the time to compile.
 export GOFLAGS := $(filter-out -trimpath -gcflags=all=-dwarf=false,$(GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
+
+# Helm, Kubernetes and promtool, where .ci/needs installed them.
+export PATH := $(CURDIR)/bin/tools/bin:$(PATH)
 
 # The linter's cache holds absolute paths, and reports false findings if two checkouts share it.
 export GOLANGCI_LINT_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/golangci-lint-checkouts$(CURDIR)
@@ -171,8 +175,8 @@ deb: ## build Debian packages into dist/ for amd64 and arm64
 	@deploy/package $(VERSION)
 
 .PHONY: image
-image: ## build the container image nsqmesh with docker
-	docker build -f deploy/Dockerfile --build-arg VERSION=$(VERSION) -t nsqmesh .
+image: ## build the container image with docker, named IMAGE (nsqmesh:dev)
+	docker build -f deploy/Dockerfile --build-arg VERSION=$(VERSION) -t $(IMAGE) .
 
 .PHONY: clean
 clean: ## remove what was built
