@@ -1,0 +1,287 @@
+// Package model says what nsqmesh promises, as a program to read beside docs/guarantees.md. It is told the calls that clients make, their
+// answers, and what happens to the machines, and it reports each promise that is broken. It knows nothing of the inside of a node.
+//
+// An acknowledged message is a debt to each channel of its topic. A debt must be paid, by a delivery that a consumer finishes, unless
+// something excuses it: a crash that its durability does not cover, a delete, a limit. While nothing disturbs a debt it is exact: the model
+// knows its attempts, its place in the order and when it may come. Where the model cannot know, it allows.
+//
+//	model.go     machines, faults, and how long news takes
+//	names.go     topics and channels: create, delete, pause
+//	policy.go    policies, and what they excuse
+//	publish.go   what an answer to a publish means, and when it has to be OK
+//	deliver.go   when a message may be delivered
+//	operate.go   empty, move, replay
+//	observe.go   depth, history, and what is lost in the end
+//
+// A Model has no goroutines and no lock.
+package model
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	// Settle is the time in which a change reaches all nodes that are up, and their disks, when there is no fault.
+	Settle = 5 * time.Second
+	// Recovery is the time after the last fault from which replicated topics take publishes.
+	Recovery = 30 * time.Second
+)
+
+// Breach is a broken promise.
+type Breach struct {
+	Promise string // one word, such as "lost" or "order"
+	Detail  string
+	At      time.Duration
+}
+
+func (b Breach) String() string { return fmt.Sprintf("%s: %s (at %v)", b.Promise, b.Detail, b.At) }
+
+// Model is what can be known of a mesh from outside. Nodes have numbers.
+type Model struct {
+	now     func() time.Duration
+	timeout time.Duration // --msg-timeout
+	breach  *Breach
+
+	up       map[int]bool // has all members
+	faults   map[string]bool
+	short    map[int]bool  // nodes whose disk is short of space
+	draining int           // the node that is being drained, or 0
+	troubled time.Duration // when a node last came or went, or a fault began or ended; 0 is never
+	vouched  bool          // the mesh said that it survives the loss of a node, and nothing has happened since
+	spared   bool          // the last thing that happened is a loss that the mesh has to survive
+	changes  []*change
+
+	topics   map[string]*topic
+	messages map[string]*message // by body
+}
+
+// New returns the model of an empty mesh whose nodes 1 to n are up and know each other.
+func New(n int, msgTimeout time.Duration, now func() time.Duration) *Model {
+	m := &Model{now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, topics: map[string]*topic{},
+		messages: map[string]*message{}}
+	for node := 1; node <= n; node++ {
+		m.up[node] = true
+	}
+	return m
+}
+
+// Breach returns the first promise that was broken, or nil.
+func (m *Model) Breach() *Breach { return m.breach }
+
+// Broken records a broken promise.
+func (m *Model) Broken(promise, format string, args ...any) {
+	if m.breach == nil {
+		m.breach = &Breach{promise, fmt.Sprintf(format, args...), m.now()}
+	}
+}
+
+// Blow is a way in which a node ends. A message survives the blows up to the one that its durability names.
+type Blow int
+
+const (
+	Stop     Blow = iota // durability=memory
+	Kill                 // durability=disk
+	PowerCut             // durability=fsync
+	Wipe                 // the disk is lost: replicas=3, while the mesh says that all is well
+)
+
+// Stopping says that a node begins a clean stop. Down follows when it has ended.
+func (m *Model) Stopping() {
+	vouched := m.vouched
+	m.Fault("stop", true)
+	m.vouched = vouched
+}
+
+// Down says that a node has ended, and with it any fault of its disk.
+func (m *Model) Down(node int, blow Blow) {
+	vouched := m.vouched
+	m.Fault("stop", false)
+	m.Disk(node, false, false)
+	m.trouble()
+	m.up[node], m.spared = false, vouched
+	if blow == Stop {
+		return
+	}
+	for _, c := range m.changes {
+		if blow == Wipe || m.now()-c.knownTo[node] < Settle {
+			delete(c.knownTo, node)
+		}
+	}
+	for _, t := range m.topics {
+		t.forgetNewNames(node, m.now())
+		for _, msg := range t.messages {
+			if msg.mayBeOn(node) && (blow > msg.survives || blow == Wipe && !vouched) {
+				msg.lose()
+			}
+		}
+	}
+}
+
+// Up says that a node has started, again or for the first time.
+func (m *Model) Up(node int) {
+	m.trouble()
+	m.up[node] = true
+}
+
+// Gone says that a node is no member any more: it was drained, or forgotten. That excuses nothing.
+func (m *Model) Gone(node int) {
+	m.trouble()
+	delete(m.up, node)
+}
+
+// Fault says that a fault of the network or of a disk begins or ends. That excuses nothing either.
+func (m *Model) Fault(name string, begins bool) {
+	if m.faults[name] == begins {
+		return
+	}
+	m.trouble()
+	if m.faults[name] = true; !begins {
+		delete(m.faults, name)
+	}
+}
+
+// Disk says that a fault of a node's disk begins or ends. One that is short of space may remove retained messages early.
+func (m *Model) Disk(node int, faulty, short bool) {
+	m.Fault(fmt.Sprint("disk ", node), faulty)
+	if m.short[node] = true; !short {
+		delete(m.short, node)
+	}
+}
+
+// Vouch says that all nodes are ready and report no journal with a warning. Then any one of them may be lost.
+func (m *Model) Vouch() { m.vouched = true }
+
+// trouble records a disturbance: messages may be duplicated and reordered from now on.
+func (m *Model) trouble() {
+	m.advance()
+	m.troubled, m.vouched, m.spared = m.now(), false, false
+	for _, t := range m.topics {
+		t.blur()
+	}
+}
+
+// steadyFor reports whether there is no fault, and no node has come or gone for that long.
+func (m *Model) steadyFor(d time.Duration) bool {
+	return len(m.faults) == 0 && (m.troubled == 0 || m.now()-m.troubled >= d)
+}
+
+// calm reports whether all nodes are up and have settled.
+func (m *Model) calm() bool {
+	for _, up := range m.up {
+		if !up {
+			return false
+		}
+	}
+	return m.steadyFor(Settle)
+}
+
+// advance draws the conclusions from the time that has passed. Every call of the model begins with it.
+func (m *Model) advance() {
+	for _, c := range m.changes {
+		m.spread(c)
+	}
+	for _, t := range m.topics {
+		m.applyPolicies(t)
+		for _, msg := range t.messages {
+			if !msg.answered {
+				m.weaken(msg)
+			}
+			if len(m.short) > 0 {
+				msg.retained = 0
+			}
+			if m.draining > 0 && msg.mayBeOn(m.draining) {
+				m.mayTransfer(msg)
+			}
+			msg.seal(m.now())
+		}
+	}
+}
+
+// Outcome is what a caller learns about a call.
+type Outcome int
+
+const (
+	Unknown Outcome = iota // no answer, or an error after which the call may have had its effect
+	OK
+	Refused // it had no effect
+)
+
+// change is a call to one node that holds for all: a policy, a pause or a delete.
+type change struct {
+	at      time.Duration
+	knownTo map[int]time.Duration // the nodes that surely have it, and since when
+	refused bool
+}
+
+// begin returns a change that may be in force anywhere from now on, and the function to call with its outcome.
+func (m *Model) begin(node int) (*change, func(Outcome)) {
+	m.advance()
+	c := &change{at: m.now(), knownTo: map[int]time.Duration{}}
+	m.changes, m.vouched, m.spared = append(m.changes, c), false, false
+	return c, func(o Outcome) {
+		c.at, c.refused = m.now(), o == Refused
+		if o == OK {
+			c.knownTo[node] = m.now()
+		}
+	}
+}
+
+// spread passes a change from a node that has it to all others that are up.
+func (m *Model) spread(c *change) {
+	if !m.steadyFor(Settle) || m.now()-c.at < Settle {
+		return
+	}
+	source := false
+	for node := range c.knownTo {
+		source = source || m.up[node]
+	}
+	for node, up := range m.up {
+		if _, knows := c.knownTo[node]; source && up && !knows {
+			c.knownTo[node] = m.now()
+		}
+	}
+}
+
+// everywhere reports whether all nodes that are up surely have a change.
+func (m *Model) everywhere(c *change) bool {
+	for node, up := range m.up {
+		if _, knows := c.knownTo[node]; up && !knows {
+			return false
+		}
+	}
+	return len(c.knownTo) > 0
+}
+
+// setting is the history of a value that changes spread through the mesh. It begins with the zero value.
+type setting[T any] []version[T]
+
+type version[T any] struct {
+	*change
+	value T
+}
+
+// possible returns the values that a node may have now, the newest first.
+func (s setting[T]) possible(m *Model) (values []T) {
+	for _, v := range slices.Backward(s) {
+		if v.refused {
+			continue
+		}
+		if values = append(values, v.value); m.everywhere(v.change) {
+			return values
+		}
+	}
+	var zero T
+	return append(values, zero)
+}
+
+// age returns how long ago the setting last changed.
+func (s setting[T]) age(m *Model) time.Duration {
+	if len(s) == 0 {
+		return forever
+	}
+	return m.now() - s[len(s)-1].at
+}
+
+const forever = time.Duration(1 << 62)

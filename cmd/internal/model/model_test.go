@@ -1,0 +1,176 @@
+package model
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// story tells a model about a mesh of three nodes, with the topic orders and its channel billing.
+type story struct {
+	*Model
+	clock     time.Duration
+	published int
+}
+
+var billing = Consumer{1, "orders", "billing"}
+
+func newStory(policy Settings) *story {
+	s := &story{}
+	s.Model = New(3, 10*time.Second, func() time.Duration { s.clock++; return s.clock })
+	s.SetPolicy(1, "orders", policy)(OK)
+	for node := 1; node <= 3; node++ {
+		s.Create(node, "orders", "billing")(OK)
+	}
+	s.wait(Recovery)
+	return s
+}
+
+func (s *story) wait(d time.Duration) { s.clock += d }
+
+// publish publishes to node 1 and returns the body.
+func (s *story) publish(delay time.Duration, o Outcome) string {
+	s.published++
+	body := fmt.Sprint(s.published)
+	s.Publish(1, "orders", []string{body}, delay)(o, "")
+	return body
+}
+
+func (s *story) crash(blow Blow) {
+	s.Down(1, blow)
+	s.Up(1)
+	s.wait(Recovery)
+}
+
+// end reports what is owed as lost.
+func (s *story) end() {
+	if owed := s.Owed(); len(owed) > 0 {
+		s.Broken("lost", "%v", owed)
+	}
+}
+
+// The model is only worth something if it can object. Each case is told twice: as a node should behave, and with one thing wrong.
+func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
+	for _, c := range []struct {
+		name, promise string
+		policy        Settings
+		tell          func(s *story, wrong bool)
+	}{
+		{"a kill loses memory but not disk", "lost", Settings{"durability": "disk"}, func(s *story, wrong bool) {
+			s.publish(0, OK)
+			s.crash(either(wrong, Kill, PowerCut))
+			s.end()
+		}},
+		{"only an OK is a debt", "lost", nil, func(s *story, wrong bool) {
+			s.Fault("cut", true)
+			s.publish(0, either(wrong, OK, Unknown))
+			s.end()
+		}},
+		{"a replicated message survives a disk if all was well", "lost", Settings{"replicas": "3"}, func(s *story, wrong bool) {
+			if s.publish(0, OK); wrong {
+				s.Vouch()
+			}
+			s.Down(1, Wipe)
+			s.end()
+		}},
+		{"a dead letter has to arrive", "lost", Settings{"max-attempts": "1", "dead-letter-topic": "dead"}, func(s *story, wrong bool) {
+			body := s.publish(0, OK)
+			s.Delivered(billing, body, 1)
+			if s.Requeued(billing, body, 0); !wrong {
+				s.Finished(Consumer{1, "dead", "billing"}, body)
+			}
+			s.end()
+		}},
+		{"drop-oldest drops only beyond the limit", "lost", Settings{"max-depth": "2", "when-full": "drop-oldest"}, func(s *story, wrong bool) {
+			s.publish(0, OK)
+			for range either(wrong, 1, 2) {
+				s.Finished(billing, s.publish(0, OK))
+			}
+			s.end()
+		}},
+		{"bodies are those that were published", "invented", nil, func(s *story, wrong bool) {
+			s.Delivered(billing, s.publish(0, OK)+either(wrong, "x", ""), 1)
+		}},
+		{"a deferred message waits", "early", nil, func(s *story, wrong bool) {
+			body := s.publish(time.Minute, OK)
+			s.wait(either(wrong, 59*time.Second, time.Minute))
+			s.Delivered(billing, body, 1)
+		}},
+		{"attempts count up", "attempts", nil, func(s *story, wrong bool) {
+			s.Delivered(billing, s.publish(0, OK), either(wrong, 2, 1))
+		}},
+		{"first in, first out", "order", nil, func(s *story, wrong bool) {
+			first, second := s.publish(0, OK), s.publish(0, OK)
+			s.Connect(billing)
+			s.Delivered(billing, either(wrong, second, first), 1)
+		}},
+		{"a crash brings back only what was just finished", "again", Settings{"durability": "fsync"}, func(s *story, wrong bool) {
+			body := s.publish(0, OK)
+			s.Delivered(billing, body, 1)
+			s.Finished(billing, body)
+			s.wait(either(wrong, Settle, 0))
+			s.crash(Kill)
+			s.Delivered(billing, body, 2)
+		}},
+		{"a delete takes a while", "deleted", nil, func(s *story, wrong bool) {
+			body := s.publish(0, OK)
+			s.Delete(2, "orders", "")(OK)
+			s.wait(either(wrong, Settle, 0))
+			s.Delivered(billing, body, 1)
+		}},
+		{"a paused channel delivers nothing", "paused", nil, func(s *story, wrong bool) {
+			s.Pause(2, "orders", "billing", wrong)(OK)
+			s.wait(Settle)
+			s.Delivered(billing, s.publish(0, OK), 1)
+		}},
+		{"lookups list what exists", "names", nil, func(s *story, wrong bool) {
+			s.Names(2)(map[string][]string{"orders": either(wrong, nil, []string{"billing"})})
+		}},
+		{"deferred messages are not in the depth", "depth", nil, func(s *story, wrong bool) {
+			s.publish(time.Minute, OK)
+			s.Depth()("orders", "billing", either(wrong, Counts{Waiting: 1}, Counts{Deferred: 1}))
+		}},
+		{"messages stay for their retention", "history", Settings{"retain": "1h"}, func(s *story, wrong bool) {
+			s.publish(0, OK)
+			s.wait(either(wrong, 59*time.Minute, time.Hour))
+			s.History("orders")(nil)
+		}},
+		{"a queue is full only at its limit", "limit", Settings{"max-depth": "2"}, func(s *story, wrong bool) {
+			for range either(wrong, 1, 2) {
+				s.publish(0, OK)
+			}
+			s.publish(0, Full)
+		}},
+		{"publishes succeed after the faults", "progress", Settings{"replicas": "3"}, func(s *story, wrong bool) {
+			s.Fault("cut", true)
+			s.Fault("cut", false)
+			s.wait(either(wrong, Recovery, Settle))
+			s.publish(0, Unknown)
+		}},
+		{"a mesh that was well survives a loss", "honesty", Settings{"replicas": "3"}, func(s *story, wrong bool) {
+			if s.Disk(3, true, false); wrong {
+				s.Vouch()
+			}
+			s.Down(2, Kill)
+			s.wait(Recovery)
+			s.publish(0, Unknown)
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			right, wrong := newStory(c.policy), newStory(c.policy)
+			if c.tell(right, false); right.Breach() != nil {
+				t.Errorf("it objects to what is right: %v", right.Breach())
+			}
+			if c.tell(wrong, true); wrong.Breach() == nil || wrong.Breach().Promise != c.promise {
+				t.Errorf("what is wrong gives %v, want %s", wrong.Breach(), c.promise)
+			}
+		})
+	}
+}
+
+func either[T any](first bool, a, b T) T {
+	if first {
+		return a
+	}
+	return b
+}

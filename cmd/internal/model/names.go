@@ -1,0 +1,201 @@
+package model
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// name is what topics and channels have in common.
+type name struct {
+	used    time.Duration // when a call that may create it last began or ended; 0 is never
+	deletes []*change
+	paused  setting[bool]
+}
+
+type topic struct {
+	name
+	channels map[string]*channel
+	messages []*message
+	letters  []*message // of other topics, that may have come here as dead letters or by a move
+	policy   setting[Settings]
+	config   map[int]Settings // policies in the config files of nodes
+}
+
+type channel struct {
+	name
+	on        map[int]time.Duration // the nodes that surely have it, and since when
+	consumers []int                 // the node of each consumer that is connected, or connects
+}
+
+func (m *Model) topic(name string) *topic {
+	if m.topics[name] == nil {
+		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}}
+	}
+	return m.topics[name]
+}
+
+func (t *topic) channel(name string) *channel {
+	if t.channels[name] == nil {
+		t.channels[name] = &channel{on: map[int]time.Duration{}}
+	}
+	return t.channels[name]
+}
+
+// named returns a channel's name, or the topic's if channel is empty.
+func (t *topic) named(channel string) *name {
+	if channel == "" {
+		return &t.name
+	}
+	return &t.channel(channel).name
+}
+
+func ephemeral(name string) bool { return strings.HasSuffix(name, "#ephemeral") }
+
+// Topics returns all topics that a call has named.
+func (m *Model) Topics() []string { return slices.Sorted(maps.Keys(m.topics)) }
+
+// Channels returns all channels of a topic that a call has named, except ephemeral ones.
+func (m *Model) Channels(topic string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.topic(topic).channels)), ephemeral)
+}
+
+// Create says that a call begins which creates a channel and its topic on a node. It returns the function to call with the outcome.
+func (m *Model) Create(node int, topic, channel string) func(Outcome) {
+	m.advance()
+	t := m.topic(topic)
+	c := t.channel(channel)
+	m.use(t, channel)
+	began, safe := m.now(), !m.deleting(&t.name) && !m.deleting(&c.name)
+	return func(o Outcome) {
+		m.advance()
+		m.use(t, channel)
+		_, known := c.on[node]
+		if o == OK && safe && !known && m.up[node] && !ephemeral(channel) && !t.deletedSince(began) && !c.deletedSince(began) {
+			c.on[node] = m.now()
+		}
+	}
+}
+
+// use records that a channel may exist from now on. It may then get the messages that no channel had yet, and retained ones.
+func (m *Model) use(t *topic, channel string) {
+	c := t.channel(channel)
+	t.used, c.used = m.now(), m.now()
+	fromThePast := m.anyPolicy(t, func(p policy) bool { return p.newChannelFromPast })
+	for _, msg := range t.messages {
+		if fromThePast && !m.sure(c) {
+			msg.allowAgain(channel)
+		} else if msg.loose || !msg.answered {
+			msg.debt(channel)
+		}
+		if ephemeral(channel) && msg.survives == Stop {
+			msg.excuse(anyChannel)
+		}
+	}
+}
+
+// sure reports whether a channel is on every node that is up.
+func (m *Model) sure(c *channel) bool {
+	for node, up := range m.up {
+		if _, has := c.on[node]; up && !has {
+			return false
+		}
+	}
+	return len(c.on) > 0
+}
+
+// forgetNewNames records that a crash may lose the channels that a node has not written down yet.
+func (t *topic) forgetNewNames(node int, now time.Duration) {
+	for name, c := range t.channels {
+		if since, has := c.on[node]; has && now-since < Settle {
+			delete(c.on, node)
+			for _, msg := range t.messages {
+				msg.loose = msg.loose || msg.debts[name] != nil
+			}
+		}
+	}
+}
+
+// Delete says that a call begins which deletes a channel, or the topic if channel is empty. It returns the function to call with the
+// outcome. Each node deletes what it holds when the news arrives, so messages are not safe until it is everywhere.
+func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
+	t := m.topic(topic)
+	del, end := m.begin(node)
+	n := t.named(channel)
+	n.deletes = append(n.deletes, del)
+	for name, c := range t.channels {
+		if channel == "" || channel == name {
+			clear(c.on)
+		}
+	}
+	for _, msg := range t.messages {
+		if channel == "" && msg.acknowledged && msg.deleted == nil {
+			msg.deleted = del
+		} else if d := msg.debts[channel]; d != nil && msg.acknowledged && !msg.loose && d.deleted == nil {
+			d.deleted = del
+		}
+	}
+	t.remove(channel)
+	return end
+}
+
+// deleting reports whether a delete may still reach a node that is up.
+func (m *Model) deleting(n *name) bool {
+	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && !m.everywhere(c) })
+}
+
+func (n *name) deletedSince(at time.Duration) bool {
+	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && c.at >= at })
+}
+
+// mayExist reports whether a name was used, and not surely deleted since.
+func (m *Model) mayExist(n *name) bool {
+	return n.used > 0 && !slices.ContainsFunc(n.deletes, func(c *change) bool { return c.at-n.used > Settle && m.everywhere(c) })
+}
+
+// Pause says that a call begins which pauses or resumes a channel, or the topic if channel is empty. It returns the function to call with
+// the outcome.
+func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome) {
+	t := m.topic(topic)
+	c, end := m.begin(node)
+	n := t.named(channel)
+	n.paused = append(n.paused, version[bool]{c, paused})
+	t.blur()
+	return end
+}
+
+// surelyPaused reports whether a channel has been paused on all nodes for a while. A delete ends a pause.
+func (m *Model) surelyPaused(t *topic, c *channel) bool {
+	return m.calm() && c.paused.age(m) >= Settle && !slices.Contains(c.paused.possible(m), false) &&
+		len(t.deletes)+len(c.deletes) == 0 && !t.everIdleDeleted()
+}
+
+// Names says that lookups on a node begin. It returns the function to call with the channels of each topic that they list.
+func (m *Model) Names(node int) func(listed map[string][]string) {
+	calm := m.calm()
+	return func(listed map[string][]string) {
+		if m.advance(); calm {
+			m.checkNames(node, listed)
+		}
+	}
+}
+
+func (m *Model) checkNames(node int, listed map[string][]string) {
+	for name, t := range m.topics {
+		if _, has := listed[name]; has && !m.mayExist(&t.name) && len(t.letters) == 0 {
+			m.Broken("names", "node %d lists topic %s, which was deleted or never created", node, name)
+		}
+		for channel, c := range t.channels {
+			has, settled := slices.Contains(listed[name], channel), m.now()-c.used >= Settle
+			switch {
+			case has && !m.mayExist(&c.name):
+				m.Broken("names", "node %d lists channel %s of %s, which was deleted or never created", node, channel, name)
+			case has && ephemeral(channel) && len(c.consumers) == 0 && m.now()-c.used >= Recovery && m.steadyFor(Recovery):
+				m.Broken("names", "node %d lists channel %s of %s, which has no consumer", node, channel, name)
+			case !has && m.sure(c) && settled:
+				m.Broken("names", "node %d does not list channel %s of %s", node, channel, name)
+			}
+		}
+	}
+}

@@ -1,0 +1,156 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// The functions of this file say that an operator's calls begin, and return the function to call with their outcome. Where one takes a
+// channel, an empty one means the topic.
+
+// during applies an effect that may come at any time between the beginning and the end of a call.
+func (m *Model) during(effect func()) func(Outcome) {
+	apply := func(Outcome) {
+		m.advance()
+		effect()
+	}
+	apply(Unknown)
+	return apply
+}
+
+// Remove drops waiting messages.
+func (m *Model) Remove(topic, channel string) func(Outcome) {
+	return m.during(func() { m.topic(topic).remove(channel) })
+}
+
+func (t *topic) remove(channel string) {
+	for _, msg := range t.messages {
+		if channel == "" {
+			msg.retained = 0
+			msg.excuseAll()
+		}
+		msg.excuse(channel)
+		msg.excuse(anyChannel)
+	}
+	t.excuseLetters()
+}
+
+// Empty empties a channel on every node. It is as if the messages had been finished.
+func (m *Model) Empty(topic, channel string) func(Outcome) {
+	m.advance()
+	t := m.topic(topic)
+	var emptied []*debt
+	for _, msg := range t.messages {
+		if d := msg.debts[channel]; d != nil && d.exact && msg.acknowledged && len(t.channel(channel).consumers) == 0 {
+			emptied = append(emptied, d)
+		}
+	}
+	removed, troubled := m.Remove(topic, channel), m.troubled
+	return func(o Outcome) {
+		removed(o)
+		for _, d := range emptied {
+			if o == OK && m.troubled == troubled {
+				d.must, d.exact, d.state, d.since = false, true, finished, m.now()
+			}
+		}
+	}
+}
+
+// Disturb takes messages of a topic back from their consumers. That loses none.
+func (m *Model) Disturb(topic string) func(Outcome) { return m.during(m.topic(topic).blur) }
+
+// Move moves messages to another topic. They are as safe as that topic's then.
+func (m *Model) Move(topic, channel, to string) func(Outcome) {
+	return m.during(func() { m.move(m.topic(topic), channel, m.topic(to)) })
+}
+
+func (m *Model) move(from *topic, channel string, target *topic) {
+	target.used = m.now()
+	for _, msg := range from.messages {
+		for name, d := range msg.debts {
+			if name != channel && name != anyChannel && (channel != "" || !msg.loose) {
+				continue
+			}
+			target.mayGet(msg, d)
+			for _, p := range m.policies(target) {
+				msg.survives = min(msg.survives, p.survives)
+			}
+		}
+		if channel == "" && msg.loose {
+			msg.retained, msg.letters = 0, msg.letters+len(msg.debts) // one copy moves for all channels
+		}
+	}
+}
+
+// mayGet records that a debt may be paid in this topic instead of its own. Sending dead letters back needs no call of the model: a
+// message that is away may be finished in either place.
+func (t *topic) mayGet(msg *message, d *debt) {
+	d.away, d.exact, msg.movable, msg.roaming = true, false, true, true
+	if !slices.Contains(t.letters, msg) {
+		t.letters = append(t.letters, msg)
+	}
+}
+
+// excuseLetters excuses the messages of other topics that may be in this one.
+func (t *topic) excuseLetters() {
+	for _, msg := range t.letters {
+		for _, d := range msg.debts {
+			d.must = d.must && !d.away
+		}
+	}
+}
+
+// Drain says that a drain of a node begins. It returns the function to call when that is over.
+func (m *Model) Drain(node int) (over func()) {
+	m.Fault("drain", true)
+	m.draining = node
+	return func() {
+		m.Fault("drain", false)
+		m.draining = 0
+	}
+}
+
+// mayTransfer records that a message may go to another node, which stores it by the policy that is in force there.
+func (m *Model) mayTransfer(msg *message) {
+	msg.roaming, msg.doubled = true, true
+	for _, p := range m.policies(msg.topic) {
+		msg.survives = min(msg.survives, p.survives)
+	}
+}
+
+// Start is the age of the oldest retained message, for Replay.
+const Start = forever
+
+// Replay makes a channel continue with the messages of an age, 0 for the end. The outcome is OK if every node has moved the channel.
+// Younger messages that wait stay, whatever is retained.
+func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
+	t, began := m.topic(topic), m.now()
+	moved := m.during(func() {
+		m.use(t, channel)
+		for _, msg := range t.messages {
+			msg.allowAgain(channel)
+			if m.now()-msg.began >= age {
+				msg.excuse(channel)
+				msg.excuse(anyChannel)
+			}
+		}
+	})
+	idle := len(t.channel(channel).consumers) == 0
+	return func(o Outcome) {
+		moved(o)
+		if o != OK || !idle || !m.calm() || m.deleting(&t.channel(channel).name) {
+			return
+		}
+		for _, msg := range t.messages {
+			if m.inHistory(msg) && msg.ended < began && m.now()-msg.began < age {
+				*msg.debts[channel] = debt{must: true}
+			}
+		}
+	}
+}
+
+// allowAgain lets a channel deliver a message once more, as if it were new.
+func (msg *message) allowAgain(channel string) {
+	d := msg.debt(channel)
+	d.barred, d.deleted, d.exact = "", nil, false
+}

@@ -1,0 +1,203 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// batch is one publish.
+type batch struct {
+	topic        *topic
+	node         int
+	began, ended time.Duration
+	delay        time.Duration
+	answered     bool
+	acknowledged bool
+	stored       bool // acknowledged, or a durable batch of which a part was delivered
+}
+
+type message struct {
+	*batch
+	body     string
+	debts    map[string]*debt // by channel
+	survives Blow
+	retained time.Duration // how long it has to stay in the history
+	roaming  bool          // it may be on any node: it was forwarded, or its node was drained
+	doubled  bool          // it may have been stored twice, because an answer between nodes was lost
+	loose    bool          // it may wait in the topic, and so reach a channel that is created later
+	lost     bool          // a blow that it need not survive has struck
+	movable  bool          // it may have gone to another topic, and back
+	letters  int           // how often it was finished in another topic
+	deleted  *change       // with its topic
+}
+
+// anyChannel is the key of a debt that any channel can settle: the message waits for the first one.
+const anyChannel = ""
+
+// debt is a message in one channel.
+type debt struct {
+	must     bool    // a consumer has to get and finish it
+	barred   string  // why it must not be delivered any more, if that is so
+	deleted  *change // with its channel
+	offered  bool    // the channel has had a consumer, so there may have been deliveries that nobody saw
+	away     bool    // it may be in another topic instead
+	attempts int     // the most that a consumer has seen
+
+	exact     bool // nothing has disturbed it, so the fields below are true of the node
+	state     state
+	since     time.Duration // in this state
+	notBefore time.Duration // the earliest next delivery
+}
+
+type state int
+
+const (
+	waiting state = iota // or deferred
+	inFlight
+	finished
+)
+
+// debt returns the message's debt to a channel. A new one may be paid and need not be.
+func (msg *message) debt(channel string) *debt {
+	if msg.debts[channel] == nil {
+		msg.debts[channel] = &debt{}
+	}
+	return msg.debts[channel]
+}
+
+func (msg *message) mayBeOn(node int) bool { return msg.node == node || msg.roaming }
+
+func (msg *message) excuse(channel string) {
+	if d := msg.debts[channel]; d != nil {
+		d.must, d.exact = false, false
+	}
+}
+
+func (msg *message) excuseAll() {
+	for channel := range msg.debts {
+		msg.excuse(channel)
+	}
+}
+
+func (msg *message) lose() {
+	msg.lost, msg.retained = true, 0
+	msg.excuseAll()
+}
+
+// blur makes the debts of a topic inexact.
+func (t *topic) blur() {
+	for _, msg := range t.messages {
+		for _, d := range msg.debts {
+			d.exact = false
+		}
+	}
+}
+
+// Full is the outcome of a publish that max-depth refuses.
+const Full = Refused + 1
+
+// Publish says that a call begins which publishes bodies that no other call has. It returns the function to call with the outcome and the
+// text of the answer.
+func (m *Model) Publish(node int, topic string, bodies []string, delay time.Duration) func(Outcome, string) {
+	m.advance()
+	t := m.topic(topic)
+	t.used = m.now()
+	b := &batch{topic: t, node: node, began: m.now(), delay: delay}
+	first := len(t.messages)
+	for _, body := range bodies {
+		msg := &message{batch: b, body: body, survives: Wipe, retained: forever, debts: map[string]*debt{anyChannel: {must: true}}}
+		for name, c := range t.channels {
+			if m.mayExist(&c.name) || len(c.consumers) > 0 {
+				msg.debts[name] = &debt{must: true, exact: true, offered: len(c.consumers) > 0, since: b.began, notBefore: b.began + delay}
+			}
+		}
+		m.weaken(msg)
+		m.messages[body], t.messages = msg, append(t.messages, msg)
+	}
+	messages, due := t.messages[first:], m.mustAccept(b)
+	return func(o Outcome, answer string) {
+		m.advance()
+		b.answered, b.ended, b.acknowledged, b.stored, t.used = true, m.now(), o == OK, b.stored || o == OK, m.now()
+		m.judgeAnswer(b, o, answer, due && m.mustAccept(b))
+		for _, msg := range messages {
+			for _, d := range msg.debts {
+				if o == Refused || o == Full && !msg.roaming {
+					d.barred = "its publish was refused"
+				}
+				d.exact = d.exact && o == OK
+			}
+		}
+	}
+}
+
+// weaken lowers what is promised for a message to what holds now. A node stores it at any time between the call and the answer.
+func (m *Model) weaken(msg *message) {
+	t := msg.topic
+	for _, p := range m.policiesOn(t, msg.node) {
+		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
+		msg.roaming = msg.roaming || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle)
+	}
+	_, onePolicy := m.onlyPolicy(t)
+	msg.roaming, msg.doubled = msg.roaming || !m.calm(), msg.doubled || !m.steadyFor(Settle)
+	held := slices.Contains(t.paused.possible(m), true)
+	placed := false
+	for name, c := range t.channels {
+		if m.deleting(&c.name) {
+			msg.excuse(anyChannel)
+		}
+		if len(c.consumers) > 0 && ephemeral(name) && msg.survives == Stop {
+			msg.excuse(anyChannel)
+		}
+		if d := msg.debts[name]; d != nil {
+			there := m.sure(c) && !m.deleting(&c.name)
+			d.must = d.must && there
+			d.exact = d.exact && d.must && onePolicy && !held && !msg.roaming && !m.deleting(&t.name)
+			placed = placed || there
+		}
+	}
+	if msg.loose = msg.loose || held || !placed; !msg.loose {
+		delete(msg.debts, anyChannel)
+	}
+	if m.deleting(&t.name) {
+		msg.loose, msg.retained = true, 0
+		msg.excuseAll()
+	}
+}
+
+// mustAccept reports whether a publish has to succeed now, unless the queue is full. This is the promise of progress.
+func (m *Model) mustAccept(b *batch) bool {
+	t := b.topic
+	if !m.up[b.node] || m.deleting(&t.name) || t.deletedSince(m.now()-Settle) {
+		return false
+	}
+	for _, p := range m.policiesOn(t, b.node) {
+		switch {
+		case p.noCreate, p.idleDelete, p.maxDefer > 0 && b.delay > p.maxDefer:
+			return false
+		case p.replicas <= 1:
+			if !m.steadyFor(Settle) {
+				return false
+			}
+		case len(m.up) < p.replicas || t.policy.age(m) < Recovery || m.now()-m.troubled < Recovery:
+			return false
+		case !m.calm() && !m.spared:
+			return false
+		}
+	}
+	return true
+}
+
+func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
+	p, one := m.onlyPolicy(b.topic)
+	switch {
+	case o == OK && one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm():
+		m.Broken("limit", "node %d took a message that is deferred by %v, beyond max-defer", b.node, b.delay)
+	case o == Full && one && m.steadyFor(0) && m.mostWaiting(b.topic, b.node) <= p.maxDepth:
+		m.Broken("limit", "node %d refused a publish within max-depth: %s", b.node, answer)
+	case o == OK || o == Full || !due:
+	case m.spared:
+		m.Broken("honesty", "all was said to be well, one node was lost, and node %d refuses a publish: %s", b.node, answer)
+	default:
+		m.Broken("progress", "node %d refuses a publish although there is no fault: %s", b.node, answer)
+	}
+}
