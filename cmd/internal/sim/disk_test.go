@@ -1,0 +1,44 @@
+package sim
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestAPowerCutTakesBackWhatWasNotSynced(t *testing.T) {
+	const size = 64 * sectorSize
+	for _, c := range []struct {
+		name             string
+		faults           []string // one for each sync
+		powerCut, intact bool
+	}{
+		{"killed", nil, false, true},
+		{"not synced", nil, true, false},
+		{"synced", []string{""}, true, true},
+		{"synced after a failed sync", []string{"syncs", ""}, true, false},
+	} {
+		d := newDisk(t.TempDir(), 1, 1)
+		created, err := os.Create(filepath.Join(d.dir, "file"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		f, content := d.Through(created.Name(), created), bytes.Repeat([]byte("x"), size)
+		f.WriteAt(content, 0)
+		for _, fault := range c.faults {
+			d.setFault(fault)
+			if err := f.Sync(); (err != nil) != (fault != "") {
+				t.Errorf("%s: a sync with the fault %q gives %v", c.name, fault, err)
+			}
+		}
+		f.Close()
+		next, err := d.copyTo(t.TempDir(), c.powerCut)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found, _ := os.ReadFile(filepath.Join(next.dir, "file")); bytes.Equal(found, content) != c.intact {
+			t.Errorf("%s: %d of %d bytes are there", c.name, bytes.Count(found, []byte("x")), size)
+		}
+	}
+}

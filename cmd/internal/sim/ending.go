@@ -1,0 +1,106 @@
+package sim
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
+)
+
+// ending follows every script, so a script need not say what it expects.
+var ending = Script{{Verb: "heal"}, {Verb: "restore"}, {Verb: "probe"}, {Verb: "look"}, {Verb: "consume-all"}, {Verb: "look"}}
+
+// restore starts the nodes that are down, replaces those that are gone, and gives the mesh its time to recover. Consumers go on as they
+// are, however slow.
+func (w *world) restore(s Step) {
+	for _, n := range w.members() {
+		w.start(stepf("start node=%d", n.number))
+	}
+	w.traffic.Wait()
+	time.Sleep(model.Settle)
+	w.forget(s)
+	for range w.script[0].number("nodes", 1) - len(w.nodes) {
+		w.join(s)
+	}
+	time.Sleep(model.Recovery)
+	for _, n := range w.running() {
+		select {
+		case <-n.process.ended:
+			w.broken("stop", "node %d has ended by itself: %v", n.number, n.process.err)
+		default:
+		}
+	}
+}
+
+// probe publishes a message to every topic on every node that is up. The model knows which of them must be taken.
+func (w *world) probe(Step) {
+	topics, _ := w.queues()
+	for _, topic := range topics {
+		for _, n := range w.running() {
+			if topic != deadTopic {
+				w.publish(n.number, topic, "tcp", 1, 0, 0)
+			}
+		}
+	}
+}
+
+// consumeAll resumes all channels and consumes them on every node. Then the model's debts must be paid, and the queues empty.
+func (w *world) consumeAll(Step) {
+	for id := range w.consumers {
+		w.closeConsumer(stepf("close id=%d", id))
+	}
+	topics, channels := w.queues()
+	for _, topic := range topics {
+		if len(channels[topic]) == 0 {
+			channels[topic] = []string{"billing"}
+		}
+		w.create(stepf("create topic=%s channel=%s", topic, channels[topic][0])) // whatever auto-create says
+		for _, channel := range channels[topic] {
+			for _, n := range w.running() {
+				w.consume(stepf("consume id=%d node=%d topic=%s channel=%s ready=100 work=1ms", len(w.consumers), n.number, topic, channel))
+			}
+		}
+		for _, channel := range append(channels[topic], "") {
+			w.pause(stepf("unpause node=%d topic=%s channel=%s", w.running()[0].number, topic, channel))
+		}
+	}
+	began := time.Now()
+	for shown := began; ; { // when the queues last showed a message
+		time.Sleep(model.Settle)
+		var owed []string
+		w.tell(func(m *model.Model) { owed = m.Owed() })
+		switch left := w.unfinished(); {
+		case len(left) > 0 && time.Since(began) > patience:
+			w.broken("progress", "%v after the faults, with consumers on all nodes: %s", patience, strings.Join(left, "; "))
+			return
+		case len(left) > 0:
+			shown = time.Now()
+		case len(owed) == 0:
+			return
+		case time.Since(shown) > model.Recovery:
+			w.broken("lost", "%d never finished, such as %s", len(owed), owed[0])
+			return
+		}
+	}
+}
+
+// unfinished returns the queues that show messages, in words. Ephemeral channels have no consumers by now.
+func (w *world) unfinished() (all []string) {
+	counts, complete := w.counts()
+	if !complete {
+		return []string{"a node does not answer"}
+	}
+	for queue, c := range counts {
+		if c != (model.Counts{}) && !strings.HasSuffix(queue[1], "#ephemeral") {
+			all = append(all, fmt.Sprintf("%s/%s shows %+v", queue[0], queue[1], c))
+		}
+	}
+	return all
+}
+
+// stepf returns the step of a formatted line.
+func stepf(format string, args ...any) Step {
+	words := strings.Fields(fmt.Sprintf(format, args...))
+	return Step{words[0], words[1:]}
+}

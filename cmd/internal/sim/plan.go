@@ -1,0 +1,258 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+)
+
+// Plan draws a script from a seed. Each seed has one kind of storage, a few features and a few faults, so that those meet often.
+func Plan(seed uint64) Script {
+	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0))}
+	p.nodes = pick(p, 1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, pick(p, 5, 7))
+	p.topics = []string{"orders", "refunds"}[:pick(p, 1, 1, 1, 1, 2)]
+	p.channels = []string{"billing", "audit"}[:pick(p, 1, 1, 2)]
+	p.storage = p.drawStorage()
+	for _, f := range some(p, features, 1+p.IntN(4)) {
+		p.settings += " " + f.settings
+		p.moves = append(p.moves, f.moves...)
+	}
+	p.otherSettings = pick(p, features...).settings
+	blows := some(p, faults, p.IntN(4))
+	p.setUp()
+	pick(p, publishing...)(p)
+	for range 3 + p.IntN(12) {
+		switch n := p.IntN(10); {
+		case n < 2:
+			pick(p, publishing...)(p)
+		case n < 3:
+			p.add(consumeLine + "ready={1,1,5}")
+		case n < 7 || len(blows) == 0:
+			pick(p, p.moves...)(p)
+		default:
+			pick(p, blows...)(p)
+		}
+		if p.IntN(2) == 0 {
+			p.wait()
+		}
+	}
+	return p.script
+}
+
+// feature is something that clients and operators can do, and the settings of a policy that go with it.
+type feature struct {
+	settings string
+	moves    []move
+}
+
+// move adds steps to a plan.
+type move func(*planner)
+
+// one returns a move of one step, in the notation of planner.add.
+func one(line string) move { return func(p *planner) { p.add("%s", line) } }
+
+const consumeLine = "consume id={1,2,3} node=NODE TOPIC CHANNEL "
+
+var publishing = []move{
+	one("publish node=NODE TOPIC count={1,3,8} {,,size=600} by={tcp,tcp-batch,http,http-lines,http-batch}"),
+	onEveryNode("publish node=%d TOPIC count={1,8,8} by=tcp-batch"),
+}
+
+var (
+	deferring = one("publish node=NODE TOPIC count={1,5} defer={1s,8s,50s} by={tcp,http}")
+	failing   = one(consumeLine + "ready={1,5} answer={requeue,requeue,ignore} every={1,3} work=300ms {,delay=4s}")
+	closing   = one("close id={1,2,3} how={politely,abruptly,by-operator}")
+	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,end,5s,1h}")
+	creating  = one("create node=NODE TOPIC {CHANNEL,channel=late} {,port=lookupd}")
+	deleting  = one("delete node=NODE TOPIC {,CHANNEL} {,port=lookupd}")
+	looking   = one("{look,probe}")
+)
+
+var features = []feature{
+	{"{,,max-defer=2s}", []move{deferring, looking}},
+	{"", []move{one("traffic node=NODE TOPIC count={10,30} every={1ms,100ms,700ms} {,size=600} by={tcp,http}")}},
+	{"{,relay=false}", []move{(*planner).keepBusy, one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}")}},
+	{"", []move{failing, closing}},
+	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={disk,fsync}")}},
+	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
+	{"max-depth={3,12,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring}},
+	{"message-ttl={5s,60s}", []move{deferring, failing}},
+	{"{idle-delete=3s,auto-create=false}", []move{creating, closing}},
+	{"retain={4s,20s,24h}", []move{replaying, closing}},
+	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, looking}},
+	{"retain-bytes={2kB,1GB}", []move{replaying}},
+	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
+	{"", []move{deleting, deleting, creating}},
+	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}")}},
+	{"", []move{one("{empty,drop} TOPIC {,CHANNEL,CHANNEL}")}},
+	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
+	{"", []move{(*planner).changePolicy}},
+}
+
+// faults are what happens to machines. Most are undone a little later, and some stay while other steps are taken.
+var faults = []move{
+	restart("stop node=%d"),
+	restart("stop node=%d how=kill {,at-sync-within=1s}"),
+	restart("stop node=%d how=power-cut {,at-sync-within=1s}"),
+	(*planner).restartAll,
+	func(p *planner) {
+		p.add("{disk node=NODE fault=DISK,disk node=NODE fault=DISK,look}")
+		restart("lose node=%d how={cleanly,kill,power-cut,wipe}")(p)
+		p.add("{heal,forget,join}")
+	},
+	one("drain node=NODE wait={0s,3s} then={leave,leave,cancel}"),
+	func(p *planner) {
+		p.add("{join,join,leader node=NODE}")
+		p.nodes = min(p.nodes+1, maxNodes)
+	},
+	healed("cut node=NODE {,,also=NODE,from=NODE,way=out}"),
+	healed("links {,delay=5ms,delay=40ms} {,loss=30} {,bytes-per-second=50000}"),
+	healed("disk node=NODE fault=DISK"),
+}
+
+type planner struct {
+	*rand.Rand
+	script           Script
+	nodes            int
+	topics, channels []string
+	storage          string // the settings of its policies that say how safe messages are
+	settings         string // the others
+	otherSettings    string // what a change of policy may bring instead
+	moves            []move // of its features
+}
+
+func pick[T any](p *planner, from ...T) T { return from[p.IntN(len(from))] }
+
+// some returns n elements of a list.
+func some[T any](p *planner, list []T, n int) []T {
+	list = slices.Clone(list)
+	p.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	return list[:n]
+}
+
+// add adds a step. In its text {a,b} stands for one of these alternatives, NODE for a node's number, DISK for a fault of a disk, and TOPIC
+// and CHANNEL for those arguments. Of two arguments with one name the first stays.
+func (p *planner) add(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	for strings.Contains(line, "{") {
+		before, rest, _ := strings.Cut(line, "{")
+		choices, after, _ := strings.Cut(rest, "}")
+		line = before + pick(p, strings.Split(choices, ",")...) + after
+	}
+	for strings.Contains(line, "NODE") {
+		line = strings.Replace(line, "NODE", fmt.Sprint(p.node()), 1)
+	}
+	line = strings.NewReplacer("DISK", pick(p, "low", "full", "writes", "syncs", "flaky"),
+		"TOPIC", "topic="+pick(p, p.topics...), "CHANNEL", "channel="+pick(p, p.channels...)).Replace(line)
+	step, named := stepf("%s", line), map[string]bool{}
+	step.Args = slices.DeleteFunc(step.Args, func(arg string) bool {
+		name, _, _ := strings.Cut(arg, "=")
+		again := named[name]
+		named[name] = true
+		return again
+	})
+	p.script = append(p.script, step)
+}
+
+func (p *planner) node() int { return 1 + p.IntN(p.nodes) }
+func (p *planner) wait()     { p.add("wait for={1ms,30ms,300ms,1s,3s,6s,6s,6s,12s,35s}") }
+
+func (p *planner) setUp() {
+	group := ""
+	if p.nodes >= 3 {
+		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s}"
+	}
+	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} %s", p.nodes, group)
+	for _, topic := range p.topics {
+		p.add("%s node=NODE topic=%s %s %s", pick(p, "configure", "policy", "policy", "policy", "policy", "policy", "policy", "policy"),
+			topic, p.storage, p.settings)
+		for _, channel := range p.channels {
+			if p.IntN(10) > 0 {
+				p.add("create topic=%s channel=%s", topic, channel)
+			}
+		}
+	}
+	p.add("wait for={6s,6s,6s,6s,6s,6s,1ms}")
+}
+
+func (p *planner) drawStorage() string {
+	switch {
+	case p.nodes >= 5 && p.IntN(4) == 0:
+		return "replicas=5"
+	case p.nodes >= 3 && p.IntN(4) > 0:
+		return "replicas=3"
+	}
+	return pick(p, "", "durability=disk", "durability=fsync")
+}
+
+func (p *planner) changePolicy() {
+	switch p.IntN(4) {
+	case 0:
+		p.add("no-policy node=NODE TOPIC")
+	case 1:
+		p.add("policy node=NODE TOPIC {,by=change} %s %s", p.storage, p.otherSettings)
+	default:
+		p.add("policy node=NODE TOPIC {,by=change} %s %s", p.drawStorage(), p.settings)
+	}
+}
+
+// killAndSendBack lets messages fail until they are dead letters, and mostly sends them back.
+func (p *planner) killAndSendBack() {
+	p.add("consume id=4 node=NODE TOPIC CHANNEL ready=5 answer=requeue")
+	p.add("wait for=3s")
+	p.add("close id=4")
+	p.add("{return topic=dead,return topic=dead,return topic=dead channel=billing,create topic=dead channel=billing}")
+}
+
+// keepBusy gives every node a backlog and a consumer that always has a message in hand.
+func (p *planner) keepBusy() {
+	for node := 1; node <= p.nodes; node++ {
+		p.add("publish node=%d TOPIC count=20 by=tcp-batch", node)
+		p.add("consume id=%d node=%d TOPIC CHANNEL ready={1,3} work=8s", 10+node, node)
+	}
+}
+
+func onEveryNode(line string) move {
+	return func(p *planner) {
+		for node := 1; node <= p.nodes; node++ {
+			p.add(line, node)
+		}
+	}
+}
+
+func restart(stop string) move {
+	return func(p *planner) {
+		node := p.node()
+		p.add(stop, node)
+		p.meanwhile()
+		if p.IntN(5) > 0 {
+			p.add("start node=%d", node)
+		}
+	}
+}
+
+func (p *planner) restartAll() {
+	onEveryNode("stop node=%d how={cleanly,kill,kill,power-cut}")(p)
+	for _, node := range p.Perm(p.nodes) {
+		p.add("start node=%d", node+1)
+		p.add("wait for={1ms,1ms,1s,4s}")
+	}
+}
+
+func healed(fault string) move {
+	return func(p *planner) {
+		p.add("%s", fault)
+		p.meanwhile()
+		if p.IntN(3) > 0 {
+			p.add("heal")
+		}
+	}
+}
+
+// meanwhile adds what happens during a fault.
+func (p *planner) meanwhile() {
+	for range p.IntN(4) {
+		pick(p, (*planner).wait, pick(p, publishing...), pick(p, p.moves...), pick(p, p.moves...))(p)
+	}
+}
