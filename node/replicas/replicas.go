@@ -114,7 +114,7 @@ type Replicas struct {
 
 	joining sync.Mutex // held while a group begins; above mu
 
-	routing sync.Mutex     // held while the broker is told where to publish; above mu
+	routing sleep.Mutex    // held while the broker is told where to publish; above mu
 	targets map[int]string // the last argument of Broker.PublishTo
 
 	mu     sync.Mutex // guards what follows
