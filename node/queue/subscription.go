@@ -197,13 +197,14 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	return into[:kept]
 }
 
-// deferDuplicate defers a second copy of a message in flight until the first one times out. One from a journal is tried again
-// sooner: the first was relayed from an earlier leader, which can no longer take its FIN.
+// deferDuplicate defers a second copy of a message in flight until the first one times out. A replicated message has two copies whenever
+// its journal has changed the leader, and the first one is then often answered long before that. So it is tried again when the first one is
+// twice as old.
 func (c *Channel) deferDuplicate(m message.Message, now int64) {
 	first, _ := c.inFlight.get(m.ID)
 	deadline := max(first.deadline, now)
-	if m.Origin == message.FromJournal {
-		deadline = min(deadline, now+int64(time.Second))
+	if c.policy != nil && c.policy.Replicas > 1 {
+		deadline = min(deadline, now+max(now-first.delivered, int64(time.Second)))
 	}
 	if c.answerSource(&m, Requeued, time.Duration(deadline-now)) {
 		return
