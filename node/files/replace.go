@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"syscall"
 )
 
 // Replace writes a file in one step and returns when it is safe on disk. An existing file keeps its mode and owner; a new one has mode
@@ -48,6 +49,11 @@ func Append(path string, content []byte) error {
 	return errors.Join(err, f.Close())
 }
 
+// cannotSync reports whether an error says that a file system never syncs directories, as those that Windows shares with other systems.
+func cannotSync(err error) bool {
+	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EACCES)
+}
+
 // SyncDir makes renamed, new and removed files of a directory survive a power cut.
 func SyncDir(path string) error {
 	if runtime.GOOS == "windows" {
@@ -57,7 +63,8 @@ func SyncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(d.Sync(), d.Close()); err != nil {
+	defer d.Close()
+	if err := d.Sync(); err != nil && !cannotSync(err) {
 		return fmt.Errorf("sync directory %s: %w", path, err)
 	}
 	return nil

@@ -7,6 +7,8 @@
 //     unsynced, what a failed fsync has lost, and whether the segment was just being sealed;
 //   - after a failed write the log is opened again, with only the entries that were acknowledged;
 //   - each entry has a checksum, so that a flipped bit is an error and not another message.
+//
+// It would also cut the log at the first damage, without a word: see salvage.go.
 package wal
 
 import (
@@ -53,6 +55,9 @@ type Log struct {
 // Open opens the log in dir and creates it if there is none.
 func Open(dir string, o Options) (*Log, error) {
 	s, err := OpenStore(dir, o)
+	if err == nil && !o.ReadOnly {
+		RemovePartialSnapshots(dir)
+	}
 	return &Log{s, dir}, err
 }
 

@@ -3,12 +3,11 @@ package wal
 import (
 	"io"
 
-	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
 )
 
 // readOnlyFiles is a types.VFS that changes nothing. raft-wal cannot open a log without writing to it, so its writes are discarded.
-type readOnlyFiles struct{ *fs.FS }
+type readOnlyFiles struct{ directory }
 
 // Create implements types.VFS.
 func (readOnlyFiles) Create(string, string, uint64) (types.WritableFile, error) {

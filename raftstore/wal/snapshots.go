@@ -115,3 +115,23 @@ func (l *Log) OpenSnapshot(s Snapshot) (io.ReadCloser, error) {
 
 // RemoveSnapshot removes a snapshot.
 func (l *Log) RemoveSnapshot(s Snapshot) error { return os.RemoveAll(l.snapshotPath(s.name)) }
+
+// Trim frees all space of the log before the older of the kept snapshots.
+func (l *Log) Trim() error {
+	all, err := l.Snapshots()
+	if err != nil || len(all) < keptSnapshots {
+		return err
+	}
+	return l.store.Trim(all[keptSnapshots-1].Index)
+}
+
+// RemovePartialSnapshots removes the snapshots that were being written when a process ended. Raft's store never does.
+func RemovePartialSnapshots(dir string) {
+	dir = filepath.Join(dir, "snapshots")
+	all, _ := os.ReadDir(dir)
+	for _, one := range all {
+		if filepath.Ext(one.Name()) == ".tmp" {
+			_ = os.RemoveAll(filepath.Join(dir, one.Name())) // it only takes space
+		}
+	}
+}

@@ -1,11 +1,13 @@
 package wal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
@@ -15,7 +17,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftwal "github.com/hashicorp/raft-wal"
-	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
@@ -33,6 +34,8 @@ type Store struct {
 	writing sync.Mutex // held while the log changes
 	stale   bool       // the files may have entries after last: open them again before the next write
 
+	salvaged []types.LogEntry // the end of a log that is only read, which raft-wal does not find
+
 	last atomic.Uint64 // the newest durable entry
 	mu   sync.RWMutex  // guards what follows
 	wal  *raftwal.WAL
@@ -46,10 +49,11 @@ func OpenStore(dir string, o Options) (*Store, error) {
 	if o.SegmentSize == 0 {
 		o.SegmentSize = files.Scale(dir, defaultSegmentSize)
 	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	s := &Store{dir: filepath.Join(dir, "log"), o: o, disk: o.Disk}
 	flush := func() error { return nil }
 	if o.ReadOnly {
-		s.disk = readOnlyFiles{walfs.New()}
+		s.disk = readOnlyFiles{}
 	} else if o.Disk == nil {
 		if err := os.MkdirAll(s.dir, 0o700); err != nil {
 			return nil, err
@@ -80,8 +84,8 @@ func (sharedMeta) Close() error { return nil }
 // open opens the files, without the entries after last. The previously open files stay readable until it succeeds.
 func (s *Store) open(last uint64) error {
 	filer := segment.NewFiler(s.dir, s.disk)
-	if !s.o.trusting && !s.o.ReadOnly {
-		if err := renewTail(s.meta, filer, last); err != nil {
+	if !s.o.trusting {
+		if err := s.renewTail(filer, last); err != nil {
 			return err
 		}
 	}
@@ -96,6 +100,9 @@ func (s *Store) open(last uint64) error {
 	s.mu.Lock()
 	old := s.wal
 	s.wal = w
+	if n := len(s.salvaged); n > 0 {
+		last = s.salvaged[n-1].Index
+	}
 	s.last.Store(last)
 	s.stale = false
 	s.mu.Unlock()
@@ -170,12 +177,25 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 }
 
 func (s *Store) read(index uint64, l *raft.Log) (err error) {
+	if len(s.salvaged) > 0 && index-s.salvaged[0].Index < uint64(len(s.salvaged)) {
+		return decode(s.salvaged[index-s.salvaged[0].Index].Data, index, l)
+	}
+	return verify(index, l, func() error { return s.wal.GetLog(index, l) })
+}
+
+// decode reads the bytes of an entry in a segment.
+func decode(b []byte, index uint64, l *raft.Log) error {
+	return verify(index, l, func() error { return new(raftwal.BinaryCodec).Decode(b, l) })
+}
+
+// verify calls get, which fills in an entry, and checks the result.
+func verify(index uint64, l *raft.Log, get func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil { // raft-wal's decoder panics on some damaged lengths
 			err = fmt.Errorf("entry %d: %w: %v", index, ErrDamaged, p)
 		}
 	}()
-	if err := s.wal.GetLog(index, l); errors.Is(err, raftwal.ErrNotFound) || errors.Is(err, raftwal.ErrClosed) {
+	if err := get(); errors.Is(err, raftwal.ErrNotFound) || errors.Is(err, raftwal.ErrClosed) {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("entry %d: %w: %w", index, ErrDamaged, err)
@@ -229,6 +249,17 @@ func (s *Store) Compact(through uint64) error {
 		return fmt.Errorf("compact the log: %w", err)
 	}
 	return nil
+}
+
+// Trim is like Compact, and also frees the space of those entries in the last file, by copying the others.
+func (s *Store) Trim(through uint64) error {
+	if err := s.Compact(through); err != nil {
+		return err
+	}
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.stale = true
+	return s.refresh()
 }
 
 // cutFrom removes the entries from first on. The files change only with the next write.
@@ -293,5 +324,9 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 func (s *Store) Close() error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	return errors.Join(s.wal.Close(), s.meta.flush(), s.meta.Close())
+	err := errors.Join(s.wal.Close(), s.meta.flush())
+	if err == nil && !s.stale {
+		_ = s.meta.noteClosed(s.last.Load()) // without it the log counts as crashed
+	}
+	return errors.Join(err, s.meta.Close())
 }
