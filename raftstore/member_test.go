@@ -215,7 +215,7 @@ func (c *memberSim) within(d time.Duration, what string, done func() bool) {
 
 func (c *memberSim) leader() *memberHost {
 	for _, h := range c.all {
-		if h.Member != nil && h.Leads() {
+		if h.Member != nil && h.Leads() && h.Confirmed() { // a replaced leader may step down a moment later
 			return h
 		}
 	}

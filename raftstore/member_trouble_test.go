@@ -252,7 +252,8 @@ func TestMemberWithDivergedLogIsDamaged(t *testing.T) {
 		if err := l.Transfer(context.Background(), ""); err != nil {
 			t.Fatal(err)
 		}
-		l = c.newLeader(l) // the last one still has the first entries in memory
+		l = c.newLeader(l)            // the last one still has the first entries in memory
+		time.Sleep(3 * memberTimeout) // and its last request must not arrive
 		c.net.Heal()
 		c.within(time.Minute, "it notices", func() bool { return errors.Is(old.Failure(), ErrDamaged) })
 		l.append("last")

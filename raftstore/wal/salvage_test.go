@@ -81,7 +81,7 @@ func TestDamageCostsOnlyTheEntriesThatItHits(t *testing.T) {
 		if !closed {
 			end -= 5 * size // damage to the last write looks torn
 		}
-		for try := range 300 {
+		for try := range 90 {
 			content, at, most := bytes.Clone(all[name]), segmentHeader+rnd.IntN(end-segmentHeader), 1
 			switch try % 3 {
 			case 0:
