@@ -37,9 +37,10 @@ type Options struct {
 	Nsqd    http.Handler // the local APIs, called in process and without authentication
 	Lookupd http.Handler
 
-	Timeout     time.Duration // timeout of a request to one node; 0 means 2 s
-	TLS         *tls.Config   // for nodes that require HTTPS
-	TLSRequired bool          // this node does, so the token of nodes is never sent without it
+	Timeout     time.Duration     // timeout of a request to one node; 0 means 2 s
+	TLS         *tls.Config       // for nodes that require HTTPS
+	TLSRequired bool              // this node does, so the token of nodes is never sent without it
+	Members     http.RoundTripper // outside a node, carries the requests to members with a user's token; may be nil
 
 	BasePath  string // "" or "/nsq"
 	AuditFile string // the log of actions; empty keeps it in memory only
@@ -114,7 +115,11 @@ func (a *Admin) lookupd(m *member) caller {
 
 func (a *Admin) remote(m *member, address string) caller {
 	c := caller{client: a.http, base: "http://" + address, gossip: m.gossip}
-	if a.Users != nil && !m.Stock {
+	switch {
+	case m.Stock: // anybody can register as one, so it gets no token
+	case a.Members != nil:
+		c.client = &http.Client{Transport: a.Members}
+	case a.Users != nil:
 		c.token, c.tokenNeedsTLS = a.Users.NodeToken(), a.TLSRequired
 	}
 	return c

@@ -262,9 +262,7 @@ func (c *Client) requestOnce(ctx context.Context, method string, base *url.URL, 
 		return err
 	}
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
-	if token != "" {
-		req.Header.Set("Authorization", "Bearer "+token)
-	}
+	setToken(req, token)
 	resp, err := c.HTTP.Do(req)
 	if err != nil {
 		return err

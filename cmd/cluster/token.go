@@ -54,6 +54,24 @@ func (c *Client) destination(ctx context.Context, base *url.URL) (_ *url.URL, to
 	return to, c.token, nil
 }
 
+// RoundTrip sends a request to a member of the mesh, with the token.
+func (c *Client) RoundTrip(req *http.Request) (*http.Response, error) {
+	to, token, err := c.destination(req.Context(), &url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host})
+	if err != nil {
+		return nil, err
+	}
+	req = req.Clone(req.Context())
+	req.URL.Scheme, req.URL.Host = to.Scheme, to.Host
+	setToken(req, token)
+	return c.HTTP.Transport.RoundTrip(req)
+}
+
+func setToken(req *http.Request, token string) {
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+}
+
 func overHTTPS(base *url.URL, port int) *url.URL {
 	secure := *base
 	secure.Scheme, secure.Host = "https", net.JoinHostPort(base.Hostname(), strconv.Itoa(port))

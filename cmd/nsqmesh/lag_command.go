@@ -74,7 +74,7 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, 
 	}
 	adm := admin.New(admin.Options{
 		Name: self.Name, Address: self.HTTP, Nsqd: reverseProxy(c.API, self.HTTP), Lookupd: reverseProxy(c.API, c.Lookupds[0]),
-		TLS: c.API.HTTP.Transport.(*http.Transport).TLSClientConfig, Alerts: t.limits, Log: slog.New(slog.DiscardHandler),
+		TLS: c.API.HTTP.Transport.(*http.Transport).TLSClientConfig, Members: c.API, Alerts: t.limits, Log: slog.New(slog.DiscardHandler),
 	})
 	defer adm.Close()
 	rows, unanswered, err := lagRows(ctx, adm)
@@ -164,7 +164,7 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 // require TLS.
 func reverseProxy(client *cluster.Client, address string) http.Handler {
 	return &httputil.ReverseProxy{
-		Transport: client.HTTP.Transport,
+		Transport: client,
 		Rewrite: func(r *httputil.ProxyRequest) {
 			to, _ := cluster.BaseURL(address) // already validated
 			if port := r.In.URL.Port(); port != "" {

@@ -67,6 +67,8 @@ func (o *producerPool) producer(node string) (*client.Producer, error) {
 	return p, nil
 }
 
+var errNoToken = errors.New("the node requires AUTH: give a token for it (-h lists the options)")
+
 // publish returns when the node has acknowledged all messages. A deferred publish takes exactly one body.
 func (o *producerPool) publish(node, topic string, deferred time.Duration, bodies ...[]byte) error {
 	p, err := o.producer(node)
@@ -86,6 +88,8 @@ func (o *producerPool) publish(node, topic string, deferred time.Duration, bodie
 	switch {
 	case err == nil:
 		o.sent[node] += int64(len(bodies))
+	case err.Error() == "Auth Required": // go-nsq has only this text for it
+		return errNoToken
 	case errors.Is(err, client.ErrUnconfirmed):
 		o.unconfirmed += int64(len(bodies))
 	}
@@ -143,7 +147,7 @@ func (r *route) publish(ctx context.Context, topic string, deferred time.Duratio
 func messageRejected(err error) bool {
 	answer, ok := errors.AsType[nsq.ErrProtocol](err)
 	if !ok {
-		return false
+		return errors.Is(err, errNoToken)
 	}
 	word, _, _ := strings.Cut(answer.Reason, " ")
 	return slices.Contains([]string{"E_BAD_TOPIC", "E_BAD_MESSAGE", "E_BAD_BODY", "E_INVALID", "E_UNAUTHORIZED", "E_AUTH_FAILED"}, word)

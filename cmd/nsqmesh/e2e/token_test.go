@@ -1,0 +1,39 @@
+package e2e
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+)
+
+func TestCommandsLogInWithAToken(t *testing.T) {
+	long(t)
+	users := filepath.Join(t.TempDir(), "users")
+	_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "team", "--manage=orders*")
+	_, admin, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "root", "admin")
+	nodes := startMesh(t, 2, "--auth-file="+users, "--auth-clients")
+	for _, c := range []struct{ token, command, prints string }{
+		{token, "topic create orders", "created"},
+		{token, "pub orders", ""},
+		{token, "topics", "orders"},
+		{token, "tail -n 1 orders", "an order"},
+		{token, "lag", ""},
+		{token, "nodes", "OK"},
+		{admin, "policy set orders max-depth=9", ""},
+		{admin, "policy list", "max-depth=9"},
+		{admin, "journal status", ""},
+	} {
+		words := strings.Fields(c.command)
+		if status, out, errOut := runTool(t, nodes[0], "an order\n", append(words, "--token-file="+tempFile(t, c.token))...); status != cli.ExitOK || !strings.Contains(out, c.prints) {
+			t.Errorf("%s: exit status %d, %s%s", c.command, status, out, errOut)
+		}
+		if words[0] == "tail" { // it would keep trying, as every consumer does
+			continue
+		}
+		if status, out, errOut := runTool(t, nodes[0], "an order\n", words...); status != cli.ExitFault {
+			t.Errorf("%s without a token: exit status %d, %s%s", c.command, status, out, errOut)
+		}
+	}
+}
