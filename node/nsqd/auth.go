@@ -13,6 +13,7 @@ import (
 type Authorizer interface {
 	Identify(context.Context, access.Credentials) (*access.Principal, error)
 	Check(door access.Door, from string, p *access.Principal, needs ...access.Need) error
+	RecordStranger(door access.Door, from string, why error)
 }
 
 // authenticate handles AUTH. The authorization applies to the whole connection.
@@ -42,7 +43,7 @@ func (c *conn) authenticate(parameter []byte) error {
 		return err
 	}
 	if c.auth.Count() == 0 {
-		return fail(unauthorized, "AUTH no authorizations found")
+		return c.refuseStranger(fail(unauthorized, "AUTH no authorizations found"))
 	}
 	answer, err := json.Marshal(struct {
 		Identity    string `json:"identity"`
@@ -63,7 +64,7 @@ func (c *conn) authorize() error {
 	}
 	p, err := c.server.o.Auth.Identify(c.server.tcp.Context(), *c.credentials)
 	if err != nil {
-		return fail(authFailed, "AUTH failed").because(err)
+		return fail(authFailed, "AUTH failed")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +76,7 @@ func (c *conn) authorize() error {
 // principal returns the client with its permissions, and asks for them again if they have expired.
 func (c *conn) principal(verb string) (*access.Principal, error) {
 	if c.auth == nil {
-		return nil, fail(authFirst, "AUTH required before %s", verb)
+		return nil, c.refuseStranger(fail(authFirst, "AUTH required before %s", verb))
 	}
 	if c.auth.Expired(time.Now()) {
 		if err := c.authorize(); err != nil {
@@ -83,6 +84,11 @@ func (c *conn) principal(verb string) (*access.Principal, error) {
 		}
 	}
 	return c.auth, nil
+}
+
+func (c *conn) refuseStranger(f *failure) error {
+	c.server.o.Auth.RecordStranger(access.TCP, c.raw.RemoteAddr().String(), f)
+	return f
 }
 
 // check returns the failure for a command that a client may not give. For the clients of an authorization server, its text is exactly

@@ -37,6 +37,8 @@ func (*fakeAuthorizer) Check(door access.Door, from string, p *access.Principal,
 	return access.NewGate(access.Options{}).Check(door, from, p, needs...)
 }
 
+func (*fakeAuthorizer) RecordStranger(access.Door, string, error) {}
+
 func (s *fakeAuthorizer) set(reply string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -104,7 +104,7 @@ func (c *conn) endedByStop(err error) bool {
 
 func (c *conn) logEnd(err error) {
 	log := c.server.o.Log.With("client", c.raw.RemoteAddr())
-	if f := (*failure)(nil); errors.As(err, &f) {
+	if f := (*failure)(nil); errors.As(err, &f) && !f.ofAccess() {
 		log.Info("client refused", "err", f, "cause", f.err)
 	}
 	log.Debug("client disconnected", "err", err)

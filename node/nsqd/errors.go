@@ -52,6 +52,11 @@ func (f *failure) Error() string {
 
 func (f *failure) Unwrap() error { return f.err }
 
+// ofAccess reports whether the Authorizer has logged the failure, within its limit.
+func (f *failure) ofAccess() bool {
+	return f.code == authFirst || f.code == authFailed || f.code == unauthorized
+}
+
 // because adds the cause for the log.
 func (f *failure) because(err error) *failure {
 	f.err = err
