@@ -42,6 +42,7 @@ func commands() []cli.Command {
 		raftCommand(),
 		journalCommand(),
 		tools.Drain(),
+		preStopCommand(),
 		bench.Command(),
 		keyring.Command(),
 		user.Command(),

@@ -7,6 +7,7 @@ spec:
   serviceName: nsqmesh-nodes
   replicas: 3
   podManagementPolicy: Parallel
+  minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: nsqmesh}
   template:
@@ -14,9 +15,9 @@ spec:
       labels: {app.kubernetes.io/name: nsqmesh}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "4151", prometheus.io/path: /metrics}
     spec:
-      # A stop flushes all queues to the disk, which takes time.
-      terminationGracePeriodSeconds: 180
-      automountServiceAccountToken: false
+      # Five minutes for the drain of a node that is scaled away, and three for a stop, which writes all queues to the disk.
+      terminationGracePeriodSeconds: 500
+      serviceAccountName: nsqmesh
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -24,8 +25,15 @@ spec:
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
+        # Two nodes share a machine only if the cluster has fewer machines than nodes.
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: nsqmesh}
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: nsqmesh}
@@ -39,6 +47,8 @@ spec:
             - --broadcast-address=$(POD_NAME).nsqmesh-nodes.$(POD_NAMESPACE).svc
             - --gossip-advertise=$(POD_IP)
             - --gossip-seed=nsqmesh-nodes.$(POD_NAMESPACE).svc:4155
+            - --topology-zone=$(POD_ZONE)
+            - --topology-region=$(POD_REGION)
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -46,6 +56,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: POD_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: POD_REGION
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
           ports:
             - {name: nsqd-tcp, containerPort: 4150}
             - {name: nsqd-http, containerPort: 4151}
@@ -55,7 +69,7 @@ spec:
             - {name: lookup-tcp, containerPort: 4160}
             - {name: lookup-http, containerPort: 4161}
             - {name: admin, containerPort: 4171}
-          # With --tls-required=true, probe HTTPS instead: port 4152 and scheme: HTTPS, with --https-address=0.0.0.0:4152.
+          # The plain port answers probes also when TLS is required.
           startupProbe:
             httpGet: {path: /health/live, port: nsqd-http}
             periodSeconds: 2
@@ -67,9 +81,9 @@ spec:
           readinessProbe:
             httpGet: {path: /health/ready, port: nsqd-http}
             periodSeconds: 5
-          # Services and clients need a moment to notice that the pod ends (Kubernetes 1.30 or newer).
+          # Lets Services notice that the pod ends, and drains a node that is scaled away.
           lifecycle:
-            preStop: {sleep: {seconds: 5}}
+            preStop: {exec: {command: [/usr/bin/nsqmesh, pre-stop]}}
           resources:
             requests: {cpu: 250m, memory: 512Mi}
             limits: {memory: 4Gi}

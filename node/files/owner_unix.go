@@ -18,10 +18,17 @@ func keepOwner(f *os.File, old fs.FileInfo) error {
 	return f.Chown(int(owner.Uid), int(owner.Gid))
 }
 
-// Exposed reports whether others than its owner may read a key file.
+// Exposed reports whether others than its owner may read a key file. A file that another user shares with this process through the
+// process's own group is not exposed: Kubernetes mounts secrets that way.
 func Exposed(path string) bool {
 	info, err := os.Stat(path)
-	return err == nil && info.Mode().Perm()&0o077 != 0
+	if err != nil {
+		return false
+	}
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok && int(owner.Uid) != os.Geteuid() && int(owner.Gid) == os.Getegid() {
+		return info.Mode().Perm()&0o007 != 0
+	}
+	return info.Mode().Perm()&0o077 != 0
 }
 
 // CheckOwner returns an error if a directory belongs to another user, who could not open the files that this process would write there.
