@@ -1,9 +1,6 @@
 package metrics
 
 import (
-	"encoding/json"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -21,16 +18,9 @@ func TestDeployedMetrics(t *testing.T) {
 	name := regexp.MustCompile(`nsqmesh_[a-z_]+`)
 	selector := regexp.MustCompile(`(nsqmesh_[a-z_]+)\{([^}]*)\}`)
 	label := regexp.MustCompile(`([a-z_]+)[=!]~?"`)
-	for file, least := range map[string]int{"prometheus/nsqmesh.rules.yml": 12, "grafana/nsqmesh.json": 20} {
+	for file, least := range map[string]int{"prometheus/nsqmesh.rules.yml": 12, "grafana/nsqmesh.json": 20, "keda/scaledobject.yaml": 2} {
 		t.Run(file, func(t *testing.T) {
-			b, err := os.ReadFile(filepath.Join("../../deploy", file))
-			if err != nil {
-				t.Fatal(err)
-			}
-			text := strings.ReplaceAll(string(b), `\"`, `"`)
-			if strings.HasSuffix(file, ".json") && !json.Valid(b) {
-				t.Error("invalid JSON")
-			}
+			text := strings.ReplaceAll(readProjectFile(t, "deploy/"+file), `\"`, `"`)
 			used := map[string]bool{}
 			for _, metric := range name.FindAllString(text, -1) {
 				used[metric] = true
@@ -38,7 +28,7 @@ func TestDeployedMetrics(t *testing.T) {
 					t.Errorf("there is no metric %s", metric)
 				}
 			}
-			if len(used) < least-4 {
+			if len(used) < least {
 				t.Errorf("only %d metrics are used", len(used))
 			}
 			for _, at := range selector.FindAllStringSubmatch(text, -1) {

@@ -1,6 +1,7 @@
-# Alerts for nodes, scraped as any job. The limits suit most meshes; adapt them to yours.
+# Alerts for nodes. Nodes with the same labels job and namespace count as one mesh. The thresholds suit most meshes; adapt them to yours.
+# Each alert has a section in docs/runbook.md and a test in nsqmesh.rules_test.yml.
 groups:
-  - name: nsqmesh
+  - name: nsqmesh-nodes
     rules:
       - alert: NsqmeshNodeDown
         expr: up == 0 and on (job, instance) last_over_time(nsqmesh_ready[1d])
@@ -8,130 +9,236 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "Its messages wait on its disk until it is back. See docs/operations.md, a node is down."
+          description: "Other nodes deliver its replicated messages. Those on its disk wait until it is back."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-down
       # Where Prometheus discovers its targets, as in Kubernetes, a node that is gone has no "up" any more. The others miss it.
       - alert: NsqmeshMemberDead
-        expr: max(nsqmesh_mesh_members{status="dead"}) > 0
+        expr: max by (job, namespace) (nsqmesh_mesh_members{status="dead"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} members of the mesh are dead"
           description: "nsqmesh mesh names them. If one is gone for good: nsqmesh mesh forget NODE."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-down
       - alert: NsqmeshNodeNotReady
         expr: nsqmesh_ready == 0 and nsqmesh_draining == 0
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} is not ready"
-          description: "Its /health/ready says why."
-      - alert: NsqmeshDiskWriteFailed
-        expr: nsqmesh_healthy == 0
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} cannot write to its disk"
-          description: "Publishers get errors once memory is full. Its log names the file and the error."
-      - alert: NsqmeshDiskAlmostFull
-        expr: nsqmesh_disk_free_bytes / nsqmesh_disk_size_bytes < 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left"
-          description: "Find the channel that nobody empties: topk(5, nsqmesh_channel_backend_depth_messages)."
-      - alert: NsqmeshMessagesLost
-        expr: sum by (topic, channel, reason) (increase(nsqmesh_channel_lost_messages_total{reason=~"expired|overflowed|discarded"}[10m])) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.topic }}/{{ $labels.channel }} lost {{ $value | humanize }} messages: {{ $labels.reason }}"
-          description: "A policy dropped them: too old, the queue was full, or delivered max-attempts times without a dead-letter topic."
-      - alert: NsqmeshDiskFullInFourHours
-        expr: predict_linear(nsqmesh_disk_free_bytes[1h], 4 * 3600) < 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "The disk of {{ $labels.instance }} will be full within four hours"
-          description: "At the pace of the last hour. Find the channel that nobody empties."
-      - alert: NsqmeshChannelWithoutConsumers
-        expr: sum by (topic, channel) (nsqmesh_channel_depth_messages) > 0 and sum by (topic, channel) (nsqmesh_channel_consumers) == 0 and max by (topic, channel) (nsqmesh_channel_paused) == 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "Nobody consumes {{ $labels.topic }}/{{ $labels.channel }}, and messages wait"
-          description: "Start its consumers, or delete the channel if it is not wanted any more."
-      - alert: NsqmeshChannelGrows
-        expr: sum by (topic, channel) (nsqmesh_channel_depth_messages) > 1000 and sum by (topic, channel) (delta(nsqmesh_channel_depth_messages[30m])) > 1000
-        for: 30m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.topic }}/{{ $labels.channel }} grows: {{ $value | humanize }} messages in half an hour"
-          description: "Consumers are slower than producers. Add some, or raise their max-in-flight."
-      - alert: NsqmeshManyTimeouts
-        expr: sum by (topic, channel) (rate(nsqmesh_channel_timeouts_total[10m])) > 0.05 * sum by (topic, channel) (rate(nsqmesh_channel_messages_total[10m])) and sum by (topic, channel) (rate(nsqmesh_channel_timeouts_total[10m])) > 0.1
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "Consumers of {{ $labels.topic }}/{{ $labels.channel }} do not finish in time"
-          description: "Messages are delivered again. Raise msg_timeout, have handlers touch messages, or lower max-in-flight."
+          summary: "{{ $labels.instance }} is not ready"
+          description: "nsqmesh health says why."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-not-ready
       - alert: NsqmeshIsolated
         expr: nsqmesh_mesh_isolated == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} hears no other node"
-          description: "It is cut off, or all others are. It serves what it has; its lookups name those that fell silent."
+          summary: "{{ $labels.instance }} receives nothing from other nodes"
+          description: "It is cut off, or all others are down."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-mesh-is-split
       - alert: NsqmeshMembersDisagree
-        expr: max(nsqmesh_mesh_members{status="alive"}) != min(nsqmesh_mesh_members{status="alive"})
+        expr: max by (job, namespace) (nsqmesh_mesh_members{status="alive"}) != min by (job, namespace) (nsqmesh_mesh_members{status="alive"})
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Nodes differ in how many members are alive"
-          description: "A partition, or a port (4155 UDP and TCP, 4156 TCP) that a firewall closes on one side. Run nsqmesh mesh against each."
+          summary: "Nodes disagree on how many members are alive"
+          description: "Look for a partition, or a firewall that closes 4155 (UDP and TCP) or 4156 in one direction."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-mesh-is-split
       - alert: NsqmeshNotInSync
         expr: nsqmesh_mesh_in_sync == 0 and nsqmesh_mesh_links > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} lacks news of other nodes"
-          description: "Its lookups may miss producers. Its log says what cannot be fetched."
-      - alert: NsqmeshRaftNoLeader
-        expr: nsqmesh_raft_authority == 1 and nsqmesh_raft_has_leader == 0
-        for: 30s
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} knows no raft leader"
-          description: "Creates, deletes, pauses and policies are refused with NO_QUORUM; messages flow on. Bring voters back. See docs/raft.md, without a quorum."
-      - alert: NsqmeshRaftNoQuorum
-        expr: nsqmesh_raft_voters{alive="yes"} <= ignoring (alive) nsqmesh_raft_voters{alive="no"} and ignoring (alive) nsqmesh_raft_authority == 1
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} sees only {{ $value }} voters alive, which is no majority"
-          description: "Bring voters back. If they are lost for good: nsqmesh raft recover. See docs/raft.md, without a quorum."
-      - alert: NsqmeshRaftVoterAway
-        expr: nsqmesh_raft_voters{alive="no"} > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} voters of the raft group are away, as {{ $labels.instance }} sees it"
-          description: "A spare takes the place of one that stays away for longer than --raft-dead-voter-grace. Without spares nobody does."
-      - alert: NsqmeshRaftTwoGroups
-        expr: count(count by (cluster_id) (nsqmesh_raft_info{cluster_id!=""})) > 1
-        for: 2m
-        labels: {severity: critical}
-        annotations:
-          summary: "Nodes know {{ $value }} raft groups, which refuse each other"
-          description: "Choose one and remove the others. See docs/raft.md, without a quorum."
-      - alert: NsqmeshRaftBehind
-        expr: scalar(max(nsqmesh_raft_applied_index)) - nsqmesh_raft_applied_index > 1000
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} entries behind the raft group"
-          description: "It knows creates, deletes, pauses and policies late. Its log says what it lacks."
+          summary: "{{ $labels.instance }} is missing changes of other nodes"
+          description: "Its lookups may miss producers. Its log says what it cannot fetch."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-mesh-is-split
       - alert: NsqmeshMetricsLeftOut
         expr: nsqmesh_metrics_left_out{kind="channel"} > 0
         for: 1h
         labels: {severity: info}
         annotations:
           summary: "{{ $value }} channels of {{ $labels.instance }} have no metrics"
-          description: "Alerts do not see them. Raise --metrics-max-queues, or delete what nobody needs."
+          description: "Alerts do not see them."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#channels-have-no-metrics
+  - name: nsqmesh-storage
+    rules:
+      - alert: NsqmeshJournalWithoutQuorum
+        expr: max by (job, namespace) (nsqmesh_replicated_journals_stuck) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Replicated journals have no quorum"
+          description: "Their messages are not delivered. Bring nodes back."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-journal-has-no-quorum
+      - alert: NsqmeshJournalAtRisk
+        expr: sum by (job, namespace) (nsqmesh_replicated_journals_at_risk) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "One more failure would stop {{ $value }} replicated journals"
+          description: "Stop no node until nsqmesh journal status succeeds."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#replicas-are-missing-or-behind
+      - alert: NsqmeshReplicasMissing
+        expr: sum by (job, namespace) (nsqmesh_replicated_copies_missing) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas are missing, behind or unable to write"
+          description: "nsqmesh journal status names them."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#replicas-are-missing-or-behind
+      - alert: NsqmeshReplicaBehind
+        expr: nsqmesh_replicated_lag_seconds > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica of a journal that {{ $labels.instance }} leads is {{ $value | humanizeDuration }} behind"
+          description: "Its disk or its network is slower than the publishers."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#replicas-are-missing-or-behind
+      # Damage that a node finds while it starts is counted before the first scrape, so the counter is never seen to rise.
+      - alert: NsqmeshJournalDamaged
+        expr: |
+          increase(nsqmesh_journal_damaged_total[1h]) > 0
+          or nsqmesh_journal_damaged_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} found damage in its {{ $labels.durability }} journal"
+          description: "Its log names the files. Messages may be lost unless the journal is replicated."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-journal-is-damaged
+      - alert: NsqmeshJournalWriteFailed
+        expr: increase(nsqmesh_journal_failures_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} failed to write its {{ $labels.durability }} journal"
+          description: "Its log names the file and the error."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#writes-fail
+      - alert: NsqmeshDiskWriteFailed
+        expr: nsqmesh_healthy == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its disk"
+          description: "Its log names the file and the error."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#writes-fail
+      - alert: NsqmeshDiskAlmostFull
+        expr: nsqmesh_disk_free_bytes / nsqmesh_disk_size_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left"
+          description: "Look for a channel that nobody consumes."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
+      - alert: NsqmeshDiskFullInFourHours
+        expr: predict_linear(nsqmesh_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within four hours"
+          description: "That is the pace of the last hour. Look for a channel that nobody consumes."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
+  - name: nsqmesh-messages
+    rules:
+      - alert: NsqmeshOldMessage
+        expr: |
+          max by (job, namespace, topic, channel) (nsqmesh_channel_oldest_message_age_seconds) > 900
+          unless max by (job, namespace, topic, channel) (nsqmesh_channel_paused) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The oldest message of {{ $labels.topic }}/{{ $labels.channel }} is {{ $value | humanizeDuration }} old"
+          description: "nsqmesh lag says why the channel is behind."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
+      - alert: NsqmeshChannelWithoutConsumers
+        expr: |
+          sum by (job, namespace, topic, channel) (nsqmesh_channel_depth_messages) > 0
+          and sum by (job, namespace, topic, channel) (nsqmesh_channel_consumers) == 0
+          unless max by (job, namespace, topic, channel) (nsqmesh_channel_paused) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nobody consumes {{ $labels.topic }}/{{ $labels.channel }}, and messages wait"
+          description: "Start its consumers, or delete the channel if it is no longer needed."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
+      - alert: NsqmeshChannelGrows
+        expr: sum by (job, namespace, topic, channel) (delta(nsqmesh_channel_depth_messages[30m])) > 1000
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }}/{{ $labels.channel }} grew by {{ $value | humanize }} messages in half an hour"
+          description: "Consumers are slower than publishers. Add some, or raise their max-in-flight."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
+      - alert: NsqmeshManyTimeouts
+        expr: |
+          sum by (job, namespace, topic, channel) (rate(nsqmesh_channel_timeouts_total[10m])) > 0.1
+          > 0.05 * sum by (job, namespace, topic, channel) (rate(nsqmesh_channel_messages_total[10m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of {{ $labels.topic }}/{{ $labels.channel }} do not finish in time"
+          description: "These messages are redelivered."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-time-out
+      # The counter is absent while it is 0, so its first value counts as an increase too.
+      - alert: NsqmeshMessagesLost
+        expr: |
+          sum by (job, namespace, topic, channel, reason) (
+            increase(nsqmesh_channel_lost_messages_total{reason=~"expired|overflowed|discarded"}[10m]) > 0
+            or nsqmesh_channel_lost_messages_total{reason=~"expired|overflowed|discarded"}
+              unless last_over_time(nsqmesh_channel_lost_messages_total[5m] offset 10m)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }}/{{ $labels.channel }} dropped {{ $value | humanize }} messages: {{ $labels.reason }}"
+          description: "They were too old, the queue was full, or they reached max-attempts without a dead-letter topic."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-are-dropped
+      # A dead-letter topic that has a channel is watched like any other channel.
+      - alert: NsqmeshDeadLetters
+        expr: sum by (job, namespace, topic) (nsqmesh_topic_depth_messages and on (job, instance, topic) nsqmesh_dead_letter_topic) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} dead letters wait in {{ $labels.topic }}"
+          description: "Consumers failed on them max-attempts times. Fix the cause and send them back."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#dead-letters-wait
+  - name: nsqmesh-catalog
+    rules:
+      - alert: NsqmeshRaftNoLeader
+        expr: nsqmesh_raft_authority == 1 and nsqmesh_raft_has_leader == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader of the catalog group"
+          description: "Creates, deletes, pauses and policies are refused with NO_QUORUM. Messages still flow."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-catalog-group-is-in-trouble
+      - alert: NsqmeshRaftNoQuorum
+        expr: |
+          nsqmesh_raft_voters{alive="yes"} <= ignoring (alive) nsqmesh_raft_voters{alive="no"}
+          and ignoring (alive) nsqmesh_raft_authority == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees only {{ $value }} voters alive, which is no quorum"
+          description: "Bring voters back. If they are lost for good: nsqmesh raft recover."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-catalog-group-is-in-trouble
+      - alert: NsqmeshRaftVoterAway
+        expr: nsqmesh_raft_voters{alive="no"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} misses {{ $value }} voters of the catalog group"
+          description: "No spare has replaced them."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-catalog-group-is-in-trouble
+      - alert: NsqmeshRaftTwoGroups
+        expr: count by (job, namespace) (count by (job, namespace, cluster_id) (nsqmesh_raft_info{cluster_id!=""})) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Nodes know {{ $value }} catalog groups, which refuse each other"
+          description: "Choose one and remove the others."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-catalog-group-is-in-trouble
+      - alert: NsqmeshRaftBehind
+        expr: max by (job, namespace) (nsqmesh_raft_applied_index) - on (job, namespace) group_right nsqmesh_raft_applied_index > 1000
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value }} entries behind the catalog group"
+          description: "It applies creates, deletes, pauses and policies late. Its log says why."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-catalog-group-is-in-trouble

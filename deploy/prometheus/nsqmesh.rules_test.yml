@@ -1,0 +1,272 @@
+# promtool test rules nsqmesh.rules_test.yml
+# A value is a minute. Each check lists all alerts that fire at its time, so an alert that fires where it should not fails it too.
+rule_files: [nsqmesh.rules.yml]
+evaluation_interval: 1m
+tests:
+  - name: a node stops answering, beside another program that is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="mq",instance="a"}', values: 1 1 0x20}
+      - {series: 'nsqmesh_ready{job="mq",instance="a"}', values: 1 1 stale}
+      - {series: 'up{job="mq",instance="web"}', values: 0x20}
+      - {series: 'nsqmesh_mesh_members{job="mq",instance="b",status="dead"}', values: 0 0 1x20}
+    promql_expr_test:
+      - {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 2m, exp_samples: []}
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshNodeDown"}', value: 1}
+          - {labels: '{alertname="NsqmeshMemberDead"}', value: 1}
+  - name: a node is not ready, and another one drains
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_ready{job="mq",instance="a"}', values: 0x20}
+      - {series: 'nsqmesh_draining{job="mq",instance="a"}', values: 0x20}
+      - {series: 'nsqmesh_ready{job="mq",instance="b"}', values: 0x20}
+      - {series: 'nsqmesh_draining{job="mq",instance="b"}', values: 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshNodeNotReady"}', value: 1}
+  - name: a node is cut off
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_mesh_isolated{job="mq",instance="a"}', values: 0x5 1x10}
+      - {series: 'nsqmesh_mesh_members{job="mq",instance="a",status="alive"}', values: 3x5 1x10}
+      - {series: 'nsqmesh_mesh_members{job="mq",instance="b",status="alive"}', values: 3x5 2x10}
+      - {series: 'nsqmesh_mesh_in_sync{job="mq",instance="b"}', values: 1x5 0x10}
+      - {series: 'nsqmesh_mesh_links{job="mq",instance="b"}', values: 1x16}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshIsolated"}', value: 1}
+          - {labels: '{alertname="NsqmeshMembersDisagree"}', value: 1}
+          - {labels: '{alertname="NsqmeshNotInSync"}', value: 1}
+  - name: two healthy meshes differ in size and catalog
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_mesh_members{job="mq",instance="a",namespace="a",status="alive"}', values: 3x10}
+      - {series: 'nsqmesh_raft_info{job="mq",instance="a",namespace="a",cluster_id="a"}', values: 1x10}
+      - {series: 'nsqmesh_raft_applied_index{job="mq",instance="a",namespace="a"}', values: 10x10}
+      - {series: 'nsqmesh_mesh_members{job="mq",instance="b",namespace="b",status="alive"}', values: 5x10}
+      - {series: 'nsqmesh_raft_info{job="mq",instance="b",namespace="b",cluster_id="b"}', values: 1x10}
+      - {series: 'nsqmesh_raft_applied_index{job="mq",instance="b",namespace="b"}', values: 9000x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+  - name: channels are left out of the metrics
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_metrics_left_out{job="mq",instance="a",kind="channel"}', values: 7x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
+      - expr: *firing
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshMetricsLeftOut"}', value: 1}
+  - name: a takeover is no loss of the quorum, two dead nodes are
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_replicated_journals_stuck{job="mq",instance="a"}', values: 0 1 0 0 0 3x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshJournalWithoutQuorum"}', value: 1}
+  - name: a node restarts, and later stays away
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_replicated_copies_missing{job="mq",instance="a"}', values: 2x5 0x5 2x20}
+      - {series: 'nsqmesh_replicated_journals_at_risk{job="mq",instance="a"}', values: 2x5 0x5 2x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshReplicasMissing"}', value: 1}
+          - {labels: '{alertname="NsqmeshJournalAtRisk"}', value: 1}
+  - name: a replica falls behind
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_replicated_lag_seconds{job="mq",instance="a"}', values: 1x10 40+10x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshReplicaBehind"}', value: 1}
+  - name: a running node finds damage
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_journal_damaged_total{job="mq",instance="a",durability="fsync"}', values: 0x70 1x80}
+      - {series: 'process_start_time_seconds{job="mq",instance="a"}', values: 0x151}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 70m, exp_samples: []}
+      - expr: *firing
+        eval_time: 72m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshJournalDamaged"}', value: 1}
+      - {expr: *firing, eval_time: 140m, exp_samples: []}
+  - name: a node finds damage while it starts
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_journal_damaged_total{job="mq",instance="a",durability="fsync"}', values: 1x70}
+      - {series: 'process_start_time_seconds{job="mq",instance="a"}', values: 0x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshJournalDamaged"}', value: 1}
+      - {expr: *firing, eval_time: 65m, exp_samples: []}
+  - name: writes fail for a while
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_journal_failures_total{job="mq",instance="a",durability="replicated"}', values: 0x5 1+1x4 5x20}
+      - {series: 'nsqmesh_healthy{job="mq",instance="a"}', values: 1x5 0x4 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshJournalWriteFailed"}', value: 1}
+          - {labels: '{alertname="NsqmeshDiskWriteFailed"}', value: 1}
+      - {expr: *firing, eval_time: 25m, exp_samples: []}
+  - name: a disk fills up
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_disk_free_bytes{job="mq",instance="a"}', values: 1000x60 1000-10x99}
+      - {series: 'nsqmesh_disk_size_bytes{job="mq",instance="a"}', values: 1000x160}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 60m, exp_samples: []}
+      - expr: *firing
+        eval_time: 120m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshDiskFullInFourHours"}', value: 1}
+      - expr: *firing
+        eval_time: 159m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshDiskFullInFourHours"}', value: 1}
+          - {labels: '{alertname="NsqmeshDiskAlmostFull"}', value: 1}
+  - name: messages wait without a consumer, also in a paused channel
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="orders",channel="billing"}', values: 5x30}
+      - {series: 'nsqmesh_channel_consumers{job="mq",instance="a",topic="orders",channel="billing"}', values: 0x30}
+      - {series: 'nsqmesh_channel_paused{job="mq",instance="a",topic="orders",channel="billing"}', values: 0x30}
+      - {series: 'nsqmesh_channel_oldest_message_age_seconds{job="mq",instance="a",topic="orders",channel="billing"}', values: 0+60x30}
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="orders",channel="held"}', values: 5x30}
+      - {series: 'nsqmesh_channel_consumers{job="mq",instance="a",topic="orders",channel="held"}', values: 0x30}
+      - {series: 'nsqmesh_channel_paused{job="mq",instance="a",topic="orders",channel="held"}', values: 1x30}
+      - {series: 'nsqmesh_channel_oldest_message_age_seconds{job="mq",instance="a",topic="orders",channel="held"}', values: 0+60x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshChannelWithoutConsumers"}', value: 1}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshChannelWithoutConsumers"}', value: 1}
+          - {labels: '{alertname="NsqmeshOldMessage"}', value: 1}
+  - name: a consumer on another node is a consumer
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="orders",channel="billing"}', values: 5x20}
+      - {series: 'nsqmesh_channel_consumers{job="mq",instance="a",topic="orders",channel="billing"}', values: 0x20}
+      - {series: 'nsqmesh_channel_consumers{job="mq",instance="b",topic="orders",channel="billing"}', values: 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+  - name: one deep channel grows, and one shrinks
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="orders",channel="billing"}', values: 0+100x60}
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="orders",channel="audit"}', values: 90000-100x60}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshChannelGrows"}', value: 1}
+  - name: a fifth of the messages of one channel time out, and a thousandth of another
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="a",topic="orders",channel="billing"}', values: 0+60x30}
+      - {series: 'nsqmesh_channel_messages_total{job="mq",instance="a",topic="orders",channel="billing"}', values: 0+300x30}
+      - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="a",topic="orders",channel="audit"}', values: 0+60x30}
+      - {series: 'nsqmesh_channel_messages_total{job="mq",instance="a",topic="orders",channel="audit"}', values: 0+60000x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshManyTimeouts"}', value: 1}
+  - name: messages are dropped for the first time, and again later
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_channel_lost_messages_total{job="mq",instance="a",topic="orders",channel="billing",reason="expired"}', values: _x10 4x29 9x20}
+      - {series: 'nsqmesh_channel_lost_messages_total{job="mq",instance="a",topic="orders",channel="billing",reason="emptied"}', values: 0+5x60}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshMessagesLost"}', value: 1}
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
+      - expr: *firing
+        eval_time: 42m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshMessagesLost"}', value: 1}
+      - {expr: *firing, eval_time: 55m, exp_samples: []}
+  - name: dead letters wait until they are sent back
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_dead_letter_topic{job="mq",instance="a",topic="orders_dead"}', values: 1x30}
+      - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="orders_dead"}', values: 0x5 2x14 0x10}
+      - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="new"}', values: 9x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshDeadLetters"}', value: 1}
+      - {expr: *firing, eval_time: 25m, exp_samples: []}
+  - name: the catalog group loses one voter, and then another
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_raft_authority{job="mq",instance="a"}', values: 1x30}
+      - {series: 'nsqmesh_raft_has_leader{job="mq",instance="a"}', values: 1x20 0x10}
+      - {series: 'nsqmesh_raft_voters{job="mq",instance="a",alive="yes"}', values: 3x5 2x14 1x10}
+      - {series: 'nsqmesh_raft_voters{job="mq",instance="a",alive="no"}', values: 0x5 1x14 2x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshRaftVoterAway"}', value: 1}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshRaftVoterAway"}', value: 1}
+          - {labels: '{alertname="NsqmeshRaftNoLeader"}', value: 1}
+          - {labels: '{alertname="NsqmeshRaftNoQuorum"}', value: 1}
+  - name: a node follows another catalog group
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_raft_info{job="mq",instance="a",cluster_id="one"}', values: 1x10}
+      - {series: 'nsqmesh_raft_info{job="mq",instance="b",cluster_id="two"}', values: 1x10}
+      - {series: 'nsqmesh_raft_applied_index{job="mq",instance="a"}', values: 5000x10}
+      - {series: 'nsqmesh_raft_applied_index{job="mq",instance="b"}', values: 10x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshRaftTwoGroups"}', value: 1}
+          - {labels: '{alertname="NsqmeshRaftBehind"}', value: 1}
