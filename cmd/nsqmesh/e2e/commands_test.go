@@ -2,8 +2,10 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,7 +21,7 @@ import (
 )
 
 // Every command that a page shows for a shell works, in the order of the page, for a user with an empty folder and a mesh of three
-// whose ports are those of make cluster. docs/raft.md has a test of its own.
+// whose ports are those of make cluster. docs/raft.md and docs/kubernetes.md have tests of their own.
 func TestCommandsInDocsWork(t *testing.T) {
 	long(t)
 	for _, tool := range []string{"curl", "jq", "make", "openssl"} {
@@ -36,12 +38,13 @@ func TestCommandsInDocsWork(t *testing.T) {
 			t.Fatal(err)
 		}
 		commands := shellLines(string(text))
-		if len(commands) == 0 || filepath.Base(page) == "raft.md" {
+		if len(commands) == 0 || slices.Contains([]string{"raft.md", "kubernetes.md"}, filepath.Base(page)) {
 			continue
 		}
 		ran += len(commands)
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			s := mesh.shell(t, root)
+			defer deletePolicies(t, mesh.nodes[0])
 			for _, command := range commands {
 				if s.run(command); t.Failed() {
 					return // the later ones may need what it did
@@ -51,6 +54,17 @@ func TestCommandsInDocsWork(t *testing.T) {
 	}
 	if ran < 100 {
 		t.Errorf("ran %d commands, want at least 100", ran)
+	}
+}
+
+// deletePolicies keeps the policies of one page from changing what the next one shows.
+func deletePolicies(t *testing.T, node *process) {
+	var list struct{ Rules []struct{ Pattern string } }
+	if err := json.Unmarshal([]byte(get(t, node.lookupd("/policy"))), &list); err != nil {
+		t.Fatal(err)
+	}
+	for _, rule := range list.Rules {
+		post(t, node.lookupd("/policy/delete?pattern="+url.QueryEscape(rule.Pattern)), "")
 	}
 }
 
@@ -89,7 +103,7 @@ func newPageMesh(t *testing.T) *pageMesh {
 		m.nodes = append(m.nodes, startNode(t, t.TempDir(), append(seeds, "--node-name="+name)...))
 		seeds = []string{"--gossip-seed=" + m.nodes[0].addr.Gossip}
 	}
-	feed(t, m.nodes[0], "orders", "refunds", "clicks", "audit.logins")
+	feed(t, m.nodes[0], "orders", "refunds", "clicks", "audit.logins", "orders_dead")
 	return m
 }
 
@@ -192,7 +206,7 @@ func (s *pageShell) run(line string) {
 
 // substitute replaces the addresses, directories and keys of the docs with those of the test.
 func (s *pageShell) substitute(line string) string {
-	places := append(slices.Clone(s.replacements), "sudo ", "", "curl ", "curl -sSf ", "mq1:4155", s.node.addr.Gossip, "0.0.0.0:4162", "127.0.0.1:0",
+	places := append(slices.Clone(s.replacements), "sudo ", "", "bin/nsqmesh ", "nsqmesh ", "curl ", "curl -sSf ", "mq1:4155", s.node.addr.Gossip, "0.0.0.0:4162", "127.0.0.1:0",
 		"/etc/nsqmesh", s.dir+"/etc/nsqmesh", "/usr/local/bin", s.dir+"/usr/local/bin", "=/var/", "="+s.dir+"/var/", " /var/", " "+s.dir+"/var/")
 	if keys := filepath.Join(s.dir, "etc/nsqmesh/gossip.keys"); strings.Contains(line, "-ID") {
 		places = append(places, "NEW-ID", keyIDs(s.t, keys)[1], "OLD-ID", keyIDs(s.t, keys)[1]) // use puts the new one first

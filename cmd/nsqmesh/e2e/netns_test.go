@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -15,6 +16,8 @@ import (
 // The test itself runs in the hub, so it reaches every node whatever happens between them. All addresses are inside.
 
 const hubVariable = "NSQMESH_TEST_HUB" // set for a test that runs in a hub: the prefix of its namespaces
+
+var hubs atomic.Int64 // made by this process
 
 // inHub reruns a test in the hub of a network with the given number of hosts, and reports whether this is that rerun.
 func inHub(t *testing.T, hosts int) bool {
@@ -28,7 +31,7 @@ func inHub(t *testing.T, hosts int) bool {
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip("network namespaces need ip (Debian: iproute2)")
 	}
-	prefix := fmt.Sprintf("nsqmesh%d-", os.Getpid())
+	prefix := fmt.Sprintf("nsqmesh%d-%d-", os.Getpid(), hubs.Add(1))
 	hub := prefix + "hub"
 	if out, err := exec.Command("ip", "netns", "add", hub).CombinedOutput(); err != nil {
 		t.Skipf("no network namespaces here: %s", out)
@@ -40,7 +43,7 @@ func inHub(t *testing.T, hosts int) bool {
 	}
 	must(t, "ip", "netns", "exec", hub, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
 
-	cmd := exec.Command("ip", "netns", "exec", hub, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")
+	cmd := exec.Command("ip", "netns", "exec", hub, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=15m")
 	cmd.Env = append(os.Environ(), hubVariable+"="+prefix)
 	out, err := cmd.CombinedOutput()
 	t.Logf("in the hub:\n%s", out)

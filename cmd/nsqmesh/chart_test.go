@@ -1,0 +1,76 @@
+package main
+
+import (
+	"encoding/base64"
+	"io"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v2"
+)
+
+const chartFolder, allValues = deployFolder + "/helm/nsqmesh", "--values=" + deployFolder + "/helm/all-values.yaml"
+
+func helm(t *testing.T, args ...string) (out, errOut string, err error) {
+	t.Helper()
+	if _, err := exec.LookPath("helm"); err != nil {
+		t.Skip("helm is missing: make needs installs it")
+	}
+	var stderr strings.Builder
+	cmd := exec.Command("helm", args...)
+	cmd.Stderr = &stderr
+	stdout, err := cmd.Output()
+	return string(stdout), stderr.String(), err
+}
+
+// renderedData returns the data of the chart's ConfigMap or Secret, with all values set.
+func renderedData(t *testing.T, template string) map[string]string {
+	t.Helper()
+	out, errOut, err := helm(t, "template", chartFolder, allValues, "--show-only=templates/"+template)
+	var object struct{ Data map[string]string }
+	if err != nil || yaml.Unmarshal([]byte(out), &object) != nil {
+		t.Fatalf("%v: %s%s", err, out, errOut)
+	}
+	return object.Data
+}
+
+func TestChartPassesLint(t *testing.T) {
+	for _, values := range []string{"--set=nodes=3", allValues} {
+		if out, errOut, err := helm(t, "lint", "--strict", chartFolder, values); err != nil {
+			t.Errorf("%s: %v: %s%s", values, err, out, errOut)
+		}
+	}
+}
+
+func TestChartWritesFilesThatANodeReads(t *testing.T) {
+	o, err := parseServe([]string{"--config", tempFile(t, renderedData(t, "configmap.yaml")["nsqmesh.toml"])}, nil, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if o.MaxMsgSize != 4194304 || o.Snappy || !o.AuthClients || len(o.Policies) != 2 {
+		t.Errorf("the values did not all arrive: %+v", o.Options)
+	}
+	users, _ := base64.StdEncoding.DecodeString(renderedData(t, "secret.yaml")["users"])
+	_, out, errOut := nsqmesh("user", "list", "--file="+tempFile(t, string(users)))
+	for _, want := range []string{"admin", "anna.b", "prometheus", "orders*:billing"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the users lack %s: %s%s", want, out, errOut)
+		}
+	}
+}
+
+func TestChartRefusesValuesThatCannotWork(t *testing.T) {
+	for set, want := range map[string]string{
+		"replicaCount=5":                         "replicaCount",
+		"policies.orders.replicas=3,nodes=2":     "has 3 replicas, but nodes is 2",
+		"tls.required=true":                      "needs tls.existingSecret",
+		"login.clients=true,login.enabled=false": "needs login.enabled",
+		"login.users.admin.password=short":       "password",
+		"config.drain_timeout=1h":                "timing.drainSeconds",
+	} {
+		if _, errOut, err := helm(t, "template", chartFolder, "--set="+set); err == nil || !strings.Contains(errOut, want) {
+			t.Errorf("%s: got %v: %s", set, err, errOut)
+		}
+	}
+}

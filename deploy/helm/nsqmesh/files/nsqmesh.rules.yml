@@ -1,0 +1,1 @@
+../../../prometheus/nsqmesh.rules.yml

@@ -1,0 +1,80 @@
+{{/* The name of the release's objects. A StatefulSet's name must leave room for the suffix of its revisions. */}}
+{{- define "nsqmesh.name" -}}
+{{- ternary .Release.Name (printf "%s-nsqmesh" .Release.Name) (contains "nsqmesh" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{/* The DNS name of all nodes. Each node's own name is below it. */}}
+{{- define "nsqmesh.domain" -}}
+{{ include "nsqmesh.name" . }}-nodes.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "nsqmesh.selector" -}}
+app.kubernetes.io/name: nsqmesh
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "nsqmesh.labels" -}}
+{{ include "nsqmesh.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- end }}
+
+{{- define "nsqmesh.metadata" -}}
+name: {{ include "nsqmesh.name" . }}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "nsqmesh.labels" . | nindent 2 }}
+{{- end }}
+
+{{/* The ports for clients, by name. */}}
+{{- define "nsqmesh.clientPorts" -}}
+nsqd-tcp: 4150
+nsqd-http: 4151
+{{- if .Values.tls.existingSecret }}
+nsqd-https: 4152
+{{- end }}
+lookup-tcp: 4160
+lookup-http: 4161
+admin: 4171
+{{- end }}
+
+{{/* The config file. Values are written as JSON, which TOML reads alike, because toToml turns whole numbers into floats. */}}
+{{- define "nsqmesh.config" -}}
+{{- $config := dict
+  "data_path" "/data"
+  "gossip_seeds" (list (printf "%s:4155" (include "nsqmesh.domain" .)))
+  "gossip_key_file" "/etc/nsqmesh/secrets/gossip.keys" }}
+{{- if .Values.login.enabled }}
+{{- $_ := set $config "auth_file" "/etc/nsqmesh/secrets/users" }}
+{{- $_ := set $config "auth_clients" .Values.login.clients }}
+{{- else if .Values.login.clients }}
+{{- fail "login.clients needs login.enabled" }}
+{{- end }}
+{{- if .Values.tls.existingSecret }}
+{{- $config = merge $config (dict
+  "tls_cert" "/etc/nsqmesh/tls/tls.crt"
+  "tls_key" "/etc/nsqmesh/tls/tls.key"
+  "tls_root_ca_file" "/etc/nsqmesh/tls/ca.crt"
+  "tls_min_version" "tls1.2"
+  "tls_required" .Values.tls.required) }}
+{{- else if .Values.tls.required }}
+{{- fail "tls.required needs tls.existingSecret" }}
+{{- end }}
+{{- if hasKey .Values.config "drain_timeout" }}
+{{- fail "set timing.drainSeconds instead of config.drain_timeout: the pod's grace period depends on it" }}
+{{- end }}
+{{- $_ := set $config "drain_timeout" (printf "%ds" (int .Values.timing.drainSeconds)) }}
+{{- range $key, $value := mergeOverwrite $config .Values.config }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- range $pattern, $settings := .Values.policies }}
+{{- if and $.Values.nodes (gt (int $settings.replicas) (int $.Values.nodes)) }}
+{{- fail (printf "the policy for %s has %v replicas, but nodes is %v" $pattern $settings.replicas $.Values.nodes) }}
+{{- end }}
+
+[policy.{{ toJson $pattern }}]
+{{- range $key, $value := $settings }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}

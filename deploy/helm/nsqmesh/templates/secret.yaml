@@ -1,0 +1,47 @@
+{{- if not .Values.existingSecret }}
+{{- /* An upgrade keeps what was generated: another gossip key would split the mesh, and another hash would end sessions. */}}
+{{- $old := dict }}
+{{- range $key, $value := (lookup "v1" "Secret" .Release.Namespace (include "nsqmesh.name" .)).data }}
+{{- $_ := set $old $key (b64dec $value) }}
+{{- end }}
+{{- $data := dict "gossip.keys" (get $old "gossip.keys" | default (randBytes 32)) }}
+
+{{- if .Values.login.enabled }}
+{{- $secret := get $old "session-secret" | default (randAlphaNum 52) }}
+{{- $_ := set $data "session-secret" $secret }}
+{{- $lines := list "# nsqmesh users, format 2" (print "secret " $secret) }}
+
+{{- range $name, $user := .Values.login.users }}
+{{- $passwordKey := print "password-" $name }}
+{{- $hashKey := print "hash-" $name }}
+{{- $password := $user.password | default (get $old $passwordKey) | default (randAlphaNum 24) }}
+{{- $hash := get $old $hashKey }}
+{{- if or (not $hash) (ne $password (get $old $passwordKey)) }}
+{{- $hash = bcrypt $password }}
+{{- end }}
+{{- $data = merge $data (dict $passwordKey $password $hashKey $hash) }}
+{{- $lines = append $lines (concat (list "user" $name ($user.role | default "nobody") $hash) ($user.grants | default list) | join " ") }}
+{{- end }}
+
+{{- $tokens := deepCopy .Values.login.tokens }}
+{{- if .Values.login.clients }}
+{{- $tokens = merge $tokens (dict "prometheus" (dict "role" "viewer")) }}
+{{- end }}
+{{- range $name, $account := $tokens }}
+{{- $tokenKey := print "token-" $name }}
+{{- $token := $account.token | default (get $old $tokenKey) | default (print "nsq_" (randAlphaNum 52)) }}
+{{- $_ := set $data $tokenKey $token }}
+{{- $lines = append $lines (concat (list "token" $name ($account.role | default "nobody") (sha256sum $token)) ($account.grants | default list) | join " ") }}
+{{- end }}
+
+{{- $_ := set $data "users" (print (join "\n" $lines) "\n") }}
+{{- end }}
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "nsqmesh.metadata" . | nindent 2 }}
+data:
+  {{- range $key, $value := $data }}
+  {{ $key }}: {{ b64enc $value | quote }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,104 @@
+# docs/kubernetes.md explains the chart.
+
+image:
+  # There is no public image: build one with "make image" and push it to your registry.
+  repository: nsqmesh
+  tag: "" # the chart's appVersion if empty
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # such as [{name: registry}]
+
+# Number of nodes. When it is lowered, the nodes that go are drained first.
+nodes: 3
+
+# Policies by topic pattern, with the settings of docs/policies.md. A change restarts the nodes, one at a time.
+policies: {}
+#  "orders*": {replicas: 3, max-attempts: 5, dead-letter-topic: orders_dead}
+
+# More options, by the config keys of docs/configuration.md. A change restarts the nodes, one at a time.
+config: {}
+#  max_msg_size: 4194304
+
+login:
+  # The admin pages ask for a password.
+  enabled: true
+  # Publishers, consumers and commands must log in too, with a token. The chart then adds the token "prometheus" for the PodMonitor.
+  clients: false
+  # Each has a role, grants or both (docs/users.md). A missing password or token is generated once and kept in the release's Secret, as
+  # password-NAME or token-NAME.
+  users:
+    admin: {role: admin}
+  tokens: {}
+  #  ci: {role: operator}
+  #  billing: {grants: ["publish=invoices*", "consume=orders*:billing"]}
+
+# A Secret with the keys "gossip.keys" and, if login is enabled, "users"; with login.clients the PodMonitor needs "token-prometheus".
+# It replaces the generated Secret, login.users and login.tokens.
+# Set it if the chart is rendered without access to the cluster, as by Argo CD: each rendering would generate other keys.
+existingSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. It turns on TLS on port 4150 and HTTPS on port 4152.
+  existingSecret: ""
+  # Refuse clients without TLS.
+  required: false
+
+# The volume of each node. Kubernetes does not let these change after the install.
+storage:
+  size: 20Gi
+  className: "" # the default class if empty
+
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+  limits: {memory: 4Gi}
+
+placement:
+  # Two nodes never share a machine, so neither do two replicas. Turn it off only to try the chart on a small cluster.
+  oneNodePerMachine: true
+  # ScheduleAnyway prefers an even spread over zones. DoNotSchedule insists on it, and needs a zone label on the machines.
+  zoneSpread: ScheduleAnyway
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+timing:
+  # How long a restarted node must be ready before it counts as available.
+  minReadySeconds: 10
+  # How long a node keeps serving after its pod was told to end, so that Services stop sending clients to it first.
+  stopDelaySeconds: 5
+  # The longest drain of a node that is scaled away.
+  drainSeconds: 600
+  # The longest stop, which writes all queues to the disk.
+  stopSeconds: 180
+
+networkPolicy:
+  # Only nodes may reach the ports between nodes.
+  enabled: true
+  # Who may reach the other ports, as the "from" of a NetworkPolicy; everybody if empty. Include Prometheus and the ingress controller.
+  clients: []
+
+# An Ingress for the admin pages.
+ingress:
+  host: "" # none if empty
+  className: ""
+  tlsSecret: ""
+  annotations: {}
+
+# These two need the Prometheus Operator. Its selectors may ask for labels.
+podMonitor:
+  enabled: false
+  labels: {}
+prometheusRule:
+  # The rules cover every mesh that Prometheus scrapes, so enable them in one release.
+  enabled: false
+  labels: {}
+
+# A ConfigMap with the dashboard, for Grafana's sidecar.
+dashboard:
+  enabled: false
+  labels: {grafana_dashboard: "1"}
+
+podAnnotations: {}
+podLabels: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
