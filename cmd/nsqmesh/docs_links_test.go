@@ -40,6 +40,34 @@ func TestLinksInDocs(t *testing.T) {
 	}
 }
 
+func TestTablesInDocsHaveHeaders(t *testing.T) {
+	header := regexp.MustCompile(`(?m)^(\|.*)\n\|---`)
+	files, _ := filepath.Glob("../../docs/*.md")
+	for _, file := range append(files, "../../README.md", "../../CONTRIBUTING.md", "../../deploy/README.md") {
+		for _, m := range header.FindAllStringSubmatch(readPage(t, file), -1) {
+			if strings.Contains(m[1], "| |") {
+				t.Errorf("%s: a column of %q has no name", file, m[1])
+			}
+		}
+	}
+}
+
+// The README leads to every page, and its rates are those of docs/performance.md.
+func TestReadmeMatchesTheDocs(t *testing.T) {
+	readme, figures := readPage(t, "../../README.md"), readPage(t, "../../docs/performance.md")
+	files, _ := filepath.Glob("../../docs/*.md")
+	for _, file := range files {
+		if page := "docs/" + filepath.Base(file); !strings.Contains(readme, "("+page) {
+			t.Errorf("no link to %s", page)
+		}
+	}
+	for _, rate := range regexp.MustCompile(`\d+(,\d{3})+`).FindAllString(readme, -1) {
+		if !strings.Contains(figures, " "+rate) {
+			t.Errorf("docs/performance.md does not have %s", rate)
+		}
+	}
+}
+
 // The HTTP reference has every path of the two daemons' APIs, and every argument.
 func TestHTTPReferenceIsComplete(t *testing.T) {
 	page := readPage(t, "../../docs/http.md")

@@ -100,7 +100,7 @@ const docsIntro = `# Configuration
 ` + "`nsqmesh serve`" + ` takes every option of stock nsqd by its stock name, with the stock meaning and default, and those of
 nsqlookupd that do not clash. Rows marked *nsqmesh* have no counterpart there.
 
-| source | how | |
+| source | how | precedence |
 |---|---|---|
 | command line | ` + "`--max-msg-size=1000`, `-max-msg-size 1000`" + ` | wins over all others |
 | environment | ` + "`NSQMESH_MAX_MSG_SIZE=1000`" + `, lists with commas | wins over the file |

@@ -90,7 +90,7 @@ func (o *Options) sections() []section {
 	return []section{
 		{"Start", []option{
 			{name: "config", field: &o.ConfigFile, kind: "file", defaultText: "none", flagOnly: true,
-				help: "TOML config file; that of a stock nsqd works unchanged"},
+				help: "TOML config file, with the keys of a stock nsqd and more"},
 			{name: "version", field: &o.ShowVersion, flagOnly: true,
 				help: "print the version and exit"},
 		}},

@@ -19,7 +19,7 @@ import (
 
 var replicaFigures = flag.Int("replica-figures", 0, "measure in TestTakeoverFigures how long this many takeovers take; wants a machine that is not busy")
 
-// TestTakeoverFigures measures what docs/replication.md has: from the end of a node to the delivery of a message that waited there.
+// TestTakeoverFigures measures what docs/performance.md has: from the end of a node to the delivery of a message that waited there.
 func TestTakeoverFigures(t *testing.T) {
 	if *replicaFigures == 0 {
 		t.Skip("only with -replica-figures")
@@ -64,9 +64,9 @@ func TestTakeoverFigures(t *testing.T) {
 	}
 }
 
-var raftFigures = flag.Bool("raft-figures", false, "measure the figures of docs/raft.md (two minutes)")
+var raftFigures = flag.Bool("raft-figures", false, "measure the figures of the catalog group (two minutes)")
 
-// The figures of docs/raft.md, on real processes over loopback.
+// The figures of the catalog group in docs/performance.md, on real processes over loopback.
 func TestRaftFigures(t *testing.T) {
 	if !*raftFigures {
 		t.Skip("asked for by -raft-figures")

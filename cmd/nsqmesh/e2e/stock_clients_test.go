@@ -133,6 +133,20 @@ func TestJavaScriptClientLogsIn(t *testing.T) {
 	}
 }
 
+func TestJavaScriptInDocsWorks(t *testing.T) {
+	long(t)
+	folder, node := installNSQJS(t), startNode(t, t.TempDir())
+	page, err := os.ReadFile("../../../docs/other-languages.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, script, _ := strings.Cut(string(page), "```js\n")
+	script, _, _ = strings.Cut(script, "```")
+	_, port, _ := strings.Cut(node.addr.TCP, ":")
+	client := startCommand(t, node, inFolder(folder, "node", "--eval", strings.ReplaceAll(script, "4150", port)))
+	waitFor(t, "the message", func() bool { return client.out.String() == "hello\n" })
+}
+
 // installNSQJS returns a folder with the program and the client at the version that the lock file says.
 func installNSQJS(t *testing.T) (folder string) {
 	for _, command := range []string{"npm", "node"} {
