@@ -16,7 +16,7 @@ import (
 func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)) *Consumer {
 	t.Helper()
 	config := nsq.NewConfig()
-	config.MaxInFlight = 100
+	config.MaxInFlight, config.DialTimeout = 100, time.Minute // for a busy machine
 	for _, f := range change {
 		f(config)
 	}

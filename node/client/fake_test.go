@@ -379,6 +379,7 @@ func (m *fakeMesh) consume(t *testing.T, h nsq.HandlerFunc, handlers int, change
 func (m *fakeMesh) producer(t *testing.T) *Producer {
 	p := newProducer(t, m.addresses()...)
 	p.SetDialer(m.dial)
+	p.SetTimeout(DefaultTimeout)
 	return p
 }
 

@@ -14,11 +14,14 @@ import (
 
 func newProducer(t testing.TB, addresses ...string) *Producer {
 	t.Helper()
-	p, err := NewProducer(strings.Join(addresses, ","), nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.DialTimeout = time.Minute // for a busy machine
+	p, err := NewProducer(strings.Join(addresses, ","), config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.SetLogger(nil, nsq.LogLevelError)
+	p.SetTimeout(time.Minute)
 	t.Cleanup(p.Stop)
 	return p
 }

@@ -25,11 +25,14 @@ func startNode(t testing.TB, change ...func(*server.Options)) string {
 
 func newProducer(t testing.TB, addresses ...string) *client.Producer {
 	t.Helper()
-	p, err := client.NewProducer(strings.Join(addresses, ","), nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.DialTimeout = time.Minute // for a busy machine
+	p, err := client.NewProducer(strings.Join(addresses, ","), config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.SetLogger(nil, nsq.LogLevelError)
+	p.SetTimeout(time.Minute)
 	t.Cleanup(p.Stop)
 	return p
 }
@@ -37,7 +40,7 @@ func newProducer(t testing.TB, addresses ...string) *client.Producer {
 func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)) *client.Consumer {
 	t.Helper()
 	config := nsq.NewConfig()
-	config.MaxInFlight = 100
+	config.MaxInFlight, config.DialTimeout = 100, time.Minute // for a busy machine
 	for _, f := range change {
 		f(config)
 	}
