@@ -1,6 +1,12 @@
 // Package api defines the JSON documents of the HTTP APIs: the parts of a node fill them in, the server encodes them, and admin, the
 // tools and other clients decode them. Fields are in the order in which stock NSQ sends them; a stock daemon omits those that it
 // does not know.
+//
+//	resp, err := http.Get("http://10.0.0.1:4151/stats?format=json")
+//	var stats api.Stats
+//	err = json.NewDecoder(resp.Body).Decode(&stats)
+//
+// docs/http.md lists the paths. The exported API of this package is stable: programs that use it keep working with later releases.
 package api
 
 import "strings"
