@@ -6,6 +6,8 @@ SHELL := bash
 
 BIN      := bin/nsqmesh
 PKG      := ./...
+# Modules of their own, whose dependencies are not those of nsqmesh.
+MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
 FUZZTIME ?= 5s
 MESH_LARGE ?= 0
 SEEDS ?= 1000
@@ -74,7 +76,7 @@ CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/
 # Two parts run at a time, because tests with real nodes often wait.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out (11 to 15 minutes with empty caches)
-	@$(MAKE) --no-print-directory -j2 --output-sync processes race controls lint long fuzz conformance FUZZTIME=1s CONCURRENT='$(MESSAGING)'
+	@$(MAKE) --no-print-directory -j2 --output-sync processes browser race controls lint long fuzz conformance FUZZTIME=1s CONCURRENT='$(MESSAGING)'
 
 .PHONY: needs
 needs: ## install what make check needs, or name it
@@ -89,31 +91,35 @@ long: ## run the long tests of packages: simulations of meshes and raft groups, 
 	go test -timeout $(PATIENCE) ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
 
 .PHONY: processes
-processes: ## run the long tests with real nodes: faults, drills, browsers, stock clients, the commands of the docs
+processes: ## run the long tests with real nodes: faults, drills, stock clients, the commands of the docs
 	go test -count=1 -timeout $(PATIENCE) ./cmd/nsqmesh/e2e -only-long
+
+.PHONY: browser
+browser: ## test the admin pages in Chromium
+	go test -C admin/pages/browser -count=1 -parallel=3 -timeout $(PATIENCE)
 
 .PHONY: controls
 controls: ## see that the torture suite finds the nodes that break a promise
-	go test -count=1 -parallel=5 -timeout $(PATIENCE) ./cmd/torture
+	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE)
 
 .PHONY: conformance
-conformance: build ## replay the transcripts of stock NSQ, where ../shared has them
-	@deploy/conformance $(BIN) ../shared/conformance
+conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3 (cmd/conformance/README.md)
+	cd cmd/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN)
 
 .PHONY: screenshots
 screenshots: ## take the pictures of the admin pages in docs/screenshots (five minutes; wants Chromium)
-	go test -count=1 -run '^TestScreenshots$$' -v -timeout 30m ./cmd/nsqmesh/e2e -screenshots=$(CURDIR)/docs/screenshots
+	go test -C admin/pages/browser -count=1 -run '^TestScreenshots$$' -v -timeout 30m -screenshots=$(CURDIR)/docs/screenshots
 
 .PHONY: vet
 vet: ## vet and format check
 	@test -z "$$(gofmt -l .)" || { echo "not formatted:"; gofmt -l .; exit 1; }
 	go vet $(PKG)
-	cd cmd/bench/peers && go vet .
+	for module in $(MODULES); do go vet -C $$module ./...; done
 
 .PHONY: lint
 lint: ## format check, vet and linter with the import rules
 	$(LINTER) run $(PKG)
-	cd cmd/bench/peers && $(LINTER) run .
+	for module in $(MODULES); do (cd $$module && $(LINTER) run ./...); done
 
 .PHONY: fmt
 fmt: ## format the code
@@ -144,13 +150,13 @@ peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ an
 
 .PHONY: torture
 torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/torture.md)
-	go build -o bin/torture ./cmd/torture
+	go build -C cmd/torture -o $(CURDIR)/bin/torture
 	go build -tags=seeded -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	bin/torture -bin=$(BIN) -seeded=bin/nsqmesh-seeded -nodes=$(NODES) -seconds=$(SECONDS_OF_FAULTS) -seed=$(SEED) -faults=$(FAULTS) -setting=$(SETTING) -other=$(OTHER) $(FLAGS)
 
 .PHONY: torture-long
 torture-long: build ## run every setting with every fault, and add up all such runs (seven hours; MATRIX_SECONDS=60 for each)
-	go build -o bin/torture ./cmd/torture
+	go build -C cmd/torture -o $(CURDIR)/bin/torture
 	go build -tags=seeded -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	@deploy/torture-matrix $(MATRIX_SECONDS)
 

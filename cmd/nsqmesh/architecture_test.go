@@ -61,6 +61,8 @@ var allowedImports = map[string][]string{
 	"raftstore/wal":   {"node/files"},
 	"node/client":     {"node/client/watch", "node/names"},
 
+	"admin/pages/browser":     {},
+	"cmd/conformance":         {},
 	"cmd/metrics/process":     {},
 	"cmd/server/servertest":   {"cmd/server"},
 	"node/client/integration": {},
@@ -138,7 +140,7 @@ func checkImports(t *testing.T, rel string, f *ast.File) {
 	if !known {
 		t.Errorf("%s: package %q is missing in allowedImports", rel, dir)
 	}
-	test := strings.HasSuffix(rel, "_test.go")
+	test := strings.HasSuffix(rel, "_test.go") || dir == "cmd/conformance"
 	for _, spec := range f.Imports {
 		imported := strings.Trim(spec.Path.Value, `"`)
 		if own, ok := strings.CutPrefix(imported, module); ok {

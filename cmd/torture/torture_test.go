@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -22,11 +23,11 @@ var buildPrograms = sync.OnceValue(func() (err error) {
 		return err
 	}
 	for _, args := range [][]string{
-		{"-o", filepath.Join(programs, "nsqmesh"), "../nsqmesh"},
-		{"-tags=seeded", "-o", filepath.Join(programs, "seeded"), "../nsqmesh"},
-		{"-o", filepath.Join(programs, "torture"), "."},
+		{"-C", "../nsqmesh", "-o", filepath.Join(programs, "nsqmesh")},
+		{"-C", "../nsqmesh", "-tags=seeded", "-o", filepath.Join(programs, "seeded")},
+		{"-o", filepath.Join(programs, "torture")},
 	} {
-		if out, err := exec.Command("go", append([]string{"build", "-ldflags=-s -w"}, args...)...).CombinedOutput(); err != nil {
+		if out, err := exec.Command("go", slices.Concat([]string{"build"}, args, []string{"-ldflags=-s -w"})...).CombinedOutput(); err != nil {
 			return fmt.Errorf("build %v: %w: %s", args, err, out)
 		}
 	}

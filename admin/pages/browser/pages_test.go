@@ -1,23 +1,15 @@
-package e2e
+package browser
 
 import (
-	"encoding/json"
-	"fmt"
-	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/nsqio/go-nsq"
-	"github.com/nsqmesh/nsqmesh/node/access"
-
-	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // These tests use the admin pages of a busy mesh in a browser.
@@ -31,7 +23,7 @@ var everyPage = []string{
 }
 
 func TestPagesInABrowser(t *testing.T) {
-	long(t)
+	t.Parallel()
 	b := startBrowser(t)
 	s := startShop(t)
 	page := b.open("http://"+s.nodes[0].addr.AdminHTTP, 1280, 900)
@@ -102,7 +94,7 @@ func TestPagesInABrowser(t *testing.T) {
 
 // TestPagesAreAccessible runs axe on every page in the light theme, and on one in the dark. That takes a minute, so .ci/run skips it.
 func TestPagesAreAccessible(t *testing.T) {
-	long(t)
+	t.Parallel()
 	checker := installAxe(t)
 	b := startBrowser(t)
 	s := startShop(t)
@@ -165,23 +157,19 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.visit("/topics/reports/archive")
 	confirm("Empty", "Empty the channel", func() bool { return reports().channel("archive").Depth == 0 })
 	page.visit("/topics/reports")
-	confirm("Tombstone", "Tombstone", func() bool { return s.nodes[0].listsProducers("reports") })
+	confirm("Tombstone", "Tombstone", func() bool { return s.nodes[0].countListed("/lookup?topic=reports") == 0 })
 	page.visit("/topics/reports")
-	confirm("Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].listsProducers("reports", s.nodes[1]) })
+	confirm("Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].countListed("/lookup?topic=reports") == 1 })
 	consumers := func() (addresses []string) {
 		for _, n := range s.nodes {
-			var stats api.Stats
-			if err := json.Unmarshal([]byte(get(t, n.nsqd("/stats?format=json&topic=orders&channel=billing"))), &stats); err != nil {
-				t.Fatal(err)
-			}
-			for _, c := range stats.Topics[0].Channels[0].Clients {
+			for _, c := range n.topic("orders").channel("billing").Clients {
 				addresses = append(addresses, c.RemoteAddress)
 			}
 		}
 		return addresses
 	}
 	for _, n := range s.nodes {
-		waitFor(t, "a consumer on each node", func() bool { return n.topic("orders").channel("billing").Clients == 1 })
+		waitFor(t, "a consumer on each node", func() bool { return len(n.topic("orders").channel("billing").Clients) == 1 })
 	}
 	connected := consumers()
 	page.visit("/topics/orders/billing")
@@ -197,7 +185,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.press("Create a topic or channel")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=topic]"), "returns"), chromedp.SendKeys(chromedp.CSS("main input[name=channel]"), "clerk"))
 	page.press("Create")
-	waitFor(t, "the topic that was created", func() bool { return s.nodes[0].knowsTopic("returns") })
+	waitFor(t, "the topic that was created", func() bool { return strings.Contains(get(t, s.nodes[0].lookupd("/topics")), `"returns"`) })
 	page.visit("/policies")
 	page.press("Set a policy")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=pattern]"), "ret*"), chromedp.SendKeys(chromedp.CSS(`input[name="set.max-depth"]`), "7x"))
@@ -224,15 +212,12 @@ func testActions(t *testing.T, page *tab, s *shop) {
 }
 
 func TestLoginAndRolesInABrowser(t *testing.T) {
-	long(t)
+	t.Parallel()
 	b := startBrowser(t)
 	file := filepath.Join(t.TempDir(), "users")
-	for name, role := range map[string]admin.Role{"vera": admin.Viewer, "adam": admin.AdminRole} {
-		if err := access.AddUser(file, name, role, "secret of "+name); err != nil {
-			t.Fatal(err)
-		}
-	}
-	node := startNode(t, t.TempDir(), "--auth-file="+file, "--gossip-address=", "--cluster-address=")
+	addUser(t, file, "vera", "viewer", "secret of vera")
+	addUser(t, file, "adam", "admin", "secret of adam")
+	node := startNode(t, "--auth-file="+file, "--gossip-address=", "--cluster-address=")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
 	page := b.open("http://"+node.addr.AdminHTTP, 1280, 900)
 	logIn := func(name, password string) {
@@ -304,7 +289,7 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 		got <- string(m.Body)
 		return nil
 	})
-	waitFor(t, "the consumer", func() bool { return anna.topic("letters").channel("work").Clients == 1 })
+	waitFor(t, "the consumer", func() bool { return len(anna.topic("letters").channel("work").Clients) == 1 })
 	post(t, anna.nsqd("/pub?topic=letters"), "to whom it may concern")
 	says("/", "1 dead letter of letters")
 	page.visit("/messages?topic=letters.dead")
@@ -375,92 +360,4 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 	done()
 	says("/events", "Cancel drain")
 	page.checkNoErrors()
-}
-
-// shop is a mesh of three nodes with the traffic of a web shop, so that the admin pages have something to show.
-type shop struct {
-	nodes []*process
-	stop  func() // ends the traffic
-}
-
-func startShop(t testing.TB, flags ...string) *shop {
-	t.Helper()
-	flags = append(flags, "--e2e-processing-latency-percentile=0.5,0.99", "--cluster-name=shop", "--topology-region=eu")
-	s := &shop{nodes: []*process{startNode(t, t.TempDir(), append(flags, "--node-name=anna", "--topology-zone=eu-1")...)}}
-	seed := "--gossip-seed=" + s.nodes[0].addr.Gossip
-	for _, name := range []string{"bert", "carl"} {
-		s.nodes = append(s.nodes, startNode(t, t.TempDir(), append(flags, seed, "--node-name="+name, "--topology-zone=eu-2")...))
-	}
-	waitForNodes(t, 3, s.nodes...)
-	s.startTraffic(t)
-	return s
-}
-
-// startTraffic publishes and consumes until it is stopped.
-func (s *shop) startTraffic(t testing.TB) {
-	t.Helper()
-	closing := make(chan struct{})
-	var sellers sync.WaitGroup
-	for i, node := range s.nodes {
-		producer := newProducer(t, node.addr.TCP)
-		sellers.Go(func() { publishShopMessages(producer, i, closing) })
-	}
-	s.stop = sync.OnceFunc(func() {
-		close(closing)
-		sellers.Wait()
-	})
-	t.Cleanup(s.stop)
-	s.consume(t, "orders", "billing", 20, func(*nsq.Message) error { return nil })
-	s.consume(t, "orders", "shipping", 5, func(m *nsq.Message) error {
-		time.Sleep(time.Millisecond)
-		return nil
-	})
-	s.consume(t, "payments", "ledger", 5, func(m *nsq.Message) error {
-		if m.Attempts == 1 && rand.IntN(10) == 0 {
-			m.RequeueWithoutBackoff(100 * time.Millisecond)
-		}
-		return nil
-	})
-	s.consume(t, "emails.outbound", "smtp", 1, func(m *nsq.Message) error {
-		time.Sleep(50 * time.Millisecond)
-		return nil
-	})
-	for _, path := range []string{"/topic/create?topic=reports", "/channel/create?topic=reports&channel=archive"} {
-		post(t, s.nodes[1].nsqd(path), "")
-	}
-}
-
-func (s *shop) consume(t testing.TB, topic, channel string, inFlight int, handle nsq.HandlerFunc) {
-	t.Helper()
-	c := newConsumer(t, topic, channel, inFlight, handle)
-	var addresses []string
-	for _, node := range s.nodes {
-		addresses = append(addresses, node.addr.LookupHTTP)
-	}
-	if err := c.ConnectToNSQLookupds(addresses); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// publishShopMessages publishes a few messages of each kind every 100 ms. It ignores errors, because tests kill nodes.
-func publishShopMessages(p *nsq.Producer, shop int, closing chan struct{}) {
-	pause := time.NewTicker(100 * time.Millisecond)
-	defer pause.Stop()
-	for n := 0; ; n++ {
-		select {
-		case <-closing:
-			return
-		case <-pause.C:
-		}
-		for i := range 10 + rand.IntN(10) {
-			_ = p.Publish("orders", fmt.Appendf(nil, `{"order":%d,"shop":%d,"items":[{"sku":"A-%d","count":%d}],"total":"%d.50"}`, n*100+i, shop, i, i%3+1, i*7+12))
-		}
-		for range 3 {
-			_ = p.Publish("payments", fmt.Appendf(nil, `{"order":%d,"paid":true}`, n*100))
-		}
-		_ = p.Publish("emails.outbound", fmt.Appendf(nil, "To: customer-%d@example.com\nSubject: Thank you", n))
-		if shop == 1 && n%5 == 0 {
-			_ = p.Publish("reports", fmt.Appendf(nil, "report %d", n))
-		}
-	}
 }

@@ -1,0 +1,15 @@
+// A module of its own, so that chromedp is no dependency of nsqmesh.
+module github.com/nsqmesh/nsqmesh/admin/pages/browser
+
+go 1.26.0
+
+require (
+	github.com/chromedp/cdproto v0.162.1
+	github.com/chromedp/chromedp v0.24.8
+	github.com/nsqio/go-nsq v1.1.0
+)
+
+require (
+	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
+	github.com/golang/snappy v1.0.0 // indirect
+)

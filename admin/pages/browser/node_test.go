@@ -1,0 +1,171 @@
+// Package browser tests the admin pages of real nodes in Chromium.
+package browser
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// patience limits every wait that should be short.
+const patience = 55 * time.Second
+
+// program is the nsqmesh of this checkout.
+var program string
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	dir, err := os.MkdirTemp("", "nsqmesh")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	program = filepath.Join(dir, "nsqmesh")
+	if out, err := exec.Command("go", "build", "-C", "../../..", "-o", program, "./cmd/nsqmesh").CombinedOutput(); err != nil {
+		log.Fatalf("build nsqmesh: %v\n%s", err, out)
+	}
+	m.Run()
+}
+
+// process is a node in a process of its own, so that a test can kill it.
+type process struct {
+	t    testing.TB
+	kill func()
+	addr struct {
+		TCP, HTTP, Gossip string
+		LookupHTTP        string `json:"lookup_http"`
+		AdminHTTP         string `json:"admin_http"`
+	}
+}
+
+// startNode starts a node on loopback, on any ports, and waits until it is ready. It is killed when the test ends.
+func startNode(t testing.TB, flags ...string) *process {
+	t.Helper()
+	dir := t.TempDir()
+	args := []string{"serve", "--data-path=" + dir, "--broadcast-address=127.0.0.1"}
+	for _, listener := range []string{"tcp", "http", "lookup-tcp", "lookup-http", "admin-http", "gossip", "cluster"} {
+		args = append(args, "--"+listener+"-address=127.0.0.1:0")
+	}
+	var output bytes.Buffer
+	cmd := exec.Command(program, append(args, flags...)...)
+	cmd.Stdout, cmd.Stderr = &output, &output
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	p := &process{t: t, kill: sync.OnceFunc(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+	})}
+	t.Cleanup(func() {
+		if p.kill(); t.Failed() || strings.Contains(output.String(), "panic") {
+			t.Errorf("the node in %s said:\n%s", dir, &output)
+		}
+	})
+	waitFor(t, "a node that is ready", func() bool {
+		b, err := os.ReadFile(filepath.Join(dir, "nsqmesh.addr"))
+		return err == nil && json.Unmarshal(b, &p.addr) == nil
+	})
+	return p
+}
+
+// addUser adds a user to a users file.
+func addUser(t testing.TB, file, name, role, password string) {
+	t.Helper()
+	cmd := exec.Command(program, "user", "add", "--file="+file, name, role)
+	cmd.Stdin = strings.NewReader(password + "\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("add a user: %v\n%s", err, out)
+	}
+}
+
+func (p *process) nsqd(path string) string    { return "http://" + p.addr.HTTP + path }
+func (p *process) lookupd(path string) string { return "http://" + p.addr.LookupHTTP + path }
+
+type topicStats struct {
+	Name         string `json:"topic_name"`
+	Depth        int
+	MessageCount int `json:"message_count"`
+	Paused       bool
+	Channels     []channelStats
+}
+
+type channelStats struct {
+	Name    string `json:"channel_name"`
+	Depth   int
+	Paused  bool
+	Clients []struct {
+		RemoteAddress string `json:"remote_address"`
+	}
+}
+
+// topic returns the zero value if the node does not have the topic.
+func (p *process) topic(name string) topicStats {
+	p.t.Helper()
+	var stats struct{ Topics []topicStats }
+	if err := json.Unmarshal([]byte(get(p.t, p.nsqd("/stats?format=json&topic="+name))), &stats); err != nil {
+		p.t.Fatal(err)
+	}
+	if len(stats.Topics) == 0 {
+		return topicStats{}
+	}
+	return stats.Topics[0]
+}
+
+// channel returns the zero value if the topic does not have the channel.
+func (s topicStats) channel(name string) channelStats {
+	if i := slices.IndexFunc(s.Channels, func(c channelStats) bool { return c.Name == name }); i >= 0 {
+		return s.Channels[i]
+	}
+	return channelStats{}
+}
+
+// countListed returns the number of nodes in an answer of the node's lookup.
+func (p *process) countListed(path string) int {
+	p.t.Helper()
+	return strings.Count(get(p.t, p.lookupd(path)), `"tcp_port"`)
+}
+
+func get(t testing.TB, address string) string {
+	t.Helper()
+	return request(t, http.MethodGet, address, "")
+}
+
+func post(t testing.TB, address, body string) {
+	t.Helper()
+	request(t, http.MethodPost, address, body)
+}
+
+func request(t testing.TB, method, address, body string) string {
+	t.Helper()
+	req, _ := http.NewRequest(method, address, strings.NewReader(body))
+	resp, err := (&http.Client{Timeout: patience}).Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("%s %s: %s %s %v", method, address, resp.Status, answer, err)
+	}
+	return string(answer)
+}
+
+func waitFor(t testing.TB, what string, done func() bool) {
+	t.Helper()
+	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
