@@ -203,7 +203,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.visit("/policies")
 	confirm("Remove", "Remove the policy", func() bool { return !strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
 	page.visit("/audit")
-	for _, want := range []string{"Pause channel", "Publish", "Empty topic", "Tombstone", "Disconnect", "Delete topic", "Create channel", "Set policy", "Delete policy"} {
+	for _, want := range []string{"Pause channel", "Publish", "Empty topic", "Tombstone", "Disconnect", "Delete topic", "Create channel", "Change policy", "Delete policy"} {
 		if !strings.Contains(page.text("main"), want) {
 			t.Errorf("the audit log does not have %q", want)
 		}
