@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -38,5 +39,25 @@ func TestUntrustedCertificateNamesTheOption(t *testing.T) {
 	err := caller{client: newClient(time.Minute, nil), base: node.URL}.get(t.Context(), "/", nil)
 	if err == nil || !strings.Contains(err.Error(), "--tls-root-ca-file") {
 		t.Errorf("got error %v", err)
+	}
+}
+
+func TestTheTokenOfNodesStaysOffThePlainPortWhereTLSIsRequired(t *testing.T) {
+	secure := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		fmt.Fprintf(w, "%q", req.Header.Get("Authorization"))
+	}))
+	defer secure.Close()
+	plain := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.Header.Get("Authorization") != "" {
+			t.Error("the token was sent in the clear")
+		}
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprintf(w, `{"https_port":%d}`, secure.Listener.Addr().(*net.TCPAddr).Port)
+	}))
+	defer plain.Close()
+	var got string
+	err := caller{client: secure.Client(), base: plain.URL, token: "secret", tokenNeedsTLS: true}.get(t.Context(), "/", &got)
+	if err != nil || got != "Bearer secret" {
+		t.Errorf("over TLS the node got %q, %v", got, err)
 	}
 }

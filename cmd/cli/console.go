@@ -33,7 +33,7 @@ func (c *Console) Say(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.erase()
-	fmt.Fprintln(c.w, fmt.Sprintf(format, args...))
+	fmt.Fprintln(c.w, HideSecrets(fmt.Sprintf(format, args...)))
 	c.draw()
 }
 

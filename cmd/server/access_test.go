@@ -1,9 +1,11 @@
 package server
 
 import (
+	"crypto/tls"
 	"encoding/base64"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -79,5 +81,23 @@ func TestAnAuthorizationServerGuardsBodiesOnEveryPort(t *testing.T) {
 	}
 	if status, text := call(t, "orders", "GET", history, ""); !showsBody(text) {
 		t.Errorf("with the right secret: %d %s", status, text)
+	}
+}
+
+func TestWithLookupsOverHTTPSThePlainPortTakesNoChanges(t *testing.T) {
+	cert, key := newAuthority(t).issue("node")
+	a := startNode(t, func(o *Options) { o.TLSCert, o.TLSKey, o.LookupHTTPSAddress = cert, key, "127.0.0.1:0" }).Addresses()
+	_, port, _ := net.SplitHostPort(a.LookupHTTPS)
+	if status, text := call(t, "", "POST", a.LookupHTTP+"/topic/create?topic=orders", ""); status != http.StatusForbidden || !strings.Contains(text, port) {
+		t.Errorf("a change in the clear: %d %s", status, text)
+	}
+	secure := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
+	answer, err := secure.Post("https://"+a.LookupHTTPS+"/topic/create?topic=refunds", "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	answer.Body.Close()
+	if _, text := call(t, "", "GET", a.LookupHTTP+"/topics", ""); text != `{"topics":["refunds"]}` {
+		t.Errorf("the plain port lists %s", text)
 	}
 }
