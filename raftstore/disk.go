@@ -131,6 +131,7 @@ func savePromise(dir string, p promise) error {
 // could not continue from.
 type watchedSnapshots struct {
 	raft.SnapshotStore
+	room    func(bytes int64) bool // as in MemberOptions
 	log     raft.LogStore
 	applied func() uint64 // index of the last entry that raft has applied here
 	fail    func(error)   // ends this server
@@ -199,6 +200,16 @@ type watchedSink struct {
 	index, term uint64
 	local       bool // written here
 	closed      bool
+	written     int64
+}
+
+// Write refuses a leader's snapshot that this disk has no room to unpack.
+func (s *watchedSink) Write(b []byte) (int, error) {
+	s.written += int64(len(b))
+	if room := s.store.room; room != nil && !s.local && !room(s.written) {
+		return 0, errNoRoom
+	}
+	return s.SnapshotSink.Write(b)
 }
 
 func (s *watchedSink) Close() error {

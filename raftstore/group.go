@@ -51,11 +51,12 @@ var errHung = errors.New("the disk of raft's log does not answer")
 // startGroup starts raft on a disk, which it closes if it fails.
 func startGroup(o groupOptions) (*group, error) {
 	g := &group{o: o, disk: &guardedDisk{LogStore: o.disk.logs, StableStore: o.disk.stable, snaps: o.disk.snaps, changed: o.Changed}}
-	g.disk.raft = &g.started
+	g.disk.raft, g.disk.room = &g.started, o.Room
 	var err error
 	if g.snapshots, err = watchSnapshots(o.disk, g.applied, g.disk.fail); err != nil {
 		return nil, errors.Join(err, o.disk.close())
 	}
+	g.snapshots.room = o.Room
 	log := newRaftLog(o.Log, o.quiet)
 	g.transport = newTransport(&raft.NetworkTransportConfig{
 		Stream: streams{o.Listener, g}, MaxPool: pooledConns, Timeout: 2 * o.Timeout, Logger: log,
@@ -267,6 +268,7 @@ type guardedDisk struct {
 	raft.StableStore
 	snaps       raft.SnapshotStore
 	changed     func()
+	room        func(bytes int64) bool    // as in MemberOptions
 	writing     atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
 	failed      atomic.Pointer[error]     // why this server cannot continue
 	writeFailed atomic.Bool               // the last write to the log failed
@@ -299,6 +301,9 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	d.writing.Store(&begin)
 	defer d.writing.Store(nil)
 	r := d.raft.Load()
+	if r != nil && r.State() == raft.Follower && d.room != nil && !d.room(sizeOf(logs)) {
+		return errNoRoom
+	}
 	insist := r != nil && r.State() == raft.Leader && // even if it loses the leadership meanwhile
 		slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	for {
@@ -313,6 +318,16 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 		d.writing.Store(&time.Time{}) // hung, so that the others elect another leader
 		time.Sleep(retryWrite)
 	}
+}
+
+var errNoRoom = errors.New("the disk has no room for it")
+
+// sizeOf returns about how many bytes entries take.
+func sizeOf(logs []*raft.Log) (bytes int64) {
+	for _, l := range logs {
+		bytes += entryOverhead + int64(len(l.Data))
+	}
+	return bytes
 }
 
 const retryWrite = 100 * time.Millisecond

@@ -43,6 +43,9 @@ type MemberOptions struct {
 	Changed  func() // called when the role, the leader or the members may have changed; must not block
 	Log      *slog.Logger
 
+	// Room reports whether this member should store some more bytes from its leader. Nil is always.
+	Room func(bytes int64) bool
+
 	files wal.Options // for tests
 }
 
@@ -128,6 +131,17 @@ func (m *Member) Save() error {
 	return m.log.Compact(before[0].Index)
 }
 
+// Trim frees all space of the log before the last snapshot, so that a member that lacks an entry of it needs that snapshot.
+func (m *Member) Trim() error {
+	m.saving.Lock()
+	defer m.saving.Unlock()
+	all, err := m.snapshots.List()
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	return m.log.Trim(all[0].Index)
+}
+
 // Fail stops this member for good, because the caller found damage in its data.
 func (m *Member) Fail(err error) { m.disk.fail(fmt.Errorf("%w: %w", ErrDamaged, err)) }
 
@@ -162,6 +176,7 @@ func (m memberMachine) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 func openMemberSnapshots(dir string) (*raft.FileSnapshotStore, error) {
+	wal.RemovePartialSnapshots(dir)
 	return raft.NewFileSnapshotStoreWithLogger(dir, 1, hclog.NewNullLogger())
 }
 

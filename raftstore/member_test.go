@@ -106,6 +106,8 @@ type memberHost struct {
 	delay    time.Duration // of its machine, for each entry
 	state    *listMachine
 	link     atomic.Int64 // bytes a second that others can send to it; 0 is no limit
+	mute     atomic.Bool  // its answers get lost
+	full     atomic.Bool  // its disk has no room for the leader's bytes
 	distance atomic.Int64 // nanoseconds that its answers take
 }
 
@@ -161,6 +163,7 @@ func (h *memberHost) start() error {
 	}
 	h.Member, err = OpenMember(MemberOptions{
 		Dir: h.dir, Server: h.id, Machine: h.state, Timeout: memberTimeout, Listener: l, Log: log, Changed: func() {}, files: files,
+		Room: func(int64) bool { return !h.full.Load() },
 		Dial: func(server string, timeout time.Duration) (net.Conn, error) {
 			to := h.crew.all[server]
 			if to == nil {
@@ -193,6 +196,9 @@ func (c limitedConn) Write(b []byte) (int, error) {
 
 func (c limitedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	if c.to.mute.Load() {
+		return 0, os.ErrDeadlineExceeded
+	}
 	time.Sleep(time.Duration(c.to.distance.Load()))
 	return n, err
 }

@@ -62,7 +62,7 @@ type requestStream struct {
 
 const (
 	writeBytes  = 64 << 10 // each of which extends the deadline
-	bufferBytes = 4 << 20  // that the operating system may have accepted and not sent yet
+	bufferBytes = 1 << 20  // that the operating system may have to send before it accepts more
 	slowestLink = 64 << 10 // bytes a second
 )
 

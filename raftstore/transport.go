@@ -3,6 +3,8 @@ package raftstore
 import (
 	"context"
 	"errors"
+	"io"
+	"strings"
 	"sync"
 	"time"
 
@@ -47,6 +49,7 @@ func (t *transport) receive(ctx context.Context) {
 			if entries, is := q.Command.(*raft.AppendEntriesRequest); is {
 				t.caughtUp() // with the request before: under load the latest one is never finished
 				t.catchUp.announced.Store(entries.LeaderCommitIndex)
+				t.skipCompacted(entries)
 			}
 			select {
 			case t.requests <- q:
@@ -57,6 +60,21 @@ func (t *transport) receive(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// skipCompacted removes the entries from a request that this server has replaced by a snapshot. They were committed, so they match. A leader
+// sends them if an answer got lost, and raft would refuse them and all earlier ones, and then the leader's older snapshot.
+func (t *transport) skipCompacted(q *raft.AppendEntriesRequest) {
+	if isHeartbeat(q) || q.PrevLogEntry >= t.group.applied() {
+		return
+	}
+	all, _ := t.group.snapshots.List()
+	if len(all) == 0 || q.PrevLogEntry >= all[0].Index {
+		return
+	}
+	q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries))) // no later entry was compared
+	q.Entries = q.Entries[min(all[0].Index-q.PrevLogEntry, uint64(len(q.Entries))):]
+	q.PrevLogEntry, q.PrevLogTerm = all[0].Index, all[0].Term
 }
 
 // caughtUp reports whether this server has had all that its leader had committed, at some moment since it was opened.
@@ -102,20 +120,25 @@ func (t *transport) fill(r *raft.Raft, id raft.ServerID, q *raft.AppendEntriesRe
 	if p := t.progress(id, q.Term); p.matched != q.PrevLogEntry || p.refuses || len(q.Entries) == 0 {
 		return // it may well be refused
 	}
-	entries, size := q.Entries, 0
-	for _, l := range entries {
-		size += entryOverhead + len(l.Data)
-	}
+	entries, size := q.Entries, sizeOf(q.Entries)
 	for index := q.PrevLogEntry + uint64(len(entries)) + 1; index <= last && size < requestBytes; index++ {
 		l := new(raft.Log)
 		if t.group.disk.LogStore.GetLog(index, l) != nil {
 			break // raft deals with that when it gets there
 		}
-		entries, size = append(entries, l), size+entryOverhead+len(l.Data)
+		entries = append(entries, l)
+		size += sizeOf(entries[len(entries)-1:])
 	}
 	if r.CurrentTerm() == q.Term { // otherwise some may be a later leader's
 		q.Entries = entries
 	}
+}
+
+// InstallSnapshot notes if the other server has no room for the snapshot. Of its error only the text arrives.
+func (t *transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, data io.Reader) error {
+	err := t.NetworkTransport.InstallSnapshot(id, at, q, a, data)
+	t.update(id, q.Term, func(p *progress) { p.refuses = err != nil && strings.Contains(err.Error(), errNoRoom.Error()) })
+	return err
 }
 
 // update changes a server's progress in a term.

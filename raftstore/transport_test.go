@@ -2,6 +2,9 @@ package raftstore
 
 import (
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -100,5 +103,65 @@ func TestLeaderIsConfirmedOnlyWhileNoOtherCanBeElected(t *testing.T) {
 			t.Error("a member is confirmed although no majority has answered it for a timeout")
 		}
 		all[0].host.Thaw()
+	})
+}
+
+func TestEntriesThatComeAgainAfterATrimAreAccepted(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		want, late := numbers(0, 30), all[2]
+		all[0].append(want[:10]...)
+		c.wantEntries(want[:10], late)
+		late.mute.Store(true) // it gets a request, and the leader never hears that
+		late.full.Store(true)
+		all[0].append(want[10:20]...)
+		late.full.Store(false)
+		c.within(time.Second, "it applies entries that the leader thinks it lacks", func() bool { return len(late.state.entries()) > 10 })
+		if err := errors.Join(late.Save(), late.Trim()); err != nil {
+			t.Fatal(err)
+		}
+		late.mute.Store(false)
+		all[0].append(want[20:]...)
+		c.wantEntries(want, all...)
+	})
+}
+
+func TestMemberWithoutRoomTakesNeitherEntriesNorASnapshot(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		want, small := numbers(0, 30), all[2]
+		refuses := func(what string) {
+			t.Helper()
+			time.Sleep(30 * time.Second)
+			if seen := small.seenBy(all[0]); !seen.Refuses || seen.InStep || len(small.state.entries()) > 0 {
+				t.Fatalf("%s: got %+v and the entries %q", what, seen, small.state.entries())
+			}
+		}
+		small.full.Store(true)
+		all[0].append(want...)
+		refuses("entries")
+		if err := errors.Join(all[0].Save(), all[0].Trim()); err != nil {
+			t.Fatal(err)
+		}
+		refuses("a snapshot")
+		if err := small.Save(); err != nil {
+			t.Errorf("its own snapshot: %v", err)
+		}
+		small.full.Store(false)
+		c.wantEntries(want, small)
+	})
+}
+
+func TestPartialSnapshotIsRemoved(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		h := c.all["m0"]
+		partial := filepath.Join(h.dir, "snapshots", "2-7-1000.tmp")
+		if err := os.MkdirAll(partial, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		h.open()
+		if _, err := os.Stat(partial); err == nil {
+			t.Error("it is still there")
+		}
 	})
 }

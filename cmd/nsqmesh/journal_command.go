@@ -49,7 +49,8 @@ step and able to write, and spread over zones if the mesh has enough of them.
     nsqmesh journal status --wait=10m
         wait for that, before you stop the next node
 
-With --data-path, status, verify and export change no file.
+With --data-path, status, verify and export change no file. They include the
+node's copies of replicated journals, whose messages other nodes have as well.
 
 recover without a JOURNAL lists the journals of which the node has a copy. With
 one, the node delivers that journal's messages after its next start. Use it only
@@ -78,6 +79,7 @@ type journalTopic struct {
 	Topic      string `json:"topic"`
 	Channel    string `json:"channel,omitempty"` // set if only this channel gets the messages
 	Durability string `json:"durability"`
+	Journal    string `json:"journal,omitempty"` // set if it is replicated
 	Messages   int64  `json:"messages"`
 	Bytes      int64  `json:"bytes"`
 }
@@ -93,8 +95,14 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(std.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	inspect := func(use func(string, *journal.Journal) error) error {
-		return queue.InspectJournals(t.dataPath, log, use)
+	inspect := func(use func(journalName, *journal.Journal) error) error {
+		err := queue.InspectJournals(t.dataPath, log, func(durability string, j *journal.Journal) error {
+			return use(journalName{durability: durability}, j)
+		})
+		if err != nil {
+			return err
+		}
+		return server.InspectReplicas(t.dataPath, log, func(id string, j *journal.Journal) error { return use(journalName{"replicated", id}, j) })
 	}
 	switch words[0] {
 	case "status":
@@ -105,20 +113,26 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 		return t.recover(words[1:], std)
 	}
 	out := bufio.NewWriter(std.Out)
-	return errors.Join(inspect(func(_ string, j *journal.Journal) error { return exportJournal(j, words[1:], out) }), out.Flush())
+	return errors.Join(inspect(func(name journalName, j *journal.Journal) error { return exportJournal(name.id, j, words[1:], out) }), out.Flush())
 }
 
-type inspector func(use func(durability string, j *journal.Journal) error) error
+// journalName says which of a node's journals is meant.
+type journalName struct {
+	durability string
+	id         string // of a replicated one
+}
+
+type inspector func(use func(journalName, *journal.Journal) error) error
 
 func (t *journalTool) status(inspect inspector, std cli.Stdio) error {
 	all := []journalTopic{}
 	table := cli.Table{Head: []string{"TOPIC", "CHANNEL", "DURABILITY", "MESSAGES", "SIZE"}}
 	var damaged int64
-	err := inspect(func(durability string, j *journal.Journal) error {
+	err := inspect(func(name journalName, j *journal.Journal) error {
 		for _, c := range j.Contents() {
 			topic, channel := queue.SplitQueueName(c.Topic)
-			all = append(all, journalTopic{topic, channel, durability, c.Messages, c.Bytes})
-			table.Add(topic, channel, durability, c.Messages, cli.ByteSize(c.Bytes))
+			all = append(all, journalTopic{topic, channel, name.durability, name.id, c.Messages, c.Bytes})
+			table.Add(topic, channel, strings.TrimSpace(name.durability+" "+name.id), c.Messages, cli.ByteSize(c.Bytes))
 		}
 		damaged += j.Stats().Damaged
 		return nil
@@ -134,7 +148,7 @@ func (t *journalTool) status(inspect inspector, std cli.Stdio) error {
 
 func verifyJournals(inspect inspector, std cli.Stdio) error {
 	var messages, damaged int64
-	err := inspect(func(_ string, j *journal.Journal) error {
+	err := inspect(func(_ journalName, j *journal.Journal) error {
 		for _, name := range j.Topics() {
 			if err := j.Topic(name).Read(func(journal.Stored) error { messages++; return nil }); err != nil {
 				return err
@@ -162,12 +176,13 @@ type exportedMessage struct {
 	ID        string     `json:"id"`
 	Timestamp time.Time  `json:"timestamp"`
 	Attempts  uint16     `json:"attempts"`
+	Journal   string     `json:"journal,omitempty"` // set if it is replicated, so that other nodes have the message as well
 	Due       *time.Time `json:"due,omitempty"`
 	Body      *string    `json:"body,omitempty"`
 	Base64    []byte     `json:"body_base64,omitempty"` // for a body that is not valid UTF-8
 }
 
-func exportJournal(j *journal.Journal, topics []string, out io.Writer) error {
+func exportJournal(id string, j *journal.Journal, topics []string, out io.Writer) error {
 	lines := json.NewEncoder(out)
 	lines.SetEscapeHTML(false)
 	for _, name := range j.Topics() {
@@ -178,7 +193,7 @@ func exportJournal(j *journal.Journal, topics []string, out io.Writer) error {
 		err := j.Topic(name).Read(func(m journal.Stored) error {
 			line := exportedMessage{
 				Topic: topic, Channels: append([]string{}, m.Channels...), ID: m.ID.String(), Timestamp: time.Unix(0, m.Timestamp).UTC(),
-				Attempts: m.Attempts,
+				Attempts: m.Attempts, Journal: id,
 			}
 			if m.Due > 0 {
 				due := time.Unix(0, m.Due).UTC()

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"math"
 	"path/filepath"
 	"sync"
 	"time"
@@ -145,20 +146,29 @@ func (b brokerNames) Channels(topic string) ([]string, bool) {
 	return all, true
 }
 
-// hasRoom reports whether the disk has room for more durable messages. The reserve lets consumers finish existing ones: a journal
-// needs up to 192 MB to free space. Each publish calls it, so it spares the system call while the disk is far from full.
+// hasRoom reports whether the disk has room for more durable messages. Each publish calls it, so it spares the system call while the disk
+// is far from full.
 func (s *Server) hasRoom() bool {
 	const ample, ampleFor = 2 << 30, 100 * time.Millisecond // no node writes that much in that time
 	now := time.Since(s.started)
 	if now < time.Duration(s.roomUntil.Load()) {
 		return true
 	}
-	free, total := diskSpace(s.opts.DataPath)
-	reserve := max(min(1<<30, total/20), min(192<<20, total/2))
+	free, reserve := s.space()
 	if free >= reserve+ample {
 		s.roomUntil.Store(int64(now + ampleFor))
 	}
-	return free < 0 || free >= reserve
+	return free >= reserve
+}
+
+// space returns the free bytes of the disk, and how many of them are its reserve. That lets consumers finish durable messages: a journal
+// needs up to 192 MB to free space.
+func (s *Server) space() (free, reserve int64) {
+	free, total := diskSpace(s.opts.DataPath)
+	if free < 0 { // unknown
+		return math.MaxInt64, 0
+	}
+	return free, max(min(1<<30, total/20), min(192<<20, total/2))
 }
 
 // startDrainer starts the drainer, which drains this node on request and stores the messages of other draining nodes.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -29,7 +29,7 @@ func (s *Server) newReplicas() {
 		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Forgotten: s.mesh.Forgotten, Nodes: s.replicaNodes,
 		Announce: func(note string) { s.registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return s.node.Policies().Replicas() },
-		Open:     s.openReplica, Room: s.hasRoom, Broker: takeoverBroker{s.broker, s}, Grace: s.opts.ReplicaGrace, Log: s.log,
+		Open:     s.openReplica, Space: s.space, Broker: takeoverBroker{s.broker, s}, Grace: s.opts.ReplicaGrace, Log: s.log,
 	})
 	s.mesh.Handle(replicas.CallKind, s.replicas.Answer)
 	s.missingAdded = make(chan struct{}, 1)
@@ -78,7 +78,7 @@ func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Repl
 		Member: func(machine *journal.Replica) (journal.Member, error) {
 			listener := s.mesh.StreamListener(purpose(o.Server))
 			m, err := raftstore.OpenMember(raftstore.MemberOptions{
-				Dir: filepath.Join(o.Dir, "log"), Server: o.Server, Machine: machine, Timeout: s.opts.RaftTimeout,
+				Dir: o.LogDir, Server: o.Server, Machine: machine, Timeout: s.opts.RaftTimeout,
 				Listener: listener,
 				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -88,7 +88,7 @@ func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Repl
 					}
 					return s.mesh.DialStream(ctx, replicas.NodeOf(to), purpose(to))
 				},
-				Changed: o.Changed, Log: s.log,
+				Changed: o.Changed, Room: o.Room, Log: s.log,
 			})
 			if err != nil {
 				return nil, errors.Join(err, listener.Close())
@@ -235,6 +235,16 @@ func waitingByTopic(byName map[string]int64) (all []api.JournalTopic) {
 
 // Copies lists the replicated journals in the data directory of a stopped node.
 func Copies(dataPath string) ([]string, error) { return replicas.Copies(dataPath) }
+
+// InspectReplicas calls use with each replica of a stopped node, and the id of its journal. It changes no file.
+func InspectReplicas(dataPath string, log *slog.Logger, use func(id string, j *journal.Journal) error) error {
+	lock, err := queue.LockDir(dataPath)
+	if err != nil {
+		return fmt.Errorf("lock %s, which a running node uses: %w", dataPath, err)
+	}
+	defer lock.Close()
+	return replicas.Inspect(dataPath, log, use)
+}
 
 // RecoverJournals makes a stopped node deliver the messages in its replicas after its next start, without the other members.
 func RecoverJournals(dataPath string, ids []string) error {

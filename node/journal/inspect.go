@@ -11,7 +11,12 @@ import (
 
 // Inspect calls use with the journal in a directory, and changes no file. use may only read.
 func Inspect(dir string, log *slog.Logger, use func(*Journal) error) error {
-	files, err := wal.Open(dir, wal.Options{ReadOnly: true, Log: log})
+	return InspectReplica(dir, dir, log, use)
+}
+
+// InspectReplica is like Inspect for a replica, whose member has its log in logDir. The last entries may never have been committed.
+func InspectReplica(dir, logDir string, log *slog.Logger, use func(*Journal) error) error {
+	files, err := wal.Open(logDir, wal.Options{ReadOnly: true, Log: log})
 	if err != nil {
 		return fmt.Errorf("open journal: %w", err)
 	}

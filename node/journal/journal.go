@@ -83,6 +83,8 @@ type store interface {
 	Append(entry []byte) (index uint64, err error)
 	// Save captures Journal.saving, stores it, and removes the entries that it replaces.
 	Save() error
+	// Trim frees all space of the log that the stored snapshots replace.
+	Trim() error
 	Close() error
 }
 
@@ -135,7 +137,9 @@ type Journal struct {
 	spare            []byte    // for the publishes of the entry after the next one
 	toFree           map[*Topic]bool
 	files            map[uint64]*dataFile
-	shouldCompact    bool // the data files have enough unused space to make compaction worthwhile
+	shouldCompact    bool      // the data files have enough unused space to make compaction worthwhile
+	snapshotAt       time.Time // the earliest time for the next snapshot, after a failure
+	tidying          tidying
 	writing          *dataFile
 	lastFile         uint64
 	restoredLastFile uint64         // lastFile of the snapshot that was read
@@ -298,6 +302,7 @@ func (j *Journal) addDirty(c *Cursor) {
 func (j *Journal) run() {
 	defer close(j.done)
 	var flush, reclaim <-chan time.Time
+	j.wrote(0) // an earlier run may have left something to tidy
 	startTimer(&reclaim, reclaimDelay)
 	for open := true; open; {
 		select {
@@ -313,18 +318,14 @@ func (j *Journal) run() {
 		case <-reclaim:
 			reclaim = nil
 			retained := j.expire()
-			if j.reclaim(); len(j.toFree) > 0 {
+			if j.reclaim(); j.mayFreeMore() {
 				startTimer(&reclaim, reclaimDelay)
 			} else if retained {
 				startTimer(&reclaim, retainCheck)
 			}
 		case s := <-j.saved:
 			j.snapshotSaved(s)
-			if s.err != nil {
-				reclaim = time.After(snapshotRetry)
-			} else {
-				startTimer(&reclaim, reclaimDelay) // there may be more to free by now
-			}
+			startTimer(&reclaim, reclaimDelay) // there may be more to free by now
 		}
 	}
 }
@@ -433,7 +434,7 @@ func (j *Journal) append(e *entry) (stored bool, err error) {
 			return fmt.Errorf("write to the journal: %w", err)
 		}
 		j.index, stored = index, true
-		j.written += int64(len(b))
+		j.wrote(len(b))
 		b = []byte{entryFormat}
 		return nil
 	}
@@ -503,6 +504,10 @@ func (j *Journal) reclaimMemory() {
 // reclaim frees memory, and starts a snapshot if the log is long or the data files have much unused space.
 func (j *Journal) reclaim() {
 	j.reclaimMemory()
+	if j.saved != nil || time.Now().Before(j.snapshotAt) {
+		return
+	}
+	j.tidy()
 	limit := j.o.logBytes
 	used, unused := j.usage()
 	tolerated := max(limit, used/4)     // so that a large backlog is not copied again and again
@@ -510,8 +515,12 @@ func (j *Journal) reclaim() {
 		limit = min(limit, int64(j.o.segmentBytes))
 		tolerated = limit
 	}
-	j.shouldCompact = unused > tolerated
-	if j.saved == nil && j.sending.Load() == 0 && (j.written > limit || j.shouldCompact) {
+	j.shouldCompact = unused > tolerated || j.tidying.snapshots > 0
+	due := j.written > limit || j.shouldCompact
+	if j.sending.Load() > 0 { // its receiver needs the log next, unless that has grown larger than another snapshot
+		due = j.written > max(limit, used+j.memory)
+	}
+	if due {
 		j.startSnapshot()
 	}
 }

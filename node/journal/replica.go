@@ -27,9 +27,11 @@ type Replica struct {
 	appeared func(topic, channel string)
 	salvage  bool
 
-	mu      sync.Mutex // held while an entry is applied
-	leads   bool       // written with mu held
-	applied uint64     // index of the last entry that raft passed to Apply
+	mu         sync.Mutex // held while an entry is applied
+	leads      bool       // written with mu held
+	applied    uint64     // index of the last entry that raft passed to Apply
+	reclaiming bool       // a timer will call reclaim
+	closed     bool
 }
 
 // ReplicaOptions configure a Replica.
@@ -56,6 +58,8 @@ type Member interface {
 	Confirmed() bool
 	// Save stores a snapshot from the state machine's Capture, and removes the log before it.
 	Save() error
+	// Trim frees all space of the log before the last snapshot.
+	Trim() error
 	// Fail stops this member because its data is damaged.
 	Fail(err error)
 	Close() error
@@ -175,6 +179,7 @@ func (r *Replica) Has(topic string) bool { return r.journal.Has(topic) }
 func (r *Replica) Close() error {
 	r.mu.Lock()
 	led := r.leads
+	r.closed = true
 	r.mu.Unlock()
 	if led {
 		return r.journal.Close()
@@ -204,6 +209,12 @@ func (r *Replica) Restore(state io.Reader) error {
 			j.o.Log.Error("failed to remove a data file of the journal", "err", err)
 		}
 	}
+	select {
+	case <-r.opened: // the leader has sent it, and a snapshot of this node's own is far smaller
+		j.wrote(0)
+		r.reclaimLater()
+	default:
+	}
 	return nil
 }
 
@@ -223,18 +234,41 @@ func (r *Replica) Apply(index uint64, entry []byte) error {
 		return nil // a leader applies its entries when it writes them
 	}
 	j := r.journal
+	j.index = index
+	j.wrote(len(entry))
+	if err := forEachRecord(entry, j.replay); err != nil {
+		return fmt.Errorf("entry %d of the journal: %w", index, err)
+	}
+	r.reclaim()
+	return nil
+}
+
+// reclaim frees space on a follower, and goes on by a timer, because no further entry may come. r.mu is held.
+func (r *Replica) reclaim() {
+	j := r.journal
 	select {
 	case s := <-j.saved:
 		j.snapshotSaved(s)
 	default:
 	}
-	j.index = index
-	j.written += int64(len(entry))
-	if err := forEachRecord(entry, j.replay); err != nil {
-		return fmt.Errorf("entry %d of the journal: %w", index, err)
+	if j.reclaim(); j.mayFreeMore() {
+		r.reclaimLater()
 	}
-	j.reclaim()
-	return nil
+}
+
+// reclaimLater schedules reclaim, unless it is scheduled. r.mu is held.
+func (r *Replica) reclaimLater() {
+	if r.reclaiming {
+		return
+	}
+	r.reclaiming = true
+	time.AfterFunc(reclaimDelay, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.reclaiming = false; !r.leads && !r.closed {
+			r.reclaim()
+		}
+	})
 }
 
 // failReplica discards a damaged replica, so that it is rebuilt from other nodes. It returns false if the journal is not replicated.

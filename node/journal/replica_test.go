@@ -117,6 +117,7 @@ func (m *groupMember) Append(entry []byte) (uint64, error) {
 	return uint64(index), nil
 }
 
+func (*groupMember) Trim() error     { return nil }
 func (*groupMember) Confirmed() bool { return true }
 
 func (m *groupMember) CatchUp(context.Context) error {

@@ -250,7 +250,9 @@ func (j *Journal) readSnapshot(state io.Reader) error {
 		return err
 	}
 	for _, t := range topics {
-		for _, c := range slices.Clone(t.chunks) {
+		chunks := slices.Clone(t.chunks)
+		for i, c := range chunks {
+			chunks[i] = nil // or its messages would stay in memory when overflow has replaced it
 			if c.file != nil {
 				continue
 			}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -147,6 +148,7 @@ type snapshot struct {
 
 	leads   bool // begun by the run loop, which waits for release before it changes anything
 	release func()
+	tidies  int // its place in a tidying, counted down to 1; 0 if it is no part of one
 
 	failed []*dataFile // which could not be synced
 	err    error
@@ -196,11 +198,12 @@ func appendHead(lastFile uint64, topics []*Topic, portable bool) (head []byte, f
 func (j *Journal) startSnapshot() {
 	if err := j.compactFiles(); err != nil {
 		j.o.Log.Error("failed to compact data files of the journal", "err", err)
-		j.written = 0 // the log keeps everything until the next attempt
+		j.snapshotAt, j.tidying.snapshots = time.Now().Add(snapshotRetry), 0 // the log keeps everything until then
 		return
 	}
 	captured, saved := make(chan struct{}), make(chan *snapshot, 1)
 	s := &snapshot{leads: j.replica == nil || j.replica.leads, release: sync.OnceFunc(func() { close(captured) })}
+	s.tidies = j.tidying.snapshots
 	j.saving.Store(s)
 	j.saved, j.written = saved, 0
 	go func() {
@@ -210,6 +213,11 @@ func (j *Journal) startSnapshot() {
 		s.err = j.store.Save()
 		j.saving.Store(nil) // it may not have been captured
 		s.release()
+		if s.tidies == 1 && s.err == nil {
+			if err := j.store.Trim(); err != nil { // the next write opens the log again
+				j.o.Log.Warn("failed to trim the log of the journal", "err", err)
+			}
+		}
 		saved <- s
 	}()
 	if s.leads {
@@ -266,7 +274,11 @@ func readBlock(r io.Reader) ([]byte, error) {
 // snapshotSaved handles the result of a snapshot. After a success it removes the data files that are no longer needed.
 func (j *Journal) snapshotSaved(s *snapshot) {
 	j.saved = nil
+	if s.tidies > 0 {
+		defer j.tidied(s.err)
+	}
 	if s.err != nil {
+		j.snapshotAt = time.Now().Add(snapshotRetry)
 		for _, f := range s.dirty {
 			f.isDirty = true
 		}
@@ -311,6 +323,9 @@ func (f *dataFile) remove() error {
 
 // compactFiles copies the needed chunks out of files that are mostly unused or could not be synced.
 func (j *Journal) compactFiles() error {
+	if j.tidying.snapshots > 0 && j.writing != nil && j.writing.isSparse() {
+		j.writing = nil
+	}
 	sparse := map[*dataFile]bool{}
 	for _, f := range j.files {
 		if j.shouldCompact && f != j.writing && f.isSparse() || f.failed && f.used > 0 {

@@ -392,7 +392,22 @@ func (t *Topic) chunkOf(number uint64) *chunk {
 // t.mu is held.
 func (t *Topic) neededChunks() []bool {
 	need := make([]bool, len(t.chunks))
-	oldest := t.last + 1 // the first message that some channel has not read
+	for _, c := range t.cursors {
+		for _, u := range c.allUnfinished() {
+			if i := t.chunkIndex(u.number); i < len(need) {
+				need[i] = true
+			}
+		}
+	}
+	for i := t.chunkIndex(t.oldestNeeded()); i < len(need); i++ {
+		need[i] = true
+	}
+	return need
+}
+
+// oldestNeeded returns the first message that is retained, or that some channel or the topic itself has not read. t.mu is held.
+func (t *Topic) oldestNeeded() uint64 {
+	oldest := t.last + 1
 	if !t.removed {
 		oldest = t.released + 1
 	}
@@ -401,16 +416,8 @@ func (t *Topic) neededChunks() []bool {
 	}
 	for _, c := range t.cursors {
 		oldest = min(oldest, c.next)
-		for _, u := range c.allUnfinished() {
-			if i := t.chunkIndex(u.number); i < len(need) {
-				need[i] = true
-			}
-		}
 	}
-	for i := t.chunkIndex(oldest); i < len(need); i++ {
-		need[i] = true
-	}
-	return need
+	return oldest
 }
 
 // free releases the chunks that are no longer needed.

@@ -65,6 +65,7 @@ func (a *fakeReplica) apply() error {
 func (a *fakeReplica) CatchUp(context.Context) error { return nil }
 func (a *fakeReplica) Confirmed() bool               { return !a.doubts.Load() }
 func (a *fakeReplica) Save() error                   { return errors.New("not needed here") }
+func (a *fakeReplica) Trim() error                   { return nil }
 func (a *fakeReplica) Fail(error)                    {}
 func (a *fakeReplica) Close() error                  { return nil }
 

@@ -27,6 +27,7 @@ type request struct {
 	Owner    string `json:"owner,omitempty"`
 	Replicas int    `json:"replicas,omitempty"`
 	Server   string `json:"server,omitempty"` // the member that is meant
+	Bytes    int64  `json:"bytes,omitempty"`  // that a new copy may take
 
 	From       string `json:"from,omitempty"`      // the member that asks, if it compares marks
 	Remembered mark   `json:"remembered,omitzero"` // the latest of Server that it knows
@@ -102,7 +103,7 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 			}
 			g = r.group(q.ID)
 		}
-		if s := g.membership(); s.Damaged || s.Ended != 0 {
+		if s := g.currentState(); s.Damaged || s.Ended != 0 || s.leaving {
 			return nil, errCannotAccept
 		}
 		g.update(func(st *state) { st.invitedAt = time.Now() })
@@ -159,6 +160,9 @@ func (r *Replicas) accept(q request) error {
 	if !running || r.yielding.Load() || q.Replicas < 2 || ServerName(q.Owner) == "" {
 		return errCannotAccept
 	}
+	if !r.hasRoom(q.Bytes) {
+		return fmt.Errorf("its disk has no room for %d MB", q.Bytes>>20)
+	}
 	server := r.o.Node + "/" + newID()
 	s := membership{Format: membershipFormat, ID: q.ID, Owner: q.Owner, Replicas: q.Replicas, Server: server, Since: time.Now().Unix()}
 	if err := r.join(s); err != nil {
@@ -186,6 +190,7 @@ func (g *group) drop() {
 // leave removes this node's copy if it is the server that the leader has removed.
 func (g *group) leave(server string) {
 	if s := g.currentState(); s.Server == server && s.end != nil {
+		g.update(func(st *state) { st.leaving = true })
 		s.end(errRemoved)
 	}
 }

@@ -69,6 +69,7 @@ type state struct {
 	delivering   bool                    // the broker has the journal
 	transferring bool                    // another member is about to lead
 	invitedAt    time.Time               // when a leader last asked for this copy
+	leaving      bool                    // it is no member any more, and is being removed
 	move         rune                    // the note's letter for a move of a copy; 0 is none
 	fault        string                  // why the member is closed
 }
@@ -163,7 +164,10 @@ func (g *group) serve(ctx context.Context) error {
 	if s.Damaged {
 		return g.awaitRemoval(ctx)
 	}
-	member, replica, err := g.o.Open(Opening{Server: s.Server, Dir: g.memberDir(), Recovered: s.isRecovered(), Changed: g.wake, Admit: g.admit})
+	member, replica, err := g.o.Open(Opening{
+		Server: s.Server, Dir: g.memberDir(), LogDir: filepath.Join(g.memberDir(), logDir), Recovered: s.isRecovered(),
+		Changed: g.wake, Admit: g.admit, Room: g.mayStore,
+	})
 	if err != nil {
 		return err
 	}

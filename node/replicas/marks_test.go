@@ -52,10 +52,7 @@ func TestRestoredCopyDoesNotVote(t *testing.T) {
 		if n := c.replicas.group(id).currentState().replica.Unfinished()["orders"]; n != 1 || w.warnings("a") != "" {
 			t.Errorf("c has %d messages and a warns of %q, want the message and a new copy on b", n, w.warnings("a"))
 		}
-		for name := range w.nodes {
-			w.kill(name)
-		}
-		time.Sleep(time.Minute) // for raft's last connections
+		w.endRealGroups()
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
@@ -32,7 +33,8 @@ type manager struct {
 	backoff  time.Duration // before the try after that
 	movedAt  time.Time     // when the last move of a copy ended
 	nextMove time.Time     // after one that failed
-	warned   bool          // that there is no majority
+	logLimit loglimit.Limiter
+	warned   bool // that there is no majority
 }
 
 // manage runs a manager for the group until ctx is done.
@@ -77,7 +79,7 @@ func (mg *manager) follow(ctx context.Context) {
 	delete(mg.since, "alone") // ask again later
 	switch {
 	case mg.g.isRemoved(ctx):
-		mg.end(errRemoved)
+		mg.g.leave(server)
 	case st.Leader == "" && !mg.warned:
 		mg.warned = true
 		mg.g.log.Warn("a replicated journal has no majority, so its messages wait for the nodes with the other copies; " +
@@ -102,7 +104,7 @@ func (mg *manager) lead(ctx context.Context) (more bool) {
 	case what == raftstore.AddSpare && time.Since(time.Unix(s.Since, 0)) > inviteDelay:
 		err = mg.invite(ctx, mg.g.newcomers(st, nodes))
 	case server != "":
-		err = mg.change(what, server)
+		err = mg.change(ctx, what, server)
 	case what == raftstore.ChangeNothing:
 		err = mg.rebalance(ctx, st, nodes)
 	}
@@ -110,7 +112,9 @@ func (mg *manager) lead(ctx context.Context) (more bool) {
 		mg.g.announceMove(0)
 	}
 	if err != nil && ctx.Err() == nil {
-		mg.g.log.Warn("failed to change the members of a replicated journal", "err", err)
+		if repeated, ok := mg.logLimit.Allow("members"); ok { // a full node refuses every second
+			mg.g.log.Warn("failed to change the members of a replicated journal", "err", err, "repeated", repeated)
+		}
 	}
 	needed := !s.isOwner() && isMember(st, s.Owner) || // the owner decides
 		slices.Contains(mg.g.o.Wanted(), s.Replicas) && (s.isOwner() || mg.g.r.takesPublishes(s))
@@ -141,7 +145,7 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 		all = append(all, raftstore.ServerState{
 			Server: m.Server, Voter: m.Voter, Alive: node.Alive, Ready: m.InStep,
 			Gone: !self && (mg.g.o.Forgotten(NodeOf(m.Server)) || mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay ||
-				node.Alive && has && strings.ContainsRune(letters, noteDamaged) ||
+				node.Alive && has && strings.ContainsRune(letters, noteDamaged) || mg.isStuck(m, st, node) ||
 				mg.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < maxAnnounced) > 2*gossipDelay),
 			Overdue: !self && (mg.since.Lasts("dead "+m.Server, !node.Alive) > grace ||
 				mg.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > drainGrace),
@@ -151,12 +155,16 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 }
 
 // change changes the group's members.
-func (mg *manager) change(what raftstore.Change, server string) error {
-	err := mg.member.Change(what, server)
-	if err == nil && what == raftstore.RemoveServer {
-		mg.g.log.Info("member removed from a replicated journal", "node", nameOf(server, mg.g.r.nodes()), "server", server)
+func (mg *manager) change(ctx context.Context, what raftstore.Change, server string) error {
+	if err := mg.member.Change(what, server); err != nil || what != raftstore.RemoveServer {
+		return err
 	}
-	return err
+	nodes := mg.g.r.nodes()
+	mg.g.log.Info("member removed from a replicated journal", "node", nameOf(server, nodes), "server", server)
+	if node := nodes[NodeOf(server)]; node.Alive { // it would find out by itself, but until then its copy takes space and counts as a load
+		mg.g.r.askAll(ctx, askTimeout, []string{node.ID}, request{Do: doLeave, ID: mg.g.id, Server: server})
+	}
+	return nil
 }
 
 // invite makes the first node that accepts it a spare.
@@ -165,7 +173,7 @@ func (mg *manager) invite(ctx context.Context, all []Node) error {
 	var failed []string
 	for _, c := range all {
 		one, cancel := context.WithTimeout(ctx, inviteTimeout)
-		a, err := mg.g.r.ask(one, c.ID, request{Do: doInvite, ID: s.ID, Owner: s.Owner, Replicas: s.Replicas})
+		a, err := mg.g.r.ask(one, c.ID, request{Do: doInvite, ID: s.ID, Owner: s.Owner, Replicas: s.Replicas, Bytes: mg.g.spaceNeeded()})
 		cancel()
 		if err != nil {
 			failed = append(failed, fmt.Sprintf("%s: %v", c.Name, err))

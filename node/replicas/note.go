@@ -22,7 +22,7 @@ const (
 
 func (r *Replicas) announce() {
 	note, groups := noteVersion, r.all()
-	if len(groups) > 0 && !r.o.Room() { // a node without copies sleeps, and would not take it back
+	if len(groups) > 0 && !r.hasRoom(0) { // a node without copies sleeps, and would not take it back
 		note += string(noteFull)
 	}
 	for _, g := range groups {

@@ -170,16 +170,10 @@ func (mg *manager) completeMove(ctx context.Context, st raftstore.MemberStatus, 
 		if !st.Members[spare].InStep {
 			return nil
 		}
-		return mg.change(raftstore.PromoteSpare, st.Members[spare].Server)
+		return mg.change(ctx, raftstore.PromoteSpare, st.Members[spare].Server)
 	}
-	server := st.Members[out].Server
-	if err := mg.change(raftstore.RemoveServer, server); err != nil {
-		return err
-	}
-	// It would find out by itself, but until then its copy would count as a load.
-	mg.g.r.askAll(ctx, askTimeout, []string{NodeOf(server)}, request{Do: doLeave, ID: mg.g.id, Server: server})
 	mg.movedAt = time.Now()
-	return nil
+	return mg.change(ctx, raftstore.RemoveServer, st.Members[out].Server)
 }
 
 func (g *group) announceMove(letter rune) {

@@ -21,9 +21,12 @@ const (
 )
 
 // preference rates a journal that this member leads.
-func (s state) preference(st raftstore.MemberStatus) preference {
+func (s state) preference(st raftstore.MemberStatus, nodes map[string]Node) preference {
+	hasRoom := func(node string) bool { return !nodes[node].isFull() }
 	switch {
 	case !s.delivering || s.transferring || voters(st) <= s.Replicas/2: // a recovered journal begins with one copy
+		return unsuited
+	case hasRoom(NodeOf(s.Server)) && !majorityHasRoom(st, hasRoom): // if this disk is full, the journal itself says so
 		return unsuited
 	case s.isOwner():
 		return own
@@ -37,10 +40,10 @@ func (s state) preference(st raftstore.MemberStatus) preference {
 func (r *Replicas) routePublishes() {
 	r.routing.Lock()
 	defer r.routing.Unlock()
-	targets, best := map[int]string{}, map[int]preference{}
+	targets, best, nodes := map[int]string{}, map[int]preference{}, r.nodes()
 	for _, g := range r.all() {
 		if s := g.currentState(); s.delivering {
-			if p := s.preference(s.member.Status()); p > best[s.Replicas] {
+			if p := s.preference(s.member.Status(), nodes); p > best[s.Replicas] {
 				targets[s.Replicas], best[s.Replicas] = s.ID, p
 			}
 		}

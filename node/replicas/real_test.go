@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -54,7 +54,7 @@ func (r *realGroups) open(h *host, o Opening) (Member, Replica, error) {
 				return nil, err
 			}
 			member, err = raftstore.OpenMember(raftstore.MemberOptions{
-				Dir: filepath.Join(o.Dir, "log"), Server: o.Server, Machine: state, Timeout: time.Second, Listener: listener,
+				Dir: o.LogDir, Server: o.Server, Machine: state, Timeout: time.Second, Listener: listener,
 				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)
 					defer cancel()
@@ -63,7 +63,7 @@ func (r *realGroups) open(h *host, o Opening) (Member, Replica, error) {
 					}
 					return machine.Dial(ctx, r.address(to))
 				},
-				Changed: o.Changed, Log: h.log(),
+				Changed: o.Changed, Room: o.Room, Log: h.log(),
 			})
 			return member, err
 		},
@@ -72,6 +72,13 @@ func (r *realGroups) open(h *host, o Opening) (Member, Replica, error) {
 		return nil, nil, err
 	}
 	return member, replica, nil
+}
+
+func (w *testMesh) endRealGroups() {
+	for name := range w.nodes {
+		w.kill(name)
+	}
+	time.Sleep(time.Minute) // for raft's last connections
 }
 
 // publish publishes on a node as its broker does.
@@ -108,10 +115,7 @@ func TestPublishesSucceedWhileNodesDie(t *testing.T) {
 		}
 		cancel()
 		publishers.Wait()
-		for _, name := range names {
-			w.kill(name)
-		}
-		time.Sleep(time.Minute) // for raft's last connections
+		w.endRealGroups()
 	})
 }
 
@@ -140,4 +144,31 @@ func (w *testMesh) keepPublishing(ctx context.Context, name string) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+}
+
+func TestCopiesOfAStoppedNodeCanBeRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3)
+		w.real = newRealGroups()
+		a, b, _ := w.boot("a"), w.boot("b"), w.boot("c")
+		wait(10 * time.Second)
+		if err := errors.Join(a.publish(), a.publish(), b.publish()); err != nil {
+			t.Fatal(err)
+		}
+		wait(2 * time.Second)
+		want := map[string]int64{w.journalOf("a"): 2, w.journalOf("b"): 1}
+		w.endRealGroups()
+		for name, h := range w.nodes {
+			got := map[string]int64{}
+			err := Inspect(h.dir, h.log(), func(id string, j *journal.Journal) error {
+				for _, c := range j.Contents() {
+					got[id] += c.Messages
+				}
+				return nil
+			})
+			if err != nil || !maps.Equal(got, want) {
+				t.Errorf("%s has the messages %v (%v), want %v", name, got, err, want)
+			}
+		}
+	})
 }

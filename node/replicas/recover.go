@@ -3,12 +3,14 @@ package replicas
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
@@ -29,6 +31,21 @@ func Copies(dataPath string) (ids []string, err error) {
 	return ids, err
 }
 
+// Inspect calls use with each copy of a stopped node, and changes no file. A copy that cannot be read does not keep it from the others.
+func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.Journal) error) error {
+	ids, failed := Copies(dataPath)
+	for _, id := range ids {
+		dir := filepath.Join(dataPath, replicasDir, id)
+		s, err := readMembership(dir)
+		if err == nil {
+			dir = filepath.Join(dir, ServerName(s.Server))
+			err = journal.InspectReplica(dir, filepath.Join(dir, logDir), log, func(j *journal.Journal) error { return use(id, j) })
+		}
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
 // Recover turns a stopped node's copy of a journal into a new journal with no other copies and no owner. The node delivers it until it
 // is empty. Members of the old journal that do return remain a separate group and deliver their own copies.
 func Recover(dataPath, id string) error {
@@ -44,7 +61,7 @@ func Recover(dataPath, id string) error {
 	s.ID, s.Server, s.Since = newID(), NodeOf(s.Server)+"/"+newID(), time.Now().Unix()
 	s.Damaged, s.SetBack, s.Remembered = false, false, nil
 	next := filepath.Join(dataPath, replicasDir, s.ID)
-	if err := raftstore.RecoverMember(filepath.Join(from, "log"), s.Server); err != nil {
+	if err := raftstore.RecoverMember(filepath.Join(from, logDir), s.Server); err != nil {
 		return err
 	}
 	// A crash in between leaves the files in one of the two places, with a membership file that names them.

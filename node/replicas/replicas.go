@@ -15,6 +15,7 @@
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	placement.go  where copies belong, and how they move there
 //	marks.go      how a copy that was set back in time is found
+//	room.go       what a copy does when its disk fills
 //	status.go     whether the next loss would be survived
 //	note.go       what a node announces about its copies
 //	calls.go      requests between nodes
@@ -88,7 +89,7 @@ type Options struct {
 	// Open opens this node's member of a group, in a directory of its own, and the journal on it.
 	Open func(Opening) (Member, Replica, error)
 
-	Room func() bool // reports whether the disk has room for more messages
+	Space func() (free, reserve int64) // of the disk, in bytes
 
 	Broker Broker
 	Grace  time.Duration // a member that is dead for longer is replaced
@@ -97,10 +98,12 @@ type Options struct {
 
 // Opening describes a member for Options.Open.
 type Opening struct {
-	Server, Dir string
+	Server      string
+	Dir, LogDir string                                         // of the journal, and of the member
 	Recovered   bool                                           // the journal was made of one copy by Recover
 	Changed     func()                                         // to be called when the member's role, leader or group may have changed
 	Admit       func(ctx context.Context, server string) error // to be asked before each connection to another member
+	Room        func(bytes int64) bool                         // to be asked before bytes of the leader are stored
 }
 
 // Replicas are the copies of journals on one node.
@@ -260,6 +263,9 @@ func (r *Replicas) join(s membership) error {
 
 // replicasDir is the directory of the copies, relative to the data directory.
 var replicasDir = filepath.Join("journal", "replicas")
+
+// logDir is the directory of a member, relative to that of its journal.
+const logDir = "log"
 
 func (r *Replicas) dir(id string) string { return filepath.Join(r.o.DataPath, replicasDir, id) }
 

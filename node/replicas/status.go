@@ -101,7 +101,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 	case !j.Majority: // it is new, or its policy asks for more copies than there are nodes
 		j.warn("%d of %d copies: nothing can be published to it until another node has one", voters(st), s.Replicas)
 	case len(st.Members) < s.Replicas:
-		j.warn("%d of %d copies: another node is needed", voters(st), s.Replicas)
+		j.warn("%d of %d copies: another node with room on its disk is needed", voters(st), s.Replicas)
 	}
 	return j
 }

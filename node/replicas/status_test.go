@@ -19,7 +19,7 @@ func TestOnlyCopiesThatHelpCount(t *testing.T) {
 	for want, harm := range map[string]func(w *testMesh){
 		"does not answer":              func(w *testMesh) { w.kill("c") },
 		"is catching up":               func(w *testMesh) { w.change(func() { w.slow = map[string]bool{"c": true} }) },
-		"is on a disk that is nearly":  func(w *testMesh) { w.nodes["c"].full.Store(true) },
+		"is on a disk that is nearly":  func(w *testMesh) { w.nodes["c"].used.Store(testDisk - testReserve + 1) },
 		"is on a node that is leaving": func(w *testMesh) { w.change(func() { w.nodes["c"].node.Draining = true }) },
 		"cannot be written": func(w *testMesh) {
 			members := w.rafts[w.journalOf("a")].members

@@ -48,6 +48,8 @@ func newTestMesh(t *testing.T, replicas int, names ...string) *testMesh {
 	return w
 }
 
+const testDisk, testReserve = 10 << 30, 1 << 30
+
 // host is a node with its disk.
 type host struct {
 	w        *testMesh
@@ -56,7 +58,7 @@ type host struct {
 	replicas *Replicas
 	stop     context.CancelFunc
 	stopped  chan struct{}
-	full     atomic.Bool // its disk
+	used     atomic.Int64 // bytes of its disk
 
 	journals map[string]*journal.Journal // that its broker delivers, by id; nil without real groups
 	targets  map[int]string              // that take its publishes
@@ -87,8 +89,8 @@ func (w *testMesh) boot(name string) *host {
 			w.asked++
 			return w.wanted
 		},
-		Room: func() bool { return !h.full.Load() },
-		Log:  h.log(),
+		Space: func() (free, reserve int64) { return testDisk - h.used.Load(), testReserve },
+		Log:   h.log(),
 	})
 	ctx, cancel := context.WithCancel(w.t.Context())
 	h.stop, h.stopped = cancel, make(chan struct{})

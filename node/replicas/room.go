@@ -1,0 +1,55 @@
+package replicas
+
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/raftstore"
+)
+
+// Every copy looks after its own disk:
+//
+//   - At the disk's reserve its node announces that. A leader takes publishes only while a majority has room; finishes go on.
+//   - At half of the reserve the copy takes no more entries, if the others are a majority with room. If they are not, no publishes come.
+//   - It then misses the finishes that would free its space. So the leader removes it, and invites a node that has room for the journal,
+//     which may be the same one later.
+
+// hasRoom reports whether the disk can take some more bytes and keep its reserve.
+func (r *Replicas) hasRoom(bytes int64) bool {
+	free, reserve := r.o.Space()
+	return free-bytes >= reserve
+}
+
+// mayStore reports whether this member should take some bytes from its leader.
+func (g *group) mayStore(bytes int64) bool {
+	if free, reserve := g.o.Space(); free-bytes >= reserve/2 {
+		return true
+	}
+	m := g.currentState().member
+	if m == nil { // it is being founded
+		return true
+	}
+	st, nodes := m.Status(), g.r.nodes()
+	delete(nodes, g.o.Node)
+	return voters(st) > 0 && !majorityHasRoom(st, func(n string) bool { return nodes[n].Alive && !nodes[n].isFull() })
+}
+
+// majorityHasRoom reports whether has is true for the nodes of most voters.
+func majorityHasRoom(st raftstore.MemberStatus, has func(node string) bool) bool {
+	with := slices.DeleteFunc(slices.Clone(st.Members), func(m raftstore.ReplicaStatus) bool { return !m.Voter || !has(NodeOf(m.Server)) })
+	return 2*len(with) > voters(st)
+}
+
+// isStuck reports whether a member has refused entries for so long that a new copy is the better way, and the other voters can do without
+// it until then.
+func (mg *manager) isStuck(m raftstore.ReplicaStatus, st raftstore.MemberStatus, node Node) bool {
+	patience := spareGrace
+	if node.isFull() {
+		patience = gossipDelay
+	}
+	return mg.since.Lasts("refusing "+m.Server, m.Refuses) > patience &&
+		!slices.ContainsFunc(st.Members, func(o raftstore.ReplicaStatus) bool { return o.Voter && !o.InStep && !o.Refuses })
+}
+
+// spaceNeeded returns how many bytes a new copy may take: a snapshot is stored before it is unpacked.
+func (g *group) spaceNeeded() int64 { return 2 * journal.DirSize(g.memberDir()) }
