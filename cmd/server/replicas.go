@@ -47,6 +47,7 @@ func (s *Server) startReplicas() error {
 	s.life.onStop("leadership of replicated journals", func() {
 		ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
 		defer cancel()
+		s.broker.Suspend(true) // or the next leaders would relay to this node's consumers, which are about to be cut off
 		r.Yield(ctx)
 	})
 	return nil
