@@ -277,8 +277,8 @@ func (x *pipe) handleError(err nsq.ErrProtocol) {
 		return
 	}
 	for _, m := range list {
-		if retriable(err) && (n > 1 || m.command == mpub) {
-			m.unconfirmed = true // a full disk may have taken the first ones
+		if retriable(err) && (n > 1 || m.command == mpub || !refusedUntouched(err.Reason)) {
+			m.unconfirmed = true // a full disk may have taken it for some channels, and replicas may commit it later
 		}
 	}
 	if retriable(err) {

@@ -65,6 +65,11 @@ func TestFailover(t *testing.T) {
 			x.expect("PUB")
 			x.body()
 			x.send(nsq.FrameTypeError, "E_PUB_FAILED PUB failed no space left on device")
+		}, true},
+		"is draining": {func(x *scriptConn) {
+			x.expect("PUB")
+			x.body()
+			x.send(nsq.FrameTypeError, "E_PUB_FAILED PUB failed draining")
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {

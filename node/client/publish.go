@@ -17,8 +17,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// ErrUnconfirmed is wrapped by the error of a publish that a node got and never answered: the message may have been published,
-// so publishing it again can create a duplicate.
+// ErrUnconfirmed is wrapped by the error of a publish that a node got and never answered, or failed to store completely: the message
+// may have been published, so publishing it again can create a duplicate.
 var ErrUnconfirmed = errors.New("the message may have been published")
 
 // publish is one call of a program: a message, or several of a MultiPublish.
@@ -106,6 +106,13 @@ func retriable(err error) bool {
 	}
 	code, _, _ := strings.Cut(answer.Reason, " ")
 	return code == "E_PUB_FAILED" || code == "E_MPUB_FAILED" || code == "E_DPUB_FAILED"
+}
+
+// refusedUntouched reports whether an E_PUB_FAILED or E_DPUB_FAILED says that the node has not tried to store the message.
+func refusedUntouched(answer string) bool {
+	_, why, _ := strings.Cut(answer, " failed ")
+	return slices.ContainsFunc([]string{"draining", "full:", "disk is nearly full", "deferred too long", "too many", "unknown topic"},
+		func(reason string) bool { return strings.HasPrefix(why, reason) })
 }
 
 // isBodyError reports whether an answer refuses one message of several for its size or content.
