@@ -119,20 +119,25 @@ const firstDialTimeout = 300 * time.Millisecond
 // dial connects to a node's client address. That address may be unreachable inside a container network, so dial falls back to the
 // same port on the node's gossip host.
 func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	fallback := c.fallback(address)
-	if fallback == "" {
-		return c.dialer.DialContext(ctx, network, address)
+	conn, _, err := c.dialEither(ctx, network, address)
+	return conn, err
+}
+
+// dialEither is dial, and also returns which of the two addresses it used.
+func (c *Client) dialEither(ctx context.Context, network, address string) (net.Conn, string, error) {
+	if fallback := c.fallback(address); fallback != "" {
+		first, cancel := context.WithTimeout(ctx, firstDialTimeout)
+		defer cancel()
+		if conn, err := c.dialer.DialContext(first, network, address); err == nil {
+			return conn, address, nil
+		}
+		if conn, err := c.dialer.DialContext(ctx, network, fallback); err == nil {
+			return conn, fallback, nil
+		}
+		c.fallbacks.Delete(address) // the node may have moved, or the first attempt was only too short
 	}
-	first, cancel := context.WithTimeout(ctx, firstDialTimeout)
-	defer cancel()
-	if conn, err := c.dialer.DialContext(first, network, address); err == nil {
-		return conn, nil
-	}
-	if conn, err := c.dialer.DialContext(ctx, network, fallback); err == nil {
-		return conn, nil
-	}
-	c.fallbacks.Delete(address)                        // the node may have moved
-	return c.dialer.DialContext(ctx, network, address) // the first attempt may only have been too short
+	conn, err := c.dialer.DialContext(ctx, network, address)
+	return conn, address, err
 }
 
 func (c *Client) fallback(address string) string {
@@ -156,21 +161,17 @@ func (c *Client) addFallbacks(m *api.Member) {
 	}
 }
 
-// reachableAddress returns the address at which dial reaches a node, for clients with their own dialer.
+// reachableAddress returns the address at which dial reaches a node, for clients with their own dialer. A name that works stays a name,
+// because the node's certificate may have only that.
 func (c *Client) reachableAddress(ctx context.Context, address string) string {
-	fallback := c.fallback(address)
-	if fallback == "" {
+	if c.fallback(address) == "" {
 		return address
 	}
-	conn, err := c.dial(ctx, "tcp", address)
-	if err != nil {
-		return address
+	conn, used, err := c.dialEither(ctx, "tcp", address)
+	if err == nil {
+		conn.Close()
 	}
-	defer conn.Close()
-	if conn.RemoteAddr().String() == fallback {
-		return fallback
-	}
-	return address
+	return used
 }
 
 // Page is one page of a paginated response.

@@ -81,6 +81,20 @@ func TestUnreachableNodeIsDialledAtGossipHost(t *testing.T) {
 	}
 }
 
+// A certificate may have only the node's name, also if that resolves to its gossip host.
+func TestReachableNameStaysAName(t *testing.T) {
+	_, port, _ := net.SplitHostPort(startServer(t, nil))
+	c := open(t, startServer(t, map[string]string{
+		"/mesh": fmt.Sprintf(`{"members":[{"address":"127.0.0.1:4155","broadcast_address":"localhost","tcp_port":%s}]}`, port),
+	}))
+	want := []string{"localhost:" + port}
+	for attempt := 1; !slices.Equal(c.Reach(t.Context(), want), want); attempt++ { // a busy machine may miss the first dial
+		if attempt == 100 {
+			t.Fatalf("got %q, want %q", c.Reach(t.Context(), want), want)
+		}
+	}
+}
+
 func TestStatusErrorText(t *testing.T) {
 	status, message := 0, ""
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
