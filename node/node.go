@@ -75,6 +75,7 @@ func New(o Options) *Node {
 	n := &Node{o: o, broker: o.Broker, registry: o.Registry, changes: o.Broker.Watch(), publisher: newSender(o.Streams, publishPurpose)}
 	n.policies.file = o.Policies
 	n.policies.all.Store(&policy.Rules{})
+	n.policies.counters.Store(&map[string]uint64{})
 	return n
 }
 

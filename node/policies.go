@@ -17,6 +17,8 @@ type policies struct {
 	file []policy.Rule
 	all  atomic.Pointer[policy.Rules]
 
+	counters atomic.Pointer[map[string]uint64] // of the latest change of each pattern; never newer than all
+
 	changing sleep.Mutex // held while a change is judged and stored; above mu
 
 	mu      sleep.Mutex       // held while policies are applied
@@ -48,6 +50,16 @@ func (n *Node) PolicyOf(topic string) *policy.Limits {
 	return &l
 }
 
+// PolicyVersion returns a number that rises with each change of a policy of the mesh that matches a topic.
+func (n *Node) PolicyVersion(topic string) (sum uint64) {
+	for pattern, counter := range *n.policies.counters.Load() {
+		if policy.Matches(pattern, topic) {
+			sum += counter
+		}
+	}
+	return sum
+}
+
 // storePolicy gives all nodes the encoded policy of a pattern. An empty text removes it.
 func (n *Node) storePolicy(ctx context.Context, pattern, text string) error {
 	tooMany := fmt.Errorf("%w: there are too many", policy.ErrInvalid)
@@ -71,8 +83,9 @@ func (n *Node) applyPolicies() {
 	p := &n.policies
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	counters := n.registry.PolicyCounters()
 	mesh := n.registry.Policies()
-	if p.applied != nil && maps.Equal(mesh, p.applied) {
+	if p.applied != nil && maps.Equal(mesh, p.applied) && maps.Equal(counters, *p.counters.Load()) {
 		return
 	}
 	all := append([]policy.Rule(nil), p.file...)
@@ -95,6 +108,7 @@ func (n *Node) applyPolicies() {
 	p.applied = mesh
 	rules := policy.NewRules(all)
 	p.all.Store(&rules)
+	p.counters.Store(&counters)
 	n.broker.Enforce()
 	for _, c := range p.readers {
 		select {

@@ -30,9 +30,12 @@ func (s *Server) openQueues() error {
 		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,
 		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow,
-		Synced:   synced,
-		Channels: func(topic string) []string { return s.node.Channels(topic) },
-		Policy:   func(topic string) *policy.Limits { return s.node.PolicyOf(topic) },
+		Synced:        synced,
+		Channels:      func(topic string) []string { return s.node.Channels(topic) },
+		Policy:        func(topic string) *policy.Limits { return s.node.PolicyOf(topic) },
+		PolicyVersion: func(topic string) uint64 { return s.node.PolicyVersion(topic) },
+		Created:       func(topic, channel string) uint64 { return s.registry.CreationCounter(topic, channel) },
+		Deleted:       func(topic, channel string, created uint64) bool { return s.node.Deleted(topic, channel, created) },
 		Forward: func(topic string, batch []message.Message, reason error) error {
 			return s.node.Forward(topic, batch, reason)
 		},

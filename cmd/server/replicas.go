@@ -29,7 +29,7 @@ func (s *Server) newReplicas() {
 		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Forgotten: s.mesh.Forgotten, Nodes: s.replicaNodes,
 		Announce: func(note string) { s.registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return s.node.Policies().Replicas() },
-		Open:     s.openReplica, Space: s.space, Broker: takeoverBroker{s.broker, s}, Grace: s.opts.ReplicaGrace, Log: s.log,
+		Open:     s.openReplica, Space: s.space, Broker: s.broker, Grace: s.opts.ReplicaGrace, Log: s.log,
 	})
 	s.mesh.Handle(replicas.CallKind, s.replicas.Answer)
 	s.missingAdded = make(chan struct{}, 1)
@@ -106,24 +106,6 @@ func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Repl
 		return nil, nil, err
 	}
 	return member, r, nil
-}
-
-// takeoverBroker wraps the broker for takeovers. It removes from a journal the topics that were deleted while it had no leader.
-type takeoverBroker struct {
-	*queue.Broker
-	server *Server
-}
-
-func (b takeoverBroker) AddJournal(id string, j *journal.Journal) error {
-	for _, name := range j.Topics() {
-		topic, _ := queue.SplitQueueName(name)
-		if b.FindTopic(topic) == nil && b.server.registry.StillDeleted(topic) {
-			if err := j.Topic(name).Remove(); err != nil {
-				return err
-			}
-		}
-	}
-	return b.Broker.AddJournal(id, j)
 }
 
 // missingQueue is a topic or channel in another node's journal that this node may lack. It must exist here before a takeover, because

@@ -37,6 +37,9 @@ type Cursor struct {
 	next        uint64 // number of the first message that was never delivered
 	delivered   map[message.ID]*unfinished
 	returned    []*unfinished // to be delivered again
+	late        int           // that many at the front of returned were deferred when they were put there, and are sorted by due time
+	received    uint64
+	created     uint64 // stamp
 	ended       bool
 	front       frontTime
 	replayed    map[uint64]*unfinished // by number, while the journal is being read
@@ -54,6 +57,7 @@ type Cursor struct {
 type unfinished struct {
 	number   uint64
 	due      int64
+	behind   uint64 // it is not delivered again before the message with this number
 	attempts uint16
 	logged   bool // the log has it
 	listed   bool // in Cursor.changed
@@ -68,19 +72,9 @@ func (u *unfinished) applyTo(m *message.Message) {
 }
 
 // Cursor returns the cursor of a channel. A new one starts with the messages waiting in the topic, and is durable when this returns.
-// Another goroutine passes messages to deliver, as many as Want allows.
-func (t *Topic) Cursor(channel string, deliver func([]message.Message)) (*Cursor, error) {
-	t.mu.Lock()
-	c := t.cursors[channel]
-	isNew := c == nil
-	if isNew {
-		c = t.newCursor(channel)
-		c.next = t.released + 1
-		c.writeAll = true
-		c.markDirty()
-	}
-	c.deliver = deliver
-	t.mu.Unlock()
+// Another goroutine passes messages to deliver, as many as Want allows. created is the channel's creation stamp, or 0.
+func (t *Topic) Cursor(channel string, created uint64, deliver func([]message.Message)) (*Cursor, error) {
+	c, isNew := t.OpenCursor(channel, created, deliver)
 	if !isNew {
 		return c, nil
 	}
@@ -91,13 +85,46 @@ func (t *Topic) Cursor(channel string, deliver func([]message.Message)) (*Cursor
 	return c, nil
 }
 
+// OpenCursor is like Cursor, but a new cursor is durable only after the next Flush, so that many can share a write.
+func (t *Topic) OpenCursor(channel string, created uint64, deliver func([]message.Message)) (c *Cursor, isNew bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c = t.cursors[channel]
+	if isNew = c == nil; isNew {
+		c = t.newCursor(channel)
+		c.next = t.released + 1
+	}
+	if isNew || c.created == 0 && created != 0 {
+		c.created, c.writeAll = created, true
+		c.markDirty()
+	}
+	c.deliver, c.received = deliver, 0
+	c.demand.Store(0)
+	c.halted.Store(false)
+	return c, isNew
+}
+
+// Flush returns when the log has all changes of the topic and its cursors.
+func (t *Topic) Flush() error { return t.journal.Flush() }
+
+// RemoveChannel drops a channel that nobody has opened.
+func (t *Topic) RemoveChannel(channel string) error {
+	t.mu.Lock()
+	c := t.cursors[channel]
+	t.mu.Unlock()
+	if c == nil {
+		return nil
+	}
+	return c.Remove()
+}
+
 func (t *Topic) newCursor(channel string) *Cursor {
 	c := &Cursor{topic: t, channel: channel, delivered: map[message.ID]*unfinished{}}
 	t.cursors[channel] = c
 	return c
 }
 
-// Depth returns the number of messages that wait to be delivered.
+// Depth returns the number of messages that the channel has yet to read, deferred ones included.
 func (c *Cursor) Depth() int64 {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
@@ -197,14 +224,14 @@ func (c *Cursor) Oldest(n int) (batch []message.Message, remove func(), err erro
 			taken = append(taken, u)
 		}
 	}
-	c.returned = slices.Concat(taken, c.returned)
+	c.setReturned(slices.Concat(taken, c.returned))
 	return batch, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		c.returned = slices.DeleteFunc(c.returned, func(u *unfinished) bool { return slices.Contains(taken, u) })
 		for _, u := range taken {
 			c.finish(u)
 		}
+		c.removeFinished()
 		c.markDirty()
 	}, nil
 }
@@ -223,7 +250,7 @@ func (c *Cursor) read(n int, forDeliver bool) (batch []message.Message, err erro
 		}
 		if messages == nil || u.number < at.first || u.number >= at.end() {
 			if at = t.chunkOf(u.number); at == nil { // it was in a file that is damaged
-				c.advance()
+				c.advance(u)
 				c.finish(u)
 				messages = nil
 				continue
@@ -251,34 +278,35 @@ func (c *Cursor) read(n int, forDeliver bool) (batch []message.Message, err erro
 
 // peek returns the next message to deliver, if there is one.
 func (c *Cursor) peek() (*unfinished, bool) {
-	if len(c.returned) > 0 {
-		return c.returned[0], true
-	}
 	t := c.topic
 	for _, s := range t.dropped {
 		if s.from <= c.next && c.next <= s.to {
 			c.next = s.to + 1
 		}
 	}
-	return &unfinished{number: c.next}, c.next <= t.released
+	unread := c.next <= t.released
+	if len(c.returned) > 0 && (!unread || c.returned[0].behind < c.next) {
+		return c.returned[0], true
+	}
+	return &unfinished{number: c.next}, unread
 }
 
-// advance moves on after the message that peek has returned.
-func (c *Cursor) advance() {
-	if len(c.returned) > 0 {
-		c.returned = c.returned[1:]
+// advance moves on after u, which peek has returned, and reports whether it was delivered before.
+func (c *Cursor) advance(u *unfinished) (again bool) {
+	if again = len(c.returned) > 0 && c.returned[0] == u; again {
+		c.returned, c.late = c.returned[1:], max(c.late-1, 0)
 	} else {
 		c.next++
 	}
 	c.markDirty()
+	return again
 }
 
 // markDelivered advances the cursor past a message, and tracks the message until it is finished.
 func (c *Cursor) markDelivered(u *unfinished, m *message.Message) {
-	if len(c.returned) > 0 {
+	if c.advance(u) {
 		u.applyTo(m)
 	}
-	c.advance()
 	c.delivered[m.ID] = u
 	c.markChanged(u, m)
 }
@@ -324,8 +352,18 @@ func (c *Cursor) Update(batch []message.Message) {
 	c.markDirty()
 }
 
-// Return takes messages back, to redeliver them on demand. It returns those that do not belong to this cursor.
+// Return takes back messages that no consumer got, to deliver them before the unread ones. It returns those that do not belong to this
+// cursor.
 func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
+	return c.takeBack(batch, false)
+}
+
+// Requeue is like Return, but the messages go to the end of the queue.
+func (c *Cursor) Requeue(batch []message.Message) (others []message.Message) {
+	return c.takeBack(batch, true)
+}
+
+func (c *Cursor) takeBack(batch []message.Message, toEnd bool) (others []message.Message) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	for i := range batch {
@@ -335,6 +373,9 @@ func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
 			continue
 		}
 		delete(c.delivered, batch[i].ID)
+		if u.behind = 0; toEnd {
+			u.behind = c.topic.released
+		}
 		c.returned = append(c.returned, u)
 		c.markChanged(u, &batch[i])
 	}
@@ -347,13 +388,16 @@ func (c *Cursor) Peek(n int) (batch []message.Message) {
 	t := c.topic
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	next := c.next
 	for _, u := range c.returned[:min(n, len(c.returned))] {
-		for _, m := range t.peek(u.number, u.number, 1) {
+		batch = append(batch, t.peek(next, u.behind, n-len(batch))...)
+		next = max(next, u.behind+1)
+		for _, m := range t.peek(u.number, u.number, min(1, n-len(batch))) {
 			u.applyTo(&m)
 			batch = append(batch, m)
 		}
 	}
-	return append(batch, t.peek(c.next, t.released, n-len(batch))...)
+	return append(batch, t.peek(next, t.released, n-len(batch))...)
 }
 
 // Scan is like Topic.Scan, for the messages that wait in the cursor now.
@@ -389,7 +433,7 @@ func (c *Cursor) Empty() error {
 	t := c.topic
 	t.mu.Lock()
 	c.next = t.released + 1
-	c.returned, c.finished, c.changed = nil, nil, nil
+	c.returned, c.late, c.finished, c.changed = nil, 0, nil, nil
 	clear(c.delivered)
 	c.writeAll = true
 	c.markDirty()
@@ -433,6 +477,9 @@ func (c *Cursor) Resume() {
 
 // In reports whether the cursor belongs to j.
 func (c *Cursor) In(j *Journal) bool { return c.topic.journal == j }
+
+// Replicated reports whether other nodes have copies of the cursor's journal.
+func (c *Cursor) Replicated() bool { return c.topic.Replicated() }
 
 // Unfinished returns the ids of the messages that were delivered, and neither finished nor returned.
 func (c *Cursor) Unfinished() map[message.ID]bool {
@@ -493,7 +540,10 @@ func (c *Cursor) appendChanges(b []byte) (_ []byte, more bool) {
 	c.loggedNext = next
 	return appendRecord(b, kindCursor, func(b []byte) []byte {
 		b = binary.AppendUvarint(appendBool(message.AppendText(message.AppendText(b, t.name), c.channel), all), next)
-		return appendUnfinished(appendNumbers(b, gone), list)
+		if b = appendUnfinished(appendNumbers(b, gone), list); all {
+			b = binary.AppendUvarint(b, c.created)
+		}
+		return b
 	}), len(c.changed)+len(c.finished) > 0
 }
 
@@ -544,6 +594,16 @@ func (m *pendingMove) complete(stored bool) {
 	}
 	for _, id := range m.ids {
 		delete(c.delivered, id)
+	}
+	c.removeFinished()
+}
+
+// removeFinished removes the finished messages from returned. Topic.mu is held.
+func (c *Cursor) removeFinished() {
+	for _, u := range c.returned[:c.late] {
+		if u.finished {
+			c.late--
+		}
 	}
 	c.returned = slices.DeleteFunc(c.returned, func(u *unfinished) bool { return u.finished })
 }

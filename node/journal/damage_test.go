@@ -83,7 +83,7 @@ func TestChangesAreWrittenAfterAFailedWrite(t *testing.T) {
 func subscribeWithRetry(t *testing.T, topic *Topic, channel string) *consumer {
 	t.Helper()
 	for {
-		if c, err := topic.Cursor(channel, func([]message.Message) {}); err == nil {
+		if c, err := topic.Cursor(channel, 0, func([]message.Message) {}); err == nil {
 			if err := c.Remove(); err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +104,7 @@ func TestChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
 	if topic.Publish(batch("refused")) == nil {
 		t.Fatal("the write did not fail")
 	}
-	_, _ = topic.Cursor("billing", c.receive)
+	_, _ = topic.Cursor("billing", 0, c.receive)
 	if got := c.take(t, 3); !slices.Equal(got, numbered(0, 3)) || !slices.Contains(topic.Channels(), "billing") {
 		t.Errorf("got %q and channels %q, want messages 0 to 2 and billing", got, topic.Channels())
 	}

@@ -238,10 +238,13 @@ func (j *Journal) Topics() []string {
 }
 
 // Has reports whether a topic has messages or channels here.
-func (j *Journal) Has(topic string) bool {
+func (j *Journal) Has(topic string) bool { return j.Find(topic) != nil }
+
+// Find returns a topic, or nil.
+func (j *Journal) Find(name string) *Topic {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.topics[topic] != nil
+	return j.topics[name]
 }
 
 // Topic returns a topic. A new one is written with its first message or channel.

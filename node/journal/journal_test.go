@@ -57,7 +57,7 @@ func subscribe(t testing.TB, topic *Topic, channel string) *consumer {
 	t.Helper()
 	c := &consumer{got: map[message.ID]message.Message{}, received: make(chan struct{}, 1)}
 	var err error
-	if c.cursor, err = topic.Cursor(channel, c.receive); err != nil {
+	if c.cursor, err = topic.Cursor(channel, 0, c.receive); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -488,7 +488,7 @@ func TestDepthIncludesABatchUntilItHasArrived(t *testing.T) {
 	topic.SetOpen(true)
 	depths := make(chan [2]int64, 1)
 	var c *Cursor
-	c, err := topic.Cursor("billing", func([]message.Message) {
+	c, err := topic.Cursor("billing", 0, func([]message.Message) {
 		before := c.Depth()
 		c.Arrived()
 		depths <- [2]int64{before, c.Depth()}

@@ -15,12 +15,12 @@ const entryFormat = 1
 const (
 	kindNumber        = 'n' // topic, number of its last message before the entry
 	kindPublish       = 'p' // topic, messages
-	kindCursor        = 'c' // topic, channel, changes of a cursor
+	kindCursor        = 'c' // topic, channel, changes of a cursor; if they are complete, its creation stamp
 	kindRemoveChannel = 'r' // topic, channel
 	kindOpen          = 'o' // topic, whether its messages go to the channels, number of the last that did
 	kindDropWaiting   = 'w' // topic, number of the last dropped message
 	kindRemoveTopic   = 'x' // topic
-	kindRetain        = 'k' // topic, whether finished messages stay, number of the first that does
+	kindRetain        = 'k' // topic, whether finished messages stay, number of the first that does, facts
 )
 
 var errFormat = errors.New("the journal has records that this release does not know: use a later release")

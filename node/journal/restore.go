@@ -156,9 +156,16 @@ func (j *Journal) replay(kind byte, r *reader) error {
 			t.removeCursor(c)
 		}
 	case kindRetain:
-		set(func() { t.retains, t.firstRetained = r.bool(), r.Uint() })
+		set(func() {
+			t.retains, t.firstRetained = r.bool(), r.Uint()
+			t.readFacts(r)
+		})
 	case kindCursor:
-		set(func() { t.replayCursor(r) })
+		set(func() {
+			if c := t.replayCursor(r); len(r.Rest) > 0 {
+				c.created = r.Uint()
+			}
+		})
 	default:
 		return fmt.Errorf("kind %q: %w", kind, errFormat)
 	}
@@ -206,7 +213,7 @@ func (r *reader) unfinished() []*unfinished {
 }
 
 // replayCursor reads the changes of a cursor. t.mu is held.
-func (t *Topic) replayCursor(r *reader) {
+func (t *Topic) replayCursor(r *reader) *Cursor {
 	channel := r.string()
 	c := t.cursors[channel]
 	if c == nil {
@@ -230,6 +237,7 @@ func (t *Topic) replayCursor(r *reader) {
 	for _, u := range r.unfinished() {
 		c.replayed[u.number] = u
 	}
+	return c
 }
 
 // finishRestore prepares the topic for its channels: messages that were in flight are redelivered.
@@ -237,7 +245,7 @@ func (t *Topic) finishRestore() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.cursors {
-		c.returned = slices.SortedFunc(maps.Values(c.replayed), func(a, b *unfinished) int { return cmp.Compare(a.number, b.number) })
+		c.setReturned(slices.SortedFunc(maps.Values(c.replayed), func(a, b *unfinished) int { return cmp.Compare(a.number, b.number) }))
 		c.replayed, c.loggedNext = nil, c.next
 	}
 }
@@ -289,6 +297,9 @@ func (j *Journal) readHead(in io.Reader) (topics []*Topic, length int, err error
 	j.lastFile = max(j.lastFile, j.restoredLastFile)
 	for range r.count(1) {
 		topics = append(topics, j.readIndex(r, head[0]))
+	}
+	for _, t := range topics {
+		t.readTrailer(r)
 	}
 	if r.Bad {
 		return nil, 0, errDamaged

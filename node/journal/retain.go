@@ -18,26 +18,37 @@ import (
 type Retention struct {
 	Age   time.Duration // since they were published; 0 is no limit
 	Bytes int64         // of all messages of the topic; 0 is no limit
+
+	// The policy that asks for it. They are only stored.
+	Version  uint64 // rises with each change in the mesh
+	FromFile bool   // it is in the config file of one node
 }
+
+// Keeps reports whether r keeps any finished messages.
+func (r Retention) Keeps() bool { return r.Age > 0 || r.Bytes > 0 }
 
 const retainCheck = time.Second // between scans for expired messages
 
 // Retain sets the retention. Without one, finished messages are removed at once. The log records which messages are kept, so they are the
 // same on all replicas.
 func (t *Topic) Retain(r Retention) {
-	on := r != Retention{}
+	on := r.Keeps()
 	j := t.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.retention = r
-	if on == t.retains {
-		return
+	switch {
+	case t.removed:
+	case on != t.retains:
+		t.recorded = r
+		t.retainFrom(on, t.firstUnread())
+		j.next.applied = append(j.next.applied, func() { j.toFree[t] = true })
+	case on && r != t.recorded:
+		t.recorded = r
+		t.retainFrom(on, t.firstRetained)
 	}
-	t.retainFrom(on, t.firstUnread())
-	j.next.applied = append(j.next.applied, func() { j.toFree[t] = true })
-	signal(j.flushSoon)
 }
 
 // retainFrom records in the next entry whether finished messages are retained, and from which number on. j.mu and t.mu are held.
@@ -45,8 +56,9 @@ func (t *Topic) retainFrom(on bool, kept uint64) {
 	t.retains, t.firstRetained = on, kept
 	e := t.journal.next
 	e.changes = appendRecord(e.changes, kindRetain, func(b []byte) []byte {
-		return binary.AppendUvarint(appendBool(message.AppendText(b, t.name), on), kept)
+		return t.appendFacts(binary.AppendUvarint(appendBool(message.AppendText(b, t.name), on), kept))
 	})
+	signal(t.journal.flushSoon)
 }
 
 // Retains reports whether the topic keeps finished messages.
@@ -79,7 +91,7 @@ func (j *Journal) expire() (again bool) {
 			continue
 		}
 		again = true
-		if r == (Retention{}) || now.Before(t.nextExpiry) {
+		if !r.Keeps() || now.Before(t.nextExpiry) {
 			continue // the retention is not set yet, or the next scan is not due
 		}
 		through := t.firstUnexpired(r, now, full)
@@ -98,7 +110,6 @@ func (j *Journal) expire() (again bool) {
 		}
 		t.mu.Unlock()
 		j.mu.Unlock()
-		signal(j.flushSoon)
 	}
 	return again
 }
@@ -132,7 +143,7 @@ func (t *Topic) firstUnexpired(r Retention, now time.Time, full bool) uint64 {
 // Expiring returns how many finished messages another retention would remove now.
 func (t *Topic) Expiring(r Retention) int64 {
 	through := uint64(math.MaxUint64)
-	if r != (Retention{}) {
+	if r.Keeps() {
 		through = t.firstUnexpired(r, time.Now(), false)
 	}
 	t.mu.Lock()
@@ -377,7 +388,7 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 		}
 		return again[id]
 	})
-	c.returned = slices.DeleteFunc(c.returned, finishIfAhead)
+	c.setReturned(slices.DeleteFunc(c.returned, finishIfAhead))
 	c.next, c.loggedNext = to, min(c.loggedNext, to)
 	c.markDirty()
 	return again

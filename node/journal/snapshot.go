@@ -191,6 +191,9 @@ func appendHead(lastFile uint64, topics []*Topic, portable bool) (head []byte, f
 		head, some = t.appendIndex(head, format, portable)
 		follow = append(follow, some...)
 	}
+	for _, t := range topics {
+		head = t.appendTrailer(head)
+	}
 	return head, follow
 }
 

@@ -38,11 +38,14 @@ type Topic struct {
 	open     bool       // new messages are released at once
 	dropped  []span     // messages that were dropped before they were released
 	cursors  map[string]*Cursor
+	deferred dueIndex
 	removed  bool
+	created  uint64 // stamp
 
-	retention     Retention
-	retains       bool   // finished messages are retained
-	firstRetained uint64 // number of the first retained message
+	retention     Retention // in force
+	recorded      Retention // in the log
+	retains       bool      // finished messages are retained
+	firstRetained uint64    // number of the first retained message
 }
 
 // span is a range of message numbers, both included.
@@ -128,6 +131,7 @@ func (t *Topic) add(batch []message.Message) {
 		c = &chunk{first: t.last + 1}
 		t.chunks = append(t.chunks, c)
 	}
+	t.deferred.add(t.last+1, batch)
 	c.messages = append(c.messages, batch...)
 	c.count += len(batch)
 	c.size += size
@@ -151,8 +155,10 @@ func sizeOf(batch []message.Message) int64 {
 
 // release makes all messages waiting in the topic available to the channels. t.mu is held.
 func (t *Topic) release() {
+	n := uint64(t.count(t.released + 1))
 	t.released = t.last
 	for _, c := range t.cursors {
+		c.received += n
 		c.pullIfWanted()
 	}
 }
@@ -202,6 +208,12 @@ func (t *Topic) Owns(c *Cursor) bool { return c.topic == t }
 // In reports whether the topic belongs to j.
 func (t *Topic) In(j *Journal) bool { return t.journal == j }
 
+// Journal returns the journal that the topic belongs to.
+func (t *Topic) Journal() *Journal { return t.journal }
+
+// Replicated reports whether other nodes have copies of the topic's journal.
+func (t *Topic) Replicated() bool { return t.journal.replica != nil }
+
 // Idle reports whether the topic and its channels have no messages.
 func (t *Topic) Idle() bool {
 	t.mu.Lock()
@@ -250,14 +262,44 @@ func (t *Topic) dropWaiting(last uint64) error {
 	return t.logChange(kindDropWaiting, func(b []byte) []byte { return binary.AppendUvarint(b, last) })
 }
 
+// Trim drops the oldest messages that wait in the topic beyond a limit, and returns how many. It does not wait for the disk.
+func (t *Topic) Trim(limit int64) (dropped int64) {
+	j := t.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if dropped = t.count(t.released+1) - limit; dropped <= 0 {
+		return 0
+	}
+	last := t.released + uint64(dropped)
+	t.dropThrough(last)
+	j.next.changes = appendRecord(j.next.changes, kindDropWaiting, func(b []byte) []byte {
+		return binary.AppendUvarint(message.AppendText(b, t.name), last)
+	})
+	signal(j.flushSoon)
+	return dropped
+}
+
 // drop drops the messages that wait in the topic, up to a number.
 func (t *Topic) drop(last uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if last = min(last, t.last); t.released < last {
-		t.dropped = append(slices.DeleteFunc(t.dropped, func(s span) bool { return s.from > t.released }), span{t.released + 1, last})
-		t.released = last
+	t.dropThrough(min(last, t.last))
+}
+
+func (t *Topic) dropThrough(last uint64) {
+	if last <= t.released {
+		return
 	}
+	t.deferred.remove(t.released+1, last+1)
+	t.dropped = slices.DeleteFunc(t.dropped, func(s span) bool { return s.from > t.released })
+	if n := len(t.dropped); n > 0 && t.dropped[n-1].to == t.released {
+		t.dropped[n-1].to = last
+	} else {
+		t.dropped = append(t.dropped, span{t.released + 1, last})
+	}
+	t.released = last
 }
 
 // Oldest returns up to n messages that wait in the topic, with a bounded size, and a function that removes them. The topic is not open.
@@ -439,6 +481,7 @@ func (t *Topic) free() {
 		t.chunks = nil
 	}
 	oldest := t.firstUnread() - 1
+	t.deferred.remove(0, oldest+1)
 	if t.retains {
 		oldest = min(oldest, t.firstRetained-1)
 	}

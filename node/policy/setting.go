@@ -25,6 +25,7 @@ type Limits struct {
 	Replicas       int           // nodes that store each message, synced; 0 or 1 is this one alone
 	Retain         time.Duration // how long finished messages are kept for replay; 0 is no limit if RetainBytes is set
 	RetainBytes    int64         // size of a topic, with finished messages, above which the oldest are removed; 0 is no limit
+	RetainFromFile bool          // a config file sets Retain or RetainBytes, so other nodes may not know them
 	NewChannelFrom string        // where new channels begin in the retained messages; "" is at the end
 	NoRelay        bool
 	NoAutoCreate   bool

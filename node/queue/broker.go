@@ -152,12 +152,14 @@ func (b *Broker) Watch() *Watch { return b.watchers.join() }
 // Topic returns the topic of that (valid) name, made if it is missing. A new topic first gets the channels that
 // Options.Channels names, so that they miss no message; other callers use it meanwhile. Topic waits for Options.Synced, and while
 // one of that name is being deleted. It refuses a new topic beyond Options.MaxTopics with ErrTooMany.
-func (b *Broker) Topic(name string) (*Topic, error) {
+func (b *Broker) Topic(name string) (*Topic, error) { return b.topic(name, b.options.MaxTopics) }
+
+func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	if t := b.FindTopic(name); t != nil {
 		return t, nil
 	}
 	b.AwaitSync()
-	t, added, err := b.findOrAdd(name, b.options.MaxTopics)
+	t, added, err := b.findOrAdd(name, limit)
 	if !added {
 		return t, err
 	}
@@ -224,6 +226,17 @@ func (b *Broker) addTopic(name string) (*Topic, error) {
 	b.topics[name] = t
 	b.changed(name, !names.Ephemeral(name))
 	return t, nil
+}
+
+// awaitOpening returns when the topics that are being opened or removed now are done with that.
+func (b *Broker) awaitOpening() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, name := range slices.Collect(maps.Keys(b.busy)) {
+		for b.busy[name] {
+			b.free.Wait()
+		}
+	}
 }
 
 // release marks a name as no longer busy. b.mu is held.
@@ -319,7 +332,7 @@ func (b *Broker) Close() error {
 		t.awaitPublishers()
 	}
 	failed := b.metadata.seal()
-	failed = errors.Join(failed, inParallel(len(topics), func(i int) error {
+	failed = errors.Join(failed, inParallel(len(topics), closingQueues, func(i int) error {
 		t := topics[i]
 		end := t.close
 		if names.Ephemeral(t.name) { // it ends with the process, and so do the files of its ordinary channels
@@ -338,11 +351,13 @@ func (b *Broker) Close() error {
 	return errors.Join(failed, b.options.journals.close(), b.lock.Close())
 }
 
-// inParallel calls do n times and returns the errors. At most 16 queues are closed at a time, because each waits for its own
-// fsyncs.
-func inParallel(n int, do func(i int) error) error {
+// closingQueues is how many queues are closed at a time, because each waits for its own fsyncs.
+const closingQueues = 16
+
+// inParallel calls do n times, no more than width at a time, and returns the errors.
+func inParallel(n, width int, do func(i int) error) error {
 	var group sync.WaitGroup
-	slots := make(chan struct{}, 16)
+	slots := make(chan struct{}, width)
 	failed := make([]error, n)
 	for i := range n {
 		slots <- struct{}{}

@@ -94,6 +94,7 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 		c.disk = &store{Queue: spool.Open(queueName(topic, name), o.spool(h), func(batch []message.Message) {
 			c.deliver(batch, nil)
 		})}
+		c.disk.deliver = c.deliver
 	}
 	return c
 }
@@ -149,7 +150,7 @@ func (c *Channel) put(batch []message.Message, shared *block, whole bool) error 
 	if len(rest) > 0 {
 		err = c.overflow(rest)
 	}
-	if p != nil && p.DropOldest && p.MaxDepth > 0 {
+	if dropsOldest(p) {
 		c.trim(p.MaxDepth)
 	}
 	return err
@@ -198,6 +199,9 @@ func (c *Channel) deliver(batch []message.Message, from *journal.Cursor) {
 	for i := range batch {
 		batch[i].Origin = origin
 		deferred = deferred || batch[i].Due != 0
+	}
+	if c.disk != nil {
+		c.disk.delivered(batch, from)
 	}
 	c.mu.Lock()
 	if from != nil {
@@ -319,7 +323,7 @@ func (c *Channel) Paused() bool {
 func (c *Channel) Depth() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.depth()
+	return int64(c.memory.count) + c.disk.count().Waiting
 }
 
 // close ends the channel and writes all its messages to disk: waiting, in flight and deferred, which keep their due times.

@@ -21,13 +21,20 @@ import (
 type store struct {
 	*spool.Queue
 	inJournals atomic.Pointer[cursorSet] // nil is none
+
+	deliver func([]message.Message, *journal.Cursor) // to the channel; nil for a topic queue
+	yields  atomic.Pointer[yielder]                  // nil unless the last batch had only redeliveries
 }
 
 // cursorSet holds a channel's cursors in journals. It is replaced, never modified.
 type cursorSet struct {
 	cursors []*journal.Cursor // the oldest first
 	current bool              // new messages go to one of them, so that the disk queue has the older ones
+	growing *journal.Journal  // that takes new messages; nil is none
 }
+
+// yielder lets the others go first once, so that a message that keeps coming back to it does not block them.
+type yielder struct{ cursor *journal.Cursor } // nil is the disk queue
 
 func (s *store) cursors() []*journal.Cursor {
 	if s == nil || s.inJournals.Load() == nil {
@@ -42,7 +49,7 @@ func (s *store) setCursors(change func(*cursorSet)) {
 		old := s.inJournals.Load()
 		next := &cursorSet{}
 		if old != nil {
-			*next = cursorSet{slices.Clone(old.cursors), old.current}
+			*next = cursorSet{slices.Clone(old.cursors), old.current, old.growing}
 		}
 		if change(next); len(next.cursors) == 0 {
 			next = nil
@@ -53,7 +60,40 @@ func (s *store) setCursors(change func(*cursorSet)) {
 	}
 }
 
-// Depth counts the waiting messages.
+// splitCursors returns the cursors with messages that this node has accepted, and those of journals that it only delivers.
+func (s *store) splitCursors() (own, foreign []*journal.Cursor) {
+	if p := s.inJournals.Load(); p != nil {
+		for _, c := range p.cursors {
+			if c.Replicated() && !c.In(p.growing) {
+				foreign = append(foreign, c)
+			} else {
+				own = append(own, c)
+			}
+		}
+	}
+	return own, foreign
+}
+
+// diskQueueFirst reports whether the disk queue has messages that are older than those in journals.
+func (s *store) diskQueueFirst() bool {
+	p := s.inJournals.Load()
+	return p == nil || p.current && s.Queue.Depth() > 0
+}
+
+// count adds up the counts of the cursors and the disk queue.
+func (s *store) count() (sum journal.Counts) {
+	if s == nil {
+		return sum
+	}
+	sum.Waiting = s.Queue.Depth()
+	for _, c := range s.cursors() {
+		n := c.Count()
+		sum = journal.Counts{Waiting: sum.Waiting + n.Waiting, Deferred: sum.Deferred + n.Deferred, Received: sum.Received + n.Received}
+	}
+	return sum
+}
+
+// Depth counts the messages that the channel has yet to read.
 func (s *store) Depth() int64 {
 	if s == nil {
 		return 0
@@ -80,7 +120,7 @@ func (s *store) Put(batch []message.Message) error {
 // dropped: the channel was emptied, or another node delivers it.
 func (s *store) returnToJournals(batch []message.Message) []message.Message {
 	for _, c := range s.cursors() {
-		batch = c.Return(batch)
+		batch = c.Requeue(batch)
 	}
 	return slices.DeleteFunc(batch, func(m message.Message) bool { return m.Origin == message.FromJournal })
 }
@@ -92,19 +132,40 @@ func (s *store) Want(n int) {
 		s.Queue.Want(n)
 		return
 	}
-	fromJournals := n
-	if p.current && s.Queue.Depth() > 0 {
-		fromJournals = 0
+	order := append(append(make([]*journal.Cursor, 0, 8), p.cursors...), nil) // nil stands for the disk queue
+	if p.current {
+		order = append(append(order[:0], nil), p.cursors...)
+	}
+	var next *journal.Cursor
+	for _, c := range order {
+		if c == nil && s.Queue.Depth() == 0 || c != nil && c.Depth() == 0 {
+			continue
+		}
+		next = c
+		if y := s.yields.Load(); y == nil || y.cursor != c {
+			break
+		}
 	}
 	for _, c := range p.cursors {
-		if fromJournals > 0 && c.Depth() > 0 {
-			c.Want(fromJournals)
-			n, fromJournals = 0, 0
+		if c == next {
+			c.Want(n)
 		} else {
 			c.Want(0)
 		}
 	}
+	if next != nil {
+		n = 0
+	}
 	s.Queue.Want(n)
+}
+
+// delivered records where a batch came from.
+func (s *store) delivered(batch []message.Message, from *journal.Cursor) {
+	if slices.ContainsFunc(batch, func(m message.Message) bool { return m.Attempts == 0 }) || s.cursors() == nil {
+		s.yields.Store(nil)
+	} else {
+		s.yields.Store(&yielder{from})
+	}
 }
 
 // finish removes messages from the journal that has them.
@@ -119,35 +180,6 @@ func (s *store) update(batch []message.Message) {
 	for _, c := range s.cursors() {
 		c.Update(batch)
 	}
-}
-
-// Drop removes up to n of the oldest messages and returns how many.
-func (s *store) Drop(n int64) int64 {
-	if s == nil {
-		return 0
-	}
-	p := s.inJournals.Load()
-	if p == nil {
-		return s.Queue.Drop(n)
-	}
-	dropped := int64(0)
-	if p.current {
-		dropped = s.Queue.Drop(n)
-	}
-	for _, c := range p.cursors {
-		for dropped < n {
-			batch, err := c.Take(int(min(n-dropped, maxDropped)))
-			if err != nil || len(batch) == 0 {
-				break
-			}
-			c.Finish(message.IDs(batch)...)
-			dropped += int64(len(batch))
-		}
-	}
-	if dropped < n && !p.current {
-		dropped += s.Queue.Drop(n - dropped)
-	}
-	return dropped
 }
 
 // oldest returns the oldest messages.
@@ -207,13 +239,18 @@ func (s *store) Remove() error {
 	return err
 }
 
-// openCursor gives the channel a cursor in a topic's journal. It waits for the disk.
+// openCursor gives the channel a cursor in a topic's journal, unless it has one. It waits for the disk.
 func (c *Channel) openCursor(t *journal.Topic) error {
-	if c.disk == nil { // an observer
+	return c.addCursor(t, t.Cursor)
+}
+
+// addCursor is like openCursor, and gets the cursor from open.
+func (c *Channel) addCursor(t *journal.Topic, open func(string, uint64, func([]message.Message)) (*journal.Cursor, error)) error {
+	if c.disk == nil || slices.ContainsFunc(c.disk.cursors(), t.Owns) { // an ephemeral channel only observes
 		return nil
 	}
 	var cursor *journal.Cursor // set before anything is asked of it
-	cursor, err := t.Cursor(c.name, func(batch []message.Message) { c.deliver(batch, cursor) })
+	cursor, err := open(c.name, c.options.created(t, c.topic, c.name), func(batch []message.Message) { c.deliver(batch, cursor) })
 	if err != nil {
 		return fmt.Errorf("open channel %s in the journal: %w", c.name, err)
 	}
@@ -225,6 +262,16 @@ func (c *Channel) openCursor(t *journal.Topic) error {
 		return cursor.Remove()
 	}
 	return nil
+}
+
+// removeCursors takes cursors away from the channel, which goes on counting their messages as received. c.mu is held.
+func (c *Channel) removeCursors(which func(*journal.Cursor) bool) {
+	for _, cursor := range c.disk.cursors() {
+		if which(cursor) {
+			c.stored += cursor.Count().Received
+		}
+	}
+	c.disk.setCursors(func(p *cursorSet) { p.cursors = slices.DeleteFunc(p.cursors, which) })
 }
 
 // stream is a topic in one of the journals.
@@ -253,17 +300,9 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 		if t.route.Load().exiting || slices.ContainsFunc(t.openedStreams(), func(s stream) bool { return s.journal == name }) {
 			continue
 		}
-		j, err := t.options.journals.get(name)
-		if err != nil {
+		if err := t.openStream(name); err != nil {
 			return err
 		}
-		s := stream{name, j.Topic(t.name)}
-		for _, c := range t.Channels() {
-			if err := c.openCursor(s.Topic); err != nil {
-				return err
-			}
-		}
-		t.set(func(r *route) { r.streams = append(slices.Clone(r.streams), s) })
 	}
 	if p != nil { // policies are not known yet while topics are loaded
 		t.retain(p)
@@ -273,6 +312,37 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 			return err
 		}
 	}
+	return nil
+}
+
+// openStream opens the topic in a journal, with one write for the cursors of all channels. t.opening is held.
+func (t *Topic) openStream(name string) error {
+	j, err := t.options.journals.get(name)
+	if err == nil {
+		err = t.options.removeDeleted(j, t.name)
+	}
+	if err != nil {
+		return err
+	}
+	s, anyNew := stream{name, j.Topic(t.name)}, false
+	s.SetCreated(t.options.created(s.Topic, t.name, ""))
+	for _, c := range t.Channels() {
+		err = errors.Join(err, c.addCursor(s.Topic, func(channel string, created uint64, deliver func([]message.Message)) (*journal.Cursor, error) {
+			cursor, isNew := s.OpenCursor(channel, created, deliver)
+			anyNew = anyNew || isNew
+			return cursor, nil
+		}))
+	}
+	if err == nil && anyNew {
+		err = s.Flush()
+	}
+	if err != nil { // the next attempt must open all again, and a journal that is lost must leave nothing here
+		for _, c := range t.Channels() {
+			c.leave(s.Owns)
+		}
+		return fmt.Errorf("open topic %s in the journal: %w", t.name, err)
+	}
+	t.set(func(r *route) { r.streams = append(slices.Clone(r.streams), s) })
 	return nil
 }
 
@@ -297,9 +367,7 @@ func (t *Topic) leaveStreams(p *policy.Limits) error {
 			r.streams = slices.DeleteFunc(slices.Clone(r.streams), func(o stream) bool { return o == s })
 		})
 		for _, c := range t.Channels() {
-			if c.disk != nil {
-				c.disk.setCursors(func(p *cursorSet) { p.cursors = slices.DeleteFunc(p.cursors, s.Owns) })
-			}
+			c.leave(s.Owns)
 		}
 		failed = errors.Join(failed, s.Remove())
 	}
@@ -317,15 +385,19 @@ func (t *Topic) storeDurably(r *route, batch []message.Message, replaced journal
 	if err := r.stream.Move(batch, replaced.ids, replaced.cursors...); err != nil {
 		return err
 	}
+	t.trim(t.route.Load())
+	r.dispatchReleased()
+	return nil
+}
+
+// dispatchReleased tells the channels that their cursors have new messages.
+func (r *route) dispatchReleased() {
 	for _, c := range r.takers {
-		c.mu.Lock()
-		c.stored += uint64(len(batch))
-		c.unlock(0)
-		if p := r.policy; p.DropOldest && p.MaxDepth > 0 {
-			c.trim(p.MaxDepth)
+		c.dispatch()
+		if r.open && dropsOldest(r.policy) {
+			c.trim(r.policy.MaxDepth)
 		}
 	}
-	return nil
 }
 
 // rerouteStreams picks the route's stream from the topic's policy, and opens or closes all streams to match the route. t.mu is held.
@@ -341,11 +413,7 @@ func (t *Topic) rerouteStreams(r *route) {
 	}
 	r.unavailable = durable && r.stream == nil
 	if released {
-		t.copiers.Go(func() { // without t.mu
-			for _, c := range r.takers {
-				c.dispatch()
-			}
-		})
+		t.copiers.Go(r.dispatchReleased) // without t.mu
 	}
 }
 
@@ -401,13 +469,18 @@ func (c *Channel) ownTopic(journalName string) (*journal.Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := j.Topic(c.ownTopicName())
-	if !slices.ContainsFunc(c.disk.cursors(), own.Owns) {
-		if err := c.openCursor(own); err != nil {
-			return nil, err
-		}
-		own.SetOpen(true)
+	if own := j.Find(c.ownTopicName()); own != nil && slices.ContainsFunc(c.disk.cursors(), own.Owns) {
+		return own, nil
 	}
+	if err := c.options.removeDeleted(j, c.ownTopicName()); err != nil {
+		return nil, err
+	}
+	own := j.Topic(c.ownTopicName())
+	own.SetCreated(c.options.created(own, c.topic, c.name))
+	if err := c.openCursor(own); err != nil {
+		return nil, err
+	}
+	own.SetOpen(true)
 	return own, nil
 }
 
@@ -445,9 +518,7 @@ func (c *Channel) acceptDurable(batch []message.Message) (stored bool, err error
 	if err := own.Publish(batch); err != nil {
 		return false, err
 	}
-	c.mu.Lock()
-	c.stored += uint64(len(batch))
-	c.unlock(0)
+	c.dispatch()
 	return true, nil
 }
 

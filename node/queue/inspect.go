@@ -53,7 +53,7 @@ func (s *store) peekMore(some []Peeked, n int, onDisk int64) ([]Peeked, int64) {
 func (c *Channel) peekMemory(state string, n int) (some []Peeked, total, onDisk int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, now := c.clock()
+	wall, now := c.clock()
 	switch state {
 	case InFlight:
 		return c.peekInFlight(n, now), int64(c.inFlight.own()), 0
@@ -63,12 +63,18 @@ func (c *Channel) peekMemory(state string, n int) (some []Peeked, total, onDisk 
 			some[i].Left = time.Duration(some[i].Due - now)
 			some[i].Due += c.clockDiff
 		}
-		return some, int64(len(c.deferred.heap)), 0
+		for _, cursor := range c.disk.cursors() {
+			for _, m := range cursor.PeekDeferred(n - len(some)) {
+				some = append(some, Peeked{Message: m, Left: time.Duration(m.Due - wall)})
+			}
+		}
+		unread := c.disk.count().Deferred
+		return some, int64(len(c.deferred.heap)) + unread, 0
 	}
-	total = c.depth()
+	total = int64(c.memory.count) + c.disk.count().Waiting
 	batch := c.memory.peek(n, math.MaxInt)
 	for _, cursor := range c.disk.cursors() {
-		batch = append(batch, cursor.Peek(n-len(batch))...)
+		batch = append(batch, slices.DeleteFunc(cursor.Peek(n-len(batch)), func(m message.Message) bool { return m.Due > wall })...)
 	}
 	return peeked(batch), total, max(total-int64(c.memory.count), 0)
 }

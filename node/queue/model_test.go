@@ -93,7 +93,6 @@ func (m *model) publish() {
 		m.fatalf("publish: %v", err)
 	}
 	m.c.mu.Lock()
-	m.c.stored += uint64(len(batch))
 	m.c.unlock(0)
 }
 

@@ -59,6 +59,14 @@ type Options struct {
 	// not block.
 	Policy func(topic string) *policy.Limits
 
+	// PolicyVersion returns a number that rises with each change of the mesh's policies for a topic. Nil is none.
+	PolicyVersion func(topic string) uint64
+
+	// Created returns the creation stamp of a topic, or of a channel of it, and Deleted reports whether a delete covers one with a stamp,
+	// which is 0 if it is unknown. They are for replicated journals. Nil is no stamps and no deletes.
+	Created func(topic, channel string) uint64
+	Deleted func(topic, channel string, created uint64) bool
+
 	Log *slog.Logger
 
 	// Room reports whether the disk has room for more durable messages. Nil is always.

@@ -12,10 +12,15 @@ import (
 
 // Enforce calls Options.Policy again for every topic and applies the result.
 func (b *Broker) Enforce() {
-	for _, t := range b.Topics() {
-		t.enforce()
-	}
+	const together = 512 // topics that share a write to a journal
+	topics := b.Topics()
+	_ = inParallel(len(topics), together, func(i int) error {
+		topics[i].enforce()
+		return nil
+	})
 }
+
+func dropsOldest(p *policy.Limits) bool { return p != nil && p.DropOldest && p.MaxDepth > 0 }
 
 // enforceRetry is the pause after a journal could not be opened or left.
 const enforceRetry = time.Second
@@ -53,7 +58,7 @@ func (c *Channel) setPolicy(p *policy.Limits) {
 	}
 	growing := c.options.journals.opened()[c.options.journals.wanted(p)].Journal
 	c.disk.setCursors(func(places *cursorSet) {
-		places.current = p != nil && p.Durable()
+		places.current, places.growing = p != nil && p.Durable(), growing
 		// The other journals only shrink, so they are read first: behind one that grows they could wait forever.
 		others := slices.DeleteFunc(slices.Clone(places.cursors), func(c *journal.Cursor) bool { return c.In(growing) })
 		places.cursors = append(others, slices.DeleteFunc(places.cursors, func(c *journal.Cursor) bool { return !c.In(growing) })...)

@@ -32,13 +32,23 @@ var ErrPoint = journal.ErrPoint
 // ParsePoint reads start, end, a duration before now, a time, or the id of a message.
 func ParsePoint(text string, now time.Time) (Point, error) { return journal.ParsePoint(text, now) }
 
-// retain makes the topic's journals keep finished messages as a policy says.
+// retain makes the topic's journals keep finished messages as a policy says. A replicated journal keeps the retention that it has if this
+// node's policy may be older, or is a matter of one node's config file and this node only delivers the journal.
 func (t *Topic) retain(p *policy.Limits) {
-	var r journal.Retention
+	var own journal.Retention
 	if p != nil {
-		r = journal.Retention{Age: p.Retain, Bytes: p.RetainBytes}
+		own = journal.Retention{Age: p.Retain, Bytes: p.RetainBytes, FromFile: p.RetainFromFile}
 	}
 	for _, s := range t.openedStreams() {
+		r := own
+		if s.Replicated() && t.options.PolicyVersion != nil {
+			r.Version = t.options.PolicyVersion(t.name)
+			recorded := s.Recorded()
+			private := r.FromFile || recorded.FromFile && !r.Keeps()
+			if recorded.Keeps() && (r.Version < recorded.Version || private && t.options.journals.onlyDelivers(s.journal)) {
+				r = recorded
+			}
+		}
 		s.Retain(r)
 	}
 }
@@ -142,17 +152,19 @@ func (c *Channel) moveCursor(cursor *journal.Cursor, p Point, preview bool) (Mov
 	return moved, cursor.Flush()
 }
 
-// forgetCopies removes messages from the channel's memory that a journal delivers again. c.mu is held.
-func (c *Channel) forgetCopies(which map[message.ID]bool) {
-	c.takeWaiting(which)
+// forgetCopies removes messages from the channel's memory that a journal delivers again, and returns them. c.mu is held.
+func (c *Channel) forgetCopies(which map[message.ID]bool) []message.Message {
+	copies := c.takeWaiting(which)
 	for n := range c.inFlight.slots {
 		if f := &c.inFlight.slots[n]; f.consumer != nil && which[f.message.ID] {
+			copies = append(copies, f.message)
 			c.inFlight.remove(uint32(n))
 		}
 	}
 	for _, s := range c.consumers {
 		s.setAttention(s.attention)
 	}
+	return copies
 }
 
 // PreviewNew is the preview of Replay for a channel that does not exist yet.

@@ -83,16 +83,16 @@ func (t *Topic) stats(only string) api.Topic {
 func (c *Channel) stats() api.Channel {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	depth, local := c.depth(), c.localConsumers()
+	stored, local := c.disk.count(), c.localConsumers()
 	lost := c.counts.lost
 	lost.Overflowed, lost.Emptied = int64(c.trimmed.Load()), int64(c.emptied.Load())
 	return api.Channel{
 		Name:             c.name,
-		Depth:            depth,
-		BackendDepth:     max(depth-int64(c.memory.count), 0),
+		Depth:            int64(c.memory.count) + stored.Waiting,
+		BackendDepth:     stored.Waiting,
 		InFlight:         int64(c.inFlight.own()),
-		Deferred:         int64(len(c.deferred.heap)),
-		MessageCount:     int64(c.stored),
+		Deferred:         int64(len(c.deferred.heap)) + stored.Deferred,
+		MessageCount:     int64(c.stored + stored.Received),
 		ZoneLocalCount:   int64(c.counts.deliveries[zoneLocal]),
 		RegionLocalCount: int64(c.counts.deliveries[regionLocal]),
 		GlobalCount:      int64(c.counts.deliveries[global]),
@@ -190,7 +190,9 @@ func (t *Topic) statsHash() uint64 {
 func (c *Channel) statsHash(m uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	stored := c.disk.count()
 	for _, n := range [...]uint64{
+		stored.Received, uint64(stored.Deferred),
 		uint64(c.start.UnixNano()), // distinguishes it from a deleted one of the same name
 		c.stored, c.counts.requeues, c.counts.timeouts, uint64(c.counts.lost.Expired), c.trimmed.Load(), c.emptied.Load(), c.moved.Load(),
 		uint64(c.held), uint64(c.depth()), uint64(c.inFlight.count), uint64(len(c.deferred.heap)), c.counts.relayed, uint64(len(c.consumers)),

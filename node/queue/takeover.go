@@ -15,23 +15,101 @@ import (
 // each topic in it gets another stream, and each channel another cursor, while consumers stay connected and take messages of other
 // journals. When the leadership ends, the journal's messages are removed from memory: the next leader delivers them.
 
-// AddJournal gives the broker a replicated journal that this node leads from now on. Topics and channels that only the journal has
-// are created. It takes publishes once PublishTo names it.
-func (b *Broker) AddJournal(id string, j *journal.Journal) error {
+// AddJournal gives the broker a replicated journal that this node leads from now on, whole or not at all. Topics and channels that were
+// deleted while it had no leader are removed from it. Others that only the journal has are created, whatever the node's limits are. The
+// journal takes publishes once PublishTo names it.
+func (b *Broker) AddJournal(id string, j *journal.Journal) (err error) {
+	b.AwaitSync() // for the deletes and policies that this node has missed
+	if err := b.removeDeleted(j); err != nil {
+		return err
+	}
 	b.options.journals.set(id, openJournal{j, true})
-	for _, m := range addTopics(nil, j) {
-		t, err := b.Topic(m.Name)
+	defer func() {
 		if err != nil {
-			return err
+			b.RemoveJournal(id)
 		}
-		for _, c := range m.Channels {
-			if _, err := t.Channel(c.Name); err != nil {
-				return err
-			}
+	}()
+	for _, m := range addTopics(nil, j) {
+		if err := b.addQueues(m); err != nil {
+			return err
 		}
 	}
 	b.Enforce()
+	return b.removeDeleted(j) // meanwhile, before they were connected to the journal
+}
+
+// addQueues creates a topic and its channels, unless they exist or are deleted at this moment.
+func (b *Broker) addQueues(m metaTopic) error {
+	t, err := b.topic(m.Name, 0)
+	for _, c := range m.Channels {
+		if err == nil {
+			_, err = t.findOrAdd(c.Name, 0)
+		}
+	}
+	if errors.Is(err, ErrExiting) {
+		return nil
+	}
+	return err
+}
+
+// removeDeleted removes from a journal the deleted topics and channels that this node does not have.
+func (b *Broker) removeDeleted(j *journal.Journal) error {
+	for _, name := range j.Topics() {
+		topic, _ := SplitQueueName(name)
+		if t := b.FindTopic(topic); t != nil && slices.ContainsFunc(t.openedStreams(), func(s stream) bool { return s.In(j) }) {
+			continue
+		}
+		if err := b.options.removeDeleted(j, name); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// deleted returns the channels of a journal's topic that a delete covers, or whether it covers all of it.
+func (o *Options) deleted(t *journal.Topic, name string) (channels []string, whole bool) {
+	if o.Deleted == nil || !t.Replicated() { // a local journal is never away when its queues are deleted
+		return nil, false
+	}
+	topic, only := SplitQueueName(name)
+	return slices.DeleteFunc(t.Channels(), func(c string) bool { return !o.Deleted(topic, c, t.Created(c)) }), o.Deleted(topic, only, t.Created(""))
+}
+
+// removeDeleted removes from a journal's topic, which is not open here, what deletes cover.
+func (o *Options) removeDeleted(j *journal.Journal, name string) error {
+	t := j.Find(name)
+	if t == nil {
+		return nil
+	}
+	channels, whole := o.deleted(t, name)
+	if whole {
+		return t.Remove()
+	}
+	for _, c := range channels {
+		if err := t.RemoveChannel(c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// created returns the creation stamp that a journal keeps for a topic or channel.
+func (o *Options) created(in *journal.Topic, topic, channel string) uint64 {
+	if o.Created == nil || !in.Replicated() {
+		return 0
+	}
+	return o.Created(topic, channel)
+}
+
+// RemoveDeleted removes the messages that a journal has from a deleted topic or channel of the same name, if this node learnt of the delete
+// only after the takeover.
+func (t *Topic) RemoveDeleted() {
+	for _, s := range t.openedStreams() {
+		if channels, whole := t.options.deleted(s.Topic, t.name); whole || len(channels) > 0 {
+			t.leaveJournal(s.Journal())
+			t.enforce() // opens it again, without them
+		}
+	}
 }
 
 // PublishTo names the replicated journal that takes publishes, for each number of replicas that a policy may ask for. The caller must not
@@ -48,6 +126,7 @@ func (b *Broker) RemoveJournal(id string) {
 		return
 	}
 	b.options.journals.set(id, openJournal{})
+	b.awaitOpening() // a topic may have found the journal just before
 	for _, t := range b.Topics() {
 		t.leaveJournal(j.Journal)
 	}
@@ -60,22 +139,24 @@ func (t *Topic) leaveJournal(j *journal.Journal) {
 		r.streams = slices.DeleteFunc(slices.Clone(r.streams), func(s stream) bool { return s.In(j) })
 	})
 	for _, c := range t.Channels() {
-		c.leaveJournal(j)
+		c.leave(func(cursor *journal.Cursor) bool { return cursor.In(j) })
 	}
 }
 
-func (c *Channel) leaveJournal(j *journal.Journal) {
-	c.opening.Lock() // so that no cursor is being opened there
+// leave takes some of its cursors away from the channel, and forgets their messages.
+func (c *Channel) leave(which func(*journal.Cursor) bool) {
+	c.opening.Lock() // so that no cursor is being opened
 	defer c.opening.Unlock()
-	for _, cursor := range c.cursorsIn(j) {
+	for _, cursor := range c.disk.cursors() {
+		if !which(cursor) {
+			continue
+		}
 		cursor.Halt()
-		theirs := cursor.Unfinished()
 		c.mu.Lock()
-		c.forgetCopies(theirs)
-		c.disk.setCursors(func(p *cursorSet) {
-			p.cursors = slices.DeleteFunc(p.cursors, func(other *journal.Cursor) bool { return other == cursor })
-		})
+		copies := c.forgetCopies(cursor.Unfinished())
+		c.removeCursors(func(other *journal.Cursor) bool { return other == cursor })
 		c.unlock(0)
+		cursor.Return(copies) // for whoever opens it next
 	}
 }
 

@@ -80,6 +80,14 @@ func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, c
 	return t
 }
 
+// Safety returns how safe the messages are that the topic accepts now.
+func (t *Topic) Safety() policy.Safety {
+	if p := t.route.Load().policy; t.wantsJournal(p) {
+		return p.Safety()
+	}
+	return 0
+}
+
 // Name returns the topic's name.
 func (t *Topic) Name() string { return t.name }
 
@@ -469,13 +477,12 @@ func (t *Topic) end(endChannel func(*Channel) error, endQueue func() error) erro
 	}
 	t.mu.Unlock()
 	channels := t.route.Load().channels
-	failed := inParallel(len(channels), func(i int) error { return endChannel(channels[i]) })
+	failed := inParallel(len(channels), closingQueues, func(i int) error { return endChannel(channels[i]) })
 	t.queue.halt()
 	return errors.Join(failed, endQueue())
 }
 
-// checkPolicy refuses a batch that is deferred too long, or for which there is no room. Publishers at the same moment do not
-// count each other's messages.
+// checkPolicy refuses a batch that is deferred too long, or for which there is no room.
 func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	p := r.policy
 	if p.MaxDefer > 0 {
@@ -489,22 +496,7 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	if p.MaxDepth == 0 || p.DropOldest {
 		return nil
 	}
-	full := ""
-	if n := int64(len(batch)); t.depth()+n > p.MaxDepth {
-		full = "topic " + t.name
-	} else {
-		for _, c := range r.takers {
-			if c.Depth()+n > p.MaxDepth {
-				full = "channel " + c.name + " of topic " + t.name
-				break
-			}
-		}
-	}
-	if full == "" {
-		return nil
-	}
-	t.refusals.Add(1)
-	return fmt.Errorf("%w: %s may hold %d messages (max-depth)", ErrFull, full, p.MaxDepth)
+	return t.checkDepth(r, int64(len(batch)))
 }
 
 // Idle returns how many messages the topic has received, and whether it and its channels hold no message and have no consumer.
@@ -580,9 +572,7 @@ func (t *Topic) enqueue(batch []message.Message) error {
 		}
 	}
 	r := t.route.Load() // which may have opened before the batch was here
-	if p := r.policy; p != nil && p.DropOldest && p.MaxDepth > 0 {
-		q.trim(p.MaxDepth)
-	}
+	t.trim(r)
 	if r.open && !q.failing.Load() {
 		t.copyQueued(2 * len(batch))
 	}

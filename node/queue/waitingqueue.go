@@ -91,32 +91,8 @@ func (q *waitingQueue) unlockWith(back []message.Message) {
 	q.unlockAndWake()
 }
 
-// depth returns the number of waiting messages. mu is held.
+// depth returns the number of messages in memory and on disk, where some may be deferred. mu is held.
 func (q *waitingQueue) depth() int64 { return int64(q.memory.count) + q.disk.Depth() }
-
-// maxDropped bounds how many messages are dropped under one lock.
-const maxDropped = 4096
-
-// trim drops the oldest messages beyond a number.
-func (q *waitingQueue) trim(limit int64) {
-	for {
-		q.mu.Lock()
-		excess := q.depth() - limit
-		dropped := min(max(excess, 0), int64(q.memory.count), maxDropped)
-		if q.disk.cursors() != nil {
-			q.disk.finish(message.IDs(q.memory.peek(int(dropped), math.MaxInt))...)
-		}
-		q.memory.drop(int(dropped))
-		q.unlockAndWake()
-		if dropped == 0 && excess > 0 {
-			dropped = q.disk.Drop(excess)
-		}
-		if dropped == 0 {
-			return
-		}
-		q.trimmed.Add(uint64(dropped))
-	}
-}
 
 // oldest returns messages from the front, which stay there until remove is called. It returns none only if there are none.
 func (q *waitingQueue) oldest() (batch []message.Message, remove func() error, err error) {

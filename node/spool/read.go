@@ -89,15 +89,6 @@ func (q *Queue) Take(into []message.Message, n int) ([]message.Message, error) {
 	return into, err
 }
 
-// Drop removes up to n of the oldest messages and returns how many.
-func (q *Queue) Drop(n int64) int64 {
-	batch, err := q.Take(nil, int(min(n, pullBatch)))
-	if err != nil {
-		q.o.Log.Error("failed to drop messages from disk queue", "queue", q.files.name, "err", err)
-	}
-	return int64(len(batch))
-}
-
 // release removes messages that take has read from the count, once they are delivered.
 func (q *Queue) release(read int64) {
 	q.delivering -= read

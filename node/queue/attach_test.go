@@ -1,0 +1,183 @@
+package queue
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// handOver is a journal with copies on two brokers. The first leads it and publishes to it.
+type handOver struct {
+	first, second    *Broker
+	leader, follower *fakeReplica
+}
+
+func newHandOver(t *testing.T, first, second policy.Limits, prepare func(first, second *Options)) *handOver {
+	t.Helper()
+	h := &handOver{first: durableBroker(t, t.TempDir(), first), second: durableBroker(t, t.TempDir(), second)}
+	h.second.SetNodeID(2)
+	prepare(&h.first.options, &h.second.options)
+	all := &fakeGroup{}
+	h.leader, h.follower = all.follow(t, h.first), all.follow(t, h.second)
+	t.Cleanup(func() { _, _ = h.leader.replica.Close(), h.follower.replica.Close() })
+	h.leader.lead(t, h.first, true)
+	return h
+}
+
+func (h *handOver) takeOver(t *testing.T) {
+	t.Helper()
+	if err := h.first.PauseJournal(t.Context(), "group"); err != nil {
+		t.Fatal(err)
+	}
+	h.first.RemoveJournal("group")
+	h.follower.lead(t, h.second, false)
+}
+
+// depths lists the channels of a broker that have messages.
+func depths(b *Broker) (all []string) {
+	for _, tp := range b.Stats("", "") {
+		for _, c := range tp.Channels {
+			if c.Depth > 0 {
+				all = append(all, tp.Name+":"+c.Name)
+			}
+		}
+	}
+	return all
+}
+
+var replicated = policy.Limits{Replicas: 3}
+
+func TestDeleteCoversAJournalThatHadNoLeader(t *testing.T) {
+	for name, late := range map[string]bool{"known at the takeover": false, "learnt afterwards": true} {
+		t.Run(name, func(t *testing.T) {
+			deletes := map[string]uint64{}
+			h := newHandOver(t, replicated, replicated, func(first, second *Options) {
+				first.Created = func(string, string) uint64 { return 5 }
+				second.Created = func(string, string) uint64 { return 10 }
+				second.Deleted = func(topic, channel string, created uint64) bool {
+					return created < max(deletes[topic], deletes[topic+":"+channel])
+				}
+			})
+			for _, names := range [][2]string{{"orders", "keep"}, {"orders", "old"}, {"jobs", "c"}, {"earlier", "c"}} {
+				tp, c := durableChannel(t, h.first, names[0], names[1])
+				putBodies(t, tp, "for all channels")
+				if err := c.Accept(numbered(1, 1)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			durableChannel(t, h.second, "jobs", "c") // created again
+			if late {
+				h.takeOver(t)
+			}
+			deletes = map[string]uint64{"orders:old": 9, "jobs": 9, "earlier": 4}
+			if !late {
+				h.takeOver(t)
+			}
+			for _, tp := range h.second.Topics() {
+				tp.RemoveDeleted()
+			}
+			if got := depths(h.second); !slices.Equal(got, []string{"earlier:c", "orders:keep"}) {
+				t.Errorf("%q have messages, want only the two that no delete covers", got)
+			}
+			if _, got := consumeBodies(t, h.second.FindTopic("orders").FindChannel("keep"), 3); len(got) != 3 {
+				t.Errorf("the remaining channel delivers %q", got)
+			}
+			if !late && h.second.FindTopic("orders").FindChannel("old") != nil {
+				t.Error("the deleted channel is back")
+			}
+		})
+	}
+}
+
+func TestTakeoverIgnoresTheLimitsOfNames(t *testing.T) {
+	h := newHandOver(t, replicated, replicated, func(_, second *Options) { second.MaxTopics, second.MaxTopicChannels = 1, 1 })
+	topicOf(t, h.second, "own")
+	tp, _ := durableChannel(t, h.first, "orders", "a")
+	channelOf(t, tp, "b")
+	putBodies(t, tp, "1")
+	h.takeOver(t)
+	if got := depths(h.second); !slices.Equal(got, []string{"orders:a", "orders:b"}) {
+		t.Errorf("%q have messages, want both channels", got)
+	}
+}
+
+func TestTakeoverIsNoReasonToDropOrRefuse(t *testing.T) {
+	for name, dropOldest := range map[string]bool{"refuse": false, "drop-oldest": true} {
+		t.Run(name, func(t *testing.T) {
+			limits := policy.Limits{Replicas: 3, MaxDepth: 4, DropOldest: dropOldest}
+			h := newHandOver(t, limits, limits, func(_, _ *Options) {})
+			own := (&fakeGroup{}).follow(t, h.second)
+			own.all.leader = own
+			j, err := own.replica.Lead(t.Context())
+			if err = errors.Join(err, h.second.AddJournal("own", j)); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = own.replica.Close() })
+			h.second.PublishTo(map[int]string{3: "own"})
+			theirs, _ := durableChannel(t, h.first, "orders", "billing")
+			tp, c := durableChannel(t, h.second, "orders", "billing")
+			putBodies(t, theirs, "a", "b", "c")
+			putBodies(t, tp, "1", "2", "3")
+			h.takeOver(t)
+			putBodies(t, tp, "4")
+			want := []string{"a", "b", "c", "2", "3", "4", "5"}
+			if err := tp.Put([]message.Message{{Body: "5"}}); errors.Is(err, ErrFull) != !dropOldest {
+				t.Errorf("a fifth message of this node got %v", err)
+			} else if err != nil {
+				want = []string{"a", "b", "c", "1", "2", "3", "4"}
+			}
+			if _, got := consumeBodies(t, c, 7); !slices.Equal(got, want) {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+func TestOnlyACertainPolicyEndsARetention(t *testing.T) {
+	retaining := policy.Limits{Replicas: 3, Retain: time.Hour}
+	private := policy.Limits{Replicas: 3, Retain: time.Hour, RetainFromFile: true}
+	for name, tc := range map[string]struct {
+		first, second policy.Limits
+		version       uint64 // of the second; the first has 5
+		kept          bool
+	}{
+		"a later change in the mesh":       {retaining, replicated, 6, false},
+		"a stale policy":                   {retaining, replicated, 4, true},
+		"the config file of the first":     {private, replicated, 6, true},
+		"a shorter one of the second only": {retaining, policy.Limits{Replicas: 3, RetainBytes: 1, RetainFromFile: true}, 5, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHandOver(t, tc.first, tc.second, func(first, second *Options) {
+				first.PolicyVersion = func(string) uint64 { return 5 }
+				second.PolicyVersion = func(string) uint64 { return tc.version }
+			})
+			tp, c := durableChannel(t, h.first, "orders", "billing")
+			putBodies(t, tp, "1")
+			consumeBodies(t, c, 1)
+			h.takeOver(t)
+			if r := h.second.FindTopic("orders").openedStreams()[0].Recorded(); (r.Age == time.Hour) != tc.kept {
+				t.Errorf("the journal has the retention %+v, want the first one kept: %v", r, tc.kept)
+			}
+		})
+	}
+}
+
+func TestPolicyReachesManyChannelsWithFewWrites(t *testing.T) {
+	b := durableBroker(t, t.TempDir(), replicated)
+	tp := topicOf(t, b, "orders")
+	for _, name := range numbers(0, 200) {
+		channelOf(t, tp, name)
+	}
+	leader := (&fakeGroup{}).follow(t, b)
+	leader.lead(t, b, true)
+	t.Cleanup(func() { _ = leader.replica.Close() })
+	leader.all.mu.Lock()
+	defer leader.all.mu.Unlock()
+	if n := len(leader.all.entries); n > 100 {
+		t.Errorf("%d writes for 200 channels", n)
+	}
+}
