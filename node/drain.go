@@ -200,7 +200,10 @@ func (d *Drainer) drain(ctx context.Context) {
 
 // finish records the result and returns whether the node is to leave.
 func (d *Drainer) finish(ctx context.Context, err error) bool {
-	remaining := d.node.load().total()
+	remaining, history := d.node.load().total(), int64(0)
+	for _, t := range d.node.broker.Topics() {
+		history += t.Retained()
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := &d.status
@@ -212,12 +215,12 @@ func (d *Drainer) finish(ctx context.Context, err error) bool {
 		d.log.Error("failed to drain, consumers get the remaining messages", "err", err, "moved", s.Moved)
 		return false
 	}
-	s.State, s.Err = Drained, nil
+	s.State, s.Err, s.HistoryLeft = Drained, nil, history
 	if !s.Stay {
 		s.Dropped = remaining
 	}
 	d.log.Info("drained", "moved", s.Moved, "to", s.MovedTo, "dropped", s.Dropped, "stay", s.Stay,
-		"took", time.Since(s.Started).Round(time.Millisecond))
+		"history_moved", s.HistoryMoved, "history_left", s.HistoryLeft, "took", time.Since(s.Started).Round(time.Millisecond))
 	return !s.Stay
 }
 
@@ -266,7 +269,7 @@ func (d *Drainer) empty(ctx context.Context) error {
 			d.recordError(err)
 		}
 		switch l := d.node.load(); {
-		case l.durable == 0:
+		case l.durable == 0 && (err == nil || errors.Is(err, errNoTarget)):
 			return d.leaveJournals(ctx) // another node may have gone meanwhile
 		case late:
 			return fmt.Errorf("%d messages remain: %w", l.durable, errors.Join(err, ErrDrainTimeout))

@@ -359,7 +359,7 @@ func TestDrainWithoutOtherNodesKeepsMessages(t *testing.T) {
 func TestDrainingNodeRejectsTransfers(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	b.refuse(queue.ErrDraining)
-	p := transferBatch{"t", "c", []message.Message{{ID: 1, Body: "x"}}}.encode()
+	p := transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Body: "x"}}}.encode()
 	if err := b.store(p); !errors.Is(err, queue.ErrDraining) {
 		t.Error(err)
 	}
@@ -373,7 +373,7 @@ func draining(n registry.NodeTopics) bool { return n.Draining }
 
 func TestTransferBatch(t *testing.T) {
 	due := time.Now().Add(time.Hour).UnixNano()
-	sent := transferBatch{"t", "c", []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "a"}, {ID: 4, Due: due, Body: ""}, {ID: 5, Due: 1, Body: "é"}}}
+	sent := transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "a"}, {ID: 4, Due: due, Body: ""}, {ID: 5, Due: 1, Body: "é"}}}
 	b := sent.encode()
 	got, err := decodeBatch(b)
 	must(t, err)
@@ -392,8 +392,8 @@ func TestTransferBatch(t *testing.T) {
 }
 
 func FuzzTransferBatch(f *testing.F) {
-	f.Add(transferBatch{"t", "c", []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.encode())
-	f.Add([]byte{batchVersion, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
+	f.Add(transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.encode())
+	f.Add([]byte{batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := decodeBatch(b)
 		if err == nil && len(p.messages)*20 > len(b) {
@@ -415,7 +415,7 @@ func TestStreamsBetweenNodes(t *testing.T) {
 	}()
 	c := newSender(dialer(l.Addr().String()), transferPurpose)
 	defer c.close()
-	batch := transferBatch{"t", "c", []message.Message{{ID: 1, Body: "x"}}}.encode()
+	batch := transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Body: "x"}}}.encode()
 	must(t, c.send(ctx, "b", batch))
 	if err := c.send(ctx, "b", []byte("?")); err == nil || err.Error() != errMalformedBatch.Error() {
 		t.Errorf("a malformed batch: %v", err)

@@ -58,11 +58,11 @@ func (n *Node) forward(topic string, batch []message.Message) (others int, faile
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
 	defer cancel()
-	encoded := transferBatch{topic, "", batch}.encode()
-	targets := n.publisher.answeringFirst(n.targets(topic, ""))
+	b := transferBatch{topic: topic, messages: batch}
+	targets := n.publisher.answeringFirst(n.targets(b))
 	for _, to := range targets {
 		one, cancel := context.WithTimeout(ctx, targetTimeout)
-		err := n.publisher.send(one, to.owner, encoded)
+		err := n.publisher.send(one, to.owner, to.encode(b))
 		cancel()
 		if err == nil {
 			return 0, nil

@@ -44,7 +44,7 @@ func TestForwardedMessageHasTimestampAndDueTimeOfOneClock(t *testing.T) {
 	c := n.channel(t, "t", "c")
 	before := time.Now()
 	batch := []message.Message{{Body: "x", Timestamp: before.Add(-time.Hour).UnixNano()}} // by the clock of the other node
-	if err := n.publishHere(transferBatch{"t", "", batch}.encode()); err != nil {
+	if err := n.publishHere(transferBatch{topic: "t", channel: "", messages: batch}.encode()); err != nil {
 		t.Fatal(err)
 	}
 	if got, _, _ := c.Peek(queue.Waiting, 1); len(got) != 1 || got[0].Timestamp < before.UnixNano() {
@@ -112,7 +112,7 @@ func TestLargeBatchIsForwarded(t *testing.T) {
 func TestNodeThatGaveNoAnswerIsAskedLast(t *testing.T) {
 	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
 	syncRegistries(t, a, b, c)
-	unreachable := a.targets("t", "")[0].owner
+	unreachable := a.targets(transferBatch{topic: "t"})[0].owner
 	var asked atomic.Int32
 	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b, c.registry.ID(): c}, before: func(owner string) error {
 		if owner != unreachable {

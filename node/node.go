@@ -10,6 +10,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -73,6 +74,7 @@ type Node struct {
 // New returns a node whose broker is loaded and whose registry has its identity.
 func New(o Options) *Node {
 	n := &Node{o: o, broker: o.Broker, registry: o.Registry, changes: o.Broker.Watch(), publisher: newSender(o.Streams, publishPurpose)}
+	n.registry.SetNote(registry.AbilityNote, []byte(strings.Join(abilities, " ")))
 	n.policies.file = o.Policies
 	n.policies.all.Store(&policy.Rules{})
 	n.policies.counters.Store(&map[string]uint64{})

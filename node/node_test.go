@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -38,6 +39,7 @@ func newJoiningNode(t *testing.T, number int, synced <-chan struct{}, known ...s
 		MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour, Log: log,
 		Synced:   synced,
 		Channels: func(topic string) []string { return n.Channels(topic) },
+		Policy:   func(topic string) *policy.Limits { return n.PolicyOf(topic) },
 		Forward: func(topic string, batch []message.Message, reason error) error {
 			return n.Forward(topic, batch, reason)
 		},

@@ -173,8 +173,12 @@ func (n *Node) askLosses(ctx context.Context, node registry.DocumentStatus, q lo
 func (n *Node) meshLosses(ctx context.Context, q lossQuestion) (losses []api.PolicyLoss, uncounted []string) {
 	nodes := n.registry.Documents()
 	answers, errs := make([][]topicLoss, len(nodes)), make([]error, len(nodes))
+	able := n.nodesWith(answersPolicies)
 	var calls sync.WaitGroup
 	for i, node := range nodes {
+		if errs[i] = errors.ErrUnsupported; !able[node.Owner] && node.Owner != n.registry.ID() {
+			continue
+		}
 		calls.Go(func() { answers[i], errs[i] = n.askLosses(ctx, node, q) })
 	}
 	calls.Wait()

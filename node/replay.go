@@ -47,7 +47,8 @@ const (
 	livenessInterval = 100 * time.Millisecond
 )
 
-// question is a request to other nodes: to move a channel, or to read a page.
+// question is a request to other nodes: to move a channel, or to read a page. It and answer travel by gob, so the names of their fields,
+// and of the types in them, are part of the protocol (TestHistoryQuestionsKeepTheirFormat).
 type question struct {
 	Topic   string
 	Replay  *Replay

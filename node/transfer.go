@@ -10,15 +10,14 @@ import (
 	"hash/fnv"
 	"io"
 	"maps"
-	"math"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -46,10 +45,13 @@ func (d *Drainer) transferAll(ctx context.Context, to *sender, inFlight bool) er
 		if names.Ephemeral(t.Name()) {
 			continue
 		}
-		_, err := t.Transfer(d.send(ctx, to, t.Name(), ""))
+		if err := d.transferHistory(ctx, to, t); err != nil {
+			failed = fmt.Errorf("transfer topic %s: %w", t.Name(), err)
+		}
+		_, err := t.Transfer(d.send(ctx, to, transferBatch{topic: t.Name()}))
 		for _, ch := range t.Channels() {
 			if err == nil && !names.Ephemeral(ch.Name()) {
-				_, err = ch.Transfer(d.send(ctx, to, t.Name(), ch.Name()), inFlight)
+				_, err = ch.Transfer(d.send(ctx, to, transferBatch{topic: t.Name(), channel: ch.Name()}), inFlight)
 			}
 		}
 		if err != nil && !errors.Is(err, queue.ErrExiting) { // it was deleted meanwhile
@@ -59,23 +61,30 @@ func (d *Drainer) transferAll(ctx context.Context, to *sender, inFlight bool) er
 	return failed
 }
 
-// send returns a function that sends batches of a channel, or of the topic itself, to the first target that stores them.
-func (d *Drainer) send(ctx context.Context, to *sender, topic, channel string) func([]message.Message) error {
+// transferHistory moves the retained messages of a topic, if any node can take them. Otherwise they stay, and the status says so.
+func (d *Drainer) transferHistory(ctx context.Context, to *sender, t *queue.Topic) error {
+	err := t.TransferHistory(d.send(ctx, to, transferBatch{topic: t.Name(), history: true}))
+	if errors.Is(err, errNoTarget) {
+		return nil
+	}
+	return err
+}
+
+// send returns a function that sends messages, in batches like kind, to the first target that stores them.
+func (d *Drainer) send(ctx context.Context, to *sender, kind transferBatch) func([]message.Message) error {
 	var targets []target
 	return func(batch []message.Message) error {
 		if targets == nil && to.streams != nil {
-			targets = to.answeringFirst(d.node.targets(topic, channel))
+			targets = to.answeringFirst(d.node.targets(kind))
 		}
-		failed := errNoTarget
+		kind.messages = batch
+		failed := cmp.Or(ctx.Err(), errNoTarget)
 		for len(targets) > 0 && ctx.Err() == nil {
 			one, cancel := context.WithTimeout(ctx, transferTimeout)
-			err := to.send(one, targets[0].owner, transferBatch{topic, channel, batch}.encode())
+			err := to.send(one, targets[0].owner, targets[0].encode(kind))
 			cancel()
 			if err == nil {
-				d.mu.Lock()
-				defer d.mu.Unlock()
-				d.status.Moved += int64(len(batch))
-				d.status.MovedTo[targets[0].name] += int64(len(batch))
+				d.countMoved(kind, targets[0].name)
 				return nil
 			}
 			failed = fmt.Errorf("%s: %w", targets[0].name, err)
@@ -85,29 +94,55 @@ func (d *Drainer) send(ctx context.Context, to *sender, topic, channel string) f
 	}
 }
 
+func (d *Drainer) countMoved(b transferBatch, to string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if n := int64(len(b.messages)); b.history {
+		d.status.HistoryMoved += n
+	} else {
+		d.status.Moved += n
+		d.status.MovedTo[to] += n
+	}
+}
+
 // target is a node that may receive messages.
 type target struct {
 	owner, name string
 	hasTopic    bool
-	order       uint64 // random, but the same for one channel
+	order       uint64        // random, but the same for one channel
+	safety      policy.Safety // that it is told to give them; 0 for a release that cannot be told
 }
 
-// targets returns the nodes that are up and not draining. Those that have the topic come first, because consumers are already
-// connected to them.
-func (n *Node) targets(topic, channel string) (all []target) {
+func (to target) encode(b transferBatch) []byte {
+	b.safety = to.safety
+	return b.encode()
+}
+
+// targets returns the nodes that are up, are not draining, and can store a batch as safely as this node would. Those that have the topic
+// come first, because consumers are already connected to them.
+func (n *Node) targets(b transferBatch) (all []target) {
 	has := map[string]bool{}
-	if t := n.registry.View().Topic(topic); t != nil {
+	if t := n.registry.View().Topic(b.topic); t != nil {
 		for _, p := range t.Producers() {
 			has[p.RemoteAddress] = true
 		}
 	}
+	rules, canBeTold, safety := n.Policies(), n.nodesWith(readsBatch2), policy.Safety(0)
+	if !names.Ephemeral(b.topic) {
+		safety = rules.For(b.topic).Safety()
+	}
+	mustBeTold := b.history || safety > 0 && safety > rules.SharedSafety(b.topic)
 	for _, doc := range n.registry.Documents() {
-		if !doc.Alive || doc.Node.Draining || doc.Owner == n.registry.ID() {
+		if !doc.Alive || doc.Node.Draining || doc.Owner == n.registry.ID() || mustBeTold && !canBeTold[doc.Owner] {
 			continue
 		}
 		h := fnv.New64a()
-		_, _ = h.Write([]byte(doc.Owner + topic + ":" + channel))
-		all = append(all, target{doc.Owner, doc.Node.Name, has[doc.Node.Producer().RemoteAddress], h.Sum64()})
+		_, _ = h.Write([]byte(doc.Owner + b.topic + ":" + b.channel))
+		to := target{owner: doc.Owner, name: doc.Node.Name, hasTopic: has[doc.Node.Producer().RemoteAddress], order: h.Sum64()}
+		if canBeTold[doc.Owner] {
+			to.safety = safety
+		}
+		all = append(all, to)
 	}
 	slices.SortFunc(all, func(a, b target) int {
 		if a.hasTopic != b.hasTopic {
@@ -301,7 +336,19 @@ func (n *Node) decodeAndCheck(encoded []byte) (b transferBatch, err error) {
 	if n.broker.FindTopic(b.topic) == nil && n.registry.StillDeleted(b.topic) {
 		return b, ErrDeleted
 	}
+	n.broker.AwaitSync()
+	if here := n.safetyOf(b.topic); here < b.safety {
+		return b, fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.safety, b.topic, here)
+	}
 	return b, nil
+}
+
+// safetyOf returns how safe new messages of a topic are on this node.
+func (n *Node) safetyOf(topic string) policy.Safety {
+	if t := n.broker.FindTopic(topic); t != nil { // a new policy may not have reached it yet
+		return t.Safety()
+	}
+	return n.Policies().For(topic).Safety()
 }
 
 // store stores a batch of another node: messages of a channel in that channel alone, those of a topic in all of its channels, as
@@ -316,7 +363,9 @@ func (n *Node) store(encoded []byte) error {
 		return err
 	}
 	accept := t.Accept
-	if b.channel != "" {
+	if b.history {
+		accept = t.AcceptHistory
+	} else if b.channel != "" {
 		c, err := t.Channel(b.channel)
 		if err != nil {
 			return err
@@ -325,67 +374,4 @@ func (n *Node) store(encoded []byte) error {
 	}
 	n.applyIntentsOf(b.topic) // a pause, before anything is delivered
 	return accept(b.messages)
-}
-
-// transferBatch is a batch for another node. It has a version, the names, the number of messages, and each with id, time of
-// publishing, attempts, nanoseconds until it is due, and body. Numbers are big endian, or varints where most are small.
-// Deferred messages carry the remaining time, because clocks differ.
-type transferBatch struct {
-	topic, channel string // without a channel the messages are of the topic itself
-	messages       []message.Message
-}
-
-const batchVersion = 1
-
-var errMalformedBatch = errors.New("malformed batch of messages")
-
-func (b transferBatch) encode() []byte {
-	size := 64 + len(b.topic) + len(b.channel)
-	for i := range b.messages {
-		size += 40 + len(b.messages[i].Body)
-	}
-	out := append(make([]byte, 0, size), batchVersion)
-	out = message.AppendText(message.AppendText(out, b.topic), b.channel)
-	out = binary.AppendUvarint(out, uint64(len(b.messages)))
-	now := time.Now().UnixNano()
-	for i := range b.messages {
-		m := &b.messages[i]
-		out = binary.BigEndian.AppendUint64(out, uint64(m.ID))
-		out = binary.BigEndian.AppendUint64(out, uint64(m.Timestamp))
-		out = binary.BigEndian.AppendUint16(out, m.Attempts)
-		out = binary.AppendUvarint(out, uint64(max(m.Due-now, 0)))
-		out = message.AppendText(out, m.Body)
-	}
-	return out
-}
-
-func decodeBatch(encoded []byte) (b transferBatch, err error) {
-	r := message.Reader{Rest: encoded}
-	version := r.Bytes(1)
-	b.topic, b.channel = strings.Clone(r.Text()), strings.Clone(r.Text()) // they outlive the batch
-	n := r.Uint()
-	const head = 8 + 8 + 2
-	if r.Bad || version[0] != batchVersion || n > uint64(len(r.Rest)/(head+2)) ||
-		!names.ValidTopic(b.topic) || b.channel != "" && !names.ValidChannel(b.channel) {
-		return b, errMalformedBatch
-	}
-	b.messages = make([]message.Message, n)
-	now := time.Now().UnixNano()
-	for i := range b.messages {
-		fixed := r.Bytes(head)
-		if r.Bad {
-			break
-		}
-		m := &b.messages[i]
-		m.ID, m.Timestamp = message.ID(binary.BigEndian.Uint64(fixed)), int64(binary.BigEndian.Uint64(fixed[8:]))
-		m.Attempts = binary.BigEndian.Uint16(fixed[16:])
-		if delay := r.Uint(); delay > 0 {
-			m.Due = now + int64(min(delay, math.MaxInt64/2))
-		}
-		m.Body = r.Text()
-	}
-	if r.Bad || len(r.Rest) > 0 {
-		return b, errMalformedBatch
-	}
-	return b, nil
 }

@@ -206,6 +206,12 @@ func (r *drainReport) print(w io.Writer) {
 	for _, name := range slices.Sorted(maps.Keys(r.MovedTo)) {
 		fmt.Fprintf(w, "    %d to %s\n", r.MovedTo[name], name)
 	}
+	if r.HistoryMoved > 0 {
+		fmt.Fprintf(w, "    %d of the retained history, which other nodes keep now\n", r.HistoryMoved)
+	}
+	if r.HistoryLeft > 0 {
+		fmt.Fprintf(w, "    %d retained messages were not moved, because no other node of this release runs\n", r.HistoryLeft)
+	}
 	if r.Dropped > 0 {
 		fmt.Fprintf(w, "    %d dropped from ephemeral topics and channels\n", r.Dropped)
 	}

@@ -45,6 +45,7 @@ type Topic struct {
 	MessageBytes int64     `json:"message_bytes"`
 	Refused      int64     `json:"refused_publishes,omitempty"` // by max-depth
 	Lost         Lost      `json:"lost,omitzero"`               // messages that no channel got
+	LessSafe     int64     `json:"less_safe,omitempty"`         // messages here and in channels that are yet to get a raised durability or replicas
 	Volatile     int64     `json:"volatile,omitempty"`          // messages here and in channels that a crash would lose
 	Paused       bool      `json:"paused"`
 	Latency      Latency   `json:"e2e_processing_latency"`
@@ -206,6 +207,9 @@ type Drain struct {
 	MovedTo  map[string]int64 `json:"moved_to"` // of these, by name of the node
 	Dropped  int64            `json:"dropped"`  // of ephemeral topics and channels, which are not moved
 	Error    string           `json:"error"`    // why it failed, or the latest error while it continues
+
+	HistoryMoved int64 `json:"history_moved,omitempty"` // messages that other nodes now retain
+	HistoryLeft  int64 `json:"history_left,omitempty"`  // retained messages that stay on this node's disk, because no other node can take a history
 }
 
 // Left returns the number of remaining messages.

@@ -481,6 +481,16 @@ func (c *Cursor) In(j *Journal) bool { return c.topic.journal == j }
 // Replicated reports whether other nodes have copies of the cursor's journal.
 func (c *Cursor) Replicated() bool { return c.topic.Replicated() }
 
+// Journal returns the journal that the cursor belongs to.
+func (c *Cursor) Journal() *Journal { return c.topic.journal }
+
+// Lent counts the messages that Unfinished returns.
+func (c *Cursor) Lent() int64 {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	return int64(len(c.delivered))
+}
+
 // Unfinished returns the ids of the messages that were delivered, and neither finished nor returned.
 func (c *Cursor) Unfinished() map[message.ID]bool {
 	c.topic.mu.Lock()

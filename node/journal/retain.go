@@ -127,7 +127,8 @@ func (t *Topic) firstUnexpired(r Retention, now time.Time, full bool) uint64 {
 	if full {
 		r.Bytes = max(1, size-size/4)
 	}
-	kept, unread := t.firstRetained, t.firstUnread()
+	unread := t.firstUnread()
+	kept := max(t.firstRetained, min(t.transferred, unread))
 	for i := t.chunkIndex(kept); i < len(t.chunks) && kept < unread; i++ {
 		c := t.chunks[i]
 		old := r.Age > 0 && now.UnixNano()-t.newestOf(c) > int64(r.Age)
@@ -248,7 +249,7 @@ func (t *Topic) Find(p Point) (uint64, error) {
 // oldest returns the number from which on all messages can be delivered, again or for the first time. t.mu is held.
 func (t *Topic) oldest() uint64 {
 	if t.retains {
-		return min(t.firstRetained, t.firstUnread()) // earlier releases let firstRetained pass unread messages
+		return min(max(t.firstRetained, t.transferred), t.firstUnread()) // earlier releases let firstRetained pass unread messages
 	}
 	return t.firstUnread()
 }
@@ -264,6 +265,7 @@ func (t *Topic) Count(from uint64) int64 {
 // It returns the number at which to continue: that of the message for which yield returned false, or of the next one to be published.
 func (t *Topic) History(from uint64, yield func(number uint64, m *message.Message) bool) (next uint64, err error) {
 	t.mu.Lock()
+	from = max(from, t.transferred)
 	oldest := t.oldest()
 	older := t.unfinishedBetween(from, oldest)
 	t.mu.Unlock()
@@ -411,4 +413,43 @@ func (t *Topic) Retained() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return int64(t.firstUnread() - t.oldest())
+}
+
+// Pass makes the messages that wait in a topic, which is not open, finished ones without delivering them. Only a channel that is being
+// replayed gets them. A crash before the next write leaves them waiting.
+func (t *Topic) Pass() {
+	t.mu.Lock()
+	before, last := t.released, t.last
+	t.released = last
+	for _, c := range t.cursors {
+		if c.next > before && last > before {
+			c.next = last + 1
+			c.markDirty()
+		}
+	}
+	t.mu.Unlock()
+	if last > before {
+		t.logOpen(false, last)
+	}
+}
+
+// Released returns the number of the last message that went to the channels.
+func (t *Topic) Released() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.released
+}
+
+// Transferred returns the number that SetTransferred has set since the journal was opened, or 0.
+func (t *Topic) Transferred() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.transferred
+}
+
+// SetTransferred records that another node has the history before a number. It ends here, and its finished messages expire.
+func (t *Topic) SetTransferred(next uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.transferred = next
 }

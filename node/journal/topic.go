@@ -45,6 +45,7 @@ type Topic struct {
 	retention     Retention // in force
 	recorded      Retention // in the log
 	retains       bool      // finished messages are retained
+	transferred   uint64    // another node has the history before this number; not stored
 	firstRetained uint64    // number of the first retained message
 }
 
@@ -178,14 +179,18 @@ func (t *Topic) SetOpen(open bool) (released bool) {
 	if !changed {
 		return after > before
 	}
+	t.logOpen(open, after)
+	return after > before
+}
+
+func (t *Topic) logOpen(open bool, released uint64) {
 	j := t.journal
 	j.mu.Lock()
 	j.next.changes = appendRecord(j.next.changes, kindOpen, func(b []byte) []byte {
-		return binary.AppendUvarint(appendBool(message.AppendText(b, t.name), open), after)
+		return binary.AppendUvarint(appendBool(message.AppendText(b, t.name), open), released)
 	})
 	j.mu.Unlock()
 	signal(j.flushSoon)
-	return after > before
 }
 
 func appendBool(b []byte, v bool) []byte {

@@ -263,6 +263,8 @@ func (c *Channel) dispatch() {
 
 // Empty drops all messages: waiting, in flight and deferred.
 func (c *Channel) Empty() error {
+	c.moving.Lock()
+	defer c.moving.Unlock()
 	err := c.empty()
 	c.mu.Lock()
 	defer c.unlock(0)

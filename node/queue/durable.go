@@ -31,6 +31,25 @@ type cursorSet struct {
 	cursors []*journal.Cursor // the oldest first
 	current bool              // new messages go to one of them, so that the disk queue has the older ones
 	growing *journal.Journal  // that takes new messages; nil is none
+
+	order []*journal.Cursor // in which they are read, with nil for the disk queue; derived from the fields above
+}
+
+// sort sets the order. Messages of the channel alone come first, because a backlog that is made safer goes there from the front.
+func (p *cursorSet) sort() {
+	var own, shared []*journal.Cursor
+	for _, c := range p.cursors {
+		if _, only := SplitQueueName(c.Topic()); only != "" {
+			own = append(own, c)
+		} else {
+			shared = append(shared, c)
+		}
+	}
+	if diskQueue := []*journal.Cursor{nil}; p.current {
+		p.order = slices.Concat(own, diskQueue, shared)
+	} else {
+		p.order = slices.Concat(own, shared, diskQueue)
+	}
 }
 
 // yielder lets the others go first once, so that a message that keeps coming back to it does not block them.
@@ -49,9 +68,10 @@ func (s *store) setCursors(change func(*cursorSet)) {
 		old := s.inJournals.Load()
 		next := &cursorSet{}
 		if old != nil {
-			*next = cursorSet{slices.Clone(old.cursors), old.current, old.growing}
+			*next = cursorSet{cursors: slices.Clone(old.cursors), current: old.current, growing: old.growing}
 		}
-		if change(next); len(next.cursors) == 0 {
+		change(next)
+		if next.sort(); len(next.cursors) == 0 {
 			next = nil
 		}
 		if s.inJournals.CompareAndSwap(old, next) {
@@ -132,12 +152,8 @@ func (s *store) Want(n int) {
 		s.Queue.Want(n)
 		return
 	}
-	order := append(append(make([]*journal.Cursor, 0, 8), p.cursors...), nil) // nil stands for the disk queue
-	if p.current {
-		order = append(append(order[:0], nil), p.cursors...)
-	}
 	var next *journal.Cursor
-	for _, c := range order {
+	for _, c := range p.order {
 		if c == nil && s.Queue.Depth() == 0 || c != nil && c.Depth() == 0 {
 			continue
 		}
@@ -277,6 +293,7 @@ func (c *Channel) removeCursors(which func(*journal.Cursor) bool) {
 // stream is a topic in one of the journals.
 type stream struct {
 	journal string
+	archive bool
 	*journal.Topic
 }
 
@@ -296,11 +313,8 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 	}
 	t.opening.Lock()
 	defer t.opening.Unlock()
-	for _, name := range wanted {
-		if t.route.Load().exiting || slices.ContainsFunc(t.openedStreams(), func(s stream) bool { return s.journal == name }) {
-			continue
-		}
-		if err := t.openStream(name); err != nil {
+	for i, name := range slices.Concat(wanted, t.options.journals.holding(archiveName(t.name))) {
+		if _, err := t.openStream(name, i >= len(wanted)); err != nil {
 			return err
 		}
 	}
@@ -315,17 +329,31 @@ func (t *Topic) openStreams(p *policy.Limits) error {
 	return nil
 }
 
-// openStream opens the topic in a journal, with one write for the cursors of all channels. t.opening is held.
-func (t *Topic) openStream(name string) error {
-	j, err := t.options.journals.get(name)
+// openStream returns the topic's stream in a journal, or its archive there. It opens it if necessary, with one write for the cursors of all
+// channels. t.opening is held.
+func (t *Topic) openStream(journalName string, archive bool) (stream, error) {
+	r, name := t.route.Load(), t.name
+	if r.exiting {
+		return stream{}, ErrExiting
+	}
+	if i := slices.IndexFunc(r.streams, func(s stream) bool { return s.journal == journalName && s.archive == archive }); i >= 0 {
+		return r.streams[i], nil
+	}
+	if archive {
+		name = archiveName(t.name)
+	}
+	j, err := t.options.journals.get(journalName)
 	if err == nil {
-		err = t.options.removeDeleted(j, t.name)
+		err = t.options.removeDeleted(j, name)
 	}
 	if err != nil {
-		return err
+		return stream{}, err
 	}
-	s, anyNew := stream{name, j.Topic(t.name)}, false
+	s, anyNew := stream{journalName, archive, j.Topic(name)}, false
 	s.SetCreated(t.options.created(s.Topic, t.name, ""))
+	if archive {
+		s.Pass() // a crash may have come between the two steps of AcceptHistory
+	}
 	for _, c := range t.Channels() {
 		err = errors.Join(err, c.addCursor(s.Topic, func(channel string, created uint64, deliver func([]message.Message)) (*journal.Cursor, error) {
 			cursor, isNew := s.OpenCursor(channel, created, deliver)
@@ -340,10 +368,10 @@ func (t *Topic) openStream(name string) error {
 		for _, c := range t.Channels() {
 			c.leave(s.Owns)
 		}
-		return fmt.Errorf("open topic %s in the journal: %w", t.name, err)
+		return s, fmt.Errorf("open topic %s in the journal: %w", t.name, err)
 	}
 	t.set(func(r *route) { r.streams = append(slices.Clone(r.streams), s) })
-	return nil
+	return s, nil
 }
 
 // leaveStreams removes the topic from journals that its policy no longer asks for, if they hold none of its messages.
@@ -406,6 +434,9 @@ func (t *Topic) rerouteStreams(r *route) {
 	released := false
 	r.stream = nil
 	for _, s := range r.streams {
+		if s.archive {
+			continue
+		}
 		released = s.SetOpen(r.open) || released
 		if durable && s.journal == t.options.journals.wanted(r.policy) {
 			r.stream = s.Topic

@@ -38,8 +38,10 @@ func newJournals(dir string, log *slog.Logger, room func() bool) *journals {
 
 type openJournal struct {
 	*journal.Journal
-	replicated bool
+	safety policy.Safety
 }
+
+func (j openJournal) replicated() bool { return j.safety > policy.Safety(policy.Synced) }
 
 // The journals that only this node has, by durability.
 const (
@@ -95,7 +97,7 @@ func (js *journals) wanted(p *policy.Limits) string {
 	case p.Replicas > 1:
 		js.mu.Lock()
 		defer js.mu.Unlock()
-		if name := js.targets[p.Replicas]; js.all[name].replicated {
+		if name := js.targets[p.Replicas]; js.all[name].replicated() {
 			return name
 		}
 	case p.Durability == policy.OnDisk:
@@ -128,7 +130,8 @@ func (js *journals) get(name string) (*journal.Journal, error) {
 	if err != nil {
 		return nil, err
 	}
-	js.set(name, openJournal{Journal: j})
+	durability := map[string]policy.Durability{diskJournal: policy.OnDisk, fsyncJournal: policy.Synced}[name]
+	js.set(name, openJournal{j, policy.Safety(durability)})
 	return j, nil
 }
 
@@ -136,7 +139,19 @@ func (js *journals) get(name string) (*journal.Journal, error) {
 func (js *journals) onlyDelivers(name string) bool {
 	js.mu.Lock()
 	defer js.mu.Unlock()
-	return js.all[name].replicated && !slices.Contains(slices.Collect(maps.Values(js.targets)), name)
+	return js.all[name].replicated() && !slices.Contains(slices.Collect(maps.Values(js.targets)), name)
+}
+
+// lessSafe reports whether a journal that is open here is less safe than a policy asks.
+func (js *journals) lessSafe(j *journal.Journal, p *policy.Limits) bool {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	for _, open := range js.all {
+		if open.Journal == j {
+			return open.safety < p.Safety()
+		}
+	}
+	return false
 }
 
 // nameOf returns the name of the journal that a channel's cursor is in, or "" if another node now leads it.
@@ -175,7 +190,7 @@ func (js *journals) close() (failed error) {
 // local returns the journals that only this node has.
 func (js *journals) local() map[string]openJournal {
 	own := maps.Clone(js.opened())
-	maps.DeleteFunc(own, func(_ string, j openJournal) bool { return j.replicated })
+	maps.DeleteFunc(own, func(_ string, j openJournal) bool { return j.replicated() })
 	return own
 }
 

@@ -38,6 +38,7 @@ func (t *Topic) enforce() {
 		c.startDeadLettering()
 		c.unlock(0)
 	}
+	t.startRaising()
 	if err == nil {
 		err = t.leaveStreams(p)
 	}

@@ -53,11 +53,6 @@ func (t *Topic) retain(p *policy.Limits) {
 	}
 }
 
-// retains reports whether the topic currently retains finished messages.
-func (t *Topic) retains() bool {
-	return slices.ContainsFunc(t.openedStreams(), func(s stream) bool { return s.Retained() > 0 })
-}
-
 // startPoint returns where a new channel begins if a policy says so.
 func (t *Topic) startPoint(channel string) *Point {
 	r := t.route.Load()
@@ -79,6 +74,8 @@ func (c *Channel) Replay(p Point, preview bool, without ...string) (all Moved, j
 	if c.disk == nil {
 		return all, nil, ErrNotRetained
 	}
+	c.moving.Lock()
+	defer c.moving.Unlock()
 	retained := len(without) > 0
 	for _, cursor := range c.disk.cursors() {
 		name := c.options.journals.nameOf(cursor)
@@ -182,7 +179,7 @@ func (t *Topic) PreviewNew(p Point, without ...string) (all Moved, journals []st
 			}
 			all.Again += s.Count(from)
 		}
-		journals = append(journals, s.journal)
+		journals = append(journals, s.label())
 	}
 	if !retained {
 		return all, nil, ErrNotRetained
@@ -240,8 +237,8 @@ func (t *Topic) History(r Reading, without ...string) (pages []Page, err error) 
 }
 
 func (s stream) read(r *Reading) (p Page, err error) {
-	p.Journal = s.journal
-	next, known := r.Places[s.journal]
+	p.Journal = s.label()
+	next, known := r.Places[p.Journal]
 	if !known {
 		if next, err = s.Find(r.From); err != nil {
 			return p, err
@@ -250,7 +247,7 @@ func (s stream) read(r *Reading) (p Page, err error) {
 	size := 0
 	p.Next, err = s.History(next, func(number uint64, m *message.Message) bool {
 		switch {
-		case !r.Until.End && m.Timestamp > r.Until.Time+int64(Disorder):
+		case !r.Until.End && m.Timestamp > r.Until.Time+int64(Disorder) && !s.archive: // which may have older ones of another node
 			return false
 		case !r.Until.End && m.Timestamp >= r.Until.Time || r.From.ID == 0 && m.Timestamp < r.From.Time:
 			return true
@@ -264,6 +261,3 @@ func (s stream) read(r *Reading) (p Page, err error) {
 	})
 	return p, err
 }
-
-// OnlyHere reports whether a journal name is that of a local journal, of which each node has its own.
-func OnlyHere(journal string) bool { return journal == diskJournal || journal == fsyncJournal }

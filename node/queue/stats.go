@@ -40,7 +40,7 @@ func (b *Broker) Stats(topic, channel string) []api.Topic {
 // ReplicatedRetained counts the retained messages of the replicated journals that this node leads.
 func (b *Broker) ReplicatedRetained() (n int64) {
 	for _, j := range b.options.journals.opened() {
-		if j.replicated {
+		if j.replicated() {
 			n += j.Stats().Retained
 		}
 	}
@@ -57,6 +57,7 @@ func (t *Topic) stats(only string) api.Topic {
 		MessageBytes: int64(t.bytes.Load()),
 		Refused:      int64(t.refusals.Load()),
 		Lost:         api.Lost{Overflowed: int64(t.queue.trimmed.Load()), Emptied: int64(t.queue.emptied.Load())},
+		LessSafe:     t.lessSafe(),
 		Paused:       t.Paused(),
 		Channels:     make([]api.Channel, 0, len(r.channels)),
 	}
@@ -174,6 +175,7 @@ const alwaysMoved = 0
 func (t *Topic) statsHash() uint64 {
 	m := mix(mix(1, t.messages.Load()), uint64(t.depth()))
 	m = mix(mix(m, t.refusals.Load()), t.queue.trimmed.Load()+t.queue.emptied.Load())
+	m = mix(m, uint64(t.lessSafe()))
 	r := t.route.Load()
 	if t.Paused() {
 		m++

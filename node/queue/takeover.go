@@ -9,6 +9,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // A replicated journal is stored on several nodes, of which one leads it and delivers its messages. When this node begins to lead one,
@@ -18,12 +19,12 @@ import (
 // AddJournal gives the broker a replicated journal that this node leads from now on, whole or not at all. Topics and channels that were
 // deleted while it had no leader are removed from it. Others that only the journal has are created, whatever the node's limits are. The
 // journal takes publishes once PublishTo names it.
-func (b *Broker) AddJournal(id string, j *journal.Journal) (err error) {
+func (b *Broker) AddJournal(id string, j *journal.Journal, replicas int) (err error) {
 	b.AwaitSync() // for the deletes and policies that this node has missed
 	if err := b.removeDeleted(j); err != nil {
 		return err
 	}
-	b.options.journals.set(id, openJournal{j, true})
+	b.options.journals.set(id, openJournal{j, policy.Safety(replicas)})
 	defer func() {
 		if err != nil {
 			b.RemoveJournal(id)

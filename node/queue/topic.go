@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
@@ -46,6 +47,7 @@ type Topic struct {
 	busy    map[string]bool // names of channels that are being opened or deleted
 	free    *sync.Cond      // a name is not busy any more
 	copying bool            // the copier runs
+	raising bool            // less safe messages are being moved, or will be again in a moment
 	copiers sync.WaitGroup
 }
 
@@ -412,6 +414,8 @@ func (t *Topic) Empty() error {
 	if t.route.Load().exiting {
 		return ErrExiting
 	}
+	t.queue.moving.Lock()
+	defer t.queue.moving.Unlock()
 	failed := t.queue.empty()
 	for _, s := range t.openedStreams() {
 		failed = errors.Join(failed, s.Empty())
@@ -503,7 +507,7 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 func (t *Topic) Idle() (messages uint64, idle bool) { return t.messages.Load(), t.isIdle() }
 
 func (t *Topic) isIdle() bool {
-	if !t.queue.isEmpty() || t.depth() > 0 || t.retains() {
+	if !t.queue.isEmpty() || t.depth() > 0 || t.Retained() > 0 {
 		return false
 	}
 	for _, c := range t.route.Load().channels {
@@ -532,7 +536,7 @@ type topicQueue struct {
 	reading  atomic.Bool  // a batch is being read from disk
 	inMemory atomic.Int64 // messages in memory and in batch
 
-	copying sync.Mutex        // held while copying, also while waiting for a channel's disk; above mu
+	copying sleep.Mutex       // held while copying, also while waiting for a channel's disk; above mu
 	batch   []message.Message // taken from the queue and not in all channels yet; written with copying and mu held
 	missing []*Channel        // the channels that still need it
 	reached bool              // some channel has it

@@ -101,6 +101,8 @@ func transfer(send func([]message.Message) error, next func() (batch []message.M
 
 // Transfer sends away the topic queue, until it is empty or send fails. The topic is suspended.
 func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err error) {
+	t.queue.moving.Lock()
+	defer t.queue.moving.Unlock()
 	t.queue.finishCopy()
 	if sent, err = transfer(send, t.queue.oldest); err != nil {
 		return sent, err
@@ -117,6 +119,8 @@ func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err erro
 // Transfer sends away the waiting and deferred messages of the channel, and then, if inFlight is set, those in flight. The
 // channel is suspended.
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
+	c.moving.Lock()
+	defer c.moving.Unlock()
 	defer func() { c.moved.Add(uint64(sent)) }()
 	return transfer(send, func() (batch []message.Message, remove func() error, err error) {
 		if batch, remove, err = c.oldest(); err != nil || len(batch) > 0 {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // waitingQueue holds messages that are ready to be delivered: memory first, then disk, in order. Once a message is on disk, later ones
@@ -20,6 +21,8 @@ type waitingQueue struct {
 
 	trimmed atomic.Uint64 // messages that were dropped because the queue was full
 	emptied atomic.Uint64 // messages that a user dropped
+
+	moving sleep.Mutex // held while messages are moved elsewhere, skipped or all dropped; above mu, and above topicQueue.copying
 
 	mu     sync.Mutex // guards what follows, and all else of the owner
 	memory memoryQueue

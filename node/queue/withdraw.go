@@ -10,11 +10,11 @@ import (
 // A withdrawal takes waiting messages out of a queue because a user wants them elsewhere, or gone. They leave only when send has stored
 // them. Deliveries stop meanwhile, as for a transfer, because messages must not be in two places.
 
-// ErrBusy means that messages cannot be withdrawn now: the node drains, or another withdrawal is running.
+// ErrBusy means that messages cannot be withdrawn now, because the node drains.
 var ErrBusy = errors.New("messages are being moved already")
 
 // ErrOnlyAll means that messages of a durable topic that are not in memory can only be withdrawn all together.
-var ErrOnlyAll = errors.New("of a durable topic, messages on disk can only be taken all together")
+var ErrOnlyAll = errors.New("cannot select messages on disk in a durable topic: move or drop all")
 
 // Withdrawal says which waiting messages are taken out of a queue, and where they go.
 type Withdrawal struct {
@@ -75,28 +75,28 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 	return w.done, err
 }
 
-// withdraw stops deliveries while it takes messages out. It returns ErrBusy if a drain or another withdrawal has stopped them.
+// withdraw stops deliveries while it takes messages out. It returns ErrBusy if a drain has stopped them.
 func (c *Channel) withdraw(w *withdrawal) error {
+	c.moving.Lock()
+	defer c.moving.Unlock()
 	c.mu.Lock()
-	busy := c.exiting || c.held&(suspended|frozen) != 0
-	c.held.set(frozen, !busy || c.held&frozen != 0)
-	c.unlock(0)
+	busy := c.exiting || c.held&suspended != 0
+	c.mu.Unlock()
 	if busy {
 		return ErrBusy
 	}
+	c.hold(frozen, true)
 	defer c.hold(frozen, false)
 	return c.waitingQueue.withdraw(w)
 }
 
 func (t *Topic) withdraw(w *withdrawal) error {
-	busy := false
-	t.set(func(r *route) {
-		busy = r.exiting || r.held&(suspended|frozen) != 0
-		r.held.set(frozen, !busy || r.held&frozen != 0)
-	})
-	if busy {
+	t.queue.moving.Lock()
+	defer t.queue.moving.Unlock()
+	if r := t.route.Load(); r.exiting || r.held&suspended != 0 {
 		return ErrBusy
 	}
+	t.set(func(r *route) { r.held.set(frozen, true) })
 	defer t.set(func(r *route) { r.held.set(frozen, false) })
 	t.awaitPublishers()
 	t.queue.finishCopy()

@@ -180,9 +180,12 @@ type NoteKind string
 const (
 	CatalogNote NoteKind = "v" // of raftstore
 	JournalNote NoteKind = "j" // of node/replicas
+	AbilityNote NoteKind = "a" // of node
 )
 
-func isNote(k string) bool { return k == string(CatalogNote) || k == string(JournalNote) }
+func isNote(k string) bool {
+	return k == string(CatalogNote) || k == string(JournalNote) || k == string(AbilityNote)
+}
 
 // SetNote replaces a note of this node; an empty one removes it.
 func (r *Registry) SetNote(kind NoteKind, note []byte) {

@@ -1,0 +1,164 @@
+package node
+
+import (
+	"bytes"
+	"encoding/gob"
+	"encoding/hex"
+	"errors"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// configure gives a node a policy for all topics in its config file.
+func (n *testNode) configure(p policy.Policy) {
+	n.policies.file, n.policies.applied = []policy.Rule{{Pattern: "*", Policy: p, Source: policy.File}}, nil
+	n.applyPolicies()
+}
+
+func TestPublishIsForwardedOnlyToANodeThatKeepsItAsSafe(t *testing.T) {
+	synced := policy.Policy{"durability": "fsync"}
+	for name, tc := range map[string]struct {
+		theirs             policy.Policy
+		inMesh, old, taken bool
+	}{
+		"the same policy":                      {theirs: synced, taken: true},
+		"a weaker one":                         {theirs: policy.Policy{"durability": "disk"}},
+		"an earlier release":                   {theirs: synced, old: true},
+		"which knows the policies of the mesh": {inMesh: true, old: true, taken: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := newNode(t, 1), newNode(t, 2)
+			a.configure(synced)
+			b.configure(tc.theirs)
+			if tc.inMesh {
+				a.registry.SetPolicy("*", synced.Encode())
+				a.applyPolicies()
+			}
+			if tc.old {
+				b.registry.SetNote(registry.AbilityNote, nil)
+			}
+			syncRegistries(t, a, b)
+			a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b}}
+			err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrDraining)
+			if (err == nil) != tc.taken || slices.Equal(b.contents(), []string{"t 1"}) != tc.taken {
+				t.Errorf("got %v, and the other node has %q; want it taken: %v", err, b.contents(), tc.taken)
+			}
+		})
+	}
+}
+
+func (n *testNode) history(t *testing.T, topic string) (bodies []string) {
+	t.Helper()
+	page, err := n.History(Alone(t.Context()), topic, queue.Reading{Until: queue.Point{End: true}, Most: 100})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range page.Messages {
+		bodies = append(bodies, m.Body)
+	}
+	return bodies
+}
+
+func TestDrainTakesTheHistoryAlong(t *testing.T) {
+	for name, old := range map[string]bool{"to a node of this release": false, "or says that it cannot": true} {
+		t.Run(name, func(t *testing.T) {
+			a, b := newNode(t, 1), newNode(t, 2)
+			a.registry.SetPolicy("*", policy.Policy{"retain": "1h"}.Encode())
+			a.applyPolicies()
+			if old {
+				b.registry.SetNote(registry.AbilityNote, nil)
+			}
+			c := a.channel(t, "t", "c")
+			a.put(t, "t", "finished")
+			if _, _, err := c.Replay(queue.Point{End: true}, false); err != nil {
+				t.Fatal(err)
+			}
+			a.put(t, "t", "waiting")
+			a.register("t")
+			d, _ := startDrainer(t, a, b)
+			b.applyPolicies()
+			b.put(t, "t", "own")
+			b.register("t")
+			if err := d.Drain(quickDrain); err != nil {
+				t.Fatal(err)
+			}
+			<-d.done
+			s, there := d.Status(), b.channel(t, "t", "c")
+			if s.State != Drained || there.Depth() != 2 {
+				t.Fatalf("the drain is %+v and the other node has %d messages, want the waiting one and its own", s, there.Depth())
+			}
+			if old {
+				if s.HistoryLeft != 2 || len(a.history(t, "t")) != 2 {
+					t.Errorf("%d messages are reported as left, and the node has %q; want both", s.HistoryLeft, a.history(t, "t"))
+				}
+				return
+			}
+			if here, got := a.history(t, "t"), b.history(t, "t"); here != nil || !slices.Equal(got, []string{"finished", "waiting", "own"}) || s.HistoryLeft != 0 {
+				t.Errorf("the history is %q here and %q there, want all of it there, once", here, got)
+			}
+			if moved, _, err := there.Replay(queue.Point{}, false); err != nil || moved.Again != 2 || there.Depth() != 4 {
+				t.Errorf("a replay repeats %d messages, want both of the drained node: %v", moved.Again, err)
+			}
+		})
+	}
+}
+
+// Nodes of other releases read and write these bytes, so no name or order in them may change.
+func TestBatchesKeepTheirFormat(t *testing.T) {
+	messages := []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "x"}}
+	const rest = "0174 0163 01 0000000000000001 0000000000000002 0003 00 0178"
+	for stored, b := range map[string]transferBatch{
+		"01" + rest:       {topic: "t", channel: "c", messages: messages},
+		"02 03 00" + rest: {topic: "t", channel: "c", messages: messages, safety: 3},
+		"02 01 01" + rest: {topic: "t", channel: "c", messages: messages, safety: 1, history: true},
+	} {
+		want, _ := hex.DecodeString(strings.ReplaceAll(stored, " ", ""))
+		if got, err := decodeBatch(want); err != nil || !reflect.DeepEqual(got, b) || !bytes.Equal(b.encode(), want) {
+			t.Errorf("%s is read as %+v (%v), and %+v is written as %x", stored, got, err, b, b.encode())
+		}
+	}
+}
+
+// Gob matches fields by their Go names, and drops those that it does not know without an error.
+func TestHistoryQuestionsKeepTheirFormat(t *testing.T) {
+	stored, err := os.ReadFile("testdata/history.gob")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var q question
+	var a answer
+	in := gob.NewDecoder(bytes.NewReader(stored))
+	if err := errors.Join(in.Decode(&q), in.Decode(&a)); err != nil {
+		t.Fatal(err)
+	}
+	if wantQ, wantA := everyField(); !reflect.DeepEqual(q, wantQ) || !reflect.DeepEqual(a, wantA) {
+		t.Errorf("got\n%+v\n%+v\nwant\n%+v\n%+v", q, a, wantQ, wantA)
+	}
+}
+
+// everyField returns what testdata/history.gob holds, with the names that 0.2.0 has.
+func everyField() (question, answer) {
+	point := queue.Point{End: true, Time: 1, ID: 2}
+	q := question{
+		Topic: "t", Without: []string{"disk"}, Waited: time.Second,
+		Replay:  &Replay{Topic: "t", Channel: "c", From: "start", Preview: true, New: true},
+		Reading: &queue.Reading{From: point, Until: point, Places: map[string]uint64{"disk": 3}, Most: 4},
+	}
+	return q, answer{
+		Journals: []string{"disk"}, Copies: []Copy{{Journal: "j", Owner: "o", Led: true}}, Moved: queue.Moved{Again: 5, Skipped: 6},
+		Created: true, Unknown: true, NotRetained: true, Error: "e",
+		Pages: []queue.Page{{
+			Journal: "disk", Numbers: []uint64{7}, Next: 8, More: true,
+			Messages: []message.Message{{ID: 9, Timestamp: 10, Due: 11, Body: "x", Attempts: 12}},
+		}},
+	}
+}
