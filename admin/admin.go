@@ -7,6 +7,8 @@
 // Coverage that names the missing nodes. Unknown numbers are NaN.
 //
 // Pages find the user with UserOf and put FormToken into each form as the field TokenField.
+//
+// This package is a part of the program and may change.
 package admin
 
 import (

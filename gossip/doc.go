@@ -16,4 +16,6 @@
 //
 // The package never compares the clocks of two nodes and never puts content of the state into memberlist's push/pull. With keys,
 // gossip is encrypted, and links are by TLS without certificates (encrypt.go). Config.TLS uses certificates for links instead.
+//
+// This package is a part of the program and may change.
 package gossip

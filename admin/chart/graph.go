@@ -3,6 +3,8 @@
 //
 // The output uses classes and no inline styles, so the page's style sheet sets the colours and a strict Content-Security-Policy
 // accepts it. The package fetches no data and has no mutable state.
+//
+// This package is a part of the program and may change.
 package chart
 
 import (

@@ -2,6 +2,8 @@
 //
 // It gets its data from package admin, which also carries out all actions and checks rights. Every page works without the script,
 // which asks for the page again every two seconds. A Pages never changes after New, so it needs no lock.
+//
+// This package is a part of the program and may change.
 package pages
 
 import (

@@ -2,6 +2,8 @@
 // members as one node sees them. It also holds the tools' HTTP client.
 //
 // Nothing is cached or retried, except for the fallback address of a node (Client.dial).
+//
+// This package is a part of the program and may change.
 package cluster
 
 import (

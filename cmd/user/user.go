@@ -1,6 +1,8 @@
 // Package user implements "nsqmesh user", which edits the users file of a mesh. Package access
 // defines the file's format and checks credentials. A password is never taken from the command line, where all users of the host
 // could see it.
+//
+// This package is a part of the program and may change.
 package user
 
 import (

@@ -6,6 +6,8 @@
 //
 // Only the node that has the client's connection asks. Members of a mesh trust each other, so relays, forwarded publishes and dead
 // letters are not checked again.
+//
+// This package is a part of the program and may change.
 package access
 
 import (

@@ -1,4 +1,6 @@
 // Package files writes small files. After a crash or a power cut, a replaced one has the old content or the new one.
+//
+// This package is a part of the program and may change.
 package files
 
 import (

@@ -5,6 +5,8 @@
 // in which something changed; the others are filled in when they are read or change again. Series are packed, and one that does
 // not change takes no further memory. If the memory limit is not enough, all series are shortened alike, and in the end new ones
 // are not recorded.
+//
+// This package is a part of the program and may change.
 package history
 
 import (
