@@ -54,6 +54,7 @@ var allowedImports = map[string][]string{
 	"node/files":      {},
 	"node/loglimit":   {},
 	"node/sleep":      {},
+	"node/invariants": {},
 	"node/seeded":     {},
 	"gossip":          {"gossip/simnet", "node/files"},
 	"gossip/simnet":   {},
@@ -74,7 +75,7 @@ var allowedImports = map[string][]string{
 }
 
 // anywhere are the packages that all others may import.
-var anywhere = []string{"node/loglimit", "node/sleep"}
+var anywhere = []string{"node/invariants", "node/loglimit", "node/sleep"}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{

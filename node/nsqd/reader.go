@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 	"unsafe"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 const (
@@ -124,6 +126,7 @@ func (r *reader) fill() error {
 // wait returns the buffer to the pool and waits for input.
 func (r *reader) wait() (err error) {
 	if r.buf != nil {
+		invariants.Poison(r.buf.b)
 		buffers.Put(r.buf)
 	}
 	least := 0

@@ -127,6 +127,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		room = 0
 		s.setAttention(asleep)
 	}
+	c.checkCounts()
 	c.unlock(room)
 	return into
 }
@@ -267,6 +268,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	s.finishes += uint64(len(ids) - refused)
 	s.setAttention(s.attention)
 	inFlight = s.deadlines.count
+	c.checkCounts()
 	c.unlock(0)
 	return inFlight
 }

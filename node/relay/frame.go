@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -56,6 +57,7 @@ func newFrame(size int) *frame {
 // recycle returns the memory of a frame that is no longer read to its pool.
 func recycle(memory *[]byte) {
 	if memory != nil {
+		invariants.Poison(*memory)
 		pools[bits.Len(uint(len(*memory)-1))].Put(memory)
 	}
 }

@@ -1,0 +1,6 @@
+//go:build !invariants
+
+package invariants
+
+// On reports whether invariants are checked.
+const On = false
