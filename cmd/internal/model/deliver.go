@@ -118,7 +118,7 @@ func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
 	}
 	for _, other := range msg.topic.messages {
 		o := other.debts[c.Channel]
-		if o != nil && o.exact && o.attempts == 0 && other.node == msg.node && other.acknowledged && other.delay == 0 && other.ended < d.since {
+		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && other.node == msg.node && other.acknowledged && other.delay == 0 && other.ended < d.since {
 			return other
 		}
 	}

@@ -26,12 +26,15 @@ func inBubble(t *testing.T, f func()) (stalled string) {
 		}()
 		synctest.Test(t, func(*testing.T) { f() })
 	}()
-	for {
+	for before := ""; ; before = stalled {
 		select {
 		case <-done:
 			return ""
-		case <-time.After(time.Second):
-			if stalled = stall(); stalled != "" {
+		case <-time.After(time.Second / 2):
+			// Twice, because a goroutine that helps the garbage collector leaves its bubble meanwhile.
+			var bubble string
+			if stalled, bubble = stall(); stalled != "" && stalled == before {
+				givenUp = append(givenUp, bubble)
 				return stalled
 			}
 		}
@@ -44,19 +47,17 @@ var (
 	givenUp        []string // bubbles that have stalled
 )
 
-// stall returns the stacks of the goroutines that wait for a mutex, if no goroutine of the bubble can run.
-func stall() string {
+// stall returns the stacks of the goroutines that wait for a mutex, and their bubble, if none of its goroutines can run.
+func stall() (stacks, bubble string) {
 	all := make([]byte, 32<<20)
-	var stacks, bubble string
 	for stack := range strings.SplitSeq(string(all[:runtime.Stack(all, true)]), "\n\n") {
 		switch m := goroutineState.FindStringSubmatch(stack); {
 		case m == nil, slices.Contains(givenUp, m[2]), strings.HasSuffix(m[1], "(durable)"):
 		case strings.Contains(m[1], "Mutex."):
 			stacks, bubble = stacks+stack+"\n\n", m[2]
 		default:
-			return ""
+			return "", ""
 		}
 	}
-	givenUp = append(givenUp, bubble)
-	return stacks
+	return stacks, bubble
 }

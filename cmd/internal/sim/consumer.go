@@ -18,7 +18,7 @@ type consumer struct {
 	model.Consumer
 	w      *world
 	ready  int
-	work   time.Duration // for each message
+	work   time.Duration // for each message, between half of this and all
 	answer string        // see the step "consume"
 	every  int           // the answer is for messages whose number is a multiple of this; the others are finished
 	delay  time.Duration // of a requeue
@@ -108,8 +108,9 @@ func (c *consumer) session(ctx context.Context) {
 
 // handle works on a message and answers it, unless the connection ends first.
 func (c *consumer) handle(connected context.Context, conn *wire, id, body string) {
+	number, _ := strconv.Atoi(body[1:min(len(body), model.NameLength)])
 	answer := c.answer
-	if number, _ := strconv.Atoi(body[1:min(len(body), model.NameLength)]); number%c.every != 0 {
+	if number%c.every != 0 {
 		answer = "finish"
 	}
 	if answer == "touch" { // finishes after the first timeout, and before the second
@@ -120,7 +121,7 @@ func (c *consumer) handle(connected context.Context, conn *wire, id, body string
 		conn.send(nil, "TOUCH", id)
 		sleep.For(connected, msgTimeout*6/10)
 	} else {
-		sleep.For(connected, c.work)
+		sleep.For(connected, c.work-c.work*time.Duration(number*7%10)/20)
 	}
 	if connected.Err() != nil || answer == "ignore" {
 		return

@@ -115,6 +115,26 @@ func (d *disk) copyTo(dir string, powerCut bool) (*disk, error) {
 	})
 }
 
+// flipBit changes one bit of what was written to the files in a directory, and returns the name of the file. No process has them open.
+func (d *disk) flipBit(dir string) string {
+	var written []string
+	_ = filepath.WalkDir(filepath.Join(d.dir, dir), func(path string, _ fs.DirEntry, _ error) error { // the directory may be missing
+		if content, _ := os.ReadFile(path); len(bytes.Trim(content, "\x00")) > 0 {
+			written = append(written, path)
+		}
+		return nil
+	})
+	if len(written) == 0 {
+		return "no file"
+	}
+	path := written[d.rng.IntN(len(written))]
+	content, err := os.ReadFile(path)
+	must(err)
+	content[d.rng.IntN(len(bytes.TrimRight(content, "\x00")))] ^= 1 << d.rng.IntN(8)
+	must(os.WriteFile(path, content, 0o600))
+	return strings.TrimPrefix(path, d.dir)
+}
+
 type diskFile struct {
 	files.File
 	disk *disk

@@ -10,7 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-var blows = map[string]model.Blow{"cleanly": model.Stop, "kill": model.Kill, "power-cut": model.PowerCut, "wipe": model.Wipe}
+var blows = map[string]model.Blow{"cleanly": model.Stop, "kill": model.Kill, "power-cut": model.PowerCut, "wipe": model.Wipe,
+	"damage": model.Kill}
 
 // stop ends a node, at once or in the middle of its next sync.
 func (w *world) stop(s Step) {
@@ -27,8 +28,11 @@ func (w *world) stop(s Step) {
 	}
 	n.disk.setFault("") // a node may refuse to start on a bad disk
 	w.tell(func(m *model.Model) { m.Down(n.number, blow) })
-	if blow == model.Wipe {
+	switch s.text("how", "") {
+	case "wipe":
 		n.disk = nil
+	case "damage":
+		w.say("  a bit is flipped in %s", n.disk.flipBit("journal/replicas"))
 	}
 }
 
@@ -40,7 +44,8 @@ func (w *world) start(s Step) {
 	}
 }
 
-// lose ends a node only if the mesh says that all is well, as docs/replication.md tells operators to. The others must then go on.
+// lose ends a node only if the mesh says that all is well, as docs/replication.md tells operators to. The others must then go on, and
+// nothing is lost if its disk is wiped, or a replica on it is damaged.
 func (w *world) lose(s Step) {
 	if len(w.running()) < max(3, len(w.nodes)) || w.nodes[s.node()] == nil || len(w.cuts) > 0 || w.degraded {
 		return

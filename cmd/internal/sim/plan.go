@@ -98,7 +98,7 @@ var faults = []move{
 	(*planner).restartAll,
 	func(p *planner) {
 		p.add("{disk node=NODE fault=DISK,disk node=NODE fault=DISK,look}")
-		restart("lose node=%d how={cleanly,kill,power-cut,wipe}")(p)
+		restart("lose node=%d how={cleanly,kill,power-cut,wipe,damage,damage}")(p)
 		p.add("{heal,forget,join}")
 	},
 	one("drain node=NODE wait={0s,3s} then={leave,leave,cancel}"),
@@ -208,8 +208,8 @@ func (p *planner) killAndSendBack() {
 // keepBusy gives every node a backlog and a consumer that always has a message in hand.
 func (p *planner) keepBusy() {
 	for node := 1; node <= p.nodes; node++ {
-		p.add("publish node=%d TOPIC count=20 by=tcp-batch", node)
-		p.add("consume id=%d node=%d TOPIC CHANNEL ready={1,3} work=8s", 10+node, node)
+		p.add("publish node=%d TOPIC count=40 by=tcp-batch", node)
+		p.add("consume id=%d node=%d TOPIC CHANNEL ready={1,4,4} work=8s", 10+node, node)
 	}
 }
 
@@ -236,7 +236,7 @@ func (p *planner) restartAll() {
 	onEveryNode("stop node=%d how={cleanly,kill,kill,power-cut}")(p)
 	for _, node := range p.Perm(p.nodes) {
 		p.add("start node=%d", node+1)
-		p.add("wait for={1ms,1ms,1s,4s}")
+		p.add("wait for={1ms,1ms,1ms,1ms,1s,4s}")
 	}
 }
 

@@ -96,7 +96,10 @@ func TestScripts(t *testing.T) {
 }
 
 func TestFixedSeeds(t *testing.T) {
-	last := uint64(3)
+	last := uint64(16)
+	if testing.Short() {
+		last = 3
+	}
 	for seed := uint64(1); seed <= last; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { holds(t, Plan(seed)) })
 	}

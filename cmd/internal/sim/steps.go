@@ -51,7 +51,7 @@ var verbs = map[string]verb{
 
 	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at-sync-within=D"},
 	"start":  {(*world).start, "node=N"},
-	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe"},
+	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe|damage"},
 	"forget": {(*world).forget, ""},
 	"join":   {(*world).join, ""},
 	"drain":  {(*world).drain, "node=N wait=D then=leave|cancel"},

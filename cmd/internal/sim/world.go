@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -21,6 +22,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -65,6 +67,8 @@ func inWorld(t *testing.T, script Script, trace io.Writer, f func(*world)) (stal
 	return inBubble(t, func() {
 		time.Sleep(time.Until(today))
 		w := newWorld(dir, script, trace)
+		defer invariants.Forget()
+		defer invariants.Handle(func(what string) { w.broken("invariant", "%s", what) })()
 		defer w.close()
 		f(w)
 	})
@@ -166,7 +170,7 @@ func (w *world) formMesh(s Step) {
 
 func (w *world) addNode() *node {
 	w.lastNode++
-	n := &node{number: w.lastNode, disk: newDisk(w.newDir(), max(1, w.script[0].number("disk-scale", 256)), uint64(w.lastNode))}
+	n := &node{number: w.lastNode, disk: newDisk(w.newDir(), max(1, w.script[0].number("disk-scale", 256)), rand.Uint64())}
 	w.nodes[n.number] = n
 	return n
 }
