@@ -10,6 +10,7 @@ PKG      := ./...
 MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
 FUZZTIME ?= 5s
 MESH_LARGE ?= 0
+SEARCH ?= 5m
 SEEDS ?= 1000
 SIMULATIONS := TestSimChaos|TestSimPartition|TestSimOneWayLoss|TestSimEveryChange|TestSimANodeThatIsCutOff
 
@@ -76,7 +77,7 @@ CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/
 # Two parts run at a time, because tests with real nodes often wait.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out (11 to 15 minutes with empty caches)
-	@$(MAKE) --no-print-directory -j2 --output-sync processes browser race controls lint long fuzz conformance FUZZTIME=1s CONCURRENT='$(MESSAGING)'
+	@$(MAKE) --no-print-directory -j2 --output-sync processes browser race controls lint long sim-fixed fuzz conformance FUZZTIME=1s CONCURRENT='$(MESSAGING)'
 
 .PHONY: needs
 needs: ## install what make check needs, or name it
@@ -161,7 +162,15 @@ torture-long: build ## run every setting with every fault, and add up all such r
 	@deploy/torture-matrix $(MATRIX_SECONDS)
 
 .PHONY: sim
-sim: ## simulate meshes on networks that break in SEEDS (1000) ways each (half an hour)
+sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEARCH (5m) or from SEED (docs/torture.md)
+	go test -tags=invariants -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/sim -search=$(SEARCH) -seed=$(SEED)
+
+.PHONY: sim-fixed
+sim-fixed: ## run the simulation's scripts and fixed seeds, with invariants
+	go test -tags=invariants -timeout $(PATIENCE) -run 'TestScripts|TestFixedSeeds' ./cmd/internal/sim
+
+.PHONY: sim-gossip
+sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each (half an hour)
 	go test -count=1 -timeout 8h -run '$(SIMULATIONS)' ./gossip -seeds $(SEEDS)
 
 .PHONY: govulncheck
