@@ -3,6 +3,8 @@
 //
 // A Node owns no data: topics and messages belong to the broker, documents and intents to the registry. Node.applying serializes
 // deletes and pauses. The package opens no sockets; draining gets its connections to other nodes through Streams.
+//
+// This package is a part of the program and may change.
 package node
 
 import (

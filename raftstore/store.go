@@ -11,6 +11,8 @@
 // replica.mu guards the machine's position and is held while the machine applies a command. Store.mu guards the state of the loops.
 // Neither is held while the other is taken, nor while anything blocks on the network. The package never reads a wall clock to decide
 // anything, and never shows a machine what is not committed.
+//
+// This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
 package raftstore
 
 import (

@@ -12,6 +12,8 @@
 //
 // The goroutine of run writes everything. The lock order is: Cursor.delivering, locks of queues, Journal.mu, Topic.mu,
 // Journal.dirtyMu.
+//
+// This package is a part of the program and may change.
 package journal
 
 import (

@@ -2,6 +2,8 @@
 //
 // A Server puts the registrations of stock nsqds into the registry, as those of this node. A Registrar registers the topics of
 // this node with stock nsqlookupds, in one goroutine for each of them, so that a slow one does not delay the others.
+//
+// This package is a part of the program and may change.
 package lookupd
 
 import (

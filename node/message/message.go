@@ -1,4 +1,6 @@
 // Package message defines a message, its id, and the record format in which stock nsqd stores it on disk and sends it to consumers.
+//
+// This package is a part of the program and may change.
 package message
 
 import (

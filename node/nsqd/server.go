@@ -12,6 +12,8 @@
 //
 // The writer's lock may be held while a channel is asked for messages. No other lock is held together with another one.
 // The package stores nothing, retries nothing, and knows neither HTTP nor other nodes. It never logs a message.
+//
+// This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
 package nsqd
 
 import (

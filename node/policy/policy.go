@@ -1,5 +1,7 @@
 // Package policy defines the policies of topics: their settings (setting.go), which policies apply to a topic (rules.go,
 // deadletter.go), and how users change them (change.go). It only reads and combines them; node/queue and node enforce the result.
+//
+// This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
 package policy
 
 import (

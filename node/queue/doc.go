@@ -24,4 +24,6 @@
 // Publishers hold publishing (for reading) and copying while they wait for the disk. They are held up by a slow disk, and so are
 // deletes, drains and stops, which wait for them. No other lock is held while waiting for disk or network, so everything else
 // continues: consumers that take from memory, new channels and consumers, pauses, counters, and other topics.
+//
+// This package is a part of the program and may change.
 package queue

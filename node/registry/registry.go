@@ -13,6 +13,8 @@
 // Registry.mu guards all of them. A View never changes and is read without a lock. Nothing outside the package is called while the
 // lock is held, except for the Membership. Wall clocks of two nodes are never compared: an entry that expires is sent with its
 // remaining time.
+//
+// This package is a part of the program and may change.
 package registry
 
 import (

@@ -15,6 +15,8 @@
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //
 // upstream.go and source.go are the consumer's side, downstream.go is the owner's.
+//
+// This package is a part of the program and may change.
 package relay
 
 import (

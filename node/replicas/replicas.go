@@ -22,6 +22,8 @@
 //
 // Every loop compares the actual with the intended state, after each signal and once a second. Replicas.mu and group.mu are never held
 // while something waits.
+//
+// This package is a part of the program and may change.
 package replicas
 
 import (

@@ -1,4 +1,6 @@
 // Package sleep has two ways to wait: for a while, unless a context ends first, and for a lock whose holder may wait itself.
+//
+// This package is a part of the program and may change.
 package sleep
 
 import (

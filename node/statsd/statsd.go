@@ -2,6 +2,8 @@
 // nsqd uses, so existing graphs continue.
 //
 // A Pusher never waits for an answer and keeps no socket between pushes. Only Run uses the last counters, so no lock guards them.
+//
+// This package is a part of the program and may change.
 package statsd
 
 import (

@@ -9,6 +9,8 @@
 //   - each entry has a checksum, so that a flipped bit is an error and not another message.
 //
 // It would also cut the log at the first damage, without a word: see salvage.go.
+//
+// This package is a part of the program and may change.
 package wal
 
 import (
