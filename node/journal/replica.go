@@ -239,6 +239,7 @@ func (r *Replica) Apply(index uint64, entry []byte) error {
 	if err := forEachRecord(entry, j.replay); err != nil {
 		return fmt.Errorf("entry %d of the journal: %w", index, err)
 	}
+	j.checkReplica()
 	r.reclaim()
 	return nil
 }
