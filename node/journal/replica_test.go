@@ -317,3 +317,17 @@ func TestPublishToARemovedTopicReachesNoReplica(t *testing.T) {
 		t.Errorf("the follower has %d messages, want that of the new topic", got)
 	}
 }
+
+// A node is drained without regard to the quorum of a journal that is idle.
+func TestAFollowerIsNotIdleWhileAMessageIsUnfinished(t *testing.T) {
+	follower := newGroup(t, 1, Options{}).members[1].machine
+	topic := follower.journal.Topic("t")
+	c := topic.newCursor("c")
+	topic.last, topic.released, c.next = 1, 1, 2
+	if c.replayed = map[uint64]*unfinished{1: {number: 1}}; follower.Idle() {
+		t.Error("idle with a message in flight on the leader")
+	}
+	if clear(c.replayed); !follower.Idle() {
+		t.Error("not idle after that message is finished")
+	}
+}

@@ -224,7 +224,7 @@ func (t *Topic) Idle() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.cursors {
-		if c.depth() > 0 || len(c.delivered) > 0 {
+		if c.depth() > 0 || len(c.delivered) > 0 || len(c.replayed) > 0 { // a follower has the delivered ones in replayed
 			return false
 		}
 	}
