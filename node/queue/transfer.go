@@ -99,10 +99,15 @@ func transfer(send func([]message.Message) error, next func() (batch []message.M
 	}
 }
 
+// awaitMove returns when messages that are being moved elsewhere have arrived. No other move begins in a suspended queue.
+func (q *waitingQueue) awaitMove() {
+	q.moving.Lock()
+	q.moving.Unlock() //nolint:staticcheck // an empty critical section is the point
+}
+
 // Transfer sends away the topic queue, until it is empty or send fails. The topic is suspended.
 func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err error) {
-	t.queue.moving.Lock()
-	defer t.queue.moving.Unlock()
+	t.queue.awaitMove()
 	t.queue.finishCopy()
 	if sent, err = transfer(send, t.queue.oldest); err != nil {
 		return sent, err
@@ -119,8 +124,7 @@ func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err erro
 // Transfer sends away the waiting and deferred messages of the channel, and then, if inFlight is set, those in flight. The
 // channel is suspended.
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
-	c.moving.Lock()
-	defer c.moving.Unlock()
+	c.awaitMove()
 	defer func() { c.moved.Add(uint64(sent)) }()
 	return transfer(send, func() (batch []message.Message, remove func() error, err error) {
 		if batch, remove, err = c.oldest(); err != nil || len(batch) > 0 {
@@ -155,7 +159,7 @@ func (c *Channel) lastDeferred() (batch []message.Message, remove func() error) 
 	return batch, func() error {
 		c.mu.Lock()
 		for i := range batch {
-			c.finishDurable(&batch[i])
+			c.finish(&batch[i])
 		}
 		c.deferred.remove(batch)
 		c.unlock(0)
@@ -179,7 +183,7 @@ func (c *Channel) someInFlight() (batch []message.Message, remove func() error) 
 	}
 	return batch, func() error {
 		c.mu.Lock()
-		c.takeInFlight(ids, Finished)
+		c.endFlights(ids, Finished)
 		c.unlock(0)
 		return nil
 	}
