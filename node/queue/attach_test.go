@@ -113,7 +113,7 @@ func TestTakeoverIsNoReasonToDropOrRefuse(t *testing.T) {
 			own := (&fakeGroup{}).follow(t, h.second)
 			own.all.leader = own
 			j, err := own.replica.Lead(t.Context())
-			if err = errors.Join(err, h.second.AddJournal("own", j, 3)); err != nil {
+			if err = errors.Join(err, h.second.AddJournal("own", j, 3, true)); err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = own.replica.Close() })

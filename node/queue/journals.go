@@ -39,6 +39,7 @@ func newJournals(dir string, log *slog.Logger, room func() bool) *journals {
 type openJournal struct {
 	*journal.Journal
 	safety policy.Safety
+	own    bool // this node owns it
 }
 
 func (j openJournal) replicated() bool { return j.safety > policy.Safety(policy.Synced) }
@@ -131,7 +132,7 @@ func (js *journals) get(name string) (*journal.Journal, error) {
 		return nil, err
 	}
 	durability := map[string]policy.Durability{diskJournal: policy.OnDisk, fsyncJournal: policy.Synced}[name]
-	js.set(name, openJournal{j, policy.Safety(durability)})
+	js.set(name, openJournal{j, policy.Safety(durability), true})
 	return j, nil
 }
 

@@ -33,7 +33,7 @@ var ErrPoint = journal.ErrPoint
 func ParsePoint(text string, now time.Time) (Point, error) { return journal.ParsePoint(text, now) }
 
 // retain makes the topic's journals keep finished messages as a policy says. A replicated journal keeps the retention that it has if this
-// node's policy may be older, or is a matter of one node's config file and this node only delivers the journal.
+// node's policy may be older, or is a matter of one node's config file and another node owns the journal.
 func (t *Topic) retain(p *policy.Limits) {
 	var own journal.Retention
 	if p != nil {
@@ -45,7 +45,7 @@ func (t *Topic) retain(p *policy.Limits) {
 			r.Version = t.options.PolicyVersion(t.name)
 			recorded := s.Recorded()
 			private := r.FromFile || recorded.FromFile && !r.Keeps()
-			if recorded.Keeps() && (r.Version < recorded.Version || private && t.options.journals.onlyDelivers(s.journal)) {
+			if recorded.Keeps() && (r.Version < recorded.Version || private && !t.options.journals.opened()[s.journal].own) {
 				r = recorded
 			}
 		}
@@ -159,7 +159,7 @@ func (c *Channel) forgetCopies(which map[message.ID]bool) []message.Message {
 		}
 	}
 	for _, s := range c.consumers {
-		s.setAttention(s.attention)
+		s.roomChanged()
 	}
 	return copies
 }

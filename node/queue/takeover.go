@@ -19,12 +19,12 @@ import (
 // AddJournal gives the broker a replicated journal that this node leads from now on, whole or not at all. Topics and channels that were
 // deleted while it had no leader are removed from it. Others that only the journal has are created, whatever the node's limits are. The
 // journal takes publishes once PublishTo names it.
-func (b *Broker) AddJournal(id string, j *journal.Journal, replicas int) (err error) {
+func (b *Broker) AddJournal(id string, j *journal.Journal, replicas int, own bool) (err error) {
 	b.AwaitSync() // for the deletes and policies that this node has missed
 	if err := b.removeDeleted(j); err != nil {
 		return err
 	}
-	b.options.journals.set(id, openJournal{j, policy.Safety(replicas)})
+	b.options.journals.set(id, openJournal{j, policy.Safety(replicas), own})
 	defer func() {
 		if err != nil {
 			b.RemoveJournal(id)

@@ -100,7 +100,7 @@ func (a *fakeReplica) lead(t *testing.T, b *Broker, own bool) {
 	a.all.mu.Unlock()
 	j, err := a.replica.Lead(t.Context())
 	if err == nil {
-		err = b.AddJournal("group", j, 3)
+		err = b.AddJournal("group", j, 3, own)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -308,7 +308,7 @@ func TestPublishesMoveBetweenJournals(t *testing.T) {
 		a.all.leader = a
 		j, err := a.replica.Lead(t.Context())
 		if err == nil {
-			err = b.AddJournal(id, j, 3)
+			err = b.AddJournal(id, j, 3, true)
 		}
 		if err != nil {
 			t.Fatal(err)

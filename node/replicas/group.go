@@ -258,7 +258,7 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 		}
 		return member.Failure()
 	}
-	if err := g.o.Broker.AddJournal(g.id, j, s.Replicas); err != nil {
+	if err := g.o.Broker.AddJournal(g.id, j, s.Replicas, s.isOwner()); err != nil {
 		return fmt.Errorf("deliver messages: %w", err)
 	}
 	g.log.Info("this node leads a replicated journal", "own", s.isOwner())

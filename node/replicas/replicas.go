@@ -61,7 +61,7 @@ type Node struct {
 
 // Broker delivers the messages of journals that this node leads.
 type Broker interface {
-	AddJournal(id string, j *journal.Journal, replicas int) error
+	AddJournal(id string, j *journal.Journal, replicas int, own bool) error
 	PublishTo(journals map[int]string)
 	PauseJournal(ctx context.Context, id string) error
 	ResumeJournal(id string)

@@ -214,7 +214,7 @@ func (w *testMesh) members(id string) (all []string) {
 
 // The host is the broker of its node.
 
-func (h *host) AddJournal(id string, j *journal.Journal, _ int) error {
+func (h *host) AddJournal(id string, j *journal.Journal, _ int, _ bool) error {
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()
 	h.journals[id] = j
