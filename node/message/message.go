@@ -33,6 +33,9 @@ const (
 	FromJournal               // a copy of a durable message, which must be finished in the journal too
 )
 
+// StoredElsewhere reports whether m is a copy, whose source or journal must learn how its delivery ends.
+func (m *Message) StoredElsewhere() bool { return m.Origin == FromSource || m.Origin == FromJournal }
+
 // HeaderSize is how many bytes a record has before the body: timestamp, attempts and id.
 const HeaderSize = 26
 

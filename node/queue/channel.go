@@ -37,7 +37,8 @@ type Channel struct {
 
 	inFlight      inFlight
 	deferred      deferred
-	clockDiff     int64 // wall clock minus monotonic clock, as last seen
+	finished      []message.ID // of journals, which are yet to learn of it
+	clockDiff     int64        // wall clock minus monotonic clock, as last seen
 	consumers     []*Subscription
 	departed      []*Subscription // left while messages were in flight to them
 	ready         ready
@@ -221,6 +222,10 @@ const maxWanted = 256
 // the disk queue for as many messages as consumers have room for. Messages leave the disk only when memory is empty and a consumer is
 // ready. taking is the room of a consumer that will call Take again by itself.
 func (c *Channel) unlock(taking int) {
+	if len(c.finished) > 0 {
+		c.disk.finish(c.finished...)
+		c.finished = nil
+	}
 	if c.view != nil && c.memory.count == 0 {
 		c.refill()
 	}
@@ -273,15 +278,15 @@ func (c *Channel) Empty() error {
 	}
 	c.emptied.Add(uint64(c.inFlight.own() + len(c.deferred.heap)))
 	c.answerAll(Finished)
-	if c.disk.cursors() != nil {
-		c.disk.finish(message.IDs(c.deferred.heap)...)
-		for i := range c.inFlight.slots {
-			c.finishDurable(&c.inFlight.slots[i].message)
-		}
+	for i := range c.deferred.heap {
+		c.finish(&c.deferred.heap[i])
+	}
+	for i := range c.inFlight.slots {
+		c.finish(&c.inFlight.slots[i].message)
 	}
 	c.dropInFlightAndDeferred()
 	for _, s := range c.consumers {
-		s.setAttention(s.attention)
+		s.roomChanged()
 	}
 	return err
 }
@@ -432,23 +437,14 @@ func (c *Channel) expire() {
 	wall, now := c.clock()
 	c.expireCalls()
 	var back []message.Message
-	for len(back) < maxExpired && c.deferred.earliest() <= now {
+	for n := 0; n < maxExpired && c.deferred.earliest() <= now; n++ {
 		m := c.deferred.pop()
-		m.Due = 0
-		back = append(back, m)
+		if m.Due = 0; c.policy == nil || !c.applyPolicy(&m, wall, TimedOut) {
+			back = append(back, m)
+		}
 	}
 	c.arm(now, c.deferred.earliest())
-	back = c.takeTimedOut(back, now)
-	if c.policy != nil {
-		kept := back[:0]
-		for i := range back {
-			if !c.applyPolicy(&back[i], wall, TimedOut) {
-				kept = append(kept, back[i])
-			}
-		}
-		back = kept
-	}
-	c.unlockWith(back)
+	c.unlockWith(c.takeTimedOut(back, now))
 }
 
 // takeTimedOut appends the messages whose consumers have not answered in time, and sets the alarm for the next.
@@ -459,16 +455,11 @@ func (c *Channel) takeTimedOut(back []message.Message, now int64) []message.Mess
 		for _, s := range consumers {
 			slot, deadline := c.inFlight.earliest(&s.deadlines)
 			for ; deadline <= now && timedOut < maxExpired; slot, deadline = c.inFlight.earliest(&s.deadlines) {
-				m := c.inFlight.slots[slot].message
-				c.inFlight.remove(slot)
+				back = c.endFlight(slot, TimedOut, 0, back)
 				timedOut++
-				if !c.answerSource(&m, TimedOut, 0) {
-					c.requeueDurable(m, 0)
-					back = append(back, m)
-				}
 			}
 			next = min(next, deadline)
-			s.setAttention(s.attention)
+			s.roomChanged()
 		}
 	}
 	c.counts.timeouts += uint64(timedOut)

@@ -552,18 +552,3 @@ func (c *Channel) acceptDurable(batch []message.Message) (stored bool, err error
 	c.dispatch()
 	return true, nil
 }
-
-// finishDurable finishes m in the journal, if it came from one. c.mu is held.
-func (c *Channel) finishDurable(m *message.Message) {
-	if m.Origin == message.FromJournal {
-		c.disk.finish(m.ID)
-	}
-}
-
-// requeueDurable records in the journal the attempts and due time of a message that will be redelivered. c.mu is held.
-func (c *Channel) requeueDurable(m message.Message, due int64) {
-	if m.Origin == message.FromJournal {
-		m.Due = due
-		c.disk.update([]message.Message{m})
-	}
-}

@@ -184,11 +184,10 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 			c.mu.Unlock()
 			return n
 		}
-		before := c.inFlight.count
-		back := c.takeInFlight(ids, Requeued)
-		n += before - c.inFlight.count
-		c.counts.requeues += uint64(before - c.inFlight.count)
-		c.unlockWith(back)
+		ids = slices.DeleteFunc(ids, func(id message.ID) bool { f, _ := c.inFlight.get(id); return f == nil })
+		n += len(ids)
+		c.counts.requeues += uint64(len(ids))
+		c.unlockWith(c.endFlights(ids, Requeued))
 	}
 	return n
 }
@@ -218,7 +217,7 @@ func (c *Channel) Move(r Reclaim, to *Topic) (n int, err error) {
 		n += len(copies)
 		c.moved.Add(uint64(len(copies)))
 		c.mu.Lock()
-		c.takeInFlight(ids, Finished)
+		c.endFlights(ids, Finished)
 		c.unlock(0)
 	}
 	return n, nil
@@ -249,26 +248,4 @@ func (c *Channel) inFlightIDs(r Reclaim) (ids []message.ID) {
 	c.mu.Unlock()
 	slices.Sort(ids)
 	return slices.Compact(ids)
-}
-
-// takeInFlight ends deliveries and returns their messages, except for those of a Source, which learns the outcome. c.mu is held.
-func (c *Channel) takeInFlight(ids []message.ID, outcome Outcome) []message.Message {
-	back := make([]message.Message, 0, len(ids))
-	for _, id := range ids {
-		f, slot := c.inFlight.get(id)
-		if f == nil {
-			continue
-		}
-		consumer, m := f.consumer, f.message
-		c.inFlight.remove(slot)
-		consumer.setAttention(consumer.attention)
-		if !c.answerSource(&m, outcome, 0) {
-			if outcome == Finished {
-				c.finishDurable(&m)
-			}
-			m.Due = 0
-			back = append(back, m)
-		}
-	}
-	return back
 }

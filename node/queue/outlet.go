@@ -70,14 +70,11 @@ func (s *Subscription) Return(ids []message.ID) {
 	c.mu.Lock()
 	var back []message.Message
 	for _, id := range ids {
-		if f, slot, err := s.delivery(id); err == nil && !c.exiting {
-			m := f.message
-			m.Attempts--
-			c.inFlight.remove(slot)
-			back = append(back, m)
+		if _, slot, err := s.delivery(id); err == nil && !c.exiting {
+			back = c.endFlight(slot, Returned, 0, back)
 		}
 	}
-	s.setAttention(s.attention)
+	s.roomChanged()
 	c.unlockWith(back)
 }
 

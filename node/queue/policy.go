@@ -89,12 +89,12 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 	switch {
 	case p.MessageTTL > 0 && wall-m.Timestamp > int64(p.MessageTTL):
 		c.counts.lost.Expired++
-		c.finishDurable(m)
+		c.finish(m)
 	case p.MaxAttempts == 0 || m.Attempts < p.MaxAttempts:
 		return false
 	case p.DeadLetter == "":
 		c.counts.lost.Discarded++
-		c.finishDurable(m)
+		c.finish(m)
 	default:
 		c.markDead(m, after)
 	}
@@ -168,7 +168,7 @@ func (c *Channel) nextDead() (ids []message.ID, copies []message.Message, letter
 	}
 	c.deadLettering = false
 	clear(c.diedAfter)
-	back := c.takeInFlight(ids, Requeued)
+	back := c.endFlights(ids, Requeued)
 	c.startDeadLettering() // there may be more
 	c.unlockWith(back)
 	return nil, nil, nil, ""
@@ -180,8 +180,7 @@ func (c *Channel) removeDead(ids []message.ID) {
 	defer c.unlock(0)
 	for _, id := range ids {
 		if f, slot := c.inFlight.get(id); f != nil && f.consumer == c.dead {
-			c.finishDurable(&f.message)
-			c.inFlight.remove(slot)
+			c.endFlight(slot, Finished, 0, nil)
 			delete(c.diedAfter, id)
 			c.counts.lost.DeadLettered++
 		}

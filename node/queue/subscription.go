@@ -90,7 +90,7 @@ func (s *Subscription) SetReady(n int) {
 	if s.room() == 0 {
 		s.setAttention(asleep) // a consumer without room is not counted on
 	} else {
-		s.setAttention(s.attention)
+		s.roomChanged()
 	}
 	s.channel.unlock(0)
 }
@@ -169,8 +169,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			c.counts.deliveries[s.zone]++
 		}
 		if s.sampleRate > 0 && rand.IntN(100) > s.sampleRate { // gone for good, neither in flight nor counted
-			c.answerSource(m, Finished, 0)
-			c.finishDurable(m)
+			c.endDelivery(m, Finished, 0)
 			continue
 		}
 		if own {
@@ -233,7 +232,6 @@ func (s *Subscription) delivery(id message.ID) (*flight, uint32, error) {
 func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (inFlight int) {
 	c := s.channel
 	refused := 0
-	var durable []message.ID
 	var wall int64
 	c.mu.Lock()
 	if c.latency != nil {
@@ -252,21 +250,15 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		if c.latency != nil {
 			c.latency.add(wall - f.message.Timestamp)
 		}
-		if c.inlet != nil {
-			c.answerSource(&f.message, Finished, 0)
-		}
-		if f.message.Origin == message.FromJournal {
-			durable = append(durable, id)
+		if f.message.StoredElsewhere() { // nobody else has to learn of the others
+			c.endDelivery(&f.message, Finished, 0)
 		}
 		if !seeded.Sometimes(seeded.ForgetFinish, 100) {
 			c.inFlight.remove(slot)
 		}
 	}
-	if len(durable) > 0 {
-		c.disk.finish(durable...)
-	}
 	s.finishes += uint64(len(ids) - refused)
-	s.setAttention(s.attention)
+	s.roomChanged()
 	inFlight = s.deadlines.count
 	c.checkCounts()
 	c.unlock(0)
@@ -279,13 +271,12 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	refused := 0
 	var back []message.Message
 	c.mu.Lock()
-	wall, now := c.clock()
 	longest := c.options.MaxReqTimeout
 	if p := c.policy; p != nil && p.MaxDefer > 0 {
 		longest = min(longest, p.MaxDefer)
 	}
 	for i, id := range ids {
-		f, slot, err := s.delivery(id)
+		_, slot, err := s.delivery(id)
 		if err == nil && c.exiting {
 			err = ErrExiting
 		}
@@ -294,26 +285,12 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 			failed(i, err)
 			continue
 		}
-		m := f.message
-		c.inFlight.remove(slot)
-		delay := max(min(delays[i], longest), 0)
-		switch {
-		case c.answerSource(&m, Requeued, delay):
-		case c.policy != nil && c.applyPolicy(&m, wall, Requeued):
-		case delay > 0:
-			c.requeueDurable(m, wall+int64(delay))
-			m.Due = now + int64(delay)
-			c.deferred.push(m)
-		default:
-			c.requeueDurable(m, 0)
-			back = append(back, m)
-		}
+		back = c.endFlight(slot, Requeued, max(min(delays[i], longest), 0), back)
 	}
 	done := uint64(len(ids) - refused)
 	s.requeues += done
 	c.counts.requeues += done
-	c.arm(now, c.deferred.earliest())
-	s.setAttention(s.attention)
+	s.roomChanged()
 	c.unlockWith(back)
 }
 
@@ -440,8 +417,7 @@ func (r *ready) room(maximum int) int {
 	return min(sum, maximum)
 }
 
-// setAttention sets a consumer's attention, and keeps it in line exactly while it is asleep and has room. So it must also be called, with the
-// current attention, after every change of that room.
+// setAttention sets a consumer's attention, and keeps it in line exactly while it is asleep and has room.
 func (s *Subscription) setAttention(a attention) {
 	l, p := &s.channel.ready.lines[s.zone], &s.entry
 	if s.attention == called {
@@ -463,6 +439,9 @@ func (s *Subscription) setAttention(a attention) {
 		l.count--
 	}
 }
+
+// roomChanged keeps the consumer in line exactly while it is asleep and has room.
+func (s *Subscription) roomChanged() { s.setAttention(s.attention) }
 
 // callNext returns the consumer to wake, or nil if enough are called for the waiting messages.
 func (c *Channel) callNext(waiting int) *Subscription {

@@ -1,0 +1,70 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Every delivery ends in endDelivery, which tells whoever stores the message and applies the policy. So a rule for messages that come back
+// is written once, for consumers, timeouts, relays and users' actions alike.
+
+// endDelivery ends the delivery of a message that is not in flight, or no longer. It reports whether the caller must append the message to
+// the queue again, by unlockWith. c.mu is held.
+func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Duration) (back bool) {
+	if c.answerSource(m, outcome, delay) {
+		return false
+	}
+	if outcome == Finished {
+		c.finish(m)
+		return false
+	}
+	wall, now := c.clock()
+	if outcome == Returned {
+		m.Attempts--
+	} else if c.policy != nil && c.applyPolicy(m, wall, outcome) {
+		return false
+	}
+	if m.Due = 0; delay > 0 {
+		m.Due = wall + int64(delay)
+	}
+	if m.Origin == message.FromJournal {
+		c.disk.update([]message.Message{*m})
+	}
+	if delay > 0 {
+		m.Due = now + int64(delay)
+		c.deferred.push(*m)
+		c.arm(now, c.deferred.earliest())
+	}
+	return delay == 0
+}
+
+// finish removes one of the channel's own messages for good. Its journal learns of it when the channel is unlocked, together with the
+// others. c.mu is held.
+func (c *Channel) finish(m *message.Message) {
+	if m.Origin == message.FromJournal {
+		c.finished = append(c.finished, m.ID)
+	}
+}
+
+// endFlight ends the delivery of the message in a slot, and appends it to back if it must be queued again. c.mu is held.
+func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, back []message.Message) []message.Message {
+	m := c.inFlight.slots[slot].message
+	c.inFlight.remove(slot)
+	if c.endDelivery(&m, outcome, delay) {
+		back = append(back, m)
+	}
+	return back
+}
+
+// endFlights is like endFlight, for those of some messages that are in flight to any consumer.
+func (c *Channel) endFlights(ids []message.ID, outcome Outcome) (back []message.Message) {
+	for _, id := range ids {
+		if f, slot := c.inFlight.get(id); f != nil {
+			consumer := f.consumer
+			back = c.endFlight(slot, outcome, 0, back)
+			consumer.roomChanged()
+		}
+	}
+	return back
+}
