@@ -57,9 +57,7 @@ func (s *scrape) topic(t *api.Topic) {
 	gauge(s, "topic_backend_depth_messages", "Messages of the topic queue that are on disk.", t.BackendDepth, of...)
 	counter(s, "topic_messages_total", "Messages published to the topic on this node.", t.MessageCount, of...)
 	counter(s, "topic_message_bytes_total", "Bytes of message bodies published to the topic on this node.", t.MessageBytes, of...)
-	if t.LessSafe > 0 {
-		gauge(s, "topic_less_safe_messages", "Messages of the topic and its channels that are yet to get a raised durability or replicas.", t.LessSafe, of...)
-	}
+	gauge(s, "topic_less_safe_messages", "Messages of the topic and its channels that are yet to get a raised durability or replicas.", t.LessSafe, of...)
 	counter(s, "topic_refused_publishes_total", "Publishes rejected because the topic or one of its channels was at max-depth.",
 		t.Refused, of...)
 	s.lost("topic_lost_messages_total", "Messages that left the topic queue and reached no channel: overflowed or emptied. Absent while 0.",
