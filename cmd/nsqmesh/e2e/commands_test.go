@@ -181,6 +181,8 @@ func (s *pageShell) run(line string) {
 	case strings.HasPrefix(line, "go install "):
 		module, _, _ := strings.Cut(strings.TrimPrefix(line, "go install "), "@")
 		command = "go -C " + s.root + " list " + module // which was built for this test
+	case strings.HasPrefix(line, "nsqmesh journal status") && !strings.Contains(line, "--data-path"): // a reader is slower than this test
+		command = strings.Replace(command, "status", "status --wait=45s", 1)
 	case strings.HasPrefix(line, "nsqmesh health"):
 		command = strings.TrimSpace(command) + " --nsqd-http-address=" + s.node.addr.HTTP
 	}
