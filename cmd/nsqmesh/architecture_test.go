@@ -71,7 +71,7 @@ var allowedImports = map[string][]string{
 	"raftstore/wal/simdisk":   {},
 	"cmd/internal/sockets":    {"gossip"},
 	"cmd/internal/model":      {},
-	"cmd/internal/sim":        {"cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/files", "node/policy"},
+	"cmd/internal/sim":        {"cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy"},
 }
 
 // anywhere are the packages that all others may import.

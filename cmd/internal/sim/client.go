@@ -190,6 +190,8 @@ func (w *world) publish(node int, topic, by string, count, size int, delay time.
 
 func (w *world) send(node int, topic, by string, bodies []string, delay time.Duration) answer {
 	switch by {
+	case "client":
+		return w.sendByClient(node, topic, bodies[0], delay)
 	case "http":
 		return w.call(node, nsqdPort, "POST /pub", bodies[0], "topic", topic, "defer", fmt.Sprint(delay.Milliseconds()))
 	case "http-lines":

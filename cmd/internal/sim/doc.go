@@ -9,5 +9,6 @@
 //	faults.go    what happens to machines, disks and the network
 //	ending.go    what follows every script: end the faults, consume everything, compare
 //	world.go     the nodes; disk.go, client.go and consumer.go are their surroundings
+//	goclient.go  node/client as a consumer and a publisher
 //	bubble.go    virtual time
 package sim

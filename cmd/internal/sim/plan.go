@@ -62,6 +62,7 @@ var publishing = []move{
 var (
 	deferring = one("publish node=NODE TOPIC count={1,5} defer={1s,8s,50s} by={tcp,http}")
 	failing   = one(consumeLine + "ready={1,5} answer={requeue,requeue,ignore} every={1,3} work=300ms {,delay=4s}")
+	following = one("follow id={1,2,3} TOPIC CHANNEL ready={1,2,50} work={10ms,300ms,12s} {,fail-every=3}")
 	closing   = one("close id={1,2,3} how={politely,abruptly,by-operator}")
 	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,end,5s,1h}")
 	creating  = one("create node=NODE TOPIC {CHANNEL,channel=late} {,port=lookupd}")
@@ -71,9 +72,9 @@ var (
 
 var features = []feature{
 	{"{,,max-defer=2s}", []move{deferring, looking}},
-	{"", []move{one("traffic node=NODE TOPIC count={10,30} every={1ms,100ms,700ms} {,size=600} by={tcp,http}")}},
-	{"{,relay=false}", []move{(*planner).keepBusy, one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}")}},
-	{"", []move{failing, closing}},
+	{"", []move{one("traffic node=NODE TOPIC count={10,30} every={1ms,100ms,700ms} {,size=600} by={tcp,http,client}"), following}},
+	{"{,relay=false}", []move{(*planner).keepBusy, one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}"), following}},
+	{"", []move{failing, following, closing}},
 	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={disk,fsync}")}},
 	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
 	{"max-depth={3,12,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring}},

@@ -21,7 +21,7 @@ type verb struct {
 
 const (
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
-	publishArgs = "node=N topic=S count=N size=N defer=D by=tcp|tcp-batch|http|http-lines|http-batch "
+	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|http|http-lines|http-batch "
 )
 
 // verbs is the language of scripts. A step returns when its calls are answered, unless it says otherwise.
@@ -33,6 +33,7 @@ var verbs = map[string]verb{
 	"publish": {(*world).publishNow, publishArgs},
 	"traffic": {(*world).startTraffic, publishArgs + "every=D"},
 	"consume": {(*world).consume, queueArgs + "id=N ready=N work=D answer=finish|requeue|ignore|touch every=N delay=D"},
+	"follow":  {(*world).follow, "topic=S channel=S id=N ready=N work=D fail-every=N"},
 	"close":   {(*world).closeConsumer, "id=N how=politely|abruptly|by-operator"},
 
 	"create":    {(*world).create, queueArgs + "port=nsqd|lookupd"},
@@ -62,6 +63,7 @@ var verbs = map[string]verb{
 	"heal":   {(*world).heal, ""},
 
 	"restore":     {(*world).restore, ""},
+	"await-empty": {(*world).awaitEmpty, "topic=S channel=S"},
 	"probe":       {(*world).probe, ""},
 	"consume-all": {(*world).consumeAll, ""},
 }
