@@ -475,7 +475,11 @@ func TestNewMembersAreInOtherZonesAndHaveFewCopies(t *testing.T) {
 // elect makes a node the leader of a journal, as an election after a restart of all nodes may.
 func (w *testMesh) elect(id, name string) {
 	server := w.nodes[name].replicas.group(id).membership().Server
-	w.change(func() { w.rafts[id].elect(server) })
+	w.change(func() {
+		if r := w.rafts[id]; r.leader != server {
+			r.elect(server)
+		}
+	})
 }
 
 func TestAnyLeaderTakesPublishes(t *testing.T) {
