@@ -19,25 +19,25 @@ func Plan(seed uint64) Script {
 		p.moves = append(p.moves, f.moves...)
 	}
 	p.otherSettings = pick(p, features...).settings
-	blows := some(p, faults, p.IntN(4))
+	blows := some(p, faults, 1+p.IntN(2))
 	p.setUp()
-	pick(p, publishing...)(p)
-	for range 3 + p.IntN(12) {
-		switch n := p.IntN(10); {
-		case n < 2:
-			pick(p, publishing...)(p)
-		case n < 3:
-			p.add(consumeLine + "ready={1,1,5}")
-		case n < 7 || len(blows) == 0:
-			pick(p, p.moves...)(p)
-		default:
-			pick(p, blows...)(p)
+	for range 1 + p.IntN(3) { // each round builds up some state, and then mostly strikes it
+		p.take(pick(p, publishing...))
+		for range 1 + p.IntN(4) {
+			p.take(pick(p, one(consumeLine+"ready={1,1,5}"), pick(p, p.moves...), pick(p, p.moves...), pick(p, p.moves...), pick(p, p.moves...)))
 		}
-		if p.IntN(2) == 0 {
-			p.wait()
+		if p.IntN(6) > 0 {
+			p.take(pick(p, blows...))
 		}
 	}
 	return p.script
+}
+
+// take makes a move, and half of the time lets some time pass.
+func (p *planner) take(m move) {
+	if m(p); p.IntN(2) == 0 {
+		p.wait()
+	}
 }
 
 // feature is something that clients and operators can do, and the settings of a policy that go with it.
@@ -57,6 +57,7 @@ const consumeLine = "consume id={1,2,3} node=NODE TOPIC CHANNEL "
 var publishing = []move{
 	one("publish node=NODE TOPIC count={1,3,8} {,,size=600} by={tcp,tcp-batch,http,http-lines,http-batch}"),
 	onEveryNode("publish node=%d TOPIC count={1,8,8} by=tcp-batch"),
+	onEveryNode("publish node=%d TOPIC count=8 by={tcp,http}"),
 }
 
 var (
@@ -73,11 +74,11 @@ var (
 var features = []feature{
 	{"{,,max-defer=2s}", []move{deferring, looking}},
 	{"", []move{one("traffic node=NODE TOPIC count={10,30} every={1ms,100ms,700ms} {,size=600} by={tcp,http,client}"), following}},
-	{"{,relay=false}", []move{(*planner).keepBusy, one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}"), following}},
+	{"{,relay=false}", []move{(*planner).keepBusy, (*planner).keepBusy, one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}"), following}},
 	{"", []move{failing, following, closing}},
 	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={disk,fsync}")}},
 	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
-	{"max-depth={3,12,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring}},
+	{"max-depth={3,12,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring, looking}},
 	{"message-ttl={5s,60s}", []move{deferring, failing}},
 	{"{idle-delete=3s,auto-create=false}", []move{creating, closing}},
 	{"retain={4s,20s,24h}", []move{replaying, closing}},
@@ -96,6 +97,7 @@ var faults = []move{
 	restart("stop node=%d"),
 	restart("stop node=%d how=kill {,at-sync-within=1s}"),
 	restart("stop node=%d how=power-cut {,at-sync-within=1s}"),
+	(*planner).restartAll,
 	(*planner).restartAll,
 	func(p *planner) {
 		p.add("{disk node=NODE fault=DISK,disk node=NODE fault=DISK,look}")
@@ -210,7 +212,7 @@ func (p *planner) killAndSendBack() {
 func (p *planner) keepBusy() {
 	for node := 1; node <= p.nodes; node++ {
 		p.add("publish node=%d TOPIC count=40 by=tcp-batch", node)
-		p.add("consume id=%d node=%d TOPIC CHANNEL ready={1,4,4} work=8s", 10+node, node)
+		p.add("consume id=%d node=%d TOPIC CHANNEL ready=4 work=8s", 10+node, node)
 	}
 }
 
