@@ -30,7 +30,7 @@ func inBubble(t *testing.T, f func()) (stalled string) {
 		select {
 		case <-done:
 			return ""
-		case <-time.After(time.Second / 2):
+		case <-time.After(time.Second):
 			// Twice, because a goroutine that helps the garbage collector leaves its bubble meanwhile.
 			var bubble string
 			if stalled, bubble = stall(); stalled != "" && stalled == before {

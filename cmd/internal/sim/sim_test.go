@@ -95,13 +95,16 @@ func TestScripts(t *testing.T) {
 	}
 }
 
+// TestFixedSeeds leaves large meshes, which take seconds each, to TestSearch.
 func TestFixedSeeds(t *testing.T) {
-	last := uint64(16)
+	last, largest := uint64(30), 4
 	if testing.Short() {
-		last = 3
+		last, largest = 7, 3
 	}
 	for seed := uint64(1); seed <= last; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { holds(t, Plan(seed)) })
+		if script := Plan(seed); script[0].number("nodes", 1) <= largest {
+			t.Run(fmt.Sprint(seed), func(t *testing.T) { holds(t, script) })
+		}
 	}
 }
 

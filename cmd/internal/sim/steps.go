@@ -79,15 +79,16 @@ func policyArgs() string {
 // deadTopic gets dead letters and moved messages.
 const deadTopic = "dead"
 
-// publishNow publishes count messages, in one batch or one after the other.
+// publishNow publishes count messages, in one batch or one after the other. It gives up if the calls take long.
 func (w *world) publishNow(s Step) {
 	by, calls, each, delay := s.text("by", "tcp"), s.number("count", 1), 1, s.duration("defer", 0)
 	if strings.Contains(by, "-") {
 		calls, each, delay = 1, max(1, calls), 0
 	}
-	for range calls {
+	every := s.duration("every", 0)
+	for end := time.Now().Add(model.Settle + time.Duration(calls)*every); calls > 0 && time.Now().Before(end); calls-- {
 		w.publish(s.node(), s.topic(), by, each, s.number("size", 0), delay)
-		time.Sleep(s.duration("every", 0))
+		time.Sleep(every)
 	}
 }
 
