@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,13 +23,16 @@ const (
 
 // Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error wraps reason.
 // Messages that some local channels stored before a disk failure become duplicates, as if the publisher had retried. While a
-// replicated topic has no leader, Forward keeps trying for about publishTimeout.
+// replicated topic has no leader, Forward keeps trying for about publishTimeout; if a leader refuses the batch itself, that is the error.
 func (n *Node) Forward(topic string, batch []message.Message, reason error) error {
 	for pause := quorumPause; ; pause = min(2*pause, maxQuorumPause) {
 		others, err := n.forward(topic, batch)
 		if err == nil {
 			n.outage.end()
 			return nil
+		}
+		if refusal, ok := errors.AsType[batchRefusal](err); ok && errors.Is(reason, queue.ErrNoQuorum) {
+			return refusal
 		}
 		if !errors.Is(reason, queue.ErrNoQuorum) || n.outage.tooLate() {
 			if others == 0 {
@@ -41,9 +45,9 @@ func (n *Node) Forward(topic string, batch []message.Message, reason error) erro
 		}
 		time.Sleep(pause)
 		if t := n.broker.FindTopic(topic); t != nil {
-			if reason = t.PutHere(batch); reason == nil {
+			if reason = t.PutHere(batch); reason == nil || queue.Refused(reason) {
 				n.outage.end()
-				return nil
+				return reason
 			}
 		}
 	}
@@ -67,9 +71,24 @@ func (n *Node) forward(topic string, batch []message.Message) (others int, faile
 		if err == nil {
 			return 0, nil
 		}
-		failed = errors.Join(failed, fmt.Errorf("%s: %w", to.name, err))
+		failed = errors.Join(failed, fmt.Errorf("%s: %w", to.name, recognize(err)))
 	}
 	return len(targets), cmp.Or(failed, errNoOtherNode)
+}
+
+// batchRefusal is another node's error for which queue.Refused is true.
+type batchRefusal struct{ error }
+
+func (r batchRefusal) Unwrap() error { return r.error }
+
+// recognize turns the text of another node's error back into a batchRefusal, if it is one.
+func recognize(err error) error {
+	for _, kind := range []error{queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge} {
+		if detail, is := strings.CutPrefix(err.Error(), kind.Error()+": "); is {
+			return batchRefusal{fmt.Errorf("%w: %s", kind, detail)}
+		}
+	}
+	return err
 }
 
 // outage tracks a period in which publishes to replicated topics find no quorum. During its first publishTimeout they wait for a

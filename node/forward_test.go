@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -127,5 +128,15 @@ func TestNodeThatGaveNoAnswerIsAskedLast(t *testing.T) {
 	}
 	if n := asked.Load(); n != 1 {
 		t.Errorf("%d publishes waited for the unreachable node, want 1", n)
+	}
+}
+
+func TestLeadersRefusalReachesThePublisher(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	syncRegistries(t, a, b)
+	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b}}
+	b.broker.Refuse(fmt.Errorf("%w: topic t may hold 1 message", queue.ErrFull))
+	if err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrNoQuorum); !errors.Is(err, queue.ErrFull) || errors.Is(err, queue.ErrNoQuorum) {
+		t.Errorf("got %v, want that the topic is full", err)
 	}
 }
