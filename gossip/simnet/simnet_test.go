@@ -36,6 +36,15 @@ func connectPair(t *testing.T) pair {
 
 func TestStreams(t *testing.T) {
 	tests := map[string]func(*testing.T, pair){
+		"take their time at a limited bandwidth": func(t *testing.T, p pair) {
+			p.net.SetBandwidth(1000)
+			began := time.Now()
+			_, _ = p.client.Write(make([]byte, 1000))
+			_, _ = p.client.Write(make([]byte, 2000))
+			if _, err := io.ReadFull(p.server, make([]byte, 3000)); err != nil || time.Since(began).Round(time.Second) != 3*time.Second {
+				t.Errorf("3000 bytes took %v: %v", time.Since(began), err)
+			}
+		},
 		"carry bytes and end with what was written before": func(t *testing.T, p pair) {
 			go func() {
 				_, _ = p.client.Write([]byte("hello "))
