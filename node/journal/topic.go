@@ -31,7 +31,7 @@ type Topic struct {
 
 	nextExpiry time.Time // earliest time of the next scan for expired messages; run loop only
 
-	mu       sync.Mutex // guards what follows and the cursors; below the locks of queues, above none
+	mu       sync.Mutex // guards what follows and the cursors; the package comment has the order
 	chunks   []*chunk   // the chunks that are still needed, oldest first
 	last     uint64     // number of the newest message
 	released uint64     // up to this one messages go to the channels; later ones wait in the topic

@@ -15,15 +15,17 @@
 //
 // # Locks
 //
-// They are taken in this order only:
+// They are taken in this order only, and all of them before those of a journal's topic:
 //
-//	Broker.mu > Topic.mu > Channel.mu
-//	Topic.publishing > Topic.mu
-//	Topic.publishing > topicQueue.copying > Channel.mu
+//	Broker.mu > Topic.mu > Channel.mu > journals.mu
+//	Topic.enforcing > Topic.publishing > topicQueue.copying > Topic.mu
+//	Topic.enforcing > Topic.opening > waitingQueue.moving > Channel.opening > journals.opening
+//	waitingQueue.moving > Topic.publishing
+//	Channel.opening > journal.Cursor.delivering > Channel.mu
 //
-// Publishers hold publishing (for reading) and copying while they wait for the disk. They are held up by a slow disk, and so are
-// deletes, drains and stops, which wait for them. No other lock is held while waiting for disk or network, so everything else
-// continues: consumers that take from memory, new channels and consumers, pauses, counters, and other topics.
+// No lock named mu is held while waiting for a disk or another node; the others may be. So a slow disk holds up publishers, and the
+// deletes, drains, stops and new durable channels that wait for them. Everything else continues: consumers that take from memory, pauses,
+// counters, and other topics.
 //
 // This package is a part of the program and may change.
 package queue
