@@ -94,3 +94,21 @@ func TestLookupPortRefusesNamesBeyondTheLimits(t *testing.T) {
 	must(t, n.Lookup().DeleteTopic(t.Context(), "b"))
 	must(t, n.Lookup().CreateTopic(t.Context(), "c"))
 }
+
+func TestCopyOfAChannelDoesNotSurviveADeleteOnItsWay(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	a.channel(t, "t", "c")
+	a.register("t")
+	syncRegistries(t, a, b)
+	if err := a.DeleteChannel(t.Context(), "t", "c"); err != nil {
+		t.Fatal(err)
+	}
+	if !b.Copy("t", "c") {
+		t.Fatal("the channel was not copied")
+	}
+	syncRegistries(t, a, b)
+	b.ApplyIntents()
+	if err := b.findHere("t", "c"); !errors.Is(err, queue.ErrChannelNotFound) {
+		t.Errorf("after the delete has arrived: %v, want the topic without the channel", err)
+	}
+}

@@ -166,6 +166,24 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 	return t.Channel(channel)
 }
 
+// Copy creates a topic, or a channel of it, that other nodes have, once the registry lists it. It reports whether it exists now. Calls must
+// not overlap.
+func (n *Node) Copy(topic, channel string) bool {
+	if n.findHere(topic, channel) == nil {
+		return true
+	}
+	defer n.registry.Inherit(topic)()
+	if !n.registry.Known(topic, channel) || n.registry.RecentlyDeleted(topic) {
+		return false
+	}
+	t, err := n.Topic(topic)
+	if err == nil && channel != "" {
+		_, err = t.Channel(channel)
+	}
+	n.register(topic)
+	return err == nil
+}
+
 // Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know. The registry
 // may lag, and a missing channel would miss messages. So it also asks the other nodes directly, unless the topic was just deleted and
 // they may still have it.

@@ -121,7 +121,7 @@ const (
 func (s *Server) createMissingQueues() {
 	left := false
 	s.missingQueues.Range(func(one, since any) bool {
-		if s.createMissingQueue(one.(missingQueue)) || time.Since(since.(time.Time)) > missingQueueTimeout {
+		if q := one.(missingQueue); s.node.Copy(q.topic, q.channel) || time.Since(since.(time.Time)) > missingQueueTimeout {
 			s.missingQueues.Delete(one)
 		} else {
 			left = true
@@ -131,24 +131,6 @@ func (s *Server) createMissingQueues() {
 	if left {
 		time.AfterFunc(missingQueueRetry, func() { notify(s.missingAdded) })
 	}
-}
-
-// createMissingQueue creates a topic or channel on this node once the registry lists it, and reports whether it exists now.
-func (s *Server) createMissingQueue(n missingQueue) bool {
-	t := s.broker.FindTopic(n.topic)
-	if t != nil && (n.channel == "" || t.FindChannel(n.channel) != nil) {
-		return true
-	}
-	if !s.registry.Known(n.topic, n.channel) || s.registry.RecentlyDeleted(n.topic) {
-		return false
-	}
-	var err error
-	if n.channel == "" {
-		_, err = s.node.Topic(n.topic)
-	} else {
-		_, err = s.node.Channel(n.topic, n.channel)
-	}
-	return err == nil
 }
 
 // neededJournals counts the replicated journals that keep this node from leaving.

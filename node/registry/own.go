@@ -80,7 +80,7 @@ func (r *Registry) register(k string, paused bool) {
 	stamp, had := r.ownStamp(k)
 	if !had {
 		if stamp, had = r.created[k]; !had {
-			stamp = r.nextStamp()
+			stamp = r.newStamp(k)
 		}
 	}
 	delete(r.created, k)

@@ -76,6 +76,7 @@ type Registry struct {
 	hints         hints
 	nodeID        nodeID
 	counter       uint64                     // the highest Lamport counter seen
+	inherited     map[string]*summary        // by topic; see Inherit
 	created       map[string]Stamp           // creation stamps from disk, by key, until the topic is registered
 	nsqds         map[string]*RegisteredNsqd // by id
 	lastNsqd      uint64
@@ -108,7 +109,8 @@ func New(o Options, members Membership) *Registry {
 		opts: o, log: o.Log, members: members,
 		clock:   &clock{started: time.Now(), wake: make(chan struct{}, 1)},
 		intents: make(chan struct{}, 1), notes: make(chan struct{}, 1),
-		created: map[string]Stamp{}, nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{},
+		created: map[string]Stamp{}, inherited: map[string]*summary{},
+		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{},
 		store: store{dir: o.DataPath, changed: map[string]struct{}{}},
 	}
 	r.nodeID.warned = map[string]bool{}

@@ -34,3 +34,33 @@ func (r *Registry) PolicyCounters() map[string]uint64 {
 	}
 	return all
 }
+
+// Inherit makes this node register a topic and its channels under the stamps that they have on other nodes now, until end is called. It is
+// for a node that only copies them: under new stamps they would survive a delete that is on its way.
+func (r *Registry) Inherit(topic string) (end func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.inherited[topic] = r.index.summarize(topic)
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.inherited, topic)
+	}
+}
+
+// newStamp returns the stamp for the registration of a topic or channel that is new on this node.
+func (r *Registry) newStamp(k string) Stamp {
+	name, _ := parseKey(k)
+	s := r.inherited[name.topic]
+	if s == nil {
+		return r.nextStamp()
+	}
+	stamp := Stamp{later(s.deleted[""], s.deleted[name.channel]).Counter + 1, r.own.owner} // if no registration has arrived yet
+	for _, f := range s.statements {
+		if f.key == k {
+			stamp = later(stamp, f.stamp)
+		}
+	}
+	r.observeStamp(stamp)
+	return stamp
+}
