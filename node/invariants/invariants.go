@@ -1,5 +1,7 @@
 // Package invariants has checks that are too costly for a product. They run in programs that are built with the tag "invariants";
 // otherwise On is constantly false and the compiler removes them.
+//
+// This package is a part of the program and may change.
 package invariants
 
 import (
