@@ -28,7 +28,7 @@ const (
 var publicPackages = []string{"node/client", "node/client/watch", "httpapi/follow", "httpapi/api", "cmd/server", "cmd/server/servertest"}
 
 // opaqueTypes are made and used only by a node. Programs may name them, and no more.
-var opaqueTypes = []string{"node/journal.Journal", "node/nsqd.Authorizer"}
+var opaqueTypes = []string{"node/nsqd.Authorizer"}
 
 // TestPublicAPI compares the exported names of the public packages, and of the types that they reach, with the checked-in list.
 func TestPublicAPI(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
 const journalManual = `nsqmesh journal shows where the messages of replicated topics are, and reads
@@ -96,13 +97,18 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 	}
 	log := slog.New(slog.NewTextHandler(std.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	inspect := func(use func(journalName, *journal.Journal) error) error {
-		err := queue.InspectJournals(t.dataPath, log, func(durability string, j *journal.Journal) error {
+		lock, err := queue.LockDir(t.dataPath)
+		if err != nil {
+			return fmt.Errorf("lock %s, which a running node uses: %w", t.dataPath, err)
+		}
+		defer lock.Close()
+		err = queue.InspectJournals(t.dataPath, log, func(durability string, j *journal.Journal) error {
 			return use(journalName{durability: durability}, j)
 		})
 		if err != nil {
 			return err
 		}
-		return server.InspectReplicas(t.dataPath, log, func(id string, j *journal.Journal) error { return use(journalName{"replicated", id}, j) })
+		return replicas.Inspect(t.dataPath, log, func(id string, j *journal.Journal) error { return use(journalName{"replicated", id}, j) })
 	}
 	switch words[0] {
 	case "status":

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -200,16 +199,6 @@ func waitingByTopic(byName map[string]int64) (all []api.JournalTopic) {
 
 // Copies lists the replicated journals in the data directory of a stopped node.
 func Copies(dataPath string) ([]string, error) { return replicas.Copies(dataPath) }
-
-// InspectReplicas calls use with each replica of a stopped node, and the id of its journal. It changes no file.
-func InspectReplicas(dataPath string, log *slog.Logger, use func(id string, j *journal.Journal) error) error {
-	lock, err := queue.LockDir(dataPath)
-	if err != nil {
-		return fmt.Errorf("lock %s, which a running node uses: %w", dataPath, err)
-	}
-	defer lock.Close()
-	return replicas.Inspect(dataPath, log, use)
-}
 
 // RecoverJournals makes a stopped node deliver the messages in its replicas after its next start, without the other members.
 func RecoverJournals(dataPath string, ids []string) error {

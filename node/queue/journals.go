@@ -243,13 +243,9 @@ func (b *Broker) JournalStats() map[string]journal.Stats {
 	return all
 }
 
-// InspectJournals calls use with each journal of a stopped node, and its durability. It changes no file.
+// InspectJournals calls use with each journal of a stopped node, and its durability. It changes no file. The caller holds the lock of
+// the data directory.
 func InspectJournals(dataPath string, log *slog.Logger, use func(durability string, j *journal.Journal) error) error {
-	lock, err := LockDir(dataPath)
-	if err != nil {
-		return fmt.Errorf("lock %s, which a running node uses: %w", dataPath, err)
-	}
-	defer lock.Close()
 	for _, name := range []string{diskJournal, fsyncJournal} {
 		dir := filepath.Join(dataPath, "journal", name)
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
