@@ -76,8 +76,13 @@ func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (report api.P
 	if maps.Equal(report.Before, report.After) {
 		return report, nil
 	}
+	next := rules.With(c.Pattern, report.After).For(c.Pattern)
+	if old := n.earlierReleases(); next.Durable() && len(old) > 0 {
+		report.Notes = append(report.Notes, "an earlier release runs on "+strings.Join(old, ", ")+
+			": there only new messages get this safety, and dead letters only by a policy for their own topic")
+	}
 	report.Losses, report.Uncounted = n.meshLosses(ctx, lossQuestion{c.Pattern, report.After})
-	if report.Losses == nil && !rules.For(c.Pattern).MayLoseUnder(rules.With(c.Pattern, report.After).For(c.Pattern)) {
+	if report.Losses == nil && !rules.For(c.Pattern).MayLoseUnder(next) {
 		report.Uncounted = nil // whatever those nodes hold
 	}
 	return report, nil

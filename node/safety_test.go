@@ -162,3 +162,17 @@ func everyField() (question, answer) {
 		}},
 	}
 }
+
+func TestTailIsNotRelayedToAnEarlierRelease(t *testing.T) {
+	a, b, old := newNode(t, 1), newNode(t, 2), newNode(t, 3)
+	old.registry.SetNote(registry.AbilityNote, nil)
+	syncRegistries(t, a, b, old)
+	const tail = "tail000001#ephemeral"
+	if a.DropsFor(b.registry.ID(), tail) || a.DropsFor(old.registry.ID(), "billing") || !a.DropsFor(old.registry.ID(), tail) {
+		t.Error("want only the channel of tail kept from the earlier release")
+	}
+	report, err := a.PreviewPolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"durability": "fsync"}})
+	if err != nil || len(report.Notes) != 1 || !strings.Contains(report.Notes[0], "earlier release runs on 3:") {
+		t.Errorf("a safer policy has the notes %q (%v), want one that names the earlier release", report.Notes, err)
+	}
+}

@@ -30,6 +30,7 @@ func (s *Server) startRelay() error {
 			return s.node.Channel(topic, channel)
 		},
 		Allowed: func(topic string) bool { return !s.node.Policies().For(topic).NoRelay },
+		Harms:   s.node.DropsFor,
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
 			return s.mesh.DialStream(ctx, node, relay.Purpose)
 		},

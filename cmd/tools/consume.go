@@ -34,6 +34,8 @@ type source struct {
 	mesh     *cluster.Cluster
 	lookupds []string // none if nodes were named
 	console  *cli.Console
+
+	choose func(ctx context.Context, topic string, found []string) []string // of the nodes that lookups name; nil is all
 }
 
 // newSource declares the flags of a tool.
@@ -122,7 +124,12 @@ func (s *source) consumer(ctx context.Context, topic string, handlers int, handl
 		level = nsq.LogLevelInfo
 	}
 	c.SetLogger(s.console, level)
-	c.SetBehaviorDelegate(discovery(func(found []string) []string { return s.mesh.Reach(ctx, found) }))
+	c.SetBehaviorDelegate(discovery(func(found []string) []string {
+		if s.choose != nil {
+			found = s.choose(ctx, topic, found)
+		}
+		return s.mesh.Reach(ctx, found)
+	}))
 	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error {
 		m.DisableAutoResponse()
 		handle(m)

@@ -1,13 +1,11 @@
 package tools
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/url"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -15,8 +13,6 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
@@ -86,8 +82,12 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	if err := t.source.open(ctx, std); err != nil {
 		return err
 	}
-	if err := t.checkOnlyLooks(ctx); err != nil {
-		return err
+	if names.Tail(t.source.channel) && len(t.source.lookupds) > 0 {
+		guard := &lookGuard{source: t.source}
+		if err := guard.checkBacklogs(ctx); err != nil {
+			return err
+		}
+		t.source.choose = guard.choose
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -100,40 +100,6 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	}
 	return nil
 }
-
-// checkOnlyLooks refuses to subscribe where that would drop a backlog: a stock nsqd, and a node of an earlier release, gives it to the first
-// channel of any kind.
-func (t *tailTool) checkOnlyLooks(ctx context.Context) error {
-	mesh := t.source.mesh
-	if !names.Tail(t.source.channel) || len(t.source.lookupds) == 0 {
-		return nil
-	}
-	for _, topic := range t.source.topics {
-		nodes, _ := mesh.Lookup(ctx, topic) // the consumer reports errors
-		errs := cluster.InParallel(len(nodes), func(i int) error {
-			ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-			defer cancel()
-			var vitals api.Vitals
-			if nodes[i].HTTP() == "" || mesh.API.Get(ctx, nodes[i].HTTP(), "/vitals", nil, &vitals) == nil && vitals.TailLooks {
-				return nil
-			}
-			var stats api.Stats
-			_ = mesh.API.Get(ctx, nodes[i].HTTP(), "/stats", url.Values{"format": {"json"}, "topic": {topic}}, &stats)
-			if len(stats.Topics) != 1 || stats.Topics[0].Depth == 0 || len(stats.Topics[0].Channels) > 0 {
-				return nil
-			}
-			return fmt.Errorf("%s would drop the backlog of topic %s (%s), because it is a stock nsqd or an earlier release: name a channel with --channel",
-				nodes[i].TCP(), topic, cli.Plural(stats.Topics[0].Depth, "message"))
-		})
-		if err := cmp.Or(errs...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkTimeout limits how long a hung node delays the start.
-const checkTimeout = 2 * time.Second
 
 // errLimitReached stops a tail that has printed -n messages.
 var errLimitReached = errors.New("message limit reached")

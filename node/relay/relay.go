@@ -50,6 +50,8 @@ type Options struct {
 	Channel func(topic, channel string) (*queue.Channel, error)
 	// Allowed reports whether messages of a topic may be relayed.
 	Allowed func(topic string) bool
+	// Harms reports whether a subscription to a channel would make a node drop messages. Nil is never.
+	Harms func(node, channel string) bool
 
 	Dial   func(ctx context.Context, node string) (net.Conn, error)
 	Listen net.Listener            // for streams of other nodes
@@ -183,7 +185,7 @@ func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 			consumed[name] = true
 			one := subscription{name, s, c.LocalConsumers().Timeout + answerTime}
 			for _, node := range owners {
-				if _, relays := peers[node]; !relays {
+				if _, relays := peers[node]; !relays || r.o.Harms != nil && r.o.Harms(node, c.Name()) {
 					continue
 				}
 				if wanted[node] == nil {
