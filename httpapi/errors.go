@@ -38,7 +38,7 @@ var errorResponses = []struct {
 	{node.ErrNotDraining, http.StatusConflict, "NOT_DRAINING"},
 	{queue.ErrNotRetained, http.StatusConflict, "NOT_RETAINED: "},
 	{queue.ErrBusy, http.StatusConflict, "BUSY: the node is draining, or messages of this queue are already being moved"},
-	{queue.ErrOnlyAll, http.StatusConflict, "ONLY_ALL: messages of a durable topic that are not in memory can only be taken all at once"},
+	{queue.ErrOnlyAll, http.StatusConflict, "ONLY_ALL: messages of a durable topic that are not in memory can only be taken all at once, and sent back only if this node knows the origin of all"},
 	{queue.ErrPoint, http.StatusBadRequest, "INVALID_FROM: "},
 	{queue.ErrTooLarge, http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: "},
 	{queue.ErrTooLate, http.StatusBadRequest, "INVALID_DEFER: "},

@@ -412,7 +412,7 @@ func (c *Cursor) Flush() error { return c.topic.journal.Flush() }
 func (t *Topic) Retained() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return int64(t.firstUnread() - t.oldest())
+	return t.count(t.oldest()) - t.count(t.firstUnread())
 }
 
 // Pass makes the messages that wait in a topic, which is not open, finished ones without delivering them. Only a channel that is being
@@ -440,14 +440,7 @@ func (t *Topic) Released() uint64 {
 	return t.released
 }
 
-// Transferred returns the number that SetTransferred has set since the journal was opened, or 0.
-func (t *Topic) Transferred() uint64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.transferred
-}
-
-// SetTransferred records that another node has the history before a number. It ends here, and its finished messages expire.
+// SetTransferred records that another journal has the history before a number. It ends here, and its finished messages expire.
 func (t *Topic) SetTransferred(next uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -45,7 +45,7 @@ type Topic struct {
 	retention     Retention // in force
 	recorded      Retention // in the log
 	retains       bool      // finished messages are retained
-	transferred   uint64    // another node has the history before this number; not stored
+	transferred   uint64    // another journal has the history before this number; not stored
 	firstRetained uint64    // number of the first retained message
 }
 

@@ -20,6 +20,7 @@
 //	Broker.mu > Topic.mu > Channel.mu > journals.mu
 //	Topic.enforcing > Topic.publishing > topicQueue.copying > Topic.mu
 //	Topic.enforcing > Topic.opening > waitingQueue.moving > Channel.opening > journals.opening
+//	Topic.archiving > Topic.opening
 //	waitingQueue.moving > Topic.publishing
 //	Channel.opening > journal.Cursor.delivering > Channel.mu
 //

@@ -30,23 +30,23 @@ func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) (l Losses) 
 		}
 	}
 	tooOld := time.Now().Add(-next.MessageTTL).UnixNano()
-	add := func(waiting, others int64, scan func() []scanner) {
-		l.Unfinished += waiting + others
+	add := func(held int64, beyond func(limit int64) int64, scan func() []scanner) {
+		l.Unfinished += held
 		if next.TrimsMoreThan(now) {
-			l.Overflowed += max(waiting-next.MaxDepth, 0)
+			l.Overflowed += max(beyond(next.MaxDepth), 0)
 		}
 		if next.ExpiresSoonerThan(now) {
-			l.Expired += countMatching(ctx, scan(), waiting+others, func(m *message.Message) bool { return m.Timestamp < tooOld })
+			l.Expired += countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Timestamp < tooOld })
 		}
 		if next.GivesUpSoonerThan(now) {
-			l.Exhausted += countMatching(ctx, scan(), waiting+others, func(m *message.Message) bool { return m.Attempts >= next.MaxAttempts })
+			l.Exhausted += countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Attempts >= next.MaxAttempts })
 		}
 	}
-	add(t.depth(), 0, t.scanBacklog)
+	add(t.depth(), func(limit int64) int64 { return t.queue.depth() + t.route.Load().waitingInOwnStreams() - limit }, t.scanBacklog)
 	for _, c := range t.Channels() {
 		if !names.Ephemeral(c.name) {
 			s := c.stats()
-			add(s.Depth, s.InFlight+s.Deferred, c.scan)
+			add(s.Depth+s.InFlight+s.Deferred, c.beyond, c.scan)
 		}
 	}
 	return l

@@ -18,7 +18,7 @@ import (
 // view holds the messages that an ephemeral channel is yet to get as an observer. Channel.mu guards it.
 type view struct {
 	backlog []scanner   // of the topic queue, the oldest part first
-	later   memoryQueue // published while the backlog is read or the topic is paused
+	later   memoryQueue // published while the backlog is read, the topic is paused, or a tail is behind
 	loading bool        // showBacklog runs
 	paused  func() bool
 }
@@ -91,7 +91,8 @@ func (t *Topic) scanBacklog() (all []scanner) {
 func (c *Channel) observe(batch []message.Message) {
 	c.mu.Lock()
 	v := c.view
-	if len(v.backlog) == 0 && v.later.count == 0 && !v.paused() {
+	overflows := names.Tail(c.name) && int64(c.memory.count+len(batch)) > c.options.MemQueueSize // a tail should show a burst, too
+	if len(v.backlog) == 0 && v.later.count == 0 && !v.paused() && !overflows {
 		c.mu.Unlock()
 		_ = c.put(batch, nil, false) // fails only if the channel has ended
 		return

@@ -122,3 +122,15 @@ func TestTailLeavesAnEphemeralTopicWithMessages(t *testing.T) {
 		}
 	})
 }
+
+func TestTailShowsABurstBeyondTheMemoryQueue(t *testing.T) {
+	b := durableBroker(t, t.TempDir(), policy.Limits{})
+	b.options.MemQueueSize = 10
+	tp := topicOf(t, b, "orders")
+	tail := channelOf(t, tp, tailChannel)
+	putBodies(t, tp, numbers(0, 8)...)
+	putBodies(t, tp, numbers(8, 600)...)
+	if _, got := consumeBodies(t, tail, 600); !slices.Equal(got, numbers(0, 600)) {
+		t.Errorf("got %q, want 0 to 599", got)
+	}
+}

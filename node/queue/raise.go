@@ -56,8 +56,11 @@ func (t *Topic) raise() (moved int, err error) {
 		if r.stream == nil || r.exiting {
 			break
 		}
-		n, err := t.raiseBatch(r)
-		moved += n
+		n, err := t.raiseHistory(r)
+		if moved += n; err == nil {
+			n, err = t.raiseBatch(r)
+			moved += n
+		}
 		for _, c := range r.takers {
 			if err == nil {
 				n, err = c.raiseBatch()
@@ -69,6 +72,18 @@ func (t *Topic) raise() (moved int, err error) {
 		}
 	}
 	return moved, nil
+}
+
+// raiseHistory moves a batch of the history to the archive.
+func (t *Topic) raiseHistory(r *route) (n int, err error) {
+	t.archiving.Lock()
+	defer t.archiving.Unlock()
+	for _, s := range r.streams {
+		if n == 0 && err == nil && t.options.journals.lessSafe(s.Journal(), r.policy) {
+			n, err = s.sendHistory(t.AcceptHistory)
+		}
+	}
+	return n, err
 }
 
 // raiseBatch moves a batch of the topic queue. Newer messages that are already in the journal overtake it.
@@ -192,7 +207,7 @@ func (t *Topic) lessSafe() (n int64) {
 	n = t.queue.depth()
 	for _, s := range r.streams {
 		if t.options.journals.lessSafe(s.Journal(), r.policy) {
-			n += s.Waiting()
+			n += s.Waiting() + s.Retained()
 		}
 	}
 	for _, c := range r.takers {

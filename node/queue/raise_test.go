@@ -3,6 +3,7 @@ package queue
 import (
 	"os"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -65,5 +66,29 @@ func TestRaisingDurabilityMovesTheBacklog(t *testing.T) {
 				t.Errorf("the topic without a channel has %d messages, want 2", n)
 			}
 		})
+	}
+}
+
+func TestRaisingDurabilityMovesTheHistory(t *testing.T) {
+	var limits atomic.Pointer[policy.Limits]
+	limits.Store(&policy.Limits{Durability: policy.OnDisk, Retain: time.Hour})
+	b := durableBroker(t, t.TempDir(), *limits.Load())
+	b.options.Policy = func(string) *policy.Limits { return limits.Load() }
+	tp, c := durableChannel(t, b, "orders", "billing")
+	putBodies(t, tp, "finished", "waiting")
+	s, _ := consumeBodies(t, c, 1)
+	s.Close()
+	limits.Store(&policy.Limits{Durability: policy.Synced, Retain: time.Hour})
+	b.Enforce()
+	awaitSafe(t, tp)
+	pages, err := tp.History(Reading{Until: Point{End: true}, Most: 10})
+	var got []string
+	for _, p := range pages {
+		for _, m := range p.Messages {
+			got = append(got, p.Journal+" "+m.Body)
+		}
+	}
+	if want := []string{"fsync#history finished", "fsync#history waiting"}; err != nil || !slices.Equal(got, want) || c.Depth() != 1 {
+		t.Errorf("the history is %q (%v) and %d messages wait, want %q and 1", got, err, c.Depth(), want)
 	}
 }

@@ -40,8 +40,9 @@ type Topic struct {
 	route      atomic.Pointer[route]
 	queue      topicQueue
 
-	enforcing sync.Mutex // held while a policy is applied, so that an older one does not win; above publishing and opening
-	opening   sync.Mutex // held while channels get their cursors in journals; above mu
+	archiving sleep.Mutex // held while history is sent to an archive; above opening
+	enforcing sync.Mutex  // held while a policy is applied, so that an older one does not win; above publishing and opening
+	opening   sync.Mutex  // held while channels get their cursors in journals; above mu
 
 	mu      sync.Mutex      // guards changes of route, and what follows; never held while waiting for the disk
 	busy    map[string]bool // names of channels that are being opened or deleted

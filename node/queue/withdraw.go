@@ -103,7 +103,11 @@ func (t *Topic) withdraw(w *withdrawal) error {
 	err := t.queue.withdraw(w)
 	for _, s := range t.openedStreams() {
 		if err == nil {
-			err = w.take(s.Waiting(), s.oldest, nil)
+			putBack := s.Publish // all are looked at anyway, so those that stay keep their order
+			if w.limit > 0 {
+				putBack = nil
+			}
+			err = w.take(s.Waiting(), s.oldest, putBack)
 		}
 	}
 	return err

@@ -95,3 +95,16 @@ func TestWaitingMessagesAreMovedAndDropped(t *testing.T) {
 		})
 	}
 }
+
+func TestLettersOfUnknownOriginStayInADurableTopic(t *testing.T) {
+	b := durableBroker(t, t.TempDir(), synced)
+	dead := topicOf(t, b, "dead")
+	putBodies(t, dead, "unknown")
+	if err := b.deadLetter("dead", []message.Message{{Body: "known"}}, journalMessages{}, []Letter{{Topic: "orders", Channel: "billing"}}); err != nil {
+		t.Fatal(err)
+	}
+	n, err := b.Withdraw(dead, nil, Withdrawal{Back: true})
+	if left, total, _ := dead.Peek(10); err != nil || n != 1 || total != 1 || left[0].Body != "unknown" {
+		t.Errorf("%d were sent back (%v) and %+v stay, want one of each", n, err, left)
+	}
+}
