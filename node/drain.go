@@ -232,14 +232,24 @@ func (d *Drainer) leaveJournals(ctx context.Context) error {
 	for d.node.o.Replicated != nil && ctx.Err() == nil {
 		n := d.node.o.Replicated()
 		if n == 0 {
+			d.showProblem(nil)
 			break
 		}
+		needed := fmt.Errorf("%d replicated journals have too few copies on other nodes", n)
 		if _, timeout := d.timeLeft(); timeout <= 0 {
-			return fmt.Errorf("%d replicated journals have too few copies on other nodes: %w", n, ErrDrainTimeout)
+			return fmt.Errorf("%w: %w", needed, ErrDrainTimeout)
 		}
+		d.showProblem(needed)
 		sleep.For(ctx, drainPoll)
 	}
 	return ctx.Err()
+}
+
+// showProblem lets the status say what holds the drain up.
+func (d *Drainer) showProblem(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.status.Err = err
 }
 
 // empty returns nil when no messages remain that would outlive the node.

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -227,6 +228,25 @@ func TestDrainWaitsForConsumers(t *testing.T) {
 	s.Finish(ids, func(_ int, err error) { t.Error(err) })
 	if st := waitForState(t, d, Drained); st.Moved != 0 || len(b.contents()) != 0 {
 		t.Errorf("moved %d, %q, want nothing", st.Moved, b.contents())
+	}
+}
+
+func TestDrainSaysThatItWaitsForReplicas(t *testing.T) {
+	a := newNode(t, 1)
+	var needed atomic.Bool
+	needed.Store(true)
+	a.o.Replicated = func() int {
+		if needed.Load() {
+			return 2
+		}
+		return 0
+	}
+	d, _ := startDrainer(t, a)
+	must(t, d.Drain(quickDrain))
+	waitFor(t, "the reason", func() bool { return strings.Contains(d.Status().Error, "2 replicated journals") })
+	needed.Store(false)
+	if s := waitForState(t, d, Drained); s.Error != "" {
+		t.Errorf("a drained node still reports %q", s.Error)
 	}
 }
 
