@@ -141,7 +141,7 @@ try nsqmesh pub --topic=ot
 `,
 	}
 	const more = `try nsqmesh to-
-try nsqmesh pub --to
+try nsqmesh pub --top
 try nsqmesh tail or
 try nsqmesh help me
 try nsqmesh channel pa
