@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
@@ -33,7 +33,7 @@ type Channel struct {
 	onIdle           func(*Channel) // the last consumer left an ephemeral channel
 	start            time.Time      // zero of the monotonic clock
 
-	opening sync.Mutex // held while one of the channel's own topics in journals is opened; above mu
+	opening sleep.Mutex // held while one of the channel's own topics in journals is opened; above mu
 
 	inFlight      inFlight
 	deferred      deferred

@@ -41,8 +41,8 @@ type Topic struct {
 	queue      topicQueue
 
 	archiving sleep.Mutex // held while history is sent to an archive; above opening
-	enforcing sync.Mutex  // held while a policy is applied, so that an older one does not win; above publishing and opening
-	opening   sync.Mutex  // held while channels get their cursors in journals; above mu
+	enforcing sleep.Mutex // held while a policy is applied, so that an older one does not win; above publishing and opening
+	opening   sleep.Mutex // held while channels get their cursors in journals; above mu
 
 	mu      sync.Mutex      // guards changes of route, and what follows; never held while waiting for the disk
 	busy    map[string]bool // names of channels that are being opened or deleted
