@@ -136,14 +136,22 @@ func (c *controlPlane) create(path, format string, args ...any) {
 	}
 }
 
-// addMachine registers a host of the hub as a machine of the cluster, with volumes that any machine may use.
+// addMachine registers a host of the hub as a machine of the cluster, with volumes that any machine may use. It takes no pods until
+// it is opened.
 func (c *controlPlane) addMachine(host int) {
 	c.create("/api/v1/nodes", `{"metadata": {"name": "host%[1]d", "labels": {"kubernetes.io/hostname": "host%[1]d",
-		"topology.kubernetes.io/zone": %[2]q, "topology.kubernetes.io/region": "north"}},
+		"topology.kubernetes.io/zone": %[2]q, "topology.kubernetes.io/region": "north"}}, "spec": {"unschedulable": true},
 		"status": {"capacity": {"cpu": "8", "memory": "32Gi", "pods": "10"}}}`, host, zoneOf(host))
 	for i := range 2 {
 		c.create("/api/v1/persistentvolumes", `{"metadata": {"name": "volume-%d-%d"},
 			"spec": {"capacity": {"storage": "20Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}}`, host, i)
+	}
+}
+
+// openMachine lets the scheduler place pods on a machine.
+func (c *controlPlane) openMachine(host int) {
+	if err := c.do("PATCH", fmt.Sprint("/api/v1/nodes/host", host), json.RawMessage(`{"spec": {"unschedulable": false}}`), nil); err != nil {
+		c.t.Error(err)
 	}
 }
 

@@ -96,6 +96,10 @@ func newKubernetes(t *testing.T) *kubernetes {
 	if err := os.Symlink(deploy, filepath.Join(c.dir, "deploy")); err != nil {
 		t.Fatal(err)
 	}
+	// The API server labels a pod from its cache of machines, which must know them long before the scheduler picks one.
+	for host := 1; host <= machines; host++ {
+		control.addMachine(host)
+	}
 	control.addCustomKind("monitoring.coreos.com", "v1", "PodMonitor", "podmonitors")
 	control.addCustomKind("monitoring.coreos.com", "v1", "PrometheusRule", "prometheusrules")
 	control.addCustomKind("keda.sh", "v1alpha1", "ScaledObject", "scaledobjects")
@@ -147,8 +151,8 @@ func (c *kubernetes) pod(name string) *runningPod {
 
 // install begins with two machines, on which three nodes must not run.
 func (c *kubernetes) install(run func() string) {
-	c.api.addMachine(1)
-	c.api.addMachine(2)
+	c.api.openMachine(1)
+	c.api.openMachine(2)
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer cancel()
 	go func() {
@@ -156,7 +160,7 @@ func (c *kubernetes) install(run func() string) {
 		for sleep.For(ctx, kubeletTick) {
 			if slices.ContainsFunc(c.list(), refused) {
 				for host := 3; host <= machines; host++ {
-					c.api.addMachine(host)
+					c.api.openMachine(host)
 				}
 				return
 			}
