@@ -230,16 +230,19 @@ func TestTheClusterScriptGoesOnWithoutANode(t *testing.T) {
 		t.Fatal(err)
 	}
 	script := exec.Command("bash", filepath.Join(deployFolder, "run-cluster"), node)
+	script.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
 	out, err := script.StdoutPipe()
 	script.Stderr = script.Stdout
 	if err := errors.Join(err, script.Start()); err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
-		_ = script.Process.Signal(syscall.SIGTERM)
+	var nodes []*os.Process
+	defer func() { // the script can miss a SIGTERM just after a node has ended
+		for _, p := range append(nodes, script.Process) {
+			_ = p.Kill()
+		}
 		_ = script.Wait()
 	}()
-	var nodes []*os.Process
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		var number, pid int
 		switch _, err := fmt.Sscanf(lines.Text(), " node%d pid %d", &number, &pid); {
