@@ -54,6 +54,7 @@ var allowedImports = map[string][]string{
 	"node/files":      {},
 	"node/loglimit":   {},
 	"node/sleep":      {},
+	"node/typed":      {},
 	"node/invariants": {},
 	"node/seeded":     {},
 	"gossip":          {"gossip/simnet", "node/files"},
@@ -75,7 +76,7 @@ var allowedImports = map[string][]string{
 }
 
 // anywhere are the packages that all others may import.
-var anywhere = []string{"node/invariants", "node/loglimit", "node/sleep"}
+var anywhere = []string{"node/invariants", "node/loglimit", "node/sleep", "node/typed"}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{

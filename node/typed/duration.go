@@ -1,0 +1,97 @@
+package typed
+
+import (
+	"errors"
+	"math/big"
+	"regexp"
+	"strings"
+	"time"
+)
+
+const day = 24 * time.Hour
+
+var (
+	errDuration = errors.New("must be a duration with its unit, such as 500ms, 90s, 12h or 7d")
+	errMonths   = ambiguous("months and years differ in length, so write days, such as 30d or 365d")
+	errCapitalM = ambiguous("M can mean minutes or months, so write min or days")
+	errTooLong  = errors.New("is too long: the longest duration is 292 years")
+)
+
+var durationUnits = func() map[string]time.Duration {
+	units := map[string]time.Duration{}
+	for unit, names := range map[time.Duration]string{
+		time.Nanosecond:  "ns nanosecond nanoseconds",
+		time.Microsecond: "us µs μs microsecond microseconds",
+		time.Millisecond: "ms msec millis millisecond milliseconds",
+		time.Second:      "s sec secs second seconds",
+		time.Minute:      "m min mins minute minutes",
+		time.Hour:        "h hr hrs hour hours",
+		day:              "d day days",
+		7 * day:          "w wk wks week weeks",
+	} {
+		for name := range strings.FieldsSeq(names) {
+			units[name] = unit
+		}
+	}
+	return units
+}()
+
+var (
+	durationPart = regexp.MustCompile(`^([\d.,_]+) ?(\pL+),? ?(?i:and )?`)
+	isoDuration  = regexp.MustCompile(`^(?i)P((?:[\d.]+[YMWD])*)(?:T((?:[\d.]+[HMS])+))?$`)
+	monthOrYear  = regexp.MustCompile(`^(mo|mon|month|y|yr|year)s?$`)
+)
+
+// Duration reads what time.ParseDuration reads, with the same result, and also 7d, 1w, 24H, 30 min, 1h 30m and P7D. A day has 24 hours.
+func Duration(text string) (time.Duration, error) {
+	if d, err := time.ParseDuration(text); err == nil {
+		return d, nil
+	}
+	text, negative := strings.CutPrefix(tidy(text), "-")
+	if iso := isoDuration.FindStringSubmatch(text); iso != nil {
+		text = strings.ReplaceAll(strings.ToLower(iso[1]), "m", "mo") + strings.ToLower(iso[2])
+	}
+	if text == "0" {
+		return 0, nil
+	}
+	sum, last := new(big.Rat), time.Duration(0)
+	for text != "" || last == 0 {
+		part := durationPart.FindStringSubmatch(text)
+		if part == nil {
+			return 0, errDuration
+		}
+		name := strings.ToLower(part[2])
+		unit := durationUnits[name]
+		switch {
+		case monthOrYear.MatchString(name):
+			return 0, errMonths
+		case part[2] == "M" && last == 0: // after a larger unit it can only be minutes
+			return 0, errCapitalM
+		case unit == 0, last != 0 && unit >= last:
+			return 0, errDuration
+		}
+		n, err := number(part[1], false, errDuration)
+		if err != nil {
+			return 0, err
+		}
+		sum.Add(sum, n.Mul(n, big.NewRat(int64(unit), 1)))
+		text, last = text[len(part[0]):], unit
+	}
+	n, err := truncate(sum, negative)
+	if err != nil {
+		return 0, errTooLong
+	}
+	return time.Duration(n), nil
+}
+
+// FormatDuration writes a duration exactly, in a form that time.ParseDuration reads, and without zeros at the end: 168h, 1h30m.
+func FormatDuration(d time.Duration) string {
+	text := d.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
+}
