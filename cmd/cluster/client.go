@@ -80,7 +80,7 @@ type NodeFlags struct {
 	Address string // of its nsqd's HTTP API
 }
 
-const defaultNode = "127.0.0.1:4151"
+const defaultNode = "127.0.0.1:" + httpPort
 
 // AddNode declares the flags of a command that talks to one node, by default the local one.
 func AddNode(f *cli.Flags) *NodeFlags {
@@ -92,7 +92,7 @@ func AddNode(f *cli.Flags) *NodeFlags {
 
 // Get calls Client.Get for the node. If the default address is unreachable, the error names the flag to set.
 func (n *NodeFlags) Get(ctx context.Context, client *Client, path string, into any) error {
-	err := client.Get(ctx, n.Address, path, nil, into)
+	err := client.Get(ctx, withPort(n.Address, httpPort), path, nil, into)
 	if _, refused := Refused(err); err != nil && !refused && n.Address == defaultNode {
 		return fmt.Errorf("%w (name a node with --nsqd-http-address)", err)
 	}
@@ -231,13 +231,20 @@ func (c *Client) request(ctx context.Context, method, address, path string, quer
 	switch r, refused := errors.AsType[*statusError](err); {
 	case err == nil || refused && r.explanation() != "":
 		return err
+	case errors.Is(err, errPages):
+		return cli.WrongUsage("%s serves pages for a browser, not the API that commands use %s", address, usualPorts)
 	case strings.Contains(err.Error(), "malformed HTTP response"):
-		return cli.WrongUsage("%s is not an HTTP port (those of a node are 4151 for nsqd and 4161 for lookups, unless configured otherwise)", address)
+		return cli.WrongUsage("%s is not an HTTP port %s", address, usualPorts)
 	case strings.Contains(err.Error(), "://"): // Go's own errors name the URL
 		return err
 	}
 	return fmt.Errorf("%s %s%s: %w", method, base, path, err)
 }
+
+// errPages means that the admin port has answered, whose pages have some of the paths of the APIs.
+var errPages = errors.New("the answer is a page")
+
+const usualPorts = "(those of a node are 4151 for nsqd and 4161 for lookups, unless configured otherwise)"
 
 // BaseURL parses host:port or a URL with a port.
 func BaseURL(address string) (*url.URL, error) {
@@ -272,6 +279,9 @@ func (c *Client) requestOnce(ctx context.Context, method string, base *url.URL, 
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return fmt.Errorf("read answer: %w", err)
+	}
+	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && resp.Header.Get("Content-Security-Policy") != "" {
+		return errPages
 	}
 	if resp.StatusCode != http.StatusOK {
 		return parseStatusError(resp.StatusCode, body)

@@ -12,9 +12,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,7 +28,10 @@ import (
 const (
 	// LookupVariableName is the environment variable with the lookup addresses of all tools, separated by commas.
 	LookupVariableName = cli.EnvPrefix + "LOOKUPD"
-	defaultLookupd     = "127.0.0.1:4161"
+	defaultLookupd     = "127.0.0.1:" + lookupPort
+
+	// The ports of an address that names none.
+	tcpPort, httpPort, lookupPort = "4150", "4151", "4161"
 
 	extraLookupdsTimeout = time.Second // for finding the lookup addresses of other members
 	maxExtraLookupds     = 4           // how many of them a tool uses in addition to the given ones
@@ -87,7 +92,7 @@ type Cluster struct {
 	usesDefault bool     // no lookup address was given, so the default is used
 }
 
-// Open checks the flags and returns a Cluster. It does not contact any node.
+// Open checks the flags, adds the usual ports to addresses without one, and returns a Cluster. It does not contact any node.
 func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	if len(c.Nodes) > 0 && len(c.Lookupds) > 0 {
 		return nil, cli.WrongUsage("use --%s or --lookupd-http-address not both", c.nodesFlag)
@@ -104,12 +109,30 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	if usesDefault {
 		addresses = []string{defaultLookupd}
 	}
-	for _, a := range addresses {
-		if _, err := BaseURL(a); err != nil {
+	addresses = slices.Clone(addresses)
+	for i := range addresses {
+		addresses[i] = withPort(addresses[i], lookupPort)
+		if _, err := BaseURL(addresses[i]); err != nil {
 			return nil, err
 		}
 	}
+	port := httpPort
+	if strings.Contains(c.nodesFlag, "tcp") {
+		port = tcpPort
+	}
+	for i := range c.Nodes {
+		c.Nodes[i] = withPort(c.Nodes[i], port)
+	}
 	return &Cluster{client, addresses, c.Nodes, usesDefault}, nil
+}
+
+// withPort adds a port to a host name or an IP address that has none. It leaves URLs and paths as they are.
+func withPort(address, port string) string {
+	host := strings.Trim(address, "[]")
+	if _, err := netip.ParseAddr(host); err == nil || address != "" && !strings.ContainsAny(address, ":/") {
+		return net.JoinHostPort(host, port)
+	}
+	return address
 }
 
 // Producer is an nsqd in lookups.

@@ -136,3 +136,31 @@ func TestNonHTTPPortIsReported(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAddressWithoutPortGetsTheUsualOne(t *testing.T) {
+	for given, want := range map[string]string{
+		"mq1": "mq1:4161", "10.0.0.7": "10.0.0.7:4161", "::1": "[::1]:4161", "[::1]": "[::1]:4161",
+		"mq1:80": "mq1:80", "[::1]:80": "[::1]:80", "https://mq1:443/nsq": "https://mq1:443/nsq",
+	} {
+		if got := open(t, given).Lookupds[0]; got != want {
+			t.Errorf("%s became %s, want %s", given, got, want)
+		}
+	}
+	for flag, want := range map[string]string{"nsqd-tcp-address": "mq1:4150", "nsqd-http-address": "mq1:4151"} {
+		flags := &Flags{Nodes: []string{"mq1"}, nodesFlag: flag}
+		if c, err := flags.Open(cli.Stdio{}); err != nil || c.Named[0] != want {
+			t.Errorf("--%s=mq1: got %v, %v, want %s", flag, flags.Nodes, err, want)
+		}
+	}
+}
+
+func TestAdminPortIsNotMistakenForLookupPort(t *testing.T) {
+	pages := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Security-Policy", "default-src 'none'")
+		fmt.Fprint(w, "<!doctype html><html></html>")
+	}))
+	defer pages.Close()
+	if _, err := open(t, pages.Listener.Addr().String()).Topics(t.Context()); err == nil || !strings.Contains(err.Error(), "serves pages for a browser") {
+		t.Errorf("got %v, want an error about the admin port", err)
+	}
+}

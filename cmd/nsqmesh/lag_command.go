@@ -3,20 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"log/slog"
 	"math"
-	"net"
-	"net/http"
-	"net/http/httputil"
 	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 const lagManual = `nsqmesh lag shows which channels are behind and why, on all nodes together, the
@@ -62,20 +56,11 @@ type lagRow struct {
 	Why      string     `json:"why"`
 }
 
-// run uses package admin to find stuck channels. It queries the nodes over HTTP, as it does inside a node.
 func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, std cli.Stdio) error {
-	mesh, err := c.Mesh(ctx)
+	adm, err := c.Admin(ctx, t.limits)
 	if err != nil {
 		return err
 	}
-	self, err := mesh.Find(mesh.Self)
-	if err != nil {
-		return err
-	}
-	adm := admin.New(admin.Options{
-		Name: self.Name, Address: self.HTTP, Nsqd: reverseProxy(c.API, self.HTTP), Lookupd: reverseProxy(c.API, c.Lookupds[0]),
-		TLS: c.API.HTTP.Transport.(*http.Transport).TLSClientConfig, Members: c.API, Alerts: t.limits, Log: slog.New(slog.DiscardHandler),
-	})
 	defer adm.Close()
 	rows, unanswered, err := lagRows(ctx, adm)
 	if err != nil {
@@ -157,25 +142,5 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 	table.Print(std.Out, p)
 	if left > 0 {
 		fmt.Fprintf(std.Out, "... and %s (--top=0 shows all)\n", cli.Plural(int64(left), "row"))
-	}
-}
-
-// reverseProxy returns a reverse proxy to a node. It switches to HTTPS if the request names a port, as admin's retry does for nodes that
-// require TLS.
-func reverseProxy(client *cluster.Client, address string) http.Handler {
-	return &httputil.ReverseProxy{
-		Transport: client,
-		Rewrite: func(r *httputil.ProxyRequest) {
-			to, _ := cluster.BaseURL(address) // already validated
-			if port := r.In.URL.Port(); port != "" {
-				to.Scheme, to.Host = "https", net.JoinHostPort(to.Hostname(), port)
-			}
-			r.SetURL(to)
-		},
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			w.WriteHeader(http.StatusBadGateway)
-			text, _ := json.Marshal(api.Error{Message: err.Error()})
-			_, _ = w.Write(text)
-		},
 	}
 }

@@ -26,7 +26,7 @@ func TestToolCommandLines(t *testing.T) {
 		"tail of no topic":                 {[]string{"tail", "a b"}, 2, "", "--topic is invalid"},
 		"tail of a bad channel":            {[]string{"tail", "--channel=a b", "t"}, 2, "", "--channel is invalid"},
 		"tail from both sides":             {[]string{"tail", "--nsqd-tcp-address=a:1", "--lookupd-http-address=b:1", "t"}, 2, "", "not both"},
-		"tail of a bad address":            {[]string{"tail", "--lookupd-http-address=localhost", "t"}, 2, "", "missing port"},
+		"tail of a bad address":            {[]string{"tail", "--lookupd-http-address=localhost:port", "t"}, 2, "", "invalid port"},
 		"tail of less than nothing":        {[]string{"tail", "-n", "-1", "t"}, 2, "", "-n should not be negative"},
 		"pub to nothing":                   {[]string{"pub"}, 2, "", "nsqmesh pub TOPIC"},
 		"pub a file without a topic":       {[]string{"pub", "tool_test.go"}, 2, "", "tool_test.go is a file: name the topic"},
