@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -20,7 +19,6 @@ type lastKnown struct {
 	mu        sync.Mutex
 	stats     map[string]statsPair // by address
 	histories map[cacheKey]*storedHistory
-	used      time.Time // when a state was last built
 }
 
 // statsPair is the latest answer of a node and an earlier one, possibly nil, to compute rates from.
@@ -63,11 +61,10 @@ func (c *lastKnown) store(address string, s *statsAnswer) statsPair {
 	return at
 }
 
-// prune drops the counters of nodes that are not in members, and updates used.
+// prune drops the counters of nodes that are not in members.
 func (c *lastKnown) prune(members memberList) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.used = time.Now()
 	maps.DeleteFunc(c.stats, func(address string, _ statsPair) bool {
 		return !slices.ContainsFunc(members, func(m *member) bool { return m.Address == address })
 	})
@@ -129,63 +126,4 @@ func (s *statsAnswer) withUpdate(news *statsAnswer) *statsAnswer {
 	}
 	sum.Topics = append(sum.Topics, later...)
 	return sum
-}
-
-// addUnreachable adds an unreachable node to the state: its last counters, and the other topics that the registry lists for it.
-func (a *Admin) addUnreachable(ctx context.Context, s *MeshState, m *member) {
-	last := a.lastKnown.get(m.Address)
-	var held []api.Topic
-	if last == nil || last.partial {
-		held = a.registeredTopics(ctx, m.Address)
-	}
-	if last == nil && len(held) == 0 {
-		return
-	}
-	now := &statsAnswer{Stats: api.Stats{Topics: held}}
-	if last != nil {
-		m.SeenMs = time.Since(last.at).Milliseconds()
-		now = now.withUpdate(last)
-	}
-	now.Topics = slices.DeleteFunc(slices.Clone(now.Topics), func(t api.Topic) bool { // drop topics that were deleted since
-		_, known := slices.BinarySearch(s.known, t.Name)
-		return !known
-	})
-	for i := range now.Topics { // its connections are closed
-		t := &now.Topics[i]
-		t.Channels = slices.Clone(t.Channels)
-		for k := range t.Channels {
-			t.Channels[k].ClientCount, t.Channels[k].ReadyCount = 0, 0
-		}
-	}
-	s.stats[m] = statsPair{now: now}
-}
-
-// registeredTopicsTTL is how long the registry's topics for a dead node are cached. Only deletes change them.
-const registeredTopicsTTL = 10 * time.Minute
-
-// registeredTopics returns the topics and channels that the registry lists for an unreachable node, sorted and without counters.
-func (a *Admin) registeredTopics(ctx context.Context, address string) []api.Topic {
-	held, _ := cached(ctx, a.cache, cacheKey{address, "/debug"}, registeredTopicsTTL, func() (held []api.Topic, err error) {
-		var all map[string][]api.Registration
-		if err := a.own.lookupd.get(context.Background(), "/debug", &all); err != nil {
-			return nil, err
-		}
-		for _, key := range slices.Sorted(maps.Keys(all)) { // so that topics are added at the end
-			kind, name, _ := strings.Cut(key, ":")
-			topic, channel, _ := strings.Cut(name, ":")
-			here := slices.ContainsFunc(all[key], func(r api.Registration) bool { return joinPort(r.BroadcastAddress, r.HTTPPort) == address })
-			if !here || kind == "client" {
-				continue
-			}
-			i, found := findTopic(held, topic)
-			if !found {
-				held = slices.Insert(held, i, api.Topic{Name: topic})
-			}
-			if kind == "channel" {
-				held[i].Channels = append(held[i].Channels, api.Channel{Name: channel})
-			}
-		}
-		return held, nil
-	})
-	return held
 }

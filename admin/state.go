@@ -114,6 +114,10 @@ func (a *Admin) buildState() (*MeshState, error) {
 	for m, v := range vitals.answered() {
 		m.Vitals = v
 	}
+	var answering memberList
+	for m := range counters.answered() {
+		answering = append(answering, m)
+	}
 	j := aggregator{topics: make(map[string]*TopicRow, len(s.known)), channels: make(map[channelName]*ChannelRow, len(s.known))}
 	for _, r := range counters {
 		m := r.member
@@ -124,7 +128,9 @@ func (a *Admin) buildState() (*MeshState, error) {
 			s.Totals.Answering++
 		} else {
 			m.Why, m.SeenMs = r.err.Error(), -1
-			a.addUnreachable(ctx, s, m)
+			if last := a.lastSeen(ctx, answering, m, s.known); last != nil {
+				s.stats[m] = statsPair{now: last}
+			}
 		}
 		if m.Status != "left" {
 			s.Totals.Nodes++
@@ -336,8 +342,9 @@ type statsAnswer struct {
 	api.Stats
 	AgeMs int64 `json:"age_ms"` // of the counters
 
-	at      time.Time // of the counters
-	partial bool      // without the topics that hold no messages
+	at       time.Time // of the counters
+	partial  bool      // without the topics that hold no messages
+	recalled bool      // the node is away, and no other node has newer counters of it
 }
 
 func channelCounts(c *api.Channel) Counts {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -24,6 +25,9 @@ func (a *Admin) Run(ctx context.Context) error {
 	memberTick, pollTick := time.NewTicker(memberInterval), time.NewTicker(pollInterval)
 	defer memberTick.Stop()
 	defer pollTick.Stop()
+	var following sync.WaitGroup
+	defer following.Wait()
+	following.Go(func() { a.followNeighbours(ctx) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -39,8 +43,7 @@ func (a *Admin) Run(ctx context.Context) error {
 	}
 }
 
-// pollNodes polls the other nodes for their history and for the topics that hold messages. It skips the topics while the pages are in
-// use, because the state has them already.
+// pollNodes polls the other nodes for their history and for the topics that hold messages.
 func (a *Admin) pollNodes(ctx context.Context) {
 	members, _, err := a.members(ctx)
 	if err != nil {
@@ -53,16 +56,7 @@ func (a *Admin) pollNodes(ctx context.Context) {
 			a.lastKnown.storeHistory(r, target)
 		}
 	}
-	a.lastKnown.mu.Lock()
-	used := a.lastKnown.used
-	a.lastKnown.mu.Unlock()
-	if time.Since(used) < pollInterval {
-		return
-	}
-	for m, answer := range askAll[statsAnswer](ctx, a, others, statsTarget+"&holding=true").answered() {
-		answer.partial = true
-		a.lastKnown.store(m.Address, answer)
-	}
+	a.pollHoldings(ctx, others)
 }
 
 // watcher detects member events by comparing the member list with the previous one.

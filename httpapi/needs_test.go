@@ -51,7 +51,7 @@ var rules = map[rule]string{
 		"GET /nodes, GET /watch",
 	{viewers, byAuthClients}:      "GET /topics, GET /stats, GET /vitals",
 	{topicViewers, byAuthClients}: "GET /policy",
-	{meshViewers, byAuthClients}: "GET /drain, GET /journals, GET /history, GET /history/base, " +
+	{meshViewers, byAuthClients}: "GET /drain, GET /journals, GET /remembered, GET /history, GET /history/base, " +
 		"GET /history/trends, GET /metrics, GET /config/:opt, GET /debug, GET /raft",
 
 	{publishers, byGuardAPI}:    "POST /pub, POST /mpub",

@@ -86,8 +86,11 @@ type NsqdOptions struct {
 	Vitals   func() api.Vitals               // without the numbers of the Go runtime
 	History  History                         // nil leaves out /history
 	Audit    func() (json.RawMessage, error) // returns the log of actions taken on this node; nil leaves out /audit
-	Policies func() policy.Rules             // say which topics send their dead letters where
-	Gate     *access.Gate                    // nil lets everybody in
+	// Remembered returns the last counters that this node has of the one with an HTTP address, or nil. It may be nil.
+	Remembered func(address string) json.RawMessage
+
+	Policies func() policy.Rules // say which topics send their dead letters where
+	Gate     *access.Gate        // nil lets everybody in
 	Log      *slog.Logger
 }
 
@@ -122,6 +125,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	if a.Audit != nil {
 		r.quiet("GET", "/audit", ofMesh(access.Audit), func(*http.Request, *params) (any, error) { return a.Audit() })
 	}
+	r.quiet("GET", "/remembered", viewsAll, a.remembered)
 	r.quiet("GET", "/health/live", nothing, func(*http.Request, *params) (any, error) {
 		return api.Health{Status: "live", Reasons: []string{}}, nil
 	})

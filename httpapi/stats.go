@@ -55,6 +55,20 @@ func (a *Nsqd) readStats(q *params) *api.Stats {
 	return stats
 }
 
+// remembered answers with what another node held when this one last heard of it.
+func (a *Nsqd) remembered(_ *http.Request, q *params) (any, error) {
+	node := q.required("node")
+	if q.err != nil {
+		return nil, q.err
+	}
+	if a.Remembered != nil {
+		if stats := a.Remembered(node); stats != nil {
+			return stats, nil
+		}
+	}
+	return nil, errNodeNotFound
+}
+
 // hasMessages reports whether a topic or a channel of it has messages.
 func hasMessages(t *api.Topic) bool {
 	return t.Depth > 0 || slices.ContainsFunc(t.Channels, func(c api.Channel) bool { return c.Depth+c.InFlight+c.Deferred > 0 })

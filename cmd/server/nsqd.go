@@ -30,7 +30,7 @@ func (s *Server) startNsqd() error {
 		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
 	}
 	if s.admin != nil {
-		o.History, o.Audit = s.history, s.admin.AuditJSON
+		o.History, o.Audit, o.Remembered = s.history, s.admin.AuditJSON, s.admin.RememberedJSON
 	}
 	nsqdAPI := httpapi.NewNsqd(o)
 	s.nsqdAPI = nsqdAPI

@@ -1,0 +1,160 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// A node that is down cannot say what it held, so the others remember. Each follows the counters of its next two neighbours closely, which
+// costs the same in a mesh of any size, and those of all others loosely. Whoever needs the numbers asks every node and takes the newest.
+
+const (
+	followedNeighbours = 2
+	followInterval     = 2 * time.Second
+	followShare        = 200 // with thousands of busy topics, following takes at most 1/followShare of the time
+)
+
+// followNeighbours keeps the counters of this node's neighbours up to date until ctx is done.
+func (a *Admin) followNeighbours(ctx context.Context) {
+	for pause := followInterval; sleep.For(ctx, pause); {
+		members, _, err := a.members(ctx)
+		if err != nil {
+			continue
+		}
+		pause = followInterval
+		for _, r := range a.counters(ctx, members.neighbours()) {
+			if r.err == nil {
+				a.lastKnown.store(r.member.Address, r.value)
+				pause = min(max(pause, followShare*r.took), pollInterval)
+			}
+		}
+	}
+}
+
+// neighbours returns the live members that come after this node, in the order of the list and from its beginning again.
+func (l memberList) neighbours() memberList {
+	live := slices.DeleteFunc(l.withoutStock(), func(m *member) bool { return !m.reachable() })
+	self := slices.IndexFunc(live, func(m *member) bool { return m.Self })
+	if self < 0 {
+		return nil
+	}
+	others := slices.Concat(live[self+1:], live[:self])
+	return others[:min(followedNeighbours, len(others))]
+}
+
+// pollHoldings asks the members without a recent answer for the topics that hold messages.
+func (a *Admin) pollHoldings(ctx context.Context, others memberList) {
+	stale := slices.DeleteFunc(slices.Clone(others), func(m *member) bool {
+		last := a.lastKnown.get(m.Address)
+		return last != nil && !last.partial && time.Since(last.at) < pollInterval
+	})
+	for m, answer := range askAll[statsAnswer](ctx, a, stale, statsTarget+"&holding=true").answered() {
+		answer.partial = true
+		a.lastKnown.store(m.Address, answer)
+	}
+}
+
+// RememberedJSON returns the answer of /remembered: the topics in which the node with an HTTP address last held messages, and the age of
+// that knowledge. It returns nil if this node never had an answer of that one.
+func (a *Admin) RememberedJSON(address string) json.RawMessage {
+	last := a.lastKnown.get(address)
+	if last == nil {
+		return nil
+	}
+	answer := statsAnswer{Stats: api.Stats{StartTime: last.StartTime, Topics: []api.Topic{}}, AgeMs: time.Since(last.at).Milliseconds()}
+	for i := range last.Topics {
+		if t := &last.Topics[i]; t.Depth > 0 || slices.ContainsFunc(t.Channels, func(c api.Channel) bool { return held(&c) > 0 }) {
+			answer.Topics = append(answer.Topics, *t)
+		}
+	}
+	text, _ := json.Marshal(answer) // it was decoded from JSON
+	return text
+}
+
+// held returns the number of messages that are waiting, in flight or deferred in a channel.
+func held(c *api.Channel) int64 { return c.Depth + c.InFlight + c.Deferred }
+
+// recall returns the newest counters that any node has of a member that does not answer, or nil if none has any.
+func (a *Admin) recall(ctx context.Context, answering memberList, m *member) *statsAnswer {
+	newest := a.lastKnown.get(m.Address)
+	if newest != nil && newest.recalled {
+		return newest
+	}
+	for _, theirs := range askAll[statsAnswer](ctx, a, answering.withoutStock(), "/remembered"+Query("node", m.Address)).answered() {
+		if newest == nil || theirs.at.Sub(newest.at) > cacheTTL { // its own have all topics, and are as good if they are nearly as new
+			newest = &statsAnswer{Stats: theirs.Stats, at: theirs.at, partial: true}
+		}
+	}
+	if newest != nil && !m.reachable() { // nobody will learn more until it is back
+		newest = new(*newest)
+		newest.recalled = true
+		a.lastKnown.store(m.Address, newest)
+	}
+	return newest
+}
+
+// lastSeen returns what is known of a member that does not answer: its last counters, and the other topics that the registry lists for it.
+// It returns nil if that is nothing, and sets the member's SeenMs. known has the names of all topics, sorted.
+func (a *Admin) lastSeen(ctx context.Context, answering memberList, m *member, known []string) *statsAnswer {
+	last := a.recall(ctx, answering, m)
+	now := &statsAnswer{}
+	if last == nil || last.partial {
+		now.Topics = a.registeredTopics(ctx, m.Address)
+	}
+	if last == nil && len(now.Topics) == 0 {
+		return nil
+	}
+	if last != nil {
+		m.SeenMs = time.Since(last.at).Milliseconds()
+		now = now.withUpdate(last)
+	}
+	now.Topics = slices.DeleteFunc(slices.Clone(now.Topics), func(t api.Topic) bool { // drop topics that were deleted since
+		_, found := slices.BinarySearch(known, t.Name)
+		return !found
+	})
+	for i := range now.Topics { // its connections are closed
+		t := &now.Topics[i]
+		t.Channels = slices.Clone(t.Channels)
+		for k := range t.Channels {
+			t.Channels[k].ClientCount, t.Channels[k].ReadyCount = 0, 0
+		}
+	}
+	return now
+}
+
+// registeredTopicsTTL is how long the registry's topics for a dead node are cached. Only deletes change them.
+const registeredTopicsTTL = 10 * time.Minute
+
+// registeredTopics returns the topics and channels that the registry lists for an unreachable node, sorted and without counters.
+func (a *Admin) registeredTopics(ctx context.Context, address string) []api.Topic {
+	held, _ := cached(ctx, a.cache, cacheKey{address, "/debug"}, registeredTopicsTTL, func() (held []api.Topic, err error) {
+		var all map[string][]api.Registration
+		if err := a.own.lookupd.get(context.Background(), "/debug", &all); err != nil {
+			return nil, err
+		}
+		for _, key := range slices.Sorted(maps.Keys(all)) { // so that topics are added at the end
+			kind, name, _ := strings.Cut(key, ":")
+			topic, channel, _ := strings.Cut(name, ":")
+			here := slices.ContainsFunc(all[key], func(r api.Registration) bool { return joinPort(r.BroadcastAddress, r.HTTPPort) == address })
+			if !here || kind == "client" {
+				continue
+			}
+			i, found := findTopic(held, topic)
+			if !found {
+				held = slices.Insert(held, i, api.Topic{Name: topic})
+			}
+			if kind == "channel" {
+				held[i].Channels = append(held[i].Channels, api.Channel{Name: channel})
+			}
+		}
+		return held, nil
+	})
+	return held
+}
