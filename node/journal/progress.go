@@ -1,0 +1,28 @@
+package journal
+
+// Progress says which of a topic's messages a cursor has not finished.
+type Progress struct {
+	Next       uint64                // number of the first message that it has never delivered
+	Unfinished map[uint64]Unfinished // the earlier ones, by number
+}
+
+// Unfinished is the state of a message that a cursor has delivered.
+type Unfinished struct {
+	Attempts uint16
+	Due      int64
+	Lent     bool // the channel has it; otherwise it waits to be delivered again
+}
+
+// Progress returns a copy of the cursor's state.
+func (c *Cursor) Progress() Progress {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	p := Progress{Next: c.next, Unfinished: make(map[uint64]Unfinished, len(c.delivered)+len(c.returned))}
+	for _, u := range c.delivered {
+		p.Unfinished[u.number] = Unfinished{u.attempts, u.due, true}
+	}
+	for _, u := range c.returned {
+		p.Unfinished[u.number] = Unfinished{u.attempts, u.due, false}
+	}
+	return p
+}

@@ -1,0 +1,62 @@
+package spool
+
+import (
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A bookmark is a position as one number, which rises through the queue: the file above these bits, the offset in them.
+const offsetBits = 40
+
+func (p position) bookmark() uint64 { return uint64(p.file)<<offsetBits | uint64(p.offset) }
+
+// Browse calls yield with each message from a bookmark on, and with its bookmark, until yield returns false. 0 is the front of the queue.
+// It returns where to continue. The messages stay, and nobody waits while the files are read: a stored record never changes.
+func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Message) bool) (next uint64, err error) {
+	q.mu.Lock()
+	at, end := q.read, q.write
+	q.mu.Unlock()
+	if from > at.bookmark() {
+		at = position{int64(from >> offsetBits), int64(from & (1<<offsetBits - 1))}
+	}
+	var batch []message.Message
+	for at.before(end) {
+		batch = batch[:0]
+		size := 0
+		p, err := q.files.scan(at, end.limitFor(at.file), func(record []byte) bool {
+			m, _ := message.ParseRecord(record) // scan has checked the length
+			batch, size = append(batch, m), size+len(record)
+			return size < pullBytes
+		})
+		if err == nil {
+			err = q.addDueTimes(batch)
+		}
+		if err != nil {
+			return at.bookmark(), err
+		}
+		for i := range batch {
+			if !yield(at.bookmark(), &batch[i]) {
+				return at.bookmark(), nil
+			}
+			at.offset += 4 + message.HeaderSize + int64(len(batch[i].Body))
+		}
+		if at.offset = p.end; size < pullBytes { // the end of the file
+			at = at.next()
+		}
+	}
+	return end.bookmark(), nil
+}
+
+func (q *Queue) addDueTimes(batch []message.Message) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed {
+		return nil
+	}
+	now, err := q.beginRead()
+	for i := 0; i < len(batch) && len(q.due.due) > 0; i++ {
+		if due := q.due.due[batch[i].ID]; due > now {
+			batch[i].Due = due
+		}
+	}
+	return err
+}
