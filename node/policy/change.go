@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // Change is a user's change of the mesh's policy for a pattern.
@@ -60,7 +62,16 @@ func ParseChange(verb Verb, pattern string, body []byte) (Change, error) {
 			c.Set[name] = fmt.Sprint(values[name])
 		}
 	}
-	return c, nil
+	return c.Normal(), nil
+}
+
+// Normal returns the change with its names and values as Policy.Normal returns them.
+func (c Change) Normal() Change {
+	c.Set, c.Unset = c.Set.Normal(), slices.Clone(c.Unset)
+	for i, name := range c.Unset {
+		c.Unset[i] = typed.Name(name)
+	}
+	return c
 }
 
 // Body returns what ParseChange reads.
@@ -204,6 +215,9 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		if idle.is && own[idle.setting] != "" {
 			all = append(all, fmt.Sprintf("%s has no effect on topics without %s", idle.setting, idle.needed))
 		}
+	}
+	if n, err := strconv.Atoi(c.Set[retainBytes]); err == nil && n > 0 && n < 1e6 {
+		all = append(all, fmt.Sprintf("%s=%d has no unit, so it means bytes; write %[2]dMB or %[2]dGB for more", retainBytes, n))
 	}
 	if l.MaxAttempts > 0 && l.DeadLetter == "" && c.Set[maxAttempts] != "" {
 		all = append(all, fmt.Sprintf("without a %s, a message is dropped after its last attempt", DeadLetter))

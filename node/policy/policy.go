@@ -1,4 +1,4 @@
-// Package policy defines the policies of topics: their settings (setting.go), which policies apply to a topic (rules.go,
+// Package policy defines the policies of topics: their settings (setting.go, value.go), which policies apply to a topic (rules.go,
 // deadletter.go), and how users change them (change.go). It only reads and combines them; node/queue and node enforce the result.
 //
 // This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
@@ -11,9 +11,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// Policy holds the values of a policy by the name of the setting, as users write them.
+// Policy holds the values of a policy by the name of the setting.
 type Policy map[string]string
 
 // ErrInvalid means that a pattern, a setting or a value is not valid.
@@ -40,6 +42,25 @@ func Check(pattern string, p Policy) error {
 		return fmt.Errorf("%w: %s is too long", ErrInvalid, pattern)
 	}
 	return nil
+}
+
+// Normal returns the policy with typed names and values in the form that is stored and that every release reads. What it cannot read stays
+// as it is, for Check to refuse.
+func (p Policy) Normal() Policy {
+	normal := Policy{}
+	for _, name := range slices.Sorted(maps.Keys(p)) {
+		text, usual := p[name], typed.Name(name)
+		_, taken := normal[usual]
+		_, spelt := p[usual]
+		if s, err := findSetting(usual); err == nil && (name == usual || !taken && !spelt) {
+			name = usual
+			if value, err := s.set(&Limits{}, text); err == nil {
+				text = value
+			}
+		}
+		normal[name] = text
+	}
+	return normal
 }
 
 // Encode returns the form that nodes exchange, the same for equal policies.

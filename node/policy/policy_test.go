@@ -29,7 +29,7 @@ func TestCheckRejectsInvalidPolicies(t *testing.T) {
 		"a number with a unit":           {"orders", Policy{"max-attempts": "5x"}, "max-attempts"},
 		"too many attempts":              {"orders", Policy{"max-attempts": "65536"}, "65535"},
 		"a negative depth":               {"orders", Policy{"max-depth": "-1"}, "max-depth"},
-		"a duration without a unit":      {"orders", Policy{"message-ttl": "60"}, "such as 90s"},
+		"a duration without a unit":      {"orders", Policy{"message-ttl": "60"}, "with its unit"},
 		"a negative duration":            {"orders", Policy{"max-defer": "-1s"}, "max-defer"},
 		"an unknown choice":              {"orders", Policy{"when-full": "explode"}, "refuse or drop-oldest"},
 		"an ephemeral dead-letter topic": {"orders", Policy{"dead-letter-topic": "d#ephemeral"}, "not ephemeral"},

@@ -1,0 +1,141 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+var errNegative = errors.New("must not be negative; 0 is no limit")
+
+// number returns the setter of a limit from 0, which is none, to most.
+func number(most int64, take func(*Limits, int64)) setter {
+	return orNoLimit(func(l *Limits, text string) (string, error) {
+		n, err := typed.Count(text)
+		if errors.Is(err, typed.ErrAmbiguous) {
+			return "", err
+		}
+		if err != nil || n < 0 || n > most {
+			return "", fmt.Errorf("must be a number from 0 (no limit) to %d", most)
+		}
+		take(l, n)
+		return strconv.FormatInt(n, 10), nil
+	})
+}
+
+// normalSize matches the sizes that every release reads.
+var normalSize = regexp.MustCompile(`^\d+(B|[kKMGT]i?B)?$`)
+
+func size(take func(*Limits, int64)) setter {
+	return func(l *Limits, text string) (string, error) {
+		n, err := typed.Size(text)
+		switch {
+		case err != nil:
+			return "", err
+		case n < 0:
+			return "", errNegative
+		}
+		take(l, n)
+		for _, form := range []string{text, typed.FormatSize(n)} {
+			if normalSize.MatchString(form) {
+				return form, nil
+			}
+		}
+		return strconv.FormatInt(n, 10), nil
+	}
+}
+
+func duration(take func(*Limits, time.Duration)) setter {
+	return func(l *Limits, text string) (string, error) {
+		d, err := typed.Duration(text)
+		switch {
+		case err != nil:
+			return "", err
+		case d < 0:
+			return "", errNegative
+		}
+		take(l, d)
+		if _, err := time.ParseDuration(text); err != nil {
+			text = typed.FormatDuration(d)
+		}
+		return text, nil
+	}
+}
+
+// Words that stand for 0, where that turns a setting off and where it lifts a limit.
+var (
+	offWords     = []string{"off", "none", "never", "no", "false", "disabled"}
+	endlessWords = []string{"forever", "unlimited", "infinite", "no-limit"}
+)
+
+// orNoLimit adds the words for 0 to the setter of a limit.
+func orNoLimit(set setter) setter {
+	return func(l *Limits, text string) (string, error) {
+		if word := typed.Name(text); slices.Contains(offWords, word) || slices.Contains(endlessWords, word) {
+			text = "0"
+		}
+		return set(l, text)
+	}
+}
+
+// retention is like orNoLimit for the two settings whose 0 retains nothing, which is the opposite of forever.
+func retention(set setter) setter {
+	return func(l *Limits, text string) (string, error) {
+		if slices.Contains(endlessWords, typed.Name(text)) {
+			return "", errors.New("is not possible: retained messages need a bound, so set either retain or retain-bytes, and unset the other")
+		}
+		return orNoLimit(set)(l, text)
+	}
+}
+
+// choice returns a setter that accepts one of words and passes its index to take.
+func choice(take func(l *Limits, i int), words ...string) setter {
+	return func(l *Limits, text string) (string, error) {
+		word, err := typed.Word(text, words...)
+		if err == nil {
+			take(l, slices.Index(words, word))
+		}
+		return word, err
+	}
+}
+
+func onOff(take func(*Limits, bool)) setter {
+	return func(l *Limits, text string) (string, error) {
+		on, err := typed.Switch(text)
+		if err == nil {
+			take(l, on)
+		}
+		return strconv.FormatBool(on), err
+	}
+}
+
+func setDeadLetter(l *Limits, text string) (string, error) {
+	text = strings.TrimSpace(text)
+	if text != "" && (!names.ValidTopic(text) || names.Ephemeral(text)) {
+		return "", errors.New("must be the name of a topic that is not ephemeral")
+	}
+	l.DeadLetter = text
+	return text, nil
+}
+
+func setNewChannelFrom(l *Limits, text string) (string, error) {
+	if _, err := time.ParseDuration(text); err != nil {
+		p, err := typed.ParsePoint(text, time.Now())
+		switch {
+		case errors.Is(err, typed.ErrAmbiguous):
+			return "", err
+		case err != nil, p.ID != "", !p.Time.IsZero() && !p.Relative():
+			return "", errors.New("must be start, end, or a duration such as 2h")
+		}
+		text = p.String()
+	}
+	l.NewChannelFrom = text
+	return text, nil
+}

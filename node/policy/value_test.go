@@ -1,0 +1,69 @@
+package policy
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestTypedSettingsAreStoredInTheirNormalForm(t *testing.T) {
+	for typed, want := range map[string]string{
+		"retain=7d": "retain=168h", "retain=1440m": "retain=1440m", "retain=Off": "retain=0", "message_ttl=forever": "message-ttl=0",
+		"retain-bytes=1.5 gb": "retain-bytes=1500MB", "retain-bytes=1000MB": "retain-bytes=1000MB", "retain-bytes=50Gi": "retain-bytes=50GiB",
+		"retain-bytes=1PB": "retain-bytes=1000000000000000", "MAX_DEPTH=100k": "max-depth=100000", "max-attempts=unlimited": "max-attempts=0",
+		"durability=FSYNC": "durability=fsync", "relay=off": "relay=false", "when_full=drop_oldest": "when-full=drop-oldest",
+		"new-channel-from=Earliest": "new-channel-from=start", "new-channel-from=1d ago": "new-channel-from=24h",
+		"dead_letter_topic=Dead_Orders": "dead-letter-topic=Dead_Orders",
+	} {
+		name, value, _ := strings.Cut(typed, "=")
+		got := Policy{name: value}.Normal()
+		if err := Check("orders", got); err != nil || got.String() != want {
+			t.Errorf("%s becomes %v, %v; want %s", typed, got, err, want)
+		}
+	}
+}
+
+func TestDoubtfulSettingsAreRefusedWithTheCause(t *testing.T) {
+	for cause, p := range map[string]Policy{
+		"need a bound":      {"retain": "forever"},
+		"minutes or months": {"retain": "1M"},
+		"100000 or 100":     {"max-depth": "100.000"},
+		"to 65535":          {"max-attempts": "100k"},
+		"such as 2h":        {"new-channel-from": "yesterday"},
+		"with its unit":     {"max-defer": "never"},
+		"only once":         {"max-depth": "1", "max_depth": "2"},
+	} {
+		if err := Check("orders", p.Normal()); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("%v: %v, want an error with %q", p, err, cause)
+		}
+	}
+}
+
+// FuzzNormal checks that a value keeps its meaning in its normal form, and that nodes which know no typed values can read that.
+func FuzzNormal(f *testing.F) {
+	for _, text := range []string{"7d", "1,5 GiB", "100k", "OFF", "Drop Oldest", "2h ago", "3"} {
+		f.Add(text)
+	}
+	plain := map[string]func(string) bool{
+		"duration": func(text string) bool { _, err := time.ParseDuration(text); return err == nil },
+		"number":   func(text string) bool { _, err := strconv.ParseInt(text, 10, 64); return err == nil },
+		"size":     regexp.MustCompile(`^\d+(|B|kB|[KMGT]B|[kKMGT]iB)$`).MatchString,
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, s := range settings {
+			var first, second Limits
+			normal, err := s.set(&first, text)
+			if err != nil {
+				continue
+			}
+			if again, err := s.set(&second, normal); err != nil || again != normal || first != second {
+				t.Errorf("%s=%q becomes %q, and that %q, %v", s.Name, text, normal, again, err)
+			}
+			if reads := plain[s.Form]; reads != nil && !reads(normal) {
+				t.Errorf("%s=%q becomes %q, which earlier releases ignore", s.Name, text, normal)
+			}
+		}
+	})
+}
