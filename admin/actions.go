@@ -25,6 +25,7 @@ var (
 	errInvalidTopic   = &apiError{http.StatusBadRequest, "INVALID_TOPIC"}
 	errInvalidChannel = &apiError{http.StatusBadRequest, "INVALID_CHANNEL"}
 	errInvalidNode    = &apiError{http.StatusBadRequest, "INVALID_NODE"}
+	errInvalidDefer   = &apiError{http.StatusBadRequest, "INVALID_DEFER: the delay must be a duration, such as 90s or 1h"}
 	errInvalidBody    = &apiError{http.StatusBadRequest, "INVALID_BODY"}
 	errInvalidClient  = &apiError{http.StatusBadRequest, "INVALID_CLIENT"}
 	errNothingToDo    = &apiError{http.StatusNotFound, "NOTHING_TO_DO"}
@@ -99,6 +100,8 @@ func (act *Action) check() error {
 		return errInvalidNode
 	case act.Kind == Disconnect && act.Client == "":
 		return errInvalidClient
+	case act.Defer < 0:
+		return errInvalidDefer
 	case act.Kind == Publish:
 		_, err := act.message()
 		return err

@@ -11,11 +11,11 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // route is one operation of the API. A test checks that the routes match openapi.json.
@@ -342,11 +342,11 @@ func parsePositive(text string, otherwise, most int) (int, error) {
 	if text == "" {
 		return otherwise, nil
 	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > most {
+	n, err := typed.Count(text)
+	if err != nil || n < 1 || n > int64(most) {
 		return 0, fmt.Errorf("%q is not a number from 1 to %d", text, most)
 	}
-	return n, nil
+	return int(n), nil
 }
 
 // openAPIDocument describes the API. A test writes it from the routes and types (go test ./admin -run OpenAPI -update) and compares.

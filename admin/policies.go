@@ -91,7 +91,7 @@ func unlessAll(nodes []string, c Coverage) []string {
 
 // policyChange returns the change that an action on a pattern stands for.
 func (act *Action) policyChange() policy.Change {
-	return policy.Change{Verb: policy.Verb(path.Base(actions[act.Kind].path)), Pattern: act.Pattern, Set: act.Policy, Unset: act.Unset}
+	return policy.Change{Verb: policy.Verb(path.Base(actions[act.Kind].path)), Pattern: act.Pattern, Set: act.Policy, Unset: act.Unset}.Normal()
 }
 
 // checkPolicy refuses a policy that no node would accept.

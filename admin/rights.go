@@ -82,7 +82,7 @@ func (a *Admin) needs(ctx context.Context, act *Action) []access.Need {
 	case act.Kind == Move || act.Kind == MoveWaiting:
 		return access.ToMove(act.Topic, act.Channel, act.To)
 	case actions[act.Kind].about == ofPattern:
-		return access.ToSetPolicy(act.Pattern, act.Policy[policy.DeadLetter])
+		return access.ToSetPolicy(act.Pattern, act.policyChange().Set[policy.DeadLetter])
 	}
 	n := act.Kind.Need(act.Topic, act.Channel)
 	n.SomeTopic = false

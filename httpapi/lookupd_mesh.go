@@ -39,7 +39,7 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 	members, isolated := a.Mesh.Members()
 	answer.Hash, answer.Isolated = hex64(hash), isolated
 	answer.Members = mergeMembers(members, documents)
-	if q.optOut("compare") {
+	if q.onOff("compare", true) {
 		a.compare(req.Context(), answer.Members, hash, isolated)
 	}
 	for _, m := range answer.Members {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 const (
@@ -54,7 +55,7 @@ func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
 		}
 	}()
 	if text, ok := q.lookup("wait"); ok {
-		wait, err := time.ParseDuration(text)
+		wait, err := typed.Duration(text)
 		if err != nil || wait < 0 {
 			writeError(w, errInvalidArgWait)
 			return

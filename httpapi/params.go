@@ -1,13 +1,16 @@
 package httpapi
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // params holds the parameters of a request, which come from its URL only and never from a form. The first of several values wins. A
@@ -93,11 +96,11 @@ func (p *params) number(key string, otherwise, most int, invalid error) int {
 	if !ok {
 		return otherwise
 	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > most {
-		p.fail(invalid)
+	n, err := typed.Count(text)
+	if err != nil || n < 1 || n > int64(most) {
+		p.fail(withAmbiguity(invalid, text, err))
 	}
-	return n
+	return int(n)
 }
 
 // duration parses a duration that is not shorter than least. It returns otherwise if the parameter is missing.
@@ -106,23 +109,41 @@ func (p *params) duration(key string, otherwise, least time.Duration, invalid er
 	if !ok {
 		return otherwise
 	}
-	d, err := time.ParseDuration(text)
+	d, err := typed.Duration(text)
 	if err != nil || d < least {
-		p.fail(invalid)
+		p.fail(withAmbiguity(invalid, text, err))
 	}
 	return d
 }
 
-// optOut reads a boolean that defaults to true. Only "false" and "0" turn it off.
+// withAmbiguity adds the cause to the error invalid if a text has two meanings. Otherwise the code says enough, and programs compare it.
+func withAmbiguity(invalid error, text string, cause error) error {
+	if !errors.Is(cause, typed.ErrAmbiguous) {
+		return invalid
+	}
+	return &apiError{http.StatusBadRequest, fmt.Sprintf("%v: %q %v", invalid, text, cause)}
+}
+
+// optOut reads a boolean of stock nsqd that defaults to true. Only "false" and "0" turn it off.
 func (p *params) optOut(key string) bool {
 	value := p.Get(key)
 	return value != "false" && value != "0"
 }
 
-// optIn reads a boolean that defaults to false.
-func (p *params) optIn(key string) bool {
-	_, ok := p.lookup(key)
-	return ok && p.optOut(key)
+// optIn reads a switch that defaults to false.
+func (p *params) optIn(key string) bool { return p.onOff(key, false) }
+
+// onOff reads a switch, which is on if it has no value. It returns otherwise if the parameter is missing.
+func (p *params) onOff(key string, otherwise bool) bool {
+	text, ok := p.lookup(key)
+	if !ok {
+		return otherwise
+	}
+	on, err := typed.Switch(cmp.Or(text, "on"))
+	if err != nil {
+		p.fail(&apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_ARG_%s: %q %v", strings.ToUpper(key), text, err)})
+	}
+	return on || err != nil // a preview that is misspelt must not make the change
 }
 
 // topic returns the required parameter topic. An invalid name records the error invalid, whose text differs between the APIs. With

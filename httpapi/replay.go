@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 const (
@@ -40,6 +41,9 @@ func replay(n *node.Node) handler {
 func runReplay(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
 	if names.Ephemeral(r.Channel) {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL: an ephemeral channel cannot be replayed"}
+	}
+	if from, err := typed.ParsePoint(r.From, time.Now().UTC()); err == nil { // the node refuses the others
+		r.From = from.String() // it goes to the other nodes, which may run an earlier release
 	}
 	return n.Replay(ctx, r)
 }

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // parseAction reads an action from the request's form or query.
@@ -27,13 +27,21 @@ func parseAction(req *http.Request) admin.Action {
 	if a.Kind == admin.SetPolicy || a.Kind == admin.ChangePolicy {
 		a.Policy, a.Unset = parsePolicy(req)
 	}
-	if ms, err := strconv.ParseInt(req.FormValue("defer"), 10, 64); err == nil {
-		a.Defer = time.Duration(ms) * time.Millisecond
-	}
+	a.Defer = parseDelay(strings.TrimSpace(req.FormValue("defer")))
 	if a.Kind == admin.CreateTopic && a.Channel != "" {
 		a.Kind = admin.CreateChannel
 	}
 	return a
+}
+
+// parseDelay reads a duration or, as /pub does, a number of milliseconds. It returns -1 for any other text, which the action refuses.
+func parseDelay(text string) time.Duration {
+	for _, form := range []string{text, "0" + text + "ms"} {
+		if d, err := typed.Duration(form); err == nil {
+			return d
+		}
+	}
+	return -1
 }
 
 func formValues(req *http.Request, name string) []string {

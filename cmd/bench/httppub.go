@@ -26,7 +26,7 @@ The topic and a channel are created first.
 func (b *bench) httppubFlags(f *cli.Flags) {
 	b.httpFlags(f, "an nsqd, or of a node's nsqd API")
 	f.Add(&b.topic, "topic", "`topic` to use; remaining messages are not deleted", isTopic)
-	f.Add(&b.size, "size", "`bytes` of a message", cli.Positive)
+	f.Add(cli.Bytes(&b.size), "size", "`bytes` of a message", cli.Positive)
 	f.Add(&b.batch, "batch", "`messages` in a request: 1 is /pub, more are lines of /mpub", cli.Positive)
 	f.Add(&b.count, "count", "stop after this number of `messages`; 0 means no limit", cli.NotNegative)
 }

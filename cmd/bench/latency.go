@@ -45,7 +45,7 @@ all of them.
 func (b *bench) latencyFlags(f *cli.Flags) {
 	b.tcpFlags(f)
 	least := fmt.Sprintf("%d at least", stampBytes)
-	f.Add(&b.size, "size", "`bytes` of a message, "+least, cli.Within(stampBytes, math.MaxInt, "should be "+least))
+	f.Add(cli.Bytes(&b.size), "size", "`bytes` of a message, "+least, cli.Within(stampBytes, math.MaxInt, "should be "+least))
 	f.Add(&b.rate, "rate", "`messages` per second", cli.Positive)
 	f.Add(&b.rdy, "rdy", "`messages` in flight to each connection; the server may allow fewer", cli.Positive)
 }

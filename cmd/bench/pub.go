@@ -39,7 +39,7 @@ nsqmesh bench sub consumes the messages.
 
 func (b *bench) pubFlags(f *cli.Flags) {
 	b.tcpFlags(f)
-	f.Add(&b.size, "size", "`bytes` of a message", cli.Positive)
+	f.Add(cli.Bytes(&b.size), "size", "`bytes` of a message", cli.Positive)
 	f.Add(&b.batch, "batch", "`messages` in an MPUB; 1 is PUB", cli.Positive)
 	f.Add(&b.pipeline, "pipeline", "outstanding `commands` per connection", cli.Positive)
 	f.Add(&b.count, "count", "stop after this number of `messages`; 0 means no limit", cli.NotNegative)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // load holds the parameters of a scenario. Each scenario has flags for some of them.
@@ -170,7 +171,7 @@ func (s *secondsFlag) String() string {
 }
 
 func (s *secondsFlag) Set(text string) error {
-	if d, err := time.ParseDuration(text); err == nil {
+	if d, err := typed.Duration(text); err == nil {
 		*s = secondsFlag(d)
 		return nil
 	}

@@ -34,7 +34,7 @@ counted.
 
 func (b *bench) subFlags(f *cli.Flags) {
 	b.tcpFlags(f)
-	f.Add(&b.size, "size", "`bytes` of a message, for the size of buffers only", cli.Positive)
+	f.Add(cli.Bytes(&b.size), "size", "`bytes` of a message, for the size of buffers only", cli.Positive)
 	f.Add(&b.rdy, "rdy", "`messages` in flight to each connection; the server may allow fewer", cli.Positive)
 	f.Add(&b.count, "count", "stop after this number of `messages`; 0 means no limit", cli.NotNegative)
 }

@@ -8,9 +8,12 @@ import (
 	"fmt"
 	"io"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // Tool declares the flags of a command and returns the function that runs it.
@@ -108,7 +111,7 @@ func NewFlags(name string, t Tool) *Flags {
 	f.run = t(f)
 	f.Add(&f.output, "output", "print results as `text|json`")
 	f.BoolFunc("json", "the same as --output=json", func(s string) error {
-		on, err := parseBool(s)
+		on, err := typed.Switch(s)
 		if err == nil {
 			f.output.Word = map[bool]string{true: "json", false: "text"}[on]
 		}
@@ -153,6 +156,7 @@ func (f *Flags) check() (err error) {
 
 // ParseWords accepts flags and words in any order. After "--" there are only words.
 func (f *Flags) ParseWords(args []string) (words []string, err error) {
+	args = Respell(f.FlagSet, args)
 	for {
 		if err := f.Parse(args); err != nil {
 			return nil, ExplainFlagError(f.FlagSet, err)
@@ -168,6 +172,27 @@ func (f *Flags) ParseWords(args []string) (words []string, err error) {
 	}
 }
 
+// Respell returns args with the usual names of flags that are typed in another case or with underscores.
+func Respell(f *flag.FlagSet, args []string) []string {
+	args = slices.Clone(args)
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		rest, isFlag := strings.CutPrefix(args[i], "-")
+		name, _, hasValue := strings.Cut(strings.TrimPrefix(rest, "-"), "=")
+		known := f.Lookup(name)
+		if known == nil && len(name) > 1 { // a single letter may mean something else as a capital
+			known = f.Lookup(typed.Name(name))
+		}
+		if !isFlag || known == nil {
+			continue
+		}
+		args[i] = strings.Replace(args[i], name, known.Name, 1)
+		if onOff, ok := known.Value.(interface{ IsBoolFlag() bool }); !hasValue && (!ok || !onOff.IsBoolFlag()) {
+			i++ // its value
+		}
+	}
+	return args
+}
+
 // ExplainFlagError turns an error of Parse into a UsageError, with a suggestion for a misspelt flag. It returns flag.ErrHelp
 // unchanged.
 func ExplainFlagError(f *flag.FlagSet, err error) error {
@@ -177,7 +202,7 @@ func ExplainFlagError(f *flag.FlagSet, err error) error {
 	if name, unknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); unknown {
 		var names []string
 		f.VisitAll(func(g *flag.Flag) { names = append(names, g.Name) })
-		if near, ok := Nearest(strings.ReplaceAll(name, "_", "-"), names); ok {
+		if near, ok := Nearest(typed.Name(name), names); ok {
 			err = fmt.Errorf("%w (did you mean --%s?)", err, near)
 		}
 	}

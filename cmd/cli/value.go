@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // Value is the value of an option. Set parses a flag or an environment variable, and Get returns the value for /config.
@@ -32,19 +34,32 @@ func ValueOf(field any) Value {
 	case *string:
 		return plainValue[string]{p, "text", func(s string) (string, error) { return s, nil }}
 	case *bool:
-		return plainValue[bool]{p, "", parseBool}
+		return plainValue[bool]{p, "", typed.Switch}
 	case *int:
-		return plainValue[int]{p, "number", parseNumber[int]}
+		return plainValue[int]{p, "number", parseNumber[int](typed.Count)}
 	case *int64:
-		return plainValue[int64]{p, "number", parseNumber[int64]}
+		return plainValue[int64]{p, "number", parseNumber[int64](typed.Count)}
 	case *time.Duration:
-		return plainValue[time.Duration]{p, "duration", parseDuration}
+		return plainValue[time.Duration]{p, "duration", typed.Duration}
 	case *[]string:
 		return &listValue[string]{p: p, parse: func(s string) (string, error) { return s, nil }}
 	case *[]float64:
 		return &listValue[float64]{p: p, parse: parseFloat, descending: true}
 	}
 	panic(fmt.Sprintf("no option value for %T", field)) // a programming error: add the type above
+}
+
+// Bytes wraps a pointer to an int or int64 that holds a size, which may be typed with a unit.
+func Bytes(field any) Value {
+	if p, ok := field.(*int); ok {
+		return plainValue[int]{p, "size", parseNumber[int](typed.Size)}
+	}
+	return plainValue[int64]{field.(*int64), "size", parseNumber[int64](typed.Size)}
+}
+
+// Word wraps a string that holds one of some words, which may be typed in any case. A Check says which words there are.
+func Word(field *string) Value {
+	return plainValue[string]{field, "text", func(s string) (string, error) { return typed.Name(s), nil }}
 }
 
 // plainValue is an option with one value.
@@ -103,29 +118,18 @@ func Texts(ok func(string) bool, wrong string) Check {
 	}
 }
 
-func parseBool(s string) (bool, error) {
-	b, err := strconv.ParseBool(s)
-	if err != nil {
-		return false, MustBe("true or false")
+// parseNumber returns a parser that tries Go's notation before read, as stock flags have it: 0x10 is 16.
+func parseNumber[T int | int64](read func(string) (int64, error)) func(string) (T, error) {
+	return func(s string) (T, error) {
+		n, err := strconv.ParseInt(s, 0, 64)
+		if err != nil {
+			n, err = read(s)
+		}
+		if err == nil && int64(T(n)) != n {
+			err = errors.New("is too large")
+		}
+		return T(n), err
 	}
-	return b, nil
-}
-
-// parseNumber follows Go's notation, as stock flags do: 0x10 is 16.
-func parseNumber[T int | int64](s string) (T, error) {
-	n, err := strconv.ParseInt(s, 0, 64)
-	if err != nil {
-		return 0, MustBe("a whole number")
-	}
-	return T(n), nil
-}
-
-func parseDuration(s string) (time.Duration, error) {
-	d, err := time.ParseDuration(s)
-	if err != nil {
-		return 0, MustBe("a duration with its unit, such as 500ms, 90s or 1h")
-	}
-	return d, nil
 }
 
 func parseFloat(s string) (float64, error) {
@@ -203,13 +207,11 @@ func OneOf(words ...string) Choice { return Choice{Words: words, Word: words[0]}
 func (c *Choice) String() string { return c.Word }
 
 func (c *Choice) Set(s string) error {
-	for _, w := range c.Words {
-		if strings.EqualFold(s, w) {
-			c.Word = w
-			return nil
-		}
+	word, err := typed.Word(s, c.Words...)
+	if err == nil {
+		c.Word = word
 	}
-	return MustBe(strings.Join(c.Words, " or "))
+	return err
 }
 
 // Once is a string flag that rejects a second, different value, which would otherwise silently replace the first.

@@ -99,7 +99,7 @@ func (t *configTool) show(ctx context.Context, std cli.Stdio) error {
 func toTOML(v cli.Value) string {
 	value := v.Get()
 	switch v.Kind() {
-	case "", "number", "list":
+	case "", "number", "size", "list":
 	default:
 		value = v.String()
 	}
@@ -134,6 +134,14 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	}
 	if len(problems) > 0 {
 		return errors.New(path + ": " + strings.Join(problems, "\n"+path+": "))
+	}
+	for _, o := range s.opts.table() { // as they were understood
+		if kind := o.value().Kind(); s.set[o.name] && (kind == "number" || kind == "size" || kind == "duration") {
+			fmt.Fprintf(std.Out, "%s = %s\n", o.configKey(), toTOML(o.value()))
+		}
+	}
+	for _, rule := range s.opts.Policies {
+		fmt.Fprintf(std.Out, "policy %s: %v\n", rule.Pattern, rule.Policy)
 	}
 	for _, a := range warnings {
 		fmt.Fprintf(std.Out, "%s: %s\n", path, a)

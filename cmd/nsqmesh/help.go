@@ -107,6 +107,7 @@ nsqlookupd that do not clash. Rows marked *nsqmesh* have no counterpart there.
 | config file | ` + "`max_msg_size = 1000`" + ` in the TOML file that ` + "`--config` or `NSQMESH_CONFIG`" + ` names | wins over defaults |
 
 * On/off options stand alone (` + "`--snappy`) or take their value with an equals sign (`--snappy=false`" + `).
+* [Values](values.md) may be typed as ` + "`7d`, `10MB`, `100k` or `off`" + `, and names with hyphens or underscores.
 * Times need a unit (` + "`500ms`, `90s`, `1h30m`" + `); in the file a bare number is milliseconds, as for stock nsqd.
 * Lists: repeat the flag; in the file an array, or one string with commas.
 * An empty address turns a listener off. Port 0 takes a free port; the bound addresses are in the log.

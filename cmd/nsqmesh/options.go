@@ -41,13 +41,22 @@ type option struct {
 	help  string    // one line
 	check cli.Check // nil accepts any value
 
+	word        bool   // the value is one of a few words
 	nsqmeshOnly bool   // not an option of stock nsqd
 	flagOnly    bool   // not in the config file, the environment or /config
 	defaultText string // shown instead of the default value
 }
 
 // value returns a cli.Value for the field. Use a new one for each source, so that its list replaces that of an earlier source.
-func (o option) value() cli.Value { return cli.ValueOf(o.field) }
+func (o option) value() cli.Value {
+	switch {
+	case o.kind == "bytes":
+		return cli.Bytes(o.field)
+	case o.word:
+		return cli.Word(o.field.(*string))
+	}
+	return cli.ValueOf(o.field)
+}
 
 // configKey is the option's name in the config file and for /config.
 func (o option) configKey() string { return cmp.Or(o.key, strings.ReplaceAll(o.name, "-", "_")) }
@@ -129,7 +138,7 @@ func (o *Options) sections() []section {
 				help: "gossip address that other nodes dial; set it behind NAT or in a container"},
 			{name: "gossip-key-file", field: &o.GossipKeyFile, kind: "file", defaultText: "not encrypted", nsqmeshOnly: true,
 				help: "file with the keys that admit nodes and encrypt gossip and links, one per line: base64 of 16, 24 or 32 bytes; the first encrypts, all decrypt; reloaded on SIGHUP"},
-			{name: "gossip-profile", field: &o.GossipProfile, kind: "local|lan|wan", check: checkOneOf("local", "lan", "wan"), nsqmeshOnly: true,
+			{name: "gossip-profile", field: &o.GossipProfile, kind: "local|lan|wan", word: true, check: checkOneOf("local", "lan", "wan"), nsqmeshOnly: true,
 				help: "how soon a silent node counts as dead: local for one rack, lan for a data centre, wan for several"},
 			{name: "relay", field: &o.Relay, nsqmeshOnly: true,
 				help: "relay waiting messages to ready consumers on other nodes; if off, this node neither sends nor receives any"},
@@ -280,7 +289,7 @@ func (o *Options) sections() []section {
 				help: "private key of the certificate, PEM"},
 			{name: "tls-root-ca-file", field: &o.TLSRootCAFile, kind: "file", defaultText: "those of the system",
 				help: "certificate authorities, PEM, that verify clients and authorization servers"},
-			{name: "tls-client-auth-policy", field: &o.TLSClientAuthPolicy, kind: "require|require-verify", defaultText: "none",
+			{name: "tls-client-auth-policy", field: &o.TLSClientAuthPolicy, kind: "require|require-verify", word: true, defaultText: "none",
 				check: checkOneOf("", "require", "require-verify"),
 				help:  "require a client certificate: any (require) or one that --tls-root-ca-file signed (require-verify); implies --tls-required"},
 			{name: "tls-required", field: (*tlsRequired)(&o.TLSRequired),
@@ -291,7 +300,7 @@ func (o *Options) sections() []section {
 		{"Authorization", []option{
 			{name: "auth-http-address", field: &o.AuthHTTPAddresses, key: "auth_http_addresses", kind: "host:port|URL", defaultText: "off",
 				help: "authorization server for clients of the TCP protocol; repeatable; one that answers is enough"},
-			{name: "auth-http-request-method", field: &o.AuthHTTPRequestMethod, kind: "get|post", check: checkOneOf("post", "get"),
+			{name: "auth-http-request-method", field: &o.AuthHTTPRequestMethod, kind: "get|post", word: true, check: checkOneOf("post", "get"),
 				help: "HTTP method of requests to the authorization server"},
 			{name: "http-client-connect-timeout", field: &o.HTTPClientConnectTimeout, check: checkNotNegative,
 				help: "timeout for connecting to an authorization server or a stock nsqlookupd over HTTP"},
@@ -326,7 +335,7 @@ func (o *Options) sections() []section {
 				help: "debug, info, warn, error or fatal; can be changed while the node runs"},
 			{name: "log-prefix", field: &o.LogPrefix,
 				help: "start of every log line in text format"},
-			{name: "log-format", field: &o.LogFormat, kind: "text|json", check: checkOneOf("text", "json"), nsqmeshOnly: true,
+			{name: "log-format", field: &o.LogFormat, kind: "text|json", word: true, check: checkOneOf("text", "json"), nsqmeshOnly: true,
 				help: "format of the log on standard error"},
 			{name: "verbose", field: &o.Verbose, flagOnly: true,
 				help: "no effect; use --log-level"},

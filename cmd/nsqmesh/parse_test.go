@@ -62,7 +62,7 @@ func TestInvalidOptionsAreRejected(t *testing.T) {
 		exit int
 		text string
 	}{
-		"an unknown flag, with what was meant":    {[]string{"--mem_queue_size=1"}, 2, "did you mean --mem-queue-size?"},
+		"an unknown flag, with what was meant":    {[]string{"--mem_queue_siz=1"}, 2, "did you mean --mem-queue-size?"},
 		"an unknown flag like no other":           {[]string{"--no-such-flag=1"}, 2, "flag provided but not defined: -no-such-flag\n"},
 		"a duration without a unit":               {[]string{"--msg-timeout=60"}, 2, "with its unit"},
 		"a word for a number":                     {[]string{"--mem-queue-size=many"}, 2, "must be a whole number"},

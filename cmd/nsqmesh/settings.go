@@ -16,6 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // errVersion is returned by parseServe for --version.
@@ -86,7 +87,7 @@ func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 // nsqd ignores them, so that "--deflate false --data-path=/x" silently loses the path.
 func (s *settings) readFlags(args []string) error {
 	f := s.opts.flags()
-	if err := f.Parse(args); err != nil {
+	if err := f.Parse(cli.Respell(f, args)); err != nil {
 		return cli.ExplainFlagError(f, err)
 	}
 	if f.NArg() > 0 {
@@ -168,13 +169,19 @@ func (s *settings) readTOML(text string) error {
 	}
 	var wrong problems
 	options := s.opts.byKey()
+	spelt := map[string]string{} // the keys so far, by their usual spelling
 	for _, key := range sortedKeys(keys) {
-		if key == policyKey {
+		usual := usualKey(key)
+		if other, twice := spelt[usual]; twice {
+			wrong = append(wrong, fmt.Sprintf("%s and %s are the same key", other, key))
+		}
+		spelt[usual] = key
+		if usual == policyKey {
 			rules, bad := readPolicies(keys[key])
 			s.opts.Policies, wrong = rules, append(wrong, bad...)
 			continue
 		}
-		if o, known := options[key]; known {
+		if o, known := options[usual]; known {
 			if err := setFromTOML(o.value(), keys[key]); err != nil {
 				wrong = append(wrong, fmt.Sprintf("failed parsing %s %v: %v", key, keys[key], err))
 			}
@@ -190,25 +197,31 @@ func (s *settings) readTOML(text string) error {
 	return wrong.orNil()
 }
 
+// usualKey returns a config key in lower case and with underscores.
+func usualKey(key string) string { return strings.ReplaceAll(typed.Name(key), "-", "_") }
+
 // setFromTOML sets an option to a decoded value, as stock nsqd does: any value may be a string, and a bare number for a duration
 // means milliseconds. A number for an on/off option is rejected, because stock nsqd reads 0 as true.
 func setFromTOML(v cli.Value, given any) error {
 	kind := v.Kind()
 	switch given := given.(type) {
 	case string:
-		if kind != "number" {
+		read := map[string]func(string) (int64, error){"number": typed.Count, "size": typed.Size}[kind]
+		if read == nil {
 			return setFromText(v, given)
 		}
-		if n, err := strconv.ParseInt(given, 10, 64); err == nil { // base 10, unlike flags, where 010 is octal
-			return setFromTOML(v, n)
+		n, err := read(given) // without Go's notation, unlike flags, where 010 is octal
+		if err != nil {
+			return err
 		}
+		return setFromTOML(v, n)
 	case bool:
 		if onOff, ok := v.(interface{ IsBoolFlag() bool }); ok && onOff.IsBoolFlag() {
 			return v.Set(strconv.FormatBool(given))
 		}
 	case int64:
 		switch kind {
-		case "number":
+		case "number", "size":
 			return v.Set(strconv.FormatInt(given, 10))
 		case "duration":
 			return v.Set(strconv.FormatInt(given, 10) + "ms")
@@ -231,6 +244,7 @@ func setFromTOML(v cli.Value, given any) error {
 // tomlTypes describes the expected TOML type for each kind of value.
 var tomlTypes = map[string]string{
 	"": "true or false", "text": "a string", "number": "a whole number", "list": "a list",
+	"size":     `a whole number of bytes, or a size in quotes, such as "10MB"`,
 	"duration": `a duration with its unit, such as "500ms", or a number of milliseconds`,
 }
 
@@ -241,7 +255,7 @@ func nearestKey(key string, options map[string]option) (string, bool) {
 		spellings[k] = k
 		spellings[strings.ReplaceAll(o.name, "-", "_")] = k
 	}
-	near, ok := cli.Nearest(strings.ReplaceAll(strings.ToLower(key), "-", "_"), sortedKeys(spellings))
+	near, ok := cli.Nearest(usualKey(key), sortedKeys(spellings))
 	return spellings[near], ok
 }
 
@@ -266,6 +280,7 @@ func readPolicies(value any) (rules []policy.Rule, wrong problems) {
 		for name, v := range settings {
 			p[name] = fmt.Sprint(v)
 		}
+		p = p.Normal()
 		if err := policy.Check(pattern, p); err != nil {
 			wrong = append(wrong, err.Error())
 			continue

@@ -56,7 +56,7 @@ func TestToolCommandLines(t *testing.T) {
 		"mirror of nothing":                {[]string{"mirror"}, 2, "", "--topic is required"},
 		"mirror to no topic":               {[]string{"mirror", "--topic=t", "--destination-topic=*", "--destination-nsqd-tcp-address=a:1"}, 2, "", "--destination-topic is invalid"},
 		"mirror of a value without field":  {[]string{"mirror", "--topic=t", "--destination-nsqd-tcp-address=a:1", "--require-json-value=1"}, 2, "", "needs --require-json-field"},
-		"mirror in an unknown mode":        {[]string{"mirror", "--topic=t", "--mode=random"}, 2, "", "must be hostpool or round-robin or epsilon-greedy"},
+		"mirror in an unknown mode":        {[]string{"mirror", "--topic=t", "--mode=random"}, 2, "", "must be hostpool, round-robin or epsilon-greedy"},
 		"stat of a channel without topic":  {[]string{"stat", "--channel=c"}, 2, "", "--channel needs --topic"},
 		"stat of no time":                  {[]string{"stat", "--interval=0s"}, 2, "", "--interval should be positive"},
 		"stat of no times":                 {[]string{"stat", "--count=0"}, 2, "", "--count should be positive"},

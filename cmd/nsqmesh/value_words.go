@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // LogLevel is a log level. It starts at 1, the numbering that /config shows.
@@ -52,11 +52,11 @@ func (t *tlsRequired) IsBoolFlag() bool { return true }
 func (t *tlsRequired) Kind() string     { return "true|false|tcp-https" }
 
 func (t *tlsRequired) Set(s string) error {
-	if strings.EqualFold(s, "tcp-https") {
+	if typed.Name(s) == "tcp-https" {
 		*t = tlsRequired(server.TLSRequiredTCP)
 		return nil
 	}
-	required, err := strconv.ParseBool(strings.ToLower(s))
+	required, err := typed.Switch(s)
 	if err != nil {
 		return cli.MustBe("true, false or tcp-https")
 	}
@@ -81,7 +81,7 @@ func (t *tlsVersion) Set(s string) error {
 	if s == "" {
 		s = tlsVersionWords[0]
 	}
-	i := slices.Index(tlsVersionWords, strings.ToLower(s))
+	i := slices.Index(tlsVersionWords, typed.Name(s))
 	if i < 0 {
 		return cli.MustBe("one of " + strings.Join(tlsVersionWords, ", "))
 	}

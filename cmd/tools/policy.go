@@ -51,9 +51,12 @@ settings:
     max-depth=100000           limit for waiting messages in a channel
     when-full=refuse           refuse the publish, or drop-oldest
     max-defer=10m              longest delay of a publish or a requeue
-    idle-delete=168h           a node deletes a topic unused for this long
+    idle-delete=7d             a node deletes a topic unused for this long
     auto-create=false          publishing and subscribing create no topic
     relay=false                messages stay on the node that received them
+
+Values may be typed as 7d, 1h 30m, 50 GB, 1.5GiB, 100k or off, in any case. The
+answer shows how they were understood.
 `
 
 // Policy returns the command that shows and changes policies.
@@ -104,6 +107,7 @@ func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string
 
 func parseChange(verb, pattern string, settings []string) (policy.Change, error) {
 	change := policy.Change{Verb: policy.Verb(verb), Pattern: pattern, Set: policy.Policy{}}
+	last := ""
 	for _, word := range settings {
 		name, value, hasValue := strings.Cut(word, "=")
 		switch {
@@ -111,13 +115,15 @@ func parseChange(verb, pattern string, settings []string) (policy.Change, error)
 			return change, cli.WrongUsage("name the setting without a value: %s", name)
 		case verb == "unset":
 			change.Verb, change.Unset = policy.Merge, append(change.Unset, name)
+		case !hasValue && last != "": // the shell has split a value such as 50 GB
+			change.Set[last] += " " + word
 		case !hasValue:
 			return change, cli.WrongUsage("%s is not of the form SETTING=VALUE", word)
 		default:
-			change.Set[name] = value
+			change.Set[name], last = value, name
 		}
 	}
-	return change, nil
+	return change.Normal(), nil
 }
 
 // forEarlierRelease returns the same change for a node that can only replace and delete policies, and what is known of its effects.

@@ -28,9 +28,9 @@ usage: nsqmesh replay [options] TOPIC --channel=CHANNEL --from=POINT
     nsqmesh replay orders --channel=billing --from=end
         skip all waiting messages
 
-POINT is start, end, a duration before now (15m), a time
-(2006-01-02T15:04:05Z), or a message id. Publishing and consuming continue.
-At a terminal it asks before it creates a channel or skips messages.
+` + cli.PointHelp + `
+Publishing and consuming continue. At a terminal it asks before it creates a
+channel or skips messages.
 `
 
 // Replay returns the command that moves a channel to another place in its topic.
@@ -38,16 +38,17 @@ func Replay() cli.Command {
 	return cli.ToolCommand("replay", "redeliver the messages that a topic retains", replayManual, func(f *cli.Flags) cli.Run {
 		t := &replayTool{consent: cli.NewConsent(f)}
 		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move; created if it does not exist")
-		f.Add(&cli.Once{Text: &t.from}, "from", "`point` to continue from: start, end, a duration before now, a time or a message id")
+		f.Add(&t.from, "from", "`point` to continue from: start, end, a time or a message id")
 		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
 		return cluster.NewFlags().WithTimeout(historyTimeout).Add(f).With(t.run)
 	})
 }
 
 type replayTool struct {
-	channel, from string
-	preview       bool
-	consent       *cli.Consent
+	channel string
+	from    cli.Point
+	preview bool
+	consent *cli.Consent
 }
 
 func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
@@ -58,10 +59,11 @@ func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string
 		return cli.WrongUsage("topic is invalid: %q", words[0])
 	case !names.ValidChannel(t.channel):
 		return cli.WrongUsage("--channel is missing or invalid: %q", t.channel)
-	case t.from == "":
+	case !t.from.Given:
 		return cli.WrongUsage("--from is missing")
 	}
-	query := url.Values{"topic": words, "channel": {t.channel}, "from": {t.from}}
+	t.from.Understood("from", std)
+	query := url.Values{"topic": words, "channel": {t.channel}, "from": {t.from.String()}}
 	if t.preview {
 		query.Set("preview", "true")
 	} else if err := t.consent.Ask(ctx, std, "Move the channel?", t.warnings(ctx, c, query, std)); err != nil {

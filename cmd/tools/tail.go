@@ -52,7 +52,7 @@ func newTail(f *cli.Flags) cli.Run {
 	f.Lookup("channel").DefValue = "tailNNNNNN#ephemeral"
 	f.Add(&t.n, "n", "exit after this `number` of messages; 0 means no limit", cli.NotNegative)
 	f.Add(&t.printTopic, "print-topic", "print the topic before each message")
-	f.Add(&t.from, "from", "begin in the past, at this `point`: start, a duration before now, a time or the id of a message; for topics that retain messages")
+	f.Add(&t.from, "from", "begin in the past, at this `point`: start, a time such as 15m, yesterday or 09:00, or the id of a message; for topics that retain messages")
 	f.Add(&t.until, "until", "end at this `point`; with --from")
 	return t.run
 }
@@ -61,8 +61,8 @@ type tailTool struct {
 	source     *source
 	n          int
 	printTopic bool
-	from       string
-	until      string
+	from       cli.Point
+	until      cli.Point
 }
 
 func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error {
@@ -72,9 +72,9 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 		return cli.WrongUsage("--topic required")
 	case wrong != "":
 		return cli.WrongUsage("--topic %s", wrong)
-	case t.from != "":
+	case t.from.Given:
 		return t.printHistory(ctx, std)
-	case t.until != "":
+	case t.until.Given:
 		return cli.WrongUsage("--until needs --from")
 	case t.n > 0:
 		t.source.maxInFlight = min(t.source.maxInFlight, t.n)

@@ -40,15 +40,17 @@ func (t *tailTool) printHistory(ctx context.Context, std cli.Stdio) error {
 		return err
 	}
 	c.Lookupds = c.ExtendedLookupds(ctx)
+	t.from.Understood("from", std)
+	t.until.Understood("until", std)
 	var all []*historyReader
 	for _, topic := range t.source.topics {
 		most := historyPageSize
 		if t.n > 0 {
 			most = min(t.n, historyPageSize)
 		}
-		query := url.Values{"topic": {topic}, "from": {t.from}, "max": {strconv.Itoa(most)}}
-		if t.until != "" {
-			query.Set("until", t.until)
+		query := url.Values{"topic": {topic}, "from": {t.from.String()}, "max": {strconv.Itoa(most)}}
+		if t.until.Given {
+			query.Set("until", t.until.String())
 		}
 		all = append(all, &historyReader{topic: topic, query: query})
 	}

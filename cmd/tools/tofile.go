@@ -68,7 +68,7 @@ func ToFile() cli.Command {
 		f.Add(&t.layout.host, "host-identifier", "`text` for <HOST>, may hold <SHORT_HOST> and <HOSTNAME> (default <SHORT_HOST>)")
 		f.Add(&t.layout.gzip, "gzip", "compress files")
 		f.Add(&t.layout.gzipLevel, "gzip-level", "`level` of compression, 1 to 9")
-		f.Add(&t.layout.rotateSize, "rotate-size", "start another file after this number of `bytes`; 0 means no limit", cli.NotNegative)
+		f.Add(cli.Bytes(&t.layout.rotateSize), "rotate-size", "start another file at this `size`, such as 100MB; 0 means no limit", cli.NotNegative)
 		f.Add(&t.layout.rotateInterval, "rotate-interval", "start another file after this `duration`; 0 means no limit", cli.NotNegative)
 		f.Add(&t.syncEvery, "sync-interval", "maximum `duration` between syncs to disk", cli.Positive)
 		f.Add(&t.skipEmpty, "skip-empty-files", "create no file for a period without messages")

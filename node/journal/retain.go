@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // Retention says for how long a topic keeps messages that all channels have finished, so that they can be delivered again. The zero
@@ -184,26 +185,21 @@ type Point struct {
 }
 
 // ErrPoint is returned for a text that is not a valid Point.
-var ErrPoint = errors.New("must be start, end, a duration such as 2h, a time such as 2006-01-02T15:04:05Z, or the id of a message")
+var ErrPoint = errors.New("invalid point")
 
-// ParsePoint reads start, end, a duration before now, a time, or the id of a message.
+// ParsePoint reads what typed.ParsePoint reads. A time without a zone is in UTC.
 func ParsePoint(text string, now time.Time) (Point, error) {
-	switch text {
-	case "start":
-		return Point{}, nil
-	case "end":
-		return Point{End: true}, nil
+	p, err := typed.ParsePoint(text, now.UTC())
+	if err != nil {
+		return Point{}, fmt.Errorf("%w: %q %w", ErrPoint, text, err)
 	}
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
-		return Point{Time: max(1, now.Add(-d).UnixNano())}, nil
-	}
-	if at, err := time.Parse(time.RFC3339Nano, text); err == nil {
-		return Point{Time: max(1, at.UnixNano())}, nil
-	}
-	if id, ok := message.ParseID([]byte(text)); ok {
+	if id, ok := message.ParseID([]byte(p.ID)); ok {
 		return Point{Time: id.Time(), ID: id}, nil
 	}
-	return Point{}, fmt.Errorf("%q: %w", text, ErrPoint)
+	if p.Time.IsZero() {
+		return Point{End: p.End}, nil
+	}
+	return Point{Time: p.Time.UnixNano()}, nil
 }
 
 // Find returns the number of the message at a point. It reads the messages around it from disk. The number may be lower than that of the

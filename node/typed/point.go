@@ -50,6 +50,9 @@ func ParsePoint(text string, now time.Time) (Point, error) {
 	return p, nil
 }
 
+// Relative reports whether the point was given as a distance before now.
+func (p Point) Relative() bool { return p.relative }
+
 // String returns the form for requests, which every release reads and which does not depend on a zone. A distance from now stays one, so
 // that each node measures it on its own clock.
 func (p Point) String() string {
