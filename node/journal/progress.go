@@ -17,6 +17,11 @@ type Unfinished struct {
 func (c *Cursor) Progress() Progress {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
+	return c.progress()
+}
+
+// progress is Progress for a caller that holds Topic.mu.
+func (c *Cursor) progress() Progress {
 	p := Progress{Next: c.next, Unfinished: make(map[uint64]Unfinished, len(c.delivered)+len(c.returned))}
 	for _, u := range c.delivered {
 		p.Unfinished[u.number] = Unfinished{u.attempts, u.due, true}

@@ -1,0 +1,45 @@
+package journal
+
+import "github.com/nsqmesh/nsqmesh/node/message"
+
+// Places says who still needs which messages of a topic, by their numbers. It is a copy, taken at one moment.
+type Places struct {
+	Retained uint64 // finished messages are kept from this one on; it is above Last if none are
+	Released uint64 // later messages wait in the topic
+	Last     uint64
+	Channels map[string]Progress
+	InDoubt  bool // another node may lead the journal by now, and may have later messages
+}
+
+// Places returns the places of the topic. It takes time in proportion to the unfinished messages that were delivered.
+func (t *Topic) Places() Places {
+	r := t.journal.replica
+	p := Places{Channels: map[string]Progress{}, InDoubt: r != nil && !r.member.Confirmed()}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p.Retained, p.Released, p.Last = t.last+1, t.released, t.last
+	if t.retains {
+		p.Retained = t.oldest()
+	}
+	for name, c := range t.cursors {
+		p.Channels[name] = c.progress()
+	}
+	return p
+}
+
+// ReadFrom returns some consecutive messages, which must not be modified: the first that the topic still has from a number on. It returns
+// none at the end. lost counts the messages before them that it skipped because they are damaged.
+func (t *Topic) ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	first, batch, err = t.read(from)
+	for _, c := range t.chunks[t.chunkIndex(from):] {
+		if c.first >= first {
+			break
+		}
+		if c.damaged {
+			lost += int64(c.count)
+		}
+	}
+	return first, batch, lost, err
+}
