@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -36,10 +37,9 @@ var errorResponses = []struct {
 	{queue.ErrFull, http.StatusTooManyRequests, "QUEUE_FULL: "},
 	{queue.ErrTooMany, http.StatusTooManyRequests, "LIMIT_REACHED: "},
 	{node.ErrNotDraining, http.StatusConflict, "NOT_DRAINING"},
-	{queue.ErrNotRetained, http.StatusConflict, "NOT_RETAINED: "},
+	{node.ErrNotRetained, http.StatusConflict, "NOT_RETAINED: "},
 	{queue.ErrBusy, http.StatusConflict, "BUSY: the node is draining, or messages of this queue are already being moved"},
-	{queue.ErrOnlyAll, http.StatusConflict, "ONLY_ALL: messages of a durable topic that are not in memory can only be taken all at once, and sent back only if this node knows the origin of all"},
-	{queue.ErrPoint, http.StatusBadRequest, "INVALID_FROM: "},
+	{journal.ErrPoint, http.StatusBadRequest, "INVALID_FROM: "},
 	{queue.ErrTooLarge, http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: "},
 	{queue.ErrTooLate, http.StatusBadRequest, "INVALID_DEFER: "},
 	{policy.ErrInvalid, http.StatusBadRequest, "INVALID_POLICY: "},

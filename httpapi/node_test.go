@@ -33,6 +33,8 @@ func newTestNode(t testing.TB, adapt ...func(*NsqdOptions)) *testNode {
 	t.Cleanup(func() { broker.Close() })
 	n := &testNode{Broker: broker, o: NsqdOptions{
 		Queues:   broker,
+		Topic:    broker.Topic,
+		Publish:  (*queue.Topic).Put,
 		Metadata: localMetadata{broker},
 		Draining: serving{},
 		Clients:  func() []nsqd.ClientStats { return nil },
@@ -43,9 +45,6 @@ func newTestNode(t testing.TB, adapt ...func(*NsqdOptions)) *testNode {
 	}}
 	for _, f := range adapt {
 		f(&n.o)
-	}
-	if n.o.Topic == nil {
-		n.o.Topic = n.o.Queues.Topic
 	}
 	n.api = NewNsqd(n.o)
 	return n

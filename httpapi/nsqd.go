@@ -23,7 +23,6 @@ import (
 // Queues are the topics and channels of this node.
 type Queues interface {
 	FindTopic(name string) *queue.Topic      // nil if there is none
-	Topic(name string) (*queue.Topic, error) // created if it is missing
 	Stats(topic, channel string) []api.Topic // an empty name means all
 	Moved(queue.Marks) (moved []api.Topic, gone []string)
 	Letter(id message.ID) (queue.Letter, bool)
@@ -70,8 +69,9 @@ type NsqdOptions struct {
 	Queues   Queues
 	Metadata Metadata
 	Topic    func(name string) (*queue.Topic, error) // returns the topic of a publish, created if policies allow that
-	Node     *node.Node                              // has the policies and the history of topics
-	Clients  func() []nsqd.ClientStats               // the connections of the TCP protocol
+	Publish  func(*queue.Topic, []message.Message) error
+	Node     *node.Node                // has the policies and the history of topics
+	Clients  func() []nsqd.ClientStats // the connections of the TCP protocol
 	Config   Config
 	Info     api.Info // does not change while the node runs
 	Limits   Limits

@@ -101,28 +101,21 @@ func (a *Nsqd) requeueInFlight(_ *http.Request, q *params) (any, error) {
 
 func (a *Nsqd) moveInFlight(_ *http.Request, q *params) (any, error) {
 	channel, which := a.findChannel(q), reclaimArg(q)
-	to, err := a.targetTopic(q)
-	if err != nil {
-		return nil, err
+	to := targetTopic(q)
+	if q.err != nil {
+		return nil, q.err
 	}
 	n, err := channel.Move(which, to)
 	return api.Affected{Messages: n}, err
 }
 
-// targetTopic returns the topic that messages move to, creating it if necessary. Call it after reading all other parameters.
-func (a *Nsqd) targetTopic(q *params) (*queue.Topic, error) {
-	to := q.Get("to")
+// targetTopic returns the name of the topic that messages move to.
+func targetTopic(q *params) string {
+	to := strings.Clone(q.Get("to")) // so that a new topic does not keep the request in memory
 	if !names.ValidTopic(to) || to == q.Get("topic") {
 		q.fail(errInvalidTo)
 	}
-	if q.err != nil {
-		return nil, q.err
-	}
-	topic, err := a.Queues.Topic(to)
-	if err != nil {
-		return nil, queue.ErrExiting
-	}
-	return topic, nil
+	return to
 }
 
 // findMessage says which queues have the message with an id.
@@ -154,12 +147,11 @@ func (a *Nsqd) withdraw(verb string) handler {
 		}
 		topic := a.findTopic(q)
 		w := queue.Withdrawal{IDs: reclaimArg(q).IDs, Back: verb == "return"}
-		err := q.err
 		if verb == "move" {
-			w.To, err = a.targetTopic(q)
+			w.To = targetTopic(q)
 		}
-		if err != nil {
-			return nil, err
+		if q.err != nil {
+			return nil, q.err
 		}
 		n, err := a.Queues.Withdraw(topic, channel, w)
 		return api.Affected{Messages: n}, err

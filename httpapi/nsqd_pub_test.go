@@ -12,7 +12,6 @@ import (
 	"testing/iotest"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // counted returns the binary body of an /mpub.
@@ -192,12 +191,6 @@ func TestDeferredPublish(t *testing.T) {
 	}
 }
 
-// closing is a broker that is shutting down.
-type closing struct{ Queues }
-
-func (closing) FindTopic(string) *queue.Topic      { return nil }
-func (closing) Topic(string) (*queue.Topic, error) { return nil, queue.ErrExiting }
-
 func TestPublishWhileClosing(t *testing.T) {
 	n := newTestNode(t)
 	n.post("/topic/create?topic=t", "")
@@ -207,7 +200,6 @@ func TestPublishWhileClosing(t *testing.T) {
 	for _, uri := range []string{"/pub?topic=t", "/mpub?topic=t", "/mpub?topic=t&binary=1"} {
 		exchange{"POST", uri, counted("x"), 503, failure("EXITING"), v1JSON}.run(t, n.api)
 	}
-	n = newTestNode(t, func(o *NsqdOptions) { o.Queues = closing{} })
 	exchange{"POST", "/pub?topic=new", "x", 503, failure("EXITING"), v1JSON}.run(t, n.api)
 }
 

@@ -58,7 +58,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	b := a.batches.Get().(*batch)
 	defer a.release(b)
 	b.messages = append(b.messages, m)
-	return published, orExiting(topic.Put(b.messages))
+	return published, orExiting(a.Publish(topic, b.messages))
 }
 
 // mpub publishes the body as several messages. It queues nothing before all of the body has been read and checked.
@@ -87,7 +87,7 @@ func (a *Nsqd) mpub(req *http.Request, q *params) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return published, orExiting(topic.Put(b.messages))
+	return published, orExiting(a.Publish(topic, b.messages))
 }
 
 // publishTopic returns the topic of a publish, created if it is missing.

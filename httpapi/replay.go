@@ -12,8 +12,8 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -86,7 +86,7 @@ func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 	}
 	if page.More || r.Until.End || r.Until.Time > began.UnixNano() {
 		if r.From.End { // journals that appear later have new messages only
-			r.From = queue.Point{Time: began.UnixNano()}
+			r.From = journal.Point{Time: began.UnixNano()}
 		}
 		r.Places = page.Places
 		w.Header().Set(api.NextHeader, formatNext(r))
@@ -103,7 +103,7 @@ func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 }
 
 // parseReading parses the topic and the range of messages that a request asks for.
-func parseReading(q *params) (topic string, r queue.Reading) {
+func parseReading(q *params) (topic string, r node.Reading) {
 	topic, most := q.required("topic"), q.number("max", pageDefault, pageMax, errInvalidMax)
 	var err error
 	if text, ok := q.lookup("next"); ok {
@@ -115,10 +115,10 @@ func parseReading(q *params) (topic string, r queue.Reading) {
 	}
 	r.Most = most
 	now := time.Now()
-	if r.Until, err = queue.ParsePoint(orElse(q, "until", "end"), now); err != nil {
+	if r.Until, err = journal.ParsePoint(orElse(q, "until", "end"), now); err != nil {
 		q.fail(&apiError{http.StatusBadRequest, "INVALID_UNTIL: " + err.Error()})
 	}
-	if r.From, err = queue.ParsePoint(orElse(q, "from", "start"), now); err != nil {
+	if r.From, err = journal.ParsePoint(orElse(q, "from", "start"), now); err != nil {
 		q.fail(err)
 	}
 	return topic, r
@@ -133,12 +133,12 @@ func orElse(q *params, name, other string) string {
 
 // formatNext encodes the token for the next page: the absolute range, so that it does not move with the clock, and the position in
 // each journal.
-func formatNext(r queue.Reading) string {
+func formatNext(r node.Reading) string {
 	text, _ := json.Marshal(r) // numbers and names cannot fail
 	return base64.RawURLEncoding.EncodeToString(text)
 }
 
-func parseNext(text string) (r queue.Reading, err error) {
+func parseNext(text string) (r node.Reading, err error) {
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil {
 		return r, err

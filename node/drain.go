@@ -169,7 +169,7 @@ func (d *Drainer) Cancel() error {
 func (d *Drainer) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, d.stop)()
 	if d.streams != nil {
-		d.node.receiveBatches(ctx, d.streams.StreamListener(transferPurpose), d.node.store)
+		d.node.receiveBatches(ctx, d.streams.StreamListener(transferPurpose), d.node.receiveDrained)
 	}
 	<-ctx.Done()
 	d.mu.Lock()
@@ -226,10 +226,14 @@ func (d *Drainer) finish(ctx context.Context, err error) bool {
 
 // leaveJournals waits until other nodes lead all replicated journals. Their messages are there already.
 func (d *Drainer) leaveJournals(ctx context.Context) error {
-	if d.node.o.Replicated != nil { // two nodes must not each leave the quorum to the other
-		sleep.For(ctx, drainNews-time.Since(d.Status().Started))
+	if d.node.o.Replicated == nil {
+		return ctx.Err()
 	}
-	for d.node.o.Replicated != nil && ctx.Err() == nil {
+	d.mu.Lock()
+	started := d.status.Started
+	d.mu.Unlock()
+	sleep.For(ctx, drainNews-time.Since(started)) // two nodes must not each leave the quorum to the other
+	for ctx.Err() == nil {
 		n := d.node.o.Replicated()
 		if n == 0 {
 			d.showProblem(nil)

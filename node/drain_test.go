@@ -28,9 +28,9 @@ func (s *testStreams) StreamListener(string) net.Listener { return closedListene
 
 func (s *testStreams) DialStream(_ context.Context, owner, purpose string) (net.Conn, error) {
 	near, far := net.Pipe()
-	store := s.to[owner].store
+	store := s.to[owner].receiveDrained
 	if purpose == publishPurpose {
-		store = s.to[owner].publishHere
+		store = s.to[owner].receiveForwarded
 	}
 	go func() {
 		defer far.Close()
@@ -102,7 +102,7 @@ func (n *testNode) put(t *testing.T, topic string, words ...string) {
 		if d, err := time.ParseDuration(delay); err == nil {
 			m.Due = time.Now().Add(d).UnixNano()
 		}
-		if err := q.Put([]message.Message{m}); err != nil {
+		if err := n.Publish(q, []message.Message{m}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -380,10 +380,10 @@ func TestDrainingNodeRejectsTransfers(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	b.refuse(queue.ErrDraining)
 	p := transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Body: "x"}}}.encode()
-	if err := b.store(p); !errors.Is(err, queue.ErrDraining) {
+	if err := b.receiveDrained(p); !errors.Is(err, queue.ErrDraining) {
 		t.Error(err)
 	}
-	must(t, a.store(p))
+	must(t, a.receiveDrained(p))
 	if got := a.contents(); !slices.Equal(got, []string{"t:c 1+0"}) {
 		t.Errorf("got %q, want one message", got)
 	}
@@ -431,7 +431,7 @@ func TestStreamsBetweenNodes(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		b.receiveBatches(ctx, l, b.store)
+		b.receiveBatches(ctx, l, b.receiveDrained)
 	}()
 	c := newSender(dialer(l.Addr().String()), transferPurpose)
 	defer c.close()

@@ -45,7 +45,7 @@ func (n *Node) Forward(topic string, batch []message.Message, reason error) erro
 		}
 		time.Sleep(pause)
 		if t := n.broker.FindTopic(topic); t != nil {
-			if reason = t.PutHere(batch); reason == nil || queue.Refused(reason) {
+			if reason = t.Put(batch); reason == nil || queue.Refused(reason) {
 				n.outage.end()
 				return reason
 			}
@@ -120,24 +120,7 @@ func (n *Node) RunForwarding(ctx context.Context) error {
 	if n.publisher.streams == nil {
 		return nil
 	}
-	n.receiveBatches(ctx, n.publisher.streams.StreamListener(publishPurpose), n.publishHere)
+	n.receiveBatches(ctx, n.publisher.streams.StreamListener(publishPurpose), n.receiveForwarded)
 	n.publisher.close()
 	return nil
-}
-
-// publishHere publishes a forwarded batch on this node. It never forwards it again.
-func (n *Node) publishHere(encoded []byte) error {
-	b, err := n.decodeAndCheck(encoded)
-	if err != nil {
-		return err
-	}
-	now := time.Now().UnixNano()
-	for i := range b.messages {
-		b.messages[i].Timestamp = now // by the clock of its due time, so that a channel notices if that clock is set back
-	}
-	t, err := n.Topic(b.topic)
-	if err != nil {
-		return err
-	}
-	return t.PutHere(b.messages)
 }

@@ -33,7 +33,7 @@ func TestPublishGoesToANodeThatCanTakeIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = topic.Put([]message.Message{{Body: "nowhere"}})
+	err = a.Publish(topic, []message.Message{{Body: "nowhere"}})
 	if !errors.Is(err, queue.ErrDraining) || !strings.Contains(err.Error(), "2 other nodes") {
 		t.Errorf("no node can take it: %v", err)
 	}
@@ -45,7 +45,7 @@ func TestForwardedMessageHasTimestampAndDueTimeOfOneClock(t *testing.T) {
 	c := n.channel(t, "t", "c")
 	before := time.Now()
 	batch := []message.Message{{Body: "x", Timestamp: before.Add(-time.Hour).UnixNano()}} // by the clock of the other node
-	if err := n.publishHere(transferBatch{topic: "t", channel: "", messages: batch}.encode()); err != nil {
+	if err := n.receiveForwarded(transferBatch{topic: "t", channel: "", messages: batch}.encode()); err != nil {
 		t.Fatal(err)
 	}
 	if got, _, _ := c.Peek(queue.Waiting, 1); len(got) != 1 || got[0].Timestamp < before.UnixNano() {

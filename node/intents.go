@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -234,17 +235,8 @@ func (n *Node) applyIntentsOf(topic string) {
 		deletes = deletes || i.Kind == registry.Delete
 	}
 	if t := n.broker.FindTopic(topic); t != nil && deletes {
-		t.RemoveDeleted()
+		durable.Of(t).RemoveDeleted()
 	}
-}
-
-// Deleted reports whether a delete covers a topic or channel of a replicated journal, which has a creation stamp. Without one, which an
-// earlier release did not write, it is only certain of a topic that was deleted just now and exists nowhere.
-func (n *Node) Deleted(topic, channel string, created uint64) bool {
-	if created == 0 {
-		return n.broker.FindTopic(topic) == nil && n.registry.StillDeleted(topic)
-	}
-	return n.registry.DeletedSince(topic, channel, created)
 }
 
 func (n *Node) applyIntent(i registry.Intent) {

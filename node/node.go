@@ -1,5 +1,6 @@
 // Package node ties the roles of one node together: it publishes the topics of the queues in the registry, and applies the
-// registry's intents and policies to the queues. All creates, deletes and pauses go through a Node.
+// registry's intents and policies to the queues. All publishes and subscriptions (publish.go), creates, deletes and
+// pauses (intents.go) go through a Node.
 //
 // A Node owns no data: topics and messages belong to the broker, documents and intents to the registry. Node.applying serializes
 // deletes and pauses. The package opens no sockets; draining gets its connections to other nodes through Streams.
@@ -9,7 +10,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -22,12 +22,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// ErrDeleted refuses a consumer that reconnects to a topic that was just deleted, so that it does not create the topic again.
-var ErrDeleted = errors.New("topic was deleted a moment ago")
-
 // Options configures a Node.
 type Options struct {
-	Broker    *queue.Broker
+	Queues    *Queues
 	Registry  *registry.Registry
 	LiveNodes func() int // live nodes of the mesh besides this one
 
@@ -69,17 +66,20 @@ type Node struct {
 	policies  policies
 	publisher *sender // of publishes that this node cannot take
 	outage    outage
+	missing   missingQueues
 	applying  sleep.Mutex      // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 	logLimit  loglimit.Limiter // publishers may retry thousands of times a second
 }
 
-// New returns a node whose broker is loaded and whose registry has its identity.
+// New returns a node whose queues are loaded and whose registry has its identity.
 func New(o Options) *Node {
-	n := &Node{o: o, broker: o.Broker, registry: o.Registry, changes: o.Broker.Watch(), publisher: newSender(o.Streams, publishPurpose)}
+	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch(), publisher: newSender(o.Streams, publishPurpose)}
 	n.registry.SetNote(registry.AbilityNote, []byte(strings.Join(abilities, " ")))
 	n.policies.file = o.Policies
 	n.policies.all.Store(&policy.Rules{})
 	n.policies.counters.Store(&map[string]uint64{})
+	n.missing.added = make(chan struct{}, 1)
+	o.Queues.mesh.node.Store(n)
 	return n
 }
 
@@ -142,46 +142,6 @@ func describe(t *queue.Topic) registry.Topic {
 		d.Channels = append(d.Channels, registry.Channel{Name: c.Name(), Paused: c.Paused()})
 	}
 	return d
-}
-
-// Topic returns a topic for a publisher, and creates it if it is missing.
-func (n *Node) Topic(name string) (*queue.Topic, error) {
-	if err := n.mayCreate(name); err != nil {
-		return nil, err
-	}
-	return n.broker.Topic(name)
-}
-
-// Channel returns a channel for a consumer, and creates it and its topic if they are missing. It does not recreate a topic that was
-// deleted a moment ago, because consumers reconnect before they learn of the delete. A node that is alone always creates it, like a
-// stock nsqd.
-func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
-	if n.broker.FindTopic(topic) == nil && n.o.LiveNodes() > 0 && n.registry.StillDeleted(topic) {
-		return nil, ErrDeleted
-	}
-	t, err := n.Topic(topic)
-	if err != nil {
-		return nil, err
-	}
-	return t.Channel(channel)
-}
-
-// Copy creates a topic, or a channel of it, that other nodes have, once the registry lists it. It reports whether it exists now. Calls must
-// not overlap.
-func (n *Node) Copy(topic, channel string) bool {
-	if n.findHere(topic, channel) == nil {
-		return true
-	}
-	defer n.registry.Inherit(topic)()
-	if !n.registry.Known(topic, channel) || n.registry.RecentlyDeleted(topic) {
-		return false
-	}
-	t, err := n.Topic(topic)
-	if err == nil && channel != "" {
-		_, err = t.Channel(channel)
-	}
-	n.register(topic)
-	return err == nil
 }
 
 // Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know. The registry

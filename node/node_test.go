@@ -10,8 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -34,16 +32,11 @@ func newJoiningNode(t *testing.T, number int, synced <-chan struct{}, known ...s
 	t.Helper()
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	n := &testNode{peers: 1}
-	n.broker = queue.New(queue.Options{
+	queues := NewQueues(queue.Options{
 		DataPath: dir, NodeID: int64(number), MemQueueSize: 100, MaxBytesPerFile: 1 << 20, SyncEvery: 100, SyncTimeout: time.Second,
-		MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour, Log: log,
-		Synced:   synced,
-		Channels: func(topic string) []string { return n.Channels(topic) },
-		Policy:   func(topic string) *policy.Limits { return n.PolicyOf(topic) },
-		Forward: func(topic string, batch []message.Message, reason error) error {
-			return n.Forward(topic, batch, reason)
-		},
-	})
+		MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour, Log: log, Synced: synced,
+	}, nil)
+	n.broker = queues.Broker
 	if err := n.broker.Load(); err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +44,7 @@ func newJoiningNode(t *testing.T, number int, synced <-chan struct{}, known ...s
 	r := registry.New(registry.Options{ID: fmt.Sprintf("%032x", number), Generation: 1, DataPath: dir, Log: log}, allAlive{})
 	r.SetNode(registry.Node{Name: fmt.Sprint(number), BroadcastAddress: "127.0.0.1", TCPPort: number, HTTPPort: 1000 + number})
 	n.Node = New(Options{
-		Broker: n.broker, Registry: r, LiveNodes: func() int { return n.peers }, Log: log,
+		Queues: queues, Registry: r, LiveNodes: func() int { return n.peers }, Log: log,
 		Known: func(context.Context, string) []string { return known },
 		Neighbours: func(topic string) []string {
 			if n.neighbour == nil {

@@ -38,28 +38,6 @@ func (n *Node) PolicyChanges() <-chan struct{} {
 	return c
 }
 
-// PolicyOf returns the effective policy of a topic, or nil if it limits nothing in the queues.
-func (n *Node) PolicyOf(topic string) *policy.Limits {
-	if n == nil {
-		return nil // topics are loaded before there is a node, which then applies the policies
-	}
-	l := n.Policies().For(topic)
-	if !l.Queues() {
-		return nil
-	}
-	return &l
-}
-
-// PolicyVersion returns a number that rises with each change of a policy of the mesh that matches a topic.
-func (n *Node) PolicyVersion(topic string) (sum uint64) {
-	for pattern, counter := range *n.policies.counters.Load() {
-		if policy.Matches(pattern, topic) {
-			sum += counter
-		}
-	}
-	return sum
-}
-
 // storePolicy gives all nodes the encoded policy of a pattern. An empty text removes it.
 func (n *Node) storePolicy(ctx context.Context, pattern, text string) error {
 	tooMany := fmt.Errorf("%w: there are too many", policy.ErrInvalid)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -126,7 +127,10 @@ func (n *Node) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss)
 				all = append(all, topicLoss{t.Name(), setting, messages, fmt.Sprintf(effect, args...)})
 			}
 		}
-		add(l.Retained > 0, "retain", l.Retained, "retained for replay will be removed")
+		if now.RetainsMoreThan(next) {
+			expiring := durable.Of(t).Expiring(next)
+			add(expiring > 0, "retain", expiring, "retained for replay will be removed")
+		}
 		add(l.Expired > 0, "message-ttl", l.Expired, "older than message-ttl will be dropped")
 		add(l.Overflowed > 0, "max-depth", l.Overflowed, "beyond max-depth will be dropped")
 		add(l.Exhausted > 0, "max-attempts", l.Exhausted, "at max-attempts will be dropped")

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -25,10 +27,16 @@ import (
 // the topic, itself included. Each answers for the journals that it leads. If no node answers for a replicated journal, a takeover is
 // under way, so the nodes are asked again for that journal only.
 
+// Reading asks for a part of a topic's history.
+type Reading = durable.Reading
+
+// ErrNotRetained means that a topic keeps no finished messages to read or deliver again.
+var ErrNotRetained = durable.ErrNotRetained
+
 // Replay moves a channel to a point in the history of its topic.
 type Replay struct {
 	Topic, Channel string
-	From           string // as queue.ParsePoint reads it
+	From           string // as journal.ParsePoint reads it
 	Preview        bool   // only report the effect
 	New            bool   // only where the channel is missing
 }
@@ -52,7 +60,7 @@ const (
 type question struct {
 	Topic   string
 	Replay  *Replay
-	Reading *queue.Reading
+	Reading *Reading
 	Without []string      // journals to skip, because they were already answered for
 	Waited  time.Duration // since the first attempt
 }
@@ -61,9 +69,9 @@ type answer struct {
 	Journals []string // that this answer covers
 	Copies   []Copy   // with messages of the topic
 
-	Moved   queue.Moved
+	Moved   journal.Moved
 	Created bool
-	Pages   []queue.Page
+	Pages   []durable.Page
 
 	Unknown, NotRetained bool
 	Error                string
@@ -74,7 +82,7 @@ func (a *answer) err() error {
 	case a.Unknown:
 		return queue.ErrTopicNotFound
 	case a.NotRetained:
-		return queue.ErrNotRetained
+		return ErrNotRetained
 	case a.Error != "":
 		return errors.New(a.Error)
 	}
@@ -116,7 +124,7 @@ func (n *Node) answerHistory(q question) (a answer) {
 		for name, next := range q.Reading.Places {
 			r.Places[n.localName(name)] = next
 		}
-		a.Pages, err = t.History(r, without...)
+		a.Pages, err = durable.Of(t).History(r, without...)
 		for i := range a.Pages {
 			a.Journals = append(a.Journals, a.Pages[i].Journal)
 			a.Pages[i].Journal = n.meshName(a.Pages[i].Journal)
@@ -125,7 +133,7 @@ func (n *Node) answerHistory(q question) (a answer) {
 	for i := range a.Journals {
 		a.Journals[i] = n.meshName(a.Journals[i])
 	}
-	a.Unknown, a.NotRetained = errors.Is(err, queue.ErrTopicNotFound), errors.Is(err, queue.ErrNotRetained)
+	a.Unknown, a.NotRetained = errors.Is(err, queue.ErrTopicNotFound), errors.Is(err, ErrNotRetained)
 	if err != nil {
 		a.Error = err.Error()
 	}
@@ -136,15 +144,15 @@ func (n *Node) answerHistory(q question) (a answer) {
 }
 
 // meshName returns a name for a journal that is unique in the mesh. localName reverses it.
-func (n *Node) meshName(journal string) string {
-	if queue.OnlyHere(journal) {
-		return journal + "@" + n.registry.ID()
+func (n *Node) meshName(name string) string {
+	if durable.OnlyHere(name) {
+		return name + "@" + n.registry.ID()
 	}
-	return journal
+	return name
 }
 
-func (n *Node) localName(journal string) string {
-	return strings.TrimSuffix(journal, "@"+n.registry.ID())
+func (n *Node) localName(name string) string {
+	return strings.TrimSuffix(name, "@"+n.registry.ID())
 }
 
 var (
@@ -246,7 +254,7 @@ func (n *Node) askNode(ctx context.Context, h registry.DocumentStatus, q questio
 // Replay moves a channel on all nodes that have its topic, at the same time, and creates it where it is missing. Each node resolves
 // the point by its own clock. Errors of single nodes are in the result.
 func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
-	if _, err := queue.ParsePoint(r.From, time.Now()); err != nil {
+	if _, err := journal.ParsePoint(r.From, time.Now()); err != nil {
 		return nil, err
 	}
 	all, err := map[string]*api.ReplayNode{}, queue.ErrTopicNotFound
@@ -254,7 +262,7 @@ func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
 		one := all[h.Node.Name]
 		if failed := a.err(); errors.Is(failed, queue.ErrTopicNotFound) {
 			return
-		} else if errors.Is(failed, queue.ErrNotRetained) {
+		} else if errors.Is(failed, ErrNotRetained) {
 			err = failed
 			return
 		} else if one == nil {
@@ -290,18 +298,18 @@ func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
 // replayHere moves the channel on this node, in all journals except those in without.
 func (n *Node) replayHere(t *queue.Topic, q question, without []string, a *answer) error {
 	r := q.Replay
-	point, err := queue.ParsePoint(r.From, time.Now().Add(-q.Waited))
+	point, err := journal.ParsePoint(r.From, time.Now().Add(-q.Waited))
 	if err != nil {
 		return err
 	}
 	c := t.FindChannel(r.Channel)
 	if c != nil && r.New {
-		_, a.Journals, _ = c.Replay(point, true, without...)
+		_, a.Journals, _ = durable.Of(t).Replay(c, point, true, without...)
 		return nil
 	}
 	if c == nil {
 		a.Created = true
-		if a.Moved, a.Journals, err = t.PreviewNew(point, without...); err != nil || r.Preview {
+		if a.Moved, a.Journals, err = durable.Of(t).PreviewNew(point, without...); err != nil || r.Preview {
 			return err
 		}
 		if c, err = t.Channel(r.Channel); err != nil {
@@ -309,7 +317,7 @@ func (n *Node) replayHere(t *queue.Topic, q question, without []string, a *answe
 		}
 		n.register(r.Topic)
 	}
-	moved, journals, err := c.Replay(point, r.Preview, without...)
+	moved, journals, err := durable.Of(t).Replay(c, point, r.Preview, without...)
 	if a.Journals = journals; !a.Created {
 		a.Moved = moved
 	}
@@ -334,12 +342,12 @@ type Page struct {
 }
 
 // History reads a page of a topic's retained messages from all nodes.
-func (n *Node) History(ctx context.Context, topic string, r queue.Reading) (Page, error) {
-	pages, nodes := map[string]queue.Page{}, map[string]string{}
+func (n *Node) History(ctx context.Context, topic string, r Reading) (Page, error) {
+	pages, nodes := map[string]durable.Page{}, map[string]string{}
 	err, answered := queue.ErrTopicNotFound, map[string]error{}
 	missing := n.askAll(ctx, question{Topic: topic, Reading: &r}, func(h registry.DocumentStatus, a answer) {
 		switch failed := a.err(); {
-		case errors.Is(failed, queue.ErrNotRetained):
+		case errors.Is(failed, ErrNotRetained):
 			err = failed
 		case !errors.Is(failed, queue.ErrTopicNotFound):
 			answered[h.Node.Name] = failed
@@ -371,7 +379,7 @@ func (n *Node) History(ctx context.Context, topic string, r queue.Reading) (Page
 
 // joinPages merges the pages of several journals by timestamp. If a journal has more messages, the result ends with its page, to keep
 // the order.
-func joinPages(pages map[string]queue.Page, nodes map[string]string, most int) Page {
+func joinPages(pages map[string]durable.Page, nodes map[string]string, most int) Page {
 	type candidate struct {
 		at      int64 // timestamp, or that of an earlier message in the journal if it is higher: the journal's order stays
 		journal string

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // pageOf returns a page with messages of these timestamps, numbered from first.
-func pageOf(first uint64, more bool, timestamps ...int64) (p queue.Page) {
+func pageOf(first uint64, more bool, timestamps ...int64) (p durable.Page) {
 	for i, at := range timestamps {
 		p.Messages = append(p.Messages, message.Message{Timestamp: at})
 		p.Numbers = append(p.Numbers, first+uint64(i))
@@ -24,29 +24,29 @@ func pageOf(first uint64, more bool, timestamps ...int64) (p queue.Page) {
 
 func TestJoinPagesKeepsOrder(t *testing.T) {
 	for name, c := range map[string]struct {
-		pages  map[string]queue.Page
+		pages  map[string]durable.Page
 		most   int
 		want   []int64
 		places map[string]uint64
 		more   bool
 	}{
 		"all": {
-			map[string]queue.Page{"a": pageOf(1, false, 10, 30), "b": pageOf(7, false, 20)},
+			map[string]durable.Page{"a": pageOf(1, false, 10, 30), "b": pageOf(7, false, 20)},
 			5, []int64{10, 20, 30}, map[string]uint64{"a": 3, "b": 8}, false,
 		},
 		"as many as fit": {
-			map[string]queue.Page{"a": pageOf(1, false, 10, 30), "b": pageOf(7, false, 20)},
+			map[string]durable.Page{"a": pageOf(1, false, 10, 30), "b": pageOf(7, false, 20)},
 			2, []int64{10, 20}, map[string]uint64{"a": 2, "b": 8}, true,
 		},
 		"messages after the end of a page are held back": {
-			map[string]queue.Page{"a": pageOf(1, true, 10, 20), "b": pageOf(7, false, 15, 25)},
+			map[string]durable.Page{"a": pageOf(1, true, 10, 20), "b": pageOf(7, false, 15, 25)},
 			5, []int64{10, 15, 20}, map[string]uint64{"a": 3, "b": 8}, true,
 		},
 		"a journal keeps its order, and a page is sorted by time": {
-			map[string]queue.Page{"a": pageOf(1, false, 12, 10, 30), "b": pageOf(7, false, 11)},
+			map[string]durable.Page{"a": pageOf(1, false, 12, 10, 30), "b": pageOf(7, false, 11)},
 			3, []int64{10, 11, 12}, map[string]uint64{"a": 3, "b": 8}, true,
 		},
-		"nothing": {map[string]queue.Page{"a": pageOf(4, false)}, 5, nil, map[string]uint64{"a": 4}, false},
+		"nothing": {map[string]durable.Page{"a": pageOf(4, false)}, 5, nil, map[string]uint64{"a": 4}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := joinPages(c.pages, nil, c.most)
@@ -71,7 +71,7 @@ func TestReplayWithoutRetentionFailsAtOnce(t *testing.T) {
 	waitFor(t, "the topic is known", func() bool { return n.knows("t") })
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if all, err := n.Replay(ctx, Replay{Topic: "t", Channel: "c", From: "1h", Preview: true}); !errors.Is(err, queue.ErrNotRetained) {
+	if all, err := n.Replay(ctx, Replay{Topic: "t", Channel: "c", From: "1h", Preview: true}); !errors.Is(err, ErrNotRetained) {
 		t.Errorf("got %v, %v, want ErrNotRetained", all, err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -58,7 +60,7 @@ func TestPublishIsForwardedOnlyToANodeThatKeepsItAsSafe(t *testing.T) {
 
 func (n *testNode) history(t *testing.T, topic string) (bodies []string) {
 	t.Helper()
-	page, err := n.History(Alone(t.Context()), topic, queue.Reading{Until: queue.Point{End: true}, Most: 100})
+	page, err := n.History(Alone(t.Context()), topic, Reading{Until: journal.Point{End: true}, Most: 100})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +81,7 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 			}
 			c := a.channel(t, "t", "c")
 			a.put(t, "t", "finished")
-			if _, _, err := c.Replay(queue.Point{End: true}, false); err != nil {
+			if _, _, err := durable.Of(a.broker.FindTopic("t")).Replay(c, journal.Point{End: true}, false); err != nil {
 				t.Fatal(err)
 			}
 			a.put(t, "t", "waiting")
@@ -105,7 +107,7 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 			if here, got := a.history(t, "t"), b.history(t, "t"); here != nil || !slices.Equal(got, []string{"finished", "waiting", "own"}) || s.HistoryLeft != 0 {
 				t.Errorf("the history is %q here and %q there, want all of it there, once", here, got)
 			}
-			if moved, _, err := there.Replay(queue.Point{}, false); err != nil || moved.Again != 2 || there.Depth() != 4 {
+			if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, false); err != nil || moved.Again != 2 || there.Depth() != 4 {
 				t.Errorf("a replay repeats %d messages, want both of the drained node: %v", moved.Again, err)
 			}
 		})
@@ -147,16 +149,16 @@ func TestHistoryQuestionsKeepTheirFormat(t *testing.T) {
 
 // everyField returns what testdata/history.gob holds, with the names that 0.2.0 has.
 func everyField() (question, answer) {
-	point := queue.Point{End: true, Time: 1, ID: 2}
+	point := journal.Point{End: true, Time: 1, ID: 2}
 	q := question{
 		Topic: "t", Without: []string{"disk"}, Waited: time.Second,
 		Replay:  &Replay{Topic: "t", Channel: "c", From: "start", Preview: true, New: true},
-		Reading: &queue.Reading{From: point, Until: point, Places: map[string]uint64{"disk": 3}, Most: 4},
+		Reading: &Reading{From: point, Until: point, Places: map[string]uint64{"disk": 3}, Most: 4},
 	}
 	return q, answer{
-		Journals: []string{"disk"}, Copies: []Copy{{Journal: "j", Owner: "o", Led: true}}, Moved: queue.Moved{Again: 5, Skipped: 6},
+		Journals: []string{"disk"}, Copies: []Copy{{Journal: "j", Owner: "o", Led: true}}, Moved: journal.Moved{Again: 5, Skipped: 6},
 		Created: true, Unknown: true, NotRetained: true, Error: "e",
-		Pages: []queue.Page{{
+		Pages: []durable.Page{{
 			Journal: "disk", Numbers: []uint64{7}, Next: 8, More: true,
 			Messages: []message.Message{{ID: 9, Timestamp: 10, Due: 11, Body: "x", Attempts: 12}},
 		}},

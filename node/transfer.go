@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -63,7 +64,7 @@ func (d *Drainer) transferAll(ctx context.Context, to *sender, inFlight bool) er
 
 // transferHistory moves the retained messages of a topic, if any node can take them. Otherwise they stay, and the status says so.
 func (d *Drainer) transferHistory(ctx context.Context, to *sender, t *queue.Topic) error {
-	err := t.TransferHistory(d.send(ctx, to, transferBatch{topic: t.Name(), history: true}))
+	err := durable.Of(t).TransferHistory(d.send(ctx, to, transferBatch{topic: t.Name(), history: true}))
 	if errors.Is(err, errNoTarget) {
 		return nil
 	}
@@ -318,60 +319,4 @@ func serveStreams(ctx context.Context, l net.Listener, serve func(net.Conn)) {
 			serve(conn)
 		})
 	}
-}
-
-// decodeAndCheck reads a batch of another node, unless this node must not store it.
-func (n *Node) decodeAndCheck(encoded []byte) (b transferBatch, err error) {
-	if b, err = decodeBatch(encoded); err != nil {
-		return b, err
-	}
-	if err := n.broker.Refusal(); err != nil {
-		return b, err
-	}
-	for i := range b.messages {
-		if limit := n.o.MaxMsgSize; limit > 0 && int64(len(b.messages[i].Body)) > limit {
-			return b, fmt.Errorf("message too big %d > %d", len(b.messages[i].Body), limit)
-		}
-	}
-	if n.broker.FindTopic(b.topic) == nil && n.registry.StillDeleted(b.topic) {
-		return b, ErrDeleted
-	}
-	n.broker.AwaitSync()
-	if here := n.safetyOf(b.topic); here < b.safety {
-		return b, fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.safety, b.topic, here)
-	}
-	return b, nil
-}
-
-// safetyOf returns how safe new messages of a topic are on this node.
-func (n *Node) safetyOf(topic string) policy.Safety {
-	if t := n.broker.FindTopic(topic); t != nil { // a new policy may not have reached it yet
-		return t.Safety()
-	}
-	return n.Policies().For(topic).Safety()
-}
-
-// store stores a batch of another node: messages of a channel in that channel alone, those of a topic in all of its channels, as
-// if they were published.
-func (n *Node) store(encoded []byte) error {
-	b, err := n.decodeAndCheck(encoded)
-	if err != nil {
-		return err
-	}
-	t, err := n.broker.Topic(b.topic)
-	if err != nil {
-		return err
-	}
-	accept := t.Accept
-	if b.history {
-		accept = t.AcceptHistory
-	} else if b.channel != "" {
-		c, err := t.Channel(b.channel)
-		if err != nil {
-			return err
-		}
-		accept = c.Accept
-	}
-	n.applyIntentsOf(b.topic) // a pause, before anything is delivered
-	return accept(b.messages)
 }

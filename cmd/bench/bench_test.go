@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -32,6 +33,8 @@ func (s benchServer) Channel(topic, channel string) (*queue.Channel, error) {
 	}
 	return t.Channel(channel)
 }
+
+func (benchServer) Publish(t *queue.Topic, batch []message.Message) error { return t.Put(batch) }
 
 func startBenchServer(t testing.TB, change func(*nsqd.Options)) benchServer {
 	t.Helper()

@@ -20,6 +20,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -102,7 +103,7 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 			return fmt.Errorf("lock %s, which a running node uses: %w", t.dataPath, err)
 		}
 		defer lock.Close()
-		err = queue.InspectJournals(t.dataPath, log, func(durability string, j *journal.Journal) error {
+		err = node.InspectJournals(t.dataPath, log, func(durability string, j *journal.Journal) error {
 			return use(journalName{durability: durability}, j)
 		})
 		if err != nil {

@@ -10,8 +10,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
-	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
@@ -23,26 +21,15 @@ func (s *Server) openQueues() error {
 	gc := newGCTuner()
 	synced := make(chan struct{}) // closed after the first sync, or when the node stops
 	s.markSynced = sync.OnceFunc(func() { close(synced) })
-	s.broker = queue.New(queue.Options{
+	s.broker = node.NewQueues(queue.Options{
 		DataPath: o.DataPath, NodeID: o.NodeID, Version: cli.StockVersion,
 		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
 		SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout, MaxMsgSize: o.MaxMsgSize,
 		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,
 		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow,
-		Synced:        synced,
-		Channels:      func(topic string) []string { return s.node.Channels(topic) },
-		Policy:        func(topic string) *policy.Limits { return s.node.PolicyOf(topic) },
-		PolicyVersion: func(topic string) uint64 { return s.node.PolicyVersion(topic) },
-		Created:       func(topic, channel string) uint64 { return s.registry.CreationCounter(topic, channel) },
-		Deleted:       func(topic, channel string, created uint64) bool { return s.node.Deleted(topic, channel, created) },
-		Forward: func(topic string, batch []message.Message, reason error) error {
-			return s.node.Forward(topic, batch, reason)
-		},
-		Room:       s.hasRoom,
-		OnOverflow: gc.onOverflow,
-		Log:        s.log,
-	})
+		Synced: synced, OnOverflow: gc.onOverflow, Log: s.log,
+	}, s.hasRoom)
 	if o.TuneGC {
 		s.life.run("gc tuner", gc.run)
 	}
@@ -103,10 +90,10 @@ func (s *Server) startNode() error {
 	s.registrar = lookupd.NewRegistrar(lookupd.RegistrarOptions{
 		Node:        self.Producer(),
 		MaxBodySize: o.MaxBodySize, ConnectTimeout: o.HTTPClientConnectTimeout, RequestTimeout: o.HTTPClientRequestTimeout, Log: s.log,
-	}, brokerNames{s.broker})
+	}, brokerNames{s.broker.Broker})
 	s.registrar.SetPeers(o.LookupdTCPAddresses)
 	s.node = node.New(node.Options{
-		Broker: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
+		Queues: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
 		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog,
 		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,

@@ -24,7 +24,7 @@ func (s *Server) startNsqd() error {
 	s.startReadiness()
 	s.tcp = nsqd.New(s.nsqdOptions(), s.node)
 	o := httpapi.NsqdOptions{
-		Queues: relayedQueues{s.broker, s}, Metadata: s.node, Topic: s.node.Topic, Node: s.node, Clients: s.tcp.Clients, Config: conf,
+		Queues: relayedQueues{s.broker.Broker, s}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals,
 		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
@@ -102,7 +102,7 @@ func (s *Server) vitals() api.Vitals {
 func (s *Server) metrics() http.Handler {
 	o := s.opts
 	source := metrics.Source{
-		Queues:   func() []api.Topic { return relayedQueues{s.broker, s}.Stats("", "") },
+		Queues:   func() []api.Topic { return relayedQueues{s.broker.Broker, s}.Stats("", "") },
 		Node:     s.nodeMetrics,
 		Registry: s.registryMetrics,
 		Build: metrics.Build{
@@ -143,10 +143,10 @@ func (s *Server) deadLetterTopics() (all []string) {
 
 // journalStats returns the figures of the journals by durability. All replicas on this node count as one journal, "replicated".
 func (s *Server) journalStats() map[string]journal.Stats {
-	all := s.broker.JournalStats()
+	all := s.broker.Journals.Stats()
 	if s.replicas != nil {
 		replicated := s.replicas.JournalStats()
-		replicated.Retained = s.broker.ReplicatedRetained()
+		replicated.Retained = s.broker.Journals.ReplicatedRetained()
 		all["replicated"] = replicated
 	}
 	return all

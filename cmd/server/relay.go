@@ -22,7 +22,7 @@ func (s *Server) startRelay() error {
 	}
 	changed := make(chan struct{}, 1)
 	r := relay.New(relay.Options{
-		Broker: s.broker, Owners: s.ownersOf, Peers: s.relayDistances, Changed: changed,
+		Broker: s.broker.Broker, Owners: s.ownersOf, Peers: s.relayDistances, Changed: changed,
 		Channel: func(topic, channel string) (*queue.Channel, error) {
 			if s.broker.FindTopic(topic) == nil {
 				return nil, errNoTopic

@@ -28,10 +28,9 @@ func (s *Server) newReplicas() {
 		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Forgotten: s.mesh.Forgotten, Nodes: s.replicaNodes,
 		Announce: func(note string) { s.registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return s.node.Policies().Replicas() },
-		Open:     s.openReplica, Space: s.space, Broker: s.broker, Grace: s.opts.ReplicaGrace, Log: s.log,
+		Open:     s.openReplica, Space: s.space, Broker: s.broker.Journals, Grace: s.opts.ReplicaGrace, Log: s.log,
 	})
 	s.mesh.Handle(replicas.CallKind, s.replicas.Answer)
-	s.missingAdded = make(chan struct{}, 1)
 }
 
 // startReplicas opens this node's replicas. At a stop, the node first transfers the leadership of the journals that it leads.
@@ -40,7 +39,7 @@ func (s *Server) startReplicas() error {
 	if r == nil {
 		return nil
 	}
-	s.life.onSignal("topics of other nodes", s.missingAdded, s.createMissingQueues)
+	s.life.run("topics of other nodes", s.node.RunMissing)
 	s.life.onSignal("replicated policies", s.node.PolicyChanges(), r.Look) // first, or Run could miss a change
 	s.life.run("replicated journals", r.Run)
 	s.life.onStop("leadership of replicated journals", func() {
@@ -96,40 +95,12 @@ func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Repl
 			member = m
 			return m, nil
 		},
-		Appeared: func(topic, channel string) {
-			s.missingQueues.Store(missingQueue{topic, channel}, time.Now())
-			notify(s.missingAdded)
-		},
+		Appeared: s.node.Appeared,
 	})
 	if err != nil {
 		return nil, nil, err
 	}
 	return member, r, nil
-}
-
-// missingQueue is a topic or channel in another node's journal that this node may lack. It must exist here before a takeover, because
-// consumers look for new producers only once a minute.
-type missingQueue struct{ topic, channel string }
-
-const (
-	missingQueueRetry   = 100 * time.Millisecond
-	missingQueueTimeout = time.Minute // if no node announces it in this time, it was deleted
-)
-
-// createMissingQueues creates the queues in s.missingQueues, and schedules a retry for those that it could not create.
-func (s *Server) createMissingQueues() {
-	left := false
-	s.missingQueues.Range(func(one, since any) bool {
-		if q := one.(missingQueue); s.node.Copy(q.topic, q.channel) || time.Since(since.(time.Time)) > missingQueueTimeout {
-			s.missingQueues.Delete(one)
-		} else {
-			left = true
-		}
-		return true
-	})
-	if left {
-		time.AfterFunc(missingQueueRetry, func() { notify(s.missingAdded) })
-	}
 }
 
 // neededJournals counts the replicated journals that keep this node from leaving.

@@ -25,7 +25,6 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,7 +37,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/history"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/relay"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
@@ -65,25 +63,23 @@ type Server struct {
 	ready     *readiness
 	exposure  string // why anybody can read the messages of a node that checks its clients; empty otherwise
 
-	id            string
-	nodeIDOrigin  registry.NodeIDOrigin
-	broker        *queue.Broker
-	registry      *registry.Registry
-	mesh          *gossip.Mesh     // nil when gossip is off
-	streams       node.Streams     // mesh as an interface; a true nil without a mesh
-	raft          *raftstore.Store // nil without a mesh
-	catalog       node.Catalog     // raft as an interface; a true nil without a mesh
-	node          *node.Node
-	registrar     *lookupd.Registrar
-	seedTimeout   time.Duration // how long to look for seeds at startup
-	markSynced    func()        // called after the first sync with the mesh, or its timeout
-	tcp           *nsqd.Server
-	drainer       *node.Drainer
-	relay         atomic.Pointer[relay.Relay] // nil when it is off
-	replicas      *replicas.Replicas          // nil without a mesh
-	missingQueues sync.Map                    // maps each missingQueue to the time it was seen
-	missingAdded  chan struct{}               // signals new entries in missingQueues
-	roomUntil     atomic.Int64                // nanoseconds after the start until which hasRoom need not ask the disk
+	id           string
+	nodeIDOrigin registry.NodeIDOrigin
+	broker       *node.Queues
+	registry     *registry.Registry
+	mesh         *gossip.Mesh     // nil when gossip is off
+	streams      node.Streams     // mesh as an interface; a true nil without a mesh
+	raft         *raftstore.Store // nil without a mesh
+	catalog      node.Catalog     // raft as an interface; a true nil without a mesh
+	node         *node.Node
+	registrar    *lookupd.Registrar
+	seedTimeout  time.Duration // how long to look for seeds at startup
+	markSynced   func()        // called after the first sync with the mesh, or its timeout
+	tcp          *nsqd.Server
+	drainer      *node.Drainer
+	relay        atomic.Pointer[relay.Relay] // nil when it is off
+	replicas     *replicas.Replicas          // nil without a mesh
+	roomUntil    atomic.Int64                // nanoseconds after the start until which hasRoom need not ask the disk
 
 	admin               *admin.Admin    // nil when its pages are off
 	history             *history.Keeper // nil when the admin pages are off

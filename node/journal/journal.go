@@ -44,7 +44,7 @@ var ErrClosed = errors.New("journal is closed")
 var ErrFull = errors.New("disk is nearly full")
 
 // ErrTooLarge is returned for a publish of more than MaxBatch.
-var ErrTooLarge = errors.New("too large for a durable topic")
+var ErrTooLarge = message.ErrTooLarge
 
 // MaxBatch limits the encoded size of one publish, which shares an entry of the log with other publishes and changes.
 const MaxBatch = 60 << 20

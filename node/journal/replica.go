@@ -8,11 +8,13 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // ErrLost is returned when a write fails because another node leads the journal now, or because a majority of its members is unreachable.
 // The last entry may or may not have been stored.
-var ErrLost = errors.New("no quorum for the journal of this topic")
+var ErrLost = message.ErrNoQuorum
 
 var errLeaderChanged = errors.New("the journal's leader has changed")
 

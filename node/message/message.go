@@ -20,21 +20,24 @@ type Message struct {
 	Body      string // a string because it is shared and never changes; but see queue.Channel.Borrowed
 	Attempts  uint16 // deliveries so far on this channel
 	Origin    Origin // where the channel got it from
-	Source    uint32 // identifies the owner of a FromSource message; the source assigns the numbers
+	Source    uint32 // identifies the owner of a relayed message; the relay assigns the numbers
 }
 
 // Origin says where a channel got a message from.
-type Origin uint8
+type Origin uint16
 
 const (
 	FromTopic   Origin = iota // published or requeued on this node
 	FromDisk                  // read back from disk; the counters by zone leave such a delivery out
-	FromSource                // stored somewhere else, where it must be answered
-	FromJournal               // a copy of a durable message, which must be finished in the journal too
+	FromRelay                 // lent by another node, which counts it and applies its policy
+	FromJournal               // and all higher values: a copy of a durable message; the channel numbers its journals
 )
 
-// StoredElsewhere reports whether m is a copy, whose source or journal must learn how its delivery ends.
-func (m *Message) StoredElsewhere() bool { return m.Origin == FromSource || m.Origin == FromJournal }
+// Durable reports whether m is a copy of a message that a journal keeps.
+func (m *Message) Durable() bool { return m.Origin >= FromJournal }
+
+// StoredElsewhere reports whether the source of m must learn how its delivery ends.
+func (m *Message) StoredElsewhere() bool { return m.Origin >= FromRelay }
 
 // HeaderSize is how many bytes a record has before the body: timestamp, attempts and id.
 const HeaderSize = 26

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -27,6 +28,8 @@ func (b realBroker) Channel(topic, channel string) (*queue.Channel, error) {
 	}
 	return t.Channel(channel)
 }
+
+func (realBroker) Publish(t *queue.Topic, batch []message.Message) error { return t.Put(batch) }
 
 func testOptions() Options {
 	o := Defaults()

@@ -152,7 +152,7 @@ func (c *conn) put() error {
 			w.messages[i].Body = all.String()[start:]
 		}
 	}
-	done, err := len(w.ends), c.to.topic.Put(w.messages)
+	done, err := len(w.ends), c.server.broker.Publish(c.to.topic, w.messages)
 	if err != nil {
 		done, err = c.putAgain(err)
 	}
@@ -186,7 +186,7 @@ func (c *conn) putAgain(refusal error) (done int, err error) {
 			return 0, refusal
 		}
 		to.topic = topic
-		if refusal = topic.Put(w.messages); refusal == nil {
+		if refusal = c.server.broker.Publish(topic, w.messages); refusal == nil {
 			return len(w.ends), nil
 		}
 	}
@@ -195,7 +195,7 @@ func (c *conn) putAgain(refusal error) (done int, err error) {
 	}
 	start := 0
 	for _, end := range w.ends {
-		if err := to.topic.Put(w.messages[start:end]); err != nil {
+		if err := c.server.broker.Publish(to.topic, w.messages[start:end]); err != nil {
 			return done, err
 		}
 		start = end

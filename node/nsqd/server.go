@@ -4,7 +4,7 @@
 // and bodies, the writer (writer.go) sends frames, and a consumer (consumer.go) delivers messages after SUB, when needed with a
 // second goroutine. Heartbeats are a timer.
 //
-// Commands are gathered as they are read: consecutive publishes to one topic become one Topic.Put, consecutive FINs one
+// Commands are gathered as they are read: consecutive publishes to one topic become one Broker.Publish, consecutive FINs one
 // Subscription.Finish, and their answers are sent in one write, in order. Before the reader waits for input, and before any command that
 // depends on them, the gathered commands are executed and answered.
 //
@@ -22,6 +22,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/tcpserver"
 )
@@ -87,10 +88,11 @@ func Defaults() Options {
 	}
 }
 
-// Broker returns topics and channels by their valid names, and creates those that are missing.
+// Broker is the node behind the protocol. It returns topics and channels by their valid names, and creates those that are missing.
 type Broker interface {
 	Topic(name string) (*queue.Topic, error)
 	Channel(topic, channel string) (*queue.Channel, error)
+	Publish(t *queue.Topic, batch []message.Message) error
 }
 
 // Server serves the connections of publishers and consumers.

@@ -44,9 +44,10 @@ func New(o Options) *Broker {
 		busy:    map[string]bool{},
 	}
 	b.free = sync.NewCond(&b.mu)
-	b.options.deadLetter = b.deadLetter
+	if o.Republish == nil {
+		b.options.Republish = b.Republish
+	}
 	b.letters = letters{file: filepath.Join(b.options.DataPath, "nsqmesh.letters"), log: b.options.Log, byID: map[message.ID]Letter{}}
-	b.options.journals = newJournals(b.options.DataPath, b.options.Log, b.options.Room)
 	b.metadata = newMetadata(b.options.DataPath, b.options.Version, b.snapshot)
 	return b
 }
@@ -74,10 +75,11 @@ func (b *Broker) Load() (err error) {
 	if err != nil {
 		return fmt.Errorf("failed to load metadata - %w", err)
 	}
-	if err := errors.Join(b.options.journals.load(), b.letters.load()); err != nil {
+	inJournals, err := b.options.Journals.Load()
+	if err := errors.Join(err, b.letters.load()); err != nil {
 		return err
 	}
-	for _, m := range b.options.journals.topics(topics) {
+	for _, m := range withNames(topics, inJournals) {
 		b.loadTopic(m)
 	}
 	b.metadata.changed()
@@ -85,6 +87,26 @@ func (b *Broker) Load() (err error) {
 		return fmt.Errorf("failed to persist metadata - %w", err)
 	}
 	return nil
+}
+
+// withNames adds the topics and channels that only the journals know, because the node ended before it wrote nsqd.dat.
+func withNames(known []metaTopic, more []Names) []metaTopic {
+	index := map[string]int{}
+	for i, m := range known {
+		index[m.Name] = i
+	}
+	for _, n := range more {
+		if _, found := index[n.Topic]; !found {
+			index[n.Topic], known = len(known), append(known, metaTopic{Name: n.Topic})
+		}
+		m := &known[index[n.Topic]]
+		for _, channel := range n.Channels {
+			if !slices.ContainsFunc(m.Channels, func(c metaChannel) bool { return c.Name == channel }) {
+				m.Channels = append(m.Channels, metaChannel{Name: channel})
+			}
+		}
+	}
+	return known
 }
 
 func (b *Broker) loadTopic(m metaTopic) {
@@ -143,7 +165,7 @@ func (b *Broker) Health() error {
 	if err := b.health.Err(); err != nil {
 		return err
 	}
-	return b.options.journals.err()
+	return b.options.Journals.Err()
 }
 
 // Watch returns a new Watch of the changes from now on. It must be closed.
@@ -163,7 +185,7 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	if !added {
 		return t, err
 	}
-	t.enforce() // Enforce misses a topic while it is being opened
+	t.Enforce() // Broker.Enforce misses a topic while it is being opened
 	if b.options.Channels != nil {
 		for _, channel := range b.options.Channels(name) {
 			if names.ValidChannel(channel) && !names.Ephemeral(channel) {
@@ -173,6 +195,20 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	}
 	t.start()
 	return t, nil
+}
+
+// Ensure creates a topic and its channels, whatever the limits are, unless they exist or are being deleted at this moment.
+func (b *Broker) Ensure(n Names) error {
+	t, err := b.topic(n.Topic, 0)
+	for _, channel := range n.Channels {
+		if err == nil {
+			_, err = t.findOrAdd(channel, 0)
+		}
+	}
+	if errors.Is(err, ErrExiting) {
+		return nil
+	}
+	return err
 }
 
 // AwaitSync returns once Options.Synced is closed.
@@ -209,7 +245,7 @@ func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err er
 // addTopic opens a topic, whose name the caller has made busy.
 func (b *Broker) addTopic(name string) (*Topic, error) {
 	t := newTopic(name, &b.options, b.ids, &b.health, func(durable bool) { b.changed(name, durable) }, b.removeEphemeral)
-	failed := t.openStreams(t.route.Load().policy)
+	failed := t.openJournals(b.options.policy(name))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.release(name)
@@ -226,17 +262,6 @@ func (b *Broker) addTopic(name string) (*Topic, error) {
 	b.topics[name] = t
 	b.changed(name, !names.Ephemeral(name))
 	return t, nil
-}
-
-// awaitOpening returns when the topics that are being opened or removed now are done with that.
-func (b *Broker) awaitOpening() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, name := range slices.Collect(maps.Keys(b.busy)) {
-		for b.busy[name] {
-			b.free.Wait()
-		}
-	}
 }
 
 // release marks a name as no longer busy. b.mu is held.
@@ -329,7 +354,7 @@ func (b *Broker) Close() error {
 		t.set(func(r *route) { r.exiting = true })
 	}
 	for _, t := range topics {
-		t.awaitPublishers()
+		t.AwaitPublishers()
 	}
 	failed := b.metadata.seal()
 	failed = errors.Join(failed, inParallel(len(topics), closingQueues, func(i int) error {
@@ -348,7 +373,7 @@ func (b *Broker) Close() error {
 		b.free.Wait()
 	}
 	b.mu.Unlock()
-	return errors.Join(failed, b.options.journals.close(), b.lock.Close())
+	return errors.Join(failed, b.options.Journals.Close(), b.lock.Close())
 }
 
 // closingQueues is how many queues are closed at a time, because each waits for its own fsyncs.

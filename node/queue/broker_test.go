@@ -37,7 +37,9 @@ func reload(t testing.TB, b *Broker) *Broker {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return loadBroker(t, &b.options)
+	o := b.options
+	o.Republish = nil // it is that of the closed one
+	return loadBroker(t, &o)
 }
 
 func topicOf(t testing.TB, b *Broker, name string) *Topic {

@@ -1,25 +1,22 @@
 package queue
 
 import (
-	"errors"
 	"math"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 // Channel is a queue of a topic's messages with the consumers that share them.
 //
-// Consumers take only from memory. Once memory is empty, the channel asks the disk, and then the Source if there is one, for as many
+// Consumers take only from memory. Once memory is empty, the channel asks its stores, and then a relay if there is one, for as many
 // messages as ready consumers have room for. So messages are delivered in order of arrival, and those on disk stay safe there until a
 // consumer is ready. Messages that come back (requeued, timed out, due) go to the end.
 type Channel struct {
@@ -32,20 +29,20 @@ type Channel struct {
 	consumersChanged func()         // the first consumer of this node came, or one with a longer timeout, or the last one left; may be nil
 	onIdle           func(*Channel) // the last consumer left an ephemeral channel
 	start            time.Time      // zero of the monotonic clock
-
-	opening sleep.Mutex // held while one of the channel's own topics in journals is opened; above mu
+	durable          Durable        // of the topic
 
 	inFlight      inFlight
 	deferred      deferred
-	finished      []message.ID // of journals, which are yet to learn of it
-	clockDiff     int64        // wall clock minus monotonic clock, as last seen
+	clockDiff     int64 // wall clock minus monotonic clock, as last seen
 	consumers     []*Subscription
 	departed      []*Subscription // left while messages were in flight to them
 	ready         ready
 	alarm         alarm
-	wanted        int                    // the last value passed to disk.Want
+	wanted        int                    // the last value passed to want
+	lastOrigin    message.Origin         // of the store that was added last
+	yielding      message.Origin         // of the store that lets the others go first once; FromTopic is none
 	view          *view                  // nil unless the channel is ephemeral
-	inlet         *Inlet                 // nil without a Source
+	inlet         *Inlet                 // nil without a relay
 	outlet        Outlet                 // nil is none
 	policy        *policy.Limits         // nil is none
 	dead          *Subscription          // dead letters are in flight to it until they are published; nil before the first
@@ -54,7 +51,7 @@ type Channel struct {
 	held          holds
 	exiting       bool         // accepts nothing new
 	ended         bool         // closed or removed
-	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a Source
+	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a relay
 	counts        counts
 	moved         atomic.Uint64 // messages that were sent to another node or topic
 }
@@ -87,15 +84,12 @@ type counts struct {
 // last consumer has left; the channel accepts nothing more then and waits to be removed.
 func newChannel(topic, name string, o *Options, h *spool.Health, changed func(), onIdle func(*Channel)) *Channel {
 	c := &Channel{topic: topic, name: name, latency: newLatency(o), health: h, changed: changed, onIdle: onIdle, start: time.Now()}
-	c.options, c.unlockAndWake = o, func() { c.unlock(0) }
+	c.options, c.unlockAndWake, c.keepDeferred, c.durable = o, c.unlockAndDispatch, c.load, noJournals{}
 	c.clockDiff = c.start.UnixNano()
 	c.alarm.at = never
 	c.ready.init()
 	if !names.Ephemeral(name) {
-		c.disk = &store{Queue: spool.Open(queueName(topic, name), o.spool(h), func(batch []message.Message) {
-			c.deliver(batch, nil)
-		})}
-		c.disk.deliver = c.deliver
+		c.openDisk(QueueName(topic, name), h, func(batch []message.Message) { c.Deliver(c.disk, batch) })
 	}
 	return c
 }
@@ -123,6 +117,15 @@ func (c *Channel) clock() (wall, now int64) {
 	return wall, now
 }
 
+// onWallClock changes the due times of deferred messages to the wall clock, and returns the batch. c.mu is held.
+func (c *Channel) onWallClock(batch []message.Message) []message.Message {
+	c.clock()
+	for i := range batch {
+		batch[i].Due += c.clockDiff
+	}
+	return batch
+}
+
 // put appends a batch from the topic without modifying it, because other channels get it as well. The batch may also be stored in shared
 // blocks. If whole is set, the put can be retried after an error without creating duplicates.
 func (c *Channel) put(batch []message.Message, shared *block, whole bool) error {
@@ -146,7 +149,7 @@ func (c *Channel) put(batch []message.Message, shared *block, whole bool) error 
 		rest = nil
 	}
 	p := c.policy
-	c.unlock(0)
+	c.unlockAndDispatch()
 	var err error
 	if len(rest) > 0 {
 		err = c.overflow(rest)
@@ -191,40 +194,18 @@ func (c *Channel) deliverOrDrop(rest []message.Message) {
 	}
 }
 
-// deliver appends messages read from a journal or, if from is nil, from the disk queue.
-func (c *Channel) deliver(batch []message.Message, from *journal.Cursor) {
-	origin, deferred := message.FromDisk, false
-	if from != nil {
-		origin = message.FromJournal
-	}
-	for i := range batch {
-		batch[i].Origin = origin
-		deferred = deferred || batch[i].Due != 0
-	}
-	if c.disk != nil {
-		c.disk.delivered(batch, from)
-	}
-	c.mu.Lock()
-	if from != nil {
-		from.Arrived()
-	}
-	if deferred {
-		batch = c.takeDeferred(batch)
-	}
-	c.memory.push(batch, nil)
-	c.unlock(0)
-}
-
 // maxWanted bounds how many messages leave the disk before they are delivered.
 const maxWanted = 256
 
-// unlock ends every critical section that may change the supply of messages or the demand for them. It wakes the next consumer, or asks
-// the disk queue for as many messages as consumers have room for. Messages leave the disk only when memory is empty and a consumer is
-// ready. taking is the room of a consumer that will call Take again by itself.
-func (c *Channel) unlock(taking int) {
-	if len(c.finished) > 0 {
-		c.disk.finish(c.finished...)
-		c.finished = nil
+// unlockAndDispatch ends every critical section that may change the supply of messages or the demand for them. It sends the answers to the
+// stores. Then it wakes the next consumer, or asks a store for as many messages as consumers have room for: messages leave the disk only
+// when memory is empty and a consumer is ready.
+func (c *Channel) unlockAndDispatch() { c.unlockAfterTake(0) }
+
+// unlockAfterTake is like unlockAndDispatch. taking is the room of a consumer that will call Take again by itself.
+func (c *Channel) unlockAfterTake(taking int) {
+	if len(c.answers) > 0 {
+		c.sendAnswers()
 	}
 	if c.view != nil && c.memory.count == 0 {
 		c.refill()
@@ -239,13 +220,13 @@ func (c *Channel) unlock(taking int) {
 	case c.held != 0:
 	case waiting > 0:
 		next = c.callNext(waiting)
-	case !c.exiting && c.disk.Depth() > 0:
+	case !c.exiting && c.available() > 0:
 		want = min(taking, maxWanted)
 		want += c.ready.room(maxWanted - want)
 	}
 	if want > 0 || c.wanted > 0 {
 		c.wanted = want
-		c.disk.Want(want)
+		c.want(want)
 	}
 	if c.outlet != nil && next == nil && want == 0 && c.depth() > 0 {
 		c.outlet.Unserved()
@@ -263,7 +244,7 @@ func (c *Channel) unlock(taking int) {
 // dispatch makes the channel look for messages, after a change outside it.
 func (c *Channel) dispatch() {
 	c.mu.Lock()
-	c.unlock(0)
+	c.unlockAndDispatch()
 }
 
 // Empty drops all messages: waiting, in flight and deferred.
@@ -272,23 +253,39 @@ func (c *Channel) Empty() error {
 	defer c.moving.Unlock()
 	err := c.empty()
 	c.mu.Lock()
-	defer c.unlock(0)
+	defer c.unlockAndDispatch()
 	if c.exiting {
 		return ErrExiting
 	}
 	c.emptied.Add(uint64(c.inFlight.own() + len(c.deferred.heap)))
 	c.answerAll(Finished)
-	for i := range c.deferred.heap {
-		c.finish(&c.deferred.heap[i])
-	}
+	c.tellAll(c.deferred.heap, Finished)
 	for i := range c.inFlight.slots {
-		c.finish(&c.inFlight.slots[i].message)
+		c.tell(&c.inFlight.slots[i].message, Finished)
 	}
 	c.dropInFlightAndDeferred()
 	for _, s := range c.consumers {
 		s.roomChanged()
 	}
 	return err
+}
+
+// SkipVolatile drops the waiting messages that no journal has, because they were published before the topic was durable. It returns how
+// many there are. With preview it only counts them.
+func (c *Channel) SkipVolatile(preview bool) (n int64, err error) {
+	if n = c.disk.Available(); n > 0 && !preview {
+		err = c.disk.Empty()
+	}
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	volatile := func(m *message.Message) bool { return !m.Durable() }
+	if preview {
+		older, _ := split(c.memory.peek(math.MaxInt, math.MaxInt), volatile)
+		return n + int64(len(older)), nil
+	}
+	n += int64(len(c.memory.extract(volatile)))
+	c.emptied.Add(uint64(n))
+	return n, err
 }
 
 // dropInFlightAndDeferred removes those messages from memory, without an answer to their journal or source.
@@ -315,7 +312,7 @@ func (c *Channel) hold(why holds, on bool) bool {
 	before := c.held
 	c.held.set(why, on)
 	changed := c.held != before
-	c.unlock(0)
+	c.unlockAndDispatch()
 	return changed
 }
 
@@ -330,7 +327,7 @@ func (c *Channel) Paused() bool {
 func (c *Channel) Depth() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return int64(c.memory.count) + c.disk.count().Waiting
+	return int64(c.memory.count) + c.countStored().Waiting
 }
 
 // close ends the channel and writes all its messages to disk: waiting, in flight and deferred, which keep their due times.
@@ -341,16 +338,12 @@ func (c *Channel) close() error {
 	c.mu.Lock()
 	rest := make([]message.Message, 0, c.inFlight.count+len(c.deferred.heap))
 	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; f.consumer != nil && f.message.Origin != message.FromSource {
+		if f := &c.inFlight.slots[i]; f.consumer != nil && f.message.Origin != message.FromRelay {
 			rest = append(rest, f.message)
 		}
 	}
-	c.clock()
 	if !seeded.Sometimes(seeded.DropDeferred, 1) {
-		for _, m := range c.deferred.heap {
-			m.Due += c.clockDiff
-			rest = append(rest, m)
-		}
+		rest = append(rest, c.onWallClock(c.deferred.heap)...)
 	}
 	c.dropInFlightAndDeferred()
 	if seeded.Sometimes(seeded.SkipFlush, 1) {
@@ -361,12 +354,12 @@ func (c *Channel) close() error {
 	return c.waitingQueue.close(rest)
 }
 
-// remove ends the channel and deletes all its messages and files.
+// remove ends the channel and deletes its messages and files, except for those in journals.
 func (c *Channel) remove() error {
 	if !c.end() {
 		return nil
 	}
-	err := errors.Join(c.waitingQueue.remove(), c.removeOwnTopics())
+	err := c.waitingQueue.remove()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dropInFlightAndDeferred()
@@ -387,7 +380,7 @@ func (c *Channel) end() bool {
 	}
 	consumers := append([]*Subscription(nil), c.consumers...)
 	c.answerAll(Requeued)
-	c.unlock(0)
+	c.unlockAndDispatch()
 	for _, s := range consumers {
 		s.consumer.Close()
 	}
@@ -467,6 +460,8 @@ func (c *Channel) takeTimedOut(back []message.Message, now int64) []message.Mess
 	if c.inFlight.slots != nil && c.inFlight.count == 0 {
 		if next = c.inFlight.used + int64(idleTime); next <= now {
 			c.inFlight, next = inFlight{}, never
+			c.sendAnswers()
+			c.answers = nil
 		}
 	}
 	c.arm(now, next)

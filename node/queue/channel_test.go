@@ -219,7 +219,7 @@ func TestSettingTheClockChangesNoDelay(t *testing.T) {
 				if err := c.close(); err != nil {
 					t.Fatal(err)
 				}
-				disk := spool.Open(queueName("t", "c"), c.options.spool(c.health), nil)
+				disk := spool.Open(QueueName("t", "c"), c.options.spool(c.health), nil)
 				defer disk.Close(nil)
 				stored := takeFrom(t, disk, 10)
 				if off := stored[len(stored)-1].Due - batch[1].Due; stored[len(stored)-1].ID != 3 || max(off, -off) > grain {
@@ -240,7 +240,7 @@ func TestDeferredMessagesAreOnTimeAfterClockIsSetBack(t *testing.T) {
 			batch[i].Timestamp = time.Now().Add(time.Hour).UnixNano()
 			batch[i].Due = batch[i].Timestamp + int64(i+1)*int64(time.Second)
 		}
-		c.deliver(batch, nil)
+		c.Deliver(c.disk, batch)
 		wantIDs(t, take(s))
 		for id := range message.ID(2) {
 			time.Sleep(time.Second + time.Millisecond)

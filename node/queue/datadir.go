@@ -5,10 +5,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"strings"
 )
 
-// queueName names the disk queue of a topic (channel "") or channel, and so its files.
-func queueName(topic, channel string) string {
+// QueueName names the disk queue of a topic (channel "") or channel, and so its files.
+func QueueName(topic, channel string) string {
 	if channel == "" {
 		return topic
 	}
@@ -16,6 +17,14 @@ func queueName(topic, channel string) string {
 		return topic + ";" + channel
 	}
 	return topic + ":" + channel
+}
+
+// SplitQueueName undoes QueueName, on whatever system that was called.
+func SplitQueueName(name string) (topic, channel string) {
+	if i := strings.IndexAny(name, ":;"); i >= 0 {
+		return name[:i], name[i+1:]
+	}
+	return name, ""
 }
 
 // leftover matches temporary files of interrupted or failed writes: ours, or those of a stock nsqd and go-diskqueue.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"container/heap"
 	"slices"
 
@@ -44,6 +45,18 @@ func (d *deferred) remove(batch []message.Message) {
 		}
 	}
 	d.shrink()
+}
+
+// extract removes the messages that are wanted, and returns them in order.
+func (d *deferred) extract(wants func(*message.Message) bool) []message.Message {
+	if !slices.ContainsFunc(d.heap, func(m message.Message) bool { return wants(&m) }) {
+		return nil
+	}
+	wanted, rest := split(d.heap, wants)
+	d.heap = rest
+	heap.Init(&d.heap)
+	slices.SortFunc(wanted, func(a, b message.Message) int { return cmp.Or(cmp.Compare(a.Due, b.Due), cmp.Compare(a.ID, b.ID)) })
+	return wanted
 }
 
 // dueHeap implements heap.Interface.

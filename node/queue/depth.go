@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -27,12 +26,10 @@ func (t *Topic) checkDepth(r *route, n int64) error {
 	return fmt.Errorf("%w: %s may hold %d messages (max-depth)", ErrFull, full, limit)
 }
 
-func (r *route) owns(s stream) bool { return s.Topic == r.stream || !s.Replicated() }
-
 func (r *route) waitingInOwnStreams() (n int64) {
 	for _, s := range r.streams {
-		if r.owns(s) {
-			n += s.Waiting()
+		if !s.Standing().Foreign {
+			n += s.Count().Waiting
 		}
 	}
 	return n
@@ -45,8 +42,8 @@ func (t *Topic) trim(r *route) {
 	}
 	t.queue.trim(max(r.policy.MaxDepth-r.waitingInOwnStreams(), 0))
 	for _, s := range r.streams {
-		if r.owns(s) {
-			others := r.waitingInOwnStreams() - s.Waiting()
+		if !s.Standing().Foreign {
+			others := r.waitingInOwnStreams() - s.Count().Waiting
 			t.queue.trimmed.Add(uint64(s.Trim(max(r.policy.MaxDepth-others, 0))))
 		}
 	}
@@ -55,8 +52,8 @@ func (t *Topic) trim(r *route) {
 // beyond returns by how many messages the queue exceeds a limit.
 func (q *waitingQueue) beyond(limit int64) int64 {
 	q.mu.Lock()
-	n, returned := q.excess(limit)
-	if returned {
+	n := q.excess(limit)
+	if len(q.answers) > 0 {
 		q.unlockAndWake()
 	} else {
 		q.mu.Unlock()
@@ -64,26 +61,24 @@ func (q *waitingQueue) beyond(limit int64) int64 {
 	return n
 }
 
-// excess is like beyond, but the caller holds q.mu. If it is positive, memory has only messages that count. It reports whether it has
-// returned others to their journals for that.
-func (q *waitingQueue) excess(limit int64) (n int64, returned bool) {
-	if n = q.depth() - limit; n <= 0 || q.disk.cursors() == nil {
-		return n, false
-	}
-	own, foreign := q.disk.splitCursors()
-	n = int64(q.memory.count) + q.disk.Queue.Depth() - limit
-	for _, c := range own {
-		n += c.Count().Waiting
-	}
-	for _, c := range foreign {
-		if n > 0 && q.memory.count > 0 {
-			theirs := c.Unfinished()
-			copies := q.memory.extract(func(m *message.Message) bool { return m.Origin == message.FromJournal && theirs[m.ID] })
-			c.Return(copies)
-			n, returned = n-int64(len(copies)), returned || len(copies) > 0
+// excess is like beyond, but the caller holds q.mu. If it is positive, memory has only messages that count: it has returned the others to
+// their stores.
+func (q *waitingQueue) excess(limit int64) int64 {
+	n := int64(q.memory.count) - limit
+	var foreign []message.Origin
+	for _, s := range q.stores {
+		if s.Standing().Foreign {
+			foreign = append(foreign, s.origin)
+		} else {
+			n += s.Count().Waiting
 		}
 	}
-	return n, returned
+	if n > 0 && foreign != nil {
+		theirs := q.memory.extract(func(m *message.Message) bool { return slices.Contains(foreign, m.Origin) })
+		q.tellAll(theirs, Returned)
+		n -= int64(len(theirs))
+	}
+	return n
 }
 
 // maxDropped bounds how many messages are dropped under one lock.
@@ -93,41 +88,39 @@ const maxDropped = 4096
 func (q *waitingQueue) trim(limit int64) {
 	for more := true; more; {
 		q.mu.Lock()
-		excess, _ := q.excess(limit)
+		excess := q.excess(limit)
 		dropped := min(max(excess, 0), int64(q.memory.count), maxDropped)
-		if q.disk.cursors() != nil {
-			q.disk.finish(message.IDs(q.memory.peek(int(dropped), math.MaxInt))...)
+		if len(q.stores) > 1 {
+			q.tellAll(q.memory.peek(int(dropped), math.MaxInt), Finished)
 		}
 		q.memory.drop(int(dropped))
 		q.unlockAndWake()
-		if more = dropped > 0; !more && excess > 0 && q.disk != nil {
-			dropped, more = q.disk.drop(int(min(excess, maxDropped)))
+		if more = dropped > 0; !more && excess > 0 {
+			dropped, more = q.dropStored(int(min(excess, maxDropped)))
 		}
 		q.trimmed.Add(uint64(dropped))
 	}
 }
 
-// drop takes up to n of the oldest messages, drops those that wait, and gives the deferred ones to the channel. It reports whether it has
-// taken any.
-func (s *store) drop(n int) (dropped int64, took bool) {
-	own, _ := s.splitCursors()
-	var from *journal.Cursor
-	if i := slices.IndexFunc(own, func(c *journal.Cursor) bool { return c.Count().Waiting > 0 }); i >= 0 && !s.diskQueueFirst() {
-		from = own[i]
+// dropStored takes up to n of the oldest messages from a store and drops them, except for a channel's deferred ones. It reports whether
+// it has taken any.
+func (q *waitingQueue) dropStored(n int) (dropped int64, took bool) {
+	stores := q.byRank()
+	i := slices.IndexFunc(stores, func(s store) bool { return !s.Standing().Foreign && s.Count().Waiting > 0 })
+	if i < 0 {
+		return 0, false
 	}
-	var batch []message.Message
-	if from != nil {
-		batch, _ = from.Take(n) // a delivery meets the same error, and logs it
-	} else {
-		batch, _ = s.Queue.Take(nil, n)
+	batch, _ := stores[i].Take(n) // a delivery meets the same error, and logs it
+	for k := range batch {
+		batch[k].Origin = stores[i].origin
 	}
 	now := time.Now().UnixNano()
-	deferred, waiting := split(batch, func(m *message.Message) bool { return m.Due > now && s.deliver != nil })
-	if len(deferred) > 0 {
-		s.deliver(deferred, from)
+	deferred, waiting := split(batch, func(m *message.Message) bool { return m.Due > now && q.keepDeferred != nil })
+	q.mu.Lock()
+	defer q.unlockAndWake()
+	if len(deferred) > 0 && q.indexOf(stores[i].Store) >= 0 {
+		q.keepDeferred(deferred, stores[i].origin)
 	}
-	if from != nil {
-		from.Finish(message.IDs(waiting)...)
-	}
+	q.tellAll(waiting, Finished)
 	return int64(len(waiting)), len(batch) > 0
 }

@@ -1,32 +1,22 @@
-// Package queue stores and delivers messages: topics, channels and the messages in them. It knows no sockets.
+// Package queue stores and delivers messages: topics, channels and the messages in them. It knows no sockets, journals or other nodes.
 //
-// A Broker owns the topics of a node, a Topic its channels. A batch that is published to a topic goes to every channel;
-// consumers take batches from a channel through a Subscription and answer them with Finish, Requeue and Touch. Messages wait in
-// a waitingQueue: in memory and, beyond its limits, on disk (package spool).
+// A Broker owns the topics of a node, a Topic its channels. A batch that is published to a topic goes to every channel, or to a Stream if
+// the topic is durable. Consumers take batches from a channel's memory through a Subscription, and answer them with Finish, Requeue and
+// Touch.
 //
-// A channel can also get messages that are stored somewhere else, from a Source that another package implements:
+// When its memory is empty and consumers are ready, a channel asks a Source for more. There are three:
 //
-//	inlet, err := channel.Attach(source)
+//	source      its messages                  the channel's answers
+//	disk queue  leave it when they are read   are not needed
+//	journal     stay until they are finished  record attempts, due times and the end
+//	relay       belong to another node        go to that node, which applies the policy
 //
-// When consumers are ready and the channel itself has no message for them, it calls source.Want(n). The source fetches up to n
-// messages and calls inlet.Deliver(batch), which returns how many it took; the source keeps the others. The consumers' answers come
-// back in batches, by source.Answer. The channel does not store, count or expire these messages, and returns those that lose their
-// consumer. Nothing of this costs a channel without a source more than a comparison with nil.
-//
-// # Locks
-//
-// They are taken in this order only, and all of them before those of a journal's topic:
-//
-//	Broker.mu > Topic.mu > Channel.mu > journals.mu
-//	Topic.enforcing > Topic.publishing > topicQueue.copying > Topic.mu
-//	Topic.enforcing > Topic.opening > waitingQueue.moving > Channel.opening > journals.opening
-//	Topic.archiving > Topic.opening
-//	waitingQueue.moving > Topic.publishing
-//	Channel.opening > journal.Cursor.delivering > Channel.mu
+// A message in memory carries its origin, so each answer goes to the one source that needs it. The first two are Stores: their messages
+// count here, and everything that looks at waiting messages, moves or drops them treats both alike.
 //
 // No lock named mu is held while waiting for a disk or another node; the others may be. So a slow disk holds up publishers, and the
 // deletes, drains, stops and new durable channels that wait for them. Everything else continues: consumers that take from memory, pauses,
-// counters, and other topics.
+// counters, and other topics. docs/design.md has the order of all locks.
 //
 // This package is a part of the program and may change.
 package queue

@@ -10,7 +10,7 @@ type inFlight struct {
 	slots   []flight // a power of two of them; slots[0] is never used, so that 0 means none
 	chains  []uint32 // hash buckets, as many as slots: the first slot of each chain
 	last    uint32   // the slot of the latest delivery
-	foreign uint32   // how many of count came from a Source; they are counted where they are stored
+	foreign uint32   // how many of count came from a relay; they are counted where they are stored
 	count   int
 	used    int64 // time of the latest delivery
 }
@@ -73,7 +73,7 @@ func (f *inFlight) add(m *message.Message, consumer *Subscription, delivered, de
 	}
 	n := f.nextFree()
 	f.count++
-	if m.Origin == message.FromSource {
+	if m.Origin == message.FromRelay {
 		f.foreign++
 	}
 	f.used = max(f.used, delivered)
@@ -147,7 +147,7 @@ func (f *inFlight) remove(n uint32) {
 	} else {
 		d.last = s.before
 	}
-	if s.message.Origin == message.FromSource {
+	if s.message.Origin == message.FromRelay {
 		f.foreign--
 	}
 	*s = flight{}

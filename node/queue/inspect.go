@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -28,55 +27,59 @@ type Peeked struct {
 // Peek returns copies of the first n messages of a channel in a state. It also returns how many there are in all, and how many waiting
 // ones are on disk and not among the copies. The time for which it locks the channel depends only on n.
 func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64) {
-	some, total, onDisk = c.peekMemory(state, n)
-	if onDisk > 0 && len(some) < n {
-		some, onDisk = c.disk.peekMore(some, n, onDisk)
+	some, total, stored := c.peekMemory(state, n)
+	if stored == 0 {
+		return some, total, 0
 	}
-	return some, total, onDisk
+	wall := time.Now().UnixNano()
+	more := peekStored(c.scanStores(), n-len(some), func(m *message.Message) bool { return (m.Due > wall) == (state == Deferred) })
+	if state == Waiting {
+		return append(some, more...), total, max(stored-int64(len(more)), 0)
+	}
+	for i := range more {
+		more[i].Left = time.Duration(more[i].Due - wall)
+	}
+	return append(some, more...), total, 0
 }
 
 // peekBytes bounds the bodies that Peek reads from disk.
 const peekBytes = 4 << 20
 
-// peekMore adds messages of the disk queue. It is called without locks, because it waits for the disk.
-func (s *store) peekMore(some []Peeked, n int, onDisk int64) ([]Peeked, int64) {
-	if s.Queue.Depth() == 0 {
-		return some, onDisk
+// peekStored returns up to n wanted messages from the beginning of some scans. It is called without locks, because it waits for the disk.
+func peekStored(all []Scanner, n int, wants func(*message.Message) bool) []Peeked {
+	var found []message.Message
+	for size := 0; len(all) > 0 && len(found) < n && size < peekBytes; {
+		batch, _ := all[0]() // a delivery meets the same error, and logs it
+		if len(batch) == 0 {
+			all = all[1:]
+		}
+		for i := 0; i < len(batch) && len(found) < n; i++ {
+			if size += message.HeaderSize + len(batch[i].Body); wants(&batch[i]) {
+				found = append(found, batch[i])
+			}
+		}
 	}
-	more, _, err := s.Queue.Peek(n-len(some), peekBytes)
-	if err != nil {
-		return some, onDisk // the next read logs the error
-	}
-	return append(some, peeked(more)...), max(onDisk-int64(len(more)), 0)
+	return peeked(found)
 }
 
-func (c *Channel) peekMemory(state string, n int) (some []Peeked, total, onDisk int64) {
+// peekMemory is like Peek for the messages in memory. stored counts those in that state that only the stores have.
+func (c *Channel) peekMemory(state string, n int) (some []Peeked, total, stored int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wall, now := c.clock()
+	_, now := c.clock()
 	switch state {
 	case InFlight:
 		return c.peekInFlight(n, now), int64(c.inFlight.own()), 0
 	case Deferred:
-		some = peeked(c.deferred.first(n))
+		some, stored = peeked(c.deferred.first(n)), c.countStored().Deferred
 		for i := range some {
 			some[i].Left = time.Duration(some[i].Due - now)
 			some[i].Due += c.clockDiff
 		}
-		for _, cursor := range c.disk.cursors() {
-			for _, m := range cursor.PeekDeferred(n - len(some)) {
-				some = append(some, Peeked{Message: m, Left: time.Duration(m.Due - wall)})
-			}
-		}
-		unread := c.disk.count().Deferred
-		return some, int64(len(c.deferred.heap)) + unread, 0
+		return some, int64(len(c.deferred.heap)) + stored, stored
 	}
-	total = int64(c.memory.count) + c.disk.count().Waiting
-	batch := c.memory.peek(n, math.MaxInt)
-	for _, cursor := range c.disk.cursors() {
-		batch = append(batch, slices.DeleteFunc(cursor.Peek(n-len(batch)), func(m message.Message) bool { return m.Due > wall })...)
-	}
-	return peeked(batch), total, max(total-int64(c.memory.count), 0)
+	stored = c.countStored().Waiting
+	return peeked(c.memory.peek(n, math.MaxInt)), int64(c.memory.count) + stored, stored
 }
 
 // peekInFlight needs the first n deliveries of each consumer, because theirs are in order.
@@ -90,7 +93,7 @@ func (c *Channel) peekInFlight(n int, now int64) []Peeked {
 		slot := s.deadlines.first
 		for i := 0; i < n && slot != 0; {
 			f := &c.inFlight.slots[slot]
-			if f.message.Origin != message.FromSource { // its owner lists it
+			if f.message.Origin != message.FromRelay { // its owner lists it
 				some = append(some, Peeked{Message: f.message, Consumer: name, Left: time.Duration(f.deadline - now)})
 				i++
 			}
@@ -126,17 +129,11 @@ func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
 	q.mu.Lock()
 	some = peeked(q.batch[:min(n, len(q.batch))])
 	some = append(some, peeked(q.memory.peek(n-len(some), math.MaxInt))...)
-	total, onDisk = q.depth(), q.disk.Depth()
+	inMemory := int64(len(q.batch) + q.memory.count)
 	q.mu.Unlock()
-	if onDisk > 0 && len(some) < n {
-		some, onDisk = q.disk.peekMore(some, n, onDisk)
-	}
-	for _, s := range t.openedStreams() {
-		some = append(some, peeked(s.Topic.Peek(n-len(some)))...)
-		waiting := s.Waiting()
-		total, onDisk = total+waiting, onDisk+waiting
-	}
-	return some, total, onDisk
+	total = t.depth()
+	more := peekStored(t.scanStored(), n-len(some), func(*message.Message) bool { return true })
+	return append(some, more...), total, max(total-inMemory-int64(len(more)), 0)
 }
 
 // Find returns where a message is. It searches memory only.
@@ -194,31 +191,30 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 
 // Move publishes messages in flight on another topic, as new ones, and returns how many. They leave the channel once the topic
 // has them, so that none is lost; one that times out at that moment is in both.
-func (c *Channel) Move(r Reclaim, to *Topic) (n int, err error) {
+func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 	for left := c.inFlightIDs(r); len(left) > 0; {
-		var ids []message.ID
-		var copies []message.Message
+		var batch []message.Message
 		c.mu.Lock()
-		for size := 0; len(left) > 0 && len(ids) < maxReclaimed; left = left[1:] {
+		for size := 0; len(left) > 0 && len(batch) < MoveMessages; left = left[1:] {
 			f, _ := c.inFlight.get(left[0])
-			if f == nil || f.message.Origin == message.FromSource && r.Consumer == "" { // its owner moves it
+			if f == nil || f.message.Origin == message.FromRelay && r.Consumer == "" { // its owner moves it
 				continue
 			}
-			if size += len(f.message.Body); size > transferBytes && len(ids) > 0 {
+			if size += len(f.message.Body); size > MoveBytes && len(batch) > 0 {
 				break
 			}
-			ids = append(ids, left[0])
-			copies = append(copies, message.Message{Body: strings.Clone(f.message.Body)}) // a Source may use the memory again
+			batch = append(batch, f.message)
 		}
+		again := c.again(topic, batch)
 		c.mu.Unlock()
-		if err := to.Put(copies); err != nil {
-			return n, fmt.Errorf("move messages of %s:%s to %s: %w", c.topic, c.name, to.name, err)
+		if err := c.options.Republish(again); err != nil {
+			return n, err
 		}
-		n += len(copies)
-		c.moved.Add(uint64(len(copies)))
+		n += len(batch)
+		c.moved.Add(uint64(len(batch)))
 		c.mu.Lock()
-		c.endFlights(ids, Finished)
-		c.unlock(0)
+		c.endFlights(message.IDs(batch), Finished)
+		c.unlockAndDispatch()
 	}
 	return n, nil
 }

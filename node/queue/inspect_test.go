@@ -107,11 +107,10 @@ func TestReclaim(t *testing.T) {
 func TestMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		topic, c, _ := channelInAllStates(t)
-		to, err := New(Options{DataPath: t.TempDir(), MemQueueSize: 100}).Topic("other")
-		if err != nil {
-			t.Fatal(err)
-		}
-		n, err := c.Move(Reclaim{Consumer: "one"}, to)
+		other := loadBroker(t, testOptions(t))
+		to := topicOf(t, other, "other")
+		c.options.Republish = other.Republish
+		n, err := c.Move(Reclaim{Consumer: "one"}, "other")
 		if n != 2 || err != nil {
 			t.Fatalf("moved %d: %v", n, err)
 		}

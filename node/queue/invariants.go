@@ -29,7 +29,7 @@ func (c *Channel) checkCounts() {
 	}
 }
 
-// checkFlights checks the list of one consumer, and returns how many of its messages came from a Source.
+// checkFlights checks the list of one consumer, and returns how many of its messages came from a relay.
 func (c *Channel) checkFlights(s *Subscription) (foreign uint32) {
 	f := &c.inFlight
 	listed, deadline := 0, int64(0)
@@ -38,7 +38,7 @@ func (c *Channel) checkFlights(s *Subscription) (foreign uint32) {
 		if found, _ := f.get(one.message.ID); found != one || one.consumer != s || one.deadline < deadline {
 			invariants.Broken("channel %s of %s has message %s in flight in the wrong place", c.name, c.topic, one.message.ID)
 		}
-		if listed, deadline = listed+1, one.deadline; one.message.Origin == message.FromSource {
+		if listed, deadline = listed+1, one.deadline; one.message.Origin == message.FromRelay {
 			foreign++
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -105,35 +104,21 @@ func (b *Broker) Letter(id message.ID) (Letter, bool) {
 	return one, ok
 }
 
-// SendBack returns dead letters to the channels they came from, as new messages with no attempts counted. The topic's other channels
-// do not get them again.
-func (b *Broker) SendBack(batch []message.Message) error {
+// sendBack returns dead letters of a queue to the channels they came from. The other channels of those topics do not get them again.
+func (b *Broker) sendBack(q *waitingQueue, batch []message.Message) error {
 	type origin struct{ topic, channel string }
 	back := map[origin][]message.Message{}
-	for i := range batch {
-		one, known := b.Letter(batch[i].ID)
+	for _, m := range batch {
+		one, known := b.Letter(m.ID)
 		if !known {
-			return fmt.Errorf("the origin of message %s is not known", batch[i].ID)
+			return fmt.Errorf("the origin of message %s is not known", m.ID)
 		}
 		to := origin{one.Topic, one.Channel}
-		back[to] = append(back[to], message.Message{Body: batch[i].Body})
+		back[to] = append(back[to], m)
 	}
-	now := time.Now().UnixNano()
 	for to, messages := range back {
-		t, err := b.Topic(to.topic)
-		if err != nil {
+		if err := q.republish(to.topic, to.channel, messages); err != nil {
 			return err
-		}
-		c, err := t.Channel(to.channel)
-		if err != nil {
-			return err
-		}
-		b.ids.Number(messages, now)
-		for i := range messages {
-			messages[i].Timestamp = now
-		}
-		if err := c.Accept(messages); err != nil {
-			return fmt.Errorf("send back to %s:%s: %w", to.topic, to.channel, err)
 		}
 	}
 	return nil

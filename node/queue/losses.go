@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -15,7 +14,6 @@ import (
 // Losses counts what another policy would do to the messages of a topic on this node. A message counts once for each channel that has it.
 type Losses struct {
 	Unfinished int64 // all that wait, are in flight or deferred
-	Retained   int64 // finished messages that would be removed
 	Expired    int64 // older than a shorter message-ttl
 	Overflowed int64 // beyond max-depth, with drop-oldest
 	Exhausted  int64 // at max-attempts, without a dead-letter topic
@@ -24,13 +22,8 @@ type Losses struct {
 // Losses returns what would happen if the topic's policy changed from now to next. If ctx ends before all messages on disk are read, the
 // others are taken to be like those that were.
 func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) (l Losses) {
-	if now.RetainsMoreThan(next) {
-		for _, s := range t.openedStreams() {
-			l.Retained += s.Expiring(journal.Retention{Age: next.Retain, Bytes: next.RetainBytes})
-		}
-	}
 	tooOld := time.Now().Add(-next.MessageTTL).UnixNano()
-	add := func(held int64, beyond func(limit int64) int64, scan func() []scanner) {
+	add := func(held int64, beyond func(limit int64) int64, scan func() []Scanner) {
 		l.Unfinished += held
 		if next.TrimsMoreThan(now) {
 			l.Overflowed += max(beyond(next.MaxDepth), 0)
@@ -53,7 +46,7 @@ func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) (l Losses) 
 }
 
 // countMatching returns how many of total messages match. If it cannot read them all, it extrapolates.
-func countMatching(ctx context.Context, all []scanner, total int64, match func(*message.Message) bool) (n int64) {
+func countMatching(ctx context.Context, all []Scanner, total int64, match func(*message.Message) bool) (n int64) {
 	seen := int64(0)
 	for len(all) > 0 {
 		batch, err := all[0]()
@@ -74,18 +67,24 @@ func countMatching(ctx context.Context, all []scanner, total int64, match func(*
 }
 
 // scan returns scanners for the messages that the channel has now, those in flight and deferred excepted if they are another node's.
-func (c *Channel) scan() []scanner {
+func (c *Channel) scan() []Scanner {
 	c.mu.Lock()
 	inMemory := slices.Concat(c.memory.peek(math.MaxInt, math.MaxInt), c.deferred.heap)
 	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; f.consumer != nil && f.message.Origin != message.FromSource {
+		if f := &c.inFlight.slots[i]; f.consumer != nil && f.message.Origin != message.FromRelay {
 			inMemory = append(inMemory, f.message)
 		}
 	}
 	c.mu.Unlock()
-	all := []scanner{scanSlice(inMemory), c.disk.Scan()}
-	for _, cursor := range c.disk.cursors() {
-		all = append(all, cursor.Scan())
+	return append([]Scanner{scanSlice(inMemory)}, c.scanStores()...)
+}
+
+// scanStores returns scanners for the stores that have messages.
+func (c *Channel) scanStores() (all []Scanner) {
+	for _, s := range c.byRank() {
+		if n := s.Count(); n.Waiting+n.Deferred > 0 {
+			all = append(all, s.Scan())
+		}
 	}
 	return all
 }

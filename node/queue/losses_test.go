@@ -30,9 +30,6 @@ func TestLossesCountMessagesWhereverTheyAre(t *testing.T) {
 			next := policy.Limits{MessageTTL: time.Hour, MaxDepth: 11, DropOldest: true, MaxAttempts: 1}
 			want := Losses{Unfinished: 18, Expired: 10, Overflowed: 4, Exhausted: 3}
 			l := tp.Losses(t.Context(), now, next)
-			if now.Retains() {
-				want.Retained = 2
-			}
 			if l != want {
 				t.Errorf("got %+v, want %+v", l, want)
 			}

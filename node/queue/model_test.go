@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -30,23 +29,18 @@ type model struct {
 	restarts  bool // may happen
 	restarted bool
 
-	journals *journals // of a durable topic; nil for others
-	stream   *journal.Topic
+	broker *Broker // of a durable topic; nil for others
 }
 
-// openDurable opens the journal, and the channel in it.
-func (m *model) openDurable(dir string) {
+// open opens the channel, on its own or in a durable topic.
+func (m *model) open(o *Options, durable bool) {
 	m.t.Helper()
-	m.journals = newJournals(dir, m.c.options.Log, nil)
-	j, err := m.journals.get(fsyncJournal)
-	if err != nil {
-		m.fatalf("open journal: %v", err)
+	if !durable {
+		m.c = testChannel(m.t, o)
+		return
 	}
-	m.stream = j.Topic("topic")
-	m.stream.SetOpen(true)
-	if err := m.c.openCursor(m.stream); err != nil {
-		m.fatalf("enter the journal: %v", err)
-	}
+	m.broker = brokerWithJournals(m.t, *o, synced)
+	_, m.c = durableChannel(m.t, m.broker, "t", "c")
 }
 
 type modelConsumer struct {
@@ -77,7 +71,7 @@ func (m *model) publish() {
 	for i := range batch {
 		message := &modelMessage{}
 		if m.r.IntN(5) == 0 {
-			message.due = time.Now().Add(time.Duration(m.r.IntN(20)) * time.Second)
+			message.due = time.Now().Add(time.Duration(m.r.IntN(20))*time.Second + time.Millisecond)
 			batch[i].Due = message.due.UnixNano()
 		}
 		m.live[batch[i].ID] = message
@@ -85,15 +79,13 @@ func (m *model) publish() {
 	m.next += message.ID(len(batch))
 	m.stats.MessageCount += int64(len(batch))
 	m.note("publish %d", len(batch))
-	if m.stream == nil {
+	if m.broker == nil {
 		put(m.t, m.c, batch)
 		return
 	}
-	if err := m.stream.Publish(batch); err != nil {
+	if err := m.broker.FindTopic("t").Accept(batch); err != nil {
 		m.fatalf("publish: %v", err)
 	}
-	m.c.mu.Lock()
-	m.c.unlock(0)
 }
 
 func (m *model) subscribe() {
@@ -240,7 +232,11 @@ func (m *model) empty() {
 // restart closes the channel and opens it again from its files.
 func (m *model) restart() {
 	m.note("restart")
-	if err := m.c.close(); err != nil {
+	end := m.c.close
+	if m.broker != nil {
+		end = m.broker.Close
+	}
+	if err := end(); err != nil {
 		m.fatalf("close: %v", err)
 	}
 	for _, message := range m.live {
@@ -248,13 +244,7 @@ func (m *model) restart() {
 	}
 	n := len(m.subs)
 	m.subs, m.stats, m.restarted = nil, api.Channel{}, true
-	m.c = testChannel(m.t, m.c.options)
-	if m.journals != nil {
-		if err := m.journals.close(); err != nil {
-			m.fatalf("close journal: %v", err)
-		}
-		m.openDurable(m.journals.dir)
-	}
+	m.open(m.c.options, m.broker != nil)
 	for range n {
 		m.subscribe()
 	}
@@ -363,20 +353,8 @@ func (v modelVariant) run(t *testing.T, seed int) {
 		o.MaxBytesPerFile = v.file
 	}
 	m := &model{t: t, r: rand.New(rand.NewPCG(uint64(seed), 1)), next: 1, live: map[message.ID]*modelMessage{}, restarts: v.restarts}
-	m.c = testChannel(t, o)
+	m.open(o, v.durable)
 	m.note("seed %d", seed)
-	if v.durable {
-		m.openDurable(t.TempDir())
-		m.restarted = true // deferred messages count as waiting until they have left the journal
-		defer func() {
-			if err := m.c.close(); err != nil {
-				t.Error(err)
-			}
-			if err := m.journals.close(); err != nil {
-				t.Error(err)
-			}
-		}()
-	}
 	for range 3 {
 		m.subscribe()
 	}

@@ -17,16 +17,13 @@ import (
 
 // view holds the messages that an ephemeral channel is yet to get as an observer. Channel.mu guards it.
 type view struct {
-	backlog []scanner   // of the topic queue, the oldest part first
+	backlog []Scanner   // of the topic queue, the oldest part first
 	later   memoryQueue // published while the backlog is read, the topic is paused, or a tail is behind
 	loading bool        // showBacklog runs
 	paused  func() bool
 }
 
-// scanner returns the next messages of a queue and leaves them there. At the end it returns none.
-type scanner = func() ([]message.Message, error)
-
-func scanSlice(rest []message.Message) scanner {
+func scanSlice(rest []message.Message) Scanner {
 	return func() (batch []message.Message, _ error) {
 		n := min(len(rest), maxWanted)
 		batch, rest = rest[:n], rest[n:]
@@ -68,7 +65,7 @@ func (t *Topic) addEphemeral(c *Channel) error {
 }
 
 // scanBacklog returns scanners for the messages that are in the topic queue now.
-func (t *Topic) scanBacklog() (all []scanner) {
+func (t *Topic) scanBacklog() (all []Scanner) {
 	q := &t.queue
 	q.mu.Lock()
 	inMemory := slices.Concat(q.batch, q.memory.peek(math.MaxInt, math.MaxInt))
@@ -76,11 +73,16 @@ func (t *Topic) scanBacklog() (all []scanner) {
 	if len(inMemory) > 0 {
 		all = append(all, scanSlice(inMemory))
 	}
-	if q.disk.Depth() > 0 {
-		all = append(all, q.disk.Scan())
+	return append(all, t.scanStored()...)
+}
+
+// scanStored is like scanBacklog for the messages outside memory.
+func (t *Topic) scanStored() (all []Scanner) {
+	if disk := t.queue.disk; disk.Available() > 0 {
+		all = append(all, disk.Scan())
 	}
-	for _, s := range t.openedStreams() {
-		if s.Waiting() > 0 {
+	for _, s := range t.route.Load().streams {
+		if s.Count().Waiting > 0 {
 			all = append(all, s.Scan())
 		}
 	}
@@ -102,7 +104,7 @@ func (c *Channel) observe(batch []message.Message) {
 	} else {
 		c.trimmed.Add(uint64(len(batch)))
 	}
-	c.unlock(0)
+	c.unlockAndDispatch()
 }
 
 // refill moves the next messages of the view to the channel's memory, which is empty, or starts reading them. c.mu is held.
@@ -121,7 +123,7 @@ func (c *Channel) refill() {
 }
 
 // showBacklog reads one batch of the backlog, without a lock, because it may be on disk.
-func (c *Channel) showBacklog(next scanner) {
+func (c *Channel) showBacklog(next Scanner) {
 	batch, err := next()
 	if err != nil {
 		c.options.Log.Error("failed to read the backlog for an ephemeral channel", "topic", c.topic, "channel", c.name, "err", err)
@@ -132,7 +134,7 @@ func (c *Channel) showBacklog(next scanner) {
 		c.view.backlog = c.view.backlog[1:]
 	}
 	c.show(batch)
-	c.unlock(0)
+	c.unlockAndDispatch()
 }
 
 // show appends messages to memory, whatever its limits are. c.mu is held.

@@ -44,7 +44,7 @@ func TestObserverShowsTheBacklogAndLeavesIt(t *testing.T) {
 			b := durableBroker(t, t.TempDir(), tc.limits)
 			b.options.MemQueueSize = 1000 // so that a part of the backlog is on disk
 			tp := topicOf(t, b, "orders")
-			putBodies(t, tp, numbers(0, 1500)...)
+			publish(t, tp, numbers(0, 1500)...)
 			var publisher sync.WaitGroup
 			publisher.Go(func() {
 				for i := 1500; i < 1600; i++ {
@@ -70,9 +70,9 @@ func TestObserverShowsTheBacklogAndLeavesIt(t *testing.T) {
 
 func TestEphemeralChannelTakesMessagesOfAMemoryTopic(t *testing.T) {
 	tp := topicOf(t, durableBroker(t, t.TempDir(), policy.Limits{}), "orders")
-	putBodies(t, tp, "1", "2")
+	publish(t, tp, "1", "2")
 	consumeBodies(t, channelOf(t, tp, "any#ephemeral"), 2)
-	putBodies(t, tp, "3")
+	publish(t, tp, "3")
 	tp.copiers.Wait()
 	if n := tp.depth(); n != 0 {
 		t.Errorf("the topic keeps %d messages, want none, as a stock nsqd", n)
@@ -82,9 +82,9 @@ func TestEphemeralChannelTakesMessagesOfAMemoryTopic(t *testing.T) {
 func TestTailShowsAPausedTopic(t *testing.T) {
 	tp, _ := durableChannel(t, durableBroker(t, t.TempDir(), policy.Limits{}), "orders", "billing")
 	tp.Pause(true)
-	putBodies(t, tp, "1")
+	publish(t, tp, "1")
 	tail := channelOf(t, tp, tailChannel)
-	putBodies(t, tp, "2")
+	publish(t, tp, "2")
 	if _, got := consumeBodies(t, tail, 2); !slices.Equal(got, []string{"1", "2"}) || tp.depth() != 2 {
 		t.Errorf("tail got %q and the topic has %d, want both messages in both", got, tp.depth())
 	}
@@ -95,7 +95,7 @@ func TestTailIsOutsideThePolicy(t *testing.T) {
 	tp, billing := durableChannel(t, b, "orders", "billing")
 	tail := channelOf(t, tp, tailChannel)
 	for i := range 3 { // the third would not fit into the tail's channel
-		putBodies(t, tp, fmt.Sprint(i))
+		publish(t, tp, fmt.Sprint(i))
 		s, _ := consumeBodies(t, billing, 1)
 		s.Close()
 	}
@@ -112,7 +112,7 @@ func TestTailLeavesAnEphemeralTopicWithMessages(t *testing.T) {
 		defer b.Close()
 		for name, bodies := range map[string][]string{"empty#ephemeral": nil, "used#ephemeral": {"1"}} {
 			tp := topicOf(t, b, name)
-			putBodies(t, tp, bodies...)
+			publish(t, tp, bodies...)
 			s, _ := subscribe(t, channelOf(t, tp, tailChannel), 0, Terms{})
 			s.Close()
 		}
@@ -128,8 +128,8 @@ func TestTailShowsABurstBeyondTheMemoryQueue(t *testing.T) {
 	b.options.MemQueueSize = 10
 	tp := topicOf(t, b, "orders")
 	tail := channelOf(t, tp, tailChannel)
-	putBodies(t, tp, numbers(0, 8)...)
-	putBodies(t, tp, numbers(8, 600)...)
+	publish(t, tp, numbers(0, 8)...)
+	publish(t, tp, numbers(8, 600)...)
 	if _, got := consumeBodies(t, tail, 600); !slices.Equal(got, numbers(0, 600)) {
 		t.Errorf("got %q, want 0 to 599", got)
 	}

@@ -17,9 +17,9 @@ func TestOldestWaitingMessageIsKnownWhereverItIsStored(t *testing.T) {
 				t.Errorf("an empty channel has a message of %d", got)
 			}
 			before := time.Now().UnixNano()
-			putBodies(t, tp, "first")
+			publish(t, tp, "first")
 			after := time.Now().UnixNano()
-			putBodies(t, tp, "second")
+			publish(t, tp, "second")
 			first := c.stats().Oldest
 			if first < before || first > after {
 				t.Errorf("got %d, want a time from %d to %d", first, before, after)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -48,9 +47,11 @@ type Options struct {
 	// here and not loaded, and may block; the topic's channels get nothing until it returns. Nil is none.
 	Channels func(topic string) []string
 
-	// Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error is or
-	// wraps reason. Nil means no forwarding.
-	Forward func(topic string, batch []message.Message, reason error) error
+	// Republish publishes dead letters and moved messages. Nil is Broker.Republish.
+	Republish func(Again) error
+
+	// Journals keeps the messages of durable topics. Nil is none.
+	Journals Journals
 
 	// OnOverflow is called with true when a queue begins to use its files, and with false when it ends. It must not block.
 	OnOverflow func(begins bool)
@@ -59,21 +60,7 @@ type Options struct {
 	// not block.
 	Policy func(topic string) *policy.Limits
 
-	// PolicyVersion returns a number that rises with each change of the mesh's policies for a topic. Nil is none.
-	PolicyVersion func(topic string) uint64
-
-	// Created returns the creation stamp of a topic, or of a channel of it, and Deleted reports whether a delete covers one with a stamp,
-	// which is 0 if it is unknown. They are for replicated journals. Nil is no stamps and no deletes.
-	Created func(topic, channel string) uint64
-	Deleted func(topic, channel string, created uint64) bool
-
 	Log *slog.Logger
-
-	// Room reports whether the disk has room for more durable messages. Nil is always.
-	Room func() bool
-
-	journals   *journals
-	deadLetter func(topic string, batch []message.Message, replaced journalMessages, from []Letter) error // the broker's own
 }
 
 // never is a time that does not come.
@@ -83,7 +70,7 @@ const never = math.MaxInt64
 var (
 	ErrExiting          = spool.ErrClosed
 	ErrDraining         = errors.New("draining")
-	ErrNoQuorum         = journal.ErrLost // of a replicated topic; it may have one soon
+	ErrNoQuorum         = message.ErrNoQuorum // of a replicated topic; it may have one soon
 	ErrNotInFlight      = errors.New("ID not in flight")
 	ErrNotOwner         = errors.New("client does not own message")
 	ErrTooManyConsumers = errors.New("too many consumers")
@@ -97,7 +84,7 @@ var (
 var (
 	ErrFull      = errors.New("full")
 	ErrTooLate   = errors.New("deferred too long")
-	ErrTooLarge  = journal.ErrTooLarge
+	ErrTooLarge  = message.ErrTooLarge
 	ErrHasSource = errors.New("channel has a source already")
 )
 
@@ -113,6 +100,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.OnOverflow == nil {
 		o.OnOverflow = func(bool) {}
+	}
+	if o.Journals == nil {
+		o.Journals = noJournals{}
 	}
 	if o.DataPath == "" {
 		o.DataPath = "."

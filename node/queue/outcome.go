@@ -16,7 +16,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 		return false
 	}
 	if outcome == Finished {
-		c.finish(m)
+		c.tell(m, Finished)
 		return false
 	}
 	wall, now := c.clock()
@@ -28,23 +28,13 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	if m.Due = 0; delay > 0 {
 		m.Due = wall + int64(delay)
 	}
-	if m.Origin == message.FromJournal {
-		c.disk.update([]message.Message{*m})
-	}
+	c.tell(m, Kept)
 	if delay > 0 {
 		m.Due = now + int64(delay)
 		c.deferred.push(*m)
 		c.arm(now, c.deferred.earliest())
 	}
 	return delay == 0
-}
-
-// finish removes one of the channel's own messages for good. Its journal learns of it when the channel is unlocked, together with the
-// others. c.mu is held.
-func (c *Channel) finish(m *message.Message) {
-	if m.Origin == message.FromJournal {
-		c.finished = append(c.finished, m.ID)
-	}
 }
 
 // endFlight ends the delivery of the message in a slot, and appends it to back if it must be queued again. c.mu is held.

@@ -17,7 +17,7 @@ type Outlet interface {
 func (c *Channel) SetOutlet(o Outlet) {
 	c.mu.Lock()
 	c.outlet = o
-	c.unlock(0)
+	c.unlockAndDispatch()
 }
 
 // Unserved reports whether messages are waiting that no local consumer is ready for, and whether some consumer is merely busy.

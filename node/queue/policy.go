@@ -1,10 +1,9 @@
 package queue
 
 import (
-	"slices"
+	"errors"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -15,7 +14,7 @@ func (b *Broker) Enforce() {
 	const together = 512 // topics that share a write to a journal
 	topics := b.Topics()
 	_ = inParallel(len(topics), together, func(i int) error {
-		topics[i].enforce()
+		topics[i].Enforce()
 		return nil
 	})
 }
@@ -25,45 +24,33 @@ func dropsOldest(p *policy.Limits) bool { return p != nil && p.DropOldest && p.M
 // enforceRetry is the pause after a journal could not be opened or left.
 const enforceRetry = time.Second
 
-func (t *Topic) enforce() {
+// Enforce calls Options.Policy again for the topic and applies the result.
+func (t *Topic) Enforce() {
 	t.enforcing.Lock()
 	defer t.enforcing.Unlock()
+	if t.route.Load().exiting {
+		return
+	}
 	p := t.options.policy(t.name)
-	err := t.openStreams(p)
-	t.set(func(r *route) { r.policy = p })
-	t.retain(p)
+	err := t.openJournals(p)
 	for _, c := range t.Channels() {
 		c.mu.Lock()
 		c.setPolicy(p)
 		c.startDeadLettering()
-		c.unlock(0)
+		c.unlockAndDispatch()
 	}
 	t.startRaising()
-	if err == nil {
-		err = t.leaveStreams(p)
-	}
-	if err != nil && !t.route.Load().exiting {
+	if err = errors.Join(err, t.durable.Settle()); err != nil && !t.route.Load().exiting {
 		t.options.Log.Error("failed to make a topic durable or ordinary, retrying", "topic", t.name, "err", err)
-		time.AfterFunc(enforceRetry, t.enforce)
+		time.AfterFunc(enforceRetry, t.Enforce)
 	}
 }
 
 // setPolicy makes the channel follow a policy. c.mu is held.
 func (c *Channel) setPolicy(p *policy.Limits) {
-	if names.Tail(c.name) { // it has only copies, which must not become dead letters
-		return
+	if !names.Tail(c.name) { // a tail has only copies, which must not become dead letters
+		c.policy = p
 	}
-	c.policy = p
-	if c.disk.cursors() == nil {
-		return
-	}
-	growing := c.options.journals.opened()[c.options.journals.wanted(p)].Journal
-	c.disk.setCursors(func(places *cursorSet) {
-		places.current, places.growing = p != nil && p.Durable(), growing
-		// The other journals only shrink, so they are read first: behind one that grows they could wait forever.
-		others := slices.DeleteFunc(slices.Clone(places.cursors), func(c *journal.Cursor) bool { return c.In(growing) })
-		places.cursors = append(others, slices.DeleteFunc(places.cursors, func(c *journal.Cursor) bool { return !c.In(growing) })...)
-	})
 }
 
 func (o *Options) policy(topic string) *policy.Limits {
@@ -89,12 +76,12 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 	switch {
 	case p.MessageTTL > 0 && wall-m.Timestamp > int64(p.MessageTTL):
 		c.counts.lost.Expired++
-		c.finish(m)
+		c.tell(m, Finished)
 	case p.MaxAttempts == 0 || m.Attempts < p.MaxAttempts:
 		return false
 	case p.DeadLetter == "":
 		c.counts.lost.Discarded++
-		c.finish(m)
+		c.tell(m, Finished)
 	default:
 		c.markDead(m, after)
 	}
@@ -128,12 +115,12 @@ func (c *Channel) startDeadLettering() {
 // publishDead moves all dead letters to the topic that the policy names now.
 func (c *Channel) publishDead() {
 	for {
-		ids, copies, letters, to := c.nextDead()
+		ids, letters := c.nextDead()
 		if len(ids) == 0 {
 			return
 		}
-		if err := c.options.deadLetter(to, copies, journalMessages{ids, c.disk.cursors()}, letters); err != nil {
-			c.options.Log.Error("failed to publish dead letters, retrying", "topic", c.topic, "channel", c.name, "to", to, "err", err)
+		if err := c.options.Republish(letters); err != nil {
+			c.options.Log.Error("failed to publish dead letters, retrying", "topic", c.topic, "channel", c.name, "to", letters.Topic, "err", err)
 			time.AfterFunc(deadRetry, c.publishDead)
 			return
 		}
@@ -142,42 +129,39 @@ func (c *Channel) publishDead() {
 }
 
 // nextDead returns some dead letters. If the policy has no dead-letter topic any more, they return to the channel.
-func (c *Channel) nextDead() (ids []message.ID, copies []message.Message, letters []Letter, to string) {
+func (c *Channel) nextDead() (ids []message.ID, a Again) {
 	c.mu.Lock()
 	if c.exiting || c.dead.deadlines.count == 0 {
 		c.deadLettering = false
 		c.mu.Unlock()
-		return nil, nil, nil, ""
+		return nil, a
 	}
-	if c.policy != nil {
-		to = c.policy.DeadLetter
+	var dead []message.Message
+	for slot := c.dead.deadlines.first; slot != 0 && len(dead) < deadBatch; slot = c.inFlight.slots[slot].after {
+		dead = append(dead, c.inFlight.slots[slot].message)
 	}
-	now, _ := c.clock()
-	size := 0
-	for slot := c.dead.deadlines.first; slot != 0 && len(ids) < deadBatch; slot = c.inFlight.slots[slot].after {
-		m := &c.inFlight.slots[slot].message
-		if size += len(m.Body); size > transferBytes && len(ids) > 0 {
-			break
-		}
-		ids, copies = append(ids, m.ID), append(copies, message.Message{Body: m.Body})
-		letters = append(letters, Letter{Topic: c.topic, Channel: c.name, Attempts: m.Attempts, Published: m.Timestamp, Died: now, After: c.diedAfter[m.ID]})
+	dead = message.Front(dead, deadBatch, MoveBytes)
+	if c.policy == nil || c.policy.DeadLetter == "" {
+		c.deadLettering = false
+		clear(c.diedAfter)
+		back := c.endFlights(message.IDs(dead), Requeued)
+		c.startDeadLettering() // there may be more
+		c.unlockWith(back)
+		return nil, a
 	}
-	if to != "" {
-		c.mu.Unlock()
-		return ids, copies, letters, to
+	defer c.mu.Unlock()
+	wall, _ := c.clock()
+	a = c.again(c.policy.DeadLetter, dead)
+	for _, m := range dead {
+		a.Letters = append(a.Letters, Letter{Topic: c.topic, Channel: c.name, Attempts: m.Attempts, Published: m.Timestamp, Died: wall, After: c.diedAfter[m.ID]})
 	}
-	c.deadLettering = false
-	clear(c.diedAfter)
-	back := c.endFlights(ids, Requeued)
-	c.startDeadLettering() // there may be more
-	c.unlockWith(back)
-	return nil, nil, nil, ""
+	return message.IDs(dead), a
 }
 
 // removeDead removes dead letters that were published.
 func (c *Channel) removeDead(ids []message.ID) {
 	c.mu.Lock()
-	defer c.unlock(0)
+	defer c.unlockAndDispatch()
 	for _, id := range ids {
 		if f, slot := c.inFlight.get(id); f != nil && f.consumer == c.dead {
 			c.endFlight(slot, Finished, 0, nil)
@@ -185,20 +169,4 @@ func (c *Channel) removeDead(ids []message.ID) {
 			c.counts.lost.DeadLettered++
 		}
 	}
-}
-
-// deadLetter publishes dead letters on a topic, which is made if it is missing.
-func (b *Broker) deadLetter(topic string, batch []message.Message, replaced journalMessages, from []Letter) error {
-	t, err := b.Topic(topic)
-	if err != nil {
-		return err
-	}
-	if err := t.publish(batch, thisNode, replaced); err != nil {
-		return err
-	}
-	for i := range batch {
-		from[i].ID = batch[i].ID
-	}
-	b.letters.add(from)
-	return nil
 }

@@ -2,12 +2,10 @@ package queue
 
 import (
 	"errors"
-	"maps"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -49,21 +47,21 @@ func (t *Topic) startRaising() {
 
 // raise moves less safe messages until only those in flight are left. The queues take turns.
 func (t *Topic) raise() (moved int, err error) {
-	t.awaitPublishers() // they may still use the old place
+	t.AwaitPublishers() // they may still use the old place
 	for before := -1; moved > before; {
 		before = moved
 		r := t.route.Load()
-		if r.stream == nil || r.exiting {
+		if r.sink == nil || r.exiting {
 			break
 		}
-		n, err := t.raiseHistory(r)
+		n, err := t.durable.RaiseRetained()
 		if moved += n; err == nil {
 			n, err = t.raiseBatch(r)
 			moved += n
 		}
 		for _, c := range r.takers {
 			if err == nil {
-				n, err = c.raiseBatch()
+				n, err = c.raiseBatch(r.policy.Safety())
 				moved += n
 			}
 		}
@@ -72,18 +70,6 @@ func (t *Topic) raise() (moved int, err error) {
 		}
 	}
 	return moved, nil
-}
-
-// raiseHistory moves a batch of the history to the archive.
-func (t *Topic) raiseHistory(r *route) (n int, err error) {
-	t.archiving.Lock()
-	defer t.archiving.Unlock()
-	for _, s := range r.streams {
-		if n == 0 && err == nil && t.options.journals.lessSafe(s.Journal(), r.policy) {
-			n, err = s.sendHistory(t.AcceptHistory)
-		}
-	}
-	return n, err
 }
 
 // raiseBatch moves a batch of the topic queue. Newer messages that are already in the journal overtake it.
@@ -96,139 +82,110 @@ func (t *Topic) raiseBatch(r *route) (int, error) {
 	if now := t.route.Load(); now.open || now.held&suspended != 0 { // the channels, or another node, are about to get them
 		return 0, nil
 	}
-	batch, remove, err := q.oldest()
-	for _, s := range r.streams {
-		if err == nil && len(batch) == 0 && t.options.journals.lessSafe(s.Journal(), r.policy) {
-			batch, remove, err = s.oldest()
-		}
+	f, err := q.oldest()
+	if err == nil && len(f.Messages) == 0 {
+		f, err = oldestIn(below(r.policy.Safety(), r.streams))
 	}
-	if err != nil || len(batch) == 0 {
+	if err != nil || len(f.Messages) == 0 {
 		return 0, err
 	}
-	if err := r.stream.Publish(batch); err != nil {
+	if err := r.sink.Publish(f.Messages, Replaced{}); err != nil {
 		return 0, err
 	}
 	r.dispatchReleased()
-	return len(batch), remove()
+	return len(f.Messages), f.Remove(nil)
 }
 
-// raiseBatch moves a batch of the channel to its own topic in the journal, which it reads first. It delivers nothing meanwhile.
-func (c *Channel) raiseBatch() (int, error) {
-	c.moving.Lock()
-	defer c.moving.Unlock()
-	c.mu.Lock()
-	p, stopped := c.policy, c.exiting || c.held&suspended != 0
-	c.mu.Unlock()
-	if stopped || c.lessSafe(p) == 0 {
+// raiseBatch stores a batch again, for this channel alone, which reads such messages first. It delivers nothing meanwhile.
+func (c *Channel) raiseBatch(want policy.Safety) (n int, err error) {
+	if c.lessSafe(want) == 0 {
 		return 0, nil
 	}
-	c.hold(frozen, true)
-	defer c.hold(frozen, false)
-	batch, remove, err := c.oldestLessSafe(p)
-	if err != nil || len(batch) == 0 {
-		return 0, err
-	}
-	if stored, err := c.acceptDurable(batch); !stored {
-		return 0, err
-	}
-	c.mu.Lock()
-	c.stored -= uint64(len(batch)) // the channel has received them before
-	c.mu.Unlock()
-	return len(batch), remove()
-}
-
-// oldestLessSafe returns the oldest messages that are less safe than a policy asks, and a function that removes them. The channel is frozen.
-func (c *Channel) oldestLessSafe(p *policy.Limits) (batch []message.Message, remove func() error, err error) {
-	if c.disk.Queue.Depth() > 0 { // first, because it waits for a batch that is on its way to memory
-		batch, remove, err = c.disk.Queue.Peek(transferMessages, transferBytes)
-	}
-	cursors := c.lessSafeCursors(p)
-	c.mu.Lock()
-	isLessSafe := lessSafeCopies(cursors)
-	inMemory, _ := split(c.memory.peek(math.MaxInt, math.MaxInt), isLessSafe)
-	if len(inMemory) == 0 && len(batch) == 0 && !slices.ContainsFunc(cursors, func(c *journal.Cursor) bool { return c.Depth() > 0 }) {
-		c.clock()
-		inMemory, _ = split(c.deferred.heap, isLessSafe)
-		for i := range inMemory {
-			inMemory[i].Due += c.clockDiff
+	err = c.whileFrozen(func() error {
+		f, err := c.oldestLessSafe(want)
+		if err != nil || len(f.Messages) == 0 {
+			return err
 		}
-	}
-	c.mu.Unlock()
-	if inMemory = message.Front(inMemory, transferMessages, transferBytes); len(inMemory) > 0 {
-		return inMemory, func() error { c.removeMoved(inMemory, cursors); return nil }, nil
-	}
-	for _, cursor := range cursors {
-		if err == nil && len(batch) == 0 {
-			var drop func()
-			batch, drop, err = cursor.Oldest(transferMessages)
-			remove = func() error { drop(); return nil }
+		if stored, err := c.durable.PublishFor(c, withoutOrigins(f.Messages)); !stored {
+			return err
 		}
-	}
-	return batch, remove, err
-}
-
-// removeMoved removes messages from the channel's memory and from the cursors that they came from.
-func (c *Channel) removeMoved(batch []message.Message, from []*journal.Cursor) {
-	ids := map[message.ID]bool{}
-	for i := range batch {
-		ids[batch[i].ID] = true
-	}
-	c.mu.Lock()
-	defer c.unlock(0)
-	c.takeWaiting(ids)
-	for _, cursor := range from {
-		cursor.Finish(message.IDs(batch)...)
-	}
-}
-
-// lessSafeCopies returns a test for messages in a channel's memory that are in no journal, or in one of these cursors.
-func lessSafeCopies(cursors []*journal.Cursor) func(*message.Message) bool {
-	theirs := map[message.ID]bool{}
-	for _, cursor := range cursors {
-		maps.Copy(theirs, cursor.Unfinished())
-	}
-	return func(m *message.Message) bool {
-		return m.Origin != message.FromSource && (m.Origin != message.FromJournal || theirs[m.ID])
-	}
-}
-
-func (c *Channel) lessSafeCursors(p *policy.Limits) []*journal.Cursor {
-	return slices.DeleteFunc(slices.Clone(c.disk.cursors()), func(cursor *journal.Cursor) bool {
-		return !c.options.journals.lessSafe(cursor.Journal(), p)
+		n = len(f.Messages)
+		c.mu.Lock()
+		c.stored -= uint64(n) // the channel has received them before
+		c.mu.Unlock()
+		return f.Remove(nil)
 	})
+	if errors.Is(err, ErrBusy) { // another node is about to get them
+		return 0, nil
+	}
+	return n, err
+}
+
+// oldestLessSafe returns the oldest messages that are less safe than wanted, the deferred ones last. The channel is frozen.
+func (c *Channel) oldestLessSafe(want policy.Safety) (Front, error) {
+	stores := below(want, c.byRank())
+	stored, err := oldestIn(stores) // first, because it waits for a batch that is on its way to memory
+	isLessSafe := func(m *message.Message) bool {
+		return !m.StoredElsewhere() || slices.ContainsFunc(stores, func(s store) bool { return s.origin == m.Origin })
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	batch, _ := split(c.memory.peek(math.MaxInt, math.MaxInt), isLessSafe)
+	if len(batch) == 0 && (err != nil || len(stored.Messages) > 0) {
+		return stored, err
+	}
+	if len(batch) == 0 {
+		batch, _ = split(c.deferred.heap, isLessSafe)
+		c.onWallClock(batch)
+	}
+	batch = message.Front(batch, MoveMessages, MoveBytes)
+	return Front{batch, func([]message.Message) error {
+		moved := idSet(message.IDs(batch))
+		c.mu.Lock()
+		defer c.unlockAndDispatch()
+		c.takeWaiting(func(m *message.Message) bool { return moved[m.ID] && isLessSafe(m) })
+		c.tellAll(batch, Finished)
+		return nil
+	}}, nil
+}
+
+// below returns the backlogs that are less safe than wanted.
+func below[B Backlog](want policy.Safety, all []B) (less []B) {
+	for _, b := range all {
+		if b.Standing().Safety < want {
+			less = append(less, b)
+		}
+	}
+	return less
 }
 
 // lessSafe counts the topic's messages that are less safe than its policy asks.
-func (t *Topic) lessSafe() (n int64) {
+func (t *Topic) lessSafe() int64 {
 	r := t.route.Load()
 	if !t.wantsJournal(r.policy) {
 		return 0
 	}
-	n = t.queue.depth()
-	for _, s := range r.streams {
-		if t.options.journals.lessSafe(s.Journal(), r.policy) {
-			n += s.Waiting() + s.Retained()
-		}
+	_, n := t.durable.Retained()
+	n += t.queue.depth()
+	for _, s := range below(r.policy.Safety(), r.streams) {
+		n += s.Count().Waiting
 	}
 	for _, c := range r.takers {
-		n += c.lessSafe(r.policy)
+		n += c.lessSafe(r.policy.Safety())
 	}
 	return n
 }
 
-// lessSafe counts the channel's messages that are less safe than a policy asks.
-func (c *Channel) lessSafe(p *policy.Limits) int64 {
-	if p == nil || !p.Durable() || c.disk == nil {
-		return 0
-	}
+// lessSafe counts the channel's messages that are less safe than wanted.
+func (c *Channel) lessSafe(want policy.Safety) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := c.disk.Queue.Depth() + int64(c.memory.count+len(c.deferred.heap)+c.inFlight.own())
-	for _, cursor := range c.disk.cursors() {
-		if c.options.journals.lessSafe(cursor.Journal(), p) {
-			n += cursor.Depth()
+	n := int64(c.memory.count + len(c.deferred.heap) + c.inFlight.own())
+	for _, s := range c.stores {
+		if counts := s.Count(); s.Standing().Safety < want {
+			n += counts.Waiting + counts.Deferred
 		} else {
-			n -= cursor.Lent() // copies in memory
+			n -= counts.Lent // copies in memory
 		}
 	}
 	return max(n, 0)

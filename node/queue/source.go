@@ -1,179 +1,131 @@
 package queue
 
 import (
-	"math"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Source supplies a channel with messages that are stored somewhere else, such as on another node. The channel asks for them
-// when its consumers are ready and no message waits in the channel itself. It owns none of them: the answers of its consumers
-// go back to the source.
+// Source is where a channel gets messages when its memory is empty: its disk queue, a journal that this node leads, or a relay.
 type Source interface {
-	// Want sets how many messages the consumers have room for, besides those that the channel has. It replaces the previous number and is
-	// called after each change, also after Deliver. Messages in transit count against it. It is called with the channel locked, so it must
-	// not block or call the channel.
+	// Want sets how many messages the consumers have room for. It replaces the previous number, and messages on their way count against
+	// it. It is called with the channel locked, so it must not block or call the channel.
 	Want(n int)
 
-	// Answer reports the outcome of deliveries, in one batch for each batch of a consumer. The slice is the source's. No lock is held,
-	// but a consumer may wait until it returns. Calls may overlap, and may name messages that the source does not know (any
-	// more): they are too late then.
+	// Answer reports what has become of messages that the source has delivered. It may name some that the source no longer knows.
+	//
+	// A Store is called with the channel locked, and must not keep the slice. A relay is called without a lock, because it writes to the
+	// network: its calls may overlap, and the slice is its own.
 	Answer(batch []Answer)
 }
 
-// Answer reports the outcome of a message that a Source has delivered.
+// Answer reports what has become of a message that a Source has delivered.
 type Answer struct {
 	ID      message.ID
 	Outcome Outcome
-	Source  uint32        // of the message
-	Delay   time.Duration // of a Requeued message
+
+	// For a relay.
+	Source uint32        // of the message
+	Delay  time.Duration // of a Requeued message
+
+	// For a Store: what the message has from now on.
+	Due      int64
+	Attempts uint16
+	origin   message.Origin
 }
 
 // Outcome is the result of a delivery.
 type Outcome uint8
 
-// All but Touched end the delivery.
+// Relays send these numbers to other nodes, up to Returned.
 const (
 	Finished Outcome = iota
-	Requeued         // by the consumer, or because the channel closes
+	Requeued         // by the consumer, or because the channel closes; it goes to the end of its queue
 	TimedOut         // the consumer did not answer
 	Touched          // the consumer needs more time
-	Returned         // no consumer got it, so this was no attempt
+	Returned         // no consumer got it, so this was no attempt; it keeps its place
+	Kept             // the channel still has its copy, in flight or deferred
 )
 
-// Inlet is the connection between a channel and its Source.
-type Inlet struct {
-	channel *Channel
-	source  Source
+// Store is a Source whose messages belong to this node: the channel counts them and applies its policy to them. The disk queue gives a
+// message away when it delivers it. A journal delivers a copy, and keeps the message until the answer is Finished.
+type Store interface {
+	Source
+	Backlog
 
-	// Guarded by Channel.mu.
-	arrived memoryQueue // messages that no consumer has yet
-	wanted  int         // the last value passed to Want
-	answers []Answer    // to be sent after unlocking
+	// Available returns how many messages Want could deliver, with those on their way. It is called with the channel locked.
+	Available() int64
+
+	// Arrived is called from within Channel.Deliver, with the channel locked: that batch is no longer on its way.
+	Arrived()
+
+	// InDoubt reports whether another node may be delivering the same messages by now.
+	InDoubt() bool
+
+	// OldestTime returns when the next message was published, or 0. It does not wait for the disk.
+	OldestTime() int64
+
+	// Take returns up to n messages as if it had delivered them.
+	Take(n int) ([]message.Message, error)
+
+	// Halt stops deliveries, and waits for one that is under way.
+	Halt()
 }
 
-// Attach connects the channel to a source. It fails with ErrExiting, or with ErrHasSource until the previous inlet is closed.
-func (c *Channel) Attach(s Source) (*Inlet, error) {
-	c.mu.Lock()
-	defer c.unlock(0)
-	switch {
-	case c.exiting:
-		return nil, ErrExiting
-	case c.inlet != nil:
-		return nil, ErrHasSource
-	}
-	c.inlet = &Inlet{channel: c, source: s}
-	return c.inlet, nil
+// Backlog holds waiting messages of a topic or channel outside its memory. Count and Standing do not wait for the disk; the others may.
+type Backlog interface {
+	Count() Counts
+	Standing() Standing
+
+	// Scan reads the messages that are there now, and leaves them there.
+	Scan() Scanner
+
+	// Oldest returns the next batch, which is empty only if there is no message. Nothing may be delivered until it is removed.
+	Oldest() (Front, error)
+
+	// Empty drops all messages.
+	Empty() error
 }
 
-// Close disconnects the source. Messages that no consumer has taken go back to it. Answers to the others are no longer reported.
-func (in *Inlet) Close() {
-	c := in.channel
-	c.mu.Lock()
-	if c.inlet == in {
-		in.returnArrived(in.arrived.count, Returned)
-		c.inlet = nil
-	}
-	answers := in.answers
-	in.answers = nil
-	c.unlock(0)
-	if len(answers) > 0 {
-		in.source.Answer(answers)
-	}
+// Counts are the messages of a Backlog.
+type Counts struct {
+	Waiting  int64
+	Deferred int64  // not due yet, and not in the channel's memory
+	Lent     int64  // of which the channel has copies
+	Received uint64 // all that came to it past the channel's memory, since it was opened
 }
 
-// Deliver gives messages to the channel and returns how many it has taken from the front: not more than its consumers have
-// room for now. The others still belong to the source. A message keeps its id, timestamp and attempts, which count this one.
-func (in *Inlet) Deliver(batch []message.Message) (taken int) {
-	c := in.channel
-	c.mu.Lock()
-	if c.inlet == in {
-		taken = min(len(batch), max(in.room()-in.arrived.count, 0))
-		for i := range batch[:taken] {
-			batch[i].Origin, batch[i].Due = message.FromSource, 0
-		}
-		in.arrived.push(batch[:taken], nil)
-		in.wanted = -1 // so that Want follows
-	}
-	c.unlock(0)
-	return taken
+// Standing says how a queue treats the messages of a Backlog. It changes with the policy.
+type Standing struct {
+	Safety  policy.Safety
+	Foreign bool // another node accepted them within its own max-depth, so they do not count for this node's
+	Rank    int  // a channel reads the lowest first; its disk queue has 0
 }
 
-// Borrowed reports whether a consumer may be reading bodies that a Source has delivered. It takes no lock.
-//
-// A source may overwrite a body once it has the answer that ends its delivery and Borrowed has been false since. The answer alone
-// is not enough: a delivery can time out while it is still being written to a slow consumer.
-func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
+// Scanner returns the next messages of a queue, which the caller must not modify. At the end it returns none.
+type Scanner func() ([]message.Message, error)
 
-// room returns how many messages the consumers have room for.
-func (in *Inlet) room() (sum int) {
-	c := in.channel
-	if c.held != 0 || c.exiting {
-		return 0
-	}
-	for _, s := range c.consumers {
-		sum += s.room()
-	}
-	return sum
+// Front is a batch from the front of a queue. It stays there until Remove is called, so a crash in between loses nothing.
+type Front struct {
+	Messages []message.Message
+
+	// Remove takes the batch out of the queue. Those of its messages that are in keep go to the end of the queue instead.
+	Remove func(keep []message.Message) error
 }
 
-// unlock is the part of Channel.unlock for a channel with a source: it returns messages that have lost their consumer, asks
-// for more, and sends the answers.
-func (in *Inlet) unlock(next *Subscription) {
-	c := in.channel
-	room := in.room()
-	in.returnArrived(in.arrived.count-room, Returned)
-	want := 0
-	if c.depth() == 0 {
-		want = room - in.arrived.count
-	}
-	if want != in.wanted {
-		in.wanted = want
-		in.source.Want(want)
-	}
-	answers := in.answers
-	in.answers = nil
-	c.mu.Unlock()
-	if next != nil {
-		next.consumer.Wake()
-	}
-	if len(answers) > 0 {
-		in.source.Answer(answers)
-	}
-}
+// Limits of a Front, and of every batch that moves to another queue or node.
+const (
+	MoveMessages = 1000
+	MoveBytes    = 512 << 10 // of bodies, except for one that is larger alone
+)
 
-func (in *Inlet) returnArrived(n int, outcome Outcome) {
-	for _, m := range in.arrived.take(nil, n, math.MaxInt) {
-		in.answers = append(in.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.Source})
-	}
-}
-
-// answerSource queues an answer to the source if m came from one, and reports whether it did. The channel must not keep such a message.
-// c.mu is held.
-func (c *Channel) answerSource(m *message.Message, outcome Outcome, delay time.Duration) bool {
-	if m.Origin != message.FromSource {
-		return false
-	}
-	if c.inlet != nil {
-		c.inlet.answers = append(c.inlet.answers, Answer{m.ID, outcome, m.Source, delay})
-	}
-	return true
-}
-
-// answerAll ends all deliveries of messages from the source. c.mu is held.
-func (c *Channel) answerAll(outcome Outcome) {
-	if c.inlet == nil {
-		return
-	}
-	arrived := outcome
-	if outcome != Finished {
-		arrived = Returned
-	}
-	c.inlet.returnArrived(c.inlet.arrived.count, arrived)
-	for n := range c.inFlight.slots {
-		if f := &c.inFlight.slots[n]; f.consumer != nil && c.answerSource(&f.message, outcome, 0) {
-			c.inFlight.remove(uint32(n))
+// oldestIn returns the front of the first backlog that has messages.
+func oldestIn[B Backlog](all []B) (Front, error) {
+	for _, b := range all {
+		if f, err := b.Oldest(); err != nil || len(f.Messages) > 0 {
+			return f, err
 		}
 	}
+	return Front{}, nil
 }

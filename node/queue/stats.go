@@ -37,16 +37,6 @@ func (b *Broker) Stats(topic, channel string) []api.Topic {
 	return all
 }
 
-// ReplicatedRetained counts the retained messages of the replicated journals that this node leads.
-func (b *Broker) ReplicatedRetained() (n int64) {
-	for _, j := range b.options.journals.opened() {
-		if j.replicated() {
-			n += j.Stats().Retained
-		}
-	}
-	return n
-}
-
 func (t *Topic) stats(only string) api.Topic {
 	r := t.route.Load()
 	s := api.Topic{
@@ -61,7 +51,7 @@ func (t *Topic) stats(only string) api.Topic {
 		Paused:       t.Paused(),
 		Channels:     make([]api.Channel, 0, len(r.channels)),
 	}
-	if r.stream == nil {
+	if r.sink == nil {
 		s.Volatile = t.queue.inMemory.Load()
 	}
 	latencies := make([]*latency, len(r.channels))
@@ -69,7 +59,7 @@ func (t *Topic) stats(only string) api.Topic {
 		latencies[i] = c.latency
 		if only == "" || only == c.name {
 			one := c.stats()
-			if r.stream == nil {
+			if r.sink == nil {
 				s.Volatile += one.Depth - one.BackendDepth + one.InFlight + one.Deferred
 			}
 			one.Latency = mergeLatency(latencies[i : i+1])
@@ -84,7 +74,7 @@ func (t *Topic) stats(only string) api.Topic {
 func (c *Channel) stats() api.Channel {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	stored, local := c.disk.count(), c.localConsumers()
+	stored, local := c.countStored(), c.localConsumers()
 	lost := c.counts.lost
 	lost.Overflowed, lost.Emptied = int64(c.trimmed.Load()), int64(c.emptied.Load())
 	return api.Channel{
@@ -108,20 +98,14 @@ func (c *Channel) stats() api.Channel {
 	}
 }
 
-// oldestWaiting returns the earliest publish time among the first messages in memory, in the disk queue and in each journal, or 0 if
+// oldestWaiting returns the earliest publish time among the first messages in memory and in each store, or 0 if
 // none waits. c.mu is held.
 func (c *Channel) oldestWaiting() int64 {
 	oldest := c.memory.oldest()
-	include := func(published int64) {
-		if published != 0 && (oldest == 0 || published < oldest) {
+	for _, s := range c.stores {
+		if published := s.OldestTime(); published != 0 && (oldest == 0 || published < oldest) {
 			oldest = published
 		}
-	}
-	if c.disk != nil {
-		include(c.disk.OldestTime())
-	}
-	for _, cursor := range c.disk.cursors() {
-		include(cursor.OldestTime())
 	}
 	return oldest
 }
@@ -192,7 +176,7 @@ func (t *Topic) statsHash() uint64 {
 func (c *Channel) statsHash(m uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	stored := c.disk.count()
+	stored := c.countStored()
 	for _, n := range [...]uint64{
 		stored.Received, uint64(stored.Deferred),
 		uint64(c.start.UnixNano()), // distinguishes it from a deleted one of the same name

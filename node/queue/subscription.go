@@ -40,7 +40,7 @@ type Subscription struct {
 	entry      lineEntry // in line; zero if it is in none
 	closed     bool
 
-	borrows atomic.Bool // it has taken messages of a Source since the last Release
+	borrows atomic.Bool // it has taken messages of a relay since the last Release
 
 	messages, finishes, requeues uint64
 }
@@ -92,7 +92,7 @@ func (s *Subscription) SetReady(n int) {
 	} else {
 		s.roomChanged()
 	}
-	s.channel.unlock(0)
+	s.channel.unlockAndDispatch()
 }
 
 // takeBytes bounds the bodies of one Take: enough to fill a socket's buffer, too little to hold a consumer up for long.
@@ -128,7 +128,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		s.setAttention(asleep)
 	}
 	c.checkCounts()
-	c.unlock(room)
+	c.unlockAfterTake(room)
 	return into
 }
 
@@ -139,7 +139,7 @@ func (s *Subscription) borrow() {
 	}
 }
 
-// Release signals that the consumer no longer reads the bodies of the messages it has taken. It is optional, but without it a Source needs
+// Release signals that the consumer no longer reads the bodies of the messages it has taken. It is optional, but without it a relay needs
 // new memory for every batch.
 func (s *Subscription) Release() {
 	if s.borrows.Load() && s.borrows.Swap(false) {
@@ -152,14 +152,15 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	c := s.channel
 	wall, now := c.clock()
 	deadline := now + s.timeout
-	kept, durable, doubted := from, false, c.cursorsInDoubt()
+	kept, doubted := from, c.inDoubt()
 	for i := from; i < len(into); i++ {
 		m := &into[i]
-		own, fromDisk := m.Origin != message.FromSource, m.Origin == message.FromDisk
+		own, fromDisk := m.Origin != message.FromRelay, m.Origin == message.FromDisk
 		if fromDisk {
 			m.Origin = message.FromTopic
 		}
-		if doubted != nil && withhold(doubted, m) {
+		if doubted != nil && slices.Contains(doubted, m.Origin) {
+			c.tell(m, Returned)
 			continue
 		}
 		if own && c.policy != nil && c.applyPolicy(m, wall, Returned) {
@@ -179,14 +180,11 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			c.deferDuplicate(*m, now)
 			continue
 		}
-		durable = durable || m.Origin == message.FromJournal
+		c.tell(m, Kept)
 		if kept != i {
 			into[kept] = *m
 		}
 		kept++
-	}
-	if durable {
-		c.disk.update(into[from:kept])
 	}
 	s.messages += uint64(kept - from)
 	if s.zone == remote {
@@ -261,7 +259,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	s.roomChanged()
 	inFlight = s.deadlines.count
 	c.checkCounts()
-	c.unlock(0)
+	c.unlockAndDispatch()
 	return inFlight
 }
 
@@ -313,7 +311,7 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 			c.inFlight.add(&m, s, delivered, deadline)
 		}
 	}
-	c.unlock(0)
+	c.unlockAndDispatch()
 }
 
 // Close leaves the channel. Messages in flight stay so until their timeout, as with a stock nsqd.
@@ -335,7 +333,7 @@ func (s *Subscription) Close() {
 	}
 	idle := c.disk == nil && len(c.consumers) == 0 && !c.exiting
 	c.exiting = c.exiting || idle
-	c.unlock(0)
+	c.unlockAndDispatch()
 	if idle && c.onIdle != nil {
 		c.onIdle(c)
 	}
@@ -364,7 +362,7 @@ const (
 // ready holds the waiting consumers, in one line for each zone, and counts those that were woken (called).
 //
 // No wake-up is lost: whenever messages are waiting, the channel may deliver and a consumer is in line, another consumer is called or
-// awake. That one calls Take, and every critical section (put, take, finish, leave) ends with Channel.unlock, which wakes the next in line
+// awake. That one calls Take, and every critical section (put, take, finish, leave) ends with unlockAndDispatch, which wakes the next in line
 // while there are more messages than called consumers. So one put wakes one consumer, and a take that leaves messages behind wakes one
 // more.
 //

@@ -3,14 +3,12 @@ package queue
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -30,6 +28,7 @@ type Topic struct {
 	options      *Options
 	ids          *message.IDSource
 	health       *spool.Health
+	durable      Durable
 	changed      func(durable bool) // the topic or a channel was made, deleted or paused
 	onNoChannels func(*Topic)       // the last channel of an ephemeral topic was deleted
 
@@ -40,9 +39,7 @@ type Topic struct {
 	route      atomic.Pointer[route]
 	queue      topicQueue
 
-	archiving sleep.Mutex // held while history is sent to an archive; above opening
-	enforcing sleep.Mutex // held while a policy is applied, so that an older one does not win; above publishing and opening
-	opening   sleep.Mutex // held while channels get their cursors in journals; above mu
+	enforcing sleep.Mutex // held while a policy is applied, so that an older one does not win; above publishing
 
 	mu      sync.Mutex      // guards changes of route, and what follows; never held while waiting for the disk
 	busy    map[string]bool // names of channels that are being opened or deleted
@@ -60,15 +57,15 @@ type route struct {
 	exiting  bool
 	refusal  error          // of publishes; nil accepts them
 	policy   *policy.Limits // nil is none
-	streams  []stream       // the topic in journals
+	streams  []Stream       // the topic in journals
+	sink     Stream         // the one of them that takes publishes; nil is none
 
 	// Derived from the fields above.
-	durable     bool           // the topic has messages in a journal, or its policy asks for one
-	takers      []*Channel     // the channels that take messages away from the topic
-	observers   []*Channel     // the others, which get copies
-	open        bool           // the takers may be given messages
-	stream      *journal.Topic // receives publishes; nil if the topic is not durable
-	unavailable bool           // the topic is durable and has no stream
+	durable     bool       // the topic has messages in a journal, or its policy asks for one
+	takers      []*Channel // the channels that take messages away from the topic
+	observers   []*Channel // the others, which get copies
+	open        bool       // the takers may be given messages
+	unavailable bool       // the topic is durable and has no sink
 }
 
 func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, changed func(durable bool), retire func(*Topic)) *Topic {
@@ -79,7 +76,7 @@ func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, c
 	t.free = sync.NewCond(&t.mu)
 	t.queue.init(name, o, h)
 	t.route.Store(&route{})
-	t.set(func(r *route) { r.policy = o.policy(name) })
+	t.durable = o.Journals.Topic(t)
 	return t
 }
 
@@ -94,16 +91,6 @@ func (t *Topic) Safety() policy.Safety {
 // Name returns the topic's name.
 func (t *Topic) Name() string { return t.name }
 
-// Put publishes a batch here, or on another node if this one cannot take it and Options.Forward is set. A batch that a policy refuses is
-// not forwarded: a limit that only moves publishers to the next node would apply no backpressure. See PutHere.
-func (t *Topic) Put(batch []message.Message) error {
-	err := t.publish(batch, client, journalMessages{})
-	if err == nil || t.options.Forward == nil || Refused(err) || errors.Is(err, ErrExiting) {
-		return err
-	}
-	return t.options.Forward(t.name, batch, err)
-}
-
 // behindDepth is the depth from which consumers will not be ready for another message within a moment.
 const behindDepth = 1000
 
@@ -113,16 +100,16 @@ func (t *Topic) Behind() bool {
 	return !r.open || !slices.ContainsFunc(r.takers, func(c *Channel) bool { return c.Depth() < behindDepth })
 }
 
-// PutHere publishes a batch. When it returns nil, every message is in every channel, in memory or handed to the operating system. It sets
+// Put publishes a batch on this node. When it returns nil, every message is in every channel, in memory or handed to the operating system. It sets
 // ID in each message, and Timestamp where that is 0; the slice may be reused afterwards. After an error some messages may be stored, but
 // none if the batch was Refused. It returns ErrExiting while the topic is being deleted or closed.
-func (t *Topic) PutHere(batch []message.Message) error {
-	return t.publish(batch, client, journalMessages{})
+func (t *Topic) Put(batch []message.Message) error {
+	return t.publish(batch, client, Replaced{})
 }
 
 // Accept stores messages that another node transfers. They keep their ids, attempts and due times.
 func (t *Topic) Accept(batch []message.Message) error {
-	return t.publish(batch, otherNode, journalMessages{})
+	return t.publish(batch, otherNode, Replaced{})
 }
 
 // publisher says where a batch comes from.
@@ -130,13 +117,13 @@ type publisher int
 
 const (
 	client    publisher = iota
-	thisNode            // dead letters, which are accepted while the node drains
+	thisNode            // messages that are published again, which are accepted while the node drains
 	otherNode           // a transfer, which keeps its ids and is never refused
 )
 
 // publish puts a batch into every channel, even if one of them fails, or into the topic queue. The replaced messages are finished
 // atomically with it if they are in the topic's journal.
-func (t *Topic) publish(batch []message.Message, from publisher, replaced journalMessages) error {
+func (t *Topic) publish(batch []message.Message, from publisher, replaced Replaced) error {
 	if len(batch) == 0 {
 		return nil
 	}
@@ -156,7 +143,7 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced journa
 	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
 		return ErrNoQuorum
 	case r.unavailable:
-		return errNoJournal
+		return ErrNoJournal
 	case r.policy != nil && from != otherNode:
 		if err := t.checkPolicy(r, batch); err != nil {
 			return err
@@ -180,7 +167,7 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced journa
 	}
 
 	var failed error
-	if r.stream != nil {
+	if r.sink != nil {
 		failed = t.storeDurably(r, batch, replaced)
 	} else if r.open && t.queue.isEmpty() {
 		var shared *block
@@ -226,8 +213,8 @@ func (t *Topic) reroute(change func(r *route)) {
 	t.startCopier()
 }
 
-// awaitPublishers returns when all publishes in progress have ended.
-func (t *Topic) awaitPublishers() {
+// AwaitPublishers returns when all publishes in progress have ended.
+func (t *Topic) AwaitPublishers() {
 	t.publishing.Lock()
 	t.publishing.Unlock() //nolint:staticcheck // an empty critical section is the point
 }
@@ -270,25 +257,14 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 	if names.Ephemeral(name) {
 		err = t.addEphemeral(c)
 	} else {
-		err = t.addLasting(c)
+		c.durable = t.durable
+		err = t.insert(c, t.durable.AddChannel(c))
 	}
 	if err != nil {
 		return nil, err
 	}
 	t.changed(durable)
 	return c, nil
-}
-
-// addLasting gives a channel its cursors in the topic's journals, and adds it to the route.
-func (t *Topic) addLasting(c *Channel) error {
-	t.opening.Lock()
-	defer t.opening.Unlock()
-	first := t.startPoint(c.name)
-	failed := c.openCursors(t.openedStreams())
-	if failed == nil && first != nil {
-		_, _, failed = c.Replay(*first, false)
-	}
-	return t.insert(c, failed)
 }
 
 // insert releases a channel's name, and adds the channel to the route unless opening it has failed.
@@ -306,7 +282,7 @@ func (t *Topic) insert(c *Channel, failed error) error {
 	c.mu.Lock()
 	c.setPolicy(now.policy)
 	c.held.set(suspended, now.held&suspended != 0 && c.disk != nil)
-	c.unlock(0)
+	c.unlockAndDispatch()
 	t.reroute(func(r *route) {
 		at, _ := r.find(c.name)
 		r.channels = slices.Insert(slices.Clone(r.channels), at, c)
@@ -365,6 +341,9 @@ func (t *Topic) removeChannel(c *Channel) error {
 
 	t.changed(t.inMetadata(c.name))
 	err := c.remove()
+	if !c.Ephemeral() {
+		err = errors.Join(err, t.durable.RemoveChannel(c))
+	}
 
 	t.mu.Lock()
 	t.release(c.name)
@@ -418,10 +397,21 @@ func (t *Topic) Empty() error {
 	t.queue.moving.Lock()
 	defer t.queue.moving.Unlock()
 	failed := t.queue.empty()
-	for _, s := range t.openedStreams() {
+	for _, s := range t.route.Load().streams {
+		waiting := s.Count().Waiting
 		failed = errors.Join(failed, s.Empty())
+		t.queue.emptied.Add(uint64(waiting))
 	}
 	return failed
+}
+
+// depth returns how many messages wait in the topic and not in its channels. It takes no lock of the topic.
+func (t *Topic) depth() int64 {
+	n := t.queue.depth()
+	for _, s := range t.route.Load().streams {
+		n += s.Count().Waiting
+	}
+	return n
 }
 
 // metadata is the topic's part of nsqd.dat.
@@ -439,7 +429,7 @@ func (t *Topic) metadata() metaTopic {
 // stop refuses messages, channels and deletes from now on, and returns when no publish is under way any more.
 func (t *Topic) stop() {
 	t.set(func(r *route) { r.exiting = true })
-	t.awaitPublishers()
+	t.AwaitPublishers()
 }
 
 // stopIf stops the topic if should returns true. No publish or change of the route runs meanwhile.
@@ -463,15 +453,7 @@ func (t *Topic) close() error {
 
 // remove drops everything, with the files. It follows stop.
 func (t *Topic) remove() error {
-	t.opening.Lock()   // waits for channels that are getting a cursor in a journal
-	t.opening.Unlock() //nolint:staticcheck // an empty critical section is the point
-	return t.end((*Channel).remove, func() error {
-		failed := t.queue.remove()
-		for _, s := range t.openedStreams() {
-			failed = errors.Join(failed, s.Remove())
-		}
-		return failed
-	})
+	return t.end((*Channel).remove, func() error { return errors.Join(t.queue.remove(), t.durable.Remove()) })
 }
 
 func (t *Topic) end(endChannel func(*Channel) error, endQueue func() error) error {
@@ -520,183 +502,4 @@ func (t *Topic) isIdle() bool {
 		}
 	}
 	return true
-}
-
-const (
-	copyBatch = 256         // messages that are copied to the channels together
-	copyRetry = time.Second // pause after a channel's disk refused a batch
-)
-
-// topicQueue keeps a topic's messages while its channels cannot take them. Afterwards they are copied to the channels, in
-// order, by a goroutine and by the publishers.
-type topicQueue struct {
-	waitingQueue
-	failing atomic.Bool // a channel refused a batch, which is tried again later
-
-	// Messages in transit to the channels, in the order in which isEmpty must check them.
-	reading  atomic.Bool  // a batch is being read from disk
-	inMemory atomic.Int64 // messages in memory and in batch
-
-	copying sleep.Mutex       // held while copying, also while waiting for a channel's disk; above mu
-	batch   []message.Message // taken from the queue and not in all channels yet; written with copying and mu held
-	missing []*Channel        // the channels that still need it
-	reached bool              // some channel has it
-}
-
-func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
-	q.options, q.unlockAndWake = o, q.unlockCounted
-	if !names.Ephemeral(topic) {
-		q.disk = &store{Queue: spool.Open(queueName(topic, ""), o.spool(h), nil)}
-	}
-}
-
-func (q *topicQueue) unlockCounted() {
-	q.inMemory.Store(int64(q.memory.count + len(q.batch)))
-	q.mu.Unlock()
-}
-
-// isEmpty reports whether the channels have received everything, so that a publisher may give them its next batch directly. It takes no
-// lock. It checks in the direction in which messages move, so it misses none.
-func (q *topicQueue) isEmpty() bool {
-	return q.disk.Depth() == 0 && !q.reading.Load() && q.inMemory.Load() == 0
-}
-
-// depth returns how many messages have not reached all channels. It takes no lock.
-func (q *topicQueue) depth() int64 { return q.disk.Depth() + q.inMemory.Load() }
-
-// enqueue appends a batch to the topic queue. If the channels can take messages, the publisher copies twice as many to them:
-// the queue shrinks however fast the topic is published to.
-func (t *Topic) enqueue(batch []message.Message) error {
-	q := &t.queue
-	q.mu.Lock()
-	rest := q.put(batch, nil, false)
-	q.unlockAndWake()
-	if len(rest) > 0 && q.disk != nil {
-		if err := q.overflow(rest); err != nil {
-			return err
-		}
-	}
-	r := t.route.Load() // which may have opened before the batch was here
-	t.trim(r)
-	if r.open && !q.failing.Load() {
-		t.copyQueued(2 * len(batch))
-	}
-	return nil
-}
-
-// startCopier starts the copier if there is something to copy. t.mu is held.
-func (t *Topic) startCopier() {
-	if t.route.Load().open && !t.copying && !t.queue.isEmpty() && !t.queue.failing.Load() {
-		t.copying = true
-		t.copiers.Go(func() {
-			for t.copyQueued(copyBatch) {
-			}
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			t.copying = false
-			t.startCopier() // publishers may have been faster
-		})
-	}
-}
-
-// copyQueued copies up to n messages from the topic queue to the channels, and reports whether there may be more to do.
-func (t *Topic) copyQueued(n int) (more bool) {
-	q := &t.queue
-	q.copying.Lock()
-	defer q.copying.Unlock()
-	for n > 0 {
-		r := t.route.Load()
-		if !r.open {
-			return false
-		}
-		err := q.next(min(n, copyBatch))
-		if err == nil && len(q.batch) == 0 {
-			return false
-		}
-		if !q.reached { // also on a retry: the set of channels may have changed
-			q.missing = append(q.missing[:0], r.takers...)
-		}
-		n -= len(q.batch)
-		if err == nil {
-			err = q.copyBatch()
-		}
-		if err != nil {
-			t.options.Log.Error("failed to copy the topic queue to the channels", "topic", t.name, "err", err)
-			q.failing.Store(true)
-			time.AfterFunc(copyRetry, func() {
-				q.failing.Store(false)
-				t.set(func(*route) {})
-			})
-			return false
-		}
-	}
-	return true
-}
-
-// next takes a batch from the queue unless one is pending.
-func (q *topicQueue) next(n int) (err error) {
-	if len(q.batch) > 0 {
-		return nil
-	}
-	q.mu.Lock()
-	q.batch, q.reached = q.memory.take(q.batch, n, math.MaxInt), false
-	q.unlockAndWake()
-	if len(q.batch) > 0 || q.disk.Depth() == 0 {
-		return nil
-	}
-	q.reading.Store(true)
-	batch, err := q.disk.Take(q.batch, n)
-	q.mu.Lock()
-	q.batch = batch
-	q.unlockAndWake()
-	q.reading.Store(false)
-	return err
-}
-
-// copyBatch gives the batch to the channels that still need it. An error means that a channel's disk is full or broken; the batch stays
-// here for that channel, so that nothing acknowledged is lost.
-func (q *topicQueue) copyBatch() error {
-	for last := len(q.missing) - 1; last >= 0; last-- {
-		switch err := q.missing[last].put(q.batch, nil, true); {
-		case err == nil:
-			q.reached = true
-		case !errors.Is(err, ErrExiting):
-			return err
-		}
-		q.missing[last] = nil
-		q.missing = q.missing[:last]
-	}
-	q.mu.Lock()
-	clear(q.batch)
-	q.batch = q.batch[:0]
-	q.unlockAndWake()
-	return nil
-}
-
-// finishCopy ends a copy that a channel's disk has interrupted: the channels that miss the batch take it into memory, or, if
-// no channel has it, it returns to the queue. Nothing is copied afterwards until the topic's route is open again.
-func (q *topicQueue) finishCopy() {
-	q.copying.Lock()
-	defer q.copying.Unlock()
-	if q.reached {
-		for _, c := range q.missing {
-			c.deliver(slices.Clone(q.batch), nil)
-		}
-	}
-	q.mu.Lock()
-	if !q.reached {
-		q.memory.pushFront(q.batch)
-	}
-	q.batch, q.missing = nil, nil
-	q.unlockAndWake()
-}
-
-// empty drops all messages that no channel has.
-func (q *topicQueue) empty() error {
-	q.copying.Lock()
-	defer q.copying.Unlock()
-	q.mu.Lock()
-	q.batch, q.missing = nil, nil
-	q.mu.Unlock()
-	return q.waitingQueue.empty()
 }

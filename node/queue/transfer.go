@@ -14,11 +14,6 @@ import (
 // Nothing else may take messages meanwhile, or they would be transferred and delivered. So a suspended topic or channel gives
 // nothing to its channels or consumers; FIN, REQ and TOUCH go on.
 
-const (
-	transferMessages = 1000      // in a batch
-	transferBytes    = 512 << 10 // of bodies in a batch, except for one that is larger alone
-)
-
 // Refuse makes every topic refuse publishes for that reason, or accept them again if it is nil. When it returns, all publishes that
 // began earlier have ended.
 func (b *Broker) Refuse(reason error) {
@@ -30,7 +25,7 @@ func (b *Broker) Refuse(reason error) {
 		t.set(func(r *route) { r.refusal = reason })
 	}
 	for _, t := range topics { // afterwards, because one may wait for a slow disk
-		t.awaitPublishers()
+		t.AwaitPublishers()
 	}
 }
 
@@ -55,7 +50,7 @@ func (b *Broker) Suspend(on bool) {
 		}
 	}
 	for _, t := range topics {
-		t.awaitPublishers()
+		t.AwaitPublishers()
 	}
 }
 
@@ -83,17 +78,17 @@ func (b *Broker) InFlight() (n int) {
 }
 
 // transfer sends each batch that next returns, and then removes it.
-func transfer(send func([]message.Message) error, next func() (batch []message.Message, remove func() error, err error)) (sent int, err error) {
+func transfer(send func([]message.Message) error, next func() (Front, error)) (sent int, err error) {
 	for {
-		batch, remove, err := next()
-		if err == nil && len(batch) > 0 {
-			err = send(batch)
+		f, err := next()
+		if err == nil && len(f.Messages) > 0 {
+			err = send(f.Messages)
 		}
-		if err != nil || len(batch) == 0 {
+		if err != nil || len(f.Messages) == 0 {
 			return sent, err
 		}
-		sent += len(batch)
-		if err := remove(); err != nil {
+		sent += len(f.Messages)
+		if err := f.Remove(nil); err != nil {
 			return sent, err
 		}
 	}
@@ -112,13 +107,8 @@ func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err erro
 	if sent, err = transfer(send, t.queue.oldest); err != nil {
 		return sent, err
 	}
-	for _, s := range t.openedStreams() {
-		n, err := transfer(send, s.oldest)
-		if sent += n; err != nil {
-			return sent, err
-		}
-	}
-	return sent, nil
+	n, err := transfer(send, func() (Front, error) { return oldestIn(t.route.Load().streams) })
+	return sent + n, err
 }
 
 // Transfer sends away the waiting and deferred messages of the channel, and then, if inFlight is set, those in flight. The
@@ -126,73 +116,73 @@ func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err erro
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
 	c.awaitMove()
 	defer func() { c.moved.Add(uint64(sent)) }()
-	return transfer(send, func() (batch []message.Message, remove func() error, err error) {
-		if batch, remove, err = c.oldest(); err != nil || len(batch) > 0 {
-			return batch, remove, err
+	return transfer(send, func() (Front, error) {
+		if f, err := c.oldest(); err != nil || len(f.Messages) > 0 {
+			return f, err
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.clock()
 		switch {
 		case c.exiting:
-			return nil, nil, ErrExiting
+			return Front{}, ErrExiting
 		case len(c.deferred.heap) > 0:
-			batch, remove = c.lastDeferred()
+			return c.lastDeferred(), nil
 		case inFlight:
-			batch, remove = c.someInFlight()
+			return c.someInFlight(), nil
 		}
-		return batch, remove, nil
+		return Front{}, nil
 	})
 }
 
 // lastDeferred returns deferred messages from the end of the heap, which can be cut off. c.mu is held.
-func (c *Channel) lastDeferred() (batch []message.Message, remove func() error) {
-	heap := c.deferred.heap
-	for size := 0; len(heap) > 0 && len(batch) < transferMessages; heap = heap[:len(heap)-1] {
-		m := heap[len(heap)-1]
-		if size += len(m.Body); size > transferBytes && len(batch) > 0 {
-			break
-		}
-		m.Due += c.clockDiff
-		batch = append(batch, m)
-	}
-	return batch, func() error {
+func (c *Channel) lastDeferred() Front {
+	batch := slices.Clone(c.deferred.heap[max(len(c.deferred.heap)-MoveMessages, 0):])
+	slices.Reverse(batch)
+	batch = c.onWallClock(message.Front(batch, MoveMessages, MoveBytes))
+	return Front{batch, func([]message.Message) error {
 		c.mu.Lock()
-		for i := range batch {
-			c.finish(&batch[i])
-		}
+		defer c.unlockAndDispatch()
+		c.tellAll(batch, Finished)
 		c.deferred.remove(batch)
-		c.unlock(0)
 		return nil
-	}
+	}}
 }
 
 // someInFlight returns messages in flight that this channel owns. c.mu is held.
-func (c *Channel) someInFlight() (batch []message.Message, remove func() error) {
-	var ids []message.ID
-	size := 0
+func (c *Channel) someInFlight() Front {
+	var batch []message.Message
 	for s := range c.holders {
-		for slot := s.deadlines.first; slot != 0 && len(batch) < transferMessages && size < transferBytes; {
-			f := &c.inFlight.slots[slot]
-			if f.message.Origin != message.FromSource {
-				batch, ids = append(batch, f.message), append(ids, f.message.ID)
-				size += len(f.message.Body)
+		for slot := s.deadlines.first; slot != 0 && len(batch) < MoveMessages; slot = c.inFlight.slots[slot].after {
+			if m := &c.inFlight.slots[slot].message; m.Origin != message.FromRelay {
+				batch = append(batch, *m)
 			}
-			slot = f.after
 		}
 	}
-	return batch, func() error {
+	batch = message.Front(batch, MoveMessages, MoveBytes)
+	return Front{batch, func([]message.Message) error {
 		c.mu.Lock()
-		c.endFlights(ids, Finished)
-		c.unlock(0)
+		defer c.unlockAndDispatch()
+		c.endFlights(message.IDs(batch), Finished)
 		return nil
-	}
+	}}
 }
 
-// Accept stores messages that another node transfers from its channel of the same name.
+// Accept stores messages for this channel alone. They keep their ids, attempts and due times.
 func (c *Channel) Accept(batch []message.Message) error {
-	if stored, err := c.acceptDurable(batch); stored || err != nil {
-		return err
+	batch = withoutOrigins(batch)
+	stored, err := c.durable.PublishFor(c, batch)
+	if !stored && err == nil {
+		return c.put(batch, nil, true)
 	}
-	return c.put(batch, nil, true)
+	c.dispatch()
+	return err
+}
+
+// withoutOrigins returns a copy of a batch for another place, where its origins would mean something else.
+func withoutOrigins(batch []message.Message) []message.Message {
+	batch = slices.Clone(batch)
+	for i := range batch {
+		batch[i].Origin = message.FromTopic
+	}
+	return batch
 }

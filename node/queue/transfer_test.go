@@ -79,17 +79,17 @@ func TestTransferKeepsOrder(t *testing.T) {
 func TestRefusedBatchStays(t *testing.T) {
 	for name, memory := range map[string]int64{"in memory": 10000, "on disk": 0} {
 		t.Run(name, func(t *testing.T) {
-			_, c := suspendedChannel(t, memory, transferMessages+7)
+			_, c := suspendedChannel(t, memory, MoveMessages+7)
 			h := receiver{left: 1}
 			given, err := c.Transfer(h.take, false)
-			if !errors.Is(err, errReceiverGone) || given != transferMessages {
+			if !errors.Is(err, errReceiverGone) || given != MoveMessages {
 				t.Fatalf("transferred %d, err %v", given, err)
 			}
 			second := receiver{left: -1}
 			if _, err := c.Transfer(second.take, false); err != nil {
 				t.Fatal(err)
 			}
-			wantBodies(t, append(h.bodies(), second.bodies()...), numberedBodies(1, transferMessages+7)...)
+			wantBodies(t, append(h.bodies(), second.bodies()...), numberedBodies(1, MoveMessages+7)...)
 		})
 	}
 }
@@ -105,7 +105,7 @@ func TestBatchStaysOnDiskUntilItIsStored(t *testing.T) {
 		if err := os.CopyFS(killed.DataPath, os.DirFS(c.options.DataPath)); err != nil {
 			t.Fatal(err)
 		}
-		if d := spool.Open(queueName("t", "c"), killed.spool(&spool.Health{}), nil).Depth(); d != 50 || len(batch) != 50 {
+		if d := spool.Open(QueueName("t", "c"), killed.spool(&spool.Health{}), nil).Depth(); d != 50 || len(batch) != 50 {
 			t.Errorf("the files hold %d of %d", d, len(batch))
 		}
 		return errReceiverGone

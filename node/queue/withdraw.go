@@ -13,18 +13,12 @@ import (
 // ErrBusy means that messages cannot be withdrawn now, because the node drains.
 var ErrBusy = errors.New("messages are being moved already")
 
-// ErrOnlyAll means that messages of a durable topic that are not in memory can only be withdrawn all together.
-var ErrOnlyAll = errors.New("cannot select messages on disk in a durable topic: move or drop all")
-
-// Withdrawal says which waiting messages are taken out of a queue, and where they go.
+// Withdrawal says which waiting messages are taken out of a queue, and where they go. Without To and Back they are dropped.
 type Withdrawal struct {
 	IDs  []message.ID // none means all
-	To   *Topic       // as new messages of this topic
+	To   string       // as new messages of this topic
 	Back bool         // return dead letters to their channels; those of unknown or ephemeral origin stay
 }
-
-// maxSearched limits the messages on disk that are searched for IDs. Users choose from those that Peek shows.
-const maxSearched = 1000
 
 // withdrawal is the state of a running Withdraw.
 type withdrawal struct {
@@ -35,48 +29,52 @@ type withdrawal struct {
 }
 
 // Withdraw moves waiting messages of a channel or, without one, those in the topic queue, or drops them. It returns how many.
-// Messages on disk that stay while later ones leave go to the end of the queue.
+// Messages outside memory that stay while later ones leave go to the end of the queue.
 func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error) {
-	ids := map[message.ID]bool{}
-	for _, id := range o.IDs {
-		ids[id] = true
+	q, ids := &t.queue.waitingQueue, idSet(o.IDs)
+	if c != nil {
+		q = &c.waitingQueue
 	}
 	w := withdrawal{limit: len(ids), send: func([]message.Message) error { return nil }}
 	w.wants = func(m *message.Message) bool {
-		known := true
-		if o.Back {
-			l, found := b.Letter(m.ID)
-			known = found && !names.Ephemeral(l.Topic) && !names.Ephemeral(l.Channel) // which is gone, or could drop it
-		}
-		return known && (len(ids) == 0 || ids[m.ID])
+		return (len(ids) == 0 || ids[m.ID]) && (!o.Back || b.canSendBack(m))
 	}
 	switch {
 	case o.Back:
-		w.send = b.SendBack
-	case o.To != nil:
-		w.send = func(batch []message.Message) error {
-			copies := make([]message.Message, len(batch))
-			for i := range batch {
-				copies[i].Body = batch[i].Body
-			}
-			return o.To.PutHere(copies)
-		}
+		w.send = func(batch []message.Message) error { return b.sendBack(q, batch) }
+	case o.To != "":
+		w.send = func(batch []message.Message) error { return q.republish(o.To, "", batch) }
 	}
-	count := &t.queue.emptied
 	if c != nil {
-		err = c.withdraw(&w)
-		if count = &c.emptied; o.Back || o.To != nil {
-			count = &c.moved
-		}
+		err = c.whileFrozen(func() error { return q.withdraw(&w) })
 	} else {
 		err = t.withdraw(&w)
 	}
-	count.Add(uint64(w.done))
+	if c != nil && (o.Back || o.To != "") {
+		c.moved.Add(uint64(w.done))
+	} else {
+		q.emptied.Add(uint64(w.done))
+	}
 	return w.done, err
 }
 
-// withdraw stops deliveries while it takes messages out. It returns ErrBusy if a drain has stopped them.
-func (c *Channel) withdraw(w *withdrawal) error {
+// canSendBack reports whether a dead letter has a known origin. An ephemeral one is gone, or could drop it.
+func (b *Broker) canSendBack(m *message.Message) bool {
+	l, known := b.Letter(m.ID)
+	return known && !names.Ephemeral(l.Topic) && !names.Ephemeral(l.Channel)
+}
+
+func idSet(ids []message.ID) map[message.ID]bool {
+	set := make(map[message.ID]bool, len(ids))
+	for _, id := range ids {
+		set[id] = true
+	}
+	return set
+}
+
+// whileFrozen calls do while the channel delivers nothing, and no other messages are moved, skipped or all dropped. It returns ErrBusy
+// instead if a drain has stopped the channel.
+func (c *Channel) whileFrozen(do func() error) error {
 	c.moving.Lock()
 	defer c.moving.Unlock()
 	c.mu.Lock()
@@ -87,7 +85,7 @@ func (c *Channel) withdraw(w *withdrawal) error {
 	}
 	c.hold(frozen, true)
 	defer c.hold(frozen, false)
-	return c.waitingQueue.withdraw(w)
+	return do()
 }
 
 func (t *Topic) withdraw(w *withdrawal) error {
@@ -98,16 +96,12 @@ func (t *Topic) withdraw(w *withdrawal) error {
 	}
 	t.set(func(r *route) { r.held.set(frozen, true) })
 	defer t.set(func(r *route) { r.held.set(frozen, false) })
-	t.awaitPublishers()
+	t.AwaitPublishers()
 	t.queue.finishCopy()
 	err := t.queue.withdraw(w)
-	for _, s := range t.openedStreams() {
+	for _, s := range t.route.Load().streams {
 		if err == nil {
-			putBack := s.Publish // all are looked at anyway, so those that stay keep their order
-			if w.limit > 0 {
-				putBack = nil
-			}
-			err = w.take(s.Waiting(), s.oldest, putBack)
+			err = w.takeFrom(s)
 		}
 	}
 	return err
@@ -115,56 +109,71 @@ func (t *Topic) withdraw(w *withdrawal) error {
 
 func (q *waitingQueue) withdraw(w *withdrawal) error {
 	q.mu.Lock()
-	left := q.disk.Depth()
-	if w.limit > 0 {
-		left = min(left, maxSearched)
-	}
 	wanted := q.memory.extract(w.wants)
 	q.unlockAndWake()
 	for len(wanted) > 0 {
-		batch := message.Front(wanted, transferMessages, transferBytes)
-		if err := w.send(batch); err != nil {
-			q.mu.Lock()
+		batch := message.Front(wanted, MoveMessages, MoveBytes)
+		err := w.send(batch)
+		q.mu.Lock()
+		if err != nil {
 			q.memory.pushFront(wanted)
 			q.unlockAndWake()
 			return err
 		}
-		q.disk.finish(message.IDs(batch)...)
+		q.tellAll(batch, Finished)
+		q.unlockAndWake()
 		w.done += len(batch)
 		wanted = wanted[len(batch):]
 	}
-	if q.disk.cursors() != nil {
-		return w.take(left, q.disk.oldest, nil)
-	}
-	return w.take(left, q.disk.oldest, q.disk.Put)
-}
-
-// take goes through the next left messages of a queue, batch by batch, and sends those that are wanted. putBack appends the others to the
-// queue. If it is nil, there may be no others.
-func (w *withdrawal) take(left int64, next func() (batch []message.Message, remove func() error, err error),
-	putBack func([]message.Message) error) error {
-	for left > 0 && (w.limit == 0 || w.done < w.limit) {
-		batch, remove, err := next()
-		if err != nil || len(batch) == 0 {
+	for _, s := range q.byRank() {
+		if err := w.takeFrom(s); err != nil {
 			return err
 		}
-		wanted, rest := split(batch, w.wants)
-		switch {
-		case len(rest) > 0 && putBack == nil:
-			return ErrOnlyAll
-		case len(wanted) > 0:
-			err = w.send(wanted)
-		}
-		if err == nil && len(rest) > 0 {
-			err = putBack(rest)
-		}
-		if err == nil {
-			err = remove()
-		}
-		if err != nil {
-			return err
-		}
-		w.done, left = w.done+len(wanted), left-int64(len(batch))
 	}
 	return nil
+}
+
+func (w *withdrawal) complete() bool { return w.limit > 0 && w.done >= w.limit }
+
+// takeFrom sends the wanted messages that a backlog has now. It counts them first, so that the messages behind the last one stay in place.
+func (w *withdrawal) takeFrom(b Backlog) error {
+	counts := b.Count()
+	unseen := counts.Waiting + counts.Deferred
+	if unseen == 0 || w.complete() {
+		return nil
+	}
+	left, err := w.countIn(b.Scan())
+	for err == nil && left > 0 && unseen > 0 {
+		var f Front
+		if f, err = b.Oldest(); err != nil || len(f.Messages) == 0 {
+			break
+		}
+		wanted, rest := split(f.Messages, w.wants)
+		if len(wanted) > 0 {
+			err = w.send(wanted)
+		}
+		if err == nil {
+			err = f.Remove(rest)
+		}
+		if err == nil {
+			w.done, left, unseen = w.done+len(wanted), left-len(wanted), unseen-int64(len(f.Messages))
+		}
+	}
+	return err
+}
+
+// countIn counts the wanted messages of a scan.
+func (w *withdrawal) countIn(next Scanner) (n int, err error) {
+	for w.limit == 0 || w.done+n < w.limit {
+		batch, err := next()
+		if err != nil || len(batch) == 0 {
+			return n, err
+		}
+		for i := range batch {
+			if w.wants(&batch[i]) {
+				n++
+			}
+		}
+	}
+	return n, nil
 }

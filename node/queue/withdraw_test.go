@@ -75,7 +75,7 @@ func TestWaitingMessagesAreMovedAndDropped(t *testing.T) {
 					}
 				}
 				to := topicOf(t, b, "to")
-				pick(Withdrawal{IDs: []message.ID{some[4].ID, some[1].ID, 12345}, To: to}, 2)
+				pick(Withdrawal{IDs: []message.ID{some[4].ID, some[1].ID, 12345}, To: "to"}, 2)
 				pick(Withdrawal{IDs: []message.ID{some[0].ID}}, 1)
 				if st := c.stats(); st.Lost.Emptied != 1 || st.MovedCount != 2 || st.Depth != 6 {
 					t.Errorf("counters are %+v, want Lost.Emptied 1, MovedCount 2, Depth 6", st)
@@ -99,8 +99,8 @@ func TestWaitingMessagesAreMovedAndDropped(t *testing.T) {
 func TestLettersOfUnknownOriginStayInADurableTopic(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	dead := topicOf(t, b, "dead")
-	putBodies(t, dead, "unknown")
-	if err := b.deadLetter("dead", []message.Message{{Body: "known"}}, journalMessages{}, []Letter{{Topic: "orders", Channel: "billing"}}); err != nil {
+	publish(t, dead, "unknown")
+	if err := b.Republish(Again{Topic: "dead", Messages: []message.Message{{Body: "known"}}, Letters: []Letter{{Topic: "orders", Channel: "billing"}}}); err != nil {
 		t.Fatal(err)
 	}
 	n, err := b.Withdraw(dead, nil, Withdrawal{Back: true})

@@ -733,7 +733,7 @@ func TestMovingMessagesInFlightMovesRelayedOnesOnce(t *testing.T) {
 		for _, node := range []string{"a", "b"} { // the owner does not know about the other node's move yet
 			some, _, _ := m.channel(node, "t", "c").Peek(queue.InFlight, 10)
 			m.breakStreams(true)
-			n, err := m.channel(node, "t", "c").Move(queue.Reclaim{}, m.topic(node, "elsewhere"))
+			n, err := m.channel(node, "t", "c").Move(queue.Reclaim{}, "elsewhere")
 			if err != nil {
 				t.Fatal(err)
 			}

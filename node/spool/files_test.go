@@ -337,7 +337,7 @@ func failReadAhead(t *testing.T, d *Queue) {
 	d.mu.Lock()
 	errTruncate := file.Truncate(int64(len(whole) - 100))
 	_, read, errTake := d.take(nil, 1)
-	d.release(read)
+	d.depth.Add(-read)
 	d.engine.queue.Depth() // which is answered after the failed read
 	_, errWrite := file.WriteAt(whole, 0)
 	if err := errors.Join(errTruncate, errTake, errWrite); err != nil || !d.engine.hasFailed() {

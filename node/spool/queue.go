@@ -37,17 +37,18 @@ type Queue struct {
 	o       Options
 	deliver func([]message.Message)
 
-	count   atomic.Int64 // messages on disk, and those that deliver has not returned from
-	oldest  atomic.Int64 // see OldestTime
-	demand  atomic.Int64 // messages that deliver may still be given
-	pulling atomic.Bool  // the pull goroutine runs
-	halted  atomic.Bool
+	depth    atomic.Int64 // unread plus underWay
+	underWay atomic.Int64 // messages that were read for deliver and have not arrived yet
+	oldest   atomic.Int64 // see OldestTime
+	demand   atomic.Int64 // messages that deliver may still be given
+	pulling  atomic.Bool  // the pull goroutine runs
+	halted   atomic.Bool
 
 	deliverMu sync.Mutex // held from reading messages until deliver has returned; above mu
 
 	mu          sync.Mutex // guards what follows; held while waiting for the disk
 	read, write position   // of the next message
-	delivering  int64      // messages that are read but still in count
+	unread      int64      // messages on disk
 	engine      *engine    // reads the files; nil until a read needs it
 	file        *os.File   // the one that is written, open on demand
 	unsynced    int64      // reads and writes since the last sync
@@ -88,7 +89,7 @@ func (q *Queue) load() error {
 		q.o.Log.Warn("disk queue was not closed properly, its messages were counted", "queue", q.files.name, "depth", s.depth)
 	}
 	q.read, q.write, q.savedFile, q.loaded = s.read, s.write, -1, true
-	q.count.Store(s.depth)
+	q.setUnread(s.depth)
 	if s.depth > 0 {
 		q.readOldestTime()
 	}
@@ -104,7 +105,13 @@ func (q *Queue) retryLoad() {
 }
 
 // Depth returns the number of messages on disk, including those being delivered.
-func (q *Queue) Depth() int64 { return q.count.Load() }
+func (q *Queue) Depth() int64 { return q.depth.Load() }
+
+// setUnread changes the number of messages on disk. q.mu is held.
+func (q *Queue) setUnread(n int64) {
+	q.depth.Add(n - q.unread)
+	q.unread = n
+}
 
 // OldestTime returns when the first message was published, in Unix nanoseconds, or 0 if the queue is empty. Once the queue is being read
 // it returns the time of the message before, so that it never waits for the disk.
@@ -127,7 +134,7 @@ func (q *Queue) readOldestTime() {
 }
 
 // state returns the current content for the meta file.
-func (q *Queue) state() state { return state{q.count.Load() - q.delivering, q.read, q.write} }
+func (q *Queue) state() state { return state{q.unread, q.read, q.write} }
 
 // Put appends a batch. After an error some of it may be stored.
 func (q *Queue) Put(batch []message.Message) error {
@@ -151,7 +158,7 @@ func (q *Queue) store(batch []message.Message) error {
 	if err := q.due.add(batch, time.Now().UnixNano()); err != nil {
 		return err
 	}
-	if len(batch) > 0 && q.count.Load() == q.delivering {
+	if len(batch) > 0 && q.unread == 0 {
 		q.oldest.Store(batch[0].Timestamp)
 	}
 	n, err := q.append(batch)
@@ -200,7 +207,7 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 			break
 		}
 		q.write.offset += size
-		q.count.Add(int64(n))
+		q.setUnread(q.unread + int64(n))
 		q.unsynced += int64(n)
 		done += n
 	}
@@ -326,7 +333,7 @@ func (q *Queue) clear() error {
 	err := q.files.remove(q.read.file, q.write.file)
 	q.write = q.write.next()
 	q.read = q.write
-	q.count.Store(q.delivering)
+	q.setUnread(0)
 	q.unsynced = 0
 	return err
 }
@@ -380,7 +387,7 @@ func (q *Queue) syncOrCloseIdle() {
 // closeIdle syncs and closes the files, or removes them if all messages are read.
 func (q *Queue) closeIdle() (err error) {
 	switch {
-	case q.timer != nil && q.count.Load() == 0:
+	case q.timer != nil && q.Depth() == 0:
 		err = errors.Join(q.clear(), q.due.remove())
 	case q.unsynced > 0:
 		q.savedFile = -1
@@ -411,7 +418,7 @@ func (q *Queue) Empty() error {
 	if q.closed {
 		return ErrClosed
 	}
-	if err := q.load(); err != nil || q.timer == nil && q.count.Load() == 0 {
+	if err := q.load(); err != nil || q.timer == nil && q.Depth() == 0 {
 		return err
 	}
 	return errors.Join(q.clear(), q.due.remove())

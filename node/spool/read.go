@@ -21,7 +21,7 @@ func (q *Queue) Want(n int) {
 	q.pullIfWanted()
 }
 
-func (q *Queue) wanted() int { return int(min(q.demand.Load(), q.count.Load(), pullBatch)) }
+func (q *Queue) wanted() int { return int(min(q.demand.Load(), q.Depth(), pullBatch)) }
 
 func (q *Queue) pullIfWanted() {
 	if q.wanted() > 0 && !q.halted.Load() && q.pulling.CompareAndSwap(false, true) {
@@ -47,6 +47,7 @@ func (q *Queue) pullSome() bool {
 	q.mu.Lock()
 	batch, read, err := q.take(q.batch[:0], n)
 	q.mu.Unlock()
+	q.underWay.Store(read)
 	if err != nil {
 		q.retryLater(err)
 	}
@@ -54,13 +55,16 @@ func (q *Queue) pullSome() bool {
 	if len(batch) > 0 {
 		q.deliver(batch)
 	}
+	q.Arrived()
 	clear(batch)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.batch = batch[:0]
-	q.release(read)
 	return true
 }
+
+// Arrived signals, from within deliver, that its batch no longer counts for Depth. It takes no lock.
+func (q *Queue) Arrived() { q.depth.Add(-q.underWay.Swap(0)) }
 
 // retryLater stops delivering for a while, because trying again at once would fail as well.
 func (q *Queue) retryLater(err error) {
@@ -85,17 +89,11 @@ func (q *Queue) Take(into []message.Message, n int) ([]message.Message, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	into, read, err := q.take(into, n)
-	q.release(read)
+	q.depth.Add(-read)
 	return into, err
 }
 
-// release removes messages that take has read from the count, once they are delivered.
-func (q *Queue) release(read int64) {
-	q.delivering -= read
-	q.count.Add(-read)
-}
-
-// take returns how many messages it has read. They stay in count until release.
+// take returns how many messages it has read. The caller subtracts them from depth.
 func (q *Queue) take(into []message.Message, n int) (batch []message.Message, read int64, err error) {
 	now, err := q.beginRead()
 	if err != nil {
@@ -157,7 +155,7 @@ func (q *Queue) next() ([]byte, error) {
 		return nil, errUnreadable
 	}
 	q.read.offset += 4 + int64(len(record))
-	q.delivering++
+	q.unread--
 	return record, nil
 }
 
@@ -175,7 +173,7 @@ func (q *Queue) advance() (more bool, err error) {
 			q.write = q.write.next()
 		}
 		if p.records > 0 {
-			q.count.Store(max(q.count.Load(), q.delivering+p.records))
+			q.setUnread(max(q.unread, p.records))
 			return true, q.startEngine(p)
 		}
 		if err := q.discard(p); err != nil {
@@ -183,9 +181,9 @@ func (q *Queue) advance() (more bool, err error) {
 		}
 		q.read = q.read.next()
 	}
-	if lost := q.count.Load() - q.delivering; lost > 0 {
-		q.o.Log.Error("disk queue ended early, messages are lost", "queue", q.files.name, "count", lost)
-		q.count.Store(q.delivering)
+	if q.unread > 0 {
+		q.o.Log.Error("disk queue ended early, messages are lost", "queue", q.files.name, "count", q.unread)
+		q.setUnread(0)
 	}
 	return false, nil
 }
@@ -282,7 +280,7 @@ func (q *Queue) removeFrom(from position, n int) error {
 	}
 	for n > 0 {
 		_, read, err := q.take(nil, n)
-		q.release(read)
+		q.depth.Add(-read)
 		if err != nil || read == 0 {
 			return err
 		}

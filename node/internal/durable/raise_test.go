@@ -1,68 +1,61 @@
-package queue
+package durable
 
 import (
 	"os"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-func awaitSafe(t *testing.T, tp *Topic) {
+func awaitSafe(t *testing.T, b *testBroker, tp *queue.Topic) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); tp.stats("").LessSafe > 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d messages are still less safe", tp.stats("").LessSafe)
-		}
-	}
-	tp.copiers.Wait()
+	await(t, "all messages to be safe", func() bool { return b.topicStats(tp).LessSafe == 0 })
 }
 
 func TestRaisingDurabilityMovesTheBacklog(t *testing.T) {
 	for _, from := range []policy.Durability{policy.InMemory, policy.OnDisk} {
 		t.Run(from.String(), func(t *testing.T) {
-			b := durableBroker(t, t.TempDir(), synced)
-			b.options.MemQueueSize = 1200 // so that a part is in the disk queue
-			setDurability := switchDurability(b)
-			setDurability(from)
+			b := durableBroker(t, t.TempDir(), policy.Limits{Durability: from}, func(o *queue.Options) { o.MemQueueSize = 1200 }) // a part is on disk
 			tp, c := durableChannel(t, b, "orders", "billing")
 			putDeferred(t, tp, "deferred")
 			putBodies(t, tp, numbers(0, 2500)...)
-			s, w := subscribe(t, c, 1, Terms{})
-			held := takeBodies(t, s, w, 1)
+			s := subscribe(t, c, 1)
+			held := takeBodies(t, s, 1)
 			s.SetReady(0)
 			alone := topicOf(t, b, "no_channel")
 			putBodies(t, alone, "a", "b")
 
-			setDurability(policy.Synced)
+			b.setDurability(policy.Synced)
 			putBodies(t, tp, numbers(2500, 2600)...)
-			awaitSafe(t, alone)
-			if tp.stats("").LessSafe == 0 {
+			awaitSafe(t, b, alone)
+			if b.topicStats(tp).LessSafe == 0 {
 				t.Error("the message in flight counts as safe")
 			}
 			s.Requeue(message.IDs(held), []time.Duration{0}, noFailure(t))
-			awaitSafe(t, tp)
-			wantCounts(t, c, 2600, 1, 2601)
+			awaitSafe(t, b, tp)
+			wantCounts(t, b, c, 2600, 1, 2601)
 
 			only := t.TempDir() // a power cut leaves the one journal
-			for _, j := range b.options.journals.opened() {
+			for _, j := range b.js.opened() {
 				if err := j.Flush(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if err := os.CopyFS(only+"/journal/fsync", os.DirFS(b.options.DataPath+"/journal/fsync")); err != nil {
+			if err := os.CopyFS(only+"/journal/fsync", os.DirFS(b.js.dir+"/journal/fsync")); err != nil {
 				t.Fatal(err)
 			}
 			b = durableBroker(t, only, synced)
 			_, c = durableChannel(t, b, "orders", "billing")
 			_, got := consumeBodies(t, c, 2600)
-			if i := slices.Index(got, "0"); i < 0 || !slices.Equal(slices.Delete(got, i, i+1), numbers(1, 2600)) || c.stats().Deferred != 1 {
-				t.Errorf("got %q and %d deferred, want all in order but for the requeued one, and 1", got, c.stats().Deferred)
+			if i := slices.Index(got, "0"); i < 0 || !slices.Equal(slices.Delete(got, i, i+1), numbers(1, 2600)) || b.stats(c).Deferred != 1 {
+				t.Errorf("got %q and %d deferred, want all in order but for the requeued one, and 1", got, b.stats(c).Deferred)
 			}
-			if n := topicOf(t, b, "no_channel").depth(); n != 2 {
+			if n := b.topicStats(topicOf(t, b, "no_channel")).Depth; n != 2 {
 				t.Errorf("the topic without a channel has %d messages, want 2", n)
 			}
 		})
@@ -70,18 +63,14 @@ func TestRaisingDurabilityMovesTheBacklog(t *testing.T) {
 }
 
 func TestRaisingDurabilityMovesTheHistory(t *testing.T) {
-	var limits atomic.Pointer[policy.Limits]
-	limits.Store(&policy.Limits{Durability: policy.OnDisk, Retain: time.Hour})
-	b := durableBroker(t, t.TempDir(), *limits.Load())
-	b.options.Policy = func(string) *policy.Limits { return limits.Load() }
+	b := durableBroker(t, t.TempDir(), policy.Limits{Durability: policy.OnDisk, Retain: time.Hour})
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "finished", "waiting")
 	s, _ := consumeBodies(t, c, 1)
 	s.Close()
-	limits.Store(&policy.Limits{Durability: policy.Synced, Retain: time.Hour})
-	b.Enforce()
-	awaitSafe(t, tp)
-	pages, err := tp.History(Reading{Until: Point{End: true}, Most: 10})
+	b.setPolicy(policy.Limits{Durability: policy.Synced, Retain: time.Hour})
+	awaitSafe(t, b, tp)
+	pages, err := Of(tp).History(Reading{Until: journal.Point{End: true}, Most: 10})
 	var got []string
 	for _, p := range pages {
 		for _, m := range p.Messages {

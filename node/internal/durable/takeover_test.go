@@ -1,4 +1,4 @@
-package queue
+package durable
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // fakeGroup stands for a raft group of some nodes: all have an entry when the leader's Append returns.
@@ -70,11 +71,11 @@ func (a *fakeReplica) Fail(error)                    {}
 func (a *fakeReplica) Close() error                  { return nil }
 
 // follow opens a node's copy, which has everything when it returns.
-func (all *fakeGroup) follow(t *testing.T, b *Broker) *fakeReplica {
+func (all *fakeGroup) follow(t *testing.T, b *testBroker) *fakeReplica {
 	t.Helper()
 	a := &fakeReplica{all: all}
 	_, err := journal.OpenReplica(journal.ReplicaOptions{
-		Options: journal.Options{Dir: t.TempDir(), Log: b.options.Log},
+		Options: journal.Options{Dir: t.TempDir(), Log: b.js.log},
 		Member: func(r *journal.Replica) (journal.Member, error) {
 			a.replica = r
 			return a, nil
@@ -93,27 +94,26 @@ func (all *fakeGroup) follow(t *testing.T, b *Broker) *fakeReplica {
 }
 
 // lead makes a member the leader and gives its journal to its broker.
-func (a *fakeReplica) lead(t *testing.T, b *Broker, own bool) {
+func (a *fakeReplica) lead(t *testing.T, b *testBroker, own bool) {
 	t.Helper()
 	a.all.mu.Lock()
 	a.all.leader = a
 	a.all.mu.Unlock()
 	j, err := a.replica.Lead(t.Context())
 	if err == nil {
-		err = b.AddJournal("group", j, 3, own)
+		err = b.js.AddJournal("group", j, 3, own)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	if own {
-		b.PublishTo(map[int]string{3: "group"})
+		b.js.PublishTo(map[int]string{3: "group"})
 	}
 }
 
 // takeoverConsumer is a consumer of one node. It answers some messages and keeps others.
 type takeoverConsumer struct {
-	*Subscription
-	*waker
+	*queue.Subscription
 	held []message.Message
 }
 
@@ -127,7 +127,7 @@ func TestTakeoversWithConsumers(t *testing.T) {
 }
 
 func runTakeovers(t *testing.T, rnd *rand.Rand) {
-	brokers := []*Broker{
+	brokers := []*testBroker{
 		durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3}), // the owner
 		durableBroker(t, t.TempDir(), policy.Limits{}),            // where the topic has ordinary messages
 	}
@@ -135,13 +135,13 @@ func runTakeovers(t *testing.T, rnd *rand.Rand) {
 	members := []*fakeReplica{all.follow(t, brokers[0]), all.follow(t, brokers[1])}
 	members[0].lead(t, brokers[0], true)
 	leader := 0
-	var topics []*Topic
+	var topics []*queue.Topic
 	var customers []*takeoverConsumer
 	for i, b := range brokers {
 		b.SetNodeID(int64(i))
 		topic, channel := durableChannel(t, b, "orders", "billing")
-		s, w := subscribe(t, channel, 0, Terms{})
-		topics, customers = append(topics, topic), append(customers, &takeoverConsumer{Subscription: s, waker: w})
+		s := subscribe(t, channel, 0)
+		topics, customers = append(topics, topic), append(customers, &takeoverConsumer{Subscription: s})
 	}
 	waiting := map[string]bool{}  // acknowledged and not finished
 	finished := map[string]bool{} // and the journal has recorded it
@@ -232,7 +232,7 @@ func runTakeovers(t *testing.T, rnd *rand.Rand) {
 			customers[leader].SetReady(0)
 			take(leader)
 			answer(leader, 1)
-			if err := brokers[leader].PauseJournal(ctx, "group"); err != nil {
+			if err := brokers[leader].js.PauseJournal(ctx, "group"); err != nil {
 				t.Fatal(err)
 			}
 			cancel()
@@ -259,37 +259,37 @@ func runTakeovers(t *testing.T, rnd *rand.Rand) {
 
 // A node that stops gives its journal away even if a consumer keeps a message. Only that message may be redelivered.
 func TestPauseThatTimesOutRecordsEarlierFinishes(t *testing.T) {
-	brokers := []*Broker{durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3}), durableBroker(t, t.TempDir(), policy.Limits{})}
+	brokers := []*testBroker{durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3}), durableBroker(t, t.TempDir(), policy.Limits{})}
 	all := &fakeGroup{}
 	members := []*fakeReplica{all.follow(t, brokers[0]), all.follow(t, brokers[1])}
 	members[0].lead(t, brokers[0], true)
 	topic, channel := durableChannel(t, brokers[0], "orders", "billing")
 	putBodies(t, topic, "finished", "kept")
-	s, w := subscribe(t, channel, 2, Terms{})
-	s.Finish([]message.ID{takeBodies(t, s, w, 2)[0].ID}, noFailure(t))
+	s := subscribe(t, channel, 2)
+	s.Finish([]message.ID{takeBodies(t, s, 2)[0].ID}, noFailure(t))
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := brokers[0].PauseJournal(ctx, "group"); !errors.Is(err, context.Canceled) {
+	if err := brokers[0].js.PauseJournal(ctx, "group"); !errors.Is(err, context.Canceled) {
 		t.Fatalf("PauseJournal returned %v with a message in flight, want context.Canceled", err)
 	}
 	moveJournal(t, all, members, brokers, 0)
 	_, channel = durableChannel(t, brokers[1], "orders", "billing")
-	s, w = subscribe(t, channel, 1, Terms{})
-	if got := takeBodies(t, s, w, 1)[0].Body; got != "kept" {
+	s = subscribe(t, channel, 1)
+	if got := takeBodies(t, s, 1)[0].Body; got != "kept" {
 		t.Errorf("the next leader delivered %q, want the message that was in flight", got)
 	}
 }
 
 // moveJournal gives the journal to the other node. The one that had it follows with a new copy.
-func moveJournal(t *testing.T, all *fakeGroup, members []*fakeReplica, brokers []*Broker, from int) int {
+func moveJournal(t *testing.T, all *fakeGroup, members []*fakeReplica, brokers []*testBroker, from int) int {
 	t.Helper()
 	to := 1 - from
 	all.mu.Lock()
 	all.leader = members[to]
 	all.members = slices.DeleteFunc(all.members, func(m *fakeReplica) bool { return m == members[from] })
 	all.mu.Unlock()
-	brokers[from].RemoveJournal("group")
+	brokers[from].js.RemoveJournal("group")
 	if err := members[from].replica.Close(); err != nil && !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
@@ -308,28 +308,24 @@ func TestPublishesMoveBetweenJournals(t *testing.T) {
 		a.all.leader = a
 		j, err := a.replica.Lead(t.Context())
 		if err == nil {
-			err = b.AddJournal(id, j, 3, true)
+			err = b.js.AddJournal(id, j, 3, true)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = a.replica.Close() })
 	}
-	if err := topic.PutHere([]message.Message{{Body: "refused"}}); !errors.Is(err, ErrNoQuorum) {
+	if err := topic.Put([]message.Message{{Body: "refused"}}); !errors.Is(err, queue.ErrNoQuorum) {
 		t.Fatalf("got %v while no journal takes publishes, want ErrNoQuorum", err)
 	}
 	for _, id := range []string{"second", "first"} {
-		b.PublishTo(map[int]string{3: id})
-		if err := topic.PutHere([]message.Message{{Body: id}}); err != nil {
+		b.js.PublishTo(map[int]string{3: id})
+		if err := topic.Put([]message.Message{{Body: id}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var order []string
-	for _, cursor := range channel.disk.cursors() {
-		order = append(order, fmt.Sprint(b.options.journals.nameOf(cursor), " has ", cursor.Depth()))
-	}
-	if want := []string{"second has 1", "first has 1"}; !slices.Equal(order, want) {
-		t.Errorf("the channel reads %q, want %q", order, want)
+	if _, got := consumeBodies(t, channel, 2); !slices.Equal(got, []string{"second", "first"}) {
+		t.Errorf("the channel delivers %q, want the message of the former journal first", got)
 	}
 }
 
@@ -340,19 +336,19 @@ func TestLeaderInDoubtDeliversNothing(t *testing.T) {
 		a := (&fakeGroup{}).follow(t, b)
 		a.lead(t, b, true)
 		defer a.replica.Close()
-		s, w := subscribe(t, channel, 10, Terms{})
+		s := subscribe(t, channel, 10)
 		putBodies(t, topic, "in memory")
 		synctest.Wait()
 		a.doubts.Store(true)
 		putBodies(t, topic, "in the journal")
 		for range 10 {
-			if got := take(s); len(got) > 0 {
+			if got := s.Take(make([]message.Message, 0, 10)); len(got) > 0 {
 				t.Fatalf("got %q while another node may lead", got[0].Body)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		a.doubts.Store(false)
-		for i, m := range takeBodies(t, s, w, 2) {
+		for i, m := range takeBodies(t, s, 2) {
 			if want := []string{"in memory", "in the journal"}[i]; m.Body != want || m.Attempts != 1 {
 				t.Errorf("got %q with %d attempts, want %q with 1", m.Body, m.Attempts, want)
 			}
@@ -372,10 +368,10 @@ func TestMessagesOfOneChannelSurviveATakeover(t *testing.T) {
 				durableChannel(t, second, "orders", "billing")
 			}
 			_, c := durableChannel(t, first, "orders", "billing")
-			if err := c.Accept(numbered(1, 3)); err != nil {
+			if err := c.Accept(numbered(3)); err != nil {
 				t.Fatal(err)
 			}
-			first.RemoveJournal("group")
+			first.js.RemoveJournal("group")
 			follower.lead(t, second, false)
 			second.Enforce() // must not open it twice
 			if n := second.FindTopic("orders").FindChannel("billing").Depth(); n != 3 {

@@ -1,9 +1,8 @@
-package queue
+package durable
 
 import (
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,25 +10,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-var synced = policy.Limits{Durability: policy.Synced}
-
-// switchDurability returns a function that sets the durability of all topics.
-func switchDurability(b *Broker) func(policy.Durability) {
-	var now atomic.Int64
-	now.Store(int64(policy.Synced))
-	b.options.Policy = func(string) *policy.Limits { return &policy.Limits{Durability: policy.Durability(now.Load())} }
-	return func(d policy.Durability) {
-		now.Store(int64(d))
-		b.Enforce()
-	}
-}
-
 func TestDurableTopicDeliversAfterPause(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	_, short := durableChannel(t, b, "orders", "short#ephemeral")
-	s, w := subscribe(t, c, 10, Terms{})
-	es, ew := subscribe(t, short, 10, Terms{})
+	s := subscribe(t, c, 10)
+	es := subscribe(t, short, 10)
 	tp.Pause(true)
 	putBodies(t, tp, "1", "2")
 	if n := short.Depth(); n != 0 {
@@ -39,46 +25,44 @@ func TestDurableTopicDeliversAfterPause(t *testing.T) {
 		t.Errorf("%d of %d messages are shown", len(some), total)
 	}
 	tp.Pause(false)
-	if got := bodiesOf(takeBodies(t, s, w, 2)); !slices.Equal(got, []string{"1", "2"}) {
+	if got := bodiesOf(takeBodies(t, s, 2)); !slices.Equal(got, []string{"1", "2"}) {
 		t.Errorf("got %q, want [1 2]", got)
 	}
-	if got := bodiesOf(takeBodies(t, es, ew, 2)); !slices.Equal(got, []string{"1", "2"}) {
+	if got := bodiesOf(takeBodies(t, es, 2)); !slices.Equal(got, []string{"1", "2"}) {
 		t.Errorf("the ephemeral channel got %q, want [1 2]", got)
 	}
 }
 
 func TestOrderIsKeptWhenDurabilityIsTurnedOff(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
-	setDurability := switchDurability(b)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1", "2")
-	setDurability(policy.InMemory)
+	b.setDurability(policy.InMemory)
 	putBodies(t, tp, "3", "4")
-	s, w := subscribe(t, c, 10, Terms{})
-	if got := bodiesOf(takeBodies(t, s, w, 4)); !slices.Equal(got, []string{"1", "2", "3", "4"}) {
+	s := subscribe(t, c, 10)
+	if got := bodiesOf(takeBodies(t, s, 4)); !slices.Equal(got, []string{"1", "2", "3", "4"}) {
 		t.Errorf("got %q, want [1 2 3 4]", got)
 	}
 }
 
 func TestEmptyTopicLeavesJournalWhenNoLongerDurable(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
-	setDurability := switchDurability(b)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1")
-	setDurability(policy.InMemory)
-	if len(tp.openedStreams()) != 1 {
+	b.setDurability(policy.InMemory)
+	if len(Of(tp).streams()) != 1 {
 		t.Fatal("a journal was left that has a message")
 	}
-	s, w := subscribe(t, c, 10, Terms{})
-	got := takeBodies(t, s, w, 1)
+	s := subscribe(t, c, 10)
+	got := takeBodies(t, s, 1)
 	s.Finish([]message.ID{got[0].ID}, noFailure(t))
 	b.Enforce()
-	if n := len(b.options.journals.holding("orders")); n != 0 || c.disk.cursors() != nil {
+	if n := len(b.js.holding("orders")); n != 0 || cursorsOf(c) != nil {
 		t.Errorf("%d journals still have the topic", n)
 	}
-	setDurability(policy.Synced)
+	b.setDurability(policy.Synced)
 	putBodies(t, tp, "2")
-	if got := bodiesOf(takeBodies(t, s, w, 1)); !slices.Equal(got, []string{"2"}) {
+	if got := bodiesOf(takeBodies(t, s, 1)); !slices.Equal(got, []string{"2"}) {
 		t.Errorf("got %q, want [2]", got)
 	}
 }
@@ -86,7 +70,7 @@ func TestEmptyTopicLeavesJournalWhenNoLongerDurable(t *testing.T) {
 func TestDurableChannelIsEmptiedUnderTraffic(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
-	s, w := subscribe(t, c, 1000, Terms{})
+	s := subscribe(t, c, 1000)
 	stop := make(chan struct{})
 	done := make(chan struct{})
 	go func() {
@@ -117,12 +101,10 @@ func TestDurableChannelIsEmptiedUnderTraffic(t *testing.T) {
 	if n := c.Depth(); n != 0 {
 		t.Errorf("%d messages are redelivered after the channel was emptied, want 0", n)
 	}
-	_ = w
 }
 
 func TestDeletedChannelsAndTopicsStayDeletedWhilePoliciesChange(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
-	setDurability := switchDurability(b)
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -131,7 +113,7 @@ func TestDeletedChannelsAndTopicsStayDeletedWhilePoliciesChange(t *testing.T) {
 			case <-stop:
 				return
 			default:
-				setDurability(d)
+				b.setDurability(d)
 			}
 		}
 	}()
@@ -155,8 +137,10 @@ func TestDeletedChannelsAndTopicsStayDeletedWhilePoliciesChange(t *testing.T) {
 	}
 	close(stop)
 	<-done
-	if all := b.options.journals.topics(nil); len(all) > 0 {
-		t.Errorf("journals still have %+v", all)
+	for name, j := range b.js.opened() {
+		if all := j.Topics(); len(all) > 0 || len(j.users) > 0 {
+			t.Errorf("journal %s still has the topics %q, and %d users", name, all, len(j.users))
+		}
 	}
 }
 
@@ -169,7 +153,7 @@ func TestDeletedChannelLeavesNothingInJournal(t *testing.T) {
 	if err := tp.DeleteChannel("billing"); err != nil {
 		t.Fatal(err)
 	}
-	if _, c = durableChannel(t, b, "orders", "billing"); c.Depth() != 0 || len(b.options.journals.holding(c.ownTopicName())) > 0 {
+	if _, c = durableChannel(t, b, "orders", "billing"); c.Depth() != 0 || len(b.js.holding(ownName(c))) > 0 {
 		t.Errorf("a new channel of that name has %d messages", c.Depth())
 	}
 }

@@ -1,4 +1,4 @@
-package queue
+package durable
 
 import (
 	"errors"
@@ -8,19 +8,19 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // handOver is a journal with copies on two brokers. The first leads it and publishes to it.
 type handOver struct {
-	first, second    *Broker
+	first, second    *testBroker
 	leader, follower *fakeReplica
 }
 
-func newHandOver(t *testing.T, first, second policy.Limits, prepare func(first, second *Options)) *handOver {
+func newHandOver(t *testing.T, first, second policy.Limits, adaptSecond ...func(*queue.Options)) *handOver {
 	t.Helper()
-	h := &handOver{first: durableBroker(t, t.TempDir(), first), second: durableBroker(t, t.TempDir(), second)}
+	h := &handOver{first: durableBroker(t, t.TempDir(), first), second: durableBroker(t, t.TempDir(), second, adaptSecond...)}
 	h.second.SetNodeID(2)
-	prepare(&h.first.options, &h.second.options)
 	all := &fakeGroup{}
 	h.leader, h.follower = all.follow(t, h.first), all.follow(t, h.second)
 	t.Cleanup(func() { _, _ = h.leader.replica.Close(), h.follower.replica.Close() })
@@ -30,15 +30,15 @@ func newHandOver(t *testing.T, first, second policy.Limits, prepare func(first, 
 
 func (h *handOver) takeOver(t *testing.T) {
 	t.Helper()
-	if err := h.first.PauseJournal(t.Context(), "group"); err != nil {
+	if err := h.first.js.PauseJournal(t.Context(), "group"); err != nil {
 		t.Fatal(err)
 	}
-	h.first.RemoveJournal("group")
+	h.first.js.RemoveJournal("group")
 	h.follower.lead(t, h.second, false)
 }
 
 // depths lists the channels of a broker that have messages.
-func depths(b *Broker) (all []string) {
+func depths(b *testBroker) (all []string) {
 	for _, tp := range b.Stats("", "") {
 		for _, c := range tp.Channels {
 			if c.Depth > 0 {
@@ -49,23 +49,15 @@ func depths(b *Broker) (all []string) {
 	return all
 }
 
-var replicated = policy.Limits{Replicas: 3}
-
 func TestDeleteCoversAJournalThatHadNoLeader(t *testing.T) {
 	for name, late := range map[string]bool{"known at the takeover": false, "learnt afterwards": true} {
 		t.Run(name, func(t *testing.T) {
-			deletes := map[string]uint64{}
-			h := newHandOver(t, replicated, replicated, func(first, second *Options) {
-				first.Created = func(string, string) uint64 { return 5 }
-				second.Created = func(string, string) uint64 { return 10 }
-				second.Deleted = func(topic, channel string, created uint64) bool {
-					return created < max(deletes[topic], deletes[topic+":"+channel])
-				}
-			})
+			h := newHandOver(t, replicated, replicated)
+			h.first.mesh.created, h.second.mesh.created = 5, 10
 			for _, names := range [][2]string{{"orders", "keep"}, {"orders", "old"}, {"jobs", "c"}, {"earlier", "c"}} {
 				tp, c := durableChannel(t, h.first, names[0], names[1])
 				putBodies(t, tp, "for all channels")
-				if err := c.Accept(numbered(1, 1)); err != nil {
+				if err := c.Accept(numbered(1)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -73,12 +65,12 @@ func TestDeleteCoversAJournalThatHadNoLeader(t *testing.T) {
 			if late {
 				h.takeOver(t)
 			}
-			deletes = map[string]uint64{"orders:old": 9, "jobs": 9, "earlier": 4}
+			h.second.mesh.deletes = map[string]uint64{"orders:old": 9, "jobs": 9, "earlier": 4}
 			if !late {
 				h.takeOver(t)
 			}
 			for _, tp := range h.second.Topics() {
-				tp.RemoveDeleted()
+				Of(tp).RemoveDeleted()
 			}
 			if got := depths(h.second); !slices.Equal(got, []string{"earlier:c", "orders:keep"}) {
 				t.Errorf("%q have messages, want only the two that no delete covers", got)
@@ -94,10 +86,10 @@ func TestDeleteCoversAJournalThatHadNoLeader(t *testing.T) {
 }
 
 func TestTakeoverIgnoresTheLimitsOfNames(t *testing.T) {
-	h := newHandOver(t, replicated, replicated, func(_, second *Options) { second.MaxTopics, second.MaxTopicChannels = 1, 1 })
+	h := newHandOver(t, replicated, replicated, func(o *queue.Options) { o.MaxTopics, o.MaxTopicChannels = 1, 1 })
 	topicOf(t, h.second, "own")
 	tp, _ := durableChannel(t, h.first, "orders", "a")
-	channelOf(t, tp, "b")
+	durableChannel(t, h.first, "orders", "b")
 	putBodies(t, tp, "1")
 	h.takeOver(t)
 	if got := depths(h.second); !slices.Equal(got, []string{"orders:a", "orders:b"}) {
@@ -109,15 +101,15 @@ func TestTakeoverIsNoReasonToDropOrRefuse(t *testing.T) {
 	for name, dropOldest := range map[string]bool{"refuse": false, "drop-oldest": true} {
 		t.Run(name, func(t *testing.T) {
 			limits := policy.Limits{Replicas: 3, MaxDepth: 4, DropOldest: dropOldest}
-			h := newHandOver(t, limits, limits, func(_, _ *Options) {})
+			h := newHandOver(t, limits, limits)
 			own := (&fakeGroup{}).follow(t, h.second)
 			own.all.leader = own
 			j, err := own.replica.Lead(t.Context())
-			if err = errors.Join(err, h.second.AddJournal("own", j, 3, true)); err != nil {
+			if err = errors.Join(err, h.second.js.AddJournal("own", j, 3, true)); err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = own.replica.Close() })
-			h.second.PublishTo(map[int]string{3: "own"})
+			h.second.js.PublishTo(map[int]string{3: "own"})
 			theirs, _ := durableChannel(t, h.first, "orders", "billing")
 			tp, c := durableChannel(t, h.second, "orders", "billing")
 			putBodies(t, theirs, "a", "b", "c")
@@ -125,7 +117,7 @@ func TestTakeoverIsNoReasonToDropOrRefuse(t *testing.T) {
 			h.takeOver(t)
 			putBodies(t, tp, "4")
 			want := []string{"a", "b", "c", "2", "3", "4", "5"}
-			if err := tp.Put([]message.Message{{Body: "5"}}); errors.Is(err, ErrFull) != !dropOldest {
+			if err := tp.Put([]message.Message{{Body: "5"}}); errors.Is(err, queue.ErrFull) != !dropOldest {
 				t.Errorf("a fifth message of this node got %v", err)
 			} else if err != nil {
 				want = []string{"a", "b", "c", "1", "2", "3", "4"}
@@ -151,15 +143,13 @@ func TestOnlyACertainPolicyEndsARetention(t *testing.T) {
 		"a shorter one of the second only": {retaining, policy.Limits{Replicas: 3, RetainBytes: 1, RetainFromFile: true}, 5, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newHandOver(t, tc.first, tc.second, func(first, second *Options) {
-				first.PolicyVersion = func(string) uint64 { return 5 }
-				second.PolicyVersion = func(string) uint64 { return tc.version }
-			})
+			h := newHandOver(t, tc.first, tc.second)
+			h.first.mesh.version, h.second.mesh.version = 5, tc.version
 			tp, c := durableChannel(t, h.first, "orders", "billing")
 			putBodies(t, tp, "1")
 			consumeBodies(t, c, 1)
 			h.takeOver(t)
-			if r := h.second.FindTopic("orders").openedStreams()[0].Recorded(); (r.Age == time.Hour) != tc.kept {
+			if r := Of(h.second.FindTopic("orders")).streams()[0].stored.Recorded(); (r.Age == time.Hour) != tc.kept {
 				t.Errorf("the journal has the retention %+v, want the first one kept: %v", r, tc.kept)
 			}
 		})
@@ -168,9 +158,8 @@ func TestOnlyACertainPolicyEndsARetention(t *testing.T) {
 
 func TestPolicyReachesManyChannelsWithFewWrites(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), replicated)
-	tp := topicOf(t, b, "orders")
 	for _, name := range numbers(0, 200) {
-		channelOf(t, tp, name)
+		durableChannel(t, b, "orders", name)
 	}
 	leader := (&fakeGroup{}).follow(t, b)
 	leader.lead(t, b, true)

@@ -1,4 +1,4 @@
-package queue
+package durable
 
 import (
 	"errors"
@@ -9,24 +9,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
-
-func finishAll(t *testing.T, s *Subscription, got []message.Message) {
-	t.Helper()
-	s.Finish(message.IDs(got), noFailure(t))
-}
 
 func TestReplayWhileConsuming(t *testing.T) {
 	dir := t.TempDir()
 	limits := policy.Limits{Durability: policy.Synced, Retain: time.Hour}
 	b := durableBroker(t, dir, limits)
 	tp, c := durableChannel(t, b, "orders", "billing")
-	s, w := subscribe(t, c, 2, Terms{})
+	s := subscribe(t, c, 2)
 	putBodies(t, tp, "1", "2", "3", "4", "5")
-	finishAll(t, s, takeBodies(t, s, w, 2))
-	inHand := takeBodies(t, s, w, 2) // 3 and 4
+	finishAll(t, s, takeBodies(t, s, 2))
+	inHand := takeBodies(t, s, 2) // 3 and 4
 	all := bodiesOf(inHand)
-	if moved, _, err := c.Replay(journal.Point{ID: inHand[1].ID, Time: inHand[1].ID.Time()}, false); err != nil || moved.Skipped != 0 {
+	if moved, _, err := Of(tp).Replay(c, journal.Point{ID: inHand[1].ID, Time: inHand[1].ID.Time()}, false); err != nil || moved.Skipped != 0 {
 		t.Errorf("moved %+v, %v", moved, err)
 	}
 	finishAll(t, s, inHand[:1])
@@ -36,7 +32,7 @@ func TestReplayWhileConsuming(t *testing.T) {
 		t.Error("a message that will be redelivered could be finished")
 	}
 	for len(all) < 4 {
-		got := takeBodies(t, s, w, 1)
+		got := takeBodies(t, s, 1)
 		all = append(all, bodiesOf(got)...)
 		finishAll(t, s, got)
 	}
@@ -44,26 +40,27 @@ func TestReplayWhileConsuming(t *testing.T) {
 		t.Errorf("got %q, want [3 4 4 5]", all)
 	}
 
-	if moved, _, err := c.Replay(journal.Point{}, true); err != nil || moved != (journal.Moved{Again: 5}) || c.Depth() != 0 {
+	if moved, _, err := Of(tp).Replay(c, journal.Point{}, true); err != nil || moved != (journal.Moved{Again: 5}) || c.Depth() != 0 {
 		t.Errorf("the preview says %+v, %v, and the depth is %d", moved, err, c.Depth())
 	}
-	if _, _, err := c.Replay(journal.Point{}, false); err != nil {
+	if _, _, err := Of(tp).Replay(c, journal.Point{}, false); err != nil {
 		t.Fatal(err)
 	}
 	b = durableBroker(t, crashedDataDir(t, b), limits)
 	tp, c = durableChannel(t, b, "orders", "billing")
-	s, w = subscribe(t, c, 10, Terms{})
-	got := takeBodies(t, s, w, 5)
+	s = subscribe(t, c, 10)
+	got := takeBodies(t, s, 5)
 	if !slices.Equal(bodiesOf(got), []string{"1", "2", "3", "4", "5"}) {
 		t.Errorf("after a crash came %q, want [1 2 3 4 5]", bodiesOf(got))
 	}
 	finishAll(t, s, got)
-	if b.FindTopic("orders").isIdle() {
+	s.Close()
+	if _, idle := tp.Idle(); idle {
 		t.Error("a topic that keeps messages is idle")
 	}
-	read := Reading{Until: Point{End: true}, Most: 3}
+	read := Reading{Until: journal.Point{End: true}, Most: 3}
 	for _, want := range []int{3, 2, 0} {
-		pages, err := tp.History(read)
+		pages, err := Of(tp).History(read)
 		if err != nil || len(pages) != 1 || len(pages[0].Messages) != want || pages[0].More != (want == 3) {
 			t.Fatalf("the history is %+v, %v; want %d messages", pages, err, want)
 		}
@@ -75,11 +72,11 @@ func TestPolicySetsStartOfNewChannel(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), policy.Limits{Durability: policy.Synced, Retain: time.Hour, NewChannelFrom: "start"})
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1", "2")
-	s, w := subscribe(t, c, 10, Terms{})
-	finishAll(t, s, takeBodies(t, s, w, 2))
+	s := subscribe(t, c, 10)
+	finishAll(t, s, takeBodies(t, s, 2))
 	_, later := durableChannel(t, b, "orders", "report")
-	s, w = subscribe(t, later, 10, Terms{})
-	if got := bodiesOf(takeBodies(t, s, w, 2)); !slices.Equal(got, []string{"1", "2"}) {
+	s = subscribe(t, later, 10)
+	if got := bodiesOf(takeBodies(t, s, 2)); !slices.Equal(got, []string{"1", "2"}) {
 		t.Errorf("a new channel got %q, want [1 2]", got)
 	}
 	if d := c.Depth(); d != 0 {
@@ -88,19 +85,13 @@ func TestPolicySetsStartOfNewChannel(t *testing.T) {
 }
 
 func TestReplayToEndSkipsNonDurableMessages(t *testing.T) {
-	o := *testOptions(t)
-	o.DataPath, o.MemQueueSize = t.TempDir(), 3
-	limits := &policy.Limits{}
-	o.Policy = func(string) *policy.Limits { return limits }
-	b := New(o)
-	t.Cleanup(func() { b.Close() })
+	b := durableBroker(t, t.TempDir(), policy.Limits{}, func(o *queue.Options) { o.MemQueueSize = 3 })
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1", "2", "3", "4", "5")
-	limits = &policy.Limits{Durability: policy.Synced, Retain: time.Hour}
-	b.Enforce()
+	b.setPolicy(policy.Limits{Durability: policy.Synced, Retain: time.Hour})
 	putBodies(t, tp, "6", "7")
 	for _, preview := range []bool{true, false} {
-		if moved, _, err := c.Replay(Point{End: true}, preview); err != nil || moved != (Moved{Skipped: 7}) {
+		if moved, _, err := Of(tp).Replay(c, journal.Point{End: true}, preview); err != nil || moved != (journal.Moved{Skipped: 7}) {
 			t.Errorf("preview %v: %+v, %v", preview, moved, err)
 		}
 	}
@@ -108,8 +99,8 @@ func TestReplayToEndSkipsNonDurableMessages(t *testing.T) {
 		t.Errorf("%d messages wait, want 0", d)
 	}
 	putBodies(t, tp, "8")
-	s, w := subscribe(t, c, 10, Terms{})
-	if got := bodiesOf(takeBodies(t, s, w, 1)); !slices.Equal(got, []string{"8"}) {
+	s := subscribe(t, c, 10)
+	if got := bodiesOf(takeBodies(t, s, 1)); !slices.Equal(got, []string{"8"}) {
 		t.Errorf("got %q, want [8]", got)
 	}
 }
@@ -118,10 +109,10 @@ func TestReplayWithoutRetentionCanOnlySkipToEnd(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1", "2")
-	if _, _, err := c.Replay(journal.Point{}, false); !errors.Is(err, ErrNotRetained) || c.Depth() != 2 {
+	if _, _, err := Of(tp).Replay(c, journal.Point{}, false); !errors.Is(err, ErrNotRetained) || c.Depth() != 2 {
 		t.Errorf("%v, and the depth is %d", err, c.Depth())
 	}
-	if moved, _, err := c.Replay(journal.Point{End: true}, false); err != nil || moved.Skipped != 2 || c.Depth() != 0 {
+	if moved, _, err := Of(tp).Replay(c, journal.Point{End: true}, false); err != nil || moved.Skipped != 2 || c.Depth() != 0 {
 		t.Errorf("%+v, %v, and the depth is %d", moved, err, c.Depth())
 	}
 }

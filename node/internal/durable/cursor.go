@@ -1,0 +1,102 @@
+package durable
+
+import (
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// cursor is the place of a channel in a stream. It implements queue.Store.
+type cursor struct {
+	*journal.Cursor
+	stream  *stream
+	channel *queue.Channel
+}
+
+// cursorsOf returns the stores of a channel that are in journals.
+func cursorsOf(c *queue.Channel) (all []*cursor) {
+	for _, s := range c.Stores() {
+		if cur, ok := s.(*cursor); ok {
+			all = append(all, cur)
+		}
+	}
+	return all
+}
+
+func (c *cursor) Available() int64         { return c.Depth() }
+func (c *cursor) Standing() queue.Standing { return c.stream.Standing() }
+func (c *cursor) Scan() queue.Scanner      { return c.Cursor.Scan() }
+
+func (c *cursor) Count() queue.Counts {
+	n := c.Cursor.Count()
+	return queue.Counts{Waiting: n.Waiting, Deferred: n.Deferred, Lent: c.Lent(), Received: n.Received}
+}
+
+// answerRun is how many answers are passed to the journal at once. They are converted on the stack.
+const answerRun = 64
+
+func (c *cursor) Answer(batch []queue.Answer) {
+	for len(batch) > 0 {
+		n := 1
+		for n < min(len(batch), answerRun) && batch[n].Outcome == batch[0].Outcome {
+			n++
+		}
+		if batch[0].Outcome == queue.Finished {
+			c.finish(batch[:n])
+		} else {
+			c.update(batch[:n])
+		}
+		batch = batch[n:]
+	}
+}
+
+func (c *cursor) finish(run []queue.Answer) {
+	var ids [answerRun]message.ID
+	for i := range run {
+		ids[i] = run[i].ID
+	}
+	c.Finish(ids[:len(run)]...)
+}
+
+// update records the attempts and due times of messages, and takes them back unless the channel keeps them.
+func (c *cursor) update(run []queue.Answer) {
+	var messages [answerRun]message.Message
+	for i, a := range run {
+		messages[i].ID, messages[i].Attempts, messages[i].Due = a.ID, a.Attempts, a.Due
+	}
+	switch batch := messages[:len(run)]; run[0].Outcome {
+	case queue.Kept:
+		c.Update(batch)
+	case queue.Returned:
+		c.Return(batch)
+	default:
+		c.Requeue(batch)
+	}
+}
+
+func (c *cursor) Oldest() (queue.Front, error) {
+	batch, drop, err := c.Cursor.Oldest(queue.MoveMessages)
+	return queue.Front{Messages: batch, Remove: func(keep []message.Message) error {
+		if len(keep) == 0 {
+			drop()
+			return nil
+		}
+		return c.dropExcept(batch, keep)
+	}}, err
+}
+
+// dropExcept finishes the messages at the front, except for those to keep, which go to the end.
+func (c *cursor) dropExcept(front, keep []message.Message) error {
+	var taken []message.Message
+	defer func() { c.Return(taken) }() // those that are neither finished nor requeued by then
+	for len(taken) < len(front) {
+		more, err := c.Take(len(front) - len(taken))
+		if err != nil || len(more) == 0 {
+			return err
+		}
+		taken = append(taken, more...)
+	}
+	c.Requeue(keep)
+	c.Finish(message.IDs(front)...)
+	return nil
+}

@@ -1,0 +1,188 @@
+package durable
+
+import (
+	"os"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+var (
+	synced     = policy.Limits{Durability: policy.Synced}
+	replicated = policy.Limits{Replicas: 3}
+)
+
+// testBroker is a loaded broker with its journals, whose topics all have one policy. The topic "dead" has only its durability.
+type testBroker struct {
+	*queue.Broker
+	js     *Journals
+	mesh   fakeMesh
+	limits atomic.Pointer[policy.Limits]
+}
+
+// fakeMesh has one creation stamp for all names.
+type fakeMesh struct {
+	created, version uint64
+	deletes          map[string]uint64 // stamps, by topic or topic:channel
+}
+
+func (m *fakeMesh) Created(string, string) uint64 { return m.created }
+func (m *fakeMesh) PolicyVersion(string) uint64   { return m.version }
+
+func (m *fakeMesh) Deleted(topic, channel string, created uint64) bool {
+	return created < max(m.deletes[topic], m.deletes[topic+":"+channel])
+}
+
+func durableBroker(t *testing.T, dir string, limits policy.Limits, adapt ...func(*queue.Options)) *testBroker {
+	t.Helper()
+	b := &testBroker{}
+	b.limits.Store(&limits)
+	o := queue.Options{
+		DataPath: dir, MemQueueSize: 1 << 20, MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: 24 * time.Hour,
+		Policy: func(topic string) *policy.Limits {
+			if topic == "dead" {
+				return &policy.Limits{Durability: b.limits.Load().Durability}
+			}
+			return b.limits.Load()
+		},
+	}
+	for _, f := range adapt {
+		f(&o)
+	}
+	b.Broker, b.js = NewBroker(o, Options{Mesh: &b.mesh})
+	must(t, b.Load())
+	t.Cleanup(func() { _ = b.Close() })
+	b.Enforce()
+	return b
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (b *testBroker) setPolicy(limits policy.Limits) {
+	b.limits.Store(&limits)
+	b.Enforce()
+}
+
+func (b *testBroker) setDurability(d policy.Durability) { b.setPolicy(policy.Limits{Durability: d}) }
+
+func (b *testBroker) topicStats(tp *queue.Topic) api.Topic { return b.Stats(tp.Name(), "")[0] }
+
+func (b *testBroker) stats(c *queue.Channel) api.Channel {
+	return b.Stats(c.Topic(), c.Name())[0].Channels[0]
+}
+
+// crashedDataDir returns the data directory as a killed process leaves it, without nsqd.dat, which is written with a delay.
+func crashedDataDir(t *testing.T, b *testBroker) string {
+	t.Helper()
+	copied := t.TempDir()
+	must(t, os.CopyFS(copied, os.DirFS(b.js.dir)))
+	must(t, os.Remove(copied+"/nsqd.dat"))
+	must(t, b.Close())
+	return copied
+}
+
+func topicOf(t *testing.T, b *testBroker, name string) *queue.Topic {
+	t.Helper()
+	tp, err := b.Topic(name)
+	must(t, err)
+	return tp
+}
+
+func durableChannel(t *testing.T, b *testBroker, topic, channel string) (*queue.Topic, *queue.Channel) {
+	t.Helper()
+	tp := topicOf(t, b, topic)
+	c, err := tp.Channel(channel)
+	must(t, err)
+	return tp, c
+}
+
+func numbers(from, to int) (bodies []string) {
+	for i := from; i < to; i++ {
+		bodies = append(bodies, strconv.Itoa(i))
+	}
+	return bodies
+}
+
+// numbered returns n messages with ids from 1 on, as another node transfers them.
+func numbered(n int) (batch []message.Message) {
+	for i, body := range numbers(0, n) {
+		batch = append(batch, message.Message{ID: message.ID(i + 1), Timestamp: 1, Body: body})
+	}
+	return batch
+}
+
+func putBodies(t *testing.T, tp *queue.Topic, bodies ...string) {
+	t.Helper()
+	var batch []message.Message
+	for _, body := range bodies {
+		batch = append(batch, message.Message{Body: body})
+	}
+	must(t, tp.Put(batch))
+}
+
+func bodiesOf(batch []message.Message) (bodies []string) {
+	for _, m := range batch {
+		bodies = append(bodies, m.Body)
+	}
+	return bodies
+}
+
+// await returns once a condition holds.
+func await(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(200 * time.Microsecond) {
+		if time.Now().After(end) {
+			t.Fatalf("waited a minute for %s", what)
+		}
+	}
+}
+
+// polling is a consumer that needs no signals.
+type polling struct{}
+
+func (polling) Wake()  {}
+func (polling) Close() {}
+
+func subscribe(t *testing.T, c *queue.Channel, ready int) *queue.Subscription {
+	t.Helper()
+	s, err := c.Subscribe(polling{}, queue.Terms{})
+	must(t, err)
+	s.SetReady(ready)
+	return s
+}
+
+// takeBodies waits until the consumer has got n messages.
+func takeBodies(t *testing.T, s *queue.Subscription, n int) []message.Message {
+	t.Helper()
+	got := make([]message.Message, 0, n)
+	await(t, strconv.Itoa(n)+" messages", func() bool { got = s.Take(got); return len(got) == n })
+	return got
+}
+
+func noFailure(t *testing.T) func(int, error) {
+	return func(i int, err error) { t.Errorf("answer %d failed: %v", i, err) }
+}
+
+func finishAll(t *testing.T, s *queue.Subscription, got []message.Message) {
+	s.Finish(message.IDs(got), noFailure(t))
+}
+
+// consumeBodies takes and finishes n messages with a new consumer, which stays.
+func consumeBodies(t *testing.T, c *queue.Channel, n int) (*queue.Subscription, []string) {
+	t.Helper()
+	s := subscribe(t, c, n)
+	got := takeBodies(t, s, n)
+	finishAll(t, s, got)
+	return s, bodiesOf(got)
+}

@@ -1,0 +1,101 @@
+package durable
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// Reading asks for a part of a topic's history. It and Page travel between nodes by gob, so the names of their fields must stay.
+type Reading struct {
+	From, Until journal.Point     // Until is exclusive
+	Places      map[string]uint64 // next message number by journal; other journals begin at From
+	Most        int               // messages
+}
+
+// Page holds a part of a topic's history from one journal.
+type Page struct {
+	Journal  string
+	Messages []message.Message
+	Numbers  []uint64 // of the messages
+	Next     uint64   // number of the next message
+	More     bool     // there are later messages
+}
+
+const (
+	pageBytes = 4 << 20 // of bodies, after which a page ends
+
+	// Disorder is by how much timestamps may differ from the order in which messages are stored.
+	Disorder = time.Second
+)
+
+// History returns a page for each of the topic's journals, except those in without and those that another node now leads.
+func (t *Topic) History(r Reading, without ...string) (pages []Page, err error) {
+	retained := len(without) > 0
+	for _, s := range t.streams() {
+		if slices.Contains(without, s.journal.name) {
+			continue
+		}
+		retained = retained || s.stored.Retains()
+		p, err := s.read(&r)
+		if !slices.Contains(t.streams(), s) {
+			continue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the history of topic %s: %w", t.name, err)
+		}
+		if len(p.Messages) > 0 && seeded.Sometimes(seeded.ForgetRetained, 2) {
+			p.Messages, p.Numbers = p.Messages[1:], p.Numbers[1:]
+		}
+		pages = append(pages, p)
+	}
+	if !retained {
+		return nil, ErrNotRetained
+	}
+	return pages, nil
+}
+
+func (s *stream) read(r *Reading) (p Page, err error) {
+	p.Journal = s.label()
+	next, known := r.Places[p.Journal]
+	if !known {
+		if next, err = s.stored.Find(r.From); err != nil {
+			return p, err
+		}
+	}
+	size := 0
+	p.Next, err = s.stored.History(next, func(number uint64, m *message.Message) bool {
+		switch {
+		case !r.Until.End && m.Timestamp > r.Until.Time+int64(Disorder) && s.kind != archive: // which may have older ones of another node
+			return false
+		case !r.Until.End && m.Timestamp >= r.Until.Time || r.From.ID == 0 && m.Timestamp < r.From.Time:
+			return true
+		case len(p.Messages) == r.Most || size > pageBytes:
+			p.More = true
+			return false
+		}
+		p.Messages, p.Numbers = append(p.Messages, *m), append(p.Numbers, number)
+		size += len(m.Body)
+		return true
+	})
+	return p, err
+}
+
+// label names the stream among those of its topic.
+func (s *stream) label() string {
+	if s.kind == archive {
+		return s.journal.name + archiveSuffix
+	}
+	return s.journal.name
+}
+
+// OnlyHere reports whether the name of a page is that of a local journal, of which each node has its own.
+func OnlyHere(label string) bool {
+	_, local := localJournals[strings.TrimSuffix(label, archiveSuffix)]
+	return local
+}

@@ -1,0 +1,304 @@
+// Package durable joins queues and journals: it makes a journal the Stream that a topic writes to, and the Store that a channel reads.
+//
+// A node has a local journal for each durability, and leads some replicated ones. A topic has a stream in the journal that its policy asks
+// for, and in each other one that still has messages of it. Each lasting channel has a cursor in each stream. Beside that, this package
+// attaches and detaches replicated journals (takeover.go), and keeps, reads, replays and moves a topic's history.
+//
+// It knows neither raft nor other nodes. docs/design.md has the order of the locks.
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// Options configures Journals.
+type Options struct {
+	Mesh Mesh        // nil knows no stamps, deletes or versions
+	Room func() bool // reports whether the disk has room for more durable messages; nil is always
+}
+
+// Mesh says what the mesh has decided. A replicated journal needs that, because it may have had no leader when the decision was made.
+type Mesh interface {
+	// Created returns the creation stamp of a topic, or of a channel of it.
+	Created(topic, channel string) uint64
+
+	// Deleted reports whether a delete covers a topic or channel with a stamp, which is 0 if it is unknown.
+	Deleted(topic, channel string, created uint64) bool
+
+	// PolicyVersion returns a number that rises with each change of the mesh's policies for a topic.
+	PolicyVersion(topic string) uint64
+}
+
+// Journals holds the journals of a broker. A node without durable topics has none.
+type Journals struct {
+	Options
+	broker *queue.Broker
+	dir    string
+	log    *slog.Logger
+
+	opening sleep.Mutex // held while a local journal is opened; guards closed
+	closed  bool
+
+	mu  sync.Mutex // held while now is replaced; guards the users of each journal
+	now atomic.Pointer[journalSet]
+}
+
+// journalSet is replaced, never changed.
+type journalSet struct {
+	open    map[string]*openJournal
+	targets map[int]string // the replicated journals that take publishes, by number of replicas
+}
+
+type openJournal struct {
+	*journal.Journal
+	name   string
+	safety policy.Safety
+	own    bool              // this node owns it
+	users  map[string]*Topic // that may have a stream or a cursor in it
+}
+
+func (j *openJournal) replicated() bool { return j.safety > policy.Safety(policy.Synced) }
+
+// The journals that only this node has.
+const (
+	diskJournal  = "disk"
+	fsyncJournal = "fsync"
+)
+
+var localJournals = map[string]policy.Durability{diskJournal: policy.OnDisk, fsyncJournal: policy.Synced}
+
+// NewBroker returns a broker whose topics can be durable, and its journals. It touches no file.
+func NewBroker(queues queue.Options, o Options) (*queue.Broker, *Journals) {
+	js := &Journals{Options: o, dir: queues.DataPath, log: queues.Log}
+	if js.log == nil {
+		js.log = slog.New(slog.DiscardHandler)
+	}
+	js.now.Store(&journalSet{open: map[string]*openJournal{}})
+	queues.Journals = js
+	js.broker = queue.New(queues)
+	return js.broker, js
+}
+
+// forEachLocal calls do with the name and the directory of each local journal in a data directory.
+func forEachLocal(dataPath string, do func(name, dir string) error) error {
+	for _, name := range slices.Sorted(maps.Keys(localJournals)) {
+		dir := localDir(dataPath, name)
+		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err := do(name, dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func localDir(dataPath, name string) string { return filepath.Join(dataPath, "journal", name) }
+
+// Inspect calls use with each local journal of a stopped node, and its durability. It changes no file. The caller holds the lock of the
+// data directory.
+func Inspect(dataPath string, log *slog.Logger, use func(durability string, j *journal.Journal) error) error {
+	return forEachLocal(dataPath, func(name, dir string) error {
+		return journal.Inspect(dir, log, func(j *journal.Journal) error { return use(name, j) })
+	})
+}
+
+// Load implements queue.Journals.
+func (js *Journals) Load() (all []queue.Names, err error) {
+	err = forEachLocal(js.dir, func(name, _ string) error {
+		j, err := js.get(name)
+		if err == nil {
+			all = append(all, namesIn(j.Journal)...)
+		}
+		return err
+	})
+	return all, err
+}
+
+// namesIn returns the topics and channels of a journal. A topic may occur several times.
+func namesIn(j *journal.Journal) (all []queue.Names) {
+	for _, name := range j.Topics() {
+		topic, only := queue.SplitQueueName(name)
+		if t := j.Find(name); t != nil && (only == "" || !t.Idle()) { // an idle one may have outlived its channel
+			all = append(all, queue.Names{Topic: topic, Channels: t.Channels()})
+		}
+	}
+	return all
+}
+
+func (js *Journals) opened() map[string]*openJournal { return js.now.Load().open }
+
+// change replaces the set of journals by a changed copy.
+func (js *Journals) change(change func(*journalSet)) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	next := *js.now.Load()
+	next.open = maps.Clone(next.open)
+	change(&next)
+	js.now.Store(&next)
+}
+
+func (js *Journals) add(name string, j *journal.Journal, safety policy.Safety, own bool) *openJournal {
+	added := &openJournal{Journal: j, name: name, safety: safety, own: own, users: map[string]*Topic{}}
+	js.change(func(s *journalSet) { s.open[name] = added })
+	return added
+}
+
+// get returns a journal, which it opens if only this node has it.
+func (js *Journals) get(name string) (*openJournal, error) {
+	if j := js.opened()[name]; j != nil {
+		return j, nil
+	}
+	durability, local := localJournals[name]
+	if !local {
+		return nil, queue.ErrNoQuorum
+	}
+	js.opening.Lock()
+	defer js.opening.Unlock()
+	if j := js.opened()[name]; j != nil {
+		return j, nil
+	}
+	if js.closed {
+		return nil, queue.ErrExiting
+	}
+	j, err := journal.Open(journal.Options{
+		Dir: localDir(js.dir, name), Lazy: name == diskJournal || seeded.Sometimes(seeded.SkipSync, 1), Room: js.Room, Log: js.log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return js.add(name, j, policy.Safety(durability), true), nil
+}
+
+// use is like get, and makes sure that the topic will be told when the journal goes. t.opening is held.
+func (js *Journals) use(name string, t *Topic) (*openJournal, error) {
+	j, err := js.get(name)
+	if err != nil {
+		return nil, err
+	}
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	if !js.isOpen(j) {
+		return nil, queue.ErrNoQuorum
+	}
+	j.users[t.name] = t
+	return j, nil
+}
+
+// forget undoes use for a topic that is removed.
+func (js *Journals) forget(t *Topic) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	for _, j := range js.opened() {
+		delete(j.users, t.name)
+	}
+}
+
+func (js *Journals) usersOf(j *openJournal) []*Topic {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	return slices.Collect(maps.Values(j.users))
+}
+
+// isOpen is false for a journal that another node leads by now.
+func (js *Journals) isOpen(j *openJournal) bool { return js.opened()[j.name] == j }
+
+// wanted returns the name of the journal for messages that are published under a policy. It is empty if they are not durable, or
+// if this node leads no replicated journal that takes them.
+func (js *Journals) wanted(p *policy.Limits) string {
+	switch {
+	case p == nil:
+	case p.Replicas > 1 && seeded.Sometimes(seeded.OneCopy, 1):
+		return fsyncJournal
+	case p.Replicas > 1:
+		if now := js.now.Load(); now.open[now.targets[p.Replicas]] != nil {
+			return now.targets[p.Replicas]
+		}
+	case p.Durability == policy.OnDisk:
+		return diskJournal
+	case p.Durability == policy.Synced:
+		return fsyncJournal
+	}
+	return ""
+}
+
+// onlyDelivers reports whether this node leads a replicated journal without publishing to it.
+func (js *Journals) onlyDelivers(j *openJournal) bool {
+	return j.replicated() && !slices.Contains(slices.Collect(maps.Values(js.now.Load().targets)), j.name)
+}
+
+// holding returns the names of the journals that contain a topic.
+func (js *Journals) holding(topic string) (all []string) {
+	for name, j := range js.opened() {
+		if j.Has(topic) {
+			all = append(all, name)
+		}
+	}
+	return all
+}
+
+// local yields the journals that only this node has.
+func (js *Journals) local(yield func(*openJournal) bool) {
+	for _, j := range js.opened() {
+		if !j.replicated() && !yield(j) {
+			return
+		}
+	}
+}
+
+// Close implements queue.Journals. The replicated journals are closed by whoever has added them.
+func (js *Journals) Close() (failed error) {
+	js.opening.Lock()
+	defer js.opening.Unlock()
+	js.closed = true
+	for j := range js.local {
+		if err := j.Close(); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("close journal %s: %w", j.name, err))
+		}
+	}
+	return failed
+}
+
+// Err implements queue.Journals. A replicated journal that cannot write is not this node's fault.
+func (js *Journals) Err() error {
+	for j := range js.local {
+		if err := j.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Stats returns figures of the journals that only this node has, by durability.
+func (js *Journals) Stats() map[string]journal.Stats {
+	all := map[string]journal.Stats{}
+	for j := range js.local {
+		all[j.name] = j.Stats()
+	}
+	return all
+}
+
+// ReplicatedRetained counts the retained messages of the replicated journals that this node leads.
+func (js *Journals) ReplicatedRetained() (n int64) {
+	for _, j := range js.opened() {
+		if j.replicated() {
+			n += j.Stats().Retained
+		}
+	}
+	return n
+}

@@ -1,0 +1,107 @@
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// startPoint returns where a new channel begins if the policy says so. t.opening is held.
+func (t *Topic) startPoint() *journal.Point {
+	now := t.now.Load()
+	if now.policy == nil || now.policy.NewChannelFrom == "" || !now.policy.Retains() || len(now.streams) == 0 {
+		return nil
+	}
+	p, err := journal.ParsePoint(now.policy.NewChannelFrom, time.Now())
+	if err != nil || p.End {
+		return nil
+	}
+	return &p
+}
+
+// Replay moves a channel to a point in the topic's history: all messages published from there on are delivered, again if necessary.
+// Older messages that the channel already holds stay. With preview it only reports the effect. It skips the journals in without and
+// returns the names of the others, except those that another node now leads.
+func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without ...string) (all journal.Moved, journals []string, err error) {
+	err = c.Exclusively(func() error {
+		if all, journals, err = t.moveCursors(c, p, preview, without); err != nil || !p.End || len(without) > 0 {
+			return err
+		}
+		skipped, err := c.SkipVolatile(preview)
+		all.Skipped += skipped
+		return err
+	})
+	return all, journals, err
+}
+
+// moveCursors is the part of Replay for the journals.
+func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, without []string) (all journal.Moved, journals []string, _ error) {
+	retained := len(without) > 0 && !c.Ephemeral()
+	for _, cur := range cursorsOf(c) {
+		j := cur.stream.journal
+		if slices.Contains(without, j.name) {
+			continue
+		}
+		if cur.Retains() || p.End {
+			retained = true
+			moved, err := cur.moveTo(p, preview)
+			if errors.Is(err, journal.ErrLost) || !t.js.isOpen(j) {
+				continue
+			}
+			if err != nil {
+				return all, journals, err
+			}
+			all.Again += moved.Again
+			all.Skipped += moved.Skipped
+		}
+		if cur.stream.kind == shared {
+			journals = append(journals, j.name)
+		}
+	}
+	if !retained {
+		return all, nil, ErrNotRetained
+	}
+	return all, journals, nil
+}
+
+func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
+	to, err := c.Find(p)
+	if err != nil {
+		return journal.Moved{}, fmt.Errorf("find the place in the journal: %w", err)
+	}
+	moved := c.Preview(to)
+	if preview {
+		return moved, nil
+	}
+	c.Halt()
+	c.channel.Forget(c, c.Move(to))
+	c.Resume()
+	return moved, c.Flush()
+}
+
+// PreviewNew is the preview of Replay for a channel that does not exist yet.
+func (t *Topic) PreviewNew(p journal.Point, without ...string) (all journal.Moved, journals []string, err error) {
+	retained := len(without) > 0
+	for _, s := range t.streams() {
+		if slices.Contains(without, s.journal.name) {
+			continue
+		}
+		if s.stored.Retains() {
+			retained = true
+			from, err := s.stored.Find(p)
+			if err != nil {
+				return all, journals, fmt.Errorf("find the place in the journal: %w", err)
+			}
+			all.Again += s.stored.Count(from)
+		}
+		journals = append(journals, s.label())
+	}
+	if !retained {
+		return all, nil, ErrNotRetained
+	}
+	return all, journals, nil
+}

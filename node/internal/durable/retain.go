@@ -1,0 +1,63 @@
+package durable
+
+import (
+	"errors"
+
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// A topic with a retention policy keeps its messages after all channels have finished them. They can be read (history.go), and a channel
+// can be moved back to them (replay.go).
+
+// ErrNotRetained means that a topic keeps no finished messages to read or deliver again.
+var ErrNotRetained = errors.New("the topic keeps no finished messages: set a policy with retain or retain-bytes")
+
+func retentionOf(p *policy.Limits) journal.Retention {
+	if p == nil {
+		return journal.Retention{}
+	}
+	return journal.Retention{Age: p.Retain, Bytes: p.RetainBytes, FromFile: p.RetainFromFile}
+}
+
+// retain makes the topic's journals keep finished messages as its policy says. A replicated journal keeps the retention that it has if
+// this node's policy may be older, or is a matter of one node's config file and another node owns the journal. t.opening is held.
+func (t *Topic) retain() {
+	now := t.now.Load()
+	for _, s := range now.streams {
+		r := retentionOf(now.policy)
+		if s.journal.replicated() && t.js.Mesh != nil {
+			r.Version = t.js.Mesh.PolicyVersion(t.name)
+			recorded := s.stored.Recorded()
+			private := r.FromFile || recorded.FromFile && !r.Keeps()
+			if recorded.Keeps() && (r.Version < recorded.Version || private && !s.journal.own) {
+				r = recorded
+			}
+		}
+		s.stored.Retain(r)
+	}
+}
+
+// Retained implements queue.Durable.
+func (t *Topic) Retained() (all, lessSafe int64) {
+	now := t.now.Load()
+	for _, s := range now.streams {
+		n := s.stored.Retained()
+		if all += n; now.lessSafe(s) {
+			lessSafe += n
+		}
+	}
+	return all, lessSafe
+}
+
+func (now *topicState) lessSafe(s *stream) bool {
+	return now.durable() && s.journal.safety < now.policy.Safety()
+}
+
+// Expiring returns how many retained messages another policy would remove now.
+func (t *Topic) Expiring(next policy.Limits) (n int64) {
+	for _, s := range t.streams() {
+		n += s.stored.Expiring(retentionOf(&next))
+	}
+	return n
+}

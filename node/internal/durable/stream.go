@@ -1,0 +1,116 @@
+package durable
+
+import (
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// stream is a sequence of a topic's messages in one journal. It implements queue.Stream.
+type stream struct {
+	topic   *Topic
+	journal *openJournal
+	kind    kind
+	stored  *journal.Topic
+}
+
+// kind says which messages a stream holds.
+type kind int
+
+const (
+	shared  kind = iota // published for all channels
+	archive             // the history of other journals, whose messages count as finished from the start
+	own                 // for one channel alone: dead letters that were sent back, and those of a drained node
+)
+
+// archiveSuffix makes the name of an archive from that of its topic, and the name of its pages from that of its journal. No channel can
+// have such a name.
+const archiveSuffix = "#history"
+
+// nameOf returns the name of the shared stream or the archive in a journal.
+func (t *Topic) nameOf(k kind) string {
+	if k == archive {
+		return queue.QueueName(t.name, archiveSuffix)
+	}
+	return t.name
+}
+
+// ownName returns the name of a channel's own stream in a journal, which no topic can have.
+func ownName(c *queue.Channel) string { return queue.QueueName(c.Topic(), c.Name()) }
+
+// created returns the creation stamp that the stream's journal keeps for the topic, or for a channel of it.
+func (s *stream) created(channel string) uint64 {
+	if mesh := s.topic.js.Mesh; mesh != nil && s.journal.replicated() {
+		return mesh.Created(s.topic.name, channel)
+	}
+	return 0
+}
+
+// connect gives channels their cursors in the stream, all with one write or none. It reports whether the journal did not know one of them.
+// Topic.opening is held.
+func (s *stream) connect(channels ...*queue.Channel) (anyNew bool, err error) {
+	cursors := make([]*cursor, len(channels))
+	for i, c := range channels {
+		cur, isNew := &cursor{stream: s, channel: c}, false
+		cur.Cursor, isNew = s.stored.OpenCursor(c.Name(), s.created(c.Name()), func(batch []message.Message) { c.Deliver(cur, batch) })
+		cursors[i], anyNew = cur, anyNew || isNew
+	}
+	if anyNew {
+		if err := s.stored.Flush(); err != nil {
+			return true, err
+		}
+	}
+	for _, cur := range cursors {
+		cur.channel.AddStore(cur)
+	}
+	return anyNew, nil
+}
+
+func (s *stream) Publish(batch []message.Message, replaced queue.Replaced) error {
+	var from []*journal.Cursor
+	for _, store := range replaced.In {
+		if cur, ok := store.(*cursor); ok {
+			from = append(from, cur.Cursor)
+		}
+	}
+	return s.stored.Move(batch, replaced.IDs, from...)
+}
+
+func (s *stream) SetOpen(open bool) bool { return s.stored.SetOpen(open) }
+func (s *stream) Trim(limit int64) int64 { return s.stored.Trim(limit) }
+func (s *stream) Count() queue.Counts    { return queue.Counts{Waiting: s.stored.Waiting()} }
+func (s *stream) Scan() queue.Scanner    { return s.stored.Scan() }
+func (s *stream) Empty() error           { return s.stored.Empty() }
+
+func (s *stream) Oldest() (queue.Front, error) {
+	batch, remove, err := s.stored.Oldest(queue.MoveMessages)
+	return queue.Front{Messages: batch, Remove: func(keep []message.Message) error {
+		if len(keep) > 0 {
+			if err := s.stored.Publish(keep); err != nil {
+				return err
+			}
+		}
+		return remove()
+	}}, err
+}
+
+// The ranks of a channel's cursors, around that of its disk queue, which is 0. In each group the journal that takes new messages comes
+// last: the others only shrink, and could wait forever behind it.
+const (
+	ownRank    = -4 // a backlog that is made safer goes there from the front
+	formerRank = -2 // the topic was durable before it had the messages in its disk queue
+	sharedRank = 1
+)
+
+func (s *stream) Standing() queue.Standing {
+	now, rank := s.topic.now.Load(), sharedRank
+	if s.kind != shared {
+		rank = ownRank
+	} else if !now.durable() {
+		rank = formerRank
+	}
+	if s.journal == now.growing {
+		rank++
+	}
+	return queue.Standing{Safety: s.journal.safety, Foreign: s.journal.replicated() && s.journal != now.growing, Rank: rank}
+}

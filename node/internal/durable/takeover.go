@@ -1,0 +1,164 @@
+package durable
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// A replicated journal is stored on several nodes, of which one leads it and delivers its messages. When this node begins to lead one,
+// each topic in it gets another stream, and each channel another cursor, while consumers stay connected and take messages of other
+// journals. When the leadership ends, the journal's messages are removed from memory: the next leader delivers them.
+
+// AddJournal gives the broker a replicated journal that this node leads from now on, whole or not at all. Topics and channels that were
+// deleted while it had no leader are removed from it. Others that only the journal has are created, whatever the node's limits are. The
+// journal takes publishes once PublishTo names it.
+func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own bool) (err error) {
+	js.broker.AwaitSync() // for the deletes and policies that this node has missed
+	if err := js.removeAllDeleted(j); err != nil {
+		return err
+	}
+	js.add(id, j, policy.Safety(replicas), own)
+	defer func() {
+		if err != nil {
+			js.RemoveJournal(id)
+		}
+	}()
+	for _, n := range namesIn(j) {
+		if err := js.broker.Ensure(n); err != nil {
+			return err
+		}
+	}
+	js.broker.Enforce()
+	return js.removeAllDeleted(j) // meanwhile, before they were connected to the journal
+}
+
+// removeAllDeleted removes from a journal the deleted topics and channels that are not open here.
+func (js *Journals) removeAllDeleted(j *journal.Journal) error {
+	inJournal := func(s *stream) bool { return s.journal.Journal == j }
+	for _, name := range j.Topics() {
+		topic, _ := queue.SplitQueueName(name)
+		if t := js.broker.FindTopic(topic); t != nil && slices.ContainsFunc(Of(t).streams(), inJournal) {
+			continue
+		}
+		if err := js.removeDeleted(j, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleted returns the channels of a journal's topic that a delete covers, or whether it covers all of it.
+func (js *Journals) deleted(t *journal.Topic, name string) (channels []string, whole bool) {
+	if js.Mesh == nil || !t.Replicated() { // a local journal is never away when its queues are deleted
+		return nil, false
+	}
+	topic, only := queue.SplitQueueName(name)
+	channels = slices.DeleteFunc(t.Channels(), func(c string) bool { return !js.Mesh.Deleted(topic, c, t.Created(c)) })
+	return channels, js.Mesh.Deleted(topic, only, t.Created(""))
+}
+
+// removeDeleted removes from a journal's topic, which is not open here, what deletes cover.
+func (js *Journals) removeDeleted(j *journal.Journal, name string) error {
+	t := j.Find(name)
+	if t == nil {
+		return nil
+	}
+	channels, whole := js.deleted(t, name)
+	if whole {
+		return t.Remove()
+	}
+	for _, c := range channels {
+		if err := t.RemoveChannel(c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RemoveDeleted removes the messages that a journal has from a deleted topic or channel of the same name, if this node learnt of the delete
+// only after the takeover.
+func (t *Topic) RemoveDeleted() {
+	for _, s := range t.streams() {
+		if channels, whole := t.js.deleted(s.stored, t.name); whole || len(channels) > 0 {
+			t.leaveJournal(s.journal)
+			t.queue.Enforce() // opens it again, without them
+		}
+	}
+}
+
+// PublishTo names the replicated journal that takes publishes, for each number of replicas that a policy may ask for. The caller must not
+// change the map afterwards.
+func (js *Journals) PublishTo(journals map[int]string) {
+	js.change(func(s *journalSet) { s.targets = journals })
+	js.broker.Enforce()
+}
+
+// RemoveJournal forgets all messages of a replicated journal, which another node leads or will lead.
+func (js *Journals) RemoveJournal(id string) {
+	j := js.opened()[id]
+	if j == nil {
+		return
+	}
+	js.change(func(s *journalSet) { delete(s.open, id) })
+	for _, t := range js.usersOf(j) {
+		t.leaveJournal(j)
+	}
+}
+
+func (t *Topic) leaveJournal(j *openJournal) {
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	t.leave(func(s *stream) bool { return s.journal == j })
+}
+
+const answerPollInterval = 5 * time.Millisecond
+
+// PauseJournal prepares a change of leader that delivers nothing twice: it stops deliveries from a replicated journal, and returns
+// when consumers have answered its messages in flight, or ctx is done, and the journal has recorded the answers. If the leader does not
+// change after all, ResumeJournal must follow.
+func (js *Journals) PauseJournal(ctx context.Context, id string) error {
+	j := js.opened()[id]
+	if j == nil {
+		return queue.ErrNoJournal
+	}
+	cursors := js.cursorsIn(j)
+	for _, cur := range cursors {
+		cur.Halt()
+		cur.channel.Recall(cur)
+	}
+	for _, cur := range cursors {
+		for cur.Lent() > 0 {
+			if !sleep.For(ctx, answerPollInterval) {
+				return errors.Join(ctx.Err(), j.Flush())
+			}
+			cur.channel.Recall(cur) // a message that is requeued would wait in memory
+		}
+	}
+	return j.Flush()
+}
+
+// ResumeJournal delivers again after PauseJournal.
+func (js *Journals) ResumeJournal(id string) {
+	if j := js.opened()[id]; j != nil {
+		for _, cur := range js.cursorsIn(j) {
+			cur.Resume()
+		}
+	}
+}
+
+// cursorsIn returns the cursors of all channels in one journal.
+func (js *Journals) cursorsIn(j *openJournal) (all []*cursor) {
+	for _, t := range js.usersOf(j) {
+		for _, c := range t.queue.Channels() {
+			all = append(all, slices.DeleteFunc(cursorsOf(c), func(cur *cursor) bool { return cur.stream.journal != j })...)
+		}
+	}
+	return all
+}

@@ -1,0 +1,297 @@
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// Topic is the durable side of a queue.Topic. It implements queue.Durable.
+type Topic struct {
+	js    *Journals
+	queue *queue.Topic
+	name  string
+
+	archiving sleep.Mutex // held while history is sent to an archive
+
+	opening  sleep.Mutex      // held while streams and cursors come or go; guards what follows
+	channels []*queue.Channel // the lasting ones, also those that are being added or removed
+	removed  bool
+	now      atomic.Pointer[topicState] // may be read without the lock
+}
+
+// topicState is replaced, never changed.
+type topicState struct {
+	policy  *policy.Limits // nil is none
+	growing *openJournal   // takes new messages; nil is none
+	streams []*stream      // without those of single channels
+}
+
+func (s *topicState) durable() bool { return s.policy != nil && s.policy.Durable() }
+
+// Topic implements queue.Journals.
+func (js *Journals) Topic(q *queue.Topic) queue.Durable {
+	t := &Topic{js: js, queue: q, name: q.Name()}
+	t.now.Store(&topicState{})
+	return t
+}
+
+// Of returns the durable side of a topic, whose broker NewBroker has made.
+func Of(t *queue.Topic) *Topic { return t.Durable().(*Topic) }
+
+func (t *Topic) streams() []*stream { return t.now.Load().streams }
+
+// change replaces the state by a changed copy. t.opening is held.
+func (t *Topic) change(change func(*topicState)) {
+	next := *t.now.Load()
+	next.streams = slices.Clone(next.streams)
+	change(&next)
+	t.now.Store(&next)
+}
+
+// Open opens the journal that the policy asks for, and all others that have messages of the topic.
+func (t *Topic) Open(p *policy.Limits) (sink queue.Stream, failed error) {
+	if names.Ephemeral(t.name) {
+		return nil, nil
+	}
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	var growing *openJournal
+	if name := t.js.wanted(p); name != "" {
+		s, err := t.openStream(name, shared)
+		if failed = err; err == nil {
+			sink, growing = s, s.journal
+		}
+	}
+	t.change(func(now *topicState) { now.policy, now.growing = p, growing })
+	for _, kind := range []kind{shared, archive} {
+		for _, name := range t.js.holding(t.nameOf(kind)) {
+			_, err := t.openStream(name, kind)
+			failed = errors.Join(failed, err)
+		}
+	}
+	if p != nil { // policies are not known yet while topics are loaded
+		t.retain()
+	}
+	for _, c := range t.channels {
+		failed = errors.Join(failed, t.openOwnStreams(c))
+	}
+	return sink, failed
+}
+
+// openStream returns the topic's stream or archive in a journal, and opens it if necessary. t.opening is held.
+func (t *Topic) openStream(journalName string, kind kind) (*stream, error) {
+	for _, s := range t.streams() {
+		if s.journal.name == journalName && s.kind == kind {
+			return s, nil
+		}
+	}
+	s, err := t.newStream(journalName, kind, t.nameOf(kind), "")
+	if err != nil {
+		return nil, err
+	}
+	if kind == archive {
+		s.stored.Pass() // a crash may have come between the two steps of AcceptHistory
+	}
+	if _, err := s.connect(t.channels...); err != nil {
+		return nil, fmt.Errorf("open topic %s in the journal: %w", t.name, err)
+	}
+	t.change(func(now *topicState) { now.streams = append(now.streams, s) })
+	if kind == shared {
+		t.queue.AddStream(s)
+	}
+	return s, nil
+}
+
+// newStream finds or creates a name in a journal, without what deletes cover. channel is set for the stream of one. t.opening is held.
+func (t *Topic) newStream(journalName string, kind kind, name, channel string) (*stream, error) {
+	if t.removed {
+		return nil, queue.ErrExiting
+	}
+	j, err := t.js.use(journalName, t)
+	if err == nil {
+		err = t.js.removeDeleted(j.Journal, name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := &stream{topic: t, journal: j, kind: kind, stored: j.Topic(name)}
+	s.stored.SetCreated(s.created(channel))
+	return s, nil
+}
+
+// leave takes some streams away from the topic, and their cursors from the channels. The journals keep the messages. t.opening is held.
+func (t *Topic) leave(which func(*stream) bool) {
+	for _, s := range t.streams() {
+		if which(s) {
+			t.queue.RemoveStream(s)
+		}
+	}
+	t.change(func(now *topicState) { now.streams = slices.DeleteFunc(now.streams, which) })
+	for _, c := range t.channels {
+		for _, cur := range cursorsOf(c) {
+			if which(cur.stream) {
+				c.RemoveStore(cur)
+			}
+		}
+	}
+}
+
+// Settle ends a retention that the policy no longer asks for, and removes the topic from such journals if they hold none of its messages.
+func (t *Topic) Settle() (failed error) {
+	t.opening.Lock()
+	t.retain()
+	t.opening.Unlock()
+	needed := func(s *stream) bool {
+		return s.journal == t.now.Load().growing || t.js.onlyDelivers(s.journal) || !s.stored.Idle() || s.stored.Retained() > 0
+	}
+	unneeded := slices.DeleteFunc(slices.Clone(t.streams()), needed)
+	if len(unneeded) == 0 {
+		return nil
+	}
+	t.queue.AwaitPublishers() // they may still publish there
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	for _, s := range t.streams() {
+		if slices.Contains(unneeded, s) && !needed(s) {
+			t.leave(func(other *stream) bool { return other == s })
+			failed = errors.Join(failed, s.stored.Remove())
+		}
+	}
+	return failed
+}
+
+// AddChannel gives a channel a cursor in each stream, or in none.
+func (t *Topic) AddChannel(c *queue.Channel) error {
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	newIn, err := t.connect(c)
+	if err != nil {
+		_ = removeCursors(c, newIn) // they would keep messages that nobody reads; a journal that cannot write records this later
+		return fmt.Errorf("open channel %s in the journal: %w", c.Name(), err)
+	}
+	t.channels = append(t.channels, c)
+	return nil
+}
+
+// connect opens the cursors of a channel, and returns the streams that did not know it. t.opening is held.
+func (t *Topic) connect(c *queue.Channel) (newIn []*stream, err error) {
+	for _, s := range t.streams() {
+		isNew, err := s.connect(c)
+		if isNew {
+			newIn = append(newIn, s)
+		}
+		if err != nil {
+			return newIn, err
+		}
+	}
+	if err := t.openOwnStreams(c); err != nil {
+		return newIn, err
+	}
+	if p := t.startPoint(); p != nil && len(newIn) == len(t.streams()) {
+		_, _, err = t.moveCursors(c, *p, false, nil)
+	}
+	return newIn, err
+}
+
+// RemoveChannel removes a channel from all journals.
+func (t *Topic) RemoveChannel(c *queue.Channel) error {
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	t.channels = slices.DeleteFunc(t.channels, func(other *queue.Channel) bool { return other == c })
+	return errors.Join(removeCursors(c, t.streams()), t.removeOwnStreams(c))
+}
+
+func removeCursors(c *queue.Channel, from []*stream) (failed error) {
+	for _, s := range from {
+		failed = errors.Join(failed, s.stored.RemoveChannel(c.Name()))
+	}
+	return failed
+}
+
+// Remove removes the topic from all journals.
+func (t *Topic) Remove() (failed error) {
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	t.removed = true
+	for _, c := range t.channels {
+		failed = errors.Join(failed, t.removeOwnStreams(c))
+	}
+	for _, s := range t.streams() {
+		failed = errors.Join(failed, s.stored.Remove())
+	}
+	t.channels = nil
+	t.change(func(now *topicState) { now.streams = nil })
+	t.js.forget(t)
+	return failed
+}
+
+// PublishFor stores messages in the channel's own stream, if the topic is durable.
+func (t *Topic) PublishFor(c *queue.Channel, batch []message.Message) (stored bool, err error) {
+	now := t.now.Load()
+	if !now.durable() {
+		return false, nil
+	}
+	name := t.js.wanted(now.policy)
+	if name == "" {
+		return false, queue.ErrNoQuorum
+	}
+	t.opening.Lock()
+	s, err := t.ownStream(name, c)
+	t.opening.Unlock()
+	if err == nil {
+		err = s.stored.Publish(batch)
+	}
+	return err == nil, err
+}
+
+// ownStream returns the channel's own stream in a journal, and opens it if necessary. t.opening is held.
+func (t *Topic) ownStream(journalName string, c *queue.Channel) (*stream, error) {
+	if !slices.Contains(t.channels, c) {
+		return nil, queue.ErrExiting
+	}
+	return t.openOwnStream(journalName, c)
+}
+
+func (t *Topic) openOwnStream(journalName string, c *queue.Channel) (*stream, error) {
+	for _, cur := range cursorsOf(c) {
+		if cur.stream.kind == own && cur.stream.journal.name == journalName {
+			return cur.stream, nil
+		}
+	}
+	s, err := t.newStream(journalName, own, ownName(c), c.Name())
+	if err == nil {
+		_, err = s.connect(c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.stored.SetOpen(true)
+	return s, nil
+}
+
+// openOwnStreams opens the channel's own stream in each journal that has one. t.opening is held.
+func (t *Topic) openOwnStreams(c *queue.Channel) error {
+	for _, name := range t.js.holding(ownName(c)) {
+		if _, err := t.openOwnStream(name, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *Topic) removeOwnStreams(c *queue.Channel) (failed error) {
+	for _, j := range t.js.opened() {
+		if stored := j.Find(ownName(c)); stored != nil {
+			failed = errors.Join(failed, stored.Remove())
+		}
+	}
+	return failed
+}

@@ -1,0 +1,147 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Every message comes into a node here, and every consumer too:
+//
+//	from                      by                creates a missing topic          if this node cannot store it
+//	a client, by TCP or HTTP  Publish           unless auto-create is false      it is forwarded
+//	a queue of this node      republish         always                           it is forwarded, or stays in its queue
+//	a node that forwards      receiveForwarded  as a client, unless just deleted that node tries the next one
+//	a node that drains        receiveDrained    unless it was just deleted       that node tries the next one
+
+// ErrDeleted refuses to create a topic again that was just deleted, for somebody who may not have learnt of that yet.
+var ErrDeleted = errors.New("topic was deleted a moment ago")
+
+// Topic returns a topic for a publisher, and creates it if it is missing.
+func (n *Node) Topic(name string) (*queue.Topic, error) {
+	if err := n.mayCreate(name); err != nil {
+		return nil, err
+	}
+	return n.broker.Topic(name)
+}
+
+// Channel returns a channel for a consumer, and creates it and its topic if they are missing. It does not recreate a topic that was
+// deleted a moment ago, because consumers reconnect before they learn of the delete. A node that is alone always creates it, like a
+// stock nsqd.
+func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
+	if n.wasJustDeleted(topic) && n.o.LiveNodes() > 0 {
+		return nil, ErrDeleted
+	}
+	t, err := n.Topic(topic)
+	if err != nil {
+		return nil, err
+	}
+	return t.Channel(channel)
+}
+
+func (n *Node) wasJustDeleted(topic string) bool {
+	return n.broker.FindTopic(topic) == nil && n.registry.StillDeleted(topic)
+}
+
+// Publish stores a client's batch here, or on another node if this one cannot take it. See queue.Topic.Put.
+func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
+	err := t.Put(batch)
+	if othersMayTake(err) {
+		return n.Forward(t.Name(), batch, err)
+	}
+	return err
+}
+
+// othersMayTake reports whether a publish that has failed here should be forwarded. A batch that a policy refuses is not: a limit that only
+// moves publishers to the next node would apply no backpressure.
+func othersMayTake(err error) bool {
+	return err != nil && !queue.Refused(err) && !errors.Is(err, queue.ErrExiting)
+}
+
+// republish publishes dead letters and moved messages. Dead letters and messages for one channel wait for this node, because a forwarded
+// publish has no room for an origin or a channel.
+func (n *Node) republish(a queue.Again) error {
+	err := n.broker.Republish(a)
+	if errors.Is(err, queue.ErrNoQuorum) && a.Letters == nil && a.Channel == "" {
+		return n.Forward(a.Topic, a.Messages, err)
+	}
+	return err
+}
+
+// receiveForwarded publishes a batch that another node could not take. It never forwards it again.
+func (n *Node) receiveForwarded(encoded []byte) error {
+	b, err := n.decodeAndCheck(encoded)
+	if err != nil {
+		return err
+	}
+	now := time.Now().UnixNano()
+	for i := range b.messages {
+		b.messages[i].Timestamp = now // by the clock of its due time, so that a channel notices if that clock is set back
+	}
+	t, err := n.Topic(b.topic)
+	if err != nil {
+		return err
+	}
+	return t.Put(b.messages)
+}
+
+// receiveDrained stores a batch of a node that drains: messages of a channel in that channel alone, those of a topic in all of its
+// channels, as if they were published.
+func (n *Node) receiveDrained(encoded []byte) error {
+	b, err := n.decodeAndCheck(encoded)
+	if err != nil {
+		return err
+	}
+	t, err := n.broker.Topic(b.topic)
+	if err != nil {
+		return err
+	}
+	accept := t.Accept
+	if b.history {
+		accept = durable.Of(t).AcceptHistory
+	} else if b.channel != "" {
+		c, err := t.Channel(b.channel)
+		if err != nil {
+			return err
+		}
+		accept = c.Accept
+	}
+	n.applyIntentsOf(b.topic) // a pause, before anything is delivered
+	return accept(b.messages)
+}
+
+// decodeAndCheck reads a batch of another node, unless this node must not store it.
+func (n *Node) decodeAndCheck(encoded []byte) (b transferBatch, err error) {
+	if b, err = decodeBatch(encoded); err != nil {
+		return b, err
+	}
+	if err := n.broker.Refusal(); err != nil {
+		return b, err
+	}
+	for i := range b.messages {
+		if limit := n.o.MaxMsgSize; limit > 0 && int64(len(b.messages[i].Body)) > limit {
+			return b, fmt.Errorf("message too big %d > %d", len(b.messages[i].Body), limit)
+		}
+	}
+	if n.wasJustDeleted(b.topic) {
+		return b, ErrDeleted
+	}
+	n.broker.AwaitSync()
+	if here := n.safetyOf(b.topic); here < b.safety {
+		return b, fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.safety, b.topic, here)
+	}
+	return b, nil
+}
+
+// safetyOf returns how safe new messages of a topic are on this node.
+func (n *Node) safetyOf(topic string) policy.Safety {
+	if t := n.broker.FindTopic(topic); t != nil { // a new policy may not have reached it yet
+		return t.Safety()
+	}
+	return n.Policies().For(topic).Safety()
+}

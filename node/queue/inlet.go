@@ -1,0 +1,146 @@
+package queue
+
+import (
+	"math"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Inlet connects a channel to the Source of a relay. The channel asks for its messages when consumers are ready and no message of its own
+// waits. It does not store, count or expire them: every answer goes back to the node that has lent them.
+type Inlet struct {
+	channel *Channel
+	source  Source
+
+	// Guarded by Channel.mu.
+	arrived        memoryQueue // messages that no consumer has yet
+	wanted         int         // the last value passed to Want
+	mustRepeatWant bool
+	answers        []Answer // to be sent after unlocking
+}
+
+// Attach connects the channel to a relay. It fails with ErrExiting, or with ErrHasSource until the previous inlet is closed.
+func (c *Channel) Attach(s Source) (*Inlet, error) {
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	switch {
+	case c.exiting:
+		return nil, ErrExiting
+	case c.inlet != nil:
+		return nil, ErrHasSource
+	}
+	c.inlet = &Inlet{channel: c, source: s}
+	return c.inlet, nil
+}
+
+// Close disconnects the source. Messages that no consumer has taken go back to it. Answers to the others are no longer reported.
+func (in *Inlet) Close() {
+	c := in.channel
+	c.mu.Lock()
+	if c.inlet == in {
+		in.returnArrived(in.arrived.count, Returned)
+		c.inlet = nil
+	}
+	answers := in.answers
+	in.answers = nil
+	c.unlockAndDispatch()
+	if len(answers) > 0 {
+		in.source.Answer(answers)
+	}
+}
+
+// Deliver gives messages to the channel and returns how many it has taken from the front: not more than its consumers have
+// room for now. The others still belong to the source. A message keeps its id, timestamp and attempts, which count this one.
+func (in *Inlet) Deliver(batch []message.Message) (taken int) {
+	c := in.channel
+	c.mu.Lock()
+	if c.inlet == in {
+		taken = min(len(batch), max(in.room()-in.arrived.count, 0))
+		for i := range batch[:taken] {
+			batch[i].Origin, batch[i].Due = message.FromRelay, 0
+		}
+		in.arrived.push(batch[:taken], nil)
+		in.mustRepeatWant = true
+	}
+	c.unlockAndDispatch()
+	return taken
+}
+
+// Borrowed reports whether a consumer may be reading bodies that a Source has delivered. It takes no lock.
+//
+// A source may overwrite a body once it has the answer that ends its delivery and Borrowed has been false since. The answer alone
+// is not enough: a delivery can time out while it is still being written to a slow consumer.
+func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
+
+// room returns how many messages the consumers have room for.
+func (in *Inlet) room() (sum int) {
+	c := in.channel
+	if c.held != 0 || c.exiting {
+		return 0
+	}
+	for _, s := range c.consumers {
+		sum += s.room()
+	}
+	return sum
+}
+
+// unlock is the part of Channel.unlockAndDispatch for a channel with a source: it returns messages that have lost their consumer, asks
+// for more, and sends the answers.
+func (in *Inlet) unlock(next *Subscription) {
+	c := in.channel
+	room := in.room()
+	in.returnArrived(in.arrived.count-room, Returned)
+	want := 0
+	if c.depth() == 0 {
+		want = room - in.arrived.count
+	}
+	if want != in.wanted || in.mustRepeatWant {
+		in.wanted, in.mustRepeatWant = want, false
+		in.source.Want(want)
+	}
+	answers := in.answers
+	in.answers = nil
+	c.mu.Unlock()
+	if next != nil {
+		next.consumer.Wake()
+	}
+	if len(answers) > 0 {
+		in.source.Answer(answers)
+	}
+}
+
+func (in *Inlet) returnArrived(n int, outcome Outcome) {
+	for _, m := range in.arrived.take(nil, n, math.MaxInt) {
+		in.answers = append(in.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.Source})
+	}
+}
+
+// answerSource queues an answer to the source if m came from one, and reports whether it did. The channel must not keep such a message.
+// c.mu is held.
+func (c *Channel) answerSource(m *message.Message, outcome Outcome, delay time.Duration) bool {
+	if m.Origin != message.FromRelay {
+		return false
+	}
+	if c.inlet != nil {
+		c.inlet.answers = append(c.inlet.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.Source, Delay: delay})
+	}
+	return true
+}
+
+// answerAll ends all deliveries of messages from the source. c.mu is held.
+func (c *Channel) answerAll(outcome Outcome) {
+	if c.inlet == nil {
+		return
+	}
+	arrived := outcome
+	if outcome != Finished {
+		arrived = Returned
+	}
+	c.inlet.returnArrived(c.inlet.arrived.count, arrived)
+	for n := range c.inFlight.slots {
+		if f := &c.inFlight.slots[n]; f.consumer != nil && c.answerSource(&f.message, outcome, 0) {
+			c.inFlight.remove(uint32(n))
+		}
+	}
+}

@@ -1,0 +1,276 @@
+package queue
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// memoryQueue is a first-in first-out queue of messages. They are stored by value in blocks that come from a pool and go back
+// to it as they are read, so a queue in steady state allocates nothing and an empty one holds nothing. Its owner guards it.
+type memoryQueue struct {
+	head, tail *chunk // read at head.read, write at tail.filled; both nil when empty
+	count      int
+	bytes      int64 // of bodies
+}
+
+// chunk is one queue's view of a block.
+type chunk struct {
+	next         *chunk
+	block        *block
+	read, filled int
+	shared       bool
+}
+
+// block holds 64 messages: 3 KB, so that the many queues with a message or two stay small.
+//
+// A batch for several channels is stored once, in blocks that all of them read; a channel adds no more than a chunk for each
+// block, and the last one to have read a block returns it to the pool.
+//
+// This replaces a copy for each channel, of 48 bytes a message, most of whose cost is memory that is touched for the first
+// time where channels are not read at once. MPUB of 200 to 8 channels took 4.0 us of CPU a message and takes 1.9, as to one
+// channel, and half the memory (nsqmesh bench fanout; BenchmarkTopicPut has the part without a network).
+type block struct {
+	messages [64]message.Message
+
+	// Only for shared blocks.
+	holders atomic.Int32 // queues that still have to read from it
+	used    int
+	next    *block // of the same batch
+}
+
+// shareFrom is the smallest batch that is shared. Smaller ones would leave most of their blocks empty.
+const shareFrom = 16
+
+var (
+	// A chunk of its own block comes with it, in one allocation.
+	chunks = sync.Pool{New: func() any {
+		c := new(struct {
+			chunk
+			own block
+		})
+		c.block = &c.own
+		return &c.chunk
+	}}
+	sharedBlocks = sync.Pool{New: func() any { return new(block) }}
+	sharedChunks = sync.Pool{New: func() any { return new(chunk) }}
+)
+
+// share copies a batch into blocks for a number of queues and returns the first. It returns nil where that does not pay.
+func share(batch []message.Message, queues int) *block {
+	if len(batch) < shareFrom {
+		return nil
+	}
+	var first *block
+	for at := &first; len(batch) > 0; {
+		b := sharedBlocks.Get().(*block)
+		b.holders.Store(int32(queues))
+		b.used = copy(b.messages[:], batch)
+		batch = batch[b.used:]
+		*at, at = b, &b.next
+	}
+	return first
+}
+
+// release gives up one queue's hold on the block.
+func (b *block) release() {
+	if b.holders.Add(-1) == 0 {
+		clear(b.messages[:b.used])
+		b.used, b.next = 0, nil
+		sharedBlocks.Put(b)
+	}
+}
+
+// releaseAll releases this block and those that follow.
+func (b *block) releaseAll() {
+	for b != nil {
+		next := b.next // read first: once released, b may be reused
+		b.release()
+		b = next
+	}
+}
+
+// push appends a batch. If the batch is the beginning of shared blocks, the queue refers to those instead of copying it, and
+// releases what it does not need of them.
+func (m *memoryQueue) push(batch []message.Message, shared *block) {
+	m.count += len(batch)
+	for i := range batch {
+		m.bytes += int64(len(batch[i].Body))
+	}
+	for len(batch) > 0 {
+		c := m.tail
+		switch {
+		case shared != nil:
+			c = sharedChunks.Get().(*chunk)
+			c.block, c.shared = shared, true
+			shared = shared.next
+		case c == nil || c.shared || c.filled == len(c.block.messages):
+			c = chunks.Get().(*chunk)
+		}
+		if m.tail == nil {
+			m.head = c
+		} else if m.tail != c {
+			m.tail.next = c
+		}
+		m.tail = c
+		n := min(len(batch), len(c.block.messages)-c.filled)
+		if !c.shared {
+			copy(c.block.messages[c.filled:], batch)
+		}
+		c.filled += n
+		batch = batch[n:]
+	}
+	if shared != nil {
+		shared.releaseAll()
+	}
+}
+
+// pushFront puts back a batch that was taken.
+func (m *memoryQueue) pushFront(batch []message.Message) {
+	later := *m
+	*m = memoryQueue{}
+	m.push(batch, nil)
+	if m.tail == nil {
+		m.head = later.head
+	} else {
+		m.tail.next = later.head
+	}
+	if later.tail != nil {
+		m.tail = later.tail
+	}
+	m.count, m.bytes = m.count+later.count, m.bytes+later.bytes
+}
+
+// take moves up to n messages from the front to the end of into, and no more than maxBytes of bodies, except for a first
+// message that is larger alone.
+func (m *memoryQueue) take(into []message.Message, n, maxBytes int) []message.Message {
+	space := maxBytes
+	for n = min(n, m.count); n > 0; {
+		c := m.head
+		from := c.read
+		for c.read < c.filled && n > 0 {
+			size := len(c.block.messages[c.read].Body)
+			if size > space && space < maxBytes {
+				n = 0
+				break
+			}
+			space -= size
+			c.read++
+			n--
+		}
+		into = append(into, c.block.messages[from:c.read]...)
+		m.remove(from)
+	}
+	m.bytes -= int64(maxBytes - space)
+	return into
+}
+
+// remove discards the messages of the first chunk that were read since from, unless other queues still need them, and returns a fully
+// read chunk to its pool. The caller counts the bytes.
+func (m *memoryQueue) remove(from int) {
+	c := m.head
+	m.count -= c.read - from
+	if !c.shared {
+		clear(c.block.messages[from:c.read])
+	}
+	if c.read < c.filled {
+		return
+	}
+	m.head = c.next
+	if m.head == nil {
+		m.tail = nil
+	}
+	if !c.shared {
+		c.next, c.read, c.filled = nil, 0, 0
+		chunks.Put(c)
+		return
+	}
+	c.block.release()
+	*c = chunk{}
+	sharedChunks.Put(c)
+}
+
+// drop removes up to n messages from the front.
+func (m *memoryQueue) drop(n int) {
+	for n = min(n, m.count); n > 0; {
+		c := m.head
+		from := c.read
+		c.read += min(n, c.filled-from)
+		for i := from; i < c.read; i++ {
+			m.bytes -= int64(len(c.block.messages[i].Body))
+		}
+		n -= c.read - from
+		m.remove(from)
+	}
+}
+
+// extract removes the messages that are wanted, and returns them.
+func (m *memoryQueue) extract(wants func(*message.Message) bool) []message.Message {
+	wanted, rest := split(m.take(nil, math.MaxInt, math.MaxInt), wants)
+	m.push(rest, nil)
+	return wanted
+}
+
+func split(batch []message.Message, wants func(*message.Message) bool) (wanted, rest []message.Message) {
+	for i := range batch {
+		if wants(&batch[i]) {
+			wanted = append(wanted, batch[i])
+		} else {
+			rest = append(rest, batch[i])
+		}
+	}
+	return wanted, rest
+}
+
+// all yields the messages in order, where they are.
+func (m *memoryQueue) all(yield func(*message.Message) bool) {
+	for c := m.head; c != nil; c = c.next {
+		for i := c.read; i < c.filled; i++ {
+			if !yield(&c.block.messages[i]) {
+				return
+			}
+		}
+	}
+}
+
+// contains reports whether a message is there.
+func (m *memoryQueue) contains(id message.ID) bool {
+	for one := range m.all {
+		if one.ID == id {
+			return true
+		}
+	}
+	return false
+}
+
+// oldest returns when the first message was published; 0 if there is none.
+func (m *memoryQueue) oldest() int64 {
+	if m.head == nil {
+		return 0
+	}
+	return m.head.block.messages[m.head.read].Timestamp
+}
+
+// peek returns copies of up to n messages at the front, and no more than maxBytes of bodies except for a first one that is
+// larger alone.
+func (m *memoryQueue) peek(n, maxBytes int) (batch []message.Message) {
+	for one := range m.all {
+		maxBytes -= len(one.Body)
+		if len(batch) > 0 && maxBytes < 0 || len(batch) == n {
+			break
+		}
+		batch = append(batch, *one)
+	}
+	return batch
+}
+
+// dropPeeked removes the messages of a batch from peek that are still at the front.
+func (m *memoryQueue) dropPeeked(batch []message.Message) {
+	n, front := 0, m.peek(len(batch), math.MaxInt)
+	for n < len(front) && front[n].ID == batch[n].ID {
+		n++
+	}
+	m.drop(n)
+}

@@ -1,0 +1,84 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Dead letters, letters that are sent back and messages that a user moves are all published again in one way: as new messages with the
+// same bodies. The originals leave their queue only afterwards, so a crash may leave both, but never neither.
+
+// Again is a batch to publish again.
+type Again struct {
+	Topic    string
+	Channel  string            // gets them alone; empty for all channels
+	Messages []message.Message // new ones, which have only their bodies
+	Replaced Replaced
+	Letters  []Letter // of dead letters: where each comes from
+}
+
+// Republish stores a batch on this node, also while the node drains. It creates the topic and the channel if they are missing.
+func (b *Broker) Republish(a Again) error {
+	t, err := b.Topic(a.Topic)
+	switch {
+	case err != nil:
+	case a.Channel != "":
+		err = t.publishFor(a.Channel, a.Messages)
+	default:
+		err = t.publish(a.Messages, thisNode, a.Replaced)
+	}
+	if err != nil {
+		return fmt.Errorf("publish to %s: %w", QueueName(a.Topic, a.Channel), err)
+	}
+	if len(a.Letters) > 0 {
+		for i := range a.Letters {
+			a.Letters[i].ID = a.Messages[i].ID
+		}
+		b.letters.add(a.Letters)
+	}
+	return nil
+}
+
+// publishFor publishes new messages for one channel alone.
+func (t *Topic) publishFor(channel string, batch []message.Message) error {
+	c, err := t.Channel(channel)
+	if err != nil {
+		return err
+	}
+	now := time.Now().UnixNano()
+	t.ids.Number(batch, now)
+	for i := range batch {
+		batch[i].Timestamp = now
+	}
+	return c.Accept(batch)
+}
+
+// again prepares messages of the queue to be published on a topic. q.mu is held.
+func (q *waitingQueue) again(topic string, originals []message.Message) Again {
+	a := Again{Topic: topic, Messages: make([]message.Message, len(originals))}
+	for i := range originals {
+		m := &originals[i]
+		if a.Messages[i].Body = m.Body; m.Origin == message.FromRelay {
+			a.Messages[i].Body = strings.Clone(m.Body) // the relay uses its memory again
+		}
+		if s := q.storeOf(m.Origin); s != nil && m.Durable() {
+			if a.Replaced.IDs = append(a.Replaced.IDs, m.ID); !slices.Contains(a.Replaced.In, s) {
+				a.Replaced.In = append(a.Replaced.In, s)
+			}
+		}
+	}
+	return a
+}
+
+// republish publishes messages that the caller has taken from the queue on a topic, or for one channel of it.
+func (q *waitingQueue) republish(topic, channel string, originals []message.Message) error {
+	q.mu.Lock()
+	a := q.again(topic, originals)
+	q.mu.Unlock()
+	a.Channel = channel
+	return q.options.Republish(a)
+}

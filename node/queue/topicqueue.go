@@ -1,0 +1,195 @@
+package queue
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/spool"
+)
+
+const (
+	copyBatch = 256         // messages that are copied to the channels together
+	copyRetry = time.Second // pause after a channel's disk refused a batch
+)
+
+// topicQueue keeps a topic's messages while its channels cannot take them. Afterwards they are copied to the channels, in
+// order, by a goroutine and by the publishers.
+type topicQueue struct {
+	waitingQueue
+	failing atomic.Bool // a channel refused a batch, which is tried again later
+
+	// Messages in transit to the channels, in the order in which isEmpty must check them.
+	reading  atomic.Bool  // a batch is being read from disk
+	inMemory atomic.Int64 // messages in memory and in batch
+
+	copying sleep.Mutex       // held while copying, also while waiting for a channel's disk; above mu
+	batch   []message.Message // taken from the queue and not in all channels yet; written with copying and mu held
+	missing []*Channel        // the channels that still need it
+	reached bool              // some channel has it
+}
+
+func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
+	q.options, q.unlockAndWake = o, q.unlockCounted
+	if !names.Ephemeral(topic) {
+		q.openDisk(QueueName(topic, ""), h, nil)
+	}
+}
+
+func (q *topicQueue) unlockCounted() {
+	q.inMemory.Store(int64(q.memory.count + len(q.batch)))
+	q.mu.Unlock()
+}
+
+// isEmpty reports whether the channels have received everything, so that a publisher may give them its next batch directly. It takes no
+// lock. It checks in the direction in which messages move, so it misses none.
+func (q *topicQueue) isEmpty() bool {
+	return q.disk.Available() == 0 && !q.reading.Load() && q.inMemory.Load() == 0
+}
+
+// depth returns how many messages have not reached all channels. It takes no lock.
+func (q *topicQueue) depth() int64 { return q.disk.Available() + q.inMemory.Load() }
+
+// enqueue appends a batch to the topic queue. If the channels can take messages, the publisher copies twice as many to them:
+// the queue shrinks however fast the topic is published to.
+func (t *Topic) enqueue(batch []message.Message) error {
+	q := &t.queue
+	q.mu.Lock()
+	rest := q.put(batch, nil, false)
+	q.unlockAndWake()
+	if len(rest) > 0 && q.disk != nil {
+		if err := q.overflow(rest); err != nil {
+			return err
+		}
+	}
+	r := t.route.Load() // which may have opened before the batch was here
+	t.trim(r)
+	if r.open && !q.failing.Load() {
+		t.copyQueued(2 * len(batch))
+	}
+	return nil
+}
+
+// startCopier starts the copier if there is something to copy. t.mu is held.
+func (t *Topic) startCopier() {
+	if t.route.Load().open && !t.copying && !t.queue.isEmpty() && !t.queue.failing.Load() {
+		t.copying = true
+		t.copiers.Go(func() {
+			for t.copyQueued(copyBatch) {
+			}
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.copying = false
+			t.startCopier() // publishers may have been faster
+		})
+	}
+}
+
+// copyQueued copies up to n messages from the topic queue to the channels, and reports whether there may be more to do.
+func (t *Topic) copyQueued(n int) (more bool) {
+	q := &t.queue
+	q.copying.Lock()
+	defer q.copying.Unlock()
+	for n > 0 {
+		r := t.route.Load()
+		if !r.open {
+			return false
+		}
+		err := q.next(min(n, copyBatch))
+		if err == nil && len(q.batch) == 0 {
+			return false
+		}
+		if !q.reached { // also on a retry: the set of channels may have changed
+			q.missing = append(q.missing[:0], r.takers...)
+		}
+		n -= len(q.batch)
+		if err == nil {
+			err = q.copyBatch()
+		}
+		if err != nil {
+			t.options.Log.Error("failed to copy the topic queue to the channels", "topic", t.name, "err", err)
+			q.failing.Store(true)
+			time.AfterFunc(copyRetry, func() {
+				q.failing.Store(false)
+				t.set(func(*route) {})
+			})
+			return false
+		}
+	}
+	return true
+}
+
+// next takes a batch from the queue unless one is pending.
+func (q *topicQueue) next(n int) (err error) {
+	if len(q.batch) > 0 {
+		return nil
+	}
+	q.mu.Lock()
+	q.batch, q.reached = q.memory.take(q.batch, n, math.MaxInt), false
+	q.unlockAndWake()
+	if len(q.batch) > 0 || q.disk.Available() == 0 {
+		return nil
+	}
+	q.reading.Store(true)
+	batch, err := q.disk.Queue.Take(q.batch, n)
+	q.mu.Lock()
+	q.batch = batch
+	q.unlockAndWake()
+	q.reading.Store(false)
+	return err
+}
+
+// copyBatch gives the batch to the channels that still need it. An error means that a channel's disk is full or broken; the batch stays
+// here for that channel, so that nothing acknowledged is lost.
+func (q *topicQueue) copyBatch() error {
+	for last := len(q.missing) - 1; last >= 0; last-- {
+		switch err := q.missing[last].put(q.batch, nil, true); {
+		case err == nil:
+			q.reached = true
+		case !errors.Is(err, ErrExiting):
+			return err
+		}
+		q.missing[last] = nil
+		q.missing = q.missing[:last]
+	}
+	q.mu.Lock()
+	clear(q.batch)
+	q.batch = q.batch[:0]
+	q.unlockAndWake()
+	return nil
+}
+
+// finishCopy ends a copy that a channel's disk has interrupted: the channels that miss the batch take it into memory, or, if
+// no channel has it, it returns to the queue. Nothing is copied afterwards until the topic's route is open again.
+func (q *topicQueue) finishCopy() {
+	q.copying.Lock()
+	defer q.copying.Unlock()
+	if q.reached {
+		for _, c := range q.missing {
+			c.mu.Lock()
+			c.load(slices.Clone(q.batch), message.FromDisk)
+			c.unlockAndDispatch()
+		}
+	}
+	q.mu.Lock()
+	if !q.reached {
+		q.memory.pushFront(q.batch)
+	}
+	q.batch, q.missing = nil, nil
+	q.unlockAndWake()
+}
+
+// empty drops all messages that no channel has.
+func (q *topicQueue) empty() error {
+	q.copying.Lock()
+	defer q.copying.Unlock()
+	q.mu.Lock()
+	q.batch, q.missing = nil, nil
+	q.mu.Unlock()
+	return q.waitingQueue.empty()
+}

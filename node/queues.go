@@ -1,0 +1,74 @@
+package node
+
+import (
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Queues are the topics and channels of a node, with the journals of the durable ones. They exist before the Node, because loading them
+// locks the data directory. Once New has been given them, they ask the Node for all that the mesh decides.
+type Queues struct {
+	*queue.Broker
+	Journals *durable.Journals
+
+	mesh meshOf
+}
+
+// NewQueues returns queues that are not loaded yet. It sets the options that ask the Node. room reports whether the disk has room for more
+// durable messages; nil is always.
+func NewQueues(o queue.Options, room func() bool) *Queues {
+	q := &Queues{}
+	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
+	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.mesh, Room: room})
+	return q
+}
+
+// InspectJournals calls use with each local journal of a stopped node, and its durability. It changes no file. The caller holds the lock of
+// the data directory.
+func InspectJournals(dataPath string, log *slog.Logger, use func(durability string, j *journal.Journal) error) error {
+	return durable.Inspect(dataPath, log, use)
+}
+
+// meshOf answers the questions of queues. While topics are loaded there is no Node yet, and only policy is called.
+type meshOf struct{ node atomic.Pointer[Node] }
+
+func (m *meshOf) policy(topic string) *policy.Limits {
+	n := m.node.Load()
+	if n == nil {
+		return nil // Start applies the policies
+	}
+	if l := n.Policies().For(topic); l.Queues() {
+		return &l
+	}
+	return nil
+}
+
+func (m *meshOf) channels(topic string) []string { return m.node.Load().Channels(topic) }
+func (m *meshOf) republish(a queue.Again) error  { return m.node.Load().republish(a) }
+
+func (m *meshOf) Created(topic, channel string) uint64 {
+	return m.node.Load().registry.CreationCounter(topic, channel)
+}
+
+// Deleted is certain only of a topic that was deleted just now and exists nowhere, if an earlier release has written no creation stamp.
+func (m *meshOf) Deleted(topic, channel string, created uint64) bool {
+	n := m.node.Load()
+	if created == 0 {
+		return n.wasJustDeleted(topic)
+	}
+	return n.registry.DeletedSince(topic, channel, created)
+}
+
+func (m *meshOf) PolicyVersion(topic string) (sum uint64) {
+	for pattern, counter := range *m.node.Load().policies.counters.Load() {
+		if policy.Matches(pattern, topic) {
+			sum += counter
+		}
+	}
+	return sum
+}
