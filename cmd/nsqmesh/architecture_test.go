@@ -98,6 +98,7 @@ var libraryOwners = map[string]string{
 	"github.com/klauspost/compress/snappy":  "node/nsqd",
 	"github.com/klauspost/compress/flate":   "node/nsqd",
 	"html/template":                         "admin",
+	"golang.org/x/text":                     "cmd/tools",
 	"golang.org/x/crypto":                   "node/access",
 }
 

@@ -27,7 +27,7 @@ const (
 	readerPollInterval = 20 * time.Millisecond // time between checks, after an interrupt, whether the reader blocks
 )
 
-const pubManual = `nsqmesh pub publishes lines of its input, or of files, as messages of a topic.
+const pubManual = `nsqmesh pub publishes the lines or records of its input, or of files.
 
 usage: nsqmesh pub [options] TOPIC [FILE...]
        nsqmesh pub [options] --topic=TOPIC [FILE...]
@@ -37,6 +37,12 @@ usage: nsqmesh pub [options] TOPIC [FILE...]
 
     nsqmesh pub orders --rate=1000 monday.log tuesday.log
         two files, a message for each line, a thousand a second
+
+    nsqmesh pub orders --format=json orders.json
+        a message for each element of an array, or for each object
+
+    nsqmesh pub orders --format=csv orders.csv
+        a JSON object for each row, with the names of the header as keys
 
     nsqmesh pub images --whole a.png b.png
         each file is one message
@@ -57,10 +63,16 @@ how many may be duplicates.
 func Pub() cli.Command {
 	return cli.ToolCommand("pub", "publish lines of standard input or of files", pubManual, func(f *cli.Flags) cli.Run {
 		t := &pubTool{cluster: cluster.NewFlags().AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to publish to; repeat for more"),
-			retry: defaultRetry, opts: producerOptions()}
+			retry: defaultRetry, opts: producerOptions(),
+			format: cli.Choice{Words: []string{formatLines, formatJSON, formatCSV}}, encoding: cli.OneOf(encodingUnicode, encodingWindows)}
 		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic` to publish to")
 		f.Add(&t.all, "all", "publish everything to every node that is named, not only to the first that works")
-		f.Add(&t.delimiter, "delimiter", "`byte` that ends a record; without this flag input is text, whose lines may end in CR LF",
+		f.Add(&t.format, "format", "read the input as `lines|json|csv`; without this flag as lines, with a warning if it looks like one of the others")
+		f.Add(&t.encoding, "encoding", "JSON or CSV is in `unicode|windows-1252`; unicode is UTF-8 or UTF-16")
+		f.Add(&t.columns, "columns", "`names` of the columns, separated by commas, for CSV without a header")
+		f.Add(&t.skipLines, "skip-lines", "leave out this `number` of lines at the start of JSON or CSV, such as a title", cli.NotNegative)
+		f.Add(&t.delimiter, "delimiter", "`byte` that ends a record; without this flag input is text, whose lines may end in CR LF. "+
+			"In CSV it separates the columns, and is found by itself if it is , ; | or a tab",
 			cli.Texts(func(s string) bool { _, ok := parseDelimiter(s); return ok }, "must be a single byte, not %q"))
 		f.Lookup("delimiter").DefValue = `\n`
 		f.Add(&t.whole, "whole", "each file, or all of standard input, is one message")
@@ -74,16 +86,19 @@ func Pub() cli.Command {
 }
 
 type pubTool struct {
-	topic     string
-	cluster   *cluster.Flags
-	all       bool
-	delimiter string // empty for lines of text
-	whole     bool
-	rate      int
-	deferred  time.Duration
-	retry     time.Duration
-	opts      *nsq.Config
-	quiet     bool
+	topic            string
+	cluster          *cluster.Flags
+	all              bool
+	delimiter        string // empty for lines of text
+	whole            bool
+	format, encoding cli.Choice
+	columns          string
+	skipLines        int
+	rate             int
+	deferred         time.Duration
+	retry            time.Duration
+	opts             *nsq.Config
+	quiet            bool
 
 	console *cli.Console
 	pool    *producerPool
@@ -103,6 +118,9 @@ func (t *pubTool) check(files []string) error {
 		return cli.WrongUsage("--topic is invalid: %q", t.topic)
 	case t.all && len(t.cluster.Nodes) == 0:
 		return cli.WrongUsage("--all needs --nsqd-tcp-address")
+	}
+	if err := t.checkFormat(); err != nil {
+		return err
 	}
 	for _, name := range files {
 		info, err := os.Stat(name)
@@ -126,10 +144,36 @@ func (t *pubTool) check(files []string) error {
 	return nil
 }
 
-// isText reports whether the input is treated as text. It is binary with --whole, or with a --delimiter that is neither printable
+// checkFormat refuses options that have no effect on the format.
+func (t *pubTool) checkFormat() error {
+	switch f := t.inputFormat(); {
+	case t.whole && f.name != "":
+		return cli.WrongUsage("--whole and --format exclude each other")
+	case f.name == formatJSON && t.delimiter != "":
+		return cli.WrongUsage("--delimiter has no meaning in JSON")
+	case f.name != formatCSV && t.columns != "":
+		return cli.WrongUsage("--columns needs --format=csv")
+	case len(unique(f.columns)) < len(f.columns):
+		return cli.WrongUsage("--columns has a name twice")
+	case !f.structured() && (f.skipLines > 0 || f.encoding != encodingUnicode):
+		return cli.WrongUsage("--skip-lines and --encoding need --format=csv or --format=json")
+	}
+	return nil
+}
+
+func (t *pubTool) inputFormat() inputFormat {
+	f := inputFormat{name: t.format.Word, encoding: t.encoding.Word, skipLines: t.skipLines}
+	f.separator, _ = parseDelimiter(t.delimiter)
+	if t.columns != "" {
+		f.columns = cli.SplitCommas(t.columns)
+	}
+	return f
+}
+
+// isText reports whether the input is treated as lines of text. It is binary with --whole, or with a --delimiter that is neither printable
 // nor a tab.
 func (t *pubTool) isText() bool {
-	return !t.whole && (t.delimiter == "" || t.delimiter == `\t` || len(t.delimiter) == 1 && t.delimiter >= " ")
+	return !t.whole && !t.inputFormat().structured() && (t.delimiter == "" || t.delimiter == `\t` || len(t.delimiter) == 1 && t.delimiter >= " ")
 }
 
 func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error {
@@ -148,6 +192,7 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 		return err
 	}
 	r := &recordReader{delimiter: delimiter, text: t.isText(), whole: t.whole, maxRecords: batchRecords,
+		format: t.inputFormat(), say: t.console.Say,
 		out: make(chan batch), receiverDone: make(chan struct{})}
 	defer close(r.receiverDone)
 	if t.rate > 0 {
@@ -208,6 +253,9 @@ func (t *pubTool) publishAll(ctx context.Context, r *recordReader) error {
 	for {
 		select {
 		case b, more := <-r.out:
+			if !more && r.err != nil && !errors.Is(r.err, errInterrupted) {
+				return fmt.Errorf("%w (published before it: %s)", r.err, cli.Plural(t.done.messages.Load(), "message"))
+			}
 			if !more {
 				return r.err
 			}
@@ -239,7 +287,7 @@ func (t *pubTool) publish(ctx context.Context, b batch) error {
 	}
 	t.next = b.after
 	t.done.empty.Add(b.empty)
-	t.done.read.Add(b.bytes + int64(len(b.bodies)) + b.empty)
+	t.done.read.Add(b.read)
 	return nil
 }
 

@@ -26,6 +26,7 @@ const (
 type batch struct {
 	bodies [][]byte
 	bytes  int64
+	read   int64    // bytes of the input
 	empty  int64    // empty records, which are not published
 	after  position // where the next record begins
 }
@@ -34,17 +35,25 @@ type batch struct {
 type position struct {
 	name   string
 	offset int64
+	record int64 // counted from 1 in JSON and CSV, in place of offset
 }
 
-func (p position) String() string { return fmt.Sprintf("%s, byte %d", p.name, p.offset) }
+func (p position) String() string {
+	if p.record > 0 {
+		return fmt.Sprintf("%s, record %d", p.name, p.record)
+	}
+	return fmt.Sprintf("%s, byte %d", p.name, p.offset)
+}
 
 // recordReader splits inputs into records and sends them in batches. A batch holds the records that have arrived so far, so none waits
 // for the next.
 type recordReader struct {
 	delimiter  byte
-	text       bool // an input is UTF-8 text, which may begin with a byte-order mark and have lines that end in CR LF
-	whole      bool // an input is one record
-	maxRecords int  // records in a batch
+	text       bool        // an input is UTF-8 text, which may begin with a byte-order mark and have lines that end in CR LF
+	whole      bool        // an input is one record
+	maxRecords int         // records in a batch
+	format     inputFormat // without a name it is lines, and the user is warned of input that looks like another format
+	say        func(format string, args ...any)
 
 	out          chan batch
 	receiverDone chan struct{} // closed when the receiver has ended
@@ -101,21 +110,12 @@ func (c interruptibleReader) Read(p []byte) (int, error) {
 
 func (r *recordReader) readInput(ctx context.Context, name string, in io.Reader, stream bool) error {
 	r.pending.after = position{name: name}
-	b := bufio.NewReaderSize(interruptibleReader{ctx, in, &r.blocked}, inputBuffer)
-	var err error
-	if r.text {
-		err = r.checkTextStart(b)
+	in = interruptibleReader{ctx, in, &r.blocked}
+	read := r.readPlain
+	if r.format.structured() {
+		read = r.readFormatted
 	}
-	if r.whole {
-		err = r.readWhole(b)
-	} else {
-		for err == nil {
-			if !stream && ctx.Err() != nil {
-				return errInterrupted
-			}
-			err = r.readRecord(b)
-		}
-	}
+	err := read(in, func() bool { return !stream && ctx.Err() != nil })
 	r.flush()
 	switch {
 	case errors.Is(err, io.EOF):
@@ -126,15 +126,36 @@ func (r *recordReader) readInput(ctx context.Context, name string, in io.Reader,
 	return fmt.Errorf("read %s: %w", name, err)
 }
 
+// readPlain reads an input of delimited records to its end, and returns io.EOF there.
+func (r *recordReader) readPlain(in io.Reader, interrupted func() bool) (err error) {
+	b := bufio.NewReaderSize(in, inputBuffer)
+	if r.whole {
+		return r.readWhole(b)
+	}
+	if r.text {
+		err = r.checkTextStart(b)
+	}
+	for err == nil {
+		if interrupted() {
+			return errInterrupted
+		}
+		err = r.readRecord(b)
+	}
+	return err
+}
+
 // checkTextStart skips a byte-order mark and rejects input that is not text. It looks only at the first bytes that arrive.
 func (r *recordReader) checkTextStart(b *bufio.Reader) error {
-	if _, err := b.Peek(1); err != nil {
-		return err
-	}
-	head, _ := b.Peek(b.Buffered())
-	skip, err := textStart(head[:min(len(head), textHead)])
+	head, err := arrived(b)
 	if err != nil {
 		return err
+	}
+	skip, err := textStart(head)
+	if err != nil {
+		return err
+	}
+	if warning := formatWarning(r.pending.after.name, head[skip:]); warning != "" && r.format.name == "" && r.delimiter == '\n' {
+		r.say("%s", warning)
 	}
 	_, err = b.Discard(skip)
 	r.pending.after.offset = int64(skip)
@@ -143,7 +164,8 @@ func (r *recordReader) checkTextStart(b *bufio.Reader) error {
 
 func textStart(head []byte) (skip int, err error) {
 	if skip, err = cli.TextStart(head); err != nil {
-		err = fmt.Errorf("%w (--whole publishes it as one message, --delimiter='\\n' its lines as they are)", err)
+		err = fmt.Errorf("%w (--whole publishes it as one message, --delimiter='\\n' its lines as they are; "+
+			"--format=csv and --format=json also read UTF-16)", err)
 	}
 	return skip, err
 }
@@ -217,6 +239,7 @@ func (r *recordReader) hasNext(b *bufio.Reader) bool {
 
 func (r *recordReader) add(body []byte, read int64) {
 	r.pending.after.offset += read
+	r.pending.read += read
 	if len(body) == 0 {
 		r.pending.empty++
 		return

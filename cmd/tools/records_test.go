@@ -19,6 +19,9 @@ import (
 // readAll collects the batches of a recordReader.
 func readAll(ctx context.Context, r *recordReader, files []string, in io.Reader) (bodies []string, batches int, empty int64) {
 	r.out, r.receiverDone = make(chan batch), make(chan struct{})
+	if r.say == nil {
+		r.say = func(string, ...any) {}
+	}
 	go r.read(ctx, files, in)
 	for b := range r.out {
 		batches++

@@ -1,0 +1,118 @@
+package tools
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"unicode/utf8"
+)
+
+// jsonRecords splits JSON into the elements of its outermost arrays and its other outermost values. Numbers, escapes and the order of
+// keys stay as they are; only the spaces between tokens go.
+type jsonRecords struct {
+	in      *lineCounter
+	decoder *json.Decoder
+	inArray bool
+}
+
+func newJSONRecords(text io.Reader, linesBefore int) *jsonRecords {
+	in := &lineCounter{in: text, lines: linesBefore}
+	return &jsonRecords{in: in, decoder: json.NewDecoder(in)}
+}
+
+func (j *jsonRecords) next() ([]byte, error) {
+	for {
+		more := j.decoder.More()
+		if more && (j.inArray || j.peek() != '[') {
+			return j.value()
+		}
+		_, err := j.decoder.Token() // a bracket, or the error that More has met
+		if err != nil {
+			return nil, j.explain(err)
+		}
+		j.inArray = more
+	}
+}
+
+func (j *jsonRecords) value() ([]byte, error) {
+	var raw json.RawMessage
+	if err := j.decoder.Decode(&raw); err != nil {
+		return nil, j.explain(err)
+	}
+	if last := raw[len(raw)-1]; j.inArray && '0' <= last && last <= '9' && j.peek() == 0 { // more digits may be missing
+		return nil, j.explain(io.ErrUnexpectedEOF)
+	}
+	if !utf8.Valid(raw) {
+		return nil, fmt.Errorf("line %d: %w", j.lineOf(slices.Concat(raw, j.unread())), errNotUTF8)
+	}
+	var compact bytes.Buffer
+	err := json.Compact(&compact, raw)
+	return compact.Bytes(), err
+}
+
+// lineOf returns the number of the line in which rest begins, which is the end of what has been read.
+func (j *jsonRecords) lineOf(rest []byte) int { return j.in.lines + 1 - bytes.Count(rest, newline) }
+
+var newline = []byte{'\n'}
+
+// peek returns the next byte if it has arrived, or 0.
+func (j *jsonRecords) peek() byte {
+	var b [1]byte
+	_, _ = j.decoder.Buffered().Read(b[:])
+	return b[0]
+}
+
+func (j *jsonRecords) unread() []byte {
+	rest, _ := io.ReadAll(j.decoder.Buffered())
+	return rest
+}
+
+// explain adds the place to an error of the decoder, which has stopped before the record at fault.
+func (j *jsonRecords) explain(err error) error {
+	if errors.Is(err, io.EOF) && !j.inArray {
+		return io.EOF
+	}
+	rest := bytes.TrimLeft(j.unread(), ", \t\r\n")
+	if _, syntax := errors.AsType[*json.SyntaxError](err); syntax {
+		// The decoder's own offset leaves out the bytes between records, so the record is read again.
+		if at, ok := errors.AsType[*json.SyntaxError](json.NewDecoder(bytes.NewReader(rest)).Decode(new(json.RawMessage))); ok {
+			rest = rest[at.Offset-1:]
+		}
+		err = fmt.Errorf("not JSON: %w", err)
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		err = errors.New("the JSON ends in the middle, so the input is cut off")
+	}
+	return fmt.Errorf("line %d: %w", j.lineOf(rest), err)
+}
+
+// lineCounter counts the line ends that are read through it.
+type lineCounter struct {
+	in    io.Reader
+	lines int
+}
+
+func (c *lineCounter) Read(p []byte) (int, error) {
+	n, err := c.in.Read(p)
+	c.lines += bytes.Count(p[:n], newline)
+	return n, err
+}
+
+// spansLinesOrIsArray reports whether an input begins with JSON that is not one record a line: a value that goes on in the next line, or a
+// single array.
+func spansLinesOrIsArray(head []byte) bool {
+	head = bytes.TrimSpace(head)
+	if len(head) < 2 || head[0] != '[' && head[0] != '{' {
+		return bytes.Equal(head, []byte("["))
+	}
+	var first json.RawMessage
+	if err := json.NewDecoder(bytes.NewReader(head)).Decode(&first); errors.Is(err, io.ErrUnexpectedEOF) {
+		first = head
+	} else if err != nil {
+		return false
+	}
+	return bytes.Contains(first, newline) || head[0] == '[' && len(first) == len(head)
+}

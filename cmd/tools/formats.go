@@ -1,0 +1,161 @@
+package tools
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+)
+
+// The formats of pub's input.
+const (
+	formatLines = "lines"
+	formatJSON  = "json"
+	formatCSV   = "csv"
+)
+
+const (
+	encodingUnicode = "unicode" // UTF-8 or UTF-16, as the first bytes show
+	encodingWindows = "windows-1252"
+)
+
+// inputFormat says how JSON or CSV is read.
+type inputFormat struct {
+	name      string
+	encoding  string
+	skipLines int
+	separator byte     // of CSV; 0 is the one that the first line uses
+	columns   []string // of CSV without a header
+}
+
+func (f inputFormat) structured() bool { return f.name == formatJSON || f.name == formatCSV }
+
+// A recordDecoder returns the records of an input, and then io.EOF. An empty record is skipped. Its errors name the place.
+type recordDecoder interface {
+	next() ([]byte, error)
+}
+
+var (
+	errNotUTF8    = errors.New("the text is not in UTF-8: save it as UTF-8, or use --encoding=windows-1252 if it comes from Windows")
+	errLongRecord = errors.New("the record is longer than any message may be")
+)
+
+// readFormatted reads an input of JSON or CSV to its end, and returns io.EOF there.
+func (r *recordReader) readFormatted(in io.Reader, interrupted func() bool) error {
+	source := &recordSource{in: in, reader: r}
+	text, err := r.format.text(source)
+	if err != nil {
+		return err
+	}
+	var records recordDecoder
+	if r.format.name == formatJSON {
+		records = newJSONRecords(text, r.format.skipLines)
+	} else if records, err = newCSVRecords(text, r.format, r.say); err != nil {
+		return err
+	}
+	for r.pending.after.record = 1; !interrupted(); {
+		body, err := records.next()
+		if err != nil {
+			return err
+		}
+		source.unsplit = 0
+		r.pending.after.record++
+		r.add(body, 0)
+	}
+	return errInterrupted
+}
+
+// recordSource is the input of a recordDecoder. It sends the pending records before it waits for more bytes, and ends a record that grows
+// without bound.
+type recordSource struct {
+	in      io.Reader
+	reader  *recordReader
+	unsplit int // bytes read since the last record
+}
+
+func (s *recordSource) Read(p []byte) (int, error) {
+	if s.unsplit > maxRecordBytes {
+		return 0, errLongRecord
+	}
+	s.reader.flush()
+	n, err := s.in.Read(p)
+	s.unsplit += n
+	s.reader.pending.read += int64(n)
+	return n, err
+}
+
+// text returns the input in UTF-8, without a byte-order mark and the lines to skip.
+func (f inputFormat) text(in io.Reader) (*bufio.Reader, error) {
+	text := bufio.NewReaderSize(in, inputBuffer)
+	head, err := text.Peek(2)
+	if len(head) == 0 {
+		return nil, err
+	}
+	if bytes.Equal(head, []byte("\xef\xbb")) {
+		_, _ = text.Peek(3) // the rest of the mark
+	}
+	switch start := string(head); {
+	case start == "\xff\xfe", len(start) == 2 && start[0] != 0 && start[1] == 0:
+		text = bufio.NewReaderSize(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder().Reader(text), inputBuffer)
+	case start == "\xfe\xff", start[0] == 0:
+		text = bufio.NewReaderSize(unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewDecoder().Reader(text), inputBuffer)
+	}
+	if head, err = arrived(text); err != nil {
+		return nil, err
+	}
+	mark, err := cli.TextStart(bytes.ReplaceAll(head, []byte("\r"), newline))
+	if err != nil {
+		return nil, err
+	}
+	onlyCR := !bytes.Contains(head, newline) && bytes.Contains(bytes.TrimRight(head, "\r"), []byte("\r"))
+	_, _ = text.Discard(mark) // it has arrived
+	if f.encoding == encodingWindows && mark == 0 {
+		text = bufio.NewReaderSize(charmap.Windows1252.NewDecoder().Reader(text), inputBuffer)
+	}
+	if onlyCR {
+		text = bufio.NewReaderSize(macLines{text}, inputBuffer)
+	}
+	for range f.skipLines {
+		if _, err := text.ReadBytes('\n'); err != nil {
+			return nil, err
+		}
+	}
+	return text, nil
+}
+
+// macLines reads a text whose lines end in a carriage return alone, as in Excel's "CSV (Macintosh)", with newlines.
+type macLines struct{ in io.Reader }
+
+func (m macLines) Read(p []byte) (int, error) {
+	n, err := m.in.Read(p)
+	copy(p, bytes.ReplaceAll(p[:n], []byte("\r"), newline))
+	return n, err
+}
+
+// arrived waits for the first bytes of an input and returns them, without taking them.
+func arrived(b *bufio.Reader) ([]byte, error) {
+	if _, err := b.Peek(1); err != nil {
+		return nil, err
+	}
+	return b.Peek(min(b.Buffered(), textHead))
+}
+
+// formatWarning returns what to tell a user whose input is read as lines although it looks like another format, or "".
+func formatWarning(name string, head []byte) string {
+	const silence = "--format=lines keeps it so, without this warning"
+	switch {
+	case spansLinesOrIsArray(head):
+		return fmt.Sprintf("warning: %s looks like JSON, and each line of it becomes a message. "+
+			"--format=json publishes the elements of an array, or whole objects; %s", name, silence)
+	case looksLikeCSV(name, head):
+		return fmt.Sprintf("warning: %s looks like CSV, and each line of it becomes a message, the header too. "+
+			"--format=csv publishes each row as a JSON object; %s", name, silence)
+	}
+	return ""
+}
