@@ -1,0 +1,50 @@
+package sleep
+
+import "sync/atomic"
+
+// RWMutex is to sync.RWMutex what Mutex is to sync.Mutex. Without a writer, a reader pays two atomic additions, as it does there.
+// The zero value is unlocked.
+type RWMutex struct {
+	state  atomic.Int64  // the number of readers, minus writing while a writer has or wants the lock
+	writer Mutex         // held by that writer
+	idle   chan struct{} // capacity 1; signals that the last reader may have left
+}
+
+const writing = 1 << 40
+
+// RLock waits until no writer has or wants the lock, and takes it for reading.
+func (m *RWMutex) RLock() {
+	if m.state.Add(1) > 0 {
+		return
+	}
+	m.RUnlock()
+	m.writer.Lock()
+	m.state.Add(1)
+	m.writer.Unlock()
+}
+
+// RUnlock undoes RLock.
+func (m *RWMutex) RUnlock() {
+	if m.state.Add(-1) == -writing {
+		select {
+		case m.idle <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Lock keeps new readers out, and waits for the present ones.
+func (m *RWMutex) Lock() {
+	if m.writer.Lock(); m.idle == nil {
+		m.idle = make(chan struct{}, 1)
+	}
+	for m.state.Add(-writing); m.state.Load() != -writing; {
+		<-m.idle
+	}
+}
+
+// Unlock undoes Lock.
+func (m *RWMutex) Unlock() {
+	m.state.Add(writing)
+	m.writer.Unlock()
+}

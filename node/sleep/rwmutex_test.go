@@ -1,0 +1,40 @@
+package sleep
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestRWMutexLetsTimePassAndKeepsWritersAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m RWMutex
+		var readers, writers, together atomic.Int64
+		var all sync.WaitGroup
+		for i := range 8 {
+			all.Go(func() {
+				for range 100 {
+					lock, unlock, inside := m.RLock, m.RUnlock, &readers
+					if i < 2 {
+						lock, unlock, inside = m.Lock, m.Unlock, &writers
+					}
+					lock()
+					inside.Add(1)
+					time.Sleep(time.Duration(i+1) * time.Second)
+					if r, w := readers.Load(), writers.Load(); w > 1 || w == 1 && r > 0 {
+						t.Errorf("%d readers and %d writers hold the lock", r, w)
+					} else if r > 1 {
+						together.Add(1)
+					}
+					inside.Add(-1)
+					unlock()
+				}
+			})
+		}
+		if all.Wait(); together.Load() == 0 {
+			t.Error("readers never held the lock together")
+		}
+	})
+}
