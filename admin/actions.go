@@ -168,7 +168,7 @@ var actions = map[Kind]actionSpec{
 	UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, rights: access.Pause, meshWide: true},
 	EmptyTopic:     {path: "/topic/empty", done: "emptied"},
 	EmptyChannel:   {path: "/channel/empty", done: "emptied", about: ofChannel},
-	Replay:         {path: "/channel/replay", done: "moved", about: ofChannel, rights: access.Move | access.Consume},
+	Replay:         {path: "/channel/replay", done: "redelivering", about: ofChannel, rights: access.Move | access.Consume},
 	Tombstone:      {path: "/topic/tombstone", done: "tombstoned"},
 	Untombstone:    {path: "/topic/untombstone", done: "no longer tombstoned"},
 	Publish:        {path: "/pub", done: "published", rights: access.Publish},
@@ -395,10 +395,11 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 
 // summarize sets the text of each node's result and the overall summary.
 func (r *Result) summarize() {
-	spec, all, failed, messages := actions[r.Action.Kind], len(r.Nodes), 0, int64(0)
+	spec, all, failed := actions[r.Action.Kind], len(r.Nodes), 0
+	var messages, skipped int64
 	for i := range r.Nodes {
 		n := &r.Nodes[i]
-		messages += n.messages
+		messages, skipped = messages+n.messages, skipped+n.skipped
 		if n.err == nil {
 			n.Text = cmp.Or(n.Text, spec.done)
 			continue
@@ -410,6 +411,9 @@ func (r *Result) summarize() {
 		}
 	}
 	r.OK = failed == 0
+	if r.Action.Kind == Replay {
+		spec.done, messages = replayText(messages, skipped), 0
+	}
 	switch {
 	case r.OK && all == 1 && spec.about == ofPattern:
 		r.Summary = r.Nodes[0].Text
@@ -451,9 +455,7 @@ func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []
 		if m := mesh.named(n.Node); m != nil {
 			one.Node, one.Address = m.Name, m.Address
 		}
-		if one.Text = "redelivering " + Plural(n.Again, "message"); n.Skipped > 0 {
-			one.Text = "skipped " + Plural(n.Skipped, "message")
-		}
+		one.messages, one.skipped, one.Text = n.Again, n.Skipped, replayText(n.Again, n.Skipped)
 		if n.Error != "" {
 			one.OK, one.err = false, errors.New(n.Error)
 		}
@@ -463,4 +465,12 @@ func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []
 		return own
 	}
 	return all
+}
+
+func replayText(again, skipped int64) string {
+	text := "redelivering " + Plural(again, "message")
+	if skipped > 0 {
+		text += ", skipped " + Plural(skipped, "message")
+	}
+	return text
 }

@@ -44,6 +44,7 @@ func (a *Admin) routes() []route {
 		{"GET", apiBase + "/nodes/{node}", ViewsSome, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
 		{"GET", apiBase + "/consumers", ViewsSome, listHandler(a.Clients, ClientColumns,
 			func(l *ClientList) (*[]ClientRow, **Page) { return &l.Clients, &l.Page }), nil},
+		{"GET", apiBase + "/risk", ViewsSome, show(ofState(a, (*MeshState).Risk)), nil},
 		{"GET", apiBase + "/mesh", ViewsAll, show(a.Mesh), nil},
 		{"GET", apiBase + "/policies", ViewsAll, show(a.Policies), nil},
 		{"GET", apiBase + "/lookup", ViewsSome, show(a.Lookup), nil},
@@ -222,9 +223,13 @@ func (c Columns[T]) Arrange(rows []T, matches func(text string) bool, column str
 // The sort columns of each list. Some have two names, one for the API and one for the pages.
 var (
 	TopicColumns = Columns[TopicRow]{func(t *TopicRow) string { return t.Name }, withCounts(func(t *TopicRow) *Counts { return &t.Counts }, map[string]func(*TopicRow) any{
-		"name":     func(t *TopicRow) any { return t.Name },
-		"channels": func(t *TopicRow) any { return float64(t.Channels) },
-		"nodes":    func(t *TopicRow) any { return float64(len(t.Nodes)) },
+		"name":       func(t *TopicRow) any { return t.Name },
+		"channels":   func(t *TopicRow) any { return float64(t.Channels) },
+		"nodes":      func(t *TopicRow) any { return float64(len(t.Nodes)) },
+		"oldest":     func(t *TopicRow) any { return float64(t.OldestMs) },
+		"durability": func(t *TopicRow) any { return float64(slices.Index(durabilities, t.Safety.Durability)) },
+		"copies":     func(t *TopicRow) any { return float64(slices.Index(copyStates, t.Safety.CopyState)) },
+		"retention":  func(t *TopicRow) any { return float64(t.Safety.RetainMs) },
 	})}
 	ChannelColumns = Columns[ChannelRow]{func(c *ChannelRow) string { return c.Topic + "/" + c.Name }, withCounts(func(c *ChannelRow) *Counts { return &c.Counts }, map[string]func(*ChannelRow) any{
 		"name":   func(c *ChannelRow) any { return c.Name },
@@ -274,7 +279,7 @@ func withCounts[T any](counts func(*T) *Counts, by map[string]func(*T) any) map[
 		"requeues requeued": func(c *Counts) float64 { return float64(c.Requeues) },
 		"timeouts":          func(c *Counts) float64 { return float64(c.Timeouts) },
 		"ready":             func(c *Counts) float64 { return float64(c.Ready) },
-		"lost":              func(c *Counts) float64 { return float64(c.Lost.Total()) },
+		"lost":              func(c *Counts) float64 { return float64(c.LostForGood()) },
 		"clients consumers": func(c *Counts) float64 { return float64(c.Clients) },
 		"in":                func(c *Counts) float64 { return float64(c.Rates.In) },
 		"out":               func(c *Counts) float64 { return float64(c.Rates.Out) },

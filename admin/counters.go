@@ -22,7 +22,10 @@ type lastKnown struct {
 }
 
 // statsPair is the latest answer of a node and an earlier one, possibly nil, to compute rates from.
-type statsPair struct{ now, before *statsAnswer }
+type statsPair struct {
+	now, before *statsAnswer
+	whole       *statsAnswer // with the replicated messages, if now leaves them to other nodes; else nil
+}
 
 // Minimum, preferred and maximum interval between the two answers that rates are computed from.
 const (
@@ -78,7 +81,7 @@ func (a *Admin) fetchRateBase(ctx context.Context, members memberList) {
 	})
 	for m, base := range askAll[statsAnswer](ctx, a, unknown, "/history/base").answered() {
 		a.lastKnown.mu.Lock()
-		a.lastKnown.stats[m.Address] = statsPair{a.lastKnown.stats[m.Address].now, base}
+		a.lastKnown.stats[m.Address] = statsPair{now: a.lastKnown.stats[m.Address].now, before: base}
 		a.lastKnown.mu.Unlock()
 	}
 }

@@ -35,6 +35,8 @@ type fakeFleet struct {
 	nodes []*fakeNode
 	lost  bool     // the catalog has no quorum
 	known []string // topics that lookups list, beside known-only
+
+	answers map[string]any // of all nodes, by path
 }
 
 func (f *fakeFleet) address(i int) string { return fmt.Sprintf("10.0.0.%d:4151", i+1) }
@@ -108,7 +110,7 @@ func (f *fakeFleet) RoundTrip(req *http.Request) (*http.Response, error) {
 
 func (f *fakeFleet) answer(n *fakeNode, req *http.Request) (*http.Response, error) {
 	f.mu.Lock()
-	slow, hangs := n.slow, n.hangs
+	slow, hangs, other := n.slow, n.hangs, f.answers[req.URL.Path]
 	if strings.HasPrefix(req.URL.RequestURI(), statsTarget) {
 		n.asked++
 	}
@@ -123,6 +125,10 @@ func (f *fakeFleet) answer(n *fakeNode, req *http.Request) (*http.Response, erro
 	time.Sleep(slow)
 	if req.Method == "POST" {
 		return newResponse(200, nil), nil
+	}
+	if other != nil {
+		body, err := json.Marshal(other)
+		return newResponse(200, body), err
 	}
 	if req.URL.Path != "/stats" {
 		return newResponse(404, []byte(`{"message":"NOT_FOUND"}`)), nil
@@ -173,7 +179,7 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 		}
 		writeJSON(w, 200, api.Lookup{})
 	case "/topics":
-		writeJSON(w, 200, map[string]any{"topics": append([]string{"known-only"}, f.known...)})
+		writeJSON(w, 200, map[string]any{"topics": slices.Sorted(slices.Values(append([]string{"known-only"}, f.known...)))})
 	case "/channels":
 		writeJSON(w, 200, map[string]any{"channels": []string{}})
 	default:

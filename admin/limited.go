@@ -60,13 +60,13 @@ func (s *MeshState) only(sees sight) *MeshState {
 		Coverage: s.Coverage, Totals: Totals{Nodes: s.Totals.Nodes, Answering: s.Totals.Answering},
 		Topics:   visible(sees, s.Topics, func(t TopicRow) string { return t.Name }),
 		Channels: visible(sees, s.Channels, func(c ChannelRow) string { return c.Topic }),
-		raft:     s.raft, stats: map[*member]statsPair{},
+		raft:     s.raft, safeties: s.safeties, stats: map[*member]statsPair{},
 	}
 	sums := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}
 	for _, whole := range s.members {
 		m := whole.only(sees)
 		if at, seen := s.stats[whole]; seen {
-			part.stats[m] = statsPair{at.now.only(sees), at.before}
+			part.stats[m] = statsPair{at.now.only(sees), at.before, at.whole.only(sees)}
 			sums.node(m, part.stats[m])
 		}
 		part.members, part.Nodes = append(part.members, m), append(part.Nodes, m.NodeRow)
@@ -88,9 +88,13 @@ func (m member) only(sees sight) *member {
 	return &m
 }
 
-func (s statsAnswer) only(sees sight) *statsAnswer {
+func (s *statsAnswer) only(sees sight) *statsAnswer {
+	if s == nil {
+		return nil
+	}
+	s = new(*s)
 	s.Topics = visible(sees, s.Topics, func(t api.Topic) string { return t.Name })
-	return &s
+	return s
 }
 
 func visibleClients(ctx context.Context, rows []ClientRow) []ClientRow {

@@ -60,6 +60,9 @@ type Counts struct {
 // Held returns the number of messages that are waiting, in flight or deferred.
 func (c *Counts) Held() int64 { return c.Depth + c.InFlight + c.Deferred }
 
+// LostForGood returns the number of lost messages without the dead letters, which wait in another topic.
+func (c Counts) LostForGood() int64 { return c.Lost.Total() - c.Lost.DeadLettered }
+
 // Lost counts messages that left a queue without being finished, by the reason. It is empty where there are none.
 type Lost = api.Lost
 
@@ -94,7 +97,10 @@ type Queue struct {
 	Latency Latency  `json:"latency"`
 	Stuck   string   `json:"stuck"` // the kind of Alert that says why its messages do not get through; empty if there is none
 	Why     string   `json:"why"`   // human-readable explanation of Stuck
-	Away    []string `json:"away"`  // nodes that have it and do not answer; the numbers include what they had when they were last seen
+	Away    []string `json:"away"`  // nodes that have it and do not answer; the numbers include what only they had when they were last seen
+
+	OldestMs int64  `json:"oldest_ms"` // approximate age of the first waiting message, for a topic in any of its channels; 0 if unknown
+	Safety   Safety `json:"safety"`    // of the topic
 }
 
 // TopicRow is a topic in a list.
@@ -111,9 +117,8 @@ type ChannelRow struct {
 	Topic string `json:"topic"`
 	Name  string `json:"name"`
 	Queue
-	Zones    Zones `json:"zones"`
-	Growth   Rate  `json:"growth"`    // of the depth, per second, in the last five minutes
-	OldestMs int64 `json:"oldest_ms"` // approximate age of the first waiting message; 0 if unknown
+	Zones  Zones `json:"zones"`
+	Growth Rate  `json:"growth"` // of the depth, per second, in the last five minutes
 
 	rdyUnknown bool // some node does not report its consumers' RDY counts
 }
@@ -278,6 +283,7 @@ type NodeDetail struct {
 	Coverage
 	Known bool `json:"known"` // always true
 	NodeRow
+	Risk        NodeRisk     `json:"risk"` // what its failure does to its messages
 	TopicRows   []TopicRow   `json:"topic_rows"`
 	ChannelRows []ChannelRow `json:"channel_rows"`
 	ClientRows  []ClientRow  `json:"client_rows"` // consumers, then producers
@@ -315,10 +321,11 @@ type ClientList struct {
 // MeshView is the state of all members, as the node that answers sees it.
 type MeshView struct {
 	api.Mesh
-	Stock     []NodeRow     `json:"stock"`      // nsqds that registered with a member
-	Raft      *api.Raft     `json:"raft"`       // null without raft
-	RaftNodes []RaftNode    `json:"raft_nodes"` // each node's own view of the catalog group
-	Journals  []api.Journal `json:"journals"`   // of replicated topics, as their leaders report them
+	Releases  map[string]string `json:"releases"`   // of nsqmesh, by the id of each member that answers
+	Stock     []NodeRow         `json:"stock"`      // nsqds that registered with a member
+	Raft      *api.Raft         `json:"raft"`       // null without raft
+	RaftNodes []RaftNode        `json:"raft_nodes"` // each node's own view of the catalog group
+	Journals  []api.Journal     `json:"journals"`   // of replicated topics, as their leaders report them
 }
 
 // LookupView lists the lookup addresses and the topics without a producer.
@@ -365,8 +372,8 @@ const (
 	SetPolicy      Kind = "set-policy"    // Policy replaces the mesh's policy for Pattern; durability, replicas and retention stay unless named
 	ChangePolicy   Kind = "change-policy" // changes the settings in Policy, removes those in Unset, and leaves the others
 	DeletePolicy   Kind = "delete-policy" // removes the mesh's policy for Pattern
-	DrainNode      Kind = "drain"         // moves the messages of Nodes[0] to other nodes; the node rejects publishes and keeps running
-	CancelDrain    Kind = "cancel-drain"  // cancels a drain; the node accepts publishes again
+	DrainNode      Kind = "drain"         // moves the messages of Nodes[0] to other nodes; the node forwards publishes and keeps running
+	CancelDrain    Kind = "cancel-drain"  // cancels a drain; the node stores publishes again
 	ForgetNode     Kind = "forget"        // removes Nodes[0], which is permanently gone, from the mesh
 	Disconnect     Kind = "disconnect"    // closes Client's connection on Nodes[0]; its messages in flight return when they time out
 )
@@ -412,6 +419,7 @@ type NodeResult struct {
 	stock    bool // the node is a stock nsqd
 	err      error
 	messages int64 // affected on this node
+	skipped  int64 // by a replay
 }
 
 // AuditEntry is an action performed through a node, or an event.
@@ -553,8 +561,9 @@ func (v Values) MarshalJSON() ([]byte, error) {
 // PolicyList lists all policies, the most general first, and the settings that they can have.
 type PolicyList struct {
 	Coverage
-	Rules    []PolicyRule    `json:"rules"`
-	Settings []PolicySetting `json:"settings"`
+	Rules     []PolicyRule       `json:"rules"`
+	Settings  []PolicySetting    `json:"settings"`
+	Inherited []InheritedSetting `json:"inherited"` // by dead-letter topics, which are as safe as their sources
 }
 
 // PolicyRule is the policy for the topics that match a name or pattern.
@@ -565,6 +574,9 @@ type PolicyRule struct {
 	Nodes   []string      `json:"nodes"`  // nodes with this policy; empty means all
 	Topics  int           `json:"topics"` // number of topics that match now
 }
+
+// InheritedSetting is a durability or a number of replicas that a dead-letter topic has because its sources have it.
+type InheritedSetting = policy.Inherited
 
 // PolicySetting describes a setting that a policy can have.
 type PolicySetting struct {
@@ -582,6 +594,8 @@ type HeldSetting struct {
 	Pattern string   `json:"pattern"`
 	Source  string   `json:"source"` // mesh, or file: the config file of a node
 	Nodes   []string `json:"nodes"`  // where it applies; empty means everywhere
+
+	Inherited bool `json:"inherited"` // a dead-letter topic has it because the topics of Pattern send their dead letters there
 }
 
 // RaftNode is a node's own view of the catalog group. Without an answer only its name, role and error are set.

@@ -17,19 +17,14 @@ type policyAnswer struct {
 	Rules policy.Rules `json:"rules"`
 }
 
-// fetchPolicies fetches the policies of each node: those of the mesh and those of its own config file.
-func (a *Admin) fetchPolicies(ctx context.Context, s *MeshState) (replies[policyAnswer], Coverage) {
-	all := askAll[policyAnswer](ctx, a, s.members.withoutStock(), "/policy")
-	return all, all.coverage("does not support policies")
-}
-
 // Policies lists the policies of all nodes.
 func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 	s, err := a.State(ctx)
 	if err != nil {
 		return nil, err
 	}
-	replies, covered := a.fetchPolicies(ctx, s)
+	replies := askAll[policyAnswer](ctx, a, s.members.withoutStock(), "/policy") // those of the mesh, and of each node's config file
+	covered := replies.coverage("does not support policies")
 	list := &PolicyList{Coverage: covered, Rules: []PolicyRule{}, Settings: []PolicySetting{}}
 	for _, one := range policy.Settings() {
 		list.Settings = append(list.Settings, PolicySetting{one.Name, one.Form, one.Help, one.Choices()})
@@ -45,6 +40,7 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 			on[key(rule)] = append(on[key(rule)], m.Name)
 		}
 	}
+	list.Inherited = policy.NewRules(all).Inherited()
 	for _, rule := range policy.NewRules(all) {
 		topics := 0 // that match
 		for i := range s.Topics {
@@ -58,8 +54,8 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 }
 
 // effectivePolicy returns the settings in force for a topic, each with its policy and the nodes where it applies.
-func (a *Admin) effectivePolicy(ctx context.Context, s *MeshState, topic string) []HeldSetting {
-	replies, covered := a.fetchPolicies(ctx, s)
+func (s *Safeties) effectivePolicy(topic string) []HeldSetting {
+	replies, covered, inherited := s.policies, s.policies.coverage(""), s.rules.Inherited()
 	at := map[policy.Effective][]string{}
 	var all []policy.Effective
 	for m, answer := range replies.answered() {
@@ -74,7 +70,8 @@ func (a *Admin) effectivePolicy(ctx context.Context, s *MeshState, topic string)
 	for _, setting := range policy.Settings() { // in whose order they are shown
 		for _, h := range all {
 			if h.Setting == setting.Name {
-				list = append(list, HeldSetting{h.Setting, h.Value, h.Pattern, h.Source, unlessAll(at[h], covered)})
+				inherits := slices.Contains(inherited, policy.Inherited{Topic: topic, Setting: h.Setting, Value: h.Value, From: h.Pattern})
+				list = append(list, HeldSetting{h.Setting, h.Value, h.Pattern, h.Source, unlessAll(at[h], covered), inherits})
 			}
 		}
 	}

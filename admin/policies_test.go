@@ -73,7 +73,7 @@ func TestPoliciesSayWhichNodesHaveThem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := fmt.Sprint(topic.Policy), "[{message-ttl 1h * file [n1]} {max-depth 10 topic-* mesh []}]"; got != want {
+	if got, want := fmt.Sprint(topic.Policy), "[{message-ttl 1h * file [n1] false} {max-depth 10 topic-* mesh [] false}]"; got != want {
 		t.Errorf("the effective policy is %s, want %s", got, want)
 	}
 }

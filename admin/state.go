@@ -22,12 +22,13 @@ type MeshState struct {
 	Channels []ChannelRow
 	Alerts   func() []Alert // grave ones first; computed once
 
-	members memberList
-	raft    *api.Raft             // nil without raft
-	stats   map[*member]statsPair // current or last known counters
-	known   []string              // topics that lookups know
-	pause   time.Duration         // minimum time until the next state is built
-	changes int64                 // Admin.changes when this state was begun
+	members  memberList
+	raft     *api.Raft             // nil without raft
+	stats    map[*member]statsPair // current or last known counters
+	safeties *Safeties
+	known    []string      // topics that lookups know
+	pause    time.Duration // minimum time until the next state is built
+	changes  int64         // Admin.changes when this state was begun
 }
 
 const vitalTarget = "/vitals"
@@ -98,6 +99,7 @@ func (a *Admin) buildState() (*MeshState, error) {
 		return nil, err
 	}
 	s.known = topics.Topics
+	began := time.Now()
 	var vitals replies[api.Vitals]
 	var trends map[channelName]api.Trend
 	var asked sync.WaitGroup
@@ -106,6 +108,7 @@ func (a *Admin) buildState() (*MeshState, error) {
 			func() (map[channelName]api.Trend, error) { return a.trends(ctx, s.members), nil })
 	})
 	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget) })
+	asked.Go(func() { s.safeties = a.fetchSafeties(ctx, s.members, "") })
 	asked.Go(func() { a.fetchRateBase(ctx, s.members) })
 	counters := a.counters(ctx, s.members)
 	asked.Wait()
@@ -136,6 +139,11 @@ func (a *Admin) buildState() (*MeshState, error) {
 			s.Totals.Nodes++
 		}
 		if at, seen := s.stats[m]; seen {
+			// Old numbers include messages that another node has taken over since, and counts too. A hung node has old numbers as well.
+			if !m.reachable() || at.now.at.Before(began.Add(-cacheTTL)) && !s.safeties.leads(m.Name) {
+				at = statsPair{now: s.safeties.withoutReplicated(m, at.now), whole: at.now}
+				s.stats[m] = at
+			}
 			j.node(m, at)
 		}
 		s.Nodes = append(s.Nodes, m.NodeRow)
@@ -145,7 +153,7 @@ func (a *Admin) buildState() (*MeshState, error) {
 		s.Missing[i].SeenMs = max(s.members.named(s.Missing[i].Node).SeenMs, 0)
 	}
 	a.lastKnown.prune(s.members)
-	j.finish(s, a.newStuckDetector(ctx, trends))
+	j.finish(s, a.newStuckDetector(s.safeties.rules, trends))
 	s.Alerts = sync.OnceValue(s.findAlerts)
 	s.pause = min(stateShare*time.Since(replied), maxPause)
 	a.latest.Store(s)
@@ -188,11 +196,14 @@ func (j *aggregator) node(m *member, at statsPair) {
 		row := j.topic(t.Name)
 		row.add(m, counts, t.Paused, t.Latency)
 		row.TopicDepth += t.Depth
+		row.Safety.LessSafe += t.LessSafe
+		row.noteOldest(t.Oldest)
 		if m.hides(t.Name) {
 			row.Tombstoned = append(row.Tombstoned, m.Name)
 		}
 		for k := range t.Channels {
 			j.channel(m, t.Name, &t.Channels[k], each[k])
+			row.noteOldest(t.Channels[k].Oldest)
 		}
 		m.NodeRow.Channels += len(t.Channels)
 		m.Counts.add(counts)
@@ -221,14 +232,19 @@ func (j *aggregator) channel(m *member, topic string, c *api.Channel, counts Cou
 	}
 	row.add(m, counts, c.Paused, c.Latency)
 	row.rdyUnknown = row.rdyUnknown || c.ClientCount > 0 && !m.reportsRDY
-	if c.Oldest > 0 {
-		row.OldestMs = max(row.OldestMs, time.Since(time.Unix(0, c.Oldest)).Milliseconds())
-	}
+	row.noteOldest(c.Oldest)
 	row.Zones.add(zonesOf(c))
 }
 
+// noteOldest includes a waiting message with a publish time in Unix nanoseconds, unless that is 0.
+func (q *Queue) noteOldest(published int64) {
+	if published > 0 {
+		q.OldestMs = max(q.OldestMs, time.Since(time.Unix(0, published)).Milliseconds())
+	}
+}
+
 func newQueue() Queue {
-	return Queue{Nodes: make([]string, 0, 4), Away: []string{}, Latency: latencyOf(api.Latency{})}
+	return Queue{Safety: Safety{WeakerOn: []string{}}, Nodes: make([]string, 0, 4), Away: []string{}, Latency: latencyOf(api.Latency{})}
 }
 
 // add adds the numbers of one node, which are its last known ones if it does not answer.
@@ -254,11 +270,15 @@ func (j *aggregator) finish(s *MeshState, judge *stuckDetector) {
 	for _, name := range s.known {
 		j.topic(name)
 	}
+	for _, t := range j.topics {
+		t.rate(s.safeties)
+	}
 	s.Channels = make([]ChannelRow, 0, len(j.channels))
 	for _, c := range slices.SortedFunc(maps.Values(j.channels), func(a, b *ChannelRow) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), strings.Compare(a.Name, b.Name))
 	}) {
 		judge.channel(c)
+		c.Safety = j.topics[c.Topic].Safety
 		s.Channels = append(s.Channels, *c)
 		j.topics[c.Topic].Channels++
 	}
@@ -268,6 +288,13 @@ func (j *aggregator) finish(s *MeshState, judge *stuckDetector) {
 		s.Topics = append(s.Topics, *t)
 	}
 	s.addUp()
+}
+
+// rate sets the safety of a topic whose nodes are all added up.
+func (t *TopicRow) rate(by *Safeties) {
+	lessSafe := t.Safety.LessSafe
+	t.Safety = by.of(t.Name, slices.Concat(t.Nodes, t.Away))
+	t.Safety.LessSafe = lessSafe
 }
 
 // addUp adds the topics and channels to the totals.

@@ -66,13 +66,9 @@ type stuckDetector struct {
 	deadLetterSources map[string][]string // patterns of topics by their dead-letter topic
 }
 
-func (a *Admin) newStuckDetector(ctx context.Context, trends map[channelName]api.Trend) *stuckDetector {
+func (a *Admin) newStuckDetector(rules policy.Rules, trends map[channelName]api.Trend) *stuckDetector {
 	j := &stuckDetector{Thresholds: a.Alerts, trends: trends, deadLetterSources: map[string][]string{}}
-	var own policyAnswer
-	if a.own.nsqd.get(ctx, "/policy", &own) != nil {
-		return j // a node without policies
-	}
-	for _, rule := range own.Rules {
+	for _, rule := range rules {
 		if rule.Policy[policy.AlertDepth]+rule.Policy[policy.AlertBehind] != "" {
 			j.rules = append(j.rules, rule)
 		}

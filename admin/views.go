@@ -62,7 +62,13 @@ func (a *Admin) Topic(ctx context.Context, name string) (*TopicDetail, error) {
 	if row == nil {
 		return nil, fmt.Errorf("topic %s does not exist: %w", name, errNoTopic)
 	}
-	d := &TopicDetail{Coverage: s.Coverage, Known: true, TopicRow: *row, OnNodes: s.onNodes(name, ""), ChannelRows: s.channelsOf(name), Policy: a.effectivePolicy(ctx, s, name)}
+	d := &TopicDetail{Coverage: s.Coverage, Known: true, TopicRow: *row, OnNodes: s.onNodes(name, ""), ChannelRows: s.channelsOf(name)}
+	safeties := s.safeties
+	if !safeties.known { // a command runs with the token of a user who may see only some topics
+		safeties = a.fetchSafeties(ctx, s.members, name)
+		d.rate(safeties)
+	}
+	d.Policy = safeties.effectivePolicy(name)
 	d.KnownOnly, err = a.knownOnly(ctx, name, d.ChannelRows)
 	return d, err
 }
@@ -226,9 +232,9 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 	if m == nil {
 		return nil, fmt.Errorf("node %s does not exist: %w", name, errNoNode)
 	}
-	d := &NodeDetail{Known: true, NodeRow: m.NodeRow, TopicRows: []TopicRow{}, ChannelRows: []ChannelRow{}}
+	d := &NodeDetail{Known: true, NodeRow: m.NodeRow, Risk: s.riskOf(m), TopicRows: []TopicRow{}, ChannelRows: []ChannelRow{}}
 	if at, seen := s.stats[m]; seen {
-		j, row, only := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}, *m, &MeshState{}
+		j, row, only := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}, *m, &MeshState{safeties: s.safeties}
 		j.node(&row, at)
 		j.finish(only, &stuckDetector{})
 		d.TopicRows, d.ChannelRows, d.Memory = only.Topics, only.Channels, at.now.Memory
@@ -257,7 +263,8 @@ func (a *Admin) Mesh(ctx context.Context) (*MeshView, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	view := &MeshView{Mesh: api.Mesh{Members: []api.Member{}}, Stock: []NodeRow{}, RaftNodes: []RaftNode{}, Journals: a.journals(ctx, s)}
+	view := &MeshView{Mesh: api.Mesh{Members: []api.Member{}}, Stock: []NodeRow{}, RaftNodes: []RaftNode{},
+		Journals: append([]api.Journal{}, s.safeties.journals...), Releases: map[string]string{}}
 	if err := a.own.lookupd.get(ctx, "/mesh", view); err != nil {
 		return nil, err
 	}
@@ -268,18 +275,11 @@ func (a *Admin) Mesh(ctx context.Context) (*MeshView, error) {
 	for _, n := range s.Nodes {
 		if n.Stock {
 			view.Stock = append(view.Stock, n)
+		} else if n.Vitals != nil {
+			view.Releases[n.ID] = n.Vitals.Product
 		}
 	}
 	return view, nil
-}
-
-// journals lists the journals of replicated topics, each as its leader reports it.
-func (a *Admin) journals(ctx context.Context, s *MeshState) []api.Journal {
-	all := []api.Journal{}
-	for _, answer := range askAll[api.Journals](ctx, a, s.members.withoutStock(), "/journals").answered() {
-		all = append(all, answer.Journals...)
-	}
-	return api.MergeJournals(all)
 }
 
 // Lookup returns the lookup addresses and the topics without a producer.
@@ -312,36 +312,29 @@ func (s *MeshState) findAlerts() []Alert {
 	if text, grave := RaftProblem(s.raft); text != "" {
 		list = append(list, Alert{Grave: grave, Kind: "raft", Text: text})
 	}
-	for i := range s.Nodes {
-		list = append(list, nodeAlerts(&s.Nodes[i])...)
+	for _, m := range s.members {
+		if m.Answers {
+			list = append(list, nodeAlerts(&m.NodeRow)...)
+		} else if n := s.riskOf(m); m.Status != "left" || n.OnDisk > 0 {
+			list = append(list, Alert{Grave: m.Status != "left", Kind: "node", Node: m.Name, Text: m.Why + "; " + n.Summary()})
+		}
+	}
+	list = append(list, copyAlerts(s.stoppedTopics(), s.topicsIn(AtRisk))...)
+	if short := s.topicsIn(Short); len(short) > 0 {
+		list = append(list, Alert{Kind: "replicas", Text: "copies of " + JoinNames(short) + " are missing; one more failure is survived"})
 	}
 	list = append(list, s.stuckAlerts()...)
 	grave := slices.DeleteFunc(slices.Clone(list), func(x Alert) bool { return !x.Grave })
 	return append(grave, slices.DeleteFunc(list, func(x Alert) bool { return x.Grave })...)
 }
 
+// nodeAlerts returns the alerts of a node that answers.
 func nodeAlerts(n *NodeRow) (list []Alert) {
-	switch {
-	case n.Status == "left" && n.Held() == 0:
-		return nil
-	case !n.Answers:
-		text := n.Why
-		if held := n.Held(); held > 0 {
-			text += "; it had " + Plural(held, "message") + " when it was last seen, " +
-				FormatDuration(time.Duration(n.SeenMs)*time.Millisecond) + " ago"
-		}
-		list = append(list, Alert{Grave: n.Status != "left", Kind: "node", Node: n.Name, Text: text})
-	case n.Health != "" && n.Health != "OK":
+	if n.Health != "" && n.Health != "OK" {
 		list = append(list, Alert{Grave: true, Kind: "health", Node: n.Name, Text: n.Health})
 	}
 	if v := n.Vitals; v != nil && v.Drain != nil && v.Drain.State == "failed" {
 		list = append(list, Alert{Kind: "drain", Node: n.Name, Text: fmt.Sprintf("draining failed, %s remaining: %s", Plural(v.Drain.Left(), "message"), v.Drain.Error)})
-	}
-	if v := n.Vitals; v != nil && v.StuckJournals > 0 {
-		list = append(list, Alert{Grave: true, Kind: "replicas", Node: n.Name,
-			Text: Plural(int64(v.StuckJournals), "replicated journal") + " without a majority: nothing can be published there or delivered (nsqmesh journal status says what to do)"})
-	} else if v != nil && v.MissingCopies > 0 {
-		list = append(list, Alert{Kind: "replicas", Node: n.Name, Text: Plural(int64(v.MissingCopies), "copy") + " of its replicated topics missing on other nodes"})
 	}
 	if v := n.Vitals; v != nil && v.Exposure != "" {
 		list = append(list, Alert{Grave: true, Kind: "security", Node: n.Name, Text: v.Exposure})

@@ -13,14 +13,35 @@ func Plural(n int64, one string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	digits := strconv.FormatInt(n, 10)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
+	digits := Grouped(n)
 	if stem, ok := strings.CutSuffix(one, "y"); ok {
 		return digits + " " + stem + "ies"
 	}
 	return digits + " " + one + "s"
+}
+
+// Grouped writes 1234567 as 1,234,567. n is not negative.
+func Grouped(n int64) string {
+	digits := strconv.FormatInt(n, 10)
+	for i := len(digits) - 3; i > 0; i -= 3 {
+		digits = digits[:i] + "," + digits[i:]
+	}
+	return digits
+}
+
+// JoinNames joins names as "a", "a and b" or "a, b and c". It shortens a long list to its first few.
+func JoinNames(names []string) string {
+	const most = 6
+	switch n := len(names); {
+	case n == 0:
+		return ""
+	case n == 1:
+		return names[0]
+	case n > most:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), n-most)
+	default:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
 }
 
 // FormatDuration formats a duration as in "8 s", "12 min", "3 h 5 min" and "9 d".

@@ -124,7 +124,7 @@ func TestGraphStartsAtFirstKnownValue(t *testing.T) {
 			for i := range c.known {
 				young[len(young)-1-i] = 7
 			}
-			g := Graph{Title: "Depth", Step: 10 * time.Second, End: end, Series: []Series{{"depth", young}, {"in flight", values}}}
+			g := Graph{Title: "Depth", Step: 10 * time.Second, End: end, Series: []Series{{Name: "depth", Values: young}, {Name: "in flight", Values: values}}}
 			if html := string(g.HTML()); !strings.Contains(html, c.want) {
 				t.Errorf("the axis does not begin with %s", c.want)
 			}
@@ -169,7 +169,7 @@ func BenchmarkGraph(b *testing.B) {
 	for i := range values {
 		values[i] = float64(i * i % 97)
 	}
-	g := Graph{Title: "Depth", Step: 10 * time.Second, End: end, Series: []Series{{"depth", values}, {"in flight", values}}}
+	g := Graph{Title: "Depth", Step: 10 * time.Second, End: end, Series: []Series{{Name: "depth", Values: values}, {Name: "in flight", Values: values}}}
 	b.ReportAllocs()
 	for b.Loop() {
 		_ = g.HTML()
@@ -189,7 +189,7 @@ func BenchmarkSpark(b *testing.B) {
 
 func TestGraphMarksEventsAndGaps(t *testing.T) {
 	values := make([]float64, 361)
-	g := Graph{Title: "Depth", Step: 10 * time.Second, End: end, Series: []Series{{"depth", values}}, Marks: []Mark{
+	g := Graph{Title: "Depth", Step: 10 * time.Second, End: end, Series: []Series{{Name: "depth", Values: values}}, Marks: []Mark{
 		{At: end.Add(-30 * time.Minute), Text: "n2 died"}, {At: end.Add(-2 * time.Hour), Text: "long ago"},
 		{At: end.Add(-15 * time.Minute), Until: end, Text: "without <n2>"}, {At: end.Add(-3 * time.Hour), Until: end.Add(-2 * time.Hour), Text: "over"},
 	}}

@@ -26,6 +26,7 @@ const (
 type Series struct {
 	Name   string
 	Values []float64
+	Bad    bool // it gets the colour of errors, not the next one
 }
 
 // Graph is a large graph. All series end now; a shorter one began later.
@@ -105,7 +106,11 @@ func (g Graph) HTML() template.HTML {
 	d, area := drawing{Title: g.Title, Points: make([]point, n)}, box{width: 720, height: 160, top: limit}
 	for i, s := range g.Series {
 		path, below := area.paths(s.Values)
-		d.Lines = append(d.Lines, line{fmt.Sprintf("s%d", i+1), s.Name, g.Unit.Text(latest(s.Values)), g.Unit.Text(highest(s.Values)), below, path})
+		class := fmt.Sprintf("s%d", i+1)
+		if s.Bad {
+			class = "bad"
+		}
+		d.Lines = append(d.Lines, line{class, s.Name, g.Unit.Text(latest(s.Values)), g.Unit.Text(highest(s.Values)), below, path})
 	}
 	whole := time.Duration(max(n-1, 1)) * g.Step
 	place := func(at time.Time) float64 { return 720 * (1 - float64(g.End.Sub(at))/float64(whole)) }

@@ -8,11 +8,9 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
@@ -52,16 +50,18 @@ func formValues(req *http.Request, name string) []string {
 // confirmation is the confirmation page of an action. Its template describes the effect and has the input fields.
 type confirmation struct {
 	admin.Action
-	Problem   string // the error in the previously submitted fields
-	Back      string // the page to return to
-	OfTopic   *admin.TopicDetail
-	OfChannel *admin.ChannelDetail
-	OfNode    *admin.NodeDetail
-	Choices   []choice              // of nodes, topics or times, as the action needs them
-	Rule      admin.PolicyRule      // the current policy
-	Settings  []admin.PolicySetting // that a policy can have
-	Values    map[string]string     // of the form's settings
-	Warnings  []string              // what the change of a policy does to stored messages
+	Problem    string // the error in the previously submitted fields
+	Back       string // the page to return to
+	OfTopic    *admin.TopicDetail
+	OfChannel  *admin.ChannelDetail
+	OfNode     *admin.NodeDetail
+	Choices    []choice              // of nodes, topics or times, as the action needs them
+	Rule       admin.PolicyRule      // the current policy
+	Settings   []admin.PolicySetting // that a policy can have
+	Values     map[string]string     // of the form's settings
+	Warnings   []string              // what the action does that the user may not expect
+	Since      string                // the typed point of a replay, if it cannot be used
+	Understood string                // how a typed value was read
 }
 
 // On returns the nodes that the action concerns.
@@ -140,31 +140,12 @@ func (p *Pages) prepare(v *visit, q *confirmation) (err error) {
 		}
 	case admin.Replay:
 		return p.previewReplay(v, q)
+	case admin.DrainNode:
+		q.Warnings = convert(v.mesh.DrainWarnings(q.OfNode.Name), func(w string) string { return capital(w) + "." })
 	case admin.SetPolicy, admin.ChangePolicy, admin.DeletePolicy:
 		return p.preparePolicy(v, q)
 	}
 	return nil
-}
-
-// previewReplay adds to each choice the number of messages that it would redeliver. The previews run concurrently, because an
-// unreachable node delays each of them.
-func (p *Pages) previewReplay(v *visit, q *confirmation) error {
-	q.Choices = choices(q.From, "15m", "in the last 15 minutes", "1h", "in the last hour", "6h", "in the last 6 hours", "24h", "in the last day", "start", "at any time (all retained messages)")
-	previews, errs := make([]api.Replay, len(q.Choices)), make([]error, len(q.Choices))
-	var asked sync.WaitGroup
-	for i := range q.Choices {
-		asked.Go(func() { previews[i], errs[i] = p.Admin.PreviewReplay(v.ctx(), q.Topic, q.Channel, q.Choices[i].Value) })
-	}
-	asked.Wait()
-	for i := range q.Choices {
-		q.Choices[i].Name += ": " + plural(previews[i].Again, "message")
-	}
-	for _, n := range previews[0].Nodes {
-		if n.Error != "" && q.Problem == "" {
-			q.Problem = "These numbers do not include " + n.Node + ": " + n.Error + "."
-		}
-	}
-	return cmp.Or(errs...)
 }
 
 // cameFrom returns the page that linked to the confirmation or, if that is unknown, the page of the action's subject.
@@ -216,7 +197,7 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 		what.Topic, what.Channel = "", ""
 	}
 	mustAsk, err := p.needsConsent(req, a)
-	if mustAsk {
+	if mustAsk || a.Kind == admin.Replay && typedPoint(req) != "" {
 		p.page("confirm", "", func(v *visit) error { return p.confirm(v, a, "") })(w, req)
 		return
 	}
@@ -258,7 +239,7 @@ func (p *Pages) pageAfter(a admin.Action, done bool, back string) string {
 }
 
 // actionBar returns the action links for a topic or, if channel is set, for a channel.
-func (p *Pages) actionBar(v *visit, topic, channel string, paused, nodes int, inFlight int64) (bar []link) {
+func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar []link) {
 	add := func(ofTopic, ofChannel admin.Kind, word string, danger bool) {
 		kind := ofTopic
 		if channel != "" {
@@ -271,17 +252,19 @@ func (p *Pages) actionBar(v *visit, topic, channel string, paused, nodes int, in
 	if v.User.May(access.Need{Rights: access.Consume, Topic: topic, Channel: channel}) {
 		bar = append(bar, link{Label: "View messages", Path: p.BasePath + "/messages" + admin.Query("topic", topic, "channel", channel)})
 	}
-	if paused > 0 {
+	if q.Paused > 0 {
 		add(admin.UnpauseTopic, admin.UnpauseChannel, "Unpause", false)
 	}
-	if paused < nodes || paused == 0 {
+	if q.Paused < len(q.Nodes) || q.Paused == 0 {
 		add(admin.PauseTopic, admin.PauseChannel, "Pause", false)
 	}
-	if inFlight > 0 {
+	if q.InFlight > 0 {
 		add("", admin.Requeue, "Requeue in flight", false)
 	}
 	add(admin.Publish, "", "Publish", false)
-	add("", admin.Replay, "Deliver again", false)
+	if q.Safety.Retention() != "" {
+		add("", admin.Replay, "Deliver again", false)
+	}
 	add(admin.EmptyTopic, admin.EmptyChannel, "Empty", true)
 	add(admin.DeleteTopic, admin.DeleteChannel, "Delete", true)
 	return bar

@@ -31,6 +31,8 @@ func TestPagesShowDeadNode(t *testing.T) {
 		{"/nodes/n2", "orders / billing", "1 of 1 nodes"},
 		{"/nodes/n2", "its message counts are unknown", "topics and messages are unknown"},
 		{"/lookup?topic=orders", "n1 10.0.0.1:4150", "10.0.0.2:4150"}, // lookups leave it out
+		{"/risk", "Start n2 again on its data directory.", "All nodes answer"},
+		{"/risk", "No node remembers how many messages it had.", "Safe on other"},
 		{"/", "No messages are waiting.", "No channels yet"},
 		{"/topics/orders", "n2 has been dead for 34 s.", "Only on"},
 	} {
@@ -48,6 +50,20 @@ func TestReplayPreviewNamesMissingNodes(t *testing.T) {
 	text, _ := read(t, site(t, node, admin.AdminRole), path)
 	if !strings.Contains(text, "in the last hour: 7 messages") || !strings.Contains(text, "do not include n2: the node is away.") {
 		t.Errorf("the page says %s", text)
+	}
+	h := site(t, node, admin.AdminRole)
+	const form = "topic=orders&channel=billing&back=/&from="
+	for sent, want := range map[string]string{
+		"15m&since=2020-01-02T03:04:05Z": "Messages published since 2020-01-0", // in the zone of this machine
+		"15m&since=soon":                 "must be start, end, a time such as",
+		"2020-01-02T03:04:05Z&since=":    "redelivering 7 messages on 1 of 2 nodes",
+	} {
+		if text := send(t, h, "/actions/replay", form+sent); !strings.Contains(text, want) {
+			t.Errorf("from=%s: the page lacks %q:\n%s", sent, want, text)
+		}
+	}
+	if text, _ := read(t, h, "/topics/orders/billing"); strings.Contains(text, "Deliver again") {
+		t.Errorf("a channel whose topic retains nothing offers a replay:\n%s", text)
 	}
 	refuses := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if req.URL.Path == "/channel/replay" {

@@ -16,10 +16,10 @@ func TestPagesShowDrainProgress(t *testing.T) {
 	}{
 		"not at all": {nil, []string{"n1 10.0.0.1:4150 up"}, nil, []string{"4 messages must wait until it returns"}, "Drain progress"},
 		"waiting": {&api.Drain{State: "waiting", ForMs: 61_000, Waiting: 3, InFlight: 1}, []string{"draining, 4 remaining"},
-			[]string{"Draining. The node rejects publishes", "Duration 1 min", "Remaining 4 messages: 3 waiting, 1 in flight, 0 deferred", "Moved 0 messages"}, []string{"gives consumers time"}, "Problem"},
+			[]string{"Draining. The node forwards publishes", "Duration 1 min", "Remaining 4 messages: 3 waiting, 1 in flight, 0 deferred", "Moved 0 messages"}, []string{"gives consumers time"}, "Problem"},
 		"moving": {&api.Drain{State: "moving", Waiting: 1200, Moved: 34, MovedTo: map[string]int64{"n3": 4, "n2": 30}, Dropped: 1}, []string{"draining, 1,200 remaining"},
 			[]string{"Moved 34 messages, 30 to n2, 4 to n3", "Dropped 1 message"}, []string{"The remaining messages are moving"}, "Problem"},
-		"drained": {&api.Drain{State: "drained", Stay: true}, []string{"drained"}, []string{"The node rejects publishes until"}, []string{"No messages remain."}, "Problem"},
+		"drained": {&api.Drain{State: "drained", Stay: true}, []string{"drained"}, []string{"The node forwards publishes to other nodes until"}, []string{"No messages remain."}, "Problem"},
 		"failed": {&api.Drain{State: "failed", Deferred: 2, Error: "nobody takes them"}, []string{"drain failed"},
 			[]string{"Draining failed: no other node", "Problem nobody takes them", "2 messages: 0 waiting"}, []string{"Draining failed"}, "no such"},
 	} {

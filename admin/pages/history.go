@@ -78,7 +78,7 @@ func drawGraphs(s admin.Series, marks []chart.Mark) []template.HTML {
 	}
 	if anyPositive(s.Requeues) || anyPositive(s.Timeouts) || anyPositive(s.Lost) {
 		all = append(all, make("Problems per second", chart.Rate,
-			chart.Series{Name: "requeued", Values: s.Requeues}, chart.Series{Name: "timed out", Values: s.Timeouts}, chart.Series{Name: "lost", Values: s.Lost}))
+			chart.Series{Name: "requeued", Values: s.Requeues}, chart.Series{Name: "timed out", Values: s.Timeouts}, chart.Series{Name: "lost", Values: s.Lost, Bad: true}))
 	}
 	var lines []chart.Series
 	for _, l := range slices.SortedFunc(slices.Values(s.Latency), func(a, b admin.LatencySeries) int { return cmp.Compare(a.Quantile, b.Quantile) }) {

@@ -11,7 +11,6 @@ import (
 func TestReplicatedTopicsAreShown(t *testing.T) {
 	copies := []api.JournalCopy{{Node: "n1"}, {Node: "n2"}, {Node: "n3"}}
 	node := singleNode(fakeNode{
-		"GET /vitals": map[string]any{"missing_copies": 2},
 		"GET /journals": api.Journals{Journals: []api.Journal{
 			{ID: "1", Owner: "n1", Role: "follower", Members: copies, Warnings: []string{"seen by a follower"}},
 			{ID: "1", Owner: "n1", Leader: "n2", Role: "leader", Members: copies, Warnings: []string{"the copy on n1 does not answer"}},
@@ -30,7 +29,7 @@ func TestReplicatedTopicsAreShown(t *testing.T) {
 			t.Errorf("the page lacks %q:\n%s", want, text)
 		}
 	}
-	if text, _ := read(t, h, "/"); !strings.Contains(text, "2 copies of its replicated topics missing on other nodes") {
+	if text, _ := read(t, h, "/"); !strings.Contains(text, "no quorum for orders") {
 		t.Errorf("no alert:\n%s", text)
 	}
 }

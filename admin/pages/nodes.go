@@ -13,7 +13,8 @@ func (p *Pages) nodes(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	l := v.list("name")
 	v.Title, v.JSON = "Nodes", "/api/v1/nodes"
-	v.Body = table{list: l, Caption: "Nodes", Noun: "node", Members: p.members(v, arrange(l, v.mesh.Nodes, admin.NodeColumns)), All: len(v.mesh.Nodes)}
+	v.Body = table{list: l, Caption: "Nodes", Noun: "node", Members: p.members(v, arrange(l, v.mesh.Nodes, admin.NodeColumns)), All: len(v.mesh.Nodes),
+		Bar: []link{{Label: "What is at risk", Path: p.BasePath + "/risk"}}}
 	return nil
 }
 
@@ -63,7 +64,7 @@ func nodeTags(n *admin.NodeRow) (tags []tag) {
 func drainTag(d *api.Drain) tag {
 	switch d.State {
 	case "drained":
-		return tag{"drained", "good", "no messages remain, and the node rejects publishes"}
+		return tag{"drained", "good", "no messages remain, and the node forwards publishes to others"}
 	case "failed":
 		return tag{"drain failed", "bad", cmp.Or(d.Error, "no other node accepts the remaining messages")}
 	}
@@ -128,7 +129,7 @@ func (p *Pages) topicsOn(v *visit, n *admin.NodeDetail) table {
 		return r
 	})
 	return table{list: l, Caption: "Topics on " + n.Name, Noun: "topic", Rows: p.addSparklines(v, rows),
-		Actions: v.May(admin.Tombstone), Empty: "None."}
+		Safety: true, Actions: v.May(admin.Tombstone), Empty: "None."}
 }
 
 func (p *Pages) channelsOn(v *visit, n *admin.NodeDetail) table {

@@ -109,6 +109,7 @@ func (p *Pages) routes() []route {
 		{"/nodes", "nodes_page", "/nodes", admin.ViewsSome, p.nodes},
 		{"/nodes/{node}", "node", "/nodes", admin.ViewsSome, p.node},
 		{"/nodes/{node}/drain", "drain", "/nodes", admin.ViewsAll, p.drain},
+		{"/risk", "risk", "/nodes", admin.ViewsSome, p.risk},
 		{"/consumers", "consumers", "/consumers", admin.ViewsSome, p.consumers},
 		{"/policies", "policies", "/policies", admin.ViewsAll, p.policies},
 		{"/mesh", "mesh", "/mesh", admin.ViewsAll, p.mesh},
@@ -312,6 +313,7 @@ func (p *Pages) functions() template.FuncMap {
 		"display":    display,
 
 		"spark": sparkCount, "sparkRate": sparkRate, "localityBar": localityBar,
+		"stakeTiles": stakeTiles, "firstTopics": firstTopics, "withCode": withCode,
 		"nodeTags": nodeTags, "latencies": latencies, "quantile": quantile,
 	}
 }

@@ -24,7 +24,7 @@ type row struct {
 	Channels, Nodes  int
 	Growth           admin.Rate
 	OldestMs         int64
-	Tags             []tag
+	Tags, Safety     []tag
 	Latency          admin.Latency
 	Zones            admin.Zones
 	Actions          []link
@@ -33,17 +33,17 @@ type row struct {
 // table holds rows and the settings for the table's header. With Bar it also serves as the body of a list page.
 type table struct {
 	*list
-	Caption, Noun, Empty      string // Noun names a row: topic, channel, node, consumer or event
-	Rows                      []row
-	Clients                   []client
-	Members                   []member
-	Events                    []*event
-	Total                     *row
-	Nodes, Zones, ShowChannel bool // which columns there are
-	Actions                   bool
-	All                       int      // rows without the filter
-	Kinds                     []choice // that the filter can choose from
-	Bar                       []link
+	Caption, Noun, Empty              string // Noun names a row: topic, channel, node, consumer or event
+	Rows                              []row
+	Clients                           []client
+	Members                           []member
+	Events                            []*event
+	Total                             *row
+	Nodes, Zones, Safety, ShowChannel bool // which columns there are
+	Actions                           bool
+	All                               int      // rows without the filter
+	Kinds                             []choice // that the filter can choose from
+	Bar                               []link
 }
 
 // unsorted is the list of a short table, which stays in its order.
@@ -98,14 +98,14 @@ type member struct {
 
 // tile is a number on top of a page.
 type tile struct {
-	Name, Value, Note string
-	Below             string // text below the number
-	Spark             template.HTML
+	Name, Value string
+	Note        string // below the number
+	Spark       template.HTML
 }
 
 func (p *Pages) topicRow(t *admin.TopicRow) row {
 	return row{Counts: t.Counts, Of: admin.Of{Topic: t.Name}, Name: t.Name, Link: p.topicLink(t.Name), Tags: topicTags(t),
-		Channels: t.Channels, Nodes: len(t.Nodes), Latency: t.Latency}
+		Channels: t.Channels, Nodes: len(t.Nodes), Latency: t.Latency, OldestMs: t.OldestMs, Safety: safetyTags(t.Safety)}
 }
 
 func topicTags(t *admin.TopicRow) (tags []tag) {
@@ -140,7 +140,7 @@ func pausedTag(paused, nodes int) []tag {
 
 func (p *Pages) channelRow(c *admin.ChannelRow) row {
 	return row{Counts: c.Counts, Of: admin.Of{Topic: c.Topic, Channel: c.Name}, Name: c.Topic + " / " + c.Name, Link: p.channelLink(c.Topic, c.Name),
-		Tags: channelTags(c), Latency: c.Latency, Zones: c.Zones, Growth: c.Growth, OldestMs: c.OldestMs}
+		Tags: channelTags(c), Latency: c.Latency, Zones: c.Zones, Growth: c.Growth, OldestMs: c.OldestMs, Safety: safetyTags(c.Safety)}
 }
 
 func channelTags(c *admin.ChannelRow) []tag {
@@ -207,18 +207,23 @@ func trafficTiles(c admin.Counts, s admin.Series) []tile {
 	return tiles
 }
 
-// lostTile says how many messages left without being finished, and why.
-func lostTile(l admin.Lost) tile {
+// lostTiles say how many messages left without being finished, and why. Dead letters are not lost, so they get a tile of their own.
+func lostTiles(c admin.Counts) []tile {
+	l := c.Lost
 	var why []string
 	for _, one := range []struct {
 		n    int64
 		word string
-	}{{l.Expired, "expired"}, {l.Overflowed, "overflowed"}, {l.Discarded, "discarded"}, {l.DeadLettered, "dead-lettered"}, {l.Emptied, "emptied"}} {
+	}{{l.Expired, "expired"}, {l.Overflowed, "overflowed"}, {l.Discarded, "discarded"}, {l.Emptied, "emptied"}} {
 		if one.n > 0 {
 			why = append(why, formatCount(one.n)+" "+one.word)
 		}
 	}
-	return tile{Name: "Lost", Value: formatCount(l.Total()), Below: joinNames(why)}
+	tiles := []tile{{Name: "Lost", Value: formatCount(c.LostForGood()), Note: joinNames(why)}}
+	if l.DeadLettered > 0 {
+		tiles = append(tiles, countTile("Dead-lettered", l.DeadLettered))
+	}
+	return tiles
 }
 
 // countTile is a tile with a plain number.
@@ -240,20 +245,7 @@ func formatCount(n any) string { return chart.Count.Text(number(n)) }
 
 func plural(n any, one string) string { return admin.Plural(int64(number(n)), one) }
 
-// joinNames joins names as "a", "a and b" or "a, b and c". It shortens a long list to its first few.
-func joinNames(names []string) string {
-	const most = 6
-	switch n := len(names); {
-	case n == 0:
-		return ""
-	case n == 1:
-		return names[0]
-	case n > most:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), n-most)
-	default:
-		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
-	}
-}
+var joinNames = admin.JoinNames
 
 // formatMs formats a duration in milliseconds; a negative one is unknown.
 func formatMs(ms int64) string {

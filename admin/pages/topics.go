@@ -14,7 +14,7 @@ func (p *Pages) topics(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	l := v.list("name")
 	t := table{list: l, Caption: "Topics", Noun: "topic",
-		Rows: p.addSparklines(v, convert(arrange(l, v.mesh.Topics, admin.TopicColumns), p.topicRow)), Nodes: true,
+		Rows: p.addSparklines(v, convert(arrange(l, v.mesh.Topics, admin.TopicColumns), p.topicRow)), Nodes: true, Safety: true,
 		All: len(v.mesh.Topics), Empty: "No topics yet. Publishing to a name creates the topic."}
 	if v.May(admin.CreateTopic) {
 		t.Bar = []link{{Label: "Create a topic or channel", Path: p.actionLink(admin.CreateTopic)}}
@@ -97,9 +97,9 @@ func (p *Pages) topic(v *visit) error {
 	}
 	v.addCoverage(t.Coverage)
 	of := admin.Of{Topic: name}
-	body := topic{t, p.detail(v, of, t.Counts, countTile("Messages", t.Messages),
-		lostTile(t.Lost), countTile("Channels", len(t.ChannelRows)), countTile("Consumers", t.Clients))}
-	body.Tags, body.Channels = topicTags(&t.TopicRow), p.channelsOf(v, t)
+	body := topic{t, p.detail(v, of, t.Counts, tile{Name: "Oldest", Value: formatAge(t.OldestMs)}, countTile("Messages", t.Messages))}
+	body.Tiles = append(append(body.Tiles, lostTiles(t.Counts)...), countTile("Channels", len(t.ChannelRows)), countTile("Consumers", t.Clients))
+	body.Tags, body.Channels = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...), p.channelsOf(v, t)
 	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
 	if len(t.ChannelRows) > 1 {
 		body.Tiles[1].Note = "of " + plural(len(t.ChannelRows), "channel")
@@ -108,7 +108,7 @@ func (p *Pages) topic(v *visit) error {
 		body.Tiles[2].Note = formatCount(t.TopicDepth) + " in the topic itself"
 	}
 	if v.May(admin.PauseTopic) {
-		body.Bar = p.actionBar(v, name, "", t.Paused, len(t.Nodes), 0)
+		body.Bar = p.actionBar(v, name, "", &t.Queue)
 	}
 	v.Title, v.JSON, v.Body = name, "/api/v1/topics/"+url.PathEscape(name), body
 	return nil
@@ -161,15 +161,15 @@ func (p *Pages) channel(v *visit) error {
 	}
 	v.addCoverage(c.Coverage)
 	of := admin.Of{Topic: topic, Channel: name}
-	body := channel{c, p.detail(v, of, c.Counts, countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts),
-		lostTile(c.Lost), tile{Name: "Oldest", Value: formatAge(c.OldestMs)}, countTile("Messages", c.Messages),
-		tile{Name: "Consumers", Value: formatCount(c.Counts.Clients), Below: "ready for " + formatCount(c.Ready)})}
-	body.Tags = channelTags(&c.ChannelRow)
+	body := channel{c, p.detail(v, of, c.Counts, countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))}
+	body.Tiles = append(append(body.Tiles, lostTiles(c.Counts)...), tile{Name: "Oldest", Value: formatAge(c.OldestMs)}, countTile("Messages", c.Messages),
+		tile{Name: "Consumers", Value: formatCount(c.Counts.Clients), Note: "ready for " + formatCount(c.Ready)})
+	body.Tags = append(safetyTags(c.Safety), channelTags(&c.ChannelRow)...)
 	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones})
 	body.Clients = table{list: unsorted, Caption: "Consumers of the channel", Clients: p.clients(v, pointers(c.ClientRows)),
 		Actions: v.May(admin.Disconnect), Empty: "No consumers are connected."}
 	if v.May(admin.PauseChannel) {
-		body.Bar = p.actionBar(v, topic, name, c.Paused, len(c.Nodes), c.InFlight)
+		body.Bar = p.actionBar(v, topic, name, &c.Queue)
 	}
 	v.Title, v.Body = topic+" / "+name, body
 	v.JSON = "/api/v1/topics/" + url.PathEscape(topic) + "/channels/" + url.PathEscape(name)

@@ -47,6 +47,8 @@ type Topic struct {
 	Lost         Lost      `json:"lost,omitzero"`               // messages that no channel got
 	LessSafe     int64     `json:"less_safe,omitempty"`         // messages here and in channels that are yet to get a raised durability or replicas
 	Volatile     int64     `json:"volatile,omitempty"`          // messages here and in channels that a crash would lose
+	Replicated   int64     `json:"replicated,omitempty"`        // the part of Depth that other nodes have copies of
+	Oldest       int64     `json:"oldest,omitempty"`            // approximate publish time of the first message of Depth, in Unix nanoseconds
 	Paused       bool      `json:"paused"`
 	Latency      Latency   `json:"e2e_processing_latency"`
 }
@@ -68,6 +70,7 @@ type Channel struct {
 	MovedCount       int64     `json:"moved_count,omitempty"` // sent to another node or topic
 	ReadyCount       int64     `json:"ready_count,omitempty"` // the sum of the consumers' RDY
 	Oldest           int64     `json:"oldest,omitempty"`      // approximate publish time of the first waiting message, in Unix nanoseconds
+	Replicated       int64     `json:"replicated,omitempty"`  // messages waiting, in flight or deferred that other nodes have copies of
 	Relayed          []Relayed `json:"relayed,omitempty"`
 	ClientCount      int64     `json:"client_count"`
 	Clients          []Client  `json:"clients"` // null without include_clients

@@ -92,3 +92,32 @@ func (r Rules) circles() (all []string) {
 	}
 	return all
 }
+
+// Inherited is a setting that a dead-letter topic has only because its sources have it.
+type Inherited struct {
+	Topic   string `json:"topic"`
+	Setting string `json:"setting"`
+	Value   string `json:"value"`
+	From    string `json:"from"` // the pattern of the policy that sets it for a source
+}
+
+// Inherited returns the inherited settings of all dead-letter topics, sorted by topic.
+func (r Rules) Inherited() []Inherited {
+	var topics []string
+	for _, rule := range r {
+		if topic := rule.Policy[DeadLetter]; topic != "" {
+			topics = append(topics, topic)
+		}
+	}
+	slices.Sort(topics)
+	all := []Inherited{}
+	for _, topic := range slices.Compact(topics) {
+		own := r.own(topic)
+		for _, e := range r.Effective(topic) {
+			if e != own[e.Setting] {
+				all = append(all, Inherited{topic, e.Setting, e.Value, e.Pattern})
+			}
+		}
+	}
+	return all
+}

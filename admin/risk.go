@@ -1,0 +1,225 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// Risk says what the nodes that are down mean for messages, and what the failure of each other node would.
+type Risk struct {
+	Coverage
+	Nodes   []NodeRisk         `json:"nodes"`   // those that are down first, then by name
+	Stopped []api.JournalTopic `json:"stopped"` // replicated topics with a journal that has no quorum; at least so many messages wait in those
+	AtRisk  []string           `json:"at_risk"` // replicated topics that one more failure stops
+	Advice  []string           `json:"advice"`  // what to do, human-readable; empty if all is well
+}
+
+// NodeRisk divides the messages of one node.
+type NodeRisk struct {
+	Node   string `json:"node"`
+	Status string `json:"status"`
+	Down   bool   `json:"down"`    // it does not answer
+	Why    string `json:"why"`     // why it does not answer
+	SeenMs int64  `json:"seen_ms"` // age of the numbers of a node that is down; -1 if no node remembers any
+	Stakes
+	Topics []TopicStakes `json:"topics"` // that have messages, those with the most in memory first
+}
+
+// TopicStakes divides the messages of one topic on one node.
+type TopicStakes struct {
+	Topic string `json:"topic"`
+	Stakes
+}
+
+// Risk returns what is at stake on each node.
+func (s *MeshState) Risk() *Risk {
+	r := &Risk{Coverage: s.Coverage, Nodes: []NodeRisk{}, Advice: []string{}}
+	r.Stopped, r.AtRisk = s.stoppedTopics(), s.topicsIn(AtRisk)
+	for _, m := range s.members {
+		r.Nodes = append(r.Nodes, s.riskOf(m))
+	}
+	slices.SortStableFunc(r.Nodes, func(a, b NodeRisk) int { return oneIf(b.Down) - oneIf(a.Down) })
+	r.Advice = append(r.Advice, r.advise()...)
+	return r
+}
+
+func (s *MeshState) riskOf(m *member) NodeRisk {
+	n := NodeRisk{Node: m.Name, Status: m.Status, Down: !m.Answers, Why: m.Why, SeenMs: m.SeenMs, Topics: []TopicStakes{}}
+	at, seen := s.stats[m]
+	if !seen {
+		return n
+	}
+	// Without a quorum its replicated messages are not safe elsewhere. They are counted with the stopped topics.
+	stalled := n.Down && slices.ContainsFunc(s.safeties.journalsWith(m.Name), func(j api.Journal) bool {
+		_, state := copiesOf(&j)
+		return state == Halted
+	})
+	topics := cmp.Or(at.whole, at.now).Topics
+	for i := range topics {
+		stakes := s.safeties.stakesOf(m, &topics[i])
+		if stalled {
+			stakes.Replicated = 0
+		}
+		if stakes.Total() > 0 {
+			n.Topics = append(n.Topics, TopicStakes{topics[i].Name, stakes})
+			n.add(stakes)
+		}
+	}
+	slices.SortStableFunc(n.Topics, func(a, b TopicStakes) int {
+		return cmp.Or(cmp.Compare(b.InMemory, a.InMemory), cmp.Compare(b.OnDisk, a.OnDisk), cmp.Compare(b.Replicated, a.Replicated))
+	})
+	return n
+}
+
+// topicsIn returns the names of the replicated topics in a state.
+func (s *MeshState) topicsIn(state CopyState) []string {
+	all := []string{}
+	for i := range s.Topics {
+		if s.Topics[i].Safety.CopyState == state {
+			all = append(all, s.Topics[i].Name)
+		}
+	}
+	return all
+}
+
+// stoppedTopics returns the topics that lack a quorum, and those whose messages wait for one although their policy has changed since.
+func (s *MeshState) stoppedTopics() []api.JournalTopic {
+	waiting := map[string]int64{}
+	for _, j := range s.safeties.journals {
+		for _, t := range j.Waiting {
+			waiting[t.Topic] += t.Messages
+		}
+	}
+	all := []api.JournalTopic{}
+	for i := range s.Topics {
+		if t := &s.Topics[i]; t.Safety.CopyState == Halted || waiting[t.Name] > 0 {
+			all = append(all, api.JournalTopic{Topic: t.Name, Messages: waiting[t.Name]})
+		}
+	}
+	return all
+}
+
+// Down returns the nodes that do not answer.
+func (r *Risk) Down() []NodeRisk {
+	return slices.DeleteFunc(slices.Clone(r.Nodes), func(n NodeRisk) bool { return !n.Down })
+}
+
+// Warnings says which replicated topics have stopped, and which the next failure stops.
+func (r *Risk) Warnings() (all []string) {
+	for _, a := range copyAlerts(r.Stopped, r.AtRisk) {
+		all = append(all, a.Text)
+	}
+	return all
+}
+
+func copyAlerts(stopped []api.JournalTopic, atRisk []string) (all []Alert) {
+	if len(stopped) > 0 {
+		var topics []string
+		var waiting int64
+		for _, t := range stopped {
+			topics, waiting = append(topics, t.Topic), waiting+t.Messages
+		}
+		text := "no quorum for " + JoinNames(topics) + ": publishes may fail, and messages are not delivered"
+		if waiting > 0 {
+			text += "; at least " + Plural(waiting, "message") + " waiting, which no depth includes"
+		}
+		all = append(all, Alert{Grave: true, Kind: "replicas", Text: text})
+	}
+	if len(atRisk) > 0 {
+		all = append(all, Alert{Kind: "replicas", Text: "one more failure stops " + JoinNames(atRisk)})
+	}
+	return all
+}
+
+// Summary says in one sentence what has become of the messages of a node that is down.
+func (n NodeRisk) Summary() string {
+	if n.SeenMs < 0 {
+		return "no node remembers how many messages it had"
+	}
+	when := "when it was last seen, " + FormatDuration(time.Duration(n.SeenMs)*time.Millisecond) + " ago"
+	if n.Total() == 0 {
+		return "it had no messages of its own " + when
+	}
+	var parts []string
+	for i, count := range []int64{n.Replicated, n.OnDisk, n.InMemory} {
+		if count > 0 {
+			parts = append(parts, Grouped(count)+" "+n.Fates()[i])
+		}
+	}
+	return fmt.Sprintf("it had %s %s: %s", Plural(n.Total(), "message"), when, strings.Join(parts, ", "))
+}
+
+// Fates names what has become of the replicated messages of a node that is down, of those on its disk, and of those in its memory. A
+// node that the others take for dead may only hang or be cut off, and then loses nothing.
+func (n NodeRisk) Fates() [3]string {
+	if n.Status == "left" {
+		return [3]string{"safe on other nodes", "waiting on its disk", "lost with ephemeral queues"}
+	}
+	return [3]string{"safe on other nodes", "waiting on its disk", "lost from memory if it crashed"}
+}
+
+// advise returns what to do, the most urgent first.
+func (r *Risk) advise() (all []string) {
+	var gone, silent, volatile []string
+	for _, n := range r.Down() {
+		if n.Status == "alive" || n.Status == "suspect" {
+			silent = append(silent, n.Node)
+			continue
+		}
+		gone = append(gone, n.Node)
+		for _, t := range n.Topics {
+			if t.InMemory > 0 && n.Status != "left" {
+				volatile = append(volatile, t.Topic)
+			}
+		}
+	}
+	if len(r.Stopped)+len(r.AtRisk) > 0 {
+		all = append(all, "Stop no other node until `nsqmesh journal status` succeeds. It says which copies do not count, and why.")
+	}
+	if len(silent) > 0 {
+		all = append(all, "Look at the load, the log and the HTTP port of "+JoinNames(silent)+", which the mesh still takes for alive.")
+	}
+	for _, node := range gone {
+		all = append(all, fmt.Sprintf("Start %s again on its data directory. If its disk is lost, run `nsqmesh mesh forget %[1]s` and add an empty node.", node))
+	}
+	if len(r.Stopped) > 0 && len(gone) > 0 {
+		all = append(all, "Only if the missing nodes can never return, deliver from the last copy with `nsqmesh journal recover`. That may lose the latest messages.")
+	}
+	if len(volatile) > 0 {
+		all = append(all, fmt.Sprintf("Publish the lost messages again if you can. `nsqmesh policy change %s durability=disk` keeps them through the next crash.", volatile[0]))
+	}
+	return all
+}
+
+// DrainWarnings says what the mesh lacks once a node has been drained: nodes for all copies of replicated topics.
+func (s *MeshState) DrainWarnings(node string) (all []string) {
+	leaving, remaining := s.members.named(node), 0
+	for _, m := range s.members.withoutStock() {
+		remaining += oneIf(m != leaving && m.reachable() && !m.Draining)
+	}
+	for _, replicas := range []int{3, 5} {
+		var topics []string
+		for i := range s.Topics {
+			if t := &s.Topics[i]; t.Safety.Replicas == replicas && remaining < replicas {
+				topics = append(topics, t.Name)
+			}
+		}
+		if len(topics) == 0 {
+			continue
+		}
+		text := fmt.Sprintf("only %d of %d copies of %s remain, because no other node is there to take one", remaining, replicas, JoinNames(topics))
+		switch quorum := replicas/2 + 1; {
+		case remaining < quorum:
+			text += "; that is no quorum, so the drain fails unless they are empty"
+		case remaining == quorum:
+			text += "; until you add a node, one more failure stops them"
+		}
+		all = append(all, text)
+	}
+	return all
+}

@@ -1,0 +1,270 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// Safety says what the acknowledged messages of a topic survive, and whether that holds now.
+type Safety struct {
+	Durability  string    `json:"durability"`   // memory, disk, fsync or replicated; empty if the user may not read the policies
+	Replicas    int       `json:"replicas"`     // the copies that the policy asks for
+	Copies      int       `json:"copies"`       // of a replicated topic: the complete, current copies of its worst journal; -1 if unknown
+	CopyState   CopyState `json:"copy_state"`   // complete, short, at-risk or stopped; empty if the topic is not replicated, or if unknown
+	RetainMs    int64     `json:"retain_ms"`    // for how long finished messages are kept; 0 is no such setting
+	RetainBytes int64     `json:"retain_bytes"` // up to which size on each node; 0 is no such setting
+	LessSafe    int64     `json:"less_safe"`    // messages that are yet to get a raised durability or replicas
+	WeakerOn    []string  `json:"weaker_on"`    // nodes that have the topic and keep it less safely: stock nsqds, or by their config files
+}
+
+// CopyState says what the copies of a replicated topic allow.
+type CopyState string
+
+// The states of copies, from the best to the worst.
+const (
+	Complete CopyState = "complete" // all copies count
+	Short    CopyState = "short"    // some are missing, and the next failure is still survived
+	AtRisk   CopyState = "at-risk"  // one more failure stops the topic
+	Halted   CopyState = "stopped"  // a journal has no quorum, so its messages are not delivered
+)
+
+var copyStates = []CopyState{Complete, Short, AtRisk, Halted}
+
+const replicated = "replicated"
+
+// durabilities orders the values of Safety.Durability.
+var durabilities = []string{"memory", "disk", "fsync", replicated}
+
+// CopiesText returns "2 of 3" for a replicated topic, and "" for any other.
+func (s Safety) CopiesText() string {
+	switch {
+	case s.Durability != replicated:
+		return ""
+	case s.Copies < 0:
+		return fmt.Sprintf("? of %d", s.Replicas)
+	}
+	return fmt.Sprintf("%d of %d", s.Copies, s.Replicas)
+}
+
+// Retention returns the limits of retained messages, as in "7d" and "24h, 50GB", or "" if the topic retains none.
+func (s Safety) Retention() string {
+	var limits []string
+	const day = 24 * time.Hour
+	if d := time.Duration(s.RetainMs) * time.Millisecond; d > day && d%day == 0 {
+		limits = append(limits, fmt.Sprintf("%dd", d/day))
+	} else if d > 0 {
+		limits = append(limits, typed.FormatDuration(d))
+	}
+	if s.RetainBytes > 0 {
+		limits = append(limits, typed.FormatSize(s.RetainBytes))
+	}
+	return strings.Join(limits, ", ")
+}
+
+// Survives says what an acknowledged message survives, as the end of a sentence that begins with "messages survive".
+func (s Safety) Survives() string {
+	if s.Durability == replicated {
+		return "the loss of " + Plural(int64(s.Replicas/2), "machine")
+	}
+	return map[string]string{
+		"memory": "a clean stop; a crash loses those in memory",
+		"disk":   "a killed process, but no power cut",
+		"fsync":  "a killed process and a power cut, but not the loss of the disk",
+	}[s.Durability]
+}
+
+// Warnings returns the reasons why the topic is less safe now than its policy says.
+func (s Safety) Warnings() (all []string) {
+	switch s.CopyState {
+	case Short:
+		all = append(all, s.CopiesText()+" copies count; one more failure is survived")
+	case AtRisk:
+		all = append(all, s.CopiesText()+" copies count: one more failure stops this topic")
+	case Halted:
+		all = append(all, s.CopiesText()+" copies count: a journal has no quorum, so its messages wait and are in no depth")
+	case Complete:
+	}
+	if s.LessSafe > 0 {
+		all = append(all, Plural(s.LessSafe, "older message")+" not yet stored as safely as the policy asks")
+	}
+	if len(s.WeakerOn) > 0 {
+		all = append(all, "its policy does not hold on "+JoinNames(s.WeakerOn)+": messages that are published there are less safe")
+	}
+	return all
+}
+
+// Safeties holds all that decides how safe topics are: the policies of each node, and the replicated journals.
+type Safeties struct {
+	members  memberList
+	policies replies[policyAnswer]
+	rules    policy.Rules            // of the node that answers
+	known    bool                    // rules could be read
+	differ   map[string]policy.Rules // of the nodes that have others, by name; nil for a node that knows no durability
+	journals []api.Journal           // each as its leader reports it
+
+	journalsKnown bool // some node has answered for its journals
+}
+
+// Safeties returns what is needed to say how safe any topic is. It is cheaper than State.
+func (a *Admin) Safeties(ctx context.Context) (*Safeties, error) {
+	members, _, err := a.members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return a.fetchSafeties(ctx, members, ""), nil
+}
+
+// fetchSafeties asks all members. With a topic the result holds only for that one, and needs no rights to others.
+func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic string) *Safeties {
+	s := &Safeties{members: members, differ: map[string]policy.Rules{}}
+	var asked sync.WaitGroup
+	asked.Go(func() {
+		s.policies = askAll[policyAnswer](ctx, a, members.withoutStock(), "/policy"+Query("topic", topic))
+	})
+	journals := askAll[api.Journals](ctx, a, members.withoutStock(), "/journals")
+	asked.Wait()
+
+	for _, r := range s.policies {
+		if r.member.Self {
+			if s.known = r.err == nil || hasStatus(r.err, http.StatusNotFound); r.err == nil {
+				s.rules = policy.NewRules(r.value.Rules)
+			}
+		}
+	}
+	for m, answer := range s.policies.answered() {
+		if rules := policy.NewRules(answer.Rules); !slices.EqualFunc(rules, s.rules, sameRule) {
+			s.differ[m.Name] = rules
+		}
+	}
+	for _, m := range members {
+		if m.Stock {
+			s.differ[m.Name] = nil
+		}
+	}
+	for _, r := range journals {
+		if r.err == nil {
+			s.journals, s.journalsKnown = append(s.journals, r.value.Journals...), true
+		} else if hasStatus(r.err, http.StatusNotFound) && !r.member.Self { // 0.1.0 passes policies on, and has no journals
+			s.differ[r.member.Name] = nil
+		}
+	}
+	s.journals = api.MergeJournals(s.journals)
+	return s
+}
+
+func sameRule(a, b policy.Rule) bool {
+	return a.Pattern == b.Pattern && a.Source == b.Source && maps.Equal(a.Policy, b.Policy)
+}
+
+// limitsOn returns the effective policy of a topic on a node. A node that does not answer is taken to have the usual policies.
+func (s *Safeties) limitsOn(node, topic string) policy.Limits {
+	if rules, differs := s.differ[node]; differs {
+		return rules.For(topic)
+	}
+	return s.rules.For(topic)
+}
+
+// Of returns the safety of a topic that is on the nodes with these HTTP addresses, without LessSafe.
+func (s *Safeties) Of(topic string, addresses []string) Safety {
+	var nodes []string
+	for _, address := range addresses {
+		if m := s.members.named(address); m != nil {
+			nodes = append(nodes, m.Name)
+		}
+	}
+	return s.of(topic, nodes)
+}
+
+// of is Of for the names of nodes.
+func (s *Safeties) of(topic string, nodes []string) Safety {
+	if !s.known {
+		return Safety{WeakerOn: []string{}}
+	}
+	l := s.rules.For(topic)
+	safety := Safety{
+		Durability: l.Durability.String(), Replicas: max(l.Replicas, 1), Copies: 1,
+		RetainMs: l.Retain.Milliseconds(), RetainBytes: l.RetainBytes, WeakerOn: []string{},
+	}
+	for _, node := range nodes {
+		if rules, differs := s.differ[node]; differs && l.Durable() && rules.For(topic).Safety() < l.Safety() {
+			safety.WeakerOn = append(safety.WeakerOn, node)
+		}
+	}
+	if l.Replicas > 1 {
+		safety.Durability = replicated
+		safety.Copies, safety.CopyState = s.worstCopies(l.Replicas, nodes)
+	}
+	return safety
+}
+
+// worstCopies rates the journals that a topic on these nodes is published to. For a topic on none of their nodes, that may be any.
+func (s *Safeties) worstCopies(replicas int, nodes []string) (copies int, state CopyState) {
+	if !s.journalsKnown {
+		return -1, ""
+	}
+	all := slices.DeleteFunc(slices.Clone(s.journals), func(j api.Journal) bool { return j.Replicas != replicas })
+	if len(all) == 0 {
+		return 0, Halted
+	}
+	ofOthers := func(j api.Journal) bool {
+		return j.Owner != "" && !slices.Contains(nodes, j.Owner) && !slices.Contains(nodes, j.Leader)
+	}
+	if own := slices.DeleteFunc(slices.Clone(all), ofOthers); len(own) > 0 {
+		all = own
+	}
+	copies, worst := replicas, 0
+	for i := range all {
+		n, state := copiesOf(&all[i])
+		copies, worst = min(copies, n), max(worst, slices.Index(copyStates, state))
+	}
+	return copies, copyStates[worst]
+}
+
+// copiesOf returns the number of a journal's copies that count, and what they allow.
+func copiesOf(j *api.Journal) (int, CopyState) {
+	var voters, alive, inStep int
+	for _, c := range j.Members {
+		voters, alive, inStep = voters+oneIf(c.Voter), alive+oneIf(c.Voter && c.Alive), inStep+oneIf(c.InStep)
+	}
+	if inStep == 0 && !j.AtRisk { // a follower does not know, nor does a leader of 0.2.0
+		inStep = alive
+	}
+	switch {
+	case 2*alive <= voters:
+		return inStep, Halted
+	case j.AtRisk || 2*(inStep-1) <= voters:
+		return inStep, AtRisk
+	case inStep < j.Replicas:
+		return inStep, Short
+	}
+	return inStep, Complete
+}
+
+func oneIf(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// leads reports whether a node delivers the messages of any journal.
+func (s *Safeties) leads(node string) bool {
+	return slices.ContainsFunc(s.journals, func(j api.Journal) bool { return j.Leader == node })
+}
+
+// journalsWith returns the journals that a node owns or has a copy of.
+func (s *Safeties) journalsWith(node string) []api.Journal {
+	return slices.DeleteFunc(slices.Clone(s.journals), func(j api.Journal) bool {
+		return j.Owner != node && !slices.ContainsFunc(j.Members, func(c api.JournalCopy) bool { return c.Node == node })
+	})
+}

@@ -1,0 +1,96 @@
+package admin
+
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// Stakes divides the unfinished messages of a node by what its failure does to them. A message that several channels wait for counts
+// once, in the worst place.
+type Stakes struct {
+	Replicated int64 `json:"replicated"` // other nodes have copies, and deliver them
+	OnDisk     int64 `json:"on_disk"`    // only on its disk, where they wait until it is back
+	InMemory   int64 `json:"in_memory"`  // only in its memory, so that a crash loses them
+}
+
+// Total returns the number of messages.
+func (s Stakes) Total() int64 { return s.Replicated + s.OnDisk + s.InMemory }
+
+func (s *Stakes) add(t Stakes) {
+	s.Replicated += t.Replicated
+	s.OnDisk += t.OnDisk
+	s.InMemory += t.InMemory
+}
+
+// stakesOf divides the messages that a member has of a topic.
+func (s *Safeties) stakesOf(m *member, t *api.Topic) Stakes {
+	t = s.withReplicated(m, t)
+	volatile := t.Volatile > 0 || m.Stock                     // a stock nsqd does not report it
+	flushed := m.Status == "left" && !names.Ephemeral(t.Name) // a clean stop writes memory to disk
+	var all, local, memory int64                              // of the channel that has the most
+	for i := range t.Channels {
+		c := &t.Channels[i]
+		if names.Tail(c.Name) || names.Ephemeral(c.Name) && !volatile { // it has only copies
+			continue
+		}
+		own := held(c) - c.Replicated
+		all, local = max(all, held(c)), max(local, own)
+		if volatile && (!flushed || names.Ephemeral(c.Name)) {
+			memory = max(memory, min(own, held(c)-c.BackendDepth))
+		}
+	}
+	all, local = all+t.Depth, local+t.Depth-t.Replicated
+	if volatile && !flushed {
+		memory += min(t.Depth-t.Replicated, t.Depth-t.BackendDepth)
+	}
+	return Stakes{Replicated: all - local, OnDisk: local - memory, InMemory: memory}
+}
+
+// withReplicated returns t with the numbers of its replicated messages. Nodes of earlier releases report none, so there the policy decides.
+func (s *Safeties) withReplicated(m *member, t *api.Topic) *api.Topic {
+	reported := t.Replicated > 0 || slices.ContainsFunc(t.Channels, func(c api.Channel) bool { return c.Replicated > 0 })
+	if reported || t.LessSafe+t.Volatile > 0 || s.limitsOn(m.Name, t.Name).Replicas <= 1 || len(s.journalsWith(m.Name)) == 0 {
+		return t
+	}
+	t = new(*t)
+	t.Replicated, t.Channels = t.Depth, slices.Clone(t.Channels)
+	for i := range t.Channels {
+		t.Channels[i].Replicated = held(&t.Channels[i])
+	}
+	return t
+}
+
+// withoutReplicated returns a member's counters without its replicated messages, for a time when other nodes count those.
+func (s *Safeties) withoutReplicated(m *member, whole *statsAnswer) *statsAnswer {
+	rest := new(*whole)
+	rest.Topics = slices.Clone(whole.Topics)
+	for i := range rest.Topics {
+		t := &rest.Topics[i]
+		*t = *s.withReplicated(m, t)
+		takeFrom(t.Replicated, &t.Depth)
+		takeFrom(t.Replicated, &t.BackendDepth)
+		if t.Depth == 0 {
+			t.Oldest = 0
+		}
+		t.Channels = slices.Clone(t.Channels)
+		for k := range t.Channels {
+			c := &t.Channels[k]
+			takeFrom(c.Replicated, &c.Depth, &c.InFlight, &c.Deferred)
+			takeFrom(c.Replicated, &c.BackendDepth)
+			if c.Depth == 0 {
+				c.Oldest = 0
+			}
+		}
+	}
+	return rest
+}
+
+// takeFrom subtracts n from counters, from the first until it is 0, then from the next.
+func takeFrom(n int64, counters ...*int64) {
+	for _, c := range counters {
+		taken := min(n, *c)
+		*c, n = *c-taken, n-taken
+	}
+}
