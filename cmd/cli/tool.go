@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -172,10 +173,15 @@ func (f *Flags) ParseWords(args []string) (words []string, err error) {
 	}
 }
 
-// Respell returns args with the usual names of flags that are typed in another case or with underscores.
+var attachedNumber = regexp.MustCompile(`^-([a-z])([0-9]+)$`)
+
+// Respell returns args with the usual names of flags that are typed in another case or with underscores. It reads -n1 as -n=1.
 func Respell(f *flag.FlagSet, args []string) []string {
 	args = slices.Clone(args)
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		if short := attachedNumber.FindStringSubmatch(args[i]); short != nil && f.Lookup(short[1]) != nil {
+			args[i] = "-" + short[1] + "=" + short[2]
+		}
 		rest, isFlag := strings.CutPrefix(args[i], "-")
 		name, _, hasValue := strings.Cut(strings.TrimPrefix(rest, "-"), "=")
 		known := f.Lookup(name)

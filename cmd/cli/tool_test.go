@@ -26,3 +26,16 @@ func TestWordsAndFlagsMix(t *testing.T) {
 		}
 	}
 }
+
+func TestNumberMayFollowAShortFlag(t *testing.T) {
+	var n int
+	var text string
+	f := NewFlags("test", func(f *Flags) Run {
+		f.Add(&n, "n", "")
+		f.Add(&text, "text", "")
+		return nil
+	})
+	if words, err := f.ParseWords([]string{"-n12", "--text", "-n3", "--", "-n4"}); err != nil || n != 12 || text != "-n3" || len(words) != 1 || words[0] != "-n4" {
+		t.Errorf("got n=%d, text=%q, words %q, %v", n, text, words, err)
+	}
+}
