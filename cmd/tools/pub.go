@@ -32,8 +32,11 @@ const pubManual = `nsqmesh pub publishes the lines or records of its input, or o
 usage: nsqmesh pub [options] TOPIC [FILE...]
        nsqmesh pub [options] --topic=TOPIC [FILE...]
 
-    echo '{"order": 17}' | nsqmesh pub orders
-        one message
+    nsqmesh pub orders --message='{"order": 17}'
+        one message; -m is short for --message
+
+    tail -f orders.log | nsqmesh pub orders
+        a message for each line of standard input
 
     nsqmesh pub orders --rate=1000 monday.log tuesday.log
         two files, a message for each line, a thousand a second
@@ -66,6 +69,8 @@ func Pub() cli.Command {
 			retry: defaultRetry, opts: producerOptions(),
 			format: cli.Choice{Words: []string{formatLines, formatJSON, formatCSV}}, encoding: cli.OneOf(encodingUnicode, encodingWindows)}
 		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic` to publish to")
+		f.Add(&cli.Once{Text: &t.message}, "message", "publish this `text` as one message, instead of the input")
+		f.Add(&cli.Once{Text: &t.message}, "m", "the same as --message, with this `text`")
 		f.Add(&t.all, "all", "publish everything to every node that is named, not only to the first that works")
 		f.Add(&t.format, "format", "read the input as `lines|json|csv`; without this flag as lines, with a warning if it looks like one of the others")
 		f.Add(&t.encoding, "encoding", "JSON or CSV is in `unicode|windows-1252`; unicode is UTF-8 or UTF-16")
@@ -86,7 +91,7 @@ func Pub() cli.Command {
 }
 
 type pubTool struct {
-	topic            string
+	topic, message   string
 	cluster          *cluster.Flags
 	all              bool
 	delimiter        string // empty for lines of text
@@ -127,7 +132,7 @@ func (t *pubTool) check(files []string) error {
 		switch {
 		case name == "-":
 		case errors.Is(err, fs.ErrNotExist): // before anything is published
-			return fmt.Errorf("%s: no such file; pub takes one topic, and then files", name)
+			return fmt.Errorf("%s: no such file; pub takes one topic, and then files (--message publishes a text)", name)
 		case err != nil:
 			return err
 		case info.IsDir():
@@ -182,6 +187,12 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 			return cli.WrongUsage("%s is a file: name the topic before it, or with --topic", files[0])
 		}
 		t.topic, files = files[0], files[1:]
+	}
+	if t.message != "" {
+		if len(files) > 0 || t.format.Word != "" {
+			return cli.WrongUsage("--message excludes files and --format")
+		}
+		t.whole, std.In = true, strings.NewReader(t.message)
 	}
 	if err := t.check(files); err != nil {
 		return err
