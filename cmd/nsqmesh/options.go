@@ -170,7 +170,7 @@ func (o *Options) sections() []section {
 				help: "replace a leader that has been silent this long; set it longer for slow disks, and the same on all candidates"},
 		}},
 		{"Identity", []option{
-			{name: "node-name", field: &o.NodeName, kind: "name", defaultText: "generated once, kept in the data directory",
+			{name: "node-name", field: &o.NodeName, kind: "name", defaultText: "node- and the beginning of the id in the data directory",
 				check: checkName, nsqmeshOnly: true,
 				help: "name of this node; it must be unique in the mesh and stay the same after a restart"},
 			{name: "node-id", field: &o.NodeID, key: "id", defaultText: "automatic", check: checkNodeID,

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	_ "net/http/pprof" // the profiles that the HTTP APIs serve
 	"os"
 	"os/signal"
@@ -44,7 +46,16 @@ func runServe(args []string, std cli.Stdio) int {
 	ended := make(chan struct{})
 	defer close(ended)
 	go handleSignals(signals, ended, node, stop, std.Err)
-	return reportServeError(std, node.Run(ctx))
+	return reportServeError(std, explainMissingDirectory(node.Run(ctx), settings.DataPath))
+}
+
+// explainMissingDirectory adds what to do to the error of a node without a data directory. A node does not create it, because a volume that
+// is not mounted would then look like a node that has lost everything.
+func explainMissingDirectory(err error, dir string) error {
+	if _, missing := os.Stat(cmp.Or(dir, ".")); err != nil && errors.Is(missing, fs.ErrNotExist) {
+		return fmt.Errorf("%w (the data directory does not exist: mount it, or create it with mkdir -p %s)", err, dir)
+	}
+	return err
 }
 
 // forServer returns the node's options with Log and Config set.

@@ -239,8 +239,8 @@ func (s *Server) announce() error {
 	return nil
 }
 
-// name returns --node-name or, if that is empty, the node's id.
-func (s *Server) name() string { return cmp.Or(s.opts.NodeName, s.id) }
+// name returns --node-name or, if that is empty, a name that is short enough to read and lasts as long as the node's id.
+func (s *Server) name() string { return cmp.Or(s.opts.NodeName, fmt.Sprintf("node-%.8s", s.id)) }
 
 // quiesce waits up to --stop-grace for consumers to finish their messages in flight.
 func (s *Server) quiesce() {

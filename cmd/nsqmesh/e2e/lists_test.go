@@ -173,7 +173,7 @@ try nsqmesh completion ""
 			slices.Sort(words)
 			wanted := strings.Fields(want[i])
 			slices.Sort(wanted)
-			if !slices.Equal(words, wanted) && (want[i] != "NODES" || len(words) != 2 || len(words[0]) != 32) {
+			if !slices.Equal(words, wanted) && (want[i] != "NODES" || len(words) != 2 || !strings.HasPrefix(words[0], "node-")) {
 				t.Errorf("%s, line %d: got %q, want %q", shell, i+1, got[i], want[i])
 			}
 		}
