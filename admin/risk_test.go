@@ -105,6 +105,7 @@ func TestMessagesOfMissingNodeCountOnce(t *testing.T) {
 				if advice := strings.Join(r.Advice, "\n"); !strings.Contains(advice, "Stop no other node") || !strings.Contains(advice, "n2") {
 					t.Errorf("the advice is %s", advice)
 				}
+				time.Sleep(defaultTimeout) // requests to the hung node end
 			})
 		})
 	}

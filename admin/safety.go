@@ -45,6 +45,14 @@ const replicated = "replicated"
 // durabilities orders the values of Safety.Durability.
 var durabilities = []string{"memory", "disk", "fsync", replicated}
 
+// Label returns the durability, with "partly" in front if some messages are less safe than that.
+func (s Safety) Label() string {
+	if s.Durability != "" && (s.LessSafe > 0 || len(s.WeakerOn) > 0) {
+		return "partly " + s.Durability
+	}
+	return s.Durability
+}
+
 // CopiesText returns "2 of 3" for a replicated topic, and "" for any other.
 func (s Safety) CopiesText() string {
 	switch {

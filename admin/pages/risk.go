@@ -31,8 +31,8 @@ func safetyTags(s admin.Safety) (tags []tag) {
 	if s.Durability == "memory" {
 		level.Class = ""
 	}
-	if s.LessSafe > 0 || len(s.WeakerOn) > 0 {
-		level = tag{"partly " + s.Durability, "warn", strings.Join(s.Warnings(), "; ")}
+	if s.Label() != s.Durability {
+		level = tag{s.Label(), "warn", strings.Join(s.Warnings(), "; ")}
 	}
 	tags = append(tags, level)
 	if copies := s.CopiesText(); copies != "" {

@@ -66,14 +66,14 @@ func checkCatalog(g *api.Raft) error {
 	return nil
 }
 
-// Print writes the members and whether all is well.
-func (r *Report) Print(std cli.Stdio) {
+// Print writes the members and whether all is well. releases is the result of Cluster.Releases.
+func (r *Report) Print(std cli.Stdio, releases map[string]string) {
 	p := cli.NewPaint(std.Out, std.Environ)
-	t := &cli.Table{Head: []string{"NAME", "STATUS", "FOR", "CLIENTS", "GOSSIP", "ZONE", " RTT", " ENTRIES", "AGREES", "VERSION", "NOTE"}}
+	t := &cli.Table{Head: []string{"NAME", "STATUS", "FOR", "CLIENTS", "GOSSIP", "ZONE", " RTT", " ENTRIES", "AGREES", "RELEASE", "NOTE"}}
 	for i := range r.Members {
 		m := &r.Members[i]
 		t.Add(label(m), status(m, p), cli.Brief(time.Duration(m.StatusForMs)*time.Millisecond), joinPort(m.BroadcastAddress, m.TCPPort),
-			m.Address, m.Zone, roundTrip(m), m.RegistryEntries, agrees(m, p), m.Version, note(m))
+			m.Address, m.Zone, roundTrip(m), m.RegistryEntries, agrees(m, p), releases[m.ID], note(m))
 	}
 	t.Print(std.Out, p)
 	verdict := p.Good("all of them know the same topics")

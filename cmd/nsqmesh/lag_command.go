@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -71,7 +72,11 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, 
 	}
 	err = std.Show(rows, func(std cli.Stdio) { t.print(rows, std) })
 	if err == nil && len(unanswered) > 0 {
-		err = fmt.Errorf("the numbers are incomplete: node %s: %s", unanswered[0].Name, unanswered[0].Why)
+		var reasons []string
+		for _, n := range unanswered {
+			reasons = append(reasons, "node "+n.Name+": "+n.Why)
+		}
+		err = fmt.Errorf("the numbers are incomplete: %s (nsqmesh risk says what that means)", strings.Join(reasons, "; "))
 	}
 	return err
 }
@@ -88,7 +93,7 @@ func lagRows(ctx context.Context, adm *admin.Admin) (rows []lagRow, unanswered [
 	for _, r := range state.Topics {
 		row := lagRow{Topic: r.Name, Waiting: r.TopicDepth, Growth: admin.UnknownRate}
 		if r.Channels == 0 {
-			row.Why = "the topic has no channel yet; the first one gets them"
+			row.OldestMs, row.Why = r.OldestMs, "the topic has no channel yet; the first one gets them"
 		}
 		all[name{r.Name, ""}] = row
 	}

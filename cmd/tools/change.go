@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,13 +14,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-const topicManual = `nsqmesh topic creates, deletes, pauses and empties topics, on all nodes.
+const topicManual = `nsqmesh topic shows, creates, deletes, pauses and empties topics, on all nodes.
 
-usage: nsqmesh topic create TOPIC...     each node creates it on first use
+usage: nsqmesh topic info TOPIC          safety, channels, consumers and policy
+       nsqmesh topic create TOPIC...     each node creates it on first use
        nsqmesh topic delete TOPIC...     with its channels and messages
        nsqmesh topic pause TOPIC...      stop passing messages to its channels
        nsqmesh topic unpause TOPIC...    resume passing them
        nsqmesh topic empty TOPIC...      drop the messages in the topic queue
+
+    nsqmesh topic info orders
 
     nsqmesh topic create orders refunds
 
@@ -46,7 +50,7 @@ nsqmesh channels TOPIC lists them.
 
 // Topic returns the command that changes topics.
 func Topic() cli.Command {
-	return changeCommand("topic", "create, delete, pause or empty a topic", topicManual)
+	return changeCommand("topic", "show, create, delete, pause or empty a topic", topicManual)
 }
 
 // Channel returns the command that changes channels.
@@ -73,6 +77,9 @@ type change struct {
 var doneWords = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
 
 func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
+	if words[0] == "info" {
+		return showTopic(ctx, mesh, words[1], std)
+	}
 	var all []change
 	if t.kind == "topic" {
 		for _, name := range words[1:] {
@@ -97,7 +104,23 @@ func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []stri
 			return err
 		}
 	}
-	return std.Show(all, func(cli.Stdio) {}) // the text output was printed above
+	return cmp.Or(std.Show(all, func(cli.Stdio) {}), nameAbsent(ctx, mesh, words[0], std)) // the text output was printed above
+}
+
+// nameAbsent says what a change means for the nodes that are down. Only emptying does not reach them.
+func nameAbsent(ctx context.Context, mesh *cluster.Cluster, verb string, std cli.Stdio) (failed error) {
+	for _, a := range cluster.AbsentOf(mesh.Members(ctx)) {
+		switch {
+		case verb == "create":
+		case verb != "empty":
+			fmt.Fprintf(std.Err, "note: %v; it applies this when it returns\n", a)
+		case a.Stopped():
+			fmt.Fprintf(std.Err, "note: %v, and keeps any messages that it has\n", a)
+		default:
+			failed = errors.Join(failed, fmt.Errorf("%w, and keeps any messages that it has", a))
+		}
+	}
+	return failed
 }
 
 func (c *change) text(kind string) string {

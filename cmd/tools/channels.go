@@ -3,6 +3,7 @@ package tools
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 
@@ -59,7 +60,7 @@ func (t *channelsTool) run(ctx context.Context, c *cluster.Cluster, words []stri
 		return err
 	}
 	table := channelTable(rows, cli.NewPaint(std.Out, std.Environ))
-	return cmp.Or(table.Show(std, map[string]any{"topic": t.topic, "channels": rows}, "no channels"), incompleteError(failed))
+	return cmp.Or(table.Show(std, map[string]any{"topic": t.topic, "channels": rows}, "no channels"), incomplete(std, failed))
 }
 
 func (t *channelsTool) rows(ctx context.Context, c *cluster.Cluster) (rows []channelRow, failed []error, err error) {
@@ -83,7 +84,7 @@ func (t *channelsTool) rows(ctx context.Context, c *cluster.Cluster) (rows []cha
 		}
 	}
 	if !found {
-		return nil, nil, fmt.Errorf("topic %s is not known", t.topic)
+		return nil, nil, errors.Join(append([]error{fmt.Errorf("topic %s is not known", t.topic)}, failed...)...)
 	}
 	rows = []channelRow{}
 	for _, key := range sortedChannelKeys(sums) {
@@ -95,9 +96,9 @@ func (t *channelsTool) rows(ctx context.Context, c *cluster.Cluster) (rows []cha
 }
 
 func channelTable(rows []channelRow, p cli.Paint) *cli.Table {
-	t := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " IN FLIGHT", " DEFERRED", " REQUEUED", " TIMED OUT", " MESSAGES", " CLIENTS", " NODES", "STATE"}}
+	t := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " IN FLIGHT", " DEFERRED", " REQUEUED", " TIMED OUT", " MESSAGES", " CLIENTS", " NODES", " OLDEST", "STATE"}}
 	for _, r := range rows {
-		t.Add(r.Channel, r.Depth, r.InFlight, r.Deferred, r.Requeued, r.TimedOut, r.Messages, r.Clients, r.Nodes, r.state(p))
+		t.Add(r.Channel, r.Depth, r.InFlight, r.Deferred, r.Requeued, r.TimedOut, r.Messages, r.Clients, r.Nodes, ageCell(r.OldestMs), r.state(p))
 	}
 	return t
 }

@@ -22,6 +22,7 @@ const (
 
 // source is the input of the tools that consume topics: their flags and, after open, the mesh.
 type source struct {
+	create      bool // a new channel is meant
 	tool        string
 	topics      []string
 	channel     string
@@ -46,6 +47,7 @@ func newSource(f *cli.Flags, tool, channel string, timeout time.Duration) *sourc
 	s.opts.LookupdPollInterval, s.opts.LookupdPollTimeout = pollEvery, pollTimeout
 	f.Add(&s.topics, "topic", "`topic` to read; repeat for more", isTopic)
 	f.Add(&cli.Once{Text: &s.channel}, "channel", "`channel` to read them from", isChannel)
+	f.Add(&s.create, "create", createUsage)
 	s.cluster.AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to read from, instead of all that have the topic; repeat for more")
 	f.Add(&s.maxInFlight, "max-in-flight", "hold at most this `number` of messages of each topic", cli.Positive)
 	f.Add(&nsq.ConfigFlag{Config: s.opts}, "consumer-opt", "`name,value` of an option of go-nsq, such as max_attempts,5; repeat for more")
@@ -70,7 +72,7 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 	}
 	s.mesh.API.LogIn(s.opts)
 	if len(s.cluster.Nodes) > 0 {
-		if s.consent != nil && !names.Ephemeral(s.channel) { // a TCP port cannot be asked for its channels
+		if s.consent != nil && !s.create && !names.Ephemeral(s.channel) { // a TCP port cannot be asked for its channels
 			s.console.Say("channel %s is created if it is missing, and stays", s.channel)
 		}
 		return nil
@@ -81,6 +83,9 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 		}
 	}
 	s.lookupds = s.mesh.ExtendedLookupds(ctx)
+	if s.create {
+		return nil
+	}
 	var warnings []string
 	for _, topic := range s.topics {
 		warnings = append(warnings, newChannelWarning(ctx, s.mesh, topic, s.channel)...)

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
@@ -26,34 +27,48 @@ type nodeStats struct {
 
 	address string
 	node    cluster.Producer // zero if the node was named
+	member  *api.Member      // nil for a stock nsqd, and if the node was named
 	err     error            // why it did not answer
 }
 
-// fetchStats fetches /stats concurrently from the named nodes or, if there are none, from all nodes in address order. failed has an
-// error for each node that did not answer.
-func fetchStats(ctx context.Context, c *cluster.Cluster, query url.Values) (all []nodeStats, failed []error, err error) {
+// fetchStats fetches /stats concurrently from the named nodes or, if there are none, from all nodes in address order. missing has an
+// error for each node that did not answer, and a cluster.Absent for each member that lookups leave out.
+func fetchStats(ctx context.Context, c *cluster.Cluster, query url.Values) (all []nodeStats, missing []error, err error) {
 	for _, address := range unique(c.Named) {
 		all = append(all, nodeStats{address: address})
 	}
+	var members []api.Member
 	if len(all) == 0 {
 		nodes, err := c.Nodes(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
+		members = c.Members(ctx) // afterwards, so that a node which dies in between is named
 		for _, n := range nodes {
-			all = append(all, nodeStats{address: n.HTTP(), node: n})
+			one := nodeStats{address: n.HTTP(), node: n}
+			if i := slices.IndexFunc(members, func(m api.Member) bool {
+				return m.Present() && m.BroadcastAddress == n.BroadcastAddress && m.TCPPort == n.TCPPort
+			}); i >= 0 {
+				one.member = &members[i]
+			}
+			all = append(all, one)
 		}
 	}
 	cluster.InParallel(len(all), func(i int) error {
 		all[i].err = all[i].fetch(ctx, c, query)
 		return nil
 	})
+	for _, a := range cluster.AbsentOf(members) {
+		missing = append(missing, a)
+	}
 	for _, n := range all {
-		if n.err != nil {
-			failed = append(failed, n.err)
+		if n.err != nil && n.member != nil {
+			missing = append(missing, fmt.Errorf("node %s does not answer: %w", n.member.Name, n.err))
+		} else if n.err != nil {
+			missing = append(missing, n.err)
 		}
 	}
-	return all, failed, nil
+	return all, missing, nil
 }
 
 func (n *nodeStats) fetch(ctx context.Context, c *cluster.Cluster, query url.Values) error {
@@ -85,6 +100,7 @@ type counters struct {
 	Clients  int64 `json:"client_count"`
 	Nodes    int64 `json:"nodes"`
 	Paused   int64 `json:"paused_nodes"`
+	OldestMs int64 `json:"oldest_ms"` // age of the first waiting message; 0 if there is none, or if it is not known
 }
 
 func (c *counters) add(d counters) {
@@ -99,6 +115,7 @@ func (c *counters) add(d counters) {
 	c.Clients += d.Clients
 	c.Nodes += d.Nodes
 	c.Paused += d.Paused
+	c.OldestMs = max(c.OldestMs, d.OldestMs)
 }
 
 func oneIf(b bool) int64 {
@@ -108,6 +125,14 @@ func oneIf(b bool) int64 {
 	return 0
 }
 
+// ageMs returns the time since a moment in Unix nanoseconds, or 0 for the moment 0.
+func ageMs(published int64) int64 {
+	if published == 0 {
+		return 0
+	}
+	return max(0, time.Since(time.Unix(0, published)).Milliseconds())
+}
+
 // byKey returns the counters of each topic and channel of the node.
 func (n *nodeStats) byKey() map[channelKey]counters {
 	all := map[channelKey]counters{}
@@ -115,12 +140,14 @@ func (n *nodeStats) byKey() map[channelKey]counters {
 		t := &n.Topics[i]
 		all[channelKey{t.Name, ""}] = counters{
 			Depth: t.Depth, Backend: t.BackendDepth, Messages: t.MessageCount, Bytes: t.MessageBytes, Nodes: 1, Paused: oneIf(t.Paused),
+			OldestMs: ageMs(t.Oldest),
 		}
 		for j := range t.Channels {
 			c := &t.Channels[j]
 			all[channelKey{t.Name, c.Name}] = counters{
 				Depth: c.Depth, Backend: c.BackendDepth, InFlight: c.InFlight, Deferred: c.Deferred, Messages: c.MessageCount,
 				Requeued: c.RequeueCount, TimedOut: c.TimeoutCount, Clients: c.ClientCount, Nodes: 1, Paused: oneIf(c.Paused),
+				OldestMs: ageMs(c.Oldest),
 			}
 		}
 	}

@@ -45,12 +45,13 @@ NODE is a name, an id or an address as nsqmesh mesh shows them, or host:port of
 the nsqd's HTTP API for a node without a mesh. A message is removed only after
 another node has stored it, so none is lost, but there may be duplicates. --wait
 and --timeout default to the node's --drain-wait and --drain-timeout. The
-command fails (exit status 1) if messages remain.
+command fails (exit status 1) if messages remain. It warns if too few nodes
+remain for all copies of replicated topics, and at a terminal it then asks first.
 `
 
 func Drain() cli.Command {
 	return cli.ToolCommand("drain", "move a node's messages to other nodes and stop it", drainManual, func(f *cli.Flags) cli.Run {
-		t := &drainTool{wait: unset}
+		t := &drainTool{wait: unset, consent: cli.NewConsent(f)}
 		f.Add(&t.wait, "wait", "`duration` to wait for consumers before moving the remaining messages (default: the node's --drain-wait)")
 		f.Lookup("wait").DefValue = ""
 		f.Add(&t.timeout, "timeout", "maximum `duration` of the whole drain (default: the node's --drain-timeout)")
@@ -67,6 +68,7 @@ const unset = time.Duration(-1)
 type drainTool struct {
 	wait, timeout         time.Duration
 	stay, cancel, noWatch bool
+	consent               *cli.Consent
 }
 
 // drainReport is the progress of a drain. State can also be "left", for a node that has stopped.
@@ -83,6 +85,11 @@ func (t *drainTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	if err != nil {
 		return err
 	}
+	if !t.cancel {
+		if err := t.consent.Ask(ctx, std, "Drain "+node.Name+"?", drainWarnings(ctx, c, node)); err != nil {
+			return err
+		}
+	}
 	report, err := t.begin(ctx, c, node)
 	if err != nil {
 		return err
@@ -91,6 +98,18 @@ func (t *drainTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 		report, err = t.watch(ctx, c, node, report, cli.NewConsole(std))
 	}
 	return cmp.Or(err, std.Show(report, func(std cli.Stdio) { report.print(std.Out) }))
+}
+
+// drainWarnings returns what the mesh lacks without a node. A drain must work even if that cannot be found out.
+func drainWarnings(ctx context.Context, c *cluster.Cluster, node cluster.Member) []string {
+	if node.ID == "" {
+		return nil
+	}
+	state, err := meshState(ctx, c)
+	if err != nil {
+		return nil
+	}
+	return state.DrainWarnings(node.ID)
 }
 
 func findNode(ctx context.Context, c *cluster.Cluster, word string) (cluster.Member, error) {

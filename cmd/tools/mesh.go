@@ -63,7 +63,7 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	if err = cmp.Or(interrupted, err); err != nil {
 		return err
 	}
-	return cmp.Or(std.Show(report.Raw, func(std cli.Stdio) { report.Print(std) }), unhealthy)
+	return cmp.Or(std.Show(report.Raw, func(std cli.Stdio) { report.Print(std, c.Releases(ctx, report.Members)) }), unhealthy)
 }
 
 // checkAll returns an error if the mesh or one of its replicated journals is unhealthy.

@@ -5,14 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-const nodesManual = `nsqmesh nodes lists the nodes that lookups return, stock nsqds included, with
-the health of each.
+const nodesManual = `nsqmesh nodes lists all nodes with their health, stock nsqds and nodes that are
+down included.
 
 usage: nsqmesh nodes [options]
 
@@ -22,7 +24,8 @@ usage: nsqmesh nodes [options]
     nsqmesh nodes --output=json | jq -r '.nodes[].tcp_address'
         addresses for clients
 
-It fails (exit status 1) if a node does not answer or is not healthy.
+It fails (exit status 1) if a node is dead, does not answer or is not healthy.
+In JSON the nodes that are down are under "absent".
 `
 
 func Nodes() cli.Command {
@@ -33,10 +36,12 @@ func Nodes() cli.Command {
 
 // NodeRow is a node in the output of nodes.
 type NodeRow struct {
+	Name     string `json:"name"`    // empty for a stock nsqd
+	Release  string `json:"release"` // of nsqmesh; empty for a stock nsqd
 	Hostname string `json:"hostname"`
 	TCP      string `json:"tcp_address"`
 	HTTP     string `json:"http_address"`
-	Version  string `json:"version"`
+	Version  string `json:"version"` // of nsqd that it is compatible with
 	Zone     string `json:"topology_zone"`
 	Region   string `json:"topology_region"`
 	Topics   int    `json:"topics"`
@@ -51,18 +56,34 @@ func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdi
 	if err != nil {
 		return err
 	}
-	rows := nodeRows(nodes)
-	table := nodeTable(rows, cli.NewPaint(std.Out, std.Environ))
-	return cmp.Or(table.Show(std, map[string]any{"nodes": rows}, "no nodes"), healthError(rows, failed))
+	var members []api.Member
+	for _, n := range nodes {
+		if n.member != nil {
+			members = append(members, *n.member)
+		}
+	}
+	rows, absent := nodeRows(nodes, c.Releases(ctx, members)), []cluster.Absent{}
+	failed = slices.DeleteFunc(failed, func(err error) bool {
+		a, is := errors.AsType[cluster.Absent](err)
+		if is {
+			absent = append(absent, a)
+		}
+		return is && a.Stopped()
+	})
+	table := nodeTable(rows, absent, cli.NewPaint(std.Out, std.Environ))
+	return cmp.Or(table.Show(std, map[string]any{"nodes": rows, "absent": absent}, "no nodes"), healthError(rows, failed))
 }
 
-func nodeRows(nodes []nodeStats) []NodeRow {
+func nodeRows(nodes []nodeStats, releases map[string]string) []NodeRow {
 	rows := []NodeRow{}
 	for _, s := range nodes {
 		n := s.node
 		row := NodeRow{
 			Hostname: n.Hostname, TCP: n.TCP(), HTTP: n.HTTP(), Version: n.Version, Zone: n.Zone, Region: n.Region,
 			Topics: len(n.Topics), Health: "no answer",
+		}
+		if m := s.member; m != nil {
+			row.Name, row.Release = m.Name, releases[m.ID]
 		}
 		if s.err == nil {
 			row.Health, row.Topics = s.Health, len(s.Topics)
@@ -77,26 +98,37 @@ func nodeRows(nodes []nodeStats) []NodeRow {
 	return rows
 }
 
-func nodeTable(rows []NodeRow, p cli.Paint) *cli.Table {
-	t := &cli.Table{Head: []string{"TCP", "HTTP", "HOST", "VERSION", "ZONE", "REGION", " TOPICS", " DEPTH", " CLIENTS", " UP", "HEALTH"}}
+func nodeTable(rows []NodeRow, absent []cluster.Absent, p cli.Paint) *cli.Table {
+	t := &cli.Table{Head: []string{"NAME", "TCP", "HTTP", "HOST", "RELEASE", "ZONE", "REGION", " TOPICS", " DEPTH", " CLIENTS", " UP", "HEALTH"}}
 	for _, r := range rows {
 		health := p.Good(r.Health)
 		if r.Health != "OK" {
 			health = p.Bad(r.Health)
 		}
-		t.Add(r.TCP, r.HTTP, r.Hostname, r.Version, r.Zone, r.Region, r.Topics, r.Depth, r.Clients,
+		release := r.Release
+		if r.Name == "" {
+			release = "nsqd " + r.Version
+		}
+		t.Add(r.Name, r.TCP, r.HTTP, r.Hostname, release, r.Zone, r.Region, r.Topics, r.Depth, r.Clients,
 			cli.Brief(time.Duration(r.Uptime)*time.Second), health)
+	}
+	for _, a := range absent {
+		health := p.Bad(a.Status)
+		if a.Stopped() {
+			health = p.Warn("stopped")
+		}
+		t.Add(a.Name, a.TCP, a.HTTP, a.Host, "", "", "", "", "", "", "", health)
 	}
 	return t
 }
 
 func healthError(rows []NodeRow, failed []error) error {
 	if len(failed) > 0 {
-		return errors.Join(failed...)
+		return fmt.Errorf("%w (nsqmesh risk says what that means)", errors.Join(failed...))
 	}
 	for _, r := range rows {
 		if r.Health != "OK" {
-			return fmt.Errorf("node %s is not healthy: %s", r.TCP, r.Health)
+			return fmt.Errorf("node %s is not healthy: %s", cmp.Or(r.Name, r.TCP), r.Health)
 		}
 	}
 	return nil

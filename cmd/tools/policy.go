@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -172,5 +173,19 @@ func listPolicies(ctx context.Context, c *cluster.Cluster, topic []string, std c
 	for _, r := range answer.Rules {
 		table.Add(r.Pattern, r.Source, policy.Policy(r.Policy).String())
 	}
-	return table.Show(std, answer, "no policies")
+	inherited := inheritedSettings(ctx, c, topic)
+	for _, s := range inherited {
+		table.Add(s.Topic, inheritedSource, fmt.Sprintf("%s=%s (it gets the dead letters of %s)", s.Setting, s.Value, s.From))
+	}
+	return table.Show(std, map[string]any{"rules": answer.Rules, "inherited": inherited}, "no policies")
+}
+
+// inheritedSource stands for the source of a setting that a dead-letter topic has from the topics that send to it.
+const inheritedSource = "inherited"
+
+// inheritedSettings returns what dead-letter topics inherit: all, or the named one. A user who may not read all policies gets none.
+func inheritedSettings(ctx context.Context, c *cluster.Cluster, topic []string) []policy.Inherited {
+	var answer struct{ Rules policy.Rules }
+	_ = c.Get(ctx, "/policy", nil, &answer)
+	return slices.DeleteFunc(policy.NewRules(answer.Rules).Inherited(), func(s policy.Inherited) bool { return len(topic) > 0 && s.Topic != topic[0] })
 }

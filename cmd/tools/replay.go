@@ -22,8 +22,8 @@ usage: nsqmesh replay [options] TOPIC --channel=CHANNEL --from=POINT
     nsqmesh replay orders --channel=billing --from=2h --preview
         show how many messages of the last two hours would be redelivered
 
-    nsqmesh replay orders --channel=report --from=start
-        begin with the oldest message; the channel may be new
+    nsqmesh replay orders --channel=report --create --from=start
+        a new channel, which begins with the oldest message
 
     nsqmesh replay orders --channel=billing --from=end
         skip all waiting messages
@@ -37,7 +37,8 @@ channel or skips messages.
 func Replay() cli.Command {
 	return cli.ToolCommand("replay", "redeliver the messages that a topic retains", replayManual, func(f *cli.Flags) cli.Run {
 		t := &replayTool{consent: cli.NewConsent(f)}
-		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move; created if it does not exist")
+		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move")
+		f.Add(&t.create, "create", createUsage)
 		f.Add(&t.from, "from", "`point` to continue from: start, end, a time or a message id")
 		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
 		return cluster.NewFlags().WithTimeout(historyTimeout).Add(f).With(t.run)
@@ -45,10 +46,10 @@ func Replay() cli.Command {
 }
 
 type replayTool struct {
-	channel string
-	from    cli.Point
-	preview bool
-	consent *cli.Consent
+	channel         string
+	from            cli.Point
+	preview, create bool
+	consent         *cli.Consent
 }
 
 func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
@@ -66,6 +67,7 @@ func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	query := url.Values{"topic": words, "channel": {t.channel}, "from": {t.from.String()}}
 	if t.preview {
 		query.Set("preview", "true")
+		_ = (*cli.Consent)(nil).Ask(ctx, std, "", t.newChannel(ctx, c, words[0])) // it only warns
 	} else if err := t.consent.Ask(ctx, std, "Move the channel?", t.warnings(ctx, c, query, std)); err != nil {
 		return err
 	}
@@ -92,7 +94,7 @@ func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string
 func (t *replayTool) warnings(ctx context.Context, c *cluster.Cluster, query url.Values, std cli.Stdio) []string {
 	query = maps.Clone(query)
 	query.Set("preview", "true")
-	warnings := newChannelWarning(ctx, c, query.Get("topic"), t.channel)
+	warnings := t.newChannel(ctx, c, query.Get("topic"))
 	if len(warnings) == 0 && !t.consent.Asks(std) {
 		return nil
 	}
@@ -104,6 +106,14 @@ func (t *replayTool) warnings(ctx context.Context, c *cluster.Cluster, query url
 		warnings = append(warnings, fmt.Sprintf("%s that %s has not received will be skipped", cli.Plural(answer.Skipped, "message"), t.channel))
 	}
 	return warnings
+}
+
+// newChannel returns the warning about a channel that does not exist, unless the user has asked for a new one.
+func (t *replayTool) newChannel(ctx context.Context, c *cluster.Cluster, topic string) []string {
+	if t.create {
+		return nil
+	}
+	return newChannelWarning(ctx, c, topic, t.channel)
 }
 
 func (t *replayTool) print(answer api.Replay, std cli.Stdio) {

@@ -65,9 +65,12 @@ func (t *statTool) run(ctx context.Context, c *cluster.Cluster, _ []string, std 
 	case std.JSON:
 		show = func(rates map[channelKey]rate, failed []error) error { return printRates(std.Out, rates, failed) }
 	case t.channel != "":
-		lines := 0
-		show = func(rates map[channelKey]rate, _ []error) error {
-			lines++
+		lines, named := 0, 0
+		show = func(rates map[channelKey]rate, failed []error) error {
+			if lines++; len(failed) > 0 && len(failed) != named { // once, and apart from the columns that scripts read
+				fmt.Fprintln(std.Err, "not counted:", errors.Join(failed...))
+			}
+			named = len(failed)
 			return printLine(std.Out, lines, rates[channelKey{t.topic, t.channel}])
 		}
 	case table.live:
@@ -95,7 +98,7 @@ func (t *statTool) loop(ctx context.Context, c *cluster.Cluster, pause time.Dura
 			return nil
 		case err != nil:
 			return err
-		case len(failed) > 0 && len(failed) == len(nodes):
+		case len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n nodeStats) bool { return n.err == nil }):
 			return errors.Join(failed...)
 		}
 		rates := m.measure(nodes, time.Now())

@@ -7,11 +7,13 @@ import (
 	"path"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const topicsManual = `nsqmesh topics lists topics, with their numbers added up over all nodes.
+const topicsManual = `nsqmesh topics lists topics, with their numbers added up over all nodes,
+their durability, copies and retention.
 
 usage: nsqmesh topics [options] [PATTERN...]
 
@@ -24,6 +26,9 @@ usage: nsqmesh topics [options] [PATTERN...]
 
     nsqmesh topics --names
         only the names, for scripts; works even if other nodes are down
+
+It fails (exit status 1) if a node is dead or does not answer, and names it.
+nsqmesh topic info TOPIC shows one topic in full.
 `
 
 func Topics() cli.Command {
@@ -44,6 +49,7 @@ type TopicRow struct {
 	Channels []string `json:"channels"`
 	Backlog  int64    `json:"backlog"` // messages that the slowest channel has yet to deliver
 	counters
+	Safety admin.Safety `json:"safety"` // without a durability if nodes were named, or the lookups are stock nsqlookupds
 }
 
 func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []string, std cli.Stdio) (err error) {
@@ -72,10 +78,38 @@ func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []str
 		for _, r := range rows {
 			all = append(all, r.Topic)
 		}
-		return cmp.Or(t.printNames(all, std), incompleteError(failed))
+		return cmp.Or(t.printNames(all, std), incomplete(std, failed))
+	}
+	if len(c.Named) == 0 {
+		addSafety(ctx, c, rows, nodes)
 	}
 	table := topicTable(rows, cli.NewPaint(std.Out, std.Environ))
-	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), incompleteError(failed))
+	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), incomplete(std, failed))
+}
+
+// addSafety says how safe each topic is, if the mesh tells. The numbers are of use without it.
+func addSafety(ctx context.Context, c *cluster.Cluster, rows []TopicRow, nodes []nodeStats) {
+	adm, err := c.Admin(ctx, admin.Thresholds{})
+	if err != nil {
+		return
+	}
+	defer adm.Close()
+	safeties, err := adm.Safeties(ctx)
+	if err != nil {
+		return
+	}
+	on, lessSafe := map[string][]string{}, map[string]int64{}
+	for _, n := range nodes {
+		for i := range n.Topics {
+			t := &n.Topics[i]
+			on[t.Name], lessSafe[t.Name] = append(on[t.Name], n.address), lessSafe[t.Name]+t.LessSafe
+		}
+	}
+	for i := range rows {
+		r := &rows[i]
+		r.Safety = safeties.Of(r.Topic, on[r.Topic])
+		r.Safety.LessSafe = lessSafe[r.Topic]
+	}
 }
 
 func (t *topicsTool) printNames(all []string, std cli.Stdio) error {
@@ -105,15 +139,18 @@ func topicRows(known []string, sums map[channelKey]counters) []TopicRow {
 		r.InFlight += sum.InFlight
 		r.Deferred += sum.Deferred
 		r.Clients += sum.Clients
+		r.OldestMs = max(r.OldestMs, sum.OldestMs)
 		r.Backlog = max(r.Backlog, r.Depth+sum.Depth)
 	}
 	return rows
 }
 
 func topicTable(rows []TopicRow, p cli.Paint) *cli.Table {
-	t := &cli.Table{Head: []string{"TOPIC", " CHANNELS", " BACKLOG", " IN FLIGHT", " DEFERRED", " MESSAGES", " BYTES", " CLIENTS", " NODES", "STATE"}}
+	t := &cli.Table{Head: []string{"TOPIC", " CHANNELS", " BACKLOG", " IN FLIGHT", " DEFERRED", " MESSAGES", " BYTES", " CLIENTS", " NODES",
+		" OLDEST", "DURABILITY", "COPIES", "RETAINS", "STATE"}}
 	for _, r := range rows {
-		t.Add(r.Topic, len(r.Channels), r.Backlog, r.InFlight, r.Deferred, r.Messages, cli.ByteSize(r.Bytes), r.Clients, r.Nodes, r.state(p))
+		t.Add(r.Topic, len(r.Channels), r.Backlog, r.InFlight, r.Deferred, r.Messages, cli.ByteSize(r.Bytes), r.Clients, r.Nodes,
+			ageCell(r.OldestMs), r.Safety.Label(), copiesCell(r.Safety, p), r.Safety.Retention(), r.state(p))
 	}
 	return t
 }
@@ -121,15 +158,4 @@ func topicTable(rows []TopicRow, p cli.Paint) *cli.Table {
 // matches reports whether name matches any of the patterns, or there are none.
 func matches(name string, patterns []string) bool {
 	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(p string) bool { ok, _ := path.Match(p, name); return ok })
-}
-
-// incompleteError returns an error if nodes did not answer, because their numbers are missing.
-func incompleteError(failed []error) error {
-	switch len(failed) {
-	case 0:
-		return nil
-	case 1:
-		return fmt.Errorf("the numbers are incomplete: %w", failed[0])
-	}
-	return fmt.Errorf("the numbers are incomplete: %d nodes do not answer, one of them: %w", len(failed), failed[0])
 }

@@ -2,17 +2,23 @@ package tools
 
 import (
 	"encoding/json"
-	"fmt"
+	"errors"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
 func TestIncompleteErrorAndTopicJSON(t *testing.T) {
-	if incompleteError(nil) != nil {
-		t.Error("got an error without failed nodes")
+	var notes strings.Builder
+	std, stopped := cli.Stdio{Err: &notes}, cluster.Absent{Name: "c", Status: "left"}
+	if err := incomplete(std, []error{stopped}); err != nil || !strings.Contains(notes.String(), "node c was stopped") {
+		t.Errorf("for a stopped node got %v and %q, want only a note", err, &notes)
 	}
-	if err := incompleteError([]error{fmt.Errorf("a"), fmt.Errorf("b")}); err == nil || !strings.Contains(err.Error(), "2 nodes") {
-		t.Error(err)
+	err := incomplete(std, []error{cluster.Absent{Name: "a", Status: "dead", ForMs: 3000}, errors.New("b is silent")})
+	if err == nil || !strings.Contains(err.Error(), "node a has been dead for 3s; b is silent") {
+		t.Errorf("got %v, want both nodes", err)
 	}
 	b, err := json.Marshal(TopicRow{Topic: "t", Channels: []string{}})
 	if err != nil || !strings.HasPrefix(string(b), `{"topic":"t","channels":[],`) {

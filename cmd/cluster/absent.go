@@ -1,0 +1,81 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// Lookups list only the nodes that are up. A command that relies on them alone would show less than there is, and not say so.
+
+// Members returns the members of the mesh. It returns none if the lookups are stock nsqlookupds, or do not answer.
+func (c *Cluster) Members(ctx context.Context) []api.Member {
+	var mesh api.Mesh
+	_ = c.Get(ctx, "/mesh", url.Values{"compare": {"false"}}, &mesh)
+	return mesh.Members
+}
+
+// Absent is a member that lookups leave out, with its messages, because it is dead or was stopped.
+type Absent struct {
+	Name   string `json:"name"`
+	Status string `json:"status"` // dead, left or unknown
+	ForMs  int64  `json:"status_for_ms"`
+	TCP    string `json:"tcp_address"`
+	HTTP   string `json:"http_address"`
+	Host   string `json:"hostname"`
+}
+
+// AbsentOf returns the members that are not present.
+func AbsentOf(members []api.Member) []Absent {
+	all := []Absent{}
+	for i := range members {
+		if m := &members[i]; !m.Present() && m.TCPPort+m.HTTPPort > 0 {
+			all = append(all, Absent{label(m), m.Status, m.StatusForMs, joinPort(m.BroadcastAddress, m.TCPPort), HTTPOf(m), m.Hostname})
+		}
+	}
+	return all
+}
+
+// HTTPOf returns the address of a member's nsqd API, or nothing if it has none.
+func HTTPOf(m *api.Member) string { return joinPort(m.BroadcastAddress, m.HTTPPort) }
+
+// Stopped reports whether somebody stopped the node, so that its absence is no failure.
+func (a Absent) Stopped() bool { return a.Status == "left" }
+
+// Error says which node is missing, and since when.
+func (a Absent) Error() string {
+	since := cli.Brief(time.Duration(a.ForMs) * time.Millisecond)
+	switch a.Status {
+	case "left":
+		return fmt.Sprintf("node %s was stopped %s ago", a.Name, since)
+	case "dead":
+		return fmt.Sprintf("node %s has been dead for %s", a.Name, since)
+	}
+	return fmt.Sprintf("node %s is not in touch with the mesh", a.Name)
+}
+
+// releaseTimeout limits how long a node that cannot be reached from here delays a list that would only show its release.
+const releaseTimeout = time.Second
+
+// Releases returns the release of nsqmesh of each member that answers soon, by its id.
+func (c *Cluster) Releases(ctx context.Context, members []api.Member) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	all := map[string]string{}
+	InParallel(len(members), func(i int) error {
+		var vitals api.Vitals
+		if m := &members[i]; m.Present() && HTTPOf(m) != "" && c.API.Get(ctx, HTTPOf(m), "/vitals", nil, &vitals) == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			all[m.ID] = vitals.Product
+		}
+		return nil
+	})
+	return all
+}

@@ -1,0 +1,130 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+)
+
+const riskManual = `nsqmesh risk says what a node that is down means for messages: how many are safe
+on other nodes, wait on its disk or were lost from its memory, which topics the
+next failure stops, and what to do.
+
+usage: nsqmesh risk [options] [NODE]
+
+    nsqmesh risk
+        the nodes that are down, and what a crash of each other one would cost
+
+    nsqmesh risk node-c
+        one node by topic, also while it is up
+
+A message counts once, however many channels wait for it. The numbers of a node
+that is down are those that the other nodes remember, with their age. It fails
+(exit status 1) if a node is down, or if a replicated topic has stopped or would
+with the next failure.
+`
+
+// Risk returns the command that says what is at risk.
+func Risk() cli.Command {
+	return cli.ToolCommand("risk", "what a node that is down means, and what to do", riskManual, func(f *cli.Flags) cli.Run {
+		return cluster.NewFlags().Add(f).With(showRisk)
+	})
+}
+
+// meshState returns the state of the mesh as the admin pages see it.
+func meshState(ctx context.Context, c *cluster.Cluster) (*admin.MeshState, error) {
+	adm, err := c.Admin(ctx, admin.Thresholds{})
+	if err != nil {
+		return nil, err
+	}
+	defer adm.Close()
+	return adm.State(ctx)
+}
+
+func showRisk(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	if len(words) > 1 {
+		return cli.WrongUsage("name one node, or none")
+	}
+	state, err := meshState(ctx, c)
+	if err != nil {
+		return err
+	}
+	r := state.Risk()
+	if len(words) == 1 {
+		node, err := findNode(ctx, c, words[0])
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(state.Nodes, func(n admin.NodeRow) bool { return n.Address == node.HTTP && n.ID == node.ID })
+		if i < 0 {
+			return fmt.Errorf("no node %s in the mesh", words[0])
+		}
+		r.Nodes = slices.DeleteFunc(r.Nodes, func(n admin.NodeRisk) bool { return n.Node != state.Nodes[i].Name })
+	}
+	return cmp.Or(std.Show(r, func(std cli.Stdio) { printRisk(std, r, len(words) == 1) }), riskError(r))
+}
+
+func printRisk(std cli.Stdio, r *admin.Risk, byTopic bool) {
+	p := cli.NewPaint(std.Out, std.Environ)
+	up := &cli.Table{Head: []string{"IF IT CRASHES", " REPLICATED", " WAIT ON ITS DISK", " LOST FROM MEMORY"}}
+	for _, n := range r.Nodes {
+		switch {
+		case n.Down:
+			fmt.Fprintf(std.Out, "%s\n%s.\n\n", p.Bad(n.Node+" "+n.Why+"."), sentence(n.Summary()))
+		case byTopic:
+			fmt.Fprintf(std.Out, "%s is up, with %s. A crash would lose those in memory.\n\n", n.Node, cli.Plural(n.Total(), "message"))
+		default:
+			up.Add(n.Node, n.Replicated, n.OnDisk, n.InMemory)
+			continue
+		}
+		if len(n.Topics) > 0 {
+			topics := &cli.Table{Head: []string{"TOPIC", " REPLICATED", " ON ITS DISK", " IN MEMORY"}}
+			for _, t := range n.Topics {
+				topics.Add(t.Topic, t.Replicated, t.OnDisk, t.InMemory)
+			}
+			topics.Print(std.Out, p)
+			fmt.Fprintln(std.Out)
+		}
+	}
+	if !byTopic {
+		up.Print(std.Out, p)
+		fmt.Fprintln(std.Out)
+	}
+	for _, w := range r.Warnings() {
+		fmt.Fprintln(std.Out, p.Warn(sentence(w)+"."))
+	}
+	if len(r.Advice) == 0 {
+		fmt.Fprintln(std.Out, p.Good("All nodes answer, and no single failure stops a replicated topic."))
+		return
+	}
+	fmt.Fprintln(std.Out, p.Title("What to do:"))
+	for i, step := range r.Advice {
+		fmt.Fprintf(std.Out, "%d. %s\n", i+1, step)
+	}
+}
+
+// sentence returns a text with a capital first letter. The text begins with a word of ours, not with a name.
+func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
+
+func riskError(r *admin.Risk) error {
+	var reasons []string
+	for _, n := range r.Down() {
+		reasons = append(reasons, n.Node+" is down")
+	}
+	if len(r.Stopped) > 0 {
+		reasons = append(reasons, "replicated topics have no quorum")
+	} else if len(r.AtRisk) > 0 {
+		reasons = append(reasons, "replicated topics are at risk")
+	}
+	if len(reasons) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(reasons, "; "))
+}

@@ -1,0 +1,173 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// topicInfo is the output of topic info: the topic as the admin API has it, and its consumers.
+type topicInfo struct {
+	*admin.TopicDetail
+	Consumers []admin.ClientRow `json:"consumers"`
+}
+
+// shownConsumers keeps topic info on one screen.
+const shownConsumers = 10
+
+func showTopic(ctx context.Context, c *cluster.Cluster, name string, std cli.Stdio) error {
+	if !names.ValidTopic(name) {
+		return cli.WrongUsage("no topic can have the name %q", name)
+	}
+	adm, err := c.Admin(ctx, admin.Thresholds{})
+	if err != nil {
+		return err
+	}
+	defer adm.Close()
+	info := topicInfo{Consumers: []admin.ClientRow{}}
+	info.TopicDetail, err = adm.Topic(ctx, name)
+	if _, missing := admin.NotFound(err); missing {
+		known, _ := c.Topics(ctx)
+		if near, found := cli.Nearest(name, known); found {
+			return fmt.Errorf("there is no topic %s (did you mean %s?)", name, near)
+		}
+		return fmt.Errorf("there is no topic %s", name)
+	}
+	if err != nil {
+		return err
+	}
+	for _, row := range info.ChannelRows {
+		if row.Clients == 0 {
+			continue
+		}
+		if channel, err := adm.Channel(ctx, name, row.Name); err == nil { // or it has just been deleted
+			info.Consumers = append(info.Consumers, channel.ClientRows...)
+		}
+	}
+	return cmp.Or(std.Show(info, info.print), uncovered(info.Coverage))
+}
+
+func (t topicInfo) print(std cli.Stdio) {
+	p := cli.NewPaint(std.Out, std.Environ)
+	fmt.Fprintln(std.Out, p.Title("topic "+t.Name))
+	for _, fact := range t.facts(p) {
+		fmt.Fprintf(std.Out, "  %-11s %s\n", fact[0], fact[1])
+	}
+	section := func(table *cli.Table, rows int, none string) {
+		if fmt.Fprintln(std.Out); rows == 0 {
+			fmt.Fprintln(std.Out, none)
+		} else {
+			table.Print(std.Out, p)
+		}
+	}
+	section(t.channelTable(p), len(t.ChannelRows)+len(t.KnownOnly), "no channels: messages wait in the topic for the first one")
+	section(t.consumerTable(), len(t.Consumers), "no consumers")
+	if left := len(t.Consumers) - shownConsumers; left > 0 {
+		fmt.Fprintf(std.Out, "... and %d more (--json has all)\n", left)
+	}
+	section(t.policyTable(), len(t.Policy), "no policy applies")
+}
+
+// facts returns the lines of the heading, each with its label.
+func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
+	add := func(label, format string, args ...any) {
+		all = append(all, [2]string{label, fmt.Sprintf(format, args...)})
+	}
+	s := t.Safety
+	add("durability", "%s: messages survive %s", s.Durability, s.Survives())
+	add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on the node that took the message"))
+	add("retention", "%s", cmp.Or(s.Retention(), "none"))
+	waiting := cli.Plural(t.Depth, "message")
+	if len(t.ChannelRows) > 1 {
+		waiting += " in all channels together"
+	}
+	if t.OldestMs > 0 {
+		waiting += ", the oldest for " + ageCell(t.OldestMs)
+	}
+	add("waiting", "%s", waiting)
+	if in := float64(t.Rates.In); !math.IsNaN(in) {
+		add("traffic", "%.1f/s in, %.1f/s out", in, float64(t.Rates.Out))
+	}
+	if lost := t.LostForGood(); lost+t.Lost.DeadLettered > 0 {
+		add("unfinished", "%s lost, %s dead-lettered", cli.Grouped(lost), cli.Grouped(t.Lost.DeadLettered))
+	}
+	nodes := slices.Clone(t.Nodes)
+	for _, node := range t.Away {
+		nodes = append(nodes, p.Bad(node+" (down)"))
+	}
+	add("nodes", "%s", cmp.Or(strings.Join(nodes, ", "), "none yet"))
+	warnings := s.Warnings()
+	if t.Why != "" {
+		warnings = append(warnings, t.Why)
+	} else if t.Paused > 0 {
+		warnings = append(warnings, "the topic is paused")
+	}
+	for _, w := range warnings {
+		add("attention", "%s", p.Warn(w))
+	}
+	return all
+}
+
+func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
+	table := &cli.Table{Head: []string{"CHANNEL", " WAITING", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
+	for _, c := range t.ChannelRows {
+		state := c.Why
+		if state == "" && c.Paused > 0 {
+			state = "paused"
+		}
+		table.Add(c.Name, c.Depth, ageCell(c.OldestMs), c.InFlight, c.Deferred, c.Clients, p.Warn(state))
+	}
+	for _, name := range t.KnownOnly {
+		table.Add(name, 0, "", 0, 0, 0, "on no node yet")
+	}
+	return table
+}
+
+func (t topicInfo) consumerTable() *cli.Table {
+	table := &cli.Table{Head: []string{"CONSUMER", "ADDRESS", "CHANNEL", "NODE", " READY", " IN FLIGHT", " FINISHED", " CONNECTED"}}
+	for _, c := range t.Consumers[:min(len(t.Consumers), shownConsumers)] {
+		table.Add(cmp.Or(c.Hostname, c.ClientID), c.RemoteAddress, c.Channel, c.Node, c.ReadyCount, c.InFlight, c.FinishCount, ageCell(c.Connected.Milliseconds()))
+	}
+	return table
+}
+
+func (t topicInfo) policyTable() *cli.Table {
+	table := &cli.Table{Head: []string{"SETTING", "VALUE", "POLICY", "SOURCE"}}
+	for _, s := range t.Policy {
+		source := s.Source
+		if s.Inherited {
+			source = inheritedSource
+		}
+		if len(s.Nodes) > 0 {
+			source += ", on " + strings.Join(s.Nodes, ", ")
+		}
+		table.Add(s.Setting, s.Value, s.Pattern, source)
+	}
+	return table
+}
+
+// ageCell formats an age in milliseconds; 0 is none.
+func ageCell(ms int64) string {
+	if ms <= 0 {
+		return ""
+	}
+	return max(time.Duration(ms)*time.Millisecond, time.Second).Round(time.Second).String()
+}
+
+// copiesCell returns "2 of 3" in the colour of that state, or "" for a topic that is not replicated.
+func copiesCell(s admin.Safety, p cli.Paint) string {
+	paint := map[admin.CopyState]func(string) string{admin.Complete: p.Good, admin.Halted: p.Bad}[s.CopyState]
+	if paint == nil {
+		paint = p.Warn
+	}
+	return paint(s.CopiesText())
+}
