@@ -46,7 +46,7 @@ the nsqd's HTTP API for a node without a mesh. A message is removed only after
 another node has stored it, so none is lost, but there may be duplicates. --wait
 and --timeout default to the node's --drain-wait and --drain-timeout. The
 command fails (exit status 1) if messages remain. It warns if too few nodes
-remain for all copies of replicated topics, and at a terminal it then asks first.
+remain for all copies of replicated topics, and at a terminal asks first.
 `
 
 func Drain() cli.Command {

@@ -30,7 +30,7 @@ usage: nsqmesh tail [options] TOPIC...
         with id, time, attempts and node, one JSON object a line
 
     nsqmesh tail --channel=billing orders
-        consume the messages of a channel; with --create, of a new one that stays
+        consume the messages of a channel; --create makes a new one, which stays
 
     nsqmesh tail orders --from=15m --until=5m
         the retained messages of that period, without a channel; without --until
