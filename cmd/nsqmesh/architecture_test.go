@@ -55,6 +55,7 @@ var allowedImports = map[string][]string{
 	"node/loglimit":   {},
 	"node/sleep":      {},
 	"node/typed":      {},
+	"node/field":      {},
 	"node/invariants": {},
 	"node/seeded":     {},
 	"gossip":          {"gossip/simnet", "node/files"},
@@ -77,7 +78,7 @@ var allowedImports = map[string][]string{
 }
 
 // anywhere are the packages that all others may import.
-var anywhere = []string{"node/invariants", "node/loglimit", "node/sleep", "node/typed"}
+var anywhere = []string{"node/invariants", "node/loglimit", "node/sleep", "node/typed", "node/field"}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{

@@ -1,0 +1,109 @@
+// Package field finds the part of a message's body that a policy names: a key, an id, or the value that a filter compares. NSQ's messages
+// have no headers, so this is how unchanged clients pass such values.
+//
+// This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
+package field
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Field names a part of a body. Fields are comparable, and the zero value is none.
+type Field struct {
+	text     string
+	kind     kind
+	path     string // of a pointer: its names without escapes, each followed by endOfName
+	from, to int    // of a range
+}
+
+type kind uint8
+
+const (
+	none kind = iota
+	pointer
+	byteRange
+	wholeBody
+	wholeTopic
+)
+
+// endOfName cannot be part of a name, because Parse refuses control characters.
+const endOfName = "\x00"
+
+// maxText limits the length of a field's name.
+const maxText = 256
+
+// Parse reads a field. Its errors continue a sentence that begins with the text.
+//
+//	/customer/id   a JSON pointer (RFC 6901)
+//	bytes:0-16     the bytes from 0 up to 16, without byte 16
+//	body           the whole body
+//	topic          the same value for all messages
+func Parse(text string) (Field, error) {
+	text = strings.TrimSpace(text)
+	word := strings.ToLower(text)
+	switch {
+	case len(text) > maxText:
+		return Field{}, errors.New("is too long for a field")
+	case strings.HasPrefix(text, "/"):
+		return parsePointer(text)
+	case strings.HasPrefix(word, "bytes:"):
+		return parseRange(word)
+	case word == "body":
+		return Field{text: word, kind: wholeBody}, nil
+	case word == "topic":
+		return Field{text: word, kind: wholeTopic}, nil
+	}
+	return Field{}, errors.New("must name a field: a JSON pointer such as /customer/id, a range such as bytes:0-16, body or topic")
+}
+
+func parsePointer(text string) (Field, error) {
+	switch {
+	case !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl):
+		return Field{}, errors.New("must not have control characters or invalid UTF-8")
+	case strings.Count(text, "~") != strings.Count(text, "~0")+strings.Count(text, "~1"):
+		return Field{}, errors.New("is not a JSON pointer: write ~0 for a ~ in a name, and ~1 for a /")
+	}
+	path := strings.NewReplacer("/", endOfName, "~1", "/", "~0", "~").Replace(text[1:] + "/")
+	return Field{text: text, kind: pointer, path: path}, nil
+}
+
+func parseRange(text string) (Field, error) {
+	first, last, _ := strings.Cut(strings.TrimPrefix(text, "bytes:"), "-")
+	from, errFrom := strconv.ParseUint(first, 10, 31)
+	to, errTo := strconv.ParseUint(last, 10, 31)
+	if errFrom != nil || errTo != nil || from >= to {
+		return Field{}, errors.New("must be a range such as bytes:0-16, which is the first 16 bytes")
+	}
+	return Field{text: text, kind: byteRange, from: int(from), to: int(to)}, nil
+}
+
+// IsZero reports whether f is no field.
+func (f Field) IsZero() bool { return f.kind == none }
+
+// String returns the text that Parse reads.
+func (f Field) String() string { return f.text }
+
+// Of returns the field's value in a body. The value usually shares the body's memory, so a caller that keeps it should clone it.
+//
+// A JSON string is returned without quotes and escapes, and any other value as it is written, so 7 equals "7" but not 7.0. A null counts as
+// missing, and so does a range that the body does not fill. Of reads only as far as the value: the first of two equal names wins, and what
+// follows need not be valid.
+func (f Field) Of(body string) (value string, found bool) {
+	switch f.kind {
+	case pointer:
+		return find(body, f.path)
+	case byteRange:
+		if len(body) < f.to {
+			return "", false
+		}
+		return body[f.from:f.to], true
+	case wholeBody:
+		return body, true
+	default:
+		return "", f.kind == wholeTopic
+	}
+}

@@ -1,0 +1,148 @@
+package field
+
+import (
+	"encoding/json"
+	"strconv"
+	"strings"
+)
+
+// These functions take JSON text and return the rest of it. They return "" for text that they cannot read, in which nothing is found. None
+// of them recurses, and together they read each byte once, so a body costs at most its length.
+
+// find returns the value at a path.
+func find(text, path string) (string, bool) {
+	text = skipSpace(text)
+	for path != "" {
+		var name string
+		name, path, _ = strings.Cut(path, endOfName)
+		switch {
+		case startsWith(text, '{'):
+			text = member(text, name)
+		case startsWith(text, '['):
+			text = element(text, name)
+		default:
+			return "", false
+		}
+	}
+	value, _ := cutValue(text)
+	if startsWith(value, '"') {
+		return unquote(value)
+	}
+	if value == "" || value == "null" {
+		return "", false
+	}
+	return value, true
+}
+
+// member returns the text from the value on that an object has under a name.
+func member(text, name string) string {
+	for more := true; more; more = startsWith(text, ',') {
+		quoted, rest := cutString(skipSpace(text[1:]))
+		if rest = skipSpace(rest); !startsWith(rest, ':') {
+			return ""
+		}
+		rest = skipSpace(rest[1:])
+		if found, ok := unquote(quoted); ok && found == name {
+			return rest
+		}
+		_, text = cutValue(rest)
+		text = skipSpace(text)
+	}
+	return ""
+}
+
+// element returns the text from the value on that an array has at an index.
+func element(text, index string) string {
+	if index == "" || strings.Trim(index, "0123456789") != "" || index[0] == '0' && len(index) > 1 {
+		return ""
+	}
+	n, err := strconv.Atoi(index)
+	if err != nil {
+		return ""
+	}
+	for ; n > 0; n-- {
+		_, text = cutValue(skipSpace(text[1:]))
+		if text = skipSpace(text); !startsWith(text, ',') {
+			return ""
+		}
+	}
+	return skipSpace(text[1:])
+}
+
+// cutValue splits text after its first value, which is inside an object or an array.
+func cutValue(text string) (value, rest string) {
+	switch {
+	case startsWith(text, '"'):
+		return cutString(text)
+	case startsWith(text, '{'), startsWith(text, '['):
+		return cutNested(text)
+	}
+	for i := range len(text) {
+		if b := text[i]; b == ',' || b == '}' || b == ']' || isSpace(b) {
+			return text[:i], text[i:]
+		}
+	}
+	return "", "" // the body ends here, perhaps in the middle of a number
+}
+
+// cutNested splits text after the object or array that it begins with.
+func cutNested(text string) (value, rest string) {
+	depth := 0
+	for rest = text; rest != ""; {
+		switch rest[0] {
+		case '"':
+			_, rest = cutString(rest)
+			continue
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+		}
+		if rest = rest[1:]; depth == 0 {
+			return text[:len(text)-len(rest)], rest
+		}
+	}
+	return "", ""
+}
+
+// cutString splits text after the string that it begins with.
+func cutString(text string) (quoted, rest string) {
+	if !startsWith(text, '"') {
+		return "", ""
+	}
+	for end := 1; ; {
+		i := strings.IndexByte(text[end:], '"')
+		if i < 0 {
+			return "", ""
+		}
+		end += i + 1
+		backslashes := 0
+		for text[end-2-backslashes] == '\\' {
+			backslashes++
+		}
+		if backslashes%2 == 0 {
+			return text[:end], text[end:]
+		}
+	}
+}
+
+// unquote returns the content of a string. It allocates only if there are escapes.
+func unquote(quoted string) (string, bool) {
+	if strings.IndexByte(quoted, '\\') < 0 {
+		return quoted[1 : len(quoted)-1], true
+	}
+	var content string
+	err := json.Unmarshal([]byte(quoted), &content)
+	return content, err == nil
+}
+
+func startsWith(text string, b byte) bool { return text != "" && text[0] == b }
+
+func isSpace(b byte) bool { return b == ' ' || b == '\n' || b == '\t' || b == '\r' }
+
+func skipSpace(text string) string {
+	for text != "" && isSpace(text[0]) {
+		text = text[1:]
+	}
+	return text
+}
