@@ -38,6 +38,8 @@ type Cursor struct {
 	delivered   map[message.ID]*unfinished
 	returned    []*unfinished // to be delivered again
 	late        int           // that many at the front of returned were deferred when they were put there, and are sorted by due time
+	ordered     bool          // see SetOrdered
+	unsorted    bool          // returned has grown since it was put in order
 	received    uint64
 	created     uint64 // stamp
 	ended       bool
@@ -284,6 +286,9 @@ func (c *Cursor) peek() (*unfinished, bool) {
 			c.next = s.to + 1
 		}
 	}
+	if c.ordered && c.unsorted {
+		c.sortReturned()
+	}
 	unread := c.next <= t.released
 	if len(c.returned) > 0 && (!unread || c.returned[0].behind < c.next) {
 		return c.returned[0], true
@@ -376,7 +381,7 @@ func (c *Cursor) takeBack(batch []message.Message, toEnd bool) (others []message
 		if u.behind = 0; toEnd {
 			u.behind = c.topic.released
 		}
-		c.returned = append(c.returned, u)
+		c.returned, c.unsorted = append(c.returned, u), true
 		c.markChanged(u, &batch[i])
 	}
 	c.markDirty()

@@ -88,6 +88,11 @@ func (c *Cursor) Count() Counts {
 
 // setReturned replaces the messages to deliver again, and puts those that are not due yet first. Topic.mu is held.
 func (c *Cursor) setReturned(list []*unfinished) {
+	if c.ordered {
+		c.returned = list
+		c.sortReturned()
+		return
+	}
 	now := time.Now().UnixNano()
 	late := slices.DeleteFunc(slices.Clone(list), func(u *unfinished) bool { return u.due <= now })
 	slices.SortStableFunc(late, func(a, b *unfinished) int { return cmp.Compare(a.due, b.due) })
