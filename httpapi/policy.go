@@ -24,11 +24,13 @@ func addPolicies(r *router, n *node.Node) {
 	r.api("POST", "/policy/preview", changesPolicy, a.preview) // safe on earlier releases too, which ignore preview=true
 }
 
-// list returns all policies, or those that match a topic, the most general first.
+// list returns all policies, or those of a topic and its channels, or those of one channel, the most general first.
 func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	answer := api.Policies{Rules: []api.PolicyRule{}}
+	topic, one := q.lookup("topic")
+	channel, _ := q.lookup("channel")
 	for _, rule := range a.Policies() {
-		if topic, one := q.lookup("topic"); !one || policy.Matches(rule.Pattern, topic) {
+		if !one || policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel)) {
 			answer.Rules = append(answer.Rules, api.PolicyRule{Pattern: rule.Pattern, Policy: rule.Policy, Source: rule.Source})
 		}
 	}

@@ -1,10 +1,12 @@
 package node
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -15,7 +17,7 @@ const (
 	observes        = "observers"     // the channel of a tail command takes no messages away
 )
 
-var abilities = []string{readsBatch2, answersPolicies, observes}
+var abilities = append([]string{readsBatch2, answersPolicies, observes}, policy.Abilities()...)
 
 // nodesWith returns the ids of the nodes that have announced an ability.
 func (n *Node) nodesWith(ability string) map[string]bool {
@@ -31,9 +33,9 @@ func (n *Node) DropsFor(node, channel string) bool {
 	return names.Tail(channel) && !n.nodesWith(observes)[node]
 }
 
-// earlierReleases returns the names of the nodes that announce no abilities.
-func (n *Node) earlierReleases() (all []string) {
-	able := n.nodesWith(readsBatch2)
+// lacking returns the names of the nodes that have not announced an ability, those that are down included.
+func (n *Node) lacking(ability string) (all []string) {
+	able := n.nodesWith(ability)
 	for _, doc := range n.registry.Documents() {
 		if !able[doc.Owner] {
 			all = append(all, doc.Node.Name)
@@ -41,4 +43,18 @@ func (n *Node) earlierReleases() (all []string) {
 	}
 	slices.Sort(all)
 	return all
+}
+
+// checkAbilities returns an error if a node would ignore a part of what a change sets.
+func (n *Node) checkAbilities(c policy.Change) error {
+	for _, ability := range policy.Needs(c.Pattern, c.Set) {
+		if old := n.lacking(ability); len(old) > 0 {
+			if ability == policy.ChannelPatterns {
+				ability = "a policy for channels"
+			}
+			return fmt.Errorf("%w: an earlier release runs on %s and would ignore %s: upgrade all nodes first, and forget those that are gone for good",
+				policy.ErrInvalid, strings.Join(old, ", "), ability)
+		}
+	}
+	return nil
 }

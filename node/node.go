@@ -98,6 +98,8 @@ func (n *Node) Start() {
 // Run keeps the registry and the queues in step until ctx is done. It compares the actual with the intended state, so one signal may
 // stand for many changes.
 func (n *Node) Run(ctx context.Context) error {
+	view := n.registry.View()
+	n.reshare()
 	for {
 		select {
 		case <-ctx.Done():
@@ -108,6 +110,9 @@ func (n *Node) Run(ctx context.Context) error {
 			}
 		case <-n.registry.C():
 			n.ApplyRegistry()
+		case <-view.Changed():
+			view = n.registry.View()
+			n.reshare()
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -70,6 +71,9 @@ func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (report api.P
 			return report, fmt.Errorf("%w: replicas=%d needs %d nodes, and this mesh has %d", policy.ErrInvalid, wanted, wanted, nodes)
 		}
 	}
+	if err := n.checkAbilities(c); err != nil {
+		return report, err
+	}
 	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Change{Verb: policy.Merge}.Apply(before), After: c.Apply(before)}
 	if report.Notes, err = rules.Judge(c); err != nil {
 		return report, err
@@ -77,13 +81,13 @@ func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (report api.P
 	if maps.Equal(report.Before, report.After) {
 		return report, nil
 	}
-	next := rules.With(c.Pattern, report.After).For(c.Pattern)
-	if old := n.earlierReleases(); next.Durable() && len(old) > 0 {
+	next := rules.With(c.Pattern, report.After).ForPattern(c.Pattern)
+	if old := n.lacking(readsBatch2); next.Durable() && len(old) > 0 {
 		report.Notes = append(report.Notes, "an earlier release runs on "+strings.Join(old, ", ")+
 			": there only new messages get this safety, and dead letters only by a policy for their own topic")
 	}
 	report.Losses, report.Uncounted = n.meshLosses(ctx, lossQuestion{c.Pattern, report.After})
-	if report.Losses == nil && !rules.For(c.Pattern).MayLoseUnder(next) {
+	if report.Losses == nil && !rules.ForPattern(c.Pattern).MayLoseUnder(next) {
 		report.Uncounted = nil // whatever those nodes hold
 	}
 	return report, nil
@@ -116,29 +120,46 @@ func (n *Node) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss)
 	defer cancel()
 	rules := n.Policies()
 	changed := rules.With(q.Pattern, q.Policy)
+	_, channels := policy.SplitPattern(q.Pattern)
 	for _, t := range n.broker.Topics() {
-		now, next := rules.For(t.Name()), changed.For(t.Name())
-		if !now.MayLoseUnder(next) || names.Ephemeral(t.Name()) {
+		if names.Ephemeral(t.Name()) {
 			continue
 		}
-		l := t.Losses(ctx, now, next)
-		add := func(applies bool, setting string, messages int64, effect string, args ...any) {
-			if applies {
-				all = append(all, topicLoss{t.Name(), setting, messages, fmt.Sprintf(effect, args...)})
+		judge := func(channel string, count func(ctx context.Context, now, next policy.Limits) queue.Losses) {
+			if now, next := rules.ForChannel(t.Name(), channel), changed.ForChannel(t.Name(), channel); now.MayLoseUnder(next) {
+				all = append(all, explainLosses(t.Name(), count(ctx, now, next), now, next)...)
 			}
 		}
-		if now.RetainsMoreThan(next) {
-			expiring := durable.Of(t).Expiring(next)
-			add(expiring > 0, "retain", expiring, "retained for replay will be removed")
+		judge(channels, t.Losses) // what waits in the topic is yet to reach those channels
+		for _, c := range t.Channels() {
+			if !c.Ephemeral() {
+				judge(c.Name(), c.Losses)
+			}
 		}
-		add(l.Expired > 0, "message-ttl", l.Expired, "older than message-ttl will be dropped")
-		add(l.Overflowed > 0, "max-depth", l.Overflowed, "beyond max-depth will be dropped")
-		add(l.Exhausted > 0, "max-attempts", l.Exhausted, "at max-attempts will be dropped")
-		add(now.MaxAttempts > 0 && now.DeadLetter != "" && next.GivesUpSoonerThan(now), policy.DeadLetter, l.Unfinished,
-			"and all new ones will be dropped after the last attempt, instead of going to %s", now.DeadLetter)
-		add(next.Safety() < now.Safety(), "durability", l.Unfinished,
-			"stored now will keep %v, but new ones, and those that are moved, get only %v", now.Safety(), next.Safety())
+		if next := changed.For(t.Name()); rules.For(t.Name()).RetainsMoreThan(next) {
+			if expiring := durable.Of(t).Expiring(next); expiring > 0 {
+				all = append(all, topicLoss{t.Name(), "retain", expiring, "retained for replay will be removed"})
+			}
+		}
 	}
+	return all
+}
+
+// explainLosses puts the losses of one queue into words.
+func explainLosses(topic string, l queue.Losses, now, next policy.Limits) (all []topicLoss) {
+	add := func(applies bool, setting string, messages int64, effect string, args ...any) {
+		if applies {
+			all = append(all, topicLoss{topic, setting, messages, fmt.Sprintf(effect, args...)})
+		}
+	}
+	add(l.Filtered > 0, "filter", l.Filtered, "that the filter leaves out will be dropped")
+	add(l.Expired > 0, "message-ttl", l.Expired, "older than message-ttl will be dropped")
+	add(l.Overflowed > 0, "max-depth", l.Overflowed, "beyond max-depth will be dropped")
+	add(l.Exhausted > 0, "max-attempts", l.Exhausted, "at max-attempts will be dropped")
+	add(now.MaxAttempts > 0 && now.DeadLetter != "" && next.GivesUpSoonerThan(now), policy.DeadLetter, l.Unfinished,
+		"and all new ones will be dropped after the last attempt, instead of going to %s", now.DeadLetter)
+	add(next.Safety() < now.Safety(), "durability", l.Unfinished,
+		"stored now will keep %v, but new ones, and those that are moved, get only %v", now.Safety(), next.Safety())
 	return all
 }
 

@@ -24,6 +24,7 @@ type Queues struct {
 func NewQueues(o queue.Options, room func() bool) *Queues {
 	q := &Queues{}
 	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
+	o.ChannelPolicy, o.Share = q.mesh.channelPolicy, q.mesh.share
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.mesh, Room: room})
 	return q
 }
@@ -34,7 +35,7 @@ func InspectJournals(dataPath string, log *slog.Logger, use func(durability stri
 	return durable.Inspect(dataPath, log, use)
 }
 
-// meshOf answers the questions of queues. While topics are loaded there is no Node yet, and only policy is called.
+// meshOf answers the questions of queues. While topics are loaded there is no Node yet, and only policies are asked for.
 type meshOf struct{ node atomic.Pointer[Node] }
 
 func (m *meshOf) policy(topic string) *policy.Limits {
@@ -48,6 +49,14 @@ func (m *meshOf) policy(topic string) *policy.Limits {
 	return nil
 }
 
+func (m *meshOf) channelPolicy(topic, channel string) *policy.Limits {
+	if n := m.node.Load(); n != nil && n.Policies().SinglesOut(topic, channel) {
+		return new(n.Policies().ForChannel(topic, channel))
+	}
+	return nil
+}
+
+func (m *meshOf) share(topic string) queue.Share { return m.node.Load().share(topic) }
 func (m *meshOf) channels(topic string) []string { return m.node.Load().Channels(topic) }
 func (m *meshOf) republish(a queue.Again) error  { return m.node.Load().republish(a) }
 

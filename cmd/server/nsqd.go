@@ -11,7 +11,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
@@ -127,18 +126,8 @@ func (s *Server) nodeMetrics() metrics.Node {
 		Healthy: s.broker.Health() == nil, Ready: len(s.ready.reasons()) == 0,
 		Draining:    s.ready.draining(),
 		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
-		Journals: s.journalStats(), Replicated: s.copies(), DeadLetterTopics: s.deadLetterTopics(), Refusals: s.gate.Refusals(),
+		Journals: s.journalStats(), Replicated: s.copies(), DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(),
 	}
-}
-
-func (s *Server) deadLetterTopics() (all []string) {
-	for _, rule := range s.node.Policies() {
-		if topic := rule.Policy[policy.DeadLetter]; topic != "" {
-			all = append(all, topic)
-		}
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
 }
 
 // journalStats returns the figures of the journals by durability. All replicas on this node count as one journal, "replicated".

@@ -71,6 +71,8 @@ type Channel struct {
 	ReadyCount       int64     `json:"ready_count,omitempty"` // the sum of the consumers' RDY
 	Oldest           int64     `json:"oldest,omitempty"`      // approximate publish time of the first waiting message, in Unix nanoseconds
 	Replicated       int64     `json:"replicated,omitempty"`  // messages waiting, in flight or deferred that other nodes have copies of
+	Throttled        string    `json:"throttled,omitempty"`   // the setting that holds waiting messages back: max-rate or max-in-flight
+	Unfiltered       int64     `json:"unfiltered,omitempty"`  // messages that passed the filter because their bodies lack its field
 	Relayed          []Relayed `json:"relayed,omitempty"`
 	ClientCount      int64     `json:"client_count"`
 	Clients          []Client  `json:"clients"` // null without include_clients
@@ -90,13 +92,14 @@ type Lost struct {
 	Discarded    int64 `json:"discarded,omitempty"`     // after max-attempts, without a dead-letter topic
 	DeadLettered int64 `json:"dead_lettered,omitempty"` // after max-attempts, to the dead-letter topic
 	Emptied      int64 `json:"emptied,omitempty"`       // by a user
+	Filtered     int64 `json:"filtered,omitempty"`      // left out by the channel's filter
 }
 
 // Dropped returns the number of messages that expired, overflowed or were discarded.
 func (l Lost) Dropped() int64 { return l.Expired + l.Overflowed + l.Discarded }
 
 // Total returns the sum over all reasons.
-func (l Lost) Total() int64 { return l.Dropped() + l.DeadLettered + l.Emptied }
+func (l Lost) Total() int64 { return l.Dropped() + l.DeadLettered + l.Emptied + l.Filtered }
 
 // Add adds the counts of m to l.
 func (l *Lost) Add(m Lost) {
@@ -105,6 +108,7 @@ func (l *Lost) Add(m Lost) {
 	l.Discarded += m.Discarded
 	l.DeadLettered += m.DeadLettered
 	l.Emptied += m.Emptied
+	l.Filtered += m.Filtered
 }
 
 // Relayed counts the messages that a channel received from another node for local consumers, and sent to that node for its

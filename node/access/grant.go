@@ -26,7 +26,7 @@ func ParseGrant(kind, pattern string) (Grant, error) {
 		return Grant{}, errors.New("a grant must be view, publish, consume or manage")
 	case ofChannel && g.rights&Consume == 0:
 		return Grant{}, fmt.Errorf("%s takes a topic without a channel", kind)
-	case !policy.ValidPattern(topic) || ofChannel && !policy.ValidPattern(channel):
+	case !policy.ValidPart(topic) || ofChannel && !policy.ValidPart(channel):
 		return Grant{}, fmt.Errorf("the pattern of %s must be a name, in which * stands for any characters", kind)
 	}
 	return g, nil

@@ -120,9 +120,15 @@ func ToMove(topic, channel, to string) []Need {
 func ToSetPolicy(pattern, deadLetterTopic string) []Need {
 	needs := []Need{{Rights: Manage}}
 	if deadLetterTopic != "" {
-		needs = append(needs, Need{Rights: Consume, Topic: pattern}, Need{Rights: Publish, Topic: deadLetterTopic})
+		needs = append(needs, toPattern(Consume, pattern), Need{Rights: Publish, Topic: deadLetterTopic})
 	}
 	return needs
+}
+
+// toPattern returns the need of rights to everything that the pattern of a policy matches.
+func toPattern(r Rights, pattern string) Need {
+	topic, channel := policy.SplitPattern(pattern)
+	return Need{Rights: r, Topic: topic, Channel: channel}
 }
 
 // ToSendBack returns what sending back the dead letters in a topic needs, besides the right to that topic: they go to the topics whose
@@ -130,7 +136,7 @@ func ToSetPolicy(pattern, deadLetterTopic string) []Need {
 func ToSendBack(topic string, rules policy.Rules) (needs []Need) {
 	for _, r := range rules {
 		if r.Policy[policy.DeadLetter] == topic {
-			needs = append(needs, Need{Rights: Requeue, Topic: r.Pattern})
+			needs = append(needs, toPattern(Requeue, r.Pattern))
 		}
 	}
 	if needs == nil {

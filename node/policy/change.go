@@ -129,7 +129,8 @@ func (c Change) Apply(before Policy) Policy {
 
 // MayLoseUnder reports whether a change from l to next can remove stored messages or make new ones less safe.
 func (l Limits) MayLoseUnder(next Limits) bool {
-	return next.Safety() < l.Safety() || l.RetainsMoreThan(next) || next.ExpiresSoonerThan(l) || next.TrimsMoreThan(l) || next.GivesUpSoonerThan(l)
+	return next.Safety() < l.Safety() || l.RetainsMoreThan(next) || next.ExpiresSoonerThan(l) || next.TrimsMoreThan(l) ||
+		next.GivesUpSoonerThan(l) || next.FiltersOtherThan(l)
 }
 
 // lower reports whether the limit a is lower than b. 0 is no limit.
@@ -152,6 +153,9 @@ func (l Limits) TrimsMoreThan(o Limits) bool {
 func (l Limits) GivesUpSoonerThan(o Limits) bool {
 	return l.MaxAttempts > 0 && l.DeadLetter == "" && (o.DeadLetter != "" || lower(l.MaxAttempts, o.MaxAttempts))
 }
+
+// FiltersOtherThan reports whether l may drop messages by its filter that o does not.
+func (l Limits) FiltersOtherThan(o Limits) bool { return !l.Filter.IsZero() && l.Filter != o.Filter }
 
 // Of returns the mesh's policy for a pattern, or nil.
 func (r Rules) Of(pattern string) Policy {
@@ -178,19 +182,17 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	refuse := func(format string, args ...any) ([]string, error) {
 		return nil, fmt.Errorf("%w: %s: %s", ErrInvalid, c.Pattern, fmt.Sprintf(format, args...))
 	}
+	topics, _ := SplitPattern(c.Pattern)
 	switch {
 	case len(own.Encode()) > maxSize:
 		return refuse("it would be too long")
-	case c.Set[DeadLetter] == c.Pattern:
+	case c.Set[DeadLetter] == topics:
 		return refuse("a topic cannot be its own dead-letter topic")
 	case names.Ephemeral(c.Pattern) && NewRules([]Rule{{Pattern: c.Pattern, Policy: c.Set}}).For(c.Pattern).Durable():
 		return refuse("an ephemeral topic keeps nothing on disk, so it cannot be durable, replicated or retained")
 	}
-	known := r.circles()
-	for _, circle := range after.circles() {
-		if !slices.Contains(known, circle) {
-			return refuse("dead letters would go round forever (%s): set max-attempts=0 for one of these topics", circle)
-		}
+	if circle := after.newCircle(r); circle != "" {
+		return refuse("dead letters would go round forever (%s): set max-attempts=0 for one of these topics", circle)
 	}
 	return after.notes(c, own), nil
 }
@@ -203,7 +205,7 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 			all = append(all, fmt.Sprintf("kept %v; nsqmesh policy unset removes such settings", stay))
 		}
 	}
-	l := r.For(c.Pattern) // as for a topic that no more specific pattern matches
+	l := r.ForPattern(c.Pattern)
 	for _, idle := range []struct {
 		is              bool
 		setting, needed string
@@ -222,7 +224,13 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 	if l.MaxAttempts > 0 && l.DeadLetter == "" && c.Set[maxAttempts] != "" {
 		all = append(all, fmt.Sprintf("without a %s, a message is dropped after its last attempt", DeadLetter))
 	}
-	if to := l.DeadLetter; to != "" && r.For(to).Safety() > r.own(to).limits().Safety() {
+	if !l.Filter.IsZero() && c.Set[filter] != "" {
+		all = append(all, fmt.Sprintf("the filter drops the other messages without a delivery, but lets bodies without %v pass", l.Filter.field))
+	}
+	if l.MaxDefer > 0 && l.RetryDelay.Longest > l.MaxDefer && c.Set[retryDelay]+c.Set["max-defer"] != "" {
+		all = append(all, fmt.Sprintf("max-defer shortens %s to %s", retryDelay, typed.FormatDuration(l.MaxDefer)))
+	}
+	if to := l.DeadLetter; to != "" && r.For(to).Safety() > r.own(to, "").limits().Safety() {
 		all = append(all, fmt.Sprintf("%s gets %v, so that dead letters are as safe as their messages were", to, r.For(to).Safety()))
 	}
 	return all

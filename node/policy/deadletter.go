@@ -13,10 +13,10 @@ import (
 // because config files can name each other's dead-letter topics in a circle.
 func (r Rules) inheritSafety(topic string, own inForce, seen []string) {
 	for _, name := range r.sourcesOf(topic) {
-		source := r.own(name)
-		if source[DeadLetter].Value != topic || slices.Contains(seen, name) {
+		if slices.Contains(seen, name) {
 			continue
 		}
+		source := r.own(name, "")
 		r.inheritSafety(name, source, append(seen, topic))
 		theirs, ours := source.limits(), own.limits()
 		if theirs.Replicas > max(ours.Replicas, 1) {
@@ -36,12 +36,18 @@ func (r Rules) sourcesOf(topic string) (all []string) {
 		if sends.Policy[DeadLetter] != topic {
 			continue
 		}
-		for _, other := range r {
-			if name, ok := commonName(sends.Pattern, other.Pattern); ok && len(other.Policy.only(kept)) > 0 {
+		topics, channels := SplitPattern(sends.Pattern)
+		add := func(name string) {
+			if r.own(name, channels)[DeadLetter].Value == topic { // unless a more specific rule names another one
 				all = append(all, name)
 			}
-			if name := other.Policy[DeadLetter]; name != "" && name != topic && Matches(sends.Pattern, name) {
-				all = append(all, name)
+		}
+		for _, other := range r {
+			if name, ok := commonName(topics, other.Pattern); ok && len(other.Policy.only(kept)) > 0 {
+				add(name)
+			}
+			if name := other.Policy[DeadLetter]; name != "" && name != topic && Matches(topics, name) {
+				add(name)
 			}
 		}
 	}
@@ -49,48 +55,82 @@ func (r Rules) sourcesOf(topic string) (all []string) {
 	return slices.Compact(all)
 }
 
-// commonName returns a name that matches two patterns and as few others as possible, if there is one. Its free parts are stars, which
-// only a star matches.
-func commonName(a, b string) (string, bool) {
-	as, bs := strings.Split(a, "*"), strings.Split(b, "*")
-	switch {
-	case Matches(a, b):
-		return b, true
-	case Matches(b, a):
-		return a, true
-	case len(as) == 1 || len(bs) == 1:
-		return "", false
-	}
-	longer := func(x, y string) string {
-		if len(x) > len(y) {
-			return x
-		}
-		return y
-	}
-	parts := slices.Concat([]string{longer(as[0], bs[0])}, as[1:len(as)-1], bs[1:len(bs)-1], []string{longer(as[len(as)-1], bs[len(bs)-1])})
-	name := strings.Join(parts, "*")
-	return name, Matches(a, name) && Matches(b, name)
-}
-
-// circles returns the ways on which dead letters come back to a topic that they have left, each as "a -> b -> a" from its lowest name.
-func (r Rules) circles() (all []string) {
-	for _, rule := range r {
-		first := rule.Policy[DeadLetter]
-		var way []string
-		next := first
-		for next != "" && !slices.Contains(way, next) {
-			way = append(way, next)
-			if l := r.own(next).limits(); l.MaxAttempts > 0 {
-				next = l.DeadLetter
-			} else {
-				next = ""
+// targetsOf returns the topics to which any channel of a topic may send dead letters. The topic and the attempts can come from two rules,
+// so it tries a channel for each pair.
+func (r Rules) targetsOf(topic string) (all []string) {
+	r = slices.DeleteFunc(slices.Clone(r), func(one Rule) bool { return !Concerns(one.Pattern, topic) })
+	for _, sends := range r {
+		for _, counts := range r {
+			if sends.Policy[DeadLetter] == "" || counts.Policy[maxAttempts] == "" {
+				continue
+			}
+			_, a := SplitPattern(sends.Pattern)
+			_, b := SplitPattern(counts.Pattern)
+			if channel, ok := commonName(cmp.Or(a, "*"), cmp.Or(b, "*")); ok {
+				if l := r.own(topic, channel).limits(); l.MaxAttempts > 0 && l.DeadLetter != "" {
+					all = append(all, l.DeadLetter)
+				}
 			}
 		}
-		if next != "" && next == first && first == slices.Min(way) {
-			all = append(all, strings.Join(append(way, first), " -> "))
-		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// ways holds for each dead-letter topic where its own dead letters may go. Only such topics can be part of a circle.
+type ways map[string][]string
+
+func (r Rules) ways() ways {
+	all := ways{}
+	for _, topic := range r.DeadLetterTopics() {
+		all[topic] = r.targetsOf(topic)
 	}
 	return all
+}
+
+// circle returns the shortest way on which dead letters that go from one topic to another come back, or nil.
+func (w ways) circle(from, to string) []string {
+	if !slices.Contains(w[from], to) {
+		return nil
+	}
+	seen := map[string]bool{to: true}
+	for open := [][]string{{from, to}}; len(open) > 0; open = open[1:] {
+		way := open[0]
+		for _, next := range w[way[len(way)-1]] {
+			longer := append(slices.Clip(way), next)
+			if next == from {
+				return longer
+			}
+			if !seen[next] {
+				seen[next], open = true, append(open, longer)
+			}
+		}
+	}
+	return nil
+}
+
+// newCircle returns a way on which dead letters come back to a topic, as "a -> b -> a", if one of its steps was part of no circle before.
+func (r Rules) newCircle(before Rules) string {
+	now, old := r.ways(), before.ways()
+	for _, from := range r.DeadLetterTopics() {
+		for _, to := range now[from] {
+			if way := now.circle(from, to); way != nil && old.circle(from, to) == nil {
+				return strings.Join(way, " -> ")
+			}
+		}
+	}
+	return ""
+}
+
+// DeadLetterTopics returns the topics that any rule names for dead letters, sorted.
+func (r Rules) DeadLetterTopics() (all []string) {
+	for _, rule := range r {
+		if topic := rule.Policy[DeadLetter]; topic != "" {
+			all = append(all, topic)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // Inherited is a setting that a dead-letter topic has only because its sources have it.
@@ -103,16 +143,9 @@ type Inherited struct {
 
 // Inherited returns the inherited settings of all dead-letter topics, sorted by topic.
 func (r Rules) Inherited() []Inherited {
-	var topics []string
-	for _, rule := range r {
-		if topic := rule.Policy[DeadLetter]; topic != "" {
-			topics = append(topics, topic)
-		}
-	}
-	slices.Sort(topics)
 	all := []Inherited{}
-	for _, topic := range slices.Compact(topics) {
-		own := r.own(topic)
+	for _, topic := range r.DeadLetterTopics() {
+		own := r.own(topic, "")
 		for _, e := range r.Effective(topic) {
 			if e != own[e.Setting] {
 				all = append(all, Inherited{topic, e.Setting, e.Value, e.Pattern})

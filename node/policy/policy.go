@@ -1,5 +1,6 @@
-// Package policy defines the policies of topics: their settings (setting.go, value.go), which policies apply to a topic (rules.go,
-// deadletter.go), and how users change them (change.go). It only reads and combines them; node/queue and node enforce the result.
+// Package policy defines the policies of topics and channels: their settings (setting.go, value.go, delivery.go), which of them apply
+// (pattern.go, rules.go, deadletter.go), and how users change them (change.go). It only reads and combines them; node/queue and node
+// enforce the result.
 //
 // This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
 package policy
@@ -27,14 +28,13 @@ const maxSize = 2048
 // Check returns an error if a pattern or its policy is not valid.
 func Check(pattern string, p Policy) error {
 	if !ValidPattern(pattern) {
-		return fmt.Errorf("%w: %q is neither a topic's name nor a pattern of it with *", ErrInvalid, pattern)
+		return fmt.Errorf("%w: %q is neither a topic's name nor a pattern of it with *, nor TOPIC:CHANNEL with such parts", ErrInvalid, pattern)
 	}
 	if len(p) == 0 {
 		return fmt.Errorf("%w: %s sets nothing", ErrInvalid, pattern)
 	}
-	var l Limits
 	for _, name := range slices.Sorted(maps.Keys(p)) {
-		if err := l.set(name, p[name]); err != nil {
+		if err := checkSetting(pattern, name, p[name]); err != nil {
 			return fmt.Errorf("%w: %s: %w", ErrInvalid, pattern, err)
 		}
 	}

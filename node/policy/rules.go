@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// Rule is a policy for the topics that match a name or pattern.
+// Rule is a policy for the topics or channels that match a pattern.
 type Rule struct {
 	Pattern string `json:"pattern"`
 	Policy  Policy `json:"policy"`
@@ -33,23 +31,30 @@ func NewRules(rules []Rule) Rules {
 		}
 	}
 	slices.SortFunc(kept, func(a, b Rule) int {
-		return cmp.Or(cmp.Compare(specificity(a.Pattern), specificity(b.Pattern)),
-			strings.Compare(a.Pattern, b.Pattern), strings.Compare(a.Source, b.Source))
+		return cmp.Or(comparePatterns(a.Pattern, b.Pattern), strings.Compare(a.Source, b.Source))
 	})
 	return kept
 }
 
-// specificity returns how many characters of a name a pattern fixes. A name without stars is more specific than any pattern.
-func specificity(pattern string) int {
-	stars := strings.Count(pattern, "*")
-	if stars == 0 {
-		return 1 << 10
-	}
-	return len(pattern) - stars
+// For returns the effective policy of a topic.
+func (r Rules) For(topic string) Limits { return r.ForChannel(topic, "") }
+
+// ForChannel returns the effective policy of a channel: that of its topic, with what the rules for channels change. An empty channel is
+// the topic itself.
+func (r Rules) ForChannel(topic, channel string) Limits { return r.inForce(topic, channel).limits() }
+
+// ForPattern returns the effective policy of a topic or channel that matches a pattern, and no more specific one.
+func (r Rules) ForPattern(pattern string) Limits { return r.ForChannel(SplitPattern(pattern)) }
+
+// SinglesOut reports whether a rule for channels applies to a channel. If none does, the channel has the policy of its topic.
+func (r Rules) SinglesOut(topic, channel string) bool {
+	return slices.ContainsFunc(r, func(one Rule) bool { return ofChannels(one.Pattern) && Applies(one.Pattern, topic, channel) })
 }
 
-// For returns the effective policy of a topic.
-func (r Rules) For(topic string) Limits { return r.inForce(topic).limits() }
+// Throttle reports whether any rule sets max-rate or max-in-flight.
+func (r Rules) Throttle() bool {
+	return slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[MaxRate] != "" || one.Policy[MaxInFlight] != "" })
+}
 
 // Replicas returns the numbers of replicas, above 1, that any rule asks for.
 func (r Rules) Replicas() (all []int) {
@@ -62,43 +67,15 @@ func (r Rules) Replicas() (all []int) {
 	return all
 }
 
-// ValidPattern reports whether s is the name of a topic, or would be one without its stars.
-func ValidPattern(s string) bool {
-	plain := strings.ReplaceAll(s, "*", "")
-	return len(s) <= maxPattern && (names.ValidTopic(s) || plain != s && (plain == "" || names.ValidTopic(plain) || plain == "#ephemeral"))
-}
-
-const maxPattern = 64
-
-// Matches reports whether a topic matches a pattern. A star stands for any number of characters.
-func Matches(pattern, topic string) bool {
-	first, rest, stars := strings.Cut(pattern, "*")
-	if !stars {
-		return pattern == topic
-	}
-	topic, found := strings.CutPrefix(topic, first)
-	if !found {
-		return false
-	}
-	for {
-		part, next, more := strings.Cut(rest, "*")
-		if !more {
-			return strings.HasSuffix(topic, rest)
-		}
-		i := strings.Index(topic, part)
-		if i < 0 {
-			return false
-		}
-		topic, rest = topic[i+len(part):], next
-	}
-}
-
 // Effective is one setting of an effective policy, and the rule that it comes from.
 type Effective struct{ Setting, Value, Pattern, Source string }
 
 // Effective returns the settings of a topic's effective policy in the order of Settings, without those that no rule sets.
-func (r Rules) Effective(topic string) (all []Effective) {
-	found := r.inForce(topic)
+func (r Rules) Effective(topic string) []Effective { return r.EffectiveForChannel(topic, "") }
+
+// EffectiveForChannel is like Effective for a channel.
+func (r Rules) EffectiveForChannel(topic, channel string) (all []Effective) {
+	found := r.inForce(topic, channel)
 	for _, s := range settings {
 		if e, sets := found[s.Name]; sets {
 			all = append(all, e)
@@ -107,25 +84,25 @@ func (r Rules) Effective(topic string) (all []Effective) {
 	return all
 }
 
-// inForce holds the settings of a topic by name.
+// inForce holds the settings of a topic or channel by name.
 type inForce map[string]Effective
 
-func (r Rules) inForce(topic string) inForce {
-	found := r.own(topic)
+func (r Rules) inForce(topic, channel string) inForce {
+	found := r.own(topic, channel)
 	r.inheritSafety(topic, found, nil)
 	return found
 }
 
-// own returns the settings of the rules that match a topic. For each setting, the most specific rule wins. A topic is never its own
-// dead-letter topic, because its messages would then be delivered forever.
-func (r Rules) own(topic string) inForce {
+// own returns the settings of the rules that apply to a topic or channel. For each setting, the most specific rule wins. A topic is never
+// its own dead-letter topic, because its messages would then be delivered forever.
+func (r Rules) own(topic, channel string) inForce {
 	found := inForce{}
 	for _, rule := range r {
-		if !Matches(rule.Pattern, topic) {
+		if !Applies(rule.Pattern, topic, channel) {
 			continue
 		}
 		for name, text := range rule.Policy {
-			if new(Limits).set(name, text) == nil { // a value that this release cannot read is ignored
+			if checkSetting(rule.Pattern, name, text) == nil { // what a later release allows beyond that is ignored
 				found[name] = Effective{name, text, rule.Pattern, rule.Source}
 			}
 		}
@@ -150,5 +127,5 @@ func (f inForce) limits() (l Limits) {
 
 // SharedSafety returns how safe a topic is on every node of the mesh, those of 0.2.0 included: without config files and dead letters.
 func (r Rules) SharedSafety(topic string) Safety {
-	return slices.DeleteFunc(slices.Clone(r), func(one Rule) bool { return one.Source != Mesh }).own(topic).limits().Safety()
+	return slices.DeleteFunc(slices.Clone(r), func(one Rule) bool { return one.Source != Mesh }).own(topic, "").limits().Safety()
 }

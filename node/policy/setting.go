@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// Limits is the effective policy of a topic, in addition to the node's options. The zero value limits nothing.
+// Limits is the effective policy of a topic or channel, in addition to the node's options. The zero value limits nothing.
 type Limits struct {
 	MaxAttempts    uint16        // deliveries of a message on a channel; 0 is no limit
 	DeadLetter     string        // topic for messages that reached MaxAttempts; "" drops them
@@ -28,6 +28,11 @@ type Limits struct {
 	NewChannelFrom string        // where new channels begin in the retained messages; "" is at the end
 	NoRelay        bool
 	NoAutoCreate   bool
+
+	RetryDelay  Backoff
+	MaxRate     Rate // deliveries of a channel in the whole mesh
+	MaxInFlight int  // messages of a channel in the whole mesh; 0 is no limit
+	Filter      Filter
 
 	// Thresholds for alerts on the admin pages. 0 uses the node's options, -1 means never.
 	AlertDepth  int64
@@ -69,8 +74,12 @@ func (s Safety) String() string {
 
 // Queues reports whether l has a limit that the queues enforce. The node enforces the others.
 func (l Limits) Queues() bool {
-	return l.MaxAttempts > 0 || l.MessageTTL > 0 || l.MaxDepth > 0 || l.MaxDefer > 0 || l.Durable()
+	return l.MaxAttempts > 0 || l.MessageTTL > 0 || l.MaxDepth > 0 || l.MaxDefer > 0 || l.Durable() ||
+		l.RetryDelay.First > 0 || l.Throttles() || !l.Filter.IsZero()
 }
+
+// Throttles reports whether l limits the rate of deliveries or the messages in flight.
+func (l Limits) Throttles() bool { return l.MaxRate.Count > 0 || l.MaxInFlight > 0 }
 
 // Durable reports whether messages survive a killed process.
 func (l Limits) Durable() bool { return l.Durability != InMemory || l.Replicas > 1 }
@@ -80,9 +89,21 @@ func (l Limits) Retains() bool { return l.Retain > 0 || l.RetainBytes > 0 }
 
 // Setting describes a setting of a policy.
 type Setting struct {
-	Name, Form, Help string
-	set              setter
+	Name       string
+	marks      marks
+	Form, Help string
+	set        setter
 }
+
+type marks uint8
+
+const (
+	forChannels marks = 1 << iota // a pattern for channels may have it
+	recent                        // an earlier release ignores it, so all nodes must announce that they know it
+)
+
+// ForChannels reports whether a pattern for channels may have the setting.
+func (s Setting) ForChannels() bool { return s.marks&forChannels != 0 }
 
 // A setter reads a typed value into l. It returns the value in its normal form, which every release reads: that is the text itself
 // wherever possible, because programs compare what they have set with what is listed.
@@ -102,6 +123,10 @@ func (s Setting) Choices() []string {
 const (
 	maxAttempts = "max-attempts"
 	DeadLetter  = "dead-letter-topic"
+	retryDelay  = "retry-delay"
+	MaxRate     = "max-rate"
+	MaxInFlight = "max-in-flight"
+	filter      = "filter"
 	durability  = "durability"
 	replicas    = "replicas"
 	retain      = "retain"
@@ -114,35 +139,42 @@ const (
 func Settings() []Setting { return slices.Clone(settings) }
 
 var settings = []Setting{
-	{maxAttempts, "number", "deliveries of a message on a channel; after the last one it is moved to the dead-letter topic, or dropped",
+	{maxAttempts, forChannels, "number", "deliveries of a message on a channel; after the last one it is moved to the dead-letter topic, or dropped",
 		number(math.MaxUint16, func(l *Limits, n int64) { l.MaxAttempts = uint16(n) })},
-	{DeadLetter, "topic", "topic for messages that were delivered max-attempts times", setDeadLetter},
-	{"message-ttl", "duration", "age at which a message is dropped instead of delivered",
+	{DeadLetter, forChannels, "topic", "topic for messages that were delivered max-attempts times", setDeadLetter},
+	{"message-ttl", forChannels, "duration", "age at which a message is dropped instead of delivered",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.MessageTTL = d }))},
-	{"max-depth", "number", "messages that may wait in one channel, or in a topic without channels",
+	{retryDelay, forChannels | recent, "duration or range, such as 1s..10m", "wait after a requeue or timeout; in a range it doubles with each attempt",
+		orNoLimit(setRetryDelay)},
+	{MaxRate, forChannels | recent, "rate, such as 50/s", "deliveries of a channel in the whole mesh, retries included", orNoLimit(setMaxRate)},
+	{MaxInFlight, forChannels | recent, "number", "messages of a channel that consumers may have at once in the whole mesh",
+		number(math.MaxInt32, func(l *Limits, n int64) { l.MaxInFlight = int(n) })},
+	{filter, forChannels | recent, "FIELD=VALUES, such as /type=paid,refunded", "messages that a channel delivers, or with != leaves out; the others are dropped",
+		orNoLimit(setFilter)},
+	{"max-depth", 0, "number", "messages that may wait in one channel, or in a topic without channels",
 		number(math.MaxInt64, func(l *Limits, n int64) { l.MaxDepth = n })},
-	{"when-full", "refuse or drop-oldest", "what a publish to a full queue does",
+	{"when-full", 0, "refuse or drop-oldest", "what a publish to a full queue does",
 		choice(func(l *Limits, i int) { l.DropOldest = i == 1 }, "refuse", "drop-oldest")},
-	{"idle-delete", "duration", "time without consumers and publishes after which a node deletes an empty topic",
+	{"idle-delete", 0, "duration", "time without consumers and publishes after which a node deletes an empty topic",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.IdleDelete = d }))},
-	{"max-defer", "duration", "longest delay of a publish or a requeue",
+	{"max-defer", 0, "duration", "longest delay of a publish or a requeue",
 		duration(func(l *Limits, d time.Duration) { l.MaxDefer = d })},
-	{"relay", "true or false", "whether messages that wait on one node go to ready consumers on another",
+	{"relay", 0, "true or false", "whether messages that wait on one node go to ready consumers on another",
 		onOff(func(l *Limits, on bool) { l.NoRelay = !on })},
-	{durability, "memory, disk or fsync", "what an acknowledged message survives: a clean stop, a killed process, or a power cut",
+	{durability, 0, "memory, disk or fsync", "what an acknowledged message survives: a clean stop, a killed process, or a power cut",
 		choice(func(l *Limits, i int) { l.Durability = Durability(i) }, durabilities...)},
-	{replicas, "1, 3 or 5", "nodes that store each message; a publish is answered when most of them have it on disk, whatever durability says",
+	{replicas, 0, "1, 3 or 5", "nodes that store each message; a publish is answered when most of them have it on disk, whatever durability says",
 		choice(func(l *Limits, i int) { l.Replicas = 1 + 2*i }, "1", "3", "5")},
-	{retain, "duration", "how long finished messages stay on disk, to be read or delivered again; the topic is durable then",
+	{retain, 0, "duration", "how long finished messages stay on disk, to be read or delivered again; the topic is durable then",
 		retention(duration(func(l *Limits, d time.Duration) { l.Retain = d }))},
-	{retainBytes, "size", "most bytes of a topic that each node keeps; without retain, finished messages stay until this is reached",
+	{retainBytes, 0, "size", "most bytes of a topic that each node keeps; without retain, finished messages stay until this is reached",
 		retention(size(func(l *Limits, n int64) { l.RetainBytes = n }))},
-	{"new-channel-from", "start, end or duration", "where a new channel begins in what is retained", setNewChannelFrom},
-	{"auto-create", "true or false", "whether publishing or subscribing creates a topic that does not exist",
+	{"new-channel-from", 0, "start, end or duration", "where a new channel begins in what is retained", setNewChannelFrom},
+	{"auto-create", 0, "true or false", "whether publishing or subscribing creates a topic that does not exist",
 		onOff(func(l *Limits, on bool) { l.NoAutoCreate = !on })},
-	{AlertDepth, "number", "depth at which the admin pages report a channel; 0 is never",
+	{AlertDepth, forChannels, "number", "depth at which the admin pages report a channel; 0 is never",
 		number(math.MaxInt64, func(l *Limits, n int64) { l.AlertDepth = cmp.Or(n, -1) })},
-	{AlertBehind, "duration", "how far consumers may fall behind before the admin pages report the channel; 0 is never",
+	{AlertBehind, forChannels, "duration", "how far consumers may fall behind before the admin pages report the channel; 0 is never",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.AlertBehind = cmp.Or(d, -1) }))},
 }
 
@@ -159,6 +191,15 @@ func findSetting(name string) (*Setting, error) {
 		return nil, fmt.Errorf("write %s as %s, and only once", name, usual)
 	}
 	return nil, fmt.Errorf("unknown setting %s (known are %s)", name, strings.Join(known, ", "))
+}
+
+// checkSetting returns an error if a pattern cannot have a setting with this value.
+func checkSetting(pattern, name, text string) error {
+	topic, channel := SplitPattern(pattern)
+	if s, err := findSetting(name); err == nil && channel != "" && !s.ForChannels() {
+		return fmt.Errorf("%s applies to a whole topic, so set it for %s", name, topic)
+	}
+	return new(Limits).set(name, text)
 }
 
 func (l *Limits) set(name, text string) error {

@@ -45,6 +45,7 @@ type Channel struct {
 	inlet         *Inlet                 // nil without a relay
 	outlet        Outlet                 // nil is none
 	policy        *policy.Limits         // nil is none
+	throttle      *throttle              // nil without max-rate and max-in-flight
 	dead          *Subscription          // dead letters are in flight to it until they are published; nil before the first
 	diedAfter     map[message.ID]Outcome // how the last delivery of each ended
 	deadLettering bool
@@ -77,6 +78,7 @@ type counts struct {
 	requeues, timeouts uint64
 	lost               api.Lost      // without those that waitingQueue counts
 	deliveries         [zones]uint64 // of messages that never left memory, by zone of the consumer
+	unfiltered         uint64        // passed the filter because they lack its field
 	relayed            uint64        // delivered to consumers on other nodes
 }
 
@@ -210,7 +212,8 @@ func (c *Channel) unlockAfterTake(taking int) {
 	if c.view != nil && c.memory.count == 0 {
 		c.refill()
 	}
-	waiting := c.memory.count
+	allowed := c.allowance()
+	waiting := min(c.memory.count, allowed)
 	if c.inlet != nil {
 		waiting += c.inlet.arrived.count
 	}
@@ -222,13 +225,13 @@ func (c *Channel) unlockAfterTake(taking int) {
 		next = c.callNext(waiting)
 	case !c.exiting && c.available() > 0:
 		want = min(taking, maxWanted)
-		want += c.ready.room(maxWanted - want)
+		want = min(want+c.ready.room(maxWanted-want), allowed)
 	}
 	if want > 0 || c.wanted > 0 {
 		c.wanted = want
 		c.want(want)
 	}
-	if c.outlet != nil && next == nil && want == 0 && c.depth() > 0 {
+	if c.outlet != nil && next == nil && want == 0 && allowed > 0 && c.depth() > 0 {
 		c.outlet.Unserved()
 	}
 	if c.inlet != nil {
@@ -448,7 +451,7 @@ func (c *Channel) takeTimedOut(back []message.Message, now int64) []message.Mess
 		for _, s := range consumers {
 			slot, deadline := c.inFlight.earliest(&s.deadlines)
 			for ; deadline <= now && timedOut < maxExpired; slot, deadline = c.inFlight.earliest(&s.deadlines) {
-				back = c.endFlight(slot, TimedOut, 0, back)
+				back = c.endFlight(slot, TimedOut, c.retryDelay(&c.inFlight.slots[slot].message, 0), back)
 				timedOut++
 			}
 			next = min(next, deadline)

@@ -7,8 +7,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Inlet connects a channel to the Source of a relay. The channel asks for its messages when consumers are ready and no message of its own
-// waits. It does not store, count or expire them: every answer goes back to the node that has lent them.
+// Inlet connects a channel to the Source of a relay. The channel asks for its messages when consumers are ready and it can deliver no message
+// of its own. It does not store, count or expire them: every answer goes back to the node that has lent them.
 type Inlet struct {
 	channel *Channel
 	source  Source
@@ -80,7 +80,9 @@ func (in *Inlet) room() (sum int) {
 		return 0
 	}
 	for _, s := range c.consumers {
-		sum += s.room()
+		if s.zone != remote { // a message is relayed once
+			sum += s.room()
+		}
 	}
 	return sum
 }
@@ -92,7 +94,7 @@ func (in *Inlet) unlock(next *Subscription) {
 	room := in.room()
 	in.returnArrived(in.arrived.count-room, Returned)
 	want := 0
-	if c.depth() == 0 {
+	if !c.deliverable() {
 		want = room - in.arrived.count
 	}
 	if want != in.wanted || in.mustRepeatWant {

@@ -7,40 +7,54 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Losses counts what another policy would do to the messages of a topic on this node. A message counts once for each channel that has it.
+// Losses counts what another policy would do to the messages of one queue.
 type Losses struct {
 	Unfinished int64 // all that wait, are in flight or deferred
 	Expired    int64 // older than a shorter message-ttl
 	Overflowed int64 // beyond max-depth, with drop-oldest
 	Exhausted  int64 // at max-attempts, without a dead-letter topic
+	Filtered   int64 // left out by another filter
 }
 
-// Losses returns what would happen if the topic's policy changed from now to next. If ctx ends before all messages on disk are read, the
-// others are taken to be like those that were.
-func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) (l Losses) {
-	tooOld := time.Now().Add(-next.MessageTTL).UnixNano()
-	add := func(held int64, beyond func(limit int64) int64, scan func() []Scanner) {
-		l.Unfinished += held
-		if next.TrimsMoreThan(now) {
-			l.Overflowed += max(beyond(next.MaxDepth), 0)
-		}
-		if next.ExpiresSoonerThan(now) {
-			l.Expired += countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Timestamp < tooOld })
-		}
-		if next.GivesUpSoonerThan(now) {
-			l.Exhausted += countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Attempts >= next.MaxAttempts })
-		}
+// Losses returns what would happen to the messages in the topic queue if the policy changed from now to next. If ctx ends before all
+// messages on disk are read, the others are taken to be like those that were.
+func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) Losses {
+	l := countLosses(ctx, now, next, t.depth(), t.scanBacklog)
+	if next.TrimsMoreThan(now) {
+		l.Overflowed = max(t.queue.depth()+t.route.Load().waitingInOwnStreams()-next.MaxDepth, 0)
 	}
-	add(t.depth(), func(limit int64) int64 { return t.queue.depth() + t.route.Load().waitingInOwnStreams() - limit }, t.scanBacklog)
-	for _, c := range t.Channels() {
-		if !names.Ephemeral(c.name) {
-			s := c.stats()
-			add(s.Depth+s.InFlight+s.Deferred, c.beyond, c.scan)
-		}
+	return l
+}
+
+// Losses is like Topic.Losses for the messages of a channel.
+func (c *Channel) Losses(ctx context.Context, now, next policy.Limits) Losses {
+	s := c.stats()
+	l := countLosses(ctx, now, next, s.Depth+s.InFlight+s.Deferred, c.scan)
+	if next.TrimsMoreThan(now) {
+		l.Overflowed = max(c.beyond(next.MaxDepth), 0)
+	}
+	return l
+}
+
+// countLosses counts the losses that depend on each message.
+func countLosses(ctx context.Context, now, next policy.Limits, held int64, scan func() []Scanner) Losses {
+	l := Losses{Unfinished: held}
+	if next.ExpiresSoonerThan(now) {
+		tooOld := time.Now().Add(-next.MessageTTL).UnixNano()
+		l.Expired = countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Timestamp < tooOld })
+	}
+	if next.GivesUpSoonerThan(now) {
+		l.Exhausted = countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Attempts >= next.MaxAttempts })
+	}
+	if next.FiltersOtherThan(now) {
+		l.Filtered = countMatching(ctx, scan(), held, func(m *message.Message) bool {
+			passes, _ := now.Filter.Passes(m.Body)
+			willPass, _ := next.Filter.Passes(m.Body)
+			return passes && !willPass
+		})
 	}
 	return l
 }

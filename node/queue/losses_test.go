@@ -29,11 +29,11 @@ func TestLossesCountMessagesWhereverTheyAre(t *testing.T) {
 
 			next := policy.Limits{MessageTTL: time.Hour, MaxDepth: 11, DropOldest: true, MaxAttempts: 1}
 			want := Losses{Unfinished: 18, Expired: 10, Overflowed: 4, Exhausted: 3}
-			l := tp.Losses(t.Context(), now, next)
+			l := c.Losses(t.Context(), now, next)
 			if l != want {
 				t.Errorf("got %+v, want %+v", l, want)
 			}
-			if l := tp.Losses(t.Context(), now, now); l != (Losses{Unfinished: 18}) {
+			if l := c.Losses(t.Context(), now, now); l != (Losses{Unfinished: 18}) {
 				t.Errorf("without a change got %+v, want no loss", l)
 			}
 		})

@@ -60,6 +60,12 @@ type Options struct {
 	// not block.
 	Policy func(topic string) *policy.Limits
 
+	// ChannelPolicy is like Policy for a channel. It returns nil for one that has the policy of its topic.
+	ChannelPolicy func(topic, channel string) *policy.Limits
+
+	// Share returns this node's part of a topic's limits. It is called with a channel locked, when that gets a policy and by Reshare.
+	Share func(topic string) Share
+
 	Log *slog.Logger
 }
 
@@ -100,6 +106,12 @@ func (o Options) withDefaults() Options {
 	}
 	if o.OnOverflow == nil {
 		o.OnOverflow = func(bool) {}
+	}
+	if o.ChannelPolicy == nil {
+		o.ChannelPolicy = func(string, string) *policy.Limits { return nil }
+	}
+	if o.Share == nil {
+		o.Share = func(string) Share { return Share{} }
 	}
 	if o.Journals == nil {
 		o.Journals = noJournals{}

@@ -24,7 +24,7 @@ func (c *Channel) SetOutlet(o Outlet) {
 func (c *Channel) Unserved() (unserved, busy bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.held != 0 || c.depth() == 0 {
+	if c.held != 0 || !c.deliverable() {
 		return false, false
 	}
 	for _, s := range c.consumers {
@@ -72,6 +72,7 @@ func (s *Subscription) Return(ids []message.ID) {
 	for _, id := range ids {
 		if _, slot, err := s.delivery(id); err == nil && !c.exiting {
 			back = c.endFlight(slot, Returned, 0, back)
+			c.throttle.spend(-1)
 		}
 	}
 	s.roomChanged()

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -34,8 +35,9 @@ func (t *Topic) Enforce() {
 	p := t.options.policy(t.name)
 	err := t.openJournals(p)
 	for _, c := range t.Channels() {
+		own := c.policyUnder(p)
 		c.mu.Lock()
-		c.setPolicy(p)
+		c.setPolicy(own)
 		c.startDeadLettering()
 		c.unlockAndDispatch()
 	}
@@ -50,7 +52,13 @@ func (t *Topic) Enforce() {
 func (c *Channel) setPolicy(p *policy.Limits) {
 	if !names.Tail(c.name) { // a tail has only copies, which must not become dead letters
 		c.policy = p
+		c.setThrottle()
 	}
+}
+
+// policyUnder returns the channel's effective policy, given that of its topic.
+func (c *Channel) policyUnder(ofTopic *policy.Limits) *policy.Limits {
+	return cmp.Or(c.options.ChannelPolicy(c.topic, c.name), ofTopic)
 }
 
 func (o *Options) policy(topic string) *policy.Limits {

@@ -94,6 +94,8 @@ func (c *Channel) stats() api.Channel {
 		ClientCount:      int64(local.Count),
 		ReadyCount:       int64(local.Ready),
 		Oldest:           c.oldestWaiting(),
+		Throttled:        c.throttledBy(),
+		Unfiltered:       int64(c.counts.unfiltered),
 		Paused:           c.held&paused != 0,
 	}
 }
@@ -182,6 +184,7 @@ func (c *Channel) statsHash(m uint64) uint64 {
 		uint64(c.start.UnixNano()), // distinguishes it from a deleted one of the same name
 		c.stored, c.counts.requeues, c.counts.timeouts, uint64(c.counts.lost.Expired), c.trimmed.Load(), c.emptied.Load(), c.moved.Load(),
 		uint64(c.held), uint64(c.depth()), uint64(c.inFlight.count), uint64(len(c.deferred.heap)), c.counts.relayed, uint64(len(c.consumers)),
+		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())),
 		uint64(c.oldestWaiting()), // a journal may find it later
 	} {
 		m = mix(m, n)

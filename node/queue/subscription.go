@@ -105,9 +105,10 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	c := s.channel
 	c.mu.Lock()
 	s.setAttention(awake)
-	before := len(into)
-	for c.held == 0 && len(into) == before { // sampling may drop all of a turn
-		waiting := c.memory.count
+	before, stored := len(into), c.memory.bytes
+	for c.held == 0 && len(into) == before && stored-c.memory.bytes < takeBytes { // a filter or sampling may drop all of a turn
+		own := min(c.memory.count, c.allowance())
+		waiting := own
 		if c.inlet != nil {
 			waiting += c.inlet.arrived.count
 		}
@@ -115,12 +116,13 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		if n <= 0 {
 			break
 		}
-		into = c.memory.take(into, n, takeBytes)
-		if len(into) == before {
-			into = c.inlet.arrived.take(into, n, takeBytes)
+		if own > 0 {
+			into = s.markInFlight(c.memory.take(into, min(n, own), takeBytes), before)
+			c.throttle.spend(len(into) - before)
+		} else {
 			s.borrow()
+			into = s.markInFlight(c.inlet.arrived.take(into, n, takeBytes), before)
 		}
-		into = s.markInFlight(into, before)
 	}
 	room := s.room()
 	if len(into) == before || room == 0 {
@@ -163,7 +165,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			c.tell(m, Returned)
 			continue
 		}
-		if own && c.policy != nil && c.applyPolicy(m, wall, Returned) {
+		if own && c.policy != nil && (c.filterOut(m) || c.applyPolicy(m, wall, Returned)) {
 			continue
 		}
 		if own && !fromDisk {
@@ -263,18 +265,14 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	return inFlight
 }
 
-// Requeue returns messages in flight to the channel, after delay (clamped to 0..MaxReqTimeout) where that is not 0.
+// Requeue returns messages in flight to the channel, after their delays (clamped to 0..MaxReqTimeout) or the policy's retry-delay.
 func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed func(i int, err error)) {
 	c := s.channel
 	refused := 0
 	var back []message.Message
 	c.mu.Lock()
-	longest := c.options.MaxReqTimeout
-	if p := c.policy; p != nil && p.MaxDefer > 0 {
-		longest = min(longest, p.MaxDefer)
-	}
 	for i, id := range ids {
-		_, slot, err := s.delivery(id)
+		f, slot, err := s.delivery(id)
 		if err == nil && c.exiting {
 			err = ErrExiting
 		}
@@ -283,7 +281,7 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 			failed(i, err)
 			continue
 		}
-		back = c.endFlight(slot, Requeued, max(min(delays[i], longest), 0), back)
+		back = c.endFlight(slot, Requeued, c.retryDelay(&f.message, delays[i]), back)
 	}
 	done := uint64(len(ids) - refused)
 	s.requeues += done

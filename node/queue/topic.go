@@ -280,7 +280,7 @@ func (t *Topic) insert(c *Channel, failed error) error {
 		return failed
 	}
 	c.mu.Lock()
-	c.setPolicy(now.policy)
+	c.setPolicy(c.policyUnder(now.policy))
 	c.held.set(suspended, now.held&suspended != 0 && c.disk != nil)
 	c.unlockAndDispatch()
 	t.reroute(func(r *route) {

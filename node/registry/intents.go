@@ -215,8 +215,14 @@ const (
 	maxPolicies = 10_000
 )
 
-// validPattern reports whether s is the name of a topic, or would be one without its stars.
+// validPattern reports whether s has the form TOPIC or TOPIC:CHANNEL.
 func validPattern(s string) bool {
+	topic, channel, ofChannels := strings.Cut(s, ":")
+	return validPart(topic) && (!ofChannels || validPart(channel))
+}
+
+// validPart reports whether s is a name, or would be one without its stars.
+func validPart(s string) bool {
 	plain := strings.ReplaceAll(s, "*", "")
 	return len(s) <= maxPattern && s != "" && (plain == "" || plain == "#ephemeral" || names.ValidTopic(plain))
 }

@@ -159,8 +159,13 @@ func (t *TopicView) Producers() []Producer {
 }
 
 // Nodes returns the ids of the nodes that have the topic and are up, without stock nsqds.
-func (t *TopicView) Nodes() (ids []string) {
-	for _, p := range t.producers {
+func (t *TopicView) Nodes() []string { return nodesAmong(t.producers) }
+
+// Deliverers is like Nodes, with those that are tombstoned: lookups hide them, but they still deliver.
+func (t *TopicView) Deliverers() []string { return append(t.Nodes(), nodesAmong(t.tombstoned)...) }
+
+func nodesAmong(all []*producer) (ids []string) {
+	for _, p := range all {
 		if p.nsqd == "" {
 			ids = append(ids, p.owner)
 		}

@@ -1,0 +1,161 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// Backoff is the value of retry-delay. The zero value is no delay.
+type Backoff struct{ First, Longest time.Duration }
+
+// After returns the range of the delay after a message's nth delivery. It is a fifth wide, so that messages which failed together do not
+// come back together, and lies within the setting's own range.
+func (b Backoff) After(attempts uint16) (shortest, longest time.Duration) {
+	d := b.First
+	for n := uint16(1); n < attempts && 0 < d && d < b.Longest; n++ {
+		d *= 2
+	}
+	if d+d/5 <= b.Longest {
+		return d, d + d/5
+	}
+	return max(b.Longest-b.Longest/6, b.First), b.Longest
+}
+
+const maxRetryDelay = 365 * 24 * time.Hour // far from an overflow
+
+func setRetryDelay(l *Limits, text string) (string, error) {
+	first, longest, grows := strings.Cut(text, "..")
+	if !grows {
+		longest = first
+	}
+	var b Backoff
+	var err error
+	if b.First, err = typed.Duration(first); err == nil {
+		b.Longest, err = typed.Duration(longest)
+	}
+	switch {
+	case errors.Is(err, typed.ErrAmbiguous):
+		return "", err
+	case err != nil, b.First < 0:
+		return "", errors.New("must be a duration such as 30s, or a range such as 1s..10m")
+	case b.First > b.Longest, grows && b.First == 0:
+		return "", errors.New("must go from a short delay above 0 to a longer one, such as 1s..10m")
+	case b.Longest > maxRetryDelay:
+		return "", errors.New("must not be longer than a year")
+	}
+	if l.RetryDelay = b; !grows {
+		return typed.FormatDuration(b.First), nil
+	}
+	return typed.FormatDuration(b.First) + ".." + typed.FormatDuration(b.Longest), nil
+}
+
+// Rate is the value of max-rate. The zero value is no limit.
+type Rate struct {
+	Count int64
+	Per   time.Duration
+}
+
+// PerSecond returns the rate as one number.
+func (r Rate) PerSecond() float64 {
+	if r.Count == 0 {
+		return 0
+	}
+	return float64(r.Count) / r.Per.Seconds()
+}
+
+// String returns the value of the setting.
+func (r Rate) String() string {
+	if r.Count == 0 {
+		return "0"
+	}
+	per := typed.FormatDuration(r.Per)
+	if per == "1s" || per == "1m" || per == "1h" {
+		per = per[1:]
+	}
+	return fmt.Sprintf("%d/%s", r.Count, per)
+}
+
+func setMaxRate(l *Limits, text string) (string, error) {
+	count, per, _ := strings.Cut(text, "/")
+	if per = strings.TrimSpace(per); per != "" && (per[0] < '0' || per[0] > '9') {
+		per = "1" + per
+	}
+	var r Rate
+	var err error
+	if r.Count, err = typed.Count(count); err == nil && r.Count != 0 {
+		r.Per, err = typed.Duration(per)
+	}
+	switch {
+	case errors.Is(err, typed.ErrAmbiguous):
+		return "", err
+	case err != nil, r.Count < 0, r.Count > 0 && (r.Per < time.Millisecond || r.Per > 24*time.Hour):
+		return "", errors.New("must be a whole number for a time of up to a day, such as 50/s, 30/m or 1/10s")
+	}
+	l.MaxRate = r
+	return r.String(), nil
+}
+
+// Filter is the value of filter. Filters are comparable, and the zero value lets all messages pass.
+type Filter struct {
+	field    field.Field
+	values   string // with commas between them
+	excludes bool
+}
+
+// IsZero reports whether f is no filter.
+func (f Filter) IsZero() bool { return f.field.IsZero() }
+
+// Passes reports whether a channel delivers a body, and whether the body has the field. One without it passes, so that a misspelt field or
+// a new format of the bodies loses nothing.
+func (f Filter) Passes(body string) (passes, hasField bool) {
+	value, found := f.field.Of(body)
+	if !found {
+		return true, false
+	}
+	for listed := range strings.SplitSeq(f.values, ",") {
+		if value == listed {
+			return !f.excludes, true
+		}
+	}
+	return f.excludes, true
+}
+
+// setFilter refuses what looks like another language's filter, because it would match nothing and so drop every message.
+func setFilter(l *Limits, text string) (string, error) {
+	if text = strings.TrimSpace(text); text == "0" || text == "" {
+		l.Filter = Filter{}
+		return "off", nil
+	}
+	name, list, compares := strings.Cut(text, "=")
+	name, excludes := strings.CutSuffix(name, "!")
+	if !compares || strings.HasSuffix(name, "<") || strings.HasSuffix(name, ">") || strings.IndexAny(list, "=~") == 0 {
+		return "", errors.New("must compare a field with = or !=, such as /type=paid,refunded")
+	}
+	part, err := field.Parse(name)
+	if err != nil {
+		return "", err
+	}
+	values := strings.Split(list, ",")
+	for i := range values {
+		values[i] = strings.TrimSpace(values[i])
+	}
+	switch {
+	case part.String() == "topic":
+		return "", errors.New("must name a part of the body")
+	case slices.Contains(values, ""):
+		return "", errors.New("must not have an empty value")
+	case strings.ContainsAny(list, "\"*|=") || slices.ContainsFunc(values, func(v string) bool { return v[0] == '\'' || v[0] == '[' }):
+		return "", errors.New("must list whole values of one field, with commas and without quotes or wildcards, such as /type=paid,refunded")
+	}
+	l.Filter = Filter{part, strings.Join(values, ","), excludes}
+	if excludes {
+		return part.String() + "!=" + l.Filter.values, nil
+	}
+	return part.String() + "=" + l.Filter.values, nil
+}

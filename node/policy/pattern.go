@@ -1,0 +1,111 @@
+package policy
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// The pattern of a policy is TOPIC or TOPIC:CHANNEL. Each part is a name, in which a star stands for any number of characters.
+
+// SplitPattern returns the two parts of a pattern. The channel is empty in a pattern for topics.
+func SplitPattern(pattern string) (topic, channel string) {
+	topic, channel, _ = strings.Cut(pattern, ":")
+	return topic, channel
+}
+
+func ofChannels(pattern string) bool { return strings.Contains(pattern, ":") }
+
+// Applies reports whether a pattern applies to a channel, or to the topic itself if the channel is empty.
+func Applies(pattern, topic, channel string) bool {
+	topics, channels := SplitPattern(pattern)
+	return Matches(topics, topic) && (channels == "" || channel != "" && Matches(channels, channel))
+}
+
+// Concerns reports whether a pattern applies to a topic or may apply to one of its channels.
+func Concerns(pattern, topic string) bool {
+	topics, _ := SplitPattern(pattern)
+	return Matches(topics, topic)
+}
+
+// ValidPattern reports whether s may be the pattern of a policy.
+func ValidPattern(s string) bool {
+	topic, channel := SplitPattern(s)
+	return ValidPart(topic) && (!ofChannels(s) || ValidPart(channel))
+}
+
+// ValidPart reports whether s is the name of a topic or channel, or would be one without its stars.
+func ValidPart(s string) bool {
+	plain := strings.ReplaceAll(s, "*", "")
+	return len(s) <= maxPart && (names.ValidTopic(s) || plain != s && (plain == "" || names.ValidTopic(plain) || plain == "#ephemeral"))
+}
+
+const maxPart = 64
+
+// comparePatterns orders patterns from general to specific. The channel counts first, so those for topics come before all others.
+func comparePatterns(a, b string) int {
+	aTopic, aChannel := SplitPattern(a)
+	bTopic, bChannel := SplitPattern(b)
+	return cmp.Or(cmp.Compare(specificity(aChannel), specificity(bChannel)), cmp.Compare(specificity(aTopic), specificity(bTopic)),
+		strings.Compare(a, b))
+}
+
+// specificity returns how many characters of a name a part fixes. A name without stars is more specific than any other part.
+func specificity(part string) int {
+	stars := strings.Count(part, "*")
+	switch {
+	case part == "":
+		return -1
+	case stars == 0:
+		return 1 << 10
+	}
+	return len(part) - stars
+}
+
+// Matches reports whether a name matches one part of a pattern.
+func Matches(pattern, name string) bool {
+	first, rest, stars := strings.Cut(pattern, "*")
+	if !stars {
+		return pattern == name
+	}
+	name, found := strings.CutPrefix(name, first)
+	if !found {
+		return false
+	}
+	for {
+		part, next, more := strings.Cut(rest, "*")
+		if !more {
+			return strings.HasSuffix(name, rest)
+		}
+		i := strings.Index(name, part)
+		if i < 0 {
+			return false
+		}
+		name, rest = name[i+len(part):], next
+	}
+}
+
+// commonName returns a name that matches two patterns and as few others as possible, if there is one. Its free parts are stars, which
+// only a star matches.
+func commonName(a, b string) (string, bool) {
+	as, bs := strings.Split(a, "*"), strings.Split(b, "*")
+	switch {
+	case Matches(a, b):
+		return b, true
+	case Matches(b, a):
+		return a, true
+	case len(as) == 1 || len(bs) == 1:
+		return "", false
+	}
+	longer := func(x, y string) string {
+		if len(x) > len(y) {
+			return x
+		}
+		return y
+	}
+	parts := slices.Concat([]string{longer(as[0], bs[0])}, as[1:len(as)-1], bs[1:len(bs)-1], []string{longer(as[len(as)-1], bs[len(bs)-1])})
+	name := strings.Join(parts, "*")
+	return name, Matches(a, name) && Matches(b, name)
+}

@@ -1,0 +1,41 @@
+package queue
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A filter and the delay before a retry are applied by the node that has the message, like every other part of a policy.
+
+// filterOut finishes a message that the channel's filter leaves out, and reports whether it did. c.policy is not nil, and c.mu is held.
+func (c *Channel) filterOut(m *message.Message) bool {
+	if c.policy.Filter.IsZero() {
+		return false
+	}
+	passes, hasField := c.policy.Filter.Passes(m.Body)
+	if !hasField && m.Attempts == 0 {
+		c.counts.unfiltered++
+	}
+	if !passes {
+		c.counts.lost.Filtered++
+		c.tell(m, Finished)
+	}
+	return !passes
+}
+
+// retryDelay returns how long a message waits after a delivery that failed. asked is the delay of its REQ. c.mu is held.
+func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Duration {
+	limit := c.options.MaxReqTimeout
+	if p := c.policy; p != nil {
+		if p.MaxDefer > 0 {
+			limit = min(limit, p.MaxDefer)
+		}
+		if p.RetryDelay.First > 0 && m.Origin != message.FromRelay {
+			shortest, longest := p.RetryDelay.After(m.Attempts)
+			asked = max(asked, shortest+rand.N(longest-shortest+1))
+		}
+	}
+	return max(min(asked, limit), 0)
+}

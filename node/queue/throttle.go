@@ -1,0 +1,135 @@
+package queue
+
+import (
+	"math"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// The node that has a message counts its delivery against max-rate and max-in-flight, wherever the consumer is. So nodes need not talk
+// about it: each keeps to its share. A channel that has used its share is like one without messages. It wakes no consumer, reads no store
+// and offers nothing to other nodes, until an answer or its alarm gives it more.
+
+// Share is a node's part of the limits that hold for the whole mesh. The zero value is all of them.
+type Share struct {
+	Others int // nodes that deliver messages of the topic besides this one
+	Before int // those of them that get more where a limit cannot be divided evenly
+}
+
+// of returns the node's part of a number. The parts of all nodes add up to it, except that each gets at least 1.
+func (s Share) of(limit int) int {
+	nodes := s.Others + 1
+	return max((limit+nodes-1-s.Before)/nodes, 1)
+}
+
+// throttle is this node's share of a channel's limits. Channel.mu guards it.
+type throttle struct {
+	inFlight int     // 0 is no limit
+	rate     float64 // deliveries in a nanosecond; 0 is no limit
+	tokens   float64 // deliveries that the rate allows
+	filled   int64   // when tokens was computed, on the monotonic clock
+
+	binding string // the setting that last held waiting messages back
+	bound   int64  // when it did
+}
+
+const (
+	savedTime    = float64(100 * time.Millisecond) // of unused rate is saved, so that a late consumer or a relay's round trip loses none
+	throttleSeen = int64(time.Second)              // how long a channel is shown as throttled after a limit held messages back
+)
+
+// Reshare calls Options.Share again for the channels that have limits.
+func (b *Broker) Reshare() {
+	for _, t := range b.Topics() {
+		t.mu.Lock() // a channel that is being inserted may have asked already
+		channels := t.route.Load().channels
+		t.mu.Unlock()
+		for _, c := range channels {
+			c.setShare()
+		}
+	}
+}
+
+func (c *Channel) setShare() {
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	c.setThrottle()
+}
+
+// setThrottle makes the throttle follow the policy and the node's share. c.mu is held.
+func (c *Channel) setThrottle() {
+	p := c.policy
+	if p == nil || !p.Throttles() {
+		c.throttle = nil
+		return
+	}
+	if c.throttle == nil {
+		c.throttle = &throttle{}
+	}
+	t, share := c.throttle, c.options.Share(c.topic)
+	_, now := c.clock()
+	if t.fill(now); t.rate == 0 {
+		t.tokens = 1
+	}
+	t.rate, t.inFlight = p.MaxRate.PerSecond()/float64(time.Second)/float64(share.Others+1), 0
+	if p.MaxInFlight > 0 {
+		t.inFlight = share.of(p.MaxInFlight)
+	}
+}
+
+func (t *throttle) fill(now int64) {
+	t.tokens, t.filled = min(t.tokens+float64(now-t.filled)*t.rate, 1+savedTime*t.rate), now
+}
+
+// spend counts deliveries against the rate, or takes them back if n is negative. A nil throttle counts nothing.
+func (t *throttle) spend(n int) {
+	if t != nil {
+		t.tokens -= float64(n)
+	}
+}
+
+// allowance returns how many of its own messages the channel may deliver now. c.mu is held.
+func (c *Channel) allowance() int {
+	if c.throttle == nil {
+		return math.MaxInt
+	}
+	return c.throttledAllowance()
+}
+
+// throttledAllowance also sets the alarm if messages wait for the rate, so that no caller can forget it.
+func (c *Channel) throttledAllowance() int {
+	t := c.throttle
+	_, now := c.clock()
+	n, setting := math.MaxInt32, policy.MaxInFlight
+	if t.inFlight > 0 {
+		n = t.inFlight - c.inFlight.own()
+		if c.dead != nil {
+			n += c.dead.deadlines.count // no consumer has them
+		}
+	}
+	if t.fill(now); t.rate > 0 && n > 0 {
+		n, setting = int(min(t.tokens, float64(n))), policy.MaxRate
+	}
+	if n <= 0 && c.held == 0 && !c.exiting && c.depth() > 0 {
+		if t.binding, t.bound = setting, now; setting == policy.MaxRate {
+			c.arm(now, now+1+int64((1-t.tokens)/t.rate))
+		}
+	}
+	return max(n, 0)
+}
+
+// deliverable reports whether messages of the channel's own wait, and its limits allow one more. c.mu is held.
+func (c *Channel) deliverable() bool { return c.depth() > 0 && c.allowance() > 0 }
+
+// throttledBy returns the setting that holds waiting messages back, or "". c.mu is held.
+func (c *Channel) throttledBy() string {
+	t := c.throttle
+	if t == nil || c.held != 0 || c.depth() == 0 {
+		return ""
+	}
+	if c.allowance() > 0 && t.filled-t.bound > throttleSeen {
+		return ""
+	}
+	return t.binding
+}
