@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v2"
 )
@@ -237,11 +238,17 @@ func TestTheClusterScriptGoesOnWithoutANode(t *testing.T) {
 		t.Fatal(err)
 	}
 	var nodes []*os.Process
-	defer func() { // the script can miss a SIGTERM just after a node has ended
-		for _, p := range append(nodes, script.Process) {
-			_ = p.Kill()
+	defer func() {
+		_ = script.Process.Signal(syscall.SIGTERM)
+		late := time.AfterFunc(time.Minute, func() { _ = script.Process.Kill() })
+		if _ = script.Wait(); !late.Stop() {
+			t.Error("the script has missed a SIGTERM")
 		}
-		_ = script.Wait()
+		for i, p := range nodes {
+			if p.Kill() == nil {
+				t.Errorf("the script has left node%d running", i+1)
+			}
+		}
 	}()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		var number, pid int
