@@ -56,6 +56,20 @@ func TestIDsRise(t *testing.T) {
 	}
 }
 
+func TestIDsDoNotRepeatAfterARestartWithAClockThatWasNeverSet(t *testing.T) {
+	seen := map[ID]bool{}
+	for range 10 {
+		batch := make([]Message, 100)
+		NewIDSource(7).Number(batch, int64(time.Minute))
+		for _, m := range batch {
+			if seen[m.ID] || m.ID.Time() > someTime {
+				t.Fatalf("%x was given out twice, or is later than the ids of a clock that is right", m.ID)
+			}
+			seen[m.ID] = true
+		}
+	}
+}
+
 func TestIDsRiseWhenTheNodeIDChanges(t *testing.T) {
 	s := NewIDSource(1023)
 	last := ID(0)

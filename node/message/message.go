@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
+	"math/rand/v2"
 	"sync/atomic"
 	"unsafe"
 )
@@ -120,7 +121,9 @@ type IDSource struct {
 func NewIDSource(node int64) *IDSource {
 	s := &IDSource{}
 	s.node.Store(uint64(node) << sequenceBits)
-	s.next.Store(1) // no message has the id 0
+	// While the clock shows a time before idEpoch, ids go on from here. A random start in the first year keeps the next run of such a node,
+	// which may have no battery for its clock, from using them again. No message has the id 0.
+	s.next.Store(1 + rand.Uint64N(1<<(35+sequenceBits)))
 	return s
 }
 
