@@ -104,8 +104,8 @@ controls: ## see that the torture suite finds the nodes that break a promise
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE)
 
 .PHONY: conformance
-conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3 (cmd/conformance/README.md)
-	cd cmd/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN)
+conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)
+	cd cmd/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN) $(FLAGS)
 
 .PHONY: screenshots
 screenshots: ## take the pictures of the admin pages in docs/screenshots (five minutes; wants Chromium)
@@ -162,8 +162,8 @@ torture-long: build ## run every setting with every fault, and add up all such r
 	@deploy/torture-matrix $(MATRIX_SECONDS)
 
 .PHONY: sim
-sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEARCH (5m) or from SEED (docs/torture.md)
-	go test -tags=invariants -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/sim -search=$(SEARCH) -seed=$(SEED)
+sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEARCH (5m), from SEED, of plans LIKE 'replicas= zones=' (docs/torture.md)
+	go test -tags=invariants -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
 
 .PHONY: sim-fixed
 sim-fixed: ## run the simulation's scripts and fixed seeds, with invariants

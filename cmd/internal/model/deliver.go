@@ -2,6 +2,7 @@ package model
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -21,35 +22,32 @@ func (m *Model) Connect(c Consumer) (ended func()) {
 	ch := t.channel(c.Channel)
 	m.use(t, c.Channel)
 	ch.consumers = append(ch.consumers, c.Node)
-	t.offer(c.Channel)
 	return func() {
 		m.advance()
 		i := slices.Index(ch.consumers, c.Node)
-		ch.consumers = slices.Delete(ch.consumers, i, i+1)
+		ch.consumers, ch.served = slices.Delete(ch.consumers, i, i+1), m.now()
 		m.use(t, c.Channel)
-		t.offer(c.Channel)
 		for _, msg := range t.messages {
-			if d := msg.debts[c.Channel]; d != nil {
+			if d := msg.debts[c.Channel]; d != nil && (d.state != finished || m.now()-d.since < transit) {
 				d.exact = false // it, or its answer, may have been on the way
 			}
 		}
 	}
 }
 
-// offer records that a channel has a consumer.
-func (t *topic) offer(channel string) {
-	for _, msg := range t.messages {
-		for _, name := range []string{channel, anyChannel} {
-			if d := msg.debts[name]; d != nil {
-				d.offered = true
-			}
+// offered reports whether a channel has had a consumer since a message was published, so that there may have been deliveries that nobody saw.
+func (msg *message) offered(channel string) bool {
+	for name, c := range msg.topic.channels {
+		if (name == channel || channel == anyChannel) && (len(c.consumers) > 0 || c.served >= msg.began) {
+			return true
 		}
 	}
+	return false
 }
 
 // Delivered checks a delivery.
 func (m *Model) Delivered(c Consumer, body string, attempts int) {
-	m.advance()
+	m.passTime()
 	t, msg := m.topic(c.Topic), m.messages[body]
 	if msg == nil || msg.topic != t && !slices.Contains(t.letters, msg) {
 		m.Broken("invented", "%s/%s delivered %.20q, which nobody published there", c.Topic, c.Channel, body)
@@ -69,11 +67,10 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 	if promise, why := m.objection(c, msg, d, attempts); promise != "" {
 		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although %s", c.Topic, c.Channel, msg, c.Node, attempts, why)
 	}
-	d.attempts, d.offered = max(d.attempts, attempts), true
+	d.attempts, d.deliveries = max(d.attempts, attempts), d.deliveries+1
 	if d.state != finished {
 		d.state, d.since, d.notBefore = inFlight, m.now(), m.now()+m.timeout-transit
 	}
-	t.offer(c.Channel)
 }
 
 // objection returns the promise that a delivery breaks, if any, and how.
@@ -85,7 +82,9 @@ func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (prom
 		return "deleted", "it was deleted"
 	case d.barred != "":
 		return "again", d.barred
-	case m.now() < msg.began+msg.delay && !msg.lost:
+	case d.confirmed > 0 && attempts >= d.attempts && !msg.roaming && !msg.lost: // an earlier attempt may have been on the way
+		return "again", "its node has confirmed the FIN"
+	case m.now() < msg.began+msg.delay && !msg.lost && !(msg.shifted && (msg.reloaded || msg.durable)):
 		return "early", "it is deferred"
 	case onePolicy && m.calm() && p.ttl > 0 && msg.acknowledged && !msg.roaming && m.now() > msg.ended+p.ttl+m.timeout:
 		return "limit", "it is older than message-ttl"
@@ -127,7 +126,7 @@ func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
 
 // held returns the debt that a consumer answers, or nil if the message comes from another topic.
 func (m *Model) held(c Consumer, body string) *debt {
-	m.advance()
+	m.passTime()
 	if msg := m.messages[body]; msg != nil && msg.topic == m.topic(c.Topic) {
 		d := msg.debt(c.Channel)
 		d.exact = d.exact && m.now() < d.notBefore // or the answer may be too late
@@ -140,10 +139,35 @@ func (m *Model) held(c Consumer, body string) *debt {
 func (m *Model) Finished(c Consumer, body string) {
 	msg := m.messages[body]
 	if d := m.held(c, body); d != nil {
-		d.must, d.state, d.since = false, finished, m.now()
+		m.finish(d)
 		msg.excuse(anyChannel)
 	} else if msg != nil {
 		msg.letters++
+	}
+}
+
+func (m *Model) finish(d *debt) {
+	if d.must, d.state, d.since = false, finished, m.now(); d.exact {
+		m.finished = append(m.finished, d)
+	}
+}
+
+// Confirmed says that a node has not refused a FIN, and has answered a later command of the consumer. If that node has the message, only a
+// fault of its own can bring it back.
+func (m *Model) Confirmed(c Consumer, body string) {
+	if d := m.held(c, body); d != nil && c.Node == m.messages[body].node && !m.ailing(c.Node) {
+		d.confirmed = m.now()
+	}
+}
+
+// doubtFinishes records that the latest FINs of a node may never reach its disk.
+func (m *Model) doubtFinishes(node int) {
+	for _, msg := range m.messages {
+		for _, d := range msg.debts {
+			if msg.node == node && m.now()-d.confirmed < Settle {
+				d.confirmed = 0
+			}
+		}
 	}
 }
 
@@ -167,15 +191,18 @@ func (m *Model) Touched(c Consumer, body string) {
 }
 
 // seal bars the debts whose FIN has surely reached the disks. No later fault may bring them back.
-func (msg *message) seal(now time.Duration) {
-	for _, d := range msg.debts {
-		if d.exact && d.state == finished && now-d.since >= Settle {
+func (m *Model) seal() {
+	for ; len(m.finished) > 0 && m.now()-m.finished[0].since >= Settle; m.finished = m.finished[1:] {
+		if d := m.finished[0]; d.exact && d.state == finished {
 			d.barred = "it was finished long ago"
 		}
 	}
 }
 
-func (msg *message) String() string { return msg.body[:min(len(msg.body), NameLength)] }
+func (msg *message) String() string { return Name(msg.body) }
 
-// NameLength is the number of bytes at the start of a body by which reports name a message.
-const NameLength = 5
+// Name returns the first word of a body, by which reports name a message.
+func Name(body string) string {
+	name, _, _ := strings.Cut(body, " ")
+	return name[:min(len(name), 20)]
+}

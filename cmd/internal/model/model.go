@@ -46,22 +46,26 @@ type Model struct {
 
 	up       map[int]bool // has all members
 	faults   map[string]bool
-	short    map[int]bool  // nodes whose disk is short of space
-	draining int           // the node that is being drained, or 0
-	troubled time.Duration // when a node last came or went, or a fault began or ended; 0 is never
-	vouched  bool          // the mesh said that it survives the loss of a node, and nothing has happened since
-	spared   bool          // the last thing that happened is a loss that the mesh has to survive
+	short    map[int]bool          // nodes whose disk is short of space
+	ailments map[int]int           // by node: how many of its faults make it forward publishes
+	ailed    map[int]time.Duration // by node: when one of those last ended
+	troubled time.Duration         // when a node last came or went, or a fault began or ended; 0 is never
+	vouched  bool                  // the mesh said that it survives the loss of a node, and nothing has happened since
+	spared   bool                  // the last thing that happened is a loss that the mesh has to survive
 	changes  []*change
+	stirred  bool // something other than a message may have happened since advance last ran
 
 	topics   map[string]*topic
 	messages map[string]*message // by body
+	open     []*message          // whose publish has no answer yet
+	finished []*debt             // that seal has yet to look at, the oldest first
 }
 
-// New returns the model of an empty mesh whose nodes 1 to n are up and know each other.
-func New(n int, msgTimeout time.Duration, now func() time.Duration) *Model {
-	m := &Model{now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, topics: map[string]*topic{},
-		messages: map[string]*message{}}
-	for node := 1; node <= n; node++ {
+// New returns the model of an empty mesh whose nodes are up and know each other.
+func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model {
+	m := &Model{now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, ailments: map[int]int{},
+		ailed: map[int]time.Duration{}, topics: map[string]*topic{}, messages: map[string]*message{}}
+	for _, node := range nodes {
 		m.up[node] = true
 	}
 	return m
@@ -88,22 +92,26 @@ const (
 )
 
 // Stopping says that a node begins a clean stop. Down follows when it has ended.
-func (m *Model) Stopping() {
+func (m *Model) Stopping(node int) {
 	vouched := m.vouched
-	m.Fault("stop", true)
+	m.ail(node, "stop", true)
 	m.vouched = vouched
 }
 
 // Down says that a node has ended, and with it any fault of its disk.
 func (m *Model) Down(node int, blow Blow) {
 	vouched := m.vouched
-	m.Fault("stop", false)
+	m.ail(node, "stop", false)
 	m.Disk(node, false, false)
 	m.trouble()
 	m.up[node], m.spared = false, vouched
+	for _, msg := range m.messages {
+		msg.reloaded = msg.reloaded || msg.mayBeOn(node)
+	}
 	if blow == Stop {
 		return
 	}
+	m.doubtFinishes(node)
 	for _, c := range m.changes {
 		if blow == Wipe || m.now()-c.knownTo[node] < Settle {
 			delete(c.knownTo, node)
@@ -113,7 +121,7 @@ func (m *Model) Down(node int, blow Blow) {
 		t.forgetNewNames(node, m.now())
 		for _, msg := range t.messages {
 			if msg.mayBeOn(node) && (blow > msg.survives || blow == Wipe && !vouched) {
-				msg.lose()
+				msg.lose(blow)
 			}
 		}
 	}
@@ -122,7 +130,7 @@ func (m *Model) Down(node int, blow Blow) {
 // Up says that a node has started, again or for the first time.
 func (m *Model) Up(node int) {
 	m.trouble()
-	m.up[node] = true
+	m.up[node], m.ailed[node] = true, m.now()
 }
 
 // Gone says that a node is no member any more: it was drained, or forgotten. That excuses nothing.
@@ -144,9 +152,42 @@ func (m *Model) Fault(name string, begins bool) {
 
 // Disk says that a fault of a node's disk begins or ends. One that is short of space may remove retained messages early.
 func (m *Model) Disk(node int, faulty, short bool) {
-	m.Fault(fmt.Sprint("disk ", node), faulty)
-	if m.short[node] = true; !short {
+	if m.ail(node, "disk", faulty); faulty {
+		m.doubtFinishes(node)
+	}
+	if !short {
 		delete(m.short, node)
+		return
+	}
+	m.short[node] = true
+	for _, msg := range m.messages {
+		msg.retained = 0
+	}
+}
+
+// ail records a fault during which a node may forward publishes to other nodes.
+func (m *Model) ail(node int, what string, begins bool) {
+	name := fmt.Sprint(what, " of node ", node)
+	if m.faults[name] == begins {
+		return
+	}
+	if m.Fault(name, begins); begins {
+		m.ailments[node]++
+	} else {
+		m.ailments[node], m.ailed[node] = m.ailments[node]-1, m.now()
+	}
+}
+
+// ailing reports whether a node may be unable to store messages itself.
+func (m *Model) ailing(node int) bool {
+	return !m.up[node] || m.ailments[node] > 0 || m.ailed[node] > 0 && m.now()-m.ailed[node] < Settle
+}
+
+// ClockSet says that the wall clock of a node has jumped. That shifts the due times which are on its disk.
+func (m *Model) ClockSet(node int) {
+	m.trouble()
+	for _, msg := range m.messages {
+		msg.shifted = msg.shifted || msg.mayBeOn(node)
 	}
 }
 
@@ -177,26 +218,28 @@ func (m *Model) calm() bool {
 	return m.steadyFor(Settle)
 }
 
-// advance draws the conclusions from the time that has passed. Every call of the model begins with it.
+// advance draws the conclusions from what has happened, and from the time that has passed. Every call of the model begins with it, or with
+// passTime.
 func (m *Model) advance() {
+	m.passTime()
+	m.stirred = true
+}
+
+// passTime is advance for calls about single messages. They change nothing for other publishes, so it need not look at those again.
+func (m *Model) passTime() {
+	if m.stirred {
+		m.stirred = false
+		for _, msg := range m.open {
+			m.weaken(msg)
+		}
+	}
 	for _, c := range m.changes {
 		m.spread(c)
 	}
 	for _, t := range m.topics {
 		m.applyPolicies(t)
-		for _, msg := range t.messages {
-			if !msg.answered {
-				m.weaken(msg)
-			}
-			if len(m.short) > 0 {
-				msg.retained = 0
-			}
-			if m.draining > 0 && msg.mayBeOn(m.draining) {
-				m.mayTransfer(msg)
-			}
-			msg.seal(m.now())
-		}
 	}
+	m.seal()
 }
 
 // Outcome is what a caller learns about a call.

@@ -17,7 +17,7 @@ var billing = Consumer{1, "orders", "billing"}
 
 func newStory(policy Settings) *story {
 	s := &story{}
-	s.Model = New(3, 10*time.Second, func() time.Duration { s.clock++; return s.clock })
+	s.Model = New([]int{1, 2, 3}, 10*time.Second, func() time.Duration { s.clock++; return s.clock })
 	s.SetPolicy(1, "orders", policy)(OK)
 	for node := 1; node <= 3; node++ {
 		s.Create(node, "orders", "billing")(OK)
@@ -111,6 +111,34 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.wait(either(wrong, Settle, 0))
 			s.crash(Kill)
 			s.Delivered(billing, body, 2)
+		}},
+		{"a crash excuses only the messages of its node", "lost", nil, func(s *story, wrong bool) {
+			s.Fault("cut", true)
+			s.publish(0, OK)
+			s.Down(either(wrong, 2, 1), Kill)
+			s.end()
+		}},
+		{"a node with a full disk may have forwarded a message", "lost", nil, func(s *story, wrong bool) {
+			s.Disk(either(wrong, 3, 1), true, true)
+			s.publish(0, OK)
+			s.Down(2, Kill)
+			s.end()
+		}},
+		{"a confirmed FIN holds while other nodes fail", "again", Settings{"durability": "fsync"}, func(s *story, wrong bool) {
+			s.Fault("cut", true)
+			body := s.publish(0, OK)
+			s.Delivered(billing, body, 1)
+			s.Finished(billing, body)
+			s.Confirmed(billing, body)
+			s.Down(either(wrong, 2, 1), Kill)
+			s.Delivered(billing, body, 2)
+		}},
+		{"a clock that is set shifts only due times on disk", "early", nil, func(s *story, wrong bool) {
+			body := s.publish(time.Hour, OK)
+			if s.ClockSet(1); !wrong {
+				s.crash(Stop)
+			}
+			s.Delivered(billing, body, 1)
 		}},
 		{"a delete takes a while", "deleted", nil, func(s *story, wrong bool) {
 			body := s.publish(0, OK)

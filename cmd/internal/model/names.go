@@ -19,14 +19,16 @@ type topic struct {
 	channels map[string]*channel
 	messages []*message
 	letters  []*message // of other topics, that may have come here as dead letters or by a move
+	moved    bool       // some of its messages may have gone to another topic
 	policy   setting[Settings]
-	config   map[int]Settings // policies in the config files of nodes
+	config   map[int]Settings // policies in the config files of nodes, or of EveryNode
 }
 
 type channel struct {
 	name
 	on        map[int]time.Duration // the nodes that surely have it, and since when
 	consumers []int                 // the node of each consumer that is connected, or connects
+	served    time.Duration         // when the last one left
 }
 
 func (m *Model) topic(name string) *topic {
@@ -103,6 +105,12 @@ func (m *Model) sure(c *channel) bool {
 		}
 	}
 	return len(c.on) > 0
+}
+
+// sureFor reports whether a channel is on every node that may store a message.
+func (m *Model) sureFor(c *channel, msg *message) bool {
+	_, has := c.on[msg.node]
+	return has && !msg.roaming || m.sure(c)
 }
 
 // forgetNewNames records that a crash may lose the channels that a node has not written down yet.

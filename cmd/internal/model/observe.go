@@ -65,7 +65,9 @@ func (m *Model) History(topic string) func(bodies []string) {
 	t, began := m.topic(topic), m.now()
 	return func(bodies []string) {
 		m.advance()
+		has := map[string]bool{}
 		for _, body := range bodies {
+			has[body] = true
 			if msg := m.messages[body]; msg == nil || msg.topic != t && !slices.Contains(t.letters, msg) {
 				m.Broken("invented", "the history of %s has %.20q, which nobody published there", topic, body)
 			} else if msg.topic == t && !msg.movable && m.surelyDeleted(msg.deleted) {
@@ -73,7 +75,7 @@ func (m *Model) History(topic string) func(bodies []string) {
 			}
 		}
 		for _, msg := range t.messages {
-			if m.inHistory(msg) && msg.ended < began && m.calm() && m.steadyFor(Recovery) && !slices.Contains(bodies, msg.body) {
+			if m.inHistory(msg) && msg.ended < began && m.calm() && m.steadyFor(Recovery) && !has[msg.body] {
 				m.Broken("history", "the history of %s lacks %s, which node %d took at %v", topic, msg, msg.node, msg.ended)
 				return
 			}
@@ -99,4 +101,36 @@ func (m *Model) Owed() (all []string) {
 		}
 	}
 	return all
+}
+
+// Published reports whether a call has tried to publish a body.
+func (m *Model) Published(body string) bool { return m.messages[body] != nil }
+
+// Tally counts what became of the acknowledged messages of a channel.
+type Tally struct {
+	Acknowledged, Delivered int
+	Redeliveries            int
+	Owed                    int // they must still be finished
+	Excused                 int // they were never delivered, and need not be
+	ExcusedDeferred         int // of these, those that were published with a delay
+}
+
+// Tally returns the counts of a channel so far.
+func (m *Model) Tally(topic, channel string) (n Tally) {
+	for _, msg := range m.topic(topic).messages {
+		d := msg.debts[channel]
+		if d == nil || !msg.acknowledged {
+			continue
+		}
+		n.Acknowledged++
+		if d.must {
+			n.Owed++
+		}
+		if d.deliveries > 0 {
+			n.Delivered, n.Redeliveries = n.Delivered+1, n.Redeliveries+d.deliveries-1
+		} else if !d.must {
+			n.Excused, n.ExcusedDeferred = n.Excused+1, n.ExcusedDeferred+min(1, int(msg.delay))
+		}
+	}
+	return n
 }

@@ -50,7 +50,8 @@ func (m *Model) Empty(topic, channel string) func(Outcome) {
 		removed(o)
 		for _, d := range emptied {
 			if o == OK && m.troubled == troubled {
-				d.must, d.exact, d.state, d.since = false, true, finished, m.now()
+				d.exact = true
+				m.finish(d)
 			}
 		}
 	}
@@ -85,7 +86,7 @@ func (m *Model) move(from *topic, channel string, target *topic) {
 // mayGet records that a debt may be paid in this topic instead of its own. Sending dead letters back needs no call of the model: a
 // message that is away may be finished in either place.
 func (t *topic) mayGet(msg *message, d *debt) {
-	d.away, d.exact, msg.movable, msg.roaming = true, false, true, true
+	d.away, d.exact, msg.movable, msg.roaming, msg.topic.moved = true, false, true, true, true
 	if !slices.Contains(t.letters, msg) {
 		t.letters = append(t.letters, msg)
 	}
@@ -102,19 +103,27 @@ func (t *topic) excuseLetters() {
 
 // Drain says that a drain of a node begins. It returns the function to call when that is over.
 func (m *Model) Drain(node int) (over func()) {
-	m.Fault("drain", true)
-	m.draining = node
+	m.ail(node, "drain", true)
+	m.mayTransfer(node)
 	return func() {
-		m.Fault("drain", false)
-		m.draining = 0
+		m.ail(node, "drain", false)
+		m.mayTransfer(node)
 	}
 }
 
-// mayTransfer records that a message may go to another node, which stores it by the policy that is in force there.
-func (m *Model) mayTransfer(msg *message) {
-	msg.roaming, msg.doubled = true, true
-	for _, p := range m.policies(msg.topic) {
-		msg.survives = min(msg.survives, p.survives)
+// mayTransfer records that the messages of a node may go to another one, which stores them by the policy that is in force there.
+func (m *Model) mayTransfer(node int) {
+	for _, t := range m.topics {
+		policies := m.policies(t)
+		for _, msg := range t.messages {
+			if !msg.mayBeOn(node) {
+				continue
+			}
+			msg.roaming, msg.doubled = true, true
+			for _, p := range policies {
+				msg.survives = min(msg.survives, p.survives)
+			}
+		}
 	}
 }
 
@@ -152,5 +161,5 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 // allowAgain lets a channel deliver a message once more, as if it were new.
 func (msg *message) allowAgain(channel string) {
 	d := msg.debt(channel)
-	d.barred, d.deleted, d.exact = "", nil, false
+	d.barred, d.deleted, d.exact, d.confirmed = "", nil, false, 0
 }

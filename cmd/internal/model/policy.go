@@ -50,6 +50,9 @@ func effective(config, mesh Settings) policy {
 	return p
 }
 
+// EveryNode stands for all nodes that have no config file of their own.
+const EveryNode = -1
+
 // Configure says that a node has a policy for a topic in its config file. Call it before the first message.
 func (m *Model) Configure(node int, topic string, s Settings) { m.topic(topic).config[node] = s }
 
@@ -64,25 +67,34 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 		end(o)
 		for _, msg := range t.messages {
 			if o != Refused {
-				msg.retained = min(msg.retained, effective(t.config[msg.node], s).retain)
+				msg.retained = min(msg.retained, effective(t.configOf(msg.node), s).retain)
 			}
 		}
 	}
 }
 
+func (t *topic) configOf(node int) Settings {
+	if s, own := t.config[node]; own {
+		return s
+	}
+	return t.config[EveryNode]
+}
+
 // policiesOn returns the policies that a node may have for a topic now.
 func (m *Model) policiesOn(t *topic, node int) (all []policy) {
 	for _, s := range t.policy.possible(m) {
-		all = append(all, effective(t.config[node], s))
+		all = append(all, effective(t.configOf(node), s))
 	}
 	return all
 }
 
 // policies returns the policies that any node may have for a topic now.
 func (m *Model) policies(t *topic) []policy {
-	all := m.policiesOn(t, 0)
+	all := m.policiesOn(t, EveryNode)
 	for node := range t.config {
-		all = append(all, m.policiesOn(t, node)...)
+		if node != EveryNode {
+			all = append(all, m.policiesOn(t, node)...)
+		}
 	}
 	return all
 }
@@ -104,18 +116,9 @@ func (t *topic) everIdleDeleted() bool {
 // applyPolicies excuses what the policies that may be in force allow a node to remove.
 func (m *Model) applyPolicies(t *topic) {
 	for _, p := range m.policies(t) {
-		for _, msg := range t.messages {
-			if p.ttl > 0 && m.now()-msg.began >= p.ttl {
-				msg.excuseAll()
-			}
-			if p.maxAttempts > 0 {
-				m.mayGiveUp(msg, p)
-			}
-			if msg.movable {
-				msg.survives = min(msg.survives, p.survives) // it may be stored again, under this policy
-			}
-			if p.idleDelete {
-				msg.retained = 0
+		if p.ttl > 0 || p.maxAttempts > 0 || p.idleDelete || t.moved { // or the model would be too slow for many messages
+			for _, msg := range t.messages {
+				m.applyPolicy(msg, p)
 			}
 		}
 		if p.maxDepth > 0 && p.dropOldest && m.mayGrow(t) {
@@ -137,10 +140,25 @@ func (m *Model) applyPolicies(t *topic) {
 	}
 }
 
+func (m *Model) applyPolicy(msg *message, p policy) {
+	if p.ttl > 0 && m.now()-msg.began >= p.ttl {
+		msg.excuseAll()
+	}
+	if p.maxAttempts > 0 {
+		m.mayGiveUp(msg, p)
+	}
+	if msg.movable {
+		msg.survives = min(msg.survives, p.survives) // it may be stored again, under this policy
+	}
+	if p.idleDelete {
+		msg.retained = 0
+	}
+}
+
 // mayGiveUp handles the debts that may have used up their attempts. A dead letter is as safe as its message was.
 func (m *Model) mayGiveUp(msg *message, p policy) {
-	for _, d := range msg.debts {
-		if d.state == finished && d.exact || d.attempts < p.maxAttempts && (d.exact || !d.offered) {
+	for channel, d := range msg.debts {
+		if d.state == finished && d.exact || d.attempts < p.maxAttempts && (d.exact || !msg.offered(channel)) {
 			continue
 		}
 		if p.deadLetter == "" {
@@ -176,12 +194,7 @@ func (m *Model) mayDrop(t *topic, limit int) {
 
 // keptItsPlace reports whether a message is surely ahead of all that were published to its node later.
 func (msg *message) keptItsPlace() bool {
-	for _, d := range msg.debts {
-		if d.offered {
-			return false
-		}
-	}
-	return !msg.roaming && !msg.loose && msg.delay == 0 && msg.acknowledged
+	return !msg.offered(anyChannel) && !msg.roaming && !msg.loose && msg.delay == 0 && msg.acknowledged
 }
 
 // mostWaiting returns an upper bound for the messages that count towards max-depth on a node. Those are the ones that it took: a takeover

@@ -12,6 +12,7 @@ type batch struct {
 	began, ended time.Duration
 	delay        time.Duration
 	answered     bool
+	durable      bool // it may be in a journal
 	acknowledged bool
 	stored       bool // acknowledged, or a durable batch of which a part was delivered
 }
@@ -26,6 +27,8 @@ type message struct {
 	doubled  bool          // it may have been stored twice, because an answer between nodes was lost
 	loose    bool          // it may wait in the topic, and so reach a channel that is created later
 	lost     bool          // a blow that it need not survive has struck
+	reloaded bool          // it may have been read from disk at a start
+	shifted  bool          // the wall clock of its node has jumped
 	movable  bool          // it may have gone to another topic, and back
 	letters  int           // how often it was finished in another topic
 	deleted  *change       // with its topic
@@ -36,12 +39,14 @@ const anyChannel = ""
 
 // debt is a message in one channel.
 type debt struct {
-	must     bool    // a consumer has to get and finish it
-	barred   string  // why it must not be delivered any more, if that is so
-	deleted  *change // with its channel
-	offered  bool    // the channel has had a consumer, so there may have been deliveries that nobody saw
-	away     bool    // it may be in another topic instead
-	attempts int     // the most that a consumer has seen
+	must    bool    // a consumer has to get and finish it
+	barred  string  // why it must not be delivered any more, if that is so
+	deleted *change // with its channel
+	away    bool    // it may be in another topic instead
+
+	attempts   int           // the most that a consumer has seen
+	deliveries int           // that consumers have seen
+	confirmed  time.Duration // when its node had surely processed a FIN; 0 is unknown
 
 	exact     bool // nothing has disturbed it, so the fields below are true of the node
 	state     state
@@ -79,9 +84,13 @@ func (msg *message) excuseAll() {
 	}
 }
 
-func (msg *message) lose() {
+func (msg *message) lose(blow Blow) {
 	msg.lost, msg.retained = true, 0
-	msg.excuseAll()
+	if msg.excuseAll(); blow == Wipe { // a part of the disk may be left, without the FINs
+		for _, d := range msg.debts {
+			d.barred = ""
+		}
+	}
 }
 
 // blur makes the debts of a topic inexact.
@@ -99,7 +108,7 @@ const Full = Refused + 1
 // Publish says that a call begins which publishes bodies that no other call has. It returns the function to call with the outcome and the
 // text of the answer.
 func (m *Model) Publish(node int, topic string, bodies []string, delay time.Duration) func(Outcome, string) {
-	m.advance()
+	m.passTime()
 	t := m.topic(topic)
 	t.used = m.now()
 	b := &batch{topic: t, node: node, began: m.now(), delay: delay}
@@ -108,15 +117,17 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		msg := &message{batch: b, body: body, survives: Wipe, retained: forever, debts: map[string]*debt{anyChannel: {must: true}}}
 		for name, c := range t.channels {
 			if m.mayExist(&c.name) || len(c.consumers) > 0 {
-				msg.debts[name] = &debt{must: true, exact: true, offered: len(c.consumers) > 0, since: b.began, notBefore: b.began + delay}
+				msg.debts[name] = &debt{must: true, exact: true, since: b.began, notBefore: b.began + delay}
 			}
 		}
 		m.weaken(msg)
 		m.messages[body], t.messages = msg, append(t.messages, msg)
 	}
 	messages, due := t.messages[first:], m.mustAccept(b)
+	m.open = append(m.open, messages...)
 	return func(o Outcome, answer string) {
-		m.advance()
+		m.passTime()
+		m.open = slices.DeleteFunc(m.open, func(msg *message) bool { return msg.batch == b })
 		b.answered, b.ended, b.acknowledged, b.stored, t.used = true, m.now(), o == OK, b.stored || o == OK, m.now()
 		m.judgeAnswer(b, o, answer, due && m.mustAccept(b))
 		for _, msg := range messages {
@@ -135,10 +146,17 @@ func (m *Model) weaken(msg *message) {
 	t := msg.topic
 	for _, p := range m.policiesOn(t, msg.node) {
 		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
+		msg.durable = msg.durable || p.survives > Stop
 		msg.roaming = msg.roaming || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle)
 	}
 	_, onePolicy := m.onlyPolicy(t)
-	msg.roaming, msg.doubled = msg.roaming || !m.calm(), msg.doubled || !m.steadyFor(Settle)
+	steady := m.steadyFor(Settle)
+	if msg.roaming = msg.roaming || m.ailing(msg.node); msg.roaming && !steady {
+		msg.doubled = true
+	}
+	if len(m.short) > 0 {
+		msg.retained = 0
+	}
 	held := slices.Contains(t.paused.possible(m), true)
 	placed := false
 	for name, c := range t.channels {
@@ -149,9 +167,12 @@ func (m *Model) weaken(msg *message) {
 			msg.excuse(anyChannel)
 		}
 		if d := msg.debts[name]; d != nil {
-			there := m.sure(c) && !m.deleting(&c.name)
+			there := m.sureFor(c, msg) && !m.deleting(&c.name)
 			d.must = d.must && there
-			d.exact = d.exact && d.must && onePolicy && !held && !msg.roaming && !m.deleting(&t.name)
+			d.exact = d.exact && d.must && steady && onePolicy && !held && !msg.roaming && !m.deleting(&t.name)
+			if c.served > 0 && m.now()-c.served < transit { // the node may deliver it to a consumer that has just left
+				d.exact = false
+			}
 			placed = placed || there
 		}
 	}
@@ -192,7 +213,7 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	switch {
 	case o == OK && one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm():
 		m.Broken("limit", "node %d took a message that is deferred by %v, beyond max-defer", b.node, b.delay)
-	case o == Full && one && m.steadyFor(0) && m.mostWaiting(b.topic, b.node) <= p.maxDepth:
+	case o == Full && one && m.steadyFor(0) && m.mostWaiting(b.topic, b.node)+min(1, int(b.delay)) <= p.maxDepth: // a deferred one needs room, too
 		m.Broken("limit", "node %d refused a publish within max-depth: %s", b.node, answer)
 	case o == OK || o == Full || !due:
 	case m.spared:

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -168,6 +169,12 @@ func packBatch(bodies []string) []byte {
 	return b
 }
 
+// numberOf returns the number that publish has given a message.
+func numberOf(body string) int {
+	number, _ := strconv.Atoi(strings.TrimPrefix(model.Name(body), "m"))
+	return number
+}
+
 // publish makes one call that publishes new messages; only a batch has more than one.
 func (w *world) publish(node int, topic, by string, count, size int, delay time.Duration) {
 	var bodies []string
@@ -175,7 +182,7 @@ func (w *world) publish(node int, topic, by string, count, size int, delay time.
 	w.tell(func(m *model.Model) {
 		for range count {
 			w.published++
-			name := fmt.Sprintf("m%0*d", model.NameLength-1, w.published)
+			name := fmt.Sprintf("m%04d ", w.published)
 			bodies = append(bodies, name+strings.Repeat(name, size/len(name)))
 		}
 		end = m.Publish(node, topic, bodies, delay)
@@ -184,7 +191,7 @@ func (w *world) publish(node int, topic, by string, count, size int, delay time.
 	if strings.Contains(a.text, "max-depth") {
 		a.outcome = model.Full
 	}
-	w.say("  %s took %.*s and %d more for %s: %s", nodeName(node), model.NameLength, bodies[0], count-1, topic, a.text)
+	w.say("  %s took %s and %d more for %s: %s", nodeName(node), model.Name(bodies[0]), count-1, topic, a.text)
 	w.tell(func(*model.Model) { end(a.outcome, a.text) })
 }
 

@@ -123,7 +123,7 @@ func calls(t *testing.T, script Script) (used map[string]bool) {
 		}
 		used = w.used
 	}); stalled != "" {
-		t.Skip(stalled)
+		t.Fatal(stalled)
 	}
 	return used
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,7 +99,7 @@ func (c *consumer) session(ctx context.Context) {
 			continue
 		}
 		attempts, id, body := int(binary.BigEndian.Uint16(data[8:])), string(data[10:26]), string(data[26:])
-		w.say("  %v gets %.*s, id %s, attempt %d", c, model.NameLength, body, id, attempts)
+		w.say("  %v gets %s, id %s, attempt %d", c, model.Name(body), id, attempts)
 		w.tell(func(m *model.Model) { m.Delivered(c.Consumer, body, attempts) })
 		handlers.Go(func() { c.handle(connected, conn, id, body) })
 	}
@@ -108,7 +107,7 @@ func (c *consumer) session(ctx context.Context) {
 
 // handle works on a message and answers it, unless the connection ends first.
 func (c *consumer) handle(connected context.Context, conn *wire, id, body string) {
-	number, _ := strconv.Atoi(body[1:min(len(body), model.NameLength)])
+	number := numberOf(body)
 	answer := c.answer
 	if number%c.every != 0 {
 		answer = "finish"
@@ -126,7 +125,7 @@ func (c *consumer) handle(connected context.Context, conn *wire, id, body string
 	if connected.Err() != nil || answer == "ignore" {
 		return
 	}
-	c.w.say("  %v answers %.*s: %s", c, model.NameLength, body, answer)
+	c.w.say("  %v answers %s: %s", c, model.Name(body), answer)
 	if answer == "requeue" {
 		c.w.tell(func(m *model.Model) { m.Requeued(c.Consumer, body, c.delay) })
 		conn.send(nil, "REQ", id, c.delay.Milliseconds())

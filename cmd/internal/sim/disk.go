@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"maps"
@@ -85,11 +86,33 @@ func (d *disk) faulty() bool {
 	return d.fault != ""
 }
 
-// copyTo returns the disk as the next process finds it, in a new directory. After a power cut each
-// sector that was not synced has its old or its new content.
+// copyTo returns the disk as the next process finds it, in a new directory. After a power cut each sector that was not synced has its old or
+// its new content.
 func (d *disk) copyTo(dir string, powerCut bool) (*disk, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	for { // the lock holds up writes, but the node may still rename and remove files, and the copy has to show one moment
+		before := d.listing()
+		if next, err := d.copyOnce(dir, powerCut); d.listing() == before {
+			return next, err
+		}
+		must(os.RemoveAll(dir))
+	}
+}
+
+// listing returns the names, sizes and times of all files.
+func (d *disk) listing() string {
+	var all strings.Builder
+	_ = filepath.Walk(d.dir, func(path string, info fs.FileInfo, err error) error { // it returns no error
+		if fmt.Fprintln(&all, path, err); err == nil {
+			fmt.Fprintln(&all, info.Size(), info.ModTime().UnixNano())
+		}
+		return nil
+	})
+	return all.String()
+}
+
+func (d *disk) copyOnce(dir string, powerCut bool) (*disk, error) {
 	next := newDisk(dir, d.scale, d.rng.Uint64())
 	return next, filepath.WalkDir(d.dir, func(path string, entry fs.DirEntry, err error) error {
 		name := strings.TrimPrefix(path, d.dir)
@@ -97,9 +120,7 @@ func (d *disk) copyTo(dir string, powerCut bool) (*disk, error) {
 			return os.MkdirAll(dir+name, 0o700)
 		}
 		content, err := os.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) { // removed just now
-			return nil
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		if unsynced := d.unsynced[name]; powerCut {
@@ -141,6 +162,15 @@ type diskFile struct {
 	name string
 }
 
+func (f *diskFile) ReadAt(b []byte, at int64) (int, error) {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	if f.disk.fault == "reads" {
+		return 0, syscall.EIO
+	}
+	return f.File.ReadAt(b, at)
+}
+
 func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 	d := f.disk
 	d.mu.Lock()
@@ -159,7 +189,7 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 		s, known := d.unsynced[f.name][offset]
 		if !known {
 			s.old = make([]byte, sectorSize)
-			if _, err := f.ReadAt(s.old, offset); err != nil && !errors.Is(err, io.EOF) {
+			if _, err := f.File.ReadAt(s.old, offset); err != nil && !errors.Is(err, io.EOF) {
 				return 0, err
 			}
 		}
@@ -171,7 +201,7 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 
 // grows reports whether a write that ends there needs more room than the file has.
 func (f *diskFile) grows(end int64) bool {
-	n, _ := f.ReadAt(make([]byte, 1), end-1)
+	n, _ := f.File.ReadAt(make([]byte, 1), end-1)
 	return n == 0
 }
 

@@ -21,7 +21,7 @@ func (w *world) stop(s Step) {
 	}
 	if blow == model.Stop {
 		w.mendDisk(n) // a clean stop promises nothing if it cannot write
-		w.tell(func(m *model.Model) { m.Stopping() })
+		w.tell(func(m *model.Model) { m.Stopping(n.number) })
 		w.halt(n)
 	} else {
 		w.crash(n, blow, s.duration("at-sync-within", 0))
@@ -178,12 +178,12 @@ func (w *world) degradeLinks(s Step) {
 }
 
 func (w *world) setLinks(s Step) {
-	w.net.SetLatency(s.duration("delay", simnet.DefaultLatency))
+	w.net.SetLatency(s.duration("delay", w.script[0].duration("delay", simnet.DefaultLatency)))
 	w.net.SetLoss(s.number("loss", 0))
 	w.net.SetBandwidth(s.number("bytes-per-second", 0))
 }
 
-// breakDisk gives a disk a fault: it is low on space or full, its writes or its syncs fail, or one in ten of both does.
+// breakDisk gives a disk a fault: it is low on space or full, its reads, its writes or its syncs fail, or one in ten writes and syncs does.
 func (w *world) breakDisk(s Step) {
 	if n := w.nodes[s.node()]; n != nil && n.process != nil {
 		fault := s.text("fault", "full")

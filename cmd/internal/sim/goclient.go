@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -36,7 +35,7 @@ func (w *world) follow(s Step) {
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		_, again := seen.Swap(string(m.Body), true)
 		time.Sleep(work)
-		if number, _ := strconv.Atoi(string(m.Body[1:min(len(m.Body), model.NameLength)])); !again && failEvery > 0 && number%failEvery == 0 {
+		if !again && failEvery > 0 && numberOf(string(m.Body))%failEvery == 0 {
 			return errors.New("try again")
 		}
 		return nil
@@ -154,7 +153,7 @@ func (t *tap) command(m *model.Model, words []string) {
 	case "FIN":
 		body := t.bodies[words[1]]
 		if _, seen := t.seen.Load(body); !seen {
-			m.Broken("unseen", "the client finished %.*s, which its handler never got", model.NameLength, body)
+			m.Broken("unseen", "the client finished %s, which its handler never got", model.Name(body))
 		}
 		m.Finished(t.who, body)
 	}
@@ -179,7 +178,7 @@ func (t *tap) frame(m *model.Model, kind uint32, data []byte) {
 	switch {
 	case kind == messageFrame:
 		attempts, id, body := int(binary.BigEndian.Uint16(data[8:])), string(data[10:26]), string(data[26:])
-		t.w.say("  client gets %.*s from %s, id %s, attempt %d", model.NameLength, body, nodeName(t.who.Node), id, attempts)
+		t.w.say("  client gets %s from %s, id %s, attempt %d", model.Name(body), nodeName(t.who.Node), id, attempts)
 		t.bodies[id] = body
 		m.Delivered(t.who, body, attempts)
 	case t.created != nil && string(data) == "OK":

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Plan draws a script from a seed. Each seed has one kind of storage, a few features and a few faults, so that those meet often.
+// Plan draws a script from a seed. Each seed has one kind of storage, a few features and a few faults, so that those meet often. Zones, delay
+// and slow consumers are not faults: a seed has them from start to end, or not at all.
 func Plan(seed uint64) Script {
 	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0))}
 	p.nodes = pick(p, 1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, pick(p, 5, 7))
@@ -20,14 +21,21 @@ func Plan(seed uint64) Script {
 	}
 	p.otherSettings = pick(p, features...).settings
 	blows := some(p, faults, 1+p.IntN(2))
+	fill := publishing
+	if p.IntN(4) == 0 {
+		fill = []move{(*planner).keepBusy}
+	}
 	p.setUp()
-	for range 1 + p.IntN(3) { // each round builds up some state, and then mostly strikes it
-		p.take(pick(p, publishing...))
+	for range 1 + p.IntN(3) { // each round builds up some state, mostly strikes it, and often tries what is left
+		p.take(pick(p, fill...))
 		for range 1 + p.IntN(4) {
 			p.take(pick(p, one(consumeLine+"ready={1,1,5}"), pick(p, p.moves...), pick(p, p.moves...), pick(p, p.moves...), pick(p, p.moves...)))
 		}
 		if p.IntN(6) > 0 {
 			p.take(pick(p, blows...))
+		}
+		if p.IntN(3) == 0 {
+			p.tryOut()
 		}
 	}
 	return p.script
@@ -74,11 +82,12 @@ var (
 var features = []feature{
 	{"{,,max-defer=2s}", []move{deferring, looking}},
 	{"", []move{one("traffic node=NODE TOPIC count={10,30} every={1ms,100ms,700ms} {,size=600} by={tcp,http,client}"), following}},
-	{"{,relay=false}", []move{(*planner).keepBusy, (*planner).keepBusy, one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}"), following}},
+	{"{,relay=false}", []move{one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}"), following}},
 	{"", []move{failing, following, closing}},
 	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={disk,fsync}")}},
 	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
-	{"max-depth={3,12,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring, looking}},
+	{"max-depth={3,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring, looking}},
+	{"max-depth={30,60} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC count={8,15} by=tcp-batch"), looking}},
 	{"message-ttl={5s,60s}", []move{deferring, failing}},
 	{"{idle-delete=3s,auto-create=false}", []move{creating, closing}},
 	{"retain={4s,20s,24h}", []move{replaying, closing}},
@@ -99,6 +108,7 @@ var faults = []move{
 	restart("stop node=%d how=power-cut {,at-sync-within=1s}"),
 	(*planner).restartAll,
 	(*planner).restartAll,
+	(*planner).restartInTurn,
 	func(p *planner) {
 		p.add("{disk node=NODE fault=DISK,disk node=NODE fault=DISK,look}")
 		restart("lose node=%d how={cleanly,kill,power-cut,wipe,damage,damage}")(p)
@@ -146,7 +156,7 @@ func (p *planner) add(format string, args ...any) {
 	for strings.Contains(line, "NODE") {
 		line = strings.Replace(line, "NODE", fmt.Sprint(p.node()), 1)
 	}
-	line = strings.NewReplacer("DISK", pick(p, "low", "full", "writes", "syncs", "flaky"),
+	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky"),
 		"TOPIC", "topic="+pick(p, p.topics...), "CHANNEL", "channel="+pick(p, p.channels...)).Replace(line)
 	step, named := stepf("%s", line), map[string]bool{}
 	step.Args = slices.DeleteFunc(step.Args, func(arg string) bool {
@@ -166,7 +176,7 @@ func (p *planner) setUp() {
 	if p.nodes >= 3 {
 		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s}"
 	}
-	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} %s", p.nodes, group)
+	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} %s", p.nodes, group)
 	for _, topic := range p.topics {
 		p.add("%s node=NODE topic=%s %s %s", pick(p, "configure", "policy", "policy", "policy", "policy", "policy", "policy", "policy"),
 			topic, p.storage, p.settings)
@@ -211,7 +221,7 @@ func (p *planner) killAndSendBack() {
 // keepBusy gives every node a backlog and a consumer that always has a message in hand.
 func (p *planner) keepBusy() {
 	for node := 1; node <= p.nodes; node++ {
-		p.add("publish node=%d TOPIC count=40 by=tcp-batch", node)
+		p.add("publish node=%d TOPIC count={40,80} by=tcp-batch", node)
 		p.add("consume id=%d node=%d TOPIC CHANNEL ready=4 work=8s", 10+node, node)
 	}
 }
@@ -228,7 +238,9 @@ func restart(stop string) move {
 	return func(p *planner) {
 		node := p.node()
 		p.add(stop, node)
-		p.meanwhile()
+		if p.meanwhile(); p.nodes <= 4 && p.IntN(30) == 0 { // longer than any grace, which takes seconds of real time
+			p.add("wait for=11m")
+		}
 		if p.IntN(5) > 0 {
 			p.add("start node=%d", node)
 		}
@@ -243,6 +255,15 @@ func (p *planner) restartAll() {
 	}
 }
 
+// restartInTurn is a rolling restart that does not always wait long enough.
+func (p *planner) restartInTurn() {
+	for _, node := range p.Perm(p.nodes) {
+		p.add("stop node=%d", node+1)
+		p.add("start node=%d", node+1)
+		p.add("wait for={1ms,1s,6s}")
+	}
+}
+
 func healed(fault string) move {
 	return func(p *planner) {
 		p.add("%s", fault)
@@ -253,9 +274,15 @@ func healed(fault string) move {
 	}
 }
 
+// tryOut uses every node, at once or when the mesh has had its time.
+func (p *planner) tryOut() {
+	p.add("wait for={300ms,3s,6s,31s}")
+	p.add("{probe,probe,look}")
+}
+
 // meanwhile adds what happens during a fault.
 func (p *planner) meanwhile() {
 	for range p.IntN(4) {
-		pick(p, (*planner).wait, pick(p, publishing...), pick(p, p.moves...), pick(p, p.moves...))(p)
+		pick(p, (*planner).wait, (*planner).tryOut, pick(p, publishing...), pick(p, p.moves...), pick(p, p.moves...))(p)
 	}
 }

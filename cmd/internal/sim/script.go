@@ -13,7 +13,7 @@ import (
 //	mesh nodes=3
 //	policy node=1 topic=orders replicas=3
 //	publish node=2 topic=orders count=5
-//	kill node=2
+//	stop node=2 how=kill
 type Script []Step
 
 // Step is a verb with arguments of the form name=value. A step that cannot be taken, such as a publish to a node that is down, is a call

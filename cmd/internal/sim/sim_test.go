@@ -1,15 +1,17 @@
 package sim
 
 import (
-	"cmp"
+	"bytes"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
+	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -17,55 +19,80 @@ import (
 var (
 	firstSeed  = flag.Uint64("seed", 0, "TestSearch begins with this seed; 0 is any")
 	searchTime = flag.Duration("search", 0, "how long TestSearch tries seeds; it tries at least one")
+	like       = flag.String("like", "", "TestSearch tries only the plans that contain all these words, such as \"replicas= zones=\"")
 	shrinkTime = flag.Duration("shrink", time.Minute, "how long TestSearch cuts down a plan that fails")
 	scripts    = flag.String("scripts", "testdata/*.txt", "the files that TestScripts runs")
-	strict     = flag.Int("strict", 0, "run each script this often, and fail if any run breaks a promise")
+	runs       = flag.Int("runs", 1, "how often each script and fixed seed runs; every run has to pass")
 	traced     = flag.Bool("trace", false, "print steps, calls, deliveries and the logs of the nodes")
 )
 
 func TestMain(m *testing.M) {
 	os.Setenv("GOGC", "400") // so that the nodes leave the collector of the process alone
 	debug.SetGCPercent(400)
+	if flag.Parse(); *searchTime == 0 && os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(1) // the runs of a script are then more alike
+	}
 	os.Exit(m.Run())
 }
 
-// breach runs a script and returns the first promise that it breaks, and how; or nothing.
-func breach(t *testing.T, script Script) (promise, how string) {
-	var trace io.Writer
+// trace collects the trace of a run. Every run has one, because a rare failure may not come again.
+type trace struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (t *trace) Write(line []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.text.Write(line)
+}
+
+// failure is a run that has broken a promise. Its zero value is a run that has not.
+type failure struct {
+	promise, how string
+	trace        *trace
+}
+
+func try(t *testing.T, script Script) failure {
+	var kept trace
+	var to io.Writer = &kept
 	if *traced {
-		trace = os.Stdout
+		to = io.MultiWriter(to, os.Stdout)
 	}
-	if b := Run(t, script, trace); b != nil {
-		return b.Promise, b.String()
+	if b := Run(t, script, to); b != nil {
+		return failure{b.Promise, b.String(), &kept}
 	}
-	return "", ""
+	return failure{}
 }
 
-// holds fails a test if a script breaks a promise in each of several runs. Go's scheduler makes every run a little different, and a test
-// must not fail by chance; rare failures are for TestSearch and -strict.
+// save writes the trace to a file that outlasts the test, and returns its path.
+func (f failure) save(t *testing.T) string {
+	file, err := os.CreateTemp("", "nsqmesh-"+filepath.Base(t.Name())+"-*.trace")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	f.trace.mu.Lock()
+	defer f.trace.mu.Unlock()
+	if _, err := file.Write(f.trace.text.Bytes()); err != nil {
+		t.Fatal(err)
+	}
+	return file.Name()
+}
+
+// holds fails a test if any run of a script breaks a promise.
 func holds(t *testing.T, script Script) {
-	runs := cmp.Or(*strict, 5)
-	failures := 0
-	for range runs {
-		promise, how := breach(t, script)
-		if promise == "" && *strict == 0 {
-			return
-		}
-		if promise == Stalled && *strict == 0 {
-			t.Skip(how)
-		}
-		if promise != "" {
-			failures++
-			t.Log(how)
+	var failures []failure
+	for range *runs {
+		if f := try(t, script); f.promise != "" {
+			failures = append(failures, f)
+			t.Log(f.how)
 		}
 	}
-	if failures > 0 {
-		t.Errorf("%d of %d runs failed:\n%v", failures, runs, script)
+	if len(failures) > 0 {
+		t.Errorf("%d of %d runs failed; the trace of the first is in %s\n%v", len(failures), *runs, failures[0].save(t), script)
 	}
 }
-
-// knownFault marks a script that shows a fault which is not mended yet, and names the promise that it breaks.
-var knownFault = regexp.MustCompile(`(?m)^# fails: (\w+)`)
 
 func TestScripts(t *testing.T) {
 	files, _ := filepath.Glob(*scripts)
@@ -82,15 +109,10 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !knownFault.Match(text) || *strict > 0 {
-				holds(t, script)
-			} else if testing.Short() {
-				t.Skip("a known fault")
-			} else if _, how := breach(t, script); how != "" {
-				t.Skip("a known fault: ", how)
-			} else {
-				t.Skip("a known fault did not show; remove the mark if it passes with -strict=50")
+			if bytes.Contains(text, []byte("\n# fails: ")) && *runs == 1 {
+				t.Skip("it shows a fault that is not mended yet; -runs=20 runs it")
 			}
+			holds(t, script)
 		})
 	}
 }
@@ -117,35 +139,51 @@ func TestSearch(t *testing.T) {
 		*firstSeed = uint64(time.Now().Unix()) * 1000
 	}
 	var searched time.Duration
-	seed := *firstSeed
-	for ; seed == *firstSeed || searched < *searchTime; seed++ {
+	tried, failed := 0, 0
+	for seed := *firstSeed; tried == 0 || searched < *searchTime; seed++ {
+		script := Plan(seed)
+		if text := script.String(); slices.ContainsFunc(strings.Fields(*like), func(word string) bool { return !strings.Contains(text, word) }) {
+			if tried == 0 && seed-*firstSeed > 100_000 {
+				t.Fatalf("no plan is like %q", *like)
+			}
+			continue
+		}
+		tried++
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			began, script := time.Now(), Plan(seed)
-			promise, how := breach(t, script)
-			if searched += time.Since(began); promise == "" {
+			began := time.Now()
+			f := try(t, script)
+			if searched += time.Since(began); f.promise == "" {
 				return
 			}
-			if promise != Stalled {
-				script, how = cutDown(t, script, promise, how)
-			}
-			t.Errorf("found after %v of search:\n# %s\n# fails: %s\n%v", searched.Round(time.Second), how, promise, script)
+			failed++
+			script, f = cutDown(t, script, f)
+			t.Errorf("found after %v and %d seeds; the trace is in %s\n# %s\n# fails: %s\n%v", searched.Round(time.Second), tried, f.save(t), f.how,
+				f.promise, script)
 		})
 	}
-	t.Logf("tried %d seeds from %d", seed-*firstSeed, *firstSeed)
+	t.Logf("%d of %d seeds failed in %v, from %d on", failed, tried, searched.Round(time.Second), *firstSeed)
 }
 
-// cutDown shrinks a script that has broken a promise, for at most shrinkTime.
-func cutDown(t *testing.T, script Script, promise, how string) (Script, string) {
+// cutDown shrinks a script that has broken a promise, for at most shrinkTime. It returns the last failure of the result.
+func cutDown(t *testing.T, script Script, last failure) (Script, failure) {
 	end := time.Now().Add(*shrinkTime)
-	script = Shrink(script, func(less Script) bool {
-		if time.Now().After(end) {
-			return false
+	// repeat returns the number of the first of some runs that breaks the same promise, or 0.
+	repeat := func(script Script, runs int) int {
+		for run := 1; run <= runs && time.Now().Before(end); run++ {
+			if f := try(t, script); f.promise == last.promise {
+				last = f
+				return run
+			}
 		}
-		again, now := breach(t, less)
-		if again == promise {
-			how = now
-		}
-		return again == promise
-	})
-	return script, how
+		return 0
+	}
+	if last.promise == Stalled { // every stall leaves a mesh in memory
+		return script, last
+	}
+	first, second := repeat(script, 20), repeat(script, 20)
+	if first == 0 || second == 0 {
+		return script, last
+	}
+	script = Shrink(script, func(less Script) bool { return repeat(less, first+second-1) > 0 }) // a rare failure needs more runs
+	return script, last
 }

@@ -26,7 +26,7 @@ const (
 
 // verbs is the language of scripts. A step returns when its calls are answered, unless it says otherwise.
 var verbs = map[string]verb{
-	"mesh":      {(*world).formMesh, "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D disk-scale=N"},
+	"mesh":      {(*world).formMesh, "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D disk-scale=N delay=D"},
 	"configure": {func(*world, Step) {}, policyArgs()}, // a policy in a node's config file, from its first start on
 	"wait":      {func(_ *world, s Step) { time.Sleep(s.duration("for", model.Settle)) }, "for=D"},
 
@@ -59,7 +59,7 @@ var verbs = map[string]verb{
 	"leader": {(*world).moveLeader, "node=N"},
 	"cut":    {(*world).cut, "node=N also=N from=N way=both|out"},
 	"links":  {(*world).degradeLinks, "delay=D loss=N bytes-per-second=N"},
-	"disk":   {(*world).breakDisk, "node=N fault=low|full|writes|syncs|flaky"},
+	"disk":   {(*world).breakDisk, "node=N fault=low|full|reads|writes|syncs|flaky"},
 	"heal":   {(*world).heal, ""},
 
 	"restore":     {(*world).restore, ""},

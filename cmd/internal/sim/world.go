@@ -32,7 +32,7 @@ const (
 	patience   = 2 * time.Minute // for what has no stated time: a start, a stop, a call, the end of a backlog
 )
 
-// today is when a run begins. The clock of a bubble shows the year 2000 at first, which is before the time that message ids count from.
+// today is when a run begins. The clock of a bubble shows the year 2000 at first, and message ids would not tell their time.
 var today = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 // Stalled is the promise that a run breaks if its clock stops (see inBubble).
@@ -52,7 +52,7 @@ func Run(t *testing.T, script Script, trace io.Writer) (first *model.Breach) {
 		}
 	})
 	if stacks != "" {
-		return &model.Breach{Promise: Stalled, Detail: "these want a mutex whose holder waits; make it a sleep.Mutex:\n" + stacks}
+		return &model.Breach{Promise: Stalled, Detail: "the holder of a mutex waits; make it a sleep.Mutex:\n" + stacks}
 	}
 	return first
 }
@@ -122,7 +122,11 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	w.http = &http.Client{Timeout: patience, Transport: &http.Transport{
 		DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return w.dial(ctx, address) },
 	}}
-	w.model = model.New(script[0].number("nodes", 1), msgTimeout, func() time.Duration { return time.Since(w.began) })
+	var first []int
+	for i := range script[0].number("nodes", 1) {
+		first = append(first, i+1)
+	}
+	w.model = model.New(first, msgTimeout, func() time.Duration { return time.Since(w.began) })
 	return w
 }
 
@@ -162,6 +166,7 @@ func (w *world) running() []*node {
 
 // formMesh starts the first nodes and gives them time to find each other.
 func (w *world) formMesh(s Step) {
+	w.setLinks(Step{})
 	for range s.number("nodes", 1) {
 		w.boot(w.addNode())
 	}
