@@ -14,6 +14,7 @@ import (
 	"github.com/nsqio/go-nsq"
 	nsqmesh "github.com/nsqmesh/nsqmesh/node/client"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -125,14 +126,14 @@ func (b *bulk) check(v *verdict) {
 		lost += bits.OnesCount64(b.acked[i].Load() &^ b.came[i].Load())
 		twice -= int64(bits.OnesCount64(b.came[i].Load()))
 	}
-	s, e := settings[b.run.cfg.setting], &b.run.events
-	if !s.durable() && e.between(everyNode, 0, forever, killed) || !s.replicated() && e.between(everyNode, 0, forever, wiped, damaged) {
+	l := b.run.ledger
+	if !l.setting.durable() && l.blows[model.Kill] > 0 || !l.setting.replicated() && l.blows[model.Wipe] > 0 {
 		lost, excused = 0, lost
 	}
 	if lost > 0 {
 		v.addViolation("%d messages of the bulk load are lost", lost)
 	}
-	if n := b.foreign.Load(); n > 0 && !v.run.events.between(everyNode, 0, forever, damaged) {
+	if n := b.foreign.Load(); n > 0 && !l.mayAlter() {
 		v.addViolation("%d messages of the bulk load are not as they were sent", n)
 	}
 	v.bulk = fmt.Sprintf("bulk load: %d acknowledged, %d lost, %d lost as may be, %d duplicates", acked, lost, excused, twice)

@@ -11,26 +11,34 @@ import (
 
 	nsqmesh "github.com/nsqmesh/nsqmesh/node/client"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// answer finishes most messages, and requeues, touches or ignores some. A delivery is recorded before it is answered, so no message counts
-// as lost because of a consumer. r is nil if no producer sent the message.
-func (t *torture) answer(m *nsq.Message, r *receipt) (finished bool) {
-	what := rand.IntN(100)
-	switch {
-	case r == nil || t.calm.Load():
+// answer records a delivery. Then it finishes most messages, and requeues, touches or ignores some.
+func (t *torture) answer(c model.Consumer, got *nsq.Message) (finished bool) {
+	body := string(got.Body)
+	t.ledger.delivered(c, body, got.Attempts)
+	finish := func() {
+		t.ledger.tell(func(m *model.Model) { m.Finished(c, body) })
+		got.Finish()
+	}
+	switch what := rand.IntN(100); {
+	case t.calm.Load():
 	case what < 3:
-		r.expectRedelivery()
-		m.RequeueWithoutBackoff(rand.N(500 * time.Millisecond))
+		delay := rand.N(500 * time.Millisecond).Truncate(time.Millisecond)
+		t.ledger.tell(func(m *model.Model) { m.Requeued(c, body, delay) })
+		got.RequeueWithoutBackoff(delay)
 		return false
 	case what < 4: // lets it time out
-		r.expectRedelivery()
+		if _, raw := got.Delegate.(*session); !raw { // go-nsq never connects to a node again while a message of the last connection has no answer
+			time.AfterFunc(messageTimeout*3/2, finish)
+		}
 		return false
 	case what < 7:
-		m.Touch()
+		got.Touch()
 	}
-	m.Finish()
+	finish()
 	return true
 }
 
@@ -42,7 +50,7 @@ func (t *torture) rawConsumer(ctx context.Context, topic, channel int) {
 		if at == nil {
 			at = t.anyNode()
 		}
-		s := &session{run: t, topic: topic, channel: channel, via: at.index, finished: map[nsq.MessageID]*receipt{}}
+		s := &session{run: t, who: model.Consumer{Node: at.index, Topic: topicName(topic), Channel: channelName(channel)}, finished: map[nsq.MessageID]string{}}
 		if err := s.consume(ctx, at.where().tcp); err != nil {
 			sleep.For(ctx, 50*time.Millisecond)
 		}
@@ -52,18 +60,18 @@ func (t *torture) rawConsumer(ctx context.Context, topic, channel int) {
 // session is one connection of a raw consumer, with the messages it has finished.
 type session struct {
 	*wire
-	run            *torture
-	topic, channel int
-	via            int
-	finished       map[nsq.MessageID]*receipt
+	run      *torture
+	who      model.Consumer
+	finished map[nsq.MessageID]string // bodies
 }
 
 func (s *session) consume(ctx context.Context, address string) (err error) {
 	if s.wire, err = dial(address); err != nil {
 		return err
 	}
+	defer s.run.ledger.during(func(m *model.Model) func() { return m.Connect(s.who) })()
 	defer s.Close()
-	if err := s.call(nsq.Subscribe(topicName(s.topic), channelName(s.channel))); err != nil {
+	if err := s.call(nsq.Subscribe(s.who.Topic, s.who.Channel)); err != nil {
 		return err
 	}
 	if err := s.send(nsq.Ready(ready)); err != nil {
@@ -73,11 +81,6 @@ func (s *session) consume(ctx context.Context, address string) (err error) {
 	crash := !s.run.calm.Load() && rand.IntN(4) == 0
 	if err == nil && !crash {
 		err = s.close()
-	}
-	if err != nil || crash {
-		for _, r := range s.finished {
-			r.expectRedelivery() // the FIN may not have arrived
-		}
 	}
 	return err
 }
@@ -92,26 +95,16 @@ func (s *session) receive(ctx context.Context, until time.Time) error {
 		case kind == nsq.FrameTypeError:
 			s.refused(data)
 		case kind == nsq.FrameTypeMessage:
-			m, r, err := s.delivered(data)
+			m, err := nsq.DecodeMessage(data)
 			if err != nil {
 				return err
 			}
-			if s.run.answer(m, r) && r != nil {
-				s.finished[m.ID] = r
+			if m.Delegate = s; s.run.answer(s.who, m) {
+				s.finished[m.ID] = string(m.Body)
 			}
 		}
 	}
 	return nil
-}
-
-// delivered decodes and records a message. The receipt is nil if no producer sent it.
-func (s *session) delivered(data []byte) (*nsq.Message, *receipt, error) {
-	m, err := nsq.DecodeMessage(data)
-	if err != nil {
-		return nil, nil, err
-	}
-	m.Delegate = s
-	return m, s.run.ledger.delivered(s.topic, s.channel, s.via, m), nil
 }
 
 // A session is the nsq.MessageDelegate of its messages. If it cannot write, it will not be able to read either.
@@ -121,14 +114,10 @@ func (s *session) OnRequeue(m *nsq.Message, delay time.Duration, _ bool) {
 	_ = s.send(nsq.Requeue(m.ID, delay))
 }
 
-// refused handles an error frame: if it names a message whose FIN came too late, a redelivery is expected.
+// refused handles an error frame: it may name a message whose FIN came too late.
 func (s *session) refused(data []byte) {
 	for _, f := range bytes.Fields(data) {
-		if len(f) != nsq.MsgIDLength {
-			continue
-		}
-		if r := s.finished[nsq.MessageID(f)]; r != nil {
-			r.expectRedelivery()
+		if len(f) == nsq.MsgIDLength {
 			delete(s.finished, nsq.MessageID(f))
 		}
 	}
@@ -146,16 +135,17 @@ func (s *session) close() error {
 		}
 		switch {
 		case kind == nsq.FrameTypeMessage: // was already in transit
-			if _, r, err := s.delivered(data); err == nil && r != nil {
-				r.expectRedelivery()
+			if m, err := nsq.DecodeMessage(data); err == nil {
+				s.run.ledger.delivered(s.who, string(m.Body), m.Attempts)
 			}
 		case kind == nsq.FrameTypeError:
 			s.refused(data)
 		case string(data) == "CLOSE_WAIT":
-			now := s.run.ledger.now()
-			for _, r := range s.finished {
-				r.finished(now)
-			}
+			s.run.ledger.tell(func(m *model.Model) {
+				for _, body := range s.finished {
+					m.Confirmed(s.who, body)
+				}
+			})
 			return nil
 		}
 	}
@@ -202,9 +192,13 @@ func (t *torture) libraryConsumer(ctx context.Context, ours bool, topic, channel
 	if err != nil {
 		return err
 	}
+	who := func(node int) model.Consumer {
+		return model.Consumer{Node: node, Topic: topicName(topic), Channel: channelName(channel)}
+	}
+	defer t.ledger.during(func(m *model.Model) func() { return m.Connect(who(model.EveryNode)) })()
 	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error {
 		m.DisableAutoResponse()
-		t.answer(m, t.ledger.delivered(topic, channel, t.nodeAt(m.NSQDAddress), m))
+		t.answer(who(t.nodeAt(m.NSQDAddress)), m)
 		return nil
 	}), 4)
 	address := ""

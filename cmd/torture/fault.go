@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -39,6 +40,7 @@ func allFaults() []*fault {
 		{name: "full", strike: strikeFull, needs: "root"},
 		{name: "crumbs", strike: strikeCrumbs, alone: "crumbs", needs: "root"},
 		{name: "ioerror", strike: strikeIOError, needs: "root"},
+		{name: "operator", strike: strikeOperator, whole: true},
 		{name: "garbage", strike: strikeGarbage},
 		{name: "flood", strike: strikeFlood},
 		{name: "slow", strike: strikeSlow},
@@ -89,18 +91,31 @@ func (t *torture) whyImpossible(f *fault) string {
 
 // strikeKill kills a node with SIGKILL, and restarts it on the same data directory after a while.
 func strikeKill(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
-	return t.crash(ctx, n, killed, d, func() error { return nil })
+	return t.crash(ctx, n, model.Kill, d, func() error { return nil })
 }
 
 // crash kills a node, calls do to change its disk, and starts it again after a while.
-func (t *torture) crash(ctx context.Context, n *node, what eventKind, away time.Duration, do func() error) error {
-	t.events.add(what, n)
+func (t *torture) crash(ctx context.Context, n *node, blow model.Blow, away time.Duration, do func() error) error {
 	n.kill()
+	t.ledger.down(n, blow)
 	if err := do(); err != nil {
 		return err
 	}
 	sleep.For(ctx, away)
+	return t.launch(n)
+}
+
+// launch starts a node again, and tells the model.
+func (t *torture) launch(n *node) error {
+	defer t.ledger.up(n)
 	return n.launch()
+}
+
+// stop stops a node cleanly, and tells the model.
+func (t *torture) stop(n *node) error {
+	t.ledger.tell(func(m *model.Model) { m.Stopping(n.index) })
+	defer t.ledger.down(n, model.Stop)
+	return n.stop()
 }
 
 // strikePause stops the process with SIGSTOP, sometimes for much longer than any timeout: up to a minute in a run of a minute.
@@ -121,12 +136,11 @@ func strikeRestart(t *torture, ctx context.Context, n *node, d time.Duration, _ 
 // restart stops a node cleanly and starts it again. That must not lose anything.
 func (t *torture) restart(ctx context.Context, n *node, away time.Duration) error {
 	t.revive(n)
-	if err := n.stop(); err != nil {
+	if err := t.stop(n); err != nil {
 		return err
 	}
-	t.events.add(stopped, n)
 	sleep.For(ctx, away)
-	return n.launch()
+	return t.launch(n)
 }
 
 // strikeMove restarts a node at another address under its name.
@@ -195,13 +209,16 @@ func strikeJoin(t *torture, _ context.Context, _ *node, _ time.Duration, _ *rand
 	if len(t.members()) >= t.cfg.nodes+3 {
 		return nil
 	}
-	_, err := t.add()
+	n, err := t.add()
+	if err == nil {
+		t.ledger.up(n)
+	}
 	return err
 }
 
 // strikeDrain drains a node for a while and then cancels the drain, finished or not.
 func strikeDrain(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
-	ended := t.events.drain(n)
+	ended := t.ledger.drain(n)
 	defer ended()
 	if err := n.post("/drain?stay=true&wait=100ms", nil); err != nil {
 		return fmt.Errorf("drain: %w", err)
@@ -216,7 +233,7 @@ func strikeDrain(t *torture, ctx context.Context, n *node, d time.Duration, _ *r
 // strikeWipe replaces a node with one that has the same name and an empty disk. Only one is wiped at a time: the state of the mesh must
 // survive on the other disks, and the catalog group survives the loss of one voter.
 func strikeWipe(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
-	if err := t.crash(ctx, n, wiped, d, func() error { return emptyFolder(n.dir) }); err != nil {
+	if err := t.crash(ctx, n, model.Wipe, d, func() error { return emptyFolder(n.dir) }); err != nil {
 		return err
 	}
 	t.awaitReady(ctx, n)

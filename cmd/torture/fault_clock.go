@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -50,11 +51,15 @@ func strikeClock(t *torture, ctx context.Context, n *node, d time.Duration, rng 
 		by = max(min(by, 1), -1)
 	}
 	t.cfg.logf("moved the clock of %v by %d s", n, by)
-	t.events.add(jumped, n)
-	if err := n.setClock(by); err != nil {
+	jump := func(to int64) error {
+		told := func() { t.ledger.tell(func(m *model.Model) { m.ClockSet(n.index) }) }
+		told()
+		defer told() // for the messages in between
+		return n.setClock(to)
+	}
+	if err := jump(by); err != nil {
 		return err
 	}
 	sleep.For(ctx, d)
-	t.events.add(jumped, n)
-	return n.setClock(0)
+	return jump(0)
 }

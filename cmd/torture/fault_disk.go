@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -27,8 +28,7 @@ func emptyFolder(dir string) error {
 // strikeDamage kills a node and corrupts one of its message files before the restart. The node must start, deliver the readable messages,
 // and invent none.
 func strikeDamage(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
-	t.events.add(damaged, n)
-	return t.crash(ctx, n, killed, d/10, func() error { return t.spoil(n, rng) })
+	return t.crash(ctx, n, model.Wipe, d/10, func() error { return t.spoil(n, rng) })
 }
 
 // spoil truncates a file of a disk queue or a journal, or flips a bit in it. It does nothing if the node has no such file.
@@ -132,7 +132,7 @@ func strikeIOError(t *torture, ctx context.Context, n *node, d time.Duration, rn
 	what := []breakage{reads, writes, syncs, reads | writes | syncs, speed}[rng.IntN(5)]
 	t.cfg.logf("the disk of %v fails: reads %t, writes %t, syncs %t, speed %t", n, what&reads != 0, what&writes != 0, what&syncs != 0,
 		what&speed != 0)
-	defer t.events.diskFails(n)()
+	defer t.ledger.diskFails(n, false)()
 	n.disk.set(what)
 	sleep.For(ctx, d)
 	n.disk.set(0)
@@ -144,7 +144,7 @@ func strikePowerCut(t *torture, ctx context.Context, n *node, d time.Duration, r
 	if n.disk == nil {
 		return nil
 	}
-	return t.crash(ctx, n, killed, d/10, func() error {
+	return t.crash(ctx, n, model.PowerCut, d/10, func() error {
 		lost, err := n.disk.cutPower(rng)
 		t.cfg.logf("the disk of %v has lost %d writes", n, lost)
 		return err
@@ -158,7 +158,7 @@ func (t *torture) disksFail() bool {
 
 // strikeFull fills the disk of a node for a while. That must not lose acknowledged messages.
 func strikeFull(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
-	defer t.events.diskFails(n)()
+	defer t.ledger.diskFails(n, true)()
 	free, err := n.fillDisk(0)
 	if err == nil {
 		sleep.For(ctx, d)
@@ -172,19 +172,16 @@ const crumbsRoom, crumbsBatch, crumbsMax = 256 << 10, 200, 20_000
 
 // strikeCrumbs fills the last free space of a disk by publishing messages of a few bytes, so that the node's files end at arbitrary bytes.
 func strikeCrumbs(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error {
-	defer t.events.diskFails(n)()
+	defer t.ledger.diskFails(n, true)()
 	free, err := n.fillDisk(crumbsRoom)
 	if err != nil {
 		return err
 	}
 	defer free()
-	p := &producer{run: t, index: producers, conns: map[int]*wire{}}
+	p := &producer{run: t, conns: map[int]*wire{}}
 	end := time.Now().Add(max(d, time.Second))
 	for sent := 0; sent < crumbsMax && time.Now().Before(end) && ctx.Err() == nil; sent += crumbsBatch {
-		m := message{topic: uint8(rng.IntN(topics)), node: uint8(n.index)}
-		_ = p.send(n, m, crumbsBatch, func() int { return 0 }, func(bodies [][]byte) error {
-			return p.overTCP(n, topicName(int(m.topic)), 0, bodies)
-		})
+		p.send(p.overTCP, n, rng.IntN(topics), crumbsBatch, 0, func() int { return 0 })
 	}
 	for _, w := range p.conns {
 		w.Close()

@@ -49,7 +49,7 @@ func (t *torture) replace(ctx context.Context, n *node) error {
 		return err
 	}
 	t.awaitReady(ctx, fresh)
-	ended := t.events.drain(n)
+	ended := t.ledger.drain(n)
 	defer ended()
 	gone := &node{small: n.small, disk: n.disk}
 	if err = n.drainAway(ctx); err == nil {
@@ -98,10 +98,9 @@ func strikeReuse(t *torture, ctx context.Context, n *node, d time.Duration, _ *r
 	if err != nil {
 		return err
 	}
-	if err := n.stop(); err != nil {
+	if err := t.stop(n); err != nil {
 		return err
 	}
-	t.events.add(stopped, n)
 	n.address.Store(next)
 	first, err := t.launchStranger(n, 0, nil)
 	if err != nil {
@@ -114,7 +113,7 @@ func strikeReuse(t *torture, ctx context.Context, n *node, d time.Duration, _ *r
 	}
 	defer second.kill()
 	apart := first.awaitApart(ctx, max(time.Second, d/2)) // the first mesh looks for the node at its old address
-	return errors.Join(apart, n.launch(), first.awaitApart(ctx, time.Second))
+	return errors.Join(apart, t.launch(n), first.awaitApart(ctx, time.Second))
 }
 
 // launchStranger starts a node of a second mesh on the host of a node, at the given address or, if that is nil, a free one.

@@ -107,17 +107,16 @@ func producerNames(a api.Lookup) string {
 	return strings.Join(all, " ")
 }
 
-// drain makes the consumers behave and waits until no message is left. It returns how many are left if that takes too long.
-func (t *torture) drain(ctx context.Context) (left int64) {
+// drain makes the consumers behave and waits until no message is left. If that takes too long, it returns the remaining queues, in words.
+func (t *torture) drain(ctx context.Context) (left []string) {
 	t.calm.Store(true)
 	empty := 0
 	until(ctx, t.cfg.drain, 100*time.Millisecond, func() bool {
 		left = t.leaderless(ctx)
 		for _, n := range t.members() {
-			left += n.waiting(ctx)
+			left = append(left, n.waiting(ctx)...)
 		}
-		empty++
-		if left > 0 {
+		if empty++; len(left) > 0 {
 			empty = 0
 		}
 		return empty == 3
@@ -125,8 +124,8 @@ func (t *torture) drain(ctx context.Context) (left int64) {
 	return left
 }
 
-// leaderless counts the replicated journals that no node leads. Their messages are in nobody's depth.
-func (t *torture) leaderless(ctx context.Context) (count int64) {
+// leaderless names the replicated journals that no node leads. Their messages are in nobody's depth.
+func (t *torture) leaderless(ctx context.Context) (names []string) {
 	var all []api.Journal
 	for _, n := range t.members() {
 		var a api.Journals
@@ -136,22 +135,31 @@ func (t *torture) leaderless(ctx context.Context) (count int64) {
 	}
 	for _, j := range api.MergeJournals(all) {
 		if j.Role != "leader" {
-			count++
+			names = append(names, "journal "+j.ID+" has no leader")
 		}
 	}
-	return count
+	return names
 }
 
-// waiting returns how many messages a node has, counted for each channel, or 1 if it does not answer.
-func (n *node) waiting(ctx context.Context) (all int64) {
+// waiting describes the queues of a node that have messages.
+func (n *node) waiting(ctx context.Context) (all []string) {
 	var stats api.Stats
-	if err := get(ctx, "http://"+n.where().http+"/stats?format=json&include_clients=false", &stats); err != nil {
-		return 1
+	if err := get(ctx, "http://"+n.where().http+"/stats?format=json", &stats); err != nil {
+		return []string{fmt.Sprintf("%v does not answer: %v", n, err)}
 	}
 	for _, topic := range stats.Topics {
-		all += topic.Depth
+		if topic.Depth > 0 {
+			all = append(all, fmt.Sprintf("%v has %d in %s", n, topic.Depth, topic.Name))
+		}
 		for _, c := range topic.Channels {
-			all += c.Depth + c.InFlight + c.Deferred
+			var ready []int64
+			for _, consumer := range c.Clients {
+				ready = append(ready, consumer.ReadyCount)
+			}
+			if c.Depth+c.InFlight+c.Deferred > 0 {
+				all = append(all, fmt.Sprintf("%v has %d waiting, %d in flight and %d deferred in %s/%s, whose consumers have RDY %v", n, c.Depth,
+					c.InFlight, c.Deferred, topic.Name, c.Name, ready))
+			}
 		}
 	}
 	return all

@@ -1,104 +1,152 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
-	"hash/fnv"
-	"strconv"
+	"hash/crc32"
+	"strings"
 	"sync"
 	"time"
 
-	"github.com/nsqio/go-nsq"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 )
 
-// outcome is the result of a publish, as its producer sees it.
-type outcome uint8
-
-const (
-	unknown outcome = iota // sent, but no answer was read: it may or may not be stored
-	refused                // certainly not stored: no node was reached
-	acked
-)
-
-// message records a message that a producer tried to publish. Times count from the start of the run.
-type message struct {
-	topic, node uint8
-	outcome     outcome
-	start, end  time.Duration
-	due         time.Duration // not before; 0 is at once
-	seen        [channels]sighting
-}
-
-// sighting records the deliveries of a message on one channel.
-type sighting struct {
-	at       []delivery
-	expected int           // redeliveries that consumers caused: by a requeue, a timeout or a disconnect
-	finished time.Duration // when the node had certainly processed a FIN; 0 is unknown
-	id       nsq.MessageID // of the copy that was finished: a publish that was forwarded after a failure may be stored twice
-	attempt  uint16        // that was finished
-}
-
-// delivery records one delivery to a consumer. With relays the consumer's node need not be the one that stores the message.
-type delivery struct {
-	at  time.Duration
-	via int // the consumer's node, or everyNode if that is not known
-
-	attempt uint16
-}
-
-func (d delivery) String() string {
-	return fmt.Sprintf("at %v by node %d (attempt %d)", d.at, d.via, d.attempt)
-}
-
-// wrongDelivery is a delivery of a message that its channel had certainly finished, or that was not due yet.
-type wrongDelivery struct {
-	name     string
-	channel  int
-	node     uint8
-	sent     time.Duration
-	from, at time.Duration
-}
-
-// ledger records all publishes and deliveries.
+// ledger tells the model what all goroutines of a run do and see. Its lock is a leaf.
 type ledger struct {
-	begun time.Time
+	begun   time.Time
+	setting setting
 
-	mu         sync.Mutex
-	messages   [][]message // of each producer
-	unexpected []string    // never attempted, or not as they were sent
-	early      []wrongDelivery
-	afterFin   []wrongDelivery
-	oks        []time.Duration // of every acknowledged call
+	mu        sync.Mutex
+	model     *model.Model
+	skipped   time.Duration // by which the model's clock is ahead
+	told      time.Duration // when the model last learnt something
+	over      bool          // the model is told nothing more, and may be used without the lock
+	published int
+	open      map[int]time.Duration // when each publish without an answer began
+	oks       []time.Duration       // of every acknowledged call
+	blows     map[model.Blow]int
 }
 
-func newLedger(producers int) *ledger {
-	return &ledger{begun: time.Now(), messages: make([][]message, producers)}
+// newLedger returns the ledger of a mesh whose nodes have the policy of the setting, and all channels.
+func newLedger(nodes int, s setting) *ledger {
+	l := &ledger{begun: time.Now(), setting: s, open: map[int]time.Duration{}, blows: map[model.Blow]int{}}
+	var all []int
+	for node := range nodes {
+		all = append(all, node)
+	}
+	l.model = model.New(all, messageTimeout, func() time.Duration { return l.now() + l.skipped })
+	for topic := range topics {
+		l.model.Configure(model.EveryNode, topicName(topic), s.policy)
+	}
+	for _, node := range all {
+		hasChannels(l.model, node, channels+1)
+	}
+	l.skipped = model.Settle
+	return l
+}
+
+// hasChannels tells the model that a node has the first n channels of each topic.
+func hasChannels(m *model.Model, node, n int) {
+	for topic := range topics {
+		for channel := range n {
+			m.Create(node, topicName(topic), channelName(channel))(model.OK)
+		}
+	}
 }
 
 func (l *ledger) now() time.Duration { return time.Since(l.begun) }
 
-// attempt records n messages before they are sent, and returns the counter of the first and their bodies.
-func (l *ledger) attempt(producer, n int, m message, padding func() int) (first int, bodies [][]byte) {
+// tell calls f with the model. A machine that stalls is a fault to it, because messages in flight time out then. It has stalled if a
+// publish is slow, or if this program did not run.
+func (l *ledger) tell(f func(*model.Model)) {
+	const slow = messageTimeout / 4
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first = len(l.messages[producer])
-	m.start = l.now()
-	for i := range n {
-		l.messages[producer] = append(l.messages[producer], m)
-		bodies = append(bodies, encode(producer, first+i, padding()))
+	if l.over {
+		return
 	}
-	return first, bodies
+	oldest := l.told
+	for _, began := range l.open {
+		oldest = min(oldest, began)
+	}
+	l.model.Fault("stall", l.now()-oldest > slow)
+	l.told = l.now()
+	f(l.model)
 }
 
-func (l *ledger) recordOutcome(producer, first, n int, o outcome) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := l.now()
-	for i := first; i < first+n; i++ {
-		l.messages[producer][i].outcome, l.messages[producer][i].end = o, now
-	}
-	if o == acked {
-		l.oks = append(l.oks, now)
+// close ends the load, and lets the time pass that the model gives a mesh to recover.
+func (l *ledger) close() {
+	l.tell(func(m *model.Model) {
+		m.Fault("stall", false)
+		l.over, l.skipped = true, l.skipped+model.Recovery
+	})
+}
+
+// during tells the model that something begins, and returns the function that tells it the end.
+func (l *ledger) during(begin func(*model.Model) (end func())) func() {
+	var end func()
+	l.tell(func(m *model.Model) { end = begin(m) })
+	return func() { l.tell(func(*model.Model) { end() }) }
+}
+
+// fault records a fault, until ended is called. Its name must be unique.
+func (l *ledger) fault(name string) (ended func()) {
+	return l.during(func(m *model.Model) func() {
+		m.Fault(name, true)
+		return func() { m.Fault(name, false) }
+	})
+}
+
+// diskFails records that a disk fails or is full, until ended is called.
+func (l *ledger) diskFails(n *node, full bool) (ended func()) {
+	return l.during(func(m *model.Model) func() {
+		m.Disk(n.index, true, full)
+		return func() { m.Disk(n.index, false, false) }
+	})
+}
+
+// drain records that a node drains, until ended is called.
+func (l *ledger) drain(n *node) (ended func()) {
+	return l.during(func(m *model.Model) func() { return m.Drain(n.index) })
+}
+
+// down records that a node has ended. Only one disk is lost at a time, so that never excuses the loss of a replicated message.
+func (l *ledger) down(n *node, blow model.Blow) {
+	l.tell(func(m *model.Model) {
+		if l.blows[blow]++; blow == model.Wipe {
+			m.Vouch()
+		}
+		m.Down(n.index, blow)
+	})
+}
+
+// up records that a node has started. It must have the channels that nobody deletes, from its disk or from the mesh.
+func (l *ledger) up(n *node) {
+	l.tell(func(m *model.Model) {
+		m.Up(n.index)
+		hasChannels(m, n.index, channels)
+	})
+}
+
+// publish makes the bodies of n messages, and returns the function to call with the outcome of their publish.
+func (l *ledger) publish(node, topic, n int, delay time.Duration, padding func() int) (bodies []string, end func(model.Outcome, string)) {
+	var first int
+	var answered func(model.Outcome, string)
+	l.tell(func(m *model.Model) {
+		first, l.open[l.published] = l.published, l.now()
+		for range n {
+			name := fmt.Sprint("m", l.published)
+			check := crc32.ChecksumIEEE([]byte(name)) // so that no flipped bit makes one message of another
+			bodies, l.published = append(bodies, fmt.Sprintf("%s %x%s", name, check, strings.Repeat(".", padding()))), l.published+1
+		}
+		answered = m.Publish(node, topicName(topic), bodies, delay)
+	})
+	return bodies, func(o model.Outcome, answer string) {
+		l.tell(func(*model.Model) {
+			delete(l.open, first)
+			if answered(o, answer); o == model.OK {
+				l.oks = append(l.oks, l.now())
+			}
+		})
 	}
 }
 
@@ -108,79 +156,14 @@ func (l *ledger) acknowledgedAfter(at time.Duration) bool {
 	return len(l.oks) > 0 && l.oks[len(l.oks)-1] > at
 }
 
-// encode returns a body: a hash of the rest, producer-counter, and padding.
-func encode(producer, counter, padding int) []byte {
-	rest := append(fmt.Appendf(nil, "%d-%d ", producer, counter), bytes.Repeat([]byte{'.'}, padding)...)
-	return append(fmt.Appendf(nil, "%016x ", sum(rest)), rest...)
-}
+// mayAlter reports whether damage may have changed a body: the records of disk queues have no checksum. l.mu is held, or the run is over.
+func (l *ledger) mayAlter() bool { return l.blows[model.Wipe] > 0 && !l.setting.durable() }
 
-func sum(b []byte) uint64 {
-	h := fnv.New64a()
-	_, _ = h.Write(b)
-	return h.Sum64()
-}
-
-func decode(body []byte) (producer, counter int, ok bool) {
-	hash, rest, _ := bytes.Cut(body, []byte(" "))
-	want, err := strconv.ParseUint(string(hash), 16, 64)
-	if err != nil || want != sum(rest) {
-		return 0, 0, false
-	}
-	_, err = fmt.Sscanf(string(rest), "%d-%d ", &producer, &counter)
-	return producer, counter, err == nil
-}
-
-// delivered records a delivery before it is answered. It returns nil if no producer sent such a message.
-func (l *ledger) delivered(topic, channel, via int, got *nsq.Message) *receipt {
-	now, attempt, body := l.now(), got.Attempts, got.Body
-	producer, counter, ok := decode(body)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !ok || producer >= len(l.messages) {
-		l.unexpected = append(l.unexpected, fmt.Sprintf("topic %d: got a body that no producer sent: %.80q", topic, body))
-		return nil
-	}
-	book := l.messages[producer]
-	if counter >= len(book) || int(book[counter].topic) != topic || book[counter].outcome == refused {
-		l.unexpected = append(l.unexpected, fmt.Sprintf("topic %d: message %d-%d was not sent there", topic, producer, counter))
-		return nil
-	}
-	m := &book[counter]
-	s := &m.seen[channel]
-	s.at = append(s.at, delivery{now, via, attempt})
-	if now < m.due {
-		l.early = append(l.early, wrongDelivery{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, m.due, now})
-	}
-	if s.finished != 0 && got.ID == s.id && attempt >= s.attempt { // an earlier attempt may have been in transit all along
-		l.afterFin = append(l.afterFin, wrongDelivery{fmt.Sprint(producer, "-", counter), channel, m.node, m.start, s.finished, now})
-	}
-	return &receipt{l, producer, counter, channel, via, got.ID, attempt}
-}
-
-// receipt stands for a delivery that has yet to be answered.
-type receipt struct {
-	ledger                     *ledger
-	producer, counter, channel int
-	via                        int
-	id                         nsq.MessageID
-	attempt                    uint16 // the node's count of deliveries
-}
-
-// expectRedelivery records that a redelivery is expected, because the consumer did not finish the message.
-func (r *receipt) expectRedelivery() {
-	r.ledger.mu.Lock()
-	defer r.ledger.mu.Unlock()
-	r.ledger.messages[r.producer][r.counter].seen[r.channel].expected++
-}
-
-// finished records that the consumer's node has certainly processed the FIN. That counts only if the message is stored on that node: a
-// relayed FIN may still be in transit.
-func (r *receipt) finished(at time.Duration) {
-	r.ledger.mu.Lock()
-	defer r.ledger.mu.Unlock()
-	m := &r.ledger.messages[r.producer][r.counter]
-	if int(m.node) == r.via {
-		s := &m.seen[r.channel]
-		s.finished, s.id, s.attempt = at, r.id, r.attempt
-	}
+// delivered records a delivery before it is answered.
+func (l *ledger) delivered(c model.Consumer, body string, attempts uint16) {
+	l.tell(func(m *model.Model) {
+		if m.Published(body) || !l.mayAlter() {
+			m.Delivered(c, body, int(attempts))
+		}
+	})
 }

@@ -73,6 +73,7 @@ func parse(args []string) (config, error) {
 	flags.IntVar(&c.nodes, "nodes", 3, "how many nodes, 2 to 9")
 	seconds := flags.Int("seconds", 60, "how long faults strike")
 	flags.DurationVar(&c.gap, "gap", 600*time.Millisecond, "time between faults, on average")
+	flags.DurationVar(&c.drain, "drain", 90*time.Second, "how long consumers may take for the remaining messages in the end")
 	flags.Uint64Var(&c.seed, "seed", 0, "seed for the plan of faults; 0 picks one and prints it")
 	names := flags.String("faults", "all", "all, none, or some of: "+strings.Join(faultNames(), ","))
 	flags.StringVar(&c.setting, "setting", "memory", "how the nodes keep messages: "+strings.Join(settingNames(), ", "))
@@ -83,7 +84,7 @@ func parse(args []string) (config, error) {
 	if err := flags.Parse(args); err != nil {
 		return c, err
 	}
-	c.equal, c.drain = 20*time.Second, 90*time.Second
+	c.equal = 20 * time.Second
 	c.load = time.Duration(*seconds) * time.Second
 	if c.seed == 0 {
 		c.seed = rand.Uint64N(1 << 32)

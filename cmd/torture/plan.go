@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -93,11 +94,11 @@ func (t *torture) revive(n *node) {
 	}
 	if slices.Contains(t.cfg.faults, "ioerror") && n.failedToScanRaftLog() {
 		t.cfg.logf("%v exited when it failed to scan the log of the catalog group", n)
-		t.events.add(killed, n)
 	} else {
 		t.fail(fmt.Errorf("%v exited unexpectedly: %v", n, n.cmd.ProcessState))
 	}
-	if err := n.launch(); err != nil {
+	t.ledger.down(n, model.Kill)
+	if err := t.launch(n); err != nil {
 		t.fail(err)
 	}
 }
@@ -127,14 +128,7 @@ func (t *torture) runStep(ctx context.Context, s step) {
 		t.revive(n)
 	}
 	t.cfg.logf("%v", s)
-	where, from := s.node, t.ledger.now()
-	if s.fault.whole {
-		where = everyNode
-	}
-	defer t.events.strike(struck, where, from)
-	if s.fault.alone == "network" || s.fault.name == "pause" {
-		defer t.events.strike(cutOff, where, from)
-	}
+	defer t.ledger.fault(fmt.Sprint("step at ", s.at))()
 	if err := s.fault.strike(t, ctx, n, s.d, rand.New(rand.NewPCG(s.seed, 0))); err != nil && ctx.Err() == nil {
 		t.fail(fmt.Errorf("%v: %w", s, err))
 	}

@@ -10,13 +10,13 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // producer publishes to random nodes with random commands, one call at a time, and records each outcome.
 type producer struct {
 	run   *torture
-	index int
 	conns map[int]*wire // by node
 }
 
@@ -44,43 +44,45 @@ func (p *producer) produce(ctx context.Context) {
 // publish makes one call and returns how many messages it carried.
 func (p *producer) publish() int {
 	at := p.run.anyNode()
-	m := message{topic: uint8(rand.IntN(topics)), node: uint8(at.index)}
-	n := 1
+	topic, n := rand.IntN(topics), 1
 	var delay time.Duration
 	switch rand.IntN(10) {
 	case 0, 1:
 		n = 1 + rand.IntN(20)
 	case 2:
 		delay = (100*time.Millisecond + rand.N(longestDelay-100*time.Millisecond)).Truncate(time.Millisecond)
-		m.due = p.run.ledger.now() + delay
 	}
 	send := p.overTCP
 	if rand.IntN(3) == 0 {
 		send = p.overHTTP
 	}
-	_ = p.send(at, m, n, func() int { return rand.IntN(400) }, func(bodies [][]byte) error {
-		return send(at, topicName(int(m.topic)), delay, bodies)
-	})
+	p.send(send, at, topic, n, delay, func() int { return rand.IntN(400) })
 	return n
 }
 
-// send publishes n messages with call and records the outcome.
-func (p *producer) send(at *node, m message, n int, padding func() int, call func(bodies [][]byte) error) error {
-	first, bodies := p.run.ledger.attempt(p.index, n, m, padding)
-	err := call(bodies)
-	o := acked
-	switch {
-	case errors.Is(err, errSurelyNot):
-		o = refused
-	case err != nil:
-		o = unknown
+// sender is a way to publish.
+type sender func(at *node, topic string, delay time.Duration, bodies [][]byte) error
+
+// send publishes n messages and records the outcome.
+func (p *producer) send(by sender, at *node, topic, n int, delay time.Duration, padding func() int) {
+	texts, end := p.run.ledger.publish(at.index, topic, n, delay, padding)
+	var bodies [][]byte
+	for _, text := range texts {
+		bodies = append(bodies, []byte(text))
 	}
-	p.run.ledger.recordOutcome(p.index, first, n, o)
+	err := by(at, topicName(topic), delay, bodies)
+	switch {
+	case err == nil:
+		end(model.OK, "OK")
+	case errors.Is(err, errSurelyNot):
+		end(model.Refused, err.Error())
+	default:
+		end(model.Unknown, err.Error())
+	}
 	if err != nil {
 		p.run.noteError(at, err)
 		time.Sleep(20 * time.Millisecond)
 	}
-	return err
 }
 
 func (p *producer) overTCP(at *node, topic string, delay time.Duration, bodies [][]byte) error {

@@ -3,16 +3,14 @@ package main
 import (
 	"maps"
 	"slices"
-	"time"
 )
 
 // setting describes how nodes store messages, and what docs/guarantees.md promises for that.
 type setting struct {
 	flags []string
-	// With disk set, messages on disk survive a kill, but finished ones may be redelivered after it. A kill may then lose only the
-	// messages in memory (at most memory per queue) and those that have left the disk for consumers.
-	disk   bool
-	memory int
+	// Memory topics overflow to disk queues beyond this number of messages in memory.
+	overflows bool
+	memory    int
 	// The policy of all topics. With durability=disk a kill loses nothing, with fsync neither does a power cut, with replicas neither
 	// does the loss of a disk.
 	policy map[string]string
@@ -24,14 +22,14 @@ type setting struct {
 
 var settings = map[string]setting{
 	"memory":   {},
-	"mixed":    {flags: []string{"--mem-queue-size=50"}, disk: true, memory: 50},
-	"files":    {flags: []string{"--mem-queue-size=0"}, disk: true},
-	"sync":     {flags: []string{"--mem-queue-size=0", "--sync-every=1"}, disk: true},
-	"disk":     {policy: map[string]string{"durability": "disk"}, disk: true},
-	"fsync":    {policy: map[string]string{"durability": "fsync"}, disk: true},
-	"relay":    {policy: map[string]string{"durability": "fsync"}, disk: true, relayed: true},
-	"retain":   {policy: map[string]string{"durability": "fsync", "retain": "1h"}, disk: true},
-	"replicas": {policy: map[string]string{"replicas": "3"}, disk: true},
+	"mixed":    {flags: []string{"--mem-queue-size=50"}, overflows: true, memory: 50},
+	"files":    {flags: []string{"--mem-queue-size=0"}, overflows: true},
+	"sync":     {flags: []string{"--mem-queue-size=0", "--sync-every=1"}, overflows: true},
+	"disk":     {policy: map[string]string{"durability": "disk"}},
+	"fsync":    {policy: map[string]string{"durability": "fsync"}},
+	"relay":    {policy: map[string]string{"durability": "fsync"}, relayed: true},
+	"retain":   {policy: map[string]string{"durability": "fsync", "retain": "1h"}},
+	"replicas": {policy: map[string]string{"replicas": "3"}},
 	"raft":     {flags: []string{"--raft-bootstrap-expect=3"}, raft: true},
 }
 
@@ -47,7 +45,4 @@ func settingNames() []string { return slices.Sorted(maps.Keys(settings)) }
 const (
 	ready     = 20  // RDY of a raw consumer
 	readAhead = 256 // messages that leave the disk for a channel before a consumer has room
-
-	// finishDelay is how long after a FIN a crash may lose it on a durable topic: 20 ms, plus a margin for a busy machine.
-	finishDelay = 500 * time.Millisecond
 )

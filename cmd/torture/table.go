@@ -13,27 +13,27 @@ const maxViolations = 20
 
 // print writes the table of results and the violations.
 func (v *verdict) print(out io.Writer) {
-	l := v.run.ledger
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "node\ttopic\tchannel\tacked\tdelivered\tunknown\trecovered\tduplicates\tlost: may be\tLOST\t")
-	var all [7]int
-	for _, r := range v.rows {
-		fmt.Fprintf(w, "%d\t%d\t%d\t", r.node, r.topic, r.channel)
-		for i, n := range [7]int{r.acked, r.delivered, r.unknown, r.recovered, r.duplicates, r.excused, r.left + r.overBudget} {
-			fmt.Fprintf(w, "%d\t", n)
-			all[i] += n
+	fmt.Fprintln(w, "topic\tchannel\tacked\tdelivered\tredelivered\tlost: may be\tLOST\t")
+	var all [5]int
+	for topic := range topics {
+		for channel := range channels {
+			r := v.run.ledger.model.Tally(topicName(topic), channelName(channel))
+			fmt.Fprintf(w, "%d\t%d\t", topic, channel)
+			for i, n := range [5]int{r.Acknowledged, r.Delivered, r.Redeliveries, r.Excused, r.Owed} {
+				fmt.Fprintf(w, "%d\t", n)
+				all[i] += n
+			}
+			fmt.Fprintln(w)
 		}
-		fmt.Fprintln(w)
 	}
-	fmt.Fprint(w, "all\t\t\t")
+	fmt.Fprint(w, "all\t\t")
 	for _, n := range all {
 		fmt.Fprintf(w, "%d\t", n)
 	}
 	fmt.Fprintln(w)
 	_ = w.Flush()
 	fmt.Fprintf(out, "\nsetting %s, seed %d, %v of faults %v\n", v.run.cfg.setting, v.run.cfg.seed, v.run.cfg.load, v.run.cfg.faults)
-	fmt.Fprintf(out, "unexpected %d, early %d, redelivered after a FIN %d (a kill or a clock change explains %d more early, %d more redelivered)\n",
-		len(l.unexpected), len(l.early)-v.excusedEarly, len(l.afterFin)-v.excusedFin, v.excusedEarly, v.excusedFin)
 	agreed := "never"
 	if v.equal {
 		agreed = "after " + v.agreedAfter.Round(time.Millisecond).String()

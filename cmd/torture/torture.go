@@ -17,9 +17,10 @@ import (
 )
 
 const (
-	topics    = 2
-	channels  = 2
-	producers = 12
+	topics       = 2
+	channels     = 2        // of each topic, without the spare one
+	spareChannel = channels // the operator empties, deletes and replays it
+	producers    = 12
 	// consumersOfAKind is how many library consumers each channel has, and also how many raw ones that misbehave.
 	consumersOfAKind = 2
 	messageTimeout   = 2 * time.Second
@@ -36,8 +37,7 @@ type torture struct {
 	net      *namespaces // nil without namespaces
 	calm     atomic.Bool
 	overload atomic.Int32 // active faults that make producers publish at full speed
-	events   events
-	locks    sync.Map // see alone
+	locks    sync.Map     // see alone
 
 	mu    sync.Mutex
 	nodes []*node
@@ -60,8 +60,7 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 	if err := t.build(ctx); err != nil {
 		return nil, err
 	}
-	t.ledger = newLedger(producers + 1) // one more for strikeCrumbs
-	t.events.begun = t.ledger.begun
+	t.ledger = newLedger(cfg.nodes, settings[cfg.setting])
 
 	var consumers sync.WaitGroup
 	defer consumers.Wait()
@@ -71,8 +70,8 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 	producing, stopProducing := context.WithCancel(ctx)
 	defer stopProducing()
 	var load sync.WaitGroup
-	for i := range producers {
-		p := &producer{run: t, index: i, conns: map[int]*wire{}}
+	for range producers {
+		p := &producer{run: t, conns: map[int]*wire{}}
 		load.Go(func() { p.produce(producing) })
 	}
 	var b *bulk
@@ -87,6 +86,9 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 	t.strike(ctx, rand.New(rand.NewPCG(cfg.seed, 2))) // only the plan is seeded: the rest depends mostly on the machine's timing
 	v := &verdict{run: t, healed: t.ledger.now()}
 	stopIntending()
+	if slices.Contains(cfg.faults, "operator") {
+		t.resumeAll(ctx)
+	}
 	v.equal, v.difference = t.awaitEqual(ctx)
 	v.agreedAfter = t.ledger.now() - v.healed
 	until(ctx, cfg.equal, 50*time.Millisecond, func() bool { return t.ledger.acknowledgedAfter(v.healed) })
@@ -101,6 +103,7 @@ func run(ctx context.Context, cfg config) (*verdict, error) {
 	v.left = t.drain(ctx)
 	stopConsuming()
 	consumers.Wait()
+	t.ledger.close()
 	t.checkHistory(ctx)
 	t.stopAll()
 	if ctx.Err() != nil {
@@ -165,7 +168,7 @@ func (t *torture) add() (*node, error) {
 		return nil, err
 	}
 	for topic := range topics {
-		for channel := range channels {
+		for channel := range channels + 1 {
 			if err := n.create(topicName(topic), channelName(channel)); err != nil {
 				return nil, err
 			}
@@ -221,9 +224,9 @@ func (t *torture) onlyNode(topic, channel int) *node {
 	return t.members()[(topic+channel+1)%t.cfg.nodes]
 }
 
-// nodeAt returns the index of the node with a TCP address.
+// nodeAt returns the index of the node with a TCP address, or -1.
 func (t *torture) nodeAt(tcp string) int {
-	return slices.IndexFunc(t.members(), func(n *node) bool { return n.where().tcp == tcp }) // -1 is everyNode
+	return slices.IndexFunc(t.members(), func(n *node) bool { return n.where().tcp == tcp })
 }
 
 // consume starts half of the consumers with a library, which is go-nsq and node/client in turn, and half without.
@@ -235,6 +238,7 @@ func (t *torture) consume(ctx context.Context, all *sync.WaitGroup) {
 				all.Go(func() { t.rawConsumer(ctx, topic, channel) })
 			}
 		}
+		t.work(all, func() error { return t.libraryConsumer(ctx, topic%2 == 0, topic, spareChannel) })
 	}
 }
 

@@ -12,8 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqio/go-nsq"
-
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
@@ -79,8 +78,8 @@ func TestNodesKeepTheirGuarantees(t *testing.T) {
 		"files":  {"kill", "restart"},
 		"disk":   {"kill", "damage"},
 		"fsync":  {"kill", "powercut", "restart"},
-		"relay":  {"kill", "pause"},
-		"retain": {"kill", "restart"},
+		"relay":  {"kill", "pause", "operator"},
+		"retain": {"kill", "restart", "operator"},
 	} {
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()
@@ -113,16 +112,16 @@ func TestSeededBugsAreDetected(t *testing.T) {
 	bin := program(t, "seeded")
 	for fault, want := range map[seeded.Fault]string{
 		seeded.AckBeforeAppend: "messages lost",
-		seeded.ForgetFinish:    "after it was finished",
+		seeded.ForgetFinish:    "again: ",
 		seeded.DropDeferred:    "messages lost",
 		seeded.LoseDelta:       "nodes still disagree",
 		seeded.SkipFlush:       "messages lost",
-		seeded.DeferByWall:     " early on ",
+		seeded.DeferByWall:     "early: ",
 		seeded.SkipApply:       "not linearizable",
 		seeded.FinishRelayed:   "messages lost",
 		seeded.SkipSync:        "messages lost",
 		seeded.OneCopy:         "messages lost",
-		seeded.ForgetRetained:  "not in the history",
+		seeded.ForgetRetained:  "history: ",
 		"upgrade":              "messages lost", // to a node that keeps nothing at a stop
 		"a disk that lies":     "",              // under a correct node
 	} {
@@ -174,31 +173,24 @@ func TestSeededBugsAreDetected(t *testing.T) {
 }
 
 // The check runs on a handwritten ledger, without any node.
-func TestCheckFindsLossesAndDuplicates(t *testing.T) {
-	const none = everyNode - 1
+func TestKillsLoseOnlyWhatDiskQueuesHaveInMemory(t *testing.T) {
 	for name, c := range map[string]struct {
-		via   []int // the consumers' nodes of all deliveries on channel 0
-		fault int   // the node that is struck between them, or none
-		want  string
+		setting     string
+		lost, kills int
+		want        string
 	}{
-		"delivered once":                                {[]int{0}, none, ""},
-		"never delivered":                               {nil, none, "1 messages lost"},
-		"delivered twice":                               {[]int{0, 0}, none, "1 duplicates without a fault"},
-		"twice, with a fault at its node":               {[]int{0, 0}, 0, ""},
-		"twice, with a fault at another node":           {[]int{0, 0}, 1, "1 duplicates without a fault"},
-		"relayed twice, with a fault at the consumer's": {[]int{1, 0}, 1, ""},
+		"without a kill":      {"files", 1, 0, "messages lost, such as m0"},
+		"a few by a kill":     {"files", 10, 1, ""},
+		"many by a kill":      {"files", 2000, 1, "2000 messages lost from the disk queues"},
+		"many of memory only": {"memory", 2000, 1, ""},
+		"a durable one":       {"disk", 1, 1, "messages lost, such as m0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run := &torture{cfg: &config{setting: "memory", nodes: 2}, ledger: newLedger(1), nodes: []*node{{index: 0}, {index: 1}}}
-			run.events.begun = run.ledger.begun
-			first, bodies := run.ledger.attempt(0, 1, message{}, func() int { return 0 })
-			run.ledger.recordOutcome(0, first, 1, acked)
-			run.ledger.delivered(0, 1, 0, &nsq.Message{Attempts: 1, Body: bodies[0]})
-			for i, via := range c.via {
-				run.ledger.delivered(0, 0, via, &nsq.Message{Attempts: uint16(i + 1), Body: bodies[0]})
-				if c.fault != none {
-					run.events.strike(struck, c.fault, run.ledger.now())
-				}
+			run := &torture{cfg: &config{setting: c.setting, nodes: 2}, ledger: newLedger(2, settings[c.setting])}
+			_, end := run.ledger.publish(0, 0, c.lost, 0, func() int { return 0 })
+			end(model.OK, "OK")
+			for range c.kills {
+				run.ledger.down(&node{}, model.Kill)
 			}
 			v := &verdict{run: run, equal: true, healed: -1}
 			v.check()
@@ -211,20 +203,20 @@ func TestCheckFindsLossesAndDuplicates(t *testing.T) {
 
 func TestBulkLoadIsCounted(t *testing.T) {
 	for name, c := range map[string]struct {
-		fault eventKind
+		blow  model.Blow
 		come  []int // which messages of the batch, in order
 		alter bool
 		want  string
 	}{
-		"all came":           {struck, []int{0, 1, 2}, false, "3 acknowledged, 0 lost, 0 lost as may be, 0 duplicates"},
-		"one came twice":     {struck, []int{0, 1, 2, 1}, false, "3 acknowledged, 0 lost, 0 lost as may be, 1 duplicates"},
-		"one is lost":        {struck, []int{0, 2}, false, "1 messages of the bulk load are lost"},
-		"one went by a kill": {killed, []int{0, 2}, false, "3 acknowledged, 0 lost, 1 lost as may be, 0 duplicates"},
-		"one is altered":     {struck, []int{0, 1, 2}, true, "3 messages of the bulk load are not as they were sent"},
+		"all came":           {model.Stop, []int{0, 1, 2}, false, "3 acknowledged, 0 lost, 0 lost as may be, 0 duplicates"},
+		"one came twice":     {model.Stop, []int{0, 1, 2, 1}, false, "3 acknowledged, 0 lost, 0 lost as may be, 1 duplicates"},
+		"one is lost":        {model.Stop, []int{0, 2}, false, "1 messages of the bulk load are lost"},
+		"one went by a kill": {model.Kill, []int{0, 2}, false, "3 acknowledged, 0 lost, 1 lost as may be, 0 duplicates"},
+		"one is altered":     {model.Stop, []int{0, 1, 2}, true, "3 messages of the bulk load are not as they were sent"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run := &torture{cfg: &config{setting: "memory", load: time.Second}}
-			run.events.add(c.fault, &node{})
+			run := &torture{cfg: &config{setting: "memory", load: time.Second}, ledger: newLedger(2, settings["memory"])}
+			run.ledger.down(&node{}, c.blow)
 			b, v := run.newBulk(), &verdict{run: run}
 			bodies := bulkBodies(0)
 			b.acked[0].Store(7)
@@ -252,5 +244,5 @@ func TestFlagsAreValidated(t *testing.T) {
 	if err != nil || len(a.faults) != 2 || a.seed != 5 {
 		t.Errorf("got %+v, %v, want 2 faults and seed 5", a, err)
 	}
-	(&verdict{run: &torture{cfg: &a, ledger: newLedger(1)}}).print(io.Discard)
+	(&verdict{run: &torture{cfg: &a, ledger: newLedger(2, setting{})}}).print(io.Discard)
 }
