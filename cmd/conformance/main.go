@@ -23,6 +23,7 @@ func main() {
 	stock := flag.Bool("stock", false, "test nsqd and nsqlookupd on PATH instead")
 	flag.BoolVar(&cfg.record, "record", false, "with -stock, rewrite the expectations that do not hold")
 	only := flag.String("only", "", "run the cases whose names match this `regexp`, even flaws and differences")
+	all := flag.Bool("all", false, "run every case on replicas too, not only those that receive or count messages")
 	jobs := flag.Int("jobs", 24, "run cases with this `number` of nodes at the same time")
 	verbose := flag.Bool("v", false, "print every case, and the whole transcripts of those that fail")
 	flag.Float64Var(&cfg.scale, "scale", 4, "stretch all upper time limits by this `factor`")
@@ -48,7 +49,7 @@ func main() {
 	}()
 	var units []unit
 	for _, t := range chosen {
-		cases, err := pick(files, &t, *only)
+		cases, err := pick(files, &t, *only, *all)
 		if err != nil {
 			fatal("%v", err)
 		}
@@ -84,9 +85,9 @@ func chooseTargets(names, bin string) (chosen []target) {
 	return chosen
 }
 
-// pick returns the cases for a target. Without a pattern that is all but flaws and differences. A policy matters only to messages, so a
-// target that has one gets only the cases that follow some.
-func pick(files []*caseFile, t *target, only string) (picked []*testCase, err error) {
+// pick returns the cases for a target. Without a pattern that is all but flaws and differences. A mesh for each case takes minutes in all, so
+// unless all is set, a target with peers gets only the cases that follow messages.
+func pick(files []*caseFile, t *target, only string, all bool) (picked []*testCase, err error) {
 	pattern, err := regexp.Compile(only)
 	if err != nil {
 		return nil, err
@@ -97,7 +98,7 @@ func pick(files []*caseFile, t *target, only string) (picked []*testCase, err er
 	}
 	for _, f := range files {
 		for _, c := range f.cases {
-			usual := !c.tags["flaw"] && !slices.Contains(differ[c.name], t.name) && (t.policy == "" || c.followsMessages())
+			usual := !c.tags["flaw"] && !slices.Contains(differ[c.name], t.name) && (all || t.peers == 0 || c.followsMessages())
 			if only == "" && usual || only != "" && pattern.MatchString(c.name) {
 				picked = append(picked, c)
 			}

@@ -49,11 +49,7 @@ func (u unit) run(verbose bool) (results []result) {
 	return results
 }
 
-// maxRepeats is the number of failures beyond which load is not the cause.
-const maxRepeats = 20
-
-// runAll runs units at the same time, the slow ones first. Cases measure real time, and on a busy machine the runner itself may be
-// late. So a unit that fails runs up to twice more, alone, and each failure is printed all the same.
+// runAll runs units at the same time, the slow ones first.
 func runAll(units []unit, jobs int, verbose bool) []result {
 	results := make([][]result, len(units))
 	slots := make(chan struct{}, jobs)
@@ -75,19 +71,6 @@ func runAll(units []unit, jobs int, verbose bool) []result {
 		}
 	}
 	running.Wait()
-	repeats := 0
-	for i, u := range units {
-		for range 2 {
-			first := slices.IndexFunc(results[i], func(x result) bool { return x.fail != nil })
-			if first < 0 || repeats == maxRepeats {
-				break
-			}
-			repeats++
-			x := results[i][first]
-			fmt.Printf("%s %s runs again, alone: %v\n", u.target.name, x.c.name, x.fail)
-			results[i] = u.run(verbose)
-		}
-	}
 	return slices.Concat(results...)
 }
 

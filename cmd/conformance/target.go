@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -138,8 +139,8 @@ func (t *target) argv(s *server) ([]string, error) {
 		off + "http-address=", "--admin-http-address=", "--gossip-address=127.0.0.1:0", "--cluster-address=127.0.0.1:0",
 	}
 	if t.policy != "" && s.role != "lookupd" {
-		config := filepath.Join(s.dir, s.name+"-policy.toml")
-		if err := os.WriteFile(config, []byte("[policy.\"*\"]\n"+t.policy+"\n"), 0o644); err != nil {
+		config, err := t.addPolicy(s)
+		if err != nil {
 			return nil, err
 		}
 		argv = append(argv, "--config="+config, "--node-name="+s.name)
@@ -152,6 +153,21 @@ func (t *target) argv(s *server) ([]string, error) {
 		argv = append(argv, "--gossip-seed="+seed)
 	}
 	return append(argv, s.flags...), nil
+}
+
+var configFlag = regexp.MustCompile(`--config[= ](\S+)`)
+
+// addPolicy writes the target's policy into a config file, and returns its path. That is the case's own file, if it has written one.
+func (t *target) addPolicy(s *server) (path string, err error) {
+	path = filepath.Join(s.dir, s.name+"-policy.toml")
+	var text []byte
+	if own := configFlag.FindStringSubmatch(strings.Join(s.flags, " ")); own != nil {
+		if text, err = os.ReadFile(own[1]); err == nil {
+			path = own[1]
+		}
+	}
+	policy := "\n[policy.\"*\"]\n" + t.policy + "\n"
+	return path, os.WriteFile(path, []byte(strings.TrimSuffix(string(text), policy)+policy), 0o644)
 }
 
 func (s *server) gossipAddress() (string, error) {

@@ -87,7 +87,7 @@ var features = []feature{
 	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={disk,fsync}")}},
 	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
 	{"max-depth={3,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring, looking}},
-	{"max-depth={30,60} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC count={8,15} by=tcp-batch"), looking}},
+	{"max-depth=60 when-full={refuse,drop-oldest}", []move{(*planner).nearLimit}},
 	{"message-ttl={5s,60s}", []move{deferring, failing}},
 	{"{idle-delete=3s,auto-create=false}", []move{creating, closing}},
 	{"retain={4s,20s,24h}", []move{replaying, closing}},
@@ -133,6 +133,7 @@ type planner struct {
 	settings         string // the others
 	otherSettings    string // what a change of policy may bring instead
 	moves            []move // of its features
+	nearlyFull       bool
 }
 
 func pick[T any](p *planner, from ...T) T { return from[p.IntN(len(from))] }
@@ -216,6 +217,16 @@ func (p *planner) killAndSendBack() {
 	p.add("wait for=3s")
 	p.add("close id=4")
 	p.add("{return topic=dead,return topic=dead,return topic=dead channel=billing,create topic=dead channel=billing}")
+}
+
+// nearLimit brings every node near a max-depth of 60, and from then on publishes a little at a time. Mistakes in counting show there.
+func (p *planner) nearLimit() {
+	line := "publish node=%d TOPIC"
+	if !p.nearlyFull {
+		line += " count={30,35} by=tcp-batch"
+	}
+	onEveryNode(line)(p)
+	p.nearlyFull = true
 }
 
 // keepBusy gives every node a backlog and a consumer that always has a message in hand.
