@@ -149,6 +149,16 @@ peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ an
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-compare=bin/peers/last.json
 
+.PHONY: distance
+distance: build ## compare replicated publishes with JetStream's at 1, 10 and 40 ms between the nodes (two minutes)
+	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ . github.com/nats-io/nats-server/v2
+	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -distance -rounds=3 $(FLAGS)
+
+.PHONY: spread
+spread: build ## see how evenly 50 nodes spread their copies, and what one costs at rest (three minutes; FLAGS='-spread=20 -zones=3')
+	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
+	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -spread=50 $(FLAGS)
+
 .PHONY: torture
 torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/torture.md)
 	go build -C cmd/torture -o $(CURDIR)/bin/torture

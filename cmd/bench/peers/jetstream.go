@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,22 +16,28 @@ import (
 
 type natsServer struct{ url string }
 
+func startUnsyncedJetStream(v *server, l level) (broker, error) {
+	v.unsynced = true
+	return startJetStream(v, l)
+}
+
 func startJetStream(v *server, l level) (broker, error) {
-	var routes []string
+	var listeners, routes []string
 	for i := 0; l == copies && i < clusterNodes; i++ {
-		route, _ := freeAddress()
-		routes = append(routes, route)
+		listener, _ := freeAddress()
+		listeners, routes = append(listeners, listener), append(routes, v.wire.to(listener))
 	}
 	var nodes []natsServer
 	for i := range max(len(routes), 1) {
 		address, _ := freeAddress()
 		dir, always := filepath.Join(v.dir, fmt.Sprint(i)), ""
-		if l == fsync || l == copies {
+		if l == fsync || l == copies && !v.unsynced {
 			always = ", sync_interval: always" // instead of every 2 minutes
 		}
 		text := fmt.Sprintf("server_name: n%d\nlisten: %q\njetstream { store_dir: %q%s }\n", i, address, dir, always)
 		if l == copies {
-			text += fmt.Sprintf("cluster { name: bench, listen: %q, routes: [nats://%s] }\n", routes[i], strings.Join(routes, ", nats://"))
+			text += fmt.Sprintf("cluster { name: bench, listen: %q, advertise: %q, routes: [nats://%s] }\n", listeners[i], routes[i],
+				strings.Join(slices.Delete(slices.Clone(routes), i, i+1), ", nats://"))
 		}
 		if err := os.WriteFile(dir+".conf", []byte(text), 0o644); err != nil {
 			return nil, err

@@ -79,6 +79,9 @@ func main() {
 	where := flag.String("levels", "memory,files,fsync,replicas", "where confirmed messages are")
 	what := flag.String("jobs", "", "regular expression that selects jobs: load, replay, crash")
 	past := flag.Int64("history", 0, "instead of these jobs, consume this number of messages again while others are published")
+	distance := flag.Bool("distance", false, "instead of these jobs, publish to three replicas that are 1, 10 and 40 ms apart")
+	spread := flag.Int("spread", 0, "instead of these jobs, see where the copies are in a mesh of this number of nodes, and what a node costs at rest")
+	zones := flag.Int("zones", 0, "how many zones the nodes of -spread are in")
 	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
 	chosen, err := regexp.Compile("(?i)" + *only)
@@ -103,17 +106,36 @@ func main() {
 		return err != nil || !chosen.MatchString(s.name)
 	})
 	begin, busy := time.Now(), otherCPU()
+	switch {
+	case *distance:
+		here = slices.DeleteFunc(here, func(s system) bool { return s.name != "nsqmesh" && s.name != "NATS JetStream" }) // they can use a wire
+		err = measureDistance(os.Stdout, here, *rounds)
+	case *spread > 0:
+		here = systems[:1]
+		err = measureSpread(os.Stdout, *spread, *zones)
+	default:
+		compare(here, run, work, *rounds, *past, *file)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("\n%s.\n%s. Other programs used %.0f %% of the machine meanwhile.\n", versions(here), machine(),
+		cpuShare(otherCPU()-busy, time.Since(begin))*100)
+}
+
+// compare runs the jobs that work selects and prints their table or, if past is not 0, replays that number of messages.
+func compare(here []system, run []level, work *regexp.Regexp, rounds int, past int64, file string) {
 	results := table{}
 	for _, l := range run {
 		able := slices.DeleteFunc(slices.Clone(here), func(s system) bool { return !slices.Contains(s.levels, l) })
-		if *past == 0 && work.MatchString("load") {
-			takeTurns(able, l, *rounds, results)
+		if past == 0 && work.MatchString("load") {
+			takeTurns(able, l, rounds, results)
 		}
 		for _, s := range able {
 			var err error
-			if *past > 0 {
+			if past > 0 {
 				err = withServer(s, l, true, func(v *server, b broker) error {
-					before, meanwhile, err := measureDuringReplay(v, b, *past)
+					before, meanwhile, err := measureDuringReplay(v, b, past)
 					log.Printf("%s, %s\n  before:    %v\n  meanwhile: %v", s.name, l, before, meanwhile)
 					return err
 				})
@@ -125,16 +147,14 @@ func main() {
 			}
 		}
 	}
-	if *past == 0 {
+	if past == 0 {
 		results.print(os.Stdout, here)
 	}
-	if *past == 0 && *file != "" {
-		if err := results.compareAndSave(os.Stdout, *file); err != nil {
+	if past == 0 && file != "" {
+		if err := results.compareAndSave(os.Stdout, file); err != nil {
 			log.Printf("--compare: %v", err)
 		}
 	}
-	fmt.Printf("\n%s.\n%s. Other programs used %.0f %% of the machine meanwhile.\n", versions(here), machine(),
-		cpuShare(otherCPU()-busy, time.Since(begin))*100)
 }
 
 // takeTurns gives each step to one system after the other, in short turns. The speed of a virtual machine changes within seconds, and
@@ -146,8 +166,9 @@ func takeTurns(systems []system, l level, rounds int, results table) {
 	}
 	var all []*loading
 	for _, s := range systems {
-		v, b, err := start(s, l, false)
+		v := &server{}
 		defer v.end()
+		b, err := v.start(s, l)
 		if err != nil {
 			log.Printf("%s, %s: %v", s.name, l, err)
 			continue
@@ -188,8 +209,9 @@ func measure(s system, l level, jobs *regexp.Regexp, results table) (failed erro
 }
 
 func withServer(s system, l level, retain bool, do func(*server, broker) error) error {
-	v, b, err := start(s, l, retain)
+	v := &server{retain: retain}
 	defer v.end()
+	b, err := v.start(s, l)
 	if err != nil {
 		return err
 	}
@@ -197,15 +219,13 @@ func withServer(s system, l level, retain bool, do func(*server, broker) error) 
 }
 
 // start starts a system in a folder of its own. The server must be ended, also after an error.
-func start(s system, l level, retain bool) (*server, broker, error) {
-	dir, err := os.MkdirTemp("", "peers-")
-	v := &server{dir: dir, retain: retain}
-	if err != nil {
-		return v, nil, err
+func (v *server) start(s system, l level) (broker, error) {
+	if err := v.makeDir(); err != nil {
+		return nil, err
 	}
 	b, err := s.start(v, l)
 	if err != nil {
-		return v, nil, fmt.Errorf("start: %w\n%s", err, v.lastLog())
+		return nil, fmt.Errorf("start: %w\n%s", err, v.lastLog())
 	}
-	return v, b, nil
+	return b, nil
 }

@@ -39,23 +39,34 @@ type producer interface {
 func startNsqmesh(v *server, l level) (broker, error)    { return startMesh(v, l, false) }
 func startNsqmeshOwn(v *server, l level) (broker, error) { return startMesh(v, l, true) }
 
-func startMesh(v *server, l level, own bool) (broker, error) {
+// startMeshNode starts a node of a mesh. The one with the number 0 listens at the seed.
+func startMeshNode(v *server, number int, seed string, flags ...string) (meshNode, error) {
 	const any = "127.0.0.1:0"
-	seed, _ := freeAddress()
-	node := func(name, gossip string) (meshNode, error) {
-		n, web, err := startNSQ(v, name, "nsqmesh", "serve", "--node-name="+name, "--https-address=", "--lookup-tcp-address="+any,
-			"--lookup-http-address="+any, "--admin-http-address="+any, "--gossip-address="+gossip, "--gossip-seed="+seed,
-			"--cluster-address="+any, "--mem-queue-size=10000000")
-		n.own = own
-		return meshNode{n, web}, err
+	name, gossip := fmt.Sprint("n", number), any
+	if number == 0 {
+		gossip = seed
 	}
-	first, err := node("n0", seed)
+	links, _ := freeAddress()
+	n, web, err := startNSQ(v, name, append([]string{"nsqmesh", "serve", "--node-name=" + name, "--https-address=", "--lookup-tcp-address=" + any,
+		"--lookup-http-address=" + any, "--admin-http-address=" + any, "--gossip-address=" + gossip, "--gossip-seed=" + seed,
+		"--cluster-address=" + links, "--cluster-advertise=" + v.wire.to(links)}, flags...)...)
+	return meshNode{n, web}, err
+}
+
+func startMesh(v *server, l level, own bool) (broker, error) {
+	seed, _ := freeAddress()
+	node := func(number int) (meshNode, error) {
+		n, err := startMeshNode(v, number, seed, "--mem-queue-size=10000000")
+		n.own = own
+		return n, err
+	}
+	first, err := node(0)
 	c := cluster{broker: first}
 	if err == nil {
 		c.leader = v.last()
 	}
 	for i := 1; l == copies && i < clusterNodes && err == nil; i++ {
-		c.other, err = node(fmt.Sprint("n", i), any)
+		c.other, err = node(i)
 	}
 	settings := map[level]string{memory: `"durability":"memory"`, files: `"durability":"disk"`, fsync: `"durability":"fsync"`, copies: `"replicas":"3"`}[l]
 	if v.retain {
@@ -73,23 +84,30 @@ func startMesh(v *server, l level, own bool) (broker, error) {
 	return c, retry(first.hasAllCopies)
 }
 
-// hasAllCopies returns an error until the node leads a journal of which all nodes have a complete copy.
-func (n meshNode) hasAllCopies() error {
+// journals returns the node's copies of replicated journals.
+func (n meshNode) journals() ([]api.Journal, error) {
 	r, err := http.Get(n.web + "/journals")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer r.Body.Close()
 	var all api.Journals
-	if err := json.NewDecoder(r.Body).Decode(&all); err != nil {
+	err = json.NewDecoder(r.Body).Decode(&all)
+	return all.Journals, err
+}
+
+// hasAllCopies returns an error until the node leads a journal of which all nodes have a complete copy.
+func (n meshNode) hasAllCopies() error {
+	all, err := n.journals()
+	if err != nil {
 		return err
 	}
-	for _, j := range all.Journals {
+	for _, j := range all {
 		if j.Role == "leader" && len(j.Members) == clusterNodes && !slices.ContainsFunc(j.Members, func(c api.JournalCopy) bool { return !c.Voter }) {
 			return nil
 		}
 	}
-	return fmt.Errorf("copies are missing: %+v", all.Journals)
+	return fmt.Errorf("copies are missing: %+v", all)
 }
 
 func startNsqd(v *server, l level) (broker, error) {

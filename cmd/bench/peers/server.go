@@ -24,9 +24,16 @@ const (
 
 // A server is the processes of one system, and their directory.
 type server struct {
-	dir    string
-	retain bool // acknowledged messages stay
-	groups []*exec.Cmd
+	dir      string
+	retain   bool  // acknowledged messages stay
+	unsynced bool  // a cluster of JetStream confirms before its fsync, as it does by default
+	wire     *wire // between the nodes of a cluster; nil is none
+	groups   []*exec.Cmd
+}
+
+func (v *server) makeDir() (err error) {
+	v.dir, err = os.MkdirTemp("", "peers-")
+	return err
 }
 
 // run starts a program in a process group of its own, and waits until it accepts connections at an address. It ends at the latest when
@@ -145,12 +152,17 @@ func awaitListening(address string) error {
 	})
 }
 
-// freeAddress is a loopback address that nobody uses.
-func freeAddress() (address, port string) {
+func listen() net.Listener {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		panic(err)
 	}
+	return l
+}
+
+// freeAddress is a loopback address that nobody uses.
+func freeAddress() (address, port string) {
+	l := listen()
 	defer l.Close()
 	_, port, _ = net.SplitHostPort(l.Addr().String())
 	return l.Addr().String(), port
@@ -181,9 +193,14 @@ func machine() string {
 	if _, after, ok := strings.Cut(string(cpus), "model name\t: "); ok {
 		model, _, _ = strings.Cut(after, "\n")
 	}
+	return fmt.Sprintf("%d cores (%s), an fsync takes %v", runtime.NumCPU(), model, fsyncTime().Round(10*time.Microsecond))
+}
+
+// fsyncTime returns the median time of an fsync, or 0 if it cannot be measured.
+func fsyncTime() time.Duration {
 	f, err := os.CreateTemp("", "peers-")
 	if err != nil {
-		return model
+		return 0
 	}
 	defer f.Close()
 	_ = os.Remove(f.Name())
@@ -195,5 +212,5 @@ func machine() string {
 		took[i] = time.Since(start)
 	}
 	slices.Sort(took)
-	return fmt.Sprintf("%d cores (%s), an fsync takes %v", runtime.NumCPU(), model, took[25].Round(10*time.Microsecond))
+	return took[25]
 }

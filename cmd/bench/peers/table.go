@@ -21,10 +21,14 @@ type table map[string][][]float64
 
 func key(l level, system, column string) string { return string(l) + "; " + system + "; " + column }
 
+func (t table) add(l level, system, column string, figures []float64) {
+	t[key(l, system, column)] = append(t[key(l, system, column)], figures)
+}
+
 // adder returns what adds and logs the figures of a system.
 func (t table) adder(l level, system string) func(column string, figures ...float64) {
 	return func(column string, figures ...float64) {
-		t[key(l, system, column)] = append(t[key(l, system, column)], figures)
+		t.add(l, system, column, figures)
 		log.Printf("%-6s  %-28s  %-8s %s", l, system, column, cell(column, figures))
 	}
 }
