@@ -134,6 +134,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r.quiet("POST", "/pub", ofTopic(access.Publish), a.pub)
 	r.quiet("POST", "/mpub", ofTopic(access.Publish), a.mpub)
 	a.addTopics(r)
+	a.addBackup(r)
 	addPolicies(r, a.Node)
 	a.addMessages(r)
 	r.api("GET", "/config/:opt", viewsAll, a.getConfig)

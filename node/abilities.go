@@ -15,9 +15,25 @@ const (
 	readsBatch2     = "batch-2"       // the second version of transferBatch
 	answersPolicies = "policy-losses" // lossQuestion
 	observes        = "observers"     // the channel of a tail command takes no messages away
+	backsUp         = "backup"        // the routes of package backup
 )
 
-var abilities = append([]string{readsBatch2, answersPolicies, observes}, policy.Abilities()...)
+// hasLocalJournal is announced with them while it holds, so that a backup knows whether it can do without a node that is down.
+const hasLocalJournal = "local-journal"
+
+var abilities = append([]string{readsBatch2, answersPolicies, observes, backsUp}, policy.Abilities()...)
+
+// announce brings this node's note up to date. Calls must not overlap.
+func (n *Node) announce() {
+	note := strings.Join(abilities, " ")
+	if n.o.Queues.Journals.HasLocal() {
+		note += " " + hasLocalJournal
+	}
+	if note != n.announced {
+		n.announced = note
+		n.registry.SetNote(registry.AbilityNote, []byte(note))
+	}
+}
 
 // nodesWith returns the ids of the nodes that have announced an ability.
 func (n *Node) nodesWith(ability string) map[string]bool {

@@ -12,7 +12,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -66,6 +65,7 @@ type Node struct {
 	policies  policies
 	publisher *sender // of publishes that this node cannot take
 	outage    outage
+	announced string // the last note of announce
 	missing   missingQueues
 	applying  sleep.Mutex      // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 	logLimit  loglimit.Limiter // publishers may retry thousands of times a second
@@ -74,7 +74,7 @@ type Node struct {
 // New returns a node whose queues are loaded and whose registry has its identity.
 func New(o Options) *Node {
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch(), publisher: newSender(o.Streams, publishPurpose)}
-	n.registry.SetNote(registry.AbilityNote, []byte(strings.Join(abilities, " ")))
+	n.announce()
 	n.policies.file = o.Policies
 	n.policies.all.Store(&policy.Rules{})
 	n.policies.counters.Store(&map[string]uint64{})
@@ -114,6 +114,7 @@ func (n *Node) Run(ctx context.Context) error {
 			view = n.registry.View()
 			n.reshare()
 		}
+		n.announce()
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 //	a queue of this node      republish         always                           it is forwarded, or stays in its queue
 //	a node that forwards      receiveForwarded  as a client, unless just deleted that node tries the next one
 //	a node that drains        receiveDrained    unless it was just deleted       that node tries the next one
+//	a backup                  Restore           never                            the command tries the next one
 
 // ErrDeleted refuses to create a topic again that was just deleted, for somebody who may not have learnt of that yet.
 var ErrDeleted = errors.New("topic was deleted a moment ago")
@@ -97,6 +98,11 @@ func (n *Node) receiveDrained(encoded []byte) error {
 	if err != nil {
 		return err
 	}
+	return n.acceptBatch(b)
+}
+
+// acceptBatch stores messages that keep their ids, and creates their queue if it is missing.
+func (n *Node) acceptBatch(b transferBatch) error {
 	t, err := n.broker.Topic(b.topic)
 	if err != nil {
 		return err
@@ -120,22 +126,27 @@ func (n *Node) decodeAndCheck(encoded []byte) (b transferBatch, err error) {
 	if b, err = decodeBatch(encoded); err != nil {
 		return b, err
 	}
+	return b, n.checkBatch(b)
+}
+
+// checkBatch returns an error if this node must not store a batch.
+func (n *Node) checkBatch(b transferBatch) error {
 	if err := n.broker.Refusal(); err != nil {
-		return b, err
+		return err
 	}
 	for i := range b.messages {
 		if limit := n.o.MaxMsgSize; limit > 0 && int64(len(b.messages[i].Body)) > limit {
-			return b, fmt.Errorf("message too big %d > %d", len(b.messages[i].Body), limit)
+			return fmt.Errorf("message too big %d > %d", len(b.messages[i].Body), limit)
 		}
 	}
 	if n.wasJustDeleted(b.topic) {
-		return b, ErrDeleted
+		return ErrDeleted
 	}
 	n.broker.AwaitSync()
 	if here := n.safetyOf(b.topic); here < b.safety {
-		return b, fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.safety, b.topic, here)
+		return fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.safety, b.topic, here)
 	}
-	return b, nil
+	return nil
 }
 
 // safetyOf returns how safe new messages of a topic are on this node.

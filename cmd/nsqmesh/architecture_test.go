@@ -21,7 +21,7 @@ var allowedImports = map[string][]string{
 	"cmd/server":      {"node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"httpapi/api", "node/client", "node/seeded"},
-	"cmd/tools":       {"admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names"},
+	"cmd/tools":       {"admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"admin", "cmd/cli", "httpapi/api"},
@@ -32,10 +32,10 @@ var allowedImports = map[string][]string{
 	"admin":           {"node/access", "httpapi", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
 	"admin/pages":     {"node/access", "admin", "admin/chart", "httpapi/api"},
-	"httpapi":         {"node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names"},
+	"httpapi":         {"node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup"},
 	"httpapi/api":     {},
 	"httpapi/follow":  {"node/client", "node/client/watch"},
-	"node":            {"node/internal/durable", "node/journal", "httpapi/api", "node/message", "node/nsqd", "node/lookupd", "node/queue", "node/relay", "node/registry", "node/policy", "node/names"},
+	"node":            {"node/internal/durable", "node/journal", "httpapi/api", "node/message", "node/nsqd", "node/lookupd", "node/queue", "node/relay", "node/registry", "node/policy", "node/names", "node/backup"},
 	"node/relay":      {"node/message", "node/queue", "node/names", "node/seeded"},
 	"node/nsqd":       {"node/access", "httpapi/api", "node/message", "node/queue", "node/names", "node/tcpserver"},
 	"node/lookupd":    {"node/registry", "node/names", "node/tcpserver"},
@@ -50,6 +50,7 @@ var allowedImports = map[string][]string{
 	"node/registry":   {"httpapi/api", "node/names", "node/seeded", "node/files"},
 	"node/access":     {"node/policy", "node/files"},
 	"node/policy":     {"node/names"},
+	"node/backup":     {"httpapi/api", "node/message", "node/names", "node/policy"},
 	"node/names":      {},
 	"node/files":      {},
 	"node/loglimit":   {},
@@ -64,7 +65,7 @@ var allowedImports = map[string][]string{
 	"raftstore/wal":   {"node/files"},
 	"node/client":     {"node/client/watch", "node/names"},
 
-	"node/internal/durable":   {"node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/seeded"},
+	"node/internal/durable":   {"node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/seeded", "node/backup"},
 	"admin/pages/browser":     {},
 	"cmd/conformance":         {},
 	"cmd/metrics/process":     {},
@@ -74,7 +75,7 @@ var allowedImports = map[string][]string{
 	"raftstore/wal/simdisk":   {},
 	"cmd/internal/sockets":    {"gossip"},
 	"cmd/internal/model":      {},
-	"cmd/internal/sim":        {"cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy"},
+	"cmd/internal/sim":        {"cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup"},
 }
 
 // anywhere are the packages that all others may import.

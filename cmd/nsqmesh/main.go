@@ -42,6 +42,8 @@ func commands() []cli.Command {
 		raftCommand(),
 		journalCommand(),
 		tools.Drain(),
+		tools.Backup(),
+		tools.Restore(),
 		preStopCommand(),
 		bench.Command(),
 		keyring.Command(),

@@ -96,6 +96,13 @@ func (l *letters) write(batch []Letter) error {
 	return err
 }
 
+// AddLetters records where dead letters come from that another node has published.
+func (b *Broker) AddLetters(batch []Letter) {
+	if len(batch) > 0 {
+		b.letters.add(batch)
+	}
+}
+
 // Letter returns where a dead letter comes from, if this node knows.
 func (b *Broker) Letter(id message.ID) (Letter, bool) {
 	b.letters.mu.Lock()

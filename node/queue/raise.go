@@ -176,6 +176,17 @@ func (t *Topic) lessSafe() int64 {
 	return n
 }
 
+// NotDurable counts the topic's messages that are in no journal, once for each channel that has them.
+func (t *Topic) NotDurable() int64 {
+	n := t.queue.depth()
+	for _, c := range t.route.Load().takers {
+		if c.disk != nil {
+			n += c.lessSafe(policy.Safety(policy.OnDisk))
+		}
+	}
+	return n
+}
+
 // lessSafe counts the channel's messages that are less safe than wanted.
 func (c *Channel) lessSafe(want policy.Safety) int64 {
 	c.mu.Lock()

@@ -23,6 +23,8 @@ var leftOut = map[string]string{
 	"it is a repair by hand, which the tests of raftstore make": "POST /raft/remove, POST /raft/off, POST /raft/on",
 	"the model does not know it yet":                            "retry-delay, max-rate, max-in-flight, filter",
 	"it needs an authorization server":                          "AUTH",
+
+	"the tests of node/backup make it meet drains and takeovers": "GET /backup*, POST /restore",
 }
 
 // TestNothingIsLeftOut fails for a route, a TCP command or a setting of policies that is neither in the plans nor in leftOut, or in both.

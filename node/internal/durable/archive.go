@@ -28,6 +28,7 @@ func (t *Topic) AcceptHistory(batch []message.Message) error {
 		return err
 	}
 	t.retain()
+	defer t.js.moves.Add(1)
 	defer s.stored.Pass()
 	return s.stored.Publish(batch)
 }

@@ -56,6 +56,8 @@ type Journals struct {
 
 	mu  sync.Mutex // held while now is replaced; guards the users of each journal
 	now atomic.Pointer[journalSet]
+
+	moves atomic.Uint64 // see Moves
 }
 
 // journalSet is replaced, never changed.

@@ -90,6 +90,7 @@ func (s *stream) Oldest() (queue.Front, error) {
 				return err
 			}
 		}
+		s.topic.js.moves.Add(1)
 		return remove()
 	}}, err
 }

@@ -248,6 +248,7 @@ func (t *Topic) PublishFor(c *queue.Channel, batch []message.Message) (stored bo
 	t.opening.Unlock()
 	if err == nil {
 		err = s.stored.Publish(batch)
+		t.js.moves.Add(1)
 	}
 	return err == nil, err
 }

@@ -1,0 +1,301 @@
+package tools
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+const backupManual = `nsqmesh backup copies a running mesh into one file: policies, topics, channels
+with their places, and all durable and retained messages.
+
+usage: nsqmesh backup [options] FILE
+       nsqmesh backup verify FILE    check a backup and show it, without a mesh
+
+    nsqmesh backup monday.backup
+        publishing and consuming go on
+
+    nsqmesh backup - | zstd > monday.backup.zst
+        to standard output
+
+    zstdcat monday.backup.zst | nsqmesh backup verify -
+        read all of it, and list its topics
+
+It holds every durable message that was acknowledged before it began and is not
+finished at its end. If a node that is needed stays down, it fails and leaves no
+file. The messages of memory topics are not in it, nor are users, keys and
+options. It needs the rights of an admin. nsqmesh restore is the way back.
+`
+
+const (
+	backupWait     = 30 * time.Second
+	backupTimeout  = 30 * time.Second // for a request, which may wait for a disk
+	standardStream = "-"
+)
+
+// Backup returns the command that takes and verifies backups.
+func Backup() cli.Command {
+	return cli.ToolCommand("backup", "copy a running mesh into a file, or verify such a file", backupManual, func(f *cli.Flags) cli.Run {
+		t := &backupTool{}
+		t.add(f)
+		f.Add(&t.overwrite, "overwrite", "replace FILE if it exists, once the new backup is whole")
+		f.Add(&t.partial, "partial", "leave out what cannot be reached in time, instead of failing; the backup is marked as incomplete")
+		return t.run
+	})
+}
+
+// meshCopy holds what backup and restore have in common.
+type meshCopy struct {
+	cluster         *cluster.Flags
+	wait            time.Duration
+	partial         bool
+	progress        bool
+	console         *cli.Console
+	messages, bytes atomic.Int64
+}
+
+func (t *meshCopy) add(f *cli.Flags) {
+	t.cluster, t.wait = cluster.NewFlags().WithTimeout(backupTimeout).Add(f), backupWait
+	f.Add(&t.wait, "wait", "`duration` to wait for a node that is down, or for a takeover", cli.NotNegative)
+	f.Add(&t.progress, "progress", "print the progress every second, also without a terminal")
+}
+
+// open finds the nodes.
+func (t *meshCopy) open(ctx context.Context, std cli.Stdio) (backup.Mesh, error) {
+	t.console = cli.NewConsole(std)
+	t.console.Lines = t.progress
+	c, err := t.cluster.Open(std)
+	if err != nil {
+		return backup.Mesh{}, err
+	}
+	report, err := c.Mesh(ctx)
+	if err != nil {
+		return backup.Mesh{}, err
+	}
+	self, err := report.Find(report.Self)
+	return backup.Mesh{
+		Client: c.API, Addresses: []string{self.HTTP}, Wait: t.wait,
+		Progress: func(messages, bytes int64) { t.messages.Store(messages); t.bytes.Store(bytes) },
+		Waiting:  func(obstacle string) { t.console.Say("waiting: %s", obstacle) },
+	}, err
+}
+
+// follow shows the progress until end is called. total is the number of all messages, or 0 if that is unknown.
+func (t *meshCopy) follow(total int64) (end func()) {
+	started := time.Now()
+	return t.console.Follow(func() string {
+		n, bytes := t.messages.Load(), t.bytes.Load()
+		line := fmt.Sprintf("%s, %s, %s/s", cli.Plural(n, "message"), cli.ByteSize(bytes), cli.ByteSize(int64(cli.PerSecond(bytes, time.Since(started)))))
+		if total > 0 {
+			line += fmt.Sprintf(", %d%%", 100*n/total)
+		}
+		return line
+	})
+}
+
+// explainRelease names the cause if the first node does not know the requests of backups.
+func explainRelease(err error) error {
+	if code, _ := cluster.Refused(err); code == "NOT_FOUND" {
+		return errors.New("the node runs a release without backups: upgrade all nodes first")
+	}
+	return err
+}
+
+type backupTool struct {
+	meshCopy
+	overwrite bool
+}
+
+func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) error {
+	switch {
+	case len(words) == 2 && words[0] == "verify":
+		return verifyBackup(ctx, words[1], std)
+	case len(words) != 1 || words[0] == "verify":
+		return cli.WrongUsage("name one file: nsqmesh backup FILE, or nsqmesh backup verify FILE")
+	}
+	name := words[0]
+	write, err := t.destination(name, std)
+	if err != nil {
+		return err
+	}
+	mesh, err := t.open(ctx, std)
+	if err != nil {
+		return err
+	}
+	var summary *backup.Summary
+	err = write(func(out io.Writer) (err error) {
+		defer t.follow(0)()
+		summary, err = backup.Take(ctx, mesh, out, t.partial)
+		return explainRelease(err)
+	})
+	if errors.Is(err, backup.ErrIncomplete) {
+		return fmt.Errorf("%w (--partial saves the rest)", err)
+	}
+	if err != nil {
+		return err
+	}
+	if name == standardStream {
+		name, std.Out = "standard output", std.Err
+	}
+	return std.Show(summary, func(std cli.Stdio) {
+		fmt.Fprintf(std.Out, "backed up %s to %s in %s\n", describeBackup(summary), name, cli.Brief(summary.Ended.Sub(summary.Began)))
+		printOmissions(std.Out, summary)
+	})
+}
+
+// destination returns the function that stores what take writes.
+func (t *backupTool) destination(name string, std cli.Stdio) (func(take func(io.Writer) error) error, error) {
+	if name == standardStream {
+		if cli.IsTerminal(std.Out) {
+			return nil, cli.WrongUsage("a backup is not text: name a file, or redirect the output")
+		}
+		return func(take func(io.Writer) error) error { return take(std.Out) }, nil
+	}
+	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
+		return nil, cli.WrongUsage("%s is not a regular file; - stands for standard output", name)
+	} else if err == nil && !t.overwrite {
+		return nil, fmt.Errorf("%s exists: choose another name, or use --overwrite", name)
+	}
+	return func(take func(io.Writer) error) error { return writeWhole(name, take) }, nil
+}
+
+// writeWhole gives a file its name only when all of it is on disk. Only its owner may read it, because it holds the bodies of all topics.
+func writeWhole(name string, write func(io.Writer) error) error {
+	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*.unfinished")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name()) // unless it is renamed
+	defer f.Close()
+	if err := write(f); err != nil {
+		return err
+	}
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), name); err != nil {
+		return err
+	}
+	return files.SyncDir(filepath.Dir(name))
+}
+
+// readSummary reads and checks a whole backup.
+func readSummary(ctx context.Context, name string, in io.Reader, std cli.Stdio) (*backup.Summary, error) {
+	counted := &countingReader{in: interruptibleReader{ctx, in, new(atomic.Bool)}}
+	defer cli.NewConsole(std).Follow(func() string { return "checking " + name + ": " + cli.ByteSize(counted.bytes.Load()) })()
+	summary, err := backup.Verify(bufio.NewReaderSize(counted, inputBuffer))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return summary, nil
+}
+
+type countingReader struct {
+	in    io.Reader
+	bytes atomic.Int64
+}
+
+func (c *countingReader) Read(p []byte) (int, error) {
+	n, err := c.in.Read(p)
+	c.bytes.Add(int64(n))
+	return n, err
+}
+
+func verifyBackup(ctx context.Context, name string, std cli.Stdio) error {
+	in := std.In
+	if name == standardStream {
+		name = "standard input"
+	} else {
+		f, err := os.Open(name)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		in = f
+	}
+	s, err := readSummary(ctx, name, in, std)
+	if err != nil {
+		return err
+	}
+	err = std.Show(s, func(std cli.Stdio) {
+		if len(s.Topics) > 0 {
+			backupTable(s).Print(std.Out, cli.NewPaint(std.Out, std.Environ))
+			fmt.Fprintln(std.Out)
+		}
+		for _, rule := range s.Policies {
+			fmt.Fprintf(std.Out, "policy %s: %v\n", rule.Pattern, rule.Policy)
+		}
+		fmt.Fprintf(std.Out, "%s is intact: %s, taken at %s\n", name, describeBackup(s), s.Began.Local().Format("2006-01-02 15:04:05 -07:00"))
+		printOmissions(std.Out, s)
+	})
+	if err == nil && len(s.Gaps) > 0 {
+		err = fmt.Errorf("%s was taken with --partial, and is incomplete", name)
+	}
+	return err
+}
+
+// backupTable has a row for each topic, and one for each of its channels.
+func backupTable(s *backup.Summary) *cli.Table {
+	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " UNFINISHED", " DEFERRED", " RETAINED", " SIZE", "NOTE"}}
+	paused := map[bool]string{true: "paused"}
+	for _, t := range s.Topics {
+		var c backup.Contents
+		if found := s.Contents[t.Name]; found != nil {
+			c = *found
+		}
+		table.Add(t.Name, "", c.Waiting, c.Deferred, c.Retained, cli.ByteSize(c.Bytes), paused[t.Paused])
+		for _, channel := range t.Channels {
+			table.Add(t.Name, channel.Name, c.Unfinished[channel.Name], "", "", "", paused[channel.Paused])
+		}
+	}
+	return table
+}
+
+func describeBackup(s *backup.Summary) string {
+	return fmt.Sprintf("%s (%s), %s and %s", cli.Plural(s.Messages, "message"), cli.ByteSize(s.Bytes), cli.Plural(int64(len(s.Topics)), "topic"),
+		policyCount(len(s.Policies)))
+}
+
+func policyCount(n int) string {
+	if n == 1 {
+		return "1 policy"
+	}
+	return cli.Grouped(int64(n)) + " policies"
+}
+
+// printOmissions says what a backup does not hold, or may hold twice.
+func printOmissions(w io.Writer, s *backup.Summary) {
+	const named = 5
+	var topics []string
+	rules, messages := policy.NewRules(s.Policies), int64(0)
+	for _, t := range s.Topics {
+		if t.InMemory > 0 || !rules.For(t.Name).Durable() {
+			topics, messages = append(topics, t.Name), messages+t.InMemory
+		}
+	}
+	if len(topics) > named {
+		topics = append(topics[:named], fmt.Sprintf("and %d more", len(topics)-named))
+	}
+	if len(topics) > 0 {
+		fmt.Fprintf(w, "not in the backup: %s of memory topics (%s)\n", cli.Plural(messages, "message"), strings.Join(topics, ", "))
+	}
+	if s.Moved {
+		fmt.Fprintln(w, "note: messages were moved while it was taken, so some may be in it twice")
+	}
+	for _, gap := range s.Gaps {
+		fmt.Fprintf(w, "INCOMPLETE: %s\n", gap)
+	}
+}

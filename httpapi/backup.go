@@ -1,0 +1,74 @@
+package httpapi
+
+import (
+	"errors"
+	"math"
+	"net/http"
+
+	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// The routes of package backup. They show and store the bodies of all topics, so they need every right.
+
+const maxBackupPage = 16 << 20
+
+var errInvalidRange = &apiError{http.StatusBadRequest, "INVALID_RANGE"}
+
+func (a *Nsqd) addBackup(r *router) {
+	isAdmin := ofMesh(access.AllRights)
+	r.quiet("GET", "/backup", isAdmin, a.backupState)
+	r.quiet("GET", "/backup/messages", isAdmin, a.backupPage)
+	r.quiet("POST", "/restore", isAdmin, a.restore)
+}
+
+func (a *Nsqd) backupState(*http.Request, *params) (any, error) {
+	state := a.Node.BackupState()
+	for _, j := range a.Journals() {
+		state.Copies = append(state.Copies, j.ID)
+	}
+	return state, nil
+}
+
+func (a *Nsqd) backupPage(_ *http.Request, q *params) (any, error) {
+	s := backup.Stream{Journal: q.required("journal"), Name: q.required("stream"), Last: uint64(q.number("last", math.MaxInt, math.MaxInt, errInvalidRange))}
+	first, bytes := q.number("first", 1, math.MaxInt, errInvalidRange), q.number("bytes", maxBackupPage, maxBackupPage, errInvalidRange)
+	if q.err != nil {
+		return nil, q.err
+	}
+	page, err := a.Node.BackupPage(s, uint64(first), bytes)
+	if err != nil {
+		return nil, &apiError{http.StatusServiceUnavailable, "READ_FAILED: " + err.Error()}
+	}
+	return page.Encode(), nil
+}
+
+func (a *Nsqd) restore(req *http.Request, q *params) (any, error) {
+	channel, history := q.Get("channel"), q.optIn("history")
+	if channel != "" && (!names.ValidChannel(channel) || history) {
+		q.fail(errInvalidArgChannel)
+	}
+	if req.ContentLength > backup.MaxBatch {
+		q.fail(errBodyTooBig)
+	}
+	if q.err != nil {
+		return nil, q.err
+	}
+	body, err := readBody(req, backup.MaxBatch)
+	if err != nil {
+		return nil, errInternal // the client disconnected
+	}
+	batch, err := backup.DecodeBatch([]byte(body))
+	if err != nil || len(body) > backup.MaxBatch {
+		return nil, &apiError{http.StatusBadRequest, "INVALID_BODY"}
+	}
+	switch err := a.Node.Restore(batch, channel, history); {
+	case errors.Is(err, node.ErrNotStored):
+		return nil, &apiError{http.StatusServiceUnavailable, backup.NotStored + ": " + err.Error()}
+	case err != nil:
+		return nil, &apiError{http.StatusServiceUnavailable, "STORE_FAILED: " + err.Error()}
+	}
+	return nil, nil
+}

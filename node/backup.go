@@ -1,0 +1,116 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// BackupState describes this node for a backup or a restore. The caller adds the copies of replicated journals.
+func (n *Node) BackupState() backup.State {
+	n.broker.AwaitSync()
+	journals := n.o.Queues.Journals
+	s := backup.State{ID: n.registry.ID(), Moves: journals.Moves(), Draining: !n.Ready(), MaxMsgSize: n.o.MaxMsgSize, Policies: n.Policies()}
+	able, local := n.nodesWith(backsUp), n.nodesWith(hasLocalJournal)
+	for _, doc := range n.registry.Documents() {
+		self := doc.Owner == s.ID
+		if self {
+			s.Generation = doc.Generation
+		}
+		s.Members = append(s.Members, backup.Member{
+			ID: doc.Owner, Name: doc.Node.Name, HTTP: net.JoinHostPort(doc.Node.BroadcastAddress, strconv.Itoa(doc.Node.HTTPPort)),
+			Alive: doc.Alive || self, Old: !able[doc.Owner], Local: local[doc.Owner],
+		})
+	}
+	s.Topics = n.lastingTopics() // before the streams: a message that has left memory is in one of them
+	s.Streams, s.Leads = journals.Streams()
+	for i := range s.Streams {
+		s.Streams[i].Journal = n.meshName(s.Streams[i].Journal)
+	}
+	return s
+}
+
+// lastingTopics returns the topics and channels that this node has or knows of, without the ephemeral ones.
+func (n *Node) lastingTopics() (all []backup.Topic) {
+	known := map[string]bool{}
+	for _, name := range n.registry.View().Topics() {
+		known[name] = true
+	}
+	for _, t := range n.broker.Topics() {
+		known[t.Name()] = true
+	}
+	for _, name := range slices.DeleteFunc(slices.Sorted(maps.Keys(known)), names.Ephemeral) {
+		one, paused := backup.Topic{Name: name}, map[string]bool{}
+		for _, i := range n.registry.IntentsOf(name) {
+			if i.Kind == registry.Pause {
+				paused[i.Channel] = i.Paused
+			}
+		}
+		if t := n.broker.FindTopic(name); t != nil {
+			one.InMemory, paused[""] = t.NotDurable(), t.Paused()
+			for _, c := range t.Channels() {
+				paused[c.Name()] = c.Paused()
+			}
+		}
+		one.Paused = paused[""]
+		for _, channel := range slices.Compact(slices.Sorted(slices.Values(n.KnownChannels(name)))) {
+			one.Channels = append(one.Channels, backup.Channel{Name: channel, Paused: paused[channel]})
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+// BackupPage reads a stream that BackupState has listed, from a number on.
+func (n *Node) BackupPage(s backup.Stream, first uint64, bytes int) (backup.Page, error) {
+	s.Journal = n.localName(s.Journal)
+	page, err := n.o.Queues.Journals.ReadStream(s, first, bytes)
+	for i := range page.Records {
+		if l, known := n.broker.Letter(page.Records[i].ID); known {
+			page.Records[i].Letter = &backup.Letter{
+				Topic: l.Topic, Channel: l.Channel, Attempts: l.Attempts, Published: l.Published, Died: l.Died, TimedOut: l.After == queue.TimedOut,
+			}
+		}
+	}
+	return page, err
+}
+
+// ErrNotStored is wrapped by the errors of Restore after which nothing of the batch is stored.
+var ErrNotStored = errors.New("not stored")
+
+// Restore stores messages of a backup as it would those of a node that drains: for all channels of a topic that exists here, for one
+// channel, or as history. They keep their ids, times and attempts.
+func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
+	b := transferBatch{topic: batch.Topic, channel: channel, history: history, safety: n.Policies().For(batch.Topic).Safety()}
+	var letters []queue.Letter
+	for _, r := range batch.Records {
+		b.messages = append(b.messages, message.Message{ID: r.ID, Timestamp: r.Timestamp, Attempts: r.Attempts, Due: r.Due, Body: r.Body})
+		if l := r.Letter; l != nil {
+			after := map[bool]queue.Outcome{false: queue.Requeued, true: queue.TimedOut}[l.TimedOut]
+			letters = append(letters, queue.Letter{
+				ID: r.ID, Topic: l.Topic, Channel: l.Channel, Attempts: l.Attempts, Published: l.Published, Died: l.Died, After: after,
+			})
+		}
+	}
+	err := n.checkBatch(b)
+	if t := n.broker.FindTopic(b.topic); t == nil {
+		err = queue.ErrTopicNotFound
+	} else if !durable.Of(t).Accepts() {
+		err = errors.New("this node leads no journal for the topic yet")
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrNotStored, err)
+	}
+	n.broker.AddLetters(letters)
+	return n.acceptBatch(b)
+}

@@ -1,0 +1,287 @@
+package backup_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/url"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/backup"
+)
+
+// consume answers the messages of a channel until the test ends.
+func (m *mesh) consume(node int, topic, channel string, answer func(*nsq.Message)) {
+	config := nsq.NewConfig()
+	config.MaxInFlight = 100
+	c, _ := nsq.NewConsumer(topic, channel, config)
+	c.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelError)
+	c.AddHandler(nsq.HandlerFunc(func(message *nsq.Message) error { answer(message); return nil }))
+	if err := c.ConnectToNSQD(m.nodes[node].TCP); err != nil {
+		m.t.Fatal(err)
+	}
+	m.t.Cleanup(c.Stop)
+}
+
+// awaitPlaces returns a backup once it has these messages.
+func (m *mesh) awaitPlaces(want string) (file []byte) {
+	m.t.Helper()
+	m.await(func() error {
+		if file = m.take(); places(m.t, file) != want {
+			return fmt.Errorf("got  %s\nwant %s", places(m.t, file), want)
+		}
+		return nil
+	})
+	return file
+}
+
+func TestRestoredMeshEqualsTheOriginal(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 2)
+	m.create("orders", `{"durability":"fsync","retain":"1h","max-attempts":2,"dead-letter-topic":"dead"}`, "audit", "billing")
+	m.create("held", `{"durability":"disk"}`, "c")
+	m.create("clicks", `{"max-depth":100}`, "c", "gone%23ephemeral")
+	m.post(0, "/channel/pause?topic=orders&channel=audit", "")
+	m.post(0, "/mpub?topic=orders", "done\nfailing\nretried")
+	m.post(1, "/pub?topic=orders&defer=3600000", "deferred")
+	m.post(1, "/pub?topic=held", "released")
+	m.post(1, "/topic/pause?topic=held", "")
+	m.post(1, "/pub?topic=held", "held")
+	m.post(1, "/mpub?topic=clicks", "a\nb")
+	m.consume(0, "orders", "billing", func(message *nsq.Message) {
+		if delay, again := map[string]time.Duration{"failing": 0, "retried": time.Hour}[string(message.Body)]; again {
+			message.RequeueWithoutBackoff(delay)
+		}
+	})
+	var file []byte
+	var want []copyOf
+	var catalog backup.Catalog
+	m.await(func() error {
+		file = m.awaitPlaces("dead failing; held held; held:c released; orders#history deferred done failing retried; " +
+			"orders:audit deferred done failing retried; orders:billing deferred retried")
+		want, catalog = contents(t, file)
+		letter, deferred, retried := want[0], want[len(want)-2], want[len(want)-1]
+		if letter.Channel != "billing" || letter.Letter.Attempts != 2 || deferred.Due == 0 || retried.Due == 0 || retried.Progress.Attempts != 1 {
+			return fmt.Errorf("got %+v, %+v and %+v", letter, deferred, retried)
+		}
+		return nil
+	})
+	const topics = "[{clicks false [{c false}] 2} {dead false [] 0} {held true [{c false}] 0} {orders false [{audit true} {billing false}] 0}]"
+	if got := fmt.Sprint(catalog.Topics); got != topics {
+		t.Errorf("got topics %s", got)
+	}
+	catalog.Topics[0].InMemory = 0
+
+	for _, size := range []int{1, 3} {
+		restored := startMesh(t, size)
+		if done, err := restored.restore(t.Context(), file, false); err != nil || len(done.Notes) > 0 || done.MaybeTwice > 0 {
+			t.Fatalf("got %+v, %v", done, err)
+		}
+		restored.nodes[0].Restart()
+		got, gotCatalog := contents(t, restored.take())
+		sameTime := func(a, b copyOf) bool { // a channel converts due times to its monotonic clock and back
+			near := time.Duration(a.Due-b.Due).Abs() < time.Minute
+			a.Due = b.Due
+			return near && a == b
+		}
+		if !slices.EqualFunc(got, want, sameTime) || !reflect.DeepEqual(gotCatalog.Topics, catalog.Topics) || !reflect.DeepEqual(gotCatalog.Policies, catalog.Policies) {
+			t.Errorf("on %d nodes:\ngot  %+v\n%+v\nwant %+v\n%+v", size, got, gotCatalog, want, catalog)
+		}
+		if _, err := restored.restore(t.Context(), file, true); !errors.Is(err, backup.ErrNotEmpty) {
+			t.Errorf("a second restore: %v", err)
+		}
+	}
+}
+
+func TestHistoryOfSeveralNodesIsRestoredInOrder(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 2)
+	m.create("orders", `{"retain":"1h","max-depth":4,"when-full":"drop-oldest"}`, "c")
+	for i := range 6 {
+		m.post(i%2, "/pub?topic=orders", fmt.Sprint(i))
+	}
+	one := startMesh(t, 1)
+	done, err := one.restore(t.Context(), m.take(), false)
+	if err != nil || len(done.Notes) != 1 || !strings.Contains(done.Notes[0], "when-full=refuse") {
+		t.Fatalf("got %+v, %v; want a note that max-depth drops nothing", done, err)
+	}
+	bodies := make(chan string, 6)
+	one.consume(0, "orders", "c", func(message *nsq.Message) { bodies <- string(message.Body) })
+	for i := range 6 {
+		select {
+		case body := <-bodies:
+			if body != fmt.Sprint(i) {
+				t.Errorf("message %d is %s", i, body)
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("got only %d messages", i)
+		}
+	}
+}
+
+// The messages leave their node just before it is read, for one that has been read already.
+func TestBackupFollowsADrain(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 2)
+	m.create("orders", `{"durability":"fsync"}`, "c")
+	m.post(0, "/pub?topic=orders", "a")
+	m.post(1, "/pub?topic=orders", "b")
+	requests := 0
+	m.before = func(address string, _ url.Values) {
+		if requests++; requests == 2 {
+			m.post(slices.IndexFunc(m.nodes, func(n *servertest.Node) bool { return n.HTTP == address }), "/drain?wait=0s&stay=true", "")
+			m.await(func() error {
+				var drain api.Drain
+				if err := m.Client.Get(t.Context(), address, "/drain", nil, &drain); err != nil || drain.State != "drained" {
+					return fmt.Errorf("the drain is %+v: %w", drain, err)
+				}
+				return nil
+			})
+		}
+	}
+	file := m.take()
+	if _, catalog := contents(t, file); places(t, file) != "orders:c a b" || !catalog.Moved {
+		t.Errorf("got %s, moved %v", places(t, file), catalog.Moved)
+	}
+}
+
+// Topics are read in the order of their names, so the message goes twice to one that has been read.
+func TestBackupFollowsAChainOfDeadLetters(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 1)
+	m.create("a", `{"durability":"disk"}`, "c")
+	m.create("b", `{"max-attempts":1,"dead-letter-topic":"a"}`, "c")
+	m.create("c", `{"durability":"disk","max-attempts":1,"dead-letter-topic":"b"}`, "c")
+	m.post(0, "/pub?topic=c", "order")
+	m.before = func(_ string, query url.Values) {
+		if topic := query.Get("stream"); topic != "a" {
+			m.consume(0, topic, "c", func(message *nsq.Message) { message.RequeueWithoutBackoff(0) })
+			m.await(func() error {
+				if c := m.stats(0, topic).Channels[0]; c.Depth+c.InFlight > 0 {
+					return fmt.Errorf("the channel has %+v", c)
+				}
+				return nil
+			})
+		}
+	}
+	if got := places(t, m.take()); !strings.HasPrefix(got, "a:c order") {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestBackupOutlivesATakeover(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for several elections")
+	}
+	t.Parallel()
+	m := startMesh(t, 3)
+	m.create("orders", `{"replicas":3}`, "c")
+	for i := range m.nodes {
+		m.post(i, "/pub?topic=orders", fmt.Sprint(i))
+	}
+	m.before = func(address string, _ url.Values) {
+		m.before = nil
+		m.nodes[slices.IndexFunc(m.nodes, func(n *servertest.Node) bool { return n.HTTP == address })].Stop()
+	}
+	file := m.take()
+	all, _ := contents(t, file)
+	if all = slices.CompactFunc(all, func(a, b copyOf) bool { return a.body == b.body }); len(all) != 3 { // a publish may have been repeated
+		t.Errorf("got %s", places(t, file))
+	}
+	restored := startMesh(t, 3)
+	if _, err := restored.restore(t.Context(), file, false); err != nil {
+		t.Fatal(err)
+	}
+	restored.nodes[2].Stop()
+	if got := places(t, restored.take()); got != places(t, file) {
+		t.Errorf("two of three restored nodes have %s, want %s", got, places(t, file))
+	}
+}
+
+func TestBackupFailsWithoutANodeThatAloneHasMessages(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 2)
+	m.create("orders", `{"durability":"fsync"}`, "c")
+	m.post(0, "/pub?topic=orders", "a")
+	m.post(1, "/pub?topic=orders", "b")
+	awaitView := func(has func(backup.Member) bool) {
+		m.await(func() error {
+			var state backup.State
+			if err := m.Get(t.Context(), m.nodes[0].HTTP, "/backup", nil, &state); err != nil || !slices.ContainsFunc(state.Members, has) {
+				return fmt.Errorf("the members are %+v: %w", state.Members, err)
+			}
+			return nil
+		})
+	}
+	awaitView(func(member backup.Member) bool { return member.HTTP == m.nodes[1].HTTP && member.Local })
+	m.nodes[1].Stop()
+	awaitView(func(member backup.Member) bool { return !member.Alive })
+	m.post(0, "/policy/set?pattern=orders", `{"durability":"memory"}`) // so that only the node's own word tells what it has
+
+	var file bytes.Buffer
+	if _, err := backup.Take(t.Context(), m.waiting(0), &file, false); !errors.Is(err, backup.ErrIncomplete) || !strings.Contains(err.Error(), "is down") {
+		t.Errorf("got %v", err)
+	}
+	if _, err := backup.Verify(&file); !errors.Is(err, backup.ErrCutOff) {
+		t.Errorf("the output of the failed backup: %v", err)
+	}
+	if s, err := backup.Take(t.Context(), m.waiting(0), &file, true); err != nil || len(s.Gaps) != 1 || places(t, file.Bytes()) != "orders:c a" {
+		t.Fatalf("a partial backup: %+v, %v", s, err)
+	}
+	if _, err := m.restore(t.Context(), file.Bytes(), false); err == nil || !strings.Contains(err.Error(), "is down") {
+		t.Errorf("a restore without that node: %v", err)
+	}
+}
+
+func TestInterruptedRestoreStartsOver(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 1)
+	for _, topic := range []string{"a", "b"} {
+		m.create(topic, `{"durability":"fsync"}`, "c")
+		m.post(0, "/mpub?topic="+topic, "1\n2345")
+	}
+	file := m.take()
+	small := startMesh(t, 1, func(o *server.Options) { o.MaxMsgSize = 3 })
+	if _, err := small.restore(t.Context(), file, false); err == nil || errors.Is(err, backup.ErrUnfinished) || !strings.Contains(err.Error(), "--max-msg-size") {
+		t.Errorf("a node for smaller messages: %v", err)
+	}
+
+	restored, requests := startMesh(t, 2), 0
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	restored.before = func(string, url.Values) {
+		if requests++; requests == 2 {
+			interrupt()
+		}
+	}
+	if _, err := restored.restore(ctx, file, false); !errors.Is(err, backup.ErrUnfinished) {
+		t.Fatalf("the interrupted restore: %v", err)
+	}
+	if _, err := restored.restore(t.Context(), file, false); !errors.Is(err, backup.ErrInterrupted) {
+		t.Errorf("the next restore: %v", err)
+	}
+	if _, err := restored.restore(t.Context(), m.take(), true); !errors.Is(err, backup.ErrNotEmpty) {
+		t.Errorf("a restore of another backup: %v", err)
+	}
+	if _, err := backup.Take(t.Context(), restored.waiting(0), io.Discard, false); !errors.Is(err, backup.ErrIncomplete) {
+		t.Errorf("a backup of the half restored mesh: %v", err)
+	}
+	if _, err := restored.restore(t.Context(), file, true); err != nil {
+		t.Fatal(err)
+	}
+	if got := places(t, restored.take()); got != "a:c 1 2345; b:c 1 2345" {
+		t.Errorf("got %s", got)
+	}
+}

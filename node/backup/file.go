@@ -1,0 +1,211 @@
+package backup
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// A file is the magic and then frames: one Head, any number of Batches, and one Catalog. The catalog is written last, so a file that was cut
+// off has none.
+//
+//	frame = kind (1 byte), length of the payload (4), payload, checksum (4)
+//
+// Numbers are big endian. The checksum is the CRC-32C of all frames up to there, without their checksums, so it also shows frames that are
+// missing or swapped. Head and Catalog are JSON, to which later releases may add fields without a new format number.
+const (
+	magic  = "nsqmesh backup\n"
+	format = 1
+
+	kindHead    = 'H'
+	kindBatch   = 'B'
+	kindCatalog = 'C'
+
+	frameHead = 5
+	// MaxBatch limits an encoded batch, and any other payload. It has room for the largest message of a durable topic.
+	MaxBatch = 64 << 20
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Head begins a backup.
+type Head struct {
+	Format int       `json:"format"`
+	Began  time.Time `json:"began"`
+}
+
+// Catalog ends a backup. It describes the mesh at that moment.
+type Catalog struct {
+	Ended    time.Time     `json:"ended"`
+	Nodes    int           `json:"nodes"`
+	Policies []policy.Rule `json:"policies"`
+	Topics   []Topic       `json:"topics"`
+	Moved    bool          `json:"moved,omitempty"` // messages moved between nodes or journals meanwhile, so some may be there twice
+	Gaps     []string      `json:"gaps,omitempty"`  // why the backup is not complete
+}
+
+// Topic is a lasting topic.
+type Topic struct {
+	Name     string    `json:"name"`
+	Paused   bool      `json:"paused,omitempty"`
+	Channels []Channel `json:"channels"`
+	InMemory int64     `json:"in_memory,omitempty"` // messages that are not durable, once for each channel; a backup leaves them out
+}
+
+// Channel is a lasting channel.
+type Channel struct {
+	Name   string `json:"name"`
+	Paused bool   `json:"paused,omitempty"`
+}
+
+// writer writes the frames of a file.
+type writer struct {
+	out   io.Writer
+	sum   uint32
+	frame []byte
+}
+
+func newWriter(out io.Writer, head Head) (*writer, error) {
+	if _, err := io.WriteString(out, magic); err != nil {
+		return nil, err
+	}
+	w := &writer{out: out}
+	return w, w.writeJSON(kindHead, head)
+}
+
+func (w *writer) writeJSON(kind byte, v any) error {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return w.write(kind, func(b []byte) []byte { return append(b, text...) })
+}
+
+func (w *writer) write(kind byte, appendPayload func([]byte) []byte) error {
+	b := appendPayload(append(w.frame[:0], kind, 0, 0, 0, 0))
+	if len(b)-frameHead > MaxBatch {
+		return fmt.Errorf("a part of %d bytes is too large for a backup", len(b))
+	}
+	binary.BigEndian.PutUint32(b[1:], uint32(len(b)-frameHead))
+	w.sum = crc32.Update(w.sum, castagnoli, b)
+	w.frame = binary.BigEndian.AppendUint32(b, w.sum)
+	_, err := w.out.Write(w.frame)
+	return err
+}
+
+// Errors of a file that cannot be used.
+var (
+	ErrNotABackup = errors.New("it is not a backup of nsqmesh; if it is compressed, decompress it first")
+	ErrCutOff     = errors.New("it is cut off: the backup was interrupted, or the file was not copied whole")
+	ErrDamaged    = errors.New("it is damaged")
+	ErrNewer      = errors.New("a later release of nsqmesh wrote it")
+)
+
+// Read calls take with each batch of a file, and returns the rest of the file's content once it has found all of it intact.
+func Read(in io.Reader, take func(Batch) error) (head Head, catalog Catalog, err error) {
+	r := reader{in: bufio.NewReader(in)}
+	if head, err = r.readHead(); err != nil {
+		return head, catalog, err
+	}
+	for {
+		kind, payload, err := r.next()
+		if err != nil {
+			return head, catalog, err
+		}
+		if kind == kindCatalog {
+			return head, catalog, r.readCatalog(payload, &catalog)
+		}
+		batch, err := DecodeBatch(payload)
+		if err != nil || kind != kindBatch {
+			return head, catalog, r.damaged("a part cannot be read")
+		}
+		if err := take(batch); err != nil {
+			return head, catalog, err
+		}
+	}
+}
+
+type reader struct {
+	in         *bufio.Reader
+	sum        uint32
+	start, end int64 // of the last frame
+}
+
+func (r *reader) damaged(why string) error {
+	return fmt.Errorf("%w after byte %d: %s", ErrDamaged, r.start, why)
+}
+
+func (r *reader) readHead() (head Head, err error) {
+	first := make([]byte, len(magic))
+	n, err := io.ReadFull(r.in, first)
+	if string(first[:n]) != magic[:n] {
+		return head, ErrNotABackup
+	}
+	if err != nil {
+		return head, orCutOff(err)
+	}
+	r.end = int64(n)
+	switch kind, payload, err := r.next(); {
+	case err != nil:
+		return head, err
+	case kind != kindHead || json.Unmarshal(payload, &head) != nil || head.Format < 1:
+		return head, r.damaged("its head cannot be read")
+	case head.Format > format:
+		return head, fmt.Errorf("%w: it has format %d, and this release reads up to %d", ErrNewer, head.Format, format)
+	}
+	return head, nil
+}
+
+func (r *reader) readCatalog(payload []byte, into *Catalog) error {
+	if json.Unmarshal(payload, into) != nil {
+		return r.damaged("its catalog cannot be read")
+	}
+	r.start = r.end
+	_, err := r.in.ReadByte()
+	if err == nil {
+		return r.damaged("more follows the end of the backup")
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// next returns the next frame, in memory of its own.
+func (r *reader) next() (kind byte, payload []byte, err error) {
+	r.start = r.end
+	head, err := r.in.Peek(frameHead)
+	if err != nil {
+		return 0, nil, orCutOff(err)
+	}
+	length := int64(binary.BigEndian.Uint32(head[1:]))
+	if length > MaxBatch {
+		return 0, nil, r.damaged("a part has an impossible length")
+	}
+	size := frameHead + length + crc32.Size
+	buffer := bytes.NewBuffer(make([]byte, 0, min(size, 2*batchBytes)+bytes.MinRead)) // a damaged length alone must not cost much memory
+	if _, err := io.CopyN(buffer, r.in, size); err != nil {
+		return 0, nil, orCutOff(err)
+	}
+	frame, sum := buffer.Bytes()[:frameHead+length], buffer.Bytes()[frameHead+length:]
+	if r.sum = crc32.Update(r.sum, castagnoli, frame); r.sum != binary.BigEndian.Uint32(sum) {
+		return 0, nil, r.damaged("a checksum is wrong")
+	}
+	r.end += size
+	return frame[0], frame[frameHead:], nil
+}
+
+func orCutOff(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return ErrCutOff
+	}
+	return err
+}

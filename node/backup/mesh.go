@@ -1,0 +1,256 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// State is a node's answer to GET /backup.
+type State struct {
+	ID         string        `json:"id"`
+	Generation uint64        `json:"generation"`
+	Moves      uint64        `json:"moves"` // rises after messages were copied to another place, before they leave the old one
+	Draining   bool          `json:"draining"`
+	MaxMsgSize int64         `json:"max_msg_size"`
+	Members    []Member      `json:"members"` // this node too
+	Policies   []policy.Rule `json:"policies"`
+	Topics     []Topic       `json:"topics"`  // of the whole mesh; InMemory is of this node
+	Copies     []string      `json:"copies"`  // the replicated journals of which this node has a copy
+	Leads      []string      `json:"leads"`   // those of them that it certainly leads
+	Streams    []Stream      `json:"streams"` // in these and in its local journals
+}
+
+// Member is a node as another one knows it.
+type Member struct {
+	ID    string `json:"id"`
+	Name  string `json:"name"`
+	HTTP  string `json:"http"`
+	Alive bool   `json:"alive"`
+	Old   bool   `json:"old"`   // its release has no backups
+	Local bool   `json:"local"` // it has journals of which no other node has a copy
+}
+
+// Stream is a numbered sequence of a topic's messages in a journal.
+type Stream struct {
+	Journal string `json:"journal"` // unique in the mesh
+	Name    string `json:"name"`    // unique in the journal
+	Topic   string `json:"topic"`
+	Last    uint64 `json:"last"`
+}
+
+// Page is a node's answer to GET /backup/messages: a part of a stream.
+type Page struct {
+	Next uint64 // number at which to continue
+	Lost uint64 // messages that were skipped because they are damaged
+	Batch
+}
+
+// Encode returns the two numbers as unsigned varints, and then the batch.
+func (p *Page) Encode() []byte {
+	return p.Append(binary.AppendUvarint(binary.AppendUvarint(nil, p.Next), p.Lost))
+}
+
+func decodePage(encoded []byte) (p Page, err error) {
+	r := message.Reader{Rest: encoded}
+	p.Next, p.Lost = r.Uint(), r.Uint()
+	p.Batch, err = DecodeBatch(r.Rest)
+	return p, err
+}
+
+// Client sends requests to the HTTP API of nodes. It decodes a JSON answer into into, and gives a *string the answer as it is.
+type Client interface {
+	Get(ctx context.Context, address, path string, query url.Values, into any) error
+	Post(ctx context.Context, address, path string, query url.Values, content []byte, into any) error
+}
+
+// Mesh is the mesh to back up, or to restore into.
+type Mesh struct {
+	Client    Client
+	Addresses []string      // of the nsqd HTTP APIs of some nodes, which name the others
+	Wait      time.Duration // for an obstacle to go away, such as a node that is down
+
+	// Progress is called with the messages done so far and their bytes, and Waiting when an obstacle appears. Both may be nil.
+	Progress func(messages, bytes int64)
+	Waiting  func(obstacle string)
+}
+
+const (
+	surveyTimeout = 10 * time.Second
+	retryPause    = 250 * time.Millisecond
+)
+
+// survey holds what all nodes that could be reached say about themselves.
+type survey struct {
+	nodes   []surveyed // sorted by id
+	absent  []Member   // that all of them count as down
+	unheard []string   // why others have not answered
+}
+
+type surveyed struct {
+	Member
+	*State
+}
+
+// survey asks the known addresses, and then each node that an answer calls alive. It fails only if no node answers.
+func (m *Mesh) survey(ctx context.Context) (*survey, error) {
+	states, members, failed := map[string]surveyed{}, map[string]Member{}, map[string]error{}
+	for ask := m.Addresses; len(ask) > 0; {
+		for i, answer := range m.askAll(ctx, ask) {
+			if failed[ask[i]] = answer.err; answer.err == nil {
+				states[answer.ID] = surveyed{Member{HTTP: ask[i]}, &answer.State}
+				mergeMembers(members, answer.Members)
+			}
+		}
+		ask = nil
+		for id, member := range members {
+			if _, asked := failed[member.HTTP]; member.Alive && !asked && states[id].State == nil {
+				ask = append(ask, member.HTTP)
+			}
+		}
+	}
+	if len(states) == 0 {
+		return nil, cmp.Or(ctx.Err(), cmp.Or(slices.Collect(maps.Values(failed))...), errors.New("no node is up"))
+	}
+	s := &survey{}
+	m.Addresses = nil
+	for _, id := range slices.Sorted(maps.Keys(members)) {
+		switch member, node := members[id], states[id]; {
+		case node.State != nil:
+			member.HTTP = node.HTTP
+			s.nodes, m.Addresses = append(s.nodes, surveyed{member, node.State}), append(m.Addresses, node.HTTP)
+		case !member.Alive:
+			s.absent = append(s.absent, member)
+		case member.Old:
+			s.unheard = append(s.unheard, member.Name+" runs a release without backups: upgrade it")
+		default:
+			s.unheard = append(s.unheard, fmt.Sprintf("%s does not answer: %v", member.Name, cmp.Or(failed[member.HTTP], errAnotherNode)))
+		}
+	}
+	return s, nil
+}
+
+func (s *survey) size() int { return len(s.nodes) + len(s.absent) + len(s.unheard) }
+
+var errAnotherNode = errors.New("another node has its address")
+
+type stateAnswer struct {
+	State
+	err error
+}
+
+func (m *Mesh) askAll(ctx context.Context, addresses []string) []stateAnswer {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	answers := make([]stateAnswer, len(addresses))
+	var calls sync.WaitGroup
+	for i, address := range addresses {
+		calls.Go(func() { answers[i].err = m.Client.Get(ctx, address, "/backup", nil, &answers[i].State) })
+	}
+	calls.Wait()
+	return answers
+}
+
+// mergeMembers adds a node's view to those of others. In doubt a member is alive and has messages of its own.
+func mergeMembers(all map[string]Member, view []Member) {
+	for _, member := range view {
+		known := all[member.ID]
+		if known.Alive && !member.Alive {
+			member, known = known, member
+		}
+		member.Local = member.Local || known.Local
+		all[member.ID] = member
+	}
+}
+
+// policies returns the rules of all nodes. Of two for the same pattern from the same source, the first node's counts.
+func (s *survey) policies() policy.Rules {
+	var all []policy.Rule
+	seen := map[[2]string]bool{}
+	for _, node := range s.nodes {
+		for _, rule := range node.Policies {
+			if key := [2]string{rule.Pattern, rule.Source}; !seen[key] {
+				all, seen[key] = append(all, rule), true
+			}
+		}
+	}
+	return policy.NewRules(all)
+}
+
+// topics returns the topics and channels of all nodes, sorted. One that is paused anywhere counts as paused.
+func (s *survey) topics() []Topic {
+	topics, paused := map[string]Topic{}, map[string]map[string]bool{}
+	for _, node := range s.nodes {
+		for _, t := range node.Topics {
+			sum := topics[t.Name]
+			topics[t.Name] = Topic{Name: t.Name, Paused: sum.Paused || t.Paused, InMemory: sum.InMemory + t.InMemory}
+			if paused[t.Name] == nil {
+				paused[t.Name] = map[string]bool{}
+			}
+			for _, c := range t.Channels {
+				paused[t.Name][c.Name] = paused[t.Name][c.Name] || c.Paused
+			}
+		}
+	}
+	all := []Topic{}
+	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		t := topics[name]
+		t.Channels = []Channel{}
+		for _, channel := range slices.Sorted(maps.Keys(paused[name])) {
+			t.Channels = append(t.Channels, Channel{channel, paused[name][channel]})
+		}
+		all = append(all, t)
+	}
+	return all
+}
+
+// patience limits how long obstacles may last.
+type patience struct {
+	mesh  *Mesh
+	since time.Time // zero without an obstacle
+	told  bool
+}
+
+// tellAfter keeps obstacles quiet that are over before a user could read of them.
+const tellAfter = time.Second
+
+// wait pauses before the next attempt. It returns false if the time is up, or ctx is done.
+func (p *patience) wait(ctx context.Context, obstacle string) bool {
+	if p.since.IsZero() {
+		p.since = time.Now()
+	}
+	if !p.told && time.Since(p.since) >= tellAfter && p.mesh.Waiting != nil {
+		p.told = true
+		p.mesh.Waiting(obstacle)
+	}
+	return time.Since(p.since) < p.mesh.Wait && sleep.For(ctx, retryPause)
+}
+
+// renew starts the time again after some progress.
+func (p *patience) renew() { *p = patience{mesh: p.mesh} }
+
+// retry calls try until it succeeds or the time is up, and returns its last error.
+func (m *Mesh) retry(ctx context.Context, try func() error) error {
+	for p := (patience{mesh: m}); ; {
+		if err := try(); err == nil || !p.wait(ctx, err.Error()) {
+			return cmp.Or(ctx.Err(), err)
+		}
+	}
+}
+
+func (m *Mesh) report(messages, bytes int64) {
+	if m.Progress != nil {
+		m.Progress(messages, bytes)
+	}
+}

@@ -1,0 +1,50 @@
+package backup
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// parseRules reads rules of the form "SOURCE PATTERN SETTING=VALUE...", separated by commas.
+func parseRules(text string) (rules []policy.Rule) {
+	for one := range strings.SplitSeq(text, ",") {
+		if words := strings.Fields(one); len(words) > 0 {
+			rule := policy.Rule{Source: words[0], Pattern: words[1], Policy: policy.Policy{}}
+			for _, setting := range words[2:] {
+				name, value, _ := strings.Cut(setting, "=")
+				rule.Policy[name] = value
+			}
+			rules = append(rules, rule)
+		}
+	}
+	return rules
+}
+
+func TestPoliciesAreAdaptedToTheMesh(t *testing.T) {
+	for name, c := range map[string]struct {
+		backup, files string
+		nodes         int
+		want          string
+		notes         int
+	}{
+		"as they were":        {"mesh o* replicas=3 max-depth=5", "", 3, "mesh o* max-depth=5 replicas=3", 0},
+		"four nodes":          {"mesh o* replicas=5", "", 4, "mesh o* replicas=3", 1},
+		"one node":            {"mesh o* replicas=3", "", 1, "mesh o* durability=fsync replicas=1", 1},
+		"durable by replicas": {"mesh * replicas=3, mesh o* durability=memory", "", 1, "mesh * durability=fsync replicas=1, mesh o* durability=memory, mesh orders durability=fsync", 2},
+		"the same file":       {"file o* durability=disk", "file o* durability=disk", 2, "", 0},
+		"no such file":        {"file o* durability=disk max-depth=1, mesh o* max-depth=2", "", 2, "mesh o* durability=disk max-depth=2", 1},
+		"an unknown setting":  {"mesh o* colour=blue durability=disk, mesh p* relay=false", "", 1, "mesh o* durability=disk, mesh p* relay=false", 1},
+	} {
+		s := &survey{}
+		for range c.nodes {
+			s.nodes = append(s.nodes, surveyed{State: &State{Policies: parseRules(c.files)}})
+		}
+		p := newPlan(&Catalog{Policies: parseRules(c.backup), Topics: []Topic{{Name: "orders"}}}, s)
+		if got, want := fmt.Sprint(p.rules), fmt.Sprint(policy.NewRules(parseRules(c.want))); got != want || len(p.notes) != c.notes {
+			t.Errorf("%s: got %s with notes %q, want %s with %d", name, got, p.notes, want, c.notes)
+		}
+	}
+}

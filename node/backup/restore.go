@@ -1,0 +1,213 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Restored describes a restore.
+type Restored struct {
+	Nodes      int      `json:"nodes"`
+	Policies   int      `json:"policies"`
+	Topics     int      `json:"topics"`
+	Messages   int64    `json:"messages"`
+	Bytes      int64    `json:"bytes"`
+	MaybeTwice int64    `json:"maybe_twice"` // messages that were sent again because a node's answer was lost
+	Notes      []string `json:"notes"`       // how the mesh differs from the one that was backed up
+}
+
+// ErrUnfinished wraps the errors of a restore that has begun to change the mesh.
+var ErrUnfinished = errors.New("the restore has not finished")
+
+// Restore fills an empty mesh from a backup, whose summary Verify has returned. If an earlier restore of the same backup has not finished, it
+// returns ErrInterrupted or, with startOver, deletes the backup's topics and begins again.
+func Restore(ctx context.Context, m Mesh, backup *Summary, in io.Reader, startOver bool) (*Restored, error) {
+	s, err := m.survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkNodes(backup); err != nil {
+		return nil, err
+	}
+	r := &restorer{mesh: &m, backup: backup, nodes: s.nodes, plan: newPlan(&backup.Catalog, s), marker: marker(backup.Head)}
+	r.inForce = r.plan.inForce(s)
+	if s.policies().Of(r.marker) == nil {
+		err = r.plan.checkEmpty(s)
+	} else if !startOver {
+		err = ErrInterrupted
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := r.run(ctx, in); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnfinished, err)
+	}
+	r.done.Nodes, r.done.Policies, r.done.Topics, r.done.Notes = len(r.nodes), len(r.plan.rules), len(backup.Topics), append([]string{}, r.plan.notes...)
+	return &r.done, nil
+}
+
+type restorer struct {
+	mesh    *Mesh
+	backup  *Summary
+	nodes   []surveyed
+	plan    *plan
+	inForce policy.Rules // once the plan is carried out
+	marker  string
+	done    Restored
+}
+
+func (r *restorer) run(ctx context.Context, in io.Reader) error {
+	if err := r.changePolicy(ctx, policy.Change{Verb: policy.Replace, Pattern: r.marker, Set: policy.Policy{"auto-create": "false"}}); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{
+		r.clear, r.setStorage, r.createTopics, func(ctx context.Context) error { return r.storeAll(ctx, in) }, r.setPolicies,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return r.remove(ctx, nil, []string{r.marker})
+}
+
+// post sends a request that may be repeated to the first node that takes it.
+func (r *restorer) post(ctx context.Context, nodes []surveyed, path string, query url.Values, content []byte, into any) error {
+	return r.mesh.retry(ctx, func() (err error) {
+		for _, node := range nodes {
+			if err = r.mesh.Client.Post(ctx, node.HTTP, path, query, content, into); err == nil {
+				break
+			}
+		}
+		return err
+	})
+}
+
+func (r *restorer) changePolicy(ctx context.Context, c policy.Change) error {
+	return r.post(ctx, r.nodes, "/policy/"+string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
+}
+
+// clear removes what an earlier restore has left, and policies that would act on the messages while they arrive.
+func (r *restorer) clear(ctx context.Context) error {
+	var topics, patterns []string
+	for _, t := range r.backup.Topics {
+		topics = append(topics, t.Name)
+	}
+	for _, rule := range r.plan.rules {
+		patterns = append(patterns, rule.Pattern)
+	}
+	return r.remove(ctx, topics, patterns)
+}
+
+// remove deletes topics, which are sorted, and policies. It returns when no node has any of them.
+func (r *restorer) remove(ctx context.Context, topics, patterns []string) error {
+	deleted := map[string]bool{} // each only once: a second delete that arrives late could meet the new topic
+	return r.mesh.retry(ctx, func() error {
+		s, err := r.mesh.survey(ctx)
+		if err != nil {
+			return err
+		}
+		var left error
+		remove := func(kind, argument, name string) {
+			left = fmt.Errorf("the %s %s is not deleted on all nodes yet: is a client using it?", kind, name)
+			for _, node := range s.nodes {
+				if key := kind + " " + name; !deleted[key] {
+					deleted[key] = r.mesh.Client.Post(ctx, node.HTTP, "/"+kind+"/delete", url.Values{argument: {name}}, nil, nil) == nil
+				}
+			}
+		}
+		for _, t := range s.topics() {
+			if _, found := slices.BinarySearch(topics, t.Name); found {
+				remove("topic", "topic", t.Name)
+			}
+		}
+		for _, rule := range s.policies() {
+			if rule.Source == policy.Mesh && slices.Contains(patterns, rule.Pattern) {
+				remove("policy", "pattern", rule.Pattern)
+			}
+		}
+		return left
+	})
+}
+
+// setStorage sets only how messages are stored, and waits until all nodes know. Limits follow once the messages are there.
+func (r *restorer) setStorage(ctx context.Context) error {
+	var storage []policy.Rule
+	for _, rule := range r.plan.rules {
+		if rule.Policy = (policy.Change{Verb: policy.Replace}).Apply(rule.Policy); len(rule.Policy) == 0 {
+			continue
+		}
+		storage = append(storage, rule)
+		if err := r.changePolicy(ctx, policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: rule.Policy}); err != nil {
+			return err
+		}
+	}
+	return r.mesh.retry(ctx, func() error {
+		s, err := r.mesh.survey(ctx)
+		if err == nil && slices.ContainsFunc(storage, func(rule policy.Rule) bool { return !s.allHave(rule) }) {
+			err = errors.New("the policies have not reached all nodes yet")
+		}
+		return err
+	})
+}
+
+// createTopics creates and pauses topics and channels: those with messages on all nodes, the others on one.
+func (r *restorer) createTopics(ctx context.Context) error {
+	for i, t := range r.backup.Topics {
+		for n := range r.nodes {
+			if r.backup.Contents[t.Name] == nil && n != i%len(r.nodes) {
+				continue
+			}
+			for _, queue := range append([]Channel{{Paused: t.Paused}}, t.Channels...) {
+				if err := r.create(ctx, r.nodes[n:n+1], t.Name, queue); err != nil {
+					return fmt.Errorf("create topic %s: %w", t.Name, err)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// create creates a channel or, for one without a name, its topic.
+func (r *restorer) create(ctx context.Context, node []surveyed, topic string, c Channel) error {
+	kind, query := "/topic", url.Values{"topic": {topic}}
+	if c.Name != "" {
+		kind = "/channel"
+		query.Set("channel", c.Name)
+	}
+	if err := r.post(ctx, node, kind+"/create", query, nil, nil); err != nil || !c.Paused {
+		return err
+	}
+	return r.post(ctx, node, kind+"/pause", query, nil, nil)
+}
+
+// setPolicies sets the whole policies, the most specific first, because those may lift the limits of the others.
+func (r *restorer) setPolicies(ctx context.Context) error {
+	for _, rule := range slices.Backward(r.plan.rules) {
+		c := policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: maps.Clone(rule.Policy)}
+		var report api.PolicyChange
+		if err := r.post(ctx, r.nodes, "/policy/preview", url.Values{"pattern": {c.Pattern}, "action": {string(c.Verb)}}, c.Body(), &report); err != nil {
+			return err
+		}
+		for _, loss := range report.Losses {
+			if loss.Setting != "max-depth" {
+				r.plan.note("by the policy for %s, %s", c.Pattern, loss.Text)
+			} else if c.Set["when-full"] != "refuse" { // the limit is for each node, and there may be fewer now
+				c.Set["when-full"] = "refuse"
+				r.plan.note("%s gets when-full=refuse, because a node now has more messages than max-depth; "+
+					"once they are consumed, run nsqmesh policy change '%[1]s' when-full=drop-oldest", c.Pattern)
+			}
+		}
+		if err := r.changePolicy(ctx, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}

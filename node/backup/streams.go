@@ -1,0 +1,147 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+)
+
+const (
+	batchBytes   = 1 << 20  // of a batch in the file, and the most of a page, unless one message is larger
+	mergeBytes   = 32 << 20 // of the pages of all streams of a topic
+	minPageBytes = 16 << 10
+)
+
+// stream is a Stream that is being read.
+type stream struct {
+	Stream
+	node    *surveyed // that has it now; nil if none has
+	next    uint64    // number of the first message that has not been fetched
+	fetched []Record  // and not written yet
+}
+
+// readAll writes the messages of all streams up to where a survey saw them. It stops at a stream that cannot be read, unless the backup has
+// resigned itself to gaps, and returns why.
+func (t *taker) readAll(ctx context.Context, s *survey) (obstacles []string, err error) {
+	t.locate(s)
+	for _, topic := range slices.Sorted(maps.Keys(t.streams)) {
+		unread, err := t.readTopic(ctx, topic)
+		if obstacles = append(obstacles, unread...); err != nil || len(obstacles) > 0 && !t.resigned {
+			return obstacles, err
+		}
+	}
+	return obstacles, nil
+}
+
+// locate updates where the streams are and where they end.
+func (t *taker) locate(s *survey) {
+	for _, streams := range t.streams {
+		for _, one := range streams {
+			one.node = nil
+		}
+	}
+	for n := range s.nodes {
+		for _, now := range s.nodes[n].Streams {
+			streams := t.streams[now.Topic]
+			i := slices.IndexFunc(streams, func(one *stream) bool { return one.Journal == now.Journal && one.Name == now.Name })
+			if i < 0 {
+				i, streams = len(streams), append(streams, &stream{})
+				t.streams[now.Topic] = streams
+			}
+			if streams[i].next == 0 || streams[i].next > now.Last+1 { // it is new, or has been removed and begun again
+				streams[i].next = 1
+			}
+			streams[i].Stream, streams[i].node = now, &s.nodes[n]
+		}
+	}
+}
+
+// readTopic merges the streams of a topic by time, so that its history is in order on however few nodes it is restored.
+func (t *taker) readTopic(ctx context.Context, topic string) (obstacles []string, err error) {
+	streams := t.streams[topic]
+	pageBytes := max(min(mergeBytes/len(streams), batchBytes), minPageBytes)
+	batch, size := Batch{Topic: topic}, 0
+	for {
+		var first *stream
+		for _, s := range streams {
+			if err := t.fetch(ctx, s, pageBytes); err != nil {
+				if obstacles = append(obstacles, fmt.Sprintf("%s cannot read topic %s: %v", s.node.Name, topic, err)); !t.resigned {
+					return obstacles, t.write(batch)
+				}
+				s.node = nil
+			}
+			if len(s.fetched) > 0 && (first == nil || s.fetched[0].Timestamp < first.fetched[0].Timestamp) {
+				first = s
+			}
+		}
+		if err := t.checkDamage(); err != nil || first == nil {
+			return obstacles, cmp.Or(err, t.write(batch))
+		}
+		record := first.fetched[0]
+		if first.fetched = first.fetched[1:]; len(first.fetched) == 0 {
+			first.fetched = nil // releases the page
+		}
+		if size += record.Size(); size > batchBytes {
+			if err := t.write(batch); err != nil {
+				return nil, err
+			}
+			batch.Records, size = batch.Records[:0], record.Size()
+		}
+		batch.Records = append(batch.Records, record)
+	}
+}
+
+// fetch gets the next messages of a stream, unless it has some or is at its end.
+func (t *taker) fetch(ctx context.Context, s *stream, bytes int) error {
+	for len(s.fetched) == 0 && s.node != nil && s.next <= s.Last {
+		var encoded string
+		err := t.mesh.Client.Get(ctx, s.node.HTTP, "/backup/messages", url.Values{
+			"journal": {s.Journal}, "stream": {s.Name}, "bytes": {strconv.Itoa(bytes)},
+			"first": {strconv.FormatUint(s.next, 10)}, "last": {strconv.FormatUint(s.Last, 10)},
+		}, &encoded)
+		if err != nil {
+			return err
+		}
+		page, err := decodePage([]byte(encoded))
+		if err != nil || page.Next <= s.next {
+			return ErrMalformed
+		}
+		if page.Lost > 0 {
+			t.addGaps(fmt.Sprintf("messages of topic %s are damaged on the disk of %s", s.Topic, s.node.Name))
+		}
+		source, known := t.sources[s.Journal]
+		if !known {
+			source = uint32(len(t.sources))
+			t.sources[s.Journal] = source
+		}
+		for i := range page.Records {
+			page.Records[i].Source = source
+		}
+		s.next, s.fetched = page.Next, page.Records
+	}
+	return nil
+}
+
+// checkDamage fails at once if messages are damaged, because waiting does not help then.
+func (t *taker) checkDamage() error {
+	if gaps := t.summary.Gaps; len(gaps) > 0 && !t.partial {
+		return fmt.Errorf("%w: %s", ErrIncomplete, gaps[0])
+	}
+	return nil
+}
+
+func (t *taker) write(b Batch) error {
+	if len(b.Records) == 0 {
+		return nil
+	}
+	t.summary.count(b)
+	for i := range b.Records {
+		t.messages, t.bytes = t.messages+1, t.bytes+int64(len(b.Records[i].Body))
+	}
+	t.mesh.report(t.messages, t.bytes)
+	return t.file.write(kindBatch, b.Append)
+}

@@ -1,0 +1,86 @@
+package backup
+
+import (
+	"io"
+	"time"
+)
+
+// Summary describes a backup.
+type Summary struct {
+	Head
+	Catalog
+	Contents map[string]*Contents `json:"contents"` // by topic; one without messages is missing
+	Messages int64                `json:"messages"`
+	Bytes    int64                `json:"bytes"` // of the bodies
+
+	largest int // body
+}
+
+// Contents counts the messages of a topic.
+type Contents struct {
+	Messages   int64            `json:"messages"`
+	Bytes      int64            `json:"bytes"`
+	Waiting    int64            `json:"waiting"`    // in the topic queue
+	Unfinished map[string]int64 `json:"unfinished"` // by channel
+	Deferred   int64            `json:"deferred"`   // not due yet for some channel
+	Retained   int64            `json:"retained"`   // finished by all channels
+	Letters    int64            `json:"letters"`    // dead letters whose origin is known
+}
+
+// Verify reads a whole backup and describes it.
+func Verify(in io.Reader) (*Summary, error) {
+	s := &Summary{}
+	var err error
+	if s.Head, s.Catalog, err = Read(in, func(b Batch) error { s.count(b); return nil }); err != nil {
+		return nil, err
+	}
+	s.dropDeleted()
+	return s, nil
+}
+
+func (s *Summary) count(b Batch) {
+	now := time.Now()
+	if s.Contents == nil {
+		s.Contents = map[string]*Contents{}
+	}
+	c := s.Contents[b.Topic]
+	if c == nil {
+		c = &Contents{Unfinished: map[string]int64{}}
+		s.Contents[b.Topic] = c
+	}
+	for i := range b.Records {
+		r := &b.Records[i]
+		c.Messages++
+		c.Bytes += int64(len(r.Body))
+		s.largest = max(s.largest, len(r.Body))
+		due := int64(0)
+		for _, p := range r.Channels {
+			c.Unfinished[p.Channel]++
+			due = max(due, p.Due)
+		}
+		if r.Waiting {
+			c.Waiting, due = c.Waiting+1, r.Due
+		} else if len(r.Channels) == 0 {
+			c.Retained++
+		}
+		if due > now.UnixNano() {
+			c.Deferred++
+		}
+		if r.Letter != nil {
+			c.Letters++
+		}
+	}
+}
+
+// dropDeleted leaves out the topics that were deleted during the backup, as a restore does, and adds up the others.
+func (s *Summary) dropDeleted() {
+	kept := map[string]*Contents{}
+	for _, t := range s.Topics {
+		if c := s.Contents[t.Name]; c != nil {
+			kept[t.Name] = c
+			s.Messages += c.Messages
+			s.Bytes += c.Bytes
+		}
+	}
+	s.Contents = kept
+}

@@ -1,0 +1,116 @@
+package durable
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Moves returns a number that rises when messages have been copied from one stream to another, before they leave the first. Dead letters,
+// and messages that a user moves to another topic, need not count.
+func (js *Journals) Moves() uint64 { return js.moves.Load() }
+
+// HasLocal reports whether a journal that only this node has holds a topic.
+func (js *Journals) HasLocal() bool {
+	for j := range js.local {
+		if len(j.Topics()) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// Streams returns the streams of the local journals and of the replicated ones that this node certainly leads, and the names of the latter.
+func (js *Journals) Streams() (all []backup.Stream, leads []string) {
+	for _, j := range js.opened() {
+		var streams []backup.Stream
+		certain := true
+		for _, name := range j.Topics() {
+			if t := j.Find(name); t != nil {
+				topic, _ := queue.SplitQueueName(name)
+				places := t.Places()
+				streams, certain = append(streams, backup.Stream{Journal: j.name, Name: name, Topic: topic, Last: places.Last}), certain && !places.InDoubt
+			}
+		}
+		if !certain || !js.isOpen(j) {
+			continue
+		}
+		if all = append(all, streams...); j.replicated() {
+			leads = append(leads, j.name)
+		}
+	}
+	return all, leads
+}
+
+// ReadStream returns the messages of a stream that are unfinished or retained, with numbers from first to s.Last. It ends the page once it has
+// read about that many bytes.
+func (js *Journals) ReadStream(s backup.Stream, first uint64, bytes int) (page backup.Page, err error) {
+	j := js.opened()[s.Journal]
+	if j == nil {
+		return page, queue.ErrNoQuorum
+	}
+	topic, only := queue.SplitQueueName(s.Name)
+	page.Topic, page.Next = topic, s.Last+1
+	if t := j.Find(s.Name); t != nil { // otherwise it has been removed, with all its messages
+		err = fillPage(&page, t, only == "", first, bytes)
+	}
+	if !js.isOpen(j) { // what it has said may be wrong
+		return page, queue.ErrNoQuorum
+	}
+	return page, err
+}
+
+// fillPage adds the messages from first up to page.Next, and lowers that if they do not fit. Only in a shared stream do messages wait.
+func fillPage(page *backup.Page, t *journal.Topic, shared bool, first uint64, bytes int) error {
+	places := t.Places() // before the messages are read: what channels need only shrinks, so nothing is missed
+	if places.InDoubt {
+		return queue.ErrNoQuorum
+	}
+	channels := slices.Sorted(maps.Keys(places.Channels))
+	for next := first; next < page.Next; {
+		from, batch, lost, err := t.ReadFrom(next)
+		if page.Lost += uint64(lost); err != nil || len(batch) == 0 {
+			return err
+		}
+		for i := range batch {
+			if next = from + uint64(i); next >= page.Next || bytes <= 0 {
+				page.Next = min(page.Next, next)
+				return nil
+			}
+			r := recordOf(&batch[i], next, &places, channels)
+			if r.Waiting = shared && next > places.Released; r.Waiting || r.Retained || len(r.Channels) > 0 {
+				page.Records = append(page.Records, r)
+			}
+			bytes -= r.Size()
+		}
+		next++
+	}
+	return nil
+}
+
+func recordOf(m *message.Message, number uint64, places *journal.Places, channels []string) backup.Record {
+	r := backup.Record{
+		ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Progress: backup.Progress{Attempts: m.Attempts, Due: m.Due}, Retained: number >= places.Retained,
+	}
+	if number > places.Released {
+		return r
+	}
+	for _, name := range channels {
+		cursor := places.Channels[name]
+		if u, delivered := cursor.Unfinished[number]; delivered || number >= cursor.Next {
+			r.Channels = append(r.Channels, backup.Pending{Channel: name, Progress: cmp.Or(backup.Progress{Attempts: u.Attempts, Due: u.Due}, r.Progress)})
+		}
+	}
+	return r
+}
+
+// Accepts reports whether the topic has a journal for new messages now, or needs none.
+func (t *Topic) Accepts() bool {
+	now := t.now.Load()
+	return !now.durable() || now.growing != nil && t.js.isOpen(now.growing)
+}
