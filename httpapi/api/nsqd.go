@@ -327,6 +327,8 @@ type Letter struct {
 	Reason    string `json:"reason"`    // how the last delivery ended: requeued or timed out
 	Published int64  `json:"published"` // the original, in Unix nanoseconds
 	Died      int64  `json:"died"`
+
+	OriginalID string `json:"original_id,omitempty"` // the id that it had in that channel
 }
 
 // Affected is the answer of /channel/requeue and /channel/move.

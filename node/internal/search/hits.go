@@ -1,0 +1,122 @@
+package search
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// pageBytes is the size of the bodies at which a page is full.
+const pageBytes = 4 << 20
+
+// Hit is a message that matches, with the places where it was seen.
+type Hit struct {
+	Topic     string         `json:"topic"`
+	ID        message.ID     `json:"id"`
+	Timestamp int64          `json:"timestamp"`
+	Body      []byte         `json:"body"`
+	Places    []api.Location `json:"places"`
+	Letter    *api.Letter    `json:"letter,omitempty"`
+}
+
+// identity tells messages apart. The id alone may not: stock nsqds number each topic by itself, and may share a node id.
+type identity struct {
+	id        message.ID
+	topic     string
+	timestamp int64
+}
+
+func (h *Hit) identity() identity { return identity{h.ID, h.Topic, h.Timestamp} }
+
+// addPlaces adds places, each of which replaces an earlier sighting in the same queue. A message that some queue holds is not called retained.
+func (h *Hit) addPlaces(places []api.Location) {
+	for _, p := range places {
+		retained := p.State == api.Retained
+		if retained && len(h.Places) > 0 {
+			continue
+		}
+		h.Places = append(slices.DeleteFunc(h.Places, func(o api.Location) bool {
+			return o.State == api.Retained || o.Node == p.Node && o.Channel == p.Channel
+		}), p)
+	}
+	slices.SortFunc(h.Places, func(a, b api.Location) int {
+		return cmp.Or(cmp.Compare(a.Channel, b.Channel), cmp.Compare(a.Node, b.Node))
+	})
+}
+
+// hitSet keeps the hits with the lowest ids, as many as fit on a page.
+type hitSet struct {
+	most    int
+	all     map[identity]*Hit
+	bytes   int
+	through message.ID // hits with higher ids were dropped
+}
+
+func newHitSet(most int) *hitSet {
+	return &hitSet{most: most, all: map[identity]*Hit{}, through: endless}
+}
+
+func (s *hitSet) add(h Hit) {
+	if known := s.all[h.identity()]; known != nil {
+		known.addPlaces(h.Places)
+		known.Letter = cmp.Or(known.Letter, h.Letter)
+		return
+	}
+	places := h.Places
+	h.Places = nil
+	h.addPlaces(places)
+	s.all[h.identity()] = &h
+	if s.bytes += len(h.Body); len(s.all) > 2*s.most || s.bytes > 2*pageBytes {
+		s.result()
+	}
+}
+
+// result drops the hits that do not fit, and returns the others in order. Hits with the same id stay together, because a page ends at an id.
+func (s *hitSet) result() (hits []Hit, through message.ID) {
+	s.bytes = 0
+	for _, key := range slices.SortedFunc(maps.Keys(s.all), func(a, b identity) int {
+		return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.topic, b.topic), cmp.Compare(a.timestamp, b.timestamp))
+	}) {
+		if n := len(hits); n > 0 && (n >= s.most || s.bytes >= pageBytes) && key.id > hits[n-1].ID {
+			s.through = min(s.through, hits[n-1].ID)
+		}
+		if key.id > s.through {
+			delete(s.all, key)
+			continue
+		}
+		hits = append(hits, *s.all[key])
+		s.bytes += len(s.all[key].Body)
+	}
+	return hits, s.through
+}
+
+// upTo returns the beginning of sorted hits.
+func upTo(hits []Hit, id message.ID) []Hit {
+	if i := slices.IndexFunc(hits, func(h Hit) bool { return h.ID > id }); i >= 0 {
+		return hits[:i]
+	}
+	return hits
+}
+
+// merged adds the hits of a round to those of a page.
+func merged(page, more []Hit) []Hit {
+	earlier := len(page)
+	for _, h := range more {
+		if i := slices.IndexFunc(page[:earlier], func(o Hit) bool { return o.identity() == h.identity() }); i >= 0 {
+			page[i].addPlaces(h.Places)
+		} else {
+			page = append(page, h)
+		}
+	}
+	return page
+}
+
+func bytesOf(hits []Hit) (n int) {
+	for i := range hits {
+		n += len(hits[i].Body)
+	}
+	return n
+}

@@ -1,0 +1,84 @@
+package search
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Query says which messages are wanted. A field with its zero value restricts nothing.
+type Query struct {
+	Scopes     []Scope    `json:"scopes"`
+	ID         message.ID `json:"id,omitempty"`   // of the message or, for a dead letter, of its original
+	Text       []byte     `json:"text,omitempty"` // is part of the body, or such an id
+	IgnoreCase bool       `json:"ignore_case,omitempty"`
+	States     []string   `json:"states,omitempty"`
+}
+
+// Scope is a topic, or one channel of it, that is searched.
+type Scope struct {
+	Topic   string  `json:"topic"`
+	Channel string  `json:"channel,omitempty"`
+	Letters *Origin `json:"letters,omitempty"` // only dead letters that are known to come from there
+}
+
+// Origin restricts dead letters to those of some topics and of one channel. A field with its zero value restricts nothing.
+type Origin struct {
+	Topics  []string `json:"topics,omitempty"`
+	Channel string   `json:"channel,omitempty"`
+}
+
+// Wants reports whether messages in one of these states are wanted.
+func (q *Query) Wants(states ...string) bool {
+	return len(q.States) == 0 || slices.ContainsFunc(states, func(s string) bool { return slices.Contains(q.States, s) })
+}
+
+// Covers reports whether the scope includes a channel or, for the empty name, the topic itself.
+func (s *Scope) Covers(channel string) bool { return s.Channel == "" || s.Channel == channel }
+
+func (o *Origin) includes(l *api.Letter) bool {
+	return l != nil && (o.Topics == nil || slices.Contains(o.Topics, l.Topic)) && (o.Channel == "" || o.Channel == l.Channel)
+}
+
+// matcher tests all of a query but the state.
+type matcher struct {
+	id, textAsID message.ID
+	text         string
+	ignoreCase   bool
+	period       Period
+	origins      Origins
+}
+
+func newMatcher(q *Question, origins Origins) matcher {
+	m := matcher{id: q.Query.ID, text: string(q.Query.Text), ignoreCase: q.Query.IgnoreCase, period: q.Cursor.Period, origins: origins}
+	if m.ignoreCase {
+		m.text = strings.ToLower(m.text)
+	}
+	if id, ok := message.ParseID([]byte(m.text)); ok {
+		m.textAsID = id
+	}
+	return m
+}
+
+func (w *matcher) matches(scope *Scope, m *message.Message) bool {
+	return w.period.includes(m.Timestamp) && (w.id == 0 || w.hasID(m, w.id)) &&
+		(w.contains(m.Body) || w.textAsID != 0 && w.hasID(m, w.textAsID)) &&
+		(scope.Letters == nil || scope.Letters.includes(w.origins(m.ID)))
+}
+
+func (w *matcher) contains(body string) bool {
+	if w.ignoreCase && w.text != "" {
+		body = strings.ToLower(body)
+	}
+	return strings.Contains(body, w.text)
+}
+
+func (w *matcher) hasID(m *message.Message, id message.ID) bool {
+	if m.ID == id {
+		return true
+	}
+	l := w.origins(m.ID)
+	return l != nil && l.OriginalID == id.String()
+}

@@ -1,0 +1,128 @@
+package search
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Store is a disk queue, or a topic in a journal. Each of its messages has a position, and later ones have higher positions.
+type Store struct {
+	Name string // unique in the mesh, and the same on every node that may serve it
+
+	// Browse calls yield with the messages from a position on, until it returns false. It returns the position at which to continue.
+	Browse func(from uint64, yield func(at uint64, m *message.Message) bool) (next uint64, err error)
+
+	// Places returns the queues that hold a message which Browse yields.
+	Places func(at uint64, m *message.Message) []api.Location
+}
+
+// Memory calls yield with each message in the memory of a queue. It may yield a message more than once.
+type Memory func(yield func(m *message.Message, where api.Location))
+
+// Holdings are the messages of a Scope on one node.
+type Holdings struct {
+	Scope    *Scope
+	Stores   []Store
+	Memories []Memory
+}
+
+// roundBytes is about how much a node reads of all its stores in one round. More would make each page slower, less would need more rounds.
+const roundBytes = 16 << 20
+
+// Round answers a question for one node. If some stores cannot be read, the answer covers the others.
+func Round(q *Question, all []Holdings, origins Origins) (Answer, error) {
+	return roundOf(roundBytes, q, all, origins)
+}
+
+type round struct {
+	*Question
+	matcher
+	hits  *hitSet
+	share int // of the round's bytes, for each store
+}
+
+func roundOf(size int, q *Question, all []Holdings, origins Origins) (_ Answer, failed error) {
+	stores := 0
+	for _, h := range all {
+		stores += len(h.Stores)
+	}
+	r := round{q, newMatcher(q, origins), newHitSet(q.Most), max(size/max(stores, 1), size/64)}
+	a := Answer{Stores: map[string]Report{}}
+	for _, h := range all {
+		if q.Cursor.Found && h.Scope.Letters == nil {
+			continue
+		}
+		for _, s := range h.Stores { // before memory, because messages go from here to there, and memory knows their state better
+			if report, err := r.readStore(h.Scope, s); err != nil {
+				failed = errors.Join(failed, fmt.Errorf("read topic %s: %w", h.Scope.Topic, err))
+			} else if report.End > 0 || report.Ceiling != endless {
+				a.Stores[s.Name] = report
+			}
+		}
+		for _, memory := range h.Memories {
+			memory(func(m *message.Message, where api.Location) {
+				if a.Memory++; m.ID > max(q.Cursor.Floor, q.Cursor.After) && m.ID <= r.hits.through && r.matches(h.Scope, m) {
+					r.add(h.Scope, m, []api.Location{where})
+				}
+			})
+		}
+	}
+	a.Hits, a.Through = r.hits.result()
+	return a, failed
+}
+
+// readStore reads the store's share of the round. The last eighth does not count for the ceiling: publishers at the same moment put their
+// batches into channels in different orders, and all copies of a message must be in one round.
+func (r *round) readStore(scope *Scope, s Store) (report Report, err error) {
+	c := &r.Cursor
+	span, size, marked, highest := c.Spans[s.Name], 0, 0, message.ID(0)
+	report.Ceiling = endless
+	report.End, err = s.Browse(span.From, func(at uint64, m *message.Message) bool {
+		if c.After > 0 && at >= span.To || c.After == 0 && at >= span.Seen && size >= r.share {
+			report.Ceiling = highest
+			return false
+		}
+		if size <= r.share-r.share/8 {
+			highest = max(highest, m.ID)
+		}
+		if at >= span.Seen {
+			report.Fresh++
+		}
+		unlisted := m.ID > c.After && (m.ID > c.Floor || at >= span.Seen)
+		if unlisted && (m.ID > r.hits.through || r.matches(scope, m) && r.add(scope, m, s.Places(at, m))) {
+			if last := len(report.Marks) - 1; last >= 0 && size-marked <= r.share/64 {
+				report.Marks[last].ID = max(report.Marks[last].ID, m.ID)
+			} else if last < 0 || m.ID > report.Marks[last].ID {
+				report.Marks, marked = append(report.Marks, Mark{at, m.ID}), size
+			}
+		}
+		size += message.HeaderSize + len(m.Body)
+		return true
+	})
+	return report, err
+}
+
+// add keeps a message that matches if it is in a place that is wanted, and reports whether it is.
+func (r *round) add(scope *Scope, m *message.Message, places []api.Location) bool {
+	places = slices.DeleteFunc(places, func(p api.Location) bool { return !scope.Covers(p.Channel) || !r.Query.Wants(p.State) })
+	if len(places) > 0 {
+		r.hits.add(Hit{scope.Topic, m.ID, m.Timestamp, []byte(m.Body), places, r.origins(m.ID)})
+	}
+	return len(places) > 0
+}
+
+// Stored returns the place of a message that waits in a channel, or in the topic itself: it is deferred if it is not due yet.
+func Stored(channel string, m *message.Message) api.Location {
+	where := api.Location{Channel: channel, State: api.Waiting, Attempts: int(m.Attempts)}
+	if m.Due != 0 {
+		if left := time.Until(time.Unix(0, m.Due)); left > 0 {
+			where.State, where.LeftMs = api.Deferred, left.Milliseconds()
+		}
+	}
+	return where
+}

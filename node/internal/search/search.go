@@ -1,0 +1,131 @@
+// Package search finds messages on all nodes, page by page, and keeps no state between pages. It knows no queues and no network.
+//
+// Messages are listed by id, which rises with time. A message has the same id in every channel, in memory, on disk and on every node, so
+// that order brings its copies together. Disk queues and journals (a Store) are only roughly in that order, and may be huge. So a search
+// goes in rounds:
+//
+//   - Each node reads the next few megabytes of each store, and all that is in memory (Round).
+//   - The lowest id that some store has come to is the ceiling of the round. Its result is the matches up to that id.
+//   - The next round has that id as its floor. It continues in each store at the first match that was above the ceiling.
+//
+// A message that lies far behind its place, because it was requeued or came from a drained node, is below the floor when it is read. It
+// belongs to the round that reads it first. If another channel has it in its place, it is therefore listed twice.
+//
+// A page may end within a round. The next page then reads the same part of each store again, and skips the ids that were listed.
+//
+// Questions and answers travel between nodes as JSON, so their field names are part of the protocol.
+package search
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Question asks a node for one round.
+type Question struct {
+	Query  Query  `json:"query"`
+	Cursor Cursor `json:"cursor"`
+	Most   int    `json:"most"` // hits
+}
+
+// Answer is a node's part of a round.
+type Answer struct {
+	Hits    []Hit             `json:"hits"`
+	Through message.ID        `json:"through"` // matches with higher ids were left out
+	Stores  map[string]Report `json:"stores"`
+	Memory  int64             `json:"memory"` // messages that were read there
+}
+
+// Report says what a round has read of one store.
+type Report struct {
+	End     uint64     `json:"end"`     // position after the last message
+	Ceiling message.ID `json:"ceiling"` // id that it has come to; endless at the end of the store
+	Marks   []Mark     `json:"marks"`   // by position, with rising ids
+	Fresh   int64      `json:"fresh"`   // messages that no earlier round has read
+}
+
+// Mark says that no match before a position has a higher id than the mark before.
+type Mark struct {
+	At uint64     `json:"at"`
+	ID message.ID `json:"id"` // the highest up to the next mark
+}
+
+const endless = message.ID(math.MaxUint64)
+
+// Page is a part of the result.
+type Page struct {
+	Hits     []Hit
+	Next     *Cursor // nil if the search is complete
+	Searched int64
+}
+
+// Run searches from q.Cursor on until it has q.Most hits or their bytes fill a page, until all is searched, or until a round ends after
+// the time is up. ask gets the answers of the nodes.
+func Run(ctx context.Context, q Question, limit time.Duration, ask func(Question) []Answer) (Page, error) {
+	var page Page
+	most, began := q.Most, time.Now()
+	for {
+		answers := ask(q)
+		if err := ctx.Err(); err != nil { // the answers may be incomplete
+			return Page{}, err
+		}
+		round := join(answers, q.Most)
+		ceiling := max(round.ceiling(), q.Cursor.Floor, q.Cursor.After)
+		page.Hits = merged(page.Hits, upTo(round.Hits, ceiling))
+		page.Searched = q.Cursor.Searched + round.fresh() + round.Memory
+		if round.Through < ceiling {
+			page.Next = new(q.Cursor.within(round))
+			return page, nil
+		}
+		if ceiling == endless {
+			return page, nil
+		}
+		q.Cursor = q.Cursor.after(round, ceiling)
+		q.Cursor.Found = q.Cursor.Found || q.Query.ID != 0 && len(page.Hits) > 0
+		if q.Most = most - len(page.Hits); q.Most <= 0 || bytesOf(page.Hits) >= pageBytes || time.Since(began) >= limit {
+			page.Next = &q.Cursor
+			return page, nil
+		}
+	}
+}
+
+// join makes one answer of those of all nodes.
+func join(answers []Answer, most int) Answer {
+	all, hits := Answer{Stores: map[string]Report{}}, newHitSet(most)
+	for _, a := range answers {
+		hits.through = min(hits.through, a.Through)
+		for _, h := range a.Hits {
+			hits.add(h)
+		}
+		for name, r := range a.Stores {
+			if known, found := all.Stores[name]; !found || known.End < r.End { // a node that was cut off may not know that another one leads
+				all.Stores[name] = r
+			}
+		}
+		all.Memory += a.Memory
+	}
+	all.Hits, all.Through = hits.result()
+	return all
+}
+
+func (a *Answer) ceiling() message.ID {
+	lowest := endless
+	for _, r := range a.Stores {
+		lowest = min(lowest, r.Ceiling)
+	}
+	return lowest
+}
+
+func (a *Answer) fresh() (n int64) {
+	for _, r := range a.Stores {
+		n += r.Fresh
+	}
+	return n
+}
+
+// Origins returns where a dead letter comes from, or nil.
+type Origins func(message.ID) *api.Letter
