@@ -416,7 +416,7 @@ func (r *Result) summarize() {
 	}
 	switch {
 	case r.OK && all == 1 && spec.about == ofPattern:
-		r.Summary = r.Nodes[0].Text
+		r.Summary, r.Policy = r.Nodes[0].Text, r.Nodes[0].policy
 	case r.OK && all == 1:
 		r.Summary = r.Nodes[0].Text + " on " + r.Nodes[0].Node
 	case r.OK && messages > 0:

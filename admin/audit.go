@@ -211,10 +211,11 @@ func (e AuditEntry) isPartOf(action AuditEntry) bool {
 	return sameKind && (call.Topic == "" || call.Topic == act.Topic && call.Channel == act.Channel)
 }
 
-// sameAs reports whether two entries describe the same event, or the same change made on several nodes.
+// sameAs reports whether two entries describe the same event, or the same change made on several nodes. A policy is changed on one node for
+// all, so each of its entries is another change.
 func (e AuditEntry) sameAs(f AuditEntry) bool {
 	a, b := &e.Action, &f.Action
 	starts := func(k Kind) bool { return k == Started || k == Crashed }
-	return (a.Kind == b.Kind || starts(a.Kind) && starts(b.Kind)) && a.Topic == b.Topic && a.Channel == b.Channel && a.Pattern == b.Pattern && slices.Equal(a.Nodes, b.Nodes) &&
+	return (a.Kind == b.Kind || starts(a.Kind) && starts(b.Kind)) && a.Topic == b.Topic && a.Channel == b.Channel && a.Pattern == "" && slices.Equal(a.Nodes, b.Nodes) &&
 		slices.Equal(a.IDs, b.IDs) && e.When.Sub(f.When).Abs() < duplicateWindow
 }

@@ -404,6 +404,8 @@ type Result struct {
 	Summary string       `json:"summary"` // human-readable
 	Nodes   []NodeResult `json:"nodes"`   // one per target node, including unreachable ones
 
+	Policy *api.PolicyChange `json:"policy,omitempty"` // for an action on a policy: its settings before and after
+
 	Key string `json:"-"` // for RecentResult
 }
 
@@ -420,6 +422,7 @@ type NodeResult struct {
 	err      error
 	messages int64 // affected on this node
 	skipped  int64 // by a replay
+	policy   *api.PolicyChange
 }
 
 // AuditEntry is an action performed through a node, or an event.

@@ -121,7 +121,9 @@ func (a *Admin) changePolicy(ctx context.Context, mesh memberList, act Action) [
 	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, r *NodeResult) error {
 		var report api.PolicyChange
 		err := a.own.lookupd.post(ctx, act.requestURI(), act.policyChange().Body(), &report)
-		r.Text = describeChange(act.Kind, report)
+		if err == nil {
+			r.Text, r.policy = describeChange(act.Kind, report), &report
+		}
 		return err
 	})
 }

@@ -190,7 +190,7 @@ func (a *Admin) RecordChanges(h http.Handler) http.Handler {
 		}
 		e.Result = Result{OK: true, Summary: actions[kind].done}
 		if report := (api.PolicyChange{}); ofPolicy && json.Unmarshal(answer.body.Bytes(), &report) == nil {
-			e.Result.Summary = describeChange(kind, report)
+			e.Result.Summary, e.Result.Policy = describeChange(kind, report), &report
 		}
 		a.events.add(e)
 	})

@@ -126,3 +126,18 @@ func TestDuplicateEventsAreMerged(t *testing.T) {
 		t.Errorf("merged events: %+v", list)
 	}
 }
+
+func TestEachChangeOfAPolicyIsAnEventWithItsValues(t *testing.T) {
+	a, retain := newFakeFleet(1, fakeStats(1)).admin(), 0
+	h := a.RecordChanges(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		retain++
+		fmt.Fprintf(w, `{"before":{"retain":"%dh"},"after":{"retain":"%dh"}}`, retain, retain+1)
+	}))
+	for range 3 {
+		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/policy/change?pattern=inv*", nil))
+	}
+	all := mergeDuplicates(a.events.latest(10))
+	if len(all) != 3 || all[0].Result.Policy.Before["retain"] != "3h" || !strings.Contains(all[0].Result.Summary, "before: retain=3h; after: retain=4h") {
+		t.Errorf("got %+v, want three events, the latest from 3h to 4h", all)
+	}
+}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"regexp"
 	"sync"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/term"
@@ -104,11 +106,17 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// PrintJSON writes v as one line of JSON.
+// steersTerminal matches the control characters that JSON may hold unescaped.
+var steersTerminal = regexp.MustCompile(`[\x7f-\x9f]`)
+
+// PrintJSON writes v as one line of JSON, which is safe to show in a terminal.
 func PrintJSON(w io.Writer, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
+	}
+	if bytes.ContainsFunc(b, unicode.IsControl) {
+		b = steersTerminal.ReplaceAllFunc(b, func(c []byte) []byte { return fmt.Appendf(nil, `\u%04x`, bytes.Runes(c)[0]) })
 	}
 	_, err = w.Write(append(b, '\n'))
 	return err

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -26,5 +27,12 @@ func TestDevNullIsNotATerminal(t *testing.T) {
 	defer f.Close()
 	if IsTerminal(f) {
 		t.Error("IsTerminal is true, want false")
+	}
+}
+
+func TestJSONCannotSteerATerminal(t *testing.T) {
+	var out strings.Builder
+	if err := PrintJSON(&out, "\x1b[2J\u009b2J\x7fé"); err != nil || out.String() != `"\u001b[2J\u009b2J\u007fé"`+"\n" {
+		t.Errorf("got %q and error %v", &out, err)
 	}
 }

@@ -35,9 +35,11 @@ func commands() []cli.Command {
 		tools.Topic(),
 		tools.Channels(),
 		tools.Channel(),
+		tools.Consumers(),
 		tools.Nodes(),
 		tools.Mesh(),
 		tools.Policy(),
+		tools.Events(),
 		tools.Health(),
 		raftCommand(),
 		journalCommand(),
@@ -117,6 +119,7 @@ var commandSuggestions = map[string]string{
 	"nsq-to-file": "to-file", "nsq-to-http": "to-http", "nsq-to-nsq": "mirror", "nsq-stat": "stat",
 	"create": "topic create", "delete": "topic delete", "empty": "channel empty", "pause": "channel pause", "unpause": "channel unpause",
 	"list": "topics", "ls": "topics", "status": "mesh", "members": "mesh", "cluster": "mesh", "peers": "mesh", "forget": "mesh forget",
+	"clients": "consumers", "connections": "consumers", "subscribers": "consumers", "audit": "events", "log": "events", "history": "events",
 	"users": "user", "keys": "keyring", "benchmark": "bench", "ready": "health", "ping": "health",
 }
 

@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Bodies, and the names that clients give themselves, may hold anything. These functions make them safe for pages and terminals alike.
+
+// OneLine returns text with escapes, such as \n and \x1b, for the characters that would steer a terminal, end the line, or change the
+// direction of writing.
+func OneLine(text string) string { return escape(text, "") }
+
+func escape(text, except string) string {
+	var b strings.Builder
+	for _, r := range text {
+		if (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) && !strings.ContainsRune(except, r) {
+			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
+}
+
+// The formats of FormatBody besides the empty one, which indents JSON.
+const (
+	AsText = "text"
+	AsHex  = "hex"
+)
+
+// IsText reports whether a body is meant to be read as text.
+func IsText(body []byte) bool { return utf8.Valid(body) && !bytes.ContainsRune(body, 0) }
+
+// FormatBody returns a body for people: JSON indented, other text with escapes, and anything else as a hex dump.
+func FormatBody(body []byte, as string) string {
+	if as == AsHex || !IsText(body) {
+		return strings.TrimSuffix(hex.Dump(body), "\n")
+	}
+	var indented bytes.Buffer
+	if as != AsText && nesting(body) <= maxNesting && json.Indent(&indented, bytes.TrimSpace(body), "", "  ") == nil {
+		body = indented.Bytes()
+	}
+	return escape(string(body), "\n\t")
+}
+
+// maxNesting limits the JSON that is indented: 20 KB of brackets would become 200 MB.
+const maxNesting = 20
+
+// nesting returns how deep the brackets of JSON go.
+func nesting(text []byte) (deepest int) {
+	depth, quoted := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case quoted:
+		case c == '[' || c == '{':
+			depth++
+			deepest = max(deepest, depth)
+		case c == ']' || c == '}':
+			depth--
+		}
+	}
+	return deepest
+}

@@ -1,0 +1,76 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+)
+
+const consumersManual = `nsqmesh consumers lists the connections that consume, on all nodes.
+
+usage: nsqmesh consumers [options] [TOPIC] [CHANNEL]
+
+    nsqmesh consumers orders billing
+        who consumes this channel, and how many messages each one holds
+
+    nsqmesh consumers --json | jq '.consumers[] | select(.ready_count == 0)'
+        those that take no messages
+
+READY is how many messages a connection may hold at once. With 0 it backs off
+after errors, or hangs.
+`
+
+// Consumers returns the command that lists consumers.
+func Consumers() cli.Command {
+	return cli.ToolCommand("consumers", "list the consumers of all channels, or of one", consumersManual, func(f *cli.Flags) cli.Run {
+		return cluster.NewFlags().Add(f).With(runConsumers)
+	})
+}
+
+func runConsumers(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	topic, channel, err := topicAndChannel(words)
+	if err == nil && topic != "" {
+		err = checkQueue(ctx, c, topic, channel)
+	}
+	if err != nil {
+		return err
+	}
+	adm, err := c.Admin(ctx, admin.Thresholds{})
+	if err != nil {
+		return err
+	}
+	defer adm.Close()
+	list, err := adm.Clients(ctx)
+	if err != nil {
+		return err
+	}
+	rows := slices.DeleteFunc(list.Clients, func(r admin.ClientRow) bool {
+		return r.Topic != cmp.Or(topic, r.Topic) || r.Channel != cmp.Or(channel, r.Channel)
+	})
+	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", "NODE", "HOST", "ADDRESS", " IN FLIGHT", " READY", " FINISHED", " REQUEUED", " CONNECTED", "USER AGENT"}}
+	for _, r := range rows {
+		table.Add(r.Topic, r.Channel, r.Node, admin.OneLine(r.Hostname), r.RemoteAddress, r.InFlight, r.ReadyCount, r.FinishCount, r.RequeueCount,
+			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent))
+	}
+	err = table.Show(std, map[string]any{"consumers": rows, "missing": list.Missing}, "no consumers")
+	return cmp.Or(err, lacksNodes("list", list.Missing))
+}
+
+// lacksNodes returns an error that names the nodes which a result lacks, or nil if there are none.
+func lacksNodes(result string, missing []admin.Missing) error {
+	var all []string
+	for _, m := range missing {
+		all = append(all, m.Node+" "+m.Reason)
+	}
+	if all == nil {
+		return nil
+	}
+	return fmt.Errorf("the %s is incomplete: %s", result, strings.Join(all, "; "))
+}

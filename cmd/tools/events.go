@@ -1,0 +1,88 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+)
+
+const eventsManual = `nsqmesh events lists what happened to nodes and what users changed, the latest
+last. A change of a policy is shown with its old and new values.
+
+usage: nsqmesh events [options] [TEXT]
+
+    nsqmesh events --from=2h
+        all events of the last two hours
+
+    nsqmesh events policy
+        those that have this text in their line
+
+    nsqmesh events --json | jq '.events[].result.policy.before // empty'
+        the settings that policies had before
+
+Each node keeps its last 1,000 events, if its admin pages are on.
+`
+
+// Events returns the command that lists events.
+func Events() cli.Command {
+	return cli.ToolCommand("events", "list what happened to nodes, and what users changed", eventsManual, func(f *cli.Flags) cli.Run {
+		t := &eventsTool{n: 50}
+		f.Add(&t.from, "from", "only events since this `time`: 15m, yesterday, 09:00")
+		f.Add(&t.n, "n", "show this `number` of the latest events; 0 shows all", cli.NotNegative)
+		return cluster.NewFlags().Add(f).With(t.run)
+	})
+}
+
+type eventsTool struct {
+	from cli.Point
+	n    int
+}
+
+func (t *eventsTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	if t.from.End || t.from.ID != "" {
+		return cli.WrongUsage("--from must be a time")
+	}
+	t.from.Understood("from", std)
+	adm, err := c.Admin(ctx, admin.Thresholds{})
+	if err != nil {
+		return err
+	}
+	defer adm.Close()
+	log, err := adm.Audit(ctx)
+	if err != nil {
+		return err
+	}
+	text := strings.ToLower(strings.Join(words, " "))
+	list := slices.DeleteFunc(append([]admin.AuditEntry{}, log.Latest()...), func(e admin.AuditEntry) bool {
+		return e.When.Before(t.from.Time) || !strings.Contains(strings.ToLower(strings.Join(eventCells(e), " ")), text)
+	})
+	if t.n > 0 && len(list) > t.n {
+		cli.NewConsole(std).Say("%s are left out (-n 0 shows all)", cli.Plural(int64(len(list)-t.n), "earlier event"))
+		list = list[:t.n]
+	}
+	slices.Reverse(list)
+	table := &cli.Table{Head: []string{"WHEN", "WHAT", "OF", "WHO", "RESULT"}}
+	for _, e := range list {
+		cells := eventCells(e)
+		table.Add(e.When.Local().Format(time.DateTime), cells[0], cells[1], cells[2], cells[3])
+	}
+	err = table.Show(std, map[string]any{"events": list, "missing": log.Missing}, "no events")
+	return cmp.Or(err, lacksNodes("list", log.Missing))
+}
+
+// eventCells returns what was done, to what, by whom, and with which result.
+func eventCells(e admin.AuditEntry) []string {
+	act := e.Action
+	of := cmp.Or(act.Pattern, strings.TrimSuffix(act.Topic+"/"+act.Channel, "/"), act.Client, strings.Join(act.Nodes, ", "))
+	cells := []string{string(act.Kind), of, strings.TrimSpace(e.Who + " " + e.From), e.Result.Summary}
+	for i := range cells {
+		cells[i] = admin.OneLine(cells[i])
+	}
+	return cells
+}
