@@ -53,6 +53,7 @@ func (a *Admin) routes() []route {
 		{"GET", apiBase + "/audit", ViewsSome, show(a.Audit), nil},
 		{"GET", apiBase + "/topics/{topic}/messages", ofPath(access.Consume), a.showMessages, nil},
 		{"GET", apiBase + "/topics/{topic}/channels/{channel}/messages", ofPath(access.Consume), a.showMessages, nil},
+		{"GET", apiBase + "/messages", ofSomeTopic(access.Consume), func(req *http.Request) (any, error) { return a.Find(req.Context(), req.URL.Query()) }, nil},
 		{"GET", apiBase + "/events", ViewsSome, nil, a.stream},
 		{"POST", apiBase + "/actions", ViewsSome, a.act, nil},
 	}

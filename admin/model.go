@@ -475,12 +475,6 @@ type Peek struct {
 	Hidden   int64     `json:"hidden"` // those of them on disk, which are not read
 }
 
-// Place locates a message in the mesh.
-type Place struct {
-	Node string
-	api.Place
-}
-
 // Message is one message. A long body is cut to the first 64 KiB.
 type Message struct {
 	Node      string        `json:"node"`

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 var update = flag.Bool("update", false, "write openapi.json")
@@ -30,7 +32,11 @@ type operation struct {
 var (
 	listQuery = []string{"search: part of the name", "regexp: regular expression for the name",
 		"sort: column; prefix it with - for descending order", "page: from 1", "per_page: up to 1000"}
-	peekQuery    = []string{"state: waiting, in_flight or deferred", "node: name or address; repeatable", "max: up to 100 per node"}
+	peekQuery = []string{"state: waiting, in_flight or deferred", "node: name or address; repeatable", "max: up to 100 per node"}
+	findQuery = []string{"topic: name or pattern; repeatable; all if it is left out", "channel: only messages that it has", "text: part of the body, or an id",
+		"ignore_case: true or false", "id: of the message, or of the original of a dead letter", "from: published then or later", "until: published before then",
+		"state: waiting, in_flight, deferred, dead or retained; repeatable", "node: name; repeatable", "max: up to 1000",
+		"timeout: after which the answer has what was found so far; up to 10s", "next: from the page before, whose other parameters stay"}
 	historyQuery = []string{"of: topic, topic:channel or, for all, empty; repeatable", "node: on one node", "span: hour or day",
 		"points: maximum number of values"}
 )
@@ -42,6 +48,7 @@ var operations = map[string]operation{
 	"GET /topics/{topic}/messages":                    {"Peek at messages in the topic queue", peekQuery[1:], nil, Peek{}},
 	"GET /topics/{topic}/channels/{channel}":          {"One channel, on each node, with its consumers", nil, nil, ChannelDetail{}},
 	"GET /topics/{topic}/channels/{channel}/messages": {"Peek at messages of a channel", peekQuery, nil, Peek{}},
+	"GET /messages":                                   {"Find messages on all nodes, a page at a time", findQuery, nil, api.Found{}},
 	"GET /channels":                                   {"Channels", listQuery, nil, ChannelList{}},
 	"GET /nodes":                                      {"Nodes", listQuery, nil, NodeList{}},
 	"GET /nodes/{node}":                               {"Details of one node, by name, id or HTTP address", nil, nil, NodeDetail{}},

@@ -70,10 +70,11 @@ func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 		topicViewers: "GET /v1/topics/orders, GET /v1/topics/orders/channels/billing",
 		meshViewers: "GET /v1/mesh, GET /v1/policies, GET /topics, GET /topics/orders, GET /topics/orders/billing, GET /nodes, GET /nodes/n, " +
 			"GET /counter",
-		"consumer " + topicOperators: "GET /v1/topics/orders/messages, GET /v1/topics/orders/channels/billing/messages",
-		topicOperators:               "POST /topics/orders, POST /topics/orders/billing",
-		topicAdmins:                  "DELETE /topics/orders, DELETE /topics/orders/billing",
-		"outsider " + topicAdmins:    "POST /topics, DELETE /nodes/n", // the topic is in the body, so Do decides
+		"consumer outsider " + topicOperators: "GET /v1/messages", // Find decides about each topic
+		"consumer " + topicOperators:          "GET /v1/topics/orders/messages, GET /v1/topics/orders/channels/billing/messages",
+		topicOperators:                        "POST /topics/orders, POST /topics/orders/billing",
+		topicAdmins:                           "DELETE /topics/orders, DELETE /topics/orders/billing",
+		"outsider " + topicAdmins:             "POST /topics, DELETE /nodes/n", // the topic is in the body, so Do decides
 	}
 	a, users := everyKindOfUser(t)
 	names := strings.NewReplacer("{topic}", "orders", "{channel}", "billing", "{node}", "n")

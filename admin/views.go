@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -378,27 +377,4 @@ func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, no
 	}
 	slices.SortStableFunc(p.Messages, func(x, y Message) int { return x.Timestamp.Compare(y.Timestamp) })
 	return p, nil
-}
-
-var messageID = regexp.MustCompile(`^[0-9a-f]{16}$`)
-
-// Find returns the places where nodes hold the message with this id in memory. It returns none if id is not a message id.
-func (a *Admin) Find(ctx context.Context, id string) ([]Place, error) {
-	u := UserOf(ctx)
-	if !messageID.MatchString(id) || !u.May(access.Need{Rights: access.Consume, SomeTopic: true}) {
-		return nil, nil
-	}
-	s, err := a.State(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var list []Place
-	for m, answer := range askAll[api.Places](ctx, a, s.members.withoutStock(), "/message/peek?id="+id).answered() {
-		for _, one := range answer.Places {
-			if u.May(access.Need{Rights: access.Consume, Topic: one.Topic, Channel: one.Channel}) {
-				list = append(list, Place{m.Name, one})
-			}
-		}
-	}
-	return list, nil
 }

@@ -71,6 +71,7 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	r.api("POST", "/channel/create", createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
 	r.api("POST", "/channel/replay", replays, replay(a.Node))
 	r.api("POST", "/channel/delete", ofChannel(access.Manage), onChannel(a.deleteChannel))
+	addFind(r, a.Node)
 	r.raw("GET", "/watch", nothing, a.watch)
 	r.api("GET", "/mesh", nothing, a.mesh)
 	if a.Mesh != nil {

@@ -32,9 +32,12 @@ func newTestNode(t testing.TB, adapt ...func(*NsqdOptions)) *testNode {
 	}
 	t.Cleanup(func() { broker.Close() })
 	n := &testNode{Broker: broker, o: NsqdOptions{
-		Queues:   broker,
-		Topic:    broker.Topic,
-		Publish:  (*queue.Topic).Put,
+		Queues:  broker,
+		Topic:   broker.Topic,
+		Publish: (*queue.Topic).Put,
+		Withdraw: func(_ context.Context, t *queue.Topic, c *queue.Channel, w queue.Withdrawal) (int, error) {
+			return broker.Withdraw(t, c, w)
+		},
 		Metadata: localMetadata{broker},
 		Draining: serving{},
 		Clients:  func() []nsqd.ClientStats { return nil },

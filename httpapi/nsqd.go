@@ -26,8 +26,6 @@ type Queues interface {
 	Stats(topic, channel string) []api.Topic // an empty name means all
 	Moved(queue.Marks) (moved []api.Topic, gone []string)
 	Letter(id message.ID) (queue.Letter, bool)
-	Find(id message.ID) []api.Place
-	Withdraw(*queue.Topic, *queue.Channel, queue.Withdrawal) (int, error)
 	Health() error
 }
 
@@ -75,6 +73,9 @@ type NsqdOptions struct {
 	Config   Config
 	Info     api.Info // does not change while the node runs
 	Limits   Limits
+
+	// Withdraw takes waiting messages out of a channel or, without one, out of the topic queue.
+	Withdraw func(context.Context, *queue.Topic, *queue.Channel, queue.Withdrawal) (int, error)
 
 	// Disconnect closes the connections from a remote address and returns how many there were.
 	Disconnect func(address string) int
@@ -137,6 +138,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	a.addBackup(r)
 	addPolicies(r, a.Node)
 	a.addMessages(r)
+	addFind(r, a.Node)
 	r.api("GET", "/config/:opt", viewsAll, a.getConfig)
 	r.api("PUT", "/config/:opt", managesAll, a.putConfig)
 	addPprof(r, "/debug/pprof/")

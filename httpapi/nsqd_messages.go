@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -51,7 +52,7 @@ func (a *Nsqd) peekAnswer(some []queue.Peeked, total, onDisk int64) api.Peek {
 		answer.Messages = append(answer.Messages, api.Message{
 			ID: m.ID.String(), Timestamp: m.Timestamp, Attempts: int(m.Attempts), Size: len(m.Body),
 			Body: []byte(m.Body[:min(len(m.Body), peekBody)]), Cut: len(m.Body) > peekBody,
-			Client: m.Consumer, LeftMs: int64(m.Left / time.Millisecond), Letter: a.deadLetter(m.ID),
+			Client: m.Consumer, LeftMs: int64(m.Left / time.Millisecond), Letter: node.DescribeLetter(a.Queues.Letter(m.ID)),
 		})
 	}
 	return answer
@@ -118,25 +119,6 @@ func targetTopic(q *params) string {
 	return to
 }
 
-// findMessage says which queues have the message with an id.
-func (a *Nsqd) findMessage(_ *http.Request, q *params) (any, error) {
-	id, ok := message.ParseID([]byte(q.Get("id")))
-	if !ok {
-		q.fail(errInvalidID)
-	}
-	return api.Places{Places: a.Queues.Find(id)}, nil
-}
-
-// deadLetter returns the origin of a dead letter. It returns nil for other messages, and if this node does not know the origin.
-func (a *Nsqd) deadLetter(id message.ID) *api.Letter {
-	l, known := a.Queues.Letter(id)
-	if !known {
-		return nil
-	}
-	reason := map[queue.Outcome]string{queue.Requeued: "requeued", queue.TimedOut: "timed out"}[l.After]
-	return &api.Letter{Topic: l.Topic, Channel: l.Channel, Attempts: int(l.Attempts), Reason: reason, Published: l.Published, Died: l.Died}
-}
-
 // withdraw takes waiting messages out of a topic queue or a channel: those given by id=, or all. They are moved to another topic,
 // dropped or, if they are dead letters, returned to their original channel.
 func (a *Nsqd) withdraw(verb string) handler {
@@ -153,7 +135,7 @@ func (a *Nsqd) withdraw(verb string) handler {
 		if q.err != nil {
 			return nil, q.err
 		}
-		n, err := a.Queues.Withdraw(topic, channel, w)
+		n, err := a.Withdraw(req.Context(), topic, channel, w)
 		return api.Affected{Messages: n}, err
 	}
 }

@@ -16,12 +16,14 @@ const (
 	answersPolicies = "policy-losses" // lossQuestion
 	observes        = "observers"     // the channel of a tail command takes no messages away
 	backsUp         = "backup"        // the routes of package backup
+	searches        = "search"        // search.Question
+	keepsOrigins    = "origins"       // of dead letters, in the lines of queue.FormatLetters
 )
 
 // hasLocalJournal is announced with them while it holds, so that a backup knows whether it can do without a node that is down.
 const hasLocalJournal = "local-journal"
 
-var abilities = append([]string{readsBatch2, answersPolicies, observes, backsUp}, policy.Abilities()...)
+var abilities = append([]string{readsBatch2, answersPolicies, observes, backsUp, searches, keepsOrigins}, policy.Abilities()...)
 
 // announce brings this node's note up to date. Calls must not overlap.
 func (n *Node) announce() {

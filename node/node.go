@@ -63,7 +63,9 @@ type Node struct {
 	registry  *registry.Registry
 	changes   *queue.Watch
 	policies  policies
-	publisher *sender // of publishes that this node cannot take
+	publisher *sender       // of publishes that this node cannot take
+	origins   *sender       // of the origins of dead letters
+	searching chan struct{} // is full while a round of a search reads
 	outage    outage
 	announced string // the last note of announce
 	missing   missingQueues
@@ -78,6 +80,7 @@ func New(o Options) *Node {
 	n.policies.file = o.Policies
 	n.policies.all.Store(&policy.Rules{})
 	n.policies.counters.Store(&map[string]uint64{})
+	n.origins, n.searching = newSender(o.Streams, tellOriginsPurpose), make(chan struct{}, 1)
 	n.missing.added = make(chan struct{}, 1)
 	o.Queues.mesh.node.Store(n)
 	return n

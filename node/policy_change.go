@@ -3,12 +3,9 @@ package node
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -165,16 +162,7 @@ func explainLosses(topic string, l queue.Losses, now, next policy.Limits) (all [
 
 // RunPolicyAnswers tells other nodes what their changes of policies would do here, until ctx is done.
 func (n *Node) RunPolicyAnswers(ctx context.Context) error {
-	if n.o.Streams == nil {
-		return nil
-	}
-	serveStreams(ctx, n.o.Streams.StreamListener(lossPurpose), func(conn net.Conn) {
-		var q lossQuestion
-		if err := json.NewDecoder(io.LimitReader(conn, 1<<16)).Decode(&q); err == nil {
-			_ = json.NewEncoder(conn).Encode(n.lossesHere(ctx, q)) // fails only if the other node is gone
-		}
-	})
-	return nil
+	return answerJSON(ctx, n, lossPurpose, 1<<16, n.lossesHere)
 }
 
 func (n *Node) askLosses(ctx context.Context, node registry.DocumentStatus, q lossQuestion) (all []topicLoss, err error) {
@@ -186,16 +174,7 @@ func (n *Node) askLosses(ctx context.Context, node registry.DocumentStatus, q lo
 	}
 	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
 	defer cancel()
-	conn, err := n.o.Streams.DialStream(ctx, node.Owner, lossPurpose)
-	if err != nil {
-		return nil, err
-	}
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	defer func() { _ = conn.Close() }()
-	if err := json.NewEncoder(conn).Encode(q); err != nil {
-		return nil, err
-	}
-	err = json.NewDecoder(io.LimitReader(conn, maxLossAnswer)).Decode(&all)
+	err = n.askJSON(ctx, node.Owner, lossPurpose, q, &all, maxLossAnswer)
 	return all, err
 }
 

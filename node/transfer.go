@@ -82,7 +82,10 @@ func (d *Drainer) send(ctx context.Context, to *sender, kind transferBatch) func
 		failed := cmp.Or(ctx.Err(), errNoTarget)
 		for len(targets) > 0 && ctx.Err() == nil {
 			one, cancel := context.WithTimeout(ctx, transferTimeout)
-			err := to.send(one, targets[0].owner, targets[0].encode(kind))
+			err := d.node.sendOrigins(one, targets[0].owner, batch)
+			if err == nil {
+				err = to.send(one, targets[0].owner, targets[0].encode(kind))
+			}
 			cancel()
 			if err == nil {
 				d.countMoved(kind, targets[0].name)

@@ -117,7 +117,7 @@ func (p *Pages) routes() []route {
 		{"/counter", "counter", "/counter", admin.ViewsSome, p.counter},
 		{"/events", "audit", "/events", admin.ViewsSome, p.audit},
 		{"/audit", "audit", "/events", admin.ViewsSome, p.audit},
-		{"/messages", "peek", "/topics", admin.ViewsSome, p.messages},
+		{"/messages", "peek", "/topics", readsMessages, p.messages},
 		{"/search", "search", "", admin.ViewsSome, p.search},
 		{"/actions/{kind}", "confirm", "", admin.ViewsSome, p.showConfirmation},
 	}
@@ -129,6 +129,7 @@ func (p *Pages) Handler() http.Handler {
 	for _, page := range p.routes() {
 		mux.HandleFunc("GET "+p.BasePath+page.path, p.guarded(page.need, p.page(page.template, page.here, page.draw)))
 	}
+	mux.HandleFunc("GET "+p.BasePath+"/messages/body", p.guarded(readsMessages, p.download))
 	mux.HandleFunc("GET "+p.BasePath+"/login", p.login)
 	mux.HandleFunc("POST "+p.BasePath+"/actions/{kind}", p.guarded(admin.ViewsSome, p.do))
 	mux.HandleFunc("POST "+p.BasePath+"/theme", p.setTheme)
@@ -307,10 +308,10 @@ func (p *Pages) functions() template.FuncMap {
 		"channelNames": func(all []admin.ChannelRow) string {
 			return joinNames(convert(all, func(c admin.ChannelRow) string { return c.Name }))
 		},
-		"capital":    capital,
-		"less":       func(a, b any) int64 { return int64(number(a) - number(b)) },
-		"stateLabel": stateLabel,
-		"display":    display,
+		"capital": capital,
+		"less":    func(a, b any) int64 { return int64(number(a) - number(b)) },
+
+		"describePlace": admin.DescribePlace, "describeLetter": admin.DescribeLetter,
 
 		"spark": sparkCount, "sparkRate": sparkRate, "localityBar": localityBar,
 		"stakeTiles": stakeTiles, "firstTopics": firstTopics, "withCode": withCode,

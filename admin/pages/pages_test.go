@@ -23,13 +23,17 @@ func TestEveryPageRenders(t *testing.T) {
 				"lost": object{"expired": 3}, "clients": []object{{"client_id": "web", "hostname": "web-7", "remote_address": "10.0.0.9:5"}}}}},
 		}},
 		"GET /history/trends": object{"channels": []object{{"topic": "orders", "channel": "billing", "span_ms": 300000, "idle_ms": 90000, "in": 300, "grown": 9}}},
-		"GET /channel/peek": object{"total": 9, "messages": []object{{"id": "0123456789abcdef", "body": "eA==", "size": 1,
-			"dead_letter": object{"topic": "orders", "channel": "billing", "attempts": 5, "reason": "timed out", "died": 1, "published": 1}}}},
-		"GET /topic/peek": object{"total": 0, "messages": []object{}},
-		"GET /policy":     object{"rules": []object{{"pattern": "orders", "source": "mesh", "policy": object{"max-depth": "7"}}}},
+		"GET /policy":         object{"rules": []object{{"pattern": "orders", "source": "mesh", "policy": object{"max-depth": "7"}}}},
 		"GET /audit": object{"entries": []object{{"when": "2026-01-02T15:04:05Z", "who": "anna", "action": object{"kind": "delete-topic", "topic": "old"}, "result": object{"ok": true}}},
 			"events": []object{{"when": "2026-01-02T15:04:05Z", "action": object{"kind": "crashed", "nodes": []string{"n1"}}, "result": object{"ok": true, "summary": "crashed"}}}},
-		"GET /message/peek": object{"places": []object{{"topic": "orders", "channel": "billing", "state": "in_flight"}}},
+		"GET /messages/find": func(req *http.Request) any {
+			if req.FormValue("text") != "" {
+				return object{}
+			}
+			return object{"messages": []object{{"topic": "orders", "id": "0123456789abcdef", "body": "x",
+				"places":      []object{{"node": "n1", "channel": "billing", "state": "in_flight"}},
+				"dead_letter": object{"topic": "orders", "channel": "billing", "attempts": 5, "reason": "timed out", "died": 1, "published": 1}}}}
+		},
 	})
 	h := site(t, busy, admin.AdminRole)
 	for path, want := range map[string]string{
@@ -50,11 +54,11 @@ func TestEveryPageRenders(t *testing.T) {
 		"/counter":                                "20",
 		"/events":                                 "anna",
 		"/audit?q=old":                            "Delete topic",
-		"/messages?topic=orders":                  "Messages of this topic are in its channels: billing, 9 messages",
+		"/messages?topic=orders":                  "In flight in billing on n1",
 		"/messages?topic=orders&channel=billing":  "Dead-lettered by orders / billing",
 		"/search?q=web-7":                         "Consumers",
 		"/search?q=old":                           "Delete topic old by anna",
-		"/search?q=0123456789abcdef":              "orders / billing on n1, in flight",
+		"/search?q=0123456789abcdef":              "0123456789abcdef of orders: in flight in billing on n1",
 		"/search?q=nothing-like-it":               "No topic, channel, node, consumer, message or event matches",
 		"/actions/publish?topic=orders":           "Publish a message to orders",
 		"/actions/create-topic":                   "Create it on",

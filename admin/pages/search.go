@@ -1,10 +1,15 @@
 package pages
 
 import (
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // searchGroup holds the search candidates of one kind and, after the search, the matches.
@@ -26,6 +31,10 @@ type candidate struct {
 type search struct {
 	Query string
 	Found []searchGroup
+
+	Messages    []link
+	AllMessages string // the page that searches on; empty if the user may not see messages
+	Partial     bool   // not all messages were searched
 }
 
 // maxMatches is the maximum number of matches shown per kind.
@@ -68,8 +77,8 @@ func (p *Pages) search(v *visit) error {
 			body.Found = append(body.Found, kind)
 		}
 	}
-	v.Title, v.Body = "Search", body
-	return nil
+	v.Title, v.Body = "Search", &body
+	return p.findMessages(v, &body)
 }
 
 // pageCandidates lists the things that have pages of their own.
@@ -88,17 +97,13 @@ func (p *Pages) pageCandidates(mesh *admin.MeshState) []searchGroup {
 	}
 }
 
-// otherCandidates lists consumers, events and, if text is a message id, the places of that message.
+// otherCandidates lists consumers and events.
 func (p *Pages) otherCandidates(v *visit, text string) ([]searchGroup, error) {
 	clients, err := p.Admin.Clients(v.ctx())
 	if err != nil {
 		return nil, err
 	}
 	log, err := p.Admin.Audit(v.ctx())
-	if err != nil {
-		return nil, err
-	}
-	places, err := p.Admin.Find(v.ctx(), text)
 	if err != nil {
 		return nil, err
 	}
@@ -112,9 +117,29 @@ func (p *Pages) otherCandidates(v *visit, text string) ([]searchGroup, error) {
 			row := eventRow(e)
 			return candidate{row.On, link{Label: row.When + ": " + row.Summary, Path: p.BasePath + "/events" + admin.Query("q", text)}}
 		})},
-		{Title: "Messages", candidates: convert(places, func(m admin.Place) candidate {
-			path := p.BasePath + "/messages" + admin.Query("topic", m.Topic, "channel", m.Channel, "state", m.State, "node", m.Node)
-			return candidate{text, link{Label: m.Topic + " / " + m.Channel + " on " + m.Node + ", " + stateLabel(admin.State(m.State)), Path: path}}
-		})},
 	}, nil
+}
+
+// findMessages adds the first messages that have the text in their body or as their id, as far as a moment is enough to find them.
+func (p *Pages) findMessages(v *visit, body *search) error {
+	if !v.User.May(readsMessages(v.req)) {
+		return nil
+	}
+	by := "text"
+	if point, _ := typed.ParsePoint(body.Query, time.Now()); point.ID != "" {
+		by = "id"
+	}
+	found, err := p.Admin.Find(v.ctx(), url.Values{by: {body.Query}, "ignore_case": {"true"}, "max": {strconv.Itoa(maxMatches)}, "timeout": {"1s"}})
+	if _, bad := admin.BadSearch(err); bad {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	body.Messages = convert(found.Messages, func(m api.FoundMessage) link {
+		return link{Label: m.ID + " of " + m.Topic + ": " + strings.Join(convert(m.Places, admin.DescribePlace), "; "),
+			Path: p.BasePath + "/messages" + admin.Query("topic", m.Topic, "id", m.ID)}
+	})
+	body.AllMessages = p.BasePath + "/messages" + admin.Query("text", body.Query, "ignore_case", "true")
+	body.Partial = found.Next != "" || len(found.Missing) > 0
+	return nil
 }

@@ -25,6 +25,9 @@ func commands() []cli.Command {
 		{Name: "serve", Summary: "run a node", Run: runServe, Flags: func() *flag.FlagSet { return defaults().flags() }},
 		tools.Pub(),
 		tools.Tail(),
+		tools.Peek(),
+		tools.Find(),
+		tools.DeadLetters(),
 		tools.Replay(),
 		tools.ToFile(),
 		tools.ToHTTP(),
@@ -119,6 +122,9 @@ var commandSuggestions = map[string]string{
 	"nsq-to-file": "to-file", "nsq-to-http": "to-http", "nsq-to-nsq": "mirror", "nsq-stat": "stat",
 	"create": "topic create", "delete": "topic delete", "empty": "channel empty", "pause": "channel pause", "unpause": "channel unpause",
 	"list": "topics", "ls": "topics", "status": "mesh", "members": "mesh", "cluster": "mesh", "peers": "mesh", "forget": "mesh forget",
+	"search": "find", "grep": "find", "get": "find TOPIC --id=ID", "view": "peek", "browse": "peek", "messages": "peek",
+	"dlq": "dead-letters", "dlx": "dead-letters", "dead": "dead-letters", "dead-letter": "dead-letters", "deadletters": "dead-letters",
+	"redrive": "dead-letters send-back", "requeue": "dead-letters send-back", "retry": "dead-letters send-back", "send-back": "dead-letters send-back",
 	"clients": "consumers", "connections": "consumers", "subscribers": "consumers", "audit": "events", "log": "events", "history": "events",
 	"users": "user", "keys": "keyring", "benchmark": "bench", "ready": "health", "ping": "health",
 }
@@ -140,7 +146,7 @@ Commands:
 
 `)
 	for _, c := range commands() {
-		fmt.Fprintf(w, "    %-10s  %s\n", c.Name, c.Summary)
+		fmt.Fprintf(w, "    %-12s  %s\n", c.Name, c.Summary)
 	}
 	fmt.Fprint(w, "\nnsqmesh help COMMAND, or nsqmesh COMMAND -h, shows the help for a command.\n")
 }

@@ -108,6 +108,8 @@ func (s *Server) startNode() error {
 	s.life.run("node", s.node.Run)
 	s.life.run("forwarding", s.node.RunForwarding)
 	s.life.run("history of topics", s.node.RunHistory)
+	s.life.run("searches", s.node.RunSearches)
+	s.life.run("origins of dead letters", s.node.RunOrigins)
 	s.life.run("changes of policies", s.node.RunPolicyAnswers)
 	s.life.run("idle topics", s.node.RunIdle)
 	return nil

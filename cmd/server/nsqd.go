@@ -26,7 +26,7 @@ func (s *Server) startNsqd() error {
 		Queues: relayedQueues{s.broker.Broker, s}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals,
-		Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
+		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
 	}
 	if s.admin != nil {
 		o.History, o.Audit, o.Remembered = s.history, s.admin.AuditJSON, s.admin.RememberedJSON

@@ -51,6 +51,15 @@ func Append(path string, content []byte) error {
 	return errors.Join(err, f.Close())
 }
 
+// Sync makes what was written to a file survive a power cut.
+func Sync(path string) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
 // cannotSync reports whether an error says that a file system never syncs directories, as those that Windows shares with other systems.
 func cannotSync(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EACCES)

@@ -22,9 +22,10 @@ type Broker struct {
 	ids      *message.IDSource
 	health   spool.Health
 	metadata *metadata
-	letters  letters // the origins of dead letters
-	watchers watchers
-	lock     *os.File // of the data directory
+
+	letters, othersLetters *letters // the origins of dead letters
+	watchers               watchers
+	lock                   *os.File // of the data directory
 
 	mu        sync.RWMutex // guards what follows; never held while waiting for the disk, because every publish needs it
 	topics    map[string]*Topic
@@ -47,7 +48,8 @@ func New(o Options) *Broker {
 	if o.Republish == nil {
 		b.options.Republish = b.Republish
 	}
-	b.letters = letters{file: filepath.Join(b.options.DataPath, "nsqmesh.letters"), log: b.options.Log, byID: map[message.ID]Letter{}}
+	b.letters = newLetters(filepath.Join(b.options.DataPath, "nsqmesh.letters"), b.options.Log)
+	b.othersLetters = newLetters(filepath.Join(b.options.DataPath, "nsqmesh.letters.others"), b.options.Log)
 	b.metadata = newMetadata(b.options.DataPath, b.options.Version, b.snapshot)
 	return b
 }
@@ -76,7 +78,7 @@ func (b *Broker) Load() (err error) {
 		return fmt.Errorf("failed to load metadata - %w", err)
 	}
 	inJournals, err := b.options.Journals.Load()
-	if err := errors.Join(err, b.letters.load()); err != nil {
+	if err := errors.Join(err, b.letters.load(), b.othersLetters.load()); err != nil {
 		return err
 	}
 	for _, m := range withNames(topics, inJournals) {

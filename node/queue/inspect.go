@@ -12,9 +12,9 @@ import (
 
 // The states of a message of a channel.
 const (
-	Waiting  = "waiting"
-	InFlight = "in_flight"
-	Deferred = "deferred"
+	Waiting  = api.Waiting
+	InFlight = api.InFlight
+	Deferred = api.Deferred
 )
 
 // Peeked is a copy of a message that stays where it is.
@@ -134,33 +134,6 @@ func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
 	total = t.depth()
 	more := peekStored(t.scanStored(), n-len(some), func(*message.Message) bool { return true })
 	return append(some, more...), total, max(total-inMemory-int64(len(more)), 0)
-}
-
-// Find returns where a message is. It searches memory only.
-func (b *Broker) Find(id message.ID) []api.Place {
-	places := []api.Place{}
-	has := func(m message.Message) bool { return m.ID == id }
-	for _, t := range b.Topics() {
-		t.queue.mu.Lock()
-		if t.queue.memory.contains(id) {
-			places = append(places, api.Place{Topic: t.name, State: Waiting})
-		}
-		t.queue.mu.Unlock()
-		for _, c := range t.Channels() {
-			c.mu.Lock()
-			if f, _ := c.inFlight.get(id); f != nil {
-				places = append(places, api.Place{Topic: t.name, Channel: c.name, State: InFlight})
-			}
-			if slices.ContainsFunc(c.deferred.heap, has) {
-				places = append(places, api.Place{Topic: t.name, Channel: c.name, State: Deferred})
-			}
-			if c.memory.contains(id) {
-				places = append(places, api.Place{Topic: t.name, Channel: c.name, State: Waiting})
-			}
-			c.mu.Unlock()
-		}
-	}
-	return places
 }
 
 // Reclaim says which messages in flight are taken away from their consumers. The zero value is all.

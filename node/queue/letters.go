@@ -1,7 +1,7 @@
 package queue
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,10 +9,16 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
+	"time"
+	"unique"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // Letter says where a dead letter comes from. The message itself has no room for it: consumers get the body as it was published.
@@ -20,80 +26,131 @@ type Letter struct {
 	ID             message.ID // of the copy in the dead-letter topic
 	Topic, Channel string     // where it reached max-attempts
 	Attempts       uint16
-	Published      int64 // of the original, in Unix nanoseconds
-	Died           int64
 	After          Outcome // of the last delivery: Requeued or TimedOut
+	Published      int64   // of the original, in Unix nanoseconds
+	Died           int64
+	Original       message.ID // 0 if an earlier release has recorded the letter
 }
 
-// lettersKept is the number of letters that remain after a cleanup, which happens at twice that number.
-const lettersKept = 50_000
+// FormatLetters returns a line for each letter, for the file and for other nodes. Later releases may add fields at the end.
+func FormatLetters(all []Letter) (text []byte) {
+	for _, l := range all {
+		text = fmt.Appendf(text, "%s %s %s %d %d %d %d %s\n", l.ID, l.Topic, l.Channel, l.Attempts, l.Published, l.Died, l.After, l.Original)
+	}
+	return text
+}
 
-// letters is the node's record of its dead letters: in memory, and in a file with a line for each.
+// ParseLetters reverses FormatLetters. It leaves out lines that are damaged, such as one that a crash cut off.
+func ParseLetters(text []byte) (all []Letter) {
+	for line := range strings.Lines(string(text)) {
+		if l, ok := parseLetter(strings.Fields(line)); ok && strings.HasSuffix(line, "\n") {
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+func parseLetter(fields []string) (l Letter, ok bool) {
+	if len(fields) < 7 {
+		return l, false
+	}
+	l.ID, ok = message.ParseID([]byte(fields[0]))
+	number := func(i int) int64 {
+		n, err := strconv.ParseInt(fields[i], 10, 64)
+		ok = ok && err == nil
+		return n
+	}
+	l.Topic, l.Channel = unique.Make(fields[1]).Value(), unique.Make(fields[2]).Value() // so that no letter keeps the whole text in memory
+	l.Attempts, l.Published, l.Died, l.After = uint16(number(3)), number(4), number(5), Outcome(number(6))
+	if len(fields) > 7 {
+		l.Original, _ = message.ParseID([]byte(fields[7]))
+	}
+	return l, ok && names.ValidTopic(l.Topic) && names.ValidChannel(l.Channel)
+}
+
+// lettersKept is the number of letters that remain after a cleanup, which happens when there are a quarter more.
+const lettersKept = 250_000
+
+// letters is a record of dead letters: in memory, and in a file with a line for each.
 type letters struct {
 	file string
 	log  *slog.Logger
+	kept int
 
-	mu   sync.Mutex
+	writing sync.Mutex // held while byID and the file change; above mu; guards torn
+	torn    bool       // the file may end within a line, which the next one must not continue
+
+	mu   sync.Mutex // held while byID changes, and for reading it without writing
 	byID map[message.ID]Letter
-	torn bool // the file ends within a line, which the next one must not continue
 }
 
-const letterLine = "%s %s %s %d %d %d %d\n"
+func newLetters(file string, log *slog.Logger) *letters {
+	return &letters{file: file, log: log, kept: lettersKept, byID: map[message.ID]Letter{}}
+}
 
-// load reads the file. It leaves out lines that are damaged, such as one that a crash cut off.
+// load reads the file.
 func (l *letters) load() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.writing.Lock()
+	defer l.writing.Unlock()
 	b, err := os.ReadFile(l.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read dead letters: %w", err)
 	}
-	for line := range bytes.Lines(b) {
-		var one Letter
-		var id string
-		_, err := fmt.Sscanf(string(line), letterLine, &id, &one.Topic, &one.Channel, &one.Attempts, &one.Published, &one.Died, &one.After)
-		if parsed, ok := message.ParseID([]byte(id)); ok && err == nil {
-			one.ID = parsed
-			l.byID[parsed] = one
-		}
-	}
+	l.remember(ParseLetters(b))
 	l.torn = len(b) > 0 && b[len(b)-1] != '\n'
 	return nil
 }
 
-// add remembers letters. If they cannot be written it is logged: the messages are safe, only their origin may be forgotten.
-func (l *letters) add(batch []Letter) {
+func (l *letters) get(id message.ID) (Letter, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	one, known := l.byID[id]
+	return one, known
+}
+
+// remember adds letters to memory, and returns those that are new. l.writing is held.
+func (l *letters) remember(batch []Letter) (added []Letter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, one := range batch {
-		l.byID[one.ID] = one
+		if _, known := l.byID[one.ID]; !known {
+			l.byID[one.ID], added = one, append(added, one)
+		}
 	}
-	if err := l.write(batch); err != nil {
+	return added
+}
+
+// add records letters, through a power cut if synced is set. If they cannot be written it is logged: the messages are safe, only their
+// origin may be forgotten.
+func (l *letters) add(batch []Letter, synced bool) {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	var err error
+	switch added := l.remember(batch); {
+	case len(added) == 0:
+		return
+	case l.torn || len(l.byID) > l.kept+l.kept/4:
+		err = files.Replace(l.file, FormatLetters(l.forgetOldest()))
+	default:
+		if err = files.Append(l.file, FormatLetters(added)); err == nil && synced {
+			err = files.Sync(l.file)
+		}
+	}
+	if l.torn = err != nil; l.torn {
 		l.log.Error("failed to record the origin of dead letters", "err", err)
 	}
 }
 
-// write appends letters. If there are too many, it forgets the oldest and replaces the file.
-func (l *letters) write(batch []Letter) error {
-	save := files.Append
-	if l.torn || len(l.byID) > 2*lettersKept {
-		save, batch = files.Replace, nil
-		ids := slices.Sorted(maps.Keys(l.byID)) // ids rise with time
-		for i, id := range ids {
-			if i < len(ids)-lettersKept {
-				delete(l.byID, id)
-			} else {
-				batch = append(batch, l.byID[id])
-			}
-		}
+// forgetOldest returns the letters that remain. l.writing is held.
+func (l *letters) forgetOldest() []Letter {
+	all := slices.SortedFunc(maps.Values(l.byID), func(a, b Letter) int { return cmp.Compare(a.ID, b.ID) }) // ids rise with time
+	old := max(len(all)-l.kept, 0)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, one := range all[:old] {
+		delete(l.byID, one.ID)
 	}
-	var text bytes.Buffer
-	for _, one := range batch {
-		fmt.Fprintf(&text, letterLine, one.ID, one.Topic, one.Channel, one.Attempts, one.Published, one.Died, one.After)
-	}
-	err := save(l.file, text.Bytes())
-	l.torn = l.torn && err != nil
-	return err
+	return all[old:]
 }
 
 // AddLetters records where dead letters come from that another node has published.
@@ -105,10 +162,50 @@ func (b *Broker) AddLetters(batch []Letter) {
 
 // Letter returns where a dead letter comes from, if this node knows.
 func (b *Broker) Letter(id message.ID) (Letter, bool) {
-	b.letters.mu.Lock()
-	defer b.letters.mu.Unlock()
-	one, ok := b.letters.byID[id]
-	return one, ok
+	if one, known := b.letters.get(id); known {
+		return one, true
+	}
+	return b.othersLetters.get(id)
+}
+
+// RecordLetters gives ids to the dead letters of a batch, unless they have some, and records their origin. That comes before they are
+// stored, so that no crash leaves a letter without it.
+func (b *Broker) RecordLetters(a Again) {
+	if len(a.Letters) == 0 {
+		return
+	}
+	b.ids.Number(a.Messages, time.Now().UnixNano())
+	for i := range a.Letters {
+		a.Letters[i].ID = cmp.Or(a.Letters[i].ID, a.Messages[i].ID)
+		a.Messages[i].ID = a.Letters[i].ID
+	}
+	p := b.options.policy(a.Topic)
+	b.letters.add(a.Letters, p != nil && p.Safety() >= policy.Safety(policy.Synced))
+}
+
+// LearnLetters records the origins of other nodes' dead letters, which may come here. They have a record of their own, so that they do not
+// displace this node's.
+func (b *Broker) LearnLetters(all []Letter) { b.othersLetters.add(all, false) }
+
+// WithoutOrigin returns the ids of up to n waiting messages of a channel or, without one, of the topic queue, whose origin this node does
+// not know.
+func (b *Broker) WithoutOrigin(t *Topic, c *Channel, n int) (ids []message.ID) {
+	scans := t.scanBacklog
+	if c != nil {
+		scans = c.scan
+	}
+	for all := scans(); len(all) > 0 && len(ids) < n; {
+		batch, _ := all[0]() // sending back meets the same error, and reports it
+		if len(batch) == 0 {
+			all = all[1:]
+		}
+		for i := range batch {
+			if _, known := b.Letter(batch[i].ID); !known {
+				ids = append(ids, batch[i].ID)
+			}
+		}
+	}
+	return ids
 }
 
 // sendBack returns dead letters of a queue to the channels they came from. The other channels of those topics do not get them again.

@@ -4,37 +4,77 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 func TestLettersAreForgottenOldestFirst(t *testing.T) {
+	const kept = 100
 	path := filepath.Join(t.TempDir(), "letters")
 	if err := os.WriteFile(path, []byte("0000000000000001 t c 1 2 3 1\n00000000000"), 0o600); err != nil { // cut off by a crash
 		t.Fatal(err)
 	}
 	open := func() *letters {
-		l := &letters{file: path, log: slog.New(slog.DiscardHandler), byID: map[message.ID]Letter{}}
+		l := newLetters(path, slog.New(slog.DiscardHandler))
+		l.kept = kept
 		if err := l.load(); err != nil {
 			t.Fatal(err)
 		}
 		return l
 	}
 	l := open()
-	l.add([]Letter{{ID: 2, Topic: "t", Channel: "c", Attempts: 5}})
-	if l = open(); len(l.byID) != 2 || l.byID[2].Attempts != 5 || l.byID[1].Died != 3 {
+	l.add([]Letter{{ID: 2, Topic: "t", Channel: "c", Attempts: 5, Original: 7}}, true)
+	if l = open(); len(l.byID) != 2 || l.byID[2].Attempts != 5 || l.byID[2].Original != 7 || l.byID[1].Died != 3 {
 		t.Fatalf("after a torn line the letters are %v", l.byID)
 	}
 	var many []Letter
-	for id := range message.ID(2*lettersKept - 1) {
+	for id := range message.ID(2*kept - 1) {
 		many = append(many, Letter{ID: id + 3, Topic: "t", Channel: "c"})
 	}
-	l.add(many[:10])
-	l.add(many[10:])
+	l.add(many[:10], false)
+	l.add(many[10:], false)
 	for _, l := range []*letters{l, open()} {
-		if _, kept := l.byID[lettersKept+2]; len(l.byID) != lettersKept || !kept {
-			t.Errorf("%d are kept, the oldest of them: %t", len(l.byID), kept)
+		if _, oldest := l.byID[kept+2]; len(l.byID) != kept || !oldest {
+			t.Errorf("%d are kept, the oldest of them: %t", len(l.byID), oldest)
 		}
 	}
+}
+
+func FuzzLettersKeepTheirFormat(f *testing.F) {
+	const stored = "18cb93d71ce69001 orders billing 5 1769846400000000000 1769846460000000000 2 18cb93d71ce69000\n"
+	if got := ParseLetters([]byte(stored)); len(got) != 1 || got[0].After != TimedOut || string(FormatLetters(got)) != stored {
+		f.Fatalf("got %+v", got)
+	}
+	f.Add(stored + "x y\n")
+	f.Fuzz(func(t *testing.T, text string) {
+		all := ParseLetters([]byte(text))
+		if again := ParseLetters(FormatLetters(all)); !slices.Equal(again, all) {
+			t.Errorf("%+v are read back as %+v", all, again)
+		}
+	})
+}
+
+func TestARefusedLetterIsRecordedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokerWithPolicies(t, testOptions(t), map[string]*policy.Limits{"t": {MaxAttempts: 1, DeadLetter: "dead"}, "dead": {MaxDepth: 1}})
+		dead, c := topicOf(t, b, "dead"), channelOf(t, topicOf(t, b, "t"), "c")
+		publish(t, dead, "in the way")
+		publish(t, topicOf(t, b, "t"), "poison")
+		s, _ := subscribe(t, c, 1, Terms{})
+		deliver(t, s, 1, func(ids []message.ID) { s.Requeue(ids, make([]time.Duration, len(ids)), noFailure(t)) })
+		time.Sleep(10 * deadRetry)
+		if err := dead.Empty(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * deadRetry)
+		some, _, _ := dead.Peek(10)
+		if len(some) != 1 || len(b.letters.byID) != 1 || b.letters.byID[some[0].ID].Channel != "c" {
+			t.Errorf("the topic has %+v, and the record %+v", some, b.letters.byID)
+		}
+	})
 }

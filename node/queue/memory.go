@@ -13,7 +13,29 @@ import (
 type memoryQueue struct {
 	head, tail *chunk // read at head.read, write at tail.filled; both nil when empty
 	count      int
-	bytes      int64 // of bodies
+	bytes      int64  // of bodies
+	released   uint64 // chunks that have left the queue, or more
+}
+
+// bookmark is a chunk of a memoryQueue, for a reader that lets go of the lock. The zero value is the front.
+type bookmark struct {
+	chunk  *chunk
+	number uint64 // the chunk is in the queue as long as no more than this many were released
+}
+
+// resume returns a bookmark if it is still valid, and otherwise that of the front.
+func (m *memoryQueue) resume(b bookmark) bookmark {
+	if b.chunk == nil || b.number < m.released {
+		return bookmark{m.head, m.released}
+	}
+	return b
+}
+
+// takeAll empties the queue at once, and returns what it was.
+func (m *memoryQueue) takeAll() memoryQueue {
+	all := *m
+	*m = memoryQueue{released: all.released + uint64(all.count)}
+	return all
 }
 
 // chunk is one queue's view of a block.
@@ -129,8 +151,7 @@ func (m *memoryQueue) push(batch []message.Message, shared *block) {
 
 // pushFront puts back a batch that was taken.
 func (m *memoryQueue) pushFront(batch []message.Message) {
-	later := *m
-	*m = memoryQueue{}
+	later := m.takeAll()
 	m.push(batch, nil)
 	if m.tail == nil {
 		m.head = later.head
@@ -178,7 +199,7 @@ func (m *memoryQueue) remove(from int) {
 	if c.read < c.filled {
 		return
 	}
-	m.head = c.next
+	m.head, m.released = c.next, m.released+1
 	if m.head == nil {
 		m.tail = nil
 	}
@@ -233,16 +254,6 @@ func (m *memoryQueue) all(yield func(*message.Message) bool) {
 			}
 		}
 	}
-}
-
-// contains reports whether a message is there.
-func (m *memoryQueue) contains(id message.ID) bool {
-	for one := range m.all {
-		if one.ID == id {
-			return true
-		}
-	}
-	return false
 }
 
 // oldest returns when the first message was published; 0 if there is none.

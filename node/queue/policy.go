@@ -116,23 +116,30 @@ func (c *Channel) markDead(m *message.Message, after Outcome) {
 func (c *Channel) startDeadLettering() {
 	if !c.deadLettering && c.dead != nil && c.dead.deadlines.count > 0 && !c.exiting {
 		c.deadLettering = true
-		go c.publishDead()
+		go c.publishDead(nil)
 	}
 }
 
-// publishDead moves all dead letters to the topic that the policy names now.
-func (c *Channel) publishDead() {
+// publishDead moves all dead letters to the topic that the policy names now. Those that were refused before keep their ids, so that
+// their origin is recorded once.
+func (c *Channel) publishDead(refused []Letter) {
 	for {
 		ids, letters := c.nextDead()
 		if len(ids) == 0 {
 			return
 		}
+		for i := range min(len(refused), len(ids)) {
+			if refused[i].Original == ids[i] {
+				letters.Letters[i] = refused[i]
+			}
+		}
 		if err := c.options.Republish(letters); err != nil {
 			c.options.Log.Error("failed to publish dead letters, retrying", "topic", c.topic, "channel", c.name, "to", letters.Topic, "err", err)
-			time.AfterFunc(deadRetry, c.publishDead)
+			time.AfterFunc(deadRetry, func() { c.publishDead(letters.Letters) })
 			return
 		}
 		c.removeDead(ids)
+		refused = nil
 	}
 }
 
@@ -161,7 +168,9 @@ func (c *Channel) nextDead() (ids []message.ID, a Again) {
 	wall, _ := c.clock()
 	a = c.again(c.policy.DeadLetter, dead)
 	for _, m := range dead {
-		a.Letters = append(a.Letters, Letter{Topic: c.topic, Channel: c.name, Attempts: m.Attempts, Published: m.Timestamp, Died: wall, After: c.diedAfter[m.ID]})
+		a.Letters = append(a.Letters, Letter{
+			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, After: c.diedAfter[m.ID], Published: m.Timestamp, Died: wall, Original: m.ID,
+		})
 	}
 	return message.IDs(dead), a
 }

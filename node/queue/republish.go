@@ -29,16 +29,11 @@ func (b *Broker) Republish(a Again) error {
 	case a.Channel != "":
 		err = t.publishFor(a.Channel, a.Messages)
 	default:
+		b.RecordLetters(a)
 		err = t.publish(a.Messages, thisNode, a.Replaced)
 	}
 	if err != nil {
 		return fmt.Errorf("publish to %s: %w", QueueName(a.Topic, a.Channel), err)
-	}
-	if len(a.Letters) > 0 {
-		for i := range a.Letters {
-			a.Letters[i].ID = a.Messages[i].ID
-		}
-		b.letters.add(a.Letters)
 	}
 	return nil
 }

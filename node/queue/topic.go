@@ -150,7 +150,7 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 		}
 	}
 	now := time.Now().UnixNano()
-	if from != otherNode {
+	if from == client || from == thisNode && batch[0].ID == 0 { // dead letters have their ids
 		t.ids.Number(batch, now)
 	}
 	size, deferred := 0, false

@@ -149,9 +149,8 @@ func (q *waitingQueue) empty() (failed error) {
 		q.emptied.Add(uint64(max(before.Waiting+before.Deferred-after.Waiting-after.Deferred, 0)))
 	}
 	q.mu.Lock()
-	memory := q.memory
+	memory := q.memory.takeAll()
 	q.emptied.Add(uint64(memory.count))
-	q.memory = memoryQueue{}
 	if len(q.stores) > 1 { // a journal may have delivered some after it was emptied
 		q.tellAll(memory.peek(math.MaxInt, math.MaxInt), Finished)
 	}

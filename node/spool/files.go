@@ -101,15 +101,7 @@ func (f *queueFiles) save(s state) error {
 	if f.overwrite(s) != nil { // so a full disk is not the only problem
 		return fmt.Errorf("write state: %w", err)
 	}
-	return syncFile(f.meta())
-}
-
-func syncFile(path string) error {
-	file, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(file.Sync(), file.Close())
+	return files.Sync(f.meta())
 }
 
 // load returns what the files hold. The write position is that of a new file: another process may have left half a record or

@@ -14,14 +14,15 @@ type Query struct {
 	ID         message.ID `json:"id,omitempty"`   // of the message or, for a dead letter, of its original
 	Text       []byte     `json:"text,omitempty"` // is part of the body, or such an id
 	IgnoreCase bool       `json:"ignore_case,omitempty"`
-	States     []string   `json:"states,omitempty"`
 }
 
 // Scope is a topic, or one channel of it, that is searched.
 type Scope struct {
-	Topic   string  `json:"topic"`
-	Channel string  `json:"channel,omitempty"`
-	Letters *Origin `json:"letters,omitempty"` // only dead letters that are known to come from there
+	Topic   string   `json:"topic"`
+	Channel string   `json:"channel,omitempty"`
+	States  []string `json:"states,omitempty"`
+	Dead    bool     `json:"dead,omitempty"`    // the topic holds dead letters
+	Letters *Origin  `json:"letters,omitempty"` // only those that are known to come from there
 }
 
 // Origin restricts dead letters to those of some topics and of one channel. A field with its zero value restricts nothing.
@@ -31,8 +32,8 @@ type Origin struct {
 }
 
 // Wants reports whether messages in one of these states are wanted.
-func (q *Query) Wants(states ...string) bool {
-	return len(q.States) == 0 || slices.ContainsFunc(states, func(s string) bool { return slices.Contains(q.States, s) })
+func (s *Scope) Wants(states ...string) bool {
+	return len(s.States) == 0 || slices.ContainsFunc(states, func(state string) bool { return slices.Contains(s.States, state) })
 }
 
 // Covers reports whether the scope includes a channel or, for the empty name, the topic itself.
@@ -63,9 +64,9 @@ func newMatcher(q *Question, origins Origins) matcher {
 }
 
 func (w *matcher) matches(scope *Scope, m *message.Message) bool {
-	return w.period.includes(m.Timestamp) && (w.id == 0 || w.hasID(m, w.id)) &&
-		(w.contains(m.Body) || w.textAsID != 0 && w.hasID(m, w.textAsID)) &&
-		(scope.Letters == nil || scope.Letters.includes(w.origins(m.ID)))
+	return w.period.includes(m.Timestamp) && (w.id == 0 || w.hasID(scope, m, w.id)) &&
+		(w.contains(m.Body) || w.textAsID != 0 && w.hasID(scope, m, w.textAsID)) &&
+		(scope.Letters == nil || scope.Letters.includes(w.origins(scope, m.ID)))
 }
 
 func (w *matcher) contains(body string) bool {
@@ -75,10 +76,10 @@ func (w *matcher) contains(body string) bool {
 	return strings.Contains(body, w.text)
 }
 
-func (w *matcher) hasID(m *message.Message, id message.ID) bool {
-	if m.ID == id {
-		return true
+func (w *matcher) hasID(scope *Scope, m *message.Message, id message.ID) bool {
+	if m.ID == id || !scope.Dead {
+		return m.ID == id
 	}
-	l := w.origins(m.ID)
+	l := w.origins(scope, m.ID)
 	return l != nil && l.OriginalID == id.String()
 }

@@ -54,7 +54,7 @@ func roundOf(size int, q *Question, all []Holdings, origins Origins) (_ Answer, 
 	r := round{q, newMatcher(q, origins), newHitSet(q.Most), max(size/max(stores, 1), size/64)}
 	a := Answer{Stores: map[string]Report{}}
 	for _, h := range all {
-		if q.Cursor.Found && h.Scope.Letters == nil {
+		if q.Cursor.Found && !h.Scope.Dead {
 			continue
 		}
 		for _, s := range h.Stores { // before memory, because messages go from here to there, and memory knows their state better
@@ -109,9 +109,9 @@ func (r *round) readStore(scope *Scope, s Store) (report Report, err error) {
 
 // add keeps a message that matches if it is in a place that is wanted, and reports whether it is.
 func (r *round) add(scope *Scope, m *message.Message, places []api.Location) bool {
-	places = slices.DeleteFunc(places, func(p api.Location) bool { return !scope.Covers(p.Channel) || !r.Query.Wants(p.State) })
+	places = slices.DeleteFunc(places, func(p api.Location) bool { return !scope.Covers(p.Channel) || !scope.Wants(p.State) })
 	if len(places) > 0 {
-		r.hits.add(Hit{scope.Topic, m.ID, m.Timestamp, []byte(m.Body), places, r.origins(m.ID)})
+		r.hits.add(Hit{scope.Topic, m.ID, m.Timestamp, []byte(m.Body), places, r.origins(scope, m.ID)})
 	}
 	return len(places) > 0
 }

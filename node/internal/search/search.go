@@ -40,6 +40,9 @@ type Answer struct {
 	Memory  int64             `json:"memory"` // messages that were read there
 }
 
+// Nothing returns the answer of a node that has read nothing.
+func Nothing() Answer { return Answer{Through: endless} }
+
 // Report says what a round has read of one store.
 type Report struct {
 	End     uint64     `json:"end"`     // position after the last message
@@ -127,5 +130,5 @@ func (a *Answer) fresh() (n int64) {
 	return n
 }
 
-// Origins returns where a dead letter comes from, or nil.
-type Origins func(message.ID) *api.Letter
+// Origins returns where a message of a scope comes from if it is a dead letter, or nil.
+type Origins func(*Scope, message.ID) *api.Letter

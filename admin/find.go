@@ -1,0 +1,137 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Find returns a page of the messages that match, from all nodes. q has the parameters of a node's /messages/find. The node is asked with
+// the rights of a node, so the search is limited here to the topics that the user may consume.
+func (a *Admin) Find(ctx context.Context, q url.Values) (*api.Found, error) {
+	topics, err := a.searchable(ctx, q["topic"], q.Get("channel"))
+	if err != nil {
+		return nil, err
+	}
+	found := &api.Found{Messages: []api.FoundMessage{}, Missing: []api.Unsearched{}}
+	if len(topics) == 0 {
+		return found, nil
+	}
+	asked := url.Values{}
+	maps.Copy(asked, q)
+	asked["topic"] = topics
+	err = a.own.lookupd.get(ctx, "/messages/find?"+asked.Encode(), found)
+	if refused, ok := errors.AsType[*statusError](err); ok && refused.status/100 == 4 {
+		return nil, &apiError{refused.status, refused.message}
+	}
+	user := UserOf(ctx)
+	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { // a dead letter is in another topic
+		return !slices.Contains(topics, m.Topic) && !user.May(access.Need{Rights: access.Consume, Topic: m.Topic})
+	})
+	return found, err
+}
+
+// searchable returns the topics that a search covers for its user. A name that she may not consume is refused, and a pattern stands for
+// the topics that she may. Nothing stands for all.
+func (a *Admin) searchable(ctx context.Context, wanted []string, channel string) (topics []string, err error) {
+	if len(wanted) == 0 {
+		wanted = []string{"*"}
+	}
+	user := UserOf(ctx)
+	for _, pattern := range wanted {
+		need := access.Need{Rights: access.Consume, SomeTopic: true}
+		if names.ValidTopic(pattern) {
+			need = access.Need{Rights: access.Consume, Topic: pattern, Channel: channel}
+		}
+		if err := a.Allow(ctx, need); err != nil {
+			return nil, err
+		}
+		if !need.SomeTopic || user.May(access.Need{Rights: access.Consume}) {
+			topics = append(topics, pattern)
+			continue
+		}
+		s, err := a.State(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for i := range s.Topics {
+			name := s.Topics[i].Name
+			if policy.Matches(pattern, name) && user.May(access.Need{Rights: access.Consume, Topic: name, Channel: channel}) {
+				topics = append(topics, name)
+			}
+		}
+	}
+	return topics, nil
+}
+
+// BadSearch reports whether Find has refused its parameters, and returns why.
+func BadSearch(err error) (why string, bad bool) {
+	e, ok := errors.AsType[*apiError](err)
+	if !ok || e.status != http.StatusBadRequest && e.status != http.StatusNotFound {
+		return "", false
+	}
+	if _, why, explained := strings.Cut(e.text, ": "); explained {
+		return why, true
+	}
+	return e.text, true
+}
+
+// DescribePlace says where a message is: "in flight in billing on node1 to 10.0.0.9:5, 2 attempts, times out in 40 s".
+func DescribePlace(p api.Location) string {
+	text := strings.ReplaceAll(p.State, "_", " ")
+	switch {
+	case p.Channel != "":
+		text += " in " + p.Channel
+	case p.State != api.Retained:
+		text += " in the topic"
+	}
+	if text += " on " + p.Node; p.Client != "" {
+		text += " to " + OneLine(p.Client)
+	}
+	if p.Attempts > 0 {
+		text += ", " + Plural(int64(p.Attempts), "attempt")
+	}
+	switch left := FormatDuration(time.Duration(p.LeftMs) * time.Millisecond); {
+	case p.LeftMs <= 0:
+	case p.State == api.InFlight:
+		text += ", times out in " + left
+	default:
+		text += ", due in " + left
+	}
+	return text
+}
+
+// DescribeLetter says where a dead letter comes from, and why.
+func DescribeLetter(l *api.Letter) string {
+	text := fmt.Sprintf("Dead-lettered by %s / %s after %s", l.Topic, l.Channel, Plural(int64(l.Attempts), "attempt"))
+	if l.Reason != "" {
+		text += ", the last one " + l.Reason
+	}
+	if text += "; first published " + time.Unix(0, l.Published).Format(time.DateTime); l.OriginalID != "" {
+		text += " as " + l.OriginalID
+	}
+	return text
+}
+
+// DescribeProgress says how far a search has come.
+func DescribeProgress(f *api.Found) string {
+	switch read := "about " + Plural(f.Searched, "message"); {
+	case f.Next == "":
+		return "The search is complete; it has read " + read + "."
+	case f.Reached.IsZero():
+		return "The search has read " + read + " so far."
+	default:
+		return "The search has read " + read + ", up to those of " + f.Reached.Local().Format(time.DateTime) + "."
+	}
+}

@@ -1,0 +1,254 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// operator runs commands against the first node of a mesh, whose memory queues are short.
+type operator struct {
+	*testing.T
+	nodes []*servertest.Node
+}
+
+func startOperator(t *testing.T) operator {
+	started := 0
+	return operator{t, servertest.StartMesh(t, 3, func(o *server.Options) {
+		started++
+		o.NodeName, o.MemQueueSize = fmt.Sprint("node", started), 5
+	})}
+}
+
+func (o operator) try(args ...string) (status int, out, errOut string) {
+	return nsqmesh(append(args, "--lookupd-http-address="+o.nodes[0].LookupHTTP)...)
+}
+
+func (o operator) run(args ...string) string {
+	o.Helper()
+	status, out, errOut := o.try(args...)
+	if status != 0 {
+		o.Fatalf("%v: status %d: %s%s", args, status, out, errOut)
+	}
+	return out
+}
+
+// await runs a command until it ends with a status and its output or errors match a pattern.
+func (o operator) await(wantStatus int, pattern string, args ...string) {
+	o.Helper()
+	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		status, out, errOut := o.try(args...)
+		if status == wantStatus && regexp.MustCompile(pattern).MatchString(out+errOut) {
+			return
+		}
+		if time.Now().After(end) {
+			o.Fatalf("%v: got status %d and\n%s%s\nwant %d and %s", args, status, out, errOut, wantStatus, pattern)
+		}
+	}
+}
+
+func (o operator) found(args ...string) (all []api.FoundMessage) {
+	o.Helper()
+	for lines := json.NewDecoder(strings.NewReader(o.run(append(args, "--json")...))); lines.More(); {
+		all = append(all, api.FoundMessage{})
+		if err := lines.Decode(&all[len(all)-1]); err != nil {
+			o.Fatal(err)
+		}
+	}
+	return all
+}
+
+func (o operator) post(node int, target, body string) {
+	o.Helper()
+	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) { // a replicated topic first needs a leader
+		resp, err := http.Post("http://"+o.nodes[node].HTTP+target, "", strings.NewReader(body))
+		if err != nil {
+			o.Fatal(err)
+		}
+		if resp.Body.Close(); resp.StatusCode == http.StatusOK {
+			return
+		}
+		if resp.StatusCode != http.StatusServiceUnavailable || time.Now().After(end) {
+			o.Fatalf("%s: %s", target, resp.Status)
+		}
+	}
+}
+
+// setPolicy returns when all nodes have the policy.
+func (o operator) setPolicy(pattern, settings string) {
+	o.Helper()
+	o.run(append([]string{"policy", "change", pattern}, strings.Fields(settings)...)...)
+	for i := range o.nodes {
+		operator{o.T, o.nodes[i:]}.await(0, regexp.QuoteMeta(pattern), "policy", "list")
+	}
+}
+
+// publish publishes the bodies "PREFIX 00" and so on.
+func (o operator) publish(node int, topic, prefix string, n int) {
+	var lines []string
+	for i := range n {
+		lines = append(lines, fmt.Sprintf("%s %02d", prefix, i))
+	}
+	o.post(node, "/mpub?topic="+topic, strings.Join(lines, "\n"))
+}
+
+// consume connects a consumer to one node, and returns a function that stops it.
+func (o operator) consume(node int, topic, channel string, handle func(*nsq.Message)) (stop func()) {
+	config := nsq.NewConfig()
+	config.MaxAttempts, config.MaxInFlight = 0, 1
+	c, _ := nsq.NewConsumer(topic, channel, config)
+	c.SetLogger(nil, nsq.LogLevelError)
+	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
+		m.DisableAutoResponse()
+		handle(m)
+		return nil
+	}))
+	if err := c.ConnectToNSQD(o.nodes[node].TCP); err != nil {
+		o.Fatal(err)
+	}
+	o.Cleanup(c.Stop)
+	return func() { c.Stop(); <-c.StopChan }
+}
+
+// kill lets n messages become dead letters on a node.
+func (o operator) kill(node int, topic string, n int) {
+	o.Helper()
+	stop := o.consume(node, topic, "billing", func(m *nsq.Message) { m.RequeueWithoutBackoff(0) })
+	o.publish(node, topic, "order", n)
+	o.await(0, fmt.Sprintf("^%d dead letters would be", n), "dead-letters", "send-back", topic, "--all", "--preview")
+	stop()
+}
+
+var durabilities = map[string]string{"memory": "durability=memory", "disk": "durability=disk", "fsync": "durability=fsync", "replicas": "replicas=3"}
+
+func TestMessagesAreFoundWhereverTheyAre(t *testing.T) {
+	t.Parallel()
+	mesh := startOperator(t)
+	for topic, settings := range durabilities {
+		t.Run(topic, func(t *testing.T) {
+			o := operator{t, mesh.nodes}
+			o.setPolicy(topic, settings)
+			o.publish(1, topic, "early", 12)
+			o.await(0, `^\S+  `+topic+`.*\nwaiting in the topic on node.\n    early 11\n\n$`, "find", topic, "early 11")
+
+			o.run("channel", "create", topic, "billing")
+			o.post(1, "/channel/create?topic="+topic+"&channel=mail", "")
+			o.publish(1, topic, "both", 12)
+			o.post(1, "/pub?defer=600000&topic="+topic, "later")
+			o.await(0, `^\S+ .*\nwaiting in billing on node.\nwaiting in mail on node.\n    both 11\n\n$`, "find", topic, "BOTH 11", "--ignore-case")
+			o.await(0, `^\S+ .*\ndeferred in mail on node., due in 9 min\n    later\n\n$`, "peek", topic, "mail", "--state=deferred")
+			o.consume(1, topic, "billing", func(*nsq.Message) {})
+			o.await(0, `^\S+ .*\nin flight in billing on node. to .*, 1 attempt, times out in .*\n.*\n\n$`, "peek", topic, "--state=in_flight")
+			o.await(0, `(?m)^`+topic+` +billing +node2 `, "consumers", topic, "billing")
+
+			o.run("topic", "pause", topic)
+			o.publish(2, topic, "paused", 12)
+			all := o.found("peek", topic, "-n=0")
+			if len(all) != 37 {
+				t.Fatalf("got %d messages, want 37: %+v", len(all), all)
+			}
+			var paged []string
+			for next := ""; len(paged) <= len(all); {
+				_, out, errOut := o.try("peek", topic, "--raw", "-n=8", "--next="+next)
+				paged = append(paged, strings.Split(strings.TrimSpace(out), "\n")...)
+				if _, next, _ = strings.Cut(strings.TrimSpace(errOut), "--next="); next == "" {
+					break
+				}
+			}
+			if !slices.EqualFunc(paged, all, func(body string, m api.FoundMessage) bool { return body == *m.Body }) {
+				t.Errorf("the pages have %q", paged)
+			}
+			last := all[len(all)-1]
+			if got := o.run("find", "*", "--raw", "--id="+last.ID); got != *last.Body {
+				t.Errorf("message %s is %q, want %q", last.ID, got, *last.Body)
+			}
+			if got := o.found("find", topic, "--from="+last.Timestamp.Format(time.RFC3339Nano)); len(got) != 12 {
+				t.Errorf("got %d messages since the last publish, want 12", len(got))
+			}
+			o.await(1, "no message matches", "find", topic, "never")
+		})
+	}
+	mesh.await(1, "there is no topic memroy", "peek", "memroy")
+	mesh.await(1, "topic memory has no channel biling", "peek", "memory", "biling")
+	mesh.await(2, "16 hex digits", "find", "memory", "--id=4711")
+	mesh.await(2, "begin the search again", "find", "memory", "--next=x")
+	mesh.await(0, `change-policy +fsync .*before: none; after: durability=fsync`, "events", "fsync")
+
+	mesh.nodes[2].Stop()
+	mesh.await(1, `(?s)early 00.*incomplete: node3 is down`, "find", "memory", "00")
+	mesh.await(0, `^(\S+ .*\nwaiting in the topic on node[12]\n    paused 00\n\n)$`, "find", "replicas", "paused 00")
+}
+
+func TestRetainedMessagesAreFoundAndShownSafely(t *testing.T) {
+	t.Parallel()
+	o := startOperator(t)
+	o.setPolicy("orders", "retain=1h")
+	o.consume(1, "orders", "billing", (*nsq.Message).Finish)
+	for _, body := range []string{`{"order":17}`, "order \x1b[2J", "order \xff"} {
+		o.post(1, "/pub?topic=orders", body)
+	}
+	o.await(0, `(?s)retained on node2\n    {\n      "order": 17\n    }\n.*    order \\x1b\[2J\n.*6f 72 64 65 72 20 ff`, "find", "orders", "order", "--state=retained")
+	o.await(0, "^no messages\n$", "peek", "orders")
+}
+
+func TestDeadLettersAreListedSentBackAndDropped(t *testing.T) {
+	t.Parallel()
+	mesh := startOperator(t)
+	for topic, settings := range durabilities {
+		t.Run(topic, func(t *testing.T) {
+			o, dead := operator{t, mesh.nodes}, topic+"_dead"
+			o.setPolicy(topic, settings+" max-attempts=2 dead-letter-topic="+dead)
+			o.kill(1, topic, 12)
+			o.await(0, dead+" +"+topic+`/billing +2 +requeued .* order 07\n`, "dead-letters", "list")
+			letter := o.found("find", topic, "order 09")[0]
+			if byID := o.found("find", topic, "--id="+letter.Letter.OriginalID); len(byID) != 1 || byID[0].ID != letter.ID {
+				t.Errorf("the id of the original finds %+v, want its letter", byID)
+			}
+			o.await(2, "needs either --all", "dead-letters", "drop", dead)
+			o.await(0, "^dropped 2 dead letters\n$", "dead-letters", "drop", dead, "--text=order 1")
+			o.await(0, "^sent back 1 dead letter\n$", "dead-letters", "send-back", dead, "--id="+letter.ID)
+			o.await(1, "there is no dead letter", "dead-letters", "drop", dead, "--id="+letter.ID)
+			o.await(0, "^order 09\n$", "peek", topic, "billing", "--raw")
+
+			o.post(1, "/pub?topic="+dead, "no letter")
+			o.await(1, "(?s)^sent back 9 dead letters\n.*1 letter cannot be sent back: their origin is not known", "dead-letters", "send-back", dead, "--all")
+			if back, left := o.found("peek", topic, "billing", "-n=0"), o.found("dead-letters", "list", dead); len(back) != 10 || len(left) != 1 {
+				t.Errorf("%d are back and %d are left, want 10 and 1", len(back), len(left))
+			}
+		})
+	}
+}
+
+func TestDeadLettersKeepTheirOriginThroughADrain(t *testing.T) {
+	t.Parallel()
+	o := startOperator(t)
+	o.setPolicy("orders", "max-attempts=1 dead-letter-topic=dead")
+	o.kill(2, "orders", 8)
+	o.run("drain", "node3", "--wait=0s")
+	o.nodes[2].Stop()
+	o.await(0, "^8 dead letters would be", "dead-letters", "send-back", "orders", "--all", "--preview")
+	o.run("dead-letters", "send-back", "orders", "--all")
+	o.await(0, `^(order ..\n){8}$`, "peek", "orders", "billing", "--raw")
+}
+
+func TestDeadLettersKeepTheirOriginThroughATakeover(t *testing.T) {
+	t.Parallel()
+	o := startOperator(t)
+	o.setPolicy("orders", "replicas=3 max-attempts=1 dead-letter-topic=dead")
+	o.kill(2, "orders", 8)
+	o.nodes[2].Stop()
+	o.await(0, "^8 dead letters would be", "dead-letters", "send-back", "orders", "--all", "--preview")
+	o.await(0, "^sent back", "dead-letters", "send-back", "orders", "--all")
+	o.await(0, `^(order ..\n){8}$`, "peek", "orders", "billing", "--raw")
+}

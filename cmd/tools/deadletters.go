@@ -1,0 +1,249 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+const deadLettersManual = `nsqmesh dead-letters lists the messages that reached max-attempts, sends them
+back to their channels, or drops them.
+
+usage: nsqmesh dead-letters list [TOPIC]       with origin and reason
+       nsqmesh dead-letters send-back TOPIC    each to the channel it came from
+       nsqmesh dead-letters drop TOPIC         for good
+
+    nsqmesh dead-letters list
+        those of all topics
+
+    nsqmesh dead-letters send-back orders --all
+        when the consumer is fixed
+
+    nsqmesh dead-letters drop orders_dead --text='"test":true' --preview
+        how many this would drop
+
+TOPIC is a dead-letter topic, or the topic whose channels gave the messages up.
+send-back and drop need --all, or a choice by --id, --text, --from or --until.
+A letter's time is when it was given up. It returns as a new message without
+attempts, and the other channels of its topic do not get it again.
+`
+
+// DeadLetters returns the command that lists, sends back and drops dead letters.
+func DeadLetters() cli.Command {
+	return cli.ToolCommand("dead-letters", "list dead letters, send them back or drop them", deadLettersManual, func(f *cli.Flags) cli.Run {
+		t := &lettersTool{consent: cli.NewConsent(f)}
+		t.states = []string{api.Dead}
+		t.addFilters(f)
+		f.Add(&cli.Once{Text: &t.text}, "text", "only letters with this `text` in their body")
+		f.Add(&t.ids, "id", "only the letter with this `id`, or whose original had it; repeat for more")
+		f.Add(&cli.Once{Text: &t.channel}, "channel", "only letters that this `channel` of TOPIC gave up or, in a dead-letter topic, holds")
+		f.Add(&t.all, "all", "send back or drop all letters")
+		f.Add(&t.preview, "preview", "change nothing, only count the letters")
+		f.Add(&t.n, "n", fmt.Sprintf("stop after this `number` of letters; 0 means no limit (default %d for list)", lettersListed), cli.NotNegative)
+		f.Add(&t.next, "next", "continue where the same list has stopped, with the `cursor` that it printed")
+		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(func(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+			if len(words) > 1 {
+				t.topic = words[1]
+			}
+			if words[0] != "list" {
+				return t.take(ctx, c, words[0], std)
+			}
+			limited := false
+			f.Visit(func(g *flag.Flag) { limited = limited || g.Name == "n" })
+			if !limited {
+				t.n = lettersListed
+			}
+			return t.list(ctx, c, std)
+		})
+	})
+}
+
+const lettersListed = 50
+
+type lettersTool struct {
+	finder
+	ids          []string
+	all, preview bool
+	consent      *cli.Consent
+}
+
+// eachLetter calls use with each letter that is chosen.
+func (t *lettersTool) eachLetter(ctx context.Context, c *cluster.Cluster, std cli.Stdio, use func(*api.FoundMessage) error) error {
+	if slices.Contains(t.ids, "") { // as a script passes a variable that is not set
+		return cli.WrongUsage("--id is empty")
+	}
+	ids := unique(t.ids, nil)
+	if len(ids) == 0 {
+		ids = []string{""}
+	}
+	for _, t.id = range ids {
+		n, err := t.each(ctx, c, std, func(page []api.FoundMessage) error {
+			for i := range page {
+				if err := use(&page[i]); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err == nil && n == 0 && t.id != "" {
+			err = errors.Join(fmt.Errorf("there is no dead letter %s", t.id), lacksNodes("search", t.missing))
+		}
+		if err != nil {
+			return err
+		}
+		if t.id != "" {
+			t.next = ""
+		}
+	}
+	return nil
+}
+
+func (t *lettersTool) list(ctx context.Context, c *cluster.Cluster, std cli.Stdio) error {
+	table := &cli.Table{Head: []string{"ID", "IN", "FROM", " ATTEMPTS", "REASON", "GIVEN UP", "BODY"}}
+	err := t.eachLetter(ctx, c, std, func(m *api.FoundMessage) error {
+		if std.JSON {
+			return cli.PrintJSON(std.Out, m)
+		}
+		from, attempts, reason := "unknown", "", ""
+		if l := m.Letter; l != nil {
+			from, attempts, reason = l.Topic+"/"+l.Channel, cli.Grouped(int64(l.Attempts)), l.Reason
+		}
+		table.Add(m.ID, m.Topic, from, attempts, reason, m.Timestamp.Local().Format(time.DateTime), excerpt(m.Bytes()))
+		return nil
+	})
+	if err == nil && !std.JSON {
+		err = table.Show(std, nil, "no dead letters")
+	}
+	t.sayHowToContinue(std)
+	return cmp.Or(err, lacksNodes("list", t.missing))
+}
+
+// excerpt returns the beginning of a body, on one line.
+func excerpt(body []byte) string {
+	const most = 60
+	if !admin.IsText(body) {
+		return "(" + cli.ByteSize(int64(len(body))) + " of binary data)"
+	}
+	if text := []rune(string(body[:min(len(body), 4*most+1)])); len(text) > most {
+		return admin.OneLine(string(text[:most])) + "..."
+	}
+	return admin.OneLine(string(body))
+}
+
+// letterQueue is a queue of one node in which dead letters wait.
+type letterQueue struct{ node, address, topic, channel string }
+
+// letterChoice holds the letters to send back or drop. They are chosen first and then taken by id, so that a user agrees to a number, and
+// a letter that fails again meanwhile is not taken twice.
+type letterChoice struct {
+	back  bool
+	ids   map[letterQueue][]string
+	n     int64
+	stays map[string]int64 // by reason
+}
+
+func (ch *letterChoice) add(m *api.FoundMessage) error {
+	waiting := slices.DeleteFunc(m.Places, func(p api.Location) bool { return p.State != api.Waiting || names.Ephemeral(p.Channel) })
+	switch other := slices.IndexFunc(waiting, func(p api.Location) bool { return p.Channel != waiting[0].Channel }); {
+	case other >= 0:
+		return cli.WrongUsage("letters wait in several channels of %s: name that topic, and --channel=%s or --channel=%s", m.Topic, waiting[0].Channel, waiting[other].Channel)
+	case len(waiting) == 0:
+		ch.stays["a consumer of the dead-letter topic has or has deferred them"]++
+	case ch.back && m.Letter == nil:
+		ch.stays["their origin is not known"]++
+	case ch.back && (names.Ephemeral(m.Letter.Topic) || names.Ephemeral(m.Letter.Channel)):
+		ch.stays["they come from an ephemeral channel"]++
+	default:
+		ch.n++
+		for _, p := range waiting {
+			q := letterQueue{p.Node, p.Address, m.Topic, p.Channel}
+			ch.ids[q] = append(ch.ids[q], m.ID)
+		}
+	}
+	return nil
+}
+
+// lettersResult is the output of send-back and drop.
+type lettersResult struct {
+	Done    string           `json:"done"` // sent back or dropped
+	Preview bool             `json:"preview"`
+	Letters int64            `json:"letters"`
+	Stay    map[string]int64 `json:"stay"` // chosen letters that cannot be taken, by reason
+	Missing []admin.Missing  `json:"missing"`
+}
+
+// take sends the chosen letters back, or drops them.
+func (t *lettersTool) take(ctx context.Context, c *cluster.Cluster, verb string, std cli.Stdio) error {
+	if chosen := len(t.ids) > 0 || t.text != "" || t.from.Given || t.until.Given; chosen == t.all {
+		return cli.WrongUsage("%s needs either --all, or a choice by --id, --text, --from or --until", verb)
+	}
+	choice := letterChoice{back: verb == "send-back", ids: map[letterQueue][]string{}, stays: map[string]int64{}}
+	if err := t.eachLetter(ctx, c, std, choice.add); err != nil {
+		return err
+	}
+	result := lettersResult{"dropped", t.preview, choice.n, choice.stays, append([]admin.Missing{}, t.missing...)}
+	if choice.back {
+		result.Done = "sent back"
+	} else if !t.preview && choice.n > 0 && t.consent.Asks(std) {
+		if err := t.consent.Ask(ctx, std, "Drop them?", []string{cli.Plural(choice.n, "dead letter") + " will be gone for good"}); err != nil {
+			return err
+		}
+	}
+	var failed error
+	if !t.preview {
+		if result.Letters, failed = choice.apply(ctx, c); failed == nil && result.Letters < choice.n {
+			failed = fmt.Errorf("%s had left their place meanwhile: list them again", cli.Plural(choice.n-result.Letters, "letter"))
+		}
+	}
+	shown := std.Show(result, func(std cli.Stdio) {
+		if t.preview {
+			fmt.Fprintln(std.Out, cli.Plural(result.Letters, "dead letter"), "would be", result.Done)
+		} else {
+			fmt.Fprintln(std.Out, result.Done, cli.Plural(result.Letters, "dead letter"))
+		}
+	})
+	for _, why := range slices.Sorted(maps.Keys(choice.stays)) {
+		failed = errors.Join(failed, fmt.Errorf("%s cannot be %s: %s", cli.Plural(choice.stays[why], "letter"), result.Done, why))
+	}
+	return errors.Join(shown, failed, lacksNodes("search", t.missing))
+}
+
+// apply takes the letters out of their queues, and returns how many. A node that fails does not stop the others.
+func (ch *letterChoice) apply(ctx context.Context, c *cluster.Cluster) (n int64, failed error) {
+	const together = 1000 // ids in one request
+	_, _ = c.Nodes(ctx)   // which learns their second addresses
+	for q, all := range ch.ids {
+		path, query := "/topic/waiting/drop", url.Values{"topic": {q.topic}}
+		if q.channel != "" {
+			path, query["channel"] = "/channel/waiting/drop", []string{q.channel}
+		}
+		if ch.back {
+			path = strings.TrimSuffix(path, "drop") + "return"
+		}
+		for query["id"] = range slices.Chunk(all, together) {
+			var taken api.Affected
+			err := errors.New("it has no HTTP port")
+			if q.address != "" {
+				err = c.API.Post(ctx, q.address, path, query, nil, &taken)
+			}
+			if n += int64(taken.Messages); err != nil {
+				failed = errors.Join(failed, fmt.Errorf("%s: %w", q.node, err))
+				break
+			}
+		}
+	}
+	return n, failed
+}

@@ -1,0 +1,271 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+const findManual = `nsqmesh find searches the messages of a topic on all nodes: those that wait, are
+deferred, in flight, dead or retained. It takes none.
+
+usage: nsqmesh find [options] TOPIC [TEXT]
+
+    nsqmesh find orders '"order":4711'
+        messages with this text in their body, the oldest first
+
+    nsqmesh find '*' --id=18cb93d71ce69000
+        where this message is, in any topic
+
+    nsqmesh find orders --from=09:00 --until=09:05 --state=retained
+        the finished messages of these five minutes
+
+    nsqmesh find images --id=18cb93d71ce69000 --raw > a.png
+        a copy of its body
+
+TOPIC may be a pattern. TEXT also finds the message with that id. The exit
+status is 1 if nothing matches, or if a node could not be searched.
+` + cli.PointHelp
+
+const peekManual = `nsqmesh peek shows the oldest messages that are not finished: those that wait,
+are deferred or in flight, on all nodes. It takes none.
+
+usage: nsqmesh peek [options] TOPIC [CHANNEL]
+
+    nsqmesh peek orders
+        ten messages of the topic, each with the channels that have it
+
+    nsqmesh peek orders billing --state=in_flight
+        those that the consumers of billing hold
+
+    nsqmesh peek orders billing -n 0 --json | jq -r .body
+        the bodies of all
+
+nsqmesh find searches by text, id and time, also among retained messages.
+`
+
+// Find returns the command that searches messages.
+func Find() cli.Command {
+	return cli.ToolCommand("find", "find messages by text, id or time, wherever they are", findManual, func(f *cli.Flags) cli.Run {
+		t := newFindTool(f, 20)
+		t.addFilters(f)
+		f.Add(&t.states, "state", "only messages in this state: `waiting|deferred|in_flight|dead|retained`; repeat for more")
+		f.Add(&cli.Once{Text: &t.channel}, "channel", "only messages that this `channel` has")
+		f.Add(&t.id, "id", "only the message with this `id`, and its dead letters")
+		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(t.find)
+	})
+}
+
+// Peek returns the command that shows unfinished messages.
+func Peek() cli.Command {
+	return cli.ToolCommand("peek", "show waiting messages without taking them", peekManual, func(f *cli.Flags) cli.Run {
+		t := newFindTool(f, 10)
+		f.Add(&t.states, "state", "only messages in this state: `waiting|deferred|in_flight`; repeat for more")
+		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(t.peek)
+	})
+}
+
+const (
+	findTimeout  = 30 * time.Second // for one page, during which a node may die
+	findPageSize = 1000             // the maximum
+)
+
+// finder reads the result of a search, page by page.
+type finder struct {
+	topic, channel, id, text string
+	ignoreCase               bool
+	states                   []string
+	from, until              cli.Point
+	n                        int    // messages; 0 is all
+	next                     string // continues the search; empty at its start and at its end
+	missing                  []admin.Missing
+	last                     atomic.Pointer[api.Found]
+}
+
+func (s *finder) addFilters(f *cli.Flags) {
+	f.Add(&s.ignoreCase, "ignore-case", "match the text in upper and lower case")
+	f.Add(&s.from, "from", "only messages that were published at this `point` or later")
+	f.Add(&s.until, "until", "only messages that were published before this `point`")
+}
+
+func (s *finder) query() url.Values {
+	q := url.Values{"state": s.states}
+	for name, value := range map[string]string{
+		"topic": s.topic, "channel": s.channel, "id": s.id, "text": s.text, "from": s.from.String(), "until": s.until.String(), "next": s.next,
+	} {
+		if value != "" {
+			q.Set(name, value)
+		}
+	}
+	if s.ignoreCase {
+		q.Set("ignore_case", "true")
+	}
+	return q
+}
+
+// each calls use with each page, until it has had n messages or the search is complete. It returns how many messages that were.
+func (s *finder) each(ctx context.Context, c *cluster.Cluster, std cli.Stdio, use func([]api.FoundMessage) error) (n int, err error) {
+	if s.topic != "" && !names.ValidTopic(s.topic) && !policy.ValidPattern(s.topic) {
+		return 0, cli.WrongUsage("no topic can have the name %q", s.topic)
+	}
+	s.from.Understood("from", std)
+	s.until.Understood("until", std)
+	con, listed := cli.NewConsole(std), map[string]bool{}
+	for {
+		page, err := s.page(ctx, c, con, min(cmp.Or(s.n, n+findPageSize)-n, findPageSize))
+		if err != nil {
+			return n, err
+		}
+		fresh := slices.DeleteFunc(page.Messages, func(m api.FoundMessage) bool { // one that was requeued meanwhile comes again
+			key := m.Topic + m.ID + strconv.FormatInt(m.Timestamp.UnixNano(), 36)
+			again := listed[key]
+			listed[key] = true
+			return again
+		})
+		n += len(fresh)
+		if err := use(fresh); err != nil || s.next == "" || s.n > 0 && n >= s.n {
+			return n, err
+		}
+		if len(listed) > maxListed {
+			clear(listed)
+		}
+	}
+}
+
+// maxListed limits the messages that a search remembers to have listed.
+const maxListed = 500_000
+
+// page gets the next page, and shows meanwhile how far the search has come.
+func (s *finder) page(ctx context.Context, c *cluster.Cluster, con *cli.Console, most int) (*api.Found, error) {
+	end := con.Follow(func() string {
+		if last := s.last.Load(); last != nil {
+			return admin.DescribeProgress(last)
+		}
+		return "Searching."
+	})
+	q, page := s.query(), &api.Found{}
+	q.Set("max", strconv.Itoa(most))
+	err := c.Get(ctx, "/messages/find", q, page)
+	end()
+	if code, _ := cluster.Refused(err); code == "NOT_FOUND" {
+		return nil, errors.New("the node that was asked is too old to search: name an upgraded one with --lookupd-http-address")
+	} else if strings.HasPrefix(code, "INVALID_") {
+		return nil, cli.WrongUsage("%v", err)
+	} else if err != nil {
+		return nil, err
+	}
+	for _, m := range page.Missing {
+		if !slices.ContainsFunc(s.missing, func(known admin.Missing) bool { return known.Node == m.Node }) {
+			s.missing = append(s.missing, admin.Missing{Node: m.Node, Reason: m.Reason})
+		}
+	}
+	s.next = page.Next
+	s.last.Store(page)
+	return page, nil
+}
+
+// findTool prints the result of a search.
+type findTool struct {
+	finder
+	raw, hex bool
+}
+
+func newFindTool(f *cli.Flags, n int) *findTool {
+	t := &findTool{}
+	t.n = n
+	f.Add(&t.n, "n", "stop after this `number` of messages; 0 means no limit", cli.NotNegative)
+	f.Add(&t.next, "next", "continue where the same command has stopped, with the `cursor` that it printed")
+	f.Add(&t.raw, "raw", "print only the bodies as they were published, each with a newline unless --id is given; a terminal gets escapes")
+	f.Add(&t.hex, "hex", "show bodies as hex dumps")
+	return t
+}
+
+func (t *findTool) find(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	if len(words) == 0 || len(words) > 2 {
+		return cli.WrongUsage("name a topic, or '*' for all, and then the text in quotes")
+	}
+	if t.topic = words[0]; len(words) == 2 {
+		t.text = words[1]
+	}
+	n, err := t.print(ctx, c, std)
+	if err == nil && n == 0 {
+		return errors.New("no message matches. " + admin.DescribeProgress(t.last.Load()))
+	}
+	return err
+}
+
+func (t *findTool) peek(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
+	if t.topic, t.channel, err = topicAndChannel(words); err != nil || t.topic == "" {
+		return cmp.Or(err, cli.WrongUsage("which topic? nsqmesh peek TOPIC [CHANNEL]"))
+	}
+	if len(t.states) == 0 {
+		t.states = []string{api.Waiting, api.Deferred, api.InFlight}
+	}
+	n, err := t.print(ctx, c, std)
+	if err == nil && n == 0 {
+		cli.NewConsole(std).Say("no messages")
+	}
+	return err
+}
+
+// print prints the messages that match, and returns how many.
+func (t *findTool) print(ctx context.Context, c *cluster.Cluster, std cli.Stdio) (int, error) {
+	n, err := t.each(ctx, c, std, func(page []api.FoundMessage) error {
+		for i := range page {
+			if err := std.Show(&page[i], func(std cli.Stdio) { t.printOne(&page[i], std) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	t.sayHowToContinue(std)
+	return n, cmp.Or(err, lacksNodes("search", t.missing))
+}
+
+func (s *finder) sayHowToContinue(std cli.Stdio) {
+	if last := s.last.Load(); last != nil && s.next != "" {
+		cli.NewConsole(std).Say("%s For all add -n 0; for the next ones add --next=%s", admin.DescribeProgress(last), s.next)
+	}
+}
+
+func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
+	body := m.Bytes()
+	switch {
+	case t.raw && cli.IsTerminal(std.Out):
+		fmt.Fprintln(std.Out, admin.FormatBody(body, admin.AsText))
+		return
+	case t.raw && t.id != "":
+		_, _ = std.Out.Write(body) // Show returns the error
+		return
+	case t.raw:
+		_, _ = std.Out.Write(append(body, '\n'))
+		return
+	}
+	p := cli.NewPaint(std.Out, std.Environ)
+	fmt.Fprintf(std.Out, "%s  %s  %s  %s\n", p.Title(m.ID), m.Topic, m.Timestamp.Local().Format(time.DateTime+".000"), cli.ByteSize(int64(len(body))))
+	for _, place := range m.Places {
+		fmt.Fprintln(std.Out, admin.DescribePlace(place))
+	}
+	if m.Letter != nil {
+		fmt.Fprintln(std.Out, p.Warn(admin.DescribeLetter(m.Letter)))
+	}
+	as := ""
+	if t.hex {
+		as = admin.AsHex
+	}
+	fmt.Fprintf(std.Out, "    %s\n\n", strings.ReplaceAll(admin.FormatBody(body, as), "\n", "\n    "))
+}

@@ -1,0 +1,166 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+const (
+	findDefault    = 100
+	findMax        = 1000
+	findTimeout    = 2 * time.Second
+	findMaxTimeout = 10 * time.Second
+	findMaxText    = 4096
+)
+
+// addFind adds the search, which both APIs have. It is not logged, because its text may be as private as a body.
+func addFind(r *router, n *node.Node) {
+	r.quiet("GET", "/messages/find", searches, func(req *http.Request, q *params) (any, error) {
+		s := parseSearch(q)
+		if q.err != nil {
+			return nil, q.err
+		}
+		if stranger := r.gate.Stranger(req); !stranger.May(access.Need{Rights: access.Consume}) {
+			sender := r.gate.Sender(req)
+			s.May = func(topic string) bool { return sender.May(access.Need{Rights: access.Consume, Topic: topic}) }
+		}
+		found, err := n.Find(scope(req.Context(), q), s)
+		return found, findError(err)
+	})
+}
+
+// searches is the need of a search: to consume each topic that it names. A pattern stands for the topics that the sender may consume.
+func searches(_ *http.Request, q *params) []access.Need {
+	var needs []access.Need
+	for _, topic := range q.all("topic") {
+		if names.ValidTopic(topic) {
+			needs = append(needs, access.Need{Rights: access.Consume, Topic: topic, Channel: q.Get("channel")})
+		}
+	}
+	if needs == nil {
+		return []access.Need{{Rights: access.Consume, SomeTopic: true}}
+	}
+	return needs
+}
+
+func invalidArg(name, format string, args ...any) error {
+	return &apiError{http.StatusBadRequest, "INVALID_" + strings.ToUpper(name) + ": " + fmt.Sprintf(format, args...)}
+}
+
+func parseSearch(q *params) node.Search {
+	s := node.Search{
+		Topics: q.all("topic"), Channel: q.Get("channel"), Text: q.Get("text"), IgnoreCase: q.optIn("ignore_case"), Nodes: q.all("node"),
+		From: timestampArg(q, "from"), Until: timestampArg(q, "until"), Next: q.Get("next"),
+		Most:    q.number("max", findDefault, findMax, invalidArg("max", "max must be from 1 to %d", findMax)),
+		Timeout: min(q.duration("timeout", findTimeout, 0, invalidArg("timeout", "timeout must be a duration")), findMaxTimeout),
+	}
+	if len(s.Topics) == 0 {
+		s.Topics = []string{"*"}
+	}
+	for _, topic := range s.Topics {
+		if !names.ValidTopic(topic) && !policy.ValidPattern(topic) {
+			q.fail(invalidArg("topic", "no topic can have the name %.100q", topic))
+		}
+	}
+	if s.Channel != "" && !names.ValidChannel(s.Channel) {
+		q.fail(invalidArg("channel", "no channel can have the name %.100q", s.Channel))
+	}
+	if len(s.Text) > findMaxText {
+		q.fail(invalidArg("text", "the text may have %d bytes", findMaxText))
+	}
+	if text := q.Get("id"); text != "" {
+		id, ok := message.ParseID([]byte(strings.ToLower(strings.TrimSpace(text))))
+		if s.ID = id; !ok || id == 0 {
+			q.fail(invalidArg("id", "%.100q is not the id of a message, which has 16 hex digits", text))
+		}
+	}
+	for _, text := range strings.FieldsFunc(strings.Join(q.all("state"), ","), func(r rune) bool { return r == ',' }) {
+		state, err := typed.Word(text, api.Waiting, "in-flight", api.Deferred, api.Dead, api.Retained)
+		if s.States = append(s.States, strings.ReplaceAll(state, "-", "_")); err != nil {
+			q.fail(invalidArg("state", "state %.100q %v", text, err))
+		}
+	}
+	if s.Channel != "" && len(s.States) == 1 && s.States[0] == api.Retained {
+		q.fail(invalidArg("state", "retained messages are in no channel: search the whole topic"))
+	}
+	if s.Until != 0 && s.Until <= s.From {
+		q.fail(invalidArg("until", "until must be later than from"))
+	}
+	return s
+}
+
+// timestampArg reads a point in time. It returns 0 if the point is missing or limits nothing.
+func timestampArg(q *params, name string) int64 {
+	text := q.Get(name)
+	p, err := typed.ParsePoint(cmp.Or(text, "start"), time.Now())
+	id, isID := message.ParseID([]byte(p.ID))
+	switch {
+	case err != nil:
+		q.fail(invalidArg(name, "%s %.100q %v", name, text, err))
+	case isID:
+		return id.Time()
+	case p.End && name == "from":
+		return time.Now().UnixNano()
+	case !p.Time.IsZero():
+		return p.Time.UnixNano()
+	case !p.End && text != "" && name == "until": // before the start there is nothing
+		return 1
+	}
+	return 0
+}
+
+// findError returns the response for an error of a search, which says what is wrong.
+func findError(err error) error {
+	for _, e := range []struct {
+		err    error
+		status int
+		code   string
+	}{
+		{queue.ErrTopicNotFound, http.StatusNotFound, "TOPIC_NOT_FOUND"},
+		{queue.ErrChannelNotFound, http.StatusNotFound, "CHANNEL_NOT_FOUND"},
+		{node.ErrUnknownNode, http.StatusNotFound, "NODE_NOT_FOUND"},
+		{node.ErrCursor, http.StatusBadRequest, "INVALID_NEXT"},
+		{node.ErrLettersHidden, http.StatusForbidden, "FORBIDDEN"},
+		{context.Canceled, http.StatusRequestTimeout, "CANCELED"}, // the client is gone
+	} {
+		if errors.Is(err, e.err) {
+			return &apiError{e.status, e.code + ": " + err.Error()}
+		}
+	}
+	return err
+}
+
+// findMessage says which queues of this node have the message with an id, as far as it can read them in a second.
+func (a *Nsqd) findMessage(req *http.Request, q *params) (any, error) {
+	id, ok := message.ParseID([]byte(q.Get("id")))
+	if !ok || id == 0 {
+		return nil, errInvalidID
+	}
+	found, err := a.Node.Find(node.Alone(req.Context()), node.Search{
+		Topics: []string{"*"}, ID: id, States: []string{api.Waiting, api.InFlight, api.Deferred}, Most: findDefault, Timeout: time.Second,
+	})
+	if err != nil {
+		return nil, findError(err)
+	}
+	answer := api.Places{Places: []api.Place{}}
+	for _, m := range found.Messages {
+		for i := 0; i < len(m.Places) && m.ID == id.String(); i++ {
+			answer.Places = append(answer.Places, api.Place{Topic: m.Topic, Channel: m.Places[i].Channel, State: m.Places[i].State})
+		}
+	}
+	return answer, nil
+}

@@ -1,0 +1,177 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/search"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Search asks for a page of messages. A field with its zero value restricts nothing.
+type Search struct {
+	Topics      []string // names and patterns
+	Channel     string
+	ID          message.ID
+	Text        string
+	IgnoreCase  bool
+	States      []string // those of api.Location, and api.Dead
+	From, Until int64    // timestamps
+	Nodes       []string // names
+
+	// May reports whether the asker may see the messages of a topic that she has not named. Nil is yes.
+	May func(topic string) bool
+
+	Next    string // from the page before
+	Most    int
+	Timeout time.Duration // after which the page ends with the round that is under way
+}
+
+// ErrCursor means that Search.Next is not from an earlier page.
+var ErrCursor = search.ErrCursor
+
+// ErrUnknownNode means that no node has a name.
+var ErrUnknownNode = errors.New("there is no node")
+
+// idSlack is by how much the timestamp of a message may be earlier than the time in its id, because the clock was set back.
+const idSlack = int64(time.Hour)
+
+// Find returns a page of the messages that match, from all nodes. It changes nothing.
+func (n *Node) Find(ctx context.Context, s Search) (*api.Found, error) {
+	scopes, err := n.scopesOf(&s)
+	if err != nil {
+		return nil, err
+	}
+	q := search.Question{Query: search.Query{Scopes: scopes, ID: s.ID, Text: []byte(s.Text), IgnoreCase: s.IgnoreCase}, Most: s.Most}
+	q.Cursor.Period = search.Period{From: s.From, Until: s.Until}
+	if s.ID != 0 {
+		q.Cursor.Period.From = max(s.From, s.ID.Time()-idSlack)
+	}
+	if s.Next != "" {
+		if q.Cursor, err = search.ParseCursor(s.Next); err != nil {
+			return nil, err
+		}
+	}
+	asking, err := n.newAsking(ctx, s.Nodes)
+	if err != nil {
+		return nil, err
+	}
+	page, err := search.Run(ctx, q, s.Timeout, func(q search.Question) []search.Answer { return asking.round(ctx, &q) })
+	if err != nil {
+		return nil, err
+	}
+	if len(page.Hits) == 0 && page.Next == nil && s.Next == "" && len(asking.missing) == 0 {
+		if err := n.checkNames(&s); err != nil {
+			return nil, err
+		}
+	}
+	found := &api.Found{Messages: []api.FoundMessage{}, Searched: page.Searched, Missing: []api.Unsearched{}}
+	for _, h := range page.Hits {
+		m := api.FoundMessage{Topic: h.Topic, ID: h.ID.String(), Timestamp: time.Unix(0, h.Timestamp).UTC(), Base64: h.Body, Places: h.Places, Letter: h.Letter}
+		if utf8.Valid(h.Body) {
+			m.Body, m.Base64 = new(string(h.Body)), nil
+		}
+		found.Messages = append(found.Messages, m)
+	}
+	if page.Next != nil {
+		found.Next, found.Reached = page.Next.String(), page.Next.Reached()
+	}
+	for _, node := range slices.Sorted(maps.Keys(asking.missing)) {
+		found.Missing = append(found.Missing, api.Unsearched{Node: node, Reason: asking.missing[node]})
+	}
+	return found, nil
+}
+
+var unfinished = []string{api.Waiting, api.Deferred, api.InFlight}
+
+// scopesOf returns what a search has to read: its topics, and their dead letters in other topics.
+func (n *Node) scopesOf(s *Search) (scopes []search.Scope, err error) {
+	topics, rules, deadLetterTopics := n.topicsOf(s), n.Policies(), map[string]bool{}
+	for _, r := range rules {
+		deadLetterTopics[r.Policy[policy.DeadLetter]] = true
+	}
+	wantsDead := len(s.States) == 0 || slices.Contains(s.States, api.Dead)
+	sources := map[string][]string{} // by dead-letter topic
+	for _, topic := range topics {
+		own := search.Scope{Topic: topic, Channel: s.Channel, Dead: deadLetterTopics[topic]}
+		own.States = slices.DeleteFunc(slices.Clone(s.States), func(state string) bool { return state == api.Dead })
+		to := rules.For(topic).DeadLetter
+		switch {
+		case len(s.States) == 0 || !wantsDead:
+		case own.Dead:
+			own.States = append(own.States, unfinished...)
+		case len(own.States) == 0 && to == "" && slices.Contains(s.Topics, topic): // the policy that named it may be gone
+			own.States, own.Dead, own.Letters = unfinished, true, &search.Origin{}
+		}
+		if len(s.States) == 0 || len(own.States) > 0 {
+			scopes = append(scopes, own)
+		}
+		// Those who ask for the letters in a topic do not mean the ones that have gone on from there.
+		if _, listed := slices.BinarySearch(topics, to); wantsDead && to != "" && !listed && !(own.Dead && len(s.States) > 0) {
+			sources[to] = append(sources[to], topic)
+		}
+	}
+	for _, to := range slices.Sorted(maps.Keys(sources)) {
+		if s.May == nil || s.May(to) {
+			scopes = append(scopes, search.Scope{Topic: to, States: unfinished, Dead: true, Letters: &search.Origin{Topics: sources[to], Channel: s.Channel}})
+		} else if len(scopes) == 0 {
+			return nil, fmt.Errorf("%w, which needs the right to consume on %s", ErrLettersHidden, to)
+		}
+	}
+	return scopes, nil
+}
+
+// ErrLettersHidden means that only dead letters are asked for, by somebody who may not see them.
+var ErrLettersHidden = errors.New("the dead letters are in another topic")
+
+// topicsOf returns the sorted names of the topics of a search.
+func (n *Node) topicsOf(s *Search) (topics []string) {
+	for _, pattern := range s.Topics {
+		if names.ValidTopic(pattern) {
+			topics = append(topics, pattern)
+			continue
+		}
+		known := slices.Clone(n.registry.View().Topics())
+		for _, t := range n.broker.Topics() {
+			known = append(known, t.Name())
+		}
+		topics = append(topics, slices.DeleteFunc(known, func(t string) bool { return !policy.Matches(pattern, t) || s.May != nil && !s.May(t) })...)
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+// checkNames returns an error for a name that the mesh does not know, so that a mistyped one does not look like an empty queue. It is asked
+// only if nothing was found, because dead letters outlive their topic and channel.
+func (n *Node) checkNames(s *Search) error {
+	for _, topic := range s.Topics {
+		known := func(channel string) bool { return n.findHere(topic, channel) == nil || n.registry.Known(topic, channel) }
+		awaitsLetters := slices.ContainsFunc(n.Policies(), func(r policy.Rule) bool { return r.Policy[policy.DeadLetter] == topic })
+		switch {
+		case !names.ValidTopic(topic):
+		case !known("") && !awaitsLetters:
+			return missingError{queue.ErrTopicNotFound, "there is no topic " + topic}
+		case s.Channel != "" && !known(s.Channel):
+			return missingError{queue.ErrChannelNotFound, "topic " + topic + " has no channel " + s.Channel}
+		}
+	}
+	return nil
+}
+
+// missingError says which topic or channel is missing.
+type missingError struct {
+	error
+	text string
+}
+
+func (e missingError) Error() string { return e.text }
+func (e missingError) Unwrap() error { return e.error }

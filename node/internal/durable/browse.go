@@ -1,0 +1,119 @@
+package durable
+
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/search"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Stores returns the topic's streams for a search, and the names of their journals. meshName makes the name of a journal unique in the mesh.
+func (t *Topic) Stores(scope *search.Scope, period search.Period, meshName func(string) string) (stores []search.Store, journals []string) {
+	add := func(s *stream, name string) {
+		journals = append(journals, s.journal.name)
+		if b := (&browser{stream: s, scope: scope, period: period}); scope.Wants(api.Waiting, api.Deferred, api.Retained) {
+			stores = append(stores, search.Store{Name: name + "/" + meshName(s.journal.name), Browse: b.browse, Places: b.placesOf})
+		}
+	}
+	for _, s := range t.streams() {
+		add(s, t.nameOf(s.kind))
+	}
+	for _, c := range t.queue.Channels() {
+		for _, cur := range cursorsOf(c) {
+			if cur.stream.kind == own {
+				add(cur.stream, ownName(c))
+			}
+		}
+	}
+	return stores, journals
+}
+
+// browser reads a stream for one round of a search. Each message is there once, whichever channels need it.
+type browser struct {
+	*stream
+	scope  *search.Scope
+	period search.Period
+
+	places     journal.Places
+	unread     uint64   // from this number on some channel, or the topic, needs all messages
+	unfinished []uint64 // the earlier ones that are needed, sorted
+}
+
+func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool) (_ uint64, err error) {
+	if next == 0 && b.period.From > 0 {
+		if next, err = b.stored.Find(journal.Point{Time: b.period.From}); err != nil {
+			return 0, err
+		}
+	}
+	b.notePlaces()
+	finished := b.scope.Channel == "" && b.scope.Wants(api.Retained) // are read too
+	for {
+		next = b.nextWanted(next, finished)
+		first, batch, _, err := b.stored.ReadFrom(next)
+		if err != nil || len(batch) == 0 || first > b.places.Last {
+			return b.places.Last + 1, err
+		}
+		for next = first; next-first < uint64(len(batch)) && next <= b.places.Last; next++ {
+			if !yield(next, &batch[next-first]) {
+				return next, nil
+			}
+		}
+		if until := b.period.Until; until > 0 && b.kind == shared && batch[0].Timestamp-int64(Disorder) > until {
+			finished = false // as in History; unfinished ones are still read, because those of a drained node may be older
+		}
+	}
+}
+
+// notePlaces notes which messages the queues of the scope need.
+func (b *browser) notePlaces() {
+	b.places = b.stored.Places()
+	b.unread = b.places.Released + 1
+	for channel, p := range b.places.Channels {
+		if !b.scope.Covers(channel) {
+			continue
+		}
+		b.unread = min(b.unread, p.Next)
+		for number := range p.Unfinished {
+			b.unfinished = append(b.unfinished, number)
+		}
+	}
+	slices.Sort(b.unfinished)
+}
+
+// nextWanted returns the first number, from one on, of a message that is needed or, if finished is set, retained.
+func (b *browser) nextWanted(from uint64, finished bool) uint64 {
+	next := max(from, b.unread)
+	if finished {
+		next = min(next, max(from, b.places.Retained))
+	}
+	if i, _ := slices.BinarySearch(b.unfinished, from); i < len(b.unfinished) {
+		next = min(next, b.unfinished[i])
+	}
+	return next
+}
+
+func (b *browser) placesOf(number uint64, m *message.Message) (all []api.Location) {
+	if number > b.places.Released && b.kind == shared {
+		return []api.Location{search.Stored("", m)}
+	}
+	held := false
+	for channel, p := range b.places.Channels {
+		u, unfinished := p.Unfinished[number]
+		switch {
+		case number >= p.Next && !unfinished:
+			all = append(all, search.Stored(channel, m))
+		case unfinished && !u.Lent:
+			all = append(all, search.Stored(channel, &message.Message{Attempts: u.Attempts, Due: u.Due}))
+		case unfinished && b.scope.Wants(api.Waiting) && b.scope.Wants(api.InFlight):
+			// The channel's memory has the exact state, unless the message is finished before that is read.
+			all = append(all, api.Location{Channel: channel, State: api.InFlight, Attempts: int(u.Attempts)})
+		}
+		held = held || unfinished || number >= p.Next
+	}
+	if !held && number >= b.places.Retained {
+		return []api.Location{{State: api.Retained}}
+	}
+	return all
+}

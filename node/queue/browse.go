@@ -1,0 +1,135 @@
+package queue
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/search"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Holdings returns the memory and the disk queues of the topic and its channels, as far as a scope covers them. The names of the stores are
+// unique on this node.
+func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
+	h, r := search.Holdings{Scope: scope}, t.route.Load()
+	add := func(q *waitingQueue, channel string, memory search.Memory) {
+		if q.disk.Available() > 0 && scope.Wants(api.Waiting, api.Deferred) {
+			h.Stores = append(h.Stores, search.Store{
+				Name: QueueName(t.name, channel), Browse: q.disk.Browse,
+				Places: func(_ uint64, m *message.Message) []api.Location { return []api.Location{search.Stored(channel, m)} },
+			})
+		}
+		h.Memories = append(h.Memories, memory)
+	}
+	if !scope.Wants(api.Waiting, api.Deferred, api.InFlight) {
+		return h
+	}
+	if scope.Channel == "" {
+		add(&t.queue.waitingQueue, "", t.queue.browse)
+	}
+	for _, c := range r.channels {
+		if c.name == scope.Channel || scope.Channel == "" && !r.isObserver(c.name) {
+			add(&c.waitingQueue, c.name, c.browse)
+		}
+	}
+	return h
+}
+
+// browseSteps is how many messages are copied under one lock: a few microseconds, about as long as a publisher holds it for a batch.
+const browseSteps = 512
+
+// browser copies the messages in a queue's memory, and lets go of the lock between short runs of them. A queue with few messages is seen at
+// one moment. In a longer one a message that moves meanwhile may be seen twice or, if it moves against the order of browsing, not at all.
+type browser struct {
+	queue    *waitingQueue
+	yield    func(*message.Message, api.Location)
+	copies   []browsed
+	steps    int
+	unlocked bool // it has let go of the lock
+}
+
+type browsed struct {
+	message message.Message
+	where   api.Location
+}
+
+func (b *browser) add(m *message.Message, where api.Location) {
+	b.copies = append(b.copies, browsed{*m, where})
+}
+
+// step counts work, and after enough of it yields the copies without the lock. Anything may have changed when it returns.
+func (b *browser) step(n int) {
+	if b.steps += n; b.steps >= browseSteps {
+		b.unlock()
+		b.queue.mu.Lock()
+	}
+}
+
+func (b *browser) unlock() {
+	b.queue.mu.Unlock()
+	for i := range b.copies {
+		b.yield(&b.copies[i].message, b.copies[i].where)
+	}
+	b.copies, b.steps, b.unlocked = b.copies[:0], 0, true
+}
+
+// waiting copies the memory queue, from the chunk of a bookmark on, and returns the bookmark of its last chunk.
+func (b *browser) waiting(channel string, at bookmark) bookmark {
+	m := &b.queue.memory
+	for left := 2*m.count + browseSteps; left > 0; { // publishers must not keep it going
+		if at = m.resume(at); at.chunk == nil {
+			break
+		}
+		unread := at.chunk.block.messages[at.chunk.read:at.chunk.filled]
+		for i := range unread {
+			b.add(&unread[i], search.Stored(channel, &unread[i]))
+		}
+		if at.chunk.next == nil {
+			break
+		}
+		at, left = bookmark{at.chunk.next, at.number + 1}, left-len(unread)
+		b.step(len(unread))
+	}
+	return at
+}
+
+func (q *topicQueue) browse(yield func(*message.Message, api.Location)) {
+	b := browser{queue: &q.waitingQueue, yield: yield}
+	q.mu.Lock()
+	defer b.unlock()
+	b.waiting("", bookmark{})
+	for i := range q.batch {
+		b.add(&q.batch[i], search.Stored("", &q.batch[i]))
+	}
+}
+
+// browse follows the way of a message: waiting, in flight, deferred, and waiting again.
+func (c *Channel) browse(yield func(*message.Message, api.Location)) {
+	b := browser{queue: &c.waitingQueue, yield: yield}
+	c.mu.Lock()
+	defer b.unlock()
+	end := b.waiting(c.name, bookmark{})
+	_, now := c.clock()
+	place := func(m *message.Message, state string, until int64) api.Location {
+		return api.Location{Channel: c.name, State: state, Attempts: int(m.Attempts), LeftMs: time.Duration(max(until-now, 0)).Milliseconds()}
+	}
+	for slot := 0; slot < len(c.inFlight.slots); slot++ {
+		if f := &c.inFlight.slots[slot]; f.consumer != nil && f.message.Origin != message.FromRelay { // its owner lists it
+			where := place(&f.message, api.InFlight, f.deadline)
+			if named, ok := f.consumer.consumer.(fmt.Stringer); ok {
+				where.Client = named.String()
+			}
+			b.add(&f.message, where)
+		}
+		b.step(1)
+	}
+	for i := len(c.deferred.heap) - 1; i >= 0; i = min(i, len(c.deferred.heap)) - 1 { // backwards, as messages move in the heap
+		m := &c.deferred.heap[i]
+		b.add(m, place(m, api.Deferred, m.Due))
+		b.step(1)
+	}
+	if b.unlocked {
+		b.waiting(c.name, end)
+	}
+}
