@@ -60,7 +60,7 @@ func runConsumers(ctx context.Context, c *cluster.Cluster, words []string, std c
 			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent))
 	}
 	err = table.Show(std, map[string]any{"consumers": rows, "missing": list.Missing}, "no consumers")
-	return cmp.Or(err, lacksNodes("list", list.Missing))
+	return cmp.Or(err, uncovered(std, list.Coverage))
 }
 
 // lacksNodes returns an error that names the nodes which a result lacks, or nil if there are none.
