@@ -3,9 +3,7 @@ package tools
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -60,17 +58,5 @@ func runConsumers(ctx context.Context, c *cluster.Cluster, words []string, std c
 			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent))
 	}
 	err = table.Show(std, map[string]any{"consumers": rows, "missing": list.Missing}, "no consumers")
-	return cmp.Or(err, uncovered(std, list.Coverage))
-}
-
-// lacksNodes returns an error that names the nodes which a result lacks, or nil if there are none.
-func lacksNodes(result string, missing []admin.Missing) error {
-	var all []string
-	for _, m := range missing {
-		all = append(all, m.Node+" "+m.Reason)
-	}
-	if all == nil {
-		return nil
-	}
-	return fmt.Errorf("the %s is incomplete: %s", result, strings.Join(all, "; "))
+	return cmp.Or(err, uncovered(list.Coverage))
 }

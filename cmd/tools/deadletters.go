@@ -99,7 +99,7 @@ func (t *lettersTool) eachLetter(ctx context.Context, c *cluster.Cluster, std cl
 			return nil
 		})
 		if err == nil && n == 0 && t.id != "" {
-			err = errors.Join(fmt.Errorf("there is no dead letter %s", t.id), lacksNodes("search", t.missing))
+			err = errors.Join(fmt.Errorf("there is no dead letter %s", t.id), t.unsearched())
 		}
 		if err != nil {
 			return err
@@ -128,7 +128,7 @@ func (t *lettersTool) list(ctx context.Context, c *cluster.Cluster, std cli.Stdi
 		err = table.Show(std, nil, "no dead letters")
 	}
 	t.sayHowToContinue(std)
-	return cmp.Or(err, lacksNodes("list", t.missing))
+	return cmp.Or(err, t.unsearched())
 }
 
 // excerpt returns the beginning of a body, on one line.
@@ -182,7 +182,7 @@ type lettersResult struct {
 	Preview bool             `json:"preview"`
 	Letters int64            `json:"letters"`
 	Stay    map[string]int64 `json:"stay"` // chosen letters that cannot be taken, by reason
-	Missing []admin.Missing  `json:"missing"`
+	Missing []api.Unsearched `json:"missing"`
 }
 
 // take sends the chosen letters back, or drops them.
@@ -194,7 +194,7 @@ func (t *lettersTool) take(ctx context.Context, c *cluster.Cluster, verb string,
 	if err := t.eachLetter(ctx, c, std, choice.add); err != nil {
 		return err
 	}
-	result := lettersResult{"dropped", t.preview, choice.n, choice.stays, append([]admin.Missing{}, t.missing...)}
+	result := lettersResult{"dropped", t.preview, choice.n, choice.stays, append([]api.Unsearched{}, t.missing...)}
 	if choice.back {
 		result.Done = "sent back"
 	} else if !t.preview && choice.n > 0 && t.consent.Asks(std) {
@@ -218,7 +218,7 @@ func (t *lettersTool) take(ctx context.Context, c *cluster.Cluster, verb string,
 	for _, why := range slices.Sorted(maps.Keys(choice.stays)) {
 		failed = errors.Join(failed, fmt.Errorf("%s cannot be %s: %s", cli.Plural(choice.stays[why], "letter"), result.Done, why))
 	}
-	return errors.Join(shown, failed, lacksNodes("search", t.missing))
+	return errors.Join(shown, failed, t.unsearched())
 }
 
 // apply takes the letters out of their queues, and returns how many. A node that fails does not stop the others.

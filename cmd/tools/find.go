@@ -92,7 +92,7 @@ type finder struct {
 	from, until              cli.Point
 	n                        int    // messages; 0 is all
 	next                     string // continues the search; empty at its start and at its end
-	missing                  []admin.Missing
+	missing                  []api.Unsearched
 	last                     atomic.Pointer[api.Found]
 }
 
@@ -169,13 +169,25 @@ func (s *finder) page(ctx context.Context, c *cluster.Cluster, con *cli.Console,
 		return nil, err
 	}
 	for _, m := range page.Missing {
-		if !slices.ContainsFunc(s.missing, func(known admin.Missing) bool { return known.Node == m.Node }) {
-			s.missing = append(s.missing, admin.Missing{Node: m.Node, Reason: m.Reason})
+		if !slices.ContainsFunc(s.missing, func(known api.Unsearched) bool { return known.Node == m.Node }) {
+			s.missing = append(s.missing, m)
 		}
 	}
 	s.next = page.Next
 	s.last.Store(page)
 	return page, nil
+}
+
+// unsearched returns an error that names the nodes whose messages the result may lack, or nil if there are none.
+func (s *finder) unsearched() error {
+	var all []string
+	for _, m := range s.missing {
+		all = append(all, m.Node+" "+m.Reason)
+	}
+	if all == nil {
+		return nil
+	}
+	return errors.New("the search is incomplete: " + strings.Join(all, "; "))
 }
 
 // findTool prints the result of a search.
@@ -233,7 +245,7 @@ func (t *findTool) print(ctx context.Context, c *cluster.Cluster, std cli.Stdio)
 		return nil
 	})
 	t.sayHowToContinue(std)
-	return n, cmp.Or(err, lacksNodes("search", t.missing))
+	return n, cmp.Or(err, t.unsearched())
 }
 
 func (s *finder) sayHowToContinue(std cli.Stdio) {

@@ -190,11 +190,16 @@ func (p *process) memory() (heap, resident int) {
 	if err := json.Unmarshal([]byte(get(p.t, p.nsqd("/stats?format=json&include_clients=false"))), &all); err != nil {
 		p.t.Fatal(err)
 	}
+	return all.Memory.InUse >> 20, p.resident()
+}
+
+// resident returns the MB that the process has in memory now, or 0 where that is not known.
+func (p *process) resident() (resident int) {
 	if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid)); err == nil && !raceDetector() {
 		_, rest, _ := strings.Cut(string(status), "VmRSS:")
 		_, _ = fmt.Sscan(rest, &resident)
 	}
-	return all.Memory.InUse >> 20, resident >> 10
+	return resident >> 10
 }
 
 func raceDetector() bool {

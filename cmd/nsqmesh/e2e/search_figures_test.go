@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -41,9 +40,9 @@ func TestSearchFigures(t *testing.T) {
 		}
 	}
 
-	before, most, began := residentMB(node), 0, time.Now()
+	before, most, began := node.resident(), 0, time.Now()
 	while(t, find, func() {
-		most = max(most, residentMB(node))
+		most = max(most, node.resident())
 		time.Sleep(10 * time.Millisecond)
 	})
 	took := time.Since(began)
@@ -77,13 +76,4 @@ func while(t *testing.T, work, repeat func()) {
 		}
 	})
 	work()
-}
-
-// residentMB returns the memory of a process, or 0 on a system that does not tell.
-func residentMB(p *process) int {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
-	_, rest, _ := strings.Cut(string(status), "VmRSS:")
-	kB := 0
-	_, _ = fmt.Sscan(rest, &kB)
-	return kB >> 10
 }
