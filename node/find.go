@@ -154,7 +154,9 @@ func (n *Node) topicsOf(s *Search) (topics []string) {
 // only if nothing was found, because dead letters outlive their topic and channel.
 func (n *Node) checkNames(s *Search) error {
 	for _, topic := range s.Topics {
-		known := func(channel string) bool { return n.findHere(topic, channel) == nil || n.registry.Known(topic, channel) }
+		known := func(channel string) bool {
+			return n.findHere(topic, channel) == nil || n.registry.Known(topic, channel)
+		}
 		awaitsLetters := slices.ContainsFunc(n.Policies(), func(r policy.Rule) bool { return r.Policy[policy.DeadLetter] == topic })
 		switch {
 		case !names.ValidTopic(topic):
