@@ -111,6 +111,7 @@ func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNotStored, err)
 	}
-	n.broker.AddLetters(letters)
+	n.broker.LearnLetters(letters)
+	n.shareOrigins(b.topic, letters)
 	return n.acceptBatch(b)
 }

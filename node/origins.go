@@ -71,13 +71,12 @@ func (n *Node) withOriginKeepers(ctx context.Context, do func(ctx context.Contex
 	calls.Wait()
 }
 
-// shareOrigins records the origins of dead letters that are about to be replicated, here and on the other nodes.
-func (n *Node) shareOrigins(a queue.Again) {
-	if len(a.Letters) == 0 || n.Policies().For(a.Topic).Replicas <= 1 {
+// shareOrigins sends the other nodes the origins of dead letters that are about to be stored in a topic, if that is replicated.
+func (n *Node) shareOrigins(topic string, letters []queue.Letter) {
+	if len(letters) == 0 || n.Policies().For(topic).Replicas <= 1 {
 		return
 	}
-	n.broker.RecordLetters(a)
-	lines := queue.FormatLetters(a.Letters)
+	lines := queue.FormatLetters(letters)
 	n.withOriginKeepers(context.Background(), func(ctx context.Context, owner string) {
 		_ = n.origins.send(ctx, owner, lines) // it asks when it needs them
 	})

@@ -67,7 +67,8 @@ func othersMayTake(err error) bool {
 // republish publishes dead letters and moved messages. Dead letters and messages for one channel wait for this node, because a forwarded
 // publish has no room for an origin or a channel.
 func (n *Node) republish(a queue.Again) error {
-	n.shareOrigins(a)
+	n.broker.RecordLetters(a)
+	n.shareOrigins(a.Topic, a.Letters)
 	err := n.broker.Republish(a)
 	if errors.Is(err, queue.ErrNoQuorum) && a.Letters == nil && a.Channel == "" {
 		return n.Forward(a.Topic, a.Messages, err)

@@ -153,13 +153,6 @@ func (l *letters) forgetOldest() []Letter {
 	return all[old:]
 }
 
-// AddLetters records where dead letters come from that another node has published.
-func (b *Broker) AddLetters(batch []Letter) {
-	if len(batch) > 0 {
-		b.letters.add(batch)
-	}
-}
-
 // Letter returns where a dead letter comes from, if this node knows.
 func (b *Broker) Letter(id message.ID) (Letter, bool) {
 	if one, known := b.letters.get(id); known {
