@@ -31,6 +31,7 @@ var errorResponses = []struct {
 	{node.ErrNoPolicy, http.StatusNotFound, "POLICY_NOT_FOUND"},
 	{queue.ErrExiting, http.StatusServiceUnavailable, "EXITING"},
 	{queue.ErrDraining, http.StatusServiceUnavailable, "DRAINING"},
+	{node.ErrIsHome, http.StatusConflict, "IS_HOME: "},
 	{node.ErrLeaving, http.StatusServiceUnavailable, "LEAVING"},
 	{node.ErrNoQuorum, http.StatusServiceUnavailable, "NO_QUORUM: "},
 	{queue.ErrNoQuorum, http.StatusServiceUnavailable, "NO_QUORUM: "},

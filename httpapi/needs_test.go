@@ -71,7 +71,7 @@ var rules = map[rule]string{
 		"POST /topic/waiting/return topic=orders_of_all, POST /channel/waiting/return topic=orders_of_none",
 
 	{topicReaders, byAuthServer}:  "GET /messages, GET /topic/peek",
-	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find",
+	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys",
 	{operators, byAuthServer}:     "GET /message/peek",
 	{topicAdmins, byAuthServer}: "POST /channel/replay, POST /channel/create from=start, " +
 		"POST /channel/move to=orders2, POST /topic/waiting/move to=orders2, POST /channel/waiting/move to=orders2",

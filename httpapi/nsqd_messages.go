@@ -16,6 +16,7 @@ import (
 )
 
 const (
+	keysDefault = 5
 	peekDefault = 10
 	peekMax     = 100
 	peekBody    = 64 << 10 // bytes shown of each body
@@ -33,6 +34,7 @@ var (
 func (a *Nsqd) addMessages(r *router) {
 	r.api("GET", "/topic/peek", ofTopic(access.Consume), a.peekTopic)
 	r.api("GET", "/channel/peek", ofChannel(access.Consume), a.peekChannel)
+	r.api("GET", "/channel/keys", ofChannel(access.Consume), a.longestKeys)
 	r.api("GET", "/message/peek", ofMesh(access.Consume), a.findMessage)
 	r.api("POST", "/channel/requeue", ofChannel(access.Requeue), a.requeueInFlight)
 	r.api("POST", "/channel/move", movesChannel, a.moveInFlight)
@@ -77,6 +79,15 @@ func (a *Nsqd) peekChannel(_ *http.Request, q *params) (any, error) {
 		return nil, q.err
 	}
 	return a.peekAnswer(channel.Peek(state, n)), nil
+}
+
+// longestKeys needs the right to consume, because keys are parts of bodies.
+func (a *Nsqd) longestKeys(_ *http.Request, q *params) (any, error) {
+	channel, n := a.findChannel(q), q.number("max", keysDefault, peekMax, errInvalidMax)
+	if q.err != nil {
+		return nil, q.err
+	}
+	return api.LongestKeys{Keys: channel.LongestKeys(n)}, nil
 }
 
 // reclaimArg reads which messages in flight a request selects: those given by id=, or all, restricted to client= if it is given.

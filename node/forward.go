@@ -81,11 +81,19 @@ type batchRefusal struct{ error }
 
 func (r batchRefusal) Unwrap() error { return r.error }
 
-// recognize turns the text of another node's error back into a batchRefusal, if it is one.
+// recognize turns the text of another node's error back into that error, if the sender has to tell it from others.
 func recognize(err error) error {
+	if err == nil {
+		return nil
+	}
 	for _, kind := range []error{queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge} {
 		if detail, is := strings.CutPrefix(err.Error(), kind.Error()+": "); is {
 			return batchRefusal{fmt.Errorf("%w: %s", kind, detail)}
+		}
+	}
+	for _, kind := range []error{queue.ErrAway, queue.ErrNoQuorum} {
+		if detail, is := strings.CutPrefix(err.Error(), kind.Error()); is {
+			return fmt.Errorf("%w%s", kind, detail)
 		}
 	}
 	return err

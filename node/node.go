@@ -12,6 +12,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -45,6 +46,9 @@ type Options struct {
 	// Copies returns the replicated journals with messages of a topic of which this node has copies. Nil is none.
 	Copies func(topic string) []Copy
 
+	// OwnJournal returns the journal with a number of replicas that a node owns, founded if necessary.
+	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
+
 	// Policies are those of this node's own config file.
 	Policies []policy.Rule
 
@@ -67,7 +71,8 @@ type Node struct {
 	origins   *sender       // of the origins of dead letters
 	searching chan struct{} // is full while a round of a search reads
 	outage    outage
-	announced string // the last note of announce
+	announced string   // the last note of announce
+	leaders   sync.Map // maps each policy.Home to the node that has last taken its publishes
 	missing   missingQueues
 	applying  sleep.Mutex      // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 	logLimit  loglimit.Limiter // publishers may retry thousands of times a second

@@ -29,7 +29,7 @@ var ErrNoPolicy = errors.New("no such policy in the mesh")
 func (n *Node) ChangePolicy(ctx context.Context, c policy.Change) (api.PolicyChange, error) {
 	n.policies.changing.Lock()
 	defer n.policies.changing.Unlock()
-	report, err := n.PreviewPolicy(ctx, c)
+	report, err := n.judgePolicy(ctx, c, false)
 	if err != nil {
 		return report, err
 	}
@@ -47,7 +47,11 @@ func (n *Node) ChangePolicy(ctx context.Context, c policy.Change) (api.PolicyCha
 }
 
 // PreviewPolicy returns what ChangePolicy would, and changes nothing.
-func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (report api.PolicyChange, err error) {
+func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (api.PolicyChange, error) {
+	return n.judgePolicy(ctx, c, true)
+}
+
+func (n *Node) judgePolicy(ctx context.Context, c policy.Change, preview bool) (report api.PolicyChange, err error) {
 	if err := c.Check(); err != nil {
 		return report, err
 	}
@@ -69,6 +73,9 @@ func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (report api.P
 		}
 	}
 	if err := n.checkAbilities(c); err != nil {
+		return report, err
+	}
+	if c, err = n.withHome(ctx, c, preview); err != nil {
 		return report, err
 	}
 	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Change{Verb: policy.Merge}.Apply(before), After: c.Apply(before)}

@@ -19,6 +19,8 @@ import (
 //	a node that forwards      receiveForwarded  as a client, unless just deleted that node tries the next one
 //	a node that drains        receiveDrained    unless it was just deleted       that node tries the next one
 //	a backup                  Restore           never                            the command tries the next one
+//
+// "Forwarded" means to any node that can take it (forward.go), or to the topic's home if it has one (home.go).
 
 // ErrDeleted refuses to create a topic again that was just deleted, for somebody who may not have learnt of that yet.
 var ErrDeleted = errors.New("topic was deleted a moment ago")
@@ -52,10 +54,13 @@ func (n *Node) wasJustDeleted(topic string) bool {
 // Publish stores a client's batch here, or on another node if this one cannot take it. See queue.Topic.Put.
 func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
 	err := t.Put(batch)
-	if othersMayTake(err) {
-		return n.Forward(t.Name(), batch, err)
+	if !othersMayTake(err) {
+		return err
 	}
-	return err
+	if p := t.Policy(); p != nil && !p.Home.IsZero() {
+		return n.publishAtHome(t, p, batch, err)
+	}
+	return n.Forward(t.Name(), batch, err)
 }
 
 // othersMayTake reports whether a publish that has failed here should be forwarded. A batch that a policy refuses is not: a limit that only
@@ -69,8 +74,16 @@ func othersMayTake(err error) bool {
 func (n *Node) republish(a queue.Again) error {
 	n.broker.RecordLetters(a)
 	n.shareOrigins(a.Topic, a.Letters)
+	moved := a.Letters == nil && a.Channel == ""
+	if moved && !n.Policies().For(a.Topic).Home.IsZero() {
+		t, err := n.broker.Topic(a.Topic)
+		if err != nil {
+			return err
+		}
+		return n.Publish(t, a.Messages)
+	}
 	err := n.broker.Republish(a)
-	if errors.Is(err, queue.ErrNoQuorum) && a.Letters == nil && a.Channel == "" {
+	if moved && errors.Is(err, queue.ErrNoQuorum) {
 		return n.Forward(a.Topic, a.Messages, err)
 	}
 	return err
@@ -108,6 +121,9 @@ func (n *Node) acceptBatch(b transferBatch) error {
 	t, err := n.broker.Topic(b.topic)
 	if err != nil {
 		return err
+	}
+	if t.Away() && !b.history {
+		return queue.ErrAway
 	}
 	accept := t.Accept
 	if b.history {

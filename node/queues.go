@@ -60,6 +60,8 @@ func (m *meshOf) share(topic string) queue.Share { return m.node.Load().share(to
 func (m *meshOf) channels(topic string) []string { return m.node.Load().Channels(topic) }
 func (m *meshOf) republish(a queue.Again) error  { return m.node.Load().republish(a) }
 
+func (m *meshOf) Node() string { return m.node.Load().registry.ID() }
+
 func (m *meshOf) Created(topic, channel string) uint64 {
 	return m.node.Load().registry.CreationCounter(topic, channel)
 }

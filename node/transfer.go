@@ -1,18 +1,13 @@
 package node
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"io"
-	"maps"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
@@ -158,168 +153,4 @@ func (n *Node) targets(b transferBatch) (all []target) {
 		return cmp.Compare(a.order, b.order)
 	})
 	return all
-}
-
-// sender sends batches to other nodes. A stream carries one at a time, and is kept for the next.
-type sender struct {
-	streams Streams // nil if there are no other nodes
-	purpose string
-
-	mu       sync.Mutex
-	idle     map[string][]net.Conn // by node
-	failedAt map[string]time.Time  // by node: when it last gave no answer
-}
-
-const (
-	maxIdleStreams = 16          // streams to one node
-	avoidFor       = time.Minute // a node that gave no answer is asked last for this long
-)
-
-func newSender(s Streams, purpose string) *sender {
-	return &sender{streams: s, purpose: purpose, idle: map[string][]net.Conn{}, failedAt: map[string]time.Time{}}
-}
-
-// answeringFirst moves the nodes that lately gave no answer to the end. The mesh calls a node alive as long as any other one reaches it, and
-// each batch would wait for it first.
-func (s *sender) answeringFirst(all []target) []target {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.failedAt, func(_ string, at time.Time) bool { return time.Since(at) > avoidFor })
-	slices.SortStableFunc(all, func(a, b target) int { return s.failedAt[a.owner].Compare(s.failedAt[b.owner]) })
-	return all
-}
-
-// failed notes that a node gave no answer, and returns why.
-func (s *sender) failed(owner string, err error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.failedAt[owner] = time.Now()
-	return err
-}
-
-// send returns once the other node has stored the batch. After an error it may have stored it as well, so a retry can create
-// duplicates. Streams of an earlier run of that node break at once, and the next one is tried.
-func (s *sender) send(ctx context.Context, owner string, batch []byte) error {
-	for {
-		conn := s.takeIdle(owner)
-		used := conn != nil
-		if !used {
-			var err error
-			if conn, err = s.streams.DialStream(ctx, owner, s.purpose); err != nil {
-				return s.failed(owner, err)
-			}
-		}
-		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-		refusal, err := exchange(conn, batch)
-		if stop() && err == nil {
-			s.putIdle(owner, conn)
-			if len(refusal) > 0 {
-				return errors.New(string(refusal))
-			}
-			return nil
-		}
-		_ = conn.Close()
-		if !used || ctx.Err() != nil {
-			return s.failed(owner, errors.Join(err, ctx.Err()))
-		}
-	}
-}
-
-// takeIdle returns an idle stream, or nil.
-func (s *sender) takeIdle(owner string) net.Conn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	idle := s.idle[owner]
-	if len(idle) == 0 {
-		return nil
-	}
-	s.idle[owner] = idle[:len(idle)-1]
-	return idle[len(idle)-1]
-}
-
-func (s *sender) putIdle(owner string, conn net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.idle[owner]) < maxIdleStreams {
-		s.idle[owner] = append(s.idle[owner], conn)
-	} else {
-		_ = conn.Close()
-	}
-}
-
-func (s *sender) close() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, idle := range s.idle {
-		for _, conn := range idle {
-			_ = conn.Close()
-		}
-	}
-	clear(s.idle)
-}
-
-func exchange(conn net.Conn, batch []byte) (refusal []byte, err error) {
-	if err := writeFrame(conn, batch); err != nil {
-		return nil, fmt.Errorf("send messages: %w", err)
-	}
-	if refusal, err = readFrame(conn, maxTransferError); err != nil {
-		return nil, fmt.Errorf("wait for messages to be stored: %w", err)
-	}
-	return refusal, nil
-}
-
-func writeFrame(w io.Writer, b []byte) error {
-	_, err := w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
-	return err
-}
-
-func readFrame(r io.Reader, limit int64) ([]byte, error) {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, err
-	}
-	n := int64(binary.BigEndian.Uint32(head[:]))
-	if n > limit {
-		return nil, fmt.Errorf("frame of %d bytes exceeds the limit of %d", n, limit)
-	}
-	b := bytes.NewBuffer(make([]byte, 0, min(n, 1<<20)+bytes.MinRead)) // a length alone must not cost much memory
-	_, err := io.CopyN(b, r, n)
-	return b.Bytes(), err
-}
-
-// receiveBatches stores batches of other nodes until ctx is done. It waits for those that are being stored.
-func (n *Node) receiveBatches(ctx context.Context, l net.Listener, store func(batch []byte) error) {
-	serveStreams(ctx, l, func(conn net.Conn) {
-		for {
-			batch, err := readFrame(conn, n.o.MaxMsgSize+maxTransfer)
-			if err != nil {
-				return
-			}
-			refusal := ""
-			if err := store(batch); err != nil {
-				refusal = err.Error()
-			}
-			if writeFrame(conn, []byte(refusal[:min(len(refusal), maxTransferError)])) != nil {
-				return
-			}
-		}
-	})
-}
-
-// serveStreams serves streams of other nodes until ctx is done, and waits for the last ones.
-func serveStreams(ctx context.Context, l net.Listener, serve func(net.Conn)) {
-	var conns sync.WaitGroup
-	defer conns.Wait()
-	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
-	for {
-		conn, err := l.Accept()
-		if err != nil {
-			return
-		}
-		conns.Go(func() {
-			defer func() { _ = conn.Close() }()
-			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-			serve(conn)
-		})
-	}
 }

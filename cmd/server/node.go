@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"path/filepath"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
@@ -80,6 +82,11 @@ func (s *Server) chooseNodeID(identity registry.Identity) {
 // startNode registers this node's topics with the registry and with stock nsqlookupds, and starts its background loops.
 func (s *Server) startNode() error {
 	o := s.opts
+	for _, rule := range o.Policies {
+		if p := rule.Policy; p[policy.HomeSetting] != "" || s.hasSeeds() && p[policy.Key]+p[policy.Dedupe] != "" {
+			return fmt.Errorf("policy %s of the config file: a mesh must agree on key, dedupe and home, so use nsqmesh policy set", rule.Pattern)
+		}
+	}
 	self := registry.Node{
 		Name: s.name(), Hostname: s.host, BroadcastAddress: o.BroadcastAddress,
 		TCPPort: o.BroadcastTCPPort, HTTPPort: o.BroadcastHTTPPort,
@@ -95,7 +102,8 @@ func (s *Server) startNode() error {
 	s.node = node.New(node.Options{
 		Queues: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
 		Known: s.registrar.Channels, Neighbours: s.neighbourChannels, Catalog: s.catalog,
-		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
+		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, OwnJournal: s.ownJournal,
+		Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})
 	s.answerNeighbours()

@@ -28,6 +28,7 @@ func (s *Server) newReplicas() {
 		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Forgotten: s.mesh.Forgotten, Nodes: s.replicaNodes,
 		Announce: func(note string) { s.registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return s.node.Policies().Replicas() },
+		Homes:    s.homeJournals,
 		Open:     s.openReplica, Space: s.space, Broker: s.broker.Journals, Grace: s.opts.ReplicaGrace, Log: s.log,
 	})
 	s.mesh.Handle(replicas.CallKind, s.replicas.Answer)
@@ -101,6 +102,22 @@ func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Repl
 		return nil, nil, err
 	}
 	return member, r, nil
+}
+
+// homeJournals returns the ids that policies name as a home.
+func (s *Server) homeJournals() (ids []string) {
+	for _, h := range s.node.Policies().Homes() {
+		ids = append(ids, h.ID)
+	}
+	return ids
+}
+
+// ownJournal implements node.Options.OwnJournal.
+func (s *Server) ownJournal(ctx context.Context, node string, replicas int) (string, error) {
+	if s.replicas == nil {
+		return "", errors.New("it is not in a mesh")
+	}
+	return s.replicas.OwnJournal(ctx, node, replicas)
 }
 
 // neededJournals counts the replicated journals that keep this node from leaving.

@@ -99,7 +99,11 @@ func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	if err := t.consent.Ask(ctx, std, "Change the policy for "+change.Pattern+"?", report.Warnings()); err != nil {
 		return err
 	}
-	if err := c.Post(ctx, "/policy/"+string(change.Verb), url.Values{"pattern": {change.Pattern}}, change.Body(), nil); err != nil {
+	var answer any                              // an earlier release gives none
+	if report.After[policy.HomeSetting] != "" { // the preview has not chosen one
+		answer = &report
+	}
+	if err := c.Post(ctx, "/policy/"+string(change.Verb), url.Values{"pattern": {change.Pattern}}, change.Body(), answer); err != nil {
 		return err
 	}
 	done := map[string]string{"set": "set", "change": "changed", "unset": "changed", "delete": "deleted"}[words[0]]

@@ -45,6 +45,8 @@ type Topic struct {
 	MessageBytes int64     `json:"message_bytes"`
 	Refused      int64     `json:"refused_publishes,omitempty"` // by max-depth
 	Lost         Lost      `json:"lost,omitzero"`               // messages that no channel got
+	Duplicates   int64     `json:"duplicates,omitempty"`        // publishes that dedupe has left out
+	WithoutID    int64     `json:"without_id,omitempty"`        // publishes whose bodies lack the field of dedupe
 	LessSafe     int64     `json:"less_safe,omitempty"`         // messages here and in channels that are yet to get a raised durability or replicas
 	Volatile     int64     `json:"volatile,omitempty"`          // messages here and in channels that a crash would lose
 	Replicated   int64     `json:"replicated,omitempty"`        // the part of Depth that other nodes have copies of
@@ -73,6 +75,7 @@ type Channel struct {
 	Replicated       int64     `json:"replicated,omitempty"`  // messages waiting, in flight or deferred that other nodes have copies of
 	Throttled        string    `json:"throttled,omitempty"`   // the setting that holds waiting messages back: max-rate or max-in-flight
 	Unfiltered       int64     `json:"unfiltered,omitempty"`  // messages that passed the filter because their bodies lack its field
+	Keys             *Keys     `json:"keys,omitempty"`        // if its policy names a key
 	Relayed          []Relayed `json:"relayed,omitempty"`
 	ClientCount      int64     `json:"client_count"`
 	Clients          []Client  `json:"clients"` // null without include_clients

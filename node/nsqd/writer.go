@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A frame is its size, its type and its data. The size counts type and data.
@@ -36,7 +37,8 @@ func appendFrame[T string | []byte](b []byte, kind uint32, data T) []byte {
 
 // writer sends frames: answers, messages and heartbeats. Each has a goroutine of its own, and the lock keeps their frames whole.
 type writer struct {
-	sync.Mutex
+	sleep.Mutex // a consumer holds it while it takes messages, which may wait for a journal
+
 	conn   net.Conn
 	dst    io.Writer    // conn, or what was negotiated on top of it
 	flush  func() error // sends what dst has gathered; nil if it gathers nothing

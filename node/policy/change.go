@@ -189,12 +189,21 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	case c.Set[DeadLetter] == topics:
 		return refuse("a topic cannot be its own dead-letter topic")
 	case names.Ephemeral(c.Pattern) && NewRules([]Rule{{Pattern: c.Pattern, Policy: c.Set}}).For(c.Pattern).Durable():
-		return refuse("an ephemeral topic keeps nothing on disk, so it cannot be durable, replicated or retained")
+		return refuse("an ephemeral topic keeps nothing on disk, so it cannot be durable, replicated, retained or have keys")
 	}
 	if circle := after.newCircle(r); circle != "" {
 		return refuse("dead letters would go round forever (%s): set max-attempts=0 for one of these topics", circle)
 	}
-	return after.notes(c, own), nil
+	wrong := r.wrongHomes()
+	for _, home := range after.wrongHomes() {
+		if !slices.Contains(wrong, home) {
+			return refuse("%s", home)
+		}
+	}
+	if l := after.For(topics); l.NoRelay && (own[HomeSetting] != "" || !l.Home.IsZero() && c.Set["relay"] != "") {
+		return refuse("relay=false cannot go with key, dedupe or home: only consumers on one node would get messages")
+	}
+	return append(after.notes(c, own), homeNotes(r.For(topics), after.For(topics))...), nil
 }
 
 // notes returns what a user should know about a change that has led to r, and to the policy own.
@@ -211,6 +220,8 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		setting, needed string
 	}{
 		{l.DeadLetter != "" && l.MaxAttempts == 0, DeadLetter, maxAttempts},
+		{l.Key.IsZero(), keyInFlight, Key},
+		{l.Dedupe.IsZero(), dedupeWindow, Dedupe},
 		{l.DropOldest && l.MaxDepth == 0, "when-full", "max-depth"},
 		{l.NewChannelFrom != "" && l.NewChannelFrom != "end" && !l.Retains(), "new-channel-from", "retain or retain-bytes"},
 	} {

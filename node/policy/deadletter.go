@@ -23,7 +23,7 @@ func (r Rules) inheritSafety(topic string, own inForce, seen []string) {
 			own[replicas] = source[replicas]
 		}
 		if theirs.Durability > ours.Durability {
-			why := cmp.Or(source[durability], source[retain], source[retainBytes])
+			why := cmp.Or(source[durability], source[retain], source[retainBytes], source[Key], source[Dedupe], source[HomeSetting])
 			own[durability] = Effective{durability, theirs.Durability.String(), why.Pattern, why.Source}
 		}
 	}
@@ -43,7 +43,7 @@ func (r Rules) sourcesOf(topic string) (all []string) {
 			}
 		}
 		for _, other := range r {
-			if name, ok := commonName(topics, other.Pattern); ok && len(other.Policy.only(kept)) > 0 {
+			if name, ok := commonName(topics, other.Pattern); ok && (len(other.Policy.only(kept)) > 0 || other.Policy.needsHome()) {
 				add(name)
 			}
 			if name := other.Policy[DeadLetter]; name != "" && name != topic && Matches(topics, name) {

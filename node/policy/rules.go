@@ -119,9 +119,7 @@ func (f inForce) limits() (l Limits) {
 		_ = l.set(e.Setting, e.Value) // own has validated it
 	}
 	l.RetainFromFile = f[retain].Source == File || f[retainBytes].Source == File
-	if l.Retains() && l.Durability == InMemory {
-		l.Durability = OnDisk // there is nothing to retain in memory
-	}
+	l.complete()
 	return l
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -33,6 +34,12 @@ type Limits struct {
 	MaxRate     Rate // deliveries of a channel in the whole mesh
 	MaxInFlight int  // messages of a channel in the whole mesh; 0 is no limit
 	Filter      Filter
+
+	Key          field.Field // messages with the same value are delivered one after another
+	KeyInFlight  int         // see Places
+	Dedupe       field.Field // a publish is left out if one with the same value was stored within DedupeWindow
+	DedupeWindow time.Duration
+	Home         Home // stores all publishes
 
 	// Thresholds for alerts on the admin pages. 0 uses the node's options, -1 means never.
 	AlertDepth  int64
@@ -113,7 +120,7 @@ type setter func(l *Limits, text string) (normal string, err error)
 func (s Setting) Choices() []string {
 	words := strings.FieldsFunc(strings.ReplaceAll(s.Form, " or ", ","), func(r rune) bool { return r == ',' || r == ' ' })
 	invalid := func(word string) bool { _, err := s.set(&Limits{}, word); return err != nil }
-	if len(words) < 2 || slices.ContainsFunc(words, invalid) {
+	if len(words) < 2 || slices.ContainsFunc(words, invalid) || !invalid("any-other-word") {
 		return nil
 	}
 	return words
@@ -170,6 +177,12 @@ var settings = []Setting{
 	{retainBytes, 0, "size", "most bytes of a topic that each node keeps; without retain, finished messages stay until this is reached",
 		retention(size(func(l *Limits, n int64) { l.RetainBytes = n }))},
 	{"new-channel-from", 0, "start, end or duration", "where a new channel begins in what is retained", setNewChannelFrom},
+	{Key, recent, "field", "part of the body, such as /customer/id; messages with the same one are delivered in order, and keys take turns",
+		aField(func(l *Limits, f field.Field) { l.Key = f })},
+	{keyInFlight, forChannels | recent, "number", "messages of one key that consumers may have at once; 1 keeps their order", setKeyInFlight},
+	{Dedupe, recent, "field", "part of the body, such as /event_id; a publish is left out if one with the same was stored within dedupe-window", setDedupe},
+	{dedupeWindow, recent, "duration", "how long dedupe remembers an id, 5m if unset; messages are retained as long", setDedupeWindow},
+	{HomeSetting, recent, "auto or node name", "where all publishes are stored; key and dedupe choose one by themselves", setHome},
 	{"auto-create", 0, "true or false", "whether publishing or subscribing creates a topic that does not exist",
 		onOff(func(l *Limits, on bool) { l.NoAutoCreate = !on })},
 	{AlertDepth, forChannels, "number", "depth at which the admin pages report a channel; 0 is never",

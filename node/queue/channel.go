@@ -64,6 +64,7 @@ const (
 	paused    holds = 1 << iota // by a user
 	suspended                   // while the node drains or stops
 	frozen                      // while a user moves messages
+	stalled                     // for a moment, after a journal could not record deliveries
 )
 
 func (h *holds) set(why holds, on bool) {
@@ -79,6 +80,7 @@ type counts struct {
 	lost               api.Lost      // without those that waitingQueue counts
 	deliveries         [zones]uint64 // of messages that never left memory, by zone of the consumer
 	unfiltered         uint64        // passed the filter because they lack its field
+	withoutKey         uint64        // messages whose bodies lack the key
 	relayed            uint64        // delivered to consumers on other nodes
 }
 
@@ -206,6 +208,9 @@ func (c *Channel) unlockAndDispatch() { c.unlockAfterTake(0) }
 
 // unlockAfterTake is like unlockAndDispatch. taking is the room of a consumer that will call Take again by itself.
 func (c *Channel) unlockAfterTake(taking int) {
+	if c.lanes != nil {
+		c.advanceLanes()
+	}
 	if len(c.answers) > 0 {
 		c.sendAnswers()
 	}
@@ -227,11 +232,14 @@ func (c *Channel) unlockAfterTake(taking int) {
 		want = min(taking, maxWanted)
 		want = min(want+c.ready.room(maxWanted-want), allowed)
 	}
+	if c.lanes != nil {
+		want = c.readAhead()
+	}
 	if want > 0 || c.wanted > 0 {
 		c.wanted = want
 		c.want(want)
 	}
-	if c.outlet != nil && next == nil && want == 0 && allowed > 0 && c.depth() > 0 {
+	if c.outlet != nil && next == nil && (want == 0 || waiting > 0) && c.deliverable() {
 		c.outlet.Unserved()
 	}
 	if c.inlet != nil {

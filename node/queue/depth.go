@@ -64,7 +64,7 @@ func (q *waitingQueue) beyond(limit int64) int64 {
 // excess is like beyond, but the caller holds q.mu. If it is positive, memory has only messages that count: it has returned the others to
 // their stores.
 func (q *waitingQueue) excess(limit int64) int64 {
-	n := int64(q.memory.count) - limit
+	n := int64(q.memory.count) + q.lanes.count() - limit
 	var foreign []message.Origin
 	for _, s := range q.stores {
 		if s.Standing().Foreign {
@@ -74,7 +74,8 @@ func (q *waitingQueue) excess(limit int64) int64 {
 		}
 	}
 	if n > 0 && foreign != nil {
-		theirs := q.memory.extract(func(m *message.Message) bool { return slices.Contains(foreign, m.Origin) })
+		isForeign := func(m *message.Message) bool { return slices.Contains(foreign, m.Origin) }
+		theirs := append(q.memory.extract(isForeign), q.lanes.extract(isForeign)...)
 		q.tellAll(theirs, Returned)
 		n -= int64(len(theirs))
 	}
@@ -89,17 +90,27 @@ func (q *waitingQueue) trim(limit int64) {
 	for more := true; more; {
 		q.mu.Lock()
 		excess := q.excess(limit)
-		dropped := min(max(excess, 0), int64(q.memory.count), maxDropped)
-		if len(q.stores) > 1 {
-			q.tellAll(q.memory.peek(int(dropped), math.MaxInt), Finished)
-		}
-		q.memory.drop(int(dropped))
+		dropped := q.dropLoaded(int(min(max(excess, 0), maxDropped)))
 		q.unlockAndWake()
 		if more = dropped > 0; !more && excess > 0 {
 			dropped, more = q.dropStored(int(min(excess, maxDropped)))
 		}
 		q.trimmed.Add(uint64(dropped))
 	}
+}
+
+// dropLoaded drops up to n of the oldest messages that have left the stores, and returns how many. q.mu is held.
+func (q *waitingQueue) dropLoaded(n int) int64 {
+	if n > 0 && q.lanes.count() > 0 {
+		oldest := q.lanes.extractOldest(&q.memory, n)
+		q.tellAll(oldest, Finished)
+		return int64(len(oldest))
+	}
+	if n = min(n, q.memory.count); len(q.stores) > 1 {
+		q.tellAll(q.memory.peek(n, math.MaxInt), Finished)
+	}
+	q.memory.drop(n)
+	return int64(n)
 }
 
 // dropStored takes up to n of the oldest messages from a store and drops them, except for a channel's deferred ones. It reports whether

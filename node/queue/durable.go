@@ -66,11 +66,23 @@ type Stream interface {
 	// Publish stores a batch, whole or not at all. It finishes the replaced messages in the same write, if they are in the same journal.
 	Publish(batch []message.Message, replaced Replaced) error
 
+	// PublishOnce is like Publish, and leaves out the messages whose ids were stored within the policy's dedupe-window.
+	PublishOnce(batch []message.Message) (Once, error)
+
+	// IsAway reports whether the topic has a home, and this stream is not in it.
+	IsAway() bool
+
 	// SetOpen sets whether messages go on to the channels, and reports whether some did. It does not wait for the disk.
 	SetOpen(open bool) (released bool)
 
 	// Trim drops the oldest waiting messages beyond a limit, and returns how many. It does not wait for the disk.
 	Trim(limit int64) (dropped int64)
+}
+
+// Once is the result of Stream.PublishOnce.
+type Once struct {
+	Stored    []message.Message
+	WithoutID int // of them
 }
 
 // Replaced names durable messages of a channel that are published again.
@@ -81,6 +93,15 @@ type Replaced struct {
 
 // ErrNoJournal means that a durable topic has no stream for new messages, although it needs no other node for that.
 var ErrNoJournal = errors.New("the journal of this durable topic is not available")
+
+// ErrAway means that a topic has a home, and this node does not lead it now. Nothing was stored.
+var ErrAway = errors.New("the topic's home is not here")
+
+// Away reports whether the topic refuses clients' publishes with ErrAway.
+func (t *Topic) Away() bool { return t.route.Load().away }
+
+// Policy returns the policy in force, or nil.
+func (t *Topic) Policy() *policy.Limits { return t.route.Load().policy }
 
 // Durable returns what Options.Journals has made for the topic.
 func (t *Topic) Durable() Durable { return t.durable }
@@ -110,6 +131,7 @@ func (t *Topic) rerouteStreams(r *route) {
 		r.sink = nil
 	}
 	r.unavailable = t.wantsJournal(r.policy) && r.sink == nil
+	r.away = t.wantsJournal(r.policy) && !r.policy.Home.IsZero() && (r.sink == nil || r.sink.IsAway())
 	released := false
 	for _, s := range r.streams {
 		released = s.SetOpen(r.open) || released
@@ -124,14 +146,22 @@ func (t *Topic) wantsJournal(p *policy.Limits) bool {
 	return p != nil && p.Durable() && !names.Ephemeral(t.name)
 }
 
-// storeDurably publishes a batch to the route's sink and wakes the channels.
-func (t *Topic) storeDurably(r *route, batch []message.Message, replaced Replaced) error {
-	if err := r.sink.Publish(batch, replaced); err != nil {
-		return err
+// storeDurably publishes a batch to the route's sink and wakes the channels. It returns the batch without the duplicates.
+func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, replaced Replaced) ([]message.Message, error) {
+	if from == client && !r.policy.Dedupe.IsZero() { // a letter that is sent back has the id that it had before
+		once, err := r.sink.PublishOnce(batch)
+		if err != nil {
+			return nil, err
+		}
+		t.duplicates.Add(uint64(len(batch) - len(once.Stored)))
+		t.withoutID.Add(uint64(once.WithoutID))
+		batch = once.Stored
+	} else if err := r.sink.Publish(batch, replaced); err != nil {
+		return nil, err
 	}
 	t.trim(t.route.Load())
 	r.dispatchReleased()
-	return nil
+	return batch, nil
 }
 
 // dispatchReleased tells the channels that their stores have new messages.

@@ -132,7 +132,7 @@ func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
 	inMemory := int64(len(q.batch) + q.memory.count)
 	q.mu.Unlock()
 	total = t.depth()
-	more := peekStored(t.scanStored(), n-len(some), func(*message.Message) bool { return true })
+	more := peekStored(t.scanStored(), n-len(some), everyMessage)
 	return append(some, more...), total, max(total-inMemory-int64(len(more)), 0)
 }
 

@@ -93,8 +93,9 @@ func (c *Channel) scan() []Scanner {
 	return append([]Scanner{scanSlice(inMemory)}, c.scanStores()...)
 }
 
-// scanStores returns scanners for the stores that have messages.
+// scanStores returns scanners for the messages outside memory.
 func (c *Channel) scanStores() (all []Scanner) {
+	all = append(all, c.scanParked())
 	for _, s := range c.byRank() {
 		if n := s.Count(); n.Waiting+n.Deferred > 0 {
 			all = append(all, s.Scan())

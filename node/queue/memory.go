@@ -285,3 +285,5 @@ func (m *memoryQueue) dropPeeked(batch []message.Message) {
 	}
 	m.drop(n)
 }
+
+func everyMessage(*message.Message) bool { return true }

@@ -53,6 +53,7 @@ func (c *Channel) setPolicy(p *policy.Limits) {
 	if !names.Tail(c.name) { // a tail has only copies, which must not become dead letters
 		c.policy = p
 		c.setThrottle()
+		c.setKeys(p)
 	}
 }
 

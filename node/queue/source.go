@@ -111,6 +111,7 @@ type Front struct {
 	Messages []message.Message
 
 	// Remove takes the batch out of the queue. Those of its messages that are in keep go to the end of the queue instead.
+	// A Lender keeps none: messages are picked from it by Take, which leaves the others in their places.
 	Remove func(keep []message.Message) error
 }
 

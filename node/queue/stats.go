@@ -47,6 +47,8 @@ func (t *Topic) stats(only string) api.Topic {
 		MessageBytes: int64(t.bytes.Load()),
 		Refused:      int64(t.refusals.Load()),
 		Lost:         api.Lost{Overflowed: int64(t.queue.trimmed.Load()), Emptied: int64(t.queue.emptied.Load())},
+		Duplicates:   int64(t.duplicates.Load()),
+		WithoutID:    int64(t.withoutID.Load()),
 		LessSafe:     t.lessSafe(),
 		Paused:       t.Paused(),
 		Channels:     make([]api.Channel, 0, len(r.channels)),
@@ -97,13 +99,14 @@ func (c *Channel) stats() api.Channel {
 		Throttled:        c.throttledBy(),
 		Unfiltered:       int64(c.counts.unfiltered),
 		Paused:           c.held&paused != 0,
+		Keys:             c.keyStats(),
 	}
 }
 
 // oldestWaiting returns the earliest publish time among the first messages in memory and in each store, or 0 if
 // none waits. c.mu is held.
 func (c *Channel) oldestWaiting() int64 {
-	oldest := c.memory.oldest()
+	oldest := c.lanes.oldest(c.memory.oldest())
 	for _, s := range c.stores {
 		if published := s.OldestTime(); published != 0 && (oldest == 0 || published < oldest) {
 			oldest = published
@@ -161,7 +164,7 @@ const alwaysMoved = 0
 func (t *Topic) statsHash() uint64 {
 	m := mix(mix(1, t.messages.Load()), uint64(t.depth()))
 	m = mix(mix(m, t.refusals.Load()), t.queue.trimmed.Load()+t.queue.emptied.Load())
-	m = mix(m, uint64(t.lessSafe()))
+	m = mix(mix(m, uint64(t.lessSafe())), t.duplicates.Load())
 	r := t.route.Load()
 	if t.Paused() {
 		m++
@@ -185,6 +188,7 @@ func (c *Channel) statsHash(m uint64) uint64 {
 		c.stored, c.counts.requeues, c.counts.timeouts, uint64(c.counts.lost.Expired), c.trimmed.Load(), c.emptied.Load(), c.moved.Load(),
 		uint64(c.held), uint64(c.depth()), uint64(c.inFlight.count), uint64(len(c.deferred.heap)), c.counts.relayed, uint64(len(c.consumers)),
 		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())),
+		uint64(c.lanes.count()),
 		uint64(c.oldestWaiting()), // a journal may find it later
 	} {
 		m = mix(m, n)

@@ -29,6 +29,7 @@ func (c *Channel) AddStore(s Store) {
 		}
 	}
 	c.stores = append(slices.Clip(c.stores), store{s, c.lastOrigin})
+	c.setOrdered(s)
 }
 
 // RemoveStore takes a store away, and returns to it all copies that the channel has. Answers to those in flight will be refused.
@@ -56,7 +57,11 @@ func (c *Channel) Forget(s Store, ids map[message.ID]bool) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	isCopy := c.copiesOf(s)
-	c.takeEverywhere(func(m *message.Message) bool { return isCopy(m) && ids[m.ID] })
+	for _, m := range c.takeEverywhere(func(m *message.Message) bool { return isCopy(m) && ids[m.ID] }) {
+		if c.lanes != nil {
+			c.lanes.note(&m, Finished)
+		}
+	}
 }
 
 // Exclusively calls do while no messages of the channel are moved elsewhere or all dropped.
@@ -88,16 +93,21 @@ func (c *Channel) Deliver(from Store, batch []message.Message) {
 
 // load appends messages to memory, whatever its limits are. c.mu is held.
 func (c *Channel) load(batch []message.Message, origin message.Origin) {
-	deferred, fresh := false, false
 	for i := range batch {
 		batch[i].Origin = origin
-		deferred = deferred || batch[i].Due != 0
-		fresh = fresh || batch[i].Attempts == 0
 	}
-	if c.yielding = origin; fresh {
+	if c.yielding = origin; slices.ContainsFunc(batch, func(m message.Message) bool { return m.Attempts == 0 }) {
 		c.yielding = message.FromTopic
 	}
-	if deferred {
+	if c.lanes != nil && origin >= message.FromJournal {
+		batch = c.enterLanes(batch)
+	}
+	c.pushLoaded(batch)
+}
+
+// pushLoaded appends messages to memory, or defers them. c.mu is held.
+func (c *Channel) pushLoaded(batch []message.Message) {
+	if slices.ContainsFunc(batch, func(m message.Message) bool { return m.Due != 0 }) {
 		batch = c.takeDeferred(batch)
 	}
 	c.memory.push(batch, nil)
@@ -127,7 +137,7 @@ func (c *Channel) nextStore() message.Origin {
 			continue
 		}
 		rank := s.Standing().Rank
-		if s.origin == c.yielding {
+		if s.origin == c.yielding && c.lanes == nil { // lanes keep it from blocking others
 			rank = math.MaxInt - 1
 		}
 		if rank < lowest {
@@ -153,9 +163,9 @@ func (c *Channel) copiesOf(s Store) func(*message.Message) bool {
 	return func(m *message.Message) bool { return i >= 0 && m.Origin == c.stores[i].origin }
 }
 
-// takeWaiting removes the wanted messages that wait in memory or are deferred, and returns them. c.mu is held.
+// takeWaiting removes the wanted messages that wait in memory or behind their keys, or are deferred, and returns them. c.mu is held.
 func (c *Channel) takeWaiting(wants func(*message.Message) bool) []message.Message {
-	return append(c.memory.extract(wants), c.onWallClock(c.deferred.extract(wants))...)
+	return slices.Concat(c.memory.extract(wants), c.onWallClock(c.deferred.extract(wants)), c.lanes.extract(wants))
 }
 
 // takeEverywhere is like takeWaiting, and also takes messages away from the consumers that have them.
@@ -200,8 +210,9 @@ func (q *waitingQueue) available() (n int64) {
 	return n
 }
 
-// countStored adds up the counts of the stores.
+// countStored adds up the messages outside memory: those of the stores, and those that wait behind their keys.
 func (q *waitingQueue) countStored() (sum Counts) {
+	sum.Waiting = q.lanes.count()
 	for _, s := range q.stores {
 		n := s.Count()
 		sum = Counts{sum.Waiting + n.Waiting, sum.Deferred + n.Deferred, sum.Lent + n.Lent, sum.Received + n.Received}
@@ -211,8 +222,12 @@ func (q *waitingQueue) countStored() (sum Counts) {
 
 // tell notes an answer for the store of a durable message. It is sent when the queue is unlocked, together with the others.
 func (q *waitingQueue) tell(m *message.Message, outcome Outcome) {
-	if m.Durable() {
-		q.answers = append(q.answers, Answer{ID: m.ID, Outcome: outcome, Due: m.Due, Attempts: m.Attempts, origin: m.Origin})
+	if !m.Durable() {
+		return
+	}
+	q.answers = append(q.answers, Answer{ID: m.ID, Outcome: outcome, Due: m.Due, Attempts: m.Attempts, origin: m.Origin})
+	if q.lanes != nil {
+		q.lanes.note(m, outcome)
 	}
 }
 

@@ -100,28 +100,37 @@ const takeBytes = 128 << 10
 
 // Take appends the consumer's next messages to into: at most its room, its fair share, cap(into)-len(into) messages and a bounded number
 // of bytes. The messages are in flight to this consumer, with Attempts incremented. If there are none, or the consumer has no room left,
-// Consumer.Wake is called once it can take more; otherwise the consumer must call Take again by itself.
+// Consumer.Wake is called once it can take more; otherwise the consumer must call Take again by itself. On a channel with keys it waits
+// for the journal.
 func (s *Subscription) Take(into []message.Message) []message.Message {
 	c := s.channel
 	c.mu.Lock()
 	s.setAttention(awake)
-	before, stored := len(into), c.memory.bytes
-	for c.held == 0 && len(into) == before && stored-c.memory.bytes < takeBytes { // a filter or sampling may drop all of a turn
+	before := len(into)
+	// A filter or sampling may drop all of a turn. With keys a turn has only one message of each.
+	for size := 0; c.held == 0 && size < takeBytes && (len(into) == before || c.lanes != nil); {
 		own := min(c.memory.count, c.allowance())
 		waiting := own
 		if c.inlet != nil {
 			waiting += c.inlet.arrived.count
 		}
-		n := min(s.room(), cap(into)-before, c.ready.share(waiting, s.zone))
+		turn := len(into)
+		n := min(s.room(), cap(into)-turn, c.ready.share(waiting, s.zone))
 		if n <= 0 {
 			break
 		}
 		if own > 0 {
-			into = s.markInFlight(c.memory.take(into, min(n, own), takeBytes), before)
-			c.throttle.spend(len(into) - before)
+			stored := c.memory.bytes
+			into = c.memory.take(into, min(n, own), takeBytes)
+			size += int(stored - c.memory.bytes)
+			into = s.markInFlight(into, turn)
+			c.throttle.spend(len(into) - turn)
 		} else {
 			s.borrow()
-			into = s.markInFlight(c.inlet.arrived.take(into, n, takeBytes), before)
+			into = s.markInFlight(c.inlet.arrived.take(into, n, takeBytes), turn)
+		}
+		if c.lanes != nil {
+			c.advanceLanes()
 		}
 	}
 	room := s.room()
@@ -130,7 +139,11 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		s.setAttention(asleep)
 	}
 	c.checkCounts()
+	keyed, stores := c.lanes != nil, c.stores
 	c.unlockAfterTake(room)
+	if keyed && len(into) > before {
+		return into[:before+len(s.commit(into[before:], stores))]
+	}
 	return into
 }
 
@@ -154,7 +167,10 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	c := s.channel
 	wall, now := c.clock()
 	deadline := now + s.timeout
-	kept, doubted := from, c.inDoubt()
+	kept, doubted := from, []message.Origin(nil)
+	if c.lanes == nil { // with keys, commit finds out
+		doubted = c.inDoubt()
+	}
 	for i := from; i < len(into); i++ {
 		m := &into[i]
 		own, fromDisk := m.Origin != message.FromRelay, m.Origin == message.FromDisk
@@ -177,6 +193,9 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		}
 		if own {
 			m.Attempts++
+		}
+		if c.lanes != nil && m.Durable() { // the next leader holds the key until then
+			m.Due = wall + s.timeout
 		}
 		if !c.inFlight.add(m, s, now, deadline) {
 			c.deferDuplicate(*m, now)
@@ -305,6 +324,10 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 		deadline := min(now+s.timeout, f.delivered+int64(c.options.MaxMsgTimeout))
 		if deadline > f.deadline {
 			m, delivered := f.message, f.delivered
+			if c.lanes != nil && m.Durable() {
+				m.Due = deadline + c.clockDiff
+				c.tell(&m, Kept)
+			}
 			c.inFlight.remove(slot)
 			c.inFlight.add(&m, s, delivered, deadline)
 		}

@@ -67,7 +67,10 @@ func (c *Channel) setThrottle() {
 	if c.throttle == nil {
 		c.throttle = &throttle{}
 	}
-	t, share := c.throttle, c.options.Share(c.topic)
+	t, share := c.throttle, Share{}
+	if c.policy.Home.IsZero() { // otherwise one node delivers everything
+		share = c.options.Share(c.topic)
+	}
 	_, now := c.clock()
 	if t.fill(now); t.rate == 0 {
 		t.tokens = 1
@@ -120,7 +123,10 @@ func (c *Channel) throttledAllowance() int {
 }
 
 // deliverable reports whether messages of the channel's own wait, and its limits allow one more. c.mu is held.
-func (c *Channel) deliverable() bool { return c.depth() > 0 && c.allowance() > 0 }
+func (c *Channel) deliverable() bool {
+	waits := c.memory.count > 0 || c.lanes == nil && c.available() > 0 // a channel with keys reads ahead by itself
+	return waits && c.allowance() > 0
+}
 
 // throttledBy returns the setting that holds waiting messages back, or "". c.mu is held.
 func (c *Channel) throttledBy() string {

@@ -32,10 +32,11 @@ type Topic struct {
 	changed      func(durable bool) // the topic or a channel was made, deleted or paused
 	onNoChannels func(*Topic)       // the last channel of an ephemeral topic was deleted
 
-	messages, bytes atomic.Uint64
-	refusals        atomic.Uint64 // publishes refused because the topic was full
+	messages, bytes       atomic.Uint64
+	refusals              atomic.Uint64 // publishes refused because the topic was full
+	duplicates, withoutID atomic.Uint64 // see api.Topic
 
-	publishing sync.RWMutex // held for reading while a batch is published; above mu
+	publishing sleep.RWMutex // held for reading while a batch is published; above mu
 	route      atomic.Pointer[route]
 	queue      topicQueue
 
@@ -66,6 +67,7 @@ type route struct {
 	observers   []*Channel // the others, which get copies
 	open        bool       // the takers may be given messages
 	unavailable bool       // the topic is durable and has no sink
+	away        bool       // the topic has a home, and the sink is not in it
 }
 
 func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, changed func(durable bool), retire func(*Topic)) *Topic {
@@ -128,8 +130,8 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 		return nil
 	}
 	if from == client && seeded.Sometimes(seeded.AckBeforeAppend, 5) {
-		batch = slices.Clone(batch)
-		time.AfterFunc(300*time.Millisecond, func() { _ = t.publish(batch, thisNode, replaced) })
+		late := slices.Clone(batch)
+		time.AfterFunc(300*time.Millisecond, func() { _ = t.publish(late, thisNode, replaced) })
 		return nil
 	}
 	t.publishing.RLock()
@@ -140,6 +142,8 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 		return ErrExiting
 	case r.refusal != nil && from == client:
 		return r.refusal
+	case r.away && from == client:
+		return ErrAway
 	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
 		return ErrNoQuorum
 	case r.unavailable:
@@ -153,10 +157,9 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 	if from == client || from == thisNode && batch[0].ID == 0 { // dead letters have their ids
 		t.ids.Number(batch, now)
 	}
-	size, deferred := 0, false
+	deferred := false
 	for i := range batch {
 		m := &batch[i]
-		size += len(m.Body)
 		deferred = deferred || m.Due != 0
 		if m.Timestamp == 0 {
 			m.Timestamp = now
@@ -168,7 +171,7 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 
 	var failed error
 	if r.sink != nil {
-		failed = t.storeDurably(r, batch, replaced)
+		batch, failed = t.storeDurably(r, batch, from, replaced)
 	} else if r.open && t.queue.isEmpty() {
 		var shared *block
 		if len(r.takers) > 1 && !deferred { // every channel keeps such messages for itself
@@ -186,11 +189,18 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 		return failed
 	}
 	t.messages.Add(uint64(len(batch)))
-	t.bytes.Add(uint64(size))
+	t.bytes.Add(uint64(bodyBytes(batch)))
 	for _, c := range r.observers {
 		c.observe(batch)
 	}
 	return nil
+}
+
+func bodyBytes(batch []message.Message) (n int) {
+	for i := range batch {
+		n += len(batch[i].Body)
+	}
+	return n
 }
 
 // set changes the route, and starts copying the topic queue to the channels if that is possible now. change must not modify the slices of

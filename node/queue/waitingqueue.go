@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -34,6 +35,7 @@ type waitingQueue struct {
 	memory  memoryQueue
 	disk    *diskQueue     // nil for an ephemeral queue
 	stores  []store        // the disk queue first
+	lanes   *lanes         // nil unless it is a channel whose policy names a key
 	answers []Answer       // for the stores, not sent yet
 	writes  sync.WaitGroup // messages on their way to disk; rises under mu
 	stored  uint64         // messages that were ever put here, without those that came back
@@ -88,7 +90,7 @@ func (q *waitingQueue) overflow(rest []message.Message) error {
 // they stay in memory beyond its limits.
 func (q *waitingQueue) unlockWith(back []message.Message) {
 	rest := back
-	if q.disk == nil {
+	if q.disk == nil || q.lanes != nil { // a message with a key keeps its place
 		q.memory.push(back, nil)
 		rest = nil
 	} else if len(back) > 0 {
@@ -114,7 +116,7 @@ func (q *waitingQueue) unlockWith(back []message.Message) {
 }
 
 // depth returns the number of messages in memory and in the stores, where some may be deferred. mu is held.
-func (q *waitingQueue) depth() int64 { return int64(q.memory.count) + q.available() }
+func (q *waitingQueue) depth() int64 { return int64(q.memory.count) + q.lanes.count() + q.available() }
 
 // oldest returns the front of the queue, whose Remove can keep no message. It has none only if there are none.
 func (q *waitingQueue) oldest() (Front, error) {
@@ -149,6 +151,8 @@ func (q *waitingQueue) empty() (failed error) {
 		q.emptied.Add(uint64(max(before.Waiting+before.Deferred-after.Waiting-after.Deferred, 0)))
 	}
 	q.mu.Lock()
+	q.emptied.Add(uint64(q.lanes.count()))
+	q.tellAll(q.lanes.extract(everyMessage), Finished)
 	memory := q.memory.takeAll()
 	q.emptied.Add(uint64(memory.count))
 	if len(q.stores) > 1 { // a journal may have delivered some after it was emptied
@@ -170,7 +174,7 @@ func (q *waitingQueue) halt() {
 // close returns the messages in memory, and then more, to their journals or writes them to disk. It follows halt.
 func (q *waitingQueue) close(more []message.Message) error {
 	q.mu.Lock()
-	rest := q.giveBack(append(q.memory.take(nil, math.MaxInt, math.MaxInt), more...))
+	rest := q.giveBack(slices.Concat(q.memory.take(nil, math.MaxInt, math.MaxInt), more, q.lanes.extract(everyMessage)))
 	q.sendAnswers()
 	q.mu.Unlock()
 	if q.disk == nil {

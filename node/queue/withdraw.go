@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -29,7 +30,7 @@ type withdrawal struct {
 }
 
 // Withdraw moves waiting messages of a channel or, without one, those in the topic queue, or drops them. It returns how many.
-// Messages outside memory that stay while later ones leave go to the end of the queue.
+// Messages in a disk queue or a topic's journal that stay while later ones leave go to the end of the queue.
 func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error) {
 	q, ids := &t.queue.waitingQueue, idSet(o.IDs)
 	if c != nil {
@@ -125,12 +126,83 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 		w.done += len(batch)
 		wanted = wanted[len(batch):]
 	}
+	err := q.withdrawParked(w)
 	for _, s := range q.byRank() {
-		if err := w.takeFrom(s); err != nil {
-			return err
+		if _, lends := s.Store.(Lender); err == nil && lends {
+			err = q.withdrawLent(w, s)
+		} else if err == nil {
+			err = w.takeFrom(s)
 		}
 	}
+	return err
+}
+
+// withdrawParked sends the wanted messages that wait behind their keys.
+func (q *waitingQueue) withdrawParked(w *withdrawal) error {
+	sent := map[copyID]bool{}
+	defer func() {
+		q.mu.Lock()
+		defer q.unlockAndWake()
+		wasSent := func(m *message.Message) bool { return sent[idOf(m)] }
+		if len(sent) > 0 { // some may have got their turn meanwhile
+			q.tellAll(append(q.lanes.extract(wasSent), q.memory.extract(wasSent)...), Finished)
+		}
+	}()
+	for next := q.scanParked(); !w.complete(); {
+		batch, err := next()
+		if err != nil || len(batch) == 0 {
+			return err
+		}
+		if batch, _ = split(batch, w.wants); len(batch) == 0 {
+			continue
+		}
+		if err := w.send(batch); err != nil {
+			return err
+		}
+		for i := range batch {
+			sent[idOf(&batch[i])] = true
+		}
+		w.done += len(batch)
+	}
 	return nil
+}
+
+// withdrawLent sends the wanted messages of a journal. It borrows those before them, and gives them back at the end.
+func (q *waitingQueue) withdrawLent(w *withdrawal, s store) error {
+	var passed []message.Message
+	answer := func(batch []message.Message, outcome Outcome) {
+		q.mu.Lock()
+		defer q.unlockAndWake()
+		q.tellAll(batch, outcome)
+	}
+	defer func() { answer(passed, Returned) }()
+	left, err := w.countIn(s.Scan())
+	for err == nil && left > 0 {
+		if len(passed) > MaxParked {
+			return fmt.Errorf("%w messages wait before the chosen ones: up to %d can be passed over", ErrTooMany, MaxParked)
+		}
+		var batch []message.Message
+		if batch, err = s.Take(MoveMessages); len(batch) == 0 {
+			break
+		}
+		for i := range batch {
+			batch[i].Origin = s.origin
+		}
+		wanted, rest := split(batch, w.wants)
+		if len(wanted) > 0 {
+			err = w.send(wanted)
+		}
+		if err != nil {
+			wanted, rest = nil, batch
+		}
+		answer(wanted, Finished)
+		w.done, left = w.done+len(wanted), left-len(wanted)
+		for _, m := range rest {
+			m.Body = ""
+			passed = append(passed, m)
+		}
+	}
+	return err
 }
 
 func (w *withdrawal) complete() bool { return w.limit > 0 && w.done >= w.limit }

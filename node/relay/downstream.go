@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -223,8 +224,12 @@ func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 		}
 	case framePull:
 		n := in.Uint()
-		if rc := s.consumer(number); rc != nil {
-			rc.pull(int(min(n, pullMessages)))
+		switch rc, n := s.consumer(number), int(min(n, pullMessages)); {
+		case rc == nil:
+		case rc.channel.Keyed(): // its deliveries wait for the journal, which the other channels must not
+			go rc.pull(n, true)
+		default:
+			rc.pull(n, false) // serveStream flushes
 		}
 	case frameAnswers:
 		rc := s.consumer(in.Uint())
@@ -281,7 +286,7 @@ type remoteConsumer struct {
 	channel      *queue.Channel
 	subscription *queue.Subscription
 
-	mu      sync.Mutex        // above the locks of queues
+	mu      sleep.Mutex       // above the locks of queues
 	pulled  int               // messages that the node waits for
 	since   time.Time         // when it asked for them
 	batch   []message.Message // buffer of pull, reused
@@ -293,7 +298,7 @@ type remoteConsumer struct {
 func (rc *remoteConsumer) String() string { return "another node" }
 
 // Wake implements queue.Consumer: messages have come from disk.
-func (rc *remoteConsumer) Wake() { go rc.pull(0) }
+func (rc *remoteConsumer) Wake() { go rc.pull(0, true) }
 
 // Close implements queue.Consumer: the channel is gone.
 func (rc *remoteConsumer) Close() {
@@ -328,7 +333,7 @@ func (rc *remoteConsumer) reset() {
 
 // pull sends up to n messages, or as many as were pulled before if n is 0. It gives none while a consumer here is ready, and
 // waits a while for messages that are on disk.
-func (rc *remoteConsumer) pull(n int) {
+func (rc *remoteConsumer) pull(n int, flushNow bool) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	if n > 0 {
@@ -352,9 +357,9 @@ func (rc *remoteConsumer) pull(n int) {
 	if more {
 		more, _ = rc.channel.Unserved()
 	}
-	how := (*stream).send
-	if n > 0 {
-		how = (*stream).add // serveStream flushes
+	how := (*stream).add
+	if flushNow {
+		how = (*stream).send
 	}
 	if rc.session.send(how, frameMessages, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, rc.number)

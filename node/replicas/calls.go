@@ -36,6 +36,7 @@ type request struct {
 // The kinds of requests.
 const (
 	doInvite = "invite" // create a member of the group
+	doOwn    = "own"    // name the journal with that many replicas that the node owns, and found it if necessary
 	doAsk    = "ask"    // report the member's progress
 	doDrop   = "drop"   // remove the copy, because the journal has ended
 	doLeave  = "leave"  // remove the copy, because it is no longer a member
@@ -49,6 +50,7 @@ type answer struct {
 	Last    uint64   `json:"last,omitempty"`    // index of its last entry
 	Members []string `json:"members,omitempty"` // of its group, if it leads
 	Ended   bool     `json:"ended,omitempty"`
+	Owned   string   `json:"owned,omitempty"` // the journal, for doOwn
 
 	Mark       mark `json:"mark,omitzero"`       // its latest
 	Remembered mark `json:"remembered,omitzero"` // the latest that it knows of the member that asked
@@ -107,6 +109,12 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 			return nil, errCannotAccept
 		}
 		g.update(func(st *state) { st.invitedAt = time.Now() })
+	case doOwn:
+		id, err := r.ownJournal(q.Replicas)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(answer{Owned: id})
 	case doDrop:
 		if g != nil {
 			g.drop()

@@ -116,7 +116,7 @@ func (mg *manager) lead(ctx context.Context) (more bool) {
 			mg.g.log.Warn("failed to change the members of a replicated journal", "err", err, "repeated", repeated)
 		}
 	}
-	needed := !s.isOwner() && isMember(st, s.Owner) || // the owner decides
+	needed := mg.g.r.isHome(s.ID) || !s.isOwner() && isMember(st, s.Owner) || // the owner decides
 		slices.Contains(mg.g.o.Wanted(), s.Replicas) && (s.isOwner() || mg.g.r.takesPublishes(s))
 	if mg.since.Lasts("unused", !needed && mg.g.currentState().delivering && mg.replica.Idle()) > 2*gossipDelay {
 		mg.end(errUnused)

@@ -41,16 +41,21 @@ func (r *Replicas) routePublishes() {
 	r.routing.Lock()
 	defer r.routing.Unlock()
 	targets, best, nodes := map[int]string{}, map[int]preference{}, r.nodes()
+	var suited []string
 	for _, g := range r.all() {
 		if s := g.currentState(); s.delivering {
-			if p := s.preference(s.member.Status(), nodes); p > best[s.Replicas] {
+			p := s.preference(s.member.Status(), nodes)
+			if p > best[s.Replicas] {
 				targets[s.Replicas], best[s.Replicas] = s.ID, p
+			}
+			if p > unsuited {
+				suited = append(suited, s.ID)
 			}
 		}
 	}
-	if !maps.Equal(targets, r.targets) {
-		r.targets = targets
-		r.o.Broker.PublishTo(targets)
+	if !maps.Equal(targets, r.targets) || !slices.Equal(suited, r.suited) {
+		r.targets, r.suited = targets, suited
+		r.o.Broker.PublishTo(targets, suited...)
 	}
 }
 

@@ -11,6 +11,7 @@
 //	replicas.go   creates and loads the groups of this node
 //	group.go      the life cycle of one group: follow, lead, close, reopen
 //	publish.go    which of the journals that this node leads take its publishes
+//	home.go       journals that a policy names
 //	takeover.go   the election after a leader has died
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	placement.go  where copies belong, and how they move there
@@ -62,7 +63,7 @@ type Node struct {
 // Broker delivers the messages of journals that this node leads.
 type Broker interface {
 	AddJournal(id string, j *journal.Journal, replicas int, own bool) error
-	PublishTo(journals map[int]string)
+	PublishTo(journals map[int]string, suited ...string)
 	PauseJournal(ctx context.Context, id string) error
 	ResumeJournal(id string)
 	RemoveJournal(id string)
@@ -87,6 +88,9 @@ type Options struct {
 
 	// Wanted returns the numbers of replicas that policies ask for.
 	Wanted func() []int
+
+	// Homes returns the journals that policies name as a home. Nil is none.
+	Homes func() []string
 
 	// Open opens this node's member of a group, in a directory of its own, and the journal on it.
 	Open func(Opening) (Member, Replica, error)
@@ -120,7 +124,8 @@ type Replicas struct {
 	joining sync.Mutex // held while a group begins; above mu
 
 	routing sleep.Mutex    // held while the broker is told where to publish; above mu
-	targets map[int]string // the last argument of Broker.PublishTo
+	targets map[int]string // the last arguments of Broker.PublishTo
+	suited  []string
 
 	mu     sync.Mutex // guards what follows
 	groups map[string]*group
@@ -227,25 +232,24 @@ func (r *Replicas) marked(s membership) membership {
 
 // createWanted creates the journals of this node that policies ask for, unless it takes no publishes.
 func (r *Replicas) createWanted() error {
-	if r.yielding.Load() {
-		return nil
-	}
 	for _, replicas := range r.o.Wanted() {
-		if slices.ContainsFunc(r.all(), func(g *group) bool {
-			s := g.membership()
-			return s.isOwner() && s.Replicas == replicas && s.Ended == 0 && !s.Damaged
-		}) || r.nodes()[r.o.Node].Draining {
-			continue
-		}
-		id := newID()
-		server := r.o.Node + "/" + id
-		s := membership{Format: membershipFormat, ID: id, Owner: server, Replicas: replicas, Server: server, Since: time.Now().Unix()}
-		if err := r.join(s); err != nil {
+		if _, err := r.ownJournal(replicas); err != nil && !errors.Is(err, errCannotAccept) {
 			return err
 		}
-		r.o.Log.Info("replicated journal created", "journal", id, "replicas", replicas)
 	}
 	return nil
+}
+
+// found creates a journal that this node owns.
+func (r *Replicas) found(replicas int) (id string, err error) {
+	id = newID()
+	server := r.o.Node + "/" + id
+	s := membership{Format: membershipFormat, ID: id, Owner: server, Replicas: replicas, Server: server, Since: time.Now().Unix()}
+	if err := r.join(s); err != nil {
+		return "", err
+	}
+	r.o.Log.Info("replicated journal created", "journal", id, "replicas", replicas)
+	return id, nil
 }
 
 // join stores a membership and starts its group.

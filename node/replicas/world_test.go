@@ -221,7 +221,7 @@ func (h *host) AddJournal(id string, j *journal.Journal, _ int, _ bool) error {
 	return nil
 }
 
-func (h *host) PublishTo(journals map[int]string) {
+func (h *host) PublishTo(journals map[int]string, _ ...string) {
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()
 	h.targets = journals

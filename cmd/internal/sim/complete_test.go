@@ -22,6 +22,7 @@ var leftOut = map[string]string{
 		"POST /topic/untombstone",
 	"it is a repair by hand, which the tests of raftstore make": "POST /raft/remove, POST /raft/off, POST /raft/on",
 	"the model does not know it yet":                            "retry-delay, max-rate, max-in-flight, filter",
+	"the model does not know keys yet":                          "GET /channel/keys, key, key-in-flight, dedupe, dedupe-window, home",
 	"it needs an authorization server":                          "AUTH",
 
 	"the tests of node/backup make it meet drains and takeovers": "GET /backup*, POST /restore",

@@ -6,7 +6,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// cursor is the place of a channel in a stream. It implements queue.Store.
+// cursor is the place of a channel in a stream. It implements queue.Lender.
 type cursor struct {
 	*journal.Cursor
 	stream  *stream
@@ -76,27 +76,7 @@ func (c *cursor) update(run []queue.Answer) {
 
 func (c *cursor) Oldest() (queue.Front, error) {
 	batch, drop, err := c.Cursor.Oldest(queue.MoveMessages)
-	return queue.Front{Messages: batch, Remove: func(keep []message.Message) error {
-		if len(keep) == 0 {
-			drop()
-			return nil
-		}
-		return c.dropExcept(batch, keep)
-	}}, err
+	return queue.Front{Messages: batch, Remove: func([]message.Message) error { drop(); return nil }}, err
 }
 
-// dropExcept finishes the messages at the front, except for those to keep, which go to the end.
-func (c *cursor) dropExcept(front, keep []message.Message) error {
-	var taken []message.Message
-	defer func() { c.Return(taken) }() // those that are neither finished nor requeued by then
-	for len(taken) < len(front) {
-		more, err := c.Take(len(front) - len(taken))
-		if err != nil || len(more) == 0 {
-			return err
-		}
-		taken = append(taken, more...)
-	}
-	c.Requeue(keep)
-	c.Finish(message.IDs(front)...)
-	return nil
-}
+var _ queue.Lender = (*cursor)(nil) // a channel asks for that at run time

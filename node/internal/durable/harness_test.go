@@ -32,6 +32,7 @@ type fakeMesh struct {
 	deletes          map[string]uint64 // stamps, by topic or topic:channel
 }
 
+func (m *fakeMesh) Node() string                  { return "this" }
 func (m *fakeMesh) Created(string, string) uint64 { return m.created }
 func (m *fakeMesh) PolicyVersion(string) uint64   { return m.version }
 

@@ -34,6 +34,9 @@ type Options struct {
 
 // Mesh says what the mesh has decided. A replicated journal needs that, because it may have had no leader when the decision was made.
 type Mesh interface {
+	// Node returns the id of this node.
+	Node() string
+
 	// Created returns the creation stamp of a topic, or of a channel of it.
 	Created(topic, channel string) uint64
 
@@ -64,6 +67,7 @@ type Journals struct {
 type journalSet struct {
 	open    map[string]*openJournal
 	targets map[int]string // the replicated journals that take publishes, by number of replicas
+	suited  []string       // all that could, as the home of a topic
 }
 
 type openJournal struct {
@@ -221,14 +225,18 @@ func (js *Journals) usersOf(j *openJournal) []*Topic {
 func (js *Journals) isOpen(j *openJournal) bool { return js.opened()[j.name] == j }
 
 // wanted returns the name of the journal for messages that are published under a policy. It is empty if they are not durable, or
-// if this node leads no replicated journal that takes them.
+// if this node leads no replicated journal that takes them. It is the topic's home if that is here.
 func (js *Journals) wanted(p *policy.Limits) string {
 	switch {
 	case p == nil:
 	case p.Replicas > 1 && seeded.Sometimes(seeded.OneCopy, 1):
 		return fsyncJournal
 	case p.Replicas > 1:
-		if now := js.now.Load(); now.open[now.targets[p.Replicas]] != nil {
+		now := js.now.Load()
+		if slices.Contains(now.suited, p.Home.ID) && now.open[p.Home.ID] != nil {
+			return p.Home.ID
+		}
+		if now.open[now.targets[p.Replicas]] != nil {
 			return now.targets[p.Replicas]
 		}
 	case p.Durability == policy.OnDisk:
@@ -237,6 +245,17 @@ func (js *Journals) wanted(p *policy.Limits) string {
 		return fsyncJournal
 	}
 	return ""
+}
+
+// isAway reports whether a topic has a home, and it is not this journal.
+func (js *Journals) isAway(p *policy.Limits, j *openJournal) bool {
+	switch {
+	case p == nil || p.Home.IsZero():
+		return false
+	case p.Home.Replicas > 1:
+		return j.name != p.Home.ID
+	}
+	return js.Mesh != nil && js.Mesh.Node() != p.Home.ID
 }
 
 // onlyDelivers reports whether this node leads a replicated journal without publishing to it.

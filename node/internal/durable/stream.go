@@ -1,6 +1,8 @@
 package durable
 
 import (
+	"sync/atomic"
+
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -12,6 +14,7 @@ type stream struct {
 	journal *openJournal
 	kind    kind
 	stored  *journal.Topic
+	window  atomic.Pointer[window] // nil unless it takes publishes with dedupe
 }
 
 // kind says which messages a stream holds.
@@ -76,6 +79,7 @@ func (s *stream) Publish(batch []message.Message, replaced queue.Replaced) error
 	return s.stored.Move(batch, replaced.IDs, from...)
 }
 
+func (s *stream) IsAway() bool           { return s.topic.js.isAway(s.topic.now.Load().policy, s.journal) }
 func (s *stream) SetOpen(open bool) bool { return s.stored.SetOpen(open) }
 func (s *stream) Trim(limit int64) int64 { return s.stored.Trim(limit) }
 func (s *stream) Count() queue.Counts    { return queue.Counts{Waiting: s.stored.Waiting()} }

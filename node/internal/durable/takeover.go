@@ -93,10 +93,10 @@ func (t *Topic) RemoveDeleted() {
 	}
 }
 
-// PublishTo names the replicated journal that takes publishes, for each number of replicas that a policy may ask for. The caller must not
-// change the map afterwards.
-func (js *Journals) PublishTo(journals map[int]string) {
-	js.change(func(s *journalSet) { s.targets = journals })
+// PublishTo names the replicated journal that takes publishes, for each number of replicas that a policy may ask for, and all that are
+// suited to take those of a topic whose home they are. The caller must not change the arguments afterwards.
+func (js *Journals) PublishTo(journals map[int]string, suited ...string) {
+	js.change(func(s *journalSet) { s.targets, s.suited = journals, suited })
 	js.broker.Enforce()
 }
 

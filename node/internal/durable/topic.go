@@ -71,6 +71,7 @@ func (t *Topic) Open(p *policy.Limits) (sink queue.Stream, failed error) {
 		}
 	}
 	t.change(func(now *topicState) { now.policy, now.growing = p, growing })
+	t.setWindows()
 	for _, kind := range []kind{shared, archive} {
 		for _, name := range t.js.holding(t.nameOf(kind)) {
 			_, err := t.openStream(name, kind)

@@ -1,0 +1,224 @@
+package policy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// Order by key and de-duplication need one place that stores all publishes of a topic: its home. The node that takes a change of the policy
+// chooses it and writes it into the policy. So no failure ever changes a home; raft only changes which node leads it.
+
+// Names of the settings that have to do with a home.
+const (
+	Key          = "key"
+	keyInFlight  = "key-in-flight"
+	Dedupe       = "dedupe"
+	dedupeWindow = "dedupe-window"
+	HomeSetting  = "home"
+)
+
+const (
+	defaultDedupeWindow = 5 * time.Minute
+	maxKeyInFlight      = 10_000
+
+	// AutoHome asks for a new home, chosen by the node that takes the change.
+	AutoHome = "auto"
+)
+
+// Home is a replicated journal, or a node with its local journal. The zero value is none.
+type Home struct {
+	Replicas int    // of the journal; 1 for a node
+	ID       string // of the journal or the node
+}
+
+// IsZero reports whether there is no home.
+func (h Home) IsZero() bool { return h.ID == "" }
+
+// String returns the value of the setting.
+func (h Home) String() string {
+	if h.Replicas > 1 {
+		return fmt.Sprintf("journal%d/%s", h.Replicas, h.ID)
+	}
+	return "node/" + h.ID
+}
+
+// ParseHome reads what String returns. Any other text is AutoHome or the name of a node, and gives the zero value.
+func ParseHome(text string) Home {
+	kind, id, _ := strings.Cut(text, "/")
+	if replicas, known := map[string]int{"node": 1, "journal3": 3, "journal5": 5}[kind]; known && id != "" {
+		return Home{replicas, id}
+	}
+	return Home{}
+}
+
+// Places returns how many messages of one key may be in flight.
+func (l Limits) Places() int { return max(l.KeyInFlight, 1) }
+
+// Homes returns the homes that the rules name.
+func (r Rules) Homes() (all []Home) {
+	for _, rule := range r {
+		if h := ParseHome(rule.Policy[HomeSetting]); !h.IsZero() && !slices.Contains(all, h) {
+			all = append(all, h)
+		}
+	}
+	return all
+}
+
+// needsHome reports whether a policy has a setting that needs one.
+func (p Policy) needsHome() bool {
+	var l Limits
+	_, _ = l.set(Key, p[Key]), l.set(Dedupe, p[Dedupe]) // a missing one stays none
+	return !l.Key.IsZero() || !l.Dedupe.IsZero()
+}
+
+// HomeWish returns what the home of a pattern should be after a change: AutoHome, the name of a node, a Home that it can keep or share with
+// an overlapping pattern, or "" for none. replicas is the number that the home must have.
+func (r Rules) HomeWish(c Change) (wish string, replicas int) {
+	before := r.Of(c.Pattern)
+	after := c.Apply(before)
+	others := r.With(c.Pattern, after)
+	replicas = others.replicasAsked(c.Pattern)
+	if wish := c.Set[HomeSetting]; wish != "" && (wish != before[HomeSetting] || ParseHome(wish).Replicas == replicas) {
+		return wish, replicas
+	}
+	if !after.needsHome() && (after[HomeSetting] == "" || before.needsHome()) {
+		return "", replicas
+	}
+	homes := []string{before[HomeSetting]}
+	for _, other := range slices.Backward(others) {
+		if _, overlaps := commonName(c.Pattern, other.Pattern); overlaps {
+			homes = append(homes, other.Policy[HomeSetting])
+		}
+	}
+	if i := slices.IndexFunc(homes, func(h string) bool { return ParseHome(h).Replicas == replicas }); i >= 0 {
+		return homes[i], replicas
+	}
+	return AutoHome, replicas
+}
+
+// WithHome returns the change with the home that HomeWish has led to. An empty one removes the setting.
+func (c Change) WithHome(home string) Change {
+	set := Policy{}
+	for name, value := range c.Set {
+		if name != HomeSetting {
+			set[name] = value
+		}
+	}
+	if c.Set = set; home != "" {
+		c.Set[HomeSetting] = home
+	} else if c.Verb == Merge {
+		c.Unset = append(slices.Clone(c.Unset), HomeSetting)
+	}
+	return c
+}
+
+// replicasAsked returns the replicas that the rules ask for a topic, whatever its home has.
+func (r Rules) replicasAsked(topic string) int {
+	n, _ := strconv.Atoi(r.inForce(topic, "")[replicas].Value)
+	return max(n, 1)
+}
+
+// wrongHomes describes each case of topics whose home has not as many replicas as the rules ask for them.
+func (r Rules) wrongHomes() (all []string) {
+	for _, homed := range r {
+		if homed.Policy[HomeSetting] == "" {
+			continue
+		}
+		for _, other := range r {
+			name, overlaps := commonName(homed.Pattern, other.Pattern)
+			if !overlaps || ofChannels(other.Pattern) {
+				continue
+			}
+			set, asked := r.own(name, "")[HomeSetting], r.replicasAsked(name)
+			if h := ParseHome(set.Value); !h.IsZero() && h.Replicas != asked {
+				all = append(all, fmt.Sprintf("%s would need replicas=%d, but the home that the policy for %s names has %d; "+
+					"set replicas in that policy first", name, asked, set.Pattern, h.Replicas))
+			}
+		}
+	}
+	return all
+}
+
+// homeNotes returns what a user should know about a change of a pattern's policy.
+func homeNotes(before, after Limits) (all []string) {
+	if !after.Key.IsZero() && (after.Key != before.Key || after.Home != before.Home || after.Safety() > before.Safety()) {
+		all = append(all, "order and limits by key begin when all nodes have this policy and the older messages are finished")
+	}
+	if after.Home != before.Home && after.Home.Replicas == 1 {
+		all = append(all, "one node stores these topics, and they refuse publishes while it is down; with replicas=3 another one takes over")
+	}
+	if !after.Dedupe.IsZero() && after.Retain > before.Retain && after.Retain == after.DedupeWindow {
+		all = append(all, "messages are retained for "+typed.FormatDuration(after.DedupeWindow)+", so that their ids survive a restart")
+	}
+	return all
+}
+
+// complete adds what keys, de-duplication and a home imply.
+func (l *Limits) complete() {
+	if !l.Home.IsZero() {
+		l.Replicas = l.Home.Replicas
+	}
+	if !l.Dedupe.IsZero() {
+		l.DedupeWindow = cmp.Or(l.DedupeWindow, defaultDedupeWindow)
+		if l.Retain > 0 || l.RetainBytes == 0 {
+			l.Retain = max(l.Retain, l.DedupeWindow)
+		}
+	}
+	if l.Durability == InMemory && (l.Retains() || !l.Key.IsZero() || !l.Home.IsZero()) {
+		l.Durability = OnDisk // all of these need a journal
+	}
+}
+
+// aField returns the setter of a field, which a more specific pattern can turn off.
+func aField(take func(*Limits, field.Field)) setter {
+	return func(l *Limits, text string) (string, error) {
+		if slices.Contains(offWords, typed.Name(text)) {
+			take(l, field.Field{})
+			return offWords[0], nil
+		}
+		f, err := field.Parse(text)
+		if err == nil {
+			take(l, f)
+		}
+		return f.String(), err
+	}
+}
+
+func setDedupe(l *Limits, text string) (string, error) {
+	if typed.Name(text) == "topic" {
+		return "", errors.New("is the same for all messages, so all but the first would be left out")
+	}
+	return aField(func(l *Limits, f field.Field) { l.Dedupe = f })(l, text)
+}
+
+func setKeyInFlight(l *Limits, text string) (string, error) {
+	n, err := typed.Count(text)
+	if err != nil || n < 1 || n > maxKeyInFlight {
+		return "", fmt.Errorf("must be a number from 1, which keeps the order, to %d", maxKeyInFlight)
+	}
+	l.KeyInFlight = int(n)
+	return strconv.FormatInt(n, 10), nil
+}
+
+func setDedupeWindow(l *Limits, text string) (string, error) {
+	if d, err := typed.Duration(text); err == nil && d < time.Second {
+		return "", errors.New("must be a second or more; unset dedupe to turn it off")
+	}
+	return duration(func(l *Limits, d time.Duration) { l.DedupeWindow = d })(l, text)
+}
+
+func setHome(l *Limits, text string) (string, error) {
+	if text = strings.TrimSpace(text); text == "" {
+		return "", errors.New("must be auto or the name of a node")
+	}
+	l.Home = ParseHome(text)
+	return text, nil
+}

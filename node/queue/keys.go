@@ -1,0 +1,305 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// This file joins a channel and its lanes: it fills them from the journals, reads bodies again, and makes each delivery durable before a
+// consumer sees it.
+
+// Lender is a Store that delivers copies, and what a channel with keys needs of it.
+type Lender interface {
+	Store
+
+	// SetOrdered makes it deliver strictly in the order of publishing, deferred messages and returned ones too. It is called with the
+	// channel locked.
+	SetOrdered(on bool)
+
+	// Load reads messages again of which the channel has copies. It leaves out those that it no longer has.
+	Load(ids []message.ID) ([]message.Message, error)
+
+	// Flush returns when all answers so far are durable.
+	Flush() error
+}
+
+// keysRetry is the pause after a journal could not be read or written.
+const keysRetry = time.Second
+
+// setKeys makes the lanes match a policy. With another key they begin empty. c.mu is held.
+func (c *Channel) setKeys(p *policy.Limits) {
+	keyed := p != nil && !p.Key.IsZero() && !c.Ephemeral()
+	switch {
+	case !keyed && c.lanes == nil:
+		return
+	case keyed && c.lanes != nil && c.lanes.key == p.Key:
+		if c.lanes.places != p.Places() {
+			c.lanes.places = p.Places()
+			for _, l := range c.lanes.byKey {
+				c.lanes.markChanged(l)
+			}
+		}
+		return
+	}
+	c.tellAll(c.lanes.extract(everyMessage), Returned)
+	c.sendAnswers() // while the stores still put them in order
+	if c.lanes = nil; keyed {
+		c.lanes = newLanes(p.Key, p.Places())
+	}
+	for _, s := range c.stores {
+		c.setOrdered(s.Store)
+	}
+}
+
+func (c *Channel) setOrdered(s Store) {
+	if l, ok := s.(Lender); ok {
+		l.SetOrdered(c.lanes != nil)
+	}
+}
+
+// enterLanes parks the messages of a journal's batch whose keys are busy, and returns the others. c.mu is held.
+func (c *Channel) enterLanes(batch []message.Message) (ready []message.Message) {
+	ls, now := c.lanes, time.Now().UnixNano()
+	for _, m := range batch {
+		l, found := ls.laneOf(m.Body)
+		if !found {
+			c.counts.withoutKey++
+		}
+		if m.Due <= now {
+			m.Due = 0
+		}
+		if len(l.parked) > 0 || !ls.hasPlace(l) {
+			ls.park(l, m)
+			continue
+		}
+		ls.place(l, &m)
+		batch[len(ready)] = m
+		ready = batch[:len(ready)+1]
+	}
+	return ready
+}
+
+// advanceLanes moves to memory the messages whose turn has come. c.mu is held.
+func (c *Channel) advanceLanes() {
+	ls := c.lanes
+	if c.exiting {
+		return
+	}
+	var buffer [16]message.Message
+	c.pushLoaded(ls.advance(buffer[:0]))
+	if len(ls.bodiless) > 0 && !ls.loading && !c.hasEnoughReady() {
+		ls.loading = true
+		go c.loadBodies(ls)
+	}
+}
+
+func (c *Channel) hasEnoughReady() bool {
+	return c.memory.count >= readyKeys || c.memory.bytes >= readyBytes
+}
+
+// readAhead returns how many messages a channel with keys wants from its stores, whatever room its consumers have. c.mu is held.
+func (c *Channel) readAhead() int {
+	if c.held != 0 || c.exiting || len(c.consumers) == 0 || c.hasEnoughReady() || len(c.lanes.bodiless) >= readyKeys || c.lanes.full() ||
+		c.available() == 0 {
+		return 0
+	}
+	return maxWanted
+}
+
+// Limits of one read of bodies.
+const (
+	loadMessages = 4096
+	loadBytes    = 4 << 20
+)
+
+// loadBodies reads the next bodies of the lanes that wait for theirs.
+func (c *Channel) loadBodies(ls *lanes) {
+	c.mu.Lock()
+	waiting, wanted := ls.nextBodiless()
+	stores := c.stores
+	c.mu.Unlock()
+
+	bodies, err := loadFrom(stores, wanted)
+	if err != nil {
+		c.options.Log.Error("failed to read messages that wait for their keys, retrying", "topic", c.topic, "channel", c.name, "err", err)
+		time.AfterFunc(keysRetry, func() { c.loadBodies(ls) })
+		return
+	}
+	asked := make(map[copyID]bool, len(wanted))
+	for i := range wanted {
+		asked[idOf(&wanted[i])] = true
+	}
+
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	ls.loading, ls.bodiless = false, ls.bodiless[len(waiting):]
+	for _, l := range waiting {
+		for i := range l.parked[:min(keptBodies, len(l.parked))] {
+			if body, found := bodies[idOf(&l.parked[i])]; found && !hasBody(&l.parked[i]) {
+				ls.setBody(&l.parked[i], body)
+			}
+		}
+		for len(l.parked) > 0 && !hasBody(&l.parked[0]) && asked[idOf(&l.parked[0])] { // it is damaged, which the journal has reported
+			lost := ls.unpark(l)
+			c.tell(&lost, Finished)
+		}
+		l.isBodiless = false
+		ls.markChanged(l)
+	}
+}
+
+// nextBodiless returns the first lanes that wait for a body, and the messages to read for them: more for each while there are few.
+func (ls *lanes) nextBodiless() (waiting []*lane, wanted []message.Message) {
+	each, size := min(max(loadMessages/len(ls.bodiless), 1), keptBodies), 0
+	for _, l := range ls.bodiless {
+		if len(wanted) >= loadMessages || size >= loadBytes {
+			break
+		}
+		waiting = append(waiting, l)
+		for i, m := range l.parked[:min(each, len(l.parked))] {
+			if !hasBody(&m) && (i == 0 || size < loadBytes && ls.bodyBytes+size < 2*keptBodyBytes) {
+				wanted, size = append(wanted, m), size+int(m.Source)
+			}
+		}
+	}
+	return waiting, wanted
+}
+
+// loadFrom reads the bodies of parked messages from their stores.
+func loadFrom(stores []store, parked []message.Message) (map[copyID]string, error) {
+	bodies := make(map[copyID]string, len(parked))
+	for _, s := range stores {
+		var ids []message.ID
+		for i := range parked {
+			if parked[i].Origin == s.origin {
+				ids = append(ids, parked[i].ID)
+			}
+		}
+		if len(ids) == 0 {
+			continue
+		}
+		loaded, err := s.Store.(Lender).Load(ids)
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range loaded {
+			bodies[copyID{m.ID, s.origin}] = m.Body
+		}
+	}
+	return bodies, nil
+}
+
+// scanParked returns a scanner for the messages that wait behind their keys now, the oldest first.
+func (q *waitingQueue) scanParked() Scanner {
+	q.mu.Lock()
+	rest, stores := q.lanes.all(), q.stores
+	q.mu.Unlock()
+	slices.SortFunc(rest, func(a, b message.Message) int {
+		return cmp.Or(cmp.Compare(a.Timestamp, b.Timestamp), cmp.Compare(a.ID, b.ID))
+	})
+	return func() (batch []message.Message, _ error) {
+		for len(batch) == 0 && len(rest) > 0 {
+			n := 1
+			for size := int(rest[0].Source); n < min(len(rest), maxWanted) && size < MoveBytes; n++ {
+				size += int(rest[n].Source)
+			}
+			bodies, err := loadFrom(stores, rest[:n])
+			if err != nil {
+				return nil, err
+			}
+			for _, m := range rest[:n] {
+				if body, found := bodies[idOf(&m)]; found {
+					m.Body, m.Source = body, 0
+					batch = append(batch, m)
+				}
+			}
+			rest = rest[n:]
+		}
+		return batch, nil
+	}
+}
+
+// commit makes deliveries of a channel with keys durable, and returns those that the consumer may still get.
+//
+// The same write has the FINs before them, so after a crash no message comes again behind a later one of its key. A leader that was cut off
+// cannot write, so it delivers nothing. And the next leader finds the deadlines, until which it holds those keys back.
+func (s *Subscription) commit(batch []message.Message, stores []store) []message.Message {
+	c := s.channel
+	for _, from := range stores {
+		l, lends := from.Store.(Lender)
+		if !lends || !slices.ContainsFunc(batch, func(m message.Message) bool { return m.Origin == from.origin }) {
+			continue
+		}
+		if err := l.Flush(); err != nil {
+			c.hold(stalled, true)
+			time.AfterFunc(keysRetry/10, func() { c.hold(stalled, false) })
+			s.Return(message.IDs(batch))
+			break
+		}
+	}
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	batch = slices.DeleteFunc(batch, func(m message.Message) bool { // it was returned, or has timed out meanwhile
+		_, _, err := s.delivery(m.ID)
+		return err != nil
+	})
+	if len(batch) == 0 {
+		s.setAttention(asleep)
+	}
+	return batch
+}
+
+// keyStats returns the figures of a channel with keys, or nil. c.mu is held.
+func (c *Channel) keyStats() *api.Keys {
+	ls := c.lanes
+	if ls == nil {
+		return nil
+	}
+	return &api.Keys{Keys: int64(len(ls.byKey)), Behind: ls.count(), Full: ls.full(), WithoutKey: int64(c.counts.withoutKey)}
+}
+
+// LongestKeys returns up to n keys behind which most messages wait, and what holds each of them.
+func (c *Channel) LongestKeys(n int) []api.Key {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lanes == nil {
+		return []api.Key{}
+	}
+	longest := c.lanes.longest(n)
+	keys := make([]api.Key, len(longest))
+	for i, l := range longest {
+		keys[i] = api.Key{Key: l.name, Waiting: int64(len(l.parked))}
+	}
+	keyOf := func(m *message.Message) *api.Key {
+		i := slices.Index(longest, c.lanes.placed[idOf(m)])
+		if i < 0 {
+			return &api.Key{}
+		}
+		keys[i].Attempts = max(keys[i].Attempts, int(m.Attempts))
+		return &keys[i]
+	}
+	for i := range c.inFlight.slots {
+		if f := &c.inFlight.slots[i]; f.consumer != nil {
+			keyOf(&f.message).InFlight++
+		}
+	}
+	_, now := c.clock()
+	for i := range c.deferred.heap {
+		m := &c.deferred.heap[i]
+		k := keyOf(m)
+		k.DelayedMs = max(k.DelayedMs, time.Duration(m.Due-now).Milliseconds())
+	}
+	return keys
+}
+
+// Keyed reports whether the channel's policy names a key. Subscription.Take may then wait for a journal.
+func (c *Channel) Keyed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lanes != nil
+}

@@ -1,0 +1,279 @@
+package queue
+
+import (
+	"cmp"
+	"hash/maphash"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// lanes hold back the durable messages of a channel whose policy names a key. Each key has a lane: a few places, and a line of parked
+// messages that wait for one. A message keeps its place until it leaves the channel, also while it is deferred or comes back. So requeues,
+// timeouts, dead letters and relays keep the order without knowing about keys.
+//
+// A lane has at most one new message in the channel's memory, which is why keys take turns. Channel.mu guards everything.
+type lanes struct {
+	key    field.Field
+	places int // of each lane
+	seed   maphash.Seed
+
+	byKey  map[uint64]*lane // by hash; a collision only makes two keys wait for each other
+	placed map[copyID]*lane // the messages that have a place
+
+	parked    int
+	bodyBytes int // of the parked messages that have their bodies
+
+	changed  []*lane // may be able to give a message a place
+	bodiless []*lane // would, if they had its body
+	loading  bool    // loadBodies runs, or will again in a moment
+}
+
+// copyID names a durable message in a channel.
+type copyID struct {
+	id     message.ID
+	origin message.Origin
+}
+
+func idOf(m *message.Message) copyID { return copyID{m.ID, m.Origin} }
+
+type lane struct {
+	hash   uint64
+	name   string            // the beginning of the key
+	parked []message.Message // most have no body; Source is its size
+	taken  int               // places
+	next   message.ID        // that has a place and no consumer has seen yet; 0 is none
+
+	isChanged, isBodiless bool // it is in that list
+}
+
+// A channel reads ahead of its consumers to find keys that can go on. It stops when enough are ready, or at a limit; newer keys wait then.
+const (
+	readyKeys  = 1000
+	readyBytes = 16 << 20
+	MaxKeys    = 100_000
+	MaxParked  = 1_000_000
+)
+
+// Only the first messages of a lane keep their bodies. The others are read again when their turn is near.
+const (
+	keptBodies    = 64
+	keptBodyBytes = 16 << 20 // of all lanes
+	maxKeyName    = 64
+)
+
+func newLanes(key field.Field, places int) *lanes {
+	return &lanes{key: key, places: places, seed: maphash.MakeSeed(), byKey: map[uint64]*lane{}, placed: map[copyID]*lane{}}
+}
+
+// count returns the number of parked messages. A nil lanes has none.
+func (ls *lanes) count() int64 {
+	if ls == nil {
+		return 0
+	}
+	return int64(ls.parked)
+}
+
+func (ls *lanes) full() bool { return ls.parked >= MaxParked || len(ls.byKey) >= MaxKeys }
+
+// laneOf returns the lane of a body, and whether the body has the key. All bodies without it share a lane.
+func (ls *lanes) laneOf(body string) (*lane, bool) {
+	key, found := ls.key.Of(body)
+	hash := uint64(0)
+	if found {
+		hash = maphash.String(ls.seed, key)
+	}
+	l := ls.byKey[hash]
+	if l == nil {
+		l = &lane{hash: hash, name: strings.Clone(key[:min(len(key), maxKeyName)])}
+		ls.byKey[hash] = l
+	}
+	return l, found
+}
+
+func (ls *lanes) hasPlace(l *lane) bool { return l.taken < ls.places && l.next == 0 }
+
+// place gives a message one of its lane's places. A deferred one leaves the turn to the next.
+func (ls *lanes) place(l *lane, m *message.Message) {
+	if ls.placed[idOf(m)] != nil { // a journal has the same id twice, and one answer ends both
+		return
+	}
+	ls.placed[idOf(m)] = l
+	if l.taken++; m.Due == 0 {
+		l.next = m.ID
+	}
+}
+
+// park appends a message to its lane.
+func (ls *lanes) park(l *lane, m message.Message) {
+	body := m.Body
+	m.Body, m.Source = "", uint32(len(body))
+	if len(l.parked) < keptBodies && ls.bodyBytes+len(body) <= keptBodyBytes {
+		ls.setBody(&m, body)
+	}
+	l.parked = append(l.parked, m)
+	ls.parked++
+}
+
+// setBody copies the body, which would otherwise keep alive all that was read with it.
+func (ls *lanes) setBody(m *message.Message, body string) {
+	m.Body = strings.Clone(body)
+	ls.bodyBytes += len(body)
+}
+
+func hasBody(m *message.Message) bool { return len(m.Body) == int(m.Source) }
+
+// unpark removes the first parked message of a lane.
+func (ls *lanes) unpark(l *lane) message.Message {
+	m := l.parked[0]
+	l.parked[0] = message.Message{}
+	if l.parked = l.parked[1:]; len(l.parked) == 0 {
+		l.parked = nil
+	}
+	ls.parked--
+	ls.bodyBytes -= len(m.Body)
+	m.Source = 0
+	return m
+}
+
+func (ls *lanes) markChanged(l *lane) {
+	if !l.isChanged {
+		l.isChanged = true
+		ls.changed = append(ls.changed, l)
+	}
+}
+
+// note follows the answers for a message: any of them ends its turn, and all but Kept free its place.
+func (ls *lanes) note(m *message.Message, outcome Outcome) {
+	l := ls.placed[idOf(m)]
+	if l == nil {
+		return
+	}
+	if l.next == m.ID {
+		l.next = 0
+	}
+	if outcome != Kept {
+		delete(ls.placed, idOf(m))
+		l.taken--
+	}
+	ls.markChanged(l)
+}
+
+// advance appends to ready the parked messages that get a place now, and forgets the lanes that are empty.
+func (ls *lanes) advance(ready []message.Message) []message.Message {
+	for _, l := range ls.changed {
+		l.isChanged = false
+		for len(l.parked) > 0 && ls.hasPlace(l) && !l.isBodiless {
+			if l.isBodiless = !hasBody(&l.parked[0]); l.isBodiless {
+				ls.bodiless = append(ls.bodiless, l)
+				break
+			}
+			m := ls.unpark(l)
+			ls.place(l, &m)
+			ready = append(ready, m)
+		}
+		if l.taken == 0 && len(l.parked) == 0 && ls.byKey[l.hash] == l {
+			delete(ls.byKey, l.hash)
+		}
+	}
+	clear(ls.changed)
+	ls.changed = ls.changed[:0]
+	return ready
+}
+
+// extract removes the parked messages that are wanted, and returns them. Most have no body.
+func (ls *lanes) extract(wants func(*message.Message) bool) (taken []message.Message) {
+	if ls.count() == 0 {
+		return nil
+	}
+	for _, l := range ls.byKey {
+		before := len(l.parked)
+		l.parked = slices.DeleteFunc(l.parked, func(m message.Message) bool {
+			if !wants(&m) {
+				return false
+			}
+			ls.bodyBytes -= len(m.Body)
+			taken = append(taken, m)
+			return true
+		})
+		if len(l.parked) < before {
+			ls.parked -= before - len(l.parked)
+			ls.markChanged(l)
+		}
+	}
+	return taken
+}
+
+// extractOldest removes the n oldest among the parked messages and those in memory, and returns them. It is for drop-oldest, where the
+// front of memory alone would leave a blocked key all the room.
+func (ls *lanes) extractOldest(memory *memoryQueue, n int) []message.Message {
+	var times []int64
+	for m := range memory.all {
+		times = append(times, m.Timestamp)
+	}
+	for _, l := range ls.byKey {
+		for i := range l.parked[:min(n, len(l.parked))] {
+			times = append(times, l.parked[i].Timestamp)
+		}
+	}
+	if n = min(n, len(times)); n == 0 {
+		return nil
+	}
+	slices.Sort(times)
+	last, ties := times[n-1], n-slices.Index(times, times[n-1]) // the messages of a batch have one time
+	isOld := func(m *message.Message) bool {
+		if m.Timestamp == last && ties > 0 {
+			ties--
+			return true
+		}
+		return m.Timestamp < last
+	}
+	taken := memory.extract(isOld)
+	for _, l := range ls.byKey {
+		for len(taken) < n && len(l.parked) > 0 && isOld(&l.parked[0]) {
+			taken = append(taken, ls.unpark(l))
+			ls.markChanged(l)
+		}
+	}
+	return taken
+}
+
+// oldest returns the earlier of a publish time and that of the oldest parked message. 0 is none.
+func (ls *lanes) oldest(published int64) int64 {
+	if ls.count() == 0 {
+		return published
+	}
+	for _, l := range ls.byKey {
+		if len(l.parked) > 0 && (published == 0 || l.parked[0].Timestamp < published) {
+			published = l.parked[0].Timestamp
+		}
+	}
+	return published
+}
+
+// all returns copies of the parked messages, lane by lane.
+func (ls *lanes) all() []message.Message {
+	all := make([]message.Message, 0, ls.count())
+	if ls != nil {
+		for _, l := range ls.byKey {
+			all = append(all, l.parked...)
+		}
+	}
+	return all
+}
+
+// longest returns up to n lanes with the most parked messages.
+func (ls *lanes) longest(n int) (some []*lane) {
+	for _, l := range ls.byKey {
+		if len(l.parked) > 0 {
+			at, _ := slices.BinarySearchFunc(some, l, func(a, b *lane) int {
+				return cmp.Or(cmp.Compare(len(b.parked), len(a.parked)), cmp.Compare(a.name, b.name))
+			})
+			some = slices.Insert(some, at, l)
+			some = some[:min(n, len(some))]
+		}
+	}
+	return some
+}
