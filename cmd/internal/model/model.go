@@ -11,6 +11,7 @@
 //	publish.go   what an answer to a publish means, and when it has to be OK
 //	deliver.go   when a message may be delivered
 //	operate.go   empty, move, replay
+//	backup.go    what a backup has to hold
 //	observe.go   depth, history, and what is lost in the end
 //
 // A Model has no goroutines and no lock.

@@ -24,8 +24,6 @@ var leftOut = map[string]string{
 	"the model does not know it yet":                            "retry-delay, max-rate, max-in-flight, filter",
 	"the model does not know keys yet":                          "GET /channel/keys, key, key-in-flight, dedupe, dedupe-window, home",
 	"it needs an authorization server":                          "AUTH",
-
-	"the tests of node/backup make it meet drains and takeovers": "GET /backup*, POST /restore",
 }
 
 // TestNothingIsLeftOut fails for a route, a TCP command or a setting of policies that is neither in the plans nor in leftOut, or in both.
@@ -110,6 +108,8 @@ func usedByPlans(t *testing.T) map[string]bool {
 	for _, s := range others {
 		if s.Verb == "lose" || s.Verb == "drain" {
 			run("mesh nodes=3", s, stepf("forget"))
+		} else if s.Verb == "backup" {
+			run("mesh\npolicy durability=disk\npublish", s, stepf("wait for=1m"))
 		} else {
 			s.Args = append([]string{"node=1"}, s.Args...)
 			run("mesh\ncreate", s)

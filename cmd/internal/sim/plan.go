@@ -31,6 +31,9 @@ func Plan(seed uint64) Script {
 		for range 1 + p.IntN(4) {
 			p.take(pick(p, one(consumeLine+"ready={1,1,5}"), pick(p, p.moves...), pick(p, p.moves...), pick(p, p.moves...), pick(p, p.moves...)))
 		}
+		if pace := []string{"0s", "300ms", "2s"}; seed%4 == 0 { // it draws nothing, so the rest of the plan is the same without it
+			p.script = append(p.script, stepf("backup pace=%s", pace[len(p.script)%len(pace)]))
+		}
 		if p.IntN(6) > 0 {
 			p.take(pick(p, blows...))
 		}

@@ -49,6 +49,7 @@ var verbs = map[string]verb{
 	"return":    {(*world).sendBack, queueArgs},
 	"replay":    {(*world).replay, queueArgs + "from=S"},
 	"look":      {(*world).look, ""},
+	"backup":    {(*world).backUp, backupArgs},
 
 	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at-sync-within=D"},
 	"start":  {(*world).start, "node=N"},

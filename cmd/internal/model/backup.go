@@ -1,0 +1,50 @@
+package model
+
+// Saved says where a backup has a message.
+type Saved struct {
+	Topic, Channel string // without a channel, any of the topic can get it
+}
+
+// Backup says that a backup begins. It returns the function to call if that succeeds, with the places of each body in it. A backup has to
+// hold every durable debt that was acknowledged before it began, and must still be paid at its end.
+func (m *Model) Backup() func(saved map[string][]Saved) {
+	m.advance()
+	owed := map[*message][]string{}
+	for _, msg := range m.messages {
+		for channel, d := range msg.debts {
+			if d.must && msg.acknowledged {
+				owed[msg] = append(owed[msg], channel)
+			}
+		}
+	}
+	return func(saved map[string][]Saved) {
+		m.advance()
+		for body, places := range saved {
+			if !m.Published(body) {
+				m.Broken("invented", "a backup has %.20q in %v, which nobody published", body, places)
+			}
+		}
+		for msg, channels := range owed {
+			for _, channel := range channels {
+				if d := msg.debts[channel]; d != nil && d.must && msg.survives > Stop && !m.savedFor(msg, channel, saved[msg.body]) {
+					m.Broken("backup", "a backup lacks %s for channel %q, which node %d took at %v; it has it in %v", msg, channel, msg.node, msg.ended, saved[msg.body])
+				}
+			}
+		}
+	}
+}
+
+// savedFor reports whether a debt is paid by now, or could be from one of these places.
+func (m *Model) savedFor(msg *message, channel string, places []Saved) bool {
+	away := msg.debts[channel].away
+	if msg.letters > 0 && (away || channel == anyChannel) {
+		return true
+	}
+	for _, p := range places {
+		own := m.topics[p.Topic] == msg.topic
+		if own && (p.Channel == channel || p.Channel == "" || channel == anyChannel) || !own && away {
+			return true
+		}
+	}
+	return false
+}

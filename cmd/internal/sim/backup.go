@@ -1,0 +1,169 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
+	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+const backupArgs = "pace=D must=succeed"
+
+// backUp takes a backup in the background, with a pause before each request, so that the following steps meet it. It may fail, unless the
+// step says otherwise. If it succeeds, the model judges it, and a restore must bring back all its unfinished messages.
+func (w *world) backUp(s Step) {
+	mesh := backup.Mesh{Client: backupClient{w, s.duration("pace", 0)}, Wait: model.Recovery}
+	for _, n := range w.running() {
+		mesh.Addresses = append(mesh.Addresses, ip(n.number)+nsqdPort)
+	}
+	var judge func(map[string][]model.Saved)
+	w.tell(func(m *model.Model) { judge = m.Backup() })
+	replays := slices.ContainsFunc(w.script, func(s Step) bool { return s.Verb == "replay" })
+	dir := w.newDir()
+	spare := ip(spareHosts + w.disks%100)
+	w.traffic.Go(func() {
+		file, err := take(mesh)
+		if w.say("  the backup ends: %v", err); err != nil {
+			if s.text("must", "") != "" || errors.Is(err, context.DeadlineExceeded) {
+				w.broken("progress", "a backup fails: %v", err)
+			}
+			return
+		}
+		saved, _ := placesIn(file, replays) // a replay makes debts of finished messages
+		w.tell(func(*model.Model) { judge(saved) })
+		if err := w.restoreAlone(file, dir, spare); err != nil {
+			w.broken("restore", "%v", err)
+		}
+	})
+}
+
+// spareHosts is the number of the first machine that is no part of the mesh.
+const spareHosts = 150
+
+func take(mesh backup.Mesh) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
+	defer cancel()
+	var file bytes.Buffer
+	_, err := backup.Take(ctx, mesh, &file, false)
+	return file.Bytes(), err
+}
+
+// placesIn returns where a backup has each unfinished message, or with history each message. Deleted topics and channels do not count.
+func placesIn(file []byte, history bool) (map[string][]model.Saved, backup.Catalog) {
+	saved := map[string][]model.Saved{}
+	_, catalog, err := backup.Read(bytes.NewReader(file), func(b backup.Batch) error {
+		for _, r := range b.Records {
+			if r.Waiting || history && r.Retained {
+				saved[r.Body] = append(saved[r.Body], model.Saved{Topic: b.Topic})
+			}
+			for _, p := range r.Channels {
+				saved[r.Body] = append(saved[r.Body], model.Saved{Topic: b.Topic, Channel: p.Channel})
+			}
+		}
+		return nil
+	})
+	must(err)
+	exists := map[model.Saved]bool{}
+	for _, t := range catalog.Topics {
+		exists[model.Saved{Topic: t.Name}] = true
+		for _, c := range t.Channels {
+			exists[model.Saved{Topic: t.Name, Channel: c.Name}] = true
+		}
+	}
+	for body, places := range saved {
+		saved[body] = slices.DeleteFunc(places, func(p model.Saved) bool { return !exists[p] })
+	}
+	return saved, catalog
+}
+
+// restoreAlone restores a backup on a new node without a mesh, and compares a backup of that with it.
+func (w *world) restoreAlone(file []byte, dir, at string) error {
+	o := server.Defaults()
+	o.DataPath, o.BroadcastAddress, o.HTTPAddress, o.TCPAddress = dir, at, at+nsqdPort, at+tcpPort
+	o.HTTPSAddress, o.LookupTCPAddress, o.LookupHTTPAddress, o.AdminHTTPAddress, o.GossipAddress = "", "", "", "", ""
+	ctx, stop := context.WithCancel(sockets.With(context.Background(), w.net.Host(at)))
+	defer stop()
+	node, ended := server.New(o), make(chan error, 1)
+	go func() { ended <- node.Run(ctx) }()
+	select {
+	case <-node.Ready():
+		defer func() { stop(); <-ended }()
+	case err := <-ended:
+		return fmt.Errorf("start a node: %w", err)
+	}
+	mesh := backup.Mesh{Client: backupClient{w: w}, Addresses: []string{o.HTTPAddress}, Wait: patience}
+	summary, err := backup.Verify(bytes.NewReader(file))
+	must(err)
+	if _, err := backup.Restore(ctx, mesh, summary, bytes.NewReader(file), false); err != nil {
+		return err
+	}
+	second, err := take(mesh)
+	if err != nil {
+		return fmt.Errorf("back up the restored node: %w", err)
+	}
+	return compareBackups(file, second)
+}
+
+// compareBackups returns an error if the second backup lacks an unfinished message of the first, in a topic that is still durable.
+func compareBackups(first, second []byte) error {
+	want, catalog := placesIn(first, false)
+	got, _ := placesIn(second, false)
+	for body, places := range want {
+		for _, p := range places {
+			there := func(other model.Saved) bool { return other == p || other.Topic == p.Topic && p.Channel == "" }
+			if policy.NewRules(catalog.Policies).For(p.Topic).Durable() && !slices.ContainsFunc(got[body], there) {
+				return fmt.Errorf("the backup has %s in %v, and the restored node in %v", model.Name(body), places, got[body])
+			}
+		}
+	}
+	return nil
+}
+
+// backupClient is a backup.Client.
+type backupClient struct {
+	w    *world
+	pace time.Duration
+}
+
+func (c backupClient) Get(ctx context.Context, address, path string, query url.Values, into any) error {
+	return c.request(ctx, http.MethodGet, address, path, query, nil, into)
+}
+
+func (c backupClient) Post(ctx context.Context, address, path string, query url.Values, content []byte, into any) error {
+	return c.request(ctx, http.MethodPost, address, path, query, content, into)
+}
+
+func (c backupClient) request(ctx context.Context, method, address, path string, query url.Values, content []byte, into any) (err error) {
+	time.Sleep(c.pace)
+	c.w.use(method + " " + path)
+	defer func() { c.w.say("  %s %s %s?%s: %v", address, method, path, query.Encode(), err) }()
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path+"?"+query.Encode(), bytes.NewReader(content))
+	must(err)
+	response, err := c.w.http.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		return errors.Join(err, fmt.Errorf("%s %s", response.Status, body))
+	}
+	if text, raw := into.(*string); raw {
+		*text = string(body)
+	} else if into != nil {
+		return json.Unmarshal(body, into)
+	}
+	return nil
+}
