@@ -22,28 +22,63 @@ import (
 // ErrIsHome refuses the drain of a node that is the home of some topics.
 var ErrIsHome = errors.New("this node is the home of topics")
 
-// publishAtHome stores a batch in the topic's home, after this node has answered it with reason. It waits for a leader up to publishTimeout.
+// homeward is a batch on its way to a home.
+type homeward struct {
+	transferBatch
+	home      policy.Home
+	sender    *sender
+	mayRepeat bool
+	storeHere func() error
+}
+
+// publishAtHome stores a client's batch in the topic's home, after this node has answered it with reason.
 func (n *Node) publishAtHome(t *queue.Topic, p *policy.Limits, batch []message.Message, reason error) error {
-	deadline := time.Now().Add(publishTimeout)
-	final := func(err error) bool {
-		return err == nil || queue.Refused(err) || outcomeUnknown(err) && p.Dedupe.IsZero()
+	return n.storeAtHome(homeward{
+		transferBatch: transferBatch{topic: t.Name(), messages: batch, safety: p.Safety()},
+		home:          p.Home, sender: n.publisher, mayRepeat: !p.Dedupe.IsZero(), storeHere: func() error { return t.Put(batch) },
+	}, reason)
+}
+
+// republishAtHome stores moved messages in the topic's home. They travel like those of a drain, which dedupe does not leave out.
+func (n *Node) republishAtHome(t *queue.Topic, p *policy.Limits, a queue.Again) error {
+	h := homeward{
+		transferBatch: transferBatch{topic: a.Topic, channel: a.Channel, messages: a.Messages, safety: p.Safety()},
+		home:          p.Home, sender: newSender(n.o.Streams, transferPurpose),
+		storeHere: func() error {
+			if t.Away() {
+				return queue.ErrAway
+			}
+			return n.broker.Republish(a)
+		},
 	}
-	for pause := quorumPause; !final(reason); pause = min(2*pause, maxQuorumPause) {
-		err := n.sendHome(transferBatch{topic: t.Name(), messages: batch, safety: p.Safety()}, p.Home, final)
-		switch {
-		case final(err):
-			return err
-		case time.Now().After(deadline) && !errors.Is(reason, queue.ErrAway) && n.isHome(p.Home):
-			return reason
-		case time.Now().After(deadline):
-			return n.homeError(p.Home, err)
-		}
-		time.Sleep(pause)
-		if reason = t.Put(batch); errors.Is(reason, queue.ErrExiting) {
+	defer h.sender.close()
+	n.broker.Number(a.Messages)
+	return n.storeAtHome(h, h.storeHere())
+}
+
+// final reports whether a result must go to whoever has sent the batch.
+func (h *homeward) final(err error) bool {
+	outcomeUnknown := errors.Is(err, queue.ErrNoQuorum)
+	return err == nil || queue.Refused(err) || outcomeUnknown && !h.mayRepeat
+}
+
+// storeAtHome looks for the leader of a home, for up to publishTimeout. here is this node's last answer.
+func (n *Node) storeAtHome(h homeward, here error) error {
+	deadline := time.Now().Add(publishTimeout)
+	for pause := quorumPause; !h.final(here) && !errors.Is(here, queue.ErrExiting); pause = min(2*pause, maxQuorumPause) {
+		if n.isHome(h.home) {
 			break
 		}
+		switch err := n.sendHome(&h); {
+		case h.final(err):
+			return err
+		case time.Now().After(deadline):
+			return n.homeError(h.home, err)
+		}
+		time.Sleep(pause)
+		here = h.storeHere()
 	}
-	return reason
+	return here
 }
 
 // homeError tells a publisher why a home has not taken its messages. last is the most telling answer of another node.
@@ -63,22 +98,19 @@ func (n *Node) homeError(home policy.Home, last error) error {
 	return fmt.Errorf("%w: its home, %s, is not available (%w)", queue.ErrNoQuorum, what, last)
 }
 
-// outcomeUnknown reports whether a batch may have been stored in spite of an error.
-func outcomeUnknown(err error) bool { return errors.Is(err, queue.ErrNoQuorum) }
-
 func (n *Node) isHome(h policy.Home) bool { return h.Replicas == 1 && h.ID == n.registry.ID() }
 
 // sendHome offers a batch to the node that has last led a home, and then to the others, until the result is final.
-func (n *Node) sendHome(b transferBatch, home policy.Home, final func(error) bool) error {
-	failed := errNoOtherNode
-	if n.publisher.streams == nil {
+func (n *Node) sendHome(h *homeward) error {
+	failed, home := errNoOtherNode, h.home
+	if h.sender.streams == nil {
 		return failed
 	}
-	encoded := b.encode()
+	encoded := h.encode()
 	offer := func(owner string) bool {
 		ctx, cancel := context.WithTimeout(context.Background(), targetTimeout)
 		defer cancel()
-		err := recognize(n.publisher.sendOnce(ctx, owner, encoded))
+		err := recognize(h.sender.sendOnce(ctx, owner, encoded))
 		if err == nil || queue.Refused(err) {
 			n.leaders.Store(home, owner)
 		} else {
@@ -87,14 +119,14 @@ func (n *Node) sendHome(b transferBatch, home policy.Home, final func(error) boo
 		if !errors.Is(err, queue.ErrAway) || errors.Is(failed, errNoOtherNode) { // it says less than any other error
 			failed = err
 		}
-		return final(err)
+		return h.final(err)
 	}
 	last, known := n.leaders.Load(home)
 	if known && offer(last.(string)) {
 		return failed
 	}
 	able := n.nodesWith(policy.HomeSetting)
-	for _, to := range n.publisher.answeringFirst(n.targets(b)) {
+	for _, to := range n.publisher.answeringFirst(n.targets(h.transferBatch)) {
 		if able[to.owner] && to.owner != last && (home.Replicas > 1 || to.owner == home.ID) && offer(to.owner) {
 			break
 		}

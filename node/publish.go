@@ -69,21 +69,21 @@ func othersMayTake(err error) bool {
 	return err != nil && !queue.Refused(err) && !errors.Is(err, queue.ErrExiting)
 }
 
-// republish publishes dead letters and moved messages. Dead letters and messages for one channel wait for this node, because a forwarded
-// publish has no room for an origin or a channel.
+// republish publishes dead letters and moved messages. Dead letters wait for this node, which records their origins.
 func (n *Node) republish(a queue.Again) error {
 	n.broker.RecordLetters(a)
 	n.shareOrigins(a.Topic, a.Letters)
-	moved := a.Letters == nil && a.Channel == ""
-	if moved && !n.Policies().For(a.Topic).Home.IsZero() {
+	if a.Letters == nil {
 		t, err := n.broker.Topic(a.Topic)
 		if err != nil {
 			return err
 		}
-		return n.Publish(t, a.Messages)
+		if p := t.Policy(); p != nil && !p.Home.IsZero() {
+			return n.republishAtHome(t, p, a)
+		}
 	}
 	err := n.broker.Republish(a)
-	if moved && errors.Is(err, queue.ErrNoQuorum) {
+	if a.Letters == nil && a.Channel == "" && errors.Is(err, queue.ErrNoQuorum) { // a forwarded publish goes to all channels
 		return n.Forward(a.Topic, a.Messages, err)
 	}
 	return err

@@ -27,7 +27,11 @@ func (b *Broker) Republish(a Again) error {
 	switch {
 	case err != nil:
 	case a.Channel != "":
-		err = t.publishFor(a.Channel, a.Messages)
+		var c *Channel
+		if c, err = t.Channel(a.Channel); err == nil {
+			b.Number(a.Messages)
+			err = c.Accept(a.Messages)
+		}
 	default:
 		b.RecordLetters(a)
 		err = t.publish(a.Messages, thisNode, a.Replaced)
@@ -38,18 +42,16 @@ func (b *Broker) Republish(a Again) error {
 	return nil
 }
 
-// publishFor publishes new messages for one channel alone.
-func (t *Topic) publishFor(channel string, batch []message.Message) error {
-	c, err := t.Channel(channel)
-	if err != nil {
-		return err
+// Number gives new messages their ids and their time of publishing, unless they have them.
+func (b *Broker) Number(batch []message.Message) {
+	if len(batch) == 0 || batch[0].ID != 0 {
+		return
 	}
 	now := time.Now().UnixNano()
-	t.ids.Number(batch, now)
+	b.ids.Number(batch, now)
 	for i := range batch {
 		batch[i].Timestamp = now
 	}
-	return c.Accept(batch)
 }
 
 // again prepares messages of the queue to be published on a topic. q.mu is held.

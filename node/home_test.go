@@ -1,0 +1,132 @@
+package node
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// awayAndHome returns two nodes with a policy for the topic t, of which the second is the home.
+func awayAndHome(t *testing.T, p policy.Policy) (away, home *testNode, streams *testStreams) {
+	t.Helper()
+	away, home = newNode(t, 1), newNode(t, 2)
+	syncRegistries(t, away, home)
+	if _, err := home.ChangePolicy(t.Context(), policy.Change{Verb: policy.Replace, Pattern: "t", Set: p}); err != nil {
+		t.Fatal(err)
+	}
+	syncRegistries(t, away, home)
+	away.applyPolicies()
+	streams = &testStreams{to: map[string]*testNode{home.registry.ID(): home}}
+	away.o.Streams, away.publisher.streams = streams, streams
+	t.Cleanup(away.publisher.close)
+	return away, home, streams
+}
+
+func (n *testNode) publish(body string) error {
+	topic, err := n.Topic("t")
+	if err != nil {
+		return err
+	}
+	return n.Publish(topic, []message.Message{{Body: body}})
+}
+
+func TestPublishOfUnknownOutcomeIsRepeatedOnlyWithDedupe(t *testing.T) {
+	for setting, want := range map[string]error{"key": queue.ErrNoQuorum, "dedupe": nil} {
+		synctest.Test(t, func(t *testing.T) {
+			away, home, streams := awayAndHome(t, policy.Policy{setting: "body"})
+			var answers atomic.Int32
+			streams.after = func(string) error {
+				if answers.Add(1) == 1 {
+					return errors.New("the answer is lost")
+				}
+				return nil
+			}
+			if err := away.publish("x"); !errors.Is(err, want) || !slices.Equal(home.contents(), []string{"t 1"}) {
+				t.Errorf("with %s got %v, and the home has %q; want %v and one message", setting, err, home.contents(), want)
+			}
+		})
+	}
+}
+
+func TestStreamToAnEarlierRunOfTheHomeCostsNoPublish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
+		away.put(t, "t", "1")
+		time.Sleep(time.Second)
+		_ = away.publisher.idle[home.registry.ID()][0].Close()
+		if err := away.publish("2"); err != nil || !slices.Equal(home.contents(), []string{"t 2"}) {
+			t.Errorf("got %v, and the home has %q; want both messages", err, home.contents())
+		}
+	})
+}
+
+func TestHomeThatTakesNothingIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
+		if err := NewDrainer(home.Node, nil, quickDrain).Drain(quickDrain); !errors.Is(err, ErrIsHome) {
+			t.Errorf("the drain of a home got %v, want ErrIsHome", err)
+		}
+		home.broker.Refuse(errors.New("broken"))
+		if err := away.publish("x"); !errors.Is(err, queue.ErrNoQuorum) || !strings.Contains(err.Error(), "node 2") || slices.Contains(away.contents(), "t 1") {
+			t.Errorf("got %v, and this node has %q; want an error that names the home, and no message here", err, away.contents())
+		}
+	})
+}
+
+func TestMovedMessageGoesHomeAndIsNoDuplicate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"dedupe": "body"})
+		away.put(t, "t", "x")
+		away.put(t, "other", "x")
+		n, err := away.broker.Withdraw(away.broker.FindTopic("other"), nil, queue.Withdrawal{To: "t"})
+		if n != 1 || err != nil || !slices.Equal(home.contents(), []string{"t 2"}) {
+			t.Errorf("moved %d messages (%v), and the home has %q; want the published one and the moved one", n, err, home.contents())
+		}
+	})
+}
+
+func TestHomeFollowsThePolicy(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	syncRegistries(t, a, b)
+	for _, step := range []struct {
+		pattern string
+		set     policy.Policy
+		unset   []string
+		home    *testNode // afterwards
+		refusal string
+	}{
+		{pattern: "t*", set: policy.Policy{"key": "/a"}, home: a},
+		{pattern: "t*", set: policy.Policy{"home": "2"}, home: b},
+		{pattern: "t*", set: policy.Policy{"key": "/b"}, home: b},
+		{pattern: "t1", set: policy.Policy{"dedupe": "/id"}, home: b},
+		{pattern: "t1", set: policy.Policy{"home": "nobody"}, refusal: "name of a node"},
+		{pattern: "t1", set: policy.Policy{"home": "journal3/0123"}, refusal: "no home"},
+		{pattern: "t2", set: policy.Policy{"relay": "false"}, refusal: "relay=false"},
+		{pattern: "t*", unset: []string{"key"}},
+	} {
+		_, err := a.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: step.pattern, Set: step.set, Unset: step.unset})
+		want := policy.Home{}
+		if step.home != nil {
+			want = policy.Home{Replicas: 1, ID: step.home.registry.ID()}
+		}
+		if got := a.Policies().For(step.pattern).Home; step.refusal == "" && (err != nil || got != want) {
+			t.Errorf("%+v: got the home %v (%v), want %v", step, got, err, want)
+		} else if step.refusal != "" && (err == nil || !strings.Contains(err.Error(), step.refusal)) {
+			t.Errorf("%+v: got %v, want a refusal", step, err)
+		}
+	}
+	b.registry.SetNote(registry.AbilityNote, nil)
+	syncRegistries(t, a, b)
+	if _, err := a.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "u", Set: policy.Policy{"key": "/a"}}); !errors.Is(err, policy.ErrInvalid) {
+		t.Errorf("got %v beside an earlier release, want a refusal", err)
+	}
+}
