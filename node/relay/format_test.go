@@ -1,0 +1,63 @@
+package relay
+
+import (
+	"encoding/hex"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Nodes of other releases read and write these bytes.
+func TestOwnerKeepsToAStoredConversation(t *testing.T) {
+	conversation := []struct{ from, frame string }{
+		{"consumer", "68 01000000 07"},                   // hello from upstream 7
+		{"consumer", "73 07000000 01 0174 0163 e807"},    // subscribe to t:c as 1, with a timeout of a second
+		{"owner", "6f 01000000 01"},                      // offer
+		{"consumer", "70 02000000 01 05"},                // pull 5
+		{"owner", "6d 1e000000 01 00 1b" + storedRecord}, // one message, and no more
+		{"consumer", "61 05000000 01 01 09 00 00"},       // answers 1: message 9 is finished
+		{"owner", "72 01000000 01"},                      // received
+	}
+	synctest.Test(t, func(t *testing.T) {
+		broker := queue.New(queue.Options{DataPath: t.TempDir(), MemQueueSize: 10, MaxMsgSize: 100})
+		topic, _ := broker.Topic("t")
+		c, _ := topic.Channel("c")
+		if err := c.Accept([]message.Message{{ID: 9, Timestamp: 2, Body: "x"}}); err != nil {
+			t.Fatal(err)
+		}
+		r := New(Options{
+			Broker: broker, MaxMsgSize: 100, Log: slog.New(slog.DiscardHandler), Allowed: func(string) bool { return true },
+			Peer: func(net.Conn) string { return "other" }, Peers: func() map[string]int { return nil },
+			Channel: func(_, _ string) (*queue.Channel, error) { return c, nil },
+		})
+		near, far := net.Pipe()
+		go r.serveStream(far)
+		defer time.Sleep(time.Hour) // for the session to end
+		defer near.Close()
+		for _, turn := range conversation {
+			frame, _ := hex.DecodeString(strings.ReplaceAll(turn.frame, " ", ""))
+			if turn.from == "consumer" {
+				_, _ = near.Write(frame) // the next read fails too
+				continue
+			}
+			got := make([]byte, len(frame))
+			_ = near.SetReadDeadline(time.Now().Add(time.Second))
+			if _, err := io.ReadFull(near, got); err != nil || string(got) != string(frame) {
+				t.Fatalf("the owner sent %x (%v), want %s", got, err, turn.frame)
+			}
+		}
+		if s := broker.Stats("t", "c")[0].Channels[0]; s.Depth+s.InFlight != 0 {
+			t.Errorf("the message is not finished: %+v", s)
+		}
+	})
+}
+
+// storedRecord has the timestamp 2, one attempt, the id 9 and the body x.
+const storedRecord = "0000000000000002 0001 30303030303030303030303030303039 78"
