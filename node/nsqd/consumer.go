@@ -202,7 +202,8 @@ func (c *conn) applyResponses() error {
 	s.responding.Store(true)
 	switch w.kind {
 	case fin:
-		c.in.pace.useful = s.sub.Finish(w.ids, s.refuse) / 4 // the consumer has work for a while
+		inFlight := s.sub.Finish(w.ids, s.refuse)
+		c.in.mayWaitFor(inFlight / 4) // the consumer has work for a while
 	case req:
 		s.sub.Requeue(w.ids, w.delays, s.refuse)
 	case touch:

@@ -160,7 +160,7 @@ func (c *conn) put() error {
 		c.to.count.Add(uint64(w.ends[done-1]))
 	}
 	if w.kind != mpub && c.in.pace.streams() && c.in.canCoalesce() && c.to.topic.Behind() {
-		c.in.pace.useful = mostCoalesced
+		c.in.mayWaitFor(mostCoalesced)
 	}
 	for range done {
 		w.answers = append(w.answers, okFrame...)

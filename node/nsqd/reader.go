@@ -292,3 +292,6 @@ func (c *coalescer) allowed(now time.Time) int {
 	}
 	return c.window / 2
 }
+
+// mayWaitFor says how many commands the reader may let the kernel gather, because nobody waits for them.
+func (r *reader) mayWaitFor(commands int) { r.pace.useful = commands }

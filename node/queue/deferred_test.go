@@ -48,7 +48,7 @@ func TestDeferredFreeMemory(t *testing.T) {
 		d.pop()
 	}
 	if cap(d.heap) > 16 {
-		t.Errorf("no message has room for %d", cap(d.heap))
+		t.Errorf("an empty heap has room for %d messages, want at most 16", cap(d.heap))
 	}
 }
 

@@ -142,14 +142,18 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 			grace = min(grace, spareGrace)
 		}
 		replaced := !node.Alive && names[node.Name]
-		all = append(all, raftstore.ServerState{
-			Server: m.Server, Voter: m.Voter, Alive: node.Alive, Ready: m.InStep,
-			Gone: !self && (mg.g.o.Forgotten(NodeOf(m.Server)) || mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay ||
-				node.Alive && has && strings.ContainsRune(letters, noteDamaged) || mg.isStuck(m, st, node) ||
-				mg.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < maxAnnounced) > 2*gossipDelay),
-			Overdue: !self && (mg.since.Lasts("dead "+m.Server, !node.Alive) > grace ||
-				mg.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > drainGrace),
-		})
+		state := raftstore.ServerState{Server: m.Server, Voter: m.Voter, Alive: node.Alive, Ready: m.InStep}
+		if !self { // each condition is looked at every time, because since remembers from when it holds
+			unknown := mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay
+			damaged := node.Alive && has && strings.ContainsRune(letters, noteDamaged)
+			stuck := mg.isStuck(m, st, node)
+			lostCopy := mg.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < maxAnnounced) > 2*gossipDelay
+			dead := mg.since.Lasts("dead "+m.Server, !node.Alive) > grace
+			draining := mg.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > drainGrace
+			state.Gone = mg.g.o.Forgotten(NodeOf(m.Server)) || unknown || damaged || stuck || lostCopy
+			state.Overdue = dead || draining
+		}
+		all = append(all, state)
 	}
 	return all
 }
