@@ -78,7 +78,8 @@ func (n *Node) BackupPage(s backup.Stream, first uint64, bytes int) (backup.Page
 	for i := range page.Records {
 		if l, known := n.broker.Letter(page.Records[i].ID); known {
 			page.Records[i].Letter = &backup.Letter{
-				Topic: l.Topic, Channel: l.Channel, Attempts: l.Attempts, Published: l.Published, Died: l.Died, TimedOut: l.After == queue.TimedOut,
+				Topic: l.Topic, Channel: l.Channel, Original: l.Original, Attempts: l.Attempts,
+				Published: l.Published, Died: l.Died, TimedOut: l.After == queue.TimedOut,
 			}
 		}
 	}
@@ -98,13 +99,16 @@ func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
 		if l := r.Letter; l != nil {
 			after := map[bool]queue.Outcome{false: queue.Requeued, true: queue.TimedOut}[l.TimedOut]
 			letters = append(letters, queue.Letter{
-				ID: r.ID, Topic: l.Topic, Channel: l.Channel, Attempts: l.Attempts, Published: l.Published, Died: l.Died, After: after,
+				ID: r.ID, Topic: l.Topic, Channel: l.Channel, Original: l.Original, Attempts: l.Attempts,
+				Published: l.Published, Died: l.Died, After: after,
 			})
 		}
 	}
 	err := n.checkBatch(b)
 	if t := n.broker.FindTopic(b.topic); t == nil {
 		err = queue.ErrTopicNotFound
+	} else if t.Away() { // the history too, because de-duplication finds its ids there
+		err = queue.ErrAway
 	} else if !durable.Of(t).Accepts() {
 		err = errors.New("this node leads no journal for the topic yet")
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // A topic is checked idleChecks times before its idle-delete time is over, within the two bounds.
@@ -64,7 +65,7 @@ func (n *Node) deleteIdle(known map[string]idleTopic, now time.Time) {
 // idlePeriod is the time between checks that suits the shortest idle-delete time; 0 if there is none.
 func idlePeriod(rules policy.Rules) (period time.Duration) {
 	for _, r := range rules {
-		d, err := time.ParseDuration(r.Policy["idle-delete"])
+		d, err := typed.Duration(r.Policy["idle-delete"])
 		if err != nil || d <= 0 {
 			continue
 		}

@@ -35,6 +35,23 @@ func (m *mesh) consume(node int, topic, channel string, answer func(*nsq.Message
 	m.t.Cleanup(c.Stop)
 }
 
+// expect consumes a channel, which must deliver these bodies first.
+func (m *mesh) expect(topic, channel string, want ...string) {
+	m.t.Helper()
+	bodies := make(chan string, 100)
+	m.consume(0, topic, channel, func(message *nsq.Message) { bodies <- string(message.Body) })
+	for i := range want {
+		select {
+		case body := <-bodies:
+			if body != want[i] {
+				m.t.Errorf("got %s, want %s", body, want[i])
+			}
+		case <-time.After(time.Minute):
+			m.t.Fatalf("got only %d messages", i)
+		}
+	}
+}
+
 // awaitPlaces returns a backup once it has these messages.
 func (m *mesh) awaitPlaces(want string) (file []byte) {
 	m.t.Helper()
@@ -117,18 +134,24 @@ func TestHistoryOfSeveralNodesIsRestoredInOrder(t *testing.T) {
 	if err != nil || len(done.Notes) != 1 || !strings.Contains(done.Notes[0], "when-full=refuse") {
 		t.Fatalf("got %+v, %v; want a note that max-depth drops nothing", done, err)
 	}
-	bodies := make(chan string, 6)
-	one.consume(0, "orders", "c", func(message *nsq.Message) { bodies <- string(message.Body) })
-	for i := range 6 {
-		select {
-		case body := <-bodies:
-			if body != fmt.Sprint(i) {
-				t.Errorf("message %d is %s", i, body)
-			}
-		case <-time.After(time.Minute):
-			t.Fatalf("got only %d messages", i)
-		}
+	one.expect("orders", "c", "0", "1", "2", "3", "4", "5")
+}
+
+func TestTopicWithKeysIsRestoredInItsNewHome(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 2)
+	m.create("orders", `{"key":"bytes:0-1","dedupe":"body","max-attempts":9}`, "c")
+	m.post(0, "/pub?topic=orders", "a1")
+	m.post(1, "/pub?topic=orders", "a2")
+	restored := startMesh(t, 3)
+	if done, err := restored.restore(t.Context(), m.take(), false); err != nil || len(done.Notes) > 0 || done.MaybeTwice > 0 {
+		t.Fatalf("got %+v, %v", done, err)
 	}
+	for i := range restored.nodes {
+		restored.post(i, "/mpub?topic=orders", "a2\na3") // of which only a3 is new, once
+	}
+	restored.expect("orders", "c", "a1", "a2", "a3")
+	restored.awaitPlaces("orders#history a1 a2 a3")
 }
 
 // The messages leave their node just before it is read, for one that has been read already.

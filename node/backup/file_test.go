@@ -26,7 +26,8 @@ var (
 		}},
 		{"dead", []Record{{
 			ID: 0x18a3f00c5d000003, Timestamp: 1767323002e9, Body: "failed", Progress: Progress{1, 1767326601e9}, Waiting: true,
-			Letter: &Letter{Topic: "orders", Channel: "billing", Attempts: 5, Published: 1767322000e9, Died: 1767323002e9, TimedOut: true},
+			Letter: &Letter{Topic: "orders", Channel: "billing", Original: 0x18a3f00c5c000009, Attempts: 5,
+				Published: 1767322000e9, Died: 1767323002e9, TimedOut: true},
 		}}},
 	}
 	exampleCatalog = Catalog{
@@ -109,7 +110,7 @@ func FuzzRead(f *testing.F) {
 		_ = w.write(kindBatch, func(b []byte) []byte { return append(b, batch...) })
 		_ = w.write(kindCatalog, func(b []byte) []byte { return append(b, catalog...) })
 		if s, err := Verify(&file); err == nil {
-			newPlan(&s.Catalog, &survey{})
+			newPlan(&s.Catalog, &survey{nodes: []surveyed{{Member{Name: "node1"}, &State{}}}})
 		}
 		if first, err := DecodeBatch(batch); err == nil {
 			if second, err := DecodeBatch(first.Append(nil)); err != nil || !reflect.DeepEqual(first, second) {

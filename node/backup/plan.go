@@ -49,7 +49,12 @@ func newPlan(c *Catalog, s *survey) *plan {
 		wanted[rule.Pattern] = policy.Change{Verb: policy.Merge, Set: rule.Policy}.Apply(wanted[rule.Pattern])
 	}
 	var all []policy.Rule
+	homes := map[string]string{} // the name of a node for each home of the backup, so that they are shared and spread as they were
 	for _, pattern := range slices.Sorted(maps.Keys(wanted)) {
+		if home := wanted[pattern][policy.HomeSetting]; home != "" {
+			homes[home] = cmp.Or(homes[home], s.nodes[len(homes)%len(s.nodes)].Name)
+			wanted[pattern][policy.HomeSetting] = homes[home]
+		}
 		maps.DeleteFunc(wanted[pattern], func(name, value string) bool {
 			err := policy.Check(pattern, policy.Policy{name: value})
 			if err != nil {
@@ -60,7 +65,7 @@ func newPlan(c *Catalog, s *survey) *plan {
 		p.fitReplicas(pattern, wanted[pattern], len(s.nodes))
 		all = append(all, policy.Rule{Pattern: pattern, Policy: wanted[pattern], Source: policy.Mesh})
 	}
-	for _, rule := range slices.Backward(policy.NewRules(all)) { // in the order of setPolicies
+	for _, rule := range slices.Backward(policy.NewRules(all)) { // in the order in which they are set
 		change := policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: rule.Policy}
 		if _, err := p.rules.Judge(change); cmp.Or(change.Check(), err) != nil {
 			p.note("the policy for %s (%v) is left out: %v", rule.Pattern, rule.Policy, cmp.Or(change.Check(), err))
@@ -70,7 +75,7 @@ func newPlan(c *Catalog, s *survey) *plan {
 	}
 	inForce := p.inForce(s)
 	for _, t := range c.Topics { // one may have had replicas from a general policy, and durability=memory from its own
-		if original.For(t.Name).Durable() && !inForce.For(t.Name).Durable() {
+		if original.For(t.Name).Replicas > 1 && !inForce.For(t.Name).Durable() {
 			own := policy.Change{Verb: policy.Merge, Set: policy.Policy{"durability": "fsync"}}.Apply(p.rules.Of(t.Name))
 			p.rules = p.rules.With(t.Name, own)
 			p.note("%s gets durability=fsync, so that it stays durable", t.Name)

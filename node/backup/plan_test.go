@@ -36,11 +36,13 @@ func TestPoliciesAreAdaptedToTheMesh(t *testing.T) {
 		"durable by replicas": {"mesh * replicas=3, mesh o* durability=memory", "", 1, "mesh * durability=fsync replicas=1, mesh o* durability=memory, mesh orders durability=fsync", 2},
 		"the same file":       {"file o* durability=disk", "file o* durability=disk", 2, "", 0},
 		"no such file":        {"file o* durability=disk max-depth=1, mesh o* max-depth=2", "", 2, "mesh o* durability=disk max-depth=2", 1},
-		"an unknown setting":  {"mesh o* colour=blue durability=disk, mesh p* relay=false", "", 1, "mesh o* durability=disk, mesh p* relay=false", 1},
+		"homes": {"mesh a key=body home=node/x, mesh b home=node/y, mesh c home=node/x", "", 2,
+			"mesh a key=body home=node1, mesh b home=node2, mesh c home=node1", 0},
+		"an unknown setting": {"mesh o* colour=blue durability=disk, mesh p* relay=false", "", 1, "mesh o* durability=disk, mesh p* relay=false", 1},
 	} {
 		s := &survey{}
-		for range c.nodes {
-			s.nodes = append(s.nodes, surveyed{State: &State{Policies: parseRules(c.files)}})
+		for i := range c.nodes {
+			s.nodes = append(s.nodes, surveyed{Member{Name: fmt.Sprint("node", i+1)}, &State{Policies: parseRules(c.files)}})
 		}
 		p := newPlan(&Catalog{Policies: parseRules(c.backup), Topics: []Topic{{Name: "orders"}}}, s)
 		if got, want := fmt.Sprint(p.rules), fmt.Sprint(policy.NewRules(parseRules(c.want))); got != want || len(p.notes) != c.notes {

@@ -40,6 +40,7 @@ type Pending struct {
 // Letter says where a dead letter comes from.
 type Letter struct {
 	Topic, Channel  string
+	Original        message.ID // of the message that died; 0 is unknown
 	Attempts        uint16
 	Published, Died int64 // in Unix nanoseconds
 	TimedOut        bool  // its last delivery; otherwise that was requeued
@@ -56,7 +57,7 @@ func (r *Record) Size() int { return 32 + 16*len(r.Channels) + len(r.Body) }
 //	record   = flags, source, id, timestamp, progress, number of pending, pending..., [letter], body
 //	progress = attempts, due
 //	pending  = index of the channel, progress
-//	letter   = topic, channel, attempts, published, died
+//	letter   = topic, channel, original, attempts, published, died
 type Batch struct {
 	Topic   string
 	Records []Record
@@ -94,7 +95,7 @@ func (b *Batch) Append(out []byte) []byte {
 		}
 		if l := r.Letter; l != nil {
 			out = message.AppendText(message.AppendText(out, l.Topic), l.Channel)
-			out = appendNumbers(out, uint64(l.Attempts), uint64(l.Published), uint64(l.Died))
+			out = appendNumbers(out, uint64(l.Original), uint64(l.Attempts), uint64(l.Published), uint64(l.Died))
 		}
 		out = message.AppendText(out, r.Body)
 	}
@@ -157,7 +158,7 @@ func (d *decoder) record() Record {
 	}
 	if flags&flagLetter != 0 {
 		r.Letter = &Letter{
-			Topic: d.name(names.ValidTopic), Channel: d.name(names.ValidChannel), Attempts: uint16(d.below(math.MaxUint16 + 1)),
+			Topic: d.name(names.ValidTopic), Channel: d.name(names.ValidChannel), Original: message.ID(d.Uint()), Attempts: uint16(d.below(math.MaxUint16 + 1)),
 			Published: int64(d.Uint()), Died: int64(d.Uint()), TimedOut: flags&flagTimedOut != 0,
 		}
 	}

@@ -37,7 +37,8 @@ func Restore(ctx context.Context, m Mesh, backup *Summary, in io.Reader, startOv
 	if err := s.checkNodes(backup); err != nil {
 		return nil, err
 	}
-	r := &restorer{mesh: &m, backup: backup, nodes: s.nodes, plan: newPlan(&backup.Catalog, s), marker: marker(backup.Head)}
+	r := &restorer{mesh: &m, backup: backup, nodes: s.nodes, plan: newPlan(&backup.Catalog, s), marker: marker(backup.Head),
+		read: map[string]int64{}, taker: map[detour]int{}}
 	r.inForce = r.plan.inForce(s)
 	if s.policies().Of(r.marker) == nil {
 		err = r.plan.checkEmpty(s)
@@ -62,6 +63,9 @@ type restorer struct {
 	inForce policy.Rules // once the plan is carried out
 	marker  string
 	done    Restored
+
+	read  map[string]int64 // records of each topic so far
+	taker map[detour]int   // how many nodes further the last batch was taken
 }
 
 func (r *restorer) run(ctx context.Context, in io.Reader) error {
@@ -69,7 +73,7 @@ func (r *restorer) run(ctx context.Context, in io.Reader) error {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
-		r.clear, r.setStorage, r.createTopics, func(ctx context.Context) error { return r.storeAll(ctx, in) }, r.setPolicies,
+		r.clear, r.setStorage, r.createTopics, func(ctx context.Context) error { return r.storeAll(ctx, in) }, r.setLimits,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -78,20 +82,14 @@ func (r *restorer) run(ctx context.Context, in io.Reader) error {
 	return r.remove(ctx, nil, []string{r.marker})
 }
 
-// post sends a request that may be repeated to the first node that takes it.
-func (r *restorer) post(ctx context.Context, nodes []surveyed, path string, query url.Values, content []byte, into any) error {
-	return r.mesh.retry(ctx, func() (err error) {
-		for _, node := range nodes {
-			if err = r.mesh.Client.Post(ctx, node.HTTP, path, query, content, into); err == nil {
-				break
-			}
-		}
-		return err
-	})
+// post sends a request that may be repeated to a node.
+func (r *restorer) post(ctx context.Context, node int, path string, query url.Values, content []byte, into any) error {
+	return r.mesh.retry(ctx, func() error { return r.mesh.Client.Post(ctx, r.nodes[node].HTTP, path, query, content, into) })
 }
 
+// changePolicy asks the same node each time, because a change builds on the policy that its node has.
 func (r *restorer) changePolicy(ctx context.Context, c policy.Change) error {
-	return r.post(ctx, r.nodes, "/policy/"+string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
+	return r.post(ctx, 0, "/policy/"+string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
 }
 
 // clear removes what an earlier restore has left, and policies that would act on the messages while they arrive.
@@ -137,21 +135,37 @@ func (r *restorer) remove(ctx context.Context, topics, patterns []string) error 
 	})
 }
 
-// setStorage sets only how messages are stored, and waits until all nodes know. Limits follow once the messages are there.
-func (r *restorer) setStorage(ctx context.Context) error {
-	var storage []policy.Rule
-	for _, rule := range r.plan.rules {
-		if rule.Policy = (policy.Change{Verb: policy.Replace}).Apply(rule.Policy); len(rule.Policy) == 0 {
-			continue
+// A policy is set in three parts. The first two say where messages are stored, and a home must fit the replicas of all policies. The other
+// settings are limits, which could drop or refuse messages while they arrive.
+var (
+	storageSettings = []string{"durability", "replicas", "retain", "retain-bytes"}
+	homeSettings    = []string{policy.Key, policy.Dedupe, "dedupe-window", policy.HomeSetting}
+)
+
+// changes returns the changes that set the settings which wanted selects. The most specific come first, because they may lift the limits of
+// the others.
+func (r *restorer) changes(wanted func(setting string) bool) (all []policy.Change) {
+	for _, rule := range slices.Backward(r.plan.rules) {
+		c := policy.Change{Verb: policy.Merge, Pattern: rule.Pattern, Set: maps.Clone(rule.Policy)}
+		if maps.DeleteFunc(c.Set, func(name, _ string) bool { return !wanted(name) }); len(c.Set) > 0 {
+			all = append(all, c)
 		}
-		storage = append(storage, rule)
-		if err := r.changePolicy(ctx, policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: rule.Policy}); err != nil {
-			return err
+	}
+	return all
+}
+
+// setStorage sets where messages are stored, and waits until all nodes know.
+func (r *restorer) setStorage(ctx context.Context) error {
+	for _, settings := range [][]string{storageSettings, homeSettings} {
+		for _, c := range r.changes(func(name string) bool { return slices.Contains(settings, name) }) {
+			if err := r.changePolicy(ctx, c); err != nil {
+				return err
+			}
 		}
 	}
 	return r.mesh.retry(ctx, func() error {
 		s, err := r.mesh.survey(ctx)
-		if err == nil && slices.ContainsFunc(storage, func(rule policy.Rule) bool { return !s.allHave(rule) }) {
+		if err == nil && slices.ContainsFunc(s.policies(), func(rule policy.Rule) bool { return rule.Source == policy.Mesh && !s.allHave(rule) }) {
 			err = errors.New("the policies have not reached all nodes yet")
 		}
 		return err
@@ -166,7 +180,7 @@ func (r *restorer) createTopics(ctx context.Context) error {
 				continue
 			}
 			for _, queue := range append([]Channel{{Paused: t.Paused}}, t.Channels...) {
-				if err := r.create(ctx, r.nodes[n:n+1], t.Name, queue); err != nil {
+				if err := r.create(ctx, n, t.Name, queue); err != nil {
 					return fmt.Errorf("create topic %s: %w", t.Name, err)
 				}
 			}
@@ -176,7 +190,7 @@ func (r *restorer) createTopics(ctx context.Context) error {
 }
 
 // create creates a channel or, for one without a name, its topic.
-func (r *restorer) create(ctx context.Context, node []surveyed, topic string, c Channel) error {
+func (r *restorer) create(ctx context.Context, node int, topic string, c Channel) error {
 	kind, query := "/topic", url.Values{"topic": {topic}}
 	if c.Name != "" {
 		kind = "/channel"
@@ -188,12 +202,13 @@ func (r *restorer) create(ctx context.Context, node []surveyed, topic string, c 
 	return r.post(ctx, node, kind+"/pause", query, nil, nil)
 }
 
-// setPolicies sets the whole policies, the most specific first, because those may lift the limits of the others.
-func (r *restorer) setPolicies(ctx context.Context) error {
-	for _, rule := range slices.Backward(r.plan.rules) {
-		c := policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: maps.Clone(rule.Policy)}
+// setLimits sets the rest of the policies.
+func (r *restorer) setLimits(ctx context.Context) error {
+	for _, c := range r.changes(func(name string) bool {
+		return !slices.Contains(storageSettings, name) && !slices.Contains(homeSettings, name)
+	}) {
 		var report api.PolicyChange
-		if err := r.post(ctx, r.nodes, "/policy/preview", url.Values{"pattern": {c.Pattern}, "action": {string(c.Verb)}}, c.Body(), &report); err != nil {
+		if err := r.post(ctx, 0, "/policy/preview", url.Values{"pattern": {c.Pattern}, "action": {string(c.Verb)}}, c.Body(), &report); err != nil {
 			return err
 		}
 		for _, loss := range report.Losses {

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // NotStored is the code of a node's answer to POST /restore if it has certainly stored nothing of the batch.
@@ -32,12 +34,13 @@ func (r *restorer) storeAll(ctx context.Context, in io.Reader) error {
 	}
 	head, _, err := Read(in, func(b Batch) error {
 		t, kept := topics[b.Topic]
-		if !kept { // it was deleted during the backup
+		if !kept || r.backup.Contents[b.Topic] == nil { // it was deleted during the backup
 			return nil
 		}
-		parts := r.split(t, b.Records)
+		hasHome := slices.ContainsFunc(r.inForce.Effective(t.Name), func(e policy.Effective) bool { return slices.Contains(homeSettings, e.Setting) })
+		parts := r.split(t, b.Records, hasHome)
 		for _, to := range slices.SortedFunc(maps.Keys(parts), ownFirst) {
-			if err := r.store(ctx, to, Batch{t.Name, parts[to]}); err != nil {
+			if err := r.store(ctx, to, Batch{t.Name, parts[to]}, hasHome); err != nil {
 				return fmt.Errorf("store messages of topic %s: %w", t.Name, err)
 			}
 		}
@@ -60,31 +63,37 @@ func ownFirst(a, b place) int {
 
 // split finds the places of records. A message that all channels need alike is stored once, as if it were published. Any other goes to each
 // channel that needs it, and to the history.
-func (r *restorer) split(t Topic, records []Record) map[place][]Record {
-	parts, retains := map[place][]Record{}, r.inForce.For(t.Name).Retains()
+func (r *restorer) split(t Topic, records []Record, hasHome bool) map[place][]Record {
+	parts, limits := map[place][]Record{}, r.inForce.For(t.Name)
 	exists := map[string]bool{}
 	for _, c := range t.Channels {
 		exists[c.Name] = true
 	}
-	firstNode := crc32.ChecksumIEEE([]byte(t.Name))
+	firstNode := uint64(crc32.ChecksumIEEE([]byte(t.Name)))
 	for _, record := range records {
+		r.read[t.Name]++
 		pending := slices.DeleteFunc(record.Channels, func(p Pending) bool { return !exists[p.Channel] })
-		node := int((uint64(firstNode) + uint64(record.Source)) % uint64(len(r.nodes)))
+		if hasHome {
+			record.Source = 0
+		}
+		node := int((firstNode + uint64(record.Source)) % uint64(len(r.nodes)))
 		add := func(to place, p Progress) {
 			parts[to] = append(parts[to], Record{ID: record.ID, Timestamp: record.Timestamp, Body: record.Body, Progress: p, Letter: record.Letter})
 		}
-		alike := len(pending) > 0 && len(pending) == len(t.Channels) &&
-			!slices.ContainsFunc(pending, func(p Pending) bool { return p.Progress != pending[0].Progress })
+		// A paused topic would hold the message back, and one that retains would add it to the history. And since a channel delivers its own
+		// messages first, none of a topic with keys may be shared if a later one is not.
+		shared := len(pending) > 0 && len(pending) == len(t.Channels) && alike(pending) && !t.Paused && (record.Retained || !limits.Retains()) &&
+			(limits.Key.IsZero() || r.read[t.Name] > r.backup.Contents[t.Name].uneven)
 		switch {
 		case record.Waiting:
 			add(place{node: node}, record.Progress)
-		case alike && !t.Paused && (record.Retained || !retains): // a paused topic would hold it back, and a retaining one would keep it
+		case shared:
 			add(place{node: node}, pending[0].Progress)
 		default:
 			for _, p := range pending {
 				add(place{node: node, channel: p.Channel}, p.Progress)
 			}
-			if record.Retained && retains {
+			if record.Retained && limits.Retains() {
 				add(place{node: node, history: true}, record.Progress)
 			}
 		}
@@ -92,22 +101,42 @@ func (r *restorer) split(t Topic, records []Record) map[place][]Record {
 	return parts
 }
 
+func alike(all []Pending) bool {
+	return !slices.ContainsFunc(all, func(p Pending) bool { return p.Progress != all[0].Progress })
+}
+
+// detour names the messages that another node takes than the one of their place: those of a topic with a home, or all if topic is empty.
+type detour struct {
+	topic string
+	node  int
+}
+
+// attemptsAtOneNode gives a node some seconds to found its journal, before others get its share.
+const attemptsAtOneNode = 20
+
 // store sends a batch to the node of its place or, if that does not take it, to the next ones.
-func (r *restorer) store(ctx context.Context, to place, b Batch) error {
+func (r *restorer) store(ctx context.Context, to place, b Batch, hasHome bool) error {
 	query := url.Values{"history": {strconv.FormatBool(to.history)}}
 	if to.channel != "" {
 		query.Set("channel", to.channel)
 	}
+	way := detour{node: to.node}
+	if hasHome {
+		way.topic = b.Topic
+	}
 	encoded, doubtful, attempts := b.Append(nil), false, 0
-	err := r.mesh.retry(ctx, func() error {
-		// A node may only be waiting for its new journal, and the messages of one source should stay together.
-		node := r.nodes[(to.node+max(attempts-attemptsAtOneNode, 0))%len(r.nodes)]
+	err := r.mesh.retry(ctx, func() (err error) {
 		attempts++
-		err := r.mesh.Client.Post(ctx, node.HTTP, "/restore", query, encoded, nil)
-		if err == nil {
-			r.nodes[to.node] = node // so that the next batch does not wait for the same node again
+		for i := range r.nodes {
+			further := (r.taker[way] + i) % len(r.nodes)
+			if err = r.mesh.Client.Post(ctx, r.nodes[(to.node+further)%len(r.nodes)].HTTP, "/restore", query, encoded, nil); err == nil {
+				r.taker[way] = further
+				break
+			}
+			if doubtful = doubtful || !strings.Contains(err.Error(), NotStored); !hasHome && attempts < attemptsAtOneNode {
+				break
+			}
 		}
-		doubtful = doubtful || err != nil && !strings.Contains(err.Error(), NotStored)
 		return err
 	})
 	if doubtful {
@@ -115,5 +144,3 @@ func (r *restorer) store(ctx context.Context, to place, b Batch) error {
 	}
 	return err
 }
-
-const attemptsAtOneNode = 20
