@@ -47,6 +47,8 @@ type Topic struct {
 	retains       bool      // finished messages are retained
 	transferred   uint64    // another journal has the history before this number; not stored
 	firstRetained uint64    // number of the first retained message
+
+	waitingFront, retainedFront frontTime
 }
 
 // span is a range of message numbers, both included.

@@ -63,9 +63,6 @@ type Store interface {
 	// InDoubt reports whether another node may be delivering the same messages by now.
 	InDoubt() bool
 
-	// OldestTime returns when the next message was published, or 0. It does not wait for the disk.
-	OldestTime() int64
-
 	// Take returns up to n messages as if it had delivered them.
 	Take(n int) ([]message.Message, error)
 
@@ -73,10 +70,13 @@ type Store interface {
 	Halt()
 }
 
-// Backlog holds waiting messages of a topic or channel outside its memory. Count and Standing do not wait for the disk; the others may.
+// Backlog holds waiting messages of a topic or channel outside its memory. Count, Standing and OldestTime do not wait for the disk.
 type Backlog interface {
 	Count() Counts
 	Standing() Standing
+
+	// OldestTime returns when the next message was published, or 0.
+	OldestTime() int64
 
 	// Scan reads the messages that are there now, and leaves them there.
 	Scan() Scanner

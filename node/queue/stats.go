@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // SubscriptionStats are a consumer's counters at one moment.
@@ -50,9 +51,14 @@ func (t *Topic) stats(only string) api.Topic {
 		Duplicates:   int64(t.duplicates.Load()),
 		WithoutID:    int64(t.withoutID.Load()),
 		LessSafe:     t.lessSafe(),
+		Oldest:       t.oldestWaiting(),
 		Paused:       t.Paused(),
 		Channels:     make([]api.Channel, 0, len(r.channels)),
 	}
+	for _, stream := range r.streams {
+		s.Replicated += replicatedIn(stream)
+	}
+	s.Replicated = min(s.Replicated, s.Depth) // they were read at different moments
 	if r.sink == nil {
 		s.Volatile = t.queue.inMemory.Load()
 	}
@@ -79,7 +85,11 @@ func (c *Channel) stats() api.Channel {
 	stored, local := c.countStored(), c.localConsumers()
 	lost := c.counts.lost
 	lost.Overflowed, lost.Emptied = int64(c.trimmed.Load()), int64(c.emptied.Load())
-	return api.Channel{
+	var replicated int64
+	for _, s := range c.stores {
+		replicated += replicatedIn(s)
+	}
+	s := api.Channel{
 		Name:             c.name,
 		Depth:            int64(c.memory.count) + stored.Waiting,
 		BackendDepth:     stored.Waiting,
@@ -101,18 +111,51 @@ func (c *Channel) stats() api.Channel {
 		Paused:           c.held&paused != 0,
 		Keys:             c.keyStats(),
 	}
+	s.Replicated = min(replicated, s.Depth+s.InFlight+s.Deferred) // a store goes on while the channel is locked
+	return s
 }
 
-// oldestWaiting returns the earliest publish time among the first messages in memory and in each store, or 0 if
-// none waits. c.mu is held.
-func (c *Channel) oldestWaiting() int64 {
-	oldest := c.lanes.oldest(c.memory.oldest())
-	for _, s := range c.stores {
-		if published := s.OldestTime(); published != 0 && (oldest == 0 || published < oldest) {
-			oldest = published
-		}
+// replicatedIn counts the unfinished messages of a backlog if other nodes have copies of them.
+func replicatedIn(b Backlog) int64 {
+	if b.Standing().Safety <= policy.Safety(policy.Synced) {
+		return 0
+	}
+	n := b.Count()
+	return n.Waiting + n.Deferred + n.Lent
+}
+
+// oldestWaiting returns the earliest publish time among the first messages in memory and in each store, or 0 if none waits. q.mu is held.
+func (q *waitingQueue) oldestWaiting() int64 {
+	oldest := q.memory.oldest()
+	for _, s := range q.stores {
+		oldest = earlier(oldest, s.OldestTime())
 	}
 	return oldest
+}
+
+// oldestWaiting also looks at the messages that wait for their turn. c.mu is held.
+func (c *Channel) oldestWaiting() int64 { return c.lanes.oldest(c.waitingQueue.oldestWaiting()) }
+
+// oldestWaiting returns the same for the messages that the channels do not have yet.
+func (t *Topic) oldestWaiting() int64 {
+	if t.depth() == 0 {
+		return 0
+	}
+	t.queue.mu.Lock()
+	oldest := t.queue.oldestWaiting()
+	t.queue.mu.Unlock()
+	for _, s := range t.route.Load().streams {
+		oldest = earlier(oldest, s.OldestTime())
+	}
+	return oldest
+}
+
+// earlier returns the earlier of two times, of which 0 is none.
+func earlier(a, b int64) int64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
 }
 
 // Stats returns the consumer's counters.
@@ -165,6 +208,7 @@ func (t *Topic) statsHash() uint64 {
 	m := mix(mix(1, t.messages.Load()), uint64(t.depth()))
 	m = mix(mix(m, t.refusals.Load()), t.queue.trimmed.Load()+t.queue.emptied.Load())
 	m = mix(mix(m, uint64(t.lessSafe())), t.duplicates.Load())
+	m = mix(m, uint64(t.oldestWaiting()))
 	r := t.route.Load()
 	if t.Paused() {
 		m++

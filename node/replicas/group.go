@@ -35,6 +35,7 @@ type Replica interface {
 	Lost() <-chan struct{}
 	Idle() bool
 	Unfinished() map[string]int64
+	Usage() map[string]journal.Usage
 	Has(topic string) bool
 	Close() error
 }

@@ -10,3 +10,17 @@ import (
 func (r *Replicas) JournalStats() journal.Stats {
 	return journal.Stats{Bytes: journal.DirSize(filepath.Join(r.o.DataPath, replicasDir)), Damaged: r.damaged.Load(), Failures: r.failures.Load()}
 }
+
+// Usage returns the sizes of the topics in each journal that this node leads, and in each other one that it has a copy of.
+func (r *Replicas) Usage() (led, copies []map[string]journal.Usage) {
+	for _, g := range r.all() {
+		switch s := g.currentState(); {
+		case s.replica == nil:
+		case s.delivering:
+			led = append(led, s.replica.Usage())
+		default:
+			copies = append(copies, s.replica.Usage())
+		}
+	}
+	return led, copies
+}

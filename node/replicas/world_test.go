@@ -469,7 +469,8 @@ func (m *fakeMember) Lost() (lost <-chan struct{}) {
 	return lost
 }
 
-func (*fakeMember) Has(string) bool { return true }
+func (*fakeMember) Has(string) bool                 { return true }
+func (*fakeMember) Usage() map[string]journal.Usage { return nil }
 
 func (m *fakeMember) Unfinished() (all map[string]int64) {
 	m.locked(func() { all = map[string]int64{"orders": int64(m.w.messages[m.id])} })

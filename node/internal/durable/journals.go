@@ -314,6 +314,14 @@ func (js *Journals) Stats() map[string]journal.Stats {
 	return all
 }
 
+// Usage returns the sizes of the topics in each journal that only this node has.
+func (js *Journals) Usage() (all []map[string]journal.Usage) {
+	for j := range js.local {
+		all = append(all, j.Usage())
+	}
+	return all
+}
+
 // ReplicatedRetained counts the retained messages of the replicated journals that this node leads.
 func (js *Journals) ReplicatedRetained() (n int64) {
 	for _, j := range js.opened() {

@@ -83,6 +83,7 @@ func (s *stream) IsAway() bool           { return s.topic.js.isAway(s.topic.now.
 func (s *stream) SetOpen(open bool) bool { return s.stored.SetOpen(open) }
 func (s *stream) Trim(limit int64) int64 { return s.stored.Trim(limit) }
 func (s *stream) Count() queue.Counts    { return queue.Counts{Waiting: s.stored.Waiting()} }
+func (s *stream) OldestTime() int64      { return s.stored.OldestTime() }
 func (s *stream) Scan() queue.Scanner    { return s.stored.Scan() }
 func (s *stream) Empty() error           { return s.stored.Empty() }
 

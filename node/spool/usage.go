@@ -1,0 +1,27 @@
+package spool
+
+import "regexp"
+
+var dataFileName = regexp.MustCompile(`^(.+)\.diskqueue\.[0-9]+\.dat$`)
+
+// QueueOf returns the name of the queue whose messages a file holds, if it is such a file.
+func QueueOf(file string) (name string, ok bool) {
+	if found := dataFileName.FindStringSubmatch(file); found != nil {
+		return found[1], true
+	}
+	return "", false
+}
+
+// UnreadBytes returns the size of a queue's messages that were not read, as of its last sync. The queue may be open.
+func UnreadBytes(dir, name string) int64 {
+	f := queueFiles{dir: dir, name: name}
+	s, _, _ := f.loadMeta() // without it, nothing counts as read
+	bytes := -s.read.offset
+	for n := s.read.file; ; n++ {
+		size := f.size(n)
+		if size < 0 && n >= s.write.file {
+			return max(bytes, 0)
+		}
+		bytes += max(size, 0)
+	}
+}
