@@ -60,8 +60,8 @@ type Counts struct {
 // Held returns the number of messages that are waiting, in flight or deferred.
 func (c *Counts) Held() int64 { return c.Depth + c.InFlight + c.Deferred }
 
-// LostForGood returns the number of lost messages without the dead letters, which wait in another topic.
-func (c Counts) LostForGood() int64 { return c.Lost.Total() - c.Lost.DeadLettered }
+// LostForGood returns the number of lost messages without the dead letters, which wait in another topic, and those that a filter left out.
+func (c Counts) LostForGood() int64 { return c.Lost.Dropped() + c.Lost.Emptied }
 
 // Lost counts messages that left a queue without being finished, by the reason. It is empty where there are none.
 type Lost = api.Lost
@@ -120,7 +120,11 @@ type ChannelRow struct {
 	Zones  Zones `json:"zones"`
 	Growth Rate  `json:"growth"` // of the depth, per second, in the last five minutes
 
-	rdyUnknown bool // some node does not report its consumers' RDY counts
+	Throttled  string `json:"throttled"`  // the limit that holds waiting messages back on some node, such as max-rate=50/s; empty if none does
+	Unfiltered int64  `json:"unfiltered"` // messages that passed the filter because their bodies lack its field, since the start
+
+	sharedLimit bool // several nodes have shares of the limit in Throttled
+	rdyUnknown  bool // some node does not report its consumers' RDY counts
 }
 
 // Zones count deliveries by the distance of the consumer, on nodes that measure it.
@@ -142,6 +146,7 @@ type OnNode struct {
 	Zones      Zones         `json:"zones"`             // channels only
 	Relayed    []api.Relayed `json:"relayed,omitempty"` // channels only: messages from and to consumers of other nodes
 	Paused     bool          `json:"paused"`
+	Throttled  string        `json:"throttled"`  // channels only: max-rate or max-in-flight, if the node has used its share
 	Tombstoned bool          `json:"tombstoned"` // topics only
 	Away       bool          `json:"away"`       // the node does not answer
 	SeenMs     int64         `json:"seen_ms"`    // age of the numbers of a node that is away; -1 if there are none
@@ -178,8 +183,9 @@ type ChannelDetail struct {
 	Coverage
 	Known bool `json:"known"` // always true
 	ChannelRow
-	OnNodes    []OnNode    `json:"on_nodes"`
-	ClientRows []ClientRow `json:"client_rows"`
+	Policy     []HeldSetting `json:"policy"` // the effective settings, of those that a policy for channels can have
+	OnNodes    []OnNode      `json:"on_nodes"`
+	ClientRows []ClientRow   `json:"client_rows"`
 }
 
 // Totals holds the sums for the whole mesh.
@@ -205,7 +211,7 @@ type Overview struct {
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, node, drain, disk, health, replicas, security; of channels and topics: ready, unfinished, behind, paused, lost, timeouts, dead-letters, depth, consumers
+	Kind    string `json:"kind"` // raft, node, drain, disk, health, replicas, security, release; of channels and topics: ready, unfinished, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`
@@ -580,6 +586,8 @@ type PolicySetting struct {
 	Name string `json:"name"`
 	Form string `json:"form"` // human-readable syntax of its value
 	Help string `json:"help"`
+
+	ForChannels bool `json:"for_channels"` // a pattern TOPIC:CHANNEL may have it
 
 	Choices []string `json:"choices,omitempty"` // all possible values, where they are few
 }

@@ -14,7 +14,8 @@ import (
 )
 
 type policyAnswer struct {
-	Rules policy.Rules `json:"rules"`
+	Rules     policy.Rules `json:"rules"`
+	Abilities []string     `json:"abilities"`
 }
 
 // Policies lists the policies of all nodes.
@@ -27,7 +28,7 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 	covered := replies.coverage("does not support policies")
 	list := &PolicyList{Coverage: covered, Rules: []PolicyRule{}, Settings: []PolicySetting{}}
 	for _, one := range policy.Settings() {
-		list.Settings = append(list.Settings, PolicySetting{one.Name, one.Form, one.Help, one.Choices()})
+		list.Settings = append(list.Settings, PolicySetting{one.Name, one.Form, one.Help, one.ForChannels(), one.Choices()})
 	}
 	var all []policy.Rule
 	on := map[string][]string{} // nodes by the rule's key
@@ -44,7 +45,7 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 	for _, rule := range policy.NewRules(all) {
 		topics := 0 // that match
 		for i := range s.Topics {
-			if policy.Matches(rule.Pattern, s.Topics[i].Name) {
+			if policy.Concerns(rule.Pattern, s.Topics[i].Name) {
 				topics++
 			}
 		}
@@ -53,13 +54,14 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 	return list, nil
 }
 
-// effectivePolicy returns the settings in force for a topic, each with its policy and the nodes where it applies.
-func (s *Safeties) effectivePolicy(topic string) []HeldSetting {
+// effectivePolicy returns the settings in force for a topic, or those that a channel can have of its own, each with its policy and the
+// nodes where it applies.
+func (s *Safeties) effectivePolicy(topic, channel string) []HeldSetting {
 	replies, covered, inherited := s.policies, s.policies.coverage(""), s.rules.Inherited()
 	at := map[policy.Effective][]string{}
 	var all []policy.Effective
 	for m, answer := range replies.answered() {
-		for _, h := range policy.NewRules(answer.Rules).Effective(topic) {
+		for _, h := range policy.NewRules(answer.Rules).EffectiveForChannel(topic, channel) {
 			if at[h] == nil {
 				all = append(all, h)
 			}
@@ -69,7 +71,7 @@ func (s *Safeties) effectivePolicy(topic string) []HeldSetting {
 	list := []HeldSetting{}
 	for _, setting := range policy.Settings() { // in whose order they are shown
 		for _, h := range all {
-			if h.Setting == setting.Name {
+			if h.Setting == setting.Name && (channel == "" || setting.ForChannels()) {
 				inherits := slices.Contains(inherited, policy.Inherited{Topic: topic, Setting: h.Setting, Value: h.Value, From: h.Pattern})
 				list = append(list, HeldSetting{h.Setting, h.Value, h.Pattern, h.Source, unlessAll(at[h], covered), inherits})
 			}

@@ -16,7 +16,11 @@ import (
 func withRules(f *fakeFleet, rules ...policy.Rules) *Admin {
 	a := f.patientAdmin()
 	of := func(i int) []byte {
-		b, _ := json.Marshal(policyAnswer{rules[i]})
+		answer := policyAnswer{Rules: rules[i]}
+		if i == 0 { // the others run an earlier release
+			answer.Abilities = policy.Abilities()
+		}
+		b, _ := json.Marshal(answer)
 		return b
 	}
 	own := a.own.nsqd.own
@@ -122,5 +126,22 @@ func TestPolicyActions(t *testing.T) {
 				t.Errorf("the log of actions has %v", log)
 			}
 		})
+	}
+}
+
+func TestNodeThatIgnoresAPolicyIsReported(t *testing.T) {
+	known := policy.Rules{{Pattern: "t", Source: policy.Mesh, Policy: policy.Policy{"max-attempts": "3"}}}
+	recent := known.With("t:c", policy.Policy{"max-rate": "5/s"})
+	for want, rules := range map[string]policy.Rules{"": known, "its release ignores policies for channels, max-rate; upgrade it": recent} {
+		got := ""
+		o, _ := overview(t, withRules(newFakeFleet(2, fakeStats(1)), rules, known))
+		for _, alert := range o.Alerts {
+			if alert.Kind == "release" {
+				got += alert.Text
+			}
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

@@ -50,7 +50,7 @@ func replicatedFleet() *fakeFleet {
 	f.nodes[1].stats = encodeTopics(
 		api.Topic{Name: "clicks", Volatile: 60, Channels: []api.Channel{{Name: "a", Depth: 45, BackendDepth: 20, InFlight: 5}, {Name: "b", Depth: 30}}},
 		api.Topic{Name: "invoices", Depth: 7, BackendDepth: 7}, ordersWith(100))
-	f.answers = map[string]any{"/journals": journalsOfThree(), "/policy": policyAnswer{policy.Rules{
+	f.answers = map[string]any{"/journals": journalsOfThree(), "/policy": policyAnswer{Rules: policy.Rules{
 		{Pattern: "orders", Source: policy.Mesh, Policy: policy.Policy{"replicas": "3", "retain": "168h"}},
 		{Pattern: "invoices", Source: policy.Mesh, Policy: policy.Policy{"durability": "fsync"}},
 	}}}

@@ -232,6 +232,10 @@ func (j *aggregator) channel(m *member, topic string, c *api.Channel, counts Cou
 	}
 	row.add(m, counts, c.Paused, c.Latency)
 	row.rdyUnknown = row.rdyUnknown || c.ClientCount > 0 && !m.reportsRDY
+	row.Unfiltered += c.Unfiltered
+	if m.Answers {
+		row.Throttled = cmp.Or(row.Throttled, c.Throttled)
+	}
 	row.noteOldest(c.Oldest)
 	row.Zones.add(zonesOf(c))
 }

@@ -24,6 +24,7 @@ const (
 	NotReady    = "ready"        // consumers are connected, but none is ready
 	Unfinished  = "unfinished"   // consumers take messages and finish none
 	Behind      = "behind"       // more comes in than consumers finish
+	Throttled   = "throttled"    // behind or deep, because of max-rate or max-in-flight
 	Paused      = "paused"       // with messages waiting
 	Losing      = "lost"         // messages expire, overflow or are discarded
 	TimingOut   = "timeouts"     // consumers keep messages too long
@@ -62,12 +63,13 @@ func (a *Admin) trends(ctx context.Context, members memberList) map[channelName]
 type stuckDetector struct {
 	Thresholds
 	trends            map[channelName]api.Trend
+	all               policy.Rules
 	rules             policy.Rules        // policies that set alert thresholds
 	deadLetterSources map[string][]string // patterns of topics by their dead-letter topic
 }
 
 func (a *Admin) newStuckDetector(rules policy.Rules, trends map[channelName]api.Trend) *stuckDetector {
-	j := &stuckDetector{Thresholds: a.Alerts, trends: trends, deadLetterSources: map[string][]string{}}
+	j := &stuckDetector{Thresholds: a.Alerts, trends: trends, all: rules, deadLetterSources: map[string][]string{}}
 	for _, rule := range rules {
 		if rule.Policy[policy.AlertDepth]+rule.Policy[policy.AlertBehind] != "" {
 			j.rules = append(j.rules, rule)
@@ -79,10 +81,10 @@ func (a *Admin) newStuckDetector(rules policy.Rules, trends map[channelName]api.
 	return j
 }
 
-// limits returns the thresholds of a topic, and the minimum depth for alerts about paused queues, missing consumers and dead
+// limits returns the thresholds of a topic or channel, and the minimum depth for alerts about paused queues, missing consumers and dead
 // letters.
-func (j *stuckDetector) limits(topic string) (t Thresholds, least int64) {
-	t, l := j.Thresholds, j.rules.For(topic)
+func (j *stuckDetector) limits(topic, channel string) (t Thresholds, least int64) {
+	t, l := j.Thresholds, j.rules.ForChannel(topic, channel)
 	if l.AlertDepth != 0 {
 		t.Depth, least = max(l.AlertDepth, 0), l.AlertDepth
 	}
@@ -110,11 +112,15 @@ func (j *stuckDetector) channel(c *ChannelRow) {
 	if len(c.Nodes) == 0 { // the node's own alert covers this
 		return
 	}
-	limits, least := j.limits(c.Topic)
+	j.describeThrottle(c)
+	limits, least := j.limits(c.Topic, c.Name)
 	say := func(kind, text string, args ...any) { c.Stuck, c.Why = kind, fmt.Sprintf(text, args...) }
 	idle := time.Duration(t.IdleMs) * time.Millisecond
 	waiting, consumers := Plural(c.Depth, "message"), Plural(c.Clients, "consumer")
-	back := t.Timeouts + t.Requeues
+	back, left := t.Timeouts+t.Requeues, t.Out
+	if c.Lost.Filtered > 0 { // most of the waiting messages may need no consumer
+		left = max(left, t.In-t.Grown)
+	}
 	switch {
 	case c.Paused > 0 && c.Depth >= least:
 		say(Paused, "paused with %s waiting", waiting)
@@ -130,7 +136,7 @@ func (j *stuckDetector) channel(c *ChannelRow) {
 		if t.Requeues > 0 {
 			c.Why += ", " + Plural(t.Requeues, "message") + " requeued"
 		}
-	case known && limits.Behind > 0 && t.Grown > 0 && t.In > t.Out && seconds >= alertIdle.Seconds() && float64(c.Depth) > limits.Behind.Seconds()*float64(t.Out)/seconds:
+	case known && limits.Behind > 0 && t.Grown > 0 && t.In > t.Out && seconds >= alertIdle.Seconds() && float64(c.Depth) > limits.Behind.Seconds()*float64(left)/seconds:
 		say(Behind, "%s waiting; %.3g/s come in, consumers finish %.3g/s", waiting, float64(t.In)/seconds, float64(t.Out)/seconds)
 	case limits.Depth > 0 && c.Depth >= limits.Depth:
 		say(Deep, "%s waiting", waiting)
@@ -138,6 +144,9 @@ func (j *stuckDetector) channel(c *ChannelRow) {
 		say(TimingOut, "%.3g messages time out per second", float64(c.Rates.Timeouts))
 	case t.Lost > 0:
 		say(Losing, "%s lost within %s: %s", Plural(t.Lost, "message"), FormatDuration(time.Duration(t.SpanMs)*time.Millisecond), lossReasons(c.Lost))
+	}
+	if c.Throttled != "" && (c.Stuck == Behind || c.Stuck == Deep) {
+		say(Throttled, "%s waiting, %s", waiting, c.HeldBack())
 	}
 }
 
@@ -158,7 +167,7 @@ func lossReasons(l Lost) string {
 
 // topic sets Stuck and Why of a topic, for its topic queue or its dead letters.
 func (j *stuckDetector) topic(t *TopicRow) {
-	limits, least := j.limits(t.Name)
+	limits, least := j.limits(t.Name, "")
 	say := func(kind, text string, args ...any) { t.Stuck, t.Why = kind, fmt.Sprintf(text, args...) }
 	waiting := Plural(t.TopicDepth, "message")
 	switch from := j.deadLetterSources[t.Name]; {
@@ -172,7 +181,7 @@ func (j *stuckDetector) topic(t *TopicRow) {
 }
 
 // StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
-var StuckKinds = []string{NotReady, Unfinished, Behind, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
+var StuckKinds = []string{NotReady, Unfinished, Behind, Throttled, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
 
 // stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
 func (s *MeshState) stuckAlerts() (list []Alert) {

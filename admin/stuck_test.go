@@ -24,29 +24,35 @@ func TestStuckChannels(t *testing.T) {
 		trend api.Trend
 		want  string // kind and part of the text
 	}{
-		"consumers that keep up":         {waiting(func(*ChannelRow) {}), working, ""},
-		"nothing waits":                  {ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}, api.Trend{}, ""},
-		"all consumers back off":         {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 20_000, In: 9, Requeues: 4}, "ready: 3 consumers connected"},
-		"a consumer moves its RDY":       {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 5_000, In: 9, Out: 9}, ""},
-		"a node that reports no RDY":     {waiting(func(c *ChannelRow) { c.Ready, c.rdyUnknown = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
-		"taken and timed out":            {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9, Timeouts: 42}, "unfinished: finished nothing for 3 min, 42 messages timed out"},
-		"a long job":                     {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
-		"a very long job":                {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
-		"more published than finished":   {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
-		"a short burst":                  {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 35000, Grown: 400}, ""},
-		"a policy allows falling behind": {waiting(func(c *ChannelRow) { c.Topic = "slow" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
-		"paused":                         {waiting(func(c *ChannelRow) { c.Paused = 1 }), working, "paused: 500 messages"},
-		"nobody consumes":                {waiting(func(c *ChannelRow) { c.Clients = 0 }), working, "consumers: 500 messages waiting and no consumer"},
-		"nobody consumes an archive":     {waiting(func(c *ChannelRow) { c.Topic, c.Clients = "archive", 0 }), working, ""},
-		"many messages":                  {waiting(func(c *ChannelRow) { c.Depth = 1000 }), working, "depth: 1,000 messages"},
-		"timeouts":                       {waiting(func(c *ChannelRow) { c.Rates.Timeouts = 1.5 }), working, "timeouts: 1.5 messages"},
-		"messages expire":                {waiting(func(c *ChannelRow) { c.Depth, c.Lost.Expired = 0, 7 }), api.Trend{SpanMs: minute, Lost: 7, Out: 1}, "lost: 7 messages lost within 1 min: older than message-ttl"},
-		"only on an unreachable node":    {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
+		"consumers that keep up":          {waiting(func(*ChannelRow) {}), working, ""},
+		"nothing waits":                   {ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}, api.Trend{}, ""},
+		"all consumers back off":          {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 20_000, In: 9, Requeues: 4}, "ready: 3 consumers connected"},
+		"a consumer moves its RDY":        {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 5_000, In: 9, Out: 9}, ""},
+		"a node that reports no RDY":      {waiting(func(c *ChannelRow) { c.Ready, c.rdyUnknown = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
+		"taken and timed out":             {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9, Timeouts: 42}, "unfinished: finished nothing for 3 min, 42 messages timed out"},
+		"a long job":                      {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
+		"a very long job":                 {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
+		"more published than finished":    {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
+		"a limit that keeps up":           {waiting(func(c *ChannelRow) { c.Throttled = "max-rate" }), working, ""},
+		"a limit that falls behind":       {waiting(func(c *ChannelRow) { c.Throttled, c.Nodes = "max-rate", []string{"n1", "n2"} }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "throttled: held back by max-rate=6/s, which 2 nodes share"},
+		"a filter takes most":             {waiting(func(c *ChannelRow) { c.Lost.Filtered = 33800 }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
+		"nobody consumes a spare channel": {waiting(func(c *ChannelRow) { c.Name, c.Clients = "spare", 0 }), api.Trend{}, ""},
+		"a short burst":                   {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 35000, Grown: 400}, ""},
+		"a policy allows falling behind":  {waiting(func(c *ChannelRow) { c.Topic = "slow" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
+		"paused":                          {waiting(func(c *ChannelRow) { c.Paused = 1 }), working, "paused: 500 messages"},
+		"nobody consumes":                 {waiting(func(c *ChannelRow) { c.Clients = 0 }), working, "consumers: 500 messages waiting and no consumer"},
+		"nobody consumes an archive":      {waiting(func(c *ChannelRow) { c.Topic, c.Clients = "archive", 0 }), working, ""},
+		"many messages":                   {waiting(func(c *ChannelRow) { c.Depth = 1000 }), working, "depth: 1,000 messages"},
+		"timeouts":                        {waiting(func(c *ChannelRow) { c.Rates.Timeouts = 1.5 }), working, "timeouts: 1.5 messages"},
+		"messages expire":                 {waiting(func(c *ChannelRow) { c.Depth, c.Lost.Expired = 0, 7 }), api.Trend{SpanMs: minute, Lost: 7, Out: 1}, "lost: 7 messages lost within 1 min: older than message-ttl"},
+		"only on an unreachable node":     {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			j := &stuckDetector{Thresholds: Thresholds{Depth: 1000, Behind: time.Minute}, trends: map[channelName]api.Trend{}, rules: policy.NewRules([]policy.Rule{
 				{Pattern: "slow", Policy: policy.Policy{policy.AlertBehind: "0"}}, {Pattern: "archive", Policy: policy.Policy{policy.AlertDepth: "0"}},
+				{Pattern: "t:spare", Policy: policy.Policy{policy.AlertDepth: "0"}}, {Pattern: "t:c", Policy: policy.Policy{policy.MaxRate: "6/s"}},
 			})}
+			j.all = j.rules
 			if tc.trend.SpanMs > 0 {
 				j.trends[channelName{tc.row.Topic, "c"}] = tc.trend
 			}

@@ -67,7 +67,7 @@ func (a *Admin) Topic(ctx context.Context, name string) (*TopicDetail, error) {
 		safeties = a.fetchSafeties(ctx, s.members, name)
 		d.rate(safeties)
 	}
-	d.Policy = safeties.effectivePolicy(name)
+	d.Policy = safeties.effectivePolicy(name, "")
 	d.KnownOnly, err = a.knownOnly(ctx, name, d.ChannelRows)
 	return d, err
 }
@@ -93,6 +93,7 @@ func (s *MeshState) onNodes(topic, channel string) []OnNode {
 		for i, c := range t.Channels {
 			if c.Name == channel {
 				on.Counts, on.Zones, on.Paused, on.Relayed, on.Latency = each[i], zonesOf(&c), c.Paused, c.Relayed, latencyOf(c.Latency)
+				on.Throttled = c.Throttled
 				list = append(list, on)
 			}
 		}
@@ -153,6 +154,7 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 	} else if !slices.Contains(names, name) {
 		return nil, fmt.Errorf("channel %s of topic %s does not exist: %w", name, topic, errNoChannel)
 	}
+	d.Policy = s.safeties.effectivePolicy(topic, name)
 	var holders memberList
 	for _, node := range d.Nodes {
 		holders = append(holders, s.members.named(node))
@@ -322,7 +324,7 @@ func (s *MeshState) findAlerts() []Alert {
 	if short := s.topicsIn(Short); len(short) > 0 {
 		list = append(list, Alert{Kind: "replicas", Text: "copies of " + JoinNames(short) + " are missing; one more failure is survived"})
 	}
-	list = append(list, s.stuckAlerts()...)
+	list = slices.Concat(list, s.safeties.ignoredPolicyAlerts(), s.stuckAlerts())
 	grave := slices.DeleteFunc(slices.Clone(list), func(x Alert) bool { return !x.Grave })
 	return append(grave, slices.DeleteFunc(list, func(x Alert) bool { return x.Grave })...)
 }

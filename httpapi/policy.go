@@ -26,7 +26,7 @@ func addPolicies(r *router, n *node.Node) {
 
 // list returns all policies, or those of a topic and its channels, or those of one channel, the most general first.
 func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
-	answer := api.Policies{Rules: []api.PolicyRule{}}
+	answer := api.Policies{Rules: []api.PolicyRule{}, Abilities: policy.Abilities()}
 	topic, one := q.lookup("topic")
 	channel, _ := q.lookup("channel")
 	for _, rule := range a.Policies() {

@@ -2,10 +2,12 @@ package node
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -26,4 +28,48 @@ func TestNoAutoCreateWaitsForNewTopic(t *testing.T) {
 			t.Errorf("unknown topic: got %v after %v, want ErrNoAutoCreate after %v", err, time.Since(begin), newTopicWait)
 		}
 	})
+}
+
+func TestEarlierReleaseBlocksPoliciesThatItWouldIgnore(t *testing.T) {
+	n, old := newNode(t, 1), newNode(t, 2)
+	limit := policy.Change{Verb: policy.Merge, Pattern: "t:c", Set: policy.Policy{"max-attempts": "5"}}
+	if _, err := n.ChangePolicy(t.Context(), limit); err != nil {
+		t.Fatal(err)
+	}
+	old.registry.SetNote(registry.AbilityNote, []byte(readsBatch2))
+	syncRegistries(t, n, old)
+	for ignored, c := range map[string]policy.Change{
+		"a policy for channels": limit,
+		"max-rate":              {Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"max-rate": "5/s"}},
+	} {
+		if _, err := n.ChangePolicy(t.Context(), c); !errors.Is(err, policy.ErrInvalid) || !strings.Contains(err.Error(), "on 2 and would ignore "+ignored) {
+			t.Errorf("%s: got %v", ignored, err)
+		}
+	}
+	if _, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Delete, Pattern: "t:c"}); err != nil {
+		t.Errorf("removing such a policy: %v", err)
+	}
+}
+
+func TestChangeForOneChannelAnnouncesItsLosses(t *testing.T) {
+	n := newNode(t, 1)
+	topic, err := n.Topic("t")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, errMail := topic.Channel("mail")
+	_, errAudit := topic.Channel("audit")
+	if err := errors.Join(errMail, errAudit, topic.Put([]message.Message{{Body: "a"}, {Body: "b"}, {Body: "c"}})); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct{ pattern, filter, want string }{
+		{"t:mail", "body=a", "t: 2 messages that the filter leaves out will be dropped"},
+		{"t:mail", "body=a,b", ""},
+		{"t", "body!=a", "t: 1 message that the filter leaves out will be dropped"}, // mail has its own
+	} {
+		report, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: step.pattern, Set: policy.Policy{"filter": step.filter}})
+		if got := strings.Join(report.Warnings(), "; "); err != nil || got != step.want {
+			t.Errorf("%s filter=%s: got %q, %v; want %q", step.pattern, step.filter, got, err, step.want)
+		}
+	}
 }

@@ -35,6 +35,7 @@ const meshSource = "mesh" // the Source of policies that can be edited here
 
 // patternLink returns the URL that lists the topics that match a pattern.
 func (p *Pages) patternLink(pattern string) string {
+	pattern, _, _ = strings.Cut(pattern, ":")
 	if !strings.Contains(pattern, "*") {
 		return p.topicLink(pattern)
 	}
@@ -79,7 +80,7 @@ func (p *Pages) preparePolicy(v *visit, q *confirmation) error {
 	if err != nil {
 		return err
 	}
-	q.Settings = all.Settings
+	q.Settings = slices.DeleteFunc(all.Settings, func(s admin.PolicySetting) bool { return strings.Contains(q.Pattern, ":") && !s.ForChannels })
 	if i := slices.IndexFunc(all.Rules, func(r admin.PolicyRule) bool { return r.Pattern == q.Pattern && r.Source == meshSource }); i >= 0 {
 		q.Rule = all.Rules[i]
 	} else if q.Kind == admin.DeletePolicy {
@@ -113,7 +114,8 @@ func (q confirmation) SettingGroups() []settingGroup {
 	groups := []settingGroup{
 		{Title: "Safety", names: []string{"durability", "replicas"}},
 		{Title: "Retention", names: []string{"retain", "retain-bytes", "new-channel-from"}},
-		{Title: "Failing messages", names: []string{"max-attempts", "dead-letter-topic"}},
+		{Title: "Failing messages", names: []string{"max-attempts", "dead-letter-topic", "retry-delay"}},
+		{Title: "Deliveries", names: []string{"max-rate", "max-in-flight", "filter"}},
 		{Title: "Limits", names: []string{"message-ttl", "max-depth", "when-full", "max-defer"}},
 		{Title: "Alerts", names: []string{"alert-depth", "alert-behind"}},
 		{Title: "Other settings"},
@@ -122,7 +124,7 @@ func (q confirmation) SettingGroups() []settingGroup {
 		i := slices.IndexFunc(groups, func(g settingGroup) bool { return g.names == nil || slices.Contains(g.names, s.Name) })
 		groups[i].Settings = append(groups[i].Settings, s)
 	}
-	return groups
+	return slices.DeleteFunc(groups, func(g settingGroup) bool { return len(g.Settings) == 0 })
 }
 
 // Consent returns the value of the form's field that says which change the warnings were shown for.

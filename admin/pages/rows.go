@@ -152,6 +152,9 @@ func stuckTags(c *admin.ChannelRow, nodes int) []tag {
 	if c.Stuck != "" && c.Stuck != admin.Paused {
 		tags = append(tags, tag{alertLabel(c.Stuck), "warn", c.Why})
 	}
+	if c.Throttled != "" && c.Stuck != admin.Throttled {
+		tags = append(tags, tag{"throttled", "note", c.HeldBack()})
+	}
 	return tags
 }
 
@@ -170,6 +173,9 @@ func (p *Pages) onNode(of admin.Of, o *admin.OnNode) row {
 	}
 	if o.Paused {
 		r.Tags = append(r.Tags, tag{"paused", "warn", ""})
+	}
+	if o.Throttled != "" {
+		r.Tags = append(r.Tags, tag{"throttled", "note", "it has used its share of " + o.Throttled})
 	}
 	if o.Tombstoned {
 		r.Tags = append(r.Tags, tag{"tombstoned", "warn", "hidden from lookups of this topic"})
@@ -207,7 +213,7 @@ func trafficTiles(c admin.Counts, s admin.Series) []tile {
 	return tiles
 }
 
-// lostTiles say how many messages left without being finished, and why. Dead letters are not lost, so they get a tile of their own.
+// lostTiles say how many messages left without being finished, and why. Dead letters and filtered messages get tiles of their own.
 func lostTiles(c admin.Counts) []tile {
 	l := c.Lost
 	var why []string
@@ -222,6 +228,9 @@ func lostTiles(c admin.Counts) []tile {
 	tiles := []tile{{Name: "Lost", Value: formatCount(c.LostForGood()), Note: joinNames(why)}}
 	if l.DeadLettered > 0 {
 		tiles = append(tiles, countTile("Dead-lettered", l.DeadLettered))
+	}
+	if l.Filtered > 0 {
+		tiles = append(tiles, countTile("Filtered out", l.Filtered))
 	}
 	return tiles
 }

@@ -31,7 +31,7 @@ func busy() Source {
 			return []api.Topic{
 				{Name: "orders", Depth: 3, BackendDepth: 1, MessageCount: 10, MessageBytes: 200, Lost: api.Lost{Emptied: 16}, Paused: true, Channels: []api.Channel{
 					{Name: "billing", Depth: 7, BackendDepth: 2, InFlight: 4, Deferred: 5, MessageCount: 9, RequeueCount: 6, TimeoutCount: 8,
-						Lost: api.Lost{Expired: 13, DeadLettered: 14}, ReadyCount: 15,
+						Lost: api.Lost{Expired: 13, DeadLettered: 14, Filtered: 17}, ReadyCount: 15, Unfiltered: 18, Throttled: "max-rate",
 						ZoneLocalCount: 1, RegionLocalCount: 2, GlobalCount: 6, ClientCount: 3, Relayed: []api.Relayed{{Node: "n2", Received: 11, Sent: 12}},
 						Latency: api.Latency{Count: 1, Percentiles: []api.Percentile{{Quantile: 0.999, Value: 25e6}}}},
 					{Name: "tail#ephemeral", Depth: 1, Paused: true},

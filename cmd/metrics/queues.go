@@ -79,8 +79,14 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	counter(s, "channel_requeues_total", "Messages that consumers requeued.", c.RequeueCount, of...)
 	counter(s, "channel_timeouts_total", "Messages that timed out in flight.", c.TimeoutCount, of...)
 	s.lost("channel_lost_messages_total", "Messages that left the channel without being finished: expired (message-ttl), "+
-		"overflowed (max-depth with drop-oldest, or an ephemeral channel), discarded (max-attempts), dead-lettered, or emptied by a user. Absent while 0.",
+		"overflowed (max-depth with drop-oldest, or an ephemeral channel), discarded (max-attempts), dead-lettered, filtered, or emptied by a user. Absent while 0.",
 		c.Lost, of...)
+	if c.Unfiltered > 0 {
+		counter(s, "channel_unfiltered_messages_total", "Messages that passed the filter because their bodies lack its field. Absent while 0.", c.Unfiltered, of...)
+	}
+	if c.Throttled != "" {
+		gauge(s, "channel_throttled", "1 while this node's share of max-rate or max-in-flight holds waiting messages back. Absent otherwise.", 1, with("limit", c.Throttled)...)
+	}
 	gauge(s, "channel_ready_messages", "Sum of the consumers' RDY counts.", c.ReadyCount, of...)
 	gauge(s, "channel_consumers", "Consumers subscribed to the channel.", c.ClientCount, of...)
 	gauge(s, "channel_paused", "1 if the channel is paused.", oneIf(c.Paused), of...)
@@ -115,7 +121,8 @@ func (s *scrape) lost(name, help string, l api.Lost, labels ...string) {
 	for _, one := range []struct {
 		n      int64
 		reason string
-	}{{l.Expired, "expired"}, {l.Overflowed, "overflowed"}, {l.Discarded, "discarded"}, {l.DeadLettered, "dead-lettered"}, {l.Emptied, "emptied"}} {
+	}{{l.Expired, "expired"}, {l.Overflowed, "overflowed"}, {l.Discarded, "discarded"}, {l.DeadLettered, "dead-lettered"}, {l.Emptied, "emptied"},
+		{l.Filtered, "filtered"}} {
 		if one.n > 0 {
 			counter(s, name, help, one.n, append(labels[:len(labels):len(labels)], "reason", one.reason)...)
 		}

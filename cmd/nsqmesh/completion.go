@@ -11,10 +11,11 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const completionManual = `nsqmesh completion prints a script that makes a shell complete commands,
-options, topics, channels and nodes.
+options, topics, channels, nodes and the settings of policies.
 
 usage: nsqmesh completion bash|zsh|fish
 
@@ -106,6 +107,7 @@ type partialLine struct {
 	flag    string // the flag whose value is being typed
 	last    string
 	before  string // prefix that candidates must repeat, such as "--topic="; empty in bash, which splits at "="
+	kept    string // start of the last word that candidates must leave out, because bash has split it at ":"
 }
 
 func parsePartialLine(words []string) *partialLine {
@@ -115,6 +117,7 @@ func parsePartialLine(words []string) *partialLine {
 			t.command = c
 		}
 	}
+	words, t.kept = joinAtColons(words)
 	last := len(words) - 1
 	t.last = words[last]
 	if name, value, found := strings.Cut(t.last, "="); found && strings.HasPrefix(name, "-") {
@@ -144,6 +147,20 @@ func parsePartialLine(words []string) *partialLine {
 		}
 	}
 	return t
+}
+
+// joinAtColons undoes bash's splitting of TOPIC:CHANNEL. It also returns the part of the last word that bash does not replace.
+func joinAtColons(words []string) (joined []string, kept string) {
+	for i, word := range words {
+		if kept = ""; i > 0 && (word == ":" || words[i-1] == ":") {
+			whole := &joined[len(joined)-1]
+			*whole += word
+			kept = (*whole)[:strings.LastIndex(*whole, ":")+1]
+		} else {
+			joined = append(joined, word)
+		}
+	}
+	return joined, kept
 }
 
 // kind returns the placeholder for a flag's value, as shown in help; empty if the flag takes no value.
@@ -193,7 +210,7 @@ func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string
 	}
 	all = slices.DeleteFunc(all, func(s string) bool { return !strings.HasPrefix(s, t.last) })
 	for i := range all {
-		all[i] = t.before + all[i]
+		all[i] = t.before + strings.TrimPrefix(all[i], t.kept)
 	}
 	return all
 }
@@ -211,7 +228,16 @@ func (t *partialLine) values(ctx context.Context, kind string, std cli.Stdio) []
 	var all []string
 	switch kind {
 	case "topic", "TOPIC", "PATTERN":
-		all, _ = c.Topics(ctx)
+		if topic, _, ofChannel := strings.Cut(t.last, ":"); !ofChannel {
+			all, _ = c.Topics(ctx)
+		} else if t.command.Name == "policy" {
+			channels, _ := c.Channels(ctx, topic)
+			for _, channel := range channels {
+				all = append(all, topic+":"+channel)
+			}
+		}
+	case "SETTING", "SETTING=VALUE":
+		all = t.settings(strings.TrimSuffix(strings.TrimPrefix(kind, "SETTING"), "VALUE"))
 	case "channel", "CHANNEL":
 		topic := t.flags["topic"]
 		for _, word := range t.words[1:] {
@@ -227,6 +253,20 @@ func (t *partialLine) values(ctx context.Context, kind string, std cli.Stdio) []
 	default:
 		if kind == strings.ToLower(kind) && kind != "file" && (strings.Contains(kind, "|") || t.flag == "") {
 			all = strings.Split(kind, "|")
+		}
+	}
+	return all
+}
+
+// settings returns the names of the settings that the line's pattern may have, each followed by end.
+func (t *partialLine) settings(end string) (all []string) {
+	if t.words[len(t.words)-1] == "=" { // bash has split a setting, and its value is being typed
+		return nil
+	}
+	ofChannels := strings.Contains(t.words[2], ":") // after "policy" and its verb
+	for _, s := range policy.Settings() {
+		if s.ForChannels() || !ofChannels {
+			all = append(all, s.Name+end+"\t"+s.Help)
 		}
 	}
 	return all

@@ -98,7 +98,8 @@ func lagRows(ctx context.Context, adm *admin.Admin) (rows []lagRow, unanswered [
 		all[name{r.Name, ""}] = row
 	}
 	for _, r := range state.Channels {
-		all[name{r.Topic, r.Name}] = lagRow{Topic: r.Topic, Channel: r.Name, Waiting: r.Depth, Growth: r.Growth, OldestMs: r.OldestMs, Clients: r.Clients}
+		all[name{r.Topic, r.Name}] = lagRow{Topic: r.Topic, Channel: r.Name, Waiting: r.Depth, Growth: r.Growth, OldestMs: r.OldestMs, Clients: r.Clients,
+			Why: r.HeldBack()}
 	}
 	rows = []lagRow{}
 	for _, a := range state.Alerts() {

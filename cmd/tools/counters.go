@@ -89,18 +89,19 @@ func (k channelKey) compare(l channelKey) int {
 
 // counters are a channel's numbers, or a topic's, on one node or on all.
 type counters struct {
-	Depth    int64 `json:"depth"`
-	Backend  int64 `json:"backend_depth"`
-	InFlight int64 `json:"in_flight_count"`
-	Deferred int64 `json:"deferred_count"`
-	Messages int64 `json:"message_count"`
-	Bytes    int64 `json:"message_bytes,omitempty"` // of a topic only
-	Requeued int64 `json:"requeue_count"`
-	TimedOut int64 `json:"timeout_count"`
-	Clients  int64 `json:"client_count"`
-	Nodes    int64 `json:"nodes"`
-	Paused   int64 `json:"paused_nodes"`
-	OldestMs int64 `json:"oldest_ms"` // age of the first waiting message; 0 if there is none, or if it is not known
+	Depth     int64 `json:"depth"`
+	Backend   int64 `json:"backend_depth"`
+	InFlight  int64 `json:"in_flight_count"`
+	Deferred  int64 `json:"deferred_count"`
+	Messages  int64 `json:"message_count"`
+	Bytes     int64 `json:"message_bytes,omitempty"` // of a topic only
+	Requeued  int64 `json:"requeue_count"`
+	TimedOut  int64 `json:"timeout_count"`
+	Clients   int64 `json:"client_count"`
+	Nodes     int64 `json:"nodes"`
+	Paused    int64 `json:"paused_nodes"`
+	Throttled int64 `json:"throttled_nodes,omitempty"`
+	OldestMs  int64 `json:"oldest_ms"` // age of the first waiting message; 0 if there is none, or if it is not known
 }
 
 func (c *counters) add(d counters) {
@@ -115,6 +116,7 @@ func (c *counters) add(d counters) {
 	c.Clients += d.Clients
 	c.Nodes += d.Nodes
 	c.Paused += d.Paused
+	c.Throttled += d.Throttled
 	c.OldestMs = max(c.OldestMs, d.OldestMs)
 }
 
@@ -147,7 +149,7 @@ func (n *nodeStats) byKey() map[channelKey]counters {
 			all[channelKey{t.Name, c.Name}] = counters{
 				Depth: c.Depth, Backend: c.BackendDepth, InFlight: c.InFlight, Deferred: c.Deferred, Messages: c.MessageCount,
 				Requeued: c.RequeueCount, TimedOut: c.TimeoutCount, Clients: c.ClientCount, Nodes: 1, Paused: oneIf(c.Paused),
-				OldestMs: ageMs(c.Oldest),
+				Throttled: oneIf(c.Throttled != ""), OldestMs: ageMs(c.Oldest),
 			}
 		}
 	}
@@ -171,9 +173,11 @@ func sortedChannelKeys[V any](m map[channelKey]V) []channelKey {
 	return slices.SortedFunc(maps.Keys(m), channelKey.compare)
 }
 
-// state says on how many nodes the topic or channel is paused.
+// state says on how many nodes the topic or channel is paused, or that it is throttled.
 func (c *counters) state(p cli.Paint) string {
 	switch {
+	case c.Paused == 0 && c.Throttled > 0:
+		return "throttled"
 	case c.Paused == 0:
 		return ""
 	case c.Paused == c.Nodes:

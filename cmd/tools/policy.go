@@ -3,6 +3,7 @@ package tools
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -14,11 +15,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-const policyManual = `nsqmesh policy shows and changes the limits of topics, by name or pattern. A
-change applies to the whole mesh and survives restarts.
+const policyManual = `nsqmesh policy shows and changes the limits of topics and channels, by name or
+pattern. A change applies to the whole mesh and survives restarts.
 
 usage: nsqmesh policy                 all policies
-       nsqmesh policy list [TOPIC]    those that apply to a topic
+       nsqmesh policy list [TOPIC]    those of a topic, or of TOPIC:CHANNEL
        nsqmesh policy change PATTERN SETTING=VALUE...
        nsqmesh policy unset PATTERN SETTING...
        nsqmesh policy set PATTERN SETTING=VALUE...
@@ -34,6 +35,9 @@ usage: nsqmesh policy                 all policies
         replace the policy; durability, replicas, retain and retain-bytes stay
         unless they are named
 
+    nsqmesh policy change 'orders*:mail' max-rate=50/s filter=/type=paid
+        only for the channel mail of these topics
+
     nsqmesh policy list orders.eu
         most general first; for each setting, the most specific policy wins
 
@@ -46,15 +50,21 @@ settings:
     retain=24h                 keep finished messages for nsqmesh replay
     retain-bytes=50GB          size limit for retained messages on each node
     new-channel-from=start     where new channels begin in retained messages
-    max-attempts=5             limit for deliveries of a message on a channel
-    dead-letter-topic=failed   where it goes after that; otherwise it is dropped
-    message-ttl=24h            drop older messages instead of delivering them
     max-depth=100000           limit for waiting messages in a channel
     when-full=refuse           refuse the publish, or drop-oldest
     max-defer=10m              longest delay of a publish or a requeue
     idle-delete=7d             a node deletes a topic unused for this long
     auto-create=false          publishing and subscribing create no topic
     relay=false                messages stay on the node that received them
+
+settings that TOPIC:CHANNEL may have too:
+    max-attempts=5             limit for deliveries of a message on a channel
+    dead-letter-topic=failed   where it goes after that; otherwise it is dropped
+    message-ttl=24h            drop older messages instead of delivering them
+    retry-delay=1s..10m        wait after a failure, twice as long each time
+    max-rate=50/s              limit for deliveries of a channel, on all nodes
+    max-in-flight=20           limit for its messages in flight, on all nodes
+    filter=/type=paid,refunded deliver these and drop the others; != leaves out
 
 Values may be typed as 7d, 1h 30m, 50 GB, 1.5GiB, 100k or off, in any case. The
 answer shows how they were understood.
@@ -137,6 +147,9 @@ func forEarlierRelease(ctx context.Context, c *cluster.Cluster, change policy.Ch
 	if err := c.Get(ctx, "/policy", nil, &answer); err != nil {
 		return change, api.PolicyChange{}, err
 	}
+	if len(policy.Needs(change.Pattern, change.Set)) > 0 {
+		return change, api.PolicyChange{}, errors.New("this node runs an earlier release, which does not know such a policy: upgrade all nodes first")
+	}
 	rules := policy.NewRules(answer.Rules)
 	before := rules.Of(change.Pattern)
 	whole := policy.Change{Verb: policy.Replace, Pattern: change.Pattern, Set: change.Apply(before)}
@@ -167,7 +180,8 @@ func printChange(std cli.Stdio, done string, r api.PolicyChange, warnings []stri
 func listPolicies(ctx context.Context, c *cluster.Cluster, topic []string, std cli.Stdio) error {
 	query := url.Values{}
 	if len(topic) > 0 {
-		query["topic"] = topic
+		name, channel := policy.SplitPattern(topic[0])
+		query["topic"], query["channel"] = []string{name}, []string{channel}
 	}
 	var answer api.Policies
 	if err := c.Get(ctx, "/policy", query, &answer); err != nil {

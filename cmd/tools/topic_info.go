@@ -120,7 +120,7 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
 	table := &cli.Table{Head: []string{"CHANNEL", " WAITING", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
 	for _, c := range t.ChannelRows {
-		state := c.Why
+		state := cmp.Or(c.Why, c.HeldBack())
 		if state == "" && c.Paused > 0 {
 			state = "paused"
 		}

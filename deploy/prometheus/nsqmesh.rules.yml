@@ -164,7 +164,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.topic }}/{{ $labels.channel }} grew by {{ $value | humanize }} messages in half an hour"
-          description: "Consumers are slower than publishers. Add some, or raise their max-in-flight."
+          description: "Messages come faster than they leave. nsqmesh lag says whether the consumers or a limit are the reason."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
       - alert: NsqmeshManyTimeouts
         expr: |

@@ -28,10 +28,11 @@ type Health struct {
 
 // Policies is the answer of /policy, the most general policy first.
 type Policies struct {
-	Rules []PolicyRule `json:"rules"`
+	Rules     []PolicyRule `json:"rules"`
+	Abilities []string     `json:"abilities,omitempty"` // the parts of policies that this node knows and earlier releases ignore
 }
 
-// PolicyRule sets a policy for the topics that match a pattern.
+// PolicyRule sets a policy for the topics or channels that match a pattern.
 type PolicyRule struct {
 	Pattern string            `json:"pattern"`
 	Policy  map[string]string `json:"policy"`

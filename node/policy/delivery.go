@@ -3,6 +3,7 @@ package policy
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -104,7 +105,7 @@ func setMaxRate(l *Limits, text string) (string, error) {
 // Filter is the value of filter. Filters are comparable, and the zero value lets all messages pass.
 type Filter struct {
 	field    field.Field
-	values   string // with commas between them
+	values   string // with a line break between them
 	excludes bool
 }
 
@@ -118,7 +119,7 @@ func (f Filter) Passes(body string) (passes, hasField bool) {
 	if !found {
 		return true, false
 	}
-	for listed := range strings.SplitSeq(f.values, ",") {
+	for listed := range strings.SplitSeq(f.values, "\n") {
 		if value == listed {
 			return !f.excludes, true
 		}
@@ -126,7 +127,18 @@ func (f Filter) Passes(body string) (passes, hasField bool) {
 	return f.excludes, true
 }
 
-// setFilter refuses what looks like another language's filter, because it would match nothing and so drop every message.
+// In a filter's values, the signs of other languages need a backslash. Such a filter would otherwise match nothing, and drop every message.
+const (
+	filterSigns = `\\,"'*|=~[`
+	filterValue = `(\\[` + filterSigns + `]|[^\n` + filterSigns + `])+`
+)
+
+var (
+	oneValue    = regexp.MustCompile(filterValue)
+	valueList   = regexp.MustCompile(`^` + filterValue + `(,` + filterValue + `)*$`)
+	escapedSign = regexp.MustCompile(`\\(.)`)
+)
+
 func setFilter(l *Limits, text string) (string, error) {
 	if text = strings.TrimSpace(text); text == "0" || text == "" {
 		l.Filter = Filter{}
@@ -134,28 +146,26 @@ func setFilter(l *Limits, text string) (string, error) {
 	}
 	name, list, compares := strings.Cut(text, "=")
 	name, excludes := strings.CutSuffix(name, "!")
-	if !compares || strings.HasSuffix(name, "<") || strings.HasSuffix(name, ">") || strings.IndexAny(list, "=~") == 0 {
+	if name = strings.TrimSpace(name); !compares || strings.TrimRight(name, "!<>") != name {
 		return "", errors.New("must compare a field with = or !=, such as /type=paid,refunded")
 	}
 	part, err := field.Parse(name)
 	if err != nil {
 		return "", err
 	}
-	values := strings.Split(list, ",")
+	values := oneValue.FindAllString(list, -1)
 	for i := range values {
 		values[i] = strings.TrimSpace(values[i])
 	}
 	switch {
 	case part.String() == "topic":
 		return "", errors.New("must name a part of the body")
-	case slices.Contains(values, ""):
-		return "", errors.New("must not have an empty value")
-	case strings.ContainsAny(list, "\"*|=") || slices.ContainsFunc(values, func(v string) bool { return v[0] == '\'' || v[0] == '[' }):
-		return "", errors.New("must list whole values of one field, with commas and without quotes or wildcards, such as /type=paid,refunded")
+	case !valueList.MatchString(list) || slices.Contains(values, ""):
+		return "", errors.New(`must list whole values with commas, such as /type=paid,refunded; inside a value, put \ before each of \ , " ' * | = ~ [`)
 	}
-	l.Filter = Filter{part, strings.Join(values, ","), excludes}
+	l.Filter = Filter{part, escapedSign.ReplaceAllString(strings.Join(values, "\n"), "$1"), excludes}
 	if excludes {
-		return part.String() + "!=" + l.Filter.values, nil
+		return part.String() + "!=" + strings.Join(values, ","), nil
 	}
-	return part.String() + "=" + l.Filter.values, nil
+	return part.String() + "=" + strings.Join(values, ","), nil
 }

@@ -16,6 +16,9 @@ func TestTypedSettingsAreStoredInTheirNormalForm(t *testing.T) {
 		"durability=FSYNC": "durability=fsync", "relay=off": "relay=false", "when_full=drop_oldest": "when-full=drop-oldest",
 		"new-channel-from=Earliest": "new-channel-from=start", "new-channel-from=1d ago": "new-channel-from=24h",
 		"dead_letter_topic=Dead_Orders": "dead-letter-topic=Dead_Orders",
+		"retry-delay=1 s .. 10 min":     "retry-delay=1s..10m", "retry-delay=off": "retry-delay=0s", "max-rate=1k / Second": "max-rate=1000/s",
+		"max-rate=30/min": "max-rate=30/m", "max-rate=1/10s": "max-rate=1/10s", "max-rate=5/d": "max-rate=5/24h", "max-rate=off": "max-rate=0",
+		"filter=/Type != Paid, new": "filter=/Type!=Paid,new", "filter=none": "filter=off",
 	} {
 		name, value, _ := strings.Cut(typed, "=")
 		got := Policy{name: value}.Normal()
@@ -33,6 +36,12 @@ func TestDoubtfulSettingsAreRefusedWithTheCause(t *testing.T) {
 		"to 65535":          {"max-attempts": "100k"},
 		"such as 2h":        {"new-channel-from": "yesterday"},
 		"with its unit":     {"max-defer": "never"},
+		"such as 50/s":      {"max-rate": "50"},
+		"whole number":      {"max-rate": "0.5/s"},
+		"to a longer one":   {"retry-delay": "10m..1s"},
+		"must name a field": {"filter": "type=paid"},
+		"with = or !=":      {"filter": "/total>=100"},
+		"part of the body":  {"filter": "topic=orders"},
 		"only once":         {"max-depth": "1", "max_depth": "2"},
 	} {
 		if err := Check("orders", p.Normal()); err == nil || !strings.Contains(err.Error(), cause) {
@@ -43,7 +52,7 @@ func TestDoubtfulSettingsAreRefusedWithTheCause(t *testing.T) {
 
 // FuzzNormal checks that a value keeps its meaning in its normal form, and that nodes which know no typed values can read that.
 func FuzzNormal(f *testing.F) {
-	for _, text := range []string{"7d", "1,5 GiB", "100k", "OFF", "Drop Oldest", "2h ago", "3"} {
+	for _, text := range []string{"7d", "1,5 GiB", "100k", "OFF", "Drop Oldest", "2h ago", "3", "1s..1d", "5 / min", `/a != b\,c , d`} {
 		f.Add(text)
 	}
 	plain := map[string]func(string) bool{

@@ -148,13 +148,16 @@ try nsqmesh channel pa
 try nsqmesh channel pause orders ""
 try nsqmesh drain ""
 try nsqmesh completion ""
+try nsqmesh policy change orders:b
+try nsqmesh policy change orders:billing re
 `
 	for shell, script := range scripts {
 		path, err := exec.LookPath(shell)
 		if err != nil {
 			continue
 		}
-		want := []string{"orders other", "other", "to-file to-http", "--topic=", "orders", "mesh", "pause", "billing", "NODES", "bash zsh fish"}
+		want := []string{"orders other", "other", "to-file to-http", "--topic=", "orders", "mesh", "pause", "billing", "NODES", "bash zsh fish",
+			"orders:billing", "retry-delay="}
 		for i, word := range want[:2] {
 			if shell != "bash" { // which has cut it off
 				want[i] = "--topic=" + strings.ReplaceAll(word, " ", " --topic=")
