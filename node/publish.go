@@ -89,11 +89,12 @@ func (n *Node) republish(a queue.Again) error {
 	return err
 }
 
-// receiveForwarded publishes a batch that another node could not take. It never forwards it again.
+// receiveForwarded publishes a batch that another node could not take. It never forwards it again. A batch that needs replicas goes to such a
+// journal whatever this node's policy says: that may be the sender's own, which the sender cannot publish to while this node leads it.
 func (n *Node) receiveForwarded(encoded []byte) error {
-	b, err := n.decodeAndCheck(encoded)
-	if err != nil {
-		return err
+	b, refusal := n.decodeAndCheck(encoded)
+	if _, is := errors.AsType[lessSafe](refusal); refusal != nil && (!is || b.safety <= policy.Safety(policy.Synced)) {
+		return refusal
 	}
 	now := time.Now().UnixNano()
 	for i := range b.messages {
@@ -103,7 +104,13 @@ func (n *Node) receiveForwarded(encoded []byte) error {
 	if err != nil {
 		return err
 	}
-	return t.Put(b.messages)
+	if refusal == nil {
+		return t.Put(b.messages)
+	}
+	if err = t.PutReplicated(b.messages, int(b.safety)); errors.Is(err, queue.ErrNoQuorum) {
+		return refusal
+	}
+	return err
 }
 
 // receiveDrained stores a batch of a node that drains: messages of a channel in that channel alone, those of a topic in all of its
@@ -147,6 +154,9 @@ func (n *Node) decodeAndCheck(encoded []byte) (b transferBatch, err error) {
 	return b, n.checkBatch(b)
 }
 
+// lessSafe refuses a batch that this node's policy would store less safely than its sender has promised. It is the last check.
+type lessSafe struct{ error }
+
 // checkBatch returns an error if this node must not store a batch.
 func (n *Node) checkBatch(b transferBatch) error {
 	if err := n.broker.Refusal(); err != nil {
@@ -162,7 +172,7 @@ func (n *Node) checkBatch(b transferBatch) error {
 	}
 	n.broker.AwaitSync()
 	if here := n.safetyOf(b.topic); here < b.safety {
-		return fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.safety, b.topic, here)
+		return lessSafe{fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.safety, b.topic, here)}
 	}
 	return nil
 }

@@ -39,6 +39,9 @@ type Durable interface {
 	// durable, or if this node cannot take them now. There may be a stream together with an error.
 	Open(p *policy.Limits) (Stream, error)
 
+	// OpenReplicated returns a stream for new messages with a number of replicas, whatever the policy is, or ErrNoQuorum.
+	OpenReplicated(replicas int) (Stream, error)
+
 	// Settle gives up what only earlier policies needed. It follows Open, once the policy is in force.
 	Settle() error
 
@@ -148,7 +151,7 @@ func (t *Topic) wantsJournal(p *policy.Limits) bool {
 
 // storeDurably publishes a batch to the route's sink and wakes the channels. It returns the batch without the duplicates.
 func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, replaced Replaced) ([]message.Message, error) {
-	if from == client && !r.policy.Dedupe.IsZero() { // a letter that is sent back has the id that it had before
+	if from == client && r.policy != nil && !r.policy.Dedupe.IsZero() { // a letter that is sent back has the id that it had before
 		once, err := r.sink.PublishOnce(batch)
 		if err != nil {
 			return nil, err
@@ -188,6 +191,7 @@ func (noJournals) Topic(*Topic) Durable                                 { return
 func (noJournals) Err() error                                           { return nil }
 func (noJournals) Close() error                                         { return nil }
 func (noJournals) Open(*policy.Limits) (Stream, error)                  { return nil, nil }
+func (noJournals) OpenReplicated(int) (Stream, error)                   { return nil, ErrNoQuorum }
 func (noJournals) Settle() error                                        { return nil }
 func (noJournals) AddChannel(*Channel) error                            { return nil }
 func (noJournals) RemoveChannel(*Channel) error                         { return nil }

@@ -109,6 +109,23 @@ func (t *Topic) Put(batch []message.Message) error {
 	return t.publish(batch, client, Replaced{})
 }
 
+// PutReplicated is like Put for a batch that needs more replicas than this node's policy gives the topic. It returns ErrNoQuorum unless the
+// node leads such a journal.
+func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
+	sink, err := t.durable.OpenReplicated(replicas)
+	if err != nil {
+		return err
+	}
+	t.publishing.RLock()
+	defer t.publishing.RUnlock()
+	r := *t.route.Load()
+	if !slices.Contains(r.streams, sink) || r.policy != nil && !r.policy.Dedupe.IsZero() { // another node leads it by now; only the sink knows duplicates
+		return ErrNoQuorum
+	}
+	r.sink, r.unavailable = sink, false
+	return t.publishBy(&r, batch, client, Replaced{})
+}
+
 // Accept stores messages that another node transfers. They keep their ids, attempts and due times.
 func (t *Topic) Accept(batch []message.Message) error {
 	return t.publish(batch, otherNode, Replaced{})
@@ -136,7 +153,11 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 	}
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
-	r := t.route.Load()
+	return t.publishBy(t.route.Load(), batch, from, replaced)
+}
+
+// publishBy is publish with a route. The caller holds t.publishing for reading.
+func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, replaced Replaced) error {
 	switch {
 	case r.exiting:
 		return ErrExiting

@@ -15,6 +15,8 @@ type stream struct {
 	kind    kind
 	stored  *journal.Topic
 	window  atomic.Pointer[window] // nil unless it takes publishes with dedupe
+
+	forOthers atomic.Bool // it takes publishes of nodes whose policies ask for more replicas
 }
 
 // kind says which messages a stream holds.

@@ -87,6 +87,18 @@ func (t *Topic) Open(p *policy.Limits) (sink queue.Stream, failed error) {
 	return sink, failed
 }
 
+// OpenReplicated opens the journal that takes publishes with a number of replicas. The topic stays in it for as long as this node leads it.
+func (t *Topic) OpenReplicated(replicas int) (queue.Stream, error) {
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	s, err := t.openStream(t.js.wanted(&policy.Limits{Replicas: replicas}), shared)
+	if err != nil {
+		return nil, err
+	}
+	s.forOthers.Store(true)
+	return s, nil
+}
+
 // openStream returns the topic's stream or archive in a journal, and opens it if necessary. t.opening is held.
 func (t *Topic) openStream(journalName string, kind kind) (*stream, error) {
 	for _, s := range t.streams() {
@@ -151,7 +163,7 @@ func (t *Topic) Settle() (failed error) {
 	t.retain()
 	t.opening.Unlock()
 	needed := func(s *stream) bool {
-		return s.journal == t.now.Load().growing || t.js.onlyDelivers(s.journal) || !s.stored.Idle() || s.stored.Retained() > 0
+		return s.journal == t.now.Load().growing || t.js.onlyDelivers(s.journal) || s.forOthers.Load() || !s.stored.Idle() || s.stored.Retained() > 0
 	}
 	unneeded := slices.DeleteFunc(slices.Clone(t.streams()), needed)
 	if len(unneeded) == 0 {
