@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 const (
@@ -91,6 +93,7 @@ func (f *frameReader) makeRoom() {
 	f.end = copy(f.buf, left)
 	f.at = 0
 	if len(old) == largeBuffer && &old[0] != &f.buf[0] {
+		invariants.Poison(old)
 		largeBuffers.Put((*[largeBuffer]byte)(old))
 	}
 }

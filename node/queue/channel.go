@@ -214,6 +214,7 @@ func (c *Channel) unlockAfterTake(taking int) {
 	if len(c.answers) > 0 {
 		c.sendAnswers()
 	}
+	c.check()
 	if c.view != nil && c.memory.count == 0 {
 		c.refill()
 	}

@@ -1,20 +1,76 @@
 package queue
 
 import (
+	"time"
+
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// maxChecked limits the messages in flight that checkCounts walks, so that tests with many stay quick.
+// maxChecked limits the messages that check walks, so that tests with many stay quick.
 const maxChecked = 1000
 
-// checkCounts checks that the counts of messages in flight add up: each is in the table under its id, and in the list of one consumer,
-// which is sorted by deadline. The caller holds c.mu.
-func (c *Channel) checkCounts() {
-	f := &c.inFlight
-	if !invariants.On || f.count > maxChecked {
+// check checks the channel's invariants, if the program is built for that. The caller holds c.mu, and has sent the answers.
+func (c *Channel) check() {
+	if invariants.On && c.inFlight.count+c.memory.count+len(c.deferred.heap) <= maxChecked {
+		c.checkMemory()
+		c.checkInFlight()
+		c.checkCopies()
+	}
+}
+
+// checkMemory checks that the counts of waiting messages add up.
+func (c *Channel) checkMemory() {
+	count, bytes := 0, int64(0)
+	for m := range c.memory.all {
+		count, bytes = count+1, bytes+int64(len(m.Body))
+	}
+	if count != c.memory.count || bytes != c.memory.bytes {
+		invariants.Broken("channel %s of %s has %d messages of %d bytes in memory, and counts %d of %d", c.name, c.topic, count, bytes,
+			c.memory.count, c.memory.bytes)
+	}
+}
+
+// maxDisagreement is how long a channel and a journal may count different copies. They do while a batch is on its way, and while one of
+// them is emptied and the other one waits for a quorum.
+const maxDisagreement = 30 * time.Second
+
+// checkCopies checks that the channel has as many copies of each journal's messages as the journal has lent it. One that is lent and
+// nowhere here would not be delivered again, and one that is here and not lent would be delivered twice.
+func (c *Channel) checkCopies() {
+	if len(c.stores) <= 1 {
 		return
 	}
+	copies := map[message.Origin]int64{}
+	count := func(m *message.Message) bool {
+		copies[m.Origin]++
+		return true
+	}
+	c.memory.all(count)
+	for i := range c.deferred.heap {
+		count(&c.deferred.heap[i])
+	}
+	for i := range c.inFlight.slots {
+		if f := &c.inFlight.slots[i]; f.consumer != nil {
+			count(&f.message)
+		}
+	}
+	for _, s := range c.stores[1:] {
+		lent := s.Count().Lent
+		if copies[s.origin] == lent || c.exiting {
+			*s.disagrees = time.Time{}
+		} else if s.disagrees.IsZero() {
+			*s.disagrees = time.Now()
+		} else if time.Since(*s.disagrees) > maxDisagreement {
+			invariants.Broken("channel %s of %s has %d copies of a journal's messages, which has lent it %d", c.name, c.topic, copies[s.origin], lent)
+		}
+	}
+}
+
+// checkInFlight checks that the counts of messages in flight add up: each is in the table under its id, and in the list of one consumer,
+// which is sorted by deadline.
+func (c *Channel) checkInFlight() {
+	f := &c.inFlight
 	listed, foreign := 0, uint32(0)
 	for _, some := range [][]*Subscription{c.consumers, c.departed, {c.dead}} {
 		for _, s := range some {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -11,7 +12,8 @@ import (
 // store is a Store of a queue, with the origin that marks its messages in memory.
 type store struct {
 	Store
-	origin message.Origin
+	origin    message.Origin
+	disagrees *time.Time // since when, for checkCopies; nil for the disk queue
 }
 
 // AddStore gives the channel another store, which calls Deliver from now on. It changes nothing if the channel has ended.
@@ -28,7 +30,7 @@ func (c *Channel) AddStore(s Store) {
 			break
 		}
 	}
-	c.stores = append(slices.Clip(c.stores), store{s, c.lastOrigin})
+	c.stores = append(slices.Clip(c.stores), store{s, c.lastOrigin, new(time.Time)})
 	c.setOrdered(s)
 }
 

@@ -138,7 +138,6 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		room = 0
 		s.setAttention(asleep)
 	}
-	c.checkCounts()
 	keyed, stores := c.lanes != nil, c.stores
 	c.unlockAfterTake(room)
 	if keyed && len(into) > before {
@@ -279,7 +278,6 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	s.finishes += uint64(len(ids) - refused)
 	s.roomChanged()
 	inFlight = s.deadlines.count
-	c.checkCounts()
 	c.unlockAndDispatch()
 	return inFlight
 }

@@ -44,7 +44,7 @@ type waitingQueue struct {
 // openDisk gives the queue its disk queue, which calls deliver with the messages that are wanted.
 func (q *waitingQueue) openDisk(name string, h *spool.Health, deliver func([]message.Message)) {
 	q.disk = &diskQueue{spool.Open(name, q.options.spool(h), deliver)}
-	q.stores = []store{{q.disk, message.FromDisk}}
+	q.stores = []store{{Store: q.disk, origin: message.FromDisk}}
 }
 
 // put appends the messages of a publisher that fit into memory and returns the others, for overflow. If whole is set, the batch is not
