@@ -15,29 +15,30 @@ func Plan(seed uint64) Script {
 	p.topics = []string{"orders", "refunds"}[:pick(p, 1, 1, 1, 1, 2)]
 	p.channels = []string{"billing", "audit"}[:pick(p, 1, 1, 2)]
 	p.storage = p.drawStorage()
-	for _, f := range some(p, features, 1+p.IntN(4)) {
+	for _, f := range some(p, features, 1+p.IntN(3)) {
 		p.settings += " " + f.settings
 		p.moves = append(p.moves, f.moves...)
 	}
 	p.otherSettings = pick(p, features...).settings
-	blows := some(p, faults, 1+p.IntN(2))
 	fill := publishing
 	if p.IntN(4) == 0 {
 		fill = []move{(*planner).keepBusy}
 	}
 	p.setUp()
-	for range 1 + p.IntN(3) { // each round builds up some state, mostly strikes it, and often tries what is left
+	for _, fault := range some(p, faults, 1+p.IntN(3)) { // each round builds up some state, strikes it, and often tries what is left
 		p.take(pick(p, fill...))
-		for range 1 + p.IntN(4) {
-			p.take(pick(p, one(consumeLine+"ready={1,1,5}"), pick(p, p.moves...), pick(p, p.moves...), pick(p, p.moves...), pick(p, p.moves...)))
+		for _, m := range some(p, p.moves, len(p.moves)) {
+			if p.IntN(4) > 0 {
+				p.take(m)
+			}
+		}
+		if p.IntN(3) == 0 {
+			p.take(one(consumeLine + "ready={1,1,5}"))
 		}
 		if pace := []string{"0s", "300ms", "2s"}; seed%4 == 0 { // it draws nothing, so the rest of the plan is the same without it
 			p.script = append(p.script, stepf("backup pace=%s", pace[len(p.script)%len(pace)]))
 		}
-		if p.IntN(6) > 0 {
-			p.take(pick(p, blows...))
-		}
-		if p.IntN(3) == 0 {
+		if p.take(fault); p.IntN(3) == 0 {
 			p.tryOut()
 		}
 	}
@@ -93,8 +94,8 @@ var features = []feature{
 	{"max-depth=60 when-full={refuse,drop-oldest}", []move{(*planner).nearLimit}},
 	{"message-ttl={5s,60s}", []move{deferring, failing}},
 	{"{idle-delete=3s,auto-create=false}", []move{creating, closing}},
-	{"retain={4s,20s,24h}", []move{replaying, closing}},
-	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, looking}},
+	{"retain={4s,4s,20s}", []move{one("wait for={6s,25s}"), replaying, replaying, (*planner).finishSome}},
+	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, (*planner).finishSome, (*planner).finishSome}},
 	{"retain-bytes={2kB,1GB}", []move{replaying}},
 	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
 	{"", []move{deleting, deleting, creating}},
@@ -113,11 +114,16 @@ var faults = []move{
 	(*planner).restartAll,
 	(*planner).restartInTurn,
 	func(p *planner) {
-		p.add("{disk node=NODE fault=DISK,disk node=NODE fault=DISK,look}")
 		restart("lose node=%d how={cleanly,kill,power-cut,wipe,damage,damage}")(p)
 		p.add("{heal,forget,join}")
 	},
+	func(p *planner) { // two faults, unless the mesh tells of the first
+		p.add("disk node=NODE fault=DISK")
+		restart("lose node=%d how={cleanly,kill,power-cut,wipe}")(p)
+		p.add("heal")
+	},
 	one("drain node=NODE wait={0s,3s} then={leave,leave,cancel}"),
+	one("drain node=NODE wait={0s,3s} then=leave"),
 	func(p *planner) {
 		p.add("{join,join,leader node=NODE}")
 		p.nodes = min(p.nodes+1, maxNodes)
@@ -182,7 +188,7 @@ func (p *planner) setUp() {
 	}
 	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} %s", p.nodes, group)
 	for _, topic := range p.topics {
-		p.add("%s node=NODE topic=%s %s %s", pick(p, "configure", "policy", "policy", "policy", "policy", "policy", "policy", "policy"),
+		p.add("%s node=NODE topic=%s %s %s", pick(p, "configure", "policy", "policy", "policy", "policy"),
 			topic, p.storage, p.settings)
 		for _, channel := range p.channels {
 			if p.IntN(10) > 0 {
@@ -220,6 +226,15 @@ func (p *planner) killAndSendBack() {
 	p.add("wait for=3s")
 	p.add("close id=4")
 	p.add("{return topic=dead,return topic=dead,return topic=dead channel=billing,create topic=dead channel=billing}")
+}
+
+// finishSome consumes every channel for a while, so that there is a history.
+func (p *planner) finishSome() {
+	for _, channel := range p.channels {
+		p.add("consume id=5 node=NODE TOPIC channel=%s ready=50", channel)
+		p.add("wait for=1s")
+	}
+	p.add("close id=5 how=politely")
 }
 
 // nearLimit brings every node near a max-depth of 60, and from then on publishes a little at a time. Mistakes in counting show there.
@@ -296,7 +311,7 @@ func (p *planner) tryOut() {
 
 // meanwhile adds what happens during a fault.
 func (p *planner) meanwhile() {
-	for range p.IntN(4) {
+	for range 1 + p.IntN(3) {
 		pick(p, (*planner).wait, (*planner).tryOut, pick(p, publishing...), pick(p, p.moves...), pick(p, p.moves...))(p)
 	}
 }
