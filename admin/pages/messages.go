@@ -38,6 +38,9 @@ type messages struct {
 	Actions                         []link // on the chosen ones
 }
 
+// IsPattern reports whether Topic stands for several topics.
+func (m *messages) IsPattern() bool { return strings.Contains(m.Topic, "*") }
+
 // foundMessage is a message as the page shows it.
 type foundMessage struct {
 	api.FoundMessage

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,14 +23,16 @@ import (
 type operator struct {
 	*testing.T
 	nodes []*servertest.Node
+	dirs  []string
 }
 
 func startOperator(t *testing.T) operator {
-	started := 0
-	return operator{t, servertest.StartMesh(t, 3, func(o *server.Options) {
-		started++
-		o.NodeName, o.MemQueueSize = fmt.Sprint("node", started), 5
-	})}
+	var dirs []string
+	nodes := servertest.StartMesh(t, 3, func(o *server.Options) {
+		dirs = append(dirs, o.DataPath)
+		o.NodeName, o.MemQueueSize = fmt.Sprint("node", len(dirs)), 5
+	})
+	return operator{t, nodes, dirs}
 }
 
 func (o operator) try(args ...string) (status int, out, errOut string) {
@@ -90,7 +94,7 @@ func (o operator) setPolicy(pattern, settings string) {
 	o.Helper()
 	o.run(append([]string{"policy", "change", pattern}, strings.Fields(settings)...)...)
 	for i := range o.nodes {
-		operator{o.T, o.nodes[i:]}.await(0, regexp.QuoteMeta(pattern), "policy", "list")
+		operator{T: o.T, nodes: o.nodes[i:]}.await(0, regexp.QuoteMeta(pattern), "policy", "list")
 	}
 }
 
@@ -137,7 +141,7 @@ func TestMessagesAreFoundWhereverTheyAre(t *testing.T) {
 	mesh := startOperator(t)
 	for topic, settings := range durabilities {
 		t.Run(topic, func(t *testing.T) {
-			o := operator{t, mesh.nodes}
+			o := operator{t, mesh.nodes, mesh.dirs}
 			o.setPolicy(topic, settings)
 			o.publish(1, topic, "early", 12)
 			o.await(0, `^\S+  `+topic+`.*\nwaiting in the topic on node.\n    early 11\n\n$`, "find", topic, "early 11")
@@ -207,7 +211,7 @@ func TestDeadLettersAreListedSentBackAndDropped(t *testing.T) {
 	mesh := startOperator(t)
 	for topic, settings := range durabilities {
 		t.Run(topic, func(t *testing.T) {
-			o, dead := operator{t, mesh.nodes}, topic+"_dead"
+			o, dead := operator{t, mesh.nodes, mesh.dirs}, topic+"_dead"
 			o.setPolicy(topic, settings+" max-attempts=2 dead-letter-topic="+dead)
 			o.kill(1, topic, 12)
 			o.await(0, dead+" +"+topic+`/billing +2 +requeued .* order 07\n`, "dead-letters", "list")
@@ -251,4 +255,29 @@ func TestDeadLettersKeepTheirOriginThroughATakeover(t *testing.T) {
 	o.await(0, "^8 dead letters would be", "dead-letters", "send-back", "orders", "--all", "--preview")
 	o.await(0, "^sent back", "dead-letters", "send-back", "orders", "--all")
 	o.await(0, `^(order ..\n){8}$`, "peek", "orders", "billing", "--raw")
+}
+
+func TestANodeAsksForOriginsThatItHasMissed(t *testing.T) {
+	t.Parallel()
+	o := startOperator(t)
+	o.setPolicy("orders", "max-attempts=1 dead-letter-topic=dead")
+	o.kill(2, "orders", 8)
+	o.nodes[1].Stop()
+	o.nodes[2].Stop()
+	if err := os.Rename(filepath.Join(o.dirs[2], "nsqmesh.letters"), filepath.Join(o.dirs[1], "nsqmesh.letters")); err != nil {
+		t.Fatal(err)
+	}
+	o.nodes[1].Restart()
+	o.nodes[2].Restart()
+	o.await(0, "orders/billing", "dead-letters", "list", "dead", "--text=order 03")
+	o.post(2, "/topic/waiting/return?topic=dead", "")
+	o.await(0, `^(order ..\n){8}$`, "peek", "orders", "billing", "--raw")
+}
+
+func TestWordsThatPeopleTryNameTheCommand(t *testing.T) {
+	for word, want := range map[string]string{"dlq": "dead-letters", "redrive": "dead-letters send-back", "get": "find TOPIC --id=ID", "search": "find"} {
+		if _, _, errOut := nsqmesh(word); !strings.Contains(errOut, "did you mean "+want+"?") {
+			t.Errorf("%s: %s", word, errOut)
+		}
+	}
 }

@@ -63,7 +63,7 @@ func (t *eventsTool) run(ctx context.Context, c *cluster.Cluster, words []string
 		return e.When.Before(t.from.Time) || !strings.Contains(strings.ToLower(strings.Join(eventCells(e), " ")), text)
 	})
 	if t.n > 0 && len(list) > t.n {
-		cli.NewConsole(std).Say("%s are left out (-n 0 shows all)", cli.Plural(int64(len(list)-t.n), "earlier event"))
+		cli.NewConsole(std).Say("left out: %s (-n 0 shows all)", cli.Plural(int64(len(list)-t.n), "earlier event"))
 		list = list[:t.n]
 	}
 	slices.Reverse(list)

@@ -1,4 +1,4 @@
-// Makes the buttons work that copy the body of a message. Without this script they stay hidden, and a body can still be downloaded.
+// The buttons of the page of messages. Without this script those that copy stay hidden, and a body can still be downloaded.
 
 // navigator.clipboard exists only with HTTPS and on localhost, and these pages often have neither.
 function copy(text) {
@@ -17,3 +17,11 @@ for (const button of document.querySelectorAll("button[data-copy]")) {
     setTimeout(() => { button.textContent = "Copy"; }, 2000);
   });
 }
+
+// An action without a selection would be one on all messages.
+function enableActions() {
+  for (const button of document.querySelectorAll(".chosen button")) button.disabled = !document.querySelector(".message input:checked");
+}
+addEventListener("change", enableActions);
+addEventListener("pageshow", enableActions); // the browser restores a selection
+enableActions();

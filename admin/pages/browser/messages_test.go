@@ -1,0 +1,74 @@
+package browser
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/nsqio/go-nsq"
+)
+
+func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
+	t.Parallel()
+	b := startBrowser(t)
+	node := startNode(t, "--node-name=anna")
+	page := b.open("http://"+node.addr.AdminHTTP, 1280, 900)
+	post(t, node.lookupd("/policy/change?pattern=orders"), `{"retain":"1h","max-attempts":"2","dead-letter-topic":"orders_dead"}`)
+	post(t, node.nsqd("/topic/create?topic=orders"), "")
+	var finished atomic.Int64
+	const hostile = "refund <img src=x onerror=alert(1)>\r\n\x1b[2J"
+	(&shop{nodes: []*process{node}}).consume(t, "orders", "billing", 1, func(m *nsq.Message) error {
+		if string(m.Body) == hostile {
+			m.RequeueWithoutBackoff(0)
+		} else {
+			finished.Add(1)
+		}
+		return nil
+	})
+	post(t, node.nsqd("/pub?topic=orders"), hostile)
+	post(t, node.nsqd("/pub?topic=orders"), "refund \x00\x01\xff")
+	for n := range 30 {
+		post(t, node.nsqd("/pub?topic=orders"), fmt.Sprintf(`{"order":%d,"items":[{"sku":"A-7","count":2}]}`, n))
+	}
+	waitFor(t, "finished messages and a dead letter", func() bool { return finished.Load() == 31 && node.topic("orders_dead").Depth == 1 })
+	listed := func() string { return page.value(`document.querySelectorAll("article.message").length`) }
+
+	t.Log("page through all")
+	page.visit("/messages?topic=orders&text=order")
+	page.press("Next →")
+	if listed() != "5" || !strings.Contains(page.text("main pre"), `"order": 25,`) {
+		t.Errorf("the second page has %s messages, the first of them %s", listed(), page.text("main pre"))
+	}
+
+	t.Log("find a dead letter from the page of its source, and copy it")
+	page.visit("/topics/orders")
+	page.press("View messages")
+	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=text]"), "refund"))
+	page.press("Search")
+	if text := page.text("main"); listed() != "3" || !strings.Contains(text, `<img src=x onerror=alert(1)>\r`) || !strings.Contains(text, "00 01 ff") ||
+		!strings.Contains(text, "Dead-lettered by orders / billing") {
+		t.Errorf("the page reads %s", text)
+	}
+	page.checkAccessibility()
+	page.checkNoErrors()
+	page.value(`addEventListener("copy", (e) => { window.copied = e.clipboardData.getData("text/plain") }), ""`)
+	page.run(chromedp.Click(chromedp.CSS("button[data-copy]"), chromedp.NodeVisible))
+	if got := page.value("window.copied"); got != hostile {
+		t.Errorf("copied %q, want %q", got, hostile)
+	}
+	if got := get(t, page.value(`document.querySelector("article:not(:has([data-copy])) a[aria-label^=Download]").href`)); got != "refund \x00\x01\xff" {
+		t.Errorf("downloaded %q", got)
+	}
+
+	t.Log("find a retained message by the field at the top, and replay from there")
+	page.visit(`/search?q="order":27`)
+	page.click(`section[aria-label=Messages] li a`)
+	page.press("Replay from here")
+	page.press("Deliver again")
+	waitFor(t, "the last three again", func() bool { return finished.Load() >= 34 && node.topic("orders").channel("billing").Depth == 0 })
+	if got := finished.Load(); got != 34 {
+		t.Errorf("%d messages were delivered again, want 3", got-31)
+	}
+}

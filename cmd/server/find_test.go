@@ -1,0 +1,47 @@
+package server
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/nsqio/go-nsq"
+)
+
+func TestASearchShowsOnlyTopicsThatItsUserMayConsume(t *testing.T) {
+	t.Parallel()
+	m := newSharedMesh(t)
+	a, b := m.a.Addresses(), m.b.Addresses()
+	mustPost(t, m.admin, a.HTTP+"/policy/set?pattern=invoices", `{"max-attempts":1,"dead-letter-topic":"salaries_dead"}`)
+	mustPost(t, m.admin, a.HTTP+"/pub?topic=orders", "their own")
+	mustPost(t, m.admin, a.HTTP+"/pub?topic=invoices", privateBody) // once it is in salaries_dead
+	failing, _ := nsq.NewConsumer("invoices", "billing", loginConfig(m.admin))
+	failing.SetLogger(nil, nsq.LogLevelError)
+	failing.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error { m.RequeueWithoutBackoff(0); return nil }))
+	if err := failing.ConnectToNSQD(a.TCP); err != nil {
+		t.Fatal(err)
+	}
+	defer failing.Stop()
+	waitFor(t, "a dead letter", func() bool {
+		_, text := call(t, m.admin, "GET", b.HTTP+"/messages/find?topic=invoices", "")
+		return strings.Contains(text, `"topic":"salaries_dead"`) && !strings.Contains(text, "in_flight")
+	})
+	for _, search := range []string{b.HTTP + "/messages/find?", b.LookupHTTP + "/messages/find?", b.AdminHTTP + "/api/v1/messages?", b.AdminHTTP + "/messages?"} {
+		for _, query := range []string{"", "topic=*", "topic=orders&topic=invoices&topic=s*"} {
+			if status, text := call(t, m.team, "GET", search+query, ""); status != http.StatusOK || showsBody(text) || !strings.Contains(text, "their own") {
+				t.Errorf("%s%s: %d %s", search, query, status, text)
+			}
+			if _, text := call(t, m.admin, "GET", search+query, ""); !showsBody(text) {
+				t.Errorf("%s%s shows an admin only %s", search, query, text)
+			}
+		}
+		for _, query := range []string{"topic=salaries", "topic=orders&topic=salaries_dead", "topic=orders&channel=mail"} {
+			if status, text := call(t, m.team, "GET", search+query, ""); status != http.StatusForbidden {
+				t.Errorf("%s%s: %d %s", search, query, status, text)
+			}
+		}
+	}
+	if status, text := call(t, m.team, "GET", b.HTTP+"/messages/find?topic=invoices&state=dead", ""); status != http.StatusForbidden {
+		t.Errorf("dead letters in a topic of others: %d %s", status, text)
+	}
+}
