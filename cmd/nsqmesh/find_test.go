@@ -192,6 +192,14 @@ func TestMessagesAreFoundWhereverTheyAre(t *testing.T) {
 			o.await(1, "no message matches", "find", topic, "never")
 		})
 	}
+	t.Run("behind a key", func(t *testing.T) {
+		o := operator{t, mesh.nodes, mesh.dirs}
+		o.setPolicy("keyed", "durability=disk key=/user")
+		o.consume(1, "keyed", "billing", func(*nsq.Message) {})
+		o.post(1, "/mpub?topic=keyed", `{"user":1,"n":1}`+"\n"+`{"user":1,"n":2}`)
+		o.await(0, `(?s)^[^{]*in flight in billing.*"n": 1.*waiting in billing.*"n": 2`, "peek", "keyed")
+		o.await(0, `^{"user":1,"n":2}\n$`, "peek", "keyed", "--state=waiting", "--raw")
+	})
 	mesh.await(1, "there is no topic memroy", "peek", "memroy")
 	mesh.await(1, "topic memory has no channel biling", "peek", "memory", "biling")
 	mesh.await(2, "16 hex digits", "find", "memory", "--id=4711")

@@ -36,6 +36,14 @@ func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 	return h
 }
 
+// IsInFlight reports whether a consumer has a message.
+func (c *Channel) IsInFlight(id message.ID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f, _ := c.inFlight.get(id)
+	return f != nil
+}
+
 // browseSteps is how many messages are copied under one lock: a few microseconds, about as long as a publisher holds it for a batch.
 const browseSteps = 512
 

@@ -98,22 +98,23 @@ func (b *browser) placesOf(number uint64, m *message.Message) (all []api.Locatio
 	if number > b.places.Released && b.kind == shared {
 		return []api.Location{search.Stored("", m)}
 	}
-	held := false
 	for channel, p := range b.places.Channels {
-		u, unfinished := p.Unfinished[number]
-		switch {
-		case number >= p.Next && !unfinished:
-			all = append(all, search.Stored(channel, m))
-		case unfinished && !u.Lent:
-			all = append(all, search.Stored(channel, &message.Message{Attempts: u.Attempts, Due: u.Due}))
-		case unfinished && b.scope.Wants(api.Waiting) && b.scope.Wants(api.InFlight):
-			// The channel's memory has the exact state, unless the message is finished before that is read.
+		switch u, delivered := p.Unfinished[number]; {
+		case delivered && u.Lent && b.isInFlight(channel, m.ID): // the channel's memory tells more, unless it is finished before that is read
 			all = append(all, api.Location{Channel: channel, State: api.InFlight, Attempts: int(u.Attempts)})
+		case delivered: // it waits in the journal, in memory or behind its key
+			all = append(all, search.Stored(channel, &message.Message{Attempts: u.Attempts, Due: u.Due}))
+		case number >= p.Next:
+			all = append(all, search.Stored(channel, m))
 		}
-		held = held || unfinished || number >= p.Next
 	}
-	if !held && number >= b.places.Retained {
+	if all == nil && number >= b.places.Retained {
 		return []api.Location{{State: api.Retained}}
 	}
 	return all
+}
+
+func (b *browser) isInFlight(channel string, id message.ID) bool {
+	c := b.topic.queue.FindChannel(channel)
+	return c != nil && c.IsInFlight(id)
 }
