@@ -14,7 +14,6 @@ require (
 	github.com/hashicorp/memberlist v0.6.0 // v0.7 needs go-metrics v0.7, which dropped the package compat that raft-boltdb v2.3.1 and raft-wal v0.4.2 import
 	github.com/hashicorp/raft v1.7.3 // v1.8 needs go-metrics v0.7 too: see memberlist
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
-	github.com/hashicorp/raft-wal v0.4.2
 	github.com/julienschmidt/httprouter v1.3.0
 	github.com/klauspost/compress v1.21.0
 	github.com/nsqio/go-diskqueue v1.1.0 // pinned: node/spool writes its files, too
@@ -35,9 +34,6 @@ require (
 	github.com/armon/go-metrics v0.4.1 // indirect; later versions are hashicorp/go-metrics
 	github.com/boltdb/bolt v1.3.1 // indirect; raft-boltdb imports it
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
-	github.com/coreos/etcd v3.3.27+incompatible // indirect; raft-wal/fs imports its fileutil
-	github.com/coreos/go-systemd v0.0.0-20191104093116-d3cd4ed1dbcf // indirect
-	github.com/coreos/pkg v0.0.0-20220810130054-c7d1c02cb6cf // indirect
 	github.com/fatih/color v1.19.0 // indirect
 	github.com/google/btree v1.1.3 // indirect
 	github.com/hashicorp/errwrap v1.1.0 // indirect
@@ -58,4 +54,7 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
-require github.com/pandatix/go-abnf v0.5.5 // indirect
+require (
+	github.com/hashicorp/go-msgpack v1.1.5 // indirect
+	github.com/pandatix/go-abnf v0.5.5 // indirect
+)

@@ -200,13 +200,11 @@ type watchedSink struct {
 	index, term uint64
 	local       bool // written here
 	closed      bool
-	written     int64
 }
 
-// Write refuses a leader's snapshot that this disk has no room to unpack.
+// Write refuses a leader's snapshot that this disk has no room for.
 func (s *watchedSink) Write(b []byte) (int, error) {
-	s.written += int64(len(b))
-	if room := s.store.room; room != nil && !s.local && !room(s.written) {
+	if room := s.store.room; room != nil && !s.local && !room(int64(len(b))) {
 		return 0, errNoRoom
 	}
 	return s.SnapshotSink.Write(b)

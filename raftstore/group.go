@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // group is this node's server in one raft group, which other packages use as a Member. It knows neither what is replicated nor how other
@@ -32,10 +33,12 @@ type group struct {
 	transport *transport
 	lease     atomic.Pointer[lease]
 	started   atomic.Pointer[raft.Raft] // the same as raft, for raft's own goroutines, which start before that is set
+	life      context.Context           // ends with the group
+	end       context.CancelFunc
 }
 
 type groupOptions struct {
-	MemberOptions // Dir and Machine are not used
+	MemberOptions // the catalog group has no Files and no Machine
 	disk          disk
 	machine       raft.FSM
 	quiet         bool          // the caller reports absent members itself, so raft's errors are only debug lines
@@ -57,6 +60,7 @@ func startGroup(o groupOptions) (*group, error) {
 		return nil, errors.Join(err, o.disk.close())
 	}
 	g.snapshots.room = o.Room
+	g.life, g.end = context.WithCancel(context.Background())
 	log := newRaftLog(o.Log, o.quiet)
 	g.transport = newTransport(&raft.NetworkTransportConfig{
 		Stream: streams{o.Listener, g}, MaxPool: pooledConns, Timeout: 2 * o.Timeout, Logger: log,
@@ -126,6 +130,7 @@ func (g *group) Failure() error { return g.disk.failure() }
 // Close ends this member until it is opened again. The others notice that it is away.
 func (g *group) Close() error {
 	g.disk.closing.Store(true)
+	g.end()
 	err := errors.Join(shutdown(g.raft), g.transport.Close())
 	g.transport.CloseStreams()
 	g.disk.close()
@@ -304,6 +309,9 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	if r != nil && r.State() == raft.Follower && d.room != nil && !d.room(sizeOf(logs)) {
 		return errNoRoom
 	}
+	if slices.ContainsFunc(logs, isOfOtherTerm) {
+		return errOtherTerm
+	}
 	insist := r != nil && r.State() == raft.Leader && // even if it loses the leadership meanwhile
 		slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	for {
@@ -350,13 +358,18 @@ func (d *guardedDisk) GetLog(index uint64, log *raft.Log) error {
 			return nil
 		}
 	}
-	if r := d.raft.Load(); errors.Is(err, raft.ErrLogNotFound) && (r == nil || index <= r.AppliedIndex() || index > r.LastIndex()) {
+	r := d.raft.Load()
+	applied := r != nil && index <= r.AppliedIndex()
+	switch {
+	case err == nil, errors.Is(err, raft.ErrLogNotFound) && (r == nil || applied || index > r.LastIndex()):
 		return err
+	case applied && (errors.Is(err, wal.ErrDamaged) || errors.Is(err, wal.ErrUnreadable)):
+		return raft.ErrLogNotFound // only another member needs it, which gets a snapshot instead
+	case !errors.Is(err, wal.ErrUnreadable):
+		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if err != nil {
-		d.fail(fmt.Errorf("%w: read entry %d: %w", ErrDamaged, index, err))
-		runtime.Goexit()
-	}
+	d.fail(fmt.Errorf("read entry %d: %w", index, err))
+	runtime.Goexit()
 	return nil
 }
 

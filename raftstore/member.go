@@ -2,41 +2,45 @@ package raftstore
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"math"
 	"net"
-	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
-// LogMachine is the state machine of a replicated log. Its methods are called one at a time, except for Portable and the function that
-// Capture returns.
+// LogMachine is the state machine of a replicated log. Its snapshots may refer to data in its own files, which members fetch from each
+// other. Raft calls the first three methods one at a time.
 type LogMachine interface {
-	// Restore replaces the state. It is called before raft starts if this member has a snapshot, and whenever the leader
-	// sends one, which is portable. A snapshot that was sent stays on this disk until the next Save.
-	Restore(state io.Reader) error
-	// Apply adds the next committed entry, on the leader and all others. It must not keep the entry. After an error, which is
-	// a Failure, nothing more is applied.
+	// Apply adds the next committed entry, on the leader and all others. After an error, which is a Failure, nothing more is applied.
 	Apply(index uint64, entry []byte) error
+	// Restore replaces the state with the newest snapshot, which the leader has just sent.
+	Restore() error
 	// Capture returns quickly. The function that it returns writes the state of this moment, while Apply goes on.
-	Capture() (write func(io.Writer) error, err error)
-	// Portable turns a snapshot of this member into one for another member, by including all data that it refers to.
-	Portable(size int64, state io.ReadCloser) (portableSize int64, portable io.ReadCloser, err error)
+	Capture() (write func(io.Writer) error)
+
+	// Adopt reads the leader's snapshot at an index, calls fetch at most once for the data that this member lacks, and then calls install with the
+	// same state as a snapshot of its own.
+	Adopt(index uint64, offered io.Reader, fetch func(request []byte) (io.Reader, error), install func(own []byte) error) error
+	// Supply answers the request of another member's machine. The answer must show where it ends.
+	Supply(request []byte, answer io.Writer) error
+	// Whole returns the snapshot at an index with all its data, for a member of a release that cannot fetch.
+	Whole(index uint64) (size int64, whole io.ReadCloser, err error)
 }
 
 // MemberOptions configure a Member.
 type MemberOptions struct {
-	Dir      string // holds the log, the votes and the snapshots, which are kept or lost together
-	Server   string // id and address of this member; a new directory needs a new one
-	Machine  LogMachine
+	Files    *wal.Store    // the log, the votes and the snapshots, which are kept or lost together; the caller closes them
+	Server   string        // id and address of this member; new files need a new one
+	Machine  LogMachine    // has the state of the newest snapshot
 	Timeout  time.Duration // a leader that is silent for this long is replaced
 	Listener net.Listener
 	Dial     func(server string, timeout time.Duration) (net.Conn, error)
@@ -45,47 +49,27 @@ type MemberOptions struct {
 
 	// Room reports whether this member should store some more bytes from its leader. Nil is always.
 	Room func(bytes int64) bool
-
-	files wal.Options // for tests
 }
 
 // Member is this node's copy of a replicated log. A group of members elects one that leads: only it appends.
 type Member struct {
 	*group
-	log    *wal.Store
-	saving sync.Mutex
+	ledTerm atomic.Uint64 // of the last CatchUp
 }
 
 // ErrDamaged means that data on this member's disk is corrupt. The other members still have it.
 var ErrDamaged = wal.ErrDamaged
 
-// OpenMember opens the log in a directory and joins its group, if it belongs to one. The machine has the state of the last
-// snapshot then; later entries follow as soon as there is a leader. After ErrDamaged the directory has to be removed, as
-// after a Failure.
+// OpenMember joins the group of a log, if it belongs to one. The machine gets the entries after its snapshot as soon as there is a leader.
+// After ErrDamaged the files have to be removed, as after such a Failure.
 func OpenMember(o MemberOptions) (*Member, error) {
-	o.files.Log = o.Log
-	store, err := wal.OpenStore(o.Dir, o.files)
-	if err != nil {
-		return nil, err
-	}
-	logs, err := raft.NewLogCache(recentEntries, store)
-	var snaps *raft.FileSnapshotStore
-	if err == nil {
-		snaps, err = openMemberSnapshots(o.Dir)
-	}
-	if err == nil {
-		err = restoreLast(snaps, o.Machine)
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open member %s: %w", o.Dir, err), store.Close())
-	}
 	g, err := startGroup(groupOptions{
-		MemberOptions: o, disk: disk{logs, store, portableSnapshots{snaps, o.Machine}, store.Close}, machine: memberMachine{o.Machine},
+		MemberOptions: o, disk: disk{o.Files, o.Files, o.Files, func() error { return nil }}, machine: memberMachine{o.Machine},
 		quiet: true, beat: o.Timeout / 4,
 		tune: func(c *raft.Config) {
-			c.NoSnapshotRestoreOnStart = true // restoreLast did it
+			c.NoSnapshotRestoreOnStart = true
 			c.SnapshotThreshold = math.MaxUint64
-			c.TrailingLogs = math.MaxUint64  // Save removes the log
+			c.TrailingLogs = math.MaxUint64  // the machine compacts the log
 			c.MaxAppendEntries = 1           // transport.fill adds more
 			c.LeaderLeaseTimeout = o.Timeout // a leader gives up no sooner than its followers would
 			c.CommitTimeout = o.Timeout / 2
@@ -94,52 +78,53 @@ func OpenMember(o MemberOptions) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Member{group: g, log: store}, nil
+	return &Member{group: g}, nil
 }
 
-// recentEntries is how many entries are in memory for the other members. An entry may have a megabyte.
-const recentEntries = 8
+var errOtherTerm = errors.New("another member may have led meanwhile")
+
+// CatchUp returns when this member, which leads, has applied all entries of earlier leaders. From then on it may Append, until its term ends.
+func (m *Member) CatchUp(ctx context.Context) error {
+	term := m.raft.CurrentTerm()
+	if err := m.group.CatchUp(ctx); err != nil {
+		return err
+	}
+	if m.raft.CurrentTerm() != term {
+		return errOtherTerm
+	}
+	m.ledTerm.Store(term)
+	return nil
+}
 
 // Append adds an entry on the leader. It returns when a majority has it on disk and this member's machine has applied it. After an
 // error the entry may still be committed. Append may use the slice's spare capacity, and the caller must not change the entry
-// afterwards. Two appends at a time are faster than one.
+// afterwards.
 func (m *Member) Append(entry []byte) (index uint64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), hungAfter*m.o.Timeout)
 	defer cancel()
-	index, _, err = m.commit(ctx, wal.Seal(entry))
-	return index, err
+	term := m.ledTerm.Load()
+	if term != m.raft.CurrentTerm() {
+		return 0, errOtherTerm
+	}
+	f := m.raft.ApplyLog(raft.Log{Data: wal.Seal(entry), Extensions: binary.LittleEndian.AppendUint64(nil, term)}, timeLeft(ctx))
+	if err := await(ctx, f); err != nil {
+		return 0, err
+	}
+	return f.Index(), m.Failure()
 }
 
-// Save writes a snapshot, even if only the machine's own files have changed, and removes the log before the previous snapshot. Later
-// entries stay, so that a member that was briefly away needs no snapshot.
+// isOfOtherTerm reports whether raft has given an entry another term than Append meant it for. It may contradict the entries in between.
+func isOfOtherTerm(l *raft.Log) bool {
+	return len(l.Extensions) == 8 && binary.LittleEndian.Uint64(l.Extensions) != l.Term
+}
+
+// Save writes a snapshot, even if only the machine's own files have changed. It writes none if there was no leader since the member was
+// opened.
 func (m *Member) Save() error {
-	m.saving.Lock()
-	defer m.saving.Unlock()
-	before, err := m.snapshots.List()
-	if err != nil {
+	if err := await(m.life, m.raft.Snapshot()); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return err
 	}
-	if err := m.raft.Snapshot().Error(); errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	now, err := m.snapshots.List()
-	if err != nil || len(before) == 0 || len(now) == 0 || before[0].Index == now[0].Index {
-		return err
-	}
-	return m.log.Compact(before[0].Index)
-}
-
-// Trim frees all space of the log before the last snapshot, so that a member that lacks an entry of it needs that snapshot.
-func (m *Member) Trim() error {
-	m.saving.Lock()
-	defer m.saving.Unlock()
-	all, err := m.snapshots.List()
-	if err != nil || len(all) == 0 {
-		return err
-	}
-	return m.log.Trim(all[0].Index)
+	return nil
 }
 
 // Fail stops this member for good, because the caller found damage in its data.
@@ -161,54 +146,15 @@ func (m memberMachine) Apply(l *raft.Log) any {
 }
 
 // Restore implements raft.FSM.
-func (m memberMachine) Restore(from io.ReadCloser) error {
-	defer from.Close()
-	if err := m.LogMachine.Restore(from); err != nil {
+func (m memberMachine) Restore(io.ReadCloser) error {
+	if err := m.LogMachine.Restore(); err != nil {
 		return fmt.Errorf("restore a snapshot: %w", err)
 	}
 	return nil
 }
 
 // Snapshot implements raft.FSM.
-func (m memberMachine) Snapshot() (raft.FSMSnapshot, error) {
-	write, err := m.Capture()
-	return fsmSnapshot{write}, err
-}
-
-func openMemberSnapshots(dir string) (*raft.FileSnapshotStore, error) {
-	wal.RemovePartialSnapshots(dir)
-	return raft.NewFileSnapshotStoreWithLogger(dir, 1, hclog.NewNullLogger())
-}
-
-// restoreLast gives a machine its last snapshot as it is on this disk. Raft would give it a portable one.
-func restoreLast(snaps *raft.FileSnapshotStore, m LogMachine) error {
-	all, err := snaps.List()
-	if err != nil || len(all) == 0 {
-		return err
-	}
-	_, state, err := snaps.Open(all[0].ID)
-	if err != nil {
-		return fmt.Errorf("%w: open the last snapshot: %w", ErrDamaged, err)
-	}
-	return memberMachine{m}.Restore(state)
-}
-
-// portableSnapshots makes a LogMachine's snapshots portable when raft opens them to send them to other members.
-type portableSnapshots struct {
-	*raft.FileSnapshotStore
-	machine LogMachine
-}
-
-func (s portableSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	meta, state, err := s.FileSnapshotStore.Open(id)
-	if err != nil {
-		return nil, nil, err
-	}
-	if meta.Size, state, err = s.machine.Portable(meta.Size, state); err != nil {
-		return nil, nil, fmt.Errorf("make a snapshot portable: %w", err)
-	}
-	return meta, state, nil
-}
+func (m memberMachine) Snapshot() (raft.FSMSnapshot, error) { return fsmSnapshot{m.Capture()}, nil }
 
 // MemberStatus describes a group as one member sees it.
 type MemberStatus struct {

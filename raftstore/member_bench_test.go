@@ -3,27 +3,20 @@ package raftstore
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"net"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
-// countingMachine is a machine that only counts.
-type countingMachine struct{ bytes int }
+// idleMachine is a machine that ignores its entries, and never has a snapshot.
+type idleMachine struct{ LogMachine }
 
-func (h *countingMachine) Apply(_ uint64, entry []byte) error { h.bytes += len(entry); return nil }
-func (*countingMachine) Restore(io.Reader) error              { return nil }
-func (*countingMachine) Capture() (func(io.Writer) error, error) {
-	return func(io.Writer) error { return nil }, nil
-}
-func (*countingMachine) Portable(n int64, state io.ReadCloser) (int64, io.ReadCloser, error) {
-	return n, state, nil
-}
+func (idleMachine) Apply(uint64, []byte) error { return nil }
 
 // loopbackMembers starts a group over loopback and returns its leader.
 func loopbackMembers(b testing.TB, n int) *Member {
@@ -36,8 +29,12 @@ func loopbackMembers(b testing.TB, n int) *Member {
 		}
 		id := fmt.Sprint("m", i)
 		at[id] = l.Addr().String()
+		files, err := wal.Open(b.TempDir(), wal.Options{Member: true})
+		if err != nil {
+			b.Fatal(err)
+		}
 		m, err := OpenMember(MemberOptions{
-			Dir: filepath.Join(b.TempDir(), id), Server: id, Machine: &countingMachine{}, Timeout: time.Second, Listener: l, Log: discard, Changed: func() {},
+			Files: files, Server: id, Machine: idleMachine{}, Timeout: time.Second, Listener: l, Log: discard, Changed: func() {},
 			Dial: func(server string, timeout time.Duration) (net.Conn, error) {
 				return net.DialTimeout("tcp", at[server], timeout)
 			},
@@ -45,7 +42,7 @@ func loopbackMembers(b testing.TB, n int) *Member {
 		if err != nil {
 			b.Fatal(err)
 		}
-		b.Cleanup(func() { _ = m.Close() })
+		b.Cleanup(func() { _, _ = m.Close(), files.Close() })
 		all = append(all, m)
 	}
 	if err := all[0].Found(); err != nil {
@@ -63,6 +60,9 @@ func loopbackMembers(b testing.TB, n int) *Member {
 				voters++
 			}
 		}
+	}
+	if err := all[0].takeOver(); err != nil {
+		b.Fatal(err)
 	}
 	return all[0]
 }

@@ -39,7 +39,7 @@ func TestGroupsKeepAcknowledgedEntries(t *testing.T) {
 // TestGroupsLoseEntriesOnDisksThatLie checks that the simulation notices lost entries.
 func TestGroupsLoseEntriesOnDisksThatLie(t *testing.T) {
 	for seed := range uint64(100) {
-		if _, err := runWithFaults(t, seed, true); errors.Is(err, errLost) {
+		if _, err := runWithFaults(t, seed, true); errors.Is(err, errLost) || errors.Is(err, ErrDamaged) {
 			return
 		} else {
 			t.Log(err)
@@ -60,8 +60,7 @@ func runWithFaults(t *testing.T, seed uint64, lying bool) (acked int, err error)
 			h := w.add(i, dir)
 			h.disk = simdisk.New(rand.New(rand.NewPCG(seed, uint64(i))))
 			if lying {
-				h.disk.Lies = true
-				h.segment = 1 << 20 // a file that is complete is missed when the log is opened
+				h.disk.NoSync = true
 			}
 			w.hosts = append(w.hosts, h)
 		}
@@ -129,7 +128,7 @@ func (w *faultyGroup) write(writer int, over chan struct{}) {
 			l = h.Member
 		}
 		w.mu.Unlock()
-		if l == nil {
+		if l == nil || l.takeOver() != nil {
 			continue
 		}
 		entry := fmt.Sprintf("%d %d %0*d", writer, n, 1+100*(n%20), 0)
@@ -183,7 +182,7 @@ func (w *faultyGroup) crash(h *memberHost) {
 	w.mu.Unlock()
 	if m != nil {
 		h.host.Crash()
-		_ = m.Close()
+		_, _ = m.Close(), h.log.Close()
 	}
 }
 

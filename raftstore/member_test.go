@@ -3,6 +3,7 @@ package raftstore
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,72 +19,100 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-// listMachine is a LogMachine that stores its entries. Its portable snapshots look different.
+// listMachine is a LogMachine that stores its entries. Its snapshots hold them all, and yet it fetches them when it adopts one.
 type listMachine struct {
-	mu  sync.Mutex
-	at  uint64
-	all []string
-
+	files *wal.Store
 	delay time.Duration // of each Apply
+
+	mu sync.Mutex
+	listState
+	fetched int // bytes
+}
+
+type listState struct {
+	At  uint64
+	All []string
 }
 
 func (l *listMachine) Apply(index uint64, entry []byte) error {
 	time.Sleep(l.delay)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if index <= l.at {
-		panic(fmt.Sprintf("entry %d after %d", index, l.at))
+	if index <= l.At {
+		panic(fmt.Sprintf("entry %d after %d", index, l.At))
 	}
-	l.at, l.all = index, append(l.all, string(entry))
+	l.At, l.All = index, append(l.All, string(entry))
 	return nil
 }
 
-type listState struct {
-	At       uint64
-	Portable bool
-	All      []string
-}
-
-func (l *listMachine) Capture() (func(io.Writer) error, error) {
+func (l *listMachine) Capture() func(io.Writer) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := listState{At: l.at, All: slices.Clone(l.all)}
-	return func(w io.Writer) error { return json.NewEncoder(w).Encode(s) }, nil
+	s := listState{l.At, slices.Clone(l.All)}
+	return func(w io.Writer) error { return json.NewEncoder(w).Encode(s) }
 }
 
-func (l *listMachine) Restore(from io.Reader) error {
-	var s listState
-	if err := json.NewDecoder(from).Decode(&s); err != nil {
+func (l *listMachine) Restore() error {
+	if len(l.files.Snapshots()) == 0 {
+		return nil
+	}
+	_, content, err := l.Whole(0)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	b, err := io.ReadAll(content)
+	if err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.at, l.all = s.At, s.All
-	return nil
+	return json.Unmarshal(b, &l.listState)
 }
 
-func (l *listMachine) Portable(_ int64, state io.ReadCloser) (int64, io.ReadCloser, error) {
-	defer state.Close()
-	var s listState
-	if err := json.NewDecoder(state).Decode(&s); err != nil {
+func (l *listMachine) Whole(uint64) (int64, io.ReadCloser, error) {
+	meta, content, err := l.files.Open(l.files.Snapshots()[0].ID)
+	if err != nil {
 		return 0, nil, err
 	}
-	s.Portable = true
-	r, w := io.Pipe()
-	b, err := json.Marshal(s)
-	go func() { _, err := w.Write(b); w.CloseWithError(err) }()
-	return int64(len(b)), r, err
+	return meta.Size, content, nil
+}
+
+func (l *listMachine) Adopt(_ uint64, offered io.Reader, fetch func([]byte) (io.Reader, error), install func([]byte) error) error {
+	b, err := io.ReadAll(offered)
+	if err != nil {
+		return err
+	}
+	answer, err := fetch(b)
+	if err != nil {
+		return err
+	}
+	own := make([]byte, len(b))
+	n, err := io.ReadFull(answer, own)
+	l.mu.Lock()
+	l.fetched += n
+	if l.mu.Unlock(); err != nil {
+		return err
+	}
+	return install(own)
+}
+
+func (*listMachine) Supply(request []byte, answer io.Writer) error {
+	_, err := answer.Write(request)
+	return err
 }
 
 func (l *listMachine) entries() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.all)
+	return slices.Clone(l.All)
 }
 
 // memberSim is a group of members on a simulated network, inside a bubble.
@@ -104,7 +133,9 @@ type memberHost struct {
 	disk     *simdisk.Disk // of the log; nil: that of the test
 	segment  int
 	delay    time.Duration // of its machine, for each entry
+	log      *wal.Store
 	state    *listMachine
+	old      atomic.Bool  // it ends dialogues, as an earlier release does
 	link     atomic.Int64 // bytes a second that others can send to it; 0 is no limit
 	mute     atomic.Bool  // its answers get lost
 	full     atomic.Bool  // its disk has no room for the leader's bytes
@@ -152,17 +183,23 @@ func (h *memberHost) start() error {
 	if err != nil {
 		return err
 	}
-	files := wal.Options{SegmentSize: cmp.Or(h.segment, 16<<10)}
+	o := wal.Options{Member: true, FileSize: cmp.Or(h.segment, 16<<10)}
 	if h.disk != nil {
-		files.Disk = h.disk
+		o.Disk = h.disk
 	}
-	h.state = &listMachine{delay: h.delay}
+	if h.log, err = wal.Open(h.dir, o); err != nil {
+		return errors.Join(err, l.Close())
+	}
+	h.state = &listMachine{files: h.log, delay: h.delay}
+	if err := h.state.Restore(); err != nil {
+		return errors.Join(err, l.Close(), h.log.Close())
+	}
 	log := discard
 	if *verbose {
 		log = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelDebug})).With("member", h.id)
 	}
 	h.Member, err = OpenMember(MemberOptions{
-		Dir: h.dir, Server: h.id, Machine: h.state, Timeout: memberTimeout, Listener: l, Log: log, Changed: func() {}, files: files,
+		Files: h.log, Server: h.id, Machine: h.state, Timeout: memberTimeout, Listener: l, Log: log, Changed: func() {},
 		Room: func(int64) bool { return !h.full.Load() },
 		Dial: func(server string, timeout time.Duration) (net.Conn, error) {
 			to := h.crew.all[server]
@@ -178,8 +215,23 @@ func (h *memberHost) start() error {
 			return limitedConn{conn, to}, nil
 		},
 	})
+	if err != nil {
+		return errors.Join(err, h.log.Close())
+	}
+	return nil
+}
+
+// Save saves a snapshot, and removes the log before the previous one.
+func (h *memberHost) Save() error {
+	err := h.Member.Save()
+	if all := h.log.Snapshots(); err == nil && len(all) > 1 {
+		return h.log.Compact(all[1].Index-1, 0)
+	}
 	return err
 }
+
+// Trim removes the log before the last snapshot.
+func (h *memberHost) Trim() error { return h.log.Compact(h.log.Snapshots()[0].Index, 0) }
 
 // limitedConn is a connection to a host whose link may be slow or long.
 type limitedConn struct {
@@ -188,6 +240,9 @@ type limitedConn struct {
 }
 
 func (c limitedConn) Write(b []byte) (int, error) {
+	if c.to.old.Load() && len(b) == 1 && b[0] == dialogueByte {
+		b = []byte{dialogueByte + 1}
+	}
 	if rate := c.to.link.Load(); rate > 0 {
 		time.Sleep(time.Duration(int64(len(b)) * int64(time.Second) / rate))
 	}
@@ -205,7 +260,7 @@ func (c limitedConn) Read(b []byte) (int, error) {
 
 func (h *memberHost) close() {
 	if h.Member != nil {
-		_ = h.Close()
+		_, _ = h.Close(), h.log.Close()
 		h.Member = nil
 	}
 }
@@ -270,8 +325,21 @@ func promoteStep(leader *Member, server string) error {
 	return nil
 }
 
+// takeOver allows a new leader to append.
+func (m *Member) takeOver() error {
+	if m.ledTerm.Load() == m.raft.CurrentTerm() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), hungAfter*memberTimeout)
+	defer cancel()
+	return m.CatchUp(ctx)
+}
+
 func (h *memberHost) append(entries ...string) {
 	h.crew.t.Helper()
+	if err := h.takeOver(); err != nil {
+		h.crew.t.Fatal(err)
+	}
 	for _, e := range entries {
 		if _, err := h.Append([]byte(e)); err != nil {
 			h.crew.t.Fatal(err)
@@ -360,7 +428,10 @@ func TestMemberElectsItselfAtOnce(t *testing.T) {
 	})
 }
 
-func TestNewMemberGetsAPortableSnapshot(t *testing.T) {
+func TestNewMemberFetchesASnapshot(t *testing.T)           { testNewMember(t, false) }
+func TestMemberOfAnEarlierReleaseGetsItWhole(t *testing.T) { testNewMember(t, true) }
+
+func testNewMember(t *testing.T, old bool) {
 	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(1)
 		for i := range 4 {
@@ -370,8 +441,12 @@ func TestNewMemberGetsAPortableSnapshot(t *testing.T) {
 			}
 		}
 		h := c.all["m1"].open()
+		h.old.Store(old)
 		c.join(h)
 		c.wantEntries(numbers(0, 40), h)
+		if fetched := h.state.fetched > 0; fetched == old {
+			t.Errorf("it has fetched %d bytes", h.state.fetched)
+		}
 		if err := all[0].Transfer(context.Background(), h.id); err != nil {
 			t.Error(err)
 		}
@@ -387,6 +462,29 @@ func TestNewMemberGetsAPortableSnapshot(t *testing.T) {
 		if errors.Join(all[0].Failure(), h.Failure()) != nil {
 			t.Error("a member failed")
 		}
+	})
+}
+
+func TestEntryOfAnEarlierTermIsRefused(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		all[0].append("0")
+		term := all[0].Status().Term
+		for _, i := range []int{1, 0} {
+			if err := c.leader().Transfer(context.Background(), all[i].id); err != nil {
+				t.Fatal(err)
+			}
+			c.within(5*time.Second, "it leads", func() bool { return c.leader() == all[i] })
+		}
+		if _, err := all[0].Append([]byte("stale")); err == nil {
+			t.Error("appended without catching up")
+		}
+		late := raft.Log{Data: wal.Seal([]byte("stale")), Extensions: binary.LittleEndian.AppendUint64(nil, term)}
+		if all[0].raft.ApplyLog(late, 0).Error() == nil {
+			t.Error("raft took an entry that had passed that check before the elections")
+		}
+		c.newLeader(nil).append("1")
+		c.wantEntries(numbers(0, 2), all...)
 	})
 }
 

@@ -1,10 +1,12 @@
 package raftstore
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -115,8 +117,14 @@ func TestDamagedMemberFailsWithoutCorruptingOthers(t *testing.T) {
 			all[0].append(numbers(0, 30)...)
 			c.wantEntries(numbers(0, 30), all...)
 			damaged := all[seed%3]
-			damaged.disk.FlipBit()
 			damaged.close()
+			rnd := rand.New(rand.NewPCG(seed, 0))
+			damaged.disk.Damage(func(path string, content []byte) bool {
+				if filepath.Ext(path) == ".log" {
+					content[rnd.IntN(len(bytes.TrimRight(content, "\x00")))] ^= 1 << rnd.IntN(8)
+				}
+				return filepath.Ext(path) == ".log"
+			})
 			err := damaged.start()
 			if err == nil {
 				damaged.Elect()
@@ -269,7 +277,7 @@ func TestSaveStoresChangesMadeWithoutEntries(t *testing.T) {
 		for range 2 {
 			time.Sleep(time.Second)
 			h.state.mu.Lock()
-			h.state.all[0] += "x"
+			h.state.All[0] += "x"
 			h.state.mu.Unlock()
 			if err := h.Save(); err != nil {
 				t.Fatal(err)

@@ -91,19 +91,15 @@ func RecoverMember(dir, server string) error {
 	if _, err := os.Stat(dir); err != nil {
 		return fmt.Errorf("%w: %w", ErrNothingToRecover, err)
 	}
-	log, err := wal.OpenStore(dir, wal.Options{Log: discard})
+	log, err := wal.Open(dir, wal.Options{Member: true, Log: discard})
 	if err != nil {
 		return err
 	}
-	return errors.Join(resetMembers(log, dir, server), log.Close())
+	return errors.Join(resetMembers(log, server), log.Close())
 }
 
-func resetMembers(log *wal.Store, dir, server string) error {
-	snaps, err := openMemberSnapshots(dir)
-	if err != nil {
-		return err
-	}
-	last, err := lastIndex(disk{logs: log, snaps: snaps})
+func resetMembers(log *wal.Store, server string) error {
+	last, err := lastIndex(disk{logs: log, snaps: log})
 	if err == nil && last == 0 {
 		err = ErrNothingToRecover
 	}

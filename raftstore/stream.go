@@ -25,6 +25,9 @@ func (s streams) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.group.o.Machine != nil {
+		return &acceptedStream{stream: stream{c, s.group}}, nil
+	}
 	return stream{c, s.group}, nil
 }
 

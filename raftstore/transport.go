@@ -23,18 +23,16 @@ type transport struct {
 	*raft.NetworkTransport
 	group    *group
 	requests chan raft.RPC // of other servers, and of this one to itself
-	end      func()
 	mu       sync.Mutex
 	peers    map[raft.ServerID]progress
 	catchUp  catchUp
 }
 
 func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {
-	ctx, end := context.WithCancel(context.Background())
 	t := &transport{
-		NetworkTransport: raft.NewNetworkTransportWithConfig(c), group: g, requests: make(chan raft.RPC), end: end, peers: map[raft.ServerID]progress{},
+		NetworkTransport: raft.NewNetworkTransportWithConfig(c), group: g, requests: make(chan raft.RPC), peers: map[raft.ServerID]progress{},
 	}
-	go t.receive(ctx)
+	go t.receive(g.life)
 	return t
 }
 
@@ -84,7 +82,7 @@ func (t *transport) caughtUp() bool {
 }
 
 func (t *transport) Close() error {
-	t.end()
+	t.group.end()
 	return t.NetworkTransport.Close()
 }
 
@@ -134,11 +132,26 @@ func (t *transport) fill(r *raft.Raft, id raft.ServerID, q *raft.AppendEntriesRe
 	}
 }
 
-// InstallSnapshot notes if the other server has no room for the snapshot. Of its error only the text arrives.
-func (t *transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, data io.Reader) error {
-	err := t.NetworkTransport.InstallSnapshot(id, at, q, a, data)
+// InstallSnapshot sends a snapshot, and notes if the other server has no room for it. Of its error only the text arrives.
+func (t *transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, data io.Reader) (err error) {
+	if t.group.o.Machine == nil {
+		err = t.NetworkTransport.InstallSnapshot(id, at, q, a, data)
+	} else if err = t.group.offer(string(id), q, a, data); errors.Is(err, ErrCannotFetch) {
+		err = t.sendWhole(id, at, *q, a)
+	}
 	t.update(id, q.Term, func(p *progress) { p.refuses = err != nil && strings.Contains(err.Error(), errNoRoom.Error()) })
 	return err
+}
+
+// sendWhole sends a snapshot with all its data in one request.
+func (t *transport) sendWhole(id raft.ServerID, at raft.ServerAddress, q raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse) error {
+	size, whole, err := t.group.o.Machine.Whole(q.LastLogIndex)
+	if err != nil {
+		return err
+	}
+	defer whole.Close()
+	q.Size = size
+	return t.NetworkTransport.InstallSnapshot(id, at, &q, a, whole)
 }
 
 // update changes a server's progress in a term.

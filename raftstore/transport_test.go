@@ -3,8 +3,6 @@ package raftstore
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -149,19 +147,5 @@ func TestMemberWithoutRoomTakesNeitherEntriesNorASnapshot(t *testing.T) {
 		}
 		small.full.Store(false)
 		c.wantEntries(want, small)
-	})
-}
-
-func TestPartialSnapshotIsRemoved(t *testing.T) {
-	simulateMembers(t, func(c *memberSim) {
-		h := c.all["m0"]
-		partial := filepath.Join(h.dir, "snapshots", "2-7-1000.tmp")
-		if err := os.MkdirAll(partial, 0o700); err != nil {
-			t.Fatal(err)
-		}
-		h.open()
-		if _, err := os.Stat(partial); err == nil {
-			t.Error("it is still there")
-		}
 	})
 }

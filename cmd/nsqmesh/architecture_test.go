@@ -18,7 +18,7 @@ const module = "github.com/nsqmesh/nsqmesh/"
 // allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
 	"cmd/nsqmesh":     {"node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
+	"cmd/server":      {"raftstore/wal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"httpapi/api", "node/client", "node/seeded"},
 	"cmd/tools":       {"admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
@@ -73,7 +73,7 @@ var allowedImports = map[string][]string{
 	"cmd/server/servertest":   {"cmd/server"},
 	"node/client/integration": {},
 	"node/client/watch":       {},
-	"raftstore/wal/simdisk":   {},
+	"raftstore/wal/simdisk":   {"node/files"},
 	"cmd/internal/sockets":    {"gossip"},
 	"cmd/internal/model":      {},
 	"cmd/internal/sim":        {"cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup"},
@@ -87,7 +87,6 @@ var libraryOwners = map[string]string{
 	"github.com/hashicorp/memberlist":       "gossip",
 	"github.com/hashicorp/raft":             "raftstore",
 	"github.com/hashicorp/raft-boltdb":      "raftstore",
-	"github.com/hashicorp/raft-wal":         "raftstore/wal",
 	"go.etcd.io/bbolt":                      "raftstore",
 	"github.com/nsqio/go-diskqueue":         "node/spool",
 	"github.com/benbjohnson/immutable":      "node/registry",

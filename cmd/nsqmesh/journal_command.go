@@ -156,6 +156,7 @@ func (t *journalTool) status(inspect inspector, std cli.Stdio) error {
 func verifyJournals(inspect inspector, std cli.Stdio) error {
 	var messages, damaged int64
 	err := inspect(func(_ journalName, j *journal.Journal) error {
+		j.Verify()
 		for _, name := range j.Topics() {
 			if err := j.Topic(name).Read(func(journal.Stored) error { messages++; return nil }); err != nil {
 				return err

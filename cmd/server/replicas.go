@@ -17,6 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 	"github.com/nsqmesh/nsqmesh/raftstore"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // newReplicas creates the manager of this node's journal replicas. Gossip is not running yet.
@@ -74,11 +75,11 @@ func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Repl
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
 		Options: journal.Options{Dir: o.Dir, Room: s.hasRoom, Log: s.log},
-		Salvage: o.Recovered,
-		Member: func(machine *journal.Replica) (journal.Member, error) {
+		Salvage: o.Recovered, Counters: o.Counters,
+		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {
 			listener := s.mesh.StreamListener(purpose(o.Server))
 			m, err := raftstore.OpenMember(raftstore.MemberOptions{
-				Dir: o.LogDir, Server: o.Server, Machine: machine, Timeout: s.opts.RaftTimeout,
+				Files: files, Server: o.Server, Machine: machine, Timeout: s.opts.RaftTimeout,
 				Listener: listener,
 				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)

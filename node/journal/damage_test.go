@@ -1,52 +1,42 @@
 package journal
 
 import (
-	"bytes"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
+	"maps"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 // breakLog makes the next write fail, like a disk that is briefly full or broken.
 func breakLog(t *testing.T, j *Journal) {
 	t.Helper()
-	if err := j.submit(func(e *entry) {
-		e.applied = append(e.applied, func() {
-			full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			defer full.Close()
-			open, _ := filepath.Glob("/proc/self/fd/*")
-			for _, name := range open {
-				if file, _ := os.Readlink(name); strings.HasPrefix(file, j.o.Dir) && strings.HasSuffix(file, ".wal") {
-					fd, _ := strconv.Atoi(filepath.Base(name))
-					if err := syscall.Dup3(int(full.Fd()), fd, 0); err != nil {
-						t.Error(err)
-					}
-				}
-			}
-		})
-	}); err != nil {
-		t.Fatal(err)
+	must(t, j.Flush())
+	j.o.disk.(*simdisk.Disk).Unsynced.Store(1)
+}
+
+func flipBit(t *testing.T, d *simdisk.Disk, text string) {
+	t.Helper()
+	if !d.FlipBit(text) {
+		t.Fatalf("%q is in no file", text)
 	}
 }
 
 func TestChangesAreWrittenAfterAFailedWrite(t *testing.T) {
-	dir := t.TempDir()
-	j := open(t, dir, Options{})
+	synctest.Test(t, testChangesAreWrittenAfterAFailedWrite)
+}
+
+func testChangesAreWrittenAfterAFailedWrite(t *testing.T) {
+	disk := newDisk(1)
+	j := openOn(t, disk, Options{})
 	topic, gone := j.Topic("orders"), j.Topic("gone")
 	topic.SetOpen(true)
 	old := subscribe(t, topic, "old")
@@ -70,7 +60,7 @@ func TestChangesAreWrittenAfterAFailedWrite(t *testing.T) {
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	j = open(t, dir, Options{})
+	j = openOn(t, disk, Options{})
 	if names := j.Topics(); !slices.Equal(names, []string{"orders"}) {
 		t.Errorf("got topics %q, want only orders", names)
 	}
@@ -94,7 +84,11 @@ func subscribeWithRetry(t *testing.T, topic *Topic, channel string) *consumer {
 }
 
 func TestChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
-	j := open(t, t.TempDir(), Options{})
+	synctest.Test(t, testChannelKeepsMessagesAfterAFailedWrite)
+}
+
+func testChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
+	j := openOn(t, newDisk(1), Options{})
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
@@ -111,8 +105,8 @@ func TestChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
 }
 
 func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
-	dir := t.TempDir()
-	j := open(t, dir, Options{})
+	disk := newDisk(1)
+	j := openOn(t, disk, Options{})
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
@@ -128,10 +122,10 @@ func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	flipBit(t, filepath.Join(dir, "log", "*.wal"), "damaged")
-	j = open(t, dir, Options{})
-	if j.damaged.Load() != 1 {
-		t.Errorf("got %d damaged entries, want 1", j.damaged.Load())
+	flipBit(t, disk, "damaged")
+	j = openOn(t, disk, Options{})
+	if j.Stats().Damaged != 1 {
+		t.Errorf("got %d damaged entries, want 1", j.Stats().Damaged)
 	}
 	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 4); !slices.Equal(got, []string{"second", "third", "fifth", "sixth"}) {
 		t.Errorf("got %q, want second, third, fifth and sixth", got)
@@ -139,8 +133,8 @@ func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
 }
 
 func TestDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {
-	dir := t.TempDir()
-	j := open(t, dir, Options{})
+	disk := newDisk(1)
+	j := openOn(t, disk, Options{})
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
@@ -148,202 +142,17 @@ func TestDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {
 	if err := topic.Publish([]message.Message{{ID: 1 << 40, Body: "later", Due: due}}); err != nil {
 		t.Fatal(err)
 	}
-	c.take(t, 1)
+	_, err := c.cursor.Take(1)
+	must(t, err)
 	publish(t, topic, "damaged") // in one entry with that delivery
-	c.take(t, 2)
+	c.take(t, 1)
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	flipBit(t, filepath.Join(dir, "log", "*.wal"), "damaged")
-	got, err := subscribe(t, open(t, dir, Options{}).Topic("orders"), "billing").cursor.Take(1)
+	flipBit(t, disk, "damaged")
+	got, err := subscribe(t, openOn(t, disk, Options{}).Topic("orders"), "billing").cursor.Take(1)
 	if err != nil || len(got) != 1 || got[0].Due != due {
 		t.Errorf("got %+v, %v; want the deferred message with its due time", got, err)
-	}
-}
-
-func flipBit(t *testing.T, pattern, at string) {
-	t.Helper()
-	names, _ := filepath.Glob(pattern)
-	for _, name := range names {
-		content, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if i := bytes.Index(content, []byte(at)); i >= 0 {
-			content[i] ^= 1
-			if err := os.WriteFile(name, content, 0o600); err != nil {
-				t.Fatal(err)
-			}
-			return
-		}
-	}
-	t.Fatalf("%q is in no file", at)
-}
-
-func TestLogThatEndsBeforeItsSnapshotAcceptsNewEntries(t *testing.T) {
-	dir := t.TempDir()
-	j := open(t, dir, Options{})
-	topic := j.Topic("orders")
-	topic.SetOpen(true)
-	subscribe(t, topic, "billing")
-	publish(t, topic, numbered(0, 3)...)
-	if err := j.Close(); err != nil {
-		t.Fatal(err)
-	}
-	short := t.TempDir()
-	if err := os.CopyFS(short, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
-	j = open(t, dir, Options{})
-	topic = j.Topic("orders")
-	for i := 3; i < 10; i++ {
-		publish(t, topic, numbered(i, i+1)...)
-	}
-	saved := make(chan struct{})
-	if err := j.submit(func(e *entry) {
-		e.applied = append(e.applied, func() {
-			j.startSnapshot()
-			s := <-j.saved
-			j.saved = nil
-			if s.err != nil {
-				t.Error(s.err)
-			}
-			close(saved)
-		})
-	}); err != nil {
-		t.Fatal(err)
-	}
-	<-saved
-	if err := os.RemoveAll(filepath.Join(short, "snapshots")); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.CopyFS(filepath.Join(short, "snapshots"), os.DirFS(filepath.Join(dir, "snapshots"))); err != nil {
-		t.Fatal(err)
-	}
-	j = open(t, short, Options{})
-	publish(t, j.Topic("orders"), numbered(10, 12)...)
-	if err := j.Close(); err != nil {
-		t.Fatal(err)
-	}
-	j = open(t, short, Options{})
-	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 12); !slices.Equal(got, numbered(0, 12)) {
-		t.Errorf("got %q, want messages 0 to 11", got)
-	}
-}
-
-func TestDataFileIsRewrittenAfterAFailedFsync(t *testing.T) {
-	dir := t.TempDir()
-	o := Options{memoryBytes: 1, logBytes: 1 << 30}
-	j := open(t, dir, o)
-	topic := j.Topic("orders")
-	topic.SetOpen(true)
-	subscribe(t, topic, "billing")
-	publish(t, topic, numbered(0, 10)...) // goes to a data file at once
-	var failed string
-	betweenEntries(t, j, func() {
-		failed = j.writing.path
-		j.writing.file.Close() // so that its sync fails
-		j.startSnapshot()
-		j.snapshotSaved(<-j.saved)
-		j.startSnapshot()
-		j.snapshotSaved(<-j.saved)
-	})
-	if err := os.Remove(failed); err != nil && !os.IsNotExist(err) {
-		t.Fatal(err)
-	}
-	j.Close()
-	j = open(t, dir, o)
-	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 10); !slices.Equal(got, numbered(0, 10)) {
-		t.Errorf("got %q, want messages 0 to 9", got)
-	}
-}
-
-func TestDamagedChunkIsSkipped(t *testing.T) {
-	j := open(t, t.TempDir(), Options{memoryBytes: 1, logBytes: 1 << 30})
-	topic := j.Topic("orders")
-	publish(t, topic, "damaged")
-	publish(t, topic, numbered(0, 3)...)
-	if err := j.submit(func(*entry) {}); err != nil {
-		t.Fatal(err)
-	}
-	flipBit(t, filepath.Join(j.o.Dir, "data", "*.dat"), "damaged")
-	got, remove, err := topic.Oldest(10)
-	if err != nil || len(got) != 3 {
-		t.Fatalf("got %d messages and error %v, want 3 and nil", len(got), err)
-	}
-	if err := remove(); err != nil || topic.Waiting() != 0 {
-		t.Errorf("got %d waiting messages and error %v, want 0 and nil", topic.Waiting(), err)
-	}
-}
-
-// betweenEntries calls a function on the journal's run loop, between two entries.
-func betweenEntries(t *testing.T, j *Journal, what func()) {
-	t.Helper()
-	if err := j.submit(func(e *entry) { e.applied = append(e.applied, what) }); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func TestDamagedSnapshotFallsBackToThePreviousOne(t *testing.T) {
-	dir := t.TempDir()
-	o := Options{memoryBytes: 1, logBytes: 1 << 30, segmentBytes: 32 << 10}
-	j := open(t, dir, o)
-	topic := j.Topic("orders")
-	topic.SetOpen(true)
-	fast, slow := subscribe(t, topic, "fast"), subscribe(t, topic, "slow")
-	for i := range 6 {
-		bodies := numbered(i*100, i*100+100)
-		publish(t, topic, bodies...)
-		fast.take(t, i*100+100)
-		fast.finish(bodies...)
-		slow.take(t, i*100+50)
-		slow.finish(numbered(0, i*100+50)...)
-		betweenEntries(t, j, func() {
-			endPauses(j)
-			j.reclaim()
-			j.startSnapshot()
-			j.snapshotSaved(<-j.saved)
-		})
-	}
-	publish(t, topic, "last")
-	if err := j.Close(); err != nil {
-		t.Fatal(err)
-	}
-	damage := func(n int) {
-		t.Helper()
-		names, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))
-		slices.Sort(names)
-		if len(names) < n {
-			t.Fatalf("%d snapshots, want %d", len(names), n)
-		}
-		for _, name := range names[len(names)-n:] {
-			if err := os.Truncate(name, 20); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	want := append(numbered(550, 600), "last")
-	for range 2 { // the second round starts from the files that the first one left
-		damage(1)
-		j = open(t, dir, o)
-		if got := subscribe(t, j.Topic("orders"), "slow").take(t, 51); !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-		if d := subscribe(t, j.Topic("orders"), "fast").cursor.Depth(); d != 1 || j.damaged.Load() != 1 {
-			t.Errorf("got depth %d in the other channel and %d damaged parts, want 1 and 1", d, j.damaged.Load())
-		}
-		betweenEntries(t, j, func() {
-			j.startSnapshot()
-			j.snapshotSaved(<-j.saved)
-		})
-		if err := j.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	damage(2)
-	o.Dir, o.Log = dir, j.o.Log
-	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "restore this directory from a copy") {
-		t.Errorf("without a snapshot got %v, want advice to restore the directory", err)
 	}
 }
 
@@ -351,8 +160,8 @@ func TestDamagedSnapshotFallsBackToThePreviousOne(t *testing.T) {
 func TestDeadLetterIsInExactlyOneTopic(t *testing.T) {
 	for name, lost := range map[string]bool{"stored": false, "lost": true} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			j := open(t, dir, Options{})
+			disk := newDisk(1)
+			j := openOn(t, disk, Options{})
 			topic, dead := j.Topic("orders"), j.Topic("dead")
 			topic.SetOpen(true)
 			c := subscribe(t, topic, "billing")
@@ -363,7 +172,7 @@ func TestDeadLetterIsInExactlyOneTopic(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if n := len(c.cursor.delivered); n > 0 || dead.Waiting() != 1 {
+			if n := len(c.cursor.Unfinished()); n > 0 || dead.Waiting() != 1 {
 				t.Errorf("the channel has %d messages, the other topic %d, want 0 and 1", n, dead.Waiting())
 			}
 			if err := j.Close(); err != nil {
@@ -371,10 +180,10 @@ func TestDeadLetterIsInExactlyOneTopic(t *testing.T) {
 			}
 			want := [2]int64{0, 1}
 			if lost {
-				flipBit(t, filepath.Join(dir, "log", "*.wal"), "dead letter")
+				flipBit(t, disk, "dead letter")
 				want = [2]int64{1, 0}
 			}
-			j = open(t, dir, Options{})
+			j = openOn(t, disk, Options{})
 			if got := [2]int64{subscribe(t, j.Topic("orders"), "billing").cursor.Depth(), j.Topic("dead").Waiting()}; got != want {
 				t.Errorf("the topics have %v messages, want %v", got, want)
 			}
@@ -383,8 +192,12 @@ func TestDeadLetterIsInExactlyOneTopic(t *testing.T) {
 }
 
 func TestDeadLetterStaysInItsChannelWhenTheWriteFails(t *testing.T) {
-	dir := t.TempDir()
-	j := open(t, dir, Options{})
+	synctest.Test(t, testDeadLetterStaysInItsChannelWhenTheWriteFails)
+}
+
+func testDeadLetterStaysInItsChannelWhenTheWriteFails(t *testing.T) {
+	disk := newDisk(1)
+	j := openOn(t, disk, Options{})
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
@@ -400,156 +213,168 @@ func TestDeadLetterStaysInItsChannelWhenTheWriteFails(t *testing.T) {
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	j = open(t, dir, Options{})
+	j = openOn(t, disk, Options{})
 	if d, n := subscribe(t, j.Topic("orders"), "billing").cursor.Depth(), j.Topic("dead").Waiting(); d != 1 || n != 0 {
 		t.Errorf("the channel has %d messages, the other topic %d, want 1 and 0", d, n)
 	}
 }
 
-// TestLargeCursorIsWrittenInParts rewrites a cursor after a failed write, with more unfinished messages than fit into a record.
-func TestLargeCursorIsWrittenInParts(t *testing.T) {
-	dir := t.TempDir()
-	o := Options{maxChanges: 50}
-	j := open(t, dir, o)
-	topic := j.Topic("orders")
-	topic.SetOpen(true)
-	c := subscribe(t, topic, "billing")
+// TestLargeCursorIsWrittenInParts ends the log after each record of a cursor whose changes do not fit into one.
+func TestLargeCursorIsWrittenInParts(t *testing.T) { synctest.Test(t, testLargeCursor) }
+
+func testLargeCursor(t *testing.T) {
+	j := openOn(t, newDisk(1), Options{maxChanges: 50})
+	topic, c := orders(t, j)
 	publish(t, topic, numbered(0, 1000)...)
-	breakLog(t, j)
+	s := j.replica.currentState()
 	c.take(t, 1000)
-	c.finish(numbered(300, 600)...)
-	subscribeWithRetry(t, topic, "other")
-	c.finish(numbered(600, 900)...)
-	if err := j.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if j.index < 20 {
-		t.Errorf("got %d entries, want at least 20", j.index)
-	}
-	j = open(t, dir, o)
-	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 400); !slices.Equal(got, append(numbered(0, 300), numbered(900, 1000)...)) {
-		t.Errorf("got %d messages, want messages 0 to 299 and 900 to 999", len(got))
+	c.finish(numbered(300, 900)...)
+	must(t, j.Flush())
+	entry, err := j.replica.files.Read(s.index + 1)
+	must(t, err)
+	records, begin := 0, 1
+	must(t, forEachRecord(entry, func(r *record) error {
+		err := applyTo(s, append([]byte{entryFormat}, entry[begin:r.end]...), false)
+		if n := s.topics["orders"].need(); n.unfinishedIn(1, 301) != 300 || n.unfinishedIn(901, 1001) != 100 {
+			t.Errorf("after record %d unfinished messages are missing", records)
+		}
+		records, begin = records+1, r.end
+		return err
+	}))
+	if n := s.topics["orders"].need().unfinished(); records != 8 || n != 400 {
+		t.Errorf("got %d records and %d unfinished messages, want 8 and 400", records, n)
 	}
 }
 
-// withTwoSnapshots returns the directory of a closed journal with a backlog of 300 messages: a third before each snapshot, and a third after.
-func withTwoSnapshots(t *testing.T) (dir, newest string) {
-	t.Helper()
-	dir = t.TempDir()
-	j := open(t, dir, Options{memoryBytes: 1 << 10, logBytes: 1 << 30, segmentBytes: 4 << 10})
+func TestDamagedRunIsSkipped(t *testing.T) {
+	disk := newDisk(1)
+	j := openOn(t, disk, Options{})
 	topic := j.Topic("orders")
-	topic.SetOpen(true)
-	subscribe(t, topic, "billing")
+	publish(t, topic, "damaged")
+	publish(t, topic, numbered(0, 3)...)
+	flipBit(t, disk, "damaged")
+	if _, _, lost, err := topic.ReadFrom(1); lost != 1 || err != nil || j.Stats().Damaged != 1 {
+		t.Errorf("got %d lost messages, %d damaged parts and %v, want one of each", lost, j.Stats().Damaged, err)
+	}
+	got, remove, err := topic.Oldest(10)
+	if err != nil || len(got) != 3 {
+		t.Fatalf("got %d messages and error %v, want 3 and nil", len(got), err)
+	}
+	if err := remove(); err != nil || topic.Waiting() != 0 {
+		t.Errorf("got %d waiting messages and error %v, want 0 and nil", topic.Waiting(), err)
+	}
+}
+
+// withTwoSnapshots returns the disk of a closed journal with a backlog of 300 messages: a third before each snapshot, and a third after.
+func withTwoSnapshots(t *testing.T) (disk *simdisk.Disk, newest, older string) {
+	t.Helper()
+	disk = newDisk(1)
+	j := openOn(t, disk, Options{})
+	topic, _ := orders(t, j)
 	for i := range 30 {
 		publish(t, topic, numbered(i*10, i*10+10)...)
 		if i == 9 || i == 19 {
-			betweenEntries(t, j, func() {
-				j.startSnapshot()
-				j.snapshotSaved(<-j.saved)
-			})
+			saveSnapshot(t, j.replica)
 		}
 	}
-	list, err := j.store.(localStore).Snapshots()
-	if err := errors.Join(err, j.Close()); err != nil || len(list) != 2 {
-		t.Fatalf("got %d snapshots and %v, want 2", len(list), err)
+	must(t, j.Close())
+	all := j.replica.files.Snapshots()
+	return disk, filepath.Join("journal", "snapshots", all[0].ID), filepath.Join("journal", "snapshots", all[1].ID)
+}
+
+// flipAfter changes a bit of a file, behind a text.
+func flipAfter(t *testing.T, disk *simdisk.Disk, file, text string) {
+	t.Helper()
+	if !disk.Damage(func(path string, content []byte) bool {
+		i := strings.Index(string(content), text)
+		if path == file && i >= 0 {
+			content[i+len(text)] ^= 2
+		}
+		return path == file && i >= 0
+	}) {
+		t.Fatalf("no %s in %s", text, file)
 	}
-	names, _ := filepath.Glob(filepath.Join(dir, "snapshots", fmt.Sprintf("1-%d-*", list[0].Index)))
-	return dir, names[0]
 }
 
 func TestOneWrongBitInASnapshotLosesNothing(t *testing.T) {
 	for name, at := range map[string]struct{ file, after string }{
-		"messages": {"state.bin", "orders"},
-		"syntax":   {"meta.json", ""},
-		"id":       {"meta.json", `"ID":"1-`},
-		"index":    {"meta.json", `"Index":`},
-		"term":     {"meta.json", `"Term":`},
+		"length":  {"state.bin", ""},
+		"numbers": {"state.bin", "orders"},
+		"syntax":  {"meta.json", ""},
+		"id":      {"meta.json", `"ID":"1-`},
+		"index":   {"meta.json", `"Index":`},
+		"term":    {"meta.json", `"Term":`},
 	} {
-		t.Run(name, func(t *testing.T) {
-			dir, newest := withTwoSnapshots(t)
-			path := filepath.Join(newest, at.file)
-			b, err := os.ReadFile(path)
-			if err != nil || !bytes.Contains(b, []byte(at.after)) {
-				t.Fatalf("no %s in %s: %v", at.after, path, err)
-			}
-			b[bytes.Index(b, []byte(at.after))+len(at.after)] ^= 2
-			if err := os.WriteFile(path, b, 0o600); err != nil {
-				t.Fatal(err)
-			}
+		inBubble(t, name, func(t *testing.T) {
+			disk, newest, _ := withTwoSnapshots(t)
+			flipAfter(t, disk, filepath.Join(newest, at.file), at.after)
 			for start := range 3 {
-				j := open(t, dir, Options{memoryBytes: 1, logBytes: 1, segmentBytes: 4 << 10}) // a snapshot is due from the first entry on
+				j := openOn(t, disk, Options{})
 				if got := subscribe(t, j.Topic("orders"), "billing").take(t, 300); !slices.Equal(got, numbered(0, 300)) {
 					t.Fatalf("start %d: got %q, want messages 0 to 299", start, got)
 				}
-				if n := j.damaged.Load(); (n == 1) != (start == 0) {
+				if n := j.Stats().Damaged; (n == 1) != (start == 0) {
 					t.Errorf("start %d: %d damaged parts, want one at the first start only", start, n)
 				}
-				reclaimNow(t, j)
-				if err := j.Close(); err != nil {
-					t.Fatal(err)
-				}
+				time.Sleep(time.Minute)
+				must(t, j.Close())
 			}
 		})
 	}
 }
 
-// describeFiles returns name, time of the last change and content of everything in a directory.
-func describeFiles(t *testing.T, dir string) (all []string) {
-	t.Helper()
-	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
-		if err == nil {
-			content, _ := os.ReadFile(path) // none for a directory
-			all = append(all, fmt.Sprintf("%s %v %x", path, info.ModTime(), sha256.Sum256(content)))
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
+func TestJournalWithoutAnIntactSnapshotStaysAsItIs(t *testing.T) {
+	disk, newest, older := withTwoSnapshots(t)
+	flipAfter(t, disk, filepath.Join(newest, "state.bin"), "orders")
+	flipAfter(t, disk, filepath.Join(older, "state.bin"), "orders")
+	before := slices.Sorted(maps.Keys(disk.Contents()))
+	_, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk})
+	if err == nil || !strings.Contains(err.Error(), "restore this directory from a copy") {
+		t.Errorf("got %v, want advice to restore the directory", err)
 	}
-	return all
+	if after := slices.Sorted(maps.Keys(disk.Contents())); !slices.Equal(after, before) {
+		t.Errorf("the files were %q and are %q", before, after)
+	}
 }
 
-func TestInspectChangesNoFile(t *testing.T) {
-	dir, newest := withTwoSnapshots(t)
-	for _, damaged := range []int64{0, 1} {
-		before, messages := describeFiles(t, dir), 0
-		err := Inspect(dir, slog.New(slog.DiscardHandler), func(j *Journal) error {
-			if n := j.Stats().Damaged; n != damaged {
-				t.Errorf("%d damaged parts, want %d", n, damaged)
+func TestInspectChangesNoFileAndVerifyFindsAllDamage(t *testing.T) {
+	disk, newest, older := withTwoSnapshots(t)
+	for damaged, damage := range []func(){
+		func() {},
+		func() { flipAfter(t, disk, filepath.Join(older, "state.bin"), "orders") },
+		func() { flipBit(t, disk, "message 17") },
+	} {
+		damage()
+		before, messages := fmt.Sprint(disk.Contents()), 0
+		must(t, inspect(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk}, false, func(j *Journal) error {
+			if j.Verify(); j.Stats().Damaged != int64(damaged) {
+				t.Errorf("%d damaged parts, want %d", j.Stats().Damaged, damaged)
 			}
 			return j.Topic("orders").Read(func(Stored) error { messages++; return nil })
-		})
-		if err != nil || messages != 300 {
-			t.Errorf("read %d messages, want 300: %v", messages, err)
+		}))
+		if want := 300 - damaged/2*10; messages != want {
+			t.Errorf("read %d messages beside %s, want %d", messages, newest, want)
 		}
-		if after := describeFiles(t, dir); !slices.Equal(after, before) {
-			t.Errorf("the files were\n%s\nand are\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
-		}
-		if err := os.Truncate(filepath.Join(newest, "state.bin"), 20); err != nil {
-			t.Fatal(err)
+		if fmt.Sprint(disk.Contents()) != before {
+			t.Error("the files have changed")
 		}
 	}
 }
 
-func TestFailedReadIsNotDamage(t *testing.T) {
-	j := open(t, t.TempDir(), Options{memoryBytes: 1})
-	topic := j.Topic("orders")
-	topic.SetOpen(true)
-	c := subscribe(t, topic, "billing")
+func TestFailedReadIsNotDamage(t *testing.T) { synctest.Test(t, testFailedRead) }
+
+func testFailedRead(t *testing.T) {
+	disk := newDisk(1)
+	j := openOn(t, disk, Options{})
+	topic, c := orders(t, j)
 	publish(t, topic, numbered(0, 5)...)
-	reclaimNow(t, j)
-	path := j.dataPath(1)
-	if err := errors.Join(os.Rename(path, path+".away"), os.Mkdir(path, 0o700)); err != nil { // it can be opened, but not read
-		t.Fatal(err)
-	}
+	time.Sleep(3 * cacheTime)
+	disk.Unreadable.Store(3)
 	if got, err := c.cursor.Take(5); err == nil {
 		t.Fatalf("got %d messages and no error from a file that cannot be read", len(got))
 	}
-	if err := errors.Join(os.Remove(path), os.Rename(path+".away", path)); err != nil {
-		t.Fatal(err)
-	}
-	if got := c.take(t, 5); !slices.Equal(got, numbered(0, 5)) || j.damaged.Load() != 0 {
-		t.Errorf("got %q and %d damaged parts, want all five and none", got, j.damaged.Load())
+	if got := c.take(t, 5); !slices.Equal(got, numbered(0, 5)) || j.Stats().Damaged != 0 {
+		t.Errorf("got %q and %d damaged parts, want all five and none", got, j.Stats().Damaged)
 	}
 }
 
@@ -568,7 +393,7 @@ func TestLargestBatchIsReadBackAndALargerOneRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	j = open(t, dir, Options{})
-	if n := j.Topic("orders").Waiting(); n != 2 || j.damaged.Load() != 0 {
-		t.Errorf("got %d messages and %d damaged parts after a restart, want 2 and none", n, j.damaged.Load())
+	if n := j.Topic("orders").Waiting(); n != 2 || j.Stats().Damaged != 0 {
+		t.Errorf("got %d messages and %d damaged parts after a restart, want 2 and none", n, j.Stats().Damaged)
 	}
 }

@@ -9,7 +9,7 @@ func TestFactsSurviveTheLogAndASnapshot(t *testing.T) {
 	for name, snapshot := range map[string]bool{"log": false, "snapshot": true} {
 		t.Run(name, func(t *testing.T) {
 			dir, retention := t.TempDir(), Retention{Age: time.Hour, Bytes: 1 << 40, Version: 7, FromFile: true}
-			j := open(t, dir, Options{memoryBytes: 1})
+			j := open(t, dir, Options{})
 			topic := j.Topic("orders")
 			topic.SetCreated(3)
 			topic.SetOpen(true)
@@ -20,12 +20,8 @@ func TestFactsSurviveTheLogAndASnapshot(t *testing.T) {
 			if err := topic.Publish(messages); err != nil {
 				t.Fatal(err)
 			}
-			reclaimNow(t, j)
 			if snapshot {
-				betweenEntries(t, j, func() {
-					j.startSnapshot()
-					j.snapshotSaved(<-j.saved)
-				})
+				saveSnapshot(t, j.replica)
 			}
 			if err := j.Close(); err != nil {
 				t.Fatal(err)

@@ -1,8 +1,8 @@
 package journal
 
 import (
-	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -11,25 +11,34 @@ import (
 
 // Inspect calls use with the journal in a directory, and changes no file. use may only read.
 func Inspect(dir string, log *slog.Logger, use func(*Journal) error) error {
-	return InspectReplica(dir, dir, log, use)
+	return inspect(Options{Dir: dir, Log: log}, false, use)
 }
 
-// InspectReplica is like Inspect for a replica, whose member has its log in logDir. The last entries may never have been committed.
-func InspectReplica(dir, logDir string, log *slog.Logger, use func(*Journal) error) error {
-	files, err := wal.Open(logDir, wal.Options{ReadOnly: true, Log: log})
+// InspectReplica is like Inspect for a replica. Its last entries may never have been committed.
+func InspectReplica(dir string, log *slog.Logger, use func(*Journal) error) error {
+	return inspect(Options{Dir: dir, Log: log}, true, use)
+}
+
+func inspect(o Options, member bool, use func(*Journal) error) error {
+	r, err := openFiles(ReplicaOptions{Options: o, Salvage: true}, wal.Options{Member: member, ReadOnly: true})
 	if err != nil {
-		return fmt.Errorf("open journal: %w", err)
+		return err
 	}
-	defer func() { _ = files.Close() }() // nothing was written
-	j := emptyJournal(Options{Dir: dir, Log: log})
-	j.readOnly = true
-	if err := j.restore(files); err != nil {
-		return fmt.Errorf("read journal %s: %w", dir, err)
+	defer func() { _ = r.files.Close() }() // nothing was written
+	if err := r.replay(); err != nil {
+		return err
 	}
-	for _, t := range j.allTopics() {
-		t.free()
-	}
+	r.member = alone{r}
+	j := r.newJournal()
+	j.ended = ErrClosed
+	close(j.done)
 	return use(j)
+}
+
+// Verify reads all that a start would not: the older snapshot, and the messages that are only retained. Stats counts the damage.
+func (j *Journal) Verify() {
+	j.replica.keeper.sweep()
+	j.replica.checkAll(func(int) bool { return true })
 }
 
 // Stored is a message that is not finished.
@@ -38,88 +47,67 @@ type Stored struct {
 	Channels []string // which have yet to finish it, sorted; none if it waits in the topic
 }
 
-// Contents summarizes the messages of a topic in the journal.
+// Contents summarizes the messages of a topic in the journal, as far as they are committed.
 type Contents struct {
 	Topic    string
 	Messages int64 // that some channel has yet to finish, or that wait in the topic
-	Bytes    int64 // including other messages in the same chunks, which are removed together
+	Bytes    int64 // of those and the retained ones, as they are stored
 }
 
 // Contents returns a summary for each topic, sorted by name.
 func (j *Journal) Contents() (all []Contents) {
-	for _, name := range j.Topics() {
-		t := j.Topic(name)
-		t.mu.Lock()
-		c := Contents{Topic: name, Messages: t.countUnfinished()}
-		for _, chunk := range t.chunks {
-			c.Bytes += max(chunk.size, int64(chunk.length))
-		}
-		t.mu.Unlock()
-		all = append(all, c)
+	s := j.replica.currentState()
+	for _, name := range s.names() {
+		n := s.topics[name].need()
+		u := s.topics[name].usage(n)
+		all = append(all, Contents{Topic: name, Messages: n.unfinished(), Bytes: u.Unfinished + u.Retained})
 	}
 	return all
 }
 
-// countUnfinished counts the messages that some channel has yet to finish, or that wait in the topic. t.mu is held.
-func (t *Topic) countUnfinished() int64 {
-	unread, delivered := t.unfinished()
-	n := t.count(unread)
-	for number := range delivered {
-		if number < unread {
-			n++
-		}
-	}
-	return n
-}
-
-// unfinished returns the number of the first message that some channel, or the topic, has not read, and for each message that was
-// delivered the channels that have not finished it. t.mu is held.
-func (t *Topic) unfinished() (unread uint64, delivered map[uint64]map[string]*unfinished) {
-	unread, delivered = t.released+1, map[uint64]map[string]*unfinished{}
-	for name, c := range t.cursors {
-		unread = min(unread, c.next)
-		for _, u := range c.allUnfinished() {
-			if delivered[u.number] == nil {
-				delivered[u.number] = map[string]*unfinished{}
-			}
-			delivered[u.number][name] = u
-		}
-	}
-	return unread, delivered
-}
-
 // Read calls yield for each unfinished message of the topic, oldest first. The journal must not be in use meanwhile.
 func (t *Topic) Read(yield func(Stored) error) error {
-	t.mu.Lock()
-	_, unfinished := t.unfinished()
-	t.mu.Unlock()
+	r := t.journal.replica
+	r.mu.Lock()
+	committed := r.state.topics[t.name]
+	r.mu.Unlock()
+	if committed == nil {
+		return nil
+	}
+	n := committed.need()
+	n.from = n.unread
 	for next := uint64(0); ; {
-		t.mu.Lock()
-		first, messages, err := t.read(next)
-		t.mu.Unlock()
-		if err != nil || len(messages) == 0 {
+		first, batch, err := t.read(n.firstFrom(next))
+		if err != nil || len(batch) == 0 {
 			return err
 		}
-		next = first + uint64(len(messages))
-		for i, m := range messages {
-			number := first + uint64(i)
-			s := Stored{Message: m}
-			for name, cursor := range t.cursors {
-				u := unfinished[number][name]
-				if u != nil {
-					s.Attempts, s.Due = max(s.Attempts, u.attempts), max(s.Due, u.due)
-				}
-				if u != nil || number >= cursor.next {
-					s.Channels = append(s.Channels, name)
-				}
-			}
-			if len(s.Channels) == 0 && number <= t.released {
+		next = first + uint64(len(batch))
+		for i, s := range committed.describe(first, batch) {
+			if len(s.Channels) == 0 && first+uint64(i) <= committed.released {
 				continue
 			}
-			slices.Sort(s.Channels)
 			if err := yield(s); err != nil {
 				return err
 			}
 		}
 	}
+}
+
+// describe says for consecutive messages which channels have yet to finish them.
+func (t *topicState) describe(first uint64, batch []message.Message) []Stored {
+	all, end := make([]Stored, len(batch)), first+uint64(len(batch))
+	for i := range all {
+		all[i].Message = batch[i]
+	}
+	for _, channel := range slices.Sorted(maps.Keys(t.cursors)) {
+		c := t.cursors[channel]
+		for p := range c.unfinished.between(first, min(end, c.next)) {
+			s := &all[p.number-first]
+			s.Channels, s.Attempts, s.Due = append(s.Channels, channel), max(s.Attempts, p.attempts), max(s.Due, p.due)
+		}
+		for number := max(first, c.next); number < end; number++ {
+			all[number-first].Channels = append(all[number-first].Channels, channel)
+		}
+	}
+	return all
 }

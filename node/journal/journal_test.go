@@ -1,20 +1,22 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 var seeds = flag.Int("seeds", 40, "runs of the crash test")
@@ -22,15 +24,49 @@ var seeds = flag.Int("seeds", 40, "runs of the crash test")
 func open(t testing.TB, dir string, o Options) *Journal {
 	t.Helper()
 	o.Dir, o.Log = dir, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
-	if o.segmentBytes == 0 {
-		o.segmentBytes = 256 << 10
-	}
+	o.fileBytes = cmp.Or(o.fileBytes, 256<<10)
 	j, err := Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { j.Close() })
 	return j
+}
+
+func newDisk(seed uint64) *simdisk.Disk { return simdisk.New(rand.New(rand.NewPCG(seed, 9))) }
+
+// openOn opens the journal on a simulated disk.
+func openOn(t testing.TB, d *simdisk.Disk, o Options) *Journal {
+	t.Helper()
+	o.disk = d
+	return open(t, "journal", o)
+}
+
+// orders returns an open topic with a channel.
+func orders(t testing.TB, j *Journal) (*Topic, *consumer) {
+	t.Helper()
+	topic := j.Topic("orders")
+	c := subscribe(t, topic, "billing")
+	topic.SetOpen(true)
+	return topic, c
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// saveSnapshot saves a snapshot, and removes the log before the previous one.
+func saveSnapshot(t testing.TB, r *Replica) {
+	t.Helper()
+	k := &r.keeper
+	k.work.Lock()
+	defer k.work.Unlock()
+	if saved, err := k.save(k.sweep(), 0); !saved || err != nil {
+		t.Fatalf("saved a snapshot: %t, %v", saved, err)
+	}
 }
 
 var ids = message.NewIDSource(1)
@@ -197,9 +233,9 @@ func TestTopicKeepsMessagesUntilItHasAChannel(t *testing.T) {
 	}
 }
 
-func TestBacklogOverflowsToDisk(t *testing.T) {
+func TestBacklogIsReadFromDisk(t *testing.T) {
 	dir := t.TempDir()
-	o := Options{memoryBytes: 64 << 10, logBytes: 256 << 10}
+	o := Options{cacheBytes: 64 << 10}
 	j := open(t, dir, o)
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
@@ -219,8 +255,14 @@ func TestBacklogOverflowsToDisk(t *testing.T) {
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if j.memory > o.memoryBytes {
-		t.Errorf("got %d bytes in memory, want at most %d", j.memory, o.memoryBytes)
+	cached := int64(0)
+	for _, r := range topic.shelf.all() {
+		if p := r.cached.Load(); p != nil {
+			cached += sizeOf(p.messages)
+		}
+	}
+	if cached > o.cacheBytes {
+		t.Errorf("got %d bytes in memory, want at most %d", cached, o.cacheBytes)
 	}
 	j = open(t, dir, o)
 	topic = j.Topic("orders")
@@ -236,9 +278,9 @@ func TestBacklogOverflowsToDisk(t *testing.T) {
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	topic.free()
-	if n := len(topic.chunks); n > 0 {
-		t.Errorf("got %d chunks after all messages were finished, want 0", n)
+	j.replica.keeper.sweep()
+	if n := len(topic.shelf.all()); n > 0 {
+		t.Errorf("got %d runs after all messages were finished, want 0", n)
 	}
 }
 
@@ -250,46 +292,30 @@ type model struct {
 }
 
 // TestCrashes publishes, delivers, finishes and requeues at random, while channels are created and removed. Now and then it continues
-// with a copy of the files, as after a crash. Each channel must receive every acknowledged message. A finished message may be
+// with the disk as a crash has left it. Each channel must receive every acknowledged message. A finished message may be
 // redelivered only if the finish was not in the log yet.
 func TestCrashes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("random crashes belong to make long")
-	}
-	n := *seeds
-	for seed := range uint64(n) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			o := Options{memoryBytes: 8 << 10, logBytes: 64 << 10, segmentBytes: 32 << 10, Lazy: seed%2 == 1}
-			dir := t.TempDir()
-			runWithCrashes(t, seed, open(t, dir, o), func(j *Journal) *Journal {
-				copied := t.TempDir()
-				ok := false
-				if err := j.submit(func(e *entry) {
-					e.applied = append(e.applied, func() {
-						if ok = j.saved == nil; ok { // raft's snapshots are replaced in several steps
-							os.RemoveAll(copied)
-							if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
-								t.Error(err)
-							}
-						}
-					})
-				}); err != nil {
-					t.Fatal(err)
-				}
-				if !ok {
-					return nil
-				}
-				if err := j.Close(); err != nil {
-					t.Fatal(err)
-				}
-				dir = copied
-				return open(t, dir, o)
-			})
+	forSeeds(t, 4, func(t *testing.T, seed uint64) {
+		d, o := newDisk(seed), Options{cacheBytes: 8 << 10, fileBytes: 32 << 10, Lazy: seed%2 == 1, maxChanges: 5}
+		runWithCrashes(t, seed, openOn(t, d, o), func(j *Journal) *Journal {
+			d = d.Restart(o.Lazy)
+			_ = j.Close() // which cannot write any more
+			return openOn(t, d, o)
 		})
+	})
+}
+
+// forSeeds runs a test on virtual time for each seed, or for a few.
+func forSeeds(t *testing.T, few int, test func(*testing.T, uint64)) {
+	if !testing.Short() {
+		few = *seeds
+	}
+	for seed := range uint64(few) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, seed) }) })
 	}
 }
 
-// runWithCrashes runs random operations on j. takeOver simulates a crash and returns the next journal, or nil if it cannot crash now.
+// runWithCrashes runs random operations on j. takeOver simulates a crash and returns the next journal.
 func runWithCrashes(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journal) {
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	topic := j.Topic("t")
@@ -420,16 +446,14 @@ func runWithCrashes(t *testing.T, seed uint64, j *Journal, takeOver func(*Journa
 			clear(c.got)
 			c.mu.Unlock()
 			clear(models[name].waiting)
+		case r < 91:
+			time.Sleep(time.Duration(rnd.IntN(8000)) * time.Millisecond) // for the keeper
 		case r < 95:
 			if err := j.Flush(); err != nil {
 				t.Fatal(err)
 			}
 			flushed()
-			next := takeOver(j)
-			if next == nil {
-				continue
-			}
-			j = next
+			j = takeOver(j)
 			topic = j.Topic("t")
 			for name := range channels {
 				channels[name] = subscribe(t, topic, name)
@@ -501,4 +525,24 @@ func TestDepthIncludesABatchUntilItHasArrived(t *testing.T) {
 	if got := <-depths; got != [2]int64{2, 0} {
 		t.Errorf("got the depths %v before and after the arrival, want 2 and 0", got)
 	}
+}
+
+func TestMessagesWithOneIDAreNotMistakenForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		topic, c := orders(t, openOn(t, newDisk(1), Options{}))
+		twice, other := message.Message{ID: 7, Timestamp: 1, Body: "twice"}, message.Message{ID: 7, Timestamp: 2, Body: "other"}
+		must(t, topic.Publish([]message.Message{twice, twice, other}))
+		c.cursor.Want(3)
+		if time.Sleep(time.Minute); c.count() != 2 {
+			t.Fatalf("got %d messages, want the other one to wait", c.count())
+		}
+		c.cursor.Finish(7)
+		if got := c.take(t, 3); got[2] != "other" || topic.Idle() {
+			t.Errorf("got %q", got)
+		}
+		c.cursor.Finish(7)
+		if must(t, topic.Flush()); !topic.journal.replica.Idle() {
+			t.Error("a message is left")
+		}
+	})
 }

@@ -1,23 +1,22 @@
 package journal
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 )
 
 func TestOldestTimeOfABacklogOnDisk(t *testing.T) {
-	dir, o := t.TempDir(), Options{memoryBytes: 16 << 10, logBytes: 64 << 10}
+	dir, o := t.TempDir(), Options{cacheBytes: 16 << 10}
 	j := open(t, dir, o)
 	j.Topic("orders").SetOpen(true)
 	subscribe(t, j.Topic("orders"), "slow")
-	for i := range 100 {
-		b := batch(strings.Repeat("x", 4<<10))
-		b[0].Timestamp = int64(i + 1)
-		if err := j.Topic("orders").Publish(b); err != nil {
-			t.Fatal(err)
-		}
+	all := batch(slices.Repeat([]string{strings.Repeat("x", 4<<10)}, 100)...)
+	for i := range all {
+		all[i].Timestamp = int64(i + 1)
 	}
+	must(t, j.Topic("orders").Publish(all))
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,7 @@ type Places struct {
 
 // Places returns the places of the topic. It takes time in proportion to the unfinished messages that were delivered.
 func (t *Topic) Places() Places {
-	r := t.journal.replica
-	p := Places{Channels: map[string]Progress{}, InDoubt: r != nil && !r.member.Confirmed()}
+	p := Places{Channels: map[string]Progress{}, InDoubt: t.journal.inDoubt()}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p.Retained, p.Released, p.Last = t.last+1, t.released, t.last
@@ -30,15 +29,18 @@ func (t *Topic) Places() Places {
 // ReadFrom returns some consecutive messages, which must not be modified: the first that the topic still has from a number on. It returns
 // none at the end. lost counts the messages before them that it skipped because they are damaged.
 func (t *Topic) ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	first, batch, err = t.read(from)
-	for _, c := range t.chunks[t.chunkIndex(from):] {
-		if c.first >= first {
+	h, stored := t.view()
+	end := h.last + 1
+	if len(batch) > 0 {
+		end = first
+	}
+	for _, r := range runsFrom(stored.all(), from) {
+		if r.first >= end {
 			break
 		}
-		if c.damaged {
-			lost += int64(c.count)
+		if r.health.Load() == givenUp {
+			lost += int64(r.count)
 		}
 	}
 	return first, batch, lost, err

@@ -22,11 +22,12 @@ func (c *Cursor) Progress() Progress {
 
 // progress is Progress for a caller that holds Topic.mu.
 func (c *Cursor) progress() Progress {
-	p := Progress{Next: c.next, Unfinished: make(map[uint64]Unfinished, len(c.delivered)+len(c.returned))}
-	for _, u := range c.delivered {
-		p.Unfinished[u.number] = Unfinished{u.attempts, u.due, true}
+	returned := c.returned()
+	p := Progress{Next: c.next, Unfinished: make(map[uint64]Unfinished, len(c.lent)+returned.count)}
+	for _, l := range c.lent {
+		p.Unfinished[l.number] = Unfinished{l.attempts, l.due, true}
 	}
-	for _, u := range c.returned {
+	for u := range returned.all() {
 		p.Unfinished[u.number] = Unfinished{u.attempts, u.due, false}
 	}
 	return p

@@ -3,75 +3,138 @@ package journal
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
-// An entry of the log is its format and then records: a kind, the length of the rest, and the rest. Numbers are varints.
-// A release that does not know a format or a kind must not skip it, or it would deliver the wrong messages.
+// An entry of the log is its format and then records: a kind, the length of the rest, the name of a topic, and fields. Numbers are varints.
+// A release that does not know a format or a kind must not skip it, or it would deliver the wrong messages. So a new kind may be written
+// only when all members of a journal know it. New fields may follow the old ones at any time, because readers ignore them.
 const entryFormat = 1
 
 const (
-	kindNumber        = 'n' // topic, number of its last message before the entry
-	kindPublish       = 'p' // topic, messages
-	kindCursor        = 'c' // topic, channel, changes of a cursor; if they are complete, its creation stamp
-	kindRemoveChannel = 'r' // topic, channel
-	kindOpen          = 'o' // topic, whether its messages go to the channels, number of the last that did
-	kindDropWaiting   = 'w' // topic, number of the last dropped message
-	kindRemoveTopic   = 'x' // topic
-	kindRetain        = 'k' // topic, whether finished messages stay, number of the first that does, facts
+	kindNumber        = 'n' // number of the topic's last message before the entry
+	kindPublish       = 'p' // messages
+	kindCursor        = 'c' // a cursorRecord
+	kindRemoveChannel = 'r' // channel
+	kindOpen          = 'o' // whether messages go to the channels, number of the last that did
+	kindDropWaiting   = 'w' // number of the last dropped message
+	kindRemoveTopic   = 'x'
+	kindRetain        = 'k' // whether finished messages stay, number of the first that does, facts
 )
+
+const recordHead = 5 // kind and length
 
 var errFormat = errors.New("the journal has records that this release does not know: use a later release")
 
-var errDamaged = errors.New("record of the journal is damaged")
+var errMalformed = fmt.Errorf("%w: a record is malformed", wal.ErrDamaged)
 
-// appendRecord appends a record whose content write appends.
-func appendRecord(b []byte, kind byte, write func([]byte) []byte) []byte {
+// appendRecord appends a record with the fields that write appends.
+func appendRecord(b []byte, kind byte, topic string, write func([]byte) []byte) []byte {
 	b = append(b, kind, 0, 0, 0, 0)
 	start := len(b)
-	b = write(b)
+	b = write(message.AppendText(b, topic))
 	binary.LittleEndian.PutUint32(b[start-4:], uint32(len(b)-start))
 	return b
 }
 
+// record is a record of an entry, whose fields have yet to be read.
+type record struct {
+	reader
+	kind  byte
+	topic string
+	end   int // its offset in the entry
+}
+
 // forEachRecord calls apply for each record of an entry.
-func forEachRecord(entry []byte, apply func(kind byte, r *reader) error) error {
-	if len(entry) == 0 {
-		return nil
-	}
-	if entry[0] != entryFormat {
+func forEachRecord(entry []byte, apply func(*record) error) error {
+	if len(entry) > 0 && entry[0] != entryFormat {
 		return errFormat
 	}
-	for b := entry[1:]; len(b) > 0; {
-		if len(b) < 5 {
-			return errDamaged
+	for r := (record{end: 1}); r.end < len(entry); {
+		b := entry[r.end:]
+		if len(b) < recordHead || int64(binary.LittleEndian.Uint32(b[1:])) > int64(len(b)-recordHead) {
+			return errMalformed
 		}
-		n := binary.LittleEndian.Uint32(b[1:])
-		if uint64(n) > uint64(len(b)-5) {
-			return errDamaged
-		}
-		r := newReader(b[5 : 5+n])
-		if err := apply(b[0], r); err != nil {
+		size := recordHead + int(binary.LittleEndian.Uint32(b[1:]))
+		r.kind, r.Rest, r.end = b[0], b[recordHead:size], r.end+size
+		r.topic = r.string()
+		if err := apply(&r); err != nil {
 			return err
 		}
 		if r.Bad {
-			return errDamaged
+			return errMalformed
 		}
-		b = b[5+n:]
 	}
 	return nil
+}
+
+// cursorRecord holds changes of a cursor, and creates it if it is new.
+type cursorRecord struct {
+	channel string
+	whole   bool // the cursor has no other unfinished messages than those that changes put in
+	next    uint64
+	changes []change
+	created uint64 // stamp; 0 leaves it as it is
+}
+
+func (c *cursorRecord) append(b []byte) []byte {
+	b = binary.AppendUvarint(appendBool(message.AppendText(b, c.channel), c.whole), c.next)
+	gone := 0
+	for _, one := range c.changes {
+		if one.gone {
+			gone++
+		}
+	}
+	b = c.appendList(c.appendList(b, true, gone), false, len(c.changes)-gone)
+	if c.created != 0 {
+		b = binary.AppendUvarint(b, c.created)
+	}
+	return b
+}
+
+// appendList appends the n changes that take messages out, or those that put them in.
+func (c *cursorRecord) appendList(b []byte, gone bool, n int) []byte {
+	b = binary.AppendUvarint(b, uint64(n))
+	last := uint64(0)
+	for _, one := range c.changes {
+		if one.gone != gone {
+			continue
+		}
+		if b, last = binary.AppendVarint(b, int64(one.number-last)), one.number; !gone {
+			b = binary.AppendVarint(binary.AppendUvarint(b, uint64(one.attempts)), one.due)
+		}
+	}
+	return b
+}
+
+// cursor reads a cursorRecord up to its stamp. The changes are sorted by number, with one for each.
+func (r *reader) cursor() cursorRecord {
+	c := cursorRecord{channel: r.string(), whole: r.bool(), next: r.Uint()}
+	for _, gone := range [...]bool{true, false} {
+		one := change{gone: gone}
+		for range r.count(1) {
+			if one.number += uint64(r.int()); !gone {
+				one.attempts, one.due = uint16(min(r.Uint(), math.MaxUint16)), r.int()
+			}
+			c.changes = append(c.changes, one)
+		}
+	}
+	c.changes = lastOfEach(c.changes)
+	return c
 }
 
 // appendMessages appends a batch. Ids and timestamps are stored as differences, which take a byte or two each.
 func appendMessages(b []byte, batch []message.Message) []byte {
 	b = binary.AppendUvarint(b, uint64(len(batch)))
-	var last message.Message
+	last := &message.Message{}
 	for i := range batch {
-		m := &batch[i]
-		b = append(appendMessageHead(b, m, &last), m.Body...)
-		last = *m
+		b = append(appendMessageHead(b, &batch[i], last), batch[i].Body...)
+		last = &batch[i]
 	}
 	return b
 }
@@ -97,6 +160,20 @@ func encodedSize(batch []message.Message) (size int) {
 	return size
 }
 
+func appendUints(b []byte, all ...uint64) []byte {
+	for _, n := range all {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func appendBool(b []byte, v bool) []byte {
+	if v {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
 // reader extends message.Reader with the types that only journals use.
 type reader struct{ message.Reader }
 
@@ -118,27 +195,18 @@ func (r *reader) count(size int) int {
 	return int(n)
 }
 
-func (r *reader) string() string { return string(r.Bytes(r.Uint())) }
+func (r *reader) string() string { return strings.Clone(r.Text()) }
 
 func (r *reader) bool() bool { return r.Uint() != 0 }
 
-// messages reads a batch. Each body is a copy, so that one message in flight does not keep the others in memory.
-func (r *reader) messages() []message.Message {
-	batch := make([]message.Message, r.count(5))
-	var last message.Message
-	for i := range batch {
-		m := &batch[i]
-		m.ID = last.ID + message.ID(r.int())
-		m.Timestamp = last.Timestamp + r.int()
-		m.Due = r.int()
-		attempts := r.Uint()
-		r.Bad = r.Bad || attempts > math.MaxUint16
-		m.Attempts = uint16(attempts)
-		m.Body = r.string()
-		last = *m
-	}
-	if r.Bad {
-		return nil
-	}
-	return batch
+const smallestMessage = 5 // bytes
+
+// message reads the message that follows m in a batch, into m. The body is a part of the reader's bytes.
+func (r *reader) message(m *message.Message) {
+	m.ID += message.ID(r.int())
+	m.Timestamp += r.int()
+	m.Due = r.int()
+	attempts := r.Uint()
+	r.Bad = r.Bad || attempts > math.MaxUint16
+	m.Attempts, m.Body = uint16(attempts), r.Text()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/raftstore"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // openLeader opens a journal with three members in this process, connected over loopback, and returns the leader's journal.
@@ -32,9 +33,9 @@ func openLeader(b *testing.B) *journal.Journal {
 		dir := b.TempDir()
 		r, err := journal.OpenReplica(journal.ReplicaOptions{
 			Options: journal.Options{Dir: dir, Log: log},
-			Member: func(r *journal.Replica) (journal.Member, error) {
+			Member: func(r *journal.Replica, files *wal.Store) (journal.Member, error) {
 				m, err := raftstore.OpenMember(raftstore.MemberOptions{
-					Dir: dir, Server: server, Machine: r, Timeout: time.Second, Listener: listeners[server], Changed: func() {}, Log: log,
+					Files: files, Server: server, Machine: r, Timeout: time.Second, Listener: listeners[server], Changed: func() {}, Log: log,
 					Dial: func(server string, timeout time.Duration) (net.Conn, error) {
 						return net.DialTimeout("tcp", listeners[server].Addr().String(), timeout)
 					},

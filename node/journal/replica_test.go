@@ -3,259 +3,194 @@ package journal
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-// group is a fake raft group that commits the leader's entries at once. Other members get entries a little later, or a
-// snapshot if the log no longer has them.
+// group is three replicas with raft, on a simulated network and simulated disks. It needs virtual time.
 type group struct {
 	t         *testing.T
 	o         Options
-	rnd       *rand.Rand
-	mu        sync.Mutex
-	entries   [][]byte      // the first has index 1
-	roundTrip time.Duration // of each entry
-	members   []*groupMember
+	net       *simnet.Network
+	nodes     []*node
+	roundTrip atomic.Int64 // nanoseconds
 }
 
-type groupMember struct {
-	group   *group
-	dir     string
-	machine *Replica
+type node struct {
+	*Replica // nil while it is down
+	group    *group
+	ip       string
+	host     *simnet.Host
+	disk     *simdisk.Disk
+	raft     *raftstore.Member
+	counters Counters
 
-	applying sync.Mutex // held while the machine is called, as raft does
-	applied  int
-	snapshot []byte
-	at       int // index of the snapshot
-
-	mu   sync.Mutex
-	dead bool
+	received atomic.Int64 // bytes
+	breakAt  atomic.Int64 // nothing more arrives after so many; 0 is never
 }
 
-func newGroup(t *testing.T, seed uint64, o Options) *group {
-	g := &group{t: t, o: o, rnd: rand.New(rand.NewPCG(seed, 8))}
-	for range 3 {
-		m := &groupMember{group: g, dir: t.TempDir()}
-		g.members = append(g.members, m)
-		m.start()
+// newGroup returns a group that its first node leads.
+func newGroup(t *testing.T, seed uint64, o Options) (*group, *Journal) {
+	g := &group{t: t, o: o, net: simnet.New(seed)}
+	for i := range 3 {
+		g.nodes = append(g.nodes, &node{group: g, ip: fmt.Sprint("10.4.0.", i+1), disk: newDisk(seed + uint64(i))})
 	}
 	t.Cleanup(func() {
-		for _, m := range g.members {
-			_ = m.machine.Close()
+		for _, n := range g.nodes {
+			n.crash()
 		}
+		time.Sleep(time.Minute) // for raft's last connections
 	})
-	return g
-}
-
-func (m *groupMember) start() {
-	o := m.group.o
-	o.Dir, o.Log = m.dir, slog.New(slog.NewTextHandler(m.group.t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
-	_, err := OpenReplica(ReplicaOptions{Options: o, Member: func(r *Replica) (Member, error) {
-		m.dead, m.machine, m.applied = false, r, m.at
-		if m.snapshot != nil {
-			return m, r.Restore(bytes.NewReader(m.snapshot))
-		}
-		return m, nil
-	}})
-	if err != nil {
-		m.group.t.Fatal(err)
+	for _, n := range g.nodes {
+		n.start()
 	}
+	first := g.nodes[0].raft
+	must(t, first.Found())
+	first.Elect()
+	g.await("the founder leads", first.Leads)
+	for _, n := range g.nodes[1:] {
+		must(t, first.Change(raftstore.PromoteSpare, n.ip))
+	}
+	return g, g.nodes[0].lead()
 }
 
-// apply brings the machine up to an entry.
-func (m *groupMember) apply(through int) {
-	m.applying.Lock()
-	defer m.applying.Unlock()
-	for m.applied < through {
-		m.group.mu.Lock()
-		entry := bytes.Clone(m.group.entries[m.applied])
-		m.group.mu.Unlock()
-		m.applied++
-		if err := m.machine.Apply(uint64(m.applied), entry); err != nil {
-			m.group.t.Error(err)
+func (g *group) await(what string, done func() bool) {
+	g.t.Helper()
+	for end := time.Now().Add(10 * time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			g.t.Fatalf("waited in vain until %s", what)
 		}
 	}
 }
 
-func (m *groupMember) isDead() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.dead
-}
-
-func (m *groupMember) Append(entry []byte) (uint64, error) {
-	if m.isDead() {
-		return 0, errors.New("this node is dead")
-	}
-	g := m.group
-	time.Sleep(g.roundTrip)
-	g.mu.Lock()
-	g.entries = append(g.entries, bytes.Clone(entry))
-	index := len(g.entries)
-	lag := g.rnd.IntN(5)
-	g.mu.Unlock()
-	for _, other := range g.members {
-		if other == m {
-			other.apply(index)
-		} else if !other.isDead() {
-			other.apply(max(0, index-lag))
-		}
-	}
-	return uint64(index), nil
-}
-
-func (*groupMember) Trim() error     { return nil }
-func (*groupMember) Confirmed() bool { return true }
-
-func (m *groupMember) CatchUp(context.Context) error {
-	m.group.mu.Lock()
-	last := len(m.group.entries)
-	m.group.mu.Unlock()
-	m.apply(last)
-	return nil
-}
-
-func (m *groupMember) Save() error {
-	m.applying.Lock()
-	write, err := m.machine.Capture()
-	at := m.applied
-	m.applying.Unlock()
-	var b bytes.Buffer
-	if err == nil {
-		err = write(&b)
-	}
-	if err == nil {
-		m.mu.Lock()
-		m.snapshot, m.at = b.Bytes(), at
-		m.mu.Unlock()
-	}
-	return err
-}
-
-func (m *groupMember) Fail(err error) { m.group.t.Errorf("member failed: %v", err) }
-
-func (m *groupMember) Close() error { return nil }
-
-// portable returns the last snapshot as another node gets it.
-func (m *groupMember) portable() ([]byte, int) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.snapshot == nil {
-		return nil, 0 // the whole log is there
-	}
-	size, state, err := m.machine.Portable(int64(len(m.snapshot)), io.NopCloser(bytes.NewReader(m.snapshot)))
-	if err != nil {
-		m.group.t.Fatal(err)
-	}
-	b, err := io.ReadAll(state)
-	if err != nil || int64(len(b)) != size {
-		m.group.t.Fatalf("got %d bytes and error %v, want %d and nil", len(b), err, size)
-	}
-	return b, m.at
-}
-
-// takeOver kills the leader and makes another member lead. The old leader restarts with its files, or without them if wiped.
-func (g *group) takeOver(leader *groupMember, wiped bool) (*groupMember, *Journal) {
-	leader.mu.Lock()
-	leader.dead = true
-	leader.mu.Unlock()
-	_ = leader.machine.Close() // which cannot write any more
-	next := g.members[(slices.Index(g.members, leader)+1+g.rnd.IntN(2))%3]
-	if wiped { // so the next leader sends it a snapshot
-		leader.dir = g.t.TempDir()
-		leader.snapshot, leader.at = next.portable()
-	}
-	leader.start()
-	j, err := next.machine.Lead(context.Background())
-	if err != nil {
-		g.t.Fatal(err)
-	}
-	return next, j
-}
-
-// TestTakeovers is TestCrashes with three replicas: when the leader dies, another replica takes over.
-func TestTakeovers(t *testing.T) {
-	n := *seeds
-	if testing.Short() {
-		n = 4
-	}
-	for seed := range uint64(n) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			g := newGroup(t, seed, Options{memoryBytes: 8 << 10, logBytes: 64 << 10})
-			leader := g.members[0]
-			j, err := leader.machine.Lead(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			runWithCrashes(t, seed, j, func(j *Journal) (next *Journal) {
-				for _, c := range j.Topic("t").cursors {
-					c.Halt()
-				}
-				leader, next = g.takeOver(leader, g.rnd.IntN(3) == 0)
-				return next
-			})
+func (n *node) start() {
+	g, o := n.group, n.group.o
+	n.host = g.net.Host(n.ip)
+	listener, err := n.host.Listen("0.0.0.0:1000")
+	must(g.t, err)
+	o.Dir, o.disk = fmt.Sprintf("%p/%s", g, n.ip), n.disk
+	o.Log = slog.New(slog.NewTextHandler(g.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", n.ip)
+	n.Replica, err = OpenReplica(ReplicaOptions{Options: o, Counters: &n.counters, Member: func(r *Replica, files *wal.Store) (_ Member, err error) {
+		n.raft, err = raftstore.OpenMember(raftstore.MemberOptions{
+			Files: files, Server: n.ip, Machine: r, Timeout: time.Second, Listener: listener, Dial: n.dial, Changed: func() {}, Log: o.Log,
 		})
+		return n.raft, err
+	}})
+	must(g.t, err)
+}
+
+func (n *node) dial(server string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	conn, err := n.host.Dial(ctx, server+":1000")
+	if err != nil {
+		return nil, err
+	}
+	return link{conn, n.group.nodes[slices.IndexFunc(n.group.nodes, func(to *node) bool { return to.ip == server })]}, nil
+}
+
+// link is a connection to a node.
+type link struct {
+	net.Conn
+	to *node
+}
+
+func (l link) Write(b []byte) (int, error) {
+	if limit := l.to.breakAt.Load(); limit > 0 && l.to.received.Load() > limit {
+		return 0, net.ErrClosed
+	}
+	time.Sleep(time.Duration(l.to.group.roundTrip.Load()))
+	l.to.received.Add(int64(len(b)))
+	return l.Conn.Write(b)
+}
+
+// crash cuts the power.
+func (n *node) crash() {
+	if n.Replica != nil {
+		n.host.Crash()
+		n.disk = n.disk.Restart(false)
+		_ = n.Close()
+		n.Replica = nil
 	}
 }
 
-// TestReplicaCanBeReadWhileItFollows crashes if one goroutine reads a map that another one changes.
-func TestReplicaCanBeReadWhileItFollows(t *testing.T) {
-	copied := newGroup(t, 1, Options{}).members[1].machine
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for i := range 5000 {
-			entry := appendRecord([]byte{entryFormat}, kindCursor, func(b []byte) []byte {
-				b = message.AppendText(message.AppendText(b, fmt.Sprint("topic", i%100)), fmt.Sprint("channel", i))
-				return appendUnfinished(appendNumbers(binary.AppendUvarint(appendBool(b, true), 1), nil), nil)
-			})
-			if err := copied.Apply(uint64(i+1), entry); err != nil {
-				t.Error(err)
+// lead makes a node the leader.
+func (n *node) lead() (j *Journal) {
+	n.group.t.Helper()
+	n.group.await(n.ip+" leads", func() bool {
+		for _, other := range n.group.nodes {
+			if other != n && other.Replica != nil && other.raft.Leads() {
+				_ = other.raft.Transfer(n.group.t.Context(), n.ip)
 			}
 		}
-	}()
-	for {
-		select {
-		case <-done:
-			return
-		default:
-			if !copied.Idle() || copied.Has("other") {
-				t.Error("the copy has messages or another topic")
-			}
+		if n.raft.Leads() {
+			j, _ = n.Lead(n.group.t.Context())
+		}
+		return j != nil
+	})
+	return j
+}
+
+// agree waits until all nodes that are up have the state of the leader.
+func (g *group) agree(j *Journal) {
+	g.t.Helper()
+	must(g.t, j.Flush())
+	for _, n := range g.nodes {
+		if n.Replica == nil {
+			continue
+		}
+		g.await(n.ip+" has caught up", func() bool { return n.currentState().index == j.replica.currentState().index })
+		if got, want := n.currentState().String(), j.replica.currentState().String(); got != want {
+			g.t.Fatalf("%s has the state\n%s\nand the leader\n%s", n.ip, got, want)
 		}
 	}
 }
 
-func TestCaptureFailsUnlessASnapshotWasStarted(t *testing.T) {
-	copied := newGroup(t, 1, Options{}).members[1].machine
-	if _, err := copied.Capture(); !errors.Is(err, errLeaderChanged) {
-		t.Errorf("got %v, want errLeaderChanged", err)
-	}
+// TestTakeovers is TestCrashes with three replicas. The leader dies, or only loses the leadership; now and then another replica is away for long.
+func TestTakeovers(t *testing.T) {
+	forSeeds(t, 3, func(t *testing.T, seed uint64) {
+		rnd := rand.New(rand.NewPCG(seed, 8))
+		g, j := newGroup(t, seed, Options{cacheBytes: 8 << 10, fileBytes: 16 << 10})
+		runWithCrashes(t, seed, j, func(j *Journal) *Journal {
+			for _, n := range g.nodes {
+				if n.Replica == nil {
+					n.start()
+				}
+			}
+			g.agree(j)
+			old := slices.IndexFunc(g.nodes, func(n *node) bool { return n.Replica == j.replica })
+			next := (old + 1 + rnd.IntN(2)) % 3
+			if g.nodes[old].Follow(); rnd.IntN(2) == 0 {
+				g.nodes[old].crash()
+			}
+			return g.nodes[next].lead()
+		})
+	})
 }
 
 func TestWaitingPublishersPayOneRoundTrip(t *testing.T) {
 	for _, publishers := range []int{1, 64} {
 		synctest.Test(t, func(t *testing.T) {
-			const rounds = 50
-			g := newGroup(t, 1, Options{})
-			g.roundTrip = 10 * time.Millisecond
-			j, err := g.members[0].machine.Lead(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			const rounds, roundTrip = 50, 10 * time.Millisecond
+			g, j := newGroup(t, 1, Options{})
+			g.agree(j)
+			g.roundTrip.Store(int64(roundTrip))
 			begin := time.Now()
 			var all sync.WaitGroup
 			for i := range publishers {
@@ -269,65 +204,238 @@ func TestWaitingPublishersPayOneRoundTrip(t *testing.T) {
 				})
 			}
 			all.Wait()
-			if trips := float64(time.Since(begin)) / float64(rounds*g.roundTrip); trips > 1.2 {
-				t.Errorf("each of %d publishers paid %.2f round trips for a publish, want about one", publishers, trips)
+			trips := float64(time.Since(begin)) / float64(rounds*roundTrip)
+			if t.Logf("each of %d publishers paid %.2f round trips for a publish", publishers, trips); trips < 1 || trips > 1.25 {
+				t.Error("want about one")
 			}
 		})
 	}
 }
 
-func TestContradictingEntryIsDamage(t *testing.T) {
-	g := newGroup(t, 1, Options{})
-	j, err := g.members[0].machine.Lead(t.Context())
-	if err != nil {
-		t.Fatal(err)
+func TestContradictingRecordIsDamage(t *testing.T) {
+	publish := func(last uint64) []byte {
+		return published{&Topic{name: "orders", header: header{last: last}}, batch("x")}.append([]byte{entryFormat})
 	}
-	for range 2 {
-		if err := j.Topic("orders").Publish([]message.Message{{ID: 1, Body: "x"}}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for name, order := range map[string][]int{"an entry is missing": {1}, "an entry comes again": {0, 1, 0}} {
+	read := appendRecord([]byte{entryFormat}, kindCursor, "orders", (&cursorRecord{channel: "billing", next: 3}).append)
+	for name, entries := range map[string][][]byte{
+		"an entry is missing":         {publish(1)},
+		"an entry comes again":        {publish(0), publish(1), publish(0)},
+		"a cursor is beyond the last": {publish(0), read},
+	} {
 		for _, salvage := range []bool{false, true} {
-			r, err := OpenReplica(ReplicaOptions{
-				Options: Options{Dir: t.TempDir(), Log: j.o.Log}, Salvage: salvage, Member: func(*Replica) (Member, error) { return &groupMember{}, nil },
-			})
-			for i := 0; i < len(order) && err == nil; i++ {
-				err = r.Apply(uint64(i+1), bytes.Clone(g.entries[order[i]]))
+			s, err := newState(0), error(nil)
+			for i := 0; i < len(entries) && err == nil; i++ {
+				err = applyTo(s, entries[i], salvage)
 			}
 			if salvage && err != nil || !salvage && !errors.Is(err, wal.ErrDamaged) {
-				t.Errorf("%s: got %v with Salvage = %t", name, err, salvage)
+				t.Errorf("%s: got %v with salvage = %t", name, err, salvage)
 			}
 		}
 	}
 }
 
+func TestContradictingEntryFailsTheCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{})
+		publish(t, j.Topic("orders"), "first")
+		g.agree(j)
+		wrong := g.nodes[2]
+		wrong.mu.Lock()
+		wrong.state.topics["orders"].last++
+		wrong.mu.Unlock()
+		publish(t, j.Topic("orders"), "second")
+		g.await("it fails", func() bool { return errors.Is(wrong.raft.Failure(), wal.ErrDamaged) })
+		publish(t, j.Topic("orders"), "third")
+	})
+}
+
 func TestPublishToARemovedTopicReachesNoReplica(t *testing.T) {
-	g := newGroup(t, 1, Options{})
-	j, err := g.members[0].machine.Lead(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	old, batch := j.Topic("orders"), []message.Message{{ID: 1, Body: "x"}}
-	if err := errors.Join(old.Publish(batch), old.Remove(), old.Publish(batch), j.Topic("orders").Publish(batch)); err != nil {
-		t.Fatal(err)
-	}
-	g.members[1].apply(len(g.entries))
-	if got := g.members[1].machine.Unfinished()["orders"]; got != 1 {
-		t.Errorf("the follower has %d messages, want that of the new topic", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{})
+		old, batch := j.Topic("orders"), []message.Message{{ID: 1, Body: "x"}}
+		must(t, errors.Join(old.Publish(batch), old.Remove(), old.Publish(batch), j.Topic("orders").Publish(batch)))
+		if g.agree(j); g.nodes[1].Unfinished()["orders"] != 1 {
+			t.Errorf("the follower has the messages %v, want that of the new topic", g.nodes[1].Unfinished())
+		}
+	})
 }
 
 // A node is drained without regard to the quorum of a journal that is idle.
 func TestAFollowerIsNotIdleWhileAMessageIsUnfinished(t *testing.T) {
-	follower := newGroup(t, 1, Options{}).members[1].machine
-	topic := follower.journal.Topic("t")
-	c := topic.newCursor("c")
-	topic.last, topic.released, c.next = 1, 1, 2
-	if c.replayed = map[uint64]*unfinished{1: {number: 1}}; follower.Idle() {
-		t.Error("idle with a message in flight on the leader")
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{})
+		topic, c := orders(t, j)
+		publish(t, topic, "x")
+		c.take(t, 1)
+		if g.agree(j); g.nodes[1].Idle() {
+			t.Error("idle with a message in flight on the leader")
+		}
+		c.finish("x")
+		if g.agree(j); !g.nodes[1].Idle() {
+			t.Error("not idle after that message is finished")
+		}
+	})
+}
+
+func TestFollowerFreesSpaceWithoutFurtherEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{fileBytes: 1 << 20})
+		topic, _ := orders(t, j)
+		fill(t, topic, 0, 30)
+		must(t, topic.Remove())
+		time.Sleep(time.Minute)
+		for _, n := range g.nodes {
+			if n.disk.Size() > 200_000 {
+				t.Errorf("%s has %d bytes of files", n.ip, n.disk.Size())
+			}
+		}
+	})
+}
+
+// wantMessages makes a node the leader without another one, and checks that it delivers exactly these messages.
+func (n *node) wantMessages(without *node, want []string) {
+	t := n.group.t
+	t.Helper()
+	without.crash()
+	_, c := orders(t, n.lead())
+	if depth := c.cursor.Depth(); depth != int64(len(want)) || !slices.Equal(c.take(t, len(want)), want) {
+		t.Errorf("%s has %d messages, want exactly %d", n.ip, depth, len(want))
 	}
-	if clear(c.replayed); !follower.Idle() {
-		t.Error("not idle after that message is finished")
+}
+
+func TestCopyThatIsFarBehindFetchesOnlyWhatItLacksAndGoesOnAfterACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{fileBytes: 256 << 10})
+		topic, c := orders(t, j)
+		late := g.nodes[2]
+		fill(t, topic, 0, 10)
+		want := finishAllBut(t, c.cursor, 10)
+		want = append(want, fill(t, topic, 10, 30)...)
+		g.agree(j)
+		time.Sleep(time.Minute)
+		late.crash()
+		want = append(want, fill(t, topic, 30, 70)...)
+		saveSnapshot(t, j.replica)
+		late.received.Store(0)
+		for _, limit := range []int64{1 << 20, 3 << 20} {
+			late.breakAt.Store(limit)
+			late.start()
+			g.await("the link breaks", func() bool { return late.received.Load() > limit })
+			time.Sleep(time.Second)
+			late.crash()
+		}
+		late.breakAt.Store(0)
+		late.start()
+		if g.agree(j); late.received.Load() > 40*100_000*1.2 {
+			t.Errorf("it got %d bytes for 4 MB of messages", late.received.Load())
+		}
+		late.crash()
+		late.start()
+		late.wantMessages(g.nodes[0], want)
+	})
+}
+
+func TestCopyDoesNotTakeTheMessagesOfAnEarlierTopicOfThatName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{fileBytes: 256 << 10})
+		topic, _ := orders(t, j)
+		fill(t, topic, 0, 5)
+		g.agree(j)
+		late := g.nodes[2]
+		saveSnapshot(t, late.Replica)
+		late.crash()
+		must(t, topic.Remove())
+		topic, _ = orders(t, j)
+		want := fill(t, topic, 5, 25)
+		late.start()
+		g.agree(j)
+		late.wantMessages(g.nodes[0], want)
+	})
+}
+
+func TestDamagedMessagesAreFetchedFromAnotherCopy(t *testing.T) {
+	for name, damaged := range map[string][]int{"leader": {0}, "follower": {1}, "both": {0, 1}} {
+		inBubble(t, name, func(t *testing.T) {
+			g, j := newGroup(t, 1, Options{fileBytes: 256 << 10})
+			topic, c := orders(t, j)
+			want := fill(t, topic, 0, 20)
+			g.agree(j)
+			time.Sleep(10 * time.Second)
+			for _, i := range damaged {
+				flipBit(t, g.nodes[i].disk, "<001.50>")
+			}
+			if !slices.Equal(c.take(t, len(want)), want) {
+				t.Error("the leader has not delivered all messages")
+			}
+			time.Sleep(2 * scrubDelay) // in which the follower finds it, although nobody reads there
+			for _, i := range damaged {
+				n := g.nodes[i]
+				if n.counters.Damaged.Load() != 1 || n.received.Load() > 2_400_000 || n.raft.Failure() != nil {
+					t.Errorf("%s counts %d damaged parts, and got %d bytes: %v", n.ip, n.counters.Damaged.Load(), n.received.Load(), n.raft.Failure())
+				}
+			}
+			g.nodes[1].crash()
+			g.nodes[1].start()
+			flipBit(t, g.nodes[2].disk, "<001.50>") // so that it cannot help now
+			g.nodes[1].wantMessages(g.nodes[0], want)
+		})
 	}
+}
+
+func TestDamagedMessagesAreGivenUpOnlyIfNoCopyHasThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{fileBytes: 256 << 10})
+		topic, c := orders(t, j)
+		want := fill(t, topic, 0, 20)
+		g.agree(j)
+		time.Sleep(10 * time.Second)
+		for _, n := range g.nodes {
+			flipBit(t, n.disk, "<000.50>")
+		}
+		g.nodes[2].crash()
+		c.cursor.Want(1)
+		if time.Sleep(30 * time.Second); c.count() > 0 {
+			t.Fatal("messages were skipped while a copy that may have them is away")
+		}
+		g.nodes[2].start()
+		if !slices.Equal(c.take(t, len(want)-100), want[100:]) {
+			t.Error("the other messages were not delivered")
+		}
+	})
+}
+
+// A member of an earlier release is sent this format, and sends it.
+func TestWholeSnapshotHasAllMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := openOn(t, newDisk(1), Options{})
+		topic, c := orders(t, j)
+		topic.SetCreated(5)
+		fill(t, topic, 0, 10)
+		want := finishAllBut(t, c.cursor, 10)
+		time.Sleep(time.Minute) // for runs with gaps
+		want = append(want, fill(t, topic, 10, 12)...)
+		saveSnapshot(t, j.replica)
+		index := j.replica.files.Snapshots()[0].Index
+		size, whole, err := j.replica.Whole(index)
+		must(t, err)
+		b, err := io.ReadAll(whole)
+		if err != nil || int64(len(b)) != size || !isLegacy(b[4:]) {
+			t.Fatalf("got %d of %d bytes: %v", len(b), size, err)
+		}
+		disk := newDisk(2)
+		files, err := wal.Open("journal", wal.Options{Disk: disk})
+		must(t, err)
+		must(t, files.Save(index, func(w io.Writer) error { _, err := io.Copy(w, bytes.NewReader(b)); return err }))
+		must(t, files.Close())
+		for range 2 { // the second time from snapshots of its own
+			other := openOn(t, disk, Options{})
+			if got := other.replica.currentState().String(); got != j.replica.currentState().String() || !slices.Equal(readHistory(t, other.Topic("orders")), want) {
+				t.Errorf("got the state %s", got)
+			}
+			saveSnapshot(t, other.replica)
+			saveSnapshot(t, other.replica)
+			time.Sleep(time.Minute)
+			must(t, other.Close())
+		}
+	})
 }

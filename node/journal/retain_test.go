@@ -3,11 +3,11 @@ package journal
 import (
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -18,7 +18,9 @@ func publishOld(t *testing.T, topic *Topic, age time.Duration, bodies ...string)
 	t.Helper()
 	b := batch(bodies...)
 	at := time.Now().Add(-age).UnixNano()
-	message.NewIDSource(1).Number(b, at)
+	if at > b[0].ID.Time()-int64(month) { // not on virtual time, which is before the first id
+		message.NewIDSource(1).Number(b, at)
+	}
 	for i := range b {
 		b[i].Timestamp = at
 	}
@@ -66,7 +68,7 @@ func readHistory(t *testing.T, topic *Topic) (bodies []string) {
 }
 
 func TestRetainedMessagesCanBeReplayed(t *testing.T) {
-	for name, o := range map[string]Options{"from memory": {}, "from disk": {memoryBytes: 1}} {
+	for name, o := range map[string]Options{"from memory": {}, "from disk": {cacheBytes: 1}} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			j := open(t, dir, o)
@@ -153,26 +155,11 @@ func TestCursorMovesWithMessagesInFlight(t *testing.T) {
 	}
 }
 
-// expireNow expires and frees the messages whose retention has ended.
-func expireNow(t *testing.T, j *Journal) {
-	t.Helper()
-	betweenEntries(t, j, func() { endPauses(j); j.expire() })
-	if err := j.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	reclaimNow(t, j)
-}
+// expireNow returns when the messages whose retention has ended are freed. It runs on virtual time.
+func expireNow() { time.Sleep(2 * time.Second) }
 
-func reclaimNow(t *testing.T, j *Journal) {
-	t.Helper()
-	betweenEntries(t, j, func() { endPauses(j); j.reclaim() })
-}
-
-// endPauses makes the next scan of each topic due. The pauses grow with the time that a scan took, so they are long on a busy machine.
-func endPauses(j *Journal) {
-	for _, topic := range j.allTopics() {
-		topic.nextExpiry, topic.nextFree = time.Time{}, time.Time{}
-	}
+func inBubble(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
 func TestRetainedMessagesExpire(t *testing.T) {
@@ -185,44 +172,43 @@ func TestRetainedMessagesExpire(t *testing.T) {
 		"by the first of both": {Retention{Age: 100 * time.Minute, Bytes: 2500}, 2},
 		"without a policy":     {Retention{}, 0},
 	} {
-		t.Run(name, func(t *testing.T) {
-			o := Options{memoryBytes: 1}
+		inBubble(t, name, func(t *testing.T) {
+			o := Options{cacheBytes: 1}
 			j := open(t, t.TempDir(), o)
 			topic := j.Topic("orders")
 			topic.SetOpen(true)
 			topic.Retain(Retention{Age: 24 * time.Hour})
 			c := subscribe(t, topic, "billing")
-			for i := range 5 { // each is a chunk
+			for i := range 5 { // each is a run
 				publishOld(t, topic, time.Duration(5-i)*30*time.Minute, fmt.Sprint(i, strings.Repeat("x", 1000)))
-				reclaimNow(t, j)
 			}
 			c.take(t, 5)
 			for _, m := range slices.Collect(maps.Values(c.got)) {
 				c.finish(m.Body)
 			}
 			topic.Retain(tc.r)
-			expireNow(t, j)
+			expireNow()
 			rewind(t, c, "start", tc.want)
-			if files, _ := filepath.Glob(filepath.Join(j.o.Dir, "data", "*.dat")); len(files) == 0 {
-				t.Error("nothing was on disk")
-			}
-			if len(topic.chunks) != tc.want {
-				t.Errorf("%d chunks are left, want %d", len(topic.chunks), tc.want)
+			if n := len(topic.shelf.all()); n != tc.want {
+				t.Errorf("%d runs are left, want %d", n, tc.want)
 			}
 		})
 	}
 }
 
 func TestRetainedMessagesExpireEarlyWhenTheDiskIsFull(t *testing.T) {
+	synctest.Test(t, testExpiryOnAFullDisk)
+}
+
+func testExpiryOnAFullDisk(t *testing.T) {
 	var full atomic.Bool
-	j := open(t, t.TempDir(), Options{memoryBytes: 1, segmentBytes: 16 << 10, Room: func() bool { return !full.Load() }})
+	j := open(t, t.TempDir(), Options{cacheBytes: 1, fileBytes: 16 << 10, Room: func() bool { return !full.Load() }})
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
 	topic.Retain(Retention{Age: time.Hour})
 	c := subscribe(t, topic, "billing")
 	for i := range 100 {
 		publish(t, topic, fmt.Sprint(i, strings.Repeat("x", 4000)))
-		reclaimNow(t, j)
 	}
 	c.take(t, 100)
 	for _, m := range slices.Collect(maps.Values(c.got)) {
@@ -230,14 +216,14 @@ func TestRetainedMessagesExpireEarlyWhenTheDiskIsFull(t *testing.T) {
 	}
 	before := topic.Retained()
 	full.Store(true)
-	expireNow(t, j)
+	expireNow()
 	if after := topic.Retained(); before != 100 || after > 80 {
 		t.Errorf("got %d retained messages before and %d after, want 100 and at most 80", before, after)
 	}
 }
 
 func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
-	for name, o := range map[string]Options{"from memory": {}, "from disk": {memoryBytes: 1}} {
+	for name, o := range map[string]Options{"from memory": {}, "from disk": {cacheBytes: 1}} {
 		t.Run(name, func(t *testing.T) {
 			j := open(t, t.TempDir(), o)
 			topic := j.Topic("orders")
@@ -247,7 +233,6 @@ func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
 				t.Fatal(err)
 			}
 			publish(t, topic, numbered(3, 6)...)
-			reclaimNow(t, j)
 			if got := readHistory(t, topic); !slices.Equal(got, numbered(3, 6)) {
 				t.Errorf("got history %q, want messages 3 to 5", got)
 			}
@@ -257,7 +242,7 @@ func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
 
 func TestJournalWithRetainedMessagesIsNotIdle(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
-	copied := &Replica{journal: j}
+	copied := j.replica
 	topic := j.Topic("orders")
 	topic.SetOpen(true)
 	topic.Retain(Retention{Age: time.Hour})
@@ -265,29 +250,28 @@ func TestJournalWithRetainedMessagesIsNotIdle(t *testing.T) {
 	messages := publishOld(t, topic, 0, "1", "2")
 	c.take(t, 2)
 	c.cursor.Finish(messages[0].ID, messages[1].ID)
-	if copied.Idle() {
+	if must(t, j.Flush()); copied.Idle() {
 		t.Error("a journal with retained messages is idle")
 	}
 	topic.Retain(Retention{})
-	if !copied.Idle() {
+	if must(t, j.Flush()); !copied.Idle() {
 		t.Error("a journal without messages is not idle")
 	}
 }
 
 func TestRetentionStopsAtUnfinishedMessages(t *testing.T) {
 	for name, r := range map[string]Retention{"by age": {Age: time.Minute}, "by bytes": {Bytes: 1}} {
-		t.Run(name, func(t *testing.T) {
-			j := open(t, t.TempDir(), Options{memoryBytes: 1})
+		inBubble(t, name, func(t *testing.T) {
+			j := open(t, t.TempDir(), Options{cacheBytes: 1})
 			topic := j.Topic("orders")
 			topic.SetOpen(true)
 			topic.Retain(r)
 			c := subscribe(t, topic, "billing")
 			publishOld(t, topic, 90*time.Minute, numbered(0, 4)...)
-			reclaimNow(t, j)
 			publishOld(t, topic, time.Hour, numbered(4, 10)...)
 			c.take(t, 6)
 			c.finish("message 0", "message 2", "message 3", "message 5")
-			expireNow(t, j)
+			expireNow()
 
 			want := append([]string{"message 1", "message 4"}, numbered(6, 10)...)
 			if got := readHistory(t, topic); !slices.Equal(got, want) {

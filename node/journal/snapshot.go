@@ -1,260 +1,29 @@
 package journal
 
 import (
-	"cmp"
+	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"math/bits"
-	"os"
-	"path/filepath"
+	"maps"
 	"slices"
-	"sync"
-	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
-// A snapshot has the first format unless a topic retains finished messages, so that earlier releases can read it.
-const (
-	snapshotFormat  = 1
-	retainingFormat = 2 // adds the age of chunks and the retention state of topics
-)
+// A snapshot holds a state with the places of its messages, and no bodies. It is a sequence of blocks, each with its length before it:
+//
+//	the format, the index, the names of all files, the number of topics
+//	for each topic: its name, header, runs and cursors
+//	    the blocks of its deferred messages, and those of each cursor's unfinished ones
+//
+// New fields may follow those of the first two kinds of block.
+const snapshotFormat = 3
 
-// overflow writes the oldest messages in memory to data files, those of the largest topics first. It frees only a little more than
-// needed, because publishers wait for it.
-func (j *Journal) overflow() error {
-	if j.readOnly { // it holds no more than a snapshot and the log after it
-		return nil
-	}
-	topics := j.allTopics()
-	slices.SortFunc(topics, func(a, b *Topic) int { return cmp.Compare(b.memory, a.memory) })
-	enough := j.o.memoryBytes - min(j.o.memoryBytes/4, diskChunk+overflowPerTopic*int64(len(topics)))
-	for _, t := range topics {
-		for first := t.firstInMemory(); first < len(t.chunks) && t.chunks[first].messages != nil; first = t.firstInMemory() {
-			if j.memory <= enough {
-				return nil
-			}
-			if err := j.moveToDisk(t, first); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// overflowPerTopic is the extra number of bytes that overflow frees per topic, because each call visits all topics.
-const overflowPerTopic = 1 << 10
-
-// moveToDisk writes neighbouring chunks together, up to a megabyte.
-func (j *Journal) moveToDisk(t *Topic, first int) error {
-	size, count, end := int64(0), 0, first
-	for _, c := range t.chunks[first:] {
-		if c.messages == nil || size >= diskChunk || end > first && c.first != t.chunks[end-1].end() {
-			break
-		}
-		size, count, end = size+c.size, count+c.count, end+1
-	}
-	batch := make([]message.Message, 0, count)
-	for _, c := range t.chunks[first:end] {
-		batch = append(batch, c.messages...)
-	}
-	if err := j.replaceChunks(t, first, end-first, batch); err != nil {
-		return err
-	}
-	return j.joinChunks(t, first)
-}
-
-// replaceChunks writes the messages of n neighbouring chunks to the data file, as one.
-func (j *Journal) replaceChunks(t *Topic, first, n int, batch []message.Message) error {
-	f, err := j.dataFile()
-	if err != nil {
-		return err
-	}
-	old := t.chunks[first : first+n] // only this goroutine changes them
-	one := &chunk{first: old[0].first, count: len(batch), sealed: true}
-	if err := f.write(one, batch, &j.scratch); err != nil {
-		return err
-	}
-	for _, c := range old {
-		t.subtractUsage(c)
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.chunks = slices.Replace(t.chunks, first, first+n, one)
-	return nil
-}
-
-const chunksPerJoin = 8 // small chunks that become one
-
-// joinChunks merges the chunk at index last with those before it, if enough of them have about the same size. With thousands of topics,
-// each has only a few messages in memory when memory is full, so a large backlog would have too many chunks. Merging only similar sizes
-// writes each message two or three times at most.
-func (j *Journal) joinChunks(t *Topic, last int) error {
-	for first := last - chunksPerJoin + 1; first >= 0; last, first = first, first-chunksPerJoin+1 {
-		small := t.chunks[first : last+1] // only this goroutine changes them
-		size := 0
-		for i, c := range small {
-			size += c.length
-			if c.file == nil || c.damaged || c.sizeClass() != small[chunksPerJoin-1].sizeClass() || i > 0 && c.first != small[i-1].end() {
-				return nil
-			}
-		}
-		if size > 2*diskChunk {
-			return nil
-		}
-		var batch []message.Message
-		for _, c := range small {
-			messages, err := c.load()
-			if err != nil {
-				return nil // the next reader of the chunk handles the error
-			}
-			batch = append(batch, messages...)
-		}
-		if err := j.replaceChunks(t, first, chunksPerJoin, batch); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// sizeClass is the same for chunks on disk whose sizes differ by less than eight times.
-func (c *chunk) sizeClass() int { return bits.Len(uint(c.length)) / 3 }
-
-// usage returns how many bytes of data files are needed, and how many of the others a snapshot would free.
-func (j *Journal) usage() (used, unused int64) {
-	for _, f := range j.files {
-		used += f.used
-		if f.used == 0 || f != j.writing && f.isSparse() {
-			unused += f.size - f.used
-		}
-	}
-	return used, unused
-}
-
-func (f *dataFile) isSparse() bool { return f.used > 0 && f.used < f.size/4 && !f.damaged }
-
-// snapshot holds the state of all topics at one moment while it is being saved.
-type snapshot struct {
-	index  uint64              // of the last entry in it
-	head   []byte              // the index of all topics
-	memory [][]message.Message // of the chunks that are in no data file
-	data   string              // the directory of the data files
-	dirty  []*dataFile         // to be synced first
-	unused []*dataFile         // files that the snapshot does not refer to
-
-	leads   bool // begun by the run loop, which waits for release before it changes anything
-	release func()
-	tidies  int // its place in a tidying, counted down to 1; 0 if it is no part of one
-
-	failed []*dataFile // which could not be synced
-	err    error
-}
-
-// capture fills s with the state after the last entry.
-func (j *Journal) capture(s *snapshot) {
-	defer s.release()
-	if j.writing != nil && j.writing.used == 0 {
-		j.writing = nil
-	}
-	s.index, s.data = j.index, filepath.Join(j.o.Dir, "data")
-	var memory []*chunk
-	s.head, memory = appendHead(j.lastFile, j.allTopics(), false)
-	for _, c := range memory {
-		s.memory = append(s.memory, c.messages)
-	}
-	for _, f := range j.files {
-		if f.used == 0 && f != j.writing {
-			s.unused = append(s.unused, f)
-		} else if f.isDirty {
-			f.isDirty = false
-			s.dirty = append(s.dirty, f)
-		}
-	}
-}
-
-// appendHead returns the first block of a snapshot, and the chunks whose messages follow it.
-func appendHead(lastFile uint64, topics []*Topic, portable bool) (head []byte, follow []*chunk) {
-	format := byte(snapshotFormat)
-	for _, t := range topics {
-		if t.Retains() {
-			format = retainingFormat
-		}
-	}
-	head = binary.AppendUvarint([]byte{format}, lastFile)
-	head = binary.AppendUvarint(head, uint64(len(topics)))
-	for _, t := range topics {
-		var some []*chunk
-		head, some = t.appendIndex(head, format, portable)
-		follow = append(follow, some...)
-	}
-	for _, t := range topics {
-		head = t.appendTrailer(head)
-	}
-	return head, follow
-}
-
-// startSnapshot stores the state of all topics in the background.
-func (j *Journal) startSnapshot() {
-	if err := j.compactFiles(); err != nil {
-		j.o.Log.Error("failed to compact data files of the journal", "err", err)
-		j.snapshotAt, j.tidying.snapshots = time.Now().Add(snapshotRetry), 0 // the log keeps everything until then
-		return
-	}
-	captured, saved := make(chan struct{}), make(chan *snapshot, 1)
-	s := &snapshot{leads: j.replica == nil || j.replica.leads, release: sync.OnceFunc(func() { close(captured) })}
-	s.tidies = j.tidying.snapshots
-	j.saving.Store(s)
-	j.saved, j.written = saved, 0
-	go func() {
-		if j.replica != nil {
-			<-j.replica.opened
-		}
-		s.err = j.store.Save()
-		j.saving.Store(nil) // it may not have been captured
-		s.release()
-		if s.tidies == 1 && s.err == nil {
-			if err := j.store.Trim(); err != nil { // the next write opens the log again
-				j.o.Log.Warn("failed to trim the log of the journal", "err", err)
-			}
-		}
-		saved <- s
-	}()
-	if s.leads {
-		<-captured
-	}
-}
-
-// write writes the snapshot, after the data files that it refers to.
-func (s *snapshot) write(w io.Writer) error {
-	var failed error
-	for _, f := range s.dirty {
-		if err := f.file.Sync(); err != nil {
-			failed = errors.Join(failed, err)
-			s.failed = append(s.failed, f)
-		}
-	}
-	if failed == nil && len(s.dirty) > 0 {
-		failed = files.SyncDir(s.data)
-	}
-	if failed != nil {
-		return failed
-	}
-	if err := writeBlock(w, s.head); err != nil {
-		return err
-	}
-	var b []byte
-	for _, batch := range s.memory {
-		b = appendMessages(b[:0], batch)
-		if err := writeBlock(w, b); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+const largestBlock = 1 << 30
 
 func writeBlock(w io.Writer, b []byte) error {
 	if _, err := w.Write(binary.LittleEndian.AppendUint32(nil, uint32(len(b)))); err != nil {
@@ -264,100 +33,209 @@ func writeBlock(w io.Writer, b []byte) error {
 	return err
 }
 
+// readBlock returns the next block. It takes memory only as the bytes come, because the length may be damaged.
 func readBlock(r io.Reader) ([]byte, error) {
-	var n [4]byte
-	if _, err := io.ReadFull(r, n[:]); err != nil {
+	var head [4]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return nil, err
 	}
-	b := make([]byte, binary.LittleEndian.Uint32(n[:]))
-	_, err := io.ReadFull(r, b)
-	return b, err
+	n := int64(binary.LittleEndian.Uint32(head[:]))
+	b := bytes.NewBuffer(make([]byte, 0, min(n, 2*runBytes)+bytes.MinRead))
+	_, err := io.CopyN(b, r, n)
+	return b.Bytes(), err
 }
 
-// snapshotSaved handles the result of a snapshot. After a success it removes the data files that are no longer needed.
-func (j *Journal) snapshotSaved(s *snapshot) {
-	j.saved = nil
-	if s.tidies > 0 {
-		defer j.tidied(s.err)
+// fileSet holds names of files.
+type fileSet map[string]bool
+
+// files returns the files that have the state's messages.
+func (s *state) files() fileSet {
+	all := fileSet{}
+	for _, t := range s.topics {
+		for _, r := range t.shelf.all() {
+			all[r.at.File] = true
+		}
 	}
-	if s.err != nil {
-		j.snapshotAt = time.Now().Add(snapshotRetry)
-		for _, f := range s.dirty {
-			f.isDirty = true
-		}
-		if !errors.Is(s.err, errLeaderChanged) {
-			j.failures.Add(1)
-			j.o.Log.Error("failed to save a snapshot of the journal", "err", s.err)
-		}
-		for _, f := range s.failed {
-			if f.failed = true; f == j.writing {
-				j.writing = nil
+	return all
+}
+
+// write writes a state that does not change meanwhile as a snapshot.
+func (s *state) write(w io.Writer) error {
+	out := bufio.NewWriter(w) // which keeps the first error
+	files := slices.Sorted(maps.Keys(s.files()))
+	b := appendUints([]byte{snapshotFormat}, s.index, uint64(len(files)))
+	for _, name := range files {
+		b = message.AppendText(b, name)
+	}
+	_ = writeBlock(out, appendUints(b, uint64(len(s.topics))))
+	for name, t := range s.topics {
+		var sets []*pendingSet
+		b, sets = t.append(message.AppendText(b[:0], name), files)
+		_ = writeBlock(out, b)
+		for _, set := range sets {
+			for _, block := range set.blocks {
+				_ = writeBlock(out, block.bytes)
 			}
 		}
-		return
 	}
-	for _, f := range j.files {
-		if f.file != nil && !f.isDirty && f != j.writing {
-			_ = f.file.Close() // synced, and read by path
-			f.file = nil
-		}
-	}
-	for _, f := range s.unused {
-		if !f.obsolete || j.sending.Load() > 0 { // the next snapshot removes them
-			f.obsolete = true
-			continue
-		}
-		delete(j.files, f.number)
-		if err := f.remove(); err != nil {
-			j.o.Log.Error("failed to remove a data file of the journal", "err", err)
-		}
-	}
+	return out.Flush()
 }
 
-func (f *dataFile) remove() error {
-	if f.file != nil {
-		_ = f.file.Close()
+// append appends the topic's block, and returns the sets whose blocks follow it.
+func (t *topicState) append(b []byte, files []string) (_ []byte, sets []*pendingSet) {
+	b = t.appendRetain(t.appendNumbering(appendUints(b, t.born)))
+	b = appendUints(b, uint64(len(t.shelf.runs)))
+	for _, r := range t.shelf.runs {
+		file, _ := slices.BinarySearch(files, r.at.File)
+		b = r.append(appendUints(b, uint64(file)))
 	}
-	if err := os.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
+	sets = append(sets, &t.shelf.deferred)
+	b = appendUints(b, uint64(len(t.shelf.deferred.blocks)), uint64(len(t.cursors)))
+	for channel, c := range t.cursors {
+		b = appendUints(message.AppendText(b, channel), c.next, c.created, uint64(len(c.unfinished.blocks)))
+		sets = append(sets, &c.unfinished)
+	}
+	return b, sets
+}
+
+// snapshotHead is the first block of a snapshot.
+type snapshotHead struct {
+	index  uint64
+	files  []string
+	topics uint64
+}
+
+func decodeHead(b []byte) (h snapshotHead, err error) {
+	if len(b) == 0 || b[0] != snapshotFormat {
+		return h, errFormat
+	}
+	r := newReader(b[1:])
+	h.index = r.Uint()
+	for range r.count(1) {
+		h.files = append(h.files, r.string())
+	}
+	if h.topics = r.Uint(); r.Bad {
+		return h, errMalformed
+	}
+	return h, nil
+}
+
+// readAnyState reads the output of state.write. Earlier formats lack their index, and have messages in their own file.
+func readAnyState(in io.Reader, index uint64, file string) (*state, error) {
+	first, err := readBlock(in)
+	if err != nil {
+		return nil, err
+	}
+	if isLegacy(first) {
+		return readLegacyState(first, in, index, file)
+	}
+	head, err := decodeHead(first)
+	s := newState(head.index)
+	for ; err == nil && head.topics > 0; head.topics-- {
+		err = s.readTopic(in, head.files)
+	}
+	return s, err
+}
+
+func (s *state) readTopic(in io.Reader, files []string) error {
+	b, err := readBlock(in)
+	if err != nil {
 		return err
 	}
-	return nil
+	r := newReader(b)
+	t := s.add(r.string())
+	t.born = r.Uint()
+	t.readNumbering(r)
+	t.retains, t.firstRetained = r.bool(), r.Uint()
+	t.readFacts(r)
+	for range r.count(smallestRun) {
+		file := r.Uint()
+		if file >= uint64(len(files)) || !t.shelf.restore(r.run(files[file]), t.last) {
+			return errMalformed
+		}
+	}
+	t.shelf.deferred, err = readSet(in, r.Uint())
+	for n := r.count(4); n > 0 && err == nil; n-- {
+		channel, c := r.string(), &cursorState{next: r.Uint(), created: r.Uint()}
+		c.unfinished, err = readSet(in, r.Uint())
+		t.cursors[channel] = c
+	}
+	if err == nil && r.Bad {
+		return errMalformed
+	}
+	return err
 }
 
-// compactFiles copies the needed chunks out of files that are mostly unused or could not be synced.
-func (j *Journal) compactFiles() error {
-	if j.tidying.snapshots > 0 && j.writing != nil && j.writing.isSparse() {
-		j.writing = nil
+// restore adds a run of a snapshot to a shelf that nobody else has yet, and reports whether it fits there.
+func (s *shelf) restore(r *run, last uint64) bool {
+	if r.at.File == "" {
+		r.health.Store(ailing)
 	}
-	sparse := map[*dataFile]bool{}
-	for _, f := range j.files {
-		if j.shouldCompact && f != j.writing && f.isSparse() || f.failed && f.used > 0 {
-			sparse[f] = true
+	fits := r.count > 0 && r.first < r.end && r.end-1 <= last && (len(s.runs) == 0 || s.runs[len(s.runs)-1].end <= r.first)
+	s.runs = append(s.runs, r)
+	return fits
+}
+
+func readSet(in io.Reader, blocks uint64) (set pendingSet, err error) {
+	var list []pending
+	for last := uint64(0); blocks > 0; blocks-- {
+		b, err := readBlock(in)
+		if err != nil {
+			return set, err
 		}
-	}
-	if len(sparse) == 0 {
-		return nil
-	}
-	for _, t := range j.allTopics() {
-		for i, c := range t.chunks { // only this goroutine changes them
-			if c.file == nil || !sparse[c.file] {
-				continue
-			}
-			batch, err := c.load()
-			if errors.Is(err, errDamaged) && !c.file.failed && !j.failReplica(err) {
-				t.mu.Lock()
-				t.setDamaged(c, err)
-				t.mu.Unlock()
-				c.file.damaged = true
-				continue
-			}
-			if err != nil {
-				return fmt.Errorf("read messages of topic %s: %w", t.name, err)
-			}
-			if err := j.replaceChunks(t, i, 1, batch); err != nil {
-				return err
-			}
+		if list = decodeBlock(list[:0], b); len(list) == 0 {
+			return set, errMalformed
 		}
+		for _, p := range list {
+			if p.number <= last {
+				return set, errMalformed
+			}
+			last = p.number
+		}
+		set.push(newBlock(list))
 	}
-	return nil
+	return set, nil
+}
+
+// readSnapshot reads a snapshot of any format from this node's files.
+func readSnapshot(files *wal.Store, snap wal.Snapshot) (s *state, err error) {
+	_, content, err := files.Open(snap.ID)
+	if err != nil {
+		return nil, err
+	}
+	defer content.Close()
+	in := bufio.NewReaderSize(content, 64<<10)
+	s, err = readAnyState(in, snap.Index, snap.File)
+	if _, damage := io.Copy(io.Discard, in); damage != nil { // the checksum comes last, and explains any other error
+		return nil, damage
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		err = errMalformed
+	}
+	if err != nil {
+		return nil, fmt.Errorf("snapshot %s: %w", snap.ID, err)
+	}
+	return s, nil
+}
+
+// filesOf returns the files that a snapshot needs.
+func filesOf(files *wal.Store, snap wal.Snapshot) (fileSet, error) {
+	_, content, err := files.Open(snap.ID)
+	if err != nil {
+		return nil, err
+	}
+	first, err := readBlock(content)
+	_ = content.Close()
+	if head, bad := decodeHead(first); err == nil && bad == nil {
+		all := fileSet{}
+		for _, name := range head.files {
+			all[name] = true
+		}
+		return all, nil
+	}
+	s, err := readSnapshot(files, snap)
+	if err != nil {
+		return nil, err
+	}
+	return s.files(), nil
 }

@@ -33,6 +33,7 @@ type Member interface {
 type Replica interface {
 	Lead(ctx context.Context) (*journal.Journal, error)
 	Lost() <-chan struct{}
+	Follow()
 	Idle() bool
 	Unfinished() map[string]int64
 	Usage() map[string]journal.Usage
@@ -75,7 +76,7 @@ type state struct {
 	fault        string                  // why the member is closed
 }
 
-// isUsable reports whether the copy is open or being opened, as after each loss of the leadership.
+// isUsable reports whether the copy is open or being opened.
 func (s state) isUsable() bool { return s.Ended == 0 && !s.Damaged && s.fault == "" }
 
 const retryOpen = 5 * time.Second
@@ -131,24 +132,20 @@ func (g *group) saveMembership(change func(*membership)) error {
 // other errors, such as a full disk.
 func (g *group) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		opened := time.Now()
 		err := g.serve(ctx)
 		if errors.Is(err, errRemoved) || errors.Is(err, errUnused) {
 			g.removeCopy()
 			return
 		}
 		if err == nil {
-			if time.Since(opened) < tick { // another member was elected at once, or this one has no majority
-				sleep.For(ctx, tick/10)
-			}
 			continue
 		}
 		g.log.Error("failed to open the copy of a replicated journal", "err", err)
 		g.update(func(st *state) { st.fault = err.Error() })
 		if !errors.Is(err, raftstore.ErrDamaged) {
-			g.r.failures.Add(1)
+			g.r.counters.Failures.Add(1)
 		} else {
-			g.r.damaged.Add(1)
+			g.r.counters.Damaged.Add(1)
 			g.log.Warn("discarding the damaged copy of a replicated journal, other nodes will send a new one")
 			if err := g.saveMembership(func(s *membership) { s.Damaged = true }); err != nil {
 				g.log.Error("failed to mark the copy of a journal as damaged", "err", err)
@@ -158,15 +155,14 @@ func (g *group) run(ctx context.Context) {
 	}
 }
 
-// serve opens the member, follows the leader, and leads when elected. It returns when it loses the leadership, because the journal
-// must then be read again from the group's committed state.
+// serve opens the member, follows the leader, and leads whenever it is elected, until the member fails or is not needed.
 func (g *group) serve(ctx context.Context) error {
 	s := g.membership()
 	if s.Damaged {
 		return g.awaitRemoval(ctx)
 	}
 	member, replica, err := g.o.Open(Opening{
-		Server: s.Server, Dir: g.memberDir(), LogDir: filepath.Join(g.memberDir(), logDir), Recovered: s.isRecovered(),
+		Server: s.Server, Dir: g.memberDir(), Counters: &g.r.counters, Recovered: s.isRecovered(),
 		Changed: g.wake, Admit: g.admit, Room: g.mayStore,
 	})
 	if err != nil {
@@ -209,9 +205,14 @@ func (g *group) followAndLead(ctx context.Context, member Member, replica Replic
 	}
 	var managing sync.WaitGroup
 	managing.Go(func() { g.manage(ctx, end, member, replica) })
-	err := g.follow(ctx, member)
-	if err == nil && ctx.Err() == nil {
-		err = g.lead(ctx, member, replica)
+	var err error
+	for err == nil && ctx.Err() == nil {
+		if err = g.follow(ctx, member); err == nil && ctx.Err() == nil {
+			err = g.lead(ctx, member, replica)
+		}
+		if err == nil && member.Leads() { // a write has failed, and raft may be about to step down
+			sleep.For(ctx, tick/100)
+		}
 	}
 	end(nil)
 	managing.Wait()
@@ -254,11 +255,12 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 	s, term := g.membership(), member.Status().Term
 	j, err := replica.Lead(ctx)
 	if err != nil {
-		if ctx.Err() == nil && member.Leads() {
+		if ctx.Err() == nil && member.Leads() && member.Status().Term == term {
 			return fmt.Errorf("lead: %w", err)
 		}
 		return member.Failure()
 	}
+	defer replica.Follow()
 	if err := g.o.Broker.AddJournal(g.id, j, s.Replicas, s.isOwner()); err != nil {
 		return fmt.Errorf("deliver messages: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/raftstore"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // realGroups holds real raft groups and journals, on a simulated network.
@@ -48,13 +49,13 @@ func (r *realGroups) open(h *host, o Opening) (Member, Replica, error) {
 	var member *raftstore.Member
 	replica, err := journal.OpenReplica(journal.ReplicaOptions{
 		Options: journal.Options{Dir: o.Dir, Log: h.log()},
-		Member: func(state *journal.Replica) (journal.Member, error) {
+		Member: func(state *journal.Replica, files *wal.Store) (journal.Member, error) {
 			listener, err := machine.Listen(r.address(o.Server))
 			if err != nil {
 				return nil, err
 			}
 			member, err = raftstore.OpenMember(raftstore.MemberOptions{
-				Dir: o.LogDir, Server: o.Server, Machine: state, Timeout: time.Second, Listener: listener,
+				Files: files, Server: o.Server, Machine: state, Timeout: time.Second, Listener: listener,
 				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)
 					defer cancel()

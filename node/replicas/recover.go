@@ -38,8 +38,7 @@ func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.J
 		dir := filepath.Join(dataPath, replicasDir, id)
 		s, err := readMembership(dir)
 		if err == nil {
-			dir = filepath.Join(dir, ServerName(s.Server))
-			err = journal.InspectReplica(dir, filepath.Join(dir, logDir), log, func(j *journal.Journal) error { return use(id, j) })
+			err = journal.InspectReplica(filepath.Join(dir, ServerName(s.Server)), log, func(j *journal.Journal) error { return use(id, j) })
 		}
 		failed = errors.Join(failed, err)
 	}
@@ -61,7 +60,7 @@ func Recover(dataPath, id string) error {
 	s.ID, s.Server, s.Since = newID(), NodeOf(s.Server)+"/"+newID(), time.Now().Unix()
 	s.Damaged, s.SetBack, s.Remembered = false, false, nil
 	next := filepath.Join(dataPath, replicasDir, s.ID)
-	if err := raftstore.RecoverMember(filepath.Join(from, logDir), s.Server); err != nil {
+	if err := raftstore.RecoverMember(from, s.Server); err != nil {
 		return err
 	}
 	// A crash in between leaves the files in one of the two places, with a membership file that names them.

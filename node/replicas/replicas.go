@@ -104,12 +104,13 @@ type Options struct {
 
 // Opening describes a member for Options.Open.
 type Opening struct {
-	Server      string
-	Dir, LogDir string                                         // of the journal, and of the member
-	Recovered   bool                                           // the journal was made of one copy by Recover
-	Changed     func()                                         // to be called when the member's role, leader or group may have changed
-	Admit       func(ctx context.Context, server string) error // to be asked before each connection to another member
-	Room        func(bytes int64) bool                         // to be asked before bytes of the leader are stored
+	Server    string
+	Dir       string
+	Counters  *journal.Counters
+	Recovered bool                                           // the journal was made of one copy by Recover
+	Changed   func()                                         // to be called when the member's role, leader or group may have changed
+	Admit     func(ctx context.Context, server string) error // to be asked before each connection to another member
+	Room      func(bytes int64) bool                         // to be asked before bytes of the leader are stored
 }
 
 // Replicas are the copies of journals on one node.
@@ -119,7 +120,7 @@ type Replicas struct {
 	yielding atomic.Bool               // this node is stopping, so others should lead
 	loadedAt atomic.Pointer[time.Time] // when Run had started the groups that were on disk
 
-	damaged, failures atomic.Int64 // see JournalStats
+	counters journal.Counters // of all copies
 
 	joining sync.Mutex // held while a group begins; above mu
 
@@ -269,9 +270,6 @@ func (r *Replicas) join(s membership) error {
 
 // replicasDir is the directory of the copies, relative to the data directory.
 var replicasDir = filepath.Join("journal", "replicas")
-
-// logDir is the directory of a member, relative to that of its journal.
-const logDir = "log"
 
 func (r *Replicas) dir(id string) string { return filepath.Join(r.o.DataPath, replicasDir, id) }
 

@@ -51,5 +51,5 @@ func (mg *manager) isStuck(m raftstore.ReplicaStatus, st raftstore.MemberStatus,
 		!slices.ContainsFunc(st.Members, func(o raftstore.ReplicaStatus) bool { return o.Voter && !o.InStep && !o.Refuses })
 }
 
-// spaceNeeded returns how many bytes a new copy may take: a snapshot is stored before it is unpacked.
-func (g *group) spaceNeeded() int64 { return 2 * journal.DirSize(g.memberDir()) }
+// spaceNeeded returns how many bytes a new copy may take.
+func (g *group) spaceNeeded() int64 { return journal.DirSize(g.memberDir()) }

@@ -8,7 +8,8 @@ import (
 
 // JournalStats returns the size of all copies on this node, and how often one was damaged or failed otherwise since the start.
 func (r *Replicas) JournalStats() journal.Stats {
-	return journal.Stats{Bytes: journal.DirSize(filepath.Join(r.o.DataPath, replicasDir)), Damaged: r.damaged.Load(), Failures: r.failures.Load()}
+	bytes := journal.DirSize(filepath.Join(r.o.DataPath, replicasDir))
+	return journal.Stats{Bytes: bytes, Damaged: r.counters.Damaged.Load(), Failures: r.counters.Failures.Load()}
 }
 
 // Usage returns the sizes of the topics in each journal that this node leads, and in each other one that it has a copy of.

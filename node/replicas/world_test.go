@@ -469,6 +469,7 @@ func (m *fakeMember) Lost() (lost <-chan struct{}) {
 	return lost
 }
 
+func (*fakeMember) Follow()                         {}
 func (*fakeMember) Has(string) bool                 { return true }
 func (*fakeMember) Usage() map[string]journal.Usage { return nil }
 

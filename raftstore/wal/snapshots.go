@@ -1,137 +1,285 @@
 package wal
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash"
+	"hash/crc32"
 	"hash/crc64"
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"path"
 	"slices"
+	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// Raft's FileSnapshotStore writes the snapshots. They are read here, because that store writes to the directory when it is opened, and
-// trusts a description that no checksum covers.
+// A snapshot is a directory with its content and its description, as raft's own store writes them. It counts from the moment that it has a
+// description. The content may stay without one, while it holds messages.
+const (
+	contentName     = "state.bin"
+	descriptionName = "meta.json"
+)
 
-// keptSnapshots is how many snapshots are kept: if the newest is damaged, the previous one and the log after it restore everything.
-const keptSnapshots = 2
+var ecma = crc64.MakeTable(crc64.ECMA)
 
-// Snapshot names the state after the entry at its Index.
+// Snapshot describes the state after the entry at its Index.
 type Snapshot struct {
-	Index uint64
+	raft.SnapshotMeta
+	CRC   []byte // of the content
+	Check uint32 `json:",omitempty"` // of all the other fields; 0 in format 1
 
-	term uint64
-	name string // of its directory
+	File string `json:"-"` // of the content
+
+	stamp   int64 // in its name
+	damaged bool
 }
 
-func (l *Log) snapshotPath(more ...string) string {
-	return filepath.Join(l.dir, "snapshots", filepath.Join(more...))
+func (snap Snapshot) checksum() uint32 {
+	snap.Check = 0
+	b, _ := json.Marshal(snap) // cannot fail
+	return crc32.Checksum(b, castagnoli) | 1
 }
 
-// Save stores a snapshot of the state after the entry at index, which write produces. Once it is complete, only the previous snapshot and
-// the log after that are kept.
-func (l *Log) Save(index uint64, write func(io.Writer) error) error {
-	before, err := l.Snapshots()
-	if err != nil {
-		return err
-	}
-	store, err := raft.NewFileSnapshotStoreWithLogger(l.dir, keptSnapshots, hclog.NewNullLogger())
-	if err != nil {
-		return fmt.Errorf("open snapshots: %w", err)
-	}
-	sink, err := store.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil) // no members, and no transport to name them
-	if err != nil {
-		return fmt.Errorf("create snapshot: %w", err)
-	}
-	if err := write(sink); err != nil {
-		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
-	}
-	if err := sink.Close(); err != nil {
-		return fmt.Errorf("finish snapshot: %w", err)
-	}
-	if len(before) == 0 {
-		return nil
-	}
-	for _, old := range before[1:] { // raft's store overlooks those whose description is damaged
-		if err := l.RemoveSnapshot(old); err != nil {
+func newestFirst(a, b Snapshot) int {
+	return cmp.Or(cmp.Compare(b.Index, a.Index), cmp.Compare(b.stamp, a.stamp))
+}
+
+func (s *Store) listSnapshots() error {
+	dirs, err := s.o.Disk.List(s.path(s.inner("snapshots")))
+	for _, d := range dirs {
+		named := Snapshot{SnapshotMeta: raft.SnapshotMeta{ID: d.Name}, File: s.inner("snapshots", d.Name, contentName)}
+		if _, err := fmt.Sscanf(d.Name, "%d-%d-%d", &named.Term, &named.Index, &named.stamp); err != nil || path.Ext(d.Name) == ".tmp" {
+			continue
+		}
+		s.lastStamp = max(s.lastStamp, named.stamp)
+		text, err := s.readFile(s.inner("snapshots", d.Name, descriptionName))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
 			return err
 		}
+		snap := Snapshot{File: named.File, stamp: named.stamp}
+		if json.Unmarshal(text, &snap) != nil || snap.Version != raft.SnapshotVersionMax || snap.ID != named.ID || snap.Index != named.Index ||
+			snap.Term != named.Term || snap.Check != 0 && snap.Check != snap.checksum() {
+			snap = named
+			snap.damaged = true
+			s.reportDamage("damaged snapshot found", "snapshot", snap.ID)
+		}
+		s.snapshots = append(s.snapshots, snap)
 	}
-	return l.store.Compact(before[0].Index)
-}
-
-// Snapshots returns the complete snapshots, damaged ones included, the newest first.
-func (l *Log) Snapshots() (all []Snapshot, err error) {
-	dirs, err := os.ReadDir(l.snapshotPath())
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("list snapshots: %w", err)
-	}
-	for _, d := range dirs {
-		s := Snapshot{name: d.Name()}
-		if _, err := fmt.Sscanf(s.name, "%d-%d-", &s.term, &s.Index); err == nil && filepath.Ext(s.name) != ".tmp" {
-			all = append(all, s)
+	slices.SortFunc(s.snapshots, newestFirst)
+	for _, snap := range s.snapshots { // a process may have been killed before this step
+		if err == nil && !s.o.ReadOnly {
+			err = s.o.Disk.SyncDir(s.path(path.Dir(snap.File)))
 		}
 	}
-	slices.SortFunc(all, func(a, b Snapshot) int { return cmp.Or(cmp.Compare(b.Index, a.Index), cmp.Compare(b.name, a.name)) })
+	return err
+}
+
+// Snapshots returns the snapshots, damaged ones included, the newest first. The caller must not change the list.
+func (s *Store) Snapshots() []Snapshot {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.snapshots
+}
+
+// List implements raft.SnapshotStore.
+func (s *Store) List() (all []*raft.SnapshotMeta, err error) {
+	for _, snap := range s.Snapshots() {
+		all = append(all, &snap.SnapshotMeta)
+	}
 	return all, nil
 }
 
-// OpenSnapshot reads a snapshot. It fails if a file of it is damaged.
-func (l *Log) OpenSnapshot(s Snapshot) (io.ReadCloser, error) {
-	text, err := os.ReadFile(l.snapshotPath(s.name, "meta.json"))
-	if err != nil {
-		return nil, err
+// Open implements raft.SnapshotStore. If the content is damaged, the reader returns ErrDamaged in the place of its last bytes.
+func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	all := s.Snapshots()
+	i := slices.IndexFunc(all, func(snap Snapshot) bool { return snap.ID == id })
+	if i < 0 {
+		return nil, nil, fmt.Errorf("snapshot %s: %w", id, fs.ErrNotExist)
 	}
-	var meta struct {
-		raft.SnapshotMeta
-		CRC []byte
+	snap := all[i]
+	if snap.damaged {
+		return nil, nil, fmt.Errorf("snapshot %s: %w", id, ErrDamaged)
 	}
-	if json.Unmarshal(text, &meta) != nil || meta.Version != raft.SnapshotVersionMax || meta.ID != s.name || meta.Index != s.Index || meta.Term != s.term {
-		return nil, fmt.Errorf("description of snapshot %s: %w", s.name, ErrDamaged)
-	}
-	state, err := os.Open(l.snapshotPath(s.name, "state.bin"))
-	if err != nil {
-		return nil, err
-	}
-	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
-	if _, err = io.Copy(sum, state); err == nil && !bytes.Equal(sum.Sum(nil), meta.CRC) {
-		err = fmt.Errorf("snapshot %s: %w", s.name, ErrDamaged)
-	}
-	if err == nil {
-		_, err = state.Seek(0, io.SeekStart)
+	file, err := s.o.Disk.Open(s.path(snap.File), os.O_RDONLY)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = s.markDamaged(id)
 	}
 	if err != nil {
-		return nil, errors.Join(err, state.Close())
+		return nil, nil, err
 	}
-	return state, nil
+	meta := snap.SnapshotMeta
+	return &meta, &checkedReader{Closer: file, file: file, store: s, snap: snap, sum: crc64.New(ecma)}, nil
 }
 
-// RemoveSnapshot removes a snapshot.
-func (l *Log) RemoveSnapshot(s Snapshot) error { return os.RemoveAll(l.snapshotPath(s.name)) }
+// markDamaged reports a damaged snapshot once, and returns the error for its readers.
+func (s *Store) markDamaged(id string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.IndexFunc(s.snapshots, func(snap Snapshot) bool { return snap.ID == id && !snap.damaged }); i >= 0 {
+		s.snapshots = slices.Clone(s.snapshots)
+		s.snapshots[i].damaged = true
+		s.reportDamage("damaged snapshot found", "snapshot", id)
+	}
+	return fmt.Errorf("snapshot %s: %w", id, ErrDamaged)
+}
 
-// Trim frees all space of the log before the older of the kept snapshots.
-func (l *Log) Trim() error {
-	all, err := l.Snapshots()
-	if err != nil || len(all) < keptSnapshots {
+// checkedReader reads the content of a snapshot.
+type checkedReader struct {
+	io.Closer
+	file   io.ReaderAt
+	store  *Store
+	snap   Snapshot
+	sum    hash.Hash64
+	offset int64
+	err    error
+}
+
+func (r *checkedReader) Read(b []byte) (int, error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	b = b[:max(0, min(int64(len(b)), r.snap.Size-r.offset))]
+	n, err := r.file.ReadAt(b, r.offset)
+	r.offset += int64(n)
+	_, _ = r.sum.Write(b[:n]) // never fails
+	switch atEnd := r.offset >= r.snap.Size; {
+	case n < len(b) && !errors.Is(err, io.EOF):
+		r.err = fmt.Errorf("%w: %w", ErrUnreadable, err)
+	case n < len(b) || atEnd && !bytes.Equal(r.sum.Sum(nil), r.snap.CRC):
+		r.err = r.store.markDamaged(r.snap.ID)
+	case atEnd:
+		r.err = io.EOF
+		fallthrough
+	default:
+		return n, nil
+	}
+	return 0, r.err
+}
+
+// Save stores a snapshot of a log without raft: the state after an entry, which write produces.
+func (s *Store) Save(index uint64, write func(io.Writer) error) error {
+	sink, err := s.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil)
+	if err != nil {
 		return err
 	}
-	return l.store.Trim(all[keptSnapshots-1].Index)
+	if err := write(sink); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	return sink.Close()
 }
 
-// RemovePartialSnapshots removes the snapshots that were being written when a process ended. Raft's store never does.
-func RemovePartialSnapshots(dir string) {
-	dir = filepath.Join(dir, "snapshots")
-	all, _ := os.ReadDir(dir)
-	for _, one := range all {
-		if filepath.Ext(one.Name()) == ".tmp" {
-			_ = os.RemoveAll(filepath.Join(dir, one.Name())) // it only takes space
-		}
+// Create implements raft.SnapshotStore.
+func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+	s.mu.Lock()
+	s.lastStamp = max(s.lastStamp+1, time.Now().UnixMilli())
+	snap := Snapshot{stamp: s.lastStamp}
+	id := fmt.Sprintf("%d-%d-%d", term, index, snap.stamp)
+	snap.SnapshotMeta = raft.SnapshotMeta{Version: version, ID: id, Index: index, Term: term, Configuration: members, ConfigurationIndex: membersIndex}
+	snap.File = s.inner("snapshots", id, contentName)
+	s.unsaved[id] = true
+	s.mu.Unlock()
+	w := &sink{store: s, snap: snap, sum: crc64.New(ecma)}
+	err := s.o.Disk.MakeDir(s.path(path.Dir(snap.File)))
+	if err == nil {
+		w.file, err = s.o.Disk.Open(s.path(snap.File), os.O_RDWR|os.O_CREATE)
 	}
+	if err != nil {
+		w.end()
+		return nil, fmt.Errorf("create a snapshot: %w", err)
+	}
+	w.out = bufio.NewWriterSize(io.MultiWriter(io.NewOffsetWriter(w.file, 0), w.sum), 256<<10)
+	return w, nil
+}
+
+// sink writes a snapshot. What a failed one leaves is removed like any file that is not needed.
+type sink struct {
+	store *Store
+	snap  Snapshot
+	file  files.Handle // nil when it has ended
+	out   *bufio.Writer
+	sum   hash.Hash64
+}
+
+func (w *sink) ID() string { return w.snap.ID }
+
+func (w *sink) Write(b []byte) (int, error) {
+	w.snap.Size += int64(len(b))
+	return w.out.Write(b)
+}
+
+func (w *sink) end() {
+	if w.file != nil {
+		_ = w.file.Close()
+	}
+	w.file = nil
+	w.store.mu.Lock()
+	defer w.store.mu.Unlock()
+	delete(w.store.unsaved, w.snap.ID)
+}
+
+func (w *sink) Cancel() error {
+	if w.file == nil {
+		return nil
+	}
+	w.end()
+	return w.store.Remove(w.snap.File)
+}
+
+var errOvertaken = errors.New("there is a later snapshot by now")
+
+func (w *sink) Close() error {
+	if w.file == nil {
+		return nil
+	}
+	defer w.end()
+	s, snap := w.store, w.snap
+	err := w.out.Flush()
+	if err == nil {
+		err = errors.Join(w.file.Sync(), s.Sync(), s.o.Disk.SyncDir(s.path(path.Dir(snap.File)))) // it refers to places in the log
+	}
+	if all := s.Snapshots(); err == nil && len(all) > 0 && all[0].Index > snap.Index {
+		err = errOvertaken
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("write a snapshot: %w", err), w.Cancel())
+	}
+	snap.CRC = w.sum.Sum(nil)
+	snap.Check = snap.checksum()
+	text, _ := json.Marshal(snap) // cannot fail
+	err = s.replaceFile(path.Join(path.Dir(snap.File), descriptionName), text)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		s.inDoubt = append(s.inDoubt, snap)
+		return fmt.Errorf("write a snapshot: %w", err)
+	}
+	s.snapshots = slices.SortedFunc(slices.Values(append([]Snapshot{snap}, s.snapshots...)), newestFirst)
+	return nil
+}
+
+// RemoveSnapshot takes a snapshot out of the list. The file with its content stays.
+func (s *Store) RemoveSnapshot(snap Snapshot) error {
+	dir := path.Dir(snap.File)
+	if err := s.Remove(path.Join(dir, descriptionName)); err != nil {
+		return err
+	}
+	if err := s.o.Disk.SyncDir(s.path(dir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	same := func(other Snapshot) bool { return other.ID == snap.ID }
+	s.snapshots, s.inDoubt = slices.DeleteFunc(slices.Clone(s.snapshots), same), slices.DeleteFunc(slices.Clone(s.inDoubt), same)
+	return nil
 }

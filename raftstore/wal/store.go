@@ -1,3 +1,18 @@
+// Package wal holds the files of a journal: a log, snapshots, and data files. It is raft's LogStore, StableStore and SnapshotStore, and it
+// serves a journal without raft as well.
+//
+// Bytes that were written never move, so a journal leaves its messages in the log's files and remembers their places. A file stays after
+// its entries have left the log, until the journal removes it.
+//
+//	store.go      the log: which entries it has, and where
+//	tail.go       how entries are written and synced
+//	segment.go    how they are read, and how damage is told from a write that a crash has torn
+//	state.go      the list of segments, the term and the vote
+//	snapshots.go  snapshots
+//	data.go       data files, and the removal of files
+//	legacy.go     the log files of format 1, which are read where they lie
+//
+// This package is a part of the program and may change.
 package wal
 
 import (
@@ -6,305 +21,359 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"log/slog"
-	"math"
-	"os"
+	"maps"
+	"path"
 	"path/filepath"
+	"slices"
+	"sort"
 	"sync"
-	"sync/atomic"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftwal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/segment"
-	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// Store is the log of one member of a raft group, with its term and its votes: a raft.LogStore and a raft.StableStore with the guards of
-// this package. After a failed write it continues from the durable entries as soon as it can.
-type Store struct {
-	dir  string
-	o    Options
-	disk types.VFS
-	meta *meta
+// ErrDamaged is returned when data on disk differs from what was written.
+var ErrDamaged = errors.New("the log is damaged")
 
-	writing sync.Mutex // held while the log changes
-	stale   bool       // the files may have entries after last: open them again before the next write
+// ErrUnreadable is returned when a read fails. That may pass, and says nothing about the data.
+var ErrUnreadable = errors.New("the log cannot be read now")
 
-	salvaged []types.LogEntry // the end of a log that is only read, which raft-wal does not find
+var errClosed = errors.New("the log is closed")
 
-	last atomic.Uint64 // the newest durable entry
-	mu   sync.RWMutex  // guards what follows
-	wal  *raftwal.WAL
-	// cut holds the entries that raft has removed from the end, until others are written in their place. If that write fails, raft still
-	// expects to read them.
-	cut []*raft.Log
+// MaxEntry is the size of the largest entry, which members with files of format 1 can still read.
+const MaxEntry = 64<<20 - 1<<10
+
+// EntryOverhead is counted for each entry where the size of the log is limited, so that its index in memory is limited too.
+const EntryOverhead = 128
+
+const defaultFileSize = 64 << 20
+
+// Options configure a Store.
+type Options struct {
+	Member   bool // of a raft group, whose log and snapshots are one directory further down
+	Lazy     bool // a write returns when the operating system has it, and reaches the disk within a second
+	ReadOnly bool // leaves all files as they are
+	FileSize int  // 0 is 64 MB
+
+	Damaged func() // called for each damaged part of the log, and for each damaged snapshot; must not block
+	Log     *slog.Logger
+	Disk    files.System // nil is the real one
 }
 
-// OpenStore opens the log in dir and creates it if there is none.
-func OpenStore(dir string, o Options) (*Store, error) {
-	if o.SegmentSize == 0 {
-		o.SegmentSize = files.Scale(dir, defaultSegmentSize)
-	}
+// Store holds the files in the directory of a journal. Names of files are relative to that directory, with slashes.
+type Store struct {
+	dir string
+	o   Options
+
+	writing sync.Mutex // held while the log or its state changes; above mu; guards what follows
+	state   stateFile
+	tail    *tail // nil until a file is needed
+	resting bool  // a timer will call rest
+	closed  bool
+
+	mu        sync.RWMutex // guards what follows. Segments and stable values change with both locks
+	segments  []segment    // the oldest first, without gaps
+	stable    map[string][]byte
+	recent    []*raft.Log     // the last entries, which raft reads again at once
+	snapshots []Snapshot      // the newest first
+	unsaved   map[string]bool // ids of snapshots that are being written
+	inDoubt   []Snapshot      // that failed at their last step, and may be on disk all the same
+	lastStamp int64           // in the name of a snapshot
+}
+
+// Open opens the files in a directory, and creates an empty log if there is none. It needs no free space if there is one.
+func Open(dir string, o Options) (*Store, error) {
+	o.FileSize = cmp.Or(o.FileSize, files.Scale(dir, defaultFileSize))
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	s := &Store{dir: filepath.Join(dir, "log"), o: o, disk: o.Disk}
-	flush := func() error { return nil }
-	if o.ReadOnly {
-		s.disk = readOnlyFiles{}
-	} else if o.Disk == nil {
-		if err := os.MkdirAll(s.dir, 0o700); err != nil {
-			return nil, err
-		}
-		f := newFiles(o)
-		s.disk, flush = f, f.flush
-	}
-	var err error
-	if s.meta, err = openMeta(s.disk, s.dir, flush); err == nil {
-		if err = s.open(math.MaxUint64); err != nil {
-			err = errors.Join(err, s.meta.Close())
-		}
-	}
-	if errors.Is(err, raftwal.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w: %w", ErrDamaged, err)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("open log %s: %w", dir, err)
+	o.Disk = cmp.Or[files.System](o.Disk, files.OS{})
+	s := &Store{dir: dir, o: o, closed: o.ReadOnly, unsaved: map[string]bool{}}
+	if err := s.open(); err != nil {
+		return nil, errors.Join(fmt.Errorf("open log %s: %w", dir, err), s.closeFiles())
 	}
 	return s, nil
 }
 
-// sharedMeta stays open when a raftwal.WAL is closed.
-type sharedMeta struct{ *meta }
-
-func (sharedMeta) Close() error { return nil }
-
-// open opens the files, without the entries after last. The previously open files stay readable until it succeeds.
-func (s *Store) open(last uint64) error {
-	filer := segment.NewFiler(s.dir, s.disk)
-	if !s.o.trusting {
-		if err := s.renewTail(filer, last); err != nil {
-			return err
-		}
-	}
-	w, err := raftwal.Open(s.dir, raftwal.WithMetaStore(sharedMeta{s.meta}), raftwal.WithSegmentFiler(filer),
-		raftwal.WithSegmentSize(s.o.SegmentSize), raftwal.WithLogger(hclog.NewNullLogger()))
+func (s *Store) open() error {
+	saved, err := s.openState()
 	if err != nil {
 		return err
 	}
-	if last, err = w.LastIndex(); err != nil {
-		return errors.Join(err, w.Close())
-	}
-	s.mu.Lock()
-	old := s.wal
-	s.wal = w
-	if n := len(s.salvaged); n > 0 {
-		last = s.salvaged[n-1].Index
-	}
-	s.last.Store(last)
-	s.stale = false
-	s.mu.Unlock()
-	if old != nil {
-		_ = old.Close() // whatever it could not write is dropped
-	}
-	return nil
-}
-
-// refresh opens the files again after a write that failed. s.writing is held.
-func (s *Store) refresh() error {
-	if !s.stale {
-		return nil
-	}
-	_ = s.wal.DeleteRange(math.MaxUint64, math.MaxUint64) // deletes nothing, and waits for a change of files in the background
-	if err := s.open(s.last.Load()); err != nil {
-		return fmt.Errorf("open the log again: %w", err)
-	}
-	return nil
-}
-
-// StoreLogs implements raft.LogStore. After an error none of the entries is in the log. Without entries it only checks whether the log can
-// be written again.
-func (s *Store) StoreLogs(logs []*raft.Log) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	if err := s.refresh(); err != nil || len(logs) == 0 {
+	if err := s.listSnapshots(); err != nil {
 		return err
 	}
-	first, last := logs[0].Index, s.last.Load()
-	if n := len(s.cut); n > 0 && first > s.cut[0].Index && first <= s.cut[n-1].Index+1 {
-		logs = append(s.cut[:first-s.cut[0].Index:first-s.cut[0].Index], logs...)
-	} else if last > 0 && first > last+1 { // a snapshot has replaced the gap and all earlier entries
-		if err := s.wal.DeleteRange(0, last); err != nil {
-			s.stale = true
-			return fmt.Errorf("empty the log: %w", err)
+	s.stable, s.segments = saved.Stable, saved.Segments
+	var unsynced int64
+	for i := range s.segments {
+		if unsynced, err = s.scan(&s.segments[i]); err != nil {
+			return err
 		}
-		s.last.Store(0)
 	}
-	sealed := make([]*raft.Log, len(logs))
-	for i, l := range logs {
-		if len(l.Data) > MaxEntry {
-			return fmt.Errorf("entry of %d bytes: %w", len(l.Data), segment.ErrTooBig)
-		}
-		one := *l
-		one.Extensions = binary.LittleEndian.AppendUint32(nil, checksum(l))
-		sealed[i] = &one
+	if s.o.ReadOnly {
+		return nil
 	}
-	if err := s.wal.StoreLogs(sealed); err != nil {
-		s.stale = true
-		return fmt.Errorf("write to the log: %w", err)
+	if err := s.reopenTail(unsynced); err != nil {
+		return err
+	}
+	return s.commit(s.sealedBefore(noLimit), s.stable) // also the step from format 1 to this one
+}
+
+func (s *Store) path(name string) string { return filepath.Join(s.dir, filepath.FromSlash(name)) }
+
+// inner returns the name of something that belongs to the log or the snapshots.
+func (s *Store) inner(name ...string) string {
+	if s.o.Member {
+		return path.Join("log", path.Join(name...))
+	}
+	return path.Join(name...)
+}
+
+func (s *Store) reportDamage(what string, details ...any) {
+	s.o.Log.Error(what, append([]any{"dir", s.dir}, details...)...)
+	if s.o.Damaged != nil {
+		s.o.Damaged()
+	}
+}
+
+// commit replaces the list of segments and the stable values, first on disk and then in memory. s.writing is held.
+func (s *Store) commit(segments []segment, stable map[string][]byte) error {
+	if s.closed {
+		return errClosed
+	}
+	if err := s.tail.sync(); err != nil { // the list names only entries that are on disk
+		return err
+	}
+	if err := s.state.write(savedState{Format: format, Segments: segments, Stable: stable}); err != nil {
+		return fmt.Errorf("write the state of the log: %w", err)
 	}
 	s.mu.Lock()
-	s.cut = nil
-	s.mu.Unlock()
-	s.last.Store(logs[len(logs)-1].Index)
+	defer s.mu.Unlock()
+	s.segments, s.stable = segments, stable
 	return nil
+}
+
+const noLimit = ^uint64(0)
+
+// sealedBefore returns the segments as they are if the log ends before an index, and nothing is added to them.
+func (s *Store) sealedBefore(index uint64) (all []segment) {
+	for _, seg := range s.segments {
+		if seg.Last, seg.Open = min(seg.Last, index-1), false; seg.First <= seg.Last {
+			seg.entries = seg.entries[:seg.Last-seg.First+1]
+			all = append(all, seg)
+		}
+	}
+	return all
+}
+
+// Range returns the indexes of the oldest and the newest entry, or zeros.
+func (s *Store) Range() (first, last uint64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if n := len(s.segments); n > 0 && s.segments[0].First <= s.segments[n-1].Last {
+		return s.segments[0].First, s.segments[n-1].Last
+	}
+	return 0, 0
+}
+
+// Segments returns how many segments the log has. Each start and each failed write adds one, and their list holds a few hundred.
+func (s *Store) Segments() int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return len(s.segments)
+}
+
+// FirstIndex implements raft.LogStore.
+func (s *Store) FirstIndex() (uint64, error) {
+	first, _ := s.Range()
+	return first, nil
+}
+
+// LastIndex implements raft.LogStore.
+func (s *Store) LastIndex() (uint64, error) {
+	_, last := s.Range()
+	return last, nil
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Seal appends the checksum with which an entry travels between members. It may use the spare capacity of entry.
+func Seal(entry []byte) []byte {
+	return binary.LittleEndian.AppendUint32(entry, crc32.Checksum(entry, castagnoli))
+}
+
+// Unseal returns the entry without its checksum, or ErrDamaged.
+func Unseal(sealed []byte) ([]byte, error) {
+	n := len(sealed) - 4
+	if n < 0 || crc32.Checksum(sealed[:n], castagnoli) != binary.LittleEndian.Uint32(sealed[n:]) {
+		return nil, ErrDamaged
+	}
+	return sealed[:n], nil
+}
+
+// Append adds an entry to a log without raft, and returns its index. It may write to the spare capacity of entry, and does not keep it.
+func (s *Store) Append(entry []byte) (uint64, error) {
+	_, last := s.Range()
+	if all := s.Snapshots(); len(all) > 0 {
+		last = max(last, all[0].Index)
+	}
+	return last + 1, s.StoreLog(&raft.Log{Index: last + 1, Term: 1, Type: raft.LogCommand, Data: Seal(entry)})
+}
+
+// Read returns what Append was given, or nil for an entry of raft's own.
+func (s *Store) Read(index uint64) ([]byte, error) {
+	var l raft.Log
+	if err := s.GetLog(index, &l); err != nil || l.Type != raft.LogCommand {
+		return nil, err
+	}
+	return Unseal(l.Data)
 }
 
 // StoreLog implements raft.LogStore.
 func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// GetLog implements raft.LogStore. An entry that is not what was written is ErrDamaged.
-func (s *Store) GetLog(index uint64, l *raft.Log) error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if len(s.cut) > 0 && index >= s.cut[0].Index && index-s.cut[0].Index < uint64(len(s.cut)) {
-		*l = *s.cut[index-s.cut[0].Index]
-		return nil
-	}
-	return s.read(index, l)
-}
-
-func (s *Store) read(index uint64, l *raft.Log) (err error) {
-	if len(s.salvaged) > 0 && index-s.salvaged[0].Index < uint64(len(s.salvaged)) {
-		return decode(s.salvaged[index-s.salvaged[0].Index].Data, index, l)
-	}
-	return verify(index, l, func() error { return s.wal.GetLog(index, l) })
-}
-
-// decode reads the bytes of an entry in a segment.
-func decode(b []byte, index uint64, l *raft.Log) error {
-	return verify(index, l, func() error { return new(raftwal.BinaryCodec).Decode(b, l) })
-}
-
-// verify calls get, which fills in an entry, and checks the result.
-func verify(index uint64, l *raft.Log, get func() error) (err error) {
-	defer func() {
-		if p := recover(); p != nil { // raft-wal's decoder panics on some damaged lengths
-			err = fmt.Errorf("entry %d: %w: %v", index, ErrDamaged, p)
-		}
-	}()
-	if err := get(); errors.Is(err, raftwal.ErrNotFound) || errors.Is(err, raftwal.ErrClosed) {
-		return err
-	} else if err != nil {
-		return fmt.Errorf("entry %d: %w: %w", index, ErrDamaged, err)
-	}
-	sum := l.Extensions
-	l.Extensions = nil
-	if l.Index != index || len(sum) == 4 && binary.LittleEndian.Uint32(sum) != checksum(l) {
-		return fmt.Errorf("entry %d: %w", index, ErrDamaged)
-	}
-	if l.Type == raft.LogCommand {
-		if _, err := Unseal(l.Data); err != nil {
-			return fmt.Errorf("entry %d: %w", index, err)
-		}
-	}
-	return nil
-}
-
-// checksum returns the checksum of an entry. Of a command's data it covers only the last four bytes, which are a checksum themselves.
-func checksum(l *raft.Log) uint32 {
-	b := binary.LittleEndian.AppendUint64(nil, l.Index)
-	b = binary.LittleEndian.AppendUint64(b, l.Term)
-	b = append(b, byte(l.Type))
-	data := l.Data
-	if l.Type == raft.LogCommand {
-		data = data[max(0, len(data)-4):]
-	}
-	return crc32.Update(crc32.Checksum(b, castagnoli), castagnoli, data)
-}
-
-// DeleteRange implements raft.LogStore: it removes the end of the log, or its beginning.
-func (s *Store) DeleteRange(first, last uint64) error {
-	if last < s.last.Load() {
-		return s.Compact(last)
-	}
+// StoreLogs implements raft.LogStore. The entries replace all from the first one's index on. After an error the log is as it was, unless a
+// crash comes before the next write. Without entries it only checks whether the log can be written.
+func (s *Store) StoreLogs(logs []*raft.Log) (err error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	return s.cutFrom(first)
-}
-
-// Compact removes the entries up to an index, which a snapshot makes needless. The newest entry always stays. Space is
-// freed a file at a time.
-func (s *Store) Compact(through uint64) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	last := s.last.Load()
-	if last == 0 {
-		return nil
+	if s.closed {
+		return errClosed
 	}
-	if err := s.wal.DeleteRange(0, min(through, last-1)); err != nil {
-		s.stale = true
-		return fmt.Errorf("compact the log: %w", err)
+	if slices.ContainsFunc(logs, func(l *raft.Log) bool { return len(l.Data) > MaxEntry }) {
+		return fmt.Errorf("an entry of the log may have %d bytes", MaxEntry)
 	}
-	return nil
-}
-
-// Trim is like Compact, and also frees the space of those entries in the last file, by copying the others.
-func (s *Store) Trim(through uint64) error {
-	if err := s.Compact(through); err != nil {
-		return err
+	if t := s.tail; t != nil && t.live && t.end < int64(s.o.FileSize) && len(logs) > 0 && logs[0].Index == s.segments[len(s.segments)-1].Last+1 {
+		err = s.extendSegment(logs)
+	} else {
+		err = s.beginSegment(logs)
 	}
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	s.stale = true
-	return s.refresh()
-}
-
-// cutFrom removes the entries from first on. The files change only with the next write.
-func (s *Store) cutFrom(first uint64) error {
-	begin, err := s.wal.FirstIndex()
 	if err != nil {
-		return err
+		return fmt.Errorf("write to the log: %w", err)
 	}
-	first = max(first, begin)
-	var cut []*raft.Log
-	for i := first; i <= s.last.Load(); i++ {
-		var l raft.Log
-		if err := s.read(i, &l); err != nil {
-			return err
-		}
-		cut = append(cut, &l)
-	}
-	if len(cut) == 0 {
-		return nil
+	s.remember(logs)
+	s.restLater()
+	return nil
+}
+
+// remember keeps the last entries of a member in memory.
+func (s *Store) remember(logs []*raft.Log) {
+	const mostEntries, mostBytes = 64, 8 << 20
+	if !s.o.Member || len(logs) == 0 {
+		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.cut) > 0 && s.cut[0].Index == s.last.Load()+1 { // an earlier end, which could not be replaced
-		cut = append(cut, s.cut...)
+	if n := len(s.recent); n > 0 && s.recent[n-1].Index+1 != logs[0].Index {
+		s.recent = nil
 	}
-	s.cut, s.stale = cut, true
-	s.last.Store(first - 1)
-	return nil
+	s.recent = append(s.recent, logs...)
+	keep := len(s.recent)
+	for size := 0; keep > 0 && len(s.recent)-keep < mostEntries && size < mostBytes; keep-- {
+		size += len(s.recent[keep-1].Data)
+	}
+	s.recent = slices.Delete(s.recent, 0, keep)
 }
 
-// FirstIndex implements raft.LogStore.
-func (s *Store) FirstIndex() (uint64, error) {
+// find returns the segment with an entry, and where it is there. s.mu is held.
+func (s *Store) find(index uint64) (*segment, *entryAt) {
+	i := sort.Search(len(s.segments), func(i int) bool { return s.segments[i].Last >= index })
+	if i == len(s.segments) || index < s.segments[i].First {
+		return nil, nil
+	}
+	return &s.segments[i], &s.segments[i].entries[index-s.segments[i].First]
+}
+
+// PlaceOf returns where the data of an entry begins.
+func (s *Store) PlaceOf(index uint64) (Place, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.wal.FirstIndex()
+	seg, at := s.find(index)
+	if at == nil || at.size == 0 {
+		return Place{}, fmt.Errorf("%w: it lacks entry %d", ErrDamaged, index)
+	}
+	return Place{s.inner("log", seg.File), int64(at.offset) + int64(at.head)}, nil
 }
 
-// LastIndex implements raft.LogStore.
-func (s *Store) LastIndex() (uint64, error) { return s.last.Load(), nil }
+// GetLog implements raft.LogStore. An entry that is not what was written is ErrDamaged.
+func (s *Store) GetLog(index uint64, l *raft.Log) error {
+	s.mu.RLock()
+	seg, at := s.find(index)
+	if at == nil {
+		defer s.mu.RUnlock()
+		return raft.ErrLogNotFound
+	}
+	if len(s.recent) > 0 && index-s.recent[0].Index < uint64(len(s.recent)) {
+		defer s.mu.RUnlock()
+		*l = *s.recent[index-s.recent[0].Index]
+		return nil
+	}
+	from, where := *seg, *at
+	s.mu.RUnlock()
+	err := s.readEntry(&from, where, index, l)
+	if !errors.Is(err, ErrDamaged) || where.size == 0 {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if seg, at = s.find(index); at == nil || seg.Salt != from.Salt { // it has left the log meanwhile, and perhaps its file is gone
+		return raft.ErrLogNotFound
+	}
+	at.size = 0
+	s.reportDamage("damaged entry found in the log", "file", from.File, "entry", index)
+	return err
+}
+
+// DeleteRange implements raft.LogStore. The end of the log stays until StoreLogs replaces it: if that fails, raft expects to find it.
+func (s *Store) DeleteRange(_, last uint64) error {
+	if _, newest := s.Range(); last >= newest {
+		return nil
+	}
+	return s.Compact(last, 0)
+}
+
+// Compact removes the entries up to an index, but leaves at least keep bytes of the newest. It removes no file.
+func (s *Store) Compact(through uint64, keep int64) error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	first, last := s.Range()
+	s.mu.RLock()
+	for ; keep > 0 && last >= max(first, 1); last-- {
+		_, at := s.find(last)
+		keep -= int64(at.size) + EntryOverhead
+	}
+	var rest []segment
+	through = min(through, last)
+	for i, seg := range s.segments {
+		if seg.Last > through || i == len(s.segments)-1 && s.tail != nil && s.tail.live {
+			begin := max(seg.First, through+1)
+			seg.First, seg.entries = begin, slices.Clone(seg.entries[begin-seg.First:])
+			rest = append(rest, seg)
+		}
+	}
+	s.mu.RUnlock()
+	if len(rest) == len(s.segments) && (len(rest) == 0 || rest[0].First == s.segments[0].First) && !s.state.inDoubt {
+		return nil
+	}
+	return s.commit(rest, s.stable)
+}
 
 // Set implements raft.StableStore.
-func (s *Store) Set(key, value []byte) error { return s.meta.SetStable(key, value) }
+func (s *Store) Set(key, value []byte) error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	stable := map[string][]byte{}
+	maps.Copy(stable, s.stable)
+	stable[string(key)] = value
+	return s.commit(s.segments, stable)
+}
 
 // Get implements raft.StableStore.
-func (s *Store) Get(key []byte) ([]byte, error) { return s.meta.GetStable(key) }
+func (s *Store) Get(key []byte) ([]byte, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.stable[string(key)], nil
+}
 
 // SetUint64 implements raft.StableStore.
 func (s *Store) SetUint64(key []byte, value uint64) error {
@@ -324,9 +393,23 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 func (s *Store) Close() error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	err := errors.Join(s.wal.Close(), s.meta.flush())
-	if err == nil && !s.stale {
-		_ = s.meta.noteClosed(s.last.Load()) // without it the log counts as crashed
+	var err error
+	if !s.closed {
+		if err = s.tail.sync(); err == nil {
+			_ = s.commit(s.sealedBefore(noLimit), s.stable) // without it the log counts as crashed
+		}
 	}
-	return errors.Join(err, s.meta.Close())
+	s.closed = true
+	return errors.Join(err, s.closeFiles())
+}
+
+func (s *Store) closeFiles() (err error) {
+	if s.tail != nil {
+		err = s.tail.close()
+	}
+	if s.state.file != nil {
+		err = errors.Join(err, s.state.file.Close())
+	}
+	s.tail, s.state.file = nil, nil
+	return err
 }

@@ -1,100 +1,327 @@
 package wal
 
 import (
-	"bytes"
+	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
-	"path/filepath"
-	"slices"
+	"os"
+	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft-wal/segment"
-	"github.com/hashicorp/raft-wal/types"
+	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-const copyBatch = 1 << 20 // bytes that renewTail syncs at a time
+const (
+	restDelay  = time.Second // from a write until it is synced, and until the segment's mark says so
+	directSize = 64 << 10    // a larger entry is not copied behind its head, but written by itself
 
-// renewTail copies the last segment to a new file, up to the entry last, for three reasons. Its pages may be readable but not on disk: the
-// process that wrote them was killed before the sync, or the sync failed, after which later ones succeed without writing them. Leftover
-// bytes after its end could later be mistaken for entries. And if it was sealed just before a power cut, and the list of segments does not
-// say so, raft-wal could not append to it. The copy includes the entries behind damage; a log that is only read keeps those in memory.
-func (s *Store) renewTail(filer *segment.Filer, last uint64) error {
-	state, _ := s.meta.Load("")
-	n := len(state.Segments)
-	if n == 0 {
-		return nil
-	}
-	for n > 1 && state.Segments[n-1].BaseIndex > last {
-		n--
-	}
-	old := state.Segments[n-1]
-	from, err := filer.RecoverTail(old)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // raft-wal creates it
-	}
-	if err != nil {
-		return err
-	}
-	defer from.Close()
-	var behind []types.LogEntry
-	if from.LastIndex() < last {
-		if behind, err = s.salvage(old, from); err != nil {
-			return fmt.Errorf("look for entries behind the end of the log: %w", err)
-		}
-		behind = slices.DeleteFunc(behind, func(e types.LogEntry) bool { return e.Index < old.MinIndex || e.Index > last })
-	}
-	if len(behind) > 0 {
-		s.o.Log.Error("the log is damaged, reading on behind the damage", "file", filepath.Join(s.dir, segment.FileName(old)), "entry", behind[0].Index)
-	}
-	if s.o.ReadOnly {
-		s.salvaged = behind
-		return nil
-	}
-	next := old
-	next.ID, next.CreateTime, next.BaseIndex = state.NextSegmentID, time.Now(), max(old.BaseIndex, old.MinIndex)
-	next.MinIndex, next.MaxIndex, next.IndexStart, next.SealTime = next.BaseIndex, 0, 0, time.Time{}
-	if err := copySegment(filer, from, next, min(last, from.LastIndex()), behind); err != nil {
-		return fmt.Errorf("copy the end of the log to a new file: %w", err)
-	}
-	state.Segments = append(slices.Clone(state.Segments[:n-1]), next)
-	state.NextSegmentID++
-	return s.meta.CommitState(state)
+	// Space is reserved ahead of the writes, as much as the file has already, within these limits. That makes small syncs a third faster.
+	leastReserve = 1 << 20
+	mostReserve  = 16 << 20
+)
+
+// tail is the log file that is being written. Store.writing guards it, except where noted.
+type tail struct {
+	name     string
+	file     files.Handle
+	end      int64 // of the last write that succeeded
+	reserved int64
+	named    bool // a sync of the directory has made its name durable
+	live     bool // the last segment is in this file and takes more entries
+	buffer   []byte
+
+	written, synced atomic.Pointer[position] // of that segment; they differ only with Options.Lazy
+
+	syncing sync.Mutex // held during a sync, while writes go on
+	inDoubt atomic.Bool
 }
 
-func copySegment(filer *segment.Filer, from types.SegmentWriter, info types.SegmentInfo, last uint64, behind []types.LogEntry) error {
-	if err := filer.Delete(info.BaseIndex, info.ID); err != nil && !errors.Is(err, fs.ErrNotExist) { // of an earlier attempt
-		return err
-	}
-	info.SizeLimit *= 8 // so that the copy does not get sealed itself, even after a last batch larger than a segment
-	to, err := filer.Create(info)
-	if err != nil {
-		return err
-	}
-	err = errors.Join(copyEntries(from, to, info.BaseIndex, last), to.Append(behind), to.Close()) // closing a lazy file syncs it
-	if err != nil {
-		_ = filer.Delete(info.BaseIndex, info.ID) // frees the space, which others may need on a full disk
-	}
-	return err
+// position is the end of an entry.
+type position struct {
+	offset int64
+	index  uint64
 }
 
-func copyEntries(from, to types.SegmentWriter, first, last uint64) error {
-	var batch []types.LogEntry
-	size := 0
-	for i := first; i <= last; i++ {
-		entry, err := from.GetLog(i)
-		if err != nil {
+// sync makes all written entries durable. Any goroutine may call it, also on a nil tail.
+//
+// After a failed sync Linux takes the pages for clean, and later syncs succeed without writing them. So bytes in doubt are written again.
+func (t *tail) sync() error {
+	if t == nil {
+		return nil
+	}
+	t.syncing.Lock()
+	defer t.syncing.Unlock()
+	from, to := t.synced.Load(), t.written.Load()
+	if from == to {
+		return nil
+	}
+	var err error
+	if t.inDoubt.Load() {
+		err = rewrite(t.file, from.offset, to.offset)
+	}
+	if err == nil {
+		err = t.file.Sync()
+	}
+	if t.inDoubt.Store(err != nil); err != nil {
+		return fmt.Errorf("sync the log: %w", err)
+	}
+	t.synced.Store(to)
+	return nil
+}
+
+// rewrite writes a range of a file again as it reads now, which needs no new space.
+func rewrite(f files.Handle, from, to int64) error {
+	for b := make([]byte, min(to-from, 1<<20)); from < to; from += int64(len(b)) {
+		n, err := f.ReadAt(b[:min(to-from, int64(len(b)))], from)
+		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		batch = append(batch, types.LogEntry{Index: i, Data: bytes.Clone(entry.Bs)})
-		size += len(entry.Bs)
-		_ = entry.Close()
-		if size >= copyBatch || i == last {
-			if err := to.Append(batch); err != nil {
-				return err
-			}
-			batch, size = batch[:0], 0
+		if _, err := f.WriteAt(b[:n], from); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+func (t *tail) close() error {
+	t.syncing.Lock()
+	defer t.syncing.Unlock()
+	t.synced.Store(t.written.Load()) // so that a timer leaves it alone
+	return t.file.Close()
+}
+
+// write writes entries of a segment at an offset, and returns where they are and where they end.
+func (t *tail) write(offset int64, salt, synced uint64, logs []*raft.Log) (all []entryAt, end int64, err error) {
+	b := t.buffer[:0]
+	flush := func(b []byte) {
+		if err == nil && len(b) > 0 {
+			_, err = t.file.WriteAt(b, offset)
+		}
+		offset += int64(len(b))
+	}
+	for _, l := range logs {
+		all = append(all, entryAt{uint32(offset) + uint32(len(b)), uint32(frameHead + len(l.Data)), frameHead})
+		b = appendFrameHead(b, salt, synced, l)
+		if len(b)+len(l.Data) <= directSize {
+			b = append(b, l.Data...)
+			continue
+		}
+		flush(b)
+		flush(l.Data)
+		b = b[:0]
+	}
+	flush(b)
+	t.buffer = b
+	return all, offset, err
+}
+
+// writeMark notes up to which entry a segment is on disk, as a frame without an entry.
+func (t *tail) writeMark(seg *segment, synced uint64) error {
+	_, _, err := t.write(seg.Start, seg.Salt, synced, []*raft.Log{{}})
+	return err
+}
+
+// reserve reserves space for some entries and more. On a full disk, or one that cannot do that, the file does without.
+func (t *tail) reserve(logs []*raft.Log, most int64) {
+	end := t.end
+	for _, l := range logs {
+		end += frameHead + int64(len(l.Data))
+	}
+	if end >= t.reserved && end < most {
+		size := min(end+min(max(end, leastReserve), mostReserve), most)
+		_ = t.file.Reserve(t.reserved, size-t.reserved)
+		t.reserved = size
+	}
+}
+
+// extendSegment adds entries to the last segment. If that fails, it takes no more: nobody knows what lies behind its end.
+func (s *Store) extendSegment(logs []*raft.Log) error {
+	t, seg := s.tail, &s.segments[len(s.segments)-1]
+	if t.inDoubt.Load() {
+		if err := t.sync(); err != nil {
+			return err
+		}
+	}
+	t.reserve(logs, int64(s.o.FileSize))
+	entries, end, err := t.write(t.end, seg.Salt, t.synced.Load().index, logs)
+	if err == nil && !s.o.Lazy {
+		err = t.file.Sync()
+	}
+	if err != nil {
+		t.live = false
+		return err
+	}
+	t.advance(position{end, logs[len(logs)-1].Index}, !s.o.Lazy)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	seg.entries, seg.Last, seg.End = append(seg.entries, entries...), logs[len(logs)-1].Index, end
+	return nil
+}
+
+// advance notes a write that has succeeded.
+func (t *tail) advance(to position, synced bool) {
+	t.end = to.offset
+	if synced {
+		t.syncing.Lock()
+		defer t.syncing.Unlock()
+		t.synced.Store(&to)
+	}
+	t.written.Store(&to)
+}
+
+// beginSegment writes entries as a new segment, and then lists it in the place of all that it replaces. So the log changes in one step.
+func (s *Store) beginSegment(logs []*raft.Log) error {
+	if err := s.prepareTail(); err != nil {
+		return err
+	}
+	t := s.tail
+	t.live = false
+	seg := segment{File: t.name, Start: (t.end + sectorSize - 1) / sectorSize * sectorSize, Salt: random(), Open: true}
+	t.reserve(logs, int64(s.o.FileSize))
+	if err := t.writeMark(&seg, 0); err != nil {
+		return err
+	}
+	entries, end, err := t.write(seg.Start+sectorSize, seg.Salt, 0, logs)
+	if err == nil {
+		err = t.file.Sync()
+	}
+	if err == nil && !t.named {
+		err = s.o.Disk.SyncDir(s.path(s.inner("log")))
+		t.named = err == nil
+	}
+	if err != nil || len(logs) == 0 {
+		return err
+	}
+	seg.entries, seg.End, seg.First, seg.Last = entries, end, logs[0].Index, logs[len(logs)-1].Index
+	t.advance(position{end, seg.Last}, true) // also if the list cannot be written: it may be on disk all the same
+	before := s.sealedBefore(seg.First)
+	if n := len(before); n > 0 && before[n-1].Last+1 < seg.First { // a snapshot has replaced the gap and all earlier entries
+		before = nil
+	}
+	if err := s.commit(append(before, seg), s.stable); err != nil {
+		return err
+	}
+	t.live = true
+	return nil
+}
+
+// prepareTail makes sure that all entries are on disk, and that there is a file with room for more.
+func (s *Store) prepareTail() error {
+	if err := s.tail.sync(); err != nil {
+		return err
+	}
+	if s.tail != nil && s.tail.end < int64(s.o.FileSize) {
+		return nil
+	}
+	_, last := s.Range()
+	name := fmt.Sprintf("%012d-%016x.log", last+1, random())
+	file, err := s.o.Disk.Open(s.path(s.inner("log", name)), os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	s.closeTail()
+	s.tail = &tail{name: name, file: file}
+	return nil
+}
+
+// closeTail gives back the reserved space of the last file, whose entries are on disk.
+func (s *Store) closeTail() {
+	if t := s.tail; t != nil {
+		_ = t.file.Truncate(t.end)
+		_ = t.close()
+	}
+	s.tail = nil
+}
+
+// EndFile makes the next entry begin a new file, so that the present one can be removed sooner.
+func (s *Store) EndFile() error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if s.tail == nil {
+		return nil
+	}
+	s.tail.live = false
+	if err := s.commit(s.sealedBefore(noLimit), s.stable); err != nil {
+		return err
+	}
+	s.closeTail()
+	return nil
+}
+
+// reopenTail goes on in the last file, which has space reserved. Its bytes from an offset on may be readable and yet not on disk: the
+// process that wrote them was killed before the sync, or the sync failed.
+func (s *Store) reopenTail(unsynced int64) error {
+	if len(s.segments) == 0 {
+		return nil
+	}
+	seg := s.segments[len(s.segments)-1]
+	file, err := s.o.Disk.Open(s.path(s.inner("log", seg.File)), os.O_RDWR)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // scan has reported it
+	}
+	if err != nil {
+		return err
+	}
+	t := &tail{name: seg.File, file: file, end: seg.End, reserved: seg.End, named: true}
+	if s.tail = t; unsynced < seg.End {
+		t.synced.Store(&position{offset: unsynced})
+		t.written.Store(&position{seg.End, seg.Last})
+		t.inDoubt.Store(true)
+	}
+	if err := t.sync(); err != nil || !seg.isLegacy() {
+		return err
+	}
+	s.tail = nil
+	return t.close()
+}
+
+// Sync returns when all entries are on disk.
+func (s *Store) Sync() error {
+	s.writing.Lock()
+	t := s.tail
+	s.writing.Unlock()
+	return t.sync()
+}
+
+// restLater schedules rest, unless it is scheduled. s.writing is held.
+func (s *Store) restLater() {
+	if !s.resting {
+		s.resting = true
+		time.AfterFunc(restDelay, s.rest)
+	}
+}
+
+// rest syncs the log, and notes that in the mark of the last segment, because no later entry may come to say so.
+func (s *Store) rest() {
+	err := s.Sync()
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	t := s.tail
+	if s.resting = false; s.closed {
+		return
+	}
+	s.mu.Lock()
+	s.recent = nil
+	s.mu.Unlock()
+	if err != nil {
+		s.o.Log.Error("failed to sync the log", "dir", s.dir, "err", err)
+	} else if t != nil && t.live {
+		_ = t.writeMark(&s.segments[len(s.segments)-1], t.synced.Load().index) // an older mark is true as well
+	}
+	if t != nil && t.written.Load() != t.synced.Load() {
+		s.restLater()
+	}
+}
+
+// random returns a number that is not 0, and that no publisher can guess.
+func random() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return binary.LittleEndian.Uint64(b[:]) | 1
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // fakeGroup stands for a raft group of some nodes: all have an entry when the leader's Append returns.
@@ -32,6 +33,7 @@ type fakeGroup struct {
 type fakeReplica struct {
 	all     *fakeGroup
 	replica *journal.Replica
+	files   *wal.Store
 	applied int
 	doubts  atomic.Bool // no majority has answered lately
 }
@@ -56,34 +58,40 @@ func (a *fakeReplica) Append(entry []byte) (uint64, error) {
 func (a *fakeReplica) apply() error {
 	for a.applied < len(a.all.entries) {
 		a.applied++
-		if err := a.replica.Apply(uint64(a.applied), bytes.Clone(a.all.entries[a.applied-1])); err != nil {
+		entry := bytes.Clone(a.all.entries[a.applied-1])
+		index, err := a.files.Append(entry)
+		if err == nil {
+			err = a.replica.Apply(index, entry)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (a *fakeReplica) CatchUp(context.Context) error { return nil }
-func (a *fakeReplica) Confirmed() bool               { return !a.doubts.Load() }
-func (a *fakeReplica) Save() error                   { return errors.New("not needed here") }
-func (a *fakeReplica) Trim() error                   { return nil }
-func (a *fakeReplica) Fail(error)                    {}
-func (a *fakeReplica) Close() error                  { return nil }
+func (a *fakeReplica) CatchUp(context.Context) error               { return nil }
+func (a *fakeReplica) Confirmed() bool                             { return !a.doubts.Load() }
+func (a *fakeReplica) Save() error                                 { return nil }
+func (a *fakeReplica) Others() []string                            { return nil }
+func (a *fakeReplica) Fetch(string, []byte) (io.ReadCloser, error) { return nil, io.EOF }
+func (a *fakeReplica) Close() error                                { return nil }
 
 // follow opens a node's copy, which has everything when it returns.
 func (all *fakeGroup) follow(t *testing.T, b *testBroker) *fakeReplica {
 	t.Helper()
 	a := &fakeReplica{all: all}
 	_, err := journal.OpenReplica(journal.ReplicaOptions{
-		Options: journal.Options{Dir: t.TempDir(), Log: b.js.log},
-		Member: func(r *journal.Replica) (journal.Member, error) {
-			a.replica = r
+		Options: journal.Options{Dir: t.TempDir(), Lazy: true, Log: b.js.log},
+		Member: func(r *journal.Replica, files *wal.Store) (journal.Member, error) {
+			a.replica, a.files = r, files
 			return a, nil
 		},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = a.replica.Close() })
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if err := a.apply(); err != nil {

@@ -1,4 +1,4 @@
-// Package simdisk is an in-memory disk for tests. It can lose power, run out of space, or only pretend to sync.
+// Package simdisk is an in-memory file system for tests. It can lose power, run out of space, or only pretend to sync.
 //
 // This package is a part of the program and may change.
 package simdisk
@@ -9,12 +9,15 @@ import (
 	"io/fs"
 	"maps"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
-	"github.com/hashicorp/raft-wal/types"
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // ErrPowerOff is returned for changes and syncs while the power is off.
@@ -22,19 +25,28 @@ var ErrPowerOff = errors.New("the power is off")
 
 const sectorSize = 512
 
-// Disk holds the files of one directory; it is a types.VFS. After a power cut, each sector that was written and not synced has either its
-// old or its new content.
-type Disk struct {
-	Lies     bool         // syncs persist file names but not content, except for Reserved
-	Full     atomic.Bool  // only Reserved can be written
-	Failures atomic.Int64 // how many of the next operations, of any kind, fail with ENOSPC
-	Unsynced atomic.Int64 // how many of the next syncs fail, except for Reserved
+// Flaws make a disk ignore one safeguard of its user. They are the controls of a test, which has to fail with each.
+type Flaws struct {
+	NoSync    bool // a sync of a file other than Reserved does nothing
+	NoDirSync bool // nor does that of a directory
+	NoRewrite bool // nor does writing the bytes that are there already
+}
 
-	mu       sync.Mutex
-	rnd      *rand.Rand
-	files    map[string]*file
-	untilOff int // operations until the power cut; negative is never
-	off      bool
+// Disk is a files.System. After a power cut, each sector that was written and not synced has its old or its new content, and so has each
+// name in a directory that was not synced. Directories exist as long as they have files.
+type Disk struct {
+	Flaws
+	Full       atomic.Bool  // only Reserved can be written
+	Failures   atomic.Int64 // how many of the next changes, of any kind, fail with ENOSPC
+	Unsynced   atomic.Int64 // how many of the next syncs fail, except for Reserved
+	Unreadable atomic.Int64 // how many of the next reads fail
+	Written    atomic.Int64 // bytes
+
+	mu        sync.Mutex
+	rnd       *rand.Rand
+	now, safe map[string]*file // by path
+	untilOff  int              // changes until the power cut; negative is never
+	off       bool
 }
 
 // Reserved is the name of a file whose space is preallocated.
@@ -42,21 +54,20 @@ const Reserved = "state"
 
 type file struct {
 	now, safe []byte
-	dirty     map[int]bool // sectors that differ
-	named     bool         // the directory entry is safe
+	dirty     map[int]bool // sectors that the next sync writes
 }
 
 // New returns an empty disk. The disks that Restart returns share rnd.
 func New(rnd *rand.Rand) *Disk {
-	return &Disk{rnd: rnd, files: map[string]*file{}, untilOff: -1}
+	return &Disk{rnd: rnd, now: map[string]*file{}, safe: map[string]*file{}, untilOff: -1}
 }
 
-// CutPower cuts the power after the given number of further operations.
-func (d *Disk) CutPower(operations int) {
+// CutPower cuts the power after the given number of further changes.
+func (d *Disk) CutPower(changes int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.untilOff = operations
-	d.off = d.off || operations == 0
+	d.untilOff = changes
+	d.off = d.off || changes == 0
 }
 
 // Off reports whether the power is off.
@@ -66,21 +77,60 @@ func (d *Disk) Off() bool {
 	return d.off
 }
 
-// FlipBit changes a bit of the written content of a segment, and reports whether there is one.
-func (d *Disk) FlipBit() bool {
+// Put stores a file as if it had been synced.
+func (d *Disk) Put(path string, content []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(d.files)) {
-		written := bytes.TrimRight(d.files[name].now, "\x00")
-		if name != Reserved && len(written) > 0 {
-			d.files[name].now[d.rnd.IntN(len(written))] ^= 1 << d.rnd.IntN(8)
+	f := &file{bytes.Clone(content), bytes.Clone(content), map[int]bool{}}
+	d.now[path], d.safe[path] = f, f
+}
+
+// Contents returns a copy of each file, by path.
+func (d *Disk) Contents() map[string][]byte {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	all := map[string][]byte{}
+	for path, f := range d.now {
+		all[path] = bytes.Clone(f.now)
+	}
+	return all
+}
+
+// Size returns the size of all files.
+func (d *Disk) Size() (bytes int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, f := range d.now {
+		bytes += len(f.now)
+	}
+	return bytes
+}
+
+// Damage calls change with the content of each file in turn, until it reports that it has changed one. Damage reports the same.
+func (d *Disk) Damage(change func(path string, content []byte) bool) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, path := range slices.Sorted(maps.Keys(d.now)) {
+		if f := d.now[path]; change(path, f.now) {
+			f.safe = bytes.Clone(f.now)
 			return true
 		}
 	}
 	return false
 }
 
-// step counts an operation, and fails it when the power is off or the disk is full. d.mu is held.
+// FlipBit changes a bit in the first place that has a text, and reports whether there is one.
+func (d *Disk) FlipBit(text string) bool {
+	return d.Damage(func(_ string, content []byte) bool {
+		i := bytes.Index(content, []byte(text))
+		if i >= 0 {
+			content[i] ^= 1
+		}
+		return i >= 0
+	})
+}
+
+// step counts a change, and fails it when the power is off or a failure is due. d.mu is held.
 func (d *Disk) step() error {
 	switch {
 	case d.off || d.untilOff == 0:
@@ -100,92 +150,144 @@ func (d *Disk) Restart(kill bool) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.off = true
-	next := New(d.rnd)
-	next.Lies = d.Lies
-	for _, name := range slices.Sorted(maps.Keys(d.files)) {
-		f := d.files[name]
-		if kill {
-			next.files[name] = &file{now: bytes.Clone(f.now), safe: bytes.Clone(f.safe), dirty: maps.Clone(f.dirty), named: f.named}
-			continue
+	next, copies := New(d.rnd), map[*file]*file{}
+	next.Flaws = d.Flaws
+	put := func(names map[string]*file, path string, f *file) {
+		if f != nil && copies[f] == nil {
+			copies[f] = f.restart(kill, d.rnd)
 		}
-		if !f.named && d.rnd.IntN(2) == 0 {
-			continue
+		if f != nil {
+			names[path] = copies[f]
 		}
-		b := make([]byte, len(f.now))
-		copy(b, f.safe)
-		for _, s := range slices.Sorted(maps.Keys(f.dirty)) {
-			if d.rnd.IntN(2) == 0 {
-				copy(b[s*sectorSize:min((s+1)*sectorSize, len(b))], f.now[s*sectorSize:])
-			}
+	}
+	for _, path := range d.paths() {
+		now, safe := d.now[path], d.safe[path]
+		if !kill && d.rnd.IntN(2) == 0 {
+			now = safe
+		} else if !kill {
+			safe = now
 		}
-		next.files[name] = &file{now: b, safe: bytes.Clone(b), dirty: map[int]bool{}, named: true}
+		put(next.now, path, now)
+		put(next.safe, path, safe)
 	}
 	return next
 }
 
-// ListDir implements types.VFS.
-func (d *Disk) ListDir(string) ([]string, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Sorted(maps.Keys(d.files)), nil
+// paths returns the names that files have now or on disk.
+func (d *Disk) paths() []string {
+	all := maps.Clone(d.now)
+	maps.Copy(all, d.safe)
+	return slices.Sorted(maps.Keys(all))
 }
 
-// Create implements types.VFS.
-func (d *Disk) Create(_, name string, size uint64) (types.WritableFile, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.files[name] != nil {
-		return nil, fs.ErrExist
+func (f *file) restart(kill bool, rnd *rand.Rand) *file {
+	if kill {
+		return &file{bytes.Clone(f.now), bytes.Clone(f.safe), maps.Clone(f.dirty)}
 	}
-	if d.Full.Load() && name != Reserved {
-		return nil, syscall.ENOSPC
+	b := make([]byte, len(f.now))
+	copy(b, f.safe)
+	for _, s := range slices.Sorted(maps.Keys(f.dirty)) {
+		if rnd.IntN(2) == 0 {
+			copySector(b, f.now, s)
+		}
 	}
-	if err := d.step(); err != nil {
-		return nil, err
-	}
-	f := &file{now: make([]byte, size), safe: make([]byte, size), dirty: map[int]bool{}}
-	d.files[name] = f
-	return &handle{d, f, name}, nil
+	return &file{b, bytes.Clone(b), map[int]bool{}}
 }
 
-// Delete implements types.VFS.
-func (d *Disk) Delete(_, name string) error {
+func copySector(to, from []byte, sector int) {
+	if begin := sector * sectorSize; begin < len(from) {
+		copy(to[begin:], from[begin:min(begin+sectorSize, len(from))])
+	}
+}
+
+// Open implements files.System.
+func (d *Disk) Open(path string, flags int) (files.Handle, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.files[name] == nil {
+	reserved := filepath.Base(path) == Reserved
+	if d.now[path] == nil || flags&os.O_TRUNC != 0 {
+		if flags&os.O_CREATE == 0 {
+			return nil, fs.ErrNotExist
+		}
+		if d.Full.Load() && !reserved {
+			return nil, syscall.ENOSPC
+		}
+		if err := d.step(); err != nil {
+			return nil, err
+		}
+		d.now[path] = &file{dirty: map[int]bool{}}
+	}
+	return &handle{d, d.now[path], reserved}, nil
+}
+
+// List implements files.System.
+func (d *Disk) List(dir string) (all []files.Entry, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	const separator = string(filepath.Separator)
+	for _, path := range slices.Sorted(maps.Keys(d.now)) {
+		if below, ok := strings.CutPrefix(path, dir+separator); ok {
+			name, _, isDir := strings.Cut(below, separator)
+			all = append(all, files.Entry{Name: name, Size: int64(len(d.now[path].now)), IsDir: isDir})
+		}
+	}
+	return slices.CompactFunc(all, func(a, b files.Entry) bool { return a.Name == b.Name }), nil
+}
+
+// MakeDir implements files.System.
+func (*Disk) MakeDir(string) error { return nil }
+
+// SyncDir implements files.System.
+func (d *Disk) SyncDir(dir string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.step(); err != nil || d.NoDirSync {
+		return err
+	}
+	maps.DeleteFunc(d.safe, func(path string, _ *file) bool { return filepath.Dir(path) == dir })
+	for path, f := range d.now {
+		if filepath.Dir(path) == dir {
+			d.safe[path] = f
+		}
+	}
+	return nil
+}
+
+// Rename implements files.System.
+func (d *Disk) Rename(from, to string) error {
+	return d.unlink(from, func(f *file) { d.now[to] = f })
+}
+
+// Remove implements files.System.
+func (d *Disk) Remove(path string) error { return d.unlink(path, func(*file) {}) }
+
+func (d *Disk) unlink(path string, then func(*file)) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.now[path] == nil {
 		return fs.ErrNotExist
 	}
 	if err := d.step(); err != nil {
 		return err
 	}
-	delete(d.files, name)
+	then(d.now[path])
+	delete(d.now, path)
 	return nil
 }
 
-// OpenReader implements types.VFS.
-func (d *Disk) OpenReader(dir, name string) (types.ReadableFile, error) {
-	return d.OpenWriter(dir, name)
-}
-
-// OpenWriter implements types.VFS.
-func (d *Disk) OpenWriter(_, name string) (types.WritableFile, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.files[name] == nil {
-		return nil, fs.ErrNotExist
-	}
-	return &handle{d, d.files[name], name}, nil
-}
-
 type handle struct {
-	d    *Disk
-	f    *file
-	name string
+	d        *Disk
+	f        *file
+	reserved bool
 }
 
 func (h *handle) ReadAt(b []byte, off int64) (int, error) {
 	h.d.mu.Lock()
 	defer h.d.mu.Unlock()
+	if h.d.Unreadable.Load() > 0 {
+		h.d.Unreadable.Add(-1)
+		return 0, syscall.EIO
+	}
 	return bytes.NewReader(h.f.now).ReadAt(b, off)
 }
 
@@ -196,48 +298,62 @@ func (h *handle) WriteAt(b []byte, off int64) (int, error) {
 	if h.d.off {
 		return 0, ErrPowerOff
 	}
-	if h.d.Full.Load() && h.name != Reserved {
+	if h.d.Full.Load() && !h.reserved && !bytes.HasPrefix(h.f.now[min(int(off), len(h.f.now)):], b) {
 		return 0, syscall.ENOSPC
 	}
-	if missing := int(off) + len(b) - len(h.f.now); missing > 0 {
-		h.f.now = append(h.f.now, make([]byte, missing)...)
+	h.f.now = grown(h.f.now, int(off)+len(b))
+	if len(b) > 0 && (!h.d.NoRewrite || !bytes.HasPrefix(h.f.now[off:], b)) {
+		copy(h.f.now[off:], b)
+		for s := int(off) / sectorSize; s <= (int(off)+len(b)-1)/sectorSize; s++ {
+			h.f.dirty[s] = true
+		}
 	}
-	copy(h.f.now[off:], b)
-	for s := int(off) / sectorSize; s <= (int(off)+len(b)-1)/sectorSize; s++ {
-		h.f.dirty[s] = true
-	}
+	h.d.Written.Add(int64(len(b)))
 	if err := h.d.step(); err != nil {
 		return 0, err
 	}
 	return len(b), nil
 }
 
+func grown(b []byte, size int) []byte { return append(b, make([]byte, max(0, size-len(b)))...) }
+
 // Sync persists the written sectors. A failed sync marks them clean without persisting them, as Linux does, so later syncs skip them.
 func (h *handle) Sync() error {
 	h.d.mu.Lock()
 	defer h.d.mu.Unlock()
-	if err := h.d.step(); err != nil {
-		if !h.d.off {
-			clear(h.f.dirty)
-		}
+	err := h.d.step()
+	if err == nil && h.d.Unsynced.Load() > 0 && !h.reserved {
+		h.d.Unsynced.Add(-1)
+		err = syscall.EIO
+	}
+	if h.d.off || h.d.NoSync && !h.reserved {
 		return err
 	}
-	if h.d.Unsynced.Load() > 0 && h.name != Reserved {
-		h.d.Unsynced.Add(-1)
-		clear(h.f.dirty)
-		return syscall.EIO
-	}
-	h.f.named = true
-	if h.d.Lies && h.name != Reserved {
-		return nil
-	}
-	if missing := len(h.f.now) - len(h.f.safe); missing > 0 {
-		h.f.safe = append(h.f.safe, make([]byte, missing)...)
-	}
-	for s := range h.f.dirty {
-		copy(h.f.safe[s*sectorSize:min((s+1)*sectorSize, len(h.f.safe))], h.f.now[s*sectorSize:])
+	if err == nil {
+		h.f.safe = grown(h.f.safe, len(h.f.now))
+		for s := range h.f.dirty {
+			copySector(h.f.safe, h.f.now, s)
+		}
 	}
 	clear(h.f.dirty)
+	return err
+}
+
+func (h *handle) Reserve(offset, length int64) error {
+	return h.resize(func() { h.f.now = grown(h.f.now, int(offset+length)) })
+}
+
+func (h *handle) Truncate(size int64) error {
+	return h.resize(func() { h.f.now, h.f.safe = grown(h.f.now, int(size))[:size], h.f.safe[:min(int(size), len(h.f.safe))] })
+}
+
+func (h *handle) resize(change func()) error {
+	h.d.mu.Lock()
+	defer h.d.mu.Unlock()
+	if h.d.off {
+		return ErrPowerOff
+	}
+	change()
 	return nil
 }
 

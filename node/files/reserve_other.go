@@ -1,6 +1,6 @@
 //go:build !linux
 
-package wal
+package files
 
 import "os"
 

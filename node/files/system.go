@@ -1,0 +1,101 @@
+package files
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// System is the file system under a journal. Tests put one in memory in its place, which can lose power.
+type System interface {
+	// Open opens a file with os.O_RDONLY or os.O_RDWR, and perhaps os.O_CREATE and os.O_TRUNC.
+	Open(path string, flags int) (Handle, error)
+	// List returns the content of a directory. One that does not exist is empty.
+	List(dir string) ([]Entry, error)
+	// MakeDir creates a directory and its parents, so that they survive a power cut.
+	MakeDir(dir string) error
+	// SyncDir makes new, renamed and removed files of a directory survive a power cut.
+	SyncDir(dir string) error
+	Rename(from, to string) error
+	// Remove removes a file or an empty directory.
+	Remove(path string) error
+}
+
+// Handle is an open file of a System.
+type Handle interface {
+	File
+	// Reserve gives the file the space for a range, so that syncs there need not change its size.
+	Reserve(offset, length int64) error
+	Truncate(size int64) error
+}
+
+// Entry is a file or a directory in a directory.
+type Entry struct {
+	Name  string
+	Size  int64
+	IsDir bool
+}
+
+// OS is the System of the operating system.
+type OS struct{}
+
+// Open implements System.
+func (OS) Open(path string, flags int) (Handle, error) {
+	f, err := os.OpenFile(path, flags, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if flags == os.O_RDONLY {
+		return handle{f, f}, nil
+	}
+	return handle{Through(path, f), f}, nil
+}
+
+type handle struct {
+	File
+	real *os.File
+}
+
+func (h handle) Reserve(offset, length int64) error { return reserve(h.real, offset, length) }
+func (h handle) Truncate(size int64) error          { return h.real.Truncate(size) }
+
+// List implements System.
+func (OS) List(dir string) (all []Entry, err error) {
+	found, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, one := range found {
+		info, err := os.Stat(filepath.Join(dir, one.Name())) // on Windows a directory's own list has old sizes
+		if err == nil {
+			all = append(all, Entry{one.Name(), info.Size(), info.IsDir()})
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return all, err
+}
+
+// MakeDir implements System.
+func (s OS) MakeDir(dir string) error {
+	parent := filepath.Dir(dir)
+	if _, err := os.Stat(parent); errors.Is(err, fs.ErrNotExist) && parent != dir {
+		if err := s.MakeDir(parent); err != nil {
+			return err
+		}
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return SyncDir(parent)
+}
+
+// SyncDir implements System.
+func (OS) SyncDir(dir string) error { return SyncDir(dir) }
+
+// Rename implements System.
+func (OS) Rename(from, to string) error { return os.Rename(from, to) }
+
+// Remove implements System.
+func (OS) Remove(path string) error { return os.Remove(path) }

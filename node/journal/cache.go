@@ -1,0 +1,82 @@
+package journal
+
+import (
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+const (
+	cacheBytes = 32 << 20
+	cacheTime  = time.Second // a run stays for up to twice as long
+
+	messageOverhead = 64 // bytes of a message in memory, without its body
+)
+
+// cache keeps the messages of the runs that were published or read last: a channel takes a few hundred at a time, and several channels
+// often need the same ones. They are all the bodies that a journal has in memory.
+type cache struct {
+	limit int64
+
+	mu    sync.Mutex // guards what follows
+	runs  []cachedRun
+	old   int // that many of them were there when the timer was set
+	bytes int64
+	timer bool // it is set
+}
+
+type cachedRun struct {
+	*run
+	bytes int64
+}
+
+// sizeOf returns about how much memory messages take.
+func sizeOf(batch []message.Message) int64 {
+	size := int64(len(batch)) * messageOverhead
+	for i := range batch {
+		size += int64(len(batch[i].Body))
+	}
+	return size
+}
+
+func (c *cache) add(r *run, p *piece) {
+	one := cachedRun{r, sizeOf(p.messages) + 4*messageOverhead}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !r.cached.CompareAndSwap(nil, p) {
+		return
+	}
+	c.runs, c.bytes = append(c.runs, one), c.bytes+one.bytes
+	for c.bytes > c.limit && len(c.runs) > 1 {
+		c.dropOldest()
+	}
+	c.expireLater()
+}
+
+func (c *cache) dropOldest() {
+	c.runs[0].cached.Store(nil)
+	c.bytes -= c.runs[0].bytes
+	c.runs[0] = cachedRun{}
+	c.runs, c.old = c.runs[1:], max(c.old-1, 0)
+}
+
+// expireLater sets the timer, unless it is set. c.mu is held.
+func (c *cache) expireLater() {
+	if c.timer {
+		return
+	}
+	c.timer, c.old = true, len(c.runs)
+	time.AfterFunc(cacheTime, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for c.old > 0 {
+			c.dropOldest()
+		}
+		if c.timer = false; len(c.runs) == 0 {
+			c.runs = nil
+			return
+		}
+		c.expireLater()
+	})
+}

@@ -1,0 +1,188 @@
+package journal
+
+import (
+	"context"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+const (
+	smallRunShare = 2 << 10 // a journal may have one small run for so many bytes of a file before they are joined
+	runsPerJoin   = 8       // small runs that are worth joining, at least
+)
+
+// copyOut copies the needed messages out of files, so that those can be removed. It stops after two files' worth, which bounds the space that
+// it needs, and then reports that there is more to do.
+func (k *keeper) copyOut(ctx context.Context, sparse []sparseFile) (more bool, err error) {
+	chosen, bytes := fileSet{}, int64(0)
+	for _, f := range sparse {
+		if more = bytes > 2*k.o.fileBytes; more {
+			break
+		}
+		if k.out != nil && k.out.Name == f.Name {
+			k.closeData()
+		}
+		chosen[f.Name], bytes = true, bytes+f.needed
+	}
+	return more, k.copyForward(ctx, func(runs []*run) [][]*run {
+		return neighbours(runs, func(r *run) bool { return chosen[r.at.File] })
+	})
+}
+
+// join joins small runs, as publishes of single messages to many topics leave them.
+func (k *keeper) join(ctx context.Context) error {
+	err := k.copyForward(ctx, func(runs []*run) (groups [][]*run) {
+		for _, group := range neighbours(runs, func(r *run) bool { return r.length < smallRun }) {
+			rest := 0
+			for _, r := range group {
+				rest += r.length
+			}
+			for ; len(group) > 0 && 2*group[0].length > rest; group = group[1:] { // or it would be copied again for each few that follow it
+				rest -= group[0].length
+			}
+			if len(group) >= runsPerJoin {
+				groups = append(groups, group)
+			}
+		}
+		return groups
+	})
+	k.smallLeft = k.sweep().small
+	return err
+}
+
+// neighbours returns the intact runs that are wanted, in groups that have no other run between them.
+func neighbours(runs []*run, wanted func(*run) bool) (groups [][]*run) {
+	for len(runs) > 0 {
+		n := slices.IndexFunc(runs, func(r *run) bool { return !wanted(r) || r.health.Load() != intact })
+		if n < 0 {
+			n = len(runs)
+		}
+		if n > 0 {
+			groups = append(groups, runs[:n])
+		}
+		runs = runs[min(n+1, len(runs)):]
+	}
+	return groups
+}
+
+// copying replaces runs of one topic.
+type copying struct {
+	*keeper
+	shelf *shelf
+	next  runBuilder
+	gone  map[*run]bool
+	added []*run
+}
+
+// copyForward replaces groups of runs by new ones in a data file, which have only the needed messages. pick chooses them for each topic.
+func (k *keeper) copyForward(ctx context.Context, pick func([]*run) [][]*run) error {
+	k.mu.Lock()
+	topics := make([]*topicState, 0, len(k.state.topics))
+	for _, t := range k.state.topics {
+		topics = append(topics, t)
+	}
+	k.mu.Unlock()
+	files := k.files.NewReader()
+	defer files.Close()
+	var done []*copying
+	for _, t := range topics {
+		groups := pick(t.shelf.all())
+		if len(groups) == 0 {
+			continue
+		}
+		k.mu.Lock()
+		t = t.clone()
+		k.mu.Unlock()
+		c, n := &copying{keeper: k, shelf: t.shelf, gone: map[*run]bool{}}, t.need()
+		for _, group := range groups {
+			if err := c.copyGroup(ctx, files, group, n); err != nil {
+				return wrap("copy messages", err)
+			}
+		}
+		c.next, done = runBuilder{}, append(done, c)
+	}
+	if err := k.syncData(); err != nil {
+		return wrap("copy messages", err)
+	}
+	for _, c := range done {
+		c.shelf.replace(c.gone, c.added)
+	}
+	return nil
+}
+
+func (c *copying) copyGroup(ctx context.Context, files *wal.Reader, group []*run, n *need) (err error) {
+	for _, r := range group {
+		p, failed := r.read(files)
+		if failed != nil {
+			c.noteTrouble(shelved{r, c.shelf}, failed)
+			err = c.flush() // it stays, so no new run may reach across it
+		} else {
+			c.gone[r] = true
+			err = c.copyPiece(p, n.filter(r.first, r.end))
+		}
+		if err == nil {
+			err = ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return c.flush()
+}
+
+func (c *copying) copyPiece(p *piece, needed func(number uint64) bool) (err error) {
+	for i := 0; i < len(p.messages) && err == nil; i++ {
+		if needed(p.number(i)) {
+			c.next.add(p.number(i), &p.messages[i])
+		}
+		if c.next.isFull() {
+			err = c.flush()
+		}
+	}
+	return err
+}
+
+func (c *copying) flush() error {
+	r, bytes := c.next.take()
+	if r == nil {
+		return nil
+	}
+	c.added = append(c.added, r)
+	return c.writeRun(r, bytes)
+}
+
+// writeRun gives a run a place in a data file. Nothing may refer to it before syncData has succeeded.
+func (k *keeper) writeRun(r *run, bytes []byte) (err error) {
+	if k.out != nil && k.out.Full() {
+		err = k.syncData()
+		k.closeData()
+	}
+	if err == nil && k.out == nil {
+		k.out, err = k.files.CreateData()
+	}
+	if err == nil {
+		r.at, err = k.out.Append(bytes)
+	}
+	if err != nil {
+		k.closeData()
+	}
+	return err
+}
+
+func (k *keeper) syncData() (err error) {
+	if k.out == nil {
+		return nil
+	}
+	if err = k.out.Sync(); err != nil {
+		k.closeData()
+	}
+	return err
+}
+
+func (k *keeper) closeData() {
+	if k.out != nil {
+		_ = k.out.Close() // nothing refers to bytes that were not synced
+	}
+	k.out = nil
+}

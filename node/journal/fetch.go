@@ -1,0 +1,323 @@
+package journal
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// Places of messages are each node's own business. Between members a message is named by its topic and its number.
+//
+// A replica that is offered a snapshot keeps the runs that it has, fetches the others, and only then installs the snapshot with its own
+// places. So it never votes without the bodies. It notes what it has fetched, and goes on from there after a break or a crash. Messages
+// that were finished meanwhile are left out: later entries say so, and every future leader has those.
+
+const requestFormat = 1
+
+// request asks another member for messages, of topics as they were after an entry.
+type request struct {
+	index uint64
+	wants []want
+}
+
+// want is the messages of a topic with numbers in [from, to).
+type want struct {
+	topic    string
+	from, to uint64
+}
+
+func (q request) append(b []byte) []byte {
+	b = appendUints(append(b, requestFormat), q.index, uint64(len(q.wants)))
+	for _, w := range q.wants {
+		b = appendUints(message.AppendText(b, w.topic), w.from, w.to)
+	}
+	return b
+}
+
+func decodeRequest(b []byte) (q request, err error) {
+	if len(b) == 0 || b[0] != requestFormat {
+		return q, errFormat
+	}
+	r := newReader(b[1:])
+	q.index = r.Uint()
+	for range r.count(3) {
+		q.wants = append(q.wants, want{r.Text(), r.Uint(), r.Uint()})
+	}
+	if r.Bad {
+		return q, errMalformed
+	}
+	return q, nil
+}
+
+// The answer to each want is a sequence of blocks, which begin with one of these.
+const (
+	answerRun     = 'r' // a run, and its bytes
+	answerDamaged = 'd' // a run that this member cannot read
+	answerEnd     = 'e' // it has no other messages in that range
+	answerUnknown = 'u' // the end too: its topic of that name may be another one
+)
+
+// Supply answers the request of another member.
+func (r *Replica) Supply(request []byte, answer io.Writer) error {
+	q, err := decodeRequest(request)
+	if err != nil {
+		return err
+	}
+	files, out := r.files.NewReader(), bufio.NewWriterSize(answer, runBytes)
+	defer files.Close()
+	for _, w := range q.wants {
+		r.mu.Lock()
+		t, stored, end := r.state.topics[w.topic], noMessages, byte(answerUnknown)
+		if t != nil && t.born <= q.index && q.index <= r.state.index {
+			stored, end = t.shelf, answerEnd
+		} else if t == nil && q.index <= r.state.index {
+			end = answerEnd
+		}
+		r.mu.Unlock()
+		if err := r.supply(out, files, stored, w); err != nil {
+			return err
+		}
+		_ = writeBlock(out, []byte{end}) // out keeps the error
+	}
+	return out.Flush()
+}
+
+func (r *Replica) supply(out io.Writer, files *wal.Reader, stored *shelf, w want) error {
+	var block []byte
+	for w.from < w.to {
+		runs := runsFrom(stored.all(), w.from)
+		if len(runs) == 0 || runs[0].first >= w.to {
+			break
+		}
+		at := runs[0]
+		part, b, err := at.within(files, w.from, w.to)
+		if err != nil {
+			if r.noteTrouble(shelved{at, stored}, err); !stored.has(at) {
+				continue // it was copied or freed meanwhile
+			}
+			if !errors.Is(err, wal.ErrDamaged) || !r.isCurrent(stored) {
+				return err
+			}
+			part = &run{first: max(at.first, w.from), end: min(at.end, w.to), length: at.length, oldest: at.oldest, newest: at.newest}
+			part.count = int(min(uint64(at.count), part.end-part.first))
+			block = part.append(append(block[:0], answerDamaged))
+		} else if part != nil {
+			block = append(part.append(append(block[:0], answerRun)), b...)
+		}
+		if w.from = at.end; part != nil {
+			if err := writeBlock(out, block); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// within returns a run without a place for those of its messages that have numbers in [from, to), and its bytes. It is nil if there are none.
+func (r *run) within(files *wal.Reader, from, to uint64) (*run, []byte, error) {
+	b, err := r.bytes(files)
+	if err != nil {
+		return nil, nil, err
+	}
+	if from <= r.first && r.end <= to && !r.headed {
+		return &run{first: r.first, end: r.end, count: r.count, oldest: r.oldest, newest: r.newest, length: r.length, sum: r.sum}, b, nil
+	}
+	p, err := r.decode(b)
+	if err != nil {
+		return nil, nil, err
+	}
+	var part runBuilder
+	for i := p.search(from); i < p.search(to); i++ {
+		part.add(p.number(i), &p.messages[i])
+	}
+	one, b := part.take()
+	return one, b, nil
+}
+
+// receive reads the answer to a want, and calls got with each run after writeRun. One that the other member cannot read has no file.
+func (k *keeper) receive(answer io.Reader, w want, got func(*run) error) (known bool, err error) {
+	for {
+		b, err := readBlock(answer)
+		if err != nil {
+			return false, err
+		}
+		if len(b) == 1 && (b[0] == answerEnd || b[0] == answerUnknown) {
+			return b[0] == answerEnd, nil
+		}
+		in := newReader(b)
+		kind := in.Uint()
+		r := in.run("")
+		switch {
+		case in.Bad || r.first < w.from || r.end > w.to:
+			err = errMalformed
+		case kind == answerDamaged:
+			r.health.Store(ailing)
+		case kind != answerRun || len(in.Rest) != r.length || crc32.Checksum(in.Rest, castagnoli) != r.sum:
+			err = errMalformed
+		default:
+			err = k.writeRun(r, in.Rest)
+		}
+		if err == nil {
+			w.from, err = r.end, got(r)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+}
+
+// Adopt reads the leader's snapshot at an index, fetches the messages that this replica lacks, and calls install with a snapshot of its own.
+func (r *Replica) Adopt(index uint64, offered io.Reader, fetch func(request []byte) (io.Reader, error), install func(own []byte) error) error {
+	s, err := readOffered(offered, index)
+	if err != nil {
+		return fmt.Errorf("read the leader's snapshot: %w", err)
+	}
+	k := &r.keeper
+	k.work.Lock()
+	defer k.work.Unlock()
+	defer signal(r.wake)
+	if k.closed {
+		return ErrClosed
+	}
+	q := k.reuse(s)
+	if len(q.wants) > 0 {
+		answer, err := fetch(q.append(nil))
+		if err == nil {
+			err = k.fetchInto(s, q, answer)
+		}
+		if err != nil {
+			return fmt.Errorf("fetch messages: %w", err)
+		}
+	}
+	var own bytes.Buffer
+	_ = s.write(&own) // a buffer takes everything
+	return install(own.Bytes())
+}
+
+// readOffered reads a snapshot of another member, whose places mean nothing here.
+func readOffered(offered io.Reader, index uint64) (s *state, err error) {
+	in := bufio.NewReader(offered)
+	if s, err = readAnyState(in, index, ""); err == nil {
+		_, err = io.Copy(io.Discard, in)
+	}
+	return s, err
+}
+
+// reuse replaces the runs of an offered state by those that this replica has, and returns a request for the others.
+func (k *keeper) reuse(s *state) request {
+	q, own := request{index: s.index}, k.currentState()
+	for _, name := range s.names() {
+		t := s.topics[name]
+		var have []*run
+		for _, other := range []*state{own, k.staged} {
+			if other == nil {
+				continue
+			}
+			if o := other.topics[name]; o != nil && o.born <= s.index && t.born <= other.index { // so it is the same topic
+				have = append(have, o.shelf.runs...)
+			}
+		}
+		offered := t.shelf.runs
+		t.shelf.runs = usable(have, offered, t.last)
+		q.wants = appendMissing(q.wants, name, offered, t.shelf.runs)
+	}
+	return q
+}
+
+// usable returns the intact runs that have some of the offered messages, in order and without overlaps.
+func usable(have, offered []*run, last uint64) (runs []*run) {
+	slices.SortFunc(have, byFirst)
+	end := uint64(0)
+	for _, r := range have {
+		if offered = runsFrom(offered, r.first); len(offered) > 0 && offered[0].first < r.end && r.first >= end && r.end <= last+1 && r.health.Load() == intact {
+			runs, end = append(runs, r), r.end
+		}
+	}
+	return runs
+}
+
+// appendMissing appends the ranges of offered runs that none of the others covers.
+func appendMissing(wants []want, topic string, offered, have []*run) []want {
+	for _, r := range offered {
+		for from := r.first; from < r.end; {
+			to := r.end
+			if have = runsFrom(have, from); len(have) > 0 && have[0].first <= from {
+				from = have[0].end
+				continue
+			} else if len(have) > 0 {
+				to = min(to, have[0].first)
+			}
+			if n := len(wants); n > 0 && wants[n-1].topic == topic && wants[n-1].to == from {
+				wants[n-1].to = to
+			} else {
+				wants = append(wants, want{topic, from, to})
+			}
+			from = to
+		}
+	}
+	return wants
+}
+
+// fetchInto adds the runs of an answer to a state. It stages them after each file's worth, and at the end even after an error.
+func (k *keeper) fetchInto(s *state, q request, answer io.Reader) (err error) {
+	fresh, bytes := map[*shelf][]*run{}, int64(0)
+	for i := 0; i < len(q.wants) && err == nil; i++ {
+		stored := s.topics[q.wants[i].topic].shelf
+		_, err = k.receive(answer, q.wants[i], func(r *run) error { // an unknown topic was removed on the leader meanwhile
+			if fresh[stored], bytes = append(fresh[stored], r), bytes+int64(r.length); bytes < k.o.fileBytes {
+				return nil
+			}
+			bytes = 0
+			return k.stage(s, fresh)
+		})
+	}
+	if err != nil && k.out == nil { // this disk has failed, and the last runs are not on it
+		return err
+	}
+	return errors.Join(err, k.stage(s, fresh))
+}
+
+// stage moves fetched runs into a state, and notes on disk which runs that has.
+func (k *keeper) stage(s *state, fresh map[*shelf][]*run) error {
+	if err := k.syncData(); err != nil {
+		return err
+	}
+	for stored, runs := range fresh {
+		stored.replace(nil, runs)
+	}
+	clear(fresh)
+	staged := newState(s.index)
+	for name, t := range s.topics {
+		one := staged.add(name)
+		one.born, one.last, one.shelf.runs = t.born, t.last, t.shelf.all()
+	}
+	var note bytes.Buffer
+	_ = staged.write(&note) // a buffer takes everything
+	k.staged = staged
+	return k.files.SetNote(note.Bytes())
+}
+
+// loadStaged reads what an earlier process has staged, as far as its files are still there.
+func (k *keeper) loadStaged() error {
+	s, err := readOffered(bytes.NewReader(k.files.Note()), 0)
+	if err != nil {
+		return nil //nolint:nilerr // without a note all is fetched again
+	}
+	all, err := k.files.Files()
+	present := fileSet{}
+	for _, f := range all {
+		present[f.Name] = true
+	}
+	for _, t := range s.topics {
+		t.shelf.runs = slices.DeleteFunc(t.shelf.runs, func(r *run) bool { return !present[r.at.File] })
+	}
+	k.staged = s
+	return err
+}

@@ -1,0 +1,146 @@
+package journal
+
+import (
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+)
+
+// header holds what a journal knows of a topic, apart from its messages and cursors. Messages are numbered from 1.
+//
+// It includes the facts that a later leader needs: when the topic was created, so that a delete covers it whenever it gets a leader, and
+// which retention was set, by which policy. They follow the fields of a record, where 0.2.0 does not read. What it writes has no facts.
+type header struct {
+	last     uint64 // number of the newest message
+	released uint64 // up to this one messages go to the channels; later ones wait in the topic
+	open     bool   // new messages are released at once
+	dropped  []span // messages that were dropped before they were released, in order; replaced, never modified
+
+	retains       bool   // finished messages are retained
+	firstRetained uint64 // number of the first retained message
+
+	created  uint64 // stamp
+	recorded Retention
+}
+
+// span is a range of message numbers, both included.
+type span struct{ from, to uint64 }
+
+// apply applies a record that changes nothing but the header. The leader applies it twice: to its own header when it proposes the record,
+// and to the state when that is committed. unread is the first message that some cursor has not read.
+func (h *header) apply(kind byte, r *reader, unread uint64) error {
+	switch kind {
+	case kindOpen:
+		if h.open = r.bool(); h.open {
+			h.released = h.last
+		} else if len(r.Rest) > 0 { // records of early releases have no number
+			h.released = min(r.Uint(), h.last)
+		}
+	case kindDropWaiting:
+		h.dropThrough(min(r.Uint(), h.last), h.oldestKept(unread))
+	case kindRetain:
+		h.retains, h.firstRetained = r.bool(), r.Uint()
+		h.readFacts(r)
+	default:
+		return fmt.Errorf("kind %q: %w", kind, errFormat)
+	}
+	return nil
+}
+
+// extend adds n messages.
+func (h *header) extend(n uint64) {
+	if h.last += n; h.open {
+		h.released = h.last
+	}
+}
+
+// dropThrough drops the messages that wait in the topic up to a number, and forgets those that were dropped before the oldest kept one.
+func (h *header) dropThrough(last, oldest uint64) {
+	if last <= h.released {
+		return
+	}
+	spans := slices.DeleteFunc(slices.Clone(h.dropped), func(s span) bool { return s.to < oldest || s.from > h.released })
+	if n := len(spans); n > 0 && spans[n-1].to >= h.released {
+		spans[n-1].to = max(spans[n-1].to, last)
+	} else {
+		spans = append(spans, span{h.released + 1, last})
+	}
+	h.dropped, h.released = spans, last
+}
+
+// oldestKept returns the first message that is retained, or else unread.
+func (h *header) oldestKept(unread uint64) uint64 {
+	if h.retains {
+		return min(h.firstRetained, unread) // earlier releases let firstRetained pass unread messages
+	}
+	return unread
+}
+
+// undropped returns the parts of [from, to) that were not dropped.
+func (h *header) undropped(from, to uint64) iter.Seq2[uint64, uint64] {
+	return func(yield func(from, to uint64) bool) {
+		for _, s := range h.dropped {
+			if end := min(s.from, to); from < end && !yield(from, end) {
+				return
+			}
+			from = max(from, s.to+1)
+		}
+		if from < to {
+			yield(from, to)
+		}
+	}
+}
+
+// nextUndropped returns the first part of the numbers from one on that was not dropped.
+func (h *header) nextUndropped(number uint64) (from, to uint64) {
+	for from, to := range h.undropped(number, noNumber) {
+		return from, to
+	}
+	return noNumber, noNumber
+}
+
+// count counts the messages with numbers in [from, to) that were not dropped.
+func (h *header) count(from, to uint64) (n int64) {
+	for from, to := range h.undropped(from, to) {
+		n += int64(to - from)
+	}
+	return n
+}
+
+// countFrom counts the messages from a number on.
+func (h *header) countFrom(number uint64) int64 { return h.count(number, h.last+1) }
+
+// appendRetain appends the fields of a kindRetain record.
+func (h *header) appendRetain(b []byte) []byte {
+	return h.appendFacts(binary.AppendUvarint(appendBool(b, h.retains), h.firstRetained))
+}
+
+func (h *header) appendFacts(b []byte) []byte {
+	return appendBool(appendUints(b, h.created, uint64(h.recorded.Age), uint64(h.recorded.Bytes), h.recorded.Version), h.recorded.FromFile)
+}
+
+// readFacts reads the output of appendFacts, if there is any.
+func (h *header) readFacts(r *reader) {
+	if len(r.Rest) > 0 {
+		h.created = r.Uint()
+		h.recorded = Retention{Age: time.Duration(r.Uint()), Bytes: int64(r.Uint()), Version: r.Uint(), FromFile: r.bool()}
+	}
+}
+
+// appendNumbering appends the fields before retains, for a snapshot.
+func (h *header) appendNumbering(b []byte) []byte {
+	b = appendUints(appendBool(appendUints(b, h.last, h.released), h.open), uint64(len(h.dropped)))
+	for _, s := range h.dropped {
+		b = appendUints(b, s.from, s.to)
+	}
+	return b
+}
+
+func (h *header) readNumbering(r *reader) {
+	h.last, h.released, h.open = r.Uint(), r.Uint(), r.bool()
+	for range r.count(2) {
+		h.dropped = append(h.dropped, span{r.Uint(), r.Uint()})
+	}
+}

@@ -1,0 +1,349 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// Every replica looks after its own disk, in the background. A file is removed when neither the log, the state nor one of the last two
+// snapshots needs it: if the newest snapshot is damaged, the one before it and the log since then restore everything.
+//
+//   - A busy journal saves a snapshot for each file of log. It copies messages forward only if they hold much space that is not needed, or
+//     lie in very many small runs. So a backlog that is worked off in order is written once.
+//   - A few seconds after the traffic has ended, or when the disk is full, it tidies: it copies the messages out of all files that are less
+//     than half needed, and saves two snapshots that take the place of the whole log.
+
+const (
+	fileBytes = 64 << 20
+
+	keeperPause  = 250 * time.Millisecond // between rounds, at least
+	pauseFactor  = 20                     // the pause after a scan, as a multiple of its duration
+	tidyDelay    = 5 * time.Second        // between checks for that, and after a failure
+	tidyStep     = time.Second            // between its two snapshots, in which other members get the last entries
+	quietShare   = 64                     // the journal is quiet if less than that part of a file was written in tidyDelay
+	wasteShare   = 16                     // less than that part of a file is not worth tidying
+	manySegments = 32                     // so many make the log worth emptying
+)
+
+// keeper frees the space of a replica and repairs its runs.
+type keeper struct {
+	*Replica
+	freeing atomic.Bool // much space is about to be freed
+
+	work   sleep.Mutex // held for a round, and while a leader's snapshot is adopted; guards the rest
+	closed bool
+	out    *wal.DataFile      // takes the runs that are copied or fetched; nil if there is none
+	needs  map[string]fileSet // the files of each snapshot, by id
+	staged *state             // runs that were fetched for a snapshot which is not installed yet; nil if there are none
+
+	checkAt   time.Time // of the next check whether to tidy; zero if nothing was written since the last one
+	checked   int64     // Replica.written at the last one
+	saved     int64     // the same at the last snapshot
+	owed      int       // snapshots that a tidying has yet to save
+	notBefore time.Time // for the next snapshot
+	smallLeft int       // small runs that could not be joined
+	repairAt  time.Time // not before
+	logLimit  loglimit.Limiter
+}
+
+// run works in rounds as long as there is something to do, until ctx is done.
+func (k *keeper) run(ctx context.Context) {
+	for pause := keeperPause; ; {
+		if pause == 0 {
+			select {
+			case <-k.wake:
+			case <-ctx.Done():
+			}
+		}
+		if !sleep.For(ctx, max(pause, keeperPause)) {
+			return
+		}
+		pause = k.round(ctx)
+	}
+}
+
+func (k *keeper) close() {
+	k.work.Lock()
+	defer k.work.Unlock()
+	k.closed = true
+	k.closeData()
+}
+
+// round does what is due. It returns when to go on, or 0 if that can wait for the next entry.
+func (k *keeper) round(ctx context.Context) time.Duration {
+	k.work.Lock()
+	defer k.work.Unlock()
+	begin := time.Now()
+	u := k.sweep()
+	pause := min(max(pauseFactor*time.Since(begin), keeperPause), tidyDelay)
+	k.repair(ctx, u.ailing)
+	busy, err := true, error(nil)
+	if len(u.ailing) > 0 {
+		u = k.sweep()
+	}
+	if !begin.Before(k.notBefore) {
+		busy, err = k.freeSpace(ctx, u)
+	}
+	if err != nil && ctx.Err() == nil {
+		k.o.Counters.Failures.Add(1)
+		k.o.Log.Error("failed to free space of the journal", "dir", k.o.Dir, "err", err)
+		k.notBefore = time.Now().Add(tidyDelay)
+	}
+	if busy || err != nil || len(u.ailing) > 0 || k.owed > 0 || !k.checkAt.IsZero() {
+		return pause
+	}
+	return 0
+}
+
+// usage says what the state needs of the files.
+type usage struct {
+	index   uint64           // of the state
+	written int64            // Replica.written
+	needed  map[string]int64 // bytes, by file
+	total   int64
+	small   int // runs
+	ailing  []shelved
+	stuck   fileSet // with runs that cannot be copied
+}
+
+// shelved is a run with its topic.
+type shelved struct {
+	*run
+	shelf *shelf
+}
+
+// sweep removes the runs that are no longer needed, and adds up the others.
+func (k *keeper) sweep() usage {
+	var shelves []*shelf
+	var changed []*topicState
+	k.mu.Lock()
+	u := usage{index: k.state.index, written: k.written, needed: map[string]int64{}, stuck: fileSet{}}
+	for _, t := range k.state.topics {
+		if shelves = append(shelves, t.shelf); !t.swept {
+			t.swept, t.sweptBefore = true, t.firstNeeded()
+			changed = append(changed, t.clone())
+		}
+	}
+	k.mu.Unlock()
+	for _, t := range changed {
+		t.sweep()
+	}
+	for _, s := range shelves {
+		for _, r := range s.all() {
+			u.add(shelved{r, s})
+		}
+	}
+	return u
+}
+
+// sweep removes the runs that a clone of a topic does not need, and counts the needed messages of the others.
+func (t *topicState) sweep() {
+	n, gone := t.need(), map[*run]bool{}
+	for _, r := range t.shelf.all() {
+		if r.needed = int(min(n.neededIn(r.first, r.end), int64(r.count))); r.needed == 0 {
+			gone[r] = true
+		}
+	}
+	if len(gone) > 0 {
+		t.shelf.replace(gone, nil)
+	}
+	t.shelf.forgetDeferred(n.unread)
+}
+
+func (u *usage) add(r shelved) {
+	bytes := r.share(int64(r.needed))
+	u.needed[r.at.File] += bytes
+	if u.total += bytes; r.length < smallRun {
+		u.small++
+	}
+	switch r.health.Load() {
+	case ailing:
+		u.ailing = append(u.ailing, r)
+		fallthrough
+	case givenUp:
+		u.stuck[r.at.File] = true
+	}
+}
+
+// sparseFile is a file of which less than half is needed.
+type sparseFile struct {
+	wal.File
+	needed int64
+}
+
+// wasteIn returns the bytes that are not needed in some of the sparse files.
+func wasteIn(all []sparseFile, which func(sparseFile) bool) (bytes int64) {
+	for _, f := range all {
+		if which(f) {
+			bytes += f.Size - f.needed
+		}
+	}
+	return bytes
+}
+
+func anyFile(sparseFile) bool      { return true }
+func isEmptied(f sparseFile) bool  { return f.Role == wal.Unused && f.needed == 0 }
+func isHeldBack(f sparseFile) bool { return f.Role == wal.Unused && f.needed > 0 }
+
+// freeSpace takes the next step to free space, and reports whether it has found one.
+func (k *keeper) freeSpace(ctx context.Context, u usage) (busy bool, err error) {
+	if k.sending.Load() > 0 && u.written-k.saved < max(k.o.fileBytes, u.total) {
+		return false, nil // its receiver needs the log next, unless that has grown larger than another whole snapshot
+	}
+	sparse, err := k.removeUnneeded(u)
+	k.freeing.Store(wasteIn(sparse, anyFile) > k.o.fileBytes)
+	switch {
+	case k.owed > 0:
+		return true, errors.Join(err, k.saveOwed(u))
+	case k.shouldTidy(u, sparse):
+		return true, errors.Join(err, k.tidy(ctx, u))
+	case err != nil:
+	case u.small > k.smallLeft+int(k.o.fileBytes/smallRunShare):
+		busy, err = true, k.join(ctx)
+	case wasteIn(sparse, isHeldBack) > max(2*k.o.fileBytes, u.total/4): // so that a large backlog is not copied again and again
+		_, err = k.copyOut(ctx, slices.DeleteFunc(slices.Clone(sparse), func(f sparseFile) bool { return !isHeldBack(f) }))
+		busy = true
+	}
+	k.smallLeft = min(k.smallLeft, u.small)
+	if u.written-k.saved > k.snapshotEvery() || wasteIn(sparse, isEmptied) > 2*k.o.fileBytes {
+		_, failed := k.save(u, k.o.fileBytes)
+		return true, errors.Join(err, failed)
+	}
+	return busy, err
+}
+
+// snapshotEvery returns after how many bytes of entries a snapshot is due.
+func (k *keeper) snapshotEvery() int64 {
+	if all := k.files.Snapshots(); len(all) > 0 && k.needs[all[0].ID] != nil && !k.needs[all[0].ID][all[0].File] {
+		return max(k.o.fileBytes, 8*all[0].Size) // millions of deferred messages make it large
+	}
+	return k.o.fileBytes
+}
+
+// removeUnneeded removes the files that nothing needs. It returns the other sparse ones, the emptiest first.
+func (k *keeper) removeUnneeded(u usage) (sparse []sparseFile, err error) {
+	all, err := k.files.Files() // first: a file that is unused now gets no new runs
+	if err != nil {
+		return nil, err
+	}
+	kept, err := k.keptFiles(u.index)
+	mayRemove := err == nil && k.sending.Load() == 0
+	for _, f := range all {
+		switch {
+		case f.Role == wal.Unused && !kept[f.Name] && mayRemove:
+			if k.out != nil && k.out.Name == f.Name {
+				k.closeData()
+			}
+			err = errors.Join(err, k.files.Remove(f.Name))
+		case f.Role == wal.InSnapshot && !kept[f.Name]: // it has no messages
+		case 2*u.needed[f.Name] < f.Size && !u.stuck[f.Name] && k.staged == nil:
+			sparse = append(sparse, sparseFile{f, u.needed[f.Name]})
+		}
+	}
+	slices.SortFunc(sparse, func(a, b sparseFile) int { return cmp.Compare(a.needed*1000/a.Size, b.needed*1000/b.Size) })
+	return sparse, err
+}
+
+// keptFiles returns the files that have runs of the state, of a snapshot, or of one that is being fetched.
+func (k *keeper) keptFiles(index uint64) (fileSet, error) {
+	k.mu.Lock()
+	s := &state{topics: maps.Clone(k.state.topics)}
+	k.mu.Unlock()
+	kept, needs := s.files(), map[string]fileSet{}
+	if k.staged != nil && k.staged.index <= index {
+		if err := k.files.SetNote(nil); err != nil {
+			return kept, err
+		}
+		k.staged = nil
+	} else if k.staged != nil {
+		maps.Copy(kept, k.staged.files())
+	}
+	for _, snap := range k.files.Snapshots() {
+		if needs[snap.ID] = k.needs[snap.ID]; needs[snap.ID] == nil {
+			var err error
+			if needs[snap.ID], err = filesOf(k.files, snap); err != nil && !errors.Is(err, wal.ErrDamaged) {
+				return kept, err
+			}
+		}
+		maps.Copy(kept, needs[snap.ID])
+	}
+	k.needs = needs
+	return kept, nil
+}
+
+// shouldTidy reports whether it is time to tidy.
+func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
+	now, traffic := time.Now(), u.written-k.checked
+	switch {
+	case k.suspect.Swap(false) || k.files.Segments() > manySegments && u.written > k.saved:
+		return true
+	case k.checkAt.IsZero() && traffic > 0:
+		k.checkAt = now.Add(tidyDelay)
+	}
+	if k.checkAt.IsZero() || now.Before(k.checkAt) {
+		return false
+	}
+	quiet := traffic <= k.o.fileBytes/quietShare
+	if k.checkAt, k.checked = now.Add(tidyDelay), u.written; quiet {
+		k.checkAt = time.Time{}
+	}
+	return (quiet || k.o.isFull()) && wasteIn(sparse, anyFile) > k.o.fileBytes/wasteShare
+}
+
+// tidy empties the sparse files, the last one of the log included, and plans the snapshots that free them.
+func (k *keeper) tidy(ctx context.Context, u usage) error {
+	k.owed = 2
+	if err := k.files.EndFile(); err != nil {
+		return err
+	}
+	sparse, err := k.removeUnneeded(u) // that file is smaller now
+	more, failed := k.copyOut(ctx, sparse)
+	if more || failed != nil {
+		k.checkAt = time.Now().Add(tidyDelay)
+	}
+	return errors.Join(err, failed)
+}
+
+func (k *keeper) saveOwed(u usage) error {
+	saved, err := k.save(u, 0)
+	if saved {
+		k.owed--
+		k.notBefore = time.Now().Add(time.Duration(k.owed) * tidyStep)
+	}
+	return err
+}
+
+// save saves a snapshot, and removes the log before the previous one except for its last bytes, which a member that was briefly away needs.
+func (k *keeper) save(u usage, keep int64) (saved bool, err error) {
+	before := k.files.Snapshots()
+	err = k.member.Save()
+	all := k.files.Snapshots()
+	if err != nil || len(all) == len(before) {
+		k.notBefore = time.Now().Add(tidyDelay)
+		return false, wrap("save a snapshot", err)
+	}
+	if k.saved = u.written; len(all) < 2 {
+		return true, nil
+	}
+	for _, old := range all[2:] {
+		err = errors.Join(err, k.files.RemoveSnapshot(old))
+	}
+	return true, errors.Join(err, k.files.Compact(all[1].Index, keep))
+}
+
+func wrap(attempt string, err error) error {
+	if err != nil {
+		return fmt.Errorf("%s: %w", attempt, err)
+	}
+	return nil
+}

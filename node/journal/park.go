@@ -1,0 +1,80 @@
+package journal
+
+import (
+	"time"
+)
+
+// ParkAfter is the delay from which a message waits in its cursor, without its body, and not in the channel's memory. It is due by the wall
+// clock there.
+const ParkAfter = time.Minute
+
+const (
+	alarmGrain = 5 * time.Millisecond // shortest time between two alarms
+	clockCheck = 10 * time.Second     // longest, because the wall clock may be set
+)
+
+// parking holds the messages of a cursor that are not due yet. Topic.mu guards it.
+type parking struct {
+	parked   pendingSet
+	earliest int64 // no due time in parked is before this
+	alarm    *time.Timer
+}
+
+// park keeps messages until they are due.
+func (c *Cursor) park(list []pending) {
+	if len(list) == 0 {
+		return
+	}
+	earliest := list[0].due
+	for _, p := range list {
+		earliest = min(earliest, p.due)
+	}
+	sooner := c.parked.count == 0 || earliest < c.earliest
+	if c.parked.add(list); sooner {
+		c.earliest = earliest
+		c.setAlarm()
+	}
+}
+
+// ripen makes the parked messages that are due available, and reports whether there were any.
+func (c *Cursor) ripen() bool {
+	now := time.Now().UnixNano()
+	if c.earliest > now {
+		return false
+	}
+	var due pendingSet
+	due, c.earliest = c.parked.takeDue(now)
+	c.ripe.addAll(due)
+	return due.count > 0
+}
+
+func (c *Cursor) setAlarm() {
+	if c.parked.count == 0 || c.ended || c.topic.journal.hasEnded() {
+		return
+	}
+	wait := max(min(time.Duration(c.earliest-time.Now().UnixNano()), clockCheck), alarmGrain, pauseAfterScan(&c.parked))
+	if c.alarm != nil {
+		c.alarm.Reset(wait)
+		return
+	}
+	c.alarm = time.AfterFunc(wait, func() {
+		c.topic.mu.Lock()
+		some := c.ripen()
+		c.setAlarm()
+		if c.topic.mu.Unlock(); some {
+			c.announce()
+		}
+	})
+}
+
+// announce tells the channel if there are ripe messages, because it asks for none while it believes that the cursor is empty.
+func (c *Cursor) announce() {
+	c.delivering.Lock()
+	c.topic.mu.Lock()
+	deliver, some := c.deliver, c.ripe.count+len(c.front) > 0
+	if c.topic.mu.Unlock(); some && deliver != nil && !c.halted.Load() {
+		deliver(nil)
+	}
+	c.delivering.Unlock()
+	c.pullIfWanted()
+}

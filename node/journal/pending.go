@@ -1,0 +1,249 @@
+package journal
+
+import (
+	"cmp"
+	"encoding/binary"
+	"iter"
+	"math"
+	"slices"
+	"sort"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// pending is a message that is not finished, without its body.
+type pending struct {
+	number   uint64
+	due      int64
+	attempts uint16
+}
+
+// applyTo gives m its latest attempts and due time. If a damaged entry took those away, m keeps the ones that it was published with.
+func (p pending) applyTo(m *message.Message) {
+	if p.attempts != 0 || p.due != 0 {
+		m.Attempts, m.Due = p.attempts, p.due
+	}
+}
+
+// change puts a message into a pendingSet, or takes it out.
+type change struct {
+	pending
+	gone bool
+}
+
+// lastOfEach sorts changes by number, and keeps the last one of each.
+func lastOfEach(changes []change) []change {
+	slices.SortStableFunc(changes, func(a, b change) int { return cmp.Compare(a.number, b.number) })
+	kept := changes[:0]
+	for i, c := range changes {
+		if i+1 == len(changes) || changes[i+1].number != c.number {
+			kept = append(kept, c)
+		}
+	}
+	return kept
+}
+
+// pendingSet holds messages by number, in five to ten bytes each: millions may be deferred for weeks. The zero value is empty.
+type pendingSet struct {
+	blocks []*block // by number
+	count  int
+}
+
+const blockLength = 512 // most messages in a block
+
+// block holds neighbouring messages of a set. It never changes, so copies of a set share it.
+type block struct {
+	first, last      uint64
+	earliest, latest int64 // due times
+	count            int
+	bytes            []byte // of each message the differences to the one before, and its attempts
+}
+
+func newBlock(list []pending) *block {
+	b := &block{first: list[0].number, last: list[len(list)-1].number, earliest: math.MaxInt64, latest: math.MinInt64, count: len(list)}
+	var buffer [blockLength * 8]byte
+	bytes, last := buffer[:0], pending{}
+	for _, p := range list {
+		bytes = binary.AppendUvarint(binary.AppendVarint(binary.AppendUvarint(bytes, p.number-last.number), p.due-last.due), uint64(p.attempts))
+		b.earliest, b.latest, last = min(b.earliest, p.due), max(b.latest, p.due), p
+	}
+	b.bytes = slices.Clone(bytes)
+	return b
+}
+
+// decodeBlock appends the messages in the bytes of a block.
+func decodeBlock(list []pending, bytes []byte) []pending {
+	var p pending
+	for r := (reader{message.Reader{Rest: bytes}}); len(r.Rest) > 0; {
+		p = pending{p.number + r.Uint(), p.due + r.int(), uint16(r.Uint())}
+		list = append(list, p)
+	}
+	return list
+}
+
+func (s *pendingSet) clone() pendingSet { return pendingSet{slices.Clone(s.blocks), s.count} }
+
+// push adds a block whose numbers are higher than all in the set.
+func (s *pendingSet) push(b *block) { s.blocks, s.count = append(s.blocks, b), s.count+b.count }
+
+// search returns the index of the first block that has this number or a higher one.
+func (s *pendingSet) search(number uint64) int {
+	return sort.Search(len(s.blocks), func(i int) bool { return s.blocks[i].last >= number })
+}
+
+// update applies changes that are sorted by number, with one for each.
+func (s *pendingSet) update(changes []change) {
+	var old, merged []pending
+	for len(changes) > 0 {
+		from := max(0, min(s.search(changes[0].number), len(s.blocks)-1))
+		to, n := min(from+1, len(s.blocks)), len(changes)
+		if to < len(s.blocks) {
+			n = sort.Search(n, func(i int) bool { return changes[i].number > s.blocks[from].last })
+		}
+		if from > 0 && s.blocks[from-1].count+s.blocks[from].count < blockLength/2 { // so that blocks stay large as a set thins out
+			from--
+		}
+		old = old[:0]
+		for _, b := range s.blocks[from:to] {
+			old = decodeBlock(old, b.bytes)
+		}
+		merged, changes = merge(merged[:0], old, changes[:n]), changes[n:]
+		s.blocks, s.count = slices.Replace(s.blocks, from, to, newBlocks(merged)...), s.count+len(merged)-len(old)
+	}
+	if s.count == 0 {
+		s.blocks = nil
+	}
+}
+
+// merge appends a list with the changes applied.
+func merge(merged, list []pending, changes []change) []pending {
+	for _, c := range changes {
+		for ; len(list) > 0 && list[0].number <= c.number; list = list[1:] {
+			if list[0].number < c.number {
+				merged = append(merged, list[0])
+			}
+		}
+		if !c.gone {
+			merged = append(merged, c.pending)
+		}
+	}
+	return append(merged, list...)
+}
+
+// newBlocks divides a list evenly.
+func newBlocks(list []pending) (all []*block) {
+	for left := (len(list) + blockLength - 1) / blockLength; left > 0; left-- {
+		n := len(list) / left
+		all, list = append(all, newBlock(list[:n])), list[n:]
+	}
+	return all
+}
+
+// add puts in messages of any order.
+func (s *pendingSet) add(list []pending) {
+	changes := make([]change, len(list))
+	for i, p := range list {
+		changes[i].pending = p
+	}
+	s.update(lastOfEach(changes))
+}
+
+// addAll puts in the messages of another set.
+func (s *pendingSet) addAll(other pendingSet) {
+	var list []pending
+	for _, b := range other.blocks {
+		if n := len(s.blocks); n == 0 || s.blocks[n-1].last < b.first && b.count >= blockLength/2 {
+			s.push(b)
+		} else {
+			list = decodeBlock(list[:0], b.bytes)
+			s.add(list)
+		}
+	}
+}
+
+// between returns the messages with numbers in [from, to).
+func (s *pendingSet) between(from, to uint64) iter.Seq[pending] {
+	return func(yield func(pending) bool) {
+		var list []pending
+		for i := s.search(from); i < len(s.blocks) && s.blocks[i].first < to; i++ {
+			list = decodeBlock(list[:0], s.blocks[i].bytes)
+			for _, p := range list {
+				if from <= p.number && p.number < to && !yield(p) {
+					return
+				}
+			}
+		}
+	}
+}
+
+const noNumber = math.MaxUint64 // higher than that of any message
+
+func (s *pendingSet) all() iter.Seq[pending] { return s.between(0, noNumber) }
+
+// countBetween counts the messages with numbers in [from, to). It is quick for a narrow range, and for one that leaves out little.
+func (s *pendingSet) countBetween(from, to uint64) int {
+	if from >= to {
+		return 0
+	}
+	begin, end := s.search(from), s.search(to)
+	n := s.countBelow(end, to) - s.countBelow(begin, from)
+	if 2*(end-begin) <= len(s.blocks) {
+		return n + countIn(s.blocks[begin:end])
+	}
+	return n + s.count - countIn(s.blocks[:begin]) - countIn(s.blocks[end:])
+}
+
+func countIn(blocks []*block) (n int) {
+	for _, b := range blocks {
+		n += b.count
+	}
+	return n
+}
+
+// countBelow counts the messages of the block at an index that come before a number.
+func (s *pendingSet) countBelow(i int, number uint64) (n int) {
+	if i < len(s.blocks) && s.blocks[i].first < number {
+		var list [blockLength]pending
+		n, _ = slices.BinarySearchFunc(decodeBlock(list[:0], s.blocks[i].bytes), number, byNumber)
+	}
+	return n
+}
+
+func byNumber(p pending, number uint64) int { return cmp.Compare(p.number, number) }
+
+// takeFirst removes and returns some of the first messages of a set that is not empty.
+func (s *pendingSet) takeFirst() []pending {
+	list := decodeBlock(nil, s.blocks[0].bytes)
+	s.dropBlocks(1)
+	return list
+}
+
+func (s *pendingSet) dropBlocks(n int) {
+	s.count -= countIn(s.blocks[:n])
+	clear(s.blocks[:n])
+	if s.blocks = s.blocks[n:]; s.count == 0 {
+		s.blocks = nil
+	}
+}
+
+// takeDue removes and returns the messages that are due. It also returns when the next one is, or math.MaxInt64.
+func (s *pendingSet) takeDue(now int64) (due pendingSet, next int64) {
+	rest := pendingSet{blocks: s.blocks[:0]}
+	next = math.MaxInt64
+	for _, b := range s.blocks {
+		if b.latest <= now {
+			due.push(b)
+			continue
+		}
+		if b.earliest <= now {
+			list := decodeBlock(nil, b.bytes)
+			due.push(newBlock(slices.DeleteFunc(slices.Clone(list), func(p pending) bool { return p.due > now })))
+			b = newBlock(slices.DeleteFunc(list, func(p pending) bool { return p.due <= now }))
+		}
+		rest.push(b)
+		next = min(next, b.earliest)
+	}
+	clear(s.blocks[len(rest.blocks):])
+	*s = rest
+	return due, next
+}

@@ -1,0 +1,199 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// A run that cannot be read is fetched from another member. Its messages are given up only if its bytes are certainly wrong and every other
+// member has said that it has none. A failed read proves nothing.
+
+const (
+	repairRetry = time.Second
+	scrubDelay  = time.Minute      // from the start to the first pass
+	scrubPause  = 10 * time.Minute // between passes, at least
+	scrubRate   = 8 << 20          // bytes a second
+)
+
+// load returns the messages of a run. It returns nil and no error if the run is lost, or is no longer on its shelf.
+func (r *Replica) load(s *shelf, at *run) (*piece, error) {
+	if p := at.cached.Load(); p != nil {
+		return p, nil
+	}
+	files := r.files.NewReader()
+	defer files.Close()
+	p, err := at.read(files)
+	if err == nil {
+		p.separate()
+		r.cache.add(at, p)
+		return p, nil
+	}
+	if r.noteTrouble(shelved{at, s}, err); !s.has(at) || at.health.Load() == givenUp {
+		return nil, nil
+	}
+	if r.shared {
+		err = fmt.Errorf("these messages are being fetched from another node: %w", err)
+	}
+	return nil, err
+}
+
+// noteTrouble handles a failed read of a run.
+func (r *Replica) noteTrouble(at shelved, err error) {
+	damaged := errors.Is(err, wal.ErrDamaged)
+	switch {
+	case !at.shelf.has(at.run) || !r.isCurrent(at.shelf): // so its file may be gone
+		at.health.Store(givenUp)
+	case r.shared && at.health.CompareAndSwap(intact, ailing):
+		if damaged {
+			r.o.Counters.Damaged.Add(1)
+		}
+		r.o.Log.Error("failed to read journal messages, fetching them from another node", "topic", at.shelf.topic, "messages", at.count,
+			"damaged", damaged, "err", err)
+		signal(r.wake)
+	case !r.shared && damaged && at.health.CompareAndSwap(intact, givenUp):
+		r.o.Counters.Damaged.Add(1)
+		r.reportLost(at, err)
+	}
+}
+
+// isCurrent reports whether a shelf belongs to the state.
+func (r *Replica) isCurrent(s *shelf) bool { return r.shelfOf(s.topic) == s }
+
+func (r *Replica) reportLost(at shelved, err error) {
+	r.o.Log.Error("damaged journal messages skipped", "dir", r.o.Dir, "topic", at.shelf.topic, "messages", at.count, "err", err)
+}
+
+// repair tries to replace runs.
+func (k *keeper) repair(ctx context.Context, all []shelved) {
+	if len(all) == 0 || time.Now().Before(k.repairAt) {
+		return
+	}
+	files := k.files.NewReader()
+	defer files.Close()
+	unreachable := map[string]error{}
+	for _, at := range all {
+		if ctx.Err() != nil {
+			return
+		}
+		_, trouble := at.bytes(files)
+		if trouble == nil {
+			at.health.Store(intact)
+			continue
+		}
+		switch replaced, err := k.replaceRun(at, unreachable); {
+		case replaced:
+			k.o.Log.Info("journal messages repaired from another node", "topic", at.shelf.topic, "messages", at.count)
+			k.suspect.Store(true) // the snapshots still have the old place
+		case err == nil && errors.Is(trouble, wal.ErrDamaged):
+			at.health.Store(givenUp)
+			k.reportLost(at, trouble)
+		default:
+			k.repairAt = time.Now().Add(repairRetry)
+			if repeated, ok := k.logLimit.Allow("repair"); ok {
+				k.o.Log.Warn("failed to fetch journal messages from another node, retrying", "topic", at.shelf.topic, "err", err, "repeated", repeated)
+			}
+		}
+	}
+}
+
+var errNoAnswer = errors.New("that node is behind or ahead")
+
+// replaceRun asks the other members for the messages of a run, one after another. An error means that one of them may have them.
+func (k *keeper) replaceRun(at shelved, unreachable map[string]error) (replaced bool, failed error) {
+	k.mu.Lock()
+	q := request{index: k.state.index, wants: []want{{at.shelf.topic, at.first, at.end}}}
+	k.mu.Unlock()
+	if !k.isCurrent(at.shelf) {
+		return false, errNoAnswer
+	}
+	for _, member := range k.member.Others() {
+		var got []*run
+		whole, err := false, unreachable[member]
+		if err == nil {
+			got, whole, err = k.fetchFrom(member, q)
+		}
+		if whole && len(got) > 0 {
+			at.shelf.replace(map[*run]bool{at.run: true}, got)
+			return true, nil
+		}
+		unreachable[member], failed = err, errors.Join(failed, err)
+	}
+	return false, failed
+}
+
+// fetchFrom stores what a member has for a request, and reports whether none of that is damaged.
+func (k *keeper) fetchFrom(member string, q request) (got []*run, whole bool, err error) {
+	answer, err := k.member.Fetch(member, q.append(nil))
+	if err != nil {
+		return nil, false, err
+	}
+	defer answer.Close()
+	whole = true
+	known, err := k.receive(answer, q.wants[0], func(r *run) error {
+		got, whole = append(got, r), whole && r.at.File != ""
+		return nil
+	})
+	if err == nil && !known {
+		err = errNoAnswer
+	}
+	if err == nil {
+		err = k.syncData()
+	}
+	return got, whole && err == nil, err
+}
+
+// scrub reads all files slowly, again and again until ctx is done, so that damage is found while other members still have the messages.
+func (r *Replica) scrub(ctx context.Context) {
+	timer := time.NewTimer(scrubDelay)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		case <-r.scrubNow:
+		}
+		begin, owed := time.Now(), time.Duration(0)
+		r.checkAll(func(bytes int) bool {
+			if owed += time.Duration(max(bytes, sectorBytes)) * time.Second / scrubRate; owed < keeperPause {
+				return ctx.Err() == nil
+			}
+			pause := owed
+			owed = 0
+			return sleep.For(ctx, pause)
+		})
+		timer.Reset(max(scrubPause, pauseFactor*time.Since(begin)))
+	}
+}
+
+const sectorBytes = 512 // the least that a read costs
+
+// checkAll reads all runs, entries and snapshots. It calls pause with the bytes that it has read, and ends when that returns false.
+func (r *Replica) checkAll(pause func(bytes int) bool) {
+	var shelves []*shelf
+	r.mu.Lock()
+	for _, t := range r.state.topics {
+		shelves = append(shelves, t.shelf)
+	}
+	r.mu.Unlock()
+	for _, s := range shelves {
+		for _, at := range s.all() {
+			if at.health.Load() != intact || !s.has(at) {
+				continue
+			}
+			files := r.files.NewReader() // not kept, because an open file holds its space
+			if _, err := at.bytes(files); err != nil {
+				r.noteTrouble(shelved{at, s}, err)
+			}
+			if files.Close(); !pause(at.length) {
+				return
+			}
+		}
+	}
+	r.files.Check(pause)
+}

@@ -1,0 +1,234 @@
+package journal
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+const (
+	runBytes = 256 << 10 // a run of this size takes no further message, because it is read as a whole
+	smallRun = 32 << 10  // a backlog in smaller runs is slow to read, and takes much memory
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// run is some messages of one topic in one place: in an entry of the log, where they were first written, or in a data file. Its bytes are
+// those of appendMessages. If it lacks some numbers of its range, because those messages were finished before it was copied, the distance
+// of each message from the one before follows.
+type run struct {
+	first, end     uint64 // the range of numbers, without end
+	count          int
+	oldest, newest int64 // times of publishing; 0 is unknown
+
+	at     wal.Place // no file: its messages have yet to be fetched
+	length int
+	sum    uint32
+	headed bool // it is in a data file of format 1, which has its checksum in the four bytes before it
+
+	needed int // messages, at the last sweep; only the keeper uses it
+	health atomic.Int32
+	cached atomic.Pointer[piece]
+}
+
+// Values of run.health.
+const (
+	intact  = iota
+	ailing  // a read has failed, and the keeper looks for a replacement
+	givenUp // it is damaged, and no member has a replacement
+)
+
+func (r *run) isSparse() bool { return uint64(r.count) < r.end-r.first }
+
+// share returns about how many bytes some of its messages take.
+func (r *run) share(messages int64) int64 {
+	return int64(r.length) * min(messages, int64(r.count)) / int64(r.count)
+}
+
+// describeRun reads the rest as the bytes of a run without gaps, and also returns those of its messages that are deferred.
+func (r *reader) describeRun(first uint64, at wal.Place) (one *run, deferred []change) {
+	one = &run{first: first, at: at, length: len(r.Rest), sum: crc32.Checksum(r.Rest, castagnoli)}
+	one.count = r.count(smallestMessage)
+	one.end, one.needed = first+uint64(one.count), one.count
+	var m message.Message
+	for number := first; number < one.end; number++ {
+		if r.message(&m); number == first {
+			one.oldest = m.Timestamp
+		}
+		if one.newest = max(one.newest, m.Timestamp); m.Due != 0 {
+			deferred = append(deferred, change{pending: pending{number: number, due: m.Due}})
+		}
+	}
+	return one, deferred
+}
+
+// bytes reads the run and verifies its checksum.
+func (r *run) bytes(from *wal.Reader) ([]byte, error) {
+	if r.at.File == "" {
+		return nil, fmt.Errorf("%w: another member could not read these messages", wal.ErrDamaged)
+	}
+	at, length, sum := r.at, r.length, r.sum
+	if r.headed {
+		at.Offset, length = at.Offset-4, length+4
+	}
+	b, err := from.Read(at, length)
+	if err != nil {
+		return nil, err
+	}
+	if r.headed {
+		sum, b = binary.LittleEndian.Uint32(b), b[4:]
+	}
+	if crc32.Checksum(b, castagnoli) != sum {
+		return nil, fmt.Errorf("%w: wrong checksum at %d of %s", wal.ErrDamaged, r.at.Offset, r.at.File)
+	}
+	return b, nil
+}
+
+// read reads the messages of the run. Their bodies share one allocation.
+func (r *run) read(from *wal.Reader) (*piece, error) {
+	b, err := r.bytes(from)
+	if err != nil {
+		return nil, err
+	}
+	return r.decode(b)
+}
+
+func (r *run) decode(b []byte) (*piece, error) {
+	in := newReader(b)
+	p := &piece{first: r.first, messages: make([]message.Message, in.count(smallestMessage))}
+	var m message.Message
+	for i := range p.messages {
+		in.message(&m)
+		p.messages[i] = m
+	}
+	if number := r.first; r.isSparse() {
+		p.numbers = make([]uint64, len(p.messages))
+		for i := range p.numbers {
+			gap := in.Uint()
+			in.Bad = in.Bad || gap >= r.end-number
+			p.numbers[i], number = number+gap, number+gap+1
+		}
+	}
+	if in.Bad || len(p.messages) != r.count {
+		return nil, errMalformed
+	}
+	return p, nil
+}
+
+// piece holds the messages of a run in memory. They must not be modified.
+type piece struct {
+	first    uint64
+	messages []message.Message
+	numbers  []uint64 // of the messages, if there are gaps
+}
+
+// separate gives each body its own memory, so that one message in flight does not keep the others.
+func (p *piece) separate() {
+	for i := range p.messages {
+		p.messages[i].Body = strings.Clone(p.messages[i].Body)
+	}
+}
+
+func (p *piece) number(i int) uint64 {
+	if p.numbers != nil {
+		return p.numbers[i]
+	}
+	return p.first + uint64(i)
+}
+
+// search returns the index of the first message with this number or a higher one.
+func (p *piece) search(number uint64) int {
+	if p.numbers != nil {
+		i, _ := slices.BinarySearch(p.numbers, number)
+		return i
+	}
+	return int(min(max(number, p.first)-p.first, uint64(len(p.messages))))
+}
+
+// find returns a message, or nil. So does a nil piece.
+func (p *piece) find(number uint64) *message.Message {
+	if p == nil {
+		return nil
+	}
+	if i := p.search(number); i < len(p.messages) && p.number(i) == number {
+		return &p.messages[i]
+	}
+	return nil
+}
+
+// from returns the first messages from a number on, as far as their numbers are consecutive, and the number of the first.
+func (p *piece) from(number uint64) (first uint64, batch []message.Message) {
+	begin, end := p.search(number), len(p.messages)
+	if begin == end {
+		return 0, nil
+	}
+	if p.numbers != nil {
+		for end = begin + 1; end < len(p.numbers) && p.numbers[end] == p.numbers[end-1]+1; {
+			end++
+		}
+	}
+	return p.number(begin), p.messages[begin:end:end]
+}
+
+// runBuilder collects messages with rising numbers for a new run.
+type runBuilder struct {
+	numbers        []uint64
+	encoded        []byte
+	last           message.Message
+	oldest, newest int64
+}
+
+func (b *runBuilder) add(number uint64, m *message.Message) {
+	if len(b.numbers) == 0 {
+		b.oldest = m.Timestamp
+	}
+	b.numbers, b.newest = append(b.numbers, number), max(b.newest, m.Timestamp)
+	b.encoded = append(appendMessageHead(b.encoded, m, &b.last), m.Body...)
+	b.last = message.Message{ID: m.ID, Timestamp: m.Timestamp}
+}
+
+func (b *runBuilder) isFull() bool { return len(b.encoded)+messageOverhead*len(b.numbers) >= runBytes }
+
+// take returns the run, which has no place yet, and its bytes. It returns nil if there are no messages.
+func (b *runBuilder) take() (*run, []byte) {
+	n := len(b.numbers)
+	if n == 0 {
+		return nil, nil
+	}
+	r := &run{first: b.numbers[0], end: b.numbers[n-1] + 1, count: n, needed: n, oldest: b.oldest, newest: b.newest}
+	bytes := append(binary.AppendUvarint(make([]byte, 0, len(b.encoded)+binary.MaxVarintLen64), uint64(n)), b.encoded...)
+	if next := r.first; r.isSparse() {
+		for _, number := range b.numbers {
+			bytes, next = binary.AppendUvarint(bytes, number-next), number+1
+		}
+	}
+	r.length, r.sum = len(bytes), crc32.Checksum(bytes, castagnoli)
+	*b = runBuilder{numbers: b.numbers[:0], encoded: b.encoded[:0]}
+	return r, bytes
+}
+
+// append appends all that describes the run but its file, for a snapshot or for another member.
+func (r *run) append(b []byte) []byte {
+	b = appendUints(b, r.first, r.end-r.first, uint64(r.count), uint64(r.at.Offset), uint64(r.length), uint64(r.sum))
+	return appendBool(binary.AppendVarint(binary.AppendVarint(b, r.oldest), r.newest-r.oldest), r.headed)
+}
+
+const smallestRun = 9 // bytes that run.append appends
+
+// run reads the output of run.append.
+func (r *reader) run(file string) *run {
+	one := &run{first: r.Uint()}
+	one.end = one.first + r.Uint()
+	count, offset, length := r.Uint(), r.Uint(), r.Uint()
+	one.sum, one.oldest = uint32(r.Uint()), r.int()
+	one.newest, one.headed = one.oldest+r.int(), r.bool()
+	r.Bad = r.Bad || one.end < one.first || count == 0 || count > one.end-one.first || count > length || length > largestBlock
+	one.count, one.needed, one.at, one.length = int(count), int(count), wal.Place{File: file, Offset: int64(offset)}, int(length)
+	return one
+}

@@ -1,0 +1,113 @@
+package journal
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+)
+
+// shelf says where the messages of a topic lie on this node's disk. Entries add runs at its end; only the keeper removes and replaces them.
+type shelf struct {
+	topic string
+
+	mu   sync.Mutex // guards what follows; nothing else is locked while it is held
+	runs []*run     // by number
+
+	// Deferred messages lie among the others until a cursor reads them. They are listed, so that they do not count as waiting meanwhile.
+	deferred  pendingSet
+	earliest  int64 // no due time in deferred is before this
+	nextPrune time.Time
+}
+
+func (s *shelf) add(r *run, deferred []change) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.runs = append(s.runs, r)
+	s.deferred.update(deferred)
+	for _, c := range deferred {
+		s.earliest = min(s.earliest, c.due)
+	}
+}
+
+// all returns the runs. The caller must not change the list.
+func (s *shelf) all() []*run {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clip(s.runs)
+}
+
+func (s *shelf) clone() *shelf {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &shelf{topic: s.topic, runs: slices.Clip(s.runs), deferred: s.deferred.clone()}
+}
+
+// runsFrom returns the runs that end after a number.
+func runsFrom(runs []*run, number uint64) []*run {
+	return runs[sort.Search(len(runs), func(i int) bool { return runs[i].end > number }):]
+}
+
+// find returns the run with a message, or else the next one. It skips lost runs, and returns nil at the end.
+func (s *shelf) find(number uint64) *run {
+	for _, r := range runsFrom(s.all(), number) {
+		if r.health.Load() != givenUp {
+			return r
+		}
+	}
+	return nil
+}
+
+// has reports whether a run is still in use. Otherwise its file may be gone.
+func (s *shelf) has(r *run) bool {
+	runs := runsFrom(s.all(), r.first)
+	return len(runs) > 0 && runs[0] == r
+}
+
+// replace removes some runs and adds others.
+func (s *shelf) replace(gone map[*run]bool, added []*run) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	runs := make([]*run, 0, len(s.runs)-len(gone)+len(added)) // a new list, because readers have the old one
+	for _, r := range s.runs {
+		if !gone[r] {
+			runs = append(runs, r)
+		}
+	}
+	if s.runs = append(runs, added...); len(added) > 0 {
+		slices.SortFunc(s.runs, byFirst)
+	}
+}
+
+func byFirst(a, b *run) int { return cmp.Compare(a.first, b.first) }
+
+// forgetDeferred takes most of the messages before a number off the list of deferred ones.
+func (s *shelf) forgetDeferred(before uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deferred.dropBlocks(s.deferred.search(before))
+}
+
+// countDeferred counts the messages of a topic with numbers in [from, to) that were published with a delay and are not due yet. A long
+// list is pruned less often, so a message may count a moment longer.
+func (s *shelf) countDeferred(h *header, from, to uint64) (n int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.deferred.count == 0 {
+		return 0
+	}
+	if now := time.Now(); s.earliest <= now.UnixNano() && !now.Before(s.nextPrune) {
+		_, s.earliest = s.deferred.takeDue(now.UnixNano())
+		s.nextPrune = now.Add(pauseAfterScan(&s.deferred))
+	}
+	for from, to := range h.undropped(from, to) {
+		n += int64(s.deferred.countBetween(from, to))
+	}
+	return n
+}
+
+// pauseAfterScan returns about twenty times what takeDue takes.
+func pauseAfterScan(s *pendingSet) time.Duration {
+	return time.Duration(len(s.blocks)) * time.Microsecond
+}

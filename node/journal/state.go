@@ -1,0 +1,264 @@
+package journal
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// state is what the committed entries of a journal lead to. Only apply changes it, so all replicas have the same after the same entry,
+// apart from where their messages lie. A message that it no longer needs is never needed again.
+type state struct {
+	index  uint64 // of the last entry
+	topics map[string]*topicState
+}
+
+type topicState struct {
+	header
+	cursors map[string]*cursorState
+	shelf   *shelf
+
+	// born is the index of the entry that created the topic, or a later one if that is unknown. It tells topics of one name apart.
+	born uint64
+
+	// The rest is not stored.
+	beforeEntry uint64 // the value of last before the latest entry that added messages
+	swept       bool   // no record has come since the keeper looked for messages to free
+	sweptBefore uint64 // what was needed from then
+}
+
+type cursorState struct {
+	next        uint64     // number of the first message that was never delivered
+	unfinished  pendingSet // earlier ones
+	created     uint64     // stamp
+	afterDamage bool       // a damaged entry was skipped since the last record of this cursor
+}
+
+func newState(index uint64) *state { return &state{index: index, topics: map[string]*topicState{}} }
+
+// add creates a topic, in the place of any other of that name.
+func (s *state) add(name string) *topicState {
+	t := &topicState{cursors: map[string]*cursorState{}, shelf: &shelf{topic: name}, born: s.index}
+	s.topics[name] = t
+	return t
+}
+
+// applying holds the circumstances of an entry.
+type applying struct {
+	at       wal.Place // of the entry in the log
+	salvage  bool      // make the best of records that contradict the state, because there is no better copy
+	appeared func(topic, channel string)
+}
+
+// apply applies the next entry: on the leader, on followers and at a start. After an error the state is of no use.
+func (s *state) apply(index uint64, entry []byte, how applying) error {
+	s.index = index
+	return forEachRecord(entry, func(r *record) error {
+		t := s.topics[r.topic]
+		switch {
+		case r.kind == kindRemoveTopic || r.kind == kindRemoveChannel && t == nil:
+			delete(s.topics, r.topic)
+			return nil
+		case t == nil:
+			t = s.add(r.topic)
+			how.appeared(r.topic, "")
+		}
+		t.swept = false
+		switch r.kind {
+		case kindNumber:
+			return s.applyNumber(t, r, how)
+		case kindPublish:
+			t.applyPublish(r, how)
+		case kindCursor:
+			return t.applyCursor(r, how)
+		case kindRemoveChannel:
+			delete(t.cursors, r.string())
+		default:
+			return t.apply(r.kind, &r.reader, t.firstUnread())
+		}
+		return nil
+	})
+}
+
+func contradiction(topic string, here, leader uint64) error {
+	return fmt.Errorf("%w: topic %s has had %d messages here, and %d on the leader", wal.ErrDamaged, topic, here, leader)
+}
+
+// applyNumber checks the numbers of a topic. After a damaged entry it corrects them, so that cursors do not mistake one message for another.
+func (s *state) applyNumber(t *topicState, r *record, how applying) error {
+	last := r.Uint()
+	if last != t.last && !how.salvage {
+		return contradiction(r.topic, t.last, last)
+	}
+	if last < t.last { // the damaged entry removed the topic
+		t = s.add(r.topic)
+	}
+	t.skipThrough(last)
+	t.beforeEntry = last
+	return nil
+}
+
+// skipThrough counts the messages up to a number as dropped, if the topic has not got them.
+func (t *topicState) skipThrough(last uint64) {
+	if last > t.last {
+		t.dropped = append(slices.Clip(t.dropped), span{t.last + 1, last})
+		t.extend(last - t.last)
+	}
+}
+
+func (t *topicState) applyPublish(r *record, how applying) {
+	at := wal.Place{File: how.at.File, Offset: how.at.Offset + int64(r.end-len(r.Rest))}
+	if run, deferred := r.describeRun(t.last+1, at); run.count > 0 && !r.Bad {
+		t.shelf.add(run, deferred)
+		t.extend(uint64(run.count))
+	}
+}
+
+func (t *topicState) applyCursor(r *record, how applying) error {
+	rec := r.cursor()
+	if len(r.Rest) > 0 {
+		rec.created = r.Uint()
+	}
+	if read := max(rec.next, 1) - 1; read > t.last && !how.salvage {
+		return contradiction(r.topic, t.last, read)
+	} else if !r.Bad {
+		t.skipThrough(read)
+	}
+	if t.cursors[rec.channel] == nil {
+		how.appeared(r.topic, rec.channel)
+	}
+	t.changeCursor(rec)
+	return nil
+}
+
+func (t *topicState) changeCursor(rec cursorRecord) {
+	c := t.cursors[rec.channel]
+	if c == nil {
+		c = &cursorState{}
+		t.cursors[rec.channel] = c
+	}
+	if rec.whole {
+		c.unfinished = pendingSet{}
+	} else if c.afterDamage { // which may have said that some of these were in flight
+		for from, to := range t.undropped(c.next, rec.next) {
+			for ; from < to; from += blockLength {
+				c.unfinished.add(consecutive(from, min(from+blockLength, to)))
+			}
+		}
+	}
+	c.next, c.afterDamage = rec.next, false
+	if c.unfinished.update(rec.changes); rec.created != 0 {
+		c.created = rec.created
+	}
+}
+
+// consecutive returns the messages with numbers in [from, to).
+func consecutive(from, to uint64) (list []pending) {
+	for ; from < to; from++ {
+		list = append(list, pending{number: from})
+	}
+	return list
+}
+
+// skipDamaged takes the place of apply for an entry that cannot be read, in a journal without a better copy.
+func (s *state) skipDamaged(index uint64) {
+	s.index = index
+	for _, t := range s.topics {
+		for _, c := range t.cursors {
+			c.afterDamage = true
+		}
+	}
+}
+
+// firstUnread returns the number of the first message that some cursor, or the topic, has not read.
+func (t *topicState) firstUnread() uint64 {
+	first := t.released + 1
+	for _, c := range t.cursors {
+		first = min(first, c.next)
+	}
+	return first
+}
+
+// clone returns a copy that later entries do not change. It is quick, because runs and blocks are shared.
+func (s *state) clone() *state {
+	copied := newState(s.index)
+	for name, t := range s.topics {
+		one := t.clone()
+		one.shelf = t.shelf.clone()
+		copied.topics[name] = one
+	}
+	return copied
+}
+
+// clone returns a copy that shares only the shelf.
+func (t *topicState) clone() *topicState {
+	copied := *t
+	copied.cursors = make(map[string]*cursorState, len(t.cursors))
+	for name, c := range t.cursors {
+		copied.cursors[name] = &cursorState{next: c.next, unfinished: c.unfinished.clone(), created: c.created}
+	}
+	return &copied
+}
+
+func (s *state) names() []string { return slices.Sorted(maps.Keys(s.topics)) }
+
+// firstNeeded returns the number from which on all messages are needed, unless they were dropped.
+func (t *topicState) firstNeeded() uint64 {
+	first := t.oldestKept(t.firstUnread())
+	if t.open && len(t.cursors) == 0 { // the leader may have given the latest to a new cursor while their entry was under way
+		return min(first, t.beforeEntry+1)
+	}
+	return first
+}
+
+// need says which messages of a topic have to be kept.
+type need struct {
+	header
+	unread    uint64     // from this one on, some cursor or the topic itself has not read them
+	from      uint64     // from this one on, all that were not dropped
+	delivered pendingSet // and these
+}
+
+// need returns what the topic needs. It takes long if several cursors have many messages, so call it on a clone.
+func (t *topicState) need() *need {
+	n := &need{header: t.header, unread: t.firstUnread(), from: t.firstNeeded()}
+	for _, c := range t.cursors {
+		n.delivered.addAll(c.unfinished)
+	}
+	return n
+}
+
+// neededIn counts the needed messages with numbers in [from, to).
+func (n *need) neededIn(from, to uint64) int64 {
+	return n.count(max(from, n.from), to) + int64(n.delivered.countBetween(from, min(to, n.from)))
+}
+
+// unfinishedIn is like neededIn, without the messages that are only retained.
+func (n *need) unfinishedIn(from, to uint64) int64 {
+	return n.count(max(from, n.unread), to) + int64(n.delivered.countBetween(from, min(to, n.unread)))
+}
+
+// unfinished counts the messages that some cursor has yet to finish, or that wait in the topic.
+func (n *need) unfinished() int64 { return n.unfinishedIn(0, n.last+1) }
+
+// firstFrom returns the first number from one on that may be needed.
+func (n *need) firstFrom(number uint64) uint64 {
+	for p := range n.delivered.between(number, n.from) {
+		return p.number
+	}
+	return max(number, n.from)
+}
+
+// filter returns a test for the needed messages among those in [from, to).
+func (n *need) filter(from, to uint64) func(number uint64) bool {
+	delivered := slices.Collect(n.delivered.between(from, min(to, n.from)))
+	return func(number uint64) bool {
+		if number >= n.from {
+			return n.count(number, number+1) > 0
+		}
+		_, found := slices.BinarySearchFunc(delivered, number, byNumber)
+		return found
+	}
+}

@@ -1,0 +1,347 @@
+package journal
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+const (
+	entryBytes  = 1 << 20               // an entry with publishes of this size accepts no more
+	partBytes   = 1 << 20               // records beyond this size go to another entry
+	maxChanges  = 1 << 15               // of a cursor in one record, which limits the record to 750 kB
+	maxScratch  = 2 << 20               // larger buffers are not kept, which bounds the memory of an idle journal
+	flushDelay  = 20 * time.Millisecond // until changes of cursors are written without a publish
+	gatherTurns = 500                   // yields while waiting for publishers: about 0.1 ms, a fraction of an fsync
+	gatherTime  = time.Millisecond / 2  // limit for that wait: beside busy consumers a yield takes longer
+	retryDelay  = time.Second           // after a failed write
+)
+
+// entry holds the publishes for one write to the log. If the write fails, their publishers get the error. Other records have already taken
+// effect in the Journal, so they are written again until they are stored.
+type entry struct {
+	batches []published
+	bytes   int
+	moves   []move
+	done    chan struct{}
+	err     error
+}
+
+func newEntry() *entry { return &entry{done: make(chan struct{})} }
+
+type published struct {
+	topic *Topic
+	batch []message.Message
+}
+
+// move holds messages that are finished in a cursor if, and only if, the entry with their copies is stored.
+type move struct {
+	from *Cursor
+	ids  []message.ID
+}
+
+// writer is the state of a journal's run loop.
+type writer struct {
+	expected    int32     // how many waiters the next entry should answer
+	gatherUntil time.Time // when a replicated journal writes it without them
+	retryAt     time.Time // when to write again after a failure
+	unwritten   [][]byte  // parts that were taken from Journal.proposed and are not stored yet
+	scratch     []byte    // allocating a buffer for each entry was a fifth of the cost of a durable message
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// submit calls add on the next entry, and returns when that entry is durable and applied, and with it all that was proposed before.
+func (j *Journal) submit(add func(*entry)) error {
+	j.mu.Lock()
+	for j.ended == nil && j.next.bytes >= entryBytes {
+		j.hasRoom.Wait()
+	}
+	if j.ended != nil {
+		defer j.mu.Unlock()
+		return j.ended
+	}
+	e := j.next
+	add(e)
+	j.waiting.Add(1)
+	j.mu.Unlock()
+	signal(j.wake)
+	<-e.done
+	return e.err
+}
+
+// Flush returns when the log has all changes of topics and cursors.
+func (j *Journal) Flush() error { return j.submit(func(*entry) {}) }
+
+// propose adds a record to those that the next entries have. They keep their order, so the log may end after any of them. j.mu is held.
+func (j *Journal) propose(kind byte, topic string, fields func([]byte) []byte) {
+	if n := len(j.proposed); n == 0 || len(j.proposed[n-1]) >= partBytes {
+		j.proposed = append(j.proposed, nil)
+	}
+	last := &j.proposed[len(j.proposed)-1]
+	*last = appendRecord(*last, kind, topic, fields)
+}
+
+func (j *Journal) addDirty(c *Cursor) {
+	j.dirtyMu.Lock()
+	j.dirty = append(j.dirty, c)
+	j.dirtyMu.Unlock()
+	signal(j.flushSoon)
+}
+
+// run writes entries until the journal ends.
+func (j *Journal) run() {
+	defer close(j.done)
+	var flush, expire <-chan time.Time
+	startTimer(&expire, retainCheck)
+	for open := true; open; {
+		select {
+		case <-j.wake:
+			j.awaitPublishers()
+			open = j.write(&flush)
+			startTimer(&expire, retainCheck)
+		case <-j.flushSoon:
+			startTimer(&flush, flushDelay)
+		case <-flush:
+			open = j.write(&flush)
+			startTimer(&expire, retainCheck)
+		case <-expire:
+			if expire = nil; j.expire() {
+				startTimer(&expire, retainCheck)
+			}
+		}
+	}
+}
+
+// startTimer starts a timer unless it runs already.
+func startTimer(t *<-chan time.Time, d time.Duration) {
+	if *t == nil {
+		*t = time.After(d)
+	}
+}
+
+// end makes the run loop write once more, and waits for it.
+func (j *Journal) end() {
+	j.mu.Lock()
+	if j.ended = ErrClosed; j.replica.shared { // another node has it
+		j.ended = fmt.Errorf("%w: %w", ErrLost, ErrClosed)
+	}
+	j.mu.Unlock()
+	j.hasRoom.Broadcast()
+	signal(j.wake)
+	<-j.done
+}
+
+// awaitPublishers briefly waits for the publishers that the last entry answered to publish again: one that just misses an entry waits for two
+// fsyncs. It spins, because a sleep takes a millisecond.
+func (j *Journal) awaitPublishers() {
+	j.gather()
+	if j.o.Lazy || j.waiting.Load() >= j.expected {
+		return
+	}
+	begin := time.Now()
+	for turn := 0; turn < gatherTurns && j.waiting.Load() < j.expected && time.Since(begin) < gatherTime; turn++ {
+		runtime.Gosched()
+	}
+}
+
+// gather waits until the publishers that the last entry of a replicated journal answered have joined those that waited meanwhile, for at most
+// a quarter of that entry's time. Without that they form two halves that take turns, and each pays two round trips between nodes.
+func (j *Journal) gather() {
+	left := time.Until(j.gatherUntil)
+	if left < gatherTime { // too short for a sleep
+		return
+	}
+	timeout := time.NewTimer(left)
+	defer timeout.Stop()
+	for j.waiting.Load() < j.expected && !j.nextIsFull() {
+		select {
+		case <-j.wake:
+		case <-timeout.C:
+			return
+		}
+	}
+}
+
+func (j *Journal) nextIsFull() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.next.bytes >= entryBytes
+}
+
+// write writes the submitted entry together with all other changes. It returns false after the last entry.
+func (j *Journal) write(again *<-chan time.Time) bool {
+	*again = nil
+	j.mu.Lock()
+	e, closed := j.next, j.ended != nil
+	j.next, j.expected = newEntry(), j.waiting.Swap(0)
+	j.mu.Unlock()
+	j.hasRoom.Broadcast()
+	defer close(e.done)
+	failure, began := j.failure.Load(), time.Now()
+	if wait := time.Until(j.retryAt); failure != nil && wait > 0 && !closed {
+		e.err = *failure
+		startTimer(again, wait)
+		return true
+	}
+	switch e.err = j.store(e); {
+	case e.err == nil:
+		j.failure.Store(nil)
+	case j.replica.shared: // another node leads by now
+		e.err = fmt.Errorf("%w: %w", ErrLost, e.err)
+		j.markLost(e.err)
+		return false
+	default:
+		j.replica.o.Counters.Failures.Add(1)
+		j.o.Log.Error("failed to write to the journal", "dir", j.o.Dir, "err", e.err)
+		j.failure.Store(&e.err)
+		j.retryAt = time.Now().Add(retryDelay)
+		startTimer(again, retryDelay)
+	}
+	if j.replica.shared {
+		j.expected, j.gatherUntil = j.expected+j.waiting.Load(), time.Now().Add(time.Since(began)/4)
+	}
+	return !closed
+}
+
+// markLost ends a replicated journal that could not write an entry.
+func (j *Journal) markLost(err error) {
+	j.mu.Lock()
+	last := j.next
+	if j.ended == nil {
+		j.ended = err
+	}
+	last.err = j.ended
+	j.mu.Unlock()
+	j.hasRoom.Broadcast()
+	close(last.done)
+}
+
+// store writes all proposed records, and the publishes with the last of them.
+func (j *Journal) store(e *entry) error {
+	if err := j.storeParts(0); err != nil { // no new ones are taken, so that they do not pile up while the disk fails
+		return err
+	}
+	moves := j.takeProposed(e)
+	if err := j.storeParts(1); err != nil {
+		return err
+	}
+	b := j.buffer(e.bytes + e.bytes/16 + len(moves) + 256)
+	if len(j.unwritten) > 0 {
+		b = append(b, j.unwritten[0]...)
+	}
+	topics := byTopic(e.batches)
+	for _, p := range topics {
+		b = p.append(b)
+	}
+	if b = append(b, moves...); len(b) > 1 || j.failure.Load() != nil { // after a failure, an empty entry shows whether the disk works again
+		if err := j.append(b); err != nil {
+			return err
+		}
+	}
+	j.unwritten = nil
+	for _, m := range e.moves {
+		m.from.dropMoved(m.ids)
+	}
+	for _, p := range topics {
+		p.topic.add(p.batch)
+	}
+	return nil
+}
+
+// storeParts writes unwritten parts as entries of their own, until only some are left.
+func (j *Journal) storeParts(leave int) error {
+	for ; len(j.unwritten) > leave; j.unwritten = j.unwritten[1:] {
+		if err := j.append(append(j.buffer(0), j.unwritten[0]...)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takeProposed takes all records with those for the changes of cursors, and returns the records of an entry's moves. It drops the publishes
+// to removed topics: in the log they would follow the removal, and so belong to a new topic of that name.
+func (j *Journal) takeProposed(e *entry) (moves []byte) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.dirtyMu.Lock()
+	dirty := j.dirty
+	j.dirty = nil
+	j.dirtyMu.Unlock()
+	for _, c := range dirty {
+		c.topic.mu.Lock()
+		c.dirty = false
+		c.proposeChanges()
+		c.topic.mu.Unlock()
+	}
+	for _, m := range e.moves {
+		moves = m.from.appendFinished(moves, m.ids)
+	}
+	e.batches = slices.DeleteFunc(e.batches, func(p published) bool { return p.topic.removed })
+	j.unwritten, j.proposed = j.proposed, nil
+	return moves
+}
+
+// buffer returns the beginning of an entry, with room for the next unwritten part and about size more bytes.
+func (j *Journal) buffer(size int) []byte {
+	if size += 8; len(j.unwritten) > 0 {
+		size += len(j.unwritten[0])
+	}
+	if j.replica.shared || size > maxScratch { // raft keeps the entry
+		return append(make([]byte, 0, size), entryFormat)
+	}
+	j.scratch = slices.Grow(j.scratch[:0], size)
+	return append(j.scratch, entryFormat)
+}
+
+func (j *Journal) append(entry []byte) error {
+	if _, err := j.replica.member.Append(entry); err != nil {
+		return fmt.Errorf("write to the journal: %w", err)
+	}
+	return nil
+}
+
+// byTopic copies the batches of each topic into one, so that they lie together.
+func byTopic(batches []published) (all []published) {
+	for _, p := range batches {
+		if p.topic.gathered == 0 && len(p.batch) > 0 {
+			all = append(all, published{topic: p.topic})
+		}
+		p.topic.gathered += len(p.batch)
+	}
+	for i, p := range all {
+		all[i].batch, p.topic.gathered = make([]message.Message, 0, p.topic.gathered), i
+	}
+	for _, p := range batches {
+		if len(p.batch) > 0 {
+			all[p.topic.gathered].batch = append(all[p.topic.gathered].batch, p.batch...)
+		}
+	}
+	for _, p := range all {
+		p.topic.gathered = 0
+	}
+	return all
+}
+
+// append appends the records of a topic's publishes: its number, and one for each run.
+func (p published) append(b []byte) []byte {
+	t := p.topic
+	b = appendRecord(b, kindNumber, t.name, func(b []byte) []byte { return appendUints(b, t.last) })
+	for rest := p.batch; len(rest) > 0; {
+		n := 0
+		for size := 0; n < len(rest) && size < runBytes; n++ {
+			size += len(rest[n].Body) + messageOverhead
+		}
+		b = appendRecord(b, kindPublish, t.name, func(b []byte) []byte { return appendMessages(b, rest[:n]) })
+		rest = rest[n:]
+	}
+	return b
+}

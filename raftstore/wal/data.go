@@ -1,0 +1,284 @@
+package wal
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+	"path"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+)
+
+const dataDir = "data"
+
+// Place is a position in a file.
+type Place struct {
+	File   string
+	Offset int64
+}
+
+// Reader reads from the files of a store, and keeps the last few open. One goroutine uses it.
+type Reader struct {
+	store *Store
+	open  map[string]files.Handle
+}
+
+// NewReader returns a Reader, which has to be closed.
+func (s *Store) NewReader() *Reader { return &Reader{s, map[string]files.Handle{}} }
+
+// Read returns the bytes at a place. It returns ErrDamaged if they are not there, and ErrUnreadable after any other error.
+func (r *Reader) Read(at Place, length int) (b []byte, err error) {
+	const mostOpen = 8
+	file := r.open[at.File]
+	if file == nil {
+		if len(r.open) == mostOpen {
+			r.Close()
+		}
+		file, err = r.store.o.Disk.Open(r.store.path(at.File), os.O_RDONLY)
+	}
+	if err == nil {
+		r.open[at.File], b = file, make([]byte, length)
+		var n int
+		if n, err = file.ReadAt(b, at.Offset); n == length {
+			return b, nil
+		}
+	}
+	kind := ErrUnreadable
+	if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
+		kind = ErrDamaged
+	}
+	return nil, fmt.Errorf("%w: read %d bytes at %d of %s: %w", kind, length, at.Offset, at.File, err)
+}
+
+// Close closes the files. The reader can be used again.
+func (r *Reader) Close() {
+	for _, file := range r.open {
+		_ = file.Close() // it was only read
+	}
+	clear(r.open)
+}
+
+// DataFile is a file for bytes that are not in the log. After an error it must not be written again.
+type DataFile struct {
+	Name string
+	Size int64
+
+	store *Store
+	file  files.Handle
+	out   *bufio.Writer // nil while all is synced
+	named bool
+}
+
+// CreateData creates a data file, with a name that no other has had.
+func (s *Store) CreateData() (*DataFile, error) {
+	if err := s.o.Disk.MakeDir(s.path(dataDir)); err != nil {
+		return nil, err
+	}
+	name := path.Join(dataDir, fmt.Sprintf("%016x.dat", random()))
+	file, err := s.o.Disk.Open(s.path(name), os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return nil, err
+	}
+	return &DataFile{Name: name, store: s, file: file}, nil
+}
+
+// Append adds bytes and returns their place. They can be read after Sync.
+func (f *DataFile) Append(b []byte) (Place, error) {
+	if f.out == nil {
+		f.out = bufio.NewWriterSize(io.NewOffsetWriter(f.file, f.Size), 128<<10)
+	}
+	at := Place{f.Name, f.Size}
+	f.Size += int64(len(b))
+	_, err := f.out.Write(b)
+	return at, err
+}
+
+// Full reports whether the file has the size at which another one should begin.
+func (f *DataFile) Full() bool { return f.Size >= int64(f.store.o.FileSize) }
+
+// Sync returns when all bytes are on disk.
+func (f *DataFile) Sync() error {
+	if f.out == nil {
+		return nil
+	}
+	err := f.out.Flush()
+	if f.out = nil; err == nil {
+		err = f.file.Sync()
+	}
+	if err == nil && !f.named {
+		f.named, err = true, f.store.o.Disk.SyncDir(f.store.path(dataDir))
+	}
+	return err
+}
+
+// Close closes the file without a sync.
+func (f *DataFile) Close() error { return f.file.Close() }
+
+// noteName is a small file that the journal may have beside the others.
+const noteName = "fetched"
+
+// Note returns what SetNote has stored, or nil.
+func (s *Store) Note() []byte {
+	b, _ := s.readFile(noteName)
+	b, _ = Unseal(b)
+	return b
+}
+
+// SetNote stores some bytes that may get lost, or removes them if there are none.
+func (s *Store) SetNote(b []byte) error {
+	if len(b) > 0 {
+		return s.replaceFile(noteName, Seal(b))
+	}
+	return errors.Join(s.Remove(noteName), s.o.Disk.SyncDir(s.dir))
+}
+
+func (s *Store) readFile(name string) ([]byte, error) {
+	file, err := s.o.Disk.Open(s.path(name), os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return io.ReadAll(io.NewSectionReader(file, 0, math.MaxInt64))
+}
+
+// replaceFile writes a small file in one step.
+func (s *Store) replaceFile(name string, content []byte) error {
+	file, err := s.o.Disk.Open(s.path(name+".tmp"), os.O_RDWR|os.O_CREATE|os.O_TRUNC)
+	if err != nil {
+		return err
+	}
+	if _, err = file.WriteAt(content, 0); err == nil {
+		err = file.Sync()
+	}
+	if err = errors.Join(err, file.Close()); err == nil {
+		err = s.o.Disk.Rename(s.path(name+".tmp"), s.path(name))
+	}
+	if err != nil {
+		return err
+	}
+	return s.o.Disk.SyncDir(s.path(path.Dir(name)))
+}
+
+// File describes a file that may hold messages.
+type File struct {
+	Name string
+	Size int64
+	Role Role
+}
+
+// Role says what the store itself needs a file for.
+type Role int
+
+const (
+	Unused     Role = iota // nothing: it may be removed unless the journal has messages there
+	InLog                  // it has entries of the log
+	InSnapshot             // it is the content of a snapshot
+)
+
+func isLogFile(name string) bool { return path.Ext(name) == ".log" || path.Ext(name) == ".wal" }
+
+// Files lists the log files, the data files and the files of snapshots. One that is Unused stays so.
+func (s *Store) Files() (all []File, err error) {
+	list := func(dir string, wanted func(name string) bool) {
+		found, failed := s.o.Disk.List(s.path(dir))
+		err = errors.Join(err, failed)
+		for _, e := range found {
+			if !e.IsDir && wanted(e.Name) {
+				all = append(all, File{Name: path.Join(dir, e.Name), Size: e.Size})
+			}
+		}
+	}
+	list(s.inner("log"), isLogFile)
+	list(dataDir, func(name string) bool { return path.Ext(name) == ".dat" })
+	dirs, failed := s.o.Disk.List(s.path(s.inner("snapshots")))
+	for _, d := range dirs {
+		if d.IsDir {
+			list(s.inner("snapshots", d.Name), func(string) bool { return true })
+		}
+	}
+	if err = errors.Join(err, failed, s.endDoubts()); err != nil {
+		return nil, err
+	}
+	roles := s.roles() // after the listing, so that a new file has its role
+	for i, f := range all {
+		all[i].Role = max(roles[f.Name], roles[path.Dir(f.Name)])
+	}
+	return all, nil
+}
+
+// endDoubts settles the writes that failed and may be on disk all the same, because they name files.
+func (s *Store) endDoubts() (err error) {
+	s.mu.RLock()
+	failed := s.inDoubt
+	s.mu.RUnlock()
+	for _, snap := range failed {
+		err = errors.Join(err, s.RemoveSnapshot(snap))
+	}
+	return errors.Join(err, s.Compact(0, 0))
+}
+
+// roles returns the roles of the files and the directories that have one.
+func (s *Store) roles() map[string]Role {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	roles := map[string]Role{}
+	if s.state.inDoubt || s.closed {
+		roles[s.inner("log")] = InLog
+	}
+	if s.tail != nil {
+		roles[s.inner("log", s.tail.name)] = InLog
+	}
+	for _, seg := range s.segments {
+		roles[s.inner("log", seg.File)] = InLog
+	}
+	for _, snap := range slices.Concat(s.snapshots, s.inDoubt) {
+		roles[path.Dir(snap.File)] = InSnapshot
+	}
+	for id := range s.unsaved {
+		roles[s.inner("snapshots", id)] = InSnapshot
+	}
+	return roles
+}
+
+// Remove removes a file, and the directory of a snapshot with its last one.
+func (s *Store) Remove(name string) error {
+	if err := s.o.Disk.Remove(s.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if dir := path.Dir(name); path.Dir(dir) == s.inner("snapshots") {
+		_ = s.o.Disk.Remove(s.path(dir)) // fails unless it is empty
+	}
+	return nil
+}
+
+// Check reads the entries and the snapshots, which reports their damage. It calls pause with the bytes that it has read, and ends when
+// that returns false.
+func (s *Store) Check(pause func(bytes int) bool) {
+	first, last := s.Range()
+	for index := max(first, 1); index <= last; index++ {
+		var l raft.Log
+		if _ = s.GetLog(index, &l); !pause(len(l.Data) + EntryOverhead) {
+			return
+		}
+	}
+	b := make([]byte, 256<<10)
+	for _, snap := range s.Snapshots() {
+		_, content, err := s.Open(snap.ID)
+		if err != nil {
+			continue
+		}
+		for n := 0; err == nil && pause(n); {
+			n, err = content.Read(b)
+		}
+		_ = content.Close()
+	}
+}

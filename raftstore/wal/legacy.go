@@ -1,0 +1,125 @@
+package wal
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Format 1 is that of hashicorp/raft-wal. A file is one segment: a header, and frames that begin at multiples of eight bytes with a type
+// and a length. Such files are never written again. They go into the list of segments as they are, and leave it like any other.
+
+const (
+	legacyHeader    = 32
+	legacyFrameHead = 8
+	legacyEntry     = 1  // type of a frame
+	legacyCommit    = 3  // type of the frame that ends a write
+	legacySmallest  = 32 // bytes of a frame with an entry, at least
+	legacyTrailer   = 32 // bytes after the data of an entry, at most
+	legacyLargest   = 64 << 20
+
+	// legacyClosed names the stable value with the id of the last segment and its last entry, when the log was closed.
+	legacyClosed = "closed"
+)
+
+// decodeLegacyState reads the list of segments of format 1.
+func decodeLegacyState(data []byte) (savedState, error) {
+	var old struct {
+		State struct {
+			Segments []struct {
+				ID, BaseIndex, MinIndex, MaxIndex uint64
+				SealTime                          time.Time
+			}
+		}
+		Stable map[string][]byte
+	}
+	if err := json.Unmarshal(data, &old); err != nil {
+		return savedState{}, fmt.Errorf("file %s of the log: %w", stateName, err)
+	}
+	saved, closed := savedState{Stable: old.Stable}, old.Stable[legacyClosed]
+	delete(saved.Stable, legacyClosed)
+	for _, one := range old.State.Segments {
+		seg := segment{File: fmt.Sprintf("%020d-%016x.wal", one.BaseIndex, one.ID), First: max(one.BaseIndex, one.MinIndex, 1), Open: one.SealTime.IsZero()}
+		seg.Last = max(seg.First-1, one.MaxIndex)
+		if seg.Open && len(closed) == 16 && binary.LittleEndian.Uint64(closed) == one.ID {
+			seg.Last = max(seg.Last, binary.LittleEndian.Uint64(closed[8:]))
+		}
+		saved.Segments = append(saved.Segments, seg)
+	}
+	return saved, nil
+}
+
+// findLegacyFrames returns the intact entries of a file. Unless the log is lazy, each write was synced before the next one began.
+func findLegacyFrames(w *window, lazy bool) (all []frame, err error) {
+	var last frame
+	afterCommit := false
+	for offset := int64(legacyHeader); ; offset += legacyFrameHead {
+		head, err := w.read(offset, legacyFrameHead)
+		if len(head) < legacyFrameHead {
+			return all, err
+		}
+		kind, length := binary.LittleEndian.Uint32(head), int(binary.LittleEndian.Uint32(head[4:]))
+		beginsWrite := afterCommit
+		if afterCommit = kind == legacyCommit; kind != legacyEntry || length < 0 || length > legacyLargest {
+			continue
+		}
+		b, err := w.read(offset+legacyFrameHead, min(length, 4*binary.MaxVarintLen64))
+		if err != nil {
+			return nil, err
+		}
+		if _, _, ok := legacyFields(b, length); !ok {
+			continue
+		}
+		if b, err = w.read(offset+legacyFrameHead, length); err != nil {
+			return nil, err
+		}
+		var l raft.Log
+		before, ok := decodeLegacy(b, &l)
+		if ok && (last.index == 0 || l.Index > last.index && l.Index-last.index <= 1+uint64(offset-last.end())/legacySmallest) {
+			last = frame{entryAt{uint32(offset + legacyFrameHead), uint32(length), uint8(before)}, l.Index, last.synced}
+			if beginsWrite && !lazy {
+				last.synced = l.Index - 1
+			}
+			all = append(all, last)
+		}
+		offset += int64(length+legacyFrameHead-1) / legacyFrameHead * legacyFrameHead // also if it is torn: a message in it may look like frames
+	}
+}
+
+// legacyFields returns index, term, type and length of the data from the first bytes of an entry, and how many bytes they take. It reports
+// whether that length fits the entry's.
+func legacyFields(b []byte, length int) (fields [4]uint64, head int, ok bool) {
+	for i := range fields {
+		value, n := binary.Uvarint(b[head:])
+		if n <= 0 {
+			return fields, 0, false
+		}
+		fields[i], head = value, head+n
+	}
+	rest := uint64(length - head)
+	return fields, head, fields[0] > 0 && fields[3] < rest && rest-fields[3] <= legacyTrailer
+}
+
+// decodeLegacy reports whether b is an intact entry, and returns how many bytes come before its data.
+func decodeLegacy(b []byte, l *raft.Log) (head int, ok bool) {
+	fields, head, ok := legacyFields(b, len(b))
+	if !ok {
+		return 0, false
+	}
+	end := head + int(fields[3])
+	*l = raft.Log{Index: fields[0], Term: fields[1], Type: raft.LogType(fields[2]), Data: b[head:end:end]}
+	covered := l.Data
+	if l.Type == raft.LogCommand { // whose last four bytes are a checksum themselves
+		if _, err := Unseal(l.Data); err != nil {
+			return 0, false
+		}
+		covered = covered[len(covered)-4:]
+	}
+	summed := append(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, l.Index), l.Term), byte(l.Type))
+	sum := crc32.Update(crc32.Checksum(summed, castagnoli), castagnoli, covered)
+	return head, len(b) > end+4 && b[end] == 4 && binary.LittleEndian.Uint32(b[end+1:]) == sum
+}

@@ -1,0 +1,222 @@
+package wal
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// The log is a list of segments. A segment is a range of a file: a sector with its mark, and then a frame for each entry. A new one begins
+// after each start, after a failed write, and when raft replaces entries. Each has a random salt with which its frames begin, so that
+// neither leftovers nor the text of a message can be taken for a frame, and the next frame behind damage can be found.
+//
+// Each frame says up to which entry the segment was on disk when it was written. So do the mark, a second after the last write, and the list
+// of segments. A missing entry up to there is damage. A later one is the end of a write that a crash has torn, which nobody was told about.
+// Damage to the last write looks torn only if the crash came within that second.
+
+const (
+	sectorSize = 512
+
+	// The head of a frame: salt, index, term, last entry on disk, length of the data, type, and the checksum of all that and the data.
+	frameHead = 8 + 8 + 8 + 8 + 4 + 1 + 4
+)
+
+// segment is a part of the log, as the list has it.
+type segment struct {
+	File        string
+	Start, End  int64
+	Salt        uint64 `json:",omitempty"` // 0 in a file of format 1
+	First, Last uint64 // its entries that belong to the log
+	Open        bool   `json:",omitempty"` // it may have more entries after Last, beyond End
+
+	entries []entryAt // from First on
+}
+
+func (seg *segment) isLegacy() bool { return seg.Salt == 0 }
+
+// entryAt is the place of an entry in the file of its segment.
+type entryAt struct {
+	offset uint32
+	size   uint32 // 0 if it is damaged
+	head   uint8  // bytes before its data
+}
+
+func (at entryAt) end() int64 { return int64(at.offset) + int64(at.size) }
+
+// frame is an intact entry that was found in a file.
+type frame struct {
+	entryAt
+	index  uint64
+	synced uint64 // the entries up to this one were on disk when it was written
+}
+
+func appendFrameHead(b []byte, salt, synced uint64, l *raft.Log) []byte {
+	start := len(b)
+	for _, n := range [...]uint64{salt, l.Index, l.Term, synced} {
+		b = binary.LittleEndian.AppendUint64(b, n)
+	}
+	b = append(binary.LittleEndian.AppendUint32(b, uint32(len(l.Data))), byte(l.Type))
+	return binary.LittleEndian.AppendUint32(b, crc32.Update(crc32.Checksum(b[start:], castagnoli), castagnoli, l.Data))
+}
+
+// frameSize returns the size of the frame with this head, or 0 if it cannot be one.
+func frameSize(head []byte) int {
+	if len(head) < frameHead || binary.LittleEndian.Uint32(head[32:]) > MaxEntry {
+		return 0
+	}
+	return frameHead + int(binary.LittleEndian.Uint32(head[32:]))
+}
+
+// decodeFrame reports whether b is one intact frame. The entry's data is a part of b.
+func decodeFrame(b []byte, l *raft.Log) (synced uint64, ok bool) {
+	const sumAt = frameHead - 4
+	if len(b) < frameHead || frameSize(b) != len(b) ||
+		crc32.Update(crc32.Checksum(b[:sumAt], castagnoli), castagnoli, b[frameHead:]) != binary.LittleEndian.Uint32(b[sumAt:]) {
+		return 0, false
+	}
+	*l = raft.Log{Index: binary.LittleEndian.Uint64(b[8:]), Term: binary.LittleEndian.Uint64(b[16:]), Type: raft.LogType(b[36]), Data: b[frameHead:]}
+	return binary.LittleEndian.Uint64(b[24:]), true
+}
+
+// findFrames returns the intact frames of a segment, the mark among them, and whether a broken one follows the last.
+func findFrames(w *window, seg *segment) (all []frame, torn bool, err error) {
+	salt := binary.LittleEndian.AppendUint64(nil, seg.Salt)
+	for offset := seg.Start; seg.Open || offset < seg.End; {
+		b, err := w.read(offset, frameHead)
+		if len(b) < frameHead {
+			return all, torn, err
+		}
+		if !bytes.HasPrefix(b, salt) {
+			b = w.from(offset)
+			skip := bytes.Index(b, salt)
+			if skip < 0 {
+				skip = len(b) - len(salt) + 1
+			}
+			offset += int64(skip)
+			continue
+		}
+		if b, err = w.read(offset, frameSize(b)); err != nil {
+			return nil, false, err
+		}
+		var l raft.Log
+		synced, ok := decodeFrame(b, &l)
+		if torn = !ok; torn {
+			offset++
+			continue
+		}
+		all = append(all, frame{entryAt{uint32(offset), uint32(len(b)), frameHead}, l.Index, synced})
+		offset += int64(len(b))
+	}
+	return all, torn, nil
+}
+
+// scan finds the entries of a segment, and its end if it is open. It returns the offset from which they may not be on disk.
+func (s *Store) scan(seg *segment) (unsynced int64, err error) {
+	var found []frame
+	var torn bool
+	file, err := s.o.Disk.Open(s.path(s.inner("log", seg.File)), os.O_RDONLY)
+	if err == nil {
+		defer file.Close()
+		if seg.isLegacy() {
+			found, err = findLegacyFrames(&window{file: file}, s.o.Lazy)
+		} else {
+			found, torn, err = findFrames(&window{file: file}, seg)
+		}
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+	unsynced, behind := seg.takeFrames(found)
+	if seg.Open && (torn || behind > 0) {
+		s.o.Log.Warn("the log ends with a write that a crash has cut short", "dir", s.dir, "file", seg.File, "entry", seg.Last+1)
+	}
+	for i, at := range seg.entries {
+		if at.size == 0 && (i == 0 || seg.entries[i-1].size > 0) {
+			s.reportDamage("the log is damaged, reading on behind the damage", "file", seg.File, "entry", seg.First+uint64(i))
+		}
+	}
+	return unsynced, nil
+}
+
+// takeFrames fills in the entries of a segment. It returns the offset from which they may not be on disk, and how many frames lie behind
+// its end.
+func (seg *segment) takeFrames(found []frame) (unsynced int64, behind int) {
+	if seg.Open {
+		for _, f := range found {
+			seg.Last = max(seg.Last, f.synced)
+		}
+	}
+	seg.entries = make([]entryAt, seg.Last+1-seg.First)
+	synced, unsynced := seg.Last, seg.End
+	for _, f := range found {
+		switch {
+		case f.index < seg.First:
+			continue
+		case f.index <= seg.Last:
+			seg.entries[f.index-seg.First] = f.entryAt
+		case f.index == seg.Last+1 && seg.Open:
+			seg.entries, seg.Last = append(seg.entries, f.entryAt), f.index
+		default:
+			behind++
+			continue
+		}
+		if seg.End = max(seg.End, f.end()); f.index <= synced {
+			unsynced = seg.End
+		}
+	}
+	return unsynced, behind
+}
+
+// readEntry reads an entry from its file.
+func (s *Store) readEntry(seg *segment, at entryAt, index uint64, l *raft.Log) error {
+	ok := false
+	if at.size > 0 {
+		r := s.NewReader()
+		defer r.Close()
+		b, err := r.Read(Place{s.inner("log", seg.File), int64(at.offset)}, int(at.size))
+		if err != nil {
+			return fmt.Errorf("entry %d: %w", index, err)
+		}
+		if seg.isLegacy() {
+			_, ok = decodeLegacy(b, l)
+		} else {
+			_, ok = decodeFrame(b, l)
+		}
+	}
+	if !ok || l.Index != index {
+		return fmt.Errorf("entry %d: %w", index, ErrDamaged)
+	}
+	return nil
+}
+
+// window reads a file in large pieces.
+type window struct {
+	file   io.ReaderAt
+	offset int64
+	bytes  []byte
+}
+
+// read returns n bytes, or fewer at the end of the file. They are valid until the next call.
+func (w *window) read(offset int64, n int) ([]byte, error) {
+	if offset < w.offset || offset+int64(n) > w.offset+int64(len(w.bytes)) {
+		size := max(n, 256<<10)
+		w.offset, w.bytes = offset, slices.Grow(w.bytes[:0], size)[:size]
+		got, err := w.file.ReadAt(w.bytes, offset)
+		if w.bytes = w.bytes[:got]; err != nil && !errors.Is(err, io.EOF) {
+			return nil, err
+		}
+	}
+	rest := w.from(offset)
+	return rest[:min(n, len(rest))], nil
+}
+
+// from returns all that the last read has fetched from an offset on.
+func (w *window) from(offset int64) []byte { return w.bytes[offset-w.offset:] }
