@@ -2,6 +2,7 @@ package tools
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -174,11 +175,11 @@ func (t *backupTool) destination(name string, std cli.Stdio) (func(take func(io.
 
 // writeWhole gives a file its name only when all of it is on disk. Only its owner may read it, because it holds the bodies of all topics.
 func writeWhole(name string, write func(io.Writer) error) error {
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*.unfinished")
+	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.unfinished")
 	if err != nil {
-		return err
+		return fmt.Errorf("create %s: %w", name, cmp.Or(errors.Unwrap(err), err))
 	}
-	defer os.Remove(f.Name()) // unless it is renamed
+	defer func() { _ = os.Remove(f.Name()) }() // unless it is renamed
 	defer f.Close()
 	if err := write(f); err != nil {
 		return err

@@ -268,6 +268,35 @@ func TestBackupFailsWithoutANodeThatAloneHasMessages(t *testing.T) {
 	}
 }
 
+func TestBackupFailsIfMessagesCannotBeRead(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 1)
+	for _, topic := range []string{"busy", "orders"} {
+		m.create(topic, `{"durability":"disk"}`, "c")
+		m.post(0, "/pub?topic="+topic, "a")
+	}
+	for cause, spoil := range map[string]func(*string) error{
+		"are damaged": func(page *string) error {
+			*page = string((&backup.Page{Next: 2, Lost: 1, Batch: backup.Batch{Topic: "busy"}}).Encode())
+			return nil
+		},
+		"cannot read topic orders": func(page *string) error {
+			if !strings.Contains(*page, "orders") {
+				return nil
+			}
+			m.post(0, "/pub?topic=busy", "so that each round finds something new")
+			return errors.New("input/output error")
+		},
+	} {
+		m.spoil = spoil
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		if _, err := backup.Take(ctx, m.waiting(100*time.Millisecond), io.Discard, false); !errors.Is(err, backup.ErrIncomplete) || !strings.Contains(err.Error(), cause) {
+			t.Errorf("got %v, want that messages %s", err, cause)
+		}
+		cancel()
+	}
+}
+
 func TestInterruptedRestoreStartsOver(t *testing.T) {
 	t.Parallel()
 	m := startMesh(t, 1)

@@ -25,6 +25,7 @@ type mesh struct {
 	t     *testing.T
 	nodes []*servertest.Node
 
+	spoil  func(page *string) error               // may change an answer with messages, or fail in its place
 	before func(address string, query url.Values) // is called before each request for messages, or with messages
 }
 
@@ -42,7 +43,11 @@ func (m *mesh) Get(ctx context.Context, address, path string, query url.Values, 
 	if path == "/backup/messages" && m.before != nil {
 		m.before(address, query)
 	}
-	return m.Client.Get(ctx, address, path, query, into)
+	err := m.Client.Get(ctx, address, path, query, into)
+	if path == "/backup/messages" && m.spoil != nil && err == nil {
+		return m.spoil(into.(*string))
+	}
+	return err
 }
 
 func (m *mesh) Post(ctx context.Context, address, path string, query url.Values, content []byte, into any) error {

@@ -84,6 +84,8 @@ type Mesh struct {
 	// Progress is called with the messages done so far and their bytes, and Waiting when an obstacle appears. Both may be nil.
 	Progress func(messages, bytes int64)
 	Waiting  func(obstacle string)
+
+	members map[string]Member // of the last survey
 }
 
 const (
@@ -108,6 +110,9 @@ func (m *Mesh) survey(ctx context.Context) (*survey, error) {
 	states, members, failed := map[string]surveyed{}, map[string]Member{}, map[string]error{}
 	for ask := m.Addresses; len(ask) > 0; {
 		for i, answer := range m.askAll(ctx, ask) {
+			if known := len(m.members) + len(members); answer.err == nil && known > 0 && m.members[answer.ID].ID == "" && members[answer.ID].ID == "" {
+				answer.err = errAnotherNode // which may belong to another mesh
+			}
 			if failed[ask[i]] = answer.err; answer.err == nil {
 				states[answer.ID] = surveyed{Member{HTTP: ask[i]}, &answer.State}
 				mergeMembers(members, answer.Members)
@@ -124,7 +129,7 @@ func (m *Mesh) survey(ctx context.Context) (*survey, error) {
 		return nil, cmp.Or(ctx.Err(), cmp.Or(slices.Collect(maps.Values(failed))...), errors.New("no node is up"))
 	}
 	s := &survey{}
-	m.Addresses = nil
+	m.Addresses, m.members = nil, members
 	for _, id := range slices.Sorted(maps.Keys(members)) {
 		switch member, node := members[id], states[id]; {
 		case node.State != nil:

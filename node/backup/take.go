@@ -56,6 +56,7 @@ type taker struct {
 	sources         map[string]uint32    // by journal
 	streams         map[string][]*stream // by topic
 	messages, bytes int64                // written
+	backlog         int64                // of these messages, those that are older than the backup
 }
 
 // rounds reads the mesh until no message can have escaped, and returns its last survey.
@@ -92,7 +93,7 @@ func (t *taker) noteMoves() {
 
 // round reads what the streams of a survey have gained, and reports whether nothing was in the way. Otherwise it has waited a moment.
 func (t *taker) round(ctx context.Context, s *survey) (whole bool, err error) {
-	obstacles, before := s.obstacles(), t.messages
+	obstacles, before := s.obstacles(), t.backlog
 	if len(obstacles) == 0 || t.resigned {
 		unread, err := t.readAll(ctx, s)
 		if err != nil {
@@ -100,7 +101,7 @@ func (t *taker) round(ctx context.Context, s *survey) (whole bool, err error) {
 		}
 		obstacles = append(obstacles, unread...)
 	}
-	if len(obstacles) == 0 || t.messages > before {
+	if len(obstacles) == 0 || t.backlog > before { // new messages never end, so they are no progress
 		t.patience.renew()
 	}
 	switch {

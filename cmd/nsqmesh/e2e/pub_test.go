@@ -37,6 +37,15 @@ func TestPub(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
+	t.Run("a table, up to its fault", func(t *testing.T) {
+		status, _, errOut := runTool(t, node, "id;name\r\n1;\"a\nb\"\r\n2\r\n", "pub", "table", "--format=CSV", "--quiet")
+		if status != cli.ExitFault || !strings.Contains(errOut, "line 4: the row has only 1 of 2") || !strings.Contains(errOut, "before it: 1 message") {
+			t.Errorf("exit status %d, %s", status, errOut)
+		}
+		if got := takeAll(t, node, "table", 1); got[0] != `{"id":"1","name":"a\nb"}` {
+			t.Errorf("got %q", got)
+		}
+	})
 	t.Run("files, in order, to a node by name", func(t *testing.T) {
 		dir := t.TempDir()
 		var want []string

@@ -28,9 +28,12 @@ func (t *Topic) AcceptHistory(batch []message.Message) error {
 		return err
 	}
 	t.retain()
-	defer t.js.moves.Add(1)
 	defer s.stored.Pass()
-	return s.stored.Publish(batch)
+	if err := s.stored.Publish(batch); err != nil {
+		return err
+	}
+	t.js.moves.Add(1)
+	return nil
 }
 
 // TransferHistory sends away the retained messages of the topic, and the unfinished ones that its channels have, which another call

@@ -261,6 +261,8 @@ func (t *Topic) PublishFor(c *queue.Channel, batch []message.Message) (stored bo
 	t.opening.Unlock()
 	if err == nil {
 		err = s.stored.Publish(batch)
+	}
+	if err == nil {
 		t.js.moves.Add(1)
 	}
 	return err == nil, err

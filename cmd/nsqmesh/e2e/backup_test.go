@@ -1,0 +1,53 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+)
+
+func TestBackupAndRestoreByCommand(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	users, file := filepath.Join(t.TempDir(), "users"), filepath.Join(dir, "monday.backup")
+	token := func(role string) string {
+		_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", role, role)
+		return "--token-file=" + tempFile(t, token)
+	}
+	operator, admin := token("operator"), token("admin")
+	old, fresh := startNode(t, t.TempDir(), "--auth-file="+users), startNode(t, t.TempDir(), "--auth-file="+users)
+	expect := func(node *process, in string, want int, prints string, args ...string) string {
+		t.Helper()
+		status, out, errOut := runTool(t, node, in, args...)
+		if status != want || !strings.Contains(out+errOut, prints) {
+			t.Fatalf("%v: exit status %d, want %d with %q: %s%s", args, status, want, prints, out, errOut)
+		}
+		return out
+	}
+	expect(old, "", cli.ExitOK, "retain=168h", "policy", "set", "orders", "retain=7d", admin)
+	want := postBodies(t, old, "orders", "order", 3)
+	postBodies(t, old, "clicks", "click", 2)
+
+	expect(old, "", cli.ExitFault, "the right to", "backup", file, operator)
+	if left, _ := os.ReadDir(dir); len(left) > 0 {
+		t.Errorf("the failed backup has left %v", left)
+	}
+	expect(old, "", cli.ExitOK, "not in the backup: 2 messages of memory topics (clicks)", "backup", file, admin)
+	expect(old, "", cli.ExitFault, "--overwrite", "backup", file, admin)
+	piped := expect(old, "", cli.ExitOK, "backed up 3 messages", "backup", "-", admin)
+	expect(fresh, piped, cli.ExitOK, "is intact: 3 messages", "backup", "verify", "-")
+
+	expect(fresh, "", cli.ExitFault, "cut off", "restore", tempFile(t, piped[:len(piped)-1]), admin)
+	expect(fresh, "", cli.ExitFault, "the right to", "restore", file, operator)
+	expect(fresh, "", cli.ExitOK, "restored 3 messages", "restore", file, admin)
+	expect(fresh, "", cli.ExitFault, "not empty", "restore", file, admin, "--start-over")
+	fresh.kill()
+	fresh.start()
+	if got := takeAll(t, fresh, "orders", 3); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
