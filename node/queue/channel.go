@@ -231,7 +231,7 @@ func (c *Channel) unlockAfterTake(taking int) {
 		next = c.callNext(waiting)
 	case !c.exiting && c.available() > 0:
 		want = min(taking, maxWanted)
-		want = min(want+c.ready.room(maxWanted-want), allowed)
+		want = c.beforeFilter(min(want+c.ready.room(maxWanted-want), allowed))
 	}
 	if c.lanes != nil {
 		want = c.readAhead()

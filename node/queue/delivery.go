@@ -25,6 +25,15 @@ func (c *Channel) filterOut(m *message.Message) bool {
 	return !passes
 }
 
+// beforeFilter returns how many messages to read from a store for consumers that have room for n. A filter may leave out nearly all, and
+// each would then cost a read of its own. c.mu is held.
+func (c *Channel) beforeFilter(n int) int {
+	if n > 0 && c.policy != nil && !c.policy.Filter.IsZero() {
+		return maxWanted
+	}
+	return n
+}
+
 // retryDelay returns how long a message waits after a delivery that failed. asked is the delay of its REQ. c.mu is held.
 func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Duration {
 	limit := c.options.MaxReqTimeout
