@@ -95,37 +95,40 @@ var unfinished = []string{api.Waiting, api.Deferred, api.InFlight}
 
 // scopesOf returns what a search has to read: its topics, and their dead letters in other topics.
 func (n *Node) scopesOf(s *Search) (scopes []search.Scope, err error) {
-	topics, rules, deadLetterTopics := n.topicsOf(s), n.Policies(), map[string]bool{}
-	for _, r := range rules {
-		deadLetterTopics[r.Policy[policy.DeadLetter]] = true
-	}
+	topics, rules := n.topicsOf(s), n.Policies()
+	deadLetterTopics := rules.DeadLetterTopics()
 	wantsDead := len(s.States) == 0 || slices.Contains(s.States, api.Dead)
 	sources := map[string][]string{} // by dead-letter topic
 	for _, topic := range topics {
-		own := search.Scope{Topic: topic, Channel: s.Channel, Dead: deadLetterTopics[topic]}
+		own := search.Scope{Topic: topic, Channel: s.Channel, Dead: slices.Contains(deadLetterTopics, topic)}
 		own.States = slices.DeleteFunc(slices.Clone(s.States), func(state string) bool { return state == api.Dead })
-		to := rules.For(topic).DeadLetter
+		targets := rules.DeadLetterTopicsOf(topic)
 		switch {
 		case len(s.States) == 0 || !wantsDead:
 		case own.Dead:
 			own.States = append(own.States, unfinished...)
-		case len(own.States) == 0 && to == "" && slices.Contains(s.Topics, topic): // the policy that named it may be gone
+		case len(own.States) == 0 && len(targets) == 0 && slices.Contains(s.Topics, topic): // the policy that named it may be gone
 			own.States, own.Dead, own.Letters = unfinished, true, &search.Origin{}
 		}
 		if len(s.States) == 0 || len(own.States) > 0 {
 			scopes = append(scopes, own)
 		}
 		// Those who ask for the letters in a topic do not mean the ones that have gone on from there.
-		if _, listed := slices.BinarySearch(topics, to); wantsDead && to != "" && !listed && !(own.Dead && len(s.States) > 0) {
-			sources[to] = append(sources[to], topic)
+		for _, to := range targets {
+			if _, listed := slices.BinarySearch(topics, to); wantsDead && !listed && !(own.Dead && len(s.States) > 0) {
+				sources[to] = append(sources[to], topic)
+			}
 		}
 	}
 	for _, to := range slices.Sorted(maps.Keys(sources)) {
 		if s.May == nil || s.May(to) {
 			scopes = append(scopes, search.Scope{Topic: to, States: unfinished, Dead: true, Letters: &search.Origin{Topics: sources[to], Channel: s.Channel}})
-		} else if len(scopes) == 0 {
-			return nil, fmt.Errorf("%w, which needs the right to consume on %s", ErrLettersHidden, to)
+		} else {
+			err = fmt.Errorf("%w, which needs the right to consume on %s", ErrLettersHidden, to)
 		}
+	}
+	if len(scopes) == 0 {
+		return nil, err
 	}
 	return scopes, nil
 }
@@ -157,7 +160,7 @@ func (n *Node) checkNames(s *Search) error {
 		known := func(channel string) bool {
 			return n.findHere(topic, channel) == nil || n.registry.Known(topic, channel)
 		}
-		awaitsLetters := slices.ContainsFunc(n.Policies(), func(r policy.Rule) bool { return r.Policy[policy.DeadLetter] == topic })
+		awaitsLetters := slices.Contains(n.Policies().DeadLetterTopics(), topic)
 		switch {
 		case !names.ValidTopic(topic):
 		case !known("") && !awaitsLetters:

@@ -251,6 +251,15 @@ func TestDeadLettersAreListedSentBackAndDropped(t *testing.T) {
 	}
 }
 
+func TestDeadLettersOfAChannelAreFoundByItsTopic(t *testing.T) {
+	t.Parallel()
+	o := startOperator(t)
+	o.setPolicy("orders:billing", "max-attempts=1 dead-letter-topic=dead")
+	o.kill(1, "orders", 3)
+	o.await(0, "^sent back 3 dead letters", "dead-letters", "send-back", "orders", "--all")
+	o.await(0, `^(order ..\n){3}$`, "peek", "orders", "billing", "--raw")
+}
+
 func TestDeadLettersKeepTheirOriginThroughADrain(t *testing.T) {
 	t.Parallel()
 	o := startOperator(t)

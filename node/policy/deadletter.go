@@ -133,6 +133,19 @@ func (r Rules) DeadLetterTopics() (all []string) {
 	return slices.Compact(all)
 }
 
+// DeadLetterTopicsOf returns the dead-letter topics of a topic's channels, sorted.
+func (r Rules) DeadLetterTopicsOf(topic string) (all []string) {
+	for _, rule := range r {
+		if to := rule.Policy[DeadLetter]; to != "" && Concerns(rule.Pattern, topic) {
+			if _, channels := SplitPattern(rule.Pattern); r.own(topic, channels)[DeadLetter].Value == to {
+				all = append(all, to)
+			}
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
 // Inherited is a setting that a dead-letter topic has only because its sources have it.
 type Inherited struct {
 	Topic   string `json:"topic"`
