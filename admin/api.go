@@ -45,6 +45,7 @@ func (a *Admin) routes() []route {
 		{"GET", apiBase + "/consumers", ViewsSome, listHandler(a.Clients, ClientColumns,
 			func(l *ClientList) (*[]ClientRow, **Page) { return &l.Clients, &l.Page }), nil},
 		{"GET", apiBase + "/risk", ViewsSome, show(ofState(a, (*MeshState).Risk)), nil},
+		{"GET", apiBase + "/disk", ViewsSome, func(req *http.Request) (any, error) { return a.Disk(req.Context(), req.URL.Query().Get("node")) }, nil},
 		{"GET", apiBase + "/mesh", ViewsAll, show(a.Mesh), nil},
 		{"GET", apiBase + "/policies", ViewsAll, show(a.Policies), nil},
 		{"GET", apiBase + "/lookup", ViewsSome, show(a.Lookup), nil},

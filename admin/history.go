@@ -51,11 +51,25 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 	for _, r := range replies {
 		past := a.lastKnown.storeHistory(r, target(r.member))
 		for i, place := range places[r.member] {
-			h.Series[place].add(past, i, r.member.Name)
+			h.Series[place].add(past, i, r.member.Name, s.shareThatStays(r.member, names[r.member][i]))
 		}
 	}
 	h.Coverage = replies.coverage("keeps no history because its admin pages are off")
 	return h, nil
+}
+
+// shareThatStays returns the part of a series' messages that stays with a member while it is away. Other nodes count the replicated ones.
+// For the sum of all topics that is only known of a member that is away now.
+func (s *MeshState) shareThatStays(m *member, series string) float64 {
+	if topic, _, _ := strings.Cut(series, ":"); topic != "" {
+		t := s.topic(topic)
+		return float64(oneIf(t == nil || t.Safety.Label() != replicated))
+	}
+	at := s.stats[m]
+	if at.whole == nil || at.whole.held() == 0 {
+		return 1
+	}
+	return float64(at.now.held()) / float64(at.whole.held())
 }
 
 // name returns the subject as a node's /history expects it.
@@ -102,8 +116,8 @@ func (c *lastKnown) storeHistory(r reply[api.History], target string) *storedHis
 }
 
 // add merges the i-th series of a node's answer into s, if it exists. Nodes sample independently, so merged values are up to one
-// step apart.
-func (s *Series) add(p *storedHistory, i int, node string) {
+// step apart. stays is the result of shareThatStays.
+func (s *Series) add(p *storedHistory, i int, node string, stays float64) {
 	if p == nil || i >= len(p.Series) {
 		return
 	}
@@ -116,12 +130,12 @@ func (s *Series) add(p *storedHistory, i int, node string) {
 		past = shiftSeries(past, missed)
 	}
 	waiting, inFlight := slices.Clone(past.Depth), slices.Clone(past.InFlight) // answers are shared
-	for _, gap := range s.fillGaps(waiting, node) {
+	for _, gap := range s.fillGaps(waiting, node, stays) {
 		if !slices.Contains(s.Gaps, gap) { // the topics of a sum have the same gaps
 			s.Gaps = append(s.Gaps, gap)
 		}
 	}
-	s.fillGaps(inFlight, node)
+	s.fillGaps(inFlight, node, stays)
 	sum := func(x, y float64) float64 { return x + y }
 	s.Depth.merge(waiting, 1, sum)
 	s.InFlight.merge(inFlight, 1, sum)
@@ -153,16 +167,16 @@ func shiftSeries(s api.Series, steps int) api.Series {
 	return s
 }
 
-// fillGaps replaces unknown values with the last known one, because an unreachable node still has its messages. It returns the periods
-// that it filled.
-func (s *Series) fillGaps(values []int64, node string) (gaps []Gap) {
+// fillGaps replaces unknown values with a share of the last known one, because an unreachable node still has those messages. It returns
+// the periods that it filled.
+func (s *Series) fillGaps(values []int64, node string, stays float64) (gaps []Gap) {
 	last := int64(-1)
 	for i, v := range values {
 		if v >= 0 || last < 0 {
 			last = v
 			continue
 		}
-		values[i] = last
+		values[i] = int64(math.Round(float64(last) * stays))
 		end := s.End.Add(-time.Duration(len(values)-1-i) * s.Step)
 		if n := len(gaps); n > 0 && !gaps[n-1].To.Before(end.Add(-s.Step)) {
 			gaps[n-1].To = end

@@ -28,8 +28,8 @@ func TestGraphsKeepDepthOfUnreachableNode(t *testing.T) {
 		} {
 			before := slices.Clone(c.other.Series[0].Depth)
 			s := Series{}
-			s.add(past(0, 1, 1, 1, 1), 0, "n1")
-			s.add(c.other, 0, "n2")
+			s.add(past(0, 1, 1, 1, 1), 0, "n1", 1)
+			s.add(c.other, 0, "n2", 1)
 			var gap time.Duration
 			for _, g := range s.Gaps {
 				gap += g.To.Sub(g.From)
@@ -39,6 +39,23 @@ func TestGraphsKeepDepthOfUnreachableNode(t *testing.T) {
 			}
 			if !slices.Equal(c.other.Series[0].Depth, before) {
 				t.Errorf("%s: a shared answer was modified", name)
+			}
+		}
+	})
+}
+
+func TestGraphsLeaveReplicatedMessagesToTheNodeThatTookThemOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := replicatedFleet()
+		a := f.admin()
+		laterState(t, a)
+		f.set(1, func(n *fakeNode) { n.status, f.answers["/journals"] = "dead", journalsOfThree("n2") })
+		state := laterState(t, a)
+		for series, depths := range map[string][2]int64{"orders:billing": {100, 0}, "invoices": {7, 7}, "": {287, 87}} {
+			var s Series
+			past := &storedHistory{&api.History{StepMs: 10_000, Series: []api.Series{{Depth: []int64{depths[0], -1}}}}, time.Now()}
+			if s.add(past, 0, "n2", state.shareThatStays(state.members.named("n2"), series)); s.Depth[1] != float64(depths[1]) {
+				t.Errorf("series %q: got %v, want %v", series, s.Depth, depths)
 			}
 		}
 	})

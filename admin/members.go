@@ -66,6 +66,11 @@ func (l memberList) withoutStock() memberList {
 	return slices.DeleteFunc(slices.Clone(l), func(m *member) bool { return m.Stock })
 }
 
+// answering returns the members that have answered for a state.
+func (l memberList) answering() memberList {
+	return slices.DeleteFunc(slices.Clone(l), func(m *member) bool { return !m.Answers })
+}
+
 // lookupds returns the addresses where lookups are served.
 func (l memberList) lookupds() []string {
 	addresses := []string{}

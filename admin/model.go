@@ -144,6 +144,7 @@ type OnNode struct {
 	TopicDepth int64         `json:"topic_depth"`       // topics only
 	Channels   int           `json:"channels"`          // topics only
 	Zones      Zones         `json:"zones"`             // channels only
+	OldestMs   int64         `json:"oldest_ms"`         // channels only: approximate age of the first waiting message; 0 if unknown
 	Relayed    []api.Relayed `json:"relayed,omitempty"` // channels only: messages from and to consumers of other nodes
 	Paused     bool          `json:"paused"`
 	Throttled  string        `json:"throttled"`  // channels only: max-rate or max-in-flight, if the node has used its share
@@ -172,10 +173,12 @@ type TopicDetail struct {
 	Coverage
 	Known bool `json:"known"` // always true
 	TopicRow
-	ChannelRows []ChannelRow  `json:"channel_rows"`
-	OnNodes     []OnNode      `json:"on_nodes"`
-	KnownOnly   []string      `json:"known_only"` // channels that are known by name and on no node
-	Policy      []HeldSetting `json:"policy"`     // the effective settings
+	ChannelRows []ChannelRow   `json:"channel_rows"`
+	OnNodes     []OnNode       `json:"on_nodes"`
+	KnownOnly   []string       `json:"known_only"`   // channels that are known by name and on no node
+	Disk        *api.TopicDisk `json:"disk"`         // bytes on the nodes that answer; null if none reports them
+	DiskWithout []string       `json:"disk_without"` // nodes with the topic that Disk does not include
+	Policy      []HeldSetting  `json:"policy"`       // the effective settings
 }
 
 // ChannelDetail is one channel with its consumers.

@@ -54,6 +54,7 @@ var operations = map[string]operation{
 	"GET /nodes/{node}":                               {"Details of one node, by name, id or HTTP address", nil, nil, NodeDetail{}},
 	"GET /consumers":                                  {"Consumers", listQuery, nil, ClientList{}},
 	"GET /risk":                                       {"What nodes that are down mean for messages, and what the failure of each other node would", nil, nil, Risk{}},
+	"GET /disk":                                       {"What fills the data directories, by topic and by node", []string{"node: name, id or HTTP address of the only one"}, nil, Disk{}},
 	"GET /mesh":                                       {"Members, and whether their registries agree", nil, nil, MeshView{}},
 	"GET /policies":                                   {"Policies of the mesh and of the nodes' config files", nil, nil, PolicyList{}},
 	"GET /lookup":                                     {"Topics without a producer, and the lookup addresses", nil, nil, LookupView{}},
@@ -154,7 +155,7 @@ func described(schema object, comment string) object {
 func comments(t *testing.T) map[string]string {
 	docs := map[string]string{}
 	const shared = "../httpapi/api/"
-	for _, name := range []string{shared + "lookupd.go", shared + "nsqd.go", shared + "journals.go", "model.go", "events.go", "api.go", "safety.go", "stakes.go", "risk.go"} {
+	for _, name := range []string{shared + "lookupd.go", shared + "nsqd.go", shared + "journals.go", "model.go", "events.go", "api.go", "safety.go", "stakes.go", "risk.go", "disk.go", shared + "disk.go"} {
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)

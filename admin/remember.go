@@ -18,7 +18,7 @@ import (
 const (
 	followedNeighbours = 2
 	followInterval     = 2 * time.Second
-	followShare        = 200 // with thousands of busy topics, following takes at most 1/followShare of the time
+	followPerTopic     = 4 * time.Millisecond // with thousands of topics an answer is expensive, so the interval grows
 )
 
 // followNeighbours keeps the counters of this node's neighbours up to date until ctx is done.
@@ -32,7 +32,7 @@ func (a *Admin) followNeighbours(ctx context.Context) {
 		for _, r := range a.counters(ctx, members.neighbours()) {
 			if r.err == nil {
 				a.lastKnown.store(r.member.Address, r.value)
-				pause = min(max(pause, followShare*r.took), pollInterval)
+				pause = min(max(pause, followPerTopic*time.Duration(len(r.value.Topics))), pollInterval)
 			}
 		}
 	}
@@ -70,7 +70,7 @@ func (a *Admin) RememberedJSON(address string) json.RawMessage {
 	}
 	answer := statsAnswer{Stats: api.Stats{StartTime: last.StartTime, Topics: []api.Topic{}}, AgeMs: time.Since(last.at).Milliseconds()}
 	for i := range last.Topics {
-		if t := &last.Topics[i]; t.Depth > 0 || slices.ContainsFunc(t.Channels, func(c api.Channel) bool { return held(&c) > 0 }) {
+		if t := &last.Topics[i]; heldInTopic(t) > 0 {
 			answer.Topics = append(answer.Topics, *t)
 		}
 	}
@@ -80,6 +80,23 @@ func (a *Admin) RememberedJSON(address string) json.RawMessage {
 
 // held returns the number of messages that are waiting, in flight or deferred in a channel.
 func held(c *api.Channel) int64 { return c.Depth + c.InFlight + c.Deferred }
+
+// heldInTopic returns the same for a topic, summed over its queues.
+func heldInTopic(t *api.Topic) int64 {
+	n := t.Depth
+	for i := range t.Channels {
+		n += held(&t.Channels[i])
+	}
+	return n
+}
+
+// held returns the same for all topics.
+func (s *statsAnswer) held() (n int64) {
+	for i := range s.Topics {
+		n += heldInTopic(&s.Topics[i])
+	}
+	return n
+}
 
 // recall returns the newest counters that any node has of a member that does not answer, or nil if none has any.
 func (a *Admin) recall(ctx context.Context, answering memberList, m *member) *statsAnswer {

@@ -124,16 +124,24 @@ func copyAlerts(stopped []api.JournalTopic, atRisk []string) (all []Alert) {
 		for _, t := range stopped {
 			topics, waiting = append(topics, t.Topic), waiting+t.Messages
 		}
-		text := "no quorum for " + JoinNames(topics) + ": publishes may fail, and messages are not delivered"
+		text := "no quorum for " + theTopics(topics) + ": publishes may fail, and messages are not delivered"
 		if waiting > 0 {
 			text += "; at least " + Plural(waiting, "message") + " waiting, which no depth includes"
 		}
 		all = append(all, Alert{Grave: true, Kind: "replicas", Text: text})
 	}
 	if len(atRisk) > 0 {
-		all = append(all, Alert{Kind: "replicas", Text: "one more failure stops " + JoinNames(atRisk)})
+		all = append(all, Alert{Kind: "replicas", Text: "one more failure stops " + theTopics(atRisk)})
 	}
 	return all
+}
+
+// theTopics names topics in a sentence, where a bare name might read as a word.
+func theTopics(names []string) string {
+	if len(names) == 1 {
+		return "the topic " + names[0]
+	}
+	return "the topics " + JoinNames(names)
 }
 
 // Summary says in one sentence what has become of the messages of a node that is down.
@@ -185,7 +193,7 @@ func (r *Risk) advise() (all []string) {
 		all = append(all, "Look at the load, the log and the HTTP port of "+JoinNames(silent)+", which the mesh still takes for alive.")
 	}
 	for _, node := range gone {
-		all = append(all, fmt.Sprintf("Start %s again on its data directory. If its disk is lost, run `nsqmesh mesh forget %[1]s` and add an empty node.", node))
+		all = append(all, fmt.Sprintf("Start %s again on its data directory, or mend its network. If its disk is lost, run `nsqmesh mesh forget %[1]s` and add an empty node.", node))
 	}
 	if len(r.Stopped) > 0 && len(gone) > 0 {
 		all = append(all, "Only if the missing nodes can never return, deliver from the last copy with `nsqmesh journal recover`. That may lose the latest messages.")
@@ -212,7 +220,7 @@ func (s *MeshState) DrainWarnings(node string) (all []string) {
 		if len(topics) == 0 {
 			continue
 		}
-		text := fmt.Sprintf("only %d of %d copies of %s remain, because no other node is there to take one", remaining, replicas, JoinNames(topics))
+		text := fmt.Sprintf("only %d of %d copies of %s remain, because no other node is there to take one", remaining, replicas, theTopics(topics))
 		switch quorum := replicas/2 + 1; {
 		case remaining < quorum:
 			text += "; that is no quorum, so the drain fails unless they are empty"

@@ -99,7 +99,7 @@ func TestMessagesOfMissingNodeCountOnce(t *testing.T) {
 				if n := r.Nodes[0]; n.Node != "n2" || !n.Down || n.Stakes != c.want {
 					t.Errorf("got %+v, want n2 with %+v", n, c.want)
 				}
-				if got := r.Warnings(); !slices.Equal(got, []string{"one more failure stops orders"}) || s.topic("orders").Safety.CopiesText() != "2 of 3" {
+				if got := r.Warnings(); !slices.Equal(got, []string{"one more failure stops the topic orders"}) || s.topic("orders").Safety.CopiesText() != "2 of 3" {
 					t.Errorf("got warnings %q and %+v", got, s.topic("orders").Safety)
 				}
 				if advice := strings.Join(r.Advice, "\n"); !strings.Contains(advice, "Stop no other node") || !strings.Contains(advice, "n2") {
@@ -180,7 +180,7 @@ func TestSafetyNamesNodesThatDoNotKeepThePolicy(t *testing.T) {
 func TestDrainWarnsOfMissingCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := replicatedFleet()
-		if got := laterState(t, f.admin()).DrainWarnings("n2"); len(got) != 1 || !strings.HasPrefix(got[0], "only 2 of 3 copies of orders remain") {
+		if got := laterState(t, f.admin()).DrainWarnings("n2"); len(got) != 1 || !strings.HasPrefix(got[0], "only 2 of 3 copies of the topic orders remain") {
 			t.Errorf("with three nodes: %q", got)
 		}
 		f.set(0, func(*fakeNode) {

@@ -95,11 +95,11 @@ func (s Safety) Survives() string {
 func (s Safety) Warnings() (all []string) {
 	switch s.CopyState {
 	case Short:
-		all = append(all, s.CopiesText()+" copies count; one more failure is survived")
+		all = append(all, s.CopiesText()+" copies are in step; one more failure is survived")
 	case AtRisk:
-		all = append(all, s.CopiesText()+" copies count: one more failure stops this topic")
+		all = append(all, s.CopiesText()+" copies are in step: one more failure stops this topic")
 	case Halted:
-		all = append(all, s.CopiesText()+" copies count: a journal has no quorum, so its messages wait and are in no depth")
+		all = append(all, s.CopiesText()+" copies are in step: a journal has no quorum, so its messages wait and are in no depth")
 	case Complete:
 	}
 	if s.LessSafe > 0 {

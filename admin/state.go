@@ -197,13 +197,13 @@ func (j *aggregator) node(m *member, at statsPair) {
 		row.add(m, counts, t.Paused, t.Latency)
 		row.TopicDepth += t.Depth
 		row.Safety.LessSafe += t.LessSafe
-		row.noteOldest(t.Oldest)
+		row.OldestMs = max(row.OldestMs, AgeMs(t.Oldest))
 		if m.hides(t.Name) {
 			row.Tombstoned = append(row.Tombstoned, m.Name)
 		}
 		for k := range t.Channels {
 			j.channel(m, t.Name, &t.Channels[k], each[k])
-			row.noteOldest(t.Channels[k].Oldest)
+			row.OldestMs = max(row.OldestMs, AgeMs(t.Channels[k].Oldest))
 		}
 		m.NodeRow.Channels += len(t.Channels)
 		m.Counts.add(counts)
@@ -236,15 +236,16 @@ func (j *aggregator) channel(m *member, topic string, c *api.Channel, counts Cou
 	if m.Answers {
 		row.Throttled = cmp.Or(row.Throttled, c.Throttled)
 	}
-	row.noteOldest(c.Oldest)
+	row.OldestMs = max(row.OldestMs, AgeMs(c.Oldest))
 	row.Zones.add(zonesOf(c))
 }
 
-// noteOldest includes a waiting message with a publish time in Unix nanoseconds, unless that is 0.
-func (q *Queue) noteOldest(published int64) {
-	if published > 0 {
-		q.OldestMs = max(q.OldestMs, time.Since(time.Unix(0, published)).Milliseconds())
+// AgeMs returns the age of a message that was published at a time in Unix nanoseconds, or 0 for the time 0.
+func AgeMs(published int64) int64 {
+	if published == 0 {
+		return 0
 	}
+	return max(0, time.Since(time.Unix(0, published)).Milliseconds())
 }
 
 func newQueue() Queue {

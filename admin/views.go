@@ -68,6 +68,7 @@ func (a *Admin) Topic(ctx context.Context, name string) (*TopicDetail, error) {
 		d.rate(safeties)
 	}
 	d.Policy = safeties.effectivePolicy(name, "")
+	a.addDisk(ctx, s.members, d)
 	d.KnownOnly, err = a.knownOnly(ctx, name, d.ChannelRows)
 	return d, err
 }
@@ -94,6 +95,7 @@ func (s *MeshState) onNodes(topic, channel string) []OnNode {
 			if c.Name == channel {
 				on.Counts, on.Zones, on.Paused, on.Relayed, on.Latency = each[i], zonesOf(&c), c.Paused, c.Relayed, latencyOf(c.Latency)
 				on.Throttled = c.Throttled
+				on.OldestMs = AgeMs(c.Oldest)
 				list = append(list, on)
 			}
 		}
@@ -322,7 +324,7 @@ func (s *MeshState) findAlerts() []Alert {
 	}
 	list = append(list, copyAlerts(s.stoppedTopics(), s.topicsIn(AtRisk))...)
 	if short := s.topicsIn(Short); len(short) > 0 {
-		list = append(list, Alert{Kind: "replicas", Text: "copies of " + JoinNames(short) + " are missing; one more failure is survived"})
+		list = append(list, Alert{Kind: "replicas", Text: "copies of " + theTopics(short) + " are missing; one more failure is survived"})
 	}
 	list = slices.Concat(list, s.safeties.ignoredPolicyAlerts(), s.stuckAlerts())
 	grave := slices.DeleteFunc(slices.Clone(list), func(x Alert) bool { return !x.Grave })

@@ -49,7 +49,7 @@ type rule struct {
 var rules = map[rule]string{
 	{anybody, never}: "GET /ping, GET /info, GET /health/live, GET /health/ready, GET /lookup, GET /channels, GET /mesh, " +
 		"GET /nodes, GET /watch",
-	{viewers, byAuthClients}:      "GET /topics, GET /stats, GET /vitals",
+	{viewers, byAuthClients}:      "GET /topics, GET /stats, GET /disk, GET /vitals",
 	{topicViewers, byAuthClients}: "GET /policy",
 	{meshViewers, byAuthClients}: "GET /drain, GET /journals, GET /remembered, GET /history, GET /history/base, " +
 		"GET /history/trends, GET /metrics, GET /config/:opt, GET /debug, GET /raft",

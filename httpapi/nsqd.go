@@ -84,6 +84,7 @@ type NsqdOptions struct {
 	Metrics  http.Handler    // of Prometheus
 	Draining Draining
 	Journals func() []api.Journal            // the copies of replicated journals on this node
+	Disk     func() (api.Disk, error)        // what fills the data directory
 	Vitals   func() api.Vitals               // without the numbers of the Go runtime
 	History  History                         // nil leaves out /history
 	Audit    func() (json.RawMessage, error) // returns the log of actions taken on this node; nil leaves out /audit
@@ -117,6 +118,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r.api("POST", "/drain", managesAll, a.drain)
 	r.api("POST", "/drain/cancel", managesAll, a.cancelDrain)
 	r.quiet("GET", "/journals", viewsAll, func(*http.Request, *params) (any, error) { return api.Journals{Journals: a.Journals()}, nil })
+	r.quiet("GET", "/disk", viewsSome, a.disk)
 	r.quiet("GET", "/vitals", viewsSome, a.vitals)
 	if a.History != nil {
 		r.quiet("GET", "/history", viewsAll, a.history)

@@ -31,7 +31,7 @@ func TestPagesShowDeadNode(t *testing.T) {
 		{"/nodes/n2", "orders / billing", "1 of 1 nodes"},
 		{"/nodes/n2", "its message counts are unknown", "topics and messages are unknown"},
 		{"/lookup?topic=orders", "n1 10.0.0.1:4150", "10.0.0.2:4150"}, // lookups leave it out
-		{"/risk", "Start n2 again on its data directory.", "All nodes answer"},
+		{"/risk", "Start n2 again on its data directory", "All nodes answer"},
 		{"/risk", "No node remembers how many messages it had.", "Safe on other"},
 		{"/", "No messages are waiting.", "No channels yet"},
 		{"/topics/orders", "n2 has been dead for 34 s.", "Only on"},
@@ -54,7 +54,7 @@ func TestReplayPreviewNamesMissingNodes(t *testing.T) {
 	h := site(t, node, admin.AdminRole)
 	const form = "topic=orders&channel=billing&back=/&from="
 	for sent, want := range map[string]string{
-		"15m&since=2020-01-02T03:04:05Z": "Messages published since 2020-01-0", // in the zone of this machine
+		"15m&since=2020-01-02T03:04:05Z": "delivers 7 messages again: those since 2020-01-0", // in the zone of this machine
 		"15m&since=soon":                 "must be start, end, a time such as",
 		"2020-01-02T03:04:05Z&since=":    "redelivering 7 messages on 1 of 2 nodes",
 	} {

@@ -48,7 +48,7 @@ func (p *Pages) graphs(v *visit, of admin.Of) (graphs, admin.Series) {
 // marks returns the gaps, node events and actions that concern the subject of a graph.
 func (p *Pages) marks(v *visit, of admin.Of, s admin.Series) (marks []chart.Mark) {
 	for _, gap := range s.Gaps {
-		marks = append(marks, chart.Mark{At: gap.From, Until: gap.To, Text: "no data from " + gap.Node + ", using its last depth"})
+		marks = append(marks, chart.Mark{At: gap.From, Until: gap.To, Text: "no data from " + gap.Node + ", using its last depth without replicated messages"})
 	}
 	all, err := p.Admin.Audit(v.ctx())
 	if err != nil {

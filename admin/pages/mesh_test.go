@@ -29,7 +29,7 @@ func TestReplicatedTopicsAreShown(t *testing.T) {
 			t.Errorf("the page lacks %q:\n%s", want, text)
 		}
 	}
-	if text, _ := read(t, h, "/"); !strings.Contains(text, "no quorum for orders") {
+	if text, _ := read(t, h, "/"); !strings.Contains(text, "no quorum for the topic orders") {
 		t.Errorf("no alert:\n%s", text)
 	}
 }

@@ -88,7 +88,7 @@ type link struct {
 
 var navigation = []link{
 	{Label: "Overview", Path: "/"}, {Label: "Channels", Path: "/channels"}, {Label: "Topics", Path: "/topics"}, {Label: "Nodes", Path: "/nodes"},
-	{Label: "Consumers", Path: "/consumers"}, {Label: "Policies", Path: "/policies"}, {Label: "Mesh", Path: "/mesh"},
+	{Label: "Disk", Path: "/disk"}, {Label: "Consumers", Path: "/consumers"}, {Label: "Policies", Path: "/policies"}, {Label: "Mesh", Path: "/mesh"},
 	{Label: "Lookup", Path: "/lookup"}, {Label: "Counter", Path: "/counter"}, {Label: "Events", Path: "/events"},
 }
 
@@ -110,6 +110,7 @@ func (p *Pages) routes() []route {
 		{"/nodes/{node}", "node", "/nodes", admin.ViewsSome, p.node},
 		{"/nodes/{node}/drain", "drain", "/nodes", admin.ViewsAll, p.drain},
 		{"/risk", "risk", "/nodes", admin.ViewsSome, p.risk},
+		{"/disk", "disk", "/disk", admin.ViewsSome, p.disk},
 		{"/consumers", "consumers", "/consumers", admin.ViewsSome, p.consumers},
 		{"/policies", "policies", "/policies", admin.ViewsAll, p.policies},
 		{"/mesh", "mesh", "/mesh", admin.ViewsAll, p.mesh},
@@ -314,7 +315,7 @@ func (p *Pages) functions() template.FuncMap {
 		"describePlace": admin.DescribePlace, "describeLetter": admin.DescribeLetter,
 
 		"spark": sparkCount, "sparkRate": sparkRate, "localityBar": localityBar,
-		"stakeTiles": stakeTiles, "firstTopics": firstTopics, "withCode": withCode,
+		"stakeTiles": stakeTiles, "firstTopics": firstTopics, "withCode": withCode, "ageOf": ageOf,
 		"nodeTags": nodeTags, "latencies": latencies, "quantile": quantile,
 	}
 }

@@ -34,6 +34,9 @@ func (p *Pages) previewReplay(v *visit, q *confirmation) error {
 		for i := range q.Choices {
 			q.Choices[i].Chosen = false
 		}
+		if point.Relative() { // the time that is shown must hold, however long the user thinks
+			point = typed.Point{Time: point.Time}
+		}
 		q.Choices = slices.Insert(q.Choices, 0, choice{"since " + point.Describe(now), point.String(), true})
 	} else if text != "" {
 		q.Since, q.Problem = text, fmt.Sprintf("%q %v.", text, err)
@@ -51,7 +54,7 @@ func (p *Pages) previewReplay(v *visit, q *confirmation) error {
 		q.Since, q.Problem = text, fmt.Sprintf("%q cannot be used: the node %v.", text, errs[0])
 		q.Choices, previews, errs = q.Choices[1:], previews[1:], errs[1:]
 	} else if own {
-		q.Understood = "Messages published " + q.Choices[0].Name + " to deliver again."
+		q.Understood = "This delivers " + plural(previews[0].Again, "message") + " again: those since " + point.Describe(now) + "."
 		if previews[0].Skipped > 0 {
 			q.Warnings = []string{"This skips " + plural(previews[0].Skipped, "older message") + " that the channel has not delivered."}
 		}

@@ -139,8 +139,10 @@ func pausedTag(paused, nodes int) []tag {
 }
 
 func (p *Pages) channelRow(c *admin.ChannelRow) row {
+	safety := c.Safety
+	safety.RetainMs, safety.RetainBytes = 0, 0 // the list has no room for it
 	return row{Counts: c.Counts, Of: admin.Of{Topic: c.Topic, Channel: c.Name}, Name: c.Topic + " / " + c.Name, Link: p.channelLink(c.Topic, c.Name),
-		Tags: channelTags(c), Latency: c.Latency, Zones: c.Zones, Growth: c.Growth, OldestMs: c.OldestMs, Safety: safetyTags(c.Safety)}
+		Tags: channelTags(c), Latency: c.Latency, Zones: c.Zones, Growth: c.Growth, OldestMs: c.OldestMs, Safety: safetyTags(safety)}
 }
 
 func channelTags(c *admin.ChannelRow) []tag {
@@ -161,7 +163,7 @@ func stuckTags(c *admin.ChannelRow, nodes int) []tag {
 // onNode makes the row of a node in the table of a topic or channel.
 func (p *Pages) onNode(of admin.Of, o *admin.OnNode) row {
 	of.Node = o.Node
-	r := row{Counts: o.Counts, Of: of, Name: o.Node, Link: p.nodeLink(o.Node), Channels: o.Channels, Latency: o.Latency, Zones: o.Zones}
+	r := row{Counts: o.Counts, Of: of, Name: o.Node, Link: p.nodeLink(o.Node), Channels: o.Channels, Latency: o.Latency, Zones: o.Zones, OldestMs: o.OldestMs}
 	if o.Address != o.Node {
 		r.Note = o.Address
 	}
@@ -262,6 +264,11 @@ func formatMs(ms int64) string {
 		return chart.None
 	}
 	return admin.FormatDuration(time.Duration(ms) * time.Millisecond)
+}
+
+// ageOf formats the time since a moment in Unix nanoseconds.
+func ageOf(published int64) string {
+	return formatMs(admin.AgeMs(published))
 }
 
 // formatAge formats the age of a message in milliseconds; 0 is unknown.

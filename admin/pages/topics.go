@@ -165,7 +165,7 @@ func (p *Pages) channel(v *visit) error {
 	body.Tiles = append(append(body.Tiles, lostTiles(c.Counts)...), tile{Name: "Oldest", Value: formatAge(c.OldestMs)}, countTile("Messages", c.Messages),
 		tile{Name: "Consumers", Value: formatCount(c.Counts.Clients), Note: "ready for " + formatCount(c.Ready)})
 	body.Tags = append(safetyTags(c.Safety), channelTags(&c.ChannelRow)...)
-	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones})
+	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones, OldestMs: c.OldestMs})
 	body.Clients = table{list: unsorted, Caption: "Consumers of the channel", Clients: p.clients(v, pointers(c.ClientRows)),
 		Actions: v.May(admin.Disconnect), Empty: "No consumers are connected."}
 	if v.May(admin.PauseChannel) {

@@ -31,9 +31,10 @@ const maxScrapes = 4
 type Source struct {
 	Queues   func() []api.Topic // of all topics
 	Node     func() Node
-	Mesh     func() Mesh             // nil for a node without a mesh
-	Raft     func() raftstore.Status // nil for a node without a mesh
-	Registry func() Registry         // this node's copy of the registry
+	Disk     func() (api.Disk, error) // may be nil
+	Mesh     func() Mesh              // nil for a node without a mesh
+	Raft     func() raftstore.Status  // nil for a node without a mesh
+	Registry func() Registry          // this node's copy of the registry
 
 	Process func(io.Writer) error // writes the metrics of the process; may be nil
 
@@ -107,6 +108,12 @@ func (s *Source) write(w io.Writer) error {
 	node := s.Node()
 	now.node(node)
 	now.journals(node)
+	var shares map[string]api.TopicDisk
+	if s.Disk != nil {
+		if d, err := s.Disk(); err == nil { // the other metrics say more about a disk that cannot be read
+			shares = now.disk(d)
+		}
+	}
 	if s.Registry != nil {
 		now.registry(s.Registry())
 	}
@@ -118,6 +125,6 @@ func (s *Source) write(w io.Writer) error {
 			now.raft(st)
 		}
 	}
-	now.queues(s.Queues(), s.MaxQueues, s.ExcludeEphemeral)
+	now.queues(s.Queues(), shares, s.MaxQueues, s.ExcludeEphemeral)
 	return now.write(w)
 }

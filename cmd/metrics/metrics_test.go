@@ -44,6 +44,9 @@ func busy() Source {
 				Refusals: map[access.Refused]uint64{{Door: access.TCP, Right: "publish"}: 1},
 				Journals: map[string]journal.Stats{"fsync": {Bytes: 6, Retained: 5, Damaged: 7, Failures: 8}}}
 		},
+		Disk: func() (api.Disk, error) {
+			return api.Disk{Topics: []api.TopicDisk{{Topic: "orders", Waiting: 1, Retained: 2, Copies: 3}, {Topic: "refunds", Waiting: 4}}, Rest: api.DiskRest{Journals: 9}}, nil
+		},
 		Mesh: func() Mesh {
 			return Mesh{
 				Stats:   gossip.Stats{Links: 2, InSync: true, LinkBytesIn: 70, DroppedPushes: 3},
@@ -83,6 +86,8 @@ func TestMetrics(t *testing.T) {
 			`nsqmesh_topic_depth_messages{topic="orders"} 3`, `nsqmesh_topic_backend_depth_messages{topic="orders"} 1`,
 			`nsqmesh_topic_messages_total{topic="orders"} 10`, `nsqmesh_topic_message_bytes_total{topic="orders"} 200`,
 			`nsqmesh_topic_channels{topic="orders"} 2`, `nsqmesh_topic_paused{topic="orders"} 1`, `nsqmesh_topic_paused{topic="refunds"} 0`}, nil},
+		"the use of the disk": {nil, []string{`nsqmesh_topic_disk_bytes{topic="orders",use="copies"} 3`,
+			`nsqmesh_disk_used_bytes{use="waiting"} 5`, `nsqmesh_disk_used_bytes{use="journals"} 9`}, nil},
 		"a channel": {nil, []string{
 			`nsqmesh_channel_depth_messages{channel="billing",topic="orders"} 7`, `nsqmesh_channel_backend_depth_messages{channel="billing",topic="orders"} 2`,
 			`nsqmesh_channel_in_flight_messages{channel="billing",topic="orders"} 4`, `nsqmesh_channel_deferred_messages{channel="billing",topic="orders"} 5`,
@@ -124,7 +129,7 @@ func TestMetrics(t *testing.T) {
 			`nsqmesh_journal_size_bytes{durability="fsync"} 6`, `nsqmesh_journal_retained_messages{durability="fsync"} 5`, `nsqmesh_journal_damaged_total{durability="fsync"} 7`, `nsqmesh_journal_failures_total{durability="fsync"} 8`,
 			`nsqmesh_node_info{cluster="shop",node="node1",region="eu",zone="a"} 1`, `nsqd_version="1.3.0",version="1.2.3"`}, nil},
 		"a disk of unknown size is not shown": {func(s *Source) { s.Node = func() Node { return Node{DiskFree: -1, DiskTotal: -1} } },
-			[]string{"nsqmesh_healthy 0"}, []string{"nsqmesh_disk"}},
+			[]string{"nsqmesh_healthy 0"}, []string{"nsqmesh_disk_free", "nsqmesh_disk_size"}},
 		"a zone that is not UTF-8": {func(s *Source) { s.Build.Zone = "a\xff" }, []string{`zone="a?"`}, nil},
 		"the mesh": {nil, []string{"nsqmesh_mesh_links 2", "nsqmesh_mesh_in_sync 1", "nsqmesh_mesh_isolated 0",
 			`nsqmesh_mesh_members{status="alive"} 2`, `nsqmesh_mesh_members{status="dead"} 1`, `nsqmesh_mesh_members{status="suspect"} 0`,
@@ -238,7 +243,7 @@ var sections = []struct {
 	{"Topics", func(now *scrape, s Source) { now.topic(&s.Queues()[0]) }},
 	{"Channels", func(now *scrape, s Source) { now.channel("", &s.Queues()[0].Channels[0]) }},
 	{"The node", func(now *scrape, s Source) {
-		now.queues(nil, 0, false)
+		now.queues(nil, nil, 0, false)
 		now.node(s.Node())
 		now.build(s.Build)
 	}},

@@ -9,7 +9,7 @@ import (
 )
 
 // queues sends the metrics of up to limit topics and channels, and the totals of all.
-func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
+func (s *scrape) queues(all []api.Topic, disk map[string]api.TopicDisk, limit int, excludeEphemeral bool) {
 	var channels int // of all topics
 	var depth, onDisk, inFlight, deferred int64
 	var topicsShown, channelsShown int
@@ -23,6 +23,7 @@ func (s *scrape) queues(all []api.Topic, limit int, excludeEphemeral bool) {
 		if shows(t.Name) {
 			topicsShown++
 			s.topic(t)
+			s.topicDisk(disk[t.Name])
 		}
 		for j := range t.Channels {
 			c := &t.Channels[j]
@@ -55,6 +56,8 @@ func (s *scrape) topic(t *api.Topic) {
 	of := []string{"topic", t.Name}
 	gauge(s, "topic_depth_messages", "Messages waiting in the topic queue because the topic has no channel or is paused.", t.Depth, of...)
 	gauge(s, "topic_backend_depth_messages", "Messages of the topic queue that are on disk.", t.BackendDepth, of...)
+	gauge(s, "topic_oldest_message_age_seconds", "Time since the first message of the topic queue was published; 0 if none waits there.",
+		age(t.Oldest).Seconds(), of...)
 	counter(s, "topic_messages_total", "Messages published to the topic on this node.", t.MessageCount, of...)
 	counter(s, "topic_message_bytes_total", "Bytes of message bodies published to the topic on this node.", t.MessageBytes, of...)
 	gauge(s, "topic_less_safe_messages", "Messages of the topic and its channels that are yet to get a raised durability or replicas.", t.LessSafe, of...)

@@ -18,7 +18,7 @@ const module = "github.com/nsqmesh/nsqmesh/"
 // allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
 	"cmd/nsqmesh":     {"node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"raftstore/wal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
+	"cmd/server":      {"node/diskuse", "raftstore/wal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"httpapi/api", "node/client", "node/seeded"},
 	"cmd/tools":       {"admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
@@ -46,6 +46,7 @@ var allowedImports = map[string][]string{
 	"node/spool":      {"node/message", "node/seeded", "node/files"},
 	"node/journal":    {"node/files", "node/message", "raftstore/wal"},
 	"node/replicas":   {"node/journal", "node/files", "raftstore"},
+	"node/diskuse":    {"httpapi/api", "node/journal", "node/queue", "node/spool"},
 	"node/message":    {},
 	"node/registry":   {"httpapi/api", "node/names", "node/seeded", "node/files"},
 	"node/access":     {"node/policy", "node/files"},

@@ -40,6 +40,8 @@ func commands() []cli.Command {
 		tools.Channel(),
 		tools.Consumers(),
 		tools.Nodes(),
+		tools.Risk(),
+		tools.Disk(),
 		tools.Mesh(),
 		tools.Policy(),
 		tools.Events(),
@@ -126,6 +128,7 @@ var commandSuggestions = map[string]string{
 	"dlq": "dead-letters", "dlx": "dead-letters", "dead": "dead-letters", "dead-letter": "dead-letters", "deadletters": "dead-letters",
 	"redrive": "dead-letters send-back", "requeue": "dead-letters send-back", "retry": "dead-letters send-back", "send-back": "dead-letters send-back",
 	"clients": "consumers", "connections": "consumers", "subscribers": "consumers", "audit": "events", "log": "events", "history": "events",
+	"info": "topic info", "describe": "topic info", "du": "disk", "df": "disk", "storage": "disk", "usage": "disk",
 	"users": "user", "keys": "keyring", "benchmark": "bench", "ready": "health", "ping": "health",
 }
 

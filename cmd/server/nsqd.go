@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/metrics"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/diskuse"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
@@ -25,7 +26,7 @@ func (s *Server) startNsqd() error {
 	o := httpapi.NsqdOptions{
 		Queues: relayedQueues{s.broker.Broker, s}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
-		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals,
+		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals, Disk: s.diskUse,
 		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
 	}
 	if s.admin != nil {
@@ -97,12 +98,24 @@ func (s *Server) vitals() api.Vitals {
 	return v
 }
 
+// diskUse returns the response of GET /disk.
+func (s *Server) diskUse() (api.Disk, error) {
+	var led, copies []map[string]journal.Usage
+	if s.replicas != nil {
+		led, copies = s.replicas.Usage()
+	}
+	d, err := diskuse.Measure(s.opts.DataPath, append(led, s.broker.Journals.Usage()...), copies)
+	d.Free, _ = diskSpace(s.opts.DataPath)
+	return d, err
+}
+
 // metrics returns the handler of GET /metrics on the nsqd API.
 func (s *Server) metrics() http.Handler {
 	o := s.opts
 	source := metrics.Source{
 		Queues:   func() []api.Topic { return relayedQueues{s.broker.Broker, s}.Stats("", "") },
 		Node:     s.nodeMetrics,
+		Disk:     s.diskUse,
 		Registry: s.registryMetrics,
 		Build: metrics.Build{
 			Version: cli.ProductVersion(), Nsqd: cli.StockVersion,

@@ -58,5 +58,5 @@ func runConsumers(ctx context.Context, c *cluster.Cluster, words []string, std c
 			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent))
 	}
 	err = table.Show(std, map[string]any{"consumers": rows, "missing": list.Missing}, "no consumers")
-	return cmp.Or(err, uncovered(list.Coverage))
+	return cmp.Or(err, uncovered(ctx, c, list.Coverage, std))
 }

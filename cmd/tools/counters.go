@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -127,14 +127,6 @@ func oneIf(b bool) int64 {
 	return 0
 }
 
-// ageMs returns the time since a moment in Unix nanoseconds, or 0 for the moment 0.
-func ageMs(published int64) int64 {
-	if published == 0 {
-		return 0
-	}
-	return max(0, time.Since(time.Unix(0, published)).Milliseconds())
-}
-
 // byKey returns the counters of each topic and channel of the node.
 func (n *nodeStats) byKey() map[channelKey]counters {
 	all := map[channelKey]counters{}
@@ -142,14 +134,14 @@ func (n *nodeStats) byKey() map[channelKey]counters {
 		t := &n.Topics[i]
 		all[channelKey{t.Name, ""}] = counters{
 			Depth: t.Depth, Backend: t.BackendDepth, Messages: t.MessageCount, Bytes: t.MessageBytes, Nodes: 1, Paused: oneIf(t.Paused),
-			OldestMs: ageMs(t.Oldest),
+			OldestMs: admin.AgeMs(t.Oldest),
 		}
 		for j := range t.Channels {
 			c := &t.Channels[j]
 			all[channelKey{t.Name, c.Name}] = counters{
 				Depth: c.Depth, Backend: c.BackendDepth, InFlight: c.InFlight, Deferred: c.Deferred, Messages: c.MessageCount,
 				Requeued: c.RequeueCount, TimedOut: c.TimeoutCount, Clients: c.ClientCount, Nodes: 1, Paused: oneIf(c.Paused),
-				Throttled: oneIf(c.Throttled != ""), OldestMs: ageMs(c.Oldest),
+				Throttled: oneIf(c.Throttled != ""), OldestMs: admin.AgeMs(c.Oldest),
 			}
 		}
 	}

@@ -73,7 +73,7 @@ func (t *eventsTool) run(ctx context.Context, c *cluster.Cluster, words []string
 		table.Add(e.When.Local().Format(time.DateTime), cells[0], cells[1], cells[2], cells[3])
 	}
 	err = table.Show(std, map[string]any{"events": list, "missing": log.Missing}, "no events")
-	return cmp.Or(err, uncovered(log.Coverage))
+	return cmp.Or(err, uncovered(ctx, c, log.Coverage, std))
 }
 
 // eventCells returns what was done, to what, by whom, and with which result.

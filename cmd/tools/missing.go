@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -16,26 +17,27 @@ func incomplete(std cli.Stdio, missing []error) error {
 	var failed []string
 	for _, err := range missing {
 		if a, absent := errors.AsType[cluster.Absent](err); absent && a.Stopped() {
-			fmt.Fprintf(std.Err, "note: %v; the messages on its disk are not counted (nsqmesh risk shows them)\n", a)
+			fmt.Fprintf(std.Err, "note: %v, and could not be asked (nsqmesh risk says what it holds)\n", a)
 		} else {
 			failed = append(failed, err.Error())
 		}
 	}
-	return incompleteError(failed)
-}
-
-// uncovered is incomplete for an answer of an Admin.
-func uncovered(c admin.Coverage) error {
-	var failed []string
-	for _, m := range c.Missing {
-		failed = append(failed, "node "+m.Node+": "+m.Reason)
-	}
-	return incompleteError(failed)
-}
-
-func incompleteError(failed []string) error {
 	if len(failed) == 0 {
 		return nil
 	}
 	return fmt.Errorf("the numbers are incomplete: %s (nsqmesh risk says what that means)", strings.Join(failed, "; "))
+}
+
+// uncovered is incomplete for an answer of an Admin, which does not count stopped nodes as missing.
+func uncovered(ctx context.Context, c *cluster.Cluster, covered admin.Coverage, std cli.Stdio) error {
+	var missing []error
+	for _, m := range covered.Missing {
+		missing = append(missing, fmt.Errorf("node %s: %s", m.Node, m.Reason))
+	}
+	for _, a := range cluster.AbsentOf(c.Members(ctx)) {
+		if a.Stopped() {
+			missing = append(missing, a)
+		}
+	}
+	return incomplete(std, missing)
 }

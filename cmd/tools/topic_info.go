@@ -53,7 +53,7 @@ func showTopic(ctx context.Context, c *cluster.Cluster, name string, std cli.Std
 			info.Consumers = append(info.Consumers, channel.ClientRows...)
 		}
 	}
-	return cmp.Or(std.Show(info, info.print), uncovered(info.Coverage))
+	return cmp.Or(std.Show(info, info.print), uncovered(ctx, c, info.Coverage, std))
 }
 
 func (t topicInfo) print(std cli.Stdio) {
@@ -86,14 +86,20 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 	add("durability", "%s: messages survive %s", s.Durability, s.Survives())
 	add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on the node that took the message"))
 	add("retention", "%s", cmp.Or(s.Retention(), "none"))
+	if d := t.Disk; d != nil && d.RetainedMessages > 0 {
+		add("retained", "%s", cli.Plural(d.RetainedMessages, "message")+oldest(admin.AgeMs(d.OldestRetained)))
+	}
 	waiting := cli.Plural(t.Depth, "message")
 	if len(t.ChannelRows) > 1 {
 		waiting += " in all channels together"
 	}
-	if t.OldestMs > 0 {
-		waiting += ", the oldest for " + ageCell(t.OldestMs)
+	add("waiting", "%s", waiting+oldest(t.OldestMs))
+	if d := t.Disk; d != nil {
+		add("disk", "%s: %s waiting, %s retained, %s of copies", cli.ByteSize(d.Bytes()), cli.ByteSize(d.Waiting), cli.ByteSize(d.Retained), cli.ByteSize(d.Copies))
+		if len(t.DiskWithout) > 0 {
+			add("", "without the bytes and retained messages on %s", admin.JoinNames(t.DiskWithout))
+		}
 	}
-	add("waiting", "%s", waiting)
 	if in := float64(t.Rates.In); !math.IsNaN(in) {
 		add("traffic", "%.1f/s in, %.1f/s out", in, float64(t.Rates.Out))
 	}
@@ -117,6 +123,14 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 	return all
 }
 
+// oldest continues a number of messages with the age of the first, if that is known.
+func oldest(ms int64) string {
+	if ms <= 0 {
+		return ""
+	}
+	return ", the oldest from " + ageCell(ms) + " ago"
+}
+
 func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
 	table := &cli.Table{Head: []string{"CHANNEL", " WAITING", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
 	for _, c := range t.ChannelRows {
@@ -135,7 +149,7 @@ func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
 func (t topicInfo) consumerTable() *cli.Table {
 	table := &cli.Table{Head: []string{"CONSUMER", "ADDRESS", "CHANNEL", "NODE", " READY", " IN FLIGHT", " FINISHED", " CONNECTED"}}
 	for _, c := range t.Consumers[:min(len(t.Consumers), shownConsumers)] {
-		table.Add(cmp.Or(c.Hostname, c.ClientID), c.RemoteAddress, c.Channel, c.Node, c.ReadyCount, c.InFlight, c.FinishCount, ageCell(c.Connected.Milliseconds()))
+		table.Add(admin.OneLine(cmp.Or(c.Hostname, c.ClientID)), c.RemoteAddress, c.Channel, c.Node, c.ReadyCount, c.InFlight, c.FinishCount, ageCell(c.Connected.Milliseconds()))
 	}
 	return table
 }

@@ -1,0 +1,99 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+)
+
+const diskManual = `nsqmesh disk shows what fills the data directories, by topic and by node.
+
+usage: nsqmesh disk [options] [NODE]
+
+    nsqmesh disk
+        all nodes together
+
+    nsqmesh disk node-c --json
+        one node, in bytes
+
+Waiting messages are not finished yet. Retained ones are finished, and kept for
+replay. Copies are the messages of replicated topics that another node delivers.
+With the rows in brackets, which belong to no topic, they add up to what du
+says.
+`
+
+// Disk returns the command that shows where the disk space goes.
+func Disk() cli.Command {
+	return cli.ToolCommand("disk", "what fills the disks, by topic and by node", diskManual, func(f *cli.Flags) cli.Run {
+		t := &diskTool{top: 20}
+		f.Add(&t.top, "top", "show this `number` of the largest topics, and the others in one row; 0 shows all", cli.NotNegative)
+		return cluster.NewFlags().Add(f).With(t.run)
+	})
+}
+
+type diskTool struct{ top int }
+
+func (t *diskTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	if len(words) > 1 {
+		return cli.WrongUsage("name one node, or none")
+	}
+	var node cluster.Member
+	adm, err := c.Admin(ctx, admin.Thresholds{})
+	if err != nil {
+		return err
+	}
+	defer adm.Close()
+	if len(words) == 1 {
+		if node, err = findNode(ctx, c, words[0]); err != nil {
+			return err
+		}
+	}
+	d, err := adm.Disk(ctx, cmp.Or(node.ID, node.HTTP))
+	if text, missing := admin.NotFound(err); missing {
+		return errors.New(text)
+	}
+	if err != nil {
+		return err
+	}
+	if len(d.Untold) > 0 {
+		fmt.Fprintf(std.Err, "note: %s not included: stock nsqds and nodes of earlier releases do not report their disk\n", strings.Join(d.Untold, ", "))
+	}
+	return cmp.Or(std.Show(d, func(std cli.Stdio) { t.print(d, std) }), uncovered(ctx, c, d.Coverage, std))
+}
+
+func (t *diskTool) print(d *admin.Disk, std cli.Stdio) {
+	size, p := cli.ByteSize, cli.NewPaint(std.Out, std.Environ)
+	topics := &cli.Table{Head: []string{"TOPIC", " TOTAL", " WAITING", " RETAINED", " COPIES", ""}}
+	rows := d.Topics
+	if t.top > 0 && len(rows) > t.top+1 {
+		others := (&admin.Disk{Topics: rows[t.top:]}).Sum()
+		others.Topic = fmt.Sprintf("%d more topics", len(rows)-t.top)
+		rows = append(rows[:t.top:t.top], others)
+	}
+	for _, r := range rows {
+		topics.Add(r.Topic, size(r.Bytes()), size(r.Waiting), size(r.Retained), size(r.Copies))
+	}
+	for _, r := range d.RestParts() {
+		topics.Add("("+r.Name+")", size(r.Bytes), "", "", "", r.Help)
+	}
+	sum := d.Sum()
+	topics.Add(p.Title("all"), size(d.Total), size(sum.Waiting), size(sum.Retained), size(sum.Copies))
+	topics.Print(std.Out, p)
+
+	nodes := &cli.Table{Head: []string{"NODE", " TOTAL", " WAITING", " RETAINED", " COPIES", " THE REST", " FREE"}}
+	for _, n := range d.Nodes {
+		free := ""
+		if n.Free >= 0 {
+			free = size(n.Free)
+		}
+		nodes.Add(n.Node, size(n.Total), size(n.Waiting), size(n.Retained), size(n.Copies), size(n.Rest), free)
+	}
+	fmt.Fprintln(std.Out)
+	nodes.Print(std.Out, p)
+}

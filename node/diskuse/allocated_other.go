@@ -1,0 +1,8 @@
+//go:build !unix
+
+package diskuse
+
+import "io/fs"
+
+// allocated returns the space that a file takes, as far as this system tells.
+func allocated(info fs.FileInfo) int64 { return info.Size() }
