@@ -3,6 +3,8 @@ module github.com/nsqmesh/nsqmesh/admin/pages/browser
 
 go 1.26.0
 
+require github.com/nsqmesh/nsqmesh v0.0.0
+
 require (
 	github.com/chromedp/cdproto v0.162.1
 	github.com/chromedp/chromedp v0.24.8
@@ -13,3 +15,5 @@ require (
 	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
 	github.com/golang/snappy v1.0.0 // indirect
 )
+
+replace github.com/nsqmesh/nsqmesh => ../../..

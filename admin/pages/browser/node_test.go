@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // patience limits every wait that should be short.
@@ -79,10 +81,10 @@ func startNode(t testing.TB, flags ...string) *process {
 	return p
 }
 
-// addUser adds a user to a users file.
-func addUser(t testing.TB, file, name, role, password string) {
+// addUser adds a user with a role or grants to a users file.
+func addUser(t testing.TB, file, name, password string, rights ...string) {
 	t.Helper()
-	cmd := exec.Command(program, "user", "add", "--file="+file, name, role)
+	cmd := exec.Command(program, append([]string{"user", "add", "--file=" + file, name}, rights...)...)
 	cmd.Stdin = strings.NewReader(password + "\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("add a user: %v\n%s", err, out)
@@ -92,42 +94,27 @@ func addUser(t testing.TB, file, name, role, password string) {
 func (p *process) nsqd(path string) string    { return "http://" + p.addr.HTTP + path }
 func (p *process) lookupd(path string) string { return "http://" + p.addr.LookupHTTP + path }
 
-type topicStats struct {
-	Name         string `json:"topic_name"`
-	Depth        int
-	MessageCount int `json:"message_count"`
-	Paused       bool
-	Channels     []channelStats
-}
-
-type channelStats struct {
-	Name    string `json:"channel_name"`
-	Depth   int
-	Paused  bool
-	Clients []struct {
-		RemoteAddress string `json:"remote_address"`
-	}
-}
-
 // topic returns the zero value if the node does not have the topic.
-func (p *process) topic(name string) topicStats {
+func (p *process) topic(name string) api.Topic {
 	p.t.Helper()
-	var stats struct{ Topics []topicStats }
+	var stats api.Stats
 	if err := json.Unmarshal([]byte(get(p.t, p.nsqd("/stats?format=json&topic="+name))), &stats); err != nil {
 		p.t.Fatal(err)
 	}
 	if len(stats.Topics) == 0 {
-		return topicStats{}
+		return api.Topic{}
 	}
 	return stats.Topics[0]
 }
 
-// channel returns the zero value if the topic does not have the channel.
-func (s topicStats) channel(name string) channelStats {
-	if i := slices.IndexFunc(s.Channels, func(c channelStats) bool { return c.Name == name }); i >= 0 {
-		return s.Channels[i]
+// channel returns the zero value if the node does not have the channel.
+func (p *process) channel(topic, name string) api.Channel {
+	p.t.Helper()
+	all := p.topic(topic).Channels
+	if i := slices.IndexFunc(all, func(c api.Channel) bool { return c.Name == name }); i >= 0 {
+		return all[i]
 	}
-	return channelStats{}
+	return api.Channel{}
 }
 
 // countListed returns the number of nodes in an answer of the node's lookup.

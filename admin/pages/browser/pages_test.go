@@ -4,12 +4,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // These tests use the admin pages of a busy mesh in a browser.
@@ -18,7 +19,7 @@ import (
 var everyPage = []string{
 	"/", "/channels", "/events", "/search?q=or", "/actions/publish?topic=orders", "/actions/create-topic", "/actions/drain?node=bert",
 	"/actions/move-waiting?topic=reports&channel=archive", "/topics", "/topics?sort=depth&q=o", "/topics/orders", "/topics/orders?span=day", "/topics/orders/shipping", "/nodes", "/nodes/anna",
-	"/nodes/bert/drain", "/consumers", "/policies", "/actions/set-policy?pattern=ord*", "/mesh", "/lookup?topic=orders", "/counter", "/audit", "/messages?topic=reports&channel=archive",
+	"/nodes/bert/drain", "/risk", "/disk", "/consumers", "/policies", "/actions/set-policy?pattern=ord*", "/mesh", "/lookup?topic=orders", "/counter", "/audit", "/messages?topic=reports&channel=archive",
 	"/actions/delete-topic?topic=orders", "/actions/tombstone?topic=orders&node=bert", "/actions/move?topic=orders&channel=billing&node=anna",
 }
 
@@ -27,7 +28,7 @@ func TestPagesInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s := startShop(t)
 	page := b.open("http://"+s.nodes[0].addr.AdminHTTP, 1280, 900)
-	waitFor(t, "messages in all channels", func() bool { return s.nodes[1].topic("reports").channel("archive").Depth > 3 })
+	waitFor(t, "messages in all channels", func() bool { return s.nodes[1].channel("reports", "archive").Depth > 3 })
 
 	t.Run("each logs no error, fits the window, and loads nothing from other origins", func(t *testing.T) {
 		page.t = t
@@ -40,7 +41,7 @@ func TestPagesInABrowser(t *testing.T) {
 	t.Run("each fits a phone, light or dark", func(t *testing.T) {
 		page.t = t
 		page.useDarkPhone()
-		for _, path := range []string{"/topics", "/topics/orders", "/nodes/anna", "/mesh", "/messages?topic=reports&channel=archive"} {
+		for _, path := range []string{"/topics", "/topics/orders", "/nodes/anna", "/risk", "/disk", "/mesh", "/messages?topic=reports&channel=archive"} {
 			page.visit(path)
 			page.checkAccessibility()
 			page.checkNoErrors()
@@ -73,9 +74,9 @@ func TestPagesInABrowser(t *testing.T) {
 		page.t = t
 		testActions(t, page, s)
 	})
-	t.Run("the jobs of an operator", func(t *testing.T) {
+	t.Run("tasks of several steps", func(t *testing.T) {
 		page.t = t
-		testJobs(t, page, s)
+		testTasks(t, page, s)
 	})
 	t.Run("a dead node is reported by name", func(t *testing.T) {
 		page.t = t
@@ -99,7 +100,7 @@ func TestPagesAreAccessible(t *testing.T) {
 	b := startBrowser(t)
 	s := startShop(t)
 	page := b.open("http://"+s.nodes[0].addr.AdminHTTP, 1280, 900)
-	waitFor(t, "messages in all channels", func() bool { return s.nodes[1].topic("reports").channel("archive").Depth > 3 })
+	waitFor(t, "messages in all channels", func() bool { return s.nodes[1].channel("reports", "archive").Depth > 3 })
 	for _, path := range everyPage {
 		page.visit(path)
 		page.checkWithAxe(checker)
@@ -122,7 +123,8 @@ func (p *tab) useDarkPhone() {
 // testActions takes each action that the pages offer, as a user would, and asks the nodes whether it was done.
 func testActions(t *testing.T, page *tab, s *shop) {
 	s.stop()
-	reports := func() topicStats { return s.nodes[1].topic("reports") }
+	reports := func() api.Topic { return s.nodes[1].topic("reports") }
+	archive := func() api.Channel { return s.nodes[1].channel("reports", "archive") }
 	confirm := func(verb, button string, cond func() bool) {
 		t.Helper()
 		page.press(verb)
@@ -133,9 +135,9 @@ func testActions(t *testing.T, page *tab, s *shop) {
 		waitFor(t, "the effect of "+verb, cond)
 	}
 	page.visit("/topics/reports/archive")
-	confirm("Pause", "Pause the channel", func() bool { return reports().channel("archive").Paused })
+	confirm("Pause", "Pause the channel", func() bool { return archive().Paused })
 	page.visit("/topics/reports/archive")
-	confirm("Unpause", "Unpause the channel", func() bool { return !reports().channel("archive").Paused })
+	confirm("Unpause", "Unpause the channel", func() bool { return !archive().Paused })
 	page.visit("/topics/reports")
 	confirm("Pause", "Pause the topic", func() bool { return reports().Paused })
 
@@ -155,21 +157,21 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.visit("/topics/reports")
 	confirm("Unpause", "Unpause the topic", func() bool { return !reports().Paused })
 	page.visit("/topics/reports/archive")
-	confirm("Empty", "Empty the channel", func() bool { return reports().channel("archive").Depth == 0 })
+	confirm("Empty", "Empty the channel", func() bool { return archive().Depth == 0 })
 	page.visit("/topics/reports")
 	confirm("Tombstone", "Tombstone", func() bool { return s.nodes[0].countListed("/lookup?topic=reports") == 0 })
 	page.visit("/topics/reports")
 	confirm("Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].countListed("/lookup?topic=reports") == 1 })
 	consumers := func() (addresses []string) {
 		for _, n := range s.nodes {
-			for _, c := range n.topic("orders").channel("billing").Clients {
+			for _, c := range n.channel("orders", "billing").Clients {
 				addresses = append(addresses, c.RemoteAddress)
 			}
 		}
 		return addresses
 	}
 	for _, n := range s.nodes {
-		waitFor(t, "a consumer on each node", func() bool { return len(n.topic("orders").channel("billing").Clients) == 1 })
+		waitFor(t, "a consumer on each node", func() bool { return len(n.channel("orders", "billing").Clients) == 1 })
 	}
 	connected := consumers()
 	page.visit("/topics/orders/billing")
@@ -215,22 +217,16 @@ func TestLoginAndRolesInABrowser(t *testing.T) {
 	t.Parallel()
 	b := startBrowser(t)
 	file := filepath.Join(t.TempDir(), "users")
-	addUser(t, file, "vera", "viewer", "secret of vera")
-	addUser(t, file, "adam", "admin", "secret of adam")
+	addUser(t, file, "vera", "secret of vera", "viewer")
+	addUser(t, file, "adam", "secret of adam", "admin")
 	node := startNode(t, "--auth-file="+file, "--gossip-address=", "--cluster-address=")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
 	page := b.open("http://"+node.addr.AdminHTTP, 1280, 900)
-	logIn := func(name, password string) {
-		t.Helper()
-		page.visit("/topics/orders")
-		page.run(chromedp.SendKeys(chromedp.CSS("[name=user]"), name), chromedp.SendKeys(chromedp.CSS("[name=password]"), password))
-		page.press("Log in")
-	}
-	logIn("vera", "wrong")
+	page.logIn("vera", "wrong")
 	if text := page.text(".notice.bad"); text == "" {
 		t.Errorf("got no error notice for a wrong password: %s", page.text("main"))
 	}
-	logIn("vera", "secret of vera")
+	page.logIn("vera", "secret of vera")
 	if page.path() != "/topics/orders" {
 		t.Errorf("after logging in the browser is at %s, want /topics/orders", page.path())
 	}
@@ -245,7 +241,7 @@ func TestLoginAndRolesInABrowser(t *testing.T) {
 	page.problems = nil // the 403 was expected
 	page.mu.Unlock()
 	page.click(`form[action="/logout"] button`)
-	logIn("adam", "secret of adam")
+	page.logIn("adam", "secret of adam")
 	page.press("Delete")
 	page.press("Delete the topic orders")
 	waitFor(t, "the topic to go", func() bool { return node.topic("orders").Name == "" })
@@ -256,64 +252,9 @@ func TestLoginAndRolesInABrowser(t *testing.T) {
 	page.checkNoErrors()
 }
 
-// testJobs carries out an operator's tasks of several steps, using only the pages.
-func testJobs(t *testing.T, page *tab, s *shop) {
+// testTasks carries out tasks of several steps, using only the pages.
+func testTasks(t *testing.T, page *tab, s *shop) {
 	anna, bert := s.nodes[0], s.nodes[1]
-	says := func(path, want string) {
-		t.Helper()
-		waitFor(t, "a page that says "+want, func() bool {
-			page.visit(path)
-			return strings.Contains(page.text("main"), want)
-		})
-	}
-	done := func() {
-		t.Helper()
-		if page.text(".notice.good") == "" {
-			t.Errorf("not done: %s", page.text("main"))
-		}
-	}
-
-	t.Log("send a dead letter back to the channel that gave it up")
-	page.visit("/actions/set-policy?pattern=letters")
-	page.run(chromedp.SendKeys(chromedp.CSS(`input[name="set.max-attempts"]`), "1"), chromedp.SendKeys(chromedp.CSS(`input[name="set.dead-letter-topic"]`), "letters.dead"))
-	page.press("Set the policy")
-	done()
-	var healthy atomic.Bool
-	got := make(chan string, 10)
-	post(t, anna.nsqd("/topic/create?topic=letters"), "")
-	s.consume(t, "letters", "work", 1, func(m *nsq.Message) error {
-		if !healthy.Load() {
-			m.RequeueWithoutBackoff(0)
-			return nil
-		}
-		got <- string(m.Body)
-		return nil
-	})
-	waitFor(t, "the consumer", func() bool { return len(anna.topic("letters").channel("work").Clients) == 1 })
-	post(t, anna.nsqd("/pub?topic=letters"), "to whom it may concern")
-	says("/", "1 dead letter of letters")
-	page.visit("/messages?topic=letters.dead")
-	if text := page.text(".letter"); !strings.Contains(text, "Dead-lettered by letters / work") ||
-		!strings.Contains(text, "after 1 attempt, the last one requeued") {
-		t.Errorf("the dead letter does not say where it comes from: %q", text)
-	}
-	healthy.Store(true)
-	page.run(chromedp.Click(chromedp.CSS("main input[name=id]")))
-	page.press("Send back")
-	page.press("Send back")
-	done()
-	if page.path() == "" || !strings.HasPrefix(page.path(), "/messages?") {
-		t.Errorf("after the action the page is %s", page.path())
-	}
-	select {
-	case body := <-got:
-		if body != "to whom it may concern" {
-			t.Errorf("the consumer got %q", body)
-		}
-	case <-time.After(patience):
-		t.Error("the consumer did not get the letter again")
-	}
-
 	t.Log("move waiting messages to another topic")
 	post(t, anna.nsqd("/topic/create?topic=wrong"), "")
 	post(t, anna.nsqd("/channel/create?topic=wrong&channel=c"), "")
@@ -323,8 +264,8 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 	page.press("Move all")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=to]"), "right"))
 	page.press("Move")
-	done()
-	if moved, left := anna.topic("right").MessageCount, anna.topic("wrong").channel("c").Depth; moved != 3 || left != 0 {
+	page.done("moved 3 messages")
+	if moved, left := anna.topic("right").MessageCount, anna.channel("wrong", "c").Depth; moved != 3 || left != 0 {
 		t.Errorf("got %d moved and %d left, want 3 and 0", moved, left)
 	}
 
@@ -337,7 +278,7 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 	post(t, anna.nsqd("/pub?topic=quotes"), "an old price")
 	time.Sleep(10 * time.Millisecond)
 	s.consume(t, "quotes", "ui", 1, func(*nsq.Message) error { return nil })
-	says("/topics/quotes/ui", "1 expired")
+	page.says("/topics/quotes/ui", "1 expired")
 
 	t.Log("find a message, a consumer and a deleted topic with one search")
 	post(t, bert.nsqd("/topic/delete?topic=wrong"), "")
@@ -346,18 +287,7 @@ func testJobs(t *testing.T, page *tab, s *shop) {
 		return strings.Contains(page.text("main"), "No topic matches")
 	})
 	for query, want := range map[string]string{"wrong": "Delete topic wrong", "127.0.0.1": "Consumers", "letters.dea": "letters.dead"} {
-		says("/search?q="+query, want)
+		page.says("/search?q="+query, want)
 	}
-
-	t.Log("drain a node, and stop draining it")
-	page.visit("/nodes/bert")
-	page.press("Drain")
-	page.press("Drain the node")
-	done()
-	says("/nodes/bert", "Drain progress")
-	page.press("Cancel the drain")
-	page.press("Cancel the drain")
-	done()
-	says("/events", "Cancel drain")
 	page.checkNoErrors()
 }

@@ -28,6 +28,7 @@ var pictures = map[string]string{
 	"overview": "/", "channels": "/channels", "topics": "/topics", "topic": "/topics/orders", "channel": "/topics/orders/shipping", "nodes": "/nodes",
 	"node": "/nodes/anna", "consumers": "/consumers", "mesh": "/mesh", "lookup": "/lookup?topic=orders", "counter": "/counter", "events": "/events",
 	"messages": "/messages?topic=reports&channel=archive&as=json", "confirm": "/actions/delete-topic?topic=orders", "drain": "/nodes/bert/drain",
+	"disk": "/disk", "risk": "/risk",
 }
 
 // TestScreenshots takes the pictures of docs/screenshots, light, dark and one as on a phone.

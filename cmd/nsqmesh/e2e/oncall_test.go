@@ -1,0 +1,239 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// onCall is a mesh with users and traffic, and an operator who has only the command line.
+type onCall struct {
+	t            *testing.T
+	nodes        []*process // anna, bert and carl
+	users, token string
+
+	fixed    atomic.Bool  // the consumer no longer fails on the poisoned order
+	poisoned atomic.Int64 // how often it has finished that one
+	finished atomic.Int64
+}
+
+const poisonedOrder = `{"order":"poisoned"}`
+
+func TestOperatorDoesEveryJobByCommand(t *testing.T) {
+	long(t)
+	o := &onCall{t: t, users: filepath.Join(t.TempDir(), "users")}
+	_, token, _ := nsqmesh("", "user", "add", "--file="+o.users, "--token", "root", "admin")
+	o.token = strings.TrimSpace(token)
+	flags := []string{"--auth-file=" + o.users, "--auth-clients"}
+	for _, name := range []string{"anna", "bert", "carl"} {
+		o.nodes = append(o.nodes, startNode(t, t.TempDir(), append(flags, "--node-name="+name)...))
+		flags = append(flags, "--gossip-seed="+o.nodes[0].addr.Gossip)
+	}
+	o.await(cli.ExitOK, "mesh --check --expect=3", "3 alive")
+	for _, job := range []func(){
+		o.setPolicies, o.startTraffic, o.findTheStuckChannel, o.findAMessage, o.sendDeadLettersBack, o.replay, o.seeWhetherATopicIsSafe,
+		o.seeWhereTheDiskGoes, o.giveAccessToSomeTopics, o.drain, o.seeWhatIsAtRisk,
+	} {
+		job()
+	}
+}
+
+// run runs a command as the operator, and returns all that it printed.
+func (o *onCall) run(command string) (status int, text string) {
+	status, out, errOut := nsqmesh("", append(strings.Fields(command), "--token="+o.token, "--lookupd-http-address="+o.nodes[0].addr.LookupHTTP)...)
+	return status, strings.Join(strings.Fields(out+errOut), " ")
+}
+
+// must runs a command once. It has to succeed and to print the words, in which one space stands for any white space.
+func (o *onCall) must(command string, words ...string) {
+	o.t.Helper()
+	status, text := o.run(command)
+	if status != cli.ExitOK {
+		o.t.Fatalf("%s ended with %d: %s", command, status, text)
+	}
+	wantWords(o.t, text, words...)
+}
+
+// await repeats a command that changes nothing until it ends with a status and prints the words.
+func (o *onCall) await(want int, command string, words ...string) {
+	o.t.Helper()
+	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+		status, text := o.run(command)
+		if status == want && !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) }) {
+			return
+		}
+		if time.Now().After(end) {
+			o.t.Fatalf("%s ended with %d, want %d and %q: %s", command, status, want, words, text)
+		}
+	}
+}
+
+func (o *onCall) setPolicies() {
+	o.must("policy change orders replicas=3 retain=7d max-attempts=2 dead-letter-topic=failed", "after:", "replicas=3")
+	o.must("policy change payments replicas=3")
+	o.must("policy change invoices durability=fsync")
+	o.must("policy list", "failed inherited replicas=3 (it gets the dead letters of orders)")
+	o.await(cli.ExitOK, "journal status", "anna", "bert", "carl")
+}
+
+// startTraffic keeps orders flowing, and leaves a known number of messages of each durability on bert.
+func (o *onCall) startTraffic() {
+	o.await(cli.ExitOK, "mesh --check") // bert has the policies
+	for topic, messages := range map[string]int{"payments": 20, "invoices": 50, "clicks": 30} {
+		lines := strings.Repeat(strings.Repeat("x", 1000)+"\n", messages)
+		if status, _, errOut := nsqmesh(lines, "pub", topic, "--token="+o.token, "--nsqd-tcp-address="+o.nodes[1].addr.TCP); status != cli.ExitOK {
+			o.t.Fatal(errOut)
+		}
+	}
+	o.await(cli.ExitOK, "topics payments", "payments 0 20")
+	o.must("channel create payments ledger")
+
+	config := nsq.NewConfig()
+	config.AuthSecret, config.MaxAttempts, config.MaxInFlight, config.LookupdPollInterval = o.token, 0, 30, 200*time.Millisecond
+	consumer, err := nsq.NewConsumer("orders", "billing", config)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	consumer.SetLogger(discardLogger{}, nsq.LogLevelError)
+	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
+		switch {
+		case string(m.Body) != poisonedOrder:
+			o.finished.Add(1)
+		case o.fixed.Load():
+			o.poisoned.Add(1)
+		default:
+			m.RequeueWithoutBackoff(0)
+		}
+		return nil
+	}))
+	o.t.Cleanup(consumer.Stop)
+	if err := consumer.ConnectToNSQLookupd(o.nodes[0].addr.LookupHTTP); err != nil {
+		o.t.Fatal(err)
+	}
+	var orders strings.Builder
+	for i := range 3000 { // they fit into a pipe, and last longer than the test
+		fmt.Fprintf(&orders, `{"order":%d}`+"\n", i)
+	}
+	publisher := startTool(o.t, o.nodes[0], "pub", "orders", "--rate=10", "--token="+o.token)
+	if _, err := io.WriteString(publisher.in, orders.String()); err != nil {
+		o.t.Fatal(err)
+	}
+	waitFor(o.t, "orders that flow", func() bool { return o.finished.Load() >= 10 })
+	o.must("pub orders --message=" + poisonedOrder)
+}
+
+func (o *onCall) findTheStuckChannel() {
+	o.await(cli.ExitOK, "lag", "payments ledger 20", "20 messages waiting and no consumer")
+}
+
+func (o *onCall) findAMessage() {
+	o.await(cli.ExitOK, `find orders "order":7}`, `{ "order": 7 }`, "retained on")
+}
+
+func (o *onCall) sendDeadLettersBack() {
+	o.await(cli.ExitOK, "dead-letters list", "poisoned", "billing")
+	o.fixed.Store(true)
+	o.must("dead-letters send-back orders --all", "1 ")
+	waitFor(o.t, "the letter at its consumer", func() bool { return o.poisoned.Load() > 0 })
+}
+
+func (o *onCall) replay() {
+	o.must("replay orders --channel=biling --from=10m --preview", "channel biling of topic orders is new (the topic has billing)")
+	before := o.poisoned.Load()
+	o.must("replay orders --channel=billing --from=10m", "will be redelivered")
+	waitFor(o.t, "a finished order that comes again", func() bool { return o.poisoned.Load() > before })
+}
+
+func (o *onCall) seeWhetherATopicIsSafe() {
+	o.await(cli.ExitOK, "topics", "memory", "fsync", "replicated 3 of 3 7d")
+	o.await(cli.ExitOK, "topic info orders", "copies 3 of 3", "retention 7d", "retained ", "billing", "CONSUMER", "max-attempts 2 orders mesh")
+	o.await(cli.ExitOK, "topic info invoices", "durability fsync", "50 messages, the oldest from")
+	o.await(cli.ExitOK, "topic info failed", "replicas 3 orders inherited")
+	var info admin.TopicDetail
+	runToolJSON(o.t, o.nodes[0], "", &info, "topic", "info", "payments", "--token="+o.token)
+	if info.Safety.Replicas != 3 || info.Depth != 20 || info.OldestMs <= 0 {
+		o.t.Errorf("got %+v, want 20 replicated messages with an age", info)
+	}
+}
+
+func (o *onCall) seeWhereTheDiskGoes() {
+	o.await(cli.ExitOK, "disk", "invoices", "orders", "(journals)")
+	du := func() int64 {
+		out, _ := exec.Command("du", "-sk", o.nodes[1].dir).Output() // it complains of files that go meanwhile
+		size, _, _ := strings.Cut(string(out), "\t")
+		kb, _ := strconv.ParseInt(size, 10, 64)
+		return kb << 10
+	}
+	var d admin.Disk
+	waitFor(o.t, "a total that du confirms", func() bool { // the traffic changes it now and then
+		runToolJSON(o.t, o.nodes[0], "", &d, "disk", "bert", "--token="+o.token)
+		return max(du()-d.Total, d.Total-du()) < 64<<10
+	})
+	i := slices.IndexFunc(d.Topics, func(t api.TopicDisk) bool { return t.Topic == "invoices" })
+	if i < 0 || d.Topics[i].Waiting < 50_000 || d.Topics[i].Waiting > 60_000 || d.Sum().Bytes()+d.Rest.Bytes() != d.Total {
+		o.t.Errorf("got %+v, want about 50 kB of invoices, and shares that add up", d)
+	}
+}
+
+func (o *onCall) giveAccessToSomeTopics() {
+	_, token, _ := nsqmesh("", "user", "add", "--file="+o.users, "--token", "vera", "--manage=invoices*")
+	vera := &onCall{t: o.t, nodes: o.nodes, token: strings.TrimSpace(token)}
+	vera.await(cli.ExitOK, "topic info invoices", "durability fsync", "50 messages")
+	for _, command := range []string{"topics", "disk", "risk bert"} {
+		vera.await(cli.ExitOK, command, "invoices")
+		if _, text := vera.run(command); strings.Contains(text, "orders") || strings.Contains(text, "payments") {
+			o.t.Errorf("%s shows her the topics of others: %s", command, text)
+		}
+	}
+	vera.await(cli.ExitFault, "topic info orders")
+}
+
+func (o *onCall) drain() {
+	o.must("drain carl --detach --stay --wait=0", "warning: only 2 of 3 copies of", "orders", "one more failure stops them")
+	o.must("drain carl --cancel")
+	o.await(cli.ExitOK, "journal status")
+}
+
+func (o *onCall) seeWhatIsAtRisk() {
+	const onBert = "clicks 0 0 30 invoices 0 50 0"
+	o.await(cli.ExitOK, "risk bert", onBert, "payments 20 0 0")
+	waitFor(o.t, "a neighbour that knows the same", func() bool {
+		req, _ := http.NewRequest(http.MethodGet, o.nodes[2].nsqd("/remembered?node="+o.nodes[1].addr.HTTP), nil)
+		req.Header.Set("Authorization", "Bearer "+o.token)
+		resp, err := httpClient.Do(req)
+		if err != nil {
+			return false
+		}
+		defer resp.Body.Close()
+		var s api.Stats
+		_ = json.NewDecoder(resp.Body).Decode(&s)
+		has := func(name string) bool {
+			return slices.ContainsFunc(s.Topics, func(t api.Topic) bool { return t.Name == name })
+		}
+		return has("clicks") && has("invoices") && has("payments")
+	})
+	o.nodes[1].kill()
+	o.await(cli.ExitFault, "risk", "bert has been dead", onBert, "payments 20 0 0", "50 waiting on its disk, 30 lost from memory",
+		"One more failure stops", "Start bert again")
+	o.await(cli.ExitFault, "topic info payments", "copies 2 of 3", "waiting 20 messages", "bert (down)")
+	for _, command := range []string{"topics", "channels payments", "nodes", "lag", "disk"} {
+		o.await(cli.ExitFault, command, "node bert", "has been dead")
+	}
+	flowing := o.finished.Load()
+	waitFor(o.t, "orders that still flow", func() bool { return o.finished.Load() > flowing })
+}
