@@ -68,10 +68,10 @@ func TestDrainTransfersAllMessages(t *testing.T) {
 	}
 	sum := map[string]int{}
 	for _, n := range nodes[:2] {
-		sum["alone"] += n.topic("alone").Depth
+		sum["alone"] += int(n.topic("alone").Depth)
 		for _, c := range n.topic("orders").Channels {
-			sum[c.Name] += c.Depth
-			sum["deferred"] += c.Deferred
+			sum[c.Name] += int(c.Depth)
+			sum["deferred"] += int(c.Deferred)
 			if c.Name == "paused" && !c.Paused {
 				t.Errorf("channel %s is not paused on %s", c.Name, n.addr.TCP)
 			}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // These helpers talk to nodes as users do: over HTTP and with the stock client.
@@ -121,48 +123,40 @@ func (p *process) listsProducers(topic string, nodes ...*process) bool {
 	return slices.Equal(p.producers(lookupPath(topic)), want)
 }
 
-// topicStats is a topic in /stats.
-type topicStats struct {
-	Name         string `json:"topic_name"`
-	Depth        int
-	MessageCount int `json:"message_count"`
-	Paused       bool
-	Channels     []channelStats
-}
-
-type channelStats struct {
-	Name     string `json:"channel_name"`
-	Depth    int
-	InFlight int `json:"in_flight_count"`
-	Deferred int `json:"deferred_count"`
-	Clients  int `json:"client_count"`
-	Paused   bool
-}
-
-func (p *process) stats() []topicStats {
+func (p *process) stats() []api.Topic {
 	p.t.Helper()
-	var all struct{ Topics []topicStats }
+	var all api.Stats
 	if err := json.Unmarshal([]byte(get(p.t, p.nsqd("/stats?format=json"))), &all); err != nil {
 		p.t.Fatal(err)
 	}
 	return all.Topics
 }
 
+// topicStats is a topic in /stats, whose channels can be found by name.
+type topicStats api.Topic
+
 // topic returns the statistics of a topic, or the zero value if the node does not have it.
 func (p *process) topic(name string) topicStats {
 	p.t.Helper()
 	for _, one := range p.stats() {
 		if one.Name == name {
-			return one
+			return topicStats(one)
 		}
 	}
 	return topicStats{}
 }
 
+// channelStats is the state of a channel, without the counters that only grow, so that tests can compare it whole.
+type channelStats struct {
+	Name                               string
+	Depth, InFlight, Deferred, Clients int
+	Paused                             bool
+}
+
 func (s topicStats) channel(name string) channelStats {
-	for _, one := range s.Channels {
-		if one.Name == name {
-			return one
+	for _, c := range s.Channels {
+		if c.Name == name {
+			return channelStats{name, int(c.Depth), int(c.InFlight), int(c.Deferred), int(c.ClientCount), c.Paused}
 		}
 	}
 	return channelStats{}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // After a clean stop, a node starts with the same topics, channels and messages.
@@ -116,7 +118,7 @@ func (r *restart) stop() {
 }
 
 // contents formats a node's topics and channels, without their clients.
-func contents(topics []topicStats) string {
+func contents(topics []api.Topic) string {
 	var b strings.Builder
 	for _, t := range topics {
 		fmt.Fprintf(&b, "topic %s: %d messages, paused %v\n", t.Name, t.Depth, t.Paused)
