@@ -37,6 +37,7 @@ type Subscription struct {
 	deadlines  deadlines
 	zone       zone // set once
 	attention  attention
+	overdue    uint8     // alarms since it was called
 	entry      lineEntry // in line; zero if it is in none
 	closed     bool
 
@@ -392,7 +393,12 @@ type ready struct {
 	watched bool // the alarm is set for callTimeout
 }
 
-const callTimeout = 10 * time.Millisecond
+const (
+	callTimeout = 10 * time.Millisecond
+
+	// nearAlarms is how many of those a consumer gets before a farther zone takes its place. A busy machine may not run it within one.
+	nearAlarms = 100
+)
 
 // line holds the waiting consumers of one zone, as a ring with a sentinel entry.
 type line struct {
@@ -474,6 +480,7 @@ func (c *Channel) callNext(waiting int) *Subscription {
 	}
 	if next != nil && int(taking) < waiting {
 		next.setAttention(called)
+		next.overdue = 0
 		inLine--
 	} else {
 		next = nil
@@ -489,8 +496,15 @@ func (c *Channel) callNext(waiting int) *Subscription {
 // expireCalls stops counting on consumers that were woken and have not called Take.
 func (c *Channel) expireCalls() {
 	c.ready.watched = false
+	next := zoneLocal // the nearest zone with a consumer in line
+	for next < remote && c.ready.lines[next].count == 0 {
+		next++
+	}
 	for _, s := range c.consumers {
-		if s.attention == called {
+		if s.attention != called {
+			continue
+		}
+		if s.overdue++; next <= s.zone || next == remote || s.overdue >= nearAlarms {
 			s.setAttention(awake)
 		}
 	}

@@ -142,6 +142,23 @@ func TestStuckConsumerDelaysNoOther(t *testing.T) {
 	})
 }
 
+func TestAFartherZoneWaitsLongerForAConsumerThatIsLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		subscribe(t, c, 1, Terms{ZoneLocal: true})
+		_, far := subscribe(t, c, 1, Terms{})
+		put(t, c, numbered(1, 1))
+		time.Sleep(nearAlarms * callTimeout / 2)
+		if synctest.Wait(); far.wasWoken() {
+			t.Fatal("the message left its zone because the consumer there was a moment late")
+		}
+		time.Sleep(nearAlarms * callTimeout)
+		if synctest.Wait(); !far.wasWoken() {
+			t.Error("the message waits for a consumer that is stuck")
+		}
+	})
+}
+
 // TestNoWakeUpIsLost lets consumers act in any order, each only when woken as the contract says, and expects the channel to
 // run dry.
 func TestNoWakeUpIsLost(t *testing.T) {
