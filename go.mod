@@ -6,12 +6,12 @@ require (
 	github.com/BurntSushi/toml v1.6.0
 	github.com/KimMachineGun/automemlimit v1.0.2
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/benbjohnson/immutable v0.4.3 // raft-wal has it, too
+	github.com/benbjohnson/immutable v0.4.3
 	github.com/beorn7/perks v1.0.1
 	github.com/golang/snappy v1.0.0
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/hashicorp/go-msgpack/v2 v2.1.5
-	github.com/hashicorp/memberlist v0.6.0 // v0.7 needs go-metrics v0.7, which dropped the package compat that raft-boltdb v2.3.1 and raft-wal v0.4.2 import
+	github.com/hashicorp/memberlist v0.6.0 // v0.7 needs go-metrics v0.7, which dropped the package compat that raft-boltdb v2.3.1 imports
 	github.com/hashicorp/raft v1.7.3 // v1.8 needs go-metrics v0.7 too: see memberlist
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/julienschmidt/httprouter v1.3.0
