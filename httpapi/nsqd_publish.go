@@ -47,7 +47,11 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	m := message.Message{Body: body}
 	if text, ok := q.lookup("defer"); ok {
 		ms, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || ms < 0 || ms > a.Limits.MaxReqTimeout.Milliseconds() {
+		limit := a.Limits.MaxReqTimeout
+		if p := topic.Policy(); p != nil {
+			limit = max(limit, p.DeferLimit(limit))
+		}
+		if err != nil || ms < 0 || ms > limit.Milliseconds() {
 			return nil, errInvalidDefer
 		}
 		if ms > 0 {

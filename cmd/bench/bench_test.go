@@ -17,6 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -33,6 +34,8 @@ func (s benchServer) Channel(topic, channel string) (*queue.Channel, error) {
 	}
 	return t.Channel(channel)
 }
+
+func (benchServer) Policies() policy.Rules { return policy.Rules{} }
 
 func (benchServer) Publish(t *queue.Topic, batch []message.Message) error { return t.Put(batch) }
 

@@ -223,7 +223,7 @@ func (r *reading) read(n int) error {
 		p.applyTo(&one)
 		p.due, p.attempts = one.Due, one.Attempts
 		if horizon == 0 && p.due != 0 {
-			horizon = time.Now().Add(ParkAfter).UnixNano()
+			horizon = time.Now().Add(parkAfter).UnixNano()
 		}
 		r.advance(where)
 		r.steps++

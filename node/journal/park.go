@@ -4,9 +4,9 @@ import (
 	"time"
 )
 
-// ParkAfter is the delay from which a message waits in its cursor, without its body, and not in the channel's memory. It is due by the wall
+// parkAfter is the delay from which a message waits in its cursor, without its body, and not in the channel's memory. It is due by the wall
 // clock there.
-const ParkAfter = time.Minute
+const parkAfter = time.Minute
 
 const (
 	alarmGrain = 5 * time.Millisecond // shortest time between two alarms

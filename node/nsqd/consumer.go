@@ -10,6 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -185,7 +186,8 @@ func (c *conn) gatherResponse(k kind, text, delay []byte) error {
 	}
 	w.ids, w.kind = append(w.ids, id), k
 	if k == req {
-		ms = min(max(ms, 0), c.server.o.MaxReqTimeout.Milliseconds()) // in milliseconds, because a large number overflows a Duration
+		limit := max(c.server.o.MaxReqTimeout, policy.LongestDefer) // the channel knows its own
+		ms = min(max(ms, 0), limit.Milliseconds())                  // in milliseconds, because a large number overflows a Duration
 		w.delays = append(w.delays, time.Duration(ms)*time.Millisecond)
 	}
 	return nil

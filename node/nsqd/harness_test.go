@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -28,6 +29,8 @@ func (b realBroker) Channel(topic, channel string) (*queue.Channel, error) {
 	}
 	return t.Channel(channel)
 }
+
+func (realBroker) Policies() policy.Rules { return policy.Rules{} }
 
 func (realBroker) Publish(t *queue.Topic, batch []message.Message) error { return t.Put(batch) }
 

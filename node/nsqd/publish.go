@@ -42,8 +42,12 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 		if ms, ok = parseNumber(delay); !ok {
 			return fail(invalid, "%s could not parse timeout %s", verb, delay)
 		}
-		if limit := c.server.o.MaxReqTimeout.Milliseconds(); ms < 0 || ms > limit {
-			return fail(invalid, "%s timeout %d out of range 0-%d", verb, ms, limit)
+		limit := c.server.o.MaxReqTimeout
+		if ms > limit.Milliseconds() {
+			limit = max(limit, c.server.broker.Policies().For(c.to.name).DeferLimit(limit))
+		}
+		if ms < 0 || ms > limit.Milliseconds() {
+			return fail(invalid, "%s timeout %d out of range 0-%d", verb, ms, limit.Milliseconds())
 		}
 	}
 	n, err := c.readSize(verb, "message body", c.server.o.MaxMsgSize)

@@ -256,3 +256,5 @@ func TestRefusedPublishEndsConnection(t *testing.T) {
 		}, limited)
 	}
 }
+
+func (brokenBroker) Policies() policy.Rules { return policy.Rules{} }

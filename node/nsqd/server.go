@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/tcpserver"
 )
@@ -93,6 +94,7 @@ type Broker interface {
 	Topic(name string) (*queue.Topic, error)
 	Channel(topic, channel string) (*queue.Channel, error)
 	Publish(t *queue.Topic, batch []message.Message) error
+	Policies() policy.Rules
 }
 
 // Server serves the connections of publishers and consumers.

@@ -238,6 +238,9 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 	if !l.Filter.IsZero() && c.Set[filter] != "" {
 		all = append(all, fmt.Sprintf("the filter drops the other messages without a delivery, but lets bodies without %v pass", l.Filter.field))
 	}
+	if l.MaxDefer > LongestDefer && c.Set["max-defer"] != "" {
+		all = append(all, "max-defer allows no more than "+typed.FormatDuration(LongestDefer))
+	}
 	if l.MaxDefer > 0 && l.RetryDelay.Longest > l.MaxDefer && c.Set[retryDelay]+c.Set["max-defer"] != "" {
 		all = append(all, fmt.Sprintf("max-defer shortens %s to %s", retryDelay, typed.FormatDuration(l.MaxDefer)))
 	}

@@ -91,6 +91,21 @@ func (l Limits) Throttles() bool { return l.MaxRate.Count > 0 || l.MaxInFlight >
 // Durable reports whether messages survive a killed process.
 func (l Limits) Durable() bool { return l.Durability != InMemory || l.Replicas > 1 }
 
+// LongestDefer is the most that max-defer can allow.
+const LongestDefer = 366 * 24 * time.Hour
+
+// DeferLimit returns the longest delay of a publish or a requeue, on a node with this --max-req-timeout. Only a durable topic may exceed
+// that, because its deferred messages wait on disk.
+func (l Limits) DeferLimit(maxReqTimeout time.Duration) time.Duration {
+	switch {
+	case l.MaxDefer == 0:
+		return maxReqTimeout
+	case l.Durable():
+		return min(l.MaxDefer, max(LongestDefer, maxReqTimeout))
+	}
+	return min(l.MaxDefer, maxReqTimeout)
+}
+
 // Retains reports whether finished messages are kept.
 func (l Limits) Retains() bool { return l.Retain > 0 || l.RetainBytes > 0 }
 
@@ -164,7 +179,7 @@ var settings = []Setting{
 		choice(func(l *Limits, i int) { l.DropOldest = i == 1 }, "refuse", "drop-oldest")},
 	{"idle-delete", 0, "duration", "time without consumers and publishes after which a node deletes an empty topic",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.IdleDelete = d }))},
-	{"max-defer", 0, "duration", "longest delay of a publish or a requeue",
+	{"max-defer", 0, "duration", "longest delay of a publish or a requeue; up to 366d on durable topics",
 		duration(func(l *Limits, d time.Duration) { l.MaxDefer = d })},
 	{"relay", 0, "true or false", "whether messages that wait on one node go to ready consumers on another",
 		onOff(func(l *Limits, on bool) { l.NoRelay = !on })},

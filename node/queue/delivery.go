@@ -38,8 +38,8 @@ func (c *Channel) beforeFilter(n int) int {
 func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Duration {
 	limit := c.options.MaxReqTimeout
 	if p := c.policy; p != nil {
-		if p.MaxDefer > 0 {
-			limit = min(limit, p.MaxDefer)
+		if limit = p.DeferLimit(limit); !m.StoredElsewhere() { // it would wait in memory
+			limit = min(limit, c.options.MaxReqTimeout)
 		}
 		if p.RetryDelay.First > 0 && m.Origin != message.FromRelay {
 			shortest, longest := p.RetryDelay.After(m.Attempts)

@@ -9,6 +9,9 @@ import (
 // Every delivery ends in endDelivery, which tells whoever stores the message and applies the policy. So a rule for messages that come back
 // is written once, for consumers, timeouts, relays and users' actions alike.
 
+// longDelay is the delay beyond which a durable message waits in its store and not in memory, unless it holds a key.
+const longDelay = time.Minute
+
 // endDelivery ends the delivery of a message that is not in flight, or no longer. It reports whether the caller must append the message to
 // the queue again, by unlockWith. c.mu is held.
 func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Duration) (back bool) {
@@ -27,6 +30,10 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	}
 	if m.Due = 0; delay > 0 {
 		m.Due = wall + int64(delay)
+	}
+	if delay > longDelay && m.Durable() && c.lanes == nil {
+		c.tell(m, Requeued)
+		return false
 	}
 	c.tell(m, Kept)
 	if delay > 0 {

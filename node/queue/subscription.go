@@ -283,7 +283,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	return inFlight
 }
 
-// Requeue returns messages in flight to the channel, after their delays (clamped to 0..MaxReqTimeout) or the policy's retry-delay.
+// Requeue returns messages in flight to the channel, after their delays (clamped to 0..the limit) or the policy's retry-delay.
 func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed func(i int, err error)) {
 	c := s.channel
 	refused := 0
