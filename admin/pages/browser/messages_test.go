@@ -67,8 +67,20 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 	page.click(`section[aria-label=Messages] li a`)
 	page.press("Replay from here")
 	page.press("Deliver again")
-	waitFor(t, "the last three again", func() bool { return finished.Load() >= 34 && node.topic("orders").channel("billing").Depth == 0 })
+	waitFor(t, "the last three again", func() bool { return finished.Load() >= 34 && node.channel("orders", "billing").Depth == 0 })
 	if got := finished.Load(); got != 34 {
 		t.Errorf("%d messages were delivered again, want 3", got-31)
+	}
+
+	t.Log("delete the dead letter, which needs a choice")
+	page.visit("/messages?topic=orders_dead")
+	if page.value(`document.querySelector(".chosen button").disabled`) != "true" {
+		t.Error("an action is offered although nothing is chosen")
+	}
+	page.run(chromedp.Click(chromedp.CSS(".message input")))
+	page.press("Delete")
+	page.press("Delete")
+	if text := page.text("main"); !strings.Contains(text, "deleted 1 message") || listed() != "0" {
+		t.Errorf("after the action the page reads %s", text)
 	}
 }

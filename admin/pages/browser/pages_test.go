@@ -148,7 +148,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.value(`document.querySelector("main select").value = "bert"`)
 	page.press("Publish")
 	waitFor(t, "the message that was published", func() bool { return reports().MessageCount == before+1 })
-	page.visit("/messages?topic=reports&as=json")
+	page.visit("/messages?topic=reports&text=hand")
 	if shown := page.text("main pre"); !strings.Contains(shown, `"by": "hand"`) {
 		t.Errorf("the message that waits in the paused topic reads %q", shown)
 	}
