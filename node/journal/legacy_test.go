@@ -107,10 +107,10 @@ func TestDamageInAnOldLogCostsOnlyItsEntry(t *testing.T) {
 		names := slices.Sorted(maps.Keys(disk.Contents()))
 		newest := names[slices.IndexFunc(names, func(name string) bool { return strings.HasSuffix(name, ".bin") })] // 1-12x comes before 1-86
 		flipAfter(t, disk, newest, "orders")
-		flipAfter(t, disk, names[slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, "0121-") })], "message 59")
+		flipAfter(t, disk, names[slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, "0121-") })], "message 595")
 		j := openOn(t, disk, Options{})
-		if got := unfinishedOf(t, j, "orders"); len(got) != 491 || slices.Contains(got, "message 591") || j.Stats().Damaged != 2 {
-			t.Errorf("got %d of 501 messages and %d damaged parts, want ten fewer and two", len(got), j.Stats().Damaged)
+		if got := unfinishedOf(t, j, "orders"); len(got) != 500 || slices.Contains(got, "message 591") || j.Stats().Damaged != 2 {
+			t.Errorf("got %d of 501 messages and %d damaged parts, want ten fewer, nine that come again, and two", len(got), j.Stats().Damaged)
 		}
 	})
 }

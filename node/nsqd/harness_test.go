@@ -61,6 +61,7 @@ type harness struct {
 func newHarness(t testing.TB, o Options, more ...func(*queue.Options)) *harness {
 	t.Helper()
 	q := testQueueOptions(t.TempDir())
+	q.MaxReqTimeout = o.MaxReqTimeout
 	for _, f := range more {
 		f(&q)
 	}

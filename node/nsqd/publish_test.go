@@ -184,6 +184,7 @@ type brokenBroker struct{ err error }
 
 func (b brokenBroker) Topic(string) (*queue.Topic, error)             { return nil, b.err }
 func (b brokenBroker) Channel(string, string) (*queue.Channel, error) { return nil, b.err }
+func (b brokenBroker) Policies() policy.Rules                         { return policy.Rules{} }
 func (b brokenBroker) Publish(*queue.Topic, []message.Message) error  { return b.err }
 
 func TestBrokerErrorsReachClient(t *testing.T) {
@@ -256,5 +257,3 @@ func TestRefusedPublishEndsConnection(t *testing.T) {
 		}, limited)
 	}
 }
-
-func (brokenBroker) Policies() policy.Rules { return policy.Rules{} }
