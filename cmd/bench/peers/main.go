@@ -84,6 +84,11 @@ func main() {
 	zones := flag.Int("zones", 0, "how many zones the nodes of -spread are in")
 	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
+	if *distance {
+		*only = "^nsqmesh$|JetStream" // they can use a wire
+	} else if *spread > 0 {
+		*only = "^nsqmesh$"
+	}
 	chosen, err := regexp.Compile("(?i)" + *only)
 	if err != nil {
 		log.Fatalf("--systems: %v", err)
@@ -108,10 +113,8 @@ func main() {
 	begin, busy := time.Now(), otherCPU()
 	switch {
 	case *distance:
-		here = slices.DeleteFunc(here, func(s system) bool { return s.name != "nsqmesh" && s.name != "NATS JetStream" }) // they can use a wire
 		err = measureDistance(os.Stdout, here, *rounds)
 	case *spread > 0:
-		here = systems[:1]
 		err = measureSpread(os.Stdout, *spread, *zones)
 	default:
 		compare(here, run, work, *rounds, *past, *file)
