@@ -254,9 +254,10 @@ const (
 
 // change is a call to one node that holds for all: a policy, a pause or a delete.
 type change struct {
-	at      time.Duration
-	knownTo map[int]time.Duration // the nodes that surely have it, and since when
-	refused bool
+	at        time.Duration
+	knownTo   map[int]time.Duration // the nodes that surely have it, and since when
+	refused   bool
+	mayBeVoid bool // an OK does not prove that it had an effect
 }
 
 // begin returns a change that may be in force anywhere from now on, and the function to call with its outcome.

@@ -146,6 +146,15 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.wait(either(wrong, Settle, 0))
 			s.Delivered(billing, body, 1)
 		}},
+		{"a second delete may miss a topic that has just come back", "deleted", nil, func(s *story, wrong bool) {
+			s.Delete(2, "orders", "")(OK)
+			s.wait(Settle)
+			body := s.publish(0, OK)
+			s.wait(either(wrong, Settle, 0))
+			s.Delete(3, "orders", "")(OK)
+			s.wait(Settle)
+			s.Delivered(billing, body, 1)
+		}},
 		{"a paused channel delivers nothing", "paused", nil, func(s *story, wrong bool) {
 			s.Pause(2, "orders", "billing", wrong)(OK)
 			s.wait(Settle)

@@ -131,6 +131,10 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 	t := m.topic(topic)
 	del, end := m.begin(node)
 	n := t.named(channel)
+	// A node that has not heard that a deleted name is back takes the call for a repetition: it answers OK, and deletes nothing.
+	if len(m.up) > 1 && len(t.deletes)+len(n.deletes) > 0 && (!m.calm() || m.now()-n.used < transit) {
+		del.mayBeVoid = true
+	}
 	n.deletes = append(n.deletes, del)
 	for name, c := range t.channels {
 		if channel == "" || channel == name {
@@ -138,6 +142,9 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 		}
 	}
 	for _, msg := range t.messages {
+		if del.mayBeVoid {
+			break
+		}
 		if channel == "" && msg.acknowledged && msg.deleted == nil {
 			msg.deleted = del
 		} else if d := msg.debts[channel]; d != nil && msg.acknowledged && !msg.loose && d.deleted == nil {
@@ -159,7 +166,7 @@ func (n *name) deletedSince(at time.Duration) bool {
 
 // mayExist reports whether a name was used, and not surely deleted since.
 func (m *Model) mayExist(n *name) bool {
-	return n.used > 0 && !slices.ContainsFunc(n.deletes, func(c *change) bool { return c.at-n.used > Settle && m.everywhere(c) })
+	return n.used > 0 && !slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.mayBeVoid && c.at-n.used > Settle && m.everywhere(c) })
 }
 
 // Pause says that a call begins which pauses or resumes a channel, or the topic if channel is empty. It returns the function to call with
