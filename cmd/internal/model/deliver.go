@@ -67,6 +67,9 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 	if promise, why := m.objection(c, msg, d, attempts); promise != "" {
 		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although %s", c.Topic, c.Channel, msg, c.Node, attempts, why)
 	}
+	m.checkTwins(c, msg)
+	m.checkKey(c, msg, d, attempts)
+	m.checkChannelPolicy(c, msg)
 	d.attempts, d.deliveries = max(d.attempts, attempts), d.deliveries+1
 	if d.state != finished {
 		d.state, d.since, d.notBefore = inFlight, m.now(), m.now()+m.timeout-transit
@@ -112,7 +115,7 @@ func (m *Model) surelyDeleted(c *change) bool {
 // ahead returns a message that had to come before this one: a channel on one node is first in, first out, and what comes back goes to the
 // end. Only a sole consumer on that node can tell.
 func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
-	if !slices.Equal(msg.topic.channel(c.Channel).consumers, []int{msg.node}) {
+	if msg.roaming || !slices.Equal(msg.topic.channel(c.Channel).consumers, []int{msg.node}) {
 		return nil
 	}
 	for _, other := range msg.topic.messages {
@@ -139,6 +142,7 @@ func (m *Model) held(c Consumer, body string) *debt {
 func (m *Model) Finished(c Consumer, body string) {
 	msg := m.messages[body]
 	if d := m.held(c, body); d != nil {
+		m.answered(d, true)
 		m.finish(d)
 		msg.excuse(anyChannel)
 	} else if msg != nil {
@@ -173,7 +177,14 @@ func (m *Model) doubtFinishes(node int) {
 
 // Requeued says that a consumer sends REQ.
 func (m *Model) Requeued(c Consumer, body string, delay time.Duration) {
-	if d := m.held(c, body); d != nil && d.state != finished {
+	d := m.held(c, body)
+	if d != nil {
+		m.answered(d, false)
+	}
+	if d != nil && d.state != finished {
+		if p, sure := m.channelPolicyFor(m.topic(c.Topic).channel(c.Channel), m.messages[body]); sure {
+			delay = max(delay, p.retryDelay(d.attempts))
+		}
 		for _, p := range m.policies(m.topic(c.Topic)) {
 			if p.maxDefer > 0 {
 				delay = min(delay, p.maxDefer)
@@ -201,8 +212,9 @@ func (m *Model) seal() {
 
 func (msg *message) String() string { return Name(msg.body) }
 
-// Name returns the first word of a body, by which reports name a message.
+// Name returns the first word of a body, or the Name of its Fields, by which reports name a message.
 func Name(body string) string {
-	name, _, _ := strings.Cut(body, " ")
+	name, _, _ := strings.Cut(strings.TrimPrefix(body, bodyPrefix), " ")
+	name, _, _ = strings.Cut(name, `"`)
 	return name[:min(len(name), 20)]
 }

@@ -8,8 +8,11 @@
 //	model.go     machines, faults, and how long news takes
 //	names.go     topics and channels: create, delete, pause
 //	policy.go    policies, and what they excuse
+//	channels.go  policies of channels
 //	publish.go   what an answer to a publish means, and when it has to be OK
 //	deliver.go   when a message may be delivered
+//	keys.go      order by key, and the limit of each key
+//	dedupe.go    publishes that are repeated
 //	operate.go   empty, move, replay
 //	backup.go    what a backup has to hold
 //	observe.go   depth, history, and what is lost in the end
@@ -55,6 +58,9 @@ type Model struct {
 	spared   bool                  // the last thing that happened is a loss that the mesh has to survive
 	changes  []*change
 	stirred  bool // something other than a message may have happened since advance last ran
+
+	operating int           // calls of operators that are under way
+	operated  time.Duration // when the last one ended
 
 	topics   map[string]*topic
 	messages map[string]*message // by body
@@ -120,6 +126,7 @@ func (m *Model) Down(node int, blow Blow) {
 	}
 	for _, t := range m.topics {
 		t.forgetNewNames(node, m.now())
+		t.homeless = t.homeless || blow == Wipe
 		for _, msg := range t.messages {
 			if msg.mayBeOn(node) && (blow > msg.survives || blow == Wipe && !vouched) {
 				msg.lose(blow)
@@ -239,6 +246,8 @@ func (m *Model) passTime() {
 	}
 	for _, t := range m.topics {
 		m.applyPolicies(t)
+		m.applyFilters(t)
+		m.beginEra(t)
 	}
 	m.seal()
 }
@@ -258,6 +267,11 @@ type change struct {
 	knownTo   map[int]time.Duration // the nodes that surely have it, and since when
 	refused   bool
 	mayBeVoid bool // an OK does not prove that it had an effect
+}
+
+func (c *change) isKnownTo(node int) bool {
+	_, knows := c.knownTo[node]
+	return knows
 }
 
 // begin returns a change that may be in force anywhere from now on, and the function to call with its outcome.
@@ -283,7 +297,7 @@ func (m *Model) spread(c *change) {
 		source = source || m.up[node]
 	}
 	for node, up := range m.up {
-		if _, knows := c.knownTo[node]; source && up && !knows {
+		if source && up && !c.isKnownTo(node) {
 			c.knownTo[node] = m.now()
 		}
 	}
@@ -292,7 +306,7 @@ func (m *Model) spread(c *change) {
 // everywhere reports whether all nodes that are up surely have a change.
 func (m *Model) everywhere(c *change) bool {
 	for node, up := range m.up {
-		if _, knows := c.knownTo[node]; up && !knows {
+		if up && !c.isKnownTo(node) {
 			return false
 		}
 	}

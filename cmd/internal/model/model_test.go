@@ -49,13 +49,15 @@ func (s *story) end() {
 	}
 }
 
-// The model is only worth something if it can object. Each case is told twice: as a node should behave, and with one thing wrong.
+// twoStories is told twice: as a node should behave, and with one thing wrong. The model is only worth something if it can object.
+type twoStories struct {
+	name, promise string
+	policy        Settings
+	tell          func(s *story, wrong bool)
+}
+
 func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
-	for _, c := range []struct {
-		name, promise string
-		policy        Settings
-		tell          func(s *story, wrong bool)
-	}{
+	tellBoth(t, []twoStories{
 		{"a kill loses memory but not disk", "lost", Settings{"durability": "disk"}, func(s *story, wrong bool) {
 			s.publish(0, OK)
 			s.crash(either(wrong, Kill, PowerCut))
@@ -192,7 +194,11 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.wait(Recovery)
 			s.publish(0, Unknown)
 		}},
-	} {
+	})
+}
+
+func tellBoth(t *testing.T, cases []twoStories) {
+	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			right, wrong := newStory(c.policy), newStory(c.policy)
 			if c.tell(right, false); right.Breach() != nil {

@@ -22,18 +22,23 @@ type topic struct {
 	moved    bool       // some of its messages may have gone to another topic
 	policy   setting[Settings]
 	config   map[int]Settings // policies in the config files of nodes, or of EveryNode
+	eras     []*era
+	homeless bool                  // its home may be a node that has lost its disk
+	ids      map[string][]*message // by the id in their bodies
 }
 
 type channel struct {
 	name
-	on        map[int]time.Duration // the nodes that surely have it, and since when
-	consumers []int                 // the node of each consumer that is connected, or connects
-	served    time.Duration         // when the last one left
+	on         map[int]time.Duration // the nodes that surely have it, and since when
+	consumers  []int                 // the node of each consumer that is connected, or connects
+	served     time.Duration         // when the last one left
+	policy     setting[channelPolicy]
+	ratedUntil time.Duration // when the deliveries so far would have ended at max-rate
 }
 
 func (m *Model) topic(name string) *topic {
 	if m.topics[name] == nil {
-		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}}
+		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}, ids: map[string][]*message{}}
 	}
 	return m.topics[name]
 }

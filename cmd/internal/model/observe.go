@@ -29,7 +29,7 @@ func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 		return
 	}
 	var want Counts
-	owed, exact := 0, len(t.letters) == 0
+	owed, exact := 0, len(t.letters) == 0 && !c.delaysRetries()
 	for _, msg := range t.messages {
 		d := msg.debts[channel]
 		if d == nil || d.barred != "" && !msg.movable {
@@ -91,7 +91,7 @@ func (m *Model) Owed() (all []string) {
 			letters := msg.letters
 			for channel, d := range msg.debts {
 				switch {
-				case !d.must || !msg.stored:
+				case !d.must || !msg.stored && !msg.owedForTwins(channel):
 				case d.away && letters > 0, channel == anyChannel && msg.letters > 0:
 					letters--
 				default:

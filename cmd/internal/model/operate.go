@@ -10,12 +10,14 @@ import (
 
 // during applies an effect that may come at any time between the beginning and the end of a call.
 func (m *Model) during(effect func()) func(Outcome) {
-	apply := func(Outcome) {
+	m.advance()
+	effect()
+	m.operating++
+	return func(Outcome) {
 		m.advance()
 		effect()
+		m.operating, m.operated = m.operating-1, m.now()
 	}
-	apply(Unknown)
-	return apply
 }
 
 // Remove drops waiting messages.
@@ -161,5 +163,5 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 // allowAgain lets a channel deliver a message once more, as if it were new.
 func (msg *message) allowAgain(channel string) {
 	d := msg.debt(channel)
-	d.barred, d.deleted, d.exact, d.confirmed = "", nil, false, 0
+	d.barred, d.deleted, d.exact, d.confirmed, d.turn = "", nil, false, 0, turn{}
 }

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -12,8 +13,8 @@ type Settings map[string]string
 
 // policy is the effective policy of a topic on one node.
 type policy struct {
-	survives                     Blow
-	replicas, maxAttempts        int
+	terms
+	maxAttempts                  int
 	deadLetter                   string
 	maxDepth                     int
 	dropOldest                   bool
@@ -30,10 +31,15 @@ func effective(config, mesh Settings) policy {
 	number := func(name string) int { n, _ := strconv.Atoi(s[name]); return n }
 	duration := func(name string) time.Duration { d, _ := time.ParseDuration(s[name]); return d }
 	p := policy{
-		replicas: number("replicas"), maxAttempts: number("max-attempts"), deadLetter: s["dead-letter-topic"],
+		terms:       terms{key: s["key"], keyInFlight: max(1, number("key-in-flight")), replicas: max(1, number("replicas"))},
+		maxAttempts: number("max-attempts"), deadLetter: s["dead-letter-topic"],
 		maxDepth: number("max-depth"), dropOldest: s["when-full"] == "drop-oldest",
 		ttl: duration("message-ttl"), maxDefer: duration("max-defer"), retain: duration("retain"), idleDelete: duration("idle-delete") > 0,
 		newChannelFromPast: s["new-channel-from"] != "" && s["new-channel-from"] != "end", noCreate: s["auto-create"] == "false",
+	}
+	if s["dedupe"] != "" {
+		p.window = cmp.Or(duration("dedupe-window"), 5*time.Minute)
+		p.retain = max(p.retain, p.window)
 	}
 	bySize := s["retain-bytes"] != "" && s["retain-bytes"] != "0"
 	switch {
@@ -41,7 +47,7 @@ func effective(config, mesh Settings) policy {
 		p.survives = Wipe
 	case s["durability"] == "fsync":
 		p.survives = PowerCut
-	case s["durability"] == "disk" || p.retain > 0 || bySize:
+	case s["durability"] == "disk" || p.retain > 0 || bySize || p.homed():
 		p.survives = Kill
 	}
 	if bySize {
@@ -54,7 +60,12 @@ func effective(config, mesh Settings) policy {
 const EveryNode = -1
 
 // Configure says that a node has a policy for a topic in its config file. Call it before the first message.
-func (m *Model) Configure(node int, topic string, s Settings) { m.topic(topic).config[node] = s }
+func (m *Model) Configure(node int, topic string, s Settings) {
+	t := m.topic(topic)
+	if t.config[node] = s; node == EveryNode {
+		t.setTerms(node, nil, nil)
+	}
+}
 
 // SetPolicy says that a call begins which replaces or, with nil, deletes the policy of a topic. It returns the function to call with the
 // outcome.
@@ -62,6 +73,7 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	t := m.topic(topic)
 	c, end := m.begin(node)
 	t.policy = append(t.policy, version[Settings]{c, s})
+	t.setTerms(node, s, c)
 	t.blur()
 	return func(o Outcome) {
 		end(o)
@@ -183,7 +195,9 @@ func (m *Model) mayDrop(t *topic, limit int) {
 		for _, msg := range t.messages {
 			inLine := msg.keptItsPlace() && len(t.policy) == 1
 			if msg.mayBeOn(node) && (behind > limit || over && !inLine) {
-				msg.excuseAll()
+				if msg.excuseAll(); msg.loose { // one that no channel has got leaves the history, too
+					msg.retained = 0
+				}
 			}
 			if inLine {
 				behind -= m.copiesWaiting(msg, node)

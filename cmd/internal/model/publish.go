@@ -19,7 +19,10 @@ type batch struct {
 
 type message struct {
 	*batch
+	place
+	identity
 	body     string
+	fields   Fields
 	debts    map[string]*debt // by channel
 	survives Blow
 	retained time.Duration // how long it has to stay in the history
@@ -47,6 +50,7 @@ type debt struct {
 	attempts   int           // the most that a consumer has seen
 	deliveries int           // that consumers have seen
 	confirmed  time.Duration // when its node had surely processed a FIN; 0 is unknown
+	turn       turn
 
 	exact     bool // nothing has disturbed it, so the fields below are true of the node
 	state     state
@@ -112,7 +116,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	t := m.topic(topic)
 	t.used = m.now()
 	b := &batch{topic: t, node: node, began: m.now(), delay: delay}
-	first := len(t.messages)
+	first, number := len(t.messages), len(m.messages)
 	for _, body := range bodies {
 		msg := &message{batch: b, body: body, survives: Wipe, retained: forever, debts: map[string]*debt{anyChannel: {must: true}}}
 		for name, c := range t.channels {
@@ -120,6 +124,10 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 				msg.debts[name] = &debt{must: true, exact: true, since: b.began, notBefore: b.began + delay}
 			}
 		}
+		if msg.fields = FieldsOf(body); msg.fields.ID != "" {
+			t.ids[msg.fields.ID] = append(t.ids[msg.fields.ID], msg)
+		}
+		m.queueUp(msg, number)
 		m.weaken(msg)
 		m.messages[body], t.messages = msg, append(t.messages, msg)
 	}
@@ -137,6 +145,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 				}
 				d.exact = d.exact && o == OK
 			}
+			m.decide(msg, o)
 		}
 	}
 }
@@ -147,9 +156,10 @@ func (m *Model) weaken(msg *message) {
 	for _, p := range m.policiesOn(t, msg.node) {
 		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
 		msg.durable = msg.durable || p.survives > Stop
-		msg.roaming = msg.roaming || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle)
+		msg.roaming = msg.roaming || p.homed() || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle)
 	}
-	_, onePolicy := m.onlyPolicy(t)
+	p, onePolicy := m.onlyPolicy(t)
+	predictable := !msg.roaming || p.homed() && (p.key == "" || msg.delay == 0) // a deferred message that waits for its key may count as either
 	steady := m.steadyFor(Settle)
 	if msg.roaming = msg.roaming || m.ailing(msg.node); msg.roaming && !steady {
 		msg.doubled = true
@@ -169,7 +179,7 @@ func (m *Model) weaken(msg *message) {
 		if d := msg.debts[name]; d != nil {
 			there := m.sureFor(c, msg) && !m.deleting(&c.name)
 			d.must = d.must && there
-			d.exact = d.exact && d.must && steady && onePolicy && !held && !msg.roaming && !m.deleting(&t.name)
+			d.exact = d.exact && d.must && steady && onePolicy && !held && predictable && !m.deleting(&t.name)
 			if c.served > 0 && m.now()-c.served < transit { // the node may deliver it to a consumer that has just left
 				d.exact = false
 			}
@@ -195,6 +205,10 @@ func (m *Model) mustAccept(b *batch) bool {
 		switch {
 		case p.noCreate, p.idleDelete, p.maxDefer > 0 && b.delay > p.maxDefer:
 			return false
+		case p.replicas <= 1 && p.homed():
+			if !m.calm() || t.homeless {
+				return false
+			}
 		case p.replicas <= 1:
 			if !m.steadyFor(Settle) {
 				return false
@@ -202,6 +216,8 @@ func (m *Model) mustAccept(b *batch) bool {
 		case len(m.up) < p.replicas || t.policy.age(m) < Recovery || m.now()-m.troubled < Recovery:
 			return false
 		case !m.calm() && !m.spared:
+			return false
+		case p.homed() && p.window == 0 && len(m.faults) > 0: // a disk may fail one write, and only dedupe lets a node try that again
 			return false
 		}
 	}

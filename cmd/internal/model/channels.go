@@ -1,0 +1,109 @@
+package model
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// channelPolicy is what a policy for TOPIC:CHANNEL adds. The zero value is nothing.
+type channelPolicy struct {
+	filter                   string // /key=A,B or /key!=A,B
+	keyInFlight, maxInFlight int
+	maxRate                  float64       // in a second
+	firstDelay, longestDelay time.Duration // of retry-delay
+}
+
+// SetChannelPolicy says that a call begins which replaces the policy of a channel. It returns the function to call with the outcome.
+func (m *Model) SetChannelPolicy(node int, topic, channel string, s Settings) func(Outcome) {
+	p := channelPolicy{filter: s["filter"]}
+	p.keyInFlight, _ = strconv.Atoi(s["key-in-flight"])
+	p.maxInFlight, _ = strconv.Atoi(s["max-in-flight"])
+	p.maxRate, _ = strconv.ParseFloat(strings.TrimSuffix(s["max-rate"], "/s"), 64)
+	first, longest, _ := strings.Cut(s["retry-delay"], "..")
+	p.firstDelay, _ = time.ParseDuration(first)
+	p.longestDelay, _ = time.ParseDuration(longest)
+	t := m.topic(topic)
+	c, end := m.begin(node)
+	t.channel(channel).policy = append(t.channel(channel).policy, version[channelPolicy]{c, p})
+	t.blur()
+	return end
+}
+
+// channelPolicyFor returns the policy of a channel if all nodes have had it since a message was published.
+func (m *Model) channelPolicyFor(c *channel, msg *message) (channelPolicy, bool) {
+	all := c.policy.possible(m)
+	return all[0], len(all) == 1 && c.policy.age(m) >= m.now()-msg.began+Settle
+}
+
+// retryDelay returns the least time that a message waits after an attempt. It doubles, and jitter may take a sixth off the longest.
+func (p channelPolicy) retryDelay(attempt int) time.Duration {
+	return min(p.firstDelay<<min(max(attempt-1, 0), 20), max(p.longestDelay*5/6, p.firstDelay))
+}
+
+// leavesOut reports whether the filter drops a message. A body without the field passes.
+func (p channelPolicy) leavesOut(msg *message) bool {
+	name, values, filters := strings.Cut(p.filter, "=")
+	return filters && msg.fields.Key != "" && slices.Contains(strings.Split(values, ","), msg.fields.Key) == strings.HasSuffix(name, "!")
+}
+
+// applyFilters excuses the messages that a channel may leave out.
+func (m *Model) applyFilters(t *topic) {
+	for name, c := range t.channels {
+		for _, p := range c.policy.possible(m) {
+			for i := 0; p.filter != "" && i < len(t.messages); i++ {
+				if msg := t.messages[i]; p.leavesOut(msg) {
+					msg.excuse(name)
+					msg.excuse(anyChannel)
+				}
+			}
+		}
+	}
+}
+
+// keyInFlight returns how many messages of a message's key a channel may have in flight, at most.
+func (m *Model) keyInFlight(c *channel, msg *message) int {
+	if p, sure := m.channelPolicyFor(c, msg); sure && p.keyInFlight > 0 {
+		return p.keyInFlight
+	}
+	most := msg.era.keyInFlight
+	for _, v := range c.policy {
+		most = max(most, v.value.keyInFlight)
+	}
+	return most
+}
+
+// checkChannelPolicy checks a delivery that checkKey has recorded. Only with a home is max-in-flight exact.
+func (m *Model) checkChannelPolicy(c Consumer, msg *message) {
+	ch := msg.topic.channel(c.Channel)
+	p, sure := m.channelPolicyFor(ch, msg)
+	if !sure || !m.calm() || !m.steadyFor(2*m.timeout) {
+		return
+	}
+	if p.leavesOut(msg) {
+		m.Broken("filter", "%s/%s delivered %s, which filter=%s leaves out", c.Topic, c.Channel, msg, p.filter)
+	}
+	if p.maxRate > 0 { // each node may send one at once, saves a tenth of a second, and deliveries may arrive together
+		each := time.Duration(float64(time.Second) / p.maxRate)
+		ch.ratedUntil = max(ch.ratedUntil, m.now()) + each
+		if ch.ratedUntil > m.now()+transit+time.Second/10+time.Duration(len(m.up))*each {
+			m.Broken("limit", "%s/%s delivers faster than max-rate", c.Topic, c.Channel)
+		}
+	}
+	if p.maxInFlight == 0 || msg.era == nil || msg.era != msg.topic.era() {
+		return
+	}
+	held := slices.DeleteFunc(slices.Clone(msg.topic.messages), func(other *message) bool {
+		d := other.debts[c.Channel]
+		return d == nil || other.era != msg.era || other.movable || !m.holds(other, d, d.turn)
+	})
+	if len(held) > p.maxInFlight {
+		m.Broken("limit", "%s/%s has %v in flight, beyond max-in-flight", c.Topic, c.Channel, held)
+	}
+}
+
+// delaysRetries reports whether a channel has ever had a retry-delay. The model does not know its length.
+func (c *channel) delaysRetries() bool {
+	return slices.ContainsFunc(c.policy, func(v version[channelPolicy]) bool { return v.value.firstDelay > 0 })
+}

@@ -1,0 +1,98 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// A publisher that repeats a call sends the same id. The model wants a new name in the body each time, so that it can tell which of these
+// twins a node has stored. An OK for a twin is a debt of them all: one has to be delivered, and no second one may be.
+
+// identity is what is known of a message that has an id.
+type identity struct {
+	certain   bool          // it is stored: it was delivered, or it got an OK and cannot have been left out
+	decidedBy time.Duration // when it was stored or left out, at the latest; 0 is unknown
+	refused   bool
+	given     string // the id that a node has given to it
+}
+
+// twins returns the messages that have the same id and may be stored.
+func (msg *message) twins() []*message {
+	return slices.DeleteFunc(slices.Clone(msg.topic.ids[msg.fields.ID]), func(twin *message) bool { return twin == msg || twin.refused })
+}
+
+// surelyStored reports whether a node has a message. Of a batch it stores all or nothing, apart from repeats.
+func (msg *message) surelyStored() bool { return msg.certain || msg.stored && len(msg.twins()) == 0 }
+
+// longestWindow returns the longest dedupe-window that a topic has ever had.
+func (t *topic) longestWindow() (window time.Duration) {
+	for _, e := range t.eras {
+		window = max(window, e.window)
+	}
+	return window
+}
+
+// decide records the outcome of a message's publish.
+func (m *Model) decide(msg *message, o Outcome) {
+	window := msg.topic.longestWindow()
+	remembered := func(twin *message) bool {
+		expired := twin.decidedBy > 0 && !twin.shifted && msg.began > twin.decidedBy+window+Settle
+		return window > 0 && !expired && !(m.surelyDeleted(twin.deleted) && msg.began > twin.deleted.at+Settle)
+	}
+	twins := msg.twins()
+	if msg.refused = o == Refused; o == OK {
+		msg.okBefore, msg.decidedBy = len(m.messages), cmp.Or(msg.decidedBy, m.now())
+		msg.certain = msg.certain || !slices.ContainsFunc(twins, remembered)
+	}
+	if msg.fields.ID == "" || window == 0 || o == OK && msg.certain {
+		return
+	}
+	own := *msg.batch // its fate is no longer that of the others
+	own.acknowledged, own.stored, msg.batch = false, msg.certain, &own
+	for _, d := range msg.debts {
+		d.exact = false
+	}
+	for _, twin := range twins {
+		if o == OK && twin.okBefore == 0 && m.excludes(msg, twin, m.now()) { // it is stored by now, or will be left out
+			twin.okBefore = msg.okBefore
+		}
+	}
+}
+
+// excludes reports whether at most one of two twins may be stored until some time. A node finds ids in the retained messages, so it may forget
+// those of messages that are removed early.
+func (m *Model) excludes(a, b *message, until time.Duration) bool {
+	e, first := a.era, min(a.began, b.began)
+	kept := func(msg *message) bool { return msg.era == e && msg.retained >= e.window && !msg.shifted }
+	return e != nil && e == a.topic.era() && until-first < e.window && kept(a) && kept(b)
+}
+
+// checkTwins checks that a message which is delivered is no repeat of another one.
+func (m *Model) checkTwins(c Consumer, msg *message) {
+	msg.certain, msg.decidedBy = true, cmp.Or(msg.decidedBy, m.now())
+	for _, twin := range msg.twins() {
+		if twin.certain && m.excludes(msg, twin, max(msg.decidedBy, twin.decidedBy)) {
+			m.Broken("duplicate", "%s/%s delivered %s, although %s is stored and has the same id", c.Topic, c.Channel, msg, twin)
+		}
+	}
+}
+
+// Numbered says which message id a delivery has. A body that is de-duplicated is stored once, whatever nodes repeat among themselves.
+func (m *Model) Numbered(body, id string) {
+	msg := m.messages[body]
+	if msg == nil || msg.fields.ID == "" || msg.movable {
+		return
+	}
+	if msg.given = cmp.Or(msg.given, id); msg.given != id && m.excludes(msg, msg, cmp.Or(msg.decidedBy, m.now())) {
+		m.Broken("duplicate", "%s is stored twice, as %s and %s", msg, msg.given, id)
+	}
+}
+
+// owedForTwins reports whether a channel owes a message that may have been left out: it got an OK, and no twin has paid or is excused.
+func (msg *message) owedForTwins(channel string) bool {
+	return msg.okBefore > 0 && !slices.ContainsFunc(msg.twins(), func(twin *message) bool {
+		d := twin.debts[channel]
+		return twin.certain || twin.movable || d == nil || !d.must
+	})
+}

@@ -1,0 +1,187 @@
+package model
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+)
+
+// Fields are the parts of a body that policies name, as key=/key and dedupe=/id. A body may lack both, and need not be JSON.
+type Fields struct {
+	Name    string `json:"name"` // unique
+	Key     string `json:"key,omitempty"`
+	ID      string `json:"id,omitempty"`
+	Padding string `json:"padding,omitempty"`
+}
+
+// bodyPrefix precedes the name in a body that has Fields.
+const bodyPrefix = `{"name":"`
+
+// Body returns the body that has these fields.
+func (f Fields) Body() string {
+	body, _ := json.Marshal(f) // strings cannot fail
+	return string(body)
+}
+
+// FieldsOf returns the fields of a body.
+func FieldsOf(body string) (f Fields) {
+	if json.Unmarshal([]byte(body), &f) != nil {
+		return Fields{Name: Name(body)}
+	}
+	return f
+}
+
+// terms are the settings of a policy on which order and de-duplication depend.
+type terms struct {
+	key         string // /key, or topic
+	keyInFlight int
+	window      time.Duration // 0 without dedupe
+	survives    Blow
+	replicas    int
+}
+
+// homed reports whether one journal or node stores all publishes of the topic.
+func (t terms) homed() bool { return t.key != "" || t.window > 0 }
+
+// era is a time in which the terms of a topic do not change. Promises hold between the messages of one era.
+type era struct {
+	terms
+	set   *change               // nil if the terms hold from the start
+	begun bool                  // all members have had the policy
+	lanes map[string][]*message // by key, in the order of the calls
+}
+
+// era returns the current era of a topic, or nil if it never had a policy.
+func (t *topic) era() *era {
+	for _, e := range slices.Backward(t.eras) {
+		if e.set == nil || !e.set.refused {
+			return e
+		}
+	}
+	return nil
+}
+
+// holdsOn reports whether the era has begun, and a node surely has its policy.
+func (e *era) holdsOn(node int) bool {
+	if e == nil || !e.begun {
+		return false
+	}
+	return e.set == nil || e.set.isKnownTo(node)
+}
+
+// setTerms begins a new era, unless a node is told the terms that it has. A policy that names no home keeps its home.
+func (t *topic) setTerms(node int, s Settings, set *change) {
+	if e, next := t.era(), effective(t.config[EveryNode], s).terms; !e.holdsOn(node) || e.terms != next || s["home"] != "" {
+		t.eras = append(t.eras, &era{terms: next, set: set, begun: set == nil, lanes: map[string][]*message{}})
+	}
+}
+
+// beginEra notices when the last member gets a policy. One that is down may lead the home when it returns, so it counts.
+func (m *Model) beginEra(t *topic) {
+	if e := t.era(); e != nil && !e.begun {
+		e.begun = true
+		for node := range m.up {
+			e.begun = e.begun && e.set.isKnownTo(node)
+		}
+	}
+}
+
+// place is where a message stands among the others of its key.
+type place struct {
+	era        *era // nil if nothing is promised
+	key        string
+	number     int // of the messages that were sent before it
+	connection int // the number of the first message of its batch, or of its pipeline
+	okBefore   int // the number of the first message that was sent after its OK; 0 without an OK
+}
+
+// queueUp gives a new message its place. first is the number of the first message of its batch.
+func (m *Model) queueUp(msg *message, first int) {
+	msg.number, msg.connection = len(m.messages), first
+	if e := msg.topic.era(); e.holdsOn(msg.node) && e.homed() {
+		if msg.era = e; e.key != "topic" {
+			msg.key = msg.fields.Key
+		}
+		e.lanes[msg.key] = append(e.lanes[msg.key], msg)
+	}
+}
+
+// Pipeline says that the publishes of these bodies, which have begun, follow each other on one connection.
+func (m *Model) Pipeline(bodies []string) {
+	for _, body := range bodies {
+		m.messages[body].connection = m.messages[bodies[0]].connection
+	}
+}
+
+// precedes reports whether a message has to come before another one of its key. One whose publish has failed may be stored late, behind
+// those of other connections.
+func (msg *message) precedes(other *message) bool {
+	return msg.okBefore > 0 && other.number >= msg.okBefore || msg.connection == other.connection && msg.number < other.number
+}
+
+// turn is what consumers have seen of a debt since the last replay. It stays true through faults.
+type turn struct {
+	delivered bool
+	finished  bool
+	late      bool          // an answer may have come after the timeout, and so ended a later delivery
+	attempt   int           // the highest
+	held      bool          // a consumer has that attempt, and has not answered
+	sent      time.Duration // the node sent it at this time or later
+	seen      time.Duration // when it arrived
+}
+
+// checkKey checks a delivery against the others of its key, and records it.
+func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
+	if attempts < d.turn.attempt { // it has been on its way for longer than the timeout
+		return
+	}
+	before := d.turn
+	d.turn = turn{delivered: true, finished: before.finished, late: before.late, attempt: attempts, held: true, sent: msg.began, seen: m.now()}
+	if m.steadyFor(Settle) {
+		d.turn.sent = max(msg.began, m.now()-transit)
+	}
+	e := msg.era
+	if e == nil || e != msg.topic.era() || e.key == "" || ephemeral(c.Channel) || msg.movable || msg.lost {
+		return
+	}
+	broken := func(promise, format string, args ...any) {
+		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although "+format,
+			append([]any{c.Topic, c.Channel, msg, c.Node, attempts}, args...)...)
+	}
+	if m.holds(msg, d, before) {
+		broken("key-in-flight", "a consumer has it and its timeout has not passed")
+	}
+	limit := m.keyInFlight(msg.topic.channel(c.Channel), msg)
+	var others []*message // that are in flight
+	for _, other := range e.lanes[msg.key] {
+		o := other.debts[c.Channel]
+		if o == nil || other == msg || other.movable {
+			continue
+		}
+		if m.holds(other, o, o.turn) {
+			others = append(others, other)
+		}
+		switch {
+		case limit > 1:
+		case o.must && other.surelyStored() && other.precedes(msg):
+			broken("key-order", "%s has its key, came first and is not finished", other)
+		case o.turn.delivered && (d.must || before.finished && !before.late) && msg.precedes(other):
+			broken("key-order", "%s has its key, came later and was delivered", other)
+		}
+	}
+	if len(others) >= limit && m.holds(msg, d, d.turn) {
+		broken("key-in-flight", "%v of its key are in flight, and %d may be", others, limit)
+	}
+}
+
+// holds reports whether a delivery surely takes one of the places of its key now. Only an answer, the timeout or an operator frees it.
+func (m *Model) holds(msg *message, d *debt, t turn) bool {
+	return t.held && !t.late && d.must && !msg.shifted && m.now() < t.sent+m.timeout && m.operating == 0 && m.operated <= t.sent
+}
+
+// answered records a FIN or a REQ.
+func (m *Model) answered(d *debt, finished bool) {
+	t := &d.turn
+	t.late = t.late || !t.held || m.now() >= t.seen+m.timeout-transit
+	t.held, t.finished = false, t.finished || finished
+}

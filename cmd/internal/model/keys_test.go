@@ -1,0 +1,200 @@
+package model
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// body returns a new body with a key and an id.
+func (s *story) body(key, id string) string {
+	s.published++
+	return Fields{Name: fmt.Sprint("m", s.published), Key: key, ID: id}.Body()
+}
+
+// send publishes a message with a key and an id, through each node in turn.
+func (s *story) send(key, id string, o Outcome) string {
+	body := s.body(key, id)
+	s.Publish(1+s.published%3, "orders", []string{body}, 0)(o, "")
+	return body
+}
+
+func (s *story) handle(body string, attempts int) {
+	s.Delivered(billing, body, attempts)
+	s.Finished(billing, body)
+}
+
+func TestTheModelObjectsToKeysOutOfTurn(t *testing.T) {
+	ordered, shared := Settings{"key": "/key", "replicas": "3"}, Settings{"key": "/key", "key-in-flight": "2"}
+	tellBoth(t, []twoStories{
+		{"only the same key waits", "key-order", ordered, func(s *story, wrong bool) {
+			s.send("a", "", OK)
+			s.Delivered(billing, s.send(either(wrong, "a", "b"), "", OK), 1)
+		}},
+		{"bodies without the field share a key", "key-order", ordered, func(s *story, wrong bool) {
+			s.publish(0, OK)
+			s.Delivered(billing, s.send(either(wrong, "", "b"), "", OK), 1)
+		}},
+		{"a requeued message keeps its key, also through a crash", "key-order", ordered, func(s *story, wrong bool) {
+			first, second := s.send("a", "", OK), s.send("a", "", OK)
+			s.Delivered(billing, first, 1)
+			s.Requeued(billing, first, time.Hour)
+			if s.crash(Kill); !wrong {
+				s.handle(first, 2)
+			}
+			s.Delivered(billing, second, 1)
+		}},
+		{"a finished message comes again only before the next", "key-order", ordered, func(s *story, wrong bool) {
+			first, second := s.send("a", "", OK), s.send("a", "", OK)
+			if s.handle(first, 1); wrong {
+				s.handle(second, 1)
+			}
+			s.crash(Kill)
+			s.Delivered(billing, first, 1)
+		}},
+		{"a delivery that has timed out may arrive late", "key-order", ordered, func(s *story, wrong bool) {
+			s.Fault("cut", true)
+			first, second := s.send("a", "", OK), s.send("a", "", OK)
+			s.handle(first, 2)
+			s.handle(second, 1)
+			s.Delivered(billing, first, either(wrong, 3, 1))
+		}},
+		{"a publish that failed may come late", "key-order", ordered, func(s *story, wrong bool) {
+			s.Fault("cut", true)
+			first := s.send("a", "", either(wrong, OK, Unknown))
+			s.handle(s.send("a", "", OK), 1)
+			s.Delivered(billing, first, 1)
+		}},
+		{"calls that overlap have an order only on one connection", "key-order", ordered, func(s *story, wrong bool) {
+			bodies := []string{s.body("a", ""), s.body("a", "")}
+			s.Publish(1, "orders", bodies[:1], 0)
+			if s.Publish(1, "orders", bodies[1:], 0); wrong {
+				s.Pipeline(bodies)
+			}
+			s.handle(bodies[1], 1)
+			s.Delivered(billing, bodies[0], 1)
+		}},
+		{"order begins when all nodes have the policy", "key-order", Settings{"replicas": "3"}, func(s *story, wrong bool) {
+			s.SetPolicy(1, "orders", ordered)(OK)
+			s.wait(either(wrong, Settle, 0))
+			s.send("a", "", OK)
+			s.Delivered(billing, s.send("a", "", OK), 1)
+		}},
+		{"a takeover waits for the deadline", "key-in-flight", ordered, func(s *story, wrong bool) {
+			body := s.send("a", "", OK)
+			s.Delivered(billing, body, 1)
+			s.Down(2, Kill)
+			s.wait(either(wrong, s.timeout/2, s.timeout))
+			s.Delivered(billing, body, 2)
+		}},
+		{"an operator may take a message back", "key-in-flight", ordered, func(s *story, wrong bool) {
+			body := s.send("a", "", OK)
+			s.Fault("cut", true)
+			if s.Delivered(billing, body, 1); !wrong {
+				s.Disturb("orders")(OK)
+			}
+			s.Delivered(billing, body, 2)
+		}},
+		{"a key has its share on all nodes together", "key-in-flight", shared, func(s *story, wrong bool) {
+			for node := range either(wrong, 3, 2) {
+				s.Delivered(Consumer{1 + node, "orders", "billing"}, s.send("a", "", OK), 1)
+			}
+		}},
+	})
+}
+
+func TestTheModelHoldsChannelsToTheirPolicies(t *testing.T) {
+	keyed := Settings{"key": "/key", "replicas": "3"}
+	set := func(s *story, name, value string) {
+		s.SetChannelPolicy(1, "orders", "billing", Settings{name: value})(OK)
+		s.wait(2 * Settle)
+	}
+	tellBoth(t, []twoStories{
+		{"a filter leaves out", "filter", nil, func(s *story, wrong bool) {
+			set(s, "filter", either(wrong, "/key!=a,b", "/key=a,b"))
+			s.Delivered(billing, s.send("b", "", OK), 1)
+		}},
+		{"a filter excuses only what it leaves out", "lost", nil, func(s *story, wrong bool) {
+			set(s, "filter", "/key=a")
+			s.send(either(wrong, "", "b"), "", OK)
+			s.end()
+		}},
+		{"a retry waits", "early", nil, func(s *story, wrong bool) {
+			set(s, "retry-delay", "2s..1m")
+			body := s.publish(0, OK)
+			s.Delivered(billing, body, 1)
+			s.Requeued(billing, body, 0)
+			s.wait(either(wrong, time.Second, 2*time.Second))
+			s.Delivered(billing, body, 2)
+		}},
+		{"deliveries keep to max-rate", "limit", nil, func(s *story, wrong bool) {
+			set(s, "max-rate", "10/s")
+			for range 50 {
+				s.handle(s.publish(0, OK), 1)
+				s.wait(either(wrong, time.Second/20, time.Second/10))
+			}
+		}},
+		{"a channel has its own limit for each key", "key-order", keyed, func(s *story, wrong bool) {
+			set(s, "key-in-flight", either(wrong, "1", "2"))
+			s.send("a", "", OK)
+			s.Delivered(billing, s.send("a", "", OK), 1)
+		}},
+		{"with a home max-in-flight is exact", "limit", keyed, func(s *story, wrong bool) {
+			set(s, "max-in-flight", either(wrong, "1", "2"))
+			s.Delivered(billing, s.send("a", "", OK), 1)
+			s.Delivered(billing, s.send("b", "", OK), 1)
+		}},
+	})
+}
+
+func TestTheModelObjectsToRepeatsThatCountTwiceOrNever(t *testing.T) {
+	once := Settings{"dedupe": "/id", "dedupe-window": "1m", "key": "/key", "replicas": "3"}
+	tellBoth(t, []twoStories{
+		{"a repeat within the window is left out", "duplicate", once, func(s *story, wrong bool) {
+			s.handle(s.send("a", "1", OK), 1)
+			s.crash(Kill)
+			s.wait(either(wrong, 0, time.Minute))
+			s.Delivered(billing, s.send("a", "1", OK), 1)
+		}},
+		{"a repeat after the window is stored", "lost", once, func(s *story, wrong bool) {
+			s.handle(s.send("a", "1", OK), 1)
+			s.wait(either(wrong, 2*time.Minute, 0))
+			s.send("a", "1", OK)
+			s.end()
+		}},
+		{"bodies without an id are no repeats", "lost", once, func(s *story, wrong bool) {
+			id := either(wrong, "", "1")
+			s.handle(s.send("a", id, OK), 1)
+			s.send("a", id, OK)
+			s.end()
+		}},
+		{"a failed publish or its repeat arrives", "lost", once, func(s *story, wrong bool) {
+			s.Fault("cut", true)
+			first := s.send("a", "1", Unknown)
+			if s.send("a", "1", OK); !wrong {
+				s.handle(first, 1)
+			}
+			s.end()
+		}},
+		{"a failed publish that was repeated does not come late", "key-order", once, func(s *story, wrong bool) {
+			s.Fault("cut", true)
+			first := s.send("a", "1", Unknown)
+			s.send("a", "1", either(wrong, OK, Unknown))
+			s.handle(s.send("a", "2", OK), 1)
+			s.Delivered(billing, first, 1)
+		}},
+		{"the rest of a batch is stored", "lost", once, func(s *story, wrong bool) {
+			s.handle(s.send("a", "1", OK), 1)
+			bodies := []string{s.body("a", "1"), s.body("a", "2")}
+			if s.Publish(1, "orders", bodies, 0)(OK, ""); !wrong {
+				s.handle(bodies[1], 1)
+			}
+			s.end()
+		}},
+		{"a body has one message id", "duplicate", once, func(s *story, wrong bool) {
+			body := s.send("a", "1", OK)
+			s.Numbered(body, "x")
+			s.Numbered(body, either(wrong, "y", "x"))
+		}},
+	})
+}
