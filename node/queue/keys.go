@@ -8,6 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // This file joins a channel and its lanes: it fills them from the journals, reads bodies again, and makes each delivery durable before a
@@ -232,7 +233,7 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 	c := s.channel
 	for _, from := range stores {
 		l, lends := from.Store.(Lender)
-		if !lends || !slices.ContainsFunc(batch, func(m message.Message) bool { return m.Origin == from.origin }) {
+		if !lends || seeded.Sometimes(seeded.DeliverUnwritten, 1) || !slices.ContainsFunc(batch, func(m message.Message) bool { return m.Origin == from.origin }) {
 			continue
 		}
 		if err := l.Flush(); err != nil {

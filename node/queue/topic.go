@@ -163,7 +163,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		return ErrExiting
 	case r.refusal != nil && from == client:
 		return r.refusal
-	case r.away && from == client:
+	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
 		return ErrAway
 	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
 		return ErrNoQuorum

@@ -20,11 +20,16 @@ const (
 	SkipSync        Fault = "skip-sync"         // messages that should be synced before an answer are synced a second later
 	OneCopy         Fault = "one-copy"          // a replicated message is on the disk of one node
 	ForgetRetained  Fault = "forget-retained"   // a message is now and then missing from its topic's history
+
+	DeliverUnwritten Fault = "deliver-unwritten" // a message with a key is delivered before the journal has that, and the FIN before it
+	StoreLocally     Fault = "store-locally"     // a node stores a publish itself although the topic's home is elsewhere
+	RememberUnstored Fault = "remember-unstored" // an id counts as stored although its write has failed
 )
 
 // Faults returns all faults.
 func Faults() []Fault {
-	return []Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained}
+	return []Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
+		DeliverUnwritten, StoreLocally, RememberUnstored}
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an

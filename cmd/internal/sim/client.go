@@ -144,6 +144,11 @@ func (c *wire) read() (kind uint32, data []byte, err error) {
 // ask sends a command and reads its answer.
 func (c *wire) ask(body []byte, words ...any) answer {
 	c.send(body, words...)
+	return c.await()
+}
+
+// await reads the answer to a command.
+func (c *wire) await() answer {
 	c.SetReadDeadline(time.Now().Add(patience))
 	defer c.SetReadDeadline(time.Time{})
 	kind, data, err := c.read()
@@ -175,23 +180,35 @@ func numberOf(body string) int {
 	return number
 }
 
-// publish makes one call that publishes new messages; only a batch has more than one.
+// publish makes one call that publishes new messages; only a batch or a pipeline has more than one.
 func (w *world) publish(node int, topic, by string, count, size int, delay time.Duration) {
-	var bodies []string
-	var end func(model.Outcome, string)
-	w.tell(func(m *model.Model) {
+	p := publication{topic: topic, by: by, delay: delay}
+	w.tell(func(*model.Model) {
 		for range count {
-			w.published++
-			name := fmt.Sprintf("m%04d ", w.published)
-			bodies = append(bodies, name+strings.Repeat(name, size/len(name)))
+			p.bodies = append(p.bodies, w.newBody(size))
 		}
-		end = m.Publish(node, topic, bodies, delay)
 	})
-	a := w.send(node, topic, by, bodies, delay)
+	w.publishWithRetries(node, p)
+}
+
+// publishOnce makes a call, and reports whether the answer is OK.
+func (w *world) publishOnce(node int, p publication) bool {
+	if p.by == "tcp-pipeline" {
+		return w.pipeline(node, p)
+	}
+	var end func(model.Outcome, string)
+	w.tell(func(m *model.Model) { end = m.Publish(node, p.topic, p.bodies, p.delay) })
+	a := w.send(node, p.topic, p.by, p.bodies, p.delay)
+	w.answered(node, p.topic, p.bodies, a, end)
+	return a.outcome == model.OK
+}
+
+// answered tells the model the answer to a publish.
+func (w *world) answered(node int, topic string, bodies []string, a answer, end func(model.Outcome, string)) {
 	if strings.Contains(a.text, "max-depth") {
 		a.outcome = model.Full
 	}
-	w.say("  %s took %s and %d more for %s: %s", nodeName(node), model.Name(bodies[0]), count-1, topic, a.text)
+	w.say("  %s took %.50s and %d more for %s: %s", nodeName(node), bodies[0], len(bodies)-1, topic, a.text)
 	w.tell(func(*model.Model) { end(a.outcome, a.text) })
 }
 

@@ -21,8 +21,6 @@ var leftOut = map[string]string{
 	"it tells clients where to connect, and consumers here are told by their script": "GET /lookup, GET /nodes, GET /watch, POST /topic/tombstone, " +
 		"POST /topic/untombstone",
 	"it is a repair by hand, which the tests of raftstore make": "POST /raft/remove, POST /raft/off, POST /raft/on",
-	"the model does not know it yet":                            "retry-delay, max-rate, max-in-flight, filter",
-	"the model does not know keys yet":                          "GET /channel/keys, key, key-in-flight, dedupe, dedupe-window, home",
 	"it needs an authorization server":                          "AUTH",
 }
 

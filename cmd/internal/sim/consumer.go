@@ -100,7 +100,10 @@ func (c *consumer) session(ctx context.Context) {
 		}
 		attempts, id, body := int(binary.BigEndian.Uint16(data[8:])), string(data[10:26]), string(data[26:])
 		w.say("  %v gets %s, id %s, attempt %d", c, model.Name(body), id, attempts)
-		w.tell(func(m *model.Model) { m.Delivered(c.Consumer, body, attempts) })
+		w.tell(func(m *model.Model) {
+			m.Delivered(c.Consumer, body, attempts)
+			m.Numbered(body, id)
+		})
 		handlers.Go(func() { c.handle(connected, conn, id, body) })
 	}
 }

@@ -24,7 +24,10 @@ func Plan(seed uint64) Script {
 	if p.IntN(4) == 0 {
 		fill = []move{(*planner).keepBusy}
 	}
-	p.setUp()
+	keys := seed%3 == 0
+	if p.setUp(keys, seed%6 <= 1); keys && p.IntN(3) > 0 {
+		fill = []move{(*planner).keepKeysBusy}
+	}
 	for _, fault := range some(p, faults, 1+p.IntN(3)) { // each round builds up some state, strikes it, and often tries what is left
 		p.take(pick(p, fill...))
 		for _, m := range some(p, p.moves, len(p.moves)) {
@@ -105,6 +108,9 @@ var features = []feature{
 	{"", []move{(*planner).changePolicy}},
 }
 
+// channelSettings are those of policies for channels. Filters and key-in-flight matter only in plans with keys.
+var channelSettings = []string{"retry-delay={1s,1s..8s}", "max-in-flight={1,3}", "max-rate=20/s", "filter={/key=k0,/key!=k1}", "key-in-flight={1,2}"}
+
 // faults are what happens to machines. Most are undone a little later, and some stay while other steps are taken.
 var faults = []move{
 	restart("stop node=%d"),
@@ -139,6 +145,7 @@ type planner struct {
 	nodes            int
 	topics, channels []string
 	storage          string // the settings of its policies that say how safe messages are
+	keying           string // those that give the topics a home, if any
 	settings         string // the others
 	otherSettings    string // what a change of policy may bring instead
 	moves            []move // of its features
@@ -157,12 +164,7 @@ func some[T any](p *planner, list []T, n int) []T {
 // add adds a step. In its text {a,b} stands for one of these alternatives, NODE for a node's number, DISK for a fault of a disk, and TOPIC
 // and CHANNEL for those arguments. Of two arguments with one name the first stays.
 func (p *planner) add(format string, args ...any) {
-	line := fmt.Sprintf(format, args...)
-	for strings.Contains(line, "{") {
-		before, rest, _ := strings.Cut(line, "{")
-		choices, after, _ := strings.Cut(rest, "}")
-		line = before + pick(p, strings.Split(choices, ",")...) + after
-	}
+	line := p.choose(fmt.Sprintf(format, args...))
 	for strings.Contains(line, "NODE") {
 		line = strings.Replace(line, "NODE", fmt.Sprint(p.node()), 1)
 	}
@@ -178,21 +180,37 @@ func (p *planner) add(format string, args ...any) {
 	p.script = append(p.script, step)
 }
 
+// choose replaces each {a,b} with one of these alternatives.
+func (p *planner) choose(text string) string {
+	for strings.Contains(text, "{") {
+		before, rest, _ := strings.Cut(text, "{")
+		choices, after, _ := strings.Cut(rest, "}")
+		text = before + pick(p, strings.Split(choices, ",")...) + after
+	}
+	return text
+}
+
 func (p *planner) node() int { return 1 + p.IntN(p.nodes) }
 func (p *planner) wait()     { p.add("wait for={1ms,30ms,300ms,1s,3s,6s,6s,6s,12s,35s}") }
 
-func (p *planner) setUp() {
+func (p *planner) setUp(keys, channelPolicies bool) {
 	group := ""
 	if p.nodes >= 3 {
 		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s}"
 	}
+	verbs := []string{"configure", "policy", "policy", "policy", "policy"}
+	if keys { // a config file cannot give a home to a topic of a mesh
+		group, verbs = group+" "+p.addKeys(), verbs[1:]
+	}
 	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} %s", p.nodes, group)
 	for _, topic := range p.topics {
-		p.add("%s node=NODE topic=%s %s %s", pick(p, "configure", "policy", "policy", "policy", "policy"),
-			topic, p.storage, p.settings)
+		p.add("%s node=NODE topic=%s %s %s %s", pick(p, verbs...), topic, p.storage, p.keying, p.settings)
 		for _, channel := range p.channels {
 			if p.IntN(10) > 0 {
 				p.add("create topic=%s channel=%s", topic, channel)
+			}
+			if channelPolicies {
+				p.add("channel-policy node=NODE topic=%s channel=%s %s %s", topic, channel, pick(p, channelSettings...), pick(p, channelSettings...))
 			}
 		}
 	}
@@ -214,9 +232,9 @@ func (p *planner) changePolicy() {
 	case 0:
 		p.add("no-policy node=NODE TOPIC")
 	case 1:
-		p.add("policy node=NODE TOPIC {,by=change} %s %s", p.storage, p.otherSettings)
+		p.add("policy node=NODE TOPIC {,by=change} %s %s %s", p.storage, p.keying, p.otherSettings)
 	default:
-		p.add("policy node=NODE TOPIC {,by=change} %s %s", p.drawStorage(), p.settings)
+		p.add("policy node=NODE TOPIC {,by=change} %s {,%s} %s", p.drawStorage(), p.keying, p.settings)
 	}
 }
 

@@ -94,6 +94,18 @@ func holds(t *testing.T, script Script) {
 	}
 }
 
+func readScript(t *testing.T, file string) (_ Script, text []byte) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	script, err := Parse(string(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return script, text
+}
+
 func TestScripts(t *testing.T) {
 	files, _ := filepath.Glob(*scripts)
 	if len(files) == 0 {
@@ -101,14 +113,7 @@ func TestScripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			script, err := Parse(string(text))
-			if err != nil {
-				t.Fatal(err)
-			}
+			script, text := readScript(t, file)
 			if bytes.Contains(text, []byte("\n# fails: ")) && *runs == 1 {
 				t.Skip("it shows a fault that is not mended yet; -runs=20 runs it")
 			}

@@ -21,17 +21,18 @@ type verb struct {
 
 const (
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
-	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|http|http-lines|http-batch "
+	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|http|http-lines|http-batch "
 )
 
 // verbs is the language of scripts. A step returns when its calls are answered, unless it says otherwise.
 var verbs = map[string]verb{
-	"mesh":      {(*world).formMesh, "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D disk-scale=N delay=D"},
+	"mesh":      {(*world).formMesh, "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D disk-scale=N delay=D keys=N retries=N"},
 	"configure": {func(*world, Step) {}, policyArgs()}, // a policy in a node's config file, from its first start on
 	"wait":      {func(_ *world, s Step) { time.Sleep(s.duration("for", model.Settle)) }, "for=D"},
 
 	"publish": {(*world).publishNow, publishArgs},
 	"traffic": {(*world).startTraffic, publishArgs + "every=D"},
+	"repeat":  {(*world).repeat, "node=N"},
 	"consume": {(*world).consume, queueArgs + "id=N ready=N work=D answer=finish|requeue|ignore|touch every=N delay=D"},
 	"follow":  {(*world).follow, "topic=S channel=S id=N ready=N work=D fail-every=N"},
 	"close":   {(*world).closeConsumer, "id=N how=politely|abruptly|by-operator"},
@@ -50,6 +51,8 @@ var verbs = map[string]verb{
 	"replay":    {(*world).replay, queueArgs + "from=S"},
 	"look":      {(*world).look, ""},
 	"backup":    {(*world).backUp, backupArgs},
+
+	"channel-policy": {(*world).setChannelPolicy, policyArgs() + " channel=S"},
 
 	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at-sync-within=D"},
 	"start":  {(*world).start, "node=N"},
@@ -247,7 +250,7 @@ func (w *world) setPolicy(s Step) {
 	settings := model.Settings{"durability": "memory", "replicas": "1", "retain": "0", "retain-bytes": "0"}
 	if cmp.Or(named["replicas"], "1") != "1" {
 		settings["durability"] = "fsync"
-	} else if named["retain"]+named["retain-bytes"] != "" {
+	} else if named["retain"]+named["retain-bytes"]+named["key"]+named["dedupe"] != "" {
 		settings["durability"] = "disk"
 	}
 	maps.Copy(settings, named)
@@ -266,6 +269,17 @@ func (w *world) setPolicy(s Step) {
 	w.judged(func(m *model.Model) func(model.Outcome) { return m.SetPolicy(s.node(), s.topic(), settings) },
 		func() model.Outcome {
 			return w.call(s.node(), nsqdPort, "POST /policy/"+action, string(text), "pattern", s.topic()).outcome
+		})
+}
+
+func (w *world) setChannelPolicy(s Step) {
+	settings, channel := settingsOf(s), s.text("channel", "billing")
+	body, _ := json.Marshal(settings) // strings cannot fail
+	w.judged(func(m *model.Model) func(model.Outcome) {
+		return m.SetChannelPolicy(s.node(), s.topic(), channel, settings)
+	},
+		func() model.Outcome {
+			return w.call(s.node(), nsqdPort, "POST /policy/set", string(body), "pattern", s.topic()+":"+channel).outcome
 		})
 }
 
@@ -300,6 +314,7 @@ func (w *world) look(Step) {
 			w.call(n.number, nsqdPort, "GET /topic/peek", "", "topic", topic)
 			for _, channel := range channels[topic] {
 				w.call(n.number, nsqdPort, "GET /channel/peek", "", "topic", topic, "channel", channel)
+				w.call(n.number, nsqdPort, "GET /channel/keys", "", "topic", topic, "channel", channel)
 			}
 		}
 	}

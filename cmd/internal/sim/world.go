@@ -93,10 +93,11 @@ type world struct {
 	traffic   sync.WaitGroup
 	closing   sync.WaitGroup // of nodes that have crashed
 
-	mu        sync.Mutex
-	model     *model.Model
-	used      map[string]bool // HTTP routes as "POST /pub", and TCP commands
-	published int
+	mu           sync.Mutex
+	model        *model.Model
+	used         map[string]bool // HTTP routes as "POST /pub", and TCP commands
+	published    int
+	publications []publication
 }
 
 // node is a machine.

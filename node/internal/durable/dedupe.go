@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -67,7 +68,7 @@ func (s *stream) PublishOnce(batch []message.Message) (queue.Once, error) {
 	fresh, claimed, err := w.claim(s.topic, batch, ids, done)
 	if err == nil && len(fresh) > 0 {
 		err = s.stored.Publish(fresh)
-		w.settle(claimed, err == nil)
+		w.settle(claimed, err == nil || seeded.Sometimes(seeded.RememberUnstored, 1))
 	}
 	once.Stored = fresh
 	return once, err

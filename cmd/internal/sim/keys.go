@@ -1,0 +1,140 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
+)
+
+// publication is a call that publishes, as a publisher remembers it.
+type publication struct {
+	topic, by string
+	bodies    []string
+	delay     time.Duration
+	failed    bool
+}
+
+// newBody returns a body with a new name. With "mesh keys=N" most have an id and one of N keys. w.mu is held.
+func (w *world) newBody(size int) string {
+	w.published++
+	name, keys := fmt.Sprintf("m%04d", w.published), w.script[0].number("keys", 0)
+	padding := strings.Repeat(name+" ", size/len(name+" "))
+	if keys == 0 || w.published%11 == 0 {
+		return name + " " + padding
+	}
+	return model.Fields{Name: name, ID: name, Key: fmt.Sprint("k", w.published*2/3%keys), Padding: padding}.Body()
+}
+
+// again returns the publication with the same ids and keys. The names are new, as the model needs them.
+func (w *world) again(p publication) publication {
+	p.bodies = slices.Clone(p.bodies)
+	w.tell(func(*model.Model) {
+		for i, body := range p.bodies {
+			f := model.FieldsOf(body)
+			f.Name = model.Name(w.newBody(0))
+			p.bodies[i] = f.Body()
+		}
+	})
+	return p
+}
+
+// publishWithRetries makes a call and, with "mesh retries=N", repeats it at once through the next nodes while it fails.
+func (w *world) publishWithRetries(node int, p publication) {
+	p.failed = !w.publishOnce(node, p)
+	for retries := w.script[0].number("retries", 0); p.failed && retries > 0; retries-- {
+		node = node%w.script[0].number("nodes", 1) + 1
+		p.failed = !w.publishOnce(node, w.again(p))
+	}
+	w.tell(func(*model.Model) { w.publications = append(w.publications, p) })
+}
+
+// repeat publishes again through a node: the last calls that failed, and the last one that did not, whose answer a publisher may have
+// missed. A batch gains a new message and a repeat of that, so that it is stored in part.
+func (w *world) repeat(s Step) {
+	var chosen []publication
+	w.tell(func(*model.Model) {
+		left := map[bool]int{true: 3, false: 1}
+		for _, p := range slices.Backward(w.publications) {
+			if left[p.failed]--; left[p.failed] >= 0 {
+				chosen = append(chosen, p)
+			}
+		}
+	})
+	for _, p := range slices.Backward(chosen) {
+		if len(p.bodies) > 1 {
+			w.tell(func(*model.Model) {
+				fresh := w.newBody(0)
+				p.bodies = slices.Concat(p.bodies, []string{fresh, fresh})
+			})
+		}
+		w.publishOnce(s.node(), w.again(p))
+	}
+}
+
+// pipeline sends a PUB for each body on one connection before it reads the answers, and reports whether all are OK.
+func (w *world) pipeline(node int, p publication) (ok bool) {
+	var ends []func(model.Outcome, string)
+	w.tell(func(m *model.Model) {
+		for _, body := range p.bodies {
+			ends = append(ends, m.Publish(node, p.topic, []string{body}, 0))
+		}
+		m.Pipeline(p.bodies)
+	})
+	c, err := w.connect(context.Background(), node)
+	a := answer{outcome: model.OK}
+	if err != nil {
+		a = failed(err)
+	} else {
+		defer c.Close()
+		for _, body := range p.bodies {
+			c.send([]byte(body), "PUB", p.topic)
+		}
+	}
+	for i, end := range ends {
+		if a.outcome == model.OK { // an error ends the connection, and is the answer to the rest as well
+			a = c.await()
+		}
+		w.answered(node, p.topic, p.bodies[i:i+1], a, end)
+	}
+	return a.outcome == model.OK
+}
+
+// keyed is the feature of a topic with a home. A plan has it in addition to the others, so that it meets them all.
+var keyed = feature{
+	"{key=/key,key=/key,key=/key dedupe=/id,key=/key dedupe=/id,key=/key key-in-flight=2,key=/key key-in-flight=3 dedupe=/id,key=topic," +
+		"dedupe=/id} {,dedupe-window=20s}",
+	[]move{
+		one("repeat node=NODE"),
+		func(p *planner) {
+			if p.IntN(3) == 0 { // seldom, because order then begins anew
+				p.add("policy node=NODE TOPIC %s %s %s home={auto,nodeNODE}", p.storage, p.keying, p.settings)
+			}
+		},
+		one("publish node=NODE TOPIC count={3,8} by=tcp-pipeline"),
+		one("traffic node=NODE TOPIC count={10,30} every={1ms,100ms,700ms} by={tcp,http}"),
+		one(consumeLine + "ready={5,20} work={10ms,300ms,3s,8s}"),
+	},
+}
+
+// keepKeysBusy gives the keys a backlog, consumers on two nodes, and a publisher that goes on for a while.
+func (p *planner) keepKeysBusy() {
+	topic := "topic=" + pick(p, p.topics...)
+	p.add("publish node=NODE %s count=30 by={tcp-batch,tcp-pipeline}", topic)
+	p.add("traffic node=NODE %s count=30 every={30ms,300ms} by={tcp,http}", topic)
+	p.add("consume id=11 node=NODE %s CHANNEL ready=4 work={10ms,300ms,300ms,3s}", topic)
+	p.add("consume id=12 node=NODE %s CHANNEL ready=4 work={10ms,300ms,300ms,3s}", topic)
+}
+
+// addKeys gives the topics a home, and returns the arguments of the step "mesh" that go with it.
+func (p *planner) addKeys() string {
+	p.keying = p.choose(keyed.settings)
+	if !strings.Contains(p.keying, "dedupe=") {
+		p.keying = strings.TrimSuffix(p.keying, "dedupe-window=20s")
+	}
+	p.moves = append(p.moves, keyed.moves...)
+	return "keys={2,3,8} {,retries=2}"
+}
