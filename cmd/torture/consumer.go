@@ -15,10 +15,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// answer records a delivery. Then it finishes most messages, and requeues, touches or ignores some.
-func (t *torture) answer(c model.Consumer, got *nsq.Message) (finished bool) {
+// answer records a delivery and works on it. Then it finishes most messages, and requeues, touches or ignores some.
+func (t *torture) answer(c model.Consumer, got *nsq.Message, work time.Duration) (finished bool) {
 	body := string(got.Body)
-	t.ledger.delivered(c, body, got.Attempts)
+	t.ledger.delivered(c, got)
+	time.Sleep(work)
 	finish := func() {
 		t.ledger.tell(func(m *model.Model) { m.Finished(c, body) })
 		got.Finish()
@@ -99,7 +100,7 @@ func (s *session) receive(ctx context.Context, until time.Time) error {
 			if err != nil {
 				return err
 			}
-			if m.Delegate = s; s.run.answer(s.who, m) {
+			if m.Delegate = s; s.run.answer(s.who, m, 0) {
 				s.finished[m.ID] = string(m.Body)
 			}
 		}
@@ -136,7 +137,7 @@ func (s *session) close() error {
 		switch {
 		case kind == nsq.FrameTypeMessage: // was already in transit
 			if m, err := nsq.DecodeMessage(data); err == nil {
-				s.run.ledger.delivered(s.who, string(m.Body), m.Attempts)
+				s.run.ledger.delivered(s.who, m)
 			}
 		case kind == nsq.FrameTypeError:
 			s.refused(data)
@@ -198,7 +199,7 @@ func (t *torture) libraryConsumer(ctx context.Context, ours bool, topic, channel
 	defer t.ledger.during(func(m *model.Model) func() { return m.Connect(who(model.EveryNode)) })()
 	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error {
 		m.DisableAutoResponse()
-		t.answer(who(t.nodeAt(m.NSQDAddress)), m)
+		t.answer(who(t.nodeAt(m.NSQDAddress)), m, t.workTime())
 		return nil
 	}), 4)
 	address := ""

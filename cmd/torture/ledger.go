@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqio/go-nsq"
+
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 )
 
@@ -127,8 +129,9 @@ func (l *ledger) up(n *node) {
 	})
 }
 
-// publish makes the bodies of n messages, and returns the function to call with the outcome of their publish.
-func (l *ledger) publish(node, topic, n int, delay time.Duration, padding func() int) (bodies []string, end func(model.Outcome, string)) {
+// publish makes the bodies of n messages, and returns the function to call with the outcome of their publish. They repeat the earlier
+// bodies, if there are any.
+func (l *ledger) publish(node, topic, n int, delay time.Duration, padding func() int, earlier ...string) (bodies []string, end func(model.Outcome, string)) {
 	var first int
 	var answered func(model.Outcome, string)
 	l.tell(func(m *model.Model) {
@@ -137,6 +140,9 @@ func (l *ledger) publish(node, topic, n int, delay time.Duration, padding func()
 			name := fmt.Sprint("m", l.published)
 			check := crc32.ChecksumIEEE([]byte(name)) // so that no flipped bit makes one message of another
 			bodies, l.published = append(bodies, fmt.Sprintf("%s %x%s", name, check, strings.Repeat(".", padding()))), l.published+1
+		}
+		if l.setting.keyed() {
+			addFields(bodies, earlier)
 		}
 		answered = m.Publish(node, topicName(topic), bodies, delay)
 	})
@@ -160,10 +166,12 @@ func (l *ledger) acknowledgedAfter(at time.Duration) bool {
 func (l *ledger) mayAlter() bool { return l.blows[model.Wipe] > 0 && !l.setting.durable() }
 
 // delivered records a delivery before it is answered.
-func (l *ledger) delivered(c model.Consumer, body string, attempts uint16) {
+func (l *ledger) delivered(c model.Consumer, got *nsq.Message) {
+	body := string(got.Body)
 	l.tell(func(m *model.Model) {
 		if m.Published(body) || !l.mayAlter() {
-			m.Delivered(c, body, int(attempts))
+			m.Delivered(c, body, int(got.Attempts))
+			m.Numbered(body, string(got.ID[:]))
 		}
 	})
 }

@@ -56,16 +56,21 @@ func (p *producer) publish() int {
 	if rand.IntN(3) == 0 {
 		send = p.overHTTP
 	}
-	p.send(send, at, topic, n, delay, func() int { return rand.IntN(400) })
+	padding := func() int { return rand.IntN(400) }
+	bodies, ok := p.send(send, at, topic, n, delay, padding)
+	for tries := 1; p.run.repeats(ok, tries); tries++ {
+		at = p.run.nodeAfter(at)
+		_, ok = p.send(send, at, topic, n, delay, padding, bodies...)
+	}
 	return n
 }
 
 // sender is a way to publish.
 type sender func(at *node, topic string, delay time.Duration, bodies [][]byte) error
 
-// send publishes n messages and records the outcome.
-func (p *producer) send(by sender, at *node, topic, n int, delay time.Duration, padding func() int) {
-	texts, end := p.run.ledger.publish(at.index, topic, n, delay, padding)
+// send publishes n messages, or repeats the earlier ones, and records the outcome.
+func (p *producer) send(by sender, at *node, topic, n int, delay time.Duration, padding func() int, earlier ...string) (texts []string, ok bool) {
+	texts, end := p.run.ledger.publish(at.index, topic, n, delay, padding, earlier...)
 	var bodies [][]byte
 	for _, text := range texts {
 		bodies = append(bodies, []byte(text))
@@ -83,6 +88,7 @@ func (p *producer) send(by sender, at *node, topic, n int, delay time.Duration, 
 		p.run.noteError(at, err)
 		time.Sleep(20 * time.Millisecond)
 	}
+	return texts, err == nil
 }
 
 func (p *producer) overTCP(at *node, topic string, delay time.Duration, bodies [][]byte) error {

@@ -30,6 +30,8 @@ var settings = map[string]setting{
 	"relay":    {policy: map[string]string{"durability": "fsync"}, relayed: true},
 	"retain":   {policy: map[string]string{"durability": "fsync", "retain": "1h"}},
 	"replicas": {policy: map[string]string{"replicas": "3"}},
+	"keys":     {policy: map[string]string{"replicas": "3", "key": "/key", "dedupe": "/id"}},
+	"shares":   {policy: map[string]string{"replicas": "3", "key": "/key", "key-in-flight": "3"}},
 	"raft":     {flags: []string{"--raft-bootstrap-expect=3"}, raft: true},
 }
 
@@ -39,6 +41,9 @@ func (s setting) durable() bool { return s.policy != nil }
 func (s setting) synced() bool { return s.durable() && s.policy["durability"] != "disk" }
 
 func (s setting) replicated() bool { return s.policy["replicas"] != "" }
+
+// keyed reports whether bodies have a key and an id.
+func (s setting) keyed() bool { return s.policy["key"] != "" }
 
 func settingNames() []string { return slices.Sorted(maps.Keys(settings)) }
 

@@ -80,6 +80,7 @@ func TestNodesKeepTheirGuarantees(t *testing.T) {
 		"fsync":  {"kill", "powercut", "restart"},
 		"relay":  {"kill", "pause", "operator"},
 		"retain": {"kill", "restart", "operator"},
+		"keys":   {"kill", "pause", "restart"},
 	} {
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()
@@ -122,6 +123,7 @@ func TestSeededBugsAreDetected(t *testing.T) {
 		seeded.SkipSync:        "messages lost",
 		seeded.OneCopy:         "messages lost",
 		seeded.ForgetRetained:  "history: ",
+		seeded.StoreLocally:    "key-",
 		"upgrade":              "messages lost", // to a node that keeps nothing at a stop
 		"a disk that lies":     "",              // under a correct node
 	} {
@@ -136,6 +138,8 @@ func TestSeededBugsAreDetected(t *testing.T) {
 				cfg.setting, cfg.faults = "fsync", []string{"kill"}
 			case seeded.OneCopy:
 				cfg.setting, cfg.faults = "replicas", []string{"wipe"}
+			case seeded.StoreLocally:
+				cfg.setting = "keys"
 			case seeded.ForgetRetained:
 				cfg.setting = "retain"
 			case seeded.SkipSync:

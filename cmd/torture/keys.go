@@ -1,0 +1,46 @@
+package main
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
+)
+
+const (
+	messageKeys = 300 // of each topic: so few that messages wait for their key, and so many that the keys keep up with the producers
+	mostTries   = 10  // of a publish
+)
+
+// addFields gives each body of a batch an id and a key, which are those of the earlier batch if it is a repeat. Runs of bodies share a key,
+// so that the order inside a batch matters.
+func addFields(bodies, earlier []string) {
+	key := rand.IntN(messageKeys)
+	for i, body := range bodies {
+		f := model.Fields{ID: model.Name(body), Key: fmt.Sprint("k", (key+i/3)%messageKeys)}
+		if earlier != nil {
+			f = model.FieldsOf(earlier[i])
+		}
+		f.Name, f.Padding = model.Name(body), body
+		bodies[i] = f.Body()
+	}
+}
+
+// repeats reports whether a producer publishes the same messages again: after a failure, and now and then as if it had missed the OK.
+func (t *torture) repeats(ok bool, tries int) bool {
+	return settings[t.cfg.setting].policy["dedupe"] != "" && tries < mostTries && (!ok || rand.IntN(20) == 0)
+}
+
+func (t *torture) nodeAfter(n *node) *node {
+	nodes := t.members()
+	return nodes[(n.index+1)%len(nodes)]
+}
+
+// workTime returns how long a handler takes. Handlers that took no time would hardly ever have two messages of a key at once.
+func (t *torture) workTime() time.Duration {
+	if !settings[t.cfg.setting].keyed() {
+		return 0
+	}
+	return rand.N(3 * time.Millisecond)
+}
