@@ -100,8 +100,9 @@ browser: ## test the admin pages in Chromium
 	go test -C admin/pages/browser -count=1 -parallel=3 -timeout $(PATIENCE)
 
 .PHONY: controls
-controls: ## see that the torture suite finds the nodes that break a promise
+controls: ## see that the torture suite and the simulation find the nodes that break a promise
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE)
+	go test -tags=seeded -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./cmd/internal/sim
 
 .PHONY: conformance
 conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)
@@ -148,6 +149,11 @@ peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ an
 	cmd/bench/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-compare=bin/peers/last.json
+
+.PHONY: bounds
+bounds: build ## show the memory for keys, waiting messages and ids, within their limits and at ten times those (three minutes, 1 GB of disk)
+	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
+	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -bounds=10 $(FLAGS)
 
 .PHONY: distance
 distance: build ## compare replicated publishes with JetStream's at 1, 10 and 40 ms between the nodes (two minutes)

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	bodySize = 200              // bytes of a message: job, number, when it was due, padding
+	bodySize = 200              // bytes of a message: job, number, when it was due, key, padding
 	mostSent = 1 << 26          // messages of a job
 	pace     = time.Millisecond // between bursts, where messages are sent by the clock
 )
@@ -77,6 +77,7 @@ func (j *job) next(n int) [][]byte {
 		binary.LittleEndian.PutUint64(b, j.id)
 		binary.LittleEndian.PutUint64(b[8:], uint64(j.sent))
 		binary.LittleEndian.PutUint64(b[16:], uint64(j.due.UnixNano()))
+		binary.LittleEndian.PutUint16(b[24:], uint16(j.sent%keys))
 		bodies[i] = b
 		j.sent++
 	}

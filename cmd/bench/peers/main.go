@@ -64,6 +64,8 @@ var (
 var systems = []system{
 	{"nsqmesh", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmesh, true},
 	{"nsqmesh, its Go client", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmeshOwn, true},
+	{"nsqmesh, 10,000 keys", "nsqmesh", []string{"nsqmesh", "version"}, []level{fsync, copies}, startOrdered, false},
+	{"nsqmesh, keys and dedupe", "nsqmesh", []string{"nsqmesh", "version"}, []level{copies}, startOrderedOnce, false},
 	{"nsqd", "nsqd", []string{"nsqd", "-version"}, oneNode, startNsqd, false},
 	{"NATS JetStream", "nats-server", []string{"nats-server", "-v"}, levels, startJetStream, true},
 	{"Redis Streams", "redis-server", []string{"redis-server", "-v"}, oneNode, startRedis, true},
@@ -82,6 +84,7 @@ func main() {
 	distance := flag.Bool("distance", false, "instead of these jobs, publish to three replicas that are 1, 10 and 40 ms apart")
 	spread := flag.Int("spread", 0, "instead of these jobs, see where the copies are in a mesh of this number of nodes, and what a node costs at rest")
 	zones := flag.Int("zones", 0, "how many zones the nodes of -spread are in")
+	bounds := flag.Float64("bounds", 0, "instead of these jobs, show the memory for keys and ids at this multiple of their limits")
 	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
 	if *distance {
@@ -116,6 +119,9 @@ func main() {
 		err = measureDistance(os.Stdout, here, *rounds)
 	case *spread > 0:
 		err = measureSpread(os.Stdout, *spread, *zones)
+	case *bounds > 0:
+		here = systems[:1]
+		err = measureBounds(os.Stdout, *bounds)
 	default:
 		compare(here, run, work, *rounds, *past, *file)
 	}

@@ -73,7 +73,7 @@ func startMesh(v *server, l level, own bool) (broker, error) {
 		settings += `,"retain":"1h"`
 	}
 	if err == nil {
-		err = retry(func() error { return post(first.web+"/policy/set?pattern=bench", "{"+settings+"}") }) // until the nodes have met
+		err = retry(func() error { return post(first.web+"/policy/set?pattern=bench", "{"+settings+v.settings+"}") }) // until the nodes have met
 	}
 	if err == nil {
 		err = first.create(first.web)
@@ -86,13 +86,8 @@ func startMesh(v *server, l level, own bool) (broker, error) {
 
 // journals returns the node's copies of replicated journals.
 func (n meshNode) journals() ([]api.Journal, error) {
-	r, err := http.Get(n.web + "/journals")
-	if err != nil {
-		return nil, err
-	}
-	defer r.Body.Close()
 	var all api.Journals
-	err = json.NewDecoder(r.Body).Decode(&all)
+	err := get(n.web+"/journals", &all)
 	return all.Journals, err
 }
 
@@ -142,6 +137,15 @@ func (n nsqd) create(web string) error {
 		return err
 	}
 	return post(web+"/channel/create?topic=bench&channel=c", "")
+}
+
+func get(url string, document any) error {
+	r, err := http.Get(url)
+	if err != nil {
+		return err
+	}
+	defer r.Body.Close()
+	return json.NewDecoder(r.Body).Decode(document)
 }
 
 func post(url, body string) error {
@@ -197,6 +201,9 @@ func (n nsqd) consume(j *job) (stop func(), err error) {
 	config.MaxInFlight = prefetch
 	if j.took != nil {
 		config.OutputBufferSize = -1 // nsqd holds messages back otherwise, until it has 16 KB of them or for 250 ms
+	}
+	if j.hold != nil {
+		config.MsgTimeout = silence * 2 / 3 // after a crash a key waits for the timeout of its message
 	}
 	handler := nsq.HandlerFunc(func(m *nsq.Message) error { j.recordArrival(m.Body); return nil })
 	if n.own {
