@@ -12,7 +12,7 @@ const maxChecked = 1000
 
 // check checks the channel's invariants, if the program is built for that. The caller holds c.mu, and has sent the answers.
 func (c *Channel) check() {
-	if invariants.On && c.inFlight.count+c.memory.count+len(c.deferred.heap) <= maxChecked {
+	if invariants.On && c.inFlight.count+c.memory.count+len(c.deferred.heap)+int(c.lanes.count()) <= maxChecked {
 		c.checkMemory()
 		c.checkInFlight()
 		c.checkCopies()
@@ -47,6 +47,9 @@ func (c *Channel) checkCopies() {
 		return true
 	}
 	c.memory.all(count)
+	for _, m := range c.lanes.all() {
+		count(&m)
+	}
 	for i := range c.deferred.heap {
 		count(&c.deferred.heap[i])
 	}
