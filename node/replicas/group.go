@@ -327,8 +327,8 @@ func (g *group) needed(nodes map[string]Node) bool {
 		return deciding || s.member.Leads()
 	}
 	// Messages may come at any moment. An empty journal is left without a majority only if it has lost that for good, or if the mesh
-	// is shrinking.
-	return deciding && 2*gone < voters && len(candidates(st, nodes)) > 0
+	// is shrinking. A home is not even then: no other journal would take the publishes of its topics when the mesh grows again.
+	return deciding && 2*gone < voters && (len(candidates(st, nodes)) > 0 || g.r.isHome(g.id))
 }
 
 // removeCopy removes the copy. The membership file of a journal that has ended stays, to tell members that were away.
