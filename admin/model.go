@@ -110,6 +110,8 @@ type TopicRow struct {
 	TopicDepth int64    `json:"topic_depth"` // the part of Depth that waits in the topic itself, not in a channel
 	Channels   int      `json:"channels"`
 	Tombstoned []string `json:"tombstoned"` // nodes that lookups of it leave out
+	Duplicates int64    `json:"duplicates"` // publishes that dedupe has left out, since the start
+	WithoutID  int64    `json:"without_id"` // publishes whose bodies lack the field of dedupe, since the start
 }
 
 // ChannelRow is a channel in a list.
@@ -117,8 +119,9 @@ type ChannelRow struct {
 	Topic string `json:"topic"`
 	Name  string `json:"name"`
 	Queue
-	Zones  Zones `json:"zones"`
-	Growth Rate  `json:"growth"` // of the depth, per second, in the last five minutes
+	Zones  Zones     `json:"zones"`
+	Growth Rate      `json:"growth"` // of the depth, per second, in the last five minutes
+	Keys   *api.Keys `json:"keys"`   // null unless its policy names a key
 
 	Throttled  string `json:"throttled"`  // the limit that holds waiting messages back on some node, such as max-rate=50/s; empty if none does
 	Unfiltered int64  `json:"unfiltered"` // messages that passed the filter because their bodies lack its field, since the start
@@ -189,6 +192,8 @@ type ChannelDetail struct {
 	Policy     []HeldSetting `json:"policy"` // the effective settings, of those that a policy for channels can have
 	OnNodes    []OnNode      `json:"on_nodes"`
 	ClientRows []ClientRow   `json:"client_rows"`
+
+	LongestKeys []Key `json:"longest_keys"` // behind which most messages wait; empty unless the user may consume the channel
 }
 
 // Totals holds the sums for the whole mesh.
@@ -214,7 +219,7 @@ type Overview struct {
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, node, drain, disk, health, replicas, security, release; of channels and topics: ready, unfinished, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
+	Kind    string `json:"kind"` // raft, node, drain, disk, health, replicas, security, release; of channels and topics: home, ready, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`

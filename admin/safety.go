@@ -25,6 +25,7 @@ type Safety struct {
 	RetainBytes int64     `json:"retain_bytes"` // up to which size on each node; 0 is no such setting
 	LessSafe    int64     `json:"less_safe"`    // messages that are yet to get a raised durability or replicas
 	WeakerOn    []string  `json:"weaker_on"`    // nodes that have the topic and keep it less safely: stock nsqds, or by their config files
+	Home        *Home     `json:"home"`         // null unless the policy has key or dedupe
 }
 
 // CopyState says what the copies of a replicated topic allow.
@@ -201,7 +202,7 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 	l := s.rules.For(topic)
 	safety := Safety{
 		Durability: l.Durability.String(), Replicas: max(l.Replicas, 1), Copies: 1,
-		RetainMs: l.Retain.Milliseconds(), RetainBytes: l.RetainBytes, WeakerOn: []string{},
+		RetainMs: l.Retain.Milliseconds(), RetainBytes: l.RetainBytes, WeakerOn: []string{}, Home: s.homeOf(l.Home),
 	}
 	for _, node := range nodes {
 		if rules, differs := s.differ[node]; differs && l.Durable() && rules.For(topic).Safety() < l.Safety() {
@@ -210,17 +211,17 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 	}
 	if l.Replicas > 1 {
 		safety.Durability = replicated
-		safety.Copies, safety.CopyState = s.worstCopies(l.Replicas, nodes)
+		safety.Copies, safety.CopyState = s.worstCopies(l.Replicas, l.Home, nodes)
 	}
 	return safety
 }
 
 // worstCopies rates the journals that a topic on these nodes is published to. For a topic on none of their nodes, that may be any.
-func (s *Safeties) worstCopies(replicas int, nodes []string) (copies int, state CopyState) {
+func (s *Safeties) worstCopies(replicas int, home policy.Home, nodes []string) (copies int, state CopyState) {
 	if !s.journalsKnown {
 		return -1, ""
 	}
-	all := slices.DeleteFunc(slices.Clone(s.journals), func(j api.Journal) bool { return j.Replicas != replicas })
+	all := slices.DeleteFunc(slices.Clone(s.journals), func(j api.Journal) bool { return j.Replicas != replicas || !home.IsZero() && j.ID != home.ID })
 	if len(all) == 0 {
 		return 0, Halted
 	}

@@ -197,6 +197,7 @@ func (j *aggregator) node(m *member, at statsPair) {
 		row.add(m, counts, t.Paused, t.Latency)
 		row.TopicDepth += t.Depth
 		row.Safety.LessSafe += t.LessSafe
+		row.Duplicates, row.WithoutID = row.Duplicates+t.Duplicates, row.WithoutID+t.WithoutID
 		row.OldestMs = max(row.OldestMs, AgeMs(t.Oldest))
 		if m.hides(t.Name) {
 			row.Tombstoned = append(row.Tombstoned, m.Name)
@@ -235,6 +236,7 @@ func (j *aggregator) channel(m *member, topic string, c *api.Channel, counts Cou
 	row.Unfiltered += c.Unfiltered
 	if m.Answers {
 		row.Throttled = cmp.Or(row.Throttled, c.Throttled)
+		row.addKeys(c.Keys)
 	}
 	row.OldestMs = max(row.OldestMs, AgeMs(c.Oldest))
 	row.Zones.add(zonesOf(c))

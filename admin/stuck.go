@@ -21,8 +21,10 @@ type Thresholds struct {
 
 // The kinds of alerts about channels and topics. StuckKinds orders them by urgency.
 const (
+	NoHome      = "home"         // the topic refuses publishes, because its home is down
 	NotReady    = "ready"        // consumers are connected, but none is ready
 	Unfinished  = "unfinished"   // consumers take messages and finish none
+	BusyKeys    = "keys"         // consumers have room, and messages wait behind others of their keys
 	Behind      = "behind"       // more comes in than consumers finish
 	Throttled   = "throttled"    // behind or deep, because of max-rate or max-in-flight
 	Paused      = "paused"       // with messages waiting
@@ -148,6 +150,12 @@ func (j *stuckDetector) channel(c *ChannelRow) {
 	if c.Throttled != "" && (c.Stuck == Behind || c.Stuck == Deep) {
 		say(Throttled, "%s waiting, %s", waiting, c.HeldBack())
 	}
+	if keys := c.WaitsForKeys(); keys != "" {
+		old := limits.Behind > 0 && c.OldestMs > limits.Behind.Milliseconds() // one key is enough, however well the others go
+		if c.Stuck == Behind || c.Stuck == Deep || c.Stuck == "" && (old || c.Keys.Full) {
+			say(BusyKeys, "%s", keys)
+		}
+	}
 }
 
 // lossReasons says why messages were dropped.
@@ -165,12 +173,14 @@ func lossReasons(l Lost) string {
 	return strings.Join(all, "; ")
 }
 
-// topic sets Stuck and Why of a topic, for its topic queue or its dead letters.
+// topic sets Stuck and Why of a topic, for its home, its topic queue or its dead letters.
 func (j *stuckDetector) topic(t *TopicRow) {
 	limits, least := j.limits(t.Name, "")
 	say := func(kind, text string, args ...any) { t.Stuck, t.Why = kind, fmt.Sprintf(text, args...) }
 	waiting := Plural(t.TopicDepth, "message")
 	switch from := j.deadLetterSources[t.Name]; {
+	case t.Safety.Home != nil && t.Safety.Home.Down != "":
+		say(NoHome, "publishes are refused: %s", t.Safety.Home.Down)
 	case from != nil && t.Depth > 0 && t.Depth >= least:
 		say(DeadLetters, "%s of %s", Plural(t.Depth, "dead letter"), from[0])
 	case t.Paused > 0 && t.TopicDepth >= least:
@@ -181,13 +191,13 @@ func (j *stuckDetector) topic(t *TopicRow) {
 }
 
 // StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
-var StuckKinds = []string{NotReady, Unfinished, Behind, Throttled, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
+var StuckKinds = []string{NoHome, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
 
 // stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
 func (s *MeshState) stuckAlerts() (list []Alert) {
 	for i := range s.Topics {
 		if t := &s.Topics[i]; t.Stuck != "" {
-			list = append(list, Alert{Kind: t.Stuck, Topic: t.Name, Text: t.Why, urgency: float64(t.Depth)})
+			list = append(list, Alert{Grave: t.Stuck == NoHome, Kind: t.Stuck, Topic: t.Name, Text: t.Why, urgency: float64(t.Depth)})
 		}
 	}
 	for i := range s.Channels {

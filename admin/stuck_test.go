@@ -19,6 +19,7 @@ func TestStuckChannels(t *testing.T) {
 		change(&c)
 		return c
 	}
+	behindKeys := func(c *ChannelRow) { c.InFlight, c.Keys = 2, &api.Keys{Keys: 2, Behind: 500} }
 	for name, tc := range map[string]struct {
 		row   ChannelRow
 		trend api.Trend
@@ -45,6 +46,11 @@ func TestStuckChannels(t *testing.T) {
 		"many messages":                   {waiting(func(c *ChannelRow) { c.Depth = 1000 }), working, "depth: 1,000 messages"},
 		"timeouts":                        {waiting(func(c *ChannelRow) { c.Rates.Timeouts = 1.5 }), working, "timeouts: 1.5 messages"},
 		"messages expire":                 {waiting(func(c *ChannelRow) { c.Depth, c.Lost.Expired = 0, 7 }), api.Trend{SpanMs: minute, Lost: 7, Out: 1}, "lost: 7 messages lost within 1 min: older than message-ttl"},
+		"falling behind because of keys":  {waiting(behindKeys), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "keys: 500 messages waiting behind 2 busy keys; more consumers would not help"},
+		"keys, and no room for them":      {waiting(func(c *ChannelRow) { behindKeys(c); c.InFlight = 3 }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: "},
+		"keys that take their turns":      {waiting(behindKeys), working, ""},
+		"a key that is blocked for long":  {waiting(func(c *ChannelRow) { behindKeys(c); c.OldestMs = 2 * minute }), working, "keys: "},
+		"no room to look ahead":           {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Full = true }), working, "keys: newer keys wait too"},
 		"only on an unreachable node":     {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

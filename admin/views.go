@@ -163,7 +163,7 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 	}
 	replies := askAll[statsAnswer](ctx, a, holders, "/stats?format=json&topic="+url.QueryEscape(topic)+"&channel="+url.QueryEscape(name))
 	d.Coverage = s.And(replies.coverage(""))
-	d.ClientRows = visibleClients(ctx, consumersOf(replies))
+	d.ClientRows, d.LongestKeys = visibleClients(ctx, consumersOf(replies)), a.LongestKeys(ctx, &d.ChannelRow)
 	return d, nil
 }
 

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// Plural formats a number with its noun, as in "1 node", "2 policies" and "1,204 messages".
+// Plural formats a number with its noun, as in "1 node", "2 policies", "3 keys" and "1,204 messages".
 func Plural(n int64, one string) string {
 	if n == 1 {
 		return "1 " + one
 	}
 	digits := Grouped(n)
-	if stem, ok := strings.CutSuffix(one, "y"); ok {
+	if stem, ok := strings.CutSuffix(one, "y"); ok && !strings.HasSuffix(stem, "e") {
 		return digits + " " + stem + "ies"
 	}
 	return digits + " " + one + "s"

@@ -99,6 +99,7 @@ func (p *Pages) topic(v *visit) error {
 	of := admin.Of{Topic: name}
 	body := topic{t, p.detail(v, of, t.Counts, tile{Name: "Oldest", Value: formatAge(t.OldestMs)}, countTile("Messages", t.Messages))}
 	body.Tiles = append(append(body.Tiles, lostTiles(t.Counts)...), countTile("Channels", len(t.ChannelRows)), countTile("Consumers", t.Clients))
+	body.Tiles = append(body.Tiles, duplicateTiles(t)...)
 	body.Tags, body.Channels = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...), p.channelsOf(v, t)
 	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
 	if len(t.ChannelRows) > 1 {

@@ -63,6 +63,10 @@ func (s *scrape) topic(t *api.Topic) {
 	gauge(s, "topic_less_safe_messages", "Messages of the topic and its channels that are yet to get a raised durability or replicas.", t.LessSafe, of...)
 	counter(s, "topic_refused_publishes_total", "Publishes rejected because the topic or one of its channels was at max-depth.",
 		t.Refused, of...)
+	if t.Duplicates+t.WithoutID > 0 {
+		counter(s, "topic_duplicate_messages_total", "Published messages that dedupe has left out. Absent while no message was left out or lacked its id.", t.Duplicates, of...)
+		counter(s, "topic_messages_without_id_total", "Published messages whose bodies lack the field of dedupe. They are never left out.", t.WithoutID, of...)
+	}
 	s.lost("topic_lost_messages_total", "Messages that left the topic queue and reached no channel: overflowed or emptied. Absent while 0.",
 		t.Lost, of...)
 	gauge(s, "topic_channels", "Channels of the topic on this node.", len(t.Channels), of...)
@@ -93,6 +97,12 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	gauge(s, "channel_ready_messages", "Sum of the consumers' RDY counts.", c.ReadyCount, of...)
 	gauge(s, "channel_consumers", "Consumers subscribed to the channel.", c.ClientCount, of...)
 	gauge(s, "channel_paused", "1 if the channel is paused.", oneIf(c.Paused), of...)
+	if k := c.Keys; k != nil {
+		gauge(s, "channel_keys", "Keys that have a message in flight, delayed or ready. Only where the policy has key.", k.Keys, of...)
+		gauge(s, "channel_behind_key_messages", "Waiting messages that are known to wait for earlier ones of their key.", k.Behind, of...)
+		gauge(s, "channel_keys_full", "1 if the channel cannot look further ahead, so that newer keys wait behind busy ones.", oneIf(k.Full), of...)
+		counter(s, "channel_messages_without_key_total", "Messages whose bodies lack the field of key; they share one key.", k.WithoutKey, of...)
+	}
 	if c.ZoneLocalCount+c.RegionLocalCount+c.GlobalCount > 0 {
 		const help = "Deliveries by the locality of the consumer. Only with topology-aware-consumption."
 		counter(s, "channel_deliveries_total", help, c.ZoneLocalCount, with("locality", "zone")...)

@@ -15,7 +15,8 @@ import (
 )
 
 const lagManual = `nsqmesh lag shows which channels are behind and why, on all nodes together, the
-worst first.
+worst first. Where messages wait behind others of their key, it names the
+longest keys, if you may consume the channel.
 
 usage: nsqmesh lag [options] [TOPIC...]
 
@@ -55,6 +56,9 @@ type lagRow struct {
 	Clients  int64      `json:"clients"`
 	Stuck    string     `json:"stuck"` // kind of alert, as in the admin API; empty if there is none
 	Why      string     `json:"why"`
+
+	LongestKeys []admin.Key       `json:"longest_keys,omitempty"`
+	channel     *admin.ChannelRow // nil for a topic
 }
 
 func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, std cli.Stdio) error {
@@ -69,6 +73,11 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, 
 	}
 	if len(topics) > 0 {
 		rows = slices.DeleteFunc(rows, func(r lagRow) bool { return !slices.Contains(topics, r.Topic) })
+	}
+	for i, r := range rows {
+		if r.channel != nil && (t.top == 0 || i < t.top) { // each costs a round of requests
+			rows[i].LongestKeys = adm.LongestKeys(ctx, r.channel)
+		}
 	}
 	err = std.Show(rows, func(std cli.Stdio) { t.print(rows, std) })
 	if err == nil && len(unanswered) > 0 {
@@ -99,7 +108,7 @@ func lagRows(ctx context.Context, adm *admin.Admin) (rows []lagRow, unanswered [
 	}
 	for _, r := range state.Channels {
 		all[name{r.Topic, r.Name}] = lagRow{Topic: r.Topic, Channel: r.Name, Waiting: r.Depth, Growth: r.Growth, OldestMs: r.OldestMs, Clients: r.Clients,
-			Why: r.HeldBack()}
+			Why: cmp.Or(r.HeldBack(), r.WaitsForKeys()), channel: &r}
 	}
 	rows = []lagRow{}
 	for _, a := range state.Alerts() {
@@ -148,5 +157,19 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 	table.Print(std.Out, p)
 	if left > 0 {
 		fmt.Fprintf(std.Out, "... and %s (--top=0 shows all)\n", cli.Plural(int64(left), "row"))
+	}
+	printKeys(rows, std, p)
+}
+
+func printKeys(rows []lagRow, std cli.Stdio, p cli.Paint) {
+	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", "LONGEST KEYS", " WAITING", "HELD BY"}}
+	for _, r := range rows {
+		for _, k := range r.LongestKeys {
+			table.Add(r.Topic, r.Channel, k.Name(), k.Waiting, k.Holder())
+		}
+	}
+	if slices.ContainsFunc(rows, func(r lagRow) bool { return len(r.LongestKeys) > 0 }) {
+		fmt.Fprintln(std.Out)
+		table.Print(std.Out, p)
 	}
 }

@@ -18,7 +18,8 @@ import (
 // topicInfo is the output of topic info: the topic as the admin API has it, and its consumers.
 type topicInfo struct {
 	*admin.TopicDetail
-	Consumers []admin.ClientRow `json:"consumers"`
+	Consumers   []admin.ClientRow      `json:"consumers"`
+	LongestKeys map[string][]admin.Key `json:"longest_keys,omitempty"` // by channel
 }
 
 // shownConsumers keeps topic info on one screen.
@@ -33,7 +34,7 @@ func showTopic(ctx context.Context, c *cluster.Cluster, name string, std cli.Std
 		return err
 	}
 	defer adm.Close()
-	info := topicInfo{Consumers: []admin.ClientRow{}}
+	info := topicInfo{Consumers: []admin.ClientRow{}, LongestKeys: map[string][]admin.Key{}}
 	info.TopicDetail, err = adm.Topic(ctx, name)
 	if _, missing := admin.NotFound(err); missing {
 		known, _ := c.Topics(ctx)
@@ -51,6 +52,9 @@ func showTopic(ctx context.Context, c *cluster.Cluster, name string, std cli.Std
 		}
 		if channel, err := adm.Channel(ctx, name, row.Name); err == nil { // or it has just been deleted
 			info.Consumers = append(info.Consumers, channel.ClientRows...)
+			if len(channel.LongestKeys) > 0 {
+				info.LongestKeys[row.Name] = channel.LongestKeys
+			}
 		}
 	}
 	return cmp.Or(std.Show(info, info.print), uncovered(ctx, c, info.Coverage, std))
@@ -70,6 +74,9 @@ func (t topicInfo) print(std cli.Stdio) {
 		}
 	}
 	section(t.channelTable(p), len(t.ChannelRows)+len(t.KnownOnly), "no channels: messages wait in the topic for the first one")
+	if len(t.LongestKeys) > 0 {
+		section(t.keyTable(), len(t.LongestKeys), "")
+	}
 	section(t.consumerTable(), len(t.Consumers), "no consumers")
 	if left := len(t.Consumers) - shownConsumers; left > 0 {
 		fmt.Fprintf(std.Out, "... and %d more (--json has all)\n", left)
@@ -84,7 +91,12 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 	}
 	s := t.Safety
 	add("durability", "%s: messages survive %s", s.Durability, s.Survives())
-	add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on the node that took the message"))
+	if s.Home == nil {
+		add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on the node that took the message"))
+	} else {
+		add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on its home"))
+		add("home", "%v", s.Home)
+	}
 	add("retention", "%s", cmp.Or(s.Retention(), "none"))
 	if d := t.Disk; d != nil && d.RetainedMessages > 0 {
 		add("retained", "%s", cli.Plural(d.RetainedMessages, "message")+oldest(admin.AgeMs(d.OldestRetained)))
@@ -105,6 +117,9 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 	}
 	if lost := t.LostForGood(); lost+t.Lost.DeadLettered > 0 {
 		add("unfinished", "%s lost, %s dead-lettered", cli.Grouped(lost), cli.Grouped(t.Lost.DeadLettered))
+	}
+	if t.Duplicates+t.WithoutID > 0 {
+		add("duplicates", "%s left out, %s without an id", cli.Grouped(t.Duplicates), cli.Plural(t.WithoutID, "message"))
 	}
 	nodes := slices.Clone(t.Nodes)
 	for _, node := range t.Away {
@@ -134,7 +149,7 @@ func oldest(ms int64) string {
 func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
 	table := &cli.Table{Head: []string{"CHANNEL", " WAITING", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
 	for _, c := range t.ChannelRows {
-		state := cmp.Or(c.Why, c.HeldBack())
+		state := cmp.Or(c.Why, c.HeldBack(), c.WaitsForKeys())
 		if state == "" && c.Paused > 0 {
 			state = "paused"
 		}
@@ -142,6 +157,16 @@ func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
 	}
 	for _, name := range t.KnownOnly {
 		table.Add(name, 0, "", 0, 0, 0, "on no node yet")
+	}
+	return table
+}
+
+func (t topicInfo) keyTable() *cli.Table {
+	table := &cli.Table{Head: []string{"LONGEST KEYS", "CHANNEL", " WAITING", "HELD BY"}}
+	for _, c := range t.ChannelRows {
+		for _, k := range t.LongestKeys[c.Name] {
+			table.Add(k.Name(), c.Name, k.Waiting, k.Holder())
+		}
 	}
 	return table
 }

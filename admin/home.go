@@ -1,0 +1,58 @@
+package admin
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Home is the one journal or node that stores all publishes of a topic with key or dedupe.
+type Home struct {
+	Journal string `json:"journal"` // its id; empty if the home is a node
+	Node    string `json:"node"`    // that takes the publishes now or, if it is down, should; empty if there is none
+	Down    string `json:"down"`    // why publishes are refused, human-readable; empty if they are not
+}
+
+// String names the home for people.
+func (h Home) String() string {
+	if h.Journal == "" {
+		return cmp.Or(h.Node, "a node that is gone")
+	}
+	return "journal " + h.Journal + ", led by " + cmp.Or(h.Node, "no node")
+}
+
+// homeOf returns the state of a home, or nil if there is none.
+func (s *Safeties) homeOf(h policy.Home) *Home {
+	const replace = "; if it is gone for good, set home=auto in the policy"
+	if h.IsZero() {
+		return nil
+	}
+	if h.Replicas == 1 {
+		switch m := s.members.named(h.ID); {
+		case m == nil && len(s.members) == 1 && s.members[0].ID == "": // a node without gossip does not say its id
+			return &Home{Node: s.members[0].Name}
+		case m == nil:
+			return &Home{Down: "its home is a node that the mesh does not know" + replace}
+		case !m.reachable():
+			return &Home{Node: m.Name, Down: "its home " + m.Name + " " + m.unreachableError().Error() + replace}
+		default:
+			return &Home{Node: m.Name}
+		}
+	}
+	home := &Home{Journal: h.ID}
+	i := slices.IndexFunc(s.journals, func(j api.Journal) bool { return j.ID == h.ID })
+	if i < 0 {
+		if s.journalsKnown {
+			home.Down = "no node that answers has a copy of its home" + replace
+		}
+		return home
+	}
+	if _, state := copiesOf(&s.journals[i]); state == Halted {
+		home.Down = "its home has no quorum"
+	} else {
+		home.Node = s.journals[i].Leader
+	}
+	return home
+}

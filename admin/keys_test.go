@@ -1,0 +1,63 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+func TestKeySaysWhatHoldsIt(t *testing.T) {
+	for want, k := range map[string]api.Key{
+		`"a": 1 in flight`:                                          {Key: "a", InFlight: 1, Attempts: 1},
+		`"a": 8 in flight, 3 attempts so far`:                       {Key: "a", InFlight: 8, Attempts: 3},
+		`"a": a requeued message is due in 4 min, 1 attempt so far`: {Key: "a", DelayedMs: 250_000, Attempts: 1},
+		`(no key): a deferred message is due in 1 s`:                {DelayedMs: 5},
+		`"\x1b[2J\n\u202e": its next message waits for a consumer`:  {Key: "\x1b[2J\n\u202e"},
+	} {
+		if got := (Key{k}).Name() + ": " + (Key{k}).Holder(); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestHomeThatIsDownNeedsAttention(t *testing.T) {
+	for name, c := range map[string]struct {
+		home, replicas string
+		down           []string
+		shown, why     string
+	}{
+		"a node":                     {"node/id-n2", "1", []string{"n3"}, "n2", ""},
+		"a node that is down":        {"node/id-n2", "1", []string{"n2"}, "n2", "its home n2 has been dead"},
+		"a node that is forgotten":   {"node/id-n9", "1", nil, "a node that is gone", "set home=auto"},
+		"a journal after takeover":   {"journal3/n2", "3", []string{"n2"}, "journal n2, led by n1", ""},
+		"a journal without quorum":   {"journal3/n2", "3", []string{"n2", "n3"}, "journal n2, led by no node", "its home has no quorum"},
+		"a journal that has no copy": {"journal3/gone", "3", nil, "journal gone, led by no node", "set home=auto"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeFleet(3, encodeTopics(ordersWith(0)))
+				f.answers = map[string]any{"/journals": journalsOfThree(c.down...), "/policy": policyAnswer{Rules: policy.Rules{
+					{Pattern: "orders", Source: policy.Mesh, Policy: policy.Policy{"replicas": c.replicas, "key": "/k", "home": c.home}},
+				}}}
+				for _, node := range c.down {
+					f.nodes[node[1]-'1'].status = "dead"
+				}
+				s := laterState(t, f.admin())
+				orders := s.topic("orders")
+				if got := orders.Safety.Home.String(); got != c.shown || !strings.Contains(orders.Why, c.why) || (c.why == "") != (orders.Stuck == "") {
+					t.Errorf("the home is %q, and the topic says %q", got, orders.Why)
+				}
+				grave := 0
+				for _, a := range s.Alerts() {
+					grave += oneIf(a.Kind == NoHome && a.Grave && a.Topic == "orders")
+				}
+				if grave != oneIf(c.why != "") {
+					t.Errorf("the alerts are %+v", s.Alerts())
+				}
+			})
+		})
+	}
+}
