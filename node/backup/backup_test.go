@@ -277,7 +277,7 @@ func TestBackupFailsIfMessagesCannotBeRead(t *testing.T) {
 	}
 	for cause, spoil := range map[string]func(*string) error{
 		"are damaged": func(page *string) error {
-			*page = string((&backup.Page{Next: 2, Lost: 1, Batch: backup.Batch{Topic: "busy"}}).Encode())
+			*page = string((&backup.Page{Next: 1000, Lost: 1, Batch: backup.Batch{Topic: "busy"}}).Encode())
 			return nil
 		},
 		"cannot read topic orders": func(page *string) error {
