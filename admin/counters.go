@@ -21,10 +21,30 @@ type lastKnown struct {
 	histories map[cacheKey]*storedHistory
 }
 
+// restart keeps what a node had only in memory, once the answers of its next process have replaced those counters.
+type restart struct {
+	noticed  time.Time
+	inMemory int64
+}
+
+// restartMemory is longer than it takes to record the event of a restart.
+const restartMemory = 5 * memberInterval
+
+// lostInCrash returns the number of messages that a node which has just crashed had only in memory.
+func (c *lastKnown) lostInCrash(address string) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r := c.stats[address].restart; time.Since(r.noticed) < restartMemory {
+		return r.inMemory
+	}
+	return c.stats[address].now.inMemory()
+}
+
 // statsPair is the latest answer of a node and an earlier one, possibly nil, to compute rates from.
 type statsPair struct {
 	now, before *statsAnswer
 	whole       *statsAnswer // with the replicated messages, if now leaves them to other nodes; else nil
+	restart     restart
 }
 
 // Minimum, preferred and maximum interval between the two answers that rates are computed from.
@@ -52,6 +72,9 @@ func (c *lastKnown) store(address string, s *statsAnswer) statsPair {
 	defer c.mu.Unlock()
 	at := c.stats[address]
 	if at.now != s {
+		if at.now != nil && at.now.StartTime != s.StartTime {
+			at.restart = restart{time.Now(), at.now.inMemory()}
+		}
 		if at.now.precedes(s) && (at.before == nil || s.at.Sub(at.before.at) >= rateInterval) {
 			at.before = at.now
 		}
@@ -81,7 +104,9 @@ func (a *Admin) fetchRateBase(ctx context.Context, members memberList) {
 	})
 	for m, base := range askAll[statsAnswer](ctx, a, unknown, "/history/base").answered() {
 		a.lastKnown.mu.Lock()
-		a.lastKnown.stats[m.Address] = statsPair{now: a.lastKnown.stats[m.Address].now, before: base}
+		at := a.lastKnown.stats[m.Address]
+		at.before = base
+		a.lastKnown.stats[m.Address] = at
 		a.lastKnown.mu.Unlock()
 	}
 }

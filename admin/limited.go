@@ -66,7 +66,7 @@ func (s *MeshState) only(sees sight) *MeshState {
 	for _, whole := range s.members {
 		m := whole.only(sees)
 		if at, seen := s.stats[whole]; seen {
-			part.stats[m] = statsPair{at.now.only(sees), at.before, at.whole.only(sees)}
+			part.stats[m] = statsPair{now: at.now.only(sees), before: at.before, whole: at.whole.only(sees)}
 			sums.node(m, part.stats[m])
 		}
 		part.members, part.Nodes = append(part.members, m), append(part.Nodes, m.NodeRow)

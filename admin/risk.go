@@ -173,13 +173,17 @@ func (n NodeRisk) Fates() [3]string {
 
 // advise returns what to do, the most urgent first.
 func (r *Risk) advise() (all []string) {
-	var gone, silent, volatile []string
+	var restarts, silent, volatile []string
 	for _, n := range r.Down() {
 		if n.Status == "alive" || n.Status == "suspect" {
 			silent = append(silent, n.Node)
 			continue
 		}
-		gone = append(gone, n.Node)
+		start := "Start " + n.Node + " again on its data directory"
+		if n.Status != "left" {
+			start += ", or mend its network"
+		}
+		restarts = append(restarts, start+". If its disk is lost, run `nsqmesh mesh forget "+n.Node+"` and add an empty node.")
 		for _, t := range n.Topics {
 			if t.InMemory > 0 && n.Status != "left" {
 				volatile = append(volatile, t.Topic)
@@ -192,10 +196,8 @@ func (r *Risk) advise() (all []string) {
 	if len(silent) > 0 {
 		all = append(all, "Look at the load, the log and the HTTP port of "+JoinNames(silent)+", which the mesh still takes for alive.")
 	}
-	for _, node := range gone {
-		all = append(all, fmt.Sprintf("Start %s again on its data directory, or mend its network. If its disk is lost, run `nsqmesh mesh forget %[1]s` and add an empty node.", node))
-	}
-	if len(r.Stopped) > 0 && len(gone) > 0 {
+	all = append(all, restarts...)
+	if len(r.Stopped) > 0 && len(restarts) > 0 {
 		all = append(all, "Only if the missing nodes can never return, deliver from the last copy with `nsqmesh journal recover`. That may lose the latest messages.")
 	}
 	if len(volatile) > 0 {

@@ -48,6 +48,14 @@ func (s *Safeties) stakesOf(m *member, t *api.Topic) Stakes {
 	return Stakes{Replicated: all - local, OnDisk: local - memory, InMemory: memory}
 }
 
+// inMemory returns the number of messages that a member had only in memory. s may be nil.
+func (s *statsAnswer) inMemory() (n int64) {
+	for i := 0; s != nil && i < len(s.Topics); i++ {
+		n += new(Safeties).stakesOf(new(member), &s.Topics[i]).InMemory
+	}
+	return n
+}
+
 // withReplicated returns t with the numbers of its replicated messages. Nodes of earlier releases report none, so there the policy decides.
 func (s *Safeties) withReplicated(m *member, t *api.Topic) *api.Topic {
 	reported := t.Replicated > 0 || slices.ContainsFunc(t.Channels, func(c api.Channel) bool { return c.Replicated > 0 })

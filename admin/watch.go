@@ -137,15 +137,7 @@ func (w *watcher) checkRelease(ctx context.Context, m *api.Member) {
 // crashText returns the text of a Crashed event, with the number of messages that the node had only in memory at the last poll.
 func (w *watcher) crashText(m *api.Member) string {
 	text := "crashed and started again"
-	last := w.a.lastKnown.get(joinPort(m.BroadcastAddress, m.HTTPPort))
-	if last == nil {
-		return text
-	}
-	n := int64(0)
-	for i := range last.Topics {
-		n += last.Topics[i].Volatile
-	}
-	if n > 0 {
+	if n := w.a.lastKnown.lostInCrash(joinPort(m.BroadcastAddress, m.HTTPPort)); n > 0 {
 		text += "; about " + Plural(n, "message") + " that it had only in memory are lost"
 	}
 	return text

@@ -15,7 +15,7 @@ import (
 
 func TestNodeEventsAreRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakeFleet(2, []byte(`{"health":"OK","topics":[{"topic_name":"topic-1","volatile":7}]}`))
+		f := newFakeFleet(2, []byte(`{"health":"OK","topics":[{"topic_name":"topic-1","volatile":14,"channels":[{"depth":7},{"depth":7}]}]}`))
 		a := f.admin()
 		overview(t, a) // fetches the other node's counters
 		w := watcher{a: a, known: map[string]memberState{}}
@@ -46,6 +46,17 @@ func TestNodeEventsAreRecorded(t *testing.T) {
 		}
 		if !a.events.crashed("n2") || a.events.crashed("n3") {
 			t.Error("want a crash only for a node that started and never stopped")
+		}
+	})
+}
+
+func TestCrashIsCountedByTheCountersBeforeIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newFakeFleet(1, nil).admin()
+		a.lastKnown.store("n2", &statsAnswer{Stats: api.Stats{StartTime: 1, Topics: []api.Topic{{Depth: 7, Volatile: 7}}}})
+		a.lastKnown.store("n2", &statsAnswer{Stats: api.Stats{StartTime: 2}}) // before the event is recorded
+		if got := a.lastKnown.lostInCrash("n2"); got != 7 {
+			t.Errorf("got %d lost messages, want 7", got)
 		}
 	})
 }
