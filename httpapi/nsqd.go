@@ -83,11 +83,11 @@ type NsqdOptions struct {
 	NotReady func() []string // returns why the node should get no messages
 	Metrics  http.Handler    // of Prometheus
 	Draining Draining
-	Journals func() []api.Journal            // the copies of replicated journals on this node
-	Disk     func() (api.Disk, error)        // what fills the data directory
-	Vitals   func() api.Vitals               // without the numbers of the Go runtime
-	History  History                         // nil leaves out /history
-	Audit    func() (json.RawMessage, error) // returns the log of actions taken on this node; nil leaves out /audit
+	Journals func() []api.Journal                 // the copies of replicated journals on this node
+	Disk     func(topic string) (api.Disk, error) // what fills the data directory; for a topic, only its share is complete
+	Vitals   func() api.Vitals                    // without the numbers of the Go runtime
+	History  History                              // nil leaves out /history
+	Audit    func() (json.RawMessage, error)      // returns the log of actions taken on this node; nil leaves out /audit
 	// Remembered returns the last counters that this node has of the one with an HTTP address, or nil. It may be nil.
 	Remembered func(address string) json.RawMessage
 

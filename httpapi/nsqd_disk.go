@@ -9,8 +9,8 @@ import (
 
 // disk answers with what fills the data directory. With a topic, and for a user who may see only some, it has only those and no rest.
 func (a *Nsqd) disk(req *http.Request, q *params) (any, error) {
-	d, err := a.Disk()
 	topic, hidden := q.Get("topic"), a.routes.hidden(req)
+	d, err := a.Disk(topic)
 	if err != nil || topic == "" && hidden == nil {
 		return d, err
 	}

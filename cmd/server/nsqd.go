@@ -99,12 +99,12 @@ func (s *Server) vitals() api.Vitals {
 }
 
 // diskUse returns the response of GET /disk.
-func (s *Server) diskUse() (api.Disk, error) {
+func (s *Server) diskUse(topic string) (api.Disk, error) {
 	var led, copies []map[string]journal.Usage
 	if s.replicas != nil {
 		led, copies = s.replicas.Usage()
 	}
-	d, err := diskuse.Measure(s.opts.DataPath, append(led, s.broker.Journals.Usage()...), copies)
+	d, err := diskuse.Measure(s.opts.DataPath, topic, append(led, s.broker.Journals.Usage()...), copies)
 	d.Free, _ = diskSpace(s.opts.DataPath)
 	return d, err
 }
@@ -115,7 +115,7 @@ func (s *Server) metrics() http.Handler {
 	source := metrics.Source{
 		Queues:   func() []api.Topic { return relayedQueues{s.broker.Broker, s}.Stats("", "") },
 		Node:     s.nodeMetrics,
-		Disk:     s.diskUse,
+		Disk:     func() (api.Disk, error) { return s.diskUse("") },
 		Registry: s.registryMetrics,
 		Build: metrics.Build{
 			Version: cli.ProductVersion(), Nsqd: cli.StockVersion,

@@ -28,7 +28,8 @@ const (
 )
 
 // Measure divides a data directory. own and copies describe the journals that the node delivers from, and those that it only has copies of.
-func Measure(dir string, own, copies []map[string]journal.Usage) (api.Disk, error) {
+// With a topic it leaves out the disk queues of all others, of which there may be thousands.
+func Measure(dir, topic string, own, copies []map[string]journal.Usage) (api.Disk, error) {
 	dir = cmp.Or(dir, ".")
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -40,6 +41,9 @@ func Measure(dir string, own, copies []map[string]journal.Usage) (api.Disk, erro
 	}
 	queues := map[string]int64{}
 	for _, e := range entries {
+		if topic != "" && e.Name() != journalDir && !strings.HasPrefix(e.Name(), topic) {
+			continue
+		}
 		info, err := e.Info()
 		switch name, isQueue := spool.QueueOf(e.Name()); {
 		case err != nil: // files come and go

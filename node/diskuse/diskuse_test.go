@@ -44,13 +44,16 @@ func dataDirectory(t *testing.T) string {
 func TestSharesAddUpToWhatDuSays(t *testing.T) {
 	dir := dataDirectory(t)
 	own := []map[string]journal.Usage{{"orders": {Unfinished: mb, Retained: mb / 2, RetainedMessages: 7}, "orders:billing": {Unfinished: 100}, "idle": {}}}
-	d, err := Measure(dir, own, []map[string]journal.Usage{{"orders": {Unfinished: mb / 2, Retained: mb / 2, RetainedMessages: 9}}})
+	d, err := Measure(dir, "", own, []map[string]journal.Usage{{"orders": {Unfinished: mb / 2, Retained: mb / 2, RetainedMessages: 9}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := []api.TopicDisk{{Topic: "orders", Waiting: mb + 100, Retained: mb / 2, Copies: mb, RetainedMessages: 7}, {Topic: "clicks", Waiting: 3 * mb / 2}}
 	if !slices.Equal(d.Topics, want) || d.Rest.Delivered < mb/2 || d.Rest.Journals < mb || d.Rest.Other < mb {
 		t.Errorf("got %+v, want the topics %+v", d, want)
+	}
+	if one, err := Measure(dir, "clicks", nil, nil); err != nil || !slices.Equal(one.Topics, want[1:]) {
+		t.Errorf("for one topic got %+v, %v", one, err)
 	}
 	out, err := exec.Command("du", "-sk", dir).Output()
 	if err != nil {
@@ -62,7 +65,7 @@ func TestSharesAddUpToWhatDuSays(t *testing.T) {
 }
 
 func TestCompressedJournalIsSharedInProportion(t *testing.T) {
-	d, err := Measure(dataDirectory(t), []map[string]journal.Usage{{"a": {Unfinished: 30 * mb}, "b": {Retained: 10 * mb}}}, nil)
+	d, err := Measure(dataDirectory(t), "", []map[string]journal.Usage{{"a": {Unfinished: 30 * mb}, "b": {Retained: 10 * mb}}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
