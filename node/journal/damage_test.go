@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
@@ -334,6 +335,21 @@ func TestJournalWithoutAnIntactSnapshotStaysAsItIs(t *testing.T) {
 	}
 	if after := slices.Sorted(maps.Keys(disk.Contents())); !slices.Equal(after, before) {
 		t.Errorf("the files were %q and are %q", before, after)
+	}
+}
+
+func TestJournalWhoseSnapshotsAreGoneIsNotTakenForEmpty(t *testing.T) {
+	disk := newDisk(1)
+	j := openOn(t, disk, Options{})
+	publish(t, j.Topic("orders"), "x")
+	saveSnapshot(t, j.replica)
+	saveSnapshot(t, j.replica)
+	must(t, j.Close())
+	for _, snap := range j.replica.files.Snapshots() {
+		must(t, j.replica.files.RemoveSnapshot(snap))
+	}
+	if _, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk}); !errors.Is(err, wal.ErrDamaged) {
+		t.Errorf("got %v, want ErrDamaged", err)
 	}
 }
 

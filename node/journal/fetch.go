@@ -61,7 +61,7 @@ const (
 	answerRun     = 'r' // a run, and its bytes
 	answerDamaged = 'd' // a run that this member cannot read
 	answerEnd     = 'e' // it has no other messages in that range
-	answerUnknown = 'u' // the end too: its topic of that name may be another one
+	answerUnknown = 'u' // it is behind, or cannot tell whether its topic of that name is the same
 )
 
 // Supply answers the request of another member.
@@ -73,20 +73,27 @@ func (r *Replica) Supply(request []byte, answer io.Writer) error {
 	files, out := r.files.NewReader(), bufio.NewWriterSize(answer, runBytes)
 	defer files.Close()
 	for _, w := range q.wants {
-		r.mu.Lock()
-		t, stored, end := r.state.topics[w.topic], noMessages, byte(answerUnknown)
-		if t != nil && t.born <= q.index && q.index <= r.state.index {
-			stored, end = t.shelf, answerEnd
-		} else if t == nil && q.index <= r.state.index {
-			end = answerEnd
-		}
-		r.mu.Unlock()
+		stored, end := r.shelfAt(w.topic, q.index)
 		if err := r.supply(out, files, stored, w); err != nil {
 			return err
 		}
 		_ = writeBlock(out, []byte{end}) // out keeps the error
 	}
 	return out.Flush()
+}
+
+// shelfAt returns the messages that this replica has of the topic that had a name after an entry, and how the answer ends.
+func (r *Replica) shelfAt(topic string, index uint64) (_ *shelf, end byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch t := r.state.topics[topic]; {
+	case r.state.index < index:
+	case t == nil || t.born > max(index, r.restored): // it was removed
+		return noMessages, answerEnd
+	case t.born <= index:
+		return t.shelf, answerEnd
+	}
+	return noMessages, answerUnknown
 }
 
 func (r *Replica) supply(out io.Writer, files *wal.Reader, stored *shelf, w want) error {
@@ -142,19 +149,21 @@ func (r *run) within(files *wal.Reader, from, to uint64) (*run, []byte, error) {
 }
 
 // receive reads the answer to a want, and calls got with each run after writeRun. One that the other member cannot read has no file.
-func (k *keeper) receive(answer io.Reader, w want, got func(*run) error) (known bool, err error) {
+func (k *keeper) receive(answer io.Reader, w want, got func(*run) error) error {
 	for {
 		b, err := readBlock(answer)
 		if err != nil {
-			return false, err
+			return err
 		}
-		if len(b) == 1 && (b[0] == answerEnd || b[0] == answerUnknown) {
-			return b[0] == answerEnd, nil
+		if len(b) == 1 && b[0] == answerEnd {
+			return nil
 		}
 		in := newReader(b)
 		kind := in.Uint()
 		r := in.run("")
 		switch {
+		case kind == answerUnknown:
+			err = errNoAnswer
 		case in.Bad || r.first < w.from || r.end > w.to:
 			err = errMalformed
 		case kind == answerDamaged:
@@ -168,7 +177,7 @@ func (k *keeper) receive(answer io.Reader, w want, got func(*run) error) (known 
 			w.from, err = r.end, got(r)
 		}
 		if err != nil {
-			return false, err
+			return err
 		}
 	}
 }
@@ -270,7 +279,7 @@ func (k *keeper) fetchInto(s *state, q request, answer io.Reader) (err error) {
 	fresh, bytes := map[*shelf][]*run{}, int64(0)
 	for i := 0; i < len(q.wants) && err == nil; i++ {
 		stored := s.topics[q.wants[i].topic].shelf
-		_, err = k.receive(answer, q.wants[i], func(r *run) error { // an unknown topic was removed on the leader meanwhile
+		err = k.receive(answer, q.wants[i], func(r *run) error {
 			if fresh[stored], bytes = append(fresh[stored], r), bytes+int64(r.length); bytes < k.o.fileBytes {
 				return nil
 			}

@@ -215,19 +215,20 @@ func (k *keeper) freeSpace(ctx context.Context, u usage) (busy bool, err error) 
 		busy = true
 	}
 	k.smallLeft = min(k.smallLeft, u.small)
-	if u.written-k.saved > k.snapshotEvery() || wasteIn(sparse, isEmptied) > 2*k.o.fileBytes {
+	if k.isSnapshotDue(u) || wasteIn(sparse, isEmptied) > 2*k.o.fileBytes {
 		_, failed := k.save(u, k.o.fileBytes)
 		return true, errors.Join(err, failed)
 	}
 	return busy, err
 }
 
-// snapshotEvery returns after how many bytes of entries a snapshot is due.
-func (k *keeper) snapshotEvery() int64 {
-	if all := k.files.Snapshots(); len(all) > 0 && k.needs[all[0].ID] != nil && !k.needs[all[0].ID][all[0].File] {
-		return max(k.o.fileBytes, 8*all[0].Size) // millions of deferred messages make it large
+// isSnapshotDue reports whether the log has grown enough, or the newest snapshot has messages in it, which a start would read.
+func (k *keeper) isSnapshotDue(u usage) bool {
+	all := k.files.Snapshots()
+	if len(all) == 0 {
+		return u.written-k.saved > k.o.fileBytes
 	}
-	return k.o.fileBytes
+	return k.needs[all[0].ID][all[0].File] || u.written-k.saved > max(k.o.fileBytes, 8*all[0].Size) // deferred messages can make it large
 }
 
 // removeUnneeded removes the files that nothing needs. It returns the other sparse ones, the emptiest first.

@@ -14,14 +14,18 @@ type Places struct {
 // Places returns the places of the topic. It takes time in proportion to the unfinished messages that were delivered.
 func (t *Topic) Places() Places {
 	p := Places{Channels: map[string]Progress{}, InDoubt: t.journal.inDoubt()}
+	describe := map[string]func() Progress{}
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	p.Retained, p.Released, p.Last = t.last+1, t.released, t.last
 	if t.retains {
 		p.Retained = t.oldest()
 	}
 	for name, c := range t.cursors {
-		p.Channels[name] = c.progress()
+		describe[name] = c.progress()
+	}
+	t.mu.Unlock()
+	for name, progress := range describe {
+		p.Channels[name] = progress()
 	}
 	return p
 }

@@ -13,22 +13,20 @@ type Unfinished struct {
 	Lent     bool // the channel has it; otherwise it waits to be delivered again
 }
 
-// Progress returns a copy of the cursor's state.
-func (c *Cursor) Progress() Progress {
-	c.topic.mu.Lock()
-	defer c.topic.mu.Unlock()
-	return c.progress()
-}
-
-// progress is Progress for a caller that holds Topic.mu.
-func (c *Cursor) progress() Progress {
-	returned := c.returned()
-	p := Progress{Next: c.next, Unfinished: make(map[uint64]Unfinished, len(c.lent)+returned.count)}
+// progress returns a function that describes the cursor as it is now. That takes long, and needs no lock. Topic.mu is held.
+func (c *Cursor) progress() func() Progress {
+	next, returned, lent := c.next, c.returned(), make([]pending, 0, len(c.lent))
 	for _, l := range c.lent {
-		p.Unfinished[l.number] = Unfinished{l.attempts, l.due, true}
+		lent = append(lent, l.pending)
 	}
-	for u := range returned.all() {
-		p.Unfinished[u.number] = Unfinished{u.attempts, u.due, false}
+	return func() Progress {
+		p := Progress{Next: next, Unfinished: make(map[uint64]Unfinished, len(lent)+returned.count)}
+		for _, u := range lent {
+			p.Unfinished[u.number] = Unfinished{u.attempts, u.due, true}
+		}
+		for u := range returned.all() {
+			p.Unfinished[u.number] = Unfinished{u.attempts, u.due, false}
+		}
+		return p
 	}
-	return p
 }

@@ -18,7 +18,7 @@ func TestProgressSaysWhatACursorHasNotFinished(t *testing.T) {
 	taken[2].Attempts = 2
 	c.Requeue(taken[2:])
 	want := map[uint64]Unfinished{2: {Lent: true}, 3: {Attempts: 2}}
-	if got := c.Progress(); got.Next != 4 || !maps.Equal(got.Unfinished, want) {
+	if got := topic.Places().Channels["billing"]; got.Next != 4 || !maps.Equal(got.Unfinished, want) {
 		t.Errorf("got %+v, want next 4 and %+v", got, want)
 	}
 }

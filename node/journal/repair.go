@@ -101,7 +101,7 @@ func (k *keeper) repair(ctx context.Context, all []shelved) {
 	}
 }
 
-var errNoAnswer = errors.New("that node is behind or ahead")
+var errNoAnswer = errors.New("that node cannot tell yet whether it has them")
 
 // replaceRun asks the other members for the messages of a run, one after another. An error means that one of them may have them.
 func (k *keeper) replaceRun(at shelved, unreachable map[string]error) (replaced bool, failed error) {
@@ -134,13 +134,10 @@ func (k *keeper) fetchFrom(member string, q request) (got []*run, whole bool, er
 	}
 	defer answer.Close()
 	whole = true
-	known, err := k.receive(answer, q.wants[0], func(r *run) error {
+	err = k.receive(answer, q.wants[0], func(r *run) error {
 		got, whole = append(got, r), whole && r.at.File != ""
 		return nil
 	})
-	if err == nil && !known {
-		err = errNoAnswer
-	}
 	if err == nil {
 		err = k.syncData()
 	}

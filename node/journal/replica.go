@@ -31,10 +31,11 @@ type Replica struct {
 	suspect    atomic.Bool  // the log or a snapshot is damaged, so new snapshots should take their place
 	sending    atomic.Int32 // whole snapshots on their way to other nodes
 
-	mu      sync.Mutex // guards what follows
-	state   *state
-	written int64    // bytes of all entries that were applied
-	leader  *Journal // nil while it follows
+	mu       sync.Mutex // guards what follows
+	state    *state
+	restored uint64   // index of the snapshot that the state began with
+	written  int64    // bytes of all entries that were applied
+	leader   *Journal // nil while it follows
 }
 
 // ReplicaOptions configure a Replica.
@@ -143,7 +144,7 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 
 // restoreAny reads the newest snapshot. If that is damaged, it begins with the one before it, or with the whole log.
 func (r *Replica) restoreAny(readOnly bool) error {
-	first, last := r.files.Range()
+	_, last := r.files.Range()
 	all := r.files.Snapshots()
 	for i := 0; i <= len(all); i++ {
 		s, index, err := newState(0), uint64(0), error(nil)
@@ -156,7 +157,7 @@ func (r *Replica) restoreAny(readOnly bool) error {
 		} else if err != nil {
 			return err
 		}
-		if first > index+1 || i > 0 && max(index, last) < all[0].Index && (r.shared || last == 0) {
+		if index < r.files.Compacted() || i > 0 && max(index, last) < all[0].Index && (r.shared || last == 0) {
 			break // a member must not forget entries that it has confirmed
 		}
 		r.setState(s)
@@ -235,7 +236,7 @@ func (r *Replica) setState(s *state) {
 	defer signal(r.wake)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.state = s
+	r.state, r.restored = s, s.index
 	r.written += wal.EntryOverhead // so that the keeper looks at the files
 	for name, t := range s.topics {
 		r.announce(name, "")

@@ -353,6 +353,27 @@ func TestCopyDoesNotTakeTheMessagesOfAnEarlierTopicOfThatName(t *testing.T) {
 	})
 }
 
+func TestCopyCatchesUpAlthoughATopicOfTheSnapshotWasCreatedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{fileBytes: 256 << 10})
+		late := g.nodes[2]
+		late.crash()
+		topic, _ := orders(t, j)
+		fill(t, topic, 0, 20)
+		saveSnapshot(t, j.replica)
+		j.replica.keeper.work.Lock() // so that this snapshot stays the newest
+		defer j.replica.keeper.work.Unlock()
+		must(t, topic.Remove())
+		topic, _ = orders(t, j)
+		publish(t, topic, "new")
+		late.start()
+		g.agree(j)
+		if got, _ := late.shelfOf("orders").all()[0].read(late.files.NewReader()); got == nil || got.messages[0].Body != "new" {
+			t.Errorf("it has %+v", got)
+		}
+	})
+}
+
 func TestDamagedMessagesAreFetchedFromAnotherCopy(t *testing.T) {
 	for name, damaged := range map[string][]int{"leader": {0}, "follower": {1}, "both": {0, 1}} {
 		inBubble(t, name, func(t *testing.T) {

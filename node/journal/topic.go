@@ -62,7 +62,8 @@ func (t *Topic) add(batch []message.Message) {
 	defer t.mu.Unlock()
 	if t.shelf = stored; t.open { // so consumers are about to ask for them
 		for _, run := range runsFrom(stored.all(), t.last+1) {
-			if begin, end := run.first-t.last-1, run.end-t.last-1; begin < end && end <= uint64(len(batch)) && !run.isSparse() {
+			begin, end := run.first-t.last-1, run.end-t.last-1 // the keeper, or the next leader, may have changed the runs by now
+			if begin < end && end <= uint64(len(batch)) && !run.isSparse() && run.oldest == batch[begin].Timestamp {
 				r.cache.add(run, &piece{first: run.first, messages: batch[begin:end:end]})
 			}
 		}

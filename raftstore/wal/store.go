@@ -355,17 +355,31 @@ func (s *Store) Compact(through uint64, keep int64) error {
 	if len(rest) == len(s.segments) && (len(rest) == 0 || rest[0].First == s.segments[0].First) && !s.state.inDoubt {
 		return nil
 	}
-	return s.commit(rest, s.stable)
+	return s.commit(rest, s.stableWith(compactedKey, binary.LittleEndian.AppendUint64(nil, max(through, s.Compacted()))))
+}
+
+const compactedKey = "compacted"
+
+// Compacted returns the last entry that has left the log, as far as that is known. Without a snapshot at least that new, entries are lost.
+func (s *Store) Compacted() uint64 {
+	through, _ := s.GetUint64([]byte(compactedKey))
+	first, _ := s.Range()
+	return max(through+1, first) - 1
+}
+
+// stableWith returns the stable values with another one. s.writing is held.
+func (s *Store) stableWith(key string, value []byte) map[string][]byte {
+	stable := map[string][]byte{}
+	maps.Copy(stable, s.stable)
+	stable[key] = value
+	return stable
 }
 
 // Set implements raft.StableStore.
 func (s *Store) Set(key, value []byte) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	stable := map[string][]byte{}
-	maps.Copy(stable, s.stable)
-	stable[string(key)] = value
-	return s.commit(s.segments, stable)
+	return s.commit(s.segments, s.stableWith(string(key), value))
 }
 
 // Get implements raft.StableStore.
