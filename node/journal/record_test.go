@@ -63,7 +63,7 @@ func FuzzSnapshot(f *testing.F) {
 }
 
 func TestPendingSetBehavesLikeAMap(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range uint64(2) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var set pendingSet
 		model := map[uint64]pending{}

@@ -216,7 +216,7 @@ func testExpiryOnAFullDisk(t *testing.T) {
 	}
 	before := topic.Retained()
 	full.Store(true)
-	expireNow()
+	time.Sleep(3 * tidyDelay) // the keeper first frees what it can
 	if after := topic.Retained(); before != 100 || after > 80 {
 		t.Errorf("got %d retained messages before and %d after, want 100 and at most 80", before, after)
 	}
