@@ -253,6 +253,10 @@ var sections = []struct {
 		now.build(s.Build)
 	}},
 	{"Durable topics", func(now *scrape, s Source) { now.journals(s.Node()) }},
+	{"The data directory", func(now *scrape, s Source) {
+		d, _ := s.Disk()
+		now.topicDisk(now.disk(d)["orders"])
+	}},
 	{"The registry", func(now *scrape, s Source) { now.registry(s.Registry()) }},
 	{"The mesh", func(now *scrape, s Source) { now.mesh(s.Mesh()) }},
 	{"Raft", func(now *scrape, s Source) { now.raft(s.Raft()) }},
