@@ -162,7 +162,8 @@ func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, 
 	} else if err := r.sink.Publish(batch, replaced); err != nil {
 		return nil, err
 	}
-	t.trim(t.route.Load())
+	r = t.route.Load() // a channel that was created during the write has the batch too
+	t.trim(r)
 	r.dispatchReleased()
 	return batch, nil
 }

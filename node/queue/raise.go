@@ -92,7 +92,7 @@ func (t *Topic) raiseBatch(r *route) (int, error) {
 	if err := r.sink.Publish(f.Messages, Replaced{}); err != nil {
 		return 0, err
 	}
-	r.dispatchReleased()
+	t.route.Load().dispatchReleased()
 	return len(f.Messages), f.Remove(nil)
 }
 
