@@ -15,7 +15,7 @@ type LongestKeys struct {
 
 // Key is a key of a channel, and what holds it.
 type Key struct {
-	Key       string `json:"key"` // its first 64 bytes; empty for the bodies without the field
+	Key       string `json:"key"` // its first 64 bytes, in hexadecimal after 0x unless they are UTF-8; empty for the bodies without the field
 	Waiting   int64  `json:"waiting"`
 	InFlight  int    `json:"in_flight"`
 	DelayedMs int64  `json:"delayed_ms,omitempty"` // until a deferred or requeued message of it is due

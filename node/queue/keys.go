@@ -2,8 +2,10 @@ package queue
 
 import (
 	"cmp"
+	"encoding/hex"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -274,7 +276,7 @@ func (c *Channel) LongestKeys(n int) []api.Key {
 	longest := c.lanes.longest(n)
 	keys := make([]api.Key, len(longest))
 	for i, l := range longest {
-		keys[i] = api.Key{Key: l.name, Waiting: int64(len(l.parked))}
+		keys[i] = api.Key{Key: keyText(l.name), Waiting: int64(len(l.parked))}
 	}
 	keyOf := func(m *message.Message) *api.Key {
 		i := slices.Index(longest, c.lanes.placed[idOf(m)])
@@ -296,6 +298,16 @@ func (c *Channel) LongestKeys(n int) []api.Key {
 		k.DelayedMs = max(k.DelayedMs, time.Duration(m.Due-now).Milliseconds())
 	}
 	return keys
+}
+
+// keyText returns the beginning of a key as text. JSON would spoil binary keys, so they are written in hexadecimal.
+func keyText(name string) string {
+	for cut := range utf8.UTFMax { // its last character may be incomplete
+		if (cut == 0 || len(name) == maxKeyName) && utf8.ValidString(name[:len(name)-cut]) {
+			return name[:len(name)-cut]
+		}
+	}
+	return "0x" + hex.EncodeToString([]byte(name))
 }
 
 // Keyed reports whether the channel's policy names a key. Subscription.Take may then wait for a journal.
