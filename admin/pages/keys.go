@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // duplicateTiles count the publishes that a topic with dedupe has left out.
@@ -13,7 +14,12 @@ func duplicateTiles(t *admin.TopicDetail) []tile {
 	}
 	left := tile{Name: "Duplicates", Value: formatCount(t.Duplicates), Note: "left out"}
 	if t.WithoutID > 0 {
-		left.Note += "; " + formatCount(t.WithoutID) + " had no id"
+		left.Note += "; " + plural(t.WithoutID, "message") + " had no id"
 	}
 	return []tile{left}
+}
+
+// MayConsume reports whether the user may see the bodies of a channel, and so its keys.
+func (v *visit) MayConsume(topic, channel string) bool {
+	return v.User.May(access.Need{Rights: access.Consume, Topic: topic, Channel: channel})
 }

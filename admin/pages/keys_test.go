@@ -22,10 +22,10 @@ func TestKeysAreTextAndOnlyForThoseWhoMayConsume(t *testing.T) {
 		}
 	}
 	viewer := site(t, node, admin.Viewer)
-	if text, page := read(t, viewer, "/topics/orders/billing"); strings.Contains(page, "secret") || !strings.Contains(text, "40 messages waiting behind") {
+	if text, page := read(t, viewer, "/topics/orders/billing"); strings.Contains(page, "secret") || !strings.Contains(text, "40 messages waiting behind others of the same key Only users who may") {
 		t.Errorf("a viewer sees the key, or not that messages wait: %s", text)
 	}
-	if text, _ := read(t, viewer, "/topics/orders"); !strings.Contains(text, "Duplicates 12 left out; 3 had no id") {
+	if text, _ := read(t, viewer, "/topics/orders"); !strings.Contains(text, "Duplicates 12 left out; 3 messages had no id") {
 		t.Errorf("the topic does not count its duplicates: %s", text)
 	}
 }
