@@ -41,6 +41,9 @@ func (t *Topic) trim(r *route) {
 		return
 	}
 	t.queue.trim(max(r.policy.MaxDepth-r.waitingInOwnStreams(), 0))
+	if r.policy.Retains() && len(r.takers) > 0 && r.held&paused == 0 { // the channels will get them soon, and drop them without harm to the history
+		return
+	}
 	for _, s := range r.streams {
 		if !s.Standing().Foreign {
 			others := r.waitingInOwnStreams() - s.Count().Waiting
