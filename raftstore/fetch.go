@@ -132,7 +132,7 @@ func (g *group) offer(server string, q *raft.InstallSnapshotRequest, a *raft.Ins
 	if err != nil {
 		return err
 	}
-	defer d.Close()
+	defer func() { _ = d.Close() }()
 	for _, err = io.Copy(d, snapshot); err == nil; {
 		var t turn
 		switch t, err = d.hear(); {
@@ -165,7 +165,7 @@ func (s *acceptedStream) Read(b []byte) (int, error) {
 		return n, err
 	}
 	d := s.group.newDialogue(s.stream)
-	defer d.Close()
+	defer func() { _ = d.Close() }()
 	if err := s.group.answer(d); err != nil {
 		s.group.o.Log.Debug("failed to exchange data with another member", "err", err)
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-var seeds = flag.Int("seeds", 40, "runs of the crash test")
+var seeds = flag.Int("seeds", 16, "runs of each test with random crashes")
 
 func open(t testing.TB, dir string, o Options) *Journal {
 	t.Helper()

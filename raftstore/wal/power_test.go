@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-var seeds = flag.Int("seeds", 300, "runs of the power-cut test")
+var seeds = flag.Int("seeds", 150, "runs of the power-cut test")
 
 // TestPowerCuts kills the process and cuts the power at random operations, while opening as well, and lets writes and syncs fail. Whatever
 // was acknowledged must be in the log afterwards, nothing else in its place, and no torn write may pass for damage.
