@@ -286,7 +286,7 @@ func testTasks(t *testing.T, page *tab, s *shop) {
 		page.visit("/topics?q=wrong")
 		return strings.Contains(page.text("main"), "No topic matches")
 	})
-	for query, want := range map[string]string{"wrong": "Delete topic wrong", "127.0.0.1": "Consumers", "letters.dea": "letters.dead"} {
+	for query, want := range map[string]string{"wrong": "Delete topic wrong", "127.0.0.1": "Consumers", "quote": "quotes"} {
 		page.says("/search?q="+query, want)
 	}
 	page.checkNoErrors()
