@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -79,7 +80,7 @@ func (t *Topic) OpenCursor(channel string, created uint64, deliver func([]messag
 	defer t.lockToPropose()()
 	c = t.cursors[channel]
 	if isNew = c == nil; isNew {
-		c = t.newCursor(channel, t.released+1)
+		c = t.newCursor(channel, min(t.released+1, cmp.Or(t.unsure, noNumber)))
 	}
 	if isNew || c.created == 0 && created != 0 {
 		c.created = created

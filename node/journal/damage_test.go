@@ -133,6 +133,36 @@ func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
 	}
 }
 
+func TestChannelKeepsItsMessagesIfTheEntryThatCreatedItIsDamaged(t *testing.T) {
+	for name, c := range map[string]struct{ first, read bool }{"first": {true, false}, "second": {}, "second, which has read": {false, true}} {
+		inBubble(t, name, func(t *testing.T) {
+			disk := newDisk(1)
+			j := openOn(t, disk, Options{})
+			topic := j.Topic("orders")
+			if !c.first {
+				orders(t, j)
+				publish(t, topic, "before")
+			}
+			lost := subscribe(t, topic, "damaged")
+			topic.SetOpen(true)
+			publish(t, topic, numbered(0, 5)...)
+			if c.read {
+				lost.take(t, 2)
+			}
+			must(t, j.Close())
+			flipBit(t, disk, "damaged")
+			topic = openOn(t, disk, Options{}).Topic("orders")
+			time.Sleep(unsureTime / 2)
+			if got := subscribe(t, topic, "damaged").take(t, 5); !slices.Equal(got, numbered(0, 5)) {
+				t.Errorf("got %q, want messages 0 to 4", got)
+			}
+			if time.Sleep(unsureTime); subscribe(t, topic, "new").cursor.Depth() != 0 {
+				t.Error("a channel that is created later gets old messages")
+			}
+		})
+	}
+}
+
 func TestDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {
 	disk := newDisk(1)
 	j := openOn(t, disk, Options{})

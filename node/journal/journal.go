@@ -27,7 +27,6 @@
 package journal
 
 import (
-	"context"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -36,6 +35,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -110,8 +110,37 @@ func Open(o Options) (*Journal, error) {
 		return nil, errors.Join(err, r.files.Close())
 	}
 	r.member = alone{r}
+	skipped := r.state.skipped
+	r.state.skipped = false // topics that are created from now on are whole
+	j := r.newJournal()
+	if skipped {
+		time.AfterFunc(unsureTime, j.endUnsure)
+	}
 	r.startBackground()
-	return r.Lead(context.Background())
+	go j.run()
+	return j, nil
+}
+
+// unsureTime is how long after a start with a damaged entry an unknown channel counts as one that the entry had created.
+const unsureTime = time.Minute
+
+// endUnsure makes new channels begin at the end again, and frees the messages that were kept for the lost ones.
+func (j *Journal) endUnsure() {
+	for _, t := range j.allTopics() {
+		t.mu.Lock()
+		t.unsure = 0
+		t.mu.Unlock()
+	}
+	if j.Flush() != nil { // the state may not have their cursors yet, so the messages stay until the next start
+		return
+	}
+	r := j.replica
+	defer signal(r.wake)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, t := range r.state.topics {
+		t.unsure, t.swept = 0, false
+	}
 }
 
 // newJournal makes the replica a leader, with topics and cursors as the state has them.
@@ -125,7 +154,7 @@ func (r *Replica) newJournal() *Journal {
 	defer r.mu.Unlock()
 	for name, committed := range r.state.topics {
 		t := j.Topic(name)
-		t.header, t.shelf = committed.header, committed.shelf
+		t.header, t.shelf, t.unsure = committed.header, committed.shelf, committed.unsure
 		for channel, c := range committed.cursors {
 			t.newCursor(channel, c.next).resume(c)
 		}

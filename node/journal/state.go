@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,8 +12,9 @@ import (
 // state is what the committed entries of a journal lead to. Only apply changes it, so all replicas have the same after the same entry,
 // apart from where their messages lie. A message that it no longer needs is never needed again.
 type state struct {
-	index  uint64 // of the last entry
-	topics map[string]*topicState
+	index   uint64 // of the last entry
+	topics  map[string]*topicState
+	skipped bool // a damaged entry was skipped
 }
 
 type topicState struct {
@@ -26,6 +28,8 @@ type topicState struct {
 	// The rest is not stored.
 	beforeEntry uint64 // the value of last before the latest entry that added messages
 	swept       bool   // no record has come since the keeper looked for messages to free
+	// unsure is where a cursor begins whose creation may have been in a damaged entry, or 0. The messages from there are kept meanwhile.
+	unsure      uint64
 	sweptBefore uint64 // what was needed from then
 }
 
@@ -41,7 +45,9 @@ func newState(index uint64) *state { return &state{index: index, topics: map[str
 // add creates a topic, in the place of any other of that name.
 func (s *state) add(name string) *topicState {
 	t := &topicState{cursors: map[string]*cursorState{}, shelf: &shelf{topic: name}, born: s.index}
-	s.topics[name] = t
+	if s.topics[name] = t; s.skipped {
+		t.unsure = 1
+	}
 	return t
 }
 
@@ -136,7 +142,7 @@ func (t *topicState) applyCursor(r *record, how applying) error {
 func (t *topicState) changeCursor(rec cursorRecord) {
 	c := t.cursors[rec.channel]
 	if c == nil {
-		c = &cursorState{}
+		c = &cursorState{next: t.unsure, afterDamage: t.unsure > 0}
 		t.cursors[rec.channel] = c
 	}
 	if rec.whole {
@@ -164,8 +170,9 @@ func consecutive(from, to uint64) (list []pending) {
 
 // skipDamaged takes the place of apply for an entry that cannot be read, in a journal without a better copy.
 func (s *state) skipDamaged(index uint64) {
-	s.index = index
+	s.index, s.skipped = index, true
 	for _, t := range s.topics {
+		t.unsure = cmp.Or(t.unsure, t.released+1)
 		for _, c := range t.cursors {
 			c.afterDamage = true
 		}
@@ -206,7 +213,7 @@ func (s *state) names() []string { return slices.Sorted(maps.Keys(s.topics)) }
 
 // firstNeeded returns the number from which on all messages are needed, unless they were dropped.
 func (t *topicState) firstNeeded() uint64 {
-	first := t.oldestKept(t.firstUnread())
+	first := min(t.oldestKept(t.firstUnread()), cmp.Or(t.unsure, noNumber))
 	if t.open && len(t.cursors) == 0 { // the leader may have given the latest to a new cursor while their entry was under way
 		return min(first, t.beforeEntry+1)
 	}

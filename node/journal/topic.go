@@ -23,7 +23,8 @@ type Topic struct {
 	header             // with all proposed records applied. Only the run loop changes last, so it reads that without the lock
 	shelf   *shelf
 	cursors map[string]*Cursor
-	removed bool // written with Journal.mu held as well
+	unsure  uint64 // as in topicState
+	removed bool   // written with Journal.mu held as well
 
 	waited      frontTime
 	retention   Retention // in force
