@@ -316,3 +316,27 @@ func (c *Channel) Keyed() bool {
 	defer c.mu.Unlock()
 	return c.lanes != nil
 }
+
+// SkipUnseen drops the older ones among a store's messages that the channel has read ahead, and that no consumer has seen. It returns how
+// many there are, and how many stay. With preview it only counts them.
+func (c *Channel) SkipUnseen(s Store, older func(*message.Message) bool, preview bool) (skipped, staying int64) {
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	if c.lanes == nil {
+		return 0, 0
+	}
+	isCopy := c.copiesOf(s)
+	skips := func(m *message.Message) bool {
+		switch {
+		case !isCopy(m) || m.Attempts > 0:
+			return false
+		case !older(m):
+			staying++
+			return false
+		}
+		skipped++
+		return !preview
+	}
+	c.tellAll(append(c.memory.extract(skips), c.lanes.extract(skips)...), Finished)
+	return skipped, staying
+}

@@ -174,6 +174,13 @@ func TestOperatorsActionsReachMessagesBehindTheirKeys(t *testing.T) {
 			_, _, err := Of(tp).Replay(c, journal.Point{}, false)
 			must(t, err)
 		}, hundred("a")},
+		"skip ahead": {func(t *testing.T, _ *testBroker, tp *queue.Topic, c *queue.Channel) {
+			some, _, _ := c.Peek(queue.Waiting, 100)
+			moved, _, err := Of(tp).Replay(c, journal.Point{ID: some[79].ID, Time: some[79].ID.Time()}, false)
+			if err != nil || moved != (journal.Moved{Skipped: 79}) {
+				t.Errorf("got %+v (%v), want 79 skipped", moved, err)
+			}
+		}, hundred("a")[80:]},
 		"drop the oldest": {func(t *testing.T, b *testBroker, tp *queue.Topic, _ *queue.Channel) {
 			b.setPolicy(limitsOf(t, byLetter+"max-depth=10 when-full=drop-oldest"))
 			putBodies(t, tp, "a100")

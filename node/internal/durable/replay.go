@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -73,11 +74,17 @@ func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
 	if err != nil {
 		return journal.Moved{}, fmt.Errorf("find the place in the journal: %w", err)
 	}
+	if !preview {
+		c.Halt()
+	}
 	moved := c.Preview(to)
+	skipped, staying := c.channel.SkipUnseen(c, func(m *message.Message) bool { // the journal takes them for delivered
+		return p.End || p.ID != 0 && m.ID < p.ID || p.ID == 0 && m.Timestamp < p.Time
+	}, preview)
+	moved.Again, moved.Skipped = max(moved.Again-staying, 0), moved.Skipped+skipped
 	if preview {
 		return moved, nil
 	}
-	c.Halt()
 	c.channel.Forget(c, c.Move(to))
 	c.Resume()
 	return moved, c.Flush()
