@@ -110,7 +110,10 @@ func (n *Node) sendHome(h *homeward) error {
 	offer := func(owner string) bool {
 		ctx, cancel := context.WithTimeout(context.Background(), targetTimeout)
 		defer cancel()
-		err := recognize(h.sender.sendOnce(ctx, owner, encoded))
+		err := n.sendChannels(ctx, owner, h.topic)
+		if err == nil {
+			err = recognize(h.sender.sendOnce(ctx, owner, encoded))
+		}
 		if err == nil || queue.Refused(err) {
 			n.leaders.Store(home, owner)
 		} else {
@@ -134,12 +137,34 @@ func (n *Node) sendHome(h *homeward) error {
 	return failed
 }
 
+// sendChannels makes another node create the lasting channels of a topic that it is not known to have, by an empty batch for each. An OK
+// promises that the message is in every channel of the node that has answered.
+func (n *Node) sendChannels(ctx context.Context, owner, topic string) error {
+	var channels []string
+	if t := n.broker.FindTopic(topic); t != nil {
+		for _, c := range t.Channels() {
+			if !c.Ephemeral() {
+				channels = append(channels, c.Name())
+			}
+		}
+	}
+	for _, channel := range n.registry.Lacks(owner, topic, channels) {
+		if err := n.publisher.send(ctx, owner, transferBatch{topic: topic, channel: channel}.encode()); err != nil {
+			return fmt.Errorf("create channel %s: %w", channel, err)
+		}
+	}
+	return nil
+}
+
 // withHome completes a change of a policy with the home that it needs. A preview founds no journal, and leaves a wish as it is.
 func (n *Node) withHome(ctx context.Context, c policy.Change, preview bool) (policy.Change, error) {
 	if c.Verb == policy.Delete {
 		return c, nil
 	}
 	wish, replicas := n.Policies().HomeWish(c)
+	if wish == policy.NoHome {
+		return c, nil
+	}
 	if home := policy.ParseHome(wish); wish == "" || !home.IsZero() {
 		if wish != "" && (home.Replicas != replicas || !slices.Contains(n.Policies().Homes(), home)) {
 			return c, fmt.Errorf("%w: %s: this mesh has no home %s with replicas=%d; write home=auto, or the name of a node",

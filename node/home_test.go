@@ -111,6 +111,8 @@ func TestHomeFollowsThePolicy(t *testing.T) {
 		{pattern: "t1", set: policy.Policy{"home": "nobody"}, refusal: "name of a node"},
 		{pattern: "t1", set: policy.Policy{"home": "journal3/0123"}, refusal: "no home"},
 		{pattern: "t2", set: policy.Policy{"relay": "false"}, refusal: "relay=false"},
+		{pattern: "t3", set: policy.Policy{"home": "off"}, refusal: "without a home"},
+		{pattern: "t3", set: policy.Policy{"key": "off", "home": "off"}},
 		{pattern: "t*", unset: []string{"key"}},
 	} {
 		_, err := a.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: step.pattern, Set: step.set, Unset: step.unset})
@@ -129,4 +131,25 @@ func TestHomeFollowsThePolicy(t *testing.T) {
 	if _, err := a.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "u", Set: policy.Policy{"key": "/a"}}); !errors.Is(err, policy.ErrInvalid) {
 		t.Errorf("got %v beside an earlier release, want a refusal", err)
 	}
+}
+
+func TestChannelOfAnotherNodeMissesNothingAtTheHome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
+		home.channel(t, "t", "first")
+		away.channel(t, "t", "unheard")
+		away.put(t, "t", "x")
+		if c := home.broker.FindTopic("t").FindChannel("unheard"); c == nil || c.Depth() != 1 {
+			t.Errorf("the home has %q, want the message in the channel of the node that took it", home.contents())
+		}
+
+		go home.RunMissing(t.Context())
+		away.channel(t, "t", "gossiped")
+		away.register("t")
+		syncRegistries(t, away, home)
+		time.Sleep(time.Second)
+		if home.broker.FindTopic("t").FindChannel("gossiped") == nil {
+			t.Error("the home has not created a channel that it has heard of")
+		}
+	})
 }

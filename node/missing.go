@@ -2,12 +2,16 @@ package node
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A topic or channel in another node's journal must exist here before a takeover, because consumers look for new producers only once a
-// minute.
+// minute. And a topic with a home must have all channels of the mesh, because no other node stores its messages for them.
 
 const (
 	missingRetry   = 100 * time.Millisecond
@@ -20,6 +24,8 @@ type queueName struct{ topic, channel string }
 type missingQueues struct {
 	since sync.Map // maps each queueName to when it was seen
 	added chan struct{}
+
+	copying sleep.Mutex // held while a name is copied
 }
 
 // Appeared notes that a copy of a journal on this node has a topic, or a channel of it. It does not block.
@@ -31,9 +37,15 @@ func (n *Node) Appeared(topic, channel string) {
 	}
 }
 
-// RunMissing creates the queues that Appeared has named, until ctx is done.
+// RunMissing creates the queues that Appeared has named, and the channels of topics with a home, until ctx is done.
 func (n *Node) RunMissing(ctx context.Context) error {
+	policies := n.PolicyChanges()
 	for {
+		var changed <-chan struct{}
+		if n.Policies().Homes() != nil {
+			changed = n.registry.View().Changed()
+			n.copyChannelsOfHomes()
+		}
 		var retry <-chan time.Time
 		for name, since := range n.missing.since.Range {
 			if q := name.(queueName); n.Copy(q.topic, q.channel) || time.Since(since.(time.Time)) > missingTimeout {
@@ -47,16 +59,19 @@ func (n *Node) RunMissing(ctx context.Context) error {
 			return nil
 		case <-n.missing.added:
 		case <-retry:
+		case <-policies:
+		case <-changed:
 		}
 	}
 }
 
-// Copy creates a topic, or a channel of it, that other nodes have, once the registry lists it. It reports whether it exists now. Calls must
-// not overlap.
+// Copy creates a topic, or a channel of it, that other nodes have, once the registry lists it. It reports whether it exists now.
 func (n *Node) Copy(topic, channel string) bool {
 	if n.findHere(topic, channel) == nil {
 		return true
 	}
+	n.missing.copying.Lock()
+	defer n.missing.copying.Unlock()
 	defer n.registry.Inherit(topic)()
 	if !n.registry.Known(topic, channel) || n.registry.RecentlyDeleted(topic) {
 		return false
@@ -67,4 +82,39 @@ func (n *Node) Copy(topic, channel string) bool {
 	}
 	n.register(topic)
 	return err == nil
+}
+
+// copyChannelsOfHomes also runs on nodes that are not the home, because any of them may lead it next.
+func (n *Node) copyChannelsOfHomes() {
+	for _, t := range n.broker.Topics() {
+		if p := t.Policy(); p == nil || p.Home.IsZero() {
+			continue
+		}
+		for _, channel := range n.registry.Channels(t.Name()) {
+			if err := n.copyChannel(t, channel); err != nil && !errors.Is(err, queue.ErrExiting) && !errors.Is(err, errChannelDeleted) {
+				if repeated, ok := n.logLimit.Allow("copy " + t.Name()); ok {
+					n.o.Log.Warn("failed to create a channel that other nodes have", "topic", t.Name(), "channel", channel, "err", err, "repeated", repeated)
+				}
+			}
+		}
+	}
+}
+
+var errChannelDeleted = errors.New("the channel was deleted")
+
+// copyChannel creates a channel that another node has, unless that node may not have learnt of its delete yet.
+func (n *Node) copyChannel(t *queue.Topic, channel string) error {
+	if t.FindChannel(channel) != nil {
+		return nil
+	}
+	n.missing.copying.Lock()
+	defer n.missing.copying.Unlock()
+	defer n.registry.Inherit(t.Name())()
+	_, deleted := n.registry.Deleted(t.Name(), channel)
+	if (deleted || n.registry.RecentlyDeleted(t.Name())) && !n.registry.Known(t.Name(), channel) {
+		return errChannelDeleted
+	}
+	_, err := t.Channel(channel)
+	n.register(t.Name())
+	return err
 }

@@ -105,6 +105,9 @@ func (n *Node) receiveForwarded(encoded []byte) error {
 		return err
 	}
 	if refusal == nil {
+		if b.channel != "" { // see sendChannels
+			return n.copyChannel(t, b.channel)
+		}
 		return t.Put(b.messages)
 	}
 	if err = t.PutReplicated(b.messages, int(b.safety)); errors.Is(err, queue.ErrNoQuorum) {

@@ -31,6 +31,9 @@ const (
 
 	// AutoHome asks for a new home, chosen by the node that takes the change.
 	AutoHome = "auto"
+
+	// NoHome takes topics out of the home that a more general pattern gives them.
+	NoHome = "off"
 )
 
 // Home is a replicated journal, or a node with its local journal. The zero value is none.
@@ -86,8 +89,11 @@ func (r Rules) HomeWish(c Change) (wish string, replicas int) {
 	after := c.Apply(before)
 	others := r.With(c.Pattern, after)
 	replicas = others.replicasAsked(c.Pattern)
-	if wish := c.Set[HomeSetting]; wish != "" && (wish != before[HomeSetting] || ParseHome(wish).Replicas == replicas) {
+	if wish := c.Set[HomeSetting]; wish != "" && (wish != before[HomeSetting] || wish == NoHome || ParseHome(wish).Replicas == replicas) {
 		return wish, replicas
+	}
+	if after[HomeSetting] == NoHome && !after.needsHome() {
+		return NoHome, replicas
 	}
 	if !after.needsHome() && (after[HomeSetting] == "" || before.needsHome()) {
 		return "", replicas
@@ -138,6 +144,9 @@ func (r Rules) wrongHomes() (all []string) {
 				continue
 			}
 			set, asked := r.own(name, "")[HomeSetting], r.replicasAsked(name)
+			if l := r.For(name); set.Value == NoHome && (!l.Key.IsZero() || !l.Dedupe.IsZero()) {
+				all = append(all, name+" would have key or dedupe without a home; turn those off too")
+			}
 			if h := ParseHome(set.Value); !h.IsZero() && h.Replicas != asked {
 				all = append(all, fmt.Sprintf("%s would need replicas=%d, but the home that the policy for %s names has %d; "+
 					"set replicas in that policy first", name, asked, set.Pattern, h.Replicas))
@@ -218,6 +227,9 @@ func setDedupeWindow(l *Limits, text string) (string, error) {
 func setHome(l *Limits, text string) (string, error) {
 	if text = strings.TrimSpace(text); text == "" {
 		return "", errors.New("must be auto or the name of a node")
+	}
+	if slices.Contains(offWords, typed.Name(text)) {
+		text = NoHome
 	}
 	l.Home = ParseHome(text)
 	return text, nil

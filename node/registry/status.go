@@ -30,6 +30,22 @@ func (r *Registry) Holders(topic string) []DocumentStatus {
 	})
 }
 
+// Lacks returns those of a topic's channels that a node has not registered.
+func (r *Registry) Lacks(owner, topic string, channels []string) (missing []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	d := r.docs.all[owner]
+	if d == nil {
+		return channels
+	}
+	for _, channel := range channels {
+		if e, has := d.entries[key(kindChannel, topic, channel)]; !has || e.deleted {
+			missing = append(missing, channel)
+		}
+	}
+	return missing
+}
+
 func (r *Registry) documents(which func(*document) bool) []DocumentStatus {
 	r.mu.Lock()
 	defer r.mu.Unlock()
