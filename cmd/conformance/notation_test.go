@@ -119,7 +119,7 @@ func TestDifferencesNameCasesAndTargets(t *testing.T) {
 		t.Fatal(differ, err)
 	}
 	for name, of := range differ {
-		if _, err := pick(files, &targets[0], "^"+regexp.QuoteMeta(name)+"$"); err != nil {
+		if _, err := pick(files, &targets[0], "^"+regexp.QuoteMeta(name)+"$", false); err != nil {
 			t.Error(err)
 		}
 		for _, name := range of {
