@@ -108,7 +108,7 @@ func (o *onCall) publishRefunds() {
 		post(o.t, carl.nsqd(path), "")
 	}
 	post(o.t, carl.nsqd("/mpub?topic=refunds"), strings.Repeat(`{"refund":"usual"}`+"\n", 18)+`{"refund":"rare"}`+"\n"+poisonedRefund)
-	post(o.t, carl.nsqd("/mpub?topic=invoices"), strings.Repeat(strings.Repeat("x", 1000)+"\n", 50))
+	post(o.t, carl.nsqd("/mpub?topic=invoices"), strings.Repeat(strings.Repeat("x", 1050)+"\n", 50))
 	post(o.t, carl.nsqd("/mpub?topic=clicks"), strings.Repeat("click\n", 30))
 	o.consume(o.t, "refunds", "bank", 10, func(m *nsq.Message) error {
 		if string(m.Body) == poisonedRefund && o.fixed.Load() {
@@ -166,7 +166,7 @@ func (o *onCall) seeWhetherATopicIsSafe() {
 }
 
 func (o *onCall) seeWhereTheDiskGoes() {
-	o.says("/disk", "invoices 5", "refunds", "Journals") // about 50 KiB
+	o.says("/disk", "invoices 5", "refunds", "Journals") // between 50 and 60 KiB, whatever a journal adds to a body
 	o.press("carl")
 	o.says(o.path(), "on 1 node", "invoices 5")
 }
