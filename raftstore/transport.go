@@ -95,6 +95,9 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *ra
 		if err := t.awaitAnswer(id, q.Term); err != nil {
 			return err
 		}
+		if committed := r.CommitIndex(); r.CurrentTerm() == q.Term {
+			q.LeaderCommitIndex = committed // after a long wait, the old one would tell the member that it has caught up
+		}
 		last := r.LastIndex()
 		t.update(id, q.Term, func(p *progress) { p.aim(last) })
 		t.fill(r, id, q, last)

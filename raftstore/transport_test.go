@@ -55,8 +55,9 @@ func TestMemberCatchesUpOverASlowLink(t *testing.T) {
 		all := c.formed(3)
 		all[2].close()
 		want := slices.Repeat([]string{strings.Repeat("x", 1<<20)}, 8)
-		all[0].append(want...)
-		time.Sleep(5 * time.Second)
+		all[0].append(want[0])
+		time.Sleep(5 * time.Second) // the leader holds a request back from now on, while it commits more
+		all[0].append(want[1:]...)
 		all[2].link.Store(256 << 10) // twice a request's time for one entry
 		all[2].open()
 		for range 25 {
