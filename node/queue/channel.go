@@ -46,6 +46,7 @@ type Channel struct {
 	outlet        Outlet                 // nil is none
 	policy        *policy.Limits         // nil is none
 	throttle      *throttle              // nil without max-rate and max-in-flight
+	away          bool                   // the topic has a home elsewhere
 	dead          *Subscription          // dead letters are in flight to it until they are published; nil before the first
 	diedAfter     map[message.ID]Outcome // how the last delivery of each ended
 	deadLettering bool

@@ -111,6 +111,25 @@ func TestLimitsFollowTheShareOfTheNode(t *testing.T) {
 	})
 }
 
+func TestOnlyTheHomeGetsTheWholeLimit(t *testing.T) {
+	for _, node := range []struct {
+		away     bool
+		inFlight int
+	}{{false, 6}, {true, 2}} {
+		inEveryStore(t, "max-in-flight=6", func(t *testing.T, tp *Topic, c *Channel) {
+			publish(t, tp, numberedBodies(1, 100)...)
+			homed := *c.policy
+			homed.Home.ID = "node1"
+			c.policy, c.away, c.options.Share = &homed, node.away, func(string) Share { return Share{Others: 2} }
+			c.setShare()
+			s, w := subscribe(t, c, 50, Terms{})
+			if consumeFor(time.Second, s, w, noAnswer); s.Stats().InFlight != node.inFlight {
+				t.Errorf("away is %v and %d messages are in flight, want %d", node.away, s.Stats().InFlight, node.inFlight)
+			}
+		})
+	}
+}
+
 func TestSharesAddUpToTheLimit(t *testing.T) {
 	for limit := 1; limit < 20; limit++ {
 		for nodes := 1; nodes < 9; nodes++ {

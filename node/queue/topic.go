@@ -311,6 +311,7 @@ func (t *Topic) insert(c *Channel, failed error) error {
 		return failed
 	}
 	c.mu.Lock()
+	c.away = now.away
 	c.setPolicy(c.policyUnder(now.policy))
 	c.held.set(suspended, now.held&suspended != 0 && c.disk != nil)
 	c.unlockAndDispatch()

@@ -84,14 +84,16 @@ func (m *Model) checkChannelPolicy(c Consumer, msg *message) {
 	if p.leavesOut(msg) {
 		m.Broken("filter", "%s/%s delivered %s, which filter=%s leaves out", c.Topic, c.Channel, msg, p.filter)
 	}
-	if p.maxRate > 0 { // each node may send one at once, saves a tenth of a second, and deliveries may arrive together
+	e := msg.topic.era()
+	beforeHome := e != nil && e.homed() && msg.era != e // other nodes deliver these with shares of their own
+	if p.maxRate > 0 && !beforeHome { // each node may send one at once, saves a tenth of a second, and deliveries may arrive together
 		each := time.Duration(float64(time.Second) / p.maxRate)
 		ch.ratedUntil = max(ch.ratedUntil, m.now()) + each
 		if ch.ratedUntil > m.now()+transit+time.Second/10+time.Duration(len(m.up))*each {
 			m.Broken("limit", "%s/%s delivers faster than max-rate", c.Topic, c.Channel)
 		}
 	}
-	if p.maxInFlight == 0 || msg.era == nil || msg.era != msg.topic.era() {
+	if p.maxInFlight == 0 || msg.era == nil || msg.era != e {
 		return
 	}
 	held := slices.DeleteFunc(slices.Clone(msg.topic.messages), func(other *message) bool {
