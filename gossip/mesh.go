@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -215,6 +216,15 @@ func (m *Mesh) Members() []Member {
 		self.Instance = l.instance
 	}
 	return append([]Member{self}, m.metMembers()...)
+}
+
+// Names returns the name of each other member by its id, also of those that only an earlier run of this node has met.
+func (m *Mesh) Names() map[string]string {
+	names := map[string]string{}
+	for _, o := range m.table.members() {
+		names[o.ID] = cmp.Or(o.Name, o.ID)
+	}
+	return names
 }
 
 // metMembers returns the other members, except those that only an earlier run of this node has met.

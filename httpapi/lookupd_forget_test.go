@@ -18,6 +18,7 @@ func TestForgetANode(t *testing.T) {
 		"?node=node-c":        http.StatusOK,
 		"?node=c":             http.StatusOK,
 		"?node=node-gone":     http.StatusOK, // known from the registry alone
+		"?node=node-unmet":    http.StatusOK, // known from an earlier run alone
 		"?node=node-b":        http.StatusConflict,
 		"?node=10.0.0.1:4155": http.StatusConflict,
 		"?node=nobody":        http.StatusNotFound,

@@ -22,6 +22,7 @@ type Mesh interface {
 	// Members returns the members as gossip sees them. isolated means that this node reaches no other member; silent members then
 	// still count as alive.
 	Members() (all []api.Member, isolated bool)
+	Names() map[string]string // of the other members by id, also of those that only an earlier run of this node has met
 	Registry() (hash uint64, documents []registry.DocumentStatus)
 	// RegistryHash fetches the hash of a member's registry, which is equal on members that are in sync.
 	RegistryHash(ctx context.Context, id string) (uint64, error)
@@ -129,8 +130,12 @@ func (a *lookupdAPI) forget(_ *http.Request, q *params) (any, error) {
 	}
 	members, _ := a.Mesh.Members()
 	_, documents := a.Mesh.Registry()
+	members = mergeMembers(members, documents)
+	for id, name := range a.Mesh.Names() {
+		members = append(members, api.Member{ID: id, Name: name})
+	}
 	var err error = errNodeNotFound
-	for _, m := range mergeMembers(members, documents) {
+	for _, m := range members {
 		if !slices.Contains([]string{m.ID, m.Name, m.Address}, node) {
 			continue
 		}

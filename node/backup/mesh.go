@@ -40,6 +40,9 @@ type Member struct {
 	Alive bool   `json:"alive"`
 	Old   bool   `json:"old"`   // its release has no backups
 	Local bool   `json:"local"` // it has journals of which no other node has a copy
+
+	// Remembered is set if the node knows only its id and name, as after a restart. It may have any messages.
+	Remembered bool `json:"remembered,omitempty"`
 }
 
 // Stream is a numbered sequence of a topic's messages in a journal.
@@ -171,6 +174,9 @@ func (m *Mesh) askAll(ctx context.Context, addresses []string) []stateAnswer {
 func mergeMembers(all map[string]Member, view []Member) {
 	for _, member := range view {
 		known := all[member.ID]
+		if member.Remembered && known.ID != "" {
+			continue
+		}
 		if known.Alive && !member.Alive {
 			member, known = known, member
 		}

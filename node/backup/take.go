@@ -165,7 +165,7 @@ func (s *survey) obstacles() []string {
 		}
 	}
 	for _, node := range s.absent {
-		if node.Local || node.Old || unreplicated || len(s.absent) >= fewestReplicas {
+		if node.Local || node.Old || node.Remembered || unreplicated || len(s.absent) >= fewestReplicas {
 			all = append(all, fmt.Sprintf("%s is down, and may have durable messages that no running node has: "+
 				"start it, or run nsqmesh mesh forget %[1]s if it is gone for good", node.Name))
 		}
