@@ -86,7 +86,8 @@ func (m *Model) checkChannelPolicy(c Consumer, msg *message) {
 	}
 	e := msg.topic.era()
 	beforeHome := e != nil && e.homed() && msg.era != e // other nodes deliver these with shares of their own
-	if p.maxRate > 0 && !beforeHome {                   // each node may send one at once, saves a tenth of a second, and deliveries may arrive together
+	if p.maxRate > 0 && !beforeHome {
+		// Each node may send one at once, saves a tenth of a second, and deliveries may arrive together.
 		each := time.Duration(float64(time.Second) / p.maxRate)
 		ch.ratedUntil = max(ch.ratedUntil, m.now()) + each
 		if ch.ratedUntil > m.now()+transit+time.Second/10+time.Duration(len(m.up))*each {
