@@ -153,7 +153,9 @@ func TestChannelKeepsItsMessagesIfTheEntryThatCreatedItIsDamaged(t *testing.T) {
 			flipBit(t, disk, "damaged")
 			topic = openOn(t, disk, Options{}).Topic("orders")
 			time.Sleep(unsureTime / 2)
-			if got := subscribe(t, topic, "damaged").take(t, 5); !slices.Equal(got, numbered(0, 5)) {
+			again := subscribe(t, topic, "damaged")
+			topic.SetOpen(true)
+			if got := again.take(t, 5); !slices.Equal(got, numbered(0, 5)) {
 				t.Errorf("got %q, want messages 0 to 4", got)
 			}
 			if time.Sleep(unsureTime); subscribe(t, topic, "new").cursor.Depth() != 0 {
@@ -161,6 +163,87 @@ func TestChannelKeepsItsMessagesIfTheEntryThatCreatedItIsDamaged(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestNoDamagedEntryCostsOtherMessages damages each entry in turn, of a topic that was deleted, created again and told to retain.
+func TestNoDamagedEntryCostsOtherMessages(t *testing.T) {
+	for damaged := range uint64(6) {
+		inBubble(t, fmt.Sprint("entry ", damaged+1), func(t *testing.T) {
+			disk, hour := newDisk(1), Retention{Age: time.Hour}
+			j := openOn(t, disk, Options{})
+			publish(t, j.Topic("orders"), "old")
+			must(t, j.Topic("orders").Remove())
+			topic, c := orders(t, j)
+			must(t, j.Flush())
+			topic.Retain(hour)
+			must(t, j.Flush())
+			publish(t, topic, "first")
+			publish(t, topic, numbered(0, 3)...)
+			at, err := j.replica.files.PlaceOf(damaged + 1)
+			must(t, err)
+			c.take(t, 4)
+			c.finish(numbered(0, 2)...)
+			must(t, j.Close())
+			disk.Damage(func(path string, content []byte) bool {
+				if path == filepath.Join("journal", at.File) {
+					content[at.Offset] ^= 2
+				}
+				return path == filepath.Join("journal", at.File)
+			})
+			j = openOn(t, disk, Options{})
+			var unfinished []string
+			must(t, j.Topic("orders").Read(func(m Stored) error { unfinished = append(unfinished, m.Body); return nil }))
+			if !slices.Contains(unfinished, numbered(2, 3)[0]) {
+				t.Errorf("got %q, want message 2 among them", unfinished)
+			}
+			topic, _ = orders(t, j)
+			topic.Retain(hour)
+			time.Sleep(2 * unsureTime)
+			var history []string
+			_, err = topic.History(1, func(_ uint64, m *message.Message) bool { history = append(history, m.Body); return true })
+			if err != nil || len(history) < 3 || !slices.Equal(history[len(history)-3:], numbered(0, 3)) || j.Stats().Damaged != 1 {
+				t.Errorf("got the history %q, %d damaged parts and %v, want messages 0 to 2 at its end", history, j.Stats().Damaged, err)
+			}
+		})
+	}
+}
+
+func TestMessagesWaitInTheTopicIfItsOnlyChannelIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := newDisk(1)
+		j := openOn(t, disk, Options{})
+		topic := j.Topic("orders")
+		subscribe(t, topic, "lost channel")
+		topic.SetOpen(true)
+		must(t, j.Flush())
+		publish(t, topic, "damaged", "too")
+		publish(t, topic, numbered(0, 5)...)
+		must(t, j.Close())
+		flipBit(t, disk, "lost channel")
+		flipBit(t, disk, "damaged")
+		var log strings.Builder
+		j, err := Open(Options{Dir: "journal", Log: slog.New(slog.NewTextHandler(&log, nil)), disk: disk})
+		must(t, err)
+		time.Sleep(2 * unsureTime)
+		must(t, j.Close())
+		if !strings.Contains(log.String(), "topic=orders messages=2") {
+			t.Errorf("the log does not name the topic and its lost messages:\n%s", &log)
+		}
+		_, c := orders(t, openOn(t, disk, Options{}))
+		if got := c.take(t, 5); !slices.Equal(got, numbered(0, 5)) {
+			t.Errorf("got %q, want messages 0 to 4", got)
+		}
+	})
+}
+
+func TestIdleJournalSavesOneSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := openOn(t, newDisk(1), Options{fileBytes: fileBytes})
+		publish(t, j.Topic("orders"), "x")
+		if time.Sleep(10 * idleDelay); len(j.replica.files.Snapshots()) != 1 {
+			t.Errorf("got %d snapshots, want 1", len(j.replica.files.Snapshots()))
+		}
+	})
 }
 
 func TestDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {

@@ -22,6 +22,8 @@ import (
 //     lie in very many small runs. So a backlog that is worked off in order is written once.
 //   - A few seconds after the traffic has ended, or when the disk is full, it tidies: it copies the messages out of all files that are less
 //     than half needed, and saves two snapshots that take the place of the whole log.
+//   - An idle journal saves a snapshot however small it is: damage to an entry that a snapshot covers costs only the messages in it, and a
+//     replica fetches those from another node.
 
 const (
 	fileBytes = 64 << 20
@@ -30,6 +32,7 @@ const (
 	pauseFactor  = 20                     // the pause after a scan, as a multiple of its duration
 	tidyDelay    = 5 * time.Second        // between checks for that, and after a failure
 	tidyStep     = time.Second            // between its two snapshots, in which other members get the last entries
+	idleDelay    = 30 * time.Second       // without work, until the last entries get a snapshot
 	quietShare   = 64                     // the journal is quiet if less than that part of a file was written in tidyDelay
 	wasteShare   = 16                     // less than that part of a file is not worth tidying
 	manySegments = 32                     // so many make the log worth emptying
@@ -60,15 +63,41 @@ type keeper struct {
 func (k *keeper) run(ctx context.Context) {
 	for pause := keeperPause; ; {
 		if pause == 0 {
-			select {
-			case <-k.wake:
-			case <-ctx.Done():
-			}
+			k.idle(ctx)
 		}
 		if !sleep.For(ctx, max(pause, keeperPause)) {
 			return
 		}
 		pause = k.round(ctx)
+	}
+}
+
+// idle waits for work, and saves a snapshot if none comes soon.
+func (k *keeper) idle(ctx context.Context) {
+	for long := time.After(idleDelay); ; {
+		select {
+		case <-k.wake:
+			return
+		case <-ctx.Done():
+			return
+		case <-long:
+			k.saveIdle()
+		}
+	}
+}
+
+// saveIdle saves a snapshot, unless the newest one has all entries.
+func (k *keeper) saveIdle() {
+	k.work.Lock()
+	defer k.work.Unlock()
+	u, all := k.sweep(), k.files.Snapshots()
+	if u.index == 0 || len(all) > 0 && all[0].Index >= u.index || k.sending.Load() > 0 {
+		return
+	}
+	if saved, err := k.save(u, k.o.fileBytes); err != nil {
+		k.o.Log.Warn("failed to save a snapshot of an idle journal", "dir", k.o.Dir, "err", err) // the log still has everything
+	} else if saved {
+		signal(k.wake) // the files of an older one may be free now
 	}
 }
 

@@ -57,15 +57,15 @@ func (r *Replica) noteTrouble(at shelved, err error) {
 		signal(r.wake)
 	case !r.shared && damaged && at.health.CompareAndSwap(intact, givenUp):
 		r.o.Counters.Damaged.Add(1)
-		r.reportLost(at, err)
+		r.reportLost(at.shelf.topic, at.count, err)
 	}
 }
 
 // isCurrent reports whether a shelf belongs to the state.
 func (r *Replica) isCurrent(s *shelf) bool { return r.shelfOf(s.topic) == s }
 
-func (r *Replica) reportLost(at shelved, err error) {
-	r.o.Log.Error("damaged journal messages skipped", "dir", r.o.Dir, "topic", at.shelf.topic, "messages", at.count, "err", err)
+func (r *Replica) reportLost(topic string, messages int, err error) {
+	r.o.Log.Error("damaged journal messages skipped", "dir", r.o.Dir, "topic", topic, "messages", messages, "err", err)
 }
 
 // repair tries to replace runs.
@@ -91,7 +91,7 @@ func (k *keeper) repair(ctx context.Context, all []shelved) {
 			k.suspect.Store(true) // the snapshots still have the old place
 		case err == nil && errors.Is(trouble, wal.ErrDamaged):
 			at.health.Store(givenUp)
-			k.reportLost(at, trouble)
+			k.reportLost(at.shelf.topic, at.count, trouble)
 		default:
 			k.repairAt = time.Now().Add(repairRetry)
 			if repeated, ok := k.logLimit.Allow("repair"); ok {

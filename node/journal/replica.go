@@ -188,6 +188,11 @@ func (r *Replica) replay() error {
 			return fmt.Errorf("read journal %s: %w", r.o.Dir, err)
 		}
 	}
+	for name, t := range r.state.topics {
+		if t.endReplay(); t.lost > 0 {
+			r.reportLost(name, int(t.lost), wal.ErrDamaged)
+		}
+	}
 	return nil
 }
 

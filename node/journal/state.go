@@ -28,9 +28,11 @@ type topicState struct {
 	// The rest is not stored.
 	beforeEntry uint64 // the value of last before the latest entry that added messages
 	swept       bool   // no record has come since the keeper looked for messages to free
-	// unsure is where a cursor begins whose creation may have been in a damaged entry, or 0. The messages from there are kept meanwhile.
-	unsure      uint64
 	sweptBefore uint64 // what was needed from then
+	lost        uint64 // messages that were in damaged entries
+
+	// unsure is where a cursor begins whose creation may have been in a damaged entry, or 0. The messages from there are kept meanwhile.
+	unsure uint64
 }
 
 type cursorState struct {
@@ -46,7 +48,7 @@ func newState(index uint64) *state { return &state{index: index, topics: map[str
 func (s *state) add(name string) *topicState {
 	t := &topicState{cursors: map[string]*cursorState{}, shelf: &shelf{topic: name}, born: s.index}
 	if s.topics[name] = t; s.skipped {
-		t.unsure = 1
+		t.doubt()
 	}
 	return t
 }
@@ -110,6 +112,7 @@ func (s *state) applyNumber(t *topicState, r *record, how applying) error {
 func (t *topicState) skipThrough(last uint64) {
 	if last > t.last {
 		t.dropped = append(slices.Clip(t.dropped), span{t.last + 1, last})
+		t.lost += last - t.last
 		t.extend(last - t.last)
 	}
 }
@@ -172,10 +175,30 @@ func consecutive(from, to uint64) (list []pending) {
 func (s *state) skipDamaged(index uint64) {
 	s.index, s.skipped = index, true
 	for _, t := range s.topics {
-		t.unsure = cmp.Or(t.unsure, t.released+1)
-		for _, c := range t.cursors {
-			c.afterDamage = true
-		}
+		t.doubt()
+	}
+}
+
+// doubt assumes that a damaged entry had all records that keep messages: it may have created a channel, left messages in flight, and
+// begun a retention. The topic's policy ends a retention that it does not ask for.
+func (t *topicState) doubt() {
+	t.unsure = cmp.Or(t.unsure, t.released+1)
+	for _, c := range t.cursors {
+		c.afterDamage = true
+	}
+	if !t.retains {
+		t.retains, t.firstRetained, t.recorded = true, t.firstUnread(), Retention{}
+	}
+}
+
+// endReplay prepares a topic for new entries after a damaged one. Messages that went to channels of which nothing is known any more wait
+// in the topic again, where a snapshot keeps them and an export finds them.
+func (t *topicState) endReplay() {
+	if len(t.cursors) == 0 && t.unsure > 0 {
+		t.open, t.released = false, min(t.released, t.unsure-1)
+	}
+	for _, c := range t.cursors {
+		c.afterDamage = false
 	}
 }
 
