@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -112,6 +113,24 @@ func resetMembers(log *wal.Store, server string) error {
 	}
 	// Raft uses the last configuration in its log, and commits all entries before it.
 	return log.StoreLog(&raft.Log{Index: last + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(groupOf(server))})
+}
+
+// SaveRecovered stores a snapshot of the state after all entries of a log that RecoverMember has just changed, so that raft reads none of
+// the earlier ones at its start.
+func SaveRecovered(log *wal.Store, write func(io.Writer) error) error {
+	var l raft.Log
+	_, last := log.Range()
+	if err := log.GetLog(last, &l); err != nil {
+		return err
+	}
+	sink, err := log.Create(raft.SnapshotVersionMax, l.Index, l.Term, raft.DecodeConfiguration(l.Data), l.Index, nil)
+	if err != nil {
+		return err
+	}
+	if err := write(sink); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	return sink.Close()
 }
 
 func groupOf(server string) raft.Configuration {

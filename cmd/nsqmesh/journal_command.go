@@ -56,8 +56,8 @@ node's copies of replicated journals, whose messages other nodes have as well.
 
 recover without a JOURNAL lists the journals of which the node has a copy. With
 one, the node delivers that journal's messages after its next start. Use it only
-if the other copies are permanently lost. Messages that only they had are
-missing; others may be redelivered, also if a lost node returns.
+if the other copies are damaged or permanently lost. Messages that only they had
+are missing; others may be redelivered, also if a lost node returns.
 `
 
 func journalCommand() cli.Command {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -197,7 +198,7 @@ func RecoverJournals(dataPath string, ids []string) error {
 	}
 	defer lock.Close()
 	for _, id := range ids {
-		if err := replicas.Recover(dataPath, id); err != nil {
+		if err := replicas.Recover(dataPath, id, slog.Default()); err != nil {
 			return fmt.Errorf("recover journal %s: %w", id, err)
 		}
 	}

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -426,6 +429,56 @@ func TestDamagedMessagesAreGivenUpOnlyIfNoCopyHasThem(t *testing.T) {
 }
 
 // A member of an earlier release is sent this format, and sends it.
+// recoverAlone makes a node that is down the only member of its group. That works on real files, so they go there and back.
+func (n *node) recoverAlone(dir string) {
+	t, onDisk := n.group.t, n.group.t.TempDir()
+	for name, content := range n.disk.Contents() {
+		must(t, os.MkdirAll(filepath.Dir(filepath.Join(onDisk, name)), 0o700))
+		must(t, os.WriteFile(filepath.Join(onDisk, name), content, 0o600))
+	}
+	must(t, raftstore.RecoverMember(filepath.Join(onDisk, dir), n.ip))
+	must(t, Mend(Options{Dir: filepath.Join(onDisk, dir), Log: slog.New(slog.DiscardHandler)}, raftstore.SaveRecovered))
+	all := os.DirFS(onDisk)
+	must(t, fs.WalkDir(all, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		content, err := fs.ReadFile(all, name)
+		n.disk.Put(filepath.FromSlash(name), content)
+		return err
+	}))
+}
+
+func TestRecoveredCopyWithADamagedEntryDeliversAndPassesOnAllOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{})
+		topic, _ := orders(t, j)
+		publish(t, topic, numbered(0, 3)...)
+		publish(t, topic, "damaged")
+		publish(t, topic, numbered(3, 6)...)
+		g.agree(j)
+		last, fresh := g.nodes[0], g.nodes[1]
+		dir := last.o.Dir
+		for _, n := range g.nodes {
+			n.crash()
+		}
+		flipBit(t, last.disk, "damaged")
+		last.recoverAlone(dir)
+		last.start()
+		j = last.lead()
+		fresh.disk = newDisk(7)
+		fresh.start()
+		must(t, last.raft.Change(raftstore.AddSpare, fresh.ip))
+		publish(t, j.Topic("orders"), numbered(6, 7)...)
+		g.agree(j)
+		must(t, last.raft.Change(raftstore.PromoteSpare, fresh.ip))
+		last.Follow()
+		if got := subscribe(t, fresh.lead().Topic("orders"), "billing").take(t, 7); !slices.Equal(got, numbered(0, 7)) {
+			t.Errorf("got %q, want messages 0 to 6", got)
+		}
+	})
+}
+
 func TestWholeSnapshotHasAllMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := openOn(t, newDisk(1), Options{})

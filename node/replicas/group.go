@@ -146,7 +146,8 @@ func (g *group) run(ctx context.Context) {
 			g.r.counters.Failures.Add(1)
 		} else {
 			g.r.counters.Damaged.Add(1)
-			g.log.Warn("discarding the damaged copy of a replicated journal, other nodes will send a new one")
+			g.log.Warn("the copy of a replicated journal is damaged and loses its vote; a majority of other copies replaces it, " +
+				"and without one see nsqmesh journal recover")
 			if err := g.saveMembership(func(s *membership) { s.Damaged = true }); err != nil {
 				g.log.Error("failed to mark the copy of a journal as damaged", "err", err)
 			}

@@ -46,8 +46,9 @@ func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.J
 }
 
 // Recover turns a stopped node's copy of a journal into a new journal with no other copies and no owner. The node delivers it until it
-// is empty. Members of the old journal that do return remain a separate group and deliver their own copies.
-func Recover(dataPath, id string) error {
+// is empty. Members of the old journal that do return remain a separate group and deliver their own copies. Damaged entries are
+// left out and logged.
+func Recover(dataPath, id string, log *slog.Logger) error {
 	if all, err := Copies(dataPath); err != nil || !slices.Contains(all, id) {
 		return errors.Join(fmt.Errorf("%w: %s", ErrNoCopy, id), err)
 	}
@@ -61,6 +62,9 @@ func Recover(dataPath, id string) error {
 	s.Damaged, s.SetBack, s.Remembered = false, false, nil
 	next := filepath.Join(dataPath, replicasDir, s.ID)
 	if err := raftstore.RecoverMember(from, s.Server); err != nil {
+		return err
+	}
+	if err := journal.Mend(journal.Options{Dir: from, Log: log}, raftstore.SaveRecovered); err != nil {
 		return err
 	}
 	// A crash in between leaves the files in one of the two places, with a membership file that names them.
