@@ -199,6 +199,8 @@ func (r *Risk) advise() (all []string) {
 	all = append(all, restarts...)
 	if len(r.Stopped) > 0 && len(restarts) > 0 {
 		all = append(all, "Only if the missing nodes can never return, deliver from the last copy with `nsqmesh journal recover`. That may lose the latest messages.")
+	} else if len(r.Stopped) > 0 {
+		all = append(all, "Only if most copies of a journal are damaged, deliver from the best one with `nsqmesh journal recover`. That may lose the latest messages.")
 	}
 	if len(volatile) > 0 {
 		all = append(all, fmt.Sprintf("Publish the lost messages again if you can. `nsqmesh policy change %s durability=disk` keeps them through the next crash.", volatile[0]))

@@ -126,6 +126,16 @@ func TestMessagesWithoutQuorumAreNotCalledSafe(t *testing.T) {
 	})
 }
 
+func TestDamagedCopiesOnLiveNodesStopATopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := replicatedFleet()
+		f.set(0, func(*fakeNode) { f.answers["/journals"] = journalsOfThree("n2", "n3") })
+		if r := laterState(t, f.admin()).Risk(); len(r.Stopped) != 1 || !strings.Contains(strings.Join(r.Advice, " "), "nsqmesh journal recover") {
+			t.Errorf("got %+v, want a stopped topic and the command that recovers it", r)
+		}
+	})
+}
+
 func TestNewNodeAsksOthersWhatDeadNodeHad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := replicatedFleet()

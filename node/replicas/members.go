@@ -134,7 +134,7 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 	}
 	for _, m := range st.Members {
 		node, known := nodes[NodeOf(m.Server)]
-		server, letters := node.copyOf(mg.g.id)
+		server, _ := node.copyOf(mg.g.id)
 		has := server == m.Server
 		self := m.Server == mg.g.membership().Server
 		grace := mg.g.o.Grace
@@ -145,7 +145,7 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 		state := raftstore.ServerState{Server: m.Server, Voter: m.Voter, Alive: node.Alive, Ready: m.InStep}
 		if !self { // each condition is looked at every time, because since remembers from when it holds
 			unknown := mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay
-			damaged := node.Alive && has && strings.ContainsRune(letters, noteDamaged)
+			damaged := node.hasDamaged(mg.g.id, m.Server)
 			stuck := mg.isStuck(m, st, node)
 			lostCopy := mg.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < maxAnnounced) > 2*gossipDelay
 			dead := mg.since.Lasts("dead "+m.Server, !node.Alive) > grace

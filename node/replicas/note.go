@@ -63,6 +63,12 @@ func (n Node) copyOf(id string) (server, letters string) {
 	return n.ID + "/" + found[:idLength], found[idLength:]
 }
 
+// hasDamaged reports whether a live node has given up its member of a journal.
+func (n Node) hasDamaged(id, server string) bool {
+	has, letters := n.copyOf(id)
+	return n.Alive && has == server && strings.ContainsRune(letters, noteDamaged)
+}
+
 // moves returns the journals for which a node announces a move, with its letter.
 func (n Node) moves() iter.Seq2[string, rune] {
 	return func(yield func(id string, letter rune) bool) {

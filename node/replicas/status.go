@@ -39,8 +39,8 @@ const (
 // Copy is one member of a group.
 type Copy struct {
 	Node   string
-	Voter  bool // a spare gets a vote when it has caught up
-	Alive  bool
+	Voter  bool  // a spare gets a vote when it has caught up
+	Alive  bool  // its node answers, and has not given the copy up as damaged
 	Behind int64 // entries that it lacks; -1 if this node does not lead
 	InStep bool  // it counts: it votes, answers, can write and has all but the latest entries; false if this node does not lead
 }
@@ -77,6 +77,9 @@ func (g *group) status(nodes map[string]Node) Journal {
 	case s.SetBack:
 		j.warn("the copy on %s was set back in time and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
 			nameOf(s.Server, nodes), s.ID)
+	case s.Damaged:
+		j.warn("the copy on %s is damaged and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
+			nameOf(s.Server, nodes), s.ID)
 	case s.fault != "":
 		j.warn("the copy on this node cannot be used: %s", s.fault)
 	}
@@ -96,7 +99,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 		j.Warnings = []string{"it is being created"}
 	case !reachable:
 		j.Waiting = s.replica.Unfinished()
-		j.warn("no majority: %d of %d copies can be reached, so nothing can be published to it or delivered; if the others are lost for good: "+
+		j.warn("no majority: %d of %d copies can be used, so nothing can be published to it or delivered; if the others are damaged or lost for good: "+
 			"nsqmesh journal recover %s", alive, s.Replicas, s.ID)
 	case !j.Majority: // it is new, or its policy asks for more copies than there are nodes
 		j.warn("%d of %d copies: nothing can be published to it until another node has one", voters(st), s.Replicas)
@@ -106,13 +109,14 @@ func (g *group) status(nodes map[string]Node) Journal {
 	return j
 }
 
-// describeCopies fills in the members and what is wrong with them. It returns how many voters can be reached.
+// describeCopies fills in the members and what is wrong with them. It returns how many voters can be used.
 func (j *Journal) describeCopies(st raftstore.MemberStatus, nodes map[string]Node, leads bool) (alive int) {
 	good, zones := 0, map[string]int{}
 	for _, m := range st.Members {
 		node := nodes[NodeOf(m.Server)]
-		c := Copy{Node: nameOf(m.Server, nodes), Voter: m.Voter, Alive: node.Alive && m.Silent < time.Minute, Behind: -1}
-		flaw := flawOf(m, node)
+		damaged := node.hasDamaged(j.ID, m.Server)
+		c := Copy{Node: nameOf(m.Server, nodes), Voter: m.Voter, Alive: node.Alive && !damaged && m.Silent < time.Minute, Behind: -1}
+		flaw := flawOf(m, node, damaged)
 		if leads {
 			c.Behind, c.InStep = int64(m.Behind), flaw == ""
 		}
@@ -128,7 +132,7 @@ func (j *Journal) describeCopies(st raftstore.MemberStatus, nodes map[string]Nod
 			j.Lag = max(j.Lag, m.Lag)
 		}
 		moving := !m.Voter && voters(st) >= j.Replicas // nothing depends on it yet
-		if flaw != "" && !moving && (leads || !node.Alive) {
+		if flaw != "" && !moving && (leads || !node.Alive || damaged) {
 			j.warn("the copy on %s %s", c.Node, flaw)
 		}
 	}
@@ -147,8 +151,10 @@ func (j *Journal) describeCopies(st raftstore.MemberStatus, nodes map[string]Nod
 }
 
 // flawOf says why a member would not help its leader's group to survive a loss, or returns "".
-func flawOf(m raftstore.ReplicaStatus, node Node) string {
+func flawOf(m raftstore.ReplicaStatus, node Node, damaged bool) string {
 	switch {
+	case damaged:
+		return "is damaged"
 	case !node.Alive || m.Silent > 0:
 		return "does not answer"
 	case m.Refuses:

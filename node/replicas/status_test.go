@@ -76,6 +76,31 @@ func TestMessagesWithoutMajorityAreShownAsWaiting(t *testing.T) {
 	})
 }
 
+func TestDamagedCopiesMakeNoMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		id := w.journalOf("a")
+		for _, name := range []string{"b", "c"} {
+			if err := w.nodes[name].replicas.group(id).saveMembership(func(s *membership) { s.Damaged = true }); err != nil {
+				t.Fatal(err)
+			}
+			w.kill(name)
+		}
+		w.change(func() { w.rafts[id].depose() })
+		w.boot("b")
+		w.boot("c")
+		wait(time.Minute)
+		if got := w.warnings("a"); w.status("a").Majority || !strings.Contains(got, "1 of 3 copies") || !strings.Contains(got, "journal recover "+id) {
+			t.Errorf("got %q, want no majority and the command that recovers it", got)
+		}
+		r := w.nodes["b"].replicas
+		if got := strings.Join(r.group(id).status(r.nodes()).Warnings, "; "); !strings.Contains(got, "is damaged") {
+			t.Errorf("a damaged copy says %q after a restart", got)
+		}
+	})
+}
+
 func TestNodeIsReadyOnceItsCopiesHaveCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestMesh(t, 3, "a", "b", "c")
