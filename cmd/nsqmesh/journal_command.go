@@ -53,6 +53,7 @@ step and able to write, and spread over zones if the mesh has enough of them.
 
 With --data-path, status, verify and export change no file. They include the
 node's copies of replicated journals, whose messages other nodes have as well.
+export prints all that it can read, and then fails if it has met damage.
 
 recover without a JOURNAL lists the journals of which the node has a copy. With
 one, the node delivers that journal's messages after its next start. Use it only
@@ -119,8 +120,7 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 	case "recover":
 		return t.recover(words[1:], std)
 	}
-	out := bufio.NewWriter(std.Out)
-	return errors.Join(inspect(func(name journalName, j *journal.Journal) error { return exportJournal(name.id, j, words[1:], out) }), out.Flush())
+	return exportJournals(inspect, words[1:], std)
 }
 
 // journalName says which of a node's journals is meant.
@@ -188,6 +188,21 @@ type exportedMessage struct {
 	Due       *time.Time `json:"due,omitempty"`
 	Body      *string    `json:"body,omitempty"`
 	Base64    []byte     `json:"body_base64,omitempty"` // for a body that is not valid UTF-8
+}
+
+// exportJournals prints all that can be read, and fails afterwards if it has met damage.
+func exportJournals(inspect inspector, topics []string, std cli.Stdio) error {
+	var damaged int64
+	out := bufio.NewWriter(std.Out)
+	err := inspect(func(name journalName, j *journal.Journal) error {
+		err := exportJournal(name.id, j, topics, out)
+		damaged += j.Stats().Damaged
+		return err
+	})
+	if err = errors.Join(err, out.Flush()); err == nil && damaged > 0 {
+		return fmt.Errorf("the export may lack messages, because %s of the journals cannot be read; the lines above say more", cli.Plural(damaged, "part"))
+	}
+	return err
 }
 
 func exportJournal(id string, j *journal.Journal, topics []string, out io.Writer) error {

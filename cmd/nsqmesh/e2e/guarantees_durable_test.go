@@ -1,11 +1,14 @@
 package e2e
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -241,6 +244,19 @@ func TestJournalCommandsReadStoppedNode(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	if err := json.Unmarshal([]byte(lines[2]), &last); err != nil || last.Topic != "orders" || len(last.Channels) != 1 || string(last.Base64) != "\xff" {
 		t.Errorf("exported %s: %v", lines[2], err)
+	}
+	logs, _ := filepath.Glob(filepath.Join(node.dir, "journal", "fsync", "log", "*.log"))
+	for _, name := range logs {
+		content, err := os.ReadFile(name)
+		if err == nil {
+			err = os.WriteFile(name, bytes.Replace(content, []byte("two"), []byte("tw0"), 1), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if status, out, errOut := nsqmesh("", "journal", "export", "--data-path="+node.dir); status != 1 || !strings.Contains(out, "three") {
+		t.Errorf("export after damage: %d\n%s%s", status, out, errOut)
 	}
 	for _, args := range []string{"journal", "journal verify", "journal verify orders --data-path=x", "journal compact --data-path=x"} {
 		if status, _, _ := nsqmesh("", strings.Fields(args)...); status != 2 {
