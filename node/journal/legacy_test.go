@@ -62,6 +62,17 @@ func wantOldMessages(t *testing.T, j *Journal) {
 	}
 }
 
+func TestMissingLastFileOfAnOldJournalIsDamage(t *testing.T) {
+	forOldJournals(t, func(t *testing.T, load func(uint64) *simdisk.Disk) {
+		disk := load(1)
+		logs := slices.DeleteFunc(slices.Collect(maps.Keys(disk.Contents())), func(name string) bool { return filepath.Ext(name) != ".wal" })
+		must(t, disk.Remove(slices.Max(logs)))
+		if openOn(t, disk, Options{}).Stats().Damaged == 0 {
+			t.Error("no damage is reported")
+		}
+	})
+}
+
 // TestOldJournalSurvivesACrashAtAnyPointOfTheSwitch goes on until the old log has left the list, and the old snapshots are replaced.
 func TestOldJournalSurvivesACrashAtAnyPointOfTheSwitch(t *testing.T) {
 	forOldJournals(t, func(t *testing.T, load func(uint64) *simdisk.Disk) {

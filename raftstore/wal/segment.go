@@ -135,6 +135,9 @@ func (s *Store) scan(seg *segment) (unsynced int64, err error) {
 		return 0, err
 	}
 	unsynced, behind := seg.takeFrames(found)
+	if err != nil && len(seg.entries) == 0 { // format 1 does not say how many entries its last file has
+		s.reportDamage("a file of the log is missing, with all messages that it had", "file", seg.File)
+	}
 	if seg.Open && (torn || behind > 0) {
 		s.o.Log.Warn("the log ends with a write that a crash has cut short", "dir", s.dir, "file", seg.File, "entry", seg.Last+1)
 	}
