@@ -18,6 +18,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // Every command that a page shows for a shell works, in the order of the page, for a user with an empty folder and a mesh of three
@@ -95,11 +96,13 @@ type pageMesh struct {
 	replacements []string
 }
 
+var pageNodes = []string{"node-a", "node-b", "node-c"}
+
 func newPageMesh(t *testing.T) *pageMesh {
 	elsewhere, sink := startNode(t, t.TempDir()), newSink(t, 200)
 	m := &pageMesh{replacements: []string{"10.1.0.7:4161", elsewhere.addr.LookupHTTP, "127.0.0.1:8080", strings.TrimPrefix(sink.URL, "http://")}}
 	var seeds []string
-	for _, name := range []string{"node-a", "node-b", "node-c"} {
+	for _, name := range pageNodes {
 		m.nodes = append(m.nodes, startNode(t, t.TempDir(), append(seeds, "--node-name="+name)...))
 		seeds = []string{"--gossip-seed=" + m.nodes[0].addr.Gossip}
 	}
@@ -129,8 +132,25 @@ func (m *pageMesh) shell(t *testing.T, root string) *pageShell {
 		status, _, _ := runTool(t, s.node, "", "mesh", "--check", "--expect=3")
 		return status == 0
 	})
+	m.forgetOthers(t)
 	s.createFiles()
 	return s
+}
+
+// forgetOthers removes the nodes that earlier pages have added. They have been stopped, and would count as down.
+func (m *pageMesh) forgetOthers(t *testing.T) {
+	waitFor(t, "a mesh of only the three nodes", func() bool {
+		var mesh api.Mesh
+		if err := json.Unmarshal([]byte(get(t, m.nodes[0].lookupd("/mesh"))), &mesh); err != nil {
+			t.Fatal(err)
+		}
+		for _, member := range mesh.Members {
+			if !slices.Contains(pageNodes, member.Name) {
+				request(http.MethodPost, m.nodes[0].lookupd("/mesh/forget?node="+member.ID), nil) // refused while it seems alive
+			}
+		}
+		return len(mesh.Members) == len(pageNodes)
+	})
 }
 
 // mapAddresses maps addresses in the docs to those of a node. The latest mapping of an address wins.

@@ -128,7 +128,7 @@ func TestCommandsSayWhatTheyTakeAway(t *testing.T) {
 		return strings.Contains(succeed(t, first, "policy", "unset", "kept*", "retain", "--preview"), "kept: 6 messages retained for replay will be removed")
 	})
 	wantWords(t, succeed(t, first, "policy", "change", "plain", "max-depth=1", "when-full=drop-oldest", "--preview"), "plain: 4 messages beyond max-depth")
-	if got := succeed(t, first, "tail", "kept", "--from=start", "--until=0s"); strings.Count(got, "\n") != 6 {
+	if status, got, _ := runTool(t, first, "", "tail", "kept", "--from=start", "--until=0s"); status != 0 || strings.Count(got, "\n") != 6 {
 		t.Errorf("after previews the history is %q, want all six messages", got)
 	}
 	nodes[1].kill()
