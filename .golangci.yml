@@ -2,6 +2,7 @@
 version: "2"
 run:
   timeout: 10m
+  allow-parallel-runners: true # its lock is one for the whole machine
 linters:
   default: none
   enable:

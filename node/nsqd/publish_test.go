@@ -216,11 +216,8 @@ func TestDiskErrorFailsPipelinedPublishes(t *testing.T) {
 		c.send("PUB t\n", sized("x"))
 		c.expect("response OK")
 		h.server.broker = brokenBroker{errors.New("disk full")}
-		if err := h.broker.DeleteTopic("t"); err != nil {
-			t.Fatal(err)
-		}
 		c.send("DPUB t 0\n", sized("1"), "PUB t\n", sized("2"), "BAD\n")
-		c.expect("error E_DPUB_FAILED DPUB failed find topic: disk full")
+		c.expect("error E_DPUB_FAILED DPUB failed disk full")
 		c.expectClosed()
 	})
 }

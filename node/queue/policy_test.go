@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -156,8 +157,16 @@ func TestMaxAttempts(t *testing.T) {
 
 func TestDeadLetterWaitsWhileItsTopicIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		policies := map[string]*policy.Limits{"t": {MaxAttempts: 1, DeadLetter: "dead"}, "dead": {MaxDepth: 1}}
-		b := brokerWithPolicies(t, testOptions(t), policies)
+		var ofDead atomic.Pointer[policy.Limits] // changes while a retry reads it
+		ofDead.Store(&policy.Limits{MaxDepth: 1})
+		o, ofSource := testOptions(t), &policy.Limits{MaxAttempts: 1, DeadLetter: "dead"}
+		o.Policy = func(topic string) *policy.Limits {
+			if topic == "dead" {
+				return ofDead.Load()
+			}
+			return ofSource
+		}
+		b := loadBroker(t, o)
 		c := channelOf(t, topicOf(t, b, "t"), "c")
 		publish(t, topicOf(t, b, "dead"), "first")
 		publish(t, topicOf(t, b, "t"), "second")
@@ -172,7 +181,7 @@ func TestDeadLetterWaitsWhileItsTopicIsFull(t *testing.T) {
 		if st := c.stats(); st.Depth != 1 {
 			t.Fatalf("after a restart: %+v, want Depth 1", st)
 		}
-		delete(policies, "dead")
+		ofDead.Store(nil)
 		b.Enforce()
 		s, _ = subscribe(t, c, 1, Terms{})
 		time.Sleep(2 * deadRetry)
