@@ -193,7 +193,11 @@ func (t *torture) setPolicy() error {
 	}
 	body, err := json.Marshal(policy)
 	for _, n := range t.members() {
-		err = errors.Join(err, n.post("/policy/set?pattern=torture*", body))
+		failed := n.post("/policy/set?pattern=torture*", body)
+		for tries := 1; isTimeout(failed) && tries < mostTries; tries++ { // a busy machine may need longer than one call to open the journals
+			failed = n.post("/policy/set?pattern=torture*", body)
+		}
+		err = errors.Join(err, failed)
 	}
 	return err
 }
