@@ -143,6 +143,7 @@ func (m *Model) Finished(c Consumer, body string) {
 	msg := m.messages[body]
 	if d := m.held(c, body); d != nil {
 		m.answered(d, true)
+		d.turn.finisher, d.turn.ended = c, m.now()
 		m.finish(d)
 		msg.excuse(anyChannel)
 	} else if msg != nil {

@@ -128,6 +128,8 @@ type turn struct {
 	held      bool          // a consumer has that attempt, and has not answered
 	sent      time.Duration // the node sent it at this time or later
 	seen      time.Duration // when it arrived
+	finisher  Consumer      // the one that has finished that attempt
+	ended     time.Duration // when it did; 0 if nobody has
 }
 
 // checkKey checks a delivery against the others of its key, and records it.
@@ -165,13 +167,20 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		case limit > 1:
 		case o.must && other.surelyStored() && other.precedes(msg):
 			broken("key-order", "%s has its key, came first and is not finished", other)
-		case o.turn.delivered && (d.must || before.finished && !before.late) && msg.precedes(other):
+		case o.turn.delivered && (d.must || before.finished && !before.late && !m.crossedFIN(c, before, attempts)) && msg.precedes(other):
 			broken("key-order", "%s has its key, came later and was delivered", other)
 		}
 	}
 	if len(others) >= limit && m.holds(msg, d, d.turn) {
 		broken("key-in-flight", "%v of its key are in flight, and %d may be", others, limit)
 	}
+}
+
+// crossedFIN reports whether a delivery may have been on its way when the same consumer finished the one before. That happens if a fault has
+// held the first up until its timeout. A FIN names only the message, so it then ends the second delivery and frees the key.
+func (m *Model) crossedFIN(c Consumer, before turn, attempts int) bool {
+	mayHaveTimedOut := before.ended >= before.sent+m.timeout-transit
+	return mayHaveTimedOut && c == before.finisher && attempts > before.attempt && m.now() < before.ended+transit
 }
 
 // holds reports whether a delivery surely takes one of the places of its key now. Only an answer, the timeout or an operator frees it.

@@ -59,6 +59,15 @@ func TestTheModelObjectsToKeysOutOfTurn(t *testing.T) {
 			s.handle(second, 1)
 			s.Delivered(billing, first, either(wrong, 3, 1))
 		}},
+		{"a FIN may cross the next delivery, but not for long", "key-order", ordered, func(s *story, wrong bool) {
+			s.Fault("pause", true)
+			first, second := s.send("a", "", OK), s.send("a", "", OK)
+			s.wait(s.timeout)
+			s.handle(first, 1)
+			s.handle(second, 1)
+			s.wait(either(wrong, transit, 0))
+			s.Delivered(billing, first, 2)
+		}},
 		{"a publish that failed may come late", "key-order", ordered, func(s *story, wrong bool) {
 			s.Fault("cut", true)
 			first := s.send("a", "", either(wrong, OK, Unknown))
