@@ -280,10 +280,10 @@ func TestRetentionStopsAtUnfinishedMessages(t *testing.T) {
 			if n := topic.Count(1); n != 4 || topic.Retained() != 0 {
 				t.Errorf("a new channel would get %d messages and %d are retained, want 4 and 0", n, topic.Retained())
 			}
-			for _, point := range []string{"start", "2h"} {
-				if got := rewind(t, c, point, 4); !slices.Equal(got, numbered(6, 10)) {
-					t.Errorf("from %s got %q, want messages 6 to 9", point, got)
-				}
+			// Only one replay, because retention may pass the messages as soon as they are delivered.
+			point := map[string]string{"by age": "2h", "by bytes": "start"}[name]
+			if got := rewind(t, c, point, 4); !slices.Equal(got, numbered(6, 10)) {
+				t.Errorf("from %s got %q, want messages 6 to 9", point, got)
 			}
 		})
 	}
