@@ -156,7 +156,10 @@ func TestCursorMovesWithMessagesInFlight(t *testing.T) {
 }
 
 // expireNow returns when the messages whose retention has ended are freed. It runs on virtual time.
-func expireNow() { time.Sleep(2 * time.Second) }
+func expireNow() {
+	time.Sleep(2 * time.Second)
+	synctest.Wait() // for a check that is due at the same instant
+}
 
 func inBubble(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
