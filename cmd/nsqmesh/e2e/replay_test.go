@@ -94,14 +94,13 @@ func TestReplayRewindsChannelOnAllNodes(t *testing.T) {
 		nodes = append(nodes, startNode(t, t.TempDir(), slices.Concat(fixedPorts(t), []string{"--gossip-seed=" + nodes[0].addr.Gossip})...))
 	}
 	waitForNodes(t, 3, nodes...)
-	setPolicy(t, nodes, "orders", `{"retain": "1h"}`)
+	setPolicy(t, nodes, "orders", `{"retain": "1h", "durability": "fsync"}`)
 	old := postBodies(t, nodes[0], "orders", "old", 100)
 	old = append(old, postBodies(t, nodes[1], "orders", "older", 50)...)
 	billing := readChannel(t, "billing", nodes)
 	billing.await(t, "the first messages", old)
 	time.Sleep(1100 * time.Millisecond) // publishing at the same time may be stored in another order
 	middle := time.Now().UTC().Format(time.RFC3339Nano)
-	post(t, nodes[0].nsqd("/policy/set?pattern=orders"), `{"retain": "1h", "durability": "fsync"}`)
 	var later []string
 	for i, n := range nodes {
 		later = append(later, postBodies(t, n, "orders", fmt.Sprint("later", i), 100)...)
