@@ -45,7 +45,7 @@ var allowedImports = map[string][]string{
 	"node/queue":      {"httpapi/api", "node/internal/search", "node/message", "node/spool", "node/policy", "node/names", "node/seeded", "node/files"},
 	"node/spool":      {"node/message", "node/seeded", "node/files"},
 	"node/journal":    {"node/files", "node/message", "raftstore/wal"},
-	"node/replicas":   {"node/journal", "node/files", "raftstore"},
+	"node/replicas":   {"node/journal", "node/files", "raftstore", "raftstore/wal"},
 	"node/diskuse":    {"httpapi/api", "node/journal", "node/queue", "node/spool"},
 	"node/message":    {},
 	"node/registry":   {"httpapi/api", "node/names", "node/seeded", "node/files"},

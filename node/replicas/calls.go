@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/raftstore"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // CallKind is the kind of calls between nodes that Answer answers.
@@ -31,6 +32,9 @@ type request struct {
 
 	From       string `json:"from,omitempty"`      // the member that asks, if it compares marks
 	Remembered mark   `json:"remembered,omitzero"` // the latest of Server that it knows
+
+	Gap    wal.Gap `json:"gap,omitzero"`     // for doSupply
+	Offset uint    `json:"offset,omitempty"` // bytes of the entries that it has got already
 }
 
 // The kinds of requests.
@@ -38,6 +42,7 @@ const (
 	doInvite = "invite" // create a member of the group
 	doOwn    = "own"    // name the journal with that many replicas that the node owns, and found it if necessary
 	doAsk    = "ask"    // report the member's progress
+	doSupply = "supply" // send the entries that another copy cannot read
 	doDrop   = "drop"   // remove the copy, because the journal has ended
 	doLeave  = "leave"  // remove the copy, because it is no longer a member
 )
@@ -50,7 +55,8 @@ type answer struct {
 	Last    uint64   `json:"last,omitempty"`    // index of its last entry
 	Members []string `json:"members,omitempty"` // of its group, if it leads
 	Ended   bool     `json:"ended,omitempty"`
-	Owned   string   `json:"owned,omitempty"` // the journal, for doOwn
+	Owned   string   `json:"owned,omitempty"`   // the journal, for doOwn
+	Entries []byte   `json:"entries,omitempty"` // for doSupply
 
 	Mark       mark `json:"mark,omitzero"`       // its latest
 	Remembered mark `json:"remembered,omitzero"` // the latest that it knows of the member that asked
@@ -115,6 +121,14 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 			return nil, err
 		}
 		return json.Marshal(answer{Owned: id})
+	case doSupply:
+		if g != nil {
+			entries, err := g.supply(q.Gap, q.Offset)
+			if err != nil {
+				return nil, err
+			}
+			return json.Marshal(answer{Entries: entries})
+		}
 	case doDrop:
 		if g != nil {
 			g.drop()

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // Member is this node's member of a raft group.
@@ -128,8 +129,8 @@ func (g *group) saveMembership(change func(*membership)) error {
 	return nil
 }
 
-// run serves the group until ctx is done or this member is no longer needed. It gives up a copy with damaged files, and retries after
-// other errors, such as a full disk.
+// run serves the group until ctx is done or this member is no longer needed. It gives up a copy with damage that cannot be repaired, and
+// retries after other errors, such as a full disk.
 func (g *group) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := g.serve(ctx)
@@ -139,6 +140,12 @@ func (g *group) run(ctx context.Context) {
 		}
 		if err == nil {
 			continue
+		}
+		if errors.Is(err, raftstore.ErrDamaged) && !g.membership().SetBack && g.repairInTime(ctx) {
+			continue
+		}
+		if ctx.Err() != nil { // the next start looks again
+			return
 		}
 		g.log.Error("failed to open the copy of a replicated journal", "err", err)
 		g.update(func(st *state) { st.fault = err.Error() })
@@ -353,11 +360,19 @@ func (g *group) removeCopy() {
 }
 
 // awaitRemoval waits until the others have removed a damaged member, and then removes its files. Until then they are kept, because
-// they may be the last copy.
+// they may be the last copy, and a node that returns may have the damaged entries.
 func (g *group) awaitRemoval(ctx context.Context) error {
+	repairable, tried := !g.membership().SetBack, time.Time{}
 	for ctx.Err() == nil {
 		if g.isRemoved(ctx) {
 			return errRemoved
+		}
+		if repairable && time.Since(tried) >= retryOpen && len(g.holders()) > 0 {
+			err := g.repairLog(ctx)
+			if err == nil {
+				return g.saveMembership(func(s *membership) { s.Damaged = s.SetBack })
+			}
+			repairable, tried = !errors.Is(err, wal.ErrNoGap), time.Now()
 		}
 		sleep.For(ctx, tick)
 	}

@@ -16,6 +16,7 @@
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	placement.go  where copies belong, and how they move there
 //	marks.go      how a copy that was set back in time is found
+//	repair.go     how a copy gets the entries that are damaged on its disk
 //	room.go       what a copy does when its disk fills
 //	status.go     whether the next loss would be survived
 //	note.go       what a node announces about its copies

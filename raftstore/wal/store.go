@@ -7,6 +7,7 @@
 //	store.go      the log: which entries it has, and where
 //	tail.go       how entries are written and synced
 //	segment.go    how they are read, and how damage is told from a write that a crash has torn
+//	gap.go        how damaged ones are replaced by those of another member
 //	state.go      the list of segments, the term and the vote
 //	snapshots.go  snapshots
 //	data.go       data files, and the removal of files

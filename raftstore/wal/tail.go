@@ -220,14 +220,23 @@ func (s *Store) prepareTail() error {
 		return nil
 	}
 	_, last := s.Range()
-	name := fmt.Sprintf("%012d-%016x.log", last+1, random())
-	file, err := s.o.Disk.Open(s.path(s.inner("log", name)), os.O_RDWR|os.O_CREATE)
+	next, err := s.createFile(last + 1)
 	if err != nil {
 		return err
 	}
 	s.closeTail()
-	s.tail = &tail{name: name, file: file}
+	s.tail = next
 	return nil
+}
+
+// createFile creates a log file for the entries from an index on.
+func (s *Store) createFile(first uint64) (*tail, error) {
+	name := fmt.Sprintf("%012d-%016x.log", first, random())
+	file, err := s.o.Disk.Open(s.path(s.inner("log", name)), os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return nil, err
+	}
+	return &tail{name: name, file: file}, nil
 }
 
 // closeTail gives back the reserved space of the last file, whose entries are on disk.

@@ -1,0 +1,133 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// A member needs every entry after its newest snapshot. It can get damaged ones from any other member, without a leader: two raft logs that
+// have an entry with the same index and term are equal up to that entry. So the log ends up exactly as it was, and the member keeps its vote.
+//
+// That does not work at the end of the log, where nothing says which entries there were.
+
+// Gap is a range of damaged entries. It travels between members.
+type Gap struct {
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+	Term  uint64 `json:"term"` // of the entry after it
+}
+
+// ErrNoGap means that a log has no damage which another member could repair.
+var ErrNoGap = errors.New("no intact entry follows a damaged one")
+
+// ErrNotSupplied means that damaged entries remain, because no other member has supplied them.
+var ErrNotSupplied = errors.New("no other member has supplied the damaged entries")
+
+const (
+	supplyBytes = 256 << 10 // Supply adds no entry to this many
+	patchBytes  = 16 << 20  // fetched entries are written when there are this many
+)
+
+// Supply returns the last entries of another member's gap, the newest first, as far as this log certainly has the same ones.
+func (s *Store) Supply(gap Gap) (frames []byte) {
+	var l raft.Log
+	same := s.GetLog(gap.Last+1, &l) == nil && l.Term == gap.Term
+	for index := gap.Last; index >= gap.First && len(frames) < supplyBytes && s.GetLog(index, &l) == nil; index-- {
+		if same = same || l.Term == gap.Term; !same {
+			break
+		}
+		frames = append(appendFrameHead(frames, 0, 0, &l), l.Data...)
+	}
+	return frames
+}
+
+// Repair replaces the damaged entries after the newest snapshot, in a store that has just been opened. fetch returns what another member
+// supplies, or nothing. What it has fetched stays, also after an error.
+func (s *Store) Repair(fetch func(Gap) []byte) (entries int, err error) {
+	for {
+		gap, err := s.lastGap()
+		if errors.Is(err, ErrNoGap) && entries > 0 {
+			return entries, nil
+		} else if err != nil {
+			return entries, err
+		}
+		logs := fetchEntries(gap, fetch)
+		if len(logs) == 0 {
+			return entries, ErrNotSupplied
+		}
+		if err := s.patch(logs); err != nil {
+			return entries, fmt.Errorf("write fetched entries: %w", err)
+		}
+		entries += len(logs)
+	}
+}
+
+// lastGap returns the last gap after the newest snapshot.
+func (s *Store) lastGap() (gap Gap, err error) {
+	first, last := s.Range()
+	if all := s.Snapshots(); len(all) > 0 {
+		first = max(first, all[0].Index+1)
+	}
+	for index := last; index >= max(first, 1); index-- {
+		if _, damaged := s.PlaceOf(index); damaged != nil {
+			gap.First, gap.Last = index, max(gap.Last, index)
+		} else if gap.Last > 0 {
+			break
+		}
+	}
+	if gap.Last == 0 || gap.Last == last {
+		return gap, ErrNoGap
+	}
+	var next raft.Log
+	err = s.GetLog(gap.Last+1, &next)
+	gap.Term = next.Term
+	return gap, err
+}
+
+// fetchEntries returns the last entries of a gap that other members supply, the oldest first.
+func fetchEntries(gap Gap, fetch func(Gap) []byte) (logs []*raft.Log) {
+	for size := 0; gap.Last >= gap.First && size < patchBytes; {
+		frames, before := fetch(gap), len(logs)
+		for size += len(frames); gap.Last >= gap.First; {
+			l, n := new(raft.Log), min(frameSize(frames), len(frames))
+			if _, intact := decodeFrame(frames[:n], l); !intact || l.Index != gap.Last || l.Term > gap.Term {
+				break
+			}
+			logs, frames, gap.Last, gap.Term = append(logs, l), frames[n:], gap.Last-1, l.Term
+		}
+		if len(logs) == before {
+			break
+		}
+	}
+	slices.Reverse(logs)
+	return logs
+}
+
+// patch writes entries to a file of their own, and lists that in their place.
+func (s *Store) patch(logs []*raft.Log) error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	seg := segment{Salt: random(), First: logs[0].Index, Last: logs[len(logs)-1].Index}
+	t, err := s.createFile(seg.First)
+	if err != nil {
+		return err
+	}
+	seg.File = t.name
+	if seg.entries, seg.End, err = t.write(0, seg.Salt, 0, logs); err == nil {
+		err = t.file.Sync()
+	}
+	if err := errors.Join(err, t.close(), s.o.Disk.SyncDir(s.path(s.inner("log")))); err != nil {
+		return errors.Join(err, s.Remove(s.inner("log", t.name)))
+	}
+	all := append(s.sealedBefore(seg.First), seg)
+	for _, later := range s.segments {
+		if begin := max(later.First, seg.Last+1); begin <= later.Last {
+			later.First, later.entries = begin, later.entries[begin-later.First:]
+			all = append(all, later)
+		}
+	}
+	return s.commit(all, s.stable)
+}
