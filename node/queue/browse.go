@@ -133,8 +133,9 @@ func (c *Channel) browse(yield func(*message.Message, api.Location)) {
 		b.step(1)
 	}
 	for i := len(c.deferred.heap) - 1; i >= 0; i = min(i, len(c.deferred.heap)) - 1 { // backwards, as messages move in the heap
-		m := &c.deferred.heap[i]
-		b.add(m, place(m, api.Deferred, m.Due))
+		if m := &c.deferred.heap[i]; !lacksBody(m) { // its journal lists the others
+			b.add(m, place(m, api.Deferred, m.Due))
+		}
 		b.step(1)
 	}
 	if b.unlocked {

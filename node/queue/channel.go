@@ -178,7 +178,7 @@ func (c *Channel) takeDeferred(batch []message.Message) []message.Message {
 		}
 		if m.Due > wall {
 			m.Due -= c.clockDiff
-			c.deferred.push(m)
+			c.pushDeferred(m, now)
 		} else {
 			m.Due = 0
 			others = append(others, m)
@@ -186,6 +186,14 @@ func (c *Channel) takeDeferred(batch []message.Message) []message.Message {
 	}
 	c.arm(now, c.deferred.earliest())
 	return others
+}
+
+// pushDeferred keeps a message whose due time is on the channel's clock. c.mu is held.
+func (c *Channel) pushDeferred(m message.Message, now int64) {
+	if c.lanes != nil && m.Durable() && m.Due-now > int64(longDelay) {
+		dropBody(&m)
+	}
+	c.deferred.push(m)
 }
 
 // deliverOrDrop gives the overflow of an ephemeral channel to the consumers that wait for it, and drops the rest.
@@ -445,7 +453,9 @@ func (c *Channel) expire() {
 	var back []message.Message
 	for n := 0; n < maxExpired && c.deferred.earliest() <= now; n++ {
 		m := c.deferred.pop()
-		if m.Due = 0; c.policy == nil || !c.applyPolicy(&m, wall, TimedOut) {
+		if m.Due = 0; lacksBody(&m) {
+			c.rejoinLane(m)
+		} else if c.policy == nil || !c.applyPolicy(&m, wall, TimedOut) {
 			back = append(back, m)
 		}
 	}

@@ -28,6 +28,7 @@ type Peeked struct {
 // ones are on disk and not among the copies. The time for which it locks the channel depends only on n.
 func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64) {
 	some, total, stored := c.peekMemory(state, n)
+	some = c.peekBodies(some)
 	if stored == 0 {
 		return some, total, 0
 	}
@@ -40,6 +41,20 @@ func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64)
 		more[i].Left = time.Duration(more[i].Due - wall)
 	}
 	return append(some, more...), total, 0
+}
+
+// peekBodies returns the messages with the bodies that they lack. It ends the list after peekBytes of those, or at one that it cannot read.
+func (c *Channel) peekBodies(some []Peeked) []Peeked {
+	for i, size := 0, 0; i < len(some); i++ {
+		if m := &some[i].Message; lacksBody(m) {
+			whole, _ := withBodies(c.byRank(), []message.Message{*m}) // a delivery meets the same error, and logs it
+			if size += int(m.Source); len(whole) == 0 || size > peekBytes && i > 0 {
+				return some[:i]
+			}
+			*m = whole[0]
+		}
+	}
+	return some
 }
 
 // peekBytes bounds the bodies that Peek reads from disk.

@@ -101,6 +101,13 @@ func (c *Channel) advanceLanes() {
 	}
 }
 
+// rejoinLane handles a message that has become due without its body: it goes to the head of its lane, which reads that. c.mu is held.
+func (c *Channel) rejoinLane(m message.Message) {
+	if c.lanes == nil || !c.lanes.parkFirst(m) { // the policy has had another key since
+		c.tell(&m, Returned)
+	}
+}
+
 func (c *Channel) hasEnoughReady() bool {
 	return c.memory.count >= readyKeys || c.memory.bytes >= readyBytes
 }
@@ -143,11 +150,11 @@ func (c *Channel) loadBodies(ls *lanes) {
 	ls.loading, ls.bodiless = false, ls.bodiless[len(waiting):]
 	for _, l := range waiting {
 		for i := range l.parked[:min(keptBodies, len(l.parked))] {
-			if body, found := bodies[idOf(&l.parked[i])]; found && !hasBody(&l.parked[i]) {
+			if body, found := bodies[idOf(&l.parked[i])]; found && lacksBody(&l.parked[i]) {
 				ls.setBody(&l.parked[i], body)
 			}
 		}
-		for len(l.parked) > 0 && !hasBody(&l.parked[0]) && asked[idOf(&l.parked[0])] { // it is damaged, which the journal has reported
+		for len(l.parked) > 0 && lacksBody(&l.parked[0]) && asked[idOf(&l.parked[0])] { // it is damaged, which the journal has reported
 			lost := ls.unpark(l)
 			c.tell(&lost, Finished)
 		}
@@ -165,36 +172,12 @@ func (ls *lanes) nextBodiless() (waiting []*lane, wanted []message.Message) {
 		}
 		waiting = append(waiting, l)
 		for i, m := range l.parked[:min(each, len(l.parked))] {
-			if !hasBody(&m) && (i == 0 || size < loadBytes && ls.bodyBytes+size < 2*keptBodyBytes) {
+			if lacksBody(&m) && (i == 0 || size < loadBytes && ls.bodyBytes+size < 2*keptBodyBytes) {
 				wanted, size = append(wanted, m), size+int(m.Source)
 			}
 		}
 	}
 	return waiting, wanted
-}
-
-// loadFrom reads the bodies of parked messages from their stores.
-func loadFrom(stores []store, parked []message.Message) (map[copyID]string, error) {
-	bodies := make(map[copyID]string, len(parked))
-	for _, s := range stores {
-		var ids []message.ID
-		for i := range parked {
-			if parked[i].Origin == s.origin {
-				ids = append(ids, parked[i].ID)
-			}
-		}
-		if len(ids) == 0 {
-			continue
-		}
-		loaded, err := s.Store.(Lender).Load(ids)
-		if err != nil {
-			return nil, err
-		}
-		for _, m := range loaded {
-			bodies[copyID{m.ID, s.origin}] = m.Body
-		}
-	}
-	return bodies, nil
 }
 
 // scanParked returns a scanner for the messages that wait behind their keys now, the oldest first.
@@ -205,26 +188,7 @@ func (q *waitingQueue) scanParked() Scanner {
 	slices.SortFunc(rest, func(a, b message.Message) int {
 		return cmp.Or(cmp.Compare(a.Timestamp, b.Timestamp), cmp.Compare(a.ID, b.ID))
 	})
-	return func() (batch []message.Message, _ error) {
-		for len(batch) == 0 && len(rest) > 0 {
-			n := 1
-			for size := int(rest[0].Source); n < min(len(rest), maxWanted) && size < MoveBytes; n++ {
-				size += int(rest[n].Source)
-			}
-			bodies, err := loadFrom(stores, rest[:n])
-			if err != nil {
-				return nil, err
-			}
-			for _, m := range rest[:n] {
-				if body, found := bodies[idOf(&m)]; found {
-					m.Body, m.Source = body, 0
-					batch = append(batch, m)
-				}
-			}
-			rest = rest[n:]
-		}
-		return batch, nil
-	}
+	return scanWithBodies(stores, rest)
 }
 
 // commit makes deliveries of a channel with keys durable, and returns those that the consumer may still get.

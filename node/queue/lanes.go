@@ -42,7 +42,7 @@ func idOf(m *message.Message) copyID { return copyID{m.ID, m.Origin} }
 type lane struct {
 	hash   uint64
 	name   string            // the beginning of the key
-	parked []message.Message // most have no body; Source is its size
+	parked []message.Message // most lack their bodies
 	taken  int               // places
 	next   message.ID        // that has a place and no consumer has seen yet; 0 is none
 
@@ -109,7 +109,7 @@ func (ls *lanes) place(l *lane, m *message.Message) {
 // park appends a message to its lane.
 func (ls *lanes) park(l *lane, m message.Message) {
 	body := m.Body
-	m.Body, m.Source = "", uint32(len(body))
+	dropBody(&m)
 	if len(l.parked) < keptBodies && ls.bodyBytes+len(body) <= keptBodyBytes {
 		ls.setBody(&m, body)
 	}
@@ -123,7 +123,16 @@ func (ls *lanes) setBody(m *message.Message, body string) {
 	ls.bodyBytes += len(body)
 }
 
-func hasBody(m *message.Message) bool { return len(m.Body) == int(m.Source) }
+// parkFirst makes a message without a body give up its place and wait at the head of its lane. It reports whether it had a place.
+func (ls *lanes) parkFirst(m message.Message) bool {
+	l := ls.placed[idOf(&m)]
+	if l != nil {
+		ls.note(&m, Returned)
+		l.parked = slices.Insert(l.parked, 0, m)
+		ls.parked++
+	}
+	return l != nil
+}
 
 // unpark removes the first parked message of a lane.
 func (ls *lanes) unpark(l *lane) message.Message {
@@ -166,7 +175,7 @@ func (ls *lanes) advance(ready []message.Message) []message.Message {
 	for _, l := range ls.changed {
 		l.isChanged = false
 		for len(l.parked) > 0 && ls.hasPlace(l) && !l.isBodiless {
-			if l.isBodiless = !hasBody(&l.parked[0]); l.isBodiless {
+			if l.isBodiless = lacksBody(&l.parked[0]); l.isBodiless {
 				ls.bodiless = append(ls.bodiless, l)
 				break
 			}

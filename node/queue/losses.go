@@ -89,8 +89,9 @@ func (c *Channel) scan() []Scanner {
 			inMemory = append(inMemory, f.message)
 		}
 	}
+	stores := c.stores
 	c.mu.Unlock()
-	return append([]Scanner{scanSlice(inMemory)}, c.scanStores()...)
+	return append([]Scanner{scanWithBodies(stores, inMemory)}, c.scanStores()...)
 }
 
 // scanStores returns scanners for the messages outside memory.

@@ -9,7 +9,7 @@ import (
 // Every delivery ends in endDelivery, which tells whoever stores the message and applies the policy. So a rule for messages that come back
 // is written once, for consumers, timeouts, relays and users' actions alike.
 
-// longDelay is the delay beyond which a durable message waits in its store and not in memory, unless it holds a key.
+// longDelay is the delay beyond which a durable message waits in its store. If it holds a key, only its body does.
 const longDelay = time.Minute
 
 // endDelivery ends the delivery of a message that is not in flight, or no longer. It reports whether the caller must append the message to
@@ -38,7 +38,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	c.tell(m, Kept)
 	if delay > 0 {
 		m.Due = now + int64(delay)
-		c.deferred.push(*m)
+		c.pushDeferred(*m, now)
 		c.arm(now, c.deferred.earliest())
 	}
 	return delay == 0

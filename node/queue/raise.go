@@ -102,7 +102,7 @@ func (c *Channel) raiseBatch(want policy.Safety) (n int, err error) {
 		return 0, nil
 	}
 	err = c.whileFrozen(func() error {
-		f, err := c.oldestLessSafe(want)
+		f, err := c.frontWithBodies(func() (Front, error) { return c.oldestLessSafe(want) })
 		if err != nil || len(f.Messages) == 0 {
 			return err
 		}
@@ -138,7 +138,7 @@ func (c *Channel) oldestLessSafe(want policy.Safety) (Front, error) {
 		batch, _ = split(c.deferred.heap, isLessSafe)
 		c.onWallClock(batch)
 	}
-	batch = message.Front(batch, MoveMessages, MoveBytes)
+	batch = firstBatch(batch)
 	return Front{batch, func([]message.Message) error {
 		moved := idSet(message.IDs(batch))
 		c.mu.Lock()

@@ -116,7 +116,7 @@ func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err erro
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
 	c.awaitMove()
 	defer func() { c.moved.Add(uint64(sent)) }()
-	return transfer(send, func() (Front, error) {
+	next := func() (Front, error) {
 		if f, err := c.oldest(); err != nil || len(f.Messages) > 0 {
 			return f, err
 		}
@@ -131,14 +131,15 @@ func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (s
 			return c.someInFlight(), nil
 		}
 		return Front{}, nil
-	})
+	}
+	return transfer(send, func() (Front, error) { return c.frontWithBodies(next) })
 }
 
 // lastDeferred returns deferred messages from the end of the heap, which can be cut off. c.mu is held.
 func (c *Channel) lastDeferred() Front {
 	batch := slices.Clone(c.deferred.heap[max(len(c.deferred.heap)-MoveMessages, 0):])
 	slices.Reverse(batch)
-	batch = c.onWallClock(message.Front(batch, MoveMessages, MoveBytes))
+	batch = c.onWallClock(firstBatch(batch))
 	return Front{batch, func([]message.Message) error {
 		c.mu.Lock()
 		defer c.unlockAndDispatch()

@@ -76,8 +76,8 @@ var publishing = []move{
 }
 
 var (
-	deferring = one("publish node=NODE TOPIC count={1,5} defer={1s,8s,50s} by={tcp,http}")
-	failing   = one(consumeLine + "ready={1,5} answer={requeue,requeue,ignore} every={1,3} work=300ms {,delay=4s}")
+	deferring = one("publish node=NODE TOPIC count={1,5} defer={1s,8s,50s,80s} by={tcp,http}")
+	failing   = one(consumeLine + "ready={1,5} answer={requeue,requeue,ignore} every={1,3} work=300ms {,,delay=4s,delay=65s}")
 	following = one("follow id={1,2,3} TOPIC CHANNEL ready={1,2,50} work={10ms,300ms,12s} {,fail-every=3}")
 	closing   = one("close id={1,2,3} how={politely,abruptly,by-operator}")
 	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,end,5s,1h}")
