@@ -47,6 +47,7 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 	for ctx.Err() == nil {
 		next := tick
 		if m.Leads() {
+			mg.takeover.forgetLeader()
 			if mg.lead(ctx) {
 				next = catchUpCheck
 			}

@@ -173,3 +173,27 @@ func TestCopiesOfAStoppedNodeCanBeRead(t *testing.T) {
 		}
 	})
 }
+
+// The node that has taken over still remembers the owner's dead process when it gives the journal back.
+func TestOwnerThatHasRestartedGetsItsJournalBackWithOneElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3)
+		w.real = newRealGroups()
+		w.real.net.SetLatency(20 * time.Millisecond)
+		a, b, _ := w.boot("a"), w.boot("b"), w.boot("c")
+		wait(10 * time.Second)
+		id := w.journalOf("a")
+		term := func() uint64 { return b.replicas.group(id).currentState().member.Status().Term }
+		for range 2 {
+			w.kill("a")
+			wait(electionInterval + 5*time.Second)
+			before := term()
+			w.boot("a")
+			wait(30 * time.Second)
+			if led, _ := a.target(); led != id || term() != before+1 {
+				t.Errorf("a leads %q after %d elections, want %s after one", led, term()-before, id)
+			}
+		}
+		w.endRealGroups()
+	})
+}

@@ -53,8 +53,7 @@ func (t *takeover) check(ctx context.Context, m Member) time.Duration {
 	p := t.poll(ctx, st, nodes)
 	switch {
 	case p.led:
-		t.leader = ""
-		t.g.leaderDead.Store(false)
+		t.forgetLeader()
 		return 0
 	case !p.agreed:
 		t.agreedAt = time.Time{}
@@ -72,6 +71,12 @@ func (t *takeover) check(ctx context.Context, m Member) time.Duration {
 	t.g.log.Info("the leader of a replicated journal is dead, this node holds an election", "leader", node.Name, "place", p.ahead)
 	m.Elect()
 	return 0
+}
+
+// forgetLeader ends the takeover, because some member leads. The death of the last leader says nothing about the next time without one.
+func (t *takeover) forgetLeader() {
+	t.leader = ""
+	t.g.leaderDead.Store(false)
 }
 
 // opinions sums up what the live voters say.
