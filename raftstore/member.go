@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -119,9 +120,12 @@ func isOfOtherTerm(l *raft.Log) bool {
 }
 
 // Save writes a snapshot, even if only the machine's own files have changed. It writes none if there was no leader since the member was
-// opened.
+// opened, or while the leader or the members change.
 func (m *Member) Save() error {
-	if err := await(m.life, m.raft.Snapshot()); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	err := await(m.life, m.raft.Snapshot())
+	switch {
+	case errors.Is(err, raft.ErrNothingNewToSnapshot), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	case err != nil && !strings.HasPrefix(err.Error(), "cannot take snapshot now"): // raft has no value for a pending change of members
 		return err
 	}
 	return nil
