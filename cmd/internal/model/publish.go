@@ -164,6 +164,11 @@ func (m *Model) weaken(msg *message) {
 	if msg.roaming = msg.roaming || m.ailing(msg.node); msg.roaming && !steady {
 		msg.doubled = true
 	}
+	for _, p := range m.policies(t) {
+		if msg.roaming { // the node that stores it may have another config file
+			msg.retained = min(msg.retained, p.retain)
+		}
+	}
 	if len(m.short) > 0 {
 		msg.retained = 0
 	}
