@@ -137,7 +137,7 @@ func (t *journalTool) status(inspect inspector, std cli.Stdio) error {
 	var damaged int64
 	err := inspect(func(name journalName, j *journal.Journal) error {
 		for _, c := range j.Contents() {
-			topic, channel := queue.SplitQueueName(c.Topic)
+			topic, channel, _ := strings.Cut(c.String(), ":") // an archive is shown as #history
 			all = append(all, journalTopic{topic, channel, name.durability, name.id, c.Messages, c.Bytes})
 			table.Add(topic, channel, strings.TrimSpace(name.durability+" "+name.id), c.Messages, cli.ByteSize(c.Bytes))
 		}
@@ -157,8 +157,8 @@ func verifyJournals(inspect inspector, std cli.Stdio) error {
 	var messages, damaged int64
 	err := inspect(func(_ journalName, j *journal.Journal) error {
 		j.Verify()
-		for _, name := range j.Topics() {
-			if err := j.Topic(name).Read(func(journal.Stored) error { messages++; return nil }); err != nil {
+		for _, t := range j.Topics() {
+			if err := t.Read(func(journal.Stored) error { messages++; return nil }); err != nil {
 				return err
 			}
 		}
@@ -208,12 +208,12 @@ func exportJournals(inspect inspector, topics []string, std cli.Stdio) error {
 func exportJournal(id string, j *journal.Journal, topics []string, out io.Writer) error {
 	lines := json.NewEncoder(out)
 	lines.SetEscapeHTML(false)
-	for _, name := range j.Topics() {
-		topic, _ := queue.SplitQueueName(name)
+	for _, t := range j.Topics() {
+		topic := t.Name().Topic
 		if len(topics) > 0 && !slices.Contains(topics, topic) {
 			continue
 		}
-		err := j.Topic(name).Read(func(m journal.Stored) error {
+		err := t.Read(func(m journal.Stored) error {
 			line := exportedMessage{
 				Topic: topic, Channels: append([]string{}, m.Channels...), ID: m.ID.String(), Timestamp: time.Unix(0, m.Timestamp).UTC(),
 				Attempts: m.Attempts, Journal: id,
@@ -230,7 +230,7 @@ func exportJournal(id string, j *journal.Journal, topics []string, out io.Writer
 			return lines.Encode(line)
 		})
 		if err != nil {
-			return fmt.Errorf("export topic %s: %w", name, err)
+			return fmt.Errorf("export topic %s: %w", topic, err)
 		}
 	}
 	return nil

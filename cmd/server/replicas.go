@@ -174,13 +174,7 @@ func (s *Server) journals() []api.Journal {
 	return all
 }
 
-// waitingByTopic adds the messages that only one channel gets to those of its topic.
-func waitingByTopic(byName map[string]int64) (all []api.JournalTopic) {
-	byTopic := map[string]int64{}
-	for name, n := range byName {
-		topic, _ := queue.SplitQueueName(name)
-		byTopic[topic] += n
-	}
+func waitingByTopic(byTopic map[string]int64) (all []api.JournalTopic) {
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		all = append(all, api.JournalTopic{Topic: topic, Messages: byTopic[topic]})
 	}

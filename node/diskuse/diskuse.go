@@ -59,7 +59,8 @@ func Measure(dir, topic string, own, copies []map[string]journal.Usage) (api.Dis
 	}
 	for name, bytes := range queues {
 		unread := min(bytes, spool.UnreadBytes(dir, name))
-		m.add(name, api.TopicDisk{Waiting: unread})
+		of, _ := queue.SplitQueueName(name)
+		m.add(of, api.TopicDisk{Waiting: unread})
 		m.rest.Delivered += bytes - unread
 	}
 	return m.result(), nil
@@ -70,9 +71,7 @@ type measure struct {
 	rest   api.DiskRest
 }
 
-// add adds the share of a queue to its topic.
-func (m *measure) add(name string, share api.TopicDisk) {
-	topic, _ := queue.SplitQueueName(name)
+func (m *measure) add(topic string, share api.TopicDisk) {
 	if m.topics[topic] == nil {
 		m.topics[topic] = &api.TopicDisk{Topic: topic}
 	}

@@ -43,7 +43,7 @@ func dataDirectory(t *testing.T) string {
 
 func TestSharesAddUpToWhatDuSays(t *testing.T) {
 	dir := dataDirectory(t)
-	own := []map[string]journal.Usage{{"orders": {Unfinished: mb, Retained: mb / 2, RetainedMessages: 7}, "orders:billing": {Unfinished: 100}, "idle": {}}}
+	own := []map[string]journal.Usage{{"orders": {Unfinished: mb + 100, Retained: mb / 2, RetainedMessages: 7}, "idle": {}}}
 	d, err := Measure(dir, "", own, []map[string]journal.Usage{{"orders": {Unfinished: mb / 2, Retained: mb / 2, RetainedMessages: 9}}})
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func TestChangesAreWrittenAfterAFailedWrite(t *testing.T) {
 func testChangesAreWrittenAfterAFailedWrite(t *testing.T) {
 	disk := newDisk(1)
 	j := openOn(t, disk, Options{})
-	topic, gone := j.Topic("orders"), j.Topic("gone")
+	topic, gone := j.topic("orders"), j.topic("gone")
 	topic.SetOpen(true)
 	old := subscribe(t, topic, "old")
 	publish(t, gone, numbered(0, 3)...)
@@ -62,10 +62,10 @@ func testChangesAreWrittenAfterAFailedWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	j = openOn(t, disk, Options{})
-	if names := j.Topics(); !slices.Equal(names, []string{"orders"}) {
+	if names := j.names(); !slices.Equal(names, []string{"orders"}) {
 		t.Errorf("got topics %q, want only orders", names)
 	}
-	if n := j.Topic("orders").Waiting(); n != 2 {
+	if n := j.topic("orders").Waiting(); n != 2 {
 		t.Errorf("%d messages wait in the topic, want 2", n)
 	}
 }
@@ -90,7 +90,7 @@ func TestChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
 
 func testChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
 	j := openOn(t, newDisk(1), Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
 	publish(t, topic, numbered(0, 3)...)
@@ -108,7 +108,7 @@ func testChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
 func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
 	disk := newDisk(1)
 	j := openOn(t, disk, Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
 	publish(t, topic, "first", "second")
@@ -128,7 +128,7 @@ func TestDamagedEntryLosesOnlyItsOwnMessages(t *testing.T) {
 	if j.Stats().Damaged != 1 {
 		t.Errorf("got %d damaged entries, want 1", j.Stats().Damaged)
 	}
-	if got := subscribe(t, j.Topic("orders"), "billing").take(t, 4); !slices.Equal(got, []string{"second", "third", "fifth", "sixth"}) {
+	if got := subscribe(t, j.topic("orders"), "billing").take(t, 4); !slices.Equal(got, []string{"second", "third", "fifth", "sixth"}) {
 		t.Errorf("got %q, want second, third, fifth and sixth", got)
 	}
 }
@@ -138,7 +138,7 @@ func TestChannelKeepsItsMessagesIfTheEntryThatCreatedItIsDamaged(t *testing.T) {
 		inBubble(t, name, func(t *testing.T) {
 			disk := newDisk(1)
 			j := openOn(t, disk, Options{})
-			topic := j.Topic("orders")
+			topic := j.topic("orders")
 			if !c.first {
 				orders(t, j)
 				publish(t, topic, "before")
@@ -151,7 +151,7 @@ func TestChannelKeepsItsMessagesIfTheEntryThatCreatedItIsDamaged(t *testing.T) {
 			}
 			must(t, j.Close())
 			flipBit(t, disk, "damaged")
-			topic = openOn(t, disk, Options{}).Topic("orders")
+			topic = openOn(t, disk, Options{}).topic("orders")
 			time.Sleep(unsureTime / 2)
 			again := subscribe(t, topic, "damaged")
 			topic.SetOpen(true)
@@ -171,8 +171,8 @@ func TestNoDamagedEntryCostsOtherMessages(t *testing.T) {
 		inBubble(t, fmt.Sprint("entry ", damaged+1), func(t *testing.T) {
 			disk, hour := newDisk(1), Retention{Age: time.Hour}
 			j := openOn(t, disk, Options{})
-			publish(t, j.Topic("orders"), "old")
-			must(t, j.Topic("orders").Remove())
+			publish(t, j.topic("orders"), "old")
+			must(t, j.topic("orders").Remove())
 			topic, c := orders(t, j)
 			must(t, j.Flush())
 			topic.Retain(hour)
@@ -192,7 +192,7 @@ func TestNoDamagedEntryCostsOtherMessages(t *testing.T) {
 			})
 			j = openOn(t, disk, Options{})
 			var unfinished []string
-			must(t, j.Topic("orders").Read(func(m Stored) error { unfinished = append(unfinished, m.Body); return nil }))
+			must(t, j.topic("orders").Read(func(m Stored) error { unfinished = append(unfinished, m.Body); return nil }))
 			if !slices.Contains(unfinished, numbered(2, 3)[0]) {
 				t.Errorf("got %q, want message 2 among them", unfinished)
 			}
@@ -212,7 +212,7 @@ func TestMessagesWaitInTheTopicIfItsOnlyChannelIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := newDisk(1)
 		j := openOn(t, disk, Options{})
-		topic := j.Topic("orders")
+		topic := j.topic("orders")
 		subscribe(t, topic, "lost channel")
 		topic.SetOpen(true)
 		must(t, j.Flush())
@@ -239,7 +239,7 @@ func TestMessagesWaitInTheTopicIfItsOnlyChannelIsLost(t *testing.T) {
 func TestIdleJournalSavesOneSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := openOn(t, newDisk(1), Options{fileBytes: fileBytes})
-		publish(t, j.Topic("orders"), "x")
+		publish(t, j.topic("orders"), "x")
 		if time.Sleep(10 * idleDelay); len(j.replica.files.Snapshots()) != 1 {
 			t.Errorf("got %d snapshots, want 1", len(j.replica.files.Snapshots()))
 		}
@@ -249,7 +249,7 @@ func TestIdleJournalSavesOneSnapshot(t *testing.T) {
 func TestDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {
 	disk := newDisk(1)
 	j := openOn(t, disk, Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
 	const due = 1 << 62
@@ -264,7 +264,7 @@ func TestDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {
 		t.Fatal(err)
 	}
 	flipBit(t, disk, "damaged")
-	got, err := subscribe(t, openOn(t, disk, Options{}).Topic("orders"), "billing").cursor.Take(1)
+	got, err := subscribe(t, openOn(t, disk, Options{}).topic("orders"), "billing").cursor.Take(1)
 	if err != nil || len(got) != 1 || got[0].Due != due {
 		t.Errorf("got %+v, %v; want the deferred message with its due time", got, err)
 	}
@@ -276,7 +276,7 @@ func TestDeadLetterIsInExactlyOneTopic(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			disk := newDisk(1)
 			j := openOn(t, disk, Options{})
-			topic, dead := j.Topic("orders"), j.Topic("dead")
+			topic, dead := j.topic("orders"), j.topic("dead")
 			topic.SetOpen(true)
 			c := subscribe(t, topic, "billing")
 			publish(t, topic, "fails")
@@ -298,7 +298,7 @@ func TestDeadLetterIsInExactlyOneTopic(t *testing.T) {
 				want = [2]int64{1, 0}
 			}
 			j = openOn(t, disk, Options{})
-			if got := [2]int64{subscribe(t, j.Topic("orders"), "billing").cursor.Depth(), j.Topic("dead").Waiting()}; got != want {
+			if got := [2]int64{subscribe(t, j.topic("orders"), "billing").cursor.Depth(), j.topic("dead").Waiting()}; got != want {
 				t.Errorf("the topics have %v messages, want %v", got, want)
 			}
 		})
@@ -312,14 +312,14 @@ func TestDeadLetterStaysInItsChannelWhenTheWriteFails(t *testing.T) {
 func testDeadLetterStaysInItsChannelWhenTheWriteFails(t *testing.T) {
 	disk := newDisk(1)
 	j := openOn(t, disk, Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
 	publish(t, topic, "fails")
 	c.take(t, 1)
 	breakLog(t, j)
 	for id := range c.got {
-		if j.Topic("dead").Move(batch("dead letter"), []message.ID{id}, c.cursor) == nil {
+		if j.topic("dead").Move(batch("dead letter"), []message.ID{id}, c.cursor) == nil {
 			t.Error("the write did not fail")
 		}
 	}
@@ -328,7 +328,7 @@ func testDeadLetterStaysInItsChannelWhenTheWriteFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	j = openOn(t, disk, Options{})
-	if d, n := subscribe(t, j.Topic("orders"), "billing").cursor.Depth(), j.Topic("dead").Waiting(); d != 1 || n != 0 {
+	if d, n := subscribe(t, j.topic("orders"), "billing").cursor.Depth(), j.topic("dead").Waiting(); d != 1 || n != 0 {
 		t.Errorf("the channel has %d messages, the other topic %d, want 1 and 0", d, n)
 	}
 }
@@ -363,7 +363,7 @@ func testLargeCursor(t *testing.T) {
 func TestDamagedRunIsSkipped(t *testing.T) {
 	disk := newDisk(1)
 	j := openOn(t, disk, Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	publish(t, topic, "damaged")
 	publish(t, topic, numbered(0, 3)...)
 	flipBit(t, disk, "damaged")
@@ -424,7 +424,7 @@ func TestOneWrongBitInASnapshotLosesNothing(t *testing.T) {
 			flipAfter(t, disk, filepath.Join(newest, at.file), at.after)
 			for start := range 3 {
 				j := openOn(t, disk, Options{})
-				if got := subscribe(t, j.Topic("orders"), "billing").take(t, 300); !slices.Equal(got, numbered(0, 300)) {
+				if got := subscribe(t, j.topic("orders"), "billing").take(t, 300); !slices.Equal(got, numbered(0, 300)) {
 					t.Fatalf("start %d: got %q, want messages 0 to 299", start, got)
 				}
 				if n := j.Stats().Damaged; (n == 1) != (start == 0) {
@@ -454,7 +454,7 @@ func TestJournalWithoutAnIntactSnapshotStaysAsItIs(t *testing.T) {
 func TestJournalWhoseSnapshotsAreGoneIsNotTakenForEmpty(t *testing.T) {
 	disk := newDisk(1)
 	j := openOn(t, disk, Options{})
-	publish(t, j.Topic("orders"), "x")
+	publish(t, j.topic("orders"), "x")
 	saveSnapshot(t, j.replica)
 	saveSnapshot(t, j.replica)
 	must(t, j.Close())
@@ -479,7 +479,7 @@ func TestInspectChangesNoFileAndVerifyFindsAllDamage(t *testing.T) {
 			if j.Verify(); j.Stats().Damaged != int64(damaged) {
 				t.Errorf("%d damaged parts, want %d", j.Stats().Damaged, damaged)
 			}
-			return j.Topic("orders").Read(func(Stored) error { messages++; return nil })
+			return j.topic("orders").Read(func(Stored) error { messages++; return nil })
 		}))
 		if want := 300 - damaged/2*10; messages != want {
 			t.Errorf("read %d messages beside %s, want %d", messages, newest, want)
@@ -514,15 +514,15 @@ func TestLargestBatchIsReadBackAndALargerOneRefused(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})
 	body := strings.Repeat("x", MaxBatch/2-64)
-	if err := j.Topic("orders").Publish(batch(body, body, body[:128])); !errors.Is(err, ErrTooLarge) {
+	if err := j.topic("orders").Publish(batch(body, body, body[:128])); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("got %v, want ErrTooLarge", err)
 	}
-	publish(t, j.Topic("orders"), body, body)
+	publish(t, j.topic("orders"), body, body)
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
 	j = open(t, dir, Options{})
-	if n := j.Topic("orders").Waiting(); n != 2 || j.Stats().Damaged != 0 {
+	if n := j.topic("orders").Waiting(); n != 2 || j.Stats().Damaged != 0 {
 		t.Errorf("got %d messages and %d damaged parts after a restart, want 2 and none", n, j.Stats().Damaged)
 	}
 }

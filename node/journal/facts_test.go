@@ -10,7 +10,7 @@ func TestFactsSurviveTheLogAndASnapshot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir, retention := t.TempDir(), Retention{Age: time.Hour, Bytes: 1 << 40, Version: 7, FromFile: true}
 			j := open(t, dir, Options{})
-			topic := j.Topic("orders")
+			topic := j.topic("orders")
 			topic.SetCreated(3)
 			topic.SetOpen(true)
 			topic.Retain(retention)
@@ -26,7 +26,7 @@ func TestFactsSurviveTheLogAndASnapshot(t *testing.T) {
 			if err := j.Close(); err != nil {
 				t.Fatal(err)
 			}
-			topic = open(t, dir, Options{}).Topic("orders")
+			topic = open(t, dir, Options{}).topic("orders")
 			topic.SetCreated(9)
 			c, _ := topic.OpenCursor("billing", 9, nil)
 			if topic.Created("") != 3 || topic.Created("billing") != 4 || topic.Recorded() != retention {

@@ -62,20 +62,20 @@ type Stored struct {
 	Channels []string // which have yet to finish it, sorted; none if it waits in the topic
 }
 
-// Contents summarizes the messages of a topic in the journal, as far as they are committed.
+// Contents summarizes the messages with one name in the journal, as far as they are committed.
 type Contents struct {
-	Topic    string
+	Name
 	Messages int64 // that some channel has yet to finish, or that wait in the topic
 	Bytes    int64 // of those and the retained ones, as they are stored
 }
 
-// Contents returns a summary for each topic, sorted by name.
+// Contents returns a summary for each name, sorted.
 func (j *Journal) Contents() (all []Contents) {
 	s := j.replica.currentState()
 	for _, name := range s.names() {
 		n := s.topics[name].need()
 		u := s.topics[name].usage(n)
-		all = append(all, Contents{Topic: name, Messages: n.unfinished(), Bytes: u.Unfinished + u.Retained})
+		all = append(all, Contents{Name: ParseName(name), Messages: n.unfinished(), Bytes: u.Unfinished + u.Retained})
 	}
 	return all
 }

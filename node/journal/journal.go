@@ -17,7 +17,7 @@
 // away with the leadership:
 //
 //	write.go                         gathers publishes and records into entries
-//	topic.go, retain.go              a topic, and its history
+//	name.go, topic.go, retain.go     the messages of a topic or of one channel, and their history
 //	cursor.go, deliver.go, park.go   a channel's messages; those that are deferred for long wait without their bodies
 //
 // The lock order is: Cursor.delivering, locks of queues, Journal.mu, Topic.mu, Journal.dirtyMu; and keeper.work, Replica.mu, shelf.mu.
@@ -30,9 +30,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -83,12 +81,12 @@ type Journal struct {
 	failure atomic.Pointer[error] // of the last write; nil if it succeeded
 	waiting atomic.Int32          // publishers and others that wait for the next entry
 
-	mu       sync.Mutex // guards what follows
-	next     *entry     // collects the publishes that the run loop writes next
-	proposed [][]byte   // records that it has yet to write, in parts that fit into an entry
-	hasRoom  *sync.Cond // signals that next has room again
-	topics   map[string]*Topic
-	ended    error // why nothing can be written any more; nil if it can
+	mu       sync.Mutex                 // guards what follows
+	next     *entry                     // collects the publishes that the run loop writes next
+	proposed [][]byte                   // records that it has yet to write, in parts that fit into an entry
+	hasRoom  *sync.Cond                 // signals that next has room again
+	topics   map[string]map[Name]*Topic // by Name.Topic
+	ended    error                      // why nothing can be written any more; nil if it can
 
 	dirtyMu sync.Mutex // guards dirty
 	dirty   []*Cursor
@@ -146,14 +144,14 @@ func (j *Journal) endUnsure() {
 // newJournal makes the replica a leader, with topics and cursors as the state has them.
 func (r *Replica) newJournal() *Journal {
 	j := &Journal{
-		replica: r, o: &r.o.Options, next: newEntry(), topics: map[string]*Topic{},
+		replica: r, o: &r.o.Options, next: newEntry(), topics: map[string]map[Name]*Topic{},
 		wake: make(chan struct{}, 1), flushSoon: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	j.hasRoom = sync.NewCond(&j.mu)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, committed := range r.state.topics {
-		t := j.Topic(name)
+		t := j.Topic(ParseName(name))
 		t.header, t.shelf, t.unsure = committed.header, committed.shelf, committed.unsure
 		for channel, c := range committed.cursors {
 			t.newCursor(channel, c.next).resume(c)
@@ -163,43 +161,8 @@ func (r *Replica) newJournal() *Journal {
 	return j
 }
 
-// Topics returns the names of all topics that have messages or channels here.
-func (j *Journal) Topics() []string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return slices.Sorted(maps.Keys(j.topics))
-}
-
-// Has reports whether a topic has messages or channels here.
-func (j *Journal) Has(topic string) bool { return j.Find(topic) != nil }
-
-// Find returns a topic, or nil.
-func (j *Journal) Find(name string) *Topic {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.topics[name]
-}
-
-// Topic returns a topic. A new one is written with its first message or channel.
-func (j *Journal) Topic(name string) *Topic {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	t := j.topics[name]
-	if t == nil {
-		t = &Topic{journal: j, name: name, shelf: noMessages, cursors: map[string]*Cursor{}}
-		j.topics[name] = t
-	}
-	return t
-}
-
 // noMessages is the shelf of a topic until its first message is committed.
 var noMessages = &shelf{}
-
-func (j *Journal) allTopics() []*Topic {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return slices.Collect(maps.Values(j.topics))
-}
 
 // Stats holds figures for operators.
 type Stats struct {
@@ -215,8 +178,11 @@ func (j *Journal) Stats() Stats {
 	counters := j.replica.o.Counters
 	s := Stats{Bytes: DirSize(j.o.Dir), Damaged: counters.Damaged.Load(), Failures: counters.Failures.Load()}
 	for _, t := range j.allTopics() {
-		s.Topics, s.Retained = s.Topics+1, s.Retained+t.Retained()
+		s.Retained += t.Retained()
 	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	s.Topics = len(j.topics)
 	return s
 }
 

@@ -45,7 +45,7 @@ func openOn(t testing.TB, d *simdisk.Disk, o Options) *Journal {
 // orders returns an open topic with a channel.
 func orders(t testing.TB, j *Journal) (*Topic, *consumer) {
 	t.Helper()
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	c := subscribe(t, topic, "billing")
 	topic.SetOpen(true)
 	return topic, c
@@ -162,7 +162,7 @@ func numbered(from, to int) (bodies []string) {
 func TestMessagesKeepTheirOrderAndSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
 	publish(t, topic, numbered(0, 3)...)
@@ -185,10 +185,10 @@ func TestMessagesKeepTheirOrderAndSurviveARestart(t *testing.T) {
 	}
 
 	j = open(t, dir, Options{})
-	if names := j.Topics(); !slices.Equal(names, []string{"orders"}) {
+	if names := j.names(); !slices.Equal(names, []string{"orders"}) {
 		t.Errorf("got topics %q, want only orders", names)
 	}
-	c = subscribe(t, j.Topic("orders"), "billing")
+	c = subscribe(t, j.topic("orders"), "billing")
 	if d := c.cursor.Depth(); d != 8 {
 		t.Errorf("after a restart depth %d, want 8", d)
 	}
@@ -209,7 +209,7 @@ func TestMessagesKeepTheirOrderAndSurviveARestart(t *testing.T) {
 
 func TestTopicKeepsMessagesUntilItHasAChannel(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	publish(t, topic, numbered(0, 5)...)
 	if n := topic.Waiting(); n != 5 {
 		t.Errorf("%d wait in the topic, want 5", n)
@@ -237,7 +237,7 @@ func TestBacklogIsReadFromDisk(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{cacheBytes: 64 << 10}
 	j := open(t, dir, o)
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	subscribe(t, topic, "slow")
 	fast := subscribe(t, topic, "fast")
@@ -265,7 +265,7 @@ func TestBacklogIsReadFromDisk(t *testing.T) {
 		t.Errorf("got %d bytes in memory, want at most %d", cached, o.cacheBytes)
 	}
 	j = open(t, dir, o)
-	topic = j.Topic("orders")
+	topic = j.topic("orders")
 	slow := subscribe(t, topic, "slow")
 	if got := slow.take(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("got %d messages, want the %d published ones in order", len(got), len(want))
@@ -318,7 +318,7 @@ func forSeeds(t *testing.T, few int, test func(*testing.T, uint64)) {
 // runWithCrashes runs random operations on j. takeOver simulates a crash and returns the next journal.
 func runWithCrashes(t *testing.T, seed uint64, j *Journal, takeOver func(*Journal) *Journal) {
 	rnd := rand.New(rand.NewPCG(seed, 7))
-	topic := j.Topic("t")
+	topic := j.topic("t")
 	topic.SetOpen(true)
 	retains := seed%3 == 0
 	if retains {
@@ -454,7 +454,7 @@ func runWithCrashes(t *testing.T, seed uint64, j *Journal, takeOver func(*Journa
 			}
 			flushed()
 			j = takeOver(j)
-			topic = j.Topic("t")
+			topic = j.topic("t")
 			for name := range channels {
 				channels[name] = subscribe(t, topic, name)
 			}
@@ -483,14 +483,14 @@ func TestPublishingAfterCloseFails(t *testing.T) {
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := j.Topic("t").Publish(batch("x")); !errors.Is(err, ErrClosed) {
+	if err := j.topic("t").Publish(batch("x")); !errors.Is(err, ErrClosed) {
 		t.Errorf("got %v, want ErrClosed", err)
 	}
 }
 
 func TestWantIsNeverMissed(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
 	const n = 20000
@@ -508,7 +508,7 @@ func TestWantIsNeverMissed(t *testing.T) {
 
 // A channel asks its other storage for newer messages once the depth is 0.
 func TestDepthIncludesABatchUntilItHasArrived(t *testing.T) {
-	topic := open(t, t.TempDir(), Options{}).Topic("orders")
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
 	topic.SetOpen(true)
 	depths := make(chan [2]int64, 1)
 	var c *Cursor
@@ -545,4 +545,13 @@ func TestMessagesWithOneIDAreNotMistakenForEachOther(t *testing.T) {
 			t.Error("a message is left")
 		}
 	})
+}
+
+func (j *Journal) topic(name string) *Topic { return j.Topic(Name{Topic: name}) }
+
+func (j *Journal) names() (all []string) {
+	for _, t := range j.Topics() {
+		all = append(all, t.name)
+	}
+	return all
 }

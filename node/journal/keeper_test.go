@@ -94,12 +94,12 @@ func TestSlowTopicDoesNotHoldTheSpaceOfABusyOne(t *testing.T) {
 		busy, c := orders(t, j)
 		most := 0
 		for i := range 100 {
-			publish(t, j.Topic("slow"), numbered(i, i+1)...)
+			publish(t, j.topic("slow"), numbered(i, i+1)...)
 			fill(t, busy, i, i+1)
 			finishAllBut(t, c.cursor, 1000)
 			most = max(most, disk.Size())
 		}
-		if history := readHistory(t, j.Topic("slow")); most > 4<<20 || !slices.Equal(history, numbered(0, 100)) {
+		if history := readHistory(t, j.topic("slow")); most > 4<<20 || !slices.Equal(history, numbered(0, 100)) {
 			t.Errorf("10 MB have passed, with up to %d bytes of files; the slow topic has %q", most, history)
 		}
 	})
@@ -109,11 +109,11 @@ func TestSmallRunsAreJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := openOn(t, newDisk(1), Options{})
 		for i := range 3000 {
-			publish(t, j.Topic(fmt.Sprint(i%3)), numbered(i/3, i/3+1)...)
+			publish(t, j.topic(fmt.Sprint(i%3)), numbered(i/3, i/3+1)...)
 			time.Sleep(10 * time.Millisecond)
 		}
-		for _, name := range j.Topics() {
-			topic := j.Topic(name)
+		for _, name := range j.names() {
+			topic := j.topic(name)
 			if runs := len(topic.shelf.all()); runs > 100 || !slices.Equal(readHistory(t, topic), numbered(0, 1000)) {
 				t.Errorf("topic %s has %d runs, and %d of 1000 messages", name, runs, len(readHistory(t, topic)))
 			}
@@ -126,9 +126,9 @@ func TestManyStartsDoNotFillTheListOfSegments(t *testing.T) {
 		disk := newDisk(1)
 		for i := range 3 * manySegments {
 			j := openOn(t, disk, Options{})
-			publish(t, j.Topic("orders"), numbered(i, i+1)...)
-			if time.Sleep(3 * time.Second); j.replica.files.Segments() > manySegments+1 || j.Topic("orders").Waiting() != int64(i+1) {
-				t.Fatalf("start %d: %d segments and %d messages", i, j.replica.files.Segments(), j.Topic("orders").Waiting())
+			publish(t, j.topic("orders"), numbered(i, i+1)...)
+			if time.Sleep(3 * time.Second); j.replica.files.Segments() > manySegments+1 || j.topic("orders").Waiting() != int64(i+1) {
+				t.Fatalf("start %d: %d segments and %d messages", i, j.replica.files.Segments(), j.topic("orders").Waiting())
 			}
 			must(t, j.Close())
 		}

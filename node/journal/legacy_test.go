@@ -43,7 +43,7 @@ func forOldJournals(t *testing.T, test func(t *testing.T, load func(seed uint64)
 // unfinishedOf returns the beginnings of the unfinished messages of a topic.
 func unfinishedOf(t *testing.T, j *Journal, topic string) (all []string) {
 	t.Helper()
-	must(t, j.Topic(topic).Read(func(m Stored) error { all = append(all, m.Body[:11]); return nil }))
+	must(t, j.topic(topic).Read(func(m Stored) error { all = append(all, m.Body[:11]); return nil }))
 	return all
 }
 
@@ -84,7 +84,7 @@ func TestOldJournalSurvivesACrashAtAnyPointOfTheSwitch(t *testing.T) {
 			disk := load(uint64(changes))
 			disk.CutPower(changes)
 			if j, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk, fileBytes: 16 << 10}); err == nil {
-				_ = j.Topic("new").Publish(batch("x"))
+				_ = j.topic("new").Publish(batch("x"))
 				time.Sleep(20 * time.Second)
 				if first, _ := j.replica.files.Range(); !disk.Off() && first > 0 {
 					t.Fatalf("the log still begins with entry %d", first)
@@ -107,7 +107,7 @@ func TestOldJournalOpensOnAFullDisk(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		wantOldMessages(t, j)
 		disk.Full.Store(false)
-		publish(t, j.Topic("new"), "x")
+		publish(t, j.topic("new"), "x")
 	})
 }
 

@@ -10,17 +10,17 @@ import (
 func TestOldestTimeOfABacklogOnDisk(t *testing.T) {
 	dir, o := t.TempDir(), Options{cacheBytes: 16 << 10}
 	j := open(t, dir, o)
-	j.Topic("orders").SetOpen(true)
-	subscribe(t, j.Topic("orders"), "slow")
+	j.topic("orders").SetOpen(true)
+	subscribe(t, j.topic("orders"), "slow")
 	all := batch(slices.Repeat([]string{strings.Repeat("x", 4<<10)}, 100)...)
 	for i := range all {
 		all[i].Timestamp = int64(i + 1)
 	}
-	must(t, j.Topic("orders").Publish(all))
+	must(t, j.topic("orders").Publish(all))
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	c := subscribe(t, open(t, dir, o).Topic("orders"), "slow").cursor
+	c := subscribe(t, open(t, dir, o).topic("orders"), "slow").cursor
 	for published := range int64(100) {
 		for end := time.Now().Add(time.Minute); c.OldestTime() != published+1; time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestOrderedCursorDeliversByNumberAndLoadsAgain(t *testing.T) {
-	topic := open(t, t.TempDir(), Options{}).Topic("orders")
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing").cursor
 	c.SetOrdered(true)

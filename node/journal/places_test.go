@@ -8,7 +8,7 @@ import (
 )
 
 func TestPlacesSayWhoNeedsWhichMessage(t *testing.T) {
-	topic := open(t, t.TempDir(), Options{}).Topic("orders")
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
 	topic.SetOpen(true)
 	topic.Retain(Retention{Age: time.Hour})
 	fast := subscribe(t, topic, "fast")

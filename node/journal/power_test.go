@@ -66,8 +66,8 @@ func cutPower(seed uint64, flaws simdisk.Flaws) error {
 
 func (l *ledger) check(j *Journal) error {
 	found := map[string]bool{}
-	for _, name := range j.Topics() {
-		if err := j.Topic(name).Read(func(m Stored) error { found[m.Body] = true; return nil }); err != nil {
+	for _, name := range j.names() {
+		if err := j.topic(name).Read(func(m Stored) error { found[m.Body] = true; return nil }); err != nil {
 			return err
 		}
 	}
@@ -90,7 +90,7 @@ func (l *ledger) check(j *Journal) error {
 // use publishes and finishes until the power is off. A few messages stay unfinished, so that they are copied forward.
 func (l *ledger) use(j *Journal, disk *simdisk.Disk) {
 	for !disk.Off() {
-		topic := j.Topic(fmt.Sprint("topic", l.rnd.IntN(3)))
+		topic := j.topic(fmt.Sprint("topic", l.rnd.IntN(3)))
 		c, _ := topic.OpenCursor("c", 0, nil)
 		topic.SetOpen(true)
 		switch n := l.rnd.IntN(40); {

@@ -6,7 +6,7 @@ import (
 )
 
 func TestProgressSaysWhatACursorHasNotFinished(t *testing.T) {
-	topic := open(t, t.TempDir(), Options{}).Topic("orders")
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing").cursor
 	publish(t, topic, "finished", "lent", "returned", "unread")

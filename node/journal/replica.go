@@ -221,9 +221,9 @@ func (r *Replica) Apply(index uint64, entry []byte) error {
 }
 
 // announce reports a new topic or channel to ReplicaOptions.Appeared. r.mu is held.
-func (r *Replica) announce(topic, channel string) {
+func (r *Replica) announce(name, channel string) {
 	if r.leader == nil && r.o.Appeared != nil {
-		r.o.Appeared(topic, channel)
+		r.o.Appeared(ParseName(name).Topic, channel)
 	}
 }
 
@@ -291,11 +291,11 @@ func (r *Replica) journal() *Journal {
 // Lost returns a channel that is closed when the Journal that Lead has returned cannot write any more.
 func (r *Replica) Lost() <-chan struct{} { return r.journal().done }
 
-// Has reports whether a topic has messages or channels in this copy.
+// Has reports whether this copy may have some of a topic's history.
 func (r *Replica) Has(topic string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.state.topics[topic] != nil
+	return r.state.topics[topic] != nil || r.state.topics[Name{Topic: topic, Archive: true}.String()] != nil
 }
 
 // Idle reports whether no topic has a message left, not even one retained for replay.
@@ -321,7 +321,7 @@ func (r *Replica) Unfinished() map[string]int64 {
 	all := map[string]int64{}
 	for name, t := range r.currentState().topics {
 		if n := t.need().unfinished(); n > 0 {
-			all[name] = n
+			all[ParseName(name).Topic] += n
 		}
 	}
 	return all

@@ -103,7 +103,7 @@ func BenchmarkReplicas(b *testing.B) {
 					}
 					defer j.Close()
 				}
-				topic := j.Topic("orders")
+				topic := j.Topic(journal.Name{Topic: "orders"})
 				body := strings.Repeat("x", 200)
 				work := make(chan int)
 				var publishers sync.WaitGroup

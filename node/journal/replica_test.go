@@ -200,7 +200,7 @@ func TestWaitingPublishersPayOneRoundTrip(t *testing.T) {
 				all.Go(func() {
 					for range rounds {
 						time.Sleep(time.Duration(i) * 10 * time.Microsecond) // the way to the client and back
-						if err := j.Topic("orders").Publish([]message.Message{{ID: 1, Body: "x"}}); err != nil {
+						if err := j.topic("orders").Publish([]message.Message{{ID: 1, Body: "x"}}); err != nil {
 							t.Error(err)
 						}
 					}
@@ -240,23 +240,23 @@ func TestContradictingRecordIsDamage(t *testing.T) {
 func TestContradictingEntryFailsTheCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, j := newGroup(t, 1, Options{})
-		publish(t, j.Topic("orders"), "first")
+		publish(t, j.topic("orders"), "first")
 		g.agree(j)
 		wrong := g.nodes[2]
 		wrong.mu.Lock()
 		wrong.state.topics["orders"].last++
 		wrong.mu.Unlock()
-		publish(t, j.Topic("orders"), "second")
+		publish(t, j.topic("orders"), "second")
 		g.await("it fails", func() bool { return errors.Is(wrong.raft.Failure(), wal.ErrDamaged) })
-		publish(t, j.Topic("orders"), "third")
+		publish(t, j.topic("orders"), "third")
 	})
 }
 
 func TestPublishToARemovedTopicReachesNoReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, j := newGroup(t, 1, Options{})
-		old, batch := j.Topic("orders"), []message.Message{{ID: 1, Body: "x"}}
-		must(t, errors.Join(old.Publish(batch), old.Remove(), old.Publish(batch), j.Topic("orders").Publish(batch)))
+		old, batch := j.topic("orders"), []message.Message{{ID: 1, Body: "x"}}
+		must(t, errors.Join(old.Publish(batch), old.Remove(), old.Publish(batch), j.topic("orders").Publish(batch)))
 		if g.agree(j); g.nodes[1].Unfinished()["orders"] != 1 {
 			t.Errorf("the follower has the messages %v, want that of the new topic", g.nodes[1].Unfinished())
 		}
@@ -469,11 +469,11 @@ func TestRecoveredCopyWithADamagedEntryDeliversAndPassesOnAllOthers(t *testing.T
 		fresh.disk = newDisk(7)
 		fresh.start()
 		must(t, last.raft.Change(raftstore.AddSpare, fresh.ip))
-		publish(t, j.Topic("orders"), numbered(6, 7)...)
+		publish(t, j.topic("orders"), numbered(6, 7)...)
 		g.agree(j)
 		must(t, last.raft.Change(raftstore.PromoteSpare, fresh.ip))
 		last.Follow()
-		if got := subscribe(t, fresh.lead().Topic("orders"), "billing").take(t, 7); !slices.Equal(got, numbered(0, 7)) {
+		if got := subscribe(t, fresh.lead().topic("orders"), "billing").take(t, 7); !slices.Equal(got, numbered(0, 7)) {
 			t.Errorf("got %q, want messages 0 to 6", got)
 		}
 	})
@@ -503,7 +503,7 @@ func TestWholeSnapshotHasAllMessages(t *testing.T) {
 		must(t, files.Close())
 		for range 2 { // the second time from snapshots of its own
 			other := openOn(t, disk, Options{})
-			if got := other.replica.currentState().String(); got != j.replica.currentState().String() || !slices.Equal(readHistory(t, other.Topic("orders")), want) {
+			if got := other.replica.currentState().String(); got != j.replica.currentState().String() || !slices.Equal(readHistory(t, other.topic("orders")), want) {
 				t.Errorf("got the state %s", got)
 			}
 			saveSnapshot(t, other.replica)

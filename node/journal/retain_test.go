@@ -72,7 +72,7 @@ func TestRetainedMessagesCanBeReplayed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			j := open(t, dir, o)
-			topic := j.Topic("orders")
+			topic := j.topic("orders")
 			topic.SetOpen(true)
 			topic.Retain(Retention{Age: 24 * time.Hour})
 			c := subscribe(t, topic, "billing")
@@ -87,7 +87,7 @@ func TestRetainedMessagesCanBeReplayed(t *testing.T) {
 						t.Fatal(err)
 					}
 					j = open(t, dir, o)
-					topic = j.Topic("orders")
+					topic = j.topic("orders")
 					c = subscribe(t, topic, "billing")
 				}
 				if !restarted {
@@ -121,7 +121,7 @@ func TestRetainedMessagesCanBeReplayed(t *testing.T) {
 
 func TestCursorMovesWithMessagesInFlight(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	topic.Retain(Retention{Age: time.Hour})
 	c := subscribe(t, topic, "billing")
@@ -178,7 +178,7 @@ func TestRetainedMessagesExpire(t *testing.T) {
 		inBubble(t, name, func(t *testing.T) {
 			o := Options{cacheBytes: 1}
 			j := open(t, t.TempDir(), o)
-			topic := j.Topic("orders")
+			topic := j.topic("orders")
 			topic.SetOpen(true)
 			topic.Retain(Retention{Age: 24 * time.Hour})
 			c := subscribe(t, topic, "billing")
@@ -206,7 +206,7 @@ func TestRetainedMessagesExpireEarlyWhenTheDiskIsFull(t *testing.T) {
 func testExpiryOnAFullDisk(t *testing.T) {
 	var full atomic.Bool
 	j := open(t, t.TempDir(), Options{cacheBytes: 1, fileBytes: 16 << 10, Room: func() bool { return !full.Load() }})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	topic.Retain(Retention{Age: time.Hour})
 	c := subscribe(t, topic, "billing")
@@ -229,7 +229,7 @@ func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
 	for name, o := range map[string]Options{"from memory": {}, "from disk": {cacheBytes: 1}} {
 		t.Run(name, func(t *testing.T) {
 			j := open(t, t.TempDir(), o)
-			topic := j.Topic("orders")
+			topic := j.topic("orders")
 			topic.Retain(Retention{Age: time.Hour})
 			publish(t, topic, numbered(0, 3)...)
 			if err := topic.Empty(); err != nil {
@@ -246,7 +246,7 @@ func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
 func TestJournalWithRetainedMessagesIsNotIdle(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
 	copied := j.replica
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	topic.Retain(Retention{Age: time.Hour})
 	c := subscribe(t, topic, "billing")
@@ -266,7 +266,7 @@ func TestRetentionStopsAtUnfinishedMessages(t *testing.T) {
 	for name, r := range map[string]Retention{"by age": {Age: time.Minute}, "by bytes": {Bytes: 1}} {
 		inBubble(t, name, func(t *testing.T) {
 			j := open(t, t.TempDir(), Options{cacheBytes: 1})
-			topic := j.Topic("orders")
+			topic := j.topic("orders")
 			topic.SetOpen(true)
 			topic.Retain(r)
 			c := subscribe(t, topic, "billing")
@@ -294,7 +294,7 @@ func TestRetentionStopsAtUnfinishedMessages(t *testing.T) {
 
 func TestStoredRetentionMarkCannotSkipUnreadMessages(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
-	topic := j.Topic("orders")
+	topic := j.topic("orders")
 	topic.SetOpen(true)
 	c := subscribe(t, topic, "billing")
 	publish(t, topic, numbered(0, 5)...)

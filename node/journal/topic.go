@@ -10,10 +10,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Topic holds the messages of a topic in journal order. They are numbered from 1; each channel's cursor says which of them it still needs.
+// Topic holds the messages with one Name in journal order. They are numbered from 1; each channel's cursor says which of them it still needs.
 type Topic struct {
 	journal *Journal
-	name    string
+	name    string // as records have it
 
 	// Only the run loop uses these.
 	gathered   int       // see byTopic
@@ -312,7 +312,7 @@ func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err er
 	}
 }
 
-// Remove drops the topic with its channels and messages. Afterwards its name stands for a new topic.
+// Remove drops the messages and cursors of this name alone. Afterwards the name stands for a new sequence.
 func (t *Topic) Remove() error {
 	unlock := t.lockToPropose()
 	t.remove()
@@ -326,7 +326,7 @@ func (t *Topic) remove() {
 		return
 	}
 	t.propose(kindRemoveTopic, func(b []byte) []byte { return b })
-	delete(t.journal.topics, t.name)
+	t.journal.forget(t.Name())
 	for _, c := range t.cursors {
 		c.ended = true
 	}

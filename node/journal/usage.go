@@ -16,9 +16,15 @@ func (j *Journal) Usage() map[string]Usage { return j.replica.Usage() }
 func (r *Replica) Usage() map[string]Usage {
 	all := map[string]Usage{}
 	for name, t := range r.currentState().topics {
-		all[name] = t.usage(t.need())
+		topic := ParseName(name).Topic
+		all[topic] = all[topic].plus(t.usage(t.need()))
 	}
 	return all
+}
+
+func (u Usage) plus(other Usage) Usage {
+	oldest := min(cmp.Or(u.OldestRetained, other.OldestRetained), cmp.Or(other.OldestRetained, u.OldestRetained))
+	return Usage{u.Unfinished + other.Unfinished, u.Retained + other.Retained, u.RetainedMessages + other.RetainedMessages, oldest}
 }
 
 func (t *topicState) usage(n *need) (u Usage) {

@@ -9,7 +9,7 @@ import (
 func TestUsageDividesATopicIntoUnfinishedAndRetained(t *testing.T) {
 	const size = 4 << 10
 	j := open(t, t.TempDir(), Options{})
-	orders := j.Topic("orders")
+	orders := j.topic("orders")
 	orders.Retain(Retention{Age: 1000 * time.Hour})
 	first := time.Now().UnixNano()
 	for i := range int64(100) {

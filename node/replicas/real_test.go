@@ -88,7 +88,7 @@ func (h *host) publish() error {
 	if to == nil {
 		return errors.New("this node leads no journal")
 	}
-	return to.Topic("orders").Publish([]message.Message{{ID: 1, Body: "x"}})
+	return to.Topic(journal.Name{Topic: "orders"}).Publish([]message.Message{{ID: 1, Body: "x"}})
 }
 
 // TestPublishesSucceedWhileNodesDie kills one of three nodes as soon as the previous one is back. A publish on the other two must succeed,

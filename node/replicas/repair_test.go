@@ -42,7 +42,7 @@ func TestCopiesThatAreDamagedInDifferentPlacesRepairEachOther(t *testing.T) {
 			var bodies, servers []string
 			for i, size := range []int{10, 3 * entriesPage, 10, 10} {
 				bodies = append(bodies, fmt.Sprint("message ", i, strings.Repeat("x", size)))
-				if err := j.Topic("orders").Publish([]message.Message{{ID: message.ID(i + 1), Body: bodies[i]}}); err != nil {
+				if err := j.Topic(journal.Name{Topic: "orders"}).Publish([]message.Message{{ID: message.ID(i + 1), Body: bodies[i]}}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -82,7 +82,7 @@ func (h *host) storedBodies(id string) (bodies []string) {
 		if other != id {
 			return nil
 		}
-		return j.Topic("orders").Read(func(m journal.Stored) error {
+		return j.Topic(journal.Name{Topic: "orders"}).Read(func(m journal.Stored) error {
 			bodies = append(bodies, m.Body)
 			return nil
 		})

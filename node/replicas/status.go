@@ -20,7 +20,7 @@ type Journal struct {
 	Leader   string // node; empty if none is known
 	Members  []Copy
 	Majority bool             // it can be published to and delivered
-	Waiting  map[string]int64 // without a majority: the messages that this copy knows of, by name in the journal
+	Waiting  map[string]int64 // without a majority: the messages that this copy knows of, by topic
 	Warnings []string
 
 	// Only the leader knows the rest.

@@ -30,12 +30,10 @@ func (js *Journals) Streams() (all []backup.Stream, leads []string) {
 	for _, j := range js.opened() {
 		var streams []backup.Stream
 		certain := true
-		for _, name := range j.Topics() {
-			if t := j.Find(name); t != nil {
-				topic, _ := queue.SplitQueueName(name)
-				places := t.Places()
-				streams, certain = append(streams, backup.Stream{Journal: j.name, Name: name, Topic: topic, Last: places.Last}), certain && !places.InDoubt
-			}
+		for _, t := range j.Topics() {
+			name, places := t.Name(), t.Places()
+			streams = append(streams, backup.Stream{Journal: j.name, Name: name.String(), Topic: name.Topic, Last: places.Last})
+			certain = certain && !places.InDoubt
 		}
 		if !certain || !js.isOpen(j) {
 			continue
@@ -54,10 +52,10 @@ func (js *Journals) ReadStream(s backup.Stream, first uint64, bytes int) (page b
 	if j == nil {
 		return page, queue.ErrNoQuorum
 	}
-	topic, only := queue.SplitQueueName(s.Name)
-	page.Topic, page.Next = topic, s.Last+1
-	if t := j.Find(s.Name); t != nil { // otherwise it has been removed, with all its messages
-		err = fillPage(&page, t, only == "", first, bytes)
+	name := journal.ParseName(s.Name)
+	page.Topic, page.Next = name.Topic, s.Last+1
+	if t := j.Find(name); t != nil { // otherwise it has been removed, with all its messages
+		err = fillPage(&page, t, kindOf(name) == shared, first, bytes)
 	}
 	if !js.isOpen(j) { // what it has said may be wrong
 		return page, queue.ErrNoQuorum

@@ -11,19 +11,19 @@ import (
 
 // Stores returns the topic's streams for a search, and the names of their journals. meshName makes the name of a journal unique in the mesh.
 func (t *Topic) Stores(scope *search.Scope, period search.Period, meshName func(string) string) (stores []search.Store, journals []string) {
-	add := func(s *stream, name string) {
+	add := func(s *stream) {
 		journals = append(journals, s.journal.name)
 		if b := (&browser{stream: s, scope: scope, period: period}); scope.Wants(api.Waiting, api.Deferred, api.Retained) {
-			stores = append(stores, search.Store{Name: name + "/" + meshName(s.journal.name), Browse: b.browse, Places: b.placesOf})
+			stores = append(stores, search.Store{Name: s.stored.Name().String() + "/" + meshName(s.journal.name), Browse: b.browse, Places: b.placesOf})
 		}
 	}
 	for _, s := range t.streams() {
-		add(s, t.nameOf(s.kind))
+		add(s)
 	}
 	for _, c := range t.queue.Channels() {
 		for _, cur := range cursorsOf(c) {
 			if cur.stream.kind == own {
-				add(cur.stream, ownName(c))
+				add(cur.stream)
 			}
 		}
 	}

@@ -86,6 +86,9 @@ func (s *stream) read(r *Reading) (p Page, err error) {
 	return p, err
 }
 
+// archiveSuffix makes the name of an archive's pages from that of its journal.
+const archiveSuffix = "#history"
+
 // label names the stream among those of its topic.
 func (s *stream) label() string {
 	if s.kind == archive {

@@ -138,10 +138,9 @@ func (js *Journals) Load() (all []queue.Names, err error) {
 
 // namesIn returns the topics and channels of a journal. A topic may occur several times.
 func namesIn(j *journal.Journal) (all []queue.Names) {
-	for _, name := range j.Topics() {
-		topic, only := queue.SplitQueueName(name)
-		if t := j.Find(name); t != nil && (only == "" || !t.Idle()) { // an idle one may have outlived its channel
-			all = append(all, queue.Names{Topic: topic, Channels: t.Channels()})
+	for _, t := range j.Topics() {
+		if name := t.Name(); kindOf(name) == shared || !t.Idle() { // earlier releases could leave an idle one behind its channel
+			all = append(all, queue.Names{Topic: name.Topic, Channels: t.Channels()})
 		}
 	}
 	return all
@@ -215,6 +214,18 @@ func (js *Journals) forget(t *Topic) {
 	}
 }
 
+// usedBy returns the journals in which a topic may have a stream or a cursor.
+func (js *Journals) usedBy(t *Topic) (all []*openJournal) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	for _, j := range js.opened() {
+		if j.users[t.name] == t {
+			all = append(all, j)
+		}
+	}
+	return all
+}
+
 func (js *Journals) usersOf(j *openJournal) []*Topic {
 	js.mu.Lock()
 	defer js.mu.Unlock()
@@ -263,10 +274,10 @@ func (js *Journals) onlyDelivers(j *openJournal) bool {
 	return j.replicated() && !slices.Contains(slices.Collect(maps.Values(js.now.Load().targets)), j.name)
 }
 
-// holding returns the names of the journals that contain a topic.
-func (js *Journals) holding(topic string) (all []string) {
+// holding returns the names of the journals that have a stream.
+func (js *Journals) holding(stream journal.Name) (all []string) {
 	for name, j := range js.opened() {
-		if j.Has(topic) {
+		if j.Find(stream) != nil {
 			all = append(all, name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -57,7 +58,7 @@ func TestEmptyTopicLeavesJournalWhenNoLongerDurable(t *testing.T) {
 	got := takeBodies(t, s, 1)
 	s.Finish([]message.ID{got[0].ID}, noFailure(t))
 	b.Enforce()
-	if n := len(b.js.holding("orders")); n != 0 || cursorsOf(c) != nil {
+	if n := len(b.js.holding(journal.Name{Topic: "orders"})); n != 0 || cursorsOf(c) != nil {
 		t.Errorf("%d journals still have the topic", n)
 	}
 	b.setDurability(policy.Synced)

@@ -28,20 +28,22 @@ const (
 	own                 // for one channel alone: dead letters that were sent back, and those of a drained node
 )
 
-// archiveSuffix makes the name of an archive from that of its topic, and the name of its pages from that of its journal. No channel can
-// have such a name.
-const archiveSuffix = "#history"
-
-// nameOf returns the name of the shared stream or the archive in a journal.
-func (t *Topic) nameOf(k kind) string {
-	if k == archive {
-		return queue.QueueName(t.name, archiveSuffix)
+func kindOf(n journal.Name) kind {
+	switch {
+	case n.Archive:
+		return archive
+	case n.Channel != "":
+		return own
 	}
-	return t.name
+	return shared
 }
 
-// ownName returns the name of a channel's own stream in a journal, which no topic can have.
-func ownName(c *queue.Channel) string { return queue.QueueName(c.Topic(), c.Name()) }
+// nameOf returns the name of the shared stream or the archive in a journal.
+func (t *Topic) nameOf(k kind) journal.Name {
+	return journal.Name{Topic: t.name, Archive: k == archive}
+}
+
+func ownName(c *queue.Channel) journal.Name { return journal.Name{Topic: c.Topic(), Channel: c.Name()} }
 
 // created returns the creation stamp that the stream's journal keeps for the topic, or for a channel of it.
 func (s *stream) created(channel string) uint64 {

@@ -42,35 +42,30 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 // removeAllDeleted removes from a journal the deleted topics and channels that are not open here.
 func (js *Journals) removeAllDeleted(j *journal.Journal) error {
 	inJournal := func(s *stream) bool { return s.journal.Journal == j }
-	for _, name := range j.Topics() {
-		topic, _ := queue.SplitQueueName(name)
-		if t := js.broker.FindTopic(topic); t != nil && slices.ContainsFunc(Of(t).streams(), inJournal) {
+	for _, stored := range j.Topics() {
+		if t := js.broker.FindTopic(stored.Name().Topic); t != nil && slices.ContainsFunc(Of(t).streams(), inJournal) {
 			continue
 		}
-		if err := js.removeDeleted(j, name); err != nil {
+		if err := js.removeDeleted(stored); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// deleted returns the channels of a journal's topic that a delete covers, or whether it covers all of it.
-func (js *Journals) deleted(t *journal.Topic, name string) (channels []string, whole bool) {
-	if js.Mesh == nil || !t.Replicated() { // a local journal is never away when its queues are deleted
+// deleted returns the channels of a stream that a delete covers, or whether it covers all of it.
+func (js *Journals) deleted(t *journal.Topic) (channels []string, whole bool) {
+	if js.Mesh == nil || t == nil || !t.Replicated() { // a local journal is never away when its queues are deleted
 		return nil, false
 	}
-	topic, only := queue.SplitQueueName(name)
-	channels = slices.DeleteFunc(t.Channels(), func(c string) bool { return !js.Mesh.Deleted(topic, c, t.Created(c)) })
-	return channels, js.Mesh.Deleted(topic, only, t.Created(""))
+	name := t.Name()
+	channels = slices.DeleteFunc(t.Channels(), func(c string) bool { return !js.Mesh.Deleted(name.Topic, c, t.Created(c)) })
+	return channels, js.Mesh.Deleted(name.Topic, name.Channel, t.Created(""))
 }
 
-// removeDeleted removes from a journal's topic, which is not open here, what deletes cover.
-func (js *Journals) removeDeleted(j *journal.Journal, name string) error {
-	t := j.Find(name)
-	if t == nil {
-		return nil
-	}
-	channels, whole := js.deleted(t, name)
+// removeDeleted removes from a stream, which may be nil and is not open here, what deletes cover.
+func (js *Journals) removeDeleted(t *journal.Topic) error {
+	channels, whole := js.deleted(t)
 	if whole {
 		return t.Remove()
 	}
@@ -86,7 +81,7 @@ func (js *Journals) removeDeleted(j *journal.Journal, name string) error {
 // only after the takeover.
 func (t *Topic) RemoveDeleted() {
 	for _, s := range t.streams() {
-		if channels, whole := t.js.deleted(s.stored, t.name); whole || len(channels) > 0 {
+		if channels, whole := t.js.deleted(s.stored); whole || len(channels) > 0 {
 			t.leaveJournal(s.journal)
 			t.queue.Enforce() // opens it again, without them
 		}

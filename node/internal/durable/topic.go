@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -106,7 +107,7 @@ func (t *Topic) openStream(journalName string, kind kind) (*stream, error) {
 			return s, nil
 		}
 	}
-	s, err := t.newStream(journalName, kind, t.nameOf(kind), "")
+	s, err := t.newStream(journalName, t.nameOf(kind))
 	if err != nil {
 		return nil, err
 	}
@@ -123,20 +124,20 @@ func (t *Topic) openStream(journalName string, kind kind) (*stream, error) {
 	return s, nil
 }
 
-// newStream finds or creates a name in a journal, without what deletes cover. channel is set for the stream of one. t.opening is held.
-func (t *Topic) newStream(journalName string, kind kind, name, channel string) (*stream, error) {
+// newStream finds or creates a name in a journal, without what deletes cover. t.opening is held.
+func (t *Topic) newStream(journalName string, name journal.Name) (*stream, error) {
 	if t.removed {
 		return nil, queue.ErrExiting
 	}
 	j, err := t.js.use(journalName, t)
 	if err == nil {
-		err = t.js.removeDeleted(j.Journal, name)
+		err = t.js.removeDeleted(j.Find(name))
 	}
 	if err != nil {
 		return nil, err
 	}
-	s := &stream{topic: t, journal: j, kind: kind, stored: j.Topic(name)}
-	s.stored.SetCreated(s.created(channel))
+	s := &stream{topic: t, journal: j, kind: kindOf(name), stored: j.Topic(name)}
+	s.stored.SetCreated(s.created(name.Channel))
 	return s, nil
 }
 
@@ -187,7 +188,9 @@ func (t *Topic) AddChannel(c *queue.Channel) error {
 	defer t.opening.Unlock()
 	newIn, err := t.connect(c)
 	if err != nil {
-		_ = removeCursors(c, newIn) // they would keep messages that nobody reads; a journal that cannot write records this later
+		for _, s := range newIn { // those cursors would keep messages that nobody reads
+			_ = s.stored.RemoveChannel(c.Name()) // a journal that cannot write records this later
+		}
 		return fmt.Errorf("open channel %s in the journal: %w", c.Name(), err)
 	}
 	t.channels = append(t.channels, c)
@@ -215,16 +218,12 @@ func (t *Topic) connect(c *queue.Channel) (newIn []*stream, err error) {
 }
 
 // RemoveChannel removes a channel from all journals.
-func (t *Topic) RemoveChannel(c *queue.Channel) error {
+func (t *Topic) RemoveChannel(c *queue.Channel) (failed error) {
 	t.opening.Lock()
 	defer t.opening.Unlock()
 	t.channels = slices.DeleteFunc(t.channels, func(other *queue.Channel) bool { return other == c })
-	return errors.Join(removeCursors(c, t.streams()), t.removeOwnStreams(c))
-}
-
-func removeCursors(c *queue.Channel, from []*stream) (failed error) {
-	for _, s := range from {
-		failed = errors.Join(failed, s.stored.RemoveChannel(c.Name()))
+	for _, j := range t.js.usedBy(t) {
+		failed = errors.Join(failed, j.RemoveChannel(t.name, c.Name()))
 	}
 	return failed
 }
@@ -234,11 +233,8 @@ func (t *Topic) Remove() (failed error) {
 	t.opening.Lock()
 	defer t.opening.Unlock()
 	t.removed = true
-	for _, c := range t.channels {
-		failed = errors.Join(failed, t.removeOwnStreams(c))
-	}
-	for _, s := range t.streams() {
-		failed = errors.Join(failed, s.stored.Remove())
+	for _, j := range t.js.usedBy(t) {
+		failed = errors.Join(failed, j.RemoveTopic(t.name))
 	}
 	t.channels = nil
 	t.change(func(now *topicState) { now.streams = nil })
@@ -282,7 +278,7 @@ func (t *Topic) openOwnStream(journalName string, c *queue.Channel) (*stream, er
 			return cur.stream, nil
 		}
 	}
-	s, err := t.newStream(journalName, own, ownName(c), c.Name())
+	s, err := t.newStream(journalName, ownName(c))
 	if err == nil {
 		_, err = s.connect(c)
 	}
@@ -301,13 +297,4 @@ func (t *Topic) openOwnStreams(c *queue.Channel) error {
 		}
 	}
 	return nil
-}
-
-func (t *Topic) removeOwnStreams(c *queue.Channel) (failed error) {
-	for _, j := range t.js.opened() {
-		if stored := j.Find(ownName(c)); stored != nil {
-			failed = errors.Join(failed, stored.Remove())
-		}
-	}
-	return failed
 }

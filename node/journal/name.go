@@ -1,0 +1,129 @@
+package journal
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Name says which messages of a topic are meant. Each name has a sequence of its own, so that no other cursor, depth or replay has to skip
+// its messages. All have the same kinds of records, and go with their channel or topic.
+type Name struct {
+	Topic   string
+	Channel string // if set: the messages that only this channel gets
+	Archive bool   // the history that came from other journals
+}
+
+const archiveText = "#history" // no channel can have this name
+
+// String returns the name as records and snapshots have it.
+func (n Name) String() string {
+	switch {
+	case n.Archive:
+		return n.Topic + ":" + archiveText
+	case n.Channel != "":
+		return n.Topic + ":" + n.Channel
+	}
+	return n.Topic
+}
+
+// ParseName undoes Name.String.
+func ParseName(text string) Name {
+	topic, rest, _ := strings.Cut(text, ":")
+	if rest == archiveText {
+		return Name{Topic: topic, Archive: true}
+	}
+	return Name{Topic: topic, Channel: rest}
+}
+
+// Name returns the name that the topic was opened with.
+func (t *Topic) Name() Name { return ParseName(t.name) }
+
+// Find returns the messages with a name, or nil.
+func (j *Journal) Find(n Name) *Topic {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.topics[n.Topic][n]
+}
+
+// Topic is like Find, and makes a name that is new. That is written with its first message or channel.
+func (j *Journal) Topic(n Name) *Topic {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.topics[n.Topic] == nil {
+		j.topics[n.Topic] = map[Name]*Topic{}
+	}
+	t := j.topics[n.Topic][n]
+	if t == nil {
+		t = &Topic{journal: j, name: n.String(), shelf: noMessages, cursors: map[string]*Cursor{}}
+		j.topics[n.Topic][n] = t
+	}
+	return t
+}
+
+// forget undoes Topic. j.mu is held.
+func (j *Journal) forget(n Name) {
+	if delete(j.topics[n.Topic], n); len(j.topics[n.Topic]) == 0 {
+		delete(j.topics, n.Topic)
+	}
+}
+
+// Topics returns the messages of all names, sorted by name.
+func (j *Journal) Topics() []*Topic {
+	return slices.SortedFunc(slices.Values(j.allTopics()), func(a, b *Topic) int { return cmp.Compare(a.name, b.name) })
+}
+
+func (j *Journal) allTopics() (all []*Topic) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, names := range j.topics {
+		all = slices.AppendSeq(all, maps.Values(names))
+	}
+	return all
+}
+
+// RemoveTopic drops all that the journal has of a topic, with one write.
+func (j *Journal) RemoveTopic(topic string) error {
+	return j.removeWith(func() (found bool) {
+		for _, t := range j.topics[topic] {
+			t.mu.Lock()
+			t.remove()
+			t.mu.Unlock()
+			found = true
+		}
+		return found
+	})
+}
+
+// RemoveChannel drops the cursors of a channel and the messages that only it gets, with one write.
+func (j *Journal) RemoveChannel(topic, channel string) error {
+	return j.removeWith(func() (found bool) {
+		for _, n := range []Name{{Topic: topic, Channel: channel}, {Topic: topic, Archive: true}, {Topic: topic}} {
+			t := j.topics[topic][n]
+			if t == nil {
+				continue
+			}
+			t.mu.Lock()
+			if c := t.cursors[channel]; n.Channel != "" {
+				t.remove()
+				found = true
+			} else if c != nil {
+				c.remove()
+				found = true
+			}
+			t.mu.Unlock()
+		}
+		return found
+	})
+}
+
+// removeWith calls remove with j.mu held, and waits for the log if that reports a change.
+func (j *Journal) removeWith(remove func() bool) error {
+	j.mu.Lock()
+	changed := remove()
+	if j.mu.Unlock(); !changed {
+		return nil
+	}
+	return j.Flush()
+}
