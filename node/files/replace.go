@@ -60,6 +60,12 @@ func Sync(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
+// NoSpace reports whether an error says that a disk, or a quota on it, is full.
+func NoSpace(err error) bool {
+	const windowsDiskFull = syscall.Errno(112)
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || runtime.GOOS == "windows" && errors.Is(err, windowsDiskFull)
+}
+
 // cannotSync reports whether an error says that a file system never syncs directories, as those that Windows shares with other systems.
 func cannotSync(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EACCES)

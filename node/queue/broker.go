@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -85,7 +86,7 @@ func (b *Broker) Load() (err error) {
 		b.loadTopic(m)
 	}
 	b.metadata.changed()
-	if err := b.metadata.persist(); err != nil {
+	if err := b.metadata.persist(); err != nil && !files.NoSpace(err) { // consumers can make room, and Run tries again
 		return fmt.Errorf("failed to persist metadata - %w", err)
 	}
 	return nil

@@ -36,18 +36,19 @@ type Identity struct {
 const generationStep = 1 << 16
 
 // OpenIdentity returns the identity of a data directory's node. The id is created once; the generation on disk is raised at
-// each start, before this returns.
+// each start, before this returns. A full disk does not stop a node that has its id: if its next generation is then too low, the others tell it.
 func OpenIdentity(dataPath string) (Identity, error) {
 	path := filepath.Join(dataPath, identityFile)
 	i, err := readIdentity(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	isNew := errors.Is(err, fs.ErrNotExist)
+	if isNew {
 		i, err = Identity{ID: newID()}, nil
 	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("read identity: %w", err)
 	}
 	i.Generation = i.Generation/generationStep*generationStep + generationStep + mrand.Uint64N(generationStep)
-	if err := i.write(path); err != nil {
+	if err := i.write(path); err != nil && (isNew || !files.NoSpace(err)) {
 		return Identity{}, fmt.Errorf("write identity: %w", err)
 	}
 	return i, nil

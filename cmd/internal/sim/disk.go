@@ -205,7 +205,7 @@ func (f *diskFile) grows(end int64) bool {
 	return n == 0
 }
 
-// Sync takes no time: raft-wal holds a mutex meanwhile, which would stop the clock (see inBubble).
+// Sync takes no time: a log holds a mutex meanwhile, which would stop the clock (see inBubble).
 func (f *diskFile) Sync() error {
 	d := f.disk
 	if trap := d.trap.Swap(nil); trap != nil {

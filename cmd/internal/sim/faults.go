@@ -36,10 +36,15 @@ func (w *world) stop(s Step) {
 	}
 }
 
+// start starts a node, perhaps on a disk that something else has filled.
 func (w *world) start(s Step) {
 	if n := w.nodes[s.node()]; n != nil && n.process == nil && n.disk != nil {
 		time.Sleep(10 * time.Millisecond) // no process starts in the millisecond in which the last one made its message ids
 		w.tell(func(m *model.Model) { m.Up(n.number) })
+		if s.text("disk", "") == "full" {
+			w.tell(func(m *model.Model) { m.Disk(n.number, true, true) })
+			n.disk.setFault("full")
+		}
 		w.boot(n)
 	}
 }

@@ -289,7 +289,7 @@ func restart(stop string) move {
 			p.add("wait for=11m")
 		}
 		if p.IntN(5) > 0 {
-			p.add("start node=%d", node)
+			p.add("start node=%d {,,,,,,,disk=full}", node)
 		}
 	}
 }

@@ -55,7 +55,7 @@ var verbs = map[string]verb{
 	"channel-policy": {(*world).setChannelPolicy, policyArgs() + " channel=S"},
 
 	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at-sync-within=D"},
-	"start":  {(*world).start, "node=N"},
+	"start":  {(*world).start, "node=N disk=full"},
 	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe|damage"},
 	"forget": {(*world).forget, ""},
 	"join":   {(*world).join, ""},
