@@ -177,6 +177,19 @@ func (rp *replicator) syncWith(ctx context.Context, l *link) (equal bool) {
 	return false
 }
 
+// CatchUp returns when the state has everything that a member had before the call.
+func (m *Mesh) CatchUp(ctx context.Context, id string) error {
+	l, err := m.linkTo(ctx, id)
+	if err != nil {
+		return err
+	}
+	digest, err := m.askDigest(ctx, l)
+	if digest == nil {
+		return err
+	}
+	return m.pullMissing(ctx, l, digest)
+}
+
 // askDigest compares hashes. It returns nil if they are equal.
 func (rp *replicator) askDigest(ctx context.Context, l *link) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, hashTimeout)

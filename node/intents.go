@@ -50,8 +50,17 @@ func (n *Node) CreateChannel(_ context.Context, topic, channel string) error {
 	_, err := t.Channel(channel)
 	if err == nil {
 		n.register(topic)
+		n.spread(topic, channel)
 	}
 	return err
+}
+
+// spread tells the other nodes of a new channel at once, if it would otherwise miss the next publish. That happens to a topic with a home,
+// and to one that was just deleted, for which Channels does not ask them.
+func (n *Node) spread(topic, channel string) {
+	if !names.Ephemeral(channel) && (!n.Policies().For(topic).Home.IsZero() || n.registry.RecentlyDeleted(topic)) {
+		n.o.Neighbours.Spread(topic, channel)
+	}
 }
 
 // DeleteTopic deletes a topic on every node, whether or not this one has it. On a node that is tombstoned for the topic it
@@ -75,6 +84,9 @@ func (n *Node) PauseTopic(ctx context.Context, topic string, paused bool) error 
 
 // PauseChannel pauses or resumes a channel on every node, also for nodes that get it later.
 func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused bool) error {
+	if !n.inCatalog(topic, channel) { // the catalog orders pauses itself
+		_ = n.catchUp(ctx, topic) // a silent node must not keep an operator from pausing
+	}
 	if err := n.find(ctx, topic, channel); err != nil {
 		return err
 	}
@@ -83,21 +95,37 @@ func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused b
 
 // delete deletes a topic or channel that any node has. Tools written for stock NSQ delete on every lookup and nsqd in turn: the first
 // delete applies to the whole mesh, and the others succeed as well. Only a second one on the same port returns "not found", as on
-// stock.
+// stock. While a live node does not answer, this one cannot tell a repetition from the delete of a name that is back.
 func (n *Node) delete(ctx context.Context, i registry.Intent) error {
 	i.Kind = registry.Delete
+	silent := n.catchUp(ctx, i.Topic)
 	notFound := n.find(ctx, i.Topic, i.Channel)
 	if notFound == nil {
 		return n.change(ctx, i)
 	}
 	done, ok := n.registry.Deleted(i.Topic, i.Channel)
 	switch {
-	case !ok || errors.Is(notFound, ErrNoQuorum) || done.ByNsqd == i.ByNsqd && done.Stamp.Node == n.registry.ID():
+	case errors.Is(notFound, ErrNoQuorum):
+		return notFound
+	case silent != nil:
+		return fmt.Errorf("%w: this node knows no such name, but %w", ErrNoQuorum, silent)
+	case !ok || done.ByNsqd == i.ByNsqd && done.Stamp.Node == n.registry.ID():
 		return notFound
 	case done.ByNsqd && !i.ByNsqd:
 		return n.change(ctx, i) // lookups still know the name
 	}
 	return nil
+}
+
+// catchUp learns what the other nodes have done to a topic, so that an intent comes after all of that. Its error names a live node that
+// did not answer.
+func (n *Node) catchUp(ctx context.Context, topic string) error {
+	if isAlone(ctx) {
+		return nil
+	}
+	err := n.o.Neighbours.CatchUp(topic)
+	n.applyIntentsOf(topic)
+	return err
 }
 
 // find returns an error if a topic or channel exists nowhere, or not on this node if the change is for it alone.
@@ -281,12 +309,18 @@ func (l Lookup) CreateTopic(ctx context.Context, topic string) error {
 	return l.CreateChannel(ctx, topic, "")
 }
 
-// CreateChannel makes a channel and its topic known on every node: one that creates the topic later creates the channel with it.
+// CreateChannel makes a channel and its topic known on every node: one that creates the topic later creates the channel with it. If the
+// topic has a home, the nodes that have the topic create the channel before this returns.
 func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error {
 	if err := l.checkLimits(topic, channel); err != nil {
 		return err
 	}
-	return l.n.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel})
+	if err := l.n.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel}); err != nil || channel == "" {
+		return err
+	}
+	l.n.spread(topic, channel)
+	l.n.Adopt(ctx, topic, channel)
+	return nil
 }
 
 // checkLimits refuses a new name if the mesh has too many. No queue is made for it, so the broker's limits do not apply, but every

@@ -112,3 +112,44 @@ func TestCopyOfAChannelDoesNotSurviveADeleteOnItsWay(t *testing.T) {
 		t.Errorf("after the delete has arrived: %v, want the topic without the channel", err)
 	}
 }
+
+func TestDeleteReachesATopicThatIsBackOnAnotherNode(t *testing.T) {
+	for _, backOnBoth := range []bool{false, true} {
+		a, b := newNode(t, 1), newNode(t, 2)
+		a.neighbour = b
+		b.put(t, "t", "first")
+		must(t, b.DeleteTopic(t.Context(), "t"))
+		must(t, a.DeleteTopic(t.Context(), "t")) // as nsqadmin repeats it
+		if backOnBoth {
+			a.put(t, "t", "second")
+		}
+		for _, other := range []string{"u", "v", "w"} { // so that the stamps of b run ahead
+			must(t, b.CreateTopic(t.Context(), other))
+		}
+		must(t, b.CreateTopic(t.Context(), "t"))
+		must(t, a.DeleteTopic(t.Context(), "t"))
+		syncRegistries(t, a, b)
+		waitFor(t, "the other node has deleted the topic", func() bool { return b.broker.FindTopic("t") == nil })
+	}
+}
+
+func TestDeleteIsNoRepetitionWhileANodeIsSilent(t *testing.T) {
+	n := newNode(t, 1)
+	n.put(t, "t", "x")
+	n.silent = errors.New("node 2 is silent")
+	must(t, n.Lookup().DeleteTopic(t.Context(), "t"))
+	if err := n.DeleteTopic(t.Context(), "t"); !errors.Is(err, ErrNoQuorum) || !errors.Is(err, n.silent) {
+		t.Errorf("got %v, want ErrNoQuorum with the silent node", err)
+	}
+}
+
+func TestResumeComesAfterAPauseOnAnotherNode(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	a.neighbour = b
+	must(t, b.CreateTopic(t.Context(), "t"))
+	syncRegistries(t, a, b)
+	must(t, b.PauseTopic(t.Context(), "t", true))
+	must(t, a.PauseTopic(t.Context(), "t", false))
+	syncRegistries(t, a, b)
+	waitFor(t, "the other node has resumed the topic", func() bool { return !b.broker.FindTopic("t").Paused() })
+}

@@ -87,16 +87,31 @@ func (n *Node) Copy(topic, channel string) bool {
 // copyChannelsOfHomes also runs on nodes that are not the home, because any of them may lead it next.
 func (n *Node) copyChannelsOfHomes() {
 	for _, t := range n.broker.Topics() {
-		if p := t.Policy(); p == nil || p.Home.IsZero() {
-			continue
-		}
-		for _, channel := range n.registry.Channels(t.Name()) {
-			if err := n.copyChannel(t, channel); err != nil && !errors.Is(err, queue.ErrExiting) && !errors.Is(err, errChannelDeleted) {
-				if repeated, ok := n.logLimit.Allow("copy " + t.Name()); ok {
-					n.o.Log.Warn("failed to create a channel that other nodes have", "topic", t.Name(), "channel", channel, "err", err, "repeated", repeated)
-				}
+		n.copyChannelsOfHome(t)
+	}
+}
+
+// copyChannelsOfHome creates the channels that the registry has for a topic, if that has a home.
+func (n *Node) copyChannelsOfHome(t *queue.Topic) {
+	if p := t.Policy(); p == nil || p.Home.IsZero() {
+		return
+	}
+	for _, channel := range n.registry.Channels(t.Name()) {
+		if err := n.copyChannel(t, channel); err != nil && !errors.Is(err, queue.ErrExiting) && !errors.Is(err, errChannelDeleted) {
+			if repeated, ok := n.logLimit.Allow("copy " + t.Name()); ok {
+				n.o.Log.Warn("failed to create a channel that other nodes have", "topic", t.Name(), "channel", channel, "err", err, "repeated", repeated)
 			}
 		}
+	}
+}
+
+// Adopt does for a new channel at once what RunMissing would do in a moment.
+func (n *Node) Adopt(ctx context.Context, topic, channel string) {
+	if n.find(ctx, topic, channel) != nil { // it waits for the catalog
+		return
+	}
+	if t := n.broker.FindTopic(topic); t != nil {
+		n.copyChannelsOfHome(t)
 	}
 }
 

@@ -31,8 +31,7 @@ type Options struct {
 	// Known returns the channels that stock nsqlookupds know for a topic. Nil is none.
 	Known func(ctx context.Context, topic string) []string
 
-	// Neighbours returns the channels that the other nodes have for a topic at this moment. Nil is none.
-	Neighbours func(topic string) []string
+	Neighbours Neighbours
 
 	// Catalog decides on creates, deletes and pauses while there is one. Nil is gossip alone.
 	Catalog Catalog
@@ -58,6 +57,16 @@ type Options struct {
 	MaxMsgSize int64 // of messages that draining nodes send; 0 is no limit
 
 	Log *slog.Logger
+}
+
+// Neighbours asks the other live nodes directly, where the registry's delay would do harm. No method waits long for one that is silent.
+type Neighbours interface {
+	// Channels returns the channels that they have for a topic at this moment.
+	Channels(topic string) []string
+	// CatchUp gets all that they have done to a topic into this node's registry. Its error names a node that did not answer.
+	CatchUp(topic string) error
+	// Spread gets a new channel into their registries, and makes them call Adopt.
+	Spread(topic, channel string)
 }
 
 // Node is one node of the mesh.
@@ -142,6 +151,15 @@ func (n *Node) register(topic string) {
 	n.applyIntentsOf(topic)
 }
 
+// Register updates a topic of this node in the registry now, which Run would do in a moment.
+func (n *Node) Register(topic string) {
+	if n.broker.FindTopic(topic) != nil {
+		n.applying.Lock()
+		defer n.applying.Unlock()
+		n.updateRegistry(topic)
+	}
+}
+
 func (n *Node) updateRegistry(name string) {
 	if t := n.broker.FindTopic(name); t != nil {
 		n.registry.SetTopic(name, describe(t))
@@ -163,8 +181,8 @@ func describe(t *queue.Topic) registry.Topic {
 // they may still have it.
 func (n *Node) Channels(topic string) []string {
 	known := n.registry.Channels(topic)
-	if n.o.Neighbours != nil && !n.registry.RecentlyDeleted(topic) {
-		known = append(known, n.o.Neighbours(topic)...)
+	if !n.registry.RecentlyDeleted(topic) {
+		known = append(known, n.o.Neighbours.Channels(topic)...)
 	}
 	if n.o.Known != nil {
 		known = append(known, n.o.Known(context.Background(), topic)...)

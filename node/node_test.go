@@ -20,6 +20,35 @@ type testNode struct {
 	broker    *queue.Broker
 	peers     int
 	neighbour *testNode // may be asked
+	silent    error     // of another one, which does not answer
+}
+
+// testNeighbours reaches the neighbour of a testNode, if it has one.
+type testNeighbours struct {
+	t  *testing.T
+	of *testNode
+}
+
+func (n testNeighbours) Channels(topic string) []string {
+	if other := n.of.neighbour; other != nil {
+		return other.KnownChannels(topic)
+	}
+	return nil
+}
+
+func (n testNeighbours) CatchUp(topic string) error {
+	if other := n.of.neighbour; other != nil {
+		other.Register(topic)
+		syncRegistries(n.t, n.of, other)
+	}
+	return n.of.silent
+}
+
+func (n testNeighbours) Spread(topic, channel string) {
+	if other := n.of.neighbour; other != nil {
+		syncRegistries(n.t, n.of, other)
+		other.Adopt(n.t.Context(), topic, channel)
+	}
 }
 
 func newNode(t *testing.T, number int, known ...string) *testNode {
@@ -45,13 +74,8 @@ func newJoiningNode(t *testing.T, number int, synced <-chan struct{}, known ...s
 	r.SetNode(registry.Node{Name: fmt.Sprint(number), BroadcastAddress: "127.0.0.1", TCPPort: number, HTTPPort: 1000 + number})
 	n.Node = New(Options{
 		Queues: queues, Registry: r, LiveNodes: func() int { return n.peers }, Log: log,
-		Known: func(context.Context, string) []string { return known },
-		Neighbours: func(topic string) []string {
-			if n.neighbour == nil {
-				return nil
-			}
-			return n.neighbour.KnownChannels(topic)
-		},
+		Known:      func(context.Context, string) []string { return known },
+		Neighbours: testNeighbours{t, n},
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/keyring"
@@ -121,50 +119,6 @@ func (s *Server) retired() bool {
 	default:
 		return false
 	}
-}
-
-const (
-	callChannels = "channels" // request: a topic name; response: one channel name per line
-	// How long the first message of a topic on this node waits for the answers of other nodes, which may be down.
-	neighbourTimeout = 250 * time.Millisecond
-)
-
-// answerNeighbours lets other nodes ask for the channels of a topic.
-func (s *Server) answerNeighbours() {
-	if s.mesh == nil {
-		return
-	}
-	s.mesh.Handle(callChannels, func(_ context.Context, _ string, topic []byte) ([]byte, error) {
-		return []byte(strings.Join(s.node.KnownChannels(string(topic)), "\n")), nil
-	})
-}
-
-// neighbourChannels asks all other nodes at the same time for the channels of a topic.
-func (s *Server) neighbourChannels(topic string) (all []string) {
-	if s.mesh == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), neighbourTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	var asked sync.WaitGroup
-	for _, m := range s.mesh.Members() {
-		if m.Self || m.Status != gossip.Alive {
-			continue
-		}
-		asked.Go(func() {
-			answer, err := s.mesh.Call(ctx, m.ID, callChannels, []byte(topic))
-			if err != nil {
-				s.log.Debug("failed to query node for channels", "topic", topic, "node", m.Name, "err", err)
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			all = append(all, strings.Fields(string(answer))...)
-		})
-	}
-	asked.Wait()
-	return all
 }
 
 // reloadKeys reloads the gossip key file. A node that started without keys cannot add any while it runs.

@@ -148,12 +148,13 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.wait(either(wrong, Settle, 0))
 			s.Delivered(billing, body, 1)
 		}},
-		{"a second delete may miss a topic that has just come back", "deleted", nil, func(s *story, wrong bool) {
+		{"a second delete misses a topic that has come back only during a fault", "deleted", nil, func(s *story, wrong bool) {
 			s.Delete(2, "orders", "")(OK)
 			s.wait(Settle)
 			body := s.publish(0, OK)
-			s.wait(either(wrong, Settle, 0))
+			s.Fault("partition", !wrong)
 			s.Delete(3, "orders", "")(OK)
+			s.Fault("partition", false)
 			s.wait(Settle)
 			s.Delivered(billing, body, 1)
 		}},

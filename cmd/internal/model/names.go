@@ -136,8 +136,8 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 	t := m.topic(topic)
 	del, end := m.begin(node)
 	n := t.named(channel)
-	// A node that has not heard that a deleted name is back takes the call for a repetition: it answers OK, and deletes nothing.
-	if len(m.up) > 1 && len(t.deletes)+len(n.deletes) > 0 && (!m.calm() || m.now()-n.used < transit) {
+	// The node asks all others first. One that is down or cut off may have created the name again without anybody learning of it.
+	if len(m.up) > 1 && len(t.deletes)+len(n.deletes) > 0 && !m.calm() {
 		del.mayBeVoid = true
 	}
 	n.deletes = append(n.deletes, del)

@@ -1,0 +1,81 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// startPair returns a mesh of the nodes a and b, in which b is the home of the topics keyed*.
+func startPair(t *testing.T) (a, b testNode) {
+	t.Helper()
+	a = startNode(t, func(o *Options) { o.NodeName = "a" })
+	b = startNode(t, func(o *Options) { o.NodeName, o.GossipSeeds = "b", []string{a.Addresses().Gossip} })
+	waitFor(t, "the nodes to know each other", func() bool {
+		status, _ := call(t, "", "POST", a.Addresses().HTTP+"/policy/set?pattern=keyed*", `{"key":"body","home":"b"}`)
+		return status == http.StatusOK
+	})
+	waitFor(t, "the policy to spread", func() bool { return len(b.node.Policies()) > 0 })
+	return a, b
+}
+
+// depth returns the depth of a channel, or of the topic if channel is empty. It is -1 if the node does not have it.
+func (n testNode) depth(topic, channel string) int64 {
+	switch all := n.broker.Stats(topic, channel); {
+	case len(all) == 1 && channel == "":
+		return all[0].Depth
+	case len(all) == 1 && len(all[0].Channels) == 1:
+		return all[0].Channels[0].Depth
+	}
+	return -1
+}
+
+// mustDelete repeats a delete that a node refuses because the other one was too slow, as on a busy machine.
+func mustDelete(t *testing.T, address, topic string) {
+	t.Helper()
+	waitFor(t, "a delete to succeed", func() bool {
+		status, text := call(t, "", "POST", address+"/topic/delete?topic="+topic, "")
+		if status != http.StatusOK && !strings.Contains(text, "NO_QUORUM") {
+			t.Fatalf("delete %s at %s: %d %s", topic, address, status, text)
+		}
+		return status == http.StatusOK
+	})
+}
+
+func TestRepeatedDeleteReachesATopicThatHasJustComeBack(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t)
+	for i := range 10 {
+		topic := fmt.Sprint("t", i)
+		mustPost(t, "", b.Addresses().HTTP+"/pub?topic="+topic, "first")
+		for _, address := range []string{b.Addresses().LookupHTTP, a.Addresses().LookupHTTP, a.Addresses().HTTP} { // as nsqadmin does
+			mustDelete(t, address, topic)
+		}
+		if _, err := b.broker.Topic(topic); err != nil { // like a publish, but with no time for the news to spread
+			t.Fatal(err)
+		}
+		mustDelete(t, a.Addresses().HTTP, topic)
+		waitFor(t, "the topic to go", func() bool { return b.broker.FindTopic(topic) == nil })
+	}
+}
+
+func TestChannelOfTheLookupPortGetsTheNextPublishAtTheHome(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t)
+	mustPost(t, "", b.Addresses().HTTP+"/topic/create?topic=keyed", "")
+	late := 0
+	const channels = 10
+	for i := range channels {
+		name := fmt.Sprint("c", i)
+		if err := a.node.Lookup().CreateChannel(t.Context(), "keyed", name); err != nil {
+			t.Fatal(err)
+		}
+		if b.broker.FindTopic("keyed").FindChannel(name) == nil {
+			late++
+		}
+	}
+	if late > channels/2 { // on a busy machine a call may time out
+		t.Errorf("the home lacked %d of %d channels when their creates returned", late, channels)
+	}
+}
