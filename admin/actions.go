@@ -220,9 +220,13 @@ func (a *Admin) perform(ctx context.Context, mesh memberList, act Action) ([]Nod
 		return a.create(ctx, mesh, act)
 	case DeleteTopic, DeleteChannel:
 		return a.remove(ctx, mesh, act)
-	case PauseTopic, UnpauseTopic, PauseChannel, UnpauseChannel, EmptyTopic, EmptyChannel:
+	case PauseTopic, UnpauseTopic, PauseChannel, UnpauseChannel:
 		return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, _ *NodeResult) error {
 			return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
+		})
+	case EmptyTopic, EmptyChannel: // each node for itself, so that a home is emptied once
+		return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, _ *NodeResult) error {
+			return a.nsqd(m).post(ctx, act.requestURI("scope", "local"), nil, nil)
 		})
 	case Tombstone, Untombstone:
 		return a.tombstone(ctx, mesh, act)

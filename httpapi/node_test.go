@@ -98,6 +98,14 @@ func (m localMetadata) DeleteChannel(_ context.Context, topic, channel string) e
 	return t.DeleteChannel(channel)
 }
 
+func (m localMetadata) Empty(_ context.Context, topic, channel string) error {
+	t := m.FindTopic(topic)
+	if t == nil {
+		return queue.ErrTopicNotFound
+	}
+	return t.EmptyQueue(channel)
+}
+
 func (m localMetadata) PauseChannel(_ context.Context, topic, channel string, paused bool) error {
 	t := m.FindTopic(topic)
 	if t == nil {

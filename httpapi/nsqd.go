@@ -29,7 +29,7 @@ type Queues interface {
 	Health() error
 }
 
-// Metadata creates, deletes and pauses topics and channels, on this node and possibly on others. When a method returns nil, a pause
+// Metadata creates, deletes, pauses and empties topics and channels, on this node and possibly on others. When a method returns nil, a pause
 // is on disk and other changes will be soon, as with a stock nsqd. If a name is missing everywhere, the error is
 // queue.ErrTopicNotFound or queue.ErrChannelNotFound. Creating an existing name is not an error, and creating a channel does not
 // create its topic.
@@ -40,6 +40,7 @@ type Metadata interface {
 	CreateChannel(ctx context.Context, topic, channel string) error
 	DeleteChannel(ctx context.Context, topic, channel string) error
 	PauseChannel(ctx context.Context, topic, channel string, paused bool) error
+	Empty(ctx context.Context, topic, channel string) error // without a channel, the topic queue
 }
 
 // Limits holds the limits for publishes.

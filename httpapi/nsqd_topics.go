@@ -14,12 +14,14 @@ func (a *Nsqd) addTopics(r *router) {
 	m := a.Metadata
 	r.api("POST", "/topic/create", ofTopic(access.Manage), onTopic(errInvalidTopic, m.CreateTopic))
 	r.api("POST", "/topic/delete", ofTopic(access.Manage), onTopic(nil, m.DeleteTopic))
-	r.api("POST", "/topic/empty", ofTopic(access.Manage), a.emptyTopic)
+	r.api("POST", "/topic/empty", ofTopic(access.Manage), onTopic(errInvalidTopic, func(ctx context.Context, topic string) error {
+		return m.Empty(ctx, topic, "")
+	}))
 	r.api("POST", "/channel/create", createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
 	r.api("POST", "/channel/replay", replays, replay(a.Node))
 	r.route("GET", "/messages", ofTopic(access.Consume), r.logged(a.messages))
 	r.api("POST", "/channel/delete", ofChannel(access.Manage), onChannel(m.DeleteChannel))
-	r.api("POST", "/channel/empty", ofChannel(access.Manage), a.emptyChannel)
+	r.api("POST", "/channel/empty", ofChannel(access.Manage), onChannel(m.Empty))
 	for verb, paused := range map[string]bool{"pause": true, "unpause": false} {
 		r.api("POST", "/topic/"+verb, ofTopic(access.Pause), onTopic(nil, func(ctx context.Context, topic string) error {
 			return m.PauseTopic(ctx, topic, paused)
@@ -81,21 +83,4 @@ func (a *Nsqd) findChannel(q *params) *queue.Channel {
 		q.fail(queue.ErrChannelNotFound)
 	}
 	return channel
-}
-
-func (a *Nsqd) emptyTopic(_ *http.Request, q *params) (any, error) {
-	q.topic(errInvalidTopic)
-	topic := a.findTopic(q)
-	if q.err != nil {
-		return nil, q.err
-	}
-	return nil, topic.Empty()
-}
-
-func (a *Nsqd) emptyChannel(_ *http.Request, q *params) (any, error) {
-	channel := a.findChannel(q)
-	if q.err != nil {
-		return nil, q.err
-	}
-	return nil, channel.Empty()
 }

@@ -128,13 +128,18 @@ func (n *Node) sendHome(h *homeward) error {
 	if known && offer(last.(string)) {
 		return failed
 	}
-	able := n.nodesWith(policy.HomeSetting)
-	for _, to := range n.publisher.answeringFirst(n.targets(h.transferBatch)) {
-		if able[to.owner] && to.owner != last && (home.Replicas > 1 || to.owner == home.ID) && offer(to.owner) {
+	for _, to := range n.publisher.answeringFirst(n.mayLead(home, h.transferBatch)) {
+		if to.owner != last && offer(to.owner) {
 			break
 		}
 	}
 	return failed
+}
+
+// mayLead returns those targets of a batch that may lead a home.
+func (n *Node) mayLead(home policy.Home, b transferBatch) []target {
+	able := n.nodesWith(policy.HomeSetting)
+	return slices.DeleteFunc(n.targets(b), func(to target) bool { return !able[to.owner] || home.Replicas == 1 && to.owner != home.ID })
 }
 
 // sendChannels makes another node create the lasting channels of a topic that it is not known to have, by an empty batch for each. An OK

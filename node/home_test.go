@@ -169,3 +169,18 @@ func TestCreatedChannelIsAtTheHomeWhenTheCallReturns(t *testing.T) {
 		}
 	}
 }
+
+func TestHomeCreatesItsTopicsBeforeTheFirstPublish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
+		go home.RunMissing(t.Context())
+		away.channel(t, "t", "billing")
+		must(t, away.CreateTopic(t.Context(), "t"))
+		must(t, away.CreateTopic(t.Context(), "homeless"))
+		syncRegistries(t, away, home)
+		time.Sleep(time.Second)
+		if err := home.findHere("t", "billing"); err != nil || home.broker.FindTopic("homeless") != nil {
+			t.Errorf("the home has %q, want only its own topic, with the channel", home.contents())
+		}
+	})
+}

@@ -3,15 +3,18 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A topic or channel in another node's journal must exist here before a takeover, because consumers look for new producers only once a
-// minute. And a topic with a home must have all channels of the mesh, because no other node stores its messages for them.
+// minute. And a topic with a home must have all channels of the mesh, because no other node stores its messages for them. A home
+// creates its topics as soon as another node has them, so that a tail is there before the first publish.
 
 const (
 	missingRetry   = 100 * time.Millisecond
@@ -37,13 +40,16 @@ func (n *Node) Appeared(topic, channel string) {
 	}
 }
 
-// RunMissing creates the queues that Appeared has named, and the channels of topics with a home, until ctx is done.
+// RunMissing creates the queues that Appeared has named, and the topics and channels that homes need, until ctx is done.
 func (n *Node) RunMissing(ctx context.Context) error {
 	policies := n.PolicyChanges()
 	for {
 		var changed <-chan struct{}
-		if n.Policies().Homes() != nil {
+		if homes := n.Policies().Homes(); homes != nil {
 			changed = n.registry.View().Changed()
+			if slices.ContainsFunc(homes, n.isHome) {
+				n.copyTopicsOfHome()
+			}
 			n.copyChannelsOfHomes()
 		}
 		var retry <-chan time.Time
@@ -82,6 +88,17 @@ func (n *Node) Copy(topic, channel string) bool {
 	}
 	n.register(topic)
 	return err == nil
+}
+
+// copyTopicsOfHome creates the topics that other nodes have, and whose home is this node.
+func (n *Node) copyTopicsOfHome() {
+	view, rules := n.registry.View(), n.Policies()
+	for _, name := range view.Topics() {
+		missing := n.broker.FindTopic(name) == nil && !names.Ephemeral(name)
+		if missing && len(view.Topic(name).Nodes()) > 0 && n.isHome(rules.For(name).Home) {
+			n.Copy(name, "")
+		}
+	}
 }
 
 // copyChannelsOfHomes also runs on nodes that are not the home, because any of them may lead it next.

@@ -79,3 +79,26 @@ func TestChannelOfTheLookupPortGetsTheNextPublishAtTheHome(t *testing.T) {
 		t.Errorf("the home lacked %d of %d channels when their creates returned", late, channels)
 	}
 }
+
+func TestEmptyReachesTheHome(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t)
+	at := a.Addresses().HTTP
+	for kind, channel := range map[string]string{"topic": "", "channel": "c"} {
+		topic := "keyed" + channel
+		path := "/" + kind + "/empty?topic=" + topic + "&channel=" + channel
+		mustPost(t, "", at+"/topic/create?topic="+topic, "")
+		if channel != "" {
+			mustPost(t, "", at+"/channel/create?channel=c&topic="+topic, "")
+		}
+		mustPost(t, "", at+"/pub?topic="+topic, "x")
+		mustPost(t, "", at+path+"&scope=local", "")
+		waitFor(t, "the message to stay at the home", func() bool { return b.depth(topic, channel) == 1 })
+		mustPost(t, "", at+path, "")
+		waitFor(t, "the home to be empty", func() bool { return b.depth(topic, channel) == 0 })
+	}
+	b.stop()
+	if status, text := call(t, "", "POST", at+"/topic/empty?topic=keyed", ""); status != http.StatusServiceUnavailable || !strings.Contains(text, "node b") {
+		t.Errorf("without the home: %d %s, want an error that names it", status, text)
+	}
+}

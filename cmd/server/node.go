@@ -115,6 +115,7 @@ func (s *Server) startNode() error {
 	})
 	s.life.run("node", s.node.Run)
 	s.life.run("forwarding", s.node.RunForwarding)
+	s.life.run("emptying of homes", s.node.RunEmptying)
 	s.life.run("history of topics", s.node.RunHistory)
 	s.life.run("searches", s.node.RunSearches)
 	s.life.run("origins of dead letters", s.node.RunOrigins)

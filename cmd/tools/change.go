@@ -153,6 +153,9 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 	if c.Channel != "" {
 		query.Set("channel", c.Channel)
 	}
+	if verb == "empty" {
+		query.Set("scope", "local") // so that a home is emptied once
+	}
 	post := func(addresses []string) (done []string, err error) {
 		errs := cluster.InParallel(len(addresses), func(i int) error {
 			return mesh.API.Post(ctx, addresses[i], "/"+t.kind+"/"+verb, query, nil, nil)

@@ -437,6 +437,17 @@ func (t *Topic) Empty() error {
 	return failed
 }
 
+// EmptyQueue empties a channel, or the topic queue if channel is empty.
+func (t *Topic) EmptyQueue(channel string) error {
+	if channel == "" {
+		return t.Empty()
+	}
+	if c := t.FindChannel(channel); c != nil {
+		return c.Empty()
+	}
+	return ErrChannelNotFound
+}
+
 // depth returns how many messages wait in the topic and not in its channels. It takes no lock of the topic.
 func (t *Topic) depth() int64 {
 	n := t.queue.depth()
