@@ -13,6 +13,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/client"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
@@ -115,17 +116,17 @@ type printer struct {
 	failed bool
 }
 
-// print prints and finishes a message. A message that it does not print is requeued at once.
+// print prints and finishes a message. A message that it does not print goes back at once, and keeps its attempts.
 func (p *printer) print(topic string, m *nsq.Message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.failed || p.tool.n > 0 && p.left == 0 {
-		m.RequeueWithoutBackoff(0)
+		client.Return(m)
 		return
 	}
 	if _, err := p.std.Out.Write(p.line(newMessage(topic, m))); err != nil {
 		p.failed = true
-		m.RequeueWithoutBackoff(0)
+		client.Return(m)
 		p.end(fmt.Errorf("print message: %w", err))
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -205,11 +206,22 @@ func (s *subscription) OnRequeue(m *nsq.Message, delay time.Duration, backoff bo
 	s.requeue(m, delay)
 }
 
+// unhandled is the delay of a requeue that does not count as an attempt.
+const unhandled = time.Duration(math.MinInt64)
+
+// Return gives back a message of a Consumer that the program has not tried to handle, for example because it is stopping. That does not
+// use up an attempt, so it cannot make the message a dead letter. A stock nsqd, or a node of 0.2.0, counts it as a requeue.
+func Return(m *nsq.Message) { m.RequeueWithoutBackoff(unhandled) }
+
 func (s *subscription) requeue(m *nsq.Message, delay time.Duration) {
+	suffix := ""
+	if delay == unhandled {
+		suffix = " unhandled"
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.append("REQ ")
-	s.appendAnswer(m, " ", strconv.FormatInt(max(0, delay.Milliseconds()), 10))
+	s.appendAnswer(m, " ", strconv.FormatInt(max(0, delay.Milliseconds()), 10), suffix)
 	s.requeued++
 	s.flush()
 }

@@ -156,7 +156,7 @@ func (c *conn) handleCommand(line []byte) error {
 	}
 	verb, rest, _ := bytes.Cut(line, space)
 	first, rest, _ := bytes.Cut(rest, space)
-	second, _, _ := bytes.Cut(rest, space)
+	second, rest, _ := bytes.Cut(rest, space)
 	if c.server.o.TLSRequired && c.tls == nil && string(verb) != "IDENTIFY" {
 		return fail(invalid, "cannot %s in current state (TLS required)", verb)
 	}
@@ -171,7 +171,9 @@ func (c *conn) handleCommand(line []byte) error {
 	case "FIN":
 		k = fin
 	case "REQ":
-		k = req
+		if k = req; string(rest) == "unhandled" { // a stock nsqd ignores the word
+			k = unhandled
+		}
 	case "TOUCH":
 		k = touch
 	}
@@ -183,7 +185,7 @@ func (c *conn) handleCommand(line []byte) error {
 	switch k {
 	case pub, dpub, mpub:
 		return c.publish(k, first, second)
-	case fin, req, touch:
+	case fin, req, unhandled, touch:
 		return c.gatherResponse(k, first, second)
 	}
 	switch string(verb) {
@@ -231,6 +233,7 @@ const (
 	mpub
 	fin
 	req
+	unhandled // a REQ that does not count as an attempt
 	touch
 )
 
@@ -238,12 +241,13 @@ var kinds = [...]struct {
 	verb   string
 	failed code
 }{
-	pub:   {"PUB", pubFailed},
-	dpub:  {"DPUB", dpubFailed},
-	mpub:  {"MPUB", mpubFailed},
-	fin:   {"FIN", finFailed},
-	req:   {"REQ", reqFailed},
-	touch: {"TOUCH", touchFailed},
+	pub:       {"PUB", pubFailed},
+	dpub:      {"DPUB", dpubFailed},
+	mpub:      {"MPUB", mpubFailed},
+	fin:       {"FIN", finFailed},
+	req:       {"REQ", reqFailed},
+	unhandled: {"REQ", reqFailed},
+	touch:     {"TOUCH", touchFailed},
 }
 
 // maxPooledMessages is the largest work that returns to the pool, in messages. An unusually big MPUB makes larger ones.

@@ -208,6 +208,8 @@ func (c *conn) applyResponses() error {
 		c.in.mayWaitFor(inFlight / 4) // the consumer has work for a while
 	case req:
 		s.sub.Requeue(w.ids, w.delays, s.refuse)
+	case unhandled:
+		s.sub.Return(w.ids)
 	case touch:
 		s.sub.Touch(w.ids, s.refuse)
 	}

@@ -29,6 +29,7 @@ func TestTail(t *testing.T) {
 		})
 	})
 	t.Run("takes no more than it is asked for", func(t *testing.T) {
+		post(t, nodes[0].nsqd("/policy/set?pattern=ten"), `{"max-attempts":1}`) // a requeue would drop a message
 		post(t, nodes[0].nsqd("/topic/create?topic=ten"), "")
 		post(t, nodes[0].nsqd("/channel/create?topic=ten&channel=c"), "")
 		post(t, nodes[0].nsqd("/mpub?topic=ten"), "0\n1\n2\n3\n4\n5\n6\n7\n8\n9")
