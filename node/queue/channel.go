@@ -28,6 +28,7 @@ type Channel struct {
 	changed          func()         // the channel was paused or resumed
 	consumersChanged func()         // the first consumer of this node came, or one with a longer timeout, or the last one left; may be nil
 	onIdle           func(*Channel) // the last consumer left an ephemeral channel
+	away             func() bool    // the topic has a home elsewhere
 	start            time.Time      // zero of the monotonic clock
 	durable          Durable        // of the topic
 
@@ -46,7 +47,6 @@ type Channel struct {
 	outlet        Outlet                 // nil is none
 	policy        *policy.Limits         // nil is none
 	throttle      *throttle              // nil without max-rate and max-in-flight
-	away          bool                   // the topic has a home elsewhere
 	dead          *Subscription          // dead letters are in flight to it until they are published; nil before the first
 	diedAfter     map[message.ID]Outcome // how the last delivery of each ended
 	deadLettering bool
@@ -471,14 +471,13 @@ func (c *Channel) takeTimedOut(back []message.Message, now int64) []message.Mess
 		for _, s := range consumers {
 			slot, deadline := c.inFlight.earliest(&s.deadlines)
 			for ; deadline <= now && timedOut < maxExpired; slot, deadline = c.inFlight.earliest(&s.deadlines) {
-				back = c.endFlight(slot, TimedOut, c.retryDelay(&c.inFlight.slots[slot].message, 0), back)
+				back = c.timeOut(slot, back)
 				timedOut++
 			}
 			next = min(next, deadline)
 			s.roomChanged()
 		}
 	}
-	c.counts.timeouts += uint64(timedOut)
 	c.departed = slices.DeleteFunc(c.departed, func(s *Subscription) bool { return s.deadlines.count == 0 })
 	if c.inFlight.slots != nil && c.inFlight.count == 0 {
 		if next = c.inFlight.used + int64(idleTime); next <= now {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"time"
 
@@ -36,15 +37,15 @@ func (c *Channel) beforeFilter(n int) int {
 
 // retryDelay returns how long a message waits after a delivery that failed. asked is the delay of its REQ. c.mu is held.
 func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Duration {
-	limit := c.options.MaxReqTimeout
+	limit, least := c.options.MaxReqTimeout, time.Duration(0)
 	if p := c.policy; p != nil {
 		if limit = p.DeferLimit(limit); !m.StoredElsewhere() { // it would wait in memory
 			limit = min(limit, c.options.MaxReqTimeout)
 		}
 		if p.RetryDelay.First > 0 && m.Origin != message.FromRelay {
 			shortest, longest := p.RetryDelay.After(m.Attempts)
-			asked = max(asked, shortest+rand.N(longest-shortest+1))
+			least = min(shortest+rand.N(longest-shortest+1), cmp.Or(p.MaxDefer, longest)) // the node's option limits only clients
 		}
 	}
-	return max(min(asked, limit), 0)
+	return max(min(asked, limit), least)
 }

@@ -54,6 +54,21 @@ func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, b
 	return back
 }
 
+// timeOut is endFlight for a message that its consumer has not answered in time.
+func (c *Channel) timeOut(slot uint32, back []message.Message) []message.Message {
+	m := &c.inFlight.slots[slot].message
+	c.counts.timeouts += uint64(own(m))
+	return c.endFlight(slot, TimedOut, c.retryDelay(m, 0), back)
+}
+
+// own returns how much a message adds to the channel's counts: 1, or 0 if it was relayed, because then the node that has it counts it.
+func own(m *message.Message) int {
+	if m.Origin == message.FromRelay {
+		return 0
+	}
+	return 1
+}
+
 // endFlights is like endFlight, for those of some messages that are in flight to any consumer.
 func (c *Channel) endFlights(ids []message.ID, outcome Outcome) (back []message.Message) {
 	for _, id := range ids {

@@ -64,15 +64,26 @@ func (c *Channel) localConsumers() (all LocalConsumers) {
 	return all
 }
 
-// Return puts back messages that the consumer has not begun to handle. Their delivery does not count as an attempt.
+// Return takes back messages in flight that the consumer has not tried to handle. Their deliveries do not count as attempts.
 func (s *Subscription) Return(ids []message.ID) {
+	s.takeBack(ids, func(slot uint32, back []message.Message) []message.Message {
+		c := s.channel
+		c.throttle.spend(-own(&c.inFlight.slots[slot].message))
+		return c.endFlight(slot, Returned, 0, back)
+	})
+}
+
+// TimeOut takes back messages in flight that have timed out on the node of their consumer.
+func (s *Subscription) TimeOut(ids []message.ID) { s.takeBack(ids, s.channel.timeOut) }
+
+// takeBack calls end, which is like endFlight, for those of some messages that are still in flight to this consumer.
+func (s *Subscription) takeBack(ids []message.ID, end func(slot uint32, back []message.Message) []message.Message) {
 	c := s.channel
 	c.mu.Lock()
 	var back []message.Message
 	for _, id := range ids {
 		if _, slot, err := s.delivery(id); err == nil && !c.exiting {
-			back = c.endFlight(slot, Returned, 0, back)
-			c.throttle.spend(-1)
+			back = end(slot, back)
 		}
 	}
 	s.roomChanged()

@@ -37,7 +37,6 @@ func (t *Topic) Enforce() {
 	for _, c := range t.Channels() {
 		own := c.policyUnder(p)
 		c.mu.Lock()
-		c.away = t.Away()
 		c.setPolicy(own)
 		c.startDeadLettering()
 		c.unlockAndDispatch()

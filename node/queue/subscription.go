@@ -286,7 +286,6 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 // Requeue returns messages in flight to the channel, after their delays (clamped to 0..the limit) or the policy's retry-delay.
 func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed func(i int, err error)) {
 	c := s.channel
-	refused := 0
 	var back []message.Message
 	c.mu.Lock()
 	for i, id := range ids {
@@ -295,15 +294,13 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 			err = ErrExiting
 		}
 		if err != nil {
-			refused++
 			failed(i, err)
 			continue
 		}
+		s.requeues++
+		c.counts.requeues += uint64(own(&f.message))
 		back = c.endFlight(slot, Requeued, c.retryDelay(&f.message, delays[i]), back)
 	}
-	done := uint64(len(ids) - refused)
-	s.requeues += done
-	c.counts.requeues += done
 	s.roomChanged()
 	c.unlockWith(back)
 }

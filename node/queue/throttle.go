@@ -68,7 +68,7 @@ func (c *Channel) setThrottle() {
 		c.throttle = &throttle{}
 	}
 	t, share := c.throttle, Share{}
-	if c.policy.Home.IsZero() || c.away { // the home has all new messages, so it gets the whole limit
+	if c.policy.Home.IsZero() || c.away() { // the home has all new messages, so it gets the whole limit
 		share = c.options.Share(c.topic)
 	}
 	_, now := c.clock()

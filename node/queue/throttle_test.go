@@ -26,7 +26,7 @@ func limitsOf(t *testing.T, settings ...string) policy.Limits {
 }
 
 // inEveryStore runs a test on virtual time, with a channel whose messages wait in memory, in its disk queue or in a journal.
-func inEveryStore(t *testing.T, setting string, test func(t *testing.T, tp *Topic, c *Channel)) {
+func inEveryStore(t *testing.T, settings string, test func(t *testing.T, tp *Topic, c *Channel)) {
 	for _, store := range []struct {
 		name, durability string
 		memory           int64
@@ -35,7 +35,7 @@ func inEveryStore(t *testing.T, setting string, test func(t *testing.T, tp *Topi
 			synctest.Test(t, func(t *testing.T) {
 				o := testOptions(t)
 				o.MemQueueSize = store.memory
-				tp, c := durableChannel(t, brokerWithJournals(t, *o, limitsOf(t, setting, "durability="+store.durability)), "t", "c")
+				tp, c := durableChannel(t, brokerWithJournals(t, *o, limitsOf(t, append(strings.Fields(settings), "durability="+store.durability)...)), "t", "c")
 				test(t, tp, c)
 			})
 		})
@@ -120,7 +120,7 @@ func TestOnlyTheHomeGetsTheWholeLimit(t *testing.T) {
 			publish(t, tp, numberedBodies(1, 100)...)
 			homed := *c.policy
 			homed.Home.ID = "node1"
-			c.policy, c.away, c.options.Share = &homed, node.away, func(string) Share { return Share{Others: 2} }
+			c.policy, c.away, c.options.Share = &homed, func() bool { return node.away }, func(string) Share { return Share{Others: 2} }
 			c.setShare()
 			s, w := subscribe(t, c, 50, Terms{})
 			if consumeFor(time.Second, s, w, noAnswer); s.Stats().InFlight != node.inFlight {
@@ -170,6 +170,23 @@ func TestRetryDelayGrowsAfterRequeuesAndTimeouts(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOnlyMaxDeferShortensARetryDelay(t *testing.T) {
+	for settings, want := range map[string]time.Duration{"retry-delay=3h": 3 * time.Hour, "retry-delay=3h max-defer=2h": 2 * time.Hour} {
+		inEveryStore(t, settings, func(t *testing.T, tp *Topic, c *Channel) {
+			publish(t, tp, "fails")
+			s, w := subscribe(t, c, 1, Terms{})
+			var times []time.Time
+			consumeFor(want+time.Minute, s, w, func(batch []message.Message) {
+				times = append(times, time.Now())
+				s.Requeue(message.IDs(batch), []time.Duration{0}, noFailure(t))
+			})
+			if len(times) != 2 || times[1].Sub(times[0]) < want {
+				t.Errorf("with %s got deliveries at %v, want two with %v between them", settings, times, want)
+			}
+		})
+	}
 }
 
 func TestFilterFinishesOtherMessagesAndCountsThem(t *testing.T) {

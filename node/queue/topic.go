@@ -283,7 +283,7 @@ func (t *Topic) findOrAdd(name string, limit int) (*Channel, error) {
 func (t *Topic) addChannel(name string) (*Channel, error) {
 	durable := t.inMetadata(name)
 	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(durable) }, t.removeIdle)
-	c.consumersChanged = func() { t.changed(false) }
+	c.consumersChanged, c.away = func() { t.changed(false) }, t.Away
 	var err error
 	if names.Ephemeral(name) {
 		err = t.addEphemeral(c)
@@ -311,7 +311,6 @@ func (t *Topic) insert(c *Channel, failed error) error {
 		return failed
 	}
 	c.mu.Lock()
-	c.away = now.away
 	c.setPolicy(c.policyUnder(now.policy))
 	c.held.set(suspended, now.held&suspended != 0 && c.disk != nil)
 	c.unlockAndDispatch()

@@ -406,8 +406,10 @@ func (rc *remoteConsumer) answer(a *answerRun) {
 	switch a.outcome {
 	case queue.Finished:
 		rc.subscription.Finish(a.ids, late)
-	case queue.Requeued, queue.TimedOut:
+	case queue.Requeued:
 		rc.subscription.Requeue(a.ids, a.delays, late)
+	case queue.TimedOut:
+		rc.subscription.TimeOut(a.ids)
 	case queue.Touched:
 		rc.subscription.Touch(a.ids, late)
 	case queue.Returned:

@@ -359,6 +359,24 @@ func TestReadyConsumerGetsMessagesOfAnotherNode(t *testing.T) {
 	})
 }
 
+func TestRequeueAndTimeoutOfARelayedMessageCountOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		m.publish("b", "x")
+		c := m.consume("a", 1)
+		c.subscription.Requeue(message.IDs(c.take()), []time.Duration{0}, noFailure(t))
+		c.take()
+		c.subscription.SetReady(0)
+		time.Sleep(time.Hour)
+		for node, want := range map[string]int64{"a": 0, "b": 1} {
+			if st := m.nodes[node].broker.Load().Stats("t", "c")[0].Channels[0]; st.RequeueCount != want || st.TimeoutCount != want {
+				t.Errorf("node %s counts %d requeues and %d timeouts, want %d of each", node, st.RequeueCount, st.TimeoutCount, want)
+			}
+		}
+	})
+}
+
 func TestOnlyTopicsWithConsumersAreLookedAt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, "a", "b")
