@@ -135,6 +135,9 @@ func (c caller) callOnce(ctx context.Context, base, method, target string, body 
 	case status != http.StatusOK:
 		var said api.Error
 		_ = json.Unmarshal(answer, &said) // the body may not be JSON
+		if said.Reason != "" {
+			said.Message += ": " + said.Reason
+		}
 		return &statusError{status, said.Message, said.HTTPSPort}
 	case into == nil:
 		return nil

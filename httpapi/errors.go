@@ -19,6 +19,22 @@ type apiError struct {
 
 func (e *apiError) Error() string { return e.text }
 
+// withReason is an error whose text clients compare, so that its reason needs a field of its own.
+type withReason struct {
+	error
+	reason error
+}
+
+func (e withReason) Unwrap() error { return e.error }
+
+// reasonOf returns the reason of a withReason, and nothing for other errors.
+func reasonOf(err error) string {
+	if e, ok := errors.AsType[withReason](err); ok {
+		return e.reason.Error()
+	}
+	return ""
+}
+
 // errorResponses maps the node's errors to responses. A text that ends in ": " is followed by the error's own text.
 var errorResponses = []struct {
 	err    error

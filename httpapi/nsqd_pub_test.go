@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http/httptest"
@@ -12,6 +13,7 @@ import (
 	"testing/iotest"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // counted returns the binary body of an /mpub.
@@ -201,6 +203,15 @@ func TestPublishWhileClosing(t *testing.T) {
 		exchange{"POST", uri, counted("x"), 503, failure("EXITING"), v1JSON}.run(t, n.api)
 	}
 	exchange{"POST", "/pub?topic=new", "x", 503, failure("EXITING"), v1JSON}.run(t, n.api)
+}
+
+func TestPublishThatTheDiskRefusesSaysWhy(t *testing.T) {
+	n := newTestNode(t, func(o *NsqdOptions) {
+		o.Publish = func(*queue.Topic, []message.Message) error { return errors.New("no space left on device") }
+	})
+	for _, uri := range []string{"/pub?topic=t", "/mpub?topic=t"} {
+		exchange{"POST", uri, "x", 503, `{"message":"EXITING","reason":"no space left on device"}`, v1JSON}.run(t, n.api)
+	}
 }
 
 func TestUnknownBinaryValueWarnsOnce(t *testing.T) {

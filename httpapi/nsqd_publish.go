@@ -110,11 +110,11 @@ func (a *Nsqd) publishTopic(q *params) (*queue.Topic, error) {
 	return topic, orExiting(err)
 }
 
-// orExiting replaces an internal error, such as a disk failure, with ErrExiting. It is not logged, because that would be one line
-// per message; /ping reports it.
+// orExiting gives an internal error, such as a disk failure, the answer EXITING, as a stock nsqd does. It is not logged, because that would
+// be one line per message; /ping reports it.
 func orExiting(err error) error {
 	if err != nil && toAPIError(err) == nil {
-		return queue.ErrExiting
+		return withReason{queue.ErrExiting, err}
 	}
 	return err
 }

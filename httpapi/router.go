@@ -154,7 +154,7 @@ func (r *router) respond(h handler, plain bool) answerer {
 		status := http.StatusOK
 		if err != nil {
 			e := r.clientError(req, err)
-			status, body, kind = e.status, e.body(), jsonType
+			status, body, kind = e.status, e.body(reasonOf(err)), jsonType
 			if plain {
 				body, kind = []byte(e.text), textType
 			}
@@ -201,14 +201,14 @@ func encode(value any) (body []byte, kind []string, err error) {
 }
 
 // body is the error as JSON.
-func (e *apiError) body() []byte {
-	body, _ := json.Marshal(api.Error{Message: e.text}) // cannot fail
+func (e *apiError) body(reason string) []byte {
+	body, _ := json.Marshal(api.Error{Message: e.text, Reason: reason}) // cannot fail
 	return body
 }
 
 func writeError(w http.ResponseWriter, e *apiError) int {
 	w.Header()[markerHeader] = markerValue
-	write(w, e.status, jsonType, e.body())
+	write(w, e.status, jsonType, e.body(""))
 	return e.status
 }
 

@@ -14,6 +14,7 @@ import "strings"
 // Error is the body of every answer that is not 200, except for the plain-text endpoints.
 type Error struct {
 	Message   string `json:"message"`
+	Reason    string `json:"reason,omitempty"`     // why a node that is not stopping cannot store a publish, if Message is EXITING
 	HTTPSPort int    `json:"https_port,omitempty"` // where to ask instead, if Message is TLS_REQUIRED
 }
 

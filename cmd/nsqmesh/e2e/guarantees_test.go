@@ -341,7 +341,7 @@ func TestFullDiskLosesNothing(t *testing.T) {
 			break
 		}
 	}
-	if status != http.StatusServiceUnavailable || answer != `{"message":"EXITING"}` {
+	if status != http.StatusServiceUnavailable || !strings.HasPrefix(answer, `{"message":"EXITING","reason":`) || !strings.Contains(answer, "no space left") {
 		t.Errorf("/pub on a full disk: %d %s", status, answer)
 	}
 	if status, answer := request(http.MethodGet, node.nsqd("/ping"), nil); status != http.StatusInternalServerError ||
