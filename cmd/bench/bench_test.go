@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -76,27 +77,9 @@ func unchanged(*nsqd.Options) {}
 // benchmark runs nsqmesh bench in this process.
 func benchmark(ctx context.Context, args ...string) (status int, out, errOut string) {
 	var o bytes.Buffer
-	var e syncBuffer
+	var e locked.Buffer
 	status = runBench(ctx, args, cli.Stdio{In: strings.NewReader(""), Out: &o, Err: &e})
 	return status, o.String(), e.String()
-}
-
-// syncBuffer is a buffer that the progress goroutine may write to.
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
 }
 
 // figuresOf runs a scenario that must succeed.

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
 )
 
 func TestANodeThatChecksItsClientsDoesNotOpenItsMeshUnasked(t *testing.T) {
@@ -29,7 +31,7 @@ func TestANodeThatChecksItsClientsDoesNotOpenItsMeshUnasked(t *testing.T) {
 		"a known member":          {func(o *Options) { write(o, membersFile, "10.0.0.2:4155 # b id\n") }, open, "anybody"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o, log := Defaults(), new(safeLog)
+			o, log := Defaults(), new(locked.Buffer)
 			o.DataPath, o.AuthHTTPAddresses, o.Log = t.TempDir(), []string{"auth:4181"}, slog.New(slog.NewTextHandler(log, nil))
 			c.change(&o)
 			s := New(o)

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"net/http"
@@ -11,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
 )
 
 const testTimeout = 30 * time.Second // for things that normally take a moment
@@ -18,7 +19,7 @@ const testTimeout = 30 * time.Second // for things that normally take a moment
 // testNode is a running node on loopback, on any ports.
 type testNode struct {
 	*Server
-	log  *safeLog
+	log  *locked.Buffer
 	stop func() // and wait until Run has returned
 }
 
@@ -35,7 +36,7 @@ func loopback(t *testing.T) Options {
 
 func startNode(t *testing.T, change func(*Options)) testNode {
 	t.Helper()
-	n := testNode{log: new(safeLog)}
+	n := testNode{log: new(locked.Buffer)}
 	opts := loopback(t)
 	opts.Log = slog.New(slog.NewTextHandler(n.log, nil))
 	if change != nil {
@@ -108,22 +109,4 @@ func waitFor(t testing.TB, what string, done func() bool) {
 			t.Fatalf("waited %v for %s", testTimeout, what)
 		}
 	}
-}
-
-// safeLog is read while a node writes to it.
-type safeLog struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *safeLog) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *safeLog) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
 }

@@ -11,9 +11,10 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
 )
 
 var (
@@ -35,26 +36,14 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// trace collects the trace of a run. Every run has one, because a rare failure may not come again.
-type trace struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (t *trace) Write(line []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.text.Write(line)
-}
-
 // failure is a run that has broken a promise. Its zero value is a run that has not.
 type failure struct {
 	promise, how string
-	trace        *trace
+	trace        *locked.Buffer // every run keeps one, because a rare failure may not come again
 }
 
 func try(t *testing.T, script Script) failure {
-	var kept trace
+	var kept locked.Buffer
 	var to io.Writer = &kept
 	if *traced {
 		to = io.MultiWriter(to, os.Stdout)
@@ -72,9 +61,7 @@ func (f failure) save(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	f.trace.mu.Lock()
-	defer f.trace.mu.Unlock()
-	if _, err := file.Write(f.trace.text.Bytes()); err != nil {
+	if _, err := file.WriteString(f.trace.String()); err != nil {
 		t.Fatal(err)
 	}
 	return file.Name()

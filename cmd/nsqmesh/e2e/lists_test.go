@@ -166,7 +166,7 @@ try nsqmesh policy change orders:billing re
 		cmd := exec.Command(path, "-c", script+more)
 		cmd.Env = []string{"PATH=" + filepath.Dir(program) + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
 		p := startCommand(t, node, cmd)
-		status, got := p.wait(), p.out.lines()
+		status, got := p.wait(), p.out.Lines()
 		if status != cli.ExitOK || len(got) != len(want) {
 			t.Errorf("%s ended with %d: %q; %s", shell, status, got, p.err.String())
 			continue

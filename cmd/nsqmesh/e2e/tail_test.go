@@ -20,7 +20,7 @@ func TestTail(t *testing.T) {
 			post(t, n.nsqd("/pub?topic=news"), "of "+n.addr.TCP)
 		}
 		waitFor(t, "two lines", func() bool { return strings.Count(p.out.String(), "\n") == 2 })
-		if got := p.out.lines(); !slices.Contains(got, "of "+nodes[0].addr.TCP) || !slices.Contains(got, "of "+nodes[1].addr.TCP) {
+		if got := p.out.Lines(); !slices.Contains(got, "of "+nodes[0].addr.TCP) || !slices.Contains(got, "of "+nodes[1].addr.TCP) {
 			t.Errorf("printed %q", got)
 		}
 		p.interrupt()

@@ -1,19 +1,18 @@
 package e2e
 
 import (
-	"bytes"
 	"encoding/json"
 	"io"
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
 )
 
 // toolProcess is a tool in a process of its own, which gets real signals.
@@ -21,7 +20,7 @@ type toolProcess struct {
 	t        testing.TB
 	cmd      *exec.Cmd
 	in       io.WriteCloser
-	out, err safeBuffer
+	out, err locked.Buffer
 	exited   chan struct{}
 }
 
@@ -109,26 +108,4 @@ func runToolJSON(t testing.TB, node *process, in string, into any, args ...strin
 	if err := json.Unmarshal([]byte(out), into); err != nil {
 		t.Fatalf("%v printed %q: %v", args, out, err)
 	}
-}
-
-// safeBuffer is read while a process writes to it.
-type safeBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *safeBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *safeBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
-
-func (s *safeBuffer) lines() []string {
-	return strings.Split(strings.TrimSuffix(s.String(), "\n"), "\n")
 }

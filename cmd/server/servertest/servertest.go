@@ -13,7 +13,6 @@
 package servertest
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -21,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 )
 
@@ -44,7 +44,7 @@ type Node struct {
 
 	t       T
 	options server.Options
-	log     lockedBuffer
+	log     locked.Buffer
 	stop    func()
 }
 
@@ -146,21 +146,4 @@ func (n *Node) hasJoined(size int) bool {
 	defer resp.Body.Close()
 	var listed struct{ Producers []struct{} }
 	return json.NewDecoder(resp.Body).Decode(&listed) == nil && len(listed.Producers) >= size
-}
-
-type lockedBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
 }
