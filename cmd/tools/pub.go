@@ -105,14 +105,15 @@ type pubTool struct {
 	opts             *nsq.Config
 	quiet            bool
 
-	console *cli.Console
-	pool    *producerPool
-	routes  []*route // a single route, or with --all one per node; each message goes to every route
-	pacer   pacer
-	started time.Time
-	total   int64 // bytes of all files, if that is known
-	done    struct{ messages, bytes, empty, notUTF8, read atomic.Int64 }
-	next    position // start of the unpublished input
+	console    *cli.Console
+	pool       *producerPool
+	routes     []*route     // a single route, or with --all one per node; each message goes to every route
+	duplicates func() int64 // that the topic has left out meanwhile; nil if nodes were named, which cannot be asked
+	pacer      pacer
+	started    time.Time
+	total      int64 // bytes of all files, if that is known
+	done       struct{ messages, bytes, empty, notUTF8, read atomic.Int64 }
+	next       position // start of the unpublished input
 }
 
 func (t *pubTool) check(files []string) error {
@@ -246,6 +247,7 @@ func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) (err error) {
 		if nodes, err = find(ctx); err != nil {
 			return err
 		}
+		t.duplicates = watchDuplicates(ctx, c, t.topic)
 	}
 	groups := [][]string{nodes}
 	if t.all {
@@ -351,6 +353,7 @@ type PubSummary struct {
 	Empty          int64            `json:"empty_skipped"`
 	NotUTF8        int64            `json:"not_utf8,omitempty"` // messages of a text that are not in UTF-8
 	MaybeDuplicate int64            `json:"maybe_twice"`
+	Duplicates     int64            `json:"duplicates,omitempty"` // that dedupe has left out meanwhile, also of other publishers; Messages includes them
 	Seconds        float64          `json:"seconds"`
 	PerSecond      float64          `json:"messages_per_second"`
 	Nodes          map[string]int64 `json:"nodes"`
@@ -363,6 +366,9 @@ func (t *pubTool) summary(std cli.Stdio, err error) error {
 		Topic: t.topic, Messages: t.done.messages.Load(), Bytes: t.done.bytes.Load(), Empty: t.done.empty.Load(), NotUTF8: t.done.notUTF8.Load(),
 		Seconds: elapsed.Seconds(), PerSecond: cli.PerSecond(t.done.messages.Load(), elapsed), MaybeDuplicate: t.pool.close(), Nodes: t.pool.sent,
 	}
+	if t.duplicates != nil {
+		s.Duplicates = min(t.duplicates(), s.Messages)
+	}
 	if err != nil {
 		s.Error = err.Error()
 	}
@@ -374,10 +380,17 @@ func (t *pubTool) summary(std cli.Stdio, err error) error {
 }
 
 func (s *PubSummary) text(elapsed time.Duration, interrupted bool) string {
-	text := fmt.Sprintf("published %s (%s) to %s in %s, %s/s", cli.Plural(s.Messages, "message"), cli.ByteSize(s.Bytes), s.Topic,
+	verb := "published"
+	if s.Duplicates > 0 {
+		verb = "sent"
+	}
+	text := fmt.Sprintf("%s %s (%s) to %s in %s, %s/s", verb, cli.Plural(s.Messages, "message"), cli.ByteSize(s.Bytes), s.Topic,
 		cli.Brief(elapsed), cli.Grouped(int64(s.PerSecond)))
 	if nodes := slices.Sorted(maps.Keys(s.Nodes)); len(nodes) > 0 {
 		text += ", on " + strings.Join(nodes, " and ")
+	}
+	if s.Duplicates > 0 {
+		text += fmt.Sprintf("; the topic left out %s meanwhile", cli.Plural(s.Duplicates, "duplicate"))
 	}
 	if s.Empty > 0 {
 		text += fmt.Sprintf("; skipped %s", cli.Plural(s.Empty, "empty record"))

@@ -37,6 +37,15 @@ func TestPub(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
+	t.Run("duplicates that the topic leaves out", func(t *testing.T) {
+		post(t, node.nsqd("/policy/set?pattern=once"), `{"dedupe":"body"}`)
+		post(t, node.nsqd("/topic/create?topic=once"), "")
+		post(t, node.nsqd("/mpub?topic=once"), "a\na")
+		_, _, summary := runTool(t, node, "a\nb\nb\nc", "pub", "once")
+		if !strings.Contains(summary, "sent 4 messages") || !strings.Contains(summary, "left out 2 duplicates") {
+			t.Errorf("got %q, want 4 messages with 2 duplicates", summary)
+		}
+	})
 	t.Run("a table, up to its fault", func(t *testing.T) {
 		status, _, errOut := runTool(t, node, "id;name\r\n1;\"a\nb\"\r\n2\r\n", "pub", "table", "--format=CSV", "--quiet")
 		if status != cli.ExitFault || !strings.Contains(errOut, "line 4: the row has only 1 of 2") || !strings.Contains(errOut, "before it: 1 message") {
