@@ -51,11 +51,67 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 	for _, r := range replies {
 		past := a.lastKnown.storeHistory(r, target(r.member))
 		for i, place := range places[r.member] {
-			h.Series[place].add(past, i, r.member.Name, s.shareThatStays(r.member, names[r.member][i]))
+			name := names[r.member][i]
+			stays := always(s.shareThatStays(r.member, name))
+			if name == "" && r.err == nil && i < len(past.Series) && hasGap(past.Series[i].Depth) { // the node is back
+				stays = a.shareThatStayed(ctx, s, r.member, span, points)
+			}
+			h.Series[place].add(past, i, r.member.Name, stays)
 		}
 	}
 	h.Coverage = replies.coverage("keeps no history because its admin pages are off")
 	return h, nil
+}
+
+// share returns the part of a node's messages that stayed with it in a gap of a series, given the index of a point in the gap.
+type share func(point int) float64
+
+func always(part float64) share { return func(int) float64 { return part } }
+
+func hasGap(values []int64) bool {
+	first := slices.IndexFunc(values, func(v int64) bool { return v >= 0 })
+	return first >= 0 && slices.Min(values[first:]) < 0
+}
+
+// shareThatStayed is shareThatStays for the sum of all topics on a member that is back. It asks the member how many of its messages
+// before each gap were in replicated topics.
+func (a *Admin) shareThatStayed(ctx context.Context, s *MeshState, m *member, span Span, points int) share {
+	names := []string{""}
+	for i := range s.Topics {
+		if t := &s.Topics[i]; t.Safety.Label() == replicated && len(names) < maxSummed {
+			names = append(names, t.Name)
+		}
+	}
+	if len(names) == 1 {
+		return always(1)
+	}
+	past, err := fetch[api.History](ctx, a, m, a.nsqd(m), historyTarget(span, points, names...))
+	if err != nil || len(past.Series) != len(names) {
+		return always(1)
+	}
+	return func(point int) float64 {
+		whole := past.Series[0]
+		for point >= 0 && heldAt(whole, point) < 0 {
+			point--
+		}
+		all := heldAt(whole, point)
+		if all <= 0 {
+			return 1
+		}
+		own := all
+		for _, topic := range past.Series[1:] {
+			own -= max(heldAt(topic, point), 0)
+		}
+		return float64(max(own, 0)) / float64(all)
+	}
+}
+
+// heldAt returns the messages that were waiting or in flight at a point, or a negative number if that is unknown.
+func heldAt(s api.Series, point int) int64 {
+	if point < 0 || point >= min(len(s.Depth), len(s.InFlight)) {
+		return -1
+	}
+	return s.Depth[point] + s.InFlight[point]
 }
 
 // shareThatStays returns the part of a series' messages that stays with a member while it is away. Other nodes count the replicated ones.
@@ -116,8 +172,8 @@ func (c *lastKnown) storeHistory(r reply[api.History], target string) *storedHis
 }
 
 // add merges the i-th series of a node's answer into s, if it exists. Nodes sample independently, so merged values are up to one
-// step apart. stays is the result of shareThatStays.
-func (s *Series) add(p *storedHistory, i int, node string, stays float64) {
+// step apart.
+func (s *Series) add(p *storedHistory, i int, node string, stays share) {
 	if p == nil || i >= len(p.Series) {
 		return
 	}
@@ -169,14 +225,14 @@ func shiftSeries(s api.Series, steps int) api.Series {
 
 // fillGaps replaces unknown values with a share of the last known one, because an unreachable node still has those messages. It returns
 // the periods that it filled.
-func (s *Series) fillGaps(values []int64, node string, stays float64) (gaps []Gap) {
+func (s *Series) fillGaps(values []int64, node string, stays share) (gaps []Gap) {
 	last := int64(-1)
 	for i, v := range values {
 		if v >= 0 || last < 0 {
 			last = v
 			continue
 		}
-		values[i] = int64(math.Round(float64(last) * stays))
+		values[i] = int64(math.Round(float64(last) * stays(i)))
 		end := s.End.Add(-time.Duration(len(values)-1-i) * s.Step)
 		if n := len(gaps); n > 0 && !gaps[n-1].To.Before(end.Add(-s.Step)) {
 			gaps[n-1].To = end

@@ -28,8 +28,8 @@ func TestGraphsKeepDepthOfUnreachableNode(t *testing.T) {
 		} {
 			before := slices.Clone(c.other.Series[0].Depth)
 			s := Series{}
-			s.add(past(0, 1, 1, 1, 1), 0, "n1", 1)
-			s.add(c.other, 0, "n2", 1)
+			s.add(past(0, 1, 1, 1, 1), 0, "n1", always(1))
+			s.add(c.other, 0, "n2", always(1))
 			var gap time.Duration
 			for _, g := range s.Gaps {
 				gap += g.To.Sub(g.From)
@@ -54,9 +54,25 @@ func TestGraphsLeaveReplicatedMessagesToTheNodeThatTookThemOver(t *testing.T) {
 		for series, depths := range map[string][2]int64{"orders:billing": {100, 0}, "invoices": {7, 7}, "": {287, 87}} {
 			var s Series
 			past := &storedHistory{&api.History{StepMs: 10_000, Series: []api.Series{{Depth: []int64{depths[0], -1}}}}, time.Now()}
-			if s.add(past, 0, "n2", state.shareThatStays(state.members.named("n2"), series)); s.Depth[1] != float64(depths[1]) {
+			if s.add(past, 0, "n2", always(state.shareThatStays(state.members.named("n2"), series))); s.Depth[1] != float64(depths[1]) {
 				t.Errorf("series %q: got %v, want %v", series, s.Depth, depths)
 			}
+		}
+	})
+}
+
+func TestGraphOfAllTopicsCountsReplicatedMessagesOnceAfterANodeIsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := replicatedFleet()
+		all := api.Series{Depth: []int64{107, -1, -1, 50, -1, 7}, InFlight: []int64{0, -1, -1, 0, -1, 0}}
+		orders := api.Series{Depth: []int64{100, -1, -1, 20, -1, 0}, InFlight: all.InFlight}
+		f.answers["/history"] = api.History{StepMs: 10_000, Series: []api.Series{all, orders}}
+		h, err := f.admin().History(t.Context(), Hour, 0, Of{Node: "n2"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := h.Series[0].Depth, []float64{107, 7, 7, 50, 30, 7}; !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
 		}
 	})
 }

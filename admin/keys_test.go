@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -56,6 +57,12 @@ func TestHomeThatIsDownNeedsAttention(t *testing.T) {
 				}
 				if grave != oneIf(c.why != "") {
 					t.Errorf("the alerts are %+v", s.Alerts())
+				}
+				stops := func(w string) bool {
+					return strings.HasPrefix(w, "the topic orders refuses publishes") || strings.HasPrefix(w, "no quorum for the topic orders")
+				}
+				if r := s.Risk(); slices.ContainsFunc(r.Warnings(), stops) != (c.why != "") || c.why != "" && len(r.Advice) == 0 {
+					t.Errorf("the risk has the warnings %q and the advice %q", r.Warnings(), r.Advice)
 				}
 			})
 		})

@@ -109,7 +109,7 @@ func TestNsqadminAPIActs(t *testing.T) {
 		"create a bad channel":         {AdminRole, "POST", "/api/topics", `{"topic":"t","channel":"a b"}`, 400, "INVALID_CHANNEL", ""},
 		"pause a topic":                {AdminRole, "POST", "/api/topics/topic-a", `{"action":"pause"}`, 200, "", "/topic/pause?topic=topic-a"},
 		"resume a channel":             {AdminRole, "POST", "/api/topics/topic-a/c", `{"action":"unpause"}`, 200, "", "/channel/unpause?channel=c&topic=topic-a"},
-		"empty a channel":              {AdminRole, "POST", "/api/topics/topic-a/c", `{"action":"empty"}`, 200, "", "/channel/empty?channel=c&topic=topic-a"},
+		"empty a channel":              {AdminRole, "POST", "/api/topics/topic-a/c", `{"action":"empty"}`, 200, "", "/channel/empty?channel=c&scope=local&topic=topic-a"},
 		"explode a channel":            {AdminRole, "POST", "/api/topics/topic-a/c", `{"action":"explode"}`, 400, "INVALID_ACTION", ""},
 		"pause an unknown topic":       {AdminRole, "POST", "/api/topics/gone", `{"action":"pause"}`, 502, "UPSTREAM_ERROR", ""},
 		"delete a topic":               {AdminRole, "DELETE", "/api/topics/topic-a", "", 200, "", "/topic/delete?topic=topic-a"},

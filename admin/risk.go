@@ -13,10 +13,17 @@ import (
 // Risk says what the nodes that are down mean for messages, and what the failure of each other node would.
 type Risk struct {
 	Coverage
-	Nodes   []NodeRisk         `json:"nodes"`   // those that are down first, then by name
-	Stopped []api.JournalTopic `json:"stopped"` // replicated topics with a journal that has no quorum; at least so many messages wait in those
-	AtRisk  []string           `json:"at_risk"` // replicated topics that one more failure stops
-	Advice  []string           `json:"advice"`  // what to do, human-readable; empty if all is well
+	Nodes    []NodeRisk         `json:"nodes"`    // those that are down first, then by name
+	Stopped  []api.JournalTopic `json:"stopped"`  // replicated topics with a journal that has no quorum; at least so many messages wait in those
+	AtRisk   []string           `json:"at_risk"`  // replicated topics that one more failure stops
+	Homeless []Homeless         `json:"homeless"` // other topics that refuse publishes, because their home is down
+	Advice   []string           `json:"advice"`   // what to do, human-readable; empty if all is well
+}
+
+// Homeless names the topics whose home is down for one reason.
+type Homeless struct {
+	Topics []string `json:"topics"`
+	Why    string   `json:"why"` // said of one topic, human-readable
 }
 
 // NodeRisk divides the messages of one node.
@@ -39,7 +46,7 @@ type TopicStakes struct {
 // Risk returns what is at stake on each node.
 func (s *MeshState) Risk() *Risk {
 	r := &Risk{Coverage: s.Coverage, Nodes: []NodeRisk{}, Advice: []string{}}
-	r.Stopped, r.AtRisk = s.stoppedTopics(), s.topicsIn(AtRisk)
+	r.Stopped, r.AtRisk, r.Homeless = s.stoppedTopics(), s.topicsIn(AtRisk), s.homelessTopics()
 	for _, m := range s.members {
 		r.Nodes = append(r.Nodes, s.riskOf(m))
 	}
@@ -104,13 +111,38 @@ func (s *MeshState) stoppedTopics() []api.JournalTopic {
 	return all
 }
 
+// homelessTopics returns the topics whose home is down, except those that stoppedTopics has because it lacks a quorum.
+func (s *MeshState) homelessTopics() []Homeless {
+	all := []Homeless{}
+	for i := range s.Topics {
+		t := &s.Topics[i]
+		home := t.Safety.Home
+		if home == nil || home.Down == "" || t.Safety.CopyState == Halted {
+			continue
+		}
+		at := slices.IndexFunc(all, func(h Homeless) bool { return h.Why == home.Down })
+		if at < 0 {
+			at, all = len(all), append(all, Homeless{Why: home.Down})
+		}
+		all[at].Topics = append(all[at].Topics, t.Name)
+	}
+	return all
+}
+
 // Down returns the nodes that do not answer.
 func (r *Risk) Down() []NodeRisk {
 	return slices.DeleteFunc(slices.Clone(r.Nodes), func(n NodeRisk) bool { return !n.Down })
 }
 
-// Warnings says which replicated topics have stopped, and which the next failure stops.
+// Warnings says which topics have stopped, and which replicated ones the next failure stops.
 func (r *Risk) Warnings() (all []string) {
+	for _, h := range r.Homeless {
+		subject := theTopics(h.Topics)
+		if len(h.Topics) > 1 {
+			subject = "each of " + subject
+		}
+		all = append(all, subject+" refuses publishes: "+h.Why)
+	}
 	for _, a := range copyAlerts(r.Stopped, r.AtRisk) {
 		all = append(all, a.Text)
 	}
@@ -201,6 +233,9 @@ func (r *Risk) advise() (all []string) {
 		all = append(all, "Only if the missing nodes can never return, deliver from the last copy with `nsqmesh journal recover`. That may lose the latest messages.")
 	} else if len(r.Stopped) > 0 {
 		all = append(all, "Only if most copies of a journal are damaged, deliver from the best one with `nsqmesh journal recover`. That may lose the latest messages.")
+	}
+	if len(r.Homeless) > 0 {
+		all = append(all, "Only if a home can never return, choose another one with `nsqmesh policy change PATTERN home=auto`. `nsqmesh policy list` shows the patterns.")
 	}
 	if len(volatile) > 0 {
 		all = append(all, fmt.Sprintf("Publish the lost messages again if you can. `nsqmesh policy change %s durability=disk` keeps them through the next crash.", volatile[0]))

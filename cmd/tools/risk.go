@@ -27,8 +27,8 @@ usage: nsqmesh risk [options] [NODE]
 
 A message counts once, however many channels wait for it. The numbers of a node
 that is down are those that the other nodes remember, with their age. It fails
-(exit status 1) if a node is down, or if a replicated topic has stopped or would
-with the next failure.
+(exit status 1) if a node or the home of a topic is down, or if a replicated
+topic has stopped or would with the next failure.
 `
 
 // Risk returns the command that says what is at risk.
@@ -117,6 +117,9 @@ func riskError(r *admin.Risk) error {
 	var reasons []string
 	for _, n := range r.Down() {
 		reasons = append(reasons, n.Node+" is down")
+	}
+	if len(r.Homeless) > 0 {
+		reasons = append(reasons, "the home of some topics is down")
 	}
 	if len(r.Stopped) > 0 {
 		reasons = append(reasons, "replicated topics have no quorum")
