@@ -18,6 +18,7 @@ import (
 // Each line is an address, then "#" and the other fields in JSON. Earlier releases read it as a seed file with comments.
 type membersFile struct {
 	text     string // what the file holds
+	listed   bool   // it has listed members
 	readOnly bool   // the file is of a later release: not written
 }
 
@@ -44,7 +45,7 @@ func (f *membersFile) load(n *node) {
 	if err == nil {
 		known, err = parseMembers(string(b), time.Now())
 	}
-	f.readOnly = errors.Is(err, errLaterFormat)
+	f.readOnly, f.listed = errors.Is(err, errLaterFormat), len(known) > 0
 	if err != nil {
 		n.log.Warn("failed to read last known members, going on with the seeds", "file", n.cfg.MembersFile, "err", err)
 	}
@@ -93,7 +94,7 @@ func (f *membersFile) save(n *node) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s%d\n", membersHeader, fileFormat)
 	known := n.table.members()
-	if len(known) == 0 { // keep the members that the file already lists
+	if f.listed = f.listed || len(known) > 0; !f.listed { // a node that has always been alone needs no file
 		return
 	}
 	for _, o := range known {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 	"net/http"
-	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -29,11 +28,6 @@ func (a *Nsqd) backupState(*http.Request, *params) (any, error) {
 	state := a.Node.BackupState()
 	for _, j := range a.Journals() {
 		state.Copies = append(state.Copies, j.ID)
-	}
-	for id, name := range a.MemberNames() { // a node that has just started has no registry of the others, and would seem to be the whole mesh
-		if !slices.ContainsFunc(state.Members, func(m backup.Member) bool { return m.ID == id }) {
-			state.Members = append(state.Members, backup.Member{ID: id, Name: name, Remembered: true})
-		}
 	}
 	return state, nil
 }

@@ -22,7 +22,7 @@ type Mesh interface {
 	// Members returns the members as gossip sees them. isolated means that this node reaches no other member; silent members then
 	// still count as alive.
 	Members() (all []api.Member, isolated bool)
-	Names() map[string]string // of the other members by id, also of those that only an earlier run of this node has met
+	// Registry returns the members as the registry sees them, with those that it only remembers.
 	Registry() (hash uint64, documents []registry.DocumentStatus)
 	// RegistryHash fetches the hash of a member's registry, which is equal on members that are in sync.
 	RegistryHash(ctx context.Context, id string) (uint64, error)
@@ -81,8 +81,8 @@ func (a *lookupdAPI) compare(ctx context.Context, members []api.Member, own uint
 
 func hex64(n uint64) string { return fmt.Sprintf("%016x", n) }
 
-// mergeMembers merges the member data of gossip and the registry. A node that gossip has forgotten is listed as long as its document is
-// kept.
+// mergeMembers merges the member data of gossip and the registry. A node that gossip has not met since the start has the status
+// unknown.
 func mergeMembers(members []api.Member, documents []registry.DocumentStatus) []api.Member {
 	list := append([]api.Member{}, members...)
 	at := map[string]int{}
@@ -130,12 +130,8 @@ func (a *lookupdAPI) forget(_ *http.Request, q *params) (any, error) {
 	}
 	members, _ := a.Mesh.Members()
 	_, documents := a.Mesh.Registry()
-	members = mergeMembers(members, documents)
-	for id, name := range a.Mesh.Names() {
-		members = append(members, api.Member{ID: id, Name: name})
-	}
 	var err error = errNodeNotFound
-	for _, m := range members {
+	for _, m := range mergeMembers(members, documents) {
 		if !slices.Contains([]string{m.ID, m.Name, m.Address}, node) {
 			continue
 		}

@@ -279,12 +279,11 @@ func (m fakeMesh) Members() ([]api.Member, bool) {
 	return list, m.isolated
 }
 
-func (fakeMesh) Names() map[string]string { return map[string]string{"unmet": "node-unmet"} }
-
 func (m fakeMesh) Registry() (uint64, []registry.DocumentStatus) {
 	return m.own, []registry.DocumentStatus{
 		{Owner: "a", Node: registry.Node{Version: "1.2.3", Zone: "z", LookupHTTPPort: 4161}, Generation: 3, Version: 9, Entries: 4},
 		{Owner: "gone", Node: registry.Node{Name: "node-gone"}, Generation: 1, Version: 1},
+		{Owner: "unmet", Node: registry.Node{Name: "node-unmet"}, Remembered: true},
 	}
 }
 

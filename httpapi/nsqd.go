@@ -81,9 +81,6 @@ type NsqdOptions struct {
 	// Disconnect closes the connections from a remote address and returns how many there were.
 	Disconnect func(address string) int
 
-	// MemberNames returns the name of each other member of the mesh by its id, also of those that are away.
-	MemberNames func() map[string]string
-
 	NotReady func() []string // returns why the node should get no messages
 	Metrics  http.Handler    // of Prometheus
 	Draining Draining

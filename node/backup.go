@@ -22,7 +22,11 @@ func (n *Node) BackupState() backup.State {
 	journals := n.o.Queues.Journals
 	s := backup.State{ID: n.registry.ID(), Moves: journals.Moves(), Draining: !n.Ready(), MaxMsgSize: n.o.MaxMsgSize, Policies: n.Policies()}
 	able, local := n.nodesWith(backsUp), n.nodesWith(hasLocalJournal)
-	for _, doc := range n.registry.Documents() {
+	for _, doc := range n.registry.Members() {
+		if doc.Remembered {
+			s.Members = append(s.Members, backup.Member{ID: doc.Owner, Name: doc.Node.Name, Remembered: true})
+			continue
+		}
 		self := doc.Owner == s.ID
 		if self {
 			s.Generation = doc.Generation

@@ -106,7 +106,7 @@ type asking struct {
 
 func (n *Node) newAsking(ctx context.Context, nodes []string) (*asking, error) {
 	a := &asking{Node: n, patience: time.Now().Add(takeoverPatience), silent: map[string]bool{}, missing: map[string]string{}}
-	docs := n.registry.Documents()
+	docs := n.registry.Members()
 	for _, name := range nodes {
 		i := slices.IndexFunc(docs, func(d registry.DocumentStatus) bool {
 			return d.Node.Name == name || d.Owner == name || httpAddress(d) == name
@@ -132,7 +132,9 @@ func httpAddress(d registry.DocumentStatus) string {
 // round returns the answers of the nodes, and notes those that are missing. It asks again while a replicated journal is being taken over.
 func (a *asking) round(ctx context.Context, q *search.Question) (answers []search.Answer) {
 	for {
-		docs := slices.DeleteFunc(a.registry.Documents(), func(d registry.DocumentStatus) bool { return a.only != nil && !slices.Contains(a.only, d.Owner) })
+		docs := slices.DeleteFunc(a.registry.Members(), func(d registry.DocumentStatus) bool {
+			return a.only != nil && !slices.Contains(a.only, d.Owner) || d.Remembered && d.Alive // it is joining
+		})
 		replies, able := make([]roundAnswer, len(docs)), a.nodesWith(searches)
 		var calls sync.WaitGroup
 		for i, d := range docs {

@@ -97,6 +97,7 @@ func (allAlive) Broadcast([]byte)              {}
 func (allAlive) Alive(string) bool             { return true }
 func (allAlive) Forgotten(string) bool         { return false }
 func (allAlive) Missing() map[string]time.Time { return nil }
+func (allAlive) Names() map[string]string      { return nil }
 func (allAlive) Expect(string, time.Time)      {}
 
 // syncRegistries brings each of the nodes up to date with the others.

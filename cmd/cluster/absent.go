@@ -34,7 +34,7 @@ type Absent struct {
 func AbsentOf(members []api.Member) []Absent {
 	all := []Absent{}
 	for i := range members {
-		if m := &members[i]; !m.Present() && m.TCPPort+m.HTTPPort > 0 {
+		if m := &members[i]; !m.Present() && (m.TCPPort+m.HTTPPort > 0 || m.Status == "unknown") {
 			all = append(all, Absent{label(m), m.Status, m.StatusForMs, joinPort(m.BroadcastAddress, m.TCPPort), HTTPOf(m), m.Hostname})
 		}
 	}

@@ -77,10 +77,8 @@ func (m members) Members() (all []api.Member, isolated bool) {
 	return all, m.mesh.Stats().Isolated
 }
 
-func (m members) Names() map[string]string { return m.mesh.Names() }
-
 func (m members) Registry() (uint64, []registry.DocumentStatus) {
-	return m.registry.Hash(), m.registry.Documents()
+	return m.registry.Hash(), m.registry.Members()
 }
 
 var errShortHash = errors.New("answer is not a registry hash")

@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"os"
+	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -46,4 +50,41 @@ func TestAFullMeshRefusesANode(t *testing.T) {
 			t.Error("the others know the node that was refused")
 		}
 	}
+}
+
+func TestNodeThatStartsAloneNamesTheOthersAsMissing(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t)
+	mustPost(t, "", a.Addresses().HTTP+"/policy/set?pattern=orders", `{"retain":"1h"}`)
+	mustPost(t, "", a.Addresses().HTTP+"/pub?topic=orders", "x")
+	listsB := func() bool {
+		text, _ := os.ReadFile(a.file(membersFile))
+		return strings.Contains(string(text), b.id)
+	}
+	waitFor(t, "the members to be saved", listsB)
+	a.stop()
+	b.stop()
+	alone := startNode(t, func(o *Options) { o.NodeName, o.DataPath = "a", a.opts.DataPath })
+	at := alone.Addresses()
+	for url, want := range map[string]string{
+		at.LookupHTTP + "/mesh":                 `"name":"b"`,
+		at.HTTP + "/backup":                     `"remembered":true`,
+		at.HTTP + "/messages/find?topic=orders": "is down",
+		at.AdminHTTP + "/api/v1/risk":           "Start b again",
+	} {
+		waitFor(t, url+" to say "+want, func() bool {
+			_, text := call(t, "", "GET", url, "")
+			return strings.Contains(text, want)
+		})
+	}
+	answer, err := http.Get("http://" + at.HTTP + "/messages?topic=orders&from=start")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	if got := answer.Header.Get(api.MissingHeader); got != "b" {
+		t.Errorf("/messages names %q as missing, want b", got)
+	}
+	mustPost(t, "", at.LookupHTTP+"/mesh/forget?node=b", "")
+	waitFor(t, "the last other member to be forgotten for good", func() bool { return !listsB() })
 }

@@ -26,7 +26,7 @@ func (s *Server) startNsqd() error {
 	o := httpapi.NsqdOptions{
 		Queues: relayedQueues{s.broker.Broker, s}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
-		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals, Disk: s.diskUse, MemberNames: s.memberNames,
+		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals, Disk: s.diskUse,
 		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
 	}
 	if s.admin != nil {
@@ -78,13 +78,6 @@ func (s *Server) info() api.Info {
 		MaxHeartbeatInterval: o.MaxHeartbeatInterval, MaxOutputBufferSize: o.MaxOutputBufferSize,
 		MaxOutputBufferTimeout: o.MaxOutputBufferTimeout, MaxDeflateLevel: o.MaxDeflateLevel,
 	}
-}
-
-func (s *Server) memberNames() map[string]string {
-	if s.mesh == nil {
-		return nil
-	}
-	return s.mesh.Names()
 }
 
 // vitals returns the response of GET /vitals.

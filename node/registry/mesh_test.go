@@ -24,6 +24,7 @@ type lossyMembership struct {
 func (w lossyMembership) Alive(string) bool             { return true }
 func (w lossyMembership) Forgotten(string) bool         { return false }
 func (w lossyMembership) Missing() map[string]time.Time { return nil }
+func (w lossyMembership) Names() map[string]string      { return nil }
 func (w lossyMembership) Expect(string, time.Time)      {}
 
 func (w lossyMembership) Broadcast(chunk []byte) {

@@ -54,6 +54,8 @@ type Membership interface {
 	Forgotten(owner string) bool
 	// Missing returns the nodes that are neither alive nor forgotten, and since when.
 	Missing() map[string]time.Time
+	// Names returns the name of each other node by its id, also of those that only an earlier run of this node has met.
+	Names() map[string]string
 	// Expect records a node as missing if it is unknown so far.
 	Expect(owner string, since time.Time)
 }

@@ -33,6 +33,8 @@ func (c *fakeMembership) Missing() map[string]time.Time {
 	return missing
 }
 
+func (c *fakeMembership) Names() map[string]string { return nil }
+
 func (c *fakeMembership) Expect(owner string, since time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,19 +15,47 @@ type DocumentStatus struct {
 	Generation, Version uint64
 	Entries             int
 	Alive               bool
+	Remembered          bool // there is no document, as after a restart: only Owner, Node.Name and Alive are known
 }
 
 // Documents returns the state of all documents that this node has, sorted by owner.
 func (r *Registry) Documents() []DocumentStatus {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	return r.documents(func(*document) bool { return true })
 }
 
-// Holders returns the state of the documents whose owners have a topic, those that are away included.
+// Members is like Documents, followed by the nodes that are only remembered. Whoever reports on the whole mesh needs them: a node that has
+// just started would otherwise seem to be all of it.
+func (r *Registry) Members() []DocumentStatus {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return append(r.documents(func(*document) bool { return true }), r.remembered()...)
+}
+
+// Holders returns the members that have a topic, those that are away included. One that is away and only remembered may have any topic.
 func (r *Registry) Holders(topic string) []DocumentStatus {
-	return r.documents(func(d *document) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	holders := r.documents(func(d *document) bool {
 		e, has := d.entries[key(kindTopic, topic)]
 		return has && !e.deleted
 	})
+	return append(holders, slices.DeleteFunc(r.remembered(), func(d DocumentStatus) bool { return d.Alive })...)
+}
+
+// remembered returns the members without a document, sorted by id. r.mu is held.
+func (r *Registry) remembered() (list []DocumentStatus) {
+	if r.members == nil {
+		return nil
+	}
+	names := r.members.Names()
+	for _, id := range slices.Sorted(maps.Keys(names)) {
+		if r.docs.all[id] == nil {
+			list = append(list, DocumentStatus{Owner: id, Node: Node{Name: names[id]}, Alive: r.members.Alive(id), Remembered: true})
+		}
+	}
+	return list
 }
 
 // Lacks returns those of a topic's channels that a node has not registered.
@@ -46,9 +74,8 @@ func (r *Registry) Lacks(owner, topic string, channels []string) (missing []stri
 	return missing
 }
 
+// documents returns the state of some documents, sorted by owner. r.mu is held.
 func (r *Registry) documents(which func(*document) bool) []DocumentStatus {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	list := make([]DocumentStatus, 0, len(r.docs.all))
 	for _, owner := range slices.Sorted(maps.Keys(r.docs.all)) {
 		d := r.docs.all[owner]
