@@ -73,8 +73,8 @@ func hasGap(values []int64) bool {
 	return first >= 0 && slices.Min(values[first:]) < 0
 }
 
-// shareThatStayed is shareThatStays for the sum of all topics on a member that is back. It asks the member how many of its messages
-// before each gap were in replicated topics.
+// shareThatStayed is like shareThatStays, for the sum of all topics on a member that is back. It asks the member how many of its
+// messages before each gap were in replicated topics.
 func (a *Admin) shareThatStayed(ctx context.Context, s *MeshState, m *member, span Span, points int) share {
 	names := []string{""}
 	for i := range s.Topics {

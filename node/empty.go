@@ -17,8 +17,8 @@ const (
 // emptying names the channel to empty at a topic's home, or the topic queue if Channel is empty.
 type emptying struct{ Topic, Channel string }
 
-// Empty drops the messages of a channel, or those of the topic queue if channel is empty. Like a stock nsqd it drops all that was
-// published through this node. So it also empties the topic's home, unless the change is for this node alone.
+// Empty drops the messages of a channel, or those of the topic queue if channel is empty. On a stock nsqd that covers everything that was
+// published through it. So Empty also empties the topic's home, unless the change is for this node alone.
 func (n *Node) Empty(ctx context.Context, topic, channel string) error {
 	t := n.broker.FindTopic(topic)
 	if t == nil {

@@ -61,7 +61,7 @@ func (c *Channel) timeOut(slot uint32, back []message.Message) []message.Message
 	return c.endFlight(slot, TimedOut, c.retryDelay(m, 0), back)
 }
 
-// own returns how much a message adds to the channel's counts: 1, or 0 if it was relayed, because then the node that has it counts it.
+// own returns 1 for a message of this node and 0 for a relayed one, which only its owner counts.
 func own(m *message.Message) int {
 	if m.Origin == message.FromRelay {
 		return 0
