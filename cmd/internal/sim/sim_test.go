@@ -140,8 +140,9 @@ func TestSearch(t *testing.T) {
 			}
 			continue
 		}
-		tried++
+		before := tried
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			tried++
 			began := time.Now()
 			f := try(t, script)
 			if searched += time.Since(began); f.promise == "" {
@@ -152,6 +153,9 @@ func TestSearch(t *testing.T) {
 			t.Errorf("found after %v and %d seeds; the trace is in %s\n# %s\n# fails: %s\n%v", searched.Round(time.Second), tried, f.save(t), f.how,
 				f.promise, script)
 		})
+		if tried == before { // as with -failfast after a failure
+			break
+		}
 	}
 	t.Logf("%d of %d seeds failed in %v, from %d on", failed, tried, searched.Round(time.Second), *firstSeed)
 }
