@@ -100,6 +100,11 @@ func (n *Node) homeError(home policy.Home, last error) error {
 
 func (n *Node) isHome(h policy.Home) bool { return h.Replicas == 1 && h.ID == n.registry.ID() }
 
+// leadsHome is like isHome, and also true for a journal that this node leads now.
+func (n *Node) leadsHome(h policy.Home) bool {
+	return n.isHome(h) || h.Replicas > 1 && n.o.Queues.Journals.Leads(h.ID)
+}
+
 // sendHome offers a batch to the node that has last led a home, and then to the others, until the result is final.
 func (n *Node) sendHome(h *homeward) error {
 	failed, home := errNoOtherNode, h.home

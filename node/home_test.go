@@ -1,7 +1,9 @@
 package node
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -9,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -181,6 +184,31 @@ func TestHomeCreatesItsTopicsBeforeTheFirstPublish(t *testing.T) {
 		time.Sleep(time.Second)
 		if err := home.findHere("t", "billing"); err != nil || home.broker.FindTopic("homeless") != nil {
 			t.Errorf("the home has %q, want only its own topic, with the channel", home.contents())
+		}
+	})
+}
+
+func TestLeaderOfAReplicatedHomeCreatesItsTopicsToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const id = "00000000000000aa"
+		leader, other := newNode(t, 1), newNode(t, 2)
+		for _, n := range []*testNode{leader, other, newNode(t, 3)} {
+			n.registry.SetNote(registry.JournalNote, []byte("1"))
+			syncRegistries(t, n, leader)
+		}
+		j, err := journal.Open(journal.Options{Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+		must(t, err)
+		t.Cleanup(func() { must(t, j.Close()) })
+		must(t, leader.o.Queues.Journals.AddJournal(id, j, 3, true))
+		leader.o.OwnJournal = func(context.Context, string, int) (string, error) { return id, nil }
+		_, err = leader.ChangePolicy(t.Context(), policy.Change{Verb: policy.Replace, Pattern: "t", Set: policy.Policy{"key": "body", "replicas": "3"}})
+		must(t, err)
+		go leader.RunMissing(t.Context())
+		must(t, other.CreateTopic(t.Context(), "t"))
+		syncRegistries(t, other, leader)
+		time.Sleep(time.Second)
+		if leader.broker.FindTopic("t") == nil {
+			t.Error("the leader of the home lacks its topic")
 		}
 	})
 }

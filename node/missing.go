@@ -47,7 +47,7 @@ func (n *Node) RunMissing(ctx context.Context) error {
 		var changed <-chan struct{}
 		if homes := n.Policies().Homes(); homes != nil {
 			changed = n.registry.View().Changed()
-			if slices.ContainsFunc(homes, n.isHome) {
+			if slices.ContainsFunc(homes, n.leadsHome) {
 				n.copyTopicsOfHome()
 			}
 			n.copyChannelsOfHomes()
@@ -90,12 +90,12 @@ func (n *Node) Copy(topic, channel string) bool {
 	return err == nil
 }
 
-// copyTopicsOfHome creates the topics that other nodes have, and whose home is this node.
+// copyTopicsOfHome creates the topics that other nodes have, and whose home this node leads.
 func (n *Node) copyTopicsOfHome() {
 	view, rules := n.registry.View(), n.Policies()
 	for _, name := range view.Topics() {
 		missing := n.broker.FindTopic(name) == nil && !names.Ephemeral(name)
-		if missing && len(view.Topic(name).Nodes()) > 0 && n.isHome(rules.For(name).Home) {
+		if missing && len(view.Topic(name).Nodes()) > 0 && n.leadsHome(rules.For(name).Home) {
 			n.Copy(name, "")
 		}
 	}

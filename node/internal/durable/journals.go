@@ -235,6 +235,9 @@ func (js *Journals) usersOf(j *openJournal) []*Topic {
 // isOpen is false for a journal that another node leads by now.
 func (js *Journals) isOpen(j *openJournal) bool { return js.opened()[j.name] == j }
 
+// Leads reports whether this node leads a replicated journal.
+func (js *Journals) Leads(id string) bool { return js.opened()[id] != nil }
+
 // wanted returns the name of the journal for messages that are published under a policy. It is empty if they are not durable, or
 // if this node leads no replicated journal that takes them. It is the topic's home if that is here.
 func (js *Journals) wanted(p *policy.Limits) string {
