@@ -29,6 +29,7 @@ type request struct {
 	Replicas int    `json:"replicas,omitempty"`
 	Server   string `json:"server,omitempty"` // the member that is meant
 	Bytes    int64  `json:"bytes,omitempty"`  // that a new copy may take
+	Most     int    `json:"most,omitempty"`   // copies that the node should have with a new one; 0 is any number
 
 	From       string `json:"from,omitempty"`      // the member that asks, if it compares marks
 	Remembered mark   `json:"remembered,omitzero"` // the latest of Server that it knows
@@ -56,6 +57,7 @@ type answer struct {
 	Members []string `json:"members,omitempty"` // of its group, if it leads
 	Ended   bool     `json:"ended,omitempty"`
 	Owned   string   `json:"owned,omitempty"`   // the journal, for doOwn
+	Busy    bool     `json:"busy,omitempty"`    // it declines an invitation, because it would have more than Most
 	Entries []byte   `json:"entries,omitempty"` // for doSupply
 
 	Mark       mark `json:"mark,omitzero"`       // its latest
@@ -94,7 +96,10 @@ func (r *Replicas) askAll(ctx context.Context, timeout time.Duration, nodes []st
 	return all
 }
 
-var errCannotAccept = errors.New("this node cannot accept a copy now")
+var (
+	errCannotAccept = errors.New("this node cannot accept a copy now")
+	errBusy         = errors.New("this node has more copies than the leader believes")
+)
 
 // Answer answers a call of another node.
 func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, error) {
@@ -106,7 +111,9 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 	switch q.Do {
 	case doInvite:
 		if g == nil {
-			if err := r.accept(q); err != nil {
+			if err := r.accept(q); errors.Is(err, errBusy) {
+				return json.Marshal(answer{Busy: true})
+			} else if err != nil {
 				return nil, err
 			}
 			g = r.group(q.ID)
@@ -181,6 +188,9 @@ func (r *Replicas) accept(q request) error {
 	r.mu.Unlock()
 	if !running || r.yielding.Load() || q.Replicas < 2 || ServerName(q.Owner) == "" {
 		return errCannotAccept
+	}
+	if q.Most > 0 && len(r.announced()) >= q.Most {
+		return errBusy
 	}
 	if !r.hasRoom(q.Bytes) {
 		return fmt.Errorf("its disk has no room for %d MB", q.Bytes>>20)

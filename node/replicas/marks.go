@@ -128,11 +128,11 @@ type marker struct {
 }
 
 // start begins a round in the background, if one is due and none is under way.
-func (m *marker) start(ctx context.Context, st raftstore.MemberStatus) {
+func (m *marker) start(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) {
 	if m.busy.Load() {
 		return
 	}
-	g, nodes := m.g, m.g.r.nodes()
+	g := m.g
 	grown := st.Last != m.last && time.Since(m.at) > markInterval
 	due := slices.DeleteFunc(slices.Clone(st.Members), func(o raftstore.ReplicaStatus) bool {
 		return NodeOf(o.Server) == g.o.Node || !nodes[NodeOf(o.Server)].Alive || g.hasMet(o.Server, nodes, time.Now().Add(-markInterval))

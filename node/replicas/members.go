@@ -45,20 +45,20 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 	timer := time.NewTimer(tick)
 	defer timer.Stop()
 	for ctx.Err() == nil {
-		next := tick
+		next, nodes := tick, g.r.nodes()
 		if m.Leads() {
 			mg.takeover.forgetLeader()
-			if mg.lead(ctx) {
+			if mg.lead(ctx, nodes) {
 				next = catchUpCheck
 			}
 		} else {
-			if soon := mg.takeover.check(ctx, m); soon > 0 {
+			if soon := mg.takeover.check(ctx, m, nodes); soon > 0 {
 				next = min(next, soon)
 			}
 			g.announceMove(0)
 			mg.follow(ctx)
 		}
-		marks.start(ctx, m.Status())
+		marks.start(ctx, m.Status(), nodes)
 		timer.Reset(next)
 		select {
 		case <-ctx.Done():
@@ -90,8 +90,8 @@ func (mg *manager) follow(ctx context.Context) {
 
 // lead performs one of the leader's tasks: a leadership transfer or a change of members. It reports whether there may soon be more to
 // do.
-func (mg *manager) lead(ctx context.Context) (more bool) {
-	st, nodes := mg.member.Status(), mg.g.r.nodes()
+func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (more bool) {
+	st := mg.member.Status()
 	if to, must := mg.successor(st, nodes); to != "" {
 		mg.transferLeadership(ctx, to, must)
 		return false
@@ -172,14 +172,17 @@ func (mg *manager) change(ctx context.Context, what raftstore.Change, server str
 	return nil
 }
 
-// invite makes the first node that accepts it a spare.
+// invite makes the first node that accepts it a spare. One that has more copies by now than its note says declines, because leaders that
+// invite at the same moment would all choose it. The next try has its new note.
 func (mg *manager) invite(ctx context.Context, all []Node) error {
 	s := mg.g.membership()
 	var failed []string
 	for _, c := range all {
 		one, cancel := context.WithTimeout(ctx, inviteTimeout)
-		a, err := mg.g.r.ask(one, c.ID, request{Do: doInvite, ID: s.ID, Owner: s.Owner, Replicas: s.Replicas, Bytes: mg.g.spaceNeeded()})
-		cancel()
+		a, err := mg.g.r.ask(one, c.ID, request{Do: doInvite, ID: s.ID, Owner: s.Owner, Replicas: s.Replicas, Bytes: mg.g.spaceNeeded(), Most: c.copies() + 1})
+		if cancel(); a.Busy {
+			return nil
+		}
 		if err != nil {
 			failed = append(failed, fmt.Sprintf("%s: %v", c.Name, err))
 			continue

@@ -21,15 +21,11 @@ const (
 )
 
 func (r *Replicas) announce() {
-	note, groups := noteVersion, r.all()
-	if len(groups) > 0 && !r.hasRoom(0) { // a node without copies sleeps, and would not take it back
+	note := noteVersion
+	if len(r.all()) > 0 && !r.hasRoom(0) { // a node without copies sleeps, and would not take it back
 		note += string(noteFull)
 	}
-	for _, g := range groups {
-		s := g.currentState()
-		if s.Ended != 0 || strings.Count(note, " ") == maxAnnounced {
-			continue
-		}
+	for _, s := range r.announced() {
 		note += " " + s.ID + "/" + ServerName(s.Server)
 		if s.Damaged {
 			note += string(noteDamaged)
@@ -42,6 +38,16 @@ func (r *Replicas) announce() {
 		r.note = note
 		r.o.Announce(note)
 	}
+}
+
+// announced returns the states of the copies that the note names.
+func (r *Replicas) announced() (all []state) {
+	for _, g := range r.all() {
+		if s := g.currentState(); s.Ended == 0 && len(all) < maxAnnounced {
+			all = append(all, s)
+		}
+	}
+	return all
 }
 
 // isFull reports whether a node's disk is nearly full.

@@ -121,3 +121,14 @@ func TestSpareIsRemovedWhenItsMemberReturns(t *testing.T) {
 		}
 	})
 }
+
+func TestJournalsThatBeginTogetherSpreadTheirCopiesWithoutMoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, strings.Split("abcdefghijklmnop", "")...)
+		wait(inviteDelay + 3*tick) // before any copy may move
+		copies, _ := w.spread()
+		if all := slices.Collect(maps.Values(copies)); slices.Min(all) < 2 || slices.Max(all) > 4 {
+			t.Errorf("got copies %v, want about three on each node", copies)
+		}
+	})
+}

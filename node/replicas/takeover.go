@@ -29,8 +29,8 @@ type takeover struct {
 }
 
 // check holds an election if it is this member's turn. It returns when to call it again, or 0.
-func (t *takeover) check(ctx context.Context, m Member) time.Duration {
-	st, nodes := m.Status(), t.g.r.nodes()
+func (t *takeover) check(ctx context.Context, m Member, nodes map[string]Node) time.Duration {
+	st := m.Status()
 	if st.Leader != "" && (st.Leader != t.leader || st.Term != t.term) {
 		*t = takeover{g: t.g, leader: st.Leader, term: st.Term, electedAt: t.electedAt}
 	}
