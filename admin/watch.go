@@ -16,6 +16,7 @@ import (
 const (
 	memberInterval = 2 * time.Second  // interval between checks of the member list
 	pollInterval   = 30 * time.Second // interval of background polls of each node
+	smallMesh      = 10               // in a larger mesh that interval grows, so that a node at rest does not cost more there
 )
 
 // Run records member events and regularly polls each member's counters, so that the pages can show them while it is unreachable. It
@@ -39,6 +40,7 @@ func (a *Admin) Run(ctx context.Context) error {
 			w.checkMembers(ctx)
 		case <-pollTick.C:
 			a.pollNodes(ctx)
+			pollTick.Reset(pollInterval * time.Duration(max(len(w.known), smallMesh)) / smallMesh)
 		}
 	}
 }
