@@ -21,7 +21,7 @@ func Plan(seed uint64) Script {
 	}
 	p.otherSettings = pick(p, features...).settings
 	fill := publishing
-	if p.IntN(4) == 0 {
+	if p.IntN(4) == 0 || strings.HasPrefix(p.storage, "replicas") && p.IntN(3) == 0 { // busy consumers keep journals from their owners
 		fill = []move{(*planner).keepBusy}
 	}
 	keys := seed%3 == 0
@@ -119,6 +119,7 @@ var faults = []move{
 	(*planner).restartAll,
 	(*planner).restartAll,
 	(*planner).restartInTurn,
+	(*planner).cutAll,
 	func(p *planner) {
 		restart("lose node=%d how={cleanly,kill,power-cut,wipe,damage,damage}")(p)
 		p.add("{heal,forget,join}")
@@ -300,6 +301,13 @@ func (p *planner) restartAll() {
 		p.add("start node=%d", node+1)
 		p.add("wait for={1ms,1ms,1ms,1ms,1s,4s}")
 	}
+}
+
+// cutAll is a short failure of the whole network, after which any node may lead any journal.
+func (p *planner) cutAll() {
+	onEveryNode("cut node=%d")(p)
+	p.add("wait for={2s,3s,6s}")
+	p.add("heal")
 }
 
 // restartInTurn is a rolling restart that does not always wait long enough.
