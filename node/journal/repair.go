@@ -27,9 +27,8 @@ func (r *Replica) load(s *shelf, at *run) (*piece, error) {
 	}
 	files := r.files.NewReader()
 	defer files.Close()
-	p, err := at.read(files)
+	p, err := at.readToKeep(files)
 	if err == nil {
-		p.separate()
 		r.cache.add(at, p)
 		return p, nil
 	}

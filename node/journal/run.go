@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -69,7 +70,10 @@ func (r *reader) describeRun(first uint64, at wal.Place) (one *run, deferred []c
 }
 
 // bytes reads the run and verifies its checksum.
-func (r *run) bytes(from *wal.Reader) ([]byte, error) {
+func (r *run) bytes(from *wal.Reader) ([]byte, error) { return r.bytesIn(nil, from) }
+
+// bytesIn is like bytes, and uses a buffer if that is large enough.
+func (r *run) bytesIn(buffer []byte, from *wal.Reader) ([]byte, error) {
 	if r.at.File == "" {
 		return nil, fmt.Errorf("%w: another member could not read these messages", wal.ErrDamaged)
 	}
@@ -77,8 +81,8 @@ func (r *run) bytes(from *wal.Reader) ([]byte, error) {
 	if r.headed {
 		at.Offset, length = at.Offset-4, length+4
 	}
-	b, err := from.Read(at, length)
-	if err != nil {
+	b := slices.Grow(buffer[:0], length)[:length]
+	if err := from.Read(at, b); err != nil {
 		return nil, err
 	}
 	if r.headed {
@@ -97,6 +101,42 @@ func (r *run) read(from *wal.Reader) (*piece, error) {
 		return nil, err
 	}
 	return r.decode(b)
+}
+
+var readBuffers = sync.Pool{New: func() any { return new([2 * runBytes]byte) }}
+
+// readToKeep is like read, but only a few bodies share an allocation, so that one message in flight does not keep all the others.
+func (r *run) readToKeep(from *wal.Reader) (*piece, error) {
+	buffer := readBuffers.Get().(*[2 * runBytes]byte)
+	defer readBuffers.Put(buffer)
+	b, err := r.bytesIn(buffer[:], from)
+	if err != nil {
+		return nil, err
+	}
+	p, err := r.decode(b)
+	if err == nil {
+		copyBodies(p.messages)
+	}
+	return p, err
+}
+
+// copyBodies moves bodies to new memory, in groups of a few kilobytes.
+func copyBodies(all []message.Message) {
+	const groupBytes = 4 << 10
+	for len(all) > 0 {
+		n, size := 1, len(all[0].Body)
+		for ; n < len(all) && size+len(all[n].Body) <= groupBytes; n++ {
+			size += len(all[n].Body)
+		}
+		var group strings.Builder
+		group.Grow(size)
+		for i := range all[:n] {
+			begin := group.Len()
+			group.WriteString(all[i].Body)
+			all[i].Body = group.String()[begin:]
+		}
+		all = all[n:]
+	}
 }
 
 func (r *run) decode(b []byte) (*piece, error) {
@@ -126,13 +166,6 @@ type piece struct {
 	first    uint64
 	messages []message.Message
 	numbers  []uint64 // of the messages, if there are gaps
-}
-
-// separate gives each body its own memory, so that one message in flight does not keep the others.
-func (p *piece) separate() {
-	for i := range p.messages {
-		p.messages[i].Body = strings.Clone(p.messages[i].Body)
-	}
 }
 
 func (p *piece) number(i int) uint64 {

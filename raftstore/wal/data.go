@@ -33,8 +33,8 @@ type Reader struct {
 // NewReader returns a Reader, which has to be closed.
 func (s *Store) NewReader() *Reader { return &Reader{s, map[string]files.Handle{}} }
 
-// Read returns the bytes at a place. It returns ErrDamaged if they are not there, and ErrUnreadable after any other error.
-func (r *Reader) Read(at Place, length int) (b []byte, err error) {
+// Read fills b with the bytes at a place. It returns ErrDamaged if they are not there, and ErrUnreadable after any other error.
+func (r *Reader) Read(at Place, b []byte) (err error) {
 	const mostOpen = 8
 	file := r.open[at.File]
 	if file == nil {
@@ -44,17 +44,17 @@ func (r *Reader) Read(at Place, length int) (b []byte, err error) {
 		file, err = r.store.o.Disk.Open(r.store.path(at.File), os.O_RDONLY)
 	}
 	if err == nil {
-		r.open[at.File], b = file, make([]byte, length)
+		r.open[at.File] = file
 		var n int
-		if n, err = file.ReadAt(b, at.Offset); n == length {
-			return b, nil
+		if n, err = file.ReadAt(b, at.Offset); n == len(b) {
+			return nil
 		}
 	}
 	kind := ErrUnreadable
 	if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
 		kind = ErrDamaged
 	}
-	return nil, fmt.Errorf("%w: read %d bytes at %d of %s: %w", kind, length, at.Offset, at.File, err)
+	return fmt.Errorf("%w: read %d bytes at %d of %s: %w", kind, len(b), at.Offset, at.File, err)
 }
 
 // Close closes the files. The reader can be used again.

@@ -184,8 +184,8 @@ func (s *Store) readEntry(seg *segment, at entryAt, index uint64, l *raft.Log) e
 	if at.size > 0 {
 		r := s.NewReader()
 		defer r.Close()
-		b, err := r.Read(Place{s.inner("log", seg.File), int64(at.offset)}, int(at.size))
-		if err != nil {
+		b := make([]byte, at.size)
+		if err := r.Read(Place{s.inner("log", seg.File), int64(at.offset)}, b); err != nil {
 			return fmt.Errorf("entry %d: %w", index, err)
 		}
 		if seg.isLegacy() {

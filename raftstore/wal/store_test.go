@@ -179,7 +179,8 @@ func TestCompactionLeavesFilesToTheirUser(t *testing.T) {
 	r := s.NewReader()
 	defer r.Close()
 	all, err := s.Files()
-	if b, _ := r.Read(at, len(entry(1))); err != nil || len(all) != 3 || all[0].Name != at.File || all[0].Role != Unused || all[2].Role != InLog || string(b) != entry(1) {
+	b := make([]byte, len(entry(1)))
+	if err := errors.Join(err, r.Read(at, b)); err != nil || len(all) != 3 || all[0].Name != at.File || all[0].Role != Unused || all[2].Role != InLog || string(b) != entry(1) {
 		t.Errorf("got the files %+v and %v, and %q at the place of the first entry", all, err, b)
 	}
 }
