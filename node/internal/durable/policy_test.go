@@ -140,7 +140,7 @@ func TestDeletedChannelsAndTopicsStayDeletedWhilePoliciesChange(t *testing.T) {
 	<-done
 	for name, j := range b.js.opened() {
 		if all := j.Topics(); len(all) > 0 || len(j.users) > 0 {
-			t.Errorf("journal %s still has the topics %q, and %d users", name, all, len(j.users))
+			t.Errorf("journal %s still has %d topics and %d users", name, len(all), len(j.users))
 		}
 	}
 }
