@@ -5,8 +5,10 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -20,19 +22,36 @@ type emptying struct{ Topic, Channel string }
 // Empty drops the messages of a channel, or those of the topic queue if channel is empty. On a stock nsqd that covers everything that was
 // published through it. So Empty also empties the topic's home, unless the change is for this node alone.
 func (n *Node) Empty(ctx context.Context, topic, channel string) error {
-	t := n.broker.FindTopic(topic)
-	if t == nil {
-		return queue.ErrTopicNotFound
+	home := n.Policies().For(topic).Home
+	err, away := queue.ErrTopicNotFound, !n.leadsHome(home)
+	if t := n.broker.FindTopic(topic); t != nil {
+		err, away = t.EmptyQueue(channel), t.Away()
 	}
-	if err := t.EmptyQueue(channel); err != nil || isAlone(ctx) || !t.Away() {
+	if home.IsZero() || !away || isAlone(ctx) || names.Ephemeral(topic) {
 		return err
 	}
-	return n.emptyAtHome(ctx, n.Policies().For(topic).Home, emptying{topic, channel})
+	if errors.Is(err, queue.ErrTopicNotFound) || errors.Is(err, queue.ErrChannelNotFound) { // only the home may have it
+		err = n.find(ctx, topic, channel)
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+	defer cancel()
+	for e := (emptying{topic, channel}); ; {
+		err := n.emptyAtHome(ctx, home, e)
+		if err == nil || home.Replicas == 1 || !sleep.For(ctx, maxQuorumPause) { // as a publish does, it waits for a takeover
+			return err
+		}
+		if err := n.emptyAsHome(e); !errors.Is(err, queue.ErrAway) { // this node has taken over
+			return err
+		}
+	}
 }
 
 // emptyAtHome asks all nodes that may lead a home at the same time. Only the leader acts.
 func (n *Node) emptyAtHome(ctx context.Context, home policy.Home, e emptying) error {
-	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	var asked sync.WaitGroup
 	defer asked.Wait()
 	defer cancel()

@@ -97,6 +97,11 @@ func TestEmptyReachesTheHome(t *testing.T) {
 		mustPost(t, "", at+path, "")
 		waitFor(t, "the home to be empty", func() bool { return b.depth(topic, channel) == 0 })
 	}
+	mustPost(t, "", b.Addresses().HTTP+"/pub?topic=keyed.elsewhere", "x")
+	waitFor(t, "a node without the topic to empty it", func() bool {
+		status, _ := call(t, "", "POST", at+"/topic/empty?topic=keyed.elsewhere", "")
+		return status == http.StatusOK && b.depth("keyed.elsewhere", "") == 0
+	})
 	b.stop()
 	if status, text := call(t, "", "POST", at+"/topic/empty?topic=keyed", ""); status != http.StatusServiceUnavailable || !strings.Contains(text, "node b") {
 		t.Errorf("without the home: %d %s, want an error that names it", status, text)
