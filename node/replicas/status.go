@@ -97,6 +97,9 @@ func (g *group) status(nodes map[string]Node) Journal {
 	switch {
 	case time.Since(time.Unix(s.Since, 0)) < gossipDelay && voters(st) < s.Replicas:
 		j.Warnings = []string{"it is being created"}
+	case !reachable && 2*alive > voters(st): // to recover it would deliver everything twice
+		j.Waiting = s.replica.Unfinished()
+		j.warn("no leader, although %d of %d copies are on live nodes; if that lasts, the logs of those nodes say why", alive, s.Replicas)
 	case !reachable:
 		j.Waiting = s.replica.Unfinished()
 		j.warn("no majority: %d of %d copies can be used, so nothing can be published to it or delivered; if the others are damaged or lost for good: "+
