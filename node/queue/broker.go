@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -136,7 +137,12 @@ func (b *Broker) loadTopic(m metaTopic) {
 
 // Run writes nsqd.dat whenever topics, channels or pauses changed, until ctx ends.
 func (b *Broker) Run(ctx context.Context) error {
-	b.metadata.run(ctx, func(err error) { b.options.Log.Error("failed to persist metadata", "err", err) })
+	var limit loglimit.Limiter
+	b.metadata.run(ctx, func(err error) {
+		if repeated, ok := limit.Allow("metadata"); ok {
+			b.options.Log.Error("failed to persist metadata", "err", err, "repeated", repeated)
+		}
+	})
 	return nil
 }
 
