@@ -195,6 +195,17 @@ func (m *Model) Requeued(c Consumer, body string, delay time.Duration) {
 	}
 }
 
+// Returned says that a consumer gives a message back unhandled. That uses up no attempt, and no retry-delay follows.
+func (m *Model) Returned(c Consumer, body string) {
+	d := m.held(c, body)
+	if d != nil {
+		m.answered(d, false)
+	}
+	if d != nil && d.state == inFlight {
+		d.state, d.since, d.notBefore, d.attempts = waiting, m.now(), m.now(), d.attempts-1
+	}
+}
+
 // Touched says that a consumer sends TOUCH.
 func (m *Model) Touched(c Consumer, body string) {
 	if d := m.held(c, body); d != nil {

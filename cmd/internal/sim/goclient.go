@@ -148,6 +148,10 @@ func (t *tap) command(m *model.Model, words []string) {
 	case "TOUCH":
 		m.Touched(t.who, t.bodies[words[1]])
 	case "REQ":
+		if words[len(words)-1] == "unhandled" {
+			m.Returned(t.who, t.bodies[words[1]])
+			return
+		}
 		delay, _ := time.ParseDuration(words[2] + "ms")
 		m.Requeued(t.who, t.bodies[words[1]], delay)
 	case "FIN":

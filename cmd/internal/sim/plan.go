@@ -120,6 +120,7 @@ var faults = []move{
 	(*planner).restartAll,
 	(*planner).restartInTurn,
 	(*planner).cutAll,
+	(*planner).outagesUnderLoad,
 	func(p *planner) {
 		restart("lose node=%d how={cleanly,kill,power-cut,wipe,damage,damage}")(p)
 		p.add("{heal,forget,join}")
@@ -308,6 +309,16 @@ func (p *planner) cutAll() {
 	onEveryNode("cut node=%d")(p)
 	p.add("wait for={2s,3s,6s}")
 	p.add("heal")
+}
+
+// outagesUnderLoad strikes all nodes several times, because who leads after an outage is a matter of chance.
+func (p *planner) outagesUnderLoad() {
+	for range 3 {
+		p.keepBusy()
+		pick(p, (*planner).restartAll, (*planner).cutAll)(p)
+		p.add("wait for=31s")
+		p.add("probe")
+	}
 }
 
 // restartInTurn is a rolling restart that does not always wait long enough.
