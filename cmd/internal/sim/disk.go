@@ -80,11 +80,13 @@ func (d *disk) setFault(fault string) {
 	d.fault = fault
 }
 
-func (d *disk) faulty() bool {
+func (d *disk) currentFault() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.fault != ""
+	return d.fault
 }
+
+func (d *disk) faulty() bool { return d.currentFault() != "" }
 
 // copyTo returns the disk as the next process finds it, in a new directory. After a power cut each sector that was not synced has its old or
 // its new content.

@@ -60,6 +60,11 @@ func (w *world) lose(s Step) {
 	if !w.allIsWell() {
 		return
 	}
+	for _, n := range w.running() {
+		if n.disk.currentFault() == "flaky" && n.number != s.node() { // its next error would be a second loss, which no status can foresee
+			w.mendDisk(n)
+		}
+	}
 	w.tell(func(m *model.Model) { m.Vouch() })
 	if n := w.nodes[s.node()]; s.text("how", "cleanly") == "cleanly" && n.disk.faulty() {
 		s.Args = []string{"node=" + s.text("node", "1"), "how=kill"}
