@@ -13,6 +13,7 @@ import (
 //   - A server that will not come back is removed at once. Its node was drained or forgotten, its disk was wiped, it is in
 //     another group, or another node has taken its name. The group is never less safe without a dead server than with it.
 //   - A voter that is away for longer than the grace, and may come back, is replaced by a spare if one is ready.
+//   - No change leaves the group without a majority that is alive. A spare then gets its vote first.
 
 // ServerState is a server of a group as its leader sees it.
 type ServerState struct {
@@ -47,7 +48,8 @@ type Roster struct {
 // Decide returns the one change that brings the group closer to what it should be. Which spare to add is up to the caller.
 func (r Roster) Decide() (Change, string) {
 	var voters, alive, staying, spares int
-	var gone, overdue, ready string
+	var gone, overdue ServerState
+	var ready string
 	for _, s := range r.Servers {
 		switch {
 		case !s.Voter && (s.Gone || s.Overdue):
@@ -59,9 +61,11 @@ func (r Roster) Decide() (Change, string) {
 			}
 			continue
 		case s.Gone:
-			gone = s.Server
+			gone = s
 		case s.Overdue:
-			overdue = s.Server
+			if overdue.Server == "" || !s.Alive {
+				overdue = s
+			}
 		case !s.Leaving:
 			staying++
 		}
@@ -70,12 +74,16 @@ func (r Roster) Decide() (Change, string) {
 			alive++
 		}
 	}
-	if gone == "" && (ready != "" || voters > r.Voters) {
+	if gone.Server == "" && (ready != "" || voters > r.Voters) {
 		gone = overdue
 	}
+	aliveWithout := alive
+	if gone.Alive {
+		aliveWithout--
+	}
 	switch {
-	case gone != "" && 2*alive > voters-1 && voters > r.MinVoters:
-		return RemoveServer, gone
+	case gone.Server != "" && 2*aliveWithout > voters-1 && voters > r.MinVoters:
+		return RemoveServer, gone.Server
 	case staying < r.Voters && ready != "" && 2*(alive+1) > voters+1:
 		return PromoteSpare, ready
 	case spares < r.Spares+max(0, r.Voters-staying):

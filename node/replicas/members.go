@@ -143,7 +143,7 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 			grace = min(grace, spareGrace)
 		}
 		replaced := !node.Alive && names[node.Name]
-		state := raftstore.ServerState{Server: m.Server, Voter: m.Voter, Alive: node.Alive, Ready: m.InStep}
+		state := raftstore.ServerState{Server: m.Server, Voter: m.Voter, Alive: node.Alive && m.Silent == 0, Ready: m.InStep}
 		if !self { // each condition is looked at every time, because since remembers from when it holds
 			unknown := mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay
 			damaged := node.hasDamaged(mg.g.id, m.Server)
