@@ -78,8 +78,12 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	return func(o Outcome) {
 		end(o)
 		for _, msg := range t.messages {
+			config := t.configOf(msg.node)
+			if msg.survives == Wipe { // any node may lead its journal when the change arrives
+				config = t.config[EveryNode]
+			}
 			if o != Refused {
-				msg.retained = min(msg.retained, effective(t.configOf(msg.node), s).retain)
+				msg.retained = min(msg.retained, effective(config, s).retain)
 			}
 		}
 	}
