@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -65,14 +66,14 @@ func (w *world) consumeAll(Step) {
 			w.pause(stepf("unpause node=%d topic=%s channel=%s", w.running()[0].number, topic, channel))
 		}
 	}
-	began := time.Now()
+	began, allowed := time.Now(), patience+w.timeAtMaxRate()
 	for shown := began; ; { // when the queues last showed a message
 		time.Sleep(model.Settle)
 		var owed []string
 		w.tell(func(m *model.Model) { owed = m.Owed() })
 		switch left := w.unfinished(); {
-		case len(left) > 0 && time.Since(began) > patience:
-			w.broken("progress", "%v after the faults, with consumers on all nodes: %s", patience, strings.Join(left, "; "))
+		case len(left) > 0 && time.Since(began) > allowed:
+			w.broken("progress", "%v after the faults, with consumers on all nodes: %s", allowed, strings.Join(left, "; "))
 			return
 		case len(left) > 0:
 			shown = time.Now()
@@ -83,6 +84,18 @@ func (w *world) consumeAll(Step) {
 			return
 		}
 	}
+}
+
+// timeAtMaxRate returns how long the script's lowest max-rate lets a backlog take, if one node has it all and only its share of that rate.
+func (w *world) timeAtMaxRate() (longest time.Duration) {
+	var messages int
+	w.tell(func(*model.Model) { messages = w.published })
+	for _, s := range w.script {
+		if rate, err := strconv.Atoi(strings.TrimSuffix(s.text("max-rate", ""), "/s")); err == nil && rate > 0 {
+			longest = max(longest, time.Duration(messages*len(w.nodes))*time.Second/time.Duration(rate))
+		}
+	}
+	return longest
 }
 
 // unfinished returns the queues that show messages, in words. Ephemeral channels have no consumers by now.
