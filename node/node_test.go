@@ -313,6 +313,32 @@ func TestPauseReachesCurrentAndLaterNodes(t *testing.T) {
 	waitFor(t, "a resumes", func() bool { return !a.paused("t", "c") })
 }
 
+// A takeover or a consumer can be quicker than the loop that applies intents, and a message that has left its topic does not return.
+func TestQueuesArePausedFromTheirCreation(t *testing.T) {
+	a, late := newNode(t, 1), newNode(t, 2)
+	a.channel(t, "held", "c")
+	a.channel(t, "t", "held")
+	a.channel(t, "t", "resumed")
+	ctx := t.Context()
+	err := errors.Join(a.PauseTopic(ctx, "held", true), a.PauseChannel(ctx, "t", "held", true), a.PauseChannel(ctx, "t", "resumed", true),
+		a.PauseChannel(ctx, "t", "resumed", false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	syncRegistries(t, a, late)
+
+	late.applying.Lock() // the loop is busy
+	defer late.applying.Unlock()
+	late.put(t, "held", "x")
+	late.put(t, "t", "x")
+	if s := late.broker.Stats("held", "")[0]; !s.Paused || s.Depth != 1 {
+		t.Errorf("got paused=%v and depth %d, want the first message to wait in the paused topic", s.Paused, s.Depth)
+	}
+	if late.broker.FindTopic("t").Paused() || !late.paused("t", "held") || late.paused("t", "resumed") {
+		t.Errorf("want only the channel held to be paused: %+v", late.broker.Stats("t", ""))
+	}
+}
+
 func TestCreateRegistersBeforeReturning(t *testing.T) {
 	n := newNode(t, 1)
 	for i := range 50 {

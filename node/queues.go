@@ -24,7 +24,7 @@ type Queues struct {
 func NewQueues(o queue.Options, room func() bool) *Queues {
 	q := &Queues{}
 	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
-	o.ChannelPolicy, o.Share = q.mesh.channelPolicy, q.mesh.share
+	o.ChannelPolicy, o.Share, o.Paused = q.mesh.channelPolicy, q.mesh.share, q.mesh.paused
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.mesh, Room: room})
 	return q
 }
@@ -35,7 +35,7 @@ func InspectJournals(dataPath string, log *slog.Logger, use func(durability stri
 	return durable.Inspect(dataPath, log, use)
 }
 
-// meshOf answers the questions of queues. While topics are loaded there is no Node yet, and only policies are asked for.
+// meshOf answers the questions of queues. While topics are loaded there is no Node yet, and only policies and pauses are asked for.
 type meshOf struct{ node atomic.Pointer[Node] }
 
 func (m *meshOf) policy(topic string) *policy.Limits {
@@ -54,6 +54,11 @@ func (m *meshOf) channelPolicy(topic, channel string) *policy.Limits {
 		return new(n.Policies().ForChannel(topic, channel))
 	}
 	return nil
+}
+
+func (m *meshOf) paused(topic, channel string) bool {
+	n := m.node.Load()
+	return n != nil && n.registry.Paused(topic, channel)
 }
 
 func (m *meshOf) share(topic string) queue.Share { return m.node.Load().share(topic) }

@@ -202,6 +202,9 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 			}
 		}
 	}
+	if b.options.Paused(name, "") {
+		t.Pause(true)
+	}
 	t.start()
 	return t, nil
 }

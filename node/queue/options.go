@@ -47,6 +47,10 @@ type Options struct {
 	// here and not loaded, and may block; the topic's channels get nothing until it returns. Nil is none.
 	Channels func(topic string) []string
 
+	// Paused reports whether the mesh has paused a channel, or the topic if channel is empty. It is called when that is created here, so
+	// that it holds its first message too. Nil is never.
+	Paused func(topic, channel string) bool
+
 	// Republish publishes dead letters and moved messages. Nil is Broker.Republish.
 	Republish func(Again) error
 
@@ -106,6 +110,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.OnOverflow == nil {
 		o.OnOverflow = func(bool) {}
+	}
+	if o.Paused == nil {
+		o.Paused = func(string, string) bool { return false }
 	}
 	if o.ChannelPolicy == nil {
 		o.ChannelPolicy = func(string, string) *policy.Limits { return nil }

@@ -284,6 +284,7 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 	durable := t.inMetadata(name)
 	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(durable) }, t.removeIdle)
 	c.consumersChanged, c.away = func() { t.changed(false) }, t.Away
+	c.hold(paused, t.options.Paused(t.name, name))
 	var err error
 	if names.Ephemeral(name) {
 		err = t.addEphemeral(c)

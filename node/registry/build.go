@@ -133,6 +133,7 @@ func (x *index) build(name string) *TopicView {
 	if len(s.statements) == 0 {
 		delete(x.topics, name)
 	}
+	x.setPaused(name, s.intents)
 	if !s.known {
 		return nil
 	}
@@ -149,6 +150,21 @@ func (x *index) build(name string) *TopicView {
 	slices.SortFunc(t.producers, compareProducers)
 	slices.SortFunc(t.tombstoned, compareProducers)
 	return t
+}
+
+// setPaused records the pauses among the sorted intents of a topic.
+func (x *index) setPaused(topic string, intents []Intent) {
+	var channels []string
+	for _, i := range intents {
+		if i.Paused {
+			channels = append(channels, i.Channel)
+		}
+	}
+	if channels == nil {
+		x.paused.Delete(topic)
+	} else {
+		x.paused.Store(topic, channels)
+	}
 }
 
 func compareProducers(a, b *producer) int {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
@@ -17,6 +18,7 @@ const (
 // index arranges the entries of all documents by topic and builds the View from them. Only topics that changed are rebuilt.
 type index struct {
 	views      views
+	paused     sync.Map // maps a topic to its paused channels, sorted; "" is the topic itself. Like views, it is read without a lock
 	clock      *clock
 	own        *document
 	removeOwn  func(key string) // removes an entry of the own document

@@ -77,6 +77,17 @@ func (r *Registry) IntentsOf(topic string) []Intent {
 	return r.index.summarize(topic).intents
 }
 
+// Paused reports whether a pause is in force for a channel, or for the topic if channel is empty.
+func (r *Registry) Paused(topic, channel string) bool {
+	r.rebuildNow() // a queue that missed its pause would deliver
+	channels, some := r.index.paused.Load(topic)
+	if !some {
+		return false
+	}
+	_, paused := slices.BinarySearch(channels.([]string), channel)
+	return paused
+}
+
 // C receives after intents, policies or the node id have changed. Signals may coalesce.
 func (r *Registry) C() <-chan struct{} { return r.intents }
 

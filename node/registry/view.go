@@ -227,15 +227,20 @@ func (t *TopicView) equal(o *TopicView) bool {
 
 // Channels returns the names of all known channels of a topic, without the ephemeral ones.
 func (r *Registry) Channels(topic string) []string {
-	if r.index.views.lagging.Load() { // a channel that is missing here would miss messages
-		r.mu.Lock()
-		r.commit()
-	}
+	r.rebuildNow() // a channel that is missing here would miss messages
 	t := r.View().Topic(topic)
 	if t == nil {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(t.channels), names.Ephemeral)
+}
+
+// rebuildNow does a rebuild that was postponed, if there is one.
+func (r *Registry) rebuildNow() {
+	if r.index.views.lagging.Load() {
+		r.mu.Lock()
+		r.commit()
+	}
 }
 
 const maxRevisionsSize = 1 << 14
