@@ -53,9 +53,7 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		m.Broken("invented", "%s/%s delivered %.20q, which nobody published there", c.Topic, c.Channel, body)
 		return
 	}
-	if m.surelyPaused(t, t.channel(c.Channel)) {
-		m.Broken("paused", "%s/%s delivered %s although it is paused", c.Topic, c.Channel, msg)
-	}
+	m.checkPauses(c, msg)
 	if msg.topic != t {
 		return
 	}

@@ -163,6 +163,20 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.wait(Settle)
 			s.Delivered(billing, s.publish(0, OK), 1)
 		}},
+		{"a crash does not end a pause", "paused", nil, func(s *story, wrong bool) {
+			s.Pause(2, "orders", "billing", true)(OK)
+			s.wait(Settle)
+			body := s.publish(0, OK)
+			s.wait(either(wrong, Settle, 0)) // or node 3 may not have written it down
+			s.Down(3, Kill)
+			s.Delivered(billing, body, 1)
+		}},
+		{"a paused topic holds what is published since", "paused", nil, func(s *story, wrong bool) {
+			before := s.publish(0, OK)
+			s.Pause(2, "orders", "", true)(OK)
+			s.wait(Settle)
+			s.Delivered(billing, either(wrong, s.publish(0, OK), before), 1)
+		}},
 		{"lookups list what exists", "names", nil, func(s *story, wrong bool) {
 			s.Names(2)(map[string][]string{"orders": either(wrong, nil, []string{"billing"})})
 		}},

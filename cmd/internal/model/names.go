@@ -180,15 +180,46 @@ func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome
 	t := m.topic(topic)
 	c, end := m.begin(node)
 	n := t.named(channel)
+	c.mayBeVoid = m.deleting(&t.name) || m.deleting(n)
 	n.paused = append(n.paused, version[bool]{c, paused})
 	t.blur()
 	return end
 }
 
-// surelyPaused reports whether a channel has been paused on all nodes for a while. A delete ends a pause.
-func (m *Model) surelyPaused(t *topic, c *channel) bool {
-	return m.calm() && c.paused.age(m) >= Settle && !slices.Contains(c.paused.possible(m), false) &&
-		len(t.deletes)+len(c.deletes) == 0 && !t.everIdleDeleted()
+// lastPause returns the pause of a topic or channel, or nil if a resume or a delete may have ended it.
+func (t *topic) lastPause(n *name) *change {
+	for _, v := range slices.Backward(n.paused) {
+		switch {
+		case v.refused:
+		case !v.value || v.mayBeVoid || t.deletedSince(v.at) || n.deletedSince(v.at) || t.everIdleDeleted():
+			return nil
+		default:
+			return v.change
+		}
+	}
+	return nil
+}
+
+// surePause is like lastPause for a pause that every member has, also those that are down. No fault can undo it.
+func (m *Model) surePause(t *topic, n *name) *change {
+	pause := t.lastPause(n)
+	for node := range m.up {
+		if pause == nil || !pause.isKnownTo(node) {
+			return nil
+		}
+	}
+	return pause
+}
+
+// checkPauses checks a delivery. A paused channel delivers nothing, and a paused topic nothing that was published since.
+func (m *Model) checkPauses(c Consumer, msg *message) {
+	t := m.topic(c.Topic)
+	if pause := m.surePause(t, &t.channel(c.Channel).name); pause != nil && m.now()-pause.at >= Settle {
+		m.Broken("paused", "%s/%s delivered %s although it is paused", c.Topic, c.Channel, msg)
+	}
+	if msg.topic == t && msg.heldBy != nil && msg.heldBy == t.lastPause(&t.name) && !msg.movable {
+		m.Broken("paused", "%s/%s delivered %s, which was published while the topic was paused", c.Topic, c.Channel, msg)
+	}
 }
 
 // Names says that lookups on a node begin. It returns the function to call with the channels of each topic that they list.

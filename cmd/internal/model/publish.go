@@ -11,6 +11,7 @@ type batch struct {
 	node         int
 	began, ended time.Duration
 	delay        time.Duration
+	heldBy       *change // the pause that keeps it in its topic
 	answered     bool
 	durable      bool // it may be in a journal
 	acknowledged bool
@@ -115,7 +116,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	m.passTime()
 	t := m.topic(topic)
 	t.used = m.now()
-	b := &batch{topic: t, node: node, began: m.now(), delay: delay}
+	b := &batch{topic: t, node: node, began: m.now(), delay: delay, heldBy: m.surePause(t, &t.name)}
 	first, number := len(t.messages), len(m.messages)
 	for _, body := range bodies {
 		msg := &message{batch: b, body: body, survives: Wipe, retained: forever, debts: map[string]*debt{anyChannel: {must: true}}}

@@ -102,7 +102,7 @@ var features = []feature{
 	{"retain-bytes={2kB,1GB}", []move{replaying}},
 	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
 	{"", []move{deleting, deleting, creating}},
-	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}")}},
+	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
 	{"", []move{one("{empty,drop} TOPIC {,CHANNEL,CHANNEL}")}},
 	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
 	{"", []move{(*planner).changePolicy}},
@@ -246,6 +246,16 @@ func (p *planner) killAndSendBack() {
 	p.add("wait for=3s")
 	p.add("close id=4")
 	p.add("{return topic=dead,return topic=dead,return topic=dead channel=billing,create topic=dead channel=billing}")
+}
+
+// usePaused publishes and consumes when all nodes know of a pause, often of a name for which none has a queue yet.
+func (p *planner) usePaused() {
+	topic, channel := p.choose("topic={"+pick(p, p.topics...)+",orders,late}"), p.choose("{CHANNEL,channel=late}")
+	p.add("create node=NODE %s %s port=lookupd", topic, channel)
+	p.add("pause node=NODE %s {,%s}", topic, channel)
+	p.add("wait for=6s")
+	p.add("publish node=NODE %s count=3", topic)
+	p.add("consume id={1,2,3} node=NODE %s %s ready=5", topic, channel)
 }
 
 // finishSome consumes every channel for a while, so that there is a history.
