@@ -82,7 +82,8 @@ func (n *Node) PauseTopic(ctx context.Context, topic string, paused bool) error 
 	return n.PauseChannel(ctx, topic, "", paused)
 }
 
-// PauseChannel pauses or resumes a channel on every node, also for nodes that get it later.
+// PauseChannel pauses or resumes a channel on every node, also for nodes that get it later. Those that answer have done it when this
+// returns.
 func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused bool) error {
 	if !n.inCatalog(topic, channel) { // the catalog orders pauses itself
 		_ = n.catchUp(ctx, topic) // a silent node must not keep an operator from pausing
@@ -90,7 +91,22 @@ func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused b
 	if err := n.find(ctx, topic, channel); err != nil {
 		return err
 	}
-	return n.change(ctx, registry.Intent{Kind: registry.Pause, Topic: topic, Channel: channel, Paused: paused})
+	err := n.change(ctx, registry.Intent{Kind: registry.Pause, Topic: topic, Channel: channel, Paused: paused})
+	if err == nil && !isAlone(ctx) {
+		n.o.Neighbours.Tell(topic) // the next publish may go to any of them
+	}
+	return err
+}
+
+// Obey applies the intents for a topic at once, which Run would do in a moment.
+func (n *Node) Obey(ctx context.Context, topic string) error {
+	if n.inCatalog(topic, "") {
+		if err := n.o.Catalog.ReadBarrier(ctx); err != nil {
+			return err
+		}
+	}
+	n.applyIntentsOf(topic)
+	return nil
 }
 
 // delete deletes a topic or channel that any node has. Tools written for stock NSQ delete on every lookup and nsqd in turn: the first

@@ -67,6 +67,8 @@ type Neighbours interface {
 	CatchUp(topic string) error
 	// Spread gets a new channel into their registries, and makes them call Adopt.
 	Spread(topic, channel string)
+	// Tell gets this node's intents for a topic into their registries, and makes them call Obey.
+	Tell(topic string)
 }
 
 // Node is one node of the mesh.

@@ -51,6 +51,15 @@ func (n testNeighbours) Spread(topic, channel string) {
 	}
 }
 
+func (n testNeighbours) Tell(topic string) {
+	if other := n.of.neighbour; other != nil {
+		syncRegistries(n.t, n.of, other)
+		if err := other.Obey(n.t.Context(), topic); err != nil {
+			n.t.Error(err)
+		}
+	}
+}
+
 func newNode(t *testing.T, number int, known ...string) *testNode {
 	t.Helper()
 	return newJoiningNode(t, number, nil, known...)
@@ -311,6 +320,17 @@ func TestPauseReachesCurrentAndLaterNodes(t *testing.T) {
 	}
 	syncRegistries(t, a, b)
 	waitFor(t, "a resumes", func() bool { return !a.paused("t", "c") })
+}
+
+func TestAPauseHoldsOnTheNeighboursWhenItReturns(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	a.neighbour = b
+	b.channel(t, "t", "c")
+	for _, paused := range []bool{true, false} {
+		if err := a.PauseChannel(t.Context(), "t", "c", paused); err != nil || b.paused("t", "c") != paused {
+			t.Errorf("got paused=%v on the other node, want %v: %v", b.paused("t", "c"), paused, err)
+		}
+	}
 }
 
 // A takeover or a consumer can be quicker than the loop that applies intents, and a message that has left its topic does not return.

@@ -17,6 +17,7 @@ const (
 	callChannels = "channels"      // request: a topic; response: one channel name per line
 	callRegister = "register"      // request: a topic, whose registration the node brings up to date
 	callAdopt    = "adopt-channel" // request: a topic and a new channel of it, with a space between them
+	callObey     = "obey-intents"  // request: a topic, for which the caller has a new intent
 )
 
 // The other nodes may be down, so nobody waits long for them.
@@ -44,6 +45,12 @@ func (s *Server) answerNeighbours() {
 		topic, channel, _ := strings.Cut(string(names), " ")
 		s.node.Adopt(ctx, topic, channel)
 		return nil, nil
+	})
+	s.mesh.Handle(callObey, func(ctx context.Context, from string, topic []byte) ([]byte, error) {
+		if err := s.mesh.CatchUp(ctx, from); err != nil {
+			return nil, err
+		}
+		return nil, s.node.Obey(ctx, string(topic))
 	})
 }
 
@@ -82,6 +89,16 @@ func (n neighbours) Spread(topic, channel string) {
 	})
 	if err != nil {
 		n.log.Debug("failed to send a new channel to a node", "topic", topic, "channel", channel, "err", err)
+	}
+}
+
+func (n neighbours) Tell(topic string) {
+	err := n.askAll(changeTimeout, func(ctx context.Context, id string) error {
+		_, err := n.mesh.Call(ctx, id, callObey, []byte(topic))
+		return err
+	})
+	if err != nil { // gossip brings it later
+		n.log.Debug("failed to send an intent to a node", "topic", topic, "err", err)
 	}
 }
 
