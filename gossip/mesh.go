@@ -95,7 +95,7 @@ func New(cfg Config) *Mesh {
 	return m
 }
 
-// Listen binds the sockets, so that the addresses are known before Run announces them.
+// Listen reads the members of the last run and binds the sockets, so that both are known before Run announces this node.
 func (m *Mesh) Listen() error {
 	if m.configErr != nil {
 		return m.configErr
@@ -103,6 +103,7 @@ func (m *Mesh) Listen() error {
 	if err := m.identity.load(); err != nil {
 		return err
 	}
+	m.membersFile.load(m.node)
 	t, err := listenGossip(m.node)
 	if err != nil {
 		return err
@@ -180,7 +181,6 @@ func (m *Mesh) Run(ctx context.Context) error {
 	if m.linkListener != nil {
 		sockets.Go(func() { acceptAll(m.linkListener, m.acceptLink) })
 	}
-	m.membersFile.load(m.node)
 	for {
 		err := m.runMembership(ctx)
 		rival, yielded := errors.AsType[*rivalError](err)

@@ -47,16 +47,18 @@ func (s *Server) openMesh() error {
 	}
 	s.life.onStop("mesh ports", s.mesh.Close)
 	s.registry.Connect(s.mesh)
+	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // the first node of a mesh often has no seed
+	s.broker.SetJoining(s.hasOthers)
 	return nil
 }
 
-// join starts gossip. A node with seeds first receives the deletes that it missed and only then advertises its topics. If it finds
-// no other node, it advertises them anyway.
+// join starts gossip. A node that expects others first receives the deletes, pauses and policies that it missed, and only then delivers
+// messages. If it finds no other node, it delivers them anyway.
 func (s *Server) join() {
 	if s.mesh != nil {
 		s.life.run("mesh", s.mesh.Run)
 	}
-	if s.hasSeeds() {
+	if s.hasOthers {
 		s.life.run("join the mesh", s.firstSync)
 	} else {
 		s.markSynced()
@@ -85,6 +87,7 @@ func (s *Server) firstSync(ctx context.Context) error {
 		return err
 	}
 	s.node.ApplyRegistry()
+	s.broker.SetJoining(false)
 	s.registry.Advertise()
 	s.markSynced()
 	s.ready.joined.Store(true)

@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 )
@@ -105,5 +106,41 @@ func TestEmptyReachesTheHome(t *testing.T) {
 	b.stop()
 	if status, text := call(t, "", "POST", at+"/topic/empty?topic=keyed", ""); status != http.StatusServiceUnavailable || !strings.Contains(text, "node b") {
 		t.Errorf("without the home: %d %s, want an error that names it", status, text)
+	}
+}
+
+// Its channel may have been paused or deleted meanwhile.
+func TestANodeThatReturnsDeliversNothingBeforeItIsInSync(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t) // a has no seed
+	for _, path := range []string{"/topic/create", "/channel/create", "/pub"} {
+		mustPost(t, "", a.Addresses().HTTP+path+"?topic=orders&channel=billing", "first")
+	}
+	waitFor(t, "a to save its members", func() bool {
+		text, _ := os.ReadFile(a.file(membersFile))
+		return strings.Contains(string(text), b.id)
+	})
+	a.stop()
+	b.stop()
+
+	a = startNode(t, func(o *Options) { o.NodeName, o.DataPath = "a", a.opts.DataPath }, func(s *Server) { s.seedTimeout = testTimeout })
+	consumer, err := subscribe(t, a, "", "orders", "billing")
+	if err != nil {
+		t.Fatal(err)
+	}
+	waitFor(t, "the consumer to be ready", func() bool {
+		_, text := call(t, "", "GET", a.Addresses().HTTP+"/stats?format=json", "")
+		return strings.Contains(text, `"ready_count":1`)
+	})
+	mustPost(t, "", a.Addresses().HTTP+"/pub?topic=orders", "second")
+	if inTopic, inChannel := a.depth("orders", ""), a.depth("orders", "billing"); inTopic != 1 || inChannel != 1 {
+		t.Errorf("got %d messages in the topic and %d in the channel, want one in each", inTopic, inChannel)
+	}
+
+	startNode(t, func(o *Options) {
+		o.NodeName, o.DataPath, o.GossipSeeds = "b", b.opts.DataPath, []string{a.Addresses().Gossip}
+	})
+	if got := consumer.next() + " " + consumer.next(); got != "first second" {
+		t.Errorf("got %q once b was back, want both messages", got)
 	}
 }

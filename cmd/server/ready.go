@@ -81,5 +81,5 @@ func (s *Server) startReadiness() {
 	s.ready = &readiness{
 		draining: s.drainer.Draining, catchingUp: s.catchingUp, health: s.broker.Health, probe: diskProbe{file: s.file("nsqmesh.probe")},
 	}
-	s.ready.joined.Store(!s.hasSeeds())
+	s.ready.joined.Store(!s.hasOthers)
 }

@@ -74,6 +74,7 @@ type Server struct {
 	node         *node.Node
 	registrar    *lookupd.Registrar
 	seedTimeout  time.Duration // how long to look for seeds at startup
+	hasOthers    bool          // it has seeds, or remembers other members
 	markSynced   func()        // called after the first sync with the mesh, or its timeout
 	tcp          *nsqd.Server
 	drainer      *node.Drainer

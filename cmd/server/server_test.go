@@ -34,7 +34,7 @@ func loopback(t *testing.T) Options {
 	return opts
 }
 
-func startNode(t *testing.T, change func(*Options)) testNode {
+func startNode(t *testing.T, change func(*Options), beforeRun ...func(*Server)) testNode {
 	t.Helper()
 	n := testNode{log: new(locked.Buffer)}
 	opts := loopback(t)
@@ -43,6 +43,9 @@ func startNode(t *testing.T, change func(*Options)) testNode {
 		change(&opts)
 	}
 	n.Server = New(opts)
+	for _, adjust := range beforeRun {
+		adjust(n.Server)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()

@@ -230,6 +230,17 @@ func (b *Broker) AwaitSync() {
 	}
 }
 
+// SetJoining stops or resumes the deliveries of the topics that were loaded. They may have been paused or deleted, or got another policy,
+// while the node was down.
+func (b *Broker) SetJoining(on bool) {
+	for _, t := range b.Topics() {
+		t.set(func(r *route) { r.held.set(joining, on) })
+		for _, c := range t.route.Load().channels {
+			c.hold(joining, on)
+		}
+	}
+}
+
 // findOrAdd returns a topic, and adds it if it is missing. limit is the maximum number of topics; 0 is no limit.
 func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err error) {
 	b.mu.Lock()

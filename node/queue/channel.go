@@ -64,6 +64,7 @@ type holds uint8
 const (
 	paused    holds = 1 << iota // by a user
 	suspended                   // while the node drains or stops
+	joining                     // until the node knows what the mesh did in its absence
 	frozen                      // while a user moves messages
 	stalled                     // for a moment, after a journal could not record deliveries
 )

@@ -314,6 +314,7 @@ func (t *Topic) insert(c *Channel, failed error) error {
 	c.mu.Lock()
 	c.setPolicy(c.policyUnder(now.policy))
 	c.held.set(suspended, now.held&suspended != 0 && c.disk != nil)
+	c.held.set(joining, now.held&joining != 0)
 	c.unlockAndDispatch()
 	t.reroute(func(r *route) {
 		at, _ := r.find(c.name)
