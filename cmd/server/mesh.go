@@ -48,7 +48,9 @@ func (s *Server) openMesh() error {
 	s.life.onStop("mesh ports", s.mesh.Close)
 	s.registry.Connect(s.mesh)
 	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // the first node of a mesh often has no seed
-	s.broker.SetJoining(s.hasOthers)
+	if s.hasOthers {
+		s.broker.SetJoining(true)
+	}
 	return nil
 }
 

@@ -230,14 +230,17 @@ func (b *Broker) AwaitSync() {
 	}
 }
 
-// SetJoining stops or resumes the deliveries of the topics that were loaded. They may have been paused or deleted, or got another policy,
-// while the node was down.
+// SetJoining sets whether the topics that were loaded wait for news of the mesh: they may have been paused or deleted, or got another
+// policy, while the node was down. Meanwhile they take publishes, and deliver and expire nothing.
 func (b *Broker) SetJoining(on bool) {
 	for _, t := range b.Topics() {
 		t.set(func(r *route) { r.held.set(joining, on) })
 		for _, c := range t.route.Load().channels {
 			c.hold(joining, on)
 		}
+	}
+	if !on {
+		b.Enforce() // their retention
 	}
 }
 

@@ -419,6 +419,9 @@ func (t *Topic) Pause(on bool) {
 // Paused reports whether the topic is paused.
 func (t *Topic) Paused() bool { return t.route.Load().held&paused != 0 }
 
+// Joining reports whether the topic waits for news of the mesh. See Broker.SetJoining.
+func (t *Topic) Joining() bool { return t.route.Load().held&joining != 0 }
+
 // start lets messages go to the channels. It is called once the channels known to the mesh have been created.
 func (t *Topic) start() { t.set(func(r *route) { r.started = true }) }
 

@@ -42,6 +42,14 @@ func (m *fakeMesh) Deleted(topic, channel string, created uint64) bool {
 
 func durableBroker(t *testing.T, dir string, limits policy.Limits, adapt ...func(*queue.Options)) *testBroker {
 	t.Helper()
+	b := loadBroker(t, dir, limits, adapt...)
+	b.Enforce()
+	return b
+}
+
+// loadBroker is like durableBroker, up to the moment at which a node applies its policies.
+func loadBroker(t *testing.T, dir string, limits policy.Limits, adapt ...func(*queue.Options)) *testBroker {
+	t.Helper()
 	b := &testBroker{}
 	b.limits.Store(&limits)
 	o := queue.Options{
@@ -59,7 +67,6 @@ func durableBroker(t *testing.T, dir string, limits policy.Limits, adapt ...func
 	b.Broker, b.js = NewBroker(o, Options{Mesh: &b.mesh})
 	must(t, b.Load())
 	t.Cleanup(func() { _ = b.Close() })
-	b.Enforce()
 	return b
 }
 

@@ -3,7 +3,9 @@ package durable
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -65,6 +67,33 @@ func TestReplayWhileConsuming(t *testing.T) {
 			t.Fatalf("the history is %+v, %v; want %d messages", pages, err, want)
 		}
 		read.Places = map[string]uint64{pages[0].Journal: pages[0].Next}
+	}
+}
+
+func TestHistoryOutlivesAPolicyThatChangedWhileTheNodeWasDown(t *testing.T) {
+	for meshRetains, want := range map[time.Duration]int64{time.Hour: 0, 24 * time.Hour: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			dir, saved := t.TempDir(), policy.Limits{Durability: policy.Synced, Retain: time.Hour}
+			b := durableBroker(t, dir, saved)
+			tp, c := durableChannel(t, b, "orders", "billing")
+			putBodies(t, tp, "1", "2")
+			consumeBodies(t, c, 2)
+			must(t, b.Close())
+			time.Sleep(2 * time.Hour)
+
+			var known atomic.Pointer[policy.Limits] // a node loads its topics before its policies
+			b = loadBroker(t, dir, saved, func(o *queue.Options) { o.Policy = func(string) *policy.Limits { return known.Load() } })
+			b.SetJoining(true)
+			known.Store(&saved)
+			b.Enforce()
+			time.Sleep(3 * time.Second)
+			known.Store(&policy.Limits{Durability: policy.Synced, Retain: meshRetains})
+			b.SetJoining(false)
+			time.Sleep(3 * time.Second)
+			if got := topicOf(t, b, "orders").Retained(); got != want {
+				t.Errorf("%d messages are retained under retain=%v, want %d", got, meshRetains, want)
+			}
+		})
 	}
 }
 

@@ -25,6 +25,9 @@ func retentionOf(p *policy.Limits) journal.Retention {
 func (t *Topic) retain() {
 	now := t.now.Load()
 	for _, s := range now.streams {
+		if t.queue.Joining() && s.stored.Retains() { // nothing expires yet: the mesh may have extended the retention
+			continue
+		}
 		r := retentionOf(now.policy)
 		if s.journal.replicated() && t.js.Mesh != nil {
 			r.Version = t.js.Mesh.PolicyVersion(t.name)
