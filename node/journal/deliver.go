@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -57,6 +58,7 @@ func (c *Cursor) Resume() {
 func (c *Cursor) pullIfWanted() {
 	if c.demand.Load() > 0 && !c.halted.Load() && c.pulling.CompareAndSwap(false, true) {
 		go func() {
+			invariants.Lag()
 			for c.pull() {
 			}
 		}()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -103,6 +104,7 @@ func (j *Journal) run() {
 	var flush, expire <-chan time.Time
 	startTimer(&expire, retainCheck)
 	for open := true; open; {
+		invariants.Lag()
 		select {
 		case <-j.wake:
 			j.awaitPublishers()

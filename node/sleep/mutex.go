@@ -1,6 +1,10 @@
 package sleep
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
 
 // Mutex is a lock whose holder may wait for another node or a timer. On virtual time a goroutine that waits for a sync.Mutex keeps the
 // clock from moving, so that such a holder never gets its answer; one that waits for this lock does not. The zero value is unlocked.
@@ -11,6 +15,7 @@ type Mutex struct {
 
 // Lock waits until the lock is free, and takes it.
 func (m *Mutex) Lock() {
+	invariants.Lag()
 	m.once.Do(func() { m.held = make(chan struct{}, 1) })
 	m.held <- struct{}{}
 }

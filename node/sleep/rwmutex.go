@@ -1,6 +1,10 @@
 package sleep
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
 
 // RWMutex is to sync.RWMutex what Mutex is to sync.Mutex. Without a writer, a reader pays two atomic additions, as it does there.
 // The zero value is unlocked.
@@ -14,6 +18,7 @@ const writing = 1 << 40
 
 // RLock waits until no writer has or wants the lock, and takes it for reading.
 func (m *RWMutex) RLock() {
+	invariants.Lag()
 	if m.state.Add(1) > 0 {
 		return
 	}

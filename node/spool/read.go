@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -31,6 +32,7 @@ func (q *Queue) pullIfWanted() {
 
 // pull delivers messages until no more are wanted or none are left.
 func (q *Queue) pull() {
+	invariants.Lag()
 	for q.pullSome() {
 	}
 	q.pulling.Store(false)

@@ -28,6 +28,9 @@ func Plan(seed uint64) Script {
 	if p.setUp(keys, seed%6 <= 1); keys && p.IntN(3) > 0 {
 		fill = []move{(*planner).keepKeysBusy}
 	}
+	if seed%5 < 2 {
+		p.script[0].Args = append(p.script[0].Args, []string{"lag=2ms", "lag=30ms"}[seed%5])
+	}
 	for _, fault := range some(p, faults, 1+p.IntN(3)) { // each round builds up some state, strikes it, and often tries what is left
 		p.take(pick(p, fill...))
 		for _, m := range some(p, p.moves, len(p.moves)) {

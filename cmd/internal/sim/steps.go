@@ -26,7 +26,7 @@ const (
 
 // verbs is the language of scripts. A step returns when its calls are answered, unless it says otherwise.
 var verbs = map[string]verb{
-	"mesh":      {(*world).formMesh, "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D disk-scale=N delay=D keys=N retries=N"},
+	"mesh":      {(*world).formMesh, "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D disk-scale=N delay=D lag=D keys=N retries=N"},
 	"configure": {func(*world, Step) {}, policyArgs()}, // a policy in a node's config file, from its first start on
 	"wait":      {func(_ *world, s Step) { time.Sleep(s.duration("for", model.Settle)) }, "for=D"},
 

@@ -68,6 +68,7 @@ func inWorld(t *testing.T, script Script, trace io.Writer, f func(*world)) (stal
 		time.Sleep(time.Until(today))
 		w := newWorld(dir, script, trace)
 		defer invariants.Forget()
+		defer invariants.SetLag(script[0].duration("lag", 0))()
 		defer invariants.Handle(func(what string) { w.broken("invariant", "%s", what) })()
 		defer w.close()
 		f(w)
