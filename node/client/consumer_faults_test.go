@@ -275,12 +275,15 @@ func TestAHungNodeDelaysAStopByOneTimeout(t *testing.T) {
 func TestAConsumerFollowsItsNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startFakeMesh(t, 2)
-		m.consumer(t, finishAll, 1).Follow(Mesh{Lookups: []string{"lookup:4161"}})
-		for _, listed := range []string{"a", "ab", "b", ""} {
+		for i, listed := range []string{"a", "ab", "b", ""} {
 			for _, n := range m.nodes {
 				n.do(func() { n.deleted = !strings.Contains(listed, n.name) })
 			}
+			if i == 0 { // only now, or the first report may list b, and a SUB creates the topic there
+				m.consumer(t, finishAll, 1).Follow(Mesh{Lookups: []string{"lookup:4161"}})
+			}
 			time.Sleep(time.Minute)
+			synctest.Wait()
 			for _, n := range m.nodes {
 				if connected := read(n, func() bool { return len(n.conns) > 0 }); connected != strings.Contains(listed, n.name) {
 					t.Errorf("with %q listed: connected to %s is %v", listed, n.name, connected)
