@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqio/go-nsq"
@@ -34,42 +35,45 @@ func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)
 }
 
 func TestBackoff(t *testing.T) {
-	s := startScriptAs(t, "OK", func(x *scriptConn) {
-		x.expect("RDY 5")
-		for i, body := range []string{"good", "good", "bad", "bad", "good", "good"} {
-			x.message(i, 1, body)
-			switch i {
-			case 0, 1:
-				x.expect("FIN")
-			case 5:
-				x.expect("RDY 5")
-				x.expect("FIN")
-			default:
-				x.expect("RDY 0")
-				x.expect("RDY 1")
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t, "a:4150", "OK", func(x *scriptConn) {
+			x.expect("RDY 5")
+			for i, body := range []string{"good", "good", "bad", "bad", "good", "good"} {
+				x.message(i, 1, body)
+				switch i {
+				case 0, 1:
+					x.expect("FIN")
+				case 5:
+					x.expect("RDY 5")
+					x.expect("FIN")
+				default:
+					x.expect("RDY 0")
+					x.expect("RDY 1")
+				}
 			}
+			x.line()
+		})
+		c := newConsumer(t, nsq.HandlerFunc(func(m *nsq.Message) error {
+			if string(m.Body) == "bad" {
+				return errors.New("bad")
+			}
+			return nil
+		}), 1, func(c *nsq.Config) { c.MaxInFlight, c.BackoffMultiplier = 5, 30*time.Millisecond })
+		c.SetDialer(dialScripts(s))
+		if err := c.ConnectToNSQD(s.address); err != nil {
+			t.Fatal(err)
 		}
-		x.line()
+		id := func(n int) string { return fmt.Sprintf("%016d", n) }
+		want := []string{
+			"SUB t c", "RDY 5", "FIN " + id(0), "FIN " + id(1),
+			"RDY 0", "REQ " + id(2) + " 90000", "RDY 1", "RDY 0", "REQ " + id(3) + " 90000", "RDY 1",
+			"RDY 0", "FIN " + id(4), "RDY 1", "RDY 5", "FIN " + id(5),
+		}
+		waitFor(t, "the last answer", func() bool { return len(s.got()) >= len(want) })
+		if got := s.got(); !slices.Equal(got, want) {
+			t.Errorf("got  %q\nwant %q", got, want)
+		}
 	})
-	c := newConsumer(t, nsq.HandlerFunc(func(m *nsq.Message) error {
-		if string(m.Body) == "bad" {
-			return errors.New("bad")
-		}
-		return nil
-	}), 1, func(c *nsq.Config) { c.MaxInFlight, c.BackoffMultiplier = 5, 30*time.Millisecond })
-	if err := c.ConnectToNSQD(s.address()); err != nil {
-		t.Fatal(err)
-	}
-	id := func(n int) string { return fmt.Sprintf("%016d", n) }
-	want := []string{
-		"SUB t c", "RDY 5", "FIN " + id(0), "FIN " + id(1),
-		"RDY 0", "REQ " + id(2) + " 90000", "RDY 1", "RDY 0", "REQ " + id(3) + " 90000", "RDY 1",
-		"RDY 0", "FIN " + id(4), "RDY 1", "RDY 5", "FIN " + id(5),
-	}
-	waitFor(t, "the last answer", func() bool { return len(s.got()) >= len(want) })
-	if got := s.got(); !slices.Equal(got, want) {
-		t.Errorf("got  %q\nwant %q", got, want)
-	}
 }
 
 // The node gets an answer for each message, however it is handled.
@@ -98,7 +102,7 @@ func TestAnswers(t *testing.T) {
 		return nil
 	}}
 	c := newConsumer(t, h, 1, func(c *nsq.Config) { c.MaxInFlight = 1; c.MaxAttempts = 5 })
-	if err := c.ConnectToNSQD(s.address()); err != nil {
+	if err := c.ConnectToNSQD(s.address); err != nil {
 		t.Fatal(err)
 	}
 	waitFor(t, "all answers", func() bool { return len(s.got()) >= 7 })
@@ -124,20 +128,23 @@ type failureCounter struct {
 func (f failureCounter) LogFailedMessage(*nsq.Message) { f.n.Add(1) }
 
 func TestMessagesAreTouchedWhileAHandlerHasThem(t *testing.T) {
-	touched := make(chan struct{})
-	s := startScriptAs(t, `{"max_rdy_count":2500,"msg_timeout":300}`, func(x *scriptConn) {
-		x.expect("RDY")
-		x.message(1, 1, "x")
-		if x.line() == "TOUCH "+fmt.Sprintf("%016d", 1) && x.expect("TOUCH") {
-			close(touched)
+	synctest.Test(t, func(t *testing.T) {
+		touched := make(chan struct{})
+		s := newScript(t, "a:4150", `{"max_rdy_count":2500,"msg_timeout":300}`, func(x *scriptConn) {
+			x.expect("RDY")
+			x.message(1, 1, "x")
+			if x.line() == "TOUCH "+fmt.Sprintf("%016d", 1) && x.expect("TOUCH") {
+				close(touched)
+			}
+			x.expect("FIN")
+		})
+		c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error { <-touched; return nil }), 1)
+		c.SetDialer(dialScripts(s))
+		if err := c.ConnectToNSQD(s.address); err != nil {
+			t.Fatal(err)
 		}
-		x.expect("FIN")
+		waitFor(t, "the answer", func() bool { return c.Stats().MessagesFinished == 1 })
 	})
-	c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error { <-touched; return nil }), 1)
-	if err := c.ConnectToNSQD(s.address()); err != nil {
-		t.Fatal(err)
-	}
-	waitFor(t, "the answer", func() bool { return c.Stats().MessagesFinished == 1 })
 }
 
 // ready returns the last RDY.
@@ -177,7 +184,7 @@ func TestReadyFollowsTheHandlers(t *testing.T) {
 		time.Sleep(time.Duration(pause.Load()))
 		return nil
 	}), 2, func(c *nsq.Config) { c.MaxInFlight = 1000 })
-	if err := c.ConnectToNSQD(s.address()); err != nil {
+	if err := c.ConnectToNSQD(s.address); err != nil {
 		t.Fatal(err)
 	}
 	waitFor(t, "RDY to reach MaxInFlight", func() bool { return s.ready() == "1000" })
@@ -205,7 +212,7 @@ func TestReadyGrowsForBatchingHandlers(t *testing.T) {
 		}
 		return nil
 	}), 1, func(c *nsq.Config) { c.MaxInFlight = 500 })
-	if err := c.ConnectToNSQD(s.address()); err != nil {
+	if err := c.ConnectToNSQD(s.address); err != nil {
 		t.Fatal(err)
 	}
 	waitFor(t, "500 messages", func() bool {
@@ -233,7 +240,7 @@ func TestHeartbeatsAreAnsweredWhileHandlersAreBusy(t *testing.T) {
 	})
 	hold := make(chan struct{})
 	c := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error { <-hold; return nil }), 1)
-	if err := c.ConnectToNSQD(s.address()); err != nil {
+	if err := c.ConnectToNSQD(s.address); err != nil {
 		t.Fatal(err)
 	}
 	if !<-answered {

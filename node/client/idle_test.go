@@ -29,7 +29,7 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 			_, _ = x.in.Discard(len(nsq.MagicV2))
 			x.expect("IDENTIFY")
 			x.body()
-			x.send(nsq.FrameTypeResponse, `{"max_rdy_count":2500,"msg_timeout":60000}`)
+			x.send(nsq.FrameTypeResponse, usualIdentity)
 			x.expect("RDY")
 			x.message(1, 1, "x") // a consumer that has worked is larger
 			x.expect("FIN")
@@ -59,7 +59,11 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 	defer l.Close()
 	each := (memory() - before) / n
 	t.Logf("%d bytes and %.1f goroutines", each, float64(runtime.NumGoroutine()-goroutines)/n)
-	if each > 16<<10 {
-		t.Errorf("got %d bytes per idle consumer, want at most 16 KB", each)
+	most := int64(16 << 10)
+	if raceEnabled {
+		most += 4 << 10 // the race detector needs larger stacks
+	}
+	if each > most {
+		t.Errorf("got %d bytes per idle consumer, want at most %d", each, most)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqio/go-nsq"
@@ -73,29 +74,32 @@ func TestFailover(t *testing.T) {
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bad, good := startScript(t, c.first), startScript(t, acceptAll)
-			p := newProducer(t, bad.address(), good.address())
-			p.SetTimeout(time.Second)
-			for range 3 {
-				if err := p.Publish("t", []byte("x")); err != nil {
-					t.Fatal(err)
+			synctest.Test(t, func(t *testing.T) {
+				bad, good := newScript(t, "bad:4150", usualIdentity, c.first), newScript(t, "good:4150", usualIdentity, acceptAll)
+				p := newProducer(t, bad.address, good.address)
+				p.SetDialer(dialScripts(bad, good))
+				for range 3 {
+					if err := p.Publish("t", []byte("x")); err != nil {
+						t.Fatal(err)
+					}
 				}
-			}
-			if got := good.got(); !slices.Equal(got, []string{"PUB t", "PUB t", "PUB t"}) {
-				t.Errorf("the other node got %q, want three PUBs", got)
-			}
-			if n := p.Repeated(); (n == 1) != c.unconfirmed {
-				t.Errorf("%d messages repeated", n)
-			}
+				if got := good.got(); !slices.Equal(got, []string{"PUB t", "PUB t", "PUB t"}) {
+					t.Errorf("the other node got %q, want three PUBs", got)
+				}
+				if n := p.Repeated(); (n == 1) != c.unconfirmed {
+					t.Errorf("%d messages repeated", n)
+				}
 
-			lone := newProducer(t, bad.address())
-			lone.SetTimeout(time.Second)
-			if err := lone.Publish("t", []byte("x")); err == nil || errors.Is(err, ErrUnconfirmed) != c.unconfirmed {
-				t.Errorf("without another node: %v", err)
-			}
+				lone := newProducer(t, bad.address)
+				lone.SetDialer(dialScripts(bad))
+				if err := lone.Publish("t", []byte("x")); err == nil || errors.Is(err, ErrUnconfirmed) != c.unconfirmed {
+					t.Errorf("without another node: %v", err)
+				}
+			})
 		})
 	}
-	nobody := newProducer(t, "127.0.0.1:1", "127.0.0.1:2")
+	nobody := newProducer(t, "a:4150", "b:4150")
+	nobody.SetDialer(dialScripts())
 	if err := nobody.Publish("t", []byte("x")); err == nil || errors.Is(err, ErrUnconfirmed) {
 		t.Errorf("nobody there: %v", err)
 	}
@@ -103,7 +107,7 @@ func TestFailover(t *testing.T) {
 
 func TestProducerReconnects(t *testing.T) {
 	s := startScript(t, func(x *scriptConn) { x.expect("PUB"); x.body(); x.ok() }, acceptAll)
-	p := newProducer(t, s.address())
+	p := newProducer(t, s.address)
 	for range 2 {
 		if err := p.Publish("t", []byte("x")); err != nil {
 			t.Fatal(err)
@@ -115,7 +119,7 @@ func TestPublishWithContext(t *testing.T) {
 	over := make(chan struct{})
 	defer close(over)
 	silent := startScript(t, func(x *scriptConn) { x.line(); <-over })
-	p := newProducer(t, silent.address())
+	p := newProducer(t, silent.address)
 	p.SetTimeout(time.Minute)
 	ctx, cancel := context.WithCancel(context.Background())
 	failed := make(chan error)
@@ -147,7 +151,7 @@ func TestPublishDoesNotAllocate(t *testing.T) {
 			_, _ = x.Write(ok)
 		}
 	})
-	p := newProducer(t, s.address())
+	p := newProducer(t, s.address)
 	publish := func() {
 		if err := p.Publish("t", body); err != nil {
 			t.Fatal(err)

@@ -2,7 +2,9 @@ package client
 
 import (
 	"bufio"
+	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -16,64 +18,77 @@ import (
 
 // script is a fake nsqd that follows a script: each step runs when the client has sent the expected command.
 type script struct {
-	net.Listener
+	address  string
+	identity string              // the answer to IDENTIFY
+	steps    []func(*scriptConn) // for each connection; the last one serves all further ones
+	ctx      context.Context     // ends the connections
+	serving  sync.WaitGroup
 
 	mu       sync.Mutex
+	accepted int
 	commands []string // without IDENTIFY and bodies
 }
 
-// startScript serves each connection with a function of its own, or the last one.
-func startScript(t testing.TB, serve ...func(*scriptConn)) *script {
-	t.Helper()
-	return startScriptAs(t, `{"max_rdy_count":2500,"msg_timeout":60000}`, serve...)
+const usualIdentity = `{"max_rdy_count":2500,"msg_timeout":60000}`
+
+// newScript returns a script that only dialScripts reaches. It needs no network, so it runs on virtual time.
+func newScript(t testing.TB, address, identity string, steps ...func(*scriptConn)) *script {
+	ctx, end := context.WithCancel(context.Background()) // t.Context would end before the clients have stopped
+	s := &script{address: address, identity: identity, steps: steps, ctx: ctx}
+	t.Cleanup(func() {
+		end()
+		s.serving.Wait()
+	})
+	return s
 }
 
-// startScriptAs is startScript with a given answer to IDENTIFY.
-func startScriptAs(t testing.TB, identity string, serve ...func(*scriptConn)) *script {
+// dialScripts returns a dialer that reaches some scripts, and is refused at all other addresses.
+func dialScripts(all ...*script) Dialer {
+	return func(_ context.Context, _, address string) (net.Conn, error) {
+		i := slices.IndexFunc(all, func(s *script) bool { return s.address == address })
+		if i < 0 {
+			return nil, errors.New("connection refused")
+		}
+		near, far := net.Pipe()
+		all[i].serve(far)
+		return near, nil
+	}
+}
+
+// startScript serves a script on loopback.
+func startScript(t testing.TB, steps ...func(*scriptConn)) *script {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &script{Listener: l}
-	var serving sync.WaitGroup
-	ended := make(chan struct{})
-	t.Cleanup(func() {
-		l.Close()
-		close(ended)
-		serving.Wait()
-	})
-	serving.Go(func() {
-		for n := 0; ; n++ {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			serving.Go(func() {
-				defer c.Close()
-				served := make(chan struct{})
-				defer close(served)
-				go func() {
-					select {
-					case <-ended:
-						c.Close()
-					case <-served:
-					}
-				}()
-				x := &scriptConn{Conn: c, in: bufio.NewReader(c), script: s}
-				_, _ = x.in.Discard(len(nsq.MagicV2))
-				if x.expect("IDENTIFY") {
-					x.body()
-					x.send(nsq.FrameTypeResponse, identity)
-					serve[min(n, len(serve)-1)](x)
-				}
-			})
+	s := newScript(t, l.Addr().String(), usualIdentity, steps...)
+	t.Cleanup(func() { l.Close() })
+	s.serving.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			s.serve(c)
 		}
 	})
 	return s
 }
 
-func (s *script) address() string { return s.Addr().String() }
+func (s *script) serve(c net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	step := s.steps[min(s.accepted, len(s.steps)-1)]
+	s.accepted++
+	s.serving.Go(func() {
+		defer c.Close()
+		defer context.AfterFunc(s.ctx, func() { c.Close() })()
+		x := &scriptConn{Conn: c, in: bufio.NewReader(c), script: s}
+		_, _ = x.in.Discard(len(nsq.MagicV2))
+		if x.expect("IDENTIFY") {
+			x.body()
+			x.send(nsq.FrameTypeResponse, s.identity)
+			step(x)
+		}
+	})
+}
 
 func (s *script) got() []string {
 	s.mu.Lock()
