@@ -21,7 +21,7 @@ func (quiet) Output(int, string) error { return nil }
 func follower(t testing.TB, m Mesh, handle nsq.HandlerFunc, set ...func(*Consumer)) *Consumer {
 	t.Helper()
 	config := nsq.NewConfig()
-	config.MaxInFlight = 10
+	config.MaxInFlight, config.DialTimeout = 10, time.Minute // for a busy machine
 	c, err := NewConsumer("t", "c", config)
 	if err != nil {
 		t.Fatal(err)
@@ -146,13 +146,18 @@ func TestConsumerReconnects(t *testing.T) {
 	f := startNsqd(t, "127.0.0.1:0")
 	d.add(f, "", "", "t")
 	follower(t, mesh(d), ignore)
-	for range 2 {
-		waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
-		f.cut()
-		waitFor(t, "its end", func() bool { return f.subscribed() == 0 })
+	accepted := 0
+	for _, end := range []func(){f.cut, f.cut, f.stop} { // the time without a connection may be too short to see
+		waitFor(t, "a new connection", func() (is bool) {
+			f.set(func() {
+				if is = f.total > accepted && f.subs == 1 && len(f.conns) == 1; is {
+					accepted = f.total
+				}
+			})
+			return is
+		})
+		end()
 	}
-	waitFor(t, "a connection again", func() bool { return f.subscribed() == 1 })
-	f.stop()
 	waitFor(t, "its end", func() bool { return f.subscribed() == 0 })
 	again := startNsqd(t, f.address())
 	t.Logf("a restarted nsqd: connected after %v", waitFor(t, "a connection", func() bool { return again.subscribed() == 1 }))

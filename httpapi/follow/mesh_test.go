@@ -63,6 +63,13 @@ func (d *directory) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	json.NewEncoder(w).Encode(r)
 }
 
+// RoundTrip answers without a network.
+func (d *directory) RoundTrip(req *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	d.ServeHTTP(w, req)
+	return w.Result(), nil
+}
+
 func (d *directory) report(topics []string) (r watch.Report, changed <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -179,6 +179,40 @@ func reply(c net.Conn, kind int32, text string) {
 	_, _ = c.Write(append(b, text...))
 }
 
+// pipeListener accepts connections without a network.
+type pipeListener struct {
+	port   int
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: l.port} }
+
+func (l *pipeListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *pipeListener) dial() (net.Conn, error) {
+	near, far := net.Pipe()
+	select {
+	case l.conns <- far:
+		return near, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
 // waitFor polls until a condition holds, and returns how long that took.
 func waitFor(t testing.TB, what string, so func() bool) time.Duration {
 	t.Helper()

@@ -1,29 +1,34 @@
 package follow
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqio/go-nsq"
 )
 
-func publisher(t testing.TB, m Mesh) *Producer { return publisherWithTimeout(t, m, 0) }
-
-// publisherWithTimeout returns a producer with a timeout of its own, unless that is 0.
-func publisherWithTimeout(t testing.TB, m Mesh, timeout time.Duration) *Producer {
+// publisher returns a producer whose timeouts suit a busy machine.
+func publisher(t testing.TB, m Mesh, set ...func(*Producer)) *Producer {
 	t.Helper()
-	p, err := NewProducer(nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.DialTimeout = time.Minute
+	p, err := NewProducer(config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if timeout > 0 {
-		p.Timeout = timeout
+	p.Timeout = time.Minute
+	for _, f := range set {
+		f(p)
 	}
 	if err := p.Follow(m); err != nil {
 		t.Fatal(err)
@@ -40,6 +45,23 @@ func nodes(t testing.TB, d *directory, n int) (all []*fakeNsqd) {
 		all = append(all, f)
 	}
 	return all
+}
+
+// publisherInMemory returns a producer that follows n fake nsqds without a network, so that it runs on virtual time.
+func publisherInMemory(t testing.TB, n int) (p *Producer, all []*fakeNsqd) {
+	d, listeners := &directory{changed: make(chan struct{})}, map[string]*pipeListener{}
+	for i := range n {
+		l := &pipeListener{port: i + 1, conns: make(chan net.Conn), closed: make(chan struct{})}
+		f := newNsqd(l)
+		t.Cleanup(f.stop)
+		d.add(f, "", "")
+		all, listeners[f.address()] = append(all, f), l
+	}
+	m := mesh()
+	m.Lookups, m.HTTP = []string{"lookup:4161"}, &http.Client{Transport: d}
+	return publisher(t, m, func(p *Producer) {
+		p.inner.SetDialer(func(_ context.Context, _, address string) (net.Conn, error) { return listeners[address].dial() })
+	}), all
 }
 
 func TestAProducerUsesAllNodes(t *testing.T) {
@@ -133,28 +155,28 @@ func TestFailover(t *testing.T) {
 		"a code with a retryable prefix": {answers("E_PUB_FAILED_FOR_EVER x"), "E_PUB_FAILED_FOR_EVER"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := startDirectory(t)
-			both := nodes(t, d, 2)
-			p := publisherWithTimeout(t, mesh(d), 300*time.Millisecond)
-			waitFor(t, "both nodes to be known", func() bool {
-				if err := p.Publish("t", []byte("x")); err != nil {
-					t.Fatal(err)
-				}
-				return len(both[0].published()) > 0 && len(both[1].published()) > 0
-			})
-			both[1].set(func() { both[1].taken = nil })
-			both[0].set(func() { c.spoil(both[0]) })
-			failed := 0
-			for range 4 {
-				if err := p.Publish("t", []byte("x")); err != nil {
-					if failed++; c.refused == "" || !strings.Contains(err.Error(), c.refused) {
-						t.Error(err)
+			synctest.Test(t, func(t *testing.T) {
+				p, both := publisherInMemory(t, 2)
+				waitFor(t, "both nodes to be known", func() bool {
+					if err := p.Publish("t", []byte("x")); err != nil {
+						t.Fatal(err)
+					}
+					return len(both[0].published()) > 0 && len(both[1].published()) > 0
+				})
+				both[1].set(func() { both[1].taken = nil })
+				both[0].set(func() { c.spoil(both[0]) })
+				failed := 0
+				for range 4 {
+					if err := p.Publish("t", []byte("x")); err != nil {
+						if failed++; c.refused == "" || !strings.Contains(err.Error(), c.refused) {
+							t.Error(err)
+						}
 					}
 				}
-			}
-			if (failed > 0) != (c.refused != "") || len(both[1].published()) != 4-failed {
-				t.Errorf("%d failed, the other node has %d", failed, len(both[1].published()))
-			}
+				if (failed > 0) != (c.refused != "") || len(both[1].published()) != 4-failed {
+					t.Errorf("%d failed, the other node has %d", failed, len(both[1].published()))
+				}
+			})
 		})
 	}
 }
