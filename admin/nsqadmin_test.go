@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // stockStats is one topic with a channel and a consumer, as a stock nsqd describes it.
@@ -140,14 +142,16 @@ func TestNsqadminAPIActs(t *testing.T) {
 }
 
 func TestNsqadminAPIWarnsOfNodesThatDoNotAnswer(t *testing.T) {
-	f := newFakeFleet(2, []byte(stockStats))
-	a := f.admin()
-	f.set(1, func(n *fakeNode) { n.hangs = true })
-	a.Timeout = 50 * 1e6
-	w := stockCall(a, AdminRole, "GET", "/api/topics/topic-a", "")
-	if w.Code != 200 || !strings.Contains(w.Body.String(), `"message":"WARNING: did not answer in time"`) {
-		t.Errorf("answered %d %s", w.Code, w.Body)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(2, []byte(stockStats))
+		a := f.admin()
+		f.set(1, func(n *fakeNode) { n.hangs = true })
+		w := stockCall(a, AdminRole, "GET", "/api/topics/topic-a", "")
+		if w.Code != 200 || !strings.Contains(w.Body.String(), `"message":"WARNING: did not answer in time"`) {
+			t.Errorf("answered %d %s", w.Code, w.Body)
+		}
+		time.Sleep(defaultTimeout) // requests to the hung node end
+	})
 }
 
 func TestConfigIsLimitedToLoopbackAndAdmins(t *testing.T) {
