@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -54,13 +55,14 @@ func TestNegotiation(t *testing.T) {
 			c.AuthSecret, c.TlsConfig = "open sesame", &tls.Config{RootCAs: roots}
 			change(c)
 		}
-		config := nsq.NewConfig()
+		config := patientConfig()
 		all(config)
 		p, err := client.NewProducer(address, config)
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.SetLogger(nil, nsq.LogLevelError)
+		p.SetTimeout(time.Minute)
 		got := make(chan string, 1000)
 		c := newConsumer(t, nsq.HandlerFunc(func(m *nsq.Message) error { got <- string(m.Body); return nil }), 1, all)
 		if err := c.ConnectToNSQD(address); err != nil {
@@ -80,10 +82,11 @@ func TestNegotiation(t *testing.T) {
 	}
 
 	for secret, want := range map[string]string{"": "Auth Required", "guessed": "E_AUTH_FAILED"} {
-		config := nsq.NewConfig()
+		config := patientConfig()
 		config.AuthSecret = secret
 		p, _ := client.NewProducer(address, config)
 		p.SetLogger(nil, nsq.LogLevelError)
+		p.SetTimeout(time.Minute)
 		if err := p.Publish("t", []byte("x")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("with secret %q: %v", secret, err)
 		}

@@ -23,11 +23,16 @@ func startNode(t testing.TB, change ...func(*server.Options)) string {
 	return servertest.Start(t, append(change, alone)...).TCP
 }
 
+// patientConfig returns the defaults, but for a dial timeout that suits a busy machine.
+func patientConfig() *nsq.Config {
+	config := nsq.NewConfig()
+	config.DialTimeout = time.Minute
+	return config
+}
+
 func newProducer(t testing.TB, addresses ...string) *client.Producer {
 	t.Helper()
-	config := nsq.NewConfig()
-	config.DialTimeout = time.Minute // for a busy machine
-	p, err := client.NewProducer(strings.Join(addresses, ","), config)
+	p, err := client.NewProducer(strings.Join(addresses, ","), patientConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,8 +44,8 @@ func newProducer(t testing.TB, addresses ...string) *client.Producer {
 
 func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)) *client.Consumer {
 	t.Helper()
-	config := nsq.NewConfig()
-	config.MaxInFlight, config.DialTimeout = 100, time.Minute // for a busy machine
+	config := patientConfig()
+	config.MaxInFlight = 100
 	for _, f := range change {
 		f(config)
 	}
