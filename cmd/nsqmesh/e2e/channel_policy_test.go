@@ -19,13 +19,15 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 	setPolicy(t, nodes, "t:slow", `{"max-rate": "30/s", "filter": "bytes:0-4=paid"}`)
 	for _, n := range nodes {
 		post(t, n.nsqd("/topic/create?topic=t"), "")
+	}
+	for _, n := range nodes { // before there are channels, whose shares would follow the lookups only a moment later
+		waitFor(t, "the topic on all nodes", func() bool { return n.listsProducers("t", nodes...) })
+	}
+	for _, n := range nodes {
 		post(t, n.nsqd("/channel/create?topic=t&channel=few"), "")
 		post(t, n.nsqd("/channel/create?topic=t&channel=slow"), "")
 		postAll(t, n, "t", "open"+n.addr.TCP, 200)
 		postAll(t, n, "t", "paid"+n.addr.TCP, 15)
-	}
-	for _, n := range nodes {
-		waitFor(t, "the topic on all nodes", func() bool { return n.listsProducers("t", nodes...) })
 	}
 	consume := func(channel string, handle nsq.HandlerFunc) {
 		if err := newConsumer(t, "t", channel, 100, handle).ConnectToNSQD(nodes[0].addr.TCP); err != nil {

@@ -184,6 +184,8 @@ var (
 	limited = regexp.MustCompile(` (-n \d|--count)`)
 	// needsHost matches commands that change the machine, or need a service that tests do not have.
 	needsHost = regexp.MustCompile(`^sudo (apt-get|systemctl)|^docker`)
+	// checks change nothing, and fail until the effect of the command before them has reached the node that they ask.
+	checks = regexp.MustCompile(`^nsqmesh (find|peek|topics|channels|consumers|lag|nodes|risk|disk|mesh)( [^|]*)?$|^curl '[^']*' \| jq -e `)
 )
 
 // run runs a command to its end, or until it has had time to work.
@@ -207,6 +209,18 @@ func (s *pageShell) run(line string) {
 		command = strings.TrimSpace(command) + " --nsqd-http-address=" + s.node.addr.HTTP
 	}
 	forever := endless.MatchString(line) && !limited.MatchString(line)
+	err := s.execute(command, forever)
+	for end := time.Now().Add(patience); err != nil && checks.MatchString(strings.TrimSpace(line)) && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+		err = s.execute(command, forever)
+	}
+	if err != nil {
+		s.t.Errorf("%s\nran as %s\n%v", line, command, err)
+	}
+}
+
+// execute runs a command in bash. One that would run forever gets Ctrl-C after a second.
+func (s *pageShell) execute(command string, forever bool) error {
 	limit := patience
 	if forever {
 		limit = time.Second
@@ -222,8 +236,9 @@ func (s *pageShell) run(line string) {
 	out, err := cmd.CombinedOutput()
 	status := cmd.ProcessState.ExitCode()
 	if err != nil && !(forever && slices.Contains([]int{cli.ExitOK, -1, 128 + int(syscall.SIGINT)}, status)) {
-		s.t.Errorf("%s\nran as %s\n%v: %.2000s", line, command, err, out)
+		return fmt.Errorf("%w: %.2000s", err, out)
 	}
+	return nil
 }
 
 // substitute replaces the addresses, directories and keys of the docs with those of the test.
