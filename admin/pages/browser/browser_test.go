@@ -218,6 +218,16 @@ func (p *tab) press(words string) {
 	p.run(chromedp.WaitReady(chromedp.CSS("main h1")))
 }
 
+// awaitOffer reloads a page until it has a link or button with the given text. A page may show a state that is some seconds old.
+func (p *tab) awaitOffer(path, words string) {
+	p.t.Helper()
+	quoted, _ := json.Marshal(words)
+	waitFor(p.t, words+" on "+path, func() bool {
+		p.visit(path)
+		return p.value(`[...document.querySelectorAll("main a, main button")].some(e => e.textContent.trim() === `+string(quoted)+`)`) == "true"
+	})
+}
+
 // installAxe returns the source of the accessibility checker. It skips the test if npm cannot install it.
 func installAxe(t testing.TB) string {
 	folder := t.TempDir()

@@ -63,7 +63,7 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 	}
 
 	t.Log("find a retained message by the field at the top, and replay from there")
-	page.visit(`/search?q="order":27`)
+	page.says(`/search?q="order":27`, "of orders: ") // it searches only for a second
 	page.click(`section[aria-label=Messages] li a`)
 	page.press("Replay from here")
 	page.press("Deliver again")

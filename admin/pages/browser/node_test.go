@@ -123,6 +123,12 @@ func (p *process) countListed(path string) int {
 	return strings.Count(get(p.t, p.lookupd(path)), `"tcp_port"`)
 }
 
+// awaitChannel waits until the node's lookup knows a channel. Until then its page is a 404, which the browser logs as an error.
+func (p *process) awaitChannel(topic, name string) {
+	p.t.Helper()
+	waitFor(p.t, "the lookup to know "+name, func() bool { return strings.Contains(get(p.t, p.lookupd("/channels?topic="+topic)), `"`+name+`"`) })
+}
+
 func get(t testing.TB, address string) string {
 	t.Helper()
 	return request(t, http.MethodGet, address, "")

@@ -125,8 +125,9 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	s.stop()
 	reports := func() api.Topic { return s.nodes[1].topic("reports") }
 	archive := func() api.Channel { return s.nodes[1].channel("reports", "archive") }
-	confirm := func(verb, button string, cond func() bool) {
+	confirm := func(path, verb, button string, cond func() bool) {
 		t.Helper()
+		page.awaitOffer(path, verb)
 		page.press(verb)
 		page.press(button)
 		if done := page.text(".notice.good"); done == "" {
@@ -134,12 +135,9 @@ func testActions(t *testing.T, page *tab, s *shop) {
 		}
 		waitFor(t, "the effect of "+verb, cond)
 	}
-	page.visit("/topics/reports/archive")
-	confirm("Pause", "Pause the channel", func() bool { return archive().Paused })
-	page.visit("/topics/reports/archive")
-	confirm("Unpause", "Unpause the channel", func() bool { return !archive().Paused })
-	page.visit("/topics/reports")
-	confirm("Pause", "Pause the topic", func() bool { return reports().Paused })
+	confirm("/topics/reports/archive", "Pause", "Pause the channel", func() bool { return archive().Paused })
+	confirm("/topics/reports/archive", "Unpause", "Unpause the channel", func() bool { return !archive().Paused })
+	confirm("/topics/reports", "Pause", "Pause the topic", func() bool { return reports().Paused })
 
 	before := reports().MessageCount
 	page.visit("/topics/reports")
@@ -152,16 +150,11 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	if shown := page.text("main pre"); !strings.Contains(shown, `"by": "hand"`) {
 		t.Errorf("the message that waits in the paused topic reads %q", shown)
 	}
-	page.visit("/topics/reports")
-	confirm("Empty", "Empty the topic", func() bool { return reports().Depth == 0 })
-	page.visit("/topics/reports")
-	confirm("Unpause", "Unpause the topic", func() bool { return !reports().Paused })
-	page.visit("/topics/reports/archive")
-	confirm("Empty", "Empty the channel", func() bool { return archive().Depth == 0 })
-	page.visit("/topics/reports")
-	confirm("Tombstone", "Tombstone", func() bool { return s.nodes[0].countListed("/lookup?topic=reports") == 0 })
-	page.visit("/topics/reports")
-	confirm("Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].countListed("/lookup?topic=reports") == 1 })
+	confirm("/topics/reports", "Empty", "Empty the topic", func() bool { return reports().Depth == 0 })
+	confirm("/topics/reports", "Unpause", "Unpause the topic", func() bool { return !reports().Paused })
+	confirm("/topics/reports/archive", "Empty", "Empty the channel", func() bool { return archive().Depth == 0 })
+	confirm("/topics/reports", "Tombstone", "Tombstone", func() bool { return s.nodes[0].countListed("/lookup?topic=reports") == 0 })
+	confirm("/topics/reports", "Remove the tombstone", "Remove the tombstone", func() bool { return s.nodes[0].countListed("/lookup?topic=reports") == 1 })
 	consumers := func() (addresses []string) {
 		for _, n := range s.nodes {
 			for _, c := range n.channel("orders", "billing").Clients {
@@ -174,15 +167,12 @@ func testActions(t *testing.T, page *tab, s *shop) {
 		waitFor(t, "a consumer on each node", func() bool { return len(n.channel("orders", "billing").Clients) == 1 })
 	}
 	connected := consumers()
-	page.visit("/topics/orders/billing")
-	confirm("Disconnect", "Disconnect", func() bool { // the consumer may be back, from another port
+	confirm("/topics/orders/billing", "Disconnect", "Disconnect", func() bool { // the consumer may be back, from another port
 		now := consumers()
 		return slices.ContainsFunc(connected, func(address string) bool { return !slices.Contains(now, address) })
 	})
-	page.visit("/topics/reports/archive")
-	confirm("Delete", "Delete the channel archive", func() bool { return len(reports().Channels) == 0 })
-	page.visit("/topics/reports")
-	confirm("Delete", "Delete the topic reports", func() bool { return reports().Name == "" })
+	confirm("/topics/reports/archive", "Delete", "Delete the channel archive", func() bool { return len(reports().Channels) == 0 })
+	confirm("/topics/reports", "Delete", "Delete the topic reports", func() bool { return reports().Name == "" })
 	page.visit("/topics")
 	page.press("Create a topic or channel")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=topic]"), "returns"), chromedp.SendKeys(chromedp.CSS("main input[name=channel]"), "clerk"))
@@ -198,12 +188,8 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.value(`document.querySelector('input[name="set.max-depth"]').value = "7"`)
 	page.press("Set the policy")
 	waitFor(t, "the policy on another node", func() bool { return strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
-	page.visit("/topics/returns")
-	if text := page.text("main"); !strings.Contains(text, "ret*") {
-		t.Errorf("the topic's page does not have its policy: %s", text)
-	}
-	page.visit("/policies")
-	confirm("Remove", "Remove the policy", func() bool { return !strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
+	page.says("/topics/returns", "ret*")
+	confirm("/policies", "Remove", "Remove the policy", func() bool { return !strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
 	page.visit("/audit")
 	for _, want := range []string{"Pause channel", "Publish", "Empty topic", "Tombstone", "Disconnect", "Delete topic", "Create channel", "Change policy", "Delete policy"} {
 		if !strings.Contains(page.text("main"), want) {
@@ -259,7 +245,8 @@ func testTasks(t *testing.T, page *tab, s *shop) {
 	post(t, anna.nsqd("/topic/create?topic=wrong"), "")
 	post(t, anna.nsqd("/channel/create?topic=wrong&channel=c"), "")
 	post(t, anna.nsqd("/mpub?topic=wrong"), "one\ntwo\nthree")
-	page.visit("/topics/wrong/c")
+	anna.awaitChannel("wrong", "c")
+	page.awaitOffer("/topics/wrong/c", "View messages")
 	page.press("View messages")
 	page.press("Move all")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=to]"), "right"))
@@ -278,6 +265,7 @@ func testTasks(t *testing.T, page *tab, s *shop) {
 	post(t, anna.nsqd("/pub?topic=quotes"), "an old price")
 	time.Sleep(10 * time.Millisecond)
 	s.consume(t, "quotes", "ui", 1, func(*nsq.Message) error { return nil })
+	anna.awaitChannel("quotes", "ui")
 	page.says("/topics/quotes/ui", "1 expired")
 
 	t.Log("find a message, a consumer and a deleted topic with one search")
