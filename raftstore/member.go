@@ -134,6 +134,9 @@ func (m *Member) Save() error {
 // Fail stops this member for good, because the caller found damage in its data.
 func (m *Member) Fail(err error) { m.disk.fail(fmt.Errorf("%w: %w", ErrDamaged, err)) }
 
+// Supply returns the entries that this member has for a damaged part of another one's log.
+func (m *Member) Supply(gap wal.Gap) (frames []byte) { return m.o.Files.Supply(gap) }
+
 // memberMachine adapts a LogMachine to raft.FSM.
 type memberMachine struct{ LogMachine }
 

@@ -28,6 +28,7 @@ type Member interface {
 	Elect()
 	Fail(err error)
 	Failure() error
+	supplier
 }
 
 // Replica is the journal on a member. Closing it closes the member.
@@ -54,7 +55,8 @@ type group struct {
 	returning  atomic.Bool // it was on disk at the start, and has not caught up since
 	leaderDead atomic.Bool // this member believes that the process of its leader has ended
 
-	meetings sync.Map // the last meeting, by server
+	meetings  sync.Map // the last meeting, by server
+	supplying sync.Map // the frames that another copy is fetching page by page, by wal.Gap
 
 	saving  sync.Mutex // held while the membership is written; above mu; guards removed
 	removed bool       // its files are gone
@@ -68,6 +70,7 @@ type state struct {
 	membership
 	member       Member // nil while it is closed
 	replica      Replica
+	closedLog    *wal.Store              // for supply while the member is closed; nil until a repair has needed it
 	end          context.CancelCauseFunc // closes it for good, with one of the reasons below
 	delivering   bool                    // the broker has the journal
 	transferring bool                    // another member is about to lead
@@ -205,7 +208,7 @@ func foundIfNew(s membership, m Member) error {
 
 func (g *group) followAndLead(ctx context.Context, member Member, replica Replica) error {
 	ctx, end := context.WithCancelCause(ctx)
-	g.update(func(st *state) { st.member, st.replica, st.end, st.fault = member, replica, end, "" })
+	g.update(func(st *state) { st.member, st.replica, st.closedLog, st.end, st.fault = member, replica, nil, end, "" })
 	if s := g.membership(); s.Ended != 0 { // while the member was being opened
 		end(errRemoved)
 	} else if s.SetBack {
@@ -344,6 +347,7 @@ func (g *group) removeCopy() {
 	g.saving.Lock()
 	g.removed = true
 	g.saving.Unlock()
+	g.update(func(st *state) { st.closedLog = nil })
 	gone := g.memberDir()
 	ended := g.membership().Ended != 0
 	if !ended {
@@ -363,12 +367,14 @@ func (g *group) removeCopy() {
 // they may be the last copy, and a node that returns may have the damaged entries.
 func (g *group) awaitRemoval(ctx context.Context) error {
 	repairable, tried := !g.membership().SetBack, time.Time{}
+	r := logRepair{group: g}
+	defer r.close()
 	for ctx.Err() == nil {
 		if g.isRemoved(ctx) {
 			return errRemoved
 		}
 		if repairable && time.Since(tried) >= retryOpen && len(g.holders()) > 0 {
-			err := g.repairLog(ctx)
+			err := r.try(ctx)
 			if err == nil {
 				return g.saveMembership(func(s *membership) { s.Damaged = s.SetBack })
 			}

@@ -11,6 +11,8 @@ import (
 
 // A copy cannot open while an entry after its last snapshot is damaged. It asks the other nodes for such entries. They answer from their
 // files, whether their copies are open or not, so copies that are damaged in different places repair each other without a majority.
+//
+// Opening a log reads all of it, so neither side does that for each try or each page.
 
 const (
 	entriesPage    = 512 << 10 // bytes in one answer, which a call has room for as JSON
@@ -20,36 +22,52 @@ const (
 // repairInTime repairs the log of a closed copy, and reports whether it did. It waits a moment for nodes that start together with this one,
 // unless the journal has a leader, which can replace the copy.
 func (g *group) repairInTime(ctx context.Context) bool {
+	r := logRepair{group: g}
+	defer r.close()
 	for end := time.Now().Add(gossipDelay); ; {
 		led := false
 		for _, a := range g.r.askAll(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id}) {
 			led = led || a.Leads
 		}
-		err := g.repairLog(ctx)
+		err := r.try(ctx)
 		if !errors.Is(err, wal.ErrNotSupplied) || led || time.Now().After(end) || !sleep.For(ctx, tick/2) {
 			return err == nil
 		}
 	}
 }
 
-// repairLog replaces the damaged entries of a closed copy.
-func (g *group) repairLog(ctx context.Context) error {
-	log, err := wal.Open(g.memberDir(), wal.Options{Member: true})
-	if err != nil {
-		return err
+// logRepair repairs the log of a closed copy, and keeps it open from one try to the next.
+type logRepair struct {
+	*group
+	files *wal.Store // nil until a try has opened it
+}
+
+// try replaces the damaged entries.
+func (r *logRepair) try(ctx context.Context) (err error) {
+	if r.files == nil {
+		if r.files, err = wal.Open(r.memberDir(), wal.Options{Member: true}); err != nil {
+			return err
+		}
+		r.update(func(st *state) { st.closedLog = r.files })
 	}
-	entries, err := log.Repair(func(gap wal.Gap) []byte {
-		for _, node := range g.holders() {
-			if frames := g.fetchEntries(ctx, node, gap); len(frames) > 0 {
+	entries, err := r.files.Repair(func(gap wal.Gap) []byte {
+		for _, node := range r.holders() {
+			if frames := r.fetchEntries(ctx, node, gap); len(frames) > 0 {
 				return frames
 			}
 		}
 		return nil
 	})
 	if entries > 0 {
-		g.log.Info("damaged entries of a replicated journal repaired from another node", "entries", entries)
+		r.log.Info("damaged entries of a replicated journal repaired from another node", "entries", entries)
 	}
-	return errors.Join(err, log.Close())
+	return err
+}
+
+func (r *logRepair) close() {
+	if r.files != nil {
+		_ = r.files.Close() // Repair has synced what it wrote
+	}
 }
 
 // holders returns the other live nodes that have a copy.
@@ -77,13 +95,51 @@ func (g *group) fetchEntries(ctx context.Context, node string, gap wal.Gap) (fra
 	return nil
 }
 
-// supply returns a page of what this copy has for the gap of another one.
+// supply returns a page of what this copy has for the gap of another one. It keeps an answer of several pages until the last is sent, or
+// for entriesTimeout.
 func (g *group) supply(gap wal.Gap, offset uint) ([]byte, error) {
+	kept, found := g.supplying.Load(gap)
+	frames, _ := kept.([]byte)
+	if !found {
+		log, err := g.supplier()
+		if err != nil {
+			return nil, err
+		}
+		frames = log.Supply(gap)
+	}
+	rest := frames[min(offset, uint(len(frames))):]
+	if len(rest) < entriesPage {
+		g.supplying.Delete(gap)
+		return rest, nil
+	}
+	if !found {
+		g.supplying.Store(gap, frames)
+		time.AfterFunc(entriesTimeout, func() { g.supplying.Delete(gap) })
+	}
+	return rest[:entriesPage], nil
+}
+
+// supplier has the entries that other copies may lack.
+type supplier interface {
+	Supply(gap wal.Gap) (frames []byte)
+}
+
+// supplier returns the member, or else the log of the closed copy.
+func (g *group) supplier() (supplier, error) {
+	switch s := g.currentState(); {
+	case s.member != nil:
+		return s.member, nil
+	case s.closedLog != nil:
+		return s.closedLog, nil
+	}
 	log, err := wal.Open(g.memberDir(), wal.Options{Member: true, ReadOnly: true})
 	if err != nil {
 		return nil, err
 	}
-	frames := log.Supply(gap)
-	frames = frames[min(offset, uint(len(frames))):]
-	return frames[:min(entriesPage, len(frames))], log.Close()
+	g.update(func(st *state) {
+		if st.member == nil && st.closedLog == nil {
+			st.closedLog = log
+		}
+	})
+	return log, log.Close()
 }

@@ -2,7 +2,9 @@ package replicas
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // spoil changes a bit of a text in the log of a stopped node's copy.
@@ -70,6 +73,74 @@ func TestCopiesThatAreDamagedInDifferentPlacesRepairEachOther(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// writeLog returns a closed copy whose log has entries of these sizes.
+func writeLog(t *testing.T, sizes ...int) *group {
+	r := &Replicas{o: Options{DataPath: t.TempDir(), Log: slog.New(slog.DiscardHandler), Nodes: func() []Node { return nil }}}
+	g := newGroup(r, membership{ID: newID(), Server: "a/1"})
+	log, err := wal.Open(g.memberDir(), wal.Options{Member: true})
+	for i := 0; i < len(sizes) && err == nil; i++ {
+		_, err = log.Append(fmt.Append(make([]byte, sizes[i]), "entry ", i+1))
+	}
+	if err != nil || log.Close() != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+// removeFiles removes files of a copy's log, so that any further read of them fails.
+func removeFiles(t *testing.T, g *group, pattern string) {
+	names, _ := filepath.Glob(filepath.Join(g.memberDir(), "log", "log", pattern))
+	if len(names) == 0 {
+		t.Fatalf("the log has no file %s", pattern)
+	}
+	for _, name := range names {
+		if err := os.Remove(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestSupplyOpensTheLogOnceAndReadsEachEntryOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := writeLog(t, 10, 3*entriesPage, 10)
+		small, large := wal.Gap{First: 1, Last: 1, Term: 1}, wal.Gap{First: 2, Last: 2, Term: 1}
+		page := func(gap wal.Gap, offset uint) []byte {
+			b, err := g.supply(gap, offset)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return b
+		}
+		page(large, 0)
+		wait(entriesTimeout)
+		if _, kept := g.supplying.Load(large); kept {
+			t.Error("an answer is kept although nobody fetches the rest")
+		}
+		removeFiles(t, g, "state") // the list of segments
+		if !bytes.Contains(page(small, 0), []byte("entry 1")) {
+			t.Error("the log was opened again for another gap")
+		}
+		page(large, 0)
+		removeFiles(t, g, "*.log")
+		if !bytes.Contains(page(large, 3*entriesPage), []byte("entry 2")) {
+			t.Error("the entry was read again for another page")
+		}
+		if _, kept := g.supplying.Load(large); kept {
+			t.Error("an answer is kept after its last page")
+		}
+	})
+}
+
+func TestRepairOpensItsLogOnce(t *testing.T) {
+	r := logRepair{group: writeLog(t, 10)}
+	defer r.close()
+	first, opened := r.try(t.Context()), r.files
+	second := r.try(t.Context())
+	if log, _ := r.supplier(); !errors.Is(first, wal.ErrNoGap) || !errors.Is(second, wal.ErrNoGap) || r.files != opened || log != opened {
+		t.Errorf("got %v and %v with the logs %p, %p and %p, want one log for both tries and for other nodes", first, second, opened, r.files, log)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/raftstore"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // testMesh is a simulated mesh of hosts.
@@ -459,6 +460,8 @@ func (m *fakeMember) Transfer(_ context.Context, server string) error {
 		return nil
 	})
 }
+
+func (*fakeMember) Supply(wal.Gap) []byte { return nil }
 
 func (m *fakeMember) Elect() { m.locked(func() { m.r.elect(m.server) }) }
 

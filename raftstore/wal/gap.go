@@ -31,8 +31,11 @@ const (
 	patchBytes  = 16 << 20  // fetched entries are written when there are this many
 )
 
-// Supply returns the last entries of another member's gap, the newest first, as far as this log certainly has the same ones.
+// Supply returns the last entries of another member's gap, the newest first, as far as this log certainly has the same ones. It also works
+// after Close.
 func (s *Store) Supply(gap Gap) (frames []byte) {
+	s.writing.Lock() // or raft might replace the entries after their terms were compared
+	defer s.writing.Unlock()
 	var l raft.Log
 	same := s.GetLog(gap.Last+1, &l) == nil && l.Term == gap.Term
 	for index := gap.Last; index >= gap.First && len(frames) < supplyBytes && s.GetLog(index, &l) == nil; index-- {
@@ -44,8 +47,8 @@ func (s *Store) Supply(gap Gap) (frames []byte) {
 	return frames
 }
 
-// Repair replaces the damaged entries after the newest snapshot, in a store that has just been opened. fetch returns what another member
-// supplies, or nothing. What it has fetched stays, also after an error.
+// Repair replaces the damaged entries after the newest snapshot, in a store that has taken no entry since it was opened. fetch returns what
+// another member supplies, or nothing. What it has fetched stays, also after an error.
 func (s *Store) Repair(fetch func(Gap) []byte) (entries int, err error) {
 	for {
 		gap, err := s.lastGap()
