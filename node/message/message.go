@@ -21,7 +21,7 @@ type Message struct {
 	Body      string // a string because it is shared and never changes; but see queue.Channel.Borrowed
 	Attempts  uint16 // deliveries so far on this channel
 	Origin    Origin // where the channel got it from
-	Source    uint32 // identifies the owner of a relayed message; the relay assigns the numbers
+	Source    uint32 // of a relayed message: the relay's number for its owner; of a durable one without its body: the size of that
 }
 
 // Origin says where a channel got a message from.
@@ -36,6 +36,14 @@ const (
 
 // Durable reports whether m is a copy of a message that a journal keeps.
 func (m *Message) Durable() bool { return m.Origin >= FromJournal }
+
+// bodySize returns the length of the body, also while a durable message waits without it.
+func (m *Message) bodySize() int {
+	if m.Body == "" && m.Durable() {
+		return int(m.Source)
+	}
+	return len(m.Body)
+}
 
 // StoredElsewhere reports whether the source of m must learn how its delivery ends.
 func (m *Message) StoredElsewhere() bool { return m.Origin >= FromRelay }
@@ -77,10 +85,11 @@ func IDs(batch []Message) []ID {
 }
 
 // Front returns the beginning of a batch: up to n messages with up to maxBytes of bodies, or the first message if that alone is larger.
+// A body that was left in its journal counts too.
 func Front(batch []Message, n, maxBytes int) []Message {
 	batch = batch[:min(n, len(batch))]
 	for i := range batch {
-		if maxBytes -= len(batch[i].Body); maxBytes < 0 && i > 0 {
+		if maxBytes -= batch[i].bodySize(); maxBytes < 0 && i > 0 {
 			return batch[:i]
 		}
 	}

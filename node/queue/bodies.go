@@ -55,22 +55,11 @@ func withBodies(stores []store, batch []message.Message) (whole []message.Messag
 	return whole, nil
 }
 
-// firstBatch returns as many of the first messages as a Front may have, with the bodies that they lack.
-func firstBatch(all []message.Message) []message.Message {
-	size := 0
-	for i := range all {
-		if size += max(len(all[i].Body), int(all[i].Source)); i == MoveMessages || size > MoveBytes && i > 0 {
-			return all[:i]
-		}
-	}
-	return all
-}
-
 // scanWithBodies returns a scanner for messages that may lack their bodies.
 func scanWithBodies(stores []store, rest []message.Message) Scanner {
 	return func() (batch []message.Message, err error) {
 		for len(batch) == 0 && len(rest) > 0 && err == nil {
-			next := firstBatch(rest)
+			next := message.Front(rest, MoveMessages, MoveBytes)
 			if batch, err = withBodies(stores, next); err == nil {
 				rest = rest[len(next):]
 			}

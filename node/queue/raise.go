@@ -138,7 +138,7 @@ func (c *Channel) oldestLessSafe(want policy.Safety) (Front, error) {
 		batch, _ = split(c.deferred.heap, isLessSafe)
 		c.onWallClock(batch)
 	}
-	batch = firstBatch(batch)
+	batch = message.Front(batch, MoveMessages, MoveBytes)
 	return Front{batch, func([]message.Message) error {
 		moved := idSet(message.IDs(batch))
 		c.mu.Lock()

@@ -139,7 +139,7 @@ func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (s
 func (c *Channel) lastDeferred() Front {
 	batch := slices.Clone(c.deferred.heap[max(len(c.deferred.heap)-MoveMessages, 0):])
 	slices.Reverse(batch)
-	batch = c.onWallClock(firstBatch(batch))
+	batch = c.onWallClock(message.Front(batch, MoveMessages, MoveBytes))
 	return Front{batch, func([]message.Message) error {
 		c.mu.Lock()
 		defer c.unlockAndDispatch()
