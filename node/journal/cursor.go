@@ -59,23 +59,9 @@ type requeued struct {
 	behind uint64 // it is not delivered again before the message with this number
 }
 
-// Cursor returns the cursor of a channel. A new one starts with the messages waiting in the topic, and is durable when this returns.
-// Another goroutine passes messages to deliver, as many as Want allows. It passes none to say that Depth has changed without a publish.
-// created is the channel's creation stamp, or 0.
-func (t *Topic) Cursor(channel string, created uint64, deliver func([]message.Message)) (*Cursor, error) {
-	c, isNew := t.OpenCursor(channel, created, deliver)
-	if !isNew {
-		return c, nil
-	}
-	if err := t.Flush(); err != nil {
-		defer t.lockToPropose()()
-		c.remove()
-		return nil, err
-	}
-	return c, nil
-}
-
-// OpenCursor is like Cursor, but a new cursor is durable only after the next Flush, so that many can share a write.
+// OpenCursor returns the cursor of a channel. A new one starts with the messages waiting in the topic, and is durable after the next Flush,
+// so that many can share a write. Another goroutine passes messages to deliver, as many as Want allows. It passes none to say that Depth
+// has changed without a publish. created is the channel's creation stamp, or 0.
 func (t *Topic) OpenCursor(channel string, created uint64, deliver func([]message.Message)) (c *Cursor, isNew bool) {
 	defer t.lockToPropose()()
 	c = t.cursors[channel]
@@ -103,29 +89,6 @@ func (t *Topic) newCursor(channel string, next uint64) *Cursor {
 func (c *Cursor) resume(committed *cursorState) {
 	c.created, c.parked = committed.created, committed.unfinished.clone()
 	c.ripen()
-}
-
-// RemoveChannel drops a channel that nobody has opened.
-func (t *Topic) RemoveChannel(channel string) error {
-	t.mu.Lock()
-	c := t.cursors[channel]
-	t.mu.Unlock()
-	if c == nil {
-		return nil
-	}
-	return c.Remove()
-}
-
-// Remove drops the channel.
-func (c *Cursor) Remove() error {
-	c.Halt()
-	unlock := c.topic.lockToPropose()
-	ended := c.ended
-	c.remove()
-	if unlock(); ended {
-		return nil
-	}
-	return c.Flush()
 }
 
 // remove needs the locks of lockToPropose.

@@ -40,11 +40,11 @@ func testChangesAreWrittenAfterAFailedWrite(t *testing.T) {
 	j := openOn(t, disk, Options{})
 	topic, gone := j.topic("orders"), j.topic("gone")
 	topic.SetOpen(true)
-	old := subscribe(t, topic, "old")
+	subscribe(t, topic, "old")
 	publish(t, gone, numbered(0, 3)...)
 	breakLog(t, j)
 	topic.SetOpen(false) // as when its last channel is removed
-	if old.cursor.Remove() == nil || gone.Remove() == nil {
+	if j.RemoveChannel("old", topic.Name()) == nil || gone.Remove() == nil {
 		t.Error("a failed write was not reported")
 	}
 	if err := topic.Publish(batch("refused")); err == nil {
@@ -74,10 +74,7 @@ func testChangesAreWrittenAfterAFailedWrite(t *testing.T) {
 func subscribeWithRetry(t *testing.T, topic *Topic, channel string) *consumer {
 	t.Helper()
 	for {
-		if c, err := topic.Cursor(channel, 0, func([]message.Message) {}); err == nil {
-			if err := c.Remove(); err != nil {
-				t.Fatal(err)
-			}
+		if topic.Flush() == nil {
 			return subscribe(t, topic, channel)
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -99,7 +96,7 @@ func testChannelKeepsMessagesAfterAFailedWrite(t *testing.T) {
 	if topic.Publish(batch("refused")) == nil {
 		t.Fatal("the write did not fail")
 	}
-	_, _ = topic.Cursor("billing", 0, c.receive)
+	topic.OpenCursor("billing", 0, c.receive)
 	if got := c.take(t, 3); !slices.Equal(got, numbered(0, 3)) || !slices.Contains(topic.Channels(), "billing") {
 		t.Errorf("got %q and channels %q, want messages 0 to 2 and billing", got, topic.Channels())
 	}

@@ -92,9 +92,9 @@ type consumer struct {
 func subscribe(t testing.TB, topic *Topic, channel string) *consumer {
 	t.Helper()
 	c := &consumer{got: map[message.ID]message.Message{}, received: make(chan struct{}, 1)}
-	var err error
-	if c.cursor, err = topic.Cursor(channel, 0, c.receive); err != nil {
-		t.Fatal(err)
+	var isNew bool
+	if c.cursor, isNew = topic.OpenCursor(channel, 0, c.receive); isNew {
+		must(t, topic.Flush())
 	}
 	return c
 }
@@ -431,7 +431,8 @@ func runWithCrashes(t *testing.T, seed uint64, j *Journal, takeOver func(*Journa
 			flushed()
 			c.cursor.Resume()
 		case r < 87:
-			if err := c.cursor.Remove(); err != nil {
+			c.cursor.Halt()
+			if err := j.RemoveChannel(name, c.cursor.topic.Name()); err != nil {
 				t.Fatal(err)
 			}
 			delete(channels, name)
@@ -512,14 +513,11 @@ func TestDepthIncludesABatchUntilItHasArrived(t *testing.T) {
 	topic.SetOpen(true)
 	depths := make(chan [2]int64, 1)
 	var c *Cursor
-	c, err := topic.Cursor("billing", 0, func([]message.Message) {
+	c, _ = topic.OpenCursor("billing", 0, func([]message.Message) {
 		before := c.Depth()
 		c.Arrived()
 		depths <- [2]int64{before, c.Depth()}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	publish(t, topic, "first", "second")
 	c.Want(2)
 	if got := <-depths; got != [2]int64{2, 0} {

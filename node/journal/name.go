@@ -83,46 +83,45 @@ func (j *Journal) allTopics() (all []*Topic) {
 	return all
 }
 
-// RemoveTopic drops all that the journal has of a topic, with one write.
-func (j *Journal) RemoveTopic(topic string) error {
-	return j.removeWith(func() (found bool) {
-		for _, t := range j.topics[topic] {
-			t.mu.Lock()
-			t.remove()
-			t.mu.Unlock()
-			found = true
-		}
-		return found
-	})
+// NamesOf returns the names under which a journal may have messages for a channel.
+func NamesOf(topic, channel string) []Name {
+	return []Name{{Topic: topic, Channel: channel}, {Topic: topic, Archive: true}, {Topic: topic}}
 }
 
-// RemoveChannel drops the cursors of a channel and the messages that only it gets, with one write.
-func (j *Journal) RemoveChannel(topic, channel string) error {
-	return j.removeWith(func() (found bool) {
-		for _, n := range []Name{{Topic: topic, Channel: channel}, {Topic: topic, Archive: true}, {Topic: topic}} {
-			t := j.topics[topic][n]
-			if t == nil {
-				continue
-			}
+// RemoveTopic drops all that the journal has of a topic, with one write.
+func (j *Journal) RemoveTopic(topic string) error {
+	j.mu.Lock()
+	found := len(j.topics[topic]) > 0
+	for _, t := range j.topics[topic] {
+		t.mu.Lock()
+		t.remove()
+		t.mu.Unlock()
+	}
+	if j.mu.Unlock(); !found {
+		return nil
+	}
+	return j.Flush()
+}
+
+// RemoveChannel drops what a channel has under some names, with one write: its cursors, and the messages that only it gets. After an error
+// a later write records that.
+func (j *Journal) RemoveChannel(channel string, from ...Name) error {
+	j.mu.Lock()
+	found := false
+	for _, n := range from {
+		if t := j.topics[n.Topic][n]; t != nil {
 			t.mu.Lock()
-			if c := t.cursors[channel]; n.Channel != "" {
+			if n.Channel == channel {
 				t.remove()
 				found = true
-			} else if c != nil {
+			} else if c := t.cursors[channel]; c != nil {
 				c.remove()
 				found = true
 			}
 			t.mu.Unlock()
 		}
-		return found
-	})
-}
-
-// removeWith calls remove with j.mu held, and waits for the log if that reports a change.
-func (j *Journal) removeWith(remove func() bool) error {
-	j.mu.Lock()
-	changed := remove()
-	if j.mu.Unlock(); !changed {
+	}
+	if j.mu.Unlock(); !found {
 		return nil
 	}
 	return j.Flush()

@@ -25,7 +25,7 @@ func TestMessagesOfOneChannelGoWithItInOneWrite(t *testing.T) {
 		remove func() error
 		left   []string
 	}{
-		{func() error { return j.RemoveChannel("orders", "billing") }, []string{"orders", "orders:#history", "orders:audit", "refunds"}},
+		{func() error { return j.RemoveChannel("billing", NamesOf("orders", "billing")...) }, []string{"orders", "orders:#history", "orders:audit", "refunds"}},
 		{func() error { return j.RemoveTopic("orders") }, []string{"refunds"}},
 	} {
 		before := j.replica.currentState().index
@@ -37,5 +37,16 @@ func TestMessagesOfOneChannelGoWithItInOneWrite(t *testing.T) {
 		if shared := s.topics["orders"]; shared != nil && len(shared.cursors)+len(s.topics["orders:#history"].cursors) > 0 {
 			t.Errorf("the channel has left a cursor: %v", s)
 		}
+	}
+}
+
+func TestChannelStaysUnderOtherNames(t *testing.T) {
+	j := openOn(t, newDisk(1), Options{})
+	shared, archive := j.topic("orders"), j.Topic(Name{Topic: "orders", Archive: true})
+	subscribe(t, shared, "billing")
+	subscribe(t, archive, "billing")
+	must(t, j.RemoveChannel("billing", archive.Name()))
+	if len(shared.Channels()) != 1 || len(archive.Channels()) != 0 {
+		t.Errorf("the topic has the channels %q and its archive %q, want billing and none", shared.Channels(), archive.Channels())
 	}
 }

@@ -70,7 +70,7 @@ func (js *Journals) removeDeleted(t *journal.Topic) error {
 		return t.Remove()
 	}
 	for _, c := range channels {
-		if err := t.RemoveChannel(c); err != nil {
+		if err := t.Journal().RemoveChannel(c, t.Name()); err != nil { // under another name it may be a later one
 			return err
 		}
 	}

@@ -189,7 +189,7 @@ func (t *Topic) AddChannel(c *queue.Channel) error {
 	newIn, err := t.connect(c)
 	if err != nil {
 		for _, s := range newIn { // those cursors would keep messages that nobody reads
-			_ = s.stored.RemoveChannel(c.Name()) // a journal that cannot write records this later
+			_ = s.journal.RemoveChannel(c.Name(), s.stored.Name()) // a journal that cannot write records this later
 		}
 		return fmt.Errorf("open channel %s in the journal: %w", c.Name(), err)
 	}
@@ -223,7 +223,7 @@ func (t *Topic) RemoveChannel(c *queue.Channel) (failed error) {
 	defer t.opening.Unlock()
 	t.channels = slices.DeleteFunc(t.channels, func(other *queue.Channel) bool { return other == c })
 	for _, j := range t.js.usedBy(t) {
-		failed = errors.Join(failed, j.RemoveChannel(t.name, c.Name()))
+		failed = errors.Join(failed, j.RemoveChannel(c.Name(), journal.NamesOf(t.name, c.Name())...))
 	}
 	return failed
 }
