@@ -15,13 +15,14 @@ type Name struct {
 	Archive bool   // the history that came from other journals
 }
 
-const archiveText = "#history" // no channel can have this name
+// ArchiveMark ends the name of an archive. No channel can have this name.
+const ArchiveMark = "#history"
 
 // String returns the name as records and snapshots have it.
 func (n Name) String() string {
 	switch {
 	case n.Archive:
-		return n.Topic + ":" + archiveText
+		return n.Topic + ":" + ArchiveMark
 	case n.Channel != "":
 		return n.Topic + ":" + n.Channel
 	}
@@ -31,7 +32,7 @@ func (n Name) String() string {
 // ParseName undoes Name.String.
 func ParseName(text string) Name {
 	topic, rest, _ := strings.Cut(text, ":")
-	if rest == archiveText {
+	if rest == ArchiveMark {
 		return Name{Topic: topic, Archive: true}
 	}
 	return Name{Topic: topic, Channel: rest}

@@ -86,19 +86,16 @@ func (s *stream) read(r *Reading) (p Page, err error) {
 	return p, err
 }
 
-// archiveSuffix makes the name of an archive's pages from that of its journal.
-const archiveSuffix = "#history"
-
 // label names the stream among those of its topic.
 func (s *stream) label() string {
 	if s.kind == archive {
-		return s.journal.name + archiveSuffix
+		return s.journal.name + journal.ArchiveMark
 	}
 	return s.journal.name
 }
 
 // OnlyHere reports whether the name of a page is that of a local journal, of which each node has its own.
 func OnlyHere(label string) bool {
-	_, local := localJournals[strings.TrimSuffix(label, archiveSuffix)]
+	_, local := localJournals[strings.TrimSuffix(label, journal.ArchiveMark)]
 	return local
 }
