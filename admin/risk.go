@@ -14,7 +14,7 @@ import (
 type Risk struct {
 	Coverage
 	Nodes    []NodeRisk         `json:"nodes"`    // those that are down first, then by name
-	Stopped  []api.JournalTopic `json:"stopped"`  // replicated topics with a journal that has no quorum; at least so many messages wait in those
+	Stopped  []api.JournalTopic `json:"stopped"`  // replicated topics with a journal that has no quorum; each count is a lower limit of the messages stuck there
 	AtRisk   []string           `json:"at_risk"`  // replicated topics that one more failure stops
 	Homeless []Homeless         `json:"homeless"` // other topics that refuse publishes, because their home is down
 	Advice   []string           `json:"advice"`   // what to do, human-readable; empty if all is well
