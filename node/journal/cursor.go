@@ -2,7 +2,6 @@ package journal
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,7 +32,7 @@ type Cursor struct {
 	waited   frontTime
 
 	// Each unfinished message is in one of these. The last four are delivered in this order.
-	lent     map[message.ID]loan // the channel has them
+	lent     loans // the channel has them
 	front    []pending
 	ripe     pendingSet // in flight on an earlier leader, or parked until now
 	requeued []requeued
@@ -43,14 +42,6 @@ type Cursor struct {
 	earlier uint64   // how many came before them
 	logged  uint64   // the value of next that was proposed last
 	dirty   bool     // listed in Journal.dirty
-}
-
-// loan is a message that the channel has.
-type loan struct {
-	pending
-	published int64
-	change    uint64 // its latest, counted from the cursor's first
-	fresh     bool   // it has no other, so the log has never heard of it while that is not proposed
 }
 
 // requeued is a message that waits at the end of the queue.
@@ -80,7 +71,7 @@ func (t *Topic) OpenCursor(channel string, created uint64, deliver func([]messag
 }
 
 func (t *Topic) newCursor(channel string, next uint64) *Cursor {
-	c := &Cursor{topic: t, channel: channel, next: next, logged: next, lent: map[message.ID]loan{}}
+	c := &Cursor{topic: t, channel: channel, next: next, logged: next}
 	t.cursors[channel] = c
 	return c
 }
@@ -145,16 +136,16 @@ func (c *Cursor) Count() Counts {
 func (c *Cursor) Lent() int64 {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	return int64(len(c.lent))
+	return int64(c.lent.count)
 }
 
 // Unfinished returns the ids of the messages that were delivered, and neither finished nor returned.
 func (c *Cursor) Unfinished() map[message.ID]bool {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	all := make(map[message.ID]bool, len(c.lent))
-	for id := range c.lent {
-		all[id] = true
+	all := make(map[message.ID]bool, c.lent.count)
+	for l := range c.lent.all() {
+		all[l.id] = true
 	}
 	return all
 }
@@ -202,9 +193,9 @@ func (c *Cursor) Finish(ids ...message.ID) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	for _, id := range ids {
-		if l, ok := c.lent[id]; ok {
-			delete(c.lent, id)
-			c.noteOf(&l, true)
+		if l := c.lent.get(id); l != nil {
+			c.noteOf(l, true)
+			c.lent.remove(l)
 		}
 	}
 }
@@ -214,10 +205,9 @@ func (c *Cursor) Update(batch []message.Message) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	for i := range batch {
-		if l, ok := c.lent[batch[i].ID]; ok {
+		if l := c.lent.get(batch[i].ID); l != nil {
 			l.attempts, l.due = batch[i].Attempts, batch[i].Due
-			c.noteOf(&l, false)
-			c.lent[batch[i].ID] = l
+			c.noteOf(l, false)
 		}
 	}
 }
@@ -257,13 +247,15 @@ func (c *Cursor) takeBack(batch []message.Message, put func(pending)) (others []
 
 // endLoan takes a message away from the channel, unfinished, and reports whether that had it. Topic.mu is held.
 func (c *Cursor) endLoan(m *message.Message) (pending, bool) {
-	l, ok := c.lent[m.ID]
-	if ok {
-		delete(c.lent, m.ID)
-		l.due, l.attempts = m.Due, m.Attempts
-		c.noteOf(&l, false)
+	l := c.lent.get(m.ID)
+	if l == nil {
+		return pending{}, false
 	}
-	return l.pending, ok
+	l.due, l.attempts = m.Due, m.Attempts
+	p := l.pending
+	c.noteOf(l, false)
+	c.lent.remove(l)
+	return p, true
 }
 
 // Empty drops all messages of the channel, those in flight as well.
@@ -272,7 +264,7 @@ func (c *Cursor) Empty() error {
 	defer c.delivering.Unlock()
 	unlock := c.topic.lockToPropose()
 	c.next, c.front, c.ripe, c.requeued, c.parked = c.topic.released+1, nil, pendingSet{}, nil, pendingSet{}
-	clear(c.lent)
+	c.lent = loans{}
 	c.takeChanges()
 	c.propose(cursorRecord{whole: true, next: c.next, created: c.created})
 	unlock()
@@ -303,13 +295,13 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 	defer c.topic.lockToPropose()()
 	to = c.clamp(to)
 	again := map[message.ID]bool{}
-	maps.DeleteFunc(c.lent, func(id message.ID, l loan) bool {
+	for l := range c.lent.all() {
 		if l.number >= to {
-			again[id] = true
-			c.noteOf(&l, true)
+			again[l.id] = true
+			c.noteOf(l, true)
+			c.lent.remove(l)
 		}
-		return again[id]
-	})
+	}
 	returned := c.returned()
 	begin := len(c.changes)
 	for p := range returned.between(to, noNumber) {
@@ -327,7 +319,7 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 // takeChanges returns the changes that have yet to be proposed, by number. They are valid until the next note.
 func (c *Cursor) takeChanges() []change {
 	changes := c.changes
-	if c.changes, c.earlier = changes[:0], c.earlier+uint64(len(changes)); cap(changes) > maxChanges || len(c.lent) == 0 {
+	if c.changes, c.earlier = changes[:0], c.earlier+uint64(len(changes)); cap(changes) > maxChanges || c.lent.count == 0 {
 		c.changes = nil
 	}
 	return lastOfEach(slices.DeleteFunc(changes, func(one change) bool { return one.number == 0 }))
@@ -355,7 +347,7 @@ func (c *Cursor) appendFinished(b []byte, ids []message.ID) []byte {
 	defer c.topic.mu.Unlock()
 	rec := cursorRecord{channel: c.channel, next: c.logged}
 	for _, id := range ids {
-		if l, ok := c.lent[id]; ok {
+		if l := c.lent.get(id); l != nil {
 			rec.changes = append(rec.changes, change{l.pending, true})
 		}
 	}
@@ -370,10 +362,12 @@ func (c *Cursor) dropMoved(ids []message.ID) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	for _, id := range ids {
-		if l, ok := c.lent[id]; ok && l.change >= c.earlier { // it has changed meanwhile, which would bring it back
-			c.noteOf(&l, true)
+		if l := c.lent.get(id); l != nil {
+			if l.change >= c.earlier { // it has changed meanwhile, which would bring it back
+				c.noteOf(l, true)
+			}
+			c.lent.remove(l)
 		}
-		delete(c.lent, id)
 	}
 }
 

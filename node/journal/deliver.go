@@ -227,18 +227,19 @@ func (r *reading) read(n int) error {
 		}
 		r.advance(where)
 		r.steps++
-		switch twin, isLent := r.lent[one.ID]; {
-		case isLent && twin.published != one.Timestamp: // ids repeat if the clock was set back, and answers name only the id
+		switch twin := r.lent.get(one.ID); {
+		case twin != nil && twin.published != one.Timestamp: // ids repeat if the clock was set back, and answers name only the id
 			p.due = max(p.due, time.Now().Add(readRetry).UnixNano())
 			fallthrough
 		case r.forDeliver && !r.ordered && p.due > horizon && one.Timestamp < horizon: // else the channel corrects it for a clock that was set back
 			r.note(change{pending: p})
 			r.later = append(r.later, p)
-		case isLent: // it was stored twice, and the later one stands for both
-			r.noteOf(&twin, true)
+		case twin != nil: // it was stored twice, and the later one stands for both
+			r.noteOf(twin, true)
+			r.lent.remove(twin)
 			fallthrough
 		default:
-			r.lend(one, loan{pending: p, published: one.Timestamp, fresh: where == inTopic})
+			r.lend(one, loan{pending: p, id: one.ID, published: one.Timestamp, fresh: where == inTopic})
 		}
 	}
 	return nil
@@ -247,7 +248,7 @@ func (r *reading) read(n int) error {
 // lend adds a message to the batch, and tracks it until it is finished.
 func (r *reading) lend(m message.Message, l loan) {
 	l.change = r.note(change{pending: l.pending})
-	if r.lent[m.ID] = l; r.batch == nil {
+	if r.lent.add(l); r.batch == nil {
 		r.batch = make([]message.Message, 0, min(r.depth()+1, max(r.demand.Load(), 1), readMessages))
 	}
 	if r.batch, r.bytes = append(r.batch, m), r.bytes+len(m.Body); r.forDeliver {

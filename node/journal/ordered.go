@@ -18,7 +18,7 @@ func (c *Cursor) Load(ids []message.ID) (batch []message.Message, err error) {
 	var list []pending
 	c.topic.mu.Lock()
 	for _, id := range ids {
-		if l, ok := c.lent[id]; ok {
+		if l := c.lent.get(id); l != nil {
 			list = append(list, pending{number: l.number})
 		}
 	}

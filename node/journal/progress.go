@@ -15,8 +15,8 @@ type Unfinished struct {
 
 // progress returns a function that describes the cursor as it is now. That takes long, and needs no lock. Topic.mu is held.
 func (c *Cursor) progress() func() Progress {
-	next, returned, lent := c.next, c.returned(), make([]pending, 0, len(c.lent))
-	for _, l := range c.lent {
+	next, returned, lent := c.next, c.returned(), make([]pending, 0, c.lent.count)
+	for l := range c.lent.all() {
 		lent = append(lent, l.pending)
 	}
 	return func() Progress {

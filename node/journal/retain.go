@@ -241,8 +241,8 @@ func (t *Topic) delivered() (all pendingSet) {
 	var lent []pending
 	for _, c := range t.cursors {
 		all.addAll(c.returned())
-		lent = slices.Grow(lent, len(c.lent))
-		for _, l := range c.lent {
+		lent = slices.Grow(lent, c.lent.count)
+		for l := range c.lent.all() {
 			lent = append(lent, l.pending)
 		}
 	}

@@ -1,0 +1,97 @@
+package journal
+
+import (
+	"iter"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// loan is a message that the channel has.
+type loan struct {
+	pending
+	id        message.ID
+	published int64
+	change    uint64 // its latest, counted from the cursor's first
+	fresh     bool   // it has no other, so the log has never heard of it while that is not proposed
+	next      uint32 // in its chain of loans
+}
+
+// loans holds the loans of a cursor by id. The zero value is empty.
+//
+// It is a chained hash table of its own, and replaces a map, which was a seventh of the cost of consuming a backlog (BenchmarkConsume).
+type loans struct {
+	slots  []loan   // slots[0] is never used, so that 0 means none; a free one has the number 0
+	chains []uint32 // the first slot of each chain; a power of two of them
+	free   uint32   // the chain of free slots
+	count  int
+}
+
+// chain returns the head of the chain that an id belongs to. The ids of a batch rise by one and get neighbouring chains. The higher bits
+// say where such a row begins; the multiplier is 2^64 divided by the golden ratio.
+func (t *loans) chain(id message.ID) *uint32 {
+	const rowBits = 12
+	begin := uint64(id>>rowBits) * 0x9e3779b97f4a7c15 >> 32
+	return &t.chains[(begin+uint64(id))&uint64(len(t.chains)-1)]
+}
+
+// get returns a loan, or nil. It is valid until the next add.
+func (t *loans) get(id message.ID) *loan {
+	if t.count == 0 {
+		return nil
+	}
+	for n := *t.chain(id); n != 0; n = t.slots[n].next {
+		if t.slots[n].id == id {
+			return &t.slots[n]
+		}
+	}
+	return nil
+}
+
+// add adds a loan with an id that no other has.
+func (t *loans) add(l loan) {
+	if t.free == 0 {
+		t.grow()
+	}
+	n, chain := t.free, t.chain(l.id)
+	t.free, l.next = t.slots[n].next, *chain
+	t.slots[n], *chain = l, n
+	t.count++
+}
+
+// grow doubles the slots, which are all in use.
+func (t *loans) grow() {
+	old := t.slots
+	t.slots = make([]loan, max(2*len(old), 8))
+	t.chains = make([]uint32, len(t.slots))
+	copy(t.slots, old)
+	for n := len(t.slots) - 1; n > 0; n-- {
+		chain := &t.free
+		if n < len(old) {
+			chain = t.chain(old[n].id)
+		}
+		t.slots[n].next, *chain = *chain, uint32(n)
+	}
+}
+
+// remove removes a loan that get or all has returned.
+func (t *loans) remove(l *loan) {
+	link := t.chain(l.id)
+	for &t.slots[*link] != l {
+		link = &t.slots[*link].next
+	}
+	n := *link
+	*link = l.next
+	*l, t.free = loan{next: t.free}, n
+	t.count--
+}
+
+// all returns the loans in no order. They may be removed meanwhile.
+func (t *loans) all() iter.Seq[*loan] {
+	return func(yield func(*loan) bool) {
+		for n := range t.slots {
+			if t.slots[n].number != 0 && !yield(&t.slots[n]) {
+				return
+			}
+		}
+	}
+}
