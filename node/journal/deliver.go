@@ -8,9 +8,11 @@ import (
 )
 
 const (
-	readMessages = 256     // most messages in one read
-	readBytes    = 1 << 20 // of bodies, about
-	readSteps    = 4096    // most messages that one read parks or skips
+	readMessages = 256      // most messages in one read
+	readBytes    = 1 << 20  // of bodies, about
+	readSteps    = 4096     // most messages that one read parks or skips
+	aheadBytes   = runBytes // most that is read from the disk at once, unless one run is larger
+	aheadRuns    = 64
 	readRetry    = time.Second
 	doubtRetry   = 20 * time.Millisecond // while another node may lead
 )
@@ -279,10 +281,25 @@ func (r *reading) load(p pending, where int) (more bool, err error) {
 	r.later = r.later[:0]
 	t.mu.Unlock()
 	defer t.mu.Lock()
-	if r.piece, err = t.journal.replica.load(stored, at); r.piece == nil {
+	var ahead []*run
+	if where == inTopic {
+		ahead = runsAhead(stored, at)
+	}
+	if r.piece, err = t.journal.replica.load(stored, at, ahead...); r.piece == nil {
 		r.of = nil
 	}
 	return err == nil, err
+}
+
+// runsAhead returns the runs that are worth reading together with one, because opening their file costs more than reading a small one.
+func runsAhead(stored *shelf, at *run) []*run {
+	runs, size := runsFrom(stored.all(), at.end), at.length
+	for n, r := range runs {
+		if size += r.length; size > aheadBytes || n == aheadRuns || r.at.File != at.at.File || r.cached.Load() != nil || r.health.Load() != intact {
+			return runs[:n]
+		}
+	}
+	return runs
 }
 
 // Scan is like Topic.Scan, for the messages that wait in the cursor now. Parked ones come last.

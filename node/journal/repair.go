@@ -20,8 +20,9 @@ const (
 	scrubRate   = 8 << 20          // bytes a second
 )
 
-// load returns the messages of a run. It returns nil and no error if the run is lost, or is no longer on its shelf.
-func (r *Replica) load(s *shelf, at *run) (*piece, error) {
+// load returns the messages of a run. It returns nil and no error if the run is lost, or is no longer on its shelf. If it has to read
+// the disk, it also puts the runs ahead into the cache.
+func (r *Replica) load(s *shelf, at *run, ahead ...*run) (*piece, error) {
 	if p := at.cached.Load(); p != nil {
 		return p, nil
 	}
@@ -30,6 +31,11 @@ func (r *Replica) load(s *shelf, at *run) (*piece, error) {
 	p, err := at.readToKeep(files)
 	if err == nil {
 		r.cache.add(at, p)
+		for _, next := range ahead {
+			if p, err := next.readToKeep(files); err == nil { // an error comes again when the run is needed
+				r.cache.add(next, p)
+			}
+		}
 		return p, nil
 	}
 	if r.noteTrouble(shelved{at, s}, err); !s.has(at) || at.health.Load() == givenUp {
