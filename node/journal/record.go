@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"unsafe"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
@@ -180,10 +181,9 @@ type reader struct{ message.Reader }
 func newReader(b []byte) *reader { return &reader{message.Reader{Rest: b}} }
 
 // int reads what binary.AppendVarint appends.
-func (r *reader) int() int64 {
-	v := r.Uint()
-	return int64(v>>1) ^ -int64(v&1)
-}
+func (r *reader) int() int64 { return signed(r.Uint()) }
+
+func signed(v uint64) int64 { return int64(v>>1) ^ -int64(v&1) }
 
 // count reads the length of a list whose elements take at least size bytes each.
 func (r *reader) count(size int) int {
@@ -202,11 +202,26 @@ func (r *reader) bool() bool { return r.Uint() != 0 }
 const smallestMessage = 5 // bytes
 
 // message reads the message that follows m in a batch, into m. The body is a part of the reader's bytes.
+//
+// It moves the reader once and not for each field, because that writes a pointer, which is slow while the garbage collector marks.
 func (r *reader) message(m *message.Message) {
-	m.ID += message.ID(r.int())
-	m.Timestamp += r.int()
-	m.Due = r.int()
-	attempts := r.Uint()
-	r.Bad = r.Bad || attempts > math.MaxUint16
-	m.Attempts, m.Body = uint16(attempts), r.Text()
+	var head [5]uint64
+	b := r.Rest
+	for i := range head {
+		v, n := binary.Uvarint(b)
+		if n <= 0 {
+			r.Rest, r.Bad = nil, true
+			return
+		}
+		head[i], b = v, b[n:]
+	}
+	id, timestamp, due, attempts, size := head[0], head[1], head[2], head[3], head[4]
+	if attempts > math.MaxUint16 || size > uint64(len(b)) {
+		r.Rest, r.Bad = nil, true
+		return
+	}
+	m.ID += message.ID(signed(id))
+	m.Timestamp += signed(timestamp)
+	m.Due, m.Attempts = signed(due), uint16(attempts)
+	m.Body, r.Rest = unsafe.String(unsafe.SliceData(b), size), b[size:]
 }

@@ -142,10 +142,11 @@ func copyBodies(all []message.Message) {
 func (r *run) decode(b []byte) (*piece, error) {
 	in := newReader(b)
 	p := &piece{first: r.first, messages: make([]message.Message, in.count(smallestMessage))}
-	var m message.Message
+	last := &message.Message{}
 	for i := range p.messages {
-		in.message(&m)
-		p.messages[i] = m
+		m := &p.messages[i] // a whole Message would be built elsewhere and copied
+		m.ID, m.Timestamp, last = last.ID, last.Timestamp, m
+		in.message(m)
 	}
 	if number := r.first; r.isSparse() {
 		p.numbers = make([]uint64, len(p.messages))
