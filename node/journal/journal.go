@@ -18,6 +18,7 @@
 //
 //	write.go                         gathers publishes and records into entries
 //	name.go, topic.go, retain.go     the messages of a topic or of one channel, and their history
+//	loans.go                         the messages that a channel has, by id
 //	cursor.go, deliver.go, park.go   a channel's messages; those that are deferred for long wait without their bodies
 //
 // The lock order is: Cursor.delivering, locks of queues, Journal.mu, Topic.mu, Journal.dirtyMu; and keeper.work, Replica.mu, shelf.mu.

@@ -18,7 +18,7 @@ type loan struct {
 
 // loans holds the loans of a cursor by id. The zero value is empty.
 //
-// It is a chained hash table of its own, and replaces a map, which was a seventh of the cost of consuming a backlog (BenchmarkConsume).
+// It is a chained hash table of its own, and replaces a map, which was a seventh of the cost of consuming a backlog.
 type loans struct {
 	slots  []loan   // slots[0] is never used, so that 0 means none; a free one has the number 0
 	chains []uint32 // the first slot of each chain; a power of two of them
