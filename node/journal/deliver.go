@@ -9,9 +9,11 @@ import (
 )
 
 const (
-	readMessages = 256     // most messages in one read
-	readBytes    = 1 << 20 // of bodies, about
-	readSteps    = 4096    // most messages that one read parks or skips
+	readMessages = 256      // most messages in one read
+	readBytes    = 1 << 20  // of bodies, about
+	readSteps    = 4096     // most messages that one read parks or skips
+	aheadBytes   = runBytes // most that is read from the disk at once, unless one run is larger
+	aheadRuns    = 64
 	readRetry    = time.Second
 	doubtRetry   = 20 * time.Millisecond // while another node may lead
 )
@@ -229,18 +231,19 @@ func (r *reading) read(n int) error {
 		}
 		r.advance(where)
 		r.steps++
-		switch twin, isLent := r.lent[one.ID]; {
-		case isLent && twin.published != one.Timestamp: // ids repeat if the clock was set back, and answers name only the id
+		switch twin := r.lent.get(one.ID); {
+		case twin != nil && twin.published != one.Timestamp: // ids repeat if the clock was set back, and answers name only the id
 			p.due = max(p.due, time.Now().Add(readRetry).UnixNano())
 			fallthrough
 		case r.forDeliver && !r.ordered && p.due > horizon && one.Timestamp < horizon: // else the channel corrects it for a clock that was set back
 			r.note(change{pending: p})
 			r.later = append(r.later, p)
-		case isLent: // it was stored twice, and the later one stands for both
-			r.noteOf(&twin, true)
+		case twin != nil: // it was stored twice, and the later one stands for both
+			r.noteOf(twin, true)
+			r.lent.remove(twin)
 			fallthrough
 		default:
-			r.lend(one, loan{pending: p, published: one.Timestamp, fresh: where == inTopic})
+			r.lend(one, loan{pending: p, id: one.ID, published: one.Timestamp, fresh: where == inTopic})
 		}
 	}
 	return nil
@@ -249,7 +252,7 @@ func (r *reading) read(n int) error {
 // lend adds a message to the batch, and tracks it until it is finished.
 func (r *reading) lend(m message.Message, l loan) {
 	l.change = r.note(change{pending: l.pending})
-	if r.lent[m.ID] = l; r.batch == nil {
+	if r.lent.add(l); r.batch == nil {
 		r.batch = make([]message.Message, 0, min(r.depth()+1, max(r.demand.Load(), 1), readMessages))
 	}
 	if r.batch, r.bytes = append(r.batch, m), r.bytes+len(m.Body); r.forDeliver {
@@ -280,10 +283,25 @@ func (r *reading) load(p pending, where int) (more bool, err error) {
 	r.later = r.later[:0]
 	t.mu.Unlock()
 	defer t.mu.Lock()
-	if r.piece, err = t.journal.replica.load(stored, at); r.piece == nil {
+	var ahead []*run
+	if where == inTopic {
+		ahead = runsAhead(stored, at)
+	}
+	if r.piece, err = t.journal.replica.load(stored, at, ahead...); r.piece == nil {
 		r.of = nil
 	}
 	return err == nil, err
+}
+
+// runsAhead returns the runs that are worth reading together with one, because opening their file costs more than reading a small one.
+func runsAhead(stored *shelf, at *run) []*run {
+	runs, size := runsFrom(stored.all(), at.end), at.length
+	for n, r := range runs {
+		if size += r.length; size > aheadBytes || n == aheadRuns || r.at.File != at.at.File || r.cached.Load() != nil || r.health.Load() != intact {
+			return runs[:n]
+		}
+	}
+	return runs
 }
 
 // Scan is like Topic.Scan, for the messages that wait in the cursor now. Parked ones come last.
