@@ -7,12 +7,10 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"reflect"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/ports"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 )
 
@@ -251,37 +250,15 @@ func fixedPorts(t testing.TB) (flags []string) {
 	return flags
 }
 
-// freePort returns a TCP port that nobody else gets before the test ends, while its node is away. A socket that is bound and does not
-// listen keeps it: on Linux another one may listen there if it asks for that port, and Go's do.
+// freePort returns a port that nobody else gets before the test ends, while its node is away.
 func freePort(t testing.TB) int {
 	t.Helper()
-	must := func(err error) {
-		if err != nil {
-			t.Fatal("reserve a port: ", err)
-		}
+	port, release, err := ports.Reserve()
+	if err != nil {
+		t.Fatal(err)
 	}
-	for {
-		s, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
-		must(err)
-		syscall.CloseOnExec(s)
-		must(syscall.SetsockoptInt(s, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
-		must(syscall.Bind(s, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-		bound, err := syscall.Getsockname(s)
-		must(err)
-		port := bound.(*syscall.SockaddrInet4).Port
-		udp, err := net.ListenPacket("udp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err != nil {
-			defer syscall.Close(s) // and look for another one
-			continue
-		}
-		udp.Close()
-		if runtime.GOOS == "linux" {
-			t.Cleanup(func() { _ = syscall.Close(s) })
-		} else {
-			syscall.Close(s)
-		}
-		return port
-	}
+	t.Cleanup(release)
+	return port
 }
 
 // end stops the node if it still runs, and prints its log if the test failed.

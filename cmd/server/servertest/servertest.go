@@ -15,12 +15,14 @@ package servertest
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/ports"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 )
 
@@ -55,8 +57,17 @@ func Start(t T, change ...func(*server.Options)) *Node {
 	o := &n.options
 	o.DataPath, o.BroadcastAddress, o.StopGrace = t.TempDir(), "127.0.0.1", 0
 	o.Log = slog.New(slog.NewTextHandler(&n.log, nil))
-	const free = "127.0.0.1:0"
-	listenAt(o, server.Addresses{TCP: free, HTTP: free, HTTPS: free, LookupTCP: free, LookupHTTP: free, AdminHTTP: free, Gossip: free, Cluster: free})
+	free := func() string {
+		port, release, err := ports.Reserve() // or another test could take it during a restart
+		if err != nil {
+			t.Fatalf("failed to start a node: %v", err)
+		}
+		t.Cleanup(release)
+		return fmt.Sprint("127.0.0.1:", port)
+	}
+	listenAt(o, server.Addresses{
+		TCP: free(), HTTP: free(), HTTPS: free(), LookupTCP: free(), LookupHTTP: free(), AdminHTTP: free(), Gossip: free(), Cluster: free(),
+	})
 	for _, f := range change {
 		f(o)
 	}
