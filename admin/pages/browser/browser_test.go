@@ -259,8 +259,15 @@ func (p *tab) checkAccessibility() {
 // checkWithAxe fails the test for everything that axe finds.
 func (p *tab) checkWithAxe(axe string) {
 	p.t.Helper()
+	p.evaluate(`document.getElementById("live-pause")?.click(); ''`) // updates would replace the elements that axe looks at
 	p.evaluate(axe + ";''")
-	if found := p.evaluate(axeRun, chromedp.EvalAwaitPromise); found != "" {
+	ctx, cancel := context.WithTimeout(p.ctx, 10*patience) // axe computes for seconds, which a busy machine stretches
+	defer cancel()
+	found, err := chromedp.Run(ctx, chromedp.Evaluate[string](axeRun, chromedp.EvalAwaitPromise))
+	if err != nil {
+		p.t.Fatalf("axe at %s: %v", p.location(), err)
+	}
+	if found != "" {
 		p.t.Errorf("%s is not accessible:\n%s", p.location(), found)
 	}
 }

@@ -93,7 +93,7 @@ func TestPagesInABrowser(t *testing.T) {
 	})
 }
 
-// TestPagesAreAccessible runs axe on every page in the light theme, and on one in the dark. That takes a minute, so .ci/run skips it.
+// TestPagesAreAccessible runs axe on every page in the light theme, and on one in the dark.
 func TestPagesAreAccessible(t *testing.T) {
 	t.Parallel()
 	checker := installAxe(t)
