@@ -100,13 +100,10 @@ func (a *Nsqd) publishTopic(q *params) (*queue.Topic, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	if topic := a.Queues.FindTopic(name); topic != nil {
-		return topic, nil
-	}
 	if !names.ValidTopic(name) {
 		return nil, errInvalidTopic
 	}
-	topic, err := a.Topic(strings.Clone(name)) // so that the topic does not keep the request in memory
+	topic, err := a.Topic(name)
 	return topic, orExiting(err)
 }
 

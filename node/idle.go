@@ -51,7 +51,7 @@ func (n *Node) deleteIdle(known map[string]idleTopic, now time.Time) {
 		messages, idle := t.Idle()
 		was, had := known[t.Name()]
 		switch {
-		case limit <= 0 || !idle:
+		case limit <= 0 || !idle || t.Joining():
 			delete(known, t.Name())
 		case !had || was.topic != t || was.messages != messages:
 			known[t.Name()] = idleTopic{t, messages, now}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -62,13 +64,13 @@ func (n testNeighbours) Tell(topic string) {
 
 func newNode(t *testing.T, number int, known ...string) *testNode {
 	t.Helper()
-	return newJoiningNode(t, number, nil, known...)
+	return newJoiningNode(t, number, t.TempDir(), nil, known...)
 }
 
 // newJoiningNode returns a node that has the state of the mesh once synced is closed.
-func newJoiningNode(t *testing.T, number int, synced <-chan struct{}, known ...string) *testNode {
+func newJoiningNode(t *testing.T, number int, dir string, synced <-chan struct{}, known ...string) *testNode {
 	t.Helper()
-	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	log := slog.New(slog.DiscardHandler)
 	n := &testNode{peers: 1}
 	queues := NewQueues(queue.Options{
 		DataPath: dir, NodeID: int64(number), MemQueueSize: 100, MaxBytesPerFile: 1 << 20, SyncEvery: 100, SyncTimeout: time.Second,
@@ -164,7 +166,7 @@ func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
 func TestNoTopicIsCreatedBeforeTheFirstSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		synced := make(chan struct{})
-		n := newJoiningNode(t, 1, synced)
+		n := newJoiningNode(t, 1, t.TempDir(), synced)
 		errs := make(chan error, 3)
 		go func() { _, err := n.broker.Topic("dead-letters"); errs <- err }() // the broker creates those itself
 		go func() { _, err := n.Topic("published"); errs <- err }()
@@ -176,6 +178,30 @@ func TestNoTopicIsCreatedBeforeTheFirstSync(t *testing.T) {
 		close(synced)
 		if err := errors.Join(<-errs, <-errs, <-errs); err != nil || len(n.broker.Topics()) != 3 {
 			t.Errorf("got %d topics after the sync, want 3: %v", len(n.broker.Topics()), err)
+		}
+	})
+}
+
+// The policy of a topic may have changed while the node was down: a limit may be higher, or an OK may promise more.
+func TestPublishersWaitForTheFirstSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(`{"topics":[{"name":"loaded"}]}`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		synced := make(chan struct{})
+		n := newJoiningNode(t, 1, dir, synced)
+		if _, err := n.Channel("loaded", "c"); err != nil { // consumers need not wait
+			t.Fatal(err)
+		}
+		errs := make(chan error, 1)
+		go func() { _, err := n.Topic("loaded"); errs <- err }()
+		if synctest.Wait(); len(errs) > 0 {
+			t.Error("a publisher got the topic before the sync")
+		}
+		close(synced)
+		if err := <-errs; err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -25,8 +25,14 @@ import (
 // ErrDeleted refuses to create a topic again that was just deleted, for somebody who may not have learnt of that yet.
 var ErrDeleted = errors.New("topic was deleted a moment ago")
 
-// Topic returns a topic for a publisher, and creates it if it is missing.
+// Topic returns a topic for a publisher, and creates it if it is missing. It waits for the first sync: until then the topic's policy may
+// be outdated, or the topic deleted.
 func (n *Node) Topic(name string) (*queue.Topic, error) {
+	n.broker.AwaitSync()
+	return n.findOrCreate(name)
+}
+
+func (n *Node) findOrCreate(name string) (*queue.Topic, error) {
 	if err := n.mayCreate(name); err != nil {
 		return nil, err
 	}
@@ -40,7 +46,7 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 	if n.wasJustDeleted(topic) && n.o.LiveNodes() > 0 {
 		return nil, ErrDeleted
 	}
-	t, err := n.Topic(topic)
+	t, err := n.findOrCreate(topic)
 	if err != nil {
 		return nil, err
 	}

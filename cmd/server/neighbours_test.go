@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 )
 
 // startPair returns a mesh of the nodes a and b, in which b is the home of the topics keyed*.
@@ -109,8 +110,8 @@ func TestEmptyReachesTheHome(t *testing.T) {
 	}
 }
 
-// Its channel may have been paused or deleted meanwhile.
-func TestANodeThatReturnsDeliversNothingBeforeItIsInSync(t *testing.T) {
+// Its topic may have been paused or deleted meanwhile, or have got another policy.
+func TestANodeThatReturnsMovesNoMessageBeforeItIsInSync(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t) // a has no seed
 	for _, path := range []string{"/topic/create", "/channel/create", "/pub"} {
@@ -132,15 +133,19 @@ func TestANodeThatReturnsDeliversNothingBeforeItIsInSync(t *testing.T) {
 		_, text := call(t, "", "GET", a.Addresses().HTTP+"/stats?format=json", "")
 		return strings.Contains(text, `"ready_count":1`)
 	})
-	mustPost(t, "", a.Addresses().HTTP+"/pub?topic=orders", "second")
-	if inTopic, inChannel := a.depth("orders", ""), a.depth("orders", "billing"); inTopic != 1 || inChannel != 1 {
-		t.Errorf("got %d messages in the topic and %d in the channel, want one in each", inTopic, inChannel)
+	impatient := http.Client{Timeout: 100 * time.Millisecond}
+	if answer, err := impatient.Post("http://"+a.Addresses().HTTP+"/pub?topic=orders", "", strings.NewReader("second")); err == nil {
+		answer.Body.Close()
+		t.Errorf("a publish got %s, want it to wait", answer.Status)
+	}
+	if depth := a.depth("orders", "billing"); depth != 1 {
+		t.Errorf("got depth %d, want the message to wait", depth)
 	}
 
 	startNode(t, func(o *Options) {
 		o.NodeName, o.DataPath, o.GossipSeeds = "b", b.opts.DataPath, []string{a.Addresses().Gossip}
 	})
-	if got := consumer.next() + " " + consumer.next(); got != "first second" {
-		t.Errorf("got %q once b was back, want both messages", got)
+	if got := consumer.next(); got != "first" {
+		t.Errorf("got %q once b was back, want the message", got)
 	}
 }

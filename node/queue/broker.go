@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -190,6 +191,7 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 		return t, nil
 	}
 	b.AwaitSync()
+	name = strings.Clone(name) // it may be a part of a request, which the topic would keep in memory
 	t, added, err := b.findOrAdd(name, limit)
 	if !added {
 		return t, err
@@ -225,13 +227,18 @@ func (b *Broker) Ensure(n Names) error {
 
 // AwaitSync returns once Options.Synced is closed.
 func (b *Broker) AwaitSync() {
-	if b.options.Synced != nil {
+	if b.options.Synced == nil {
+		return
+	}
+	select {
+	case <-b.options.Synced: // unlike a receive that may wait, this takes no lock
+	default:
 		<-b.options.Synced
 	}
 }
 
 // SetJoining sets whether the topics that were loaded wait for news of the mesh: they may have been paused or deleted, or got another
-// policy, while the node was down. Meanwhile they take publishes, and deliver and expire nothing.
+// policy, while the node was down. Meanwhile they deliver and expire nothing.
 func (b *Broker) SetJoining(on bool) {
 	for _, t := range b.Topics() {
 		t.set(func(r *route) { r.held.set(joining, on) })
