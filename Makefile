@@ -83,9 +83,11 @@ check: needs build ## run the linter and all tests that make test leaves out (11
 needs: ## install what make check needs, or name it
 	@.ci/needs
 
+# One thread, because in Go 1.26 all timers of a synctest bubble share a context of the detector, which crashes if two fire at once.
+# It finds races by the order of events, so it needs no second thread.
 .PHONY: race
 race: ## run the quick tests of concurrent packages with the race detector; needs a C compiler
-	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -short -timeout $(PATIENCE) $(CONCURRENT)
+	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -cpu=1 -short -timeout $(PATIENCE) $(CONCURRENT)
 
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -503,9 +502,6 @@ func TestAnswersSurviveABrokenStream(t *testing.T) {
 // TestRandomMesh publishes everywhere while streams break or fall silent, nodes restart, channels are paused, relays are
 // forbidden, and consumers come, go, fail and time out. Every message is handled in the end, and none is forgotten by its owner.
 func TestRandomMesh(t *testing.T) {
-	if raceEnabled { // on several threads the race detector of Go 1.26 itself crashes now and then in this bubble
-		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	}
 	n := uint64(60)
 	if testing.Short() {
 		n = 8

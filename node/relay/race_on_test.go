@@ -1,6 +1,0 @@
-//go:build race
-
-package relay
-
-// raceEnabled is true in a build with the race detector.
-const raceEnabled = true
