@@ -262,8 +262,11 @@ func (n *Node) deleteHere(t *queue.Topic, channel string) error {
 	return t.DeleteChannel(channel)
 }
 
-// ApplyIntents applies the intents that changed since the last call.
+// ApplyIntents applies the intents that changed since the last call. It also waits for those that another call has taken on: after the
+// first sync, deliveries begin when it returns.
 func (n *Node) ApplyIntents() {
+	n.applyingAll.Lock()
+	defer n.applyingAll.Unlock()
 	for _, topic := range n.registry.Intended() {
 		n.applyIntentsOf(topic)
 	}

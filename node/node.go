@@ -85,8 +85,10 @@ type Node struct {
 	announced string   // the last note of announce
 	leaders   sync.Map // maps each policy.Home to the node that has last taken its publishes
 	missing   missingQueues
-	applying  sleep.Mutex      // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 	logLimit  loglimit.Limiter // publishers may retry thousands of times a second
+
+	applyingAll sleep.Mutex // held by ApplyIntents; above applying
+	applying    sleep.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 }
 
 // New returns a node whose queues are loaded and whose registry has its identity.

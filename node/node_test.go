@@ -385,6 +385,26 @@ func TestQueuesArePausedFromTheirCreation(t *testing.T) {
 	}
 }
 
+func TestApplyRegistryWaitsForIntentsThatTheLoopHasBegun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, 1), newNode(t, 2)
+		a.channel(t, "t", "c")
+		b.channel(t, "t", "c")
+		if err := a.PauseChannel(t.Context(), "t", "c", true); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		b.applying.Lock() // holds up the loop
+		syncRegistries(t, a, b)
+		synctest.Wait()
+		time.AfterFunc(time.Second, b.applying.Unlock)
+		if b.ApplyRegistry(); !b.paused("t", "c") {
+			t.Error("the channel is not paused yet")
+		}
+		time.Sleep(time.Second)
+	})
+}
+
 func TestCreateRegistersBeforeReturning(t *testing.T) {
 	n := newNode(t, 1)
 	for i := range 50 {
