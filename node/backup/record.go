@@ -152,9 +152,10 @@ func (d *decoder) record() Record {
 		Waiting: flags&flagWaiting != 0, Retained: flags&flagRetained != 0,
 		Source: uint32(d.below(math.MaxUint32 + 1)), ID: message.ID(d.Uint()), Timestamp: int64(d.Uint()), Progress: d.progress(),
 	}
-	known := uint64(len(d.channels))
-	for n := d.below(known + 1); n > 0 && !d.Bad; n-- {
-		r.Channels = append(r.Channels, Pending{d.channels[d.below(known)], d.progress()})
+	for n := d.Uint(); n > 0 && !d.Bad; n-- {
+		if index := d.below(uint64(len(d.channels))); !d.Bad {
+			r.Channels = append(r.Channels, Pending{d.channels[index], d.progress()})
+		}
 	}
 	if flags&flagLetter != 0 {
 		r.Letter = &Letter{
