@@ -244,6 +244,10 @@ func TestIdleJournalSavesOneSnapshot(t *testing.T) {
 }
 
 func TestDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {
+	synctest.Test(t, testDamagedEntryLeavesOtherMessagesDeferred)
+}
+
+func testDamagedEntryLeavesOtherMessagesDeferred(t *testing.T) {
 	disk := newDisk(1)
 	j := openOn(t, disk, Options{})
 	topic := j.topic("orders")
