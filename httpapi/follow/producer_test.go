@@ -60,6 +60,7 @@ func publisherInMemory(t testing.TB, n int) (p *Producer, all []*fakeNsqd) {
 	m := mesh()
 	m.Lookups, m.HTTP = []string{"lookup:4161"}, &http.Client{Transport: d}
 	return publisher(t, m, func(p *Producer) {
+		p.Timeout = time.Second // the fakes send no heartbeats, so after a minute the connections to healthy ones would end too
 		p.inner.SetDialer(func(_ context.Context, _, address string) (net.Conn, error) { return listeners[address].dial() })
 	}), all
 }
