@@ -92,8 +92,11 @@ func (c *Channel) whileFrozen(do func() error) error {
 func (t *Topic) withdraw(w *withdrawal) error {
 	t.queue.moving.Lock()
 	defer t.queue.moving.Unlock()
-	if r := t.route.Load(); r.exiting || r.held&suspended != 0 {
+	switch r := t.route.Load(); {
+	case r.exiting || r.held&suspended != 0:
 		return ErrBusy
+	case r.open && t.depth() == 0: // freezing the topic would hold up new messages, and take them from their channels
+		return nil
 	}
 	t.set(func(r *route) { r.held.set(frozen, true) })
 	defer t.set(func(r *route) { r.held.set(frozen, false) })

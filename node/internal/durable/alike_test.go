@@ -2,6 +2,7 @@ package durable
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -213,4 +214,28 @@ func TestTwoMessagesWithOneIDAreFinishedSeparately(t *testing.T) {
 	if _, c = durableChannel(t, b, "orders", "billing"); b.stats(c).Deferred != 1 {
 		t.Errorf("got %+v, want the message that was held back", b.stats(c))
 	}
+}
+
+func TestMovingATopicsQueueSparesMessagesOnTheirWayToChannels(t *testing.T) {
+	forEachStorage(t, policy.Limits{}, func(t *testing.T, b *testBroker) {
+		tp, c := durableChannel(t, b, "orders", "billing")
+		const count = 200
+		published := make(chan error, 1)
+		go func() {
+			var err error
+			for i := 0; i < count && err == nil; i++ {
+				err = tp.Put(numbered(1))
+			}
+			published <- err
+		}()
+		moved := 0
+		for ; len(published) == 0; runtime.Gosched() {
+			n, err := b.Withdraw(tp, nil, queue.Withdrawal{To: "dead"})
+			must(t, err)
+			moved += n
+		}
+		if must(t, <-published); moved > 0 || c.Depth() != count {
+			t.Errorf("%d messages were moved and the channel has %d, want 0 and %d", moved, c.Depth(), count)
+		}
+	})
 }
