@@ -26,12 +26,9 @@ type loans struct {
 	count  int
 }
 
-// chain returns the head of the chain that an id belongs to. The ids of a batch rise by one and get neighbouring chains. The higher bits
-// say where such a row begins; the multiplier is 2^64 divided by the golden ratio.
+// chain returns the head of the chain that an id belongs to.
 func (t *loans) chain(id message.ID) *uint32 {
-	const rowBits = 12
-	begin := uint64(id>>rowBits) * 0x9e3779b97f4a7c15 >> 32
-	return &t.chains[(begin+uint64(id))&uint64(len(t.chains)-1)]
+	return &t.chains[id.Hash()&uint64(len(t.chains)-1)]
 }
 
 // get returns a loan, or nil. It is valid until the next add.

@@ -119,6 +119,10 @@ const (
 	idLength     = 16
 )
 
+// Hash returns a number whose lowest bits choose an id's place in a table. The ids of a batch rise by one and get neighbouring places, so
+// that the processor can read ahead. The higher bits say where such a run begins; the multiplier is 2^64 divided by the golden ratio.
+func (id ID) Hash() uint64 { return uint64(id>>sequenceBits)*0x9e3779b97f4a7c15>>32 + uint64(id) }
+
 // IDSource gives out the ids of a node. One serves all topics, so an id names one message of the node and not one per
 // topic. It never waits: when the sequence of a time unit is used up it goes on in the next unit, and when the clock is
 // set back it goes on from where it was, so ids always rise.

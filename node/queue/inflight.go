@@ -35,12 +35,9 @@ type deadlines struct {
 
 const smallestTable = 16
 
-// chain returns the head of the chain that an id belongs to. The ids of a batch rise by one and get neighbouring chains, so that
-// the processor can read ahead. The higher bits say where such a run begins; the multiplier is 2^64 divided by the golden ratio.
+// chain returns the head of the chain that an id belongs to.
 func (f *inFlight) chain(id message.ID) *uint32 {
-	const runBits = 12
-	begin := uint64(id>>runBits) * 0x9e3779b97f4a7c15 >> 32
-	return &f.chains[(begin+uint64(id))&uint64(len(f.chains)-1)]
+	return &f.chains[id.Hash()&uint64(len(f.chains)-1)]
 }
 
 // own counts the deliveries of the channel's own messages.
