@@ -38,19 +38,21 @@ func (s *Server) answerNeighbours() {
 		s.node.Register(string(topic))
 		return nil, nil
 	})
-	s.mesh.Handle(callAdopt, func(ctx context.Context, from string, names []byte) ([]byte, error) {
-		if err := s.mesh.CatchUp(ctx, from); err != nil {
-			return nil, err
-		}
-		topic, channel, _ := strings.Cut(string(names), " ")
+	s.handleNews(callAdopt, func(ctx context.Context, names string) error {
+		topic, channel, _ := strings.Cut(names, " ")
 		s.node.Adopt(ctx, topic, channel)
-		return nil, nil
+		return nil
 	})
-	s.mesh.Handle(callObey, func(ctx context.Context, from string, topic []byte) ([]byte, error) {
+	s.handleNews(callObey, s.node.Obey)
+}
+
+// handleNews answers a call of neighbours.announce: it fetches what is new in the caller's registry, and then acts on it.
+func (s *Server) handleNews(call string, act func(ctx context.Context, request string) error) {
+	s.mesh.Handle(call, func(ctx context.Context, from string, request []byte) ([]byte, error) {
 		if err := s.mesh.CatchUp(ctx, from); err != nil {
 			return nil, err
 		}
-		return nil, s.node.Obey(ctx, string(topic))
+		return nil, act(ctx, string(request))
 	})
 }
 
@@ -82,23 +84,18 @@ func (n neighbours) CatchUp(topic string) error {
 	})
 }
 
-func (n neighbours) Spread(topic, channel string) {
+func (n neighbours) Spread(topic, channel string) { n.announce(callAdopt, topic+" "+channel) }
+
+func (n neighbours) Tell(topic string) { n.announce(callObey, topic) }
+
+// announce makes the other live nodes act on a change in this node's registry now. Gossip brings it to those that do not answer.
+func (n neighbours) announce(call, request string) {
 	err := n.askAll(changeTimeout, func(ctx context.Context, id string) error {
-		_, err := n.mesh.Call(ctx, id, callAdopt, []byte(topic+" "+channel))
+		_, err := n.mesh.Call(ctx, id, call, []byte(request))
 		return err
 	})
 	if err != nil {
-		n.log.Debug("failed to send a new channel to a node", "topic", topic, "channel", channel, "err", err)
-	}
-}
-
-func (n neighbours) Tell(topic string) {
-	err := n.askAll(changeTimeout, func(ctx context.Context, id string) error {
-		_, err := n.mesh.Call(ctx, id, callObey, []byte(topic))
-		return err
-	})
-	if err != nil { // gossip brings it later
-		n.log.Debug("failed to send an intent to a node", "topic", topic, "err", err)
+		n.log.Debug("failed to announce a change to a node", "call", call, "request", request, "err", err)
 	}
 }
 
