@@ -96,12 +96,9 @@ func (n *Node) applyPolicies() {
 	}
 }
 
-// mayCreate returns an error if a topic is unknown and its policy sets auto-create to false. For a new topic it waits until this node
-// has the policies of the mesh.
+// mayCreate returns an error if no node has a topic and its policy sets auto-create to false. It waits until this node has the policies
+// of the mesh.
 func (n *Node) mayCreate(topic string) error {
-	if n.broker.FindTopic(topic) != nil {
-		return nil
-	}
 	n.broker.AwaitSync()
 	if !n.Policies().For(topic).NoAutoCreate || n.awaitTopic(topic) {
 		return nil

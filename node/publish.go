@@ -33,6 +33,9 @@ func (n *Node) Topic(name string) (*queue.Topic, error) {
 }
 
 func (n *Node) findOrCreate(name string) (*queue.Topic, error) {
+	if t := n.broker.FindTopic(name); t != nil {
+		return t, nil
+	}
 	if err := n.mayCreate(name); err != nil {
 		return nil, err
 	}
@@ -151,7 +154,6 @@ func (n *Node) acceptBatch(b transferBatch) error {
 		}
 		accept = c.Accept
 	}
-	n.applyIntentsOf(b.topic) // a pause, before anything is delivered
 	return accept(b.messages)
 }
 
