@@ -203,7 +203,8 @@ const smallestMessage = 5 // bytes
 
 // message reads the message that follows m in a batch, into m. The body is a part of the reader's bytes.
 //
-// It moves the reader once and not for each field, because that writes a pointer, which is slow while the garbage collector marks.
+// It moves the reader once and not for each field, because that writes a pointer, which is slow while the garbage collector marks. With
+// Uint and Text, decoding a run takes twice as long.
 func (r *reader) message(m *message.Message) {
 	var head [5]uint64
 	b := r.Rest
