@@ -95,7 +95,7 @@ func (t *Topic) withdraw(w *withdrawal) error {
 	switch r := t.route.Load(); {
 	case r.exiting || r.held&suspended != 0:
 		return ErrBusy
-	case r.open && t.depth() == 0: // freezing the topic would hold up new messages, and take them from their channels
+	case r.open && !t.queue.failing.Load(): // its messages are the channels' already, as in a journal, even if not all are copied yet
 		return nil
 	}
 	t.set(func(r *route) { r.held.set(frozen, true) })

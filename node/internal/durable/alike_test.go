@@ -239,3 +239,18 @@ func TestMovingATopicsQueueSparesMessagesOnTheirWayToChannels(t *testing.T) {
 		}
 	})
 }
+
+func TestMovingATopicsQueueSparesABacklogThatItsFirstChannelIsGetting(t *testing.T) {
+	forEachStorage(t, policy.Limits{}, func(t *testing.T, b *testBroker) {
+		const count = 5000
+		tp := topicOf(t, b, "orders")
+		must(t, tp.Put(numbered(count)))
+		_, c := durableChannel(t, b, "orders", "billing")
+		moved, err := b.Withdraw(tp, nil, queue.Withdrawal{To: "dead"})
+		must(t, err)
+		awaitRelease(t, b, tp)
+		if moved > 0 || c.Depth() != count {
+			t.Errorf("%d messages were moved and the channel has %d, want 0 and %d", moved, c.Depth(), count)
+		}
+	})
+}
