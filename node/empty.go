@@ -97,7 +97,7 @@ func (n *Node) emptyAsHome(e emptying) error {
 		}
 		return queue.ErrAway
 	}
-	if p := t.Policy(); p == nil || p.Home.IsZero() || t.Away() {
+	if homeOf(t.Policy()).IsZero() || t.Away() {
 		return queue.ErrAway
 	}
 	if err := t.EmptyQueue(e.Channel); !errors.Is(err, queue.ErrChannelNotFound) {

@@ -31,9 +31,20 @@ type homeward struct {
 	storeHere func() error
 }
 
+// errNewHome ends the search for a home that the policy no longer names. The sender of the batch starts over.
+var errNewHome = errors.New("the topic's home has changed")
+
+// homeOf returns the home that a policy names. p may be nil.
+func homeOf(p *policy.Limits) policy.Home {
+	if p == nil {
+		return policy.Home{}
+	}
+	return p.Home
+}
+
 // publishAtHome stores a client's batch in the topic's home, after this node has answered it with reason.
 func (n *Node) publishAtHome(t *queue.Topic, p *policy.Limits, batch []message.Message, reason error) error {
-	return n.storeAtHome(homeward{
+	return n.storeAtHome(t, homeward{
 		transferBatch: transferBatch{topic: t.Name(), messages: batch, safety: p.Safety()},
 		home:          p.Home, sender: n.publisher, mayRepeat: !p.Dedupe.IsZero(), storeHere: func() error { return t.Put(batch) },
 	}, reason)
@@ -53,7 +64,7 @@ func (n *Node) republishAtHome(t *queue.Topic, p *policy.Limits, a queue.Again) 
 	}
 	defer h.sender.close()
 	n.broker.Number(a.Messages)
-	return n.storeAtHome(h, h.storeHere())
+	return n.storeAtHome(t, h, h.storeHere())
 }
 
 // final reports whether a result must go to whoever has sent the batch.
@@ -63,9 +74,12 @@ func (h *homeward) final(err error) bool {
 }
 
 // storeAtHome looks for the leader of a home, for up to publishTimeout. here is this node's last answer.
-func (n *Node) storeAtHome(h homeward, here error) error {
+func (n *Node) storeAtHome(t *queue.Topic, h homeward, here error) error {
 	deadline := time.Now().Add(publishTimeout)
 	for pause := quorumPause; !h.final(here) && !errors.Is(here, queue.ErrExiting); pause = min(2*pause, maxQuorumPause) {
+		if homeOf(t.Policy()) != h.home {
+			return errNewHome
+		}
 		if n.isHome(h.home) {
 			break
 		}

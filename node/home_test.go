@@ -212,3 +212,46 @@ func TestLeaderOfAReplicatedHomeCreatesItsTopicsToo(t *testing.T) {
 		}
 	})
 }
+
+func TestPublishThatLooksForItsHomeFollowsANewPolicy(t *testing.T) {
+	for name, change := range map[string]policy.Change{
+		"another home": {Set: policy.Policy{"home": "1"}},
+		"no home":      {Unset: []string{"key"}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
+			home.broker.Refuse(errors.New("broken"))
+			published := make(chan error)
+			go func() { published <- away.publish("x") }()
+			time.Sleep(time.Second)
+			change.Verb, change.Pattern = policy.Merge, "t"
+			if _, err := away.ChangePolicy(t.Context(), change); err != nil {
+				t.Error(err)
+			}
+			if err := <-published; err != nil || !slices.Equal(away.contents(), []string{"t 1"}) {
+				t.Errorf("with %s got %v, and this node has %q; want the message here", name, err, away.contents())
+			}
+		})
+	}
+}
+
+func TestPublishThatLooksForItsHomeGoesToTheNewOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, first, streams := awayAndHome(t, policy.Policy{"key": "body"})
+		second := newNode(t, 3)
+		streams.to[second.registry.ID()] = second
+		syncRegistries(t, away, second)
+		first.broker.Refuse(errors.New("broken"))
+		published := make(chan error)
+		go func() { published <- away.publish("x") }()
+		time.Sleep(time.Second)
+		if _, err := second.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"home": "3"}}); err != nil {
+			t.Error(err)
+		}
+		syncRegistries(t, away, second)
+		away.applyPolicies()
+		if err := <-published; err != nil || !slices.Equal(second.contents(), []string{"t 1"}) {
+			t.Errorf("got %v, and the new home has %q; want the message there", err, second.contents())
+		}
+	})
+}

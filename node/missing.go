@@ -110,7 +110,7 @@ func (n *Node) copyChannelsOfHomes() {
 
 // copyChannelsOfHome creates the channels that the registry has for a topic, if that has a home.
 func (n *Node) copyChannelsOfHome(t *queue.Topic) {
-	if p := t.Policy(); p == nil || p.Home.IsZero() {
+	if homeOf(t.Policy()).IsZero() {
 		return
 	}
 	for _, channel := range n.registry.Channels(t.Name()) {

@@ -62,14 +62,21 @@ func (n *Node) wasJustDeleted(topic string) bool {
 
 // Publish stores a client's batch here, or on another node if this one cannot take it. See queue.Topic.Put.
 func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
-	err := t.Put(batch)
-	if !othersMayTake(err) {
-		return err
+	for {
+		p := t.Policy() // before the put, so that a change in between is noticed
+		err := t.Put(batch)
+		switch {
+		case !othersMayTake(err):
+			return err
+		case homeOf(p) != homeOf(t.Policy()):
+			continue
+		case homeOf(p).IsZero():
+			return n.Forward(t.Name(), batch, err)
+		}
+		if err = n.publishAtHome(t, p, batch, err); !errors.Is(err, errNewHome) {
+			return err
+		}
 	}
-	if p := t.Policy(); p != nil && !p.Home.IsZero() {
-		return n.publishAtHome(t, p, batch, err)
-	}
-	return n.Forward(t.Name(), batch, err)
 }
 
 // othersMayTake reports whether a publish that has failed here should be forwarded. A batch that a policy refuses is not: a limit that only
@@ -87,8 +94,10 @@ func (n *Node) republish(a queue.Again) error {
 		if err != nil {
 			return err
 		}
-		if p := t.Policy(); p != nil && !p.Home.IsZero() {
-			return n.republishAtHome(t, p, a)
+		for p := t.Policy(); !homeOf(p).IsZero(); p = t.Policy() {
+			if err := n.republishAtHome(t, p, a); !errors.Is(err, errNewHome) {
+				return err
+			}
 		}
 	}
 	err := n.broker.Republish(a)
