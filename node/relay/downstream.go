@@ -62,6 +62,8 @@ type session struct {
 	consumers map[uint64]*remoteConsumer
 	received  uint64 // number of the last answers
 	expiry    *time.Timer
+
+	missed bool // the node was no peer at the last check; guarded by Relay.ownerMu
 }
 
 func (r *Relay) serveStream(conn net.Conn) {
@@ -131,6 +133,23 @@ func (r *Relay) session(node string, upstream uint64, numbers []uint64, stream *
 		}
 	}
 	return s
+}
+
+// closeStreamsOfDead closes the streams of nodes that the mesh has given up. A machine that loses power sends no reset, and TCP takes
+// minutes to notice. A node gets two checks, because a new one may open its stream before it is known here.
+func (r *Relay) closeStreamsOfDead() {
+	peers := r.o.Peers()
+	r.ownerMu.Lock()
+	defer r.ownerMu.Unlock()
+	for node, s := range r.sessions {
+		_, alive := peers[node]
+		s.mu.Lock()
+		if !alive && s.missed && s.stream != nil {
+			s.stream.close()
+		}
+		s.mu.Unlock()
+		s.missed = !alive
+	}
 }
 
 // streamLost ends the session unless the node comes back. It leaves ephemeral channels at once, as a consumer does whose connection breaks.

@@ -93,7 +93,7 @@ func New(o Options) *Relay {
 }
 
 const (
-	checkPeriod  = 5 * time.Second // how often upstreams are checked for silence, and closed if they are of no more use
+	checkPeriod  = 5 * time.Second // how often streams are checked for silence, and closed if they are of no more use
 	refusedDelay = time.Second     // before subscribing again after the owner ended a subscription, maybe permanently
 
 	// After each connect Run rests four times as long as that took, but at most maxRest. So while thousands of consumers arrive,
@@ -130,6 +130,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		case <-r.refused:
 		case <-check.C:
 			r.check()
+			r.closeStreamsOfDead()
 			r.forgetDeleted()
 		}
 	}

@@ -32,6 +32,7 @@ type mesh struct {
 	closer map[string]int // 2 for nodes in the zone of the others, 1 in their region
 
 	forbidden atomic.Bool // by policy
+	dead      sync.Map    // names of the nodes that the others have given up
 
 	mu    sync.Mutex
 	conns []*pipe
@@ -199,7 +200,9 @@ func (n *node) start() {
 		Peers: func() map[string]int {
 			all := map[string]int{}
 			for name := range n.mesh.nodes {
-				all[name] = 2 - n.mesh.closer[name]
+				if _, dead := n.mesh.dead.Load(name); !dead {
+					all[name] = 2 - n.mesh.closer[name]
+				}
 			}
 			return all
 		},
@@ -893,6 +896,33 @@ func TestEphemeralChannelEndsWithTheStreamOfItsLastConsumer(t *testing.T) {
 			if exists := there.FindChannel(name) != nil; exists != step.exists {
 				t.Errorf("%s: the channel exists: %v, want %v", step.what, exists, step.exists)
 			}
+		}
+	})
+}
+
+func TestEphemeralChannelEndsWhenTheMachineOfItsLastConsumerVanishes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const name = "c#ephemeral"
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		there := m.topic("b", "t")
+		c := &consumer{wake: make(chan struct{}, 1)}
+		c.subscription, _ = m.channel("a", "t", name).Subscribe(c, queue.Terms{})
+		m.signal()
+		time.Sleep(3*checkPeriod + time.Second)
+		first := there.FindChannel(name)
+		m.muteStreams()
+		m.mu.Lock()
+		m.cut = true
+		m.mu.Unlock()
+		m.dead.Store("a", true)
+		time.Sleep(checkPeriod)
+		if first == nil || there.FindChannel(name) != first {
+			t.Fatal("the channel is gone after one check, which would hit a node that is not known yet")
+		}
+		time.Sleep(checkPeriod)
+		if there.FindChannel(name) != nil {
+			t.Error("the channel still exists")
 		}
 	})
 }
