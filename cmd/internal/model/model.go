@@ -267,6 +267,7 @@ type change struct {
 	knownTo   map[int]time.Duration // the nodes that surely have it, and since when
 	refused   bool
 	mayBeVoid bool // an OK does not prove that it had an effect
+	told      bool // all nodes had it when its call returned
 }
 
 func (c *change) isKnownTo(node int) bool {

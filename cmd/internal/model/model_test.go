@@ -163,6 +163,13 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.wait(Settle)
 			s.Delivered(billing, s.publish(0, OK), 1)
 		}},
+		{"a pause holds when its call returns", "paused", nil, func(s *story, wrong bool) {
+			answered := s.Pause(2, "orders", "billing", true)
+			s.wait(either(wrong, 0, answerTime)) // or a node may not have answered
+			answered(OK)
+			s.wait(time.Millisecond)
+			s.Delivered(billing, s.publish(0, OK), 1)
+		}},
 		{"a crash does not end a pause", "paused", nil, func(s *story, wrong bool) {
 			s.Pause(2, "orders", "billing", true)(OK)
 			s.wait(Settle)

@@ -183,8 +183,15 @@ func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome
 	c.mayBeVoid = m.deleting(&t.name) || m.deleting(n)
 	n.paused = append(n.paused, version[bool]{c, paused})
 	t.blur()
-	return end
+	began, calm := m.now(), m.calm()
+	return func(o Outcome) {
+		end(o)
+		c.told = o == OK && calm && m.troubled < began && m.now()-began < answerTime
+	}
 }
+
+// answerTime is how long a pause waits for the other nodes.
+const answerTime = time.Second
 
 // lastPause returns the pause of a topic or channel, or nil if a resume or a delete may have ended it.
 func (t *topic) lastPause(n *name) *change {
@@ -211,13 +218,21 @@ func (m *Model) surePause(t *topic, n *name) *change {
 	return pause
 }
 
+// pausedBefore reports whether all nodes were told of a pause before a message was published, and no fault can have made one forget it.
+func (m *Model) pausedBefore(msg *message, t *topic, n *name) bool {
+	pause := t.lastPause(n)
+	return pause != nil && pause.told && m.troubled < pause.at && msg.began > pause.at
+}
+
 // checkPauses checks a delivery. A paused channel delivers nothing, and a paused topic nothing that was published since.
 func (m *Model) checkPauses(c Consumer, msg *message) {
 	t := m.topic(c.Topic)
-	if pause := m.surePause(t, &t.channel(c.Channel).name); pause != nil && m.now()-pause.at >= Settle {
+	channel := &t.channel(c.Channel).name
+	if pause := m.surePause(t, channel); pause != nil && m.now()-pause.at >= Settle || m.pausedBefore(msg, t, channel) {
 		m.Broken("paused", "%s/%s delivered %s although it is paused", c.Topic, c.Channel, msg)
 	}
-	if msg.topic == t && msg.heldBy != nil && msg.heldBy == t.lastPause(&t.name) && !msg.movable {
+	held := msg.heldBy != nil && msg.heldBy == t.lastPause(&t.name) || m.pausedBefore(msg, t, &t.name)
+	if held && msg.topic == t && !msg.movable {
 		m.Broken("paused", "%s/%s delivered %s, which was published while the topic was paused", c.Topic, c.Channel, msg)
 	}
 }

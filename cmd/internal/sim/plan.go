@@ -251,12 +251,12 @@ func (p *planner) killAndSendBack() {
 	p.add("{return topic=dead,return topic=dead,return topic=dead channel=billing,create topic=dead channel=billing}")
 }
 
-// usePaused publishes and consumes when all nodes know of a pause, often of a name for which none has a queue yet.
+// usePaused publishes and consumes after a pause, at once or later, and often of a name for which none has a queue yet.
 func (p *planner) usePaused() {
 	topic, channel := p.choose("topic={"+pick(p, p.topics...)+",orders,late}"), p.choose("{CHANNEL,channel=late}")
 	p.add("create node=NODE %s %s port=lookupd", topic, channel)
 	p.add("pause node=NODE %s {,%s}", topic, channel)
-	p.add("wait for=6s")
+	p.add("wait for=%s", []string{"1ms", "6s"}[len(p.script)%2])
 	p.add("publish node=NODE %s count=3", topic)
 	p.add("consume id={1,2,3} node=NODE %s %s ready=5", topic, channel)
 }
