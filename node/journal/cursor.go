@@ -3,11 +3,11 @@ package journal
 import (
 	"cmp"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Cursor is the position of a channel in its topic: the next message to deliver, and the earlier ones that are not finished. Its size
@@ -21,7 +21,7 @@ type Cursor struct {
 	underWay   atomic.Int64 // messages that were read for deliver and have not arrived yet
 	pulling    atomic.Bool
 	halted     atomic.Bool
-	delivering sync.Mutex // held while messages are on their way to deliver; above Topic.mu
+	delivering sleep.Mutex // held while messages are on their way to deliver; above Topic.mu
 
 	// The rest is guarded by Topic.mu.
 	next     uint64 // number of the first message that was never delivered
