@@ -31,7 +31,7 @@ func (n *Node) RunIdle(ctx context.Context) error {
 	for {
 		var again <-chan time.Time
 		if period := idlePeriod(n.Policies()); period > 0 {
-			n.deleteIdle(idle, time.Now())
+			idle = n.deleteIdle(idle, time.Now())
 			again = time.After(period)
 		} else {
 			clear(idle)
@@ -45,21 +45,24 @@ func (n *Node) RunIdle(ctx context.Context) error {
 	}
 }
 
-func (n *Node) deleteIdle(known map[string]idleTopic, now time.Time) {
+// deleteIdle deletes the topics whose time is over, and returns those that are idle. known is its last result.
+func (n *Node) deleteIdle(known map[string]idleTopic, now time.Time) map[string]idleTopic {
+	next := map[string]idleTopic{}
 	for _, t := range n.broker.Topics() {
 		limit := n.Policies().For(t.Name()).IdleDelete
 		messages, idle := t.Idle()
-		was, had := known[t.Name()]
-		switch {
-		case limit <= 0 || !idle || t.Joining():
-			delete(known, t.Name())
-		case !had || was.topic != t || was.messages != messages:
-			known[t.Name()] = idleTopic{t, messages, now}
-		case now.Sub(was.since) >= limit:
-			delete(known, t.Name())
+		if limit <= 0 || !idle || t.Joining() {
+			continue
+		}
+		was := known[t.Name()]
+		if was.topic != t || was.messages != messages {
+			was = idleTopic{t, messages, now}
+		}
+		if next[t.Name()] = was; now.Sub(was.since) >= limit {
 			n.deleteIfIdle(t, messages, limit)
 		}
 	}
+	return next
 }
 
 // idlePeriod is the time between checks that suits the shortest idle-delete time; 0 if there is none.

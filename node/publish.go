@@ -146,6 +146,7 @@ func (n *Node) receiveDrained(encoded []byte) error {
 
 // acceptBatch stores messages that keep their ids, and creates their queue if it is missing.
 func (n *Node) acceptBatch(b transferBatch) error {
+	defer n.broker.KeepIdle()()
 	t, err := n.broker.Topic(b.topic)
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
@@ -29,6 +30,8 @@ type Broker struct {
 	letters, othersLetters *letters // the origins of dead letters
 	watchers               watchers
 	lock                   *os.File // of the data directory
+
+	keeping sleep.RWMutex // held while an idle topic is deleted, and for reading by KeepIdle; above the locks of topics
 
 	mu        sync.RWMutex // guards what follows; never held while waiting for the disk, because every publish needs it
 	topics    map[string]*Topic
@@ -326,14 +329,6 @@ func (b *Broker) DeleteTopic(name string) error {
 		return ErrTopicNotFound
 	}
 	return b.removeTopic(t)
-}
-
-// DeleteIdle removes a topic if it is idle and its message count is still the one that Topic.Idle returned.
-func (b *Broker) DeleteIdle(t *Topic, messages uint64) (bool, error) {
-	if !t.stopIf(func() bool { return t.messages.Load() == messages && t.isIdle() }) {
-		return false, nil
-	}
-	return true, b.removeTopic(t)
 }
 
 // removeEphemeral removes an ephemeral topic that has lost its last channel, unless it has a new one.

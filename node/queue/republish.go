@@ -23,6 +23,7 @@ type Again struct {
 
 // Republish stores a batch on this node, also while the node drains. It creates the topic and the channel if they are missing.
 func (b *Broker) Republish(a Again) error {
+	defer b.KeepIdle()()
 	t, err := b.Topic(a.Topic)
 	switch {
 	case err != nil:

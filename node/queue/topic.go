@@ -532,21 +532,3 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	}
 	return t.checkDepth(r, int64(len(batch)))
 }
-
-// Idle returns how many messages the topic has received, and whether it and its channels hold no message and have no consumer.
-func (t *Topic) Idle() (messages uint64, idle bool) { return t.messages.Load(), t.isIdle() }
-
-func (t *Topic) isIdle() bool {
-	if !t.queue.isEmpty() || t.depth() > 0 || t.Retained() > 0 {
-		return false
-	}
-	for _, c := range t.route.Load().channels {
-		c.mu.Lock()
-		idle := len(c.consumers) == 0 && c.inFlight.count == 0 && len(c.deferred.heap) == 0 && c.depth() == 0
-		c.mu.Unlock()
-		if !idle {
-			return false
-		}
-	}
-	return true
-}

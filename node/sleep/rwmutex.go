@@ -48,7 +48,17 @@ func (m *RWMutex) Lock() {
 	}
 }
 
-// Unlock undoes Lock.
+// TryLock takes the lock unless there are readers, and reports whether it has. It waits only for another writer.
+func (m *RWMutex) TryLock() bool {
+	m.writer.Lock()
+	taken := m.state.CompareAndSwap(0, -writing)
+	if !taken {
+		m.writer.Unlock()
+	}
+	return taken
+}
+
+// Unlock undoes Lock or TryLock.
 func (m *RWMutex) Unlock() {
 	m.state.Add(writing)
 	m.writer.Unlock()

@@ -38,3 +38,29 @@ func TestRWMutexLetsTimePassAndKeepsWritersAlone(t *testing.T) {
 		}
 	})
 }
+
+func TestTryLockGivesWayToReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m RWMutex
+		if m.RLock(); m.TryLock() {
+			t.Fatal("got the lock beside a reader")
+		}
+		m.RLock() // the try has left nothing behind
+		m.RUnlock()
+		if m.RUnlock(); !m.TryLock() {
+			t.Fatal("did not get a free lock")
+		}
+		var reading atomic.Bool
+		go func() {
+			m.RLock()
+			reading.Store(true)
+		}()
+		if synctest.Wait(); reading.Load() {
+			t.Error("a reader got the lock beside the writer")
+		}
+		m.Unlock()
+		if synctest.Wait(); !reading.Load() {
+			t.Error("the reader still waits")
+		}
+	})
+}

@@ -21,6 +21,7 @@ import (
 // journal takes publishes once PublishTo names it.
 func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own bool) (err error) {
 	js.broker.AwaitSync() // for the deletes and policies that this node has missed
+	defer js.broker.KeepIdle()()
 	if err := js.removeAllDeleted(j); err != nil {
 		return err
 	}

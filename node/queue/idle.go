@@ -1,0 +1,45 @@
+package queue
+
+// An idle topic is deleted without anybody asking for it, so that must never cost a message.
+
+// Idle returns how many messages the topic has received, and whether it and its channels hold no message and have no consumer.
+func (t *Topic) Idle() (messages uint64, idle bool) { return t.messages.Load(), t.isIdle() }
+
+func (t *Topic) isIdle() bool {
+	if !t.queue.isEmpty() || t.depth() > 0 || t.Retained() > 0 {
+		return false
+	}
+	for _, c := range t.route.Load().channels {
+		if !c.isIdle() {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *Channel) isIdle() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	stored := c.countStored()
+	return len(c.consumers)+c.memory.count+c.inFlight.count+len(c.deferred.heap) == 0 && stored.Waiting+stored.Deferred+stored.Lent == 0
+}
+
+// DeleteIdle removes a topic if it is idle and its message count is still the one that Topic.Idle returned. It does nothing while
+// somebody has called KeepIdle.
+func (b *Broker) DeleteIdle(t *Topic, messages uint64) (bool, error) {
+	if !b.keeping.TryLock() {
+		return false, nil
+	}
+	defer b.keeping.Unlock()
+	if !t.stopIf(func() bool { return t.messages.Load() == messages && t.isIdle() }) {
+		return false, nil
+	}
+	return true, b.removeTopic(t)
+}
+
+// KeepIdle keeps idle topics from being deleted until done is called. It is for messages that come by another way than a publish, which
+// DeleteIdle would not see coming: those for one channel, a history, or a journal that this node takes over.
+func (b *Broker) KeepIdle() (done func()) {
+	b.keeping.RLock()
+	return b.keeping.RUnlock
+}
