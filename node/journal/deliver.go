@@ -232,21 +232,27 @@ func (r *reading) read(n int) error {
 		r.advance(where)
 		r.steps++
 		switch twin := r.lent.get(one.ID); {
-		case twin != nil && twin.published != one.Timestamp: // ids repeat if the clock was set back, and answers name only the id
+		case twin != nil && twin.published == one.Timestamp: // it was stored twice, and the one that the channel has stands for both
+			r.drop(p, where)
+		case twin != nil: // ids repeat if the clock was set back, and answers name only the id
 			p.due = max(p.due, time.Now().Add(readRetry).UnixNano())
 			fallthrough
 		case r.forDeliver && !r.ordered && p.due > horizon && one.Timestamp < horizon: // else the channel corrects it for a clock that was set back
 			r.note(change{pending: p})
 			r.later = append(r.later, p)
-		case twin != nil: // it was stored twice, and the later one stands for both
-			r.noteOf(twin, true)
-			r.lent.remove(twin)
-			fallthrough
 		default:
 			r.lend(one, loan{pending: p, id: one.ID, published: one.Timestamp, fresh: where == inTopic})
 		}
 	}
 	return nil
+}
+
+// drop ends a message that the cursor has moved past, without a delivery.
+func (r *reading) drop(p pending, where int) {
+	if where != inTopic {
+		r.note(change{p, true})
+	}
+	r.markDirty()
 }
 
 // lend adds a message to the batch, and tracks it until it is finished.
@@ -266,10 +272,8 @@ func (r *reading) load(p pending, where int) (more bool, err error) {
 	stored := t.shelf
 	at := stored.find(p.number)
 	if at == nil || at.first > p.number || at == r.of {
-		if r.advance(where); where != inTopic {
-			r.note(change{p, true})
-		}
-		r.markDirty()
+		r.advance(where)
+		r.drop(p, where)
 		r.steps++
 		return true, nil
 	}

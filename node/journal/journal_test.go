@@ -531,11 +531,11 @@ func TestMessagesWithOneIDAreNotMistakenForEachOther(t *testing.T) {
 		twice, other := message.Message{ID: 7, Timestamp: 1, Body: "twice"}, message.Message{ID: 7, Timestamp: 2, Body: "other"}
 		must(t, topic.Publish([]message.Message{twice, twice, other}))
 		c.cursor.Want(3)
-		if time.Sleep(time.Minute); c.count() != 2 {
-			t.Fatalf("got %d messages, want the other one to wait", c.count())
+		if time.Sleep(time.Minute); c.count() != 1 {
+			t.Fatalf("got %d messages, want the repeated one once and the other one to wait", c.count())
 		}
 		c.cursor.Finish(7)
-		if got := c.take(t, 3); got[2] != "other" || topic.Idle() {
+		if got := c.take(t, 2); got[1] != "other" || topic.Idle() {
 			t.Errorf("got %q", got)
 		}
 		c.cursor.Finish(7)
