@@ -167,6 +167,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		case limit > 1:
 		case o.must && other.surelyStored() && other.precedes(msg):
 			broken("key-order", "%s has its key, came first and is not finished", other)
+		case msg.topic.channel(c.Channel).replaying > 0: // the other one may have been delivered before the channel moved
 		case o.turn.delivered && (d.must || before.finished && !before.late && !m.crossedFIN(c, before, attempts)) && msg.precedes(other):
 			broken("key-order", "%s has its key, came later and was delivered", other)
 		}

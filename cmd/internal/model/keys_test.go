@@ -52,6 +52,16 @@ func TestTheModelObjectsToKeysOutOfTurn(t *testing.T) {
 			s.crash(Kill)
 			s.Delivered(billing, first, 1)
 		}},
+		{"a replay begins the order anew at some moment of its call", "key-order", ordered, func(s *story, wrong bool) {
+			first, second := s.send("a", "", OK), s.send("a", "", OK)
+			answered := s.Replay("orders", "billing", Start)
+			if wrong {
+				answered(OK)
+			}
+			s.handle(first, 1)
+			s.handle(second, 1)
+			s.Delivered(billing, first, 1)
+		}},
 		{"a delivery that has timed out may arrive late", "key-order", ordered, func(s *story, wrong bool) {
 			s.Fault("cut", true)
 			first, second := s.send("a", "", OK), s.send("a", "", OK)

@@ -34,6 +34,7 @@ type channel struct {
 	served     time.Duration         // when the last one left
 	policy     setting[channelPolicy]
 	ratedUntil time.Duration // when the deliveries so far would have ended at max-rate
+	replaying  int           // calls that may move it back at any moment
 }
 
 func (m *Model) topic(name string) *topic {

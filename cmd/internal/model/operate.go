@@ -147,8 +147,10 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 		}
 	})
 	idle := len(t.channel(channel).consumers) == 0
+	t.channel(channel).replaying++
 	return func(o Outcome) {
 		moved(o)
+		t.channel(channel).replaying--
 		if o != OK || !idle || !m.calm() || m.deleting(&t.channel(channel).name) {
 			return
 		}
