@@ -45,7 +45,9 @@ func TestTryLockGivesWayToReaders(t *testing.T) {
 		if m.RLock(); m.TryLock() {
 			t.Fatal("got the lock beside a reader")
 		}
-		m.RLock() // the try has left nothing behind
+		if m.RLock(); m.TryLock() { // RLock returns only if the first try has left nothing behind
+			t.Fatal("got the lock beside two readers")
+		}
 		m.RUnlock()
 		if m.RUnlock(); !m.TryLock() {
 			t.Fatal("did not get a free lock")
