@@ -33,6 +33,8 @@ type dueFile struct {
 	maxDefer  time.Duration
 	loaded    bool
 	due       map[message.ID]int64
+	copies    map[message.ID]int // beyond the first: a message is put at the end of its queue before it is removed from the front
+	notDue    dueCount
 	file      *os.File // open while appending
 	count     int      // entries in the file
 	compactAt int      // entries at which to try again after a rewrite failed
@@ -82,7 +84,10 @@ func (d *dueFile) load(now int64) error {
 		}
 	}
 	d.due = parseDue(content, now, now+int64(d.maxDefer))
-	d.loaded = true
+	d.copies, d.loaded = map[message.ID]int{}, true
+	for _, at := range d.due {
+		d.notDue.add(at, now)
+	}
 	return nil
 }
 
@@ -117,10 +122,22 @@ func (d *dueFile) add(batch []message.Message, now int64) error {
 	}
 	for i := range batch {
 		if m := &batch[i]; m.Due > now {
-			d.due[m.ID] = m.Due
+			d.remember(m, now)
 		}
 	}
 	return nil
+}
+
+func (d *dueFile) remember(m *message.Message, now int64) {
+	if before, known := d.due[m.ID]; known {
+		d.copies[m.ID]++
+		for range d.copies[m.ID] { // all copies have the latest time
+			d.notDue.add(m.Due, now)
+			d.notDue.remove(before)
+		}
+	}
+	d.due[m.ID] = m.Due
+	d.notDue.add(m.Due, now)
 }
 
 func appendDue(b []byte, id message.ID, at int64) []byte {
@@ -151,10 +168,16 @@ func (d *dueFile) take(id message.ID, now int64) int64 {
 		return 0
 	}
 	at := d.due[id]
-	delete(d.due, id)
+	if d.copies[id] > 0 {
+		d.copies[id]--
+	} else {
+		delete(d.due, id)
+		delete(d.copies, id)
+	}
 	if at <= now {
 		return 0
 	}
+	d.notDue.remove(at)
 	return at
 }
 
@@ -198,7 +221,8 @@ func (d *dueFile) closeFile() {
 // remove forgets everything.
 func (d *dueFile) remove() error {
 	d.closeFile()
-	*d = dueFile{path: d.path, maxDefer: d.maxDefer, loaded: true, due: map[message.ID]int64{}}
+	d.due, d.copies, d.loaded, d.count, d.compactAt = map[message.ID]int64{}, map[message.ID]int{}, true, 0, 0
+	d.notDue.reset()
 	if err := removeFile(d.path); err != nil {
 		return fmt.Errorf("remove due times: %w", err)
 	}

@@ -234,3 +234,20 @@ func TestDueFileWithoutFormatIsRead(t *testing.T) {
 		t.Errorf("due %d, want %d", got, due)
 	}
 }
+
+func TestMessageThatIsMovedToTheEndKeepsItsDelay(t *testing.T) {
+	q, batch := openQueue(t, testOptions(t), nil), numbered(1, 2)
+	batch[0].Due = time.Now().Add(time.Minute).UnixNano()
+	putOrFail(t, q, batch)
+	front, remove, err := q.Peek(2, 1<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	putOrFail(t, q, front[:1])
+	if err := remove(); err != nil || q.Depth() != 1 || q.Deferred() != 1 {
+		t.Fatalf("%d of %d messages are deferred, want 1 of 1: %v", q.Deferred(), q.Depth(), err)
+	}
+	if got, err := q.Take(nil, 1); err != nil || len(got) != 1 || got[0].Due != batch[0].Due {
+		t.Errorf("got %+v, want %+v: %v", got, batch[0], err)
+	}
+}

@@ -39,6 +39,8 @@ type Queue struct {
 
 	depth    atomic.Int64 // unread plus underWay
 	underWay atomic.Int64 // messages that were read for deliver and have not arrived yet
+	notDue   atomic.Int64 // deferred messages that were read, and are still in depth
+	arriving atomic.Int64 // those of them that are in underWay
 	oldest   atomic.Int64 // see OldestTime
 	demand   atomic.Int64 // messages that deliver may still be given
 	pulling  atomic.Bool  // the pull goroutine runs
@@ -92,6 +94,7 @@ func (q *Queue) load() error {
 	q.setUnread(s.depth)
 	if s.depth > 0 {
 		q.readOldestTime()
+		_ = q.due.load(time.Now().UnixNano()) // for Deferred; the first read tries again, and reports the error
 	}
 	return nil
 }
@@ -106,6 +109,14 @@ func (q *Queue) retryLoad() {
 
 // Depth returns the number of messages on disk, including those being delivered.
 func (q *Queue) Depth() int64 { return q.depth.Load() }
+
+// Deferred returns how many of those are not due yet. It never waits for the disk. After a crash it may count some that were read before.
+func (q *Queue) Deferred() int64 {
+	if q.Depth() == 0 {
+		return 0
+	}
+	return min(q.due.notDue.after(time.Now().UnixNano())+q.notDue.Load(), q.Depth())
+}
 
 // setUnread changes the number of messages on disk. q.mu is held.
 func (q *Queue) setUnread(n int64) {

@@ -47,9 +47,10 @@ func (q *Queue) pullSome() bool {
 		return false
 	}
 	q.mu.Lock()
-	batch, read, err := q.take(q.batch[:0], n)
+	batch, deferred, err := q.take(q.batch[:0], n)
 	q.mu.Unlock()
-	q.underWay.Store(read)
+	q.underWay.Store(int64(len(batch)))
+	q.arriving.Store(deferred)
 	if err != nil {
 		q.retryLater(err)
 	}
@@ -66,7 +67,13 @@ func (q *Queue) pullSome() bool {
 }
 
 // Arrived signals, from within deliver, that its batch no longer counts for Depth. It takes no lock.
-func (q *Queue) Arrived() { q.depth.Add(-q.underWay.Swap(0)) }
+func (q *Queue) Arrived() { q.subtract(q.underWay.Swap(0), q.arriving.Swap(0)) }
+
+// subtract stops counting messages that take has read. Depth falls first, so that a deferred one never looks as if it were waiting.
+func (q *Queue) subtract(read, deferred int64) {
+	q.depth.Add(-read)
+	q.notDue.Add(-deferred)
+}
 
 // retryLater stops delivering for a while, because trying again at once would fail as well.
 func (q *Queue) retryLater(err error) {
@@ -90,13 +97,13 @@ func (q *Queue) Halt() {
 func (q *Queue) Take(into []message.Message, n int) ([]message.Message, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	into, read, err := q.take(into, n)
-	q.depth.Add(-read)
-	return into, err
+	batch, deferred, err := q.take(into, n)
+	q.subtract(int64(len(batch)-len(into)), deferred)
+	return batch, err
 }
 
-// take returns how many messages it has read. The caller subtracts them from depth.
-func (q *Queue) take(into []message.Message, n int) (batch []message.Message, read int64, err error) {
+// take also returns how many of the messages are deferred. The caller calls subtract.
+func (q *Queue) take(into []message.Message, n int) (batch []message.Message, deferred int64, err error) {
 	now, err := q.beginRead()
 	if err != nil {
 		return into, 0, err
@@ -111,11 +118,16 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, re
 			break // an error will recur on the next call
 		}
 		m, _ := message.ParseRecord(record) // cannot fail: scan has checked the length
+		if q.due.due[m.ID] > now {
+			deferred++
+			q.notDue.Add(1)
+		}
 		m.Due = q.due.take(m.ID, now)
 		into = append(into, m)
 		size += len(record)
 	}
-	if read = int64(len(into) - before); read > 0 {
+	read := int64(len(into) - before)
+	if read > 0 {
 		q.oldest.Store(into[len(into)-1].Timestamp)
 	}
 	if q.unsynced += read; q.unsynced >= q.o.SyncEvery {
@@ -126,7 +138,7 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, re
 		_, err := q.advance()
 		q.logFailure("failed to read disk queue", err)
 	}
-	return into, read, nil
+	return into, deferred, nil
 }
 
 // beginRead calls markUsed, loads the due times for reading, and returns the current time.
@@ -281,12 +293,12 @@ func (q *Queue) removeFrom(from position, n int) error {
 		return ErrMoved
 	}
 	for n > 0 {
-		_, read, err := q.take(nil, n)
-		q.depth.Add(-read)
-		if err != nil || read == 0 {
+		batch, deferred, err := q.take(nil, n)
+		q.subtract(int64(len(batch)), deferred)
+		if err != nil || len(batch) == 0 {
 			return err
 		}
-		n -= int(read)
+		n -= len(batch)
 	}
 	return nil
 }

@@ -1,0 +1,67 @@
+package spool
+
+import (
+	"container/heap"
+	"sync"
+)
+
+// dueCount counts the messages on disk that are not due yet. It has a lock of its own, so that counting never waits for the disk.
+type dueCount struct {
+	mu             sync.Mutex
+	added, removed times // a heap cannot find a time, so removed ones are subtracted until they have passed
+}
+
+func (c *dueCount) add(due, now int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.forget(now)
+	heap.Push(&c.added, due)
+}
+
+// remove undoes an add.
+func (c *dueCount) remove(due int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	heap.Push(&c.removed, due)
+}
+
+func (c *dueCount) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.added, c.removed = nil, nil
+}
+
+// after returns how many messages are due after now.
+func (c *dueCount) after(now int64) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.forget(now)
+	return int64(max(len(c.added)-len(c.removed), 0))
+}
+
+// forget drops the times that have passed, and those at the front that cancel each other.
+func (c *dueCount) forget(now int64) {
+	for _, h := range []*times{&c.added, &c.removed} {
+		for len(*h) > 0 && (*h)[0] <= now {
+			heap.Pop(h)
+		}
+	}
+	for len(c.added) > 0 && len(c.removed) > 0 && c.added[0] == c.removed[0] {
+		heap.Pop(&c.added)
+		heap.Pop(&c.removed)
+	}
+}
+
+// times implements heap.Interface.
+type times []int64
+
+func (h times) Len() int           { return len(h) }
+func (h times) Less(i, j int) bool { return h[i] < h[j] }
+func (h times) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *times) Push(t any)        { *h = append(*h, t.(int64)) }
+
+func (h *times) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}
