@@ -19,6 +19,7 @@ type Cursor struct {
 
 	demand     atomic.Int64 // messages that deliver may still be given
 	underWay   atomic.Int64 // messages that were read for deliver and have not arrived yet
+	notDue     atomic.Int64 // the deferred ones among them
 	pulling    atomic.Bool
 	halted     atomic.Bool
 	delivering sleep.Mutex // held while messages are on their way to deliver; above Topic.mu
@@ -34,20 +35,14 @@ type Cursor struct {
 	// Each unfinished message is in one of these. The last four are delivered in this order.
 	lent     loans // the channel has them
 	front    []pending
-	ripe     pendingSet // in flight on an earlier leader, or parked until now
-	requeued []requeued
+	ripe     pendingSet // unfinished when this leader began, or returned to an ordered cursor
+	requeued requeued
 	parking
 
 	changes []change // that have yet to be proposed, in order of time. One with number 0 is void
 	earlier uint64   // how many came before them
 	logged  uint64   // the value of next that was proposed last
 	dirty   bool     // listed in Journal.dirty
-}
-
-// requeued is a message that waits at the end of the queue.
-type requeued struct {
-	pending
-	behind uint64 // it is not delivered again before the message with this number
 }
 
 // OpenCursor returns the cursor of a channel. A new one starts with the messages waiting in the topic, and is durable after the next Flush,
@@ -79,7 +74,7 @@ func (t *Topic) newCursor(channel string, next uint64) *Cursor {
 // resume takes over a committed cursor. Messages that were in flight are redelivered.
 func (c *Cursor) resume(committed *cursorState) {
 	c.created, c.parked = committed.created, committed.unfinished.clone()
-	c.ripen()
+	c.ripe = c.takeDue()
 }
 
 // remove needs the locks of lockToPropose.
@@ -102,7 +97,7 @@ func (c *Cursor) depth() int64 {
 	if c.ended {
 		return 0
 	}
-	return c.topic.count(c.next, c.topic.released+1) + int64(len(c.front)+c.ripe.count+len(c.requeued))
+	return c.topic.count(c.next, c.topic.released+1) + int64(len(c.front)+c.ripe.count+c.requeued.count)
 }
 
 // Counts are the messages that a cursor has for its channel.
@@ -120,16 +115,25 @@ func (c *Cursor) Count() Counts {
 	if c.ended {
 		return Counts{Received: c.received}
 	}
-	unread := t.shelf.countDeferred(&t.header, c.next, t.released+1)
-	if len(c.front) > 0 {
-		now := time.Now().UnixNano()
-		for _, p := range c.front {
-			if p.due > now {
-				unread++
-			}
+	deferred := t.shelf.countDeferred(&t.header, c.next, t.released+1) + c.deferredAhead() + c.notDue.Load()
+	return Counts{Waiting: max(c.depth()+c.underWay.Load()-deferred, 0), Deferred: deferred + int64(c.parked.count), Received: c.received}
+}
+
+// deferredAhead counts the messages that come before the unread ones, although they are not due yet. Topic.mu is held.
+func (c *Cursor) deferredAhead() (n int64) {
+	if len(c.front)+c.ripe.count == 0 {
+		return 0
+	}
+	now := time.Now().UnixNano()
+	for _, p := range c.front {
+		if p.due > now {
+			n++
 		}
 	}
-	return Counts{Waiting: c.depth() + c.underWay.Load() - unread, Deferred: unread + int64(c.parked.count), Received: c.received}
+	for _, b := range c.ripe.blocks {
+		n += int64(b.countAfter(now))
+	}
+	return n
 }
 
 // Lent counts the messages that Unfinished returns.
@@ -152,12 +156,10 @@ func (c *Cursor) Unfinished() map[message.ID]bool {
 
 // returned returns the unfinished messages that the channel does not have. Topic.mu is held.
 func (c *Cursor) returned() pendingSet {
-	all, list := c.parked.clone(), slices.Clone(c.front)
-	for _, r := range c.requeued {
-		list = append(list, r.pending)
-	}
+	all := c.parked.clone()
 	all.addAll(c.ripe)
-	all.add(list)
+	all.add(c.front)
+	c.requeued.addTo(&all)
 	return all
 }
 
@@ -220,7 +222,7 @@ func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
 
 // Requeue is like Return, but the messages go to the end of the queue.
 func (c *Cursor) Requeue(batch []message.Message) (others []message.Message) {
-	return c.takeBack(batch, func(p pending) { c.requeued = append(c.requeued, requeued{p, c.topic.released}) })
+	return c.takeBack(batch, func(p pending) { c.requeued.push(p, c.topic.released) })
 }
 
 func (c *Cursor) takeBack(batch []message.Message, put func(pending)) (others []message.Message) {
@@ -263,7 +265,7 @@ func (c *Cursor) Empty() error {
 	c.delivering.Lock() // waits for a delivery in progress
 	defer c.delivering.Unlock()
 	unlock := c.topic.lockToPropose()
-	c.next, c.front, c.ripe, c.requeued, c.parked = c.topic.released+1, nil, pendingSet{}, nil, pendingSet{}
+	c.next, c.front, c.ripe, c.requeued, c.parked = c.topic.released+1, nil, pendingSet{}, requeued{}, pendingSet{}
 	c.lent = loans{}
 	c.takeChanges()
 	c.propose(cursorRecord{whole: true, next: c.next, created: c.created})
@@ -283,14 +285,15 @@ func (c *Cursor) Preview(to uint64) Moved {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	to = c.clamp(to)
-	return Moved{Again: t.count(to, c.next), Skipped: t.count(c.next, to)}
+	return Moved{Again: t.count(to, c.next), Skipped: t.count(c.next, to) - t.shelf.countDeferred(&t.header, c.next, to)}
 }
 
 // clamp limits a message number to the range that the cursor can move to. Topic.mu is held.
 func (c *Cursor) clamp(to uint64) uint64 { return min(max(to, c.topic.oldest()), c.topic.released+1) }
 
-// Move makes the channel continue at message number to. Earlier messages that are delivered and not finished are kept. It returns the ids
-// of messages that the channel holds and that will be redelivered: the channel must forget them. The caller has called Halt.
+// Move makes the channel continue at message number to. Earlier messages are kept if they are deferred, or delivered and not finished. It
+// returns the ids of messages that the channel holds and that will be redelivered: the channel must forget them. The caller has
+// called Halt.
 func (c *Cursor) Move(to uint64) map[message.ID]bool {
 	defer c.topic.lockToPropose()()
 	to = c.clamp(to)
@@ -310,7 +313,8 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 	c.ripe.update(c.changes[begin:])
 	c.parked.update(c.changes[begin:])
 	c.front = slices.DeleteFunc(c.front, func(p pending) bool { return p.number >= to })
-	c.requeued = slices.DeleteFunc(c.requeued, func(r requeued) bool { return r.number >= to })
+	c.requeued.removeFrom(to)
+	c.keepDeferred(to)
 	c.next, c.logged = to, min(c.logged, to)
 	c.proposeChanges()
 	return again

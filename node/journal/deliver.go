@@ -25,7 +25,10 @@ func (c *Cursor) Want(n int) {
 }
 
 // Arrived signals, from within deliver, that its batch no longer counts for Depth. Until then nothing newer must overtake it.
-func (c *Cursor) Arrived() { c.underWay.Store(0) }
+func (c *Cursor) Arrived() {
+	c.underWay.Store(0)
+	c.notDue.Store(0)
+}
 
 // InDoubt reports whether another node may lead the journal by now, and may have delivered the cursor's messages.
 func (c *Cursor) InDoubt() bool { return c.topic.journal.inDoubt() }
@@ -149,7 +152,6 @@ func (c *Cursor) Oldest(n int) (batch []message.Message, remove func(), err erro
 const (
 	nowhere = iota
 	inFront
-	inRequeued
 	inTopic // it was never delivered
 )
 
@@ -159,17 +161,18 @@ func (c *Cursor) peek(parkedToo bool) (pending, int) {
 	if next, _ := t.nextUndropped(c.next); next > c.next {
 		c.next = max(c.next, min(next, t.released+1))
 	}
-	unread := c.next <= t.released
 	switch {
 	case c.ended:
 		return pending{}, nowhere
 	case len(c.front) > 0:
 	case c.ripe.count > 0:
 		c.front = c.ripe.takeFirst()
-	case len(c.requeued) > 0 && (!unread || c.requeued[0].behind < c.next):
-		return c.requeued[0].pending, inRequeued
-	case unread:
+	case c.requeued.hasBefore(c.next):
+		c.front = c.requeued.takeBefore(c.next)
+	case c.next <= t.released:
 		return pending{number: c.next}, inTopic
+	case c.requeued.count > 0:
+		c.front = c.requeued.takeBefore(noNumber)
 	case parkedToo && c.parked.count > 0:
 		c.front = c.parked.takeFirst()
 	default:
@@ -180,12 +183,9 @@ func (c *Cursor) peek(parkedToo bool) (pending, int) {
 
 // advance moves past the message that peek has returned. Topic.mu is held.
 func (c *Cursor) advance(where int) {
-	switch where {
-	case inFront:
+	if where == inFront {
 		c.front = c.front[1:]
-	case inRequeued:
-		c.requeued = c.requeued[1:]
-	default:
+	} else {
 		c.next++
 	}
 }
@@ -262,7 +262,9 @@ func (r *reading) lend(m message.Message, l loan) {
 		r.batch = make([]message.Message, 0, min(r.depth()+1, max(r.demand.Load(), 1), readMessages))
 	}
 	if r.batch, r.bytes = append(r.batch, m), r.bytes+len(m.Body); r.forDeliver {
-		r.underWay.Add(1)
+		if r.underWay.Add(1); m.Due != 0 && m.Due > time.Now().UnixNano() {
+			r.notDue.Add(1)
+		}
 	}
 }
 
@@ -306,54 +308,4 @@ func runsAhead(stored *shelf, at *run) []*run {
 		}
 	}
 	return runs
-}
-
-// Scan is like Topic.Scan, for the messages that wait in the cursor now. Parked ones come last.
-func (c *Cursor) Scan() func() ([]message.Message, error) {
-	t := c.topic
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	var requeued []pending
-	for _, r := range c.requeued {
-		requeued = append(requeued, r.pending)
-	}
-	scans := []func() ([]message.Message, error){
-		t.scanPending(slices.Clone(c.front), c.ripe.clone()), t.scanPending(requeued, pendingSet{}),
-		t.scan(c.next, t.released), t.scanPending(nil, c.parked.clone()),
-	}
-	return func() ([]message.Message, error) {
-		for ; len(scans) > 0; scans = scans[1:] {
-			if batch, err := scans[0](); err != nil || len(batch) > 0 {
-				return batch, err
-			}
-		}
-		return nil, nil
-	}
-}
-
-// scanPending is like scan for the messages of a list, and then those of a set.
-func (t *Topic) scanPending(list []pending, set pendingSet) func() ([]message.Message, error) {
-	return func() (batch []message.Message, err error) {
-		var first uint64
-		var read []message.Message
-		for len(batch) < readMessages && len(list)+set.count > 0 {
-			if len(list) == 0 {
-				list = set.takeFirst()
-			}
-			p := list[0]
-			if p.number-first >= uint64(len(read)) {
-				if len(batch) > 0 {
-					break
-				}
-				if first, read, err = t.read(p.number); err != nil {
-					return nil, err
-				}
-			}
-			if list = list[1:]; p.number-first < uint64(len(read)) {
-				batch = append(batch, read[p.number-first])
-				p.applyTo(&batch[len(batch)-1])
-			}
-		}
-		return batch, nil
-	}
 }

@@ -186,7 +186,7 @@ func (t *topicState) sweep() {
 	if len(gone) > 0 {
 		t.shelf.replace(gone, nil)
 	}
-	t.shelf.forgetDeferred(n.unread)
+	t.shelf.forgetDeferred(n)
 }
 
 func (u *usage) add(r shelved) {

@@ -8,7 +8,7 @@ func (c *Cursor) SetOrdered(on bool) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	if on && !c.ordered {
-		c.ripe, c.front, c.requeued, c.parked = c.returned(), nil, nil, pendingSet{}
+		c.ripe, c.front, c.requeued, c.parked = c.returned(), nil, requeued{}, pendingSet{}
 	}
 	c.ordered = on
 }

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"slices"
 	"time"
 )
 
@@ -36,16 +37,37 @@ func (c *Cursor) park(list []pending) {
 	}
 }
 
+// takeDue removes and returns the parked messages that are due.
+func (c *Cursor) takeDue() (due pendingSet) {
+	if now := time.Now().UnixNano(); c.earliest <= now {
+		due, c.earliest = c.parked.takeDue(now)
+	}
+	return due
+}
+
 // ripen makes the parked messages that are due available, and reports whether there were any.
 func (c *Cursor) ripen() bool {
-	now := time.Now().UnixNano()
-	if c.earliest > now {
-		return false
+	due := c.takeDue()
+	if c.ordered {
+		c.ripe.addAll(due)
+	} else {
+		c.requeued.pushAll(due, c.topic.released)
 	}
-	var due pendingSet
-	due, c.earliest = c.parked.takeDue(now)
-	c.ripe.addAll(due)
 	return due.count > 0
+}
+
+// keepDeferred keeps the unread messages before a number that are not due yet, for a cursor that is about to skip there.
+func (c *Cursor) keepDeferred(before uint64) {
+	t := c.topic
+	kept := slices.Collect(t.shelf.deferredIn(t.header, c.next, before))
+	for _, p := range kept {
+		c.note(change{pending: p})
+	}
+	if c.ordered {
+		c.ripe.add(kept)
+	} else {
+		c.park(kept)
+	}
 }
 
 func (c *Cursor) setAlarm() {
@@ -71,7 +93,7 @@ func (c *Cursor) setAlarm() {
 func (c *Cursor) announce() {
 	c.delivering.Lock()
 	c.topic.mu.Lock()
-	deliver, some := c.deliver, c.ripe.count+len(c.front) > 0
+	deliver, some := c.deliver, c.ripe.count+len(c.front)+c.requeued.count > 0
 	if c.topic.mu.Unlock(); some && deliver != nil && !c.halted.Load() {
 		deliver(nil)
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sort"
+	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -51,12 +52,38 @@ type pendingSet struct {
 
 const blockLength = 512 // most messages in a block
 
-// block holds neighbouring messages of a set. It never changes, so copies of a set share it.
+// block holds neighbouring messages of a set. They never change, so copies of a set share it.
 type block struct {
 	first, last      uint64
 	earliest, latest int64 // due times
 	count            int
 	bytes            []byte // of each message the differences to the one before, and its attempts
+
+	counted atomic.Pointer[dueCount] // the last result of countAfter
+}
+
+// dueCount says how many messages of a block are not due yet, at any time in [from, to).
+type dueCount struct {
+	from, to int64
+	n        int
+}
+
+// countAfter counts the messages that are due after now.
+func (b *block) countAfter(now int64) int {
+	if b.latest <= now {
+		return 0
+	}
+	c := b.counted.Load()
+	if c == nil || now < c.from || now >= c.to {
+		c = &dueCount{from: now, to: b.latest}
+		for _, p := range decodeBlock(nil, b.bytes) {
+			if p.due > now {
+				c.n, c.to = c.n+1, min(c.to, p.due)
+			}
+		}
+		b.counted.Store(c)
+	}
+	return c.n
 }
 
 func newBlock(list []pending) *block {

@@ -63,7 +63,7 @@ func (r *reader) describeRun(first uint64, at wal.Place) (one *run, deferred []c
 			one.oldest = m.Timestamp
 		}
 		if one.newest = max(one.newest, m.Timestamp); m.Due != 0 {
-			deferred = append(deferred, change{pending: pending{number: number, due: m.Due}})
+			deferred = append(deferred, change{pending: pending{number, m.Due, m.Attempts}})
 		}
 	}
 	return one, deferred

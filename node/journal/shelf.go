@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"sort"
 	"sync"
@@ -82,11 +83,14 @@ func (s *shelf) replace(gone map[*run]bool, added []*run) {
 
 func byFirst(a, b *run) int { return cmp.Compare(a.first, b.first) }
 
-// forgetDeferred takes most of the messages before a number off the list of deferred ones.
-func (s *shelf) forgetDeferred(before uint64) {
+// forgetDeferred shortens the list of deferred messages by most of those that no cursor will read before they are due. A replay can take a
+// cursor back to the retained ones.
+func (s *shelf) forgetDeferred(n *need) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.deferred.dropBlocks(s.deferred.search(before))
+	now := time.Now().UnixNano()
+	s.deferred.blocks = slices.DeleteFunc(s.deferred.blocks, func(b *block) bool { return b.last < n.from || b.last < n.unread && b.latest <= now })
+	s.deferred.count = countIn(s.deferred.blocks)
 }
 
 // countDeferred counts the messages of a topic with numbers in [from, to) that were published with a delay and are not due yet. A long
@@ -105,6 +109,22 @@ func (s *shelf) countDeferred(h *header, from, to uint64) (n int64) {
 		n += int64(s.deferred.countBetween(from, to))
 	}
 	return n
+}
+
+// deferredIn yields the messages that countDeferred counts at this moment. The caller may release its locks first.
+func (s *shelf) deferredIn(h header, from, to uint64) iter.Seq[pending] {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, now := s.deferred.clone(), time.Now().UnixNano()
+	return func(yield func(pending) bool) {
+		for from, to := range h.undropped(from, to) {
+			for p := range all.between(from, to) {
+				if p.due > now && !yield(p) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // pauseAfterScan returns about twenty times what takeDue takes.

@@ -1,0 +1,87 @@
+package journal
+
+import (
+	"cmp"
+	"slices"
+)
+
+// requeued holds the messages that have gone to the end of a cursor's queue, in that order: those that came back, and parked ones that
+// became due. If they went to the front, a few that keep failing could block all others.
+type requeued struct {
+	turns []turn
+	count int
+}
+
+// turn is one message or, because millions may become due at once, a block of them.
+type turn struct {
+	one    pending
+	many   *block
+	behind uint64 // it is not delivered before the message with this number
+}
+
+// appendTo appends the turn's messages in the order of delivery.
+func (t *turn) appendTo(list []pending) []pending {
+	if t.many == nil {
+		return append(list, t.one)
+	}
+	list = decodeBlock(list, t.many.bytes)
+	slices.SortFunc(list[len(list)-t.many.count:], byDue)
+	return list
+}
+
+func byDue(a, b pending) int {
+	return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.number, b.number))
+}
+
+func (q *requeued) push(p pending, behind uint64) {
+	q.turns, q.count = append(q.turns, turn{one: p, behind: behind}), q.count+1
+}
+
+func (q *requeued) pushAll(s pendingSet, behind uint64) {
+	for _, b := range s.blocks {
+		if b.count == 1 { // a block would take three times the memory
+			q.push(decodeBlock(nil, b.bytes)[0], behind)
+		} else {
+			q.turns, q.count = append(q.turns, turn{many: b, behind: behind}), q.count+b.count
+		}
+	}
+}
+
+// takeBefore removes and returns some of the first messages that come before the unread one with a number.
+func (q *requeued) takeBefore(unread uint64) (list []pending) {
+	for ; q.hasBefore(unread) && len(list) < readMessages; q.turns = q.turns[1:] {
+		list = q.turns[0].appendTo(list)
+	}
+	if q.count -= len(list); q.count == 0 {
+		q.turns = nil
+	}
+	return list
+}
+
+func (q *requeued) hasBefore(unread uint64) bool {
+	return len(q.turns) > 0 && q.turns[0].behind < unread
+}
+
+func (q *requeued) clone() requeued { return requeued{slices.Clone(q.turns), q.count} }
+
+// addTo adds all messages to a set.
+func (q *requeued) addTo(s *pendingSet) {
+	for rest := *q; rest.count > 0; {
+		s.add(rest.takeBefore(noNumber))
+	}
+}
+
+// removeFrom removes the messages from a number on.
+func (q *requeued) removeFrom(number uint64) {
+	all := q.turns
+	*q = requeued{}
+	for _, t := range all {
+		if t.many != nil {
+			var kept pendingSet
+			kept.add(slices.DeleteFunc(t.appendTo(nil), func(p pending) bool { return p.number >= number }))
+			q.pushAll(kept, t.behind)
+		} else if t.one.number < number {
+			q.push(t.one, t.behind)
+		}
+	}
+}
