@@ -92,8 +92,8 @@ func TestRestartKeepsMessagesAndPauses(t *testing.T) {
 		t.Errorf("topics %q, want [busy paused waiting]", got)
 	}
 	stats := b.Stats("", "")
-	if s := stats[0]; s.Depth != 0 || s.MessageCount != 0 || len(s.Channels) != 2 || s.Channels[0].Depth != 3 ||
-		!s.Channels[1].Paused || s.Channels[1].Depth != 3 {
+	if s := stats[0]; s.Depth != 0 || s.MessageCount != 0 || len(s.Channels) != 2 || s.Channels[0].Depth != 2 || s.Channels[0].Deferred != 1 ||
+		!s.Channels[1].Paused || s.Channels[1].Depth != 2 || s.Channels[1].Deferred != 1 {
 		t.Errorf("got %+v", s)
 	}
 	if s := stats[1]; !s.Paused || s.Depth != 1 || s.Channels[0].Depth != 0 {

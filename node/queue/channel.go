@@ -135,11 +135,20 @@ func (c *Channel) onWallClock(batch []message.Message) []message.Message {
 // put appends a batch from the topic without modifying it, because other channels get it as well. The batch may also be stored in shared
 // blocks. If whole is set, the put can be retried after an error without creating duplicates.
 func (c *Channel) put(batch []message.Message, shared *block, whole bool) error {
+	p, err := c.add(batch, shared, whole)
+	if dropsOldest(p) {
+		c.trim(p.MaxDepth)
+	}
+	return err
+}
+
+// add is like put, but drops nothing for max-depth. It returns the channel's policy.
+func (c *Channel) add(batch []message.Message, shared *block, whole bool) (*policy.Limits, error) {
 	c.mu.Lock()
 	if c.exiting {
 		c.mu.Unlock()
 		shared.releaseAll()
-		return ErrExiting
+		return nil, ErrExiting
 	}
 	all := len(batch)
 	for i := range batch {
@@ -156,14 +165,10 @@ func (c *Channel) put(batch []message.Message, shared *block, whole bool) error 
 	}
 	p := c.policy
 	c.unlockAndDispatch()
-	var err error
 	if len(rest) > 0 {
-		err = c.overflow(rest)
+		return p, c.overflow(rest)
 	}
-	if dropsOldest(p) {
-		c.trim(p.MaxDepth)
-	}
-	return err
+	return p, nil
 }
 
 // clockAhead is how far in the future a message's timestamp may be, to allow for clock skew between nodes.
@@ -295,8 +300,8 @@ func (c *Channel) Empty() error {
 // SkipVolatile drops the waiting messages that no journal has, because they were published before the topic was durable. It returns how
 // many there are. With preview it only counts them.
 func (c *Channel) SkipVolatile(preview bool) (n int64, err error) {
-	if n = c.disk.Available(); n > 0 && !preview {
-		err = c.disk.Empty()
+	if n = c.disk.Count().Waiting; n > 0 && !preview {
+		err = c.skipDiskQueue()
 	}
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
@@ -308,6 +313,16 @@ func (c *Channel) SkipVolatile(preview bool) (n int64, err error) {
 	n += int64(len(c.memory.extract(volatile)))
 	c.emptied.Add(uint64(n))
 	return n, err
+}
+
+// skipDiskQueue empties the disk queue, after it has read the deferred messages from there.
+func (c *Channel) skipDiskQueue() error {
+	for c.disk.Deferred() > 0 {
+		if _, took, err := c.dropFrom(store{Store: c.disk, origin: message.FromDisk}, maxDropped); err != nil || !took {
+			return err
+		}
+	}
+	return c.disk.Empty()
 }
 
 // dropInFlightAndDeferred removes those messages from memory, without an answer to their journal or source.
@@ -449,14 +464,14 @@ func (c *Channel) expire() {
 		return
 	}
 	c.alarm.at = never
-	wall, now := c.clock()
+	_, now := c.clock()
 	c.expireCalls()
 	var back []message.Message
 	for n := 0; n < maxExpired && c.deferred.earliest() <= now; n++ {
 		m := c.deferred.pop()
 		if m.Due = 0; lacksBody(&m) {
 			c.rejoinLane(m)
-		} else if c.policy == nil || !c.applyPolicy(&m, wall, TimedOut) {
+		} else {
 			back = append(back, m)
 		}
 	}

@@ -464,8 +464,8 @@ func TestCloseKeepsEverything(t *testing.T) {
 		s.Close()
 
 		c = testChannel(t, o)
-		if st := c.stats(); st.Depth != 9 || st.BackendDepth != 9 {
-			t.Fatalf("depth %d, on disk %d, want 9", st.Depth, st.BackendDepth)
+		if st := c.stats(); st.Depth != 8 || st.BackendDepth != 8 || st.Deferred != 1 {
+			t.Fatalf("depth %d, on disk %d, deferred %d, want 8, 8 and 1", st.Depth, st.BackendDepth, st.Deferred)
 		}
 		s, w := subscribe(t, c, 100, Terms{})
 		attempts := map[message.ID]uint16{}

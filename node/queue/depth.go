@@ -96,7 +96,7 @@ func (q *waitingQueue) trim(limit int64) {
 		dropped := q.dropLoaded(int(min(max(excess, 0), maxDropped)))
 		q.unlockAndWake()
 		if more = dropped > 0; !more && excess > 0 {
-			dropped, more = q.dropStored(int(min(excess, maxDropped)))
+			dropped, more = q.dropStored(excess)
 		}
 		q.trimmed.Add(uint64(dropped))
 	}
@@ -116,25 +116,31 @@ func (q *waitingQueue) dropLoaded(n int) int64 {
 	return int64(n)
 }
 
-// dropStored takes up to n of the oldest messages from a store and drops them, except for a channel's deferred ones. It reports whether
-// it has taken any.
-func (q *waitingQueue) dropStored(n int) (dropped int64, took bool) {
-	stores := q.byRank()
-	i := slices.IndexFunc(stores, func(s store) bool { return !s.Standing().Foreign && s.Count().Waiting > 0 })
-	if i < 0 {
-		return 0, false
+// dropStored is dropFrom for the first store whose messages count.
+func (q *waitingQueue) dropStored(n int64) (dropped int64, took bool) {
+	for _, s := range q.byRank() {
+		if waiting := s.Count().Waiting; waiting > 0 && !s.Standing().Foreign {
+			dropped, took, _ = q.dropFrom(s, min(n, waiting)) // a delivery meets the same error, and logs it
+			break
+		}
 	}
-	batch, _ := stores[i].Take(n) // a delivery meets the same error, and logs it
-	for k := range batch {
-		batch[k].Origin = stores[i].origin
+	return dropped, took
+}
+
+// dropFrom takes up to n of the oldest messages from a store and drops them, except for a channel's deferred ones. It reports whether it
+// has taken any.
+func (q *waitingQueue) dropFrom(s store, n int64) (dropped int64, took bool, err error) {
+	batch, err := s.Take(int(min(n, maxDropped)))
+	for i := range batch {
+		batch[i].Origin = s.origin
 	}
 	now := time.Now().UnixNano()
-	deferred, waiting := split(batch, func(m *message.Message) bool { return m.Due > now && q.keepDeferred != nil })
+	deferred, waiting := split(batch, func(m *message.Message) bool { return m.Due > now && !q.isOfTopic() })
 	q.mu.Lock()
 	defer q.unlockAndWake()
-	if len(deferred) > 0 && q.indexOf(stores[i].Store) >= 0 {
-		q.keepDeferred(deferred, stores[i].origin)
+	if len(deferred) > 0 && q.indexOf(s.Store) >= 0 {
+		q.keepDeferred(deferred, s.origin)
 	}
 	q.tellAll(waiting, Finished)
-	return int64(len(waiting)), len(batch) > 0
+	return int64(len(waiting)), len(batch) > 0, err
 }

@@ -6,7 +6,10 @@ import (
 )
 
 // diskQueue is the Store for the messages that memory does not hold. An ephemeral queue has a nil one, which is always empty.
-type diskQueue struct{ *spool.Queue }
+type diskQueue struct {
+	*spool.Queue
+	ofChannel bool // in a topic, deferred messages wait like all others
+}
 
 func (d *diskQueue) Available() int64 {
 	if d == nil {
@@ -15,8 +18,17 @@ func (d *diskQueue) Available() int64 {
 	return d.Depth()
 }
 
-// Count counts deferred messages as waiting, because the disk queue finds their due times only when it reads them.
-func (d *diskQueue) Count() Counts { return Counts{Waiting: d.Depth()} }
+// Count counts deferred messages apart. A channel has such messages on disk after a restart.
+func (d *diskQueue) Count() (n Counts) {
+	if d != nil && d.ofChannel {
+		n.Deferred = d.Deferred()
+	}
+	n.Waiting = max(d.Available()-n.Deferred, 0)
+	return n
+}
+
+// ScanDeferred has to read the waiting messages too.
+func (d *diskQueue) ScanDeferred(int) Scanner { return d.Scan() }
 
 // Answer is never called: a message that has left the disk queue belongs to the channel.
 func (d *diskQueue) Answer([]Answer) {}

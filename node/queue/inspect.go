@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -32,15 +33,28 @@ func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64)
 	if stored == 0 {
 		return some, total, 0
 	}
+	if state == Deferred {
+		return c.peekDeferred(some, n), total, 0
+	}
 	wall := time.Now().UnixNano()
-	more := peekStored(c.scanStores(), n-len(some), func(m *message.Message) bool { return (m.Due > wall) == (state == Deferred) })
-	if state == Waiting {
-		return append(some, more...), total, max(stored-int64(len(more)), 0)
+	more := peekStored(c.scanStores(), n-len(some), func(m *message.Message) bool { return m.Due <= wall })
+	return append(some, more...), total, max(stored-int64(len(more)), 0)
+}
+
+// peekDeferred returns the n messages that are due first, of some in memory and of the stores.
+func (c *Channel) peekDeferred(some []Peeked, n int) []Peeked {
+	wall := time.Now().UnixNano()
+	for _, s := range c.byRank() {
+		if s.Count().Deferred == 0 {
+			continue
+		}
+		for _, m := range peekStored([]Scanner{s.ScanDeferred(n)}, n, func(m *message.Message) bool { return m.Due > wall }) {
+			m.Left = time.Duration(m.Due - wall)
+			some = append(some, m)
+		}
 	}
-	for i := range more {
-		more[i].Left = time.Duration(more[i].Due - wall)
-	}
-	return append(some, more...), total, 0
+	slices.SortStableFunc(some, func(a, b Peeked) int { return cmp.Compare(a.Left, b.Left) })
+	return some[:min(n, len(some))]
 }
 
 // peekBodies returns the messages with the bodies that they lack. It ends the list after peekBytes of those, or at one that it cannot read.

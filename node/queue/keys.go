@@ -289,12 +289,12 @@ func (c *Channel) SkipUnseen(s Store, older func(*message.Message) bool, preview
 	if c.lanes == nil {
 		return 0, 0
 	}
-	isCopy := c.copiesOf(s)
+	isCopy, now := c.copiesOf(s), time.Now().UnixNano()
 	skips := func(m *message.Message) bool {
 		switch {
 		case !isCopy(m) || m.Attempts > 0:
 			return false
-		case !older(m):
+		case !older(m) || m.Due > now:
 			staying++
 			return false
 		}

@@ -191,7 +191,7 @@ func (t *Topic) NotDurable() int64 {
 func (c *Channel) lessSafe(want policy.Safety) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := int64(c.memory.count+len(c.deferred.heap)+c.inFlight.own()) + c.lanes.count()
+	n := c.loaded()
 	for _, s := range c.stores {
 		if counts := s.Count(); s.Standing().Safety < want {
 			n += counts.Waiting + counts.Deferred

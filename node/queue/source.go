@@ -66,6 +66,9 @@ type Store interface {
 	// Take returns up to n messages as if it had delivered them.
 	Take(n int) ([]message.Message, error)
 
+	// ScanDeferred is like Scan, and may leave out all but the n deferred messages that are due first.
+	ScanDeferred(n int) Scanner
+
 	// Halt stops deliveries, and waits for one that is under way.
 	Halt()
 }
@@ -101,6 +104,7 @@ type Standing struct {
 	Safety  policy.Safety
 	Foreign bool // another node accepted them within its own max-depth, so they do not count for this node's
 	Rank    int  // a channel reads the lowest first; its disk queue has 0
+	Beside  bool // its messages came past the topic, so they let those of the topic go first that were published before them
 }
 
 // Scanner returns the next messages of a queue, which the caller must not modify. At the end it returns none.

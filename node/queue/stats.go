@@ -68,7 +68,7 @@ func (t *Topic) stats(only string) api.Topic {
 		if only == "" || only == c.name {
 			one := c.stats()
 			if r.sink == nil {
-				s.Volatile += one.Depth - one.BackendDepth + one.InFlight + one.Deferred
+				s.Volatile += c.volatile()
 			}
 			one.Latency = mergeLatency(latencies[i : i+1])
 			s.Channels = append(s.Channels, one)
@@ -115,6 +115,18 @@ func (c *Channel) stats() api.Channel {
 	return s
 }
 
+// volatile counts the messages that are in memory alone.
+func (c *Channel) volatile() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(c.loaded()-c.countStored().Lent, 0)
+}
+
+// loaded counts the channel's own messages that are in memory, in any state. c.mu is held.
+func (c *Channel) loaded() int64 {
+	return int64(c.memory.count+len(c.deferred.heap)+c.inFlight.own()) + c.lanes.count()
+}
+
 // replicatedIn counts the unfinished messages of a backlog if other nodes have copies of them.
 func replicatedIn(b Backlog) int64 {
 	if b.Standing().Safety <= policy.Safety(policy.Synced) {
@@ -128,7 +140,9 @@ func replicatedIn(b Backlog) int64 {
 func (q *waitingQueue) oldestWaiting() int64 {
 	oldest := q.memory.oldest()
 	for _, s := range q.stores {
-		oldest = earlier(oldest, s.OldestTime())
+		if s.Count().Waiting > 0 { // and not only deferred ones
+			oldest = earlier(oldest, s.OldestTime())
+		}
 	}
 	return oldest
 }

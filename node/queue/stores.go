@@ -130,6 +130,12 @@ func (c *Channel) want(n int) {
 	}
 }
 
+// Ranks behind all that a Standing has.
+const (
+	youngerRank = math.MaxInt - 2 + iota
+	yieldingRank
+)
+
 // nextStore returns the store of the lowest rank that has messages. One that has just delivered only messages that came back lets the
 // others go first, so that a message which keeps failing does not block them.
 func (c *Channel) nextStore() message.Origin {
@@ -138,9 +144,9 @@ func (c *Channel) nextStore() message.Origin {
 		if s.Available() == 0 {
 			continue
 		}
-		rank := s.Standing().Rank
+		rank := c.rankOf(s)
 		if s.origin == c.yielding && c.lanes == nil { // lanes keep it from blocking others
-			rank = math.MaxInt - 1
+			rank = yieldingRank
 		}
 		if rank < lowest {
 			next, lowest = s.origin, rank
@@ -199,6 +205,24 @@ func (q *waitingQueue) storeOf(origin message.Origin) Store {
 		}
 	}
 	return nil
+}
+
+// rankOf returns the rank of a store at this moment. So a letter that is sent back goes to the end of a durable channel, as it does in
+// memory, and a backlog that is made safer stays at the front. With keys the order must not depend on clocks.
+func (q *waitingQueue) rankOf(s store) int {
+	standing := s.Standing()
+	if !standing.Beside || q.lanes != nil {
+		return standing.Rank
+	}
+	published := s.OldestTime()
+	for _, other := range q.stores {
+		if o := other.Standing(); !o.Beside && o.Safety >= standing.Safety {
+			if oldest := other.OldestTime(); oldest != 0 && oldest < published {
+				return youngerRank
+			}
+		}
+	}
+	return standing.Rank
 }
 
 // available returns how many messages the stores could deliver. Some may turn out to be deferred.
@@ -269,7 +293,5 @@ func (q *waitingQueue) sendAnswers() {
 func (q *waitingQueue) byRank() []store {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return slices.SortedStableFunc(slices.Values(q.stores), func(a, b store) int {
-		return cmp.Compare(a.Standing().Rank, b.Standing().Rank)
-	})
+	return slices.SortedStableFunc(slices.Values(q.stores), func(a, b store) int { return cmp.Compare(q.rankOf(a), q.rankOf(b)) })
 }

@@ -115,12 +115,18 @@ func (c *Channel) throttledAllowance() int {
 		n, setting = int(min(t.tokens, float64(n))), policy.MaxRate
 	}
 	if n <= 0 && c.held == 0 && !c.exiting && c.depth() > 0 {
-		if t.binding, t.bound = setting, now; setting == policy.MaxRate {
+		if c.hasWaiting() {
+			t.binding, t.bound = setting, now
+		}
+		if setting == policy.MaxRate {
 			c.arm(now, now+1+int64((1-t.tokens)/t.rate))
 		}
 	}
 	return max(n, 0)
 }
+
+// hasWaiting is false for a channel whose stores have only deferred messages. c.mu is held.
+func (c *Channel) hasWaiting() bool { return c.memory.count > 0 || c.countStored().Waiting > 0 }
 
 // deliverable reports whether messages of the channel's own wait, and its limits allow one more. c.mu is held.
 func (c *Channel) deliverable() bool {
@@ -131,7 +137,7 @@ func (c *Channel) deliverable() bool {
 // throttledBy returns the setting that holds waiting messages back, or "". c.mu is held.
 func (c *Channel) throttledBy() string {
 	t := c.throttle
-	if t == nil || c.held != 0 || c.depth() == 0 {
+	if t == nil || c.held != 0 || !c.hasWaiting() {
 		return ""
 	}
 	if c.allowance() > 0 && t.filled-t.bound > throttleSeen {

@@ -168,12 +168,13 @@ func (c *Channel) someInFlight() Front {
 	}}
 }
 
-// Accept stores messages for this channel alone. They keep their ids, attempts and due times.
+// Accept stores messages for this channel alone. They keep their ids, attempts and due times. Like messages that come back, they may
+// exceed max-depth.
 func (c *Channel) Accept(batch []message.Message) error {
 	batch = withoutOrigins(batch)
 	stored, err := c.durable.PublishFor(c, batch)
 	if !stored && err == nil {
-		return c.put(batch, nil, true)
+		_, err = c.add(batch, nil, true)
 	}
 	c.dispatch()
 	return err

@@ -43,9 +43,11 @@ type waitingQueue struct {
 
 // openDisk gives the queue its disk queue, which calls deliver with the messages that are wanted.
 func (q *waitingQueue) openDisk(name string, h *spool.Health, deliver func([]message.Message)) {
-	q.disk = &diskQueue{spool.Open(name, q.options.spool(h), deliver)}
+	q.disk = &diskQueue{spool.Open(name, q.options.spool(h), deliver), !q.isOfTopic()}
 	q.stores = []store{{Store: q.disk, origin: message.FromDisk}}
 }
+
+func (q *waitingQueue) isOfTopic() bool { return q.keepDeferred == nil }
 
 // put appends the messages of a publisher that fit into memory and returns the others, for overflow. If whole is set, the batch is not
 // split: if the disk refuses it, no part of it is here. The batch may be stored in shared blocks as well. mu is held.

@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -16,7 +17,7 @@ var ErrBusy = errors.New("messages are being moved already")
 
 // Withdrawal says which waiting messages are taken out of a queue, and where they go. Without To and Back they are dropped.
 type Withdrawal struct {
-	IDs  []message.ID // none means all
+	IDs  []message.ID // these, also if they are deferred; none means all that wait
 	To   string       // as new messages of this topic
 	Back bool         // return dead letters to their channels; those of unknown or ephemeral origin stay
 }
@@ -37,8 +38,10 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 		q = &c.waitingQueue
 	}
 	w := withdrawal{limit: len(ids), send: func([]message.Message) error { return nil }}
+	began := time.Now().UnixNano()
 	w.wants = func(m *message.Message) bool {
-		return (len(ids) == 0 || ids[m.ID]) && (!o.Back || b.canSendBack(m))
+		waits := q.isOfTopic() || m.Due <= began // stores have deferred messages among the others
+		return (len(ids) == 0 && waits || ids[m.ID]) && (!o.Back || b.canSendBack(m))
 	}
 	switch {
 	case o.Back:
@@ -47,7 +50,7 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 		w.send = func(batch []message.Message) error { return q.republish(o.To, "", batch) }
 	}
 	if c != nil {
-		err = c.whileFrozen(func() error { return q.withdraw(&w) })
+		err = c.whileFrozen(func() error { return c.withdraw(&w) })
 	} else {
 		err = t.withdraw(&w)
 	}
@@ -89,6 +92,29 @@ func (c *Channel) whileFrozen(do func() error) error {
 	return do()
 }
 
+func (c *Channel) withdraw(w *withdrawal) error {
+	if w.limit > 0 { // first, because they may become due meanwhile
+		if err := c.withdrawDeferred(w); err != nil {
+			return err
+		}
+	}
+	return c.waitingQueue.withdraw(w)
+}
+
+// withdrawDeferred sends the wanted messages that are deferred in memory.
+func (c *Channel) withdrawDeferred(w *withdrawal) error {
+	c.mu.Lock()
+	wanted := c.deferred.extract(w.wants)
+	c.mu.Unlock()
+	return c.sendTaken(w, wanted, func(rest []message.Message) {
+		for _, m := range rest {
+			c.deferred.push(m)
+		}
+		_, now := c.clock()
+		c.arm(now, c.deferred.earliest())
+	})
+}
+
 func (t *Topic) withdraw(w *withdrawal) error {
 	t.queue.moving.Lock()
 	defer t.queue.moving.Unlock()
@@ -115,21 +141,10 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 	q.mu.Lock()
 	wanted := q.memory.extract(w.wants)
 	q.unlockAndWake()
-	for len(wanted) > 0 {
-		batch := message.Front(wanted, MoveMessages, MoveBytes)
-		err := w.send(batch)
-		q.mu.Lock()
-		if err != nil {
-			q.memory.pushFront(wanted)
-			q.unlockAndWake()
-			return err
-		}
-		q.tellAll(batch, Finished)
-		q.unlockAndWake()
-		w.done += len(batch)
-		wanted = wanted[len(batch):]
+	err := q.sendTaken(w, wanted, q.memory.pushFront)
+	if err == nil {
+		err = q.withdrawParked(w)
 	}
-	err := q.withdrawParked(w)
 	for _, s := range q.byRank() {
 		if _, lends := s.Store.(Lender); err == nil && lends {
 			err = q.withdrawLent(w, s)
@@ -138,6 +153,27 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 		}
 	}
 	return err
+}
+
+// sendTaken sends messages that the caller has taken out of memory. After an error it calls putBack with the rest, under q.mu.
+func (q *waitingQueue) sendTaken(w *withdrawal, taken []message.Message, putBack func([]message.Message)) error {
+	for len(taken) > 0 {
+		batch := message.Front(taken, MoveMessages, MoveBytes)
+		whole, err := withBodies(q.byRank(), batch)
+		if err == nil {
+			err = w.send(whole)
+		}
+		q.mu.Lock()
+		if err != nil {
+			putBack(taken)
+			q.unlockAndWake()
+			return err
+		}
+		q.tellAll(batch, Finished)
+		q.unlockAndWake()
+		w.done, taken = w.done+len(batch), taken[len(batch):]
+	}
+	return nil
 }
 
 // withdrawParked sends the wanted messages that wait behind their keys.

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -251,6 +253,66 @@ func TestMovingATopicsQueueSparesABacklogThatItsFirstChannelIsGetting(t *testing
 		awaitRelease(t, b, tp)
 		if moved > 0 || c.Depth() != count {
 			t.Errorf("%d messages were moved and the channel has %d, want 0 and %d", moved, c.Depth(), count)
+		}
+	})
+}
+
+func TestMessagesThatKeepFailingAfterLongDelaysBlockNoOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := durableBroker(t, t.TempDir(), onDisk)
+		tp, c := durableChannel(t, b, "orders", "billing")
+		want := []string{"bad 1", "bad 2", "bad 3", "good", "bad 1"}
+		putBodies(t, tp, want[:4]...)
+		s := subscribe(t, c, 1)
+		for _, body := range want {
+			got := takeBodies(t, s, 1)
+			if got[0].Body != body {
+				t.Fatalf("got %q, want %q", got[0].Body, body)
+			}
+			time.Sleep(50 * time.Second)
+			s.Requeue(message.IDs(got), []time.Duration{90 * time.Second}, noFailure(t))
+		}
+	})
+}
+
+func TestLetterThatIsSentBackGoesToTheEnd(t *testing.T) {
+	forEachStorage(t, policy.Limits{MaxDepth: 3, DropOldest: true}, func(t *testing.T, b *testBroker) {
+		tp, c := durableChannel(t, b, "orders", "billing")
+		putBodies(t, tp, "oldest", "older")
+		must(t, b.Republish(queue.Again{Topic: "orders", Channel: "billing", Messages: []message.Message{{Body: "letter"}}}))
+		putBodies(t, tp, "newer")
+		if got, want := requeueFirst(t, c, "", 3), []string{"older", "letter", "newer"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestDeferredMessagesDoNotCountForMaxDepthAfterARestart(t *testing.T) {
+	limits := policy.Limits{MaxDepth: 3, DropOldest: true}
+	b := durableBroker(t, t.TempDir(), limits)
+	tp, _ := durableChannel(t, b, "orders", "billing")
+	putBodies(t, tp, "1", "2")
+	putDeferred(t, tp, "a", "b", "c")
+	must(t, b.Close())
+	b = durableBroker(t, b.js.dir, limits)
+	tp, c := durableChannel(t, b, "orders", "billing")
+	putBodies(t, tp, "3")
+	wantCounts(t, b, c, 3, 3, 1)
+	if n, err := c.SkipVolatile(false); n != 3 || err != nil {
+		t.Errorf("skipped %d messages, want the 3 that wait: %v", n, err)
+	}
+	wantCounts(t, b, c, 0, 3, 1)
+}
+
+func TestDeferredMessagesArePeekedBehindABacklog(t *testing.T) {
+	forEachStorage(t, policy.Limits{}, func(t *testing.T, b *testBroker) {
+		tp, c := durableChannel(t, b, "orders", "billing")
+		putBodies(t, tp, slices.Repeat([]string{strings.Repeat("x", 1<<20)}, 6)...)
+		for _, delay := range []time.Duration{3 * time.Hour, 2 * time.Hour, time.Hour} {
+			must(t, tp.Put([]message.Message{{Body: delay.String(), Due: time.Now().Add(delay).UnixNano()}}))
+		}
+		if got, total, _ := c.Peek(queue.Deferred, 2); total != 3 || len(got) != 2 || got[0].Body != "1h0m0s" || got[1].Body != "2h0m0s" {
+			t.Errorf("got %+v of %d, want the two of three that are due first", got, total)
 		}
 	})
 }

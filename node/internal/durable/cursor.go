@@ -27,6 +27,8 @@ func (c *cursor) Available() int64         { return c.Depth() }
 func (c *cursor) Standing() queue.Standing { return c.stream.Standing() }
 func (c *cursor) Scan() queue.Scanner      { return c.Cursor.Scan() }
 
+func (c *cursor) ScanDeferred(n int) queue.Scanner { return c.Cursor.ScanDeferred(n) }
+
 func (c *cursor) Count() queue.Counts {
 	n := c.Cursor.Count()
 	return queue.Counts{Waiting: n.Waiting, Deferred: n.Deferred, Lent: c.Lent(), Received: n.Received}

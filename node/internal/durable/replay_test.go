@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -143,5 +144,36 @@ func TestReplayWithoutRetentionCanOnlySkipToEnd(t *testing.T) {
 	}
 	if moved, _, err := Of(tp).Replay(c, journal.Point{End: true}, false); err != nil || moved.Skipped != 2 || c.Depth() != 0 {
 		t.Errorf("%+v, %v, and the depth is %d", moved, err, c.Depth())
+	}
+}
+
+func TestDeferredMessagesStayDeferredThroughReplays(t *testing.T) {
+	byBody, err := field.Parse("body")
+	must(t, err)
+	for name, key := range map[string]field.Field{"without keys": {}, "with keys": byBody} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				limits := policy.Limits{Durability: policy.OnDisk, Retain: 2 * time.Hour, Key: key}
+				b := durableBroker(t, t.TempDir(), limits)
+				tp, c := durableChannel(t, b, "orders", "billing")
+				putDeferred(t, tp, "later")
+				putBodies(t, tp, "1", "2")
+				for _, skipped := range []int64{2, 0, 2} {
+					moved, _, err := Of(tp).Replay(c, journal.Point{End: skipped > 0}, false)
+					if err != nil || moved.Skipped != skipped {
+						t.Errorf("skipped %d messages, want %d: %v", moved.Skipped, skipped, err)
+					}
+					wantCounts(t, b, c, 2-skipped, 1, 3)
+					time.Sleep(time.Minute) // the journal forgets what it does not need
+				}
+				b = durableBroker(t, crashedDataDir(t, b), limits)
+				_, c = durableChannel(t, b, "orders", "billing")
+				wantCounts(t, b, c, 0, 1, 0)
+				time.Sleep(time.Hour)
+				if _, got := consumeBodies(t, c, 1); got[0] != "later" {
+					t.Errorf("got %q, want the deferred message", got)
+				}
+			})
+		})
 	}
 }

@@ -122,5 +122,5 @@ func (s *stream) Standing() queue.Standing {
 	if s.journal == now.growing {
 		rank++
 	}
-	return queue.Standing{Safety: s.journal.safety, Foreign: s.journal.replicated() && s.journal != now.growing, Rank: rank}
+	return queue.Standing{Safety: s.journal.safety, Foreign: s.journal.replicated() && s.journal != now.growing, Rank: rank, Beside: s.kind == own}
 }
