@@ -63,6 +63,12 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.crash(either(wrong, Kill, PowerCut))
 			s.end()
 		}},
+		{"dropping waiting messages spares deferred ones", "lost", nil, func(s *story, wrong bool) {
+			s.publish(either(wrong, time.Hour, time.Second), OK)
+			s.wait(time.Minute)
+			s.Drop("orders", "billing")(OK)
+			s.end()
+		}},
 		{"only an OK is a debt", "lost", nil, func(s *story, wrong bool) {
 			s.Fault("cut", true)
 			s.publish(0, either(wrong, OK, Unknown))

@@ -20,7 +20,29 @@ func (m *Model) during(effect func()) func(Outcome) {
 	}
 }
 
-// Remove drops waiting messages.
+// Drop drops waiting messages. In a channel, the deferred ones stay.
+func (m *Model) Drop(topic, channel string) func(Outcome) {
+	if channel == "" {
+		return m.Remove(topic, channel)
+	}
+	return m.during(func() {
+		t := m.topic(topic)
+		for _, msg := range t.messages {
+			m.skip(msg, channel)
+		}
+		t.excuseLetters()
+	})
+}
+
+// skip excuses a message in a channel unless it is surely deferred.
+func (m *Model) skip(msg *message, channel string) {
+	if m.now() >= msg.began+msg.delay || msg.movable || msg.shifted {
+		msg.excuse(channel)
+		msg.excuse(anyChannel)
+	}
+}
+
+// Remove may drop any message.
 func (m *Model) Remove(topic, channel string) func(Outcome) {
 	return m.during(func() { m.topic(topic).remove(channel) })
 }
@@ -133,7 +155,7 @@ func (m *Model) mayTransfer(node int) {
 const Start = forever
 
 // Replay makes a channel continue with the messages of an age, 0 for the end. The outcome is OK if every node has moved the channel.
-// Younger messages that wait stay, whatever is retained.
+// Deferred messages and younger ones that wait stay, whatever is retained.
 func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 	t, began := m.topic(topic), m.now()
 	moved := m.during(func() {
@@ -141,8 +163,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 		for _, msg := range t.messages {
 			msg.allowAgain(channel)
 			if m.now()-msg.began >= age {
-				msg.excuse(channel)
-				msg.excuse(anyChannel)
+				m.skip(msg, channel)
 			}
 		}
 	})

@@ -102,11 +102,11 @@ var features = []feature{
 	{"{idle-delete=3s,auto-create=false}", []move{creating, closing}},
 	{"retain={4s,4s,20s}", []move{one("wait for={6s,25s}"), replaying, replaying, (*planner).finishSome}},
 	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, (*planner).finishSome, (*planner).finishSome}},
-	{"retain-bytes={2kB,1GB}", []move{replaying}},
+	{"retain-bytes={2kB,1GB}", []move{replaying, deferring}},
 	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
 	{"", []move{deleting, deleting, creating}},
 	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
-	{"", []move{one("{empty,drop} TOPIC {,CHANNEL,CHANNEL}")}},
+	{"", []move{one("{empty,drop} TOPIC {,CHANNEL,CHANNEL}"), deferring}},
 	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
 	{"", []move{(*planner).changePolicy}},
 }

@@ -190,7 +190,7 @@ func (w *world) empty(s Step) {
 }
 
 func (w *world) drop(s Step) {
-	w.judged(func(m *model.Model) func(model.Outcome) { return m.Remove(s.topic(), s.channel()) },
+	w.judged(func(m *model.Model) func(model.Outcome) { return m.Drop(s.topic(), s.channel()) },
 		func() model.Outcome { return w.everywhere(s, about(s, "waiting/drop")) })
 }
 
