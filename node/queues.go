@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -24,7 +25,7 @@ type Queues struct {
 func NewQueues(o queue.Options, room func() bool) *Queues {
 	q := &Queues{}
 	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
-	o.ChannelPolicy, o.Share, o.Paused = q.mesh.channelPolicy, q.mesh.share, q.mesh.paused
+	o.ChannelPolicy, o.Share, o.Paused, o.Creating = q.mesh.channelPolicy, q.mesh.share, q.mesh.paused, q.mesh.creating
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.mesh, Room: room})
 	return q
 }
@@ -35,7 +36,7 @@ func InspectJournals(dataPath string, log *slog.Logger, use func(durability stri
 	return durable.Inspect(dataPath, log, use)
 }
 
-// meshOf answers the questions of queues. While topics are loaded there is no Node yet, and only policies and pauses are asked for.
+// meshOf answers the questions of queues. While topics are loaded there is no Node yet, so the methods that loading calls allow for that.
 type meshOf struct{ node atomic.Pointer[Node] }
 
 func (m *meshOf) policy(topic string) *policy.Limits {
@@ -59,6 +60,18 @@ func (m *meshOf) channelPolicy(topic, channel string) *policy.Limits {
 func (m *meshOf) paused(topic, channel string) bool {
 	n := m.node.Load()
 	return n != nil && n.registry.Paused(topic, channel)
+}
+
+// creating keeps an earlier delete from covering a new queue after a crash. A memory topic does without that if the disk fails.
+func (m *meshOf) creating(topic, channel string) error {
+	n := m.node.Load()
+	if n == nil || names.Ephemeral(topic) {
+		return nil
+	}
+	if err := n.registry.PersistDeletes(topic, channel); err != nil && n.Policies().For(topic).Durable() {
+		return err
+	}
+	return nil
 }
 
 func (m *meshOf) share(topic string) queue.Share { return m.node.Load().share(topic) }

@@ -281,7 +281,10 @@ func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err er
 // addTopic opens a topic, whose name the caller has made busy.
 func (b *Broker) addTopic(name string) (*Topic, error) {
 	t := newTopic(name, &b.options, b.ids, &b.health, func(durable bool) { b.changed(name, durable) }, b.removeEphemeral)
-	failed := t.openJournals(b.options.policy(name))
+	failed := b.options.Creating(name, "")
+	if failed == nil {
+		failed = t.openJournals(b.options.policy(name))
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.release(name)

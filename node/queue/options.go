@@ -51,6 +51,9 @@ type Options struct {
 	// that it holds its first message too. Nil is never.
 	Paused func(topic, channel string) bool
 
+	// Creating is called before a lasting channel is created, or the topic if channel is empty. It may block, and its error refuses that.
+	Creating func(topic, channel string) error
+
 	// Republish publishes dead letters and moved messages. Nil is Broker.Republish.
 	Republish func(Again) error
 
@@ -105,6 +108,9 @@ func Refused(err error) bool {
 
 // withDefaults returns the options with the optional ones filled in.
 func (o Options) withDefaults() Options {
+	if o.Creating == nil {
+		o.Creating = func(string, string) error { return nil }
+	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}

@@ -290,7 +290,10 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 		err = t.addEphemeral(c)
 	} else {
 		c.durable = t.durable
-		err = t.insert(c, t.durable.AddChannel(c))
+		if err = t.options.Creating(t.name, name); err == nil {
+			err = t.durable.AddChannel(c)
+		}
+		err = t.insert(c, err)
 	}
 	if err != nil {
 		return nil, err

@@ -259,6 +259,9 @@ func (r *Registry) applyCommand(cmd []byte) {
 		r.addToCatalog(subject{kind: kindCreate, topic: s.topic}, v)
 	}
 	r.addToCatalog(s, v)
+	if s.kind == kindDelete {
+		r.saveDelete()
+	}
 	if s.kind == kindDelete && s.channel == "" {
 		r.index.markTopic(s.topic).deletedAt = r.clock.now()
 	}
@@ -294,6 +297,7 @@ func (c Catalog) Restore(from io.Reader) error {
 	old := r.index.catalog
 	r.index.catalog = next
 	r.observeStamp(next.latest)
+	r.saveDelete() // it may have some
 	for pattern, v := range next.policies {
 		r.adoptPolicy(pattern, v)
 	}

@@ -247,6 +247,9 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		if !e.deleted && s.hasStamp() {
 			r.observeStamp(decodeStamped(e.value, d.owner).stamp)
 		}
+		if !e.deleted && s.kind == kindDelete && !s.ephemeral() {
+			r.saveDelete()
+		}
 	}
 }
 

@@ -25,9 +25,7 @@ const (
 
 	retryDelay = 30 * time.Second
 	saveDelay  = 500 * time.Millisecond
-	// saveSoon is for changes that a crash must not undo: a topic that was deleted and created again would be taken for the
-	// deleted one.
-	saveSoon = 20 * time.Millisecond
+	saveSoon   = 20 * time.Millisecond // for intents and removals
 )
 
 // savedState is the content of the state file, which outlives a restart. Without the intents a delete would be forgotten when the node
@@ -65,6 +63,9 @@ type store struct {
 	dir     string
 	changed map[string]struct{} // keys
 	saveAt  instant             // 0 while nothing is to be written
+
+	deletes      uint64 // calls of saveDelete
+	savedDeletes uint64 // those whose effects are on disk
 
 	saving sync.Mutex // taken before Registry.mu; guards what follows
 	log    *os.File   // nil if the next save writes the state file
@@ -188,12 +189,34 @@ func (r *Registry) saveKey(k string, removed bool) {
 	if r.opts.DataPath == "" || !persistent(k) {
 		return
 	}
-	r.store.changed[k] = struct{}{}
+	if r.store.changed[k] = struct{}{}; removed {
+		r.saveDelete()
+	}
 	if !removed && (k[0] == kindTopic || k[0] == kindChannel) {
 		r.saveWithin(saveDelay)
 	} else {
 		r.saveWithin(saveSoon)
 	}
+}
+
+// saveDelete makes Run write what a delete has changed: the counter of stamps, or a registration.
+func (r *Registry) saveDelete() {
+	if r.opts.DataPath != "" {
+		r.store.deletes++
+		r.saveWithin(saveDelay)
+	}
+}
+
+// PersistDeletes returns when the deletes of a topic, or of a channel of it, have left their traces on disk. It must precede the first
+// message of a new queue. After a crash that queue would otherwise get its predecessor's stamp, or a new one that is too low, and be deleted.
+func (r *Registry) PersistDeletes(topic, channel string) error {
+	r.mu.Lock()
+	saved := r.store.savedDeletes == r.store.deletes
+	r.mu.Unlock()
+	if saved || !r.DeletedSince(topic, channel, 0) {
+		return nil
+	}
+	return r.Persist()
 }
 
 func (r *Registry) saveWithin(d time.Duration) {
@@ -234,7 +257,7 @@ func (r *Registry) saveLocked(now instant) error {
 			c.Entries = append(c.Entries, r.entryToSave(k))
 		}
 	}
-	id := r.changedIdentity()
+	id, deletes, newDeletes := r.changedIdentity(), st.deletes, st.deletes > st.savedDeletes
 	clear(st.changed)
 	st.saveAt = 0
 	r.mu.Unlock()
@@ -243,7 +266,7 @@ func (r *Registry) saveLocked(now instant) error {
 	switch {
 	case whole:
 		err = st.replace(all)
-	case len(c.Entries) > 0:
+	case len(c.Entries) > 0 || newDeletes:
 		err = st.append(c)
 	}
 	if err == nil && id != nil {
@@ -256,6 +279,9 @@ func (r *Registry) saveLocked(now instant) error {
 		r.mu.Unlock()
 		return fmt.Errorf("write %s: %w", stateFile, err)
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	st.savedDeletes = deletes
 	return nil
 }
 
