@@ -91,11 +91,7 @@ func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused b
 	if err := n.find(ctx, topic, channel); err != nil {
 		return err
 	}
-	err := n.change(ctx, registry.Intent{Kind: registry.Pause, Topic: topic, Channel: channel, Paused: paused})
-	if err == nil && !isAlone(ctx) {
-		n.o.Neighbours.Tell(topic) // the next publish may go to any of them
-	}
-	return err
+	return n.change(ctx, registry.Intent{Kind: registry.Pause, Topic: topic, Channel: channel, Paused: paused})
 }
 
 // Obey applies the intents for a topic at once, which Run would do in a moment.
@@ -183,8 +179,8 @@ func (n *Node) inCatalog(topic, channel string) bool {
 	return n.o.Catalog != nil && !names.Ephemeral(topic) && !names.Ephemeral(channel) && n.o.Catalog.Active()
 }
 
-// change applies an intent on all nodes, on this one before it returns: through the catalog if the mesh has one, otherwise by
-// gossip.
+// change applies an intent on all nodes: through the catalog if the mesh has one, otherwise by gossip. It holds on this one when change
+// returns, and a delete or a pause also on the others that answer.
 func (n *Node) change(ctx context.Context, i registry.Intent) error {
 	var err error
 	if n.inCatalog(i.Topic, i.Channel) && !isAlone(ctx) {
@@ -194,6 +190,9 @@ func (n *Node) change(ctx context.Context, i registry.Intent) error {
 	}
 	if err == nil && i.Kind == registry.Pause { // persist both, or the older intent would undo the pause after a crash
 		err = errors.Join(n.broker.Persist(), n.registry.Persist())
+	}
+	if err == nil && i.Kind != registry.Create && !isAlone(ctx) {
+		n.o.Neighbours.Tell(i.Topic) // the next publish may go to any of them
 	}
 	return err
 }

@@ -132,7 +132,8 @@ func (t *topic) forgetNewNames(node int, now time.Duration) {
 }
 
 // Delete says that a call begins which deletes a channel, or the topic if channel is empty. It returns the function to call with the
-// outcome. Each node deletes what it holds when the news arrives, so messages are not safe until it is everywhere.
+// outcome. Each node deletes what it holds when the news arrives, so messages are not safe until it is everywhere: in a calm
+// mesh, until the call returns.
 func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 	t := m.topic(topic)
 	del, end := m.begin(node)
@@ -158,12 +159,12 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 		}
 	}
 	t.remove(channel)
-	return end
+	return m.telling(del, end)
 }
 
 // deleting reports whether a delete may still reach a node that is up.
 func (m *Model) deleting(n *name) bool {
-	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && !m.everywhere(c) })
+	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && !c.told && !m.everywhere(c) })
 }
 
 func (n *name) deletedSince(at time.Duration) bool {
@@ -184,6 +185,11 @@ func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome
 	c.mayBeVoid = m.deleting(&t.name) || m.deleting(n)
 	n.paused = append(n.paused, version[bool]{c, paused})
 	t.blur()
+	return m.telling(c, end)
+}
+
+// telling returns end for a call that waits until the other nodes have its change.
+func (m *Model) telling(c *change, end func(Outcome)) func(Outcome) {
 	began, calm := m.now(), m.calm()
 	return func(o Outcome) {
 		end(o)
@@ -191,7 +197,7 @@ func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome
 	}
 }
 
-// answerTime is how long a pause waits for the other nodes.
+// answerTime is how long a delete or a pause waits for the other nodes.
 const answerTime = time.Second
 
 // lastPause returns the pause of a topic or channel, or nil if a resume or a delete may have ended it.

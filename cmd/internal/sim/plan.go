@@ -104,7 +104,7 @@ var features = []feature{
 	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, (*planner).finishSome, (*planner).finishSome}},
 	{"retain-bytes={2kB,1GB}", []move{replaying, deferring}},
 	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
-	{"", []move{deleting, deleting, creating}},
+	{"", []move{deleting, deleting, creating, (*planner).deleteAndReuse}},
 	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
 	{"", []move{one("{empty,drop} TOPIC {,CHANNEL,CHANNEL}"), deferring}},
 	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
@@ -249,6 +249,14 @@ func (p *planner) killAndSendBack() {
 	p.add("wait for=3s")
 	p.add("close id=4")
 	p.add("{return topic=dead,return topic=dead,return topic=dead channel=billing,create topic=dead channel=billing}")
+}
+
+// deleteAndReuse publishes to a queue of the same name as soon as the delete has returned.
+func (p *planner) deleteAndReuse() {
+	topic, channel := pick(p, p.topics...), pick(p, p.channels...)
+	p.add("delete node=NODE topic=%s {,channel=%s} {,port=lookupd}", topic, channel)
+	p.add("{create topic=%s channel=%s,look}", topic, channel)
+	onEveryNode("publish node=%d count=2 topic=" + topic)(p)
 }
 
 // usePaused publishes and consumes after a pause, at once or later, and often of a name for which none has a queue yet.
