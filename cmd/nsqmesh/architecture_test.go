@@ -60,6 +60,7 @@ var allowedImports = map[string][]string{
 	"node/field":      {},
 	"node/invariants": {},
 	"node/seeded":     {},
+	"node/wiretest":   {},
 	"gossip":          {"gossip/simnet", "node/files"},
 	"gossip/simnet":   {},
 	"raftstore":       {"raftstore/wal", "node/files"},
