@@ -17,7 +17,10 @@ const (
 )
 
 // emptying names the channel to empty at a topic's home, or the topic queue if Channel is empty.
-type emptying struct{ Topic, Channel string }
+type emptying struct {
+	Topic   string `json:"Topic"`
+	Channel string `json:"Channel"`
+}
 
 // Empty drops the messages of a channel, or those of the topic queue if channel is empty. On a stock nsqd that covers everything that was
 // published through it. So Empty also empties the topic's home, unless the change is for this node alone.

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"encoding/gob"
 	"errors"
 	"fmt"
 	"maps"
@@ -41,11 +40,11 @@ type Replay struct {
 	New            bool   // only where the channel is missing
 }
 
-// Copy is a replicated journal of which a node has a copy.
+// Copy is a replicated journal of which a node has a copy. It travels in a roundAnswer.
 type Copy struct {
-	Journal string
-	Owner   string // name of a node; empty if it is gone for good
-	Led     bool   // it has a leader, or soon will, because most of its copies are on live nodes
+	Journal string `json:"Journal"`
+	Owner   string `json:"Owner"` // name of a node; empty if it is gone for good
+	Led     bool   `json:"Led"`   // it has a leader, or soon will, because most of its copies are on live nodes
 }
 
 const (
@@ -55,8 +54,7 @@ const (
 	livenessInterval = 100 * time.Millisecond
 )
 
-// question is a request to other nodes: to move a channel, or to read a page. It and answer travel by gob, so the names of their fields,
-// and of the types in them, are part of the protocol (TestHistoryQuestionsKeepTheirFormat).
+// question is a request to other nodes: to move a channel, or to read a page. replay_wire.go has its format.
 type question struct {
 	Topic   string
 	Replay  *Replay
@@ -95,9 +93,9 @@ func (n *Node) RunHistory(ctx context.Context) error {
 		return nil
 	}
 	serveStreams(ctx, n.o.Streams.StreamListener(historyPurpose), func(conn net.Conn) {
-		var q question
-		if err := gob.NewDecoder(conn).Decode(&q); err == nil {
-			_ = gob.NewEncoder(conn).Encode(n.answerHistory(q)) // fails only if the other node is gone
+		if q, err := readQuestion(conn); err == nil {
+			a := n.answerHistory(q)
+			_ = a.write(conn) // fails only if the other node is gone
 		}
 	})
 	return nil
@@ -240,10 +238,10 @@ func (n *Node) askNode(ctx context.Context, h registry.DocumentStatus, q questio
 	if err == nil {
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 		defer func() { _ = conn.Close() }()
-		err = gob.NewEncoder(conn).Encode(q)
+		err = q.write(conn)
 	}
 	if err == nil {
-		err = gob.NewDecoder(conn).Decode(&a)
+		a, err = readAnswer(conn, maxHistoryAnswer+n.o.MaxMsgSize)
 	}
 	if err != nil {
 		return a, fmt.Errorf("the node does not answer: replay again when it is back (%w)", err)

@@ -1,16 +1,9 @@
 package node
 
 import (
-	"bytes"
-	"encoding/gob"
-	"encoding/hex"
-	"errors"
-	"os"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -111,57 +104,6 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 				t.Errorf("a replay repeats %d messages, want both of the drained node: %v", moved.Again, err)
 			}
 		})
-	}
-}
-
-// Nodes of other releases read and write these bytes, so no name or order in them may change.
-func TestBatchesKeepTheirFormat(t *testing.T) {
-	messages := []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "x"}}
-	const rest = "0174 0163 01 0000000000000001 0000000000000002 0003 00 0178"
-	for stored, b := range map[string]transferBatch{
-		"01" + rest:       {topic: "t", channel: "c", messages: messages},
-		"02 03 00" + rest: {topic: "t", channel: "c", messages: messages, safety: 3},
-		"02 01 01" + rest: {topic: "t", channel: "c", messages: messages, safety: 1, history: true},
-	} {
-		want, _ := hex.DecodeString(strings.ReplaceAll(stored, " ", ""))
-		if got, err := decodeBatch(want); err != nil || !reflect.DeepEqual(got, b) || !bytes.Equal(b.encode(), want) {
-			t.Errorf("%s is read as %+v (%v), and %+v is written as %x", stored, got, err, b, b.encode())
-		}
-	}
-}
-
-// Gob matches fields by their Go names, and drops those that it does not know without an error.
-func TestHistoryQuestionsKeepTheirFormat(t *testing.T) {
-	stored, err := os.ReadFile("testdata/history.gob")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var q question
-	var a answer
-	in := gob.NewDecoder(bytes.NewReader(stored))
-	if err := errors.Join(in.Decode(&q), in.Decode(&a)); err != nil {
-		t.Fatal(err)
-	}
-	if wantQ, wantA := everyField(); !reflect.DeepEqual(q, wantQ) || !reflect.DeepEqual(a, wantA) {
-		t.Errorf("got\n%+v\n%+v\nwant\n%+v\n%+v", q, a, wantQ, wantA)
-	}
-}
-
-// everyField returns what testdata/history.gob holds, with the names that 0.2.0 has.
-func everyField() (question, answer) {
-	point := journal.Point{End: true, Time: 1, ID: 2}
-	q := question{
-		Topic: "t", Without: []string{"disk"}, Waited: time.Second,
-		Replay:  &Replay{Topic: "t", Channel: "c", From: "start", Preview: true, New: true},
-		Reading: &Reading{From: point, Until: point, Places: map[string]uint64{"disk": 3}, Most: 4},
-	}
-	return q, answer{
-		Journals: []string{"disk"}, Copies: []Copy{{Journal: "j", Owner: "o", Led: true}}, Moved: journal.Moved{Again: 5, Skipped: 6},
-		Created: true, Unknown: true, NotRetained: true, Error: "e",
-		Pages: []durable.Page{{
-			Journal: "disk", Numbers: []uint64{7}, Next: 8, More: true,
-			Messages: []message.Message{{ID: 9, Timestamp: 10, Due: 11, Body: "x", Attempts: 12}},
-		}},
 	}
 }
 

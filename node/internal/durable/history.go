@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// Reading asks for a part of a topic's history. It and Page travel between nodes by gob, so the names of their fields must stay.
+// Reading asks for a part of a topic's history.
 type Reading struct {
 	From, Until journal.Point     // Until is exclusive
 	Places      map[string]uint64 // next message number by journal; other journals begin at From
