@@ -36,6 +36,7 @@ const (
 
 var errTooManyParts = errors.New("answer has too many parts")
 
+// answer is the kind of a response. It travels as its number, so new ones go to the end.
 type answer uint8
 
 const (

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -108,7 +107,7 @@ func (n *node) handleLeft(l *link, payload []byte) error {
 
 func (n *node) recordGoodbye(from *link, id string, instance uint64) {
 	if n.table.markLeft(id, instance) && n.hasUnlinked() {
-		n.offerToOthers(from, plainFrame(frameLeft, binary.BigEndian.AppendUint64(appendText(nil, id), instance)))
+		n.offerToOthers(from, plainFrame(frameLeft, encodeProcess(id, instance)))
 	}
 }
 

@@ -78,6 +78,7 @@ func decodeHello(b []byte) (hello, error) {
 	return h, r.err()
 }
 
+// refusal travels as its number, so new ones go to the end.
 type refusal uint8
 
 const (

@@ -78,7 +78,7 @@ func closesAtOnce(conn net.Conn) bool {
 // spreadSuspicion makes members without a link to a dead one check it themselves.
 func (p *prober) spreadSuspicion(peer meta) {
 	if p.hasUnlinked() {
-		p.offerToOthers(nil, plainFrame(frameSuspect, binary.BigEndian.AppendUint64(appendText(nil, peer.id), peer.instance)))
+		p.offerToOthers(nil, plainFrame(frameSuspect, encodeProcess(peer.id, peer.instance)))
 	}
 }
 
@@ -148,7 +148,7 @@ func (p *prober) answersUDP(l *membership, id string) bool {
 func (p *prober) askHeard(l *membership, peer meta) (silent, heard int) {
 	ctx, cancel := context.WithTimeout(l.ctx, p.profile.beat)
 	defer cancel()
-	body := binary.BigEndian.AppendUint64(appendText(nil, peer.id), peer.instance)
+	body := encodeProcess(peer.id, peer.instance)
 	asked := p.pickWitnesses(peer.id)
 	answers := make(chan []byte, len(asked))
 	for _, o := range asked {

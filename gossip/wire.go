@@ -74,6 +74,12 @@ func appendBlock(b, block []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(block))), block...)
 }
 
+// encodeProcess names one run of a member, for frameSuspect, frameLeft and kindHeard.
+func encodeProcess(id string, instance uint64) []byte {
+	return binary.BigEndian.AppendUint64(appendText(nil, id), instance)
+}
+
+// frameType travels as its number, so new ones go to the end.
 type frameType uint8
 
 const (
