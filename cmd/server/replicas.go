@@ -70,15 +70,17 @@ func (s *Server) replicaNodes() (all []replicas.Node) {
 	return all
 }
 
+// journalPurpose returns the purpose of streams to a member of a replicated journal.
+func journalPurpose(server string) string { return "journal/" + replicas.ServerName(server) }
+
 // openReplica opens this node's copy of a journal, as a member of its group.
 func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Replica, error) {
-	purpose := func(server string) string { return "journal/" + replicas.ServerName(server) }
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
 		Options: journal.Options{Dir: o.Dir, Room: s.hasRoom, Log: s.log},
 		Salvage: o.Recovered, Counters: o.Counters,
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {
-			listener := s.mesh.StreamListener(purpose(o.Server))
+			listener := s.mesh.StreamListener(journalPurpose(o.Server))
 			m, err := raftstore.OpenMember(raftstore.MemberOptions{
 				Files: files, Server: o.Server, Machine: machine, Timeout: s.opts.RaftTimeout,
 				Listener: listener,
@@ -88,7 +90,7 @@ func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Repl
 					if err := o.Admit(ctx, to); err != nil {
 						return nil, err
 					}
-					return s.mesh.DialStream(ctx, replicas.NodeOf(to), purpose(to))
+					return s.mesh.DialStream(ctx, replicas.NodeOf(to), journalPurpose(to))
 				},
 				Changed: o.Changed, Room: o.Room, Log: s.log,
 			})

@@ -1,18 +1,25 @@
 package relay
 
 import (
-	"encoding/hex"
 	"io"
 	"log/slog"
 	"net"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
+
+func TestConstantsKeepTheirFormat(t *testing.T) {
+	wiretest.Constants(t, map[string]string{"relay": Purpose})
+	wiretest.Constants(t, map[byte]byte{'u': frameUnsubscribe, 'e': frameEnd}) // the conversation below has the others
+	wiretest.Constants(t, map[queue.Outcome]queue.Outcome{
+		0: queue.Finished, 1: queue.Requeued, 2: queue.TimedOut, 3: queue.Touched, 4: queue.Returned,
+	})
+}
 
 // Nodes of other releases read and write these bytes.
 func TestOwnerKeepsToAStoredConversation(t *testing.T) {
@@ -42,7 +49,7 @@ func TestOwnerKeepsToAStoredConversation(t *testing.T) {
 		defer time.Sleep(time.Hour) // for the session to end
 		defer near.Close()
 		for _, turn := range conversation {
-			frame, _ := hex.DecodeString(strings.ReplaceAll(turn.frame, " ", ""))
+			frame := wiretest.Parse(t, turn.frame)
 			if turn.from == "consumer" {
 				_, _ = near.Write(frame) // the next read fails too
 				continue

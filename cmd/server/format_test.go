@@ -1,0 +1,25 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/wiretest"
+)
+
+func TestCallsKeepTheirFormat(t *testing.T) {
+	t.Parallel()
+	wiretest.Constants(t, map[string]string{"registry-hash": hashCall, "journal/server": journalPurpose("node/server")})
+	a, b := startPair(t)
+	mustPost(t, "", b.Addresses().HTTP+"/topic/create?topic=t", "")
+	mustPost(t, "", b.Addresses().HTTP+"/channel/create?topic=t&channel=c", "")
+	for _, stored := range []struct{ call, request, response string }{
+		{"register", "t", ""},
+		{"adopt-channel", "t c", ""},
+		{"obey-intents", "t", ""},
+		{"channels", "t", "c\nc"}, // from the registry and from the broker
+	} {
+		if got, err := a.mesh.Call(t.Context(), b.id, stored.call, []byte(stored.request)); err != nil || string(got) != stored.response {
+			t.Errorf("%s %q: got %q (%v), want %q", stored.call, stored.request, got, err, stored.response)
+		}
+	}
+}
