@@ -87,7 +87,7 @@ const finalAfter = time.Minute
 // fileFormat is that of the files which this package writes. One with a higher number was written by a later release.
 const fileFormat = 1
 
-var errLaterFormat = errors.New("written by a later release, which this one cannot replace: start that release, or move the file away")
+var errLaterFormat = errors.New("written by a newer release: start that release, or move the file away")
 
 type identityFile struct {
 	Format int    `json:"format"`

@@ -211,7 +211,7 @@ func TestFilesOfALaterReleaseAreLeftAlone(t *testing.T) {
 	m.membersFile.load(m.node)
 	m.table.markListed(meta{id: "b", name: "b", instance: 1}, m.advertise)
 	m.membersFile.save(m.node)
-	if b, _ := os.ReadFile(members); !strings.Contains(string(b), "format 2") || log.count("later release") != 1 {
+	if b, _ := os.ReadFile(members); !strings.Contains(string(b), "format 2") || log.count("newer release") != 1 {
 		t.Errorf("%q, %q", b, log.text)
 	}
 	write(mesh, "{")

@@ -33,7 +33,7 @@ const (
 )
 
 // ErrNewerFormat means that a file was written by a newer release. It is left as it is.
-var ErrNewerFormat = errors.New("written by a newer release of nsqmesh: start that release")
+var ErrNewerFormat = errors.New("written by a newer release: start that release")
 
 // disk holds the stores for raft's log, votes and snapshots.
 type disk struct {

@@ -91,7 +91,7 @@ func (f *usersFile) parseLine(line string) error {
 	case isHead && err != nil:
 		return errors.New("the format must be a number")
 	case isHead && n > usersFormat:
-		return fmt.Errorf("it has format %d, which a newer nsqmesh wrote; this one reads up to %d", n, usersFormat)
+		return fmt.Errorf("format %d, this release reads up to %d: written by a newer release: start that release", n, usersFormat)
 	case len(words) == 0 || strings.HasPrefix(words[0], "#"):
 	case words[0] == "secret" && len(words) == 2 && len(words[1]) >= 32:
 		f.secret = words[1]

@@ -106,7 +106,7 @@ var (
 	ErrNotABackup = errors.New("it is not a backup of nsqmesh; if it is compressed, decompress it first")
 	ErrCutOff     = errors.New("it is cut off: the backup was interrupted, or the file was not copied whole")
 	ErrDamaged    = errors.New("it is damaged")
-	ErrNewer      = errors.New("a later release of nsqmesh wrote it")
+	ErrNewer      = errors.New("written by a newer release: use that release")
 )
 
 // Read calls take with each batch of a file, and returns the rest of the file's content once it has found all of it intact.
@@ -159,7 +159,7 @@ func (r *reader) readHead() (head Head, err error) {
 	case kind != kindHead || json.Unmarshal(payload, &head) != nil || head.Format < 1:
 		return head, r.damaged("its head cannot be read")
 	case head.Format > format:
-		return head, fmt.Errorf("%w: it has format %d, and this release reads up to %d", ErrNewer, head.Format, format)
+		return head, fmt.Errorf("format %d, this release reads up to %d: %w", head.Format, format, ErrNewer)
 	}
 	return head, nil
 }

@@ -58,7 +58,8 @@ func checkFormat(path string, content []byte) error {
 		return nil
 	}
 	if format := binary.BigEndian.Uint64(content[8:]); format > dueFormat {
-		return fmt.Errorf("%s has format %d, this release knows formats up to %d: use a newer release, or remove the file to have its deferred messages delivered at once",
+		return fmt.Errorf("%s has format %d, this release reads up to %d: written by a newer release: "+
+			"start that release, or remove the file to have its deferred messages delivered at once",
 			path, format, dueFormat)
 	}
 	return nil

@@ -85,7 +85,7 @@ func decodeState(data []byte) (saved savedState, err error) {
 		return saved, fmt.Errorf("file %s of the log: %w", stateName, err)
 	}
 	if saved.Format > format {
-		return saved, fmt.Errorf("the log has format %d and this release reads up to %d: use a later release", saved.Format, format)
+		return saved, fmt.Errorf("the log has format %d, this release reads up to %d: written by a newer release: start that release", saved.Format, format)
 	}
 	if saved.Format < format {
 		return decodeLegacyState(data)
