@@ -49,7 +49,7 @@ type DrainStatus struct {
 var (
 	ErrNotDraining  = errors.New("node is not draining")
 	ErrLeaving      = errors.New("node is leaving")
-	ErrDrainTimeout = errors.New("time is up")
+	ErrDrainTimeout = errors.New("the drain timed out")
 )
 
 // Drainer empties a node before it is removed: publishers are sent elsewhere, consumers take what they can, and the remaining

@@ -30,8 +30,8 @@ const (
 )
 
 var (
-	errMalformed      = errors.New("malformed")
-	errUnknownVersion = errors.New("unknown version")
+	errMalformed      = errors.New("malformed registry chunk")
+	errUnknownVersion = errors.New("registry chunk has an unknown version")
 )
 
 // record is one piece of a chunk.
