@@ -58,7 +58,7 @@ func (n *node) Expect(id string, since time.Time) {
 func (n *node) forget(id string, from *link) {
 	if name, news := n.table.forget(id); news {
 		if name != "" { // after a start, other members send all forgotten ids again
-			n.log.Info("member forgotten", "member", name, "id", id)
+			n.log.Info("member forgotten", "node", name, "id", id)
 		}
 		n.offerToOthers(from, plainFrame(frameForget, appendText(nil, id)))
 	}

@@ -142,7 +142,7 @@ func (j *joiner) logRefusedMesh(peer meta, addr netip.AddrPort) {
 	j.warnOnceFor("other mesh"+peer.mesh.String(),
 		"refused a node of another mesh: take its address out of the seeds or, if the two are to be one mesh, "+
 			"stop the nodes of one, remove the file with their mesh id and start them with a seed of the other",
-		"member", peer.name, "address", addr.String(), "its_mesh", peer.mesh.String(), "our_mesh", j.identity.get().String(),
+		"node", peer.name, "address", addr.String(), "its_mesh", peer.mesh.String(), "our_mesh", j.identity.get().String(),
 		"file", j.identity.file)
 }
 

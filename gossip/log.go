@@ -14,7 +14,7 @@ import (
 // warnOnce logs a warning at most once a minute.
 func (n *node) warnOnce(text, who, address string, err error) {
 	if !errors.Is(err, io.EOF) && !errors.Is(err, context.Canceled) {
-		n.warnOnceFor(text+who+withoutPorts(address)+withoutPorts(err.Error()), text, "member", who, "address", address, "err", err)
+		n.warnOnceFor(text+who+withoutPorts(address)+withoutPorts(err.Error()), text, "node", who, "address", address, "err", err)
 	}
 }
 

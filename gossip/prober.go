@@ -41,7 +41,7 @@ func (p *prober) checkEnded(l *membership, peer meta) {
 // confirmDead records the proof that a process has ended, and tells members without a link to it.
 func (p *prober) confirmDead(peer meta, address string) {
 	p.table.markEnded(peer.id, peer.instance)
-	p.log.Info("member process ended", "member", peer.name, "address", address)
+	p.log.Info("member process ended", "node", peer.name, "address", address)
 	p.spreadSuspicion(peer)
 }
 

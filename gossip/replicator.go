@@ -87,7 +87,7 @@ func (rp *replicator) mergeLoop(ctx context.Context) {
 		case p := <-rp.pushed:
 			before := rp.cfg.State.Hash()
 			if err := rp.merge(p.from, p.chunk); err != nil {
-				rp.log.Debug("failed to merge chunk", "member", p.from, "err", err)
+				rp.log.Debug("failed to merge chunk", "node", p.from, "err", err)
 			} else if rp.cfg.State.Hash() != before && rp.hasUnlinked() {
 				rp.pushAll(p)
 			}
@@ -171,7 +171,7 @@ func (rp *replicator) syncWith(ctx context.Context, l *link) (equal bool) {
 		return true
 	}
 	if err = rp.pullMissing(ctx, l, digest); err != nil {
-		rp.log.Debug("failed to sync with member", "member", l.peer.name, "err", err)
+		rp.log.Debug("failed to sync with member", "node", l.peer.name, "err", err)
 	}
 	rp.stats.inSync.Store(err == nil && rp.cfg.State.Missing(digest) == nil)
 	return false

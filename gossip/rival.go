@@ -78,7 +78,7 @@ func (k *linker) resolveRival(l *membership, mine, peer hello, address string) e
 // standBy waits until the rival is gone. It returns r if the rival is still there after standBySpan.
 func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 	m.log.Error("not joining: another live node has this name or id",
-		"name", r.peer.name, "id", r.peer.id, "address", r.address, "waiting", standBySpan)
+		"node", r.peer.name, "id", r.peer.id, "address", r.address, "waiting", standBySpan)
 	m.cfg.OnRefused(r)
 	end := time.Now().Add(standBySpan)
 	for time.Now().Before(end) {
@@ -86,7 +86,7 @@ func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 			return nil
 		}
 		if !m.rivalAnswers(ctx, r) {
-			m.log.Info("joining: the other node is gone", "name", r.peer.name, "address", r.address)
+			m.log.Info("joining: the other node is gone", "node", r.peer.name, "address", r.address)
 			m.cfg.OnRefused(nil)
 			return nil
 		}
