@@ -200,3 +200,9 @@ func (sv *services) purpose(name string) *streamListener {
 	l, _ := found.(*streamListener)
 	return l
 }
+
+// SilentSince reports whether this node has had a link to a member since a time, and has received nothing on it.
+func (m *Mesh) SilentSince(id string, t time.Time) bool {
+	l := m.links.get(id)
+	return l != nil && !l.closed() && l.lastReadAt().Before(t)
+}

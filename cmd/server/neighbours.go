@@ -57,9 +57,12 @@ func (s *Server) handleNews(call string, act func(ctx context.Context, request s
 }
 
 // neighbours implements node.Neighbours.
-type neighbours struct{ *Server }
+type neighbours struct {
+	*Server
+	unanswered sync.Map // by id: when a node was asked that then did not answer within changeTimeout
+}
 
-func (n neighbours) Channels(topic string) (all []string) {
+func (n *neighbours) Channels(topic string) (all []string) {
 	var mu sync.Mutex
 	err := n.askAll(channelsTimeout, func(ctx context.Context, id string) error {
 		answer, err := n.mesh.Call(ctx, id, callChannels, []byte(topic))
@@ -74,7 +77,7 @@ func (n neighbours) Channels(topic string) (all []string) {
 	return all
 }
 
-func (n neighbours) CatchUp(topic string) error {
+func (n *neighbours) CatchUp(topic string) error {
 	return n.askAll(changeTimeout, func(ctx context.Context, id string) error {
 		_, err := n.mesh.Call(ctx, id, callRegister, []byte(topic))
 		if err != nil && !errors.Is(err, gossip.ErrNoHandler) { // an earlier release registers a topic a moment after it has created it
@@ -84,12 +87,12 @@ func (n neighbours) CatchUp(topic string) error {
 	})
 }
 
-func (n neighbours) Spread(topic, channel string) { n.announce(callAdopt, topic+" "+channel) }
+func (n *neighbours) Spread(topic, channel string) { n.announce(callAdopt, topic+" "+channel) }
 
-func (n neighbours) Tell(topic string) { n.announce(callObey, topic) }
+func (n *neighbours) Tell(topic string) { n.announce(callObey, topic) }
 
 // announce makes the other live nodes act on a change in this node's registry now. Gossip brings it to those that do not answer.
-func (n neighbours) announce(call, request string) {
+func (n *neighbours) announce(call, request string) {
 	err := n.askAll(changeTimeout, func(ctx context.Context, id string) error {
 		_, err := n.mesh.Call(ctx, id, call, []byte(request))
 		return err
@@ -100,10 +103,11 @@ func (n neighbours) announce(call, request string) {
 }
 
 // askAll calls ask for all other live nodes at the same time, and returns one of its errors.
-func (n neighbours) askAll(timeout time.Duration, ask func(ctx context.Context, id string) error) error {
+func (n *neighbours) askAll(timeout time.Duration, ask func(ctx context.Context, id string) error) error {
 	if n.mesh == nil {
 		return nil
 	}
+	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	members := n.mesh.Members()
@@ -112,10 +116,15 @@ func (n neighbours) askAll(timeout time.Duration, ask func(ctx context.Context, 
 	for i, m := range members {
 		switch {
 		case m.Self:
-		case m.Status == gossip.Alive:
+		case m.Status == gossip.Alive && !n.hangs(m.ID):
 			asked.Go(func() {
-				if err := ask(ctx, m.ID); err != nil {
-					errs[i] = fmt.Errorf("node %s did not answer (%w)", m.Name, err)
+				err := ask(ctx, m.ID)
+				if err == nil {
+					return
+				}
+				errs[i] = fmt.Errorf("node %s did not answer (%w)", m.Name, err)
+				if time.Since(began) >= changeTimeout {
+					n.unanswered.Store(m.ID, began)
 				}
 			})
 		case m.Status.Alive():
@@ -124,4 +133,11 @@ func (n neighbours) askAll(timeout time.Duration, ask func(ctx context.Context, 
 	}
 	asked.Wait()
 	return cmp.Or(errs...)
+}
+
+// hangs reports whether a node has used up its time for an earlier call, and has sent nothing since. It counts as alive for some seconds
+// more, in which each step of each change would wait for it again.
+func (n *neighbours) hangs(id string) bool {
+	asked, found := n.unanswered.Load(id)
+	return found && n.mesh.SilentSince(id, asked.(time.Time))
 }
