@@ -30,7 +30,7 @@ const (
 
 const recordHead = 5 // kind and length
 
-var errFormat = errors.New("the journal has records that this release does not know: use a later release")
+var errFormat = errors.New("the journal has records that were written by a newer release: start that release")
 
 var errMalformed = fmt.Errorf("%w: a record is malformed", wal.ErrDamaged)
 

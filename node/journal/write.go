@@ -244,7 +244,9 @@ func (j *Journal) store(e *entry) error {
 	for _, p := range topics {
 		b = p.append(b)
 	}
-	if b = append(b, moves...); len(b) > 1 || j.failure.Load() != nil { // after a failure, an empty entry shows whether the disk works again
+	b = append(b, moves...)
+	hasRecords, probeDisk := len(b) > 1, j.failure.Load() != nil // after a failure, an empty entry shows whether the disk works again
+	if hasRecords || probeDisk {
 		if err := j.append(b); err != nil {
 			return err
 		}

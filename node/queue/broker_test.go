@@ -523,7 +523,7 @@ func nsqdDat(content string) func(*Options) {
 func TestFailedLoadOverwritesNothing(t *testing.T) {
 	for content, want := range map[string]string{
 		"half a file {": "invalid character",
-		`{"format":2,"topics":[{"name":"t","new":true}]}`: "use a newer release",
+		`{"format":2,"topics":[{"name":"t","new":true}]}`: "written by a newer release",
 	} {
 		o := testOptions(t)
 		nsqdDat(content)(o)

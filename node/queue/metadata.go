@@ -53,7 +53,7 @@ type metadata struct {
 	kick     chan struct{}
 	changes  atomic.Uint64
 
-	mu      sync.Mutex // held while writing
+	writing sync.Mutex // guards what follows
 	written uint64     // changes that the file is known to hold
 	sealed  bool       // no more writes, so that nsqd.dat does not follow a broker that is closing
 }
@@ -99,8 +99,8 @@ func (m *metadata) run(ctx context.Context, failed func(error)) {
 // persist returns when the file holds all changes made before the call.
 func (m *metadata) persist() error {
 	mine := m.changes.Load()
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	m.writing.Lock()
+	defer m.writing.Unlock()
 	if m.written >= mine || m.sealed {
 		return nil
 	}
@@ -109,8 +109,8 @@ func (m *metadata) persist() error {
 
 // seal writes a last time.
 func (m *metadata) seal() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	m.writing.Lock()
+	defer m.writing.Unlock()
 	if m.sealed {
 		return nil
 	}
@@ -157,7 +157,7 @@ func parseMetadata(content []byte) ([]metaTopic, error) {
 		return nil, err
 	}
 	if file.Format > metadataFormat {
-		return nil, fmt.Errorf("it has format %d, this release reads up to %d: use a newer release", file.Format, metadataFormat)
+		return nil, fmt.Errorf("it has format %d and was written by a newer release: start that release", file.Format)
 	}
 	return file.Topics, nil
 }

@@ -168,7 +168,7 @@ func TestNothingIsWrittenAfterClose(t *testing.T) {
 // TestPublishingDoesNotWaitForMetadata: while nsqd.dat is being written, topics are made and published to.
 func TestPublishingDoesNotWaitForMetadata(t *testing.T) {
 	b := loadBroker(t, testOptions(t))
-	b.metadata.mu.Lock() // as a writer in its fsync
+	b.metadata.writing.Lock() // as a writer in its fsync
 	topic := topicOf(t, b, "t")
 	c := channelOf(t, topic, "c")
 	publish(t, topic, "x")
@@ -176,7 +176,7 @@ func TestPublishingDoesNotWaitForMetadata(t *testing.T) {
 	if c.stats().Depth != 1 {
 		t.Error("not published")
 	}
-	b.metadata.mu.Unlock()
+	b.metadata.writing.Unlock()
 }
 
 func FuzzMetadata(f *testing.F) {
