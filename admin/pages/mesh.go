@@ -16,7 +16,7 @@ type mesh struct {
 type catalog struct {
 	Class, Verdict string
 	Trouble        string // shown at the top of the page if there is no quorum
-	MaxIndex       uint64 // the highest index on any node
+	MaxIndex       uint64 // the highest index that any node has applied
 }
 
 func (p *Pages) mesh(v *visit) error {
@@ -63,9 +63,9 @@ func catalogOf(m *admin.MeshView) catalog {
 	if r == nil {
 		return catalog{Verdict: "Raft is off: every node can create, delete and pause, and the latest change wins. Start a few nodes with --raft-bootstrap-expect to use raft."}
 	}
-	c := catalog{MaxIndex: r.CommitIndex}
+	c := catalog{MaxIndex: r.AppliedIndex}
 	for _, n := range m.RaftNodes {
-		c.MaxIndex = max(c.MaxIndex, n.CommitIndex, n.AppliedIndex)
+		c.MaxIndex = max(c.MaxIndex, n.AppliedIndex) // the commit index also counts reads, which no node applies
 	}
 	trouble, grave := admin.RaftProblem(r)
 	switch {

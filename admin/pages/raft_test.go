@@ -28,7 +28,7 @@ func TestMeshPageShowsCatalog(t *testing.T) {
 		"candidates that wait": {&api.Raft{Candidate: true, Role: "none", SnapshotAgeMs: -1, LastContactMs: -1}, []string{"Waiting for enough candidates", "n1 no group yet"},
 			[]string{"Quorum", `role="alert"`}},
 		"a healthy group": {group(func(*api.Raft) {}), []string{"n1 leads, and all 3 voters are alive.", "Quorum yes", "Voters 3 of 3 alive", "Group g1",
-			"Index 90, this node has applied 85", "n1 leader n1 85 5", "2 min ago", "n2 voter no member of the mesh runs this server"}, []string{`role="alert"`}},
+			"Index 85, this node has applied 85", "n1 leader n1 85 0", "2 min ago", "n2 voter no member of the mesh runs this server"}, []string{`role="alert"`}},
 		"a voter that is away": {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2].Alive = false }),
 			[]string{"n1 leads, and 2 of 3 voters are alive; seen: n1, n2; not seen: n3."}, []string{`role="alert"`}},
 		"a quorum that is lost": {group(func(r *api.Raft) {

@@ -104,6 +104,7 @@ func TestDeletesAndPausesGoThroughRaft(t *testing.T) {
 			waitFor(t, "the topic is gone everywhere", func() bool { return other.topic(topic).Name == "" })
 		}
 	}
+	post(t, nodes[0].lookupd("/topic/create?topic=last"), "") // reads follow a delete in the log, and those are not applied
 	want := nodes[0].raft().CommitIndex
 	waitFor(t, "all have applied the same", func() bool {
 		return !slices.ContainsFunc(nodes, func(p *process) bool { return p.raft().AppliedIndex < want })
