@@ -175,11 +175,30 @@ func TestDuplicateFromSourceIsRequeuedThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, f := withSource(t, testOptions(t))
 		s, _ := subscribe(t, c, 5, Terms{MsgTimeout: time.Minute})
-		f.inlet.Deliver(numbered(1, 1))
+		put(t, c, numbered(1, 1))
 		wantIDs(t, take(s), 1)
 		time.Sleep(20 * time.Second)
 		f.inlet.Deliver(numbered(1, 1))
 		wantIDs(t, take(s))
 		f.wantAnswers(Answer{ID: 1, Outcome: Requeued, Delay: 40 * time.Second})
+	})
+}
+
+func TestMessageThatIsLentAgainIsDeliveredAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, f := withSource(t, testOptions(t))
+		first, _ := subscribe(t, c, 1, Terms{})
+		f.inlet.Deliver(numbered(1, 1))
+		wantIDs(t, take(first), 1)
+		second, _ := subscribe(t, c, 1, Terms{})
+		f.inlet.Deliver(numbered(1, 1))
+		wantIDs(t, take(second), 1)
+		f.wantAnswers(Answer{ID: 1, Outcome: Superseded})
+		f.wantWanted(1) // the first consumer has room again
+
+		second.Close()
+		put(t, c, numbered(1, 1)) // as after a takeover by this node
+		wantIDs(t, take(first), 1)
+		f.wantAnswers(Answer{ID: 1, Outcome: Superseded})
 	})
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -59,6 +60,24 @@ func (c *Channel) timeOut(slot uint32, back []message.Message) []message.Message
 	m := &c.inFlight.slots[slot].message
 	c.counts.timeouts += uint64(own(m))
 	return c.endFlight(slot, TimedOut, c.retryDelay(m, 0), back)
+}
+
+// supersede ends the earlier delivery of a message that has come again, if its source has moved on, and reports whether it did. A relayed
+// copy must not wait for that delivery: its node has counted an attempt, and would count another for each try. c.mu is held.
+func (c *Channel) supersede(m *message.Message) bool {
+	first, slot := c.inFlight.get(m.ID)
+	holder, origin := first.consumer, first.message.Origin
+	switch {
+	case origin == message.FromRelay && (m.Origin == message.FromRelay || holder.closed):
+		c.endFlight(slot, Superseded, 0, nil)
+	case m.Origin == message.FromRelay && holder != c.dead && slices.Contains(c.inDoubt(), origin): // from the journal's next leader
+		c.tell(&first.message, Returned)
+		c.inFlight.remove(slot)
+	default:
+		return false
+	}
+	holder.roomChanged()
+	return true
 }
 
 // own returns 1 for a message of this node and 0 for a relayed one, which only its owner counts.

@@ -40,12 +40,13 @@ type Outcome uint8
 
 // Relays send these numbers to other nodes, up to Returned.
 const (
-	Finished Outcome = iota
-	Requeued         // by the consumer, or because the channel closes; it goes to the end of its queue
-	TimedOut         // the consumer did not answer
-	Touched          // the consumer needs more time
-	Returned         // no consumer got it, so this was no attempt; it keeps its place
-	Kept             // the channel still has its copy, in flight or deferred
+	Finished   Outcome = iota
+	Requeued           // by the consumer, or because the channel closes; it goes to the end of its queue
+	TimedOut           // the consumer did not answer
+	Touched            // the consumer needs more time
+	Returned           // no consumer got it, so this was no attempt; it keeps its place
+	Kept               // the channel still has its copy, in flight or deferred
+	Superseded         // a later delivery has taken its place, so the node that has lent it needs no answer
 )
 
 // Store is a Source whose messages belong to this node: the channel counts them and applies its policy to them. The disk queue gives a

@@ -198,8 +198,11 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			m.Due = wall + s.timeout
 		}
 		if !c.inFlight.add(m, s, now, deadline) {
-			c.deferDuplicate(*m, now)
-			continue
+			if !c.supersede(m) {
+				c.deferDuplicate(*m, now)
+				continue
+			}
+			c.inFlight.add(m, s, now, deadline)
 		}
 		c.tell(m, Kept)
 		if kept != i {

@@ -234,7 +234,11 @@ func (s *source) Answer(answers []queue.Answer) {
 			to.memory = nil
 		}
 		pullFollows := s.held > 0 && s.wanted > 0 && slices.Contains(s.offers, to.offer)
-		to.from.answer(to.number, answers[:n:n], !finished || !pullFollows)
+		run := answers[:n:n]
+		if !finished {
+			run = slices.DeleteFunc(run, func(a queue.Answer) bool { return a.Outcome == queue.Superseded })
+		}
+		to.from.answer(to.number, run, !finished || !pullFollows)
 		answers = answers[n:]
 	}
 	s.recycle()
