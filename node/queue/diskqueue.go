@@ -39,11 +39,11 @@ func (d *diskQueue) Scan() Scanner      { return d.Queue.Scan() }
 
 func (d *diskQueue) Take(n int) ([]message.Message, error) { return d.Queue.Take(nil, n) }
 
-func (d *diskQueue) Oldest() (Front, error) {
+func (d *diskQueue) Oldest(n int) (Front, error) {
 	if d.Depth() == 0 { // looking would open its files
 		return Front{}, nil
 	}
-	batch, remove, err := d.Peek(MoveMessages, MoveBytes)
+	batch, remove, err := d.Peek(n, MoveBytes)
 	return Front{batch, func(keep []message.Message) error {
 		if len(keep) > 0 {
 			if err := d.Put(keep); err != nil {

@@ -85,8 +85,8 @@ type Backlog interface {
 	// Scan reads the messages that are there now, and leaves them there.
 	Scan() Scanner
 
-	// Oldest returns the next batch, which is empty only if there is no message. Nothing may be delivered until it is removed.
-	Oldest() (Front, error)
+	// Oldest returns up to n of the next messages, and none only if there are none. Nothing may be delivered until they are removed.
+	Oldest(n int) (Front, error)
 
 	// Empty drops all messages.
 	Empty() error
@@ -129,7 +129,7 @@ const (
 // oldestIn returns the front of the first backlog that has messages.
 func oldestIn[B Backlog](all []B) (Front, error) {
 	for _, b := range all {
-		if f, err := b.Oldest(); err != nil || len(f.Messages) > 0 {
+		if f, err := b.Oldest(MoveMessages); err != nil || len(f.Messages) > 0 {
 			return f, err
 		}
 	}

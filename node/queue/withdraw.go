@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -24,20 +25,21 @@ type Withdrawal struct {
 
 // withdrawal is the state of a running Withdraw.
 type withdrawal struct {
-	wants func(*message.Message) bool
-	send  func([]message.Message) error
-	limit int // 0 is no limit
-	done  int
+	wants  func(*message.Message) bool
+	send   func([]message.Message) error
+	limit  int  // 0 is no limit
+	choosy bool // it may leave waiting messages
+	done   int
 }
 
 // Withdraw moves waiting messages of a channel or, without one, those in the topic queue, or drops them. It returns how many.
-// Messages in a disk queue or a topic's journal that stay while later ones leave go to the end of the queue.
+// The others keep their order, within the limits of takeFrom.
 func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error) {
 	q, ids := &t.queue.waitingQueue, idSet(o.IDs)
 	if c != nil {
 		q = &c.waitingQueue
 	}
-	w := withdrawal{limit: len(ids), send: func([]message.Message) error { return nil }}
+	w := withdrawal{limit: len(ids), choosy: len(ids) > 0 || o.Back, send: sendNowhere}
 	began := time.Now().UnixNano()
 	w.wants = func(m *message.Message) bool {
 		waits := q.isOfTopic() || m.Due <= began // stores have deferred messages among the others
@@ -129,9 +131,14 @@ func (t *Topic) withdraw(w *withdrawal) error {
 	t.AwaitPublishers()
 	t.queue.finishCopy()
 	err := t.queue.withdraw(w)
-	for _, s := range t.route.Load().streams {
-		if err == nil {
-			err = w.takeFrom(s)
+	r := t.route.Load()
+	for _, s := range r.streams {
+		switch {
+		case err != nil:
+		case w.choosy && r.policy != nil && !r.policy.Key.IsZero():
+			err = t.takeInOrder(w, s)
+		default:
+			err = w.takeFrom(s, maxRotated)
 		}
 	}
 	return err
@@ -149,7 +156,7 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 		if _, lends := s.Store.(Lender); err == nil && lends {
 			err = q.withdrawLent(w, s)
 		} else if err == nil {
-			err = w.takeFrom(s)
+			err = w.takeFrom(s, maxRotated)
 		}
 	}
 	return err
@@ -187,7 +194,12 @@ func (q *waitingQueue) withdrawParked(w *withdrawal) error {
 			q.tellAll(append(q.lanes.extract(wasSent), q.memory.extract(wasSent)...), Finished)
 		}
 	}()
-	for next := q.scanParked(); !w.complete(); {
+	return w.sendFrom(q.scanParked(), func(m *message.Message) { sent[idOf(m)] = true })
+}
+
+// sendFrom sends the wanted messages of a scan, and calls sent for each. The caller removes them.
+func (w *withdrawal) sendFrom(next Scanner, sent func(*message.Message)) error {
+	for !w.complete() {
 		batch, err := next()
 		if err != nil || len(batch) == 0 {
 			return err
@@ -199,7 +211,7 @@ func (q *waitingQueue) withdrawParked(w *withdrawal) error {
 			return err
 		}
 		for i := range batch {
-			sent[idOf(&batch[i])] = true
+			sent(&batch[i])
 		}
 		w.done += len(batch)
 	}
@@ -246,17 +258,25 @@ func (q *waitingQueue) withdrawLent(w *withdrawal, s store) error {
 
 func (w *withdrawal) complete() bool { return w.limit > 0 && w.done >= w.limit }
 
-// takeFrom sends the wanted messages that a backlog has now. It counts them first, so that the messages behind the last one stay in place.
-func (w *withdrawal) takeFrom(b Backlog) error {
+// maxRotated is the largest backlog that is written again to keep its order. As many messages stay in memory by default.
+const maxRotated = 10_000
+
+// takeFrom sends the wanted messages that a backlog has now. Only its front can be removed, so the others among them go to the end. The
+// rest follows them, which restores the order, if the backlog has no more than rotate messages.
+func (w *withdrawal) takeFrom(b Backlog, rotate int64) error {
 	counts := b.Count()
-	unseen := counts.Waiting + counts.Deferred
-	if unseen == 0 || w.complete() {
+	all := counts.Waiting + counts.Deferred
+	if all == 0 || w.complete() {
 		return nil
 	}
 	left, err := w.countIn(b.Scan())
-	for err == nil && left > 0 && unseen > 0 {
+	for unseen, rotating := all, false; err == nil && unseen > 0 && (left > 0 || rotating); {
+		n := min(unseen, MoveMessages)
+		if unseen == all { // so that taking the first few moves no others
+			n = min(n, int64(left))
+		}
 		var f Front
-		if f, err = b.Oldest(); err != nil || len(f.Messages) == 0 {
+		if f, err = b.Oldest(int(n)); err != nil || len(f.Messages) == 0 {
 			break
 		}
 		wanted, rest := split(f.Messages, w.wants)
@@ -268,10 +288,27 @@ func (w *withdrawal) takeFrom(b Backlog) error {
 		}
 		if err == nil {
 			w.done, left, unseen = w.done+len(wanted), left-len(wanted), unseen-int64(len(f.Messages))
+			rotating = rotating || len(rest) > 0 && all <= rotate
 		}
 	}
 	return err
 }
+
+// takeInOrder is takeFrom for a topic with keys, whose order has to hold however long that takes. Publishers wait while the backlog is
+// rotated. The wanted messages are sent before that, because sending is publishing.
+func (t *Topic) takeInOrder(w *withdrawal, s Stream) error {
+	sent := map[message.ID]bool{}
+	err := w.sendFrom(s.Scan(), func(m *message.Message) { sent[m.ID] = true })
+	if len(sent) == 0 {
+		return err
+	}
+	t.publishing.Lock()
+	defer t.publishing.Unlock()
+	removal := withdrawal{limit: len(sent), wants: func(m *message.Message) bool { return sent[m.ID] }, send: sendNowhere}
+	return errors.Join(err, removal.takeFrom(s, math.MaxInt64))
+}
+
+func sendNowhere([]message.Message) error { return nil }
 
 // countIn counts the wanted messages of a scan.
 func (w *withdrawal) countIn(next Scanner) (n int, err error) {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -181,7 +182,7 @@ func TestMessagesAreWithdrawnByIDWhereverTheyWait(t *testing.T) {
 				} {
 					_, c := durableChannel(t, b, topic, "billing")
 					_, got := consumeBodies(t, c, len(want))
-					if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) || c.Depth() != 0 {
+					if !slices.Equal(got, want) || c.Depth() != 0 {
 						t.Errorf("topic %s has %q and %d more, want %q", topic, got, c.Depth(), want)
 					}
 				}
@@ -315,4 +316,27 @@ func TestDeferredMessagesArePeekedBehindABacklog(t *testing.T) {
 			t.Errorf("got %+v of %d, want the two of three that are due first", got, total)
 		}
 	})
+}
+
+func TestTopicWithKeysKeepsItsOrderWhenOneMessageIsDropped(t *testing.T) {
+	const backlog, later = 12_000, 300
+	key, err := field.Parse("topic")
+	must(t, err)
+	b := durableBroker(t, t.TempDir(), policy.Limits{Durability: policy.OnDisk, Key: key})
+	tp, all := topicOf(t, b, "orders"), numbered(backlog+later)
+	must(t, tp.Put(all[:backlog]))
+	published := make(chan error)
+	go func() {
+		var err error
+		for i := backlog; i < len(all) && err == nil; i++ {
+			err = tp.Put(all[i : i+1])
+		}
+		published <- err
+	}()
+	n, err := b.Withdraw(tp, nil, queue.Withdrawal{IDs: []message.ID{all[2].ID}})
+	must(t, errors.Join(err, <-published))
+	left, _, _ := tp.Peek(len(all))
+	if want := slices.Delete(all, 2, 3); n != 1 || !slices.EqualFunc(left, want, func(a queue.Peeked, b message.Message) bool { return a.ID == b.ID }) {
+		t.Errorf("dropped %d messages and left %d, want 1, and %d in the order of publishing", n, len(left), len(want))
+	}
 }

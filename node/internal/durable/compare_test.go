@@ -95,7 +95,7 @@ var actions = []action{
 	{"move in flight", 1, false, func(p *player) any { return fmt.Sprint(p.channel().Move(queue.Reclaim{}, "dead")) }},
 	{"withdraw from topic", 1, false, func(p *player) any { return p.withdraw(nil) }},
 	{"withdraw from channel", 1, false, func(p *player) any { return p.withdraw(p.channel()) }},
-	{"withdraw one", 2, true, (*player).withdrawOne},
+	{"withdraw one", 2, false, (*player).withdrawOne},
 	{"send back", 2, true, func(p *player) any {
 		return fmt.Sprint(p.Withdraw(topicOf(p.t, p.testBroker, "dead"), nil, queue.Withdrawal{Back: true}))
 	}},

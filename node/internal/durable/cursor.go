@@ -76,8 +76,8 @@ func (c *cursor) update(run []queue.Answer) {
 	}
 }
 
-func (c *cursor) Oldest() (queue.Front, error) {
-	batch, drop, err := c.Cursor.Oldest(queue.MoveMessages)
+func (c *cursor) Oldest(n int) (queue.Front, error) {
+	batch, drop, err := c.Cursor.Oldest(n)
 	return queue.Front{Messages: batch, Remove: func([]message.Message) error { drop(); return nil }}, err
 }
 
