@@ -9,6 +9,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -76,6 +77,7 @@ func (n *Node) Copy(topic, channel string) bool {
 	if n.findHere(topic, channel) == nil {
 		return true
 	}
+	n.broker.AwaitSync() // without the lock, which the first sync needs
 	n.missing.copying.Lock()
 	defer n.missing.copying.Unlock()
 	defer n.registry.Inherit(topic)()
@@ -113,7 +115,25 @@ func (n *Node) copyChannelsOfHome(t *queue.Topic) {
 	if homeOf(t.Policy()).IsZero() {
 		return
 	}
-	for _, channel := range n.registry.Channels(t.Name()) {
+	n.copyChannels(t, n.registry.Channels(t.Name()))
+}
+
+// CopyCreatedChannels gives this node's topics the channels that were created for the whole mesh. It is for a start: the commands and
+// pages create a channel on each node too, but could not reach this one while it was down.
+func (n *Node) CopyCreatedChannels() {
+	for _, t := range n.broker.Topics() {
+		var created []string
+		for _, i := range n.registry.IntentsOf(t.Name()) {
+			if i.Kind == registry.Create && i.Channel != "" && !names.Ephemeral(i.Channel) {
+				created = append(created, i.Channel)
+			}
+		}
+		n.copyChannels(t, created)
+	}
+}
+
+func (n *Node) copyChannels(t *queue.Topic, channels []string) {
+	for _, channel := range channels {
 		if err := n.copyChannel(t, channel); err != nil && !errors.Is(err, queue.ErrExiting) && !errors.Is(err, errChannelDeleted) {
 			if repeated, ok := n.logLimit.Allow("copy " + t.Name()); ok {
 				n.o.Log.Warn("failed to create a channel that other nodes have", "topic", t.Name(), "channel", channel, "err", err, "repeated", repeated)

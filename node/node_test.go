@@ -359,6 +359,22 @@ func TestAPauseHoldsOnTheNeighboursWhenItReturns(t *testing.T) {
 	}
 }
 
+func TestANodeThatStartsGetsTheChannelsThatWereCreatedForAll(t *testing.T) {
+	a, away := newNode(t, 1), newNode(t, 2)
+	away.channel(t, "t", "old")
+	a.channel(t, "t", "only-there")
+	for _, topic := range []string{"t", "unused"} {
+		if err := a.Lookup().CreateChannel(t.Context(), topic, "new"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	syncRegistries(t, a, away)
+	away.CopyCreatedChannels()
+	if away.findHere("t", "new") != nil || away.findHere("t", "only-there") == nil || away.findHere("unused", "") == nil {
+		t.Errorf("got %+v, want only the channel new of topic t added", away.broker.Stats("", ""))
+	}
+}
+
 // A takeover or a consumer can be quicker than the loop that applies intents, and a message that has left its topic does not return.
 func TestQueuesArePausedFromTheirCreation(t *testing.T) {
 	a, late := newNode(t, 1), newNode(t, 2)

@@ -89,6 +89,7 @@ func (s *Server) firstSync(ctx context.Context) error {
 		return err
 	}
 	s.node.ApplyRegistry()
+	s.node.CopyCreatedChannels()
 	s.broker.SetJoining(false)
 	s.registry.Advertise()
 	s.markSynced()
