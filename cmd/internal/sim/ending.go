@@ -66,7 +66,7 @@ func (w *world) consumeAll(Step) {
 			w.pause(stepf("unpause node=%d topic=%s channel=%s", w.running()[0].number, topic, channel))
 		}
 	}
-	began, allowed := time.Now(), patience+w.timeAtMaxRate()
+	began, allowed := time.Now(), patience+w.timeAtLimits()
 	for shown := began; ; { // when the queues last showed a message
 		time.Sleep(model.Settle)
 		var owed []string
@@ -86,13 +86,17 @@ func (w *world) consumeAll(Step) {
 	}
 }
 
-// timeAtMaxRate returns how long the script's lowest max-rate lets a backlog take, if one node has it all and only its share of that rate.
-func (w *world) timeAtMaxRate() (longest time.Duration) {
+// timeAtLimits returns how long the script's policies let a backlog take. One node may have it all, and only its share of max-rate. With
+// one key or one message in flight, each takes two round trips: to the consumer, and to the replicas or a relay.
+func (w *world) timeAtLimits() (longest time.Duration) {
 	var messages int
 	w.tell(func(*model.Model) { messages = w.published })
 	for _, s := range w.script {
 		if rate, err := strconv.Atoi(strings.TrimSuffix(s.text("max-rate", ""), "/s")); err == nil && rate > 0 {
 			longest = max(longest, time.Duration(messages*len(w.nodes))*time.Second/time.Duration(rate))
+		}
+		if s.text("key", "") == "topic" || s.text("max-in-flight", "") == "1" {
+			longest = max(longest, time.Duration(messages)*4*w.script[0].duration("delay", 0))
 		}
 	}
 	return longest
