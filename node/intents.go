@@ -327,8 +327,8 @@ func (l Lookup) CreateTopic(ctx context.Context, topic string) error {
 	return l.CreateChannel(ctx, topic, "")
 }
 
-// CreateChannel makes a channel and its topic known on every node: one that creates the topic later creates the channel with it. If the
-// topic has a home, the nodes that have the topic create the channel before this returns.
+// CreateChannel makes a channel and its topic known on every node: one that creates the topic later creates the channel with it. The
+// nodes that have the topic create the channel before this returns.
 func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error {
 	if err := l.checkLimits(topic, channel); err != nil {
 		return err
@@ -336,7 +336,9 @@ func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error 
 	if err := l.n.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel}); err != nil || channel == "" {
 		return err
 	}
-	l.n.spread(topic, channel)
+	if !names.Ephemeral(channel) {
+		l.n.o.Neighbours.Spread(topic, channel)
+	}
 	l.n.Adopt(ctx, topic, channel)
 	return nil
 }

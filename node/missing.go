@@ -118,18 +118,22 @@ func (n *Node) copyChannelsOfHome(t *queue.Topic) {
 	n.copyChannels(t, n.registry.Channels(t.Name()))
 }
 
-// CopyCreatedChannels gives this node's topics the channels that were created for the whole mesh. It is for a start: the commands and
-// pages create a channel on each node too, but could not reach this one while it was down.
+// CopyCreatedChannels gives this node's topics the channels that were created for the whole mesh. It is for a start, because nobody
+// could call Adopt while the node was down.
 func (n *Node) CopyCreatedChannels() {
 	for _, t := range n.broker.Topics() {
-		var created []string
-		for _, i := range n.registry.IntentsOf(t.Name()) {
-			if i.Kind == registry.Create && i.Channel != "" && !names.Ephemeral(i.Channel) {
-				created = append(created, i.Channel)
-			}
-		}
-		n.copyChannels(t, created)
+		n.copyChannels(t, n.createdChannels(t.Name()))
 	}
+}
+
+// createdChannels returns the lasting channels of a topic that were created for the whole mesh, on a lookup port.
+func (n *Node) createdChannels(topic string) (all []string) {
+	for _, i := range n.registry.IntentsOf(topic) {
+		if i.Kind == registry.Create && i.Channel != "" && !names.Ephemeral(i.Channel) {
+			all = append(all, i.Channel)
+		}
+	}
+	return all
 }
 
 func (n *Node) copyChannels(t *queue.Topic, channels []string) {
@@ -142,13 +146,21 @@ func (n *Node) copyChannels(t *queue.Topic, channels []string) {
 	}
 }
 
-// Adopt does for a new channel at once what RunMissing would do in a moment.
+// Adopt gives a topic of this node a new channel at once, if that was created for the whole mesh or the topic has a home.
 func (n *Node) Adopt(ctx context.Context, topic, channel string) {
 	if n.find(ctx, topic, channel) != nil { // it waits for the catalog
 		return
 	}
-	if t := n.broker.FindTopic(topic); t != nil {
-		n.copyChannelsOfHome(t)
+	t := n.broker.FindTopic(topic)
+	if t == nil {
+		return
+	}
+	if n.copyChannelsOfHome(t); t.FindChannel(channel) != nil {
+		return
+	}
+	isForAll := func() bool { return slices.Contains(n.createdChannels(topic), channel) }
+	if isForAll() || n.inCatalog(topic, channel) && n.o.Catalog.ReadBarrier(ctx) == nil && isForAll() {
+		n.copyChannels(t, []string{channel})
 	}
 }
 

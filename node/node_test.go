@@ -375,6 +375,17 @@ func TestANodeThatStartsGetsTheChannelsThatWereCreatedForAll(t *testing.T) {
 	}
 }
 
+func TestAChannelThatIsCreatedForAllReachesTheNodesThatHaveItsTopic(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	a.neighbour = b
+	a.channel(t, "t", "old")
+	b.channel(t, "t", "old")
+	must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
+	if here, there := a.findHere("t", "new"), b.findHere("t", "new"); here != nil || there != nil {
+		t.Errorf("got %v here and %v on the other node, want the channel on both", here, there)
+	}
+}
+
 // A takeover or a consumer can be quicker than the loop that applies intents, and a message that has left its topic does not return.
 func TestQueuesArePausedFromTheirCreation(t *testing.T) {
 	a, late := newNode(t, 1), newNode(t, 2)
