@@ -165,7 +165,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		}
 		switch {
 		case limit > 1:
-		case o.must && other.surelyStored() && other.precedes(msg):
+		case o.must && other.surelyStored() && other.precedes(msg) && m.outOfOperatorsReach(other, o):
 			broken("key-order", "%s has its key, came first and is not finished", other)
 		case msg.topic.channel(c.Channel).replaying > 0: // the other one may have been delivered before the channel moved
 		case o.turn.delivered && (d.must || before.finished && !before.late && !m.crossedFIN(c, before, attempts)) && msg.precedes(other):
@@ -186,7 +186,7 @@ func (m *Model) crossedFIN(c Consumer, before turn, attempts int) bool {
 
 // holds reports whether a delivery surely takes one of the places of its key now. Only an answer, the timeout or an operator frees it.
 func (m *Model) holds(msg *message, d *debt, t turn) bool {
-	return t.held && !t.late && d.must && !msg.shifted && m.now() < t.sent+m.timeout && m.operating == 0 && m.operated <= t.sent
+	return t.held && !t.late && d.must && !msg.shifted && m.now() < t.sent+m.timeout && len(m.operating) == 0 && m.operated <= t.sent
 }
 
 // answered records a FIN or a REQ.

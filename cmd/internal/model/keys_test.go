@@ -62,6 +62,11 @@ func TestTheModelObjectsToKeysOutOfTurn(t *testing.T) {
 			s.handle(second, 1)
 			s.Delivered(billing, first, 1)
 		}},
+		{"emptying may take a message that is published during its call", "key-order", ordered, func(s *story, wrong bool) {
+			s.Empty("orders", either(wrong, "audit", "billing"))
+			s.send("a", "", OK)
+			s.Delivered(billing, s.send("a", "", OK), 1)
+		}},
 		{"a delivery that has timed out may arrive late", "key-order", ordered, func(s *story, wrong bool) {
 			s.Fault("cut", true)
 			first, second := s.send("a", "", OK), s.send("a", "", OK)

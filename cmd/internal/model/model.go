@@ -59,7 +59,7 @@ type Model struct {
 	changes  []*change
 	stirred  bool // something other than a message may have happened since advance last ran
 
-	operating int           // calls of operators that are under way
+	operating []*func()     // the effects of operators' calls that are under way
 	operated  time.Duration // when the last one ended
 
 	topics   map[string]*topic

@@ -12,12 +12,21 @@ import (
 func (m *Model) during(effect func()) func(Outcome) {
 	m.advance()
 	effect()
-	m.operating++
+	m.operating = append(m.operating, &effect)
 	return func(Outcome) {
 		m.advance()
 		effect()
-		m.operating, m.operated = m.operating-1, m.now()
+		m.operating, m.operated = slices.DeleteFunc(m.operating, func(e *func()) bool { return e == &effect }), m.now()
 	}
+}
+
+// outOfOperatorsReach reports whether a debt is still in its channel, whatever the calls under way have done by now. They may have reached
+// a message that was published after they began.
+func (m *Model) outOfOperatorsReach(msg *message, d *debt) bool {
+	for _, effect := range m.operating {
+		(*effect)()
+	}
+	return d.must && !msg.movable
 }
 
 // Drop drops waiting messages. In a channel, the deferred ones stay.

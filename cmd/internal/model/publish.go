@@ -186,7 +186,7 @@ func (m *Model) weaken(msg *message) {
 			there := m.sureFor(c, msg) && !m.deleting(&c.name)
 			d.must = d.must && there
 			d.exact = d.exact && d.must && steady && onePolicy && !held && predictable && !m.deleting(&t.name)
-			if m.operating > 0 { // the operator's call may reach it
+			if len(m.operating) > 0 { // the operator's call may reach it
 				d.exact = false
 			}
 			if c.served > 0 && m.now()-c.served < transit { // the node may deliver it to a consumer that has just left
