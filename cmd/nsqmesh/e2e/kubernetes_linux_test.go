@@ -265,7 +265,9 @@ func (c *kubernetes) uninstall(run func() string) {
 	if err := consumer.ConnectToNSQD(c.service(4150)); err != nil {
 		c.t.Fatal(err)
 	}
-	defer func() { c.t.Logf("the first orders that did not come: billing %v, audit %v", c.consumed.missing(), kept.missing()) }()
+	defer func() {
+		c.t.Logf("the first orders that did not come: billing %v, audit %v", c.consumed.missing(), kept.missing())
+	}()
 	for _, got := range []*tally{c.consumed, kept} {
 		waitLong(c.t, fmt.Sprint("all ", c.acked, " orders"), func() bool { return slices.Min(append(got.missing(), maxOrders)) >= c.acked })
 	}
