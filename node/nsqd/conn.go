@@ -61,7 +61,7 @@ func newConn(s *Server, raw net.Conn) *conn {
 	if c.in.waiter == nil {
 		c.in.buf = &buffer{make([]byte, ownBuffer)}
 	}
-	c.consumer.out = &c.out
+	c.consumer.out, c.consumer.socket, c.consumer.lastRun = &c.out, c.in.waiter, time.Now()
 	host := remoteHost(raw)
 	c.info = ClientStats{Client: api.Client{
 		ClientID: host, Hostname: host, Version: "V2", RemoteAddress: raw.RemoteAddr().String(), Connected: time.Now().Unix(),

@@ -23,9 +23,11 @@ import (
 type consumer struct {
 	sub    *queue.Subscription // nil before SUB
 	out    *writer
+	socket *waiter                // may be nil
 	refuse func(i int, err error) // appends the error frame for the ith gathered id
 
 	responding, wakePending atomic.Bool
+	lastRun                 time.Time // when the second goroutine last began; only that uses it
 
 	mu         sync.Mutex // guards what follows
 	running    bool       // the second goroutine exists
@@ -81,6 +83,9 @@ func (s *consumer) Wake() {
 
 // run is the second goroutine.
 func (s *consumer) run() {
+	if s.hasLeft() {
+		return // running stays set, and the connection's goroutine ends the subscription, which wakes the next consumer
+	}
 	for {
 		s.mu.Lock()
 		s.running = s.woken && !s.ended
@@ -92,6 +97,17 @@ func (s *consumer) run() {
 		}
 		s.deliver(math.MaxInt)
 	}
+}
+
+// idleTime is the pause in deliveries after which a system call is no burden.
+const idleTime = 100 * time.Millisecond
+
+// hasLeft reports whether an idle client has closed its connection. On a busy machine a later publish or replay can overtake the
+// goroutine that reads the end, and those messages would be in flight to nobody until their timeout.
+func (s *consumer) hasLeft() bool {
+	before := s.lastRun
+	s.lastRun = time.Now()
+	return s.socket != nil && s.lastRun.Sub(before) >= idleTime && s.socket.isAtEnd()
 }
 
 // end stops deliveries for good.

@@ -12,3 +12,5 @@ func newWaiter(net.Conn) *waiter { return nil }
 func (*waiter) wait(int) (*buffer, int, error) { panic("nsqd: no waiter on this system") }
 
 func (*waiter) wakeForAnyInput() {}
+
+func (*waiter) isAtEnd() bool { return false }

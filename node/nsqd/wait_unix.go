@@ -94,3 +94,12 @@ func setLowWater(fd uintptr, bytes int) error {
 func (w *waiter) wakeForAnyInput() {
 	_ = w.socket.Control(func(fd uintptr) { _ = setLowWater(fd, 1) }) // if the socket is closed, the next read says so
 }
+
+// isAtEnd reports whether the client has closed the connection, and all its input has been read. Any goroutine may call it.
+func (w *waiter) isAtEnd() (end bool) {
+	_ = w.socket.Control(func(fd uintptr) { // if the socket is closed here, the next write says so
+		n, _, err := syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
+		end = n == 0 && err == nil
+	})
+	return end
+}
