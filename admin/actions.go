@@ -335,7 +335,7 @@ func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]Node
 		return known, nil
 	}
 	all, err := a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
-		err := a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
+		err := a.nsqd(m).post(ctx, act.requestURI("scope", "mesh"), nil, nil)
 		if !unknown && hasStatus(err, http.StatusNotFound) { // the propagated delete arrived first
 			return nil
 		}
@@ -364,7 +364,7 @@ func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]N
 		}
 		topic := Action{Kind: DeleteTopic, Topic: act.Topic}
 		r.Text = "tombstoned, and the topic deleted"
-		return a.nsqd(m).post(ctx, topic.requestURI(), nil, nil)
+		return a.nsqd(m).post(ctx, topic.requestURI("scope", "local"), nil, nil)
 	}), nil
 }
 

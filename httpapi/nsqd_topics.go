@@ -13,7 +13,7 @@ import (
 func (a *Nsqd) addTopics(r *router) {
 	m := a.Metadata
 	r.api("POST", "/topic/create", ofTopic(access.Manage), onTopic(errInvalidTopic, m.CreateTopic))
-	r.api("POST", "/topic/delete", ofTopic(access.Manage), onTopic(nil, m.DeleteTopic))
+	r.api("POST", "/topic/delete", ofTopic(access.Manage), localForStockTools(onTopic(nil, m.DeleteTopic)))
 	r.api("POST", "/topic/empty", ofTopic(access.Manage), onTopic(errInvalidTopic, func(ctx context.Context, topic string) error {
 		return m.Empty(ctx, topic, "")
 	}))
@@ -37,6 +37,7 @@ func (a *Nsqd) addTopics(r *router) {
 func onTopic(invalid error, act func(ctx context.Context, topic string) error) handler {
 	return func(req *http.Request, q *params) (any, error) {
 		topic := q.topic(invalid)
+		q.checkScope()
 		if q.err != nil {
 			return nil, q.err
 		}
@@ -47,6 +48,7 @@ func onTopic(invalid error, act func(ctx context.Context, topic string) error) h
 func onChannel(act func(ctx context.Context, topic, channel string) error) handler {
 	return func(req *http.Request, q *params) (any, error) {
 		topic, channel := q.channel()
+		q.checkScope()
 		if q.err != nil {
 			return nil, q.err
 		}
@@ -54,12 +56,35 @@ func onChannel(act func(ctx context.Context, topic, channel string) error) handl
 	}
 }
 
-// scope returns a context for the whole mesh, or for this node alone if the request has scope=local.
+// scope returns a context with the scope that the request states, if any.
 func scope(ctx context.Context, q *params) context.Context {
-	if q.Get("scope") == "local" {
+	switch q.Get("scope") {
+	case "local":
 		return node.Alone(ctx)
+	case "mesh":
+		return node.Everywhere(ctx)
 	}
 	return ctx
+}
+
+var errInvalidScope = &apiError{http.StatusBadRequest, "INVALID_SCOPE: scope must be local or mesh"}
+
+// checkScope keeps a misspelt scope=local from changing the whole mesh.
+func (p *params) checkScope() {
+	if s := p.Get("scope"); s != "" && s != "local" && s != "mesh" {
+		p.fail(errInvalidScope)
+	}
+}
+
+// localForStockTools makes this node the default scope for stock nsqadmin, which is known by its Accept header. It visits every nsqd that
+// it means, and deletes a topic on a single one even if the tombstone before has failed.
+func localForStockTools(next handler) handler {
+	return func(req *http.Request, q *params) (any, error) {
+		if strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq") {
+			req = req.WithContext(node.Alone(req.Context()))
+		}
+		return next(req, q)
+	}
 }
 
 // findTopic returns the local topic that a request names, or records an error in q.

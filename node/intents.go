@@ -25,13 +25,6 @@ type Catalog interface {
 	ReadBarrier(ctx context.Context) error
 }
 
-type aloneKey struct{}
-
-// Alone returns a context for a change on this node only, as on a stock nsqd.
-func Alone(ctx context.Context) context.Context { return context.WithValue(ctx, aloneKey{}, true) }
-
-func isAlone(ctx context.Context) bool { return ctx.Value(aloneKey{}) != nil }
-
 // CreateTopic creates a topic on this node. Lookups know it when this returns.
 func (n *Node) CreateTopic(_ context.Context, topic string) error {
 	_, err := n.broker.Topic(topic)
@@ -61,15 +54,6 @@ func (n *Node) spread(topic, channel string) {
 	if !names.Ephemeral(channel) && (!n.Policies().For(topic).Home.IsZero() || n.registry.RecentlyDeleted(topic)) {
 		n.o.Neighbours.Spread(topic, channel)
 	}
-}
-
-// DeleteTopic deletes a topic on every node, whether or not this one has it. On a node that is tombstoned for the topic it
-// deletes only that node's own: nsqadmin's tombstone button means that.
-func (n *Node) DeleteTopic(ctx context.Context, topic string) error {
-	if n.registry.Tombstoned(topic) {
-		ctx = Alone(ctx)
-	}
-	return n.delete(ctx, registry.Intent{Topic: topic, ByNsqd: true})
 }
 
 // DeleteChannel deletes a channel on every node.
@@ -109,8 +93,12 @@ func (n *Node) Obey(ctx context.Context, topic string) error {
 // delete applies to the whole mesh, and the others succeed as well. Only a second one on the same port returns "not found", as on
 // stock. While a live node does not answer, this one cannot tell a repetition from the delete of a name that is back.
 func (n *Node) delete(ctx context.Context, i registry.Intent) error {
+	return n.deleteKnown(ctx, i, n.catchUp(ctx, i.Topic))
+}
+
+// deleteKnown is delete for a caller that has caught up. silent is the error of that.
+func (n *Node) deleteKnown(ctx context.Context, i registry.Intent, silent error) error {
 	i.Kind = registry.Delete
-	silent := n.catchUp(ctx, i.Topic)
 	notFound := n.find(ctx, i.Topic, i.Channel)
 	if notFound == nil {
 		return n.change(ctx, i)
@@ -183,10 +171,13 @@ func (n *Node) inCatalog(topic, channel string) bool {
 // returns, and a delete or a pause also on the others that answer.
 func (n *Node) change(ctx context.Context, i registry.Intent) error {
 	var err error
-	if n.inCatalog(i.Topic, i.Channel) && !isAlone(ctx) {
+	switch {
+	case isAlone(ctx):
+		err = n.applyAlone(i)
+	case n.inCatalog(i.Topic, i.Channel):
 		err = n.commit(ctx, i)
-	} else {
-		err = n.gossip(ctx, i)
+	default:
+		err = n.gossip(i)
 	}
 	if err == nil && i.Kind == registry.Pause { // persist both, or the older intent would undo the pause after a crash
 		err = errors.Join(n.broker.Persist(), n.registry.Persist())
@@ -209,12 +200,9 @@ func (n *Node) commit(ctx context.Context, i registry.Intent) error {
 	return nil
 }
 
-func (n *Node) gossip(ctx context.Context, i registry.Intent) error {
+func (n *Node) gossip(i registry.Intent) error {
 	n.applying.Lock()
 	defer n.applying.Unlock()
-	if isAlone(ctx) {
-		return n.apply(i)
-	}
 	n.updateRegistry(i.Topic) // as above
 	n.registry.Intend(i)
 	if err := n.apply(i); !errors.Is(err, queue.ErrTopicNotFound) && !errors.Is(err, queue.ErrChannelNotFound) {
@@ -366,8 +354,12 @@ func (l Lookup) DeleteChannel(ctx context.Context, topic, channel string) error 
 	return l.n.delete(ctx, registry.Intent{Topic: topic, Channel: channel})
 }
 
-// TombstoneProducer hides a producer from the lookups of a topic for a while.
-func (l Lookup) TombstoneProducer(topic, node string) { l.n.registry.TombstoneProducer(topic, node) }
+// TombstoneProducer hides a producer from the lookups of a topic for a while. The nodes that answer know that when it returns.
+func (l Lookup) TombstoneProducer(topic, node string) {
+	_ = l.n.o.Neighbours.CatchUp(topic) // a tombstone is for one registration, which may be on its way
+	l.n.registry.TombstoneProducer(topic, node)
+	l.n.o.Neighbours.Tell(topic)
+}
 
 // UntombstoneProducer removes a producer's tombstone for a topic.
 func (l Lookup) UntombstoneProducer(topic, node string) {

@@ -31,6 +31,9 @@ type Options struct {
 	// Known returns the channels that stock nsqlookupds know for a topic. Nil is none.
 	Known func(ctx context.Context, topic string) []string
 
+	// Tombstoned reports whether a stock nsqlookupd hides this node from the lookups of a topic. Nil is never.
+	Tombstoned func(ctx context.Context, topic string) bool
+
 	Neighbours Neighbours
 
 	// Catalog decides on creates, deletes and pauses while there is one. Nil is gossip alone.

@@ -38,7 +38,7 @@ var allowedImports = map[string][]string{
 	"node":            {"node/internal/durable", "node/internal/search", "node/journal", "httpapi/api", "node/message", "node/nsqd", "node/lookupd", "node/queue", "node/relay", "node/registry", "node/policy", "node/names", "node/backup"},
 	"node/relay":      {"node/message", "node/queue", "node/names", "node/seeded"},
 	"node/nsqd":       {"node/policy", "node/access", "httpapi/api", "node/message", "node/queue", "node/names", "node/tcpserver"},
-	"node/lookupd":    {"node/registry", "node/names", "node/tcpserver"},
+	"node/lookupd":    {"httpapi/api", "node/registry", "node/names", "node/tcpserver"},
 	"node/tcpserver":  {},
 	"node/statsd":     {"httpapi/api", "node/names"},
 	"node/history":    {"httpapi/api", "node/queue", "node/names", "node/files"},

@@ -101,7 +101,7 @@ func (s *Server) startNode() error {
 	s.registrar.SetPeers(o.LookupdTCPAddresses)
 	s.node = node.New(node.Options{
 		Queues: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
-		Known: s.registrar.Channels, Neighbours: &neighbours{Server: s}, Catalog: s.catalog,
+		Known: s.registrar.Channels, Tombstoned: s.registrar.Tombstoned, Neighbours: &neighbours{Server: s}, Catalog: s.catalog,
 		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, OwnJournal: s.ownJournal,
 		Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,

@@ -153,8 +153,11 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 	if c.Channel != "" {
 		query.Set("channel", c.Channel)
 	}
-	if verb == "empty" {
+	switch verb {
+	case "empty":
 		query.Set("scope", "local") // so that a home is emptied once
+	case "delete":
+		query.Set("scope", "mesh")
 	}
 	post := func(addresses []string) (done []string, err error) {
 		errs := cluster.InParallel(len(addresses), func(i int) error {

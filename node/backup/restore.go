@@ -117,7 +117,7 @@ func (r *restorer) remove(ctx context.Context, topics, patterns []string) error 
 			left = fmt.Errorf("the %s %s is not deleted on all nodes yet: is a client using it?", kind, name)
 			for _, node := range s.nodes {
 				if key := kind + " " + name; !deleted[key] {
-					deleted[key] = r.mesh.Client.Post(ctx, node.HTTP, "/"+kind+"/delete", url.Values{argument: {name}}, nil, nil) == nil
+					deleted[key] = r.mesh.Client.Post(ctx, node.HTTP, "/"+kind+"/delete", url.Values{argument: {name}, "scope": {"mesh"}}, nil, nil) == nil
 				}
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -139,36 +140,54 @@ func newClient(o RegistrarOptions) *http.Client {
 // Channels asks all nsqlookupds at the same time for the channels of a topic, and returns those of all answers, without the
 // ephemeral ones. A new topic starts with these channels, so that they miss no message.
 func (r *Registrar) Channels(ctx context.Context, topic string) []string {
-	peers := r.list()
-	answers := make([][]string, len(peers))
-	var asks sync.WaitGroup
-	for i, x := range peers {
-		asks.Go(func() {
-			var err error
-			if answers[i], err = x.channels(ctx, topic); err != nil {
-				r.o.Log.Warn("failed to query nsqlookupd for channels", "address", x.addr, "topic", topic, "err", err)
-			}
-		})
-	}
-	asks.Wait()
 	found := map[string]struct{}{}
-	for _, channel := range slices.Concat(answers...) {
-		if names.ValidChannel(channel) && !names.Ephemeral(channel) {
-			found[channel] = struct{}{}
+	for _, answer := range askAll[struct{ Channels []string }](ctx, r, "/channels", url.Values{"topic": {topic}}) {
+		for _, channel := range answer.Channels {
+			if names.ValidChannel(channel) && !names.Ephemeral(channel) {
+				found[channel] = struct{}{}
+			}
 		}
 	}
 	return slices.Sorted(maps.Keys(found))
 }
 
-func (x *peer) channels(ctx context.Context, topic string) ([]string, error) {
+// Tombstoned reports whether an nsqlookupd hides this node from the lookups of a topic.
+func (r *Registrar) Tombstoned(ctx context.Context, topic string) bool {
+	for _, answer := range askAll[struct{ Producers []api.Producer }](ctx, r, "/nodes", nil) {
+		for _, p := range answer.Producers {
+			if p.BroadcastAddress != r.o.Node.BroadcastAddress || p.HTTPPort != r.o.Node.HTTPPort {
+				continue
+			}
+			if i := slices.Index(p.Topics, topic); i >= 0 && i < len(p.Tombstones) && p.Tombstones[i] {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// askAll gets a path from all nsqlookupds at the same time. One that fails is logged, and its answer is empty.
+func askAll[Answer any](ctx context.Context, r *Registrar, path string, query url.Values) []Answer {
+	peers := r.list()
+	answers := make([]Answer, len(peers))
+	var asks sync.WaitGroup
+	for i, x := range peers {
+		asks.Go(func() {
+			if err := x.getJSON(ctx, path, query, &answers[i]); err != nil {
+				r.o.Log.Warn("failed to query nsqlookupd", "address", x.addr, "path", path, "query", query.Encode(), "err", err)
+			}
+		})
+	}
+	asks.Wait()
+	return answers
+}
+
+func (x *peer) getJSON(ctx context.Context, path string, query url.Values, answer any) error {
 	d := x.info.Load()
 	if d == nil || d.BroadcastAddress == "" {
-		return nil, errors.New("not connected yet")
+		return errors.New("not connected yet")
 	}
-	at := url.URL{
-		Scheme: "http", Host: net.JoinHostPort(d.BroadcastAddress, strconv.Itoa(d.HTTPPort)),
-		Path: "/channels", RawQuery: "topic=" + url.QueryEscape(topic),
-	}
+	at := url.URL{Scheme: "http", Host: net.JoinHostPort(d.BroadcastAddress, strconv.Itoa(d.HTTPPort)), Path: path, RawQuery: query.Encode()}
 	status, body, err := x.r.get(ctx, at.String())
 	if status == http.StatusForbidden {
 		var secure struct {
@@ -180,16 +199,15 @@ func (x *peer) channels(ctx context.Context, topic string) ([]string, error) {
 		}
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if status != http.StatusOK {
-		return nil, fmt.Errorf("status %d: %.200q", status, body)
+		return fmt.Errorf("status %d: %.200q", status, body)
 	}
-	var answer struct{ Channels []string }
-	if err := json.Unmarshal(body, &answer); err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+	if err := json.Unmarshal(body, answer); err != nil {
+		return fmt.Errorf("read answer: %w", err)
 	}
-	return answer.Channels, nil
+	return nil
 }
 
 func (r *Registrar) get(ctx context.Context, at string) (status int, body []byte, err error) {

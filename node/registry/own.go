@@ -109,6 +109,20 @@ func (r *Registry) RemoveTopic(name string) {
 	}
 }
 
+// KeepNames makes lookups list a lasting topic of this node's nsqd until it is deleted for the mesh, even if no node has it. With
+// channels, they also keep its lasting channels.
+func (r *Registry) KeepNames(topic string, channels bool) {
+	r.mu.Lock()
+	defer r.commit()
+	for _, k := range r.index.ownKeys(topic) {
+		s, _ := parseKey(k)
+		wanted := s.kind == kindTopic || channels && s.kind == kindChannel
+		if stamp, has := r.ownStamp(k); wanted && has && !s.ephemeral() {
+			r.put(key(kindName, topic, s.channel), stamped{stamp: stamp}.encode(r.own.owner), 0)
+		}
+	}
+}
+
 // Created returns the creation stamp of a topic of this node's nsqd, or of a channel of it, and whether it exists.
 func (r *Registry) Created(topic, channel string) (Stamp, bool) {
 	k := key(kindTopic, topic)

@@ -198,18 +198,18 @@ func (js *Journals) use(name string, t *Topic) (*openJournal, error) {
 	}
 	js.mu.Lock()
 	defer js.mu.Unlock()
-	if !js.isOpen(j) {
+	if !js.isOpen(j) || t.sparing > 0 && !j.own {
 		return nil, queue.ErrNoQuorum
 	}
 	j.users[t.name] = t
 	return j, nil
 }
 
-// forget undoes use for a topic that is removed.
-func (js *Journals) forget(t *Topic) {
+// forget undoes use.
+func (js *Journals) forget(t *Topic, journals []*openJournal) {
 	js.mu.Lock()
 	defer js.mu.Unlock()
-	for _, j := range js.opened() {
+	for _, j := range journals {
 		delete(j.users, t.name)
 	}
 }

@@ -114,6 +114,39 @@ func (t *Topic) leaveJournal(j *openJournal) {
 	t.leave(func(s *stream) bool { return s.journal == j })
 }
 
+// LeaveTakenOver keeps the topic out of the journals of other nodes until reopen is called, so that a delete meanwhile spares their
+// messages. reopen creates the topic and its channels again if they have messages to deliver.
+func (t *Topic) LeaveTakenOver() (reopen func() error) {
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	t.sparing++
+	t.leave(func(s *stream) bool { return !s.journal.own })
+	t.js.forget(t, slices.DeleteFunc(t.js.usedBy(t), func(j *openJournal) bool { return j.own }))
+	return func() error {
+		t.opening.Lock()
+		t.sparing--
+		t.opening.Unlock()
+		return t.js.reopenTakenOver(t.name)
+	}
+}
+
+func (js *Journals) reopenTakenOver(topic string) (failed error) {
+	for _, j := range js.opened() {
+		if j.own {
+			continue
+		}
+		for _, stored := range j.Topics() {
+			if stored.Name().Topic == topic && (!stored.Idle() || stored.Retained() > 0) {
+				failed = errors.Join(failed, js.broker.Ensure(queue.Names{Topic: topic, Channels: stored.Channels()}))
+			}
+		}
+	}
+	if t := js.broker.FindTopic(topic); t != nil {
+		t.Enforce()
+	}
+	return failed
+}
+
 const answerPollInterval = 5 * time.Millisecond
 
 // PauseJournal prepares a change of leader that delivers nothing twice: it stops deliveries from a replicated journal, and returns

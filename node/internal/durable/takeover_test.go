@@ -388,3 +388,36 @@ func TestMessagesOfOneChannelSurviveATakeover(t *testing.T) {
 		})
 	}
 }
+
+func TestADeleteOnOneNodeSparesJournalsThatItHasTakenOver(t *testing.T) {
+	for name, remove := range map[string]func(*testBroker) error{
+		"topic":   func(b *testBroker) error { return b.DeleteTopic("orders") },
+		"channel": func(b *testBroker) error { return b.FindTopic("orders").DeleteChannel("billing") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			owner, heir := durableBroker(t, t.TempDir(), policy.Limits{Replicas: 3}), durableBroker(t, t.TempDir(), policy.Limits{})
+			heir.SetNodeID(1)
+			all := &fakeGroup{}
+			first, second := all.follow(t, owner), all.follow(t, heir)
+			first.lead(t, owner, true)
+			theirs, _ := durableChannel(t, owner, "orders", "billing")
+			putBodies(t, theirs, "of the owner")
+			owner.js.RemoveJournal("group")
+			topic, _ := durableChannel(t, heir, "orders", "billing")
+			putBodies(t, topic, "of the heir")
+			second.lead(t, heir, false)
+
+			reopen := Of(topic).LeaveTakenOver()
+			must(t, remove(heir))
+			must(t, reopen())
+
+			channel := heir.FindTopic("orders").FindChannel("billing")
+			if depth := heir.stats(channel).Depth; depth != 1 {
+				t.Fatalf("%d messages are left, want 1", depth)
+			}
+			if _, got := consumeBodies(t, channel, 1); got[0] != "of the owner" {
+				t.Errorf("got %q", got)
+			}
+		})
+	}
+}

@@ -25,6 +25,7 @@ type Topic struct {
 	opening  sleep.Mutex      // held while streams and cursors come or go; guards what follows
 	channels []*queue.Channel // the lasting ones, also those that are being added or removed
 	removed  bool
+	sparing  int                        // calls of LeaveTakenOver that have not reopened yet
 	now      atomic.Pointer[topicState] // may be read without the lock
 }
 
@@ -233,12 +234,13 @@ func (t *Topic) Remove() (failed error) {
 	t.opening.Lock()
 	defer t.opening.Unlock()
 	t.removed = true
-	for _, j := range t.js.usedBy(t) {
+	used := t.js.usedBy(t)
+	for _, j := range used {
 		failed = errors.Join(failed, j.RemoveTopic(t.name))
 	}
 	t.channels = nil
 	t.change(func(now *topicState) { now.streams = nil })
-	t.js.forget(t)
+	t.js.forget(t, used)
 	return failed
 }
 
