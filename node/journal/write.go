@@ -63,7 +63,7 @@ func signal(c chan struct{}) {
 // submit calls add on the next entry, and returns when that entry is durable and applied, and with it all that was proposed before.
 func (j *Journal) submit(add func(*entry)) error {
 	j.mu.Lock()
-	for j.ended == nil && j.next.bytes >= entryBytes {
+	for j.ended == nil && j.next.bytes >= invariants.BatchBytes(entryBytes) {
 		j.hasRoom.Wait()
 	}
 	if j.ended != nil {
@@ -176,7 +176,7 @@ func (j *Journal) gather() {
 func (j *Journal) nextIsFull() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.next.bytes >= entryBytes
+	return j.next.bytes >= invariants.BatchBytes(entryBytes)
 }
 
 // write writes the submitted entry together with all other changes. It returns false after the last entry.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -91,6 +92,7 @@ type counts struct {
 func newChannel(topic, name string, o *Options, h *spool.Health, changed func(), onIdle func(*Channel)) *Channel {
 	c := &Channel{topic: topic, name: name, latency: newLatency(o), health: h, changed: changed, onIdle: onIdle, start: time.Now()}
 	c.options, c.unlockAndWake, c.keepDeferred, c.durable = o, c.unlockAndDispatch, c.load, noJournals{}
+	c.deeds = invariants.Queue{DataPath: o.DataPath, Topic: topic, Channel: name}
 	c.clockDiff = c.start.UnixNano()
 	c.alarm.at = never
 	c.ready.init()
@@ -253,7 +255,7 @@ func (c *Channel) unlockAfterTake(taking int) {
 	}
 	if want > 0 || c.wanted > 0 {
 		c.wanted = want
-		c.want(want)
+		c.want(invariants.Batch(want))
 	}
 	if c.outlet != nil && next == nil && (want == 0 || waiting > 0) && c.deliverable() {
 		c.outlet.Unserved()
@@ -318,7 +320,7 @@ func (c *Channel) SkipVolatile(preview bool) (n int64, err error) {
 // skipDiskQueue empties the disk queue, after it has read the deferred messages from there.
 func (c *Channel) skipDiskQueue() error {
 	for c.disk.Deferred() > 0 {
-		if _, took, err := c.dropFrom(store{Store: c.disk, origin: message.FromDisk}, maxDropped); err != nil || !took {
+		if _, took, err := c.dropFrom(store{Store: c.disk, origin: message.FromDisk}, maxDropped, invariants.Skipped); err != nil || !took {
 			return err
 		}
 	}
@@ -346,6 +348,9 @@ func (c *Channel) Pause(on bool) {
 // hold adds or removes a reason to deliver nothing, and reports whether that changed anything.
 func (c *Channel) hold(why holds, on bool) bool {
 	c.mu.Lock()
+	if why == paused && seeded.Sometimes(seeded.IgnorePause, 1) || why == joining && seeded.Sometimes(seeded.DeliverAtStart, 1) {
+		on = false
+	}
 	before := c.held
 	c.held.set(why, on)
 	changed := c.held != before

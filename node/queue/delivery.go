@@ -5,7 +5,9 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A filter and the delay before a retry are applied by the node that has the message, like every other part of a policy.
@@ -19,8 +21,10 @@ func (c *Channel) filterOut(m *message.Message) bool {
 	if !hasField && m.Attempts == 0 {
 		c.counts.unfiltered++
 	}
+	passes = passes && (hasField || !seeded.Sometimes(seeded.FilterFieldless, 1))
 	if !passes {
 		c.counts.lost.Filtered++
+		c.deeds.Report(invariants.Filtered, m.Body)
 		c.tell(m, Finished)
 	}
 	return !passes

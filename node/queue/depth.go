@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -47,7 +48,11 @@ func (t *Topic) trim(r *route) {
 	for _, s := range r.streams {
 		if !s.Standing().Foreign {
 			others := r.waitingInOwnStreams() - s.Count().Waiting
-			t.queue.trimmed.Add(uint64(s.Trim(max(r.policy.MaxDepth-others, 0))))
+			dropped := s.Trim(max(r.policy.MaxDepth-others, 0))
+			if dropped > 0 {
+				t.queue.trimmed.Add(uint64(dropped))
+				t.queue.deeds.Report(invariants.Trimmed, "") // the journal drops them unread
+			}
 		}
 	}
 }
@@ -106,11 +111,15 @@ func (q *waitingQueue) trim(limit int64) {
 func (q *waitingQueue) dropLoaded(n int) int64 {
 	if n > 0 && q.lanes.count() > 0 {
 		oldest := q.lanes.extractOldest(&q.memory, n)
+		q.reportAll(invariants.Trimmed, oldest)
 		q.tellAll(oldest, Finished)
 		return int64(len(oldest))
 	}
-	if n = min(n, q.memory.count); len(q.stores) > 1 {
-		q.tellAll(q.memory.peek(n, math.MaxInt), Finished)
+	n = min(n, q.memory.count)
+	if len(q.stores) > 1 || invariants.Listening() {
+		oldest := q.memory.peek(n, math.MaxInt)
+		q.reportAll(invariants.Trimmed, oldest)
+		q.tellAll(oldest, Finished)
 	}
 	q.memory.drop(n)
 	return int64(n)
@@ -120,7 +129,7 @@ func (q *waitingQueue) dropLoaded(n int) int64 {
 func (q *waitingQueue) dropStored(n int64) (dropped int64, took bool) {
 	for _, s := range q.byRank() {
 		if waiting := s.Count().Waiting; waiting > 0 && !s.Standing().Foreign {
-			dropped, took, _ = q.dropFrom(s, min(n, waiting)) // a delivery meets the same error, and logs it
+			dropped, took, _ = q.dropFrom(s, min(n, waiting), invariants.Trimmed) // a delivery meets the same error, and logs it
 			break
 		}
 	}
@@ -129,7 +138,7 @@ func (q *waitingQueue) dropStored(n int64) (dropped int64, took bool) {
 
 // dropFrom takes up to n of the oldest messages from a store and drops them, except for a channel's deferred ones. It reports whether it
 // has taken any.
-func (q *waitingQueue) dropFrom(s store, n int64) (dropped int64, took bool, err error) {
+func (q *waitingQueue) dropFrom(s store, n int64, why invariants.Deed) (dropped int64, took bool, err error) {
 	batch, err := s.Take(int(min(n, maxDropped)))
 	for i := range batch {
 		batch[i].Origin = s.origin
@@ -141,6 +150,7 @@ func (q *waitingQueue) dropFrom(s store, n int64) (dropped int64, took bool, err
 	if len(deferred) > 0 && q.indexOf(s.Store) >= 0 {
 		q.keepDeferred(deferred, s.origin)
 	}
+	q.reportAll(why, waiting)
 	q.tellAll(waiting, Finished)
 	return int64(len(waiting)), len(batch) > 0, err
 }

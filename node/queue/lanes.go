@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -110,7 +111,7 @@ func (ls *lanes) place(l *lane, m *message.Message) {
 func (ls *lanes) park(l *lane, m message.Message) {
 	body := m.Body
 	dropBody(&m)
-	if len(l.parked) < keptBodies && ls.bodyBytes+len(body) <= keptBodyBytes {
+	if len(l.parked) < invariants.Batch(keptBodies) && ls.bodyBytes+len(body) <= keptBodyBytes {
 		ls.setBody(&m, body)
 	}
 	l.parked = append(l.parked, m)

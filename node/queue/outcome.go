@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // Every delivery ends in endDelivery, which tells whoever stores the message and applies the policy. So a rule for messages that come back
@@ -19,7 +20,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	if c.answerSource(m, outcome, delay) {
 		return false
 	}
-	if outcome == Finished {
+	if outcome == Finished || outcome == TimedOut && seeded.Sometimes(seeded.DropTimedOut, 1) {
 		c.tell(m, Finished)
 		return false
 	}
@@ -35,6 +36,9 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	if delay > longDelay && m.Durable() && c.lanes == nil {
 		c.tell(m, Requeued)
 		return false
+	}
+	if seeded.Sometimes(seeded.ChangeID, 1) {
+		m.ID++
 	}
 	c.tell(m, Kept)
 	if delay > 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -85,13 +86,16 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 	switch {
 	case p.MessageTTL > 0 && wall-m.Timestamp > int64(p.MessageTTL):
 		c.counts.lost.Expired++
+		c.deeds.Report(invariants.Expired, m.Body)
 		c.tell(m, Finished)
 	case p.MaxAttempts == 0 || m.Attempts < p.MaxAttempts:
 		return false
 	case p.DeadLetter == "":
 		c.counts.lost.Discarded++
+		c.deeds.Report(invariants.Discarded, m.Body)
 		c.tell(m, Finished)
 	default:
+		c.deeds.Report(invariants.Dead, m.Body)
 		c.markDead(m, after)
 	}
 	return true

@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -129,7 +130,7 @@ const (
 // oldestIn returns the front of the first backlog that has messages.
 func oldestIn[B Backlog](all []B) (Front, error) {
 	for _, b := range all {
-		if f, err := b.Oldest(MoveMessages); err != nil || len(f.Messages) > 0 {
+		if f, err := b.Oldest(invariants.Batch(MoveMessages)); err != nil || len(f.Messages) > 0 {
 			return f, err
 		}
 	}

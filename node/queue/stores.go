@@ -6,7 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // store is a Store of a queue, with the origin that marks its messages in memory.
@@ -39,6 +41,7 @@ func (c *Channel) RemoveStore(s Store) {
 	s.Halt()
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
+	c.deeds.Report(invariants.Recalled, "")
 	c.tellAll(c.takeEverywhere(c.copiesOf(s)), Returned)
 	c.sendAnswers()
 	if i := c.indexOf(s); i >= 0 {
@@ -51,6 +54,7 @@ func (c *Channel) RemoveStore(s Store) {
 func (c *Channel) Recall(s Store) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
+	c.deeds.Report(invariants.Recalled, "")
 	c.tellAll(c.takeWaiting(c.copiesOf(s)), Returned)
 }
 
@@ -103,6 +107,9 @@ func (c *Channel) load(batch []message.Message, origin message.Origin) {
 	}
 	if c.lanes != nil && origin >= message.FromJournal {
 		batch = c.enterLanes(batch)
+	}
+	if seeded.Sometimes(seeded.ReverseBatch, 1) {
+		slices.Reverse(batch)
 	}
 	c.pushLoaded(batch)
 }

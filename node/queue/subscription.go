@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
@@ -193,6 +194,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		}
 		if own {
 			m.Attempts++
+			c.deeds.Report(invariants.Sent, m.Body)
 		}
 		if c.lanes != nil && m.Durable() { // the next leader holds the key until then
 			m.Due = wall + s.timeout

@@ -199,6 +199,9 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 			shared = share(batch, len(r.takers))
 		}
 		for _, c := range r.takers {
+			if seeded.Sometimes(seeded.SkipChannel, 2) {
+				continue
+			}
 			if err := c.put(batch, shared, false); err != nil && !errors.Is(err, ErrExiting) {
 				failed = errors.Join(failed, err)
 			}
@@ -206,7 +209,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	} else {
 		failed = t.enqueue(batch)
 	}
-	if failed != nil {
+	if failed != nil && !seeded.Sometimes(seeded.IgnoreFailedWrite, 1) {
 		return failed
 	}
 	t.messages.Add(uint64(len(batch)))
@@ -350,6 +353,9 @@ func (t *Topic) Channels() []*Channel { return slices.Clone(t.route.Load().chann
 
 // DeleteChannel removes a channel with its messages and files and closes its consumers. ErrChannelNotFound if there is none.
 func (t *Topic) DeleteChannel(name string) error {
+	if seeded.Sometimes(seeded.SkipDelete, 1) {
+		return nil
+	}
 	if c := t.FindChannel(name); c != nil {
 		return t.removeChannel(c)
 	}
@@ -400,6 +406,9 @@ func (t *Topic) release(name string) {
 
 // removeIdle removes an ephemeral channel that its last consumer has left.
 func (t *Topic) removeIdle(c *Channel) {
+	if seeded.Sometimes(seeded.KeepEphemeral, 1) {
+		return
+	}
 	err := t.removeChannel(c)
 	if err != nil && !errors.Is(err, ErrExiting) && !errors.Is(err, ErrChannelNotFound) {
 		t.options.Log.Error("failed to remove ephemeral channel", "topic", t.name, "channel", c.name, "err", err)
@@ -530,7 +539,7 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 			}
 		}
 	}
-	if p.MaxDepth == 0 || p.DropOldest {
+	if p.MaxDepth == 0 || p.DropOldest || seeded.Sometimes(seeded.IgnoreLimits, 1) {
 		return nil
 	}
 	return t.checkDepth(r, int64(len(batch)))

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -36,6 +37,7 @@ type topicQueue struct {
 
 func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
 	q.options, q.unlockAndWake = o, q.unlockCounted
+	q.deeds = invariants.Queue{DataPath: o.DataPath, Topic: topic}
 	if !names.Ephemeral(topic) {
 		q.openDisk(QueueName(topic, ""), h, nil)
 	}
@@ -100,7 +102,7 @@ func (t *Topic) copyQueued(n int) (more bool) {
 		if !r.open {
 			return false
 		}
-		err := q.next(min(n, copyBatch))
+		err := q.next(min(n, invariants.Batch(copyBatch)))
 		if err == nil && len(q.batch) == 0 {
 			return false
 		}

@@ -7,7 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
@@ -22,6 +24,7 @@ import (
 // do not fit into memory, and overflow writes those afterwards.
 type waitingQueue struct {
 	options       *Options
+	deeds         invariants.Queue
 	unlockAndWake func() // unlocks mu after messages were added or removed, and wakes their readers
 
 	keepDeferred func([]message.Message, message.Origin) // takes over deferred messages of a store, under mu; nil in a topic queue
@@ -48,6 +51,13 @@ func (q *waitingQueue) openDisk(name string, h *spool.Health, deliver func([]mes
 }
 
 func (q *waitingQueue) isOfTopic() bool { return q.keepDeferred == nil }
+
+// reportAll tells a simulation what the queue does with some messages.
+func (q *waitingQueue) reportAll(deed invariants.Deed, batch []message.Message) {
+	for i := range batch {
+		q.deeds.Report(deed, batch[i].Body)
+	}
+}
 
 // put appends the messages of a publisher that fit into memory and returns the others, for overflow. If whole is set, the batch is not
 // split: if the disk refuses it, no part of it is here. The batch may be stored in shared blocks as well. mu is held.
@@ -91,6 +101,10 @@ func (q *waitingQueue) overflow(rest []message.Message) error {
 // unlockWith appends messages that were here before, and unlocks. It loses none: if the disk refuses them, or the queue is ephemeral,
 // they stay in memory beyond its limits.
 func (q *waitingQueue) unlockWith(back []message.Message) {
+	if len(back) > 0 && seeded.Sometimes(seeded.RequeueToFront, 1) {
+		q.memory.pushFront(back)
+		back = nil
+	}
 	rest := back
 	if q.disk == nil || q.lanes != nil { // a message with a key keeps its place
 		q.memory.push(back, nil)
@@ -134,7 +148,7 @@ func (q *waitingQueue) oldest() (Front, error) {
 func (q *waitingQueue) oldestInMemory() Front {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	batch := q.memory.peek(MoveMessages, MoveBytes)
+	batch := q.memory.peek(invariants.Batch(MoveMessages), MoveBytes)
 	return Front{batch, func([]message.Message) error {
 		q.mu.Lock()
 		defer q.unlockAndWake()

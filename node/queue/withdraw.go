@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
@@ -165,7 +166,7 @@ func (q *waitingQueue) withdraw(w *withdrawal) error {
 // sendTaken sends messages that the caller has taken out of memory. After an error it calls putBack with the rest, under q.mu.
 func (q *waitingQueue) sendTaken(w *withdrawal, taken []message.Message, putBack func([]message.Message)) error {
 	for len(taken) > 0 {
-		batch := message.Front(taken, MoveMessages, MoveBytes)
+		batch := message.Front(taken, invariants.Batch(MoveMessages), MoveBytes)
 		whole, err := withBodies(q.byRank(), batch)
 		if err == nil {
 			err = w.send(whole)
@@ -233,7 +234,7 @@ func (q *waitingQueue) withdrawLent(w *withdrawal, s store) error {
 			return fmt.Errorf("%w messages wait before the chosen ones: up to %d can be passed over", ErrTooMany, MaxParked)
 		}
 		var batch []message.Message
-		if batch, err = s.Take(MoveMessages); len(batch) == 0 {
+		if batch, err = s.Take(invariants.Batch(MoveMessages)); len(batch) == 0 {
 			break
 		}
 		for i := range batch {
@@ -271,7 +272,7 @@ func (w *withdrawal) takeFrom(b Backlog, rotate int64) error {
 	}
 	left, err := w.countIn(b.Scan())
 	for unseen, rotating := all, false; err == nil && unseen > 0 && (left > 0 || rotating); {
-		n := min(unseen, MoveMessages)
+		n := min(unseen, int64(invariants.Batch(MoveMessages)))
 		if unseen == all { // so that taking the first few moves no others
 			n = min(n, int64(left))
 		}

@@ -28,8 +28,8 @@ const (
 
 // Faults returns all faults.
 func Faults() []Fault {
-	return []Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
-		DeliverUnwritten, StoreLocally, RememberUnstored}
+	return append([]Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
+		DeliverUnwritten, StoreLocally, RememberUnstored}, ofQueues...)
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 const (
@@ -108,7 +109,7 @@ func (t *tail) write(offset int64, salt, synced uint64, logs []*raft.Log) (all [
 	for _, l := range logs {
 		all = append(all, entryAt{uint32(offset) + uint32(len(b)), uint32(frameHead + len(l.Data)), frameHead})
 		b = appendFrameHead(b, salt, synced, l)
-		if len(b)+len(l.Data) <= directSize {
+		if len(b)+len(l.Data) <= invariants.BatchBytes(directSize) {
 			b = append(b, l.Data...)
 			continue
 		}

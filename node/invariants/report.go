@@ -1,0 +1,39 @@
+package invariants
+
+import "sync/atomic"
+
+// Deed is something that a queue does with a message, and that no client can see for sure.
+type Deed string
+
+const (
+	Sent      Deed = "sent"      // to a consumer or a relay, which counts as an attempt
+	Recalled  Deed = "recalled"  // a journal takes back what it has lent, because another node will lead it
+	Expired   Deed = "expired"   // dropped by message-ttl
+	Discarded Deed = "discarded" // dropped by max-attempts
+	Dead      Deed = "dead"      // on its way to the dead-letter topic
+	Filtered  Deed = "filtered"  // dropped by a filter
+	Trimmed   Deed = "trimmed"   // dropped by max-depth
+	Skipped   Deed = "skipped"   // dropped by a replay
+)
+
+// Queue names a channel of a node or, without Channel, the queue of a topic.
+type Queue struct{ DataPath, Topic, Channel string }
+
+var listener atomic.Pointer[func(Queue, Deed, string)]
+
+// Listen makes f get all reports until restore is called. f is called with locks of the node held. Reports need no build tag, so that the
+// simulation judges alike in every build.
+func Listen(f func(q Queue, deed Deed, body string)) (restore func()) {
+	listener.Store(&f)
+	return func() { listener.Store(nil) }
+}
+
+// Listening reports whether anybody gets the reports.
+func Listening() bool { return listener.Load() != nil }
+
+// Report says what the queue does with a message. The body is empty if the queue does not have it at hand.
+func (q *Queue) Report(deed Deed, body string) {
+	if f := listener.Load(); f != nil {
+		(*f)(*q, deed, body)
+	}
+}
