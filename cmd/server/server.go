@@ -107,18 +107,33 @@ func (s *Server) Run(ctx context.Context) error {
 	s.started, s.network = time.Now(), sockets.Of(ctx)
 	s.log.Info("nsqmesh starts", "version", cli.ProductVersion(), "compatible", "nsqd v"+cli.StockVersion)
 	if err := s.start(ctx); err != nil {
-		return errors.Join(fmt.Errorf("failed to instantiate nsqd - %w", err), s.life.stop())
+		return errors.Join(fmt.Errorf("failed to instantiate nsqd - %w", err), s.stop())
 	}
 	var ended error
 	if ctx.Err() == nil {
 		ended = s.life.wait(ctx, s.drainer.Left())
 	}
 	s.log.Info("nsqmesh stops")
-	err := errors.Join(ended, s.life.stop())
+	err := errors.Join(ended, s.stop())
 	if err == nil {
 		s.log.Info("nsqmesh stopped")
 	}
 	return err
+}
+
+// stop saves the messages before it stops any part. Many of those wait for clients or other nodes, and a kill may come meanwhile.
+func (s *Server) stop() error {
+	if s.ready != nil {
+		s.ready.stopping.Store(true)
+	}
+	if s.broker != nil {
+		if err := s.broker.Save(); err != nil {
+			s.log.Error("failed to save messages, trying again at the end of the stop", "err", err)
+		} else {
+			s.log.Info("messages saved")
+		}
+	}
+	return s.life.stop()
 }
 
 // Ready returns a channel that is closed once the node serves clients. It stays open if the start fails, so also wait for Run.
@@ -219,7 +234,7 @@ func (s *Server) handleReloadAndDrain() error {
 }
 
 // announce writes AddressFile and logs the listen addresses. It marks the node as started first, so that a script that finds the
-// addresses also finds the node ready. At a stop, readiness is withdrawn before any server closes.
+// addresses also finds the node ready.
 func (s *Server) announce() error {
 	s.ready.started.Store(true)
 	a := s.Addresses()
@@ -235,7 +250,6 @@ func (s *Server) announce() error {
 	s.log.Info("ready", "name", s.name(), "node-id", s.registry.NodeID(), "tcp", a.TCP, "http", a.HTTP, "https", a.HTTPS,
 		"lookup-tcp", a.LookupTCP, "lookup-http", a.LookupHTTP, "lookup-https", a.LookupHTTPS,
 		"admin", a.AdminHTTP, "gossip", a.Gossip, "cluster", a.Cluster)
-	s.life.onStop("readiness", func() { s.ready.stopping.Store(true) })
 	close(s.announced)
 	return nil
 }

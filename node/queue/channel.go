@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -32,6 +33,7 @@ type Channel struct {
 	away             func() bool    // the topic has a home elsewhere
 	start            time.Time      // zero of the monotonic clock
 	durable          Durable        // of the topic
+	flightCopies     flightCopies
 
 	inFlight      inFlight
 	deferred      deferred
@@ -68,6 +70,7 @@ const (
 	joining                     // until the node knows what the mesh did in its absence
 	frozen                      // while a user moves messages
 	stalled                     // for a moment, after a journal could not record deliveries
+	stopping                    // for good, by Broker.Save
 )
 
 func (h *holds) set(why holds, on bool) {
@@ -98,6 +101,10 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 	c.ready.init()
 	if !names.Ephemeral(name) {
 		c.openDisk(QueueName(topic, name), h, func(batch []message.Message) { c.Deliver(c.disk, batch) })
+		c.flightCopies = flightCopies{name: QueueName(topic, name) + copiesSuffix, options: o}
+		if err := c.restoreFlights(); err != nil {
+			o.Log.Error("failed to restore the messages that were in flight at the last stop", "topic", topic, "channel", name, "err", err)
+		}
 	}
 	return c
 }
@@ -154,7 +161,7 @@ func (c *Channel) add(batch []message.Message, shared *block, whole bool) (*poli
 	}
 	all := len(batch)
 	for i := range batch {
-		if batch[i].Due != 0 {
+		if batch[i].Due != 0 && !c.bypassesMemory() {
 			batch = c.takeDeferred(batch)
 			c.stored += uint64(all - len(batch))
 			break
@@ -280,7 +287,11 @@ func (c *Channel) dispatch() {
 func (c *Channel) Empty() error {
 	c.moving.Lock()
 	defer c.moving.Unlock()
-	err := c.empty()
+	return errors.Join(c.empty(), c.emptyUnfinished(), c.flightCopies.remove())
+}
+
+// emptyUnfinished drops the messages that are in flight or deferred.
+func (c *Channel) emptyUnfinished() error {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	if c.exiting {
@@ -296,7 +307,7 @@ func (c *Channel) Empty() error {
 	for _, s := range c.consumers {
 		s.roomChanged()
 	}
-	return err
+	return nil
 }
 
 // SkipVolatile drops the waiting messages that no journal has, because they were published before the topic was durable. It returns how
@@ -384,16 +395,13 @@ func (c *Channel) close() error {
 			rest = append(rest, f.message)
 		}
 	}
-	if !seeded.Sometimes(seeded.DropDeferred, 1) {
-		rest = append(rest, c.onWallClock(c.deferred.heap)...)
-	}
+	rest = append(rest, c.onWallClock(c.deferred.heap)...)
 	c.dropInFlightAndDeferred()
-	if seeded.Sometimes(seeded.SkipFlush, 1) {
-		c.memory.drop(math.MaxInt)
-		rest = nil
-	}
 	c.mu.Unlock()
-	return c.waitingQueue.close(rest)
+	if err := c.waitingQueue.close(rest); err != nil {
+		return err
+	}
+	return c.flightCopies.remove()
 }
 
 // remove ends the channel and deletes its messages and files, except for those in journals.
@@ -403,9 +411,9 @@ func (c *Channel) remove() error {
 	}
 	err := c.waitingQueue.remove()
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.dropInFlightAndDeferred()
-	return err
+	c.mu.Unlock()
+	return errors.Join(err, c.flightCopies.remove())
 }
 
 // end stops everything and closes the consumers. It returns false if that was done before. When it returns no message is on

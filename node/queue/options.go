@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -74,6 +75,8 @@ type Options struct {
 	Share func(topic string) Share
 
 	Log *slog.Logger
+
+	stopping *atomic.Bool // set by Broker.Save, for all queues at once
 }
 
 // never is a time that does not come.
@@ -132,6 +135,7 @@ func (o Options) withDefaults() Options {
 	if o.DataPath == "" {
 		o.DataPath = "."
 	}
+	o.stopping = new(atomic.Bool)
 	o.MemQueueSize = max(o.MemQueueSize, 0)
 	return o
 }

@@ -245,7 +245,7 @@ func (q *waitingQueue) available() (n int64) {
 
 // countStored adds up the messages outside memory: those of the stores, and those that wait behind their keys.
 func (q *waitingQueue) countStored() (sum Counts) {
-	sum.Waiting = q.lanes.count()
+	sum.Waiting = q.lanes.count() + int64(q.saving)
 	for _, s := range q.stores {
 		n := s.Count()
 		sum = Counts{sum.Waiting + n.Waiting, sum.Deferred + n.Deferred, sum.Lent + n.Lent, sum.Received + n.Received}

@@ -159,7 +159,7 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 // publishBy is publish with a route. The caller holds t.publishing for reading.
 func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, replaced Replaced) error {
 	switch {
-	case r.exiting:
+	case r.exiting, from == client && !r.durable && t.options.stopping.Load():
 		return ErrExiting
 	case r.refusal != nil && from == client:
 		return r.refusal

@@ -44,7 +44,7 @@ func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
 }
 
 func (q *topicQueue) unlockCounted() {
-	q.inMemory.Store(int64(q.memory.count + len(q.batch)))
+	q.inMemory.Store(int64(q.memory.count + len(q.batch) + q.saving))
 	q.mu.Unlock()
 }
 

@@ -41,6 +41,7 @@ type waitingQueue struct {
 	lanes   *lanes         // nil unless it is a channel whose policy names a key
 	answers []Answer       // for the stores, not sent yet
 	writes  sync.WaitGroup // messages on their way to disk; rises under mu
+	saving  int            // messages that a stop is moving to disk; they count, or a drain would take the queue for empty
 	stored  uint64         // messages that were ever put here, without those that came back
 }
 
@@ -59,11 +60,14 @@ func (q *waitingQueue) reportAll(deed invariants.Deed, batch []message.Message) 
 	}
 }
 
+// bypassesMemory reports whether new messages go straight to disk, because the node stops.
+func (q *waitingQueue) bypassesMemory() bool { return q.disk != nil && q.options.stopping.Load() }
+
 // put appends the messages of a publisher that fit into memory and returns the others, for overflow. If whole is set, the batch is not
 // split: if the disk refuses it, no part of it is here. The batch may be stored in shared blocks as well. mu is held.
 func (q *waitingQueue) put(batch []message.Message, shared *block, whole bool) (rest []message.Message) {
 	n := 0
-	if q.available() == 0 {
+	if q.available() == 0 && !q.bypassesMemory() {
 		n = int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.count), 0)))
 		if limit := q.options.MemQueueBytes; limit > 0 {
 			size := q.memory.bytes
@@ -106,7 +110,7 @@ func (q *waitingQueue) unlockWith(back []message.Message) {
 		back = nil
 	}
 	rest := back
-	if q.disk == nil || q.lanes != nil { // a message with a key keeps its place
+	if q.disk == nil || q.lanes != nil || q.options.stopping.Load() { // a message with a key keeps its place, and a stop saves it only once
 		q.memory.push(back, nil)
 		rest = nil
 	} else if len(back) > 0 {

@@ -149,7 +149,7 @@ func (q *Queue) state() state { return state{q.unread, q.read, q.write} }
 
 // Put appends a batch. After an error some of it may be stored.
 func (q *Queue) Put(batch []message.Message) error {
-	err := q.store(batch)
+	_, err := q.store(batch)
 	switch {
 	case err == nil:
 		q.o.Health.Wrote()
@@ -160,29 +160,42 @@ func (q *Queue) Put(batch []message.Message) error {
 	return err
 }
 
-func (q *Queue) store(batch []message.Message) error {
+// Save appends a batch, which may be empty, and leaves the files as Close would. It returns how many of the messages are stored.
+func (q *Queue) Save(batch []message.Message) (n int, err error) {
+	if len(batch) > 0 {
+		n, err = q.store(batch)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.stopEngine() // first, because it may write the meta file when it finds damage
+	return n, errors.Join(err, q.closeIdle())
+}
+
+func (q *Queue) store(batch []message.Message) (n int, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if err := q.markUsed(); err != nil {
-		return err
+		return 0, err
 	}
 	if err := q.due.add(batch, time.Now().UnixNano()); err != nil {
-		return err
+		return 0, err
 	}
 	if len(batch) > 0 && q.unread == 0 {
 		q.oldest.Store(batch[0].Timestamp)
 	}
-	n, err := q.append(batch)
+	n, err = q.append(batch)
 	if err != nil && q.reclaim() {
-		_, err = q.append(batch[n:])
+		var more int
+		more, err = q.append(batch[n:])
+		n += more
 	}
 	if err == nil && q.unsynced >= q.o.SyncEvery {
 		err = q.sync()
 	}
 	if err != nil {
-		return fmt.Errorf("write to disk queue %s: %w", q.files.name, err)
+		return n, fmt.Errorf("write to disk queue %s: %w", q.files.name, err)
 	}
-	return nil
+	return n, nil
 }
 
 // append writes a batch and returns how many messages of it are stored.
@@ -439,7 +452,7 @@ func (q *Queue) Empty() error {
 func (q *Queue) Close(remaining []message.Message) (err error) {
 	q.Halt()
 	if len(remaining) > 0 {
-		err = q.store(remaining)
+		_, err = q.store(remaining)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

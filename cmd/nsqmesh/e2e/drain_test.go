@@ -340,6 +340,22 @@ func TestStopLetsConsumersFinish(t *testing.T) {
 	}
 }
 
+func TestKillDuringStopGraceLosesNothing(t *testing.T) {
+	t.Parallel()
+	p := startNode(t, t.TempDir(), "--stop-grace=1h", "--log-level=info")
+	post(t, p.nsqd("/mpub?topic=orders"), "1\n2\n3")
+	w := dialWire(t, p.addr.TCP)
+	w.send("SUB orders c\nRDY 2\n")
+	w.messages(2)
+	p.signal(syscall.SIGTERM)
+	waitFor(t, "the first step of the stop", func() bool { return strings.Contains(p.log.String(), "messages saved") })
+	p.kill()
+	p.start()
+	if c := p.topic("orders").channel("c"); c.Depth != 3 {
+		t.Errorf("got depth %d, want 3", c.Depth)
+	}
+}
+
 func TestSecondSignalSkipsStopGrace(t *testing.T) {
 	t.Parallel()
 	p := startNode(t, t.TempDir(), "--stop-grace=1h")

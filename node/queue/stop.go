@@ -1,0 +1,160 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/spool"
+)
+
+// A stop saves first and waits afterwards, because whoever sent the signal may kill the process at any moment.
+//
+//	messages            Broker.Save                      Broker.Close
+//	waiting, deferred   moves them to the disk queue
+//	arriving later      they go straight to that
+//	in flight           copies them to a second queue    moves those that are not finished, and removes the copies
+//
+// A start that finds copies appends them to the disk queue.
+
+// Save begins a stop: it ends deliveries for good, and writes nsqd.dat and all messages that are only in memory. It waits for nothing but
+// the disk. Consumers can still answer. Memory topics refuse publishes from now on; durable ones accept them until Refuse, so that their
+// journals can be handed over first. Close follows, and tries again what has failed here.
+func (b *Broker) Save() error {
+	if b.lock == nil || b.options.stopping.Swap(true) {
+		return nil
+	}
+	saves := []func() error{b.metadata.persist}
+	for _, t := range b.Topics() {
+		if names.Ephemeral(t.name) {
+			continue
+		}
+		t.set(func(r *route) { r.held.set(stopping, true) })
+		if t.queue.failing.Load() { // any other copy ends by itself, on disk
+			t.queue.finishCopy()
+		}
+		saves = append(saves, t.queue.save)
+		for _, c := range t.route.Load().channels {
+			if !c.Ephemeral() {
+				c.hold(stopping, true)
+				saves = append(saves, c.save)
+			}
+		}
+	}
+	return inParallel(len(saves), closingQueues, func(i int) error { return saves[i]() })
+}
+
+func (q *topicQueue) save() error {
+	q.mu.Lock()
+	return q.unlockAndSave(q.memory.extract(onlyInMemory), q.memory.pushFront)
+}
+
+func (c *Channel) save() error {
+	c.disk.Halt()                                       // a batch may be on its way to memory
+	copyErr := c.flightCopies.write(c.volatileInFlight) // first, because the disk queue's next sync forgets those that came from it
+
+	c.mu.Lock()
+	waiting, deferred := c.memory.extract(onlyInMemory), c.onWallClock(c.deferred.extract(onlyInMemory))
+	if seeded.Sometimes(seeded.SkipFlush, 1) {
+		waiting = nil
+	}
+	if seeded.Sometimes(seeded.DropDeferred, 1) {
+		deferred = nil
+	}
+	return errors.Join(copyErr, c.unlockAndSave(slices.Concat(waiting, deferred), c.pushLoaded))
+}
+
+func onlyInMemory(m *message.Message) bool { return !m.StoredElsewhere() }
+
+// volatileInFlight returns the messages in flight that no journal and no other node has.
+func (c *Channel) volatileInFlight() (all []message.Message) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range c.inFlight.slots {
+		if f := &c.inFlight.slots[i]; f.consumer != nil && onlyInMemory(&f.message) {
+			all = append(all, f.message)
+		}
+	}
+	return all
+}
+
+// unlockAndSave writes messages that the caller has taken out of memory. It calls keep, under q.mu, with those that the disk refuses.
+func (q *waitingQueue) unlockAndSave(batch []message.Message, keep func([]message.Message)) error {
+	q.saving = len(batch)
+	q.unlockAndWake()
+	n, err := q.disk.Save(batch)
+	q.mu.Lock()
+	defer q.unlockAndWake()
+	q.saving = 0
+	if errors.Is(err, spool.ErrClosed) { // the queue was deleted
+		return nil
+	}
+	keep(batch[n:])
+	return err
+}
+
+// flightCopies keeps a channel's messages in flight on disk while the node stops.
+type flightCopies struct {
+	name    string // of their queue
+	options *Options
+
+	mu    sync.Mutex   // held while waiting for the disk; above Channel.mu
+	queue *spool.Queue // nil while there are no copies
+}
+
+// copiesSuffix follows the name of the channel's disk queue. No channel has a plus in its name.
+const copiesSuffix = "+flight"
+
+func (f *flightCopies) open() *spool.Queue {
+	return spool.Open(f.name, f.options.spool(&spool.Health{}), nil)
+}
+
+// write saves the messages that inFlight returns. It calls that itself, so that a remove after they were dropped always wins.
+func (f *flightCopies) write(inFlight func() []message.Message) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	batch := inFlight()
+	if len(batch) == 0 {
+		return nil
+	}
+	if f.queue == nil {
+		f.queue = f.open()
+	}
+	_, err := f.queue.Save(batch)
+	return err
+}
+
+// remove deletes the copies, once their messages are finished, dropped or in the disk queue.
+func (f *flightCopies) remove() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	copies := f.queue
+	if copies == nil {
+		return nil
+	}
+	f.queue = nil
+	return copies.Remove()
+}
+
+// restoreFlights takes over the copies that a killed stop has left. If the disk is full, they wait in memory and their files stay.
+func (c *Channel) restoreFlights() error {
+	copies := c.flightCopies.open()
+	if copies.Depth() == 0 {
+		return copies.Close(nil)
+	}
+	batch, _, err := copies.Peek(math.MaxInt, math.MaxInt) // they all were in memory before
+	if err != nil {
+		return fmt.Errorf("read %s: %w", c.flightCopies.name, errors.Join(err, copies.Close(nil)))
+	}
+	c.flightCopies.queue = copies
+	c.mu.Lock()
+	if err := c.unlockAndSave(batch, c.pushLoaded); err != nil {
+		return err
+	}
+	return c.flightCopies.remove()
+}
