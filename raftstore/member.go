@@ -94,7 +94,7 @@ func (m *Member) CatchUp(ctx context.Context) error {
 		return errOtherTerm
 	}
 	m.ledTerm.Store(term)
-	return nil
+	return m.Failure() // after which entries pass without being applied
 }
 
 // Append adds an entry on the leader. It returns when a majority has it on disk and this member's machine has applied it. After an
@@ -213,7 +213,7 @@ func (g *group) Elect() {
 	if suffrage, member := g.suffrage(g.o.Server); !member || suffrage != raft.Voter || g.raft.State() == raft.Leader {
 		return
 	}
-	q := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.o.Server), Addr: []byte(g.o.Server)}}
+	q := &raft.TimeoutNowRequest{RPCHeader: g.transport.header()}
 	select {
 	case g.transport.requests <- raft.RPC{Command: q, RespChan: make(chan raft.RPCResponse, 1)}:
 	case <-time.After(g.o.Timeout):

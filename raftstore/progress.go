@@ -16,6 +16,8 @@ type progress struct {
 	matched  uint64    // the newest entry that both have; 0 is unknown
 	refuses  bool      // it could not write the last entries
 
+	onlyMatched bool // its log has no entries that the leader lacks
+
 	// A lag is a time, because entries have any size and rate. The leader notes the end of its log as a goal, and the next one when
 	// the member has got there.
 	goal   uint64 // 0 is none
@@ -43,7 +45,9 @@ func (p *progress) record(sent time.Time, q *raft.AppendEntriesRequest, a *raft.
 		p.matched = min(p.matched, a.LastLog)
 		return
 	}
-	if p.matched = q.PrevLogEntry + uint64(len(q.Entries)); p.matched >= p.goal {
+	p.matched = lastCompared(q)
+	p.onlyMatched = a.LastLog <= p.matched
+	if p.matched >= p.goal {
 		p.goal, p.had = 0, p.goalAt
 	}
 }

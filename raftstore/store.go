@@ -28,6 +28,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Options configures a Store.
@@ -74,8 +76,8 @@ type Store struct {
 	since         Times           // since when servers are dead or in step, as long as this one leads
 	loggedForeign map[string]bool // nodes of other groups that were logged
 
-	promising sync.Mutex // held while a promise is written
-	promiseAt time.Time  // when the last one was given; for one from an earlier run, the start of this one
+	promising sleep.Mutex // held while a promise is written
+	promiseAt time.Time   // when the last one was given; for one from an earlier run, the start of this one
 
 	mu         sync.Mutex
 	leaderless time.Time // since when there is no leader; zero: there is one

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 const (
@@ -18,11 +20,17 @@ const (
 	staleConnWithin = 100 * time.Millisecond // a slower failure is not caused by a stale connection
 )
 
-// transport wraps raft's transport and tracks the progress of other members, which raft does not expose.
+// transport wraps raft's transport and tracks the progress of other members, which raft does not expose. It also changes requests and
+// holds them back, so it has to keep two rules that raft v1.7 relies on and does not check:
+//
+//   - A follower commits up to the end of its own log, even beyond the entries that a request has compared. So no request may name a commit
+//     index beyond those, unless the follower's log has nothing else.
+//   - Only raft's main loop may change the term or the role, although raft offers to handle heartbeats beside it.
 type transport struct {
 	*raft.NetworkTransport
 	group    *group
 	requests chan raft.RPC // of other servers, and of this one to itself
+	beats    chan raft.RPC // a heartbeat that is answered, and that raft has yet to see
 	mu       sync.Mutex
 	peers    map[raft.ServerID]progress
 	catchUp  catchUp
@@ -30,7 +38,8 @@ type transport struct {
 
 func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {
 	t := &transport{
-		NetworkTransport: raft.NewNetworkTransportWithConfig(c), group: g, requests: make(chan raft.RPC), peers: map[raft.ServerID]progress{},
+		NetworkTransport: raft.NewNetworkTransportWithConfig(c), group: g, peers: map[raft.ServerID]progress{},
+		requests: make(chan raft.RPC), beats: make(chan raft.RPC, 1),
 	}
 	go t.receive(g.life)
 	return t
@@ -47,17 +56,53 @@ func (t *transport) receive(ctx context.Context) {
 			if entries, is := q.Command.(*raft.AppendEntriesRequest); is {
 				t.caughtUp() // with the request before: under load the latest one is never finished
 				t.catchUp.announced.Store(entries.LeaderCommitIndex)
+				if commitsUncompared(entries) {
+					entries.LeaderCommitIndex = lastCompared(entries)
+				}
 				t.skipCompacted(entries)
 			}
-			select {
-			case t.requests <- q:
-			case <-ctx.Done():
-				return
-			}
+			t.pass(q)
+		case q := <-t.beats:
+			t.pass(q)
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// pass gives a request to raft's main loop, unless the group ends first.
+func (t *transport) pass(q raft.RPC) {
+	select {
+	case t.requests <- q:
+	case <-t.group.life.Done():
+	}
+}
+
+// SetHeartbeatHandler implements raft.Transport, without raft's handler. That would raise the term while the main loop still leads, which
+// then writes entries with the term of another leader.
+func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {
+	t.NetworkTransport.SetHeartbeatHandler(t.receiveHeartbeat)
+}
+
+// receiveHeartbeat passes a heartbeat to the main loop. If it changes neither term nor role it is answered at once, so that a follower's slow
+// disk does not cost the leader its majority.
+func (t *transport) receiveHeartbeat(q raft.RPC) {
+	r, term := t.group.started.Load(), q.Command.(*raft.AppendEntriesRequest).Term
+	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != term {
+		t.pass(q)
+		return
+	}
+	select {
+	case t.beats <- raft.RPC{Command: q.Command, RespChan: make(chan raft.RPCResponse, 1)}:
+	default: // an earlier one still waits
+	}
+	q.Respond(&raft.AppendEntriesResponse{RPCHeader: t.header(), Term: term, LastLog: r.LastIndex(), Success: true}, nil)
+}
+
+// header returns the header of this server's requests and answers.
+func (t *transport) header() raft.RPCHeader {
+	server := []byte(t.group.o.Server)
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: server, Addr: server}
 }
 
 // skipCompacted removes the entries from a request that this server has replaced by a snapshot. They were committed, so they match. A leader
@@ -70,7 +115,6 @@ func (t *transport) skipCompacted(q *raft.AppendEntriesRequest) {
 	if len(all) == 0 || q.PrevLogEntry >= all[0].Index {
 		return
 	}
-	q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries))) // no later entry was compared
 	q.Entries = q.Entries[min(all[0].Index-q.PrevLogEntry, uint64(len(q.Entries))):]
 	q.PrevLogEntry, q.PrevLogTerm = all[0].Index, all[0].Term
 }
@@ -92,21 +136,17 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *ra
 		return nil // raft sends ten heartbeats in the time that a follower waits for one, even if entries flow
 	}
 	if r := t.group.started.Load(); r != nil && !isHeartbeat(q) {
-		if err := t.awaitAnswer(id, q.Term); err != nil {
+		if err := t.prepare(r, id, q); err != nil {
 			return err
 		}
-		if committed := r.CommitIndex(); r.CurrentTerm() == q.Term {
-			q.LeaderCommitIndex = committed // after a long wait, the old one would tell the member that it has caught up
-		}
-		last := r.LastIndex()
-		t.update(id, q.Term, func(p *progress) { p.aim(last) })
-		t.fill(r, id, q, last)
 	}
 	sent := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, at, q, a)
 	t.update(id, q.Term, func(p *progress) {
 		if err == nil {
 			p.record(sent, q, a)
+		} else {
+			p.onlyMatched = false // it may have restarted, and found entries whose write had failed
 		}
 	})
 	if err == nil && notWritten(q, a) {
@@ -115,14 +155,45 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *ra
 	return err
 }
 
+// prepare waits until a member answers, and brings a request with entries or a commit index up to date.
+func (t *transport) prepare(r *raft.Raft, id raft.ServerID, q *raft.AppendEntriesRequest) error {
+	if err := t.awaitAnswer(id, q.Term); err != nil {
+		return err
+	}
+	q.LeaderCommitIndex = r.CommitIndex() // after a long wait, the old one would tell the member that it has caught up
+	last := r.LastIndex()
+	t.update(id, q.Term, func(p *progress) { p.aim(last) })
+	t.fill(id, q, last)
+	if r.CurrentTerm() != q.Term {
+		return errOtherTerm // the entries and the commit index may be those of a later leader
+	}
+	if commitsUncompared(q) && !t.progress(id, q.Term).onlyMatched {
+		q.LeaderCommitIndex = 0 // members up to 0.3.0 do not limit it, and would take any lower one as a sign that they have caught up
+	}
+	return nil
+}
+
+// lastCompared returns the entry up to which two logs are known to be equal if a request succeeds.
+func lastCompared(q *raft.AppendEntriesRequest) uint64 {
+	return q.PrevLogEntry + uint64(len(q.Entries))
+}
+
+// commitsUncompared reports whether a request could make a follower commit entries that the leader does not have.
+func commitsUncompared(q *raft.AppendEntriesRequest) bool {
+	if seeded.Sometimes(seeded.CommitUncompared, 1) {
+		return false
+	}
+	return q.LeaderCommitIndex > lastCompared(q)
+}
+
 // fill adds entries to a request, up to last or requestBytes. Raft can limit only their number, and any number is too few for small
 // entries over a long distance or too many for large ones. It looks at the request after sending it, so it counts the added ones too.
-func (t *transport) fill(r *raft.Raft, id raft.ServerID, q *raft.AppendEntriesRequest, last uint64) {
+func (t *transport) fill(id raft.ServerID, q *raft.AppendEntriesRequest, last uint64) {
 	if p := t.progress(id, q.Term); p.matched != q.PrevLogEntry || p.refuses || len(q.Entries) == 0 {
 		return // it may well be refused
 	}
 	entries, size := q.Entries, sizeOf(q.Entries)
-	for index := q.PrevLogEntry + uint64(len(entries)) + 1; index <= last && size < requestBytes; index++ {
+	for index := lastCompared(q) + 1; index <= last && size < requestBytes; index++ {
 		l := new(raft.Log)
 		if t.group.disk.LogStore.GetLog(index, l) != nil {
 			break // raft deals with that when it gets there
@@ -130,9 +201,7 @@ func (t *transport) fill(r *raft.Raft, id raft.ServerID, q *raft.AppendEntriesRe
 		entries = append(entries, l)
 		size += sizeOf(entries[len(entries)-1:])
 	}
-	if r.CurrentTerm() == q.Term { // otherwise some may be a later leader's
-		q.Entries = entries
-	}
+	q.Entries = entries
 }
 
 // InstallSnapshot sends a snapshot, and notes if the other server has no room for it. Of its error only the text arrives.

@@ -44,7 +44,7 @@ var allowedImports = map[string][]string{
 	"node/history":    {"httpapi/api", "node/queue", "node/names", "node/files"},
 	"node/queue":      {"httpapi/api", "node/internal/search", "node/message", "node/spool", "node/policy", "node/names", "node/seeded", "node/files"},
 	"node/spool":      {"node/message", "node/seeded", "node/files"},
-	"node/journal":    {"node/files", "node/message", "raftstore/wal"},
+	"node/journal":    {"node/files", "node/message", "node/seeded", "raftstore/wal"},
 	"node/replicas":   {"node/journal", "node/files", "raftstore", "raftstore/wal"},
 	"node/diskuse":    {"httpapi/api", "node/journal", "node/queue", "node/spool"},
 	"node/message":    {},
@@ -63,7 +63,7 @@ var allowedImports = map[string][]string{
 	"node/wiretest":   {},
 	"gossip":          {"gossip/simnet", "node/files"},
 	"gossip/simnet":   {},
-	"raftstore":       {"raftstore/wal", "node/files"},
+	"raftstore":       {"raftstore/wal", "node/files", "node/seeded"},
 	"raftstore/wal":   {"node/files"},
 	"node/client":     {"node/client/watch", "node/names"},
 

@@ -58,8 +58,8 @@ type group struct {
 	meetings  sync.Map // the last meeting, by server
 	supplying sync.Map // the frames that another copy is fetching page by page, by wal.Gap
 
-	saving  sync.Mutex // held while the membership is written; above mu; guards removed
-	removed bool       // its files are gone
+	saving  sleep.Mutex // held while the membership is written; above mu; guards removed
+	removed bool        // its files are gone
 
 	mu    sync.Mutex // guards what follows
 	state state

@@ -123,7 +123,7 @@ type Replicas struct {
 
 	counters journal.Counters // of all copies
 
-	joining sync.Mutex // held while a group begins; above mu
+	joining sleep.Mutex // held while a group begins; above mu
 
 	routing sleep.Mutex    // held while the broker is told where to publish; above mu
 	targets map[int]string // the last arguments of Broker.PublishTo

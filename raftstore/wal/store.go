@@ -33,6 +33,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // ErrDamaged is returned when data on disk differs from what was written.
@@ -68,7 +69,7 @@ type Store struct {
 	dir string
 	o   Options
 
-	writing sync.Mutex // held while the log or its state changes; above mu; guards what follows
+	writing sleep.Mutex // held while the log or its state changes; above mu; guards what follows
 	state   stateFile
 	tail    *tail // nil until a file is needed
 	resting bool  // a timer will call rest

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -39,7 +39,7 @@ type tail struct {
 
 	written, synced atomic.Pointer[position] // of that segment; they differ only with Options.Lazy
 
-	syncing sync.Mutex // held during a sync, while writes go on
+	syncing sleep.Mutex // held during a sync, while writes go on
 	inDoubt atomic.Bool
 }
 

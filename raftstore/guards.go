@@ -1,0 +1,206 @@
+package raftstore
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// guardedDisk wraps raft's stores for the log, terms and votes.
+type guardedDisk struct {
+	raft.LogStore
+	raft.StableStore
+	snaps       raft.SnapshotStore
+	changed     func()
+	room        func(bytes int64) bool    // as in MemberOptions
+	writing     atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
+	failed      atomic.Pointer[error]     // why this server cannot continue
+	writeFailed atomic.Bool               // the last write to the log failed
+	last        atomic.Uint64             // index of the newest entry that was stored
+	closing     atomic.Bool
+	raft        *atomic.Pointer[raft.Raft] // nil until it has started
+
+	mu     sleep.Mutex // held while a term is written
+	closed bool
+}
+
+func (d *guardedDisk) failure() error {
+	if err := d.failed.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (d *guardedDisk) fail(err error) {
+	if d.failed.CompareAndSwap(nil, &err) {
+		d.changed()
+	}
+}
+
+func (d *guardedDisk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{log}) }
+
+// StoreLogs retries until it succeeds if this server leads and the entries change the group's members. Otherwise raft would use the
+// new members without having stored that entry.
+func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one batch at a time
+	begin := time.Now()
+	d.writing.Store(&begin)
+	defer d.writing.Store(nil)
+	r := d.raft.Load()
+	if r != nil && r.State() == raft.Follower && d.room != nil && !d.room(sizeOf(logs)) {
+		return errNoRoom
+	}
+	if slices.ContainsFunc(logs, isOfOtherTerm) {
+		return errOtherTerm
+	}
+	insist := r != nil && r.State() == raft.Leader && // even if it loses the leadership meanwhile
+		slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
+	for {
+		err := d.store(logs)
+		d.writeFailed.Store(err != nil)
+		if mapped, is := d.StableStore.(*mappedStore); is && mapped.unreadable.Load() { // raft's cache hides the error in a text
+			d.fail(errUnreadable)
+		}
+		if err == nil || !insist || d.closing.Load() {
+			return err
+		}
+		d.writing.Store(&time.Time{}) // hung, so that the others elect another leader
+		time.Sleep(retryWrite)
+	}
+}
+
+// store writes entries. If they do not continue the log, a leader's snapshot has replaced that, and it is removed first.
+func (d *guardedDisk) store(logs []*raft.Log) error {
+	if last := d.last.Load(); last > 0 && logs[0].Index > last+1 {
+		first, err := d.FirstIndex()
+		if err == nil {
+			err = d.DeleteRange(first, last)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := d.LogStore.StoreLogs(logs); err != nil {
+		return err
+	}
+	d.last.Store(logs[len(logs)-1].Index)
+	return nil
+}
+
+// read reads an entry, unless the log ends before a leader's snapshot. Such a log was never compared with the leader's, and raft would
+// send its entries to others as committed ones.
+func (d *guardedDisk) read(index uint64, log *raft.Log) error {
+	if r := d.raft.Load(); r != nil && r.AppliedIndex() > d.last.Load() {
+		return raft.ErrLogNotFound
+	}
+	return d.LogStore.GetLog(index, log)
+}
+
+var errNoRoom = errors.New("the disk has no room for it")
+
+// sizeOf returns about how many bytes entries take.
+func sizeOf(logs []*raft.Log) (bytes int64) {
+	for _, l := range logs {
+		bytes += entryOverhead + int64(len(l.Data))
+	}
+	return bytes
+}
+
+const retryWrite = 100 * time.Millisecond
+
+// probe returns nil if the log accepts entries, as far as it can check without writing one.
+func (d *guardedDisk) probe() error {
+	if !d.writeFailed.Load() {
+		return nil
+	}
+	return d.LogStore.StoreLogs(nil)
+}
+
+// GetLog ends the calling goroutine if the log cannot be read, where raft would end the process.
+func (d *guardedDisk) GetLog(index uint64, log *raft.Log) error {
+	err := d.read(index, log)
+	if errors.Is(err, raft.ErrLogNotFound) && index > 1 {
+		// Raft compares the entry before the first one that differs, which may be the one that a snapshot ends with.
+		if last, _ := d.snaps.List(); len(last) > 0 && last[0].Index == index {
+			*log = raft.Log{Index: index, Term: last[0].Term, Type: raft.LogNoop}
+			return nil
+		}
+	}
+	r := d.raft.Load()
+	applied := r != nil && index <= r.AppliedIndex()
+	switch {
+	case err == nil, errors.Is(err, raft.ErrLogNotFound) && (r == nil || applied || index > r.LastIndex()):
+		return err
+	case applied && (errors.Is(err, wal.ErrDamaged) || errors.Is(err, wal.ErrUnreadable)):
+		return raft.ErrLogNotFound // only another member needs it, which gets a snapshot instead
+	case !errors.Is(err, wal.ErrUnreadable):
+		err = fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	d.fail(fmt.Errorf("read entry %d: %w", index, err))
+	runtime.Goexit()
+	return nil
+}
+
+// SetUint64 ends the calling goroutine if a term cannot be saved. That also happens after close, if raft has not stopped in time.
+func (d *guardedDisk) SetUint64(key []byte, value uint64) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		runtime.Goexit()
+	}
+	if err := d.StableStore.SetUint64(key, value); err != nil {
+		d.fail(fmt.Errorf("save raft's term: %w", err))
+		runtime.Goexit()
+	}
+	return nil
+}
+
+func (d *guardedDisk) close() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.closed = true
+}
+
+// guardedMachine applies and saves nothing after a failure.
+type guardedMachine struct {
+	raft.FSM
+	disk *guardedDisk
+}
+
+func (m guardedMachine) Apply(l *raft.Log) any {
+	if m.disk.failure() != nil {
+		return nil
+	}
+	answer := m.FSM.Apply(l)
+	if err, failed := answer.(error); failed {
+		m.disk.fail(err)
+	}
+	return answer
+}
+
+// Snapshot fails once entries are skipped: raft would give the snapshot their index.
+func (m guardedMachine) Snapshot() (raft.FSMSnapshot, error) {
+	if err := m.disk.failure(); err != nil {
+		return nil, err
+	}
+	return m.FSM.Snapshot()
+}
+
+// StoreConfiguration implements raft.ConfigurationStore. Without it raft takes no snapshot between a change of the group's
+// members and the next command.
+func (guardedMachine) StoreConfiguration(uint64, raft.Configuration) {}
+
+func (m guardedMachine) Restore(from io.ReadCloser) error {
+	if err := m.FSM.Restore(from); err != nil {
+		m.disk.fail(err)
+	}
+	return nil
+}
