@@ -26,6 +26,8 @@ type guardedDisk struct {
 	failed      atomic.Pointer[error]     // why this server cannot continue
 	writeFailed atomic.Bool               // the last write to the log failed
 	last        atomic.Uint64             // index of the newest entry that was stored
+	lastChange  atomic.Uint64             // no later entry changes the group's members
+	accepted    atomic.Uint64             // the last command that the machine has applied without an error
 	closing     atomic.Bool
 	raft        *atomic.Pointer[raft.Raft] // nil until it has started
 
@@ -61,8 +63,11 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	if slices.ContainsFunc(logs, isOfOtherTerm) {
 		return errOtherTerm
 	}
-	insist := r != nil && r.State() == raft.Leader && // even if it loses the leadership meanwhile
-		slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
+	changes := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
+	if changes {
+		d.lastChange.Store(logs[len(logs)-1].Index)
+	}
+	insist := changes && r != nil && r.State() == raft.Leader // even if it loses the leadership meanwhile
 	for {
 		err := d.store(logs)
 		d.writeFailed.Store(err != nil)
@@ -182,6 +187,8 @@ func (m guardedMachine) Apply(l *raft.Log) any {
 	answer := m.FSM.Apply(l)
 	if err, failed := answer.(error); failed {
 		m.disk.fail(err)
+	} else {
+		m.disk.accepted.Store(l.Index)
 	}
 	return answer
 }

@@ -170,8 +170,10 @@ type MemberStatus struct {
 	Last    uint64 // newest entry in this member's log
 	Members []ReplicaStatus
 
-	Unapplied bool // its log has entries that it has not passed to the state machine
-	CaughtUp  bool // as a follower, it has had all committed entries at some moment since it was opened
+	Applied   uint64 // the newest entry that its state machine has accepted, or that a snapshot has
+	Changing  bool   // Members may not be committed yet
+	Unapplied bool   // its log has entries that it has not passed to the state machine
+	CaughtUp  bool   // as a follower, it has had all committed entries at some moment since it was opened
 }
 
 // ReplicaStatus is one member of a group.
@@ -202,6 +204,13 @@ func (g *group) Status() MemberStatus {
 			}
 		}
 		s.Members = append(s.Members, r)
+	}
+	s.Changing = g.raft.CommitIndex() < min(g.disk.lastChange.Load(), g.raft.LastIndex()) // after Members, which may change meanwhile
+	s.Applied = g.disk.accepted.Load()
+	if log := g.o.Files; log != nil {
+		for _, snap := range log.Snapshots() {
+			s.Applied = max(s.Applied, snap.Index)
+		}
 	}
 	return s
 }

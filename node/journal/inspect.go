@@ -18,8 +18,11 @@ func Inspect(dir string, log *slog.Logger, use func(*Journal) error) error {
 
 // InspectReplica is like Inspect for a replica. Its last entries may never have been committed.
 func InspectReplica(dir string, log *slog.Logger, use func(*Journal) error) error {
-	return inspect(Options{Dir: dir, Log: log}, true, use)
+	return InspectCopy(Options{Dir: dir, Log: log}, use)
 }
+
+// InspectCopy is like InspectReplica, with all options.
+func InspectCopy(o Options, use func(*Journal) error) error { return inspect(o, true, use) }
 
 func inspect(o Options, member bool, use func(*Journal) error) error {
 	r, err := openFiles(ReplicaOptions{Options: o, Salvage: true}, wal.Options{Member: member, ReadOnly: true})

@@ -7,6 +7,7 @@
 // There are two layers. A Replica has the files and the state that the committed entries lead to, and is the same on every node:
 //
 //	record.go, header.go, state.go   entries, and the one function that applies them
+//	dispute.go                       entries of a leader whose state was wrong
 //	run.go, shelf.go, cache.go       where messages lie: in the log's files, where they were first written
 //	pending.go                       sets of unfinished messages, a few bytes for each
 //	snapshot.go, legacy.go           the state on disk, without bodies; and as earlier releases have it
@@ -64,6 +65,9 @@ type Options struct {
 
 	// Room reports whether the disk has room for more messages. Nil means always.
 	Room func() bool
+
+	// Overruled holds the disputes that a majority of the replicas has raised. From each to the end of its term, only publishes count.
+	Overruled []Dispute
 
 	Log *slog.Logger
 

@@ -48,7 +48,7 @@ type ReplicaOptions struct {
 	// Appeared is called for new topics (with channel "") and channels while another member leads. It must not block.
 	Appeared func(topic, channel string)
 
-	// Salvage makes the best of entries that contradict the state, for a journal without a better copy. Otherwise they are damage.
+	// Salvage makes the best of entries that contradict the state, for a journal without a better copy. Otherwise they are a Dispute.
 	Salvage bool
 
 	// Counters may be shared by several replicas.
@@ -209,12 +209,28 @@ func (r *Replica) Apply(index uint64, entry []byte) error {
 	if err != nil {
 		return err
 	}
+	overruled, err := r.isOverruled(index)
+	if err != nil {
+		return err
+	}
+	if err := r.changeState(index, entry, at, overruled); err != nil {
+		return r.dispute(index, err)
+	}
+	return nil
+}
+
+// changeState applies an entry that lies at a place of the log.
+func (r *Replica) changeState(index uint64, entry []byte, at wal.Place, overruled bool) error {
 	defer signal(r.wake)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.written += int64(len(entry)) + wal.EntryOverhead
-	if err := r.state.apply(index, entry, applying{at, r.o.Salvage, r.announce}); err != nil {
-		return fmt.Errorf("entry %d of the journal: %w", index, err)
+	how := applying{at, r.o.Salvage, r.announce}
+	if overruled {
+		r.state.applyOverruled(index, entry, how)
+		r.suspect.Store(true) // so that new members get a snapshot, and not this entry
+	} else if err := r.state.apply(index, entry, how); err != nil {
+		return err
 	}
 	r.checkState()
 	return nil

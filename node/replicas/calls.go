@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
@@ -34,6 +35,8 @@ type request struct {
 	From       string `json:"from,omitempty"`      // the member that asks, if it compares marks
 	Remembered mark   `json:"remembered,omitzero"` // the latest of Server that it knows
 
+	Overruled journal.Dispute `json:"overruled,omitzero"` // that a majority has just raised
+
 	Gap    wal.Gap `json:"gap,omitzero"`     // for doSupply
 	Offset uint    `json:"offset,omitempty"` // bytes of the entries that it has got already
 }
@@ -54,11 +57,15 @@ type answer struct {
 	Leads   bool     `json:"leads,omitempty"`
 	Follows bool     `json:"follows,omitempty"` // it has a leader that it believes to be alive
 	Last    uint64   `json:"last,omitempty"`    // index of its last entry
-	Members []string `json:"members,omitempty"` // of its group, if it leads
+	Members []string `json:"members,omitempty"` // of its group, if it leads and they are committed
 	Ended   bool     `json:"ended,omitempty"`
 	Owned   string   `json:"owned,omitempty"`   // the journal, for doOwn
 	Busy    bool     `json:"busy,omitempty"`    // it declines an invitation, because it would have more than Most
 	Entries []byte   `json:"entries,omitempty"` // for doSupply
+
+	Applied   *uint64           `json:"applied,omitempty"` // the newest entry that fitted its state; nil if it does not say
+	Disputed  journal.Dispute   `json:"disputed,omitzero"` // the entry over which it is closed
+	Overruled []journal.Dispute `json:"overruled,omitempty"`
 
 	Mark       mark `json:"mark,omitzero"`       // its latest
 	Remembered mark `json:"remembered,omitzero"` // the latest that it knows of the member that asked
@@ -145,6 +152,9 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 			g.leave(q.Server)
 		}
 	case doAsk:
+		if g != nil && q.Overruled.Index > 0 {
+			g.checkOverruled(q.Overruled)
+		}
 		if g != nil && q.From != "" && q.Server == g.membership().Server {
 			if err := g.checkMark(q.Remembered); err != nil {
 				return nil, err
@@ -164,11 +174,13 @@ func (g *group) answer(to string) (a answer) {
 	if a = (answer{Server: s.Server, Ended: s.Ended != 0, Mark: s.lastMark(), Remembered: s.Remembered[to]}); a.Ended {
 		return a
 	}
+	a.Disputed, a.Overruled = s.disputed, s.Overruled
 	if m := s.member; m != nil {
 		st := m.Status()
+		a.Applied = &st.Applied
 		a.Last, a.Leads, a.Follows = st.Last, m.Leads(), st.Leader != "" && !g.leaderDead.Load()
 		for _, one := range st.Members {
-			if a.Leads {
+			if a.Leads && !st.Changing { // a copy that is not listed removes its files
 				a.Members = append(a.Members, one.Server)
 			}
 		}

@@ -77,6 +77,7 @@ type state struct {
 	invitedAt    time.Time               // when a leader last asked for this copy
 	leaving      bool                    // it is no member any more, and is being removed
 	move         rune                    // the note's letter for a move of a copy; 0 is none
+	disputed     journal.Dispute         // the entry about which it asks the others
 	fault        string                  // why the member is closed
 }
 
@@ -141,6 +142,10 @@ func (g *group) run(ctx context.Context) {
 			g.removeCopy()
 			return
 		}
+		var d journal.Dispute
+		if errors.As(err, &d) {
+			err = g.resolveDispute(ctx, d, err)
+		}
 		if err == nil {
 			continue
 		}
@@ -173,7 +178,7 @@ func (g *group) serve(ctx context.Context) error {
 		return g.awaitRemoval(ctx)
 	}
 	member, replica, err := g.o.Open(Opening{
-		Server: s.Server, Dir: g.memberDir(), Counters: &g.r.counters, Recovered: s.isRecovered(),
+		Server: s.Server, Dir: g.memberDir(), Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
 		Changed: g.wake, Admit: g.admit, Room: g.mayStore,
 	})
 	if err != nil {

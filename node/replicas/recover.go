@@ -38,7 +38,8 @@ func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.J
 		dir := filepath.Join(dataPath, replicasDir, id)
 		s, err := readMembership(dir)
 		if err == nil {
-			err = journal.InspectReplica(filepath.Join(dir, ServerName(s.Server)), log, func(j *journal.Journal) error { return use(id, j) })
+			o := journal.Options{Dir: filepath.Join(dir, ServerName(s.Server)), Overruled: s.Overruled, Log: log}
+			err = journal.InspectCopy(o, func(j *journal.Journal) error { return use(id, j) })
 		}
 		failed = errors.Join(failed, err)
 	}
@@ -64,7 +65,7 @@ func Recover(dataPath, id string, log *slog.Logger) error {
 	if err := raftstore.RecoverMember(from, s.Server); err != nil {
 		return err
 	}
-	if err := journal.Mend(journal.Options{Dir: from, Log: log}, raftstore.SaveRecovered); err != nil {
+	if err := journal.Mend(journal.Options{Dir: from, Overruled: s.Overruled, Log: log}, raftstore.SaveRecovered); err != nil {
 		return err
 	}
 	// A crash in between leaves the files in one of the two places, with a membership file that names them.

@@ -17,6 +17,7 @@
 //	placement.go  where copies belong, and how they move there
 //	marks.go      how a copy that was set back in time is found
 //	repair.go     how a copy gets the entries that are damaged on its disk
+//	dispute.go    who is wrong if an entry contradicts a copy
 //	room.go       what a copy does when its disk fills
 //	status.go     whether the next loss would be survived
 //	note.go       what a node announces about its copies
@@ -109,6 +110,7 @@ type Opening struct {
 	Dir       string
 	Counters  *journal.Counters
 	Recovered bool                                           // the journal was made of one copy by Recover
+	Overruled []journal.Dispute                              // for the options of the journal
 	Changed   func()                                         // to be called when the member's role, leader or group may have changed
 	Admit     func(ctx context.Context, server string) error // to be asked before each connection to another member
 	Room      func(bytes int64) bool                         // to be asked before bytes of the leader are stored
@@ -369,8 +371,9 @@ type membership struct {
 	Ended    int64  `json:"ended,omitempty"`    // when the journal was dropped everywhere
 
 	// These are replaced, never modified.
-	Marks      []mark          `json:"marks,omitempty"`      // the latest of this copy, the oldest first
-	Remembered map[string]mark `json:"remembered,omitempty"` // the latest of each other member
+	Marks      []mark            `json:"marks,omitempty"`      // the latest of this copy, the oldest first
+	Remembered map[string]mark   `json:"remembered,omitempty"` // the latest of each other member
+	Overruled  []journal.Dispute `json:"overruled,omitempty"`  // by a majority of the copies
 }
 
 const (

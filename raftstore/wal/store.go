@@ -231,6 +231,13 @@ func (s *Store) Read(index uint64) ([]byte, error) {
 	return Unseal(l.Data)
 }
 
+// TermOf reads the term of an entry.
+func (s *Store) TermOf(index uint64) (uint64, error) {
+	var l raft.Log
+	err := s.GetLog(index, &l)
+	return l.Term, err
+}
+
 // StoreLog implements raft.LogStore.
 func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
