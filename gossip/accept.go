@@ -24,13 +24,16 @@ func (k *linker) acceptLink(conn net.Conn) {
 func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	stop := context.AfterFunc(membership.ctx, func() { _ = raw.Close() })
 	conn, err := k.wrapTLS(context.Background(), raw, tls.Server, k.services.protocols())
-	var peer hello
+	var peer greeting
 	g := k.newHandshake(membership, "", "")
 	if err == nil {
 		conn, peer, err = g.run(conn, false, handshakeTimeout)
 	}
 	if err == nil {
 		err = checkProtocol(conn, peer.purpose)
+	}
+	if err == nil {
+		conn, err = k.sessions.add(conn, raw, peer)
 	}
 	stop()
 	if err != nil {
@@ -42,16 +45,16 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	case peer.instance == g.mine.instance: // this node dialled itself: it now has another member's old address
 		_ = conn.Close()
 		return
-	case g.isRival(peer):
+	case g.isRival(peer.hello):
 		_ = conn.Close()
-		_ = k.resolveRival(membership, g.mine, peer, peer.link.String())
+		_ = k.resolveRival(membership, g.mine, peer.hello, peer.link.String())
 		return
 	}
 	if peer.purpose != "" {
 		k.services.purpose(peer.purpose).deliver(&Stream{Conn: conn, Peer: peer.id})
 		return
 	}
-	if _, err := k.adopt(membership, conn, peer, false); err != nil {
+	if _, err := k.adopt(membership, conn, peer.hello, false); err != nil {
 		k.warnOnce("failed to accept link", peer.name, raw.RemoteAddr().String(), err)
 	}
 }

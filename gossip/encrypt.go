@@ -31,10 +31,10 @@ var anonymousTLS = sync.OnceValues(func() (*tls.Config, error) {
 })
 
 // encrypt starts TLS on a connection whose ends have exchanged these hellos.
-func (g handshake) encrypt(raw net.Conn, dialler bool, hellos [2][]byte) (net.Conn, error) {
+func (g handshake) encrypt(raw net.Conn, dialler bool, hellos [2][]byte) (net.Conn, credential, error) {
 	config, err := anonymousTLS()
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate: %w", err)
+		return nil, credential{}, fmt.Errorf("make a certificate: %w", err)
 	}
 	side := tls.Server
 	if dialler {
@@ -42,14 +42,15 @@ func (g handshake) encrypt(raw net.Conn, dialler bool, hellos [2][]byte) (net.Co
 	}
 	conn := side(raw, config)
 	if err := conn.Handshake(); err != nil {
-		return nil, fmt.Errorf("TLS: %w", err)
+		return nil, credential{}, fmt.Errorf("TLS: %w", err)
 	}
 	state := conn.ConnectionState()
 	binding, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
 	if err != nil {
-		return nil, fmt.Errorf("TLS: %w", err)
+		return nil, credential{}, fmt.Errorf("TLS: %w", err)
 	}
-	return encryptedConn{conn}, g.exchangeProofs(conn, dialler, hellos, string(binding))
+	proved, err := g.exchangeProofs(conn, dialler, hellos, string(binding))
+	return encryptedConn{conn}, proved, err
 }
 
 // encryptedConn closes at once, as a plain connection does. TLS would wait to say goodbye to a peer that does not read.

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -126,40 +127,49 @@ func newNonce() (n [nonceSize]byte) {
 	return n
 }
 
-// run performs the handshake on a new connection. It returns the connection to go on with, and the peer's hello.
-func (g handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer hello, err error) {
+// greeting holds what a peer has said and proved in a handshake.
+type greeting struct {
+	hello
+	credential
+}
+
+// run performs the handshake on a new connection. It returns the connection to go on with.
+func (g handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer greeting, err error) {
 	defer deadline(conn, timeout)()
 	mine := g.mine.encode()
 	theirs, err := g.exchange(conn, dialler, frameHello, mine, func(theirs []byte) (err error) {
-		peer, err = g.checkHello(theirs)
+		peer.hello, err = g.checkHello(theirs)
 		return err
 	})
 	if err != nil {
-		return nil, hello{}, err
+		return nil, greeting{}, err
 	}
 	hellos := [2][]byte{theirs, mine}
 	if dialler {
 		hellos = [2][]byte{mine, theirs}
 	}
-	if err = g.exchangeProofs(conn, dialler, hellos, ""); err == nil && g.mine.encrypts && peer.encrypts {
-		conn, err = g.encrypt(conn, dialler, hellos)
+	peer.credential, err = g.exchangeProofs(conn, dialler, hellos, "")
+	if err == nil && g.mine.encrypts && peer.encrypts {
+		conn, peer.credential, err = g.encrypt(conn, dialler, hellos)
 	}
 	return conn, peer, err
 }
 
 // exchangeProofs shows and checks that both ends hold a key. The dialler's hello comes first. The proofs are valid for this binding only.
-func (g handshake) exchangeProofs(conn net.Conn, dialler bool, hellos [2][]byte, binding string) error {
+func (g handshake) exchangeProofs(conn net.Conn, dialler bool, hellos [2][]byte, binding string) (credential, error) {
 	own, other := "dialler"+binding, "listener"+binding
 	if !dialler {
 		own, other = other, own
 	}
+	c := credential{session: sha256.Sum256(slices.Concat(hellos[0], hellos[1], []byte(binding)))}
 	_, err := g.exchange(conn, dialler, frameProof, g.prove(own, hellos[0], hellos[1]), func(shown []byte) error {
-		if !g.validProof(other, hellos[0], hellos[1], shown) {
+		c.key = g.provenKey(other, hellos[0], hellos[1], shown)
+		if c.key == nil && len(g.keys) > 0 {
 			return errRefused{refusedKey}
 		}
 		return nil
 	})
-	return err
+	return c, err
 }
 
 // exchange sends a frame and receives one of the same type. The second side sends its own only if it accepts that of the first.
@@ -216,14 +226,14 @@ func (g handshake) prove(side string, dialler, listener []byte) []byte {
 	return proof(g.keys[0], side, dialler, listener)
 }
 
-// validProof reports whether shown was made with any key of the ring: while keys are rotated, members have different primaries.
-func (g handshake) validProof(side string, dialler, listener, shown []byte) bool {
+// provenKey returns the key of the ring that shown was made with, or nil. While keys are rotated, members have different primaries.
+func (g handshake) provenKey(side string, dialler, listener, shown []byte) []byte {
 	for _, key := range g.keys {
 		if hmac.Equal(shown, proof(key, side, dialler, listener)) {
-			return true
+			return key
 		}
 	}
-	return len(g.keys) == 0
+	return nil
 }
 
 func proof(key []byte, side string, dialler, listener []byte) []byte {

@@ -70,17 +70,17 @@ func TestProofIsValidForOneSideOfOneHandshake(t *testing.T) {
 	a, b := hello{meta: meta{id: "a"}, nonce: newNonce()}.encode(), hello{meta: meta{id: "b"}, nonce: newNonce()}.encode()
 	g := handshake{keys: [][]byte{key(1)}}
 	shown := g.prove("dialler", a, b)
-	if !g.validProof("dialler", a, b, shown) {
+	if g.provenKey("dialler", a, b, shown) == nil {
 		t.Error("a good proof is refused")
 	}
 	again := hello{meta: meta{id: "a"}, nonce: newNonce()}.encode()
 	for what, proven := range map[string]bool{
-		"sent back to its maker":    g.validProof("listener", a, b, shown),
-		"replayed":                  g.validProof("dialler", again, b, shown),
-		"with the ends swapped":     g.validProof("dialler", b, a, shown),
-		"made with another key":     g.validProof("dialler", a, b, proof(key(2), "dialler", a, b)),
-		"that is empty":             g.validProof("dialler", a, b, nil),
-		"made with an empty secret": g.validProof("dialler", a, b, proof(nil, "dialler", a, b)),
+		"sent back to its maker":    g.provenKey("listener", a, b, shown) != nil,
+		"replayed":                  g.provenKey("dialler", again, b, shown) != nil,
+		"with the ends swapped":     g.provenKey("dialler", b, a, shown) != nil,
+		"made with another key":     g.provenKey("dialler", a, b, proof(key(2), "dialler", a, b)) != nil,
+		"that is empty":             g.provenKey("dialler", a, b, nil) != nil,
+		"made with an empty secret": g.provenKey("dialler", a, b, proof(nil, "dialler", a, b)) != nil,
 	} {
 		if proven {
 			t.Errorf("a proof %s is accepted", what)

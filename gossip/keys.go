@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 )
@@ -11,20 +10,19 @@ func (m *Mesh) Keys() [][]byte { return slices.Clone(m.keyring.GetKeys()) }
 
 // SetKeys replaces a ring that has keys, by one or more. A key is rotated without a restart in three steps, each on every node: add the
 // new key, put it first, leave out the old one. One goroutine at a time may call it.
+//
+// When it returns, members that have only a removed key have no link or stream to this node. A silent member delays it by some seconds.
 func (m *Mesh) SetKeys(keys [][]byte) (added, removed int, err error) {
-	has := func(list [][]byte, key []byte) bool {
-		return slices.ContainsFunc(list, func(one []byte) bool { return bytes.Equal(one, key) })
-	}
 	old := m.Keys()
 	for _, key := range keys {
 		if err := m.keyring.AddKey(key); err != nil {
 			return added, 0, fmt.Errorf("add gossip key: %w", err)
 		}
-		if !has(old, key) {
+		if !hasKey(old, key) {
 			added++
 		}
 	}
-	gone := slices.DeleteFunc(old, func(key []byte) bool { return has(keys, key) })
+	gone := slices.DeleteFunc(old, func(key []byte) bool { return hasKey(keys, key) })
 	// memberlist's ring removes a key by moving the ones behind it within a slice that it has handed out to readers. Nothing moves if
 	// the key is the last one, so the others go in front of it first: using a key does that, and makes a new slice.
 	front := keys
@@ -36,6 +34,9 @@ func (m *Mesh) SetKeys(keys [][]byte) (added, removed int, err error) {
 	}
 	for _, key := range slices.Backward(gone) {
 		_ = m.keyring.RemoveKey(key) // it does not encrypt
+	}
+	if len(gone) > 0 {
+		m.reviewSessions()
 	}
 	return added, len(gone), nil
 }

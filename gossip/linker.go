@@ -245,11 +245,16 @@ func (k *linker) dialLink(ctx context.Context, to Member) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
-	return k.adopt(membership, conn, peer, true)
+	return k.adopt(membership, conn, peer.hello, true)
 }
 
+var errTakesNoLinks = errors.New("it takes no links")
+
 // dialMember connects to a member and makes sure that no other node has its address now.
-func (k *linker) dialMember(ctx context.Context, membership *membership, to Member, purpose string) (net.Conn, hello, error) {
+func (k *linker) dialMember(ctx context.Context, membership *membership, to Member, purpose string) (net.Conn, greeting, error) {
+	if to.LinkAddr == "" {
+		return nil, greeting{}, errTakesNoLinks
+	}
 	conn, peer, err := k.dialHandshake(ctx, membership, to.LinkAddr, to.ID, purpose)
 	if err == nil && peer.id != to.ID {
 		_ = conn.Close()
@@ -259,29 +264,32 @@ func (k *linker) dialMember(ctx context.Context, membership *membership, to Memb
 }
 
 // dialHandshake connects and runs the handshake.
-func (k *linker) dialHandshake(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, hello, error) {
+func (k *linker) dialHandshake(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, greeting, error) {
 	dctx, cancel := context.WithTimeout(ctx, k.profile.dial)
 	defer cancel()
 	raw, err := k.cfg.Network.Dial(dctx, address)
 	if err != nil {
-		return nil, hello{}, err
+		return nil, greeting{}, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stop()
 	conn, err := k.wrapTLS(ctx, raw, tls.Client, []string{protocol(purpose)})
 	if err != nil {
 		_ = raw.Close()
-		return nil, hello{}, fmt.Errorf("TLS: %w", err)
+		return nil, greeting{}, fmt.Errorf("TLS: %w", err)
 	}
 	g := k.newHandshake(membership, to, purpose)
 	conn, peer, err := g.run(conn, true, handshakeTimeout)
+	if err == nil {
+		conn, err = k.sessions.add(conn, raw, peer)
+	}
 	if err != nil {
 		_ = raw.Close()
-		return nil, hello{}, err
+		return nil, greeting{}, err
 	}
-	if g.isRival(peer) {
+	if g.isRival(peer.hello) {
 		_ = conn.Close()
-		return nil, peer, k.resolveRival(membership, g.mine, peer, address)
+		return nil, peer, k.resolveRival(membership, g.mine, peer.hello, address)
 	}
 	return conn, peer, nil
 }

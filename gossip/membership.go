@@ -89,6 +89,7 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 	if l.list, err = memberlist.Create(m.listConfig(l)); err != nil {
 		return fmt.Errorf("start membership: %w", err)
 	}
+	m.serveStreams(l, purposeVouch, m.sessions.vouch)
 	m.membership.Store(l)
 	for _, loop := range []func(context.Context){m.antiEntropyLoop, m.mergeLoop, m.notifyLoop} {
 		l.group.start(func() { loop(l.ctx) })

@@ -116,7 +116,7 @@ func checkALPN(t *testing.T, a, b *realNode) {
 		t.Fatal(err)
 	}
 	defer stream.Close()
-	if got := stream.(*Stream).Conn.(*tls.Conn).ConnectionState().NegotiatedProtocol; got != "nsqmesh-ledger/1" {
+	if got := stream.(*Stream).Conn.(*session).Conn.(*tls.Conn).ConnectionState().NegotiatedProtocol; got != "nsqmesh-ledger/1" {
 		t.Errorf("got ALPN name %q, want nsqmesh-ledger/1", got)
 	}
 	if _, err := b.DialStream(t.Context(), "id-a", "nothing"); err == nil {

@@ -119,7 +119,7 @@ type streamListener struct {
 func (sv *services) StreamListener(purpose string) net.Listener {
 	l := &streamListener{services: sv, purpose: purpose, streams: make(chan net.Conn, streamBacklog), done: make(chan struct{})}
 	if old, had := sv.purposes.Swap(purpose, l); had {
-		close(old.(*streamListener).done)
+		old.(*streamListener).end()
 	}
 	return l
 }
@@ -135,9 +135,22 @@ func (l *streamListener) Accept() (net.Conn, error) {
 
 func (l *streamListener) Close() error {
 	if l.services.purposes.CompareAndDelete(l.purpose, l) {
-		close(l.done)
+		l.end()
 	}
 	return nil
+}
+
+// end makes Accept fail, and closes the streams that wait for it.
+func (l *streamListener) end() {
+	close(l.done)
+	for {
+		select {
+		case c := <-l.streams:
+			_ = c.Close()
+		default:
+			return
+		}
+	}
 }
 
 func (l *streamListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.services.linkAdvertise) }
@@ -157,6 +170,23 @@ func (l *streamListener) deliver(s *Stream) {
 	}
 }
 
+// serveStreams serves a purpose of this package while a membership lasts. Each stream carries one short exchange.
+func (sv *services) serveStreams(l *membership, purpose string, serve func(*Stream)) {
+	listener := sv.StreamListener(purpose)
+	context.AfterFunc(l.ctx, func() { _ = listener.Close() })
+	take := func(conn net.Conn) {
+		started := l.group.start(func() {
+			defer conn.Close()
+			_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
+			serve(conn.(*Stream))
+		})
+		if !started {
+			_ = conn.Close()
+		}
+	}
+	l.group.start(func() { acceptAll(listener, take) })
+}
+
 // DialStream opens a stream to a member, even if it counts as dead.
 func (m *Mesh) DialStream(ctx context.Context, id, purpose string) (net.Conn, error) {
 	member, ok := m.table.member(id)
@@ -166,9 +196,6 @@ func (m *Mesh) DialStream(ctx context.Context, id, purpose string) (net.Conn, er
 	membership := m.membership.Load()
 	if membership == nil {
 		return nil, ErrNotRunning
-	}
-	if member.LinkAddr == "" {
-		return nil, fmt.Errorf("%w: %s takes no links", ErrUnreachable, member.Name)
 	}
 	conn, _, err := m.dialMember(ctx, membership, member, purpose)
 	if err != nil {

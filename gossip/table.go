@@ -165,6 +165,11 @@ func (t *table) markEnded(id string, instance uint64) {
 	})
 }
 
+// markExpelled records that a process has no valid key. For the mesh it has ended, until it shows one.
+func (t *table) markExpelled(id string, instance uint64) {
+	t.updateProcess(id, instance, func(p *process) { p.ended, p.endedAt = true, time.Now() })
+}
+
 // markSilent records that no member receives anything from a process.
 func (t *table) markSilent(id string, instance uint64) {
 	t.updateProcess(id, instance, func(p *process) { p.silentSince = time.Now() })
