@@ -22,9 +22,6 @@ var roundTrips = []time.Duration{time.Millisecond, 10 * time.Millisecond, 40 * t
 func measureDistance(w io.Writer, systems []system, rounds int) error {
 	wire := new(wire)
 	defer wire.close()
-	if slices.ContainsFunc(systems, func(s system) bool { return s.program == "nats-server" }) { // its fsyncs would hide what distance costs it
-		systems = append(slices.Clip(systems), system{name: "NATS JetStream, without fsync", start: startUnsyncedJetStream})
-	}
 	var brokers []broker
 	for _, s := range systems {
 		v := &server{wire: wire}

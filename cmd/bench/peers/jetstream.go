@@ -16,12 +16,11 @@ import (
 
 type natsServer struct{ url string }
 
-func startUnsyncedJetStream(v *server, l level) (broker, error) {
-	v.unsynced = true
-	return startJetStream(v, l)
-}
+// jetStream is one of two settings. By default it syncs every two minutes, so that three replicas survive a lost node, but not a power
+// cut of all. With synced it syncs each write.
+type jetStream struct{ synced bool }
 
-func startJetStream(v *server, l level) (broker, error) {
+func (s jetStream) start(v *server, l level) (broker, error) {
 	var listeners, routes []string
 	for i := 0; l == copies && i < clusterNodes; i++ {
 		listener, _ := freeAddress()
@@ -31,8 +30,8 @@ func startJetStream(v *server, l level) (broker, error) {
 	for i := range max(len(routes), 1) {
 		address, _ := freeAddress()
 		dir, always := filepath.Join(v.dir, fmt.Sprint(i)), ""
-		if l == fsync || l == copies && !v.unsynced {
-			always = ", sync_interval: always" // instead of every 2 minutes
+		if s.synced {
+			always = ", sync_interval: always"
 		}
 		text := fmt.Sprintf("server_name: n%d\nlisten: %q\njetstream { store_dir: %q%s }\n", i, address, dir, always)
 		if l == copies {

@@ -22,7 +22,7 @@ const (
 	memory level = "memory"   // nothing
 	files  level = "files"    // kill -9
 	fsync  level = "fsync"    // a power cut
-	copies level = "replicas" // the loss of one of three nodes, and a power cut of all
+	copies level = "replicas" // the loss of one of three nodes
 )
 
 // A system is a queue that can be compared.
@@ -67,7 +67,8 @@ var systems = []system{
 	{"nsqmesh, 10,000 keys", "nsqmesh", []string{"nsqmesh", "version"}, []level{fsync, copies}, startOrdered, false},
 	{"nsqmesh, keys and dedupe", "nsqmesh", []string{"nsqmesh", "version"}, []level{copies}, startOrderedOnce, false},
 	{"nsqd", "nsqd", []string{"nsqd", "-version"}, oneNode, startNsqd, false},
-	{"NATS JetStream", "nats-server", []string{"nats-server", "-v"}, levels, startJetStream, true},
+	{"NATS JetStream", "nats-server", []string{"nats-server", "-v"}, []level{memory, files, copies}, jetStream{}.start, true},
+	{"NATS JetStream, fsync always", "nats-server", []string{"nats-server", "-v"}, []level{fsync, copies}, jetStream{synced: true}.start, true},
 	{"Redis Streams", "redis-server", []string{"redis-server", "-v"}, oneNode, startRedis, true},
 	{"RabbitMQ, classic queue", "rabbitmq-server", nil, []level{memory, files}, startRabbitClassic, false},
 	{"RabbitMQ, quorum queue", "rabbitmq-server", nil, []level{fsync, copies}, startRabbitQuorum, false},

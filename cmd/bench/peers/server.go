@@ -26,7 +26,6 @@ const (
 type server struct {
 	dir      string
 	retain   bool   // acknowledged messages stay
-	unsynced bool   // a cluster of JetStream confirms before its fsync, as it does by default
 	wire     *wire  // between the nodes of a cluster; nil is none
 	settings string // that nsqmesh's policy has in addition, in JSON with a comma before each
 	groups   []*exec.Cmd
