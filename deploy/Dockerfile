@@ -6,13 +6,18 @@ RUN go mod download
 COPY . .
 ARG VERSION=dev
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
-      -ldflags "-s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=${VERSION}" -o /out/nsqmesh ./cmd/nsqmesh && mkdir -p /out/data
+      -ldflags "-s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=${VERSION}" -o /out/nsqmesh ./cmd/nsqmesh && mkdir -p /out/data /out/links && \
+    ln -s /usr/bin/nsqmesh /out/links/nsqd
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/nsqmesh /usr/bin/nsqmesh
+# For manifests that were written for the image of stock NSQ: under this name the program is a node.
+COPY --from=build /out/links/ /
+COPY --from=build /out/links/ /usr/local/bin/
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
+WORKDIR /data
 VOLUME /data
 # nsqd TCP, HTTP, HTTPS; mesh gossip (and UDP), links; lookup TCP, HTTP; admin
 EXPOSE 4150 4151 4152 4155 4155/udp 4156 4160 4161 4171

@@ -36,6 +36,11 @@ func (s *settings) resolve() error {
 	if o.AuthClients && !s.set["lookup-tcp-address"] { // anybody could register there as a producer, and be sent the tokens of its consumers
 		o.LookupTCPAddress = ""
 	}
+	for name, address := range o.portsOfOtherDaemons() {
+		if !s.set[name] && *address != o.TCPAddress && *address != o.HTTPAddress {
+			o.OptionalAddresses = append(o.OptionalAddresses, *address)
+		}
+	}
 	for name := range s.set {
 		o.MeshGiven = o.MeshGiven || slices.Contains([]string{"gossip", "cluster", "raft"}, strings.Split(name, "-")[0])
 	}

@@ -120,7 +120,7 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	if err != nil {
 		problems = append(splitProblems(err), problems...)
 	}
-	warnings := settingWarnings(s.opts)
+	warnings := append(settingWarnings(s.opts), s.obsolete...)
 	if text, _ := s.opts.Exposure(); text != "" {
 		warnings = append(warnings, text)
 	}

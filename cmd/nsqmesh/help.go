@@ -112,7 +112,7 @@ nsqlookupd that do not clash. Rows marked *nsqmesh* have no counterpart there.
 * Lists: repeat the flag; in the file an array, or one string with commas.
 * An empty address turns a listener off. Port 0 takes a free port; the bound addresses are in the log.
 * A key of the file that resembles a known one is refused as a typo; all errors of the file are reported together.
-  Any other unknown key causes a warning and has no effect. ` + "`nsqmesh config check FILE`" + ` refuses both.
+  Any other unknown key causes a warning and has no effect. ` + "`nsqmesh config check FILE`" + ` refuses both, but not the keys of earlier nsqds.
 * Where a value makes stock nsqd panic or misread it (an integer for an on/off option, a zero ` + "`sync-timeout`" + `), it is
   refused with a clear error.
 * ` + "`GET /config/KEY`" + ` shows a value; ` + "`PUT`" + ` changes ` + "`log_level` and `nsqlookupd_tcp_addresses`" + ` until the next start.

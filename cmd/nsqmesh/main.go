@@ -63,13 +63,21 @@ func commands() []cli.Command {
 
 func main() {
 	std := cli.Stdio{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Environ: os.Environ()}
-	os.Exit(cli.CheckOutput(std, func(std cli.Stdio) int { return run(os.Args[1:], std) }))
+	os.Exit(cli.CheckOutput(std, func(std cli.Stdio) int {
+		if isNsqd(os.Args[0]) {
+			return serve(parseNsqd, os.Args[1:], std)
+		}
+		return run(os.Args[1:], std)
+	}))
 }
 
 func run(args []string, std cli.Stdio) int {
 	if len(args) == 0 {
 		printCommands(std.Err)
 		return cli.ExitUsage
+	}
+	if isNsqd(args[0]) { // "command: /nsqd" of a compose file, behind the image's entry point
+		return serve(parseNsqd, args[1:], std)
 	}
 	switch strings.TrimLeft(args[0], "-") {
 	case "help", "h":
@@ -118,7 +126,7 @@ func unknownCommand(word string, w io.Writer) int {
 // commandSuggestions maps likely guesses and the names of stock NSQ programs to the command to suggest.
 var commandSuggestions = map[string]string{
 	"start": "serve", "run": "serve", "server": "serve", "daemon": "serve", "join": "serve --gossip-seed=HOST",
-	"nsqd": "serve", "nsqlookupd": "serve", "nsqadmin": "serve",
+	"nsqlookupd": "serve", "nsqadmin": "serve",
 	"publish": "pub", "produce": "pub", "send": "pub", "to-nsq": "pub",
 	"consume": "tail", "subscribe": "tail", "sub": "tail", "read": "tail", "nsq-tail": "tail",
 	"nsq-to-file": "to-file", "nsq-to-http": "to-http", "nsq-to-nsq": "mirror", "nsq-stat": "stat",

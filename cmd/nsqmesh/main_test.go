@@ -40,6 +40,7 @@ func TestCommandLines(t *testing.T) {
 		"no command":                {[]string{"--tcp-address=:1"}, 2, "", "nsqmesh serve --tcp-address=:1"},
 		"config alone":              {[]string{"config"}, 2, "", "what to do? show, check, docs"},
 		"a good file":               {[]string{"config", "check", good}, 0, "2 options, all fine", ""},
+		"keys of an old nsqd":       {[]string{"config", "check", tempFile(t, "verbose = false\nmax_message_size = 1\n")}, 0, "use log_level", ""},
 		"a file with bad values":    {[]string{"config", "check", bad}, 1, "", bad + ": --max-deflate-level must be [1,9]\n"},
 		"the other value of it":     {[]string{"config", "check", bad}, 1, "", "--sync-every must be greater than 0"},
 		"and the strange key of it": {[]string{"config", "check", bad}, 1, "", "unknown key colour"},

@@ -19,8 +19,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi"
 )
 
-// runServe runs a node until it gets a stop signal, is drained or fails.
-func runServe(args []string, std cli.Stdio) int {
+func runServe(args []string, std cli.Stdio) int { return serve(parseServe, args, std) }
+
+// serve runs a node until it gets a stop signal, is drained or fails.
+func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error), args []string, std cli.Stdio) int {
 	// From here on only a stop signal ends the process, since a killed node loses its messages in memory. A closed terminal also
 	// sends SIGHUP, and a closed log pipe causes SIGPIPE.
 	signals := make(chan os.Signal, 8)
@@ -31,7 +33,7 @@ func runServe(args []string, std cli.Stdio) int {
 	defer signal.Stop(signals)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // until the very end; a SIGHUP during signal.Ignore would end the process
 
-	opts, err := parseServe(args, std.Environ, std.Err)
+	opts, err := parse(args, std.Environ, std.Err)
 	if err != nil {
 		return reportServeError(std, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
@@ -40,26 +41,31 @@ func listen(network gossip.Network, opts *Options, clientTLS *tls.Config, log *s
 		https, lookupHTTPS = "", ""
 	}
 	for _, one := range []struct {
+		option  string
 		address string
 		at      *net.Listener
 		tcpOnly bool
 		full    string // the response to a connection over the limit
 	}{
-		{opts.TCPAddress, &l.tcp, false, fullTCP},
-		{opts.HTTPAddress, &l.http, false, fullHTTP},
-		{https, &l.https, true, ""},
-		{opts.LookupTCPAddress, &l.lookupTCP, true, ""},
-		{opts.LookupHTTPAddress, &l.lookupHTTP, true, fullHTTP},
-		{lookupHTTPS, &l.lookupHTTPS, true, ""},
-		{opts.AdminHTTPAddress, &l.admin, true, ""}, // it may speak TLS
+		{"--tcp-address", opts.TCPAddress, &l.tcp, false, fullTCP},
+		{"--http-address", opts.HTTPAddress, &l.http, false, fullHTTP},
+		{"--https-address", https, &l.https, true, ""},
+		{"--lookup-tcp-address", opts.LookupTCPAddress, &l.lookupTCP, true, ""},
+		{"--lookup-http-address", opts.LookupHTTPAddress, &l.lookupHTTP, true, fullHTTP},
+		{"--lookup-https-address", lookupHTTPS, &l.lookupHTTPS, true, ""},
+		{"--admin-http-address", opts.AdminHTTPAddress, &l.admin, true, ""}, // it may speak TLS
 	} {
 		if one.address == "" {
 			continue
 		}
 		socket, err := listenAt(network, one.address, one.tcpOnly)
+		if errors.Is(err, syscall.EADDRINUSE) && slices.Contains(opts.OptionalAddresses, one.address) {
+			log.Warn("port is in use, running without it: give the option another address, or an empty one", "option", one.option, "address", one.address)
+			continue
+		}
 		if err != nil {
 			l.close()
-			return nil, fmt.Errorf("listen (%s) failed - %w", one.address, err)
+			return nil, fmt.Errorf("listen (%s) failed - %w (set by %s)", one.address, err, one.option)
 		}
 		*one.at = limitConnections(socket, one.full, log)
 	}

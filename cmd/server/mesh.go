@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/keyring"
@@ -41,10 +42,17 @@ func (s *Server) openMesh() error {
 		State: s.registry, OnChange: s.membersChanged,
 		OnRefused: s.onRefused, Retired: s.retired, Log: s.log,
 	})
-	s.streams = s.mesh
-	if err := s.mesh.Listen(); err != nil {
+	switch err := s.mesh.Listen(); {
+	case errors.Is(err, syscall.EADDRINUSE) && o.standsAlone(): // as the second nsqd of a host
+		s.log.Warn("port is in use, running without a mesh: give --gossip-address and --cluster-address other ports", "err", err)
+		s.mesh, o.GossipAddress = nil, ""
+		return nil
+	case errors.Is(err, syscall.EADDRINUSE):
+		return fmt.Errorf("%w (set by --gossip-address and --cluster-address)", err)
+	case err != nil:
 		return err
 	}
+	s.streams = s.mesh
 	s.life.onStop("mesh ports", s.mesh.Close)
 	s.registry.Connect(s.mesh)
 	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // the first node of a mesh often has no seed

@@ -51,6 +51,9 @@ type Options struct {
 	LookupHTTPSAddress string
 	AdminHTTPAddress   string
 
+	// OptionalAddresses are those of the listeners that the node does without if another program has their port.
+	OptionalAddresses []string
+
 	// Admin pages
 	AdminBasePath    string
 	AdminReadOnly    bool
