@@ -5,6 +5,7 @@ go 1.26.0
 
 tool (
 	github.com/nats-io/nats-server/v2
+	github.com/nsqio/nsq/apps/nsqadmin
 	github.com/nsqio/nsq/apps/nsqd
 	github.com/nsqio/nsq/apps/nsqlookupd
 )

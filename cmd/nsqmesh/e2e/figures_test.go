@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -131,10 +130,7 @@ func firstWrite(t *testing.T, nodes []*process, how string, round int, end sysca
 	return took
 }
 
-var (
-	relayFigures = flag.Bool("relay-figures", false, "run TestRelayFigures, which takes five minutes and wants a machine that is not busy")
-	stockDir     = flag.String("stock", "", "directory with a stock nsqd and nsqlookupd, which TestRelayFigures then measures too")
-)
+var relayFigures = flag.Bool("relay-figures", false, "run TestRelayFigures, which takes five minutes and wants a machine that is not busy")
 
 // TestRelayFigures measures the figures of relays in docs/performance.md.
 func TestRelayFigures(t *testing.T) {
@@ -153,35 +149,15 @@ func TestRelayFigures(t *testing.T) {
 		})
 	}
 	t.Run("stock", func(t *testing.T) {
-		if *stockDir == "" {
-			t.Skip("only with -stock")
-		}
-		registrations, lookups := startStock(t, "nsqlookupd")
+		lookupd := startStock(t, "nsqlookupd")
+		registrations, lookups := lookupd.addr.TCP, lookupd.addr.HTTP
 		var nsqds []string
 		for range 3 {
-			_, web := startStock(t, "nsqd", "--lookupd-tcp-address="+registrations, "--data-path="+t.TempDir())
+			web := startStock(t, "nsqd", "--lookupd-tcp-address="+registrations, "--data-path="+t.TempDir()).addr.HTTP
 			nsqds = append(nsqds, "http://"+web)
 		}
 		measureDefaultConsumer(t, func(c *nsq.Consumer) error { return c.ConnectToNSQLookupd(lookups) }, nsqds...)
 	})
-}
-
-// startStock runs a program of stock NSQ until the test ends, and returns its addresses.
-func startStock(t *testing.T, name string, flags ...string) (tcp, web string) {
-	t.Helper()
-	tcp, web = fmt.Sprint("127.0.0.1:", freePort(t)), fmt.Sprint("127.0.0.1:", freePort(t))
-	flags = append(flags, "--tcp-address="+tcp, "--http-address="+web, "--broadcast-address=127.0.0.1")
-	cmd := exec.Command(filepath.Join(*stockDir, name), flags...)
-	cmd.SysProcAttr = diesWithParent()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	waitFor(t, name, func() bool {
-		status, _ := request(http.MethodGet, "http://"+web+"/ping", nil)
-		return status == http.StatusOK
-	})
-	return tcp, web
 }
 
 // measureDefaultConsumer publishes ten messages a second to nsqds in turn, for a consumer with go-nsq's defaults.

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -84,13 +85,14 @@ func tempFile(t testing.TB, content string) string {
 
 // process is a node in a process of its own.
 type process struct {
-	t      testing.TB
-	dir    string
-	flags  []string
-	within []string // a command that runs the node, such as "ip netns exec"
-	output *os.File // takes the place of log
-	log    processLog
-	addr   server.Addresses // where it listens since its last start
+	t       testing.TB
+	program string // empty is nsqmesh
+	dir     string
+	flags   []string
+	within  []string // a command that runs the node, such as "ip netns exec"
+	output  *os.File // takes the place of log
+	log     processLog
+	addr    server.Addresses // where it listens since its last start
 
 	cmd    *exec.Cmd
 	exited chan struct{} // closed when the process is gone
@@ -154,7 +156,7 @@ func (p *process) awaitReady() {
 
 func (p *process) launch(more []string) {
 	p.t.Helper()
-	command := slices.Concat(p.within, []string{program}, p.flags, more)
+	command := slices.Concat(p.within, []string{cmp.Or(p.program, program)}, p.flags, more)
 	p.cmd = exec.Command(command[0], command[1:]...)
 	// The race detector would wait a second at every exit.
 	p.cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 halt_on_error=1")
