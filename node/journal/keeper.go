@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
@@ -41,7 +40,6 @@ const (
 // keeper frees the space of a replica and repairs its runs.
 type keeper struct {
 	*Replica
-	freeing atomic.Bool // much space is about to be freed
 
 	work   sleep.Mutex // held for a round, and while a leader's snapshot is adopted; guards the rest
 	closed bool
@@ -49,13 +47,14 @@ type keeper struct {
 	needs  map[string]fileSet // the files of each snapshot, by id
 	staged *state             // runs that were fetched for a snapshot which is not installed yet; nil if there are none
 
-	checkAt   time.Time // of the next check whether to tidy; zero if nothing was written since the last one
-	checked   int64     // Replica.written at the last one
-	saved     int64     // the same at the last snapshot
-	owed      int       // snapshots that a tidying has yet to save
-	notBefore time.Time // for the next snapshot
-	smallLeft int       // small runs that could not be joined
-	repairAt  time.Time // not before
+	checkAt   time.Time         // of the next check whether to tidy; zero if nothing was written since the last one
+	checked   int64             // Replica.written at the last one
+	saved     int64             // the same at the last snapshot
+	owed      int               // snapshots that a tidying has yet to save
+	notBefore time.Time         // for the next snapshot
+	smallLeft int               // small runs that could not be joined
+	repairAt  time.Time         // not before
+	moments   map[*shelf]moment // of the topics that are being repaired
 	logLimit  loglimit.Limiter
 }
 
@@ -230,7 +229,6 @@ func (k *keeper) freeSpace(ctx context.Context, u usage) (busy bool, err error) 
 		return false, nil // its receiver needs the log next, unless that has grown larger than another whole snapshot
 	}
 	sparse, err := k.removeUnneeded(u)
-	k.freeing.Store(wasteIn(sparse, anyFile) > k.o.fileBytes)
 	switch {
 	case k.owed > 0:
 		return true, errors.Join(err, k.saveOwed(u))

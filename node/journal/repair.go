@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
@@ -15,6 +17,7 @@ import (
 
 const (
 	repairRetry = time.Second
+	momentLife  = time.Minute      // a member that got a later snapshot may be unable to tell which topic had a name before it
 	scrubDelay  = time.Minute      // from the start to the first pass
 	scrubPause  = 10 * time.Minute // between passes, at least
 	scrubRate   = 8 << 20          // bytes a second
@@ -75,6 +78,7 @@ func (r *Replica) reportLost(topic string, messages int, err error) {
 
 // repair tries to replace runs.
 func (k *keeper) repair(ctx context.Context, all []shelved) {
+	maps.DeleteFunc(k.moments, func(_ *shelf, m moment) bool { return time.Since(m.at) > momentLife })
 	if len(all) == 0 || time.Now().Before(k.repairAt) {
 		return
 	}
@@ -108,11 +112,30 @@ func (k *keeper) repair(ctx context.Context, all []shelved) {
 
 var errNoAnswer = errors.New("that node cannot tell yet whether it has them")
 
+// moment is a state of a topic, as of which other members are asked for its messages.
+type moment struct {
+	index uint64 // of the entry
+	last  uint64 // number of the topic's newest message
+	at    time.Time
+}
+
+// indexFor returns an entry after which the topic had the messages of a run. It stays the same from one request to the next: under traffic
+// the others never have the newest entry, but soon have any earlier one.
+func (k *keeper) indexFor(at shelved) uint64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if seeded.Sometimes(seeded.RepairAtRest, 1) {
+		return k.state.index
+	}
+	if t := k.state.topics[at.shelf.topic]; t != nil && k.moments[at.shelf].last < at.end-1 {
+		k.moments[at.shelf] = moment{k.state.index, t.last, time.Now()}
+	}
+	return k.moments[at.shelf].index
+}
+
 // replaceRun asks the other members for the messages of a run, one after another. An error means that one of them may have them.
 func (k *keeper) replaceRun(at shelved, unreachable map[string]error) (replaced bool, failed error) {
-	k.mu.Lock()
-	q := request{index: k.state.index, wants: []want{{at.shelf.topic, at.first, at.end}}}
-	k.mu.Unlock()
+	q := request{index: k.indexFor(at), wants: []want{{at.shelf.topic, at.first, at.end}}}
 	if !k.isCurrent(at.shelf) {
 		return false, errNoAnswer
 	}
@@ -126,7 +149,10 @@ func (k *keeper) replaceRun(at shelved, unreachable map[string]error) (replaced 
 			at.shelf.replace(map[*run]bool{at.run: true}, got)
 			return true, nil
 		}
-		unreachable[member], failed = err, errors.Join(failed, err)
+		failed = errors.Join(failed, err)
+		if !errors.Is(err, errNoAnswer) { // which says nothing about other topics
+			unreachable[member] = err
+		}
 	}
 	return false, failed
 }

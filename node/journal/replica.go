@@ -126,7 +126,8 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 	o.maxChanges = cmp.Or(o.maxChanges, maxChanges)
 	o.Counters = cmp.Or(o.Counters, &Counters{})
 	r := &Replica{o: o, shared: how.Member && !how.ReadOnly, wake: make(chan struct{}, 1), scrubNow: make(chan struct{}, 1), stop: func() {}}
-	r.cache.limit, r.keeper.Replica = o.cacheBytes, r
+	r.cache.limit = o.cacheBytes
+	r.keeper.Replica, r.keeper.moments = r, map[*shelf]moment{}
 	how.Lazy, how.FileSize, how.Log, how.Disk = o.Lazy, int(o.fileBytes), o.Log, o.disk
 	how.Damaged = func() {
 		o.Counters.Damaged.Add(1)

@@ -513,3 +513,22 @@ func TestWholeSnapshotHasAllMessages(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderRepairsWhileMessagesArePublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{})
+		topic, c := orders(t, j)
+		want := fill(t, topic, 0, 3)
+		time.Sleep(10 * time.Second)
+		flipBit(t, g.nodes[0].disk, "<000.50>")
+		flipBit(t, g.nodes[0].disk, "<002.50>")
+		c.cursor.Want(len(want))
+		for range 100 {
+			publish(t, j.topic("busy"), "x")
+			time.Sleep(70 * time.Millisecond)
+		}
+		if got := c.count(); got != len(want) {
+			t.Errorf("%d of %d messages were delivered during the traffic", got, len(want))
+		}
+	})
+}

@@ -5,6 +5,10 @@
 // This package is a part of the program and may change.
 package seeded
 
+import (
+	"slices"
+)
+
 // Fault names a bug that can be injected.
 type Fault string
 
@@ -29,7 +33,7 @@ const (
 // Faults returns all faults.
 func Faults() []Fault {
 	return append([]Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
-		DeliverUnwritten, StoreLocally, RememberUnstored}, ofQueues...)
+		DeliverUnwritten, StoreLocally, RememberUnstored}, slices.Concat(ofQueues, ofStorage)...)
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an
