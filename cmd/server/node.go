@@ -32,6 +32,7 @@ func (s *Server) openQueues() error {
 		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow,
 		Synced: synced, OnOverflow: gc.onOverflow, Log: s.log,
 	}, s.hasRoom)
+	s.broker.Journals.Shortage = s.shortage
 	if o.TuneGC {
 		s.life.run("gc tuner", gc.run)
 	}
@@ -160,6 +161,12 @@ func (s *Server) hasRoom() bool {
 		s.roomUntil.Store(int64(now + ampleFor))
 	}
 	return free >= reserve
+}
+
+// shortage returns the bytes that the disk lacks of its reserve.
+func (s *Server) shortage() int64 {
+	free, reserve := s.space()
+	return max(0, reserve-free)
 }
 
 // space returns the free bytes of the disk, and how many of them are its reserve. That lets consumers finish durable messages: a journal

@@ -77,7 +77,7 @@ func journalPurpose(server string) string { return "journal/" + replicas.ServerN
 func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Replica, error) {
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
-		Options: journal.Options{Dir: o.Dir, Overruled: o.Overruled, Room: s.hasRoom, Log: s.log},
+		Options: journal.Options{Dir: o.Dir, Overruled: o.Overruled, Room: s.hasRoom, Shortage: o.Shortage, Log: s.log},
 		Salvage: o.Recovered, Counters: o.Counters,
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {
 			listener := s.mesh.StreamListener(journalPurpose(o.Server))

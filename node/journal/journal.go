@@ -19,6 +19,7 @@
 //
 //	write.go                         gathers publishes and records into entries
 //	name.go, topic.go, retain.go     the messages of a topic or of one channel, and their history
+//	shortage.go                      which history makes room on a full disk
 //	loans.go                         the messages that a channel has, by id
 //	cursor.go, deliver.go, park.go   a channel's messages; those that are deferred for long wait without their bodies
 //
@@ -65,6 +66,9 @@ type Options struct {
 
 	// Room reports whether the disk has room for more messages. Nil means always.
 	Room func() bool
+
+	// Shortage returns the bytes that the disk lacks, if retained messages may be removed early to free them. Nil is never.
+	Shortage func() int64
 
 	// Overruled holds the disputes that a majority of the replicas has raised. From each to the end of its term, only publishes count.
 	Overruled []Dispute

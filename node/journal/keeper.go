@@ -209,6 +209,8 @@ type sparseFile struct {
 	needed int64
 }
 
+func isSparse(needed, size int64) bool { return 2*needed < size }
+
 // wasteIn returns the bytes that are not needed in some of the sparse files.
 func wasteIn(all []sparseFile, which func(sparseFile) bool) (bytes int64) {
 	for _, f := range all {
@@ -274,7 +276,7 @@ func (k *keeper) removeUnneeded(u usage) (sparse []sparseFile, err error) {
 			}
 			err = errors.Join(err, k.files.Remove(f.Name))
 		case f.Role == wal.InSnapshot && !kept[f.Name]: // it has no messages
-		case 2*u.needed[f.Name] < f.Size && !u.stuck[f.Name] && k.staged == nil:
+		case isSparse(u.needed[f.Name], f.Size) && !u.stuck[f.Name] && k.staged == nil:
 			sparse = append(sparse, sparseFile{f, u.needed[f.Name]})
 		}
 	}

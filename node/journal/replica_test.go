@@ -522,6 +522,7 @@ func TestLeaderRepairsWhileMessagesArePublished(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		flipBit(t, g.nodes[0].disk, "<000.50>")
 		flipBit(t, g.nodes[0].disk, "<002.50>")
+		g.roundTrip.Store(int64(1100 * time.Microsecond)) // so that an entry is committed only after it has left
 		c.cursor.Want(len(want))
 		for range 100 {
 			publish(t, j.topic("busy"), "x")

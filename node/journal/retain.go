@@ -58,8 +58,6 @@ func (t *Topic) Retains() bool {
 
 // expire releases messages whose retention has ended, and reports whether any topic retains messages.
 func (j *Journal) expire() (again bool) {
-	// On a full disk publishers wait, so the oldest quarter of the retained messages expires early, unless space is already being freed.
-	full := j.o.isFull() && !j.replica.keeper.freeing.Load()
 	for _, t := range j.allTopics() {
 		t.mu.Lock()
 		r, retains, kept := t.retention, t.retains, t.firstRetained
@@ -68,36 +66,39 @@ func (j *Journal) expire() (again bool) {
 		if again = again || retains; !retains || !r.Keeps() || begin.Before(t.nextExpiry) {
 			continue // the retention may not be set yet
 		}
-		through := t.firstUnexpired(r, begin, full)
+		through := t.firstUnexpired(r, begin)
 		if t.nextExpiry = begin.Add(pauseFactor * time.Since(begin)); through > kept {
 			t.expireBefore(through)
 		}
 	}
+	if again {
+		j.endShortage()
+	}
 	return again
 }
 
-func (t *Topic) expireBefore(number uint64) {
+// expireBefore ends the retention of the messages before a number, and returns how many those are.
+func (t *Topic) expireBefore(number uint64) int64 {
 	defer t.lockToPropose()()
+	first := t.firstRetained
 	if next := t.header; next.retains {
 		next.firstRetained = max(next.firstRetained, min(number, t.firstUnread())) // a cursor may have moved back meanwhile
 		t.changeHeader(kindRetain, next.appendRetain(nil))
 	}
+	return t.count(first, t.firstRetained)
 }
 
 // firstUnexpired returns the number of the first message to keep. It never passes a message that some channel has not read.
-func (t *Topic) firstUnexpired(r Retention, now time.Time, full bool) uint64 {
+func (t *Topic) firstUnexpired(r Retention, now time.Time) uint64 {
 	t.mu.Lock()
 	unread, stored := t.firstUnread(), t.shelf
 	kept := max(t.firstRetained, min(t.transferred, unread))
 	t.mu.Unlock()
 	runs, size := runsFrom(stored.all(), kept), int64(0)
-	if r.Bytes > 0 || full {
+	if r.Bytes > 0 {
 		for _, one := range runs {
 			size += int64(one.length)
 		}
-	}
-	if full {
-		r.Bytes = max(1, size-size/4)
 	}
 	for _, one := range runs {
 		if kept >= unread || (r.Bytes == 0 || size <= r.Bytes) && (r.Age == 0 || now.UnixNano()-t.newestOf(stored, one) <= int64(r.Age)) {
@@ -128,7 +129,7 @@ func (t *Topic) newestOf(stored *shelf, r *run) (newest int64) {
 func (t *Topic) Expiring(r Retention) int64 {
 	through := uint64(noNumber)
 	if r.Keeps() {
-		through = t.firstUnexpired(r, time.Now(), false)
+		through = t.firstUnexpired(r, time.Now())
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -199,29 +199,35 @@ func TestRetainedMessagesExpire(t *testing.T) {
 	}
 }
 
-func TestRetainedMessagesExpireEarlyWhenTheDiskIsFull(t *testing.T) {
-	synctest.Test(t, testExpiryOnAFullDisk)
-}
-
-func testExpiryOnAFullDisk(t *testing.T) {
-	var full atomic.Bool
-	j := open(t, t.TempDir(), Options{cacheBytes: 1, fileBytes: 16 << 10, Room: func() bool { return !full.Load() }})
-	topic := j.topic("orders")
-	topic.SetOpen(true)
-	topic.Retain(Retention{Age: time.Hour})
-	c := subscribe(t, topic, "billing")
-	for i := range 100 {
-		publish(t, topic, fmt.Sprint(i, strings.Repeat("x", 4000)))
-	}
-	c.take(t, 100)
-	for _, m := range slices.Collect(maps.Values(c.got)) {
-		c.finish(m.Body)
-	}
-	before := topic.Retained()
-	full.Store(true)
-	time.Sleep(3 * tidyDelay) // the keeper first frees what it can
-	if after := topic.Retained(); before != 100 || after > 80 {
-		t.Errorf("got %d retained messages before and %d after, want 100 and at most 80", before, after)
+func TestHistoryExpiresEarlyOnlyAsFarAsThatEndsAShortage(t *testing.T) {
+	for name, c := range map[string]struct {
+		lacking, backlog int   // bytes; the backlog of another topic follows each batch of history
+		least, most      int64 // retained messages afterwards
+	}{
+		"a part is enough":          {500_000, 0, 1300, 1600},
+		"all is not enough":         {3_000_000, 0, 2000, 2000},
+		"a backlog holds all files": {500_000, 200_000, 2000, 2000},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			disk := newDisk(1)
+			var capacity atomic.Int64
+			capacity.Store(1 << 40)
+			shortage := func() int64 { return int64(disk.Size()) - capacity.Load() }
+			j := openOn(t, disk, Options{fileBytes: 256 << 10, Shortage: shortage, Room: func() bool { return shortage() <= 0 }})
+			topic := j.topic("orders")
+			topic.Retain(Retention{Age: time.Hour})
+			for i := range 20 {
+				fill(t, topic, i, i+1)
+				publish(t, j.topic("slow"), strings.Repeat("x", c.backlog+1))
+			}
+			topic.Pass()
+			time.Sleep(time.Minute)
+			capacity.Store(int64(disk.Size() - c.lacking))
+			time.Sleep(time.Minute)
+			if left := topic.Retained(); left < c.least || left > c.most || left < 2000 && shortage() > 0 {
+				t.Errorf("%d messages are left and %d bytes are lacking, want %d to %d", left, shortage(), c.least, c.most)
+			}
+		})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -49,8 +50,10 @@ type writer struct {
 	expected    int32     // how many waiters the next entry should answer
 	gatherUntil time.Time // when a replicated journal writes it without them
 	retryAt     time.Time // when to write again after a failure
-	unwritten   [][]byte  // parts that were taken from Journal.proposed and are not stored yet
-	scratch     []byte    // allocating a buffer for each entry was a fifth of the cost of a durable message
+	shortageAt  time.Time // when to look again whether history has to make room
+	shortageLog loglimit.Limiter
+	unwritten   [][]byte // parts that were taken from Journal.proposed and are not stored yet
+	scratch     []byte   // allocating a buffer for each entry was a fifth of the cost of a durable message
 }
 
 func signal(c chan struct{}) {

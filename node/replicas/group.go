@@ -179,7 +179,7 @@ func (g *group) serve(ctx context.Context) error {
 	}
 	member, replica, err := g.o.Open(Opening{
 		Server: s.Server, Dir: g.memberDir(), Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
-		Changed: g.wake, Admit: g.admit, Room: g.mayStore,
+		Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: g.shortage,
 	})
 	if err != nil {
 		return err

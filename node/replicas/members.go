@@ -199,17 +199,22 @@ func (mg *manager) invite(ctx context.Context, all []Node) error {
 	return nil
 }
 
-// successor returns the member that should lead instead of this one: the owner, when it has been back for a while, or any if this
-// node is about to stop. must reports that the transfer must happen even if consumers do not answer in time.
+// successor returns the member that should lead instead of this one: the owner, when it has been back for a while, one with room if
+// this disk is full, or any if this node is about to stop. must reports that the transfer must happen even if
+// consumers do not answer in time.
 func (mg *manager) successor(st raftstore.MemberStatus, nodes map[string]Node) (server string, must bool) {
 	s := mg.g.membership()
 	if to := mg.g.drainSuccessor(st, nodes); to != "" {
 		return to, true
 	}
 	i := slices.IndexFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == s.Owner })
-	back := i >= 0 && !s.isOwner() && mayLead(st.Members[i], nodes)
-	if mg.since.Lasts("owner", back) > gossipDelay && !time.Now().Before(mg.nextTry) {
-		return s.Owner, false
+	if i >= 0 && !s.isOwner() && mayLead(st.Members[i], nodes) && !nodes[NodeOf(s.Owner)].isFull() {
+		server = s.Owner
+	} else {
+		server = mg.g.roomySuccessor(st, nodes)
+	}
+	if mg.since.Lasts("successor", server != "") > gossipDelay && !time.Now().Before(mg.nextTry) {
+		return server, false
 	}
 	return "", false
 }
@@ -255,7 +260,7 @@ func (mg *manager) transferLeadership(ctx context.Context, to string, must bool)
 			g.o.Broker.ResumeJournal(g.id)
 			mg.backoff = min(max(2*mg.backoff, 2*gossipDelay), maxBackoff)
 			mg.nextTry = time.Now().Add(mg.backoff)
-			g.log.Info("postponed returning a journal to its owner, consumers are busy", "owner", name, "again", mg.backoff)
+			g.log.Info("postponed handing a journal over, consumers are busy", "node", name, "again", mg.backoff)
 			return
 		}
 		// A publish that meets the transfer may be stored and still fail, and its retry would be a duplicate.

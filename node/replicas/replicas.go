@@ -111,6 +111,7 @@ type Opening struct {
 	Counters  *journal.Counters
 	Recovered bool                                           // the journal was made of one copy by Recover
 	Overruled []journal.Dispute                              // for the options of the journal
+	Shortage  func() int64                                   // the same
 	Changed   func()                                         // to be called when the member's role, leader or group may have changed
 	Admit     func(ctx context.Context, server string) error // to be asked before each connection to another member
 	Room      func(bytes int64) bool                         // to be asked before bytes of the leader are stored

@@ -10,6 +10,7 @@ import (
 // Every copy looks after its own disk:
 //
 //   - At the disk's reserve its node announces that. A leader takes publishes only while a majority has room; finishes go on.
+//   - A leader at its reserve hands over to that majority. It removes history only if no copy has room, because that goes on all of them.
 //   - At half of the reserve the copy takes no more entries, if the others are a majority with room. If they are not, no publishes come.
 //   - It then misses the finishes that would free its space. So the leader removes it, and invites a node that has room for the journal,
 //     which may be the same one later.
@@ -32,6 +33,35 @@ func (g *group) mayStore(bytes int64) bool {
 	st, nodes := m.Status(), g.r.nodes()
 	delete(nodes, g.o.Node)
 	return voters(st) > 0 && !majorityHasRoom(st, func(n string) bool { return nodes[n].Alive && !nodes[n].isFull() })
+}
+
+// shortage returns the bytes that this disk lacks of its reserve, or 0 if another copy may have room.
+func (g *group) shortage() int64 {
+	m, nodes := g.currentState().member, g.r.nodes()
+	if m == nil {
+		return 0
+	}
+	for _, one := range m.Status().Members {
+		if node := NodeOf(one.Server); node != g.o.Node && !nodes[node].isFull() {
+			return 0
+		}
+	}
+	free, reserve := g.o.Space()
+	return max(0, reserve-free)
+}
+
+// roomySuccessor returns a member that could take the publishes which this one's full disk refuses, or "".
+func (g *group) roomySuccessor(st raftstore.MemberStatus, nodes map[string]Node) string {
+	hasRoom := func(node string) bool { return !nodes[node].isFull() }
+	if hasRoom(g.o.Node) || !majorityHasRoom(st, hasRoom) {
+		return ""
+	}
+	for _, m := range st.Members {
+		if mayLead(m, nodes) && hasRoom(NodeOf(m.Server)) {
+			return m.Server
+		}
+	}
+	return ""
 }
 
 // majorityHasRoom reports whether has is true for the nodes of most voters.

@@ -55,3 +55,23 @@ func TestFullCopyIsGivenUpAndReturnsWhenThereIsRoom(t *testing.T) {
 		w.endRealGroups()
 	})
 }
+
+func TestFullLeaderHandsOverAndCostsHistoryOnlyIfAllAreFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		id := w.journalOf("a")
+		for _, name := range []string{"a", "b", "c"} {
+			w.nodes[name].used.Store(testDisk - testReserve + 7)
+			wait(2 * gossipDelay)
+			if got := w.nodes[name].replicas.group(id).shortage(); (got == 7) != (name == "c") || w.leaders()[id] == "a" {
+				t.Errorf("after %s has filled, %s leads and history has to free %d bytes", name, w.leaders()[id], got)
+			}
+		}
+		w.nodes["a"].used.Store(0)
+		wait(2 * gossipDelay)
+		if got := w.leaders()[id]; got != "a" {
+			t.Errorf("%s leads, want the owner again", got)
+		}
+	})
+}

@@ -30,6 +30,8 @@ import (
 type Options struct {
 	Mesh Mesh        // nil knows no stamps, deletes or versions
 	Room func() bool // reports whether the disk has room for more durable messages; nil is always
+
+	Shortage func() int64 // returns the bytes that the disk lacks for that; may be nil, and may be set until Load
 }
 
 // Mesh says what the mesh has decided. A replicated journal needs that, because it may have had no leader when the decision was made.
@@ -182,7 +184,8 @@ func (js *Journals) get(name string) (*openJournal, error) {
 		return nil, queue.ErrExiting
 	}
 	j, err := journal.Open(journal.Options{
-		Dir: localDir(js.dir, name), Lazy: name == diskJournal || seeded.Sometimes(seeded.SkipSync, 1), Room: js.Room, Log: js.log,
+		Dir: localDir(js.dir, name), Lazy: name == diskJournal || seeded.Sometimes(seeded.SkipSync, 1),
+		Room: js.Room, Shortage: js.Shortage, Log: js.log,
 	})
 	if err != nil {
 		return nil, err

@@ -1,0 +1,132 @@
+package journal
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// On a full disk publishers wait, so the oldest retained messages may expire early. They do so only as far as that ends the shortage, and
+// not at all if it cannot. Space comes back file by file, so the plan counts files as the keeper does.
+
+const shortageCheck = time.Second // between plans, at least
+
+// endShortage removes retained messages early, if that gives the disk its reserve back.
+func (j *Journal) endShortage() {
+	begin := time.Now()
+	if begin.Before(j.shortageAt) || j.o.Shortage == nil || !j.o.isFull() {
+		return
+	}
+	defer func() { j.shortageAt = time.Now().Add(max(shortageCheck, pauseFactor*time.Since(begin))) }()
+	plan, lacking := j.planRoom()
+	if seeded.Sometimes(seeded.ShedHistory, 1) {
+		j.expireEarly(plan.history, lacking)
+	}
+	if lacking <= 0 || len(plan.history) == 0 {
+		return
+	}
+	if oldest, enough := plan.oldestFreeing(max(lacking, j.o.fileBytes/wasteShare+1)); enough { // the keeper frees no less
+		j.expireEarly(oldest, lacking)
+	} else if _, ok := j.shortageLog.Allow("kept"); ok {
+		j.o.Log.Warn("the disk is nearly full; retained messages stay, because removing them would not free enough", "dir", j.o.Dir, "lacking_bytes", lacking)
+	}
+}
+
+// expireEarly ends the retention of runs.
+func (j *Journal) expireEarly(runs []retainedRun, lacking int64) {
+	ends := map[*Topic]uint64{}
+	for _, r := range runs {
+		ends[r.topic] = r.end
+	}
+	for t, end := range ends {
+		removed := t.expireBefore(end)
+		if removed > 0 {
+			j.o.Log.Warn("retained messages removed early, because the disk is nearly full", "topic", t.name, "messages", removed, "lacking_bytes", lacking)
+		}
+	}
+}
+
+// roomPlan holds what the files of a journal are needed for.
+type roomPlan struct {
+	size, needed map[string]int64 // bytes, by file; one that cannot be freed has no size
+	history      []retainedRun    // the oldest first
+}
+
+// retainedRun is a run with messages that are only retained.
+type retainedRun struct {
+	topic *Topic
+	file  string
+	end   uint64
+	bytes int64 // of those messages
+	time  int64 // of the newest message of its topic up to here
+}
+
+// planRoom returns a plan, and the bytes that the disk lacks. Both are empty if it cannot tell now.
+func (j *Journal) planRoom() (p roomPlan, lacking int64) {
+	r := j.replica
+	before := j.o.Shortage()
+	all, err := r.files.Files()
+	if err != nil { // the keeper logs it
+		return p, 0
+	}
+	lacking = min(before, j.o.Shortage()) // the keeper may have removed or written a file meanwhile
+	p = roomPlan{size: map[string]int64{}, needed: map[string]int64{}}
+	for _, f := range all {
+		if f.Role != wal.InSnapshot {
+			p.size[f.Name] = f.Size
+		}
+	}
+	committed := r.currentState()
+	for _, t := range j.allTopics() {
+		if state := committed.topics[t.name]; state != nil {
+			p.add(t, state)
+		}
+	}
+	slices.SortStableFunc(p.history, func(a, b retainedRun) int { return cmp.Compare(a.time, b.time) })
+	return p, lacking
+}
+
+// add counts the runs of a topic.
+func (p *roomPlan) add(t *Topic, committed *topicState) {
+	t.mu.Lock()
+	inForce := t.retention.Keeps()
+	t.mu.Unlock()
+	n, newest := committed.need(), int64(0)
+	for _, r := range committed.shelf.all() {
+		needed, unfinished := r.share(n.neededIn(r.first, r.end)), r.share(n.unfinishedIn(r.first, r.end))
+		newest = max(newest, r.newest)
+		p.needed[r.at.File] += needed
+		if unfinished > 0 && r.health.Load() != intact { // it cannot be copied
+			delete(p.size, r.at.File)
+		}
+		if inForce && needed > unfinished {
+			p.history = append(p.history, retainedRun{t, r.at.File, r.end, needed - unfinished, newest})
+		}
+	}
+}
+
+// freeable returns the bytes that tidying would free of a file.
+func (p *roomPlan) freeable(file string) int64 {
+	if !isSparse(p.needed[file], p.size[file]) {
+		return 0
+	}
+	return p.size[file] - p.needed[file]
+}
+
+// oldestFreeing returns the fewest of the oldest runs without which tidying frees some bytes, and whether there are enough.
+func (p *roomPlan) oldestFreeing(bytes int64) (oldest []retainedRun, enough bool) {
+	for file := range p.size {
+		bytes -= p.freeable(file)
+	}
+	n := 0
+	for ; bytes > 0 && n < len(p.history); n++ {
+		r := p.history[n]
+		before := p.freeable(r.file)
+		p.needed[r.file] -= r.bytes
+		bytes -= p.freeable(r.file) - before
+	}
+	return p.history[:n], bytes <= 0
+}
