@@ -34,13 +34,10 @@ func (d *deferred) pop() message.Message {
 
 // remove removes the messages of a batch that are still here.
 func (d *deferred) remove(batch []message.Message) {
-	gone := make(map[message.ID]bool, len(batch))
-	for i := range batch {
-		gone[batch[i].ID] = true
-	}
+	gone := identities(batch)
 	for i := len(d.heap) - 1; i >= 0 && len(gone) > 0; i-- { // most are at the end
-		for i < len(d.heap) && gone[d.heap[i].ID] { // Remove moves another element to i, which may also be gone
-			delete(gone, d.heap[i].ID)
+		for i < len(d.heap) && gone[identityOf(&d.heap[i])] { // Remove moves another element to i, which may also be gone
+			delete(gone, identityOf(&d.heap[i]))
 			heap.Remove(&d.heap, i)
 		}
 	}

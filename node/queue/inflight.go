@@ -3,7 +3,7 @@ package queue
 import "github.com/nsqmesh/nsqmesh/node/message"
 
 // inFlight holds the messages that were sent to consumers and are not answered, by value in slots that are reused. A slot is found by
-// the id of its message, and the slots of one consumer are linked by deadline. Its owner guards it.
+// the id that its consumer knows, and the slots of one consumer are linked by deadline. Its owner guards it.
 //
 // It is a chained hash table of its own, because a map[ID]uint32 costs more than everything else here (BenchmarkInFlight).
 type inFlight struct {
@@ -17,6 +17,7 @@ type inFlight struct {
 
 // flight is one delivery.
 type flight struct {
+	id            message.ID // that of the message, or its alias
 	message       message.Message
 	consumer      *Subscription // nil if the slot is free
 	delivered     int64         // on the channel's monotonic clock, as is the deadline
@@ -49,22 +50,21 @@ func (f *inFlight) get(id message.ID) (*flight, uint32) {
 		return nil, 0
 	}
 	for n := *f.chain(id); n != 0; n = f.slots[n].next {
-		if f.slots[n].message.ID == id {
+		if f.slots[n].id == id {
 			return &f.slots[n], n
 		}
 	}
 	return nil, 0
 }
 
-// add records a delivery. It returns false if a copy of the message is in flight already, which happens when the disk queue
-// repeats itself after a crash.
-func (f *inFlight) add(m *message.Message, consumer *Subscription, delivered, deadline int64) bool {
+// add records a delivery under an id. It returns false if that is in use.
+func (f *inFlight) add(id message.ID, m *message.Message, consumer *Subscription, delivered, deadline int64) bool {
 	if 4*f.count >= 3*len(f.slots) {
 		f.grow()
 	}
-	chain := f.chain(m.ID)
+	chain := f.chain(id)
 	for n := *chain; n != 0; n = f.slots[n].next {
-		if f.slots[n].message.ID == m.ID {
+		if f.slots[n].id == id {
 			return false
 		}
 	}
@@ -86,7 +86,7 @@ func (f *inFlight) add(m *message.Message, consumer *Subscription, delivered, de
 		link = &f.slots[before].after
 	}
 	s := &f.slots[n]
-	s.message, s.consumer, s.delivered, s.deadline = *m, consumer, delivered, deadline
+	s.id, s.message, s.consumer, s.delivered, s.deadline = id, *m, consumer, delivered, deadline
 	s.before, s.after, s.next = before, *link, *chain
 	*link, *chain = n, n
 	if s.after != 0 {
@@ -117,7 +117,7 @@ func (f *inFlight) grow() {
 	copy(f.slots, old)
 	for n := range old {
 		if s := &f.slots[n]; s.consumer != nil {
-			chain := f.chain(s.message.ID)
+			chain := f.chain(s.id)
 			s.next, *chain = *chain, uint32(n)
 		}
 	}
@@ -126,7 +126,7 @@ func (f *inFlight) grow() {
 // remove ends the flight in slot n.
 func (f *inFlight) remove(n uint32) {
 	s := &f.slots[n]
-	chain := f.chain(s.message.ID)
+	chain := f.chain(s.id)
 	for *chain != n {
 		chain = &f.slots[*chain].next
 	}

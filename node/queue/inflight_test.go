@@ -27,7 +27,7 @@ func TestInFlightFindsMessagesByID(t *testing.T) {
 				case (f != nil) != known || known && (f.message.ID != id || f.delivered != delivered):
 					t.Fatalf("step %d: %x is %+v, want it to be known: %t, since %d", step, id, f, known, delivered)
 				case r.IntN(3) > 0:
-					if added := flights.add(&message.Message{ID: id}, s, step, step+r.Int64N(3)); added == known {
+					if added := flights.add(id, &message.Message{ID: id}, s, step, step+r.Int64N(3)); added == known {
 						t.Fatalf("step %d: added %x: %t, though it was known: %t", step, id, added, known)
 					} else if added {
 						want[id] = step
@@ -62,7 +62,7 @@ func BenchmarkInFlight(b *testing.B) {
 	b.Run("inFlight", func(b *testing.B) {
 		var flights inFlight
 		s := &Subscription{}
-		benchmarkIndex(b, func(id message.ID) { flights.add(&message.Message{ID: id}, s, 0, 0) }, func(id message.ID) {
+		benchmarkIndex(b, func(id message.ID) { flights.add(id, &message.Message{ID: id}, s, 0, 0) }, func(id message.ID) {
 			_, slot := flights.get(id)
 			flights.remove(slot)
 		})

@@ -124,6 +124,7 @@ func (c *Channel) peekInFlight(n int, now int64) []Peeked {
 			f := &c.inFlight.slots[slot]
 			if f.message.Origin != message.FromRelay { // its owner lists it
 				some = append(some, Peeked{Message: f.message, Consumer: name, Left: time.Duration(f.deadline - now)})
+				some[len(some)-1].ID = f.id // by which Reclaim finds it
 				i++
 			}
 			slot = f.after
@@ -196,6 +197,7 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 	for left := c.inFlightIDs(r); len(left) > 0; {
 		var batch []message.Message
+		var ids []message.ID
 		c.mu.Lock()
 		for size := 0; len(left) > 0 && len(batch) < MoveMessages; left = left[1:] {
 			f, _ := c.inFlight.get(left[0])
@@ -205,7 +207,7 @@ func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 			if size += len(f.message.Body); size > MoveBytes && len(batch) > 0 {
 				break
 			}
-			batch = append(batch, f.message)
+			batch, ids = append(batch, f.message), append(ids, f.id)
 		}
 		again := c.again(topic, batch)
 		c.mu.Unlock()
@@ -215,7 +217,7 @@ func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 		n += len(batch)
 		c.moved.Add(uint64(len(batch)))
 		c.mu.Lock()
-		c.endFlights(message.IDs(batch), Finished)
+		c.endFlights(ids, Finished)
 		c.unlockAndDispatch()
 	}
 	return n, nil
@@ -239,7 +241,7 @@ func (c *Channel) inFlightIDs(r Reclaim) (ids []message.ID) {
 	for s := range c.holders {
 		if r.IDs == nil && s.deadlines.count > 0 && wants(s) {
 			for slot := s.deadlines.first; slot != 0; slot = c.inFlight.slots[slot].after {
-				ids = append(ids, c.inFlight.slots[slot].message.ID)
+				ids = append(ids, c.inFlight.slots[slot].id)
 			}
 		}
 	}

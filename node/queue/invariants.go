@@ -94,7 +94,7 @@ func (c *Channel) checkFlights(s *Subscription) (foreign uint32) {
 	listed, deadline := 0, int64(0)
 	for n := s.deadlines.first; n != 0; n = f.slots[n].after {
 		one := &f.slots[n]
-		if found, _ := f.get(one.message.ID); found != one || one.consumer != s || one.deadline < deadline {
+		if found, _ := f.get(one.id); found != one || one.consumer != s || one.deadline < deadline {
 			invariants.Broken("channel %s of %s has message %s in flight in the wrong place", c.name, c.topic, one.message.ID)
 		}
 		if listed, deadline = listed+1, one.deadline; one.message.Origin == message.FromRelay {

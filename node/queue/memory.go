@@ -280,7 +280,7 @@ func (m *memoryQueue) peek(n, maxBytes int) (batch []message.Message) {
 // dropPeeked removes the messages of a batch from peek that are still at the front.
 func (m *memoryQueue) dropPeeked(batch []message.Message) {
 	n, front := 0, m.peek(len(batch), math.MaxInt)
-	for n < len(front) && front[n].ID == batch[n].ID {
+	for n < len(front) && identityOf(&front[n]) == identityOf(&batch[n]) {
 		n++
 	}
 	m.drop(n)

@@ -66,10 +66,13 @@ func (c *Channel) timeOut(slot uint32, back []message.Message) []message.Message
 	return c.endFlight(slot, TimedOut, c.retryDelay(m, 0), back)
 }
 
-// supersede ends the earlier delivery of a message that has come again, if its source has moved on, and reports whether it did. A relayed
+// supersede ends the earlier delivery of a message that has come again, if its source has moved on, and reports whether id is free. A relayed
 // copy must not wait for that delivery: its node has counted an attempt, and would count another for each try. c.mu is held.
-func (c *Channel) supersede(m *message.Message) bool {
-	first, slot := c.inFlight.get(m.ID)
+func (c *Channel) supersede(id message.ID, m *message.Message) bool {
+	first, slot := c.inFlight.get(id)
+	if first == nil {
+		return true
+	}
 	holder, origin := first.consumer, first.message.Origin
 	switch {
 	case origin == message.FromRelay && (m.Origin == message.FromRelay || holder.closed):

@@ -108,10 +108,11 @@ func (c *Channel) markDead(m *message.Message, after Outcome) {
 	if c.dead == nil {
 		c.dead, c.diedAfter = &Subscription{channel: c}, map[message.ID]Outcome{}
 	}
-	c.diedAfter[m.ID] = after
-	if !c.inFlight.add(m, c.dead, now, now+int64(deadRetry)) {
+	id := c.inFlight.idFor(m)
+	c.diedAfter[id] = after
+	if !c.inFlight.add(id, m, c.dead, now, now+int64(deadRetry)) {
 		m.Attempts++ // as a delivery does, which deferDuplicate undoes
-		c.deferDuplicate(*m, now)
+		c.deferDuplicate(id, *m, now)
 		return
 	}
 	c.startDeadLettering()
@@ -134,7 +135,7 @@ func (c *Channel) publishDead(refused []Letter) {
 			return
 		}
 		for i := range min(len(refused), len(ids)) {
-			if refused[i].Original == ids[i] {
+			if now := letters.Letters[i]; refused[i].Original == now.Original && refused[i].Published == now.Published {
 				letters.Letters[i] = refused[i]
 			}
 		}
@@ -158,13 +159,15 @@ func (c *Channel) nextDead() (ids []message.ID, a Again) {
 	}
 	var dead []message.Message
 	for slot := c.dead.deadlines.first; slot != 0 && len(dead) < deadBatch; slot = c.inFlight.slots[slot].after {
-		dead = append(dead, c.inFlight.slots[slot].message)
+		f := &c.inFlight.slots[slot]
+		dead, ids = append(dead, f.message), append(ids, f.id)
 	}
 	dead = message.Front(dead, deadBatch, MoveBytes)
+	ids = ids[:len(dead)]
 	if c.policy == nil || c.policy.DeadLetter == "" {
 		c.deadLettering = false
 		clear(c.diedAfter)
-		back := c.endFlights(message.IDs(dead), Requeued)
+		back := c.endFlights(ids, Requeued)
 		c.startDeadLettering() // there may be more
 		c.unlockWith(back)
 		return nil, a
@@ -172,12 +175,12 @@ func (c *Channel) nextDead() (ids []message.ID, a Again) {
 	defer c.mu.Unlock()
 	wall, _ := c.clock()
 	a = c.again(c.policy.DeadLetter, dead)
-	for _, m := range dead {
+	for i, m := range dead {
 		a.Letters = append(a.Letters, Letter{
-			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, After: c.diedAfter[m.ID], Published: m.Timestamp, Died: wall, Original: m.ID,
+			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, After: c.diedAfter[ids[i]], Published: m.Timestamp, Died: wall, Original: m.ID,
 		})
 	}
-	return message.IDs(dead), a
+	return ids, a
 }
 
 // removeDead removes dead letters that were published.

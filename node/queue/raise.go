@@ -140,10 +140,10 @@ func (c *Channel) oldestLessSafe(want policy.Safety) (Front, error) {
 	}
 	batch = message.Front(batch, MoveMessages, MoveBytes)
 	return Front{batch, func([]message.Message) error {
-		moved := idSet(message.IDs(batch))
+		moved := identities(batch)
 		c.mu.Lock()
 		defer c.unlockAndDispatch()
-		c.takeWaiting(func(m *message.Message) bool { return moved[m.ID] && isLessSafe(m) })
+		c.takeWaiting(func(m *message.Message) bool { return moved[identityOf(m)] && isLessSafe(m) })
 		c.tellAll(batch, Finished)
 		return nil
 	}}, nil

@@ -189,7 +189,7 @@ func (c *Channel) takeEverywhere(wants func(*message.Message) bool) []message.Me
 	for n := range c.inFlight.slots {
 		if f := &c.inFlight.slots[n]; f.consumer != nil && wants(&f.message) {
 			taken = append(taken, f.message)
-			delete(c.diedAfter, f.message.ID)
+			delete(c.diedAfter, f.id)
 			c.inFlight.remove(uint32(n))
 		}
 	}

@@ -199,14 +199,17 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		if c.lanes != nil && m.Durable() { // the next leader holds the key until then
 			m.Due = wall + s.timeout
 		}
-		if !c.inFlight.add(m, s, now, deadline) {
-			if !c.supersede(m) {
-				c.deferDuplicate(*m, now)
+		id := m.ID
+		if !c.inFlight.add(id, m, s, now, deadline) {
+			id = c.inFlight.idFor(m)
+			if !c.supersede(id, m) {
+				c.deferDuplicate(id, *m, now)
 				continue
 			}
-			c.inFlight.add(m, s, now, deadline)
+			c.inFlight.add(id, m, s, now, deadline)
 		}
 		c.tell(m, Kept)
+		m.ID = id
 		if kept != i {
 			into[kept] = *m
 		}
@@ -224,8 +227,8 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 // deferDuplicate defers a second copy of a message in flight until the first one times out. A replicated message has two copies whenever
 // its journal has changed the leader, and the first one is then often answered long before that. So it is tried again when the first one is
 // twice as old.
-func (c *Channel) deferDuplicate(m message.Message, now int64) {
-	first, _ := c.inFlight.get(m.ID)
+func (c *Channel) deferDuplicate(id message.ID, m message.Message, now int64) {
+	first, _ := c.inFlight.get(id)
 	deadline := max(first.deadline, now)
 	if c.policy != nil && c.policy.Replicas > 1 {
 		deadline = min(deadline, now+max(now-first.delivered, int64(time.Second)))
@@ -330,7 +333,7 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 				c.tell(&m, Kept)
 			}
 			c.inFlight.remove(slot)
-			c.inFlight.add(&m, s, delivered, deadline)
+			c.inFlight.add(id, &m, s, delivered, deadline)
 		}
 	}
 	c.unlockAndDispatch()

@@ -152,10 +152,11 @@ func (c *Channel) lastDeferred() Front {
 // someInFlight returns messages in flight that this channel owns. c.mu is held.
 func (c *Channel) someInFlight() Front {
 	var batch []message.Message
+	var ids []message.ID
 	for s := range c.holders {
 		for slot := s.deadlines.first; slot != 0 && len(batch) < MoveMessages; slot = c.inFlight.slots[slot].after {
-			if m := &c.inFlight.slots[slot].message; m.Origin != message.FromRelay {
-				batch = append(batch, *m)
+			if f := &c.inFlight.slots[slot]; f.message.Origin != message.FromRelay {
+				batch, ids = append(batch, f.message), append(ids, f.id)
 			}
 		}
 	}
@@ -163,7 +164,7 @@ func (c *Channel) someInFlight() Front {
 	return Front{batch, func([]message.Message) error {
 		c.mu.Lock()
 		defer c.unlockAndDispatch()
-		c.endFlights(message.IDs(batch), Finished)
+		c.endFlights(ids[:len(batch)], Finished)
 		return nil
 	}}
 }

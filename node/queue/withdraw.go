@@ -298,14 +298,14 @@ func (w *withdrawal) takeFrom(b Backlog, rotate int64) error {
 // takeInOrder is takeFrom for a topic with keys, whose order has to hold however long that takes. Publishers wait while the backlog is
 // rotated. The wanted messages are sent before that, because sending is publishing.
 func (t *Topic) takeInOrder(w *withdrawal, s Stream) error {
-	sent := map[message.ID]bool{}
-	err := w.sendFrom(s.Scan(), func(m *message.Message) { sent[m.ID] = true })
+	sent := map[identity]bool{}
+	err := w.sendFrom(s.Scan(), func(m *message.Message) { sent[identityOf(m)] = true })
 	if len(sent) == 0 {
 		return err
 	}
 	t.publishing.Lock()
 	defer t.publishing.Unlock()
-	removal := withdrawal{limit: len(sent), wants: func(m *message.Message) bool { return sent[m.ID] }, send: sendNowhere}
+	removal := withdrawal{limit: len(sent), wants: func(m *message.Message) bool { return sent[identityOf(m)] }, send: sendNowhere}
 	return errors.Join(err, removal.takeFrom(s, math.MaxInt64))
 }
 

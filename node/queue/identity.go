@@ -1,0 +1,39 @@
+package queue
+
+import (
+	"hash/maphash"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// An id alone does not name a message. Nodes that had the same node id, as stock nsqds may, have given out the same ids, and relays, drains
+// and takeovers bring their messages into one channel.
+
+// identity tells a message from the others with its id. It needs no body, which may have stayed in a journal.
+type identity struct {
+	id        message.ID
+	published int64
+}
+
+func identityOf(m *message.Message) identity { return identity{m.ID, m.Timestamp} }
+
+func identities(batch []message.Message) map[identity]bool {
+	set := make(map[identity]bool, len(batch))
+	for i := range batch {
+		set[identityOf(&batch[i])] = true
+	}
+	return set
+}
+
+var aliasSeed = maphash.MakeSeed()
+
+// idFor returns the id under which a message goes in flight. Answers name only that, so if another message is in flight under its own id
+// it gets an alias. Copies of a message get the same one.
+func (f *inFlight) idFor(m *message.Message) message.ID {
+	first, _ := f.get(m.ID)
+	if first == nil || identityOf(&first.message) == identityOf(m) && first.message.Body == m.Body { // coarse clocks give equal times
+		return m.ID
+	}
+	const farFuture = 1 << 63 // no node gives out such ids
+	return message.ID(maphash.Comparable(aliasSeed, identityOf(m))^maphash.String(aliasSeed, m.Body)) | farFuture
+}
