@@ -42,7 +42,9 @@ usage: nsqmesh mirror --topic=TOPIC --destination-lookupd-http-address=ADDRESS
         only two fields of each
 
 The copy has the body of the message; its time, id and attempts are new. Copies
-may be duplicated and out of order.
+may be duplicated and out of order. If a topic keeps its name,
+--nsqd-tcp-address reads only the messages of that node, not those that others
+would relay to it.
 `
 
 func Mirror() cli.Command {
@@ -95,6 +97,9 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 	if err := t.source.open(ctx, std); err != nil {
 		return err
 	}
+	if len(t.source.cluster.Nodes) > 0 && t.readsItsDestination() { // the destination may be another node of their mesh
+		t.source.opts.UserAgent += " no-relay"
+	}
 	nodes, err := t.destinations(ctx, std)
 	if err != nil {
 		return err
@@ -119,6 +124,11 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 }
 
 func (t *mirrorTool) destinationOf(topic string) string { return cmp.Or(t.topic, topic) }
+
+// readsItsDestination reports whether copies get the name of a topic that is copied.
+func (t *mirrorTool) readsItsDestination() bool {
+	return t.topic == "" || slices.Contains(t.source.topics, t.topic)
+}
 
 // destinations returns the nodes to copy to. If they come from lookups, it refreshes them until ctx ends.
 func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string, error) {

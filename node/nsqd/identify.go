@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/klauspost/compress/flate"
@@ -76,6 +77,7 @@ func (c *conn) identify() error {
 	if err := c.agreed.apply(&id, &c.server.o); err != nil {
 		return err
 	}
+	c.agreed.terms.NoRelay = isForwarder(id.UserAgent)
 	c.mu.Lock()
 	c.info.ClientID, c.info.Hostname, c.info.UserAgent = id.ClientID, id.Hostname, id.UserAgent
 	c.info.Zone, c.info.Region = id.TopologyZone, id.TopologyRegion
@@ -87,6 +89,12 @@ func (c *conn) identify() error {
 		return nil
 	}
 	return c.negotiate(&id)
+}
+
+// isForwarder reports whether a client may publish its messages on another node, from where a relay would bring them back to it. The user
+// agent says so, because that is the one field that every client library lets a program set.
+func isForwarder(userAgent string) bool {
+	return strings.HasPrefix(userAgent, "nsq_to_nsq/") || strings.Contains(userAgent, "no-relay")
 }
 
 // readBody reads the body of IDENTIFY or AUTH. It is valid until more is read.

@@ -28,7 +28,7 @@ type Channel struct {
 	latency          *latency // nil if none is measured
 	health           *spool.Health
 	changed          func()         // the channel was paused or resumed
-	consumersChanged func()         // the first consumer of this node came, or one with a longer timeout, or the last one left; may be nil
+	consumersChanged func()         // LocalConsumers has changed in a way that matters to a relay; may be nil
 	onIdle           func(*Channel) // the last consumer left an ephemeral channel
 	away             func() bool    // the topic has a home elsewhere
 	start            time.Time      // zero of the monotonic clock
@@ -57,6 +57,7 @@ type Channel struct {
 	exiting       bool         // accepts nothing new
 	ended         bool         // closed or removed
 	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a relay
+	tap           atomic.Value // see SetTap
 	counts        counts
 	moved         atomic.Uint64 // messages that were sent to another node or topic
 }

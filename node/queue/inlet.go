@@ -80,6 +80,9 @@ func (in *Inlet) room() (sum int) {
 		return 0
 	}
 	for _, s := range c.consumers {
+		if s.noRelay {
+			return 0
+		}
 		if s.zone != remote { // a message is relayed once
 			sum += s.room()
 		}

@@ -20,6 +20,19 @@ func (c *Channel) SetOutlet(o Outlet) {
 	c.unlockAndDispatch()
 }
 
+// SetTap sets a function that sees each batch of a publisher before the topic stores it, or removes it with nil. The function must not
+// block or keep the slice.
+func (c *Channel) SetTap(tap func([]message.Message)) { c.tap.Store(tap) }
+
+// showToTaps calls the taps of a topic's channels.
+func (r *route) showToTaps(batch []message.Message) {
+	for _, c := range r.channels {
+		if tap, _ := c.tap.Load().(func([]message.Message)); tap != nil {
+			tap(batch)
+		}
+	}
+}
+
 // Unserved reports whether messages are waiting that no local consumer is ready for, and whether some consumer is merely busy.
 func (c *Channel) Unserved() (unserved, busy bool) {
 	c.mu.Lock()
@@ -42,6 +55,7 @@ func (c *Channel) Unserved() (unserved, busy bool) {
 // LocalConsumers describes the consumers of a channel that are connected to this node.
 type LocalConsumers struct {
 	Count   int
+	Relayed int           // those that get messages of other nodes: all, or none if one has Terms.NoRelay
 	Ready   int           // the sum of their RDY
 	Timeout time.Duration // the longest
 }
@@ -54,12 +68,17 @@ func (c *Channel) LocalConsumers() LocalConsumers {
 }
 
 func (c *Channel) localConsumers() (all LocalConsumers) {
+	noRelay := false
 	for _, s := range c.consumers {
 		if s.zone != remote {
 			all.Count++
+			noRelay = noRelay || s.noRelay
 			all.Ready += s.readyCount
 			all.Timeout = max(all.Timeout, time.Duration(s.timeout))
 		}
+	}
+	if !noRelay {
+		all.Relayed = all.Count
 	}
 	return all
 }

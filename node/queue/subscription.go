@@ -24,6 +24,7 @@ type Terms struct {
 	ZoneLocal   bool
 	RegionLocal bool
 	Remote      bool // another node takes messages for its consumers: it is served last, and is no client of the channel
+	NoRelay     bool // the channel gets no messages of other nodes while this consumer is there
 }
 
 // Subscription is one consumer's membership of a channel. Its methods may be called from several goroutines.
@@ -32,6 +33,7 @@ type Subscription struct {
 	consumer   Consumer
 	timeout    int64 // ns
 	sampleRate int
+	noRelay    bool
 
 	// Guarded by Channel.mu.
 	readyCount int // set by RDY
@@ -49,7 +51,7 @@ type Subscription struct {
 
 // Subscribe adds a consumer. It fails with ErrTooManyConsumers or ErrExiting.
 func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, error) {
-	s := &Subscription{channel: c, consumer: consumer, timeout: int64(terms.MsgTimeout), sampleRate: terms.SampleRate, zone: global}
+	s := &Subscription{channel: c, consumer: consumer, timeout: int64(terms.MsgTimeout), sampleRate: terms.SampleRate, noRelay: terms.NoRelay, zone: global}
 	if s.timeout == 0 {
 		s.timeout = int64(c.options.MsgTimeout)
 	}
@@ -71,7 +73,7 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 		return nil, ErrTooManyConsumers
 	}
 	c.consumers = append(c.consumers, s)
-	if !terms.Remote && (others.Count == 0 || s.timeout > int64(others.Timeout)) && c.consumersChanged != nil {
+	if !terms.Remote && (others.Count == 0 || s.noRelay || s.timeout > int64(others.Timeout)) && c.consumersChanged != nil {
 		c.consumersChanged()
 	}
 	return s, nil
@@ -350,7 +352,7 @@ func (s *Subscription) Close() {
 	s.closed = true
 	s.setAttention(asleep)
 	c.consumers = slices.DeleteFunc(c.consumers, func(other *Subscription) bool { return other == s })
-	if s.zone != remote && c.localConsumers().Count == 0 && c.consumersChanged != nil {
+	if s.zone != remote && (s.noRelay || c.localConsumers().Count == 0) && c.consumersChanged != nil {
 		c.consumersChanged()
 	}
 	if s.deadlines.count > 0 {

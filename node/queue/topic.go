@@ -190,6 +190,10 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		}
 	}
 
+	if from == client {
+		r.showToTaps(batch)
+	}
+
 	var failed error
 	if r.sink != nil {
 		batch, failed = t.storeDurably(r, batch, from, replaced)

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -291,10 +290,10 @@ func (s *session) addConsumer(rc *remoteConsumer, timeout time.Duration) (err er
 	if rc.subscription, err = rc.channel.Subscribe(rc, queue.Terms{MsgTimeout: timeout, Remote: true}); err != nil {
 		return err
 	}
+	s.relay.joinOutlet(rc)
 	s.mu.Lock()
 	s.consumers[rc.number] = rc
 	s.mu.Unlock()
-	s.relay.joinOutlet(rc)
 	return nil
 }
 
@@ -304,6 +303,7 @@ type remoteConsumer struct {
 	number       uint64
 	channel      *queue.Channel
 	subscription *queue.Subscription
+	outlet       *outlet
 
 	mu      sleep.Mutex       // above the locks of queues
 	pulled  int               // messages that the node waits for
@@ -362,10 +362,12 @@ func (rc *remoteConsumer) pull(n int, flushNow bool) {
 		return
 	}
 	var batch []message.Message
-	more, _ := rc.channel.Unserved()
+	more, _ := rc.outlet.unserved()
 	if more {
+		rc.pulled = max(rc.outlet.guard.allows(rc.pulled), 1)
 		rc.subscription.SetReady(rc.subscription.Stats().InFlight + rc.pulled)
 		batch = rc.take()
+		rc.outlet.guard.lent(batch)
 		if len(batch) == 0 && rc.channel.Depth() > 0 && time.Since(rc.since) < diskWait {
 			time.AfterFunc(diskWait, rc.Wake)
 			return
@@ -374,7 +376,7 @@ func (rc *remoteConsumer) pull(n int, flushNow bool) {
 	rc.pulled = 0
 	rc.subscription.SetReady(0) // also if an earlier call raised it, so that the channel does not count on it
 	if more {
-		more, _ = rc.channel.Unserved()
+		more, _ = rc.outlet.unserved()
 	}
 	how := (*stream).add
 	if flushNow {
@@ -422,6 +424,9 @@ func (rc *remoteConsumer) take() []message.Message {
 // answer applies a run of answers from the node's consumers.
 func (rc *remoteConsumer) answer(a *answerRun) {
 	late := func(int, error) {} // the message has timed out, and is delivered again
+	if a.outcome != queue.Touched {
+		rc.outlet.guard.ended(a.ids, a.outcome == queue.Finished)
+	}
 	switch a.outcome {
 	case queue.Finished:
 		rc.subscription.Finish(a.ids, late)
@@ -434,121 +439,4 @@ func (rc *remoteConsumer) answer(a *answerRun) {
 	case queue.Returned:
 		rc.subscription.Return(a.ids)
 	}
-}
-
-// outlet offers a channel's waiting messages to other nodes.
-type outlet struct {
-	channel   *queue.Channel
-	unoffered atomic.Int64 // consumers without an offer
-	asked     atomic.Bool  // Unserved was called since run last checked
-	running   atomic.Bool
-
-	mu        sync.Mutex // above the locks of queues
-	consumers []*remoteConsumer
-}
-
-// joinOutlet adds a remote consumer to the channel's outlet, which it creates if it is missing.
-func (r *Relay) joinOutlet(rc *remoteConsumer) {
-	r.ownerMu.Lock()
-	defer r.ownerMu.Unlock()
-	o := r.outlets[rc.channel]
-	if o == nil {
-		o = &outlet{channel: rc.channel}
-		r.outlets[rc.channel] = o
-	}
-	o.mu.Lock()
-	o.consumers = append(o.consumers, rc)
-	o.unoffered.Add(1)
-	o.mu.Unlock()
-	o.channel.SetOutlet(o) // also checks for messages that are already waiting
-}
-
-// leaveOutlet removes a remote consumer, and the outlet with its last one.
-func (r *Relay) leaveOutlet(rc *remoteConsumer) {
-	r.ownerMu.Lock()
-	defer r.ownerMu.Unlock()
-	o := r.outlets[rc.channel]
-	if o == nil {
-		return
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if i := slices.Index(o.consumers, rc); i >= 0 {
-		o.consumers = slices.Delete(o.consumers, i, i+1)
-		if !rc.offered {
-			o.unoffered.Add(-1)
-		}
-	}
-	if len(o.consumers) == 0 {
-		delete(r.outlets, rc.channel)
-		o.channel.SetOutlet(nil)
-	}
-}
-
-// clearOffer clears a remote consumer's offer, so that the node gets a new one when messages are waiting again.
-func (r *Relay) clearOffer(rc *remoteConsumer) {
-	r.ownerMu.Lock()
-	o := r.outlets[rc.channel]
-	r.ownerMu.Unlock()
-	if o == nil {
-		return
-	}
-	o.mu.Lock()
-	if rc.offered && slices.Contains(o.consumers, rc) {
-		rc.offered = false
-		o.unoffered.Add(1)
-	}
-	o.mu.Unlock()
-	o.Unserved()
-}
-
-// Unserved implements queue.Outlet.
-func (o *outlet) Unserved() {
-	if o.unoffered.Load() == 0 || o.asked.Swap(true) {
-		return
-	}
-	if o.running.CompareAndSwap(false, true) {
-		go o.run()
-	}
-}
-
-// run makes offers until no call of Unserved is pending.
-func (o *outlet) run() {
-	for {
-		for o.asked.Swap(false) {
-			if !o.offer() {
-				time.Sleep(nearHeadStart) // a consumer here is about to take them: do not ask again for each message
-			}
-		}
-		o.running.Store(false)
-		if !o.asked.Load() || !o.running.CompareAndSwap(false, true) {
-			return
-		}
-	}
-}
-
-// offer sends offers to one group of nodes after another, nearest first, while messages are waiting and no local consumer is ready.
-func (o *outlet) offer() (offered bool) {
-	if unserved, busy := o.channel.Unserved(); unserved && busy {
-		time.Sleep(busyWait)
-	}
-	for distance := range distances {
-		if unserved, _ := o.channel.Unserved(); !unserved {
-			return offered
-		}
-		group := false
-		o.mu.Lock()
-		for _, rc := range o.consumers {
-			if !rc.offered && rc.session.distance == distance && rc.session.send((*stream).send, frameOffer, appendNumber(rc.number)) {
-				rc.offered, group = true, true
-				o.unoffered.Add(-1)
-			}
-		}
-		o.mu.Unlock()
-		if group {
-			offered = true
-			time.Sleep(nearHeadStart)
-		}
-	}
-	return offered
 }

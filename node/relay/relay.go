@@ -14,7 +14,7 @@
 //	    answers    ───────────────▶              FIN, REQ, TOUCH
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //
-// upstream.go and source.go are the consumer's side, downstream.go is the owner's.
+// upstream.go and source.go are the consumer's side, downstream.go, outlet.go and loop.go are the owner's.
 //
 // This package is a part of the program and may change.
 package relay
@@ -214,11 +214,11 @@ func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 	}
 }
 
-// consumedChannels returns the channels of a topic that have local consumers.
+// consumedChannels returns the channels of a topic whose local consumers take relayed messages.
 func (r *Relay) consumedChannels(topic string) []*queue.Channel {
 	t := r.o.Broker.FindTopic(topic)
 	if t == nil {
 		return nil
 	}
-	return slices.DeleteFunc(t.Channels(), func(c *queue.Channel) bool { return c.LocalConsumers().Count == 0 })
+	return slices.DeleteFunc(t.Channels(), func(c *queue.Channel) bool { return c.LocalConsumers().Relayed == 0 })
 }

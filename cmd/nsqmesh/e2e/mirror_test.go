@@ -85,3 +85,19 @@ func TestMirror(t *testing.T) {
 		p.interrupt()
 	})
 }
+
+func TestMirrorBetweenTwoNodesCopiesEachMessageOnce(t *testing.T) {
+	t.Parallel()
+	edge, centre := relayMesh(t)
+	post(t, centre.nsqd("/topic/create?topic=t"), "")
+	post(t, centre.nsqd("/channel/create?topic=t&channel=m"), "")
+	p := startTool(t, edge, "mirror", "--topic=t", "--channel=m", "--nsqd-tcp-address="+edge.addr.TCP, "--destination-nsqd-tcp-address="+centre.addr.TCP)
+	for round := 1; round <= 5; round++ {
+		postNumbers(t, edge, "t", 10)
+		waitFor(t, "copies that stay", func() bool { return centre.topic("t").channel("m").Depth == 10*round })
+	}
+	p.interrupt()
+	if n := centre.topic("t").MessageCount; n != 50 {
+		t.Errorf("50 messages became %d copies", n)
+	}
+}

@@ -1,0 +1,150 @@
+package relay
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// outlet offers a channel's waiting messages to other nodes.
+type outlet struct {
+	channel   *queue.Channel
+	unoffered atomic.Int64 // consumers without an offer
+	asked     atomic.Bool  // Unserved was called since run last checked
+	running   atomic.Bool
+	guard     loopGuard
+
+	mu        sync.Mutex // above the locks of queues
+	consumers []*remoteConsumer
+}
+
+func newOutlet(c *queue.Channel, log *slog.Logger) *outlet {
+	o := &outlet{channel: c}
+	o.guard.wake = o.Unserved
+	o.guard.report = func() {
+		log.Warn("holding messages back from a consumer on another node that publishes them here again: "+
+			"remove that forwarder, or give the topic the policy relay=false", "topic", c.Topic(), "channel", c.Name())
+	}
+	return o
+}
+
+// unserved is like Channel.Unserved, for the messages that may be lent.
+func (o *outlet) unserved() (unserved, busy bool) {
+	if o.guard.allows(1) == 0 {
+		return false, false
+	}
+	return o.channel.Unserved()
+}
+
+// joinOutlet adds a remote consumer to the channel's outlet, which it creates if it is missing.
+func (r *Relay) joinOutlet(rc *remoteConsumer) {
+	r.ownerMu.Lock()
+	defer r.ownerMu.Unlock()
+	o := r.outlets[rc.channel]
+	if o == nil {
+		o = newOutlet(rc.channel, r.o.Log)
+		r.outlets[rc.channel] = o
+		o.channel.SetTap(o.guard.published)
+	}
+	rc.outlet = o
+	o.mu.Lock()
+	o.consumers = append(o.consumers, rc)
+	o.unoffered.Add(1)
+	o.mu.Unlock()
+	o.channel.SetOutlet(o) // also checks for messages that are already waiting
+}
+
+// leaveOutlet removes a remote consumer, and the outlet with its last one.
+func (r *Relay) leaveOutlet(rc *remoteConsumer) {
+	r.ownerMu.Lock()
+	defer r.ownerMu.Unlock()
+	o := r.outlets[rc.channel]
+	if o == nil {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if i := slices.Index(o.consumers, rc); i >= 0 {
+		o.consumers = slices.Delete(o.consumers, i, i+1)
+		if !rc.offered {
+			o.unoffered.Add(-1)
+		}
+	}
+	if len(o.consumers) == 0 {
+		delete(r.outlets, rc.channel)
+		o.channel.SetOutlet(nil)
+		o.channel.SetTap(nil)
+	}
+}
+
+// clearOffer clears a remote consumer's offer, so that the node gets a new one when messages are waiting again.
+func (r *Relay) clearOffer(rc *remoteConsumer) {
+	r.ownerMu.Lock()
+	o := r.outlets[rc.channel]
+	r.ownerMu.Unlock()
+	if o == nil {
+		return
+	}
+	o.mu.Lock()
+	if rc.offered && slices.Contains(o.consumers, rc) {
+		rc.offered = false
+		o.unoffered.Add(1)
+	}
+	o.mu.Unlock()
+	o.Unserved()
+}
+
+// Unserved implements queue.Outlet.
+func (o *outlet) Unserved() {
+	if o.unoffered.Load() == 0 || o.asked.Swap(true) {
+		return
+	}
+	if o.running.CompareAndSwap(false, true) {
+		go o.run()
+	}
+}
+
+// run makes offers until no call of Unserved is pending.
+func (o *outlet) run() {
+	for {
+		for o.asked.Swap(false) {
+			if !o.offer() {
+				time.Sleep(nearHeadStart) // a consumer here is about to take them: do not ask again for each message
+			}
+		}
+		o.running.Store(false)
+		if !o.asked.Load() || !o.running.CompareAndSwap(false, true) {
+			return
+		}
+	}
+}
+
+// offer sends offers to one group of nodes after another, nearest first, while messages are waiting and no local consumer is ready.
+func (o *outlet) offer() (offered bool) {
+	if unserved, busy := o.unserved(); unserved && busy {
+		time.Sleep(busyWait)
+	}
+	for distance := range distances {
+		if unserved, _ := o.unserved(); !unserved {
+			return offered
+		}
+		group := false
+		o.mu.Lock()
+		for _, rc := range o.consumers {
+			if !rc.offered && rc.session.distance == distance && rc.session.send((*stream).send, frameOffer, appendNumber(rc.number)) {
+				rc.offered, group = true, true
+				o.unoffered.Add(-1)
+			}
+		}
+		o.mu.Unlock()
+		if group {
+			offered = true
+			time.Sleep(nearHeadStart)
+		}
+	}
+	return offered
+}
