@@ -66,8 +66,8 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	m := a.Metadata
 	r.api("POST", "/topic/create", ofTopic(access.Manage), onTopic(errInvalidArgTopic, m.CreateTopic))
 	r.api("POST", "/topic/delete", ofTopic(access.Manage), onTopic(nil, a.deleteTopic))
-	r.api("POST", "/topic/tombstone", ofTopic(access.Manage), onProducer(m.TombstoneProducer))
-	r.api("POST", "/topic/untombstone", ofTopic(access.Manage), onProducer(m.UntombstoneProducer))
+	r.api("POST", "/topic/tombstone", ofTopic(access.Manage), onProducer(a.tombstone))
+	r.api("POST", "/topic/untombstone", ofTopic(access.Manage), onProducer(a.untombstone))
 	r.api("POST", "/channel/create", createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
 	r.api("POST", "/channel/replay", replays, replay(a.Node))
 	r.api("POST", "/channel/delete", ofChannel(access.Manage), onChannel(a.deleteChannel))
@@ -128,15 +128,30 @@ func (a *lookupdAPI) deleteChannel(ctx context.Context, topic, channel string) e
 }
 
 // onProducer acts on a topic of one producer.
-func onProducer(act func(topic, node string)) handler {
+func onProducer(act func(topic, node string) error) handler {
 	return func(_ *http.Request, q *params) (any, error) {
 		topic, node := q.required("topic"), q.required("node")
 		if q.err != nil {
 			return nil, q.err
 		}
-		act(topic, node)
-		return nil, nil
+		return nil, act(topic, node)
 	}
+}
+
+// tombstone reports a failure if the metadata can tell one.
+func (a *lookupdAPI) tombstone(topic, node string) error {
+	if m, can := a.Metadata.(interface {
+		Tombstone(topic, node string) error
+	}); can {
+		return m.Tombstone(topic, node)
+	}
+	a.Metadata.TombstoneProducer(topic, node)
+	return nil
+}
+
+func (a *lookupdAPI) untombstone(topic, node string) error {
+	a.Metadata.UntombstoneProducer(topic, node)
+	return nil
 }
 
 // ErrNoAuthority is returned for a consistent read on a mesh without a catalog.

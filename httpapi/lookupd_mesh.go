@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -55,28 +55,25 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 // compare fetches the registry hashes of all present members concurrently. An isolated node skips that, since it would get no
 // answer.
 func (a *lookupdAPI) compare(ctx context.Context, members []api.Member, own uint64, isolated bool) {
-	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
-	defer cancel()
-	var asks sync.WaitGroup
+	var asked []*api.Member
 	for i := range members {
-		m := &members[i]
-		if !m.Self && (isolated || !m.Present()) {
-			continue
+		if m := &members[i]; m.Self || !isolated && m.Present() {
+			asked = append(asked, m)
 		}
-		asks.Go(func() {
-			hash, err := own, error(nil)
-			if !m.Self {
-				hash, err = a.Mesh.RegistryHash(ctx, m.ID)
-			}
-			if err != nil {
-				m.Error = err.Error()
-				return
-			}
-			same := hash == own
-			m.RegistryHash, m.Agrees = hex64(hash), &same
-		})
 	}
-	asks.Wait()
+	hashes, errs := node.AskEach(ctx, hashTimeout, asked, func(ctx context.Context, m *api.Member) (uint64, error) {
+		if m.Self {
+			return own, nil
+		}
+		return a.Mesh.RegistryHash(ctx, m.ID)
+	})
+	for i, m := range asked {
+		if errs[i] != nil {
+			m.Error = errs[i].Error()
+		} else {
+			m.RegistryHash, m.Agrees = hex64(hashes[i]), new(hashes[i] == own)
+		}
+	}
 }
 
 func hex64(n uint64) string { return fmt.Sprintf("%016x", n) }

@@ -5,31 +5,21 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// A node announces what it can read from other nodes, as words in a note of its document. One without the note runs 0.2.0 or earlier.
-const (
-	readsBatch2     = "batch-2"       // the second version of transferBatch
-	answersPolicies = "policy-losses" // lossQuestion
-	observes        = "observers"     // the channel of a tail command takes no messages away
-	backsUp         = "backup"        // the routes of package backup
-	searches        = "search"        // search.Question
-	keepsOrigins    = "origins"       // of dead letters, in the lines of queue.FormatLetters
-)
-
-// hasLocalJournal is announced with them while it holds, so that a backup knows whether it can do without a node that is down.
-const hasLocalJournal = "local-journal"
-
-var abilities = append([]string{readsBatch2, answersPolicies, observes, backsUp, searches, keepsOrigins}, policy.Abilities()...)
+var abilities = append([]string{
+	peers.ReadsBatch2, peers.AnswersPolicies, peers.Observes, peers.BacksUp, peers.Searches, peers.KeepsOrigins, peers.TakesNews,
+}, policy.Abilities()...)
 
 // announce brings this node's note up to date. Calls must not overlap.
 func (n *Node) announce() {
 	note := strings.Join(abilities, " ")
 	if n.o.Queues.Journals.HasLocal() {
-		note += " " + hasLocalJournal
+		note += " " + peers.HasLocalJournal
 	}
 	if note != n.announced {
 		n.announced = note
@@ -48,19 +38,12 @@ func (n *Node) nodesWith(ability string) map[string]bool {
 
 // DropsFor reports whether another node would drop messages for a channel that only looks at them here.
 func (n *Node) DropsFor(node, channel string) bool {
-	return names.Tail(channel) && !n.nodesWith(observes)[node]
+	return names.Tail(channel) && !n.peers.Can(node, peers.Observes)
 }
 
-// lacking returns the names of the nodes that have not announced an ability, those that are down included.
-func (n *Node) lacking(ability string) (all []string) {
-	able := n.nodesWith(ability)
-	for _, doc := range n.registry.Documents() {
-		if !able[doc.Owner] {
-			all = append(all, doc.Node.Name)
-		}
-	}
-	slices.Sort(all)
-	return all
+// lacking returns the names of the nodes whose release lacks an ability, those that are down included.
+func (n *Node) lacking(ability string) []string {
+	return n.peers.Members().Where(func(m peers.Member) bool { return m.Lacks(ability) }).Names()
 }
 
 // checkAbilities returns an error if a node would ignore a part of what a change sets.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -21,7 +22,7 @@ func (n *Node) BackupState() backup.State {
 	n.broker.AwaitSync()
 	journals := n.o.Queues.Journals
 	s := backup.State{ID: n.registry.ID(), Moves: journals.Moves(), Draining: !n.Ready(), MaxMsgSize: n.o.MaxMsgSize, Policies: n.Policies()}
-	able, local := n.nodesWith(backsUp), n.nodesWith(hasLocalJournal)
+	able, local := n.nodesWith(peers.BacksUp), n.nodesWith(peers.HasLocalJournal)
 	for _, doc := range n.registry.Members() {
 		if doc.Remembered {
 			s.Members = append(s.Members, backup.Member{ID: doc.Owner, Name: doc.Node.Name, Remembered: true})

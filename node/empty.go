@@ -1,20 +1,22 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-const (
-	emptyPurpose  = "empty" // question: an emptying; answer: the text of an error, or nothing
-	maxEmptyBytes = 4 << 10
-)
+// emptyCall is answered with the text of an error, or nothing.
+var emptyCall = peers.Call[emptying, string]{
+	Name: "empty", OnStream: true, Question: peers.JSON[emptying](4 << 10), Answer: peers.JSON[string](4 << 10),
+	Terms: peers.Terms{Timeout: publishTimeout},
+}
 
 // emptying names the channel to empty at a topic's home, or the topic queue if Channel is empty.
 type emptying struct {
@@ -52,43 +54,39 @@ func (n *Node) Empty(ctx context.Context, topic, channel string) error {
 	}
 }
 
-// emptyAtHome asks all nodes that may lead a home at the same time. Only the leader acts.
+// emptyAtHome asks all nodes that may lead a home at the same time. Only the leader acts, and its answer ends the wait.
 func (n *Node) emptyAtHome(ctx context.Context, home policy.Home, e emptying) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var asked sync.WaitGroup
-	defer asked.Wait()
 	defer cancel()
-	nodes := n.mayLead(home, transferBatch{topic: e.Topic})
-	results := make(chan error, len(nodes))
-	for _, to := range nodes {
-		asked.Go(func() {
-			var refusal string
-			err := n.askJSON(ctx, to.owner, emptyPurpose, e, &refusal, maxEmptyBytes)
-			if err == nil && refusal != "" {
-				err = recognize(errors.New(refusal))
-			}
-			results <- err
-		})
-	}
-	failed := errNoOtherNode
-	for range nodes {
-		if err := <-results; err == nil {
+	nodes := n.peers.Others().Where(func(m peers.Member) bool { return !m.Draining && mayLead(m, home) })
+	answers, missing := peers.Gather(ctx, n.peers, nodes, emptyCall.Terms, func(ctx context.Context, m peers.Member) (string, error) {
+		refusal, err := emptyCall.Ask(ctx, n.peers, m.ID, e)
+		if err == nil && refusal == "" {
+			cancel()
+		}
+		return refusal, err
+	})
+	failed := cmp.Or(missing.Err(), errNoOtherNode)
+	for _, a := range answers {
+		if a.Value == "" {
 			return nil
-		} else if !errors.Is(err, queue.ErrAway) {
+		}
+		if err := recognize(errors.New(a.Value)); !errors.Is(err, queue.ErrAway) {
 			failed = err
 		}
 	}
 	return n.homeError(home, failed)
 }
 
-// RunEmptying empties the queues whose home is here for other nodes, until ctx is done.
-func (n *Node) RunEmptying(ctx context.Context) error {
-	return answerJSON(ctx, n, emptyPurpose, maxEmptyBytes, func(_ context.Context, e emptying) string {
-		if err := n.emptyAsHome(e); err != nil {
-			return err.Error()
-		}
-		return ""
-	})
+func mayLead(m peers.Member, home policy.Home) bool {
+	return m.Can(policy.HomeSetting) && (home.Replicas > 1 || m.ID == home.ID)
+}
+
+func (n *Node) answerEmptying(_ context.Context, e emptying) (refusal string, _ error) {
+	if err := n.emptyAsHome(e); err != nil {
+		refusal = err.Error()
+	}
+	return refusal, nil
 }
 
 func (n *Node) emptyAsHome(e emptying) error {

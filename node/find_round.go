@@ -12,6 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -135,7 +136,7 @@ func (a *asking) round(ctx context.Context, q *search.Question) (answers []searc
 		docs := slices.DeleteFunc(a.registry.Members(), func(d registry.DocumentStatus) bool {
 			return a.only != nil && !slices.Contains(a.only, d.Owner) || d.Remembered && d.Alive // it is joining
 		})
-		replies, able := make([]roundAnswer, len(docs)), a.nodesWith(searches)
+		replies, able := make([]roundAnswer, len(docs)), a.nodesWith(peers.Searches)
 		var calls sync.WaitGroup
 		for i, d := range docs {
 			calls.Go(func() { replies[i] = a.ask(ctx, d, able[d.Owner], q) })

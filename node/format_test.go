@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -17,13 +18,14 @@ import (
 
 func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[string]string{
-		"publish": publishPurpose, "hand-over": transferPurpose, "history": historyPurpose, "empty": emptyPurpose, "search": searchPurpose,
-		"origins": tellOriginsPurpose, "origins-of": askOriginsPurpose, "policy-losses": lossPurpose, "local-journal": hasLocalJournal,
+		"publish": publishPurpose, "hand-over": transferPurpose, "history": historyPurpose, "empty": emptyCall.Name, "search": searchPurpose,
+		"origins": tellOriginsPurpose, "origins-of": askOriginsPurpose, "policy-losses": lossCall.Name, "local-journal": peers.HasLocalJournal,
+		"registry-hash": hashCall.Name,
 	})
 	n := newNode(t, 1)
-	for word := range strings.FieldsSeq(`batch-2 policy-losses observers backup search origins
+	for word := range strings.FieldsSeq(`batch-2 policy-losses observers backup search origins tell
 		channel-patterns retry-delay max-rate max-in-flight filter key key-in-flight dedupe dedupe-window home`) {
-		if !n.nodesWith(word)[n.registry.ID()] {
+		if !n.peers.Can(n.registry.ID(), word) {
 			t.Errorf("%s is not announced", word)
 		}
 	}

@@ -100,10 +100,8 @@ func (n *Node) homeError(home policy.Home, last error) error {
 	what := "journal " + home.ID
 	if home.Replicas == 1 {
 		what = "a node that has left the mesh"
-		for _, d := range n.registry.Documents() {
-			if d.Owner == home.ID {
-				what = "node " + d.Node.Name
-			}
+		if m, known := n.peers.Members().Find(home.ID); known {
+			what = "node " + m.Name
 		}
 	}
 	if errors.Is(last, errNoOtherNode) || errors.Is(last, queue.ErrAway) {

@@ -52,7 +52,7 @@ func (n *Node) CreateChannel(_ context.Context, topic, channel string) error {
 // and to one that was just deleted, for which Channels does not ask them.
 func (n *Node) spread(topic, channel string) {
 	if !names.Ephemeral(channel) && (!n.Policies().For(topic).Home.IsZero() || n.registry.RecentlyDeleted(topic)) {
-		n.o.Neighbours.Spread(topic, channel)
+		n.neighbours.tell(n.peers.Others(), news{topic, channel})
 	}
 }
 
@@ -69,13 +69,25 @@ func (n *Node) PauseTopic(ctx context.Context, topic string, paused bool) error 
 // PauseChannel pauses or resumes a channel on every node, also for nodes that get it later. Those that answer have done it when this
 // returns.
 func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused bool) error {
+	i := registry.Intent{Kind: registry.Pause, Topic: topic, Channel: channel, Paused: paused}
 	if !n.inCatalog(topic, channel) { // the catalog orders pauses itself
-		_ = n.catchUp(ctx, topic) // a silent node must not keep an operator from pausing
+		_ = n.catchUp(ctx, i) // a silent node must not keep an operator from pausing
 	}
 	if err := n.find(ctx, topic, channel); err != nil {
 		return err
 	}
-	return n.change(ctx, registry.Intent{Kind: registry.Pause, Topic: topic, Channel: channel, Paused: paused})
+	return n.change(ctx, i)
+}
+
+// heed acts on the news of another node, whose change is in the registry by now.
+func (n *Node) heed(ctx context.Context, about news) error {
+	switch {
+	case about.channel != "":
+		n.Adopt(ctx, about.topic, about.channel)
+	case about.topic != "":
+		return n.Obey(ctx, about.topic)
+	}
+	return nil
 }
 
 // Obey applies the intents for a topic at once, which Run would do in a moment.
@@ -93,12 +105,12 @@ func (n *Node) Obey(ctx context.Context, topic string) error {
 // delete applies to the whole mesh, and the others succeed as well. Only a second one on the same port returns "not found", as on
 // stock. While a live node does not answer, this one cannot tell a repetition from the delete of a name that is back.
 func (n *Node) delete(ctx context.Context, i registry.Intent) error {
-	return n.deleteKnown(ctx, i, n.catchUp(ctx, i.Topic))
+	i.Kind = registry.Delete
+	return n.deleteKnown(ctx, i, n.catchUp(ctx, i))
 }
 
 // deleteKnown is delete for a caller that has caught up. silent is the error of that.
 func (n *Node) deleteKnown(ctx context.Context, i registry.Intent, silent error) error {
-	i.Kind = registry.Delete
 	notFound := n.find(ctx, i.Topic, i.Channel)
 	if notFound == nil {
 		return n.change(ctx, i)
@@ -119,13 +131,30 @@ func (n *Node) deleteKnown(ctx context.Context, i registry.Intent, silent error)
 
 // catchUp learns what the other nodes have done to a topic, so that an intent comes after all of that. Its error names a live node that
 // did not answer.
-func (n *Node) catchUp(ctx context.Context, topic string) error {
+func (n *Node) catchUp(ctx context.Context, i registry.Intent) error {
 	if isAlone(ctx) {
 		return nil
 	}
-	err := n.o.Neighbours.CatchUp(topic)
-	n.applyIntentsOf(topic)
-	return err
+	defer n.applyIntentsOf(i.Topic)
+	if n.repeats(i) {
+		missing := n.neighbours.catchUp(n.peers.Near(), i.Topic)
+		if n.repeats(i) { // also after what they have said
+			return missing.Err()
+		}
+	}
+	return n.neighbours.catchUp(n.peers.Others(), i.Topic).Err()
+}
+
+// repeats reports whether an intent is in force already. Then only the linked nodes are asked and told: nsqadmin sends one action to every
+// node, which would cost the square of their number.
+func (n *Node) repeats(i registry.Intent) bool {
+	if i.Kind == registry.Delete {
+		_, deleted := n.registry.Deleted(i.Topic, i.Channel)
+		return deleted && n.findHere(i.Topic, i.Channel) != nil
+	}
+	return slices.ContainsFunc(n.registry.IntentsOf(i.Topic), func(old registry.Intent) bool {
+		return old.Kind == i.Kind && old.Channel == i.Channel && old.Paused == i.Paused
+	})
 }
 
 // find returns an error if a topic or channel exists nowhere, or not on this node if the change is for it alone.
@@ -168,8 +197,12 @@ func (n *Node) inCatalog(topic, channel string) bool {
 }
 
 // change applies an intent on all nodes: through the catalog if the mesh has one, otherwise by gossip. It holds on this one when change
-// returns, and a delete or a pause also on the others that answer.
+// returns, and on the others that answer, because the next publish may go to any of them.
 func (n *Node) change(ctx context.Context, i registry.Intent) error {
+	audience := n.peers.Others
+	if n.repeats(i) {
+		audience = n.peers.Near
+	}
 	var err error
 	switch {
 	case isAlone(ctx):
@@ -182,8 +215,12 @@ func (n *Node) change(ctx context.Context, i registry.Intent) error {
 	if err == nil && i.Kind == registry.Pause { // persist both, or the older intent would undo the pause after a crash
 		err = errors.Join(n.broker.Persist(), n.registry.Persist())
 	}
-	if err == nil && i.Kind != registry.Create && !isAlone(ctx) {
-		n.o.Neighbours.Tell(i.Topic) // the next publish may go to any of them
+	switch {
+	case err != nil || isAlone(ctx):
+	case i.Kind != registry.Create:
+		n.neighbours.tell(audience(), news{topic: i.Topic})
+	case i.Channel != "" && !names.Ephemeral(i.Channel):
+		n.neighbours.tell(audience(), news{i.Topic, i.Channel})
 	}
 	return err
 }
@@ -324,9 +361,6 @@ func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error 
 	if err := l.n.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel}); err != nil || channel == "" {
 		return err
 	}
-	if !names.Ephemeral(channel) {
-		l.n.o.Neighbours.Spread(topic, channel)
-	}
 	l.n.Adopt(ctx, topic, channel)
 	return nil
 }
@@ -354,11 +388,18 @@ func (l Lookup) DeleteChannel(ctx context.Context, topic, channel string) error 
 	return l.n.delete(ctx, registry.Intent{Topic: topic, Channel: channel})
 }
 
-// TombstoneProducer hides a producer from the lookups of a topic for a while. The nodes that answer know that when it returns.
-func (l Lookup) TombstoneProducer(topic, node string) {
-	_ = l.n.o.Neighbours.CatchUp(topic) // a tombstone is for one registration, which may be on its way
-	l.n.registry.TombstoneProducer(topic, node)
-	l.n.o.Neighbours.Tell(topic)
+// Tombstone hides the producer with an HTTP address from the lookups of a topic for a while. The nodes that answer know that when it
+// returns. If the producer is a live node that does not, the error is ErrNoQuorum, because a delete there could be taken for one of the mesh.
+func (l Lookup) Tombstone(topic, address string) error {
+	n := l.n
+	n.neighbours.catchUp(n.peers.Others(), topic) // a tombstone is for one registration, which may be on its way
+	n.registry.TombstoneProducer(topic, address)
+	for _, m := range n.neighbours.tell(n.peers.Others(), news{}) {
+		if address == m.HTTPAddress() || address == fmt.Sprintf("%s:%d", m.BroadcastAddress, m.HTTPPort) { // IPv6 comes in both forms
+			return fmt.Errorf("%w: the tombstone is set, but node %s %w", ErrNoQuorum, m.Name, m.Why)
+		}
+	}
+	return nil
 }
 
 // UntombstoneProducer removes a producer's tombstone for a topic.

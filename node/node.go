@@ -3,7 +3,7 @@
 // pauses (intents.go) go through a Node.
 //
 // A Node owns no data: topics and messages belong to the broker, documents and intents to the registry. Node.applying serializes
-// deletes and pauses. The package opens no sockets; draining gets its connections to other nodes through Streams.
+// deletes and pauses. The package opens no sockets; it reaches other nodes through a Mesh.
 //
 // This package is a part of the program and may change.
 package node
@@ -14,6 +14,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -34,13 +35,10 @@ type Options struct {
 	// Tombstoned reports whether a stock nsqlookupd hides this node from the lookups of a topic. Nil is never.
 	Tombstoned func(ctx context.Context, topic string) bool
 
-	Neighbours Neighbours
+	Mesh Mesh // nil is a node without others
 
 	// Catalog decides on creates, deletes and pauses while there is one. Nil is gossip alone.
 	Catalog Catalog
-
-	// Streams carries publishes that this node cannot take, and questions about the history of topics. Nil is a node without others.
-	Streams Streams
 
 	// Replicated counts the replicated journals with messages that still need this node's copy. Nil is none.
 	Replicated func() int
@@ -60,35 +58,32 @@ type Options struct {
 	MaxMsgSize int64 // of messages that draining nodes send; 0 is no limit
 
 	Log *slog.Logger
+
+	// Earlier releases had these in place of Mesh; see compat.go.
+	Streams    Streams
+	Neighbours Neighbours
 }
 
-// Neighbours asks the other live nodes directly, where the registry's delay would do harm. No method waits long for one that is silent.
-type Neighbours interface {
-	// Channels returns the channels that they have for a topic at this moment.
-	Channels(topic string) []string
-	// CatchUp gets all that they have done to a topic into this node's registry. Its error names a node that did not answer.
-	CatchUp(topic string) error
-	// Spread gets a new channel into their registries, and makes them call Adopt.
-	Spread(topic, channel string)
-	// Tell gets this node's intents for a topic into their registries, and makes them call Obey.
-	Tell(topic string)
-}
+// Mesh connects a node to the others. gossip.Mesh implements it.
+type Mesh = peers.Mesh
 
 // Node is one node of the mesh.
 type Node struct {
-	o         Options
-	broker    *queue.Broker
-	registry  *registry.Registry
-	changes   *queue.Watch
-	policies  policies
-	publisher *sender       // of publishes that this node cannot take
-	origins   *sender       // of the origins of dead letters
-	searching chan struct{} // is full while a round of a search reads
-	outage    outage
-	announced string   // the last note of announce
-	leaders   sync.Map // maps each policy.Home to the node that has last taken its publishes
-	missing   missingQueues
-	logLimit  loglimit.Limiter // publishers may retry thousands of times a second
+	o          Options
+	broker     *queue.Broker
+	registry   *registry.Registry
+	peers      *peers.Peers
+	neighbours neighbours
+	changes    *queue.Watch
+	policies   policies
+	publisher  *sender       // of publishes that this node cannot take
+	origins    *sender       // of the origins of dead letters
+	searching  chan struct{} // is full while a round of a search reads
+	outage     outage
+	announced  string   // the last note of announce
+	leaders    sync.Map // maps each policy.Home to the node that has last taken its publishes
+	missing    missingQueues
+	logLimit   loglimit.Limiter // publishers may retry thousands of times a second
 
 	applyingAll sleep.Mutex // held by ApplyIntents; above applying
 	applying    sleep.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
@@ -96,7 +91,14 @@ type Node struct {
 
 // New returns a node whose queues are loaded and whose registry has its identity.
 func New(o Options) *Node {
+	o = o.upToDate()
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch(), publisher: newSender(o.Streams, publishPurpose)}
+	n.peers = peers.New(o.Mesh, o.Registry)
+	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
+	n.neighbours.answerWith(n)
+	lossCall.Handle(n.peers, n.lossesHere)
+	emptyCall.Handle(n.peers, n.answerEmptying)
+	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
 	n.announce()
 	n.policies.file = o.Policies
 	n.policies.all.Store(&policy.Rules{})
@@ -142,6 +144,9 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 }
 
+// Serve answers the streams of other nodes until ctx is done.
+func (n *Node) Serve(ctx context.Context) error { return n.peers.Serve(ctx) }
+
 // ApplyRegistry applies the node id, the policies and the intents that the registry has now.
 func (n *Node) ApplyRegistry() {
 	n.broker.SetNodeID(int64(n.registry.NodeID()))
@@ -184,12 +189,12 @@ func describe(t *queue.Topic) registry.Topic {
 }
 
 // Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know. The registry
-// may lag, and a missing channel would miss messages. So it also asks the other nodes directly, unless the topic was just deleted and
+// may lag, and a missing channel would miss messages. So it also asks the linked nodes directly, unless the topic was just deleted and
 // they may still have it.
 func (n *Node) Channels(topic string) []string {
 	known := n.registry.Channels(topic)
 	if !n.registry.RecentlyDeleted(topic) {
-		known = append(known, n.o.Neighbours.Channels(topic)...)
+		known = append(known, n.neighbours.channels(topic)...)
 	}
 	if n.o.Known != nil {
 		known = append(known, n.o.Known(context.Background(), topic)...)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -20,46 +21,9 @@ import (
 type testNode struct {
 	*Node
 	broker    *queue.Broker
-	peers     int
+	mesh      *testMesh
 	neighbour *testNode // may be asked
 	silent    error     // of another one, which does not answer
-}
-
-// testNeighbours reaches the neighbour of a testNode, if it has one.
-type testNeighbours struct {
-	t  *testing.T
-	of *testNode
-}
-
-func (n testNeighbours) Channels(topic string) []string {
-	if other := n.of.neighbour; other != nil {
-		return other.KnownChannels(topic)
-	}
-	return nil
-}
-
-func (n testNeighbours) CatchUp(topic string) error {
-	if other := n.of.neighbour; other != nil {
-		other.Register(topic)
-		syncRegistries(n.t, n.of, other)
-	}
-	return n.of.silent
-}
-
-func (n testNeighbours) Spread(topic, channel string) {
-	if other := n.of.neighbour; other != nil {
-		syncRegistries(n.t, n.of, other)
-		other.Adopt(n.t.Context(), topic, channel)
-	}
-}
-
-func (n testNeighbours) Tell(topic string) {
-	if other := n.of.neighbour; other != nil {
-		syncRegistries(n.t, n.of, other)
-		if err := other.Obey(n.t.Context(), topic); err != nil {
-			n.t.Error(err)
-		}
-	}
 }
 
 func newNode(t *testing.T, number int, known ...string) *testNode {
@@ -71,7 +35,8 @@ func newNode(t *testing.T, number int, known ...string) *testNode {
 func newJoiningNode(t *testing.T, number int, dir string, synced <-chan struct{}, known ...string) *testNode {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	n := &testNode{peers: 1}
+	n := &testNode{}
+	n.mesh = &testMesh{t: t, of: n, handlers: map[string]gossip.Handler{}}
 	queues := NewQueues(queue.Options{
 		DataPath: dir, NodeID: int64(number), MemQueueSize: 100, MaxBytesPerFile: 1 << 20, SyncEvery: 100, SyncTimeout: time.Second,
 		MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour, Log: log, Synced: synced,
@@ -81,12 +46,12 @@ func newJoiningNode(t *testing.T, number int, dir string, synced <-chan struct{}
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.broker.Close() })
-	r := registry.New(registry.Options{ID: fmt.Sprintf("%032x", number), Generation: 1, DataPath: dir, Log: log}, allAlive{})
+	r := registry.New(registry.Options{ID: fmt.Sprintf("%032x", number), Generation: 1, DataPath: dir, Log: log}, n.mesh)
 	r.SetNode(registry.Node{Name: fmt.Sprint(number), BroadcastAddress: "127.0.0.1", TCPPort: number, HTTPPort: 1000 + number})
 	n.Node = New(Options{
-		Queues: queues, Registry: r, LiveNodes: func() int { return n.peers }, Log: log,
-		Known:      func(context.Context, string) []string { return known },
-		Neighbours: testNeighbours{t, n},
+		Queues: queues, Registry: r, LiveNodes: func() int { return 1 }, Log: log,
+		Known: func(context.Context, string) []string { return known },
+		Mesh:  n.mesh,
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -100,16 +65,6 @@ func newJoiningNode(t *testing.T, number int, dir string, synced <-chan struct{}
 	})
 	return n
 }
-
-// allAlive is a mesh in which nobody is ever down.
-type allAlive struct{}
-
-func (allAlive) Broadcast([]byte)              {}
-func (allAlive) Alive(string) bool             { return true }
-func (allAlive) Forgotten(string) bool         { return false }
-func (allAlive) Missing() map[string]time.Time { return nil }
-func (allAlive) Names() map[string]string      { return nil }
-func (allAlive) Expect(string, time.Time)      {}
 
 // syncRegistries brings each of the nodes up to date with the others.
 func syncRegistries(t *testing.T, nodes ...*testNode) {

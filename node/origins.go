@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -61,7 +62,7 @@ func (n *Node) withOriginKeepers(ctx context.Context, do func(ctx context.Contex
 	}
 	ctx, cancel := context.WithTimeout(ctx, originsTimeout)
 	defer cancel()
-	able := n.nodesWith(keepsOrigins)
+	able := n.nodesWith(peers.KeepsOrigins)
 	var calls sync.WaitGroup
 	for _, doc := range n.registry.Documents() {
 		if doc.Alive && able[doc.Owner] && doc.Owner != n.registry.ID() {
@@ -85,7 +86,7 @@ func (n *Node) shareOrigins(topic string, letters []queue.Letter) {
 // sendOrigins sends a node the origins of the dead letters among some messages.
 func (n *Node) sendOrigins(ctx context.Context, owner string, batch []message.Message) error {
 	letters := n.knownLetters(message.IDs(batch))
-	if len(letters) == 0 || !n.nodesWith(keepsOrigins)[owner] {
+	if len(letters) == 0 || !n.nodesWith(peers.KeepsOrigins)[owner] {
 		return nil
 	}
 	return n.origins.send(ctx, owner, queue.FormatLetters(letters))

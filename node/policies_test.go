@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -36,7 +37,7 @@ func TestEarlierReleaseBlocksPoliciesThatItWouldIgnore(t *testing.T) {
 	if _, err := n.ChangePolicy(t.Context(), limit); err != nil {
 		t.Fatal(err)
 	}
-	old.registry.SetNote(registry.AbilityNote, []byte(readsBatch2))
+	old.registry.SetNote(registry.AbilityNote, []byte(peers.ReadsBatch2))
 	syncRegistries(t, n, old)
 	for ignored, c := range map[string]policy.Change{
 		"a policy for channels": limit,

@@ -8,11 +8,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -86,11 +86,12 @@ func (n *Node) judgePolicy(ctx context.Context, c policy.Change, preview bool) (
 		return report, nil
 	}
 	next := rules.With(c.Pattern, report.After).ForPattern(c.Pattern)
-	if old := n.lacking(readsBatch2); next.Durable() && len(old) > 0 {
+	if old := n.lacking(peers.ReadsBatch2); next.Durable() && len(old) > 0 {
 		report.Notes = append(report.Notes, "an earlier release runs on "+strings.Join(old, ", ")+
 			": there only new messages get this safety, and dead letters only by a policy for their own topic")
 	}
-	report.Losses, report.Uncounted = n.meshLosses(ctx, lossQuestion{c.Pattern, report.After})
+	answers, missing := lossCall.AskAll(ctx, n.peers, n.peers.Members(), lossQuestion{c.Pattern, report.After})
+	report.Losses, report.Uncounted = sumLosses(answers), missing.Names()
 	if report.Losses == nil && !rules.ForPattern(c.Pattern).MayLoseUnder(next) {
 		report.Uncounted = nil // whatever those nodes hold
 	}
@@ -98,14 +99,16 @@ func (n *Node) judgePolicy(ctx context.Context, c policy.Change, preview bool) (
 }
 
 const (
-	lossPurpose   = "policy-losses"
-	lossScanTime  = time.Second     // for a node to read messages on its disk
-	lossTimeout   = 2 * time.Second // for its answer
-	maxLossAnswer = 64 << 20
-	namedTopics   = 5 // of a loss
+	lossScanTime = time.Second // for a node to read messages on its disk
+	namedTopics  = 5           // of a loss
 )
 
-// lossQuestion asks a node what a new policy would do to its messages. It travels as JSON, and the answer is a list of topicLoss.
+var lossCall = peers.Call[lossQuestion, []topicLoss]{
+	Name: "policy-losses", OnStream: true, Question: peers.JSON[lossQuestion](1 << 16), Answer: peers.JSON[[]topicLoss](64 << 20),
+	Terms: peers.Terms{Needs: peers.AnswersPolicies, Timeout: 2 * lossScanTime},
+}
+
+// lossQuestion asks a node what a new policy would do to its messages.
 type lossQuestion struct {
 	Pattern string        `json:"pattern"`
 	Policy  policy.Policy `json:"policy"`
@@ -119,7 +122,7 @@ type topicLoss struct {
 }
 
 // lossesHere judges by this node's own rules, which include those of its config file.
-func (n *Node) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss) {
+func (n *Node) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
 	rules := n.Policies()
@@ -146,7 +149,7 @@ func (n *Node) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss)
 			}
 		}
 	}
-	return all
+	return all, nil
 }
 
 // explainLosses puts the losses of one queue into words.
@@ -167,48 +170,12 @@ func explainLosses(topic string, l queue.Losses, now, next policy.Limits) (all [
 	return all
 }
 
-// RunPolicyAnswers tells other nodes what their changes of policies would do here, until ctx is done.
-func (n *Node) RunPolicyAnswers(ctx context.Context) error {
-	return answerJSON(ctx, n, lossPurpose, 1<<16, n.lossesHere)
-}
-
-func (n *Node) askLosses(ctx context.Context, node registry.DocumentStatus, q lossQuestion) (all []topicLoss, err error) {
-	switch {
-	case node.Owner == n.registry.ID():
-		return n.lossesHere(ctx, q), nil
-	case !node.Alive || n.o.Streams == nil:
-		return nil, errNodeDown
-	}
-	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
-	defer cancel()
-	err = n.askJSON(ctx, node.Owner, lossPurpose, q, &all, maxLossAnswer)
-	return all, err
-}
-
-// meshLosses adds up the losses of all nodes, and names the nodes that did not answer.
-func (n *Node) meshLosses(ctx context.Context, q lossQuestion) (losses []api.PolicyLoss, uncounted []string) {
-	nodes := n.registry.Documents()
-	answers, errs := make([][]topicLoss, len(nodes)), make([]error, len(nodes))
-	able := n.nodesWith(answersPolicies)
-	var calls sync.WaitGroup
-	for i, node := range nodes {
-		if errs[i] = errors.ErrUnsupported; !able[node.Owner] && node.Owner != n.registry.ID() {
-			continue
-		}
-		calls.Go(func() { answers[i], errs[i] = n.askLosses(ctx, node, q) })
-	}
-	calls.Wait()
-	for i, node := range nodes {
-		if errs[i] != nil {
-			uncounted = append(uncounted, node.Node.Name)
-		}
-	}
-	slices.Sort(uncounted)
-	return sumLosses(slices.Concat(answers...)), uncounted
-}
-
 // sumLosses returns one loss for each effect.
-func sumLosses(all []topicLoss) (sums []api.PolicyLoss) {
+func sumLosses(answers []peers.Answer[[]topicLoss]) (sums []api.PolicyLoss) {
+	var all []topicLoss
+	for _, a := range answers {
+		all = append(all, a.Value...)
+	}
 	slices.SortFunc(all, func(a, b topicLoss) int {
 		return cmp.Or(cmp.Compare(a.Effect, b.Effect), cmp.Compare(a.Topic, b.Topic))
 	})

@@ -3,8 +3,10 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -34,11 +36,12 @@ func isAlone(ctx context.Context) bool { return ctx.Value(scopeKey{}) == thisNod
 // DeleteTopic deletes a topic on every node, whether or not this one has it. It deletes only this node's own if ctx is Alone, or if ctx
 // has no scope and this node is tombstoned for the topic.
 func (n *Node) DeleteTopic(ctx context.Context, topic string) error {
-	silent := n.catchUp(ctx, topic) // first, because a tombstone may be on its way
+	i := registry.Intent{Kind: registry.Delete, Topic: topic, ByNsqd: true}
+	silent := n.catchUp(ctx, i) // first, because a tombstone may be on its way
 	if isAlone(ctx) || ctx.Value(scopeKey{}) != wholeMesh && n.tombstoned(ctx, topic) {
 		return n.takeOff(ctx, topic)
 	}
-	return n.deleteKnown(ctx, registry.Intent{Topic: topic, ByNsqd: true}, silent)
+	return n.deleteKnown(ctx, i, silent)
 }
 
 func (n *Node) tombstoned(ctx context.Context, topic string) bool {
@@ -80,10 +83,12 @@ func (n *Node) endPauses(ctx context.Context, topic string) {
 		if !i.Paused {
 			continue
 		}
-		if n.catchUp(ctx, topic) != nil || n.heldElsewhere(topic) || n.broker.FindTopic(topic) != nil {
+		resume := registry.Intent{Kind: registry.Pause, Topic: topic, Channel: i.Channel}
+		silent := n.catchUp(ctx, resume)
+		if silent != nil || n.heldElsewhere(topic) || n.broker.FindTopic(topic) != nil {
 			return
 		}
-		if err := n.change(ctx, registry.Intent{Kind: registry.Pause, Topic: topic, Channel: i.Channel}); err != nil {
+		if err := n.change(ctx, resume); err != nil {
 			n.o.Log.Warn("failed to end the pause of a deleted topic", "topic", topic, "channel", i.Channel, "err", err)
 			return
 		}
@@ -92,10 +97,5 @@ func (n *Node) endPauses(ctx context.Context, topic string) {
 
 // heldElsewhere reports whether another node, up or down, may have a topic.
 func (n *Node) heldElsewhere(topic string) bool {
-	for _, d := range n.registry.Holders(topic) {
-		if d.Owner != n.registry.ID() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(n.peers.Holders(topic), func(m peers.Member) bool { return !m.Self })
 }

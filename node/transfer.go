@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -126,7 +127,7 @@ func (n *Node) targets(b transferBatch) (all []target) {
 			has[p.RemoteAddress] = true
 		}
 	}
-	rules, canBeTold, safety := n.Policies(), n.nodesWith(readsBatch2), policy.Safety(0)
+	rules, canBeTold, safety := n.Policies(), n.nodesWith(peers.ReadsBatch2), policy.Safety(0)
 	if !names.Ephemeral(b.topic) {
 		safety = rules.For(b.topic).Safety()
 	}

@@ -8,7 +8,7 @@ import (
 
 func TestCallsKeepTheirFormat(t *testing.T) {
 	t.Parallel()
-	wiretest.Constants(t, map[string]string{"registry-hash": hashCall, "journal/server": journalPurpose("node/server")})
+	wiretest.Constants(t, map[string]string{"journal/server": journalPurpose("node/server")})
 	a, b := startPair(t)
 	mustPost(t, "", b.Addresses().HTTP+"/topic/create?topic=t", "")
 	mustPost(t, "", b.Addresses().HTTP+"/channel/create?topic=t&channel=c", "")
@@ -16,6 +16,7 @@ func TestCallsKeepTheirFormat(t *testing.T) {
 		{"register", "t", ""},
 		{"adopt-channel", "t c", ""},
 		{"obey-intents", "t", ""},
+		{"tell", "\x01t\x01c\x00\x00", ""},
 		{"channels", "t", "c\nc"}, // from the registry and from the broker
 	} {
 		if got, err := a.mesh.Call(t.Context(), b.id, stored.call, []byte(stored.request)); err != nil || string(got) != stored.response {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"net/http"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -47,24 +47,17 @@ func (s *Server) lookupAPI(done <-chan struct{}) http.Handler {
 		Node: s.node, Version: cli.StockVersion, HTTPSPort: portOf(s.listeners.lookupHTTPS), Done: done, Gate: s.gate, Log: s.log,
 	}
 	if s.mesh != nil {
-		s.mesh.Handle(hashCall, s.answerHash)
 		o.Raft = catalogGroup{s.raft}
-		o.Mesh = members{s.mesh, s.registry}
+		o.Mesh = members{s.mesh, s.registry, s.node}
 	}
 	return httpapi.NewLookupd(o)
-}
-
-// hashCall asks a member for its registry's hash, 8 bytes big-endian.
-const hashCall = "registry-hash"
-
-func (s *Server) answerHash(context.Context, string, []byte) ([]byte, error) {
-	return binary.BigEndian.AppendUint64(nil, s.registry.Hash()), nil
 }
 
 // members adapts gossip and the registry for GET /mesh.
 type members struct {
 	mesh     *gossip.Mesh
 	registry *registry.Registry
+	node     *node.Node
 }
 
 func (m members) Members() (all []api.Member, isolated bool) {
@@ -81,17 +74,8 @@ func (m members) Registry() (uint64, []registry.DocumentStatus) {
 	return m.registry.Hash(), m.registry.Members()
 }
 
-var errShortHash = errors.New("answer is not a registry hash")
-
 func (m members) RegistryHash(ctx context.Context, id string) (uint64, error) {
-	b, err := m.mesh.Call(ctx, id, hashCall, nil)
-	if err != nil {
-		return 0, err
-	}
-	if len(b) != 8 {
-		return 0, errShortHash
-	}
-	return binary.BigEndian.Uint64(b), nil
+	return m.node.RegistryHash(ctx, id)
 }
 
 // Forget makes the mesh forget a member that is gone for good.

@@ -52,7 +52,7 @@ func (s *Server) openMesh() error {
 	case err != nil:
 		return err
 	}
-	s.streams = s.mesh
+	s.links = s.mesh
 	s.life.onStop("mesh ports", s.mesh.Close)
 	s.registry.Connect(s.mesh)
 	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // the first node of a mesh often has no seed

@@ -102,12 +102,11 @@ func (s *Server) startNode() error {
 	s.registrar.SetPeers(o.LookupdTCPAddresses)
 	s.node = node.New(node.Options{
 		Queues: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
-		Known: s.registrar.Channels, Tombstoned: s.registrar.Tombstoned, Neighbours: &neighbours{Server: s}, Catalog: s.catalog,
-		Streams: s.streams, Copies: s.copiesOf, Replicated: s.neededJournals, OwnJournal: s.ownJournal,
+		Known: s.registrar.Channels, Tombstoned: s.registrar.Tombstoned, Mesh: s.links, Catalog: s.catalog,
+		Streams: s.links, Copies: s.copiesOf, Replicated: s.neededJournals, OwnJournal: s.ownJournal,
 		Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})
-	s.answerNeighbours()
 	s.newReplicas()
 	s.registry.SetNode(self)
 	s.node.Start()
@@ -116,11 +115,10 @@ func (s *Server) startNode() error {
 	})
 	s.life.run("node", s.node.Run)
 	s.life.run("forwarding", s.node.RunForwarding)
-	s.life.run("emptying of homes", s.node.RunEmptying)
 	s.life.run("history of topics", s.node.RunHistory)
 	s.life.run("searches", s.node.RunSearches)
 	s.life.run("origins of dead letters", s.node.RunOrigins)
-	s.life.run("changes of policies", s.node.RunPolicyAnswers)
+	s.life.run("streams of other nodes", s.node.Serve)
 	s.life.run("idle topics", s.node.RunIdle)
 	return nil
 }
@@ -181,7 +179,7 @@ func (s *Server) space() (free, reserve int64) {
 
 // startDrainer starts the drainer, which drains this node on request and stores the messages of other draining nodes.
 func (s *Server) startDrainer() error {
-	s.drainer = node.NewDrainer(s.node, s.streams, node.DrainOptions{Wait: s.opts.DrainWait, Timeout: s.opts.DrainTimeout})
+	s.drainer = node.NewDrainer(s.node, s.links, node.DrainOptions{Wait: s.opts.DrainWait, Timeout: s.opts.DrainTimeout})
 	s.life.run("drainer", s.drainer.Run)
 	return nil
 }

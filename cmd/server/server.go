@@ -68,7 +68,7 @@ type Server struct {
 	broker       *node.Queues
 	registry     *registry.Registry
 	mesh         *gossip.Mesh     // nil when gossip is off
-	streams      node.Streams     // mesh as an interface; a true nil without a mesh
+	links        node.Mesh        // mesh as an interface; a true nil without a mesh
 	raft         *raftstore.Store // nil without a mesh
 	catalog      node.Catalog     // raft as an interface; a true nil without a mesh
 	node         *node.Node

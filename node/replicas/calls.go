@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
@@ -83,23 +83,15 @@ func (r *Replicas) ask(ctx context.Context, node string, q request) (a answer, e
 	return a, nil
 }
 
-// askAll asks nodes at the same time and returns the answers of those that gave one in time.
-func (r *Replicas) askAll(ctx context.Context, timeout time.Duration, nodes []string, q request) map[string]answer {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	var mu sync.Mutex
-	var asked sync.WaitGroup
+// answersOf returns the answers of those nodes that give one in time.
+func (r *Replicas) answersOf(ctx context.Context, timeout time.Duration, nodes []string, q request) map[string]answer {
+	answers, errs := peers.Each(ctx, timeout, nodes, func(ctx context.Context, node string) (answer, error) { return r.ask(ctx, node, q) })
 	all := map[string]answer{}
-	for _, node := range nodes {
-		asked.Go(func() {
-			if a, err := r.ask(ctx, node, q); err == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				all[node] = a
-			}
-		})
+	for i, node := range nodes {
+		if errs[i] == nil {
+			all[node] = answers[i]
+		}
 	}
-	asked.Wait()
 	return all
 }
 
@@ -247,7 +239,7 @@ func (g *group) dropOnOthers(members []raftstore.ReplicaStatus) {
 			nodes = append(nodes, node)
 		}
 	}
-	g.r.askAll(context.Background(), askTimeout, nodes, request{Do: doDrop, ID: g.id})
+	g.r.answersOf(context.Background(), askTimeout, nodes, request{Do: doDrop, ID: g.id})
 }
 
 // dropLateCopies tells nodes that still announce a copy of a journal that it has ended. They would ask by themselves, but only after a
@@ -259,7 +251,7 @@ func (r *Replicas) dropLateCopies(ctx context.Context) {
 		}
 		for _, n := range r.o.Nodes() {
 			if server, _ := n.copyOf(g.id); server != "" && n.Alive && n.ID != r.o.Node {
-				r.runs.Go(func() { r.askAll(ctx, askTimeout, []string{n.ID}, request{Do: doDrop, ID: g.id}) })
+				r.runs.Go(func() { r.answersOf(ctx, askTimeout, []string{n.ID}, request{Do: doDrop, ID: g.id}) })
 			}
 		}
 	}
@@ -274,7 +266,7 @@ func (g *group) isRemoved(ctx context.Context) bool {
 		}
 	}
 	server := g.membership().Server
-	for _, a := range g.r.askAll(ctx, askTimeout, nodes, request{Do: doAsk, ID: g.id}) {
+	for _, a := range g.r.answersOf(ctx, askTimeout, nodes, request{Do: doAsk, ID: g.id}) {
 		returning := time.Since(g.currentState().invitedAt) < inviteTimeout // a copy that was removed may be on its way back in
 		if a.Ended || a.Leads && len(a.Members) > 0 && !slices.Contains(a.Members, server) && !returning {
 			return true

@@ -31,7 +31,7 @@ func (g *group) resolveDispute(ctx context.Context, d journal.Dispute, refusal e
 	majority := g.membership().Replicas/2 + 1
 	for begin := time.Now(); time.Since(begin) < disputeTime && ctx.Err() == nil; sleep.For(ctx, tick/4) {
 		disputing, applied := 1, 0
-		for _, a := range g.r.askAll(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id}) {
+		for _, a := range g.r.answersOf(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id}) {
 			switch {
 			case slices.Contains(a.Overruled, d):
 				return g.saveOverruled(d)
@@ -65,7 +65,7 @@ func (g *group) overrule(ctx context.Context, d journal.Dispute) error {
 	if err := g.saveOverruled(d); err != nil {
 		return err
 	}
-	g.r.askAll(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id, Overruled: d})
+	g.r.answersOf(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id, Overruled: d})
 	return nil
 }
 

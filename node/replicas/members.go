@@ -167,7 +167,7 @@ func (mg *manager) change(ctx context.Context, what raftstore.Change, server str
 	nodes := mg.g.r.nodes()
 	mg.g.log.Info("member removed from a replicated journal", "node", nameOf(server, nodes), "server", server)
 	if node := nodes[NodeOf(server)]; node.Alive { // it would find out by itself, but until then its copy takes space and counts as a load
-		mg.g.r.askAll(ctx, askTimeout, []string{node.ID}, request{Do: doLeave, ID: mg.g.id, Server: server})
+		mg.g.r.answersOf(ctx, askTimeout, []string{node.ID}, request{Do: doLeave, ID: mg.g.id, Server: server})
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func (g *group) repairInTime(ctx context.Context) bool {
 	defer r.close()
 	for end := time.Now().Add(gossipDelay); ; {
 		led := false
-		for _, a := range g.r.askAll(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id}) {
+		for _, a := range g.r.answersOf(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id}) {
 			led = led || a.Leads
 		}
 		err := r.try(ctx)

@@ -101,7 +101,7 @@ func (t *takeover) poll(ctx context.Context, st raftstore.MemberStatus, nodes ma
 		}
 	}
 	timeout := min(progressTimeout+2*time.Since(t.deadAt), askTimeout)
-	answers, votes := t.g.r.askAll(ctx, timeout, others, request{Do: doAsk, ID: t.g.id}), 1
+	answers, votes := t.g.r.answersOf(ctx, timeout, others, request{Do: doAsk, ID: t.g.id}), 1
 	for _, node := range others {
 		a, answered := answers[node]
 		if a.Last > 0 && !a.Follows { // its member is open

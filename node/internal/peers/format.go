@@ -1,0 +1,49 @@
+package peers
+
+import (
+	"encoding/json"
+	"io"
+)
+
+// Format says how a question or an answer travels. On a stream, Read must find the end by itself and limit what it reads.
+type Format[T any] struct {
+	Write func(io.Writer, T) error
+	Read  func(io.Reader) (T, error)
+}
+
+// JSON returns the format of one JSON value of up to limit bytes.
+func JSON[T any](limit int64) Format[T] {
+	return Format[T]{
+		Write: func(w io.Writer, v T) error { return json.NewEncoder(w).Encode(v) },
+		Read: func(r io.Reader) (v T, err error) {
+			err = json.NewDecoder(io.LimitReader(r, limit)).Decode(&v)
+			return v, err
+		},
+	}
+}
+
+// Body returns a format for calls on a link, which marks the end of a value and limits its size.
+func Body[T any](encode func(T) []byte, decode func([]byte) (T, error)) Format[T] {
+	return Format[T]{
+		Write: func(w io.Writer, v T) error {
+			_, err := w.Write(encode(v))
+			return err
+		},
+		Read: func(r io.Reader) (v T, err error) {
+			b, err := io.ReadAll(r)
+			if err != nil {
+				return v, err
+			}
+			return decode(b)
+		},
+	}
+}
+
+// None is a question or an answer without content.
+type None struct{}
+
+// Formats for calls on a link.
+var (
+	Text    = Body(func(s string) []byte { return []byte(s) }, func(b []byte) (string, error) { return string(b), nil })
+	Nothing = Body(func(None) []byte { return nil }, func([]byte) (None, error) { return None{}, nil })
+)

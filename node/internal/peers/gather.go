@@ -1,0 +1,118 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Why a member is missing from an answer. Each continues a sentence that begins with its name.
+var (
+	ErrDown   = errors.New("is down")
+	ErrSilent = errors.New("does not answer")
+	ErrTooOld = errors.New("runs an earlier release")
+)
+
+// Answer is what one member has answered.
+type Answer[A any] struct {
+	From  Member
+	Value A
+}
+
+// Absence is a member that gave no answer. Why is or wraps ErrDown, ErrSilent or ErrTooOld.
+type Absence struct {
+	Member
+	Why error
+}
+
+// Missing lists the members that an answer about the mesh lacks.
+type Missing []Absence
+
+// Names returns the sorted names.
+func (all Missing) Names() (names []string) {
+	for _, m := range all {
+		names = append(names, m.Name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Err returns an error that names one of the members, or nil if none is missing.
+func (all Missing) Err() error {
+	if len(all) == 0 {
+		return nil
+	}
+	return fmt.Errorf("node %s %w", all[0].Name, all[0].Why)
+}
+
+// Terms say who is worth asking, and for how long.
+type Terms struct {
+	Needs   string        // an ability; empty is none
+	Timeout time.Duration // for all members together
+	Hurried bool          // a client waits, so members that gossip suspects are left out
+}
+
+// excuse returns why a member is not asked, or nil.
+func (t Terms) excuse(m Member) error {
+	switch {
+	case m.Self:
+		return nil
+	case !m.Alive:
+		return ErrDown
+	case t.Needs != "" && m.Lacks(t.Needs):
+		return ErrTooOld
+	case m.hangs, m.suspect && t.Hurried:
+		return ErrSilent
+	}
+	return nil
+}
+
+// Gather calls ask for all members at the same time. Each of them is in one of the results, in the order of the list. It is for exchanges
+// of several steps; Call.AskAll does one.
+func Gather[A any](ctx context.Context, p *Peers, members Members, t Terms, ask func(context.Context, Member) (A, error)) (answers []Answer[A], missing Missing) {
+	began := time.Now()
+	values, errs := Each(ctx, t.Timeout, members, func(timed context.Context, m Member) (a A, err error) {
+		if err := t.excuse(m); err != nil {
+			return a, err
+		}
+		a, err = ask(timed, m)
+		if err == nil {
+			return a, nil
+		}
+		if ctx.Err() == nil { // otherwise the caller has lost interest
+			p.Unanswered(m.ID, began)
+		}
+		return a, fmt.Errorf("%w (%w)", ErrSilent, err)
+	})
+	for i, m := range members {
+		if errs[i] != nil {
+			missing = append(missing, Absence{m, errs[i]})
+		} else {
+			answers = append(answers, Answer[A]{m, values[i]})
+		}
+	}
+	return answers, missing
+}
+
+// Visit is like Gather for an exchange without a result.
+func (p *Peers) Visit(ctx context.Context, members Members, t Terms, visit func(context.Context, Member) error) Missing {
+	_, missing := Gather(ctx, p, members, t, func(ctx context.Context, m Member) (None, error) { return None{}, visit(ctx, m) })
+	return missing
+}
+
+// Each is the loop under Gather: it calls ask for all nodes at the same time, and returns the results by their index. It leaves nobody
+// out, which suits callers whose very question is who answers, as before a takeover.
+func Each[N, A any](ctx context.Context, timeout time.Duration, nodes []N, ask func(context.Context, N) (A, error)) ([]A, []error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	answers, errs := make([]A, len(nodes)), make([]error, len(nodes))
+	var asked sync.WaitGroup
+	for i := range nodes {
+		asked.Go(func() { answers[i], errs[i] = ask(ctx, nodes[i]) })
+	}
+	asked.Wait()
+	return answers, errs
+}

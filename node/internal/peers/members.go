@@ -1,0 +1,151 @@
+package peers
+
+import (
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// A node announces what it can read from other nodes, as words in a note of its document. One without the note runs 0.2.0 or earlier.
+const (
+	ReadsBatch2     = "batch-2"       // the second version of a batch of messages
+	AnswersPolicies = "policy-losses" // it counts what a change of a policy would drop
+	Observes        = "observers"     // the channel of a tail command takes no messages away
+	BacksUp         = "backup"        // the routes of package backup
+	Searches        = "search"        // search.Question
+	KeepsOrigins    = "origins"       // of dead letters, in the lines of queue.FormatLetters
+	TakesNews       = "tell"          // a create, delete or pause comes with the call that announces it
+
+	// HasLocalJournal is announced with them while it holds, so that others know what they lack while the node is down.
+	HasLocalJournal = "local-journal"
+)
+
+// Member is a node of the mesh, whether it is up or not.
+type Member struct {
+	registry.Node
+	ID         string
+	Generation uint64 // of its document
+	Self       bool
+	Alive      bool
+	Remembered bool // there is no document, as after a restart or while it joins: Node has only the name
+
+	abilities       string
+	linked, suspect bool
+	hangs           bool // see silence.go
+}
+
+// Can reports whether the member has announced an ability.
+func (m Member) Can(ability string) bool { return hasWord(m.abilities, ability) }
+
+// Lacks reports whether the member is known to run a release without an ability. Of a remembered one neither may be known.
+func (m Member) Lacks(ability string) bool { return !m.Remembered && !m.Can(ability) }
+
+func hasWord(text, word string) bool {
+	for w := range strings.FieldsSeq(text) {
+		if w == word {
+			return true
+		}
+	}
+	return false
+}
+
+// HTTPAddress returns the address of the member's nsqd API, or nothing if it has none.
+func (m Member) HTTPAddress() string {
+	if m.HTTPPort <= 0 {
+		return ""
+	}
+	return net.JoinHostPort(m.BroadcastAddress, strconv.Itoa(m.HTTPPort))
+}
+
+// Members is a list of members.
+type Members []Member
+
+// Where returns the members for which keep is true, as a new list.
+func (all Members) Where(keep func(Member) bool) (some Members) {
+	for _, m := range all {
+		if keep(m) {
+			some = append(some, m)
+		}
+	}
+	return some
+}
+
+// Find returns the member with an id.
+func (all Members) Find(id string) (Member, bool) {
+	for _, m := range all {
+		if m.ID == id {
+			return m, true
+		}
+	}
+	return Member{}, false
+}
+
+// Names returns the sorted names.
+func (all Members) Names() (names []string) {
+	for _, m := range all {
+		names = append(names, m.Name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Members returns every node that belongs in a report on the mesh: this one, those that are down, and those that only an earlier run of
+// this node has met. All other lists are parts of this one.
+func (p *Peers) Members() Members { return p.describe(p.registry.Members()) }
+
+// Holders returns the members that have a topic. One that is down and only remembered may have any topic.
+func (p *Peers) Holders(topic string) Members { return p.describe(p.registry.Holders(topic)) }
+
+// Others returns the other members that are up.
+func (p *Peers) Others() Members {
+	return p.Members().Where(func(m Member) bool { return m.Alive && !m.Self })
+}
+
+// smallMesh is the number of other members up to which gossip links to all of them.
+const smallMesh = 30
+
+// Near returns those of Others that can be asked without an extra link. Their number does not grow with the mesh.
+func (p *Peers) Near() Members {
+	others := p.Others()
+	if len(others) <= smallMesh { // a link that is missing is about to be made
+		return others
+	}
+	return others.Where(func(m Member) bool { return m.linked })
+}
+
+// Can reports whether a member has announced an ability.
+func (p *Peers) Can(id, ability string) bool {
+	return hasWord(p.registry.NoteOf(id, registry.AbilityNote), ability)
+}
+
+// describe adds to the registry's list what gossip knows, which is a moment ahead.
+func (p *Peers) describe(docs []registry.DocumentStatus) Members {
+	met := map[string]*gossip.Member{}
+	if p.mesh != nil {
+		list := p.mesh.Members()
+		for i := range list {
+			met[list[i].ID] = &list[i]
+		}
+	}
+	all := make(Members, 0, len(docs))
+	for _, d := range docs {
+		m := Member{
+			Node: d.Node, ID: d.Owner, Generation: d.Generation, Self: d.Owner == p.registry.ID(), Alive: d.Alive, Remembered: d.Remembered,
+			abilities: p.registry.NoteOf(d.Owner, registry.AbilityNote),
+		}
+		switch g := met[m.ID]; {
+		case m.Self:
+		case p.mesh == nil:
+			m.Alive = false
+		case g != nil:
+			m.Alive, m.suspect = g.Status.Alive(), g.Status == gossip.Suspect
+			m.linked, m.hangs = g.Linked, p.hangs(g)
+		}
+		all = append(all, m)
+	}
+	return all
+}

@@ -1,0 +1,101 @@
+// Package peers is the one way in which a node asks other nodes. An answer about the mesh always says who is missing from it.
+//
+//	members.go  the list of members, and what each is able to do
+//	call.go     a Call declares a question once: its name, transport, format and time
+//	gather.go   asks many members at the same time
+//	silence.go  remembers who gave no answer, so that the next question need not wait for it
+//
+// A node without gossip is a mesh of one, so callers need no case for it. The package knows nothing about messages.
+package peers
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// Mesh connects this node to the others. gossip.Mesh documents the methods.
+type Mesh interface {
+	Members() []gossip.Member
+	Alive(id string) bool
+	SilentSince(id string, t time.Time) bool
+
+	Call(ctx context.Context, id, kind string, body []byte) ([]byte, error)
+	Handle(kind string, f func(ctx context.Context, from string, body []byte) ([]byte, error))
+	CatchUp(ctx context.Context, id string) error
+
+	DialStream(ctx context.Context, id, purpose string) (net.Conn, error)
+	StreamListener(purpose string) net.Listener
+}
+
+// Peers is a node's view of the members of its mesh, itself included.
+type Peers struct {
+	mesh     Mesh // nil without gossip; then there is no other member to ask
+	registry *registry.Registry
+	silence  silence
+
+	// These are filled while the node is built.
+	handlers map[string]any // by the name of a call, for questions to this node itself
+	servers  map[string]func(context.Context, net.Conn)
+}
+
+// New returns the peers of the node that owns a registry. mesh may be nil.
+func New(mesh Mesh, r *registry.Registry) *Peers {
+	return &Peers{
+		mesh: mesh, registry: r, silence: silence{failures: map[string]failure{}},
+		handlers: map[string]any{}, servers: map[string]func(context.Context, net.Conn){},
+	}
+}
+
+// CatchUp returns when the registry has everything that another member had before the call.
+func (p *Peers) CatchUp(ctx context.Context, id string) error {
+	return whileBusy(ctx, func() error { return p.mesh.CatchUp(ctx, id) })
+}
+
+// Dial opens a stream to another member, for a protocol that is more than one question and its answer.
+func (p *Peers) Dial(ctx context.Context, id, purpose string) (net.Conn, error) {
+	return p.mesh.DialStream(ctx, id, purpose)
+}
+
+// HandleStreams makes Serve call serve with each stream that another member opens for a purpose, and close it afterwards.
+func (p *Peers) HandleStreams(purpose string, serve func(context.Context, net.Conn)) {
+	p.servers[purpose] = serve
+}
+
+// Serve accepts the streams of all purposes, or only of some, until ctx is done. It waits for those that are being served.
+func (p *Peers) Serve(ctx context.Context, only ...string) error {
+	if p.mesh == nil {
+		return nil
+	}
+	var listeners sync.WaitGroup
+	for purpose, serve := range p.servers {
+		if only == nil || slices.Contains(only, purpose) {
+			l := p.mesh.StreamListener(purpose)
+			listeners.Go(func() { accept(ctx, l, serve) })
+		}
+	}
+	listeners.Wait()
+	return nil
+}
+
+func accept(ctx context.Context, l net.Listener, serve func(context.Context, net.Conn)) {
+	var conns sync.WaitGroup
+	defer conns.Wait()
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		conns.Go(func() {
+			defer conn.Close()
+			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+			serve(ctx, conn)
+		})
+	}
+}

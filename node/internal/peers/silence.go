@@ -1,0 +1,67 @@
+package peers
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+)
+
+// A node that hangs counts as alive for some seconds, and one that only this node cannot reach does so for good. Without a memory of that,
+// each step of each request would wait for it again.
+
+const (
+	longWait     = time.Second     // a member that lets a question wait this long may hang
+	skipUnlinked = 3 * time.Second // it is then not asked for this long, if there is no link that would show its return
+	avoidFor     = time.Minute     // a member that gave no answer is the last choice for this long
+)
+
+type silence struct {
+	mu       sync.Mutex
+	failures map[string]failure // the latest of each member
+	pruned   time.Time
+}
+
+// failure is a question that got no answer.
+type failure struct{ asked, ended time.Time }
+
+// Unanswered records that a member gave no answer to what it was sent at a time.
+func (p *Peers) Unanswered(id string, asked time.Time) {
+	s, now := &p.silence, time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failures[id] = failure{asked, now}
+	if now.Sub(s.pruned) > avoidFor {
+		s.pruned = now
+		maps.DeleteFunc(s.failures, func(_ string, f failure) bool { return now.Sub(f.ended) > avoidFor })
+	}
+}
+
+// last returns a member's latest failure, or the zero value if that is long ago.
+func (s *silence) last(id string) failure {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f, found := s.failures[id]; found && time.Since(f.ended) <= avoidFor {
+		return f
+	}
+	return failure{}
+}
+
+// hangs reports whether a member has let a question wait in vain, and has given no sign of life since.
+func (p *Peers) hangs(m *gossip.Member) bool {
+	f := p.silence.last(m.ID)
+	switch {
+	case f.ended.Sub(f.asked) < longWait:
+		return false
+	case m.Linked:
+		return p.mesh.SilentSince(m.ID, f.asked)
+	}
+	return m.Since.Before(f.asked) && time.Since(f.ended) < skipUnlinked
+}
+
+// AnsweringFirst moves the members that lately gave no answer to the end of a list.
+func (p *Peers) AnsweringFirst(all Members) {
+	slices.SortStableFunc(all, func(a, b Member) int { return p.silence.last(a.ID).ended.Compare(p.silence.last(b.ID).ended) })
+}

@@ -1,0 +1,167 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// neighbours asks other nodes directly. The registry lags behind them by a moment, and a few steps must not act on old knowledge. Nobody
+// waits long for a silent node: gossip reaches it later.
+type neighbours struct {
+	peers    *peers.Peers
+	registry *registry.Registry
+	log      *slog.Logger
+}
+
+// changeTerms hold for each step of a create, a delete or a pause.
+var changeTerms = peers.Terms{Timeout: time.Second, Hurried: true}
+
+var (
+	// channelsCall asks for the channels of a topic, one name per line. The topic's first message on this node waits for it.
+	channelsCall = peers.Call[string, string]{
+		Name: "channels", Question: peers.Text, Answer: peers.Text, Terms: peers.Terms{Timeout: 250 * time.Millisecond, Hurried: true},
+	}
+	// registerCall makes a node bring the registration of a topic up to date.
+	registerCall = peers.Call[string, peers.None]{Name: "register", Question: peers.Text, Answer: peers.Nothing}
+	// tellCall is answered with nothing once the node has acted, or with a request for Registry.Answer.
+	tellCall = peers.Call[telling, string]{Name: "tell", Question: peers.Body(telling.encode, decodeTelling), Answer: peers.Text}
+
+	// Without peers.TakesNews these take the place of tellCall. They carry only the names, and the node pulls the change from the caller.
+	adoptCall = peers.Call[string, peers.None]{Name: "adopt-channel", Question: peers.Text, Answer: peers.Nothing} // "topic channel"
+	obeyCall  = peers.Call[string, peers.None]{Name: "obey-intents", Question: peers.Text, Answer: peers.Nothing}  // "topic"
+)
+
+// news names a topic that has a new channel or, if channel is empty, a new delete or pause. Without a topic it is a change that
+// needs no action.
+type news struct{ topic, channel string }
+
+// telling carries news with the change behind it. Each field travels after its length; a later release may add more.
+type telling struct {
+	news
+	digest string // the documents that the node needs before it acts
+	chunk  string // of those documents; may be empty
+}
+
+func (t telling) encode() (b []byte) {
+	for _, field := range []string{t.topic, t.channel, t.digest, t.chunk} {
+		b = message.AppendText(b, field)
+	}
+	return b
+}
+
+func decodeTelling(b []byte) (telling, error) {
+	r := message.Reader{Rest: b}
+	t := telling{news{strings.Clone(r.Text()), strings.Clone(r.Text())}, r.Text(), r.Text()} // the names may outlive the call
+	if r.Bad {
+		return telling{}, errors.New("malformed news")
+	}
+	return t, nil
+}
+
+// answerer is the part of a node that answers its neighbours.
+type answerer interface {
+	KnownChannels(topic string) []string
+	Register(topic string)
+	heed(context.Context, news) error
+}
+
+// answerWith makes this node answer the calls of its neighbours.
+func (nb neighbours) answerWith(a answerer) {
+	channelsCall.Handle(nb.peers, func(_ context.Context, topic string) (string, error) {
+		return strings.Join(a.KnownChannels(topic), "\n"), nil
+	})
+	registerCall.Handle(nb.peers, func(_ context.Context, topic string) (peers.None, error) {
+		a.Register(topic)
+		return peers.None{}, nil
+	})
+	tellCall.Handle(nb.peers, func(ctx context.Context, t telling) (string, error) {
+		if t.chunk != "" {
+			if _, err := nb.registry.Merge([]byte(t.chunk)); err != nil {
+				return "", err
+			}
+		}
+		if want := nb.registry.Missing([]byte(t.digest)); want != nil {
+			return string(want), nil
+		}
+		return "", a.heed(ctx, t.news)
+	})
+	pullAndHeed := func(ctx context.Context, names string) (peers.None, error) {
+		if err := nb.peers.CatchUp(ctx, peers.Asker(ctx)); err != nil {
+			return peers.None{}, err
+		}
+		topic, channel, _ := strings.Cut(names, " ")
+		return peers.None{}, a.heed(ctx, news{topic, channel})
+	}
+	adoptCall.Handle(nb.peers, pullAndHeed)
+	obeyCall.Handle(nb.peers, pullAndHeed)
+}
+
+// channels returns the channels of a topic that the linked nodes know at this moment.
+func (nb neighbours) channels(topic string) (all []string) {
+	answers, missing := channelsCall.AskAll(context.Background(), nb.peers, nb.peers.Near(), topic)
+	if missing != nil {
+		nb.log.Debug("failed to query node for channels", "topic", topic, "err", missing.Err())
+	}
+	for _, a := range answers {
+		all = append(all, strings.Fields(a.Value)...)
+	}
+	return all
+}
+
+// catchUp gets all that some members have done to a topic into this node's registry.
+func (nb neighbours) catchUp(members peers.Members, topic string) peers.Missing {
+	return nb.peers.Visit(context.Background(), members, changeTerms, func(ctx context.Context, m peers.Member) error {
+		_, err := registerCall.Ask(ctx, nb.peers, m.ID, topic)
+		if err != nil && !errors.Is(err, gossip.ErrNoHandler) { // an earlier release registers a topic a moment after it has created it
+			return err
+		}
+		return nb.peers.CatchUp(ctx, m.ID)
+	})
+}
+
+// tell gives some members a change of this node's registry, and returns when they have acted on it.
+func (nb neighbours) tell(members peers.Members, about news) peers.Missing {
+	digest, latest := nb.registry.News(about.topic, about.channel)
+	t := telling{about, string(digest), string(latest)}
+	missing := nb.peers.Visit(context.Background(), members, changeTerms, func(ctx context.Context, m peers.Member) (err error) {
+		switch {
+		case m.Can(peers.TakesNews):
+			err = nb.tellOne(ctx, m.ID, t)
+		case about.channel != "":
+			_, err = adoptCall.Ask(ctx, nb.peers, m.ID, about.topic+" "+about.channel)
+		default:
+			_, err = obeyCall.Ask(ctx, nb.peers, m.ID, about.topic)
+		}
+		return err
+	})
+	if missing != nil {
+		nb.log.Debug("failed to tell a node of a change", "topic", about.topic, "channel", about.channel, "err", missing.Err())
+	}
+	return missing
+}
+
+// tellOne sends a node the news, and then the chunks that it asks for if it is further behind.
+func (nb neighbours) tellOne(ctx context.Context, id string, t telling) error {
+	var chunks [][]byte
+	for {
+		want, err := tellCall.Ask(ctx, nb.peers, id, t)
+		if err != nil || want == "" {
+			return err
+		}
+		if len(chunks) == 0 {
+			chunks = nb.registry.Answer([]byte(want))
+		}
+		if len(chunks) == 0 {
+			return errors.New("it asks for a document that is gone")
+		}
+		t.chunk, chunks = string(chunks[0]), chunks[1:]
+	}
+}

@@ -1,0 +1,38 @@
+package registry
+
+// latestChanges is how many changes News carries unasked. That covers those whose broadcast may still be waiting.
+const latestChanges = 32
+
+// News returns what another node needs in order to act on the intents for a topic and one of its channels, which may be empty. digest names
+// this node's document and those that have the intents, for Missing. latest is a chunk for Merge, after which mostly nothing is missing; it
+// may be nil.
+func (r *Registry) News(topic, channel string) (digest, latest []byte) {
+	owners := map[string]bool{r.ID(): true}
+	for _, i := range r.IntentsOf(topic) {
+		if i.Channel == "" || i.Channel == channel {
+			owners[i.Stamp.Node] = true
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	digest = []byte{wireVersion}
+	for owner := range owners {
+		if d := r.docs.all[owner]; d != nil && r.docs.visible(d) {
+			digest = appendHead(digest, d.owner, d.generation, d.version)
+		}
+	}
+	if own := r.own; r.docs.visible(own) {
+		latest = smallDelta(own, own.version-min(latestChanges, own.version-own.floor), r.clock.now())
+	}
+	return digest, latest
+}
+
+// NoteOf returns one node's note of a kind, or nothing.
+func (r *Registry) NoteOf(owner string, kind NoteKind) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if d := r.docs.all[owner]; d != nil && !d.entries[string(kind)].deleted {
+		return d.entries[string(kind)].value
+	}
+	return ""
+}
