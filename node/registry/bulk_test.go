@@ -2,6 +2,8 @@ package registry
 
 import (
 	"fmt"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,45 +33,83 @@ func BenchmarkJoin(b *testing.B) {
 	}
 }
 
-func TestLargeRebuildIsPostponed(t *testing.T) {
+// registerFleet registers stock nsqds with five topics of three channels each.
+func registerFleet(r *Registry, first, count int) (fleet []*RegisteredNsqd) {
+	for i := range count {
+		n := identifyNsqd(r, fmt.Sprint("host-", first+i))
+		for k := range 15 {
+			n.Register(fmt.Sprint("t", k/3), fmt.Sprint("c", k%3))
+		}
+		fleet = append(fleet, n)
+	}
+	return fleet
+}
+
+// BenchmarkReplaceNsqd measures how the cost of an nsqd that goes and comes depends on the size of its fleet.
+func BenchmarkReplaceNsqd(b *testing.B) {
+	for _, size := range []int{50, 1000, 5000} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			before := heapInUse()
+			r := newTest(1)
+			fleet := registerFleet(r, 0, size)
+			perEntry := (heapInUse() - before) / float64(r.own.live)
+			for i := 0; b.Loop(); i = (i + 1) % size {
+				fleet[i].Disconnect()
+				fleet[i] = registerFleet(r, i, 1)[0]
+			}
+			b.ReportMetric(perEntry, "B/entry")
+		})
+	}
+}
+
+func heapInUse() float64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return float64(m.HeapAlloc)
+}
+
+func TestWatchersGetAFleetInBatchesAndLookupsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := New(Options{ID: id(0)}, &fakeMembership{})
+		const size = 1000
+		r := newTest(1)
 		runUntilCleanup(t, r)
-		synctest.Wait() // so that the first tick of Run is over
-		other := newTest(1)
-		many := map[string]Topic{}
-		for i := range lazyTopics + 1 {
-			many[fmt.Sprint("t", i)] = with("c")
+		var seen atomic.Pointer[View]
+		go func() {
+			for t.Context().Err() == nil {
+				seen.Store(r.View())
+				select {
+				case <-seen.Load().Changed():
+				case <-t.Context().Done():
+				}
+			}
+		}()
+		for i := range size {
+			time.Sleep(time.Millisecond)
+			registerFleet(r, i, 1)
 		}
-		other.SetTopics(many)
-		postpone := func() { // as if a rebuild had just taken long
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.index.postponeUntil = r.clock.now() + time.Second
+		if got := len(r.View().Topic("t4").Producers()); got != size {
+			t.Errorf("a lookup after the last registration lists %d", got)
 		}
-		postpone()
-		pull(t, r, other)
-		if got := len(r.View().Topics()); got != 0 || !r.index.views.lagging.Load() {
-			t.Errorf("got %d topics, want 0 while the rebuild is postponed", got)
+		if views := r.View().Revision(); views > size {
+			t.Errorf("%d changes made %d views", 16*size, views)
 		}
-		time.Sleep(time.Second + time.Millisecond)
-		if got := len(r.View().Topics()); got != len(many) {
-			t.Errorf("got %d topics, want %d", got, len(many))
-		}
-		other.RemoveTopic("t0")
-		other.SetTopic("t1", with("c", "d"))
-		pull(t, r, other)
-		if r.View().Topic("t0") != nil {
-			t.Error("a small change was postponed")
-		}
-		for name := range many {
-			many[name] = with("c", "new")
-		}
-		other.SetTopics(many)
-		postpone()
-		pull(t, r, other)
-		if got := r.Channels("t1"); len(got) != 2 || got[1] != "new" {
-			t.Errorf("a new topic would start with %v", got)
+		time.Sleep(maxPause)
+		synctest.Wait()
+		if seen.Load() != r.View() {
+			t.Error("the watcher was not woken for the last changes")
 		}
 	})
+}
+
+func TestALargeDocumentIsFollowedByDeltas(t *testing.T) {
+	r := newTest(1)
+	fleet := registerFleet(r, 0, 1500)
+	known := r.own.version
+	for _, n := range fleet[:250] {
+		n.Disconnect()
+	}
+	if changes := r.own.version - known; changes <= maxRecent || known < r.own.floor {
+		t.Errorf("after %d changes deltas start at %d, and a peer has %d", changes, r.own.floor, known)
+	}
 }

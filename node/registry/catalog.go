@@ -263,7 +263,7 @@ func (r *Registry) applyCommand(cmd []byte) {
 		r.saveDelete()
 	}
 	if s.kind == kindDelete && s.channel == "" {
-		r.index.markTopic(s.topic).deletedAt = r.clock.now()
+		r.index.topic(s.topic).deletedAt = r.clock.now()
 	}
 }
 
@@ -273,8 +273,7 @@ func (r *Registry) addToCatalog(s subject, v stamped) {
 		return
 	}
 	for _, topic := range r.index.catalog.add(i) {
-		r.index.markTopic(topic)
-		r.index.markIntended(topic)
+		r.index.intentsChanged(topic)
 	}
 }
 
@@ -303,13 +302,12 @@ func (c Catalog) Restore(from io.Reader) error {
 	}
 	for topic, list := range next.intents.all() {
 		if !slices.Equal(list, old.intentsOf(topic)) {
-			r.index.markTopic(topic)
-			r.index.markIntended(topic)
+			r.index.intentsChanged(topic)
 		}
 	}
 	for topic := range old.intents.all() {
 		if next.intentsOf(topic) == nil {
-			r.index.markTopic(topic)
+			r.index.intentsChanged(topic)
 		}
 	}
 	return nil

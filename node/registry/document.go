@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// maxRecent is how many changes a document remembers. A node that lacks more of them gets the whole document.
+// maxRecent is how many changes a small document remembers; a large one remembers half as many as it has entries. A node that lacks more of
+// them gets the whole document.
 const maxRecent = 4096
 
 // document is everything that one node publishes about itself. Only that node changes it; all others keep a copy.
@@ -77,8 +78,8 @@ func (d *document) set(key string, e entry) {
 	d.entries[key] = e
 	d.version = e.version
 	d.recent = append(d.recent, change{e.version, key})
-	if len(d.recent) > maxRecent {
-		d.trimRecent(maxRecent / 2)
+	if len(d.recent) > max(maxRecent, d.live/2) {
+		d.trimRecent(len(d.recent) / 2)
 	}
 }
 

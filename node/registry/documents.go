@@ -252,7 +252,7 @@ func (r *Registry) Missing(digest []byte) []byte {
 	q := request{}
 	theirs := decodeDigest(digest)
 	r.mu.Lock()
-	defer r.commitMerge()
+	defer r.commit()
 	for _, m := range theirs {
 		r.docs.request(&q, m.owner, m.generation, m.version)
 	}
@@ -289,7 +289,7 @@ func (r *Registry) Merge(chunk []byte) (lacking bool, err error) {
 	}
 	q := request{}
 	r.mu.Lock()
-	defer r.commitMerge()
+	defer r.commit()
 	for _, rec := range records {
 		r.docs.merge(&q, rec)
 	}

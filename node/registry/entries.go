@@ -36,23 +36,38 @@ type subject struct {
 	pattern        string
 }
 
-func (s subject) isIntent() bool {
-	return s.kind == kindCreate || s.kind == kindDelete || s.kind == kindPause
+func isIntent(kind byte) bool { return kind == kindCreate || kind == kindDelete || kind == kindPause }
+
+// isRegistration reports whether entries of a kind say that a producer has a topic or channel.
+func isRegistration(kind byte) bool {
+	return kind == kindTopic || kind == kindChannel || kind == kindNsqdTopic || kind == kindNsqdChannel
 }
+
+func (s subject) isIntent() bool { return isIntent(s.kind) }
 
 // hasStamp reports whether the value begins with a stamp that counts.
 func (s subject) hasStamp() bool { return s.topic != "" && s.kind != kindTombstone }
 
-func (s subject) ephemeral() bool { return names.Ephemeral(s.topic) || names.Ephemeral(s.channel) }
+func (s subject) ephemeral() bool { return !lasting(s.topic, s.channel) }
+
+func lasting(topic, channel string) bool { return !names.Ephemeral(topic) && !names.Ephemeral(channel) }
+
+// registrationKey returns the key under which a node registers a channel, or the topic for "".
+func registrationKey(topic, channel string) string {
+	if channel == "" {
+		return key(kindTopic, topic)
+	}
+	return key(kindChannel, topic, channel)
+}
 
 func key(kind byte, parts ...string) string {
-	k := string(rune(kind))
+	k := append(make([]byte, 0, 128), kind) // on the stack
 	for _, p := range parts {
 		if p != "" {
-			k += "/" + p
+			k = append(append(k, '/'), p...)
 		}
 	}
-	return k
+	return string(k)
 }
 
 // parseKey returns false for keys that this release does not use.
@@ -104,8 +119,13 @@ type Stamp struct {
 }
 
 // Less reports whether s is older than o.
-func (s Stamp) Less(o Stamp) bool {
-	return cmp.Or(cmp.Compare(s.Counter, o.Counter), cmp.Compare(s.Node, o.Node)) < 0
+func (s Stamp) Less(o Stamp) bool { return s.compare(o) < 0 }
+
+func (s Stamp) compare(o Stamp) int {
+	if s.Counter != o.Counter {
+		return cmp.Compare(s.Counter, o.Counter)
+	}
+	return cmp.Compare(s.Node, o.Node)
 }
 
 // IsZero reports whether s is no stamp, which is older than every stamp.

@@ -1,268 +1,210 @@
 package registry
 
 import (
-	"container/heap"
 	"encoding/json"
-	"maps"
-	"slices"
+	"iter"
 	"sync"
-
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-const (
-	lazyTopics = 256 // a rebuild of more topics may wait
-	lazyFactor = 4   // for this many times the duration of the last rebuild
-)
-
-// index arranges the entries of all documents by topic and builds the View from them. Only topics that changed are rebuilt.
+// index arranges the entries of all documents by topic and name. A write touches only its own entry and marks the topic as stale; the
+// View is built from the stale topics when somebody needs it (publish.go).
 type index struct {
 	views      views
-	paused     sync.Map // maps a topic to its paused channels, sorted; "" is the topic itself. Like views, it is read without a lock
+	paused     sync.Map // maps a topic to its paused channels, sorted; "" is the topic itself. It is read without a lock
 	clock      *clock
 	own        *document
-	removeOwn  func(key string) // removes an entry of the own document
 	catalog    *catalog
-	catalogDoc *document // stands in for the document of the catalog's intents
 	topics     map[string]*topicIndex
-	producers  map[producerKey]*producer
+	sources    map[*document]map[string]*source // by nsqd
+	lastSource uint64
 	expiring   expiring
 	purgeAt    int // length of expiring at which entries that were replaced are removed from it
 
-	staleTopics      map[string]struct{}
-	producersChanged bool
-	postponeUntil    instant             // no large rebuild starts before this time
-	intended         map[string]struct{} // topics whose intents may have changed since Intended was called
-	intentsChanged   bool
+	staleTopics    topicSet // changed since the current view was built
+	staleProducers bool
+	unreviewed     topicSet // their intents changed since the last call of review
+	intended       topicSet // their intents changed since the last call of Intended
 }
 
-// topicIndex holds all that is known about one topic. Its entries are copies: looking each one up in its document would cost
-// more than the rest of a rebuild.
-type topicIndex struct {
-	entries   []topicEntry
-	deletedAt instant // when the catalog deleted it; 0 is never, or before this node started
-}
+type topicSet map[string]struct{}
 
-type topicEntry struct {
-	doc *document
-	keyedEntry
-}
-
-type producerKey struct{ owner, nsqd string }
-
-// producer is a node's own nsqd, or a stock one that registered with a node. It never changes: a new description makes a new one.
-type producer struct {
-	Producer
-	producerKey
-	doc      *document
-	draining bool
-	silent   bool   // a registered nsqd that does not ping
-	json     []byte // of Producer
-}
-
-func (p *producer) up() bool { return p.doc.alive && !p.silent }
-
-func newIndex(own *document, c *clock, removeOwn func(key string)) *index {
-	x := &index{
-		own: own, clock: c, removeOwn: removeOwn, catalog: newCatalog(), catalogDoc: newDocument(catalogOwner),
-		topics: map[string]*topicIndex{}, producers: map[producerKey]*producer{}, intended: map[string]struct{}{},
-		staleTopics: map[string]struct{}{},
+// take returns the topics and empties the set. Unlike clear, it gives back the memory of a set that once was large.
+func (s *topicSet) take() topicSet {
+	if len(*s) == 0 {
+		return nil
 	}
-	x.catalogDoc.alive = true
+	taken := *s
+	*s = topicSet{}
+	return taken
+}
+
+// source is a node, or a stock nsqd that registered with it, as the author of entries.
+type source struct {
+	number   uint64 // orders the statements about a name
+	doc      *document
+	nsqd     string              // "" is the node itself
+	producer *producer           // nil if it has not described itself, or runs no nsqd
+	topics   map[*topicIndex]int // how many statements it has about each
+}
+
+// up reports whether lookups may list the source.
+func (s *source) up() bool { return s.producer != nil && s.doc.alive && !s.producer.silent }
+
+func (s *source) key() producerKey { return producerKey{s.doc.owner, s.nsqd} }
+
+func newIndex(own *document, c *clock) *index {
+	x := &index{
+		own: own, clock: c, catalog: newCatalog(),
+		topics: map[string]*topicIndex{}, sources: map[*document]map[string]*source{},
+		staleTopics: topicSet{}, unreviewed: topicSet{}, intended: topicSet{},
+	}
 	x.views.current.Store(newView(0, newTopicMap[*TopicView](nil), newProducerSet(nil, Node{})))
 	return x
 }
 
 // set records a new state of an entry.
-func (x *index) set(d *document, k string, s subject, e entry) {
+func (x *index) set(d *document, s subject, e entry) {
 	switch s.kind {
 	case kindNode:
 		n := decodeNode(e.value)
-		x.setProducer(e.deleted || n.TCPPort == 0,
-			&producer{Producer: n.Producer(), producerKey: producerKey{owner: d.owner}, doc: d, draining: n.Draining})
+		x.setProducer(x.source(d, ""), &producer{Producer: n.Producer(), draining: n.Draining}, e.deleted || n.TCPPort == 0)
 	case kindNsqd:
 		nsqd, silent := decodeNsqd(e.value)
-		x.setProducer(e.deleted, &producer{Producer: nsqd, producerKey: producerKey{d.owner, s.nsqd}, doc: d, silent: silent})
+		x.setProducer(x.source(d, s.nsqd), &producer{Producer: nsqd, silent: silent}, e.deleted)
+	case kindTombstone:
+		x.topic(s.topic).setTombstone(d, producerKey{s.owner, s.nsqd}, e)
+		x.topicChanged(s.topic)
 	default:
-		x.markTopic(s.topic).set(d, k, e)
-		if s.isIntent() {
-			x.markIntended(s.topic)
-		}
+		x.setStatement(x.source(d, s.nsqd), s, e)
 	}
 }
 
-// setProducer replaces the description of a producer, or removes it.
-func (x *index) setProducer(gone bool, p *producer) {
-	if gone {
-		delete(x.producers, p.producerKey)
-	} else {
+// setProducer replaces the description of a source, or removes it.
+func (x *index) setProducer(from *source, p *producer, gone bool) {
+	from.producer = nil
+	if !gone {
+		p.producerKey = from.key()
 		p.json, _ = json.Marshal(p.Producer) // strings and numbers cannot fail
-		x.producers[p.producerKey] = p
+		from.producer = p
 	}
-	x.producersChanged = true
-	for k := range p.doc.entries {
-		if s, ok := parseKey(k); ok && s.nsqd == p.nsqd && s.topic != "" {
-			x.staleTopics[s.topic] = struct{}{}
-		}
+	x.markSource(from)
+	x.dropIfUnused(from)
+}
+
+func (x *index) setStatement(from *source, s subject, e entry) {
+	t := x.topic(s.topic)
+	if e.deleted {
+		t.remove(s.channel, s.kind, from)
+	} else {
+		v := decodeStamped(e.value, from.doc.owner)
+		t.put(s.channel, statement{from: from, kind: s.kind, stamp: v.stamp, flag: v.flag})
+	}
+	x.dropIfUnused(from)
+	if s.isIntent() {
+		x.intentsChanged(s.topic)
+	} else {
+		x.topicChanged(s.topic)
 	}
 }
 
-func (t *topicIndex) set(d *document, k string, e entry) {
-	i := slices.IndexFunc(t.entries, func(old topicEntry) bool { return old.doc == d && old.key == k })
-	switch {
-	case i < 0 && !e.deleted:
-		t.entries = append(t.entries, topicEntry{d, keyedEntry{k, e}})
-	case i >= 0 && !e.deleted:
-		t.entries[i].entry = e
-	case i >= 0:
-		t.entries = slices.Delete(t.entries, i, i+1)
+// source returns a source, and adds it if it is new.
+func (x *index) source(d *document, nsqd string) *source {
+	if s := x.sources[d][nsqd]; s != nil {
+		return s
+	}
+	if x.sources[d] == nil {
+		x.sources[d] = map[string]*source{}
+	}
+	x.lastSource++
+	s := &source{number: x.lastSource, doc: d, nsqd: nsqd, topics: map[*topicIndex]int{}}
+	x.sources[d][nsqd] = s
+	return s
+}
+
+func (x *index) dropIfUnused(s *source) {
+	if s.producer == nil && len(s.topics) == 0 {
+		delete(x.sources[s.doc], s.nsqd)
+	}
+	if len(x.sources[s.doc]) == 0 {
+		delete(x.sources, s.doc)
 	}
 }
 
-// ownKeys returns the keys of the own document's entries about a topic.
-func (x *index) ownKeys(topic string) (keys []string) {
-	if t := x.topics[topic]; t != nil {
-		for _, e := range t.entries {
-			if e.doc == x.own {
-				keys = append(keys, e.key)
+func (x *index) allSources() iter.Seq[*source] {
+	return func(yield func(*source) bool) {
+		for _, ofDocument := range x.sources {
+			for _, s := range ofDocument {
+				if !yield(s) {
+					return
+				}
 			}
 		}
 	}
-	return keys
 }
 
-// markTopic queues a topic for the next rebuild.
-func (x *index) markTopic(name string) *topicIndex {
+// topic returns a topic, and adds it if it is new.
+func (x *index) topic(name string) *topicIndex {
 	t := x.topics[name]
 	if t == nil {
-		t = &topicIndex{}
+		t = &topicIndex{topic: name}
 		x.topics[name] = t
 	}
-	x.staleTopics[name] = struct{}{}
 	return t
 }
 
-func (x *index) markIntended(topic string) {
-	x.intended[topic], x.intentsChanged = struct{}{}, true
+// topicChanged marks a topic as stale, and drops it if nothing is known about it any more.
+func (x *index) topicChanged(name string) {
+	x.staleTopics[name] = struct{}{}
+	if t := x.topics[name]; t != nil && t.empty() && x.catalog.intentsOf(name) == nil {
+		delete(x.topics, name)
+	}
 }
 
-// markDocument queues all topics and producers of a document for the next rebuild.
+func (x *index) intentsChanged(topic string) {
+	x.unreviewed[topic] = struct{}{}
+	x.intended[topic] = struct{}{}
+	x.topicChanged(topic)
+}
+
+// markSource marks all that shows a source as stale.
+func (x *index) markSource(s *source) {
+	x.staleProducers = true
+	for t := range s.topics {
+		x.topicChanged(t.topic)
+	}
+}
+
+// markDocument marks all topics and producers of a document as stale.
 func (x *index) markDocument(d *document) {
-	x.producersChanged = true
-	for k := range d.entries {
-		if s, ok := parseKey(k); ok && s.topic != "" {
-			x.staleTopics[s.topic] = struct{}{}
+	for _, s := range x.sources[d] {
+		x.markSource(s)
+	}
+}
+
+// ownChannels returns the channels of a topic for which this node, or an nsqd that registered here, has an entry of a kind. "" is the topic.
+func (x *index) ownChannels(nsqd string, kind byte, topic string) (channels []string) {
+	t, from := x.topics[topic], x.sources[x.own][nsqd]
+	if t == nil || from == nil {
+		return nil
+	}
+	for _, n := range t.names {
+		if _, has := n.find(kind, from.number); has {
+			channels = append(channels, n.channel)
 		}
 	}
+	return channels
 }
 
-// expiry says when an entry expires, unless it is replaced before.
-type expiry struct {
-	doc     *document
-	key     string
-	version uint64
-	at      instant
-}
-
-func (y expiry) replaced() bool {
-	e := y.doc.entries[y.key]
-	return e.version != y.version || e.deleted
-}
-
-// expiring is a heap, the next expiry first.
-type expiring []expiry
-
-func (h expiring) Len() int           { return len(h) }
-func (h expiring) Less(i, j int) bool { return h[i].at < h[j].at }
-func (h expiring) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *expiring) Push(v any)        { *h = append(*h, v.(expiry)) }
-func (h *expiring) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
-}
-
-const minPurge = 1024
-
-func (x *index) expireLater(d *document, k string, e entry) {
-	if len(x.expiring) >= max(x.purgeAt, minPurge) {
-		x.expiring = slices.DeleteFunc(x.expiring, expiry.replaced)
-		heap.Init(&x.expiring)
-		x.purgeAt = 2 * len(x.expiring)
-	}
-	heap.Push(&x.expiring, expiry{d, k, e.version, e.expires})
-	x.clock.schedule(e.expires)
-}
-
-// expire marks the topics of expired entries. It returns the keys of those in the own document, which only Registry removes.
-func (x *index) expire(now instant) (own []string) {
-	for len(x.expiring) > 0 {
-		if next := x.expiring[0]; next.at > now {
-			x.clock.schedule(next.at)
-			break
+// review follows the intents that changed: it records the pauses, and returns the keys of the own entries that deletes have made obsolete.
+func (x *index) review() (obsolete []string) {
+	for topic := range x.unreviewed.take() {
+		s := x.state(topic)
+		if channels := s.paused(); channels != nil {
+			x.paused.Store(topic, channels)
+		} else {
+			x.paused.Delete(topic)
 		}
-		y := heap.Pop(&x.expiring).(expiry)
-		if y.replaced() {
-			continue
-		}
-		if y.doc == x.own {
-			own = append(own, y.key)
-		} else if s, _ := parseKey(y.key); names.ValidTopic(s.topic) {
-			x.staleTopics[s.topic] = struct{}{}
-		}
+		obsolete = append(obsolete, s.obsolete(x.own)...)
 	}
-	return own
-}
-
-// postpone reports whether a large rebuild should wait for more changes. The wait depends on how long the last one took.
-func (x *index) postpone() bool {
-	if len(x.staleTopics) < lazyTopics || x.clock.now() >= x.postponeUntil {
-		return false
-	}
-	x.views.lagging.Store(true)
-	x.clock.schedule(x.postponeUntil)
-	return true
-}
-
-// publish rebuilds what is stale and makes the new view visible.
-func (x *index) publish() {
-	if len(x.staleTopics) == 0 && !x.producersChanged {
-		return
-	}
-	start, old := x.clock.now(), x.views.current.Load()
-	topics, producers, changed := old.topics, old.producers, map[string]struct{}{}
-	for len(x.staleTopics) > 0 { // again if a build removed entries of the own document
-		stale := x.staleTopics
-		x.staleTopics = map[string]struct{}{}
-		for name := range stale {
-			t := x.build(name)
-			switch {
-			case t.equal(topics.get(name)):
-				continue
-			case t == nil:
-				topics.remove(name)
-			default:
-				topics.set(name, t)
-			}
-			changed[name] = struct{}{}
-		}
-	}
-	if x.producersChanged {
-		producers = newProducerSet(slices.Collect(maps.Values(x.producers)), x.own.node)
-	}
-	if len(changed) > 0 || x.producersChanged {
-		x.views.show(newView(old.revision+1, topics, producers), changed, x.producersChanged)
-	}
-	x.producersChanged = false
-	x.views.lagging.Store(false)
-	x.postponeUntil = x.clock.now() + lazyFactor*(x.clock.now()-start)
-}
-
-// covers reports whether any entry that a delete of the own document hides still exists.
-func (x *index) covers(k string, e entry) bool {
-	s, _ := parseKey(k)
-	deleted := decodeStamped(e.value, x.own.owner).stamp
-	return slices.ContainsFunc(x.statements(s.topic), func(f statement) bool {
-		return f.kind != kindDelete && f.kind != kindTombstone && (s.channel == "" || f.channel == s.channel) && f.stamp.Less(deleted)
-	})
+	return obsolete
 }

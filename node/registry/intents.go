@@ -64,9 +64,7 @@ func (i Intent) valid() bool {
 func (r *Registry) Intended() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	topics := slices.Collect(maps.Keys(r.index.intended))
-	r.index.intended = map[string]struct{}{}
-	return topics
+	return slices.Collect(maps.Keys(r.index.intended.take()))
 }
 
 // IntentsOf returns the intents in force for a topic and its channels, by any node: of each kind and name the latest, and none
@@ -74,12 +72,11 @@ func (r *Registry) Intended() []string {
 func (r *Registry) IntentsOf(topic string) []Intent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.index.summarize(topic).intents
+	return r.index.state(topic).intents
 }
 
 // Paused reports whether a pause is in force for a channel, or for the topic if channel is empty.
 func (r *Registry) Paused(topic, channel string) bool {
-	r.rebuildNow() // a queue that missed its pause would deliver
 	channels, some := r.index.paused.Load(topic)
 	if !some {
 		return false
@@ -127,32 +124,20 @@ func (r *Registry) putIntent(i Intent) Stamp {
 
 // findIntent returns the intent of that kind and name that is in force.
 func (r *Registry) findIntent(kind IntentKind, topic, channel string) (Intent, bool) {
-	for _, i := range r.index.summarize(topic).intents {
-		if i.Kind == kind && i.Channel == channel {
-			return i, true
-		}
-	}
-	return Intent{}, false
+	return r.index.state(topic).intents.find(kind, channel)
 }
 
 // Known reports whether any node has a topic, or a channel of it, or an intent to create it.
 func (r *Registry) Known(topic, channel string) bool {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.mu.Unlock()
 	return r.known(topic, channel)
 }
 
-func (r *Registry) known(topic, channel string) bool {
-	r.index.publish() // the view may lag
-	t := r.View().Topic(topic)
-	return t != nil && (channel == "" || slices.Contains(t.channels, channel))
-}
+func (r *Registry) known(topic, channel string) bool { return r.index.state(topic).knows(channel) }
 
 // Count returns how many topics the mesh knows, and how many channels of one of them.
 func (r *Registry) Count(topic string) (topics, channels int) {
-	r.mu.Lock()
-	defer r.commit()
-	r.index.publish() // the view may lag
 	v := r.View()
 	if t := v.Topic(topic); t != nil {
 		channels = len(t.channels)
@@ -163,7 +148,7 @@ func (r *Registry) Count(topic string) (topics, channels int) {
 // Deleted returns the delete that removed an unknown topic or channel, as long as that delete is remembered.
 func (r *Registry) Deleted(topic, channel string) (Intent, bool) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.mu.Unlock()
 	if r.known(topic, channel) {
 		return Intent{}, false
 	}
@@ -209,8 +194,8 @@ func (r *Registry) RecentlyDeleted(topic string) bool {
 		return true
 	}
 	k := key(kindDelete, topic)
-	return slices.ContainsFunc(t.entries, func(e topicEntry) bool {
-		return e.key == k && e.expires-now > intentLife-recentDelete
+	return slices.ContainsFunc(t.name("").of(kindDelete), func(f statement) bool {
+		return f.from.doc.entries[k].expires-now > intentLife-recentDelete
 	})
 }
 

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"container/list"
 	"slices"
 	"strconv"
 	"time"
@@ -14,8 +15,8 @@ type RegisteredNsqd struct {
 	id       string
 	producer Producer
 	lastPing instant
-	pinged   time.Time // shown by /debug only
-	silent   bool
+	pinged   time.Time     // shown by /debug only
+	place    *list.Element // in Registry.pinging; nil while it is silent
 	gone     bool
 }
 
@@ -27,43 +28,46 @@ func (r *Registry) Identify(p Producer) *RegisteredNsqd {
 	n := &RegisteredNsqd{r: r, id: strconv.FormatUint(r.lastNsqd, 10), producer: p}
 	r.nsqds[n.id] = n
 	n.recordPing()
-	n.publish()
 	return n
 }
 
-func (n *RegisteredNsqd) publish() { n.r.put(key(kindNsqd, n.id), encodeNsqd(n.producer, n.silent), 0) }
+func (n *RegisteredNsqd) publish() {
+	n.r.put(key(kindNsqd, n.id), encodeNsqd(n.producer, n.place == nil), 0)
+}
+
+func (n *RegisteredNsqd) silentAt() instant { return n.lastPing + n.r.opts.InactiveProducerTimeout + 1 }
 
 func (n *RegisteredNsqd) recordPing() {
 	n.lastPing, n.pinged = n.r.clock.now(), time.Now()
-	n.r.clock.schedule(n.lastPing + n.r.opts.InactiveProducerTimeout + 1)
+	n.r.clock.schedule(n.silentAt())
+	if n.place != nil {
+		n.r.pinging.MoveToBack(n.place)
+		return
+	}
+	n.place = n.r.pinging.PushBack(n)
+	n.publish()
 }
 
 // Ping records a sign of life. An nsqd that was hidden is shown again.
 func (n *RegisteredNsqd) Ping() {
 	n.r.mu.Lock()
 	defer n.r.commit()
-	if n.gone {
-		return
-	}
-	n.recordPing()
-	if n.silent {
-		n.silent = false
-		n.publish()
+	if !n.gone {
+		n.recordPing()
 	}
 }
 
 // hideSilent hides the registered nsqds that did not ping for longer than the timeout.
 func (r *Registry) hideSilent(now instant) {
-	for _, n := range r.nsqds {
-		due := n.lastPing + r.opts.InactiveProducerTimeout + 1
-		switch {
-		case n.silent:
-		case now >= due:
-			n.silent = true
-			n.publish()
-		default:
-			r.clock.schedule(due)
+	for r.pinging.Len() > 0 {
+		n := r.pinging.Front().Value.(*RegisteredNsqd)
+		if now < n.silentAt() {
+			r.clock.schedule(n.silentAt())
+			return
 		}
+		r.pinging.Remove(n.place)
+		n.place = nil
+		n.publish()
 	}
 }
 
@@ -94,26 +98,31 @@ func (n *RegisteredNsqd) register(kind byte, topic, channel string) {
 func (n *RegisteredNsqd) Unregister(topic, channel string) {
 	n.r.mu.Lock()
 	defer n.r.commit()
-	for _, k := range n.r.index.ownKeys(topic) {
-		s, _ := parseKey(k)
-		if s.nsqd != n.id || channel != "" && s.channel != channel {
-			continue
-		}
-		n.r.remove(k)
-		if names.Ephemeral(s.channel) && !n.r.nsqdHas(topic, s.channel) {
-			n.r.remove(key(kindName, topic, s.channel))
-		}
+	if channel != "" {
+		n.unregisterChannel(topic, channel)
+		return
 	}
-	if channel == "" && names.Ephemeral(topic) && !n.r.nsqdHas(topic, "") {
+	for _, channel := range n.r.index.ownChannels(n.id, kindNsqdChannel, topic) {
+		n.unregisterChannel(topic, channel)
+	}
+	n.r.remove(key(kindNsqdTopic, n.id, topic))
+	if names.Ephemeral(topic) && !n.r.nsqdHas(topic, "") {
 		n.r.removeTopicEntries(topic, kindName, nil) // with its channels, which would stay listed forever
 	}
 }
 
-// nsqdHas reports whether any registered nsqd has a topic, or a channel of it.
+func (n *RegisteredNsqd) unregisterChannel(topic, channel string) {
+	n.r.remove(key(kindNsqdChannel, n.id, topic, channel))
+	if names.Ephemeral(channel) && !n.r.nsqdHas(topic, channel) {
+		n.r.remove(key(kindName, topic, channel))
+	}
+}
+
+// nsqdHas reports whether any nsqd that registered here has a topic, or a channel of it.
 func (r *Registry) nsqdHas(topic, channel string) bool {
-	return slices.ContainsFunc(r.index.ownKeys(topic), func(k string) bool {
-		s, _ := parseKey(k)
-		return s.nsqd != "" && s.kind != kindTombstone && s.channel == channel
+	t := r.index.topics[topic]
+	return t != nil && slices.ContainsFunc(t.name(channel).statements, func(f statement) bool {
+		return f.from.doc == r.own && f.from.nsqd != ""
 	})
 }
 
@@ -126,9 +135,14 @@ func (n *RegisteredNsqd) Disconnect() {
 	}
 	n.gone = true
 	delete(n.r.nsqds, n.id)
-	for k, e := range n.r.own.entries {
-		if s, _ := parseKey(k); s.nsqd == n.id && s.kind != kindTombstone && !e.deleted {
-			n.r.remove(k)
-		}
+	if n.place != nil {
+		n.r.pinging.Remove(n.place)
 	}
+	for t := range n.r.index.source(n.r.own, n.id).topics {
+		for _, channel := range n.r.index.ownChannels(n.id, kindNsqdChannel, t.topic) {
+			n.r.remove(key(kindNsqdChannel, n.id, t.topic, channel))
+		}
+		n.r.remove(key(kindNsqdTopic, n.id, t.topic))
+	}
+	n.r.remove(key(kindNsqd, n.id))
 }

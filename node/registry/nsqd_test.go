@@ -2,6 +2,7 @@ package registry
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -119,8 +120,8 @@ func TestDisconnectedNsqdIsIgnored(t *testing.T) {
 	a.Ping()
 	a.Disconnect()
 	wantLookup(t, r, "t", "unknown")
-	if len(r.nsqds) != 0 || len(r.index.producers) != 0 {
-		t.Errorf("left: %v, %v", r.nsqds, r.index.producers)
+	if len(r.nsqds) != 0 || len(r.index.sources) != 0 {
+		t.Errorf("left: %v, %v", r.nsqds, r.index.sources)
 	}
 }
 
@@ -205,5 +206,59 @@ func TestRegistrations(t *testing.T) {
 	reg := all["topic:t:"][0]
 	if !reg.Tombstoned || time.Since(time.Unix(0, reg.TombstonedAt)) > time.Minute || reg.ID != "a:9999" || time.Since(time.Unix(0, reg.LastUpdate)) > time.Minute {
 		t.Errorf("registration is %+v", reg)
+	}
+}
+
+func TestEachProducerIsListedOnce(t *testing.T) {
+	a, b := newTest(1), newTest(2)
+	wantNodes := func(want string) {
+		t.Helper()
+		pull(t, a, b)
+		pull(t, b, a)
+		for _, r := range []*Registry{a, b} {
+			got := ""
+			for _, n := range r.View().Nodes() {
+				got += fmt.Sprintf("%s%v ", n.BroadcastAddress, n.Topics)
+			}
+			if got != want {
+				t.Errorf("nodes are %q, want %q", got, want)
+			}
+		}
+	}
+	a.SetTopic("t", with())
+	for _, r := range []*Registry{a, b} { // a node that has kept its --lookupd-tcp-address
+		r.Identify(a.own.node.Producer()).Register("t", "")
+	}
+	atA, atB := identifyNsqd(a, "stock"), identifyNsqd(b, "stock")
+	atA.Register("t", "")
+	atB.Register("t", "")
+	atB.Register("u", "")
+	wantNodes("10.0.0.1[t] 10.0.0.2[] stock[t u] ")
+	wantLookup(t, b, "t", " | 10.0.0.1,stock")
+	if got := b.View().Topic("t").Nodes(); len(got) != 1 {
+		t.Errorf("the nodes of the topic are %v", got)
+	}
+
+	a.SetDraining(true)
+	a.TombstoneProducer("u", "stock:2")
+	if got := string(a.View().PublishJSON("u")); strings.Contains(got, "10.0.0.1") || strings.Contains(got, "stock") {
+		t.Errorf("a second registration shows a draining or tombstoned producer: %s", got)
+	}
+	atA.Disconnect()
+	wantNodes("10.0.0.1[t] 10.0.0.2[] stock[t u] ")
+}
+
+func TestANodeIsTombstonedWithOrWithoutTheTopic(t *testing.T) {
+	r := newTest(1)
+	r.TombstoneProducer("t", "10.0.0.1:4151")
+	wantLookup(t, r, "t", "unknown")
+	r.SetTopic("t", with())
+	wantLookup(t, r, "t", " | 10.0.0.1")
+	if !r.Tombstoned("t") {
+		t.Error("a delete would now be taken for one of the whole mesh")
+	}
+	r.UntombstoneProducer("t", "10.0.0.1:4151")
+	if r.Tombstoned("t") {
+		t.Error("the tombstone cannot be removed")
 	}
 }

@@ -1,10 +1,6 @@
 package registry
 
 import (
-	"net"
-	"slices"
-	"strconv"
-
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
@@ -89,8 +85,8 @@ func (r *Registry) register(k string, paused bool) {
 
 // removeTopicEntries removes the own entries of one kind about a topic, except those to keep.
 func (r *Registry) removeTopicEntries(topic string, kind byte, keep map[string]bool) {
-	for _, k := range r.index.ownKeys(topic) {
-		if k[0] == kind && !keep[k] {
+	for _, channel := range r.index.ownChannels("", kind, topic) {
+		if k := key(kind, topic, channel); !keep[k] {
 			r.remove(k)
 		}
 	}
@@ -114,21 +110,20 @@ func (r *Registry) RemoveTopic(name string) {
 func (r *Registry) KeepNames(topic string, channels bool) {
 	r.mu.Lock()
 	defer r.commit()
-	for _, k := range r.index.ownKeys(topic) {
-		s, _ := parseKey(k)
-		wanted := s.kind == kindTopic || channels && s.kind == kindChannel
-		if stamp, has := r.ownStamp(k); wanted && has && !s.ephemeral() {
-			r.put(key(kindName, topic, s.channel), stamped{stamp: stamp}.encode(r.own.owner), 0)
+	keep := []string{""}
+	if channels {
+		keep = append(keep, r.index.ownChannels("", kindChannel, topic)...)
+	}
+	for _, channel := range keep {
+		if stamp, has := r.ownStamp(registrationKey(topic, channel)); has && lasting(topic, channel) {
+			r.put(key(kindName, topic, channel), stamped{stamp: stamp}.encode(r.own.owner), 0)
 		}
 	}
 }
 
 // Created returns the creation stamp of a topic of this node's nsqd, or of a channel of it, and whether it exists.
 func (r *Registry) Created(topic, channel string) (Stamp, bool) {
-	k := key(kindTopic, topic)
-	if channel != "" {
-		k = key(kindChannel, topic, channel)
-	}
+	k := registrationKey(topic, channel)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if s, ok := r.ownStamp(k); ok {
@@ -138,56 +133,6 @@ func (r *Registry) Created(topic, channel string) (Stamp, bool) {
 	return s, ok
 }
 
-// TombstoneProducer hides the producers of a topic at node ("address:port" of their HTTP) for the tombstone lifetime. Doing it
-// again restarts the time.
-func (r *Registry) TombstoneProducer(topic, node string) {
-	r.mu.Lock()
-	defer r.commit()
-	for p, stamp := range r.producersAt(topic, node) {
-		t := tombstone{p.doc.generation, stamp}
-		r.put(key(kindTombstone, topic, p.owner, p.nsqd), t.encode(r.own.owner), r.opts.TombstoneLifetime)
-	}
-}
-
-// UntombstoneProducer removes the tombstones that TombstoneProducer set on this node. Those of other nodes are not affected.
-func (r *Registry) UntombstoneProducer(topic, node string) {
-	r.mu.Lock()
-	defer r.commit()
-	for p := range r.producersAt(topic, node) {
-		r.remove(key(kindTombstone, topic, p.owner, p.nsqd))
-	}
-}
-
-// producersAt returns the producers of a topic at an address, and the stamps of their registrations. It compares addresses as
-// stock does, by text. An IPv6 address may have brackets, as nsqadmin sends it, or none.
-func (r *Registry) producersAt(topic, node string) map[*producer]Stamp {
-	found := map[*producer]Stamp{}
-	for k, reg := range r.index.summarize(topic).holders {
-		p := r.index.producers[k]
-		if p == nil {
-			continue
-		}
-		address, port := p.BroadcastAddress, strconv.Itoa(p.HTTPPort)
-		if node == address+":"+port || node == net.JoinHostPort(address, port) {
-			found[p] = reg.stamp
-		}
-	}
-	return found
-}
-
-// Tombstoned reports whether this node's own nsqd is hidden from the lookups of a topic now, or was when it deleted the topic.
-func (r *Registry) Tombstoned(topic string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.index.summarize(topic)
-	if reg, has := s.holders[producerKey{owner: r.own.owner}]; has {
-		return reg.tombstoned
-	}
-	return slices.ContainsFunc(s.statements, func(f statement) bool {
-		return f.kind == kindTombstone && f.owner == r.own.owner && f.nsqd == ""
-	})
-}
-
 // NoteKind is the key of a note: a few opaque bytes that another package publishes in the node document.
 type NoteKind string
 
@@ -195,6 +140,7 @@ const (
 	CatalogNote NoteKind = "v" // of raftstore
 	JournalNote NoteKind = "j" // of node/replicas
 	AbilityNote NoteKind = "a" // of node
+	RelayNote   NoteKind = "w" // of node/relay; it changes often, so NotesChanged leaves it out
 )
 
 func isNote(k string) bool {

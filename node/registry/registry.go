@@ -6,7 +6,8 @@
 //
 //	document   one node's entries, and deltas and snapshots of them
 //	documents  the newest copy of every document: compares and merges them, and knows which nodes are up
-//	index      the entries of all documents by topic, and the producers; builds the View
+//	index      the entries of all documents by topic and name; state.go says which of them count
+//	views      the answers of lookups, built from the index at the first read after a change (publish.go)
 //	catalog    the intents that a mesh with raft has agreed on
 //	store      the files that keep intents and creation stamps over a restart
 //
@@ -18,6 +19,7 @@
 package registry
 
 import (
+	"container/list"
 	"context"
 	"log/slog"
 	"sync"
@@ -78,9 +80,10 @@ type Registry struct {
 	hints         hints
 	nodeID        nodeID
 	counter       uint64                     // the highest Lamport counter seen
-	inherited     map[string]*summary        // by topic; see Inherit
+	inherited     map[string]*originals      // by topic; see Inherit
 	created       map[string]Stamp           // creation stamps from disk, by key, until the topic is registered
 	nsqds         map[string]*RegisteredNsqd // by id
+	pinging       list.List                  // of the nsqds that are not silent, by their last ping
 	lastNsqd      uint64
 	policies      map[string]stamped // the latest of each pattern
 	deletes       []ownDelete        // of the own document, oldest first
@@ -111,7 +114,7 @@ func New(o Options, members Membership) *Registry {
 		opts: o, log: o.Log, members: members,
 		clock:   &clock{started: time.Now(), wake: make(chan struct{}, 1)},
 		intents: make(chan struct{}, 1), notes: make(chan struct{}, 1),
-		created: map[string]Stamp{}, inherited: map[string]*summary{},
+		created: map[string]Stamp{}, inherited: map[string]*originals{},
 		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{},
 		store: store{dir: o.DataPath, changed: map[string]struct{}{}},
 	}
@@ -119,15 +122,12 @@ func New(o Options, members Membership) *Registry {
 	r.own = newDocument(o.ID)
 	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()
 	r.docs = documents{held: o.Hold, all: map[string]*document{o.ID: r.own}, registry: r}
-	r.index = newIndex(r.own, r.clock, r.remove)
+	r.index = newIndex(r.own, r.clock)
 	return r
 }
 
 // ID returns the owner id of this node.
 func (r *Registry) ID() string { return r.opts.ID }
-
-// View returns the current combined view of all documents.
-func (r *Registry) View() *View { return r.index.views.current.Load() }
 
 // Connect sets the membership when it is created after the registry.
 func (r *Registry) Connect(members Membership) {
@@ -146,25 +146,22 @@ func (r *Registry) Advertise() {
 }
 
 // commit ends a critical section: changes become visible here and are sent to the other nodes. It releases r.mu.
-func (r *Registry) commit() { r.commitWith(false) }
-
-// commitMerge is commit for changes by other nodes. A large rebuild may wait briefly for more changes: a node that joins receives
-// every topic from every node, and rebuilding the view each time would take quadratic time.
-func (r *Registry) commitMerge() { r.commitWith(true) }
-
-func (r *Registry) commitWith(mayWait bool) {
+func (r *Registry) commit() {
 	r.chooseNodeID()
-	if !mayWait || !r.index.postpone() {
-		r.index.publish()
+	intents, notes := len(r.index.unreviewed) > 0 || r.policyChanged || r.nodeID.changed, r.noteChanged
+	r.policyChanged, r.nodeID.changed, r.noteChanged = false, false, false
+	for len(r.index.unreviewed) > 0 { // again if intents were among the obsolete entries
+		for _, k := range r.index.review() {
+			r.remove(k)
+		}
 	}
+	r.index.announce()
 	r.docs.rehash(r.own)
 	var hint []byte
 	members := r.members
 	if members != nil && r.docs.visible(r.own) {
 		hint = r.hints.next(r.own, r.clock)
 	}
-	intents, notes := r.index.intentsChanged || r.policyChanged || r.nodeID.changed, r.noteChanged
-	r.index.intentsChanged, r.policyChanged, r.nodeID.changed, r.noteChanged = false, false, false, false
 	r.mu.Unlock()
 	if intents {
 		signal(r.intents)
@@ -239,7 +236,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 			r.adoptPolicy(s.pattern, decodeStamped(e.value, d.owner))
 		}
 	default:
-		r.index.set(d, k, s, e)
+		r.index.set(d, s, e)
 		if s.kind == kindNode {
 			d.node = decodeNode(e.value)
 			r.nodeID.stale = true
@@ -306,7 +303,7 @@ func (r *Registry) tick() instant {
 	if r.store.saveAt > now {
 		r.clock.schedule(r.store.saveAt)
 	}
-	r.commitMerge() // may schedule a broadcast or a postponed rebuild
+	r.commit() // may schedule a broadcast, or the waking of watchers
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	select {

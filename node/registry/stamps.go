@@ -40,12 +40,30 @@ func (r *Registry) PolicyCounters() map[string]uint64 {
 func (r *Registry) Inherit(topic string) (end func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.inherited[topic] = r.index.summarize(topic)
+	r.inherited[topic] = originalsOf(r.index.state(topic))
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		delete(r.inherited, topic)
 	}
+}
+
+// originals holds what the mesh knew of a topic when this node began to copy it.
+type originals struct {
+	intents intentList
+	stamps  map[string]Stamp // by channel, of the latest registration
+}
+
+func originalsOf(s topicState) *originals {
+	o := &originals{s.intents, map[string]Stamp{}}
+	for _, n := range s.names {
+		for _, f := range n.statements {
+			if f.kind == kindTopic || f.kind == kindChannel {
+				o.stamps[n.channel] = later(o.stamps[n.channel], f.stamp)
+			}
+		}
+	}
+	return o
 }
 
 // newStamp returns the stamp for the registration of a topic or channel that is new on this node.
@@ -55,12 +73,8 @@ func (r *Registry) newStamp(k string) Stamp {
 	if s == nil {
 		return r.nextStamp()
 	}
-	stamp := Stamp{later(s.deleted[""], s.deleted[name.channel]).Counter + 1, r.own.owner} // if no registration has arrived yet
-	for _, f := range s.statements {
-		if f.key == k {
-			stamp = later(stamp, f.stamp)
-		}
-	}
+	stamp := Stamp{s.intents.deleted(name.channel).Counter + 1, r.own.owner} // if no registration has arrived yet
+	stamp = later(stamp, s.stamps[name.channel])
 	r.observeStamp(stamp)
 	return stamp
 }

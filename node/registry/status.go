@@ -102,51 +102,38 @@ func (r *Registry) Registrations() map[string][]api.Registration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := map[string][]api.Registration{}
-	for _, p := range r.index.producers {
-		all["client::"] = append(all["client::"], r.registration(p))
+	for from := range r.index.allSources() {
+		if from.producer != nil {
+			all["client::"] = append(all["client::"], r.registration(from))
+		}
 	}
-	for name := range r.index.topics {
-		s := r.index.summarize(name)
-		for _, f := range s.statements {
-			k := producerKey{f.doc.owner, f.nsqd}
-			holder, holds := s.holders[k]
-			p := r.index.producers[k]
-			if !holds || p == nil {
-				continue
+	for topic := range r.index.topics {
+		s := r.index.state(topic)
+		for f := range s.holders("") {
+			reg := r.registration(f.from)
+			if placed, hidden := s.tombstoneOf(f); hidden {
+				reg.Tombstoned = true
+				reg.TombstonedAt = time.Now().Add(placed.expires - r.clock.now() - r.opts.TombstoneLifetime).UnixNano()
 			}
-			reg := r.registration(p)
-			switch f.kind {
-			case kindTopic, kindNsqdTopic:
-				if reg.Tombstoned = holder.tombstoned; reg.Tombstoned {
-					reg.TombstonedAt = r.tombstonedAt(s.statements, p).UnixNano()
-				}
-				all["topic:"+name+":"] = append(all["topic:"+name+":"], reg)
-			case kindChannel, kindNsqdChannel:
-				k := "channel:" + name + ":" + f.channel
-				all[k] = append(all[k], reg)
+			all["topic:"+topic+":"] = append(all["topic:"+topic+":"], reg)
+		}
+		for _, channel := range s.channels() {
+			k := "channel:" + topic + ":" + channel
+			for f := range s.holders(channel) {
+				all[k] = append(all[k], r.registration(f.from))
 			}
 		}
 	}
 	return all
 }
 
-func (r *Registry) registration(p *producer) api.Registration {
-	heard := p.doc.updatedAt
-	if n := r.nsqds[p.nsqd]; n != nil && p.doc == r.own {
+func (r *Registry) registration(from *source) api.Registration {
+	p, heard := from.producer, from.doc.updatedAt
+	if n := r.nsqds[from.nsqd]; n != nil && from.doc == r.own {
 		heard = n.pinged
 	}
 	return api.Registration{
 		BroadcastAddress: p.BroadcastAddress, Hostname: p.Hostname, HTTPPort: p.HTTPPort, ID: p.RemoteAddress, LastUpdate: heard.UnixNano(),
 		TCPPort: p.TCPPort, TombstonedAt: time.Time{}.UnixNano(), Region: p.TopologyRegion, Zone: p.TopologyZone, Version: p.Version,
 	}
-}
-
-func (r *Registry) tombstonedAt(statements []statement, p *producer) time.Time {
-	for _, f := range statements {
-		if f.kind == kindTombstone && f.owner == p.owner && f.nsqd == p.nsqd {
-			left := f.doc.entries[f.key].expires - r.clock.now()
-			return time.Now().Add(left - r.opts.TombstoneLifetime)
-		}
-	}
-	return time.Time{}
 }

@@ -19,8 +19,8 @@ type View struct {
 	topics    topicMap[*TopicView]
 	producers *producerSet
 	names     func() []string
-	list      cachedJSON
-	nodes     cachedJSON
+	list      cached[byte]
+	nodes     cached[byte]
 	changed   chan struct{}
 }
 
@@ -36,36 +36,10 @@ func newView(revision uint64, topics topicMap[*TopicView], producers *producerSe
 	return v
 }
 
-// producerSet lists all producers that are up, sorted and shared in the same way.
-type producerSet struct {
-	all        []*producer
-	publishers []*producer   // those that take messages, the nearest first
-	json       func() []byte // of the publishers
-}
-
-func newProducerSet(all []*producer, here Node) *producerSet {
-	s := &producerSet{all: slices.DeleteFunc(all, func(p *producer) bool { return !p.up() })}
-	slices.SortFunc(s.all, compareProducers)
-	s.publishers = slices.DeleteFunc(slices.Clone(s.all), func(p *producer) bool { return p.draining })
-	slices.SortStableFunc(s.publishers, func(a, b *producer) int { return cmp.Compare(here.distance(a), here.distance(b)) })
-	s.json = sync.OnceValue(func() []byte { return appendProducers(nil, s.publishers) })
-	return s
-}
-
-func (n Node) distance(p *producer) int {
-	switch {
-	case n.Zone != "" && p.TopologyZone == n.Zone && p.TopologyRegion == n.Region:
-		return 0
-	case n.Region != "" && p.TopologyRegion == n.Region:
-		return 1
-	}
-	return 2
-}
-
 // Revision rises with every view of this process. It means nothing on other nodes.
 func (v *View) Revision() uint64 { return v.revision }
 
-// Changed is closed when there is a newer view.
+// Changed is closed when there is a newer view. While a large registry changes all the time, that takes up to 200 ms.
 func (v *View) Changed() <-chan struct{} { return v.changed }
 
 // Topic returns the topic, nil if it is unknown.
@@ -90,17 +64,19 @@ type NodeTopics struct {
 
 // Nodes returns all producers that are up.
 func (v *View) Nodes() []NodeTopics {
-	list := make([]NodeTopics, len(v.producers.all))
-	place := make(map[*producer]*NodeTopics, len(list))
-	for i, p := range v.producers.all {
+	list := make([]NodeTopics, len(v.producers.all()))
+	byProducer := make(map[*producer]*NodeTopics, len(list))
+	byAddress := make(map[address]*NodeTopics, len(list)) // for a topic that an nsqd has registered only with another node so far
+	for i, p := range v.producers.all() {
 		list[i] = NodeTopics{Producer: p.Producer, Draining: p.draining, json: p.json}
-		place[p] = &list[i]
+		byProducer[p], byAddress[p.address()] = &list[i], &list[i]
 	}
-	for _, name := range v.Topics() {
-		t := v.Topic(name)
-		for i, p := range slices.Concat(t.producers, t.tombstoned) {
-			n := place[p]
-			n.Topics, n.Tombstones = append(n.Topics, name), append(n.Tombstones, i >= len(t.producers))
+	for name, t := range v.topics.all() {
+		for _, p := range t.sorted() {
+			n := cmp.Or(byProducer[p], byAddress[p.address()])
+			if len(n.Topics) == 0 || n.Topics[len(n.Topics)-1] != name {
+				n.Topics, n.Tombstones = append(n.Topics, name), append(n.Tombstones, t.tombstoned[p])
+			}
 		}
 	}
 	return list
@@ -131,8 +107,12 @@ func (v *View) PublishJSON(topic string) []byte {
 	if len(t.tombstoned) == 0 {
 		b = append(b, v.PublishersJSON()...)
 	} else {
-		hidden := func(p *producer) bool { return slices.Contains(t.tombstoned, p) }
-		b = appendProducers(b, slices.DeleteFunc(slices.Clone(v.producers.publishers), hidden))
+		hidden := map[address]bool{}
+		for _, p := range t.sorted() {
+			hidden[p.address()] = t.tombstoned[p]
+		}
+		isHidden := func(p *producer) bool { return hidden[p.address()] }
+		b = appendProducers(b, slices.DeleteFunc(slices.Clone(v.producers.publishers()), isHidden))
 	}
 	return append(b, '}')
 }
@@ -140,10 +120,24 @@ func (v *View) PublishJSON(topic string) []byte {
 // TopicView is a topic as lookups see it. It never changes.
 type TopicView struct {
 	channels   []string
-	producers  []*producer
-	tombstoned []*producer
-	lookup     cachedJSON
-	list       cachedJSON
+	holders    []*producer        // that are up, in the order of the index
+	tombstoned map[*producer]bool // of the holders
+	once       cached[*producer]
+	lookup     cached[byte]
+	list       cached[byte]
+}
+
+// sorted returns the holders by address, each once.
+func (t *TopicView) sorted() []*producer {
+	return t.once.get(func() []*producer { return listOnce(slices.Clone(t.holders)) })
+}
+
+// listed is sorted without the tombstoned ones.
+func (t *TopicView) listed() []*producer {
+	if len(t.tombstoned) == 0 {
+		return t.sorted()
+	}
+	return slices.DeleteFunc(slices.Clone(t.sorted()), func(p *producer) bool { return t.tombstoned[p] })
 }
 
 // Channels returns the names of all channels, sorted. The caller must not change it.
@@ -151,22 +145,23 @@ func (t *TopicView) Channels() []string { return t.channels }
 
 // Producers returns the producers of the topic that are up and not tombstoned.
 func (t *TopicView) Producers() []Producer {
-	list := make([]Producer, len(t.producers))
-	for i, p := range t.producers {
+	listed := t.listed()
+	list := make([]Producer, len(listed))
+	for i, p := range listed {
 		list[i] = p.Producer
 	}
 	return list
 }
 
 // Nodes returns the ids of the nodes that have the topic and are up, without stock nsqds.
-func (t *TopicView) Nodes() []string { return nodesAmong(t.producers) }
+func (t *TopicView) Nodes() []string { return nodesAmong(t.listed()) }
 
 // Deliverers is like Nodes, with those that are tombstoned: lookups hide them, but they still deliver.
-func (t *TopicView) Deliverers() []string { return append(t.Nodes(), nodesAmong(t.tombstoned)...) }
+func (t *TopicView) Deliverers() []string { return nodesAmong(t.sorted()) }
 
 func nodesAmong(all []*producer) (ids []string) {
 	for _, p := range all {
-		if p.nsqd == "" {
+		if p.isNode() {
 			ids = append(ids, p.owner)
 		}
 	}
@@ -177,7 +172,7 @@ func nodesAmong(all []*producer) (ids []string) {
 func (t *TopicView) LookupJSON() []byte {
 	return t.lookup.get(func() []byte {
 		b := appendNames([]byte(`{"channels":`), t.channels)
-		return append(appendProducers(append(b, `,"producers":`...), t.producers), '}')
+		return append(appendProducers(append(b, `,"producers":`...), t.listed()), '}')
 	})
 }
 
@@ -186,16 +181,16 @@ func (t *TopicView) ChannelsJSON() []byte {
 	return t.list.get(func() []byte { return append(appendNames([]byte(`{"channels":`), t.channels), '}') })
 }
 
-// cachedJSON holds JSON that is encoded on first use. It takes less memory than a sync.OnceValue, and each topic has two.
-type cachedJSON struct{ encoded atomic.Pointer[[]byte] }
+// cached holds a list that is made on first use. It takes less memory than a sync.OnceValue, and each topic has three.
+type cached[T any] struct{ made atomic.Pointer[[]T] }
 
-func (c *cachedJSON) get(encode func() []byte) []byte {
-	if b := c.encoded.Load(); b != nil {
-		return *b
+func (c *cached[T]) get(build func() []T) []T {
+	if list := c.made.Load(); list != nil {
+		return *list
 	}
-	b := encode()
-	c.encoded.Store(&b)
-	return b
+	list := build()
+	c.made.Store(&list)
+	return list
 }
 
 func appendNames(b []byte, names []string) []byte {
@@ -221,95 +216,12 @@ func (t *TopicView) equal(o *TopicView) bool {
 	if t == nil || o == nil {
 		return t == o
 	}
-	return slices.Equal(t.channels, o.channels) && slices.Equal(t.producers, o.producers) &&
-		slices.Equal(t.tombstoned, o.tombstoned)
+	return slices.Equal(t.channels, o.channels) && slices.Equal(t.holders, o.holders) && maps.Equal(t.tombstoned, o.tombstoned)
 }
 
 // Channels returns the names of all known channels of a topic, without the ephemeral ones.
 func (r *Registry) Channels(topic string) []string {
-	r.rebuildNow() // a channel that is missing here would miss messages
-	t := r.View().Topic(topic)
-	if t == nil {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(t.channels), names.Ephemeral)
-}
-
-// rebuildNow does a rebuild that was postponed, if there is one.
-func (r *Registry) rebuildNow() {
-	if r.index.views.lagging.Load() {
-		r.mu.Lock()
-		r.commit()
-	}
-}
-
-const maxRevisionsSize = 1 << 14
-
-// views holds the current view, and what the last ones changed.
-type views struct {
-	current atomic.Pointer[View]
-	lagging atomic.Bool // the current view lacks changes that wait for a rebuild
-
-	mu   sync.Mutex // guards what follows
-	last []revision
-	size int // of last, in revisions and topics
-}
-
-// revision says what one view changed.
-type revision struct {
-	number uint64
-	topics []string
-	nodes  bool
-}
-
-// show makes a new view the current one.
-func (vs *views) show(v *View, changed map[string]struct{}, nodes bool) {
-	vs.record(revision{v.revision, slices.Collect(maps.Keys(changed)), nodes}) // before the view becomes visible
-	close(vs.current.Swap(v).changed)
-}
-
-func (vs *views) record(r revision) {
-	vs.mu.Lock()
-	defer vs.mu.Unlock()
-	vs.last = append(vs.last, r)
-	vs.size += 1 + len(r.topics)
-	for vs.size > maxRevisionsSize {
-		vs.size -= 1 + len(vs.last[0].topics)
-		vs.last[0] = revision{} // frees its topics
-		vs.last = vs.last[1:]
-	}
-}
-
-// Changes says what changed between two views.
-type Changes struct {
-	View   *View    // the newer one
-	Topics []string // that came, went or changed
-	Nodes  bool     // a producer came, went or changed
-	All    bool     // the revision is too old to tell: everything may have changed
-}
-
-// Since returns what changed after a revision, at once. View.Changed signals further changes.
-func (r *Registry) Since(number uint64) Changes {
-	c := Changes{View: r.View()}
-	vs := &r.index.views
-	vs.mu.Lock()
-	defer vs.mu.Unlock()
-	switch {
-	case number == c.View.revision:
-		return c
-	case number > c.View.revision || len(vs.last) == 0 || vs.last[0].number > number+1:
-		c.All = true
-		return c
-	}
-	topics := map[string]struct{}{}
-	for _, rev := range vs.last {
-		if rev.number > number {
-			c.Nodes = c.Nodes || rev.nodes
-			for _, topic := range rev.topics {
-				topics[topic] = struct{}{}
-			}
-		}
-	}
-	c.Topics = slices.Collect(maps.Keys(topics))
-	return c
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.DeleteFunc(r.index.state(topic).channels(), names.Ephemeral)
 }

@@ -104,6 +104,7 @@ func TestSince(t *testing.T) {
 	}
 	for i := range maxRevisionsSize/2 + 1 {
 		r.SetTopic("a", with(fmt.Sprint("c", i)))
+		r.View()
 	}
 	if c := r.Since(start); !c.All {
 		t.Error("an expired revision does not report All")

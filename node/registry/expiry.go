@@ -1,0 +1,64 @@
+package registry
+
+import (
+	"container/heap"
+	"slices"
+)
+
+// expiry says when an entry expires, unless it is replaced before.
+type expiry struct {
+	doc     *document
+	key     string
+	version uint64
+	at      instant
+}
+
+func (y expiry) replaced() bool {
+	e := y.doc.entries[y.key]
+	return e.version != y.version || e.expires != y.at || e.deleted
+}
+
+// expiring is a heap, the next expiry first.
+type expiring []expiry
+
+func (h expiring) Len() int           { return len(h) }
+func (h expiring) Less(i, j int) bool { return h[i].at < h[j].at }
+func (h expiring) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *expiring) Push(v any)        { *h = append(*h, v.(expiry)) }
+func (h *expiring) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}
+
+const minPurge = 1024
+
+func (x *index) expireLater(d *document, k string, e entry) {
+	if len(x.expiring) >= max(x.purgeAt, minPurge) {
+		x.expiring = slices.DeleteFunc(x.expiring, expiry.replaced)
+		heap.Init(&x.expiring)
+		x.purgeAt = 2 * len(x.expiring)
+	}
+	heap.Push(&x.expiring, expiry{d, k, e.version, e.expires})
+	x.clock.schedule(e.expires)
+}
+
+// expire takes expired entries out of the index. It returns the keys of those in the own document, which only Registry removes.
+func (x *index) expire(now instant) (own []string) {
+	for len(x.expiring) > 0 {
+		if next := x.expiring[0]; next.at > now {
+			x.clock.schedule(next.at)
+			break
+		}
+		y := heap.Pop(&x.expiring).(expiry)
+		if y.replaced() {
+			continue
+		}
+		if y.doc == x.own {
+			own = append(own, y.key)
+		} else if s, ok := parseKey(y.key); ok && s.topic != "" {
+			x.set(y.doc, s, entry{deleted: true})
+		}
+	}
+	return own
+}

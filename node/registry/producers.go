@@ -1,0 +1,82 @@
+package registry
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+)
+
+type producerKey struct{ owner, nsqd string }
+
+// producer is a node's own nsqd, or a stock one that registered with a node. It never changes: a new description makes a new one.
+type producer struct {
+	Producer
+	producerKey
+	draining bool
+	silent   bool   // a registered nsqd that does not ping
+	json     []byte // of Producer
+}
+
+// address identifies a producer, whichever nodes it has registered with.
+type address struct {
+	host string
+	port int
+}
+
+func (p *producer) address() address { return address{p.BroadcastAddress, p.TCPPort} }
+
+func (p *producer) isNode() bool { return p.nsqd == "" }
+
+// compareProducers sorts by address. Of those with one address, nodes come first.
+func compareProducers(a, b *producer) int {
+	if a.address() != b.address() {
+		return cmp.Or(cmp.Compare(a.BroadcastAddress, b.BroadcastAddress), cmp.Compare(a.TCPPort, b.TCPPort))
+	}
+	return cmp.Or(cmp.Compare(bit(b.isNode()), bit(a.isNode())), cmp.Compare(a.owner, b.owner), cmp.Compare(a.nsqd, b.nsqd))
+}
+
+// listOnce sorts producers in place and removes repetitions. An nsqd that has registered with several nodes is listed as one of them sees
+// it, and a node that also registers is listed as the node. Two connections to one node stay two entries, as with a stock nsqlookupd.
+func listOnce(all []*producer) []*producer {
+	slices.SortFunc(all, compareProducers)
+	list := all[:0]
+	for _, p := range all {
+		if len(list) == 0 || !p.repeats(list[len(list)-1]) {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+func (p *producer) repeats(listed *producer) bool {
+	return !p.isNode() && p.address() == listed.address() && (listed.isNode() || listed.owner != p.owner)
+}
+
+// producerSet holds all producers that are up. Its lists are made at their first use, without the registry's lock.
+type producerSet struct {
+	all        func() []*producer
+	publishers func() []*producer // those that take messages, the nearest first
+	json       func() []byte      // of the publishers
+}
+
+func newProducerSet(up []*producer, here Node) *producerSet {
+	s := &producerSet{}
+	s.all = sync.OnceValue(func() []*producer { return listOnce(up) })
+	s.publishers = sync.OnceValue(func() []*producer {
+		list := slices.DeleteFunc(slices.Clone(s.all()), func(p *producer) bool { return p.draining })
+		slices.SortStableFunc(list, func(a, b *producer) int { return cmp.Compare(here.distance(a), here.distance(b)) })
+		return list
+	})
+	s.json = sync.OnceValue(func() []byte { return appendProducers(nil, s.publishers()) })
+	return s
+}
+
+func (n Node) distance(p *producer) int {
+	switch {
+	case n.Zone != "" && p.TopologyZone == n.Zone && p.TopologyRegion == n.Region:
+		return 0
+	case n.Region != "" && p.TopologyRegion == n.Region:
+		return 1
+	}
+	return 2
+}

@@ -1,0 +1,181 @@
+package registry
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A watcher reads a new view whenever it is woken, so waking it at each change would cost a whole topic for each registration. Instead
+// each name and producer that goes into a view earns a pause before the next waking. A small mesh never gets beyond the free pause.
+const (
+	pausePerItem = 10 * time.Microsecond
+	freePause    = 20 * time.Millisecond
+	maxPause     = 200 * time.Millisecond
+
+	maxRevisionsSize = 1 << 14
+)
+
+// views holds the current view, and what the last ones changed.
+type views struct {
+	current atomic.Pointer[View]
+	stale   atomic.Bool // the index has changes that the current view lacks
+
+	// Registry.mu guards these.
+	unwoken  []chan struct{} // of replaced views
+	built    int             // names and producers, since the last waking
+	earnedTo instant         // the end of the pauses that were earned
+
+	mu   sync.Mutex // guards what follows
+	last []revision
+	size int // of last, in revisions and topics
+}
+
+// View returns the combined view of all documents, with every change that was made before the call. Only the first call after a change
+// takes the lock.
+func (r *Registry) View() *View {
+	if r.index.views.stale.Load() {
+		r.mu.Lock()
+		r.index.publish()
+		r.mu.Unlock()
+	}
+	return r.index.views.current.Load()
+}
+
+// announce makes the changes so far visible to readers. It wakes the watchers, or schedules that if their pause is not over.
+func (x *index) announce() {
+	vs := &x.views
+	if len(x.staleTopics) > 0 || x.staleProducers {
+		vs.stale.Store(true)
+	} else if len(vs.unwoken) == 0 {
+		return
+	}
+	now := x.clock.now()
+	if due := vs.earnedTo - freePause; now < due {
+		x.clock.schedule(due)
+		return
+	}
+	x.publish()
+	for _, changed := range vs.unwoken {
+		close(changed)
+	}
+	vs.earnedTo = max(vs.earnedTo, now) + min(time.Duration(vs.built)*pausePerItem, maxPause)
+	vs.unwoken, vs.built = nil, 0
+}
+
+// publish makes a view in which nothing is stale the current one.
+func (x *index) publish() {
+	old := x.views.current.Load()
+	topics, producers := old.topics, old.producers
+	change := revision{number: old.revision + 1, nodes: x.staleProducers}
+	for name := range x.staleTopics.take() {
+		switch t := x.buildTopic(name); {
+		case t.equal(topics.get(name)):
+			continue
+		case t == nil:
+			topics.remove(name)
+		default:
+			topics.set(name, t)
+		}
+		change.topics = append(change.topics, name)
+	}
+	if x.staleProducers {
+		producers, x.staleProducers = x.buildProducers(), false
+	}
+	if len(change.topics) > 0 || change.nodes {
+		x.views.record(change) // before the view becomes visible
+		x.views.current.Store(newView(change.number, topics, producers))
+		x.views.unwoken = append(x.views.unwoken, old.changed)
+	}
+	x.views.stale.Store(false)
+}
+
+// buildTopic returns a topic as lookups see it now, nil if it is unknown.
+func (x *index) buildTopic(name string) *TopicView {
+	s := x.state(name)
+	registrations := len(s.name("").statements)
+	x.views.built += len(s.names) + len(s.intents) + registrations
+	if !s.knows("") {
+		return nil
+	}
+	t := &TopicView{channels: s.channels(), holders: make([]*producer, 0, registrations)}
+	if len(s.tombstones) > 0 {
+		t.tombstoned = map[*producer]bool{}
+	}
+	for f := range s.holders("") {
+		if !f.from.up() {
+			continue
+		}
+		t.holders = append(t.holders, f.from.producer)
+		if _, hidden := s.tombstoneOf(f); hidden {
+			t.tombstoned[f.from.producer] = true
+		}
+	}
+	return t
+}
+
+func (x *index) buildProducers() *producerSet {
+	var up []*producer
+	for s := range x.allSources() {
+		x.views.built++
+		if s.up() {
+			up = append(up, s.producer)
+		}
+	}
+	return newProducerSet(up, x.own.node)
+}
+
+// revision says what one view changed.
+type revision struct {
+	number uint64
+	topics []string
+	nodes  bool
+}
+
+func (vs *views) record(r revision) {
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	vs.last = append(vs.last, r)
+	vs.size += 1 + len(r.topics)
+	for vs.size > maxRevisionsSize {
+		vs.size -= 1 + len(vs.last[0].topics)
+		vs.last[0] = revision{} // frees its topics
+		vs.last = vs.last[1:]
+	}
+}
+
+// Changes says what changed between two views.
+type Changes struct {
+	View   *View    // the newer one
+	Topics []string // that came, went or changed
+	Nodes  bool     // a producer came, went or changed
+	All    bool     // the revision is too old to tell: everything may have changed
+}
+
+// Since returns what changed after a revision, at once. View.Changed signals further changes.
+func (r *Registry) Since(number uint64) Changes {
+	c := Changes{View: r.View()}
+	vs := &r.index.views
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	switch {
+	case number == c.View.revision:
+		return c
+	case number > c.View.revision || len(vs.last) == 0 || vs.last[0].number > number+1:
+		c.All = true
+		return c
+	}
+	topics := map[string]struct{}{}
+	for _, rev := range vs.last {
+		if rev.number > number {
+			c.Nodes = c.Nodes || rev.nodes
+			for _, topic := range rev.topics {
+				topics[topic] = struct{}{}
+			}
+		}
+	}
+	c.Topics = slices.Collect(maps.Keys(topics))
+	return c
+}

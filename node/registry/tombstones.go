@@ -1,0 +1,63 @@
+package registry
+
+import (
+	"net"
+	"strconv"
+
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// TombstoneProducer hides the producers of a topic at node ("address:port" of their HTTP) for the tombstone lifetime. Doing it
+// again restarts the time.
+func (r *Registry) TombstoneProducer(topic, node string) {
+	r.mu.Lock()
+	defer r.commit()
+	for of, stamp := range r.tombstoneTargets(topic, node) {
+		t := tombstone{of.doc.generation, stamp}
+		r.put(key(kindTombstone, topic, of.doc.owner, of.nsqd), t.encode(r.own.owner), r.opts.TombstoneLifetime)
+	}
+}
+
+// UntombstoneProducer removes the tombstones that TombstoneProducer set on this node. Those of other nodes are not affected.
+func (r *Registry) UntombstoneProducer(topic, node string) {
+	r.mu.Lock()
+	defer r.commit()
+	for of := range r.tombstoneTargets(topic, node) {
+		r.remove(key(kindTombstone, topic, of.doc.owner, of.nsqd))
+	}
+}
+
+// tombstoneTargets returns the producers of a topic at an address, and the stamps of their registrations. A node without the topic is
+// among them, under a stamp that hides nothing, because the delete that follows is still meant for that node alone.
+func (r *Registry) tombstoneTargets(topic, node string) map[*source]Stamp {
+	if !names.ValidTopic(topic) {
+		return nil
+	}
+	found := map[*source]Stamp{}
+	for _, ofDocument := range r.index.sources {
+		if s := ofDocument[""]; s != nil && s.producer != nil && s.producer.servesHTTPAt(node) {
+			found[s] = Stamp{Node: r.own.owner}
+		}
+	}
+	for f := range r.index.state(topic).holders("") {
+		if f.from.producer.servesHTTPAt(node) {
+			found[f.from] = f.stamp
+		}
+	}
+	return found
+}
+
+// servesHTTPAt compares addresses as stock does, by text. An IPv6 address may have brackets, as nsqadmin sends it, or none.
+func (p *producer) servesHTTPAt(address string) bool {
+	port := strconv.Itoa(p.HTTPPort)
+	return address == p.BroadcastAddress+":"+port || address == net.JoinHostPort(p.BroadcastAddress, port)
+}
+
+// Tombstoned reports whether this node has a tombstone for a topic. That lasts its lifetime, even if the topic is created again and lookups
+// list the node.
+func (r *Registry) Tombstoned(topic string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t := r.index.topics[topic]
+	return t != nil && len(t.tombstones[producerKey{owner: r.own.owner}]) > 0
+}
