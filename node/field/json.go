@@ -9,22 +9,32 @@ import (
 // These functions take JSON text and return the rest of it. They return "" for text that they cannot read, in which nothing is found. None
 // of them recurses, and together they read each byte once, so a body costs at most its length.
 
-// find returns the value at a path.
-func find(text, path string) (string, bool) {
+// locate returns the JSON of the value at a path.
+func locate(text, path string) string {
 	text = skipSpace(text)
 	for path != "" {
 		var name string
 		name, path, _ = strings.Cut(path, endOfName)
-		switch {
-		case startsWith(text, '{'):
-			text = member(text, name)
-		case startsWith(text, '['):
-			text = element(text, name)
-		default:
-			return "", false
-		}
+		text = child(text, name)
 	}
 	value, _ := cutValue(text)
+	return value
+}
+
+// child returns the text from the value on that an object or an array has under a name.
+func child(text, name string) string {
+	switch {
+	case startsWith(text, '{'):
+		return member(text, name)
+	case startsWith(text, '['):
+		return element(text, name)
+	}
+	return ""
+}
+
+// find returns the value at a path.
+func find(text, path string) (string, bool) {
+	value := locate(text, path)
 	if startsWith(value, '"') {
 		return unquote(value)
 	}

@@ -70,6 +70,13 @@ func TestFilterComparesWholeValues(t *testing.T) {
 		{"/type!=paid", `{"type":"new"}`, true},
 		{"/type!=paid", `{}`, true},
 		{`/user=idp\|7\,8,x`, `{"user":"idp|7,8"}`, true},
+		{"/to=mail", `{"to":["sms","mail"]}`, true},
+		{"/to=mail", `{"to":["sms"]}`, false},
+		{"/to!=mail", `{"to":["sms","mail"]}`, true},
+		{"/to!=mail", `{"to":["mail"]}`, false},
+		{"/to=mail", `{"to":{"mail":true}}`, true},
+		{"/to=mail", `{"to":"sms","to":"mail"}`, true},
+		{"/version=2", `{"version":2.0}`, true},
 		{"bytes:0-2=v1", "v2...", false},
 	} {
 		if passes, _ := rulesOf("t filter=" + tc.filter).For("t").Filter.Passes(tc.body); passes != tc.passes {

@@ -112,19 +112,21 @@ type Filter struct {
 // IsZero reports whether f is no filter.
 func (f Filter) IsZero() bool { return f.field.IsZero() }
 
-// Passes reports whether a channel delivers a body, and whether the body has the field. One without it passes, so that a misspelt field or
-// a new format of the bodies loses nothing.
-func (f Filter) Passes(body string) (passes, hasField bool) {
-	value, found := f.field.Of(body)
-	if !found {
+// Passes reports whether a channel delivers a body, and whether its field could be compared. If not it passes, so that a misspelt field or
+// a new format of the bodies loses nothing. A list passes if one of its elements does.
+func (f Filter) Passes(body string) (passes, compared bool) {
+	wanted := field.Listed
+	if f.excludes {
+		wanted = field.Unlisted
+	}
+	found := f.field.Compare(body, f.values)
+	switch {
+	case found&wanted != 0:
+		return true, true
+	case found&field.Incomparable != 0 || f.field.Ambiguous(body):
 		return true, false
 	}
-	for listed := range strings.SplitSeq(f.values, "\n") {
-		if value == listed {
-			return !f.excludes, true
-		}
-	}
-	return f.excludes, true
+	return false, true
 }
 
 // In a filter's values, the signs of other languages need a backslash. Such a filter would otherwise match nothing, and drop every message.
