@@ -72,6 +72,8 @@ func (k Kind) Need(topic, channel string) access.Need {
 		return access.Need{Rights: k.rights()}
 	case about == ofTopic:
 		channel = ""
+	case about == ofChannel:
+		channel = cmp.Or(channel, "*") // a form asks for its name
 	}
 	return access.Need{Rights: k.rights(), Topic: topic, Channel: channel, SomeTopic: topic == ""}
 }

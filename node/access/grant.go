@@ -17,6 +17,9 @@ type Grant struct {
 
 var grantRights = map[string]Rights{"view": View, "publish": View | Publish, "consume": View | Consume, "manage": AllRights}
 
+// channelRights are those that mean something on a channel.
+const channelRights = View | Consume | Pause | Requeue | Move | Manage
+
 // ParseGrant reads a grant of the kind view, publish, consume or manage. The pattern of the last two may be TOPIC:CHANNEL.
 func ParseGrant(kind, pattern string) (Grant, error) {
 	topic, channel, ofChannel := strings.Cut(pattern, ":")
@@ -29,6 +32,9 @@ func ParseGrant(kind, pattern string) (Grant, error) {
 	case !policy.ValidPart(topic) || ofChannel && !policy.ValidPart(channel):
 		return Grant{}, fmt.Errorf("the pattern of %s must be a name, in which * stands for any characters", kind)
 	}
+	if ofChannel {
+		g.rights &= channelRights
+	}
 	return g, nil
 }
 
@@ -38,19 +44,24 @@ func (g Grant) String() string { return g.kind + "=" + strings.TrimSuffix(g.topi
 // allows matches a pattern in the need as if it were a name. Only a star of the grant matches its stars, so the grant then covers all
 // topics that the pattern does.
 func (g Grant) allows(n Need) bool {
-	switch {
-	case g.rights&n.Rights == 0:
-		return false
-	case n.SomeTopic:
-		return true
-	case !policy.Matches(g.topic, n.Topic):
+	if g.rights&n.Rights == 0 {
 		return false
 	}
-	return g.channel == "" || n.anyChannelWillDo() || policy.Matches(g.channel, n.Channel)
+	wholeTopics := g.channel == "" || n.anyChannelWillDo()
+	switch n.subject() {
+	case someTopic:
+		return true
+	case theMesh:
+		return policy.Matches(g.topic, "*") && wholeTopics
+	case aTopic:
+		return policy.Matches(g.topic, n.Topic) && wholeTopics
+	default:
+		return policy.Matches(g.topic, n.Topic) && (wholeTopics || policy.Matches(g.channel, n.Channel))
+	}
 }
 
 // anyChannelWillDo reports whether the right to one channel of the topic is enough. Every channel receives all messages of its topic, so
 // that holds for the topic's own messages and its history.
 func (n Need) anyChannelWillDo() bool {
-	return n.Rights == View || n.Rights == Consume && n.Channel == ""
+	return n.Rights == View || n.Rights == Consume && n.subject() != aChannel
 }

@@ -11,6 +11,7 @@
 package access
 
 import (
+	"cmp"
 	"errors"
 	"math/bits"
 	"slices"
@@ -96,15 +97,37 @@ type Need struct {
 	SomeTopic bool
 }
 
+// subject is the kind of thing that a need is about. Grants decide by it, because a star would also match a name that is left out.
+type subject int
+
+const (
+	theMesh subject = iota
+	someTopic
+	aTopic
+	aChannel
+)
+
+func (n Need) subject() subject {
+	switch {
+	case n.SomeTopic:
+		return someTopic
+	case n.Topic == "":
+		return theMesh
+	case n.Channel == "":
+		return aTopic
+	}
+	return aChannel
+}
+
 // String returns the need in words: "the right to consume on orders:billing".
 func (n Need) String() string {
 	on := n.Topic
-	switch {
-	case n.SomeTopic:
+	switch n.subject() {
+	case someTopic:
 		on = "any topic"
-	case n.Topic == "":
+	case theMesh:
 		on = "the whole mesh"
-	case n.Channel != "":
+	case aChannel:
 		on += ":" + n.Channel
 	}
 	const longest = 2*64 + 1 // a request may name anything, and refusals are logged
@@ -136,7 +159,9 @@ func toPattern(r Rights, pattern string) Need {
 func ToSendBack(topic string, rules policy.Rules) (needs []Need) {
 	for _, r := range rules {
 		if r.Policy[policy.DeadLetter] == topic {
-			needs = append(needs, toPattern(Requeue, r.Pattern))
+			need := toPattern(Requeue, r.Pattern)
+			need.Channel = cmp.Or(need.Channel, "*") // letters return to channels, not to their topic
+			needs = append(needs, need)
 		}
 	}
 	if needs == nil {
