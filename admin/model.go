@@ -124,7 +124,7 @@ type ChannelRow struct {
 	Keys   *api.Keys `json:"keys"`   // null unless its policy names a key
 
 	Throttled  string `json:"throttled"`  // the limit that holds waiting messages back on some node, such as max-rate=50/s; empty if none does
-	Unfiltered int64  `json:"unfiltered"` // messages that passed the filter because their bodies lack its field, since the start
+	Unfiltered int64  `json:"unfiltered"` // messages that passed the filter because their field is missing or cannot be compared, since the start
 
 	sharedLimit bool // several nodes have shares of the limit in Throttled
 	rdyUnknown  bool // some node does not report its consumers' RDY counts

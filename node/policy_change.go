@@ -78,7 +78,7 @@ func (n *Node) judgePolicy(ctx context.Context, c policy.Change, preview bool) (
 	if c, err = n.withHome(ctx, c, preview); err != nil {
 		return report, err
 	}
-	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Change{Verb: policy.Merge}.Apply(before), After: c.Apply(before)}
+	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Change{Verb: policy.Merge}.Apply(before), After: rules.Apply(c), Ends: rules.Ends(c)}
 	if report.Notes, err = rules.Judge(c); err != nil {
 		return report, err
 	}

@@ -89,7 +89,7 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 		"overflowed (max-depth with drop-oldest, or an ephemeral channel), discarded (max-attempts), dead-lettered, filtered, or emptied by a user. Absent while 0.",
 		c.Lost, of...)
 	if c.Unfiltered > 0 {
-		counter(s, "channel_unfiltered_messages_total", "Messages that passed the filter because their bodies lack its field. Absent while 0.", c.Unfiltered, of...)
+		counter(s, "channel_unfiltered_messages_total", "Messages that passed the filter because their field is missing or cannot be compared. Absent while 0.", c.Unfiltered, of...)
 	}
 	if c.Throttled != "" {
 		gauge(s, "channel_throttled", "1 while this node's share of max-rate or max-in-flight holds waiting messages back. Absent otherwise.", 1, with("limit", c.Throttled)...)

@@ -32,8 +32,8 @@ usage: nsqmesh policy                 all policies
         show what would happen without this setting, and change nothing
 
     nsqmesh policy set 'orders*' max-depth=100000
-        replace the policy; durability, replicas, retain and retain-bytes stay
-        unless they are named
+        replace the policy; the settings that keep messages safe, in order or
+        free of duplicates stay unless they are named
 
     nsqmesh policy change 'orders*:mail' max-rate=50/s filter=/type=paid
         only for the channel mail of these topics
@@ -42,7 +42,8 @@ usage: nsqmesh policy                 all policies
         most general first; for each setting, the most specific policy wins
 
 A change that removes stored messages or makes topics less safe says how many
-messages it concerns. At a terminal it asks first.
+messages it concerns. It also warns if it ends order or de-duplication, and set
+names the settings that it removes. At a terminal it asks first.
 
 settings:
     replicas=3                 messages survive the loss of a machine
@@ -50,6 +51,10 @@ settings:
     retain=24h                 keep finished messages for nsqmesh replay
     retain-bytes=50GB          size limit for retained messages on each node
     new-channel-from=start     where new channels begin in retained messages
+    key=/customer/id           deliver the messages of each key in order
+    dedupe=/event_id           store a repeated publish once
+    dedupe-window=5m           how long dedupe remembers an id
+    home=auto                  the node that stores all publishes
     max-depth=100000           limit for waiting messages in a channel
     when-full=refuse           refuse the publish, or drop-oldest
     max-defer=10m              longest delay of a publish or a requeue
@@ -64,6 +69,7 @@ settings that TOPIC:CHANNEL may have too:
     retry-delay=1s..10m        wait after a failure, twice as long each time
     max-rate=50/s              limit for deliveries of a channel, on all nodes
     max-in-flight=20           limit for its messages in flight, on all nodes
+    key-in-flight=8            limit for those of one key; 1 keeps the order
     filter=/type=paid,refunded deliver these and drop the others; != leaves out
 
 Values may be typed as 7d, 1h 30m, 50 GB, 1.5GiB, 100k or off, in any case. The
@@ -152,11 +158,11 @@ func forEarlierRelease(ctx context.Context, c *cluster.Cluster, change policy.Ch
 	}
 	rules := policy.NewRules(answer.Rules)
 	before := rules.Of(change.Pattern)
-	whole := policy.Change{Verb: policy.Replace, Pattern: change.Pattern, Set: change.Apply(before)}
+	whole := policy.Change{Verb: policy.Replace, Pattern: change.Pattern, Set: rules.Apply(change)}
 	if len(whole.Set) == 0 {
 		whole.Verb = policy.Delete
 	}
-	report := api.PolicyChange{Pattern: change.Pattern, Before: before, After: whole.Set}
+	report := api.PolicyChange{Pattern: change.Pattern, Before: before, After: whole.Set, Ends: rules.Ends(change)}
 	if rules.For(change.Pattern).MayLoseUnder(rules.With(change.Pattern, whole.Set).For(change.Pattern)) {
 		report.Uncounted = []string{"nodes of an earlier release"}
 	}

@@ -48,6 +48,7 @@ type PolicyChange struct {
 	Losses    []PolicyLoss      `json:"losses,omitempty"`
 	Uncounted []string          `json:"uncounted,omitempty"` // nodes that did not answer, so that their messages are not in Losses
 	Notes     []string          `json:"notes,omitempty"`     // other things that a user may not expect
+	Ends      []string          `json:"ends,omitempty"`      // promises to clients that end, such as the order by key
 }
 
 // PolicyLoss is one way in which a change of a policy removes stored messages or makes them less safe.
@@ -67,7 +68,7 @@ func (c PolicyChange) Warnings() (all []string) {
 	if len(c.Uncounted) > 0 {
 		all = append(all, "messages on "+strings.Join(c.Uncounted, ", ")+" could not be counted")
 	}
-	return all
+	return append(all, c.Ends...)
 }
 
 // Refusal is the answer with status 401 or 403 to a request that lacks a right.

@@ -24,13 +24,10 @@ type Change struct {
 type Verb string
 
 const (
-	Replace Verb = "set"    // removes them, except those that keep messages safe
+	Replace Verb = "set"    // removes them, except those that clients rely on (promise.go)
 	Merge   Verb = "change" // leaves them
 	Delete  Verb = "delete" // removes them all
 )
-
-// kept lists the settings that only go when a user names them, because messages depend on them.
-var kept = []string{durability, replicas, retain, retainBytes}
 
 // only returns the settings with these names.
 func (p Policy) only(names []string) Policy {
@@ -109,7 +106,7 @@ func (c Change) Check() error {
 	return nil
 }
 
-// Apply returns the policy after the change, which is empty if none is left.
+// Apply returns the policy after the change, which is empty if none is left. Rules.Apply also looks at the other policies.
 func (c Change) Apply(before Policy) Policy {
 	after := Policy{}
 	switch c.Verb {
@@ -129,8 +126,12 @@ func (c Change) Apply(before Policy) Policy {
 
 // MayLoseUnder reports whether a change from l to next can remove stored messages or make new ones less safe.
 func (l Limits) MayLoseUnder(next Limits) bool {
-	return next.Safety() < l.Safety() || l.RetainsMoreThan(next) || next.ExpiresSoonerThan(l) || next.TrimsMoreThan(l) ||
-		next.GivesUpSoonerThan(l) || next.FiltersOtherThan(l)
+	return next.Safety() < l.Safety() || l.RetainsMoreThan(next) || next.dropsMoreThan(l)
+}
+
+// dropsMoreThan reports whether l may drop unfinished messages that o does not.
+func (l Limits) dropsMoreThan(o Limits) bool {
+	return l.ExpiresSoonerThan(o) || l.TrimsMoreThan(o) || l.GivesUpSoonerThan(o) || l.FiltersOtherThan(o)
 }
 
 // lower reports whether the limit a is lower than b. 0 is no limit.
@@ -177,7 +178,7 @@ func (r Rules) With(pattern string, p Policy) Rules {
 // Judge returns an error if a change cannot work together with the rules. Otherwise it returns notes on what a user may not expect. Faults
 // that the rules have already do not count, so that they can be mended one at a time.
 func (r Rules) Judge(c Change) (notes []string, err error) {
-	own := c.Apply(r.Of(c.Pattern))
+	own := r.Apply(c)
 	after := r.With(c.Pattern, own)
 	refuse := func(format string, args ...any) ([]string, error) {
 		return nil, fmt.Errorf("%w: %s: %s", ErrInvalid, c.Pattern, fmt.Sprintf(format, args...))
@@ -203,13 +204,16 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	if l := after.For(topics); l.NoRelay && (own[HomeSetting] != "" && own[HomeSetting] != NoHome || !l.Home.IsZero() && c.Set["relay"] != "") {
 		return refuse("relay=false cannot go with key, dedupe or home: only consumers on one node would get messages")
 	}
-	return append(after.notes(c, own), homeNotes(r.For(topics), after.For(topics))...), nil
+	return slices.Concat(after.notes(c, own), after.letterNotes(c), homeNotes(r.For(topics), after.For(topics))), nil
 }
 
 // notes returns what a user should know about a change that has led to r, and to the policy own.
 func (r Rules) notes(c Change, own Policy) (all []string) {
-	if stay := own.only(kept); c.Verb == Replace {
-		maps.DeleteFunc(stay, func(name, _ string) bool { return c.Set[name] != "" })
+	if stay := maps.Clone(own); c.Verb == Replace {
+		maps.DeleteFunc(stay, func(name, _ string) bool {
+			_, named := c.Set[name]
+			return named
+		})
 		if len(stay) > 0 {
 			all = append(all, fmt.Sprintf("kept %v; nsqmesh policy unset removes such settings", stay))
 		}
@@ -222,7 +226,7 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		{l.DeadLetter != "" && l.MaxAttempts == 0, DeadLetter, maxAttempts},
 		{l.Key.IsZero(), keyInFlight, Key},
 		{l.Dedupe.IsZero(), dedupeWindow, Dedupe},
-		{l.DropOldest && l.MaxDepth == 0, "when-full", "max-depth"},
+		{l.DropOldest && l.MaxDepth == 0, whenFull, maxDepth},
 		{l.NewChannelFrom != "" && l.NewChannelFrom != "end" && !l.Retains(), "new-channel-from", "retain or retain-bytes"},
 	} {
 		if idle.is && own[idle.setting] != "" {

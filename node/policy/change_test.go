@@ -84,6 +84,8 @@ func TestChangeIsJudgedWithTheOtherPolicies(t *testing.T) {
 		"a chain":                    {[]string{"a max-attempts=1 dead-letter-topic=b"}, "b max-attempts=1 dead-letter-topic=c", "", ""},
 		"its own dead letters":       {nil, "a max-attempts=1 dead-letter-topic=a", "its own dead-letter topic", ""},
 		"a pattern that matches it":  {nil, "a* max-attempts=1 dead-letter-topic=a_dead", "", ""},
+		"with a limit":               {nil, "a* message-ttl=1h max-attempts=1 dead-letter-topic=a_dead", "", "message-ttl of a* drops no dead letters"},
+		"a limit of the letters":     {[]string{"d* message-ttl=1h"}, "a max-attempts=1 dead-letter-topic=dead", "", "of d* drops dead letters in dead"},
 		"a durable ephemeral topic":  {nil, "*#ephemeral retain=1h", "ephemeral", ""},
 		"a setting that lacks one":   {nil, "a when-full=drop-oldest", "", "when-full has no effect on topics without max-depth"},
 		"which another policy has":   {[]string{"* max-depth=5"}, "a when-full=drop-oldest", "", ""},

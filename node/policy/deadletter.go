@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -43,7 +44,7 @@ func (r Rules) sourcesOf(topic string) (all []string) {
 			}
 		}
 		for _, other := range r {
-			if name, ok := commonName(topics, other.Pattern); ok && (len(other.Policy.only(kept)) > 0 || other.Policy.needsHome()) {
+			if name, ok := commonName(topics, other.Pattern); ok && (len(other.Policy.only(safetySettings)) > 0 || other.Policy.needsHome()) {
 				add(name)
 			}
 			if name := other.Policy[DeadLetter]; name != "" && name != topic && Matches(topics, name) {
@@ -53,6 +54,60 @@ func (r Rules) sourcesOf(topic string) (all []string) {
 	}
 	slices.Sort(all)
 	return slices.Compact(all)
+}
+
+// Dead letters wait until somebody has looked at them. A pattern such as orders* matches orders_dead only by accident, so its limits drop
+// nothing there.
+
+// dropping returns the limits that drop messages, each with the settings that it consists of.
+func (f inForce) dropping() (all [][]Effective) {
+	l, none := f.limits(), Limits{}
+	if l.ExpiresSoonerThan(none) {
+		all = append(all, []Effective{f[messageTTL]})
+	}
+	if l.FiltersOtherThan(none) {
+		all = append(all, []Effective{f[filter]})
+	}
+	if l.GivesUpSoonerThan(none) {
+		all = append(all, []Effective{f[maxAttempts]})
+	}
+	if l.TrimsMoreThan(none) {
+		all = append(all, []Effective{f[maxDepth], f[whenFull]})
+	}
+	return all
+}
+
+// isForSources reports whether all settings of a limit come from patterns that also cover a source of a topic's dead letters.
+func (r Rules) isForSources(topic string, limit []Effective) bool {
+	for _, e := range limit {
+		limited, _ := SplitPattern(e.Pattern)
+		isCovered := func(sends Rule) bool {
+			sources, _ := SplitPattern(sends.Pattern)
+			return sends.Policy[DeadLetter] == topic && Matches(limited, sources)
+		}
+		if topic == "" || limited == topic || !slices.ContainsFunc(r, isCovered) {
+			return false
+		}
+	}
+	return true
+}
+
+// letterNotes says what the limits of patterns do in the dead-letter topics, as far as the change that has led to r concerns them.
+func (r Rules) letterNotes(c Change) (all []string) {
+	_, channels := SplitPattern(c.Pattern)
+	isChanged := func(e Effective) bool { return e.Pattern == c.Pattern && c.Set[e.Setting] != "" }
+	for _, topic := range r.DeadLetterTopics() {
+		for _, limit := range r.matching(topic, channels).dropping() {
+			switch e := limit[0]; {
+			case c.Set[DeadLetter] != topic && !slices.ContainsFunc(limit, isChanged):
+			case r.isForSources(topic, limit):
+				all = append(all, fmt.Sprintf("%s of %s drops no dead letters; to limit those, set it for %s", e.Setting, e.Pattern, topic))
+			default:
+				all = append(all, fmt.Sprintf("%s of %s drops dead letters in %s", e.Setting, e.Pattern, topic))
+			}
+		}
+	}
+	return all
 }
 
 // targetsOf returns the topics to which any channel of a topic may send dead letters. The topic and the attempts can come from two rules,

@@ -120,7 +120,7 @@ func (c Change) WithHome(home string) Change {
 	}
 	if c.Set = set; home != "" {
 		c.Set[HomeSetting] = home
-	} else if c.Verb == Merge {
+	} else {
 		c.Unset = append(slices.Clone(c.Unset), HomeSetting)
 	}
 	return c

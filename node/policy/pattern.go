@@ -87,6 +87,18 @@ func Matches(pattern, name string) bool {
 	}
 }
 
+// commonPattern is commonName for whole patterns.
+func commonPattern(a, b string) (string, bool) {
+	aTopic, aChannel := SplitPattern(a)
+	bTopic, bChannel := SplitPattern(b)
+	topic, overlaps := commonName(aTopic, bTopic)
+	if !overlaps || aChannel == "" && bChannel == "" {
+		return topic, overlaps
+	}
+	channel, overlaps := commonName(cmp.Or(aChannel, "*"), cmp.Or(bChannel, "*"))
+	return topic + ":" + channel, overlaps
+}
+
 // commonName returns a name that matches two patterns and as few others as possible, if there is one. Its free parts are stars, which
 // only a star matches.
 func commonName(a, b string) (string, bool) {

@@ -84,7 +84,7 @@ func TestMostSpecificPolicyWins(t *testing.T) {
 	eu, us, dead := orders, orders, base
 	eu.MaxDepth = 4
 	us.NoAutoCreate, us.MaxAttempts = false, 0
-	dead.MaxAttempts, dead.DeadLetter = 0, ""
+	dead.MaxAttempts, dead.DeadLetter, dead.MessageTTL = 0, "", 0
 	for topic, want := range map[string]Limits{"other": base, "orders.x": orders, "orders.eu": eu, "orders.us": us, "dead": dead} {
 		if got := rules.For(topic); got != want {
 			t.Errorf("%s has %+v, want %+v", topic, got, want)
@@ -142,7 +142,7 @@ func TestEffectiveNamesTheSourceOfEachSetting(t *testing.T) {
 			{"max-attempts", "5", "orders.*", Mesh}, {"dead-letter-topic", "orders.dead", "orders.*", Mesh},
 			{"message-ttl", "2h", "orders.eu", Mesh}, {"max-depth", "100", "*", File},
 		},
-		"orders.dead": {{"message-ttl", "1h", "orders.*", File}, {"max-depth", "100", "*", File}}, // its own dead-letter topic
+		"orders.dead": {{"max-depth", "100", "*", File}}, // its own dead-letter topic
 		"else":        {{"max-attempts", "9", "*", File}, {"max-depth", "100", "*", File}},
 	} {
 		t.Run(topic, func(t *testing.T) {

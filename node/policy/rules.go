@@ -93,9 +93,22 @@ func (r Rules) inForce(topic, channel string) inForce {
 	return found
 }
 
-// own returns the settings of the rules that apply to a topic or channel. For each setting, the most specific rule wins. A topic is never
-// its own dead-letter topic, because its messages would then be delivered forever.
+// own returns the settings of a topic or channel, without those that it inherits as a dead-letter topic.
 func (r Rules) own(topic, channel string) inForce {
+	found := r.matching(topic, channel)
+	for _, limit := range found.dropping() {
+		if r.isForSources(topic, limit) {
+			for _, e := range limit {
+				delete(found, e.Setting)
+			}
+		}
+	}
+	return found
+}
+
+// matching returns the settings of the rules that apply to a topic or channel. For each setting, the most specific rule wins. A topic is never
+// its own dead-letter topic, because its messages would then be delivered forever.
+func (r Rules) matching(topic, channel string) inForce {
 	found := inForce{}
 	for _, rule := range r {
 		if !Applies(rule.Pattern, topic, channel) {
@@ -116,7 +129,7 @@ func (r Rules) own(topic, channel string) inForce {
 
 func (f inForce) limits() (l Limits) {
 	for _, e := range f {
-		_ = l.set(e.Setting, e.Value) // own has validated it
+		_ = l.set(e.Setting, e.Value) // matching has validated it
 	}
 	l.RetainFromFile = f[retain].Source == File || f[retainBytes].Source == File
 	l.complete()

@@ -145,6 +145,9 @@ func (s Setting) Choices() []string {
 const (
 	maxAttempts = "max-attempts"
 	DeadLetter  = "dead-letter-topic"
+	messageTTL  = "message-ttl"
+	maxDepth    = "max-depth"
+	whenFull    = "when-full"
 	retryDelay  = "retry-delay"
 	MaxRate     = "max-rate"
 	MaxInFlight = "max-in-flight"
@@ -164,7 +167,7 @@ var settings = []Setting{
 	{maxAttempts, forChannels, "number", "deliveries of a message on a channel; after the last one it is moved to the dead-letter topic, or dropped",
 		number(math.MaxUint16, func(l *Limits, n int64) { l.MaxAttempts = uint16(n) })},
 	{DeadLetter, forChannels, "topic", "topic for messages that were delivered max-attempts times", setDeadLetter},
-	{"message-ttl", forChannels, "duration", "age at which a message is dropped instead of delivered",
+	{messageTTL, forChannels, "duration", "age at which a message is dropped instead of delivered",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.MessageTTL = d }))},
 	{retryDelay, forChannels | recent, "duration or range, such as 1s..10m", "wait after a requeue or timeout; in a range it doubles with each attempt",
 		orNoLimit(setRetryDelay)},
@@ -173,9 +176,9 @@ var settings = []Setting{
 		number(math.MaxInt32, func(l *Limits, n int64) { l.MaxInFlight = int(n) })},
 	{filter, forChannels | recent, "FIELD=VALUES, such as /type=paid,refunded", "messages that a channel delivers, or with != leaves out; the others are dropped",
 		orNoLimit(setFilter)},
-	{"max-depth", 0, "number", "messages that may wait in one channel, or in a topic without channels",
+	{maxDepth, 0, "number", "messages that may wait in one channel, or in a topic without channels",
 		number(math.MaxInt64, func(l *Limits, n int64) { l.MaxDepth = n })},
-	{"when-full", 0, "refuse or drop-oldest", "what a publish to a full queue does",
+	{whenFull, 0, "refuse or drop-oldest", "what a publish to a full queue does",
 		choice(func(l *Limits, i int) { l.DropOldest = i == 1 }, "refuse", "drop-oldest")},
 	{"idle-delete", 0, "duration", "time without consumers and publishes after which a node deletes an empty topic",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.IdleDelete = d }))},

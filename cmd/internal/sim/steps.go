@@ -258,7 +258,7 @@ func (w *world) setPolicy(s Step) {
 	for _, one := range policy.Settings() {
 		if value, ok := settings[one.Name]; ok {
 			body[one.Name] = value
-		} else if action == "change" {
+		} else {
 			body[one.Name] = nil
 		}
 	}
@@ -274,7 +274,11 @@ func (w *world) setPolicy(s Step) {
 
 func (w *world) setChannelPolicy(s Step) {
 	settings, channel := settingsOf(s), s.text("channel", "billing")
-	body, _ := json.Marshal(settings) // strings cannot fail
+	change := policy.Change{Set: policy.Policy(settings)}
+	for _, one := range policy.Settings() { // a node may keep those that are left out
+		change.Unset = append(change.Unset, one.Name)
+	}
+	body := change.Body()
 	w.judged(func(m *model.Model) func(model.Outcome) {
 		return m.SetChannelPolicy(s.node(), s.topic(), channel, settings)
 	},

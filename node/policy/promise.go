@@ -1,0 +1,119 @@
+package policy
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// Programs rely on what a policy promises: that messages are safe, in order, stored once and not dropped. So none of that ends because a
+// user has left a setting out, and a change that ends it by name says so first.
+
+var (
+	safetySettings = []string{durability, replicas, retain, retainBytes}
+
+	// kept lists the settings that only go when a user names them.
+	kept = append([]string{Key, keyInFlight, Dedupe, dedupeWindow, HomeSetting}, safetySettings...)
+)
+
+// Apply returns the policy of a pattern after a change. Beyond Change.Apply it keeps each omitted setting without which messages would be
+// dropped, such as a dead-letter topic, or an exception from a more general policy.
+func (r Rules) Apply(c Change) Policy {
+	before := r.Of(c.Pattern)
+	after := c.Apply(before)
+	omitted := c.omitted(before, after)
+	maps.Copy(after, omitted)
+	for size := -1; size != len(after); { // one setting may be needed only for another
+		size = len(after)
+		for _, name := range slices.Sorted(maps.Keys(omitted)) {
+			without := maps.Clone(after)
+			delete(without, name)
+			if !r.With(c.Pattern, without).dropMoreThan(r.With(c.Pattern, after), c.Pattern) {
+				after = without
+				delete(omitted, name)
+			}
+		}
+	}
+	return after
+}
+
+// omitted returns the settings that a change has removed without naming them.
+func (c Change) omitted(before, after Policy) Policy {
+	gone := Policy{}
+	for name, value := range before {
+		if _, stays := after[name]; c.Verb == Replace && !stays && !slices.Contains(c.Unset, name) {
+			gone[name] = value
+		}
+	}
+	return gone
+}
+
+// dropMoreThan reports whether r drops messages that other rules keep, which differ in the policy for one pattern.
+func (r Rules) dropMoreThan(other Rules, pattern string) bool {
+	reached := other.reachOf(pattern)
+	if letters := other.Of(pattern)[DeadLetter]; letters != "" {
+		reached = append(reached, other.reachOf(letters)...)
+	}
+	return slices.ContainsFunc(reached, func(name string) bool {
+		return r.own(SplitPattern(name)).limits().dropsMoreThan(other.own(SplitPattern(name)).limits())
+	})
+}
+
+// reachOf returns a pattern, and a name for each part of it to which another rule applies too.
+func (r Rules) reachOf(pattern string) []string {
+	all := []string{pattern}
+	for _, other := range r {
+		if name, overlaps := commonPattern(pattern, other.Pattern); overlaps && !slices.Contains(all, name) {
+			all = append(all, name)
+		}
+	}
+	return all
+}
+
+// Ends returns a sentence for each promise to clients that a change ends, whether or not messages are stored now.
+func (r Rules) Ends(c Change) (all []string) {
+	own := r.Apply(c)
+	if gone := c.omitted(r.Of(c.Pattern), own); len(gone) > 0 {
+		all = append(all, fmt.Sprintf("%s: set also removes %v; nsqmesh policy change leaves the other settings", c.Pattern, gone))
+	}
+	after, said := r.With(c.Pattern, own), map[string]bool{"": true}
+	for _, name := range r.reachOf(c.Pattern) {
+		now, next := r.ForPattern(name), after.ForPattern(name)
+		for _, end := range []string{endOfOrder(now, next), endOfDedupe(now, next)} {
+			if !said[end] {
+				said[end] = true
+				all = append(all, name+": "+end)
+			}
+		}
+	}
+	return all
+}
+
+func endOfOrder(now, next Limits) string {
+	switch {
+	case now.Key.IsZero():
+	case now.Places() > 1 && next.Key != now.Key:
+		return fmt.Sprintf("the limit for each key %v ends", now.Key)
+	case now.Places() > 1:
+	case next.Key != now.Key || next.Places() > 1:
+		return fmt.Sprintf("the order by key %v ends", now.Key)
+	case next.Home != now.Home:
+		return "the home changes, so new messages may overtake the stored ones of their key"
+	}
+	return ""
+}
+
+func endOfDedupe(now, next Limits) string {
+	switch {
+	case now.Dedupe.IsZero():
+	case next.Dedupe != now.Dedupe:
+		return fmt.Sprintf("dedupe by %v ends, so a repeated publish may be stored twice", now.Dedupe)
+	case next.Home != now.Home:
+		return "the home changes, so dedupe may forget the ids that it has seen"
+	case next.DedupeWindow < now.DedupeWindow:
+		return "dedupe forgets the ids that are older than " + typed.FormatDuration(next.DedupeWindow)
+	}
+	return ""
+}
