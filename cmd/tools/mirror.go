@@ -45,6 +45,9 @@ The copy has the body of the message; its time, id and attempts are new. Copies
 may be duplicated and out of order. If a topic keeps its name,
 --nsqd-tcp-address reads only the messages of that node, not those that others
 would relay to it.
+
+A topic with dedupe leaves out the copies whose ids it has seen, unless they
+come from one of its mesh's dead-letter topics.
 `
 
 func Mirror() cli.Command {
@@ -71,6 +74,7 @@ type mirrorTool struct {
 	filter   jsonFilter
 	opts     *nsq.Config
 	token    cli.Token
+	mesh     *cluster.Cluster // of the destination; nil if only its TCP addresses are known
 }
 
 func (t *mirrorTool) check() error {
@@ -89,11 +93,15 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 	if err := t.check(); err != nil {
 		return err
 	}
-	out, err := newProducerPool(t.opts, "mirror")
-	if err != nil {
-		return err
+	out := map[string]*producerPool{}
+	for _, topic := range unique(t.source.topics) {
+		pool, err := newProducerPool(t.opts, "mirror")
+		if err != nil {
+			return err
+		}
+		defer pool.close()
+		pool.sourceTopic, out[topic] = topic, pool
 	}
-	defer out.close()
 	if err := t.source.open(ctx, std); err != nil {
 		return err
 	}
@@ -104,8 +112,16 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 	if err != nil {
 		return err
 	}
-	if err := t.rejectLoop(ctx, nodes); err != nil {
-		return err
+	if t.isSource(ctx, nodes) {
+		if err := t.rejectLoop(); err != nil {
+			return err
+		}
+		if len(t.source.lookupds) > 0 {
+			t.mesh = t.source.mesh
+		}
+	}
+	if t.mesh != nil {
+		defer t.watchDedupe(ctx)()
 	}
 	return t.delivery.run(ctx, std, t.source, min(mirrorHandlers, t.source.maxInFlight), func(topic string, m *nsq.Message) {
 		body, pass := t.filter.apply(m.Body)
@@ -114,7 +130,7 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 			return
 		}
 		t.delivery.deliver(m, body, func(node string, body []byte) error {
-			err := out.publish(node, t.destinationOf(topic), 0, body)
+			err := out[topic].publish(node, t.destinationOf(topic), 0, body)
 			if messageRejected(err) {
 				return rejected{err}
 			}
@@ -143,6 +159,7 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string,
 		return t.nsqds, nil
 	}
 	c.Lookupds = c.ExtendedLookupds(ctx)
+	t.mesh = c
 	find := func() ([]string, error) {
 		nodes, err := publisherAddresses(ctx, c, t.destinationOf(t.source.topics[0]))
 		if err == nil {
@@ -165,21 +182,41 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string,
 	return find()
 }
 
-// rejectLoop returns an error if a topic would be copied into itself endlessly.
-func (t *mirrorTool) rejectLoop(ctx context.Context, destinations []string) error {
+// watchDedupe warns of the destination topics that leave out duplicates. The function that it returns says how many they have left out.
+func (t *mirrorTool) watchDedupe(ctx context.Context) (report func()) {
+	counters := map[string]func() int64{}
+	for _, topic := range t.source.topics {
+		if to := t.destinationOf(topic); counters[to] == nil && hasDedupe(ctx, t.mesh, to) {
+			t.source.console.Say("%s has dedupe: a message with an id that it has seen is finished without a copy, unless it is a dead letter", to)
+			counters[to] = watchDuplicates(ctx, t.mesh, to)
+		}
+	}
+	return func() {
+		for topic, count := range counters {
+			if n := count(); n > 0 {
+				t.source.console.Say("%s left out %s meanwhile", topic, cli.Plural(n, "duplicate"))
+			}
+		}
+	}
+}
+
+// isSource reports whether one of the destinations is known to be a node of the source.
+func (t *mirrorTool) isSource(ctx context.Context, destinations []string) bool {
 	nodes := slices.Clone(t.source.cluster.Nodes)
 	if len(nodes) == 0 {
 		found, err := t.source.mesh.Nodes(ctx)
 		if err != nil {
-			return nil // the source is not up yet, so the check is impossible
+			return false // the source is not up yet, so the check is impossible
 		}
 		for _, p := range found {
 			nodes = append(nodes, p.TCP())
 		}
 	}
-	if !slices.ContainsFunc(destinations, func(n string) bool { return slices.Contains(nodes, n) }) {
-		return nil
-	}
+	return slices.ContainsFunc(destinations, func(n string) bool { return slices.Contains(nodes, n) })
+}
+
+// rejectLoop returns an error if, within one mesh, a topic would be copied into itself endlessly.
+func (t *mirrorTool) rejectLoop() error {
 	for _, topic := range t.source.topics {
 		if to := t.destinationOf(topic); slices.Contains(t.source.topics, to) {
 			return cli.WrongUsage("topic %s would be copied into itself: give another --destination-topic", to)

@@ -35,7 +35,8 @@ func producerOptions() *nsq.Config {
 
 // producerPool publishes to nodes, over a connection to each.
 type producerPool struct {
-	opts *nsq.Config
+	opts        *nsq.Config
+	sourceTopic string // of all messages, if they come from one
 
 	mu          sync.Mutex
 	producers   map[string]*client.Producer
@@ -63,6 +64,7 @@ func (o *producerPool) producer(node string) (*client.Producer, error) {
 	}
 	p.SetLogger(nil, nsq.LogLevelError) // callers report errors
 	p.SetTimeout(producerTimeout)
+	p.SetSourceTopic(o.sourceTopic)
 	o.producers[node] = p
 	return p, nil
 }

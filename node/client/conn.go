@@ -41,8 +41,9 @@ type identity struct {
 	MsgTimeout int64 `json:"msg_timeout"` // in ms; 0 if the server does not say
 }
 
-// dial connects to a node and agrees with it on encryption, compression and everything else in config, within timeout. open may be nil.
-func dial(ctx context.Context, open Dialer, address string, config *nsq.Config, timeout time.Duration) (*conn, error) {
+// dial connects to a node and agrees with it on encryption, compression and everything else in config, within timeout. open may be nil,
+// and sourceTopic empty.
+func dial(ctx context.Context, open Dialer, address, sourceTopic string, config *nsq.Config, timeout time.Duration) (*conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errAnswerTimeout)
 	defer cancel()
 	s, err := openSocket(ctx, open, address, config)
@@ -51,7 +52,7 @@ func dial(ctx context.Context, open Dialer, address string, config *nsq.Config, 
 	}
 	c := &conn{socket: s, in: s, out: s}
 	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
-	err = c.handshake(address, config)
+	err = c.handshake(address, sourceTopic, config)
 	if !stop() {
 		return nil, fmt.Errorf("handshake with %s: %w", address, context.Cause(ctx))
 	}
@@ -62,8 +63,8 @@ func dial(ctx context.Context, open Dialer, address string, config *nsq.Config, 
 	return c, nil
 }
 
-func (c *conn) handshake(address string, config *nsq.Config) error {
-	if err := c.identify(config); err != nil {
+func (c *conn) handshake(address, sourceTopic string, config *nsq.Config) error {
+	if err := c.identify(sourceTopic, config); err != nil {
 		return nsq.ErrIdentify{Reason: err.Error()}
 	}
 	if err := c.upgrade(address, config); err != nil {
@@ -82,14 +83,18 @@ func (c *conn) handshake(address string, config *nsq.Config) error {
 	return nil
 }
 
-func (c *conn) identify(config *nsq.Config) error {
-	command, err := nsq.Identify(map[string]any{
+func (c *conn) identify(sourceTopic string, config *nsq.Config) error {
+	fields := map[string]any{
 		"client_id": config.ClientID, "hostname": config.Hostname, "user_agent": config.UserAgent, "feature_negotiation": true,
 		"tls_v1": config.TlsV1, "deflate": config.Deflate, "deflate_level": config.DeflateLevel, "snappy": config.Snappy,
 		"heartbeat_interval": milliseconds(config.HeartbeatInterval), "sample_rate": config.SampleRate,
 		"output_buffer_size": config.OutputBufferSize, "output_buffer_timeout": milliseconds(config.OutputBufferTimeout),
 		"msg_timeout": milliseconds(config.MsgTimeout),
-	})
+	}
+	if sourceTopic != "" {
+		fields["source_topic"] = sourceTopic
+	}
+	command, err := nsq.Identify(fields)
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ func (c *Consumer) subscribe(l *link) (*subscription, error) {
 	c.mu.Lock()
 	dialer := c.dialer
 	c.mu.Unlock()
-	conn, err := dial(l.ctx, dialer, l.address, &c.config, c.config.DialTimeout+min(handshakeTimeout, c.config.ReadTimeout))
+	conn, err := dial(l.ctx, dialer, l.address, "", &c.config, c.config.DialTimeout+min(handshakeTimeout, c.config.ReadTimeout))
 	if err != nil {
 		return nil, err
 	}

@@ -79,7 +79,10 @@ func (n *node) find(began int64) (*pipe, *attempt, error) {
 func (n *node) connect(a *attempt, dialer Dialer, timeout time.Duration) {
 	defer close(a.done)
 	p := n.producer
-	c, err := dial(p.life, dialer, n.address, &p.config, timeout)
+	p.mu.Lock()
+	sourceTopic := p.sourceTopic
+	p.mu.Unlock()
+	c, err := dial(p.life, dialer, n.address, sourceTopic, &p.config, timeout)
 	if err != nil && !p.isStopped() {
 		n.noteTimeout(err)
 		n.markFailed(err)

@@ -49,6 +49,7 @@ type producer struct {
 	mu           sync.Mutex
 	timeout      time.Duration
 	dialer       Dialer
+	sourceTopic  string
 	roundRobin   bool
 	zone, region string
 	fixed        bool // nodes were named, and are never removed
@@ -122,6 +123,14 @@ func (p *Producer) SetTimeout(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.timeout = d
+}
+
+// SetSourceTopic tells nodes that the producer publishes messages which it has taken from a topic. If that is a dead-letter topic, dedupe
+// does not take them for duplicates of their originals. Call it before the first publish.
+func (p *Producer) SetSourceTopic(topic string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sourceTopic = topic
 }
 
 // UseAllNodes makes every publish go to another node in turn, instead of all to one as long as that works.

@@ -110,7 +110,7 @@ func TestASlowReaderOfAnswersFailsNothing(t *testing.T) {
 func TestDataThatCameInTimeIsNoTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startFakeMesh(t, 1)
-		c, err := dial(t.Context(), m.dial, "a:4150", nsq.NewConfig(), time.Second)
+		c, err := dial(t.Context(), m.dial, "a:4150", "", nsq.NewConfig(), time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/klauspost/compress/flate"
 	"github.com/klauspost/compress/s2"
 
+	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -33,6 +34,7 @@ type identity struct {
 	Snappy              bool   `json:"snappy"`
 	TopologyRegion      string `json:"topology_region"`
 	TopologyZone        string `json:"topology_zone"`
+	SourceTopic         string `json:"source_topic"` // a stock nsqd ignores it
 }
 
 // agreement holds the settings that server and client have agreed on.
@@ -41,6 +43,7 @@ type agreement struct {
 	outputBufferTimeout time.Duration
 	outputBufferSize    int64
 	terms               queue.Terms // of SUB
+	sourceTopic         string      // from which the client has the messages that it publishes
 }
 
 const (
@@ -112,6 +115,9 @@ func (c *conn) readBody(verb string) ([]byte, error) {
 
 // apply checks and adopts the settings that a client asks for. The order decides which of several mistakes is reported.
 func (a *agreement) apply(id *identity, o *Options) error {
+	if names.ValidTopic(id.SourceTopic) {
+		a.sourceTopic = id.SourceTopic
+	}
 	switch n := id.HeartbeatInterval; {
 	case n == 0:
 	case n == -1:

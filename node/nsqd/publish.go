@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -156,7 +157,7 @@ func (c *conn) put() error {
 			w.messages[i].Body = all.String()[start:]
 		}
 	}
-	done, err := len(w.ends), c.server.broker.Publish(c.to.topic, w.messages)
+	done, err := len(w.ends), c.store(c.to.topic, w.messages)
 	if err != nil {
 		done, err = c.putAgain(err)
 	}
@@ -176,6 +177,16 @@ func (c *conn) put() error {
 	return nil
 }
 
+// store publishes a batch. Dead letters have the ids of their originals, and the client finishes them after the OK, so dedupe must not
+// leave them out.
+func (c *conn) store(t *queue.Topic, batch []message.Message) error {
+	source := c.agreed.sourceTopic
+	if source != "" && t.Dedupes() && slices.Contains(c.server.broker.Policies().DeadLetterTopics(), source) {
+		return t.Republish(batch)
+	}
+	return c.server.broker.Publish(t, batch)
+}
+
 // putAgain retries a batch that the topic refused, and returns how many commands succeeded. If the topic has been deleted since the last
 // publish, the new one of that name gets the messages. If a policy refused them, nothing was stored: then the commands are put one by one,
 // up to the one that is refused.
@@ -190,7 +201,7 @@ func (c *conn) putAgain(refusal error) (done int, err error) {
 			return 0, refusal
 		}
 		to.topic = topic
-		if refusal = c.server.broker.Publish(topic, w.messages); refusal == nil {
+		if refusal = c.store(topic, w.messages); refusal == nil {
 			return len(w.ends), nil
 		}
 	}
@@ -199,7 +210,7 @@ func (c *conn) putAgain(refusal error) (done int, err error) {
 	}
 	start := 0
 	for _, end := range w.ends {
-		if err := c.server.broker.Publish(to.topic, w.messages[start:end]); err != nil {
+		if err := c.store(to.topic, w.messages[start:end]); err != nil {
 			return done, err
 		}
 		start = end

@@ -43,6 +43,20 @@ func (b *Broker) Republish(a Again) error {
 	return nil
 }
 
+// Dedupes reports whether Put leaves out duplicates.
+func (t *Topic) Dedupes() bool {
+	p := t.Policy()
+	return p != nil && !p.Dedupe.IsZero()
+}
+
+// Republish stores a client's batch like moved messages, which dedupe does not leave out.
+func (t *Topic) Republish(batch []message.Message) error {
+	if t.route.Load().exiting {
+		return ErrExiting
+	}
+	return t.options.Republish(Again{Topic: t.name, Messages: batch})
+}
+
 // Number gives new messages their ids and their time of publishing, unless they have them.
 func (b *Broker) Number(batch []message.Message) {
 	if len(batch) == 0 || batch[0].ID != 0 {

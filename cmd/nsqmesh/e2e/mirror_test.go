@@ -61,6 +61,28 @@ func TestMirror(t *testing.T) {
 			t.Errorf("unexpected stdout: %s", p.out.String())
 		}
 	})
+	t.Run("dedupe leaves out copies, but no dead letters", func(t *testing.T) {
+		home := there[0]
+		setPolicy(t, there, "once", `{"dedupe":"body","max-attempts":1,"dead-letter-topic":"letters"}`)
+		post(t, home.nsqd("/mpub?topic=once"), "a\nb")
+		mirror := func(topic, to string) string {
+			post(t, here.nsqd("/mpub?topic="+topic), "a\nb")
+			p := start(t, "--topic="+topic, "--destination-topic=once", to)
+			waitFor(t, "all to be handled", func() bool {
+				return here.topic(topic).Depth == 0 && here.topic(topic).channel("m").Clients == 1 && left(topic) == 0
+			})
+			p.interrupt()
+			return p.err.String()
+		}
+		for _, n := range there {
+			mirror("letters", "--destination-nsqd-tcp-address="+n.addr.TCP)
+			waitFor(t, "its end", func() bool { return here.topic("letters").channel("m").Clients == 0 })
+		}
+		wantWords(t, mirror("copies", "--destination-lookupd-http-address="+home.addr.LookupHTTP), "once has dedupe", "left out 2 duplicates")
+		if n := home.topic("once").Depth; n != 6 {
+			t.Errorf("got %d messages, want 2 and 4 letters", n)
+		}
+	})
 	t.Run("into itself is refused", func(t *testing.T) {
 		for _, to := range []string{"--destination-nsqd-tcp-address=" + here.addr.TCP, "--destination-lookupd-http-address=" + here.addr.LookupHTTP} {
 			if status, _, errOut := runTool(t, here, "", "mirror", "--topic=copied", to); status != cli.ExitUsage ||
