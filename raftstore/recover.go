@@ -92,7 +92,7 @@ func RecoverMember(dir, server string) error {
 	if _, err := os.Stat(dir); err != nil {
 		return fmt.Errorf("%w: %w", ErrNothingToRecover, err)
 	}
-	log, err := wal.Open(dir, wal.Options{Member: true, Log: discard})
+	log, err := wal.Open(dir, wal.Options{Member: true, Salvage: true, Log: discard})
 	if err != nil {
 		return err
 	}
@@ -109,6 +109,15 @@ func resetMembers(log *wal.Store, server string) error {
 	}
 	term, err := log.GetUint64([]byte("CurrentTerm"))
 	if err != nil {
+		return err
+	}
+	// The log may have forgotten its term, which is at least that of its end.
+	lastTerm, _ := log.TermOf(last)
+	for _, snap := range log.Snapshots() {
+		lastTerm = max(lastTerm, snap.Term)
+	}
+	term = max(term, lastTerm)
+	if err := log.SetUint64([]byte("CurrentTerm"), term); err != nil {
 		return err
 	}
 	// Raft uses the last configuration in its log, and commits all entries before it.

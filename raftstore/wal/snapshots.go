@@ -53,11 +53,36 @@ func newestFirst(a, b Snapshot) int {
 	return cmp.Or(cmp.Compare(b.Index, a.Index), cmp.Compare(b.stamp, a.stamp))
 }
 
+// snapshotNamed returns what its id says about a snapshot.
+func (s *Store) snapshotNamed(id string) (snap Snapshot, ok bool) {
+	snap.ID, snap.File = id, s.inner("snapshots", id, contentName)
+	_, err := fmt.Sscanf(id, "%d-%d-%d", &snap.Term, &snap.Index, &snap.stamp)
+	return snap, err == nil && path.Ext(id) != ".tmp"
+}
+
+// expectSnapshot lists a snapshot as damaged if it was complete once, and neither it nor a later one is there.
+func (s *Store) expectSnapshot(id string) {
+	snap, ok := s.snapshotNamed(id)
+	if !ok || len(s.snapshots) > 0 && newestFirst(s.snapshots[0], snap) <= 0 {
+		return
+	}
+	snap.damaged = true
+	s.snapshots, s.lastStamp = slices.Insert(s.snapshots, 0, snap), max(s.lastStamp, snap.stamp)
+	s.reportDamage("a snapshot is missing", "snapshot", id)
+}
+
+// noteSnapshot writes the state again, with the id of the newest snapshot. If that fails, its next write does it.
+func (s *Store) noteSnapshot() {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	_ = s.commit(s.segments, s.stable)
+}
+
 func (s *Store) listSnapshots() error {
 	dirs, err := s.o.Disk.List(s.path(s.inner("snapshots")))
 	for _, d := range dirs {
-		named := Snapshot{SnapshotMeta: raft.SnapshotMeta{ID: d.Name}, File: s.inner("snapshots", d.Name, contentName)}
-		if _, err := fmt.Sscanf(d.Name, "%d-%d-%d", &named.Term, &named.Index, &named.stamp); err != nil || path.Ext(d.Name) == ".tmp" {
+		named, ok := s.snapshotNamed(d.Name)
+		if !ok {
 			continue
 		}
 		s.lastStamp = max(s.lastStamp, named.stamp)
@@ -255,9 +280,18 @@ func (w *sink) Close() error {
 		return errors.Join(fmt.Errorf("write a snapshot: %w", err), w.Cancel())
 	}
 	snap.CRC = w.sum.Sum(nil)
+	if err := s.describe(snap); err != nil {
+		return err
+	}
+	s.noteSnapshot()
+	return nil
+}
+
+// describe writes the description of a snapshot, and lists it.
+func (s *Store) describe(snap Snapshot) error {
 	snap.Check = snap.checksum()
 	text, _ := json.Marshal(snap) // cannot fail
-	err = s.replaceFile(path.Join(path.Dir(snap.File), descriptionName), text)
+	err := s.replaceFile(path.Join(path.Dir(snap.File), descriptionName), text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -24,8 +25,9 @@ const (
 	slotHead  = 16 // length, checksum, version
 )
 
-// stateFile has two slots that are written in turn, so the older one is intact whatever a crash does to the newer. A slot has its content
-// twice, so that one wrong bit does not bring back an older vote. The file never grows, so a full disk cannot prevent a write.
+// stateFile has two slots. A version is written and synced to one and then to the other, and counts only after both. So one slot is intact
+// whatever a crash does, and a lost slot brings back neither an older vote nor a shorter log. A slot has its content twice. The file never
+// grows, so a full disk cannot prevent a write.
 type stateFile struct {
 	file    files.Handle
 	version uint64
@@ -37,6 +39,10 @@ type savedState struct {
 	Format   int
 	Segments []segment
 	Stable   map[string][]byte
+	Snapshot string `json:",omitempty"` // id of the newest one, so that its loss is noticed
+	Mirrored bool   `json:",omitempty"` // false if a release up to 0.3.0 wrote it, to one slot only
+
+	other otherSlot
 }
 
 // openState reads the file, or creates it if the log is new.
@@ -48,30 +54,55 @@ func (s *Store) openState() (saved savedState, err error) {
 		}
 		flags = os.O_RDWR | os.O_CREATE
 	}
-	var data []byte
+	var copies stateCopies
 	if s.state.file, err = s.o.Disk.Open(s.path(s.inner("log", stateName)), flags); err == nil {
-		data, err = s.state.read()
+		copies, err = s.state.read()
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return saved, err
 	}
-	if data == nil {
+	newest := copies.newest()
+	if newest.data == nil {
 		return saved, s.createState(dir)
 	}
-	if saved, err = decodeState(data); err != nil || s.o.ReadOnly {
+	s.state.version = newest.version
+	if saved, err = decodeState(newest.data); err != nil {
 		return saved, err
 	}
-	if err := s.state.writeSlot(s.state.version, data); err != nil { // readable data may not be on disk yet
+	if !saved.Mirrored {
+		saved.other = copies.otherSlot(newest)
+	}
+	if saved.Format == format && saved.other != slotLost && copies.hasDamage(newest, saved.Mirrored) {
+		s.reportDamage("a part of the state of the log is damaged, using its copy", "file", stateName)
+	}
+	if s.o.ReadOnly {
+		return saved, nil
+	}
+	_ = s.state.file.Reserve(0, 2*slotSize)                              // it may have been cut
+	err = s.state.writeSlot(newest.version, newest.version, newest.data) // readable data may not be on disk yet
+	if err == nil && saved.Mirrored && !copies.allAre(newest) {
+		err = s.state.writeSlot(newest.version+1, newest.version, newest.data)
+	}
+	if err != nil {
 		return saved, err
 	}
 	return saved, s.o.Disk.SyncDir(dir)
 }
 
+var errStateLost = fmt.Errorf("%w: file %s cannot be read: restore it from a copy of the directory", ErrDamaged, stateName)
+
+// needsVote reports whether the log must stay closed if it may have forgotten a term or a vote.
+func (s *Store) needsVote() bool { return s.o.Member && !s.o.ReadOnly && !s.o.Salvage }
+
 // createState prepares the file of a new log.
 func (s *Store) createState(dir string) error {
 	all, err := s.o.Disk.List(dir)
-	if slices.ContainsFunc(all, func(e files.Entry) bool { return isLogFile(e.Name) }) {
-		return fmt.Errorf("%w: file %s cannot be read, and there are log files: restore it from a copy of the directory", ErrDamaged, stateName)
+	hasEntries := slices.ContainsFunc(all, func(e files.Entry) bool { return isLogFile(e.Name) })
+	if hasEntries || len(s.snapshots) > 0 && s.needsVote() {
+		return errStateLost
+	}
+	if err == nil && len(s.snapshots) > 0 {
+		s.reportDamage("the log is missing, going on from the last snapshot")
 	}
 	if err != nil || s.o.ReadOnly {
 		return err
@@ -93,19 +124,69 @@ func decodeState(data []byte) (saved savedState, err error) {
 	return saved, nil
 }
 
-// read returns the newest intact content, or nil.
-func (f *stateFile) read() (data []byte, err error) {
+// read returns the copies. A file that is too short reads as if it ended with zeros.
+func (f *stateFile) read() (all stateCopies, err error) {
 	b := make([]byte, 2*slotSize)
 	if _, err := f.file.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
+		return all, err
 	}
-	for ; len(b) > 0; b = b[copySize:] {
-		n, version := int64(binary.LittleEndian.Uint32(b)), binary.LittleEndian.Uint64(b[8:])
-		if version > f.version && slotHead+n <= int64(len(b)) && crc32.Checksum(b[8:slotHead+n], castagnoli) == binary.LittleEndian.Uint32(b[4:]) {
-			f.version, data = version, b[slotHead:slotHead+n]
+	for i := range all {
+		all[i] = decodeCopy(b[i*copySize:])
+	}
+	return all, nil
+}
+
+// stateCopy is half of a slot.
+type stateCopy struct {
+	version uint64 // that its head names
+	data    []byte // nil unless it is intact
+	sector  []byte // its first
+}
+
+func decodeCopy(b []byte) stateCopy {
+	c := stateCopy{version: binary.LittleEndian.Uint64(b[8:]), sector: b[:sectorSize]}
+	end := slotHead + int64(binary.LittleEndian.Uint32(b))
+	if end <= int64(len(b)) && crc32.Checksum(b[8:end], castagnoli) == binary.LittleEndian.Uint32(b[4:]) {
+		c.data = b[slotHead:end]
+	}
+	return c
+}
+
+// stateCopies holds the copies in the order of the file.
+type stateCopies [4]stateCopy
+
+// newest returns the newest intact copy, or one without data.
+func (all *stateCopies) newest() (newest stateCopy) {
+	for _, c := range all {
+		if c.data != nil && c.version > newest.version {
+			newest = c
 		}
 	}
-	return data, nil
+	return newest
+}
+
+func (all *stateCopies) allAre(want stateCopy) bool {
+	return !slices.ContainsFunc(all[:], func(c stateCopy) bool { return c.data == nil || c.version != want.version })
+}
+
+// hasDamage reports whether a copy is broken in a way that no torn write explains. That leaves each sector as some recent version had it.
+func (all *stateCopies) hasDamage(newest stateCopy, mirrored bool) bool {
+	behind := uint64(2)
+	if mirrored {
+		behind = 1
+	}
+	n := min(sectorSize, slotHead+len(newest.data))
+	return slices.ContainsFunc(all[:], func(c stateCopy) bool {
+		switch {
+		case c.data != nil:
+			return false
+		case c.version == newest.version && bytes.Equal(c.sector[:slotHead], newest.sector[:slotHead]):
+			return !bytes.Equal(c.sector[:n], newest.sector[:n])
+		case c.version == newest.version && n < sectorSize:
+			return bytes.Equal(c.sector[slotHead:n], newest.data) // only its head differs
+		}
+		return c.version > newest.version+1 || c.version+behind < newest.version
+	})
 }
 
 // write stores the next version.
@@ -117,14 +198,18 @@ func (f *stateFile) write(saved savedState) error {
 	if slotHead+len(data) > copySize {
 		return fmt.Errorf("the log has %d segments, more than its list of them can hold", len(saved.Segments))
 	}
-	err = f.writeSlot(f.version+1, data)
-	if f.inDoubt = err != nil; err == nil {
-		f.version++
+	next := f.version + 1
+	err = f.writeSlot(next, next, data)
+	if err == nil {
+		f.version = next // so that the next write begins with the second slot, which may be torn
+		err = f.writeSlot(next+1, next, data)
 	}
+	f.inDoubt = err != nil
 	return err
 }
 
-func (f *stateFile) writeSlot(version uint64, data []byte) error {
+// writeSlot writes to the first slot if turn is even, and otherwise to the second.
+func (f *stateFile) writeSlot(turn, version uint64, data []byte) error {
 	b := make([]byte, slotHead, slotHead+len(data))
 	binary.LittleEndian.PutUint32(b, uint32(len(data)))
 	binary.LittleEndian.PutUint64(b[8:], version)
@@ -134,7 +219,7 @@ func (f *stateFile) writeSlot(version uint64, data []byte) error {
 		if int(offset)+len(b) > slotSize { // a long list of format 1
 			continue
 		}
-		if _, err := f.file.WriteAt(b, int64(version%2)*slotSize+offset); err != nil {
+		if _, err := f.file.WriteAt(b, int64(turn%2)*slotSize+offset); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@
 //	segment.go    how they are read, and how damage is told from a write that a crash has torn
 //	gap.go        how damaged ones are replaced by those of another member
 //	state.go      the list of segments, the term and the vote
+//	unlisted.go   how a segment is found if damage has taken it off the list of an earlier release
 //	snapshots.go  snapshots
 //	data.go       data files, and the removal of files
 //	legacy.go     the log files of format 1, which are read where they lie
@@ -57,6 +58,7 @@ type Options struct {
 	Member   bool // of a raft group, whose log and snapshots are one directory further down
 	Lazy     bool // a write returns when the operating system has it, and reaches the disk within a second
 	ReadOnly bool // leaves all files as they are
+	Salvage  bool // opens the log of a member that may have forgotten its vote
 	FileSize int  // 0 is 64 MB
 
 	Damaged func() // called for each damaged part of the log, and for each damaged snapshot; must not block
@@ -69,11 +71,12 @@ type Store struct {
 	dir string
 	o   Options
 
-	writing sleep.Mutex // held while the log or its state changes; above mu; guards what follows
-	state   stateFile
-	tail    *tail // nil until a file is needed
-	resting bool  // a timer will call rest
-	closed  bool
+	writing  sleep.Mutex // held while the log or its state changes; above mu; guards what follows
+	state    stateFile
+	tail     *tail // nil until a file is needed
+	resting  bool  // a timer will call rest
+	closed   bool
+	voteTerm []byte // of a vote whose candidate comes next
 
 	mu        sync.RWMutex // guards what follows. Segments and stable values change with both locks
 	segments  []segment    // the oldest first, without gaps
@@ -98,17 +101,27 @@ func Open(dir string, o Options) (*Store, error) {
 }
 
 func (s *Store) open() error {
+	if err := s.listSnapshots(); err != nil {
+		return err
+	}
 	saved, err := s.openState()
 	if err != nil {
 		return err
 	}
-	if err := s.listSnapshots(); err != nil {
+	s.expectSnapshot(saved.Snapshot)
+	s.stable, s.segments = saved.Stable, saved.Segments
+	lost, err := s.findLostSegment(saved)
+	if err != nil {
 		return err
 	}
-	s.stable, s.segments = saved.Stable, saved.Segments
 	var unsynced int64
 	for i := range s.segments {
 		if unsynced, err = s.scan(&s.segments[i]); err != nil {
+			return err
+		}
+	}
+	if lost != nil {
+		if unsynced, err = s.addLostSegment(lost); err != nil {
 			return err
 		}
 	}
@@ -146,7 +159,11 @@ func (s *Store) commit(segments []segment, stable map[string][]byte) error {
 	if err := s.tail.sync(); err != nil { // the list names only entries that are on disk
 		return err
 	}
-	if err := s.state.write(savedState{Format: format, Segments: segments, Stable: stable}); err != nil {
+	saved := savedState{Format: format, Segments: segments, Stable: stable, Mirrored: true}
+	if all := s.Snapshots(); len(all) > 0 {
+		saved.Snapshot = all[0].ID
+	}
+	if err := s.state.write(saved); err != nil {
 		return fmt.Errorf("write the state of the log: %w", err)
 	}
 	s.mu.Lock()
@@ -384,11 +401,23 @@ func (s *Store) stableWith(key string, value []byte) map[string][]byte {
 	return stable
 }
 
-// Set implements raft.StableStore.
+// Raft stores a vote as these two values, one right after the other.
+const voteTermKey, voteCandidateKey = "LastVoteTerm", "LastVoteCand"
+
+// Set implements raft.StableStore. It stores both values of a vote in one step, which shortens an election, and leaves no vote for the
+// candidate of an earlier term after a crash.
 func (s *Store) Set(key, value []byte) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	return s.commit(s.segments, s.stableWith(string(key), value))
+	stable := s.stableWith(string(key), value)
+	switch string(key) {
+	case voteTermKey:
+		s.voteTerm = value
+		return nil
+	case voteCandidateKey:
+		stable[voteTermKey] = s.voteTerm
+	}
+	return s.commit(s.segments, stable)
 }
 
 // Get implements raft.StableStore.

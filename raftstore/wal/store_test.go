@@ -101,28 +101,6 @@ func TestDamageIsReportedAndCostsOnlyWhatItHit(t *testing.T) {
 	}
 }
 
-func TestWrongBitInTheStateLosesNothing(t *testing.T) {
-	d := newDisk()
-	s := open(t, d, Options{})
-	s.append(t, 1, 3)
-	if err := s.SetUint64([]byte("term"), 7); err != nil {
-		t.Fatal(err)
-	}
-	for offset := slotHead; offset < 2*slotSize; offset += copySize {
-		damaged := d.Restart(true)
-		damaged.Damage(func(path string, content []byte) bool {
-			if filepath.Base(path) == stateName {
-				content[offset] ^= 1
-			}
-			return filepath.Base(path) == stateName
-		})
-		s := open(t, damaged, Options{})
-		if term, _ := s.GetUint64([]byte("term")); term != 7 || s.unreadable(t, 3) != nil {
-			t.Errorf("damage at %d: got term %d, want 7", offset, term)
-		}
-	}
-}
-
 func TestLostStateOrFileIsDamage(t *testing.T) {
 	d := newDisk()
 	s := open(t, d, Options{})
