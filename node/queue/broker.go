@@ -16,7 +16,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
@@ -201,7 +200,7 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 		return t, err
 	}
 	t.Enforce() // Broker.Enforce misses a topic while it is being opened
-	if b.options.Channels != nil && !seeded.Sometimes(seeded.ForgetChannels, 1) {
+	if b.options.Channels != nil {
 		for _, channel := range b.options.Channels(name) {
 			if names.ValidChannel(channel) && !names.Ephemeral(channel) {
 				_, _ = t.findOrAdd(channel, 0) // fails only when the topic is being deleted

@@ -360,9 +360,6 @@ func (c *Channel) Pause(on bool) {
 // hold adds or removes a reason to deliver nothing, and reports whether that changed anything.
 func (c *Channel) hold(why holds, on bool) bool {
 	c.mu.Lock()
-	if why == paused && seeded.Sometimes(seeded.IgnorePause, 1) || why == joining && seeded.Sometimes(seeded.DeliverAtStart, 1) {
-		on = false
-	}
 	before := c.held
 	c.held.set(why, on)
 	changed := c.held != before

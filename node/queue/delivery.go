@@ -21,7 +21,9 @@ func (c *Channel) filterOut(m *message.Message) bool {
 	if !hasField && m.Attempts == 0 {
 		c.counts.unfiltered++
 	}
-	passes = passes && (hasField || !seeded.Sometimes(seeded.FilterFieldless, 1))
+	if seeded.Sometimes(seeded.FilterFieldless, 1) && !hasField {
+		passes = false
+	}
 	if !passes {
 		c.counts.lost.Filtered++
 		c.deeds.Report(invariants.Filtered, m.Body)

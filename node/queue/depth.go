@@ -116,10 +116,11 @@ func (q *waitingQueue) dropLoaded(n int) int64 {
 		return int64(len(oldest))
 	}
 	n = min(n, q.memory.count)
-	if len(q.stores) > 1 || invariants.Listening() {
-		oldest := q.memory.peek(n, math.MaxInt)
-		q.reportAll(invariants.Trimmed, oldest)
-		q.tellAll(oldest, Finished)
+	if invariants.Listening() {
+		q.reportAll(invariants.Trimmed, q.memory.peek(n, math.MaxInt))
+	}
+	if len(q.stores) > 1 {
+		q.tellAll(q.memory.peek(n, math.MaxInt), Finished)
 	}
 	q.memory.drop(n)
 	return int64(n)

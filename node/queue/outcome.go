@@ -20,7 +20,10 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	if c.answerSource(m, outcome, delay) {
 		return false
 	}
-	if outcome == Finished || outcome == TimedOut && seeded.Sometimes(seeded.DropTimedOut, 1) {
+	if seeded.Sometimes(seeded.DropTimedOut, 1) && outcome == TimedOut {
+		outcome = Finished
+	}
+	if outcome == Finished {
 		c.tell(m, Finished)
 		return false
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // The node that has a message counts its delivery against max-rate and max-in-flight, wherever the consumer is. So nodes need not talk
@@ -95,7 +94,7 @@ func (t *throttle) spend(n int) {
 
 // allowance returns how many of its own messages the channel may deliver now. c.mu is held.
 func (c *Channel) allowance() int {
-	if c.throttle == nil || seeded.Sometimes(seeded.IgnoreLimits, 1) {
+	if c.throttle == nil {
 		return math.MaxInt
 	}
 	return c.throttledAllowance()

@@ -213,7 +213,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	} else {
 		failed = t.enqueue(batch)
 	}
-	if failed != nil && !seeded.Sometimes(seeded.IgnoreFailedWrite, 1) {
+	if failed != nil {
 		return failed
 	}
 	t.messages.Add(uint64(len(batch)))
@@ -357,9 +357,6 @@ func (t *Topic) Channels() []*Channel { return slices.Clone(t.route.Load().chann
 
 // DeleteChannel removes a channel with its messages and files and closes its consumers. ErrChannelNotFound if there is none.
 func (t *Topic) DeleteChannel(name string) error {
-	if seeded.Sometimes(seeded.SkipDelete, 1) {
-		return nil
-	}
 	if c := t.FindChannel(name); c != nil {
 		return t.removeChannel(c)
 	}
@@ -543,7 +540,7 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 			}
 		}
 	}
-	if p.MaxDepth == 0 || p.DropOldest || seeded.Sometimes(seeded.IgnoreLimits, 1) {
+	if p.MaxDepth == 0 || p.DropOldest {
 		return nil
 	}
 	return t.checkDepth(r, int64(len(batch)))
