@@ -46,9 +46,6 @@ func (OS) Open(path string, flags int) (Handle, error) {
 	if err != nil {
 		return nil, err
 	}
-	if flags == os.O_RDONLY {
-		return handle{f, f}, nil
-	}
 	return handle{Through(path, f), f}, nil
 }
 

@@ -1,5 +1,9 @@
 package model
 
+import (
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
+
 // Saved says where a backup has a message.
 type Saved struct {
 	Topic, Channel string // without a channel, any of the topic can get it
@@ -19,6 +23,7 @@ func (m *Model) Backup() func(saved map[string][]Saved) {
 	}
 	return func(saved map[string][]Saved) {
 		m.advance()
+		invariants.Sometimes("check: a backup is complete")
 		for body, places := range saved {
 			if !m.Published(body) {
 				m.Broken("invented", "a backup has %.20q in %v, which nobody published", body, places)
@@ -26,7 +31,8 @@ func (m *Model) Backup() func(saved map[string][]Saved) {
 		}
 		for msg, channels := range owed {
 			for _, channel := range channels {
-				if d := msg.debts[channel]; d != nil && d.must && msg.survives > Stop && !m.savedFor(msg, channel, saved[msg.body]) {
+				if d := msg.debts[channel]; d != nil && d.must && msg.survives > Stop && !m.savedFor(msg, channel, saved[msg.body]) &&
+					(len(m.operating) == 0 || m.outOfOperatorsReach(msg, d)) {
 					m.Broken("backup", "a backup lacks %s for channel %q, which node %d took at %v; it has it in %v", msg, channel, msg.node, msg.ended, saved[msg.body])
 				}
 			}

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // channelPolicy is what a policy for TOPIC:CHANNEL adds. The zero value is nothing.
@@ -27,7 +29,7 @@ func (m *Model) SetChannelPolicy(node int, topic, channel string, s Settings) fu
 	t := m.topic(topic)
 	c, end := m.begin(node)
 	t.channel(channel).policy = append(t.channel(channel).policy, version[channelPolicy]{c, p})
-	t.blur()
+	m.shake(t)
 	return end
 }
 
@@ -46,20 +48,6 @@ func (p channelPolicy) retryDelay(attempt int) time.Duration {
 func (p channelPolicy) leavesOut(msg *message) bool {
 	name, values, filters := strings.Cut(p.filter, "=")
 	return filters && msg.fields.Key != "" && slices.Contains(strings.Split(values, ","), msg.fields.Key) == strings.HasSuffix(name, "!")
-}
-
-// applyFilters excuses the messages that a channel may leave out.
-func (m *Model) applyFilters(t *topic) {
-	for name, c := range t.channels {
-		for _, p := range c.policy.possible(m) {
-			for i := 0; p.filter != "" && i < len(t.messages); i++ {
-				if msg := t.messages[i]; p.leavesOut(msg) {
-					msg.excuse(name)
-					msg.excuse(anyChannel)
-				}
-			}
-		}
-	}
 }
 
 // keyInFlight returns how many messages of a message's key a channel may have in flight, at most.
@@ -81,12 +69,16 @@ func (m *Model) checkChannelPolicy(c Consumer, msg *message) {
 	if !sure || !m.calm() || !m.steadyFor(2*m.timeout) {
 		return
 	}
+	if p.filter != "" {
+		invariants.Sometimes("check: filter")
+	}
 	if p.leavesOut(msg) {
 		m.Broken("filter", "%s/%s delivered %s, which filter=%s leaves out", c.Topic, c.Channel, msg, p.filter)
 	}
 	e := msg.topic.era()
 	beforeHome := e != nil && e.homed() && msg.era != e // other nodes deliver these with shares of their own
 	if p.maxRate > 0 && !beforeHome {
+		invariants.Sometimes("check: max-rate")
 		// Each node may send one at once, saves a tenth of a second, and deliveries may arrive together.
 		each := time.Duration(float64(time.Second) / p.maxRate)
 		ch.ratedUntil = max(ch.ratedUntil, m.now()) + each
@@ -97,6 +89,7 @@ func (m *Model) checkChannelPolicy(c Consumer, msg *message) {
 	if p.maxInFlight == 0 || msg.era == nil || msg.era != e {
 		return
 	}
+	invariants.Sometimes("check: max-in-flight")
 	held := slices.DeleteFunc(slices.Clone(msg.topic.messages), func(other *message) bool {
 		d := other.debts[c.Channel]
 		return d == nil || other.era != msg.era || other.movable || !m.holds(other, d, d.turn)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // A publisher that repeats a call sends the same id. The model wants a new name in the body each time, so that it can tell which of these
@@ -72,21 +74,30 @@ func (m *Model) excludes(a, b *message, until time.Duration) bool {
 func (m *Model) checkTwins(c Consumer, msg *message) {
 	msg.certain, msg.decidedBy = true, cmp.Or(msg.decidedBy, m.now())
 	for _, twin := range msg.twins() {
+		if m.excludes(msg, twin, m.now()) {
+			invariants.Sometimes("check: a repeat is stored once")
+		}
 		if twin.certain && m.excludes(msg, twin, max(msg.decidedBy, twin.decidedBy)) {
 			m.Broken("duplicate", "%s/%s delivered %s, although %s is stored and has the same id", c.Topic, c.Channel, msg, twin)
 		}
 	}
 }
 
-// Numbered says which message id a delivery has. A body that is de-duplicated is stored once, whatever nodes repeat among themselves.
+// Numbered says which message id a delivery has. Only a publish that a node has passed on can be stored twice, and not even that if its body
+// is de-duplicated.
 func (m *Model) Numbered(body, id string) {
 	msg := m.messages[body]
-	if msg == nil || msg.fields.ID == "" || msg.movable {
+	if msg == nil || msg.movable {
 		return
 	}
-	if msg.given = cmp.Or(msg.given, id); msg.given != id && m.excludes(msg, msg, cmp.Or(msg.decidedBy, m.now())) {
-		m.Broken("duplicate", "%s is stored twice, as %s and %s", msg, msg.given, id)
+	once := m.reports && !msg.roaming || msg.fields.ID != "" && m.excludes(msg, msg, cmp.Or(msg.decidedBy, m.now()))
+	if once && msg.given != "" {
+		invariants.Sometimes("check: a message keeps its id")
+		if msg.given != id {
+			m.Broken("duplicate", "%s has two ids, %s and %s", msg, msg.given, id)
+		}
 	}
+	msg.given = cmp.Or(msg.given, id)
 }
 
 // owedForTwins reports whether a channel owes a message that may have been left out: it got an OK, and no twin has paid or is excused.

@@ -1,9 +1,12 @@
 package model
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // transit is the longest time that a message or an answer takes between a queue and a consumer when there is no fault.
@@ -28,7 +31,7 @@ func (m *Model) Connect(c Consumer) (ended func()) {
 		ch.consumers, ch.served = slices.Delete(ch.consumers, i, i+1), m.now()
 		m.use(t, c.Channel)
 		for _, msg := range t.messages {
-			if d := msg.debts[c.Channel]; d != nil && (d.state != finished || m.now()-d.since < transit) {
+			if d := msg.debts[c.Channel]; d != nil && !m.unsent(msg, c.Channel) && (d.state != finished || m.now()-d.since < transit) {
 				d.exact = false // it, or its answer, may have been on the way
 			}
 		}
@@ -62,6 +65,7 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		m.Broken("invented", "%s/%s delivered %s, which is older than the channel", c.Topic, c.Channel, msg)
 	}
 	d := msg.debt(c.Channel)
+	m.countChecks(c, msg, d)
 	if promise, why := m.objection(c, msg, d, attempts); promise != "" {
 		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although %s", c.Topic, c.Channel, msg, c.Node, attempts, why)
 	}
@@ -74,10 +78,29 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 	}
 }
 
+// countChecks counts how sharply objection can judge a delivery.
+func (m *Model) countChecks(c Consumer, msg *message, d *debt) {
+	m.shares.Deliveries++
+	if d.exact || msg.sends[c.Channel] == 1 {
+		m.shares.Counted++
+	}
+	if d.exact {
+		m.shares.Timed++
+	}
+	if d.exact && d.deliveries > 0 {
+		invariants.Sometimes("check: the time and attempts of a redelivery")
+	}
+	if msg.delay > 0 && !msg.lost && !msg.movable {
+		invariants.Sometimes("check: a deferred message waits")
+	}
+}
+
 // objection returns the promise that a delivery breaks, if any, and how.
 func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (promise, why string) {
 	p, onePolicy := m.onlyPolicy(msg.topic)
 	switch {
+	case m.reports && (attempts < 1 || attempts > msg.sends[c.Channel]):
+		return "attempts", fmt.Sprintf("it was sent %d times", msg.sends[c.Channel])
 	case msg.movable:
 	case m.surelyDeleted(msg.deleted) || m.surelyDeleted(d.deleted):
 		return "deleted", "it was deleted"
@@ -113,12 +136,16 @@ func (m *Model) surelyDeleted(c *change) bool {
 // ahead returns a message that had to come before this one: a channel on one node is first in, first out, and what comes back goes to the
 // end. Only a sole consumer on that node can tell.
 func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
-	if msg.roaming || !slices.Equal(msg.topic.channel(c.Channel).consumers, []int{msg.node}) {
+	if msg.roaming || msg.began < m.troubled || !slices.Equal(msg.topic.channel(c.Channel).consumers, []int{msg.node}) {
 		return nil
+	}
+	if d.deliveries > 0 {
+		invariants.Sometimes("check: what comes back goes to the end")
 	}
 	for _, other := range msg.topic.messages {
 		o := other.debts[c.Channel]
-		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && other.node == msg.node && other.acknowledged && other.delay == 0 && other.ended < d.since {
+		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && other.node == msg.node && other.acknowledged &&
+			other.inLine() && other.began > m.troubled && other.ended < d.since {
 			return other
 		}
 	}
@@ -142,11 +169,17 @@ func (m *Model) Finished(c Consumer, body string) {
 	if d := m.held(c, body); d != nil {
 		m.answered(d, true)
 		d.turn.finisher, d.turn.ended = c, m.now()
+		msg.paid = msg.paid || d.must || msg.owes(anyChannel)
 		m.finish(d)
 		msg.excuse(anyChannel)
 	} else if msg != nil {
 		msg.letters++
+		msg.paid = true
 	}
+}
+
+func (msg *message) owes(channel string) bool {
+	return msg.debts[channel] != nil && msg.debts[channel].must
 }
 
 func (m *Model) finish(d *debt) {
@@ -215,6 +248,7 @@ func (m *Model) Touched(c Consumer, body string) {
 func (m *Model) seal() {
 	for ; len(m.finished) > 0 && m.now()-m.finished[0].since >= Settle; m.finished = m.finished[1:] {
 		if d := m.finished[0]; d.exact && d.state == finished {
+			invariants.Sometimes("check: a finished message never comes again")
 			d.barred = "it was finished long ago"
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // Fields are the parts of a body that policies name, as key=/key and dedupe=/id. A body may lack both, and need not be JSON.
@@ -154,6 +156,11 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		broken("key-in-flight", "a consumer has it and its timeout has not passed")
 	}
 	limit := m.keyInFlight(msg.topic.channel(c.Channel), msg)
+	invariants.Sometimes("check: key-in-flight")
+	if limit == 1 {
+		invariants.Sometimes("check: the order of a key")
+		m.shares.Ordered++
+	}
 	var others []*message // that are in flight
 	for _, other := range e.lanes[msg.key] {
 		o := other.debts[c.Channel]

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // body returns a new body with a key and an id.
@@ -138,9 +140,9 @@ func TestTheModelHoldsChannelsToTheirPolicies(t *testing.T) {
 			set(s, "filter", either(wrong, "/key!=a,b", "/key=a,b"))
 			s.Delivered(billing, s.send("b", "", OK), 1)
 		}},
-		{"a filter excuses only what it leaves out", "lost", nil, func(s *story, wrong bool) {
+		{"a filter excuses only what it leaves out", "dropped", nil, func(s *story, wrong bool) {
 			set(s, "filter", "/key=a")
-			s.send(either(wrong, "", "b"), "", OK)
+			s.report(invariants.Filtered, s.send(either(wrong, "", "b"), "", OK))
 			s.end()
 		}},
 		{"a retry waits", "early", nil, func(s *story, wrong bool) {

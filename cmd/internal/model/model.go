@@ -1,5 +1,5 @@
 // Package model says what nsqmesh promises, as a program to read beside docs/guarantees.md. It is told the calls that clients make, their
-// answers, and what happens to the machines, and it reports each promise that is broken. It knows nothing of the inside of a node.
+// answers, and what happens to the machines, and it reports each promise that is broken.
 //
 // An acknowledged message is a debt to each channel of its topic. A debt must be paid, by a delivery that a consumer finishes, unless
 // something excuses it: a crash that its durability does not cover, a delete, a limit. While nothing disturbs a debt it is exact: the model
@@ -7,23 +7,28 @@
 //
 //	model.go     machines, faults, and how long news takes
 //	names.go     topics and channels: create, delete, pause
-//	policy.go    policies, and what they excuse
+//	policy.go    policies of topics
 //	channels.go  policies of channels
 //	publish.go   what an answer to a publish means, and when it has to be OK
 //	deliver.go   when a message may be delivered
+//	reports.go   what nodes say that they send and drop, and whether they may
 //	keys.go      order by key, and the limit of each key
 //	dedupe.go    publishes that are repeated
 //	operate.go   empty, move, replay
 //	backup.go    what a backup has to hold
 //	observe.go   depth, history, and what is lost in the end
+//	shares.go    how much of a run was judged
 //
 // A Model has no goroutines and no lock.
 package model
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 const (
@@ -44,9 +49,12 @@ func (b Breach) String() string { return fmt.Sprintf("%s: %s (at %v)", b.Promise
 
 // Model is what can be known of a mesh from outside. Nodes have numbers.
 type Model struct {
-	now     func() time.Duration
-	timeout time.Duration // --msg-timeout
-	breach  *Breach
+	now      func() time.Duration
+	timeout  time.Duration // --msg-timeout
+	breach   *Breach
+	shares   Shares
+	reports  bool // see ExpectReports
+	noMemory bool // see NoMemoryQueues
 
 	up       map[int]bool // has all members
 	faults   map[string]bool
@@ -56,6 +64,10 @@ type Model struct {
 	troubled time.Duration         // when a node last came or went, or a fault began or ended; 0 is never
 	vouched  bool                  // the mesh said that it survives the loss of a node, and nothing has happened since
 	spared   bool                  // the last thing that happened is a loss that the mesh has to survive
+	well     bool                  // the mesh has said that it has recovered, and nothing has happened since
+	fewest   int                   // members that the mesh has had
+	starter  int                   // the node that started last
+	missed   []*change             // all running nodes had them at that start; nil if something has happened since
 	changes  []*change
 	stirred  bool // something other than a message may have happened since advance last ran
 
@@ -70,13 +82,16 @@ type Model struct {
 
 // New returns the model of an empty mesh whose nodes are up and know each other.
 func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model {
-	m := &Model{now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, ailments: map[int]int{},
+	m := &Model{fewest: len(nodes), now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, ailments: map[int]int{},
 		ailed: map[int]time.Duration{}, topics: map[string]*topic{}, messages: map[string]*message{}}
 	for _, node := range nodes {
 		m.up[node] = true
 	}
 	return m
 }
+
+// NoMemoryQueues says that all nodes have --mem-queue-size=0.
+func (m *Model) NoMemoryQueues() { m.noMemory = true }
 
 // Breach returns the first promise that was broken, or nil.
 func (m *Model) Breach() *Breach { return m.breach }
@@ -128,16 +143,38 @@ func (m *Model) Down(node int, blow Blow) {
 		t.forgetNewNames(node, m.now())
 		t.homeless = t.homeless || blow == Wipe
 		for _, msg := range t.messages {
-			if msg.mayBeOn(node) && (blow > msg.survives || blow == Wipe && !vouched) {
-				msg.lose(blow)
+			if msg.mayBeOn(node) {
+				m.strike(msg, blow, vouched)
 			}
 		}
 	}
 }
 
+// strike excuses a message if the table of guarantees lets a blow take it.
+func (m *Model) strike(msg *message, blow Blow, vouched bool) {
+	rested := msg.rested && !msg.movable && !msg.doubled
+	switch {
+	case blow <= msg.survives && (blow < Wipe || vouched):
+	case blow == PowerCut && msg.survives == Kill && rested:
+		invariants.Sometimes("check: durability=disk survives a power cut")
+	case blow == Kill && m.noMemory && rested && !msg.loose && msg.delay == 0 && !msg.offered(anyChannel):
+		invariants.Sometimes("check: a disk queue survives a kill")
+		msg.lost = true // its neighbours in the file may come again, and so may it
+		msg.blur()
+	default:
+		msg.lose(blow)
+	}
+}
+
 // Up says that a node has started, again or for the first time.
 func (m *Model) Up(node int) {
+	m.advance()
+	var missed []*change
+	if m.steadyFor(Settle) && slices.Contains(slices.Collect(maps.Values(m.up)), true) {
+		missed = slices.DeleteFunc(slices.Clone(m.changes), func(c *change) bool { return !m.everywhere(c) })
+	}
 	m.trouble()
+	m.starter, m.missed = node, missed
 	m.up[node], m.ailed[node] = true, m.now()
 }
 
@@ -145,6 +182,7 @@ func (m *Model) Up(node int) {
 func (m *Model) Gone(node int) {
 	m.trouble()
 	delete(m.up, node)
+	m.fewest = min(m.fewest, len(m.up))
 }
 
 // Fault says that a fault of the network or of a disk begins or ends. That excuses nothing either.
@@ -202,14 +240,32 @@ func (m *Model) ClockSet(node int) {
 // Vouch says that all nodes are ready and report no journal with a warning. Then any one of them may be lost.
 func (m *Model) Vouch() { m.vouched = true }
 
-// trouble records a disturbance: messages may be duplicated and reordered from now on.
+// Well says that all nodes are ready, and that each journal is whole and led by its owner. What is promised after Recovery holds from now on.
+func (m *Model) Well() { m.well = m.calm() }
+
+// recovered reports whether all nodes are up, and their journals have had their time.
+func (m *Model) recovered() bool { return m.calm() && (m.well || m.steadyFor(Recovery)) }
+
+// lazySync is the second in which durability=disk syncs a message, and time for the sync itself.
+const lazySync = 1500 * time.Millisecond
+
+// trouble records that a node comes or goes, or that a fault begins or ends.
 func (m *Model) trouble() {
 	m.advance()
-	m.troubled, m.vouched, m.spared = m.now(), false, false
 	for _, t := range m.topics {
-		t.blur()
+		for _, msg := range t.messages {
+			if msg.acknowledged && m.now()-msg.ended >= lazySync && m.steadyFor(m.now()-msg.began) && t.policy.age(m) > m.now()-msg.began {
+				msg.rested = true
+			}
+		}
+		m.disturb(t)
 	}
+	m.troubled, m.missed = m.now(), nil
+	m.vouched, m.spared, m.well = false, false, false
 }
+
+// within reports whether something has happened, at a time other than 0, less than d ago.
+func (m *Model) within(d, at time.Duration) bool { return at > 0 && m.now()-at < d }
 
 // steadyFor reports whether there is no fault, and no node has come or gone for that long.
 func (m *Model) steadyFor(d time.Duration) bool {
@@ -246,7 +302,6 @@ func (m *Model) passTime() {
 	}
 	for _, t := range m.topics {
 		m.applyPolicies(t)
-		m.applyFilters(t)
 		m.beginEra(t)
 	}
 	m.seal()
@@ -279,7 +334,8 @@ func (c *change) isKnownTo(node int) bool {
 func (m *Model) begin(node int) (*change, func(Outcome)) {
 	m.advance()
 	c := &change{at: m.now(), knownTo: map[int]time.Duration{}}
-	m.changes, m.vouched, m.spared = append(m.changes, c), false, false
+	m.changes = append(m.changes, c)
+	m.vouched, m.spared, m.well = false, false, false
 	return c, func(o Outcome) {
 		c.at, c.refused = m.now(), o == Refused
 		if o == OK {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // story tells a model about a mesh of three nodes, with the topic orders and its channel billing.
@@ -83,18 +85,20 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 		}},
 		{"a dead letter has to arrive", "lost", Settings{"max-attempts": "1", "dead-letter-topic": "dead"}, func(s *story, wrong bool) {
 			body := s.publish(0, OK)
-			s.Delivered(billing, body, 1)
-			if s.Requeued(billing, body, 0); !wrong {
+			s.deliver(body, 1)
+			s.Requeued(billing, body, 0)
+			s.report(invariants.Dead, body)
+			if !wrong {
 				s.Finished(Consumer{1, "dead", "billing"}, body)
 			}
 			s.end()
 		}},
-		{"drop-oldest drops only beyond the limit", "lost", Settings{"max-depth": "2", "when-full": "drop-oldest"}, func(s *story, wrong bool) {
-			s.publish(0, OK)
+		{"drop-oldest drops only beyond the limit", "dropped", Settings{"max-depth": "2", "when-full": "drop-oldest"}, func(s *story, wrong bool) {
+			oldest := s.publish(0, OK)
 			for range either(wrong, 1, 2) {
-				s.Finished(billing, s.publish(0, OK))
+				s.publish(0, OK)
 			}
-			s.end()
+			s.report(invariants.Trimmed, oldest)
 		}},
 		{"bodies are those that were published", "invented", nil, func(s *story, wrong bool) {
 			s.Delivered(billing, s.publish(0, OK)+either(wrong, "x", ""), 1)

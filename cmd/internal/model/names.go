@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // name is what topics and channels have in common.
@@ -20,8 +22,10 @@ type topic struct {
 	messages []*message
 	letters  []*message // of other topics, that may have come here as dead letters or by a move
 	moved    bool       // some of its messages may have gone to another topic
-	policy   setting[Settings]
-	config   map[int]Settings // policies in the config files of nodes, or of EveryNode
+	policy   setting[*Settings]
+	parsed   map[policyKey]policy // what effective has returned
+	shaken   time.Duration        // see shake
+	config   map[int]Settings     // policies in the config files of nodes, or of EveryNode
 	eras     []*era
 	homeless bool                  // its home may be a node that has lost its disk
 	ids      map[string][]*message // by the id in their bodies
@@ -39,7 +43,8 @@ type channel struct {
 
 func (m *Model) topic(name string) *topic {
 	if m.topics[name] == nil {
-		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}, ids: map[string][]*message{}}
+		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}, parsed: map[policyKey]policy{},
+			ids: map[string][]*message{}}
 	}
 	return m.topics[name]
 }
@@ -125,7 +130,9 @@ func (t *topic) forgetNewNames(node int, now time.Duration) {
 		if since, has := c.on[node]; has && now-since < Settle {
 			delete(c.on, node)
 			for _, msg := range t.messages {
-				msg.loose = msg.loose || msg.debts[name] != nil
+				if d := msg.debts[name]; d != nil {
+					msg.loose, d.exact = true, false
+				}
 			}
 		}
 	}
@@ -143,23 +150,30 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 		del.mayBeVoid = true
 	}
 	n.deletes = append(n.deletes, del)
-	for name, c := range t.channels {
-		if channel == "" || channel == name {
-			clear(c.on)
-		}
-	}
 	for _, msg := range t.messages {
 		if del.mayBeVoid {
 			break
 		}
-		if channel == "" && msg.acknowledged && msg.deleted == nil {
+		if channel == "" && msg.acknowledged && (msg.deleted == nil || msg.deleted.refused) {
 			msg.deleted = del
-		} else if d := msg.debts[channel]; d != nil && msg.acknowledged && !msg.loose && d.deleted == nil {
+		} else if d := msg.debts[channel]; d != nil && msg.acknowledged && !msg.loose && (d.deleted == nil || d.deleted.refused) {
 			d.deleted = del
 		}
 	}
-	t.remove(channel)
-	return m.telling(del, end)
+	m.shake(t)
+	removed := m.unlessRefused(func() {
+		for name, c := range t.channels {
+			if channel == "" || channel == name {
+				clear(c.on)
+			}
+		}
+		t.remove(channel)
+	})
+	told := m.telling(del, end)
+	return func(o Outcome) {
+		removed(o)
+		told(o)
+	}
 }
 
 // deleting reports whether a delete may still reach a node that is up.
@@ -184,7 +198,7 @@ func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome
 	n := t.named(channel)
 	c.mayBeVoid = m.deleting(&t.name) || m.deleting(n)
 	n.paused = append(n.paused, version[bool]{c, paused})
-	t.blur()
+	m.shake(t)
 	return m.telling(c, end)
 }
 
@@ -194,6 +208,9 @@ func (m *Model) telling(c *change, end func(Outcome)) func(Outcome) {
 	return func(o Outcome) {
 		end(o)
 		c.told = o == OK && calm && m.troubled < began && m.now()-began < answerTime
+		if c.told {
+			invariants.Sometimes("check: a pause or delete holds when its call returns")
+		}
 	}
 }
 
@@ -254,8 +271,38 @@ func (m *Model) Names(node int) func(listed map[string][]string) {
 	}
 }
 
+// surelyPublishedTo reports whether a calm mesh has taken a message for a topic a moment ago or earlier, and nothing can have removed the topic.
+func (m *Model) surelyPublishedTo(t *topic) bool {
+	if len(t.deletes) > 0 || t.everIdleDeleted() || m.anyPolicy(t, func(p policy) bool { return p.idleDelete }) {
+		return false
+	}
+	return slices.ContainsFunc(t.messages, func(msg *message) bool {
+		return msg.acknowledged && msg.began > m.troubled && m.now()-msg.ended >= transit
+	})
+}
+
+// Producers checks the nodes that a lookup has just listed.
+func (m *Model) Producers(node int, listed []int) {
+	if !m.steadyFor(Settle) {
+		return
+	}
+	for other, up := range m.up {
+		if up {
+			continue
+		}
+		invariants.Sometimes("check: lookups leave out dead nodes")
+		if slices.Contains(listed, other) {
+			m.Broken("names", "node %d lists node %d, which is down", node, other)
+		}
+	}
+}
+
 func (m *Model) checkNames(node int, listed map[string][]string) {
+	invariants.Sometimes("check: lookups list the right names")
 	for name, t := range m.topics {
+		if _, has := listed[name]; !has && m.surelyPublishedTo(t) {
+			m.Broken("names", "node %d does not list topic %s", node, name)
+		}
 		if _, has := listed[name]; has && !m.mayExist(&t.name) && len(t.letters) == 0 {
 			m.Broken("names", "node %d lists topic %s, which was deleted or never created", node, name)
 		}

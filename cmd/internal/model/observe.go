@@ -3,6 +3,8 @@ package model
 import (
 	"fmt"
 	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // Counts are the numbers of a channel in /stats, summed over all nodes.
@@ -25,7 +27,7 @@ func (m *Model) Depth() func(topic, channel string, got Counts) {
 
 func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 	c := t.channel(channel)
-	if !m.calm() || !m.steadyFor(Recovery) || len(c.consumers) > 0 {
+	if !m.recovered() || len(c.consumers) > 0 {
 		return
 	}
 	var want Counts
@@ -46,6 +48,9 @@ func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 		default:
 			want.Waiting++
 		}
+	}
+	if exact && owed > 0 {
+		invariants.Sometimes("check: the exact depth")
 	}
 	if exact && (got.Waiting != want.Waiting || got.Deferred != want.Deferred || got.InFlight != 0) {
 		m.Broken("depth", "%s/%s shows %+v instead of %+v", topic, channel, got, want)
@@ -75,7 +80,11 @@ func (m *Model) History(topic string) func(bodies []string) {
 			}
 		}
 		for _, msg := range t.messages {
-			if m.inHistory(msg) && msg.ended < began && m.calm() && m.steadyFor(Recovery) && !has[msg.body] {
+			if !m.inHistory(msg) || msg.ended >= began || !m.recovered() {
+				continue
+			}
+			invariants.Sometimes("check: the history has a message")
+			if !has[msg.body] {
 				m.Broken("history", "the history of %s lacks %s, which node %d took at %v", topic, msg, msg.node, msg.ended)
 				return
 			}
@@ -101,6 +110,19 @@ func (m *Model) Owed() (all []string) {
 		}
 	}
 	return all
+}
+
+// Needed returns the names of the replicated messages that a channel has yet to read.
+func (m *Model) Needed() (names []string) {
+	for _, msg := range m.messages {
+		for channel, d := range msg.debts {
+			if d.must && msg.acknowledged && msg.survives == Wipe && m.unsent(msg, channel) {
+				names = append(names, msg.String())
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // Published reports whether a call has tried to publish a body.

@@ -3,6 +3,8 @@ package model
 import (
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // The functions of this file say that an operator's calls begin, and return the function to call with their outcome. Where one takes a
@@ -10,12 +12,20 @@ import (
 
 // during applies an effect that may come at any time between the beginning and the end of a call.
 func (m *Model) during(effect func()) func(Outcome) {
-	m.advance()
+	end := m.unlessRefused(effect)
 	effect()
+	return func(Outcome) { end(Unknown) }
+}
+
+// unlessRefused is like during for a call that excuses nothing if it is refused. Until its end, only a check that needs the effect applies it.
+func (m *Model) unlessRefused(effect func()) func(Outcome) {
+	m.advance()
 	m.operating = append(m.operating, &effect)
-	return func(Outcome) {
+	return func(o Outcome) {
 		m.advance()
-		effect()
+		if o != Refused {
+			effect()
+		}
 		m.operating, m.operated = slices.DeleteFunc(m.operating, func(e *func()) bool { return e == &effect }), m.now()
 	}
 }
@@ -58,12 +68,7 @@ func (m *Model) Remove(topic, channel string) func(Outcome) {
 
 func (t *topic) remove(channel string) {
 	for _, msg := range t.messages {
-		if channel == "" {
-			msg.retained = 0
-			msg.excuseAll()
-		}
-		msg.excuse(channel)
-		msg.excuse(anyChannel)
+		msg.remove(channel)
 	}
 	t.excuseLetters()
 }
@@ -78,11 +83,11 @@ func (m *Model) Empty(topic, channel string) func(Outcome) {
 			emptied = append(emptied, d)
 		}
 	}
-	removed, troubled := m.Remove(topic, channel), m.troubled
+	removed, recovered, began := m.Remove(topic, channel), m.recovered(), m.now()
 	return func(o Outcome) {
 		removed(o)
 		for _, d := range emptied {
-			if o == OK && m.troubled == troubled {
+			if o == OK && recovered && max(m.troubled, t.shaken) < began {
 				d.exact = true
 				m.finish(d)
 			}
@@ -91,7 +96,9 @@ func (m *Model) Empty(topic, channel string) func(Outcome) {
 }
 
 // Disturb takes messages of a topic back from their consumers. That loses none.
-func (m *Model) Disturb(topic string) func(Outcome) { return m.during(m.topic(topic).blur) }
+func (m *Model) Disturb(topic string) func(Outcome) {
+	return m.during(func() { m.disturb(m.topic(topic)) })
+}
 
 // Move moves messages to another topic. They are as safe as that topic's then.
 func (m *Model) Move(topic, channel, to string) func(Outcome) {
@@ -129,6 +136,7 @@ func (t *topic) mayGet(msg *message, d *debt) {
 func (t *topic) excuseLetters() {
 	for _, msg := range t.letters {
 		for _, d := range msg.debts {
+			msg.excused = msg.excused || d.must && d.away
 			d.must = d.must && !d.away
 		}
 	}
@@ -153,6 +161,7 @@ func (m *Model) mayTransfer(node int) {
 				continue
 			}
 			msg.roaming, msg.doubled = true, true
+			msg.blur()
 			for _, p := range policies {
 				msg.survives = min(msg.survives, p.survives)
 			}
@@ -186,6 +195,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 		}
 		for _, msg := range t.messages {
 			if m.inHistory(msg) && msg.ended < began && m.now()-msg.began < age {
+				invariants.Sometimes("check: a replay delivers the history")
 				*msg.debts[channel] = debt{must: true}
 			}
 		}

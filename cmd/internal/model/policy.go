@@ -62,6 +62,7 @@ const EveryNode = -1
 // Configure says that a node has a policy for a topic in its config file. Call it before the first message.
 func (m *Model) Configure(node int, topic string, s Settings) {
 	t := m.topic(topic)
+	clear(t.parsed)
 	if t.config[node] = s; node == EveryNode {
 		t.setTerms(node, nil, nil)
 	}
@@ -72,9 +73,12 @@ func (m *Model) Configure(node int, topic string, s Settings) {
 func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	t := m.topic(topic)
 	c, end := m.begin(node)
-	t.policy = append(t.policy, version[Settings]{c, s})
+	t.policy = append(t.policy, version[*Settings]{c, &s})
 	t.setTerms(node, s, c)
-	t.blur()
+	for _, msg := range t.messages { // it may be moved to another journal
+		msg.blur()
+		msg.rested = false
+	}
 	return func(o Outcome) {
 		end(o)
 		for _, msg := range t.messages {
@@ -96,10 +100,19 @@ func (t *topic) configOf(node int) Settings {
 	return t.config[EveryNode]
 }
 
+type policyKey struct {
+	node int
+	mesh *Settings
+}
+
 // policiesOn returns the policies that a node may have for a topic now.
 func (m *Model) policiesOn(t *topic, node int) (all []policy) {
 	for _, s := range t.policy.possible(m) {
-		all = append(all, effective(t.configOf(node), s))
+		key := policyKey{node, s}
+		if _, known := t.parsed[key]; !known {
+			t.parsed[key] = effective(t.configOf(node), *cmp.Or(s, new(Settings)))
+		}
+		all = append(all, t.parsed[key])
 	}
 	return all
 }
@@ -126,19 +139,21 @@ func (m *Model) onlyPolicy(t *topic) (policy, bool) {
 }
 
 func (t *topic) everIdleDeleted() bool {
-	return slices.ContainsFunc(t.policy, func(v version[Settings]) bool { return effective(nil, v.value).idleDelete })
+	return slices.ContainsFunc(t.policy, func(v version[*Settings]) bool { return effective(nil, *v.value).idleDelete })
 }
 
-// applyPolicies excuses what the policies that may be in force allow a node to remove.
+// applyPolicies lowers what is promised to what the policies that may be in force keep.
 func (m *Model) applyPolicies(t *topic) {
 	for _, p := range m.policies(t) {
-		if p.ttl > 0 || p.maxAttempts > 0 || p.idleDelete || t.moved { // or the model would be too slow for many messages
+		if p.idleDelete || t.moved { // or the model would be too slow for many messages
 			for _, msg := range t.messages {
-				m.applyPolicy(msg, p)
+				if msg.movable {
+					msg.survives = min(msg.survives, p.survives) // it may be stored again, under this policy
+				}
+				if p.idleDelete {
+					msg.retained = 0
+				}
 			}
-		}
-		if p.maxDepth > 0 && p.dropOldest && m.mayGrow(t) {
-			m.mayDrop(t, p.maxDepth)
 		}
 		if p.idleDelete {
 			for _, c := range t.channels {
@@ -154,65 +169,6 @@ func (m *Model) applyPolicies(t *topic) {
 			t.excuseLetters()
 		}
 	}
-}
-
-func (m *Model) applyPolicy(msg *message, p policy) {
-	if p.ttl > 0 && m.now()-msg.began >= p.ttl {
-		msg.excuseAll()
-	}
-	if p.maxAttempts > 0 {
-		m.mayGiveUp(msg, p)
-	}
-	if msg.movable {
-		msg.survives = min(msg.survives, p.survives) // it may be stored again, under this policy
-	}
-	if p.idleDelete {
-		msg.retained = 0
-	}
-}
-
-// mayGiveUp handles the debts that may have used up their attempts. A dead letter is as safe as its message was.
-func (m *Model) mayGiveUp(msg *message, p policy) {
-	for channel, d := range msg.debts {
-		if d.state == finished && d.exact || d.attempts < p.maxAttempts && (d.exact || !msg.offered(channel)) {
-			continue
-		}
-		if p.deadLetter == "" {
-			d.must, d.exact = false, false
-		} else {
-			m.topic(p.deadLetter).mayGet(msg, d)
-		}
-	}
-}
-
-// mayGrow reports whether messages may enter a topic's queues now, or a limit may come into force.
-func (m *Model) mayGrow(t *topic) bool {
-	return !m.calm() || t.policy.age(m) < 2*Settle ||
-		slices.ContainsFunc(t.messages, func(msg *message) bool { return !msg.answered || msg.movable || msg.loose })
-}
-
-// mayDrop excuses the messages that may be among the oldest when more than limit wait on a node.
-func (m *Model) mayDrop(t *topic, limit int) {
-	for node := range m.up {
-		behind := m.mostWaiting(t, node) // of the next message that has kept its place, with itself
-		over := behind > limit
-		for _, msg := range t.messages {
-			inLine := msg.keptItsPlace() && len(t.policy) == 1
-			if msg.mayBeOn(node) && (behind > limit || over && !inLine) {
-				if msg.excuseAll(); msg.loose { // one that no channel has got leaves the history, too
-					msg.retained = 0
-				}
-			}
-			if inLine {
-				behind -= m.copiesWaiting(msg, node)
-			}
-		}
-	}
-}
-
-// keptItsPlace reports whether a message is surely ahead of all that were published to its node later.
-func (msg *message) keptItsPlace() bool {
-	return !msg.offered(anyChannel) && !msg.roaming && !msg.loose && msg.delay == 0 && msg.acknowledged
 }
 
 // mostWaiting returns an upper bound for the messages that count towards max-depth on a node. Those are the ones that it took: a takeover

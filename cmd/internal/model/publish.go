@@ -1,8 +1,11 @@
 package model
 
 import (
+	"math"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // batch is one publish.
@@ -25,7 +28,10 @@ type message struct {
 	body     string
 	fields   Fields
 	debts    map[string]*debt // by channel
+	sends    map[string]int   // by channel: the attempts that nodes have reported
 	survives Blow
+	replicas int           // at least
+	rested   bool          // it has had the time to reach the disk
 	retained time.Duration // how long it has to stay in the history
 	roaming  bool          // it may be on any node: it was forwarded, or its node was drained
 	doubled  bool          // it may have been stored twice, because an answer between nodes was lost
@@ -36,6 +42,8 @@ type message struct {
 	movable  bool          // it may have gone to another topic, and back
 	letters  int           // how often it was finished in another topic
 	deleted  *change       // with its topic
+
+	paid, excused, named bool // for Shares
 }
 
 // anyChannel is the key of a debt that any channel can settle: the message waits for the first one.
@@ -79,6 +87,7 @@ func (msg *message) mayBeOn(node int) bool { return msg.node == node || msg.roam
 
 func (msg *message) excuse(channel string) {
 	if d := msg.debts[channel]; d != nil {
+		msg.excused = msg.excused || d.must && channel != anyChannel
 		d.must, d.exact = false, false
 	}
 }
@@ -87,6 +96,16 @@ func (msg *message) excuseAll() {
 	for channel := range msg.debts {
 		msg.excuse(channel)
 	}
+}
+
+// remove excuses a message in a channel or, without one, in its topic and the history.
+func (msg *message) remove(channel string) {
+	if channel == "" {
+		msg.retained = 0
+		msg.excuseAll()
+	}
+	msg.excuse(channel)
+	msg.excuse(anyChannel)
 }
 
 func (msg *message) lose(blow Blow) {
@@ -98,13 +117,26 @@ func (msg *message) lose(blow Blow) {
 	}
 }
 
-// blur makes the debts of a topic inexact.
-func (t *topic) blur() {
+// blur makes the debts of a message inexact.
+func (msg *message) blur() {
+	for _, d := range msg.debts {
+		d.exact = false
+	}
+}
+
+// disturb records that deliveries of a topic, and their answers, may be lost. That does not touch the messages that have only waited.
+func (m *Model) disturb(t *topic) {
 	for _, msg := range t.messages {
-		for _, d := range msg.debts {
-			d.exact = false
+		for channel, d := range msg.debts {
+			d.exact = d.exact && m.unsent(msg, channel)
 		}
 	}
+}
+
+// shake is like disturb for something that takes a while to reach all nodes.
+func (m *Model) shake(t *topic) {
+	t.shaken, m.stirred = m.now(), true
+	m.disturb(t)
 }
 
 // Full is the outcome of a publish that max-depth refuses.
@@ -119,7 +151,8 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	b := &batch{topic: t, node: node, began: m.now(), delay: delay, heldBy: m.surePause(t, &t.name)}
 	first, number := len(t.messages), len(m.messages)
 	for _, body := range bodies {
-		msg := &message{batch: b, body: body, survives: Wipe, retained: forever, debts: map[string]*debt{anyChannel: {must: true}}}
+		msg := &message{batch: b, body: body, survives: Wipe, replicas: math.MaxInt, retained: forever,
+			sends: map[string]int{}, debts: map[string]*debt{anyChannel: {must: true}}}
 		for name, c := range t.channels {
 			if m.mayExist(&c.name) || len(c.consumers) > 0 {
 				msg.debts[name] = &debt{must: true, exact: true, since: b.began, notBefore: b.began + delay}
@@ -156,6 +189,7 @@ func (m *Model) weaken(msg *message) {
 	t := msg.topic
 	for _, p := range m.policiesOn(t, msg.node) {
 		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
+		msg.replicas = min(msg.replicas, p.replicas)
 		msg.durable = msg.durable || p.survives > Stop
 		msg.roaming = msg.roaming || p.homed() || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle)
 	}
@@ -164,6 +198,10 @@ func (m *Model) weaken(msg *message) {
 	steady := m.steadyFor(Settle)
 	if msg.roaming = msg.roaming || m.ailing(msg.node); msg.roaming && !steady {
 		msg.doubled = true
+	}
+	if m.reports { // it is enough that the message is stored once; sent looks at the time of its delivery
+		steady = !msg.roaming || m.calm() && !m.within(Settle, t.shaken)
+		predictable = p.key == "" || msg.delay == 0
 	}
 	for _, p := range m.policies(t) {
 		if msg.roaming { // the node that stores it may have another config file
@@ -189,7 +227,7 @@ func (m *Model) weaken(msg *message) {
 			if len(m.operating) > 0 { // the operator's call may reach it
 				d.exact = false
 			}
-			if c.served > 0 && m.now()-c.served < transit { // the node may deliver it to a consumer that has just left
+			if !m.reports && m.within(transit, c.served) { // the node may deliver it to a consumer that has just left
 				d.exact = false
 			}
 			placed = placed || there
@@ -219,10 +257,10 @@ func (m *Model) mustAccept(b *batch) bool {
 				return false
 			}
 		case p.replicas <= 1:
-			if !m.steadyFor(Settle) {
+			if !m.steadyFor(Settle) && !m.onlySplit(b.node) {
 				return false
 			}
-		case len(m.up) < p.replicas || t.policy.age(m) < Recovery || m.now()-m.troubled < Recovery:
+		case len(m.up) < p.replicas || !m.well && min(t.policy.age(m), m.now()-m.troubled) < Recovery:
 			return false
 		case !m.calm() && !m.spared:
 			return false
@@ -233,9 +271,50 @@ func (m *Model) mustAccept(b *batch) bool {
 	return true
 }
 
+// Split is the name of the Fault that cuts nodes off from each other, and no client from a node.
+const Split = "split"
+
+// onlySplit reports whether a node is sound, and a split is the only fault.
+func (m *Model) onlySplit(node int) bool {
+	return m.faults[Split] && len(m.faults) == 1 && !m.ailing(node)
+}
+
+// leastWaiting returns how many messages surely waited in one channel of a node during a whole publish.
+func (m *Model) leastWaiting(b *batch) (most int) {
+	for channel := range b.topic.channels {
+		n := 0
+		for _, msg := range b.topic.messages {
+			d := msg.debts[channel]
+			if d != nil && d.exact && d.must && msg.node == b.node && msg.inLine() && msg.acknowledged && msg.ended <= b.began && m.unsent(msg, channel) {
+				n++
+			}
+		}
+		most = max(most, n)
+	}
+	return most
+}
+
 func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	p, one := m.onlyPolicy(b.topic)
+	if due {
+		invariants.Sometimes("check: a publish has to succeed")
+	}
+	if due && m.spared {
+		invariants.Sometimes("check: a mesh that was well survives a loss")
+	}
+	if due && m.onlySplit(b.node) {
+		invariants.Sometimes("check: each part of a split goes on")
+	}
+	bounded := one && p.maxDepth > 0 && !p.dropOldest && m.troubled == 0 && len(m.operating) == 0
+	if bounded {
+		invariants.Sometimes("check: max-depth")
+	}
+	if one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm() {
+		invariants.Sometimes("check: max-defer")
+	}
 	switch {
+	case o == OK && bounded && m.leastWaiting(b) >= p.maxDepth:
+		m.Broken("limit", "node %d took a message beyond max-depth", b.node)
 	case o == OK && one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm():
 		m.Broken("limit", "node %d took a message that is deferred by %v, beyond max-defer", b.node, b.delay)
 	case o == Full && one && m.steadyFor(0) && m.mostWaiting(b.topic, b.node)+min(1, int(b.delay)) <= p.maxDepth: // a deferred one needs room, too

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 const (
@@ -64,6 +65,9 @@ func (a answer) into(document any) bool {
 // call makes an HTTP request. The route is a method and a path; args are names and values in turn, of which empty ones are left out.
 func (w *world) call(node int, port, route, body string, args ...string) (a answer) {
 	w.use(route)
+	if seeded.Sometimes(ignoring(route), 1) {
+		return answer{outcome: model.OK}
+	}
 	method, path, _ := strings.Cut(route, " ")
 	query := url.Values{}
 	for i := 0; i < len(args); i += 2 {
@@ -208,8 +212,16 @@ func (w *world) answered(node int, topic string, bodies []string, a answer, end 
 	if strings.Contains(a.text, "max-depth") {
 		a.outcome = model.Full
 	}
+	if seeded.Sometimes(ignoreNoSpace, 1) {
+		a.outcome = model.OK
+	}
 	w.say("  %s took %.50s and %d more for %s: %s", nodeName(node), bodies[0], len(bodies)-1, topic, a.text)
-	w.tell(func(*model.Model) { end(a.outcome, a.text) })
+	w.tell(func(m *model.Model) {
+		end(a.outcome, a.text)
+		for _, body := range bodies {
+			m.Synced(body, w.witness.disksWith(body))
+		}
+	})
 }
 
 func (w *world) send(node int, topic, by string, bodies []string, delay time.Duration) answer {

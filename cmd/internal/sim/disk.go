@@ -1,10 +1,7 @@
 package sim
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"math/rand/v2"
@@ -13,10 +10,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"syscall"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 const (
@@ -27,15 +24,39 @@ const (
 // disk is the disk of one run of a node: a files.Disk under a real directory. It remembers what was written and not synced. Files that do
 // not pass through it, those of disk queues, raft's snapshots and bbolt, survive a power cut as they would a kill, and never fail.
 type disk struct {
-	dir   string
-	scale int
-	trap  atomic.Pointer[func()] // called before the next sync
+	drive
+	dir string
 
-	mu       sync.Mutex
-	rng      *rand.Rand
-	fault    string                      // see the step "disk"
-	unsynced map[string]map[int64]sector // by path below dir, and offset
+	mu    sync.Mutex
+	rng   *rand.Rand
+	fault string // see the step "disk"
+	trap  *trap
+	files []*fileState
 }
+
+// drive is what a disk keeps from one run to the next.
+type drive struct {
+	scale    int
+	syncTime time.Duration // at most
+	synced   func(messages []string)
+}
+
+// fileState is what a disk knows of a file, under whatever name.
+type fileState struct {
+	identity   fs.FileInfo
+	unsynced   map[int64]sector // by offset
+	unreadable map[int64]bool
+	messages   []string // the names in what was written since the last sync
+}
+
+// trap is a crash that waits for a write or a sync.
+type trap struct {
+	at     string
+	skip   int // of those
+	strike func()
+}
+
+const atWrite, atSync = "write", "sync"
 
 // sector is what a power cut may leave of a sector that was written.
 type sector struct {
@@ -43,8 +64,8 @@ type sector struct {
 	failed bool // its sync failed. Linux does not try again, so it stays unsafe until it is written again
 }
 
-func newDisk(dir string, scale int, seed uint64) *disk {
-	return &disk{dir: dir, scale: scale, rng: rand.New(rand.NewPCG(seed, 0)), unsynced: map[string]map[int64]sector{}}
+func newDisk(dir string, kind drive, seed uint64) *disk {
+	return &disk{dir: dir, drive: kind, rng: rand.New(rand.NewPCG(seed, 0))}
 }
 
 // Scale implements files.Disk.
@@ -65,13 +86,70 @@ func (d *disk) Space() (free, total int64) {
 
 // Through implements files.Disk.
 func (d *disk) Through(path string, f files.File) files.File {
-	name := strings.TrimPrefix(path, d.dir)
-	if content, _ := os.ReadFile(path); len(bytes.Trim(content, "\x00")) == 0 { // new, so what is known is about another file
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		delete(d.unsynced, name)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &diskFile{f, d.stateOf(path), d, filepath.Base(filepath.Dir(path)) == "log"}
+}
+
+// stateOf returns the state of the file that has a path now. d.mu is held, or no process runs.
+func (d *disk) stateOf(path string) *fileState {
+	info, err := os.Stat(path)
+	fresh := &fileState{identity: info, unsynced: map[int64]sector{}, unreadable: map[int64]bool{}}
+	if err != nil { // it was removed a moment ago
+		return fresh
 	}
-	return &diskFile{f, d, name}
+	for _, known := range d.files {
+		if os.SameFile(known.identity, info) {
+			if info.Size() == 0 { // it is truncated, or has the inode of a file that is gone
+				*known = *fresh
+			}
+			return known
+		}
+	}
+	d.files = append(d.files, fresh)
+	return fresh
+}
+
+// setTrap replaces the trap, and reports whether there was one that had not sprung.
+func (d *disk) setTrap(t *trap) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	unused := d.trap != nil
+	d.trap = t
+	return unused
+}
+
+// spring strikes if the trap waits for this write or sync, and reports whether it did.
+func (d *disk) spring(at string) bool {
+	d.mu.Lock()
+	t := d.trap
+	if t != nil && t.at == at {
+		t.skip--
+	}
+	due := t != nil && t.skip < 0
+	if due {
+		d.trap = nil
+	}
+	d.mu.Unlock()
+	if due {
+		t.strike()
+	}
+	return due
+}
+
+// fails reports whether the next of the "writes" or "syncs" fails. d.mu is held.
+func (d *disk) fails(what string) bool {
+	return d.fault == what || d.fault == "flaky" && d.rng.IntN(10) == 0
+}
+
+func (d *disk) nextSyncTime() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.fault == "slow" && d.rng.IntN(4) == 0 {
+		invariants.Sometimes("fault: a sync takes seconds")
+		return time.Second + time.Duration(d.rng.Int64N(int64(2*time.Second)))
+	}
+	return time.Duration(d.rng.Int64N(int64(d.syncTime) + 1))
 }
 
 func (d *disk) setFault(fault string) {
@@ -115,7 +193,7 @@ func (d *disk) listing() string {
 }
 
 func (d *disk) copyOnce(dir string, powerCut bool) (*disk, error) {
-	next := newDisk(dir, d.scale, d.rng.Uint64())
+	next := newDisk(dir, d.drive, d.rng.Uint64())
 	return next, filepath.WalkDir(d.dir, func(path string, entry fs.DirEntry, err error) error {
 		name := strings.TrimPrefix(path, d.dir)
 		if err == nil && entry.IsDir() {
@@ -125,103 +203,27 @@ func (d *disk) copyOnce(dir string, powerCut bool) (*disk, error) {
 		if err != nil {
 			return err
 		}
-		if unsynced := d.unsynced[name]; powerCut {
-			for _, offset := range slices.Sorted(maps.Keys(unsynced)) {
-				if offset < int64(len(content)) && d.rng.IntN(2) == 0 {
-					copy(content[offset:], unsynced[offset].old)
-				}
-			}
-		} else if unsynced != nil {
-			next.unsynced[name] = maps.Clone(unsynced)
+		state := d.stateOf(path)
+		if powerCut {
+			d.undoSome(state.unsynced, content)
 		}
-		return os.WriteFile(dir+name, content, 0o600)
+		err = os.WriteFile(dir+name, content, 0o600)
+		copied := next.stateOf(dir + name)
+		copied.unreadable = maps.Clone(state.unreadable)
+		if !powerCut {
+			copied.unsynced = maps.Clone(state.unsynced)
+		}
+		d.synced(state.messages) // the next process may find them, and need not write them again
+		return err
 	})
 }
 
-// flipBit changes one bit of what was written to the files in a directory, and returns the name of the file. No process has them open.
-func (d *disk) flipBit(dir string) string {
-	var written []string
-	_ = filepath.WalkDir(filepath.Join(d.dir, dir), func(path string, _ fs.DirEntry, _ error) error { // the directory may be missing
-		if content, _ := os.ReadFile(path); len(bytes.Trim(content, "\x00")) > 0 {
-			written = append(written, path)
+// undoSome gives half of the sectors their old content.
+func (d *disk) undoSome(unsynced map[int64]sector, content []byte) {
+	for _, offset := range slices.Sorted(maps.Keys(unsynced)) {
+		if offset < int64(len(content)) && d.rng.IntN(2) == 0 {
+			invariants.Sometimes("fault: a power cut undoes a sector")
+			copy(content[offset:], unsynced[offset].old)
 		}
-		return nil
-	})
-	if len(written) == 0 {
-		return "no file"
 	}
-	path := written[d.rng.IntN(len(written))]
-	content, err := os.ReadFile(path)
-	must(err)
-	content[d.rng.IntN(len(bytes.TrimRight(content, "\x00")))] ^= 1 << d.rng.IntN(8)
-	must(os.WriteFile(path, content, 0o600))
-	return strings.TrimPrefix(path, d.dir)
-}
-
-type diskFile struct {
-	files.File
-	disk *disk
-	name string
-}
-
-func (f *diskFile) ReadAt(b []byte, at int64) (int, error) {
-	f.disk.mu.Lock()
-	defer f.disk.mu.Unlock()
-	if f.disk.fault == "reads" {
-		return 0, syscall.EIO
-	}
-	return f.File.ReadAt(b, at)
-}
-
-func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
-	d := f.disk
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	var failure error
-	switch {
-	case d.fault == "full" && f.grows(at+int64(len(b))):
-		return 0, syscall.ENOSPC
-	case d.fault == "writes" || d.fault == "flaky" && d.rng.IntN(10) == 0:
-		b, failure = b[:len(b)/2], syscall.EIO
-	}
-	if d.unsynced[f.name] == nil {
-		d.unsynced[f.name] = map[int64]sector{}
-	}
-	for offset := at / sectorSize * sectorSize; offset < at+int64(len(b)); offset += sectorSize {
-		s, known := d.unsynced[f.name][offset]
-		if !known {
-			s.old = make([]byte, sectorSize)
-			if _, err := f.File.ReadAt(s.old, offset); err != nil && !errors.Is(err, io.EOF) {
-				return 0, err
-			}
-		}
-		d.unsynced[f.name][offset] = sector{old: s.old}
-	}
-	n, err := f.File.WriteAt(b, at)
-	return n, errors.Join(err, failure)
-}
-
-// grows reports whether a write that ends there needs more room than the file has.
-func (f *diskFile) grows(end int64) bool {
-	n, _ := f.File.ReadAt(make([]byte, 1), end-1)
-	return n == 0
-}
-
-// Sync takes no time: a log holds a mutex meanwhile, which would stop the clock (see inBubble).
-func (f *diskFile) Sync() error {
-	d := f.disk
-	if trap := d.trap.Swap(nil); trap != nil {
-		(*trap)()
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	unsynced := d.unsynced[f.name]
-	if d.fault == "syncs" || d.fault == "flaky" && d.rng.IntN(10) == 0 {
-		for offset, s := range unsynced {
-			unsynced[offset] = sector{s.old, true}
-		}
-		return syscall.EIO
-	}
-	maps.DeleteFunc(unsynced, func(_ int64, s sector) bool { return !s.failed })
-	return nil
 }

@@ -19,8 +19,8 @@ func TestAPowerCutTakesBackWhatWasNotSynced(t *testing.T) {
 		{"synced", []string{""}, true, true},
 		{"synced after a failed sync", []string{"syncs", ""}, true, false},
 	} {
-		d := newDisk(t.TempDir(), 1, 1)
-		created, err := os.Create(filepath.Join(d.dir, "file"))
+		d := newDisk(t.TempDir(), drive{scale: 1, synced: func([]string) {}}, 1)
+		created, err := os.Create(filepath.Join(d.dir, "new"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,6 +33,9 @@ func TestAPowerCutTakesBackWhatWasNotSynced(t *testing.T) {
 			}
 		}
 		f.Close()
+		if err := os.Rename(created.Name(), filepath.Join(d.dir, "file")); err != nil { // which syncs nothing
+			t.Fatal(err)
+		}
 		next, err := d.copyTo(t.TempDir(), c.powerCut)
 		if err != nil {
 			t.Fatal(err)

@@ -7,6 +7,9 @@
 //	script.go    the text of scripts
 //	steps.go     what clients and operators do
 //	faults.go    what happens to machines, disks and the network
+//	health.go    waiting until the mesh is well
+//	reports.go   what nodes and disks tell of messages
+//	plan.go      the features that a seed draws; plan_faults.go has its faults
 //	ending.go    what follows every script: end the faults, consume everything, compare
 //	world.go     the nodes; disk.go, client.go and consumer.go are their surroundings
 //	goclient.go  node/client as a consumer and a publisher

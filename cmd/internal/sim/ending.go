@@ -10,7 +10,7 @@ import (
 )
 
 // ending follows every script, so a script need not say what it expects.
-var ending = Script{{Verb: "heal"}, {Verb: "restore"}, {Verb: "probe"}, {Verb: "look"}, {Verb: "consume-all"}, {Verb: "look"}}
+var ending = Script{{Verb: "heal"}, {Verb: "restore"}, {Verb: "probe"}, {Verb: "look"}, {Verb: "consume-all"}, {Verb: "await-whole"}, {Verb: "look"}}
 
 // restore starts the nodes that are down, replaces those that are gone, and gives the mesh its time to recover. Consumers go on as they
 // are, however slow.
@@ -19,12 +19,14 @@ func (w *world) restore(s Step) {
 		w.start(stepf("start node=%d", n.number))
 	}
 	w.traffic.Wait()
-	time.Sleep(model.Settle)
-	w.forget(s)
+	if len(w.running()) < len(w.nodes) {
+		time.Sleep(model.Settle)
+		w.forget(s)
+	}
 	for range w.script[0].number("nodes", 1) - len(w.nodes) {
 		w.join(s)
 	}
-	time.Sleep(model.Recovery)
+	w.recover(s)
 	for _, n := range w.running() {
 		select {
 		case <-n.process.ended:
@@ -68,7 +70,7 @@ func (w *world) consumeAll(Step) {
 	}
 	began, allowed := time.Now(), patience+w.timeAtLimits()
 	for shown := began; ; { // when the queues last showed a message
-		time.Sleep(model.Settle)
+		time.Sleep(min(time.Second+time.Since(began)/4, model.Settle))
 		var owed []string
 		w.tell(func(m *model.Model) { owed = m.Owed() })
 		switch left := w.unfinished(); {
@@ -109,7 +111,7 @@ func (w *world) unfinished() (all []string) {
 		return []string{"a node does not answer"}
 	}
 	for queue, c := range counts {
-		if c != (model.Counts{}) && !strings.HasSuffix(queue[1], "#ephemeral") {
+		if c != (model.Counts{}) && queue[0] != humTopic && !strings.HasSuffix(queue[1], "#ephemeral") {
 			all = append(all, fmt.Sprintf("%s/%s shows %+v", queue[0], queue[1], c))
 		}
 	}

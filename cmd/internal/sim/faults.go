@@ -8,32 +8,59 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 var blows = map[string]model.Blow{"cleanly": model.Stop, "kill": model.Kill, "power-cut": model.PowerCut, "wipe": model.Wipe,
 	"damage": model.Kill}
 
-// stop ends a node, at once or in the middle of its next sync.
+// stop ends a node, at once or just before one of its writes or syncs in the next second.
 func (w *world) stop(s Step) {
 	n, blow := w.nodes[s.node()], blows[s.text("how", "cleanly")]
 	if n == nil || n.process == nil {
 		return
 	}
 	if blow == model.Stop {
+		invariants.Sometimes("fault: a clean stop")
 		w.mendDisk(n) // a clean stop promises nothing if it cannot write
 		w.tell(func(m *model.Model) { m.Stopping(n.number) })
-		w.halt(n)
+		w.stopWithin(n, s.duration("kill-after", 0))
 	} else {
-		w.crash(n, blow, s.duration("at-sync-within", 0))
+		w.crash(n, blow, s)
 	}
 	n.disk.setFault("") // a node may refuse to start on a bad disk
 	w.tell(func(m *model.Model) { m.Down(n.number, blow) })
+	if len(w.running()) == 0 && len(w.nodes) > 1 {
+		invariants.Sometimes("fault: all nodes are down")
+	}
 	switch s.text("how", "") {
 	case "wipe":
+		invariants.Sometimes("fault: a disk is wiped")
 		n.disk = nil
 	case "damage":
-		w.say("  a bit is flipped in %s", n.disk.flipBit("journal/replicas"))
+		var needed []string
+		if s.text("aim", "needed") == "needed" {
+			w.tell(func(m *model.Model) { needed = m.Needed() })
+		}
+		w.say("  the damage is in %s", n.disk.damage(s.text("damage", "bit"), needed))
 	}
+}
+
+// stopWithin stops a node cleanly. With a limit, it kills one that still waits for its consumers then, as an orchestrator does. That
+// excuses nothing, because a stop saves first.
+func (w *world) stopWithin(n *node, limit time.Duration) {
+	if limit > 0 {
+		n.process.stop()
+		select {
+		case <-n.process.ended:
+		case <-time.After(limit):
+			invariants.Sometimes("fault: a kill during a clean stop")
+			w.crash(n, model.Kill, Step{})
+			return
+		}
+	}
+	w.halt(n)
 }
 
 // start starts a node, perhaps on a disk that something else has filled.
@@ -42,7 +69,8 @@ func (w *world) start(s Step) {
 		time.Sleep(10 * time.Millisecond) // no process starts in the millisecond in which the last one made its message ids
 		w.tell(func(m *model.Model) { m.Up(n.number) })
 		if s.text("disk", "") == "full" {
-			w.tell(func(m *model.Model) { m.Disk(n.number, true, true) })
+			w.tell(func(m *model.Model) { m.Disk(n.number, true, false) })
+			invariants.Sometimes("fault: a start on a full disk")
 			n.disk.setFault("full")
 		}
 		w.boot(n)
@@ -56,12 +84,16 @@ func (w *world) lose(s Step) {
 		return
 	}
 	w.probe(s) // a copy learns that it cannot write only by trying
-	time.Sleep(2 * model.Settle)
-	if !w.allIsWell() {
+	time.Sleep(model.Settle)
+	if slices.ContainsFunc(w.running(), func(n *node) bool { return n.disk.faulty() }) {
+		time.Sleep(model.Settle)
+	}
+	if complaints, _ := w.health(); len(complaints) > 0 {
+		invariants.Sometimes("check: the mesh warns of a loss")
 		return
 	}
 	for _, n := range w.running() {
-		if n.disk.currentFault() == "flaky" && n.number != s.node() { // its next error would be a second loss, which no status can foresee
+		if fault := n.disk.currentFault(); (fault == "flaky" || fault == "slow") && n.number != s.node() { // its next error would be a second loss, which no status can foresee
 			w.mendDisk(n)
 		}
 	}
@@ -70,21 +102,8 @@ func (w *world) lose(s Step) {
 		s.Args = []string{"node=" + s.text("node", "1"), "how=kill"}
 	}
 	w.stop(s)
-	time.Sleep(model.Recovery)
+	time.Sleep(s.duration("for", model.Recovery))
 	w.probe(s)
-}
-
-// allIsWell reports whether every node is ready and no journal has a warning, which is when "nsqmesh journal status" succeeds.
-func (w *world) allIsWell() bool {
-	var all []api.Journal
-	for _, n := range w.running() {
-		var some api.Journals
-		if w.call(n.number, nsqdPort, "GET /health/ready", "").outcome != model.OK || !w.call(n.number, nsqdPort, "GET /journals", "").into(&some) {
-			return false
-		}
-		all = append(all, some.Journals...)
-	}
-	return !slices.ContainsFunc(api.MergeJournals(all), func(j api.Journal) bool { return len(j.Warnings) > 0 })
 }
 
 // forget makes the mesh forget the nodes that have lost their disks.
@@ -93,6 +112,7 @@ func (w *world) forget(Step) {
 		if lost.disk == nil && slices.ContainsFunc(w.running(), func(n *node) bool {
 			return w.call(n.number, lookupPort, "POST /mesh/forget", "", "node", nodeName(lost.number)).outcome == model.OK
 		}) {
+			invariants.Sometimes("fault: a node is forgotten")
 			w.remove(lost)
 		}
 	}
@@ -100,6 +120,7 @@ func (w *world) forget(Step) {
 
 func (w *world) remove(n *node) {
 	delete(w.nodes, n.number)
+	w.hasCatalog = false
 	w.tell(func(m *model.Model) { m.Gone(n.number) })
 }
 
@@ -107,18 +128,21 @@ func (w *world) remove(n *node) {
 func (w *world) join(Step) {
 	if len(w.nodes) < maxNodes && len(w.running()) > 0 {
 		n := w.addNode()
+		w.hasCatalog = false
+		invariants.Sometimes("fault: a node joins")
 		w.tell(func(m *model.Model) { m.Up(n.number) })
 		w.boot(n)
 	}
 }
 
-// drain empties a node. It leaves if that succeeds and then=leave; otherwise the drain is cancelled.
+// drain empties a node. It leaves if that succeeds and then=leave; otherwise the drain is cancelled. With crash=N that node
+// crashes meanwhile, and starts again.
 func (w *world) drain(s Step) {
 	n := w.nodes[s.node()]
 	if n == nil || n.process == nil || len(w.running()) < 2 {
 		return
 	}
-	leave := s.text("then", "leave") == "leave"
+	leave := s.text("then", "leave") == "leave" && s.text("crash", "") == ""
 	var over func()
 	w.tell(func(m *model.Model) { over = m.Drain(n.number) })
 	defer w.tell(func(*model.Model) { over() })
@@ -128,6 +152,15 @@ func (w *world) drain(s Step) {
 	stay := map[bool]string{false: "true"}[leave]
 	var drain api.Drain
 	answered := w.call(n.number, nsqdPort, "POST /drain", "", "wait", s.text("wait", "0s"), "timeout", "20s", "stay", stay).into(&drain)
+	if victim := s.number("crash", 0); victim > 0 {
+		invariants.Sometimes("fault: a crash during a drain")
+		time.Sleep(s.duration("after", 0))
+		w.stop(stepf("stop node=%d how=%s", victim, s.text("how", "kill")))
+		w.start(stepf("start node=%d", victim))
+		if victim == n.number {
+			return
+		}
+	}
 	for end := time.Now().Add(patience); answered && drain.State != "failed" && (leave || drain.State != "drained"); {
 		if time.Now().After(end) {
 			w.broken("progress", "the drain of node %d neither ends nor fails: %+v", n.number, drain)
@@ -141,6 +174,7 @@ func (w *world) drain(s Step) {
 	}
 	select {
 	case <-n.process.ended:
+		invariants.Sometimes("fault: a node is drained and leaves")
 		w.halt(n)
 		w.remove(n)
 	case <-time.After(patience):
@@ -156,7 +190,11 @@ func (w *world) moveLeader(s Step) {
 
 // cut separates one or two nodes from another one, or from all others. Clients still reach all.
 func (w *world) cut(s Step) {
-	w.tell(func(m *model.Model) { m.Fault("cut", true) })
+	w.tell(func(m *model.Model) { m.Fault(model.Split, true) })
+	invariants.Sometimes("fault: a split")
+	if seeded.Sometimes(refuseInSplit, 1) {
+		w.nodes[s.node()].disk.setFault("full")
+	}
 	side := []int{s.node(), s.number("also", s.node())}
 	for other := 1; other <= w.lastNode+maxNodes; other++ {
 		for _, one := range side {
@@ -169,6 +207,21 @@ func (w *world) cut(s Step) {
 		}
 	}
 	w.applyCuts()
+}
+
+// checkQuorum checks the answer to a change that the catalog group decides, and returns it.
+func (w *world) checkQuorum(s Step, outcome model.Outcome) model.Outcome {
+	reaches := func(n *node) bool {
+		return n.number != s.node() && !slices.Contains(w.cuts, [2]int{s.node(), n.number})
+	}
+	if !w.hasCatalog || slices.ContainsFunc(w.running(), reaches) {
+		return outcome
+	}
+	invariants.Sometimes("check: a node without a quorum changes no name")
+	if outcome == model.OK {
+		w.broken("quorum", "node %d reaches no other node, and says OK to: %v", s.node(), s)
+	}
+	return outcome
 }
 
 // applyCuts cuts the ways between the hosts that the nodes have now: a crash makes a new one.
@@ -185,6 +238,7 @@ func (w *world) degradeLinks(s Step) {
 	w.tell(func(m *model.Model) { m.Fault("links", true) })
 	w.setLinks(s)
 	w.degraded = true
+	invariants.Sometimes("fault: slow or lossy links")
 }
 
 func (w *world) setLinks(s Step) {
@@ -193,11 +247,12 @@ func (w *world) setLinks(s Step) {
 	w.net.SetBandwidth(s.number("bytes-per-second", 0))
 }
 
-// breakDisk gives a disk a fault: it is low on space or full, its reads, its writes or its syncs fail, or one in ten writes and syncs does.
+// breakDisk gives a disk a fault: it is low on space or full, its reads, its writes or its syncs fail, one in ten writes and syncs does, or one
+// in four syncs takes seconds. Another program has filled it, so removing retained messages would not help, and is not excused.
 func (w *world) breakDisk(s Step) {
 	if n := w.nodes[s.node()]; n != nil && n.process != nil {
 		fault := s.text("fault", "full")
-		w.tell(func(m *model.Model) { m.Disk(n.number, true, fault == "low" || fault == "full") })
+		w.tell(func(m *model.Model) { m.Disk(n.number, true, false) })
 		n.disk.setFault(fault)
 	}
 }
@@ -218,7 +273,7 @@ func (w *world) heal(Step) {
 		w.mendDisk(n)
 	}
 	w.tell(func(m *model.Model) {
-		m.Fault("cut", false)
+		m.Fault(model.Split, false)
 		m.Fault("links", false)
 	})
 }

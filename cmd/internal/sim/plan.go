@@ -7,45 +7,55 @@ import (
 	"strings"
 )
 
-// Plan draws a script from a seed. Each seed has one kind of storage, a few features and a few faults, so that those meet often. Zones, delay
+// Plan draws a script from a seed. Each seed has one kind of storage, a few features and a few kinds of faults, so that those meet often. It
+// begins calm and busy, when the model can judge most sharply. Then faults strike again and again while calls are under way. Zones, delay
 // and slow consumers are not faults: a seed has them from start to end, or not at all.
 func Plan(seed uint64) Script {
 	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0))}
-	p.nodes = pick(p, 1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, pick(p, 5, 7))
+	p.nodes = pick(p, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, pick(p, 4, 4, 4, 5, 5, 7, maxNodes, maxNodes))
 	p.topics = []string{"orders", "refunds"}[:pick(p, 1, 1, 1, 1, 2)]
 	p.channels = []string{"billing", "audit"}[:pick(p, 1, 1, 2)]
 	p.storage = p.drawStorage()
-	for _, f := range some(p, features, 1+p.IntN(3)) {
+	chosen := some(p, features, 1+p.IntN(2))
+	if p.IntN(4) == 0 {
+		chosen = append(chosen, pick(p, lossyFeatures...))
+	}
+	for _, f := range chosen {
 		p.settings += " " + f.settings
 		p.moves = append(p.moves, f.moves...)
 	}
-	p.otherSettings = pick(p, features...).settings
-	fill := publishing
-	if p.IntN(4) == 0 || strings.HasPrefix(p.storage, "replicas") && p.IntN(3) == 0 { // busy consumers keep journals from their owners
-		fill = []move{(*planner).keepBusy}
+	p.otherSettings = pick(p, slices.Concat(features, lossyFeatures)...).settings
+	p.setUp(seed%3 == 0, seed%9 <= 1)
+
+	if p.IntN(2) == 0 {
+		p.workCalmly()
 	}
-	keys := seed%3 == 0
-	if p.setUp(keys, seed%6 <= 1); keys && p.IntN(3) > 0 {
-		fill = []move{(*planner).keepKeysBusy}
+	p.take(pick(p, publishing...))
+	if p.keying != "" && p.IntN(3) > 0 {
+		p.keepKeysBusy()
 	}
-	if seed%5 < 2 {
-		p.script[0].Args = append(p.script[0].Args, []string{"lag=2ms", "lag=30ms"}[seed%5])
+	for _, m := range some(p, p.moves, len(p.moves)) {
+		p.take(m)
 	}
-	for _, fault := range some(p, faults, 1+p.IntN(3)) { // each round builds up some state, strikes it, and often tries what is left
-		p.take(pick(p, fill...))
-		for _, m := range some(p, p.moves, len(p.moves)) {
-			if p.IntN(4) > 0 {
-				p.take(m)
-			}
+	if p.IntN(2) == 0 {
+		p.add(consumeLine + "ready={1,5,5} work={10ms,100ms}")
+	}
+	p.add("{look,wait for=2s,wait for=2s,wait for=7s}")
+
+	quick, rounds := some(p, p.quickFaults(), 2), 2+p.IntN(6)
+	long, backup := p.IntN(rounds*3/2), p.IntN(rounds*4) // the rounds that have those, if any
+	for round := range rounds {
+		if round == backup {
+			p.add("backup pace={0s,30ms,300ms}")
 		}
-		if p.IntN(3) == 0 {
-			p.take(one(consumeLine + "ready={1,1,5}"))
+		if p.IntN(2) == 0 {
+			p.take(pick(p, p.moves...))
 		}
-		if pace := []string{"0s", "300ms", "2s"}; seed%4 == 0 { // it draws nothing, so the rest of the plan is the same without it
-			p.script = append(p.script, stepf("backup pace=%s", pace[len(p.script)%len(pace)]))
-		}
-		if p.take(fault); p.IntN(3) == 0 {
-			p.tryOut()
+		if round == long {
+			p.take(pick(p, publishing...))
+			p.take(pick(p, p.longFaults()...))
+		} else {
+			p.take(pick(p, quick...))
 		}
 	}
 	return p.script
@@ -79,8 +89,8 @@ var publishing = []move{
 }
 
 var (
-	deferring = one("publish node=NODE TOPIC count={1,5} defer={1s,8s,50s,80s} by={tcp,http}")
-	failing   = one(consumeLine + "ready={1,5} answer={requeue,requeue,ignore} every={1,3} work=300ms {,,delay=4s,delay=65s}")
+	deferring = one("publish node=NODE TOPIC count={1,5} defer={1s,1s,8s,8s,20s,80s} by={tcp,http}")
+	failing   = one(consumeLine + "ready={1,5} answer={requeue,requeue,ignore} every={1,3} work=300ms {,,,delay=1s,delay=4s,delay=65s}")
 	following = one("follow id={1,2,3} TOPIC CHANNEL ready={1,2,50} work={10ms,300ms,12s} {,fail-every=3}")
 	closing   = one("close id={1,2,3} how={politely,abruptly,by-operator}")
 	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,end,5s,1h}")
@@ -94,60 +104,35 @@ var features = []feature{
 	{"", []move{one("traffic node=NODE TOPIC count={10,30} every={1ms,100ms,700ms} {,size=600} by={tcp,http,client}"), following}},
 	{"{,relay=false}", []move{one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}"), following}},
 	{"", []move{failing, following, closing}},
-	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={disk,fsync}")}},
 	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
-	{"max-depth={3,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring, looking}},
 	{"max-depth=60 when-full={refuse,drop-oldest}", []move{(*planner).nearLimit}},
+	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, (*planner).finishSome, (*planner).finishSome}},
+	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
+	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
+	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
+	{"", []move{(*planner).changePolicy}},
+}
+
+// lossyFeatures remove messages, of which the rest of a run then shows nothing. So fewer plans have one.
+var lossyFeatures = []feature{
+	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={disk,fsync}")}},
+	{"max-depth={3,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring, looking}},
 	{"message-ttl={5s,60s}", []move{deferring, failing}},
 	{"{idle-delete=3s,auto-create=false}", []move{creating, closing}},
 	{"retain={4s,4s,20s}", []move{one("wait for={6s,25s}"), replaying, replaying, (*planner).finishSome}},
-	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, (*planner).finishSome, (*planner).finishSome}},
 	{"retain-bytes={2kB,1GB}", []move{replaying, deferring}},
-	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
 	{"", []move{deleting, deleting, creating, (*planner).deleteAndReuse}},
-	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
 	{"", []move{one("{empty,drop} TOPIC {,CHANNEL,CHANNEL}"), deferring}},
-	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
-	{"", []move{(*planner).changePolicy}},
 }
 
 // channelSettings are those of policies for channels. Filters and key-in-flight matter only in plans with keys.
 var channelSettings = []string{"retry-delay={1s,1s..8s}", "max-in-flight={1,3}", "max-rate=20/s", "filter={/key=k0,/key!=k1}", "key-in-flight={1,2}"}
 
-// faults are what happens to machines. Most are undone a little later, and some stay while other steps are taken.
-var faults = []move{
-	restart("stop node=%d"),
-	restart("stop node=%d how=kill {,at-sync-within=1s}"),
-	restart("stop node=%d how=power-cut {,at-sync-within=1s}"),
-	(*planner).restartAll,
-	(*planner).restartAll,
-	(*planner).restartInTurn,
-	(*planner).cutAll,
-	(*planner).outagesUnderLoad,
-	func(p *planner) {
-		restart("lose node=%d how={cleanly,kill,power-cut,wipe,damage,damage}")(p)
-		p.add("{heal,forget,join}")
-	},
-	func(p *planner) { // two faults, unless the mesh tells of the first
-		p.add("disk node=NODE fault=DISK")
-		restart("lose node=%d how={cleanly,kill,power-cut,wipe}")(p)
-		p.add("heal")
-	},
-	one("drain node=NODE wait={0s,3s} then={leave,leave,cancel}"),
-	one("drain node=NODE wait={0s,3s} then=leave"),
-	func(p *planner) {
-		p.add("{join,join,leader node=NODE}")
-		p.nodes = min(p.nodes+1, maxNodes)
-	},
-	healed("cut node=NODE {,,also=NODE,from=NODE,way=out}"),
-	healed("links {,delay=5ms,delay=40ms} {,loss=30} {,bytes-per-second=50000}"),
-	healed("disk node=NODE fault=DISK"),
-}
-
 type planner struct {
 	*rand.Rand
 	script           Script
-	nodes            int
+	nodes            int // that have ever been members
+	gone             []int
 	topics, channels []string
 	storage          string // the settings of its policies that say how safe messages are
 	keying           string // those that give the topics a home, if any
@@ -173,7 +158,7 @@ func (p *planner) add(format string, args ...any) {
 	for strings.Contains(line, "NODE") {
 		line = strings.Replace(line, "NODE", fmt.Sprint(p.node()), 1)
 	}
-	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky"),
+	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky", "slow"),
 		"TOPIC", "topic="+pick(p, p.topics...), "CHANNEL", "channel="+pick(p, p.channels...)).Replace(line)
 	step, named := stepf("%s", line), map[string]bool{}
 	step.Args = slices.DeleteFunc(step.Args, func(arg string) bool {
@@ -195,8 +180,18 @@ func (p *planner) choose(text string) string {
 	return text
 }
 
-func (p *planner) node() int { return 1 + p.IntN(p.nodes) }
-func (p *planner) wait()     { p.add("wait for={1ms,30ms,300ms,1s,3s,6s,6s,6s,12s,35s}") }
+// members returns the nodes that the plan has not removed.
+func (p *planner) members() (all []int) {
+	for node := 1; node <= p.nodes; node++ {
+		if !slices.Contains(p.gone, node) {
+			all = append(all, node)
+		}
+	}
+	return all
+}
+
+func (p *planner) node() int { return pick(p, p.members()...) }
+func (p *planner) wait()     { p.add("wait for={1ms,30ms,30ms,300ms,300ms,1s,1s,2s,6s}") }
 
 func (p *planner) setUp(keys, channelPolicies bool) {
 	group := ""
@@ -207,9 +202,15 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 	if keys { // a config file cannot give a home to a topic of a mesh
 		group, verbs = group+" "+p.addKeys(), verbs[1:]
 	}
-	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} %s", p.nodes, group)
+	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} {,,,lag=2ms,lag=30ms} "+
+		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} seed=%d %s", p.nodes, p.IntN(1000), group)
 	for _, topic := range p.topics {
-		p.add("%s node=NODE topic=%s %s %s %s", pick(p, verbs...), topic, p.storage, p.keying, p.settings)
+		verb, settings := pick(p, verbs...), p.choose(fmt.Sprintln("topic="+topic, p.storage, p.keying, p.settings))
+		if verb == "configure" && p.IntN(4) > 0 {
+			onEveryNode("configure node=%d " + settings)(p)
+		} else {
+			p.add("%s node=NODE %s", verb, settings)
+		}
 		for _, channel := range p.channels {
 			if p.IntN(10) > 0 {
 				p.add("create topic=%s channel=%s", topic, channel)
@@ -219,11 +220,12 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 			}
 		}
 	}
-	p.add("wait for={6s,6s,6s,6s,6s,6s,1ms}")
+	p.add("wait for={5s,5s,5s,5s,5s,5s,5s,5s,5s,1ms}")
 }
 
 func (p *planner) drawStorage() string {
 	switch {
+	case p.nodes >= maxNodes: // so many raft groups would take the time of dozens of plans
 	case p.nodes >= 5 && p.IntN(4) == 0:
 		return "replicas=5"
 	case p.nodes >= 3 && p.IntN(4) > 0:
@@ -269,6 +271,15 @@ func (p *planner) usePaused() {
 	p.add("consume id={1,2,3} node=NODE %s %s ready=5", topic, channel)
 }
 
+// workCalmly has a sole consumer on the node of its messages, for which the model knows the place of each, also of one that comes back.
+func (p *planner) workCalmly() {
+	queue := fmt.Sprintf("node=%d topic=%s", p.node(), pick(p, p.topics...))
+	p.add("publish %s count={12,30} by={tcp,tcp-batch,tcp-pipeline}", queue)
+	p.add("consume id=6 %s CHANNEL ready={1,3,8} work=100ms answer={requeue,requeue,finish} every={3,7} {,delay=300ms}", queue)
+	p.add("wait for={1s,3s}")
+	p.add("close id=6 how=politely")
+}
+
 // finishSome consumes every channel for a while, so that there is a history.
 func (p *planner) finishSome() {
 	for _, channel := range p.channels {
@@ -290,86 +301,16 @@ func (p *planner) nearLimit() {
 
 // keepBusy gives every node a backlog and a consumer that always has a message in hand.
 func (p *planner) keepBusy() {
-	for node := 1; node <= p.nodes; node++ {
-		p.add("publish node=%d TOPIC count={40,80} by=tcp-batch", node)
+	for _, node := range p.members() {
+		p.add("publish node=%d TOPIC count={20,40} by=tcp-batch", node)
 		p.add("consume id=%d node=%d TOPIC CHANNEL ready=4 work=8s", 10+node, node)
 	}
 }
 
 func onEveryNode(line string) move {
 	return func(p *planner) {
-		for node := 1; node <= p.nodes; node++ {
+		for _, node := range p.members() {
 			p.add(line, node)
 		}
-	}
-}
-
-func restart(stop string) move {
-	return func(p *planner) {
-		node := p.node()
-		p.add(stop, node)
-		if p.meanwhile(); p.nodes <= 4 && p.IntN(30) == 0 { // longer than any grace, which takes seconds of real time
-			p.add("wait for=11m")
-		}
-		if p.IntN(5) > 0 {
-			p.add("start node=%d {,,,,,,,disk=full}", node)
-		}
-	}
-}
-
-func (p *planner) restartAll() {
-	onEveryNode("stop node=%d how={cleanly,kill,kill,power-cut}")(p)
-	for _, node := range p.Perm(p.nodes) {
-		p.add("start node=%d", node+1)
-		p.add("wait for={1ms,1ms,1ms,1ms,1s,4s}")
-	}
-}
-
-// cutAll is a short failure of the whole network, after which any node may lead any journal.
-func (p *planner) cutAll() {
-	onEveryNode("cut node=%d")(p)
-	p.add("wait for={2s,3s,6s}")
-	p.add("heal")
-}
-
-// outagesUnderLoad strikes all nodes several times, because who leads after an outage is a matter of chance.
-func (p *planner) outagesUnderLoad() {
-	for range 3 {
-		p.keepBusy()
-		pick(p, (*planner).restartAll, (*planner).cutAll)(p)
-		p.add("wait for=31s")
-		p.add("probe")
-	}
-}
-
-// restartInTurn is a rolling restart that does not always wait long enough.
-func (p *planner) restartInTurn() {
-	for _, node := range p.Perm(p.nodes) {
-		p.add("stop node=%d", node+1)
-		p.add("start node=%d", node+1)
-		p.add("wait for={1ms,1s,6s}")
-	}
-}
-
-func healed(fault string) move {
-	return func(p *planner) {
-		p.add("%s", fault)
-		p.meanwhile()
-		if p.IntN(3) > 0 {
-			p.add("heal")
-		}
-	}
-}
-
-// tryOut uses every node, at once or when the mesh has had its time.
-func (p *planner) tryOut() {
-	p.add("wait for={300ms,3s,6s,31s}")
-	p.add("{probe,probe,look}")
-}
-
-// meanwhile adds what happens during a fault.
-func (p *planner) meanwhile() {
-	for range 1 + p.IntN(3) {
-		pick(p, (*planner).wait, (*planner).tryOut, pick(p, publishing...), pick(p, p.moves...), pick(p, p.moves...))(p)
 	}
 }

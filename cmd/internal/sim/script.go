@@ -109,3 +109,6 @@ func (s Step) duration(name string, otherwise time.Duration) time.Duration {
 func (s Step) node() int       { return s.number("node", 1) }
 func (s Step) topic() string   { return s.text("topic", "orders") }
 func (s Step) channel() string { return s.text("channel", "") }
+
+// seed is that of the network and the disks.
+func (s Script) seed() uint64 { return uint64(s[0].number("seed", 1)) }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 var (
@@ -48,7 +49,9 @@ func try(t *testing.T, script Script) failure {
 	if *traced {
 		to = io.MultiWriter(to, os.Stdout)
 	}
-	if b := Run(t, script, to); b != nil {
+	b, shares := Run(t, script, to)
+	judged.Add(shares)
+	if b != nil {
 		return failure{b.Promise, b.String(), &kept}
 	}
 	return failure{}
@@ -111,7 +114,7 @@ func TestScripts(t *testing.T) {
 
 // TestFixedSeeds leaves large meshes, which take seconds each, to TestSearch.
 func TestFixedSeeds(t *testing.T) {
-	last, largest := uint64(30), 4
+	last, largest := uint64(24), 4
 	if testing.Short() {
 		last, largest = 7, 3
 	}
@@ -158,6 +161,9 @@ func TestSearch(t *testing.T) {
 		}
 	}
 	t.Logf("%d of %d seeds failed in %v, from %d on", failed, tried, searched.Round(time.Second), *firstSeed)
+	if invariants.On && tried > 1 {
+		sumUp(t, tried >= wholeSearch && *like == "")
+	}
 }
 
 // cutDown shrinks a script that has broken a promise, for at most shrinkTime. It returns the last failure of the result.

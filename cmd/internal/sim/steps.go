@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // verb is a kind of step.
@@ -20,18 +21,21 @@ type verb struct {
 }
 
 const (
+	meshArgs = "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D keys=N retries=N " +
+		"seed=N disk-scale=N batch=N sync=D delay=D lag=D"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|http|http-lines|http-batch "
 )
 
 // verbs is the language of scripts. A step returns when its calls are answered, unless it says otherwise.
 var verbs = map[string]verb{
-	"mesh":      {(*world).formMesh, "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D disk-scale=N delay=D lag=D keys=N retries=N"},
+	"mesh":      {(*world).formMesh, meshArgs},
 	"configure": {func(*world, Step) {}, policyArgs()}, // a policy in a node's config file, from its first start on
 	"wait":      {func(_ *world, s Step) { time.Sleep(s.duration("for", model.Settle)) }, "for=D"},
 
 	"publish": {(*world).publishNow, publishArgs},
 	"traffic": {(*world).startTraffic, publishArgs + "every=D"},
+	"hum":     {(*world).hum, "node=N every=D"},
 	"repeat":  {(*world).repeat, "node=N"},
 	"consume": {(*world).consume, queueArgs + "id=N ready=N work=D answer=finish|requeue|ignore|touch every=N delay=D"},
 	"follow":  {(*world).follow, "topic=S channel=S id=N ready=N work=D fail-every=N"},
@@ -54,19 +58,21 @@ var verbs = map[string]verb{
 
 	"channel-policy": {(*world).setChannelPolicy, policyArgs() + " channel=S"},
 
-	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at-sync-within=D"},
+	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync skip=N kill-after=D"},
 	"start":  {(*world).start, "node=N disk=full"},
-	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe|damage"},
+	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe|damage damage=bit|zeros|unreadable aim=needed|any for=D"},
 	"forget": {(*world).forget, ""},
 	"join":   {(*world).join, ""},
-	"drain":  {(*world).drain, "node=N wait=D then=leave|cancel"},
+	"drain":  {(*world).drain, "node=N wait=D then=leave|cancel crash=N how=kill|power-cut after=D"},
 	"leader": {(*world).moveLeader, "node=N"},
 	"cut":    {(*world).cut, "node=N also=N from=N way=both|out"},
 	"links":  {(*world).degradeLinks, "delay=D loss=N bytes-per-second=N"},
-	"disk":   {(*world).breakDisk, "node=N fault=low|full|reads|writes|syncs|flaky"},
+	"disk":   {(*world).breakDisk, "node=N fault=low|full|reads|writes|syncs|flaky|slow"},
 	"heal":   {(*world).heal, ""},
 
 	"restore":     {(*world).restore, ""},
+	"recover":     {(*world).recover, ""},
+	"await-whole": {(*world).awaitWhole, ""},
 	"await-empty": {(*world).awaitEmpty, "topic=S channel=S"},
 	"probe":       {(*world).probe, ""},
 	"consume-all": {(*world).consumeAll, ""},
@@ -163,14 +169,14 @@ func (w *world) create(s Step) {
 
 func (w *world) delete(s Step) {
 	w.judged(func(m *model.Model) func(model.Outcome) { return m.Delete(s.node(), s.topic(), s.channel()) },
-		func() model.Outcome { return w.post(s.node(), s, about(s, "delete")).outcome })
+		func() model.Outcome { return w.checkQuorum(s, w.post(s.node(), s, about(s, "delete")).outcome) })
 }
 
 func (w *world) pause(s Step) {
 	w.judged(func(m *model.Model) func(model.Outcome) {
 		return m.Pause(s.node(), s.topic(), s.channel(), s.Verb == "pause")
 	},
-		func() model.Outcome { return w.post(s.node(), s, about(s, s.Verb)).outcome })
+		func() model.Outcome { return w.checkQuorum(s, w.post(s.node(), s, about(s, s.Verb)).outcome) })
 }
 
 // everywhere makes a call on every node that is up, as the commands do. Its outcome is OK if all are.
@@ -310,6 +316,7 @@ func (w *world) queues() (topics []string, channels map[string][]string) {
 func (w *world) look(Step) {
 	for _, n := range w.running() {
 		w.lookUpNames(n.number)
+		w.lookUpNodes(n.number)
 	}
 	topics, channels := w.queues()
 	for _, topic := range topics {
@@ -350,6 +357,17 @@ func (w *world) lookUpNames(node int) {
 		listed[topic] = names.Channels
 	}
 	w.tell(func(*model.Model) { check(listed) })
+}
+
+func (w *world) lookUpNodes(node int) {
+	var listed []int
+	a := w.call(node, lookupPort, "GET /nodes", "")
+	for number := range w.nodes {
+		if strings.Contains(a.text, fmt.Sprintf(`"broadcast_address":%q`, ip(number))) || seeded.Sometimes(outliveCrash, 1) {
+			listed = append(listed, number)
+		}
+	}
+	w.tell(func(m *model.Model) { m.Producers(node, listed) })
 }
 
 // readHistory reads all that a topic has retained, in small pages.

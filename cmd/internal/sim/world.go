@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -24,10 +23,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 const (
-	maxNodes   = 7
+	maxNodes   = 12
 	msgTimeout = 10 * time.Second
 	patience   = 2 * time.Minute // for what has no stated time: a start, a stop, a call, the end of a backlog
 )
@@ -38,10 +38,11 @@ var today = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 // Stalled is the promise that a run breaks if its clock stops (see inBubble).
 const Stalled = "stalled"
 
-// Run runs a script and the ending. It returns the first promise that is broken, or nil. If trace is not nil, it gets the steps, the calls,
-// the deliveries and the logs of the nodes. Only one Run may be under way in a process.
-func Run(t *testing.T, script Script, trace io.Writer) (first *model.Breach) {
+// Run runs a script and the ending. It returns the first promise that is broken, or nil, and how much was judged. If trace is not nil,
+// it gets the steps, the calls, the deliveries and the logs of the nodes. Only one Run may be under way in a process.
+func Run(t *testing.T, script Script, trace io.Writer) (first *model.Breach, judged model.Shares) {
 	stacks := inWorld(t, script, trace, func(w *world) {
+		defer w.tell(func(m *model.Model) { judged = m.Shares() })
 		for _, step := range slices.Concat(script, ending) {
 			w.say("> %v", step)
 			verbs[step.Verb].take(w, step)
@@ -52,9 +53,9 @@ func Run(t *testing.T, script Script, trace io.Writer) (first *model.Breach) {
 		}
 	})
 	if stacks != "" {
-		return &model.Breach{Promise: Stalled, Detail: "the holder of a mutex waits; make it a sleep.Mutex:\n" + stacks}
+		return &model.Breach{Promise: Stalled, Detail: "the holder of a mutex waits; make it a sleep.Mutex:\n" + stacks}, judged
 	}
-	return first
+	return first, judged
 }
 
 // inWorld calls f on virtual time, with a world that has no nodes yet. Its result is that of inBubble.
@@ -70,6 +71,8 @@ func inWorld(t *testing.T, script Script, trace io.Writer, f func(*world)) (stal
 		defer invariants.Forget()
 		defer invariants.SetLag(script[0].duration("lag", 0))()
 		defer invariants.Handle(func(what string) { w.broken("invariant", "%s", what) })()
+		defer invariants.SetBatch(script[0].number("batch", 0))()
+		defer invariants.Listen(w.witness.report)()
 		defer w.close()
 		f(w)
 	})
@@ -77,22 +80,26 @@ func inWorld(t *testing.T, script Script, trace io.Writer, f func(*world)) (stal
 
 // world is a mesh with its clients. One goroutine takes the steps and owns the fields above mu; consumers and traffic have their own.
 type world struct {
-	dir    string
-	script Script
-	trace  io.Writer
-	began  time.Time
-	net    *simnet.Network
-	client *simnet.Host
-	http   *http.Client
+	dir     string
+	script  Script
+	trace   io.Writer
+	began   time.Time
+	net     *simnet.Network
+	client  *simnet.Host
+	http    *http.Client
+	witness *witness
+	lasting context.Context // until the run ends
+	end     context.CancelFunc
 
-	nodes     map[int]*node // the members, and nodes that were lost and are not forgotten yet
-	lastNode  int
-	disks     int // made so far
-	cuts      [][2]int
-	degraded  bool // the links
-	consumers map[int]*consumer
-	traffic   sync.WaitGroup
-	closing   sync.WaitGroup // of nodes that have crashed
+	nodes      map[int]*node // the members, and nodes that were lost and are not forgotten yet
+	lastNode   int
+	hasCatalog bool // the first nodes have formed a catalog group, and are still the members
+	disks      int  // made so far
+	cuts       [][2]int
+	degraded   bool // the links
+	consumers  map[int]*consumer
+	traffic    sync.WaitGroup
+	closing    sync.WaitGroup // of nodes that have crashed, and the hum
 
 	mu           sync.Mutex
 	model        *model.Model
@@ -112,14 +119,17 @@ type node struct {
 // process is one run of a node.
 type process struct {
 	server *server.Server
+	dir    string
 	stop   context.CancelFunc
 	ended  chan struct{}
 	err    error // of Run, once it has ended
 }
 
 func newWorld(dir string, script Script, trace io.Writer) *world {
-	w := &world{dir: dir, script: script, trace: trace, began: time.Now(), net: simnet.New(1), nodes: map[int]*node{},
+	w := &world{dir: dir, script: script, trace: trace, began: time.Now(), net: simnet.New(script.seed()), nodes: map[int]*node{},
 		consumers: map[int]*consumer{}, used: map[string]bool{}}
+	w.witness = &witness{w: w, synced: map[string][]int{}}
+	w.lasting, w.end = context.WithCancel(context.Background())
 	w.client = w.net.Host(ip(100))
 	w.http = &http.Client{Timeout: patience, Transport: &http.Transport{
 		DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return w.dial(ctx, address) },
@@ -129,6 +139,10 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 		first = append(first, i+1)
 	}
 	w.model = model.New(first, msgTimeout, func() time.Duration { return time.Since(w.began) })
+	w.model.ExpectReports()
+	if script[0].text("mem-queue-size", "") == "0" {
+		w.model.NoMemoryQueues()
+	}
 	return w
 }
 
@@ -173,11 +187,20 @@ func (w *world) formMesh(s Step) {
 		w.boot(w.addNode())
 	}
 	time.Sleep(model.Settle)
+	if voters := s.number("raft-bootstrap-expect", 0); voters > 1 && voters <= len(w.nodes) {
+		time.Sleep(model.Settle)
+		w.hasCatalog = true
+	}
 }
 
 func (w *world) addNode() *node {
 	w.lastNode++
-	n := &node{number: w.lastNode, disk: newDisk(w.newDir(), max(1, w.script[0].number("disk-scale", 256)), rand.Uint64())}
+	n := &node{number: w.lastNode}
+	kind := drive{
+		scale: max(1, w.script[0].number("disk-scale", 256)), syncTime: w.script[0].duration("sync", 0),
+		synced: func(names []string) { w.witness.noteSync(n.number, names) },
+	}
+	n.disk = newDisk(w.newDir(), kind, w.script.seed()<<8+uint64(n.number))
 	w.nodes[n.number] = n
 	return n
 }
@@ -198,7 +221,7 @@ func must(err error) {
 
 func (w *world) options(n *node) server.Options {
 	mesh, at, o := w.script[0], ip(n.number), server.Defaults()
-	o.NodeName, o.DataPath, o.BroadcastAddress, o.Log = nodeName(n.number), n.disk.dir, at, w.logger(n.number)
+	o.NodeName, o.DataPath, o.BroadcastAddress, o.Log = nodeName(n.number), n.disk.dir, at, w.logger(n)
 	o.TCPAddress, o.HTTPAddress, o.LookupHTTPAddress = at+tcpPort, at+nsqdPort, at+lookupPort
 	o.HTTPSAddress, o.LookupTCPAddress, o.AdminHTTPAddress = "", "", ""
 	o.GossipAddress, o.GossipAdvertise, o.ClusterAddress, o.ClusterAdvertise = at+":4155", at, at+":4156", at
@@ -211,6 +234,9 @@ func (w *world) options(n *node) server.Options {
 	o.MemQueueSize = int64(mesh.number("mem-queue-size", int(o.MemQueueSize)))
 	o.ReplicaGrace = mesh.duration("replica-grace", o.ReplicaGrace)
 	o.RaftExpect = mesh.number("raft-bootstrap-expect", 0)
+	if seeded.Sometimes(noCatalog, 1) {
+		o.RaftExpect = 0
+	}
 	if zones := mesh.number("zones", 0); zones > 0 {
 		o.TopologyZone = fmt.Sprint("zone", n.number%zones)
 	}
@@ -223,11 +249,11 @@ func (w *world) options(n *node) server.Options {
 	return o
 }
 
-func (w *world) logger(node int) *slog.Logger {
+func (w *world) logger(n *node) *slog.Logger {
 	if w.trace == nil {
 		return nil
 	}
-	return slog.New(slog.NewTextHandler(nodeLog{w, node}, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+	return slog.New(slog.NewTextHandler(nodeLog{w, n.number, n.disk.dir}, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
 			return slog.Attr{}
 		}
@@ -235,26 +261,19 @@ func (w *world) logger(node int) *slog.Logger {
 	}}))
 }
 
-// nodeLog adds the log of a node to the trace.
-type nodeLog struct {
-	w    *world
-	node int
-}
-
-func (l nodeLog) Write(line []byte) (int, error) {
-	l.w.say("    %s: %s", nodeName(l.node), line[:len(line)-1])
-	return len(line), nil
-}
-
 // boot starts a node and waits until it serves clients.
 func (w *world) boot(n *node) {
+	if seeded.Sometimes(stayLocal, 1) || seeded.Sometimes(startUnaware, 1) && n.host != nil {
+		w.cutUnseen(n)
+	}
 	if n.host != nil {
 		n.host.PowerOn()
 	}
 	n.host = w.net.Host(ip(n.number))
 	w.applyCuts()
 	ctx, stop := context.WithCancel(sockets.With(context.Background(), n.host))
-	p := &process{server: server.New(w.options(n)), stop: stop, ended: make(chan struct{})}
+	p := &process{server: server.New(w.options(n)), dir: n.disk.dir, stop: stop, ended: make(chan struct{})}
+	w.witness.nodes.Store(p.dir, n.number)
 	unmount := files.Mount(n.disk.dir, n.disk)
 	go func() {
 		defer close(p.ended)
@@ -287,9 +306,9 @@ func (w *world) halt(n *node) {
 	}
 }
 
-// crash ends a node from one moment to the next: at its next sync within that time, or else when all its goroutines wait. They cannot be
-// killed, so the old process is cut off from the network and left to stop on the old directory, while the machine goes on with a copy.
-func (w *world) crash(n *node, blow model.Blow, within time.Duration) {
+// crash ends a node from one moment to the next: at the write or sync that the step names, or else when all its goroutines wait. They cannot
+// be killed, so the old process is cut off from the network and left to stop on the old directory, while the machine goes on with a copy.
+func (w *world) crash(n *node, blow model.Blow, s Step) {
 	old, dir, struck := n.disk, w.newDir(), make(chan struct{})
 	strike := func() {
 		defer close(struck)
@@ -302,12 +321,16 @@ func (w *world) crash(n *node, blow model.Blow, within time.Duration) {
 		n.disk, err = old.copyTo(dir, blow >= model.PowerCut)
 		must(err)
 	}
-	old.trap.Store(&strike)
-	select {
-	case <-struck:
-	case <-time.After(within):
+	at := s.text("at", "")
+	old.setTrap(&trap{at, s.number("skip", 0), strike})
+	if at != "" {
+		select {
+		case <-struck:
+		case <-time.After(time.Second):
+		}
 	}
-	if synctest.Wait(); old.trap.Swap(nil) != nil {
+	synctest.Wait()
+	if old.setTrap(nil) {
 		strike()
 	}
 	w.abandon(n)
@@ -317,6 +340,7 @@ func (w *world) crash(n *node, blow model.Blow, within time.Duration) {
 func (w *world) abandon(n *node) {
 	p := n.process
 	n.process = nil
+	w.witness.nodes.Delete(p.dir)
 	p.server.Hurry()
 	p.stop()
 	w.closing.Go(func() {
@@ -332,6 +356,7 @@ func (w *world) close() {
 		c.close(false)
 	}
 	w.traffic.Wait()
+	w.end()
 	w.say("the end")
 	for _, n := range w.running() {
 		n.host.Crash()

@@ -1,0 +1,180 @@
+package model
+
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
+
+// A client cannot see which message a limit drops, nor a delivery that a fault swallows. In the simulation the nodes report both. A report
+// is a claim: the model judges its reason, and then excuses that one debt. Without reports a policy excuses nothing, and a fault disturbs
+// every message.
+
+// ExpectReports says that Reported gets all that the queues of all nodes report. Call it before the first message.
+func (m *Model) ExpectReports() { m.reports = true }
+
+// Reported judges what a queue of a node has done with a message.
+func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, body string) {
+	m.passTime()
+	t, msg := m.topics[q.Topic], m.messages[body]
+	switch {
+	case t == nil:
+	case deed == invariants.Recalled:
+		m.shake(t)
+	case deed == invariants.Trimmed && body == "":
+		m.trimmedUnread(node, t, q.Channel)
+	case msg == nil || msg.topic != t: // it excuses nothing, and its delivery is judged
+	case deed == invariants.Sent:
+		m.sent(node, msg, q.Channel)
+	case deed == invariants.Skipped: // Replay has excused those that it may skip
+	default:
+		m.dropped(node, msg, q.Channel, deed)
+	}
+}
+
+// sent checks and counts an attempt.
+func (m *Model) sent(node int, msg *message, channel string) {
+	t, d := msg.topic, msg.debts[channel]
+	msg.sends[channel]++
+	if d == nil {
+		return
+	}
+	m.checkStart(node, msg, channel)
+	if d.exact && msg.sends[channel] == 1 {
+		m.checkFirstOut(msg, channel)
+	}
+	if !m.steadyFor(Settle) || m.within(Settle, t.shaken) || m.within(transit, t.channel(channel).served) || len(m.operating) > 0 {
+		d.exact = false
+	}
+}
+
+// unsent reports whether a message has surely never left a channel, so that nothing which befalls deliveries can have touched it.
+func (m *Model) unsent(msg *message, channel string) bool {
+	return m.reports && msg.sends[channel] == 0
+}
+
+// inLine reports whether a message has the place on its node that its publish gave it. A stop writes memory behind the disk queue.
+func (msg *message) inLine() bool {
+	return !msg.roaming && !msg.loose && msg.delay == 0 && (!msg.reloaded || msg.survives > Stop)
+}
+
+// checkFirstOut checks the first attempt of a message against the others that its node has taken for the channel.
+func (m *Model) checkFirstOut(msg *message, channel string) {
+	if !msg.inLine() {
+		return
+	}
+	invariants.Sometimes("check: first in, first out")
+	m.shares.Ordered++
+	for _, other := range msg.topic.messages {
+		if other.node != msg.node || !other.acknowledged || !other.inLine() || !other.precedes(msg) {
+			continue
+		}
+		if o := other.debts[channel]; o != nil && o.exact && o.must && m.unsent(other, channel) && m.outOfOperatorsReach(other, o) {
+			m.Broken("order", "channel %s sent %s, although %s has waited longer", channel, msg, other)
+		}
+	}
+}
+
+// checkStart checks that a node which has just started obeys the pauses and deletes that it has missed.
+func (m *Model) checkStart(node int, msg *message, channel string) {
+	if m.starter != node || m.missed == nil || msg.movable {
+		return
+	}
+	invariants.Sometimes("check: a node obeys what it missed")
+	t := msg.topic
+	if slices.Contains(m.missed, t.lastPause(t.named(channel))) {
+		m.Broken("paused", "node %d sent %s in %s, which was paused before its start", node, msg, channel)
+	}
+	if slices.Contains(m.missed, msg.deleted) || slices.Contains(m.missed, msg.debts[channel].deleted) {
+		m.Broken("deleted", "node %d sent %s in %s, which was deleted before its start", node, msg, channel)
+	}
+}
+
+// dropped excuses a debt that a policy lets a node give up.
+func (m *Model) dropped(node int, msg *message, channel string, deed invariants.Deed) {
+	if ephemeral(channel) && deed != invariants.Dead {
+		return
+	}
+	allowing := slices.DeleteFunc(m.policies(msg.topic), func(p policy) bool { return !m.allows(p, node, msg, channel, deed) })
+	switch {
+	case len(allowing) == 0:
+		m.Broken("dropped", "node %d gives up %s in channel %q as %s, which no policy allows", node, msg, channel, deed)
+	case deed == invariants.Dead: // a dead letter is as safe as its message was
+		for _, p := range allowing {
+			m.topic(p.deadLetter).mayGet(msg, msg.debt(channel))
+			m.topic(p.deadLetter).mayGet(msg, msg.debt(anyChannel))
+		}
+	default:
+		msg.named = true
+		msg.remove(channel)
+	}
+}
+
+// allows reports whether a policy lets a node give a message up for that reason.
+func (m *Model) allows(p policy, node int, msg *message, channel string, deed invariants.Deed) bool {
+	usedUp := p.maxAttempts > 0 && msg.sends[channel] >= p.maxAttempts
+	if d := msg.debts[channel]; d != nil && d.exact {
+		usedUp = usedUp && d.attempts >= p.maxAttempts
+	}
+	switch deed {
+	case invariants.Expired:
+		invariants.Sometimes("check: the reason of an expiry")
+		return p.ttl > 0 && m.now()-msg.began >= p.ttl
+	case invariants.Discarded:
+		invariants.Sometimes("check: the reason of a discard")
+		return usedUp && p.deadLetter == ""
+	case invariants.Dead:
+		invariants.Sometimes("check: the reason of a dead letter")
+		return usedUp && p.deadLetter != ""
+	case invariants.Filtered:
+		invariants.Sometimes("check: the reason of a filter")
+		return slices.ContainsFunc(msg.topic.channel(channel).policy.possible(m), func(p channelPolicy) bool { return p.leavesOut(msg) })
+	case invariants.Trimmed:
+		invariants.Sometimes("check: the reason of drop-oldest")
+		return m.mayTrim(p, node, msg, channel)
+	}
+	return false
+}
+
+// mayTrim reports whether a message may be the oldest of more than max-depth that wait on a node.
+func (m *Model) mayTrim(p policy, node int, msg *message, channel string) bool {
+	deferred := channel != "" && m.now() < msg.began+msg.delay && !msg.movable && !msg.lost
+	if !p.dropOldest || p.maxDepth == 0 || deferred || !msg.mayBeOn(node) {
+		return false
+	}
+	keptItsPlace := func(msg *message) bool { return msg.inLine() && m.unsent(msg, channel) && len(msg.topic.policy) == 1 }
+	behind := 0 // with itself
+	for _, other := range msg.topic.messages {
+		if !keptItsPlace(msg) || !keptItsPlace(other) || !other.precedes(msg) {
+			behind += m.copiesWaiting(other, node)
+		}
+	}
+	return behind > p.maxDepth
+}
+
+// trimmedUnread handles the one report without a name: drop-oldest has removed messages of a journal without reading them. It excuses those
+// that may have been the oldest.
+func (m *Model) trimmedUnread(node int, t *topic, channel string) {
+	for _, msg := range t.messages {
+		inQueue := channel != "" || len(msg.sends) == 0 || msg.doubled
+		if inQueue && m.anyPolicy(t, func(p policy) bool { return m.mayTrim(p, node, msg, channel) }) {
+			msg.remove(channel)
+		}
+	}
+}
+
+// Synced says on how many disks a message was safe when its publish got OK.
+func (m *Model) Synced(body string, disks int) {
+	msg, want := m.messages[body], 1
+	if !msg.acknowledged || msg.survives < PowerCut || m.deleting(&msg.topic.name) || msg.topic.deletedSince(msg.began) {
+		return
+	}
+	if msg.survives == Wipe && m.fewest >= msg.replicas { // a mesh that is drained takes its journals down with it
+		invariants.Sometimes("check: an OK follows the syncs of a majority")
+		want = msg.replicas/2 + 1
+	}
+	invariants.Sometimes("check: an OK follows a sync")
+	if disks < want {
+		m.Broken("unsafe", "node %d said OK to %s when it was synced on %d disks instead of %d", msg.node, msg, disks, want)
+	}
+}

@@ -1,0 +1,67 @@
+package model
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
+
+func (s *story) report(deed invariants.Deed, body string) {
+	s.ExpectReports()
+	s.Reported(1, invariants.Queue{Topic: "orders", Channel: "billing"}, deed, body)
+}
+
+func (s *story) deliver(body string, attempts int) {
+	s.report(invariants.Sent, body)
+	s.Delivered(billing, body, attempts)
+}
+
+func TestOnlyWhatIsNamedIsExcused(t *testing.T) {
+	tellBoth(t, []twoStories{
+		{"a limit excuses only what is reported", "lost", Settings{"message-ttl": "5s"}, func(s *story, wrong bool) {
+			first, second := s.publish(0, OK), s.publish(0, OK)
+			s.wait(time.Minute)
+			s.report(invariants.Expired, first)
+			s.report(invariants.Expired, either(wrong, first, second))
+			s.end()
+		}},
+		{"only an old message expires", "dropped", Settings{"message-ttl": "5s"}, func(s *story, wrong bool) {
+			body := s.publish(0, OK)
+			s.wait(either(wrong, 4*time.Second, 5*time.Second))
+			s.report(invariants.Expired, body)
+		}},
+		{"drop-oldest spares the newest", "dropped", Settings{"max-depth": "1", "when-full": "drop-oldest"}, func(s *story, wrong bool) {
+			first, second := s.publish(0, OK), s.publish(0, OK)
+			s.report(invariants.Trimmed, either(wrong, second, first))
+		}},
+		{"a fault uses up no attempt", "dropped", Settings{"max-attempts": "2"}, func(s *story, wrong bool) {
+			body := s.publish(0, OK)
+			s.Fault(Split, true)
+			for range either(wrong, 1, 2) {
+				s.report(invariants.Sent, body)
+			}
+			s.report(invariants.Discarded, body)
+		}},
+		{"waiting messages keep their order through a crash", "order", Settings{"durability": "fsync"}, func(s *story, wrong bool) {
+			s.ExpectReports()
+			first, second := s.publish(0, OK), s.publish(0, OK)
+			s.crash(Kill)
+			s.deliver(either(wrong, second, first), 1)
+		}},
+		{"a power cut takes only the last second", "lost", Settings{"durability": "disk"}, func(s *story, wrong bool) {
+			s.publish(0, OK)
+			s.wait(either(wrong, 2*time.Second, time.Second))
+			s.crash(PowerCut)
+			s.end()
+		}},
+		{"a refused delete excuses nothing", "lost", nil, func(s *story, wrong bool) {
+			s.publish(0, OK)
+			s.Delete(1, "orders", "")(either(wrong, Refused, Unknown))
+			s.end()
+		}},
+		{"an OK needs a majority of disks", "unsafe", Settings{"replicas": "3"}, func(s *story, wrong bool) {
+			s.Synced(s.publish(0, OK), either(wrong, 1, 2))
+		}},
+	})
+}

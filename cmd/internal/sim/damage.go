@@ -1,0 +1,57 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
+
+// damage spoils a replica on a disk that no process has open, and says where. It aims at one of the needed messages, because damage to what
+// nobody reads shows nothing. Without one it strikes anything that was written.
+func (d *disk) damage(how string, needed []string) string {
+	type spot struct {
+		path string
+		at   int
+	}
+	var aimed, spots []spot
+	_ = filepath.WalkDir(filepath.Join(d.dir, "journal", "replicas"), func(path string, _ fs.DirEntry, _ error) error { // it may be missing
+		content, _ := os.ReadFile(path)
+		if written := len(bytes.TrimRight(content, "\x00")); written > 0 {
+			spots = append(spots, spot{path, d.rng.IntN(written)})
+		}
+		for _, name := range needed {
+			if at := bytes.Index(content, []byte(name)); at >= 0 {
+				aimed = append(aimed, spot{path, at})
+			}
+		}
+		return nil
+	})
+	if len(aimed) > 0 {
+		invariants.Sometimes("fault: damage to a message that is needed")
+		spots = aimed
+	}
+	if len(spots) == 0 {
+		return "no file"
+	}
+	s := spots[d.rng.IntN(len(spots))]
+	content, err := os.ReadFile(s.path)
+	must(err)
+	begin := s.at / sectorSize * sectorSize
+	switch how {
+	case "zeros":
+		invariants.Sometimes("fault: a sector of zeros")
+		clear(content[begin:min(begin+sectorSize, len(content))])
+	case "unreadable":
+		d.stateOf(s.path).unreadable[int64(begin)] = true
+	default:
+		invariants.Sometimes("fault: a flipped bit")
+		content[s.at] ^= 1 << d.rng.IntN(8)
+	}
+	must(os.WriteFile(s.path, content, 0o600))
+	return fmt.Sprint(strings.TrimPrefix(s.path, d.dir), " at ", s.at)
+}

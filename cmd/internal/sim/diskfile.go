@@ -1,0 +1,110 @@
+package sim
+
+import (
+	"errors"
+	"io"
+	"maps"
+	"syscall"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// diskFile is an open file of a disk.
+type diskFile struct {
+	files.File
+	*fileState
+	disk  *disk
+	inLog bool // of a journal. Only their syncs take time: the writers of others hold a sync.Mutex, which would stop the clock
+}
+
+// sectorsOf returns the offsets of the sectors that some bytes touch.
+func sectorsOf(at int64, n int) (all []int64) {
+	for offset := at / sectorSize * sectorSize; offset < at+int64(n); offset += sectorSize {
+		all = append(all, offset)
+	}
+	return all
+}
+
+func (f *diskFile) ReadAt(b []byte, at int64) (int, error) {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	if f.disk.fault == "reads" {
+		invariants.Sometimes("fault: a read fails")
+		return 0, syscall.EIO
+	}
+	for offset := range f.unreadable {
+		if at < offset+sectorSize && offset < at+int64(len(b)) {
+			invariants.Sometimes("fault: a sector cannot be read")
+			return 0, syscall.EIO
+		}
+	}
+	return f.File.ReadAt(b, at)
+}
+
+func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
+	d := f.disk
+	if d.spring(atWrite) {
+		invariants.Sometimes("fault: a crash at a write")
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var failure error
+	switch {
+	case d.fault == "full" && f.grows(at+int64(len(b))):
+		invariants.Sometimes("fault: a write finds no space")
+		return 0, syscall.ENOSPC
+	case d.fails("writes"):
+		invariants.Sometimes("fault: a write fails halfway")
+		b, failure = b[:len(b)/2], syscall.EIO
+	}
+	for _, offset := range sectorsOf(at, len(b)) {
+		s, known := f.unsynced[offset]
+		if !known {
+			s.old = make([]byte, sectorSize)
+			if _, err := f.File.ReadAt(s.old, offset); err != nil && !errors.Is(err, io.EOF) {
+				return 0, err
+			}
+		}
+		f.unsynced[offset] = sector{old: s.old}
+		delete(f.unreadable, offset) // a disk puts a spare sector in its place
+	}
+	f.messages = append(f.messages, messageName.FindAllString(string(b), -1)...)
+	n, err := f.File.WriteAt(b, at)
+	return n, errors.Join(err, failure)
+}
+
+// grows reports whether a write that ends there needs more room than the file has.
+func (f *diskFile) grows(end int64) bool {
+	n, _ := f.File.ReadAt(make([]byte, 1), end-1)
+	return n == 0
+}
+
+func (f *diskFile) Sync() error {
+	d := f.disk
+	if d.spring(atSync) {
+		invariants.Sometimes("fault: a crash at a sync")
+	}
+	if f.inLog {
+		time.Sleep(d.nextSyncTime())
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if seeded.Sometimes(ignoreSyncs, 1) && f.inLog && len(f.messages) > 0 {
+		return nil
+	}
+	written := f.messages
+	f.messages = nil
+	if d.fails("syncs") {
+		invariants.Sometimes("fault: a sync fails")
+		for offset, s := range f.unsynced {
+			f.unsynced[offset] = sector{s.old, true}
+		}
+		return syscall.EIO
+	}
+	maps.DeleteFunc(f.unsynced, func(_ int64, s sector) bool { return !s.failed })
+	d.synced(written)
+	return nil
+}

@@ -1,0 +1,240 @@
+package sim
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Each of these moves leaves all members running and no fault behind, so that the next one can take effect.
+
+// quickFaults returns the faults that take a moment, so that a plan can have many.
+func (p *planner) quickFaults() []move {
+	all := []move{(*planner).restartOne, (*planner).restartOne, (*planner).restartAll, (*planner).pauseBriefly}
+	if p.durable() {
+		all = append(all, briefly("disk node=%d fault=DISK"))
+	}
+	if p.nodes > 1 {
+		all = append(all, briefly("cut node=%d {,,also=NODE,from=NODE,way=out}"), (*planner).interruptDrain)
+	}
+	if p.replicated() {
+		all = append(all, (*planner).crashAmongSlowDisks)
+	}
+	if p.nodes > 5 {
+		all = []move{(*planner).restartOne, (*planner).replaceNode, briefly("cut node=%d also=NODE")}
+	}
+	return all
+}
+
+// longFaults returns those that last while clients and operators go on, or that change the mesh.
+func (p *planner) longFaults() []move {
+	all := []move{(*planner).stayAway, healed("disk node=NODE fault=DISK")}
+	if p.nodes > 1 {
+		all = append(all, (*planner).stayAway, (*planner).replaceNode, (*planner).restartInTurn, (*planner).contradict,
+			healed("cut node=NODE {,,also=NODE,from=NODE,way=out}"), healed("links {,delay=5ms,delay=40ms} {,loss=30} {,bytes-per-second=50000}"))
+	}
+	if p.script[0].number("raft-bootstrap-expect", 0) > 0 {
+		all = append(all, one("leader node=NODE"), (*planner).contradict, (*planner).contradict)
+	}
+	if p.replicated() {
+		all = append(all, (*planner).damage, (*planner).damage, (*planner).damage, (*planner).damage, (*planner).wipe,
+			(*planner).loseBesideABadDisk, (*planner).outageUnderLoad)
+	}
+	return all
+}
+
+func (p *planner) replicated() bool { return strings.HasPrefix(p.storage, "replicas") }
+func (p *planner) durable() bool    { return p.storage+p.keying != "" }
+
+// blow returns a way to end a node: mostly one that the plan's messages have to survive.
+func (p *planner) blow() string {
+	switch {
+	case p.IntN(12) == 0 || p.replicated() || p.storage == "durability=fsync":
+		return p.choose("how={cleanly,kill,kill,power-cut,power-cut}")
+	case p.durable() || p.script[0].text("mem-queue-size", "") == "0" && p.IntN(3) == 0:
+		return p.choose("how={cleanly,kill,kill,kill,kill,power-cut}")
+	}
+	return "how=cleanly"
+}
+
+// busyNode returns a node on which publishes are under way.
+func (p *planner) busyNode() int {
+	node := p.node()
+	p.add("traffic node=%d TOPIC count={6,12} every={1ms,10ms,100ms} {,,size=600,size=5000} by={tcp,tcp,http}", node)
+	p.add("wait for={1ms,5ms,30ms,150ms}")
+	return node
+}
+
+const anyMoment = "{,at=sync,at=sync,at=write} {,,skip=1,skip=2,skip=5}"
+
+func (p *planner) restartOne() {
+	node := p.busyNode()
+	p.add("stop node=%d %s %s {,kill-after=2s}", node, p.blow(), anyMoment)
+	p.add("wait for={1ms,1ms,300ms,2s}")
+	p.add("start node=%d", node)
+}
+
+// restartAll ends all nodes at one moment, unless they stop cleanly.
+func (p *planner) restartAll() {
+	first, blow := p.busyNode(), p.blow()
+	p.add("stop node=%d %s %s", first, blow, anyMoment)
+	for _, node := range p.members() {
+		if node != first {
+			p.add("stop node=%d %s", node, blow)
+		}
+	}
+	for _, node := range some(p, p.members(), len(p.members())) {
+		p.add("start node=%d", node)
+		p.add("wait for={1ms,1ms,1ms,1ms,1s,4s}")
+	}
+}
+
+// restartInTurn is a rolling restart that does not always wait long enough.
+func (p *planner) restartInTurn() {
+	for _, node := range some(p, p.members(), len(p.members())) {
+		p.add("stop node=%d", node)
+		p.add("start node=%d", node)
+		p.add("wait for={1ms,1s,6s}")
+	}
+}
+
+// crashAmongSlowDisks stretches the steps of an election and of catching up, so that they overlap.
+func (p *planner) crashAmongSlowDisks() {
+	node := p.busyNode()
+	p.add("stop node=%d how={kill,kill,power-cut} %s", node, anyMoment)
+	onEveryNode("disk node=%d fault=slow")(p)
+	p.add("wait for={1s,3s,6s}")
+	p.add("heal")
+	p.add("start node=%d", node)
+	p.add("wait for=3s")
+}
+
+func (p *planner) pauseBriefly() {
+	p.busyNode()
+	queue := p.choose("topic=" + pick(p, p.topics...) + " {,channel=" + pick(p, p.channels...) + "}")
+	p.add("pause node=NODE %s", queue)
+	p.wait()
+	p.add("unpause node=NODE %s", queue)
+}
+
+// contradict has the parts of a split mesh pause and resume one channel.
+func (p *planner) contradict() {
+	node, queue := p.busyNode(), "topic="+pick(p, p.topics...)+" channel="+pick(p, p.channels...)
+	p.add("cut node=%d", node)
+	p.add("{pause,unpause} node=%d %s", node, queue)
+	p.add("{pause,unpause} node=NODE %s", queue)
+	p.add("heal")
+	p.tryOut()
+}
+
+func briefly(fault string) move {
+	return func(p *planner) {
+		p.add(fault, p.busyNode())
+		p.add("wait for={30ms,300ms,1500ms,3s}")
+		p.add("heal")
+	}
+}
+
+func (p *planner) interruptDrain() {
+	node := p.busyNode()
+	if blow := p.blow(); blow != "how=cleanly" {
+		p.add("drain node=%d crash={%d,NODE} %s after={1ms,5ms,30ms,300ms}", node, node, blow)
+	} else {
+		p.add("drain node=%d wait={0s,1s} then=cancel", node)
+	}
+}
+
+// replaceNode drains a node and adds one, in either order.
+func (p *planner) replaceNode() {
+	node := p.busyNode()
+	steps := []string{fmt.Sprintf("drain node=%d wait={0s,3s}", node), "join"}
+	if len(p.members()) < maxNodes {
+		steps = some(p, steps, 2)
+	}
+	for _, step := range steps {
+		p.take(one(step))
+	}
+	p.nodes, p.gone = p.nodes+1, append(p.gone, node)
+}
+
+// stayAway stops a node for a while, and sometimes for longer than any grace.
+func (p *planner) stayAway() {
+	node := p.busyNode()
+	p.add("stop node=%d %s %s", node, p.blow(), anyMoment)
+	if p.nodes > 1 {
+		p.meanwhile()
+		p.add("wait for={6s,6s,6s,25s}")
+		p.add("look")
+	}
+	if p.nodes <= 4 && p.IntN(40) == 0 {
+		p.add("wait for=11m")
+	}
+	p.add("start node=%d {,,,disk=full}", node)
+	p.meanwhile()
+	p.add("heal")
+}
+
+func (p *planner) damage() {
+	node := p.node()
+	p.add("publish node=%d TOPIC count=20 size=200 by={tcp,tcp-batch}", node)
+	if p.IntN(2) == 0 {
+		p.add("hum node=%d", node)
+	}
+	p.add("lose node=%d how=damage damage={bit,zeros} {,,,aim=any} for=1ms", node)
+	p.add("start node=%d", node)
+	p.add("recover")
+}
+
+func (p *planner) wipe() {
+	node := p.node()
+	p.add("lose node=%d how=wipe for={6s,30s}", node)
+	p.meanwhile()
+	p.add("restore")
+	p.nodes, p.gone = p.nodes+1, append(p.gone, node)
+}
+
+// loseBesideABadDisk is two faults, unless the mesh tells of the first.
+func (p *planner) loseBesideABadDisk() {
+	p.add("disk node=NODE fault=DISK")
+	p.add("lose node=NODE how={cleanly,kill,power-cut,wipe}")
+	p.add("heal")
+	p.add("restore")
+}
+
+// outageUnderLoad lets any node lead any journal, and has busy consumers keep the journals from their owners.
+func (p *planner) outageUnderLoad() {
+	p.keepBusy()
+	pick(p, (*planner).restartAll, (*planner).cutAll)(p)
+	p.add("recover")
+	p.add("probe")
+}
+
+func (p *planner) cutAll() {
+	onEveryNode("cut node=%d")(p)
+	p.add("wait for={2s,3s,6s}")
+	p.add("heal")
+}
+
+// healed returns a fault that lasts for some steps, and sometimes meets a second one.
+func healed(fault string) move {
+	return func(p *planner) {
+		p.add("%s", fault)
+		p.meanwhile()
+		if p.IntN(3) == 0 {
+			p.restartOne()
+		}
+		p.add("heal")
+	}
+}
+
+// tryOut uses every node.
+func (p *planner) tryOut() {
+	p.add("wait for={300ms,3s,6s,12s}")
+	p.add("{probe,probe,look}")
+}
+
+// meanwhile adds what happens during a fault.
+func (p *planner) meanwhile() {
+	for range 1 + p.IntN(3) {
+		pick(p, (*planner).wait, (*planner).tryOut, pick(p, publishing...), pick(p, p.moves...), pick(p, p.moves...))(p)
+	}
+}

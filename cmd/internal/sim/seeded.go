@@ -1,0 +1,28 @@
+package sim
+
+import (
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// The simulation plays these seeded faults itself, behind the back of the model, so that the product needs no switch for them.
+const (
+	ignoreSyncs   seeded.Fault = "ignore-syncs"    // a sync of messages succeeds and does nothing
+	ignoreNoSpace seeded.Fault = "ignore-no-space" // a publish that fails gets OK
+	refuseInSplit seeded.Fault = "refuse-in-split" // a node that is cut off has no room either
+	stayLocal     seeded.Fault = "stay-local"      // nodes do not hear from each other
+	startUnaware  seeded.Fault = "start-unaware"   // a node that starts again does not hear from the others
+	noCatalog     seeded.Fault = "no-catalog"      // the catalog group does not form
+	outliveCrash  seeded.Fault = "outlive-crash"   // lookups go on listing a node that is down
+)
+
+// ignoring returns the fault in which the calls of a route get OK and have no effect.
+func ignoring(route string) seeded.Fault { return seeded.Fault("ignore " + route) }
+
+// cutUnseen cuts a node off, and does not tell the model.
+func (w *world) cutUnseen(n *node) {
+	for number := range w.nodes {
+		if number != n.number {
+			w.cuts = append(w.cuts, [2]int{n.number, number}, [2]int{number, n.number})
+		}
+	}
+}
