@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/relay"
 )
 
@@ -22,6 +23,7 @@ func (s *Server) startRelay() error {
 	}
 	changed := make(chan struct{}, 1)
 	r := relay.New(relay.Options{
+		Node: s.id, Board: relayBoard{s.registry},
 		Broker: s.broker.Broker, Owners: s.ownersOf, Peers: s.relayDistances, Changed: changed,
 		Channel: func(topic, channel string) (*queue.Channel, error) {
 			if s.broker.FindTopic(topic) == nil {
@@ -77,6 +79,20 @@ func (s *Server) relayDistances() map[string]int {
 		default:
 			all[d.Owner] = 0
 		}
+	}
+	return all
+}
+
+// relayBoard keeps the notes of relays in the nodes' documents.
+type relayBoard struct{ registry *registry.Registry }
+
+func (b relayBoard) Announce(text string) { b.registry.SetNote(registry.RelayNote, []byte(text)) }
+func (b relayBoard) Version() uint64      { return b.registry.Hash() }
+
+func (b relayBoard) Notes() map[string]relay.Note {
+	all := map[string]relay.Note{}
+	for _, n := range b.registry.Notes(registry.RelayNote) {
+		all[n.Owner] = relay.Note{Text: n.Text, Region: n.Node.Region, Zone: n.Node.Zone}
 	}
 	return all
 }

@@ -56,7 +56,7 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 	c := in.channel
 	c.mu.Lock()
 	if c.inlet == in {
-		taken = min(len(batch), max(in.room()-in.arrived.count, 0))
+		taken = min(len(batch), max(c.relayRoom()-in.arrived.count, 0))
 		for i := range batch[:taken] {
 			batch[i].Origin, batch[i].Due = message.FromRelay, 0
 		}
@@ -73,9 +73,15 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 // is not enough: a delivery can time out while it is still being written to a slow consumer.
 func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
 
-// room returns how many messages the consumers have room for.
-func (in *Inlet) room() (sum int) {
-	c := in.channel
+// WantsRelayed reports whether the channel would ask a relay for messages now.
+func (c *Channel) WantsRelayed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.relayRoom() > 0 && !c.deliverable()
+}
+
+// relayRoom returns how many messages of other nodes the consumers have room for. c.mu is held.
+func (c *Channel) relayRoom() (sum int) {
 	if c.held != 0 || c.exiting {
 		return 0
 	}
@@ -94,7 +100,7 @@ func (in *Inlet) room() (sum int) {
 // for more, and sends the answers.
 func (in *Inlet) unlock(next *Subscription) {
 	c := in.channel
-	room := in.room()
+	room := c.relayRoom()
 	in.returnArrived(in.arrived.count-room, Returned)
 	want := 0
 	if !c.deliverable() {

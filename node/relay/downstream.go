@@ -402,6 +402,7 @@ func (rc *remoteConsumer) pull(n int, flushNow bool) {
 	clear(batch)
 	rc.batch = batch[:0]
 	if !more {
+		rc.outlet.caughtUp.Store(rc.channel.Depth() == 0)
 		rc.session.relay.clearOffer(rc) // after the frame, which ends the previous offer
 	}
 }

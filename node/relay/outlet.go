@@ -16,6 +16,7 @@ type outlet struct {
 	unoffered atomic.Int64 // consumers without an offer
 	asked     atomic.Bool  // Unserved was called since run last checked
 	running   atomic.Bool
+	caughtUp  atomic.Bool // a pull has left no messages since isBehind last checked
 	guard     loopGuard
 
 	mu        sync.Mutex // above the locks of queues
@@ -38,6 +39,20 @@ func (o *outlet) unserved() (unserved, busy bool) {
 		return false, false
 	}
 	return o.channel.Unserved()
+}
+
+// isBehind reports whether messages of a channel wait for consumers, and other nodes have not taken all of them since the last call.
+func (r *Relay) isBehind(c *queue.Channel) bool {
+	r.ownerMu.Lock()
+	o := r.outlets[c]
+	r.ownerMu.Unlock()
+	if o == nil {
+		unserved, _ := c.Unserved()
+		return unserved
+	}
+	caughtUp := o.caughtUp.Swap(false)
+	unserved, _ := o.unserved()
+	return unserved && !caughtUp
 }
 
 // joinOutlet adds a remote consumer to the channel's outlet, which it creates if it is missing.

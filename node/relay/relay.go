@@ -14,7 +14,8 @@
 //	    answers    ───────────────▶              FIN, REQ, TOUCH
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //
-// upstream.go and source.go are the consumer's side, downstream.go, outlet.go and loop.go are the owner's.
+// upstream.go and source.go are the consumer's side, downstream.go, outlet.go and loop.go are the owner's. On a topic with many
+// nodes only a few subscribe at each owner: see choice.go.
 //
 // This package is a part of the program and may change.
 package relay
@@ -38,6 +39,8 @@ const Purpose = "relay"
 // Options configure a Relay.
 type Options struct {
 	Broker *queue.Broker
+	Node   string // the id of this one
+	Board  Board  // nil subscribes at all owners, however many there are
 
 	// Owners returns the other live nodes that have a topic.
 	Owners func(topic string) []string
@@ -61,10 +64,28 @@ type Options struct {
 	Log        *slog.Logger
 }
 
+// Board holds a note of each node, which all others can read.
+type Board interface {
+	Announce(text string)   // replaces this node's note; an empty text removes it
+	Notes() map[string]Note // by node
+	Version() uint64        // changes when Notes may have; it is called several times a second
+}
+
+type noBoard struct{}
+
+func (noBoard) Announce(string)        {}
+func (noBoard) Notes() map[string]Note { return nil }
+func (noBoard) Version() uint64        { return 0 }
+
 // Relay runs both sides of the protocol for one node.
 type Relay struct {
-	o      Options
-	topics map[string]bool // those that may have local consumers, so that all others cost nothing; only Run uses it
+	o Options
+
+	// Only Run uses these.
+	topics    map[string]bool     // those that may have local consumers, so that all others cost nothing
+	choices   map[*source]*choice // of the channels with such consumers
+	announcer announcer
+	version   uint64 // of the notes that the choices know
 
 	mu        sync.Mutex
 	upstreams map[string]*upstream // by node
@@ -84,12 +105,17 @@ type channelName struct{ topic, channel string }
 
 // New returns a relay that does nothing before Run.
 func New(o Options) *Relay {
-	return &Relay{
+	if o.Board == nil {
+		o.Board = noBoard{}
+	}
+	r := &Relay{
 		o: o, topics: map[string]bool{},
 		upstreams: map[string]*upstream{}, sources: map[channelName]*source{}, refused: make(chan struct{}, 1),
 		sessions: map[string]*session{}, outlets: map[*queue.Channel]*outlet{},
 		traffic: traffic{all: map[trafficKey]*Traffic{}},
 	}
+	r.announcer.relay = r
+	return r
 }
 
 const (
@@ -115,25 +141,51 @@ func (r *Relay) Run(ctx context.Context) error {
 	for _, t := range r.o.Broker.Topics() {
 		r.topics[t.Name()] = true
 	}
-	for {
+	looks := time.NewTicker(lookPeriod) // costs nothing while nobody waits for it
+	defer looks.Stop()
+	for ctx.Err() == nil {
 		for _, name := range watch.Names() {
 			r.topics[name] = true
 		}
 		began := time.Now()
 		r.connect(ctx, &running)
 		sleep.For(ctx, min(4*time.Since(began), maxRest))
+		r.awaitChange(ctx, watch, check.C, looks.C)
+	}
+	return nil
+}
+
+// awaitChange returns when other subscriptions may be needed, or ctx has ended.
+func (r *Relay) awaitChange(ctx context.Context, watch *queue.Watch, checks, looks <-chan time.Time) {
+	if len(r.announcer.channels) == 0 {
+		looks = nil
+	}
+	for {
 		select {
 		case <-ctx.Done():
-			return nil
 		case <-watch.C():
 		case <-r.o.Changed:
 		case <-r.refused:
-		case <-check.C:
+		case <-checks:
 			r.check()
 			r.closeStreamsOfDead()
 			r.forgetDeleted()
+		case <-looks:
+			if !r.look() {
+				continue
+			}
 		}
+		return
 	}
+}
+
+// look follows the channels of wide topics, and reports whether other subscriptions may be needed.
+func (r *Relay) look() (changed bool) {
+	r.announcer.look()
+	for s, c := range r.choices {
+		changed = c.look(s.channel.WantsRelayed) || changed
+	}
+	return changed || len(r.choices) > 0 && r.o.Board.Version() != r.version
 }
 
 // check ends streams that do not answer, and upstreams that nobody needs.
@@ -159,44 +211,15 @@ func (r *Relay) holdsMessagesOf(u *upstream) bool {
 	return false
 }
 
-// connect subscribes each channel that has local consumers at the owners of its topic, and ends all other subscriptions.
+// connect subscribes each channel that has local consumers at the chosen owners of its topic, and ends all other subscriptions.
 func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
-	wanted := map[string]map[channelName]subscription{}
 	peers := r.o.Peers()
+	r.announcer.findChannels(peers)
+	r.announcer.announce()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	consumed := map[channelName]bool{}
-	for topic := range r.topics {
-		channels := r.consumedChannels(topic)
-		if len(channels) == 0 {
-			delete(r.topics, topic) // the watch names it again with its first consumer
-			continue
-		}
-		var owners []string
-		if r.o.Allowed(topic) {
-			owners = r.o.Owners(topic)
-		}
-		for _, c := range channels {
-			name := channelName{topic, c.Name()}
-			s := r.sources[name]
-			if s == nil || s.channel != c {
-				s = &source{relay: r, channel: c}
-				r.sources[name] = s
-			}
-			consumed[name] = true
-			one := subscription{name, s, c.LocalConsumers().Timeout + answerTime}
-			for _, node := range owners {
-				if _, relays := peers[node]; !relays || r.o.Harms != nil && r.o.Harms(node, c.Name()) {
-					continue
-				}
-				if wanted[node] == nil {
-					wanted[node] = map[channelName]subscription{}
-				}
-				wanted[node][name] = one
-			}
-		}
-	}
-	maps.DeleteFunc(r.sources, func(name channelName, s *source) bool { return !consumed[name] && s.retire() })
+	wanted := r.wantedSubscriptions(peers)
+	maps.DeleteFunc(r.sources, func(_ channelName, s *source) bool { return r.choices[s] == nil && s.retire() })
 	for node, channels := range wanted {
 		u := r.upstreams[node]
 		if u == nil {
@@ -212,6 +235,69 @@ func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
 			u.subscribe(nil)
 		}
 	}
+}
+
+// wantedSubscriptions brings r.choices up to date, and returns their subscriptions by owner. r.mu is held.
+func (r *Relay) wantedSubscriptions(peers map[string]int) map[string]map[channelName]subscription {
+	wanted, choices := map[string]map[channelName]subscription{}, map[*source]*choice{}
+	r.version = r.o.Board.Version()
+	readNotes := sync.OnceValue(r.o.Board.Notes)
+	for topic := range r.topics {
+		channels := r.consumedChannels(topic)
+		if len(channels) == 0 {
+			delete(r.topics, topic) // the watch names it again with its first consumer
+			continue
+		}
+		owners := r.ownersAmong(peers, topic)
+		for _, c := range channels {
+			name := channelName{topic, c.Name()}
+			s := r.sources[name]
+			if s == nil || s.channel != c {
+				s = &source{relay: r, channel: c}
+				r.sources[name] = s
+			}
+			var notes map[string]Note
+			if r.announcer.channels[c] != nil {
+				notes = readNotes()
+			}
+			choices[s] = r.choiceOf(name, s)
+			one := subscription{name, s, c.LocalConsumers().Timeout + answerTime}
+			for _, node := range choices[s].choose(owners, notes, peers) {
+				if r.o.Harms != nil && r.o.Harms(node, c.Name()) {
+					continue
+				}
+				if wanted[node] == nil {
+					wanted[node] = map[channelName]subscription{}
+				}
+				wanted[node][name] = one
+			}
+		}
+	}
+	r.choices = choices
+	return wanted
+}
+
+// ownersAmong returns the other nodes that have a topic and relay it.
+func (r *Relay) ownersAmong(peers map[string]int, topic string) (owners []string) {
+	if !r.o.Allowed(topic) {
+		return nil
+	}
+	for _, node := range r.o.Owners(topic) {
+		if _, relays := peers[node]; relays {
+			owners = append(owners, node)
+		}
+	}
+	return owners
+}
+
+// choiceOf returns the choice of a source, or a new one if its channel had no consumers.
+func (r *Relay) choiceOf(name channelName, s *source) *choice {
+	if c := r.choices[s]; c != nil {
+		return c
+	}
+	return &choice{self: r.o.Node, hash: name.hash(), began: time.Now(), usage: func(owner string) (uint64, bool) {
+		return r.traffic.received(name, owner), s.has(r.upstreams[owner]) // only Run changes upstreams
+	}}
 }
 
 // consumedChannels returns the channels of a topic whose local consumers take relayed messages.

@@ -31,13 +31,15 @@ type mesh struct {
 	nodes  map[string]*node
 	closer map[string]int // 2 for nodes in the zone of the others, 1 in their region
 
-	forbidden atomic.Bool // by policy
-	dead      sync.Map    // names of the nodes that the others have given up
+	version   atomic.Uint64 // of notes
+	forbidden atomic.Bool   // by policy
+	dead      sync.Map      // names of the nodes that the others have given up
 
 	mu    sync.Mutex
 	conns []*pipe
 	sent  int // bytes
 	cut   bool
+	notes map[string]Note
 }
 
 type node struct {
@@ -165,6 +167,7 @@ func newMesh(t testing.TB, names ...string) *mesh {
 }
 
 func (m *mesh) start(names ...string) {
+	m.notes = map[string]Note{}
 	for _, name := range names {
 		m.nodes[name] = &node{mesh: m, name: name, dir: m.t.TempDir(), changed: make(chan struct{}, 1)}
 	}
@@ -183,12 +186,12 @@ func (n *node) start() {
 		n.mesh.t.Fatal(err)
 	}
 	n.broker.Store(broker)
-	l := listener{n, make(chan net.Conn, 16)}
+	l := listener{n, make(chan net.Conn, 64)}
 	n.mesh.mu.Lock()
 	n.streams = l.streams
 	n.mesh.mu.Unlock()
 	n.relay = New(Options{
-		Broker: broker, Changed: n.changed, Listen: l, Log: log, MaxMsgSize: 1 << 20,
+		Broker: broker, Node: n.name, Board: n, Changed: n.changed, Listen: l, Log: log, MaxMsgSize: 1 << 20,
 		Owners: func(topic string) (owners []string) {
 			for name, other := range n.mesh.nodes {
 				if other != n && other.broker.Load() != nil && other.broker.Load().FindTopic(topic) != nil {

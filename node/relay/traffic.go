@@ -41,6 +41,15 @@ func (t *traffic) add(c channelName, node string, received, sent int) {
 	one.Sent += uint64(sent)
 }
 
+func (t *traffic) received(c channelName, node string) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if one := t.all[trafficKey{c, node}]; one != nil {
+		return one.Received
+	}
+	return 0
+}
+
 // Stats returns the counts of relayed messages, sorted by topic, channel and node.
 func (r *Relay) Stats() []Traffic {
 	r.traffic.mu.Lock()
