@@ -32,6 +32,7 @@ func (n *Node) RunIdle(ctx context.Context) error {
 		var again <-chan time.Time
 		if period := idlePeriod(n.Policies()); period > 0 {
 			idle = n.deleteIdle(idle, time.Now())
+			n.dropIdleNames()
 			again = time.After(period)
 		} else {
 			clear(idle)
@@ -63,6 +64,15 @@ func (n *Node) deleteIdle(known map[string]idleTopic, now time.Time) map[string]
 		}
 	}
 	return next
+}
+
+// dropIdleNames ends the names of forgotten nodes when those nodes would have deleted them.
+func (n *Node) dropIdleNames() {
+	for topic, age := range n.registry.Inherited() {
+		if limit := n.Policies().For(topic).IdleDelete; limit > 0 && age >= limit {
+			n.registry.DropInherited(topic)
+		}
+	}
 }
 
 // idlePeriod is the time between checks that suits the shortest idle-delete time; 0 if there is none.

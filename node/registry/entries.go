@@ -20,12 +20,14 @@ const (
 	kindNsqd        = 'g' // g/nsqd                   a stock nsqd that registered with the owner
 	kindNsqdTopic   = 'r' // r/nsqd/topic             that nsqd has it
 	kindNsqdChannel = 'h' // h/nsqd/topic/channel     the same
-	kindName        = 'k' // k/topic[/channel]        an nsqd registered it once, so it stays listed without a producer
+	kindName        = 'k' // k/topic[/channel]        a producer had it once, so it stays listed without one
 	kindTombstone   = 'x' // x/topic/owner[/nsqd]     hides that producer of the topic for a while
 	kindCreate      = 'm' // m/topic[/channel]        intents
 	kindDelete      = 'd' // d/topic[/channel]
 	kindPause       = 'p' // p/topic[/channel]
 	kindPolicy      = 'q' // q/pattern                settings for the topics that match; repeated by every node
+	kindDeclined    = 'z' // z/topic/channel          the owner has deleted it for itself alone, and takes no copy
+	kindDeparture   = 'f' // f                        a node was forgotten, and may return until this expires
 )
 
 // subject is a parsed key.
@@ -42,6 +44,9 @@ func isIntent(kind byte) bool { return kind == kindCreate || kind == kindDelete 
 func isRegistration(kind byte) bool {
 	return kind == kindTopic || kind == kindChannel || kind == kindNsqdTopic || kind == kindNsqdChannel
 }
+
+// listsName reports whether an entry of a kind makes lookups list its name. A create does so as an intent.
+func listsName(kind byte) bool { return isRegistration(kind) || kind == kindName }
 
 func (s subject) isIntent() bool { return isIntent(s.kind) }
 
@@ -73,6 +78,9 @@ func key(kind byte, parts ...string) string {
 // parseKey returns false for keys that this release does not use.
 func parseKey(k string) (subject, bool) {
 	if len(k) < 2 || k[1] != '/' {
+		if k == key(kindDeparture) {
+			return subject{kind: kindDeparture}, true
+		}
 		return subject{kind: kindNode}, k == "n"
 	}
 	s := subject{kind: k[0]}
@@ -92,9 +100,9 @@ func parseKey(k string) (subject, bool) {
 		s.nsqd = first
 		s.topic, s.channel, _ = strings.Cut(rest, "/")
 		return s, s.nsqd != "" && s.validNames(s.kind == kindNsqdChannel)
-	case kindTopic, kindChannel:
+	case kindTopic, kindChannel, kindDeclined:
 		s.topic, s.channel = first, rest
-		return s, s.validNames(s.kind == kindChannel)
+		return s, s.validNames(s.kind != kindTopic)
 	case kindName, kindCreate, kindDelete, kindPause:
 		s.topic, s.channel = first, rest
 		return s, s.validNames(rest != "")
@@ -158,17 +166,19 @@ func later(a, b Stamp) Stamp {
 const (
 	flagSet     = 1 // see stamped.flag
 	flagForeign = 2 // the stamp was made by another node than the document's owner, whose id follows
+	flagShared  = 4 // see stamped.shared
 )
 
 // stamped is the value of registrations, intents and policies.
 type stamped struct {
-	flag  bool // paused, for a registration or a pause; Intent.ByNsqd, for a delete
-	stamp Stamp
-	text  string // of a policy
+	flag   bool // paused, for a registration or a pause; Intent.ByNsqd, for a delete; inherited, for a listed name
+	shared bool // of a channel: see Channel.Shared
+	stamp  Stamp
+	text   string // of a policy
 }
 
 func (s stamped) encode(owner string) string {
-	flags := bit(s.flag) * flagSet
+	flags := bit(s.flag)*flagSet | bit(s.shared)*flagShared
 	if s.stamp.Node != owner {
 		flags |= flagForeign
 	}
@@ -183,7 +193,7 @@ func (s stamped) encode(owner string) string {
 func decodeStamped(value, owner string) stamped {
 	r := reader{b: []byte(value)}
 	flags := r.octet()
-	s := stamped{flag: flags&flagSet != 0, stamp: Stamp{Counter: r.number(), Node: owner}}
+	s := stamped{flag: flags&flagSet != 0, shared: flags&flagShared != 0, stamp: Stamp{Counter: r.number(), Node: owner}}
 	if flags&flagForeign != 0 {
 		s.stamp.Node = r.owner()
 	}

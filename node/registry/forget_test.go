@@ -37,7 +37,7 @@ func startNode(t *testing.T, net *simnet.Network, place, number int) *gossipNode
 	return n
 }
 
-// A node that comes back with an empty disk is a new node. Its predecessor's topics disappear on every node, even on one
+// A node that comes back with an empty disk is a new node. Its predecessor disappears on every node, even on one
 // that never met the predecessor and received its document from others.
 func TestNodesAgreeAfterDisksWereWiped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestNodesAgreeAfterDisksWereWiped(t *testing.T) {
 			if n.Hash() != nodes[3].Hash() {
 				t.Errorf("node %d has other documents than node 3", place)
 			}
-			wantLookup(t, n.Registry, "t", "unknown")
+			wantLookup(t, n.Registry, "t", "one,two | ")
 		}
 	})
 }
@@ -88,7 +88,7 @@ func TestDocumentsOfForgottenNodesAreDropped(t *testing.T) {
 		peers.setDead(id(3), true)
 		a.MembersChanged()
 		synctest.Wait()
-		wantLookup(t, a, "t", "unknown")
+		wantLookup(t, a, "t", "c | ")
 		if want := a.Missing(b.Digest()); want != nil {
 			t.Error("a node that has not yet forgotten it brings it back")
 		}
@@ -97,6 +97,6 @@ func TestDocumentsOfForgottenNodesAreDropped(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		wantLookup(t, a, "t", "unknown")
+		wantLookup(t, a, "t", "c | ")
 	})
 }

@@ -22,8 +22,11 @@ type index struct {
 
 	staleTopics    topicSet // changed since the current view was built
 	staleProducers bool
-	unreviewed     topicSet // their intents changed since the last call of review
+	unreviewed     topicSet // their intents or inherited names changed since the last call of review
 	intended       topicSet // their intents changed since the last call of Intended
+	grown          topicSet // they may have got channels since the last call of Grown
+
+	inheritedAt map[string]instant // by topic: when this node last inherited a name of it
 }
 
 type topicSet map[string]struct{}
@@ -56,7 +59,8 @@ func newIndex(own *document, c *clock) *index {
 	x := &index{
 		own: own, clock: c, catalog: newCatalog(),
 		topics: map[string]*topicIndex{}, sources: map[*document]map[string]*source{},
-		staleTopics: topicSet{}, unreviewed: topicSet{}, intended: topicSet{},
+		staleTopics: topicSet{}, unreviewed: topicSet{}, intended: topicSet{}, grown: topicSet{},
+		inheritedAt: map[string]instant{},
 	}
 	x.views.current.Store(newView(0, newTopicMap[*TopicView](nil), newProducerSet(nil, Node{})))
 	return x
@@ -97,7 +101,14 @@ func (x *index) setStatement(from *source, s subject, e entry) {
 		t.remove(s.channel, s.kind, from)
 	} else {
 		v := decodeStamped(e.value, from.doc.owner)
-		t.put(s.channel, statement{from: from, kind: s.kind, stamp: v.stamp, flag: v.flag})
+		f := statement{from: from, kind: s.kind, stamp: v.stamp, flag: v.flag, shared: v.shared}
+		t.put(s.channel, f)
+		if from.doc == x.own && f.inherited() {
+			x.inheritedAt[s.topic] = x.clock.now()
+		}
+	}
+	if !e.deleted && from.nsqd == "" {
+		x.namesAppeared(s.topic)
 	}
 	x.dropIfUnused(from)
 	if s.isIntent() {
@@ -163,7 +174,16 @@ func (x *index) topicChanged(name string) {
 func (x *index) intentsChanged(topic string) {
 	x.unreviewed[topic] = struct{}{}
 	x.intended[topic] = struct{}{}
+	x.grown[topic] = struct{}{}
 	x.topicChanged(topic)
+}
+
+// namesAppeared notes that a node may have new names of a topic. This node may lack them, or no longer have to keep them as an heir.
+func (x *index) namesAppeared(topic string) {
+	x.grown[topic] = struct{}{}
+	if x.inheritedAt[topic] != 0 {
+		x.unreviewed[topic] = struct{}{}
+	}
 }
 
 // markSource marks all that shows a source as stale.
@@ -171,6 +191,9 @@ func (x *index) markSource(s *source) {
 	x.staleProducers = true
 	for t := range s.topics {
 		x.topicChanged(t.topic)
+		if s.nsqd == "" && s.doc.alive {
+			x.namesAppeared(t.topic)
+		}
 	}
 }
 
@@ -195,7 +218,7 @@ func (x *index) ownChannels(nsqd string, kind byte, topic string) (channels []st
 	return channels
 }
 
-// review follows the intents that changed: it records the pauses, and returns the keys of the own entries that deletes have made obsolete.
+// review follows the intents that changed: it records the pauses, and returns the keys of the own entries that are obsolete.
 func (x *index) review() (obsolete []string) {
 	for topic := range x.unreviewed.take() {
 		s := x.state(topic)
@@ -205,6 +228,7 @@ func (x *index) review() (obsolete []string) {
 			x.paused.Delete(topic)
 		}
 		obsolete = append(obsolete, s.obsolete(x.own)...)
+		obsolete = append(obsolete, x.endedInheritance(s)...)
 	}
 	return obsolete
 }

@@ -49,7 +49,7 @@ func TestDeadNodeIsHiddenAndItsChannelsStay(t *testing.T) {
 		peers.forget(id(2))
 		r.MembersChanged()
 		synctest.Wait()
-		wantLookup(t, r, "t", "unknown")
+		wantLookup(t, r, "t", "c | ")
 		wantLookup(t, r, "made", " | ") // intents outlive their node
 		if i := r.IntentsOf("made"); len(i) != 2 || !i[1].Paused {
 			t.Errorf("intents are %+v", i)

@@ -69,26 +69,6 @@ func (r *Registry) missing() map[string]time.Time {
 	return r.members.Missing()
 }
 
-// forget drops the document of a node that is gone for good.
-func (r *Registry) forget(d *document) {
-	r.inheritIntents(d)
-	r.docs.remove(d)
-}
-
-// inheritIntents copies the intents of a document that is about to be dropped: they outlive the node that made them.
-func (r *Registry) inheritIntents(d *document) {
-	for k, e := range d.entries {
-		s, ok := parseKey(k)
-		if !ok || e.deleted || s.kind != kindCreate && s.kind != kindPause {
-			continue
-		}
-		v := decodeStamped(e.value, d.owner)
-		if mine, had := r.ownStamp(k); !had || mine.Less(v.stamp) {
-			r.put(k, v.encode(r.own.owner), 0)
-		}
-	}
-}
-
 // ownDelete is a delete in the own document. It may be forgotten appliedLife after since, if no node was away.
 type ownDelete struct {
 	key     string
@@ -97,7 +77,8 @@ type ownDelete struct {
 }
 
 // forgetDeletes removes deletes that every node has had time to apply. A node that is away needs them when it returns, so all
-// are kept while one is, for intentLife at most. Without this, a topic for each job would cost memory for three days.
+// are kept while one is or a forgotten one may return, for intentLife at most.
+// Without this, a topic for each job would cost memory for three days.
 func (r *Registry) forgetDeletes(now instant) {
 	away := len(r.missing()) > 0
 	if away || r.away {
@@ -110,7 +91,7 @@ func (r *Registry) forgetDeletes(now instant) {
 			if away {
 				return // MembersChanged wakes Run when that changes
 			}
-			if due := max(d.since, r.lastAway) + appliedLife; now < due {
+			if due := max(d.since+appliedLife, r.lastAway+appliedLife, r.departedUntil); now < due {
 				r.clock.schedule(due + appliedLife/60) // a little late, so that many are removed at once
 				return
 			}

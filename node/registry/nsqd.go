@@ -87,7 +87,7 @@ func (n *RegisteredNsqd) Register(topic, channel string) {
 
 func (n *RegisteredNsqd) register(kind byte, topic, channel string) {
 	for _, k := range []string{key(kind, n.id, topic, channel), key(kindName, topic, channel)} {
-		if _, had := n.r.ownStamp(k); !had {
+		if _, had := n.r.ownValue(k); !had {
 			n.r.put(k, stamped{stamp: n.r.nextStamp()}.encode(n.r.own.owner), 0)
 		}
 	}

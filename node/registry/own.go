@@ -14,6 +14,7 @@ type Topic struct {
 type Channel struct {
 	Name   string
 	Paused bool
+	Shared bool // it has had a consumer that takes the messages of all nodes, so they need it too. It stays so while the channel exists
 }
 
 // SetNode publishes this node's description.
@@ -59,28 +60,37 @@ func (r *Registry) setTopic(name string, t Topic) {
 	if !names.ValidTopic(name) {
 		return
 	}
-	r.register(key(kindTopic, name), t.Paused)
+	r.register(key(kindTopic, name), stamped{flag: t.Paused})
 	keep := map[string]bool{}
 	for _, c := range t.Channels {
 		if names.ValidChannel(c.Name) {
 			k := key(kindChannel, name, c.Name)
 			keep[k] = true
-			r.register(k, c.Paused)
+			r.register(k, stamped{flag: c.Paused, shared: c.Shared && r.own.node.Relays})
 		}
 	}
 	r.removeTopicEntries(name, kindChannel, keep)
 }
 
 // register publishes a topic or channel. It keeps its stamp as long as it exists, because deletes depend on it.
-func (r *Registry) register(k string, paused bool) {
-	stamp, had := r.ownStamp(k)
+func (r *Registry) register(k string, v stamped) {
+	old, had := r.registered(k)
 	if !had {
-		if stamp, had = r.created[k]; !had {
-			stamp = r.newStamp(k)
-		}
+		name, _ := parseKey(k)
+		old.stamp = r.newStamp(name)
+		r.remove(key(kindDeclined, name.topic, name.channel))
 	}
 	delete(r.created, k)
-	r.put(k, stamped{flag: paused, stamp: stamp}.encode(r.own.owner), 0)
+	v.stamp, v.shared = old.stamp, v.shared || old.shared
+	r.put(k, v.encode(r.own.owner), 0)
+}
+
+// registered returns a registration of this node, also one that is saved and not published yet.
+func (r *Registry) registered(k string) (v stamped, found bool) {
+	if v, found = r.ownValue(k); !found {
+		v, found = r.created[k]
+	}
+	return v, found
 }
 
 // removeTopicEntries removes the own entries of one kind about a topic, except those to keep.
@@ -97,6 +107,7 @@ func (r *Registry) RemoveTopic(name string) {
 	r.mu.Lock()
 	defer r.commit()
 	r.removeTopicEntries(name, kindChannel, nil)
+	r.removeTopicEntries(name, kindDeclined, nil)
 	k := key(kindTopic, name)
 	r.remove(k)
 	if _, had := r.created[k]; had { // deleted before it was published
@@ -115,8 +126,8 @@ func (r *Registry) KeepNames(topic string, channels bool) {
 		keep = append(keep, r.index.ownChannels("", kindChannel, topic)...)
 	}
 	for _, channel := range keep {
-		if stamp, has := r.ownStamp(registrationKey(topic, channel)); has && lasting(topic, channel) {
-			r.put(key(kindName, topic, channel), stamped{stamp: stamp}.encode(r.own.owner), 0)
+		if v, has := r.ownValue(registrationKey(topic, channel)); has && lasting(topic, channel) {
+			r.put(key(kindName, topic, channel), stamped{stamp: v.stamp, shared: v.shared}.encode(r.own.owner), 0)
 		}
 	}
 }
@@ -126,11 +137,8 @@ func (r *Registry) Created(topic, channel string) (Stamp, bool) {
 	k := registrationKey(topic, channel)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s, ok := r.ownStamp(k); ok {
-		return s, true
-	}
-	s, ok := r.created[k]
-	return s, ok
+	v, found := r.registered(k)
+	return v.stamp, found
 }
 
 // NoteKind is the key of a note: a few opaque bytes that another package publishes in the node document.

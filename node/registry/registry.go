@@ -8,6 +8,7 @@
 //	documents  the newest copy of every document: compares and merges them, and knows which nodes are up
 //	index      the entries of all documents by topic and name; state.go says which of them count
 //	views      the answers of lookups, built from the index at the first read after a change (publish.go)
+//	heirs      keep the names and intents of nodes that are forgotten
 //	catalog    the intents that a mesh with raft has agreed on
 //	store      the files that keep intents and creation stamps over a restart
 //
@@ -69,6 +70,7 @@ type Registry struct {
 	clock    *clock
 	intents  chan struct{}
 	notes    chan struct{}
+	growth   chan struct{}
 	rejected struct{ garbage, foreign atomic.Uint64 }
 
 	mu            sync.Mutex // guards what follows
@@ -80,8 +82,8 @@ type Registry struct {
 	hints         hints
 	nodeID        nodeID
 	counter       uint64                     // the highest Lamport counter seen
-	inherited     map[string]*originals      // by topic; see Inherit
-	created       map[string]Stamp           // creation stamps from disk, by key, until the topic is registered
+	copying       map[string]*originals      // by topic; see Inherit
+	created       map[string]stamped         // registrations from disk, by key, until the topic is registered
 	nsqds         map[string]*RegisteredNsqd // by id
 	pinging       list.List                  // of the nsqds that are not silent, by their last ping
 	lastNsqd      uint64
@@ -89,6 +91,8 @@ type Registry struct {
 	deletes       []ownDelete        // of the own document, oldest first
 	away          bool               // a node was away at Run's last check
 	lastAway      instant            // when a node was last away
+	departedUntil instant            // a forgotten node may return until then
+	estates       []estate           // of forgotten nodes
 	returned      bool               // other nodes have a copy of the own document
 	refuted       []instant
 	store         store
@@ -113,8 +117,8 @@ func New(o Options, members Membership) *Registry {
 	r := &Registry{
 		opts: o, log: o.Log, members: members,
 		clock:   &clock{started: time.Now(), wake: make(chan struct{}, 1)},
-		intents: make(chan struct{}, 1), notes: make(chan struct{}, 1),
-		created: map[string]Stamp{}, inherited: map[string]*originals{},
+		intents: make(chan struct{}, 1), notes: make(chan struct{}, 1), growth: make(chan struct{}, 1),
+		created: map[string]stamped{}, copying: map[string]*originals{},
 		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{},
 		store: store{dir: o.DataPath, changed: map[string]struct{}{}},
 	}
@@ -156,6 +160,9 @@ func (r *Registry) commit() {
 		}
 	}
 	r.index.announce()
+	if len(r.index.grown) > 0 {
+		signal(r.growth)
+	}
 	r.docs.rehash(r.own)
 	var hint []byte
 	members := r.members
@@ -204,22 +211,25 @@ func (r *Registry) remove(k string) {
 func (r *Registry) write(k string, e entry) {
 	e.version = r.own.version + 1
 	now := r.clock.now()
+	saved := persistent(k, e) || persistent(k, r.own.entries[k])
 	r.own.set(k, e)
 	r.entryChanged(r.own, k, e)
-	r.saveKey(k, e.deleted)
+	if saved {
+		r.saveKey(k, e.deleted)
+	}
 	if k[0] == kindDelete && !e.deleted {
 		r.deletes = append(r.deletes, ownDelete{k, e.version, now})
 		r.clock.schedule(now + appliedLife)
 	}
 }
 
-// ownStamp returns the stamp of an entry of the own document, if it is there.
-func (r *Registry) ownStamp(k string) (Stamp, bool) {
+// ownValue returns the value of a stamped entry of the own document, if it is there.
+func (r *Registry) ownValue(k string) (stamped, bool) {
 	e, ok := r.own.entries[k]
 	if !ok || e.deleted {
-		return Stamp{}, false
+		return stamped{}, false
 	}
-	return decodeStamped(e.value, r.own.owner).stamp, true
+	return decodeStamped(e.value, r.own.owner), true
 }
 
 // entryChanged passes a new state of an entry, of any document, to the parts that use it.
@@ -231,6 +241,8 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 	switch {
 	case !ok:
 		r.noteChanged = r.noteChanged || isNote(k)
+	case s.kind == kindDeparture:
+		r.departedUntil = max(r.departedUntil, e.expires)
 	case s.kind == kindPolicy:
 		if !e.deleted { // a node never takes back a policy: it publishes an empty one
 			r.adoptPolicy(s.pattern, decodeStamped(e.value, d.owner))
@@ -299,6 +311,7 @@ func (r *Registry) tick() instant {
 		r.remove(k)
 	}
 	r.hideSilent(now)
+	r.settleEstates(now)
 	r.forgetDeletes(now)
 	if r.store.saveAt > now {
 		r.clock.schedule(r.store.saveAt)

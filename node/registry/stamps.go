@@ -40,41 +40,45 @@ func (r *Registry) PolicyCounters() map[string]uint64 {
 func (r *Registry) Inherit(topic string) (end func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.inherited[topic] = originalsOf(r.index.state(topic))
+	r.copying[topic] = originalsOf(r.index.state(topic))
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		delete(r.inherited, topic)
+		delete(r.copying, topic)
 	}
 }
 
 // originals holds what the mesh knew of a topic when this node began to copy it.
 type originals struct {
 	intents intentList
-	stamps  map[string]Stamp // by channel, of the latest registration
+	stamps  map[string]Stamp // by channel, of the latest registration or create
 }
 
 func originalsOf(s topicState) *originals {
 	o := &originals{s.intents, map[string]Stamp{}}
 	for _, n := range s.names {
-		for _, f := range n.statements {
-			if f.kind == kindTopic || f.kind == kindChannel {
-				o.stamps[n.channel] = later(o.stamps[n.channel], f.stamp)
-			}
+		for f := range s.listing(n) {
+			o.stamps[n.channel] = later(o.stamps[n.channel], f.stamp)
+		}
+	}
+	for _, i := range s.intents {
+		if i.Kind == Create {
+			o.stamps[i.Channel] = later(o.stamps[i.Channel], i.Stamp)
 		}
 	}
 	return o
 }
 
 // newStamp returns the stamp for the registration of a topic or channel that is new on this node.
-func (r *Registry) newStamp(k string) Stamp {
-	name, _ := parseKey(k)
-	s := r.inherited[name.topic]
+func (r *Registry) newStamp(name subject) Stamp {
+	s := r.copying[name.topic]
 	if s == nil {
 		return r.nextStamp()
 	}
-	stamp := Stamp{s.intents.deleted(name.channel).Counter + 1, r.own.owner} // if no registration has arrived yet
-	stamp = later(stamp, s.stamps[name.channel])
+	stamp, known := s.stamps[name.channel]
+	if !known { // no registration has arrived yet
+		stamp = Stamp{s.intents.deleted(name.channel).Counter + 1, r.own.owner}
+	}
 	r.observeStamp(stamp)
 	return stamp
 }

@@ -70,13 +70,25 @@ func (s topicState) paused() (channels []string) {
 	return channels
 }
 
-// registered reports whether any document has a name that no delete covers. The first statement usually decides.
+// listing returns the statements for which lookups list a name.
+func (s topicState) listing(n nameIndex) iter.Seq[statement] {
+	return func(yield func(statement) bool) {
+		deleted := s.intents.deleted(n.channel)
+		lasts := lasting(s.topic, n.channel) // ephemeral names end with their node
+		for _, f := range n.statements {
+			if listsName(f.kind) && !f.stamp.Less(deleted) && (lasts || f.from.doc.alive) && !yield(f) {
+				return
+			}
+		}
+	}
+}
+
+// registered reports whether any document lists a name. The first statement usually decides.
 func (s topicState) registered(n nameIndex) bool {
-	deleted := s.intents.deleted(n.channel)
-	ephemeral := !lasting(s.topic, n.channel) // such names end with their node
-	return slices.ContainsFunc(n.statements, func(f statement) bool {
-		return !isIntent(f.kind) && !f.stamp.Less(deleted) && (f.from.doc.alive || !ephemeral)
-	})
+	for range s.listing(n) {
+		return true
+	}
+	return false
 }
 
 // knows reports whether lookups list a channel, or the topic for "".

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -48,6 +47,7 @@ type savedEntry struct {
 	Key       string `json:"key"`
 	Stamp     Stamp  `json:"stamp,omitzero"`
 	Paused    bool   `json:"paused,omitempty"`
+	Shared    bool   `json:"shared,omitempty"`
 	Policy    string `json:"policy,omitempty"`
 	Remaining int64  `json:"remaining_ms,omitempty"`
 }
@@ -121,9 +121,10 @@ func readState(dir string) (s savedState, err error) {
 // restore applies a saved state: of entries with the same key the last one counts.
 func (r *Registry) restore(s savedState) {
 	r.counter = max(r.counter, min(s.Counter, maxNumber))
-	r.created = s.Created
-	if r.created == nil {
-		r.created = map[string]Stamp{}
+	for k, stamp := range s.Created {
+		if _, ok := parseKey(k); ok {
+			r.created[k] = stamped{stamp: stamp}
+		}
 	}
 	last := make(map[string]savedEntry, len(s.Entries))
 	for _, e := range s.Entries {
@@ -131,62 +132,72 @@ func (r *Registry) restore(s savedState) {
 	}
 	for k, e := range last {
 		life := time.Duration(e.Remaining) * time.Millisecond
-		subject, ok := parseKey(k)
-		switch {
-		case !ok:
-		case subject.kind == kindTopic, subject.kind == kindChannel:
-			if r.created[k] = e.Stamp; e.Stamp.IsZero() {
-				delete(r.created, k)
-			}
-		case subject.inCatalog() && !e.Stamp.IsZero():
-			r.put(k, stamped{e.Paused, e.Stamp, e.Policy}.encode(r.own.owner), min(life, intentLife))
+		v := stamped{flag: e.Paused, shared: e.Shared, stamp: e.Stamp, text: e.Policy}
+		switch value := v.encode(r.own.owner); {
+		case e.Stamp.IsZero():
+			delete(r.created, k)
+		case !persistent(k, entry{value: value}):
+		case isRegistration(k[0]):
+			r.created[k] = v
+		default:
+			r.put(k, value, min(life, intentLife))
 		}
 	}
 }
 
 // entryToSave returns the entry to write for a key.
 func (r *Registry) entryToSave(k string) savedEntry {
-	now, s := r.clock.now(), savedEntry{Key: k}
-	e, ok := r.own.entries[k]
-	if !ok || e.deleted {
-		s.Stamp = r.created[k]
-		return s
-	}
-	v := decodeStamped(e.value, r.own.owner)
-	s.Stamp, s.Policy = v.stamp, v.text
-	if k[0] != kindTopic && k[0] != kindChannel {
-		s.Paused = v.flag
-	}
-	if e.expires != 0 {
-		s.Remaining = max(1, (e.expires - now).Milliseconds())
+	v, _ := r.registered(k)
+	s := savedEntry{Key: k, Stamp: v.stamp, Policy: v.text, Shared: v.shared, Paused: v.flag && !isRegistration(k[0])}
+	if expires := r.own.entries[k].expires; expires != 0 {
+		s.Remaining = max(1, (expires - r.clock.now()).Milliseconds())
 	}
 	return s
 }
 
 // stateToSave returns the complete state to write.
 func (r *Registry) stateToSave() savedState {
-	s := savedState{Format: stateFormat, Counter: r.counter, Created: maps.Clone(r.created)}
+	s := savedState{Format: stateFormat, Counter: r.counter, Created: map[string]Stamp{}}
+	for k := range r.created {
+		s.add(r.entryToSave(k))
+	}
 	for k, e := range r.own.entries {
-		switch {
-		case e.deleted || !persistent(k):
-		case k[0] == kindTopic || k[0] == kindChannel:
-			s.Created[k] = decodeStamped(e.value, r.own.owner).stamp
-		default:
-			s.Entries = append(s.Entries, r.entryToSave(k))
+		if !e.deleted && persistent(k, e) {
+			s.add(r.entryToSave(k))
 		}
 	}
 	return s
 }
 
+// add puts a registration into Created, where every release looks for it, and into Entries if it has more than a stamp.
+func (s *savedState) add(e savedEntry) {
+	registration := isRegistration(e.Key[0])
+	if registration {
+		s.Created[e.Key] = e.Stamp
+	}
+	if !registration || e.Shared {
+		s.Entries = append(s.Entries, e)
+	}
+}
+
 // persistent reports whether an own entry outlives a restart.
-func persistent(k string) bool {
+func persistent(k string, e entry) bool {
 	s, ok := parseKey(k)
-	return ok && !s.ephemeral() && (s.kind == kindTopic || s.kind == kindChannel || s.inCatalog())
+	if !ok || s.ephemeral() {
+		return false
+	}
+	switch s.kind {
+	case kindTopic, kindChannel, kindDeclined, kindDeparture:
+		return true
+	case kindName:
+		return decodeStamped(e.value, "").flag // nobody would register an inherited name again
+	}
+	return s.inCatalog()
 }
 
 // saveKey makes Run write the state of a key: at once, except for a new topic or channel, which gets a new stamp if it is lost.
 func (r *Registry) saveKey(k string, removed bool) {
-	if r.opts.DataPath == "" || !persistent(k) {
+	if r.opts.DataPath == "" {
 		return
 	}
 	if r.store.changed[k] = struct{}{}; removed {

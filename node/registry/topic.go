@@ -20,13 +20,15 @@ type nameIndex struct {
 	statements []statement // by kind, then by the number of the source, so a new source adds to the end of a kind
 }
 
-// statement is a registration, a listed name or an intent.
+// statement is an entry about a name: a registration or an intent, for example.
 type statement struct {
-	from  *source
-	stamp Stamp
-	kind  byte
-	flag  bool // see stamped
+	from         *source
+	stamp        Stamp
+	kind         byte
+	flag, shared bool // see stamped
 }
+
+func (f statement) inherited() bool { return f.kind == kindName && f.flag }
 
 // placedTombstone is a tombstone with the document that has it.
 type placedTombstone struct {

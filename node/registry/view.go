@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 // View is everything that lookups answer from, at one moment. It never changes, so it is read without a lock; a topic that did
@@ -217,11 +215,4 @@ func (t *TopicView) equal(o *TopicView) bool {
 		return t == o
 	}
 	return slices.Equal(t.channels, o.channels) && slices.Equal(t.holders, o.holders) && maps.Equal(t.tombstoned, o.tombstoned)
-}
-
-// Channels returns the names of all known channels of a topic, without the ephemeral ones.
-func (r *Registry) Channels(topic string) []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.DeleteFunc(r.index.state(topic).channels(), names.Ephemeral)
 }

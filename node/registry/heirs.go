@@ -1,0 +1,201 @@
+package registry
+
+import (
+	"hash/fnv"
+	"math/bits"
+	"slices"
+	"time"
+)
+
+// Names and intents outlive the node that knew them. When it is forgotten, the live nodes line up by a hash. Each in its turn copies into
+// its own document what still has too few copies, and until then answers from what the forgotten node had. So nobody relies on an heir
+// that hangs, runs an earlier release or never had the document.
+const (
+	heirs     = 3               // copies that are enough, and nodes whose turn comes at once
+	turnDelay = 5 * time.Second // between turns; each doubles the number of nodes that have had theirs
+)
+
+// estate holds the entries of a forgotten node that this node may have to inherit. They are in the index, and are not replicated.
+type estate struct {
+	*document
+	turn instant
+}
+
+// forget drops the document of a node that is gone for good.
+func (r *Registry) forget(d *document) {
+	now, place := r.clock.now(), r.placeInLine(d.owner)
+	d.alive = false
+	left := estate{newDocument(d.owner), now + time.Duration(bits.Len(place/heirs))*turnDelay}
+	left.entries = r.index.heirlooms(d)
+	for k, e := range left.entries {
+		s, _ := parseKey(k)
+		r.index.set(left.document, s, e)
+	}
+	r.docs.remove(d)
+	r.estates = append(r.estates, left)
+	r.clock.schedule(left.turn)
+
+	r.departedUntil = now + intentLife
+	if place < heirs { // for nodes that join or restart
+		r.put(key(kindDeparture), stamped{stamp: r.nextStamp()}.encode(r.own.owner), intentLife)
+	}
+}
+
+// placeInLine returns how many live nodes come before this one as heirs of an owner.
+func (r *Registry) placeInLine(owner string) (place uint) {
+	lot := func(heir string) uint64 {
+		h := fnv.New64a()
+		_, _ = h.Write([]byte(owner + heir))
+		return mix(h.Sum64())
+	}
+	own := lot(r.own.owner)
+	for id, d := range r.docs.all {
+		if d.alive && id != owner && lot(id) < own {
+			place++
+		}
+	}
+	return place
+}
+
+// settleEstates inherits from the estates whose turn has come, and drops them.
+func (r *Registry) settleEstates(now instant) {
+	var waiting []estate
+	for _, left := range r.estates {
+		if now < left.turn {
+			r.clock.schedule(left.turn)
+			waiting = append(waiting, left)
+			continue
+		}
+		for k, e := range r.index.heirlooms(left.document) {
+			e.value = decodeStamped(e.value, left.owner).encode(r.own.owner)
+			r.write(k, e)
+		}
+		for k := range left.entries {
+			s, _ := parseKey(k)
+			r.index.set(left.document, s, entry{deleted: true})
+		}
+	}
+	r.estates = waiting
+}
+
+// heirlooms returns the entries that would keep what a document says, as far as that still counts and live nodes do not keep it.
+func (x *index) heirlooms(d *document) map[string]entry {
+	found := map[string]entry{}
+	from := x.sources[d][""] // it also lists the names of its stock nsqds
+	if from == nil {
+		return found
+	}
+	for t := range from.topics {
+		s := x.state(t.topic)
+		for _, i := range s.intents {
+			copies := s.copiesOfIntent(i)
+			if slices.Contains(copies, d) && !x.enough(copies) {
+				found[i.key()] = d.entries[i.key()]
+			}
+		}
+		for _, n := range s.names {
+			v, has := s.nameOf(from, n)
+			if has && lasting(s.topic, n.channel) && !s.onLiveNode(n, v.shared) && !x.enough(s.copiesOfName(n, v.shared)) {
+				found[key(kindName, s.topic, n.channel)] = entry{value: v.encode(d.owner)}
+			}
+		}
+	}
+	return found
+}
+
+// enough reports whether this node need not add to the documents that keep something.
+func (x *index) enough(copies []*document) bool {
+	live := 0
+	for _, d := range copies {
+		if d.alive {
+			live++
+		}
+	}
+	return live >= heirs || slices.Contains(copies, x.own)
+}
+
+func (s topicState) copiesOfIntent(i Intent) (copies []*document) {
+	for _, f := range s.name(i.Channel).of(byte(i.Kind)) {
+		if f.stamp == i.Stamp {
+			copies = append(copies, f.from.doc)
+		}
+	}
+	return copies
+}
+
+// copiesOfName returns the documents that list a name without a producer. A shared name counts only where it is shared.
+func (s topicState) copiesOfName(n nameIndex, shared bool) (copies []*document) {
+	for f := range s.listing(n) {
+		if f.kind == kindName && (f.shared || !shared) {
+			copies = append(copies, f.from.doc)
+		}
+	}
+	return copies
+}
+
+// onLiveNode reports whether a live node has registered a name, and as a shared one if that is asked for.
+func (s topicState) onLiveNode(n nameIndex, shared bool) bool {
+	for f := range s.listing(n) {
+		if (f.kind == kindTopic || f.kind == kindChannel) && f.from.doc.alive && (f.shared || !shared) {
+			return true
+		}
+	}
+	return false
+}
+
+// nameOf returns the value under which a name is inherited from a source, if that lists it.
+func (s topicState) nameOf(from *source, n nameIndex) (v stamped, has bool) {
+	for f := range s.listing(n) {
+		if f.from == from {
+			v, has = stamped{flag: true, stamp: later(v.stamp, f.stamp), shared: v.shared || f.shared}, true
+		}
+	}
+	return v, has
+}
+
+// endedInheritance returns the keys of the inherited names that a live node has again. From then on they end with its queues.
+func (x *index) endedInheritance(s topicState) (keys []string) {
+	if x.inheritedAt[s.topic] == 0 {
+		return nil
+	}
+	kept := false
+	for _, n := range s.names {
+		for f := range s.listing(n) {
+			switch {
+			case f.from.doc != x.own || !f.inherited():
+			case s.onLiveNode(n, f.shared):
+				keys = append(keys, key(kindName, s.topic, n.channel))
+			default:
+				kept = true
+			}
+		}
+	}
+	if !kept {
+		delete(x.inheritedAt, s.topic)
+	}
+	return keys
+}
+
+// Inherited returns the topics of which this node keeps names for forgotten nodes, and for how long it has done so.
+func (r *Registry) Inherited() map[string]time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ages := make(map[string]time.Duration, len(r.index.inheritedAt))
+	for topic, at := range r.index.inheritedAt {
+		ages[topic] = r.clock.now() - at
+	}
+	return ages
+}
+
+// DropInherited removes the names of a topic that this node keeps for forgotten nodes.
+func (r *Registry) DropInherited(topic string) {
+	r.mu.Lock()
+	defer r.commit()
+	for _, channel := range r.index.ownChannels("", kindName, topic) {
+		k := key(kindName, topic, channel)
+		if v, _ := r.ownValue(k); v.flag {
+			r.remove(k)
+		}
+	}
+	delete(r.index.inheritedAt, topic)
+}
