@@ -149,6 +149,7 @@ func FuzzDecoders(f *testing.F) {
 			}
 		}
 		_, _ = decodeRequest(b)
+		_, _ = decodeDepartures(b)
 		if kind, payload, err := readFrame(bytes.NewReader(b), maxFrame); err == nil {
 			_, _, _ = framer.open(kind, payload)
 		}
@@ -168,7 +169,7 @@ func FuzzLink(f *testing.F) {
 		for {
 			select {
 			case p := <-m.pushed:
-				_ = m.merge(p.from, p.chunk)
+				_, _ = m.merge(p.from.peer.id, p.chunk)
 				continue
 			case <-l.small:
 				continue
@@ -178,6 +179,7 @@ func FuzzLink(f *testing.F) {
 		}
 		_, _ = m.answerHash(t.Context(), "", b)
 		_, _ = m.answerHeard(t.Context(), "", b)
+		_, _ = m.historian.answer(t.Context(), "", b)
 		m.serveChunks(b, func(answer, []byte) error { return nil })
 	})
 }

@@ -110,7 +110,7 @@ func (c *Config) setDefaults() {
 		c.Network = realNetwork{}
 	}
 	if c.Resolver == nil {
-		c.Resolver = net.DefaultResolver
+		c.Resolver = systemResolver{}
 	}
 }
 
@@ -136,7 +136,7 @@ var lan = profile{
 	beat: 400 * time.Millisecond, probeTimeout: 200 * time.Millisecond, suspicion: 3,
 	spread: 50 * time.Millisecond, pushPull: 15 * time.Second, stream: 3 * time.Second,
 	dial: time.Second, confirmSilence: 1300 * time.Millisecond, silence: 1800 * time.Millisecond,
-	rejoin: time.Second, rejoinIdle: 15 * time.Second, syncBeats: 2, idle: time.Minute, fullMesh: fullMesh,
+	rejoin: time.Second, rejoinIdle: 15 * time.Second, syncBeats: 2, idle: 5 * time.Second, fullMesh: fullMesh,
 }
 
 var profiles = map[string]profile{
@@ -146,12 +146,12 @@ var profiles = map[string]profile{
 		beat: 300 * time.Millisecond, probeTimeout: 150 * time.Millisecond, suspicion: 3,
 		spread: 25 * time.Millisecond, pushPull: 15 * time.Second, stream: 2 * time.Second,
 		dial: 500 * time.Millisecond, confirmSilence: 1200 * time.Millisecond, silence: 1500 * time.Millisecond,
-		rejoin: 500 * time.Millisecond, rejoinIdle: 10 * time.Second, syncBeats: 2, idle: time.Minute, fullMesh: fullMesh,
+		rejoin: 500 * time.Millisecond, rejoinIdle: 10 * time.Second, syncBeats: 2, idle: 5 * time.Second, fullMesh: fullMesh,
 	},
 	"wan": {
 		beat: 2 * time.Second, probeTimeout: time.Second, suspicion: 4,
 		spread: 200 * time.Millisecond, pushPull: 60 * time.Second, stream: 15 * time.Second,
 		dial: 5 * time.Second, confirmSilence: 6 * time.Second, silence: 8 * time.Second,
-		rejoin: 3 * time.Second, rejoinIdle: 30 * time.Second, syncBeats: 1, idle: time.Minute, fullMesh: fullMesh,
+		rejoin: 3 * time.Second, rejoinIdle: 30 * time.Second, syncBeats: 1, idle: 20 * time.Second, fullMesh: fullMesh,
 	},
 }

@@ -10,6 +10,9 @@
 // A node is known by its id, never by its address: what is sent to a member names it (envelope.go), and a mesh has an id of its own
 // (identity.go).
 //
+// The work of a beat does not grow with the mesh or with its past: it visits only the members that have a link or are in doubt
+// (roster.go). absent.go says how long other members are remembered, and forward.go how news crosses a large mesh.
+//
 // The table, the set of links, each link's calls and each queue have a lock of their own. All of these are leaves: none is held
 // while another one is taken or while anything blocks. memberlist calls its delegates with its own lock held, so the delegates
 // (membership.go) take only leaf locks, never block and never call memberlist. A State may call Alive while it holds its own lock.

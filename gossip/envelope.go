@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"strings"
+	"time"
 )
 
 // memberlist sends to addresses, but an address may later belong to a different node. So everything sent to a member begins with an
@@ -50,4 +52,37 @@ func openStream(conn io.Reader, self string) (io.Reader, error) {
 		return nil, errNotForUs
 	}
 	return conn, nil
+}
+
+// removal is a process that was removed from the table but that memberlist may still send to.
+type removal struct {
+	id string
+	at time.Time
+}
+
+// removedFor is how long a removal is kept. It is longer than memberlist keeps sending to dead nodes.
+const removedFor = time.Minute
+
+// removeProcess removes p from byPeer, but keeps its id for envelopes. t.mu is held.
+func (t *table) removeProcess(p *process, now time.Time) {
+	delete(t.byPeer, p.peerName())
+	if p.addressed {
+		t.removed[p.peerName()] = removal{p.id, now}
+	}
+}
+
+// addressee returns the envelope id for a memberlist name, or "" if the node is unknown or does not support envelopes.
+func (t *table) addressee(name string) string {
+	if id, ok := strings.CutPrefix(name, byID); ok {
+		return id
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.byPeer[name]; p != nil {
+		if p.addressed {
+			return p.id
+		}
+		return ""
+	}
+	return t.removed[name].id
 }

@@ -1,21 +1,26 @@
 package gossip
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
-	"strings"
+	"slices"
 	"time"
 )
 
 // ErrAlive says that a member cannot be forgotten because it is alive.
 var ErrAlive = errors.New("member is alive")
 
-// maxForgotten limits the list of forgotten ids, which is sent over every new link.
-const maxForgotten = 1000
+// maxForgotten limits the list of forgotten members. Beyond it the oldest are dropped.
+const maxForgotten = 10_000
 
-// goodbyeForever is the payload of the goodbye of a node that leaves for good.
-const goodbyeForever = 1
+// forgetting records that a member was forgotten.
+type forgetting struct {
+	at         time.Time
+	generation uint64 // of its last run, so that a later run is not forgotten with it; 0 if it is unknown
+}
 
 // Forget makes the whole mesh forget a member that is gone for good and stop looking for it. This node need not know the member.
 // Members that are away are informed when they return. A forgotten node that does come back is a member again.
@@ -27,7 +32,7 @@ func (n *node) Forget(id string) error {
 	case ok && member.Status.Alive():
 		return fmt.Errorf("%w: %s at %s; stop it first", ErrAlive, member.Name, member.Addr)
 	}
-	n.forget(id, nil)
+	n.forget(departure{id: id}, nil)
 	return nil
 }
 
@@ -36,128 +41,63 @@ func (n *node) Forgotten(id string) bool {
 	return n.table.isForgotten(id)
 }
 
-// Missing returns the members that are away and may return, and since when.
-func (n *node) Missing() map[string]time.Time {
-	missing := make(map[string]time.Time)
-	for _, o := range n.table.members() {
-		if !o.Status.Alive() {
-			missing[o.ID] = o.Since
-		}
+// forget forgets a member and, unless it was already forgotten, passes that on.
+func (n *node) forget(d departure, from *link) {
+	was, news := n.table.forget(d)
+	if !news {
+		return
 	}
-	return missing
+	if was.Name != "" && !was.Empty {
+		n.log.Info("member forgotten", "node", was.Name, "id", d.id)
+	}
+	n.passOn(from, forgetFrame(d))
 }
 
-// Expect records a member that only other nodes have met as missing. Like any missing member it is forgotten after 72 hours.
-func (n *node) Expect(id string, since time.Time) {
-	if _, known := n.table.member(id); !known && id != n.cfg.ID && !n.table.isForgotten(id) {
-		n.table.remember(knownMember{ID: id, LostAt: since.Unix(), addr: unknownAddr})
-	}
-}
-
-// forget forgets a member and, unless it was already forgotten, forwards that over all links except from.
-func (n *node) forget(id string, from *link) {
-	if name, news := n.table.forget(id); news {
-		if name != "" { // after a start, other members send all forgotten ids again
-			n.log.Info("member forgotten", "node", name, "id", id)
-		}
-		n.offerToOthers(from, plainFrame(frameForget, appendText(nil, id)))
-	}
-}
-
-func (n *node) offerToOthers(from *link, frame []byte) {
-	for _, l := range n.links.list() {
-		if l != from {
-			l.offer(frame)
-		}
-	}
+// forgetFrame returns a frameForget. Earlier releases read and send only the id.
+func forgetFrame(d departure) []byte {
+	return plainFrame(frameForget, binary.BigEndian.AppendUint64(appendText(nil, d.id), d.generation))
 }
 
 func (n *node) handleForget(l *link, payload []byte) error {
 	r := reader{rest: payload}
-	if id := r.text(); !r.bad && id != "" && id != n.cfg.ID {
-		n.forget(id, l)
+	d := departure{id: r.text()}
+	if len(r.rest) > 0 {
+		d.generation = r.uint64()
+	}
+	if !r.bad && d.id != "" && d.id != n.cfg.ID {
+		n.forget(d, l)
 	}
 	return r.err()
 }
 
-// sendForgotten sends the forgotten ids over a new link, because its peer may have missed them.
-func (n *node) sendForgotten(l *link) {
-	for _, id := range n.table.forgottenIDs() {
-		l.offer(plainFrame(frameForget, appendText(nil, id)))
+// ownedState is a State that has a part for each member.
+type ownedState interface {
+	// Owners yields the id and the generation of each part in a digest.
+	Owners(digest []byte) iter.Seq2[string, uint64]
+}
+
+// reviewOffer looks for forgotten members in the digest of a link's peer. Either the peer has missed that they were forgotten, or this
+// node has missed that they ran again.
+func (n *node) reviewOffer(l *link, digest []byte) {
+	state, ok := n.cfg.State.(ownedState)
+	if !ok {
+		return
 	}
-}
-
-// handleGoodbye handles the goodbye of a link's peer and forwards it. In a large mesh not every member has a link to the peer, and
-// memberlist cannot distinguish a goodbye from a death.
-func (n *node) handleGoodbye(l *link, payload []byte) {
-	n.recordGoodbye(l, l.peer.id, l.peer.instance)
-	if len(payload) > 0 && payload[0] == goodbyeForever {
-		n.forget(l.peer.id, l)
-	}
-}
-
-func (n *node) handleLeft(l *link, payload []byte) error {
-	r := reader{rest: payload}
-	id, instance := r.text(), r.uint64()
-	if !r.bad && id != n.cfg.ID {
-		n.recordGoodbye(l, id, instance)
-	}
-	return r.err()
-}
-
-func (n *node) recordGoodbye(from *link, id string, instance uint64) {
-	if n.table.markLeft(id, instance) && n.hasUnlinked() {
-		n.offerToOthers(from, plainFrame(frameLeft, encodeProcess(id, instance)))
-	}
-}
-
-// removal is a process that was removed from the table but that memberlist may still send to.
-type removal struct {
-	id string
-	at time.Time
-}
-
-// removedFor is how long a removal is kept. It is longer than memberlist keeps sending to dead nodes.
-const removedFor = time.Minute
-
-// removeProcess removes p from byPeer, but keeps its id for envelopes. t.mu is held.
-func (t *table) removeProcess(p *process, now time.Time) {
-	delete(t.byPeer, p.peerName())
-	if p.addressed {
-		t.removed[p.peerName()] = removal{p.id, now}
-	}
-}
-
-func (t *table) expire(now time.Time) {
-	maps.DeleteFunc(t.removed, func(_ string, r removal) bool { return now.Sub(r.at) > removedFor })
-	maps.DeleteFunc(t.forgotten, func(_ string, at time.Time) bool { return now.Sub(at) > forgetAfter })
-}
-
-// addressee returns the envelope id for a memberlist name, or "" if the node is unknown or does not support envelopes.
-func (t *table) addressee(name string) string {
-	if id, ok := strings.CutPrefix(name, byID); ok {
-		return id
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if p := t.byPeer[name]; p != nil {
-		if p.addressed {
-			return p.id
-		}
-		return ""
-	}
-	return t.removed[name].id
-}
-
-func (t *table) forgottenIDs() (ids []string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for id := range t.forgotten {
-		if t.forgottenLocked(id) {
-			ids = append(ids, id)
+	for id, generation := range state.Owners(digest) {
+		if n.table.reviewForgotten(id, generation) {
+			l.offer(forgetFrame(departure{id: id, generation: generation}))
 		}
 	}
-	return ids
+}
+
+// reviewForgotten reports whether a run of a member is forgotten. If only an earlier one was, the member is no longer forgotten.
+func (t *table) reviewForgotten(id string, generation uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if last := t.forgotten[id].generation; last != 0 && last < generation {
+		delete(t.forgotten, id)
+	}
+	return t.forgottenLocked(id)
 }
 
 func (t *table) isForgotten(id string) bool {
@@ -168,37 +108,52 @@ func (t *table) isForgotten(id string) bool {
 
 // forgottenLocked reports whether a member is forgotten and does not count as alive. t.mu is held.
 func (t *table) forgottenLocked(id string) bool {
+	if _, marked := t.forgotten[id]; !marked {
+		return false
+	}
 	r := t.byID[id]
-	return !t.forgotten[id].IsZero() && (r == nil || !r.status.Alive())
+	return r == nil || !r.status.Alive()
 }
 
-// forget marks a member as forgotten, unless its link carries data, and reports whether the mark is new. It also marks unknown ids, up
-// to maxForgotten, because this node may have joined after the member left. A member that counts as alive without a link is removed
-// only once it is dead: the report that it is alive may be outdated.
-func (t *table) forget(id string) (name string, news bool) {
+// forget marks a member as forgotten, and reports whether the mark is new. It also marks unknown ids, because this node may have joined
+// after the member left. A member that counts as alive is removed only once it is dead: the report that it is alive may be outdated.
+func (t *table) forget(d departure) (was Member, news bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r := t.byID[id]
-	if !t.forgotten[id].IsZero() || r != nil && r.status.Alive() && r.receiving(time.Now(), t.silence) || r == nil && len(t.forgotten) >= maxForgotten {
-		return "", false
+	now, r := time.Now(), t.byID[d.id]
+	if known, marked := t.forgotten[d.id]; marked && (known.generation == 0 || known.generation >= d.generation) {
+		return Member{}, false
 	}
-	t.forgotten[id] = time.Now()
+	if r != nil && t.outlives(r, d, now) {
+		return Member{}, false
+	}
+	t.makeRoomToForget()
+	t.forgotten[d.id] = forgetting{at: now.Add(-d.age), generation: d.generation}
 	if r != nil {
-		name = r.shown.name
+		was = r.member()
 		if !r.status.Alive() {
-			t.remove(id)
+			t.remove(r)
 		}
 	}
-	t.changed()
-	return name, true
+	t.noteChange()
+	return was, true
 }
 
-// replaced reports whether a live member has the name of one that is gone, as after a restart with a new disk.
-func (t *table) replaced(gone *record) bool {
-	for _, r := range t.byID {
-		if r != gone && r.status.Alive() && r.shown.name == gone.shown.name {
-			return true
-		}
+// outlives reports whether a member has run since a departure. t.mu is held.
+func (t *table) outlives(r *record, d departure, now time.Time) bool {
+	if d.generation != 0 {
+		return r.status.Alive() || r.lastRun.generation > d.generation
 	}
-	return false
+	return r.status.Alive() && r.receiving(now, t.silence)
+}
+
+// makeRoomToForget drops the oldest tenth of a full list of forgotten members. t.mu is held.
+func (t *table) makeRoomToForget() {
+	if len(t.forgotten) < maxForgotten {
+		return
+	}
+	ids := slices.SortedFunc(maps.Keys(t.forgotten), func(a, b string) int { return t.forgotten[a].at.Compare(t.forgotten[b].at) })
+	for _, id := range ids[:maxForgotten/10] {
+		delete(t.forgotten, id)
+	}
 }

@@ -92,8 +92,8 @@ func TestSimMissingMembersSurviveARestart(t *testing.T) {
 		again := s.start("n", "10.0.0.9", with)
 		s.waitConverged(10*time.Second, s.nodes[0], again)
 		expected(again)
-		if len(again.Members()) != 2 {
-			s.t.Errorf("got members %v, want 2", again.Members())
+		if len(again.Members()) != 3 || s.status(again, "id-n01") != Left {
+			s.t.Errorf("got members %v, want two live ones and the one that left", again.Members())
 		}
 	})
 }

@@ -18,7 +18,7 @@ func TestConstantsKeepTheirFormat(t *testing.T) {
 	})
 	wiretest.Constants(t, map[answer]answer{0: answerLast, 1: answerMore, 2: answerError, 3: answerBusy, 4: answerUnknown})
 	wiretest.Constants(t, map[string]string{"\x00hash": kindHash, "\x00offer": kindOffer, "\x00pull": kindPull, "\x00heard": kindHeard})
-	wiretest.Constants(t, map[string]string{"vouch": purposeVouch})
+	wiretest.Constants(t, map[string]string{"vouch": purposeVouch, "hand-over": purposeHandOver, "\x00departures": kindDepartures})
 }
 
 func TestMetasAndHellosKeepTheirFormat(t *testing.T) {
@@ -51,4 +51,7 @@ func TestCallsKeepTheirFormat(t *testing.T) {
 	l := New(Config{ID: "id", Name: "n", State: newCounterState()}).newLink(&membership{}, nil, meta{id: "peer"}, true)
 	wiretest.Bytes(t, l.responseFrame(9, answerMore, []byte("body")), "0000000a 08 00000009 01 'body'")
 	wiretest.Bytes(t, encodeProcess("id", 3), "02'id' 0000000000000003")
+	gone := departure{id: "id", generation: 3, age: 4 * time.Second, remembered: true}
+	wiretest.Codec(t, []departure{gone}, encodeDepartures, decodeDepartures, "02'id' 0000000000000003 00000004 01")
+	wiretest.Bytes(t, forgetFrame(gone), "0000000c 0d 02'id' 0000000000000003")
 }

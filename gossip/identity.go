@@ -163,15 +163,9 @@ func (m *Mesh) identityLoop(l *membership) {
 }
 
 // reviewIdentity creates a mesh id if there is none, and makes it final once no member has been missing for a while.
-func (j *joiner) reviewIdentity(members []Member, complete bool) {
+func (j *joiner) reviewIdentity(complete bool) {
 	id := j.identity.get()
-	company, first := false, true
-	for _, o := range members {
-		if o.Status.Alive() {
-			company = true
-			first = first && !(o.meta.addressed && o.ID < j.cfg.ID)
-		}
-	}
+	company, first := j.census.company, j.census.first
 	switch {
 	case id.final:
 	case !company || !complete || id.number == 0:

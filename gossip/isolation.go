@@ -11,22 +11,34 @@ const (
 	isolationGrace = 5 * time.Second  // how long the others may stay silent after the isolation ends
 )
 
-// reviewIsolation decides whether this node is isolated. talking says whether the link of any member carries data.
-func (t *table) reviewIsolation(now time.Time, talking bool) (changed bool) {
-	was := t.isolated
-	if !was && t.wasStalled(now) {
+// seemsIsolated decides whether this node is isolated. t.mu is held.
+func (t *table) seemsIsolated(now time.Time) bool {
+	if !t.isolated && t.wasStalled(now) || now.Sub(t.answeredAt) < t.silence {
 		return false
 	}
-	t.isolated = !talking && now.Sub(t.answeredAt) >= t.silence && t.silentMayBeAlive(now)
-	switch {
-	case was && !t.isolated:
-		t.graceUntil = now.Add(isolationGrace)
-	case t.isolated && !was:
-		for _, r := range t.byID {
-			r.spared = now.Sub(r.aliveAt) < silenceWindow
+	for _, r := range t.watched {
+		if r.receiving(now, t.silence) {
+			return false
 		}
 	}
-	return t.isolated != was
+	return t.silentMayBeAlive(now)
+}
+
+// setIsolated begins or ends the isolation. t.mu is held.
+func (t *table) setIsolated(isolated bool, now time.Time) {
+	t.isolated = isolated
+	t.noteChange()
+	if !isolated {
+		t.graceUntil = now.Add(isolationGrace)
+		return
+	}
+	for r := range t.present() {
+		r.spared = r.aliveLately(now)
+	}
+}
+
+func (r *record) aliveLately(now time.Time) bool {
+	return r.steady() || now.Sub(r.aliveAt) < silenceWindow
 }
 
 // wasStalled reports whether this process got no CPU time recently, so that it still has to read what arrived meanwhile.
@@ -39,8 +51,8 @@ func (t *table) wasStalled(now time.Time) bool {
 
 // silentMayBeAlive reports whether a silent member may still be alive.
 func (t *table) silentMayBeAlive(now time.Time) bool {
-	for _, r := range t.byID {
-		if !r.provenEnded() && (t.isolated && r.spared || !t.isolated && now.Sub(r.aliveAt) < silenceWindow) {
+	for r := range t.present() {
+		if !r.provenEnded() && (t.isolated && r.spared || !t.isolated && r.aliveLately(now)) {
 			return true
 		}
 	}
@@ -48,7 +60,7 @@ func (t *table) silentMayBeAlive(now time.Time) bool {
 }
 
 // provenEnded reports whether the member's latest process has certainly ended.
-func (r *record) provenEnded() bool { return r.shown.left || r.shown.ended }
+func (r *record) provenEnded() bool { return r.verdict == Left || r.shown.ended }
 
 // statusOf returns the member's status: its verdict, or Suspect instead of one that an isolated node cannot be sure of.
 func (t *table) statusOf(r *record, now time.Time) Status {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,11 +13,11 @@ import (
 )
 
 const (
-	maxJoins        = 3                // attempts at once
-	resolveEvery    = lookupTimeout    // while a member is missing
-	foreignRetry    = time.Minute      // pause before retrying an address that answers but is no member's (our own, a load balancer's)
-	recentlyMissing = 10 * time.Minute // all nodes look for a member that is missing for less than this; later they take turns
-	joinCheckDelay  = 250 * time.Millisecond
+	resolveEvery   = lookupTimeout   // while a member is missing
+	foreignRetry   = time.Minute     // pause before retrying an address that answers but is no member's (our own, a load balancer's)
+	hurryFor       = 5 * time.Second // after a start; DNS often fails just after a machine was made
+	hurriedRetry   = 250 * time.Millisecond
+	joinCheckDelay = 250 * time.Millisecond
 )
 
 // joiner finds nodes that should be members. Only joinLoop uses its fields, except for seeds.
@@ -28,6 +26,8 @@ type joiner struct {
 	prober        *prober
 	seeds         sync.Map  // the last known addresses by seed: attempts to join go on while a resolver is slow or down
 	lookedUp      time.Time // when the last look-up of all seeds began
+	began         time.Time // of the membership
+	census        census
 	membersFile   membersFile
 	foreign       map[netip.AddrPort]time.Time // addresses that are no member's, and when they answered
 	completeSince time.Time                    // since when no member is missing
@@ -36,83 +36,72 @@ type joiner struct {
 // joinLoop looks for missing members, forever. memberlist does not: after a partition of some twenty seconds its two halves
 // have forgotten each other.
 func (j *joiner) joinLoop(ctx context.Context, l *membership) {
+	j.began = time.Now()
 	for ctx.Err() == nil {
-		absent, missing := j.joinTargets(l, j.seedAddresses(ctx, l))
-		pause := j.profile.rejoinIdle
-		if missing {
-			pause = j.profile.rejoin
+		addresses := j.seedAddresses(ctx, l)
+		j.census.update(j.node)
+		seeds := j.unmetSeeds(addresses)
+		j.reviewIdentity(j.census.complete && (len(seeds) == 0 || time.Since(j.started) > recentlyMissing))
+		for _, id := range j.census.doubted {
+			l.group.start(func() { j.prober.answersUDP(l, id) })
 		}
-		next := time.After(jitter(pause))
-		j.joinSome(l, absent)
-		j.membersFile.save(j.node)
+		next := time.After(jitter(j.pause(len(seeds) > 0)))
+		j.joinAll(l, j.census.pick(seeds, j.table.countAlive()))
+		j.membersFile.saveIfDue(j.node)
 		select {
 		case <-ctx.Done():
 		case <-j.joinKick: // changes come in bursts
-			sleep.For(ctx, j.profile.rejoin/10)
+			sleep.For(ctx, j.profile.rejoin/10+j.pace(joinPace))
 		case <-next:
 		}
 	}
 }
 
-// joinTargets returns the addresses to join now, each with the id of its member. The id is empty for seeds and for releases without
-// envelopes. It also reports whether to check again soon.
-func (j *joiner) joinTargets(l *membership, seeds []netip.AddrPort) (absent map[netip.AddrPort]string, missing bool) {
-	members := j.table.members()
-	alive := map[netip.AddrPort]bool{j.advertise: true}
-	absent = make(map[netip.AddrPort]string)
-	living := j.table.countAlive()
-	share := func(since time.Time) bool { return time.Since(since) < recentlyMissing || rand.IntN(living+1) == 0 }
-	for _, o := range members {
-		addr, err := netip.ParseAddrPort(o.Addr)
-		if err != nil || addr.Port() == 0 {
-			continue
-		}
-		switch {
-		case o.Status == Left:
-		case o.Status.Alive() && o.listed:
-			alive[addr] = true
-		case o.listed: // memberlist already lists it, so a join would change nothing; probe it instead
-			l.group.start(func() { j.prober.answersUDP(l, o.ID) })
-			missing = true
-		default:
-			missing = true
-			if share(o.Since) {
-				absent[addr] = ""
-				if o.meta.addressed {
-					absent[addr] = o.ID
-				}
-			}
-		}
+// pause returns the time until the next round.
+func (j *joiner) pause(unmetSeeds bool) time.Duration {
+	alone := j.table.countAlive() == 0
+	switch {
+	case j.hurried():
+		return hurriedRetry
+	case unmetSeeds, !j.census.complete:
+		return j.profile.rejoin
+	case alone && len(j.cfg.Seeds)+len(j.census.old) > 0: // seeds may resolve to more the next time
+		return j.profile.rejoin
 	}
-	unmet := false
-	for _, s := range seeds {
-		if !alive[s] && (living == 0 || time.Since(j.foreign[s]) > foreignRetry) {
-			absent[s], unmet = "", true
-		}
-	}
-	maps.DeleteFunc(absent, func(a netip.AddrPort, _ string) bool { return alive[a] })
-	j.reviewIdentity(members, !missing && (!unmet || time.Since(j.started) > recentlyMissing))
-	sought := len(j.cfg.Seeds) > 0 // which may resolve to more the next time
-	return absent, missing || living == 0 && sought || unmet
+	return j.profile.rejoinIdle
 }
 
-// joinSome joins up to maxJoins addresses concurrently, picked in map order.
-func (j *joiner) joinSome(l *membership, absent map[netip.AddrPort]string) {
-	strangers := make(chan netip.AddrPort, maxJoins)
-	var joins sync.WaitGroup
-	tried := 0
-	for addr, id := range absent {
-		if tried++; tried > maxJoins {
-			break
+// hurried reports whether the node has just started and has not found the mesh of its seeds. Its clients wait for that.
+func (j *joiner) hurried() bool {
+	return len(j.cfg.Seeds) > 0 && time.Since(j.began) < hurryFor && j.table.countAlive() == 0
+}
+
+// unmetSeeds returns the seeds at which no member is alive.
+func (j *joiner) unmetSeeds(seeds []netip.AddrPort) (unmet []target) {
+	alone := j.table.countAlive() == 0
+	for _, s := range seeds {
+		if !j.census.alive[s] && (alone || time.Since(j.foreign[s]) > foreignRetry) {
+			unmet = append(unmet, target{addr: s})
 		}
+	}
+	return unmet
+}
+
+// joinAll joins targets concurrently.
+func (j *joiner) joinAll(l *membership, targets []target) {
+	strangers := make(chan netip.AddrPort, len(targets))
+	var joins sync.WaitGroup
+	for _, t := range targets {
 		joins.Go(func() {
-			if j.join(l, addr, id) && !j.listedAt(addr) {
-				strangers <- addr
+			answered := j.join(l, t.addr, t.id)
+			if answered && !j.listedAt(t.addr) {
+				strangers <- t.addr
 			}
 		})
 	}
 	joins.Wait()
 	close(strangers)
+	maps.DeleteFunc(j.foreign, func(_ netip.AddrPort, at time.Time) bool { return time.Since(at) > foreignRetry })
 	for addr := range strangers {
 		j.foreign[addr] = time.Now()
 	}
@@ -145,8 +134,9 @@ func (j *joiner) join(l *membership, addr netip.AddrPort, id string) (answered b
 }
 
 // listedAt reports whether memberlist counts a node at that address as alive.
-func (j *joiner) listedAt(addr netip.AddrPort) bool {
-	return slices.ContainsFunc(j.table.members(), func(o Member) bool { return o.listed && o.Status != Dead && o.Addr == addr.String() })
+func (j *joiner) listedAt(addr netip.AddrPort) (listed bool) {
+	j.table.each(func(r *record) { listed = listed || r.shown.listed && r.status != Dead && r.shown.addr == addr })
+	return listed
 }
 
 // logJoinFailure logs once a minute why a node that is alone cannot join. memberlist's errors are texts, in lists of one.

@@ -38,7 +38,8 @@ type link struct {
 	deliberate  atomic.Bool // closed on purpose: no suspicion follows
 
 	lastRead atomic.Int64 // when data last arrived, in nanoseconds since born
-	used     atomic.Int64 // when Mesh.Call last used it, in nanoseconds since born
+	used     atomic.Int64 // when a caller at either end last used it, in nanoseconds since born
+	users    atomic.Int32 // calls that use it now
 	rtt      atomic.Int64
 
 	checkingSilence atomic.Bool // others are being asked about its silence
@@ -58,6 +59,19 @@ func (k *linker) newLink(membership *membership, conn net.Conn, peer meta, diall
 func (l *link) lastReadAt() time.Time { return l.created.Add(time.Duration(l.lastRead.Load())) }
 func (l *link) usedAt() time.Time     { return l.created.Add(time.Duration(l.used.Load())) }
 func (l *link) closed() bool          { return l.ctx.Err() != nil }
+
+// use keeps the link open until done is called, and for a while afterwards.
+func (l *link) use() (done func()) {
+	l.users.Add(1)
+	return func() {
+		l.used.Store(int64(time.Since(l.created)))
+		l.users.Add(-1)
+	}
+}
+
+func (l *link) unusedFor(d time.Duration) bool {
+	return l.users.Load() == 0 && time.Since(l.usedAt()) > d
+}
 
 // close closes the link. It is idempotent and safe for concurrent use.
 func (l *link) close() {
@@ -211,6 +225,12 @@ func (s *links) list() []*link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.AppendSeq(make([]*link, 0, len(s.byID)), maps.Values(s.byID))
+}
+
+func (s *links) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.byID)
 }
 
 func (s *links) get(id string) *link {

@@ -1,12 +1,10 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"maps"
 	"net"
 	"slices"
@@ -19,6 +17,7 @@ import (
 // linker keeps this node's links to other members.
 type linker struct {
 	*node
+	historian  *historian
 	prober     *prober
 	services   *services
 	replicator *replicator
@@ -38,7 +37,7 @@ func (k *linker) maintainLoop(l *membership) {
 	tried := make(map[string]*dialBackoff)
 	for {
 		tick := ticker.C
-		if len(k.table.members()) == 0 && l.list.NumMembers() <= 1 {
+		if k.table.count() == 0 && l.list.NumMembers() <= 1 {
 			tick = nil // this node is alone; linkKick announces the first other one
 		}
 		select {
@@ -76,12 +75,12 @@ func (k *linker) nextSilence() <-chan time.Time {
 func (k *linker) beat(l *membership) {
 	l.beatAt = time.Now()
 	l.beats++
-	wanted, all := k.wanted(k.table.members()), k.links.list()
+	neighbours, all := k.Neighbours(), k.links.list()
 	for _, link := range all {
-		k.maintainLink(l, link, wanted[link.peer.id])
+		k.maintainLink(l, link, slices.Contains(neighbours, link.peer.id))
 	}
-	for _, id := range k.table.sweep() {
-		k.forget(id, nil)
+	for _, d := range k.table.sweep() {
+		k.forget(d, nil)
 	}
 	if l.beats%k.profile.syncBeats == 0 && len(all) > 0 {
 		kick(k.replicator.wake)
@@ -93,7 +92,7 @@ func (k *linker) maintainLink(l *membership, link *link, wanted bool) {
 	case k.silentFor(link, 3*k.profile.silence):
 		link.close()
 		return
-	case link.dialled && !wanted && time.Since(link.usedAt()) > k.profile.idle:
+	case link.dialled && !wanted && k.table.isAlive(link.peer.id) && link.unusedFor(k.profile.idle):
 		link.closeUnneeded()
 		return
 	case k.silentFor(link, k.profile.confirmSilence) && link.checkingSilence.CompareAndSwap(false, true):
@@ -105,42 +104,6 @@ func (k *linker) maintainLink(l *membership, link *link, wanted bool) {
 	if k.silentFor(link, k.profile.beat*3/4) || l.beats%measureEvery == 0 {
 		link.ping()
 	}
-}
-
-const (
-	fullMesh     = 30
-	linksPerNode = 11 // of each node in a larger mesh
-)
-
-// wanted returns the members to which this node keeps a link.
-func (k *linker) wanted(others []Member) map[string]bool {
-	alive := make([]string, 0, len(others))
-	for _, o := range others {
-		if o.Status.Alive() {
-			alive = append(alive, o.ID)
-		}
-	}
-	if len(alive) > k.profile.fullMesh {
-		alive = pickLinkPeers(k.cfg.ID, alive)
-	}
-	wanted := make(map[string]bool, len(alive))
-	for _, id := range alive {
-		wanted[id] = true
-	}
-	return wanted
-}
-
-var linkSeed = maphash.MakeSeed()
-
-// pickLinkPeers picks some members by a hash of the two ids, so that few links change when members come and go. Since every node picks
-// that many others, no part of the mesh stays without links to the rest.
-func pickLinkPeers(self string, ids []string) []string {
-	rank := make(map[string]uint64, len(ids))
-	for _, id := range ids {
-		rank[id] = maphash.String(linkSeed, self+" "+id)
-	}
-	slices.SortFunc(ids, func(a, b string) int { return cmp.Compare(rank[a], rank[b]) })
-	return ids[:linksPerNode]
 }
 
 const (
@@ -163,19 +126,13 @@ func (k *linker) dialWanted(l *membership, tried map[string]*dialBackoff) {
 		return
 	}
 	now := time.Now()
-	others := k.table.members()
-	wanted := k.wanted(others)
 	unlinked := make(map[string]bool)
-	for _, o := range others {
-		doubted := o.Status == Dead && o.listed // a handshake decides
-		if o.Linked || !doubted && !wanted[o.ID] || o.LinkAddr == "" {
-			continue
-		}
+	for _, o := range k.table.toDial(k.profile.fullMesh) {
 		unlinked[o.ID] = true
 		a := tried[o.ID]
 		if a == nil || a.instance != o.Instance {
 			a = &dialBackoff{instance: o.Instance, next: now, backoff: 100 * time.Millisecond}
-			if len(others) <= k.profile.fullMesh && k.cfg.ID > o.ID {
+			if !k.isLarge() && k.cfg.ID > o.ID {
 				a.next = now.Add(secondDialDelay)
 			}
 			tried[o.ID] = a
@@ -330,7 +287,7 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialle
 		return nil, ErrNotRunning
 	}
 	l.ping()
-	k.sendForgotten(l)
+	membership.group.start(func() { k.historian.learnFrom(l) })
 	if dialled {
 		k.replicator.compareSoon(peer.id)
 	}

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -36,16 +37,16 @@ func (s Status) Alive() bool { return s == Alive || s == Suspect }
 type Member struct {
 	ID, Name  string
 	Instance  uint64 // changes with every restart
-	Addr      string // gossip address
+	Addr      string // gossip address; empty if only other nodes have met it
 	LinkAddr  string // address for links; empty if it accepts none
 	Status    Status
 	Since     time.Time // of that status, by this node's clock
+	Empty     bool      // it has left, and holds nothing that the mesh would miss
 	Self      bool
 	Linked    bool
 	RoundTrip time.Duration // over the link; 0 if unknown
 
-	meta   meta
-	listed bool // memberlist counts it as alive
+	meta meta
 }
 
 // process is one run of a member. A restarted member has two for a while: the old one stays until all members agree that it
@@ -53,8 +54,10 @@ type Member struct {
 type process struct {
 	meta
 	addr        netip.AddrPort // where it gossips
-	order       uint64         // creation order; the latest process is shown
-	listed      bool           // memberlist counts it as alive
+	addrText    string
+	linkText    string // the result of linkAddr
+	order       uint64 // creation order; the latest process is shown
+	listed      bool   // memberlist counts it as alive
 	left        bool
 	ended       bool // its host refuses connections, so the process has ended
 	endedAt     time.Time
@@ -102,13 +105,40 @@ func (p *process) receiving(now time.Time, silence time.Duration) bool {
 
 // record is one member: the processes that were seen under its id.
 type record struct {
-	procs   map[uint64]*process
+	id      string
+	rank    uint64 // random; see roster.neighbours
+	procs   []*process
 	shown   *process
 	status  Status
 	since   time.Time
 	verdict Status    // by the evidence alone
-	aliveAt time.Time // when that was last Alive
+	aliveAt time.Time // when that was last Alive; not updated while the member is steady
 	spared  bool      // silence alone does not make it dead (isolation.go)
+	watched bool      // it is in roster.watched
+	lastRun lastRun   // zero while it is alive
+}
+
+func (r *record) process(instance uint64) *process {
+	for _, p := range r.procs {
+		if p.instance == instance {
+			return p
+		}
+	}
+	return nil
+}
+
+// statusKnown reports whether this run of the node has met the member, or knows that it left.
+func (r *record) statusKnown() bool { return r.status == Left || r.shown.instance != 0 }
+
+// steady reports whether the member stays alive until there is news about it, as most do in a large mesh.
+func (r *record) steady() bool { return r.verdict == Alive && !r.watched }
+
+// needsWatching reports whether time can change the member's status, or whether it is in doubt.
+func (r *record) needsWatching(now time.Time) bool {
+	if slices.ContainsFunc(r.procs, func(p *process) bool { return p.link != nil }) {
+		return true
+	}
+	return r.status == Suspect || r.status == Dead && (r.shown.listed || r.aliveLately(now))
 }
 
 // evaluate gives the member the best status of its processes. Among equals the latest process is shown.
@@ -120,8 +150,11 @@ func (r *record) evaluate(now time.Time, silence time.Duration) {
 			r.shown, r.verdict = p, s
 		}
 	}
-	if r.verdict == Alive {
-		r.aliveAt = now
+	switch {
+	case r.verdict == Alive:
+		r.aliveAt, r.lastRun = now, lastRun{}
+	case r.lastRun.left:
+		r.verdict = Left
 	}
 }
 
@@ -138,8 +171,8 @@ func (r *record) receiving(now time.Time, silence time.Duration) bool {
 func (r *record) member() Member {
 	p := r.shown
 	m := Member{
-		ID: p.id, Name: p.name, Instance: p.instance, Addr: p.addr.String(), LinkAddr: p.linkAddr(),
-		Status: r.status, Since: r.since, Linked: p.link != nil, meta: p.meta, listed: p.listed,
+		ID: p.id, Name: p.name, Instance: p.instance, Addr: p.addrText, LinkAddr: p.linkText,
+		Status: r.status, Since: r.since, Linked: p.link != nil, meta: p.meta, Empty: r.lastRun.empty,
 	}
 	if p.link != nil {
 		m.RoundTrip = time.Duration(p.link.rtt.Load())

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,9 +18,11 @@ import (
 //
 // Each line is an address, then "#" and the other fields in JSON. Earlier releases read it as a seed file with comments.
 type membersFile struct {
-	text     string // what the file holds
-	listed   bool   // it has listed members
-	readOnly bool   // the file is of a later release: not written
+	sum      [sha256.Size]byte // of what the file holds
+	version  uint64            // of the table when the file was last found up to date
+	savedAt  time.Time
+	listed   bool // it has listed members
+	readOnly bool // the file is of a later release: not written
 }
 
 type knownMember struct {
@@ -28,6 +31,11 @@ type knownMember struct {
 	Name      string `json:"name"`
 	Addressed bool   `json:"addressed"`
 	LostAt    int64  `json:"lost_at,omitempty"` // Unix seconds, by this node's clock
+
+	// The fields of lastRun, for a member that is away.
+	Generation uint64 `json:"generation,omitempty"`
+	Left       bool   `json:"left,omitempty"`
+	Empty      bool   `json:"empty,omitempty"`
 }
 
 // unknownAddr stands for the address of a member that this node has not met.
@@ -86,32 +94,47 @@ func parseMembers(text string, now time.Time) (known []knownMember, err error) {
 	return known, nil
 }
 
+// saveIfDue is like save, but a large mesh gathers changes for a while.
+func (f *membersFile) saveIfDue(n *node) {
+	if time.Since(f.savedAt) >= n.pace(savePace) {
+		f.save(n)
+	}
+}
+
 // save writes the file when it would change.
 func (f *membersFile) save(n *node) {
-	if n.cfg.MembersFile == "" || f.readOnly {
+	version := n.table.version.Load()
+	if n.cfg.MembersFile == "" || f.readOnly || version == f.version {
 		return
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s%d\n", membersHeader, fileFormat)
-	known := n.table.members()
-	if f.listed = f.listed || len(known) > 0; !f.listed { // a node that has always been alone needs no file
+	var known []knownMember
+	n.table.each(func(r *record) { known = append(known, r.known()) })
+	f.listed = f.listed || len(known) > 0
+	if !f.listed { // a node that has always been alone needs no file
 		return
 	}
-	for _, o := range known {
-		k := knownMember{ID: o.ID, Name: o.Name, Addressed: o.meta.addressed}
-		if !o.Status.Alive() {
-			k.LostAt = o.Since.Unix()
-		}
+	text := fmt.Appendf(nil, "%s%d\n", membersHeader, fileFormat)
+	for _, k := range known {
 		note, _ := json.Marshal(k) // strings and numbers cannot fail
-		fmt.Fprintf(&b, "%s # %s\n", o.Addr, note)
+		text = fmt.Appendf(text, "%s # %s\n", k.addr, note)
 	}
-	text := b.String()
-	if text == f.text {
-		return
+	sum := sha256.Sum256(text)
+	if sum != f.sum {
+		if err := files.Replace(n.cfg.MembersFile, text); err != nil {
+			n.warnOnce("failed to save last known members", "", n.cfg.MembersFile, err)
+			return
+		}
 	}
-	if err := files.Replace(n.cfg.MembersFile, []byte(text)); err != nil {
-		n.warnOnce("failed to save last known members", "", n.cfg.MembersFile, err)
-		return
+	f.sum, f.version, f.savedAt = sum, version, time.Now()
+}
+
+func (r *record) known() knownMember {
+	k := knownMember{
+		addr: r.shown.addr, ID: r.id, Name: r.shown.name, Addressed: r.shown.addressed,
+		Generation: r.lastRun.generation, Left: r.status == Left, Empty: r.lastRun.empty,
 	}
-	f.text = text
+	if !r.status.Alive() {
+		k.LostAt = r.since.Unix()
+	}
+	return k
 }

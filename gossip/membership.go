@@ -90,8 +90,9 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 		return fmt.Errorf("start membership: %w", err)
 	}
 	m.serveStreams(l, purposeVouch, m.sessions.vouch)
+	m.serveStreams(l, purposeHandOver, func(s *Stream) { m.takeOver(l, s) })
 	m.membership.Store(l)
-	for _, loop := range []func(context.Context){m.antiEntropyLoop, m.mergeLoop, m.notifyLoop} {
+	for _, loop := range []func(context.Context){m.antiEntropyLoop, m.mergeLoop, m.forwardLoop, m.notifyLoop} {
 		l.group.start(func() { loop(l.ctx) })
 	}
 	l.group.start(func() { m.maintainLoop(l) })
@@ -101,30 +102,10 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 	<-ctx.Done()
 	m.leave(l)
 	if rival, ok := errors.AsType[*rivalError](context.Cause(ctx)); ok {
+		m.lastCompany = nil // the state under its id may be the rival's
 		return rival
 	}
 	return nil
-}
-
-// leave says goodbye over links and by gossip, and then waits a moment until the queues are empty.
-func (m *Mesh) leave(l *membership) {
-	l.leaving.Store(true)
-	var goodbye []byte
-	if m.cfg.Retired() {
-		goodbye = []byte{goodbyeForever}
-	}
-	for _, link := range m.links.list() {
-		link.offer(plainFrame(frameGoodbye, goodbye))
-	}
-	if err := l.list.Leave(time.Second); err != nil {
-		m.log.Debug("failed to announce leave", "err", err)
-	}
-	time.Sleep(spreadRounds * m.profile.spread)
-	m.membership.Store(nil)
-	_ = l.list.Shutdown()
-	l.cancel() // which ends the links as well
-	l.group.wait()
-	m.table.unlistAll()
 }
 
 func (m *Mesh) listConfig(l *membership) *memberlist.Config {

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Mesh is this node's part in a mesh. Each of its parts has one job and a file of its own:
@@ -23,6 +23,7 @@ import (
 //   - joiner finds nodes that should be members (join.go),
 //   - linker keeps links to members (linker.go),
 //   - prober detects dead members (prober.go),
+//   - historian learns which members went while this node was away (departures.go),
 //   - replicator makes the state the same everywhere (replicator.go),
 //   - services answers the calls and streams of other members (services.go).
 type Mesh struct {
@@ -39,6 +40,9 @@ type Mesh struct {
 	transport    *transport
 	linkListener net.Listener
 	closing      sync.Once
+
+	ended       *membership // the last one, for HandOver
+	lastCompany []Member    // some members that were alive at its end
 }
 
 // node holds the state that all parts of a Mesh share.
@@ -61,6 +65,7 @@ type node struct {
 
 	membership atomic.Pointer[membership] // nil before Run, after it, and while the node stands by
 
+	forwards chan forward  // frames to pass on
 	linkKick chan struct{} // a member may need a link
 	joinKick chan struct{} // a member may need to be joined
 	news     chan struct{} // there is something to gossip
@@ -74,7 +79,7 @@ func New(cfg Config) *Mesh {
 	n := &node{
 		cfg: cfg, profile: profiles[cfg.Profile], log: cfg.Log, started: time.Now(), framer: newFramer(), links: &links{byID: make(map[string]*link)},
 		identity: &identity{file: cfg.MeshFile, changed: signal()},
-		linkKick: signal(), joinKick: signal(), news: signal(), probed: signal(),
+		forwards: make(chan forward, maxForwards), linkKick: signal(), joinKick: signal(), news: signal(), probed: signal(),
 	}
 	m := &Mesh{node: n, configErr: cfg.check(), changes: signal()}
 	n.table = newTable(n.profile.silence, (verifyProbes+1)*n.profile.probeTimeout, m.membersChanged)
@@ -92,7 +97,9 @@ func New(cfg Config) *Mesh {
 	m.Handle(kindHash, m.answerHash)
 	m.Handle(kindOffer, m.answerOffer)
 	m.Handle(kindHeard, m.answerHeard)
-	m.linker = &linker{node: n, prober: m.prober, services: m.services, replicator: m.replicator,
+	historian := newHistorian(n)
+	m.Handle(kindDepartures, historian.answer)
+	m.linker = &linker{node: n, historian: historian, prober: m.prober, services: m.services, replicator: m.replicator,
 		fallback: m.dispatchFrame, handshakes: make(chan struct{}, maxHandshakes)}
 	return m
 }
@@ -211,28 +218,30 @@ func (m *Mesh) Close() {
 	})
 }
 
-// Members returns all members that were met since the start, this node among them.
+// Members returns all members that were met since the start or are known to have left, this node among them.
 func (m *Mesh) Members() []Member {
 	self := Member{ID: m.cfg.ID, Name: m.cfg.Name, Addr: m.Addr(), LinkAddr: m.LinkAddr(), Status: Alive, Since: m.started, Self: true}
 	if l := m.membership.Load(); l != nil {
 		self.Instance = l.instance
 	}
-	return append([]Member{self}, m.metMembers()...)
+	list := append(make([]Member, 0, 1+m.table.countLive()), self)
+	m.table.each(func(r *record) {
+		if r.statusKnown() {
+			list = append(list, r.member())
+		}
+	})
+	return list
 }
 
 // Names returns the name of each other member by its id, also of those that only an earlier run of this node has met.
 func (m *Mesh) Names() map[string]string {
 	names := map[string]string{}
-	for _, o := range m.table.members() {
-		names[o.ID] = cmp.Or(o.Name, o.ID)
-	}
+	m.table.each(func(r *record) { names[r.id] = cmp.Or(r.shown.name, r.id) })
 	return names
 }
 
-// metMembers returns the other members, except those that only an earlier run of this node has met.
-func (n *node) metMembers() []Member {
-	return slices.DeleteFunc(n.table.members(), func(o Member) bool { return o.Instance == 0 })
-}
+// Neighbours returns the ids of the members that this node keeps a link to: all live ones in a mesh of up to 31, and 11 in a larger one.
+func (n *node) Neighbours() []string { return n.table.neighbourIDs(n.profile.fullMesh) }
 
 // Alive reports whether a member is alive, or silent for so short a time that it counts as alive.
 func (m *Mesh) Alive(id string) bool { return id == m.cfg.ID || m.table.isAlive(id) }
@@ -257,6 +266,7 @@ func (m *Mesh) notifyLoop(ctx context.Context) {
 			isolated = !isolated
 			m.logIsolation(isolated)
 		}
+		sleep.For(ctx, m.pace(notifyPace))
 	}
 }
 
@@ -321,7 +331,7 @@ type Stats struct {
 func (m *Mesh) Stats() Stats {
 	c := &m.stats
 	s := Stats{
-		Links: len(m.links.list()), Alive: m.table.countAlive(), Isolated: m.table.isIsolated(),
+		Links: m.links.count(), Alive: m.table.countAlive(), Isolated: m.table.isIsolated(),
 		PacketBytesIn: c.packetIn.Load(), PacketBytesOut: c.packetOut.Load(),
 		StreamBytesIn: c.streamIn.Load(), StreamBytesOut: c.streamOut.Load(),
 		LinkBytesIn: c.linkIn.Load(), LinkBytesOut: c.linkOut.Load(),
@@ -330,7 +340,11 @@ func (m *Mesh) Stats() Stats {
 		Merges: c.merges.Load(), BadChunks: c.badChunks.Load(), Syncs: c.syncs.Load(), Pulls: c.pulls.Load(),
 		RefusedCalls: c.refusedCalls.Load(), InSync: c.inSync.Load(),
 	}
-	s.Members = len(m.metMembers())
+	m.table.each(func(r *record) {
+		if r.statusKnown() {
+			s.Members++
+		}
+	})
 	for _, l := range m.links.list() {
 		s.MaxRoundTrip = max(s.MaxRoundTrip, time.Duration(l.rtt.Load()))
 	}

@@ -78,7 +78,7 @@ func closesAtOnce(conn net.Conn) bool {
 // spreadSuspicion makes members without a link to a dead one check it themselves.
 func (p *prober) spreadSuspicion(peer meta) {
 	if p.hasUnlinked() {
-		p.offerToOthers(nil, plainFrame(frameSuspect, encodeProcess(peer.id, peer.instance)))
+		p.passOn(nil, plainFrame(frameSuspect, encodeProcess(peer.id, peer.instance)))
 	}
 }
 
@@ -274,7 +274,7 @@ func (p *prober) spreadLoop(l *membership) {
 		case <-p.news:
 		}
 		for range spreadRounds {
-			for _, id := range p.table.randomListed(spreadTo) {
+			for _, id := range p.table.randomLive(spreadTo) {
 				l.group.start(func() { p.answersUDP(l, id) })
 			}
 			if !sleep.For(l.ctx, p.profile.spread) {

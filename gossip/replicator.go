@@ -29,7 +29,7 @@ const (
 
 // push is a chunk that a member sent without being asked.
 type push struct {
-	from  string
+	from  *link
 	chunk []byte
 }
 
@@ -39,21 +39,15 @@ func (rp *replicator) Broadcast(chunk []byte) {
 		rp.stats.droppedPushes.Add(1)
 		return
 	}
-	rp.pushAll(push{chunk: chunk})
+	frame := rp.pushFrame(chunk)
+	for _, l := range rp.links.list() {
+		rp.countPushes(1, l.offer(frame))
+	}
 }
 
-// pushAll queues a push on every link but that of the member it came from. Earlier releases expect a key before the chunk.
-func (rp *replicator) pushAll(p push) {
-	frame := rp.framer.frame(framePush, append(appendText(nil, ""), p.chunk...))
-	for _, l := range rp.links.list() {
-		switch {
-		case l.peer.id == p.from:
-		case l.offer(frame):
-			rp.stats.pushes.Add(1)
-		default:
-			rp.stats.droppedPushes.Add(1)
-		}
-	}
+// pushFrame returns a framePush. Earlier releases expect a key before the chunk.
+func (rp *replicator) pushFrame(chunk []byte) []byte {
+	return rp.framer.frame(framePush, append(appendText(nil, ""), chunk...))
 }
 
 // handlePush queues a push for mergeLoop. It never blocks. The link does not use the payload again.
@@ -67,7 +61,7 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 	rp.stats.hints.Add(1)
 	if len(r.rest) <= maxPush {
 		select {
-		case rp.pushed <- push{l.peer.id, r.rest}:
+		case rp.pushed <- push{l, r.rest}:
 			return nil
 		default:
 		}
@@ -85,18 +79,15 @@ func (rp *replicator) mergeLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case p := <-rp.pushed:
-			before := rp.cfg.State.Hash()
-			if err := rp.merge(p.from, p.chunk); err != nil {
-				rp.log.Debug("failed to merge chunk", "node", p.from, "err", err)
-			} else if rp.cfg.State.Hash() != before && rp.hasUnlinked() {
-				rp.pushAll(p)
+			changed, err := rp.merge(p.from.peer.id, p.chunk)
+			if err != nil {
+				rp.log.Debug("failed to merge chunk", "node", p.from.peer.name, "err", err)
+			} else if changed && rp.hasUnlinked() {
+				rp.passOn(p.from, rp.pushFrame(p.chunk))
 			}
 		}
 	}
 }
-
-// hasUnlinked reports whether there are members that we have no link to.
-func (n *node) hasUnlinked() bool { return len(n.links.list()) < n.table.countAlive() }
 
 // The kinds of calls for anti-entropy. They start with a byte that no caller's kind starts with.
 const (
@@ -121,8 +112,8 @@ func (rp *replicator) compareSoon(id string) {
 	kick(rp.wake)
 }
 
-// antiEntropyLoop compares with the members that are due, else with a random one, and again soon if the two states differ.
-// Requests come in bursts, so it pauses after each round.
+// antiEntropyLoop compares states when it is woken. Requests come in bursts, so it pauses after each round. While a large mesh changes,
+// hashes hardly ever match and digests are large, so it pauses longer after it has worked through one.
 func (rp *replicator) antiEntropyLoop(ctx context.Context) {
 	for {
 		select {
@@ -130,26 +121,45 @@ func (rp *replicator) antiEntropyLoop(ctx context.Context) {
 			return
 		case <-rp.wake:
 		}
-		compared := false
-		rp.due.Range(func(id, _ any) bool {
-			rp.due.Delete(id)
-			l := rp.links.get(id.(string))
-			if l == nil {
-				l = rp.randomLink() // most likely has the same changes
-			}
-			if l != nil {
-				rp.syncWith(ctx, l)
-			}
-			compared = true
-			return true
-		})
-		if l := rp.randomLink(); !compared && l != nil && !rp.syncWith(ctx, l) {
-			kick(rp.wake)
+		pause := rp.profile.rejoin / 10
+		equal := rp.compareRound(ctx)
+		if !equal && rp.stats.inSync.Load() {
+			pause = max(pause, rp.pace(digestPace))
 		}
-		if !sleep.For(ctx, jitter(rp.profile.rejoin/10)) {
+		if !sleep.For(ctx, jitter(pause)) {
 			return
 		}
 	}
+}
+
+// compareRound compares with the members that are due, else with a random one, and reports whether all states were equal. In a large
+// mesh it ends after the first digest: the others most likely have the same changes, and the next round follows anyway.
+func (rp *replicator) compareRound(ctx context.Context) (equal bool) {
+	var due []*link
+	for id := range rp.due.Range {
+		rp.due.Delete(id)
+		due = append(due, rp.links.get(id.(string)))
+	}
+	if due == nil {
+		due = []*link{nil}
+	}
+	rand.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
+	equal = true
+	for _, l := range due {
+		if l == nil {
+			l = rp.randomLink()
+		}
+		if l != nil {
+			equal = rp.syncWith(ctx, l) && equal
+		}
+		if !equal && rp.isLarge() {
+			break
+		}
+	}
+	if !equal {
+		kick(rp.wake)
+	}
+	return equal
 }
 
 func (rp *replicator) randomLink() *link {
@@ -183,6 +193,7 @@ func (m *Mesh) CatchUp(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+	defer l.use()()
 	digest, err := m.askDigest(ctx, l)
 	if digest == nil {
 		return err
@@ -203,6 +214,7 @@ func (rp *replicator) askDigest(ctx context.Context, l *link) ([]byte, error) {
 
 // pullMissing pulls until the state has everything in the digest, or until a pull changes nothing.
 func (rp *replicator) pullMissing(ctx context.Context, l *link, digest []byte) error {
+	rp.reviewOffer(l, digest)
 	for range pullRounds {
 		want := rp.cfg.State.Missing(digest)
 		if want == nil {
@@ -223,6 +235,7 @@ func (rp *replicator) pullMissing(ctx context.Context, l *link, digest []byte) e
 func (rp *replicator) pull(ctx context.Context, l *link, want []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
+	defer l.use()()
 	rp.stats.pulls.Add(1)
 	watch := time.AfterFunc(pullStallTimeout, cancel)
 	defer watch.Stop()
@@ -231,22 +244,27 @@ func (rp *replicator) pull(ctx context.Context, l *link, want []byte) error {
 		if len(chunk) == 0 {
 			return nil
 		}
-		return rp.merge(l.peer.id, chunk)
+		changed, err := rp.merge(l.peer.id, chunk)
+		if changed && len(chunk) <= maxPush && rp.isLarge() { // from pull to pull it would take seconds to reach all members
+			rp.passOn(l, rp.pushFrame(chunk))
+		}
+		return err
 	})
 }
 
 // merge applies a chunk from a member. If it announces something that is missing here, the two states are compared soon.
-func (rp *replicator) merge(from string, chunk []byte) error {
+func (rp *replicator) merge(from string, chunk []byte) (changed bool, err error) {
 	rp.stats.merges.Add(1)
+	before := rp.cfg.State.Hash()
 	lacking, err := rp.cfg.State.Merge(chunk)
 	if err != nil {
 		rp.stats.badChunks.Add(1)
-		return fmt.Errorf("merge: %w", err)
+		return false, fmt.Errorf("merge: %w", err)
 	}
 	if lacking {
 		rp.compareSoon(from)
 	}
-	return nil
+	return rp.cfg.State.Hash() != before, nil
 }
 
 // answerHash answers kindHash.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -23,9 +24,25 @@ const (
 	defaultPort   = 4155
 )
 
+// systemResolver sends a new query for each look-up. A net.Resolver would let a retry wait for the answer to a query that was lost.
+type systemResolver struct{}
+
+func (systemResolver) fresh() *net.Resolver {
+	d := net.DefaultResolver
+	return &net.Resolver{PreferGo: d.PreferGo, StrictErrors: d.StrictErrors, Dial: d.Dial}
+}
+
+func (r systemResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	return r.fresh().LookupNetIP(ctx, network, host)
+}
+
+func (r systemResolver) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
+	return r.fresh().LookupSRV(ctx, service, proto, name)
+}
+
 // seedAddresses returns the known addresses, after waiting briefly for a look-up if one is due.
 func (j *joiner) seedAddresses(ctx context.Context, l *membership) []netip.AddrPort {
-	if time.Since(j.lookedUp) >= resolveEvery {
+	if age := time.Since(j.lookedUp); age >= resolveEvery || age >= hurriedRetry && j.hurried() {
 		j.lookedUp = time.Now()
 		done := make(chan struct{})
 		l.group.start(func() {

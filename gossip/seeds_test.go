@@ -212,8 +212,8 @@ func TestSimMembersFileLetsANodeRejoinWithoutSeeds(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		s.crash(old)
 		time.Sleep(time.Minute)
-		s.nodes[0].table.forget("id-c")
-		s.nodes[1].table.forget("id-c")
+		s.nodes[0].table.forget(departure{id: "id-c"})
+		s.nodes[1].table.forget(departure{id: "id-c"})
 		again := s.start("c", "10.0.0.77", func(c *Config) { with(c); c.Seeds = nil })
 		if took := s.waitConverged(10*time.Second, s.nodes[0], s.nodes[1], again); took > time.Second {
 			t.Errorf("back after %v", took)

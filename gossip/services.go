@@ -42,7 +42,7 @@ func (m *Mesh) Call(ctx context.Context, id, kind string, body []byte) ([]byte, 
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", kind, err)
 	}
-	l.used.Store(int64(time.Since(l.created)))
+	defer l.use()()
 	answer, err := l.call(ctx, kind, body)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", kind, err)
@@ -74,6 +74,9 @@ func (sv *services) serve(l *link, req request, f Handler) {
 	defer cancel()
 	l.calls.serving.Store(req.id, cancel)
 	defer l.calls.serving.Delete(req.id)
+	if req.kind != kindHash && req.kind != kindHeard { // those go over any link that there is
+		defer l.use()()
+	}
 	if req.kind == kindPull {
 		sv.replicator.serveChunks(req.body, func(kind answer, body []byte) error {
 			return l.send(ctx, l.bulk, l.responseFrame(req.id, kind, body)) // parts in two queues would overtake each other

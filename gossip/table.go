@@ -1,34 +1,35 @@
 package gossip
 
 import (
+	"maps"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-const (
-	// forgetAfter is how long a missing member is remembered and looked for.
-	forgetAfter = 72 * time.Hour
-	// proofDelay is how long after a refused connection a UDP answer proves that the process is alive after all.
-	proofDelay = time.Second
-	// replaceAfter is how long a member must be gone before another one with its name replaces it.
-	replaceAfter = 3 * time.Second
-)
+// proofDelay is how long after a refused connection a UDP answer proves that the process is alive after all.
+const proofDelay = time.Second
 
 // table holds all members but this node. Its lock is a leaf, because memberlist's delegates take it.
 type table struct {
 	silence, doubtFor time.Duration
-	changed           func() // must not block
+	changed           func()        // must not block
+	version           atomic.Uint64 // rises when a member changes, apart from its link
 
-	mu        sync.Mutex
-	byID      map[string]*record
+	mu sync.Mutex
+	roster
 	byPeer    map[string]*process // by the name in memberlist
 	lastOrder uint64
 
-	removed   map[string]removal   // by the name in memberlist, which may still send to them
-	forgotten map[string]time.Time // ids, and since when
+	removed   map[string]removal    // by the name in memberlist, which may still send to them
+	forgotten map[string]forgetting // by id
+	tidiedAt  time.Time             // when old entries of those two were last dropped
+
+	absentSince map[string]time.Time // the result of missing; nil after a change
+	nextExpiry  time.Time            // no absent member is due before it; zero after a change
 
 	answeredAt   time.Time // when any member last answered by UDP
 	isolated     bool
@@ -39,77 +40,104 @@ type table struct {
 
 func newTable(silence, doubtFor time.Duration, changed func()) *table {
 	return &table{silence: silence, doubtFor: doubtFor, changed: changed,
-		byID: make(map[string]*record), byPeer: make(map[string]*process),
-		removed: make(map[string]removal), forgotten: make(map[string]time.Time)}
+		roster:  roster{byID: make(map[string]*record), watched: make(map[string]*record)},
+		byPeer:  make(map[string]*process),
+		removed: make(map[string]removal), forgotten: make(map[string]forgetting)}
 }
 
 // processOf returns the process that m describes and adds it if it is new. t.mu is held.
 func (t *table) processOf(m meta, addr netip.AddrPort) *process {
 	r := t.byID[m.id]
 	if r == nil {
-		r = &record{procs: make(map[uint64]*process)}
-		t.byID[m.id] = r
+		r = &record{id: m.id, rank: rand.Uint64()}
+		t.add(r)
 	}
-	p := r.procs[m.instance]
+	p := r.process(m.instance)
 	if p == nil {
 		t.lastOrder++
 		p = &process{order: t.lastOrder}
-		r.procs[m.instance] = p
+		r.procs = append(r.procs, p)
 		t.byPeer[m.peerName()] = p
 	}
 	p.meta, p.addr = m, addr
+	if addr != unknownAddr {
+		p.addrText, p.linkText = addr.String(), p.linkAddr()
+	}
 	return p
 }
 
-// remember adds a member that an earlier run of this node knew, or that others know.
-func (t *table) remember(k knownMember) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.processOf(meta{id: k.ID, name: k.Name, addressed: k.Addressed}, k.addr)
-	r := t.byID[k.ID]
-	r.status, r.since = Dead, time.Unix(k.LostAt, 0)
-	t.reevaluate()
+// noteChange is called after a member has changed. t.mu is held.
+func (t *table) noteChange() {
+	t.version.Add(1)
+	t.absentSince, t.nextExpiry = nil, time.Time{}
+	t.changed()
 }
 
-// reevaluate updates the status of all members, after evidence or the time has changed. t.mu is held.
-func (t *table) reevaluate() {
-	now, changed, talking := time.Now(), false, false
-	for _, r := range t.byID {
-		shown := r.shown
-		r.evaluate(now, t.silence)
-		changed = changed || r.shown != shown
-		talking = talking || r.receiving(now, t.silence)
+// reevaluate updates the status of some members, after evidence about them or the time has changed. Others change only if this node's
+// isolation begins or ends with that. t.mu is held.
+func (t *table) reevaluate(records ...*record) {
+	now := time.Now()
+	for _, r := range records {
+		t.weigh(r, now)
 	}
-	changed = t.reviewIsolation(now, talking) || changed
-	for _, r := range t.byID {
-		if status := t.statusOf(r, now); status != r.status {
-			r.status, r.since, changed = status, now, true
+	if isolated := t.seemsIsolated(now); isolated != t.isolated {
+		records = slices.Collect(t.present())
+		for _, r := range records {
+			t.weigh(r, now)
 		}
-		for instance, p := range r.procs { // remove processes that another one has replaced
-			if p != r.shown && !p.listed && p.link == nil {
-				delete(r.procs, instance)
-				t.removeProcess(p, now)
-			}
+		t.setIsolated(isolated, now)
+	}
+	for _, r := range records {
+		t.conclude(r, now)
+	}
+}
+
+// weigh updates the verdict on a member, which is watched until conclude. t.mu is held.
+func (t *table) weigh(r *record, now time.Time) {
+	if r.steady() {
+		r.aliveAt = now
+	}
+	t.setWatched(r, true)
+	shown := r.shown
+	r.evaluate(now, t.silence)
+	if r.shown != shown {
+		t.noteChange()
+	}
+}
+
+// conclude gives a member the status that follows from its verdict. t.mu is held.
+func (t *table) conclude(r *record, now time.Time) {
+	if status := t.statusOf(r, now); status != r.status {
+		if status.Alive() || r.status.Alive() || r.since.IsZero() { // learning why a member is away does not change since when
+			r.since = now
 		}
+		t.setStatus(r, status)
+		t.noteChange()
 	}
-	if changed {
-		t.changed()
-	}
+	r.procs = slices.DeleteFunc(r.procs, func(p *process) bool {
+		replaced := p != r.shown && !p.listed && p.link == nil
+		if replaced {
+			t.removeProcess(p, now)
+		}
+		return replaced
+	})
+	t.setWatched(r, r.needsWatching(now))
 }
 
 // markListed records that memberlist counts a node as alive. It reports whether this node should probe it: the news may be older than
-// the proof that the process has ended, so only an answer overrules that.
+// the proof that the process has ended, or than its being forgotten, so only an answer overrules that.
 func (t *table) markListed(m meta, addr netip.AddrPort) (doubtful bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.processOf(m, addr)
 	if !p.listed {
-		doubtful, p.silentSince = p.ended, time.Time{}
+		_, forgotten := t.forgotten[m.id]
+		doubtful, p.silentSince = p.ended || forgotten, time.Time{}
 	}
 	p.listed, t.answeredAt = true, time.Now()
 	p.left = p.left || m.leaving
-	t.reevaluate()
-	t.changed() // an address may be new
+	t.reevaluate(t.byID[p.id])
+	t.noteChange() // an address may be new
 	return doubtful
 }
 
@@ -124,7 +152,8 @@ func (t *table) markUnlisted(peerName string, m meta) (doubtful bool) {
 	p.listed = false
 	p.left = p.left || m.leaving
 	doubtful = t.doubtDeath(p)
-	t.reevaluate()
+	t.version.Add(1)
+	t.reevaluate(t.byID[p.id])
 	return doubtful
 }
 
@@ -139,7 +168,7 @@ func (t *table) markLinked(m meta, addr netip.AddrPort, l *link) {
 	if !l.closed() {
 		p.link = l
 	}
-	t.reevaluate()
+	t.reevaluate(t.byID[p.id])
 }
 
 func (t *table) markUnlinked(l *link) {
@@ -178,9 +207,9 @@ func (t *table) markSilent(id string, instance uint64) {
 func (t *table) updateProcess(id string, instance uint64, f func(*process)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if r := t.byID[id]; r != nil && r.procs[instance] != nil {
-		f(r.procs[instance])
-		t.reevaluate()
+	if r := t.byID[id]; r != nil && r.process(instance) != nil {
+		f(r.process(instance))
+		t.reevaluate(r)
 	}
 }
 
@@ -198,49 +227,43 @@ func (t *table) markAnswered(peerName string) {
 	if p.ended && time.Since(p.endedAt) > proofDelay {
 		p.ended = false
 	}
-	t.reevaluate()
+	t.reevaluate(t.byID[p.id])
 }
 
-// sweep updates statuses that depend on time, such as those of silent links. It returns the members that the mesh should forget,
-// because they were away for too long or were replaced.
-func (t *table) sweep() (gone []string) {
+// sweep updates statuses that depend on time, such as those of silent links. It returns the members that the mesh should forget.
+func (t *table) sweep() (gone []departure) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.reevaluate()
+	t.reevaluate(slices.AppendSeq(make([]*record, 0, len(t.watched)), maps.Values(t.watched))...)
 	now := time.Now()
-	for id, r := range t.byID {
-		switch away := now.Sub(r.since); {
-		case r.status.Alive():
-		case t.forgottenLocked(id):
-			t.remove(id)
-		case away > forgetAfter, away > replaceAfter && t.replaced(r):
-			gone = append(gone, id)
-		}
-	}
-	t.expire(now)
 	t.sweptAt = now
-	return gone
+	if now.Sub(t.tidiedAt) > removedFor {
+		t.tidiedAt = now
+		maps.DeleteFunc(t.removed, func(_ string, r removal) bool { return now.Sub(r.at) > removedFor })
+		maps.DeleteFunc(t.forgotten, func(_ string, f forgetting) bool { return now.Sub(f.at) > forgetAfter })
+	}
+	return t.expireAbsent(now)
 }
 
-func (t *table) remove(id string) {
+// remove removes a member that is not alive. t.mu is held.
+func (t *table) remove(r *record) {
 	now := time.Now()
-	for _, p := range t.byID[id].procs {
+	for _, p := range r.procs {
 		t.removeProcess(p, now)
 	}
-	delete(t.byID, id)
-	t.changed()
+	t.drop(r)
+	t.noteChange()
 }
 
 // unlistAll is called when memberlist has ended and no longer counts anybody as alive.
 func (t *table) unlistAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, r := range t.byID {
-		for _, p := range r.procs {
-			p.listed = false
-		}
+	for _, p := range t.byPeer {
+		p.listed = false
 	}
-	t.reevaluate()
+	t.version.Add(1)
+	t.reevaluate(t.sorted...)
 }
 
 func (t *table) isAlive(id string) bool {
@@ -250,25 +273,85 @@ func (t *table) isAlive(id string) bool {
 	return r != nil && r.status.Alive()
 }
 
-// randomListed returns up to n members that memberlist counts as alive, in the random order of a map.
-func (t *table) randomListed(n int) (ids []string) {
+// randomLive returns up to n live members, picked at random.
+func (t *table) randomLive(n int) (ids []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for id, r := range t.byID {
-		if len(ids) < n && r.shown != nil && r.shown.listed {
-			ids = append(ids, id)
-		}
+	first := rand.IntN(len(t.live) + 1)
+	for i := range min(n, len(t.live)) {
+		ids = append(ids, t.live[(first+i)%len(t.live)].id)
 	}
 	return ids
 }
 
-// countAlive returns the number of live members, without those that count as alive only because this node is isolated.
-func (t *table) countAlive() (n int) {
+// firstLive returns up to n live members.
+func (t *table) firstLive(n int) (list []Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, r := range t.byID {
-		if r.verdict.Alive() && !t.isolated {
-			n++
+	for _, r := range t.live[:min(n, len(t.live))] {
+		list = append(list, r.member())
+	}
+	return list
+}
+
+// neighbourIDs returns the ids of roster.neighbours.
+func (t *table) neighbourIDs(limit int) []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	neighbours := t.neighbours(limit)
+	ids := make([]string, len(neighbours))
+	for i, r := range neighbours {
+		ids[i] = r.id
+	}
+	return ids
+}
+
+// toDial returns the members that should get a link: neighbours, and dead members that memberlist still lists, for which a handshake
+// decides.
+func (t *table) toDial(limit int) (list []Member) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	add := func(r *record) {
+		if r.shown.link == nil && r.shown.linkText != "" {
+			list = append(list, r.member())
+		}
+	}
+	for _, r := range t.neighbours(limit) {
+		add(r)
+	}
+	for _, r := range t.watched {
+		if r.status == Dead && r.shown.listed {
+			add(r)
+		}
+	}
+	return list
+}
+
+// count returns the number of members of any status.
+func (t *table) count() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.sorted)
+}
+
+// countLive returns the number of members that count as alive.
+func (t *table) countLive() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.live)
+}
+
+// countAlive is like countLive, without the members that count as alive only because this node is or was isolated.
+func (t *table) countAlive() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.isolated {
+		return 0
+	}
+	n := len(t.live)
+	for _, r := range t.watched {
+		if r.status.Alive() && !r.verdict.Alive() {
+			n--
 		}
 	}
 	return n
@@ -280,16 +363,13 @@ func (t *table) isIsolated() bool {
 	return t.isolated
 }
 
-// members returns all members, sorted by id.
-func (t *table) members() []Member {
+// each calls f for all members in the order of their ids, with the lock held.
+func (t *table) each(f func(*record)) {
 	t.mu.Lock()
-	list := make([]Member, 0, len(t.byID)+1)
-	for _, r := range t.byID {
-		list = append(list, r.member())
+	defer t.mu.Unlock()
+	for _, r := range t.sorted {
+		f(r)
 	}
-	t.mu.Unlock()
-	slices.SortFunc(list, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
-	return list
 }
 
 func (t *table) member(id string) (Member, bool) {

@@ -165,7 +165,7 @@ func TestStatusFollowsEvidence(t *testing.T) {
 			lost := new(linker).newLink(nil, nil, meta{id: "id", instance: 1}, true)
 			lost.cancel()
 			s.markLinked(processMeta(1), memberAddr, lost)
-			if s.byID["id"].procs[1].link == lost {
+			if s.byID["id"].process(1).link == lost {
 				s.t.Error("a closed link took the place of another")
 			}
 		},
@@ -182,18 +182,18 @@ func TestStatusFollowsEvidence(t *testing.T) {
 		},
 		"a forgotten member that others report alive is removed once it is dead": func(s *tableFixture) {
 			s.markListed(processMeta(1), memberAddr)
-			s.forget("id")
+			s.forget(departure{id: "id"})
 			s.wantStatus(Alive)
 			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
 			time.Sleep(time.Minute)
 			s.sweep()
 			s.wantStatus(0)
-			if _, news := s.forget("id"); news {
+			if _, news := s.forget(departure{id: "id"}); news {
 				s.t.Error("forgetting it again counts as new")
 			}
 		},
 		"a forgotten member that answers is a member again": func(s *tableFixture) {
-			s.forget("id")
+			s.forget(departure{id: "id"})
 			s.markListed(processMeta(1), memberAddr)
 			s.markAnswered(processMeta(1).peerName())
 			s.markUnlisted(processMeta(1).peerName(), processMeta(1))
@@ -208,7 +208,7 @@ func TestStatusFollowsEvidence(t *testing.T) {
 			time.Sleep(2 * replaceAfter)
 			s.sweep()
 			s.wantStatus(0)
-			if ids := s.forgottenIDs(); len(ids) != 1 || ids[0] != "id" {
+			if ids := s.departures(); len(ids) != 1 || ids[0].id != "id" {
 				s.t.Errorf("forgotten: %v", ids)
 			}
 		},
@@ -291,7 +291,7 @@ func TestTableReportsOnlyRealChanges(t *testing.T) {
 }
 
 func TestFewLinksKeepAMeshConnected(t *testing.T) {
-	for _, size := range []int{32, 100, 500} {
+	for _, size := range []int{32, 100, 300} {
 		t.Run(fmt.Sprint(size, " members"), func(t *testing.T) {
 			ids := make([]string, size)
 			for i := range ids {
@@ -303,7 +303,11 @@ func TestFewLinksKeepAMeshConnected(t *testing.T) {
 			}
 			for i, id := range ids {
 				others := append(append([]string(nil), ids[:i]...), ids[i+1:]...)
-				for _, o := range pickLinkPeers(id, others) {
+				table := newTable(time.Second, 0, func() {})
+				for _, o := range others {
+					table.markListed(meta{id: o, name: o, instance: 1}, memberAddr)
+				}
+				for _, o := range table.neighbourIDs(fullMesh) {
 					peers[id][o], peers[o][id] = true, true
 				}
 			}

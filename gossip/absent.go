@@ -1,0 +1,134 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// forgetAfter is how long a missing member is remembered and looked for.
+	forgetAfter = 72 * time.Hour
+	// forgetEmptyAfter is how long a member that left empty is remembered. It is longer than a restart takes.
+	forgetEmptyAfter = 10 * time.Minute
+	// replaceAfter is how long a member must be gone before another one with its name replaces it.
+	replaceAfter = 3 * time.Second
+)
+
+// lastRun describes how the latest known run of an absent member ended. Unlike a goodbye it is a part of the state, so it also reaches
+// nodes that start later.
+type lastRun struct {
+	generation uint64 // rises with each start of the member; 0 if it is unknown
+	left       bool   // the member was stopped in order
+	empty      bool   // and holds nothing that the mesh would miss
+	confirmed  bool   // by the state, and not only by the members' file
+}
+
+// merge returns the newer of two descriptions, or all that they say about the same run.
+func (a lastRun) merge(b lastRun) lastRun {
+	switch {
+	case b.generation < a.generation:
+		return a
+	case b.generation > a.generation:
+		return b
+	}
+	return lastRun{a.generation, a.left || b.left, a.empty || b.empty, a.confirmed || b.confirmed}
+}
+
+// Missing returns the members that are away and may return, and since when. Callers share the map and must not change it.
+func (n *node) Missing() map[string]time.Time { return n.table.missing() }
+
+// Expect records a member that only other nodes have met as missing. Like any missing member it is forgotten after 72 hours.
+func (n *node) Expect(id string, since time.Time) {
+	if id != n.cfg.ID {
+		n.table.remember(knownMember{ID: id, LostAt: since.Unix(), addr: unknownAddr})
+	}
+}
+
+// SetLastRun records what the state says about a missing member: its generation, whether it was stopped in order, and whether it then
+// held nothing. A member that left empty is not looked for, and is forgotten after ten minutes.
+func (n *node) SetLastRun(id string, generation uint64, left, empty bool) {
+	n.table.setLastRun(id, lastRun{generation: generation, left: left, empty: empty, confirmed: true})
+}
+
+// LastRun reports whether a member was stopped in order, and whether it then held nothing.
+func (n *node) LastRun(id string) (left, empty bool) {
+	member, _ := n.table.member(id)
+	return member.Status == Left, member.Empty
+}
+
+// remember adds a member that an earlier run of this node knew, or that others know, unless it is known or forgotten.
+func (t *table) remember(k knownMember) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[k.ID] != nil || t.forgottenLocked(k.ID) {
+		return
+	}
+	t.processOf(meta{id: k.ID, name: k.Name, addressed: k.Addressed}, k.addr)
+	r := t.byID[k.ID]
+	r.status, r.since = Dead, time.Unix(k.LostAt, 0)
+	r.lastRun = lastRun{generation: k.Generation, left: k.Left, empty: k.Empty}
+	t.reevaluate(r)
+}
+
+func (t *table) setLastRun(id string, run lastRun) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.byID[id]
+	if r == nil || r.status.Alive() || r.lastRun.merge(run) == r.lastRun {
+		return
+	}
+	r.lastRun = r.lastRun.merge(run)
+	t.reevaluate(r)
+	t.noteChange()
+}
+
+func (t *table) missing() map[string]time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.absentSince == nil {
+		t.absentSince = make(map[string]time.Time, len(t.sorted)-len(t.live))
+		for _, r := range t.sorted {
+			if !r.status.Alive() {
+				t.absentSince[r.id] = r.since
+			}
+		}
+	}
+	return t.absentSince
+}
+
+// expireAbsent returns the members that the mesh should forget, because they were away for too long or were replaced, as after a
+// restart with a new disk. It visits them only after a change, or when the next one is due. t.mu is held.
+func (t *table) expireAbsent(now time.Time) (gone []departure) {
+	if now.Before(t.nextExpiry) || len(t.live) == len(t.sorted) {
+		return nil
+	}
+	t.nextExpiry = now.Add(forgetAfter)
+	liveNames := make(map[string]bool, len(t.live))
+	for _, r := range t.live {
+		liveNames[r.shown.name] = true
+	}
+	for _, r := range slices.Clone(t.sorted) {
+		if r.status.Alive() {
+			continue
+		}
+		due := r.since.Add(forgetAfter)
+		if liveNames[r.shown.name] {
+			due = r.since.Add(replaceAfter)
+		} else if r.lastRun.empty {
+			due = r.since.Add(forgetEmptyAfter)
+		}
+		switch {
+		case t.forgottenLocked(r.id):
+			t.remove(r)
+		case now.Before(due):
+			if due.Before(t.nextExpiry) {
+				t.nextExpiry = due
+			}
+		case r.lastRun.empty && !r.lastRun.confirmed: // it may have run again while this node was down, so the others are not told
+			t.remove(r)
+		default:
+			gone = append(gone, departure{id: r.id, generation: r.lastRun.generation})
+		}
+	}
+	return gone
+}

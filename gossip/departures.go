@@ -1,0 +1,164 @@
+package gossip
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"time"
+)
+
+// A node that was down for a while remembers members that the mesh has forgotten since. It would miss them for 72 hours, so it asks
+// about them over each new link. The nodes that saw them go may all be gone too, so each node also takes over the whole list once,
+// when it joins.
+
+const kindDepartures = "\x00departures" // request: allDepartures, or someDepartures and ids; answer: departures
+
+const (
+	someDepartures = 0
+	allDepartures  = 1
+)
+
+// departure says that a member is forgotten or, if remembered is set, that it has said goodbye.
+type departure struct {
+	id         string
+	generation uint64 // 0 if it is unknown
+	age        time.Duration
+	remembered bool
+}
+
+// encodeDepartures encodes as many departures as fit into a call.
+func encodeDepartures(list []departure) (b []byte) {
+	for _, d := range list {
+		if len(b) > maxChunk {
+			break
+		}
+		b = binary.BigEndian.AppendUint64(appendText(b, d.id), d.generation)
+		b = binary.BigEndian.AppendUint32(b, uint32(max(0, d.age/time.Second)))
+		b = append(b, bit(d.remembered, 1))
+	}
+	return b
+}
+
+func decodeDepartures(b []byte) (list []departure, err error) {
+	for r := (reader{rest: b}); len(r.rest) > 0; {
+		d := departure{id: r.text(), generation: r.uint64(), age: time.Duration(r.uint32()) * time.Second, remembered: r.uint8() == 1}
+		if r.bad || d.id == "" {
+			return nil, errMalformed
+		}
+		list = append(list, d)
+	}
+	return list, nil
+}
+
+// historian asks other members about the departures that this node has missed, and answers them.
+type historian struct {
+	*node
+	inherited chan bool // holds whether this node has the whole list; taken while a member is asked for it
+}
+
+func newHistorian(n *node) *historian {
+	h := &historian{node: n, inherited: make(chan bool, 1)}
+	h.inherited <- false
+	return h
+}
+
+// learnFrom asks the peer of a new link.
+func (h *historian) learnFrom(l *link) {
+	if inherited := <-h.inherited; !inherited {
+		h.inherited <- h.ask(l, []byte{allDepartures}) > 0 // a peer that knows none may have just started too
+		return
+	}
+	h.inherited <- true
+	request := []byte{someDepartures}
+	for _, id := range h.table.unconfirmed() {
+		request = appendText(request, id)
+	}
+	h.ask(l, request)
+}
+
+// ask applies the answer to a request, and returns the number of forgotten members in it.
+func (h *historian) ask(l *link, request []byte) (forgotten int) {
+	ctx, cancel := context.WithTimeout(l.ctx, hashTimeout)
+	defer cancel()
+	answer, err := l.call(ctx, kindDepartures, request)
+	if errors.Is(err, ErrNoHandler) {
+		h.tellEarlierRelease(ctx, l)
+	}
+	list, _ := decodeDepartures(answer) // after an error, the peer of the next link is asked
+	for _, d := range list {
+		switch {
+		case d.id == h.cfg.ID || h.table.isAlive(d.id):
+		case d.remembered: // the state does not say so if the member runs an earlier release
+			h.Expect(d.id, time.Now().Add(-d.age))
+			h.table.setLastRun(d.id, lastRun{generation: d.generation, left: true})
+		default:
+			h.table.forget(d)
+			forgotten++
+		}
+	}
+	return forgotten
+}
+
+// maxTold is the most forgotten ids that earlier releases keep.
+const maxTold = 1000
+
+// tellEarlierRelease sends the latest forgotten ids to a peer that does not ask for them.
+func (h *historian) tellEarlierRelease(ctx context.Context, l *link) {
+	list := slices.DeleteFunc(h.table.departures(), func(d departure) bool { return d.remembered })
+	slices.SortFunc(list, func(a, b departure) int { return cmp.Compare(a.age, b.age) })
+	var frames []byte
+	for _, d := range list[:min(len(list), maxTold)] {
+		frames = append(frames, forgetFrame(d)...)
+	}
+	if frames != nil {
+		_ = l.send(ctx, l.bulk, frames)
+	}
+}
+
+// answer answers kindDepartures.
+func (h *historian) answer(_ context.Context, _ string, request []byte) ([]byte, error) {
+	r := reader{rest: request}
+	if r.uint8() == allDepartures {
+		return encodeDepartures(h.table.departures()), nil
+	}
+	asked := make(map[string]bool)
+	for len(r.rest) > 0 && !r.bad {
+		asked[r.text()] = true
+	}
+	if len(asked) == 0 {
+		return nil, r.err()
+	}
+	return encodeDepartures(slices.DeleteFunc(h.table.departures(), func(d departure) bool { return !asked[d.id] })), r.err()
+}
+
+// departures returns the forgotten members, and those that have left with something.
+func (t *table) departures() (list []departure) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	for id, f := range t.forgotten {
+		if t.forgottenLocked(id) {
+			list = append(list, departure{id: id, generation: f.generation, age: now.Sub(f.at)})
+		}
+	}
+	for _, r := range t.sorted {
+		if r.status == Left && r.lastRun.confirmed && !r.lastRun.empty {
+			list = append(list, departure{id: r.id, generation: r.lastRun.generation, age: now.Sub(r.since), remembered: true})
+		}
+	}
+	return list
+}
+
+// unconfirmed returns the absent members that the state says nothing about.
+func (t *table) unconfirmed() (ids []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range t.sorted {
+		if !r.status.Alive() && !r.lastRun.confirmed && len(ids) < maxForgotten {
+			ids = append(ids, r.id)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,99 @@
+package gossip
+
+import (
+	"context"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// News reaches the members that have no link to its source because each node passes it on to its neighbours, once.
+
+const maxForwards = 1024 // frames that wait to be passed on
+
+// forward is a frame to pass on, and the id of the member that it came from.
+type forward struct {
+	from  string
+	frame []byte
+}
+
+// passOn queues a frame for all neighbours but the peer of from, which may be nil. It never blocks.
+func (n *node) passOn(from *link, frame []byte) {
+	f := forward{frame: frame}
+	if from != nil {
+		f.from = from.peer.id
+	}
+	select {
+	case n.forwards <- f:
+	default:
+		n.stats.droppedPushes.Add(1)
+	}
+}
+
+// hasUnlinked reports whether there are members that we have no link to, or that may have none to each other.
+func (n *node) hasUnlinked() bool {
+	return n.isLarge() || n.links.count() < n.table.countAlive()
+}
+
+// isLarge reports whether the mesh has too many members to link every pair.
+func (n *node) isLarge() bool { return n.table.countLive() > n.profile.fullMesh }
+
+// pace returns a pause that grows with a large mesh, and is 0 in a small one. Both the number of changes and the work for each grow with
+// the mesh, so loops pause to handle more changes at once.
+func (n *node) pace(perMember time.Duration) time.Duration {
+	return perMember * time.Duration(max(0, n.table.countLive()-n.profile.fullMesh))
+}
+
+// The pauses of the loops, for each member.
+const (
+	forwardPace = 100 * time.Microsecond
+	notifyPace  = 200 * time.Microsecond
+	joinPace    = 500 * time.Microsecond
+	digestPace  = time.Millisecond
+	savePace    = 10 * time.Millisecond
+)
+
+// forwardLoop passes frames on: the first after a quiet time at once, and those that follow in one write for each link.
+func (n *node) forwardLoop(ctx context.Context) {
+	for {
+		var batch []forward
+		select {
+		case <-ctx.Done():
+			return
+		case f := <-n.forwards:
+			batch = append(batch, f)
+		}
+		for range len(n.forwards) {
+			batch = append(batch, <-n.forwards)
+		}
+		for _, id := range n.Neighbours() {
+			if l := n.links.get(id); l != nil {
+				n.forwardTo(l, batch)
+			}
+		}
+		sleep.For(ctx, n.pace(forwardPace))
+	}
+}
+
+func (n *node) forwardTo(l *link, batch []forward) {
+	var frames []byte
+	var count uint64
+	for _, f := range batch {
+		if f.from != l.peer.id {
+			frames = append(frames, f.frame...)
+			count++
+		}
+	}
+	if count == 0 {
+		return
+	}
+	n.countPushes(count, l.offer(frames))
+}
+
+func (n *node) countPushes(count uint64, sent bool) {
+	if sent {
+		n.stats.pushes.Add(count)
+	} else {
+		n.stats.droppedPushes.Add(count)
+	}
+}

@@ -1,0 +1,144 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+// goodbyeForever is the payload of the goodbye of a node that leaves for good.
+const goodbyeForever = 1
+
+// leave says goodbye over links and by gossip, and then waits a moment until the queues are empty.
+func (m *Mesh) leave(l *membership) {
+	l.leaving.Store(true)
+	var goodbye []byte
+	if m.cfg.Retired() {
+		goodbye = []byte{goodbyeForever}
+	}
+	for _, link := range m.links.list() {
+		link.offer(plainFrame(frameGoodbye, goodbye))
+	}
+	if err := l.list.Leave(time.Second); err != nil {
+		m.log.Debug("failed to announce leave", "err", err)
+	}
+	time.Sleep(spreadRounds * m.profile.spread)
+	m.ended, m.lastCompany = l, m.table.firstLive(fullMesh)
+	m.membership.Store(nil)
+	_ = l.list.Shutdown()
+	l.cancel() // which ends the links as well
+	l.group.wait()
+	m.membersFile.save(m.node)
+	m.table.unlistAll()
+}
+
+// handleGoodbye handles the goodbye of a link's peer and forwards it. In a large mesh not every member has a link to the peer, and
+// memberlist cannot distinguish a goodbye from a death.
+func (n *node) handleGoodbye(l *link, payload []byte) {
+	n.recordGoodbye(l, l.peer.id, l.peer.instance)
+	if len(payload) > 0 && payload[0] == goodbyeForever {
+		n.forget(departure{id: l.peer.id}, l)
+	}
+}
+
+func (n *node) handleLeft(l *link, payload []byte) error {
+	r := reader{rest: payload}
+	id, instance := r.text(), r.uint64()
+	if !r.bad && id != n.cfg.ID {
+		n.recordGoodbye(l, id, instance)
+	}
+	return r.err()
+}
+
+func (n *node) recordGoodbye(from *link, id string, instance uint64) {
+	news := n.table.markLeft(id, instance)
+	if news && n.hasUnlinked() {
+		n.passOn(from, plainFrame(frameLeft, encodeProcess(id, instance)))
+	}
+}
+
+// purposeHandOver is a stream on which the dialler sends its digest, the listener a request, and the dialler the chunks and an empty
+// frame. The listener confirms with an empty frame.
+const purposeHandOver = "hand-over"
+
+// HandOver gives the latest state to one member, which passes it on. It is for changes after Run has returned: a node says goodbye
+// first, so that clients turn away, and knows only at the end of its stop what it still holds. Without members it does nothing.
+func (m *Mesh) HandOver(ctx context.Context) error {
+	// A node with this one's name takes it for a rival.
+	members := slices.DeleteFunc(slices.Clone(m.lastCompany), func(o Member) bool { return o.Name == m.cfg.Name })
+	ctx, finish := context.WithTimeout(ctx, m.profile.dial)
+	defer finish()
+	errs := make([]error, len(members))
+	var attempts sync.WaitGroup
+	for i, member := range members {
+		if errs[i] = ctx.Err(); errs[i] != nil {
+			continue
+		}
+		failed := make(chan struct{})
+		attempts.Go(func() {
+			errs[i] = m.handOverTo(ctx, member)
+			if errs[i] == nil {
+				finish()
+			} else {
+				close(failed)
+			}
+		})
+		select {
+		case <-ctx.Done():
+		case <-failed:
+		case <-time.After(m.profile.probeTimeout): // it may hang
+		}
+	}
+	attempts.Wait()
+	if slices.Contains(errs, nil) {
+		return nil
+	}
+	return errors.Join(errs...)
+}
+
+func (m *Mesh) handOverTo(ctx context.Context, member Member) error {
+	conn, _, err := m.dialMember(ctx, m.ended, member, purposeHandOver)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	want, err := exchangeFrames(conn, m.cfg.State.Digest())
+	if err != nil {
+		return err
+	}
+	_, err = exchangeFrames(conn, append(m.cfg.State.Answer(want), nil)...)
+	return err
+}
+
+// exchangeFrames sends a frame for each payload, and returns the payload of the next one that arrives.
+func exchangeFrames(conn net.Conn, payloads ...[]byte) ([]byte, error) {
+	for _, payload := range payloads {
+		if _, err := conn.Write(plainFrame(frameResponse, payload)); err != nil {
+			return nil, err
+		}
+	}
+	_, payload, err := readFrame(conn, maxFrame)
+	return payload, err
+}
+
+// takeOver serves purposeHandOver. A node that is leaving too does not confirm.
+func (m *Mesh) takeOver(l *membership, s *Stream) {
+	digest, err := exchangeFrames(s)
+	if err != nil {
+		return
+	}
+	chunk, err := exchangeFrames(s, m.cfg.State.Missing(digest))
+	for ; err == nil && len(chunk) > 0; chunk, err = exchangeFrames(s) {
+		if _, err := m.merge(s.Peer, chunk); err != nil {
+			return
+		}
+		m.Broadcast(chunk)
+	}
+	if err == nil && !l.leaving.Load() {
+		_, _ = s.Write(plainFrame(frameResponse, nil))
+	}
+}

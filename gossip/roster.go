@@ -1,0 +1,91 @@
+package gossip
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+)
+
+// roster indexes the records of the table, so that nothing which happens at each beat or for each event needs to visit them all. The
+// table's lock guards it.
+type roster struct {
+	byID    map[string]*record
+	sorted  []*record          // all, by id
+	live    []*record          // those that count as alive, by rank
+	watched map[string]*record // those whose status time alone can change
+}
+
+func compareIDs(a, b *record) int { return strings.Compare(a.id, b.id) }
+
+func compareRanks(a, b *record) int { return cmp.Or(cmp.Compare(a.rank, b.rank), compareIDs(a, b)) }
+
+// withRecord returns a sorted list with or without r.
+func withRecord(list []*record, compare func(a, b *record) int, r *record, wanted bool) []*record {
+	i, found := slices.BinarySearchFunc(list, r, compare)
+	switch {
+	case wanted && !found:
+		return slices.Insert(list, i, r)
+	case found && !wanted:
+		return slices.Delete(list, i, i+1)
+	}
+	return list
+}
+
+func (ro *roster) add(r *record) {
+	ro.byID[r.id] = r
+	ro.sorted = withRecord(ro.sorted, compareIDs, r, true)
+}
+
+// drop removes a member that is not alive.
+func (ro *roster) drop(r *record) {
+	delete(ro.byID, r.id)
+	delete(ro.watched, r.id)
+	ro.sorted = withRecord(ro.sorted, compareIDs, r, false)
+}
+
+func (ro *roster) setStatus(r *record, status Status) {
+	r.status = status
+	ro.live = withRecord(ro.live, compareRanks, r, status.Alive())
+}
+
+func (ro *roster) setWatched(r *record, watched bool) {
+	switch {
+	case watched == r.watched:
+	case watched:
+		ro.watched[r.id] = r
+	default:
+		delete(ro.watched, r.id)
+	}
+	r.watched = watched
+}
+
+// present yields the members that are alive or watched.
+func (ro *roster) present() iter.Seq[*record] {
+	return func(yield func(*record) bool) {
+		for _, r := range ro.watched {
+			if !yield(r) {
+				return
+			}
+		}
+		for _, r := range ro.live {
+			if !r.watched && !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+const (
+	fullMesh     = 30
+	linksPerNode = 11 // of each node in a larger mesh
+)
+
+// neighbours returns the members to which this node keeps a link: all live ones up to a limit, else those of the lowest ranks. Ranks
+// last, so few links change when members come and go. Every node draws its own, so no part of the mesh stays without links to the rest.
+func (ro *roster) neighbours(limit int) []*record {
+	if len(ro.live) > limit {
+		return ro.live[:linksPerNode]
+	}
+	return ro.live
+}
