@@ -125,7 +125,7 @@ func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
 	at := map[string]*member{}
 	for i := range view.Members {
 		m := &view.Members[i]
-		if m.Status == "left" && m.HTTPPort == 0 {
+		if m.Empty {
 			continue
 		}
 		one := &member{NodeRow: rowOfMember(m), lookup: joinPort(m.BroadcastAddress, m.LookupHTTPPort)}

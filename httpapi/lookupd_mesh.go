@@ -79,7 +79,7 @@ func (a *lookupdAPI) compare(ctx context.Context, members []api.Member, own uint
 func hex64(n uint64) string { return fmt.Sprintf("%016x", n) }
 
 // mergeMembers merges the member data of gossip and the registry. A node that gossip has not met since the start has the status
-// unknown.
+// unknown, unless it is known to have left.
 func mergeMembers(members []api.Member, documents []registry.DocumentStatus) []api.Member {
 	list := append([]api.Member{}, members...)
 	at := map[string]int{}
@@ -88,6 +88,9 @@ func mergeMembers(members []api.Member, documents []registry.DocumentStatus) []a
 	}
 	for _, d := range documents {
 		i, known := at[d.Owner]
+		if !known && d.Empty { // it is being forgotten
+			continue
+		}
 		if !known {
 			i = len(list)
 			list = append(list, api.Member{ID: d.Owner, Status: "unknown"})
@@ -103,7 +106,7 @@ func addDocument(m *api.Member, d registry.DocumentStatus) {
 	m.Name = cmp.Or(m.Name, n.Name)
 	m.Hostname, m.BroadcastAddress, m.Version = n.Hostname, n.BroadcastAddress, n.Version
 	m.TCPPort, m.HTTPPort, m.LookupTCPPort, m.LookupHTTPPort = n.TCPPort, n.HTTPPort, n.LookupTCPPort, n.LookupHTTPPort
-	m.Zone, m.Region, m.Draining = n.Zone, n.Region, n.Draining
+	m.Zone, m.Region, m.Draining = n.Zone, n.Region, n.Draining && !d.Empty
 	if n.NodeIDOrigin != registry.NoNodeID {
 		m.NodeID = &n.NodeID
 	}

@@ -28,14 +28,15 @@ type Absent struct {
 	TCP    string `json:"tcp_address"`
 	HTTP   string `json:"http_address"`
 	Host   string `json:"hostname"`
+	Empty  bool   `json:"empty,omitempty"` // it was stopped and holds nothing, so nothing is missing
 }
 
 // AbsentOf returns the members that are not present.
 func AbsentOf(members []api.Member) []Absent {
 	all := []Absent{}
 	for i := range members {
-		if m := &members[i]; !m.Present() && (m.TCPPort+m.HTTPPort > 0 || m.Status == "unknown") {
-			all = append(all, Absent{label(m), m.Status, m.StatusForMs, joinPort(m.BroadcastAddress, m.TCPPort), HTTPOf(m), m.Hostname})
+		if m := &members[i]; !m.Present() && (m.TCPPort+m.HTTPPort > 0 || m.Status != "dead") {
+			all = append(all, Absent{label(m), m.Status, m.StatusForMs, joinPort(m.BroadcastAddress, m.TCPPort), HTTPOf(m), m.Hostname, m.Empty})
 		}
 	}
 	return all

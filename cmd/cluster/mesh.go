@@ -120,6 +120,8 @@ func note(m *api.Member) string {
 		return m.Error
 	case m.Self:
 		return "the node that was asked"
+	case m.Empty:
+		return "holds nothing"
 	case m.Draining:
 		return "draining"
 	}

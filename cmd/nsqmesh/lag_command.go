@@ -80,14 +80,24 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, 
 		}
 	}
 	err = std.Show(rows, func(std cli.Stdio) { t.print(rows, std) })
-	if err == nil && len(unanswered) > 0 {
-		var reasons []string
-		for _, n := range unanswered {
+	return cmp.Or(err, lagIncomplete(unanswered, std))
+}
+
+// lagIncomplete returns an error that names the nodes that did not answer, or nil. One that was stopped gets only a note, because
+// scripts must go on working during a planned restart.
+func lagIncomplete(unanswered []admin.NodeRow, std cli.Stdio) error {
+	var reasons []string
+	for _, n := range unanswered {
+		if n.Status == "left" {
+			fmt.Fprintf(std.Err, "note: node %s %s, and could not be asked (nsqmesh risk says what it holds)\n", n.Name, n.Why)
+		} else {
 			reasons = append(reasons, "node "+n.Name+": "+n.Why)
 		}
-		err = fmt.Errorf("the numbers are incomplete: %s (nsqmesh risk says what that means)", strings.Join(reasons, "; "))
 	}
-	return err
+	if reasons == nil {
+		return nil
+	}
+	return fmt.Errorf("the numbers are incomplete: %s (nsqmesh risk says what that means)", strings.Join(reasons, "; "))
 }
 
 // lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first. It also
@@ -128,7 +138,7 @@ func lagRows(ctx context.Context, adm *admin.Admin) (rows []lagRow, unanswered [
 		return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
 	})
 	unanswered = slices.DeleteFunc(slices.Clone(state.Nodes), func(n admin.NodeRow) bool {
-		return n.Answers || n.Held() == 0 && (n.Status == "left" || n.Status == "unknown") // as after a drain
+		return n.Answers || n.Held() == 0 && n.Status == "unknown" // as after a drain
 	})
 	return rows, unanswered, nil
 }

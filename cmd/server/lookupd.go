@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -64,14 +65,15 @@ func (m members) Members() (all []api.Member, isolated bool) {
 	for _, one := range m.mesh.Members() {
 		all = append(all, api.Member{
 			ID: one.ID, Name: one.Name, Address: one.Addr, Status: one.Status.String(), StatusForMs: time.Since(one.Since).Milliseconds(),
-			Self: one.Self, Linked: one.Linked, RoundTripMs: float64(one.RoundTrip.Microseconds()) / 1000,
+			Empty: one.Empty, Self: one.Self, Linked: one.Linked, RoundTripMs: float64(one.RoundTrip.Microseconds()) / 1000,
 		})
 	}
 	return all, m.mesh.Stats().Isolated
 }
 
 func (m members) Registry() (uint64, []registry.DocumentStatus) {
-	return m.registry.Hash(), m.registry.Members()
+	empty := slices.DeleteFunc(m.registry.Documents(), func(d registry.DocumentStatus) bool { return !d.Empty })
+	return m.registry.Hash(), append(m.registry.Members(), empty...)
 }
 
 func (m members) RegistryHash(ctx context.Context, id string) (uint64, error) {

@@ -67,6 +67,7 @@ func (s *Server) openMesh() error {
 func (s *Server) join() {
 	if s.mesh != nil {
 		s.life.run("mesh", s.mesh.Run)
+		s.life.onStop("membership", s.sayLeft)
 	}
 	if s.hasOthers {
 		s.life.run("join the mesh", s.firstSync)

@@ -111,7 +111,7 @@ func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []stri
 func nameAbsent(ctx context.Context, mesh *cluster.Cluster, verb string, std cli.Stdio) (failed error) {
 	for _, a := range cluster.AbsentOf(mesh.Members(ctx)) {
 		switch {
-		case verb == "create":
+		case verb == "create", a.Empty:
 		case verb != "empty":
 			fmt.Fprintf(std.Err, "note: %v; it applies this when it returns\n", a)
 		case a.Stopped():

@@ -12,13 +12,15 @@ import (
 )
 
 // incomplete returns an error that names the nodes whose numbers are missing, or nil. A node that somebody has stopped gets only a note,
-// because scripts must go on working during a planned restart.
+// because scripts must go on working during a planned restart. If it left empty, nothing is missing.
 func incomplete(std cli.Stdio, missing []error) error {
 	var failed []string
 	for _, err := range missing {
-		if a, absent := errors.AsType[cluster.Absent](err); absent && a.Stopped() {
+		switch a, _ := errors.AsType[cluster.Absent](err); {
+		case a.Empty:
+		case a.Stopped():
 			fmt.Fprintf(std.Err, "note: %v, and could not be asked (nsqmesh risk says what it holds)\n", a)
-		} else {
+		default:
 			failed = append(failed, err.Error())
 		}
 	}
@@ -26,6 +28,12 @@ func incomplete(std cli.Stdio, missing []error) error {
 		return nil
 	}
 	return fmt.Errorf("the numbers are incomplete: %s (nsqmesh risk says what that means)", strings.Join(failed, "; "))
+}
+
+// leftEmpty reports whether an error of fetchStats is about a node that holds nothing.
+func leftEmpty(err error) bool {
+	a, _ := errors.AsType[cluster.Absent](err)
+	return a.Empty
 }
 
 // uncovered is incomplete for an answer of an Admin, which does not count stopped nodes as missing.

@@ -114,7 +114,9 @@ func nodeTable(rows []NodeRow, absent []cluster.Absent, p cli.Paint) *cli.Table 
 	}
 	for _, a := range absent {
 		health := p.Bad(a.Status)
-		if a.Stopped() {
+		if a.Empty {
+			health = "stopped"
+		} else if a.Stopped() {
 			health = p.Warn("stopped")
 		}
 		t.Add(a.Name, a.TCP, a.HTTP, a.Host, "", "", "", "", "", "", "", health)

@@ -101,6 +101,7 @@ func (t *statTool) loop(ctx context.Context, c *cluster.Cluster, pause time.Dura
 		case len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n nodeStats) bool { return n.err == nil }):
 			return errors.Join(failed...)
 		}
+		failed = slices.DeleteFunc(failed, leftEmpty)
 		rates := m.measure(nodes, time.Now())
 		if _, found := rates[channelKey{t.topic, t.channel}]; t.channel != "" && !found {
 			return fmt.Errorf("failed to find channel(%s) in stats metadata for topic(%s)", t.channel, t.topic)

@@ -71,8 +71,9 @@ type Member struct {
 	RegistryVersion  uint64  `json:"registry_version"`
 	RegistryEntries  int     `json:"registry_entries"`
 	RegistryHash     string  `json:"registry_hash"`
-	Agrees           *bool   `json:"agrees"` // its registry equals that of the node that answers; null if unknown
-	Error            string  `json:"error"`  // why it is unknown
+	Agrees           *bool   `json:"agrees"`          // its registry equals that of the node that answers; null if unknown
+	Error            string  `json:"error"`           // why it is unknown
+	Empty            bool    `json:"empty,omitempty"` // it has left and holds nothing, so it is forgotten after ten minutes
 }
 
 // Present reports whether the member takes part in the mesh. A suspect does until it is declared dead.

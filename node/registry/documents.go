@@ -38,6 +38,9 @@ func (ds *documents) rehash(d *document) {
 	}
 	ds.sum.Store(ds.sum.Load() ^ d.share ^ share)
 	d.share = share
+	if !d.alive && share != 0 { // it may say something new about how its owner ended
+		ds.registry.markMembersStale()
+	}
 }
 
 // decodeDigest parses a digest. It returns nil if any part is malformed.

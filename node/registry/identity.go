@@ -176,13 +176,16 @@ func (r *Registry) chooseNodeID() {
 
 const nodeIDStride = 389 // has no divisor in common with NodeIDs, so a search visits all
 
-// freeNodeID returns a node id that no other live node has. Dead nodes may return, so their ids are a last resort, beginning with the
-// node that has been dead longest. The search starts at a place that depends on the owner, so that several nodes that search at once
-// seldom find the same.
+// freeNodeID returns a node id that no other live node has. Dead nodes may return with their messages, so their ids are a last resort,
+// beginning with the node that has been dead longest. The search starts at a place that depends on the owner, so that several nodes that
+// search at once seldom find the same.
 func (r *Registry) freeNodeID() (id int, found bool) {
 	missing := r.missing()
 	last := make(map[int]*document, len(r.docs.all)) // the live node with each node id or, if all are dead, the last one to die
 	for _, d := range r.docs.all {
+		if d.leftEmpty() {
+			continue
+		}
 		o := last[d.node.NodeID]
 		if d != r.own && d.node.NodeIDOrigin != NoNodeID && (o == nil || d.alive || !o.alive && missing[o.owner].Before(missing[d.owner])) {
 			last[d.node.NodeID] = d

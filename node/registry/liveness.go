@@ -56,6 +56,7 @@ func (r *Registry) updateLiveness() {
 			r.docs.setAlive(d, alive)
 			if !alive {
 				r.members.Expect(owner, time.Now())
+				r.reportLastRun(d)
 			}
 		}
 	}

@@ -15,7 +15,9 @@ type DocumentStatus struct {
 	Generation, Version uint64
 	Entries             int
 	Alive               bool
-	Remembered          bool // there is no document, as after a restart: only Owner, Node.Name and Alive are known
+	Left                bool // it is away after an orderly stop
+	Empty               bool // it has left, and holds nothing that the mesh would miss
+	Remembered          bool // there is no document, as after a restart: of Node only the name is known
 }
 
 // Documents returns the state of all documents that this node has, sorted by owner.
@@ -26,11 +28,11 @@ func (r *Registry) Documents() []DocumentStatus {
 }
 
 // Members is like Documents, followed by the nodes that are only remembered. Whoever reports on the whole mesh needs them: a node that has
-// just started would otherwise seem to be all of it.
+// just started would otherwise seem to be all of it. Nodes that left empty are not included.
 func (r *Registry) Members() []DocumentStatus {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return append(r.documents(func(*document) bool { return true }), r.remembered()...)
+	return append(r.documents(func(d *document) bool { return !d.leftEmpty() }), r.remembered()...)
 }
 
 // Holders returns the members that have a topic, those that are away included. One that is away and only remembered may have any topic.
@@ -39,7 +41,7 @@ func (r *Registry) Holders(topic string) []DocumentStatus {
 	defer r.mu.Unlock()
 	holders := r.documents(func(d *document) bool {
 		e, has := d.entries[key(kindTopic, topic)]
-		return has && !e.deleted
+		return has && !e.deleted && !d.leftEmpty()
 	})
 	return append(holders, slices.DeleteFunc(r.remembered(), func(d DocumentStatus) bool { return d.Alive })...)
 }
@@ -50,9 +52,10 @@ func (r *Registry) remembered() (list []DocumentStatus) {
 		return nil
 	}
 	names := r.members.Names()
+	maps.DeleteFunc(names, func(id, _ string) bool { return r.docs.all[id] != nil })
 	for _, id := range slices.Sorted(maps.Keys(names)) {
-		if r.docs.all[id] == nil {
-			list = append(list, DocumentStatus{Owner: id, Node: Node{Name: names[id]}, Alive: r.members.Alive(id), Remembered: true})
+		if left, empty := r.rememberedLastRun(id); !empty {
+			list = append(list, DocumentStatus{Owner: id, Node: Node{Name: names[id]}, Alive: r.members.Alive(id), Left: left, Remembered: true})
 		}
 	}
 	return list
@@ -82,10 +85,11 @@ func (r *Registry) documents(which func(*document) bool) []DocumentStatus {
 		if !which(d) {
 			continue
 		}
+		left, empty := d.left()
 		list = append(list, DocumentStatus{
 			Owner: owner, Node: d.node,
 			Generation: d.generation, Version: d.version,
-			Entries: d.live, Alive: d.alive,
+			Entries: d.live, Alive: d.alive, Left: left, Empty: empty,
 		})
 	}
 	return list

@@ -1,0 +1,71 @@
+package registry
+
+import "iter"
+
+// keyLeft is the entry of a node that was stopped in order. It is not saved, so it ends with the next generation.
+const keyLeft = "l"
+
+// Its values.
+const (
+	leftHolding = "left"
+	leftEmpty   = "empty"
+)
+
+// lastRuns is a Membership that keeps how each missing node ended, also when its document is gone.
+type lastRuns interface {
+	SetLastRun(owner string, generation uint64, left, empty bool)
+	LastRun(owner string) (left, empty bool)
+}
+
+// SetLeft publishes that this node is being stopped in order, and whether it is known to hold nothing that the mesh would miss.
+func (r *Registry) SetLeft(empty bool) {
+	r.mu.Lock()
+	defer r.commit()
+	value := leftHolding
+	if empty {
+		value = leftEmpty
+	}
+	r.put(keyLeft, value, 0)
+}
+
+// left reports whether the owner is away after an orderly stop, and whether it left empty.
+func (d *document) left() (left, empty bool) {
+	if d.alive {
+		return false, false
+	}
+	e, found := d.entries[keyLeft]
+	left = found && !e.deleted
+	return left, left && e.value == leftEmpty
+}
+
+func (d *document) leftEmpty() bool {
+	_, empty := d.left()
+	return empty
+}
+
+// reportLastRun tells the membership how a missing node ended. r.mu is held.
+func (r *Registry) reportLastRun(d *document) {
+	if runs, ok := r.members.(lastRuns); ok {
+		left, empty := d.left()
+		runs.SetLastRun(d.owner, d.generation, left, empty)
+	}
+}
+
+// rememberedLastRun is like document.left for a node without a document. r.mu is held.
+func (r *Registry) rememberedLastRun(owner string) (left, empty bool) {
+	if runs, ok := r.members.(lastRuns); ok {
+		return runs.LastRun(owner)
+	}
+	return false, false
+}
+
+// Owners yields the owner and the generation of each document in a digest.
+func (r *Registry) Owners(digest []byte) iter.Seq2[string, uint64] {
+	return func(yield func(string, uint64) bool) {
+		for _, e := range decodeDigest(digest) {
+			if !yield(e.owner, e.generation) {
+				return
+			}
+		}
+	}
+}
