@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -12,7 +11,7 @@ import (
 )
 
 var abilities = append([]string{
-	peers.ReadsBatch2, peers.AnswersPolicies, peers.Observes, peers.BacksUp, peers.Searches, peers.KeepsOrigins, peers.TakesNews,
+	peers.ReadsBatch2, peers.AnswersPolicies, peers.Observes, peers.BacksUp, peers.Searches, peers.KeepsOrigins, peers.TakesNews, peers.TellsFates,
 }, policy.Abilities()...)
 
 // announce brings this node's note up to date. Calls must not overlap.
@@ -25,15 +24,6 @@ func (n *Node) announce() {
 		n.announced = note
 		n.registry.SetNote(registry.AbilityNote, []byte(note))
 	}
-}
-
-// nodesWith returns the ids of the nodes that have announced an ability.
-func (n *Node) nodesWith(ability string) map[string]bool {
-	all := map[string]bool{}
-	for _, note := range n.registry.Notes(registry.AbilityNote) {
-		all[note.Owner] = slices.Contains(strings.Fields(note.Text), ability)
-	}
-	return all
 }
 
 // DropsFor reports whether another node would drop messages for a channel that only looks at them here.

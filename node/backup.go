@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -22,25 +23,23 @@ func (n *Node) BackupState() backup.State {
 	n.broker.AwaitSync()
 	journals := n.o.Queues.Journals
 	s := backup.State{ID: n.registry.ID(), Moves: journals.Moves(), Draining: !n.Ready(), MaxMsgSize: n.o.MaxMsgSize, Policies: n.Policies()}
-	able, local := n.nodesWith(peers.BacksUp), n.nodesWith(peers.HasLocalJournal)
-	for _, doc := range n.registry.Members() {
-		if doc.Remembered {
-			s.Members = append(s.Members, backup.Member{ID: doc.Owner, Name: doc.Node.Name, Remembered: true})
+	for _, m := range n.peers.Members() {
+		if m.Remembered {
+			s.Members = append(s.Members, backup.Member{ID: m.ID, Name: m.Name, Remembered: true})
 			continue
 		}
-		self := doc.Owner == s.ID
-		if self {
-			s.Generation = doc.Generation
+		if m.Self {
+			s.Generation = m.Generation
 		}
 		s.Members = append(s.Members, backup.Member{
-			ID: doc.Owner, Name: doc.Node.Name, HTTP: net.JoinHostPort(doc.Node.BroadcastAddress, strconv.Itoa(doc.Node.HTTPPort)),
-			Alive: doc.Alive || self, Old: !able[doc.Owner], Local: local[doc.Owner],
+			ID: m.ID, Name: m.Name, HTTP: net.JoinHostPort(m.BroadcastAddress, strconv.Itoa(m.HTTPPort)),
+			Alive: m.Alive, Old: m.Lacks(peers.BacksUp), Local: m.Can(peers.HasLocalJournal),
 		})
 	}
 	s.Topics = n.lastingTopics() // before the streams: a message that has left memory is in one of them
 	s.Streams, s.Leads = journals.Streams()
 	for i := range s.Streams {
-		s.Streams[i].Journal = n.meshName(s.Streams[i].Journal)
+		s.Streams[i].Journal = n.inspector.MeshName(s.Streams[i].Journal)
 	}
 	return s
 }
@@ -78,7 +77,7 @@ func (n *Node) lastingTopics() (all []backup.Topic) {
 
 // BackupPage reads a stream that BackupState has listed, from a number on.
 func (n *Node) BackupPage(s backup.Stream, first uint64, bytes int) (backup.Page, error) {
-	s.Journal = n.localName(s.Journal)
+	s.Journal = n.inspector.LocalName(s.Journal)
 	page, err := n.o.Queues.Journals.ReadStream(s, first, bytes)
 	for i := range page.Records {
 		if l, known := n.broker.Letter(page.Records[i].ID); known {
@@ -97,10 +96,10 @@ var ErrNotStored = errors.New("not stored")
 // Restore stores messages of a backup as it would those of a node that drains: for all channels of a topic that exists here, for one
 // channel, or as history. They keep their ids, times and attempts.
 func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
-	b := transferBatch{topic: batch.Topic, channel: channel, history: history, safety: n.Policies().For(batch.Topic).Safety()}
+	b := transfer.Batch{Topic: batch.Topic, Channel: channel, History: history, Safety: n.Policies().For(batch.Topic).Safety()}
 	var letters []queue.Letter
 	for _, r := range batch.Records {
-		b.messages = append(b.messages, message.Message{ID: r.ID, Timestamp: r.Timestamp, Attempts: r.Attempts, Due: r.Due, Body: r.Body})
+		b.Messages = append(b.Messages, message.Message{ID: r.ID, Timestamp: r.Timestamp, Attempts: r.Attempts, Due: r.Due, Body: r.Body})
 		if l := r.Letter; l != nil {
 			after := map[bool]queue.Outcome{false: queue.Requeued, true: queue.TimedOut}[l.TimedOut]
 			letters = append(letters, queue.Letter{
@@ -109,18 +108,23 @@ func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
 			})
 		}
 	}
-	err := n.checkBatch(b)
-	if t := n.broker.FindTopic(b.topic); t == nil {
-		err = queue.ErrTopicNotFound
-	} else if t.Away() { // the history too, because de-duplication finds its ids there
-		err = queue.ErrAway
-	} else if !durable.Of(t).Accepts() {
-		err = errors.New("this node leads no journal for the topic yet")
+	r := n.restore(b, letters)
+	if r.Fate == transfer.Refused || r.Fate == transfer.TryAnother {
+		return fmt.Errorf("%w: %w", ErrNotStored, r.Err)
 	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrNotStored, err)
+	return r.Err
+}
+
+func (n *Node) restore(b transfer.Batch, letters []queue.Letter) transfer.Result {
+	switch t := n.broker.FindTopic(b.Topic); {
+	case t == nil:
+		return transfer.Decline(queue.ErrTopicNotFound)
+	case t.Away(): // the history too, because de-duplication finds its ids there
+		return transfer.Decline(queue.ErrAway)
+	case !durable.Of(t).Accepts():
+		return transfer.Decline(errors.New("this node leads no journal for the topic yet"))
 	}
 	n.broker.LearnLetters(letters)
-	n.shareOrigins(b.topic, letters)
-	return n.acceptBatch(b)
+	n.sender.Origins.Share(b.Topic, letters)
+	return n.receiveMoved(b)
 }

@@ -1,6 +1,13 @@
 package node
 
-import "context"
+import (
+	"context"
+	"net"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
 
 // This file keeps the names that earlier releases have exported. The program uses none of them.
 
@@ -28,3 +35,38 @@ func (n *Node) RunPolicyAnswers(ctx context.Context) error { return n.peers.Serv
 
 // TombstoneProducer is Tombstone without its error.
 func (l Lookup) TombstoneProducer(topic, node string) { _ = l.Tombstone(topic, node) }
+
+// RunHistory is a part of Serve.
+func (n *Node) RunHistory(ctx context.Context) error {
+	return n.peers.Serve(ctx, inspect.HistoryPurpose)
+}
+
+// RunSearches is a part of Serve.
+func (n *Node) RunSearches(ctx context.Context) error {
+	return n.peers.Serve(ctx, inspect.SearchPurpose)
+}
+
+// RunOrigins is a part of Serve.
+func (n *Node) RunOrigins(ctx context.Context) error {
+	return n.peers.Serve(ctx, transfer.TellOriginsPurpose, transfer.AskOriginsPurpose)
+}
+
+// RunForwarding is a part of Serve.
+func (n *Node) RunForwarding(ctx context.Context) error {
+	defer n.sender.Close()
+	return n.peers.Serve(ctx, string(transfer.Forwarded), string(transfer.Moved))
+}
+
+// Forward publishes a batch on another node after this one has rejected it with reason. Publish does that by itself.
+func (n *Node) Forward(topic string, batch []message.Message, reason error) error {
+	return n.sender.Forward(topic, batch, reason)
+}
+
+// Streams is a part of Mesh.
+type Streams interface {
+	DialStream(ctx context.Context, owner, purpose string) (net.Conn, error)
+	StreamListener(purpose string) net.Listener
+}
+
+// NewDrainer is Node.NewDrainer. The messages take the node's own streams.
+func NewDrainer(n *Node, _ Streams, defaults DrainOptions) *Drainer { return n.NewDrainer(defaults) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -56,7 +57,6 @@ var (
 // messages are transferred to other nodes.
 type Drainer struct {
 	node     *Node
-	streams  Streams
 	defaults DrainOptions
 	log      *slog.Logger
 	left     chan struct{}
@@ -71,10 +71,9 @@ type Drainer struct {
 	done    chan struct{}      // closed when that, or the last one, has ended
 }
 
-// NewDrainer returns a Drainer that transfers messages over streams, or only waits for consumers if that is nil. Defaults returns
-// defaults.
-func NewDrainer(n *Node, streams Streams, defaults DrainOptions) *Drainer {
-	d := &Drainer{node: n, streams: streams, defaults: defaults, log: n.o.Log, left: make(chan struct{}),
+// NewDrainer returns a Drainer for the node. Its Defaults returns defaults.
+func (n *Node) NewDrainer(defaults DrainOptions) *Drainer {
+	d := &Drainer{node: n, defaults: defaults, log: n.o.Log, left: make(chan struct{}),
 		status: DrainStatus{Drain: api.Drain{State: Serving}}}
 	d.running, d.stop = context.WithCancel(context.Background())
 	return d
@@ -168,12 +167,9 @@ func (d *Drainer) Cancel() error {
 	return nil
 }
 
-// Run stores the messages of other nodes that drain, until ctx is done. Then it ends a drain of this one.
+// Run waits until ctx is done, and then ends a drain that is under way.
 func (d *Drainer) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, d.stop)()
-	if d.streams != nil {
-		d.node.receiveBatches(ctx, d.streams.StreamListener(transferPurpose), d.node.receiveDrained)
-	}
 	<-ctx.Done()
 	d.mu.Lock()
 	done := d.done
@@ -276,17 +272,15 @@ func (d *Drainer) empty(ctx context.Context) error {
 	d.mu.Unlock()
 	d.log.Info("moving the remaining messages to other nodes")
 	d.node.broker.Suspend(true)
-	sender := newSender(d.streams, transferPurpose)
-	defer sender.close()
 	for ctx.Err() == nil {
 		_, timeout := d.timeLeft()
 		late := timeout <= 0
-		err := d.transferAll(ctx, sender, late)
+		err := d.transferAll(ctx, late)
 		if err != nil {
 			d.recordError(err)
 		}
 		switch l := d.node.load(); {
-		case l.durable == 0 && (err == nil || errors.Is(err, errNoTarget)):
+		case l.durable == 0 && (err == nil || errors.Is(err, transfer.ErrNoTarget)):
 			return d.leaveJournals(ctx) // another node may have gone meanwhile
 		case late:
 			return fmt.Errorf("%d messages remain: %w", l.durable, errors.Join(err, ErrDrainTimeout))

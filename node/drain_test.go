@@ -4,57 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
-
-// testStreams carries batches between test nodes, by owner.
-type testStreams struct {
-	to     map[string]*testNode
-	before func(owner string) error // a batch arrives
-	after  func(owner string) error // it was stored
-}
-
-func (s *testStreams) StreamListener(string) net.Listener { return closedListener{} }
-
-func (s *testStreams) DialStream(_ context.Context, owner, purpose string) (net.Conn, error) {
-	near, far := net.Pipe()
-	store := s.to[owner].receiveDrained
-	if purpose == publishPurpose {
-		store = s.to[owner].receiveForwarded
-	}
-	go func() {
-		defer far.Close()
-		for {
-			batch, err := readFrame(far, 1<<20)
-			if err != nil || s.before != nil && s.before(owner) != nil {
-				return
-			}
-			refusal := ""
-			if err := store(batch); err != nil {
-				refusal = err.Error()
-			}
-			if s.after != nil && s.after(owner) != nil || writeFrame(far, []byte(refusal)) != nil {
-				return
-			}
-		}
-	}()
-	return near, nil
-}
-
-type closedListener struct{ net.Listener }
-
-func (closedListener) Accept() (net.Conn, error) { return nil, net.ErrClosed }
-func (closedListener) Close() error              { return nil }
 
 var quickDrain = DrainOptions{Wait: 50 * time.Millisecond, Timeout: 20 * time.Second, Stay: true}
 
@@ -62,11 +23,8 @@ var quickDrain = DrainOptions{Wait: 50 * time.Millisecond, Timeout: 20 * time.Se
 func startDrainer(t *testing.T, nodes ...*testNode) (*Drainer, *testStreams) {
 	t.Helper()
 	syncRegistries(t, nodes...)
-	r := &testStreams{to: map[string]*testNode{}}
-	for _, n := range nodes[1:] {
-		r.to[n.registry.ID()] = n
-	}
-	d := NewDrainer(nodes[0].Node, r, quickDrain)
+	r := nodes[0].reach(nodes[1:]...)
+	d := nodes[0].NewDrainer(quickDrain)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -366,8 +324,8 @@ func TestDrainWithoutOtherNodesKeepsMessages(t *testing.T) {
 	a.put(t, "t", "1", "2")
 	must(t, d.Drain(DrainOptions{Wait: time.Millisecond, Timeout: 300 * time.Millisecond}))
 	st := waitForState(t, d, Failed)
-	if !errors.Is(st.Err, errNoTarget) || !errors.Is(st.Err, ErrDrainTimeout) || st.Waiting != 2 {
-		t.Errorf("got %+v, want errNoTarget, ErrDrainTimeout and 2 waiting", st)
+	if !errors.Is(st.Err, transfer.ErrNoTarget) || !errors.Is(st.Err, ErrDrainTimeout) || st.Waiting != 2 {
+		t.Errorf("got %+v, want transfer.ErrNoTarget, ErrDrainTimeout and 2 waiting", st)
 	}
 	if got := s.Take(make([]message.Message, 0, 10)); len(got) != 2 {
 		t.Errorf("the consumer got %d messages, want 2", len(got))
@@ -379,11 +337,11 @@ func TestDrainWithoutOtherNodesKeepsMessages(t *testing.T) {
 func TestDrainingNodeRejectsTransfers(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	b.refuse(queue.ErrDraining)
-	p := transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Body: "x"}}}.encode()
-	if err := b.receiveDrained(p); !errors.Is(err, queue.ErrDraining) {
+	p := transfer.Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "x"}}}
+	if err := b.receiveMoved(p).Err; !errors.Is(err, queue.ErrDraining) {
 		t.Error(err)
 	}
-	must(t, a.receiveDrained(p))
+	must(t, a.receiveMoved(p).Err)
 	if got := a.contents(); !slices.Equal(got, []string{"t:c 1+0"}) {
 		t.Errorf("got %q, want one message", got)
 	}
@@ -391,82 +349,28 @@ func TestDrainingNodeRejectsTransfers(t *testing.T) {
 
 func draining(n registry.NodeTopics) bool { return n.Draining }
 
-func TestTransferBatch(t *testing.T) {
-	due := time.Now().Add(time.Hour).UnixNano()
-	sent := transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "a"}, {ID: 4, Due: due, Body: ""}, {ID: 5, Due: 1, Body: "é"}}}
-	b := sent.encode()
-	got, err := decodeBatch(b)
-	must(t, err)
-	if late := got.messages[1].Due - due; late < 0 || late > int64(time.Minute) {
-		t.Errorf("due %d ns late", late)
-	}
-	got.messages[1].Due, sent.messages[2].Due = due, 0
-	if fmt.Sprint(got) != fmt.Sprint(sent) {
-		t.Errorf("got %v, want %v", got, sent)
-	}
-	for n := range b {
-		if _, err := decodeBatch(b[:n]); err == nil {
-			t.Errorf("the first %d of %d bytes decode without an error", n, len(b))
-		}
-	}
-}
-
-func FuzzTransferBatch(f *testing.F) {
-	f.Add(transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.encode())
-	f.Add([]byte{batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		p, err := decodeBatch(b)
-		if err == nil && len(p.messages)*20 > len(b) {
-			t.Errorf("%d messages in %d bytes", len(p.messages), len(b))
-		}
-	})
-}
-
-// TestStreamsBetweenNodes runs both ends over real connections.
-func TestStreamsBetweenNodes(t *testing.T) {
+func TestBareBatchesAreAnsweredWithTexts(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	a.reach(b)
+	conn, err := a.mesh.DialStream(t.Context(), b.registry.ID(), "hand-over")
 	must(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		b.receiveBatches(ctx, l, b.receiveDrained)
-	}()
-	c := newSender(dialer(l.Addr().String()), transferPurpose)
-	defer c.close()
-	batch := transferBatch{topic: "t", channel: "c", messages: []message.Message{{ID: 1, Body: "x"}}}.encode()
-	must(t, c.send(ctx, "b", batch))
-	if err := c.send(ctx, "b", []byte("?")); err == nil || err.Error() != errMalformedBatch.Error() {
-		t.Errorf("a malformed batch: %v", err)
+	exchange := func(frame, want string) {
+		t.Helper()
+		_, err := conn.Write(wiretest.Parse(t, frame))
+		must(t, err)
+		answer := make([]byte, 100)
+		size, _ := conn.Read(answer)
+		wiretest.Bytes(t, answer[:size], want)
 	}
+	const batch = "0000001b 01 01't' 01'c' 01 0000000000000001 0000000000000002 0003 00 01'x'"
+	exchange(batch, "00000000")
+	exchange("00000001 '?'", "0000001b 'malformed batch of messages'")
 	b.refuse(queue.ErrDraining)
-	if err := c.send(ctx, "b", batch); err == nil || err.Error() != queue.ErrDraining.Error() {
-		t.Errorf("a node that drains itself: %v", err)
-	}
+	exchange(batch, "00000008 'draining'")
 	b.refuse(nil)
-	must(t, c.send(ctx, "b", batch))
-	huge, err := net.Dial("tcp", l.Addr().String())
-	must(t, err)
-	_, err = huge.Write([]byte{0xff, 0xff, 0xff, 0xff})
-	must(t, err)
-	if _, err := huge.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("a batch that is too large: %v", err)
+	exchange(batch, "00000000")
+	exchange("ffffffff", "") // too large, so the stream ends
+	if got := b.contents(); !slices.Equal(got, []string{"t:c 2+0"}) {
+		t.Errorf("got %q, want two messages", got)
 	}
-	if got := b.contents(); !slices.Equal(got, []string{"t:c 2+0"}) || len(a.contents()) != 0 {
-		t.Errorf("got %q, want two messages, on b only", got)
-	}
-	stop()
-	<-done
-	if err := c.send(t.Context(), "b", batch); err == nil {
-		t.Error("a node that stopped took a batch")
-	}
-}
-
-type dialer string
-
-func (dialer) StreamListener(string) net.Listener { return closedListener{} }
-
-func (d dialer) DialStream(ctx context.Context, _, _ string) (net.Conn, error) {
-	return (&net.Dialer{}).DialContext(ctx, "tcp", string(d))
 }

@@ -1,21 +1,27 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
+const (
+	emptyTimeout = 5 * time.Second        // for a home to answer, or to be taken over
+	emptyPause   = 200 * time.Millisecond // between two tries
+)
+
 // emptyCall is answered with the text of an error, or nothing.
 var emptyCall = peers.Call[emptying, string]{
 	Name: "empty", OnStream: true, Question: peers.JSON[emptying](4 << 10), Answer: peers.JSON[string](4 << 10),
-	Terms: peers.Terms{Timeout: publishTimeout},
+	Terms: peers.Terms{Timeout: emptyTimeout},
 }
 
 // emptying names the channel to empty at a topic's home, or the topic queue if Channel is empty.
@@ -41,11 +47,11 @@ func (n *Node) Empty(ctx context.Context, topic, channel string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+	ctx, cancel := context.WithTimeout(ctx, emptyTimeout)
 	defer cancel()
 	for e := (emptying{topic, channel}); ; {
 		err := n.emptyAtHome(ctx, home, e)
-		if err == nil || home.Replicas == 1 || !sleep.For(ctx, maxQuorumPause) { // as a publish does, it waits for a takeover
+		if err == nil || home.Replicas == 1 || !sleep.For(ctx, emptyPause) { // as a publish does, it waits for a takeover
 			return err
 		}
 		if err := n.emptyAsHome(e); !errors.Is(err, queue.ErrAway) { // this node has taken over
@@ -58,7 +64,7 @@ func (n *Node) Empty(ctx context.Context, topic, channel string) error {
 func (n *Node) emptyAtHome(ctx context.Context, home policy.Home, e emptying) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	nodes := n.peers.Others().Where(func(m peers.Member) bool { return !m.Draining && mayLead(m, home) })
+	nodes := n.sender.MayLead(home, e.Topic)
 	answers, missing := peers.Gather(ctx, n.peers, nodes, emptyCall.Terms, func(ctx context.Context, m peers.Member) (string, error) {
 		refusal, err := emptyCall.Ask(ctx, n.peers, m.ID, e)
 		if err == nil && refusal == "" {
@@ -66,27 +72,20 @@ func (n *Node) emptyAtHome(ctx context.Context, home policy.Home, e emptying) er
 		}
 		return refusal, err
 	})
-	failed := cmp.Or(missing.Err(), errNoOtherNode)
+	failed := missing.Err()
 	for _, a := range answers {
 		if a.Value == "" {
 			return nil
 		}
-		if err := recognize(errors.New(a.Value)); !errors.Is(err, queue.ErrAway) {
+		if err := transfer.ParseText(a.Value).Err; !errors.Is(err, queue.ErrAway) {
 			failed = err
 		}
 	}
-	return n.homeError(home, failed)
-}
-
-func mayLead(m peers.Member, home policy.Home) bool {
-	return m.Can(policy.HomeSetting) && (home.Replicas > 1 || m.ID == home.ID)
+	return n.sender.HomeError(home, failed)
 }
 
 func (n *Node) answerEmptying(_ context.Context, e emptying) (refusal string, _ error) {
-	if err := n.emptyAsHome(e); err != nil {
-		refusal = err.Error()
-	}
-	return refusal, nil
+	return transfer.ResultOf(n.emptyAsHome(e)).Text(), nil
 }
 
 func (n *Node) emptyAsHome(e emptying) error {

@@ -1,15 +1,16 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -17,7 +18,7 @@ import (
 func TestPublishGoesToANodeThatCanTakeIt(t *testing.T) {
 	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
 	syncRegistries(t, a, b, c)
-	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b, c.registry.ID(): c}}
+	a.reach(b, c)
 	a.put(t, "t", "here")
 	a.broker.Refuse(queue.ErrDraining)
 	b.broker.Refuse(queue.ErrDraining)
@@ -45,7 +46,7 @@ func TestForwardedMessageHasTimestampAndDueTimeOfOneClock(t *testing.T) {
 	c := n.channel(t, "t", "c")
 	before := time.Now()
 	batch := []message.Message{{Body: "x", Timestamp: before.Add(-time.Hour).UnixNano()}} // by the clock of the other node
-	if err := n.receiveForwarded(transferBatch{topic: "t", channel: "", messages: batch}.encode()); err != nil {
+	if err := n.receiveForwarded(transfer.Batch{Topic: "t", Channel: "", Messages: batch}).Err; err != nil {
 		t.Fatal(err)
 	}
 	if got, _, _ := c.Peek(queue.Waiting, 1); len(got) != 1 || got[0].Timestamp < before.UnixNano() {
@@ -53,42 +54,17 @@ func TestForwardedMessageHasTimestampAndDueTimeOfOneClock(t *testing.T) {
 	}
 }
 
-func TestPublishWaitsForAQuorumOnlyAtFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var o outage
-		begin := time.Now()
-		for !o.tooLate() {
-			time.Sleep(quorumPause)
-		}
-		if waited := time.Since(begin); waited < publishTimeout || waited > publishTimeout+time.Second {
-			t.Errorf("waited for %v, want about %v", waited, publishTimeout)
-		}
-		time.Sleep(time.Second)
-		if !o.tooLate() {
-			t.Error("waits again in the same outage")
-		}
-		o.end()
-		if o.tooLate() {
-			t.Error("does not wait in the next outage")
-		}
-		time.Sleep(time.Minute)
-		if o.tooLate() {
-			t.Error("does not wait in the outage after that")
-		}
-	})
-}
-
 func TestPublishGoesToANodeThatHasRestarted(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	syncRegistries(t, a, b)
 	broken := false
-	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b}, before: func(string) error {
+	a.reach(b).before = func(string) error {
 		if broken {
 			broken = false
 			return errors.New("the stream was made before the restart")
 		}
 		return nil
-	}}
+	}
 	a.broker.Refuse(queue.ErrDraining)
 	a.put(t, "t", "before")
 	broken = true
@@ -102,7 +78,7 @@ func TestLargeBatchIsForwarded(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	b.o.MaxMsgSize = 1 << 10
 	syncRegistries(t, a, b)
-	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b}}
+	a.reach(b)
 	a.broker.Refuse(queue.ErrDraining)
 	a.put(t, "t", slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 5<<10)...) // the default of --max-body-size
 	if got := b.contents(); !slices.Equal(got, []string{"t 5120"}) {
@@ -113,15 +89,16 @@ func TestLargeBatchIsForwarded(t *testing.T) {
 func TestNodeThatGaveNoAnswerIsAskedLast(t *testing.T) {
 	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
 	syncRegistries(t, a, b, c)
-	unreachable := a.targets(transferBatch{topic: "t"})[0].owner
+	unreachable := "" // the first choice
 	var asked atomic.Int32
-	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b, c.registry.ID(): c}, before: func(owner string) error {
+	a.reach(b, c).before = func(owner string) error {
+		unreachable = cmp.Or(unreachable, owner)
 		if owner != unreachable {
 			return nil
 		}
 		asked.Add(1)
 		return errors.New("no way there")
-	}}
+	}
 	a.broker.Refuse(queue.ErrDraining)
 	for range 5 {
 		a.put(t, "t", "x")
@@ -134,7 +111,7 @@ func TestNodeThatGaveNoAnswerIsAskedLast(t *testing.T) {
 func TestLeadersRefusalReachesThePublisher(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	syncRegistries(t, a, b)
-	a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b}}
+	a.reach(b)
 	b.broker.Refuse(fmt.Errorf("%w: topic t may hold 1 message", queue.ErrFull))
 	if err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrNoQuorum); !errors.Is(err, queue.ErrFull) || errors.Is(err, queue.ErrNoQuorum) {
 		t.Errorf("got %v, want that the topic is full", err)

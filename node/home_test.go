@@ -28,9 +28,7 @@ func awayAndHome(t *testing.T, p policy.Policy) (away, home *testNode, streams *
 	}
 	syncRegistries(t, away, home)
 	away.applyPolicies()
-	streams = &testStreams{to: map[string]*testNode{home.registry.ID(): home}}
-	away.o.Streams, away.publisher.streams = streams, streams
-	t.Cleanup(away.publisher.close)
+	streams = away.reach(home)
 	return away, home, streams
 }
 
@@ -65,7 +63,7 @@ func TestStreamToAnEarlierRunOfTheHomeCostsNoPublish(t *testing.T) {
 		away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
 		away.put(t, "t", "1")
 		time.Sleep(time.Second)
-		_ = away.publisher.idle[home.registry.ID()][0].Close()
+		_ = away.mesh.streams.latest.Load().Close()
 		if err := away.publish("2"); err != nil || !slices.Equal(home.contents(), []string{"t 2"}) {
 			t.Errorf("got %v, and the home has %q; want both messages", err, home.contents())
 		}

@@ -14,9 +14,11 @@ import (
 
 // testMesh is the mesh of a testNode. Its calls reach only the neighbour; other nodes acknowledge them and do nothing.
 type testMesh struct {
-	t        *testing.T
-	of       *testNode
-	handlers map[string]gossip.Handler
+	t         *testing.T
+	of        *testNode
+	handlers  map[string]gossip.Handler
+	streams   testStreams
+	listeners sync.Map // by purpose
 
 	crowd  []gossip.Member // further members, without documents
 	called sync.Map        // ids
@@ -74,8 +76,77 @@ func (m *testMesh) CatchUp(ctx context.Context, id string) error {
 	return nil
 }
 
-func (m *testMesh) DialStream(context.Context, string, string) (net.Conn, error) {
-	return nil, gossip.ErrUnreachable
+// testStreams says which nodes the streams of a test node reach, and lets a test break them.
+type testStreams struct {
+	to     map[string]*testNode
+	before func(owner string) error // a batch arrives
+	after  func(owner string) error // it was stored
+	latest atomic.Pointer[fragileConn]
 }
 
-func (m *testMesh) StreamListener(string) net.Listener { return closedListener{} }
+// reach lets the streams of a node reach some others.
+func (n *testNode) reach(others ...*testNode) *testStreams {
+	s := &n.mesh.streams
+	s.to = map[string]*testNode{}
+	for _, other := range others {
+		s.to[other.registry.ID()] = other
+	}
+	return s
+}
+
+func (m *testMesh) DialStream(ctx context.Context, id, purpose string) (net.Conn, error) {
+	s := &m.streams
+	if s.to[id] == nil {
+		return nil, gossip.ErrUnreachable
+	}
+	near, far := net.Pipe()
+	select {
+	case s.to[id].mesh.listener(purpose).conns <- &fragileConn{far, id, &s.after}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	conn := &fragileConn{near, id, &s.before}
+	s.latest.Store(conn)
+	return conn, nil
+}
+
+// fragileConn breaks at a write for which its hook returns an error.
+type fragileConn struct {
+	net.Conn
+	owner string
+	hook  *func(owner string) error
+}
+
+func (c *fragileConn) Write(b []byte) (int, error) {
+	if hook := *c.hook; hook != nil && hook(c.owner) != nil {
+		c.Close()
+	}
+	return c.Conn.Write(b)
+}
+
+func (m *testMesh) StreamListener(purpose string) net.Listener { return m.listener(purpose) }
+
+func (m *testMesh) listener(purpose string) pipeListener {
+	l, _ := m.listeners.LoadOrStore(purpose, pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})})
+	return l.(pipeListener)
+}
+
+type pipeListener struct {
+	net.Listener
+	conns  chan net.Conn
+	closed chan struct{}
+}
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l pipeListener) Close() error {
+	close(l.closed)
+	return nil
+}

@@ -12,9 +12,10 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -76,14 +77,11 @@ type Node struct {
 	neighbours neighbours
 	changes    *queue.Watch
 	policies   policies
-	publisher  *sender       // of publishes that this node cannot take
-	origins    *sender       // of the origins of dead letters
-	searching  chan struct{} // is full while a round of a search reads
-	outage     outage
-	announced  string   // the last note of announce
-	leaders    sync.Map // maps each policy.Home to the node that has last taken its publishes
+	sender     *transfer.Sender
+	inspector  *inspect.Inspector
+	announced  string // the last note of announce
 	missing    missingQueues
-	logLimit   loglimit.Limiter // publishers may retry thousands of times a second
+	logLimit   loglimit.Limiter
 
 	applyingAll sleep.Mutex // held by ApplyIntents; above applying
 	applying    sleep.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
@@ -92,7 +90,7 @@ type Node struct {
 // New returns a node whose queues are loaded and whose registry has its identity.
 func New(o Options) *Node {
 	o = o.upToDate()
-	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch(), publisher: newSender(o.Streams, publishPurpose)}
+	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
 	n.neighbours.answerWith(n)
@@ -103,7 +101,15 @@ func New(o Options) *Node {
 	n.policies.file = o.Policies
 	n.policies.all.Store(&policy.Rules{})
 	n.policies.counters.Store(&map[string]uint64{})
-	n.origins, n.searching = newSender(o.Streams, tellOriginsPurpose), make(chan struct{}, 1)
+	n.sender = transfer.New(transfer.Options{
+		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+	})
+	n.sender.Receive(transfer.Forwarded, n.receiveForwarded)
+	n.sender.Receive(transfer.Moved, n.receiveMoved)
+	n.inspector = inspect.New(inspect.Options{
+		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins,
+		Policies: n.Policies, Copies: n.copiesOf, Created: n.register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+	})
 	n.missing.added = make(chan struct{}, 1)
 	o.Queues.mesh.node.Store(n)
 	return n
@@ -145,7 +151,10 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 // Serve answers the streams of other nodes until ctx is done.
-func (n *Node) Serve(ctx context.Context) error { return n.peers.Serve(ctx) }
+func (n *Node) Serve(ctx context.Context) error {
+	defer n.sender.Close()
+	return n.peers.Serve(ctx)
+}
 
 // ApplyRegistry applies the node id, the policies and the intents that the registry has now.
 func (n *Node) ApplyRegistry() {

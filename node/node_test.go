@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,14 +55,12 @@ func newJoiningNode(t *testing.T, number int, dir string, synced <-chan struct{}
 		Mesh:  n.mesh,
 	})
 	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		n.Run(ctx)
-	}()
+	var running sync.WaitGroup
+	running.Go(func() { n.Run(ctx) })
+	running.Go(func() { n.Serve(ctx) })
 	t.Cleanup(func() {
 		stop()
-		<-done
+		running.Wait()
 	})
 	return n
 }

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -17,10 +19,10 @@ import (
 //	a client, by TCP or HTTP  Publish           unless auto-create is false      it is forwarded
 //	a queue of this node      republish         always                           it is forwarded, or stays in its queue
 //	a node that forwards      receiveForwarded  as a client, unless just deleted that node tries the next one
-//	a node that drains        receiveDrained    unless it was just deleted       that node tries the next one
+//	a node that drains        receiveMoved      unless it was just deleted       that node tries the next one
 //	a backup                  Restore           never                            the command tries the next one
 //
-// "Forwarded" means to any node that can take it (forward.go), or to the topic's home if it has one (home.go).
+// "Forwarded" means to any node that can take it, or to the topic's home if it has one; package transfer finds them.
 
 // ErrDeleted refuses to create a topic again that was just deleted, for somebody who may not have learnt of that yet.
 var ErrDeleted = errors.New("topic was deleted a moment ago")
@@ -71,9 +73,9 @@ func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
 		case homeOf(p) != homeOf(t.Policy()):
 			continue
 		case homeOf(p).IsZero():
-			return n.Forward(t.Name(), batch, err)
+			return n.sender.Forward(t.Name(), batch, err)
 		}
-		if err = n.publishAtHome(t, p, batch, err); !errors.Is(err, errNewHome) {
+		if err = n.sender.PublishAtHome(t, p, batch, err); !errors.Is(err, transfer.ErrNewHome) {
 			return err
 		}
 	}
@@ -88,112 +90,116 @@ func othersMayTake(err error) bool {
 // republish publishes dead letters and moved messages. Dead letters wait for this node, which records their origins.
 func (n *Node) republish(a queue.Again) error {
 	n.broker.RecordLetters(a)
-	n.shareOrigins(a.Topic, a.Letters)
+	n.sender.Origins.Share(a.Topic, a.Letters)
 	if a.Letters == nil {
 		t, err := n.broker.Topic(a.Topic)
 		if err != nil {
 			return err
 		}
 		for p := t.Policy(); !homeOf(p).IsZero(); p = t.Policy() {
-			if err := n.republishAtHome(t, p, a); !errors.Is(err, errNewHome) {
+			if err := n.sender.RepublishAtHome(t, p, a); !errors.Is(err, transfer.ErrNewHome) {
 				return err
 			}
 		}
 	}
 	err := n.broker.Republish(a)
 	if a.Letters == nil && a.Channel == "" && errors.Is(err, queue.ErrNoQuorum) { // a forwarded publish goes to all channels
-		return n.Forward(a.Topic, a.Messages, err)
+		return n.sender.Forward(a.Topic, a.Messages, err)
 	}
 	return err
+}
+
+// Withdraw is like queue.Broker.Withdraw. Before it sends dead letters back, it asks for the origins that this node does not know.
+func (n *Node) Withdraw(ctx context.Context, t *queue.Topic, c *queue.Channel, w queue.Withdrawal) (int, error) {
+	if w.Back && len(w.IDs) > 0 {
+		n.sender.Origins.Learn(ctx, w.IDs)
+	} else if w.Back && n.o.LiveNodes() > 0 {
+		n.sender.Origins.Learn(ctx, n.broker.WithoutOrigin(t, c, transfer.MaxLearntOrigins))
+	}
+	return n.broker.Withdraw(t, c, w)
 }
 
 // receiveForwarded publishes a batch that another node could not take. It never forwards it again. A batch that needs replicas goes to such a
 // journal whatever this node's policy says: that may be the sender's own, which the sender cannot publish to while this node leads it.
-func (n *Node) receiveForwarded(encoded []byte) error {
-	b, refusal := n.decodeAndCheck(encoded)
-	if _, is := errors.AsType[lessSafe](refusal); refusal != nil && (!is || b.safety <= policy.Safety(policy.Synced)) {
-		return refusal
+func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
+	if err := n.checkBatch(b); err != nil {
+		return transfer.Decline(err)
+	}
+	unsafe := n.checkSafety(b)
+	if unsafe != nil && b.Safety <= policy.Safety(policy.Synced) {
+		return transfer.Decline(unsafe)
+	}
+	t, err := n.Topic(b.Topic)
+	if err != nil {
+		return transfer.Decline(err)
 	}
 	now := time.Now().UnixNano()
-	for i := range b.messages {
-		b.messages[i].Timestamp = now // by the clock of its due time, so that a channel notices if that clock is set back
+	for i := range b.Messages {
+		b.Messages[i].Timestamp = now // by the clock of its due time, so that a channel notices if that clock is set back
 	}
-	t, err := n.Topic(b.topic)
-	if err != nil {
-		return err
-	}
-	if refusal == nil {
-		if b.channel != "" { // see sendChannels
-			return n.copyChannel(t, b.channel)
+	switch {
+	case unsafe != nil:
+		err = t.PutReplicated(b.Messages, int(b.Safety))
+		if errors.Is(err, queue.ErrNotLeader) {
+			return transfer.Decline(unsafe)
 		}
-		return t.Put(b.messages)
+	case b.Channel != "": // a batch without messages, which goes ahead of those for a home
+		err = n.copyChannel(t, b.Channel)
+	default:
+		err = t.Put(b.Messages)
 	}
-	if err = t.PutReplicated(b.messages, int(b.safety)); errors.Is(err, queue.ErrNoQuorum) {
-		return refusal
-	}
-	return err
+	return transfer.ResultOf(err)
 }
 
-// receiveDrained stores a batch of a node that drains: messages of a channel in that channel alone, those of a topic in all of its
-// channels, as if they were published.
-func (n *Node) receiveDrained(encoded []byte) error {
-	b, err := n.decodeAndCheck(encoded)
-	if err != nil {
-		return err
+// receiveMoved stores messages that keep their ids, and creates their queue if it is missing: those of a channel in that channel alone,
+// those of a topic in all of its channels, as if they were published.
+func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
+	if err := n.checkBatch(b); err != nil {
+		return transfer.Decline(err)
 	}
-	return n.acceptBatch(b)
-}
-
-// acceptBatch stores messages that keep their ids, and creates their queue if it is missing.
-func (n *Node) acceptBatch(b transferBatch) error {
+	if err := n.checkSafety(b); err != nil {
+		return transfer.Decline(err)
+	}
 	defer n.broker.KeepIdle()()
-	t, err := n.broker.Topic(b.topic)
+	t, err := n.broker.Topic(b.Topic)
+	switch {
+	case err != nil:
+		return transfer.Decline(err)
+	case b.History:
+		return transfer.ResultOf(durable.Of(t).AcceptHistory(b.Messages))
+	case t.Away():
+		return transfer.Decline(queue.ErrAway)
+	case b.Channel == "":
+		return transfer.ResultOf(t.Accept(b.Messages))
+	}
+	c, err := t.Channel(b.Channel)
 	if err != nil {
-		return err
+		return transfer.Decline(err)
 	}
-	if t.Away() && !b.history {
-		return queue.ErrAway
-	}
-	accept := t.Accept
-	if b.history {
-		accept = durable.Of(t).AcceptHistory
-	} else if b.channel != "" {
-		c, err := t.Channel(b.channel)
-		if err != nil {
-			return err
-		}
-		accept = c.Accept
-	}
-	return accept(b.messages)
+	return transfer.ResultOf(c.Accept(b.Messages))
 }
-
-// decodeAndCheck reads a batch of another node, unless this node must not store it.
-func (n *Node) decodeAndCheck(encoded []byte) (b transferBatch, err error) {
-	if b, err = decodeBatch(encoded); err != nil {
-		return b, err
-	}
-	return b, n.checkBatch(b)
-}
-
-// lessSafe refuses a batch that this node's policy would store less safely than its sender has promised. It is the last check.
-type lessSafe struct{ error }
 
 // checkBatch returns an error if this node must not store a batch.
-func (n *Node) checkBatch(b transferBatch) error {
+func (n *Node) checkBatch(b transfer.Batch) error {
 	if err := n.broker.Refusal(); err != nil {
 		return err
 	}
-	for i := range b.messages {
-		if limit := n.o.MaxMsgSize; limit > 0 && int64(len(b.messages[i].Body)) > limit {
-			return fmt.Errorf("message too big %d > %d", len(b.messages[i].Body), limit)
+	for i := range b.Messages {
+		if limit := n.o.MaxMsgSize; limit > 0 && int64(len(b.Messages[i].Body)) > limit {
+			return fmt.Errorf("message too big %d > %d", len(b.Messages[i].Body), limit)
 		}
 	}
-	if n.wasJustDeleted(b.topic) {
+	if n.wasJustDeleted(b.Topic) {
 		return ErrDeleted
 	}
+	return nil
+}
+
+// checkSafety returns an error if this node's policy would store a batch less safely than its sender has promised.
+func (n *Node) checkSafety(b transfer.Batch) error {
 	n.broker.AwaitSync()
-	if here := n.safetyOf(b.topic); here < b.safety {
-		return lessSafe{fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.safety, b.topic, here)}
+	if here := n.safetyOf(b.Topic); here < b.Safety {
+		return fmt.Errorf("the messages need %v, and this node's policy for topic %s gives them %v", b.Safety, b.Topic, here)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func TestPublishIsForwardedOnlyToANodeThatKeepsItAsSafe(t *testing.T) {
 				b.registry.SetNote(registry.AbilityNote, nil)
 			}
 			syncRegistries(t, a, b)
-			a.publisher.streams = &testStreams{to: map[string]*testNode{b.registry.ID(): b}}
+			a.reach(b)
 			err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrDraining)
 			if (err == nil) != tc.taken || slices.Equal(b.contents(), []string{"t 1"}) != tc.taken {
 				t.Errorf("got %v, and the other node has %q; want it taken: %v", err, b.contents(), tc.taken)

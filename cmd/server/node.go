@@ -103,7 +103,7 @@ func (s *Server) startNode() error {
 	s.node = node.New(node.Options{
 		Queues: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
 		Known: s.registrar.Channels, Tombstoned: s.registrar.Tombstoned, Mesh: s.links, Catalog: s.catalog,
-		Streams: s.links, Copies: s.copiesOf, Replicated: s.neededJournals, OwnJournal: s.ownJournal,
+		Copies: s.copiesOf, Replicated: s.neededJournals, OwnJournal: s.ownJournal,
 		Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})
@@ -114,10 +114,6 @@ func (s *Server) startNode() error {
 		return s.registrar.Run(ctx, s.broker.Watch())
 	})
 	s.life.run("node", s.node.Run)
-	s.life.run("forwarding", s.node.RunForwarding)
-	s.life.run("history of topics", s.node.RunHistory)
-	s.life.run("searches", s.node.RunSearches)
-	s.life.run("origins of dead letters", s.node.RunOrigins)
 	s.life.run("streams of other nodes", s.node.Serve)
 	s.life.run("idle topics", s.node.RunIdle)
 	return nil
@@ -177,9 +173,9 @@ func (s *Server) space() (free, reserve int64) {
 	return free, max(min(1<<30, total/20), min(192<<20, total/2))
 }
 
-// startDrainer starts the drainer, which drains this node on request and stores the messages of other draining nodes.
+// startDrainer starts the drainer, which drains this node on request.
 func (s *Server) startDrainer() error {
-	s.drainer = node.NewDrainer(s.node, s.links, node.DrainOptions{Wait: s.opts.DrainWait, Timeout: s.opts.DrainTimeout})
+	s.drainer = s.node.NewDrainer(node.DrainOptions{Wait: s.opts.DrainWait, Timeout: s.opts.DrainTimeout})
 	s.life.run("drainer", s.drainer.Run)
 	return nil
 }

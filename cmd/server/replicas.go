@@ -142,11 +142,15 @@ func (s *Server) copies() []replicas.Journal {
 	return s.replicas.Status()
 }
 
-// copiesOf returns this node's journal replicas that hold messages of a topic.
+// copiesOf returns this node's journal replicas that may hold messages of a topic.
 func (s *Server) copiesOf(topic string) (all []node.Copy) {
+	replicated := s.node.Policies().For(topic).Replicas > 1
 	for _, j := range s.copies() {
-		if !s.replicas.Holds(j.ID, topic) {
+		if !(j.Unread && replicated) && !s.replicas.Holds(j.ID, topic) {
 			continue
+		}
+		if j.Owner == "" { // it may have been down since this node has started
+			j.Owner = s.mesh.Names()[j.OwnerID]
 		}
 		voters, alive := 0, 0
 		for _, c := range j.Members {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -96,6 +97,9 @@ type Replaced struct {
 
 // ErrNoJournal means that a durable topic has no stream for new messages, although it needs no other node for that.
 var ErrNoJournal = errors.New("the journal of this durable topic is not available")
+
+// ErrNotLeader is the ErrNoQuorum of a node that leads no journal for a batch. Unlike any other, it means that nothing was stored.
+var ErrNotLeader = fmt.Errorf("%w", ErrNoQuorum)
 
 // ErrAway means that a topic has a home, and this node does not lead it now. Nothing was stored.
 var ErrAway = errors.New("the topic's home is not here")

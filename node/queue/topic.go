@@ -109,10 +109,13 @@ func (t *Topic) Put(batch []message.Message) error {
 	return t.publish(batch, client, Replaced{})
 }
 
-// PutReplicated is like Put for a batch that needs more replicas than this node's policy gives the topic. It returns ErrNoQuorum unless the
+// PutReplicated is like Put for a batch that needs more replicas than this node's policy gives the topic. It returns ErrNotLeader unless the
 // node leads such a journal.
 func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
 	sink, err := t.durable.OpenReplicated(replicas)
+	if errors.Is(err, ErrNoQuorum) {
+		return ErrNotLeader
+	}
 	if err != nil {
 		return err
 	}
@@ -120,7 +123,7 @@ func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
 	defer t.publishing.RUnlock()
 	r := *t.route.Load()
 	if !slices.Contains(r.streams, sink) || r.policy != nil && !r.policy.Dedupe.IsZero() { // another node leads it by now; only the sink knows duplicates
-		return ErrNoQuorum
+		return ErrNotLeader
 	}
 	r.sink, r.unavailable = sink, false
 	return t.publishBy(&r, batch, client, Replaced{})
@@ -166,7 +169,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
 		return ErrAway
 	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
-		return ErrNoQuorum
+		return ErrNotLeader
 	case r.unavailable:
 		return ErrNoJournal
 	case r.policy != nil && from != otherNode:

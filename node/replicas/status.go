@@ -15,12 +15,14 @@ import (
 type Journal struct {
 	ID       string
 	Owner    string // node; empty if it is gone for good
+	OwnerID  string // of that node
 	Replicas int    // wanted
 	Role     string
 	Leader   string // node; empty if none is known
 	Members  []Copy
 	Majority bool             // it can be published to and delivered
 	Waiting  map[string]int64 // without a majority: the messages that this copy knows of, by topic
+	Unread   bool             // the copy waits for a leader to apply its log, so Holds may not know all topics
 	Warnings []string
 
 	// Only the leader knows the rest.
@@ -73,6 +75,7 @@ func (j *Journal) warn(format string, args ...any) {
 func (g *group) status(nodes map[string]Node) Journal {
 	s := g.currentState()
 	j := Journal{ID: s.ID, Owner: nodes[NodeOf(s.Owner)].Name, Replicas: s.Replicas, Role: RoleClosed, Members: []Copy{}, Warnings: []string{}}
+	j.OwnerID = NodeOf(s.Owner)
 	switch {
 	case s.SetBack:
 		j.warn("the copy on %s was set back in time and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
@@ -91,6 +94,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 	if leads && s.delivering { // only then are its messages counted and delivered
 		j.Role = RoleLeader
 	}
+	j.Unread = st.Leader == "" && st.Unapplied && !st.CaughtUp || leads && !s.delivering
 	alive := j.describeCopies(st, nodes, leads)
 	reachable := j.Leader != "" && 2*alive > voters(st)
 	j.Majority = reachable && g.isEstablished(st)

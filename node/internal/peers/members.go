@@ -19,6 +19,7 @@ const (
 	Searches        = "search"        // search.Question
 	KeepsOrigins    = "origins"       // of dead letters, in the lines of queue.FormatLetters
 	TakesNews       = "tell"          // a create, delete or pause comes with the call that announces it
+	TellsFates      = "fates"         // it reads a batch together with its origins, and answers with a transfer.Fate
 
 	// HasLocalJournal is announced with them while it holds, so that others know what they lack while the node is down.
 	HasLocalJournal = "local-journal"

@@ -3,6 +3,7 @@
 //	members.go  the list of members, and what each is able to do
 //	call.go     a Call declares a question once: its name, transport, format and time
 //	gather.go   asks many members at the same time
+//	cover.go    says whether the answers cover every journal of a topic
 //	silence.go  remembers who gave no answer, so that the next question need not wait for it
 //
 // A node without gossip is a mesh of one, so callers need no case for it. The package knows nothing about messages.

@@ -1,4 +1,4 @@
-package node
+package inspect
 
 import (
 	"encoding/gob"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -128,7 +129,7 @@ func readAnswer(from io.Reader, limit int64) (answer, error) {
 		Created: w.Created, Unknown: w.Unknown, NotRetained: w.NotRetained, Error: w.Error,
 	}
 	for _, c := range w.Copies {
-		a.Copies = append(a.Copies, Copy(c))
+		a.Copies = append(a.Copies, peers.Copy(c))
 	}
 	for _, p := range w.Pages {
 		if len(p.Numbers) != len(p.Messages) {

@@ -1,4 +1,4 @@
-package node
+package inspect
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -23,7 +24,7 @@ func everyField() (question, answer) {
 		Reading: &Reading{From: point, Until: point, Places: map[string]uint64{"disk": 3}, Most: 4},
 	}
 	return q, answer{
-		Journals: []string{"disk"}, Copies: []Copy{{Journal: "j", Owner: "o", Led: true}}, Moved: journal.Moved{Again: 5, Skipped: 6},
+		Journals: []string{"disk"}, Copies: []peers.Copy{{Journal: "j", Owner: "o", Led: true}}, Moved: journal.Moved{Again: 5, Skipped: 6},
 		Created: true, Unknown: true, NotRetained: true, Error: "e",
 		Pages: []durable.Page{{
 			Journal: "disk", Numbers: []uint64{7}, Next: 8, More: true,

@@ -1,4 +1,4 @@
-package node
+package inspect
 
 import (
 	"context"
@@ -36,18 +36,15 @@ type Search struct {
 	Timeout time.Duration // after which the page ends with the round that is under way
 }
 
-// ErrCursor means that Search.Next is not from an earlier page.
-var ErrCursor = search.ErrCursor
-
 // ErrUnknownNode means that no node has a name.
 var ErrUnknownNode = errors.New("there is no node")
 
 // idSlack is by how much the timestamp of a message may be earlier than the time in its id, because the clock was set back.
 const idSlack = int64(time.Hour)
 
-// Find returns a page of the messages that match, from all nodes. It changes nothing.
-func (n *Node) Find(ctx context.Context, s Search) (*api.Found, error) {
-	scopes, err := n.scopesOf(&s)
+// Find returns a page of the messages that match, from all nodes or from this one alone. It changes nothing.
+func (in *Inspector) Find(ctx context.Context, s Search, alone bool) (*api.Found, error) {
+	scopes, err := in.scopesOf(&s)
 	if err != nil {
 		return nil, err
 	}
@@ -61,16 +58,16 @@ func (n *Node) Find(ctx context.Context, s Search) (*api.Found, error) {
 			return nil, err
 		}
 	}
-	asking, err := n.newAsking(ctx, s.Nodes)
+	asking, err := in.newAsking(s.Nodes, alone)
 	if err != nil {
 		return nil, err
 	}
-	page, err := search.Run(ctx, q, s.Timeout, func(q search.Question) []search.Answer { return asking.round(ctx, &q) })
+	page, err := search.Run(ctx, q, s.Timeout, func(q search.Question) []search.Answer { return asking.round(ctx, q) })
 	if err != nil {
 		return nil, err
 	}
 	if len(page.Hits) == 0 && page.Next == nil && s.Next == "" && len(asking.missing) == 0 {
-		if err := n.checkNames(&s); err != nil {
+		if err := in.checkNames(&s); err != nil {
 			return nil, err
 		}
 	}
@@ -94,8 +91,8 @@ func (n *Node) Find(ctx context.Context, s Search) (*api.Found, error) {
 var unfinished = []string{api.Waiting, api.Deferred, api.InFlight}
 
 // scopesOf returns what a search has to read: its topics, and their dead letters in other topics.
-func (n *Node) scopesOf(s *Search) (scopes []search.Scope, err error) {
-	topics, rules := n.topicsOf(s), n.Policies()
+func (in *Inspector) scopesOf(s *Search) (scopes []search.Scope, err error) {
+	topics, rules := in.topicsOf(s), in.o.Policies()
 	deadLetterTopics := rules.DeadLetterTopics()
 	wantsDead := len(s.States) == 0 || slices.Contains(s.States, api.Dead)
 	sources := map[string][]string{} // by dead-letter topic
@@ -137,14 +134,14 @@ func (n *Node) scopesOf(s *Search) (scopes []search.Scope, err error) {
 var ErrLettersHidden = errors.New("the dead letters are in another topic")
 
 // topicsOf returns the sorted names of the topics of a search.
-func (n *Node) topicsOf(s *Search) (topics []string) {
+func (in *Inspector) topicsOf(s *Search) (topics []string) {
 	for _, pattern := range s.Topics {
 		if names.ValidTopic(pattern) {
 			topics = append(topics, pattern)
 			continue
 		}
-		known := slices.Clone(n.registry.View().Topics())
-		for _, t := range n.broker.Topics() {
+		known := slices.Clone(in.o.Registry.View().Topics())
+		for _, t := range in.o.Broker.Topics() {
 			known = append(known, t.Name())
 		}
 		topics = append(topics, slices.DeleteFunc(known, func(t string) bool { return !policy.Matches(pattern, t) || s.May != nil && !s.May(t) })...)
@@ -155,12 +152,13 @@ func (n *Node) topicsOf(s *Search) (topics []string) {
 
 // checkNames returns an error for a name that the mesh does not know, so that a mistyped one does not look like an empty queue. It is asked
 // only if nothing was found, because dead letters outlive their topic and channel.
-func (n *Node) checkNames(s *Search) error {
+func (in *Inspector) checkNames(s *Search) error {
 	for _, topic := range s.Topics {
 		known := func(channel string) bool {
-			return n.findHere(topic, channel) == nil || n.registry.Known(topic, channel)
+			t := in.o.Broker.FindTopic(topic)
+			return t != nil && (channel == "" || t.FindChannel(channel) != nil) || in.o.Registry.Known(topic, channel)
 		}
-		awaitsLetters := slices.Contains(n.Policies().DeadLetterTopics(), topic)
+		awaitsLetters := slices.Contains(in.o.Policies().DeadLetterTopics(), topic)
 		switch {
 		case !names.ValidTopic(topic):
 		case !known("") && !awaitsLetters:
@@ -180,3 +178,21 @@ type missingError struct {
 
 func (e missingError) Error() string { return e.text }
 func (e missingError) Unwrap() error { return e.error }
+
+// DescribeLetter returns an origin as the API shows it, or nil if it is not known.
+func DescribeLetter(l queue.Letter, known bool) *api.Letter {
+	if !known {
+		return nil
+	}
+	shown := &api.Letter{Topic: l.Topic, Channel: l.Channel, Attempts: int(l.Attempts), Published: l.Published, Died: l.Died}
+	switch l.After {
+	case queue.Requeued:
+		shown.Reason = "requeued"
+	case queue.TimedOut:
+		shown.Reason = "timed out"
+	}
+	if l.Original != 0 {
+		shown.OriginalID = l.Original.String()
+	}
+	return shown
+}

@@ -1,25 +1,22 @@
-package node
+package inspect
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math"
-	"net"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // The history of a topic is in the journals of several nodes. To read it, or to move a channel in it, a node asks all nodes that have
@@ -40,18 +37,9 @@ type Replay struct {
 	New            bool   // only where the channel is missing
 }
 
-// Copy is a replicated journal of which a node has a copy. It travels in a roundAnswer.
-type Copy struct {
-	Journal string `json:"Journal"`
-	Owner   string `json:"Owner"` // name of a node; empty if it is gone for good
-	Led     bool   `json:"Led"`   // it has a leader, or soon will, because most of its copies are on live nodes
-}
-
 const (
-	historyPurpose   = "history"
-	historyTimeout   = 10 * time.Second // for nodes to find the place on their disks, and for takeovers
-	historyRetry     = 50 * time.Millisecond
-	livenessInterval = 100 * time.Millisecond
+	historyTimeout = 10 * time.Second // for nodes to find the place on their disks, and for takeovers
+	lastRound      = time.Second      // of that time, in which no further round begins
 )
 
 // question is a request to other nodes: to move a channel, or to read a page. replay_wire.go has its format.
@@ -64,8 +52,8 @@ type question struct {
 }
 
 type answer struct {
-	Journals []string // that this answer covers
-	Copies   []Copy   // with messages of the topic
+	Journals []string     // that this answer covers
+	Copies   []peers.Copy // with messages of the topic
 
 	Moved   journal.Moved
 	Created bool
@@ -87,70 +75,53 @@ func (a *answer) err() error {
 	return nil
 }
 
-// RunHistory answers other nodes until ctx is done.
-func (n *Node) RunHistory(ctx context.Context) error {
-	if n.o.Streams == nil {
-		return nil
+func newHistoryCall(maxMsgSize int64) peers.Call[question, answer] {
+	return peers.Call[question, answer]{
+		Name: HistoryPurpose, OnStream: true, Terms: peers.Terms{Timeout: historyTimeout},
+		Question: peers.Format[question]{Write: func(w io.Writer, q question) error { return q.write(w) }, Read: readQuestion},
+		Answer: peers.Format[answer]{
+			Write: func(w io.Writer, a answer) error { return a.write(w) },
+			Read:  func(r io.Reader) (answer, error) { return readAnswer(r, maxHistoryAnswer+maxMsgSize) },
+		},
 	}
-	serveStreams(ctx, n.o.Streams.StreamListener(historyPurpose), func(conn net.Conn) {
-		if q, err := readQuestion(conn); err == nil {
-			a := n.answerHistory(q)
-			_ = a.write(conn) // fails only if the other node is gone
-		}
-	})
-	return nil
 }
 
 // answerHistory answers for the journals that this node leads.
-func (n *Node) answerHistory(q question) (a answer) {
-	if n.o.Copies != nil {
-		a.Copies = n.o.Copies(q.Topic) // first, so that a journal whose leader changes now is asked for again
-	}
+func (in *Inspector) answerHistory(_ context.Context, q question) (a answer, _ error) {
+	a.Copies = in.o.Copies(q.Topic) // first, so that a journal whose leader changes now is asked for again
 	var without []string
 	for _, name := range q.Without {
-		without = append(without, n.localName(name))
+		without = append(without, in.LocalName(name))
 	}
 	var err error
-	switch t := n.broker.FindTopic(q.Topic); {
+	switch t := in.o.Broker.FindTopic(q.Topic); {
 	case t == nil:
 		err = queue.ErrTopicNotFound
 	case q.Replay != nil:
-		err = n.replayHere(t, q, without, &a)
+		err = in.replayHere(t, q, without, &a)
 	case q.Reading != nil:
 		r := *q.Reading
 		r.Places = map[string]uint64{}
 		for name, next := range q.Reading.Places {
-			r.Places[n.localName(name)] = next
+			r.Places[in.LocalName(name)] = next
 		}
 		a.Pages, err = durable.Of(t).History(r, without...)
 		for i := range a.Pages {
 			a.Journals = append(a.Journals, a.Pages[i].Journal)
-			a.Pages[i].Journal = n.meshName(a.Pages[i].Journal)
+			a.Pages[i].Journal = in.MeshName(a.Pages[i].Journal)
 		}
 	}
 	for i := range a.Journals {
-		a.Journals[i] = n.meshName(a.Journals[i])
+		a.Journals[i] = in.MeshName(a.Journals[i])
 	}
 	a.Unknown, a.NotRetained = errors.Is(err, queue.ErrTopicNotFound), errors.Is(err, ErrNotRetained)
 	if err != nil {
 		a.Error = err.Error()
 	}
 	if err != nil && !a.Unknown && !a.NotRetained {
-		n.o.Log.Error("failed to read or replay topic history", "topic", q.Topic, "err", err)
+		in.o.Log.Error("failed to read or replay topic history", "topic", q.Topic, "err", err)
 	}
-	return a
-}
-
-// meshName returns a name for a journal that is unique in the mesh. localName reverses it.
-func (n *Node) meshName(name string) string {
-	if durable.OnlyHere(name) {
-		return name + "@" + n.registry.ID()
-	}
-	return name
-}
-
-func (n *Node) localName(name string) string {
-	return strings.TrimSuffix(name, "@"+n.registry.ID())
+	return a, nil
 }
 
 var (
@@ -158,114 +129,68 @@ var (
 	errNoLeader = errors.New("no node has taken over its replicated messages yet: replay again")
 )
 
-// askAll sends q to all nodes that have the topic and calls take with each answer. It returns the errors, by node name, for messages that
-// no answer covered.
-func (n *Node) askAll(ctx context.Context, q question, take func(registry.DocumentStatus, answer)) (missing map[string]error) {
+// askHolders sends q to all nodes that have the topic, or to this one alone, and calls take with each answer. It returns the errors, by node
+// name, for messages that no answer covered.
+func (in *Inspector) askHolders(ctx context.Context, q question, alone bool, take func(peers.Member, answer)) map[string]error {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	began, copies := time.Now(), map[string]Copy{}
-	for {
-		q.Waited = time.Since(began)
-		holders := n.registry.Holders(q.Topic)
-		if isAlone(ctx) {
-			holders = slices.DeleteFunc(holders, func(h registry.DocumentStatus) bool { return h.Owner != n.registry.ID() })
+	began, limits := time.Now(), in.o.Policies().For(q.Topic)
+	refused, retained := false, limits.Retains()
+	covered := peers.Cover(ctx, began.Add(historyTimeout-lastRound), func(c *peers.Coverage) bool {
+		q.Waited, q.Without = time.Since(began), c.Answered // a replay must not move a journal twice
+		holders := in.o.Peers.Holders(q.Topic).Where(func(m peers.Member) bool { return m.Self || !alone })
+		answers, missing := in.historyCall.AskAll(ctx, in.o.Peers, holders, q)
+		c.Missing = missing
+		for _, a := range answers {
+			take(a.From, a.Value)
+			c.Add(a.From, a.Value.Journals, a.Value.Copies)
+			refused, retained = refused || a.Value.NotRetained, retained || a.Value.err() == nil
 		}
-		answers, errs := make([]answer, len(holders)), make([]error, len(holders))
-		var calls sync.WaitGroup
-		for i, h := range holders {
-			calls.Go(func() { answers[i], errs[i] = n.askNode(ctx, h, q) })
-		}
-		calls.Wait()
-		missing = map[string]error{}
-		refused, others := false, false
-		for i, h := range holders {
-			if errs[i] != nil {
-				missing[h.Node.Name] = errs[i]
-				continue
-			}
-			take(h, answers[i])
-			refused, others = refused || answers[i].NotRetained, others || answers[i].err() == nil
-			q.Without = append(q.Without, answers[i].Journals...)
-			for _, c := range answers[i].Copies {
-				copies[c.Journal] = c
-			}
-		}
-		if isAlone(ctx) {
-			return missing
-		}
-		if refused && !others { // no node retains the topic, so there is nothing to wait for
-			return map[string]error{}
-		}
-		answered := func(c Copy) bool { return slices.Contains(q.Without, c.Journal) }
-		for _, c := range copies {
-			if answered(c) && n.Policies().For(q.Topic).Replicas > 1 { // its owner may be away, but the answer covers all its messages
-				delete(missing, c.Owner)
-			}
-		}
-		wait := false
-		for _, c := range copies {
-			if !answered(c) {
-				wait = wait || c.Led
-				missing[cmp.Or(c.Owner, "a removed node")] = errNoLeader
-			}
-		}
-		if !wait || ctx.Err() != nil {
-			return missing
-		}
-		sleep.For(ctx, historyRetry)
+		return !alone && (retained || !refused)
+	})
+	if alone || refused && !retained { // then no other node has anything to add
+		return map[string]error{}
 	}
+	return uncovered(covered, limits.Replicas)
 }
 
-// askNode sends q to one node. It gives up when the node counts as dead, so that a hung node does not block the request.
-func (n *Node) askNode(ctx context.Context, h registry.DocumentStatus, q question) (a answer, err error) {
-	switch {
-	case h.Owner == n.registry.ID():
-		return n.answerHistory(q), nil
-	case !h.Alive || n.o.Streams == nil:
-		return a, errNodeDown
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		defer cancel()
-		for slices.ContainsFunc(n.registry.Holders(q.Topic), func(now registry.DocumentStatus) bool { return now.Owner == h.Owner && now.Alive }) {
-			if !sleep.For(ctx, livenessInterval) {
-				return
-			}
+// uncovered returns why history is missing, by the name of a node.
+func uncovered(c *peers.Coverage, replicas int) map[string]error {
+	missing := map[string]error{}
+	for _, m := range c.Missing {
+		// A node that was away when the topic became replicated still has its history in a local journal. 0.2.0 does not announce one.
+		unraised := !c.HasCopyOf(m.Member) && (m.Can(peers.HasLocalJournal) || m.Lacks(peers.BacksUp))
+		switch {
+		case c.DoesWithout(m, replicas) && !unraised:
+		case errors.Is(m.Why, peers.ErrDown):
+			missing[m.Name] = errNodeDown
+		default:
+			missing[m.Name] = fmt.Errorf("the node %w: replay again when it is back", m.Why)
 		}
-	}()
-	conn, err := n.o.Streams.DialStream(ctx, h.Owner, historyPurpose)
-	if err == nil {
-		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-		defer func() { _ = conn.Close() }()
-		err = q.write(conn)
 	}
-	if err == nil {
-		a, err = readAnswer(conn, maxHistoryAnswer+n.o.MaxMsgSize)
+	for _, name := range c.Unanswered() {
+		missing[name] = errNoLeader
 	}
-	if err != nil {
-		return a, fmt.Errorf("the node does not answer: replay again when it is back (%w)", err)
-	}
-	return a, nil
+	return missing
 }
 
 // Replay moves a channel on all nodes that have its topic, at the same time, and creates it where it is missing. Each node resolves
 // the point by its own clock. Errors of single nodes are in the result.
-func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
+func (in *Inspector) Replay(ctx context.Context, r Replay, alone bool) (*api.Replay, error) {
 	if _, err := journal.ParsePoint(r.From, time.Now()); err != nil {
 		return nil, err
 	}
 	all, err := map[string]*api.ReplayNode{}, queue.ErrTopicNotFound
-	missing := n.askAll(ctx, question{Topic: r.Topic, Replay: &r}, func(h registry.DocumentStatus, a answer) {
-		one := all[h.Node.Name]
+	missing := in.askHolders(ctx, question{Topic: r.Topic, Replay: &r}, alone, func(h peers.Member, a answer) {
+		one := all[h.Name]
 		if failed := a.err(); errors.Is(failed, queue.ErrTopicNotFound) {
 			return
 		} else if errors.Is(failed, ErrNotRetained) {
 			err = failed
 			return
 		} else if one == nil {
-			one = &api.ReplayNode{Node: h.Node.Name}
-			all[h.Node.Name] = one
+			one = &api.ReplayNode{Node: h.Name}
+			all[h.Name] = one
 		}
 		one.Again += a.Moved.Again
 		one.Skipped += a.Moved.Skipped
@@ -294,7 +219,7 @@ func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
 }
 
 // replayHere moves the channel on this node, in all journals except those in without.
-func (n *Node) replayHere(t *queue.Topic, q question, without []string, a *answer) error {
+func (in *Inspector) replayHere(t *queue.Topic, q question, without []string, a *answer) error {
 	r := q.Replay
 	point, err := journal.ParsePoint(r.From, time.Now().Add(-q.Waited))
 	if err != nil {
@@ -313,14 +238,14 @@ func (n *Node) replayHere(t *queue.Topic, q question, without []string, a *answe
 		if c, err = t.Channel(r.Channel); err != nil {
 			return err
 		}
-		n.register(r.Topic)
+		in.o.Created(r.Topic)
 	}
 	moved, journals, err := durable.Of(t).Replay(c, point, r.Preview, without...)
 	if a.Journals = journals; !a.Created {
 		a.Moved = moved
 	}
 	if err == nil && !r.Preview {
-		n.o.Log.Info("channel moved", "topic", r.Topic, "channel", r.Channel, "from", r.From, "again", a.Moved.Again, "skipped", a.Moved.Skipped)
+		in.o.Log.Info("channel moved", "topic", r.Topic, "channel", r.Channel, "from", r.From, "again", a.Moved.Again, "skipped", a.Moved.Skipped)
 	}
 	return err
 }
@@ -339,21 +264,21 @@ type Page struct {
 	Missing  []string          // nodes whose messages no answer covered
 }
 
-// History reads a page of a topic's retained messages from all nodes.
-func (n *Node) History(ctx context.Context, topic string, r Reading) (Page, error) {
+// History reads a page of a topic's retained messages from all nodes, or from this one alone.
+func (in *Inspector) History(ctx context.Context, topic string, r Reading, alone bool) (Page, error) {
 	pages, nodes := map[string]durable.Page{}, map[string]string{}
 	err, answered := queue.ErrTopicNotFound, map[string]error{}
-	missing := n.askAll(ctx, question{Topic: topic, Reading: &r}, func(h registry.DocumentStatus, a answer) {
+	missing := in.askHolders(ctx, question{Topic: topic, Reading: &r}, alone, func(h peers.Member, a answer) {
 		switch failed := a.err(); {
 		case errors.Is(failed, ErrNotRetained):
 			err = failed
 		case !errors.Is(failed, queue.ErrTopicNotFound):
-			answered[h.Node.Name] = failed
+			answered[h.Name] = failed
 		}
 		for _, p := range a.Pages {
 			if known, found := pages[p.Journal]; !found || known.Next < p.Next { // a node that was cut off may not know yet that another one leads
 				pages[p.Journal] = p
-				nodes[p.Journal] = h.Node.Producer().RemoteAddress
+				nodes[p.Journal] = h.Producer().RemoteAddress
 			}
 		}
 	})

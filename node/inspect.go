@@ -1,0 +1,54 @@
+package node
+
+import (
+	"context"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/search"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// The types of package inspect, for callers that cannot import it.
+type (
+	Search          = inspect.Search
+	Replay          = inspect.Replay
+	Reading         = inspect.Reading
+	Page            = inspect.Page
+	RetainedMessage = inspect.RetainedMessage
+	Copy            = peers.Copy
+)
+
+// Errors of Find, Replay and History.
+var (
+	ErrCursor        = search.ErrCursor
+	ErrUnknownNode   = inspect.ErrUnknownNode
+	ErrLettersHidden = inspect.ErrLettersHidden
+	ErrNotRetained   = inspect.ErrNotRetained
+)
+
+// Find returns a page of the messages that match, from all nodes. It changes nothing.
+func (n *Node) Find(ctx context.Context, s Search) (*api.Found, error) {
+	return n.inspector.Find(ctx, s, isAlone(ctx))
+}
+
+// Replay moves a channel on all nodes that have its topic. Errors of single nodes are in the result.
+func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
+	return n.inspector.Replay(ctx, r, isAlone(ctx))
+}
+
+// History reads a page of a topic's retained messages from all nodes.
+func (n *Node) History(ctx context.Context, topic string, r Reading) (Page, error) {
+	return n.inspector.History(ctx, topic, r, isAlone(ctx))
+}
+
+// DescribeLetter returns an origin as the API shows it, or nil if it is not known.
+func DescribeLetter(l queue.Letter, known bool) *api.Letter { return inspect.DescribeLetter(l, known) }
+
+func (n *Node) copiesOf(topic string) []Copy {
+	if n.o.Copies == nil {
+		return nil
+	}
+	return n.o.Copies(topic)
+}

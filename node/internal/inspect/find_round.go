@@ -1,0 +1,178 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/search"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// The node that a user asks puts each round of a search to all nodes, itself included. Each answers for its own queues, and for the journals
+// that it leads.
+
+const (
+	roundTimeout      = 10 * time.Second // for a node to answer
+	takeoverPatience  = 5 * time.Second  // for all rounds of a page together
+	maxSearchQuestion = 16 << 20
+	maxSearchAnswer   = 64 << 20 // besides its largest message
+)
+
+// roundAnswer is what a node answers.
+type roundAnswer struct {
+	search.Answer
+	Journals []string     `json:"journals"` // that it has searched
+	Copies   []peers.Copy `json:"copies"`   // of replicated journals with messages of the topics
+	Error    string       `json:"error"`    // why it has not searched all
+}
+
+func newSearchCall(maxMsgSize int64) peers.Call[search.Question, roundAnswer] {
+	return peers.Call[search.Question, roundAnswer]{
+		Name: SearchPurpose, OnStream: true, Terms: peers.Terms{Needs: peers.Searches, Timeout: roundTimeout},
+		Question: peers.JSON[search.Question](maxSearchQuestion), Answer: peers.JSON[roundAnswer](maxSearchAnswer + 2*maxMsgSize),
+	}
+}
+
+// searchHere answers one round. If it meets dead letters whose origin other nodes know, it answers again with those.
+func (in *Inspector) searchHere(ctx context.Context, q search.Question) (roundAnswer, error) {
+	a, unknown := in.readRound(ctx, &q)
+	if len(unknown) > 0 && in.o.Origins.Learn(ctx, unknown) {
+		a, _ = in.readRound(ctx, &q)
+	}
+	return a, nil
+}
+
+// readRound reads this node's part of a round, and also returns the dead letters of unknown origin that it has met. Rounds take turns, so
+// that all searches together need one core at most.
+func (in *Inspector) readRound(ctx context.Context, q *search.Question) (a roundAnswer, unknown []message.ID) {
+	select {
+	case in.searching <- struct{}{}:
+		defer func() { <-in.searching }()
+	case <-ctx.Done():
+		return roundAnswer{Answer: search.Nothing(), Error: "is busy with other searches"}, nil
+	}
+	var all []search.Holdings
+	for i := range q.Query.Scopes {
+		scope := &q.Query.Scopes[i]
+		if in.o.Policies().For(scope.Topic).Replicas > 1 {
+			a.Copies = append(a.Copies, in.o.Copies(scope.Topic)...) // first, so that a journal whose leader changes now is asked for again
+		}
+		t := in.o.Broker.FindTopic(scope.Topic)
+		if t == nil {
+			continue
+		}
+		h := t.Holdings(scope)
+		for k := range h.Stores {
+			h.Stores[k].Name += "@" + in.o.Registry.ID()
+		}
+		stores, journals := durable.Of(t).Stores(scope, q.Cursor.Period, in.MeshName)
+		h.Stores, a.Journals = append(h.Stores, stores...), append(a.Journals, journals...)
+		all = append(all, h)
+	}
+	var err error
+	a.Answer, err = search.Round(q, all, func(scope *search.Scope, id message.ID) *api.Letter {
+		l, known := in.o.Broker.Letter(id)
+		if !known && scope.Dead && len(unknown) < transfer.MaxLearntOrigins {
+			unknown = append(unknown, id)
+		}
+		return DescribeLetter(l, known)
+	})
+	if err != nil {
+		in.o.Log.Error("failed to search messages", "err", err)
+		a.Error = "failed to " + err.Error()
+	}
+	return a, unknown
+}
+
+// asking puts the rounds of one page to the nodes.
+type asking struct {
+	in       *Inspector
+	only     []string // ids of the nodes to ask; nil is all
+	patience time.Time
+	missing  map[string]string // why, by name
+}
+
+func (in *Inspector) newAsking(nodes []string, alone bool) (*asking, error) {
+	a := &asking{in: in, patience: time.Now().Add(takeoverPatience), missing: map[string]string{}}
+	members := in.o.Peers.Members()
+	for _, name := range nodes {
+		i := slices.IndexFunc(members, func(m peers.Member) bool { return m.Name == name || m.ID == name || m.HTTPAddress() == name })
+		if i < 0 {
+			return nil, fmt.Errorf("%w %s", ErrUnknownNode, name)
+		}
+		a.only = append(a.only, members[i].ID)
+	}
+	if alone {
+		a.only = []string{in.o.Registry.ID()}
+	}
+	return a, nil
+}
+
+// round returns the answers of the nodes, and notes those that are missing.
+func (a *asking) round(ctx context.Context, q search.Question) (all []search.Answer) {
+	p := a.in.o.Peers
+	var answers []peers.Answer[roundAnswer]
+	covered := peers.Cover(ctx, a.patience, func(c *peers.Coverage) bool {
+		members := p.Members().Where(func(m peers.Member) bool { return a.only == nil || slices.Contains(a.only, m.ID) })
+		answers, c.Missing = a.in.searchCall.AskAll(ctx, p, members, q)
+		c.Answered = nil // only the latest answers are used
+		for _, r := range answers {
+			c.Add(r.From, r.Value.Journals, r.Value.Copies)
+		}
+		upgrading := slices.ContainsFunc(c.Missing, func(m peers.Absence) bool { return errors.Is(m.Why, peers.ErrTooOld) })
+		return a.only == nil && !upgrading // otherwise the leader may be a node that is not asked
+	})
+	for _, r := range answers {
+		if r.Value.Error != "" {
+			a.missing[r.From.Name] = r.Value.Error
+		}
+		for _, h := range r.Value.Hits {
+			for i := range h.Places {
+				h.Places[i].Node, h.Places[i].Address = r.From.Name, r.From.HTTPAddress()
+			}
+		}
+		all = append(all, r.Value.Answer)
+	}
+	for range covered.Missing {
+		all = append(all, search.Nothing())
+	}
+	a.noteMissing(q.Query.Scopes, covered)
+	return all
+}
+
+// noteMissing names the nodes that gave no answer, and may have messages that no other node has searched.
+func (a *asking) noteMissing(scopes []search.Scope, c *peers.Coverage) {
+	for i := 0; i < len(scopes) && len(c.Missing) > 0; i++ {
+		holders, replicas := a.in.o.Peers.Holders(scopes[i].Topic), a.in.o.Policies().For(scopes[i].Topic).Replicas
+		for _, m := range c.Missing {
+			if _, holds := holders.Find(m.ID); holds && (a.only != nil || !c.DoesWithout(m, replicas)) {
+				a.missing[m.Name] = unsearched(m.Why)
+			}
+		}
+	}
+	if a.only != nil {
+		return
+	}
+	for _, name := range c.Unanswered() {
+		a.missing[name] = cmp.Or(a.missing[name], "has replicated messages that no other node has taken over")
+	}
+}
+
+// unsearched tells a user why a node is missing.
+func unsearched(why error) string {
+	switch {
+	case errors.Is(why, peers.ErrDown):
+		return "is down"
+	case errors.Is(why, peers.ErrTooOld):
+		return "runs an earlier release, which cannot search"
+	}
+	return "does not answer"
+}

@@ -1,0 +1,123 @@
+package transfer
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Batch holds messages for another node. It has a version, the names, the number of messages, and each with id, time of
+// publishing, attempts, nanoseconds until it is due, and body. Numbers are big endian, or varints where most are small.
+// Deferred messages carry the remaining time, because clocks differ. The second version has two more bytes after the
+// version: the safety, and whether the messages are history.
+type Batch struct {
+	Topic, Channel string // without a channel the messages are of the topic itself
+	Messages       []message.Message
+
+	Safety  policy.Safety // with which the other node must store them
+	History bool          // they are finished, and only to be retained
+}
+
+// The versions of a batch. The first serves where it can, so that every release reads it.
+const (
+	batchVersion1 = 1
+	batchVersion2 = 2
+)
+
+var errMalformedBatch = errors.New("malformed batch of messages")
+
+func (b Batch) encode() []byte { return b.appendTo(nil) }
+
+func (b Batch) appendTo(out []byte) []byte {
+	size := 64 + len(b.Topic) + len(b.Channel)
+	for i := range b.Messages {
+		size += 40 + len(b.Messages[i].Body)
+	}
+	out = slices.Grow(out, size)
+	switch {
+	case b.History:
+		out = append(out, batchVersion2, byte(b.Safety), 1)
+	case b.Safety > 0:
+		out = append(out, batchVersion2, byte(b.Safety), 0)
+	default:
+		out = append(out, batchVersion1)
+	}
+	out = message.AppendText(message.AppendText(out, b.Topic), b.Channel)
+	out = binary.AppendUvarint(out, uint64(len(b.Messages)))
+	now := time.Now().UnixNano()
+	for i := range b.Messages {
+		m := &b.Messages[i]
+		out = binary.BigEndian.AppendUint64(out, uint64(m.ID))
+		out = binary.BigEndian.AppendUint64(out, uint64(m.Timestamp))
+		out = binary.BigEndian.AppendUint16(out, m.Attempts)
+		out = binary.AppendUvarint(out, uint64(max(m.Due-now, 0)))
+		out = message.AppendText(out, m.Body)
+	}
+	return out
+}
+
+func decodeBatch(encoded []byte) (b Batch, err error) {
+	r := message.Reader{Rest: encoded}
+	version := r.Uint()
+	if version == batchVersion2 {
+		b.Safety, b.History = policy.Safety(r.Uint()), r.Uint() != 0
+	}
+	b.Topic, b.Channel = strings.Clone(r.Text()), strings.Clone(r.Text()) // they outlive the batch
+	n := r.Uint()
+	const head = 8 + 8 + 2
+	if r.Bad || version != batchVersion1 && version != batchVersion2 || b.Safety < 0 || n > uint64(len(r.Rest)/(head+2)) ||
+		!names.ValidTopic(b.Topic) || b.Channel != "" && !names.ValidChannel(b.Channel) {
+		return b, errMalformedBatch
+	}
+	b.Messages = make([]message.Message, n)
+	now := time.Now().UnixNano()
+	for i := range b.Messages {
+		fixed := r.Bytes(head)
+		if r.Bad {
+			break
+		}
+		m := &b.Messages[i]
+		m.ID, m.Timestamp = message.ID(binary.BigEndian.Uint64(fixed)), int64(binary.BigEndian.Uint64(fixed[8:]))
+		m.Attempts = binary.BigEndian.Uint16(fixed[16:])
+		if delay := r.Uint(); delay > 0 {
+			m.Due = now + int64(min(delay, math.MaxInt64/2))
+		}
+		m.Body = r.Text()
+	}
+	if r.Bad || len(r.Rest) > 0 {
+		return b, errMalformedBatch
+	}
+	return b, nil
+}
+
+// A parcel is for nodes with peers.TellsFates: parcelMark in the place of a version, the origins of the dead letters among the messages,
+// and the batch. It is answered with a Fate, and a bare batch only with a text.
+const parcelMark = 3
+
+func encodeParcel(b Batch, letters []queue.Letter) []byte {
+	return b.appendTo(message.AppendText([]byte{parcelMark}, string(queue.FormatLetters(letters))))
+}
+
+func isParcel(frame []byte) bool { return len(frame) > 0 && frame[0] == parcelMark }
+
+// decodeParcel also reads a bare batch.
+func decodeParcel(frame []byte) (b Batch, letters []queue.Letter, err error) {
+	if isParcel(frame) {
+		r := message.Reader{Rest: frame[1:]}
+		lines := r.Text()
+		if r.Bad {
+			return b, nil, errMalformedBatch
+		}
+		letters, frame = queue.ParseLetters([]byte(lines)), r.Rest
+	}
+	b, err = decodeBatch(frame)
+	return b, letters, err
+}

@@ -1,0 +1,154 @@
+// Package transfer is the one way in which a node stores a batch of messages on another node.
+//
+//	fate.go     what has become of a batch, above all whether it may have been stored
+//	batch.go    a batch and its format
+//	sender.go   offers a batch to nodes in turn, over the streams of streams.go
+//	receive.go  the other end
+//	forward.go  chooses the nodes for forwarded publishes and drains
+//	home.go     finds the one node that takes a topic with a home
+//	origins.go  where dead letters come from
+//
+// The relay is apart: it lends messages, and their owner keeps them.
+package transfer
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Fate says what has become of a batch. It travels as its number.
+type Fate byte
+
+const (
+	Unknown    Fate = iota // it may have been stored, in whole or in part, or may still be
+	Stored                 // as safely as it has asked
+	Refused                // not stored, because of the batch itself or a limit of its topic
+	TryAnother             // not stored, because that node cannot take it now
+)
+
+// Result is a Fate with its reason.
+type Result struct {
+	Fate  Fate
+	Err   error        // nil if it was stored; of several nodes the most telling one
+	Node  peers.Member // that has stored it, or whose error Err is
+	Tried int          // other nodes
+}
+
+// Decline returns the result for a batch that was not given to a queue because of err.
+func Decline(err error) Result {
+	if queue.Refused(err) {
+		return Result{Fate: Refused, Err: err}
+	}
+	return Result{Fate: TryAnother, Err: err}
+}
+
+// beforeWriting are the errors that a queue returns before it has written anything, besides those of queue.Refused.
+var beforeWriting = []error{
+	queue.ErrAway, queue.ErrNotLeader, queue.ErrDraining, queue.ErrExiting, queue.ErrNoJournal, journal.ErrFull,
+}
+
+// ResultOf returns the result for a batch that a queue has answered with err. An error that is not known to be harmless means Unknown.
+func ResultOf(err error) Result {
+	switch {
+	case err == nil:
+		return Result{Fate: Stored}
+	case queue.Refused(err) || indexOf(err, beforeWriting) >= 0:
+		return Decline(err)
+	}
+	return Result{Fate: Unknown, Err: err}
+}
+
+func indexOf(err error, kinds []error) int {
+	return slices.IndexFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+}
+
+// ErrNoTarget means that there was no node to offer a batch to.
+var ErrNoTarget = errors.New("no node available to receive messages")
+
+// then returns the result of two tries together. Doubt about the first stays, unless the second has stored the batch.
+func (r Result) then(next Result) Result {
+	sum := next
+	if weight(r.Err) > weight(next.Err) {
+		sum = r
+	}
+	if sum.Fate != Stored && (r.Fate == Unknown || next.Fate == Unknown) {
+		sum.Fate = Unknown
+	}
+	sum.Tried = r.Tried + next.Tried
+	return sum
+}
+
+// weight orders answers by how much they tell a publisher.
+func weight(err error) int {
+	switch {
+	case err == nil:
+		return 3
+	case queue.Refused(err):
+		return 2
+	case errors.Is(err, queue.ErrAway), errors.Is(err, ErrNoTarget):
+		return 0
+	}
+	return 1
+}
+
+// causes are the errors that keep their identity on the way to the sender. Each travels as its position, from 1, so new ones go to the end.
+var causes = []error{queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge, queue.ErrAway, queue.ErrNoQuorum}
+
+// remoteError is an error of another node.
+type remoteError struct {
+	text  string
+	cause error // one of causes, or nil
+}
+
+func (e remoteError) Error() string { return e.text }
+func (e remoteError) Unwrap() error { return e.cause }
+
+// encode returns the answer to a parcel: a byte for the fate, one for the cause, and the text of the error.
+func (r Result) encode() []byte {
+	return append([]byte{byte(r.Fate), byte(1 + indexOf(r.Err, causes))}, r.Text()...)
+}
+
+func decodeResult(b []byte) Result {
+	if len(b) < 2 || Fate(b[0]) > TryAnother {
+		return Result{Fate: Unknown, Err: fmt.Errorf("unknown answer %q", b)}
+	}
+	if Fate(b[0]) == Stored {
+		return Result{Fate: Stored}
+	}
+	err := remoteError{text: string(b[2:])}
+	if cause := int(b[1]); cause > 0 && cause <= len(causes) {
+		err.cause = causes[cause-1]
+	}
+	return Result{Fate: Fate(b[0]), Err: err}
+}
+
+// Text returns the answer in the form of earlier releases: the text of the error, or nothing.
+func (r Result) Text() string {
+	if r.Err == nil {
+		return ""
+	}
+	return r.Err.Error()
+}
+
+// ParseText reads an answer in the form of earlier releases. Nothing else may know an error by its text.
+func ParseText(text string) Result {
+	if text == "" {
+		return Result{Fate: Stored}
+	}
+	for _, cause := range causes {
+		prefix := cause.Error()
+		if queue.Refused(cause) { // "full" alone could begin any text
+			prefix += ": "
+		}
+		if strings.HasPrefix(text, prefix) {
+			return ResultOf(remoteError{text, cause})
+		}
+	}
+	return Decline(remoteError{text: text}) // as those releases take it themselves
+}

@@ -1,0 +1,117 @@
+package transfer
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/wiretest"
+)
+
+func TestBatchesKeepTheirFormat(t *testing.T) {
+	messages := []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "x"}}
+	for head, b := range map[string]Batch{
+		"01":       {},
+		"02 01 01": {Safety: policy.Safety(policy.OnDisk), History: true},
+		"02 02 00": {Safety: policy.Safety(policy.Synced)},
+		"02 03 00": {Safety: policy.Limits{Replicas: 3}.Safety()},
+	} {
+		b.Topic, b.Channel, b.Messages = "t", "c", messages
+		wiretest.Codec(t, b, Batch.encode, decodeBatch, head+"01't' 01'c' 01 0000000000000001 0000000000000002 0003 00 01'x'")
+	}
+	var frame bytes.Buffer
+	must(t, writeFrame(&frame, []byte("batch")))
+	wiretest.Bytes(t, frame.Bytes(), "00000005 'batch'")
+}
+
+// To and from earlier releases, a refusal travels as the text of its error.
+func TestRefusalsKeepTheirFormat(t *testing.T) {
+	for stored, want := range map[string]error{
+		"full: detail":                                    queue.ErrFull,
+		"deferred too long: detail":                       queue.ErrTooLate,
+		"too large for a durable topic: detail":           queue.ErrTooLarge,
+		"no quorum for the journal of this topic: detail": queue.ErrNoQuorum,
+		"the topic's home is not here":                    queue.ErrAway,
+	} {
+		if !errors.Is(ParseText(stored).Err, want) {
+			t.Errorf("%q is not recognized as %q", stored, want)
+		}
+	}
+}
+
+func TestOriginsKeepTheirFormat(t *testing.T) {
+	wiretest.JSON(t, []message.ID{1, 1 << 63}, `[1,9223372036854775808]`)
+	letters := []queue.Letter{{ID: 1, Topic: "t", Channel: "c", Attempts: 3, Published: 4, Died: 5, After: queue.TimedOut, Original: 6}}
+	stored := wiretest.Bytes(t, queue.FormatLetters(letters), "'0000000000000001 t c 3 4 5 2 0000000000000006' 0a")
+	if got := queue.ParseLetters(stored); !slices.Equal(got, letters) {
+		t.Errorf("read %+v, want %+v", got, letters)
+	}
+}
+
+func TestTransferBatch(t *testing.T) {
+	due := time.Now().Add(time.Hour).UnixNano()
+	sent := Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "a"}, {ID: 4, Due: due, Body: ""}, {ID: 5, Due: 1, Body: "é"}}}
+	b := sent.encode()
+	got, err := decodeBatch(b)
+	must(t, err)
+	if late := got.Messages[1].Due - due; late < 0 || late > int64(time.Minute) {
+		t.Errorf("due %d ns late", late)
+	}
+	got.Messages[1].Due, sent.Messages[2].Due = due, 0
+	if fmt.Sprint(got) != fmt.Sprint(sent) {
+		t.Errorf("got %v, want %v", got, sent)
+	}
+	for n := range b {
+		if _, err := decodeBatch(b[:n]); err == nil {
+			t.Errorf("the first %d of %d bytes decode without an error", n, len(b))
+		}
+	}
+}
+
+func FuzzTransferBatch(f *testing.F) {
+	f.Add(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.encode())
+	f.Add([]byte{batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
+	f.Add(encodeParcel(Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if r := decodeResult(b); (r.Fate == Stored) != (r.Err == nil) {
+			t.Errorf("as an answer it has the fate %d and the error %v", r.Fate, r.Err)
+		}
+		p, _, err := decodeParcel(b)
+		if err == nil && len(p.Messages)*20 > len(b) {
+			t.Errorf("%d messages in %d bytes", len(p.Messages), len(b))
+		}
+	})
+}
+
+func TestParcelsAndFatesKeepTheirFormat(t *testing.T) {
+	letters := []queue.Letter{{ID: 1, Topic: "t", Channel: "c", Attempts: 3, Published: 4, Died: 5, After: queue.TimedOut, Original: 6}}
+	stored := wiretest.Bytes(t, encodeParcel(Batch{Topic: "t"}, letters), "03 2e'0000000000000001 t c 3 4 5 2 0000000000000006' 0a 01 01't' 00 00")
+	if b, got, err := decodeParcel(stored); err != nil || b.Topic != "t" || !slices.Equal(got, letters) {
+		t.Errorf("read %+v with %+v (%v)", b, got, err)
+	}
+	read := func(b []byte) (Result, error) { return decodeResult(b), nil }
+	wiretest.Codec(t, ResultOf(nil), Result.encode, read, "01 00")
+	for stored, cause := range map[string]error{
+		"00 00": nil, "02 01": queue.ErrFull, "02 02": queue.ErrTooLate, "02 03": queue.ErrTooLarge, "03 04": queue.ErrAway, "00 05": queue.ErrNoQuorum,
+	} {
+		wiretest.Codec(t, ResultOf(remoteError{"why", cause}), Result.encode, read, stored+"'why'")
+	}
+	for _, later := range [][]byte{nil, {4, 0}, {0, 99}} {
+		if r := decodeResult(later); r.Fate != Unknown {
+			t.Errorf("the answer %v has the fate %d, want Unknown", later, r.Fate)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

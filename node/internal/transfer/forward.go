@@ -1,0 +1,148 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+const (
+	publishTimeout = 5 * time.Second       // for other nodes to store what this one cannot take
+	targetTimeout  = 2 * time.Second       // for one of them
+	drainTimeout   = 30 * time.Second      // for one batch of a drain
+	quorumPause    = 20 * time.Millisecond // between two tries to find a quorum, at first
+	maxQuorumPause = 200 * time.Millisecond
+)
+
+// Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error wraps reason.
+// Messages that some local channels stored before a disk failure become duplicates, as if the publisher had retried. While a
+// replicated topic has no leader, Forward keeps trying for about publishTimeout; if a leader refuses the batch itself, that is the error.
+func (s *Sender) Forward(topic string, batch []message.Message, reason error) error {
+	for pause := quorumPause; ; pause = min(2*pause, maxQuorumPause) {
+		r := s.forwardOnce(Batch{Topic: topic, Messages: batch, Safety: s.safetyOf(topic)})
+		leaderless := errors.Is(reason, queue.ErrNoQuorum)
+		switch {
+		case r.Fate == Stored:
+			s.outage.end()
+			return nil
+		case leaderless && queue.Refused(r.Err):
+			return r.Err
+		case !leaderless || s.outage.tooLate():
+			return s.giveUp(topic, reason, r)
+		}
+		time.Sleep(pause)
+		if t := s.o.Broker.FindTopic(topic); t != nil {
+			reason = t.Put(batch)
+		}
+		if reason == nil || queue.Refused(reason) {
+			s.outage.end()
+			return reason
+		}
+	}
+}
+
+func (s *Sender) forwardOnce(b Batch) Result {
+	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
+	defer cancel()
+	return s.send(ctx, &shipment{Batch: b, kind: Forwarded, timeout: targetTimeout, repeatable: true}, slices.Values(s.targets(b)))
+}
+
+// giveUp returns the publisher's error.
+func (s *Sender) giveUp(topic string, reason error, others Result) error {
+	if others.Tried == 0 {
+		return reason
+	}
+	if repeated, ok := s.logLimit.Allow(topic); ok {
+		s.o.Log.Warn("failed to forward publish", "topic", topic, "reason", reason, "node", others.Node.Name, "err", others.Err, "repeated", repeated)
+	}
+	return fmt.Errorf("%w, and %d other nodes cannot take it either", reason, others.Tried)
+}
+
+// Mover returns a function that moves the messages of the queue that b names to other nodes, for a drain. It stays with one node while
+// that takes them, which keeps their order.
+func (s *Sender) Mover(ctx context.Context, b Batch) func([]message.Message) Result {
+	var targets peers.Members
+	return func(messages []message.Message) Result {
+		if targets == nil { // only now, because most queues are empty
+			b.Safety = s.safetyOf(b.Topic)
+			targets = s.targets(b)
+		}
+		b.Messages = messages
+		sh := &shipment{Batch: b, letters: s.Origins.known(message.IDs(messages)), kind: Moved, timeout: drainTimeout, repeatable: true}
+		r := s.send(ctx, sh, slices.Values(targets))
+		if r.Fate == Stored {
+			targets = targets[r.Tried-1:]
+		}
+		return r
+	}
+}
+
+// safetyOf returns how safely this node would store the messages of a topic.
+func (s *Sender) safetyOf(topic string) policy.Safety {
+	if names.Ephemeral(topic) {
+		return 0
+	}
+	return s.o.Policies().For(topic).Safety()
+}
+
+// targets returns the nodes that are up, are not draining, and can store a batch as safely as it asks. Those that have the topic come
+// first, because consumers are already connected to them. Otherwise the order is random, but the same for one channel.
+func (s *Sender) targets(b Batch) peers.Members {
+	mustBeTold := b.History || b.Safety > 0 && b.Safety > s.o.Policies().SharedSafety(b.Topic)
+	all := s.o.Peers.Others().Where(func(m peers.Member) bool {
+		return !m.Remembered && !m.Draining && (!mustBeTold || m.Can(peers.ReadsBatch2))
+	})
+	hasTopic := map[string]bool{}
+	if t := s.o.Registry.View().Topic(b.Topic); t != nil {
+		for _, p := range t.Producers() {
+			hasTopic[p.RemoteAddress] = true
+		}
+	}
+	rank := make(map[string]uint64, len(all))
+	for _, m := range all {
+		h := fnv.New64a()
+		_, _ = h.Write([]byte(m.ID + b.Topic + ":" + b.Channel))
+		rank[m.ID] = h.Sum64() / 2
+		if !hasTopic[m.Producer().RemoteAddress] {
+			rank[m.ID] += 1 << 63
+		}
+	}
+	slices.SortFunc(all, func(x, y peers.Member) int { return cmp.Compare(rank[x.ID], rank[y.ID]) })
+	s.o.Peers.AnsweringFirst(all)
+	return all
+}
+
+// outage tracks a period in which publishes to replicated topics find no quorum. During its first publishTimeout they wait for a
+// quorum; later ones are refused at once.
+type outage struct {
+	mu          sync.Mutex
+	began, last time.Time
+}
+
+func (o *outage) end() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.last = time.Time{}
+}
+
+func (o *outage) tooLate() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	now := time.Now()
+	if now.Sub(o.last) > publishTimeout {
+		o.began = now
+	}
+	o.last = now
+	return now.Sub(o.began) > publishTimeout
+}

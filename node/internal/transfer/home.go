@@ -1,0 +1,137 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// All publishes of a topic with a home go to the one node that leads it. The others refuse them, which is how it is found.
+//
+// A batch whose outcome is unknown is not sent again, because the first try might then be stored behind later publishes of its keys. The
+// publisher gets the error. Only a topic with dedupe may repeat it, as the home leaves out the second copy.
+
+// ErrNewHome ends the search for a home that the policy no longer names. The caller starts over.
+var ErrNewHome = errors.New("the topic's home has changed")
+
+// PublishAtHome stores a client's batch in the home that p names, after this node has answered it with reason.
+func (s *Sender) PublishAtHome(t *queue.Topic, p *policy.Limits, batch []message.Message, reason error) error {
+	sh := &shipment{
+		Batch: Batch{Topic: t.Name(), Messages: batch, Safety: p.Safety()},
+		kind:  Forwarded, timeout: targetTimeout, repeatable: !p.Dedupe.IsZero(), home: p.Home,
+	}
+	return s.storeAtHome(t, sh, reason, func() error { return t.Put(batch) })
+}
+
+// RepublishAtHome stores moved messages in the home that p names. They travel like those of a drain, which dedupe does not leave out.
+func (s *Sender) RepublishAtHome(t *queue.Topic, p *policy.Limits, a queue.Again) error {
+	s.o.Broker.Number(a.Messages)
+	sh := &shipment{
+		Batch: Batch{Topic: a.Topic, Channel: a.Channel, Messages: a.Messages, Safety: p.Safety()},
+		kind:  Moved, timeout: targetTimeout, home: p.Home,
+	}
+	storeHere := func() error {
+		if t.Away() {
+			return queue.ErrAway
+		}
+		return s.o.Broker.Republish(a)
+	}
+	return s.storeAtHome(t, sh, storeHere(), storeHere)
+}
+
+// storeAtHome looks for the leader of a home, which may become this node, for up to publishTimeout. here is this node's last answer.
+func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere func() error) error {
+	deadline := time.Now().Add(publishTimeout)
+	for pause := quorumPause; !sh.settledBy(ResultOf(here)) && !errors.Is(here, queue.ErrExiting); pause = min(2*pause, maxQuorumPause) {
+		if p := t.Policy(); p == nil || p.Home != sh.home {
+			return ErrNewHome
+		}
+		if sh.home.Replicas == 1 && sh.home.ID == s.o.Registry.ID() {
+			break
+		}
+		r := s.sendHome(sh)
+		switch {
+		case r.Fate == Stored || queue.Refused(r.Err):
+			return r.Err
+		case sh.settledBy(r):
+			return fmt.Errorf("%w: node %s may have stored the messages (%w)", queue.ErrNoQuorum, r.Node.Name, r.Err)
+		case time.Now().After(deadline):
+			return s.HomeError(sh.home, r.Err)
+		}
+		time.Sleep(pause)
+		here = storeHere()
+	}
+	return here
+}
+
+// sendHome offers a shipment to the node that has last led its home. Only if that fails does it list the others.
+func (s *Sender) sendHome(sh *shipment) Result {
+	remembered, known := s.leaders.Load(sh.home)
+	last, _ := remembered.(peers.Member)
+	r := s.send(context.Background(), sh, func(yield func(peers.Member) bool) {
+		if known && !yield(last) {
+			return
+		}
+		s.leaders.Delete(sh.home)
+		for _, m := range s.MayLead(sh.home, sh.Topic) {
+			if m.ID != last.ID && !yield(m) {
+				return
+			}
+		}
+	})
+	switch {
+	case r.Fate != Stored && r.Fate != Refused:
+		s.leaders.Delete(sh.home)
+	case r.Node.ID != last.ID:
+		s.leaders.Store(sh.home, r.Node)
+	}
+	return r
+}
+
+// MayLead returns the other nodes that may lead the home of a topic.
+func (s *Sender) MayLead(home policy.Home, topic string) peers.Members {
+	return s.targets(Batch{Topic: topic}).Where(func(m peers.Member) bool {
+		return m.Can(policy.HomeSetting) && (home.Replicas > 1 || m.ID == home.ID)
+	})
+}
+
+// HomeError tells a client that a home was not found. last is the most telling answer of another node, or nil.
+func (s *Sender) HomeError(home policy.Home, last error) error {
+	what := "journal " + home.ID
+	if home.Replicas == 1 {
+		what = "a node that has left the mesh"
+		if m, known := s.o.Peers.Members().Find(home.ID); known {
+			what = "node " + m.Name
+		}
+	}
+	if last == nil || weight(last) == 0 {
+		return fmt.Errorf("%w: its home, %s, is not available", queue.ErrNoQuorum, what)
+	}
+	return fmt.Errorf("%w: its home, %s, is not available (%w)", queue.ErrNoQuorum, what, last)
+}
+
+// sendChannels makes another node create the lasting channels of a topic that it is not known to have, by an empty batch for each. An OK
+// promises that the message is in every channel of the node that has answered.
+func (s *Sender) sendChannels(ctx context.Context, to peers.Member, topic string) error {
+	var channels []string
+	if t := s.o.Broker.FindTopic(topic); t != nil {
+		for _, c := range t.Channels() {
+			if !c.Ephemeral() {
+				channels = append(channels, c.Name())
+			}
+		}
+	}
+	for _, channel := range s.o.Registry.Lacks(to.ID, topic, channels) {
+		empty := &shipment{Batch: Batch{Topic: topic, Channel: channel}, kind: Forwarded, timeout: targetTimeout, repeatable: true}
+		if err := s.offer(ctx, empty, to).Err; err != nil {
+			return fmt.Errorf("create channel %s: %w", channel, err)
+		}
+	}
+	return nil
+}

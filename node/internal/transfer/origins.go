@@ -1,0 +1,102 @@
+package transfer
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Origins lets other nodes know where dead letters come from. A letter can be sent back only by a node that knows that, and the message has
+// no room for it. So the origin travels beside it, in the lines of queue.FormatLetters:
+//
+//   - before a replicated letter is stored, to all other nodes, one of which may take its journal over;
+//   - with a letter that a drain moves, or before it to an earlier release;
+//   - to a node that has missed both, when it asks, before it lists or sends back letters.
+type Origins struct {
+	o       Options
+	streams *streams
+}
+
+// The purposes of the streams for origins.
+const (
+	TellOriginsPurpose = "origins"
+	AskOriginsPurpose  = "origins-of"
+)
+
+const (
+	// MaxLearntOrigins limits the origins that are worth asking for at once. Other nodes keep no more.
+	MaxLearntOrigins = 250_000
+
+	maxAskedOrigins = 10_000 // in one question
+	maxOriginsBytes = maxAskedOrigins << 9
+)
+
+var originsCall = peers.Call[[]message.ID, string]{
+	Name: AskOriginsPurpose, OnStream: true, Question: peers.JSON[[]message.ID](maxOriginsBytes), Answer: peers.JSON[string](maxOriginsBytes),
+	Terms: peers.Terms{Needs: peers.KeepsOrigins, Timeout: 2 * time.Second},
+}
+
+func newOrigins(o Options, s *streams) *Origins {
+	or := &Origins{o, s}
+	s.receive(TellOriginsPurpose, func(lines []byte) []byte {
+		or.record(queue.ParseLetters(lines))
+		return nil
+	})
+	originsCall.Handle(o.Peers, func(_ context.Context, ids []message.ID) (string, error) {
+		return string(queue.FormatLetters(or.known(ids))), nil
+	})
+	return or
+}
+
+func (or *Origins) record(letters []queue.Letter) {
+	if len(letters) > 0 { // most batches have none, and need not wait for the file
+		or.o.Broker.LearnLetters(letters)
+	}
+}
+
+func (or *Origins) known(ids []message.ID) (all []queue.Letter) {
+	for _, id := range ids {
+		if l, known := or.o.Broker.Letter(id); known {
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+// Share sends the other nodes the origins of dead letters that are about to be stored in a topic, if that is replicated. One that misses
+// them asks when it needs them.
+func (or *Origins) Share(topic string, letters []queue.Letter) {
+	if len(letters) == 0 || or.o.Policies().For(topic).Replicas <= 1 {
+		return
+	}
+	or.o.Peers.Visit(context.Background(), or.o.Peers.Others(), originsCall.Terms, func(ctx context.Context, m peers.Member) error {
+		return or.send(ctx, m, letters)
+	})
+}
+
+func (or *Origins) send(ctx context.Context, to peers.Member, letters []queue.Letter) error {
+	if len(letters) == 0 || !to.Can(peers.KeepsOrigins) {
+		return nil
+	}
+	_, _, err := or.streams.send(ctx, route{to.ID, TellOriginsPurpose}, queue.FormatLetters(letters), true)
+	return err
+}
+
+// Learn asks the other nodes where those messages come from whose origin this node does not know. It reports whether it has learnt any.
+func (or *Origins) Learn(ctx context.Context, ids []message.ID) bool {
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id message.ID) bool {
+		_, known := or.o.Broker.Letter(id)
+		return known
+	})
+	for some := range slices.Chunk(ids, maxAskedOrigins) {
+		answers, _ := originsCall.AskAll(ctx, or.o.Peers, or.o.Peers.Others(), some) // a letter without an origin is shown as such
+		for _, a := range answers {
+			or.record(queue.ParseLetters([]byte(a.Value)))
+		}
+	}
+	return len(or.known(ids)) > 0
+}

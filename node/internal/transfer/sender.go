@@ -1,0 +1,130 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// Kind says how the other node treats a batch. It is the purpose of the stream.
+type Kind string
+
+const (
+	Forwarded Kind = "publish"   // like a client's: the messages get new ids, and limits and dedupe apply
+	Moved     Kind = "hand-over" // the messages keep their ids, times and attempts, and no limit applies
+)
+
+// Options configures a Sender.
+type Options struct {
+	Broker     *queue.Broker
+	Registry   *registry.Registry
+	Peers      *peers.Peers
+	Policies   func() policy.Rules
+	MaxMsgSize int64
+	Log        *slog.Logger
+}
+
+// Sender stores batches on other nodes.
+type Sender struct {
+	Origins *Origins
+
+	o        Options
+	streams  *streams
+	outage   outage
+	leaders  sync.Map         // maps each policy.Home to the peers.Member that has last taken its publishes
+	logLimit loglimit.Limiter // publishers may retry thousands of times a second
+}
+
+// New returns a Sender.
+func New(o Options) *Sender {
+	s := &Sender{o: o, streams: &streams{peers: o.Peers, maxMsgSize: o.MaxMsgSize, idle: map[route][]idleStream{}}}
+	s.Origins = newOrigins(o, s.streams)
+	return s
+}
+
+// Close closes the streams that are kept for further batches.
+func (s *Sender) Close() { s.streams.close() }
+
+// shipment is a batch with the terms of its way.
+type shipment struct {
+	Batch
+	letters    []queue.Letter // origins of the dead letters in it
+	kind       Kind
+	timeout    time.Duration // for each node
+	repeatable bool          // a second copy is better than an error
+	home       policy.Home   // zero if any node may take it
+}
+
+// settledBy reports whether a result ends the search for a node.
+func (sh *shipment) settledBy(r Result) bool {
+	switch {
+	case r.Fate == Stored:
+		return true
+	case r.Fate == Unknown && !sh.repeatable:
+		return true
+	}
+	return queue.Refused(r.Err) && !sh.home.IsZero() // otherwise the next node may have room
+}
+
+// send offers a shipment to nodes in turn, until it is settled.
+func (s *Sender) send(ctx context.Context, sh *shipment, nodes iter.Seq[peers.Member]) Result {
+	sum := Decline(cmp.Or(ctx.Err(), ErrNoTarget))
+	for to := range nodes {
+		if ctx.Err() != nil {
+			break
+		}
+		r := s.offer(ctx, sh, to)
+		r.Node, r.Tried = to, 1
+		sum = sum.then(r)
+		if sh.settledBy(sum) {
+			break
+		}
+	}
+	return sum
+}
+
+// offer sends a shipment to one node, in the form that its release reads.
+func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Result {
+	ctx, cancel := context.WithTimeout(ctx, sh.timeout)
+	defer cancel()
+	if !sh.home.IsZero() {
+		if err := s.sendChannels(ctx, to, sh.Topic); err != nil {
+			return Decline(err)
+		}
+	}
+	if to.Can(peers.TellsFates) {
+		return s.deliver(ctx, sh, to, encodeParcel(sh.Batch, sh.letters), decodeResult)
+	}
+	if err := s.Origins.send(ctx, to, sh.letters); err != nil {
+		return Decline(err)
+	}
+	b := sh.Batch
+	if !to.Can(peers.ReadsBatch2) { // targets has made sure that the policies of the mesh give it that safety
+		b.Safety = 0
+	}
+	return s.deliver(ctx, sh, to, b.encode(), func(answer []byte) Result { return ParseText(string(answer)) })
+}
+
+func (s *Sender) deliver(ctx context.Context, sh *shipment, to peers.Member, frame []byte, decode func([]byte) Result) (r Result) {
+	began := time.Now()
+	answer, lost, err := s.streams.send(ctx, route{to.ID, string(sh.kind)}, frame, sh.repeatable)
+	if err != nil {
+		s.o.Peers.Unanswered(to.ID, began)
+		r = Decline(err)
+	} else {
+		r = decode(answer)
+	}
+	if lost && r.Fate != Stored {
+		r.Fate = Unknown
+	}
+	return r
+}

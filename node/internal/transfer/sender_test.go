@@ -1,0 +1,80 @@
+package transfer
+
+import (
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+func TestPublishWaitsForAQuorumOnlyAtFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var o outage
+		begin := time.Now()
+		for !o.tooLate() {
+			time.Sleep(quorumPause)
+		}
+		if waited := time.Since(begin); waited < publishTimeout || waited > publishTimeout+time.Second {
+			t.Errorf("waited for %v, want about %v", waited, publishTimeout)
+		}
+		time.Sleep(time.Second)
+		if !o.tooLate() {
+			t.Error("waits again in the same outage")
+		}
+		o.end()
+		if o.tooLate() {
+			t.Error("does not wait in the next outage")
+		}
+		time.Sleep(time.Minute)
+		if o.tooLate() {
+			t.Error("does not wait in the outage after that")
+		}
+	})
+}
+
+func TestOnlyAnErrorBeforeWritingLetsAKeyedBatchGoOn(t *testing.T) {
+	keyed := shipment{home: policy.Home{Replicas: 3, ID: "j"}}
+	for err, goesOn := range map[error]bool{
+		queue.ErrAway: true, queue.ErrNotLeader: true, queue.ErrDraining: true, journal.ErrFull: true,
+		queue.ErrNoQuorum: false, queue.ErrFull: false, errors.New("input/output error"): false,
+	} {
+		if r := decodeResult(ResultOf(err).encode()); keyed.settledBy(r) == goesOn {
+			t.Errorf("%q has the fate %d; want the batch to go on: %v", err, r.Fate, goesOn)
+		}
+	}
+}
+
+func TestDoubtStaysUntilABatchIsStored(t *testing.T) {
+	r := ResultOf(io.EOF).then(ResultOf(queue.ErrFull)).then(ResultOf(queue.ErrAway))
+	if r.Fate != Unknown || r.Err != queue.ErrFull {
+		t.Errorf("got the fate %d and %v, want Unknown with the refusal", r.Fate, r.Err)
+	}
+	if r = r.then(ResultOf(nil)); r.Fate != Stored || r.Err != nil {
+		t.Errorf("got the fate %d and %v, want Stored", r.Fate, r.Err)
+	}
+}
+
+func TestIdleStreamsAreClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := streams{idle: map[route][]idleStream{}}
+		var others []net.Conn
+		for range 2 {
+			near, far := net.Pipe()
+			s.keep(route{}, near)
+			others = append(others, far)
+			time.Sleep(keepIdle / 2)
+		}
+		for _, far := range others {
+			far.SetReadDeadline(time.Now().Add(2 * keepIdle))
+			if _, err := far.Read(make([]byte, 1)); err != io.EOF {
+				t.Errorf("got %v, want the end of the stream", err)
+			}
+		}
+	})
+}
