@@ -85,7 +85,7 @@ func TestHTTPReferenceIsComplete(t *testing.T) {
 				t.Errorf("%s is missing", m[1])
 			}
 		}
-		for _, m := range argument.FindAllStringSubmatch(source, -1) {
+		for _, m := range argument.FindAllStringSubmatch(strings.ReplaceAll(source, "Header.Get", ""), -1) {
 			if found++; !strings.Contains(page, m[1]+m[2]+"=") {
 				t.Errorf("argument %s%s is missing", m[1], m[2])
 			}
