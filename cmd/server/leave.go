@@ -1,4 +1,23 @@
 package server
 
+import "context"
+
 // sayLeft publishes that the node is being stopped in order. Unlike the goodbye of gossip, that also reaches nodes that start later.
 func (s *Server) sayLeft() { s.registry.SetLeft(false) }
+
+// sayEmpty tells the mesh if it need not miss this node. It runs after all parts that take or finish messages have stopped.
+func (s *Server) sayEmpty() {
+	if s.drainer == nil || s.retired() || s.hasSeat() || !s.node.HoldsNothing() {
+		return
+	}
+	s.registry.SetLeft(true)
+	if err := s.mesh.HandOver(context.Background()); err != nil {
+		s.log.Debug("failed to tell the mesh that this node left empty", "err", err)
+	}
+}
+
+// hasSeat reports whether the catalog group or a replicated journal may count on this node.
+func (s *Server) hasSeat() bool {
+	copies, err := Copies(s.opts.DataPath)
+	return s.opts.RaftExpect > 0 || err != nil || len(copies) > 0 || len(s.node.Policies().Replicas()) > 0
+}

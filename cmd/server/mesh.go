@@ -54,6 +54,7 @@ func (s *Server) openMesh() error {
 	}
 	s.links = s.mesh
 	s.life.onStop("mesh ports", s.mesh.Close)
+	s.life.onStop("last word", s.sayEmpty)
 	s.registry.Connect(s.mesh)
 	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // the first node of a mesh often has no seed
 	if s.hasOthers {

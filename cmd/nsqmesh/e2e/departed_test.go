@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"encoding/json"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// leavers returns the members that have left by name, and whether each left empty.
+func (p *process) leavers() map[string]bool {
+	var mesh api.Mesh
+	json.Unmarshal([]byte(get(p.t, p.lookupd("/mesh?compare=false"))), &mesh)
+	all := map[string]bool{}
+	for _, m := range mesh.Members {
+		if m.Status == "left" {
+			all[m.Name] = m.Empty
+		}
+	}
+	return all
+}
+
+func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
+	long(t)
+	first := startNode(t, t.TempDir())
+	join := func(name string) *process {
+		return startNode(t, t.TempDir(), "--node-name="+name, "--gossip-seed="+first.addr.Gossip)
+	}
+	vacant, holder, home := join("vacant"), join("holder"), join("home")
+	waitForNodes(t, 4, first, vacant, holder, home)
+	if status, _, errOut := runTool(t, first, "", "policy", "set", "keyed", "durability=disk", "key=/id", "home=home"); status != 0 {
+		t.Fatal(errOut)
+	}
+	post(t, first.lookupd("/channel/create?topic=orders&channel=billing"), "")
+	post(t, holder.nsqd("/pub?topic=orders"), "x")
+	post(t, vacant.nsqd("/pub?topic=passing%23ephemeral"), "x")
+	runTool(t, first, "", "lag")
+	for _, p := range []*process{vacant, holder, home} {
+		p.stop()
+	}
+
+	check := func(at *process) {
+		t.Helper()
+		want := map[string]bool{"vacant": true, "holder": false, "home": false}
+		waitFor(t, "three members that have left", func() bool { return maps.Equal(at.leavers(), want) })
+		for _, command := range []string{"lag", "topics", "channels orders"} {
+			status, _, errOut := runTool(t, at, "", strings.Fields(command)...)
+			if status != 0 || !strings.Contains(errOut, "holder") || strings.Contains(errOut, "vacant") {
+				t.Errorf("%s ended with %d: %s", command, status, errOut)
+			}
+		}
+	}
+	check(first)
+	later := join("later")
+	waitForNodes(t, 2, first, later)
+	check(later)
+
+	vacant.start()
+	waitForNodes(t, 3, first, vacant)
+	vacant.kill()
+	waitFor(t, "a command that misses the node after its crash", func() bool {
+		status, _, errOut := runTool(t, first, "", "topics")
+		return status == 1 && strings.Contains(errOut, "vacant has been dead")
+	})
+}
