@@ -9,7 +9,10 @@ PKG      := ./...
 # Modules of their own, whose dependencies are not those of nsqmesh.
 MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
 FUZZTIME ?= 5s
-MESH_LARGE ?= 0
+MESH_REAL ?= 20,40
+MESH_LARGE ?= 100
+MESH_DEPARTURES ?= 0
+MESH_PART ?=
 SEARCH ?= 5m
 SEEDS ?= 1000
 SIMULATIONS := TestSimChaos|TestSimPartition|TestSimOneWayLoss|TestSimEveryChange|TestSimANodeThatIsCutOff
@@ -139,8 +142,9 @@ bench-guard: ## fail if a node needs too much CPU per message, beside a bare bro
 	go test -count=1 -run '^TestCostGuard$$' -v ./cmd/nsqmesh/e2e -guard
 
 .PHONY: bench-mesh
-bench-mesh: ## measure how fast news, deaths and partitions are known in a mesh (a quarter of an hour; MESH_LARGE=1000 for more)
-	go test -count=1 -run '^TestMeshFigures$$' -v -timeout 4h ./cmd/nsqmesh/e2e -mesh-figures -mesh-large=$(MESH_LARGE)
+bench-mesh: ## measure how fast news, deaths and partitions are known, and what a large mesh costs (docs/limits.md has the arguments)
+	go test -count=1 -run '^TestMeshFigures$$/$(MESH_PART)' -v -timeout 4h ./cmd/nsqmesh/e2e -mesh-figures \
+		-mesh-real=$(MESH_REAL) -mesh-large=$(MESH_LARGE) -mesh-departures=$(MESH_DEPARTURES)
 
 .PHONY: limits
 limits: build ## measure what a node takes at its limits, and see it refuse more (ten minutes; needs curl and jq)

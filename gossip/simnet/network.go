@@ -135,3 +135,14 @@ func (d *deadline) set(at time.Time, w *waiter) error {
 	}
 	return nil
 }
+
+// Connections returns the number of streams that each host has not closed.
+func (n *Network) Connections() map[*Host]int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	open := make(map[*Host]int)
+	for half := range n.halves {
+		open[half.to]++
+	}
+	return open
+}

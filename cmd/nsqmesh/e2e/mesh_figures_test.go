@@ -10,7 +10,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +30,6 @@ import (
 
 var (
 	meshFigures = flag.Bool("mesh-figures", false, "run TestMeshFigures, which takes some minutes and wants a machine that is not busy")
-	meshLarge   = flag.Int("mesh-large", 0, "also simulate a mesh of this many `nodes`, which takes minutes and gigabytes")
 	meshChanges = flag.Int("mesh-changes", 100_000, "how many changes the figures on loss are of; a tenth in a larger mesh")
 )
 
@@ -74,9 +72,8 @@ func TestMeshFigures(t *testing.T) {
 	for _, nodes := range []int{5, 50} {
 		t.Run(fmt.Sprint("simulated ", nodes), func(t *testing.T) { measureSimulated(t, table, nodes) })
 	}
-	if *meshLarge > 0 {
-		t.Run("large", func(t *testing.T) { measureLarge(t, table, *meshLarge) })
-	}
+	t.Run("fleet-real", func(t *testing.T) { measureFleets(t, table, "processes", *meshReal, withProcesses) })
+	t.Run("fleet-large", func(t *testing.T) { measureFleets(t, table, "simulated", *meshLarge, withSimulation) })
 	fmt.Printf("\n%s\n\n", table)
 }
 
@@ -334,43 +331,6 @@ func measureHour(t *testing.T, s *simulated, table *figureTable, where string) {
 		}
 	}
 	table.add(t, "an hour, 5 % loss, one node stops for 5 s every 30 s: looks at which another one was missing", where, "0", fmt.Sprintf("%d of 36,000", dead))
-}
-
-// measureLarge measures how a large mesh forms, how fast it is, and what it costs when nothing happens.
-func measureLarge(t *testing.T, table *figureTable, size int) {
-	where := fmt.Sprintf("%d nodes, simulated", size)
-	begin := time.Now()
-	simulate(t, size, func(s *simulated) {
-		for _, n := range s.nodes {
-			s.change(n, 1000)
-		}
-		table.add(t, "every node has a new topic at once: equal views", where, "", formatDuration(s.await("equal views", s.viewsEqual)))
-		time.Sleep(2 * time.Minute) // links that were made meanwhile are given up
-		table.add(t, "new topic in every view", where, "", percentiles(repeat(20, func(int) time.Duration {
-			topic := s.change(s.pick(), 1000)
-			took := s.await("a topic everywhere", func() bool { return s.everybodyKnows(topic) })
-			time.Sleep(time.Second)
-			return took
-		})))
-		before := s.sent()
-		const rest = 3 * time.Minute
-		time.Sleep(rest)
-		perSecond := float64(s.sent()-before) / rest.Seconds() / float64(size)
-		table.add(t, "traffic at rest, sent by a node", where, "20 KB/s", fmt.Sprintf("%.1f KB/s", perSecond/1000))
-		table.add(t, "silent host gone from every view", where, "", percentiles(repeat(3, func(int) time.Duration { return s.silence(s.pick()) })))
-		var memory runtime.MemStats
-		runtime.ReadMemStats(&memory)
-		t.Logf("%d MB for %d nodes", memory.HeapInuse>>20, size)
-	})
-	t.Logf("simulated in %v", time.Since(begin))
-}
-
-func (s *simulated) sent() (bytes uint64) {
-	for _, n := range s.nodes {
-		traffic := n.host.Traffic()
-		bytes += traffic.PacketBytes + 28*traffic.Packets + traffic.StreamBytes // with the headers of UDP and IP
-	}
-	return bytes
 }
 
 // simulated is a mesh of registries over gossip on a network in memory, in virtual time.

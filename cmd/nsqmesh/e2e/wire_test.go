@@ -51,15 +51,21 @@ const (
 
 func (w *wire) frame() (kind uint32, data []byte) {
 	w.t.Helper()
-	var head [8]byte
-	if _, err := io.ReadFull(w.in, head[:]); err != nil {
+	kind, data, err := nextFrame(w.in)
+	if err != nil {
 		w.t.Fatal(err)
+	}
+	return kind, data
+}
+
+func nextFrame(in io.Reader) (kind uint32, data []byte, err error) {
+	var head [8]byte
+	if _, err := io.ReadFull(in, head[:]); err != nil {
+		return 0, nil, err
 	}
 	data = make([]byte, binary.BigEndian.Uint32(head[:])-4)
-	if _, err := io.ReadFull(w.in, data); err != nil {
-		w.t.Fatal(err)
-	}
-	return binary.BigEndian.Uint32(head[4:]), data
+	_, err = io.ReadFull(in, data)
+	return binary.BigEndian.Uint32(head[4:]), data, err
 }
 
 // wireMessage is a message as it comes to a consumer.
