@@ -2,7 +2,7 @@
 // performs actions and checks rights. Handler serves this as JSON under /api/v1, and also serves the API of a stock nsqadmin. Package
 // pages renders the same data as HTML.
 //
-// Nodes are queried concurrently and on demand, apart from a background poll (Run); the local node is called in process. Answers are
+// Nodes are queried concurrently and on demand, apart from two neighbours (Run); the local node is called in process. Answers are
 // cached briefly (cache.mu), so ten open pages cause one request. They are shared: callers must not change them. Every answer has a
 // Coverage that names the missing nodes. Unknown numbers are NaN.
 //
@@ -38,6 +38,9 @@ type Options struct {
 	Cluster string       // name
 	Nsqd    http.Handler // the local APIs, called in process and without authentication
 	Lookupd http.Handler
+
+	// MeshVersion returns a number that changes whenever the members in /mesh do. With nil, or 0, Run reads them each time.
+	MeshVersion func() uint64
 
 	Timeout     time.Duration     // timeout of a request to one node; 0 means 2 s
 	TLS         *tls.Config       // for nodes that require HTTPS
@@ -76,6 +79,9 @@ type Admin struct {
 func New(o Options) *Admin {
 	if o.Timeout <= 0 {
 		o.Timeout = defaultTimeout
+	}
+	if o.MeshVersion == nil {
+		o.MeshVersion = func() uint64 { return 0 }
 	}
 	if o.Gate == nil {
 		o.Gate = access.NewGate(access.Options{Users: o.Users, Log: o.Log})

@@ -96,6 +96,15 @@ func (c *lastKnown) prune(members memberList) {
 	})
 }
 
+// forget drops the counters of a node that is gone, unless one of the members has its address now.
+func (c *lastKnown) forget(address string, members memberList) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if members.named(address) == nil {
+		delete(c.stats, address)
+	}
+}
+
 // fetchRateBase fetches slightly older counters from nodes without a recent answer, so that the first state already has rates.
 func (a *Admin) fetchRateBase(ctx context.Context, members memberList) {
 	unknown := slices.DeleteFunc(members.withoutStock(), func(m *member) bool {

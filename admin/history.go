@@ -144,7 +144,7 @@ func historyTarget(span Span, points int, names ...string) string {
 	return "/history?" + q.Encode()
 }
 
-// GraphPoints is the number of values in a large graph. Run regularly fetches that many from each node, to show while the node is
+// GraphPoints is the number of values in a large graph. Run regularly fetches that many from each neighbour, to show while that is
 // unreachable.
 const GraphPoints = 180
 

@@ -128,8 +128,7 @@ func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
 		if m.Empty {
 			continue
 		}
-		one := &member{NodeRow: rowOfMember(m), lookup: joinPort(m.BroadcastAddress, m.LookupHTTPPort)}
-		one.gossip, _, _ = net.SplitHostPort(m.Address)
+		one := memberOf(m)
 		all = append(all, one)
 		at[one.Address] = one
 	}
@@ -151,6 +150,12 @@ func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
 	}
 	all.nameAndSort()
 	return all, view.Raft, nil
+}
+
+func memberOf(m *api.Member) *member {
+	one := &member{NodeRow: rowOfMember(m), lookup: joinPort(m.BroadcastAddress, m.LookupHTTPPort)}
+	one.gossip, _, _ = net.SplitHostPort(m.Address)
+	return one
 }
 
 func rowOfMember(m *api.Member) NodeRow {

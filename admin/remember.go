@@ -12,27 +12,37 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// A node that is down cannot say what it held, so the others remember. Each follows the counters of its next two neighbours closely, which
-// costs the same in a mesh of any size, and those of all others loosely. Whoever needs the numbers asks every node and takes the newest.
+// A node that is down cannot say what it held, so the others remember. Each follows the numbers of its next two neighbours, which
+// costs the same in a mesh of any size. Whoever needs the numbers asks every node and takes the newest.
 
 const (
 	followedNeighbours = 2
 	followInterval     = 2 * time.Second
 	followPerTopic     = 4 * time.Millisecond // with thousands of topics an answer is expensive, so the interval grows
+	historyInterval    = 30 * time.Second
+	recallTTL          = 10 * time.Second // after that the others are asked again: the node may have been back in between
 )
 
-// followNeighbours keeps the counters of this node's neighbours up to date until ctx is done.
-func (a *Admin) followNeighbours(ctx context.Context) {
-	for pause := followInterval; sleep.For(ctx, pause); {
-		members, _, err := a.members(ctx)
-		if err != nil {
+// rememberedSpans are those for which the history of a whole node is remembered.
+var rememberedSpans = []Span{Hour, Day}
+
+// followNeighbours keeps the counters and the history of this node's neighbours up to date until ctx is done.
+func (a *Admin) followNeighbours(ctx context.Context, neighbours func() memberList) {
+	historyAt := time.Now()
+	for pause := memberInterval + followInterval/10; sleep.For(ctx, pause); { // just after the neighbours were first chosen
+		pause = followInterval
+		for m, counters := range a.counters(ctx, neighbours()).answered() {
+			a.lastKnown.store(m.Address, counters)
+			pause = min(max(pause, followPerTopic*time.Duration(len(counters.Topics))), historyInterval)
+		}
+		if time.Since(historyAt) < historyInterval {
 			continue
 		}
-		pause = followInterval
-		for _, r := range a.counters(ctx, members.neighbours()) {
-			if r.err == nil {
-				a.lastKnown.store(r.member.Address, r.value)
-				pause = min(max(pause, followPerTopic*time.Duration(len(r.value.Topics))), pollInterval)
+		historyAt = time.Now()
+		for _, span := range rememberedSpans {
+			target := historyTarget(span, GraphPoints, "")
+			for _, r := range askAll[api.History](ctx, a, neighbours(), target) {
+				a.lastKnown.storeHistory(r, target)
 			}
 		}
 	}
@@ -40,7 +50,7 @@ func (a *Admin) followNeighbours(ctx context.Context) {
 
 // neighbours returns the live members that come after this node, in the order of the list and from its beginning again.
 func (l memberList) neighbours() memberList {
-	live := slices.DeleteFunc(l.withoutStock(), func(m *member) bool { return !m.reachable() })
+	live := slices.DeleteFunc(l.withoutStock(), func(m *member) bool { return !m.reachable() || m.Address == "" && !m.Self })
 	self := slices.IndexFunc(live, func(m *member) bool { return m.Self })
 	if self < 0 {
 		return nil
@@ -49,20 +59,35 @@ func (l memberList) neighbours() memberList {
 	return others[:min(followedNeighbours, len(others))]
 }
 
-// pollHoldings asks the members without a recent answer for the topics that hold messages.
-func (a *Admin) pollHoldings(ctx context.Context, others memberList) {
-	stale := slices.DeleteFunc(slices.Clone(others), func(m *member) bool {
-		last := a.lastKnown.get(m.Address)
-		return last != nil && !last.partial && time.Since(last.at) < pollInterval
-	})
-	for m, answer := range askAll[statsAnswer](ctx, a, stale, statsTarget+"&holding=true").answered() {
-		answer.partial = true
-		a.lastKnown.store(m.Address, answer)
+// historiesOf returns the remembered histories of a whole node, with their present age.
+func (c *lastKnown) historiesOf(address string) map[Span]api.History {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := map[Span]api.History{}
+	for _, span := range rememberedSpans {
+		if stored := c.histories[cacheKey{address, historyTarget(span, GraphPoints, "")}]; stored != nil {
+			h := *stored.History
+			h.AgeMs = time.Since(stored.end).Milliseconds()
+			all[span] = h
+		}
+	}
+	return all
+}
+
+// adoptHistories stores the result of another node's historiesOf, where it is newer.
+func (c *lastKnown) adoptHistories(address string, theirs map[Span]api.History) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for span, h := range theirs {
+		key, end := cacheKey{address, historyTarget(span, GraphPoints, "")}, time.Now().Add(-time.Duration(h.AgeMs)*time.Millisecond)
+		if own := c.histories[key]; own == nil || own.end.Before(end) {
+			c.histories[key] = &storedHistory{&h, end}
+		}
 	}
 }
 
 // RememberedJSON returns the answer of /remembered: the topics in which the node with an HTTP address last held messages, and the age of
-// that knowledge. It returns nil if this node never had an answer of that one.
+// that knowledge, with its history. It returns nil if this node never had an answer of that one.
 func (a *Admin) RememberedJSON(address string) json.RawMessage {
 	last := a.lastKnown.get(address)
 	if last == nil {
@@ -74,6 +99,7 @@ func (a *Admin) RememberedJSON(address string) json.RawMessage {
 			answer.Topics = append(answer.Topics, *t)
 		}
 	}
+	answer.Histories = a.lastKnown.historiesOf(address)
 	text, _ := json.Marshal(answer) // it was decoded from JSON
 	return text
 }
@@ -101,17 +127,18 @@ func (s *statsAnswer) held() (n int64) {
 // recall returns the newest counters that any node has of a member that does not answer, or nil if none has any.
 func (a *Admin) recall(ctx context.Context, answering memberList, m *member) *statsAnswer {
 	newest := a.lastKnown.get(m.Address)
-	if newest != nil && newest.recalled {
+	if newest != nil && !m.reachable() && time.Since(newest.recalled) < recallTTL {
 		return newest
 	}
 	for _, theirs := range askAll[statsAnswer](ctx, a, answering.withoutStock(), "/remembered"+Query("node", m.Address)).answered() {
+		a.lastKnown.adoptHistories(m.Address, theirs.Histories)
 		if newest == nil || theirs.at.Sub(newest.at) > cacheTTL { // its own have all topics, and are as good if they are nearly as new
 			newest = &statsAnswer{Stats: theirs.Stats, at: theirs.at, partial: true}
 		}
 	}
 	if newest != nil && !m.reachable() { // nobody will learn more until it is back
 		newest = new(*newest)
-		newest.recalled = true
+		newest.recalled = time.Now()
 		a.lastKnown.store(m.Address, newest)
 	}
 	return newest

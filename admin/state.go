@@ -376,9 +376,11 @@ type statsAnswer struct {
 	api.Stats
 	AgeMs int64 `json:"age_ms"` // of the counters
 
+	Histories map[Span]api.History `json:"histories,omitempty"` // only from /remembered
+
 	at       time.Time // of the counters
 	partial  bool      // without the topics that hold no messages
-	recalled bool      // the node is away, and no other node has newer counters of it
+	recalled time.Time // when the node was away, and no other node had newer counters of it
 }
 
 func channelCounts(c *api.Channel) Counts {

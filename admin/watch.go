@@ -11,78 +11,107 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-const (
-	memberInterval = 2 * time.Second  // interval between checks of the member list
-	pollInterval   = 30 * time.Second // interval of background polls of each node
-	smallMesh      = 10               // in a larger mesh that interval grows, so that a node at rest does not cost more there
-)
+// memberInterval is the interval between checks of the member list.
+const memberInterval = 2 * time.Second
 
-// Run records member events and regularly polls each member's counters, so that the pages can show them while it is unreachable. It
-// returns when ctx is done.
+// Run records member events and follows this node's neighbours, so that the pages can show their numbers while they are unreachable. It
+// asks no other node, and returns when ctx is done.
 func (a *Admin) Run(ctx context.Context) error {
 	w := watcher{a: a, known: map[string]memberState{}}
-	memberTick, pollTick := time.NewTicker(memberInterval), time.NewTicker(pollInterval)
-	defer memberTick.Stop()
-	defer pollTick.Stop()
 	var following sync.WaitGroup
 	defer following.Wait()
-	following.Go(func() { a.followNeighbours(ctx) })
-	for {
-		select {
-		case <-ctx.Done():
-			if len(w.known) > 0 { // other nodes may miss the event if they stop too
-				w.record(Stopped, &api.Member{Name: a.Name}, "stopped")
-			}
-			return ctx.Err()
-		case <-memberTick.C:
-			w.checkMembers(ctx)
-		case <-pollTick.C:
-			a.pollNodes(ctx)
-			pollTick.Reset(pollInterval * time.Duration(max(len(w.known), smallMesh)) / smallMesh)
-		}
+	following.Go(func() { a.followNeighbours(ctx, w.neighbours) })
+	for sleep.For(ctx, memberInterval) {
+		w.checkMembers(ctx)
+		w.checkReleases(ctx)
 	}
-}
-
-// pollNodes polls the other nodes for their history and for the topics that hold messages.
-func (a *Admin) pollNodes(ctx context.Context) {
-	members, _, err := a.members(ctx)
-	if err != nil {
-		return
+	if len(w.known) > 0 { // other nodes may miss the event if they stop too
+		w.record(Stopped, &api.Member{Name: a.Name}, "stopped")
 	}
-	others := slices.DeleteFunc(members.withoutStock(), func(m *member) bool { return m.Self })
-	for _, span := range []Span{Hour, Day} {
-		target := historyTarget(span, GraphPoints, "")
-		for _, r := range askAll[api.History](ctx, a, others, target) {
-			a.lastKnown.storeHistory(r, target)
-		}
-	}
-	a.pollHoldings(ctx, others)
+	return ctx.Err()
 }
 
 // watcher detects member events by comparing the member list with the previous one.
 type watcher struct {
-	a     *Admin
-	known map[string]memberState // by id
+	a       *Admin
+	known   map[string]memberState // by id
+	version uint64                 // of the mesh, at the last check
+
+	mu       sync.Mutex
+	followed memberList
 }
 
 type memberState struct {
+	address    string
 	status     string
 	generation uint64
-	release    string
+	followed   bool   // when it was last alive
+	release    string // only of one that is followed
+	releaseOf  uint64 // the generation that runs it
 }
 
+func (w *watcher) neighbours() memberList {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.followed
+}
+
+// checkMembers reads the member list if it may have changed, records its events and chooses the neighbours.
 func (w *watcher) checkMembers(ctx context.Context) {
+	version := w.a.MeshVersion()
+	if version == w.version && version != 0 {
+		return
+	}
 	var view MeshView
 	if w.a.own.lookupd.get(ctx, "/mesh?compare=false", &view) != nil {
 		return
 	}
+	w.version = version
+	w.recordEvents(&view)
+	w.follow(&view)
+}
+
+// follow chooses the neighbours, and forgets the nodes that are no members any more.
+func (w *watcher) follow(view *MeshView) {
+	var all memberList
+	for i := range view.Members {
+		all = append(all, memberOf(&view.Members[i]))
+	}
+	slices.SortFunc(all, func(x, y *member) int { return cmp.Compare(x.ID, y.ID) }) // nodes with similar names tend to fail together
+	followed, known := all.neighbours(), map[string]memberState{}
+	for _, m := range all {
+		state, has := w.known[m.ID]
+		if m.reachable() {
+			state.followed = slices.Contains(followed, m)
+		}
+		if !state.followed {
+			state.release = "" // or an upgrade would be recorded long after it
+		}
+		if has {
+			known[m.ID] = state
+		}
+	}
+	for id, state := range w.known {
+		if _, stays := known[id]; !stays {
+			w.a.lastKnown.forget(state.address, all)
+		}
+	}
+	w.known = known
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.followed = followed
+}
+
+func (w *watcher) recordEvents(view *MeshView) {
 	first := len(w.known) == 0
 	for i := range view.Members {
 		m := &view.Members[i]
 		before, known := w.known[m.ID]
-		now := memberState{m.Status, m.Generation, before.release}
+		now := before
+		now.address, now.status, now.generation = joinPort(m.BroadcastAddress, m.HTTPPort), m.Status, m.Generation
 		if now.status == "suspect" {
 			now.status = cmp.Or(before.status, "alive")
 		}
@@ -95,7 +124,7 @@ func (w *watcher) checkMembers(ctx context.Context) {
 		case !known && !m.Self:
 			w.record(Joined, m, "joined the mesh")
 		case known && before.generation < now.generation && before.status != "left":
-			w.record(Crashed, m, w.crashText(m))
+			w.record(Crashed, m, w.crashText(before))
 		case first && w.a.events.crashed(m.Name):
 			w.record(Crashed, m, "crashed and started again")
 		case known && before.status != "alive" && now.status == "alive", first:
@@ -104,9 +133,6 @@ func (w *watcher) checkMembers(ctx context.Context) {
 			w.record(Stopped, m, "stopped")
 		case known && before.status == "alive" && now.status == "dead":
 			w.record(Died, m, "stopped answering other nodes")
-		}
-		if now.status == "alive" && (before.status != "alive" || before.generation != now.generation || before.release == "") {
-			w.checkRelease(ctx, m)
 		}
 	}
 }
@@ -121,25 +147,30 @@ func (l *auditLog) crashed(node string) bool {
 	return false
 }
 
-// checkRelease records the release that a node runs after a start, and adds an Upgraded event if it changed.
-func (w *watcher) checkRelease(ctx context.Context, m *api.Member) {
-	one := &member{NodeRow: rowOfMember(m)}
-	v, err := fetch[api.Vitals](ctx, w.a, one, w.a.nsqd(one), vitalTarget)
-	if err != nil {
-		return
+// checkReleases notes the release that each neighbour runs after a start, and adds an Upgraded event if it changed.
+func (w *watcher) checkReleases(ctx context.Context) {
+	for _, m := range w.neighbours() {
+		state := w.known[m.ID]
+		if state.release != "" && state.releaseOf == state.generation {
+			continue
+		}
+		v, err := fetch[api.Vitals](ctx, w.a, m, w.a.nsqd(m), vitalTarget)
+		if err != nil {
+			continue
+		}
+		if state.release != "" && state.release != v.Product {
+			w.record(Upgraded, &api.Member{ID: m.ID, Name: m.Name}, "runs "+v.Product+" instead of "+state.release)
+		}
+		state.release, state.releaseOf = v.Product, state.generation
+		w.known[m.ID] = state
 	}
-	now := w.known[m.ID]
-	if now.release != "" && now.release != v.Product {
-		w.record(Upgraded, m, "runs "+v.Product+" instead of "+now.release)
-	}
-	now.release = v.Product
-	w.known[m.ID] = now
 }
 
 // crashText returns the text of a Crashed event, with the number of messages that the node had only in memory at the last poll.
-func (w *watcher) crashText(m *api.Member) string {
+// The counters of a node that is not followed may be hours old.
+func (w *watcher) crashText(m memberState) string {
 	text := "crashed and started again"
-	if n := w.a.lastKnown.lostInCrash(joinPort(m.BroadcastAddress, m.HTTPPort)); n > 0 {
+	if n := w.a.lastKnown.lostInCrash(m.address); n > 0 && m.followed {
 		text += "; about " + Plural(n, "message") + " that it had only in memory are lost"
 	}
 	return text

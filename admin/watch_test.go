@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,6 +47,59 @@ func TestNodeEventsAreRecorded(t *testing.T) {
 		}
 		if !a.events.crashed("n2") || a.events.crashed("n3") {
 			t.Error("want a crash only for a node that started and never stopped")
+		}
+	})
+}
+
+// askedHosts records the nodes to which requests go.
+type askedHosts struct {
+	*fakeFleet
+	hosts map[string]bool
+}
+
+func (h askedHosts) RoundTrip(req *http.Request) (*http.Response, error) {
+	h.set(0, func(*fakeNode) { h.hosts[req.URL.Host] = true })
+	return h.fakeFleet.RoundTrip(req)
+}
+
+func TestOnlyNeighboursAreAskedWhileNobodyLooks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(9, fakeStats(1))
+		f.answers = map[string]any{"/vitals": api.Vitals{Product: "1"}}
+		a, asked := f.admin(), askedHosts{f, map[string]bool{}}
+		var version, lookups atomic.Uint64
+		version.Store(1)
+		a.http, a.MeshVersion = &http.Client{Transport: asked}, version.Load
+		a.own.lookupd.own = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			lookups.Add(1)
+			f.lookup(w, req)
+		})
+		go a.Run(t.Context())
+		time.Sleep(time.Minute)
+		f.set(1, func(n *fakeNode) { n.generation, f.answers["/vitals"] = 2, api.Vitals{Product: "2"} })
+		version.Add(1)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if len(asked.hosts) != followedNeighbours || lookups.Load() != 2 {
+			t.Errorf("asked %v, and read the members %d times for 2 versions", asked.hosts, lookups.Load())
+		}
+		if e := a.events.latest(1)[0]; e.Result.Summary != "runs 2 instead of 1" {
+			t.Errorf("got %+v, want the upgrade of a neighbour", e)
+		}
+	})
+}
+
+func TestHistoryOfADeadNodeComesFromItsFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(3, fakeStats(1))
+		f.answers = map[string]any{"/history": api.History{StepMs: 20_000, Series: []api.Series{{Depth: []int64{7, 7, 7}}}}}
+		follower := f.admin()
+		go follower.Run(t.Context())
+		time.Sleep(historyInterval + followInterval)
+		f.set(1, func(n *fakeNode) { n.status, f.answers["/remembered"] = "dead", follower.RememberedJSON(f.address(1)) })
+		h, err := f.admin().History(t.Context(), Hour, GraphPoints, Of{Node: "n2"})
+		if err != nil || !slices.Contains(h.Series[0].Depth, 7) {
+			t.Errorf("got %+v, %v; want the depth before its death", h, err)
 		}
 	})
 }

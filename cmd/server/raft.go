@@ -54,6 +54,7 @@ func isLoopbackBind(address string) bool {
 
 // membersChanged is called by gossip.
 func (s *Server) membersChanged() {
+	s.memberChanges.Add(1)
 	s.registry.MembersChanged()
 	if s.raft != nil {
 		s.raft.Look()

@@ -84,6 +84,7 @@ type Server struct {
 
 	admin               *admin.Admin    // nil when its pages are off
 	history             *history.Keeper // nil when the admin pages are off
+	memberChanges       atomic.Uint64   // spares the admin a look at members that have not changed
 	users               *access.Users   // nil without a users file
 	gate                *access.Gate
 	nsqdAPI, lookupdAPI http.Handler
