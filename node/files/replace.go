@@ -12,52 +12,24 @@ import (
 	"syscall"
 )
 
-// Replace writes a file in one step and returns when it is safe on disk. An existing file keeps its mode and owner; a new one has mode
-// 0600 and, if root creates it, the directory's owner. A crash may leave PATH.<digits>.tmp behind.
-func Replace(path string, content []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp") // has mode 0600
-	if err != nil {
-		return err
+// Replace is Volume.Replace for a file of the operating system, such as one that a command writes.
+func Replace(path string, content []byte) error { return On(nil).Replace(path, content) }
+
+// Append is Volume.Append for a file of the operating system.
+func Append(path string, content []byte) error { return On(nil).Append(path, content) }
+
+// Sync is Volume.Sync for a file of the operating system.
+func Sync(path string) error { return On(nil).Sync(path) }
+
+// inherit gives a new file the mode and the owner that it should have at a path.
+func inherit(f *os.File, path string) error {
+	if old, err := os.Stat(path); err == nil {
+		return errors.Join(f.Chmod(old.Mode().Perm()), keepOwner(f, old))
 	}
-	if old, statErr := os.Stat(path); statErr == nil {
-		err = errors.Join(f.Chmod(old.Mode().Perm()), keepOwner(f, old))
-	} else if dir, dirErr := os.Stat(filepath.Dir(path)); dirErr == nil && os.Geteuid() == 0 {
+	if dir, err := os.Stat(filepath.Dir(path)); err == nil && os.Geteuid() == 0 {
 		_ = keepOwner(f, dir) // fails if root lacks the privilege to chown
 	}
-	file := Through(f.Name(), f)
-	if err == nil {
-		_, err = file.WriteAt(content, 0)
-	}
-	if err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name())
-		return err
-	}
-	return SyncDir(filepath.Dir(path))
-}
-
-// Append adds to the end of a file, which it creates if it is missing. It does not wait for the disk.
-func Append(path string, content []byte) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	return errors.Join(err, f.Close())
-}
-
-// Sync makes what was written to a file survive a power cut.
-func Sync(path string) error {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return nil
 }
 
 // NoSpace reports whether an error says that a disk, or a quota on it, is full.
