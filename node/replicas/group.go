@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,7 +124,7 @@ func (g *group) saveMembership(change func(*membership)) error {
 	}
 	s := g.membership()
 	change(&s)
-	if err := s.write(g.r.dir(g.id)); err != nil {
+	if err := g.r.stored(g.id).write(s); err != nil {
 		return err
 	}
 	g.update(func(st *state) { st.membership = s })
@@ -303,8 +301,7 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 
 // memberDir returns the directory of this member.
 func (g *group) memberDir() string {
-	s := g.membership()
-	return filepath.Join(g.r.dir(g.id), ServerName(s.Server))
+	return g.r.stored(g.id).memberDir(g.membership())
 }
 
 // isEstablished reports whether a leader may serve the journal. A new group is smaller than its policy asks for, and first waits for the
@@ -353,12 +350,8 @@ func (g *group) removeCopy() {
 	g.removed = true
 	g.saving.Unlock()
 	g.update(func(st *state) { st.closedLog = nil })
-	gone := g.memberDir()
 	ended := g.membership().Ended != 0
-	if !ended {
-		gone = g.r.dir(g.id)
-	}
-	if err := os.RemoveAll(gone); err != nil {
+	if err := g.r.stored(g.id).remove(g.membership()); err != nil {
 		g.log.Error("failed to remove the copy of a journal", "err", err)
 	}
 	if !ended {

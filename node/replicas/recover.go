@@ -3,13 +3,11 @@ package replicas
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
@@ -19,11 +17,10 @@ var ErrNoCopy = errors.New("no copy of that journal")
 
 // Copies returns the journals of which a stopped node has a copy.
 func Copies(dataPath string) (ids []string, err error) {
-	names, err := filepath.Glob(filepath.Join(dataPath, replicasDir, "*", membershipFile))
-	for _, name := range names {
-		dir := filepath.Dir(name)
-		if s, err := readMembership(dir); err == nil && s.Ended == 0 && s.Joined {
-			if _, err := os.Stat(filepath.Join(dir, ServerName(s.Server))); err == nil {
+	all, err := storedCopies(nil, dataPath)
+	for _, c := range all {
+		if s, _, err := c.read(""); err == nil && s.Ended == 0 && s.Joined {
+			if _, err := c.disk.Stat(c.memberDir(s)); err == nil {
 				ids = append(ids, s.ID)
 			}
 		}
@@ -31,14 +28,31 @@ func Copies(dataPath string) (ids []string, err error) {
 	return ids, err
 }
 
+// Verify returns what is wrong with the memberships of a stopped node. Inspect reads the members' own files.
+func Verify(dataPath string) (faults []error) {
+	all, err := storedCopies(nil, dataPath)
+	faults = append(faults, err)
+	for _, c := range all {
+		s, damage, err := c.read("")
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err == nil && s.Ended == 0 && s.Joined {
+			_, err = c.disk.Stat(c.memberDir(s))
+		}
+		faults = append(faults, damage, err)
+	}
+	return slices.DeleteFunc(faults, func(err error) bool { return err == nil })
+}
+
 // Inspect calls use with each copy of a stopped node, and changes no file. A copy that cannot be read does not keep it from the others.
 func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.Journal) error) error {
 	ids, failed := Copies(dataPath)
 	for _, id := range ids {
-		dir := filepath.Join(dataPath, replicasDir, id)
-		s, err := readMembership(dir)
+		c := storedCopyOf(nil, dataPath, id)
+		s, _, err := c.read("")
 		if err == nil {
-			o := journal.Options{Dir: filepath.Join(dir, ServerName(s.Server)), Overruled: s.Overruled, Log: log}
+			o := journal.Options{Dir: c.memberDir(s), Overruled: s.Overruled, Log: log}
 			err = journal.InspectCopy(o, func(j *journal.Journal) error { return use(id, j) })
 		}
 		failed = errors.Join(failed, err)
@@ -53,15 +67,18 @@ func Recover(dataPath, id string, log *slog.Logger) error {
 	if all, err := Copies(dataPath); err != nil || !slices.Contains(all, id) {
 		return errors.Join(fmt.Errorf("%w: %s", ErrNoCopy, id), err)
 	}
-	old := filepath.Join(dataPath, replicasDir, id)
-	s, err := readMembership(old)
+	old := storedCopyOf(nil, dataPath, id)
+	s, _, err := old.read("")
 	if err != nil {
 		return err
 	}
-	from := filepath.Join(old, ServerName(s.Server))
+	if NodeOf(s.Server) == "" {
+		return errors.New("its membership file is lost: start and stop the node once, which writes a new one")
+	}
+	from := old.memberDir(s)
 	s.ID, s.Server, s.Since = newID(), NodeOf(s.Server)+"/"+newID(), time.Now().Unix()
 	s.Damaged, s.SetBack, s.Remembered = false, false, nil
-	next := filepath.Join(dataPath, replicasDir, s.ID)
+	next := storedCopyOf(nil, dataPath, s.ID)
 	if err := raftstore.RecoverMember(from, s.Server); err != nil {
 		return err
 	}
@@ -69,16 +86,14 @@ func Recover(dataPath, id string, log *slog.Logger) error {
 		return err
 	}
 	// A crash in between leaves the files in one of the two places, with a membership file that names them.
-	if err := s.write(next); err != nil {
+	if err := next.create(s); err != nil {
 		return err
 	}
-	if err := os.Rename(from, filepath.Join(next, ServerName(s.Server))); err != nil {
+	if err := next.disk.Rename(from, next.memberDir(s)); err != nil {
 		return err
 	}
-	for _, dir := range []string{next, filepath.Dir(next)} {
-		if err := files.SyncDir(dir); err != nil {
-			return err
-		}
+	if err := next.disk.SyncDir(next.dir); err != nil {
+		return err
 	}
-	return os.RemoveAll(old)
+	return old.disk.RemoveAll(old.dir)
 }

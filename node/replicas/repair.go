@@ -45,7 +45,7 @@ type logRepair struct {
 // try replaces the damaged entries.
 func (r *logRepair) try(ctx context.Context) (err error) {
 	if r.files == nil {
-		if r.files, err = wal.Open(r.memberDir(), wal.Options{Member: true}); err != nil {
+		if r.files, err = wal.Open(r.memberDir(), wal.Options{Member: true, Disk: r.o.Disk}); err != nil {
 			return err
 		}
 		r.update(func(st *state) { st.closedLog = r.files })
@@ -132,7 +132,7 @@ func (g *group) supplier() (supplier, error) {
 	case s.closedLog != nil:
 		return s.closedLog, nil
 	}
-	log, err := wal.Open(g.memberDir(), wal.Options{Member: true, ReadOnly: true})
+	log, err := wal.Open(g.memberDir(), wal.Options{Member: true, ReadOnly: true, Disk: g.o.Disk})
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@
 // owner is the server that founded the group, so a group whose owner was removed never has an owner again.
 //
 //	replicas.go   creates and loads the groups of this node
+//	membership.go the directory of a copy, and what it says about the group
 //	group.go      the life cycle of one group: follow, lead, close, reopen
 //	publish.go    which of the journals that this node leads take its publishes
 //	home.go       journals that a policy names
@@ -33,13 +34,11 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -79,7 +78,8 @@ type Mesh interface {
 // Options configure Replicas.
 type Options struct {
 	DataPath string
-	Node     string // id of this node
+	Disk     files.System // nil is the real one
+	Node     string       // id of this node
 
 	Mesh     Mesh
 	Nodes    func() []Node     // that have announced something and are not forgotten, this one among them
@@ -204,20 +204,25 @@ func (r *Replicas) Run(ctx context.Context) error {
 
 // load starts the groups that are on disk.
 func (r *Replicas) load() error {
-	found, err := os.ReadDir(filepath.Join(r.o.DataPath, replicasDir))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	all, err := storedCopies(r.o.Disk, r.o.DataPath)
+	if err != nil {
 		return fmt.Errorf("read replicated journals: %w", err)
 	}
-	for _, d := range found {
-		dir := r.dir(d.Name())
-		s, err := readMembership(dir)
+	for _, c := range all {
+		s, damage, err := c.read(r.o.Node)
+		if damage != nil {
+			r.counters.Damaged.Add(1)
+			r.o.Log.Error("the membership file of a replicated journal is damaged or missing", "keeps_vote", !s.Damaged, "err", damage)
+		}
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // created or removed halfway
-			_ = os.RemoveAll(dir)
+			_ = c.disk.RemoveAll(c.dir)
 		case err != nil:
-			r.o.Log.Error("failed to read a replicated journal, it stays closed", "dir", dir, "err", err)
+			r.o.Log.Error("failed to read a replicated journal, it stays closed", "dir", c.dir, "err", err)
 		case s.Ended != 0 && time.Since(time.Unix(s.Ended, 0)) > rememberEnded:
-			_ = os.RemoveAll(dir)
+			_ = c.disk.RemoveAll(c.dir)
+		case s.Ended != 0 && damage == nil:
+			r.start(s)
 		default:
 			r.start(r.marked(s)).returning.Store(true)
 		}
@@ -229,7 +234,7 @@ func (r *Replicas) load() error {
 func (r *Replicas) marked(s membership) membership {
 	next := s
 	next.addMark()
-	if s.Ended != 0 || next.write(r.dir(s.ID)) != nil {
+	if r.stored(s.ID).write(next) != nil {
 		return s
 	}
 	return next
@@ -260,11 +265,7 @@ func (r *Replicas) found(replicas int) (id string, err error) {
 // join stores a membership and starts its group.
 func (r *Replicas) join(s membership) error {
 	s.addMark()
-	err := s.write(r.dir(s.ID))
-	for _, parent := range []string{"", "journal", replicasDir} { // which may be new
-		err = errors.Join(err, files.SyncDir(filepath.Join(r.o.DataPath, parent)))
-	}
-	if err != nil {
+	if err := r.stored(s.ID).create(s); err != nil {
 		return err
 	}
 	r.start(s)
@@ -275,7 +276,7 @@ func (r *Replicas) join(s membership) error {
 // replicasDir is the directory of the copies, relative to the data directory.
 var replicasDir = filepath.Join("journal", "replicas")
 
-func (r *Replicas) dir(id string) string { return filepath.Join(r.o.DataPath, replicasDir, id) }
+func (r *Replicas) stored(id string) storedCopy { return storedCopyOf(r.o.Disk, r.o.DataPath, id) }
 
 // start runs a group, unless it has ended or Run has.
 func (r *Replicas) start(s membership) *group {
@@ -356,58 +357,4 @@ func newID() string {
 	var b [idLength / 2]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
-}
-
-// membership holds the stored facts about this node's member of a group.
-type membership struct {
-	Format   int    `json:"format"`
-	ID       string `json:"id"`
-	Owner    string `json:"owner"` // the server that founded the group
-	Replicas int    `json:"replicas"`
-	Server   string `json:"server"`             // of this node
-	Since    int64  `json:"since"`              // in Unix seconds
-	Joined   bool   `json:"joined,omitempty"`   // the member has a log, and must never start with an empty one
-	Damaged  bool   `json:"damaged,omitempty"`  // waits to be removed from the group
-	SetBack  bool   `json:"set_back,omitempty"` // it is damaged because it was restored from a backup
-	Ended    int64  `json:"ended,omitempty"`    // when the journal was dropped everywhere
-
-	// These are replaced, never modified.
-	Marks      []mark            `json:"marks,omitempty"`      // the latest of this copy, the oldest first
-	Remembered map[string]mark   `json:"remembered,omitempty"` // the latest of each other member
-	Overruled  []journal.Dispute `json:"overruled,omitempty"`  // by a majority of the copies
-}
-
-const (
-	membershipFormat = 1
-	membershipFile   = "group"
-)
-
-func (s membership) isOwner() bool { return s.Owner == s.Server }
-
-// isRecovered reports whether Recover made the journal. Any other one is named like the server that founded it.
-func (s membership) isRecovered() bool { return s.ID != ServerName(s.Owner) }
-
-func readMembership(dir string) (s membership, err error) {
-	b, err := os.ReadFile(filepath.Join(dir, membershipFile))
-	if err != nil {
-		return s, err
-	}
-	if err := json.Unmarshal(b, &s); err != nil {
-		return s, fmt.Errorf("read %s: %w", membershipFile, err)
-	}
-	if s.Format != membershipFormat || s.ID != filepath.Base(dir) || ServerName(s.Server) == "" {
-		return s, fmt.Errorf("read %s: unknown format", membershipFile)
-	}
-	return s, nil
-}
-
-func (s membership) write(dir string) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("create replicated journal: %w", err)
-	}
-	b, _ := json.Marshal(s) // cannot fail
-	if err := files.Replace(filepath.Join(dir, membershipFile), b); err != nil {
-		return fmt.Errorf("write replicated journal: %w", err)
-	}
-	return nil
 }

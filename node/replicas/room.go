@@ -3,7 +3,7 @@ package replicas
 import (
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
@@ -82,4 +82,4 @@ func (mg *manager) isStuck(m raftstore.ReplicaStatus, st raftstore.MemberStatus,
 }
 
 // spaceNeeded returns how many bytes a new copy may take.
-func (g *group) spaceNeeded() int64 { return journal.DirSize(g.memberDir()) }
+func (g *group) spaceNeeded() int64 { return files.On(g.o.Disk).DirSize(g.memberDir()) }

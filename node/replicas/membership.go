@@ -1,0 +1,166 @@
+package replicas
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+)
+
+// membership holds the stored facts about this node's member of a group.
+type membership struct {
+	Format   int    `json:"format"`
+	ID       string `json:"id"`
+	Owner    string `json:"owner"` // the server that founded the group
+	Replicas int    `json:"replicas"`
+	Server   string `json:"server"`             // of this node
+	Since    int64  `json:"since"`              // in Unix seconds
+	Joined   bool   `json:"joined,omitempty"`   // the member has a log, and must never start with an empty one
+	Damaged  bool   `json:"damaged,omitempty"`  // waits to be removed from the group
+	SetBack  bool   `json:"set_back,omitempty"` // it is damaged because it was restored from a backup
+	Ended    int64  `json:"ended,omitempty"`    // when the journal was dropped everywhere
+
+	// These are replaced, never modified.
+	Marks      []mark            `json:"marks,omitempty"`      // the latest of this copy, the oldest first
+	Remembered map[string]mark   `json:"remembered,omitempty"` // the latest of each other member
+	Overruled  []journal.Dispute `json:"overruled,omitempty"`  // by a majority of the copies
+}
+
+const membershipFormat = 1
+
+// membershipFiles are written in this order, with the same content. The first intact one counts. Releases up to 0.3.0 know only the
+// first, and write no checksum.
+var membershipFiles = [...]string{"group", "group.copy"}
+
+var errNewerFormat = errors.New("written by a newer release: start that release")
+
+func (s membership) isOwner() bool { return s.Owner == s.Server }
+
+// isRecovered reports whether Recover made the journal. Any other one is named like the server that founded it.
+func (s membership) isRecovered() bool { return s.ID != ServerName(s.Owner) }
+
+// storedCopy is the directory of this node's copy of a journal. It holds the membership, and the member's files in a directory.
+type storedCopy struct {
+	disk files.Volume
+	dir  string
+}
+
+// storedCopies returns the copies in a data directory.
+func storedCopies(disk files.System, dataPath string) (all []storedCopy, err error) {
+	found, err := files.On(disk).List(filepath.Join(dataPath, replicasDir))
+	for _, e := range found {
+		if e.IsDir && validID(e.Name) {
+			all = append(all, storedCopyOf(disk, dataPath, e.Name))
+		}
+	}
+	return all, err
+}
+
+func storedCopyOf(disk files.System, dataPath, id string) storedCopy {
+	return storedCopy{files.On(disk), filepath.Join(dataPath, replicasDir, id)}
+}
+
+func (c storedCopy) memberDir(s membership) string { return filepath.Join(c.dir, ServerName(s.Server)) }
+
+// members returns the names of the members that have files. There is at most one, unless a removal has failed.
+func (c storedCopy) members() (names []string, err error) {
+	all, err := c.disk.List(c.dir)
+	for _, e := range all {
+		if e.IsDir && validID(e.Name) {
+			names = append(names, e.Name)
+		}
+	}
+	return names, err
+}
+
+// read returns the membership, and any damage to its files. If both are lost it returns a damaged member of the given node, whose
+// messages can still be recovered. The error is fs.ErrNotExist only if there are no messages either.
+func (c storedCopy) read(node string) (s membership, damage, err error) {
+	members, err := c.members()
+	if err != nil {
+		return s, nil, err
+	}
+	s, damage = c.readFile(membershipFiles[0], members)
+	second, secondErr := c.readFile(membershipFiles[1], members)
+	switch {
+	case damage == nil && errors.Is(secondErr, files.ErrDamaged):
+		return s, secondErr, nil
+	case !isLost(damage):
+		return s, nil, damage
+	case !isLost(secondErr):
+		return second, damage, secondErr
+	case len(members) == 0:
+		return s, nil, fs.ErrNotExist
+	}
+	id := filepath.Base(c.dir)
+	s = membership{Format: membershipFormat, ID: id, Owner: "/" + id, Replicas: 3, Server: node + "/" + members[0], Joined: true, Damaged: true}
+	return s, damage, nil
+}
+
+// isLost reports whether a file is certainly of no use. A failed read proves nothing.
+func isLost(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, files.ErrDamaged)
+}
+
+func (c storedCopy) readFile(name string, members []string) (s membership, err error) {
+	path := filepath.Join(c.dir, name)
+	b, err := c.disk.ReadFile(path)
+	if err != nil {
+		return s, err
+	}
+	sealed, err := files.Unseal(b, &s)
+	switch {
+	case s.Format > membershipFormat:
+		err = errNewerFormat
+	case err == nil && (s.ID != filepath.Base(c.dir) || !sealed && !s.isPlausible(b, members)):
+		err = files.ErrDamaged
+	}
+	if err != nil {
+		return s, fmt.Errorf("read %s: %w", path, err)
+	}
+	return s, nil
+}
+
+// isPlausible checks a membership that was read from a text without a checksum, as far as that is possible.
+func (s membership) isPlausible(text []byte, members []string) bool {
+	strict := json.NewDecoder(bytes.NewReader(text))
+	strict.DisallowUnknownFields()
+	return strict.Decode(new(membership)) == nil && s.Format == membershipFormat && (s.Replicas == 3 || s.Replicas == 5) &&
+		validID(ServerName(s.Server)) && (len(members) == 0 || slices.Contains(members, ServerName(s.Server)))
+}
+
+// create makes the directory, with a membership.
+func (c storedCopy) create(s membership) error {
+	if err := c.disk.MakeDir(c.dir); err != nil {
+		return fmt.Errorf("create replicated journal: %w", err)
+	}
+	return c.write(s)
+}
+
+func (c storedCopy) write(s membership) error {
+	b, _ := json.Marshal(s) // cannot fail
+	for _, name := range membershipFiles {
+		if err := c.disk.Replace(filepath.Join(c.dir, name), files.Seal(b)); err != nil {
+			return fmt.Errorf("write replicated journal: %w", err)
+		}
+	}
+	return nil
+}
+
+// remove removes the member's files, and then the membership, unless that has to tell members that were away that the journal has ended.
+func (c storedCopy) remove(s membership) error {
+	if err := c.disk.RemoveAll(c.memberDir(s)); err != nil {
+		return err
+	}
+	second := filepath.Join(c.dir, membershipFiles[1]) // alone it would look like damage
+	if err := c.disk.RemoveAll(second); err != nil || s.Ended != 0 {
+		return err
+	}
+	return c.disk.RemoveAll(c.dir)
+}

@@ -1,0 +1,64 @@
+package replicas
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestDamagedMembershipCostsNoMessagesAndNoOtherCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3)
+		w.real = newRealGroups()
+		a, b, _ := w.boot("a"), w.boot("b"), w.boot("c")
+		wait(10 * time.Second)
+		if err := a.publish(); err != nil {
+			t.Fatal(err)
+		}
+		wait(2 * time.Second)
+		id := w.journalOf("a")
+		w.kill("c")
+		first := filepath.Join(b.replicas.stored(id).dir, membershipFiles[0])
+		random := a.replicas.group(id).membership().lastMark().Random
+		flip := func(b []byte) []byte { return bytes.Replace(b, fmt.Append(nil, random), fmt.Append(nil, random^1), 1) }
+		for _, c := range []struct {
+			name   string
+			change func([]byte) []byte // nil removes it
+			faults int
+			alone  bool // there is no second file, as up to 0.3.0
+		}{
+			{"flipped", flip, 1, false},
+			{"cut", func(b []byte) []byte { return b[:len(b)/2] }, 1, false},
+			{"zeroed", func(b []byte) []byte { return make([]byte, len(b)) }, 1, false},
+			{"missing", nil, 1, false},
+			{"flipped without a checksum", func(b []byte) []byte { return flip(append(b[:bytes.LastIndexByte(b, ',')], '}')) }, 0, true},
+			{"both missing", nil, 1, true},
+		} {
+			w.kill("b")
+			content, _ := os.ReadFile(first)
+			os.Remove(first)
+			if c.change != nil {
+				os.WriteFile(first, c.change(content), 0o600)
+			}
+			if c.alone {
+				os.Remove(first + ".copy")
+			}
+			if faults := Verify(b.dir); len(faults) != c.faults {
+				t.Errorf("%s: verify finds %v", c.name, faults)
+			}
+			w.boot("b")
+			wait(6 * time.Second)
+			if !a.replicas.group(id).currentState().isUsable() || b.replicas.group(id).currentState().isUsable() == (c.name == "both missing") {
+				t.Fatalf("%s: a has %+v, and b %+v", c.name, a.replicas.group(id).membership(), b.replicas.group(id).membership())
+			}
+		}
+		w.endRealGroups()
+		if got, err := b.storedBodies(id), Recover(b.dir, id, b.log()); len(got) != 1 || err != nil {
+			t.Errorf("b has the messages %q, and is recovered with %v", got, err)
+		}
+	})
+}
