@@ -48,8 +48,14 @@ func openDisk(dir string) (d disk, server string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return d, "", fmt.Errorf("create the raft directory: %w", err)
 	}
+	if err := forgetServerWithoutLog(dir); err != nil {
+		return d, "", err
+	}
 	if server, err = serverID(dir); err != nil {
 		return d, "", err
+	}
+	if err := checkPages(filepath.Join(dir, fileLog)); err != nil {
+		return d, "", fmt.Errorf("check raft's log: %w", err)
 	}
 	bolt, err := raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(dir, fileLog),
@@ -70,6 +76,18 @@ func openDisk(dir string) (d disk, server string, err error) {
 	}
 	d.logs, d.stable, d.close = cached, store, store.Close
 	return d, server, nil
+}
+
+// forgetServerWithoutLog removes the id of a server that has lost its log. With that id it would vote as if it had never had an entry.
+func forgetServerWithoutLog(dir string) error {
+	disk, log := files.On(nil), filepath.Join(dir, fileLog)
+	if e, err := disk.Stat(log); e.Size > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if _, err := serverID(dir); errors.Is(err, ErrNewerFormat) {
+		return err
+	}
+	return errors.Join(disk.RemoveAll(log), disk.RemoveAll(filepath.Join(dir, fileServer)))
 }
 
 func serverID(dir string) (string, error) {
@@ -106,7 +124,7 @@ func loadPromise(dir string) (p promise, err error) {
 		return p, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(b, &p)
+		_, err = files.Unseal(b, &p)
 	}
 	if err == nil && p.Format > diskFormat {
 		err = ErrNewerFormat
@@ -123,7 +141,7 @@ func savePromise(dir string, p promise) error {
 	if err != nil {
 		return err
 	}
-	return files.Replace(filepath.Join(dir, filePromise), b)
+	return files.Replace(filepath.Join(dir, filePromise), files.Seal(b))
 }
 
 // watchedSnapshots wraps a snapshot store. It counts the snapshots stored since the node started, whether written here or sent by the

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -238,5 +239,41 @@ func TestLateSnapshotIsRefused(t *testing.T) {
 	}
 	if n := snaps.kept.Load(); n != 3 {
 		t.Errorf("%d snapshots were kept, want 3", n)
+	}
+}
+
+func TestServerWithADamagedLogDoesNotVoteAsBefore(t *testing.T) {
+	page := int64(os.Getpagesize())
+	flip := func(where func([]byte) int) func(string) error {
+		return func(log string) error {
+			b, _ := os.ReadFile(log)
+			b[where(b)] ^= 1
+			return os.WriteFile(log, b, 0o600)
+		}
+	}
+	for name, damage := range map[string]func(log string) error{
+		"first page":  flip(func([]byte) int { return 40 }),
+		"second page": flip(func([]byte) int { return int(page) + 40 }),
+		"entry":       flip(func(b []byte) int { return bytes.Index(b, []byte("orders")) }),
+		"missing":     os.Remove,
+		"empty":       func(log string) error { return os.Truncate(log, 0) },
+		"cut":         func(log string) error { return os.Truncate(log, 2*page) },
+		"zeroed":      func(log string) error { return errors.Join(os.Truncate(log, 2*page), os.Truncate(log, 32*page)) },
+	} {
+		dir := t.TempDir()
+		d, before, err := openDisk(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(d.logs.StoreLog(&raft.Log{Index: 1, Data: []byte("orders")}), d.close(), damage(filepath.Join(dir, fileLog))); err != nil {
+			t.Fatal(err)
+		}
+		d, after, err := openDisk(dir)
+		if err == nil {
+			err = errors.Join(d.logs.GetLog(1, new(raft.Log)), d.close())
+		}
+		if after == before && !errors.Is(err, ErrDamaged) {
+			t.Errorf("%s: it is the same server", name)
+		}
 	}
 }

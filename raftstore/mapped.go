@@ -1,7 +1,11 @@
 package raftstore
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -53,13 +57,31 @@ func (s *mappedStore) LastIndex() (index uint64, err error) {
 }
 
 func (s *mappedStore) GetLog(index uint64, log *raft.Log) error {
-	return s.guard(func() error { return s.bolt.GetLog(index, log) })
+	if err := s.guard(func() error { return s.bolt.GetLog(index, log) }); err != nil {
+		return err
+	}
+	if len(log.Extensions) > 0 && !bytes.Equal(log.Extensions, checksumOf(log)) { // releases up to 0.3.0 store none
+		return ErrDamaged
+	}
+	log.Extensions = nil
+	return nil
+}
+
+// checksumOf returns the checksum that is stored in the extensions of an entry, because bbolt has none for its values.
+func checksumOf(l *raft.Log) []byte {
+	head := crc32.ChecksumIEEE(fmt.Append(nil, l.Index, l.Term, uint8(l.Type)))
+	return binary.BigEndian.AppendUint32(nil, crc32.Update(head, crc32.IEEETable, l.Data))
 }
 
 func (s *mappedStore) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
 func (s *mappedStore) StoreLogs(logs []*raft.Log) error {
-	return s.guard(func() error { return s.bolt.StoreLogs(logs) })
+	summed := make([]*raft.Log, len(logs))
+	for i, l := range logs {
+		summed[i] = new(*l)
+		summed[i].Extensions = checksumOf(l)
+	}
+	return s.guard(func() error { return s.bolt.StoreLogs(summed) })
 }
 
 func (s *mappedStore) DeleteRange(first, last uint64) error {

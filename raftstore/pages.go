@@ -1,0 +1,74 @@
+package raftstore
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io/fs"
+	"os"
+	"runtime/debug"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+)
+
+// checkPages reads a file of bbolt, if there is one. Opening a damaged one for writing would end the process, in a goroutine of bbolt's own.
+func checkPages(path string) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%w: %v", ErrDamaged, p)
+		}
+	}()
+	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer func() { _ = db.Close() }() // it was only read
+	if err := checkMetas(path, int64(db.Info().PageSize)); err != nil {
+		return err
+	}
+	return db.View(func(tx *bbolt.Tx) error {
+		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error { return checkOrder(b) })
+	})
+}
+
+func checkOrder(b *bbolt.Bucket) error {
+	var last []byte
+	return b.ForEach(func(key, _ []byte) error {
+		if bytes.Compare(key, last) <= 0 || b.Get(key) == nil {
+			return fmt.Errorf("%w: its keys are out of order", ErrDamaged)
+		}
+		last = key
+		return nil
+	})
+}
+
+// checkMetas checks the first two pages. bbolt takes damage to one for a torn write and goes back a transaction, which may have been a
+// vote. Each lies within one sector, so no write tears it.
+func checkMetas(path string, pageSize int64) error {
+	const pageHead, summed = 16, 56
+	f, err := files.OS{}.Open(path, os.O_RDONLY) // as bbolt does
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	meta := make([]byte, summed+8)
+	for page := range int64(2) {
+		if _, err := f.ReadAt(meta, page*pageSize+pageHead); err != nil {
+			return err
+		}
+		sum := fnv.New64a()
+		_, _ = sum.Write(meta[:summed]) // never fails
+		if sum.Sum64() != binary.NativeEndian.Uint64(meta[summed:]) {
+			return fmt.Errorf("%w: page %d", ErrDamaged, page)
+		}
+	}
+	return nil
+}
