@@ -24,6 +24,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
@@ -116,7 +117,7 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 	case "status":
 		return t.status(inspect, std)
 	case "verify":
-		return verifyJournals(inspect, std)
+		return verifyJournals(t.dataPath, inspect, std)
 	case "recover":
 		return t.recover(words[1:], std)
 	}
@@ -153,7 +154,7 @@ func (t *journalTool) status(inspect inspector, std cli.Stdio) error {
 	return err
 }
 
-func verifyJournals(inspect inspector, std cli.Stdio) error {
+func verifyJournals(dataPath string, inspect inspector, std cli.Stdio) error {
 	var messages, damaged int64
 	err := inspect(func(_ journalName, j *journal.Journal) error {
 		j.Verify()
@@ -167,6 +168,10 @@ func verifyJournals(inspect inspector, std cli.Stdio) error {
 	})
 	if err != nil {
 		return err
+	}
+	for _, fault := range slices.Concat(replicas.Verify(dataPath), registry.Verify(dataPath)) {
+		fmt.Fprintln(std.Err, fault)
+		damaged++
 	}
 	err = std.Show(map[string]int64{"messages": messages, "damaged": damaged}, func(std cli.Stdio) {
 		fmt.Fprintf(std.Out, "%s can be read\n", cli.Plural(messages, "message"))

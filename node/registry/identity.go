@@ -9,8 +9,6 @@ import (
 	"hash/fnv"
 	"io/fs"
 	mrand "math/rand/v2"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -37,9 +35,12 @@ const generationStep = 1 << 16
 
 // OpenIdentity returns the identity of a data directory's node. The id is created once; the generation on disk is raised at
 // each start, before this returns. A full disk does not stop a node that has its id: if its next generation is then too low, the others tell it.
-func OpenIdentity(dataPath string) (Identity, error) {
-	path := filepath.Join(dataPath, identityFile)
-	i, err := readIdentity(path)
+func OpenIdentity(dataPath string) (Identity, error) { return OpenIdentityOn(nil, dataPath) }
+
+// OpenIdentityOn is OpenIdentity on a given disk. Nil is the real one.
+func OpenIdentityOn(disk files.System, dataPath string) (Identity, error) {
+	st := stateFiles{disk: files.On(disk), dir: dataPath}
+	i, sealed, err := readIdentity(st.disk, st.path(identityFile))
 	isNew := errors.Is(err, fs.ErrNotExist)
 	if isNew {
 		i, err = Identity{ID: newID()}, nil
@@ -48,7 +49,13 @@ func OpenIdentity(dataPath string) (Identity, error) {
 		return Identity{}, fmt.Errorf("read identity: %w", err)
 	}
 	i.Generation = i.Generation/generationStep*generationStep + generationStep + mrand.Uint64N(generationStep)
-	if err := i.write(path); err != nil && (isNew || !files.NoSpace(err)) {
+	if !sealed { // an identity with a checksum promises a state file
+		err = st.create(stateFile, sealedLine(savedState{Format: stateFormat}))
+	}
+	if err == nil {
+		err = i.write(st.disk, st.path(identityFile))
+	}
+	if err != nil && (isNew || !files.NoSpace(err)) {
 		return Identity{}, fmt.Errorf("write identity: %w", err)
 	}
 	return i, nil
@@ -60,22 +67,21 @@ func newID() string {
 	return hex.EncodeToString(b[:])
 }
 
-func readIdentity(path string) (Identity, error) {
-	var i Identity
-	b, err := os.ReadFile(path)
+func readIdentity(disk files.Volume, path string) (i Identity, sealed bool, err error) {
+	b, err := disk.ReadFile(path)
 	if err != nil {
-		return i, err
+		return i, false, err
 	}
-	if err := checkFormat(b, identityFormat); err != nil {
-		return i, fmt.Errorf("%s: %w", path, err)
+	if err = checkFormat(b, identityFormat); err == nil {
+		sealed, err = files.Unseal(b, &i)
 	}
-	if err := json.Unmarshal(b, &i); err != nil {
-		return i, fmt.Errorf("%s: %w", path, err)
+	if err == nil && (!validID(i.ID) || i.Generation > maxNumber || i.NodeID != nil && (*i.NodeID < 0 || *i.NodeID >= NodeIDs)) {
+		err = errMalformed
 	}
-	if !validID(i.ID) || i.Generation > maxNumber || i.NodeID != nil && (*i.NodeID < 0 || *i.NodeID >= NodeIDs) {
-		return i, fmt.Errorf("%s: %w", path, errMalformed)
+	if err != nil {
+		return i, false, fmt.Errorf("%s: %w", path, err)
 	}
-	return i, nil
+	return i, sealed, nil
 }
 
 // checkFormat refuses a JSON file with a higher format than this release writes, whatever else is in it. Files of the first
@@ -90,13 +96,9 @@ func checkFormat(b []byte, known int) error {
 	return nil
 }
 
-func (i Identity) write(path string) error {
+func (i Identity) write(disk files.Volume, path string) error {
 	i.Format = identityFormat
-	b, err := json.Marshal(i)
-	if err != nil {
-		return err
-	}
-	return files.Replace(path, append(b, '\n'))
+	return disk.Replace(path, sealedLine(i))
 }
 
 // NodeIDs is the number of node ids that fit into a message id.

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 func TestDeadNodeIsHiddenAndItsChannelsStay(t *testing.T) {
@@ -207,7 +209,7 @@ func TestStateOutlivesRestart(t *testing.T) {
 	if next := createTopic(again, "next"); next.Counter <= again.IntentsOf("made")[1].Stamp.Counter {
 		t.Error("the counter went back")
 	}
-	if kept, err := readIdentity(filepath.Join(dir, identityFile)); err != nil || kept.Generation != 8 || kept.ID != id(1) {
+	if kept, _, err := readIdentity(files.On(nil), filepath.Join(dir, identityFile)); err != nil || kept.Generation != 8 || kept.ID != id(1) {
 		t.Errorf("the raised generation is lost: %+v, %v", kept, err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, stateFile), []byte("{"), 0o600); err != nil {
@@ -298,7 +300,7 @@ func TestACrashLosesNothingThatWasWritten(t *testing.T) {
 	if err := os.Remove(logPath); err != nil {
 		t.Fatal(err)
 	}
-	check("no log", 3, "old", 0)
+	check("no log", 0, "old", 0)
 }
 
 func TestAStopLeavesOneFileForOlderReleases(t *testing.T) {

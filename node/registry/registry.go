@@ -26,6 +26,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 const (
@@ -35,9 +37,10 @@ const (
 
 // Options configures a Registry.
 type Options struct {
-	ID         string // owner id of this node, 32 hex digits; see OpenIdentity
-	Generation uint64 // of this start; see OpenIdentity
-	DataPath   string // directory that keeps intents and creation stamps over a restart; "" keeps nothing
+	ID         string       // owner id of this node, 32 hex digits; see OpenIdentity
+	Generation uint64       // of this start; see OpenIdentity
+	DataPath   string       // directory that keeps intents and creation stamps over a restart; "" keeps nothing
+	Disk       files.System // nil is the real one
 
 	TombstoneLifetime       time.Duration // 0 is 45 s
 	InactiveProducerTimeout time.Duration // hides a registered nsqd that did not ping for longer; 0 is 5 min
@@ -120,7 +123,7 @@ func New(o Options, members Membership) *Registry {
 		intents: make(chan struct{}, 1), notes: make(chan struct{}, 1), growth: make(chan struct{}, 1),
 		created: map[string]stamped{}, copying: map[string]*originals{},
 		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{},
-		store: store{dir: o.DataPath, changed: map[string]struct{}{}},
+		store: store{stateFiles: stateFiles{disk: files.On(o.Disk), dir: o.DataPath}, changed: map[string]struct{}{}},
 	}
 	r.own = newDocument(o.ID)
 	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()

@@ -1,19 +1,15 @@
 package registry
 
 import (
-	"bytes"
-	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -54,23 +50,20 @@ type savedEntry struct {
 
 type loggedChange struct {
 	Log     string       `json:"log,omitempty"`
-	Counter uint64       `json:"counter,omitempty"`
+	Counter uint64       `json:"counter"`
 	Entries []savedEntry `json:"entries,omitempty"`
 }
 
 // store holds the unsaved changes and the open log.
 type store struct {
-	dir     string
 	changed map[string]struct{} // keys
 	saveAt  instant             // 0 while nothing is to be written
 
 	deletes      uint64 // calls of saveDelete
 	savedDeletes uint64 // those whose effects are on disk
 
-	saving sync.Mutex // taken before Registry.mu; guards what follows
-	log    *os.File   // nil if the next save writes the state file
-	logged int        // bytes
-	size   int        // of the state file
+	saving sleep.Mutex // taken before Registry.mu; guards the files
+	stateFiles
 }
 
 // Load reads the saved state. Call it before anything is published.
@@ -78,9 +71,16 @@ func (r *Registry) Load() error {
 	if r.opts.DataPath == "" {
 		return nil
 	}
-	s, err := readState(r.opts.DataPath)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", filepath.Join(r.opts.DataPath, stateFile), err)
+	s, err := r.store.read()
+	if errors.Is(err, errStateLost) {
+		r.log.Error("a file of the registry is missing; all topics are kept, but policies and pauses that no other node knows are lost", "err", err)
+		s.forgetStamps()
+		err = nil
+	}
+	if errors.Is(err, files.ErrDamaged) {
+		return fmt.Errorf("%w: remove that file, which costs the policies and pauses that no other node knows", err)
+	} else if err != nil {
+		return err
 	}
 	r.mu.Lock()
 	defer r.commit()
@@ -88,34 +88,12 @@ func (r *Registry) Load() error {
 	return nil
 }
 
-func readState(dir string) (s savedState, err error) {
-	b, err := os.ReadFile(filepath.Join(dir, stateFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return s, nil
-	}
-	if err == nil {
-		err = checkFormat(b, stateFormat)
-	}
-	if err == nil {
-		err = json.Unmarshal(b, &s)
-	}
-	if err != nil || s.Log == "" {
-		return s, err
-	}
-	b, err = os.ReadFile(filepath.Join(dir, logFile))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return s, err
-	}
-	for n := 0; ; n++ {
-		line, rest, whole := bytes.Cut(b, []byte("\n"))
-		var c loggedChange
-		if !whole || json.Unmarshal(line, &c) != nil || n == 0 && c.Log != s.Log {
-			return s, nil // a crash may have cut off the last line
-		}
-		s.Counter = max(s.Counter, c.Counter)
-		s.Entries = append(s.Entries, c.Entries...)
-		b = rest
-	}
+// forgetStamps makes all topics and channels get stamps that no delete so far covers. With an outdated or a low one, a topic that was
+// created again would fall to the delete before that.
+func (s *savedState) forgetStamps() {
+	s.Created = nil
+	s.Entries = slices.DeleteFunc(s.Entries, func(e savedEntry) bool { return e.Key != "" && isRegistration(e.Key[0]) })
+	s.Counter = max(s.Counter, uint64(time.Now().UnixMilli())) // no node has counted this far
 }
 
 // restore applies a saved state: of entries with the same key the last one counts.
@@ -281,7 +259,7 @@ func (r *Registry) saveLocked(now instant) error {
 		err = st.append(c)
 	}
 	if err == nil && id != nil {
-		err = id.write(filepath.Join(st.dir, identityFile))
+		err = id.write(st.disk, filepath.Join(st.dir, identityFile))
 	}
 	if err != nil {
 		st.closeLog() // the next save writes everything
@@ -301,60 +279,20 @@ func (r *Registry) closeStore() error {
 	st := &r.store
 	st.saving.Lock()
 	defer st.saving.Unlock()
-	if st.logged > 0 {
-		r.mu.Lock()
+	r.mu.Lock()
+	saved := st.saveAt == 0
+	if st.log != nil {
 		r.saveWithin(0)
-		r.mu.Unlock()
 	}
+	r.mu.Unlock()
 	st.closeLog() // so that the state file is written
+	st.closed = true
 	err := r.saveLocked(math.MaxInt64)
-	st.closeLog()
-	if err == nil && r.opts.DataPath != "" {
-		_ = os.Remove(filepath.Join(st.dir, logFile)) // nothing is in it
+	if err != nil && saved {
+		r.log.Warn("failed to merge the log of the registry into its file, keeping both", "err", err)
+		return nil
 	}
 	return err
-}
-
-// replace writes the state file and starts an empty log.
-func (st *store) replace(s savedState) error {
-	st.closeLog()
-	s.Log = rand.Text()
-	b, err := json.Marshal(s)
-	if err != nil {
-		return err
-	}
-	if err := files.Replace(filepath.Join(st.dir, stateFile), b); err != nil {
-		return err
-	}
-	path := filepath.Join(st.dir, logFile)
-	if err := files.Replace(path, []byte(`{"log":"`+s.Log+"\"}\n")); err != nil {
-		return err
-	}
-	if st.log, err = os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0); err != nil {
-		return err
-	}
-	st.size = len(b)
-	return nil
-}
-
-func (st *store) append(c loggedChange) error {
-	b, err := json.Marshal(c)
-	if err != nil {
-		return err
-	}
-	n, err := st.log.Write(append(b, '\n'))
-	st.logged += n
-	if err != nil {
-		return err
-	}
-	return st.log.Sync()
-}
-
-func (st *store) closeLog() {
-	if st.log != nil {
-		_ = st.log.Close()
-	}
-	st.log, st.logged = nil, 0
 }
 
 // changedIdentity returns the identity if it differs from the one on disk: after a refutation, or with another node id.

@@ -1,0 +1,57 @@
+package registry
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+)
+
+func TestDamagedFileNeverExposesATopicToAnEarlierDelete(t *testing.T) {
+	intact := t.TempDir()
+	identity, err := OpenIdentity(intact)
+	r := New(Options{ID: identity.ID, Generation: identity.Generation, DataPath: intact}, nil)
+	r.SetTopic("a", with())
+	err = errors.Join(err, r.Persist())
+	deleteTopic(r, "a")
+	r.RemoveTopic("a")
+	deleted := r.IntentsOf("a")[0]
+	r.SetTopic("a", with())
+	if err = errors.Join(err, r.Persist()); err != nil || Verify(intact) != nil {
+		t.Fatal(err, Verify(intact))
+	}
+	r.store.closeLog()
+	for _, file := range []string{stateFile, logFile} {
+		whole, _ := os.ReadFile(filepath.Join(intact, file))
+		flipped := bytes.Clone(whole)
+		flipped[bytes.LastIndex(whole, []byte("."+identity.ID))-1] ^= 1
+		for name, content := range map[string][]byte{"cut": whole[:10], "zeroed": make([]byte, len(whole)), "flipped": flipped} {
+			dir := t.TempDir()
+			if err := errors.Join(os.CopyFS(dir, os.DirFS(intact)), os.WriteFile(filepath.Join(dir, file), content, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			if err := New(Options{ID: identity.ID, DataPath: dir}, nil).Load(); !errors.Is(err, files.ErrDamaged) || len(Verify(dir)) != 1 {
+				t.Errorf("%s %s: got %v, and verify finds %v", name, file, err, Verify(dir))
+			}
+			os.Remove(filepath.Join(dir, file))
+			again := reopened(t, dir)
+			again.SetTopic("a", with())
+			if created, _ := again.Created("a", ""); deleted.Covers(created) || len(Verify(dir)) != 1 {
+				t.Errorf("without %s the topic has the stamp %v, and verify finds %v", file, created, Verify(dir))
+			}
+		}
+	}
+}
+
+func FuzzStateLog(f *testing.F) {
+	f.Add(append(sealedLine(loggedChange{Log: "a"}), sealedLine(loggedChange{Counter: 3})...))
+	f.Fuzz(func(t *testing.T, log []byte) {
+		s := savedState{Log: "a"}
+		if err := s.addLog(log); err != nil && !errors.Is(err, files.ErrDamaged) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
