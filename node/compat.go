@@ -70,3 +70,11 @@ type Streams interface {
 
 // NewDrainer is Node.NewDrainer. The messages take the node's own streams.
 func NewDrainer(n *Node, _ Streams, defaults DrainOptions) *Drainer { return n.NewDrainer(defaults) }
+
+// Adopt gives a topic the channels that it lacks at once, which Run does too.
+func (n *Node) Adopt(ctx context.Context, topic, channel string) {
+	_ = n.heedCreate(ctx, topic, channel)
+}
+
+// CopyCreatedChannels is MatchChannels.
+func (n *Node) CopyCreatedChannels() { n.MatchChannels() }

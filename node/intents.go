@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // ErrNoQuorum means that the mesh could not agree on a change now. With Alone the change is still possible on one node.
@@ -83,10 +84,26 @@ func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused b
 func (n *Node) heed(ctx context.Context, about news) error {
 	switch {
 	case about.channel != "":
-		n.Adopt(ctx, about.topic, about.channel)
+		return n.heedCreate(ctx, about.topic, about.channel)
 	case about.topic != "":
 		return n.Obey(ctx, about.topic)
 	}
+	return nil
+}
+
+// heedCreate gives a topic a new channel at once, which Run would do in a moment.
+func (n *Node) heedCreate(ctx context.Context, topic, channel string) error {
+	if seeded.Sometimes(seeded.MissChannel, 3) {
+		return nil
+	}
+	n.channels.created(topic, channel)
+	if n.findHere(topic, channel) == nil || !n.inCatalog(topic, channel) {
+		return nil
+	}
+	if err := n.o.Catalog.ReadBarrier(ctx); err != nil { // also without the topic, which the next publish may create
+		return err
+	}
+	n.channels.created(topic, channel)
 	return nil
 }
 
@@ -280,7 +297,7 @@ func (n *Node) deleteHere(t *queue.Topic, channel string) error {
 		n.registry.RemoveTopic(t.Name())
 		return n.broker.DeleteTopic(t.Name())
 	}
-	d := describe(t)
+	d := n.describe(t)
 	d.Channels = slices.DeleteFunc(d.Channels, func(c registry.Channel) bool { return c.Name == channel })
 	n.registry.SetTopic(t.Name(), d)
 	return t.DeleteChannel(channel)
@@ -361,7 +378,7 @@ func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error 
 	if err := l.n.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel}); err != nil || channel == "" {
 		return err
 	}
-	l.n.Adopt(ctx, topic, channel)
+	l.n.channels.created(topic, channel)
 	return nil
 }
 

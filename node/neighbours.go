@@ -104,8 +104,8 @@ func (nb neighbours) answerWith(a answerer) {
 	obeyCall.Handle(nb.peers, pullAndHeed)
 }
 
-// channels returns the channels of a topic that the linked nodes know at this moment.
-func (nb neighbours) channels(topic string) (all []string) {
+// channels returns the channels of a topic that the linked nodes know at this moment, and whether any has answered.
+func (nb neighbours) channels(topic string) (all []string, answered bool) {
 	answers, missing := channelsCall.AskAll(context.Background(), nb.peers, nb.peers.Near(), topic)
 	if missing != nil {
 		nb.log.Debug("failed to query node for channels", "topic", topic, "err", missing.Err())
@@ -113,7 +113,7 @@ func (nb neighbours) channels(topic string) (all []string) {
 	for _, a := range answers {
 		all = append(all, strings.Fields(a.Value)...)
 	}
-	return all
+	return all, len(answers) > 0
 }
 
 // catchUp gets all that some members have done to a topic into this node's registry.

@@ -12,11 +12,11 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
-	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -75,13 +75,13 @@ type Node struct {
 	registry   *registry.Registry
 	peers      *peers.Peers
 	neighbours neighbours
+	channels   *channelKeeper
 	changes    *queue.Watch
 	policies   policies
 	sender     *transfer.Sender
 	inspector  *inspect.Inspector
 	announced  string // the last note of announce
 	missing    missingQueues
-	logLimit   loglimit.Limiter
 
 	applyingAll sleep.Mutex // held by ApplyIntents; above applying
 	applying    sleep.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
@@ -93,6 +93,10 @@ func New(o Options) *Node {
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
+	n.channels = &channelKeeper{
+		broker: n.broker, registry: o.Registry, neighbours: n.neighbours, policies: n.Policies, register: n.register, log: o.Log,
+		blinded: make(chan struct{}, 1),
+	}
 	n.neighbours.answerWith(n)
 	lossCall.Handle(n.peers, n.lossesHere)
 	emptyCall.Handle(n.peers, n.answerEmptying)
@@ -122,7 +126,7 @@ func (n *Node) Start() {
 	n.changes.Names()
 	all := map[string]registry.Topic{}
 	for _, t := range n.broker.Topics() {
-		all[t.Name()] = describe(t)
+		all[t.Name()] = n.describe(t)
 	}
 	n.registry.SetTopics(all)
 }
@@ -130,6 +134,9 @@ func (n *Node) Start() {
 // Run keeps the registry and the queues in step until ctx is done. It compares the actual with the intended state, so one signal may
 // stand for many changes.
 func (n *Node) Run(ctx context.Context) error {
+	var keeping sync.WaitGroup
+	defer keeping.Wait()
+	keeping.Go(func() { n.channels.run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum
 	view := n.registry.View()
 	n.reshare()
 	for {
@@ -163,6 +170,9 @@ func (n *Node) ApplyRegistry() {
 	n.ApplyIntents()
 }
 
+// MatchChannels gives the loaded topics the channels that they missed. It ends the first sync, after ApplyRegistry and before any publish.
+func (n *Node) MatchChannels() { n.channels.join() }
+
 // register updates a topic in the registry and applies the intents that already exist for it. So a channel that is paused in the mesh
 // is paused here as well.
 func (n *Node) register(topic string) {
@@ -183,28 +193,24 @@ func (n *Node) Register(topic string) {
 
 func (n *Node) updateRegistry(name string) {
 	if t := n.broker.FindTopic(name); t != nil {
-		n.registry.SetTopic(name, describe(t))
+		n.registry.SetTopic(name, n.describe(t))
 	} else {
 		n.registry.RemoveTopic(name)
 	}
 }
 
-func describe(t *queue.Topic) registry.Topic {
+func (n *Node) describe(t *queue.Topic) registry.Topic {
+	relayed := !n.Policies().For(t.Name()).NoRelay
 	d := registry.Topic{Paused: t.Paused()}
 	for _, c := range t.Channels() {
-		d.Channels = append(d.Channels, registry.Channel{Name: c.Name(), Paused: c.Paused()})
+		d.Channels = append(d.Channels, registry.Channel{Name: c.Name(), Paused: c.Paused(), Shared: relayed && c.Shared()})
 	}
 	return d
 }
 
-// Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know. The registry
-// may lag, and a missing channel would miss messages. So it also asks the linked nodes directly, unless the topic was just deleted and
-// they may still have it.
+// Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know.
 func (n *Node) Channels(topic string) []string {
-	known := n.registry.Channels(topic)
-	if !n.registry.RecentlyDeleted(topic) {
-		known = append(known, n.neighbours.channels(topic)...)
-	}
+	known := n.channels.ofNewTopic(topic)
 	if n.o.Known != nil {
 		known = append(known, n.o.Known(context.Background(), topic)...)
 	}

@@ -323,7 +323,7 @@ func TestANodeThatStartsGetsTheChannelsThatWereCreatedForAll(t *testing.T) {
 		}
 	}
 	syncRegistries(t, a, away)
-	away.CopyCreatedChannels()
+	away.MatchChannels()
 	if away.findHere("t", "new") != nil || away.findHere("t", "only-there") == nil || away.findHere("unused", "") == nil {
 		t.Errorf("got %+v, want only the channel new of topic t added", away.broker.Stats("", ""))
 	}

@@ -58,6 +58,11 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 	return t.Channel(channel)
 }
 
+// RelayedChannel returns a channel for the consumers of another node, and creates it if this node has the topic.
+func (n *Node) RelayedChannel(topic, channel string) (*queue.Channel, error) {
+	return n.channels.forRelay(topic, channel)
+}
+
 func (n *Node) wasJustDeleted(topic string) bool {
 	return n.broker.FindTopic(topic) == nil && n.registry.StillDeleted(topic)
 }
@@ -144,7 +149,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 			return transfer.Decline(unsafe)
 		}
 	case b.Channel != "": // a batch without messages, which goes ahead of those for a home
-		err = n.copyChannel(t, b.Channel)
+		err = n.channels.need(t, b.Channel)
 	default:
 		err = t.Put(b.Messages)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -73,6 +74,9 @@ func (n *Node) applyAlone(i registry.Intent) (err error) {
 	}
 	n.applying.Lock()
 	defer n.applying.Unlock()
+	if i.Kind == registry.Delete && i.Channel != "" && !names.Ephemeral(i.Channel) {
+		n.registry.SetDeclined(i.Topic, i.Channel, true) // or it would be copied again at once
+	}
 	return n.apply(i)
 }
 

@@ -99,7 +99,7 @@ func (s *Server) firstSync(ctx context.Context) error {
 		return err
 	}
 	s.node.ApplyRegistry()
-	s.node.CopyCreatedChannels()
+	s.node.MatchChannels()
 	s.broker.SetJoining(false)
 	s.registry.Advertise()
 	s.markSynced()

@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net"
 	"slices"
 
@@ -14,8 +13,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/relay"
 )
 
-var errNoTopic = errors.New("this node does not have the topic")
-
 // startRelay starts relaying waiting messages between this node and others, in both directions.
 func (s *Server) startRelay() error {
 	if s.mesh == nil || !s.opts.Relay {
@@ -25,12 +22,7 @@ func (s *Server) startRelay() error {
 	r := relay.New(relay.Options{
 		Node: s.id, Board: relayBoard{s.registry},
 		Broker: s.broker.Broker, Owners: s.ownersOf, Peers: s.relayDistances, Changed: changed,
-		Channel: func(topic, channel string) (*queue.Channel, error) {
-			if s.broker.FindTopic(topic) == nil {
-				return nil, errNoTopic
-			}
-			return s.node.Channel(topic, channel)
-		},
+		Channel: s.node.RelayedChannel,
 		Allowed: func(topic string) bool { return !s.node.Policies().For(topic).NoRelay },
 		Harms:   s.node.DropsFor,
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {

@@ -57,6 +57,7 @@ type Channel struct {
 	exiting       bool         // accepts nothing new
 	ended         bool         // closed or removed
 	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a relay
+	shared        atomic.Bool  // see Shared
 	tap           atomic.Value // see SetTap
 	counts        counts
 	moved         atomic.Uint64 // messages that were sent to another node or topic
@@ -72,6 +73,7 @@ const (
 	frozen                      // while a user moves messages
 	stalled                     // for a moment, after a journal could not record deliveries
 	stopping                    // for good, by Broker.Save
+	growing                     // while a topic gets its first channels
 )
 
 func (h *holds) set(why holds, on bool) {

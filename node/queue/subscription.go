@@ -73,6 +73,9 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 		return nil, ErrTooManyConsumers
 	}
 	c.consumers = append(c.consumers, s)
+	if !c.Shared() && c.localConsumers().Relayed > 0 {
+		c.shared.Store(true)
+	}
 	if !terms.Remote && (others.Count == 0 || s.noRelay || s.timeout > int64(others.Timeout)) && c.consumersChanged != nil {
 		c.consumersChanged()
 	}

@@ -59,6 +59,7 @@ func (r *Registry) SetDeclined(topic, channel string, declined bool) {
 		r.put(k, stamped{stamp: r.nextStamp()}.encode(r.own.owner), 0)
 	} else {
 		r.remove(k)
+		r.index.namesAppeared(topic)
 	}
 }
 

@@ -217,3 +217,18 @@ func TestDeletedReportsOnlyDeletedNames(t *testing.T) {
 		t.Error("a channel of a deleted topic is not deleted")
 	}
 }
+
+func TestADeleteCoversACopyButNotWhatIsCreatedAfterIt(t *testing.T) {
+	a, b := newTest(1), newTest(2)
+	a.SetTopic("t", with("c"))
+	pull(t, b, a)
+	pauseTopic(b, "ahead", true) // its next stamp is newer than the delete
+	defer b.Inherit("t")()
+	deleteTopic(a, "t")
+	b.SetTopic("t", with("c"))
+	pull(t, b, a)
+	wantLookup(t, b, "t", "unknown")
+	b.RemoveTopic("t")
+	b.SetTopic("t", with("c", "d"))
+	wantLookup(t, b, "t", "c,d | 10.0.0.2")
+}

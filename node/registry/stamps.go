@@ -40,7 +40,7 @@ func (r *Registry) PolicyCounters() map[string]uint64 {
 func (r *Registry) Inherit(topic string) (end func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.copying[topic] = originalsOf(r.index.state(topic))
+	r.copying[topic] = originalsOf(r.index.state(topic), r.own)
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -52,11 +52,14 @@ func (r *Registry) Inherit(topic string) (end func()) {
 type originals struct {
 	intents intentList
 	stamps  map[string]Stamp // by channel, of the latest registration or create
+	had     map[string]bool  // by channel: this node has registered it, so a further registration follows a delete and is no copy
 }
 
-func originalsOf(s topicState) *originals {
-	o := &originals{s.intents, map[string]Stamp{}}
+func originalsOf(s topicState, own *document) *originals {
+	o := &originals{s.intents, map[string]Stamp{}, map[string]bool{}}
 	for _, n := range s.names {
+		e, has := own.entries[registrationKey(s.topic, n.channel)]
+		o.had[n.channel] = has && !e.deleted
 		for f := range s.listing(n) {
 			o.stamps[n.channel] = later(o.stamps[n.channel], f.stamp)
 		}
@@ -72,9 +75,13 @@ func originalsOf(s topicState) *originals {
 // newStamp returns the stamp for the registration of a topic or channel that is new on this node.
 func (r *Registry) newStamp(name subject) Stamp {
 	s := r.copying[name.topic]
-	if s == nil {
+	if s == nil || s.had[name.channel] {
+		if name.channel == "" {
+			delete(r.copying, name.topic) // nor are the channels of the new topic copies
+		}
 		return r.nextStamp()
 	}
+	s.had[name.channel] = true
 	stamp, known := s.stamps[name.channel]
 	if !known { // no registration has arrived yet
 		stamp = Stamp{s.intents.deleted(name.channel).Counter + 1, r.own.owner}

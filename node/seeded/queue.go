@@ -3,6 +3,7 @@ package seeded
 // Faults of topics and channels. Each breaks a sentence of docs/guarantees.md.
 const (
 	SkipChannel     Fault = "skip-channel"     // a publish misses a channel
+	MissChannel     Fault = "miss-channel"     // a node misses the news of a channel, and never makes that good
 	KeepEphemeral   Fault = "keep-ephemeral"   // an ephemeral channel outlasts its consumers
 	DropTimedOut    Fault = "drop-timed-out"   // a message that times out is finished
 	ChangeID        Fault = "change-id"        // a message that comes back gets another id
@@ -11,4 +12,4 @@ const (
 	FilterFieldless Fault = "filter-fieldless" // a filter drops bodies that lack its field
 )
 
-var ofQueues = []Fault{SkipChannel, KeepEphemeral, DropTimedOut, ChangeID, ReverseBatch, RequeueToFront, FilterFieldless}
+var ofQueues = []Fault{SkipChannel, MissChannel, KeepEphemeral, DropTimedOut, ChangeID, ReverseBatch, RequeueToFront, FilterFieldless}

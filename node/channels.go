@@ -1,0 +1,235 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+const channelsRetry = time.Second
+
+var errChannelDeleted = errors.New("the channel was deleted")
+
+// channelKeeper gives each topic of this node the lasting channels that the mesh wants it to have (see missing). It compares states, so a
+// node that was busy, hung or away catches up as soon as its registry does. It deletes nothing and creates no topic.
+type channelKeeper struct {
+	broker     *queue.Broker
+	registry   *registry.Registry
+	neighbours neighbours
+	policies   func() policy.Rules
+	register   func(topic string) // updates a topic in the registry, and applies its intents
+	log        *slog.Logger
+	logLimit   loglimit.Limiter
+
+	joined  atomic.Bool     // the node expects others, and has looked for them
+	blind   sync.Map        // names of the topics that were created while no other node answered
+	blinded chan struct{}   // wakes run for a new one
+	copying [64]sleep.Mutex // by a hash of the topic, so that one whose journal is slow holds up few others
+}
+
+// run matches each topic whose channels or policy may have changed, until ctx is done.
+func (k *channelKeeper) run(ctx context.Context, policyChanges <-chan struct{}) {
+	local := k.broker.Watch()
+	defer local.Close()
+	var retry <-chan time.Time
+	failed := map[string]bool{}
+	for due := k.topicNames(); ; {
+		for _, topic := range due {
+			if ctx.Err() == nil && !seeded.Sometimes(seeded.MissChannel, 1) && k.match(topic) != nil {
+				failed[topic] = true
+			}
+		}
+		if retry == nil && (len(failed) > 0 || k.hasBlind()) {
+			retry = time.After(channelsRetry)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-k.registry.Growth():
+			due = k.registry.Grown()
+		case <-local.C():
+			due = local.Names()
+		case <-policyChanges:
+			due = k.topicNames()
+		case <-k.blinded:
+			due = nil
+		case <-retry:
+			k.informBlind()
+			due, retry = slices.Collect(maps.Keys(failed)), nil
+			clear(failed)
+		}
+	}
+}
+
+func (k *channelKeeper) topicNames() (all []string) {
+	for _, t := range k.broker.Topics() {
+		all = append(all, t.Name())
+	}
+	return all
+}
+
+// join matches the topics that were loaded, at the end of the first sync.
+func (k *channelKeeper) join() {
+	k.joined.Store(true)
+	for _, topic := range k.topicNames() {
+		_ = k.match(topic) // logged, and run tries again
+	}
+}
+
+// created matches a topic after somebody has created a channel of it on purpose, which also undoes a delete on this node alone.
+func (k *channelKeeper) created(topic, channel string) {
+	k.registry.SetDeclined(topic, channel, false)
+	_ = k.match(topic) // as above
+}
+
+// errJoining keeps a loaded topic from getting channels before the node has the policies and deletes that it missed.
+var errJoining = errors.New("the node has not joined its mesh yet")
+
+// match creates the wanted channels that a topic lacks, if this node has the topic. It logs a failure.
+func (k *channelKeeper) match(topic string) error {
+	t := k.broker.FindTopic(topic)
+	switch {
+	case t == nil:
+		k.blind.Delete(topic)
+		return nil
+	case t.Joining() && !k.joined.Load():
+		return errJoining
+	case len(k.missing(t)) == 0:
+		return nil
+	}
+	defer k.beginCopy(topic)()
+	err := t.AddChannels(k.missing(t)) // again, because a delete may have come meanwhile
+	if err != nil && !errors.Is(err, queue.ErrExiting) {
+		if repeated, ok := k.logLimit.Allow(topic); ok {
+			k.log.Warn("failed to create a channel that other nodes have", "topic", topic, "err", err, "repeated", repeated)
+		}
+	}
+	return err
+}
+
+// missing returns the wanted channels that a topic lacks. A channel is wanted if it was created for the whole mesh, or if its consumers
+// expect the relay to bring them the messages of this node. All channels are wanted for a blind topic, which should have begun with them,
+// and for one with a home: any node may lead that next, and no other one stores its messages.
+func (k *channelKeeper) missing(t *queue.Topic) (wanted []string) {
+	var have []string
+	for _, c := range t.Channels() { // before the registry is read, which a delete changes first
+		have = append(have, c.Name())
+	}
+	others := k.registry.ChannelsBeyond(t.Name(), have)
+	if len(others) == 0 {
+		return nil
+	}
+	limits := k.policies().For(t.Name())
+	_, blind := k.blind.Load(t.Name())
+	for _, c := range others {
+		forAll := c.Created || c.Shared && !limits.NoRelay
+		if !limits.Home.IsZero() || (forAll || blind) && !c.Declined {
+			wanted = append(wanted, c.Name)
+		}
+	}
+	return wanted
+}
+
+// need creates a channel for which another node has a consumer or a message now. Its registration may be on its way, and an earlier release
+// marks no channel as shared. It fails if that node seems not to have learnt of the channel's delete yet.
+func (k *channelKeeper) need(t *queue.Topic, channel string) error {
+	if t.FindChannel(channel) != nil {
+		return nil
+	}
+	defer k.beginCopy(t.Name())()
+	_, deleted := k.registry.Deleted(t.Name(), channel)
+	if (deleted || k.registry.RecentlyDeleted(t.Name())) && !k.registry.Known(t.Name(), channel) {
+		return errChannelDeleted
+	}
+	err := t.AddChannels(append([]string{channel}, k.missing(t)...))
+	if t.FindChannel(channel) != nil {
+		return nil // run sees to the others
+	}
+	return err
+}
+
+// forRelay returns a channel for the consumers of another node. An ephemeral one is the relay's own, and ends with its subscriptions.
+func (k *channelKeeper) forRelay(topic, channel string) (*queue.Channel, error) {
+	t := k.broker.FindTopic(topic)
+	if t == nil {
+		return nil, queue.ErrTopicNotFound
+	}
+	if names.Ephemeral(channel) {
+		_ = k.match(topic) // first, or the ephemeral one would take the topic's messages away from the others
+		return t.Channel(channel)
+	}
+	if err := k.need(t, channel); err != nil {
+		return nil, err
+	}
+	if c := t.FindChannel(channel); c != nil {
+		return c, nil
+	}
+	return nil, errChannelDeleted
+}
+
+// beginCopy makes the queues of a topic that are created until end is called keep the stamps of their originals. Under new ones they would
+// survive a delete that is on its way.
+func (k *channelKeeper) beginCopy(topic string) (end func()) {
+	lock := &k.copying[crc32.ChecksumIEEE([]byte(topic))%uint32(len(k.copying))]
+	lock.Lock()
+	endInherit := k.registry.Inherit(topic)
+	return func() {
+		k.register(topic)
+		endInherit()
+		lock.Unlock()
+	}
+}
+
+// ofNewTopic returns all channels that the mesh knows for a topic. The registry may lag, so it also asks the linked nodes, unless the topic
+// was just deleted and they may still have it.
+func (k *channelKeeper) ofNewTopic(topic string) []string {
+	if k.registry.RecentlyDeleted(topic) {
+		return k.registry.Channels(topic)
+	}
+	theirs, answered := k.neighbours.channels(topic)
+	if !answered && (k.joined.Load() || len(k.neighbours.peers.Members()) > 1) {
+		k.blind.Store(topic, nil)
+		select {
+		case k.blinded <- struct{}{}:
+		default:
+		}
+	}
+	return append(theirs, k.registry.Channels(topic)...)
+}
+
+func (k *channelKeeper) hasBlind() bool {
+	for range k.blind.Range {
+		return true
+	}
+	return false
+}
+
+// informBlind ends the blindness of topics, once another node has told all that it knows and they have those channels.
+func (k *channelKeeper) informBlind() {
+	if !k.hasBlind() {
+		return
+	}
+	near := k.neighbours.peers.Near()
+	if silent := k.neighbours.catchUp(near, ""); len(silent) == len(near) {
+		return
+	}
+	for topic := range k.blind.Range {
+		if k.match(topic.(string)) == nil {
+			k.blind.Delete(topic)
+		}
+	}
+}
