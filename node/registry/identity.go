@@ -107,7 +107,7 @@ const NodeIDs = 1024
 // NodeIDOrigin says how a node got its node id, the number in its message ids.
 type NodeIDOrigin uint8
 
-// A node with a chosen node id takes another one when a second node has the same; one with a given node id only if that was given it too.
+// A node with a chosen node id takes another one when a second node has the same; one with a given node id never does.
 const (
 	NoNodeID NodeIDOrigin = iota
 	ChosenNodeID
@@ -116,9 +116,10 @@ const (
 
 // nodeID holds the state for resolving node id conflicts. The id itself is in the node's document.
 type nodeID struct {
-	initial   int  // when this process started
-	stale     bool // it must be compared with those of other nodes again
-	changed   bool // since commitWith last signalled it
+	initial   int             // when this process started
+	stale     bool            // it must be compared with those of other nodes again
+	changed   bool            // since commitWith last signalled it
+	warned    map[string]bool // owners configured with the same node id, already logged
 	exhausted bool
 }
 
@@ -138,7 +139,7 @@ func (r *Registry) NodeID() int {
 }
 
 // chooseNodeID switches to a free node id if another live node has the same. Of the two, the one with the higher owner id switches,
-// unless only its node id was configured; then the other one does.
+// unless its node id was configured; then the other one does.
 func (r *Registry) chooseNodeID() {
 	own, n := &r.nodeID, r.own.node
 	if !own.stale || n.NodeIDOrigin == NoNodeID {
@@ -152,8 +153,10 @@ func (r *Registry) chooseNodeID() {
 		case d == r.own || !d.alive || d.node.NodeIDOrigin == NoNodeID || d.node.NodeID != n.NodeID:
 		case n.NodeIDOrigin == ChosenNodeID:
 			conflict = conflict || given || d.owner < r.own.owner
-		case given: // as from a config file that all stock nsqds shared
-			conflict = conflict || d.owner < r.own.owner
+		case given && !own.warned[d.owner]:
+			own.warned[d.owner] = true
+			r.log.Warn("another node was given the same node id, so message ids are not unique in the mesh: give each its own --node-id",
+				"node-id", n.NodeID, "other", d.node.Name)
 		}
 	}
 	if !conflict {

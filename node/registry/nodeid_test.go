@@ -24,7 +24,7 @@ func TestNodeIDConflictIsResolved(t *testing.T) {
 	}{
 		"the higher one moves":                          {low: ChosenNodeID, high: ChosenNodeID, highOff: true},
 		"not if it was given its own":                   {low: ChosenNodeID, high: GivenNodeID, lowOff: true},
-		"but if both were given the same":               {low: GivenNodeID, high: GivenNodeID, highOff: true},
+		"nor if both were: that only logs a warning":    {low: GivenNodeID, high: GivenNodeID},
 		"a given one stays":                             {low: GivenNodeID, high: ChosenNodeID, highOff: true},
 		"a node without message ids causes no conflict": {low: NoNodeID, high: ChosenNodeID},
 	} {

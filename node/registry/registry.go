@@ -125,6 +125,7 @@ func New(o Options, members Membership) *Registry {
 		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{},
 		store: store{stateFiles: stateFiles{disk: files.On(o.Disk), dir: o.DataPath}, changed: map[string]struct{}{}},
 	}
+	r.nodeID.warned = map[string]bool{}
 	r.own = newDocument(o.ID)
 	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()
 	r.docs = documents{held: o.Hold, all: map[string]*document{o.ID: r.own}, registry: r}
