@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // State is replicated by a mesh. Its methods are called concurrently, and never with a lock of the mesh held.
@@ -64,8 +66,9 @@ type Config struct {
 	Retired   func() bool     // reports whether this node leaves for good, so that all others forget it; nil means false
 	Log       *slog.Logger
 
-	Network  Network  // the real one if nil
-	Resolver Resolver // the system's if nil
+	Network  Network      // the real one if nil
+	Disk     files.System // for MeshFile and MembersFile; the real one if nil
+	Resolver Resolver     // the system's if nil
 }
 
 const (

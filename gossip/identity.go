@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"net/netip"
-	"os"
 	"strconv"
 	"sync"
 	"time"
@@ -48,6 +47,7 @@ func (id meshID) merge(other meshID) meshID {
 
 // identity is this node's meshID and the file that keeps it.
 type identity struct {
+	disk    files.System
 	file    string        // "": kept in memory alone
 	changed chan struct{} // signals that the id must be saved and announced
 
@@ -99,7 +99,7 @@ func (i *identity) load() error {
 	if i.file == "" {
 		return nil
 	}
-	b, err := os.ReadFile(i.file)
+	b, err := files.On(i.disk).ReadFile(i.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -132,7 +132,7 @@ func (i *identity) save() error {
 	if err != nil {
 		return err
 	}
-	return files.Replace(i.file, append(b, '\n'))
+	return files.On(i.disk).Replace(i.file, append(b, '\n'))
 }
 
 var errOtherMesh = errors.New("it belongs to another mesh")

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"strings"
 	"time"
 
@@ -45,7 +44,7 @@ const membersHeader = "# nsqmesh members, format "
 
 // load puts the members of the file into the table, as members that are away.
 func (f *membersFile) load(n *node) {
-	b, err := os.ReadFile(n.cfg.MembersFile)
+	b, err := files.On(n.cfg.Disk).ReadFile(n.cfg.MembersFile)
 	if n.cfg.MembersFile == "" || errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -120,7 +119,7 @@ func (f *membersFile) save(n *node) {
 	}
 	sum := sha256.Sum256(text)
 	if sum != f.sum {
-		if err := files.Replace(n.cfg.MembersFile, text); err != nil {
+		if err := files.On(n.cfg.Disk).Replace(n.cfg.MembersFile, text); err != nil {
 			n.warnOnce("failed to save last known members", "", n.cfg.MembersFile, err)
 			return
 		}

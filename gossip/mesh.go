@@ -78,7 +78,7 @@ func New(cfg Config) *Mesh {
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	n := &node{
 		cfg: cfg, profile: profiles[cfg.Profile], log: cfg.Log, started: time.Now(), framer: newFramer(), links: &links{byID: make(map[string]*link)},
-		identity: &identity{file: cfg.MeshFile, changed: signal()},
+		identity: &identity{disk: cfg.Disk, file: cfg.MeshFile, changed: signal()},
 		forwards: make(chan forward, maxForwards), linkKick: signal(), joinKick: signal(), news: signal(), probed: signal(),
 	}
 	m := &Mesh{node: n, configErr: cfg.check(), changes: signal()}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // Forming the group: candidates without a group announce how many voters they expect. Once that many agree, are alive and have not
@@ -92,7 +94,7 @@ func (s *Store) formGroup(g *group, servers []string, peers []peer) error {
 func (s *Store) promise(servers []string) error {
 	s.promising.Lock()
 	defer s.promising.Unlock()
-	given, err := loadPromise(s.o.Dir)
+	given, err := loadPromise(files.On(s.o.Disk), s.o.Dir)
 	switch {
 	case err != nil:
 		return err
@@ -100,7 +102,7 @@ func (s *Store) promise(servers []string) error {
 	case given.Servers != nil && time.Since(s.promiseAt) < promiseLife:
 		return fmt.Errorf("promised to be in another group, of %v", given.Servers)
 	default:
-		if err := savePromise(s.o.Dir, promise{Servers: servers}); err != nil {
+		if err := savePromise(files.On(s.o.Disk), s.o.Dir, promise{Servers: servers}); err != nil {
 			return err
 		}
 	}

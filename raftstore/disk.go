@@ -5,19 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
-
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // The raft directory of a candidate.
@@ -43,15 +42,16 @@ type disk struct {
 	close  func() error
 }
 
-// openDisk opens the directory. Its server id is made with the directory and lost with it.
-func openDisk(dir string) (d disk, server string, err error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+// openDisk opens the directory. Its server id is made with the directory and lost with it. bbolt and raft's
+// snapshots open their files themselves.
+func openDisk(on files.Volume, dir string) (d disk, server string, err error) {
+	if err := on.MakeDir(dir); err != nil {
 		return d, "", fmt.Errorf("create the raft directory: %w", err)
 	}
-	if err := forgetServerWithoutLog(dir); err != nil {
+	if err := forgetServerWithoutLog(on, dir); err != nil {
 		return d, "", err
 	}
-	if server, err = serverID(dir); err != nil {
+	if server, err = serverID(on, dir); err != nil {
 		return d, "", err
 	}
 	if err := checkPages(filepath.Join(dir, fileLog)); err != nil {
@@ -79,26 +79,26 @@ func openDisk(dir string) (d disk, server string, err error) {
 }
 
 // forgetServerWithoutLog removes the id of a server that has lost its log. With that id it would vote as if it had never had an entry.
-func forgetServerWithoutLog(dir string) error {
-	disk, log := files.On(nil), filepath.Join(dir, fileLog)
-	if e, err := disk.Stat(log); e.Size > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+func forgetServerWithoutLog(on files.Volume, dir string) error {
+	log := filepath.Join(dir, fileLog)
+	if e, err := on.Stat(log); e.Size > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if _, err := serverID(dir); errors.Is(err, ErrNewerFormat) {
+	if _, err := serverID(on, dir); errors.Is(err, ErrNewerFormat) {
 		return err
 	}
-	return errors.Join(disk.RemoveAll(log), disk.RemoveAll(filepath.Join(dir, fileServer)))
+	return errors.Join(on.RemoveAll(log), on.RemoveAll(filepath.Join(dir, fileServer)))
 }
 
-func serverID(dir string) (string, error) {
+func serverID(on files.Volume, dir string) (string, error) {
 	file := filepath.Join(dir, fileServer)
-	b, err := os.ReadFile(file)
+	b, err := on.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := os.Stat(filepath.Join(dir, fileLog)); err == nil {
+		if _, err := on.Stat(filepath.Join(dir, fileLog)); err == nil {
 			return "", fmt.Errorf("open the raft directory %s: it has a log and no %s", dir, fileServer)
 		}
 		id := newID()
-		return id, files.Replace(file, []byte(id+"\n"))
+		return id, on.Replace(file, []byte(id+"\n"))
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the server id: %w", err)
@@ -118,8 +118,8 @@ type promise struct {
 	Servers []string `json:"servers"`
 }
 
-func loadPromise(dir string) (p promise, err error) {
-	b, err := os.ReadFile(filepath.Join(dir, filePromise))
+func loadPromise(on files.Volume, dir string) (p promise, err error) {
+	b, err := on.ReadFile(filepath.Join(dir, filePromise))
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}
@@ -135,13 +135,13 @@ func loadPromise(dir string) (p promise, err error) {
 	return p, nil
 }
 
-func savePromise(dir string, p promise) error {
+func savePromise(on files.Volume, dir string, p promise) error {
 	p.Format = diskFormat
 	b, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
-	return files.Replace(filepath.Join(dir, filePromise), files.Seal(b))
+	return on.Replace(filepath.Join(dir, filePromise), files.Seal(b))
 }
 
 // watchedSnapshots wraps a snapshot store. It counts the snapshots stored since the node started, whether written here or sent by the

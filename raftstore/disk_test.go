@@ -11,13 +11,15 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 func TestServerIDBelongsToTheDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
 	open := func() string {
 		t.Helper()
-		d, server, err := openDisk(dir)
+		d, server, err := openDisk(files.On(nil), dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +38,7 @@ func TestServerIDBelongsToTheDirectory(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, fileServer)); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := openDisk(dir); err == nil {
+	if _, _, err := openDisk(files.On(nil), dir); err == nil {
 		t.Error("a log whose server id is lost was taken for another server's")
 	}
 	if err := os.RemoveAll(dir); err != nil {
@@ -62,7 +64,7 @@ func TestFailedReadOfTheMappedLogIsAnError(t *testing.T) {
 		"store a term": func(d disk) error { return d.stable.SetUint64([]byte("term"), 1) },
 	} {
 		dir := t.TempDir()
-		d, _, err := openDisk(dir)
+		d, _, err := openDisk(files.On(nil), dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +92,7 @@ func TestPromiseIsGivenOnceAndKept(t *testing.T) {
 	if err := s.promise([]string{"a", "c"}); err == nil {
 		t.Error("a second, different promise was accepted")
 	}
-	if p, err := loadPromise(dir); err != nil || len(p.Servers) != 2 || p.Servers[1] != "b" {
+	if p, err := loadPromise(files.On(nil), dir); err != nil || len(p.Servers) != 2 || p.Servers[1] != "b" {
 		t.Errorf("on disk: %v, %v", p, err)
 	}
 }
@@ -104,7 +106,7 @@ func TestCacheHasANewGroupAtOnce(t *testing.T) {
 		}
 		time.Sleep(cacheEvery / 10)
 		r, _ := newReplica(&tape{})
-		if err := r.loadCache(n.o.Cache); err != nil || r.position().Cluster == "" {
+		if err := r.loadCache(files.On(nil), n.o.Cache); err != nil || r.position().Cluster == "" {
 			t.Errorf("a node that crashed now would not know the group: %+v, %v", r.position(), err)
 		}
 	})
@@ -119,7 +121,7 @@ func TestCacheIsReadBackOrRefused(t *testing.T) {
 	}
 	r.apply(3, encodeIdentity(identity{Cluster: "c", Generation: 1}))
 	r.apply(4, encodeCommands(newRequest(), l.command(1, "create", "t")))
-	if err := r.saveCache(file); err != nil {
+	if err := r.saveCache(files.On(nil), file); err != nil {
 		t.Fatal(err)
 	}
 	l = newLedger(newTruth(t))
@@ -127,7 +129,7 @@ func TestCacheIsReadBackOrRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := again.loadCache(file); err != nil || !l.has("t") || again.position() != r.position() {
+	if err := again.loadCache(files.On(nil), file); err != nil || !l.has("t") || again.position() != r.position() {
 		t.Errorf("read back: %v, %v", again.position(), err)
 	}
 	b, err := os.ReadFile(file)
@@ -139,7 +141,7 @@ func TestCacheIsReadBackOrRefused(t *testing.T) {
 		if err := os.WriteFile(file, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := again.loadCache(file); !errors.Is(err, errSnapshotFormat) {
+		if err := again.loadCache(files.On(nil), file); !errors.Is(err, errSnapshotFormat) {
 			t.Fatalf("byte %d altered: %v", i, err)
 		}
 		b[i] ^= 1
@@ -159,11 +161,11 @@ func TestFilesOfANewerReleaseAreRefusedAndKept(t *testing.T) {
 			return s.Load()
 		}},
 		"server id": {fileServer, "2 abcdef\n", func(dir string) error {
-			_, _, err := openDisk(dir)
+			_, _, err := openDisk(files.On(nil), dir)
 			return err
 		}},
 		"promise": {filePromise, `{"format":2,"servers":["a"]}`, func(dir string) error {
-			_, err := loadPromise(dir)
+			_, err := loadPromise(files.On(nil), dir)
 			return err
 		}},
 	} {
@@ -184,7 +186,7 @@ func TestFilesOfANewerReleaseAreRefusedAndKept(t *testing.T) {
 }
 
 func TestNoTermIsSavedAfterClose(t *testing.T) {
-	d, _, err := openDisk(t.TempDir())
+	d, _, err := openDisk(files.On(nil), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,14 +263,14 @@ func TestServerWithADamagedLogDoesNotVoteAsBefore(t *testing.T) {
 		"zeroed":      func(log string) error { return errors.Join(os.Truncate(log, 2*page), os.Truncate(log, 32*page)) },
 	} {
 		dir := t.TempDir()
-		d, before, err := openDisk(dir)
+		d, before, err := openDisk(files.On(nil), dir)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := errors.Join(d.logs.StoreLog(&raft.Log{Index: 1, Data: []byte("orders")}), d.close(), damage(filepath.Join(dir, fileLog))); err != nil {
 			t.Fatal(err)
 		}
-		d, after, err := openDisk(dir)
+		d, after, err := openDisk(files.On(nil), dir)
 		if err == nil {
 			err = errors.Join(d.logs.GetLog(1, new(raft.Log)), d.close())
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -58,7 +59,7 @@ func bareGroup(b *testing.B, servers int) *raft.Raft {
 	var all []*raft.Raft
 	var members raft.Configuration
 	for range servers {
-		d, id, err := openDisk(b.TempDir())
+		d, id, err := openDisk(files.On(nil), b.TempDir())
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -204,7 +205,7 @@ func (n *loopNode) Members() (all []MeshNode) {
 func BenchmarkLogAlone(b *testing.B) {
 	for _, batch := range []int{1, 64} {
 		b.Run(fmt.Sprint("batch of ", batch), func(b *testing.B) {
-			d, _, err := openDisk(b.TempDir())
+			d, _, err := openDisk(files.On(nil), b.TempDir())
 			if err != nil {
 				b.Fatal(err)
 			}

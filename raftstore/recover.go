@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
@@ -28,16 +29,16 @@ var ErrNothingToRecover = errors.New("the raft directory holds no group")
 // servers had are lost. The node must not run; the machine is thrown away afterwards. All other servers of the group have to remove
 // their directories.
 func Recover(dir, cache string, m Machine) (Recovered, error) {
-	if _, err := os.Stat(filepath.Join(dir, fileLog)); err != nil {
+	if _, err := files.On(nil).Stat(filepath.Join(dir, fileLog)); err != nil {
 		return Recovered{}, fmt.Errorf("%w: %w", ErrNothingToRecover, err)
 	}
-	d, server, err := openDisk(dir)
+	d, server, err := openDisk(files.On(nil), dir)
 	if err != nil {
 		return Recovered{}, err
 	}
 	result, err := recoverDisk(d, server, m)
 	if err == nil && cache != "" {
-		if err = os.Remove(cache); errors.Is(err, os.ErrNotExist) { // the snapshot has it all, and the cache may have more
+		if err = files.On(nil).Remove(cache); errors.Is(err, os.ErrNotExist) { // the snapshot has it all, and the cache may have more
 			err = nil
 		}
 	}
@@ -89,7 +90,7 @@ func recoverDisk(d disk, server string, m Machine) (Recovered, error) {
 // RecoverMember makes a closed member the only one of its group, under a new server id, for when most of the others are lost for good.
 // Entries that only they had are lost. A member that does return does not know the new server.
 func RecoverMember(dir, server string) error {
-	if _, err := os.Stat(dir); err != nil {
+	if _, err := files.On(nil).Stat(dir); err != nil {
 		return fmt.Errorf("%w: %w", ErrNothingToRecover, err)
 	}
 	log, err := wal.Open(dir, wal.Options{Member: true, Salvage: true, Log: discard})

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // simDisk is a log that is written at once and survives crashes. A process that crashed writes nothing more.
@@ -25,7 +27,7 @@ type simDisk struct {
 func newSimDisk() *simDisk { return &simDisk{logs: map[uint64]raft.Log{}, keys: map[string][]byte{}} }
 
 func (d *simDisk) open(dir string, g *gate) (disk, string, error) {
-	server, err := serverID(dir)
+	server, err := serverID(files.On(nil), dir)
 	if err != nil {
 		return disk{}, "", err
 	}

@@ -11,7 +11,6 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -134,8 +133,8 @@ const (
 	cacheShare = 50
 )
 
-func (r *replica) loadCache(file string) error {
-	b, err := os.ReadFile(file)
+func (r *replica) loadCache(on files.Volume, file string) error {
+	b, err := on.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -151,7 +150,7 @@ func (r *replica) loadCache(file string) error {
 	return r.restore(bytes.NewReader(b[:len(b)-4]), false)
 }
 
-func (r *replica) saveCache(file string) error {
+func (r *replica) saveCache(on files.Volume, file string) error {
 	r.mu.Lock()
 	dirty := r.dirty
 	r.dirty = false
@@ -163,7 +162,7 @@ func (r *replica) saveCache(file string) error {
 	if err != nil {
 		return err
 	}
-	return files.Replace(file, binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
+	return on.Replace(file, binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
 }
 
 // cacheLoop writes the cache when it is behind, and once more at the end.
@@ -173,7 +172,7 @@ func (s *Store) cacheLoop(ctx context.Context) {
 	}
 	save := func() time.Duration {
 		begin := time.Now()
-		if err := s.replica.saveCache(s.o.Cache); err != nil {
+		if err := s.replica.saveCache(files.On(s.o.Disk), s.o.Cache); err != nil {
 			s.log.Error("failed to write the cached catalog", "err", err)
 		}
 		return time.Since(begin)

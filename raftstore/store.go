@@ -20,7 +20,6 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -29,14 +28,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Options configures a Store.
 type Options struct {
-	Expect int    // how many voters the group begins with and keeps; 0: this node is no candidate
-	Dir    string // of a candidate: raft's log, snapshots and server id; lost or kept as a whole
-	Cache  string // file with the last committed state; "" keeps none
+	Expect int          // how many voters the group begins with and keeps; 0: this node is no candidate
+	Dir    string       // of a candidate: raft's log, snapshots and server id; lost or kept as a whole
+	Cache  string       // file with the last committed state; "" keeps none
+	Disk   files.System // nil is the real one
 
 	Spares  int           // how many candidates without a vote keep a copy
 	Grace   time.Duration // how long a voter may be away before a spare replaces it
@@ -91,7 +92,7 @@ func New(o Options) (*Store, error) {
 		o.Log = discard
 	}
 	if o.open == nil {
-		o.open = func() (disk, string, error) { return openDisk(o.Dir) }
+		o.open = func() (disk, string, error) { return openDisk(files.On(o.Disk), o.Dir) }
 	}
 	r, err := newReplica(o.Machine)
 	if err != nil {
@@ -106,13 +107,13 @@ func New(o Options) (*Store, error) {
 // Load restores the state that the node had when it stopped. A server announces itself at once: the leader treats a server that no
 // node announces as gone, and Run may start much later.
 func (s *Store) Load() error {
-	if b, err := os.ReadFile(filepath.Join(s.o.Dir, fileServer)); err == nil && s.o.Expect > 0 {
+	if b, err := files.On(s.o.Disk).ReadFile(filepath.Join(s.o.Dir, fileServer)); err == nil && s.o.Expect > 0 {
 		s.publish(note{Server: strings.TrimSpace(string(b)), Expect: s.o.Expect, State: true, Role: roleNone})
 	}
 	if s.o.Cache == "" {
 		return nil
 	}
-	err := s.replica.loadCache(s.o.Cache)
+	err := s.replica.loadCache(files.On(s.o.Disk), s.o.Cache)
 	if errors.Is(err, errSnapshotFormat) {
 		s.log.Error("the cached catalog is damaged; this node has none until it finds the catalog group", "err", err)
 		return nil

@@ -71,7 +71,7 @@ var allowedImports = map[string][]string{
 	"node/internal/transfer":  {"node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/inspect":   {"httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/internal/search", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/search":    {"httpapi/api", "node/message"},
-	"node/internal/durable":   {"httpapi/api", "node/internal/search", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/seeded", "node/backup"},
+	"node/internal/durable":   {"node/files", "httpapi/api", "node/internal/search", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/seeded", "node/backup"},
 	"admin/pages/browser":     {},
 	"cmd/conformance":         {},
 	"cmd/metrics/process":     {},
@@ -81,7 +81,7 @@ var allowedImports = map[string][]string{
 	"node/client/integration": {},
 	"node/client/watch":       {},
 	"raftstore/wal/simdisk":   {"node/files"},
-	"cmd/internal/sockets":    {"gossip"},
+	"cmd/internal/sockets":    {"node/files", "gossip"},
 	"cmd/internal/model":      {},
 	"cmd/internal/sim":        {"node/seeded", "cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup"},
 }

@@ -57,7 +57,9 @@ func (s *Server) newAdmin() error {
 		Users:  s.users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,
 	})
 	s.admin = a
-	s.history = history.New(history.Options{Queues: s.broker, Quantiles: s.opts.E2EPercentiles, File: s.file("nsqmesh.history"), Log: s.log})
+	s.history = history.New(history.Options{
+		Queues: s.broker, Quantiles: s.opts.E2EPercentiles, File: s.file("nsqmesh.history"), Disk: s.volume, Log: s.log,
+	})
 	if err := s.history.Load(); err != nil {
 		s.log.Warn("failed to load history, starting without it", "err", err)
 	}

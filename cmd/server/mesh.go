@@ -38,7 +38,7 @@ func (s *Server) openMesh() error {
 		Bind: o.GossipAddress, Advertise: o.GossipAdvertise,
 		LinkBind: o.ClusterAddress, LinkAdvertise: o.ClusterAdvertise,
 		Seeds: o.GossipSeeds, MembersFile: s.file(membersFile), MeshFile: s.file("nsqmesh.mesh"),
-		Keys: keys, TLS: s.tls.cluster, Profile: o.GossipProfile, Network: s.network,
+		Keys: keys, TLS: s.tls.cluster, Profile: o.GossipProfile, Network: s.network, Disk: s.volume,
 		State: s.registry, OnChange: s.membersChanged,
 		OnRefused: s.onRefused, Retired: s.retired, Log: s.log,
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -24,7 +25,7 @@ func (s *Server) openQueues() error {
 	synced := make(chan struct{}) // closed after the first sync, or when the node stops
 	s.markSynced = sync.OnceFunc(func() { close(synced) })
 	s.broker = node.NewQueues(queue.Options{
-		DataPath: o.DataPath, NodeID: o.NodeID, Version: cli.StockVersion,
+		DataPath: o.DataPath, Disk: s.volume, NodeID: o.NodeID, Version: cli.StockVersion,
 		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
 		SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout, MaxMsgSize: o.MaxMsgSize,
 		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,
@@ -46,14 +47,14 @@ func (s *Server) openQueues() error {
 
 // openRegistry loads the node's identity and its saved copy of the registry.
 func (s *Server) openRegistry() error {
-	identity, err := registry.OpenIdentity(s.opts.DataPath)
+	identity, err := registry.OpenIdentityOn(s.volume, s.opts.DataPath)
 	if err != nil {
 		return err
 	}
 	s.id = identity.ID
 	s.chooseNodeID(identity)
 	s.registry = registry.New(registry.Options{
-		ID: identity.ID, Generation: identity.Generation, DataPath: s.opts.DataPath,
+		ID: identity.ID, Generation: identity.Generation, DataPath: s.opts.DataPath, Disk: s.volume,
 		TombstoneLifetime: s.opts.TombstoneLifetime, InactiveProducerTimeout: s.opts.InactiveProducerTimeout,
 		Hold: s.hasSeeds(), Log: s.log,
 	}, nil)
@@ -163,10 +164,18 @@ func (s *Server) shortage() int64 {
 	return max(0, reserve-free)
 }
 
+// diskSpace returns the available and total bytes of the node's disk, or -1 if they are unknown.
+func (s *Server) diskSpace() (free, total int64) {
+	if simulated, ok := s.volume.(files.Simulated); ok {
+		return simulated.Space()
+	}
+	return diskSpace(s.opts.DataPath)
+}
+
 // space returns the free bytes of the disk, and how many of them are its reserve. That lets consumers finish durable messages: a journal
 // needs up to 192 MB to free space.
 func (s *Server) space() (free, reserve int64) {
-	free, total := diskSpace(s.opts.DataPath)
+	free, total := s.diskSpace()
 	if free < 0 { // unknown
 		return math.MaxInt64, 0
 	}

@@ -82,7 +82,7 @@ func (s *Server) info() api.Info {
 
 // vitals returns the response of GET /vitals.
 func (s *Server) vitals() api.Vitals {
-	free, total := diskSpace(s.opts.DataPath)
+	free, total := s.diskSpace()
 	v := api.Vitals{Product: cli.ProductVersion(), Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
 		StartTime: s.started.Unix(), UptimeMs: time.Since(s.started).Milliseconds(), Exposure: s.exposure}
 	if s.history != nil {
@@ -105,7 +105,7 @@ func (s *Server) diskUse(topic string) (api.Disk, error) {
 		led, copies = s.replicas.Usage()
 	}
 	d, err := diskuse.Measure(s.opts.DataPath, topic, append(led, s.broker.Journals.Usage()...), copies)
-	d.Free, _ = diskSpace(s.opts.DataPath)
+	d.Free, _ = s.diskSpace()
 	return d, err
 }
 
@@ -134,7 +134,7 @@ func (s *Server) metrics() http.Handler {
 }
 
 func (s *Server) nodeMetrics() metrics.Node {
-	free, total := diskSpace(s.opts.DataPath)
+	free, total := s.diskSpace()
 	return metrics.Node{
 		Healthy: s.broker.Health() == nil, Ready: len(s.ready.reasons()) == 0,
 		Draining:    s.ready.draining(),

@@ -32,7 +32,7 @@ func (s *Server) openRaft() error {
 		s.log.Warn("links between nodes, raft included, are not encrypted: set --cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca")
 	}
 	store, err := raftstore.New(raftstore.Options{
-		Expect: o.RaftExpect, Dir: s.file(raftDir), Cache: s.file(catalogCache),
+		Expect: o.RaftExpect, Dir: s.file(raftDir), Cache: s.file(catalogCache), Disk: s.volume,
 		Spares: o.RaftSpares, Grace: o.RaftGrace, Timeout: o.RaftTimeout,
 		Machine: s.registry.Catalog(), Network: m, Peers: raftMembership{m, s.registry}, Log: s.log,
 	})

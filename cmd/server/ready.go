@@ -2,10 +2,11 @@ package server
 
 import (
 	"fmt"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // probeEvery is how long the result of a test write to the data directory is cached.
@@ -50,6 +51,7 @@ func (r *readiness) reasons() (all []string) {
 
 // diskProbe finds out whether a file can be written.
 type diskProbe struct {
+	disk files.Volume
 	file string
 
 	mu  sync.Mutex
@@ -67,10 +69,10 @@ func (p *diskProbe) check() error {
 }
 
 func (p *diskProbe) write() error {
-	if err := os.WriteFile(p.file, []byte("x"), 0o600); err != nil {
+	if err := p.disk.Overwrite(p.file, []byte("x")); err != nil {
 		return err
 	}
-	if err := os.Remove(p.file); err != nil {
+	if err := p.disk.Remove(p.file); err != nil {
 		return fmt.Errorf("remove probe file: %w", err)
 	}
 	return nil
@@ -79,7 +81,8 @@ func (p *diskProbe) write() error {
 // startReadiness creates the state behind /health/ready. The node is ready once it has announced itself and its replicas have caught up.
 func (s *Server) startReadiness() {
 	s.ready = &readiness{
-		draining: s.drainer.Draining, catchingUp: s.catchingUp, health: s.broker.Health, probe: diskProbe{file: s.file("nsqmesh.probe")},
+		draining: s.drainer.Draining, catchingUp: s.catchingUp, health: s.broker.Health,
+		probe: diskProbe{disk: files.On(s.volume), file: s.file("nsqmesh.probe")},
 	}
 	s.ready.joined.Store(!s.hasOthers)
 }

@@ -27,7 +27,7 @@ func (s *Server) newReplicas() {
 		return
 	}
 	s.replicas = replicas.New(replicas.Options{
-		DataPath: s.opts.DataPath, Node: s.id, Mesh: s.mesh, Forgotten: s.mesh.Forgotten, Nodes: s.replicaNodes,
+		DataPath: s.opts.DataPath, Disk: s.volume, Node: s.id, Mesh: s.mesh, Forgotten: s.mesh.Forgotten, Nodes: s.replicaNodes,
 		Announce: func(note string) { s.registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return s.node.Policies().Replicas() },
 		Homes:    s.homeJournals,
@@ -77,7 +77,7 @@ func journalPurpose(server string) string { return "journal/" + replicas.ServerN
 func (s *Server) openReplica(o replicas.Opening) (replicas.Member, replicas.Replica, error) {
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
-		Options: journal.Options{Dir: o.Dir, Overruled: o.Overruled, Room: s.hasRoom, Shortage: o.Shortage, Log: s.log},
+		Options: journal.Options{Dir: o.Dir, Disk: o.Disk, Overruled: o.Overruled, Room: s.hasRoom, Shortage: o.Shortage, Log: s.log},
 		Salvage: o.Recovered, Counters: o.Counters,
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {
 			listener := s.mesh.StreamListener(journalPurpose(o.Server))

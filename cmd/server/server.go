@@ -34,6 +34,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/history"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
@@ -52,6 +53,7 @@ type Server struct {
 	started time.Time
 	host    string
 	network gossip.Network // nil is the operating system's
+	volume  files.System   // the same, for the data directory
 
 	announced     chan struct{}      // closed once the node accepts clients
 	hurry         context.Context    // done when a stop should no longer wait for consumers
@@ -105,7 +107,7 @@ func New(opts Options) *Server {
 // writes all messages in memory to disk. It can be called once.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.cancelHurry()
-	s.started, s.network = time.Now(), sockets.Of(ctx)
+	s.started, s.network, s.volume = time.Now(), sockets.Of(ctx), sockets.DiskOf(ctx)
 	s.log.Info("nsqmesh starts", "version", cli.ProductVersion(), "compatible", "nsqd v"+cli.StockVersion)
 	if err := s.start(ctx); err != nil {
 		return errors.Join(fmt.Errorf("failed to instantiate nsqd - %w", err), s.stop())

@@ -8,8 +8,6 @@ import (
 	"net"
 	"syscall"
 	"time"
-
-	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // limitedListener rejects clients before they use up the process's file descriptors: an eighth is reserved for disk queues and other
@@ -58,9 +56,6 @@ func descriptor(c net.Conn) (fd int) {
 
 // diskSpace returns the available and total bytes of the file system that holds dir, or -1 if they are unknown.
 func diskSpace(dir string) (free, total int64) {
-	if d := files.Mounted(dir); d != nil {
-		return d.Space()
-	}
 	var s syscall.Statfs_t
 	if syscall.Statfs(dir, &s) != nil {
 		return -1, -1

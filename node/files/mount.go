@@ -1,19 +1,12 @@
 package files
 
 import (
-	"io"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 )
 
-// File is a file that is open for reading and writing.
-type File interface {
-	io.ReaderAt
-	io.WriterAt
-	io.Closer
-	Sync() error
-}
+// Nodes no longer look at the table in this file. It stays for programs that were written against it.
 
 // Disk is a simulated disk under a directory. The files are real ones, because libraries open some of them; a Disk sees what is written
 // and synced, and can delay it, fail it, or take it back at a power cut.
@@ -32,6 +25,8 @@ var (
 )
 
 // Mount puts a simulated disk under dir, which is a clean path, until unmount is called.
+//
+// Deprecated: it affects only Mounted, Through and Scale. Pass a System instead.
 func Mount(dir string, d Disk) (unmount func()) {
 	mounts.Store(dir, d)
 	mounted.Add(1)

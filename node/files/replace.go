@@ -1,4 +1,5 @@
-// Package files writes small files. After a crash or a power cut, a replaced one has the old content or the new one.
+// Package files is the one way from a node to its disk: a System, and a Volume on it for whole files. After a crash or a power cut, a
+// replaced file has the old content or the new one. Seal gives a small one a checksum.
 //
 // This package is a part of the program and may change.
 package files

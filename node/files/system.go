@@ -2,14 +2,15 @@ package files
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 )
 
-// System is the file system under a journal. Tests put one in memory in its place, which can lose power.
+// System is the file system under a node. Tests put one in its place that can fail and lose power.
 type System interface {
-	// Open opens a file with os.O_RDONLY or os.O_RDWR, and perhaps os.O_CREATE and os.O_TRUNC.
+	// Open opens a file with os.O_RDONLY or os.O_RDWR, and perhaps os.O_CREATE, os.O_EXCL and os.O_TRUNC.
 	Open(path string, flags int) (Handle, error)
 	// List returns the content of a directory. One that does not exist is empty.
 	List(dir string) ([]Entry, error)
@@ -20,6 +21,23 @@ type System interface {
 	Rename(from, to string) error
 	// Remove removes a file or an empty directory.
 	Remove(path string) error
+}
+
+// Simulated is a System that has another size than the disk under it.
+type Simulated interface {
+	System
+	// Space returns its free and total bytes.
+	Space() (free, total int64)
+	// Scale returns the size that stands for n bytes, so that a few messages fill a file.
+	Scale(n int) int
+}
+
+// File is a file that is open for reading and writing.
+type File interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+	Sync() error
 }
 
 // Handle is an open file of a System.
@@ -46,16 +64,12 @@ func (OS) Open(path string, flags int) (Handle, error) {
 	if err != nil {
 		return nil, err
 	}
-	return handle{Through(path, f), f}, nil
+	return handle{f}, nil
 }
 
-type handle struct {
-	File
-	real *os.File
-}
+type handle struct{ *os.File }
 
-func (h handle) Reserve(offset, length int64) error { return reserve(h.real, offset, length) }
-func (h handle) Truncate(size int64) error          { return h.real.Truncate(size) }
+func (h handle) Reserve(offset, length int64) error { return reserve(h.File, offset, length) }
 
 // List implements System.
 func (OS) List(dir string) (all []Entry, err error) {
@@ -67,6 +81,8 @@ func (OS) List(dir string) (all []Entry, err error) {
 		info, err := os.Stat(filepath.Join(dir, one.Name())) // on Windows a directory's own list has old sizes
 		if err == nil {
 			all = append(all, Entry{one.Name(), info.Size(), info.IsDir()})
+		} else if one.Type() == fs.ModeSymlink { // to something that is gone or forbidden
+			all = append(all, Entry{Name: one.Name()})
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}

@@ -23,6 +23,14 @@ func On(s System) Volume {
 	return Volume{s}
 }
 
+// Scale returns the size to use for a limit of n bytes on files. On a real disk that is n.
+func (v Volume) Scale(n int) int {
+	if s, ok := v.System.(Simulated); ok {
+		return s.Scale(n)
+	}
+	return n
+}
+
 // Stat describes a file or a directory. A System may have that method itself, if it is quicker than a listing.
 func (v Volume) Stat(path string) (Entry, error) {
 	if s, ok := v.System.(interface{ Stat(string) (Entry, error) }); ok {
@@ -70,7 +78,7 @@ func (v Volume) Replace(path string, content []byte) error {
 	temporary := fmt.Sprintf("%s.%d.tmp", path, rand.Uint32())
 	err := v.with(temporary, os.O_RDWR|os.O_CREATE|os.O_EXCL, func(f Handle) error {
 		if real, ok := f.(handle); ok {
-			if err := inherit(real.real, path); err != nil {
+			if err := inherit(real.File, path); err != nil {
 				return err
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -46,8 +47,9 @@ type Sampler interface {
 // Options configures a Keeper.
 type Options struct {
 	Queues    Sampler
-	Quantiles []float64 // of the latency that the queues measure; the first four are stored
-	File      string    // keeps the history across restarts; empty means memory only
+	Quantiles []float64    // of the latency that the queues measure; the first four are stored
+	File      string       // keeps the history across restarts; empty means memory only
+	Disk      files.System // nil is the real one
 	Log       *slog.Logger
 }
 

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -45,7 +44,7 @@ func (k *Keeper) save() error {
 	if err := gob.NewEncoder(&b).Encode(k.snapshot()); err != nil {
 		return fmt.Errorf("encode history: %w", err)
 	}
-	return files.Replace(k.o.File, binary.BigEndian.AppendUint32(b.Bytes(), crc32.ChecksumIEEE(b.Bytes())))
+	return files.On(k.o.Disk).Replace(k.o.File, binary.BigEndian.AppendUint32(b.Bytes(), crc32.ChecksumIEEE(b.Bytes())))
 }
 
 // snapshot returns the history for saving. It shares the packed data, which is safe because that is only appended to.
@@ -75,7 +74,7 @@ func (k *Keeper) Load() error {
 	if k.o.File == "" {
 		return nil
 	}
-	b, err := os.ReadFile(k.o.File)
+	b, err := files.On(k.o.Disk).ReadFile(k.o.File)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

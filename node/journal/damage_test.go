@@ -21,7 +21,7 @@ import (
 func breakLog(t *testing.T, j *Journal) {
 	t.Helper()
 	must(t, j.Flush())
-	j.o.disk.(*simdisk.Disk).Unsynced.Store(1)
+	j.o.Disk.(*simdisk.Disk).Unsynced.Store(1)
 }
 
 func flipBit(t *testing.T, d *simdisk.Disk, text string) {
@@ -219,7 +219,7 @@ func TestMessagesWaitInTheTopicIfItsOnlyChannelIsLost(t *testing.T) {
 		flipBit(t, disk, "lost channel")
 		flipBit(t, disk, "damaged")
 		var log strings.Builder
-		j, err := Open(Options{Dir: "journal", Log: slog.New(slog.NewTextHandler(&log, nil)), disk: disk})
+		j, err := Open(Options{Dir: "journal", Log: slog.New(slog.NewTextHandler(&log, nil)), Disk: disk})
 		must(t, err)
 		time.Sleep(2 * unsureTime)
 		must(t, j.Close())
@@ -443,7 +443,7 @@ func TestJournalWithoutAnIntactSnapshotStaysAsItIs(t *testing.T) {
 	flipAfter(t, disk, filepath.Join(newest, "state.bin"), "orders")
 	flipAfter(t, disk, filepath.Join(older, "state.bin"), "orders")
 	before := slices.Sorted(maps.Keys(disk.Contents()))
-	_, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk})
+	_, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), Disk: disk})
 	if err == nil || !strings.Contains(err.Error(), "restore this directory from a copy") {
 		t.Errorf("got %v, want advice to restore the directory", err)
 	}
@@ -462,7 +462,7 @@ func TestJournalWhoseSnapshotsAreGoneIsNotTakenForEmpty(t *testing.T) {
 	for _, snap := range j.replica.files.Snapshots() {
 		must(t, j.replica.files.RemoveSnapshot(snap))
 	}
-	if _, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk}); !errors.Is(err, wal.ErrDamaged) {
+	if _, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), Disk: disk}); !errors.Is(err, wal.ErrDamaged) {
 		t.Errorf("got %v, want ErrDamaged", err)
 	}
 }
@@ -476,7 +476,7 @@ func TestInspectChangesNoFileAndVerifyFindsAllDamage(t *testing.T) {
 	} {
 		damage()
 		before, messages := fmt.Sprint(disk.Contents()), 0
-		must(t, inspect(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk}, false, func(j *Journal) error {
+		must(t, inspect(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), Disk: disk}, false, func(j *Journal) error {
 			if j.Verify(); j.Stats().Damaged != int64(damaged) {
 				t.Errorf("%d damaged parts, want %d", j.Stats().Damaged, damaged)
 			}

@@ -31,9 +31,7 @@ package journal
 
 import (
 	"errors"
-	"io/fs"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,7 +60,8 @@ const MaxBatch = 60 << 20
 // Options configure a Journal.
 type Options struct {
 	Dir  string
-	Lazy bool // Publish returns when the operating system has the messages, which survive a kill and not a power cut
+	Disk files.System // nil is the real one
+	Lazy bool         // Publish returns when the operating system has the messages, which survive a kill and not a power cut
 
 	// Room reports whether the disk has room for more messages. Nil means always.
 	Room func() bool
@@ -78,7 +77,6 @@ type Options struct {
 	// For tests; zero is the default.
 	cacheBytes, fileBytes int64
 	maxChanges            int
-	disk                  files.System
 }
 
 func (o *Options) isFull() bool { return o.Room != nil && !o.Room() }
@@ -185,7 +183,7 @@ type Stats struct {
 // Stats reads the sizes of the journal's files.
 func (j *Journal) Stats() Stats {
 	counters := j.replica.o.Counters
-	s := Stats{Bytes: DirSize(j.o.Dir), Damaged: counters.Damaged.Load(), Failures: counters.Failures.Load()}
+	s := Stats{Bytes: files.On(j.o.Disk).DirSize(j.o.Dir), Damaged: counters.Damaged.Load(), Failures: counters.Failures.Load()}
 	for _, t := range j.allTopics() {
 		s.Retained += t.Retained()
 	}
@@ -196,17 +194,7 @@ func (j *Journal) Stats() Stats {
 }
 
 // DirSize returns the size of all files below a directory.
-func DirSize(dir string) (bytes int64) {
-	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() {
-			if info, err := d.Info(); err == nil {
-				bytes += info.Size()
-			}
-		}
-		return nil // files come and go
-	})
-	return bytes
-}
+func DirSize(dir string) (bytes int64) { return files.On(nil).DirSize(dir) }
 
 // Err returns why messages are refused now, or nil.
 func (j *Journal) Err() error {

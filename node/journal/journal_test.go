@@ -38,7 +38,7 @@ func newDisk(seed uint64) *simdisk.Disk { return simdisk.New(rand.New(rand.NewPC
 // openOn opens the journal on a simulated disk.
 func openOn(t testing.TB, d *simdisk.Disk, o Options) *Journal {
 	t.Helper()
-	o.disk = d
+	o.Disk = d
 	return open(t, "journal", o)
 }
 

@@ -83,7 +83,7 @@ func TestOldJournalSurvivesACrashAtAnyPointOfTheSwitch(t *testing.T) {
 		for changes, cut := 0, true; cut; changes += step {
 			disk := load(uint64(changes))
 			disk.CutPower(changes)
-			if j, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk, fileBytes: 16 << 10}); err == nil {
+			if j, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), Disk: disk, fileBytes: 16 << 10}); err == nil {
 				_ = j.topic("new").Publish(batch("x"))
 				time.Sleep(20 * time.Second)
 				if first, _ := j.replica.files.Range(); !disk.Off() && first > 0 {

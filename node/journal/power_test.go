@@ -48,7 +48,7 @@ func cutPower(seed uint64, flaws simdisk.Flaws) error {
 		if l.rnd.IntN(4) == 0 {
 			disk.CutPower(l.rnd.IntN(10))
 		}
-		j, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), disk: disk, fileBytes: 16 << 10, cacheBytes: 4 << 10})
+		j, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), Disk: disk, fileBytes: 16 << 10, cacheBytes: 4 << 10})
 		if err == nil {
 			if err = l.check(j); err == nil {
 				disk.CutPower(l.rnd.IntN(300))

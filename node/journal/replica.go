@@ -121,14 +121,14 @@ func OpenReplica(o ReplicaOptions) (*Replica, error) {
 
 // openFiles returns a replica without a member, with the state of its newest snapshot.
 func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
-	o.cacheBytes = cmp.Or(o.cacheBytes, int64(files.Scale(o.Dir, cacheBytes)))
-	o.fileBytes = cmp.Or(o.fileBytes, int64(files.Scale(o.Dir, fileBytes)))
+	o.cacheBytes = cmp.Or(o.cacheBytes, int64(files.On(o.Disk).Scale(cacheBytes)))
+	o.fileBytes = cmp.Or(o.fileBytes, int64(files.On(o.Disk).Scale(fileBytes)))
 	o.maxChanges = cmp.Or(o.maxChanges, maxChanges)
 	o.Counters = cmp.Or(o.Counters, &Counters{})
 	r := &Replica{o: o, shared: how.Member && !how.ReadOnly, wake: make(chan struct{}, 1), scrubNow: make(chan struct{}, 1), stop: func() {}}
 	r.cache.limit = o.cacheBytes
 	r.keeper.Replica, r.keeper.moments = r, map[*shelf]moment{}
-	how.Lazy, how.FileSize, how.Log, how.Disk = o.Lazy, int(o.fileBytes), o.Log, o.disk
+	how.Lazy, how.FileSize, how.Log, how.Disk = o.Lazy, int(o.fileBytes), o.Log, o.Disk
 	how.Damaged = func() {
 		o.Counters.Damaged.Add(1)
 		r.suspect.Store(true)

@@ -87,7 +87,7 @@ func (n *node) start() {
 	n.host = g.net.Host(n.ip)
 	listener, err := n.host.Listen("0.0.0.0:1000")
 	must(g.t, err)
-	o.Dir, o.disk = fmt.Sprintf("%p/%s", g, n.ip), n.disk
+	o.Dir, o.Disk = fmt.Sprintf("%p/%s", g, n.ip), n.disk
 	o.Log = slog.New(slog.NewTextHandler(g.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", n.ip)
 	n.Replica, err = OpenReplica(ReplicaOptions{Options: o, Counters: &n.counters, Member: func(r *Replica, files *wal.Store) (_ Member, err error) {
 		n.raft, err = raftstore.OpenMember(raftstore.MemberOptions{

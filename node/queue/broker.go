@@ -54,9 +54,9 @@ func New(o Options) *Broker {
 	if o.Republish == nil {
 		b.options.Republish = b.Republish
 	}
-	b.letters = newLetters(filepath.Join(b.options.DataPath, "nsqmesh.letters"), b.options.Log)
-	b.othersLetters = newLetters(filepath.Join(b.options.DataPath, "nsqmesh.letters.others"), b.options.Log)
-	b.metadata = newMetadata(b.options.DataPath, b.options.Version, b.snapshot)
+	b.letters = newLetters(b.options.Disk, filepath.Join(b.options.DataPath, "nsqmesh.letters"), b.options.Log)
+	b.othersLetters = newLetters(b.options.Disk, filepath.Join(b.options.DataPath, "nsqmesh.letters.others"), b.options.Log)
+	b.metadata = newMetadata(b.options.Disk, b.options.DataPath, b.options.Version, b.snapshot)
 	return b
 }
 
@@ -75,10 +75,10 @@ func (b *Broker) Load() (err error) {
 			b.lock = nil
 		}
 	}()
-	if err := spool.Check(b.options.DataPath); err != nil {
+	if err := spool.CheckOn(b.options.Disk, b.options.DataPath); err != nil {
 		return err
 	}
-	removeLeftovers(b.options.DataPath)
+	removeLeftovers(b.options.Disk, b.options.DataPath)
 	topics, err := b.metadata.load()
 	if err != nil {
 		return fmt.Errorf("failed to load metadata - %w", err)

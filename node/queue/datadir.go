@@ -1,11 +1,12 @@
 package queue
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"runtime"
 	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // QueueName names the disk queue of a topic (channel "") or channel, and so its files.
@@ -31,11 +32,11 @@ func SplitQueueName(name string) (topic, channel string) {
 var leftover = regexp.MustCompile(`^(nsqd\.dat|.+\.diskqueue\.meta\.dat|.+\.due\.dat)\.[0-9]+\.tmp$`)
 
 // removeLeftovers removes temporary files. A disk that is full for long makes many.
-func removeLeftovers(dir string) {
-	entries, _ := os.ReadDir(dir)
+func removeLeftovers(disk files.System, dir string) {
+	entries, _ := files.On(disk).List(dir)
 	for _, e := range entries {
-		if leftover.MatchString(e.Name()) {
-			_ = os.Remove(filepath.Join(dir, e.Name()))
+		if leftover.MatchString(e.Name) {
+			_ = files.On(disk).Remove(filepath.Join(dir, e.Name))
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -73,6 +72,7 @@ const lettersKept = 250_000
 
 // letters is a record of dead letters: in memory, and in a file with a line for each.
 type letters struct {
+	disk files.Volume
 	file string
 	log  *slog.Logger
 	kept int
@@ -84,15 +84,15 @@ type letters struct {
 	byID map[message.ID]Letter
 }
 
-func newLetters(file string, log *slog.Logger) *letters {
-	return &letters{file: file, log: log, kept: lettersKept, byID: map[message.ID]Letter{}}
+func newLetters(disk files.System, file string, log *slog.Logger) *letters {
+	return &letters{disk: files.On(disk), file: file, log: log, kept: lettersKept, byID: map[message.ID]Letter{}}
 }
 
 // load reads the file.
 func (l *letters) load() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	b, err := os.ReadFile(l.file)
+	b, err := l.disk.ReadFile(l.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read dead letters: %w", err)
 	}
@@ -130,10 +130,10 @@ func (l *letters) add(batch []Letter, synced bool) {
 	case len(added) == 0:
 		return
 	case l.torn || len(l.byID) > l.kept+l.kept/4:
-		err = files.Replace(l.file, FormatLetters(l.forgetOldest()))
+		err = l.disk.Replace(l.file, FormatLetters(l.forgetOldest()))
 	default:
-		if err = files.Append(l.file, FormatLetters(added)); err == nil && synced {
-			err = files.Sync(l.file)
+		if err = l.disk.Append(l.file, FormatLetters(added)); err == nil && synced {
+			err = l.disk.Sync(l.file)
 		}
 	}
 	if l.torn = err != nil; l.torn {

@@ -20,7 +20,7 @@ func TestLettersAreForgottenOldestFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	open := func() *letters {
-		l := newLetters(path, slog.New(slog.DiscardHandler))
+		l := newLetters(nil, path, slog.New(slog.DiscardHandler))
 		l.kept = kept
 		if err := l.load(); err != nil {
 			t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -47,6 +46,7 @@ type (
 // change never waits for the disk, all changes during a write share the next one, and an old snapshot never overwrites a newer
 // one.
 type metadata struct {
+	disk     files.Volume
 	path     string
 	version  string
 	snapshot func() []metaTopic
@@ -58,8 +58,9 @@ type metadata struct {
 	sealed  bool       // no more writes, so that nsqd.dat does not follow a broker that is closing
 }
 
-func newMetadata(dataPath, version string, snapshot func() []metaTopic) *metadata {
+func newMetadata(disk files.System, dataPath, version string, snapshot func() []metaTopic) *metadata {
 	return &metadata{
+		disk:     files.On(disk),
 		path:     filepath.Join(dataPath, "nsqd.dat"),
 		version:  version,
 		snapshot: snapshot,
@@ -124,7 +125,7 @@ func (m *metadata) write() error {
 	if err != nil {
 		return fmt.Errorf("encode metadata: %w", err)
 	}
-	if err := files.Replace(m.path, content); err != nil {
+	if err := m.disk.Replace(m.path, content); err != nil {
 		return fmt.Errorf("write metadata: %w", err)
 	}
 	m.written = covered
@@ -133,7 +134,7 @@ func (m *metadata) write() error {
 
 // load reads the file. A missing file means a fresh node. An unreadable one is an error, because continuing would overwrite it.
 func (m *metadata) load() ([]metaTopic, error) {
-	content, err := os.ReadFile(m.path)
+	content, err := m.disk.ReadFile(m.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -87,7 +87,7 @@ func TestRunRetriesFailedMetadataWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		failures := 0
-		m := newMetadata(filepath.Join(dir, "later"), "", func() []metaTopic { return nil })
+		m := newMetadata(nil, filepath.Join(dir, "later"), "", func() []metaTopic { return nil })
 		go m.run(t.Context(), func(error) { failures++ })
 		m.changed()
 		time.Sleep(5*retryMetadata + retryMetadata/2)
@@ -112,7 +112,7 @@ func TestRunRetriesFailedMetadataWrite(t *testing.T) {
 func TestPersistSharesWrites(t *testing.T) {
 	began, goOn := make(chan int), make(chan bool)
 	writes := 0
-	m := newMetadata(t.TempDir(), "", func() []metaTopic {
+	m := newMetadata(nil, t.TempDir(), "", func() []metaTopic {
 		writes++
 		began <- writes
 		<-goOn

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -16,9 +17,10 @@ import (
 
 // Options configures a Broker. Sizes are in messages or bytes as named.
 type Options struct {
-	DataPath string // the data directory, with nsqd.dat and the disk queues; must exist; "" is the current one
-	NodeID   int64  // 0 to 1023, part of every message id
-	Version  string // written to nsqd.dat
+	DataPath string       // the data directory, with nsqd.dat and the disk queues; must exist; "" is the current one
+	Disk     files.System // nil is the real one
+	NodeID   int64        // 0 to 1023, part of every message id
+	Version  string       // written to nsqd.dat
 
 	MemQueueSize    int64 // messages that one topic or channel keeps in memory before the disk takes over
 	MemQueueBytes   int64 // the same in bytes of bodies; whichever is reached first; 0 is no bound
@@ -143,7 +145,8 @@ func (o Options) withDefaults() Options {
 // spool returns the options of the disk queues.
 func (o *Options) spool(h *spool.Health) *spool.Options {
 	return &spool.Options{
-		Dir: o.DataPath, MaxBytesPerFile: o.MaxBytesPerFile, MaxMsgSize: o.MaxMsgSize, SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout,
+		Dir: o.DataPath, Disk: o.Disk,
+		MaxBytesPerFile: o.MaxBytesPerFile, MaxMsgSize: o.MaxMsgSize, SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout,
 		MaxDefer: o.MaxReqTimeout, OnUse: o.OnOverflow, Health: h, Log: o.Log,
 	}
 }

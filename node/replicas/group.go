@@ -176,7 +176,7 @@ func (g *group) serve(ctx context.Context) error {
 		return g.awaitRemoval(ctx)
 	}
 	member, replica, err := g.o.Open(Opening{
-		Server: s.Server, Dir: g.memberDir(), Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
+		Server: s.Server, Dir: g.memberDir(), Disk: g.o.Disk, Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
 		Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: g.shortage,
 	})
 	if err != nil {

@@ -108,6 +108,7 @@ type Options struct {
 type Opening struct {
 	Server    string
 	Dir       string
+	Disk      files.System
 	Counters  *journal.Counters
 	Recovered bool                                           // the journal was made of one copy by Recover
 	Overruled []journal.Dispute                              // for the options of the journal

@@ -3,12 +3,13 @@ package replicas
 import (
 	"path/filepath"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 )
 
 // JournalStats returns the size of all copies on this node, and how often one was damaged or failed otherwise since the start.
 func (r *Replicas) JournalStats() journal.Stats {
-	bytes := journal.DirSize(filepath.Join(r.o.DataPath, replicasDir))
+	bytes := files.On(r.o.Disk).DirSize(filepath.Join(r.o.DataPath, replicasDir))
 	return journal.Stats{Bytes: bytes, Damaged: r.counters.Damaged.Load(), Failures: r.counters.Failures.Load()}
 }
 

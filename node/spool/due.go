@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -29,26 +30,32 @@ const (
 // it is obsolete, and removed when nothing is left. It is synced only when it is closed: a power failure may cost a delay, but no
 // message. Its owner guards it.
 type dueFile struct {
+	disk      files.Volume
 	path      string
 	maxDefer  time.Duration
 	loaded    bool
 	due       map[message.ID]int64
 	copies    map[message.ID]int // beyond the first: a message is put at the end of its queue before it is removed from the front
 	notDue    dueCount
-	file      *os.File // open while appending
-	count     int      // entries in the file
-	compactAt int      // entries at which to try again after a rewrite failed
+	file      files.Handle // open while appending
+	count     int          // entries in the file
+	compactAt int          // entries at which to try again after a rewrite failed
 	buf       []byte
 }
 
 func (f *queueFiles) due() string { return filepath.Join(f.dir, f.name+".due.dat") }
 
 // Check returns an error if a data directory holds files of a format that this release does not know.
-func Check(dir string) error {
-	paths, err := filepath.Glob(filepath.Join(dir, "*.due.dat"))
-	for _, path := range paths {
-		content, readErr := os.ReadFile(path)
-		err = errors.Join(err, readErr, checkFormat(path, content))
+func Check(dir string) error { return CheckOn(nil, dir) }
+
+// CheckOn is Check on a given disk. Nil is the real one.
+func CheckOn(disk files.System, dir string) error {
+	all, err := files.On(disk).List(dir)
+	for _, e := range all {
+		if path := filepath.Join(dir, e.Name); strings.HasSuffix(path, ".due.dat") {
+			content, readErr := files.On(disk).ReadFile(path)
+			err = errors.Join(err, readErr, checkFormat(path, content))
+		}
 	}
 	return err
 }
@@ -71,7 +78,7 @@ func (d *dueFile) load(now int64) error {
 	if d.loaded {
 		return nil
 	}
-	content, err := os.ReadFile(d.path)
+	content, err := d.disk.ReadFile(d.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read due times: %w", err)
 	}
@@ -80,7 +87,7 @@ func (d *dueFile) load(now int64) error {
 	}
 	d.count = len(content) / dueSize
 	if len(content)%dueSize > 0 { // a crash tore the last entry
-		if err := os.Truncate(d.path, int64(d.count)*dueSize); err != nil {
+		if err := d.disk.Truncate(d.path, int64(d.count)*dueSize); err != nil {
 			return fmt.Errorf("truncate due times: %w", err)
 		}
 	}
@@ -149,14 +156,14 @@ func appendDue(b []byte, id message.ID, at int64) []byte {
 // append writes what buf holds, all or nothing: half an entry would garble those that follow.
 func (d *dueFile) append() (err error) {
 	if d.file == nil {
-		if d.file, err = os.OpenFile(d.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600); err != nil {
+		if d.file, err = d.disk.Open(d.path, os.O_RDWR|os.O_CREATE); err != nil {
 			return err
 		}
 	}
 	if d.count == 0 {
 		d.buf = append(appendDue(nil, 0, dueFormat), d.buf...)
 	}
-	if _, err := d.file.Write(d.buf); err != nil {
+	if _, err := d.file.WriteAt(d.buf, int64(d.count)*dueSize); err != nil {
 		return errors.Join(err, d.file.Truncate(int64(d.count)*dueSize))
 	}
 	d.count += len(d.buf) / dueSize
@@ -195,7 +202,7 @@ func (d *dueFile) compact() error {
 	for id, at := range d.due {
 		d.buf = appendDue(d.buf, id, at)
 	}
-	if err := files.Replace(d.path, d.buf); err != nil {
+	if err := d.disk.Replace(d.path, d.buf); err != nil {
 		d.compactAt = 2 * d.count
 		return fmt.Errorf("rewrite due times: %w", err)
 	}
@@ -224,7 +231,7 @@ func (d *dueFile) remove() error {
 	d.closeFile()
 	d.due, d.copies, d.loaded, d.count, d.compactAt = map[message.ID]int64{}, map[message.ID]int{}, true, 0, 0
 	d.notDue.reset()
-	if err := removeFile(d.path); err != nil {
+	if err := removeFile(d.disk, d.path); err != nil {
 		return fmt.Errorf("remove due times: %w", err)
 	}
 	return nil

@@ -2,7 +2,6 @@ package spool
 
 import (
 	"math"
-	"os"
 	"sync"
 
 	"github.com/nsqio/go-diskqueue"
@@ -27,7 +26,7 @@ type engine struct {
 // startEngine starts go-diskqueue on the first records to be read. It passes their positions through the meta file.
 func (q *Queue) startEngine(p part) error {
 	if !p.damaged && q.files.size(q.read.file) > p.end { // a partial record, which was never acknowledged
-		if err := os.Truncate(q.files.data(q.read.file), p.end); err != nil {
+		if err := q.files.disk.Truncate(q.files.data(q.read.file), p.end); err != nil {
 			return err
 		}
 	}
@@ -113,7 +112,7 @@ func (q *Queue) stopEngine() {
 		return
 	}
 	if q.files.size(e.end.file) < 0 {
-		_ = os.Rename(q.files.data(e.end.file)+".bad", q.files.data(e.end.file)) // the file may have been gone before
+		_ = q.files.disk.Rename(q.files.data(e.end.file)+".bad", q.files.data(e.end.file)) // the file may have been gone before
 	}
 	q.logFailure("failed to sync disk queue", q.files.overwrite(q.state()))
 }

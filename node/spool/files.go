@@ -17,6 +17,7 @@ import (
 
 // queueFiles are the files of one queue: numbered data files, and the meta file that tells the next process where to go on.
 type queueFiles struct {
+	disk      files.Volume
 	dir, name string
 	maxRecord int64
 }
@@ -74,34 +75,28 @@ func (f *queueFiles) data(n int64) string {
 
 // size returns the size of a data file, or -1 if there is none.
 func (f *queueFiles) size(n int64) int64 {
-	info, err := os.Stat(f.data(n))
-	if err != nil || !info.Mode().IsRegular() {
+	info, err := f.disk.Stat(f.data(n))
+	if err != nil || info.IsDir {
 		return -1
 	}
-	return info.Size()
+	return info.Size
 }
 
 // overwrite writes the meta file in place, which needs no free space, and does not sync it.
 func (f *queueFiles) overwrite(s state) error {
-	file, err := os.OpenFile(f.meta(), os.O_WRONLY|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
-	}
-	content := s.encode()
-	_, err = file.WriteAt(content, 0)
-	return errors.Join(err, file.Truncate(int64(len(content))), file.Close())
+	return f.disk.Overwrite(f.meta(), s.encode())
 }
 
 // save writes the meta file so that it survives a power failure.
 func (f *queueFiles) save(s state) error {
-	err := files.Replace(f.meta(), s.encode())
+	err := f.disk.Replace(f.meta(), s.encode())
 	if err == nil {
 		return nil
 	}
 	if f.overwrite(s) != nil { // so a full disk is not the only problem
 		return fmt.Errorf("write state: %w", err)
 	}
-	return files.Sync(f.meta())
+	return f.disk.Sync(f.meta())
 }
 
 // load returns what the files hold. The write position is that of a new file: another process may have left half a record or
@@ -127,7 +122,7 @@ func (f *queueFiles) load() (s state, recounted bool, err error) {
 			return s, false, err
 		}
 		if !p.damaged && f.size(s.write.file) > p.end { // a partial record, which was never acknowledged
-			_ = os.Truncate(f.data(s.write.file), p.end) // for a stock nsqd; this package skips it
+			_ = f.disk.Truncate(f.data(s.write.file), p.end) // for a stock nsqd; this package skips it
 		}
 		s.depth += p.records
 	}
@@ -139,7 +134,7 @@ func (f *queueFiles) load() (s state, recounted bool, err error) {
 func (f *queueFiles) skipRead(s *state) (missing bool) {
 	for s.read.file < s.write.file && s.read.offset >= f.size(s.read.file) {
 		missing = missing || f.size(s.read.file) < 0
-		_ = os.Remove(f.data(s.read.file))
+		_ = f.disk.Remove(f.data(s.read.file))
 		s.read = s.read.next()
 	}
 	return missing
@@ -147,7 +142,7 @@ func (f *queueFiles) skipRead(s *state) (missing bool) {
 
 // loadMeta reads the meta file. Without a usable one reading starts at the first data file.
 func (f *queueFiles) loadMeta() (s state, known bool, err error) {
-	content, err := os.ReadFile(f.meta())
+	content, err := f.disk.ReadFile(f.meta())
 	if errors.Is(err, fs.ErrNotExist) {
 		return state{}, false, nil
 	}
@@ -163,10 +158,10 @@ func (f *queueFiles) loadMeta() (s state, known bool, err error) {
 
 // first returns the lowest number of a data file.
 func (f *queueFiles) first() int64 {
-	entries, _ := os.ReadDir(f.dir) // sorted
+	entries, _ := f.disk.List(f.dir) // sorted
 	for _, e := range entries {
 		var n int64
-		if _, err := fmt.Sscanf(e.Name(), f.name+".diskqueue.%d.dat", &n); err == nil && e.Name() == filepath.Base(f.data(n)) {
+		if _, err := fmt.Sscanf(e.Name, f.name+".diskqueue.%d.dat", &n); err == nil && e.Name == filepath.Base(f.data(n)) {
 			return n
 		}
 	}
@@ -184,7 +179,7 @@ type part struct {
 // until it returns false.
 func (f *queueFiles) scan(from position, to int64, visit func(record []byte) bool) (part, error) {
 	p := part{end: from.offset}
-	file, err := os.Open(f.data(from.file))
+	file, err := f.disk.Open(f.data(from.file), os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}
@@ -230,13 +225,13 @@ func ignoreEOF(err error) error {
 // remove deletes the data files of these numbers and any that follow, and then the meta file.
 func (f *queueFiles) remove(from, to int64) (failed error) {
 	for n := from; n <= to || f.size(n) >= 0; n++ {
-		failed = errors.Join(failed, removeFile(f.data(n)))
+		failed = errors.Join(failed, removeFile(f.disk, f.data(n)))
 	}
-	return errors.Join(failed, removeFile(f.meta()))
+	return errors.Join(failed, removeFile(f.disk, f.meta()))
 }
 
-func removeFile(path string) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func removeFile(disk files.Volume, path string) error {
+	if err := disk.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -211,7 +212,7 @@ func FuzzRecords(f *testing.F) {
 	f.Add(rawRecords(1, 3)[:70])
 	f.Add(bytes.Repeat([]byte{0, 0, 0, 26}, 20))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		f := queueFiles{dir: t.TempDir(), name: "q", maxRecord: 100}
+		f := queueFiles{disk: files.On(nil), dir: t.TempDir(), name: "q", maxRecord: 100}
 		dirContent{file0: content}.write(t, f.dir)
 		p, err := f.scan(position{}, never, nil)
 		if err != nil {

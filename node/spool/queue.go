@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -48,13 +49,13 @@ type Queue struct {
 
 	deliverMu sync.Mutex // held from reading messages until deliver has returned; above mu
 
-	mu          sync.Mutex // guards what follows; held while waiting for the disk
-	read, write position   // of the next message
-	unread      int64      // messages on disk
-	engine      *engine    // reads the files; nil until a read needs it
-	file        *os.File   // the one that is written, open on demand
-	unsynced    int64      // reads and writes since the last sync
-	savedFile   int64      // the last file whose entry in the directory was synced
+	mu          sync.Mutex   // guards what follows; held while waiting for the disk
+	read, write position     // of the next message
+	unread      int64        // messages on disk
+	engine      *engine      // reads the files; nil until a read needs it
+	file        files.Handle // the one that is written, open on demand
+	unsynced    int64        // reads and writes since the last sync
+	savedFile   int64        // the last file whose entry in the directory was synced
 	due         dueFile
 	timer       *time.Timer // nil while nothing is open
 	used        bool        // since the timer was set
@@ -68,8 +69,8 @@ type Queue struct {
 // messages as Want allows. If deliver is nil, use Take.
 func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 	q := &Queue{o: o.withDefaults(), deliver: deliver}
-	q.files = queueFiles{dir: o.Dir, name: name, maxRecord: o.MaxMsgSize + message.HeaderSize}
-	q.due = dueFile{path: q.files.due(), maxDefer: o.MaxDefer}
+	q.files = queueFiles{disk: files.On(o.Disk), dir: o.Dir, name: name, maxRecord: o.MaxMsgSize + message.HeaderSize}
+	q.due = dueFile{disk: q.files.disk, path: q.files.due(), maxDefer: o.MaxDefer}
 	if err := q.load(); err != nil {
 		o.Log.Error("failed to open disk queue, trying again every second", "queue", name, "err", err)
 		time.AfterFunc(pullRetry, q.retryLoad)
@@ -239,7 +240,7 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 		q.buf = nil
 	}
 	if err != nil && q.files.size(q.write.file) > q.write.offset { // half a record
-		err = errors.Join(err, os.Truncate(q.files.data(q.write.file), q.write.offset))
+		err = errors.Join(err, q.files.disk.Truncate(q.files.data(q.write.file), q.write.offset))
 	}
 	return done, err
 }
@@ -282,12 +283,12 @@ func (q *Queue) openFile() (err error) {
 	}
 	path := q.files.data(q.write.file)
 	if q.engine != nil && q.engine.end.file == q.write.file {
-		if q.file, err = os.OpenFile(path, os.O_RDWR, 0); !errors.Is(err, fs.ErrNotExist) {
+		if q.file, err = q.files.disk.Open(path, os.O_RDWR); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		q.stopEngine() // it has renamed the file
 	}
-	q.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	q.file, err = q.files.disk.Open(path, os.O_RDWR|os.O_CREATE)
 	return err
 }
 

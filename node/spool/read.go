@@ -2,7 +2,6 @@ package spool
 
 import (
 	"errors"
-	"os"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -206,10 +205,10 @@ func (q *Queue) advance() (more bool, err error) {
 func (q *Queue) discard(p part) error {
 	file := q.files.data(q.read.file)
 	if !p.damaged {
-		return removeFile(file)
+		return removeFile(q.files.disk, file)
 	}
 	q.o.Log.Error("disk queue is damaged, the rest of the file was set aside", "queue", q.files.name, "file", file+".bad", "offset", p.end)
-	return os.Rename(file, file+".bad")
+	return q.files.disk.Rename(file, file+".bad")
 }
 
 // Peek returns copies of up to n of the oldest messages, with bodies of about maxBytes, and a function that removes them. Until

@@ -1,6 +1,10 @@
 package spool
 
-import "regexp"
+import (
+	"regexp"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+)
 
 var dataFileName = regexp.MustCompile(`^(.+)\.diskqueue\.[0-9]+\.dat$`)
 
@@ -14,7 +18,7 @@ func QueueOf(file string) (name string, ok bool) {
 
 // UnreadBytes returns the size of a queue's messages that were not read, as of its last sync. The queue may be open.
 func UnreadBytes(dir, name string) int64 {
-	f := queueFiles{dir: dir, name: name}
+	f := queueFiles{disk: files.On(nil), dir: dir, name: name}
 	s, _, _ := f.loadMeta() // without it, nothing counts as read
 	bytes := -s.read.offset
 	for n := s.read.file; ; n++ {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math"
 	"os"
 	"path"
 	"slices"
@@ -140,12 +139,7 @@ func (s *Store) SetNote(b []byte) error {
 }
 
 func (s *Store) readFile(name string) ([]byte, error) {
-	file, err := s.o.Disk.Open(s.path(name), os.O_RDONLY)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	return io.ReadAll(io.NewSectionReader(file, 0, math.MaxInt64))
+	return files.On(s.o.Disk).ReadFile(s.path(name))
 }
 
 // replaceFile writes a small file in one step.

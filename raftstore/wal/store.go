@@ -90,7 +90,7 @@ type Store struct {
 
 // Open opens the files in a directory, and creates an empty log if there is none. It needs no free space if there is one.
 func Open(dir string, o Options) (*Store, error) {
-	o.FileSize = cmp.Or(o.FileSize, files.Scale(dir, defaultFileSize))
+	o.FileSize = cmp.Or(o.FileSize, files.On(o.Disk).Scale(defaultFileSize))
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	o.Disk = cmp.Or[files.System](o.Disk, files.OS{})
 	s := &Store{dir: dir, o: o, closed: o.ReadOnly, unsaved: map[string]bool{}}

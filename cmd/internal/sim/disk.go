@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,9 +22,10 @@ const (
 	diskSize   = 100 << 30
 )
 
-// disk is the disk of one run of a node: a files.Disk under a real directory. It remembers what was written and not synced. Files that do
-// not pass through it, those of disk queues, raft's snapshots and bbolt, survive a power cut as they would a kill, and never fail.
+// disk is the disk of one run of a node: a files.Simulated under a real directory. It remembers what was written and not synced. What
+// go-diskqueue, bbolt and the catalog's snapshots write themselves survives a power cut as it would a kill, and never fails.
 type disk struct {
+	files.OS
 	drive
 	dir string
 
@@ -60,18 +62,18 @@ const atWrite, atSync = "write", "sync"
 
 // sector is what a power cut may leave of a sector that was written.
 type sector struct {
-	old    []byte
-	failed bool // its sync failed. Linux does not try again, so it stays unsafe until it is written again
+	old    []byte // shorter than a sector if the file ended there
+	failed bool   // its sync failed. Linux does not try again, so it stays unsafe until it is written again
 }
 
 func newDisk(dir string, kind drive, seed uint64) *disk {
 	return &disk{dir: dir, drive: kind, rng: rand.New(rand.NewPCG(seed, 0))}
 }
 
-// Scale implements files.Disk.
+// Scale implements files.Simulated.
 func (d *disk) Scale(n int) int { return n / d.scale }
 
-// Space implements files.Disk.
+// Space implements files.Simulated.
 func (d *disk) Space() (free, total int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -84,11 +86,15 @@ func (d *disk) Space() (free, total int64) {
 	return diskSize / 2, diskSize
 }
 
-// Through implements files.Disk.
-func (d *disk) Through(path string, f files.File) files.File {
+// Open implements files.System.
+func (d *disk) Open(path string, flags int) (files.Handle, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &diskFile{f, d.stateOf(path), d, filepath.Base(filepath.Dir(path)) == "log"}
+	f, err := d.OS.Open(path, flags)
+	if err != nil {
+		return nil, err
+	}
+	return &diskFile{f, d.stateOf(path), d, filepath.Base(filepath.Dir(path)) == "log"}, nil
 }
 
 // stateOf returns the state of the file that has a path now. d.mu is held, or no process runs.
@@ -205,7 +211,7 @@ func (d *disk) copyOnce(dir string, powerCut bool) (*disk, error) {
 		}
 		state := d.stateOf(path)
 		if powerCut {
-			d.undoSome(state.unsynced, content)
+			content = d.undoSome(state.unsynced, content, queueFile.MatchString(name))
 		}
 		err = os.WriteFile(dir+name, content, 0o600)
 		copied := next.stateOf(dir + name)
@@ -218,12 +224,22 @@ func (d *disk) copyOnce(dir string, powerCut bool) (*disk, error) {
 	})
 }
 
-// undoSome gives half of the sectors their old content.
-func (d *disk) undoSome(unsynced map[int64]sector, content []byte) {
+// queueFile matches the files that disk queues append to. Their format has no checksum, and relies on a file system that makes a file longer
+// only after writing its data, as ext4 and XFS do.
+var queueFile = regexp.MustCompile(`\.(diskqueue\.\d+|due)\.dat$`)
+
+// undoSome gives half of the sectors their old content. With inOrder the file ends at the first of them.
+func (d *disk) undoSome(unsynced map[int64]sector, content []byte, inOrder bool) []byte {
 	for _, offset := range slices.Sorted(maps.Keys(unsynced)) {
 		if offset < int64(len(content)) && d.rng.IntN(2) == 0 {
 			invariants.Sometimes("fault: a power cut undoes a sector")
-			copy(content[offset:], unsynced[offset].old)
+			rest, old := content[offset:], unsynced[offset].old
+			if inOrder {
+				return content[:int(offset)+min(len(old), len(rest))]
+			}
+			clear(rest[:min(sectorSize, len(rest))])
+			copy(rest, old)
 		}
 	}
+	return content
 }

@@ -20,11 +20,11 @@ func TestAPowerCutTakesBackWhatWasNotSynced(t *testing.T) {
 		{"synced after a failed sync", []string{"syncs", ""}, true, false},
 	} {
 		d := newDisk(t.TempDir(), drive{scale: 1, synced: func([]string) {}}, 1)
-		created, err := os.Create(filepath.Join(d.dir, "new"))
+		f, err := d.Open(filepath.Join(d.dir, "new"), os.O_RDWR|os.O_CREATE)
 		if err != nil {
 			t.Fatal(err)
 		}
-		f, content := d.Through(created.Name(), created), bytes.Repeat([]byte("x"), size)
+		content := bytes.Repeat([]byte("x"), size)
 		f.WriteAt(content, 0)
 		for _, fault := range c.faults {
 			d.setFault(fault)
@@ -33,7 +33,7 @@ func TestAPowerCutTakesBackWhatWasNotSynced(t *testing.T) {
 			}
 		}
 		f.Close()
-		if err := os.Rename(created.Name(), filepath.Join(d.dir, "file")); err != nil { // which syncs nothing
+		if err := os.Rename(filepath.Join(d.dir, "new"), filepath.Join(d.dir, "file")); err != nil { // which syncs nothing
 			t.Fatal(err)
 		}
 		next, err := d.copyTo(t.TempDir(), c.powerCut)

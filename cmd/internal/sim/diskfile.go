@@ -14,7 +14,7 @@ import (
 
 // diskFile is an open file of a disk.
 type diskFile struct {
-	files.File
+	files.Handle
 	*fileState
 	disk  *disk
 	inLog bool // of a journal. Only their syncs take time: the writers of others hold a sync.Mutex, which would stop the clock
@@ -41,7 +41,7 @@ func (f *diskFile) ReadAt(b []byte, at int64) (int, error) {
 			return 0, syscall.EIO
 		}
 	}
-	return f.File.ReadAt(b, at)
+	return f.Handle.ReadAt(b, at)
 }
 
 func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
@@ -64,21 +64,23 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 		s, known := f.unsynced[offset]
 		if !known {
 			s.old = make([]byte, sectorSize)
-			if _, err := f.File.ReadAt(s.old, offset); err != nil && !errors.Is(err, io.EOF) {
+			n, err := f.Handle.ReadAt(s.old, offset)
+			if err != nil && !errors.Is(err, io.EOF) {
 				return 0, err
 			}
+			s.old = s.old[:n]
 		}
 		f.unsynced[offset] = sector{old: s.old}
 		delete(f.unreadable, offset) // a disk puts a spare sector in its place
 	}
 	f.messages = append(f.messages, messageName.FindAllString(string(b), -1)...)
-	n, err := f.File.WriteAt(b, at)
+	n, err := f.Handle.WriteAt(b, at)
 	return n, errors.Join(err, failure)
 }
 
 // grows reports whether a write that ends there needs more room than the file has.
 func (f *diskFile) grows(end int64) bool {
-	n, _ := f.File.ReadAt(make([]byte, 1), end-1)
+	n, _ := f.Handle.ReadAt(make([]byte, 1), end-1)
 	return n == 0
 }
 

@@ -20,7 +20,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
-	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
@@ -274,11 +273,9 @@ func (w *world) boot(n *node) {
 	ctx, stop := context.WithCancel(sockets.With(context.Background(), n.host))
 	p := &process{server: server.New(w.options(n)), dir: n.disk.dir, stop: stop, ended: make(chan struct{})}
 	w.witness.nodes.Store(p.dir, n.number)
-	unmount := files.Mount(n.disk.dir, n.disk)
 	go func() {
 		defer close(p.ended)
-		defer unmount()
-		p.err = p.server.Run(ctx)
+		p.err = p.server.Run(sockets.WithDisk(ctx, n.disk))
 	}()
 	n.process = p
 	select {

@@ -1,11 +1,12 @@
-// Package sockets gives a node another network than the operating system's, for the simulation. The network travels in the context of
-// server.Run, so that it is no part of the options that programs see.
+// Package sockets gives a node another network and another disk than the operating system's, for the simulation. They travel in the context of
+// server.Run, so that they are no part of the options that programs see.
 package sockets
 
 import (
 	"context"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 type key struct{}
@@ -19,4 +20,17 @@ func With(ctx context.Context, n gossip.Network) context.Context {
 func Of(ctx context.Context) gossip.Network {
 	n, _ := ctx.Value(key{}).(gossip.Network)
 	return n
+}
+
+type diskKey struct{}
+
+// WithDisk returns a context in which a node keeps its data directory on a disk.
+func WithDisk(ctx context.Context, disk files.System) context.Context {
+	return context.WithValue(ctx, diskKey{}, disk)
+}
+
+// DiskOf returns the disk of a context, or nil for the operating system's.
+func DiskOf(ctx context.Context) files.System {
+	disk, _ := ctx.Value(diskKey{}).(files.System)
+	return disk
 }

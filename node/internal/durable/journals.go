@@ -13,12 +13,12 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -54,6 +54,7 @@ type Journals struct {
 	Options
 	broker *queue.Broker
 	dir    string
+	disk   files.System
 	log    *slog.Logger
 
 	opening sleep.Mutex // held while a local journal is opened; guards closed
@@ -92,7 +93,7 @@ var localJournals = map[string]policy.Durability{diskJournal: policy.OnDisk, fsy
 
 // NewBroker returns a broker whose topics can be durable, and its journals. It touches no file.
 func NewBroker(queues queue.Options, o Options) (*queue.Broker, *Journals) {
-	js := &Journals{Options: o, dir: queues.DataPath, log: queues.Log}
+	js := &Journals{Options: o, dir: queues.DataPath, disk: queues.Disk, log: queues.Log}
 	if js.log == nil {
 		js.log = slog.New(slog.DiscardHandler)
 	}
@@ -103,10 +104,10 @@ func NewBroker(queues queue.Options, o Options) (*queue.Broker, *Journals) {
 }
 
 // forEachLocal calls do with the name and the directory of each local journal in a data directory.
-func forEachLocal(dataPath string, do func(name, dir string) error) error {
+func forEachLocal(disk files.System, dataPath string, do func(name, dir string) error) error {
 	for _, name := range slices.Sorted(maps.Keys(localJournals)) {
 		dir := localDir(dataPath, name)
-		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		if _, err := files.On(disk).Stat(dir); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err := do(name, dir); err != nil {
@@ -121,14 +122,14 @@ func localDir(dataPath, name string) string { return filepath.Join(dataPath, "jo
 // Inspect calls use with each local journal of a stopped node, and its durability. It changes no file. The caller holds the lock of the
 // data directory.
 func Inspect(dataPath string, log *slog.Logger, use func(durability string, j *journal.Journal) error) error {
-	return forEachLocal(dataPath, func(name, dir string) error {
+	return forEachLocal(nil, dataPath, func(name, dir string) error {
 		return journal.Inspect(dir, log, func(j *journal.Journal) error { return use(name, j) })
 	})
 }
 
 // Load implements queue.Journals.
 func (js *Journals) Load() (all []queue.Names, err error) {
-	err = forEachLocal(js.dir, func(name, _ string) error {
+	err = forEachLocal(js.disk, js.dir, func(name, _ string) error {
 		j, err := js.get(name)
 		if err == nil {
 			all = append(all, namesIn(j.Journal)...)
@@ -185,7 +186,7 @@ func (js *Journals) get(name string) (*openJournal, error) {
 	}
 	j, err := journal.Open(journal.Options{
 		Dir: localDir(js.dir, name), Lazy: name == diskJournal || seeded.Sometimes(seeded.SkipSync, 1),
-		Room: js.Room, Shortage: js.Shortage, Log: js.log,
+		Disk: js.disk, Room: js.Room, Shortage: js.Shortage, Log: js.log,
 	})
 	if err != nil {
 		return nil, err
