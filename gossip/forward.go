@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"context"
 	"time"
 
@@ -44,9 +45,17 @@ func (n *node) pace(perMember time.Duration) time.Duration {
 	return perMember * time.Duration(max(0, n.table.countLive()-n.profile.fullMesh))
 }
 
+// rest waits for the pause that pace returns.
+func (n *node) rest(ctx context.Context, perMember time.Duration) {
+	if pause := n.pace(perMember); pause > 0 {
+		sleep.For(ctx, pause)
+	}
+}
+
 // The pauses of the loops, for each member.
 const (
-	forwardPace = 100 * time.Microsecond
+	forwardPace = 50 * time.Microsecond
+	mergePace   = 150 * time.Microsecond
 	notifyPace  = 200 * time.Microsecond
 	joinPace    = 500 * time.Microsecond
 	digestPace  = time.Millisecond
@@ -71,23 +80,20 @@ func (n *node) forwardLoop(ctx context.Context) {
 				n.forwardTo(l, batch)
 			}
 		}
-		sleep.For(ctx, n.pace(forwardPace))
+		n.rest(ctx, forwardPace)
 	}
 }
 
 func (n *node) forwardTo(l *link, batch []forward) {
-	var frames []byte
-	var count uint64
+	frames := make([][]byte, 0, len(batch))
 	for _, f := range batch {
 		if f.from != l.peer.id {
-			frames = append(frames, f.frame...)
-			count++
+			frames = append(frames, f.frame)
 		}
 	}
-	if count == 0 {
-		return
+	if len(frames) > 0 {
+		n.countPushes(uint64(len(frames)), l.offer(bytes.Join(frames, nil)))
 	}
-	n.countPushes(count, l.offer(frames))
 }
 
 func (n *node) countPushes(count uint64, sent bool) {

@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Mesh is this node's part in a mesh. Each of its parts has one job and a file of its own:
@@ -266,7 +265,7 @@ func (m *Mesh) notifyLoop(ctx context.Context) {
 			isolated = !isolated
 			m.logIsolation(isolated)
 		}
-		sleep.For(ctx, m.pace(notifyPace))
+		m.rest(ctx, notifyPace)
 	}
 }
 

@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"hash/maphash"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -19,7 +21,8 @@ type replicator struct {
 	pushed    chan push     // waits to be merged
 	wake      chan struct{} // to compare with the members that are due, or with any
 	answering chan struct{}
-	due       sync.Map // ids of members to compare with
+	due       sync.Map                     // ids of members to compare with
+	lately    [2 * maxPushed]atomic.Uint64 // hashes of pushed chunks
 }
 
 const (
@@ -59,6 +62,10 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 		return errMalformed
 	}
 	rp.stats.hints.Add(1)
+	repeat := rp.isRepeat(r.rest)
+	if repeat && rp.isLarge() {
+		return nil
+	}
 	if len(r.rest) <= maxPush {
 		select {
 		case rp.pushed <- push{l, r.rest}:
@@ -71,21 +78,38 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 	return nil
 }
 
-// mergeLoop merges pushed chunks, one by one. It forwards a chunk that changed the state if the sender may not have reached all
-// members itself.
+// isRepeat reports whether a chunk has arrived lately, and notes it. In a large mesh each comes over a dozen links.
+func (rp *replicator) isRepeat(chunk []byte) bool {
+	sum := maphash.Bytes(chunkSeed, chunk)
+	return rp.lately[sum%uint64(len(rp.lately))].Swap(sum) == sum
+}
+
+var chunkSeed = maphash.MakeSeed()
+
+// mergeLoop merges pushed chunks: the first after a quiet time at once. In a large mesh those that follow are merged together, so that
+// the parts which watch the state look at it less often.
 func (rp *replicator) mergeLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case p := <-rp.pushed:
-			changed, err := rp.merge(p.from.peer.id, p.chunk)
-			if err != nil {
-				rp.log.Debug("failed to merge chunk", "node", p.from.peer.name, "err", err)
-			} else if changed && rp.hasUnlinked() {
-				rp.passOn(p.from, rp.pushFrame(p.chunk))
-			}
+			rp.mergePush(p)
 		}
+		for range len(rp.pushed) {
+			rp.mergePush(<-rp.pushed)
+		}
+		rp.rest(ctx, mergePace)
+	}
+}
+
+// mergePush passes on a chunk that changed the state, if the sender may not have reached all members itself.
+func (rp *replicator) mergePush(p push) {
+	changed, err := rp.merge(p.from.peer.id, p.chunk)
+	if err != nil {
+		rp.log.Debug("failed to merge chunk", "node", p.from.peer.name, "err", err)
+	} else if changed && rp.hasUnlinked() {
+		rp.passOn(p.from, rp.pushFrame(p.chunk))
 	}
 }
 

@@ -126,11 +126,14 @@ func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d
 func (d *deadline) set(at time.Time, w *waiter) error {
 	w.L.Lock()
 	defer w.L.Unlock()
-	if d.timer != nil {
-		d.timer.Stop()
-	}
 	d.at = at
-	if !at.IsZero() {
+	switch {
+	case at.IsZero() && d.timer != nil:
+		d.timer.Stop()
+	case at.IsZero():
+	case d.timer != nil:
+		d.timer.Reset(time.Until(at))
+	default:
 		d.timer = time.AfterFunc(time.Until(at), w.wake)
 	}
 	return nil

@@ -19,10 +19,11 @@ const (
 // documents holds the newest known copy of every node's document. An older (generation, version) is refused, so an old copy never
 // restores removed entries.
 type documents struct {
-	held     bool // the own document is not shown to others yet
-	all      map[string]*document
-	sum      atomic.Uint64
-	registry *Registry
+	held      bool // the own document is not shown to others yet
+	all       map[string]*document
+	unchecked map[string]*document // see checkOwner
+	sum       atomic.Uint64
+	registry  *Registry
 }
 
 // visible reports whether other nodes may see a document.
@@ -39,7 +40,7 @@ func (ds *documents) rehash(d *document) {
 	ds.sum.Store(ds.sum.Load() ^ d.share ^ share)
 	d.share = share
 	if !d.alive && share != 0 { // it may say something new about how its owner ended
-		ds.registry.markMembersStale()
+		ds.checkOwner(d)
 	}
 }
 
@@ -154,7 +155,7 @@ func (ds *documents) add(owner string, generation uint64) *document {
 	ds.all[owner] = d
 	ds.setAlive(d, ds.registry.members != nil && ds.registry.members.Alive(owner))
 	if !d.alive {
-		ds.registry.markMembersStale()
+		ds.checkOwner(d)
 	}
 	return d
 }

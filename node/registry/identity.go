@@ -138,6 +138,13 @@ func (r *Registry) NodeID() int {
 	return r.own.node.NodeID
 }
 
+// reviewNodeID makes the next commit compare node ids, if the change of a node can matter for that.
+func (r *Registry) reviewNodeID(changed *document) {
+	if changed.node.NodeID == r.own.node.NodeID || r.nodeID.exhausted {
+		r.nodeID.stale = true
+	}
+}
+
 // chooseNodeID switches to a free node id if another live node has the same. Of the two, the one with the higher owner id switches,
 // unless its node id was configured; then the other one does.
 func (r *Registry) chooseNodeID() {

@@ -37,16 +37,29 @@ func (r *Registry) markMembersStale() {
 	r.clock.schedule(r.clock.now())
 }
 
-// updateLiveness asks for every owner whether it is alive, and drops the documents of forgotten ones.
+// checkOwner makes Run check one owner, whose document has changed although it does not count as alive.
+func (ds *documents) checkOwner(d *document) {
+	if ds.unchecked == nil {
+		ds.unchecked = map[string]*document{}
+	}
+	ds.unchecked[d.owner] = d
+	ds.registry.clock.schedule(ds.registry.clock.now())
+}
+
+// updateLiveness asks whether owners are alive, and drops the documents of forgotten ones.
 func (r *Registry) updateLiveness() {
 	r.mu.Lock()
-	if !r.membersStale || r.members == nil {
+	due := r.docs.unchecked
+	if r.membersStale {
+		due = r.docs.all
+	}
+	if len(due) == 0 || r.members == nil {
 		r.mu.Unlock()
 		return
 	}
 	defer r.commit()
-	r.membersStale = false
-	for owner, d := range r.docs.all {
+	r.membersStale, r.docs.unchecked = false, nil
+	for owner, d := range due {
 		alive := r.members.Alive(owner)
 		switch {
 		case d == r.own:

@@ -254,7 +254,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		r.index.set(d, s, e)
 		if s.kind == kindNode {
 			d.node = decodeNode(e.value)
-			r.nodeID.stale = true
+			r.reviewNodeID(d)
 		}
 		if !e.deleted && s.hasStamp() {
 			r.observeStamp(decodeStamped(e.value, d.owner).stamp)
@@ -267,7 +267,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 
 // documentChanged is called when a node's generation changed, or whether it is alive.
 func (r *Registry) documentChanged(d *document) {
-	r.nodeID.stale = true
+	r.reviewNodeID(d)
 	r.index.markDocument(d)
 }
 

@@ -125,6 +125,10 @@ const (
 	// After each connect Run rests four times as long as that took, but at most maxRest. So while thousands of consumers arrive,
 	// it handles many at once, with a fifth of a core.
 	maxRest = 100 * time.Millisecond
+
+	// A connect visits every node, and in a large mesh some node changes all the time. So Run rests longer for each beyond manyPeers.
+	manyPeers   = 30
+	restPerPeer = 500 * time.Microsecond
 )
 
 // Run relays until ctx ends.
@@ -148,8 +152,9 @@ func (r *Relay) Run(ctx context.Context) error {
 			r.topics[name] = true
 		}
 		began := time.Now()
-		r.connect(ctx, &running)
-		sleep.For(ctx, min(4*time.Since(began), maxRest))
+		peers := r.o.Peers()
+		r.connect(ctx, peers, &running)
+		sleep.For(ctx, min(4*time.Since(began), maxRest)+restPerPeer*time.Duration(max(0, len(peers)-manyPeers)))
 		r.awaitChange(ctx, watch, check.C, looks.C)
 	}
 	return nil
@@ -212,8 +217,7 @@ func (r *Relay) holdsMessagesOf(u *upstream) bool {
 }
 
 // connect subscribes each channel that has local consumers at the chosen owners of its topic, and ends all other subscriptions.
-func (r *Relay) connect(ctx context.Context, running *sync.WaitGroup) {
-	peers := r.o.Peers()
+func (r *Relay) connect(ctx context.Context, peers map[string]int, running *sync.WaitGroup) {
 	r.announcer.findChannels(peers)
 	r.announcer.announce()
 	r.mu.Lock()
