@@ -117,7 +117,7 @@ func TestSimLaterRunIsNotForgottenWithAnEmptyOne(t *testing.T) {
 	})
 }
 
-func TestSimHandOverPassesAMemberThatHangs(t *testing.T) {
+func TestSimLastWordPassesAMemberThatHangs(t *testing.T) {
 	simulate(t, 4, func(s *sim) {
 		s.startMesh(4)
 		time.Sleep(3 * time.Second)
@@ -132,7 +132,7 @@ func TestSimHandOverPassesAMemberThatHangs(t *testing.T) {
 			}
 		}
 		leaver.publish()
-		if err := leaver.HandOver(s.t.Context()); err != nil {
+		if err := leaver.SayLastWord(s.t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		s.waitEqual(10*time.Millisecond, leaver, rest[0], rest[1])

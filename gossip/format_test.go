@@ -18,7 +18,7 @@ func TestConstantsKeepTheirFormat(t *testing.T) {
 	})
 	wiretest.Constants(t, map[answer]answer{0: answerLast, 1: answerMore, 2: answerError, 3: answerBusy, 4: answerUnknown})
 	wiretest.Constants(t, map[string]string{"\x00hash": kindHash, "\x00offer": kindOffer, "\x00pull": kindPull, "\x00heard": kindHeard})
-	wiretest.Constants(t, map[string]string{"vouch": purposeVouch, "hand-over": purposeHandOver, "\x00departures": kindDepartures})
+	wiretest.Constants(t, map[string]string{"\x00vouch": purposeVouch, "\x00last-word": purposeLastWord, "\x00departures": kindDepartures})
 }
 
 func TestMetasAndHellosKeepTheirFormat(t *testing.T) {

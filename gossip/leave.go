@@ -60,13 +60,13 @@ func (n *node) recordGoodbye(from *link, id string, instance uint64) {
 	}
 }
 
-// purposeHandOver is a stream on which the dialler sends its digest, the listener a request, and the dialler the chunks and an empty
+// purposeLastWord is a stream on which the dialler sends its digest, the listener a request, and the dialler the chunks and an empty
 // frame. The listener confirms with an empty frame.
-const purposeHandOver = "hand-over"
+const purposeLastWord = "\x00last-word"
 
-// HandOver gives the latest state to one member, which passes it on. It is for changes after Run has returned: a node says goodbye
+// SayLastWord gives the latest state to one member, which passes it on. It is for changes after Run has returned: a node says goodbye
 // first, so that clients turn away, and knows only at the end of its stop what it still holds. Without members it does nothing.
-func (m *Mesh) HandOver(ctx context.Context) error {
+func (m *Mesh) SayLastWord(ctx context.Context) error {
 	// A node with this one's name takes it for a rival.
 	members := slices.DeleteFunc(slices.Clone(m.lastCompany), func(o Member) bool { return o.Name == m.cfg.Name })
 	ctx, finish := context.WithTimeout(ctx, m.profile.dial)
@@ -79,7 +79,7 @@ func (m *Mesh) HandOver(ctx context.Context) error {
 		}
 		failed := make(chan struct{})
 		attempts.Go(func() {
-			errs[i] = m.handOverTo(ctx, member)
+			errs[i] = m.sayLastWordTo(ctx, member)
 			if errs[i] == nil {
 				finish()
 			} else {
@@ -99,8 +99,8 @@ func (m *Mesh) HandOver(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (m *Mesh) handOverTo(ctx context.Context, member Member) error {
-	conn, _, err := m.dialMember(ctx, m.ended, member, purposeHandOver)
+func (m *Mesh) sayLastWordTo(ctx context.Context, member Member) error {
+	conn, _, err := m.dialMember(ctx, m.ended, member, purposeLastWord)
 	if err != nil {
 		return err
 	}
@@ -125,8 +125,8 @@ func exchangeFrames(conn net.Conn, payloads ...[]byte) ([]byte, error) {
 	return payload, err
 }
 
-// takeOver serves purposeHandOver. A node that is leaving too does not confirm.
-func (m *Mesh) takeOver(l *membership, s *Stream) {
+// hearLastWord serves purposeLastWord. A node that is leaving too does not confirm.
+func (m *Mesh) hearLastWord(l *membership, s *Stream) {
 	digest, err := exchangeFrames(s)
 	if err != nil {
 		return

@@ -90,7 +90,7 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 		return fmt.Errorf("start membership: %w", err)
 	}
 	m.serveStreams(l, purposeVouch, m.sessions.vouch)
-	m.serveStreams(l, purposeHandOver, func(s *Stream) { m.takeOver(l, s) })
+	m.serveStreams(l, purposeLastWord, func(s *Stream) { m.hearLastWord(l, s) })
 	m.membership.Store(l)
 	for _, loop := range []func(context.Context){m.antiEntropyLoop, m.mergeLoop, m.forwardLoop, m.notifyLoop} {
 		l.group.start(func() { loop(l.ctx) })

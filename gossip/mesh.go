@@ -40,7 +40,7 @@ type Mesh struct {
 	linkListener net.Listener
 	closing      sync.Once
 
-	ended       *membership // the last one, for HandOver
+	ended       *membership // the last one, for SayLastWord
 	lastCompany []Member    // some members that were alive at its end
 }
 

@@ -91,6 +91,10 @@ func TestRealLinksUnderTLS(t *testing.T) {
 	b.Broadcast(b.state.bump("id-b"))
 	eventually(t, "change", func() bool { return a.state.count("id-b") == 1 })
 	checkALPN(t, a, b)
+	member, _ := a.table.member(b.cfg.ID)
+	if _, _, err := a.askToVouch(a.membership.Load(), member); err != nil {
+		t.Errorf("a stream of this package: %v", err)
+	}
 
 	for name, config := range map[string]*tls.Config{"foreign": newTestCA(t).config("c"), "plain": nil} {
 		stranger := startReal(t, name, []string{a.Addr()}, with(config))

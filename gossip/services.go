@@ -173,7 +173,8 @@ func (l *streamListener) deliver(s *Stream) {
 	}
 }
 
-// serveStreams serves a purpose of this package while a membership lasts. Each stream carries one short exchange.
+// serveStreams serves a purpose of this package while a membership lasts. Each stream carries one short exchange. Like the kinds
+// of its calls, these purposes start with a zero byte, which no caller's purpose starts with.
 func (sv *services) serveStreams(l *membership, purpose string, serve func(*Stream)) {
 	listener := sv.StreamListener(purpose)
 	context.AfterFunc(l.ctx, func() { _ = listener.Close() })

@@ -15,7 +15,7 @@ import (
 // interrupts nothing, and a node that has only the old key loses all its connections, whichever member it claimed to be.
 
 // purposeVouch is a stream on which the listener sends the ids of its sessions with the dialler.
-const purposeVouch = "vouch"
+const purposeVouch = "\x00vouch"
 
 // sessionID is the same at both ends of one connection, and on no other.
 type sessionID [sha256.Size]byte

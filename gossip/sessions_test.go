@@ -105,3 +105,14 @@ func TestSimMemberVouchesOnlyForItsOwnConnections(t *testing.T) {
 		}
 	})
 }
+
+func TestSimOwnStreamsTakeNoPurposeFromCallers(t *testing.T) {
+	simulate(t, 3, func(s *sim) {
+		s.startMesh(2)
+		for purpose := range s.nodes[0].purposes.Range {
+			if purpose.(string)[0] != 0 {
+				t.Errorf("a caller may use the purpose %q too", purpose)
+			}
+		}
+	})
+}

@@ -11,7 +11,7 @@ func (s *Server) sayEmpty() {
 		return
 	}
 	s.registry.SetLeft(true)
-	if err := s.mesh.HandOver(context.Background()); err != nil {
+	if err := s.mesh.SayLastWord(context.Background()); err != nil {
 		s.log.Debug("failed to tell the mesh that this node left empty", "err", err)
 	}
 }
