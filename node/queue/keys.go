@@ -69,6 +69,9 @@ func (c *Channel) setOrdered(s Store) {
 func (c *Channel) enterLanes(batch []message.Message) (ready []message.Message) {
 	ls, now := c.lanes, time.Now().UnixNano()
 	for _, m := range batch {
+		if len(ls.raised) > 0 && c.replaceRaised(&m) {
+			continue
+		}
 		l, found := ls.laneOf(m.Body)
 		if !found {
 			c.counts.withoutKey++

@@ -21,8 +21,9 @@ type lanes struct {
 	places int // of each lane
 	seed   maphash.Seed
 
-	byKey  map[uint64]*lane // by hash; a collision only makes two keys wait for each other
-	placed map[copyID]*lane // the messages that have a place
+	byKey  map[uint64]*lane           // by hash; a collision only makes two keys wait for each other
+	placed map[copyID]*lane           // the messages that have a place
+	raised map[identity]*raisedFlight // whose copies the channel has yet to read
 
 	parked    int
 	bodyBytes int // of the parked messages that have their bodies
@@ -66,7 +67,10 @@ const (
 )
 
 func newLanes(key field.Field, places int) *lanes {
-	return &lanes{key: key, places: places, seed: maphash.MakeSeed(), byKey: map[uint64]*lane{}, placed: map[copyID]*lane{}}
+	return &lanes{
+		key: key, places: places, seed: maphash.MakeSeed(),
+		byKey: map[uint64]*lane{}, placed: map[copyID]*lane{}, raised: map[identity]*raisedFlight{},
+	}
 }
 
 // count returns the number of parked messages. A nil lanes has none.
@@ -157,6 +161,9 @@ func (ls *lanes) markChanged(l *lane) {
 
 // note follows the answers for a message: any of them ends its turn, and all but Kept free its place.
 func (ls *lanes) note(m *message.Message, outcome Outcome) {
+	if outcome == Finished && ls.isRaised(m) {
+		ls.raised[identityOf(m)].finished = true
+	}
 	l := ls.placed[idOf(m)]
 	if l == nil {
 		return

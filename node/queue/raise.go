@@ -8,11 +8,12 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // When a policy raises durability or replicas, the messages that the topic already has are moved to its new journal in the background, oldest
 // first, one batch at a time. A batch leaves its old place only when the journal has it, so a crash may duplicate it. Messages in flight
-// are moved if they come back.
+// are moved if they come back, unless they have keys (raise_keys.go).
 
 // raiseRetry is the pause while less safe messages are in flight, or after a failure.
 const raiseRetry = time.Second
@@ -102,18 +103,19 @@ func (c *Channel) raiseBatch(want policy.Safety) (n int, err error) {
 		return 0, nil
 	}
 	err = c.whileFrozen(func() error {
-		f, err := c.frontWithBodies(func() (Front, error) { return c.oldestLessSafe(want) })
-		if err != nil || len(f.Messages) == 0 {
-			return err
+		keyed := c.Keyed() && !seeded.Sometimes(seeded.RaiseSkipsLanes, 1)
+		if keyed {
+			if err := c.prepareKeysToRaise(want); err != nil {
+				return err
+			}
 		}
-		if stored, err := c.durable.PublishFor(c, withoutOrigins(f.Messages)); !stored {
-			return err
+		for {
+			moved, err := c.raiseOldest(want)
+			n += moved
+			if err != nil || moved == 0 || !keyed || !c.hasLessSafeOfItsOwn(want) {
+				return err
+			}
 		}
-		n = len(f.Messages)
-		c.mu.Lock()
-		c.stored -= uint64(n) // the channel has received them before
-		c.mu.Unlock()
-		return f.Remove(nil)
 	})
 	if errors.Is(err, ErrBusy) { // another node is about to get them
 		return 0, nil
@@ -121,12 +123,35 @@ func (c *Channel) raiseBatch(want policy.Safety) (n int, err error) {
 	return n, err
 }
 
+// raiseOldest moves the oldest less safe messages, and returns how many. The channel is frozen.
+func (c *Channel) raiseOldest(want policy.Safety) (int, error) {
+	f, err := c.frontWithBodies(func() (Front, error) { return c.oldestLessSafe(want) })
+	if err != nil || len(f.Messages) == 0 {
+		return 0, err
+	}
+	if stored, err := c.storeSafer(f.Messages); !stored {
+		return 0, err
+	}
+	return len(f.Messages), f.Remove(nil)
+}
+
+// storeSafer copies messages of the channel to the journal that its policy asks for.
+func (c *Channel) storeSafer(batch []message.Message) (stored bool, err error) {
+	stored, err = c.durable.PublishFor(c, withoutOrigins(batch))
+	if stored {
+		c.mu.Lock()
+		c.stored -= uint64(len(batch)) // the channel has received them before
+		c.mu.Unlock()
+	}
+	return stored, err
+}
+
 // oldestLessSafe returns the oldest messages that are less safe than wanted, the deferred ones last. The channel is frozen.
 func (c *Channel) oldestLessSafe(want policy.Safety) (Front, error) {
 	stores := below(want, c.byRank())
 	stored, err := oldestIn(stores) // first, because it waits for a batch that is on its way to memory
 	isLessSafe := func(m *message.Message) bool {
-		return !m.StoredElsewhere() || slices.ContainsFunc(stores, func(s store) bool { return s.origin == m.Origin })
+		return !m.StoredElsewhere() || !c.lanes.isRaised(m) && slices.ContainsFunc(stores, func(s store) bool { return s.origin == m.Origin })
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

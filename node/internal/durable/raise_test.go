@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"testing"
@@ -79,5 +80,48 @@ func TestRaisingDurabilityMovesTheHistory(t *testing.T) {
 	}
 	if want := []string{"fsync#history finished", "fsync#history waiting"}; err != nil || !slices.Equal(got, want) || c.Depth() != 1 {
 		t.Errorf("the history is %q (%v) and %d messages wait, want %q and 1", got, err, c.Depth(), want)
+	}
+}
+
+func TestRaisingDurabilityMovesKeysInOrder(t *testing.T) {
+	const count = 100 // more than keep their bodies
+	for _, answer := range []string{"none", "finish", "requeue"} {
+		for _, paused := range []bool{false, true} { // which decides whether the answer comes before the channel has read the copy
+			t.Run(fmt.Sprint(answer, " ", paused), func(t *testing.T) {
+				withKeys(t, "key=topic", func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
+					s := subscribe(t, c, 1)
+					putBodies(t, tp, numbers(0, count)...)
+					first := message.IDs(wantNow(t, s, "0"))
+					c.Pause(paused)
+					b.setPolicy(limitsOf(t, "key=topic durability=fsync"))
+					putBodies(t, tp, numbers(count, count+5)...)
+					wantNow(t, s)
+					if n := b.topicStats(tp).LessSafe; n > 1 {
+						t.Fatalf("%d messages are less safe", n)
+					}
+					switch answer {
+					case "finish":
+						s.Finish(first, noFailure(t))
+					case "requeue":
+						s.Requeue(first, []time.Duration{5 * time.Second}, noFailure(t))
+					}
+					time.Sleep(2 * time.Second)
+					c.Pause(false)
+					if answer != "finish" {
+						wantNow(t, s)
+						awaitSafe(t, b, tp)
+						time.Sleep(4 * time.Second)
+						if answer == "requeue" {
+							wantNow(t, s, "0")
+						}
+						s.Finish(first, noFailure(t))
+					}
+					for _, body := range numbers(1, count+5) {
+						s.Finish(message.IDs(wantNow(t, s, body)), noFailure(t))
+					}
+					wantNow(t, s)
+				})
+			})
+		}
 	}
 }
