@@ -7,8 +7,10 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -52,6 +54,8 @@ type identity struct {
 	changed chan struct{} // signals that the id must be saved and announced
 
 	legacy bool // behaves like a release without mesh ids; for tests
+
+	seedsAnswer atomic.Bool // all of them do, if only because they are this node itself
 
 	mu sync.Mutex
 	id meshID
@@ -144,6 +148,21 @@ func (j *joiner) logRefusedMesh(peer meta, addr netip.AddrPort) {
 			"stop the nodes of one, remove the file with their mesh id and start them with a seed of the other",
 		"node", peer.name, "address", addr.String(), "its_mesh", peer.mesh.String(), "our_mesh", j.identity.get().String(),
 		"file", j.identity.file)
+}
+
+// Identity returns the id of the mesh, if it has one yet. unjoined reports that this node has never met another one, although its seeds say
+// that there are some.
+func (m *Mesh) Identity() (id string, unjoined bool) {
+	if known := m.identity.get(); known.number != 0 {
+		return known.String(), false
+	}
+	return "", len(m.cfg.Seeds) > 0 && m.table.countAlive() == 0 && !m.identity.seedsAnswer.Load()
+}
+
+// noteSilentSeeds finds out for Identity whether a seed has never answered.
+func (j *joiner) noteSilentSeeds(seeds []netip.AddrPort) {
+	silent := func(seed netip.AddrPort) bool { return !j.census.alive[seed] && j.foreign[seed].IsZero() }
+	j.identity.seedsAnswer.Store(len(seeds) > 0 && !slices.ContainsFunc(seeds, silent))
 }
 
 // identityLoop saves the mesh id when it has changed, and announces it.

@@ -41,6 +41,7 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 		addresses := j.seedAddresses(ctx, l)
 		j.census.update(j.node)
 		seeds := j.unmetSeeds(addresses)
+		j.noteSilentSeeds(addresses)
 		j.reviewIdentity(j.census.complete && (len(seeds) == 0 || time.Since(j.started) > recentlyMissing))
 		for _, id := range j.census.doubted {
 			l.group.start(func() { j.prober.answersUDP(l, id) })

@@ -21,19 +21,37 @@ func (a *Nsqd) addBackup(r *router) {
 	isAdmin := ofMesh(access.AllRights)
 	r.quiet("GET", "/backup", isAdmin, a.backupState)
 	r.quiet("GET", "/backup/messages", isAdmin, a.backupPage)
+	r.quiet("POST", "/backup/hold", isAdmin, a.backupHold)
 	r.quiet("POST", "/restore", isAdmin, a.restore)
 }
 
-func (a *Nsqd) backupState(*http.Request, *params) (any, error) {
-	state := a.Node.BackupState()
+func (a *Nsqd) backupState(_ *http.Request, q *params) (any, error) {
+	state := a.Node.HoldForBackup(q.Get("hold"))
+	if a.MeshID != nil {
+		state.Mesh, state.Unjoined = a.MeshID()
+	}
 	for _, j := range a.Journals() {
 		state.Copies = append(state.Copies, j.ID)
 	}
 	return state, nil
 }
 
+func (a *Nsqd) backupHold(_ *http.Request, q *params) (any, error) {
+	id, release := q.required("backup"), q.optIn("release")
+	switch {
+	case q.err != nil:
+		return nil, q.err
+	case release:
+		a.Node.ReleaseBackup(id)
+	default:
+		a.Node.RenewBackup(id)
+	}
+	return nil, nil
+}
+
 func (a *Nsqd) backupPage(_ *http.Request, q *params) (any, error) {
 	s := backup.Stream{Journal: q.required("journal"), Name: q.required("stream"), Last: uint64(q.number("last", math.MaxInt, math.MaxInt, errInvalidRange))}
+	s.Hold = q.Get("hold")
 	first, bytes := q.number("first", 1, math.MaxInt, errInvalidRange), q.number("bytes", maxBackupPage, maxBackupPage, errInvalidRange)
 	if q.err != nil {
 		return nil, q.err

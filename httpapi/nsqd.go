@@ -81,6 +81,9 @@ type NsqdOptions struct {
 	// Disconnect closes the connections from a remote address and returns how many there were.
 	Disconnect func(address string) int
 
+	// MeshID returns the id of the mesh, and whether the node still looks for its first member. It is nil without gossip.
+	MeshID func() (id string, unjoined bool)
+
 	NotReady func() []string // returns why the node should get no messages
 	Metrics  http.Handler    // of Prometheus
 	Draining Draining

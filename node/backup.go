@@ -19,10 +19,19 @@ import (
 )
 
 // BackupState describes this node for a backup or a restore. The caller adds the copies of replicated journals.
-func (n *Node) BackupState() backup.State {
+func (n *Node) BackupState() backup.State { return n.HoldForBackup("") }
+
+// RenewBackup keeps the holds of a backup for another backup.HoldTime.
+func (n *Node) RenewBackup(id string) { n.o.Queues.Journals.Holds.Renew(id) }
+
+// ReleaseBackup ends the holds of a backup.
+func (n *Node) ReleaseBackup(id string) { n.o.Queues.Journals.Holds.Release(id) }
+
+// HoldForBackup is like BackupState, and keeps the streams as they are now, under a name of the form BACKUP.SURVEY.
+func (n *Node) HoldForBackup(name string) backup.State {
 	n.broker.AwaitSync()
 	journals := n.o.Queues.Journals
-	s := backup.State{ID: n.registry.ID(), Moves: journals.Moves(), Draining: !n.Ready(), MaxMsgSize: n.o.MaxMsgSize, Policies: n.Policies()}
+	s := backup.State{ID: n.registry.ID(), Moves: journals.Moves() + n.broker.Moves(), Draining: !n.Ready(), MaxMsgSize: n.o.MaxMsgSize, Policies: n.Policies()}
 	for _, m := range n.peers.Members() {
 		if m.Remembered {
 			s.Members = append(s.Members, backup.Member{ID: m.ID, Name: m.Name, Remembered: true})
@@ -37,7 +46,7 @@ func (n *Node) BackupState() backup.State {
 		})
 	}
 	s.Topics = n.lastingTopics() // before the streams: a message that has left memory is in one of them
-	s.Streams, s.Leads = journals.Streams()
+	s.Streams, s.Leads, s.Holds = journals.Hold(name)
 	for i := range s.Streams {
 		s.Streams[i].Journal = n.inspector.MeshName(s.Streams[i].Journal)
 	}

@@ -32,6 +32,9 @@ func (s *Server) startNsqd() error {
 	if s.admin != nil {
 		o.History, o.Audit, o.Remembered = s.history, s.admin.AuditJSON, s.admin.RememberedJSON
 	}
+	if s.mesh != nil {
+		o.MeshID = s.mesh.Identity
+	}
 	nsqdAPI := httpapi.NewNsqd(o)
 	s.nsqdAPI = nsqdAPI
 	if l := s.listeners.tcp; l != nil {

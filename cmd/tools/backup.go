@@ -30,7 +30,7 @@ usage: nsqmesh backup [options] FILE
         publishing and consuming go on
 
     nsqmesh backup - | zstd > monday.backup.zst
-        to standard output
+        to standard output; choose a new name, which the shell empties at once
 
     zstdcat monday.backup.zst | nsqmesh backup verify -
         read all of it, and list its topics
@@ -52,7 +52,7 @@ func Backup() cli.Command {
 	return cli.ToolCommand("backup", "copy a running mesh into a file, or verify such a file", backupManual, func(f *cli.Flags) cli.Run {
 		t := &backupTool{}
 		t.add(f)
-		f.Add(&t.overwrite, "overwrite", "replace FILE if it exists, once the new backup is whole")
+		f.Add(&t.overwrite, "overwrite", "replace FILE if it exists, once the new backup is whole, unless FILE is of another mesh")
 		f.Add(&t.partial, "partial", "leave out what cannot be reached in time, instead of failing; the backup is marked as incomplete")
 		return t.run
 	})
@@ -140,7 +140,10 @@ func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) err
 	err = write(func(out io.Writer) (err error) {
 		defer t.follow(0)()
 		summary, err = backup.Take(ctx, mesh, out, t.partial)
-		return explainRelease(err)
+		if err != nil || name == standardStream {
+			return explainRelease(err)
+		}
+		return mayReplace(name, summary)
 	})
 	if errors.Is(err, backup.ErrIncomplete) {
 		return fmt.Errorf("%w (--partial saves the rest)", err)
@@ -171,6 +174,22 @@ func (t *backupTool) destination(name string, std cli.Stdio) (func(take func(io.
 		return nil, fmt.Errorf("%s exists: choose another name, or use --overwrite", name)
 	}
 	return func(take func(io.Writer) error) error { return writeWhole(name, take) }, nil
+}
+
+// mayReplace returns an error if a file exists that is worth more than a new backup.
+func mayReplace(name string, taken *backup.Summary) error {
+	old, err := os.Open(name)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		defer old.Close()
+		err = taken.MayReplace(old)
+	}
+	if err != nil {
+		return fmt.Errorf("%s is not replaced: %w. Choose another name, or move it away", name, err)
+	}
+	return nil
 }
 
 // writeWhole gives a file its name only when all of it is on disk. Only its owner may read it, because it holds the bodies of all topics.

@@ -20,6 +20,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // consume answers the messages of a channel until the test ends.
@@ -162,6 +163,7 @@ func TestBackupFollowsADrain(t *testing.T) {
 	m.post(0, "/pub?topic=orders", "a")
 	m.post(1, "/pub?topic=orders", "b")
 	requests := 0
+	m.unheld = true
 	m.before = func(address string, _ url.Values) {
 		if requests++; requests == 2 {
 			m.post(slices.IndexFunc(m.nodes, func(n *servertest.Node) bool { return n.HTTP == address }), "/drain?wait=0s&stay=true", "")
@@ -188,6 +190,7 @@ func TestBackupFollowsAChainOfDeadLetters(t *testing.T) {
 	m.create("b", `{"max-attempts":1,"dead-letter-topic":"a"}`, "c")
 	m.create("c", `{"durability":"disk","max-attempts":1,"dead-letter-topic":"b"}`, "c")
 	m.post(0, "/pub?topic=c", "order")
+	m.unheld = true
 	m.before = func(_ string, query url.Values) {
 		if topic := query.Get("stream"); topic != "a" {
 			m.consume(0, topic, "c", func(message *nsq.Message) { message.RequeueWithoutBackoff(0) })
@@ -335,5 +338,118 @@ func TestInterruptedRestoreStartsOver(t *testing.T) {
 	}
 	if got := places(t, restored.take()); got != "a:c 1 2345; b:c 1 2345" {
 		t.Errorf("got %s", got)
+	}
+}
+
+// A consumer overtakes the backup between two pages. A restart then takes the hold away.
+func TestBackupIsOfOneMoment(t *testing.T) {
+	t.Parallel()
+	for restart, want := range map[bool]string{false: "abcde", true: "e"} {
+		m := startMesh(t, 1)
+		m.create("orders", `{"key":"topic"}`, "c")
+		for _, letter := range "abcde" {
+			m.post(0, "/pub?topic=orders", strings.Repeat(string(letter), 600_000))
+		}
+		m.before = func(_ string, query url.Values) {
+			if query.Get("first") == "1" {
+				return
+			}
+			m.before = nil
+			m.consume(0, "orders", "c", func(message *nsq.Message) {
+				if message.Body[0] == 'e' {
+					message.RequeueWithoutBackoff(time.Hour)
+				}
+			})
+			m.await(func() error {
+				if c := m.stats(0, "orders").Channels[0]; c.Deferred != 1 {
+					return fmt.Errorf("the channel has %+v", c)
+				}
+				return nil
+			})
+			if restart {
+				m.nodes[0].Restart()
+			}
+		}
+		restored := startMesh(t, 1)
+		done, err := restored.restore(t.Context(), m.take(), false)
+		all, _ := contents(t, restored.take())
+		got := ""
+		for _, c := range all {
+			got += c.body[:1]
+		}
+		if err != nil || got != want || done.Messages != int64(len(want)) {
+			t.Errorf("restart %v: got %q, want %q: %+v, %v", restart, got, want, done, err)
+		}
+	}
+}
+
+func TestRestoreDropsNothingUnderAnyPolicy(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 2)
+	m.post(0, "/policy/set?pattern=*", `{"durability":"disk","max-depth":2}`)
+	topics := map[string]string{"split": `{"when-full":"drop-oldest"}`, "file": `{"relay":true}`, "lifted": `{"max-depth":0}`, "strict": `{"relay":true}`}
+	for topic, settings := range topics {
+		m.create(topic, settings, "c")
+		m.post(0, "/mpub?topic="+topic, "1\n2")
+		m.post(1, "/mpub?topic="+topic, "3\n4")
+	}
+	one := startMesh(t, 1, func(o *server.Options) {
+		full := policy.Policy{"max-depth": "2", "when-full": "drop-oldest"}
+		o.Policies = []policy.Rule{
+			{Pattern: "file", Policy: full, Source: policy.File},
+			{Pattern: "lif*", Policy: full, Source: policy.File},
+			{Pattern: "str*:c", Policy: policy.Policy{"message-ttl": "1ns", "filter": "body=1"}, Source: policy.File},
+		}
+	})
+	done, err := one.restore(t.Context(), m.take(), false)
+	if err != nil || len(done.Notes) != 4 {
+		t.Fatalf("got %+v, %v; want notes for split, file and two for strict", done, err)
+	}
+	if _, catalog := contents(t, one.take()); policy.NewRules(catalog.Policies).Of("lif*") != nil {
+		t.Errorf("a limit that does no harm stays off: %v", catalog.Policies)
+	}
+	for topic := range topics {
+		_ = one.Post(t.Context(), one.nodes[0].HTTP, "/pub", url.Values{"topic": {topic}}, []byte("5"), nil) // which a full queue refuses
+		one.expect(topic, "c", "1", "2", "3", "4")
+	}
+}
+
+func TestOnlyAsGoodABackupReplacesAnother(t *testing.T) {
+	t.Parallel()
+	m, other := startMesh(t, 1), startMesh(t, 1)
+	empty := other.take()
+	m.create("orders", `{"durability":"disk"}`)
+	other.create("orders", `{"durability":"disk"}`)
+	own, foreign := m.take(), other.take()
+	taken, err := backup.Take(t.Context(), m.waiting(time.Minute), io.Discard, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, file := range [][]byte{own, empty, foreign[:len(foreign)-1], []byte("text"), nil} {
+		if err := taken.MayReplace(bytes.NewReader(file)); err != nil {
+			t.Errorf("file %d: %v", i, err)
+		}
+	}
+	if taken.MayReplace(bytes.NewReader(foreign)) == nil {
+		t.Error("it replaces the backup of another mesh")
+	}
+	taken.Gaps = []string{"a node is down"}
+	if taken.MayReplace(bytes.NewReader(own)) == nil {
+		t.Error("a partial backup replaces a complete one")
+	}
+}
+
+func TestNodeThatNeverReachedItsSeedsIsNoMesh(t *testing.T) {
+	t.Parallel()
+	seed := startMesh(t, 1, func(o *server.Options) { o.GossipSeeds = []string{o.GossipAddress} })
+	file := seed.take() // being its own only seed is no obstacle
+	seed.nodes[0].Stop()
+	m := startMesh(t, 1, func(o *server.Options) { o.GossipSeeds = []string{seed.nodes[0].Gossip} })
+	_, errTake := backup.Take(t.Context(), m.waiting(0), io.Discard, false)
+	_, errRestore := m.restore(t.Context(), file, false)
+	for _, err := range []error{errTake, errRestore} {
+		if err == nil || !strings.Contains(err.Error(), "never reached its seeds") {
+			t.Errorf("got %v", err)
+		}
 	}
 }

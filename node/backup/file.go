@@ -15,7 +15,7 @@ import (
 )
 
 // A file is the magic and then frames: one Head, any number of Batches, and one Catalog. The catalog is written last, so a file that was cut
-// off has none.
+// off has none. A batch without records cancels the earlier ones of its topic.
 //
 //	frame = kind (1 byte), length of the payload (4), payload, checksum (4)
 //
@@ -40,9 +40,11 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type Head struct {
 	Format int       `json:"format"`
 	Began  time.Time `json:"began"`
+	Mesh   string    `json:"mesh,omitempty"` // its id; a node that has always been alone has none
+	Node   string    `json:"node,omitempty"` // the id of one member
 }
 
-// Catalog ends a backup. It describes the mesh at that moment.
+// Catalog ends a backup. It describes the mesh at the moment whose messages it has.
 type Catalog struct {
 	Ended    time.Time     `json:"ended"`
 	Nodes    int           `json:"nodes"`

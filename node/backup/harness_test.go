@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
@@ -25,6 +26,7 @@ type mesh struct {
 	t     *testing.T
 	nodes []*servertest.Node
 
+	unheld bool                                   // nodes answer like those of a release without holds
 	spoil  func(page *string) error               // may change an answer with messages, or fail in its place
 	before func(address string, query url.Values) // is called before each request for messages, or with messages
 }
@@ -42,6 +44,9 @@ func startMesh(t *testing.T, size int, change ...func(*server.Options)) *mesh {
 func (m *mesh) Get(ctx context.Context, address, path string, query url.Values, into any) error {
 	if path == "/backup/messages" && m.before != nil {
 		m.before(address, query)
+	}
+	if path == "/backup" && m.unheld {
+		query = nil
 	}
 	err := m.Client.Get(ctx, address, path, query, into)
 	if path == "/backup/messages" && m.spoil != nil && err == nil {
@@ -141,6 +146,9 @@ type copyOf struct {
 func contents(t *testing.T, file []byte) (all []copyOf, catalog backup.Catalog) {
 	t.Helper()
 	_, catalog, err := backup.Read(bytes.NewReader(file), func(b backup.Batch) error {
+		if b.Voids() {
+			all = slices.DeleteFunc(all, func(c copyOf) bool { return strings.FieldsFunc(c.place, unicode.IsPunct)[0] == b.Topic })
+		}
 		for _, r := range b.Records {
 			add := func(place string, p backup.Progress) {
 				all = append(all, copyOf{place: b.Topic + place, body: r.Body, id: r.ID, time: r.Timestamp, Progress: p})

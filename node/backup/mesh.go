@@ -30,6 +30,10 @@ type State struct {
 	Copies     []string      `json:"copies"`  // the replicated journals of which this node has a copy
 	Leads      []string      `json:"leads"`   // those of them that it certainly leads
 	Streams    []Stream      `json:"streams"` // in these and in its local journals
+
+	Mesh     string `json:"mesh,omitempty"`     // its id, if it has one
+	Unjoined bool   `json:"unjoined,omitempty"` // the node has seeds, and has never met another one
+	Holds    bool   `json:"holds,omitempty"`    // it keeps the streams as they are now, under the name that it was asked for
 }
 
 // Member is a node as another one knows it.
@@ -51,6 +55,7 @@ type Stream struct {
 	Name    string `json:"name"`    // unique in the journal
 	Topic   string `json:"topic"`
 	Last    uint64 `json:"last"`
+	Hold    string `json:"hold,omitempty"` // the state to read it from; none is the current one
 }
 
 // Page is a node's answer to GET /backup/messages: a part of a stream.
@@ -109,10 +114,12 @@ type surveyed struct {
 }
 
 // survey asks the known addresses, and then each node that an answer calls alive. It fails only if no node answers.
-func (m *Mesh) survey(ctx context.Context) (*survey, error) {
+func (m *Mesh) survey(ctx context.Context) (*survey, error) { return m.surveyWith(ctx, nil) }
+
+func (m *Mesh) surveyWith(ctx context.Context, query url.Values) (*survey, error) {
 	states, members, failed := map[string]surveyed{}, map[string]Member{}, map[string]error{}
 	for ask := m.Addresses; len(ask) > 0; {
-		for i, answer := range m.askAll(ctx, ask) {
+		for i, answer := range m.askAll(ctx, ask, query) {
 			if known := len(m.members) + len(members); answer.err == nil && known > 0 && m.members[answer.ID].ID == "" && members[answer.ID].ID == "" {
 				answer.err = errAnotherNode // which may belong to another mesh
 			}
@@ -151,6 +158,10 @@ func (m *Mesh) survey(ctx context.Context) (*survey, error) {
 
 func (s *survey) size() int { return len(s.nodes) + len(s.absent) + len(s.unheard) }
 
+func unjoined(node string) string {
+	return node + " has never reached its seeds, so it knows nothing of its mesh: ask another node, or correct the seeds"
+}
+
 var errAnotherNode = errors.New("another node has its address")
 
 type stateAnswer struct {
@@ -158,13 +169,13 @@ type stateAnswer struct {
 	err error
 }
 
-func (m *Mesh) askAll(ctx context.Context, addresses []string) []stateAnswer {
+func (m *Mesh) askAll(ctx context.Context, addresses []string, query url.Values) []stateAnswer {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	answers := make([]stateAnswer, len(addresses))
 	var calls sync.WaitGroup
 	for i, address := range addresses {
-		calls.Go(func() { answers[i].err = m.Client.Get(ctx, address, "/backup", nil, &answers[i].State) })
+		calls.Go(func() { answers[i].err = m.Client.Get(ctx, address, "/backup", query, &answers[i].State) })
 	}
 	calls.Wait()
 	return answers

@@ -51,7 +51,7 @@ func newPlan(c *Catalog, s *survey) *plan {
 	var all []policy.Rule
 	homes := map[string]string{} // the name of a node for each home of the backup, so that they are shared and spread as they were
 	for _, pattern := range slices.Sorted(maps.Keys(wanted)) {
-		if home := wanted[pattern][policy.HomeSetting]; home != "" {
+		if home := wanted[pattern][policy.HomeSetting]; home != "" && home != policy.NoHome {
 			homes[home] = cmp.Or(homes[home], s.nodes[len(homes)%len(s.nodes)].Name)
 			wanted[pattern][policy.HomeSetting] = homes[home]
 		}
@@ -123,6 +123,9 @@ func (s *survey) checkNodes(backup *Summary) error {
 		return fmt.Errorf("%s is down: start it, or run nsqmesh mesh forget %[1]s if it is gone for good", s.absent[0].Name)
 	}
 	for _, node := range s.nodes {
+		if node.Unjoined {
+			return errors.New(unjoined(node.Name))
+		}
 		if node.Draining {
 			return fmt.Errorf("%s is draining: stop it, or cancel the drain", node.Name)
 		}

@@ -63,6 +63,9 @@ type Batch struct {
 	Records []Record
 }
 
+// Voids reports whether a batch of a file cancels all earlier ones of its topic, because the backup has begun again.
+func (b *Batch) Voids() bool { return len(b.Records) == 0 }
+
 const (
 	flagWaiting = 1 << iota
 	flagRetained

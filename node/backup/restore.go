@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -39,7 +38,7 @@ func Restore(ctx context.Context, m Mesh, backup *Summary, in io.Reader, startOv
 	}
 	r := &restorer{mesh: &m, backup: backup, nodes: s.nodes, plan: newPlan(&backup.Catalog, s), marker: marker(backup.Head),
 		read: map[string]int64{}, taker: map[detour]int{}}
-	r.inForce = r.plan.inForce(s)
+	r.inForce, r.forecast = r.plan.inForce(s), newForecast(&backup.Catalog, r.plan, s)
 	if s.policies().Of(r.marker) == nil {
 		err = r.plan.checkEmpty(s)
 	} else if !startOver {
@@ -56,13 +55,14 @@ func Restore(ctx context.Context, m Mesh, backup *Summary, in io.Reader, startOv
 }
 
 type restorer struct {
-	mesh    *Mesh
-	backup  *Summary
-	nodes   []surveyed
-	plan    *plan
-	inForce policy.Rules // once the plan is carried out
-	marker  string
-	done    Restored
+	mesh     *Mesh
+	backup   *Summary
+	nodes    []surveyed
+	plan     *plan
+	inForce  policy.Rules // once the plan is carried out
+	forecast *forecast
+	marker   string
+	done     Restored
 
 	read  map[string]int64 // records of each topic so far
 	taker map[detour]int   // how many nodes further the last batch was taken
@@ -73,7 +73,9 @@ func (r *restorer) run(ctx context.Context, in io.Reader) error {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
-		r.clear, r.setStorage, r.createTopics, func(ctx context.Context) error { return r.storeAll(ctx, in) }, r.setLimits,
+		r.clear, r.suspendDropping, r.setStorage, r.awaitPolicies, r.createTopics,
+		func(ctx context.Context) error { return r.storeAll(ctx, in) },
+		r.setLimits, r.awaitPolicies, r.resumeDropping,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -135,10 +137,10 @@ func (r *restorer) remove(ctx context.Context, topics, patterns []string) error 
 	})
 }
 
-// A policy is set in three parts. The first two say where messages are stored, and a home must fit the replicas of all policies. The other
-// settings are limits, which could drop or refuse messages while they arrive.
+// A policy is set in parts. The first two say where messages are stored, and a home must fit the replicas of all policies. The other
+// settings are limits, which could refuse messages while they arrive, or drop them (limits.go).
 var (
-	storageSettings = []string{"durability", "replicas", "retain", "retain-bytes"}
+	storageSettings = []string{"durability", "replicas", "retain", "retain-bytes", policy.DeadLetter}
 	homeSettings    = []string{policy.Key, policy.Dedupe, "dedupe-window", policy.HomeSetting}
 )
 
@@ -154,7 +156,7 @@ func (r *restorer) changes(wanted func(setting string) bool) (all []policy.Chang
 	return all
 }
 
-// setStorage sets where messages are stored, and waits until all nodes know.
+// setStorage sets where messages are stored.
 func (r *restorer) setStorage(ctx context.Context) error {
 	for _, settings := range [][]string{storageSettings, homeSettings} {
 		for _, c := range r.changes(func(name string) bool { return slices.Contains(settings, name) }) {
@@ -163,6 +165,11 @@ func (r *restorer) setStorage(ctx context.Context) error {
 			}
 		}
 	}
+	return nil
+}
+
+// awaitPolicies waits until all nodes have the same policies of the mesh.
+func (r *restorer) awaitPolicies(ctx context.Context) error {
 	return r.mesh.retry(ctx, func() error {
 		s, err := r.mesh.survey(ctx)
 		if err == nil && slices.ContainsFunc(s.policies(), func(rule policy.Rule) bool { return rule.Source == policy.Mesh && !s.allHave(rule) }) {
@@ -202,24 +209,11 @@ func (r *restorer) create(ctx context.Context, node int, topic string, c Channel
 	return r.post(ctx, node, kind+"/pause", query, nil, nil)
 }
 
-// setLimits sets the rest of the policies.
+// setLimits sets the limits that drop nothing.
 func (r *restorer) setLimits(ctx context.Context) error {
 	for _, c := range r.changes(func(name string) bool {
-		return !slices.Contains(storageSettings, name) && !slices.Contains(homeSettings, name)
+		return !slices.Contains(storageSettings, name) && !slices.Contains(homeSettings, name) && harmless[name] == ""
 	}) {
-		var report api.PolicyChange
-		if err := r.post(ctx, 0, "/policy/preview", url.Values{"pattern": {c.Pattern}, "action": {string(c.Verb)}}, c.Body(), &report); err != nil {
-			return err
-		}
-		for _, loss := range report.Losses {
-			if loss.Setting != "max-depth" {
-				r.plan.note("by the policy for %s, %s", c.Pattern, loss.Text)
-			} else if c.Set["when-full"] != "refuse" { // the limit is for each node, and there may be fewer now
-				c.Set["when-full"] = "refuse"
-				r.plan.note("%s gets when-full=refuse, because a node now has more messages than max-depth; "+
-					"once they are consumed, run nsqmesh policy change '%[1]s' when-full=drop-oldest", c.Pattern)
-			}
-		}
 		if err := r.changePolicy(ctx, c); err != nil {
 			return err
 		}

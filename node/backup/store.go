@@ -32,7 +32,14 @@ func (r *restorer) storeAll(ctx context.Context, in io.Reader) error {
 	for _, t := range r.backup.Topics {
 		topics[t.Name] = t
 	}
+	voids := maps.Clone(r.backup.voids)
 	head, _, err := Read(in, func(b Batch) error {
+		if voids[b.Topic] > 0 {
+			if b.Voids() {
+				voids[b.Topic]--
+			}
+			return nil
+		}
 		t, kept := topics[b.Topic]
 		if !kept || r.backup.Contents[b.Topic] == nil { // it was deleted during the backup
 			return nil
@@ -40,7 +47,7 @@ func (r *restorer) storeAll(ctx context.Context, in io.Reader) error {
 		hasHome := slices.ContainsFunc(r.inForce.Effective(t.Name), func(e policy.Effective) bool { return slices.Contains(homeSettings, e.Setting) })
 		parts := r.split(t, b.Records, hasHome)
 		for _, to := range slices.SortedFunc(maps.Keys(parts), ownFirst) {
-			if err := r.store(ctx, to, Batch{t.Name, parts[to]}, hasHome); err != nil {
+			if err := r.store(ctx, t, to, parts[to], hasHome); err != nil {
 				return fmt.Errorf("store messages of topic %s: %w", t.Name, err)
 			}
 		}
@@ -95,6 +102,8 @@ func (r *restorer) split(t Topic, records []Record, hasHome bool) map[place][]Re
 			}
 			if record.Retained && limits.Retains() {
 				add(place{node: node, history: true}, record.Progress)
+			} else if record.Retained && len(pending) == 0 {
+				r.forecast.expiring[t.Name] = true
 			}
 		}
 	}
@@ -115,7 +124,8 @@ type detour struct {
 const attemptsAtOneNode = 20
 
 // store sends a batch to the node of its place or, if that does not take it, to the next ones.
-func (r *restorer) store(ctx context.Context, to place, b Batch, hasHome bool) error {
+func (r *restorer) store(ctx context.Context, t Topic, to place, records []Record, hasHome bool) error {
+	b := Batch{t.Name, records}
 	query := url.Values{"history": {strconv.FormatBool(to.history)}}
 	if to.channel != "" {
 		query.Set("channel", to.channel)
@@ -129,11 +139,18 @@ func (r *restorer) store(ctx context.Context, to place, b Batch, hasHome bool) e
 		attempts++
 		for i := range r.nodes {
 			further := (r.taker[way] + i) % len(r.nodes)
-			if err = r.mesh.Client.Post(ctx, r.nodes[(to.node+further)%len(r.nodes)].HTTP, "/restore", query, encoded, nil); err == nil {
+			at := to
+			at.node = (to.node + further) % len(r.nodes)
+			err = r.mesh.Client.Post(ctx, r.nodes[at.node].HTTP, "/restore", query, encoded, nil)
+			if err == nil || !strings.Contains(err.Error(), NotStored) {
+				r.forecast.add(t, at, records)
+				doubtful = doubtful || err != nil
+			}
+			if err == nil {
 				r.taker[way] = further
 				break
 			}
-			if doubtful = doubtful || !strings.Contains(err.Error(), NotStored); !hasHome && attempts < attemptsAtOneNode {
+			if !hasHome && attempts < attemptsAtOneNode {
 				break
 			}
 		}

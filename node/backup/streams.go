@@ -24,11 +24,14 @@ type stream struct {
 	fetched []Record  // and not written yet
 }
 
-// readAll writes the messages of all streams up to where a survey saw them. It stops at a stream that cannot be read, unless the backup has
+// readAll writes the messages of some topics up to where a survey saw them. It stops at a stream that cannot be read, unless the backup has
 // resigned itself to gaps, and returns why.
-func (t *taker) readAll(ctx context.Context, s *survey) (obstacles []string, err error) {
+func (t *taker) readAll(ctx context.Context, s *survey, wanted func(topic string) bool) (obstacles []string, err error) {
 	t.locate(s)
 	for _, topic := range slices.Sorted(maps.Keys(t.streams)) {
+		if !wanted(topic) {
+			continue
+		}
 		unread, err := t.readTopic(ctx, topic)
 		if obstacles = append(obstacles, unread...); err != nil || len(obstacles) > 0 && !t.resigned {
 			return obstacles, err
@@ -100,7 +103,7 @@ func (t *taker) fetch(ctx context.Context, s *stream, bytes int) error {
 	for len(s.fetched) == 0 && s.node != nil && s.next <= s.Last {
 		var encoded string
 		err := t.mesh.Client.Get(ctx, s.node.HTTP, "/backup/messages", url.Values{
-			"journal": {s.Journal}, "stream": {s.Name}, "bytes": {strconv.Itoa(bytes)},
+			"journal": {s.Journal}, "stream": {s.Name}, "hold": {s.Hold}, "bytes": {strconv.Itoa(bytes)},
 			"first": {strconv.FormatUint(s.next, 10)}, "last": {strconv.FormatUint(s.Last, 10)},
 		}, &encoded)
 		if err != nil {

@@ -13,7 +13,9 @@ type Summary struct {
 	Messages int64                `json:"messages"`
 	Bytes    int64                `json:"bytes"` // of the bodies
 
-	largest int // body
+	largest int            // body
+	voids   map[string]int // batches of each topic that cancel those before them
+	members []string       // the ids of all nodes; only Take knows them
 }
 
 // Contents counts the messages of a topic.
@@ -46,7 +48,12 @@ func Verify(in io.Reader) (*Summary, error) {
 func (s *Summary) count(b Batch) {
 	now := time.Now()
 	if s.Contents == nil {
-		s.Contents = map[string]*Contents{}
+		s.Contents, s.voids = map[string]*Contents{}, map[string]int{}
+	}
+	if b.Voids() {
+		delete(s.Contents, b.Topic)
+		s.voids[b.Topic]++
+		return
 	}
 	c := s.Contents[b.Topic]
 	if c == nil {

@@ -1,10 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -13,13 +16,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// A backup stops nothing. It reads each stream from its start, and the numbers of a replicated one stay valid when another node takes it
-// over. But a message may leave a stream that is yet to be read for one that has been, because a node is drained, a policy is raised, or it
-// becomes a dead letter. It is always added to its new place before it leaves the old one. So the backup goes round again and reads what the
-// streams have gained, and a message can only escape by moving in every round:
+// A backup stops nothing. Each node holds the state of its journals (hold.go), and the backup reads that at its own pace.
 //
-//   - Nodes count the moves of drains and policies, and a round counts only if there were none.
-//   - Dead letters never stop, but they cannot go in a circle. So there is one round more than a message can have such moves.
+// But nodes do so at slightly different moments. In between, a message may leave a journal that is yet to be held for one that has been,
+// because a node is drained, a policy is raised, a user moves it, or it becomes a dead letter. It is always added to its new place before it
+// leaves the old one. So the backup first surveys the mesh in several quick rounds:
+//
+//   - Nodes count all moves but those of dead letters, and a round counts only if there were none.
+//   - Dead letters never stop, but they cannot go in a circle. So there is one round more than a message can have such moves, and the backup
+//     adds what the dead-letter topics have gained in each.
+//
+// If a hold is lost, as when its node stops, the backup begins again. A node of an earlier release holds nothing. With such a node, each round
+// reads at once what all streams have gained. That misses nothing either, but is no picture of one moment.
 
 // ErrIncomplete means that some durable messages could not be read.
 var ErrIncomplete = errors.New("the backup cannot be complete")
@@ -28,17 +36,20 @@ var ErrIncomplete = errors.New("the backup cannot be complete")
 // After an error the output lacks its end, so Read refuses it. With partial, what cannot be reached in time is left out and named in Gaps.
 func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, error) {
 	t := &taker{mesh: &m, partial: partial, sources: map[string]uint32{}, streams: map[string][]*stream{}}
-	t.summary.Head, t.patience.mesh = Head{Format: format, Began: time.Now().UTC()}, &m
-	s, err := m.survey(ctx)
+	t.summary.Head, t.patience.mesh, t.lease = Head{Format: format, Began: time.Now().UTC()}, &m, newLease(m.Client)
+	defer t.lease.keep(ctx)()
+	s, err := t.survey(ctx)
 	if err != nil {
 		return nil, err
 	}
+	t.summary.Mesh, t.summary.Node = s.nodes[0].Mesh, s.nodes[0].State.ID
 	if t.file, err = newWriter(out, t.summary.Head); err != nil {
 		return nil, err
 	}
-	if s, err = t.rounds(ctx, s); err != nil {
+	if s, err = t.read(ctx, s); err != nil {
 		return nil, err
 	}
+	t.summary.members = slices.Collect(maps.Keys(m.members))
 	c := &t.summary.Catalog
 	c.Ended, c.Nodes, c.Policies, c.Topics = time.Now().UTC(), s.size(), s.policies(), s.topics()
 	t.summary.dropDeleted()
@@ -47,6 +58,7 @@ func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, e
 
 type taker struct {
 	mesh     *Mesh
+	lease    *lease
 	file     *writer
 	summary  Summary
 	patience patience
@@ -59,29 +71,100 @@ type taker struct {
 	backlog         int64                // of these messages, those that are older than the backup
 }
 
-// rounds reads the mesh until no message can have escaped, and returns its last survey.
-func (t *taker) rounds(ctx context.Context, s *survey) (*survey, error) {
-	for calm, moving := 0, false; calm < s.roundsNeeded(); {
+func (t *taker) survey(ctx context.Context) (*survey, error) {
+	s, err := t.mesh.surveyWith(ctx, url.Values{"hold": {t.lease.next()}})
+	if err == nil {
+		t.lease.cover(s)
+	}
+	return s, err
+}
+
+// maxBeginnings limits how often a backup begins, because each attempt adds to the file.
+const maxBeginnings = 4
+
+// read writes all messages, and returns the survey that describes them.
+func (t *taker) read(ctx context.Context, s *survey) (*survey, error) {
+	for beginnings := 1; ; beginnings++ {
+		calm, err := t.rounds(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		s = calm[len(calm)-1]
+		if !s.isHeld() {
+			return s, nil
+		}
+		t.resigned = t.resigned || t.partial && beginnings == maxBeginnings
+		unread, err := t.readHeld(ctx, calm[1:len(calm)-1]) // the first and the last only show that nothing moved
+		switch {
+		case err != nil || ctx.Err() != nil:
+			return nil, cmp.Or(err, ctx.Err())
+		case len(unread) == 0 || t.resigned:
+			t.addGaps(unread...)
+			return s, nil
+		case beginnings == maxBeginnings:
+			return nil, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(unread, "; "))
+		case t.mesh.Waiting != nil:
+			t.mesh.Waiting(unread[0] + "; beginning again")
+		}
+		sleep.For(ctx, min(time.Duration(beginnings)*time.Second, t.mesh.Wait))
+	}
+}
+
+// readHeld writes the streams of the first survey, and what the dead-letter topics have gained in the others.
+func (t *taker) readHeld(ctx context.Context, held []*survey) (unread []string, err error) {
+	if err := t.voidAll(); err != nil {
+		return nil, err
+	}
+	var letters []string
+	for i, s := range held {
+		letters = append(letters, s.deadLetterTopics()...)
+		more, err := t.readAll(ctx, s, func(topic string) bool { return i == 0 || slices.Contains(letters, topic) })
+		unread = append(unread, more...)
+		if err != nil || len(unread) > 0 && !t.resigned {
+			return unread, err
+		}
+	}
+	return unread, nil
+}
+
+// voidAll cancels all messages that are in the file.
+func (t *taker) voidAll() error {
+	for _, topic := range slices.Sorted(maps.Keys(t.summary.Contents)) {
+		void := Batch{Topic: topic}
+		t.summary.count(void)
+		if err := t.file.write(kindBatch, void.Append); err != nil {
+			return err
+		}
+	}
+	clear(t.streams)
+	t.messages, t.bytes = 0, 0
+	return nil
+}
+
+// rounds surveys the mesh until no message can have escaped. It returns the last surveys, between which nothing moved.
+func (t *taker) rounds(ctx context.Context, s *survey) (calm []*survey, err error) {
+	calm = []*survey{s}
+	for moving := false; len(calm) <= s.roundsNeeded(); {
 		whole := false
-		var err error
 		if moving { // reading now would get many messages from both places
 			sleep.For(ctx, retryPause)
 		} else if whole, err = t.round(ctx, s); err != nil {
 			return nil, err
 		}
 		before := s
-		if err := t.mesh.retry(ctx, func() (err error) { s, err = t.mesh.survey(ctx); return err }); err != nil {
+		if err := t.mesh.retry(ctx, func() (err error) { s, err = t.survey(ctx); return err }); err != nil {
 			return nil, err
 		}
 		if moving = s.movedSince(before); moving {
 			t.noteMoves()
 		}
 		t.summary.Moved = t.summary.Moved || s.size() < before.size() // a node has been drained
-		if calm++; !whole || moving || !s.hasNodesOf(before) {
-			calm = 0
+		if !whole || moving || !s.hasNodesOf(before) {
+			calm = nil
 		}
+		calm = append(calm, s)
 	}
-	return s, nil
+	return calm, nil
 }
 
 func (t *taker) noteMoves() {
@@ -91,11 +174,11 @@ func (t *taker) noteMoves() {
 	t.summary.Moved = true
 }
 
-// round reads what the streams of a survey have gained, and reports whether nothing was in the way. Otherwise it has waited a moment.
+// round reports whether nothing is in the way of a survey. Otherwise it has waited a moment. It reads the streams unless they are held.
 func (t *taker) round(ctx context.Context, s *survey) (whole bool, err error) {
 	obstacles, before := s.obstacles(), t.backlog
-	if len(obstacles) == 0 || t.resigned {
-		unread, err := t.readAll(ctx, s)
+	if !s.isHeld() && (len(obstacles) == 0 || t.resigned) {
+		unread, err := t.readAll(ctx, s, func(string) bool { return true })
 		if err != nil {
 			return false, err
 		}
@@ -125,16 +208,23 @@ func (t *taker) addGaps(gaps ...string) {
 	}
 }
 
-// roundsNeeded returns one more than a message can move without being counted: once to each dead-letter topic, and at least once, by a user.
-func (s *survey) roundsNeeded() int {
-	const longestChain = 8 // far more than anybody builds; a mesh may have thousands of dead-letter topics side by side
-	targets := map[string]bool{}
-	for _, rule := range s.policies() {
-		if to := rule.Policy[policy.DeadLetter]; to != "" {
-			targets[to] = true
-		}
+// longestChain of dead-letter topics is far more than anybody builds. A mesh may have thousands of them side by side.
+const longestChain = 8
+
+// roundsNeeded returns two more than a message can move without being counted, which is once to each dead-letter topic.
+func (s *survey) roundsNeeded() int { return 2 + min(len(s.deadLetterTopics()), longestChain) }
+
+func (s *survey) deadLetterTopics() []string {
+	var all policy.Rules
+	for _, node := range s.nodes { // their config files may differ
+		all = append(all, node.Policies...)
 	}
-	return 1 + min(max(len(targets), 1), longestChain)
+	return all.DeadLetterTopics()
+}
+
+// isHeld reports whether all nodes keep their streams as the survey saw them.
+func (s *survey) isHeld() bool {
+	return !slices.ContainsFunc(s.nodes, func(node surveyed) bool { return !node.Holds })
 }
 
 // movedSince reports whether a node has counted a move since an earlier survey.
@@ -173,6 +263,9 @@ func (s *survey) obstacles() []string {
 	var copies, led []string
 	for _, node := range s.nodes {
 		copies, led = append(copies, node.Copies...), append(led, node.Leads...)
+		if node.Unjoined {
+			all = append(all, unjoined(node.Name))
+		}
 	}
 	for _, journal := range slices.Compact(slices.Sorted(slices.Values(copies))) {
 		if !slices.Contains(led, journal) {

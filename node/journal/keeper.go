@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
@@ -40,6 +41,7 @@ const (
 // keeper frees the space of a replica and repairs its runs.
 type keeper struct {
 	*Replica
+	held sync.Map // for each *Hold, a function that returns its files
 
 	work   sleep.Mutex // held for a round, and while a leader's snapshot is adopted; guards the rest
 	closed bool
@@ -268,8 +270,10 @@ func (k *keeper) removeUnneeded(u usage) (sparse []sparseFile, err error) {
 	}
 	kept, err := k.keptFiles(u.index)
 	mayRemove := err == nil && k.sending.Load() == 0
+	held := k.heldFiles() // last: a later hold has only files of the state
 	for _, f := range all {
 		switch {
+		case f.Role == wal.Unused && !kept[f.Name] && held[f.Name]:
 		case f.Role == wal.Unused && !kept[f.Name] && mayRemove:
 			if k.out != nil && k.out.Name == f.Name {
 				k.closeData()

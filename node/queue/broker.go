@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
@@ -26,6 +27,7 @@ type Broker struct {
 	ids      *message.IDSource
 	health   spool.Health
 	metadata *metadata
+	moves    atomic.Uint64
 
 	letters, othersLetters *letters // the origins of dead letters
 	watchers               watchers
@@ -54,6 +56,7 @@ func New(o Options) *Broker {
 	if o.Republish == nil {
 		b.options.Republish = b.Republish
 	}
+	b.options.Republish = b.countingMoves(b.options.Republish)
 	b.letters = newLetters(b.options.Disk, filepath.Join(b.options.DataPath, "nsqmesh.letters"), b.options.Log)
 	b.othersLetters = newLetters(b.options.Disk, filepath.Join(b.options.DataPath, "nsqmesh.letters.others"), b.options.Log)
 	b.metadata = newMetadata(b.options.Disk, b.options.DataPath, b.options.Version, b.snapshot)

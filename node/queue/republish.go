@@ -19,6 +19,8 @@ type Again struct {
 	Messages []message.Message // new ones, which have only their bodies
 	Replaced Replaced
 	Letters  []Letter // of dead letters: where each comes from
+
+	ofClient bool // no queue here gives them up
 }
 
 // Republish stores a batch on this node, also while the node drains. It creates the topic and the channel if they are missing.
@@ -43,6 +45,18 @@ func (b *Broker) Republish(a Again) error {
 	return nil
 }
 
+// Moves returns a number that rises when a user has moved messages, so that a backup notices. Dead letters do not count.
+func (b *Broker) Moves() uint64 { return b.moves.Load() }
+
+func (b *Broker) countingMoves(republish func(Again) error) func(Again) error {
+	return func(a Again) error {
+		if a.Letters == nil && !a.ofClient {
+			defer b.moves.Add(1)
+		}
+		return republish(a)
+	}
+}
+
 // Dedupes reports whether Put leaves out duplicates.
 func (t *Topic) Dedupes() bool {
 	p := t.Policy()
@@ -54,7 +68,7 @@ func (t *Topic) Republish(batch []message.Message) error {
 	if t.route.Load().exiting {
 		return ErrExiting
 	}
-	return t.options.Republish(Again{Topic: t.name, Messages: batch})
+	return t.options.Republish(Again{Topic: t.name, Messages: batch, ofClient: true})
 }
 
 // Number gives new messages their ids and their time of publishing, unless they have them.

@@ -64,6 +64,11 @@ func take(mesh backup.Mesh) ([]byte, error) {
 func placesIn(file []byte, history bool) (map[string][]model.Saved, backup.Catalog) {
 	saved := map[string][]model.Saved{}
 	_, catalog, err := backup.Read(bytes.NewReader(file), func(b backup.Batch) error {
+		if b.Voids() {
+			for body := range saved {
+				saved[body] = slices.DeleteFunc(saved[body], func(p model.Saved) bool { return p.Topic == b.Topic })
+			}
+		}
 		for _, r := range b.Records {
 			if r.Waiting || history && r.Retained {
 				saved[r.Body] = append(saved[r.Body], model.Saved{Topic: b.Topic})

@@ -48,12 +48,19 @@ func (js *Journals) Streams() (all []backup.Stream, leads []string) {
 // ReadStream returns the messages of a stream that are unfinished or retained, with numbers from first to s.Last. It ends the page once it has
 // read about that many bytes.
 func (js *Journals) ReadStream(s backup.Stream, first uint64, bytes int) (page backup.Page, err error) {
+	name := journal.ParseName(s.Name)
+	page.Topic, page.Next = name.Topic, s.Last+1
+	if s.Hold != "" {
+		err = errNotHeld
+		if t := js.Holds.find(s); t != nil {
+			err = fillPage(&page, t, kindOf(name) == shared, first, bytes)
+		}
+		return page, err
+	}
 	j := js.opened()[s.Journal]
 	if j == nil {
 		return page, queue.ErrNoQuorum
 	}
-	name := journal.ParseName(s.Name)
-	page.Topic, page.Next = name.Topic, s.Last+1
 	if t := j.Find(name); t != nil { // otherwise it has been removed, with all its messages
 		err = fillPage(&page, t, kindOf(name) == shared, first, bytes)
 	}
@@ -63,8 +70,14 @@ func (js *Journals) ReadStream(s backup.Stream, first uint64, bytes int) (page b
 	return page, err
 }
 
+// readable is a stream as it was held or, for the command of an earlier release, as it is now.
+type readable interface {
+	Places() journal.Places
+	ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error)
+}
+
 // fillPage adds the messages from first up to page.Next, and lowers that if they do not fit. Only in a shared stream do messages wait.
-func fillPage(page *backup.Page, t *journal.Topic, shared bool, first uint64, bytes int) error {
+func fillPage(page *backup.Page, t readable, shared bool, first uint64, bytes int) error {
 	places := t.Places() // before the messages are read: what channels need only shrinks, so nothing is missed
 	if places.InDoubt {
 		return queue.ErrNoQuorum

@@ -64,6 +64,7 @@ type Journals struct {
 	now atomic.Pointer[journalSet]
 
 	moves atomic.Uint64 // see Moves
+	Holds Holds
 }
 
 // journalSet is replaced, never changed.

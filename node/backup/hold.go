@@ -1,0 +1,75 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// For each survey of a backup a node holds the state of its journals, with all their messages, whatever consumers do afterwards.
+const (
+	// HeldSurveys is how many of a backup's latest surveys a node holds: enough for all its rounds.
+	HeldSurveys = longestChain + 3
+
+	// HoldTime is how long a node waits for a backup that has gone silent, before it frees the space.
+	HoldTime = 2 * time.Minute
+)
+
+const releaseTimeout = time.Second
+
+// lease keeps the holds of one backup alive.
+type lease struct {
+	client  Client
+	id      string
+	surveys int
+	nodes   sync.Map // whose keys are their addresses
+}
+
+func newLease(c Client) *lease { return &lease{client: c, id: rand.Text()} }
+
+// next returns the name of a new hold: BACKUP.SURVEY.
+func (l *lease) next() string {
+	l.surveys++
+	return l.id + "." + strconv.Itoa(l.surveys)
+}
+
+// cover adds the nodes of a survey.
+func (l *lease) cover(s *survey) {
+	for _, node := range s.nodes {
+		if node.Holds {
+			l.nodes.Store(node.HTTP, nil)
+		}
+	}
+}
+
+// keep renews the holds in the background, because the output of a backup may block, until release is called.
+func (l *lease) keep(ctx context.Context) (release func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for sleep.For(ctx, HoldTime/6) {
+			l.tellAll(ctx, surveyTimeout, url.Values{"backup": {l.id}})
+		}
+	})
+	return func() {
+		cancel()
+		renewing.Wait()
+		l.tellAll(context.WithoutCancel(ctx), releaseTimeout, url.Values{"backup": {l.id}, "release": {"true"}})
+	}
+}
+
+// tellAll ignores failures: a hold that is not released expires, and one that has expired cannot be read.
+func (l *lease) tellAll(ctx context.Context, timeout time.Duration, query url.Values) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	for address := range l.nodes.Range {
+		calls.Go(func() { _ = l.client.Post(ctx, address.(string), "/backup/hold", query, nil, nil) })
+	}
+	calls.Wait()
+}

@@ -1,0 +1,44 @@
+package backup
+
+import (
+	"errors"
+	"io"
+	"slices"
+)
+
+// MayReplace returns an error if a backup that Take has returned is no substitute for an older file: that is of another mesh, or complete
+// while the new one is not. It reads beyond the old one's head only in doubt. A file that is no intact backup may always go.
+func (s *Summary) MayReplace(file io.ReadSeeker) error {
+	head, _, _ := Read(file, func(Batch) error { return io.EOF })
+	sameMesh := head.Mesh != "" && head.Mesh == s.Mesh || slices.Contains(s.members, head.Node)
+	if sameMesh && len(s.Gaps) == 0 {
+		return nil
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	old, err := Verify(file)
+	switch {
+	case errors.Is(err, ErrNotABackup), errors.Is(err, ErrCutOff), errors.Is(err, ErrDamaged):
+		return nil
+	case err != nil:
+		return err
+	case len(old.Topics)+len(old.Policies) == 0:
+		return nil
+	case len(s.Gaps) > 0 && len(old.Gaps) == 0:
+		return errors.New("it is complete, and the new backup is not: " + s.Gaps[0])
+	case sameMesh, head.Node == "" && s.resembles(old):
+		return nil
+	}
+	return errors.New("it is a backup of another mesh, or this one has lost its data")
+}
+
+// resembles guesses whether a backup of an earlier release, which does not name its mesh, is of the same one.
+func (s *Summary) resembles(old *Summary) bool {
+	if len(old.Policies) > 0 && len(s.Policies) == 0 {
+		return false
+	}
+	return len(old.Topics) == 0 || slices.ContainsFunc(s.Topics, func(t Topic) bool {
+		return slices.ContainsFunc(old.Topics, func(other Topic) bool { return other.Name == t.Name })
+	})
+}

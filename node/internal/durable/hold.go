@@ -1,0 +1,116 @@
+package durable
+
+import (
+	"errors"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// Holds keeps the states of journals that backups are reading. Its zero value has none.
+type Holds struct {
+	mu      sync.Mutex
+	backups map[string]*heldBackup // by id
+}
+
+type heldBackup struct {
+	surveys []heldSurvey // the oldest first
+	expiry  *time.Timer
+}
+
+type heldSurvey struct {
+	name     string // BACKUP.SURVEY
+	journals map[string]*journal.Hold
+}
+
+var errNotHeld = errors.New("the node no longer holds that state of its journal")
+
+// Hold is like Streams, and keeps the state that it describes under a name of the form BACKUP.SURVEY. Without a name it keeps nothing.
+func (js *Journals) Hold(name string) (all []backup.Stream, leads []string, held bool) {
+	if name == "" || seeded.Sometimes(seeded.BackupUnheld, 1) {
+		all, leads = js.Streams()
+		return all, leads, false
+	}
+	s := heldSurvey{name, map[string]*journal.Hold{}}
+	for _, j := range js.opened() {
+		h := j.Hold()
+		if h == nil {
+			continue
+		}
+		s.journals[j.name] = h
+		for stream, t := range h.Topics() {
+			all = append(all, backup.Stream{Journal: j.name, Name: stream.String(), Topic: stream.Topic, Last: t.Last(), Hold: name})
+		}
+		if j.replicated() {
+			leads = append(leads, j.name)
+		}
+	}
+	js.Holds.add(s)
+	return all, leads, true
+}
+
+func (h *Holds) add(s heldSurvey) {
+	id, _, _ := strings.Cut(s.name, ".")
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.backups == nil {
+		h.backups = map[string]*heldBackup{}
+	}
+	b := h.backups[id]
+	if b == nil {
+		b = &heldBackup{expiry: time.AfterFunc(backup.HoldTime, func() { h.Release(id) })}
+		h.backups[id] = b
+	}
+	if len(b.surveys) == backup.HeldSurveys {
+		b.releaseOldest()
+	}
+	b.surveys = append(b.surveys, s)
+}
+
+func (b *heldBackup) releaseOldest() {
+	for _, h := range b.surveys[0].journals {
+		h.Release()
+	}
+	b.surveys = b.surveys[1:]
+}
+
+// Renew keeps the holds of a backup for another backup.HoldTime.
+func (h *Holds) Renew(id string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if b := h.backups[id]; b != nil {
+		b.expiry.Reset(backup.HoldTime)
+	}
+}
+
+// Release ends the holds of a backup.
+func (h *Holds) Release(id string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if b := h.backups[id]; b != nil {
+		b.expiry.Stop()
+		for len(b.surveys) > 0 {
+			b.releaseOldest()
+		}
+		delete(h.backups, id)
+	}
+}
+
+// find returns a stream that Journals.Hold has listed, or nil.
+func (h *Holds) find(s backup.Stream) *journal.HeldTopic {
+	id, _, _ := strings.Cut(s.Hold, ".")
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if b := h.backups[id]; b != nil {
+		for _, survey := range b.surveys {
+			if j := survey.journals[s.Journal]; j != nil && survey.name == s.Hold {
+				return j.Topics()[journal.ParseName(s.Name)]
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,128 @@
+package journal
+
+import (
+	"maps"
+	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Hold is the committed state of a journal at one moment, which is what a crash would have left. Its messages can be read until it is
+// released, also after they are finished, or another node leads. A full disk takes its files away, and reads fail then.
+type Hold struct {
+	replica *Replica
+	topics  map[Name]*HeldTopic
+}
+
+// HeldTopic is a topic of a Hold.
+type HeldTopic struct {
+	replica *Replica
+	state   *topicState
+	places  func() Places
+}
+
+// Hold returns the state with all that was answered so far, or nil if another node may lead the journal by now.
+func (j *Journal) Hold() *Hold {
+	if j.inDoubt() {
+		return nil
+	}
+	_ = j.Flush() // without the latest FINs the state is older, but as good
+	r := j.replica
+	h := &Hold{replica: r, topics: map[Name]*HeldTopic{}}
+	r.mu.Lock()
+	s := r.state.clone()
+	r.keeper.held.Store(h, sync.OnceValue(s.files))
+	r.mu.Unlock()
+	if j.inDoubt() {
+		h.Release()
+		return nil
+	}
+	for name, t := range s.topics {
+		h.topics[ParseName(name)] = &HeldTopic{r, t, sync.OnceValue(t.places)}
+	}
+	return h
+}
+
+// Topics returns the topics by their names. The caller must not change the map.
+func (h *Hold) Topics() map[Name]*HeldTopic { return h.topics }
+
+// Release frees the files that only the hold has needed.
+func (h *Hold) Release() {
+	h.replica.keeper.held.Delete(h)
+	signal(h.replica.wake)
+}
+
+// heldFiles returns the files that holds keep. Publishers come first if the disk is full.
+func (k *keeper) heldFiles() fileSet {
+	all := fileSet{}
+	for _, files := range k.held.Range {
+		if !k.o.isFull() {
+			maps.Copy(all, files.(func() fileSet)())
+		}
+	}
+	return all
+}
+
+// Last returns the number of the newest message.
+func (t *HeldTopic) Last() uint64 { return t.state.last }
+
+// Places is like Topic.Places.
+func (t *HeldTopic) Places() Places { return t.places() }
+
+func (t *topicState) places() Places {
+	p := Places{Retained: t.last + 1, Released: t.released, Last: t.last, Channels: map[string]Progress{}}
+	if t.retains {
+		p.Retained = t.oldestKept(t.firstUnread())
+	}
+	for name, c := range t.cursors {
+		unfinished := make(map[uint64]Unfinished, c.unfinished.count)
+		for u := range c.unfinished.all() {
+			unfinished[u.number] = Unfinished{Attempts: u.attempts, Due: u.due}
+		}
+		p.Channels[name] = Progress{c.next, unfinished}
+	}
+	return p
+}
+
+// ReadFrom is like Topic.ReadFrom.
+func (t *HeldTopic) ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error) {
+	for {
+		var end uint64
+		from, end = t.state.nextUndropped(from)
+		runs := runsFrom(t.state.shelf.all(), from)
+		if len(runs) == 0 {
+			return from, nil, lost, nil
+		}
+		p, err := t.load(runs[0])
+		if err != nil {
+			return from, nil, lost, err
+		}
+		if p == nil {
+			from, lost = runs[0].end, lost+int64(runs[0].count)
+			continue
+		}
+		first, batch = p.from(from)
+		switch {
+		case len(batch) == 0:
+			from = runs[0].end
+		case first > from:
+			from = first
+		default:
+			return first, batch[:min(uint64(len(batch)), end-first)], lost, nil
+		}
+	}
+}
+
+// load reads a run. It returns nil if the journal itself has lost it for good, and an error if a later hold may do better.
+func (t *HeldTopic) load(at *run) (*piece, error) {
+	live := t.replica.shelfOf(t.state.shelf.topic)
+	if live.has(at) {
+		p, err := t.replica.load(live, at)
+		if p != nil || err != nil || live.has(at) && t.replica.isCurrent(live) {
+			return p, err
+		}
+	}
+	files := t.replica.files.NewReader()
+	defer files.Close()
+	return at.read(files)
+}
