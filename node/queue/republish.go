@@ -63,10 +63,20 @@ func (t *Topic) Dedupes() bool {
 	return p != nil && !p.Dedupe.IsZero()
 }
 
-// Republish stores a client's batch like moved messages, which dedupe does not leave out.
+// Republish stores a client's batch like moved messages, which dedupe does not leave out. It refuses what Put would.
 func (t *Topic) Republish(batch []message.Message) error {
-	if t.route.Load().exiting {
+	switch r := t.route.Load(); {
+	case r.exiting:
 		return ErrExiting
+	case r.refusal != nil:
+		return r.refusal
+	case r.policy == nil:
+	case r.away && r.policy.MaxDepth > 0 && !r.policy.DropOldest: // a home never refuses the messages that other nodes move
+		return fmt.Errorf("%w, and only the home can check max-depth for dead letters: publish them there", ErrAway)
+	default:
+		if err := t.checkPolicy(r, batch); err != nil {
+			return err
+		}
 	}
 	return t.options.Republish(Again{Topic: t.name, Messages: batch, ofClient: true})
 }

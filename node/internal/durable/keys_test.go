@@ -62,6 +62,21 @@ func withKeys(t *testing.T, settings string, test func(t *testing.T, b *testBrok
 	})
 }
 
+func TestClientsLettersPassDedupeButNoLimit(t *testing.T) {
+	withKeys(t, "dedupe=body max-depth=2", func(t *testing.T, b *testBroker, tp *queue.Topic, _ *queue.Channel) {
+		again := func() error { return tp.Republish([]message.Message{{Body: "a"}}) }
+		putBodies(t, tp, "a")
+		must(t, again())
+		if err := again(); !errors.Is(err, queue.ErrFull) {
+			t.Errorf("beyond max-depth: %v", err)
+		}
+		b.Refuse(queue.ErrDraining)
+		if err := again(); !errors.Is(err, queue.ErrDraining) {
+			t.Errorf("during a drain: %v", err)
+		}
+	})
+}
+
 func TestKeyWaitsForItsMessageHoweverThatComesBack(t *testing.T) {
 	withKeys(t, byLetter+"max-attempts=4", func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
 		s := subscribe(t, c, 10)
