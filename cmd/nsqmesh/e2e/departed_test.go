@@ -58,7 +58,8 @@ func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
 	check(later)
 
 	vacant.start()
-	waitForNodes(t, 3, first, vacant)
+	post(t, vacant.nsqd("/pub?topic=orders"), "x")
+	waitFor(t, "the returned node in a lookup", func() bool { return first.listsProducers("orders", vacant) })
 	vacant.kill()
 	waitFor(t, "a command that misses the node after its crash", func() bool {
 		status, _, errOut := runTool(t, first, "", "topics")
