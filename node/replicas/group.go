@@ -134,6 +134,7 @@ func (g *group) saveMembership(change func(*membership)) error {
 // run serves the group until ctx is done or this member is no longer needed. It gives up a copy with damage that cannot be repaired, and
 // retries after other errors, such as a full disk.
 func (g *group) run(ctx context.Context) {
+	var unreadable diskFailures
 	for ctx.Err() == nil {
 		err := g.serve(ctx)
 		if errors.Is(err, errRemoved) || errors.Is(err, errUnused) {
@@ -149,6 +150,9 @@ func (g *group) run(ctx context.Context) {
 		}
 		if errors.Is(err, raftstore.ErrDamaged) && !g.membership().SetBack && g.repairInTime(ctx) {
 			continue
+		}
+		if unreadable.isLasting(err) && g.isLedElsewhere(ctx) {
+			err = fmt.Errorf("%w: %w", raftstore.ErrDamaged, err)
 		}
 		if ctx.Err() != nil { // the next start looks again
 			return

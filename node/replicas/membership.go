@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -91,6 +92,8 @@ func (c storedCopy) read(node string) (s membership, damage, err error) {
 	switch {
 	case damage == nil && errors.Is(secondErr, files.ErrDamaged):
 		return s, secondErr, nil
+	case errors.Is(damage, syscall.EIO) && secondErr == nil:
+		return second, damage, nil
 	case !isLost(damage):
 		return s, nil, damage
 	case !isLost(secondErr):

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,9 @@ func (r *realGroups) address(server string) string {
 }
 
 func (r *realGroups) open(h *host, o Opening) (Member, Replica, error) {
+	if h.unreadable.Load() == o.Server {
+		return nil, nil, syscall.EIO
+	}
 	machine := r.host(h.node.Name)
 	var member *raftstore.Member
 	replica, err := journal.OpenReplica(journal.ReplicaOptions{

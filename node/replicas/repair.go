@@ -3,6 +3,7 @@ package replicas
 import (
 	"context"
 	"errors"
+	"syscall"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -25,15 +26,41 @@ func (g *group) repairInTime(ctx context.Context) bool {
 	r := logRepair{group: g}
 	defer r.close()
 	for end := time.Now().Add(gossipDelay); ; {
-		led := false
-		for _, a := range g.r.answersOf(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id}) {
-			led = led || a.Leads
-		}
+		led := g.isLedElsewhere(ctx)
 		err := r.try(ctx)
 		if !errors.Is(err, wal.ErrNotSupplied) || led || time.Now().After(end) || !sleep.For(ctx, tick/2) {
 			return err == nil
 		}
 	}
+}
+
+// isLedElsewhere reports whether the journal has a leader without this closed copy, and so can replace it.
+func (g *group) isLedElsewhere(ctx context.Context) bool {
+	for _, a := range g.r.answersOf(ctx, askTimeout, g.holders(), request{Do: doAsk, ID: g.id}) {
+		if a.Leads {
+			return true
+		}
+	}
+	return false
+}
+
+// unreadableTime is how long a copy may fail with I/O errors before that counts as damage. Disks report a bad sector that way.
+const unreadableTime = 30 * time.Second
+
+// diskFailures tracks an unbroken series of such failures.
+type diskFailures struct{ first, last time.Time }
+
+// isLasting notes why a copy has failed, and reports whether it has had nothing but I/O errors for unreadableTime.
+func (f *diskFailures) isLasting(err error) bool {
+	if !errors.Is(err, syscall.EIO) {
+		*f = diskFailures{}
+		return false
+	}
+	if time.Since(f.last) > unreadableTime {
+		f.first = time.Now()
+	}
+	f.last = time.Now()
+	return f.last.Sub(f.first) >= unreadableTime
 }
 
 // logRepair repairs the log of a closed copy, and keeps it open from one try to the next.

@@ -163,3 +163,28 @@ func (h *host) storedBodies(id string) (bodies []string) {
 	}
 	return bodies
 }
+
+func TestUnreadableCopyIsReplacedOnlyIfTheOthersCanDoWithoutIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3)
+		w.real = newRealGroups()
+		_, b, _ := w.boot("a"), w.boot("b"), w.boot("c")
+		wait(10 * time.Second)
+		id := w.journalOf("a")
+		server := b.replicas.group(id).membership().Server
+		b.unreadable.Store(server)
+		w.kill("b")
+		w.kill("c")
+		w.boot("b")
+		wait(unreadableTime + 2*retryOpen)
+		if b.replicas.group(id).membership().Damaged {
+			t.Error("it has given up a vote that the journal needs")
+		}
+		w.boot("c")
+		wait(unreadableTime)
+		if s := b.replicas.group(id).currentState(); !s.isUsable() || s.Server == server {
+			t.Errorf("got %+v, want a new copy", s)
+		}
+		w.endRealGroups()
+	})
+}

@@ -53,13 +53,14 @@ const testDisk, testReserve = 10 << 30, 1 << 30
 
 // host is a node with its disk.
 type host struct {
-	w        *testMesh
-	node     Node
-	dir      string
-	replicas *Replicas
-	stop     context.CancelFunc
-	stopped  chan struct{}
-	used     atomic.Int64 // bytes of its disk
+	w          *testMesh
+	node       Node
+	dir        string
+	replicas   *Replicas
+	stop       context.CancelFunc
+	stopped    chan struct{}
+	unreadable atomic.Value // the server whose real copy has a bad sector
+	used       atomic.Int64 // bytes of its disk
 
 	journals map[string]*journal.Journal // that its broker delivers, by id; nil without real groups
 	targets  map[int]string              // that take its publishes

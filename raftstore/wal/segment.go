@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"syscall"
 
 	"github.com/hashicorp/raft"
 )
@@ -125,10 +126,16 @@ func (s *Store) scan(seg *segment) (unsynced int64, err error) {
 	file, err := s.o.Disk.Open(s.path(s.inner("log", seg.File)), os.O_RDONLY)
 	if err == nil {
 		defer file.Close()
+		w := &window{file: file}
+		if s.o.ReadOnly { // which drops nothing for good
+			w.file = &skippingReader{file: file, report: func(err error) {
+				s.reportDamage("a part of the log cannot be read, reading on behind it", "file", seg.File, "err", err)
+			}}
+		}
 		if seg.isLegacy() {
-			found, err = findLegacyFrames(&window{file: file}, s.o.Lazy)
+			found, err = findLegacyFrames(w, s.o.Lazy)
 		} else {
-			found, torn, err = findFrames(&window{file: file}, seg)
+			found, torn, err = findFrames(w, seg)
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -198,6 +205,38 @@ func (s *Store) readEntry(seg *segment, at entryAt, index uint64, l *raft.Log) e
 		return fmt.Errorf("entry %d: %w", index, ErrDamaged)
 	}
 	return nil
+}
+
+// mostSkipped limits the reads that a skippingReader tries in vain. More are no bad spot, but a disk that fails.
+const mostSkipped = 1024
+
+// skippingReader reads zeros in the place of sectors that the disk cannot read.
+type skippingReader struct {
+	file    io.ReaderAt
+	report  func(error) // called for the first of them
+	skipped int
+}
+
+func (r *skippingReader) ReadAt(b []byte, offset int64) (n int, err error) {
+	if n, err = r.file.ReadAt(b, offset); !errors.Is(err, syscall.EIO) {
+		return n, err
+	}
+	for n < len(b) {
+		at := offset + int64(n)
+		sector := b[n:min(len(b), n+int(sectorSize-at%sectorSize))]
+		got, err := r.file.ReadAt(sector, at)
+		if errors.Is(err, syscall.EIO) && r.skipped < mostSkipped {
+			if r.skipped == 0 {
+				r.report(err)
+			}
+			r.skipped++
+			clear(sector)
+		} else if err != nil {
+			return n + got, err
+		}
+		n += len(sector)
+	}
+	return n, nil
 }
 
 // window reads a file in large pieces.

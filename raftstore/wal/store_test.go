@@ -9,12 +9,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
@@ -233,4 +235,40 @@ func FuzzFrames(f *testing.F) {
 			}
 		}
 	})
+}
+
+// badSector is a disk that cannot read the third sector of any log file.
+type badSector struct{ files.System }
+
+type badSectorFile struct{ files.Handle }
+
+func (d badSector) Open(path string, flags int) (files.Handle, error) {
+	f, err := d.System.Open(path, flags)
+	if err == nil && isLogFile(path) {
+		f = badSectorFile{f}
+	}
+	return f, err
+}
+
+func (f badSectorFile) ReadAt(b []byte, at int64) (int, error) {
+	if at < 3*sectorSize && at+int64(len(b)) > 2*sectorSize {
+		return 0, syscall.EIO
+	}
+	return f.Handle.ReadAt(b, at)
+}
+
+func TestOnlyAReaderSkipsABadSector(t *testing.T) {
+	d := newDisk()
+	open(t, d, Options{}).append(t, 1, 20)
+	bad := badSector{d.Restart(true)}
+	if _, err := Open("x", Options{Disk: bad}); !errors.Is(err, syscall.EIO) {
+		t.Errorf("a log that would drop the entries opens with %v", err)
+	}
+	s, err := Open("x", Options{Disk: bad, ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if lost := (&testStore{Store: s}).unreadable(t, 20); !slices.Equal(lost, []int{4, 5, 6, 7}) {
+		t.Errorf("lost the entries %v, want those in that sector", lost)
+	}
 }

@@ -61,7 +61,7 @@ func (s *Store) findLostSegment(saved savedState) (*segment, error) {
 	if s.needsVote() || saved.Format < format && slices.ContainsFunc(all, laterLegacy) {
 		return nil, errStateLost
 	}
-	s.reportDamage("half of the state of the log is lost, taking its end from the log's files", "file", stateName)
+	s.reportDamage("half of the state of the log is damaged, taking its end from the log's files", "file", stateName)
 	return found.segment, nil
 }
 
