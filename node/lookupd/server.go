@@ -8,7 +8,6 @@ package lookupd
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -26,6 +25,7 @@ import (
 const (
 	magic       = "  V1"
 	maxLine     = 4 << 10 // far above any command
+	bufferSize  = 256     // holds any valid command; a node may have thousands of these connections
 	maxIdentify = 1 << 20
 
 	magicTimeout = time.Minute
@@ -64,8 +64,8 @@ type session struct {
 }
 
 func newSession(o Options, r *registry.Registry, conn net.Conn) *session {
-	s := &session{o: o, registry: r, conn: conn, w: bufio.NewWriterSize(conn, 1024)}
-	s.r = bufio.NewReaderSize(flushingReader{s}, maxLine)
+	s := &session{o: o, registry: r, conn: conn, w: bufio.NewWriterSize(conn, bufferSize)}
+	s.r = bufio.NewReaderSize(flushingReader{s}, bufferSize)
 	return s
 }
 
@@ -89,11 +89,11 @@ func (s *session) flush() error {
 
 // Serve answers commands until the connection ends.
 func (s *session) Serve() {
-	log := s.o.Log.With("remote", s.conn.RemoteAddr().String())
 	err := s.readMagic()
 	for err == nil {
 		err = s.handleCommand()
 	}
+	log := s.o.Log.With("remote", s.conn.RemoteAddr().String())
 	if f, ok := errors.AsType[fatal](err); ok {
 		log.Warn("nsqd sent an invalid command", "err", f)
 		_ = s.writeAnswer([]byte(f))
@@ -131,16 +131,24 @@ func (s *session) readMagic() error {
 	return s.conn.SetReadDeadline(time.Time{})
 }
 
+func (s *session) readLine() (line string, err error) {
+	for len(line) < maxLine {
+		part, err := s.r.ReadSlice('\n')
+		line += string(part)
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return line, err
+		}
+	}
+	return "", fatal("E_INVALID command too long")
+}
+
 // handleCommand reads and answers one command.
 func (s *session) handleCommand() error {
-	line, err := s.r.ReadSlice('\n')
-	switch {
-	case errors.Is(err, bufio.ErrBufferFull):
-		return fatal("E_INVALID command too long")
-	case err != nil:
+	line, err := s.readLine()
+	if err != nil {
 		return err
 	}
-	params := strings.Split(string(bytes.TrimSpace(line)), " ")
+	params := strings.Split(strings.TrimSpace(line), " ")
 	answer := []byte("OK")
 	switch name := params[0]; name {
 	case "PING":
@@ -187,7 +195,7 @@ func (s *session) register(command string, params []string) error {
 
 // writeAnswer writes a frame. V1 has no frame types: clients recognize errors by their text.
 func (s *session) writeAnswer(payload []byte) error {
-	frame := binary.BigEndian.AppendUint32(nil, uint32(len(payload)))
+	frame := binary.BigEndian.AppendUint32(s.w.AvailableBuffer(), uint32(len(payload)))
 	_, err := s.w.Write(append(frame, payload...))
 	return err
 }

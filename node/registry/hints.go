@@ -38,7 +38,7 @@ func (h *hints) next(d *document, c *clock) []byte {
 
 // smallDelta returns a chunk with all changes above a version, nil if it would be too large or no delta starts there.
 func smallDelta(d *document, from uint64, now instant) (chunk []byte) {
-	if from < d.floor || from >= d.version || len(d.changesAfter(from)) > maxHintChanges {
+	if from < d.floor || from >= d.version || d.version-from > maxHintChanges {
 		return nil
 	}
 	d.deltas(from, now, maxRecord, func(kind byte, body []byte) { chunk = appendRecord([]byte{wireVersion}, kind, body) })

@@ -50,9 +50,6 @@ func intentOf(s subject, v stamped) Intent {
 	}
 }
 
-func (i Intent) subject() subject {
-	return subject{kind: byte(i.Kind), topic: i.Topic, channel: i.Channel}
-}
 func (i Intent) value() stamped { return stamped{flag: i.Paused || i.ByNsqd, stamp: i.Stamp} }
 func (i Intent) key() string    { return key(byte(i.Kind), i.Topic, i.Channel) }
 

@@ -86,11 +86,19 @@ func (n *RegisteredNsqd) Register(topic, channel string) {
 }
 
 func (n *RegisteredNsqd) register(kind byte, topic, channel string) {
-	for _, k := range []string{key(kind, n.id, topic, channel), key(kindName, topic, channel)} {
-		if _, had := n.r.ownValue(k); !had {
-			n.r.put(k, stamped{stamp: n.r.nextStamp()}.encode(n.r.own.owner), 0)
-		}
+	isNew := n.r.putNew(key(kind, n.id, topic, channel))
+	if isNew {
+		n.r.putNew(key(kindName, topic, channel))
 	}
+}
+
+// putNew writes an entry with a new stamp, and reports whether it did: one that is there stays as it is.
+func (r *Registry) putNew(k string) bool {
+	if e, had := r.own.entries[k]; had && !e.deleted {
+		return false
+	}
+	r.write(k, entry{value: stamped{stamp: r.nextStamp()}.encode(r.own.owner)})
+	return true
 }
 
 // Unregister removes the nsqd from a channel, or from the topic and all its channels if channel is "". The names stay known,

@@ -214,7 +214,7 @@ func (r *Registry) remove(k string) {
 func (r *Registry) write(k string, e entry) {
 	e.version = r.own.version + 1
 	now := r.clock.now()
-	saved := persistent(k, e) || persistent(k, r.own.entries[k])
+	saved := persistent(k, e) || k[0] == kindName && persistent(k, r.own.entries[k]) // it may have been inherited
 	r.own.set(k, e)
 	r.entryChanged(r.own, k, e)
 	if saved {

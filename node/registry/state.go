@@ -34,15 +34,14 @@ func (x *index) state(topic string) topicState {
 }
 
 // inForce returns those of a topic's intents that count. It changes all.
-func inForce(all intentList) (list intentList) {
+func inForce(all intentList) intentList {
 	slices.SortFunc(all, func(a, b Intent) int { return cmp.Or(compareIntents(a, b), b.Stamp.compare(a.Stamp)) })
 	latest := slices.CompactFunc(all, func(a, b Intent) bool { return compareIntents(a, b) == 0 })
-	for _, i := range latest {
-		if !i.Stamp.Less(latest.deleted(i.Channel)) {
-			list = append(list, i)
-		}
+	covered := func(i Intent) bool { return i.Stamp.Less(latest.deleted(i.Channel)) }
+	if !slices.ContainsFunc(latest, covered) {
+		return latest
 	}
-	return list
+	return slices.DeleteFunc(slices.Clone(latest), covered)
 }
 
 func (l intentList) find(kind IntentKind, channel string) (Intent, bool) {

@@ -116,7 +116,10 @@ func (t *topicIndex) tombstoneOf(f statement) (placedTombstone, bool) {
 
 func (n nameIndex) find(kind byte, source uint64) (int, bool) {
 	return slices.BinarySearchFunc(n.statements, source, func(f statement, source uint64) int {
-		return cmp.Or(cmp.Compare(f.kind, kind), cmp.Compare(f.from.number, source))
+		if f.kind != kind {
+			return cmp.Compare(f.kind, kind) // without a visit to the source
+		}
+		return cmp.Compare(f.from.number, source)
 	})
 }
 
