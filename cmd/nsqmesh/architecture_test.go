@@ -83,7 +83,7 @@ var allowedImports = map[string][]string{
 	"raftstore/wal/simdisk":   {"node/files"},
 	"cmd/internal/sockets":    {"node/files", "gossip"},
 	"cmd/internal/model":      {},
-	"cmd/internal/sim":        {"node/seeded", "cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup"},
+	"cmd/internal/sim":        {"node/access", "node/seeded", "cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup"},
 }
 
 // anywhere are the packages that all others may import.

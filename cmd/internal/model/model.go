@@ -113,7 +113,7 @@ const (
 	Wipe                 // the disk is lost: replicas=3, while the mesh says that all is well
 )
 
-// Stopping says that a node begins a clean stop. Down follows when it has ended.
+// Stopping says that a node begins to end. Down follows when it has ended.
 func (m *Model) Stopping(node int) {
 	vouched := m.vouched
 	m.ail(node, "stop", true)
@@ -157,6 +157,9 @@ func (m *Model) strike(msg *message, blow Blow, vouched bool) {
 	case blow <= msg.survives && (blow < Wipe || vouched):
 	case blow == PowerCut && msg.survives == Kill && rested:
 		invariants.Sometimes("check: durability=disk survives a power cut")
+		for _, d := range msg.debts {
+			d.turn = turn{} // the deliveries and FINs of the last second are not safe either
+		}
 	case blow == Kill && m.noMemory && rested && !msg.loose && msg.delay == 0 && !msg.offered(anyChannel):
 		invariants.Sometimes("check: a disk queue survives a kill")
 		msg.lost = true // its neighbours in the file may come again, and so may it

@@ -281,9 +281,10 @@ func (m *Model) surelyPublishedTo(t *topic) bool {
 	})
 }
 
-// Producers checks the nodes that a lookup has just listed.
+// Producers checks the nodes that a lookup has just listed. A node that is left alone cannot tell whether it is cut off.
 func (m *Model) Producers(node int, listed []int) {
-	if !m.steadyFor(Settle) {
+	running := slices.DeleteFunc(slices.Collect(maps.Keys(m.up)), func(node int) bool { return !m.up[node] })
+	if !m.steadyFor(Settle) || len(running) < 2 {
 		return
 	}
 	for other, up := range m.up {

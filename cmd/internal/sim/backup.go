@@ -19,12 +19,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-const backupArgs = "pace=D must=succeed"
+const backupArgs = "pace=D page=N must=succeed"
 
 // backUp takes a backup in the background, with a pause before each request, so that the following steps meet it. It may fail, unless the
 // step says otherwise. If it succeeds, the model judges it, and a restore must bring back all its unfinished messages.
 func (w *world) backUp(s Step) {
-	mesh := backup.Mesh{Client: backupClient{w, s.duration("pace", 0)}, Wait: model.Recovery}
+	mesh := backup.Mesh{Client: backupClient{w, s.duration("pace", 0), s.text("page", "")}, Wait: model.Recovery}
 	for _, n := range w.running() {
 		mesh.Addresses = append(mesh.Addresses, ip(n.number)+nsqdPort)
 	}
@@ -87,6 +87,7 @@ func placesIn(file []byte, history bool) (map[string][]model.Saved, backup.Catal
 			exists[model.Saved{Topic: t.Name, Channel: c.Name}] = true
 		}
 	}
+	delete(saved, humTopic)
 	for body, places := range saved {
 		saved[body] = slices.DeleteFunc(places, func(p model.Saved) bool { return !exists[p] })
 	}
@@ -140,6 +141,7 @@ func compareBackups(first, second []byte) error {
 type backupClient struct {
 	w    *world
 	pace time.Duration
+	page string // the bytes that it asks for at a time, in place of the many that a backup wants
 }
 
 func (c backupClient) Get(ctx context.Context, address, path string, query url.Values, into any) error {
@@ -152,6 +154,9 @@ func (c backupClient) Post(ctx context.Context, address, path string, query url.
 
 func (c backupClient) request(ctx context.Context, method, address, path string, query url.Values, content []byte, into any) (err error) {
 	time.Sleep(c.pace)
+	if c.page != "" && query.Has("bytes") && query.Get("stream") != humTopic {
+		query.Set("bytes", c.page)
+	}
 	c.w.use(method + " " + path)
 	defer func() { c.w.say("  %s %s %s?%s: %v", address, method, path, query.Encode(), err) }()
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path+"?"+query.Encode(), bytes.NewReader(content))

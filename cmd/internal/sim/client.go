@@ -112,12 +112,21 @@ const (
 )
 
 func (w *world) connect(ctx context.Context, node int) (*wire, error) {
+	return w.connectAs(ctx, node, w.users.client)
+}
+
+// connectAs logs in with a token, unless that is empty. A refusal shows in the next command.
+func (w *world) connectAs(ctx context.Context, node int, token string) (*wire, error) {
 	conn, err := w.dial(ctx, ip(node)+tcpPort)
 	if err != nil {
 		return nil, err
 	}
 	_, _ = io.WriteString(conn, "  V2") // as in send
-	return &wire{conn, w, bufio.NewReader(conn)}, nil
+	c := &wire{conn, w, bufio.NewReader(conn)}
+	if token != "" {
+		c.ask([]byte(token), "AUTH")
+	}
+	return c, nil
 }
 
 // send writes a command, and its body if it has one. The next read reports a broken connection.

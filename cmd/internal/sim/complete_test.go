@@ -21,7 +21,6 @@ var leftOut = map[string]string{
 	"it tells clients where to connect, and consumers here are told by their script": "GET /lookup, GET /watch, POST /topic/tombstone, " +
 		"POST /topic/untombstone",
 	"it is a repair by hand, which the tests of raftstore make": "POST /raft/remove, POST /raft/off, POST /raft/on",
-	"it needs an authorization server":                          "AUTH",
 }
 
 // TestNothingIsLeftOut fails for a route, a TCP command or a setting of policies that is neither in the plans nor in leftOut, or in both.
@@ -101,7 +100,7 @@ func usedByPlans(t *testing.T) map[string]bool {
 	}
 	for _, s := range byClients {
 		s.Args = append([]string{"id=1", "node=1", "topic=orders", "channel=billing", "every=1"}, s.Args...)
-		run("mesh\npublish count=2\nconsume channel=billing work=1s", s, stepf("wait for=15s"))
+		run("mesh users=yes\npublish count=2\nconsume channel=billing work=1s", s, stepf("wait for=15s"))
 	}
 	for _, s := range others {
 		if s.Verb == "lose" || s.Verb == "drain" {

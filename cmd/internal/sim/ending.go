@@ -43,6 +43,7 @@ func (w *world) probe(Step) {
 		for _, n := range w.running() {
 			if topic != deadTopic {
 				w.publish(n.number, topic, "tcp", 1, 0, 0)
+				w.publishAsViewer(n.number, topic)
 			}
 		}
 	}

@@ -25,6 +25,7 @@ func (w *world) follow(s Step) {
 	config.MaxInFlight, config.MaxAttempts, config.DefaultRequeueDelay, config.MaxBackoffDuration = s.number("ready", 1), 0, 0, 4*time.Second
 	config.HeartbeatInterval, config.ReadTimeout = 5*time.Second, 12*time.Second
 	config.RDYRedistributeInterval, config.LowRdyIdleTimeout, config.LowRdyTimeout = time.Second, 2*time.Second, 5*time.Second
+	config.AuthSecret = w.users.client
 	who := model.Consumer{Node: s.node(), Topic: s.topic(), Channel: s.text("channel", "billing")}
 	c, err := client.NewConsumer(who.Topic, who.Channel, config)
 	must(err)
@@ -86,7 +87,9 @@ func (w *world) awaitEmpty(s Step) {
 
 // sendByClient publishes with a producer of node/client. It has one node, because the model must know where a message is.
 func (w *world) sendByClient(node int, topic, body string, delay time.Duration) answer {
-	p, err := client.NewProducer(ip(node)+tcpPort, nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.AuthSecret = w.users.client
+	p, err := client.NewProducer(ip(node)+tcpPort, config)
 	must(err)
 	defer p.Stop()
 	p.SetLogger(clientLog{w}, nsq.LogLevelWarning)

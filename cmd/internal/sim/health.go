@@ -59,7 +59,7 @@ func (w *world) awaitWhole(Step) {
 	}
 }
 
-// humTopic has traffic that the model does not know.
+// humTopic has traffic that the model does not know. Its name is also their body.
 const humTopic = "hum"
 
 // hum keeps a node's replicated journal busy until the run ends, because a repair that works only at rest is none.
@@ -71,7 +71,7 @@ func (w *world) hum(s Step) {
 			if err != nil {
 				continue
 			}
-			for c.ask([]byte("hum"), "PUB", humTopic).outcome == model.OK && sleep.For(w.lasting, s.duration("every", 100*time.Millisecond)) {
+			for c.ask([]byte(humTopic), "PUB", humTopic).outcome == model.OK && sleep.For(w.lasting, s.duration("every", 100*time.Millisecond)) {
 				invariants.Sometimes("fault: a journal gets no rest")
 			}
 			c.Close()

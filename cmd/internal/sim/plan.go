@@ -46,7 +46,7 @@ func Plan(seed uint64) Script {
 	long, backup := p.IntN(rounds*3/2), p.IntN(rounds*4) // the rounds that have those, if any
 	for round := range rounds {
 		if round == backup {
-			p.add("backup pace={0s,30ms,300ms}")
+			p.add("backup pace={0s,30ms,300ms} {,page=600}")
 		}
 		if p.IntN(2) == 0 {
 			p.take(pick(p, p.moves...))
@@ -195,7 +195,8 @@ func (p *planner) wait()     { p.add("wait for={1ms,30ms,30ms,300ms,300ms,1s,1s,
 
 func (p *planner) setUp(keys, channelPolicies bool) {
 	group := ""
-	if p.nodes >= 3 {
+	upgraded := !keys && pastOf(p.nodes) != nil && p.IntN(10) == 0
+	if p.nodes >= 3 && !upgraded {
 		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s}"
 	}
 	verbs := []string{"configure", "policy", "policy", "policy", "policy"}
@@ -203,7 +204,11 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 		group, verbs = group+" "+p.addKeys(), verbs[1:]
 	}
 	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} {,,,lag=2ms,lag=30ms} "+
-		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} seed=%d %s", p.nodes, p.IntN(1000), group)
+		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} {,,,,,users=yes} seed=%d %s", p.nodes, p.IntN(1000), group)
+	if upgraded { // the release had no config file
+		p.add("upgrade")
+		verbs = verbs[1:]
+	}
 	for _, topic := range p.topics {
 		verb, settings := pick(p, verbs...), p.choose(fmt.Sprintln("topic="+topic, p.storage, p.keying, p.settings))
 		if verb == "configure" && p.IntN(4) > 0 {

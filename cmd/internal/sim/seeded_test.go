@@ -32,9 +32,10 @@ var controls = map[string][]control{
 		{"a full disk loses nothing", ignoreNoSpace, "depth|lost", "mesh; policy durability=disk; create; wait; disk fault=full; wait; publish size=200000"},
 	},
 	"durability=fsync": {{"an OK follows the sync", seeded.SkipSync, "unsafe", "mesh; policy durability=fsync; create; wait; publish count=3"}},
-	"replicas=3":       {{"a new leader goes on where the old one ended", seeded.DeliverUnwritten, "key-.*", "keys-keep-their-order-through-takeovers"}},
-	"OK to a publish":  {{"it is in every channel", seeded.SkipChannel, "depth|lost", "mesh; create; create channel=audit; publish"}},
-	"Replicas":         {{"two of three have it on disk", seeded.OneCopy, "unsafe", "mesh nodes=3; policy replicas=3; create; wait; publish"}},
+	"replicas=3": {{"messages in flight survive the loss of a machine", seeded.FinishRelayed, "depth|lost",
+		"mesh nodes=3; policy replicas=3; create; wait; publish; consume node=2 answer=ignore; lose node=2 how=wipe for=1s"}},
+	"OK to a publish": {{"it is in every channel", seeded.SkipChannel, "depth|lost", "mesh; create; create channel=audit; publish"}},
+	"Replicas":        {{"two of three have it on disk", seeded.OneCopy, "unsafe", "mesh nodes=3; policy replicas=3; create; wait; publish"}},
 	"Duplicates": {
 		{"a message that times out comes again", seeded.DropTimedOut, "lost", "mesh; create; publish; consume answer=ignore; wait for=11s"},
 		{"with its id", seeded.ChangeID, "duplicate", "mesh; create; publish; consume answer=requeue; wait for=1s; close"},
@@ -68,6 +69,7 @@ var controls = map[string][]control{
 	},
 	"Keys and duplicates": {
 		{"a key has one order across all nodes", seeded.StoreLocally, "key-.*", "keys-keep-their-order-through-takeovers"},
+		{"also through a takeover", seeded.DeliverUnwritten, "key-.*", "keys-keep-their-order-through-takeovers"},
 		{"a repeat is stored at least once", seeded.RememberUnstored, "lost", "repeat-of-a-failed-write-is-stored"},
 		{"and only once", ignoring("POST /policy/set"), "duplicate", "mesh keys=2; create; policy dedupe=/id; wait for=6s; consume; publish; repeat; wait for=1s"},
 	},

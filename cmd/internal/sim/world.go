@@ -86,6 +86,7 @@ type world struct {
 	net     *simnet.Network
 	client  *simnet.Host
 	http    *http.Client
+	users   users
 	witness *witness
 	lasting context.Context // until the run ends
 	end     context.CancelFunc
@@ -133,6 +134,10 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	w.http = &http.Client{Timeout: patience, Transport: &http.Transport{
 		DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return w.dial(ctx, address) },
 	}}
+	if script[0].text("users", "") != "" {
+		w.users = newUsers(dir)
+		w.http.Transport = bearer{w.users.admin, w.http.Transport}
+	}
 	var first []int
 	for i := range script[0].number("nodes", 1) {
 		first = append(first, i+1)
@@ -229,6 +234,7 @@ func (w *world) options(n *node) server.Options {
 			o.GossipSeeds = append(o.GossipSeeds, ip(other.number)+":4155")
 		}
 	}
+	o.AuthFile, o.AuthClients = w.users.file, w.users.file != ""
 	o.MsgTimeout, o.MaxBytesPerFile = msgTimeout, 4<<10
 	o.MemQueueSize = int64(mesh.number("mem-queue-size", int(o.MemQueueSize)))
 	o.ReplicaGrace = mesh.duration("replica-grace", o.ReplicaGrace)
@@ -309,6 +315,7 @@ func (w *world) crash(n *node, blow model.Blow, s Step) {
 	old, dir, struck := n.disk, w.newDir(), make(chan struct{})
 	strike := func() {
 		defer close(struck)
+		w.tell(func(m *model.Model) { m.Stopping(n.number) }) // a client may notice before the step goes on
 		if blow >= model.PowerCut {
 			n.host.PowerOff()
 		} else {
