@@ -18,7 +18,7 @@ type Consumer struct {
 	Topic, Channel string
 }
 
-// Connect says that a consumer is about to subscribe, which is also a Create. It returns the function to call when the connection has ended.
+// Connect says that a consumer is about to subscribe, which is also a Subscribe. It returns the function to call when the connection has ended.
 func (m *Model) Connect(c Consumer) (ended func()) {
 	m.advance()
 	t := m.topic(c.Topic)

@@ -6,7 +6,8 @@
 // knows its attempts, its place in the order and when it may come. Where the model cannot know, it allows.
 //
 //	model.go     machines, faults, and how long news takes
-//	names.go     topics and channels: create, delete, pause
+//	names.go     topics and channels: delete, pause, look up
+//	create.go    which nodes have a channel
 //	policy.go    policies of topics
 //	channels.go  policies of channels
 //	publish.go   what an answer to a publish means, and when it has to be OK
@@ -152,7 +153,7 @@ func (m *Model) Down(node int, blow Blow) {
 
 // strike excuses a message if the table of guarantees lets a blow take it.
 func (m *Model) strike(msg *message, blow Blow, vouched bool) {
-	rested := msg.rested && !msg.movable && !msg.doubled
+	rested := msg.rested && !msg.movable
 	switch {
 	case blow <= msg.survives && (blow < Wipe || vouched):
 	case blow == PowerCut && msg.survives == Kill && rested:
@@ -160,7 +161,7 @@ func (m *Model) strike(msg *message, blow Blow, vouched bool) {
 		for _, d := range msg.debts {
 			d.turn = turn{} // the deliveries and FINs of the last second are not safe either
 		}
-	case blow == Kill && m.noMemory && rested && !msg.loose && msg.delay == 0 && !msg.offered(anyChannel):
+	case blow == Kill && m.noMemory && rested && !msg.doubled && !msg.loose && msg.delay == 0 && !msg.offered(anyChannel):
 		invariants.Sometimes("check: a disk queue survives a kill")
 		msg.lost = true // its neighbours in the file may come again, and so may it
 		msg.blur()
@@ -172,6 +173,9 @@ func (m *Model) strike(msg *message, blow Blow, vouched bool) {
 // Up says that a node has started, again or for the first time.
 func (m *Model) Up(node int) {
 	m.advance()
+	if _, member := m.up[node]; !member && m.calm() {
+		m.offerChannels()
+	}
 	var missed []*change
 	if m.steadyFor(Settle) && slices.Contains(slices.Collect(maps.Values(m.up)), true) {
 		missed = slices.DeleteFunc(slices.Clone(m.changes), func(c *change) bool { return !m.everywhere(c) })
@@ -252,14 +256,22 @@ func (m *Model) recovered() bool { return m.calm() && (m.well || m.steadyFor(Rec
 // lazySync is the second in which durability=disk syncs a message, and time for the sync itself.
 const lazySync = 1500 * time.Millisecond
 
+// hasRested reports whether every node that may have a message has had the time to sync it.
+func (m *Model) hasRested(msg *message) bool {
+	for node := range m.up {
+		if msg.mayBeOn(node) && m.ailing(node) {
+			return false
+		}
+	}
+	return msg.acknowledged && m.now()-msg.ended >= lazySync && msg.topic.policy.age(m) > m.now()-msg.began
+}
+
 // trouble records that a node comes or goes, or that a fault begins or ends.
 func (m *Model) trouble() {
 	m.advance()
 	for _, t := range m.topics {
 		for _, msg := range t.messages {
-			if msg.acknowledged && m.now()-msg.ended >= lazySync && m.steadyFor(m.now()-msg.began) && t.policy.age(m) > m.now()-msg.began {
-				msg.rested = true
-			}
+			msg.rested = msg.rested || m.hasRested(msg)
 		}
 		m.disturb(t)
 	}
@@ -306,6 +318,7 @@ func (m *Model) passTime() {
 	for _, t := range m.topics {
 		m.applyPolicies(t)
 		m.beginEra(t)
+		m.spreadChannels(t)
 	}
 	m.seal()
 }

@@ -34,6 +34,7 @@ type topic struct {
 type channel struct {
 	name
 	on         map[int]time.Duration // the nodes that surely have it, and since when
+	wanted     *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
 	consumers  []int                 // the node of each consumer that is connected, or connects
 	served     time.Duration         // when the last one left
 	policy     setting[channelPolicy]
@@ -72,23 +73,6 @@ func (m *Model) Topics() []string { return slices.Sorted(maps.Keys(m.topics)) }
 // Channels returns all channels of a topic that a call has named, except ephemeral ones.
 func (m *Model) Channels(topic string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.topic(topic).channels)), ephemeral)
-}
-
-// Create says that a call begins which creates a channel and its topic on a node. It returns the function to call with the outcome.
-func (m *Model) Create(node int, topic, channel string) func(Outcome) {
-	m.advance()
-	t := m.topic(topic)
-	c := t.channel(channel)
-	m.use(t, channel)
-	began, safe := m.now(), !m.deleting(&t.name) && !m.deleting(&c.name)
-	return func(o Outcome) {
-		m.advance()
-		m.use(t, channel)
-		_, known := c.on[node]
-		if o == OK && safe && !known && m.up[node] && !ephemeral(channel) && !t.deletedSince(began) && !c.deletedSince(began) {
-			c.on[node] = m.now()
-		}
-	}
 }
 
 // use records that a channel may exist from now on. It may then get the messages that no channel had yet, and retained ones.
@@ -164,7 +148,7 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 	removed := m.unlessRefused(func() {
 		for name, c := range t.channels {
 			if channel == "" || channel == name {
-				clear(c.on)
+				c.mayVanish()
 			}
 		}
 		t.remove(channel)

@@ -160,7 +160,7 @@ func (m *Model) mayTransfer(node int) {
 			if !msg.mayBeOn(node) {
 				continue
 			}
-			msg.roaming, msg.doubled = true, true
+			msg.roaming, msg.doubled, msg.rested = true, true, false
 			msg.blur()
 			for _, p := range policies {
 				msg.survives = min(msg.survives, p.survives)

@@ -19,6 +19,7 @@ type policy struct {
 	maxDepth                     int
 	dropOldest                   bool
 	ttl, maxDefer, retain        time.Duration // retain is the least time for which finished messages stay
+	noRelay                      bool
 	idleDelete                   bool
 	newChannelFromPast, noCreate bool
 }
@@ -36,6 +37,7 @@ func effective(config, mesh Settings) policy {
 		maxDepth: number("max-depth"), dropOldest: s["when-full"] == "drop-oldest",
 		ttl: duration("message-ttl"), maxDefer: duration("max-defer"), retain: duration("retain"), idleDelete: duration("idle-delete") > 0,
 		newChannelFromPast: s["new-channel-from"] != "" && s["new-channel-from"] != "end", noCreate: s["auto-create"] == "false",
+		noRelay: s["relay"] == "false",
 	}
 	if s["dedupe"] != "" {
 		p.window = cmp.Or(duration("dedupe-window"), 5*time.Minute)
@@ -75,6 +77,11 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	c, end := m.begin(node)
 	t.policy = append(t.policy, version[*Settings]{c, &s})
 	t.setTerms(node, s, c)
+	if effective(nil, s).noRelay {
+		for _, c := range t.channels {
+			c.wanted = nil
+		}
+	}
 	for _, msg := range t.messages { // it may be moved to another journal
 		msg.blur()
 		msg.rested = false
@@ -157,7 +164,7 @@ func (m *Model) applyPolicies(t *topic) {
 		}
 		if p.idleDelete {
 			for _, c := range t.channels {
-				clear(c.on)
+				c.mayVanish()
 			}
 		}
 	}

@@ -117,6 +117,14 @@ func (msg *message) lose(blow Blow) {
 	}
 }
 
+// Reenacted says that the disks are swapped for those of another run, in which the same calls were made at other times since then.
+func (m *Model) Reenacted(since time.Duration) {
+	for _, msg := range m.messages {
+		msg.began, msg.ended, msg.given = since, m.now(), ""
+		msg.blur()
+	}
+}
+
 // blur makes the debts of a message inexact.
 func (msg *message) blur() {
 	for _, d := range msg.debts {
@@ -128,7 +136,7 @@ func (msg *message) blur() {
 func (m *Model) disturb(t *topic) {
 	for _, msg := range t.messages {
 		for channel, d := range msg.debts {
-			d.exact = d.exact && m.unsent(msg, channel)
+			d.exact = d.exact && d.state == waiting && m.unsent(msg, channel)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (c *consumer) session(ctx context.Context) {
 	}
 	var ended func()
 	var created func(model.Outcome)
-	w.tell(func(m *model.Model) { ended, created = m.Connect(c.Consumer), m.Create(c.Node, c.Topic, c.Channel) })
+	w.tell(func(m *model.Model) { ended, created = m.Connect(c.Consumer), m.Subscribe(c.Node, c.Topic, c.Channel) })
 	defer w.tell(func(*model.Model) { ended() })
 
 	var handlers sync.WaitGroup

@@ -147,7 +147,7 @@ func (t *tap) command(m *model.Model, words []string) {
 	t.w.say("  client says to %s: %v", nodeName(t.who.Node), words)
 	switch words[0] {
 	case "SUB":
-		t.ended, t.created = m.Connect(t.who), m.Create(t.who.Node, t.who.Topic, t.who.Channel)
+		t.ended, t.created = m.Connect(t.who), m.Subscribe(t.who.Node, t.who.Topic, t.who.Channel)
 	case "TOUCH":
 		m.Touched(t.who, t.bodies[words[1]])
 	case "REQ":

@@ -17,7 +17,7 @@ func Plan(seed uint64) Script {
 	p.channels = []string{"billing", "audit"}[:pick(p, 1, 1, 2)]
 	p.storage = p.drawStorage()
 	chosen := some(p, features, 1+p.IntN(2))
-	if p.IntN(4) == 0 {
+	if p.IntN(5) == 0 {
 		chosen = append(chosen, pick(p, lossyFeatures...))
 	}
 	for _, f := range chosen {
@@ -111,6 +111,7 @@ var features = []feature{
 	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
 	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
 	{"", []move{(*planner).changePolicy}},
+	{"", []move{(*planner).addChannel}},
 }
 
 // lossyFeatures remove messages, of which the rest of a run then shows nothing. So fewer plans have one.
@@ -211,14 +212,14 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 	}
 	for _, topic := range p.topics {
 		verb, settings := pick(p, verbs...), p.choose(fmt.Sprintln("topic="+topic, p.storage, p.keying, p.settings))
-		if verb == "configure" && p.IntN(4) > 0 {
+		if verb == "configure" && p.IntN(6) > 0 {
 			onEveryNode("configure node=%d " + settings)(p)
 		} else {
 			p.add("%s node=NODE %s", verb, settings)
 		}
 		for _, channel := range p.channels {
-			if p.IntN(10) > 0 {
-				p.add("create topic=%s channel=%s", topic, channel)
+			if p.IntN(15) > 0 {
+				p.add("create node=NODE topic=%s channel=%s {,,port=lookupd}", topic, channel)
 			}
 			if channelPolicies {
 				p.add("channel-policy node=NODE topic=%s channel=%s %s %s", topic, channel, pick(p, channelSettings...), pick(p, channelSettings...))
@@ -264,6 +265,14 @@ func (p *planner) deleteAndReuse() {
 	p.add("delete node=NODE topic=%s {,channel=%s} {,port=lookupd}", topic, channel)
 	p.add("{create topic=%s channel=%s,look}", topic, channel)
 	onEveryNode("publish node=%d count=2 topic=" + topic)(p)
+}
+
+// addChannel gives a topic that is in use a channel which gets no consumer before the end.
+func (p *planner) addChannel() {
+	topic := "topic=" + pick(p, p.topics...)
+	onEveryNode("publish node=%d " + topic)(p)
+	p.add("create node=NODE %s channel={late,later} port=lookupd", topic)
+	onEveryNode("publish node=%d " + topic)(p)
 }
 
 // usePaused publishes and consumes after a pause, at once or later, and often of a name for which none has a queue yet.

@@ -19,6 +19,9 @@ func (p *planner) quickFaults() []move {
 	if p.replicated() {
 		all = append(all, (*planner).crashAmongSlowDisks)
 	}
+	if p.script[0].number("raft-bootstrap-expect", 0) > 0 {
+		all = append(all, (*planner).contradict)
+	}
 	if p.nodes > 5 {
 		all = []move{(*planner).restartOne, (*planner).replaceNode, briefly("cut node=%d also=NODE")}
 	}
@@ -33,11 +36,11 @@ func (p *planner) longFaults() []move {
 			healed("cut node=NODE {,,also=NODE,from=NODE,way=out}"), healed("links {,delay=5ms,delay=40ms} {,loss=30} {,bytes-per-second=50000}"))
 	}
 	if p.script[0].number("raft-bootstrap-expect", 0) > 0 {
-		all = append(all, one("leader node=NODE"), (*planner).contradict, (*planner).contradict)
+		all = append(all, one("leader node=NODE"))
 	}
 	if p.replicated() {
 		all = append(all, (*planner).damage, (*planner).damage, (*planner).damage, (*planner).damage, (*planner).wipe,
-			(*planner).loseBesideABadDisk, (*planner).outageUnderLoad)
+			(*planner).loseBesideABadDisk, (*planner).loseBesideABadDisk, (*planner).outageUnderLoad)
 	}
 	return all
 }
@@ -48,10 +51,12 @@ func (p *planner) durable() bool    { return p.storage+p.keying != "" }
 // blow returns a way to end a node: mostly one that the plan's messages have to survive.
 func (p *planner) blow() string {
 	switch {
-	case p.IntN(12) == 0 || p.replicated() || p.storage == "durability=fsync":
+	case p.IntN(20) == 0 || p.replicated() || p.storage == "durability=fsync":
 		return p.choose("how={cleanly,kill,kill,power-cut,power-cut}")
-	case p.durable() || p.script[0].text("mem-queue-size", "") == "0" && p.IntN(3) == 0:
-		return p.choose("how={cleanly,kill,kill,kill,kill,power-cut}")
+	case p.durable():
+		return p.choose("how={cleanly,cleanly,kill,kill,kill,kill,kill,power-cut}")
+	case p.script[0].text("mem-queue-size", "") == "0":
+		return p.choose("how={cleanly,kill}")
 	}
 	return "how=cleanly"
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
@@ -36,6 +37,7 @@ func (w *world) upgrade(Step) {
 		return
 	}
 	invariants.Sometimes("fault: a start on data of the last release")
+	since := time.Since(w.began)
 	for _, s := range past {
 		verbs[s.Verb].take(w, s)
 	}
@@ -44,6 +46,7 @@ func (w *world) upgrade(Step) {
 	disks, err := zip.NewReader(bytes.NewReader(packed), int64(len(packed)))
 	must(err)
 	time.Sleep(time.Second) // the release may have taken a little longer
+	w.tell(func(m *model.Model) { m.Reenacted(since) })
 	for _, n := range w.members() {
 		data, err := fs.Sub(disks, nodeName(n.number))
 		must(err)

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -52,6 +53,10 @@ var controls = map[string][]control{
 		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
 		{"a filter spares what it cannot compare", seeded.FilterFieldless, "dropped", "mesh; create; channel-policy filter=/key=k0; publish"},
 	},
+	"Create": {
+		{"all nodes have it when the call returns", seeded.MissChannel, "depth|lost", "mesh nodes=3; create; create channel=late port=lookupd; probe"},
+		{"or when they are in touch again", seeded.MissChannel, "depth|lost", "mesh nodes=2; create; cut; wait for=20s; create channel=late port=lookupd; wait for=20s"},
+	},
 	"Pause": {{"it holds when the call returns", ignoring("POST /channel/pause"), "paused", "mesh; create; consume; pause channel=billing; wait for=1ms; publish"}},
 	"Start": {{"a node obeys the pauses that it has missed", startUnaware, "paused",
 		"mesh nodes=2; create; publish node=2; stop node=2; pause channel=billing; wait for=6s; start node=2; consume node=2; wait for=4s"}},
@@ -80,6 +85,22 @@ func TestSeededFaultsAreFound(t *testing.T) {
 	for row, all := range controls {
 		for _, c := range all {
 			t.Run(row+"/"+c.sentence, c.test)
+		}
+	}
+}
+
+func TestSeededFaultsAreFoundForEachGuarantee(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/guarantees.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := regexp.MustCompile("(?m)^\\| (?:\\*\\*([^*]+)|\\[?`(\\w+=\\w+))").FindAllStringSubmatch(string(page), -1)
+	if len(rows) == 0 {
+		t.Fatal("the guarantees are no longer in tables")
+	}
+	for _, row := range rows {
+		if _, has := controls[row[1]+row[2]]; !has {
+			t.Errorf("the guarantee %q has no control", row[1]+row[2])
 		}
 	}
 }

@@ -150,20 +150,21 @@ func (w *world) judged(begin func(*model.Model) func(model.Outcome), call func()
 	w.tell(func(*model.Model) { end(outcome) })
 }
 
-// create creates a channel on every node that is up or, on the port of lookupd, makes it known through one.
+// create creates a channel on every node that is up or, on the port of lookupd, through one.
 func (w *world) create(s Step) {
 	s.Args = append(s.Args[:len(s.Args):len(s.Args)], "channel=billing") // unless it names one
-	for _, n := range w.running() {
-		if s.text("port", "") == "lookupd" && n.number != s.node() {
-			continue
-		}
-		w.judged(func(m *model.Model) func(model.Outcome) { return m.Create(n.number, s.topic(), s.channel()) }, func() model.Outcome {
-			w.post(n.number, s, "POST /topic/create")
-			if a := w.post(n.number, s, "POST /channel/create"); s.text("port", "") != "lookupd" {
-				return a.outcome
-			}
-			return model.Unknown // the node itself need not have it
+	on := func(node int, begin func(*model.Model, int, string, string) func(model.Outcome)) {
+		w.judged(func(m *model.Model) func(model.Outcome) { return begin(m, node, s.topic(), s.channel()) }, func() model.Outcome {
+			w.post(node, s, "POST /topic/create")
+			return w.post(node, s, "POST /channel/create").outcome
 		})
+	}
+	if s.text("port", "") == "lookupd" {
+		on(s.node(), (*model.Model).Declare)
+		return
+	}
+	for _, n := range w.running() {
+		on(n.number, (*model.Model).Create)
 	}
 }
 
