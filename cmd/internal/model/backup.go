@@ -1,6 +1,8 @@
 package model
 
 import (
+	"time"
+
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
@@ -13,6 +15,7 @@ type Saved struct {
 // hold every durable debt that was acknowledged before it began, and must still be paid at its end.
 func (m *Model) Backup() func(saved map[string][]Saved) {
 	m.advance()
+	began := m.now()
 	owed := map[*message][]string{}
 	for _, msg := range m.messages {
 		for channel, d := range msg.debts {
@@ -27,6 +30,10 @@ func (m *Model) Backup() func(saved map[string][]Saved) {
 		for body, places := range saved {
 			if !m.Published(body) {
 				m.Broken("invented", "a backup has %.20q in %v, which nobody published", body, places)
+				continue
+			}
+			for _, p := range places {
+				m.checkNoGap(m.messages[body], p, saved, began)
 			}
 		}
 		for msg, channels := range owed {
@@ -53,4 +60,24 @@ func (m *Model) savedFor(msg *message, channel string, places []Saved) bool {
 		}
 	}
 	return false
+}
+
+// checkNoGap checks that a backup which has a message of an ordered key for a channel also has the later ones that consumers have finished
+// meanwhile. A restore would otherwise set the key back, and then skip them.
+func (m *Model) checkNoGap(msg *message, p Saved, saved map[string][]Saved, began time.Duration) {
+	t, e := msg.topic, msg.era
+	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.movable && !msg.excused
+	if !ordered || p.Channel == "" || m.keyInFlight(t.channel(p.Channel), msg) > 1 {
+		return
+	}
+	for _, later := range e.lanes[msg.key] {
+		d := later.debts[p.Channel]
+		if d == nil || !d.turn.finished || !later.acknowledged || later.ended >= began || later.movable || !msg.precedes(later) {
+			continue
+		}
+		invariants.Sometimes("check: a backup has no gap in a key")
+		if !m.savedFor(later, p.Channel, saved[later.body]) {
+			m.Broken("backup", "a backup has %s for channel %s, and lacks %s, which follows it in its key", msg, p.Channel, later)
+		}
+	}
 }

@@ -28,7 +28,7 @@ func (m *Model) SetChannelPolicy(node int, topic, channel string, s Settings) fu
 	p.longestDelay, _ = time.ParseDuration(longest)
 	t := m.topic(topic)
 	c, end := m.begin(node)
-	t.channel(channel).policy = append(t.channel(channel).policy, version[channelPolicy]{c, p})
+	t.channel(channel).policy.add(m, node, c, p)
 	m.shake(t)
 	return end
 }

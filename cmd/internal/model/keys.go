@@ -80,7 +80,7 @@ func (t *topic) setTerms(node int, s Settings, set *change) {
 
 // beginEra notices when the last member gets a policy. One that is down may lead the home when it returns, so it counts.
 func (m *Model) beginEra(t *topic) {
-	if e := t.era(); e != nil && !e.begun {
+	if e := t.era(); e != nil && !e.begun && !e.set.contested {
 		e.begun = true
 		for node := range m.up {
 			e.begun = e.begun && e.set.isKnownTo(node)

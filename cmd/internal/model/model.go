@@ -253,6 +253,11 @@ func (m *Model) Well() { m.well = m.calm() }
 // recovered reports whether all nodes are up, and their journals have had their time.
 func (m *Model) recovered() bool { return m.calm() && (m.well || m.steadyFor(Recovery)) }
 
+// Settled reports whether the mesh has recovered, and all changes have had the time to spread.
+func (m *Model) Settled() bool {
+	return m.recovered() && !slices.ContainsFunc(m.changes, func(c *change) bool { return m.within(Settle, c.at) })
+}
+
 // lazySync is the second in which durability=disk syncs a message, and time for the sync itself.
 const lazySync = 1500 * time.Millisecond
 
@@ -338,6 +343,7 @@ type change struct {
 	knownTo   map[int]time.Duration // the nodes that surely have it, and since when
 	refused   bool
 	mayBeVoid bool // an OK does not prove that it had an effect
+	contested bool // its node may not have known an earlier change of the same setting, which may then count as the later one
 	told      bool // all nodes had it when its call returned
 }
 
@@ -394,13 +400,22 @@ type version[T any] struct {
 	value T
 }
 
+// add adds a change that is made on a node.
+func (s *setting[T]) add(m *Model, node int, c *change, value T) {
+	c.contested = slices.ContainsFunc(*s, func(v version[T]) bool {
+		undisturbed := m.calm() && m.troubled < v.at
+		return !v.refused && !v.isKnownTo(node) && !undisturbed
+	})
+	*s = append(*s, version[T]{c, value})
+}
+
 // possible returns the values that a node may have now, the newest first.
 func (s setting[T]) possible(m *Model) (values []T) {
 	for _, v := range slices.Backward(s) {
 		if v.refused {
 			continue
 		}
-		if values = append(values, v.value); m.everywhere(v.change) {
+		if values = append(values, v.value); m.everywhere(v.change) && !v.contested {
 			return values
 		}
 	}

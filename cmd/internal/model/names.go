@@ -181,7 +181,7 @@ func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome
 	c, end := m.begin(node)
 	n := t.named(channel)
 	c.mayBeVoid = m.deleting(&t.name) || m.deleting(n)
-	n.paused = append(n.paused, version[bool]{c, paused})
+	n.paused.add(m, node, c, paused)
 	m.shake(t)
 	return m.telling(c, end)
 }
@@ -206,7 +206,7 @@ func (t *topic) lastPause(n *name) *change {
 	for _, v := range slices.Backward(n.paused) {
 		switch {
 		case v.refused:
-		case !v.value || v.mayBeVoid || t.deletedSince(v.at) || n.deletedSince(v.at) || t.everIdleDeleted():
+		case !v.value || v.mayBeVoid || v.contested || t.deletedSince(v.at) || n.deletedSince(v.at) || t.everIdleDeleted():
 			return nil
 		default:
 			return v.change

@@ -101,7 +101,8 @@ func (m *Model) Owed() (all []string) {
 			for channel, d := range msg.debts {
 				switch {
 				case !d.must || !msg.stored && !msg.owedForTwins(channel):
-				case d.away && letters > 0, channel == anyChannel && msg.letters > 0:
+				case channel == anyChannel && msg.letters > 0:
+				case d.away && letters > 0:
 					letters--
 				default:
 					all = append(all, fmt.Sprintf("%s in %s/%s, which node %d took at %v", msg, name, channel, msg.node, msg.ended))

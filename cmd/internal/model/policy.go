@@ -65,6 +65,7 @@ const EveryNode = -1
 func (m *Model) Configure(node int, topic string, s Settings) {
 	t := m.topic(topic)
 	clear(t.parsed)
+	m.noteDeadLetterTopic(s)
 	if t.config[node] = s; node == EveryNode {
 		t.setTerms(node, nil, nil)
 	}
@@ -75,7 +76,8 @@ func (m *Model) Configure(node int, topic string, s Settings) {
 func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	t := m.topic(topic)
 	c, end := m.begin(node)
-	t.policy = append(t.policy, version[*Settings]{c, &s})
+	t.policy.add(m, node, c, &s)
+	m.noteDeadLetterTopic(s)
 	t.setTerms(node, s, c)
 	if effective(nil, s).noRelay {
 		for _, c := range t.channels {
@@ -97,6 +99,13 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 				msg.retained = min(msg.retained, effective(config, s).retain)
 			}
 		}
+	}
+}
+
+// noteDeadLetterTopic adds it to Topics, because it may get a message at any time.
+func (m *Model) noteDeadLetterTopic(s Settings) {
+	if name := s["dead-letter-topic"]; name != "" {
+		m.topic(name)
 	}
 }
 

@@ -29,11 +29,13 @@ type disk struct {
 	drive
 	dir string
 
-	mu    sync.Mutex
-	rng   *rand.Rand
-	fault string // see the step "disk"
-	trap  *trap
-	files []*fileState
+	mu     sync.Mutex
+	rng    *rand.Rand
+	fault  string // see the step "disk"
+	trap   *trap
+	files  []*fileState
+	names  map[string][]nameChange // by directory: those that are not synced
+	listed map[string][]files.Entry
 }
 
 // drive is what a disk keeps from one run to the next.
@@ -51,14 +53,14 @@ type fileState struct {
 	messages   []string // the names in what was written since the last sync
 }
 
-// trap is a crash that waits for a write or a sync.
+// trap is a crash that waits for a write, a sync or a change of a directory.
 type trap struct {
 	at     string
 	skip   int // of those
 	strike func()
 }
 
-const atWrite, atSync = "write", "sync"
+const atWrite, atSync, atName = "write", "sync", "name"
 
 // sector is what a power cut may leave of a sector that was written.
 type sector struct {
@@ -67,7 +69,7 @@ type sector struct {
 }
 
 func newDisk(dir string, kind drive, seed uint64) *disk {
-	return &disk{dir: dir, drive: kind, rng: rand.New(rand.NewPCG(seed, 0))}
+	return &disk{dir: dir, drive: kind, rng: rand.New(rand.NewPCG(seed, 0)), names: map[string][]nameChange{}, listed: map[string][]files.Entry{}}
 }
 
 // Scale implements files.Simulated.
@@ -84,17 +86,6 @@ func (d *disk) Space() (free, total int64) {
 		return 100 << 20, diskSize
 	}
 	return diskSize / 2, diskSize
-}
-
-// Open implements files.System.
-func (d *disk) Open(path string, flags int) (files.Handle, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	f, err := d.OS.Open(path, flags)
-	if err != nil {
-		return nil, err
-	}
-	return &diskFile{f, d.stateOf(path), d, filepath.Base(filepath.Dir(path)) == "log"}, nil
 }
 
 // stateOf returns the state of the file that has a path now. d.mu is held, or no process runs.
@@ -125,7 +116,7 @@ func (d *disk) setTrap(t *trap) bool {
 	return unused
 }
 
-// spring strikes if the trap waits for this write or sync, and reports whether it did.
+// spring strikes if the trap waits for this call, and reports whether it did.
 func (d *disk) spring(at string) bool {
 	d.mu.Lock()
 	t := d.trap
@@ -177,9 +168,10 @@ func (d *disk) faulty() bool { return d.currentFault() != "" }
 func (d *disk) copyTo(dir string, powerCut bool) (*disk, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for { // the lock holds up writes, but the node may still rename and remove files, and the copy has to show one moment
+	for { // the lock holds up writes, but libraries may still change files, and the copy has to show one moment
 		before := d.listing()
 		if next, err := d.copyOnce(dir, powerCut); d.listing() == before {
+			d.passNames(next, powerCut)
 			return next, err
 		}
 		must(os.RemoveAll(dir))

@@ -2,8 +2,10 @@ package sim
 
 import (
 	"bytes"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -43,5 +45,30 @@ func TestAPowerCutTakesBackWhatWasNotSynced(t *testing.T) {
 		if found, _ := os.ReadFile(filepath.Join(next.dir, "file")); bytes.Equal(found, content) != c.intact {
 			t.Errorf("%s: %d of %d bytes are there", c.name, bytes.Count(found, []byte("x")), size)
 		}
+	}
+}
+
+func TestAPowerCutUndoesARenameUnlessItsDirectoryIsSynced(t *testing.T) {
+	d := newDisk(t.TempDir(), drive{scale: 1, synced: func([]string) {}}, 1)
+	for _, name := range []string{"old", "new"} {
+		must(os.WriteFile(filepath.Join(d.dir, name), []byte(name), 0o600))
+	}
+	must(d.Rename(filepath.Join(d.dir, "new"), filepath.Join(d.dir, "old")))
+	outcomes := func() []string {
+		all := map[string]bool{}
+		for range 20 {
+			next, err := d.copyTo(t.TempDir(), true)
+			must(err)
+			content, _ := os.ReadFile(filepath.Join(next.dir, "old"))
+			all[string(content)] = true
+		}
+		return slices.Sorted(maps.Keys(all))
+	}
+	if got := outcomes(); !slices.Equal(got, []string{"new", "old"}) {
+		t.Errorf("before the sync the file has %q", got)
+	}
+	must(d.SyncDir(d.dir))
+	if got := outcomes(); !slices.Equal(got, []string{"new"}) {
+		t.Errorf("after the sync the file has %q", got)
 	}
 }

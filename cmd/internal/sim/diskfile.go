@@ -51,6 +51,7 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	clear(d.listed)
 	var failure error
 	switch {
 	case d.fault == "full" && f.grows(at+int64(len(b))):
@@ -76,6 +77,20 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 	f.messages = append(f.messages, messageName.FindAllString(string(b), -1)...)
 	n, err := f.Handle.WriteAt(b, at)
 	return n, errors.Join(err, failure)
+}
+
+func (f *diskFile) Reserve(offset, length int64) error {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	clear(f.disk.listed)
+	return f.Handle.Reserve(offset, length)
+}
+
+func (f *diskFile) Truncate(size int64) error {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	clear(f.disk.listed)
+	return f.Handle.Truncate(size)
 }
 
 // grows reports whether a write that ends there needs more room than the file has.

@@ -78,3 +78,56 @@ func (w *world) hum(s Step) {
 		}
 	})
 }
+
+// compareNodes checks two things in /stats of a mesh that has settled: all nodes have paused the same queues, and only messages in flight
+// are less safe than their policy says.
+func (w *world) compareNodes() {
+	var settled bool
+	w.tell(func(m *model.Model) { settled = m.Settled() })
+	if !settled {
+		return
+	}
+	invariants.Sometimes("check: nodes agree on pauses, and backlogs follow their policy")
+	paused := map[string]bool{}
+	agree := func(queue string, here bool) {
+		if elsewhere, known := paused[queue]; known && elsewhere != here {
+			w.broken("paused", "%s is paused on some nodes only", queue)
+		}
+		paused[queue] = here
+	}
+	for _, n := range w.running() {
+		stats, _ := w.stats(n.number)
+		for _, t := range stats.Topics {
+			agree(t.Name, t.Paused)
+			for _, c := range t.Channels {
+				agree(t.Name+"/"+c.Name, c.Paused)
+			}
+		}
+		for began := time.Now(); leftBehind(stats) != ""; stats, _ = w.stats(n.number) { // some may just have come back
+			if time.Since(began) > model.Settle {
+				w.broken("unsafe", "node %d does not make the backlog of %s as safe as its policy says", n.number, leftBehind(stats))
+				return
+			}
+			time.Sleep(300 * time.Millisecond)
+		}
+	}
+}
+
+// leftBehind returns a topic that has less safe messages which are not in flight, if there is one.
+func leftBehind(stats api.Stats) string {
+	for _, t := range stats.Topics {
+		left := t.LessSafe
+		for _, c := range t.Channels {
+			left -= int64(c.InFlight)
+		}
+		if left > 0 {
+			return t.Name
+		}
+	}
+	return ""
+}
+
+func (w *world) stats(node int) (stats api.Stats, answered bool) {
+	answered = w.call(node, nsqdPort, "GET /stats", "", "format", "json", "include_mem", "false").into(&stats)
+	return stats, answered
+}

@@ -33,6 +33,9 @@ func Plan(seed uint64) Script {
 	p.take(pick(p, publishing...))
 	if p.keying != "" && p.IntN(3) > 0 {
 		p.keepKeysBusy()
+		if p.IntN(4) == 0 {
+			p.add("backup pace={30ms,300ms} page=600")
+		}
 	}
 	for _, m := range some(p, p.moves, len(p.moves)) {
 		p.take(m)
@@ -111,6 +114,7 @@ var features = []feature{
 	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
 	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
 	{"", []move{(*planner).changePolicy}},
+	{"", []move{(*planner).raiseSafety}},
 	{"", []move{(*planner).addChannel}},
 }
 
@@ -249,6 +253,21 @@ func (p *planner) changePolicy() {
 	default:
 		p.add("policy node=NODE TOPIC {,by=change} %s {,%s} %s", p.drawStorage(), p.keying, p.settings)
 	}
+}
+
+// raiseSafety gives a topic the safest storage while messages wait, are in flight and are deferred.
+func (p *planner) raiseSafety() {
+	topic, safest := "topic="+pick(p, p.topics...), "durability=fsync"
+	if n := len(p.members()); n >= 3 && n < maxNodes {
+		safest = "replicas=3"
+	}
+	p.add("publish node=NODE %s count=12 by=tcp-batch", topic)
+	p.add("consume id=4 node=NODE %s CHANNEL ready={1,3} answer={requeue,requeue,ignore} delay=15s", topic)
+	p.add("wait for=300ms")
+	p.add("policy node=NODE %s %s %s %s", topic, safest, p.keying, p.settings)
+	p.add("recover")
+	p.add("look")
+	p.add("close id=4")
 }
 
 // killAndSendBack lets messages fail until they are dead letters, and mostly sends them back.

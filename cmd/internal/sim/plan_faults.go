@@ -69,7 +69,7 @@ func (p *planner) busyNode() int {
 	return node
 }
 
-const anyMoment = "{,at=sync,at=sync,at=write} {,,skip=1,skip=2,skip=5}"
+const anyMoment = "{,at=sync,at=sync,at=write,at=name} {,,skip=1,skip=2,skip=5}"
 
 func (p *planner) restartOne() {
 	node := p.busyNode()

@@ -64,8 +64,8 @@ var controls = map[string][]control{
 	"Long absence": nil, // it promises nothing
 	"Split mesh": {
 		{"each part goes on", refuseInSplit, "progress", "mesh nodes=2; policy durability=disk; create; wait; cut; wait; publish"},
-		{"the later change counts", ignoring("POST /channel/pause"), "paused",
-			"mesh nodes=2; create; cut; unpause channel=billing; pause node=2 channel=billing; heal; wait for=6s; publish; consume"},
+		{"one change counts for all", stayLocal, "paused",
+			"mesh nodes=2; create; unpause channel=billing; pause node=2 channel=billing; wait; look"},
 		{"only the part with a quorum changes names", noCatalog, "quorum", "mesh nodes=3 raft-bootstrap-expect=3; create; wait for=6s; cut; delete"},
 	},
 	"Lookups": {

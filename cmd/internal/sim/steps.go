@@ -58,7 +58,7 @@ var verbs = map[string]verb{
 
 	"channel-policy": {(*world).setChannelPolicy, policyArgs() + " channel=S"},
 
-	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync skip=N kill-after=D"},
+	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync|name skip=N kill-after=D"},
 	"start":  {(*world).start, "node=N disk=full"},
 	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe|damage damage=bit|zeros|unreadable aim=needed|any for=D"},
 	"forget": {(*world).forget, ""},
@@ -330,6 +330,7 @@ func (w *world) look(Step) {
 			}
 		}
 	}
+	w.compareNodes()
 	var check func(topic, channel string, got model.Counts)
 	w.tell(func(m *model.Model) { check = m.Depth() })
 	if counts, complete := w.counts(); complete {
@@ -413,8 +414,8 @@ func (w *world) counts() (all map[[2]string]model.Counts, complete bool) {
 		}
 	}
 	for _, n := range w.running() {
-		var stats api.Stats
-		if !w.call(n.number, nsqdPort, "GET /stats", "", "format", "json", "include_mem", "false").into(&stats) {
+		stats, answered := w.stats(n.number)
+		if !answered {
 			return nil, false
 		}
 		for _, t := range stats.Topics {
