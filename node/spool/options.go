@@ -46,11 +46,16 @@ func (o Options) withDefaults() Options {
 // Health holds the last disk error until a write succeeds, whichever queue either belongs to. That is the rule of a stock nsqd,
 // so /ping turns OK again with the first message that reaches the disk.
 type Health struct {
-	failure atomic.Pointer[error]
+	failure atomic.Pointer[failedWrite]
+}
+
+type failedWrite struct {
+	err error
+	at  time.Time
 }
 
 // Failed stores the error of a write.
-func (h *Health) Failed(err error) { h.failure.Store(&err) }
+func (h *Health) Failed(err error) { h.failure.Store(&failedWrite{err, time.Now()}) }
 
 // Wrote clears the error. It is called after every write, so it avoids the atomic store if there is no error.
 func (h *Health) Wrote() {
@@ -62,7 +67,15 @@ func (h *Health) Wrote() {
 // Err returns the error, or nil.
 func (h *Health) Err() error {
 	if p := h.failure.Load(); p != nil {
-		return *p
+		return p.err
+	}
+	return nil
+}
+
+// ErrWithin is like Err for an error that is younger than d.
+func (h *Health) ErrWithin(d time.Duration) error {
+	if p := h.failure.Load(); p != nil && time.Since(p.at) < d {
+		return p.err
 	}
 	return nil
 }
