@@ -77,6 +77,10 @@ func (t *table) setLastRun(id string, run lastRun) {
 	if r == nil || r.status.Alive() || r.lastRun.merge(run) == r.lastRun {
 		return
 	}
+	justDied := r.status == Dead && r.statusKnown() && r.lastRun.generation == 0
+	if run.generation > r.lastRun.generation && !justDied {
+		r.unheardAt = time.Now()
+	}
 	r.lastRun = r.lastRun.merge(run)
 	t.reevaluate(r)
 	t.noteChange()

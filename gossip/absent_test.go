@@ -247,3 +247,33 @@ func TestSimExtraLinkLastsAsLongAsItsCall(t *testing.T) {
 		t.Error("all pairs are linked")
 	})
 }
+
+// deafNetwork drops all packets that arrive.
+type deafNetwork struct{ Network }
+
+func (n deafNetwork) ListenPacket(address string) (net.PacketConn, error) {
+	conn, err := n.Network.ListenPacket(address)
+	return deafConn{conn}, err
+}
+
+type deafConn struct{ net.PacketConn }
+
+func (c deafConn) ReadFrom(b []byte) (int, net.Addr, error) {
+	for {
+		if _, _, err := c.PacketConn.ReadFrom(b); err != nil {
+			return 0, nil, err
+		}
+	}
+}
+
+func TestSimMemberThatOnlyTheStateKnowsIsFound(t *testing.T) {
+	simulate(t, 9, func(s *sim) {
+		seed := s.add("seed")
+		deaf := s.start("deaf", "10.0.1.1", func(c *Config) { c.Network, c.LinkBind = deafNetwork{c.Network}, "" })
+		time.Sleep(2 * time.Second)
+		late := s.start("late", "10.0.1.2", func(c *Config) { c.Seeds = []string{seed.Addr()} })
+		deaf.Expect(late.cfg.ID, time.Now())
+		deaf.SetLastRun(late.cfg.ID, 1, false, false)
+		s.within(5*time.Second, "the new member", func() bool { return deaf.Alive(late.cfg.ID) })
+	})
+}

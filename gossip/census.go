@@ -13,10 +13,24 @@ const (
 	seekers         = 8                // nodes that look for it in each round before that
 )
 
+// The packets that announce a new process can miss a node, and memberlist repairs that only after up to 90 s. So a node that knows of a run
+// from the state alone exchanges members with a live one.
+const (
+	unheardAfter = 2 * time.Second  // and between two exchanges
+	unheardUntil = 10 * time.Second // then the run has most likely ended
+)
+
 // target is an address to join. The id of its member is empty for seeds and for releases without envelopes.
 type target struct {
 	addr netip.AddrPort
 	id   string
+}
+
+func targetOf(m meta, addr netip.AddrPort) target {
+	if !m.addressed {
+		return target{addr: addr}
+	}
+	return target{addr, m.id}
 }
 
 // census sorts the members by what the joiner does about them. It is taken after a change, so that a round need not visit them.
@@ -29,6 +43,7 @@ type census struct {
 	unlisted []target                // alive, which memberlist must learn
 	recent   []target                // missing for less than recentlyMissing
 	old      []target                // missing for longer, or stopped
+	unheard  []time.Time             // since when runs are known from the state alone
 
 	complete bool // no member is missing without a goodbye
 	company  bool // some member is alive
@@ -52,12 +67,12 @@ func (c *census) update(n *node) {
 
 func (c *census) add(r *record, self string) {
 	p := r.shown
-	t := target{addr: p.addr}
-	if p.addressed {
-		t.id = r.id
-	}
+	t := targetOf(p.meta, p.addr)
 	if r.status.Alive() && p.addressed && r.id < self {
 		c.first = false
+	}
+	if c.takenAt.Sub(r.unheardAt) < unheardUntil && !r.lastRun.left {
+		c.unheard = append(c.unheard, r.unheardAt)
 	}
 	switch {
 	case p.addr.Port() == 0:
@@ -78,6 +93,11 @@ func (c *census) add(r *record, self string) {
 		c.old = append(c.old, t)
 	}
 	c.complete = c.complete && r.status == Left
+}
+
+// hasUnheard reports whether a run that may still last has been known from the state alone for some time.
+func (c *census) hasUnheard(atLeast time.Duration) bool {
+	return slices.ContainsFunc(c.unheard, func(at time.Time) bool { return time.Since(at) >= atLeast && time.Since(at) < unheardUntil })
 }
 
 // pick returns the targets of one round: seeds first, but with room for members, of which the most promising come first. living counts

@@ -27,6 +27,7 @@ type joiner struct {
 	seeds         sync.Map  // the last known addresses by seed: attempts to join go on while a resolver is slow or down
 	lookedUp      time.Time // when the last look-up of all seeds began
 	began         time.Time // of the membership
+	informedAt    time.Time // when pickInformant last picked one
 	census        census
 	membersFile   membersFile
 	foreign       map[netip.AddrPort]time.Time // addresses that are no member's, and when they answered
@@ -47,7 +48,7 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 			l.group.start(func() { j.prober.answersUDP(l, id) })
 		}
 		next := time.After(jitter(j.pause(len(seeds) > 0)))
-		j.joinAll(l, j.census.pick(seeds, j.table.countAlive()))
+		j.joinAll(l, append(j.census.pick(seeds, j.table.countAlive()), j.pickInformant()...))
 		j.membersFile.saveIfDue(j.node)
 		select {
 		case <-ctx.Done():
@@ -64,7 +65,7 @@ func (j *joiner) pause(unmetSeeds bool) time.Duration {
 	switch {
 	case j.hurried():
 		return hurriedRetry
-	case unmetSeeds, !j.census.complete:
+	case unmetSeeds, !j.census.complete, j.census.hasUnheard(0):
 		return j.profile.rejoin
 	case alone && len(j.cfg.Seeds)+len(j.census.old) > 0: // seeds may resolve to more the next time
 		return j.profile.rejoin
@@ -86,6 +87,21 @@ func (j *joiner) unmetSeeds(seeds []netip.AddrPort) (unmet []target) {
 		}
 	}
 	return unmet
+}
+
+// pickInformant returns a live member if it is time to ask one about runs that this node has not met.
+func (j *joiner) pickInformant() (picked []target) {
+	if !j.census.hasUnheard(unheardAfter) || time.Since(j.informedAt) < unheardAfter {
+		return nil
+	}
+	j.informedAt = time.Now()
+	for _, id := range j.table.randomLive(1) {
+		member, _ := j.table.member(id)
+		if addr, err := netip.ParseAddrPort(member.Addr); err == nil {
+			picked = append(picked, targetOf(member.meta, addr))
+		}
+	}
+	return picked
 }
 
 // joinAll joins targets concurrently.

@@ -105,17 +105,18 @@ func (p *process) receiving(now time.Time, silence time.Duration) bool {
 
 // record is one member: the processes that were seen under its id.
 type record struct {
-	id      string
-	rank    uint64 // random; see roster.neighbours
-	procs   []*process
-	shown   *process
-	status  Status
-	since   time.Time
-	verdict Status    // by the evidence alone
-	aliveAt time.Time // when that was last Alive; not updated while the member is steady
-	spared  bool      // silence alone does not make it dead (isolation.go)
-	watched bool      // it is in roster.watched
-	lastRun lastRun   // zero while it is alive
+	id        string
+	rank      uint64 // random; see roster.neighbours
+	procs     []*process
+	shown     *process
+	status    Status
+	since     time.Time
+	verdict   Status    // by the evidence alone
+	aliveAt   time.Time // when that was last Alive; not updated while the member is steady
+	spared    bool      // silence alone does not make it dead (isolation.go)
+	watched   bool      // it is in roster.watched
+	lastRun   lastRun   // zero while it is alive
+	unheardAt time.Time // when the state showed a run that this node has not met
 }
 
 func (r *record) process(instance uint64) *process {
@@ -152,7 +153,7 @@ func (r *record) evaluate(now time.Time, silence time.Duration) {
 	}
 	switch {
 	case r.verdict == Alive:
-		r.aliveAt, r.lastRun = now, lastRun{}
+		r.aliveAt, r.lastRun, r.unheardAt = now, lastRun{}, time.Time{}
 	case r.lastRun.left:
 		r.verdict = Left
 	}
