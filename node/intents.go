@@ -217,7 +217,8 @@ func (n *Node) inCatalog(topic, channel string) bool {
 // returns, and on the others that answer, because the next publish may go to any of them.
 func (n *Node) change(ctx context.Context, i registry.Intent) error {
 	audience := n.peers.Others
-	if n.repeats(i) {
+	repeated := n.repeats(i)
+	if repeated {
 		audience = n.peers.Near
 	}
 	var err error
@@ -226,6 +227,9 @@ func (n *Node) change(ctx context.Context, i registry.Intent) error {
 		err = n.applyAlone(i)
 	case n.inCatalog(i.Topic, i.Channel):
 		err = n.commit(ctx, i)
+	case repeated && i.Kind == registry.Pause && len(n.peers.Near()) < len(n.peers.Others()):
+		n.applyIntentsOf(i.Topic) // in a large mesh each node would flood all others with a stamp that changes nothing
+		return n.broker.Persist()
 	default:
 		err = n.gossip(i)
 	}

@@ -3,7 +3,9 @@ package node
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -47,6 +49,21 @@ func (m *testMesh) Names() map[string]string {
 		all[silentID] = silentID
 	}
 	return all
+}
+
+// Neighbours returns all other members but those of the crowd that have no link.
+func (m *testMesh) Neighbours() []string {
+	all := m.Names()
+	for _, d := range m.of.registry.Documents() {
+		all[d.Owner] = d.Node.Name
+	}
+	delete(all, m.of.registry.ID())
+	for _, member := range m.crowd {
+		if !member.Linked {
+			delete(all, member.ID)
+		}
+	}
+	return slices.Collect(maps.Keys(all))
 }
 
 func (m *testMesh) Handle(kind string, f func(context.Context, string, []byte) ([]byte, error)) {

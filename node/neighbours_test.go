@@ -81,7 +81,11 @@ func TestOnlyARealChangeAsksAllOfALargeMesh(t *testing.T) {
 	check("its repetition", n.Lookup().CreateChannel(ctx, "t", "c"), linked)
 	for _, paused := range []bool{true, false} {
 		check("a pause or resume", n.PauseChannel(ctx, "t", "c", paused), all)
+		before := n.registry.IntentsOf("t")
 		check("its repetition", n.PauseChannel(ctx, "t", "c", paused), linked)
+		if slices.ContainsFunc(n.registry.IntentsOf("t"), func(i registry.Intent) bool { return !slices.Contains(before, i) }) {
+			t.Error("the repetition has written an intent, which all nodes must merge")
+		}
 	}
 	check("a delete", n.Lookup().DeleteTopic(ctx, "t"), all)
 	check("its repetition", n.DeleteTopic(ctx, "t"), linked)
@@ -126,5 +130,18 @@ func TestTombstoneFailsIfItsNodeDoesNotConfirm(t *testing.T) {
 	b.mesh.handlers[tellCall.Name] = func(context.Context, string, []byte) ([]byte, error) { return nil, gossip.ErrUnreachable }
 	if err := a.Lookup().Tombstone("t", "127.0.0.1:1002"); !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("got %v, want ErrNoQuorum", err)
+	}
+}
+
+func TestNeighboursKnowAtOnceThatATopicWasTakenOff(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	a.neighbour = b
+	a.channel(t, "t", "c")
+	a.register("t")
+	syncRegistries(t, a, b)
+	must(t, a.DeleteTopic(Alone(t.Context()), "t"))
+	b.put(t, "t", "x")
+	if b.findHere("t", "c") == nil {
+		t.Error("the next topic of that name has the deleted channel")
 	}
 }

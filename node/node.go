@@ -14,6 +14,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
@@ -74,6 +75,7 @@ type Node struct {
 	broker     *queue.Broker
 	registry   *registry.Registry
 	peers      *peers.Peers
+	older      *peers.Older
 	neighbours neighbours
 	channels   *channelKeeper
 	changes    *queue.Watch
@@ -92,6 +94,7 @@ func New(o Options) *Node {
 	o = o.upToDate()
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.peers = peers.New(o.Mesh, o.Registry)
+	n.older = peers.NewOlder(n.peers, files.On(o.Queues.volume), o.Queues.dir, policy.Abilities(), o.Log)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
 	n.channels = &channelKeeper{
 		broker: n.broker, registry: o.Registry, neighbours: n.neighbours, policies: n.Policies, register: n.register, log: o.Log,
@@ -122,6 +125,7 @@ func New(o Options) *Node {
 // Start applies the registry's saved intents and policies and publishes all topics. It is called once, before the mesh knows this
 // node.
 func (n *Node) Start() {
+	n.older.Load()
 	n.ApplyRegistry()
 	n.changes.Names()
 	all := map[string]registry.Topic{}
@@ -136,6 +140,7 @@ func (n *Node) Start() {
 func (n *Node) Run(ctx context.Context) error {
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
+	keeping.Go(func() { n.older.Run(ctx) })
 	keeping.Go(func() { n.channels.run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum
 	view := n.registry.View()
 	n.reshare()

@@ -90,6 +90,11 @@ func (n *Node) judgePolicy(ctx context.Context, c policy.Change, preview bool) (
 		report.Notes = append(report.Notes, "an earlier release runs on "+strings.Join(old, ", ")+
 			": there only new messages get this safety, and dead letters only by a policy for their own topic")
 	}
+	unknown := n.peers.Members().Where(func(m peers.Member) bool { return m.ReleaseUnknown && !m.Alive }).Names()
+	if len(unknown) > 0 && len(policy.Needs(c.Pattern, c.Set)) > 0 {
+		report.Notes = append(report.Notes, "this node has not met "+strings.Join(unknown, ", ")+
+			" since its start: an earlier release there would ignore a part of this policy")
+	}
 	answers, missing := lossCall.AskAll(ctx, n.peers, n.peers.Members(), lossQuestion{c.Pattern, report.After})
 	report.Losses, report.Uncounted = sumLosses(answers), missing.Names()
 	if report.Losses == nil && !rules.ForPattern(c.Pattern).MayLoseUnder(next) {

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -17,13 +18,15 @@ type Queues struct {
 	*queue.Broker
 	Journals *durable.Journals
 
-	mesh meshOf
+	mesh   meshOf
+	dir    string       // the data directory
+	volume files.System // that has it
 }
 
 // NewQueues returns queues that are not loaded yet. It sets the options that ask the Node. room reports whether the disk has room for more
 // durable messages; nil is always.
 func NewQueues(o queue.Options, room func() bool) *Queues {
-	q := &Queues{}
+	q := &Queues{dir: o.DataPath, volume: o.Disk}
 	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
 	o.ChannelPolicy, o.Share, o.Paused, o.Creating = q.mesh.channelPolicy, q.mesh.share, q.mesh.paused, q.mesh.creating
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.mesh, Room: room})

@@ -62,6 +62,9 @@ func (n *Node) takeOff(ctx context.Context, topic string) error {
 	if err == nil && !goesOn {
 		n.endPauses(Everywhere(ctx), topic)
 	}
+	if err == nil { // or a node that creates the topic next could take a deleted channel from this node's old registration
+		n.neighbours.tell(n.peers.Near(), news{})
+	}
 	return err
 }
 

@@ -159,7 +159,7 @@ func uncovered(c *peers.Coverage, replicas int) map[string]error {
 	missing := map[string]error{}
 	for _, m := range c.Missing {
 		// A node that was away when the topic became replicated still has its history in a local journal. 0.2.0 does not announce one.
-		unraised := !c.HasCopyOf(m.Member) && (m.Can(peers.HasLocalJournal) || m.Lacks(peers.BacksUp))
+		unraised := !m.Remembered && !c.HasCopyOf(m.Member) && (m.Can(peers.HasLocalJournal) || m.Lacks(peers.BacksUp))
 		switch {
 		case c.DoesWithout(m, replicas) && !unraised:
 		case errors.Is(m.Why, peers.ErrDown):

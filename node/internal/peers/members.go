@@ -34,16 +34,18 @@ type Member struct {
 	Alive      bool
 	Remembered bool // there is no document, as after a restart or while it joins: Node has only the name
 
-	abilities       string
-	linked, suspect bool
-	hangs           bool // see silence.go
+	ReleaseUnknown bool // it is remembered, and Older has not saved its abilities
+
+	abilities string
+	suspect   bool
+	hangs     bool // see silence.go
 }
 
 // Can reports whether the member has announced an ability.
 func (m Member) Can(ability string) bool { return hasWord(m.abilities, ability) }
 
-// Lacks reports whether the member is known to run a release without an ability. Of a remembered one neither may be known.
-func (m Member) Lacks(ability string) bool { return !m.Remembered && !m.Can(ability) }
+// Lacks reports whether the member is known to run a release without an ability.
+func (m Member) Lacks(ability string) bool { return !m.ReleaseUnknown && !m.Can(ability) }
 
 func hasWord(text, word string) bool {
 	for w := range strings.FieldsSeq(text) {
@@ -95,7 +97,7 @@ func (all Members) Names() (names []string) {
 }
 
 // Members returns every node that belongs in a report on the mesh: this one, those that are down, and those that only an earlier run of
-// this node has met. All other lists are parts of this one.
+// this node has met, but none that has left empty. All other lists are parts of this one.
 func (p *Peers) Members() Members { return p.describe(p.registry.Members()) }
 
 // Holders returns the members that have a topic. One that is down and only remembered may have any topic.
@@ -106,16 +108,13 @@ func (p *Peers) Others() Members {
 	return p.Members().Where(func(m Member) bool { return m.Alive && !m.Self })
 }
 
-// smallMesh is the number of other members up to which gossip links to all of them.
-const smallMesh = 30
-
-// Near returns those of Others that can be asked without an extra link. Their number does not grow with the mesh.
+// Near returns those of Others that this node keeps a link to: all in a small mesh, and a fixed number in a large one.
 func (p *Peers) Near() Members {
-	others := p.Others()
-	if len(others) <= smallMesh { // a link that is missing is about to be made
-		return others
+	if p.mesh == nil {
+		return nil
 	}
-	return others.Where(func(m Member) bool { return m.linked })
+	ids := p.mesh.Neighbours()
+	return p.describe(slices.DeleteFunc(p.registry.Members(), func(d registry.DocumentStatus) bool { return !slices.Contains(ids, d.Owner) }))
 }
 
 // Can reports whether a member has announced an ability.
@@ -138,13 +137,18 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 			Node: d.Node, ID: d.Owner, Generation: d.Generation, Self: d.Owner == p.registry.ID(), Alive: d.Alive, Remembered: d.Remembered,
 			abilities: p.registry.NoteOf(d.Owner, registry.AbilityNote),
 		}
+		if m.Remembered {
+			note, saved := p.savedNotes.Load(m.ID)
+			m.abilities, _ = note.(string)
+			m.ReleaseUnknown = !saved
+		}
 		switch g := met[m.ID]; {
 		case m.Self:
 		case p.mesh == nil:
 			m.Alive = false
 		case g != nil:
 			m.Alive, m.suspect = g.Status.Alive(), g.Status == gossip.Suspect
-			m.linked, m.hangs = g.Linked, p.hangs(g)
+			m.hangs = p.hangs(g)
 		}
 		all = append(all, m)
 	}

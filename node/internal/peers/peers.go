@@ -4,6 +4,7 @@
 //	call.go     a Call declares a question once: its name, transport, format and time
 //	gather.go   asks many members at the same time
 //	cover.go    says whether the answers cover every journal of a topic
+//	older.go    remembers over a restart which members run an earlier release
 //	silence.go  remembers who gave no answer, so that the next question need not wait for it
 //
 // A node without gossip is a mesh of one, so callers need no case for it. The package knows nothing about messages.
@@ -23,7 +24,9 @@ import (
 // Mesh connects this node to the others. gossip.Mesh documents the methods.
 type Mesh interface {
 	Members() []gossip.Member
+	Neighbours() []string
 	Alive(id string) bool
+	Forgotten(id string) bool
 	SilentSince(id string, t time.Time) bool
 
 	Call(ctx context.Context, id, kind string, body []byte) ([]byte, error)
@@ -36,9 +39,10 @@ type Mesh interface {
 
 // Peers is a node's view of the members of its mesh, itself included.
 type Peers struct {
-	mesh     Mesh // nil without gossip; then there is no other member to ask
-	registry *registry.Registry
-	silence  silence
+	mesh       Mesh // nil without gossip; then there is no other member to ask
+	registry   *registry.Registry
+	silence    silence
+	savedNotes sync.Map // of abilities, by id; see Older
 
 	// These are filled while the node is built.
 	handlers map[string]any // by the name of a call, for questions to this node itself

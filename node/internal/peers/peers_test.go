@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -196,4 +198,36 @@ func TestQuestionOnAStreamEndsWhenItsMemberDies(t *testing.T) {
 			t.Errorf("got %v after %v, want it missing before the timeout", missing.Err(), waited)
 		}
 	})
+}
+
+func TestEarlierReleaseIsRememberedUntilItsUpgrade(t *testing.T) {
+	dir := t.TempDir()
+	// run is one run of this node, and returns the members that it knows to lack the ability.
+	run := func(meet func(m *fakeMesh)) []string {
+		m := newMesh(t)
+		meet(m)
+		older := NewOlder(m.p, files.On(nil), dir, []string{"new"}, slog.Default())
+		older.Load()
+		stopped, stop := context.WithCancel(t.Context())
+		stop()
+		older.Run(stopped)
+		return m.p.Members().Where(func(m Member) bool { return m.Lacks("new") }).Names()
+	}
+	bothDown := func(m *fakeMesh) {
+		m.remember("old", gossip.Dead)
+		m.remember("recent", gossip.Dead)
+	}
+	run(func(m *fakeMesh) {
+		m.add("old", gossip.Alive, "")
+		m.add("recent", gossip.Alive, "new")
+	})
+	for range 2 {
+		if got := run(bothDown); !slices.Equal(got, []string{"old"}) {
+			t.Errorf("after a restart %q lack the ability, want only the old node", got)
+		}
+	}
+	run(func(m *fakeMesh) { m.add("old", gossip.Alive, "new") })
+	if got := run(bothDown); got != nil {
+		t.Errorf("after the upgrade %q lack the ability", got)
+	}
 }
