@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -29,23 +28,4 @@ func (n *Node) announce() {
 // DropsFor reports whether another node would drop messages for a channel that only looks at them here.
 func (n *Node) DropsFor(node, channel string) bool {
 	return names.Tail(channel) && !n.peers.Can(node, peers.Observes)
-}
-
-// lacking returns the names of the nodes whose release lacks an ability, those that are down included.
-func (n *Node) lacking(ability string) []string {
-	return n.peers.Members().Where(func(m peers.Member) bool { return m.Lacks(ability) }).Names()
-}
-
-// checkAbilities returns an error if a node would ignore a part of what a change sets.
-func (n *Node) checkAbilities(c policy.Change) error {
-	for _, ability := range policy.Needs(c.Pattern, c.Set) {
-		if old := n.lacking(ability); len(old) > 0 {
-			if ability == policy.ChannelPatterns {
-				ability = "a policy for channels"
-			}
-			return fmt.Errorf("%w: an earlier release runs on %s and would ignore %s: upgrade all nodes first, and forget those that are gone for good",
-				policy.ErrInvalid, strings.Join(old, ", "), ability)
-		}
-	}
-	return nil
 }

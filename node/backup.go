@@ -3,19 +3,12 @@ package node
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"net"
-	"slices"
-	"strconv"
 
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // BackupState describes this node for a backup or a restore. The caller adds the copies of replicated journals.
@@ -28,75 +21,11 @@ func (n *Node) RenewBackup(id string) { n.o.Queues.Journals.Holds.Renew(id) }
 func (n *Node) ReleaseBackup(id string) { n.o.Queues.Journals.Holds.Release(id) }
 
 // HoldForBackup is like BackupState, and keeps the streams as they are now, under a name of the form BACKUP.SURVEY.
-func (n *Node) HoldForBackup(name string) backup.State {
-	n.broker.AwaitSync()
-	journals := n.o.Queues.Journals
-	s := backup.State{ID: n.registry.ID(), Moves: journals.Moves() + n.broker.Moves(), Draining: !n.Ready(), MaxMsgSize: n.o.MaxMsgSize, Policies: n.Policies()}
-	for _, m := range n.peers.Members() {
-		if m.Remembered {
-			s.Members = append(s.Members, backup.Member{ID: m.ID, Name: m.Name, Remembered: true})
-			continue
-		}
-		if m.Self {
-			s.Generation = m.Generation
-		}
-		s.Members = append(s.Members, backup.Member{
-			ID: m.ID, Name: m.Name, HTTP: net.JoinHostPort(m.BroadcastAddress, strconv.Itoa(m.HTTPPort)),
-			Alive: m.Alive, Old: m.Lacks(peers.BacksUp), Local: m.Can(peers.HasLocalJournal),
-		})
-	}
-	s.Topics = n.lastingTopics() // before the streams: a message that has left memory is in one of them
-	s.Streams, s.Leads, s.Holds = journals.Hold(name)
-	for i := range s.Streams {
-		s.Streams[i].Journal = n.inspector.MeshName(s.Streams[i].Journal)
-	}
-	return s
-}
-
-// lastingTopics returns the topics and channels that this node has or knows of, without the ephemeral ones.
-func (n *Node) lastingTopics() (all []backup.Topic) {
-	known := map[string]bool{}
-	for _, name := range n.registry.View().Topics() {
-		known[name] = true
-	}
-	for _, t := range n.broker.Topics() {
-		known[t.Name()] = true
-	}
-	for _, name := range slices.DeleteFunc(slices.Sorted(maps.Keys(known)), names.Ephemeral) {
-		one, paused := backup.Topic{Name: name}, map[string]bool{}
-		for _, i := range n.registry.IntentsOf(name) {
-			if i.Kind == registry.Pause {
-				paused[i.Channel] = i.Paused
-			}
-		}
-		if t := n.broker.FindTopic(name); t != nil {
-			one.InMemory, paused[""] = t.NotDurable(), t.Paused()
-			for _, c := range t.Channels() {
-				paused[c.Name()] = c.Paused()
-			}
-		}
-		one.Paused = paused[""]
-		for _, channel := range slices.Compact(slices.Sorted(slices.Values(n.KnownChannels(name)))) {
-			one.Channels = append(one.Channels, backup.Channel{Name: channel, Paused: paused[channel]})
-		}
-		all = append(all, one)
-	}
-	return all
-}
+func (n *Node) HoldForBackup(name string) backup.State { return n.inspector.HoldForBackup(name) }
 
 // BackupPage reads a stream that BackupState has listed, from a number on.
 func (n *Node) BackupPage(s backup.Stream, first uint64, bytes int) (backup.Page, error) {
-	s.Journal = n.inspector.LocalName(s.Journal)
-	page, err := n.o.Queues.Journals.ReadStream(s, first, bytes)
-	for i := range page.Records {
-		if l, known := n.broker.Letter(page.Records[i].ID); known {
-			page.Records[i].Letter = &backup.Letter{
-				Topic: l.Topic, Channel: l.Channel, Original: l.Original, Attempts: l.Attempts,
-				Published: l.Published, Died: l.Died, TimedOut: l.After == queue.TimedOut,
-			}
-		}
-	}
-	return page, err
+	return n.inspector.BackupPage(s, first, bytes)
 }
 
 // ErrNotStored is wrapped by the errors of Restore after which nothing of the batch is stored.

@@ -17,7 +17,7 @@ func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 		"empty": emptyCall.Name, "search": inspect.SearchPurpose,
 		"origins": transfer.TellOriginsPurpose, "origins-of": transfer.AskOriginsPurpose,
 		"policy-losses": lossCall.Name, "local-journal": peers.HasLocalJournal,
-		"registry-hash": hashCall.Name,
+		"registry-hash": hashCall.Name, "journal/server": journalPurpose("node/server"),
 	})
 	n := newNode(t, 1)
 	for word := range strings.FieldsSeq(`batch-2 policy-losses observers backup search origins tell fates

@@ -27,7 +27,7 @@ func awayAndHome(t *testing.T, p policy.Policy) (away, home *testNode, streams *
 		t.Fatal(err)
 	}
 	syncRegistries(t, away, home)
-	away.applyPolicies()
+	away.policies.apply()
 	streams = away.reach(home)
 	return away, home, streams
 }
@@ -247,7 +247,7 @@ func TestPublishThatLooksForItsHomeGoesToTheNewOne(t *testing.T) {
 			t.Error(err)
 		}
 		syncRegistries(t, away, second)
-		away.applyPolicies()
+		away.policies.apply()
 		if err := <-published; err != nil || !slices.Equal(second.contents(), []string{"t 1"}) {
 			t.Errorf("got %v, and the new home has %q; want the message there", err, second.contents())
 		}

@@ -2,6 +2,9 @@
 // registry's intents and policies to the queues. All publishes and subscriptions (publish.go), creates, deletes and
 // pauses (intents.go) go through a Node.
 //
+// New builds the parts, which do not know the Node: peers asks other nodes, transfer stores batches there, inspect reads messages everywhere,
+// and policies, channelKeeper, Replication and relaying each have a file here.
+//
 // A Node owns no data: topics and messages belong to the broker, documents and intents to the registry. Node.applying serializes
 // deletes and pauses. The package opens no sockets; it reaches other nodes through a Mesh.
 //
@@ -42,6 +45,12 @@ type Options struct {
 	// Catalog decides on creates, deletes and pauses while there is one. Nil is gossip alone.
 	Catalog Catalog
 
+	Disk  *Disk         // nil is one of unknown size
+	Relay *RelayOptions // nil turns the relay off
+
+	// Replicas makes a node in a mesh keep copies of replicated journals. It then fills in the next three itself.
+	Replicas *ReplicaOptions
+
 	// Replicated counts the replicated journals with messages that still need this node's copy. Nil is none.
 	Replicated func() int
 
@@ -71,6 +80,8 @@ type Mesh = peers.Mesh
 
 // Node is one node of the mesh.
 type Node struct {
+	Replication *Replication
+
 	o          Options
 	broker     *queue.Broker
 	registry   *registry.Registry
@@ -79,7 +90,9 @@ type Node struct {
 	neighbours neighbours
 	channels   *channelKeeper
 	changes    *queue.Watch
-	policies   policies
+	policies   *policies
+	changer    *policyChanger
+	relaying   *relaying // nil if the node does not relay
 	sender     *transfer.Sender
 	inspector  *inspect.Inspector
 	announced  string // the last note of announce
@@ -92,8 +105,17 @@ type Node struct {
 // New returns a node whose queues are loaded and whose registry has its identity.
 func New(o Options) *Node {
 	o = o.upToDate()
+	if o.Disk == nil {
+		o.Disk = NewDisk(func() (free, total int64) { return -1, -1 })
+	}
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.peers = peers.New(o.Mesh, o.Registry)
+	n.policies = newPolicies(&n.o)
+	n.changer = &policyChanger{o: &n.o, peers: n.peers, policies: n.policies}
+	n.Replication = newReplication(&n.o, n.peers, n.policies, n.Appeared)
+	if o.Mesh != nil && o.Relay != nil {
+		n.relaying = n.newRelaying()
+	}
 	n.older = peers.NewOlder(n.peers, files.On(o.Queues.volume), o.Queues.dir, policy.Abilities(), o.Log)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
 	n.channels = &channelKeeper{
@@ -101,21 +123,18 @@ func New(o Options) *Node {
 		blinded: make(chan struct{}, 1),
 	}
 	n.neighbours.answerWith(n)
-	lossCall.Handle(n.peers, n.lossesHere)
+	lossCall.Handle(n.peers, n.changer.lossesHere)
 	emptyCall.Handle(n.peers, n.answerEmptying)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
 	n.announce()
-	n.policies.file = o.Policies
-	n.policies.all.Store(&policy.Rules{})
-	n.policies.counters.Store(&map[string]uint64{})
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 	})
 	n.sender.Receive(transfer.Forwarded, n.receiveForwarded)
 	n.sender.Receive(transfer.Moved, n.receiveMoved)
 	n.inspector = inspect.New(inspect.Options{
-		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins,
-		Policies: n.Policies, Copies: n.copiesOf, Created: n.register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins, Journals: o.Queues.Journals,
+		Policies: n.Policies, Channels: n.KnownChannels, Copies: n.copiesOf, Created: n.register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 	})
 	n.missing.added = make(chan struct{}, 1)
 	o.Queues.mesh.node.Store(n)
@@ -171,7 +190,7 @@ func (n *Node) Serve(ctx context.Context) error {
 // ApplyRegistry applies the node id, the policies and the intents that the registry has now.
 func (n *Node) ApplyRegistry() {
 	n.broker.SetNodeID(int64(n.registry.NodeID()))
-	n.applyPolicies()
+	n.policies.apply()
 	n.ApplyIntents()
 }
 

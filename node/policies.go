@@ -14,80 +14,90 @@ import (
 
 // policies holds the policies of this node's config file and those of the mesh.
 type policies struct {
+	o    *Options
 	file []policy.Rule
 	all  atomic.Pointer[policy.Rules]
 
 	counters atomic.Pointer[map[string]uint64] // of the latest change of each pattern; never newer than all
-
-	changing sleep.Mutex // held while a change is judged and stored; above mu
 
 	mu      sleep.Mutex       // held while policies are applied
 	applied map[string]string // those of the mesh, by pattern
 	readers []chan struct{}
 }
 
+func newPolicies(o *Options) *policies {
+	p := &policies{o: o, file: o.Policies}
+	p.all.Store(&policy.Rules{})
+	p.counters.Store(&map[string]uint64{})
+	return p
+}
+
 // Policies returns all policies in force on this node, the most general first.
-func (n *Node) Policies() policy.Rules { return *n.policies.all.Load() }
+func (n *Node) Policies() policy.Rules { return n.policies.rules() }
 
 // PolicyChanges returns a channel that receives after each change of the policies. Changes may coalesce.
-func (n *Node) PolicyChanges() <-chan struct{} {
-	n.policies.mu.Lock()
-	defer n.policies.mu.Unlock()
+func (n *Node) PolicyChanges() <-chan struct{} { return n.policies.changes() }
+
+func (p *policies) rules() policy.Rules { return *p.all.Load() }
+
+// changes returns a channel that receives after each change of the policies. Changes may coalesce.
+func (p *policies) changes() <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	c := make(chan struct{}, 1)
-	n.policies.readers = append(n.policies.readers, c)
+	p.readers = append(p.readers, c)
 	return c
 }
 
-// storePolicy gives all nodes the encoded policy of a pattern. An empty text removes it.
-func (n *Node) storePolicy(ctx context.Context, pattern, text string) error {
+// store gives all nodes the encoded policy of a pattern. An empty text removes it.
+func (p *policies) store(ctx context.Context, pattern, text string) error {
 	tooMany := fmt.Errorf("%w: there are too many", policy.ErrInvalid)
-	if c := n.o.Catalog; c != nil && c.Active() {
-		cmd := n.registry.PolicyProposal(pattern, text)
+	if c := p.o.Catalog; c != nil && c.Active() {
+		cmd := p.o.Registry.PolicyProposal(pattern, text)
 		if cmd == nil {
 			return tooMany
 		}
 		if _, err := c.Apply(ctx, cmd); err != nil {
 			return err
 		}
-	} else if !n.registry.SetPolicy(pattern, text) {
+	} else if !p.o.Registry.SetPolicy(pattern, text) {
 		return tooMany
 	}
-	n.applyPolicies()
-	return n.registry.Persist()
+	p.apply()
+	return p.o.Registry.Persist()
 }
 
-// applyPolicies gives all topics the policies of the registry, if those have changed.
-func (n *Node) applyPolicies() {
-	p := &n.policies
+// apply gives all topics the policies of the registry, if those have changed.
+func (p *policies) apply() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	counters := n.registry.PolicyCounters()
-	mesh := n.registry.Policies()
+	counters := p.o.Registry.PolicyCounters()
+	mesh := p.o.Registry.Policies()
 	if p.applied != nil && maps.Equal(mesh, p.applied) && maps.Equal(counters, *p.counters.Load()) {
 		return
 	}
 	all := append([]policy.Rule(nil), p.file...)
 	for pattern, text := range mesh {
 		if p.applied[pattern] != text {
-			n.o.Log.Info("policy of the mesh set", "pattern", pattern, "settings", text)
+			p.o.Log.Info("policy of the mesh set", "pattern", pattern, "settings", text)
 		}
 		settings, err := policy.Decode(text)
 		if err != nil {
-			n.o.Log.Error("failed to read a policy of the mesh", "pattern", pattern, "err", err)
+			p.o.Log.Error("failed to read a policy of the mesh", "pattern", pattern, "err", err)
 			continue
 		}
 		all = append(all, policy.Rule{Pattern: pattern, Policy: settings, Source: policy.Mesh})
 	}
 	for pattern := range p.applied {
 		if mesh[pattern] == "" {
-			n.o.Log.Info("policy of the mesh removed", "pattern", pattern)
+			p.o.Log.Info("policy of the mesh removed", "pattern", pattern)
 		}
 	}
 	p.applied = mesh
 	rules := policy.NewRules(all)
 	p.all.Store(&rules)
 	p.counters.Store(&counters)
-	n.broker.Enforce()
+	p.o.Queues.Enforce()
 	for _, c := range p.readers {
 		select {
 		case c <- struct{}{}:

@@ -17,9 +17,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// A change of a policy is judged as a whole: against the other policies, and against the messages that all nodes hold.
+// policyChanger judges a change of a policy as a whole: against the other policies, and against the messages that all nodes hold.
+type policyChanger struct {
+	o        *Options
+	peers    *peers.Peers
+	policies *policies
+	mu       sleep.Mutex // held while a change is judged and stored; above policies.mu
+}
 
 // ErrNoPolicy means that the mesh has no policy for a pattern. Those of a node's config file are changed there.
 var ErrNoPolicy = errors.New("no such policy in the mesh")
@@ -27,9 +34,18 @@ var ErrNoPolicy = errors.New("no such policy in the mesh")
 // ChangePolicy changes a policy on all nodes, on this one before it returns, and reports what that means. Its errors are policy.ErrInvalid,
 // ErrNoPolicy and ErrNoQuorum.
 func (n *Node) ChangePolicy(ctx context.Context, c policy.Change) (api.PolicyChange, error) {
-	n.policies.changing.Lock()
-	defer n.policies.changing.Unlock()
-	report, err := n.judgePolicy(ctx, c, false)
+	return n.changer.change(ctx, c)
+}
+
+// PreviewPolicy returns what ChangePolicy would, and changes nothing.
+func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (api.PolicyChange, error) {
+	return n.changer.judge(ctx, c, true)
+}
+
+func (pc *policyChanger) change(ctx context.Context, c policy.Change) (api.PolicyChange, error) {
+	pc.mu.Lock()
+	defer pc.mu.Unlock()
+	report, err := pc.judge(ctx, c, false)
 	if err != nil {
 		return report, err
 	}
@@ -37,45 +53,40 @@ func (n *Node) ChangePolicy(ctx context.Context, c policy.Change) (api.PolicyCha
 	if len(report.After) > 0 {
 		text = policy.Policy(report.After).Encode()
 	}
-	if err := n.storePolicy(ctx, c.Pattern, text); err != nil {
+	if err := pc.policies.store(ctx, c.Pattern, text); err != nil {
 		return report, err
 	}
 	for _, loss := range report.Losses {
-		n.o.Log.Warn("policy change affects stored messages", "pattern", c.Pattern, "effect", loss.Text)
+		pc.o.Log.Warn("policy change affects stored messages", "pattern", c.Pattern, "effect", loss.Text)
 	}
 	return report, nil
 }
 
-// PreviewPolicy returns what ChangePolicy would, and changes nothing.
-func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (api.PolicyChange, error) {
-	return n.judgePolicy(ctx, c, true)
-}
-
-func (n *Node) judgePolicy(ctx context.Context, c policy.Change, preview bool) (report api.PolicyChange, err error) {
+func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview bool) (report api.PolicyChange, err error) {
 	if err := c.Check(); err != nil {
 		return report, err
 	}
-	n.broker.AwaitSync() // the change builds on the current policy, so this node must know it
-	if catalog := n.o.Catalog; catalog != nil && catalog.Active() {
+	pc.o.Queues.AwaitSync() // the change builds on the current policy, so this node must know it
+	if catalog := pc.o.Catalog; catalog != nil && catalog.Active() {
 		if err := catalog.ReadBarrier(ctx); err != nil {
 			return report, err
 		}
 	}
-	n.applyPolicies()
-	rules := n.Policies()
+	pc.policies.apply()
+	rules := pc.policies.rules()
 	before := rules.Of(c.Pattern)
 	if before == nil && len(c.Set) == 0 {
 		return report, fmt.Errorf("%w: %s", ErrNoPolicy, c.Pattern)
 	}
 	for _, wanted := range policy.NewRules([]policy.Rule{{Pattern: c.Pattern, Policy: c.Set}}).Replicas() {
-		if nodes := max(1, len(n.registry.Notes(registry.JournalNote))); nodes < wanted {
+		if nodes := max(1, len(pc.o.Registry.Notes(registry.JournalNote))); nodes < wanted {
 			return report, fmt.Errorf("%w: replicas=%d needs %d nodes, and this mesh has %d", policy.ErrInvalid, wanted, wanted, nodes)
 		}
 	}
-	if err := n.checkAbilities(c); err != nil {
+	if err := pc.checkAbilities(c); err != nil {
 		return report, err
 	}
-	if c, err = n.withHome(ctx, c, preview); err != nil {
+	if c, err = pc.withHome(ctx, c, preview); err != nil {
 		return report, err
 	}
 	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Change{Verb: policy.Merge}.Apply(before), After: rules.Apply(c), Ends: rules.Ends(c)}
@@ -86,21 +97,80 @@ func (n *Node) judgePolicy(ctx context.Context, c policy.Change, preview bool) (
 		return report, nil
 	}
 	next := rules.With(c.Pattern, report.After).ForPattern(c.Pattern)
-	if old := n.lacking(peers.ReadsBatch2); next.Durable() && len(old) > 0 {
+	if old := pc.lacking(peers.ReadsBatch2); next.Durable() && len(old) > 0 {
 		report.Notes = append(report.Notes, "an earlier release runs on "+strings.Join(old, ", ")+
 			": there only new messages get this safety, and dead letters only by a policy for their own topic")
 	}
-	unknown := n.peers.Members().Where(func(m peers.Member) bool { return m.ReleaseUnknown && !m.Alive }).Names()
+	unknown := pc.peers.Members().Where(func(m peers.Member) bool { return m.ReleaseUnknown && !m.Alive }).Names()
 	if len(unknown) > 0 && len(policy.Needs(c.Pattern, c.Set)) > 0 {
 		report.Notes = append(report.Notes, "this node has not met "+strings.Join(unknown, ", ")+
 			" since its start: an earlier release there would ignore a part of this policy")
 	}
-	answers, missing := lossCall.AskAll(ctx, n.peers, n.peers.Members(), lossQuestion{c.Pattern, report.After})
+	answers, missing := lossCall.AskAll(ctx, pc.peers, pc.peers.Members(), lossQuestion{c.Pattern, report.After})
 	report.Losses, report.Uncounted = sumLosses(answers), missing.Names()
 	if report.Losses == nil && !rules.ForPattern(c.Pattern).MayLoseUnder(next) {
 		report.Uncounted = nil // whatever those nodes hold
 	}
 	return report, nil
+}
+
+// lacking returns the names of the nodes whose release lacks an ability, those that are down included.
+func (pc *policyChanger) lacking(ability string) []string {
+	return pc.peers.Members().Where(func(m peers.Member) bool { return m.Lacks(ability) }).Names()
+}
+
+// checkAbilities returns an error if a node would ignore a part of what a change sets.
+func (pc *policyChanger) checkAbilities(c policy.Change) error {
+	for _, ability := range policy.Needs(c.Pattern, c.Set) {
+		if old := pc.lacking(ability); len(old) > 0 {
+			if ability == policy.ChannelPatterns {
+				ability = "a policy for channels"
+			}
+			return fmt.Errorf("%w: an earlier release runs on %s and would ignore %s: upgrade all nodes first, and forget those that are gone for good",
+				policy.ErrInvalid, strings.Join(old, ", "), ability)
+		}
+	}
+	return nil
+}
+
+// withHome completes a change of a policy with the home that it needs. A preview founds no journal, and leaves a wish as it is.
+func (pc *policyChanger) withHome(ctx context.Context, c policy.Change, preview bool) (policy.Change, error) {
+	if c.Verb == policy.Delete {
+		return c, nil
+	}
+	wish, replicas := pc.policies.rules().HomeWish(c)
+	if wish == policy.NoHome {
+		return c, nil
+	}
+	if home := policy.ParseHome(wish); wish == "" || !home.IsZero() {
+		if wish != "" && (home.Replicas != replicas || !slices.Contains(pc.policies.rules().Homes(), home)) {
+			return c, fmt.Errorf("%w: %s: this mesh has no home %s with replicas=%d; write home=auto, or the name of a node",
+				policy.ErrInvalid, c.Pattern, wish, replicas)
+		}
+		return c.WithHome(wish), nil
+	}
+	able := pc.peers.Members().Where(func(m peers.Member) bool { return m.Alive && !m.Remembered && !m.Draining })
+	i := slices.IndexFunc(able, func(m peers.Member) bool { return m.Name == wish || wish == policy.AutoHome && m.Self })
+	if i < 0 && wish == policy.AutoHome && len(able) > 0 {
+		i = 0
+	}
+	if i < 0 {
+		return c, fmt.Errorf("%w: %s: home: %q must be auto, or the name of a node that is up and not draining", policy.ErrInvalid, c.Pattern, wish)
+	}
+	home := policy.Home{Replicas: replicas, ID: able[i].ID}
+	if replicas > 1 {
+		if preview {
+			return c.WithHome(wish), nil
+		}
+		if pc.o.OwnJournal == nil {
+			return c, fmt.Errorf("%w: this node is not in a mesh, so it cannot found the home", ErrNoQuorum)
+		}
+		var err error
+		if home.ID, err = pc.o.OwnJournal(ctx, able[i].ID, replicas); err != nil {
+			return c, fmt.Errorf("%w: node %s cannot found the home: %w", ErrNoQuorum, able[i].Name, err)
+		}
+	}
+	return c.WithHome(home.String()), nil
 }
 
 const (
@@ -127,13 +197,13 @@ type topicLoss struct {
 }
 
 // lossesHere judges by this node's own rules, which include those of its config file.
-func (n *Node) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, _ error) {
+func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
-	rules := n.Policies()
+	rules := pc.policies.rules()
 	changed := rules.With(q.Pattern, q.Policy)
 	_, channels := policy.SplitPattern(q.Pattern)
-	for _, t := range n.broker.Topics() {
+	for _, t := range pc.o.Queues.Topics() {
 		if names.Ephemeral(t.Name()) {
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 // configure gives a node a policy for all topics in its config file.
 func (n *testNode) configure(p policy.Policy) {
 	n.policies.file, n.policies.applied = []policy.Rule{{Pattern: "*", Policy: p, Source: policy.File}}, nil
-	n.applyPolicies()
+	n.policies.apply()
 }
 
 func TestPublishIsForwardedOnlyToANodeThatKeepsItAsSafe(t *testing.T) {
@@ -36,7 +36,7 @@ func TestPublishIsForwardedOnlyToANodeThatKeepsItAsSafe(t *testing.T) {
 			b.configure(tc.theirs)
 			if tc.inMesh {
 				a.registry.SetPolicy("*", synced.Encode())
-				a.applyPolicies()
+				a.policies.apply()
 			}
 			if tc.old {
 				b.registry.SetNote(registry.AbilityNote, nil)
@@ -68,7 +68,7 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
 			a.registry.SetPolicy("*", policy.Policy{"retain": "1h"}.Encode())
-			a.applyPolicies()
+			a.policies.apply()
 			if old {
 				b.registry.SetNote(registry.AbilityNote, nil)
 			}
@@ -80,7 +80,7 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 			a.put(t, "t", "waiting")
 			a.register("t")
 			d, _ := startDrainer(t, a, b)
-			b.applyPolicies()
+			b.policies.apply()
 			b.put(t, "t", "own")
 			b.register("t")
 			if err := d.Drain(quickDrain); err != nil {

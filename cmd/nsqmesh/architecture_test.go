@@ -18,7 +18,7 @@ const module = "github.com/nsqmesh/nsqmesh/"
 // allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
 	"cmd/nsqmesh":     {"node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"node/diskuse", "raftstore/wal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/replicas", "node/registry", "gossip", "raftstore"},
+	"cmd/server":      {"node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"cmd/internal/model", "httpapi/api", "node/client", "node/seeded"},
 	"cmd/tools":       {"admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
@@ -35,7 +35,7 @@ var allowedImports = map[string][]string{
 	"httpapi":         {"node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup"},
 	"httpapi/api":     {},
 	"httpapi/follow":  {"node/client", "node/client/watch"},
-	"node":            {"gossip", "node/internal/peers", "node/internal/transfer", "node/internal/inspect", "node/internal/durable", "node/internal/search", "node/journal", "httpapi/api", "node/message", "node/nsqd", "node/lookupd", "node/queue", "node/relay", "node/registry", "node/policy", "node/names", "node/backup"},
+	"node":            {"gossip", "raftstore", "raftstore/wal", "node/replicas", "node/diskuse", "node/files", "node/seeded", "node/internal/peers", "node/internal/transfer", "node/internal/inspect", "node/internal/durable", "node/internal/search", "node/journal", "httpapi/api", "node/message", "node/nsqd", "node/lookupd", "node/queue", "node/relay", "node/registry", "node/policy", "node/names", "node/backup"},
 	"node/relay":      {"node/message", "node/queue", "node/names", "node/seeded"},
 	"node/nsqd":       {"node/policy", "node/access", "httpapi/api", "node/message", "node/queue", "node/names", "node/tcpserver"},
 	"node/lookupd":    {"httpapi/api", "node/registry", "node/names", "node/tcpserver"},

@@ -1,14 +1,9 @@
 package server
 
-import (
-	"testing"
-
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
-)
+import "testing"
 
 func TestCallsKeepTheirFormat(t *testing.T) {
 	t.Parallel()
-	wiretest.Constants(t, map[string]string{"journal/server": journalPurpose("node/server")})
 	a, b := startPair(t)
 	mustPost(t, "", b.Addresses().HTTP+"/topic/create?topic=t", "")
 	mustPost(t, "", b.Addresses().HTTP+"/channel/create?topic=t&channel=c", "")

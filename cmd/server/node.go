@@ -3,10 +3,8 @@ package server
 import (
 	"context"
 	"fmt"
-	"math"
 	"path/filepath"
 	"sync"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node"
@@ -24,6 +22,7 @@ func (s *Server) openQueues() error {
 	gc := newGCTuner()
 	synced := make(chan struct{}) // closed after the first sync, or when the node stops
 	s.markSynced = sync.OnceFunc(func() { close(synced) })
+	s.disk = node.NewDisk(s.diskSpace)
 	s.broker = node.NewQueues(queue.Options{
 		DataPath: o.DataPath, Disk: s.volume, NodeID: o.NodeID, Version: cli.StockVersion,
 		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
@@ -32,8 +31,8 @@ func (s *Server) openQueues() error {
 		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow,
 		Synced: synced, OnOverflow: gc.onOverflow, Log: s.log,
-	}, s.hasRoom)
-	s.broker.Journals.Shortage = s.shortage
+	}, s.disk.HasRoom)
+	s.broker.Journals.Shortage = s.disk.Shortage
 	if o.TuneGC {
 		s.life.run("gc tuner", gc.run)
 	}
@@ -101,14 +100,17 @@ func (s *Server) startNode() error {
 		MaxBodySize: o.MaxBodySize, ConnectTimeout: o.HTTPClientConnectTimeout, RequestTimeout: o.HTTPClientRequestTimeout, Log: s.log,
 	}, brokerNames{s.broker.Broker})
 	s.registrar.SetPeers(o.LookupdTCPAddresses)
+	var relay *node.RelayOptions
+	if o.Relay {
+		relay = &node.RelayOptions{Region: o.TopologyRegion, Zone: o.TopologyZone}
+	}
 	s.node = node.New(node.Options{
 		Queues: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
 		Known: s.registrar.Channels, Tombstoned: s.registrar.Tombstoned, Mesh: s.links, Catalog: s.catalog,
-		Copies: s.copiesOf, Replicated: s.neededJournals, OwnJournal: s.ownJournal,
+		Disk: s.disk, Relay: relay, Replicas: &node.ReplicaOptions{Grace: o.ReplicaGrace, Timeout: o.RaftTimeout},
 		Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,
 		MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 	})
-	s.newReplicas()
 	s.registry.SetNode(self)
 	s.node.Start()
 	s.life.run("stock lookupds", func(ctx context.Context) error {
@@ -143,27 +145,6 @@ func (b brokerNames) Channels(topic string) ([]string, bool) {
 	return all, true
 }
 
-// hasRoom reports whether the disk has room for more durable messages. Each publish calls it, so it spares the system call while the disk
-// is far from full.
-func (s *Server) hasRoom() bool {
-	const ample, ampleFor = 2 << 30, 100 * time.Millisecond // no node writes that much in that time
-	now := time.Since(s.started)
-	if now < time.Duration(s.roomUntil.Load()) {
-		return true
-	}
-	free, reserve := s.space()
-	if free >= reserve+ample {
-		s.roomUntil.Store(int64(now + ampleFor))
-	}
-	return free >= reserve
-}
-
-// shortage returns the bytes that the disk lacks of its reserve.
-func (s *Server) shortage() int64 {
-	free, reserve := s.space()
-	return max(0, reserve-free)
-}
-
 // diskSpace returns the available and total bytes of the node's disk, or -1 if they are unknown.
 func (s *Server) diskSpace() (free, total int64) {
 	if simulated, ok := s.volume.(files.Simulated); ok {
@@ -172,20 +153,15 @@ func (s *Server) diskSpace() (free, total int64) {
 	return diskSpace(s.opts.DataPath)
 }
 
-// space returns the free bytes of the disk, and how many of them are its reserve. That lets consumers finish durable messages: a journal
-// needs up to 192 MB to free space.
-func (s *Server) space() (free, reserve int64) {
-	free, total := s.diskSpace()
-	if free < 0 { // unknown
-		return math.MaxInt64, 0
-	}
-	return free, max(min(1<<30, total/20), min(192<<20, total/2))
-}
-
 // startDrainer starts the drainer, which drains this node on request.
 func (s *Server) startDrainer() error {
 	s.drainer = s.node.NewDrainer(node.DrainOptions{Wait: s.opts.DrainWait, Timeout: s.opts.DrainTimeout})
 	s.life.run("drainer", s.drainer.Run)
+	return nil
+}
+
+func (s *Server) startRelay() error {
+	s.life.run("relay", s.node.RunRelay)
 	return nil
 }
 

@@ -9,10 +9,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/metrics"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/diskuse"
-	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
-	"github.com/nsqmesh/nsqmesh/node/replicas"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // startNsqd serves producers and consumers.
@@ -24,9 +23,9 @@ func (s *Server) startNsqd() error {
 	s.startReadiness()
 	s.tcp = nsqd.New(s.nsqdOptions(), s.node)
 	o := httpapi.NsqdOptions{
-		Queues: relayedQueues{s.broker.Broker, s}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
+		Queues: queues{s.broker.Broker, s.node}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
-		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.journals, Disk: s.diskUse,
+		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.node.Replication.Journals, Disk: s.node.DiskUse,
 		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
 	}
 	if s.admin != nil {
@@ -53,6 +52,14 @@ func (s *Server) startNsqd() error {
 	s.life.onStop("first sync", s.markSynced) // first, because the servers wait for requests that wait for the first sync
 	return nil
 }
+
+// queues is the broker with the node's fuller statistics.
+type queues struct {
+	*queue.Broker
+	node *node.Node
+}
+
+func (q queues) Stats(topic, channel string) []api.Topic { return q.node.Stats(topic, channel) }
 
 // noConfig is an httpapi.Config without options.
 type noConfig struct{}
@@ -91,34 +98,17 @@ func (s *Server) vitals() api.Vitals {
 	if s.history != nil {
 		v.History = s.history.Bytes()
 	}
-	for _, j := range s.copies() {
-		if !j.Majority {
-			v.StuckJournals++
-		} else if j.Role == replicas.RoleLeader {
-			v.MissingCopies += j.Missing
-		}
-	}
+	v.StuckJournals, v.MissingCopies = s.node.Replication.Troubles()
 	return v
-}
-
-// diskUse returns the response of GET /disk.
-func (s *Server) diskUse(topic string) (api.Disk, error) {
-	var led, copies []map[string]journal.Usage
-	if s.replicas != nil {
-		led, copies = s.replicas.Usage()
-	}
-	d, err := diskuse.Measure(s.opts.DataPath, topic, append(led, s.broker.Journals.Usage()...), copies)
-	d.Free, _ = s.diskSpace()
-	return d, err
 }
 
 // metrics returns the handler of GET /metrics on the nsqd API.
 func (s *Server) metrics() http.Handler {
 	o := s.opts
 	source := metrics.Source{
-		Queues:   func() []api.Topic { return relayedQueues{s.broker.Broker, s}.Stats("", "") },
+		Queues:   func() []api.Topic { return s.node.Stats("", "") },
 		Node:     s.nodeMetrics,
-		Disk:     func() (api.Disk, error) { return s.diskUse("") },
+		Disk:     func() (api.Disk, error) { return s.node.DiskUse("") },
 		Registry: s.registryMetrics,
 		Build: metrics.Build{
 			Version: cli.ProductVersion(), Nsqd: cli.StockVersion,
@@ -142,19 +132,9 @@ func (s *Server) nodeMetrics() metrics.Node {
 		Healthy: s.broker.Health() == nil, Ready: len(s.ready.reasons()) == 0,
 		Draining:    s.ready.draining(),
 		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
-		Journals: s.journalStats(), Replicated: s.copies(), DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(),
+		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),
+		DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(),
 	}
-}
-
-// journalStats returns the figures of the journals by durability. All replicas on this node count as one journal, "replicated".
-func (s *Server) journalStats() map[string]journal.Stats {
-	all := s.broker.Journals.Stats()
-	if s.replicas != nil {
-		replicated := s.replicas.JournalStats()
-		replicated.Retained = s.broker.Journals.ReplicatedRetained()
-		all["replicated"] = replicated
-	}
-	return all
 }
 
 func (s *Server) registryMetrics() (r metrics.Registry) {

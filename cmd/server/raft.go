@@ -59,8 +59,8 @@ func (s *Server) membersChanged() {
 	if s.raft != nil {
 		s.raft.Look()
 	}
-	if s.replicas != nil {
-		s.replicas.Look()
+	if s.node != nil {
+		s.node.Replication.Look()
 	}
 }
 
@@ -72,7 +72,7 @@ func (s *Server) runRaft() {
 	}
 	s.life.onSignal("raft notes", s.registry.NotesChanged(), func() {
 		store.Look()
-		s.replicas.Look()
+		s.node.Replication.Look()
 	})
 	s.life.run("raft", store.Run)
 }

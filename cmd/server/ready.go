@@ -81,8 +81,9 @@ func (p *diskProbe) write() error {
 // startReadiness creates the state behind /health/ready. The node is ready once it has announced itself and its replicas have caught up.
 func (s *Server) startReadiness() {
 	s.ready = &readiness{
-		draining: s.drainer.Draining, catchingUp: s.catchingUp, health: s.broker.RecentHealth,
-		probe: diskProbe{disk: files.On(s.volume), file: s.file("nsqmesh.probe")},
+		draining: s.drainer.Draining, catchingUp: s.node.Replication.CatchingUp,
+		health: s.broker.RecentHealth,
+		probe:  diskProbe{disk: files.On(s.volume), file: s.file("nsqmesh.probe")},
 	}
 	s.ready.joined.Store(!s.hasOthers)
 }

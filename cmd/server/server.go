@@ -39,8 +39,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/relay"
-	"github.com/nsqmesh/nsqmesh/node/replicas"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
@@ -67,6 +65,7 @@ type Server struct {
 
 	id           string
 	nodeIDOrigin registry.NodeIDOrigin
+	disk         *node.Disk
 	broker       *node.Queues
 	registry     *registry.Registry
 	mesh         *gossip.Mesh     // nil when gossip is off
@@ -80,9 +79,6 @@ type Server struct {
 	markSynced   func()        // called after the first sync with the mesh, or its timeout
 	tcp          *nsqd.Server
 	drainer      *node.Drainer
-	relay        atomic.Pointer[relay.Relay] // nil when it is off
-	replicas     *replicas.Replicas          // nil without a mesh
-	roomUntil    atomic.Int64                // nanoseconds after the start until which hasRoom need not ask the disk
 
 	admin               *admin.Admin    // nil when its pages are off
 	history             *history.Keeper // nil when the admin pages are off

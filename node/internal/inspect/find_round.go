@@ -73,7 +73,7 @@ func (in *Inspector) readRound(ctx context.Context, q *search.Question) (a round
 		for k := range h.Stores {
 			h.Stores[k].Name += "@" + in.o.Registry.ID()
 		}
-		stores, journals := durable.Of(t).Stores(scope, q.Cursor.Period, in.MeshName)
+		stores, journals := durable.Of(t).Stores(scope, q.Cursor.Period, in.meshName)
 		h.Stores, a.Journals = append(h.Stores, stores...), append(a.Journals, journals...)
 		all = append(all, h)
 	}

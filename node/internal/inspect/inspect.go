@@ -1,5 +1,6 @@
 // Package inspect reads the messages of a topic on all nodes: it searches them (find.go), and reads or replays their history (replay.go).
 // Each node answers for its own queues and for the journals that it leads. A result is complete, or names the nodes that it lacks.
+// backup.go gives a backup this node's part.
 package inspect
 
 import (
@@ -18,11 +19,13 @@ import (
 // Options configures an Inspector.
 type Options struct {
 	Broker   *queue.Broker
+	Journals *durable.Journals
 	Registry *registry.Registry
 	Peers    *peers.Peers
 	Origins  *transfer.Origins
 
 	Policies func() policy.Rules
+	Channels func(topic string) []string     // the lasting ones that this node has or knows of
 	Copies   func(topic string) []peers.Copy // this node's copies of replicated journals that may have messages of a topic
 	Created  func(topic string)              // is called after a replay has created a channel
 
@@ -52,14 +55,14 @@ func New(o Options) *Inspector {
 	return in
 }
 
-// MeshName returns a name for a journal that is unique in the mesh. LocalName reverses it.
-func (in *Inspector) MeshName(name string) string {
+// meshName returns a name for a journal that is unique in the mesh. localName reverses it.
+func (in *Inspector) meshName(name string) string {
 	if durable.OnlyHere(name) {
 		return name + "@" + in.o.Registry.ID()
 	}
 	return name
 }
 
-func (in *Inspector) LocalName(name string) string {
+func (in *Inspector) localName(name string) string {
 	return strings.TrimSuffix(name, "@"+in.o.Registry.ID())
 }

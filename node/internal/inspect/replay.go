@@ -91,7 +91,7 @@ func (in *Inspector) answerHistory(_ context.Context, q question) (a answer, _ e
 	a.Copies = in.o.Copies(q.Topic) // first, so that a journal whose leader changes now is asked for again
 	var without []string
 	for _, name := range q.Without {
-		without = append(without, in.LocalName(name))
+		without = append(without, in.localName(name))
 	}
 	var err error
 	switch t := in.o.Broker.FindTopic(q.Topic); {
@@ -103,16 +103,16 @@ func (in *Inspector) answerHistory(_ context.Context, q question) (a answer, _ e
 		r := *q.Reading
 		r.Places = map[string]uint64{}
 		for name, next := range q.Reading.Places {
-			r.Places[in.LocalName(name)] = next
+			r.Places[in.localName(name)] = next
 		}
 		a.Pages, err = durable.Of(t).History(r, without...)
 		for i := range a.Pages {
 			a.Journals = append(a.Journals, a.Pages[i].Journal)
-			a.Pages[i].Journal = in.MeshName(a.Pages[i].Journal)
+			a.Pages[i].Journal = in.meshName(a.Pages[i].Journal)
 		}
 	}
 	for i := range a.Journals {
-		a.Journals[i] = in.MeshName(a.Journals[i])
+		a.Journals[i] = in.meshName(a.Journals[i])
 	}
 	a.Unknown, a.NotRetained = errors.Is(err, queue.ErrTopicNotFound), errors.Is(err, ErrNotRetained)
 	if err != nil {

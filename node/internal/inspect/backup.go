@@ -1,0 +1,89 @@
+package inspect
+
+import (
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// HoldForBackup describes this node, and keeps the streams as they are now, under a name of the form BACKUP.SURVEY.
+func (in *Inspector) HoldForBackup(name string) backup.State {
+	in.o.Broker.AwaitSync()
+	journals := in.o.Journals
+	s := backup.State{
+		ID: in.o.Registry.ID(), Moves: journals.Moves() + in.o.Broker.Moves(),
+		Draining: in.o.Broker.Refusal() != nil, MaxMsgSize: in.o.MaxMsgSize, Policies: in.o.Policies(),
+	}
+	for _, m := range in.o.Peers.Members() {
+		if m.Remembered {
+			s.Members = append(s.Members, backup.Member{ID: m.ID, Name: m.Name, Remembered: true})
+			continue
+		}
+		if m.Self {
+			s.Generation = m.Generation
+		}
+		s.Members = append(s.Members, backup.Member{
+			ID: m.ID, Name: m.Name, HTTP: net.JoinHostPort(m.BroadcastAddress, strconv.Itoa(m.HTTPPort)),
+			Alive: m.Alive, Old: m.Lacks(peers.BacksUp), Local: m.Can(peers.HasLocalJournal),
+		})
+	}
+	s.Topics = in.lastingTopics() // before the streams: a message that has left memory is in one of them
+	s.Streams, s.Leads, s.Holds = journals.Hold(name)
+	for i := range s.Streams {
+		s.Streams[i].Journal = in.meshName(s.Streams[i].Journal)
+	}
+	return s
+}
+
+// lastingTopics returns the topics and channels that this node has or knows of, without the ephemeral ones.
+func (in *Inspector) lastingTopics() (all []backup.Topic) {
+	known := map[string]bool{}
+	for _, name := range in.o.Registry.View().Topics() {
+		known[name] = true
+	}
+	for _, t := range in.o.Broker.Topics() {
+		known[t.Name()] = true
+	}
+	for _, name := range slices.DeleteFunc(slices.Sorted(maps.Keys(known)), names.Ephemeral) {
+		one, paused := backup.Topic{Name: name}, map[string]bool{}
+		for _, i := range in.o.Registry.IntentsOf(name) {
+			if i.Kind == registry.Pause {
+				paused[i.Channel] = i.Paused
+			}
+		}
+		if t := in.o.Broker.FindTopic(name); t != nil {
+			one.InMemory, paused[""] = t.NotDurable(), t.Paused()
+			for _, c := range t.Channels() {
+				paused[c.Name()] = c.Paused()
+			}
+		}
+		one.Paused = paused[""]
+		for _, channel := range slices.Compact(slices.Sorted(slices.Values(in.o.Channels(name)))) {
+			one.Channels = append(one.Channels, backup.Channel{Name: channel, Paused: paused[channel]})
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+// BackupPage reads a stream that HoldForBackup has listed, from a number on.
+func (in *Inspector) BackupPage(s backup.Stream, first uint64, bytes int) (backup.Page, error) {
+	s.Journal = in.localName(s.Journal)
+	page, err := in.o.Journals.ReadStream(s, first, bytes)
+	for i := range page.Records {
+		if l, known := in.o.Broker.Letter(page.Records[i].ID); known {
+			page.Records[i].Letter = &backup.Letter{
+				Topic: l.Topic, Channel: l.Channel, Original: l.Original, Attempts: l.Attempts,
+				Published: l.Published, Died: l.Died, TimedOut: l.After == queue.TimedOut,
+			}
+		}
+	}
+	return page, err
+}

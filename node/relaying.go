@@ -1,0 +1,133 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/relay"
+)
+
+// RelayOptions says where a node that relays is, so that near nodes come first.
+type RelayOptions struct{ Region, Zone string }
+
+// relaying joins package relay to a node's registry, policies and mesh.
+type relaying struct {
+	RelayOptions
+	registry *registry.Registry
+	policies *policies
+	relay    *relay.Relay
+	changed  chan struct{}
+}
+
+func (n *Node) newRelaying() *relaying {
+	o := &n.o
+	rl := &relaying{RelayOptions: *o.Relay, registry: o.Registry, policies: n.policies, changed: make(chan struct{}, 1)}
+	rl.relay = relay.New(relay.Options{
+		Node: o.Registry.ID(), Board: relayBoard{o.Registry},
+		Broker: n.broker, Owners: rl.ownersOf, Peers: rl.distances, Changed: rl.changed,
+		Channel: n.RelayedChannel, Harms: n.DropsFor,
+		Allowed: func(topic string) bool { return !n.Policies().For(topic).NoRelay },
+		Dial: func(ctx context.Context, node string) (net.Conn, error) {
+			return o.Mesh.DialStream(ctx, node, relay.Purpose)
+		},
+		Listen: o.Mesh.StreamListener(relay.Purpose), Peer: func(c net.Conn) string { return c.(*gossip.Stream).Peer },
+		MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+	})
+	return rl
+}
+
+// RunRelay relays waiting messages between this node and others, in both directions, until ctx is done.
+func (n *Node) RunRelay(ctx context.Context) error {
+	if n.relaying == nil {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go n.relaying.passOnChanges(ctx)
+	return n.relaying.relay.Run(ctx)
+}
+
+func (rl *relaying) passOnChanges(ctx context.Context) {
+	policies := rl.policies.changes()
+	for {
+		view := rl.registry.View()
+		select {
+		case rl.changed <- struct{}{}: // for this view; the next one may be there already
+		default:
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-view.Changed():
+		case <-policies:
+		}
+	}
+}
+
+// ownersOf returns the other nodes that have a topic.
+func (rl *relaying) ownersOf(topic string) []string {
+	t := rl.registry.View().Topic(topic)
+	if t == nil {
+		return nil
+	}
+	return slices.DeleteFunc(t.Nodes(), func(id string) bool { return id == rl.registry.ID() })
+}
+
+// distances returns the distance of each live node that relays: 0 in this zone, 1 in this region, 2 elsewhere.
+func (rl *relaying) distances() map[string]int {
+	all := map[string]int{}
+	for _, d := range rl.registry.Documents() {
+		switch {
+		case !d.Alive || !d.Node.Relays:
+		case rl.Region != d.Node.Region:
+			all[d.Owner] = 2
+		case rl.Zone != d.Node.Zone:
+			all[d.Owner] = 1
+		default:
+			all[d.Owner] = 0
+		}
+	}
+	return all
+}
+
+// addCounters sets Relayed for each channel.
+func (rl *relaying) addCounters(all []api.Topic) {
+	relayed := rl.relay.Stats()
+	if len(relayed) == 0 {
+		return
+	}
+	names := map[string]string{}
+	for _, d := range rl.registry.Documents() {
+		names[d.Owner] = d.Node.Name
+	}
+	type key struct{ topic, channel string }
+	byChannel := map[key][]api.Relayed{}
+	for _, t := range relayed {
+		k := key{t.Topic, t.Channel}
+		byChannel[k] = append(byChannel[k], api.Relayed{Node: cmp.Or(names[t.Node], t.Node), Received: int64(t.Received), Sent: int64(t.Sent)})
+	}
+	for i := range all {
+		for j := range all[i].Channels {
+			all[i].Channels[j].Relayed = byChannel[key{all[i].Name, all[i].Channels[j].Name}]
+		}
+	}
+}
+
+// relayBoard keeps the notes of relays in the nodes' documents.
+type relayBoard struct{ registry *registry.Registry }
+
+func (b relayBoard) Announce(text string) { b.registry.SetNote(registry.RelayNote, []byte(text)) }
+func (b relayBoard) Version() uint64      { return b.registry.Hash() }
+
+func (b relayBoard) Notes() map[string]relay.Note {
+	all := map[string]relay.Note{}
+	for _, n := range b.registry.Notes(registry.RelayNote) {
+		all[n.Owner] = relay.Note{Text: n.Text, Region: n.Node.Region, Zone: n.Node.Zone}
+	}
+	return all
+}

@@ -1,0 +1,218 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/replicas"
+	"github.com/nsqmesh/nsqmesh/raftstore"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// ReplicaOptions configures the copies of replicated journals on a node.
+type ReplicaOptions struct {
+	Grace   time.Duration // after which a copy on a node that is down is replaced
+	Timeout time.Duration // of raft's heartbeats
+}
+
+// Replication joins package replicas to a node's journals, policies and mesh. On a node that keeps no copies it reports none.
+type Replication struct {
+	o        *Options
+	peers    *peers.Peers
+	policies *policies
+	appeared func(topic, channel string)
+	replicas *replicas.Replicas // nil if the node keeps no copies
+}
+
+func newReplication(o *Options, p *peers.Peers, rules *policies, appeared func(topic, channel string)) *Replication {
+	rn := &Replication{o: o, peers: p, policies: rules, appeared: appeared}
+	if o.Mesh == nil || o.Replicas == nil {
+		return rn
+	}
+	rn.replicas = replicas.New(replicas.Options{
+		DataPath: o.Queues.dir, Disk: o.Queues.volume, Node: o.Registry.ID(), Mesh: o.Mesh, Forgotten: o.Mesh.Forgotten, Nodes: rn.nodes,
+		Announce: func(note string) { o.Registry.SetNote(registry.JournalNote, []byte(note)) },
+		Wanted:   func() []int { return rules.rules().Replicas() },
+		Homes:    rn.homeJournals,
+		Open:     rn.open, Space: o.Disk.space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
+	})
+	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
+	o.Replicated, o.Copies, o.OwnJournal = rn.replicas.Needed, rn.copiesOf, rn.replicas.OwnJournal
+	return rn
+}
+
+// Run opens this node's copies and keeps them until ctx is done.
+func (rn *Replication) Run(ctx context.Context) error {
+	if rn.replicas == nil {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	changed := rn.policies.changes() // first, or the replicas could miss a change
+	go func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-changed:
+				rn.Look()
+			}
+		}
+	}()
+	return rn.replicas.Run(ctx)
+}
+
+// Look makes the copies follow a change of the members or of their notes. It does not block.
+func (rn *Replication) Look() {
+	if rn.replicas != nil {
+		rn.replicas.Look()
+	}
+}
+
+// Yield gives the journals that this node leads to others, before a stop.
+func (rn *Replication) Yield(ctx context.Context) {
+	if rn.replicas != nil {
+		rn.o.Queues.Suspend(true) // or the next leaders would relay to this node's consumers, which are about to be cut off
+		rn.replicas.Yield(ctx)
+	}
+}
+
+// nodes returns the nodes that can hold journal replicas. Nodes of earlier releases announce nothing and are left out.
+func (rn *Replication) nodes() (all []replicas.Node) {
+	members := map[string]gossip.Member{}
+	for _, m := range rn.o.Mesh.Members() {
+		members[m.ID] = m
+	}
+	for _, n := range rn.o.Registry.Notes(registry.JournalNote) {
+		m := members[n.Owner]
+		all = append(all, replicas.Node{
+			ID: n.Owner, Name: n.Node.Name, Zone: n.Node.Region + "/" + n.Node.Zone, Instance: m.Instance, Alive: m.Status.Alive(),
+			Draining: n.Node.Draining, Note: n.Text,
+		})
+	}
+	return all
+}
+
+// journalPurpose returns the purpose of streams to a member of a replicated journal.
+func journalPurpose(server string) string { return "journal/" + replicas.ServerName(server) }
+
+// open opens this node's copy of a journal, as a member of its group.
+func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Replica, error) {
+	var member *raftstore.Member
+	r, err := journal.OpenReplica(journal.ReplicaOptions{
+		Options: journal.Options{Dir: o.Dir, Disk: o.Disk, Overruled: o.Overruled, Room: rn.o.Disk.HasRoom, Shortage: o.Shortage, Log: rn.o.Log},
+		Salvage: o.Recovered, Counters: o.Counters,
+		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {
+			listener := rn.o.Mesh.StreamListener(journalPurpose(o.Server))
+			m, err := raftstore.OpenMember(raftstore.MemberOptions{
+				Files: files, Server: o.Server, Machine: machine, Timeout: rn.o.Replicas.Timeout,
+				Listener: listener,
+				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
+					ctx, cancel := context.WithTimeout(context.Background(), timeout)
+					defer cancel()
+					if err := o.Admit(ctx, to); err != nil {
+						return nil, err
+					}
+					return rn.o.Mesh.DialStream(ctx, replicas.NodeOf(to), journalPurpose(to))
+				},
+				Changed: o.Changed, Room: o.Room, Log: rn.o.Log,
+			})
+			if err != nil {
+				return nil, errors.Join(err, listener.Close())
+			}
+			member = m
+			return m, nil
+		},
+		Appeared: rn.appeared,
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return member, r, nil
+}
+
+// homeJournals returns the ids that policies name as a home.
+func (rn *Replication) homeJournals() (ids []string) {
+	for _, h := range rn.policies.rules().Homes() {
+		ids = append(ids, h.ID)
+	}
+	return ids
+}
+
+// CatchingUp reports whether this node's replicas have yet to reach their leaders after its start.
+func (rn *Replication) CatchingUp() bool { return rn.replicas != nil && rn.replicas.CatchingUp() }
+
+// Status describes all copies on this node.
+func (rn *Replication) Status() []replicas.Journal {
+	if rn.replicas == nil {
+		return nil
+	}
+	return rn.replicas.Status()
+}
+
+// copiesOf returns this node's journal replicas that may hold messages of a topic.
+func (rn *Replication) copiesOf(topic string) (all []Copy) {
+	replicated := rn.policies.rules().For(topic).Replicas > 1
+	for _, j := range rn.Status() {
+		if !(j.Unread && replicated) && !rn.replicas.Holds(j.ID, topic) {
+			continue
+		}
+		if j.Owner == "" { // it may have been down since this node has started
+			owner, _ := rn.peers.Members().Find(j.OwnerID)
+			j.Owner = owner.Name
+		}
+		voters, alive := 0, 0
+		for _, c := range j.Members {
+			if c.Voter {
+				voters++
+			}
+			if c.Voter && c.Alive {
+				alive++
+			}
+		}
+		all = append(all, Copy{Journal: j.ID, Owner: j.Owner, Led: 2*alive > voters})
+	}
+	return all
+}
+
+// Journals returns the response of GET /journals.
+func (rn *Replication) Journals() []api.Journal {
+	all := []api.Journal{}
+	for _, j := range rn.Status() {
+		one := api.Journal{ID: j.ID, Owner: j.Owner, Replicas: j.Replicas, Role: j.Role, Leader: j.Leader, Members: []api.JournalCopy{}, Warnings: j.Warnings}
+		one.AtRisk, one.LagMs, one.Waiting = j.AtRisk, j.Lag.Milliseconds(), waitingByTopic(j.Waiting)
+		for _, c := range j.Members {
+			one.Members = append(one.Members, api.JournalCopy(c))
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+func waitingByTopic(byTopic map[string]int64) (all []api.JournalTopic) {
+	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
+		all = append(all, api.JournalTopic{Topic: topic, Messages: byTopic[topic]})
+	}
+	return all
+}
+
+// Troubles counts the journals without a majority, and the missing copies of those that this node leads.
+func (rn *Replication) Troubles() (stuck, missingCopies int) {
+	for _, j := range rn.Status() {
+		if !j.Majority {
+			stuck++
+		} else if j.Role == replicas.RoleLeader {
+			missingCopies += j.Missing
+		}
+	}
+	return stuck, missingCopies
+}
