@@ -8,6 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
@@ -29,6 +30,10 @@ func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 }
 
 func TestQuestionsKeepTheirFormat(t *testing.T) {
+	d := queue.Delivery{ID: 1, Published: 2, Attempt: 3}
+	wiretest.JSON(t, claimQuestion{"t", "c", []queue.Delivery{d}}, `{"topic":"t","channel":"c","deliveries":[{"id":1,"published":2,"attempt":3}]}`)
+	wiretest.JSON(t, queue.Claim{Delivery: d, Outcome: queue.Requeued, Left: 4, Delay: 5, Ago: 6},
+		`{"id":1,"published":2,"attempt":3,"outcome":1,"left":4,"delay":5,"ago":6}`)
 	wiretest.JSON(t, emptying{Topic: "t", Channel: "c"}, `{"Topic":"t","Channel":"c"}`)
 	wiretest.JSON(t, lossQuestion{Pattern: "t*", Policy: policy.Policy{"max-depth": "1"}}, `{"pattern":"t*","policy":{"max-depth":"1"}}`)
 	wiretest.JSON(t, []topicLoss{{Topic: "t", Setting: "s", Messages: 1, Effect: "e"}}, `[{"topic":"t","setting":"s","messages":1,"effect":"e"}]`)

@@ -124,6 +124,7 @@ func New(o Options) *Node {
 	}
 	n.neighbours.answerWith(n)
 	lossCall.Handle(n.peers, n.changer.lossesHere)
+	claimCall.Handle(n.peers, o.Queues.answerClaims)
 	emptyCall.Handle(n.peers, n.answerEmptying)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
 	n.announce()

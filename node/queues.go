@@ -29,6 +29,7 @@ func NewQueues(o queue.Options, room func() bool) *Queues {
 	q := &Queues{dir: o.DataPath, volume: o.Disk}
 	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
 	o.ChannelPolicy, o.Share, o.Paused, o.Creating = q.mesh.channelPolicy, q.mesh.share, q.mesh.paused, q.mesh.creating
+	o.Claims = q.mesh.claims
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.mesh, Room: room})
 	return q
 }

@@ -249,6 +249,9 @@ func (b *Broker) SetJoining(on bool) {
 	for _, t := range b.Topics() {
 		t.set(func(r *route) { r.held.set(joining, on) })
 		for _, c := range t.route.Load().channels {
+			if !on {
+				c.inheritLocal()
+			}
 			c.hold(joining, on)
 		}
 	}

@@ -25,6 +25,9 @@ func identities(batch []message.Message) map[identity]bool {
 	return set
 }
 
+// farFuture marks an alias. No node gives out such ids.
+const farFuture = 1 << 63
+
 var aliasSeed = maphash.MakeSeed()
 
 // idFor returns the id under which a message goes in flight. Answers name only that, so if another message is in flight under its own id
@@ -34,6 +37,5 @@ func (f *inFlight) idFor(m *message.Message) message.ID {
 	if first == nil || identityOf(&first.message) == identityOf(m) && first.message.Body == m.Body { // coarse clocks give equal times
 		return m.ID
 	}
-	const farFuture = 1 << 63 // no node gives out such ids
 	return message.ID(maphash.Comparable(aliasSeed, identityOf(m))^maphash.String(aliasSeed, m.Body)) | farFuture
 }

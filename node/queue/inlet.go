@@ -133,7 +133,7 @@ func (c *Channel) answerSource(m *message.Message, outcome Outcome, delay time.D
 	if m.Origin != message.FromRelay {
 		return false
 	}
-	if c.inlet != nil {
+	if c.inlet != nil && m.Source != noLender {
 		c.inlet.answers = append(c.inlet.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.Source, Delay: delay})
 	}
 	return true

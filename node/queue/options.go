@@ -60,6 +60,9 @@ type Options struct {
 	// Republish publishes dead letters and moved messages. Nil is Broker.Republish.
 	Republish func(Again) error
 
+	// Claims asks all nodes for their Channel.Claims. It may block. With nil, a new leader delivers all unfinished messages again.
+	Claims func(topic, channel string, deliveries []Delivery) []Claim
+
 	// Journals keeps the messages of durable topics. Nil is none.
 	Journals Journals
 

@@ -87,6 +87,7 @@ func (c *Channel) localConsumers() (all LocalConsumers) {
 func (s *Subscription) Return(ids []message.ID) {
 	s.takeBack(ids, func(slot uint32, back []message.Message) []message.Message {
 		c := s.channel
+		s.remember(&c.inFlight.slots[slot].message, Returned, 0)
 		c.throttle.spend(-own(&c.inFlight.slots[slot].message))
 		return c.endFlight(slot, Returned, 0, back)
 	})

@@ -14,8 +14,9 @@ import (
 // store is a Store of a queue, with the origin that marks its messages in memory.
 type store struct {
 	Store
-	origin    message.Origin
-	disagrees *time.Time // since when, for checkCopies; nil for the disk queue
+	origin     message.Origin
+	inheriting bool       // it must not deliver yet
+	disagrees  *time.Time // since when, for checkCopies; nil for the disk queue
 }
 
 // AddStore gives the channel another store, which calls Deliver from now on. It changes nothing if the channel has ended.
@@ -32,16 +33,23 @@ func (c *Channel) AddStore(s Store) {
 			break
 		}
 	}
-	c.stores = append(slices.Clip(c.stores), store{s, c.lastOrigin, new(time.Time)})
+	c.stores = append(slices.Clip(c.stores), store{Store: s, origin: c.lastOrigin, disagrees: new(time.Time)})
 	c.setOrdered(s)
+	if isReplicated(s) {
+		c.inherit(c.stores[len(c.stores)-1])
+	}
 }
 
-// RemoveStore takes a store away, and returns to it all copies that the channel has. Answers to those in flight will be refused.
+// RemoveStore takes a store away, and returns to it all copies that the channel has. Answers to those in flight will be refused,
+// unless the store is replicated.
 func (c *Channel) RemoveStore(s Store) {
 	s.Halt()
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	c.deeds.Report(invariants.Recalled, "")
+	if isReplicated(s) && c.options.Claims != nil {
+		c.disown(s)
+	}
 	c.tellAll(c.takeEverywhere(c.copiesOf(s)), Returned)
 	c.sendAnswers()
 	if i := c.indexOf(s); i >= 0 {
@@ -129,7 +137,7 @@ func (c *Channel) want(n int) {
 		next = c.nextStore()
 	}
 	for _, s := range c.stores {
-		if s.origin == next {
+		if s.origin == next && !s.inheriting {
 			s.Want(n)
 		} else {
 			s.Want(0)
@@ -148,7 +156,7 @@ const (
 func (c *Channel) nextStore() message.Origin {
 	next, lowest := message.FromDisk, math.MaxInt
 	for _, s := range c.stores {
-		if s.Available() == 0 {
+		if s.Available() == 0 || c.lanes == nil && s.inheriting { // with keys the others must not overtake it
 			continue
 		}
 		rank := c.rankOf(s)

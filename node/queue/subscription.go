@@ -283,6 +283,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 			c.latency.add(wall - f.message.Timestamp)
 		}
 		if f.message.StoredElsewhere() { // nobody else has to learn of the others
+			s.remember(&f.message, Finished, 0)
 			c.endDelivery(&f.message, Finished, 0)
 		}
 		if !seeded.Sometimes(seeded.ForgetFinish, 100) {
@@ -311,6 +312,7 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 			continue
 		}
 		s.requeues++
+		s.remember(&f.message, Requeued, delays[i])
 		c.counts.requeues += uint64(own(&f.message))
 		back = c.endFlight(slot, Requeued, c.retryDelay(&f.message, delays[i]), back)
 	}
@@ -332,16 +334,22 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 		c.answerSource(&f.message, Touched, 0)
 		deadline := min(now+s.timeout, f.delivered+int64(c.options.MaxMsgTimeout))
 		if deadline > f.deadline {
-			m, delivered := f.message, f.delivered
-			if c.lanes != nil && m.Durable() {
-				m.Due = deadline + c.clockDiff
-				c.tell(&m, Kept)
-			}
-			c.inFlight.remove(slot)
-			c.inFlight.add(id, &m, s, delivered, deadline)
+			s.extend(slot, deadline)
 		}
 	}
 	c.unlockAndDispatch()
+}
+
+// extend gives a message in flight a later deadline. c.mu is held.
+func (s *Subscription) extend(slot uint32, deadline int64) {
+	c := s.channel
+	f := c.inFlight.slots[slot]
+	if c.lanes != nil && f.message.Durable() {
+		f.message.Due = deadline + c.clockDiff
+		c.tell(&f.message, Kept)
+	}
+	c.inFlight.remove(slot)
+	c.inFlight.add(f.id, &f.message, s, f.delivered, deadline)
 }
 
 // Close leaves the channel. Messages in flight stay so until their timeout, as with a stock nsqd.

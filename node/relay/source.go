@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"hash/crc32"
 	"slices"
 	"sync"
 	"time"
@@ -31,7 +32,7 @@ type source struct {
 	pulling     *upstream
 	pulledAt    time.Time
 	overdue     []*upstream // did not answer a pull in time, and get no other before they do
-	lots        []lot       // by the number that messages carry as their Source
+	lots        []lot       // by the number that messages carry in their Source
 	spent       []*[]byte   // memory of answered lots, which a consumer may still be writing to its connection
 	held        int         // messages in the channel
 	detaching   bool        // detach is scheduled
@@ -166,8 +167,9 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	s.lots[number].held += len(batch)
 	s.held += len(batch)
 	s.mu.Unlock()
+	source := uint32(number) | crc32.ChecksumIEEE([]byte(from.node))<<queue.LenderShift
 	for i := range batch {
-		batch[i].Source = uint32(number)
+		batch[i].Source = source
 	}
 	taken := 0
 	if len(batch) > 0 && inlet != nil {
@@ -224,7 +226,7 @@ func (s *source) Answer(answers []queue.Answer) {
 			finished = finished && answers[n].Outcome == queue.Finished
 			n++
 		}
-		to := &s.lots[answers[0].Source]
+		to := &s.lots[answers[0].Source%(1<<queue.LenderShift)]
 		to.held -= ended
 		s.held -= ended
 		if to.held == 0 && to.memory != nil {

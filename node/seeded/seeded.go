@@ -29,14 +29,15 @@ const (
 	StoreLocally     Fault = "store-locally"     // a node stores a publish itself although the topic's home is elsewhere
 	RememberUnstored Fault = "remember-unstored" // an id counts as stored although its write has failed
 
-	BackupUnheld    Fault = "backup-unheld"     // a backup reads the places of channels again for each page
-	RaiseSkipsLanes Fault = "raise-skips-lanes" // messages that wait behind their keys are not made safer
+	BackupUnheld     Fault = "backup-unheld"     // a backup reads the places of channels again for each page
+	RaiseSkipsLanes  Fault = "raise-skips-lanes" // messages that wait behind their keys are not made safer
+	ForgetDeliveries Fault = "forget-deliveries" // a new leader does not ask which messages consumers still have
 )
 
 // Faults returns all faults.
 func Faults() []Fault {
 	return append([]Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
-		DeliverUnwritten, StoreLocally, RememberUnstored, BackupUnheld, RaiseSkipsLanes}, slices.Concat(ofQueues, ofStorage)...)
+		DeliverUnwritten, StoreLocally, RememberUnstored, BackupUnheld, RaiseSkipsLanes, ForgetDeliveries}, slices.Concat(ofQueues, ofStorage)...)
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an

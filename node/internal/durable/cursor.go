@@ -1,6 +1,8 @@
 package durable
 
 import (
+	"slices"
+
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -81,4 +83,27 @@ func (c *cursor) Oldest(n int) (queue.Front, error) {
 	return queue.Front{Messages: batch, Remove: func([]message.Message) error { drop(); return nil }}, err
 }
 
-var _ queue.Lender = (*cursor)(nil) // a channel asks for that at run time
+func (c *cursor) EachTried(visit func([]message.Message, queue.Lend) error) error {
+	for scan := c.ScanTried(); ; {
+		tried, err := scan()
+		if len(tried) == 0 {
+			return err
+		}
+		batch := make([]message.Message, len(tried))
+		for i := range tried {
+			batch[i] = tried[i].Message
+		}
+		err = visit(batch, func(wanted func(*message.Message) bool, deliver func([]message.Message)) {
+			c.Lend(slices.DeleteFunc(tried, func(t journal.Tried) bool { return !wanted(&t.Message) }), deliver)
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// A channel asks for these at run time.
+var (
+	_ queue.Lender    = (*cursor)(nil)
+	_ queue.Inherited = (*cursor)(nil)
+)

@@ -28,6 +28,9 @@ func (t *Topic) startPoint() *journal.Point {
 // Older messages that the channel already holds stay. With preview it only reports the effect. It skips the journals in without and
 // returns the names of the others, except those that another node now leads.
 func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without ...string) (all journal.Moved, journals []string, err error) {
+	if !preview {
+		c.ForgetAnswers()
+	}
 	err = c.Exclusively(func() error {
 		if all, journals, err = t.moveCursors(c, p, preview, without); err != nil || !p.End || len(without) > 0 {
 			return err

@@ -1,0 +1,85 @@
+package journal
+
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// maxTried limits the messages that a new leader reads before it delivers any.
+const maxTried = 50_000
+
+// HasUnfinished reports whether a cursor that was just opened has messages that were delivered before.
+func (c *Cursor) HasUnfinished() bool {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	return len(c.front)+c.ripe.count+c.parked.count > 0
+}
+
+// Tried is a message that may have been in flight when the journal's last leader ended.
+type Tried struct {
+	message.Message
+	pending pending
+}
+
+// ScanTried is like Scan for such messages. Only an ordered cursor has due times for messages in flight.
+func (c *Cursor) ScanTried() func() ([]Tried, error) {
+	t := c.topic
+	t.mu.Lock()
+	all, ordered := c.returned(), c.ordered
+	t.mu.Unlock()
+	var list []pending
+	for p := range all.all() {
+		if p.attempts > 0 && (p.due == 0 || ordered) && len(list) < maxTried {
+			list = append(list, p)
+		}
+	}
+	return func() (batch []Tried, _ error) {
+		for size := 0; len(list) > 0 && len(batch) < readSteps && size < 4*readBytes; list = list[1:] {
+			p := list[0]
+			first, read, err := t.read(p.number)
+			if err != nil {
+				return nil, err
+			}
+			if first == p.number && len(read) > 0 {
+				one := Tried{read[0], p}
+				p.applyTo(&one.Message)
+				batch, size = append(batch, one), size+len(one.Body)
+			}
+		}
+		return batch, nil
+	}
+}
+
+// Lend passes messages of ScanTried to deliver, out of turn and also while the cursor is halted. It leaves out those that have changed since.
+func (c *Cursor) Lend(wanted []Tried, deliver func([]message.Message)) {
+	c.delivering.Lock()
+	defer c.delivering.Unlock()
+	deliver(c.lendTried(wanted))
+}
+
+func (c *Cursor) lendTried(wanted []Tried) []message.Message {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	r := reading{Cursor: c}
+	var gone []change
+	for _, m := range wanted {
+		p := m.pending
+		at := slices.Index(c.front, p)
+		if c.ended || c.lent.get(m.ID) != nil || at < 0 && !c.ripe.has(p) && !c.parked.has(p) {
+			continue
+		}
+		if at >= 0 {
+			c.front = slices.Delete(c.front, at, at+1)
+		}
+		gone = append(gone, change{p, true})
+		r.lend(m.Message, loan{pending: p, id: m.ID, published: m.Timestamp})
+	}
+	c.ripe.update(gone)
+	c.parked.update(gone)
+	return r.batch
+}
+
+func (s *pendingSet) has(p pending) bool {
+	return slices.Contains(slices.Collect(s.between(p.number, p.number+1)), p)
+}

@@ -1,0 +1,186 @@
+package queue
+
+import (
+	"math"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A consumer's node may outlive the leader that has delivered a durable message, so it is the witness for the next leader (inherit.go). It
+// knows which messages its consumers have, and remembers their latest answers, because those may not have reached the journal.
+
+// Delivery names one attempt to deliver a message. It travels between nodes.
+type Delivery struct {
+	ID        message.ID `json:"id"`
+	Published int64      `json:"published"`
+	Attempt   uint16     `json:"attempt"`
+}
+
+func deliveryOf(m *message.Message) Delivery { return Delivery{m.ID, m.Timestamp, m.Attempts} }
+
+// Claim says what a consumer has done with a delivery. It travels between nodes.
+type Claim struct {
+	Delivery
+	Outcome Outcome       `json:"outcome"`         // Finished, Requeued, Returned or, while the consumer has it, Touched
+	Left    time.Duration `json:"left,omitempty"`  // until its timeout
+	Delay   time.Duration `json:"delay,omitempty"` // of its REQ
+	Ago     time.Duration `json:"ago,omitempty"`   // since that REQ
+}
+
+// LenderShift is the lowest bit of the part of Message.Source in which a relay tells its nodes apart.
+const LenderShift = 24
+
+// noLender is the Source of a message in flight whose journal this node no longer leads. It counts as relayed, and its answer goes nowhere.
+const noLender = math.MaxUint32
+
+// Claims returns what this node's consumers have done with some deliveries, as far as it knows.
+func (c *Channel) Claims(asked []Delivery) (all []Claim) {
+	isAsked := make(map[Delivery]bool, len(asked))
+	for _, d := range asked {
+		isAsked[d] = true
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, now := c.clock()
+	for i := range c.inFlight.slots {
+		if f := &c.inFlight.slots[i]; c.isConnected(f.consumer) && isAsked[deliveryOf(&f.message)] {
+			all = append(all, Claim{Delivery: deliveryOf(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)})
+		}
+	}
+	for log := c.answered; log != nil; log = log.next {
+		for a := range log.all {
+			if isAsked[a.delivery()] {
+				all = append(all, a.claim(now))
+			}
+		}
+	}
+	return all
+}
+
+// isConnected reports whether a holder of messages in flight, which may be nil, is a client of this node. c.mu is held.
+func (c *Channel) isConnected(s *Subscription) bool {
+	return s != nil && s != c.dead && s.zone != remote && !s.closed
+}
+
+// disown leaves the messages of a replicated store with the connected consumers that have them, for its next leader. c.mu is held.
+func (c *Channel) disown(s Store) {
+	isCopy := c.copiesOf(s)
+	for i := range c.inFlight.slots {
+		if f := &c.inFlight.slots[i]; c.isConnected(f.consumer) && isCopy(&f.message) {
+			c.tell(&f.message, Returned)
+			f.message.Origin, f.message.Source = message.FromRelay, noLender
+			c.inFlight.foreign++
+		}
+	}
+}
+
+// ForgetAnswers is called for a replay, after which attempts begin again, so that an old answer could be taken for that of a new delivery.
+func (c *Channel) ForgetAnswers() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for log := c.answered; log != nil; log = log.next {
+		log.older, log.newer = nil, nil
+	}
+}
+
+// remember notes a consumer's answer, if the message can get another leader while this node runs. c.mu is held.
+func (s *Subscription) remember(m *message.Message, outcome Outcome, delay time.Duration) {
+	c := s.channel
+	if s.zone == remote || c.policy == nil || c.policy.Replicas <= 1 && (m.Origin != message.FromRelay || !c.policy.Durable()) {
+		return
+	}
+	a := pastAnswer{id: m.ID, published: m.Timestamp, attempt: m.Attempts, outcome: outcome, delay: delay}
+	if outcome == Requeued {
+		_, a.at = c.clock()
+	}
+	c.answerLogOf(lender{m.Origin, uint8(m.Source >> LenderShift)}).add(a, len(c.inFlight.slots))
+}
+
+// lender is a store, or a node that relays.
+type lender struct {
+	origin message.Origin
+	node   uint8
+}
+
+func (c *Channel) answerLogOf(from lender) *answerLog {
+	for log := c.answered; log != nil; log = log.next {
+		if log.lender == from {
+			return log
+		}
+	}
+	if c.answered == nil {
+		time.AfterFunc(answerLife, c.expireAnswers)
+	}
+	c.answered = &answerLog{lender: from, began: time.Now(), next: c.answered}
+	return c.answered
+}
+
+// expireAnswers drops the logs that have had no answer since its last call.
+func (c *Channel) expireAnswers() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for link := &c.answered; *link != nil; {
+		if log := *link; log.used {
+			log.used, link = false, &log.next
+		} else {
+			*link = log.next
+		}
+	}
+	if c.answered != nil {
+		time.AfterFunc(answerLife, c.expireAnswers)
+	}
+}
+
+const (
+	answerLife    = 15 * time.Minute       // for a journal to get its next leader
+	unwrittenTime = 250 * time.Millisecond // for an answer to get into its journal, many times the usual
+	manyAnswers   = 16_384
+)
+
+// answerLog holds the latest answers for one lender. Once that has failed no more messages come from it, so nothing pushes them out.
+type answerLog struct {
+	lender
+	older, newer []pastAnswer
+	began        time.Time // of newer
+	used         bool
+	next         *answerLog
+}
+
+type pastAnswer struct {
+	id        message.ID
+	published int64
+	at        int64 // of a REQ, on the channel's clock
+	delay     time.Duration
+	attempt   uint16
+	outcome   Outcome
+}
+
+// add appends an answer. The log keeps those of unwrittenTime, and more than can be in flight.
+func (l *answerLog) add(a pastAnswer, inFlight int) {
+	const checkEvery = 64 // reading the clock costs more than the rest
+	if n := len(l.newer); n%checkEvery == 0 && n >= 2*inFlight && (n >= manyAnswers || time.Since(l.began) > unwrittenTime) {
+		l.older, l.newer, l.began = l.newer, l.older[:0], time.Now()
+	}
+	l.newer, l.used = append(l.newer, a), true
+}
+
+func (l *answerLog) all(yield func(*pastAnswer) bool) {
+	for _, some := range [][]pastAnswer{l.older, l.newer} {
+		for i := range some {
+			if !yield(&some[i]) {
+				return
+			}
+		}
+	}
+}
+
+func (a *pastAnswer) delivery() Delivery { return Delivery{a.id, a.published, a.attempt} }
+
+func (a *pastAnswer) claim(now int64) Claim {
+	c := Claim{Delivery: a.delivery(), Outcome: a.outcome}
+	if a.outcome == Requeued {
+		c.Delay, c.Ago = a.delay, time.Duration(now-a.at)
+	}
+	return c
+}
