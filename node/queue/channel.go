@@ -24,7 +24,6 @@ import (
 type Channel struct {
 	waitingQueue // its mu guards what follows, and all of each Subscription
 
-	topic, name      string
 	latency          *latency // nil if none is measured
 	health           *spool.Health
 	changed          func()         // the channel was paused or resumed
@@ -45,6 +44,7 @@ type Channel struct {
 	wanted        int                    // the last value passed to want
 	lastOrigin    message.Origin         // of the store that was added last
 	yielding      message.Origin         // of the store that lets the others go first once; FromTopic is none
+	shared        atomic.Bool            // see Shared
 	view          *view                  // nil unless the channel is ephemeral
 	inlet         *Inlet                 // nil without a relay
 	outlet        Outlet                 // nil is none
@@ -58,7 +58,6 @@ type Channel struct {
 	exiting       bool         // accepts nothing new
 	ended         bool         // closed or removed
 	borrowers     atomic.Int32 // subscriptions that may be reading bodies of a relay
-	shared        atomic.Bool  // see Shared
 	tap           atomic.Value // see SetTap
 	counts        counts
 	moved         atomic.Uint64 // messages that were sent to another node or topic
@@ -97,15 +96,14 @@ type counts struct {
 // newChannel returns a channel that continues its disk queue. For an ephemeral one onIdle is called, without locks, when the
 // last consumer has left; the channel accepts nothing more then and waits to be removed.
 func newChannel(topic, name string, o *Options, h *spool.Health, changed func(), onIdle func(*Channel)) *Channel {
-	c := &Channel{topic: topic, name: name, latency: newLatency(o), health: h, changed: changed, onIdle: onIdle, start: time.Now()}
+	c := &Channel{latency: newLatency(o), health: h, changed: changed, onIdle: onIdle, start: time.Now()}
 	c.options, c.unlockAndWake, c.keepDeferred, c.durable = o, c.unlockAndDispatch, c.load, noJournals{}
-	c.deeds = invariants.Queue{DataPath: o.DataPath, Topic: topic, Channel: name}
+	c.topic, c.name = topic, name
 	c.clockDiff = c.start.UnixNano()
 	c.alarm.at = never
 	c.ready.init()
 	if !names.Ephemeral(name) {
 		c.openDisk(QueueName(topic, name), h, func(batch []message.Message) { c.Deliver(c.disk, batch) })
-		c.flightCopies = flightCopies{name: QueueName(topic, name) + copiesSuffix, options: o}
 		if err := c.restoreFlights(); err != nil {
 			o.Log.Error("failed to restore the messages that were in flight at the last stop", "topic", topic, "channel", name, "err", err)
 		}

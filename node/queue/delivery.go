@@ -26,7 +26,7 @@ func (c *Channel) filterOut(m *message.Message) bool {
 	}
 	if !passes {
 		c.counts.lost.Filtered++
-		c.deeds.Report(invariants.Filtered, m.Body)
+		c.deeds().Report(invariants.Filtered, m.Body)
 		c.tell(m, Finished)
 	}
 	return !passes

@@ -86,16 +86,16 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 	switch {
 	case p.MessageTTL > 0 && wall-m.Timestamp > int64(p.MessageTTL):
 		c.counts.lost.Expired++
-		c.deeds.Report(invariants.Expired, m.Body)
+		c.deeds().Report(invariants.Expired, m.Body)
 		c.tell(m, Finished)
 	case p.MaxAttempts == 0 || m.Attempts < p.MaxAttempts:
 		return false
 	case p.DeadLetter == "":
 		c.counts.lost.Discarded++
-		c.deeds.Report(invariants.Discarded, m.Body)
+		c.deeds().Report(invariants.Discarded, m.Body)
 		c.tell(m, Finished)
 	default:
-		c.deeds.Report(invariants.Dead, m.Body)
+		c.deeds().Report(invariants.Dead, m.Body)
 		c.markDead(m, after)
 	}
 	return true

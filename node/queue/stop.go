@@ -55,8 +55,8 @@ func (q *topicQueue) save() error {
 }
 
 func (c *Channel) save() error {
-	c.disk.Halt()                                       // a batch may be on its way to memory
-	copyErr := c.flightCopies.write(c.volatileInFlight) // first, because the disk queue's next sync forgets those that came from it
+	c.disk.Halt()                                                     // a batch may be on its way to memory
+	copyErr := c.flightCopies.write(c.openCopies, c.volatileInFlight) // first, because the disk queue's next sync forgets those that came from it
 
 	c.mu.Lock()
 	waiting, deferred := c.memory.extract(onlyInMemory), c.onWallClock(c.deferred.extract(onlyInMemory))
@@ -100,9 +100,6 @@ func (q *waitingQueue) unlockAndSave(batch []message.Message, keep func([]messag
 
 // flightCopies keeps a channel's messages in flight on disk while the node stops.
 type flightCopies struct {
-	name    string // of their queue
-	options *Options
-
 	mu    sync.Mutex   // held while waiting for the disk; above Channel.mu
 	queue *spool.Queue // nil while there are no copies
 }
@@ -110,12 +107,12 @@ type flightCopies struct {
 // copiesSuffix follows the name of the channel's disk queue. No channel has a plus in its name.
 const copiesSuffix = "+flight"
 
-func (f *flightCopies) open() *spool.Queue {
-	return spool.Open(f.name, f.options.spool(&spool.Health{}), nil)
+func (c *Channel) openCopies() *spool.Queue {
+	return spool.Open(QueueName(c.topic, c.name)+copiesSuffix, c.options.spool(&spool.Health{}), nil)
 }
 
 // write saves the messages that inFlight returns. It calls that itself, so that a remove after they were dropped always wins.
-func (f *flightCopies) write(inFlight func() []message.Message) error {
+func (f *flightCopies) write(open func() *spool.Queue, inFlight func() []message.Message) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	batch := inFlight()
@@ -123,7 +120,7 @@ func (f *flightCopies) write(inFlight func() []message.Message) error {
 		return nil
 	}
 	if f.queue == nil {
-		f.queue = f.open()
+		f.queue = open()
 	}
 	_, err := f.queue.Save(batch)
 	return err
@@ -143,13 +140,13 @@ func (f *flightCopies) remove() error {
 
 // restoreFlights takes over the copies that a killed stop has left. If the disk is full, they wait in memory and their files stay.
 func (c *Channel) restoreFlights() error {
-	copies := c.flightCopies.open()
+	copies := c.openCopies()
 	if copies.Depth() == 0 {
 		return copies.Close(nil)
 	}
 	batch, _, err := copies.Peek(math.MaxInt, math.MaxInt) // they all were in memory before
 	if err != nil {
-		return fmt.Errorf("read %s: %w", c.flightCopies.name, errors.Join(err, copies.Close(nil)))
+		return fmt.Errorf("read their copies: %w", errors.Join(err, copies.Close(nil)))
 	}
 	c.flightCopies.queue = copies
 	c.mu.Lock()

@@ -46,7 +46,7 @@ func (c *Channel) RemoveStore(s Store) {
 	s.Halt()
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
-	c.deeds.Report(invariants.Recalled, "")
+	c.deeds().Report(invariants.Recalled, "")
 	if isReplicated(s) && c.options.Claims != nil {
 		c.disown(s)
 	}
@@ -62,7 +62,7 @@ func (c *Channel) RemoveStore(s Store) {
 func (c *Channel) Recall(s Store) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
-	c.deeds.Report(invariants.Recalled, "")
+	c.deeds().Report(invariants.Recalled, "")
 	c.tellAll(c.takeWaiting(c.copiesOf(s)), Returned)
 }
 

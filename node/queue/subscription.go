@@ -199,7 +199,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		}
 		if own {
 			m.Attempts++
-			c.deeds.Report(invariants.Sent, m.Body)
+			c.deeds().Report(invariants.Sent, m.Body)
 		}
 		if c.lanes != nil && m.Durable() { // the next leader holds the key until then
 			m.Due = wall + s.timeout

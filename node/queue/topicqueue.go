@@ -37,7 +37,7 @@ type topicQueue struct {
 
 func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
 	q.options, q.unlockAndWake = o, q.unlockCounted
-	q.deeds = invariants.Queue{DataPath: o.DataPath, Topic: topic}
+	q.topic = topic
 	if !names.Ephemeral(topic) {
 		q.openDisk(QueueName(topic, ""), h, nil)
 	}

@@ -24,7 +24,7 @@ import (
 // do not fit into memory, and overflow writes those afterwards.
 type waitingQueue struct {
 	options       *Options
-	deeds         invariants.Queue
+	topic, name   string // of the channel; the topic queue has no name
 	unlockAndWake func() // unlocks mu after messages were added or removed, and wakes their readers
 
 	keepDeferred func([]message.Message, message.Origin) // takes over deferred messages of a store, under mu; nil in a topic queue
@@ -56,7 +56,7 @@ func (q *waitingQueue) isOfTopic() bool { return q.keepDeferred == nil }
 // reportAll tells a simulation what the queue does with some messages.
 func (q *waitingQueue) reportAll(deed invariants.Deed, batch []message.Message) {
 	for i := range batch {
-		q.deeds.Report(deed, batch[i].Body)
+		q.deeds().Report(deed, batch[i].Body)
 	}
 }
 
@@ -212,4 +212,9 @@ func (q *waitingQueue) remove() (err error) {
 	defer q.mu.Unlock()
 	q.memory.drop(math.MaxInt)
 	return err
+}
+
+// deeds names the queue in reports of what it does to messages.
+func (q *waitingQueue) deeds() *invariants.Queue {
+	return &invariants.Queue{DataPath: q.options.DataPath, Topic: q.topic, Channel: q.name}
 }
