@@ -111,6 +111,7 @@ func (k *channelKeeper) match(topic string) error {
 	case len(k.missing(t)) == 0:
 		return nil
 	}
+	k.beforeFirst(t)
 	defer k.beginCopy(topic)()
 	err := t.AddChannels(k.missing(t)) // again, because a delete may have come meanwhile
 	if err != nil && !errors.Is(err, queue.ErrExiting) {
@@ -119,6 +120,17 @@ func (k *channelKeeper) match(topic string) error {
 		}
 	}
 	return err
+}
+
+// beforeFirst brings the registry up to date if messages wait for a topic's first channels, which take them all. A node that was out of
+// touch learns of channels one by one.
+func (k *channelKeeper) beforeFirst(t *queue.Topic) {
+	if len(t.Channels()) > 0 {
+		return
+	}
+	if _, waiting, _ := t.Peek(0); waiting > 0 {
+		k.neighbours.catchUp(k.neighbours.peers.Near(), t.Name()) // a silent node must not keep them from their consumers
+	}
 }
 
 // missing returns the wanted channels that a topic lacks. A channel is wanted if it was created for the whole mesh, or if its consumers
@@ -150,6 +162,7 @@ func (k *channelKeeper) need(t *queue.Topic, channel string) error {
 	if t.FindChannel(channel) != nil {
 		return nil
 	}
+	k.beforeFirst(t)
 	defer k.beginCopy(t.Name())()
 	_, deleted := k.registry.Deleted(t.Name(), channel)
 	if (deleted || k.registry.RecentlyDeleted(t.Name())) && !k.registry.Known(t.Name(), channel) {
@@ -169,6 +182,7 @@ func (k *channelKeeper) forRelay(topic, channel string) (*queue.Channel, error) 
 		return nil, queue.ErrTopicNotFound
 	}
 	if names.Ephemeral(channel) {
+		k.beforeFirst(t)
 		_ = k.match(topic) // first, or the ephemeral one would take the topic's messages away from the others
 		return t.Channel(channel)
 	}

@@ -131,3 +131,38 @@ func TestATopicThatBeganWithoutTheMeshGetsAllChannelsOnce(t *testing.T) {
 		wantChannels(t, a, late, "archive", "count")
 	})
 }
+
+func TestTheFirstChannelToArriveDoesNotTakeTheBacklogFromTheOthers(t *testing.T) {
+	for name, arrive := range map[string]func(t *testing.T, b *testNode){
+		"by the relay": func(t *testing.T, b *testNode) {
+			_, err := b.Node.channels.forRelay("t", "first")
+			noError(t, err)
+		},
+		"ephemeral": func(t *testing.T, b *testNode) {
+			_, err := b.Node.channels.forRelay("t", "first#ephemeral")
+			noError(t, err)
+		},
+		"by gossip": func(t *testing.T, b *testNode) {
+			third := newNode(t, 3)
+			noError(t, third.Lookup().CreateChannel(t.Context(), "t", "first"))
+			syncRegistries(t, third, b)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b := relayingPair(t)
+				noError(t, a.Lookup().CreateChannel(t.Context(), "t", "missed"))
+				b.put(t, "t", "x", "y")
+				synctest.Wait()
+				b.neighbour = a
+				arrive(t, b)
+				synctest.Wait()
+				syncRegistries(t, a, b)
+				synctest.Wait()
+				if got := b.contents(); !slices.Contains(got, "t:missed 2+0") {
+					t.Errorf("the two messages are in %q", got)
+				}
+			})
+		})
+	}
+}
