@@ -186,6 +186,31 @@ func TestHomeCreatesItsTopicsBeforeTheFirstPublish(t *testing.T) {
 	})
 }
 
+func TestATopicWithAHomeCanBeDeletedNodeByNode(t *testing.T) {
+	for _, onBoth := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
+			go home.RunMissing(t.Context())
+			settle := func(d time.Duration) {
+				synctest.Wait()
+				syncRegistries(t, away, home)
+				time.Sleep(d)
+			}
+			away.channel(t, "t", "billing")
+			settle(time.Second)
+			must(t, home.DeleteTopic(Alone(t.Context()), "t"))
+			settle(time.Second)
+			if onBoth {
+				must(t, away.DeleteTopic(Alone(t.Context()), "t"))
+			}
+			settle(time.Minute)
+			if gone := home.broker.FindTopic("t") == nil; gone != onBoth {
+				t.Errorf("deleted on both nodes: %t, gone from its home: %t", onBoth, gone)
+			}
+		})
+	}
+}
+
 func TestLeaderOfAReplicatedHomeCreatesItsTopicsToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const id = "00000000000000aa"

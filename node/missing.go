@@ -14,24 +14,40 @@ import (
 
 const (
 	missingRetry   = 100 * time.Millisecond
-	missingTimeout = time.Minute // if no node announces a name in this time, it was deleted
+	missingTimeout = time.Minute      // if no node announces a name in this time, it was deleted
+	takeOffTime    = 10 * time.Second // for nsqadmin to delete a topic on one node after another
 )
 
 type queueName struct{ topic, channel string }
 
 // missingQueues are the names in this node's copies of journals that it may lack.
 type missingQueues struct {
-	since sync.Map // maps each queueName to when it was seen
-	added chan struct{}
+	since    sync.Map // maps each queueName to when it was seen
+	takenOff sync.Map // names of the topics that were just deleted on this node alone
+	added    chan struct{}
+}
+
+func (m *missingQueues) wake() {
+	select {
+	case m.added <- struct{}{}:
+	default:
+	}
+}
+
+// takeOff keeps a home from copying a topic back for a while. Otherwise a topic could never be deleted node by node.
+func (m *missingQueues) takeOff(topic string) {
+	now := time.Now()
+	m.takenOff.Store(topic, now)
+	time.AfterFunc(takeOffTime, func() {
+		m.takenOff.CompareAndDelete(topic, now)
+		m.wake()
+	})
 }
 
 // Appeared notes that a copy of a journal on this node has a topic, or a channel of it. It does not block.
 func (n *Node) Appeared(topic, channel string) {
 	n.missing.since.Store(queueName{topic, channel}, time.Now())
-	select {
-	case n.missing.added <- struct{}{}:
-	default:
-	}
+	n.missing.wake()
 }
 
 // RunMissing creates the queues that Appeared has named, and the topics that homes need, until ctx is done.
@@ -86,7 +102,8 @@ func (n *Node) copyTopicsOfHome() {
 	view, rules := n.registry.View(), n.Policies()
 	for _, name := range view.Topics() {
 		missing := n.broker.FindTopic(name) == nil && !names.Ephemeral(name)
-		if missing && len(view.Topic(name).Nodes()) > 0 && n.leadsHome(rules.For(name).Home) {
+		_, takenOff := n.missing.takenOff.Load(name)
+		if missing && !takenOff && len(view.Topic(name).Nodes()) > 0 && n.leadsHome(rules.For(name).Home) {
 			n.Copy(name, "")
 		}
 	}

@@ -55,6 +55,7 @@ func (n *Node) takeOff(ctx context.Context, topic string) error {
 	goesOn := n.registry.Tombstoned(topic)
 	n.Register(topic)
 	n.registry.KeepNames(topic, goesOn)
+	n.missing.takeOff(topic)
 	err := n.delete(Alone(ctx), registry.Intent{Topic: topic, ByNsqd: true})
 	if errors.Is(err, queue.ErrTopicNotFound) && n.registry.RecentlyDeleted(topic) && n.heldElsewhere(topic) {
 		return nil // nsqadmin's delete on a lookup came first, and another node has created the topic again since
