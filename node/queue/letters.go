@@ -25,9 +25,9 @@ type Letter struct {
 	ID             message.ID // of the copy in the dead-letter topic
 	Topic, Channel string     // where it reached max-attempts
 	Attempts       uint16
-	After          Outcome // of the last delivery: Requeued or TimedOut
-	Published      int64   // of the original, in Unix nanoseconds
-	Died           int64
+	After          Outcome    // of the last delivery: Requeued or TimedOut
+	Published      int64      // of the original, in Unix nanoseconds
+	Died           int64      // also the timestamp of the copy, unless that was refused at first
 	Original       message.ID // 0 if an earlier release has recorded the letter
 }
 
@@ -77,15 +77,18 @@ type letters struct {
 	log  *slog.Logger
 	kept int
 
-	writing sync.Mutex // held while byID and the file change; above mu; guards torn
+	writing sync.Mutex // held while the maps and the file change; above mu; guards torn
 	torn    bool       // the file may end within a line, which the next one must not continue
 
-	mu   sync.Mutex // held while byID changes, and for reading it without writing
-	byID map[message.ID]Letter
+	mu    sync.Mutex // held while the maps change, and for reading them without writing
+	byID  map[message.ID]Letter
+	twins map[message.ID][]Letter // further ones with an id, of nodes that were given the same node id
 }
 
 func newLetters(disk files.System, file string, log *slog.Logger) *letters {
-	return &letters{disk: files.On(disk), file: file, log: log, kept: lettersKept, byID: map[message.ID]Letter{}}
+	return &letters{
+		disk: files.On(disk), file: file, log: log, kept: lettersKept, byID: map[message.ID]Letter{}, twins: map[message.ID][]Letter{},
+	}
 }
 
 // load reads the file.
@@ -101,11 +104,14 @@ func (l *letters) load() error {
 	return nil
 }
 
-func (l *letters) get(id message.ID) (Letter, bool) {
+func (l *letters) get(id message.ID) []Letter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	one, known := l.byID[id]
-	return one, known
+	first, known := l.byID[id]
+	if !known {
+		return nil
+	}
+	return append([]Letter{first}, l.twins[id]...)
 }
 
 // remember adds letters to memory, and returns those that are new. l.writing is held.
@@ -113,9 +119,15 @@ func (l *letters) remember(batch []Letter) (added []Letter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, one := range batch {
-		if _, known := l.byID[one.ID]; !known {
-			l.byID[one.ID], added = one, append(added, one)
+		switch first, known := l.byID[one.ID]; {
+		case !known:
+			l.byID[one.ID] = one
+		case one.Died != first.Died && !slices.Contains(l.twins[one.ID], one):
+			l.twins[one.ID] = append(l.twins[one.ID], one)
+		default:
+			continue
 		}
+		added = append(added, one)
 	}
 	return added
 }
@@ -149,17 +161,31 @@ func (l *letters) forgetOldest() []Letter {
 	defer l.mu.Unlock()
 	for _, one := range all[:old] {
 		delete(l.byID, one.ID)
+		delete(l.twins, one.ID)
+	}
+	for _, one := range all[old:] {
+		all = append(all, l.twins[one.ID]...)
 	}
 	return all[old:]
 }
 
-// Letter returns where a dead letter comes from, if this node knows.
-func (b *Broker) Letter(id message.ID) (Letter, bool) {
-	if one, known := b.letters.get(id); known {
-		return one, true
-	}
-	return b.othersLetters.get(id)
+// Letters returns the origins that this node knows of dead letters with an id.
+func (b *Broker) Letters(id message.ID) []Letter {
+	return append(b.letters.get(id), b.othersLetters.get(id)...)
 }
+
+// LetterAt returns where a dead letter comes from, if this node knows. Its timestamp tells it from others with its id.
+func (b *Broker) LetterAt(id message.ID, timestamp int64) (Letter, bool) {
+	all := b.Letters(id)
+	if len(all) == 0 {
+		return Letter{}, false
+	}
+	exact := slices.IndexFunc(all, func(l Letter) bool { return l.Died == timestamp })
+	return all[max(exact, 0)], true
+}
+
+// Letter is LetterAt for a caller that has only the id.
+func (b *Broker) Letter(id message.ID) (Letter, bool) { return b.LetterAt(id, 0) }
 
 // RecordLetters gives ids to the dead letters of a batch, unless they have some, and records their origin. That comes before they are
 // stored, so that no crash leaves a letter without it.
@@ -167,10 +193,14 @@ func (b *Broker) RecordLetters(a Again) {
 	if len(a.Letters) == 0 {
 		return
 	}
-	b.ids.Number(a.Messages, time.Now().UnixNano())
+	now := time.Now().UnixNano()
+	b.ids.Number(a.Messages, now)
 	for i := range a.Letters {
-		a.Letters[i].ID = cmp.Or(a.Letters[i].ID, a.Messages[i].ID)
-		a.Messages[i].ID = a.Letters[i].ID
+		l, m := &a.Letters[i], &a.Messages[i]
+		if l.ID == 0 {
+			l.ID, l.Died, m.Timestamp = m.ID, now, now
+		}
+		m.ID = l.ID
 	}
 	p := b.options.policy(a.Topic)
 	b.letters.add(a.Letters, p != nil && p.Safety() >= policy.Safety(policy.Synced))
@@ -206,7 +236,7 @@ func (b *Broker) sendBack(q *waitingQueue, batch []message.Message) error {
 	type origin struct{ topic, channel string }
 	back := map[origin][]message.Message{}
 	for _, m := range batch {
-		one, known := b.Letter(m.ID)
+		one, known := b.LetterAt(m.ID, m.Timestamp)
 		if !known {
 			return fmt.Errorf("the origin of message %s is not known", m.ID)
 		}

@@ -173,11 +173,10 @@ func (c *Channel) nextDead() (ids []message.ID, a Again) {
 		return nil, a
 	}
 	defer c.mu.Unlock()
-	wall, _ := c.clock()
 	a = c.again(c.policy.DeadLetter, dead)
 	for i, m := range dead {
 		a.Letters = append(a.Letters, Letter{
-			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, After: c.diedAfter[ids[i]], Published: m.Timestamp, Died: wall, Original: m.ID,
+			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, After: c.diedAfter[ids[i]], Published: m.Timestamp, Original: m.ID,
 		})
 	}
 	return ids, a

@@ -40,7 +40,7 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 	if c != nil {
 		q = &c.waitingQueue
 	}
-	w := withdrawal{limit: len(ids), choosy: len(ids) > 0 || o.Back, send: sendNowhere}
+	w := withdrawal{limit: len(o.IDs), choosy: len(ids) > 0 || o.Back, send: sendNowhere} // an id is named once for each message
 	began := time.Now().UnixNano()
 	w.wants = func(m *message.Message) bool {
 		waits := q.isOfTopic() || m.Due <= began // stores have deferred messages among the others
@@ -67,7 +67,7 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 
 // canSendBack reports whether a dead letter has a known origin. An ephemeral one is gone, or could drop it.
 func (b *Broker) canSendBack(m *message.Message) bool {
-	l, known := b.Letter(m.ID)
+	l, known := b.LetterAt(m.ID, m.Timestamp)
 	return known && !names.Ephemeral(l.Topic) && !names.Ephemeral(l.Channel)
 }
 

@@ -108,3 +108,37 @@ func TestLettersOfUnknownOriginStayInADurableTopic(t *testing.T) {
 		t.Errorf("%d were sent back (%v) and %+v stay, want one of each", n, err, left)
 	}
 }
+
+func TestLettersWithEqualIDsGoBackToTheirOwnChannels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := loadBroker(t, testOptions(t))
+		dead := channelOf(t, topicOf(t, b, "dead"), "c")
+		var ids []message.ID
+		origins := []string{"billing", "mail", "audit"}
+		for _, channel := range origins { // each on a node of its own, which is drained into b
+			time.Sleep(time.Nanosecond)
+			other := loadBroker(t, testOptions(t))
+			a := Again{
+				Topic: "dead", Messages: []message.Message{{Body: "for " + channel}},
+				Letters: []Letter{{Topic: "t", Channel: channel}},
+			}
+			other.RecordLetters(a)
+			a.Messages[0].ID, a.Letters[0].ID = 7, 7
+			b.LearnLetters(a.Letters)
+			if err := dead.Accept(a.Messages); err != nil {
+				t.Fatal(err)
+			}
+			ids = append(ids, a.Messages[0].ID)
+			if channel == "mail" { // so that two are on disk, and their origins come from the file
+				b = reload(t, b)
+				dead = b.FindTopic("dead").FindChannel("c")
+			}
+		}
+		if n, err := b.Withdraw(b.FindTopic("dead"), dead, Withdrawal{IDs: ids, Back: true}); n != len(ids) || err != nil {
+			t.Fatalf("sent back %d, %v", n, err)
+		}
+		for _, channel := range origins {
+			wantBodies(t, drain(t, channelOf(t, b.FindTopic("t"), channel)), "for "+channel)
+		}
+	})
+}

@@ -78,7 +78,7 @@ func (in *Inspector) BackupPage(s backup.Stream, first uint64, bytes int) (backu
 	s.Journal = in.localName(s.Journal)
 	page, err := in.o.Journals.ReadStream(s, first, bytes)
 	for i := range page.Records {
-		if l, known := in.o.Broker.Letter(page.Records[i].ID); known {
+		if l, known := in.o.Broker.LetterAt(page.Records[i].ID, page.Records[i].Timestamp); known {
 			page.Records[i].Letter = &backup.Letter{
 				Topic: l.Topic, Channel: l.Channel, Original: l.Original, Attempts: l.Attempts,
 				Published: l.Published, Died: l.Died, TimedOut: l.After == queue.TimedOut,

@@ -78,10 +78,10 @@ func (in *Inspector) readRound(ctx context.Context, q *search.Question) (a round
 		all = append(all, h)
 	}
 	var err error
-	a.Answer, err = search.Round(q, all, func(scope *search.Scope, id message.ID) *api.Letter {
-		l, known := in.o.Broker.Letter(id)
+	a.Answer, err = search.Round(q, all, func(scope *search.Scope, m *message.Message) *api.Letter {
+		l, known := in.o.Broker.LetterAt(m.ID, m.Timestamp)
 		if !known && scope.Dead && len(unknown) < transfer.MaxLearntOrigins {
-			unknown = append(unknown, id)
+			unknown = append(unknown, m.ID)
 		}
 		return DescribeLetter(l, known)
 	})

@@ -66,7 +66,7 @@ func newMatcher(q *Question, origins Origins) matcher {
 func (w *matcher) matches(scope *Scope, m *message.Message) bool {
 	return w.period.includes(m.Timestamp) && (w.id == 0 || w.hasID(scope, m, w.id)) &&
 		(w.contains(m.Body) || w.textAsID != 0 && w.hasID(scope, m, w.textAsID)) &&
-		(scope.Letters == nil || scope.Letters.includes(w.origins(scope, m.ID)))
+		(scope.Letters == nil || scope.Letters.includes(w.origins(scope, m)))
 }
 
 func (w *matcher) contains(body string) bool {
@@ -80,6 +80,6 @@ func (w *matcher) hasID(scope *Scope, m *message.Message, id message.ID) bool {
 	if m.ID == id || !scope.Dead {
 		return m.ID == id
 	}
-	l := w.origins(scope, m.ID)
+	l := w.origins(scope, m)
 	return l != nil && l.OriginalID == id.String()
 }

@@ -111,7 +111,7 @@ func (r *round) readStore(scope *Scope, s Store) (report Report, err error) {
 func (r *round) add(scope *Scope, m *message.Message, places []api.Location) bool {
 	places = slices.DeleteFunc(places, func(p api.Location) bool { return !scope.Covers(p.Channel) || !scope.Wants(p.State) })
 	if len(places) > 0 {
-		r.hits.add(Hit{scope.Topic, m.ID, m.Timestamp, []byte(m.Body), places, r.origins(scope, m.ID)})
+		r.hits.add(Hit{scope.Topic, m.ID, m.Timestamp, []byte(m.Body), places, r.origins(scope, m)})
 	}
 	return len(places) > 0
 }

@@ -131,4 +131,4 @@ func (a *Answer) fresh() (n int64) {
 }
 
 // Origins returns where a message of a scope comes from if it is a dead letter, or nil.
-type Origins func(*Scope, message.ID) *api.Letter
+type Origins func(*Scope, *message.Message) *api.Letter

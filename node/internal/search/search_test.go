@@ -46,7 +46,7 @@ func (q *testQueue) holdings(scope *Scope) []Holdings {
 
 const testRound = 8 << 10 // 200 messages
 
-func noOrigins(*Scope, message.ID) *api.Letter { return nil }
+func noOrigins(*Scope, *message.Message) *api.Letter { return nil }
 
 // searchAll returns the hits of all pages, and calls between after each. Without time, a page has one round.
 func searchAll(t *testing.T, query Query, most int, limit time.Duration, queues []*testQueue, between func()) (hits []Hit) {

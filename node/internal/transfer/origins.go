@@ -60,9 +60,7 @@ func (or *Origins) record(letters []queue.Letter) {
 
 func (or *Origins) known(ids []message.ID) (all []queue.Letter) {
 	for _, id := range ids {
-		if l, known := or.o.Broker.Letter(id); known {
-			all = append(all, l)
-		}
+		all = append(all, or.o.Broker.Letters(id)...)
 	}
 	return all
 }
