@@ -21,6 +21,7 @@ type document struct {
 	recent    []change // all changes above floor, by version
 	staged    *staging
 	alive     bool
+	settled   uint64    // the generation that inheritEarly has seen to
 	share     uint64    // its contribution to documents.sum
 	updatedAt time.Time // shown by /debug only
 }

@@ -41,6 +41,25 @@ func (r *Registry) forget(d *document) {
 	}
 }
 
+// inheritEarly lets the first in line inherit from a node as soon as it has left empty. Nobody expects it back, and until it is forgotten
+// its document is only in the memory of the others.
+func (r *Registry) inheritEarly(d *document) {
+	if d.settled == d.generation || !d.leftEmpty() {
+		return
+	}
+	d.settled = d.generation
+	if found := r.index.heirlooms(d); len(found) > 0 && r.placeInLine(d.owner) < heirs {
+		r.inheritFrom(d.owner, found)
+	}
+}
+
+func (r *Registry) inheritFrom(owner string, heirlooms map[string]entry) {
+	for k, e := range heirlooms {
+		e.value = decodeStamped(e.value, owner).encode(r.own.owner)
+		r.write(k, e)
+	}
+}
+
 // placeInLine returns how many live nodes come before this one as heirs of an owner.
 func (r *Registry) placeInLine(owner string) (place uint) {
 	lot := func(heir string) uint64 {
@@ -66,10 +85,7 @@ func (r *Registry) settleEstates(now instant) {
 			waiting = append(waiting, left)
 			continue
 		}
-		for k, e := range r.index.heirlooms(left.document) {
-			e.value = decodeStamped(e.value, left.owner).encode(r.own.owner)
-			r.write(k, e)
-		}
+		r.inheritFrom(left.owner, r.index.heirlooms(left.document))
 		for k := range left.entries {
 			s, _ := parseKey(k)
 			r.index.set(left.document, s, entry{deleted: true})

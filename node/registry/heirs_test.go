@@ -110,6 +110,30 @@ func TestInheritedNamesAreSavedUntilTheyEnd(t *testing.T) {
 	}
 }
 
+func TestWhatAnEmptyNodeKnewOutlivesARestartOfAllOthers(t *testing.T) {
+	gone, heir := newTest(2), newTest(1)
+	heir.opts.DataPath = t.TempDir()
+	heir.store.dir = heir.opts.DataPath
+	defer heir.closeStore()
+	gone.SetTopic("t", with("c", "deleted"))
+	deleteChannel(gone, "t", "deleted")
+	pauseTopic(gone, "t", true)
+	pull(t, heir, gone)
+	heir.members.(*fakeMembership).setDead(gone.ID(), true) // its goodbye comes before it knows that it is empty
+	heir.MembersChanged()
+	heir.tick()
+	gone.SetLeft(true)
+	pull(t, heir, gone)
+	heir.tick()
+
+	heir.Persist()
+	again := reopened(t, heir.opts.DataPath)
+	wantLookup(t, again, "t", "c | ")
+	if got := again.IntentsOf("t"); !slices.Equal(got, gone.IntentsOf("t")) {
+		t.Errorf("intents are %+v", got)
+	}
+}
+
 func TestDeletesWaitForAForgottenNodeOnNodesThatNeverMetIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gone, heir, newcomer := newTest(1), newTest(2), newTest(3)

@@ -73,6 +73,9 @@ func (r *Registry) updateLiveness() {
 			}
 		}
 	}
+	for _, d := range due { // afterwards, because it depends on who else is alive
+		r.inheritEarly(d)
+	}
 }
 
 // missing returns the nodes that may return, and since when they are away.
