@@ -80,7 +80,7 @@ func (m *Model) History(topic string) func(bodies []string) {
 			}
 		}
 		for _, msg := range t.messages {
-			if !m.inHistory(msg) || msg.ended >= began || !m.recovered() {
+			if !m.inHistory(msg) || msg.ended+transit >= began || !m.recovered() { // the reader asks the nodes that it knows to have the topic
 				continue
 			}
 			invariants.Sometimes("check: the history has a message")

@@ -8,12 +8,35 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// damage spoils a replica on a disk that no process has open, and says where. It aims at one of the needed messages, because damage to what
+// rot damages a replica under a running node, if the mesh says that all is well. The node notices when it next reads that place.
+func (w *world) rot(s Step) {
+	if n := w.nodes[s.node()]; n != nil && w.mayLoseOne(s) {
+		invariants.Sometimes("fault: damage under a running node")
+		w.tell(func(m *model.Model) {
+			m.Disk(n.number, true, false)
+			m.Disk(n.number, false, false)
+		})
+		w.damage(n, s)
+	}
+}
+
+func (w *world) damage(n *node, s Step) {
+	var needed []string
+	if s.text("aim", "needed") == "needed" {
+		w.tell(func(m *model.Model) { needed = m.Needed() })
+	}
+	w.say("  the damage is in %s", n.disk.damage(s.text("damage", "bit"), needed))
+}
+
+// damage spoils a replica on the disk, and says where. It aims at one of the needed messages, because damage to what
 // nobody reads shows nothing. Without one it strikes anything that was written.
 func (d *disk) damage(how string, needed []string) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	type spot struct {
 		path string
 		at   int

@@ -39,11 +39,7 @@ func (w *world) stop(s Step) {
 		invariants.Sometimes("fault: a disk is wiped")
 		n.disk = nil
 	case "damage":
-		var needed []string
-		if s.text("aim", "needed") == "needed" {
-			w.tell(func(m *model.Model) { needed = m.Needed() })
-		}
-		w.say("  the damage is in %s", n.disk.damage(s.text("damage", "bit"), needed))
+		w.damage(n, s)
 	}
 }
 
@@ -80,16 +76,7 @@ func (w *world) start(s Step) {
 // lose ends a node only if the mesh says that all is well, as docs/replication.md tells operators to. The others must then go on, and
 // nothing is lost if its disk is wiped, or a replica on it is damaged.
 func (w *world) lose(s Step) {
-	if len(w.running()) < max(3, len(w.nodes)) || w.nodes[s.node()] == nil || len(w.cuts) > 0 || w.degraded {
-		return
-	}
-	w.probe(s) // a copy learns that it cannot write only by trying
-	time.Sleep(model.Settle)
-	if slices.ContainsFunc(w.running(), func(n *node) bool { return n.disk.faulty() }) {
-		time.Sleep(model.Settle)
-	}
-	if complaints, _ := w.health(); len(complaints) > 0 {
-		invariants.Sometimes("check: the mesh warns of a loss")
+	if !w.mayLoseOne(s) {
 		return
 	}
 	for _, n := range w.running() {
@@ -104,6 +91,23 @@ func (w *world) lose(s Step) {
 	w.stop(s)
 	time.Sleep(s.duration("for", model.Recovery))
 	w.probe(s)
+}
+
+// mayLoseOne reports whether the mesh says that it survives the loss of any node.
+func (w *world) mayLoseOne(s Step) bool {
+	if len(w.running()) < max(3, len(w.nodes)) || w.nodes[s.node()] == nil || len(w.cuts) > 0 || w.degraded {
+		return false
+	}
+	w.probe(s) // a copy learns that it cannot write only by trying
+	time.Sleep(model.Settle)
+	if slices.ContainsFunc(w.running(), func(n *node) bool { return n.disk.faulty() }) {
+		time.Sleep(model.Settle)
+	}
+	if complaints, _ := w.health(); len(complaints) > 0 {
+		invariants.Sometimes("check: the mesh warns of a loss")
+		return false
+	}
+	return true
 }
 
 // forget makes the mesh forget the nodes that have lost their disks.

@@ -25,7 +25,7 @@ func Plan(seed uint64) Script {
 		p.moves = append(p.moves, f.moves...)
 	}
 	p.otherSettings = pick(p, slices.Concat(features, lossyFeatures)...).settings
-	p.setUp(seed%3 == 0, seed%9 <= 1)
+	p.setUp(seed%3 == 0, seed%12 <= 1)
 
 	if p.IntN(2) == 0 {
 		p.workCalmly()
@@ -33,9 +33,8 @@ func Plan(seed uint64) Script {
 	p.take(pick(p, publishing...))
 	if p.keying != "" && p.IntN(3) > 0 {
 		p.keepKeysBusy()
-		if p.IntN(4) == 0 {
-			p.add("backup pace={30ms,300ms} page=600")
-		}
+	} else if p.keying != "" && p.IntN(2) == 0 {
+		p.overtakeBackup()
 	}
 	for _, m := range some(p, p.moves, len(p.moves)) {
 		p.take(m)
@@ -96,7 +95,7 @@ var (
 	failing   = one(consumeLine + "ready={1,5} answer={requeue,requeue,ignore} every={1,3} work=300ms {,,,delay=1s,delay=4s,delay=65s}")
 	following = one("follow id={1,2,3} TOPIC CHANNEL ready={1,2,50} work={10ms,300ms,12s} {,fail-every=3}")
 	closing   = one("close id={1,2,3} how={politely,abruptly,by-operator}")
-	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,end,5s,1h}")
+	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,start,end,5s,1h,1h}")
 	creating  = one("create node=NODE TOPIC {CHANNEL,channel=late} {,port=lookupd}")
 	deleting  = one("delete node=NODE TOPIC {,CHANNEL} {,port=lookupd}")
 	looking   = one("{look,probe}")
@@ -108,7 +107,7 @@ var features = []feature{
 	{"{,relay=false}", []move{one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}"), following}},
 	{"", []move{failing, following, closing}},
 	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
-	{"max-depth=60 when-full={refuse,drop-oldest}", []move{(*planner).nearLimit}},
+	{"max-depth=60 when-full={refuse,refuse,drop-oldest}", []move{(*planner).nearLimit}},
 	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, (*planner).finishSome, (*planner).finishSome}},
 	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
 	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
@@ -166,6 +165,9 @@ func (p *planner) add(format string, args ...any) {
 	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky", "slow"),
 		"TOPIC", "topic="+pick(p, p.topics...), "CHANNEL", "channel="+pick(p, p.channels...)).Replace(line)
 	step, named := stepf("%s", line), map[string]bool{}
+	if strings.Contains(p.keying, "key=") && strings.Contains(p.settings+p.otherSettings, "drop-oldest") {
+		named["defer"] = true // see testdata/drop-oldest-spares-what-is-deferred-behind-its-key.txt
+	}
 	step.Args = slices.DeleteFunc(step.Args, func(arg string) bool {
 		name, _, _ := strings.Cut(arg, "=")
 		again := named[name]
@@ -230,7 +232,7 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 			}
 		}
 	}
-	p.add("wait for={5s,5s,5s,5s,5s,5s,5s,5s,5s,1ms}")
+	p.add("wait for=%s", pick(p, "5s", "5s", "5s", "{5s,5s,5s,5s,1ms}"))
 }
 
 func (p *planner) drawStorage() string {
@@ -253,6 +255,15 @@ func (p *planner) changePolicy() {
 	default:
 		p.add("policy node=NODE TOPIC {,by=change} %s {,%s} %s", p.drawStorage(), p.keying, p.settings)
 	}
+}
+
+// overtakeBackup lets a consumer work off a backlog faster than a backup reads it.
+func (p *planner) overtakeBackup() {
+	topic := "topic=" + pick(p, p.topics...)
+	p.add("publish node=NODE %s count=30 by=tcp-batch", topic)
+	p.add("backup pace=100ms page=200")
+	p.add("wait for={700ms,1500ms}")
+	p.add("consume id=11 node=NODE %s CHANNEL ready=4 work={10ms,100ms}", topic)
 }
 
 // raiseSafety gives a topic the safest storage while messages wait, are in flight and are deferred.

@@ -105,9 +105,9 @@ func (p *planner) restartInTurn() {
 // crashAmongSlowDisks stretches the steps of an election and of catching up, so that they overlap.
 func (p *planner) crashAmongSlowDisks() {
 	node := p.busyNode()
-	p.add("stop node=%d how={kill,kill,power-cut} %s", node, anyMoment)
+	p.add("stop node=%d how={kill,kill,power-cut} at=sync {,,skip=1}", node)
 	onEveryNode("disk node=%d fault=slow")(p)
-	p.add("wait for={1s,3s,6s}")
+	p.add("wait for={3s,6s,6s}")
 	p.add("heal")
 	p.add("start node=%d", node)
 	p.add("wait for=3s")
@@ -184,7 +184,11 @@ func (p *planner) damage() {
 	if p.IntN(2) == 0 {
 		p.add("hum node=%d", node)
 	}
-	p.add("lose node=%d how=damage damage={bit,zeros} {,,,aim=any} for=1ms", node)
+	if p.IntN(2) == 0 {
+		p.add("rot node=%d damage={bit,zeros,unreadable}", node)
+		return
+	}
+	p.add("lose node=%d how=damage damage={bit,zeros,unreadable} {,,,aim=any} for=1ms", node)
 	p.add("start node=%d", node)
 	p.add("recover")
 }

@@ -51,9 +51,6 @@ func try(t *testing.T, script Script) failure {
 	}
 	b, shares := Run(t, script, to)
 	judged.Add(shares)
-	if *searchTime > 0 {
-		t.Logf("%+v", shares)
-	}
 	if b != nil {
 		return failure{b.Promise, b.String(), &kept}
 	}

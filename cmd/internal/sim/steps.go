@@ -61,6 +61,7 @@ var verbs = map[string]verb{
 	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync|name skip=N kill-after=D"},
 	"start":  {(*world).start, "node=N disk=full"},
 	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe|damage damage=bit|zeros|unreadable aim=needed|any for=D"},
+	"rot":    {(*world).rot, "node=N damage=bit|zeros|unreadable"},
 	"forget": {(*world).forget, ""},
 	"join":   {(*world).join, ""},
 	"drain":  {(*world).drain, "node=N wait=D then=leave|cancel crash=N how=kill|power-cut after=D"},
