@@ -16,7 +16,7 @@ import (
 )
 
 // wholeSearch is the number of plans from which a search has to bring about every event, and to reach the floors of its shares.
-const wholeSearch = 400
+const wholeSearch = 1000
 
 // judged adds up the shares of the runs of a search.
 var judged model.Shares

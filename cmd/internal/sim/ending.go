@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -70,11 +71,17 @@ func (w *world) consumeAll(Step) {
 		}
 	}
 	began, allowed := time.Now(), patience+w.timeAtLimits()
+	var still standstills
 	for shown := began; ; { // when the queues last showed a message
 		time.Sleep(min(time.Second+time.Since(began)/4, model.Settle))
 		var owed []string
 		w.tell(func(m *model.Model) { owed = m.Owed() })
-		switch left := w.unfinished(); {
+		counts, complete := w.counts()
+		stuck := still.note(counts)
+		switch left := unfinished(counts, complete); {
+		case stuck != "":
+			w.broken("progress", "%s delivers nothing for %v, with messages that wait and idle consumers on all nodes", stuck, longestStandstill)
+			return
 		case len(left) > 0 && time.Since(began) > allowed:
 			w.broken("progress", "%v after the faults, with consumers on all nodes: %s", allowed, strings.Join(left, "; "))
 			return
@@ -87,6 +94,33 @@ func (w *world) consumeAll(Step) {
 			return
 		}
 	}
+}
+
+const longestStandstill = 2 * model.Settle
+
+// standstills holds since when each channel has had the same number of waiting messages, and none in flight or deferred that they could wait for.
+type standstills map[standstill]time.Time
+
+type standstill struct {
+	queue   string
+	waiting int
+}
+
+// note takes the present counts, and returns a channel that has stood still for too long, if there is one.
+func (s *standstills) note(counts map[[2]string]model.Counts) (stuck string) {
+	next := standstills{}
+	for queue, c := range counts {
+		if c.Waiting == 0 || c.InFlight+c.Deferred > 0 || strings.HasSuffix(queue[1], "#ephemeral") {
+			continue
+		}
+		one := standstill{queue[0] + "/" + queue[1], c.Waiting}
+		next[one] = cmp.Or((*s)[one], time.Now())
+		if time.Since(next[one]) > longestStandstill {
+			stuck = one.queue
+		}
+	}
+	*s = next
+	return stuck
 }
 
 // timeAtLimits returns how long the script's policies let a backlog take. One node may have it all, and only its share of max-rate. With
@@ -106,8 +140,7 @@ func (w *world) timeAtLimits() (longest time.Duration) {
 }
 
 // unfinished returns the queues that show messages, in words. Ephemeral channels have no consumers by now.
-func (w *world) unfinished() (all []string) {
-	counts, complete := w.counts()
+func unfinished(counts map[[2]string]model.Counts, complete bool) (all []string) {
 	if !complete {
 		return []string{"a node does not answer"}
 	}

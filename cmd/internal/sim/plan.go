@@ -45,7 +45,7 @@ func Plan(seed uint64) Script {
 	p.add("{look,wait for=2s,wait for=2s,wait for=7s}")
 
 	quick, rounds := some(p, p.quickFaults(), 2), 2+p.IntN(6)
-	long, backup := p.IntN(rounds*3/2), p.IntN(rounds*4) // the rounds that have those, if any
+	long, backup := pick(p, p.IntN(rounds), rounds-1, rounds), p.IntN(rounds*4) // the rounds that have those, if any
 	for round := range rounds {
 		if round == backup {
 			p.add("backup pace={0s,30ms,300ms} {,page=600}")

@@ -180,9 +180,11 @@ func (p *planner) stayAway() {
 
 func (p *planner) damage() {
 	node := p.node()
-	p.add("publish node=%d TOPIC count=20 size=200 by={tcp,tcp-batch}", node)
-	if p.IntN(2) == 0 {
-		p.add("hum node=%d", node)
+	topic := "topic=" + pick(p, p.topics...)
+	p.add("create %s channel=late", topic) // so that the messages are needed until the end
+	p.add("publish node=%d %s count=20 size=200 by={tcp,tcp-batch}", node, topic)
+	if p.IntN(3) > 0 {
+		p.add("hum node=%d every={30ms,100ms}", node)
 	}
 	if p.IntN(2) == 0 {
 		p.add("rot node=%d damage={bit,zeros,unreadable}", node)
