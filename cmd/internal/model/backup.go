@@ -72,7 +72,7 @@ func (m *Model) checkNoGap(msg *message, p Saved, saved map[string][]Saved, bega
 	}
 	for _, later := range e.lanes[msg.key] {
 		d := later.debts[p.Channel]
-		if d == nil || !d.turn.finished || !later.acknowledged || later.ended >= began || later.movable || !msg.precedes(later) {
+		if d == nil || !d.turn.finished || !later.acknowledged || later.ended > began || later.movable || !msg.precedes(later) {
 			continue
 		}
 		invariants.Sometimes("check: a backup has no gap in a key")

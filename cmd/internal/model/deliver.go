@@ -241,6 +241,9 @@ func (m *Model) Returned(c Consumer, body string) {
 func (m *Model) Touched(c Consumer, body string) {
 	if d := m.held(c, body); d != nil {
 		d.notBefore = m.now() + m.timeout - transit
+		if m.reports && c == d.turn.holder && m.now()+transit < m.heldSince(m.messages[body], d.turn)+m.timeout {
+			d.turn.touched = m.now()
+		}
 	}
 }
 

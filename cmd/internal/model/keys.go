@@ -130,6 +130,8 @@ type turn struct {
 	held      bool          // a consumer has that attempt, and has not answered
 	sent      time.Duration // the node sent it at this time or later
 	seen      time.Duration // when it arrived
+	touched   time.Duration // when its consumer last sent a TOUCH in time; 0 if it has not
+	holder    Consumer
 	finisher  Consumer      // the one that has finished that attempt
 	ended     time.Duration // when it did; 0 if nobody has
 }
@@ -140,7 +142,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		return
 	}
 	before := d.turn
-	d.turn = turn{delivered: true, finished: before.finished, late: before.late, attempt: attempts, held: true, sent: msg.began, seen: m.now()}
+	d.turn = turn{delivered: true, finished: before.finished, late: before.late, attempt: attempts, held: true, sent: msg.began, seen: m.now(), holder: c}
 	if m.steadyFor(Settle) {
 		d.turn.sent = max(msg.began, m.now()-transit)
 	}
@@ -193,7 +195,19 @@ func (m *Model) crossedFIN(c Consumer, before turn, attempts int) bool {
 
 // holds reports whether a delivery surely takes one of the places of its key now. Only an answer, the timeout or an operator frees it.
 func (m *Model) holds(msg *message, d *debt, t turn) bool {
-	return t.held && !t.late && d.must && !msg.shifted && m.now() < t.sent+m.timeout && len(m.operating) == 0 && m.operated <= t.sent
+	return t.held && !t.late && d.must && !msg.shifted && m.now() < m.heldSince(msg, t)+m.timeout && len(m.operating) == 0 && m.operated <= t.sent
+}
+
+// heldSince returns when the timeout of a delivery began. A TOUCH counts while other nodes stop and start, but not through other faults.
+func (m *Model) heldSince(msg *message, t turn) time.Duration {
+	node := t.holder.Node
+	if t.touched == 0 || m.ailing(node) || max(m.ailed[node], m.faulted)+Settle > t.sent || msg.topic.channel(t.holder.Channel).served > t.sent {
+		return t.sent
+	}
+	if m.troubled > t.sent {
+		invariants.Sometimes("check: a job outlasts the end of a node")
+	}
+	return t.touched
 }
 
 // answered records a FIN or a REQ.

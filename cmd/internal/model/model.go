@@ -27,6 +27,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -63,6 +64,7 @@ type Model struct {
 	ailments map[int]int           // by node: how many of its faults make it forward publishes
 	ailed    map[int]time.Duration // by node: when one of those last ended
 	troubled time.Duration         // when a node last came or went, or a fault began or ended; 0 is never
+	faulted  time.Duration         // when there last was a fault other than the end of a node
 	vouched  bool                  // the mesh said that it survives the loss of a node, and nothing has happened since
 	spared   bool                  // the last thing that happened is a loss that the mesh has to survive
 	well     bool                  // the mesh has said that it has recovered, and nothing has happened since
@@ -315,6 +317,11 @@ func (m *Model) passTime() {
 		m.stirred = false
 		for _, msg := range m.open {
 			m.weaken(msg)
+		}
+	}
+	for name := range m.faults {
+		if !strings.HasPrefix(name, "stop ") {
+			m.faulted = m.now()
 		}
 	}
 	for _, c := range m.changes {

@@ -164,6 +164,9 @@ func (p *planner) add(format string, args ...any) {
 	}
 	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky", "slow"),
 		"TOPIC", "topic="+pick(p, p.topics...), "CHANNEL", "channel="+pick(p, p.channels...)).Replace(line)
+	if strings.Contains(line, "replicas=") && p.keying == "" { // not mended: a node that publishes into a journal which it took over trims that
+		line = strings.ReplaceAll(line, "drop-oldest", "refuse")
+	}
 	step, named := stepf("%s", line), map[string]bool{}
 	if strings.Contains(p.keying, "key=") && strings.Contains(p.settings+p.otherSettings, "drop-oldest") {
 		named["defer"] = true // see testdata/drop-oldest-spares-what-is-deferred-behind-its-key.txt

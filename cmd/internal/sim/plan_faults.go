@@ -22,6 +22,9 @@ func (p *planner) quickFaults() []move {
 	if p.script[0].number("raft-bootstrap-expect", 0) > 0 {
 		all = append(all, (*planner).contradict)
 	}
+	if p.nodes > 1 && strings.Contains(p.keying, "key=") {
+		all = append(all, (*planner).restartDuringJobs)
+	}
 	if p.nodes > 5 {
 		all = []move{(*planner).restartOne, (*planner).replaceNode, briefly("cut node=%d also=NODE")}
 	}
@@ -76,6 +79,18 @@ func (p *planner) restartOne() {
 	p.add("stop node=%d %s %s {,kill-after=2s}", node, p.blow(), anyMoment)
 	p.add("wait for={1ms,1ms,300ms,2s}")
 	p.add("start node=%d", node)
+}
+
+// restartDuringJobs ends a node while a consumer on another one works for longer than the timeout, and touches its messages.
+func (p *planner) restartDuringJobs() {
+	nodes, topic, channel := some(p, p.members(), 2), "topic="+pick(p, p.topics...), "channel="+pick(p, p.channels...)
+	p.add("consume id=7 node=%d %s %s ready=8 answer=touch", nodes[0], topic, channel)
+	p.add("wait for=6s")
+	p.add("publish node=NODE %s count=6", topic)
+	p.add("stop node=%d %s", nodes[1], p.blow())
+	p.add("wait for={1s,7s}")
+	p.add("start node=%d", nodes[1])
+	p.add("wait for=6s")
 }
 
 // restartAll ends all nodes at one moment, unless they stop cleanly.
