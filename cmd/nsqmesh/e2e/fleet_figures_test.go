@@ -200,6 +200,9 @@ func (f *fleet) tally(bodies []string) (lost, repeated int) {
 func (f *fleet) depart(count int) {
 	const wave = 10
 	for size := len(f.nodes); count > 0; count -= wave {
+		if _, virtual := f.platform.(*simulatedPlatform); virtual {
+			time.Sleep(30 * time.Second) // which is cheaper than that each newcomer learns of all departed nodes
+		}
 		added := f.add(min(wave, count))
 		f.stop(added)
 		f.nodes = f.nodes[:size]
