@@ -320,8 +320,8 @@ func (q *Queue) roll() error {
 	return nil
 }
 
-// sync makes written messages survive a power failure. Messages that were read may be read again after one, unless the queue was
-// closed.
+// sync makes written messages survive a power failure. Messages that were read may be read again after one, until the timer has synced
+// the meta file too.
 func (q *Queue) sync() error {
 	if q.write.offset > 0 {
 		if err := q.fsyncData(); err != nil {
@@ -398,7 +398,7 @@ func (q *Queue) syncOrCloseIdle() {
 	case !q.used:
 		err = q.closeIdle()
 	case q.o.SyncTimeout > 0 && q.unsynced > 0:
-		err = q.sync()
+		err = errors.Join(q.sync(), q.files.disk.Sync(q.files.meta()))
 	}
 	q.used = false
 	if q.timer != nil {
