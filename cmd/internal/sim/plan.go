@@ -167,6 +167,9 @@ func (p *planner) add(format string, args ...any) {
 	if strings.Contains(line, "replicas=") && p.keying == "" { // not mended: a node that publishes into a journal which it took over trims that
 		line = strings.ReplaceAll(line, "drop-oldest", "refuse")
 	}
+	if p.keying != "" { // a node refuses the two together
+		line = strings.ReplaceAll(line, "relay=false", "")
+	}
 	step, named := stepf("%s", line), map[string]bool{}
 	if strings.Contains(p.keying, "key=") && strings.Contains(p.settings+p.otherSettings, "drop-oldest") {
 		named["defer"] = true // see testdata/drop-oldest-spares-what-is-deferred-behind-its-key.txt
@@ -276,7 +279,7 @@ func (p *planner) raiseSafety() {
 		safest = "replicas=3"
 	}
 	p.add("publish node=NODE %s count=12 by=tcp-batch", topic)
-	p.add("consume id=4 node=NODE %s CHANNEL ready={1,3} answer={requeue,requeue,ignore} delay=15s", topic)
+	p.add("consume id=4 node=NODE %s CHANNEL ready={1,3} answer={requeue,touch,touch} delay=15s", topic)
 	p.add("wait for=300ms")
 	p.add("policy node=NODE %s %s %s %s", topic, safest, p.keying, p.settings)
 	p.add("recover")
