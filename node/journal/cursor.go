@@ -31,6 +31,7 @@ type Cursor struct {
 	ended    bool
 	ordered  bool // see SetOrdered
 	waited   frontTime
+	arriving int64 // when the first message under way was published
 
 	// Each unfinished message is in one of these. The last four are delivered in this order.
 	lent     loans // the channel has them

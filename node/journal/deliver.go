@@ -261,10 +261,16 @@ func (r *reading) lend(m message.Message, l loan) {
 	if r.lent.add(l); r.batch == nil {
 		r.batch = make([]message.Message, 0, min(r.depth()+1, max(r.demand.Load(), 1), readMessages))
 	}
-	if r.batch, r.bytes = append(r.batch, m), r.bytes+len(m.Body); r.forDeliver {
-		if r.underWay.Add(1); m.Due != 0 && m.Due > time.Now().UnixNano() {
-			r.notDue.Add(1)
-		}
+	r.batch, r.bytes = append(r.batch, m), r.bytes+len(m.Body)
+	if !r.forDeliver {
+		return
+	}
+	if len(r.batch) == 1 {
+		r.arriving = m.Timestamp
+	}
+	r.underWay.Add(1)
+	if m.Due != 0 && m.Due > time.Now().UnixNano() {
+		r.notDue.Add(1)
 	}
 }
 

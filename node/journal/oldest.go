@@ -13,6 +13,9 @@ type frontTime struct {
 func (c *Cursor) OldestTime() int64 {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
+	if c.underWay.Load() > 0 { // or a newer message of another store could overtake these
+		return c.arriving
+	}
 	p, where := c.peek(false)
 	if where == nowhere {
 		return 0
