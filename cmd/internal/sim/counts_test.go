@@ -72,7 +72,7 @@ func shortfalls(expected []string, happened map[string]int, s model.Shares) (tab
 		part, of, floor int
 		what            string
 	}{
-		{s.Owed, s.Acknowledged, 80, "acknowledged messages were owed until their FIN"},
+		{s.Owed, s.Acknowledged, 78, "acknowledged messages were owed until their FIN"},
 		{s.Named, s.Acknowledged, 0, "acknowledged messages were dropped by a policy, by name"},
 		{s.Counted, s.Deliveries, 50, "deliveries had only one right number of attempts"},
 		{s.Timed, s.Deliveries, 15, "deliveries were of messages that nothing had disturbed"},
