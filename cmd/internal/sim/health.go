@@ -118,7 +118,7 @@ func leftBehind(stats api.Stats) string {
 	for _, t := range stats.Topics {
 		left := t.LessSafe
 		for _, c := range t.Channels {
-			left -= int64(c.InFlight)
+			left -= c.InFlight
 		}
 		if left > 0 {
 			return t.Name
