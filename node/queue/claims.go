@@ -34,7 +34,8 @@ const LenderShift = 24
 // noLender is the Source of a message in flight whose journal this node no longer leads. It counts as relayed, and its answer goes nowhere.
 const noLender = math.MaxUint32
 
-// Claims returns what this node's consumers have done with some deliveries, as far as it knows.
+// Claims returns what this node's consumers have done with some deliveries, as far as it knows. A node that stops claims no message
+// in flight: its consumers are about to be cut off, and the new leader would wait for their timeouts.
 func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	isAsked := make(map[Delivery]bool, len(asked))
 	for _, d := range asked {
@@ -43,8 +44,9 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_, now := c.clock()
+	staying := !c.options.stopping.Load()
 	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; c.isConnected(f.consumer) && isAsked[deliveryOf(&f.message)] {
+		if f := &c.inFlight.slots[i]; staying && c.isConnected(f.consumer) && isAsked[deliveryOf(&f.message)] {
 			all = append(all, Claim{Delivery: deliveryOf(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)})
 		}
 	}
