@@ -5,8 +5,6 @@ import (
 	"errors"
 	"hash/crc32"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,10 +33,11 @@ type channelKeeper struct {
 	log        *slog.Logger
 	logLimit   loglimit.Limiter
 
-	joined  atomic.Bool     // the node expects others, and has looked for them
-	blind   sync.Map        // names of the topics that were created while no other node answered
-	blinded chan struct{}   // wakes run for a new one
-	copying [64]sleep.Mutex // by a hash of the topic, so that one whose journal is slow holds up few others
+	joined     atomic.Bool     // the node expects others, and has looked for them
+	blind      sync.Map        // names of the topics that were created while no other node answered
+	failed     sync.Map        // names of the topics that run has to match again
+	unfinished chan struct{}   // wakes run for a new name in these two
+	copying    [64]sleep.Mutex // by a hash of the topic, so that one whose journal is slow holds up few others
 }
 
 // run matches each topic whose channels or policy may have changed, until ctx is done.
@@ -46,14 +45,16 @@ func (k *channelKeeper) run(ctx context.Context, policyChanges <-chan struct{}) 
 	local := k.broker.Watch()
 	defer local.Close()
 	var retry <-chan time.Time
-	failed := map[string]bool{}
 	for due := k.topicNames(); ; {
 		for _, topic := range due {
-			if ctx.Err() == nil && !seeded.Sometimes(seeded.MissChannel, 1) && k.match(topic) != nil {
-				failed[topic] = true
+			if seeded.Sometimes(seeded.MissChannel, 1) {
+				break
+			}
+			if ctx.Err() == nil {
+				k.match(topic)
 			}
 		}
-		if retry == nil && (len(failed) > 0 || k.hasBlind()) {
+		if retry == nil && (hasNames(&k.failed) || hasNames(&k.blind)) {
 			retry = time.After(channelsRetry)
 		}
 		select {
@@ -65,12 +66,15 @@ func (k *channelKeeper) run(ctx context.Context, policyChanges <-chan struct{}) 
 			due = local.Names()
 		case <-policyChanges:
 			due = k.topicNames()
-		case <-k.blinded:
+		case <-k.unfinished:
 			due = nil
 		case <-retry:
 			k.informBlind()
-			due, retry = slices.Collect(maps.Keys(failed)), nil
-			clear(failed)
+			due, retry = nil, nil
+			for topic := range k.failed.Range {
+				k.failed.Delete(topic)
+				due = append(due, topic.(string))
+			}
 		}
 	}
 }
@@ -86,40 +90,62 @@ func (k *channelKeeper) topicNames() (all []string) {
 func (k *channelKeeper) join() {
 	k.joined.Store(true)
 	for _, topic := range k.topicNames() {
-		_ = k.match(topic) // logged, and run tries again
+		k.match(topic)
 	}
 }
 
 // created matches a topic after somebody has created a channel of it on purpose, which also undoes a delete on this node alone.
 func (k *channelKeeper) created(topic, channel string) {
 	k.registry.SetDeclined(topic, channel, false)
-	_ = k.match(topic) // as above
+	k.match(topic)
 }
 
-// errJoining keeps a loaded topic from getting channels before the node has the policies and deletes that it missed.
-var errJoining = errors.New("the node has not joined its mesh yet")
-
-// match creates the wanted channels that a topic lacks, if this node has the topic. It logs a failure.
-func (k *channelKeeper) match(topic string) error {
+// match creates the wanted channels that a topic lacks, if this node has the topic. If it reports a failure, run tries again.
+func (k *channelKeeper) match(topic string) (matched bool) {
 	t := k.broker.FindTopic(topic)
 	switch {
 	case t == nil:
 		k.blind.Delete(topic)
-		return nil
-	case t.Joining() && !k.joined.Load():
-		return errJoining
-	case len(k.missing(t)) == 0:
+		return true
+	case t.Joining() && !k.joined.Load(): // it must first get the policies and deletes that it missed
+		k.note(&k.failed, topic)
+		return false
+	}
+	err := k.addMissing(t)
+	if err == nil || errors.Is(err, queue.ErrTooMany) || errors.Is(err, queue.ErrExiting) { // a limit must not stop the other channels
+		t.SetIncomplete(nil)
+	} else {
+		t.SetIncomplete(err)
+	}
+	if err != nil {
+		k.note(&k.failed, topic)
+	}
+	return err == nil
+}
+
+// addMissing also logs its error.
+func (k *channelKeeper) addMissing(t *queue.Topic) error {
+	if len(k.missing(t)) == 0 {
 		return nil
 	}
 	k.beforeFirst(t)
-	defer k.beginCopy(topic)()
+	defer k.beginCopy(t.Name())()
 	err := t.AddChannels(k.missing(t)) // again, because a delete may have come meanwhile
 	if err != nil && !errors.Is(err, queue.ErrExiting) {
-		if repeated, ok := k.logLimit.Allow(topic); ok {
-			k.log.Warn("failed to create a channel that other nodes have", "topic", topic, "err", err, "repeated", repeated)
+		if repeated, ok := k.logLimit.Allow(t.Name()); ok {
+			k.log.Warn("failed to create a channel that other nodes have", "topic", t.Name(), "err", err, "repeated", repeated)
 		}
 	}
 	return err
+}
+
+// note adds a topic to blind or failed.
+func (k *channelKeeper) note(topics *sync.Map, topic string) {
+	topics.Store(topic, nil)
+	select {
+	case k.unfinished <- struct{}{}:
+	default:
+	}
 }
 
 // beforeFirst brings the registry up to date if messages wait for a topic's first channels, which take them all. A node that was out of
@@ -183,7 +209,7 @@ func (k *channelKeeper) forRelay(topic, channel string) (*queue.Channel, error) 
 	}
 	if names.Ephemeral(channel) {
 		k.beforeFirst(t)
-		_ = k.match(topic) // first, or the ephemeral one would take the topic's messages away from the others
+		k.match(topic) // first, or the ephemeral one would take the topic's messages away from the others
 		return t.Channel(channel)
 	}
 	if err := k.need(t, channel); err != nil {
@@ -216,17 +242,13 @@ func (k *channelKeeper) ofNewTopic(topic string) []string {
 	}
 	theirs, answered := k.neighbours.channels(topic)
 	if !answered && (k.joined.Load() || len(k.neighbours.peers.Members()) > 1) {
-		k.blind.Store(topic, nil)
-		select {
-		case k.blinded <- struct{}{}:
-		default:
-		}
+		k.note(&k.blind, topic)
 	}
 	return append(theirs, k.registry.Channels(topic)...)
 }
 
-func (k *channelKeeper) hasBlind() bool {
-	for range k.blind.Range {
+func hasNames(topics *sync.Map) bool {
+	for range topics.Range {
 		return true
 	}
 	return false
@@ -234,7 +256,7 @@ func (k *channelKeeper) hasBlind() bool {
 
 // informBlind ends the blindness of topics, once another node has told all that it knows and they have those channels.
 func (k *channelKeeper) informBlind() {
-	if !k.hasBlind() {
+	if !hasNames(&k.blind) {
 		return
 	}
 	near := k.neighbours.peers.Near()
@@ -242,7 +264,7 @@ func (k *channelKeeper) informBlind() {
 		return
 	}
 	for topic := range k.blind.Range {
-		if k.match(topic.(string)) == nil {
+		if k.match(topic.(string)) {
 			k.blind.Delete(topic)
 		}
 	}

@@ -120,7 +120,7 @@ func New(o Options) *Node {
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
 	n.channels = &channelKeeper{
 		broker: n.broker, registry: o.Registry, neighbours: n.neighbours, policies: n.Policies, register: n.register, log: o.Log,
-		blinded: make(chan struct{}, 1),
+		unfinished: make(chan struct{}, 1),
 	}
 	n.neighbours.answerWith(n)
 	lossCall.Handle(n.peers, n.changer.lossesHere)

@@ -52,14 +52,15 @@ type Topic struct {
 
 // route is the state of a topic, which says where published messages go. It is replaced, never changed.
 type route struct {
-	channels []*Channel // sorted by name
-	started  bool       // Options.Channels has answered
-	held     holds      // copies nothing to channels
-	exiting  bool
-	refusal  error          // of publishes; nil accepts them
-	policy   *policy.Limits // nil is none
-	streams  []Stream       // the topic in journals
-	sink     Stream         // the one of them that takes publishes; nil is none
+	channels   []*Channel // sorted by name
+	started    bool       // Options.Channels has answered
+	held       holds      // copies nothing to channels
+	exiting    bool
+	refusal    error          // of publishes; nil accepts them
+	incomplete error          // see SetIncomplete
+	policy     *policy.Limits // nil is none
+	streams    []Stream       // the topic in journals
+	sink       Stream         // the one of them that takes publishes; nil is none
 
 	// Derived from the fields above.
 	durable     bool       // the topic has messages in a journal, or its policy asks for one
@@ -172,6 +173,8 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		return ErrNotLeader
 	case r.unavailable:
 		return ErrNoJournal
+	case r.incomplete != nil && from == client:
+		return r.incomplete
 	case r.policy != nil && from != otherNode:
 		if err := t.checkPolicy(r, batch); err != nil {
 			return err
