@@ -9,6 +9,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // realNode is a node on the loopback.
@@ -56,24 +58,12 @@ func (w testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func eventually(t *testing.T, what string, f func() bool) time.Duration {
-	t.Helper()
-	start := time.Now()
-	for !f() {
-		if time.Since(start) > time.Minute {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-	return time.Since(start)
-}
-
 func TestRealNodesFindEachOtherAndReplicate(t *testing.T) {
 	a := startReal(t, "a", nil, nil)
 	b := startReal(t, "b", []string{a.Addr()}, nil)
 	c := startReal(t, "c", []string{a.Addr()}, nil)
 	nodes := []*realNode{a, b, c}
-	eventually(t, "full mesh", func() bool {
+	testkit.Wait(t, "full mesh", func() bool {
 		for _, n := range nodes {
 			if s := n.Stats(); s.Alive != 2 || s.Links != 2 {
 				return false
@@ -83,7 +73,7 @@ func TestRealNodesFindEachOtherAndReplicate(t *testing.T) {
 	})
 	for i, n := range nodes {
 		n.Broadcast(n.state.bump(n.cfg.ID))
-		took := eventually(t, "one change everywhere", func() bool {
+		took := testkit.Wait(t, "one change everywhere", func() bool {
 			return a.state.count(n.cfg.ID) == 1 && b.state.count(n.cfg.ID) == 1 && c.state.count(n.cfg.ID) == 1
 		})
 		t.Logf("change %d: %v", i, took)
@@ -100,7 +90,7 @@ func TestRealNodesFindEachOtherAndReplicate(t *testing.T) {
 	}
 	start := time.Now()
 	c.stop()
-	eventually(t, "goodbye", func() bool { return !a.Alive("id-c") && !b.Alive("id-c") })
+	testkit.Wait(t, "goodbye", func() bool { return !a.Alive("id-c") && !b.Alive("id-c") })
 	t.Logf("goodbye took %v", time.Since(start))
 }
 

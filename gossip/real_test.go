@@ -22,6 +22,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // testCA issues the certificates of one cluster.
@@ -87,9 +89,9 @@ func TestRealLinksUnderTLS(t *testing.T) {
 	}
 	a := startReal(t, "a", nil, with(ours.config("a")))
 	b := startReal(t, "b", []string{a.Addr()}, with(ours.config("b")))
-	eventually(t, "link", linked(a, 1))
+	testkit.Wait(t, "link", linked(a, 1))
 	b.Broadcast(b.state.bump("id-b"))
-	eventually(t, "change", func() bool { return a.state.count("id-b") == 1 })
+	testkit.Wait(t, "change", func() bool { return a.state.count("id-b") == 1 })
 	checkALPN(t, a, b)
 	member, _ := a.table.member(b.cfg.ID)
 	if _, _, err := a.askToVouch(a.membership.Load(), member); err != nil {
@@ -98,7 +100,7 @@ func TestRealLinksUnderTLS(t *testing.T) {
 
 	for name, config := range map[string]*tls.Config{"foreign": newTestCA(t).config("c"), "plain": nil} {
 		stranger := startReal(t, name, []string{a.Addr()}, with(config))
-		eventually(t, "membership without a link", func() bool { return a.Alive("id-" + name) })
+		testkit.Wait(t, "membership without a link", func() bool { return a.Alive("id-" + name) })
 		time.Sleep(500 * time.Millisecond)
 		if s := stranger.Stats(); s.Links != 0 {
 			t.Errorf("the %s node has %d links", name, s.Links)
@@ -147,7 +149,7 @@ func checkALPN(t *testing.T, a, b *realNode) {
 func TestRealNodesSurviveGarbage(t *testing.T) {
 	a := startReal(t, "a", nil, nil)
 	b := startReal(t, "b", []string{a.Addr()}, nil)
-	eventually(t, "link", linked(a, 1))
+	testkit.Wait(t, "link", linked(a, 1))
 	rng := mrand.New(mrand.NewPCG(1, 1))
 	for i := range 300 {
 		junk := make([]byte, rng.IntN(600))
@@ -162,7 +164,7 @@ func TestRealNodesSurviveGarbage(t *testing.T) {
 		}
 	}
 	b.Broadcast(b.state.bump("id-b"))
-	eventually(t, "change", func() bool { return a.state.count("id-b") == 1 })
+	testkit.Wait(t, "change", func() bool { return a.state.count("id-b") == 1 })
 	if !a.Alive("id-b") || !b.Alive("id-a") {
 		t.Error("a member counts as dead after the garbage")
 	}
@@ -225,7 +227,7 @@ func startVictim(t *testing.T, a, b *realNode) *exec.Cmd {
 	if line, _ := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "linked") {
 		t.Fatalf("the node printed %q, want linked", line)
 	}
-	eventually(t, "links to the node", func() bool {
+	testkit.Wait(t, "links to the node", func() bool {
 		byA, _ := a.table.member("id-victim")
 		byB, _ := b.table.member("id-victim")
 		return byA.Linked && byB.Linked
@@ -238,24 +240,24 @@ func TestRealKilledOrStoppedProcessIsDetected(t *testing.T) {
 	lan := func(c *Config) { c.Profile = "lan" }
 	a := startReal(t, "a", nil, lan)
 	b := startReal(t, "b", []string{a.Addr()}, lan)
-	eventually(t, "link", linked(a, 1))
+	testkit.Wait(t, "link", linked(a, 1))
 	missed := func() bool { return !a.Alive("id-victim") && !b.Alive("id-victim") }
 
 	var all []time.Duration
 	for range 5 {
 		cmd := startVictim(t, a, b)
 		_ = cmd.Process.Kill()
-		all = append(all, eventually(t, "death noticed", missed))
+		all = append(all, testkit.Wait(t, "death noticed", missed))
 		_ = cmd.Wait()
 	}
 	t.Logf("killed, noticed after %v", all)
 
 	cmd := startVictim(t, a, b)
 	_ = cmd.Process.Signal(syscall.SIGSTOP)
-	took := eventually(t, "silence noticed", missed)
+	took := testkit.Wait(t, "silence noticed", missed)
 	t.Logf("stopped, noticed after %v", took)
 	_ = cmd.Process.Signal(syscall.SIGCONT)
-	t.Logf("continued, alive after %v", eventually(t, "life noticed", func() bool {
+	t.Logf("continued, alive after %v", testkit.Wait(t, "life noticed", func() bool {
 		return a.Alive("id-victim") && b.Alive("id-victim")
 	}))
 	_ = cmd.Process.Kill()

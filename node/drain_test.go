@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
@@ -98,7 +99,7 @@ func (n *testNode) contents() (all []string) {
 
 func waitForState(t *testing.T, d *Drainer, s string) DrainStatus {
 	t.Helper()
-	waitFor(t, s, func() bool { return d.Status().State == s })
+	testkit.Wait(t, s, func() bool { return d.Status().State == s })
 	return d.Status()
 }
 
@@ -146,7 +147,7 @@ func TestDrainTransfersMessages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
 			c.before(t, a)
-			waitFor(t, "a registers the topic", func() bool { return a.knows("t") })
+			testkit.Wait(t, "a registers the topic", func() bool { return a.knows("t") })
 			d, _ := startDrainer(t, a, b)
 			syncRegistries(t, a, b)
 			must(t, d.Drain(quickDrain))
@@ -177,7 +178,7 @@ func TestDrainWaitsForConsumers(t *testing.T) {
 	a.put(t, "t", "1", "2", "3")
 	d, _ := startDrainer(t, a, b)
 	must(t, d.Drain(DrainOptions{Wait: time.Minute, Timeout: time.Minute, Stay: true}))
-	waitFor(t, "it waits", func() bool { return a.broker.Refusal() != nil })
+	testkit.Wait(t, "it waits", func() bool { return a.broker.Refusal() != nil })
 	got := s.Take(make([]message.Message, 0, 10))
 	if len(got) != 3 {
 		t.Fatalf("the consumer got %d messages, want 3", len(got))
@@ -201,7 +202,7 @@ func TestDrainSaysThatItWaitsForReplicas(t *testing.T) {
 	}
 	d, _ := startDrainer(t, a)
 	must(t, d.Drain(quickDrain))
-	waitFor(t, "the reason", func() bool { return strings.Contains(d.Status().Error, "2 replicated journals") })
+	testkit.Wait(t, "the reason", func() bool { return strings.Contains(d.Status().Error, "2 replicated journals") })
 	needed.Store(false)
 	if s := waitForState(t, d, Drained); s.Error != "" {
 		t.Errorf("a drained node still reports %q", s.Error)
@@ -215,7 +216,7 @@ func TestDrainTransfersUnfinishedMessagesAtTimeout(t *testing.T) {
 	got := s.Take(make([]message.Message, 0, 10))
 	d, _ := startDrainer(t, a, b)
 	must(t, d.Drain(DrainOptions{Timeout: time.Second, Stay: true}))
-	waitFor(t, "it moves", func() bool { return d.Status().State == Moving })
+	testkit.Wait(t, "it moves", func() bool { return d.Status().State == Moving })
 	s.Finish([]message.ID{got[0].ID}, func(_ int, err error) { t.Error(err) })
 	if st := waitForState(t, d, Drained); st.Moved != 1 || !slices.Equal(b.contents(), []string{"t:c 1+0"}) {
 		t.Errorf("moved %d, %q, want one message", st.Moved, b.contents())

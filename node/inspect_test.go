@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Its journal is on other nodes, and no answer about it can come.
@@ -14,7 +16,7 @@ func TestReplayWithoutRetentionFailsAtOnce(t *testing.T) {
 	if _, err := n.Channel("t", "c"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the topic is known", func() bool { return n.knows("t") })
+	testkit.Wait(t, "the topic is known", func() bool { return n.knows("t") })
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if all, err := n.Replay(ctx, Replay{Topic: "t", Channel: "c", From: "1h", Preview: true}); !errors.Is(err, ErrNotRetained) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // fakeCatalog is a catalog group from which this node gets commands only when it asks.
@@ -129,7 +130,7 @@ func TestDeleteReachesATopicThatIsBackOnAnotherNode(t *testing.T) {
 		must(t, b.CreateTopic(t.Context(), "t"))
 		must(t, a.DeleteTopic(t.Context(), "t"))
 		syncRegistries(t, a, b)
-		waitFor(t, "the other node has deleted the topic", func() bool { return b.broker.FindTopic("t") == nil })
+		testkit.Wait(t, "the other node has deleted the topic", func() bool { return b.broker.FindTopic("t") == nil })
 	}
 }
 
@@ -151,5 +152,5 @@ func TestResumeComesAfterAPauseOnAnotherNode(t *testing.T) {
 	must(t, b.PauseTopic(t.Context(), "t", true))
 	must(t, a.PauseTopic(t.Context(), "t", false))
 	syncRegistries(t, a, b)
-	waitFor(t, "the other node has resumed the topic", func() bool { return !b.broker.FindTopic("t").Paused() })
+	testkit.Wait(t, "the other node has resumed the topic", func() bool { return !b.broker.FindTopic("t").Paused() })
 }

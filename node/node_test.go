@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // testNode is a node without sockets. syncRegistries takes the place of gossip.
@@ -81,16 +82,6 @@ func syncRegistries(t *testing.T, nodes ...*testNode) {
 	}
 }
 
-// waitFor waits until a node's loop has made a condition true.
-func waitFor(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("timed out waiting until " + what)
-		}
-	}
-}
-
 func (n *testNode) knows(topic string) bool { return n.registry.View().Topic(topic) != nil }
 
 func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
@@ -101,7 +92,7 @@ func TestANewTopicHasTheChannelsOfTheMeshAndOfStockLookups(t *testing.T) {
 	if _, err := a.Channel("t", "short#ephemeral"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "a registers its channel", func() bool { return slices.Contains(a.registry.Channels("t"), "mesh") })
+	testkit.Wait(t, "a registers its channel", func() bool { return slices.Contains(a.registry.Channels("t"), "mesh") })
 	syncRegistries(t, a, b)
 	b.put(t, "t", "x")
 	var have []string
@@ -197,7 +188,7 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
 			a.put(t, "t", "1")
 			b.put(t, "t", "2")
-			waitFor(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
+			testkit.Wait(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
 			syncRegistries(t, a, b)
 			if err := remove(a); err != nil {
 				t.Fatal(err)
@@ -206,13 +197,13 @@ func TestADeleteReachesEveryNodeAndARecreatedTopicLives(t *testing.T) {
 				t.Error("the asked node still has the topic when the call returns")
 			}
 			syncRegistries(t, a, b)
-			waitFor(t, "b deletes", func() bool { return b.broker.FindTopic("t") == nil && !b.knows("t") })
+			testkit.Wait(t, "b deletes", func() bool { return b.broker.FindTopic("t") == nil && !b.knows("t") })
 			syncRegistries(t, a, b)
 			if _, err := b.Channel("t", "c"); !errors.Is(err, ErrDeleted) {
 				t.Errorf("a consumer that comes back gets %v, want ErrDeleted", err)
 			}
 			b.put(t, "t", "3")
-			waitFor(t, "b registers the topic again", func() bool { return b.knows("t") })
+			testkit.Wait(t, "b registers the topic again", func() bool { return b.knows("t") })
 			syncRegistries(t, a, b)
 			b.ApplyIntents()
 			a.ApplyIntents()
@@ -243,13 +234,13 @@ func TestRepeatedDeleteAndRecreate(t *testing.T) {
 		}
 	}
 	b.put(t, "u", "x")
-	waitFor(t, "b registers the topic", func() bool { return b.knows("u") })
+	testkit.Wait(t, "b registers the topic", func() bool { return b.knows("u") })
 	syncRegistries(t, a, b)
 	if err := a.Lookup().DeleteTopic(t.Context(), "u"); err != nil {
 		t.Fatal(err)
 	}
 	syncRegistries(t, a, b)
-	waitFor(t, "b deletes", func() bool { return b.broker.FindTopic("u") == nil })
+	testkit.Wait(t, "b deletes", func() bool { return b.broker.FindTopic("u") == nil })
 	if err := b.DeleteTopic(t.Context(), "u"); err != nil {
 		t.Errorf("a tool that goes on to delete node by node gets %v, want nil", err)
 	}
@@ -259,7 +250,7 @@ func TestATombstonedNodeDeletesItsOwnTopicOnly(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	a.put(t, "t", "1")
 	b.put(t, "t", "2")
-	waitFor(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
+	testkit.Wait(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
 	syncRegistries(t, a, b)
 	a.Lookup().TombstoneProducer("t", "127.0.0.1:1002")
 	syncRegistries(t, a, b)
@@ -283,15 +274,15 @@ func TestPauseReachesCurrentAndLaterNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	waitFor(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
+	testkit.Wait(t, "both register the topic", func() bool { return a.knows("t") && b.knows("t") })
 	syncRegistries(t, a, b)
 	if err := a.PauseChannel(t.Context(), "t", "c", true); err != nil {
 		t.Fatal(err)
 	}
 	syncRegistries(t, a, b, late)
-	waitFor(t, "b pauses", func() bool { return b.paused("t", "c") })
+	testkit.Wait(t, "b pauses", func() bool { return b.paused("t", "c") })
 	late.put(t, "t", "x")
-	waitFor(t, "the late node pauses", func() bool { return late.paused("t", "c") })
+	testkit.Wait(t, "the late node pauses", func() bool { return late.paused("t", "c") })
 	if err := a.PauseChannel(t.Context(), "t", "none", true); !errors.Is(err, queue.ErrChannelNotFound) {
 		t.Errorf("pausing an unknown channel: %v", err)
 	}
@@ -299,7 +290,7 @@ func TestPauseReachesCurrentAndLaterNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	syncRegistries(t, a, b)
-	waitFor(t, "a resumes", func() bool { return !a.paused("t", "c") })
+	testkit.Wait(t, "a resumes", func() bool { return !a.paused("t", "c") })
 }
 
 func TestAPauseHoldsOnTheNeighboursWhenItReturns(t *testing.T) {
@@ -414,7 +405,7 @@ func TestAnyNodeDeletesAndPausesForTheMesh(t *testing.T) {
 		a.channel(t, topic, "c")
 		a.channel(t, topic, "d")
 	}
-	waitFor(t, "a publishes its topics", func() bool { return a.registry.Known("t", "d") && a.registry.Known("u", "d") })
+	testkit.Wait(t, "a publishes its topics", func() bool { return a.registry.Known("t", "d") && a.registry.Known("u", "d") })
 	syncRegistries(t, a, b)
 	ctx := t.Context()
 	for name, c := range map[string]struct{ got, want error }{
@@ -432,7 +423,7 @@ func TestAnyNodeDeletesAndPausesForTheMesh(t *testing.T) {
 		}
 	}
 	syncRegistries(t, a, b)
-	waitFor(t, "a does what b was asked", func() bool {
+	testkit.Wait(t, "a does what b was asked", func() bool {
 		return a.paused("t", "c") && a.broker.FindTopic("u") == nil && slices.Equal(a.channels("t"), []string{"c"})
 	})
 	if b.broker.FindTopic("t") != nil {
@@ -447,7 +438,7 @@ func TestDeletingOnEveryPortInTurn(t *testing.T) {
 		nodes := []*testNode{newNode(t, 1), newNode(t, 2), newNode(t, 3)}
 		for _, n := range nodes[:2] {
 			n.channel(t, "t", "c")
-			waitFor(t, "it is published", func() bool { return n.registry.Known("t", "c") })
+			testkit.Wait(t, "it is published", func() bool { return n.registry.Known("t", "c") })
 		}
 		syncRegistries(t, nodes...)
 		remove := func(port string, n *testNode) error {
@@ -482,7 +473,7 @@ func TestARepeatedDeleteOnATombstonedNodeLeavesTheOthersAlone(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	for _, n := range []*testNode{a, b} {
 		n.put(t, "t", "x")
-		waitFor(t, "it is published", func() bool { return n.knows("t") })
+		testkit.Wait(t, "it is published", func() bool { return n.knows("t") })
 	}
 	syncRegistries(t, a, b)
 	a.Lookup().TombstoneProducer("t", "127.0.0.1:1002")

@@ -20,6 +20,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // benchServer is the TCP side of a node in this process.
@@ -127,7 +128,7 @@ func TestBenchCountsAcceptedMessages(t *testing.T) {
 			if sub["messages"] != c.messages || sub["messages_per_second"] <= 0 {
 				t.Errorf("consumed %v, want %v", sub, c.messages)
 			}
-			waitFor(t, "every message finished", func() bool {
+			testkit.Wait(t, "every message finished", func() bool {
 				ch := s.Stats(topic, "c")[0].Channels[0]
 				return ch.Depth == 0 && ch.InFlight == 0 && ch.TimeoutCount == 0
 			})
@@ -237,7 +238,7 @@ func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			go func() {
-				waitFor(t, "messages", func() bool {
+				testkit.Wait(t, "messages", func() bool {
 					stats := s.Stats("t", "")
 					return len(stats) == 1 && stats[0].MessageCount > 10
 				})
@@ -248,7 +249,7 @@ func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 			if status != cli.ExitOK || !strings.Contains(out, "interrupted") || !strings.Contains(out, "messages/s") {
 				t.Errorf("exit status %d, %s%s", status, out, errOut)
 			}
-			if took := time.Since(begin); took > testTimeout {
+			if took := time.Since(begin); took > testkit.Patience {
 				t.Errorf("it took %s to stop", took)
 			}
 		})
@@ -264,19 +265,4 @@ func TestBenchShowsProgressWhenAskedTo(t *testing.T) {
 	if _, _, errOut := benchmark(t.Context(), append(flags, "--seconds=0.1")...); errOut != "" {
 		t.Errorf("progress on a stream that is not a terminal: %q", errOut)
 	}
-}
-
-const testTimeout = 30 * time.Second // for things that normally take a moment
-
-// waitFor polls until done returns true.
-func waitFor(t testing.TB, what string, done func() bool) time.Duration {
-	t.Helper()
-	begin := time.Now()
-	for !done() {
-		if time.Since(begin) > testTimeout {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
-	return time.Since(begin)
 }

@@ -61,6 +61,7 @@ var allowedImports = map[string][]string{
 	"node/invariants": {},
 	"node/seeded":     {},
 	"node/wiretest":   {},
+	"node/testkit":    {},
 	"gossip":          {"gossip/simnet", "node/files"},
 	"gossip/simnet":   {},
 	"raftstore":       {"raftstore/wal", "node/files", "node/seeded"},

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestASearchShowsOnlyTopicsThatItsUserMayConsume(t *testing.T) {
@@ -22,7 +24,7 @@ func TestASearchShowsOnlyTopicsThatItsUserMayConsume(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer failing.Stop()
-	waitFor(t, "a dead letter", func() bool {
+	testkit.Wait(t, "a dead letter", func() bool {
 		_, text := call(t, m.admin, "GET", b.HTTP+"/messages/find?topic=invoices", "")
 		return strings.Contains(text, `"topic":"salaries_dead"`) && !strings.Contains(text, "in_flight")
 	})

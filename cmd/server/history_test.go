@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestHistoryAfterARestartLacksANodeOnlyIfAJournalIsUnanswered(t *testing.T) {
@@ -19,7 +20,7 @@ func TestHistoryAfterARestartLacksANodeOnlyIfAJournalIsUnanswered(t *testing.T) 
 	}
 	answers := func(n testNode, method, path string, good func(text string) bool) {
 		t.Helper()
-		waitFor(t, "the right answer to "+path, func() bool {
+		testkit.Wait(t, "the right answer to "+path, func() bool {
 			status, text := call(t, "", method, n.Addresses().HTTP+path, `{"replicas":3,"retain":"1h"}`)
 			return status == http.StatusOK && good(text)
 		})
@@ -30,7 +31,7 @@ func TestHistoryAfterARestartLacksANodeOnlyIfAJournalIsUnanswered(t *testing.T) 
 	answers(c, "POST", "/policy/set?pattern=t", anything)
 	answers(c, "POST", "/pub?topic=t", anything)
 	for _, n := range []testNode{a, b} {
-		waitFor(t, "a node to have the topic, all copies and its members", func() bool {
+		testkit.Wait(t, "a node to have the topic, all copies and its members", func() bool {
 			members, _ := os.ReadFile(n.file(membersFile))
 			_, journals := call(t, "", "GET", n.Addresses().HTTP+"/journals", "")
 			return n.broker.FindTopic("t") != nil && strings.Count(journals, `"voter":true`) == 9 && strings.Contains(string(members), c.id)

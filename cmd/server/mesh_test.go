@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // allAliveMesh is a mesh whose nodes are all alive, also those that only the registry knows.
@@ -39,8 +40,8 @@ func TestAFullMeshRefusesANode(t *testing.T) {
 		return noConfig{}
 	}
 	late = New(opts)
-	late.seedTimeout = testTimeout // the default is too short on a busy machine
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	late.seedTimeout = testkit.Patience // the default is too short on a busy machine
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	if err := late.Run(ctx); !errors.Is(err, registry.ErrMeshFull) {
 		t.Errorf("Run returned %v, want ErrMeshFull", err)
@@ -61,7 +62,7 @@ func TestNodeThatStartsAloneNamesTheOthersAsMissing(t *testing.T) {
 		text, _ := os.ReadFile(a.file(membersFile))
 		return strings.Contains(string(text), b.id)
 	}
-	waitFor(t, "the members to be saved", listsB)
+	testkit.Wait(t, "the members to be saved", listsB)
 	a.stop()
 	b.stop()
 	alone := startNode(t, func(o *Options) { o.NodeName, o.DataPath = "a", a.opts.DataPath })
@@ -72,7 +73,7 @@ func TestNodeThatStartsAloneNamesTheOthersAsMissing(t *testing.T) {
 		at.HTTP + "/messages/find?topic=orders": "is down",
 		at.AdminHTTP + "/api/v1/risk":           "Start b again",
 	} {
-		waitFor(t, url+" to say "+want, func() bool {
+		testkit.Wait(t, url+" to say "+want, func() bool {
 			_, text := call(t, "", "GET", url, "")
 			return strings.Contains(text, want)
 		})
@@ -86,5 +87,5 @@ func TestNodeThatStartsAloneNamesTheOthersAsMissing(t *testing.T) {
 		t.Errorf("/messages names %q as missing, want b", got)
 	}
 	mustPost(t, "", at.LookupHTTP+"/mesh/forget?node=b", "")
-	waitFor(t, "the last other member to be forgotten for good", func() bool { return !listsB() })
+	testkit.Wait(t, "the last other member to be forgotten for good", func() bool { return !listsB() })
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // startPair returns a mesh of the nodes a and b, in which b is the home of the topics keyed*.
@@ -14,11 +16,11 @@ func startPair(t *testing.T) (a, b testNode) {
 	t.Helper()
 	a = startNode(t, func(o *Options) { o.NodeName = "a" })
 	b = startNode(t, func(o *Options) { o.NodeName, o.GossipSeeds = "b", []string{a.Addresses().Gossip} })
-	waitFor(t, "the nodes to know each other", func() bool {
+	testkit.Wait(t, "the nodes to know each other", func() bool {
 		status, _ := call(t, "", "POST", a.Addresses().HTTP+"/policy/set?pattern=keyed*", `{"key":"body","home":"b"}`)
 		return status == http.StatusOK
 	})
-	waitFor(t, "the policy to spread", func() bool { return len(b.node.Policies()) > 0 })
+	testkit.Wait(t, "the policy to spread", func() bool { return len(b.node.Policies()) > 0 })
 	return a, b
 }
 
@@ -36,7 +38,7 @@ func (n testNode) depth(topic, channel string) int64 {
 // mustDelete repeats a delete that a node refuses because the other one was too slow, as on a busy machine.
 func mustDelete(t *testing.T, address, topic string) {
 	t.Helper()
-	waitFor(t, "a delete to succeed", func() bool {
+	testkit.Wait(t, "a delete to succeed", func() bool {
 		status, text := call(t, "", "POST", address+"/topic/delete?topic="+topic, "")
 		if status != http.StatusOK && !strings.Contains(text, "NO_QUORUM") {
 			t.Fatalf("delete %s at %s: %d %s", topic, address, status, text)
@@ -58,7 +60,7 @@ func TestRepeatedDeleteReachesATopicThatHasJustComeBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustDelete(t, a.Addresses().HTTP, topic)
-		waitFor(t, "the topic to go", func() bool { return b.broker.FindTopic(topic) == nil })
+		testkit.Wait(t, "the topic to go", func() bool { return b.broker.FindTopic(topic) == nil })
 	}
 }
 
@@ -95,12 +97,12 @@ func TestEmptyReachesTheHome(t *testing.T) {
 		}
 		mustPost(t, "", at+"/pub?topic="+topic, "x")
 		mustPost(t, "", at+path+"&scope=local", "")
-		waitFor(t, "the message to stay at the home", func() bool { return b.depth(topic, channel) == 1 })
+		testkit.Wait(t, "the message to stay at the home", func() bool { return b.depth(topic, channel) == 1 })
 		mustPost(t, "", at+path, "")
-		waitFor(t, "the home to be empty", func() bool { return b.depth(topic, channel) == 0 })
+		testkit.Wait(t, "the home to be empty", func() bool { return b.depth(topic, channel) == 0 })
 	}
 	mustPost(t, "", b.Addresses().HTTP+"/pub?topic=keyed.elsewhere", "x")
-	waitFor(t, "a node without the topic to empty it", func() bool {
+	testkit.Wait(t, "a node without the topic to empty it", func() bool {
 		status, _ := call(t, "", "POST", at+"/topic/empty?topic=keyed.elsewhere", "")
 		return status == http.StatusOK && b.depth("keyed.elsewhere", "") == 0
 	})
@@ -117,19 +119,19 @@ func TestANodeThatReturnsMovesNoMessageBeforeItIsInSync(t *testing.T) {
 	for _, path := range []string{"/topic/create", "/channel/create", "/pub"} {
 		mustPost(t, "", a.Addresses().HTTP+path+"?topic=orders&channel=billing", "first")
 	}
-	waitFor(t, "a to save its members", func() bool {
+	testkit.Wait(t, "a to save its members", func() bool {
 		text, _ := os.ReadFile(a.file(membersFile))
 		return strings.Contains(string(text), b.id)
 	})
 	a.stop()
 	b.stop()
 
-	a = startNode(t, func(o *Options) { o.NodeName, o.DataPath = "a", a.opts.DataPath }, func(s *Server) { s.seedTimeout = testTimeout })
+	a = startNode(t, func(o *Options) { o.NodeName, o.DataPath = "a", a.opts.DataPath }, func(s *Server) { s.seedTimeout = testkit.Patience })
 	consumer, err := subscribe(t, a, "", "orders", "billing")
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the consumer to be ready", func() bool {
+	testkit.Wait(t, "the consumer to be ready", func() bool {
 		_, text := call(t, "", "GET", a.Addresses().HTTP+"/stats?format=json", "")
 		return strings.Contains(text, `"ready_count":1`)
 	})

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // deleteTopic deletes a topic on a node's nsqd port and returns the status.
@@ -59,7 +61,7 @@ func TestScopeOfATopicDelete(t *testing.T) {
 			}
 			status := b.deleteTopic(t, topic+"&scope="+c.scope, c.accept)
 			if c.left == 0 {
-				waitFor(t, "the delete of "+topic, func() bool { return a.broker.FindTopic(topic) == nil })
+				testkit.Wait(t, "the delete of "+topic, func() bool { return a.broker.FindTopic(topic) == nil })
 			}
 			onA, onB := a.broker.FindTopic(topic) != nil, b.broker.FindTopic(topic) != nil
 			if status != c.status || onA != (c.left > 0) || onB != (c.left > 1) {
@@ -76,12 +78,12 @@ func TestChannelsOutliveTheLastNodeThatATopicIsTakenOff(t *testing.T) {
 	b.post(t, "/channel/create?topic=orders&channel=billing")
 	b.tombstone(t, "orders", b)
 	b.deleteTopic(t, "orders", asNsqadmin)
-	waitFor(t, "a lookup with the channel and no producer", func() bool {
+	testkit.Wait(t, "a lookup with the channel and no producer", func() bool {
 		_, answer := call(t, "", "GET", a.Addresses().LookupHTTP+"/lookup?topic=orders", "")
 		return len(a.registry.Holders("orders")) == 0 && strings.Contains(answer, "billing")
 	})
 	a.post(t, "/pub?topic=orders")
-	waitFor(t, "the message in the channel", func() bool { return a.depth("orders", "billing") == 1 })
+	testkit.Wait(t, "the message in the channel", func() bool { return a.depth("orders", "billing") == 1 })
 }
 
 func TestAPauseEndsWithTheLastCopyOfItsTopic(t *testing.T) {

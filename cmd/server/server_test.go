@@ -9,12 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
 )
-
-const testTimeout = 30 * time.Second // for things that normally take a moment
 
 // testNode is a running node on loopback, on any ports.
 type testNode struct {
@@ -102,14 +99,5 @@ func TestAStartEndsWhenItsContextIsDone(t *testing.T) {
 	case <-n.Ready():
 		t.Error("Ready is closed after a cancelled start")
 	default:
-	}
-}
-
-func waitFor(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testTimeout); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited %v for %s", testTimeout, what)
-		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // authority signs certificates for tests; its own certificate is in the file ca.
@@ -264,7 +265,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 		o.GossipSeeds = []string{one.Addresses().Gossip}
 	}
 	two := startNode(t, joinOne)
-	waitFor(t, "a link under TLS", func() bool { return len(one.mesh.Members()) == 2 && one.linked() })
+	testkit.Wait(t, "a link under TLS", func() bool { return len(one.mesh.Members()) == 2 && one.linked() })
 	see := func(want string) {
 		t.Helper()
 		a := one.Addresses()
@@ -280,7 +281,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	ca.renew(adminCert, adminKey, "admin-2")
 	ca.renew(linkCert, linkKey, "link-2")
 	one.Reload()
-	waitFor(t, "three certificates to be read", func() bool { return strings.Count(one.log.String(), "certificate reloaded") == 3 })
+	testkit.Wait(t, "three certificates to be read", func() bool { return strings.Count(one.log.String(), "certificate reloaded") == 3 })
 	see("2")
 	if !one.linked() {
 		t.Error("the link ended when the certificate was reloaded")
@@ -289,7 +290,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	ca.must(os.WriteFile(adminCert, []byte("no PEM at all\n"), 0o600))
 	ca.renew(clientCert, clientKey, "client-3")
 	one.Reload()
-	waitFor(t, "the reload error", func() bool {
+	testkit.Wait(t, "the reload error", func() bool {
 		log := one.log.String()
 		return strings.Contains(log, "failed to reload certificate") && strings.Count(log, "certificate reloaded") == 5
 	})
@@ -298,9 +299,9 @@ func TestCertificatesAreReloaded(t *testing.T) {
 		t.Errorf("with a broken admin certificate got %s and %s, want admin-2 and client-3", admin, client)
 	}
 	two.stop()
-	waitFor(t, "the end of the link", func() bool { return !one.linked() })
+	testkit.Wait(t, "the end of the link", func() bool { return !one.linked() })
 	startNode(t, joinOne)
-	waitFor(t, "a link with the new certificate", func() bool { return one.mesh.Stats().Alive == 1 && one.linked() })
+	testkit.Wait(t, "a link with the new certificate", func() bool { return one.mesh.Stats().Alive == 1 && one.linked() })
 }
 
 // Clients are verified with the most recently loaded authorities.

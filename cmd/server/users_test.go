@@ -13,6 +13,7 @@ import (
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/client"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // sharedMesh is a mesh of two nodes with built-in users. The topic salaries, which is none of the team's, has a message, a history, a
@@ -56,7 +57,7 @@ func newSharedMesh(t *testing.T) *sharedMesh {
 	if _, err := subscribe(t, m.a, m.admin, "salaries", "billing"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the second node to know the topics", func() bool {
+	testkit.Wait(t, "the second node to know the topics", func() bool {
 		_, text := call(t, m.admin, "GET", m.b.Addresses().AdminHTTP+"/api/v1/consumers", "")
 		return strings.Contains(text, "salaries")
 	})
@@ -88,7 +89,7 @@ func (s subscription) next() string {
 	select {
 	case frame := <-s.frames:
 		return frame
-	case <-time.After(testTimeout):
+	case <-time.After(testkit.Patience):
 		return "nothing"
 	}
 }
@@ -194,7 +195,7 @@ func (m *sharedMesh) checkLists(t *testing.T) {
 		lists = append(lists, m.b.Addresses().AdminHTTP+"/api/v1/"+path)
 	}
 	for _, url := range lists {
-		waitFor(t, "salaries in "+url, func() bool { _, text := call(t, m.admin, "GET", url, ""); return strings.Contains(text, "salaries") })
+		testkit.Wait(t, "salaries in "+url, func() bool { _, text := call(t, m.admin, "GET", url, ""); return strings.Contains(text, "salaries") })
 		for _, token := range []string{m.team, ""} {
 			if status, text := call(t, token, "GET", url, ""); strings.Contains(text, "salaries") || token != "" && status != http.StatusOK {
 				t.Errorf("%s: %d %s", url, status, text)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // quiet discards go-nsq's log lines.
@@ -53,7 +55,7 @@ func TestAConsumerFollowsTheMesh(t *testing.T) {
 	c := follower(t, mesh(d), ignore)
 	connected := func(f *fakeNsqd, n int) {
 		t.Helper()
-		waitFor(t, "the right number of subscriptions", func() bool { return f.subscribed() == n })
+		testkit.Wait(t, "the right number of subscriptions", func() bool { return f.subscribed() == n })
 	}
 
 	remove := d.add(a, "", "", "t")
@@ -67,7 +69,7 @@ func TestAConsumerFollowsTheMesh(t *testing.T) {
 	d.deleteTopics()
 	connected(a, 0)
 	connected(b, 0)
-	waitFor(t, "go-nsq to know of no connection", func() bool { return c.Stats().Connections == 0 })
+	testkit.Wait(t, "go-nsq to know of no connection", func() bool { return c.Stats().Connections == 0 })
 }
 
 func TestBrieflyUnlistedNodeStaysConnected(t *testing.T) {
@@ -75,10 +77,10 @@ func TestBrieflyUnlistedNodeStaysConnected(t *testing.T) {
 	f := startNsqd(t, "127.0.0.1:0")
 	remove := d.add(f, "", "", "t")
 	c := follower(t, mesh(d), ignore, func(c *Consumer) { c.grace = time.Hour })
-	waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
+	testkit.Wait(t, "a connection", func() bool { return f.subscribed() == 1 })
 	missed := func(want bool) {
 		t.Helper()
-		waitFor(t, "the consumer to know", func() bool {
+		testkit.Wait(t, "the consumer to know", func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return (c.links[f.address()].removeTimer != nil) == want
@@ -116,15 +118,15 @@ func TestNodesUnknownToOneStockLookupdStayConnected(t *testing.T) {
 		m.Lookups = append(m.Lookups, lookupd.URL)
 	}
 	c := follower(t, m, ignore, func(c *Consumer) { c.grace = time.Hour })
-	waitFor(t, "both reports", func() bool { return countLinks(c, func(*link) bool { return true }) == 2 })
+	testkit.Wait(t, "both reports", func() bool { return countLinks(c, func(*link) bool { return true }) == 2 })
 	for _, f := range all {
 		f.mu.Unlock()
 	}
-	waitFor(t, "connections to both nodes", func() bool {
+	testkit.Wait(t, "connections to both nodes", func() bool {
 		return countLinks(c, func(l *link) bool { return l.connected.Load() }) == 2
 	})
 	countLinks(c, func(l *link) bool { return l.removeTimer != nil && l.removeTimer.Reset(0) })
-	waitFor(t, "the end of the grace", func() bool { return countLinks(c, func(l *link) bool { return l.removeTimer != nil }) == 0 })
+	testkit.Wait(t, "the end of the grace", func() bool { return countLinks(c, func(l *link) bool { return l.removeTimer != nil }) == 0 })
 	if n := countLinks(c, func(*link) bool { return true }); n != 2 {
 		t.Errorf("got %d links, want 2", n)
 	}
@@ -148,7 +150,7 @@ func TestConsumerReconnects(t *testing.T) {
 	follower(t, mesh(d), ignore)
 	accepted := 0
 	for _, end := range []func(){f.cut, f.cut, f.stop} { // the time without a connection may be too short to see
-		waitFor(t, "a new connection", func() (is bool) {
+		testkit.Wait(t, "a new connection", func() (is bool) {
 			f.set(func() {
 				if is = f.total > accepted && f.subs == 1 && len(f.conns) == 1; is {
 					accepted = f.total
@@ -158,9 +160,9 @@ func TestConsumerReconnects(t *testing.T) {
 		})
 		end()
 	}
-	waitFor(t, "its end", func() bool { return f.subscribed() == 0 })
+	testkit.Wait(t, "its end", func() bool { return f.subscribed() == 0 })
 	again := startNsqd(t, f.address())
-	t.Logf("a restarted nsqd: connected after %v", waitFor(t, "a connection", func() bool { return again.subscribed() == 1 }))
+	t.Logf("a restarted nsqd: connected after %v", testkit.Wait(t, "a connection", func() bool { return again.subscribed() == 1 }))
 }
 
 // SUB would create a deleted topic again.
@@ -169,10 +171,10 @@ func TestAnUnlistedNodeIsNotDialledAgain(t *testing.T) {
 	f := startNsqd(t, "127.0.0.1:0")
 	remove := d.add(f, "", "", "t")
 	c := follower(t, mesh(d), ignore, func(c *Consumer) { c.grace = time.Hour })
-	waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
+	testkit.Wait(t, "a connection", func() bool { return f.subscribed() == 1 })
 	remove()
 	f.cut()
-	waitFor(t, "the end of the link", func() bool { return countLinks(c, func(*link) bool { return true }) == 0 })
+	testkit.Wait(t, "the end of the link", func() bool { return countLinks(c, func(*link) bool { return true }) == 0 })
 }
 
 func TestMessagesAreHandled(t *testing.T) {
@@ -204,7 +206,7 @@ func TestNewConnectionsGetTheirShareAtOnce(t *testing.T) {
 	var times []time.Duration
 	share := func(want string) {
 		t.Helper()
-		times = append(times, waitFor(t, want+" in flight for everybody", func() bool {
+		times = append(times, testkit.Wait(t, want+" in flight for everybody", func() bool {
 			for _, f := range all {
 				ready := ""
 				if f.set(func() { ready = f.ready }); ready != want {
@@ -224,7 +226,7 @@ func TestNewConnectionsGetTheirShareAtOnce(t *testing.T) {
 	share("0")
 	f := startNsqd(t, "127.0.0.1:0")
 	d.add(f, "", "", "t")
-	waitFor(t, "a connection", func() bool { return f.subscribed() == 1 })
+	testkit.Wait(t, "a connection", func() bool { return f.subscribed() == 1 })
 	c.ChangeMaxInFlight(12)
 	all = append(all, f)
 	share("2")
@@ -241,10 +243,10 @@ func TestConsumerFailsOverToAnotherLookup(t *testing.T) {
 		d.add(a, "", "", "t")
 	}
 	follower(t, mesh(one, two), ignore)
-	waitFor(t, "a connection", func() bool { return a.subscribed() == 1 })
+	testkit.Wait(t, "a connection", func() bool { return a.subscribed() == 1 })
 	one.stop()
 	two.add(b, "", "", "t")
-	t.Logf("connected after %v", waitFor(t, "a connection", func() bool { return b.subscribed() == 1 }))
+	t.Logf("connected after %v", testkit.Wait(t, "a connection", func() bool { return b.subscribed() == 1 }))
 	a.set(func() {
 		if a.total != 1 {
 			t.Errorf("connected %d times to a node that stayed up", a.total)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/nsqio/go-nsq"
 )
@@ -211,17 +210,4 @@ func (l *pipeListener) dial() (net.Conn, error) {
 	case <-l.closed:
 		return nil, net.ErrClosed
 	}
-}
-
-// waitFor polls until a condition holds, and returns how long that took.
-func waitFor(t testing.TB, what string, so func() bool) time.Duration {
-	t.Helper()
-	begin := time.Now()
-	for !so() {
-		if time.Since(begin) > time.Minute {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-	return time.Since(begin)
 }

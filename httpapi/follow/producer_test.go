@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // publisher returns a producer whose timeouts suit a busy machine.
@@ -81,7 +83,7 @@ func TestAProducerUsesAllNodes(t *testing.T) {
 	}
 	late := startNsqd(t, "127.0.0.1:0")
 	d.add(late, "", "")
-	waitFor(t, "a message for the new node", func() bool {
+	testkit.Wait(t, "a message for the new node", func() bool {
 		if err := p.Publish("t", []byte("x")); err != nil {
 			t.Fatal(err)
 		}
@@ -158,7 +160,7 @@ func TestFailover(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p, both := publisherInMemory(t, 2)
-				waitFor(t, "both nodes to be known", func() bool {
+				testkit.Wait(t, "both nodes to be known", func() bool {
 					if err := p.Publish("t", []byte("x")); err != nil {
 						t.Fatal(err)
 					}
@@ -194,7 +196,7 @@ func TestFailedNodeIsRetried(t *testing.T) {
 		}
 	}
 	down.set(func() { down.answer = func(string) string { return "OK" } })
-	waitFor(t, "a message for the node that is well again", func() bool {
+	testkit.Wait(t, "a message for the node that is well again", func() bool {
 		if err := p.Publish("t", []byte("x")); err != nil {
 			t.Fatal(err)
 		}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)) *Consumer {
@@ -69,7 +71,7 @@ func TestBackoff(t *testing.T) {
 			"RDY 0", "REQ " + id(2) + " 90000", "RDY 1", "RDY 0", "REQ " + id(3) + " 90000", "RDY 1",
 			"RDY 0", "FIN " + id(4), "RDY 1", "RDY 5", "FIN " + id(5),
 		}
-		waitFor(t, "the last answer", func() bool { return len(s.got()) >= len(want) })
+		testkit.Wait(t, "the last answer", func() bool { return len(s.got()) >= len(want) })
 		if got := s.got(); !slices.Equal(got, want) {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
@@ -105,7 +107,7 @@ func TestAnswers(t *testing.T) {
 	if err := c.ConnectToNSQD(s.address); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "all answers", func() bool { return len(s.got()) >= 7 })
+	testkit.Wait(t, "all answers", func() bool { return len(s.got()) >= 7 })
 	want := []string{"FIN 0", "REQ 1 1000", "FIN 2", "FIN 3", "FIN 4"}
 	for i, line := range s.got()[2:] {
 		if verb, rest, _ := strings.Cut(want[i], " "); !strings.HasPrefix(line, verb) || !strings.HasSuffix(line, rest) {
@@ -143,7 +145,7 @@ func TestMessagesAreTouchedWhileAHandlerHasThem(t *testing.T) {
 		if err := c.ConnectToNSQD(s.address); err != nil {
 			t.Fatal(err)
 		}
-		waitFor(t, "the answer", func() bool { return c.Stats().MessagesFinished == 1 })
+		testkit.Wait(t, "the answer", func() bool { return c.Stats().MessagesFinished == 1 })
 	})
 }
 
@@ -187,9 +189,9 @@ func TestReadyFollowsTheHandlers(t *testing.T) {
 	if err := c.ConnectToNSQD(s.address); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "RDY to reach MaxInFlight", func() bool { return s.ready() == "1000" })
+	testkit.Wait(t, "RDY to reach MaxInFlight", func() bool { return s.ready() == "1000" })
 	pause.Store(int64(20 * time.Millisecond)) // 100 a second
-	waitFor(t, "RDY to fall to the handlers' rate", func() bool {
+	testkit.Wait(t, "RDY to fall to the handlers' rate", func() bool {
 		var n int
 		_, _ = fmt.Sscan(s.ready(), &n)
 		return n <= 200
@@ -215,7 +217,7 @@ func TestReadyGrowsForBatchingHandlers(t *testing.T) {
 	if err := c.ConnectToNSQD(s.address); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "500 messages", func() bool {
+	testkit.Wait(t, "500 messages", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(kept) == 500

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // An idle consumer costs at most 16 KB: one goroutine, a small buffer and no timer but the deadline for heartbeats.
@@ -54,8 +56,8 @@ func TestIdleConsumersAreSmall(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	waitFor(t, "all messages", func() bool { return handled.Load() == n })
-	waitFor(t, "handlers to end", func() bool { return runtime.NumGoroutine() <= goroutines+n })
+	testkit.Wait(t, "all messages", func() bool { return handled.Load() == n })
+	testkit.Wait(t, "handlers to end", func() bool { return runtime.NumGoroutine() <= goroutines+n })
 	defer l.Close()
 	each := (memory() - before) / n
 	t.Logf("%d bytes and %.1f goroutines", each, float64(runtime.NumGoroutine()-goroutines)/n)

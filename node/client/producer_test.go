@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func newProducer(t testing.TB, addresses ...string) *Producer {
@@ -124,7 +126,7 @@ func TestPublishWithContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	failed := make(chan error)
 	go func() { failed <- p.WithContext(ctx).Publish("t", []byte("x")) }()
-	waitFor(t, "the publish", func() bool { return len(silent.got()) > 0 })
+	testkit.Wait(t, "the publish", func() bool { return len(silent.got()) > 0 })
 	cancel()
 	select {
 	case err := <-failed:

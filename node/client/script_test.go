@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/nsqio/go-nsq"
 )
@@ -143,13 +142,3 @@ func (x *scriptConn) expect(prefix string) bool {
 }
 
 func (x *scriptConn) body() string { return string(readBody(x.in)) }
-
-// waitFor waits for a condition that should hold soon.
-func waitFor(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // queues holds a node's topics and channels in a map.
@@ -246,7 +247,7 @@ func TestChannelsCombinesAllAnswers(t *testing.T) {
 				addrs = append(addrs, newFakeLookupd(t, web.Listener.Addr().String()).addr())
 			}
 			p := runRegistrar(t, q, addrs...)
-			eventually(t, func() bool {
+			testkit.Wait(t, "the answers to IDENTIFY", func() bool {
 				return len(p.list()) == len(addrs) && !slices.ContainsFunc(p.list(), func(x *peer) bool { return x.info.Load() == nil })
 			})
 			if got := p.Channels(t.Context(), "t#ephemeral"); !slices.Equal(got, c.want) {
@@ -269,7 +270,7 @@ func TestChannelsOverHTTPSWhenPlainIsRefused(t *testing.T) {
 	defer plain.Close()
 	p := runRegistrar(t, newQueues(), newFakeLookupd(t, plain.Listener.Addr().String()).addr())
 	p.client = secure.Client() // which trusts the test's certificate
-	eventually(t, func() bool { return slices.Equal(p.Channels(t.Context(), "t"), []string{"safe"}) })
+	testkit.Wait(t, "the channel", func() bool { return slices.Equal(p.Channels(t.Context(), "t"), []string{"safe"}) })
 }
 
 // TestRegistrarRegistersWithServer registers a Registrar with a Server.
@@ -280,9 +281,9 @@ func TestRegistrarRegistersWithServer(t *testing.T) {
 		q.set("t"+strconv.Itoa(i), "c")
 	}
 	runRegistrar(t, q, addr)
-	eventually(t, func() bool { return len(r.View().Topics()) == 300 })
+	testkit.Wait(t, "all topics", func() bool { return len(r.View().Topics()) == 300 })
 	q.remove("t7")
-	eventually(t, func() bool { return len(r.View().Topic("t7").Producers()) == 0 })
+	testkit.Wait(t, "no producer", func() bool { return len(r.View().Topic("t7").Producers()) == 0 })
 	q.set("t7")
-	eventually(t, func() bool { return len(r.View().Topic("t7").Producers()) == 1 })
+	testkit.Wait(t, "the producer", func() bool { return len(r.View().Topic("t7").Producers()) == 1 })
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 const self = `{"broadcast_address":"me","hostname":"h","http_port":4161,"tcp_port":4160,"version":"1.2.3"}`
@@ -166,18 +167,9 @@ func TestRegistrationsAreSeenAtOnce(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the end of the connection is not seen")
 	}
-	eventually(t, func() bool { return len(r.View().Nodes()) == 0 && len(r.View().Topic("t").Producers()) == 0 })
+	testkit.Wait(t, "the end of the registration", func() bool { return len(r.View().Nodes()) == 0 && len(r.View().Topic("t").Producers()) == 0 })
 	if got := r.View().Topic("t").Channels(); len(got) != 1 {
 		t.Errorf("got channels %v, want one", got)
-	}
-}
-
-func eventually(t *testing.T, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the condition did not hold within a minute")
-		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestMessageFrame(t *testing.T) {
@@ -239,7 +240,7 @@ func TestEphemeralChannelIsDeletedWithItsLastConsumer(t *testing.T) {
 			c.expect("response OK")
 			c.close()
 		}
-		waitFor(t, func() bool { return h.broker.FindTopic("t#ephemeral") == nil })
+		testkit.WaitWithin(t, 30*time.Second, "the end of the ephemeral topic", func() bool { return h.broker.FindTopic("t#ephemeral") == nil })
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // FuzzCommands sends anything, in pieces of any size. The connection must come to an end when its input does, whatever that
@@ -98,7 +99,7 @@ func TestAnnouncedBodySizeIsNotAllocated(t *testing.T) {
 				c.send(command, "few bytes")
 				c.close()
 			}
-			waitFor(t, func() bool { return len(h.server.Clients()) == 0 })
+			testkit.WaitWithin(t, 30*time.Second, "no clients", func() bool { return len(h.server.Clients()) == 0 })
 			if each := (allocated() - before) / clients; each > 4*firstPart {
 				t.Errorf("each took %d bytes", each)
 			}

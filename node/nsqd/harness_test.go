@@ -323,15 +323,3 @@ func (c *client) identify(body string) string {
 	}
 	return data
 }
-
-// waitFor polls, in a bubble without real time passing.
-func waitFor(t testing.TB, met func() bool) {
-	t.Helper()
-	for range 3000 {
-		if met() {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Fatal("condition not met within 30 s")
-}

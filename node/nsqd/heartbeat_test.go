@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // expectAt expects frames at a time after start.
@@ -145,7 +146,7 @@ func TestDeadConsumerLosesItsConnection(t *testing.T) {
 		c.send("NOP\n")
 		time.Sleep(10 * time.Millisecond)
 	}
-	waitFor(t, func() bool { return len(h.server.Clients()) == 0 })
+	testkit.Wait(t, "no clients", func() bool { return len(h.server.Clients()) == 0 })
 	if got := time.Since(start); got < time.Second {
 		t.Errorf("a write that nobody reads ended after %v, want one interval", got)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // wantStored empties a topic through a new channel and compares the bodies, in order.
@@ -28,7 +29,7 @@ func wantStored(t testing.TB, h *harness, topic string, want []string) {
 	sub.SetReady(1 << 30)
 	n := 0
 	into := make([]message.Message, 0, 1000)
-	waitFor(t, func() bool {
+	testkit.Wait(t, "all messages", func() bool {
 		for into = sub.Take(into[:0]); len(into) > 0; into = sub.Take(into[:0]) {
 			for _, m := range into {
 				if n >= len(want) || m.Body != want[n] {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // TestCloseLeavesNothing closes a server with connections in all their states; in a bubble no goroutine may be left.
@@ -88,7 +89,7 @@ func TestIdleConsumersAreCheap(t *testing.T) {
 			}
 		}
 	}
-	waitFor(t, func() bool { return runtime.NumGoroutine() <= goroutines+consumers }) // an idle consumer has one goroutine
+	testkit.Wait(t, "idle consumers", func() bool { return runtime.NumGoroutine() <= goroutines+consumers }) // an idle consumer has one goroutine
 	each := (memoryInUse() - before) / consumers
 	t.Logf("%d bytes each", each)
 	if each > 8<<10 {

@@ -18,6 +18,8 @@ import (
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // browser is a headless Chromium that runs for one test.
@@ -222,7 +224,7 @@ func (p *tab) press(words string) {
 func (p *tab) awaitOffer(path, words string) {
 	p.t.Helper()
 	quoted, _ := json.Marshal(words)
-	waitFor(p.t, words+" on "+path, func() bool {
+	testkit.Wait(p.t, words+" on "+path, func() bool {
 		p.visit(path)
 		return p.value(`[...document.querySelectorAll("main a, main button")].some(e => e.textContent.trim() === `+string(quoted)+`)`) == "true"
 	})

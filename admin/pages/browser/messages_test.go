@@ -8,6 +8,8 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
@@ -32,7 +34,7 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 	for n := range 30 {
 		post(t, node.nsqd("/pub?topic=orders"), fmt.Sprintf(`{"order":%d,"items":[{"sku":"A-7","count":2}]}`, n))
 	}
-	waitFor(t, "finished messages and a dead letter", func() bool { return finished.Load() == 31 && node.topic("orders_dead").Depth == 1 })
+	testkit.Wait(t, "finished messages and a dead letter", func() bool { return finished.Load() == 31 && node.topic("orders_dead").Depth == 1 })
 	listed := func() string { return page.value(`document.querySelectorAll("article.message").length`) }
 
 	t.Log("page through all")
@@ -67,7 +69,7 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 	page.click(`section[aria-label=Messages] li a`)
 	page.press("Replay from here")
 	page.press("Deliver again")
-	waitFor(t, "the last three again", func() bool { return finished.Load() >= 34 && node.channel("orders", "billing").Depth == 0 })
+	testkit.Wait(t, "the last three again", func() bool { return finished.Load() >= 34 && node.channel("orders", "billing").Depth == 0 })
 	if got := finished.Load(); got != 34 {
 		t.Errorf("%d messages were delivered again, want 3", got-31)
 	}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // patience limits every wait that should be short.
@@ -74,7 +75,7 @@ func startNode(t testing.TB, flags ...string) *process {
 			t.Errorf("the node in %s said:\n%s", dir, &output)
 		}
 	})
-	waitFor(t, "a node that is ready", func() bool {
+	testkit.Wait(t, "a node that is ready", func() bool {
 		b, err := os.ReadFile(filepath.Join(dir, "nsqmesh.addr"))
 		return err == nil && json.Unmarshal(b, &p.addr) == nil
 	})
@@ -126,7 +127,7 @@ func (p *process) countListed(path string) int {
 // awaitChannel waits until the node's lookup knows a channel. Until then its page is a 404, which the browser logs as an error.
 func (p *process) awaitChannel(topic, name string) {
 	p.t.Helper()
-	waitFor(p.t, "the lookup to know "+name, func() bool { return strings.Contains(get(p.t, p.lookupd("/channels?topic="+topic)), `"`+name+`"`) })
+	testkit.Wait(p.t, "the lookup to know "+name, func() bool { return strings.Contains(get(p.t, p.lookupd("/channels?topic="+topic)), `"`+name+`"`) })
 }
 
 func get(t testing.TB, address string) string {
@@ -152,13 +153,4 @@ func request(t testing.TB, method, address, body string) string {
 		t.Fatalf("%s %s: %s %s %v", method, address, resp.Status, answer, err)
 	}
 	return string(answer)
-}
-
-func waitFor(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // onCall is a shop with users, and an operator who has only the pages.
@@ -94,7 +96,7 @@ func (o *onCall) setPolicies() {
 		o.done(fields[1])
 	}
 	o.says("/policies", "Inherited safety", "failed replicas=3 refunds")
-	waitFor(o.t, "three complete journals", func() bool {
+	testkit.Wait(o.t, "three complete journals", func() bool {
 		o.visit("/mesh")
 		return o.value(`document.querySelectorAll("[aria-labelledby=journals] .tag.good").length`) == "3"
 	})
@@ -103,7 +105,7 @@ func (o *onCall) setPolicies() {
 // publishRefunds leaves a known number of messages of each durability on carl. One of the refunds becomes a dead letter.
 func (o *onCall) publishRefunds() {
 	carl := o.nodes[2]
-	waitFor(o.t, "the policies on carl", func() bool { return strings.Contains(get(o.t, carl.nsqd("/policy")), "invoices") })
+	testkit.Wait(o.t, "the policies on carl", func() bool { return strings.Contains(get(o.t, carl.nsqd("/policy")), "invoices") })
 	for _, path := range []string{"/topic/create?topic=refunds", "/channel/create?topic=refunds&channel=bank", "/channel/create?topic=refunds&channel=audit"} {
 		post(o.t, carl.nsqd(path), "")
 	}
@@ -142,7 +144,7 @@ func (o *onCall) sendDeadLettersBack() {
 	o.press("Send back all")
 	o.press("Send back")
 	o.done("1 message")
-	waitFor(o.t, "the letter at its consumer", func() bool { return o.poisoned.Load() > 0 })
+	testkit.Wait(o.t, "the letter at its consumer", func() bool { return o.poisoned.Load() > 0 })
 }
 
 func (o *onCall) replay() {
@@ -156,7 +158,7 @@ func (o *onCall) replay() {
 	}
 	o.press("Deliver again")
 	o.done("redelivering 20 messages")
-	waitFor(o.t, "a finished refund that comes again", func() bool { return o.poisoned.Load() > before })
+	testkit.Wait(o.t, "a finished refund that comes again", func() bool { return o.poisoned.Load() > before })
 }
 
 func (o *onCall) seeWhetherATopicIsSafe() {

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These tests use the admin pages of a busy mesh in a browser.
@@ -28,7 +29,7 @@ func TestPagesInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s := startShop(t)
 	page := b.open("http://"+s.nodes[0].addr.AdminHTTP, 1280, 900)
-	waitFor(t, "messages in all channels", func() bool { return s.nodes[1].channel("reports", "archive").Depth > 3 })
+	testkit.Wait(t, "messages in all channels", func() bool { return s.nodes[1].channel("reports", "archive").Depth > 3 })
 
 	t.Run("each logs no error, fits the window, and loads nothing from other origins", func(t *testing.T) {
 		page.t = t
@@ -54,11 +55,11 @@ func TestPagesInABrowser(t *testing.T) {
 		page.value("window.here = 'the same page'")
 		const messages = "tfoot td:nth-child(7)"
 		before := page.text(messages)
-		waitFor(t, "another number of messages", func() bool { return page.text(messages) != before })
+		testkit.Wait(t, "another number of messages", func() bool { return page.text(messages) != before })
 		if page.value("window.here") != "the same page" {
 			t.Error("the page was reloaded")
 		}
-		waitFor(t, "a curve", func() bool {
+		testkit.Wait(t, "a curve", func() bool {
 			return page.value(`document.querySelectorAll("svg.spark path").length > 0`) == "true"
 		})
 		page.checkNoErrors()
@@ -67,7 +68,7 @@ func TestPagesInABrowser(t *testing.T) {
 		page.t = t
 		page.visit("/topics")
 		post(t, s.nodes[2].nsqd("/topic/create?topic=novelties"), "")
-		waitFor(t, "the new topic on the page", func() bool { return strings.Contains(page.text("main"), "novelties") })
+		testkit.Wait(t, "the new topic on the page", func() bool { return strings.Contains(page.text("main"), "novelties") })
 		page.checkNoErrors()
 	})
 	t.Run("actions do what they say", func(t *testing.T) {
@@ -81,7 +82,7 @@ func TestPagesInABrowser(t *testing.T) {
 	t.Run("a dead node is reported by name", func(t *testing.T) {
 		page.t = t
 		s.nodes[2].kill()
-		waitFor(t, "an alert", func() bool {
+		testkit.Wait(t, "an alert", func() bool {
 			page.visit("/")
 			return strings.Contains(page.text(".alerts"), "carl")
 		})
@@ -100,7 +101,7 @@ func TestPagesAreAccessible(t *testing.T) {
 	b := startBrowser(t)
 	s := startShop(t)
 	page := b.open("http://"+s.nodes[0].addr.AdminHTTP, 1280, 900)
-	waitFor(t, "messages in all channels", func() bool { return s.nodes[1].channel("reports", "archive").Depth > 3 })
+	testkit.Wait(t, "messages in all channels", func() bool { return s.nodes[1].channel("reports", "archive").Depth > 3 })
 	for _, path := range everyPage {
 		page.visit(path)
 		page.checkWithAxe(checker)
@@ -133,7 +134,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 		if done := page.text(".notice.good"); done == "" {
 			t.Errorf("%s: not done: %s", verb, page.text("main"))
 		}
-		waitFor(t, "the effect of "+verb, cond)
+		testkit.Wait(t, "the effect of "+verb, cond)
 	}
 	confirm("/topics/reports/archive", "Pause", "Pause the channel", func() bool { return archive().Paused })
 	confirm("/topics/reports/archive", "Unpause", "Unpause the channel", func() bool { return !archive().Paused })
@@ -145,7 +146,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.run(chromedp.SendKeys(chromedp.CSS("main textarea"), `{"by":"hand"}`))
 	page.value(`document.querySelector("main select").value = "bert"`)
 	page.press("Publish")
-	waitFor(t, "the message that was published", func() bool { return reports().MessageCount == before+1 })
+	testkit.Wait(t, "the message that was published", func() bool { return reports().MessageCount == before+1 })
 	page.visit("/messages?topic=reports&text=hand")
 	if shown := page.text("main pre"); !strings.Contains(shown, `"by": "hand"`) {
 		t.Errorf("the message that waits in the paused topic reads %q", shown)
@@ -164,7 +165,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 		return addresses
 	}
 	for _, n := range s.nodes {
-		waitFor(t, "a consumer on each node", func() bool { return len(n.channel("orders", "billing").Clients) == 1 })
+		testkit.Wait(t, "a consumer on each node", func() bool { return len(n.channel("orders", "billing").Clients) == 1 })
 	}
 	connected := consumers()
 	confirm("/topics/orders/billing", "Disconnect", "Disconnect", func() bool { // the consumer may be back, from another port
@@ -177,7 +178,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	page.press("Create a topic or channel")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=topic]"), "returns"), chromedp.SendKeys(chromedp.CSS("main input[name=channel]"), "clerk"))
 	page.press("Create")
-	waitFor(t, "the topic that was created", func() bool { return strings.Contains(get(t, s.nodes[0].lookupd("/topics")), `"returns"`) })
+	testkit.Wait(t, "the topic that was created", func() bool { return strings.Contains(get(t, s.nodes[0].lookupd("/topics")), `"returns"`) })
 	page.visit("/policies")
 	page.press("Set a policy")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=pattern]"), "ret*"), chromedp.SendKeys(chromedp.CSS(`input[name="set.max-depth"]`), "7x"))
@@ -187,7 +188,7 @@ func testActions(t *testing.T, page *tab, s *shop) {
 	}
 	page.value(`document.querySelector('input[name="set.max-depth"]').value = "7"`)
 	page.press("Set the policy")
-	waitFor(t, "the policy on another node", func() bool { return strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
+	testkit.Wait(t, "the policy on another node", func() bool { return strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
 	page.says("/topics/returns", "ret*")
 	confirm("/policies", "Remove", "Remove the policy", func() bool { return !strings.Contains(get(t, s.nodes[1].lookupd("/policy")), `"ret*"`) })
 	page.visit("/audit")
@@ -230,7 +231,7 @@ func TestLoginAndRolesInABrowser(t *testing.T) {
 	page.logIn("adam", "secret of adam")
 	page.press("Delete")
 	page.press("Delete the topic orders")
-	waitFor(t, "the topic to go", func() bool { return node.topic("orders").Name == "" })
+	testkit.Wait(t, "the topic to go", func() bool { return node.topic("orders").Name == "" })
 	page.visit("/audit")
 	if text := page.text("main"); !strings.Contains(text, "adam") || !strings.Contains(text, "Delete topic") {
 		t.Errorf("the audit log does not say who deleted the topic: %s", text)
@@ -270,7 +271,7 @@ func testTasks(t *testing.T, page *tab, s *shop) {
 
 	t.Log("find a message, a consumer and a deleted topic with one search")
 	post(t, bert.nsqd("/topic/delete?topic=wrong"), "")
-	waitFor(t, "the pages to miss the topic", func() bool { // or the search leads to its page
+	testkit.Wait(t, "the pages to miss the topic", func() bool { // or the search leads to its page
 		page.visit("/topics?q=wrong")
 		return strings.Contains(page.text("main"), "No topic matches")
 	})

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // shop is a mesh of three nodes with the traffic of a web shop, so that the admin pages have something to show.
@@ -25,7 +27,7 @@ func startShop(t testing.TB, flags ...string) *shop {
 		s.nodes = append(s.nodes, startNode(t, append(flags, seed, "--node-name="+name, "--topology-zone=eu-2")...))
 	}
 	for _, n := range s.nodes {
-		waitFor(t, "a mesh of three", func() bool { return n.countListed("/nodes") == 3 })
+		testkit.Wait(t, "a mesh of three", func() bool { return n.countListed("/nodes") == 3 })
 	}
 	s.startTraffic(t)
 	return s

@@ -12,6 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // adminAPI asks the admin of a node.
@@ -79,7 +80,7 @@ func TestAdminActionsReachOtherNodes(t *testing.T) {
 		t.Error("a tombstoned node is found")
 	}
 	mustRunAction(t, two, admin.Action{Kind: admin.Untombstone, Topic: "t", Nodes: []string{at}})
-	waitFor(t, "the node to be found again", func() bool { return three.listsProducers("t", one, two) })
+	testkit.Wait(t, "the node to be found again", func() bool { return three.listsProducers("t", one, two) })
 	mustRunAction(t, three, admin.Action{Kind: admin.EmptyChannel, Topic: "t", Channel: "c"})
 	if d := one.topic("t").channel("c").Depth; d != 0 {
 		t.Errorf("got depth %d after emptying, want 0", d)
@@ -115,7 +116,7 @@ func checkInFlight(t *testing.T, through, at *process) {
 	for range 3 {
 		had = append(had, receive(t, kept))
 	}
-	waitFor(t, "the consumer in the list", func() bool {
+	testkit.Wait(t, "the consumer in the list", func() bool {
 		return len(adminAPI[admin.ChannelDetail](t, through, "/topics/t/channels/c").ClientRows) == 1
 	})
 	client := adminAPI[admin.ChannelDetail](t, through, "/topics/t/channels/c").ClientRows[0]
@@ -147,11 +148,11 @@ func TestAdminReportsUnreachableNode(t *testing.T) {
 	mustRunAction(t, one, admin.Action{Kind: admin.CreateTopic, Topic: "t", Nodes: []string{one.addr.HTTP, three.addr.HTTP}})
 	three.hang()
 	t.Cleanup(func() { three.signal(syscall.SIGCONT) })
-	waitFor(t, "the node to be reported as missing", func() bool {
+	testkit.Wait(t, "the node to be reported as missing", func() bool {
 		v := adminAPI[admin.Overview](t, one, "/overview")
 		return len(v.Missing) == 1 && v.Missing[0].Address == three.addr.HTTP && v.Answering == 2
 	})
-	waitFor(t, "the node to be dead", func() bool {
+	testkit.Wait(t, "the node to be dead", func() bool {
 		v := adminAPI[admin.Overview](t, one, "/overview")
 		return len(v.Missing) == 1 && strings.Contains(v.Missing[0].Reason, "dead")
 	})
@@ -163,8 +164,8 @@ func TestAdminReportsUnreachableNode(t *testing.T) {
 		t.Errorf("pausing with a dead node: %+v", r)
 	}
 	three.signal(syscall.SIGCONT)
-	waitFor(t, "the node to apply the pause", func() bool { return three.topic("t").Paused })
-	waitFor(t, "the node to be reported as present", func() bool {
+	testkit.Wait(t, "the node to apply the pause", func() bool { return three.topic("t").Paused })
+	testkit.Wait(t, "the node to be reported as present", func() bool {
 		return len(adminAPI[admin.Overview](t, one, "/overview").Missing) == 0
 	})
 }
@@ -204,7 +205,7 @@ func TestStockNsqadminCallsWorkOnAnyNode(t *testing.T) {
 			t.Errorf("%s %s: %d %s", call.method, call.address, status, answer)
 		}
 		if strings.Contains(call.address, "topic/create?topic=u") {
-			waitFor(t, "the topic to be known", func() bool { return two.listsProducers("u", one) })
+			testkit.Wait(t, "the topic to be known", func() bool { return two.listsProducers("u", one) })
 		}
 	}
 	var stats struct {

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // badInput returns invalid byte streams by name, each for one connection.
@@ -136,7 +138,7 @@ func TestBadInputDoesNotAffectOtherClients(t *testing.T) {
 	for name, input := range badInput() {
 		t.Run("gossip, a datagram: "+name, func(t *testing.T) { sendDatagram(t, node.addr.Gossip, input) })
 	}
-	waitFor(t, "the goroutines of the connections to end", func() bool { return node.goroutines() <= before+goroutineSlack })
+	testkit.Wait(t, "the goroutines of the connections to end", func() bool { return node.goroutines() <= before+goroutineSlack })
 }
 
 // sendBytes sends input, closes its side of the connection, and waits for the node to close the other.
@@ -221,13 +223,13 @@ func TestSilentConnectionsDoNotAffectOtherClients(t *testing.T) {
 	goroutines := node.goroutines()
 	heap, resident := report(0)
 	silent := openSilent(t, 3000, node.addr.TCP, node.addr.LookupTCP)
-	waitFor(t, "connections that are served", func() bool { return node.goroutines() >= goroutines+len(silent)-goroutineSlack })
+	testkit.Wait(t, "connections that are served", func() bool { return node.goroutines() >= goroutines+len(silent)-goroutineSlack })
 	report(len(silent))
 	rest := silent[len(silent)-len(silent)/10:]
 	for _, conn := range silent[:len(silent)-len(rest)] {
 		conn.Close()
 	}
-	waitFor(t, "goroutines that end", func() bool { return node.goroutines() <= goroutines+2*len(rest)+goroutineSlack })
+	testkit.Wait(t, "goroutines that end", func() bool { return node.goroutines() <= goroutines+2*len(rest)+goroutineSlack })
 	if h, r := report(len(rest)); h > heap+memorySlack || r > resident+memorySlack {
 		t.Errorf("got heap %d MiB, resident %d MiB, want at most %d and %d", h, r, heap+memorySlack, resident+memorySlack)
 	}

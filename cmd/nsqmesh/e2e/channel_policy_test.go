@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Every node has a backlog, and the consumers are connected to the first one only, so that the others' shares come through relays.
@@ -21,7 +23,7 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 		post(t, n.nsqd("/topic/create?topic=t"), "")
 	}
 	for _, n := range nodes { // before there are channels, whose shares would follow the lookups only a moment later
-		waitFor(t, "the topic on all nodes", func() bool { return n.listsProducers("t", nodes...) })
+		testkit.Wait(t, "the topic on all nodes", func() bool { return n.listsProducers("t", nodes...) })
 	}
 	for _, n := range nodes {
 		post(t, n.nsqd("/channel/create?topic=t&channel=few"), "")
@@ -50,8 +52,8 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 		}
 		return nil
 	})
-	waitFor(t, "the paid messages of all nodes", func() bool { return paid.Load() == 45 })
-	waitFor(t, "the shares of all nodes", func() bool { return held.Load() >= 7 })
+	testkit.Wait(t, "the paid messages of all nodes", func() bool { return paid.Load() == 45 })
+	testkit.Wait(t, "the shares of all nodes", func() bool { return held.Load() >= 7 })
 	if held.Load() != 7 {
 		t.Errorf("%d messages are in flight, want 7", held.Load())
 	}
@@ -62,7 +64,7 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 	}
 
 	nodes[2].kill()
-	waitFor(t, "the share of the dead node to go to the others", func() bool {
+	testkit.Wait(t, "the share of the dead node to go to the others", func() bool {
 		return nodes[0].topic("t").channel("few").InFlight+nodes[1].topic("t").channel("few").InFlight == 7
 	})
 }

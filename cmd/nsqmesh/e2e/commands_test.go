@@ -19,6 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Every command that a page shows for a shell works, in the order of the page, for a user with an empty folder and a mesh of three
@@ -128,7 +129,7 @@ func (m *pageMesh) shell(t *testing.T, root string) *pageShell {
 		}
 		s.mapAddresses(node, fmt.Sprint(i+1))
 	}
-	waitFor(t, "three nodes that agree", func() bool {
+	testkit.Wait(t, "three nodes that agree", func() bool {
 		status, _, _ := runTool(t, s.node, "", "mesh", "--check", "--expect=3")
 		return status == 0
 	})
@@ -139,7 +140,7 @@ func (m *pageMesh) shell(t *testing.T, root string) *pageShell {
 
 // forgetOthers removes the nodes that earlier pages have added. They have been stopped, and would count as down.
 func (m *pageMesh) forgetOthers(t *testing.T) {
-	waitFor(t, "a mesh of only the three nodes", func() bool {
+	testkit.Wait(t, "a mesh of only the three nodes", func() bool {
 		var mesh api.Mesh
 		if err := json.Unmarshal([]byte(get(t, m.nodes[0].lookupd("/mesh"))), &mesh); err != nil {
 			t.Fatal(err)
@@ -309,7 +310,7 @@ func TestCommandsInRaftDocsWork(t *testing.T) {
 		words := strings.Fields(strings.NewReplacer("node1", "n0", "node3", "n2", "/var/lib/nsqmesh", nodes[0].dir).Replace(line))
 		switch {
 		case strings.Contains(line, "raft remove"):
-			waitFor(t, "node1 leads", func() bool { return nodes[0].raft().Role == "leader" })
+			testkit.Wait(t, "node1 leads", func() bool { return nodes[0].raft().Role == "leader" })
 			nodes[2].kill()
 		case strings.Contains(line, "raft recover"):
 			waitForGroup(t, 2, 0, nodes[:2]...)

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // tally counts how often each numbered message came.
@@ -177,7 +179,7 @@ func (c *consumers) join(topic, channel string, lookupd *process, n int) {
 // awaitConnections waits until each consumer has n nodes.
 func (c *consumers) awaitConnections(n int) {
 	c.t.Helper()
-	waitFor(c.t, fmt.Sprintf("consumers of %d nodes", n), func() bool {
+	testkit.Wait(c.t, fmt.Sprintf("consumers of %d nodes", n), func() bool {
 		return !slices.ContainsFunc(c.all, func(one *nsq.Consumer) bool { return one.Stats().Connections != n })
 	})
 }
@@ -186,7 +188,7 @@ func (c *consumers) awaitConnections(n int) {
 func (c *consumers) awaitMessages(n int) {
 	c.t.Helper()
 	for name, tally := range c.channels {
-		waitFor(c.t, fmt.Sprintf("%d messages on channel %s", n, name), func() bool { return tally.distinct.Load() >= int64(n) })
+		testkit.Wait(c.t, fmt.Sprintf("%d messages on channel %s", n, name), func() bool { return tally.distinct.Load() >= int64(n) })
 	}
 }
 
@@ -205,7 +207,7 @@ func TestEveryMessageArrivesWhileANodeDies(t *testing.T) {
 	for _, n := range nodes[:2] {
 		post(t, n.nsqd("/topic/create?topic="+topic), "")
 	}
-	waitFor(t, "both producers", func() bool { return nodes[2].listsProducers(topic, nodes[0], nodes[1]) && nodes[1].hasPersisted(topic) })
+	testkit.Wait(t, "both producers", func() bool { return nodes[2].listsProducers(topic, nodes[0], nodes[1]) && nodes[1].hasPersisted(topic) })
 	all := consumers{t: t, channels: map[string]*tally{}}
 	t.Cleanup(all.report)
 	for _, channel := range []string{"work", "archive", "archive"} { // two share a channel
@@ -229,7 +231,7 @@ func TestEveryMessageArrivesWhileANodeDies(t *testing.T) {
 	post(t, nodes[1].nsqd("/pub?topic="+topic), strconv.Itoa(total)) // and the one that came back serves them, too
 	all.awaitMessages(total + 1)
 	for name, tally := range all.channels {
-		waitFor(t, "nothing left on channel "+name, func() bool {
+		testkit.Wait(t, "nothing left on channel "+name, func() bool {
 			left := nodes[0].topic(topic).channel(name)
 			return left.Depth == 0 && left.InFlight == 0 && left.Deferred == 0
 		})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // leavers returns the members that have left by name, and whether each left empty.
@@ -44,7 +45,7 @@ func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
 	check := func(at *process) {
 		t.Helper()
 		want := map[string]bool{"vacant": true, "holder": false, "home": false}
-		waitFor(t, "three members that have left", func() bool { return maps.Equal(at.leavers(), want) })
+		testkit.Wait(t, "three members that have left", func() bool { return maps.Equal(at.leavers(), want) })
 		for _, command := range []string{"lag", "topics", "channels orders"} {
 			status, _, errOut := runTool(t, at, "", strings.Fields(command)...)
 			if status != 0 || !strings.Contains(errOut, "holder") || strings.Contains(errOut, "vacant") {
@@ -59,9 +60,9 @@ func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
 
 	vacant.start()
 	post(t, vacant.nsqd("/pub?topic=orders"), "x")
-	waitFor(t, "the returned node in a lookup", func() bool { return first.listsProducers("orders", vacant) })
+	testkit.Wait(t, "the returned node in a lookup", func() bool { return first.listsProducers("orders", vacant) })
 	vacant.kill()
-	waitFor(t, "a command that misses the node after its crash", func() bool {
+	testkit.Wait(t, "a command that misses the node after its crash", func() bool {
 		status, _, errOut := runTool(t, first, "", "topics")
 		return status == 1 && strings.Contains(errOut, "vacant has been dead")
 	})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These tests drain and stop real processes. Every acknowledged message must be delivered at least once.
@@ -80,7 +81,7 @@ func TestDrainTransfersAllMessages(t *testing.T) {
 	if got, want := fmt.Sprint(sum), "map[alone:30 c:2000 deferred:2 paused:2000]"; got != want {
 		t.Errorf("the others have %s, want %s", got, want)
 	}
-	waitFor(t, "a mesh that knows it left", func() bool { return len(nodes[0].producers("/nodes")) == 2 })
+	testkit.Wait(t, "a mesh that knows it left", func() bool { return len(nodes[0].producers("/nodes")) == 2 })
 	source.start()
 	if s := source.stats(); len(s) > 0 && (source.topic("orders").channel("c").Depth > 0 || source.topic("alone").Depth > 0) {
 		t.Errorf("got %+v after a restart, want no messages", s)
@@ -93,13 +94,13 @@ func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 	source := nodes[1]
 	post(t, source.nsqd("/pub?topic=orders"), "x")
 	forPublish := lookupPath("orders") + "&for=publish"
-	waitFor(t, "both as publishers", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
+	testkit.Wait(t, "both as publishers", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
 	source.signal(syscall.SIGUSR1)
-	waitFor(t, "no more than one to publish to", func() bool { return len(nodes[0].producers(forPublish)) == 1 })
+	testkit.Wait(t, "no more than one to publish to", func() bool { return len(nodes[0].producers(forPublish)) == 1 })
 	if status, out, errOut := runTool(t, nodes[0], "", "drain", "--stay", "--wait=1h", "--detach", source.addr.HTTP); status != cli.ExitOK {
 		t.Fatal(out, errOut) // --stay cancels the exit that SIGUSR1 asked for
 	}
-	waitFor(t, "a drained node", func() bool { return source.drainStatus().State == "drained" })
+	testkit.Wait(t, "a drained node", func() bool { return source.drainStatus().State == "drained" })
 	before := nodes[0].topic("orders").MessageCount
 	post(t, source.nsqd("/pub?topic=orders"), "x")
 	if err := newProducer(t, source.addr.TCP).Publish("orders", []byte("x")); err != nil {
@@ -111,13 +112,13 @@ func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 	if info := get(t, source.nsqd("/info")); !strings.Contains(info, `"draining":true`) {
 		t.Errorf("/info: %s", info)
 	}
-	waitFor(t, "the other node's admin API to show the drain", func() bool {
+	testkit.Wait(t, "the other node's admin API to show the drain", func() bool {
 		return strings.Contains(get(t, "http://"+nodes[0].addr.AdminHTTP+"/api/v1/nodes"), `"drain":{"state":"drained"`)
 	})
 	if status, out, errOut := runTool(t, nodes[0], "", "drain", "--undo", source.addr.HTTP); status != cli.ExitOK {
 		t.Fatal(out, errOut)
 	}
-	waitFor(t, "both as publishers again", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
+	testkit.Wait(t, "both as publishers again", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
 	post(t, source.nsqd("/pub?topic=orders"), "x")
 }
 
@@ -140,7 +141,7 @@ func TestKillDuringTransferLosesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
-			waitFor(t, "some that moved", func() bool { return source.drainStatus().Moved > 0 })
+			testkit.Wait(t, "some that moved", func() bool { return source.drainStatus().Moved > 0 })
 			killed := source
 			if victim == "target" {
 				for _, other := range []*process{nodes[0], nodes[2]} {
@@ -155,7 +156,7 @@ func TestKillDuringTransferLosesNothing(t *testing.T) {
 			if killed == source {
 				post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
 			}
-			waitFor(t, "a drained node", func() bool { return source.drainStatus().State == "drained" })
+			testkit.Wait(t, "a drained node", func() bool { return source.drainStatus().State == "drained" })
 
 			all := newTally(n)
 			c := newConsumer(t, "orders", "c", 1000, all.handle)
@@ -164,7 +165,7 @@ func TestKillDuringTransferLosesNothing(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			waitFor(t, "every message", func() bool { return all.distinct.Load() == n })
+			testkit.Wait(t, "every message", func() bool { return all.distinct.Load() == n })
 			t.Logf("killed when %d of %d had moved; %d duplicates", before.Moved, n, all.duplicates.Load())
 			if all.duplicates.Load() > 3000 {
 				t.Errorf("got %d duplicates, want at most the 3000 that can be in transit", all.duplicates.Load())
@@ -216,7 +217,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 				waitForNodes(t, 3, nodes...)
 			}
 			sent, refused := load.end()
-			waitFor(t, "every acknowledged message", func() bool {
+			testkit.Wait(t, "every acknowledged message", func() bool {
 				return !load.anyMissing(all)
 			})
 			t.Logf("%d acknowledged, %d times another node was tried, %d duplicates", sent, refused, all.duplicates.Load())
@@ -291,7 +292,7 @@ func (l *load) publish(urls []string) {
 func (l *load) advance(n int64) {
 	l.t.Helper()
 	until := l.sent.Load() + n
-	waitFor(l.t, fmt.Sprint(n, " more messages"), func() bool { return l.sent.Load() >= until })
+	testkit.Wait(l.t, fmt.Sprint(n, " more messages"), func() bool { return l.sent.Load() >= until })
 }
 
 func (l *load) end() (sent, refused int64) {
@@ -323,7 +324,7 @@ func TestStopLetsConsumersFinish(t *testing.T) {
 	w.send("SUB orders c\nRDY 2\n")
 	got := w.messages(2)
 	p.signal(syscall.SIGTERM)
-	waitFor(t, "a node that refuses", func() bool {
+	testkit.Wait(t, "a node that refuses", func() bool {
 		status, _ := request(http.MethodPost, p.nsqd("/pub?topic=probe%23ephemeral"), strings.NewReader("x"))
 		return status == http.StatusServiceUnavailable
 	})
@@ -348,7 +349,7 @@ func TestKillDuringStopGraceLosesNothing(t *testing.T) {
 	w.send("SUB orders c\nRDY 2\n")
 	w.messages(2)
 	p.signal(syscall.SIGTERM)
-	waitFor(t, "the first step of the stop", func() bool { return strings.Contains(p.log.String(), "messages saved") })
+	testkit.Wait(t, "the first step of the stop", func() bool { return strings.Contains(p.log.String(), "messages saved") })
 	p.kill()
 	p.start()
 	if c := p.topic("orders").channel("c"); c.Depth != 3 {
@@ -366,7 +367,7 @@ func TestSecondSignalSkipsStopGrace(t *testing.T) {
 	w.send("SUB orders c\nRDY 2\n")
 	w.messages(2)
 	p.signal(syscall.SIGTERM)
-	waitFor(t, "a node that refuses", func() bool {
+	testkit.Wait(t, "a node that refuses", func() bool {
 		status, _ := request(http.MethodPost, p.nsqd("/pub?topic=probe%23ephemeral"), strings.NewReader("x"))
 		return status == http.StatusServiceUnavailable
 	})

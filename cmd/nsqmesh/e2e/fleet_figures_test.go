@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Figures of large meshes as docs/limits.md has them: make bench-mesh prints them.
@@ -105,7 +106,7 @@ func (f *fleet) timeNewTopic(i int) time.Duration {
 	begin := time.Now()
 	f.must("POST", f.nodes[i%len(f.nodes)].addr.HTTP+"/pub?topic="+topic, "x")
 	eachSidecar(f.nodes, func(n *sidecar) {
-		if !holdsWithin(patience, 10*time.Millisecond, func() bool { return f.producers(n, topic) == 1 }) {
+		if !testkit.Poll(patience, 10*time.Millisecond, func() bool { return f.producers(n, topic) == 1 }) {
 			f.t.Errorf("%s does not list a new topic", n.name)
 		}
 	})
@@ -159,7 +160,7 @@ func (f *fleet) measureRollout() string {
 	publishers.Wait()
 
 	var lost, repeated int
-	holdsWithin(2*time.Minute, time.Second, func() bool { // longer than the message timeout
+	testkit.Poll(2*time.Minute, time.Second, func() bool { // longer than the message timeout
 		lost, repeated = f.tally(acknowledged)
 		return lost == 0
 	})
@@ -215,7 +216,7 @@ func (f *fleet) depart(count int) {
 // awaitForgotten waits until no node knows a departed one.
 func (f *fleet) awaitForgotten() {
 	for _, n := range f.nodes {
-		if !holdsWithin(12*time.Minute, 10*time.Second, func() bool { return len(f.members(n)) == len(f.nodes) }) {
+		if !testkit.Poll(12*time.Minute, 10*time.Second, func() bool { return len(f.members(n)) == len(f.nodes) }) {
 			absent := slices.DeleteFunc(f.members(n), func(m api.Member) bool { return m.Present() })
 			f.t.Errorf("%s still knows %d departed nodes: %+v", n.name, len(absent), absent[:min(3, len(absent))])
 			return

@@ -25,6 +25,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // fleet is a mesh of sidecars. Each has the topic "events", and a consumer of its channel "archive".
@@ -208,19 +209,10 @@ func (f *fleet) members(n *sidecar) []api.Member {
 
 func (f *fleet) awaitWhole() {
 	for _, n := range f.nodes {
-		if !holdsWithin(5*time.Minute, 100*time.Millisecond, func() bool { return f.producers(n, "events") == len(f.nodes) }) {
+		if !testkit.Poll(5*time.Minute, 100*time.Millisecond, func() bool { return f.producers(n, "events") == len(f.nodes) }) {
 			f.t.Fatalf("%s lists %d of %d nodes", n.name, f.producers(n, "events"), len(f.nodes))
 		}
 	}
-}
-
-func holdsWithin(limit, pause time.Duration, cond func() bool) bool {
-	for end := time.Now().Add(limit); !cond(); time.Sleep(pause) {
-		if time.Now().After(end) {
-			return false
-		}
-	}
-	return true
 }
 
 // realPlatform runs processes on loopback.

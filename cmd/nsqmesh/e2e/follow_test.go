@@ -12,6 +12,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/follow"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // meshOf returns a follow.Mesh with the lookup addresses of nodes.
@@ -88,7 +89,7 @@ func TestFollowClientsSurviveKilledNodes(t *testing.T) {
 	got := followAll(t, meshOf(nodes...), topic)
 	arrives := func(body string) time.Duration {
 		t.Helper()
-		return waitFor(t, body, func() bool { return !got.at(body).IsZero() })
+		return testkit.Wait(t, body, func() bool { return !got.at(body).IsZero() })
 	}
 	for i, n := range nodes {
 		body := fmt.Sprint("first of node ", i)
@@ -128,11 +129,11 @@ func TestFollowClientsSurviveKilledNodes(t *testing.T) {
 		waitForNodes(t, 3, nodes...)
 	}
 	late := startNode(t, t.TempDir(), "--gossip-seed="+nodes[0].addr.Gossip)
-	waitFor(t, "a message on the node that came late", func() bool { return late.topic(topic).MessageCount > 0 })
+	testkit.Wait(t, "a message on the node that came late", func() bool { return late.topic(topic).MessageCount > 0 })
 	close(stop)
 	publishing.Wait()
 	for _, n := range append(nodes, late) {
-		waitFor(t, "an empty channel", func() bool {
+		testkit.Wait(t, "an empty channel", func() bool {
 			c := n.topic(topic).channel("c")
 			return c.Depth+c.InFlight+c.Deferred == 0
 		})

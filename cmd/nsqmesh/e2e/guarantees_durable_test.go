@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // durablePolicy is the flag for a node on which every topic is durable.
@@ -93,7 +95,7 @@ func TestKillsUnderLoadLoseNoDurableMessage(t *testing.T) {
 					t.Fatal(err)
 				}
 				enough := sent.Load() + 1000 + rand.Int64N(2000)
-				waitFor(t, "some messages", func() bool { return sent.Load() > enough })
+				testkit.Wait(t, "some messages", func() bool { return sent.Load() > enough })
 				node.kill()
 				publishers.Wait()
 				consumer.Stop()
@@ -108,7 +110,7 @@ func TestKillsUnderLoadLoseNoDurableMessage(t *testing.T) {
 			if err := consumer.ConnectToNSQD(node.addr.TCP); err != nil {
 				t.Fatal(err)
 			}
-			waitFor(t, "all messages", func() bool { return l.missing() == 0 })
+			testkit.Wait(t, "all messages", func() bool { return l.missing() == 0 })
 		})
 	}
 }
@@ -197,8 +199,8 @@ func TestFullDiskRejectsDurableMessagesAndRecovers(t *testing.T) {
 	if err := consumer.ConnectToNSQD(node.addr.TCP); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, fmt.Sprintf("%d messages", acknowledged), func() bool { return came.Load() >= int64(acknowledged) })
-	waitFor(t, "room for more", func() bool {
+	testkit.Wait(t, fmt.Sprintf("%d messages", acknowledged), func() bool { return came.Load() >= int64(acknowledged) })
+	testkit.Wait(t, "room for more", func() bool {
 		status, _ := request(http.MethodGet, node.nsqd("/ping"), nil)
 		return status == http.StatusOK
 	})

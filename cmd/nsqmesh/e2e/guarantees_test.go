@@ -18,6 +18,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These tests check the rows of docs/guarantees.md that need no power cut. Each begins with a hundred acknowledged messages on topic orders,
@@ -186,17 +187,17 @@ func (f *survivalRun) take() (*wire, []wireMessage) {
 func (f *survivalRun) await(want channelStats) {
 	f.t.Helper()
 	want.Name = f.channel
-	waitFor(f.t, fmt.Sprintf("a channel with %+v", want), func() bool { return f.node.topic("orders").channel(f.channel) == want })
+	testkit.Wait(f.t, fmt.Sprintf("a channel with %+v", want), func() bool { return f.node.topic("orders").channel(f.channel) == want })
 }
 
 // awaitPersisted waits until the topic is in nsqd.dat and, in the synced cases, the read position is on disk.
 func (f *survivalRun) awaitPersisted() {
-	waitFor(f.t, "the topic in nsqd.dat", func() bool { return strings.Contains(f.file("nsqd.dat"), `"orders"`) })
+	testkit.Wait(f.t, "the topic in nsqd.dat", func() bool { return strings.Contains(f.file("nsqd.dat"), `"orders"`) })
 	if f.flags != synced {
 		return
 	}
 	var depth, file, at int
-	waitFor(f.t, "the disk queue's sync", func() bool {
+	testkit.Wait(f.t, "the disk queue's sync", func() bool {
 		_, _ = fmt.Sscanf(f.file("orders:c.diskqueue.meta.dat"), "%d\n%d,%d", &depth, &file, &at)
 		return at == f.read*(4+26+2) && depth == f.node.topic("orders").channel("c").Depth
 	})
@@ -224,7 +225,7 @@ func (f *survivalRun) consume(want remaining) remaining {
 	if err := consumer.ConnectToNSQD(f.node.addr.TCP); err != nil {
 		f.t.Fatal(err)
 	}
-	waitFor(f.t, fmt.Sprintf("%d messages", want.waiting), func() bool { return came.Load() >= int64(want.waiting) })
+	testkit.Wait(f.t, fmt.Sprintf("%d messages", want.waiting), func() bool { return came.Load() >= int64(want.waiting) })
 	f.await(channelStats{Deferred: want.deferred, Clients: 1})
 	return remaining{int(came.Load()), want.deferred}
 }
@@ -232,7 +233,7 @@ func (f *survivalRun) consume(want remaining) remaining {
 // awaitDistribution waits until a topic has copied its queue to its channels.
 func (p *process) awaitDistribution(topic string) {
 	p.t.Helper()
-	waitFor(p.t, "messages in the channel", func() bool { return p.topic(topic).Depth == 0 })
+	testkit.Wait(p.t, "messages in the channel", func() bool { return p.topic(topic).Depth == 0 })
 }
 
 // The lines of docs/guarantees.md beside its table: names and pauses, order, a full disk, deletes by gossip.
@@ -364,7 +365,7 @@ func TestFullDiskLosesNothing(t *testing.T) {
 		consumer.send("FIN %s\n", m.id)
 	}
 	consumer.send("RDY 0\n")
-	waitFor(t, "a file that was read to go, and room for more messages than memory takes", func() bool {
+	testkit.Wait(t, "a file that was read to go, and room for more messages than memory takes", func() bool {
 		for range 11 {
 			if status, _ := request(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader(padding)); status != http.StatusOK {
 				return false
@@ -383,7 +384,7 @@ func TestLateDeleteRemovesNewerMessagesToo(t *testing.T) {
 	for _, n := range nodes {
 		post(t, n.nsqd("/pub?topic=orders"), "x")
 	}
-	waitFor(t, "both producers", func() bool { return nodes[0].listsProducers("orders", nodes...) })
+	testkit.Wait(t, "both producers", func() bool { return nodes[0].listsProducers("orders", nodes...) })
 	away := nodes[1]
 	away.stop()
 	post(t, nodes[0].lookupd("/topic/delete?topic=orders"), "")
@@ -394,9 +395,9 @@ func TestLateDeleteRemovesNewerMessagesToo(t *testing.T) {
 	}
 	away.stop()
 	away.start()
-	waitFor(t, "the topic to be deleted", func() bool { return away.topic("orders").Name == "" })
+	testkit.Wait(t, "the topic to be deleted", func() bool { return away.topic("orders").Name == "" })
 	post(t, away.nsqd("/pub?topic=orders"), "knowing")
-	waitFor(t, "the new topic", func() bool { return nodes[0].listsProducers("orders", away) })
+	testkit.Wait(t, "the new topic", func() bool { return nodes[0].listsProducers("orders", away) })
 	if got := away.topic("orders").Depth; got != 1 {
 		t.Errorf("the new topic has %d messages, want 1", got)
 	}

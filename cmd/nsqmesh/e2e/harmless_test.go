@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // succeed runs a command that must work, and returns all that it printed.
@@ -61,7 +62,7 @@ func TestFirstCommandsOfTheDocsLoseNoMessage(t *testing.T) {
 	missing := stop()
 	wantWords(t, succeed(t, mesh.nodes[0], "policy", "list", "orders"), "replicas=3", "retain=24h")
 	consumer := startTool(t, mesh.nodes[0], "tail", "orders", "--channel=billing")
-	waitFor(t, "every acknowledged message in the first channel", func() bool {
+	testkit.Wait(t, "every acknowledged message in the first channel", func() bool {
 		for line := range strings.Lines(consumer.out.String()) {
 			delete(missing, strings.TrimSpace(line))
 		}
@@ -108,7 +109,7 @@ func TestCommandsSayWhatTheyTakeAway(t *testing.T) {
 		post(t, n.nsqd("/mpub?topic=kept"), "1\n2\n3")
 		post(t, n.nsqd("/mpub?topic=plain"), "1\n2\n3")
 	}
-	waitFor(t, "both nodes in the lookups", func() bool {
+	testkit.Wait(t, "both nodes in the lookups", func() bool {
 		return strings.Count(get(t, first.lookupd("/lookup?topic=kept"))+get(t, first.lookupd("/lookup?topic=plain")), "tcp_port") >= 4
 	})
 	for range 2 { // so the first has left all
@@ -124,7 +125,7 @@ func TestCommandsSayWhatTheyTakeAway(t *testing.T) {
 
 	wantWords(t, succeed(t, first, "policy", "set", "kept*", "max-depth=9"),
 		"before: durability=fsync retain=24h\n", "after:  durability=fsync max-depth=9 retain=24h\n")
-	waitFor(t, "a warning for both nodes", func() bool {
+	testkit.Wait(t, "a warning for both nodes", func() bool {
 		return strings.Contains(succeed(t, first, "policy", "unset", "kept*", "retain", "--preview"), "kept: 6 messages retained for replay will be removed")
 	})
 	wantWords(t, succeed(t, first, "policy", "change", "plain", "max-depth=1", "when-full=drop-oldest", "--preview"), "plain: 4 messages beyond max-depth")

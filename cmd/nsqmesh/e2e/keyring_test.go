@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // A mesh gets another key while it runs, and nobody notices.
@@ -32,7 +33,7 @@ func TestKeyRotationKeepsMeshConnected(t *testing.T) {
 		post(t, n.nsqd("/pub?topic="+topic), "x")
 	}
 	for _, n := range nodes {
-		waitFor(t, "all producers", func() bool { return n.listsProducers(topic, nodes...) })
+		testkit.Wait(t, "all producers", func() bool { return n.listsProducers(topic, nodes...) })
 	}
 	var ends []func()
 	for i, n := range nodes {
@@ -48,7 +49,7 @@ func TestKeyRotationKeepsMeshConnected(t *testing.T) {
 				t.Fatalf("%v: %s", args, errOut)
 			}
 			n.signal(syscall.SIGHUP)
-			waitFor(t, "the keys to be read", func() bool { return strings.Count(n.log.String(), "gossip keys reloaded") == times })
+			testkit.Wait(t, "the keys to be read", func() bool { return strings.Count(n.log.String(), "gossip keys reloaded") == times })
 			time.Sleep(700 * time.Millisecond) // some probes, with some nodes ahead of others
 		}
 	}
@@ -82,7 +83,7 @@ func TestBrokenKeyFileKeepsOldKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	one.signal(syscall.SIGHUP)
-	waitFor(t, "a complaint", func() bool { return strings.Contains(one.log.String(), "failed to reload gossip keys") })
+	testkit.Wait(t, "a complaint", func() bool { return strings.Contains(one.log.String(), "failed to reload gossip keys") })
 	time.Sleep(time.Second)
 	if got := one.producers("/nodes"); len(got) != 2 {
 		t.Errorf("got nodes %v, want both", got)

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/tools"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These tests cover the read-only tools (topics, channels, nodes, mesh, stat) and shell completion.
@@ -28,10 +29,10 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 	}
 	post(t, nodes[1].nsqd("/topic/create?topic=other"), "")
 	post(t, nodes[1].nsqd("/channel/pause?topic=orders&channel=billing"), "")
-	waitFor(t, "both topics", func() bool {
+	testkit.Wait(t, "both topics", func() bool {
 		return nodes[0].listsProducers("other", nodes[1]) && nodes[0].listsProducers("orders", nodes...)
 	})
-	waitFor(t, "the pause on both", func() bool { return nodes[0].topic("orders").channel("billing").Paused })
+	testkit.Wait(t, "the pause on both", func() bool { return nodes[0].topic("orders").channel("billing").Paused })
 
 	t.Run("topics", func(t *testing.T) {
 		var got struct{ Topics []tools.TopicRow }
@@ -84,7 +85,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 			t.Errorf("got\n%s\nwant a header and two rows with depth 7", out)
 		}
 		p := startTool(t, nodes[0], "stat", "--interval=50ms")
-		waitFor(t, "two tables", func() bool { return strings.Count(p.out.String(), "TOPIC") >= 2 })
+		testkit.Wait(t, "two tables", func() bool { return strings.Count(p.out.String(), "TOPIC") >= 2 })
 		p.interrupt()
 		if status, _, errOut := runTool(t, nodes[0], "", "stat", "--topic=orders", "--channel=nothing"); status != cli.ExitFault ||
 			!strings.Contains(errOut, "failed to find channel(nothing)") {
@@ -108,7 +109,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 		nodes[1].kill()
-		waitFor(t, "the death to be known", func() bool {
+		testkit.Wait(t, "the death to be known", func() bool {
 			status, out, _ := runTool(t, nodes[0], "", "mesh", "--check")
 			return status == cli.ExitFault && strings.Contains(out, "1 alive")
 		})
@@ -196,13 +197,13 @@ func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 	}
 	do("created topic orders\n", "topic", "create", "orders")
 	do("created channel billing of orders\n", "channel", "create", "orders", "billing")
-	waitFor(t, "the channel on the other node", func() bool {
+	testkit.Wait(t, "the channel on the other node", func() bool {
 		return strings.Contains(get(t, nodes[0].lookupd("/channels?topic=orders")), "billing")
 	})
 	for _, n := range nodes { // each makes the channel with the topic
 		post(t, n.nsqd("/mpub?topic=orders"), "1\n2")
 	}
-	waitFor(t, "both nodes", func() bool { return nodes[1].listsProducers("orders", nodes...) })
+	testkit.Wait(t, "both nodes", func() bool { return nodes[1].listsProducers("orders", nodes...) })
 	do("paused channel", "channel", "pause", "orders", "billing")
 	for _, n := range nodes {
 		if c := n.topic("orders").channel("billing"); !c.Paused || c.Depth != 2 {
@@ -219,7 +220,7 @@ func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 	do(`"done":"deleted","topic":"orders","channel":"billing"`, "channel", "delete", "orders", "billing", "--json")
 	refuses := func(why string, words ...string) {
 		t.Helper()
-		waitFor(t, why, func() bool { // once all nodes say that it is gone
+		testkit.Wait(t, why, func() bool { // once all nodes say that it is gone
 			_, _, errOut := runTool(t, nodes[1], "", words...)
 			return strings.Contains(errOut, why)
 		})
@@ -227,7 +228,7 @@ func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 	refuses("has no channel billing", "channel", "pause", "orders", "billing")
 	do("deleted", "topic", "delete", "orders")
 	for _, n := range nodes { // a lookup may still know the name, as on stock NSQ after a delete on the nsqds
-		waitFor(t, "a node without the topic", func() bool { return n.topic("orders").Name == "" && !slices.Contains(n.topics(), "orders") })
+		testkit.Wait(t, "a node without the topic", func() bool { return n.topic("orders").Name == "" && !slices.Contains(n.topics(), "orders") })
 	}
 	refuses("there is no topic refunds", "topic", "empty", "refunds")
 }
@@ -249,15 +250,15 @@ func TestChangesReachANodeWithoutHTTPPort(t *testing.T) {
 	if err := newProducer(t, closed.addr.TCP).Publish("orders", []byte("1")); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the topic in lookups", func() bool { return len(first.producers(lookupPath("orders"))) == 1 })
+	testkit.Wait(t, "the topic in lookups", func() bool { return len(first.producers(lookupPath("orders"))) == 1 })
 	do(cli.ExitOK, "channel", "create", "orders", "billing")
 	do(cli.ExitOK, "topic", "pause", "orders")
-	waitFor(t, "the pause on the node without the port", func() bool { return strings.Contains(closed.log.String(), "applied intent of another node") })
+	testkit.Wait(t, "the pause on the node without the port", func() bool { return strings.Contains(closed.log.String(), "applied intent of another node") })
 	if got, want := do(cli.ExitFault, "topic", "empty", "orders"), closed.addr.TCP+" has no HTTP port"; !strings.Contains(got, want) {
 		t.Errorf("topic empty said %q, want %q", got, want)
 	}
 	do(cli.ExitOK, "topic", "delete", "orders")
-	waitFor(t, "the topic gone from its node", func() bool { return len(closed.producers(lookupPath("orders"))) == 0 })
+	testkit.Wait(t, "the topic gone from its node", func() bool { return len(closed.producers(lookupPath("orders"))) == 0 })
 }
 
 // config show prints a node's options as a config file.

@@ -24,6 +24,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Figures of the mesh as docs/performance.md has them: make bench-mesh prints the table.
@@ -165,7 +166,7 @@ func measureRestart(t *testing.T, table *figureTable, nodes []*process) {
 		begin := time.Now()
 		_ = os.Remove(back.dir + "/" + server.AddressFile)
 		back.launch(nil)
-		waitFor(t, "the node to listen", func() bool { // not for its file, which comes last
+		testkit.Wait(t, "the node to listen", func() bool { // not for its file, which comes last
 			status, _ := request("GET", back.lookupd("/ping"), nil)
 			return status == 200
 		})

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These helpers talk to nodes as users do: over HTTP and with the stock client.
@@ -34,7 +35,7 @@ func startMesh(t testing.TB, n int, flags ...string) []*process {
 // waitForNodes waits until each of the nodes lists n of them.
 func waitForNodes(t testing.TB, n int, nodes ...*process) time.Duration {
 	t.Helper()
-	return waitFor(t, fmt.Sprintf("%d nodes in /nodes", n), func() bool {
+	return testkit.Wait(t, fmt.Sprintf("%d nodes in /nodes", n), func() bool {
 		return !slices.ContainsFunc(nodes, func(p *process) bool { return len(p.producers("/nodes")) != n })
 	})
 }

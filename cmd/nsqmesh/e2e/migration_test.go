@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These tests check the statements of docs/migration.md that need one or more whole nodes.
@@ -47,9 +49,9 @@ func TestConsumerDoesNotRecreateDeletedTopic(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	post(t, nodes[0].nsqd("/pub?topic=orders"), "x")
-	waitFor(t, "the topic", func() bool { return nodes[1].listsProducers("orders", nodes[0]) })
+	testkit.Wait(t, "the topic", func() bool { return nodes[1].listsProducers("orders", nodes[0]) })
 	post(t, nodes[1].lookupd("/topic/delete?topic=orders"), "")
-	waitFor(t, "its end", func() bool { return nodes[0].topic("orders").Name == "" && !nodes[0].knowsTopic("orders") })
+	testkit.Wait(t, "its end", func() bool { return nodes[0].topic("orders").Name == "" && !nodes[0].knowsTopic("orders") })
 	consumer := dialWire(t, nodes[0].addr.TCP)
 	consumer.send("SUB orders c\n")
 	if answer := consumer.answer(); answer != "E_SUB_FAILED SUB failed topic was deleted a moment ago" {
@@ -71,31 +73,31 @@ func TestDeletesAndPausesApplyToAllNodes(t *testing.T) {
 		post(t, n.nsqd("/topic/create?topic=orders"), "")
 		post(t, n.nsqd("/channel/create?topic=orders&channel=c"), "")
 	}
-	waitFor(t, "both producers", func() bool {
+	testkit.Wait(t, "both producers", func() bool {
 		return nodes[0].listsProducers("orders", nodes...) && nodes[1].listsProducers("orders", nodes...)
 	})
 	one, two := nodes[0], nodes[1]
 	post(t, one.nsqd("/channel/pause?topic=orders&channel=c"), "")
-	waitFor(t, "the pause", func() bool { return two.topic("orders").channel("c").Paused })
+	testkit.Wait(t, "the pause", func() bool { return two.topic("orders").channel("c").Paused })
 	post(t, two.nsqd("/channel/unpause?topic=orders&channel=c"), "")
-	waitFor(t, "its end", func() bool { return !one.topic("orders").channel("c").Paused })
+	testkit.Wait(t, "its end", func() bool { return !one.topic("orders").channel("c").Paused })
 
 	tombstone := fmt.Sprintf("/topic/tombstone?topic=orders&node=%s", one.addr.HTTP)
 	post(t, two.lookupd(tombstone), "")
-	waitFor(t, "the tombstone", func() bool { return one.listsProducers("orders", two) })
+	testkit.Wait(t, "the tombstone", func() bool { return one.listsProducers("orders", two) })
 	post(t, one.nsqd("/topic/delete?topic=orders"), "")
 	if one.topic("orders").Name != "" {
 		t.Error("the topic is still there")
 	}
 	post(t, two.nsqd("/pub?topic=later"), "x") // a delete would be gossiped before this topic
-	waitFor(t, "the later topic on the other node", func() bool { return one.listsProducers("later", two) })
+	testkit.Wait(t, "the later topic on the other node", func() bool { return one.listsProducers("later", two) })
 	if two.topic("orders").Name == "" {
 		t.Error("a tombstoned node deletes the topic of the others")
 	}
 	post(t, one.nsqd("/topic/create?topic=orders"), "")
-	waitFor(t, "the new topic", func() bool { return two.listsProducers("orders", nodes...) })
+	testkit.Wait(t, "the new topic", func() bool { return two.listsProducers("orders", nodes...) })
 	post(t, two.nsqd("/topic/delete?topic=orders"), "")
-	waitFor(t, "its end everywhere", func() bool { return one.topic("orders").Name == "" })
+	testkit.Wait(t, "its end everywhere", func() bool { return one.topic("orders").Name == "" })
 	if status, _ := request(http.MethodPost, one.nsqd("/pub?topic=orders"), strings.NewReader("x")); status != http.StatusOK {
 		t.Errorf("/pub after the delete: %d", status)
 	}
@@ -131,7 +133,7 @@ func TestNSQProgramsWorkUnchanged(t *testing.T) {
 			t.Errorf("got %q, want %q", body, want)
 		}
 	}
-	waitFor(t, "a channel with nothing left", func() bool {
+	testkit.Wait(t, "a channel with nothing left", func() bool {
 		return node.topic("test").channel("print") == channelStats{Name: "print", Clients: 1}
 	})
 	if text := get(t, node.nsqd("/stats")); !strings.Contains(text, "[print                    ] depth: 0 ") {

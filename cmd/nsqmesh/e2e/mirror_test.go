@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestMirror(t *testing.T) {
@@ -25,7 +26,7 @@ func TestMirror(t *testing.T) {
 		const total = 3000
 		postNumbers(t, here, "copied", total)
 		p := start(t, "--topic=copied", "--destination-lookupd-http-address="+there[1].addr.LookupHTTP, "--output=json", "--status-every=0")
-		waitFor(t, "all to be copied", func() bool {
+		testkit.Wait(t, "all to be copied", func() bool {
 			return there[0].topic("copied").MessageCount+there[1].topic("copied").MessageCount == total
 		})
 		p.interrupt()
@@ -52,7 +53,7 @@ func TestMirror(t *testing.T) {
 		post(t, here.nsqd("/mpub?topic=raw"), `{"id":1,"r":"eu","secret":2}`+"\n"+`{"id":2,"r":"us"}`+"\nno JSON")
 		p := start(t, "--topic=raw", "--destination-topic=cooked", "--destination-nsqd-tcp-address="+here.addr.TCP,
 			"--require-json-field=r", "--require-json-value=eu", "--whitelist-json-field=id", "--output=json")
-		waitFor(t, "all to be handled", func() bool { return here.topic("raw").channel("m").Clients == 1 && left("raw") == 0 })
+		testkit.Wait(t, "all to be handled", func() bool { return here.topic("raw").channel("m").Clients == 1 && left("raw") == 0 })
 		p.interrupt()
 		if got, want := takeAll(t, here, "cooked", 1), []string{`{"id":1}`}; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
@@ -68,7 +69,7 @@ func TestMirror(t *testing.T) {
 		mirror := func(topic, to string) string {
 			post(t, here.nsqd("/mpub?topic="+topic), "a\nb")
 			p := start(t, "--topic="+topic, "--destination-topic=once", to)
-			waitFor(t, "all to be handled", func() bool {
+			testkit.Wait(t, "all to be handled", func() bool {
 				return here.topic(topic).Depth == 0 && here.topic(topic).channel("m").Clients == 1 && left(topic) == 0
 			})
 			p.interrupt()
@@ -76,7 +77,7 @@ func TestMirror(t *testing.T) {
 		}
 		for _, n := range there {
 			mirror("letters", "--destination-nsqd-tcp-address="+n.addr.TCP)
-			waitFor(t, "its end", func() bool { return here.topic("letters").channel("m").Clients == 0 })
+			testkit.Wait(t, "its end", func() bool { return here.topic("letters").channel("m").Clients == 0 })
 		}
 		wantWords(t, mirror("copies", "--destination-lookupd-http-address="+home.addr.LookupHTTP), "once has dedupe", "left out 2 duplicates")
 		if n := home.topic("once").Depth; n != 6 {
@@ -98,12 +99,12 @@ func TestMirror(t *testing.T) {
 			post(t, here.nsqd("/pub?topic=patient"), fmt.Sprint(i))
 		}
 		p := start(t, "--topic=patient", "--destination-nsqd-tcp-address="+port, "--mode=epsilon-greedy")
-		waitFor(t, "a failure", func() bool { return strings.Contains(p.err.String(), port+": ") })
+		testkit.Wait(t, "a failure", func() bool { return strings.Contains(p.err.String(), port+": ") })
 		if n := left("patient"); n != 20 {
 			t.Errorf("got %d remaining messages, want 20", n)
 		}
 		there[0].start("--tcp-address=" + port)
-		waitFor(t, "all to be copied", func() bool { return left("patient") == 0 && there[0].topic("patient").MessageCount >= 20 })
+		testkit.Wait(t, "all to be copied", func() bool { return left("patient") == 0 && there[0].topic("patient").MessageCount >= 20 })
 		p.interrupt()
 	})
 }
@@ -116,7 +117,7 @@ func TestMirrorBetweenTwoNodesCopiesEachMessageOnce(t *testing.T) {
 	p := startTool(t, edge, "mirror", "--topic=t", "--channel=m", "--nsqd-tcp-address="+edge.addr.TCP, "--destination-nsqd-tcp-address="+centre.addr.TCP)
 	for round := 1; round <= 5; round++ {
 		postNumbers(t, edge, "t", 10)
-		waitFor(t, "copies that stay", func() bool { return centre.topic("t").channel("m").Depth == 10*round })
+		testkit.Wait(t, "copies that stay", func() bool { return centre.topic("t").channel("m").Depth == 10*round })
 	}
 	p.interrupt()
 	if n := centre.topic("t").MessageCount; n != 50 {

@@ -19,6 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // onCall is a mesh with users and traffic, and an operator who has only the command line.
@@ -133,7 +134,7 @@ func (o *onCall) startTraffic() {
 	if _, err := io.WriteString(publisher.in, orders.String()); err != nil {
 		o.t.Fatal(err)
 	}
-	waitFor(o.t, "orders that flow", func() bool { return o.finished.Load() >= 10 })
+	testkit.Wait(o.t, "orders that flow", func() bool { return o.finished.Load() >= 10 })
 	o.must("pub orders --message=" + poisonedOrder)
 }
 
@@ -149,14 +150,14 @@ func (o *onCall) sendDeadLettersBack() {
 	o.await(cli.ExitOK, "dead-letters list", "poisoned", "billing")
 	o.fixed.Store(true)
 	o.must("dead-letters send-back orders --all", "1 ")
-	waitFor(o.t, "the letter at its consumer", func() bool { return o.poisoned.Load() > 0 })
+	testkit.Wait(o.t, "the letter at its consumer", func() bool { return o.poisoned.Load() > 0 })
 }
 
 func (o *onCall) replay() {
 	o.must("replay orders --channel=biling --from=10m --preview", "channel biling of topic orders is new (the topic has billing)")
 	before := o.poisoned.Load()
 	o.must("replay orders --channel=billing --from=10m", "will be redelivered")
-	waitFor(o.t, "a finished order that comes again", func() bool { return o.poisoned.Load() > before })
+	testkit.Wait(o.t, "a finished order that comes again", func() bool { return o.poisoned.Load() > before })
 }
 
 func (o *onCall) seeWhetherATopicIsSafe() {
@@ -180,7 +181,7 @@ func (o *onCall) seeWhereTheDiskGoes() {
 		return kb << 10
 	}
 	var d admin.Disk
-	waitFor(o.t, "a total that du confirms", func() bool { // the traffic changes it now and then
+	testkit.Wait(o.t, "a total that du confirms", func() bool { // the traffic changes it now and then
 		runToolJSON(o.t, o.nodes[0], "", &d, "disk", "bert", "--token="+o.token)
 		return max(du()-d.Total, d.Total-du()) < 64<<10
 	})
@@ -212,7 +213,7 @@ func (o *onCall) drain() {
 func (o *onCall) seeWhatIsAtRisk() {
 	const onBert = "clicks 0 0 30 invoices 0 50 0"
 	o.await(cli.ExitOK, "risk bert", onBert, "payments 20 0 0")
-	waitFor(o.t, "a neighbour that knows the same", func() bool {
+	testkit.Wait(o.t, "a neighbour that knows the same", func() bool {
 		req, _ := http.NewRequest(http.MethodGet, o.nodes[2].nsqd("/remembered?node="+o.nodes[1].addr.HTTP), nil)
 		req.Header.Set("Authorization", "Bearer "+o.token)
 		resp, err := httpClient.Do(req)
@@ -235,5 +236,5 @@ func (o *onCall) seeWhatIsAtRisk() {
 		o.await(cli.ExitFault, command, "node bert", "has been dead")
 	}
 	flowing := o.finished.Load()
-	waitFor(o.t, "orders that still flow", func() bool { return o.finished.Load() > flowing })
+	testkit.Wait(o.t, "orders that still flow", func() bool { return o.finished.Load() > flowing })
 }

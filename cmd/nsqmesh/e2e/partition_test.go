@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Real processes run on a real network, in which routing rules in the hub drop packets silently.
@@ -32,7 +33,7 @@ func TestMeshSurvivesNetworkFaults(t *testing.T) {
 	}
 	allSee := func(by []*process, want ...*process) time.Duration {
 		t.Helper()
-		return waitFor(t, fmt.Sprintf("%d producers at %d nodes", len(want), len(by)), func() bool { return sees(by, want) })
+		return testkit.Wait(t, fmt.Sprintf("%d producers at %d nodes", len(want), len(by)), func() bool { return sees(by, want) })
 	}
 	allSee(nodes, nodes...)
 
@@ -42,7 +43,7 @@ func TestMeshSurvivesNetworkFaults(t *testing.T) {
 		checkMostly(t, 6*time.Second, "all there", func() bool { return sees(nodes, nodes) })
 		post(t, nodes[0].nsqd("/pub?topic=oneway1"), "x")
 		post(t, nodes[1].nsqd("/pub?topic=oneway2"), "x")
-		took := waitFor(t, "news by way of the others", func() bool {
+		took := testkit.Wait(t, "news by way of the others", func() bool {
 			return nodes[1].listsProducers("oneway1", nodes[0]) && nodes[0].listsProducers("oneway2", nodes[1])
 		})
 		t.Logf("news take %v around the cut", took)
@@ -58,7 +59,7 @@ func TestMeshSurvivesNetworkFaults(t *testing.T) {
 		post(t, right[1].lookupd("/topic/create?topic=wanted"), "")
 		time.Sleep(3 * time.Second)
 		mend()
-		took = allSee(nodes, nodes...) + waitFor(t, "the topics of the other half", func() bool {
+		took = allSee(nodes, nodes...) + testkit.Wait(t, "the topics of the other half", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *process) bool {
 				return !n.listsProducers("left", left[0]) || !n.listsProducers("right", right[0]) || !slices.Contains(n.topics(), "wanted")
 			})
@@ -70,12 +71,12 @@ func TestMeshSurvivesNetworkFaults(t *testing.T) {
 		lost, rest := nodes[3], nodes[:3]
 		mend := split(t, []int{4}, []int{1, 2, 3})
 		t.Logf("dropped after %v", allSee(rest, rest...))
-		waitFor(t, "isolation", lost.isolated)
+		testkit.Wait(t, "isolation", lost.isolated)
 		allSee(nodes[3:], nodes...)
 		checkMostly(t, 3*time.Second, "all known to the one that is cut off", func() bool { return sees(nodes[3:], nodes) })
 		mend()
 		t.Logf("back %v after the heal", allSee(nodes, nodes...))
-		waitFor(t, "the end of isolation", func() bool { return !lost.isolated() })
+		testkit.Wait(t, "the end of isolation", func() bool { return !lost.isolated() })
 	})
 
 	t.Run("a bad network", func(t *testing.T) {
@@ -85,7 +86,7 @@ func TestMeshSurvivesNetworkFaults(t *testing.T) {
 			post(t, nodes[i%hosts].nsqd(fmt.Sprintf("/pub?topic=lossy%d", i)), "x")
 		}
 		checkMostly(t, 2*time.Second, "all there", func() bool { return sees(nodes, nodes) })
-		took := waitFor(t, "all topics everywhere", func() bool {
+		took := testkit.Wait(t, "all topics everywhere", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *process) bool { return len(n.topics()) != len(nodes[0].topics()) || len(n.topics()) < 200 })
 		})
 		t.Logf("all topics are everywhere %v after the last one", took)
@@ -120,7 +121,7 @@ func TestIsolatedNodeAnswersFromLastView(t *testing.T) {
 	for _, n := range nodes {
 		post(t, n.nsqd("/pub?topic="+topic), "x")
 	}
-	waitFor(t, "all producers", func() bool { return one.listsProducers(topic, nodes...) })
+	testkit.Wait(t, "all producers", func() bool { return one.listsProducers(topic, nodes...) })
 	if one.isolated() {
 		t.Error("a node among others is isolated")
 	}
@@ -132,17 +133,17 @@ func TestIsolatedNodeAnswersFromLastView(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("isolated after %v", waitFor(t, "isolation", one.isolated))
-	waitFor(t, "all producers still", func() bool { return one.listsProducers(topic, nodes...) })
+	t.Logf("isolated after %v", testkit.Wait(t, "isolation", one.isolated))
+	testkit.Wait(t, "all producers still", func() bool { return one.listsProducers(topic, nodes...) })
 	for end := time.Now().Add(4 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		if !one.listsProducers(topic, nodes...) {
 			t.Fatalf("only %v are left", one.producers(lookupPath(topic)))
 		}
 	}
 	others[0].kill() // even an isolated node detects a kill
-	waitFor(t, "the killed one to be gone", func() bool { return one.listsProducers(topic, one, others[1]) })
+	testkit.Wait(t, "the killed one to be gone", func() bool { return one.listsProducers(topic, one, others[1]) })
 	others[1].signal(syscall.SIGCONT)
-	t.Logf("running again: no longer isolated after %v", waitFor(t, "the end of isolation", func() bool { return !one.isolated() }))
+	t.Logf("running again: no longer isolated after %v", testkit.Wait(t, "the end of isolation", func() bool { return !one.isolated() }))
 	if !one.listsProducers(topic, one, others[1]) {
 		t.Errorf("in the end there are %v", one.producers(lookupPath(topic)))
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Policies work the same with gossip and with a catalog, so both are tested.
@@ -43,10 +45,10 @@ func checkPolicies(t *testing.T, nodes []*process) {
 		t.Errorf("deferred too long: %d %s", status, answer)
 	}
 	post(t, last.nsqd("/topic/create?topic=idle"), "")
-	waitFor(t, "the idle topic to go", func() bool { return last.topic("idle").Name == "" })
+	testkit.Wait(t, "the idle topic to go", func() bool { return last.topic("idle").Name == "" })
 
 	post(t, first.nsqd("/policy/delete?pattern=small"), "")
-	waitFor(t, "the end of a policy", func() bool { return !strings.Contains(get(t, last.nsqd("/policy")), `"small"`) })
+	testkit.Wait(t, "the end of a policy", func() bool { return !strings.Contains(get(t, last.nsqd("/policy")), `"small"`) })
 	post(t, last.nsqd("/pub?topic=small"), "4")
 	if status, answer := request(http.MethodPost, first.nsqd("/policy/delete?pattern=small"), nil); status != 404 {
 		t.Errorf("deleting a policy that is not there: %d %s", status, answer)
@@ -58,7 +60,7 @@ func setPolicy(t *testing.T, nodes []*process, pattern, settings string) {
 	t.Helper()
 	post(t, nodes[0].nsqd("/policy/set?pattern="+pattern), settings)
 	for _, n := range nodes {
-		waitFor(t, "the policy of "+pattern, func() bool { return strings.Contains(get(t, n.lookupd("/policy")), `"`+pattern+`"`) })
+		testkit.Wait(t, "the policy of "+pattern, func() bool { return strings.Contains(get(t, n.lookupd("/policy")), `"`+pattern+`"`) })
 	}
 }
 
@@ -145,7 +147,7 @@ func checkTTL(t *testing.T, n *process) {
 	if err := c.ConnectToNSQD(n.addr.TCP); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the stale message to go", func() bool { return n.topic("fresh").channel("c").Depth == 0 })
+	testkit.Wait(t, "the stale message to go", func() bool { return n.topic("fresh").channel("c").Depth == 0 })
 }
 
 func checkAutoCreate(t *testing.T, first, last *process) {
@@ -162,7 +164,7 @@ func checkAutoCreate(t *testing.T, first, last *process) {
 		t.Errorf("published to an unknown topic by HTTP: %d %s", status, answer)
 	}
 	post(t, first.lookupd("/topic/create?topic=known.a"), "")
-	waitFor(t, "the topic is known", func() bool { return last.knowsTopic("known.a") })
+	testkit.Wait(t, "the topic is known", func() bool { return last.knowsTopic("known.a") })
 	if err := newProducer(t, last.addr.TCP).Publish("known.a", []byte("x")); err != nil {
 		t.Errorf("published to a topic that was created: %v", err)
 	}

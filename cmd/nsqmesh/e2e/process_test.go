@@ -22,6 +22,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/ports"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // program is nsqmesh, built with the race detector if the tests are. The variable names one that is already there.
@@ -144,7 +145,7 @@ func (p *process) start(more ...string) {
 
 func (p *process) awaitReady() {
 	p.t.Helper()
-	waitFor(p.t, "a node that is ready", func() bool {
+	testkit.Wait(p.t, "a node that is ready", func() bool {
 		b, err := os.ReadFile(filepath.Join(p.dir, server.AddressFile))
 		if !p.running() {
 			p.t.Fatalf("the node ended before it was ready: %v", p.cmd.ProcessState)
@@ -313,17 +314,4 @@ func (l *processLog) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return string(l.text)
-}
-
-// waitFor polls cond until it is true and returns how long that took. It backs off, because polling takes CPU time from the nodes.
-func waitFor(t testing.TB, what string, cond func() bool) time.Duration {
-	t.Helper()
-	begin := time.Now()
-	for pause := 2 * time.Millisecond; !cond(); pause = min(pause*6/5, 30*time.Millisecond) {
-		if time.Since(begin) > patience {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(pause)
-	}
-	return time.Since(begin)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/tools"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // takeAll takes n messages of a topic with tail, on a channel that stays.
@@ -96,12 +97,12 @@ func TestPub(t *testing.T) {
 	t.Run("deferred", func(t *testing.T) {
 		runToolJSON(t, node, "a\nb\n", new(tools.PubSummary), "pub", "--topic=later", "--defer=1h")
 		post(t, node.nsqd("/channel/create?topic=later&channel=c"), "")
-		waitFor(t, "two deferred messages", func() bool { return node.topic("later").channel("c").Deferred == 2 })
+		testkit.Wait(t, "two deferred messages", func() bool { return node.topic("later").channel("c").Deferred == 2 })
 	})
 	t.Run("what was read before Ctrl-C is published", func(t *testing.T) {
 		p := startTool(t, node, "pub", "--topic=cut", "--rate=5")
 		fmt.Fprint(p.in, strings.Repeat("1\n", 2000)) // less than a pipe holds: read at once
-		waitFor(t, "the first message", func() bool { return node.topic("cut").MessageCount > 0 })
+		testkit.Wait(t, "the first message", func() bool { return node.topic("cut").MessageCount > 0 })
 		p.interrupt()
 		if n := node.topic("cut").MessageCount; n != 2000 || !strings.Contains(p.err.String(), "interrupted") {
 			t.Errorf("%d messages; %s", n, p.err.String())
@@ -117,7 +118,7 @@ func TestInterruptedPubReportsFileOffset(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := startTool(t, node, "pub", "--topic=file", "--rate=20", file)
-	waitFor(t, "the first message", func() bool { return node.topic("file").MessageCount > 0 })
+	testkit.Wait(t, "the first message", func() bool { return node.topic("file").MessageCount > 0 })
 	p.signal(syscall.SIGINT)
 	if status := p.wait(); status != cli.ExitFault {
 		t.Errorf("ended with %d", status)
@@ -158,10 +159,10 @@ func TestPubFailsOver(t *testing.T) {
 	t.Run("from a node that says nothing any more", func(t *testing.T) {
 		p := startTool(t, nodes[0], "pub", "--topic=mute", "--nsqd-tcp-address="+nodes[1].addr.TCP, "--nsqd-tcp-address="+nodes[0].addr.TCP)
 		fmt.Fprintln(p.in, "1")
-		waitFor(t, "the first message", func() bool { return nodes[1].topic("mute").MessageCount == 1 })
+		testkit.Wait(t, "the first message", func() bool { return nodes[1].topic("mute").MessageCount == 1 })
 		nodes[1].hang()
 		fmt.Fprintln(p.in, "2")
-		waitFor(t, "the second one elsewhere", func() bool { return nodes[0].topic("mute").MessageCount == 1 })
+		testkit.Wait(t, "the second one elsewhere", func() bool { return nodes[0].topic("mute").MessageCount == 1 })
 		nodes[1].signal(syscall.SIGCONT)
 		p.interrupt()
 		if !strings.Contains(p.err.String(), "published 2 messages") || !strings.Contains(p.err.String(), "up to 1 message may be there twice") {
@@ -174,7 +175,7 @@ func TestPubFailsOver(t *testing.T) {
 		p := startTool(t, nodes[0], "pub", "--topic=killed", "--nsqd-tcp-address="+nodes[1].addr.TCP, "--nsqd-tcp-address="+nodes[0].addr.TCP)
 		for i := range total {
 			if i == total/2 {
-				waitFor(t, "half of the messages", func() bool { return nodes[1].topic("killed").MessageCount == total/2 })
+				testkit.Wait(t, "half of the messages", func() bool { return nodes[1].topic("killed").MessageCount == total/2 })
 				nodes[1].kill()
 			}
 			fmt.Fprintf(p.in, "%d\n", i)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // raft returns the node's response to /raft.
@@ -48,7 +49,7 @@ func startCandidates(t *testing.T, n, others int, flags ...string) []*process {
 // waitForGroup waits until all nodes know a leader and see the given numbers of live voters and spares.
 func waitForGroup(t *testing.T, voters, spares int, nodes ...*process) {
 	t.Helper()
-	waitFor(t, fmt.Sprintf("%d voters and %d spares", voters, spares), func() bool {
+	testkit.Wait(t, fmt.Sprintf("%d voters and %d spares", voters, spares), func() bool {
 		for _, p := range nodes {
 			st := p.raft()
 			v, s := 0, 0
@@ -72,7 +73,7 @@ func waitForGroup(t *testing.T, voters, spares int, nodes ...*process) {
 func leaderOf(t *testing.T, nodes []*process) int {
 	t.Helper()
 	i := -1
-	waitFor(t, "a leader", func() bool {
+	testkit.Wait(t, "a leader", func() bool {
 		i = slices.IndexFunc(nodes, func(p *process) bool { return p.running() && p.raft().Role == "leader" })
 		return i >= 0
 	})
@@ -94,19 +95,19 @@ func TestDeletesAndPausesGoThroughRaft(t *testing.T) {
 		}
 		post(t, p.nsqd("/channel/pause?topic="+topic+"&channel=c"), "")
 		for _, other := range nodes {
-			waitFor(t, "the channel is paused everywhere", func() bool { return other.topic(topic).channel("c").Paused })
+			testkit.Wait(t, "the channel is paused everywhere", func() bool { return other.topic(topic).channel("c").Paused })
 		}
 		post(t, p.nsqd("/topic/delete?topic="+topic), "")
 		if p.topic(topic).Name != "" {
 			t.Errorf("node %d has the topic that it was asked to delete", i)
 		}
 		for _, other := range nodes {
-			waitFor(t, "the topic is gone everywhere", func() bool { return other.topic(topic).Name == "" })
+			testkit.Wait(t, "the topic is gone everywhere", func() bool { return other.topic(topic).Name == "" })
 		}
 	}
 	post(t, nodes[0].lookupd("/topic/create?topic=last"), "") // reads follow a delete in the log, and those are not applied
 	want := nodes[0].raft().CommitIndex
-	waitFor(t, "all have applied the same", func() bool {
+	testkit.Wait(t, "all have applied the same", func() bool {
 		return !slices.ContainsFunc(nodes, func(p *process) bool { return p.raft().AppliedIndex < want })
 	})
 	var mesh struct{ Raft *api.Raft }
@@ -120,7 +121,7 @@ func TestDeletesAndPausesGoThroughRaft(t *testing.T) {
 			t.Errorf("/metrics of %s does not show a leader and 3 live voters", p.addr.HTTP)
 		}
 	}
-	waitFor(t, "the admin API to show each node's role", func() bool {
+	testkit.Wait(t, "the admin API to show each node's role", func() bool {
 		var view admin.MeshView
 		err := json.Unmarshal([]byte(get(t, "http://"+nodes[3].addr.AdminHTTP+"/api/v1/mesh")), &view)
 		roles := map[string]int{}
@@ -136,16 +137,16 @@ func TestRestartedNodeAppliesMissedDelete(t *testing.T) {
 	nodes := startCandidates(t, 3, 1)
 	offline := nodes[3]
 	post(t, offline.nsqd("/pub?topic=t"), "old")
-	waitFor(t, "others know the topic", func() bool { return nodes[0].listsProducers("t", offline) })
+	testkit.Wait(t, "others know the topic", func() bool { return nodes[0].listsProducers("t", offline) })
 	offline.stop()
-	waitFor(t, "the topic is known without its producer", func() bool { return strings.Contains(get(t, nodes[0].lookupd("/topics")), `"t"`) })
+	testkit.Wait(t, "the topic is known without its producer", func() bool { return strings.Contains(get(t, nodes[0].lookupd("/topics")), `"t"`) })
 	post(t, nodes[0].lookupd("/topic/delete?topic=t"), "")
 	// A publish where the delete is not known yet would be covered by it.
-	waitFor(t, "the delete is known", func() bool { return !strings.Contains(get(t, nodes[1].lookupd("/topics")), `"t"`) })
+	testkit.Wait(t, "the delete is known", func() bool { return !strings.Contains(get(t, nodes[1].lookupd("/topics")), `"t"`) })
 	post(t, nodes[1].nsqd("/pub?topic=t"), "new")
 	offline.start("--gossip-seed=" + nodes[1].addr.Gossip)
-	waitFor(t, "the old topic is dropped", func() bool { return offline.topic("t").Name == "" })
-	waitFor(t, "the log line for the delete", func() bool { return strings.Contains(offline.log.String(), "applied intent of another node") })
+	testkit.Wait(t, "the old topic is dropped", func() bool { return offline.topic("t").Name == "" })
+	testkit.Wait(t, "the log line for the delete", func() bool { return strings.Contains(offline.log.String(), "applied intent of another node") })
 	if got := nodes[1].topic("t"); got.Depth != 1 {
 		t.Errorf("got new topic %+v, want depth 1", got)
 	}
@@ -156,7 +157,7 @@ func TestNoQuorumRejectsOnlyCatalogRequests(t *testing.T) {
 	nodes := startCandidates(t, 3, 1)
 	post(t, nodes[3].nsqd("/pub?topic=t"), "x")
 	post(t, nodes[3].nsqd("/channel/create?topic=t&channel=c"), "")
-	waitFor(t, "the topic is known", func() bool { return nodes[0].listsProducers("t", nodes[3]) })
+	testkit.Wait(t, "the topic is known", func() bool { return nodes[0].listsProducers("t", nodes[3]) })
 	traffic := startTraffic(t, nodes[0], nodes[3])
 	if list := get(t, nodes[3].lookupd("/topics?consistent=1")); !strings.Contains(list, `"t"`) {
 		t.Errorf("a consistent read: %s", list)
@@ -192,7 +193,7 @@ func TestNoQuorumRejectsOnlyCatalogRequests(t *testing.T) {
 	}
 	nodes[1].start("--gossip-seed=" + nodes[0].addr.Gossip)
 	traffic.advance("with a quorum again")
-	waitFor(t, "deletes go on with a quorum", func() bool {
+	testkit.Wait(t, "deletes go on with a quorum", func() bool {
 		status, _ := request(http.MethodPost, nodes[3].lookupd("/topic/delete?topic=t"), nil)
 		return status == http.StatusOK
 	})
@@ -202,7 +203,7 @@ func TestLostQuorumIsRecovered(t *testing.T) {
 	long(t)
 	nodes := startCandidates(t, 3, 1)
 	post(t, nodes[3].lookupd("/topic/create?topic=kept"), "")
-	waitFor(t, "all voters have it", func() bool { return strings.Contains(get(t, nodes[0].lookupd("/topics")), "kept") })
+	testkit.Wait(t, "all voters have it", func() bool { return strings.Contains(get(t, nodes[0].lookupd("/topics")), "kept") })
 	for _, p := range nodes[:3] {
 		p.kill()
 	}
@@ -216,7 +217,7 @@ func TestLostQuorumIsRecovered(t *testing.T) {
 		t.Fatalf("recover: %d\n%s%s", status, out, errOut)
 	}
 	nodes[0].start("--gossip-seed=" + nodes[3].addr.Gossip)
-	waitFor(t, "one voter decides", func() bool {
+	testkit.Wait(t, "one voter decides", func() bool {
 		status, _ := request(http.MethodPost, nodes[3].lookupd("/topic/create?topic=new"), nil)
 		return status == http.StatusOK
 	})
@@ -225,7 +226,7 @@ func TestLostQuorumIsRecovered(t *testing.T) {
 	}
 	waitForGroup(t, 3, 0, nodes...)
 	for i, p := range nodes {
-		waitFor(t, fmt.Sprintf("node %d has all", i), func() bool {
+		testkit.Wait(t, fmt.Sprintf("node %d has all", i), func() bool {
 			topics := get(t, p.lookupd("/topics"))
 			return strings.Contains(topics, "kept") && strings.Contains(topics, "new")
 		})
@@ -250,7 +251,7 @@ func TestCatalogSurvivesMachineReplacement(t *testing.T) {
 	outside := nodes[4]
 	agree := func(topic string) {
 		t.Helper()
-		waitFor(t, "a change is agreed on", func() bool {
+		testkit.Wait(t, "a change is agreed on", func() bool {
 			status, _ := request(http.MethodPost, outside.lookupd("/topic/create?topic="+topic), nil)
 			return status == http.StatusOK
 		})
@@ -294,7 +295,7 @@ func TestCatalogSurvivesMachineReplacement(t *testing.T) {
 	waitForGroup(t, 3, 1, nodes...)
 	agree("fourth")
 	for i, p := range nodes {
-		waitFor(t, fmt.Sprintf("n%d knows what was agreed", i), func() bool {
+		testkit.Wait(t, fmt.Sprintf("n%d knows what was agreed", i), func() bool {
 			topics := get(t, p.lookupd("/topics"))
 			return strings.Contains(topics, "first") && strings.Contains(topics, "second") && strings.Contains(topics, "third") &&
 				strings.Contains(topics, "fourth") && !strings.Contains(topics, "doomed")
@@ -343,7 +344,7 @@ func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 		t.Helper()
 		clients.exchangeMessages()
 		for _, p := range nodes {
-			waitFor(t, when+" what was decided before is in force", func() bool {
+			testkit.Wait(t, when+" what was decided before is in force", func() bool {
 				return strings.Contains(get(t, p.lookupd("/topics")), "by-gossip") && p.topic("orders").channel("idle").Paused
 			})
 		}
@@ -370,7 +371,7 @@ func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 	if status, out, errOut := runTool(t, stays, "", "raft", "off"); status != 0 {
 		t.Errorf("raft off: %d %s%s", status, out, errOut)
 	}
-	waitFor(t, "all know that gossip decides", func() bool {
+	testkit.Wait(t, "all know that gossip decides", func() bool {
 		return !slices.ContainsFunc(nodes, func(p *process) bool { return p.raft().Authority })
 	})
 	restart() // "without the option, one after another"
@@ -378,7 +379,7 @@ func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 	post(t, stays.lookupd("/topic/delete?topic=by-raft"), "")
 	post(t, stays.nsqd("/channel/unpause?topic=orders&channel=idle"), "")
 	for _, p := range nodes {
-		waitFor(t, "gossip decides", func() bool {
+		testkit.Wait(t, "gossip decides", func() bool {
 			topics := get(t, p.lookupd("/topics"))
 			return !strings.Contains(topics, "by-raft") && !p.topic("orders").channel("idle").Paused && p.raft().Role == "follower"
 		})
@@ -435,7 +436,7 @@ func (c *steadyClients) exchangeMessages() {
 
 func (c *steadyClients) end() {
 	c.t.Helper()
-	waitFor(c.t, "the consumer that goes by lookups has all", func() bool { return c.tally.distinct.Load() == int64(c.number) })
+	testkit.Wait(c.t, "the consumer that goes by lookups has all", func() bool { return c.tally.distinct.Load() == int64(c.number) })
 }
 
 var withoutQuorum = flag.Duration("raft-without-quorum", 0, "how long publishing is measured with a quorum, and then without one (0: it is not measured)")
@@ -492,7 +493,7 @@ func (f *traffic) pause() {
 func (f *traffic) advance(when string) (rate float64) {
 	f.t.Helper()
 	from := f.consumed.Load()
-	waitFor(f.t, when+", more messages", func() bool { return f.consumed.Load() >= from+200 })
+	testkit.Wait(f.t, when+", more messages", func() bool { return f.consumed.Load() >= from+200 })
 	if *withoutQuorum == 0 {
 		return 0
 	}

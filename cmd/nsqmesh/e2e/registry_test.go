@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These tests check that a change on one node soon reaches all others.
@@ -35,7 +37,7 @@ func TestNewTopicReachesOtherNodesQuickly(t *testing.T) {
 		if err := producer.Publish(topic, []byte("x")); err != nil {
 			t.Fatal(err)
 		}
-		waitFor(t, topic+" at node 3", func() bool { return nodes[2].listsProducers(topic, nodes[0]) })
+		testkit.Wait(t, topic+" at node 3", func() bool { return nodes[2].listsProducers(topic, nodes[0]) })
 		took = append(took, time.Since(begin))
 	}
 	slices.Sort(took)
@@ -81,11 +83,11 @@ func TestLookupsFollowNodeRestarts(t *testing.T) {
 	}
 	named := func(by *process, want ...*process) time.Duration {
 		t.Helper()
-		return waitFor(t, "the right producers in /lookup", func() bool { return by.listsProducers(topic, want...) })
+		return testkit.Wait(t, "the right producers in /lookup", func() bool { return by.listsProducers(topic, want...) })
 	}
 	for _, n := range nodes {
 		named(n, nodes...)
-		waitFor(t, "the topic's name on disk", func() bool { return n.hasPersisted(topic) })
+		testkit.Wait(t, "the topic's name on disk", func() bool { return n.hasPersisted(topic) })
 	}
 	one, three, two := nodes[0], nodes[1], nodes[2]
 	endWatches := []func(){watchProducer(t, one, topic, three), watchProducer(t, three, topic, one), watchProducer(t, one, topic, one)}
@@ -110,7 +112,7 @@ func TestLookupsFollowNodeRestarts(t *testing.T) {
 	}
 	named(two, nodes...)
 	for _, path := range []string{"/nodes", lookupPath(topic), "/topics", "/channels?topic=" + topic} {
-		waitFor(t, "the same answer of all to "+path, func() bool {
+		testkit.Wait(t, "the same answer of all to "+path, func() bool {
 			want := sortedAnswer(t, get(t, one.lookupd(path)))
 			return want == sortedAnswer(t, get(t, two.lookupd(path))) && want == sortedAnswer(t, get(t, three.lookupd(path)))
 		})
@@ -128,7 +130,7 @@ func TestHungNodeLeavesLookupsAndReturns(t *testing.T) {
 	named := func(want ...*process) (took time.Duration) {
 		t.Helper()
 		for _, by := range nodes[:2] {
-			took += waitFor(t, "the right producers in /lookup", func() bool { return by.listsProducers(topic, want...) })
+			took += testkit.Wait(t, "the right producers in /lookup", func() bool { return by.listsProducers(topic, want...) })
 		}
 		return took
 	}
@@ -142,7 +144,7 @@ func TestHungNodeLeavesLookupsAndReturns(t *testing.T) {
 	t.Logf("a new topic on another node waits %v for it", time.Since(begin))
 	hung.signal(syscall.SIGCONT)
 	t.Logf("running again: the others name it after %v", named(nodes...))
-	waitFor(t, "the same on the node that hung", func() bool { return hung.listsProducers(topic, nodes...) && hung.listsProducers("new", nodes[0]) })
+	testkit.Wait(t, "the same on the node that hung", func() bool { return hung.listsProducers(topic, nodes...) && hung.listsProducers("new", nodes[0]) })
 }
 
 // hasPersisted reports whether the topic is in the node's nsqd.dat, and so survives a kill.
@@ -265,7 +267,7 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 		post(t, n.nsqd("/pub?topic="+topic), "old")
 	}
 	for _, n := range nodes {
-		waitFor(t, "all producers", func() bool { return n.listsProducers(topic, nodes...) })
+		testkit.Wait(t, "all producers", func() bool { return n.listsProducers(topic, nodes...) })
 	}
 	away := nodes[1]
 	away.stop()
@@ -273,7 +275,7 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 	gone := func(nodes ...*process) {
 		t.Helper()
 		for _, n := range nodes {
-			waitFor(t, "the topic to be deleted", func() bool { return n.topic(topic).Name == "" && !n.knowsTopic(topic) })
+			testkit.Wait(t, "the topic to be deleted", func() bool { return n.topic(topic).Name == "" && !n.knowsTopic(topic) })
 		}
 	}
 	gone(nodes[0], nodes[2])
@@ -284,7 +286,7 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 	// This topic is gossiped after everything that the node sent when it came back.
 	post(t, away.nsqd("/pub?topic=later"), "x")
 	for _, n := range nodes {
-		waitFor(t, "the later topic", func() bool { return n.listsProducers("later", away) })
+		testkit.Wait(t, "the later topic", func() bool { return n.listsProducers("later", away) })
 		if n.knowsTopic(topic) || n.topic(topic).Name != "" {
 			t.Error("the node that was away brings the topic back")
 		}
@@ -292,7 +294,7 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 
 	post(t, away.nsqd("/pub?topic="+topic), "new")
 	for _, n := range nodes {
-		waitFor(t, "the new topic", func() bool { return n.listsProducers(topic, away) })
+		testkit.Wait(t, "the new topic", func() bool { return n.listsProducers(topic, away) })
 	}
 	got := make(chan string, 10)
 	c := newConsumer(t, topic, "billing", 10, func(m *nsq.Message) error {
@@ -373,22 +375,22 @@ func TestRegisteredNsqdsAreListedByAllNodes(t *testing.T) {
 			})
 		}
 	}
-	waitFor(t, "all registered nsqds at all nodes", shown(nodes, nsqds...))
+	testkit.Wait(t, "all registered nsqds at all nodes", shown(nodes, nsqds...))
 	if got := nodes[0].queryLookup(lookupPath("shared")).Channels; !slices.Equal(got, []string{"channel0", "channel1", "channel2"}) {
 		t.Errorf("got channels %v, want channel0 to channel2", got)
 	}
 
 	lost, rest := nsqds[2], nodes[:2]
 	nodes[2].kill()
-	waitFor(t, "the nsqd of the dead node to be gone", shown(rest, nsqds[:2]...))
+	testkit.Wait(t, "the nsqd of the dead node to be gone", shown(rest, nsqds[:2]...))
 	if _, err := lost.Read(make([]byte, 1)); err == nil {
 		t.Error("the connection to the killed node is still open")
 	}
 	lost.register(nodes[0], "shared", "channel2")
-	waitFor(t, "the nsqd to be back by way of another node", shown(rest, nsqds...))
+	testkit.Wait(t, "the nsqd to be back by way of another node", shown(rest, nsqds...))
 
 	lost.Close()
-	waitFor(t, "an nsqd that has left to be gone", shown(rest, nsqds[:2]...))
+	testkit.Wait(t, "an nsqd that has left to be gone", shown(rest, nsqds[:2]...))
 }
 
 // A node that begins with an empty folder must not make a topic before it has heard which channels there are.
@@ -411,7 +413,7 @@ func TestFirstMessageOnWipedNodeReachesAllChannels(t *testing.T) {
 			t.Fatal(err)
 		}
 		second.launch(nil)
-		waitFor(t, "the node to take a message", func() bool {
+		testkit.Wait(t, "the node to take a message", func() bool {
 			status, _ := request("POST", second.nsqd("/pub?topic=orders"), nil)
 			if status == 400 { // it serves; an empty message is none
 				post(t, second.nsqd("/pub?topic=orders"), "x")
@@ -462,7 +464,7 @@ func TestMessageIDsAreUniqueInAMeshOfOneHost(t *testing.T) {
 		}
 		return len(ids) == len(nodes) && len(different) == len(nodes) && ids[given.addr.TCP] == had
 	}
-	waitFor(t, "a node id for each", idsUnique)
+	testkit.Wait(t, "a node id for each", idsUnique)
 
 	const messages = 50
 	seen := map[string]string{}
@@ -483,7 +485,7 @@ func TestMessageIDsAreUniqueInAMeshOfOneHost(t *testing.T) {
 	taken := third.nodeIDs()[first.addr.TCP]
 	first.kill()
 	first.start()
-	waitFor(t, "a node id for each", idsUnique)
+	testkit.Wait(t, "a node id for each", idsUnique)
 	if now := third.nodeIDs()[first.addr.TCP]; now != taken {
 		t.Errorf("the node id that was taken, %d, became %d with a restart", taken, now)
 	}

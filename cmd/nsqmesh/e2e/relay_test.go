@@ -13,6 +13,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // arrivals notes which messages came and how long after they were published.
@@ -80,13 +81,13 @@ func TestConsumerGetsMessagesOfAllNodes(t *testing.T) {
 				post(t, n.nsqd("/pub?topic="+name), "first of "+n.addr.TCP)
 			}
 			a := consumeDefault(t, name, "c", connect)
-			waitFor(t, "the first messages of all nodes", func() bool { return a.count() == 3 })
+			testkit.Wait(t, "the first messages of all nodes", func() bool { return a.count() == 3 })
 			const n = 60
 			for i := range n {
 				post(t, nodes[i%3].nsqd("/pub?topic="+name), fmt.Sprint(i))
 				time.Sleep(10 * time.Millisecond)
 			}
-			waitFor(t, "all messages", func() bool { return a.count() == n+3 })
+			testkit.Wait(t, "all messages", func() bool { return a.count() == n+3 })
 			all := a.sorted()
 			t.Logf("median %v, 90 of 100 %v, slowest %v", all[n/2], all[n*9/10], all[n+2])
 			if a.duplicates > 0 {
@@ -128,10 +129,10 @@ func TestRelayedMessagesSurviveKillOfRelay(t *testing.T) {
 		t.Fatal(err)
 	}
 	postAll(t, owner, "t", "", 20)
-	waitFor(t, "messages on the other node", func() bool { return owner.topic("t").Channels[0].InFlight == 5 })
+	testkit.Wait(t, "messages on the other node", func() bool { return owner.topic("t").Channels[0].InFlight == 5 })
 	other.kill()
 	a := consumeDefault(t, "t", "c", func(c *nsq.Consumer) error { return c.ConnectToNSQD(owner.addr.TCP) })
-	waitFor(t, "all messages", func() bool { return a.count() == 20 })
+	testkit.Wait(t, "all messages", func() bool { return a.count() == 20 })
 	if a.duplicates > 0 {
 		t.Errorf("got %d duplicates, want none", a.duplicates)
 	}
@@ -143,7 +144,7 @@ func TestRelaysResumeAfterOwnerRestarts(t *testing.T) {
 	a := consumeDefault(t, "t", "c", func(c *nsq.Consumer) error { return c.ConnectToNSQD(other.addr.TCP) })
 	for round := range 3 {
 		postAll(t, owner, "t", fmt.Sprint(round, "-"), 50)
-		waitFor(t, "all messages", func() bool { return a.count() == 50*(round+1) })
+		testkit.Wait(t, "all messages", func() bool { return a.count() == 50*(round+1) })
 		if round == 0 {
 			owner.kill()
 		} else {
@@ -229,7 +230,7 @@ func TestRelayedFINsSurviveCutLink(t *testing.T) {
 	post(t, owner.nsqd("/channel/create?topic=t&channel=c"), "")
 	postAll(t, owner, "t", "", all)
 	awaitWindow := func(counter string) {
-		waitFor(t, "the consumer's "+counter, func() bool {
+		testkit.Wait(t, "the consumer's "+counter, func() bool {
 			return strings.Contains(get(t, other.nsqd("/stats?format=json")), fmt.Sprintf("%q:%d,", counter, window))
 		})
 	}
@@ -243,7 +244,7 @@ func TestRelayedFINsSurviveCutLink(t *testing.T) {
 	}
 
 	link.cut(false)
-	waitFor(t, "the owner to have nothing", func() bool {
+	testkit.Wait(t, "the owner to have nothing", func() bool {
 		c := owner.topic("t").Channels[0]
 		return c.Depth+c.InFlight == 0
 	})
@@ -280,7 +281,7 @@ func TestRelayedMessageTimesOutOnce(t *testing.T) {
 			t.Fatal("the message does not come")
 		}
 	}
-	waitFor(t, "the owner to have nothing", func() bool {
+	testkit.Wait(t, "the owner to have nothing", func() bool {
 		c := owner.topic("t").Channels[0]
 		return c.Depth+c.InFlight+c.Deferred == 0
 	})
@@ -312,7 +313,7 @@ func TestRelaysDeliverOnceUnderLoad(t *testing.T) {
 	}
 	publishing.Wait()
 	for i, a := range all {
-		waitFor(t, "all messages of "+channels[i], func() bool { return a.count() == 3*each })
+		testkit.Wait(t, "all messages of "+channels[i], func() bool { return a.count() == 3*each })
 		if a.duplicates > 0 {
 			t.Errorf("got %d duplicates on %s, want none", a.duplicates, channels[i])
 		}
@@ -346,5 +347,5 @@ func TestDrainDoesNotInterruptPublisher(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 	}
-	waitFor(t, "all messages", func() bool { return a.count() == sent })
+	testkit.Wait(t, "all messages", func() bool { return a.count() == sent })
 }

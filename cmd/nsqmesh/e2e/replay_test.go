@@ -18,6 +18,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // postBodies publishes messages on a node and returns them.
@@ -58,7 +59,7 @@ func readChannel(t *testing.T, channel string, nodes []*process) *reader {
 // await waits until all of some messages have come, and nothing else, and forgets them.
 func (r *reader) await(t *testing.T, what string, want []string) {
 	t.Helper()
-	waitFor(t, what, func() bool {
+	testkit.Wait(t, what, func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return !slices.ContainsFunc(want, func(body string) bool { return r.got[body] == 0 })
@@ -199,7 +200,7 @@ func TestAnyNodeListsMessagesOfAllNodes(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	own := len(want) / 2
-	waitFor(t, "the third node to know who has the topic", func() bool {
+	testkit.Wait(t, "the third node to know who has the topic", func() bool {
 		return len(nodes[2].producers("/lookup?topic=orders")) == 2
 	})
 	for _, waiting := range []bool{true, false} {
@@ -312,7 +313,7 @@ func TestHistoryIsCompleteDuringTakeover(t *testing.T) {
 		from, first := time.Now(), r.load.next.Load()+int64(len(r.nodes)) // some are on their way
 		r.load.advance(300)
 		last := now.Load()
-		waitFor(t, "the channel to have all", func() bool {
+		testkit.Wait(t, "the channel to have all", func() bool {
 			return !slices.ContainsFunc(acked(min(since, first)), func(n int) bool { return last.all.times[n].Load() == 0 })
 		})
 		since = first
@@ -341,7 +342,7 @@ func TestHistoryIsCompleteDuringTakeover(t *testing.T) {
 		if lacks > 0 || missing != "" {
 			t.Errorf("%s: the history lacks %d of %d messages, and names %q", fault.name, lacks, len(want), missing)
 		}
-		waitFor(t, "all messages again: "+fault.name, func() bool {
+		testkit.Wait(t, "all messages again: "+fault.name, func() bool {
 			return !slices.ContainsFunc(want, func(n int) bool { return again.all.times[n].Load() == 0 })
 		})
 		if n := again.tooOld.Load(); n > 0 {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // replicated is a mesh of three nodes that come back where they were, with a topic that all of them store, under load.
@@ -37,7 +38,7 @@ func startReplicated(t *testing.T) *replicated {
 			t.Fatal(err)
 		}
 	}
-	waitFor(t, "consumers at every node", func() bool {
+	testkit.Wait(t, "consumers at every node", func() bool {
 		return !slices.ContainsFunc(r.nodes, func(p *process) bool { return p.topic("orders").channel("c").Clients < 2 })
 	})
 	r.load = startLoad(t, r.nodes, most)
@@ -60,7 +61,7 @@ func startReplicas(t *testing.T, flags ...string) *replicated {
 		p.flags = append(p.flags, r.seeds...)
 	}
 	waitForNodes(t, 3, r.nodes...)
-	waitFor(t, "a mesh that takes the policy", func() bool {
+	testkit.Wait(t, "a mesh that takes the policy", func() bool {
 		status, _ := request(http.MethodPost, r.nodes[0].nsqd("/policy/set?pattern=orders"), strings.NewReader(`{"replicas":"3"}`))
 		return status == http.StatusOK
 	})
@@ -83,7 +84,7 @@ func (p *process) journals() (all []api.Journal) {
 func (r *replicated) awaitFullGroups() {
 	r.t.Helper()
 	incomplete := func(c api.JournalCopy) bool { return !c.Voter || !c.Alive }
-	waitFor(r.t, "nodes that lead their own journals, with three complete copies each", func() bool {
+	testkit.Wait(r.t, "nodes that lead their own journals, with three complete copies each", func() bool {
 		return !slices.ContainsFunc(r.nodes, func(p *process) bool {
 			leads := 0
 			for _, j := range p.journals() {
@@ -105,7 +106,7 @@ func TestReplicatedMessagesSurviveKillOfOwner(t *testing.T) {
 	r.load.advance(300)
 	status := func(want int, text string) {
 		t.Helper()
-		waitFor(t, "journal status with "+text, func() bool {
+		testkit.Wait(t, "journal status with "+text, func() bool {
 			got, out, _ := nsqmesh("", "journal", "status", "--lookupd-http-address="+r.nodes[1].addr.LookupHTTP)
 			return got == want && strings.Contains(out, text)
 		})
@@ -126,7 +127,7 @@ func TestReplicatedMessagesSurviveKillOfOwner(t *testing.T) {
 func (r *replicated) end() (twice int64) {
 	r.t.Helper()
 	sent, refused := r.load.end()
-	waitFor(r.t, "every acknowledged message", func() bool { return !r.load.anyMissing(r.all) })
+	testkit.Wait(r.t, "every acknowledged message", func() bool { return !r.load.anyMissing(r.all) })
 	twice = r.all.duplicates.Load()
 	r.t.Logf("%d acknowledged, %d times another node was tried, %d duplicates", sent, refused, twice)
 	return twice
@@ -155,7 +156,7 @@ func TestReplicatedMessagesSurviveOutageAndLostMachine(t *testing.T) {
 	lost := r.nodes[2]
 	lost.kill()
 	r.nodes[2] = startNode(t, t.TempDir(), append(fixedPorts(t), r.seeds...)...)
-	waitFor(t, "the mesh to forget a machine", func() bool {
+	testkit.Wait(t, "the mesh to forget a machine", func() bool {
 		status, _ := request(http.MethodPost, r.nodes[0].lookupd("/mesh/forget?node="+lost.addr.Gossip), nil)
 		return status == http.StatusOK
 	})
@@ -190,7 +191,7 @@ func TestJournalIsRecoveredFromLastReplica(t *testing.T) {
 		post(t, p.nsqd("/mpub?topic=orders"), "one\ntwo\nthree")
 	}
 	last := r.nodes[2]
-	waitFor(t, "copies of all messages", func() bool { // their end comes with the next entry
+	testkit.Wait(t, "copies of all messages", func() bool { // their end comes with the next entry
 		return !slices.ContainsFunc(r.nodes, func(p *process) bool {
 			return slices.ContainsFunc(p.journals(), func(j api.Journal) bool {
 				return slices.ContainsFunc(j.Members, func(c api.JournalCopy) bool { return c.Behind > 0 })
@@ -200,7 +201,7 @@ func TestJournalIsRecoveredFromLastReplica(t *testing.T) {
 	for _, p := range r.nodes[:2] {
 		p.kill()
 	}
-	waitFor(t, "a status that says what to do", func() bool {
+	testkit.Wait(t, "a status that says what to do", func() bool {
 		status, out, _ := nsqmesh("", "journal", "status", "--lookupd-http-address="+last.addr.LookupHTTP)
 		return status == 1 && strings.Count(out, "nsqmesh journal recover ") == 3
 	})
@@ -214,5 +215,5 @@ func TestJournalIsRecoveredFromLastReplica(t *testing.T) {
 		t.Fatalf("recover: %d\n%s%s", status, out, errOut)
 	}
 	last.start()
-	waitFor(t, "all messages on the last node", func() bool { return last.topic("orders").channel("c").Depth == 9 })
+	testkit.Wait(t, "all messages on the last node", func() bool { return last.topic("orders").channel("c").Depth == 9 })
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // After a clean stop, a node starts with the same topics, channels and messages.
@@ -104,7 +105,7 @@ func (r *restart) work() {
 			r.held[body] = m
 		}
 	}
-	waitFor(r.t, "what billing has done", func() bool {
+	testkit.Wait(r.t, "what billing has done", func() bool {
 		b := r.node.topic("orders").channel("billing")
 		return b.Depth+b.Deferred == orders-35+6 && b.InFlight == 10 // on a busy machine some are due by now
 	})
@@ -154,7 +155,7 @@ func (r *restart) drain(topic, channel string, n int) map[string]arrival {
 		}
 		all[string(m.Body)] = m
 	}
-	waitFor(r.t, "nothing left on "+channel, func() bool {
+	testkit.Wait(r.t, "nothing left on "+channel, func() bool {
 		return r.node.topic(topic).channel(channel) == channelStats{Name: channel, Clients: 1}
 	})
 	return all
@@ -247,12 +248,12 @@ func TestRestartUnderLoadLosesNothing(t *testing.T) {
 	})
 
 	for part := range int64(3) {
-		waitFor(t, "messages", func() bool { return tally.distinct.Load() > (part+1)*total/5 })
+		testkit.Wait(t, "messages", func() bool { return tally.distinct.Load() > (part+1)*total/5 })
 		node.stop()
 		node.start()
 	}
 	publishing.Wait()
-	waitFor(t, "all messages", func() bool { return tally.distinct.Load() == total })
+	testkit.Wait(t, "all messages", func() bool { return tally.distinct.Load() == total })
 }
 
 func untilAcknowledged(publish func() error) error {

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These tests treat a node as a supervisor, a shell or a container does.
@@ -40,7 +41,7 @@ func TestMakeRunExampleWorks(t *testing.T) {
 	})
 	t.Cleanup(stop)
 	var ready []string
-	waitFor(t, "a node that is ready", func() bool {
+	testkit.Wait(t, "a node that is ready", func() bool {
 		ready = regexp.MustCompile(` http=(\S+) .* lookup-http=(\S+)`).FindStringSubmatch(log.String())
 		return ready != nil
 	})
@@ -52,7 +53,7 @@ func TestMakeRunExampleWorks(t *testing.T) {
 		if command[1] != "" {
 			method = "POST"
 		}
-		waitFor(t, "an answer to"+command[0], func() bool { // a lookup knows a new topic a moment later
+		testkit.Wait(t, "an answer to"+command[0], func() bool { // a lookup knows a new topic a moment later
 			status, answer := request(method, ports.Replace(command[2]), strings.NewReader(command[1]))
 			if status == 200 {
 				answers += answer
@@ -103,7 +104,7 @@ func TestStopDuringStartupExitsCleanly(t *testing.T) {
 	t.Parallel()
 	p := newNode(t, t.TempDir(), "--gossip-seed=127.0.0.1:1")
 	p.launch(nil)
-	waitFor(t, "the first line of the log", func() bool { return p.log.String() != "" })
+	testkit.Wait(t, "the first line of the log", func() bool { return p.log.String() != "" })
 	p.stop()
 }
 
@@ -134,7 +135,7 @@ func TestLogShowsPortsLikeStockNsqd(t *testing.T) {
 	p := startNode(t, t.TempDir())
 	for name, address := range map[string]string{"TCP": p.addr.TCP, "HTTP": p.addr.HTTP} {
 		line := regexp.MustCompile(`(?m)^\[nsqd\] \S+ \S+ INFO: ` + name + `: listening on (\S+)$`)
-		waitFor(t, "the line for "+name+" "+address, func() bool {
+		testkit.Wait(t, "the line for "+name+" "+address, func() bool {
 			found := line.FindStringSubmatch(p.log.String())
 			return found != nil && found[1] == address
 		})
@@ -183,7 +184,7 @@ func TestReadinessFailsOnUnwritableDisk(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(probe, "in the way"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "a node that cannot write", func() bool {
+	testkit.Wait(t, "a node that cannot write", func() bool {
 		status, _ := request(http.MethodGet, node.nsqd("/health/ready"), nil)
 		return status == http.StatusServiceUnavailable
 	})
@@ -217,7 +218,7 @@ func TestMetricsCoverNodeAndMesh(t *testing.T) {
 		"nsqmesh_mesh_links 1", "nsqmesh_registry_documents 2", "go_goroutines ",
 	}
 	var missing string
-	waitFor(t, "all metrics", func() bool {
+	testkit.Wait(t, "all metrics", func() bool {
 		_, answer := request(http.MethodGet, second.nsqd("/metrics"), nil)
 		for _, missing = range all {
 			if !strings.Contains(answer, "\n"+missing) {

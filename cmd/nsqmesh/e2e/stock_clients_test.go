@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // The stock clients against real nodes: go-nsq by its own tests, nsqjs by a small program.
@@ -144,7 +146,7 @@ func TestJavaScriptInDocsWorks(t *testing.T) {
 	script, _, _ = strings.Cut(script, "```")
 	_, port, _ := strings.Cut(node.addr.TCP, ":")
 	client := startCommand(t, node, inFolder(folder, "node", "--eval", strings.ReplaceAll(script, "4150", port)))
-	waitFor(t, "the message", func() bool { return client.out.String() == "hello\n" })
+	testkit.Wait(t, "the message", func() bool { return client.out.String() == "hello\n" })
 }
 
 // installNSQJS returns a folder with the program and the client at the version that the lock file says.

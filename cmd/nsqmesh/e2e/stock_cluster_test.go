@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // buildStock builds the daemons of stock NSQ beside program. Their version is pinned in the module of the benchmarks.
@@ -32,7 +33,7 @@ func startDaemon(t *testing.T, path, address string, flags ...string) *process {
 	p := &process{t: t, program: path, flags: flags, addr: server.Addresses{HTTP: address, LookupHTTP: address}}
 	t.Cleanup(p.end)
 	p.launch(nil)
-	waitFor(t, "an answer of "+path, func() bool {
+	testkit.Wait(t, "an answer of "+path, func() bool {
 		if !p.running() {
 			t.Fatalf("%s ended with %v", path, p.cmd.ProcessState)
 		}
@@ -214,7 +215,7 @@ func (c *nsqCluster) holders(topic string) (all []*process) {
 // settle waits for what stock does in the background: it registers a topic and its channels, and passes messages on to them.
 func (c *nsqCluster) settle(topic string) {
 	c.t.Helper()
-	waitFor(c.t, "a cluster at rest", func() bool {
+	testkit.Wait(c.t, "a cluster at rest", func() bool {
 		holders := c.holders(topic)
 		var channels []string
 		for _, p := range holders {
@@ -254,7 +255,7 @@ func TestNodesShareAHostWithStockDaemons(t *testing.T) {
 		slices.Concat([]string{"serve", "-data-path=" + t.TempDir(), "-tcp-address=:5150", "-http-address=:5151"}, common)...)
 	post(t, first.nsqd("/pub?topic=orders"), "x")
 	post(t, second.nsqd("/pub?topic=orders"), "x")
-	waitFor(t, "both producers", func() bool { return len(lookupd.producers(lookupPath("orders"))) == 2 })
+	testkit.Wait(t, "both producers", func() bool { return len(lookupd.producers(lookupPath("orders"))) == 2 })
 
 	for flag, option := range map[string]string{"--admin-http-address=:4171": "--admin-http-address", "--gossip-seed=127.0.0.1": "--gossip-address"} {
 		status, _, log := nsqmesh("", "serve", "--data-path="+t.TempDir(), "--tcp-address=:0", "--http-address=:0", flag)

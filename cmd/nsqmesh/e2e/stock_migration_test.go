@@ -11,6 +11,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // TestStockClusterBecomesAMesh follows the steps of docs/migration.md under traffic, none of which may be lost. At each stage it takes
@@ -115,7 +116,7 @@ func (l *liveTopic) connect() {
 func (l *liveTopic) awaitPublish(h *nsqHost) {
 	acknowledged := l.publishers[h].acknowledged
 	before := len(acknowledged.list())
-	waitFor(l.t, "a publish", func() bool { return len(acknowledged.list()) > before })
+	testkit.Wait(l.t, "a publish", func() bool { return len(acknowledged.list()) > before })
 }
 
 // rest stops publishing to a host, and waits for all that it has acknowledged. It comes before the steps in which stock may drop messages:
@@ -145,7 +146,7 @@ func (l *liveTopic) takeOff(h *nsqHost) {
 }
 
 func (l *liveTopic) awaitEverywhere() {
-	waitFor(l.t, "a consumer at every host", func() bool {
+	testkit.Wait(l.t, "a consumer at every host", func() bool {
 		return !slices.ContainsFunc(l.hosts, func(h *nsqHost) bool { return h.topic("live").channel("c").Clients == 0 })
 	})
 	l.settle("live")

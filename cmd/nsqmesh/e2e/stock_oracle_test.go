@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Stock NSQ is the oracle for a user without policies: two clusters get the same random actions of clients and nsqadmin, and whatever
@@ -221,7 +223,7 @@ func (c *nsqCluster) consume(at target, want []string) []string {
 		c.t.Fatal(err)
 	}
 	got.await(c.t, at.queue(), want)
-	waitFor(c.t, "an empty channel", func() bool {
+	testkit.Wait(c.t, "an empty channel", func() bool {
 		return !slices.ContainsFunc(c.holders(at.topic), func(p *process) bool {
 			topic := p.topic(at.topic)
 			s := topic.channel(at.channel)
@@ -299,6 +301,6 @@ func (s *bodySet) list() []string {
 func (s *bodySet) await(t *testing.T, queue string, want []string) {
 	t.Helper()
 	for _, body := range want {
-		waitFor(t, "message "+body+" of "+queue, func() bool { return s.has(body) })
+		testkit.Wait(t, "message "+body+" of "+queue, func() bool { return s.has(body) })
 	}
 }

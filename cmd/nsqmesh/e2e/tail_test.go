@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestTail(t *testing.T) {
@@ -15,16 +16,16 @@ func TestTail(t *testing.T) {
 	nodes := startMesh(t, 2)
 	t.Run("waits for a topic, then prints what comes on any node", func(t *testing.T) {
 		p := startTool(t, nodes[0], "tail", "news", "--consumer-opt=lookupd_poll_interval,50ms", "--consumer-opt=lookupd_poll_jitter,0")
-		waitFor(t, "a word about it", func() bool { return strings.Contains(p.err.String(), "no node has the topic news yet") })
+		testkit.Wait(t, "a word about it", func() bool { return strings.Contains(p.err.String(), "no node has the topic news yet") })
 		for _, n := range nodes {
 			post(t, n.nsqd("/pub?topic=news"), "of "+n.addr.TCP)
 		}
-		waitFor(t, "two lines", func() bool { return strings.Count(p.out.String(), "\n") == 2 })
+		testkit.Wait(t, "two lines", func() bool { return strings.Count(p.out.String(), "\n") == 2 })
 		if got := p.out.Lines(); !slices.Contains(got, "of "+nodes[0].addr.TCP) || !slices.Contains(got, "of "+nodes[1].addr.TCP) {
 			t.Errorf("printed %q", got)
 		}
 		p.interrupt()
-		waitFor(t, "its channel to go", func() bool {
+		testkit.Wait(t, "its channel to go", func() bool {
 			return len(nodes[0].topic("news").Channels) == 0 && len(nodes[1].topic("news").Channels) == 0
 		})
 	})
@@ -37,7 +38,7 @@ func TestTail(t *testing.T) {
 		if status != cli.ExitOK || out != "ten | 0\nten | 1\nten | 2\n" {
 			t.Errorf("ended with %d, printed %q; %s", status, out, errOut)
 		}
-		waitFor(t, "the rest to be there for others", func() bool {
+		testkit.Wait(t, "the rest to be there for others", func() bool {
 			c := nodes[0].topic("ten").channel("c")
 			return c.Depth == 7 && c.InFlight == 0 && c.Deferred == 0
 		})
@@ -73,12 +74,12 @@ func TestTail(t *testing.T) {
 	t.Run("goes on when the node that it was told of dies", func(t *testing.T) {
 		post(t, nodes[1].nsqd("/topic/create?topic=lives"), "")
 		p := startTool(t, nodes[0], "tail", "lives", "--consumer-opt=lookupd_poll_interval,50ms", "--consumer-opt=lookupd_poll_jitter,0")
-		waitFor(t, "the consumer", func() bool { return len(nodes[1].topic("lives").Channels) == 1 })
+		testkit.Wait(t, "the consumer", func() bool { return len(nodes[1].topic("lives").Channels) == 1 })
 		nodes[0].kill()
 		fresh := startNode(t, t.TempDir(), "--gossip-seed="+nodes[1].addr.Gossip)
 		waitForNodes(t, 2, fresh, nodes[1])
 		post(t, fresh.nsqd("/pub?topic=lives"), "still here")
-		waitFor(t, "a message of a node that came later", func() bool { return p.out.String() == "still here\n" })
+		testkit.Wait(t, "a message of a node that came later", func() bool { return p.out.String() == "still here\n" })
 		p.interrupt()
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // archived returns the sorted lines of all files in a directory.
@@ -75,14 +76,14 @@ func TestToFile(t *testing.T) {
 		want := postNumbers(t, node, "safe", 1000)
 		p := start(t, dir, "--topic=safe", "--sync-interval=1h", "--host-identifier=h")
 		// 1000 is no multiple of what makes it sync: some are written, not synced and not finished.
-		waitFor(t, "all to be taken", func() bool {
+		testkit.Wait(t, "all to be taken", func() bool {
 			if got("safe") != 1000 {
 				return false
 			}
 			s := state("safe")
 			return s.Clients == 1 && s.Depth == 0 && s.InFlight > 0
 		})
-		waitFor(t, "all but the last to be finished", func() bool { return state("safe").InFlight <= 200 })
+		testkit.Wait(t, "all but the last to be finished", func() bool { return state("safe").InFlight <= 200 })
 		// What is finished after the first look is in files at the second.
 		if held, written := state("safe").InFlight, len(archived(t, dir)); written+held < 1000 || held == 0 {
 			t.Errorf("%d in files, %d in flight", written, held)
@@ -91,7 +92,7 @@ func TestToFile(t *testing.T) {
 		if got := archived(t, dir); !slices.Equal(got, want) {
 			t.Errorf("got %d lines in files, want the %d published", len(got), len(want))
 		}
-		waitFor(t, "all to be finished", func() bool { s := state("safe"); return s.Depth+s.InFlight+s.Deferred == 0 })
+		testkit.Wait(t, "all to be finished", func() bool { s := state("safe"); return s.Depth+s.InFlight+s.Deferred == 0 })
 		names := filesIn(t, dir)
 		if len(names) != 1 || !regexp.MustCompile(`^safe\.h\.\d{4}-\d\d-\d\d_\d\d\.log$`).MatchString(names[0]) {
 			t.Errorf("got files %q, want one named safe.h.DATE_HOUR.log", names)
@@ -105,11 +106,11 @@ func TestToFile(t *testing.T) {
 		want := postNumbers(t, node, "killed", 5000)
 		args := []string{"--topic=killed", "--gzip", "--consumer-opt=msg_timeout,1s"}
 		p := start(t, dir, args...)
-		waitFor(t, "some to be finished", func() bool { s := state("killed"); return s.Clients == 1 && s.Depth < 3500 })
+		testkit.Wait(t, "some to be finished", func() bool { s := state("killed"); return s.Clients == 1 && s.Depth < 3500 })
 		p.signal(syscall.SIGKILL)
 		p.wait()
 		p = start(t, dir, append(args, "--sync-interval=50ms")...)
-		waitFor(t, "all to be finished", func() bool {
+		testkit.Wait(t, "all to be finished", func() bool {
 			if got("killed") != 5000 {
 				return false
 			}
@@ -134,7 +135,7 @@ func TestToFile(t *testing.T) {
 		want := postNumbers(t, node, "rotated", 1000)
 		p := start(t, dir, "--topic=rotated", "--work-dir="+work, "--rotate-size=1000", "--output=json",
 			"--filename-format=<TOPIC>/<DATETIME><REV>", "--datetime-format=%Y")
-		waitFor(t, "all to be taken", func() bool {
+		testkit.Wait(t, "all to be taken", func() bool {
 			if got("rotated") != 1000 {
 				return false
 			}
@@ -157,11 +158,11 @@ func TestToFile(t *testing.T) {
 		dir := t.TempDir()
 		postNumbers(t, node, "moved", 10)
 		p := start(t, dir, "--topic=moved", "--sync-interval=1h", "--host-identifier=h")
-		waitFor(t, "the file", func() bool {
+		testkit.Wait(t, "the file", func() bool {
 			s := state("moved")
 			return s.Clients == 1 && s.Depth == 0 && len(filesIn(t, dir)) == 1
 		})
-		waitFor(t, "the messages to be finished", func() bool {
+		testkit.Wait(t, "the messages to be finished", func() bool {
 			p.signal(syscall.SIGHUP)
 			return state("moved").InFlight == 0
 		})
@@ -169,7 +170,7 @@ func TestToFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		post(t, node.nsqd("/pub?topic=moved"), "next")
-		waitFor(t, "a file of the same name", func() bool { return len(filesIn(t, dir)) == 2 })
+		testkit.Wait(t, "a file of the same name", func() bool { return len(filesIn(t, dir)) == 2 })
 		p.interrupt()
 		checkFileContent(t, filepath.Join(dir, filesIn(t, dir)[0]), "next\n")
 	})
@@ -177,10 +178,10 @@ func TestToFile(t *testing.T) {
 		dir := t.TempDir()
 		post(t, node.nsqd("/pub?topic=audit.a"), "a")
 		p := start(t, dir, "--topic-pattern=^audit", "--topic-refresh=100ms", "--sync-interval=50ms", "--filename-format=<TOPIC>")
-		waitFor(t, "the first", func() bool { return slices.Equal(filesIn(t, dir), []string{"audit.a"}) })
+		testkit.Wait(t, "the first", func() bool { return slices.Equal(filesIn(t, dir), []string{"audit.a"}) })
 		post(t, node.nsqd("/pub?topic=audit.b"), "b")
 		post(t, node.nsqd("/pub?topic=no.audit"), "c")
-		waitFor(t, "the second", func() bool { return slices.Equal(archived(t, dir), []string{"a", "b"}) })
+		testkit.Wait(t, "the second", func() bool { return slices.Equal(archived(t, dir), []string{"a", "b"}) })
 		p.interrupt()
 	})
 	t.Run("files for times without messages, unless they are not wanted", func(t *testing.T) {
@@ -188,7 +189,7 @@ func TestToFile(t *testing.T) {
 		post(t, node.nsqd("/topic/create?topic=quiet"), "")
 		p := start(t, dir, "--topic=quiet", "--sync-interval=20ms", "--rotate-interval=30ms")
 		q := start(t, none, "--topic=quiet", "--sync-interval=20ms", "--rotate-interval=30ms", "--skip-empty-files")
-		waitFor(t, "a few empty files", func() bool { return len(filesIn(t, dir)) > 2 })
+		testkit.Wait(t, "a few empty files", func() bool { return len(filesIn(t, dir)) > 2 })
 		p.interrupt()
 		q.interrupt()
 		if names := filesIn(t, none); len(names) > 0 {

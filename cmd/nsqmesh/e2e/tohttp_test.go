@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // httpSink is a server that to-http sends to.
@@ -69,7 +71,7 @@ func TestToHTTP(t *testing.T) {
 	t.Run("POST", func(t *testing.T) {
 		sink := newSink(t, 204)
 		p := start(t, "post", "--post="+sink.URL+"/in?x=1", "--content-type=text/plain", "--header=X-Secret: s:1")
-		waitFor(t, "all to be delivered", done("post"))
+		testkit.Wait(t, "all to be delivered", done("post"))
 		p.interrupt()
 		want := []string{"POST /in?x=1 [text/plain] [s:1] a&b", "POST /in?x=1 [text/plain] [s:1] c d"}
 		if got := sink.requests(); !slices.Equal(got, want) {
@@ -82,7 +84,7 @@ func TestToHTTP(t *testing.T) {
 	t.Run("GET", func(t *testing.T) {
 		sink := newSink(t, 200)
 		p := start(t, "get", "--get="+sink.URL+"/100%25/in?m=%s&x=1")
-		waitFor(t, "all to be delivered", done("get"))
+		testkit.Wait(t, "all to be delivered", done("get"))
 		p.interrupt()
 		if got := sink.requests(); !slices.Equal(got, []string{"GET /100%25/in?m=a%26b&x=1 [] [] ", "GET /100%25/in?m=c+d&x=1 [] [] "}) {
 			t.Errorf("got %q, want two GETs with the escaped messages", got)
@@ -91,12 +93,12 @@ func TestToHTTP(t *testing.T) {
 	t.Run("a failed message is retried", func(t *testing.T) {
 		sink := newSink(t, 500)
 		p := start(t, "again", "--post="+sink.URL)
-		waitFor(t, "more attempts than messages", func() bool { return len(sink.requests()) > 3 })
+		testkit.Wait(t, "more attempts than messages", func() bool { return len(sink.requests()) > 3 })
 		if done("again")() {
 			t.Error("messages that failed are gone")
 		}
 		sink.setStatus(200)
-		waitFor(t, "all to be delivered", done("again"))
+		testkit.Wait(t, "all to be delivered", done("again"))
 		p.interrupt()
 		if !strings.Contains(p.err.String(), sink.URL+": POST answers 500") || strings.Count(p.err.String(), "answers 500") > 2 {
 			t.Errorf("unexpected stderr: %s", p.err.String())
@@ -105,7 +107,7 @@ func TestToHTTP(t *testing.T) {
 	t.Run("to another server when one fails", func(t *testing.T) {
 		bad, good := newSink(t, 503), newSink(t, 200)
 		p := start(t, "two", "--post="+bad.URL, "--post="+good.URL, "--n=1", "--status-every=2")
-		waitFor(t, "all to be delivered", done("two"))
+		testkit.Wait(t, "all to be delivered", done("two"))
 		p.interrupt()
 		if len(good.requests()) != 2 || len(bad.requests()) > 1 {
 			t.Errorf("good got %q, bad got %q", good.requests(), bad.requests())
@@ -117,7 +119,7 @@ func TestToHTTP(t *testing.T) {
 	t.Run("a sample of none", func(t *testing.T) {
 		sink := newSink(t, 200)
 		p := start(t, "sample", "--post="+sink.URL, "--sample=0")
-		waitFor(t, "all to be finished", done("sample"))
+		testkit.Wait(t, "all to be finished", done("sample"))
 		p.interrupt()
 		if len(sink.requests()) > 0 || !strings.HasPrefix(p.out.String(), `{"delivered":0,"dropped":2,`) {
 			t.Errorf("got %q, printed %s", sink.requests(), p.out.String())

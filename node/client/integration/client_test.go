@@ -16,6 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/node/client"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestEveryKindOfPublish(t *testing.T) {
@@ -170,7 +171,7 @@ func TestStopWithoutRedeliveries(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := count.Load()
-		waitFor(t, "some messages", func() bool { return count.Load() >= min(all, before+200) })
+		testkit.Wait(t, "some messages", func() bool { return count.Load() >= min(all, before+200) })
 		c.Stop()
 		<-c.StopChan
 	}

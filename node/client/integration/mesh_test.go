@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 	"github.com/nsqmesh/nsqmesh/httpapi/follow"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // Both consumers learn of each node that gets the topic, reconnect to one that restarts, and leave when the topic is deleted.
@@ -41,16 +42,16 @@ func TestConsumersFollowAMesh(t *testing.T) {
 	}
 	served := func(n *servertest.Node) {
 		p, before := newProducer(t, n.TCP), [2]int32{handled[0].Load(), handled[1].Load()}
-		waitFor(t, "messages for both", func() bool { // a channel misses those that were published before its SUB
+		testkit.Wait(t, "messages for both", func() bool { // a channel misses those that were published before its SUB
 			return p.Publish("t", []byte("x")) == nil && handled[0].Load() > before[0] && handled[1].Load() > before[1]
 		})
 	}
 	served(nodes[0])
 	served(nodes[1])
-	waitFor(t, "connections to both nodes", connected(2))
+	testkit.Wait(t, "connections to both nodes", connected(2))
 	nodes[1].Restart()
 	served(nodes[1])
-	waitFor(t, "connections to both nodes again", connected(2))
+	testkit.Wait(t, "connections to both nodes again", connected(2))
 	post("/topic/delete?topic=t")
-	waitFor(t, "no connection", connected(0))
+	testkit.Wait(t, "no connection", connected(0))
 }

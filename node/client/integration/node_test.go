@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 	"github.com/nsqmesh/nsqmesh/node/client"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // startNode starts a node without a mesh, and returns its TCP address.
@@ -76,7 +77,7 @@ func consumeSorted(t testing.TB, n int, addresses ...string) []string {
 	if err := c.ConnectToNSQDs(addresses); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, fmt.Sprint(n, " messages"), func() bool {
+	testkit.Wait(t, fmt.Sprint(n, " messages"), func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(got) >= n
@@ -85,14 +86,4 @@ func consumeSorted(t testing.TB, n int, addresses ...string) []string {
 	<-c.StopChan
 	slices.Sort(got)
 	return got
-}
-
-// waitFor waits for a condition that should hold soon.
-func waitFor(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
 }

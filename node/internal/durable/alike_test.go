@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // forEachStorage runs a test with limits for a topic in memory, in a local journal and in a replicated one, where it must behave alike.
@@ -34,7 +35,7 @@ func forEachStorage(t *testing.T, limits policy.Limits, test func(*testing.T, *t
 
 func awaitRelease(t *testing.T, b *testBroker, tp *queue.Topic) {
 	t.Helper()
-	await(t, "the channels to get the topic's messages", func() bool { return b.topicStats(tp).Depth == 0 })
+	testkit.Wait(t, "the channels to get the topic's messages", func() bool { return b.topicStats(tp).Depth == 0 })
 }
 
 func putDeferred(t *testing.T, tp *queue.Topic, bodies ...string) {
@@ -154,7 +155,7 @@ func TestDropOldestLimitsATopicThatIsPaused(t *testing.T) {
 			t.Errorf("the topic has %d messages and dropped %d, want 3 and 4", s.Depth, s.Lost.Overflowed)
 		}
 		tp.Pause(false)
-		await(t, "the channel to be trimmed", func() bool { return b.stats(c).Lost.Overflowed == 2 })
+		testkit.Wait(t, "the channel to be trimmed", func() bool { return b.stats(c).Lost.Overflowed == 2 })
 		if _, got := consumeBodies(t, c, 3); !slices.Equal(got, numbers(6, 9)) || c.Depth() != 0 {
 			t.Errorf("got %q and %d more, want the last three", got, c.Depth())
 		}
@@ -210,7 +211,7 @@ func TestTwoMessagesWithOneIDAreFinishedSeparately(t *testing.T) {
 	must(t, c.Accept(numbered(1)))
 	s := subscribe(t, c, 2)
 	got := takeBodies(t, s, 1)
-	await(t, "the second one to be held back", func() bool { s.Take(make([]message.Message, 0, 1)); return b.stats(c).Deferred == 1 })
+	testkit.Wait(t, "the second one to be held back", func() bool { s.Take(make([]message.Message, 0, 1)); return b.stats(c).Deferred == 1 })
 	finishAll(t, s, got)
 	must(t, b.Close())
 	b = durableBroker(t, b.js.dir, synced)

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 var (
@@ -146,16 +147,6 @@ func bodiesOf(batch []message.Message) (bodies []string) {
 	return bodies
 }
 
-// await returns once a condition holds.
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(200 * time.Microsecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited a minute for %s", what)
-		}
-	}
-}
-
 // polling is a consumer that needs no signals.
 type polling struct{}
 
@@ -174,7 +165,7 @@ func subscribe(t *testing.T, c *queue.Channel, ready int) *queue.Subscription {
 func takeBodies(t *testing.T, s *queue.Subscription, n int) []message.Message {
 	t.Helper()
 	got := make([]message.Message, 0, n)
-	await(t, strconv.Itoa(n)+" messages", func() bool { got = s.Take(got); return len(got) == n })
+	testkit.Wait(t, strconv.Itoa(n)+" messages", func() bool { got = s.Take(got); return len(got) == n })
 	return got
 }
 

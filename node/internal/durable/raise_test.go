@@ -11,11 +11,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func awaitSafe(t *testing.T, b *testBroker, tp *queue.Topic) {
 	t.Helper()
-	await(t, "all messages to be safe", func() bool { return b.topicStats(tp).LessSafe == 0 })
+	testkit.Wait(t, "all messages to be safe", func() bool { return b.topicStats(tp).LessSafe == 0 })
 }
 
 func TestRaisingDurabilityMovesTheBacklog(t *testing.T) {

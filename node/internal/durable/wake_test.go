@@ -8,6 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // A publisher reads the route before it waits for the disk, and a channel that is created meanwhile gets its batch all the same.
@@ -28,7 +29,7 @@ func TestAChannelCreatedDuringAPublishDeliversIt(t *testing.T) {
 		must(t, err)
 		s := subscribe(t, c, 1)
 		publishing.Wait()
-		await(t, "the channel to load the message by itself", func() bool { return b.stats(c).BackendDepth == 0 })
+		testkit.Wait(t, "the channel to load the message by itself", func() bool { return b.stats(c).BackendDepth == 0 })
 		takeBodies(t, s, 1)
 	}
 }
