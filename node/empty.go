@@ -30,19 +30,29 @@ type emptying struct {
 	Channel string `json:"Channel"`
 }
 
-// Empty drops the messages of a channel, or those of the topic queue if channel is empty. On a stock nsqd that covers everything that was
-// published through it. So Empty also empties the topic's home, unless the change is for this node alone.
-func (n *Node) Empty(ctx context.Context, topic, channel string) error {
-	home := n.Policies().For(topic).Home
-	err, away := queue.ErrTopicNotFound, !n.leadsHome(home)
-	if t := n.broker.FindTopic(topic); t != nil {
+// emptier empties queues, here and at the homes of their topics.
+type emptier struct {
+	broker   *queue.Broker
+	peers    *peers.Peers
+	sender   *transfer.Sender
+	policies *policies
+	intents  *intents
+	missing  *missingQueues
+
+	isHome, leadsHome func(policy.Home) bool
+}
+
+func (em *emptier) empty(ctx context.Context, topic, channel string) error {
+	home := em.policies.rules().For(topic).Home
+	err, away := queue.ErrTopicNotFound, !em.leadsHome(home)
+	if t := em.broker.FindTopic(topic); t != nil {
 		err, away = t.EmptyQueue(channel), t.Away()
 	}
 	if home.IsZero() || !away || isAlone(ctx) || names.Ephemeral(topic) {
 		return err
 	}
 	if errors.Is(err, queue.ErrTopicNotFound) || errors.Is(err, queue.ErrChannelNotFound) { // only the home may have it
-		err = n.find(ctx, topic, channel)
+		err = em.intents.find(ctx, topic, channel)
 	}
 	if err != nil {
 		return err
@@ -50,23 +60,23 @@ func (n *Node) Empty(ctx context.Context, topic, channel string) error {
 	ctx, cancel := context.WithTimeout(ctx, emptyTimeout)
 	defer cancel()
 	for e := (emptying{topic, channel}); ; {
-		err := n.emptyAtHome(ctx, home, e)
+		err := em.emptyAtHome(ctx, home, e)
 		if err == nil || home.Replicas == 1 || !sleep.For(ctx, emptyPause) { // as a publish does, it waits for a takeover
 			return err
 		}
-		if err := n.emptyAsHome(e); !errors.Is(err, queue.ErrAway) { // this node has taken over
+		if err := em.emptyAsHome(e); !errors.Is(err, queue.ErrAway) { // this node has taken over
 			return err
 		}
 	}
 }
 
 // emptyAtHome asks all nodes that may lead a home at the same time. Only the leader acts, and its answer ends the wait.
-func (n *Node) emptyAtHome(ctx context.Context, home policy.Home, e emptying) error {
+func (em *emptier) emptyAtHome(ctx context.Context, home policy.Home, e emptying) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	nodes := n.sender.MayLead(home, e.Topic)
-	answers, missing := peers.Gather(ctx, n.peers, nodes, emptyCall.Terms, func(ctx context.Context, m peers.Member) (string, error) {
-		refusal, err := emptyCall.Ask(ctx, n.peers, m.ID, e)
+	nodes := em.sender.MayLead(home, e.Topic)
+	answers, missing := peers.Gather(ctx, em.peers, nodes, emptyCall.Terms, func(ctx context.Context, m peers.Member) (string, error) {
+		refusal, err := emptyCall.Ask(ctx, em.peers, m.ID, e)
 		if err == nil && refusal == "" {
 			cancel()
 		}
@@ -81,18 +91,18 @@ func (n *Node) emptyAtHome(ctx context.Context, home policy.Home, e emptying) er
 			failed = err
 		}
 	}
-	return n.sender.HomeError(home, failed)
+	return em.sender.HomeError(home, failed)
 }
 
-func (n *Node) answerEmptying(_ context.Context, e emptying) (refusal string, _ error) {
-	return transfer.ResultOf(n.emptyAsHome(e)).Text(), nil
+func (em *emptier) answer(_ context.Context, e emptying) (refusal string, _ error) {
+	return transfer.ResultOf(em.emptyAsHome(e)).Text(), nil
 }
 
-func (n *Node) emptyAsHome(e emptying) error {
-	n.Copy(e.Topic, "") // only the topic knows whether this node leads its home
-	t := n.broker.FindTopic(e.Topic)
+func (em *emptier) emptyAsHome(e emptying) error {
+	em.missing.copy(e.Topic, "") // only the topic knows whether this node leads its home
+	t := em.broker.FindTopic(e.Topic)
 	if t == nil {
-		if n.isHome(n.Policies().For(e.Topic).Home) {
+		if em.isHome(em.policies.rules().For(e.Topic).Home) {
 			return nil
 		}
 		return queue.ErrAway

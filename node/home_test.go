@@ -146,7 +146,7 @@ func TestChannelOfAnotherNodeMissesNothingAtTheHome(t *testing.T) {
 
 		go home.RunMissing(t.Context())
 		away.channel(t, "t", "gossiped")
-		away.register("t")
+		away.local.register("t")
 		syncRegistries(t, away, home)
 		time.Sleep(time.Second)
 		if home.broker.FindTopic("t").FindChannel("gossiped") == nil {
@@ -180,7 +180,7 @@ func TestHomeCreatesItsTopicsBeforeTheFirstPublish(t *testing.T) {
 		must(t, away.CreateTopic(t.Context(), "homeless"))
 		syncRegistries(t, away, home)
 		time.Sleep(time.Second)
-		if err := home.findHere("t", "billing"); err != nil || home.broker.FindTopic("homeless") != nil {
+		if err := home.local.find("t", "billing"); err != nil || home.broker.FindTopic("homeless") != nil {
 			t.Errorf("the home has %q, want only its own topic, with the channel", home.contents())
 		}
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -23,19 +24,26 @@ type idleTopic struct {
 	since    time.Time
 }
 
-// RunIdle deletes topics of this node that have been idle for longer than their policy allows, until ctx is done. It sleeps
-// while no topic has such a policy.
-func (n *Node) RunIdle(ctx context.Context) error {
-	idle := map[string]idleTopic{}
-	changed := n.PolicyChanges()
+// idleDeleter deletes the topics of this node that have been idle for longer than their policy allows.
+type idleDeleter struct {
+	broker   *queue.Broker
+	registry *registry.Registry
+	policies *policies
+	local    *applier
+
+	idle map[string]idleTopic // at the last check; only run uses it
+}
+
+func (d *idleDeleter) run(ctx context.Context) error {
+	changed := d.policies.changes()
 	for {
 		var again <-chan time.Time
-		if period := idlePeriod(n.Policies()); period > 0 {
-			idle = n.deleteIdle(idle, time.Now())
-			n.dropIdleNames()
+		if period := idlePeriod(d.policies.rules()); period > 0 {
+			d.deleteIdle(time.Now())
+			d.dropIdleNames()
 			again = time.After(period)
 		} else {
-			clear(idle)
+			clear(d.idle)
 		}
 		select {
 		case <-ctx.Done():
@@ -46,31 +54,32 @@ func (n *Node) RunIdle(ctx context.Context) error {
 	}
 }
 
-// deleteIdle deletes the topics whose time is over, and returns those that are idle. known is its last result.
-func (n *Node) deleteIdle(known map[string]idleTopic, now time.Time) map[string]idleTopic {
+// deleteIdle deletes the topics whose time is over, and notes those that are idle.
+func (d *idleDeleter) deleteIdle(now time.Time) {
 	next := map[string]idleTopic{}
-	for _, t := range n.broker.Topics() {
-		limit := n.Policies().For(t.Name()).IdleDelete
+	for _, t := range d.broker.Topics() {
+		limit := d.policies.rules().For(t.Name()).IdleDelete
 		messages, idle := t.Idle()
 		if limit <= 0 || !idle || t.Joining() {
 			continue
 		}
-		was := known[t.Name()]
+		was := d.idle[t.Name()]
 		if was.topic != t || was.messages != messages {
 			was = idleTopic{t, messages, now}
 		}
-		if next[t.Name()] = was; now.Sub(was.since) >= limit {
-			n.deleteIfIdle(t, messages, limit)
+		next[t.Name()] = was
+		if now.Sub(was.since) >= limit {
+			d.local.deleteIfIdle(t, messages, limit)
 		}
 	}
-	return next
+	d.idle = next
 }
 
 // dropIdleNames ends the names of forgotten nodes when those nodes would have deleted them.
-func (n *Node) dropIdleNames() {
-	for topic, age := range n.registry.Inherited() {
-		if limit := n.Policies().For(topic).IdleDelete; limit > 0 && age >= limit {
-			n.registry.DropInherited(topic)
+func (d *idleDeleter) dropIdleNames() {
+	for topic, age := range d.registry.Inherited() {
+		if limit := d.policies.rules().For(topic).IdleDelete; limit > 0 && age >= limit {
+			d.registry.DropInherited(topic)
 		}
 	}
 }
@@ -88,18 +97,4 @@ func idlePeriod(rules policy.Rules) (period time.Duration) {
 		}
 	}
 	return period
-}
-
-// deleteIfIdle deletes a topic on this node alone: others may use theirs.
-func (n *Node) deleteIfIdle(t *queue.Topic, messages uint64, limit time.Duration) {
-	n.applying.Lock()
-	defer n.applying.Unlock()
-	done, err := n.broker.DeleteIdle(t, messages)
-	switch {
-	case err != nil:
-		n.o.Log.Error("failed to delete idle topic", "topic", t.Name(), "err", err)
-	case done:
-		n.updateRegistry(t.Name())
-		n.o.Log.Info("idle topic deleted", "topic", t.Name(), "idle-delete", limit)
-	}
 }

@@ -99,7 +99,7 @@ func TestLookupPortRefusesNamesBeyondTheLimits(t *testing.T) {
 func TestCopyOfAChannelDoesNotSurviveADeleteOnItsWay(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	a.channel(t, "t", "c")
-	a.register("t")
+	a.local.register("t")
 	syncRegistries(t, a, b)
 	if err := a.DeleteChannel(t.Context(), "t", "c"); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestCopyOfAChannelDoesNotSurviveADeleteOnItsWay(t *testing.T) {
 	}
 	syncRegistries(t, a, b)
 	b.ApplyIntents()
-	if err := b.findHere("t", "c"); !errors.Is(err, queue.ErrChannelNotFound) {
+	if err := b.local.find("t", "c"); !errors.Is(err, queue.ErrChannelNotFound) {
 		t.Errorf("after the delete has arrived: %v, want the topic without the channel", err)
 	}
 }

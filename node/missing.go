@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // A topic or channel in another node's journal must exist here before a takeover, because consumers look for new producers only once a
@@ -20,8 +23,15 @@ const (
 
 type queueName struct{ topic, channel string }
 
-// missingQueues are the names in this node's copies of journals that it may lack.
+// missingQueues creates the queues that this node lacks for its copies of journals, and as a home.
 type missingQueues struct {
+	broker    *queue.Broker
+	registry  *registry.Registry
+	policies  *policies
+	local     *applier
+	channels  *channelKeeper
+	leadsHome func(policy.Home) bool
+
 	since    sync.Map // maps each queueName to when it was seen
 	takenOff sync.Map // names of the topics that were just deleted on this node alone
 	added    chan struct{}
@@ -44,27 +54,25 @@ func (m *missingQueues) takeOff(topic string) {
 	})
 }
 
-// Appeared notes that a copy of a journal on this node has a topic, or a channel of it. It does not block.
-func (n *Node) Appeared(topic, channel string) {
-	n.missing.since.Store(queueName{topic, channel}, time.Now())
-	n.missing.wake()
+func (m *missingQueues) add(topic, channel string) {
+	m.since.Store(queueName{topic, channel}, time.Now())
+	m.wake()
 }
 
-// RunMissing creates the queues that Appeared has named, and the topics that homes need, until ctx is done.
-func (n *Node) RunMissing(ctx context.Context) error {
-	policies := n.PolicyChanges()
+func (m *missingQueues) run(ctx context.Context) error {
+	policies := m.policies.changes()
 	for {
 		var changed <-chan struct{}
-		if homes := n.Policies().Homes(); homes != nil {
-			changed = n.registry.View().Changed()
-			if slices.ContainsFunc(homes, n.leadsHome) {
-				n.copyTopicsOfHome()
+		if homes := m.policies.rules().Homes(); homes != nil {
+			changed = m.registry.View().Changed()
+			if slices.ContainsFunc(homes, m.leadsHome) {
+				m.copyTopicsOfHome()
 			}
 		}
 		var retry <-chan time.Time
-		for name, since := range n.missing.since.Range {
-			if q := name.(queueName); n.Copy(q.topic, q.channel) || time.Since(since.(time.Time)) > missingTimeout {
-				n.missing.since.Delete(name)
+		for name, since := range m.since.Range {
+			if q := name.(queueName); m.copy(q.topic, q.channel) || time.Since(since.(time.Time)) > missingTimeout {
+				m.since.Delete(name)
 			} else if retry == nil {
 				retry = time.After(missingRetry)
 			}
@@ -72,7 +80,7 @@ func (n *Node) RunMissing(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.missing.added:
+		case <-m.added:
 		case <-retry:
 		case <-policies:
 		case <-changed:
@@ -80,17 +88,16 @@ func (n *Node) RunMissing(ctx context.Context) error {
 	}
 }
 
-// Copy creates a topic, or a channel of it, that other nodes have, once the registry lists it. It reports whether it exists now.
-func (n *Node) Copy(topic, channel string) bool {
-	if n.findHere(topic, channel) == nil {
+func (m *missingQueues) copy(topic, channel string) bool {
+	if m.local.find(topic, channel) == nil {
 		return true
 	}
-	n.broker.AwaitSync() // without the lock, which the first sync needs
-	defer n.channels.beginCopy(topic)()
-	if !n.registry.Known(topic, channel) || n.registry.RecentlyDeleted(topic) {
+	m.broker.AwaitSync() // without the lock, which the first sync needs
+	defer m.channels.beginCopy(topic)()
+	if !m.registry.Known(topic, channel) || m.registry.RecentlyDeleted(topic) {
 		return false
 	}
-	t, err := n.Topic(topic)
+	t, err := m.broker.Topic(topic)
 	if err == nil && channel != "" {
 		_, err = t.Channel(channel)
 	}
@@ -98,13 +105,13 @@ func (n *Node) Copy(topic, channel string) bool {
 }
 
 // copyTopicsOfHome creates the topics that other nodes have, and whose home this node leads.
-func (n *Node) copyTopicsOfHome() {
-	view, rules := n.registry.View(), n.Policies()
+func (m *missingQueues) copyTopicsOfHome() {
+	view, rules := m.registry.View(), m.policies.rules()
 	for _, name := range view.Topics() {
-		missing := n.broker.FindTopic(name) == nil && !names.Ephemeral(name)
-		_, takenOff := n.missing.takenOff.Load(name)
-		if missing && !takenOff && len(view.Topic(name).Nodes()) > 0 && n.leadsHome(rules.For(name).Home) {
-			n.Copy(name, "")
+		missing := m.broker.FindTopic(name) == nil && !names.Ephemeral(name)
+		_, takenOff := m.takenOff.Load(name)
+		if missing && !takenOff && len(view.Topic(name).Nodes()) > 0 && m.leadsHome(rules.For(name).Home) {
+			m.copy(name, "")
 		}
 	}
 }

@@ -66,20 +66,20 @@ func decodeTelling(b []byte) (telling, error) {
 	return t, nil
 }
 
-// answerer is the part of a node that answers its neighbours.
-type answerer interface {
-	KnownChannels(topic string) []string
-	Register(topic string)
-	heed(context.Context, news) error
+// answerer has the functions that answer a node's neighbours.
+type answerer struct {
+	channels func(topic string) []string
+	register func(topic string)
+	heed     func(context.Context, news) error
 }
 
 // answerWith makes this node answer the calls of its neighbours.
 func (nb neighbours) answerWith(a answerer) {
 	channelsCall.Handle(nb.peers, func(_ context.Context, topic string) (string, error) {
-		return strings.Join(a.KnownChannels(topic), "\n"), nil
+		return strings.Join(a.channels(topic), "\n"), nil
 	})
 	registerCall.Handle(nb.peers, func(_ context.Context, topic string) (peers.None, error) {
-		a.Register(topic)
+		a.register(topic)
 		return peers.None{}, nil
 	})
 	tellCall.Handle(nb.peers, func(ctx context.Context, t telling) (string, error) {

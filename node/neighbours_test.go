@@ -18,16 +18,16 @@ func TestNewsCarriesTheChangeSoThatNobodyPulls(t *testing.T) {
 		a, b := newNode(t, 1), newNode(t, 2)
 		a.neighbour = b
 		b.channel(t, "t", "old")
-		b.register("t")
+		b.local.register("t")
 		syncRegistries(t, a, b)
 		for i := range behind {
 			must(t, a.Lookup().CreateTopic(t.Context(), fmt.Sprint("other", i)))
 		}
 		must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
-		must(t, b.findHere("t", "new"))
+		must(t, b.local.find("t", "new"))
 		must(t, a.PauseChannel(t.Context(), "t", "new", true))
 		must(t, a.DeleteChannel(t.Context(), "t", "old"))
-		if pulls := b.mesh.pulls.Load(); !b.paused("t", "new") || b.findHere("t", "old") == nil || pulls > 0 {
+		if pulls := b.mesh.pulls.Load(); !b.paused("t", "new") || b.local.find("t", "old") == nil || pulls > 0 {
 			t.Errorf("%d changes behind: got %+v after %d pulls, want only the new channel, paused, without a pull", behind, b.broker.Stats("t", ""), pulls)
 		}
 	}
@@ -41,7 +41,7 @@ func TestRepeatedCreatePassesOnTheIntentOfAThirdNode(t *testing.T) {
 	must(t, third.Lookup().CreateChannel(t.Context(), "t", "new"))
 	syncRegistries(t, a, third)
 	must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
-	must(t, b.findHere("t", "new"))
+	must(t, b.local.find("t", "new"))
 }
 
 func TestAnEarlierReleaseGetsTheCallsThatItKnows(t *testing.T) {
@@ -52,7 +52,7 @@ func TestAnEarlierReleaseGetsTheCallsThatItKnows(t *testing.T) {
 	old.channel(t, "t", "old")
 	syncRegistries(t, a, old)
 	must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
-	must(t, old.findHere("t", "new"))
+	must(t, old.local.find("t", "new"))
 	must(t, a.PauseChannel(t.Context(), "t", "new", true))
 	if !old.paused("t", "new") {
 		t.Error("the channel is not paused there")
@@ -137,11 +137,11 @@ func TestNeighboursKnowAtOnceThatATopicWasTakenOff(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	a.neighbour = b
 	a.channel(t, "t", "c")
-	a.register("t")
+	a.local.register("t")
 	syncRegistries(t, a, b)
 	must(t, a.DeleteTopic(Alone(t.Context()), "t"))
 	b.put(t, "t", "x")
-	if b.findHere("t", "c") == nil {
+	if b.local.find("t", "c") == nil {
 		t.Error("the next topic of that name has the deleted channel")
 	}
 }

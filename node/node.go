@@ -1,12 +1,12 @@
 // Package node ties the roles of one node together: it publishes the topics of the queues in the registry, and applies the
 // registry's intents and policies to the queues. All publishes and subscriptions (publish.go), creates, deletes and
-// pauses (intents.go) go through a Node.
+// pauses (changes.go) go through a Node.
 //
 // New builds the parts, which do not know the Node: peers asks other nodes, transfer stores batches there, inspect reads messages everywhere,
-// and policies, channelKeeper, Replication and relaying each have a file here.
+// and intents, applier, channelKeeper, missingQueues, emptier, idleDeleter, policies, Replication and relaying each have a file here.
 //
-// A Node owns no data: topics and messages belong to the broker, documents and intents to the registry. Node.applying serializes
-// deletes and pauses. The package opens no sockets; it reaches other nodes through a Mesh.
+// A Node owns no data: topics and messages belong to the broker, documents and intents to the registry.
+// The package opens no sockets; it reaches other nodes through a Mesh.
 //
 // This package is a part of the program and may change.
 package node
@@ -25,7 +25,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Options configures a Node.
@@ -88,7 +87,12 @@ type Node struct {
 	peers      *peers.Peers
 	older      *peers.Older
 	neighbours neighbours
+	local      *applier
+	intents    *intents
 	channels   *channelKeeper
+	missing    *missingQueues
+	emptier    *emptier
+	idle       *idleDeleter
 	changes    *queue.Watch
 	policies   *policies
 	changer    *policyChanger
@@ -96,10 +100,6 @@ type Node struct {
 	sender     *transfer.Sender
 	inspector  *inspect.Inspector
 	announced  string // the last note of announce
-	missing    missingQueues
-
-	applyingAll sleep.Mutex // held by ApplyIntents; above applying
-	applying    sleep.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
 }
 
 // New returns a node whose queues are loaded and whose registry has its identity.
@@ -118,14 +118,23 @@ func New(o Options) *Node {
 	}
 	n.older = peers.NewOlder(n.peers, files.On(o.Queues.volume), o.Queues.dir, policy.Abilities(), o.Log)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
+	n.local = &applier{broker: n.broker, registry: o.Registry, policies: n.policies, log: o.Log}
 	n.channels = &channelKeeper{
-		broker: n.broker, registry: o.Registry, neighbours: n.neighbours, policies: n.Policies, register: n.register, log: o.Log,
+		broker: n.broker, registry: o.Registry, neighbours: n.neighbours, policies: n.Policies, register: n.local.register, log: o.Log,
 		unfinished: make(chan struct{}, 1),
 	}
-	n.neighbours.answerWith(n)
+	n.missing = &missingQueues{
+		broker: n.broker, registry: o.Registry, policies: n.policies, local: n.local, channels: n.channels, leadsHome: n.leadsHome,
+		added: make(chan struct{}, 1),
+	}
+	n.intents = &intents{
+		o: &n.o, broker: n.broker, registry: o.Registry, peers: n.peers, neighbours: n.neighbours, policies: n.policies,
+		local: n.local, channels: n.channels, missing: n.missing,
+	}
+	n.idle = &idleDeleter{broker: n.broker, registry: o.Registry, policies: n.policies, local: n.local}
+	n.neighbours.answerWith(answerer{channels: n.KnownChannels, register: n.local.refresh, heed: n.intents.heed})
 	lossCall.Handle(n.peers, n.changer.lossesHere)
 	claimCall.Handle(n.peers, o.Queues.answerClaims)
-	emptyCall.Handle(n.peers, n.answerEmptying)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
 	n.announce()
 	n.sender = transfer.New(transfer.Options{
@@ -135,9 +144,13 @@ func New(o Options) *Node {
 	n.sender.Receive(transfer.Moved, n.receiveMoved)
 	n.inspector = inspect.New(inspect.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins, Journals: o.Queues.Journals,
-		Policies: n.Policies, Channels: n.KnownChannels, Copies: n.copiesOf, Created: n.register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+		Policies: n.Policies, Channels: n.KnownChannels, Copies: n.copiesOf, Created: n.local.register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 	})
-	n.missing.added = make(chan struct{}, 1)
+	n.emptier = &emptier{
+		broker: n.broker, peers: n.peers, sender: n.sender, policies: n.policies, intents: n.intents, missing: n.missing,
+		isHome: n.isHome, leadsHome: n.leadsHome,
+	}
+	emptyCall.Handle(n.peers, n.emptier.answer)
 	o.Queues.mesh.node.Store(n)
 	return n
 }
@@ -150,7 +163,7 @@ func (n *Node) Start() {
 	n.changes.Names()
 	all := map[string]registry.Topic{}
 	for _, t := range n.broker.Topics() {
-		all[t.Name()] = n.describe(t)
+		all[t.Name()] = n.local.describe(t)
 	}
 	n.registry.SetTopics(all)
 }
@@ -170,7 +183,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return nil
 		case <-n.changes.C():
 			for _, name := range n.changes.Names() {
-				n.register(name)
+				n.local.register(name)
 			}
 		case <-n.registry.C():
 			n.ApplyRegistry()
@@ -197,41 +210,6 @@ func (n *Node) ApplyRegistry() {
 
 // MatchChannels gives the loaded topics the channels that they missed. It ends the first sync, after ApplyRegistry and before any publish.
 func (n *Node) MatchChannels() { n.channels.join() }
-
-// register updates a topic in the registry and applies the intents that already exist for it. So a channel that is paused in the mesh
-// is paused here as well.
-func (n *Node) register(topic string) {
-	n.applying.Lock()
-	n.updateRegistry(topic)
-	n.applying.Unlock()
-	n.applyIntentsOf(topic)
-}
-
-// Register updates a topic of this node in the registry now, which Run would do in a moment.
-func (n *Node) Register(topic string) {
-	if n.broker.FindTopic(topic) != nil {
-		n.applying.Lock()
-		defer n.applying.Unlock()
-		n.updateRegistry(topic)
-	}
-}
-
-func (n *Node) updateRegistry(name string) {
-	if t := n.broker.FindTopic(name); t != nil {
-		n.registry.SetTopic(name, n.describe(t))
-	} else {
-		n.registry.RemoveTopic(name)
-	}
-}
-
-func (n *Node) describe(t *queue.Topic) registry.Topic {
-	relayed := !n.Policies().For(t.Name()).NoRelay
-	d := registry.Topic{Paused: t.Paused()}
-	for _, c := range t.Channels() {
-		d.Channels = append(d.Channels, registry.Channel{Name: c.Name(), Paused: c.Paused(), Shared: relayed && c.Shared()})
-	}
-	return d
-}
 
 // Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know.
 func (n *Node) Channels(topic string) []string {

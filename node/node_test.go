@@ -315,7 +315,7 @@ func TestANodeThatStartsGetsTheChannelsThatWereCreatedForAll(t *testing.T) {
 	}
 	syncRegistries(t, a, away)
 	away.MatchChannels()
-	if away.findHere("t", "new") != nil || away.findHere("t", "only-there") == nil || away.findHere("unused", "") == nil {
+	if away.local.find("t", "new") != nil || away.local.find("t", "only-there") == nil || away.local.find("unused", "") == nil {
 		t.Errorf("got %+v, want only the channel new of topic t added", away.broker.Stats("", ""))
 	}
 }
@@ -326,7 +326,7 @@ func TestAChannelThatIsCreatedForAllReachesTheNodesThatHaveItsTopic(t *testing.T
 	a.channel(t, "t", "old")
 	b.channel(t, "t", "old")
 	must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
-	if here, there := a.findHere("t", "new"), b.findHere("t", "new"); here != nil || there != nil {
+	if here, there := a.local.find("t", "new"), b.local.find("t", "new"); here != nil || there != nil {
 		t.Errorf("got %v here and %v on the other node, want the channel on both", here, there)
 	}
 }
@@ -345,8 +345,8 @@ func TestQueuesArePausedFromTheirCreation(t *testing.T) {
 	}
 	syncRegistries(t, a, late)
 
-	late.applying.Lock() // the loop is busy
-	defer late.applying.Unlock()
+	late.local.applying.Lock() // the loop is busy
+	defer late.local.applying.Unlock()
 	late.put(t, "held", "x")
 	late.put(t, "t", "x")
 	if s := late.broker.Stats("held", "")[0]; !s.Paused || s.Depth != 1 {
@@ -366,10 +366,10 @@ func TestApplyRegistryWaitsForIntentsThatTheLoopHasBegun(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		b.applying.Lock() // holds up the loop
+		b.local.applying.Lock() // holds up the loop
 		syncRegistries(t, a, b)
 		synctest.Wait()
-		time.AfterFunc(time.Second, b.applying.Unlock)
+		time.AfterFunc(time.Second, b.local.applying.Unlock)
 		if b.ApplyRegistry(); !b.paused("t", "c") {
 			t.Error("the channel is not paused yet")
 		}

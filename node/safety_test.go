@@ -78,11 +78,11 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 				t.Fatal(err)
 			}
 			a.put(t, "t", "waiting")
-			a.register("t")
+			a.local.register("t")
 			d, _ := startDrainer(t, a, b)
 			b.policies.apply()
 			b.put(t, "t", "own")
-			b.register("t")
+			b.local.register("t")
 			if err := d.Drain(quickDrain); err != nil {
 				t.Fatal(err)
 			}

@@ -1,0 +1,214 @@
+package node
+
+import (
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// applier keeps this node's queues and its registry in step: it registers the topics, and applies deletes and pauses to them. It asks no
+// other node.
+type applier struct {
+	broker   *queue.Broker
+	registry *registry.Registry
+	policies *policies
+	log      *slog.Logger
+
+	applyingAll sleep.Mutex // held by applyChanged; above applying
+	applying    sleep.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
+}
+
+// register updates a topic in the registry and applies the intents that already exist for it. So a channel that is paused in the mesh
+// is paused here as well.
+func (a *applier) register(topic string) {
+	a.applying.Lock()
+	a.updateRegistry(topic)
+	a.applying.Unlock()
+	a.applyIntentsOf(topic)
+}
+
+// refresh updates a topic in the registry, if this node has it.
+func (a *applier) refresh(topic string) {
+	if a.broker.FindTopic(topic) != nil {
+		a.applying.Lock()
+		defer a.applying.Unlock()
+		a.updateRegistry(topic)
+	}
+}
+
+func (a *applier) updateRegistry(name string) {
+	if t := a.broker.FindTopic(name); t != nil {
+		a.registry.SetTopic(name, a.describe(t))
+	} else {
+		a.registry.RemoveTopic(name)
+	}
+}
+
+func (a *applier) describe(t *queue.Topic) registry.Topic {
+	relayed := !a.policies.rules().For(t.Name()).NoRelay
+	d := registry.Topic{Paused: t.Paused()}
+	for _, c := range t.Channels() {
+		d.Channels = append(d.Channels, registry.Channel{Name: c.Name(), Paused: c.Paused(), Shared: relayed && c.Shared()})
+	}
+	return d
+}
+
+// find returns an error if this node lacks a topic, or a channel of it.
+func (a *applier) find(topic, channel string) error {
+	t := a.broker.FindTopic(topic)
+	switch {
+	case t == nil:
+		return queue.ErrTopicNotFound
+	case channel != "" && t.FindChannel(channel) == nil:
+		return queue.ErrChannelNotFound
+	}
+	return nil
+}
+
+// proposal returns the catalog's command for an intent.
+func (a *applier) proposal(i registry.Intent) []byte {
+	a.applying.Lock()
+	defer a.applying.Unlock()
+	a.updateRegistry(i.Topic) // so that the intent also covers channels created a moment ago
+	return a.registry.Proposal(i)
+}
+
+// gossip writes an intent into this node's document, and applies it here.
+func (a *applier) gossip(i registry.Intent) error {
+	a.applying.Lock()
+	defer a.applying.Unlock()
+	a.updateRegistry(i.Topic) // as above
+	a.registry.Intend(i)
+	if err := a.apply(i); !errors.Is(err, queue.ErrTopicNotFound) && !errors.Is(err, queue.ErrChannelNotFound) {
+		return err
+	}
+	return nil // other nodes have it
+}
+
+// applyAlone deletes or pauses on this node alone. A delete spares the messages that this node only delivers for another one.
+func (a *applier) applyAlone(i registry.Intent) (err error) {
+	if t := a.broker.FindTopic(i.Topic); t != nil && i.Kind == registry.Delete {
+		a.log.Info("deleting on this node only", "topic", i.Topic, "channel", i.Channel)
+		reopen := durable.Of(t).LeaveTakenOver()
+		defer func() { err = errors.Join(err, reopen()) }() // without the lock, because a new topic asks other nodes
+	}
+	a.applying.Lock()
+	defer a.applying.Unlock()
+	if i.Kind == registry.Delete && i.Channel != "" && !names.Ephemeral(i.Channel) {
+		a.registry.SetDeclined(i.Topic, i.Channel, true) // or it would be copied again at once
+	}
+	return a.apply(i)
+}
+
+// apply deletes or pauses on this node. The caller holds a.applying.
+func (a *applier) apply(i registry.Intent) error {
+	t := a.broker.FindTopic(i.Topic)
+	if i.Kind == registry.Create {
+		return nil // a node creates a topic when somebody uses it
+	}
+	if t == nil {
+		return queue.ErrTopicNotFound
+	}
+	if i.Kind == registry.Delete {
+		return a.deleteHere(t, i.Channel)
+	}
+	if i.Channel == "" {
+		t.Pause(i.Paused)
+		return nil
+	}
+	c := t.FindChannel(i.Channel)
+	if c == nil {
+		return queue.ErrChannelNotFound
+	}
+	c.Pause(i.Paused)
+	return nil
+}
+
+// deleteHere removes the registration first: a topic that somebody creates again meanwhile must not keep the old stamp, which
+// the delete covers.
+func (a *applier) deleteHere(t *queue.Topic, channel string) error {
+	defer a.updateRegistry(t.Name())
+	if channel == "" {
+		a.registry.RemoveTopic(t.Name())
+		return a.broker.DeleteTopic(t.Name())
+	}
+	d := a.describe(t)
+	d.Channels = slices.DeleteFunc(d.Channels, func(c registry.Channel) bool { return c.Name == channel })
+	a.registry.SetTopic(t.Name(), d)
+	return t.DeleteChannel(channel)
+}
+
+// deleteIfIdle deletes a topic on this node alone: others may use theirs.
+func (a *applier) deleteIfIdle(t *queue.Topic, messages uint64, limit time.Duration) {
+	a.applying.Lock()
+	defer a.applying.Unlock()
+	done, err := a.broker.DeleteIdle(t, messages)
+	switch {
+	case err != nil:
+		a.log.Error("failed to delete idle topic", "topic", t.Name(), "err", err)
+	case done:
+		a.updateRegistry(t.Name())
+		a.log.Info("idle topic deleted", "topic", t.Name(), "idle-delete", limit)
+	}
+}
+
+// applyChanged applies the intents that changed since the last call. It also waits for those that another call has taken on: after the
+// first sync, deliveries begin when it returns.
+func (a *applier) applyChanged() {
+	a.applyingAll.Lock()
+	defer a.applyingAll.Unlock()
+	for _, topic := range a.registry.Intended() {
+		a.applyIntentsOf(topic)
+	}
+}
+
+func (a *applier) applyIntentsOf(topic string) {
+	if a.broker.FindTopic(topic) == nil {
+		return // as with most topics that other nodes create
+	}
+	deletes := false
+	for _, i := range a.registry.IntentsOf(topic) {
+		a.applyIntent(i)
+		deletes = deletes || i.Kind == registry.Delete
+	}
+	if t := a.broker.FindTopic(topic); t != nil && deletes {
+		durable.Of(t).RemoveDeleted()
+	}
+}
+
+func (a *applier) applyIntent(i registry.Intent) {
+	a.applying.Lock()
+	defer a.applying.Unlock()
+	if !a.pending(i) {
+		return
+	}
+	if err := a.apply(i); err != nil {
+		a.log.Error("failed to apply intent", "kind", i.Kind, "topic", i.Topic, "channel", i.Channel, "err", err)
+		return
+	}
+	a.log.Info("applied intent of another node", "kind", i.Kind, "topic", i.Topic, "channel", i.Channel, "paused", i.Paused)
+}
+
+// pending reports whether an intent still has to be applied on this node.
+func (a *applier) pending(i registry.Intent) bool {
+	t := a.broker.FindTopic(i.Topic)
+	if t == nil || i.Kind == registry.Create {
+		return false
+	}
+	if i.Kind == registry.Delete {
+		created, here := a.registry.Created(i.Topic, i.Channel)
+		return here && i.Covers(created) && a.find(i.Topic, i.Channel) == nil
+	}
+	if i.Channel == "" {
+		return t.Paused() != i.Paused
+	}
+	c := t.FindChannel(i.Channel)
+	return c != nil && c.Paused() != i.Paused
+}

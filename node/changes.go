@@ -1,0 +1,80 @@
+package node
+
+import (
+	"context"
+
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// This file has the methods by which ports and the server reach the parts that create, delete, pause and empty queues.
+
+// CreateTopic creates a topic on this node. Lookups know it when this returns.
+func (n *Node) CreateTopic(_ context.Context, topic string) error {
+	return n.intents.createTopic(topic)
+}
+
+// CreateChannel creates a channel of a topic that is on this node. Lookups know it when this returns.
+func (n *Node) CreateChannel(_ context.Context, topic, channel string) error {
+	return n.intents.createChannel(topic, channel)
+}
+
+// DeleteTopic deletes a topic on every node, whether or not this one has it. It deletes only this node's own if ctx is Alone, or if ctx
+// has no scope and this node is tombstoned for the topic.
+func (n *Node) DeleteTopic(ctx context.Context, topic string) error {
+	return n.intents.deleteTopic(ctx, topic)
+}
+
+// DeleteChannel deletes a channel on every node.
+func (n *Node) DeleteChannel(ctx context.Context, topic, channel string) error {
+	return n.intents.delete(ctx, registry.Intent{Topic: topic, Channel: channel, ByNsqd: true})
+}
+
+// PauseTopic pauses or resumes a topic on every node, also for nodes that get it later.
+func (n *Node) PauseTopic(ctx context.Context, topic string, paused bool) error {
+	return n.PauseChannel(ctx, topic, "", paused)
+}
+
+// PauseChannel pauses or resumes a channel on every node, also for nodes that get it later. Those that answer have done it when this
+// returns.
+func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused bool) error {
+	return n.intents.pause(ctx, topic, channel, paused)
+}
+
+// Empty drops the messages of a channel, or those of the topic queue if channel is empty. On a stock nsqd that covers everything that was
+// published through it. So Empty also empties the topic's home, unless the change is for this node alone.
+func (n *Node) Empty(ctx context.Context, topic, channel string) error {
+	return n.emptier.empty(ctx, topic, channel)
+}
+
+// Obey applies the intents for a topic at once, which Run would do in a moment.
+func (n *Node) Obey(ctx context.Context, topic string) error {
+	return n.intents.obey(ctx, topic)
+}
+
+// ApplyIntents applies the intents that have changed, which Run would do in a moment.
+func (n *Node) ApplyIntents() { n.local.applyChanged() }
+
+// Register updates a topic of this node in the registry now, which Run would do in a moment.
+func (n *Node) Register(topic string) { n.local.refresh(topic) }
+
+// Copy creates a topic, or a channel of it, that other nodes have, once the registry lists it. It reports whether it exists now.
+func (n *Node) Copy(topic, channel string) bool {
+	return n.missing.copy(topic, channel)
+}
+
+// Appeared notes that a copy of a journal on this node has a topic, or a channel of it. It does not block.
+func (n *Node) Appeared(topic, channel string) { n.missing.add(topic, channel) }
+
+// RunMissing creates the queues that Appeared has named, and the topics that homes need, until ctx is done.
+func (n *Node) RunMissing(ctx context.Context) error {
+	return n.missing.run(ctx)
+}
+
+// RunIdle deletes topics of this node that have been idle for longer than their policy allows, until ctx is done. It sleeps
+// while no topic has such a policy.
+func (n *Node) RunIdle(ctx context.Context) error {
+	return n.idle.run(ctx)
+}
+
+// Lookup returns the lookup side of the node.
+func (n *Node) Lookup() Lookup { return Lookup{n.intents} }

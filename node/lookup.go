@@ -1,0 +1,73 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// Lookup implements the changes of the nsqlookupd port. Creating a topic only registers its name. Deleting one deletes it from the
+// queues of every node, on this one before the call returns.
+type Lookup struct{ intents *intents }
+
+// CreateTopic makes a topic known on every node.
+func (l Lookup) CreateTopic(ctx context.Context, topic string) error {
+	return l.CreateChannel(ctx, topic, "")
+}
+
+// CreateChannel makes a channel and its topic known on every node: one that creates the topic later creates the channel with it. The
+// nodes that have the topic create the channel before this returns.
+func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error {
+	if err := l.checkLimits(topic, channel); err != nil {
+		return err
+	}
+	if err := l.intents.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel}); err != nil || channel == "" {
+		return err
+	}
+	l.intents.channels.created(topic, channel)
+	return nil
+}
+
+// checkLimits refuses a new name if the mesh has too many. No queue is made for it, so the broker's limits do not apply, but every
+// node keeps it in memory.
+func (l Lookup) checkLimits(topic, channel string) error {
+	o, r := l.intents.o, l.intents.registry
+	switch topics, channels := r.Count(topic); {
+	case o.MaxTopics > 0 && topics >= o.MaxTopics && !r.Known(topic, ""):
+		return fmt.Errorf("%w topics: this node registers no more once the mesh has %d (max-topics)", queue.ErrTooMany, o.MaxTopics)
+	case o.MaxTopicChannels > 0 && channels >= o.MaxTopicChannels && !r.Known(topic, channel):
+		return fmt.Errorf("%w channels: this node registers no more once a topic has %d (max-topic-channels)", queue.ErrTooMany, o.MaxTopicChannels)
+	}
+	return nil
+}
+
+// DeleteTopic deletes a topic on every node.
+func (l Lookup) DeleteTopic(ctx context.Context, topic string) error {
+	return l.intents.delete(ctx, registry.Intent{Topic: topic})
+}
+
+// DeleteChannel deletes a channel on every node.
+func (l Lookup) DeleteChannel(ctx context.Context, topic, channel string) error {
+	return l.intents.delete(ctx, registry.Intent{Topic: topic, Channel: channel})
+}
+
+// Tombstone hides the producer with an HTTP address from the lookups of a topic for a while. The nodes that answer know that when it
+// returns. If the producer is a live node that does not, the error is ErrNoQuorum, because a delete there could be taken for one of the mesh.
+func (l Lookup) Tombstone(topic, address string) error {
+	in := l.intents
+	in.neighbours.catchUp(in.peers.Others(), topic) // a tombstone is for one registration, which may be on its way
+	in.registry.TombstoneProducer(topic, address)
+	for _, m := range in.neighbours.tell(in.peers.Others(), news{}) {
+		if address == m.HTTPAddress() || address == fmt.Sprintf("%s:%d", m.BroadcastAddress, m.HTTPPort) { // IPv6 comes in both forms
+			return fmt.Errorf("%w: the tombstone is set, but node %s %w", ErrNoQuorum, m.Name, m.Why)
+		}
+	}
+	return nil
+}
+
+// UntombstoneProducer removes a producer's tombstone for a topic.
+func (l Lookup) UntombstoneProducer(topic, node string) {
+	l.intents.registry.UntombstoneProducer(topic, node)
+}
