@@ -55,7 +55,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 			return nil, errInvalidDefer
 		}
 		if ms > 0 {
-			m.Timestamp = time.Now().UnixNano()
+			m.Timestamp = topic.Clock().Now()
 			m.Due = m.Timestamp + ms*int64(time.Millisecond)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
@@ -138,7 +137,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	if err != nil {
 		return transfer.Decline(err)
 	}
-	now := time.Now().UnixNano()
+	now := t.Clock().Now()
 	for i := range b.Messages {
 		b.Messages[i].Timestamp = now // by the clock of its due time, so that a channel notices if that clock is set back
 	}

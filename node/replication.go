@@ -109,7 +109,9 @@ func journalPurpose(server string) string { return "journal/" + replicas.ServerN
 func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Replica, error) {
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
-		Options: journal.Options{Dir: o.Dir, Disk: o.Disk, Overruled: o.Overruled, Room: rn.o.Disk.HasRoom, Shortage: o.Shortage, Log: rn.o.Log},
+		Options: journal.Options{
+			Dir: o.Dir, Disk: o.Disk, Clock: rn.o.Queues.Clock(), Overruled: o.Overruled, Room: rn.o.Disk.HasRoom, Shortage: o.Shortage, Log: rn.o.Log,
+		},
 		Salvage: o.Recovered, Counters: o.Counters,
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {
 			listener := rn.o.Mesh.StreamListener(journalPurpose(o.Server))

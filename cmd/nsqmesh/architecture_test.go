@@ -82,9 +82,9 @@ var allowedImports = map[string][]string{
 	"node/client/integration": {},
 	"node/client/watch":       {},
 	"raftstore/wal/simdisk":   {"node/files"},
-	"cmd/internal/sockets":    {"node/files", "gossip"},
+	"cmd/internal/sockets":    {"node/files", "gossip", "node/message"},
 	"cmd/internal/model":      {},
-	"cmd/internal/sim":        {"node/access", "node/seeded", "cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup"},
+	"cmd/internal/sim":        {"node/access", "node/seeded", "cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup", "node/message"},
 }
 
 // anywhere are the packages that all others may import.

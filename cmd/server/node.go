@@ -24,7 +24,7 @@ func (s *Server) openQueues() error {
 	s.markSynced = sync.OnceFunc(func() { close(synced) })
 	s.disk = node.NewDisk(s.diskSpace)
 	s.broker = node.NewQueues(queue.Options{
-		DataPath: o.DataPath, Disk: s.volume, NodeID: o.NodeID, Version: cli.StockVersion,
+		DataPath: o.DataPath, Disk: s.volume, Clock: s.clock, NodeID: o.NodeID, Version: cli.StockVersion,
 		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
 		SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout, MaxMsgSize: o.MaxMsgSize,
 		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,

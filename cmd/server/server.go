@@ -37,6 +37,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/history"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
@@ -52,6 +53,7 @@ type Server struct {
 	host    string
 	network gossip.Network // nil is the operating system's
 	volume  files.System   // the same, for the data directory
+	clock   *message.Clock // the same, for the times of messages
 
 	announced     chan struct{}      // closed once the node accepts clients
 	hurry         context.Context    // done when a stop should no longer wait for consumers
@@ -103,7 +105,8 @@ func New(opts Options) *Server {
 // writes all messages in memory to disk. It can be called once.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.cancelHurry()
-	s.started, s.network, s.volume = time.Now(), sockets.Of(ctx), sockets.DiskOf(ctx)
+	s.started = time.Now()
+	s.network, s.volume, s.clock = sockets.Of(ctx), sockets.DiskOf(ctx), sockets.ClockOf(ctx)
 	s.log.Info("nsqmesh starts", "version", cli.ProductVersion(), "compatible", "nsqd v"+cli.StockVersion)
 	if err := s.start(ctx); err != nil {
 		return errors.Join(fmt.Errorf("failed to instantiate nsqd - %w", err), s.stop())

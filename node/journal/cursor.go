@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -116,7 +115,7 @@ func (c *Cursor) Count() Counts {
 	if c.ended {
 		return Counts{Received: c.received}
 	}
-	deferred := t.shelf.countDeferred(&t.header, c.next, t.released+1) + c.deferredAhead() + c.notDue.Load()
+	deferred := t.shelf.countDeferred(t.clock(), &t.header, c.next, t.released+1) + c.deferredAhead() + c.notDue.Load()
 	return Counts{Waiting: max(c.depth()+c.underWay.Load()-deferred, 0), Deferred: deferred + int64(c.parked.count), Received: c.received}
 }
 
@@ -125,7 +124,7 @@ func (c *Cursor) deferredAhead() (n int64) {
 	if len(c.front)+c.ripe.count == 0 {
 		return 0
 	}
-	now := time.Now().UnixNano()
+	now := c.topic.clock().Now()
 	for _, p := range c.front {
 		if p.due > now {
 			n++
@@ -227,7 +226,7 @@ func (c *Cursor) Requeue(batch []message.Message) (others []message.Message) {
 }
 
 func (c *Cursor) takeBack(batch []message.Message, put func(pending)) (others []message.Message) {
-	now := time.Now().UnixNano()
+	now := c.topic.clock().Now()
 	var later []pending
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
@@ -286,7 +285,7 @@ func (c *Cursor) Preview(to uint64) Moved {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	to = c.clamp(to)
-	return Moved{Again: t.count(to, c.next), Skipped: t.count(c.next, to) - t.shelf.countDeferred(&t.header, c.next, to)}
+	return Moved{Again: t.count(to, c.next), Skipped: t.count(c.next, to) - t.shelf.countDeferred(t.clock(), &t.header, c.next, to)}
 }
 
 // clamp limits a message number to the range that the cursor can move to. Topic.mu is held.

@@ -227,7 +227,7 @@ func (r *reading) read(n int) error {
 		p.applyTo(&one)
 		p.due, p.attempts = one.Due, one.Attempts
 		if horizon == 0 && p.due != 0 {
-			horizon = time.Now().Add(parkAfter).UnixNano()
+			horizon = r.topic.clock().Now() + int64(parkAfter)
 		}
 		r.advance(where)
 		r.steps++
@@ -235,7 +235,7 @@ func (r *reading) read(n int) error {
 		case twin != nil && twin.published == one.Timestamp: // it was stored twice, and the one that the channel has stands for both
 			r.drop(p, where)
 		case twin != nil: // ids repeat if the clock was set back, and answers name only the id
-			p.due = max(p.due, time.Now().Add(readRetry).UnixNano())
+			p.due = max(p.due, r.topic.clock().Now()+int64(readRetry))
 			fallthrough
 		case r.forDeliver && !r.ordered && p.due > horizon && one.Timestamp < horizon: // else the channel corrects it for a clock that was set back
 			r.note(change{pending: p})
@@ -269,7 +269,7 @@ func (r *reading) lend(m message.Message, l loan) {
 		r.arriving = m.Timestamp
 	}
 	r.underWay.Add(1)
-	if m.Due != 0 && m.Due > time.Now().UnixNano() {
+	if m.Due != 0 && m.Due > r.topic.clock().Now() {
 		r.notDue.Add(1)
 	}
 }

@@ -59,9 +59,10 @@ const MaxBatch = 60 << 20
 
 // Options configure a Journal.
 type Options struct {
-	Dir  string
-	Disk files.System // nil is the real one
-	Lazy bool         // Publish returns when the operating system has the messages, which survive a kill and not a power cut
+	Dir   string
+	Disk  files.System   // nil is the real one
+	Clock *message.Clock // nil is the machine's
+	Lazy  bool           // Publish returns when the operating system has the messages, which survive a kill and not a power cut
 
 	// Room reports whether the disk has room for more messages. Nil means always.
 	Room func() bool

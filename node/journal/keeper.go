@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
@@ -166,7 +167,7 @@ func (k *keeper) sweep() usage {
 	}
 	k.mu.Unlock()
 	for _, t := range changed {
-		t.sweep()
+		t.sweep(k.o.Clock)
 	}
 	for _, s := range shelves {
 		for _, r := range s.all() {
@@ -177,7 +178,7 @@ func (k *keeper) sweep() usage {
 }
 
 // sweep removes the runs that a clone of a topic does not need, and counts the needed messages of the others.
-func (t *topicState) sweep() {
+func (t *topicState) sweep(clock *message.Clock) {
 	n, gone := t.need(), map[*run]bool{}
 	for _, r := range t.shelf.all() {
 		if r.needed = int(min(n.neededIn(r.first, r.end), int64(r.count))); r.needed == 0 {
@@ -187,7 +188,7 @@ func (t *topicState) sweep() {
 	if len(gone) > 0 {
 		t.shelf.replace(gone, nil)
 	}
-	t.shelf.forgetDeferred(n)
+	t.shelf.forgetDeferred(clock, n)
 }
 
 func (u *usage) add(r shelved) {

@@ -39,7 +39,7 @@ func (c *Cursor) park(list []pending) {
 
 // takeDue removes and returns the parked messages that are due.
 func (c *Cursor) takeDue() (due pendingSet) {
-	if now := time.Now().UnixNano(); c.earliest <= now {
+	if now := c.topic.clock().Now(); c.earliest <= now {
 		due, c.earliest = c.parked.takeDue(now)
 	}
 	return due
@@ -59,7 +59,7 @@ func (c *Cursor) ripen() bool {
 // keepDeferred keeps the unread messages before a number that are not due yet, for a cursor that is about to skip there.
 func (c *Cursor) keepDeferred(before uint64) {
 	t := c.topic
-	kept := slices.Collect(t.shelf.deferredIn(t.header, c.next, before))
+	kept := slices.Collect(t.shelf.deferredIn(t.clock(), t.header, c.next, before))
 	for _, p := range kept {
 		c.note(change{pending: p})
 	}
@@ -74,7 +74,7 @@ func (c *Cursor) setAlarm() {
 	if c.parked.count == 0 || c.ended || c.topic.journal.hasEnded() {
 		return
 	}
-	wait := max(min(time.Duration(c.earliest-time.Now().UnixNano()), clockCheck), alarmGrain, pauseAfterScan(&c.parked))
+	wait := max(min(time.Duration(c.earliest-c.topic.clock().Now()), clockCheck), alarmGrain, pauseAfterScan(&c.parked))
 	if c.alarm != nil {
 		c.alarm.Reset(wait)
 		return

@@ -32,7 +32,7 @@ func FuzzApply(f *testing.F) {
 			return
 		}
 		for _, topic := range s.topics {
-			topic.sweep()
+			topic.sweep(nil)
 		}
 		must(t, s.write(io.Discard))
 	})

@@ -66,7 +66,7 @@ func (j *Journal) expire() (again bool) {
 		if again = again || retains; !retains || !r.Keeps() || begin.Before(t.nextExpiry) {
 			continue // the retention may not be set yet
 		}
-		through := t.firstUnexpired(r, begin)
+		through := t.firstUnexpired(r, t.clock().Now())
 		if t.nextExpiry = begin.Add(pauseFactor * time.Since(begin)); through > kept {
 			t.expireBefore(through)
 		}
@@ -89,7 +89,7 @@ func (t *Topic) expireBefore(number uint64) int64 {
 }
 
 // firstUnexpired returns the number of the first message to keep. It never passes a message that some channel has not read.
-func (t *Topic) firstUnexpired(r Retention, now time.Time) uint64 {
+func (t *Topic) firstUnexpired(r Retention, now int64) uint64 {
 	t.mu.Lock()
 	unread, stored := t.firstUnread(), t.shelf
 	kept := max(t.firstRetained, min(t.transferred, unread))
@@ -101,7 +101,7 @@ func (t *Topic) firstUnexpired(r Retention, now time.Time) uint64 {
 		}
 	}
 	for _, one := range runs {
-		if kept >= unread || (r.Bytes == 0 || size <= r.Bytes) && (r.Age == 0 || now.UnixNano()-t.newestOf(stored, one) <= int64(r.Age)) {
+		if kept >= unread || (r.Bytes == 0 || size <= r.Bytes) && (r.Age == 0 || now-t.newestOf(stored, one) <= int64(r.Age)) {
 			break
 		}
 		size, kept = size-int64(one.length), min(one.end, unread)
@@ -117,7 +117,7 @@ func (t *Topic) newestOf(stored *shelf, r *run) (newest int64) {
 	}
 	p, _ := t.journal.replica.load(stored, r)
 	if p == nil {
-		return time.Now().UnixNano()
+		return t.clock().Now()
 	}
 	for i := range p.messages {
 		newest = max(newest, p.messages[i].Timestamp)
@@ -129,7 +129,7 @@ func (t *Topic) newestOf(stored *shelf, r *run) (newest int64) {
 func (t *Topic) Expiring(r Retention) int64 {
 	through := uint64(noNumber)
 	if r.Keeps() {
-		through = t.firstUnexpired(r, time.Now())
+		through = t.firstUnexpired(r, t.clock().Now())
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -3,7 +3,6 @@ package journal
 import (
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -41,10 +40,10 @@ func (c *Cursor) ScanDeferred(n int) func() ([]message.Message, error) {
 	t := c.topic
 	t.mu.Lock()
 	front, ripe, parked := slices.Clone(c.front), c.ripe.clone(), c.parked.clone()
-	unread := t.shelf.deferredIn(t.header, c.next, t.released+1)
+	unread := t.shelf.deferredIn(t.clock(), t.header, c.next, t.released+1)
 	t.mu.Unlock()
 	var soonest []pending
-	now := time.Now().UnixNano()
+	now := c.topic.clock().Now()
 	for _, some := range []iter.Seq[pending]{slices.Values(front), ripe.all(), parked.all(), unread} {
 		for p := range some {
 			if at, _ := slices.BinarySearchFunc(soonest, p, byDue); at < n && p.due > now {

@@ -7,6 +7,8 @@ import (
 	"sort"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // shelf says where the messages of a topic lie on this node's disk. Entries add runs at its end; only the keeper removes and replaces them.
@@ -85,24 +87,24 @@ func byFirst(a, b *run) int { return cmp.Compare(a.first, b.first) }
 
 // forgetDeferred shortens the list of deferred messages by most of those that no cursor will read before they are due. A replay can take a
 // cursor back to the retained ones.
-func (s *shelf) forgetDeferred(n *need) {
+func (s *shelf) forgetDeferred(clock *message.Clock, n *need) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := time.Now().UnixNano()
+	now := clock.Now()
 	s.deferred.blocks = slices.DeleteFunc(s.deferred.blocks, func(b *block) bool { return b.last < n.from || b.last < n.unread && b.latest <= now })
 	s.deferred.count = countIn(s.deferred.blocks)
 }
 
 // countDeferred counts the messages of a topic with numbers in [from, to) that were published with a delay and are not due yet. A long
 // list is pruned less often, so a message may count a moment longer.
-func (s *shelf) countDeferred(h *header, from, to uint64) (n int64) {
+func (s *shelf) countDeferred(clock *message.Clock, h *header, from, to uint64) (n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.deferred.count == 0 {
 		return 0
 	}
-	if now := time.Now(); s.earliest <= now.UnixNano() && !now.Before(s.nextPrune) {
-		_, s.earliest = s.deferred.takeDue(now.UnixNano())
+	if now := time.Now(); s.earliest <= clock.At(now) && !now.Before(s.nextPrune) {
+		_, s.earliest = s.deferred.takeDue(clock.At(now))
 		s.nextPrune = now.Add(pauseAfterScan(&s.deferred))
 	}
 	for from, to := range h.undropped(from, to) {
@@ -112,10 +114,10 @@ func (s *shelf) countDeferred(h *header, from, to uint64) (n int64) {
 }
 
 // deferredIn yields the messages that countDeferred counts at this moment. The caller may release its locks first.
-func (s *shelf) deferredIn(h header, from, to uint64) iter.Seq[pending] {
+func (s *shelf) deferredIn(clock *message.Clock, h header, from, to uint64) iter.Seq[pending] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, now := s.deferred.clone(), time.Now().UnixNano()
+	all, now := s.deferred.clone(), clock.Now()
 	return func(yield func(pending) bool) {
 		for from, to := range h.undropped(from, to) {
 			for p := range all.between(from, to) {

@@ -333,3 +333,5 @@ func (t *Topic) remove() {
 	clear(t.cursors)
 	t.released, t.dropped, t.removed, t.retains = t.last, nil, true, false
 }
+
+func (t *Topic) clock() *message.Clock { return t.journal.o.Clock }

@@ -71,7 +71,7 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	}
 	var m message.Message
 	if ms > 0 {
-		m.Due = time.Now().Add(time.Duration(ms) * time.Millisecond).UnixNano()
+		m.Due = c.to.topic.Clock().Now() + ms*int64(time.Millisecond)
 	}
 	if own {
 		m.Body, body = immutable(body), nil

@@ -431,3 +431,6 @@ func inParallel(n, width int, do func(i int) error) error {
 	group.Wait()
 	return errors.Join(failed...)
 }
+
+// Clock returns the wall clock of the node.
+func (b *Broker) Clock() *message.Clock { return b.options.Clock }

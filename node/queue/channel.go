@@ -99,7 +99,7 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 	c := &Channel{latency: newLatency(o), health: h, changed: changed, onIdle: onIdle, start: time.Now()}
 	c.options, c.unlockAndWake, c.keepDeferred, c.durable = o, c.unlockAndDispatch, c.load, noJournals{}
 	c.topic, c.name = topic, name
-	c.clockDiff = c.start.UnixNano()
+	c.clockDiff = o.Clock.At(c.start)
 	c.alarm.at = never
 	c.ready.init()
 	if !names.Ephemeral(name) {
@@ -124,7 +124,7 @@ func (c *Channel) Ephemeral() bool { return c.disk == nil }
 // channel's start, for durations. So setting the wall clock neither shortens nor extends a timeout or a delay. c.mu is held.
 func (c *Channel) clock() (wall, now int64) {
 	t := time.Now()
-	wall, now = t.UnixNano(), int64(t.Sub(c.start))
+	wall, now = c.options.Clock.At(t), int64(t.Sub(c.start))
 	if set := wall - now - c.clockDiff; set > grain || set < -grain {
 		c.clockDiff += set
 		if seeded.Sometimes(seeded.DeferByWall, 1) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -144,7 +143,7 @@ func (q *waitingQueue) dropFrom(s store, n int64, why invariants.Deed) (dropped 
 	for i := range batch {
 		batch[i].Origin = s.origin
 	}
-	now := time.Now().UnixNano()
+	now := q.options.Clock.Now()
 	deferred, waiting := split(batch, func(m *message.Message) bool { return m.Due > now && !q.isOfTopic() })
 	q.mu.Lock()
 	defer q.unlockAndWake()

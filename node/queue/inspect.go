@@ -36,14 +36,14 @@ func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64)
 	if state == Deferred {
 		return c.peekDeferred(some, n), total, 0
 	}
-	wall := time.Now().UnixNano()
+	wall := c.options.Clock.Now()
 	more := peekStored(c.scanStores(), n-len(some), func(m *message.Message) bool { return m.Due <= wall })
 	return append(some, more...), total, max(stored-int64(len(more)), 0)
 }
 
 // peekDeferred returns the n messages that are due first, of some in memory and of the stores.
 func (c *Channel) peekDeferred(some []Peeked, n int) []Peeked {
-	wall := time.Now().UnixNano()
+	wall := c.options.Clock.Now()
 	for _, s := range c.byRank() {
 		if s.Count().Deferred == 0 {
 			continue

@@ -67,7 +67,7 @@ func (c *Channel) setOrdered(s Store) {
 
 // enterLanes parks the messages of a journal's batch whose keys are busy, and returns the others. c.mu is held.
 func (c *Channel) enterLanes(batch []message.Message) (ready []message.Message) {
-	ls, now := c.lanes, time.Now().UnixNano()
+	ls, now := c.lanes, c.options.Clock.Now()
 	for _, m := range batch {
 		if len(ls.raised) > 0 && c.replaceRaised(&m) {
 			continue
@@ -292,7 +292,7 @@ func (c *Channel) SkipUnseen(s Store, older func(*message.Message) bool, preview
 	if c.lanes == nil {
 		return 0, 0
 	}
-	isCopy, now := c.copiesOf(s), time.Now().UnixNano()
+	isCopy, now := c.copiesOf(s), c.options.Clock.Now()
 	skips := func(m *message.Message) bool {
 		switch {
 		case !isCopy(m) || m.Attempts > 0:

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 	"unique"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -193,7 +192,7 @@ func (b *Broker) RecordLetters(a Again) {
 	if len(a.Letters) == 0 {
 		return
 	}
-	now := time.Now().UnixNano()
+	now := b.Clock().Now()
 	b.ids.Number(a.Messages, now)
 	for i := range a.Letters {
 		l, m := &a.Letters[i], &a.Messages[i]

@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -22,7 +21,7 @@ type Losses struct {
 // Losses returns what would happen to the messages in the topic queue if the policy changed from now to next. If ctx ends before all
 // messages on disk are read, the others are taken to be like those that were.
 func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) Losses {
-	l := countLosses(ctx, now, next, t.depth(), t.scanBacklog)
+	l := countLosses(ctx, t.Clock(), now, next, t.depth(), t.scanBacklog)
 	if next.TrimsMoreThan(now) {
 		l.Overflowed = max(t.queue.depth()+t.route.Load().waitingInOwnStreams()-next.MaxDepth, 0)
 	}
@@ -32,7 +31,7 @@ func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) Losses {
 // Losses is like Topic.Losses for the messages of a channel.
 func (c *Channel) Losses(ctx context.Context, now, next policy.Limits) Losses {
 	s := c.stats()
-	l := countLosses(ctx, now, next, s.Depth+s.InFlight+s.Deferred, c.scan)
+	l := countLosses(ctx, c.options.Clock, now, next, s.Depth+s.InFlight+s.Deferred, c.scan)
 	if next.TrimsMoreThan(now) {
 		l.Overflowed = max(c.beyond(next.MaxDepth), 0)
 	}
@@ -40,10 +39,10 @@ func (c *Channel) Losses(ctx context.Context, now, next policy.Limits) Losses {
 }
 
 // countLosses counts the losses that depend on each message.
-func countLosses(ctx context.Context, now, next policy.Limits, held int64, scan func() []Scanner) Losses {
+func countLosses(ctx context.Context, clock *message.Clock, now, next policy.Limits, held int64, scan func() []Scanner) Losses {
 	l := Losses{Unfinished: held}
 	if next.ExpiresSoonerThan(now) {
-		tooOld := time.Now().Add(-next.MessageTTL).UnixNano()
+		tooOld := clock.Now() - int64(next.MessageTTL)
 		l.Expired = countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Timestamp < tooOld })
 	}
 	if next.GivesUpSoonerThan(now) {

@@ -17,10 +17,11 @@ import (
 
 // Options configures a Broker. Sizes are in messages or bytes as named.
 type Options struct {
-	DataPath string       // the data directory, with nsqd.dat and the disk queues; must exist; "" is the current one
-	Disk     files.System // nil is the real one
-	NodeID   int64        // 0 to 1023, part of every message id
-	Version  string       // written to nsqd.dat
+	DataPath string         // the data directory, with nsqd.dat and the disk queues; must exist; "" is the current one
+	Disk     files.System   // nil is the real one
+	Clock    *message.Clock // nil is the machine's
+	NodeID   int64          // 0 to 1023, part of every message id
+	Version  string         // written to nsqd.dat
 
 	MemQueueSize    int64 // messages that one topic or channel keeps in memory before the disk takes over
 	MemQueueBytes   int64 // the same in bytes of bodies; whichever is reached first; 0 is no bound
@@ -148,7 +149,7 @@ func (o Options) withDefaults() Options {
 // spool returns the options of the disk queues.
 func (o *Options) spool(h *spool.Health) *spool.Options {
 	return &spool.Options{
-		Dir: o.DataPath, Disk: o.Disk,
+		Dir: o.DataPath, Disk: o.Disk, Clock: o.Clock,
 		MaxBytesPerFile: o.MaxBytesPerFile, MaxMsgSize: o.MaxMsgSize, SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout,
 		MaxDefer: o.MaxReqTimeout, OnUse: o.OnOverflow, Health: h, Log: o.Log,
 	}

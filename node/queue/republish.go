@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -86,7 +85,7 @@ func (b *Broker) Number(batch []message.Message) {
 	if len(batch) == 0 || batch[0].ID != 0 {
 		return
 	}
-	now := time.Now().UnixNano()
+	now := b.Clock().Now()
 	b.ids.Number(batch, now)
 	for i := range batch {
 		batch[i].Timestamp = now

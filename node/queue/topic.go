@@ -94,6 +94,9 @@ func (t *Topic) Safety() policy.Safety {
 // Name returns the topic's name.
 func (t *Topic) Name() string { return t.name }
 
+// Clock returns the wall clock of the topic's node.
+func (t *Topic) Clock() *message.Clock { return t.queue.options.Clock }
+
 // behindDepth is the depth from which consumers will not be ready for another message within a moment.
 const behindDepth = 1000
 
@@ -180,7 +183,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 			return err
 		}
 	}
-	now := time.Now().UnixNano()
+	now := t.Clock().Now()
 	if from == client || from == thisNode && batch[0].ID == 0 { // dead letters have their ids
 		t.ids.Number(batch, now)
 	}
@@ -539,7 +542,7 @@ func (t *Topic) end(endChannel func(*Channel) error, endQueue func() error) erro
 func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	p := r.policy
 	if p.MaxDefer > 0 {
-		latest := time.Now().Add(p.MaxDefer).UnixNano()
+		latest := t.Clock().Now() + int64(p.MaxDefer)
 		for i := range batch {
 			if batch[i].Due > latest {
 				return fmt.Errorf("%w: topic %s may defer a message by %v (max-defer)", ErrTooLate, t.name, p.MaxDefer)

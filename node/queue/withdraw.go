@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -41,7 +40,7 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 		q = &c.waitingQueue
 	}
 	w := withdrawal{limit: len(o.IDs), choosy: len(ids) > 0 || o.Back, send: sendNowhere} // an id is named once for each message
-	began := time.Now().UnixNano()
+	began := b.Clock().Now()
 	w.wants = func(m *message.Message) bool {
 		waits := q.isOfTopic() || m.Due <= began // stores have deferred messages among the others
 		return (len(ids) == 0 && waits || ids[m.ID]) && (!o.Back || b.canSendBack(m))

@@ -8,14 +8,16 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // Options configures a Queue. Sizes are in bytes.
 type Options struct {
-	Dir             string       // data directory; must exist
-	Disk            files.System // nil is the real one
-	MaxBytesPerFile int64        // a data file does not grow beyond this; 0 is no limit
-	MaxMsgSize      int64        // largest body that may be read back
+	Dir             string         // data directory; must exist
+	Disk            files.System   // nil is the real one
+	Clock           *message.Clock // nil is the machine's
+	MaxBytesPerFile int64          // a data file does not grow beyond this; 0 is no limit
+	MaxMsgSize      int64          // largest body that may be read back
 
 	// A queue is synced after SyncEvery reads and writes, within SyncTimeout after the first unsynced one, and when it is closed.
 	// 0 turns that one trigger off. With SyncEvery 1 a batch is synced before Put returns.

@@ -95,7 +95,7 @@ func (q *Queue) load() error {
 	q.setUnread(s.depth)
 	if s.depth > 0 {
 		q.readOldestTime()
-		_ = q.due.load(time.Now().UnixNano()) // for Deferred; the first read tries again, and reports the error
+		_ = q.due.load(q.o.Clock.Now()) // for Deferred; the first read tries again, and reports the error
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (q *Queue) Deferred() int64 {
 	if q.Depth() == 0 {
 		return 0
 	}
-	return min(q.due.notDue.after(time.Now().UnixNano())+q.notDue.Load(), q.Depth())
+	return min(q.due.notDue.after(q.o.Clock.Now())+q.notDue.Load(), q.Depth())
 }
 
 // setUnread changes the number of messages on disk. q.mu is held.
@@ -178,7 +178,7 @@ func (q *Queue) store(batch []message.Message) (n int, err error) {
 	if err := q.markUsed(); err != nil {
 		return 0, err
 	}
-	if err := q.due.add(batch, time.Now().UnixNano()); err != nil {
+	if err := q.due.add(batch, q.o.Clock.Now()); err != nil {
 		return 0, err
 	}
 	if len(batch) > 0 && q.unread == 0 {

@@ -142,7 +142,7 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 
 // beginRead calls markUsed, loads the due times for reading, and returns the current time.
 func (q *Queue) beginRead() (now int64, err error) {
-	now = time.Now().UnixNano()
+	now = q.o.Clock.Now()
 	if err = q.markUsed(); err == nil {
 		err = q.due.load(now)
 	}

@@ -1,4 +1,4 @@
-// Package sockets gives a node another network and another disk than the operating system's, for the simulation. They travel in the context of
+// Package sockets gives a node another network, disk and clock than the operating system's, for the simulation. They travel in the context of
 // server.Run, so that they are no part of the options that programs see.
 package sockets
 
@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 type key struct{}
@@ -33,4 +34,17 @@ func WithDisk(ctx context.Context, disk files.System) context.Context {
 func DiskOf(ctx context.Context) files.System {
 	disk, _ := ctx.Value(diskKey{}).(files.System)
 	return disk
+}
+
+type clockKey struct{}
+
+// WithClock returns a context in which a node has a wall clock of its own.
+func WithClock(ctx context.Context, clock *message.Clock) context.Context {
+	return context.WithValue(ctx, clockKey{}, clock)
+}
+
+// ClockOf returns the clock of a context, or nil for the operating system's.
+func ClockOf(ctx context.Context) *message.Clock {
+	clock, _ := ctx.Value(clockKey{}).(*message.Clock)
+	return clock
 }

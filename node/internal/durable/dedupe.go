@@ -27,6 +27,7 @@ type digest [16]byte
 type window struct {
 	field  field.Field
 	length time.Duration
+	clock  *message.Clock
 
 	mu      sleep.Mutex // held while the journal is read; guards what follows
 	loaded  bool
@@ -135,7 +136,7 @@ func (w *window) forgetFirst() {
 }
 
 func (w *window) forgetOld() {
-	for oldest := time.Now().Add(-w.length).UnixNano(); len(w.byAge) > 0 && w.byAge[0].published <= oldest; {
+	for oldest := w.clock.Now() - int64(w.length); len(w.byAge) > 0 && w.byAge[0].published <= oldest; {
 		w.forgetFirst()
 	}
 }
@@ -161,7 +162,7 @@ func (w *window) load(t *Topic) error {
 	}
 	w.clear()
 	w.pending = map[digest]chan struct{}{}
-	since := time.Now().Add(-w.length).UnixNano()
+	since := w.clock.Now() - int64(w.length)
 	for _, s := range t.streams() {
 		first, err := s.stored.Find(journal.Point{Time: since})
 		if err != nil {
@@ -191,7 +192,7 @@ func (t *Topic) setWindows() {
 		case p == nil || p.Dedupe.IsZero() || s.journal != now.growing || s.kind != shared:
 			s.window.Store(nil)
 		case w == nil || w.field != p.Dedupe || w.length != p.DedupeWindow:
-			s.window.Store(&window{field: p.Dedupe, length: p.DedupeWindow})
+			s.window.Store(&window{field: p.Dedupe, length: p.DedupeWindow, clock: t.js.broker.Clock()})
 		}
 	}
 }

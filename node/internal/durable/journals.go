@@ -187,7 +187,7 @@ func (js *Journals) get(name string) (*openJournal, error) {
 	}
 	j, err := journal.Open(journal.Options{
 		Dir: localDir(js.dir, name), Lazy: name == diskJournal || seeded.Sometimes(seeded.SkipSync, 1),
-		Disk: js.disk, Room: js.Room, Shortage: js.Shortage, Log: js.log,
+		Disk: js.disk, Clock: js.broker.Clock(), Room: js.Room, Shortage: js.Shortage, Log: js.log,
 	})
 	if err != nil {
 		return nil, err

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -17,7 +16,7 @@ func (t *Topic) startPoint() *journal.Point {
 	if now.policy == nil || now.policy.NewChannelFrom == "" || !now.policy.Retains() || len(now.streams) == 0 {
 		return nil
 	}
-	p, err := journal.ParsePoint(now.policy.NewChannelFrom, time.Now())
+	p, err := journal.ParsePoint(now.policy.NewChannelFrom, t.js.broker.Clock().Time())
 	if err != nil || p.End {
 		return nil
 	}

@@ -221,7 +221,7 @@ func (in *Inspector) Replay(ctx context.Context, r Replay, alone bool) (*api.Rep
 // replayHere moves the channel on this node, in all journals except those in without.
 func (in *Inspector) replayHere(t *queue.Topic, q question, without []string, a *answer) error {
 	r := q.Replay
-	point, err := journal.ParsePoint(r.From, time.Now().Add(-q.Waited))
+	point, err := journal.ParsePoint(r.From, t.Clock().Time().Add(-q.Waited))
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -34,9 +33,9 @@ const (
 
 var errMalformedBatch = errors.New("malformed batch of messages")
 
-func (b Batch) encode() []byte { return b.appendTo(nil) }
+func (b Batch) encode(clock *message.Clock) []byte { return b.appendTo(nil, clock) }
 
-func (b Batch) appendTo(out []byte) []byte {
+func (b Batch) appendTo(out []byte, clock *message.Clock) []byte {
 	size := 64 + len(b.Topic) + len(b.Channel)
 	for i := range b.Messages {
 		size += 40 + len(b.Messages[i].Body)
@@ -52,7 +51,7 @@ func (b Batch) appendTo(out []byte) []byte {
 	}
 	out = message.AppendText(message.AppendText(out, b.Topic), b.Channel)
 	out = binary.AppendUvarint(out, uint64(len(b.Messages)))
-	now := time.Now().UnixNano()
+	now := clock.Now()
 	for i := range b.Messages {
 		m := &b.Messages[i]
 		out = binary.BigEndian.AppendUint64(out, uint64(m.ID))
@@ -64,7 +63,7 @@ func (b Batch) appendTo(out []byte) []byte {
 	return out
 }
 
-func decodeBatch(encoded []byte) (b Batch, err error) {
+func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 	r := message.Reader{Rest: encoded}
 	version := r.Uint()
 	if version == batchVersion2 {
@@ -78,7 +77,7 @@ func decodeBatch(encoded []byte) (b Batch, err error) {
 		return b, errMalformedBatch
 	}
 	b.Messages = make([]message.Message, n)
-	now := time.Now().UnixNano()
+	now := clock.Now()
 	for i := range b.Messages {
 		fixed := r.Bytes(head)
 		if r.Bad {
@@ -102,14 +101,14 @@ func decodeBatch(encoded []byte) (b Batch, err error) {
 // and the batch. It is answered with a Fate, and a bare batch only with a text.
 const parcelMark = 3
 
-func encodeParcel(b Batch, letters []queue.Letter) []byte {
-	return b.appendTo(message.AppendText([]byte{parcelMark}, string(queue.FormatLetters(letters))))
+func encodeParcel(b Batch, letters []queue.Letter, clock *message.Clock) []byte {
+	return b.appendTo(message.AppendText([]byte{parcelMark}, string(queue.FormatLetters(letters))), clock)
 }
 
 func isParcel(frame []byte) bool { return len(frame) > 0 && frame[0] == parcelMark }
 
 // decodeParcel also reads a bare batch.
-func decodeParcel(frame []byte) (b Batch, letters []queue.Letter, err error) {
+func decodeParcel(frame []byte, clock *message.Clock) (b Batch, letters []queue.Letter, err error) {
 	if isParcel(frame) {
 		r := message.Reader{Rest: frame[1:]}
 		lines := r.Text()
@@ -118,6 +117,6 @@ func decodeParcel(frame []byte) (b Batch, letters []queue.Letter, err error) {
 		}
 		letters, frame = queue.ParseLetters([]byte(lines)), r.Rest
 	}
-	b, err = decodeBatch(frame)
+	b, err = decodeBatch(frame, clock)
 	return b, letters, err
 }

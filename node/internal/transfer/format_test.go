@@ -23,7 +23,9 @@ func TestBatchesKeepTheirFormat(t *testing.T) {
 		"02 03 00": {Safety: policy.Limits{Replicas: 3}.Safety()},
 	} {
 		b.Topic, b.Channel, b.Messages = "t", "c", messages
-		wiretest.Codec(t, b, Batch.encode, decodeBatch, head+"01't' 01'c' 01 0000000000000001 0000000000000002 0003 00 01'x'")
+		encode := func(b Batch) []byte { return b.encode(nil) }
+		decode := func(encoded []byte) (Batch, error) { return decodeBatch(encoded, nil) }
+		wiretest.Codec(t, b, encode, decode, head+"01't' 01'c' 01 0000000000000001 0000000000000002 0003 00 01'x'")
 	}
 	var frame bytes.Buffer
 	must(t, writeFrame(&frame, []byte("batch")))
@@ -57,8 +59,8 @@ func TestOriginsKeepTheirFormat(t *testing.T) {
 func TestTransferBatch(t *testing.T) {
 	due := time.Now().Add(time.Hour).UnixNano()
 	sent := Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "a"}, {ID: 4, Due: due, Body: ""}, {ID: 5, Due: 1, Body: "é"}}}
-	b := sent.encode()
-	got, err := decodeBatch(b)
+	b := sent.encode(nil)
+	got, err := decodeBatch(b, nil)
 	must(t, err)
 	if late := got.Messages[1].Due - due; late < 0 || late > int64(time.Minute) {
 		t.Errorf("due %d ns late", late)
@@ -68,21 +70,21 @@ func TestTransferBatch(t *testing.T) {
 		t.Errorf("got %v, want %v", got, sent)
 	}
 	for n := range b {
-		if _, err := decodeBatch(b[:n]); err == nil {
+		if _, err := decodeBatch(b[:n], nil); err == nil {
 			t.Errorf("the first %d of %d bytes decode without an error", n, len(b))
 		}
 	}
 }
 
 func FuzzTransferBatch(f *testing.F) {
-	f.Add(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.encode())
+	f.Add(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.encode(nil))
 	f.Add([]byte{batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
-	f.Add(encodeParcel(Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}))
+	f.Add(encodeParcel(Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r := decodeResult(b); (r.Fate == Stored) != (r.Err == nil) {
 			t.Errorf("as an answer it has the fate %d and the error %v", r.Fate, r.Err)
 		}
-		p, _, err := decodeParcel(b)
+		p, _, err := decodeParcel(b, nil)
 		if err == nil && len(p.Messages)*20 > len(b) {
 			t.Errorf("%d messages in %d bytes", len(p.Messages), len(b))
 		}
@@ -91,8 +93,8 @@ func FuzzTransferBatch(f *testing.F) {
 
 func TestParcelsAndFatesKeepTheirFormat(t *testing.T) {
 	letters := []queue.Letter{{ID: 1, Topic: "t", Channel: "c", Attempts: 3, Published: 4, Died: 5, After: queue.TimedOut, Original: 6}}
-	stored := wiretest.Bytes(t, encodeParcel(Batch{Topic: "t"}, letters), "03 2e'0000000000000001 t c 3 4 5 2 0000000000000006' 0a 01 01't' 00 00")
-	if b, got, err := decodeParcel(stored); err != nil || b.Topic != "t" || !slices.Equal(got, letters) {
+	stored := wiretest.Bytes(t, encodeParcel(Batch{Topic: "t"}, letters, nil), "03 2e'0000000000000001 t c 3 4 5 2 0000000000000006' 0a 01 01't' 00 00")
+	if b, got, err := decodeParcel(stored, nil); err != nil || b.Topic != "t" || !slices.Equal(got, letters) {
 		t.Errorf("read %+v with %+v (%v)", b, got, err)
 	}
 	read := func(b []byte) (Result, error) { return decodeResult(b), nil }

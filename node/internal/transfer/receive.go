@@ -3,7 +3,7 @@ package transfer
 // Receive makes this node answer the batches of a kind with store, while Peers.Serve runs.
 func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
 	s.streams.receive(string(kind), func(frame []byte) []byte {
-		b, letters, err := decodeParcel(frame)
+		b, letters, err := decodeParcel(frame, s.o.Broker.Clock())
 		r := Decline(err)
 		if err == nil {
 			s.Origins.record(letters) // first, so that no letter is ever here without its origin

@@ -102,7 +102,7 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Resul
 		}
 	}
 	if to.Can(peers.TellsFates) {
-		return s.deliver(ctx, sh, to, encodeParcel(sh.Batch, sh.letters), decodeResult)
+		return s.deliver(ctx, sh, to, encodeParcel(sh.Batch, sh.letters, s.o.Broker.Clock()), decodeResult)
 	}
 	if err := s.Origins.send(ctx, to, sh.letters); err != nil {
 		return Decline(err)
@@ -111,7 +111,7 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Resul
 	if !to.Can(peers.ReadsBatch2) { // targets has made sure that the policies of the mesh give it that safety
 		b.Safety = 0
 	}
-	return s.deliver(ctx, sh, to, b.encode(), func(answer []byte) Result { return ParseText(string(answer)) })
+	return s.deliver(ctx, sh, to, b.encode(s.o.Broker.Clock()), func(answer []byte) Result { return ParseText(string(answer)) })
 }
 
 func (s *Sender) deliver(ctx context.Context, sh *shipment, to peers.Member, frame []byte, decode func([]byte) Result) (r Result) {
