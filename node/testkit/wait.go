@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// Patience is how long a test waits for something that normally takes a moment. It allows for a very busy machine.
-const Patience = time.Minute
+// Patience is how long a test waits for something that normally takes a moment. It allows for a very busy machine. Only a TestMain may
+// change it.
+var Patience = time.Minute
 
 const (
 	shortestPause = 200 * time.Microsecond
