@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // sim is a mesh of nodes on a simulated network, inside a bubble.
@@ -125,11 +126,8 @@ func (s *sim) crash(n *simNode) {
 func (s *sim) within(d time.Duration, what string, f func() bool) time.Duration {
 	s.t.Helper()
 	start := time.Now()
-	for !f() {
-		if time.Since(start) > d {
-			s.t.Fatalf("not within %v: %s%s", d, what, s.views())
-		}
-		time.Sleep(5 * time.Millisecond)
+	if !testkit.Poll(d, 5*time.Millisecond, f) {
+		s.t.Fatalf("not within %v: %s%s", d, what, s.views())
 	}
 	return time.Since(start)
 }

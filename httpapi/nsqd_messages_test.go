@@ -5,11 +5,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // fakeHistory knows one topic with one channel.
@@ -79,11 +79,9 @@ func TestMessagesAndConnections(t *testing.T) {
 		t.Errorf("peek at the topic queue: %s", w.Body)
 	}
 	n.post("/channel/create?topic=t&channel=c", "")
-	for begin := time.Now(); !strings.Contains(n.get("/channel/peek?topic=t&channel=c").Body.String(), `"total":1`); {
-		if time.Sleep(time.Millisecond); time.Since(begin) > 30*time.Second {
-			t.Fatal("the topic queue was not copied to the channel")
-		}
-	}
+	testkit.Wait(t, "the topic's message in the channel", func() bool {
+		return strings.Contains(n.get("/channel/peek?topic=t&channel=c").Body.String(), `"total":1`)
+	})
 	for _, c := range []struct {
 		method, target string
 		status         int

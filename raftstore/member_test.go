@@ -22,6 +22,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
@@ -265,15 +266,6 @@ func (h *memberHost) close() {
 	}
 }
 
-func (c *memberSim) within(d time.Duration, what string, done func() bool) {
-	c.t.Helper()
-	for end := time.Now().Add(d); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			c.t.Fatalf("not within %v: %s", d, what)
-		}
-	}
-}
-
 func (c *memberSim) leader() *memberHost {
 	for _, h := range c.all {
 		if h.Member != nil && h.Leads() && h.Confirmed() { // a replaced leader may step down a moment later
@@ -292,7 +284,7 @@ func (c *memberSim) formed(n int) (all []*memberHost) {
 	if err := all[0].Found(); err != nil {
 		c.t.Fatal(err)
 	}
-	c.within(5*time.Second, "the founder leads", all[0].Leads)
+	testkit.WaitWithin(c.t, 5*time.Second, "the founder leads", all[0].Leads)
 	for _, h := range all[1:] {
 		c.join(h)
 	}
@@ -301,7 +293,7 @@ func (c *memberSim) formed(n int) (all []*memberHost) {
 
 func (c *memberSim) join(h *memberHost) {
 	c.t.Helper()
-	c.within(20*time.Second, h.id+" votes", func() bool {
+	testkit.WaitWithin(c.t, 20*time.Second, h.id+" votes", func() bool {
 		l := c.leader()
 		if l == nil {
 			return false
@@ -350,7 +342,7 @@ func (h *memberHost) append(entries ...string) {
 func (c *memberSim) wantEntries(want []string, hands ...*memberHost) {
 	c.t.Helper()
 	for _, h := range hands {
-		c.within(20*time.Second, h.id+" has all entries", func() bool { return len(h.state.entries()) == len(want) })
+		testkit.WaitWithin(c.t, 20*time.Second, h.id+" has all entries", func() bool { return len(h.state.entries()) == len(want) })
 		if got := h.state.entries(); !slices.Equal(got, want) {
 			c.t.Errorf("%s has %q, want %q", h.id, got, want)
 		}
@@ -387,7 +379,7 @@ func TestMembersReplicate(t *testing.T) {
 		for _, h := range all {
 			h.open()
 		}
-		c.within(10*time.Second, "a member leads", func() bool { return c.leader() != nil })
+		testkit.WaitWithin(c.t, 10*time.Second, "a member leads", func() bool { return c.leader() != nil })
 		l := c.leader()
 		if err := l.CatchUp(context.Background()); err != nil {
 			t.Error(err)
@@ -405,7 +397,7 @@ func TestCatchUpWaitsForALongLog(t *testing.T) {
 		h.close()
 		h.delay = 20 * time.Millisecond
 		h.open()
-		c.within(10*time.Second, "it applies its log", func() bool { return len(h.state.entries()) > 0 })
+		testkit.WaitWithin(c.t, 10*time.Second, "it applies its log", func() bool { return len(h.state.entries()) > 0 })
 		if err := h.CatchUp(context.Background()); err != nil || len(h.state.entries()) != entries {
 			t.Errorf("CatchUp returned %v with %d of %d entries applied", err, len(h.state.entries()), entries)
 		}
@@ -419,7 +411,7 @@ func TestMemberElectsItselfAtOnce(t *testing.T) {
 		all[0].host.Crash()
 		begin := time.Now()
 		all[1].Elect()
-		c.within(time.Second, "the next one leads", all[1].Leads)
+		testkit.WaitWithin(c.t, time.Second, "the next one leads", all[1].Leads)
 		all[1].append("3")
 		if took := time.Since(begin); took > 100*time.Millisecond {
 			t.Errorf("the first entry after an election took %v", took)
@@ -450,7 +442,7 @@ func testNewMember(t *testing.T, old bool) {
 		if err := all[0].Transfer(context.Background(), h.id); err != nil {
 			t.Error(err)
 		}
-		c.within(time.Second, "it leads", h.Leads)
+		testkit.WaitWithin(c.t, time.Second, "it leads", h.Leads)
 		h.append("40")
 		if err := h.Change(RemoveServer, all[0].id); err != nil {
 			t.Error(err)
@@ -474,7 +466,7 @@ func TestEntryOfAnEarlierTermIsRefused(t *testing.T) {
 			if err := c.leader().Transfer(context.Background(), all[i].id); err != nil {
 				t.Fatal(err)
 			}
-			c.within(5*time.Second, "it leads", func() bool { return c.leader() == all[i] })
+			testkit.WaitWithin(c.t, 5*time.Second, "it leads", func() bool { return c.leader() == all[i] })
 		}
 		if _, err := all[0].Append([]byte("stale")); err == nil {
 			t.Error("appended without catching up")
@@ -511,7 +503,7 @@ func TestLastMemberIsRecoveredAlone(t *testing.T) {
 				last.id = "m9"
 				c.all[last.id] = last.open()
 				all[0].open() // which belongs to another group now
-				c.within(10*time.Second, "it leads", last.Leads)
+				testkit.WaitWithin(c.t, 10*time.Second, "it leads", last.Leads)
 				last.append("20")
 				c.wantEntries(numbers(0, 21), last)
 				c.join(c.all["m4"].open())

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
@@ -24,7 +25,7 @@ func (c *memberSim) onDisks(seed uint64) {
 
 func (c *memberSim) newLeader(but *memberHost) *memberHost {
 	c.t.Helper()
-	c.within(10*time.Second, "another member leads", func() bool { l := c.leader(); return l != nil && l != but })
+	testkit.WaitWithin(c.t, 10*time.Second, "another member leads", func() bool { l := c.leader(); return l != nil && l != but })
 	return c.leader()
 }
 
@@ -263,7 +264,7 @@ func TestMemberWithDivergedLogIsDamaged(t *testing.T) {
 		l = c.newLeader(l)            // the last one still has the first entries in memory
 		time.Sleep(3 * memberTimeout) // and its last request must not arrive
 		c.net.Heal()
-		c.within(time.Minute, "it notices", func() bool { return errors.Is(old.Failure(), ErrDamaged) })
+		testkit.WaitWithin(c.t, time.Minute, "it notices", func() bool { return errors.Is(old.Failure(), ErrDamaged) })
 		l.append("last")
 		c.wantEntries(append(want, "last"), all[1:]...)
 	})

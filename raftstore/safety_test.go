@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // withUncommittedEntry returns a leader, and a closed member whose log ends with an entry that the group has replaced. common is the entry
@@ -28,7 +30,7 @@ func (c *memberSim) withUncommittedEntry() (leader, stale *memberHost, common ra
 	stale.close()
 	all[1].open()
 	all[2].open()
-	c.within(time.Minute, "another one leads", func() bool { return c.leader() != nil })
+	testkit.WaitWithin(c.t, time.Minute, "another one leads", func() bool { return c.leader() != nil })
 	c.leader().append("second")
 	return c.leader(), stale, common
 }
@@ -109,7 +111,7 @@ func TestOnlyTheMainLoopChangesTheTerm(t *testing.T) {
 			t.Errorf("got %v and term %d beside the main loop", err, busy.Status().Term)
 		}
 		<-unread
-		c.within(time.Second, "it takes the new term", func() bool { return busy.Status().Term > term })
+		testkit.WaitWithin(c.t, time.Second, "it takes the new term", func() bool { return busy.Status().Term > term })
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 var (
@@ -268,15 +269,12 @@ func (s *sim) leader() (best *simNode) {
 func (s *sim) within(d time.Duration, what string, f func() bool) time.Duration {
 	s.t.Helper()
 	begin := time.Now()
-	for !f() {
-		if time.Since(begin) > d {
-			for _, n := range s.running() {
-				b, _ := json.Marshal(n.Status())
-				s.t.Logf("%s: %s", n.name, b)
-			}
-			s.t.Fatalf("not within %v: %s", d, what)
+	if !testkit.Poll(d, 20*time.Millisecond, f) {
+		for _, n := range s.running() {
+			b, _ := json.Marshal(n.Status())
+			s.t.Logf("%s: %s", n.name, b)
 		}
-		time.Sleep(20 * time.Millisecond)
+		s.t.Fatalf("not within %v: %s", d, what)
 	}
 	return time.Since(begin)
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestElectionAfterAnotherMemberWasOpenedAgain(t *testing.T) {
@@ -16,14 +18,14 @@ func TestElectionAfterAnotherMemberWasOpenedAgain(t *testing.T) {
 		if err := all[0].Transfer(context.Background(), all[1].id); err != nil {
 			t.Fatal(err)
 		}
-		c.within(time.Second, "another one leads", all[1].Leads)
+		testkit.WaitWithin(c.t, time.Second, "another one leads", all[1].Leads)
 		all[2].close()
 		all[2].open()
-		c.within(5*time.Second, "it is back", func() bool { return all[2].Status().Leader == all[1].id })
+		testkit.WaitWithin(c.t, 5*time.Second, "it is back", func() bool { return all[2].Status().Leader == all[1].id })
 		all[1].host.Crash()
 		begin := time.Now()
 		all[0].Elect()
-		c.within(5*time.Second, "the first one leads", all[0].Leads)
+		testkit.WaitWithin(c.t, 5*time.Second, "the first one leads", all[0].Leads)
 		if took := time.Since(begin); took > 100*time.Millisecond {
 			t.Errorf("the election took %v", took)
 		}
@@ -66,7 +68,7 @@ func TestMemberCatchesUpOverASlowLink(t *testing.T) {
 				t.Fatalf("got %+v and caught up = %t while it lacks entries", slow, all[2].Status().CaughtUp)
 			}
 		}
-		c.within(10*time.Second, "it is in step", func() bool { return all[2].seenBy(all[0]).InStep && all[2].Status().CaughtUp })
+		testkit.WaitWithin(c.t, 10*time.Second, "it is in step", func() bool { return all[2].seenBy(all[0]).InStep && all[2].Status().CaughtUp })
 		c.wantEntries(want, all[2])
 	})
 }
@@ -115,7 +117,7 @@ func TestEntriesThatComeAgainAfterATrimAreAccepted(t *testing.T) {
 		late.full.Store(true)
 		all[0].append(want[10:20]...)
 		late.full.Store(false)
-		c.within(time.Second, "it applies entries that the leader thinks it lacks", func() bool { return len(late.state.entries()) > 10 })
+		testkit.WaitWithin(c.t, time.Second, "it applies entries that the leader thinks it lacks", func() bool { return len(late.state.entries()) > 10 })
 		if err := errors.Join(late.Save(), late.Trim()); err != nil {
 			t.Fatal(err)
 		}

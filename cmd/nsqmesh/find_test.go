@@ -17,6 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // operator runs commands against the first node of a mesh, whose memory queues are short.
@@ -51,15 +52,13 @@ func (o operator) run(args ...string) string {
 // await runs a command until it ends with a status and its output or errors match a pattern.
 func (o operator) await(wantStatus int, pattern string, args ...string) {
 	o.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+	testkit.Retry(o, func() error {
 		status, out, errOut := o.try(args...)
-		if status == wantStatus && regexp.MustCompile(pattern).MatchString(out+errOut) {
-			return
+		if status != wantStatus || !regexp.MustCompile(pattern).MatchString(out+errOut) {
+			return fmt.Errorf("%v: got status %d and\n%s%s\nwant %d and %s", args, status, out, errOut, wantStatus, pattern)
 		}
-		if time.Now().After(end) {
-			o.Fatalf("%v: got status %d and\n%s%s\nwant %d and %s", args, status, out, errOut, wantStatus, pattern)
-		}
-	}
+		return nil
+	})
 }
 
 func (o operator) found(args ...string) (all []api.FoundMessage) {
@@ -75,18 +74,17 @@ func (o operator) found(args ...string) (all []api.FoundMessage) {
 
 func (o operator) post(node int, target, body string) {
 	o.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) { // a replicated topic first needs a leader
+	testkit.Wait(o, "a leader for "+target, func() bool {
 		resp, err := http.Post("http://"+o.nodes[node].HTTP+target, "", strings.NewReader(body))
 		if err != nil {
 			o.Fatal(err)
 		}
-		if resp.Body.Close(); resp.StatusCode == http.StatusOK {
-			return
-		}
-		if resp.StatusCode != http.StatusServiceUnavailable || time.Now().After(end) {
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusServiceUnavailable {
 			o.Fatalf("%s: %s", target, resp.Status)
 		}
-	}
+		return resp.StatusCode == http.StatusOK
+	})
 }
 
 // postToAll makes a change on each node, so that no test depends on how fast it spreads.

@@ -9,9 +9,16 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/locked"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
+
+func TestMain(m *testing.M) {
+	testkit.Patience = 55 * time.Second // below the default message timeout, which would hide a loss
+	m.Run()
+}
 
 // testNode is a running node on loopback, on any ports.
 type testNode struct {
@@ -31,6 +38,7 @@ func loopback(t *testing.T) Options {
 	return opts
 }
 
+// startNode is for tests that look inside a Server. They cannot use servertest, which imports this package.
 func startNode(t *testing.T, change func(*Options), beforeRun ...func(*Server)) testNode {
 	t.Helper()
 	n := testNode{log: new(locked.Buffer)}

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 	"unsafe"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func ioctl(t *testing.T, f *os.File, request uintptr, value unsafe.Pointer) {
@@ -45,16 +45,11 @@ func openTerminal(t *testing.T) (person, program *os.File) {
 // waitForEchoOff waits until the terminal does not show what is typed.
 func waitForEchoOff(t *testing.T, program *os.File) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+	testkit.Wait(t, "a terminal without echo", func() bool {
 		var modes syscall.Termios
 		ioctl(t, program, syscall.TCGETS, unsafe.Pointer(&modes))
-		if modes.Lflag&syscall.ECHO == 0 {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatal("the terminal shows what is typed")
-		}
-	}
+		return modes.Lflag&syscall.ECHO == 0
+	})
 }
 
 func TestTypedPasswordIsNotShown(t *testing.T) {

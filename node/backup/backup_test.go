@@ -21,6 +21,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // consume answers the messages of a channel until the test ends.
@@ -56,7 +57,7 @@ func (m *mesh) expect(topic, channel string, want ...string) {
 // awaitPlaces returns a backup once it has these messages.
 func (m *mesh) awaitPlaces(want string) (file []byte) {
 	m.t.Helper()
-	m.await(func() error {
+	testkit.Retry(m.t, func() error {
 		if file = m.take(); places(m.t, file) != want {
 			return fmt.Errorf("got  %s\nwant %s", places(m.t, file), want)
 		}
@@ -86,7 +87,7 @@ func TestRestoredMeshEqualsTheOriginal(t *testing.T) {
 	var file []byte
 	var want []copyOf
 	var catalog backup.Catalog
-	m.await(func() error {
+	testkit.Retry(m.t, func() error {
 		file = m.awaitPlaces("dead failing; held held; held:c released; orders#history deferred done failing retried; " +
 			"orders:audit deferred done failing retried; orders:billing deferred retried")
 		want, catalog = contents(t, file)
@@ -167,7 +168,7 @@ func TestBackupFollowsADrain(t *testing.T) {
 	m.before = func(address string, _ url.Values) {
 		if requests++; requests == 2 {
 			m.post(slices.IndexFunc(m.nodes, func(n *servertest.Node) bool { return n.HTTP == address }), "/drain?wait=0s&stay=true", "")
-			m.await(func() error {
+			testkit.Retry(m.t, func() error {
 				var drain api.Drain
 				if err := m.Client.Get(t.Context(), address, "/drain", nil, &drain); err != nil || drain.State != "drained" {
 					return fmt.Errorf("the drain is %+v: %w", drain, err)
@@ -194,7 +195,7 @@ func TestBackupFollowsAChainOfDeadLetters(t *testing.T) {
 	m.before = func(_ string, query url.Values) {
 		if topic := query.Get("stream"); topic != "a" {
 			m.consume(0, topic, "c", func(message *nsq.Message) { message.RequeueWithoutBackoff(0) })
-			m.await(func() error {
+			testkit.Retry(m.t, func() error {
 				if c := m.stats(0, topic).Channels[0]; c.Depth+c.InFlight > 0 {
 					return fmt.Errorf("the channel has %+v", c)
 				}
@@ -243,7 +244,7 @@ func TestBackupFailsWithoutANodeThatAloneHasMessages(t *testing.T) {
 	m.post(0, "/pub?topic=orders", "a")
 	m.post(1, "/pub?topic=orders", "b")
 	awaitView := func(has func(backup.Member) bool) {
-		m.await(func() error {
+		testkit.Retry(m.t, func() error {
 			var state backup.State
 			if err := m.Get(t.Context(), m.nodes[0].HTTP, "/backup", nil, &state); err != nil || !slices.ContainsFunc(state.Members, has) {
 				return fmt.Errorf("the members are %+v: %w", state.Members, err)
@@ -360,7 +361,7 @@ func TestBackupIsOfOneMoment(t *testing.T) {
 					message.RequeueWithoutBackoff(time.Hour)
 				}
 			})
-			m.await(func() error {
+			testkit.Retry(m.t, func() error {
 				if c := m.stats(0, "orders").Channels[0]; c.Deferred != 1 {
 					return fmt.Errorf("the channel has %+v", c)
 				}

@@ -18,6 +18,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // mesh is a running mesh, and the client of a backup or a restore.
@@ -66,23 +67,11 @@ func (m *mesh) waiting(wait time.Duration) backup.Mesh {
 	return backup.Mesh{Client: m, Addresses: []string{m.nodes[0].HTTP}, Wait: wait}
 }
 
-// await repeats a call until it succeeds.
-func (m *mesh) await(call func() error) {
-	m.t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if err := call(); err == nil {
-			return
-		} else if time.Now().After(end) {
-			m.t.Fatal(err)
-		}
-	}
-}
-
 // post sends a request to a node, which may need some time to accept it.
 func (m *mesh) post(node int, target, body string) {
 	m.t.Helper()
 	u, _ := url.Parse(target)
-	m.await(func() error {
+	testkit.Retry(m.t, func() error {
 		return m.Client.Post(m.t.Context(), m.nodes[node].HTTP, u.Path, u.Query(), []byte(body), nil)
 	})
 }
@@ -92,7 +81,7 @@ func (m *mesh) create(topic, settings string, channels ...string) {
 	m.t.Helper()
 	m.post(0, "/policy/set?pattern="+topic, settings)
 	for i := range m.nodes {
-		m.await(func() error {
+		testkit.Retry(m.t, func() error {
 			var listed string
 			if err := m.Get(m.t.Context(), m.nodes[i].HTTP, "/policy", nil, &listed); err != nil || !strings.Contains(listed, `"pattern":"`+topic+`"`) {
 				return fmt.Errorf("the policies are %s: %w", listed, err)

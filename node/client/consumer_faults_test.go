@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 var seeds = flag.Int("seeds", 100, "run the tests that draw faults for this `number` of seeds")
@@ -30,14 +32,14 @@ func eachSeed(t *testing.T, test func(*testing.T, *rand.Rand)) {
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
-// within reports whether done comes true within d of virtual time.
+// within reports whether done comes true in less than d of virtual time.
 func within(d time.Duration, done func() bool) bool {
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(250 * time.Millisecond) {
-		if synctest.Wait(); done() {
-			return true
-		}
-	}
-	return false
+	begin := time.Now()
+	holds := testkit.Poll(d, 250*time.Millisecond, func() bool {
+		synctest.Wait()
+		return done()
+	})
+	return holds && time.Since(begin) < d
 }
 
 // tally counts the calls of handlers.

@@ -1,10 +1,12 @@
 package journal
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestOldestTimeOfABacklogOnDisk(t *testing.T) {
@@ -22,11 +24,7 @@ func TestOldestTimeOfABacklogOnDisk(t *testing.T) {
 	}
 	c := subscribe(t, open(t, dir, o).topic("orders"), "slow").cursor
 	for published := range int64(100) {
-		for end := time.Now().Add(time.Minute); c.OldestTime() != published+1; time.Sleep(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("got time %d, want %d", c.OldestTime(), published+1)
-			}
-		}
+		testkit.Wait(t, fmt.Sprint("the time ", published+1), func() bool { return c.OldestTime() == published+1 })
 		if _, err := c.Take(1); err != nil {
 			t.Fatal(err)
 		}

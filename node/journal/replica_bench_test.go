@@ -11,6 +11,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
@@ -56,11 +57,7 @@ func openLeader(b *testing.B) *journal.Journal {
 	if err := first.Found(); err != nil {
 		b.Fatal(err)
 	}
-	for end := time.Now().Add(time.Minute); !first.Leads(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			b.Fatal("no leader")
-		}
-	}
+	testkit.Wait(b, "a leader", first.Leads)
 	for _, server := range []string{"b/1", "c/1"} {
 		for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 			what := raftstore.AddSpare

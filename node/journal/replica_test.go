@@ -21,6 +21,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
@@ -66,21 +67,15 @@ func newGroup(t *testing.T, seed uint64, o Options) (*group, *Journal) {
 	first := g.nodes[0].raft
 	must(t, first.Found())
 	first.Elect()
-	g.await("the founder leads", first.Leads)
+	testkit.WaitWithin(g.t, groupPatience, "the founder leads", first.Leads)
 	for _, n := range g.nodes[1:] {
 		must(t, first.Change(raftstore.PromoteSpare, n.ip))
 	}
 	return g, g.nodes[0].lead()
 }
 
-func (g *group) await(what string, done func() bool) {
-	g.t.Helper()
-	for end := time.Now().Add(10 * time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			g.t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
+// groupPatience limits the waits for a group, in virtual time.
+const groupPatience = 10 * time.Minute
 
 func (n *node) start() {
 	g, o := n.group, n.group.o
@@ -136,7 +131,7 @@ func (n *node) crash() {
 // lead makes a node the leader.
 func (n *node) lead() (j *Journal) {
 	n.group.t.Helper()
-	n.group.await(n.ip+" leads", func() bool {
+	testkit.WaitWithin(n.group.t, groupPatience, n.ip+" leads", func() bool {
 		for _, other := range n.group.nodes {
 			if other != n && other.Replica != nil && other.raft.Leads() {
 				_ = other.raft.Transfer(n.group.t.Context(), n.ip)
@@ -158,7 +153,7 @@ func (g *group) agree(j *Journal) {
 		if n.Replica == nil {
 			continue
 		}
-		g.await(n.ip+" has caught up", func() bool { return n.currentState().index == j.replica.currentState().index })
+		testkit.WaitWithin(g.t, groupPatience, n.ip+" has caught up", func() bool { return n.currentState().index == j.replica.currentState().index })
 		if got, want := n.currentState().String(), j.replica.currentState().String(); got != want {
 			g.t.Fatalf("%s has the state\n%s\nand the leader\n%s", n.ip, got, want)
 		}
@@ -247,7 +242,7 @@ func TestContradictingEntryFailsTheCopy(t *testing.T) {
 		wrong.state.topics["orders"].last++
 		wrong.mu.Unlock()
 		publish(t, j.topic("orders"), "second")
-		g.await("it fails", func() bool { return errors.Is(wrong.raft.Failure(), wal.ErrDamaged) })
+		testkit.WaitWithin(g.t, groupPatience, "it fails", func() bool { return errors.Is(wrong.raft.Failure(), wal.ErrDamaged) })
 		publish(t, j.topic("orders"), "third")
 	})
 }
@@ -323,7 +318,7 @@ func TestCopyThatIsFarBehindFetchesOnlyWhatItLacksAndGoesOnAfterACrash(t *testin
 		for _, limit := range []int64{1 << 20, 3 << 20} {
 			late.breakAt.Store(limit)
 			late.start()
-			g.await("the link breaks", func() bool { return late.received.Load() > limit })
+			testkit.WaitWithin(g.t, groupPatience, "the link breaks", func() bool { return late.received.Load() > limit })
 			time.Sleep(time.Second)
 			late.crash()
 		}

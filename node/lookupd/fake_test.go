@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // fakeLookupd is an nsqlookupd that logs the commands it receives.
@@ -114,24 +114,21 @@ func (f *fakeLookupd) closeConns() {
 // waitFor waits until the log holds all of want, in that order, then returns and clears it.
 func (f *fakeLookupd) waitFor(t *testing.T, want ...string) []string {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+	var log []string
+	testkit.Retry(t, func() error {
 		f.mu.Lock()
+		defer f.mu.Unlock()
 		rest := want
 		for _, line := range f.log {
 			if len(rest) > 0 && (line == rest[0] || strings.HasSuffix(rest[0], "*") && strings.HasPrefix(line, strings.TrimSuffix(rest[0], "*"))) {
 				rest = rest[1:]
 			}
 		}
-		if len(rest) == 0 {
-			log := f.log
-			f.log = nil
-			f.mu.Unlock()
-			return log
+		if len(rest) > 0 {
+			return fmt.Errorf("got %q\nstill want %q", f.log, rest)
 		}
-		log := slices.Clone(f.log)
-		f.mu.Unlock()
-		if time.Now().After(end) {
-			t.Fatalf("got %q\nstill want %q", log, rest)
-		}
-	}
+		log, f.log = f.log, nil
+		return nil
+	})
+	return log
 }

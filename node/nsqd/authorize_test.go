@@ -86,7 +86,7 @@ func TestAuthorization(t *testing.T) {
 			o.Auth = &fakeAuthorizer{reply: test.reply}
 			inBubble(t, o, func(t *testing.T, h *harness) {
 				c := h.open()
-				c.send(test.send)
+				c.Send(test.send)
 				c.expect(test.want...)
 				if strings.HasPrefix(test.want[len(test.want)-1], "error") {
 					c.expectClosed()
@@ -103,26 +103,26 @@ func TestExpiredAuthorizationIsRenewed(t *testing.T) {
 	inBubble(t, o, func(t *testing.T, h *harness) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":-1}`)
-		c.send("AUTH\n", sized("a&b"), "PUB t\n", sized("x"))
+		c.Send("AUTH\n", sized("a&b"), "PUB t\n", sized("x"))
 		c.expect(granted, "response OK")
 		time.Sleep(50 * time.Second)
-		c.send("PUB t\n", sized("x"))
+		c.Send("PUB t\n", sized("x"))
 		c.expect("response OK")
 		if s := h.server.Clients()[0]; len(server.queries) != 1 || !s.Authed || s.AuthIdentity != "ops" || s.AuthIdentityURL != "http://x.example/ops" {
 			t.Errorf("queries %+v, client %+v", server.queries, s)
 		}
 		time.Sleep(11 * time.Second)
-		c.send("PUB t\n", sized("x"))
+		c.Send("PUB t\n", sized("x"))
 		c.expect("response OK")
 		if len(server.queries) != 2 || server.queries[1] != (access.Credentials{Secret: "a&b"}) {
 			t.Errorf("queries %+v", server.queries)
 		}
 		time.Sleep(59 * time.Second)
 		server.set(granting("other", ".*", "publish"))
-		c.send("PUB t\n", sized("x"))
+		c.Send("PUB t\n", sized("x"))
 		c.expect("response OK")
 		time.Sleep(time.Second)
-		c.send("PUB other\n", sized("x"), "PUB t\n", sized("x"))
+		c.Send("PUB other\n", sized("x"), "PUB t\n", sized("x"))
 		c.expect("response OK", `error E_UNAUTHORIZED AUTH failed for PUB on "t" ""`)
 		c.expectClosed()
 	})
@@ -135,11 +135,11 @@ func TestFailedAuthRenewalEndsConnection(t *testing.T) {
 	inBubble(t, o, func(t *testing.T, h *harness) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":-1}`)
-		c.send("AUTH\n", sized("k"))
+		c.Send("AUTH\n", sized("k"))
 		c.expect(granted)
 		server.set("")
 		time.Sleep(time.Minute)
-		c.send("PUB t\n", sized("x"))
+		c.Send("PUB t\n", sized("x"))
 		c.expect("error E_AUTH_FAILED AUTH failed")
 		c.expectClosed()
 	})
@@ -158,7 +158,7 @@ func TestAuthQueryIncludesTLSDetails(t *testing.T) {
 	}
 	c.startTLS(&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{certificate(t, "client.example")}})
 	c.expect("response OK")
-	c.send("AUTH\n", sized("k"))
+	c.Send("AUTH\n", sized("k"))
 	c.expect(granted)
 	want := access.Credentials{RemoteIP: "127.0.0.1", TLS: true, CommonName: "client.example", Secret: "k"}
 	if len(server.queries) != 1 || server.queries[0] != want {
@@ -179,12 +179,12 @@ func TestConsumersAreRechecked(t *testing.T) {
 			inBubble(t, o, func(t *testing.T, h *harness) {
 				go func() { _ = h.server.RecheckConsumers(t.Context()) }()
 				c := h.open()
-				c.send("AUTH\n", sized("k"), "SUB t c\n")
+				c.Send("AUTH\n", sized("k"), "SUB t c\n")
 				c.expect(granted, "response OK")
 				server.set(test.reply)
 				time.Sleep(time.Minute + recheckInterval/2) // the ttl has just ended
 				if test.want == "" {
-					c.send("CLS\n")
+					c.Send("CLS\n")
 					c.expect("response CLOSE_WAIT")
 					return
 				}

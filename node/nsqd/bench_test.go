@@ -33,12 +33,12 @@ func stream(b *testing.B, h *harness, l net.Listener, command string, perPiece i
 	b.ResetTimer()
 	go func() {
 		for n := 0; n < b.N; n += perPiece {
-			if _, err := c.conn.Write(piece[:len(command)*min(perPiece, b.N-n)]); err != nil {
+			if _, err := c.Conn.Write(piece[:len(command)*min(perPiece, b.N-n)]); err != nil {
 				return
 			}
 		}
 	}()
-	if _, err := io.CopyN(io.Discard, c.conn, perCommand*int64(b.N)); err != nil {
+	if _, err := io.CopyN(io.Discard, c.Conn, perCommand*int64(b.N)); err != nil {
 		b.Fatal(err)
 	}
 }
@@ -54,8 +54,8 @@ func BenchmarkPublish(b *testing.B) {
 		c := h.dial(l)
 		answer := make([]byte, len(okFrame))
 		for b.Loop() {
-			c.send("PUB bench\n", sized(body))
-			if _, err := io.ReadFull(c.conn, answer); err != nil {
+			c.Send("PUB bench\n", sized(body))
+			if _, err := io.ReadFull(c.Conn, answer); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -87,12 +87,12 @@ func BenchmarkConsume(b *testing.B) {
 				}
 			}
 			c := h.dial(l)
-			c.send("SUB bench ch\n")
+			c.Send("SUB bench ch\n")
 			c.expect("response OK")
 			b.ReportAllocs()
 			b.ResetTimer()
-			c.send(fmt.Sprintf("RDY %d\n", ready))
-			consume(b, c.conn, b.N)
+			c.Send(fmt.Sprintf("RDY %d\n", ready))
+			consume(b, c.Conn, b.N)
 		})
 	}
 }
@@ -125,7 +125,7 @@ func BenchmarkIdleConsumers(b *testing.B) {
 	conns := make([]*client, b.N)
 	for i := range conns {
 		conns[i] = h.dial(l)
-		conns[i].send("SUB bench ch\nRDY 1\n")
+		conns[i].Send("SUB bench ch\nRDY 1\n")
 		conns[i].expect("response OK")
 	}
 	b.ReportMetric(float64(memoryInUse()-before)/float64(b.N), "B/consumer")

@@ -17,14 +17,14 @@ func TestMessageFrame(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		now := time.Now()
-		c.send("PUB t\n", sized("body\x00\n\xff"), "SUB t c\nRDY 1\n")
+		c.Send("PUB t\n", sized("body\x00\n\xff"), "SUB t c\nRDY 1\n")
 		c.expect("response OK", "response OK")
-		m := c.message()
-		if m.attempts != 1 || m.body != "body\x00\n\xff" || m.timestamp != now.UnixNano() {
+		m := c.expectMessage()
+		if m.Attempts != 1 || m.Body != "body\x00\n\xff" || m.Timestamp != now.UnixNano() {
 			t.Errorf("got %+v", m)
 		}
-		if !regexp.MustCompile("^[0-9a-f]{16}$").MatchString(m.id) {
-			t.Errorf("id %q", m.id)
+		if !regexp.MustCompile("^[0-9a-f]{16}$").MatchString(m.ID) {
+			t.Errorf("id %q", m.ID)
 		}
 	})
 }
@@ -36,7 +36,7 @@ func TestAnswerToSubComesFirst(t *testing.T) {
 	for i := range 50 {
 		topic := fmt.Sprint("t", i)
 		c := h.dial(l)
-		c.send("MPUB ", topic, "\n", mpubBody("a", "b"), "SUB ", topic, " c\nRDY 2\n")
+		c.Send("MPUB ", topic, "\n", mpubBody("a", "b"), "SUB ", topic, " c\nRDY 2\n")
 		c.expect("response OK", "response OK", "message #1 a", "message #1 b")
 	}
 }
@@ -45,17 +45,17 @@ func TestAnswerToSubComesFirst(t *testing.T) {
 func TestReadyIsALevel(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
-		c.send("MPUB t\n", mpubBody("1", "2", "3", "4", "5"), "SUB t c\nRDY 2\n")
+		c.Send("MPUB t\n", mpubBody("1", "2", "3", "4", "5"), "SUB t c\nRDY 2\n")
 		c.expect("response OK", "response OK")
-		first, second := c.message(), c.message()
+		first, second := c.expectMessage(), c.expectMessage()
 		synctest.Wait()
 		if s := h.server.Clients()[0]; s.InFlight != 2 || s.ReadyCount != 2 || s.MessageCount != 2 {
 			t.Fatalf("got %+v, want InFlight 2, ReadyCount 2, MessageCount 2", s)
 		}
-		c.send("FIN ", first.id, "\nFIN ", second.id, "\nFIN ", second.id, "\n")
-		c.expect("error E_FIN_FAILED FIN "+second.id+" failed ID not in flight", "message #1 3")
-		fourth := c.message()
-		c.send("RDY 0\nREQ ", fourth.id, " 0\nNOP\nRDY 3\n")
+		c.Send("FIN ", first.ID, "\nFIN ", second.ID, "\nFIN ", second.ID, "\n")
+		c.expect("error E_FIN_FAILED FIN "+second.ID+" failed ID not in flight", "message #1 3")
+		fourth := c.expectMessage()
+		c.Send("RDY 0\nREQ ", fourth.ID, " 0\nNOP\nRDY 3\n")
 		c.expect("message #1 5", "message #2 4")
 		time.Sleep(time.Second)
 		if s := h.server.Clients()[0]; s.InFlight != 3 || s.FinishCount != 2 || s.RequeueCount != 1 {
@@ -67,15 +67,15 @@ func TestReadyIsALevel(t *testing.T) {
 func TestMessageOfAnotherConsumer(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		a, b := h.open(), h.open()
-		a.send("PUB t\n", sized("mine"), "SUB t c\nRDY 1\n")
+		a.Send("PUB t\n", sized("mine"), "SUB t c\nRDY 1\n")
 		a.expect("response OK", "response OK")
-		id := a.message().id
-		b.send("SUB t c\nFIN ", id, "\nREQ ", id, " 0\nTOUCH ", id, "\n")
+		id := a.expectMessage().ID
+		b.Send("SUB t c\nFIN ", id, "\nREQ ", id, " 0\nTOUCH ", id, "\n")
 		b.expect("response OK",
 			"error E_FIN_FAILED FIN "+id+" failed client does not own message",
 			"error E_REQ_FAILED REQ "+id+" failed client does not own message",
 			"error E_TOUCH_FAILED TOUCH "+id+" failed client does not own message")
-		a.send("FIN ", id, "\nFIN ", id, "\n")
+		a.Send("FIN ", id, "\nFIN ", id, "\n")
 		a.expect("error E_FIN_FAILED FIN " + id + " failed ID not in flight")
 	})
 }
@@ -98,11 +98,11 @@ func TestRequeueDelays(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, o, func(t *testing.T, h *harness) {
 				c := h.open()
-				c.send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
+				c.Send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
 				c.expect("response OK", "response OK")
-				m := c.message()
+				m := c.expectMessage()
 				start := time.Now()
-				c.send("REQ ", m.id, " ", test.timeout, "\n")
+				c.Send("REQ ", m.ID, " ", test.timeout, "\n")
 				c.expectAt(start, test.after, "message #2 x")
 			})
 		})
@@ -113,12 +113,12 @@ func TestTouch(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		c.identify(`{"msg_timeout":1500}`)
-		c.send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
+		c.Send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
 		c.expect("response OK", "response OK")
 		start := time.Now()
-		m := c.message()
+		m := c.expectMessage()
 		time.Sleep(time.Second)
-		c.send("TOUCH ", m.id, "\n")
+		c.Send("TOUCH ", m.ID, "\n")
 		c.expectAt(start, 2500*time.Millisecond, "message #2 x")
 	})
 }
@@ -139,29 +139,29 @@ func TestNothingAfterCloseWait(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := h.dial(l)
-		c.send("SUB t c\nRDY 1\n")
+		c.Send("SUB t c\nRDY 1\n")
 		c.expect("response OK")
-		id := c.message().id
-		c.send("RDY 2500\nFIN ", id, "\n")
+		id := c.expectMessage().ID
+		c.Send("RDY 2500\nFIN ", id, "\n")
 		if err := topic.Put(make([]message.Message, 2000)); err != nil {
 			t.Fatal(err)
 		}
-		c.send("CLS\n")
+		c.Send("CLS\n")
 		var last string
 		for last != "response CLOSE_WAIT" {
-			kind, data, err := c.frame()
+			kind, data, err := c.Frame()
 			if err != nil {
 				t.Fatal(err)
 			}
 			if last = show(kind, data); kind == frameMessage {
-				id = parseMessage(data).id
+				id = testkit.ParseMessage(data).ID
 			}
 		}
-		c.send("FIN ", id, "\nPUB other\n", sized("x"))
-		if kind, data, _ := c.frame(); kind == frameMessage {
+		c.Send("FIN ", id, "\nPUB other\n", sized("x"))
+		if kind, data, _ := c.Frame(); kind == frameMessage {
 			t.Fatalf("got %s after CLOSE_WAIT", show(kind, data))
 		}
-		c.close()
+		c.Close()
 	}
 }
 
@@ -192,7 +192,7 @@ func TestBigMessages(t *testing.T) {
 		}
 	}
 	c := h.dial(l)
-	c.send("SUB t c\nRDY 2500\n")
+	c.Send("SUB t c\nRDY 2500\n")
 	c.expect("response OK")
 	c.expect(want...)
 }
@@ -207,7 +207,7 @@ func slicesRepeat(s string, n int) (many []string) {
 func TestDeletingChannelDisconnectsConsumers(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
-		c.send("SUB t c\nRDY 1\n")
+		c.Send("SUB t c\nRDY 1\n")
 		c.expect("response OK")
 		synctest.Wait()
 		if err := h.broker.FindTopic("t").DeleteChannel("c"); err != nil {
@@ -222,11 +222,11 @@ func TestDisconnectKeepsMessagesInFlight(t *testing.T) {
 		a := h.open()
 		a.identify(`{"msg_timeout":2000}`)
 		start := time.Now()
-		a.send("PUB t\n", sized("orphan"), "SUB t c\nRDY 1\n")
+		a.Send("PUB t\n", sized("orphan"), "SUB t c\nRDY 1\n")
 		a.expect("response OK", "response OK", "message #1 orphan")
-		a.close()
+		a.Close()
 		b := h.open()
-		b.send("SUB t c\nRDY 1\n")
+		b.Send("SUB t c\nRDY 1\n")
 		b.expect("response OK")
 		b.expectAt(start, 2*time.Second, "message #2 orphan")
 	})
@@ -236,9 +236,9 @@ func TestEphemeralChannelIsDeletedWithItsLastConsumer(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		for range 20 { // SUB right behind the last consumer's end has to wait for the new channel
 			c := h.open()
-			c.send("SUB t#ephemeral c#ephemeral\n")
+			c.Send("SUB t#ephemeral c#ephemeral\n")
 			c.expect("response OK")
-			c.close()
+			c.Close()
 		}
 		testkit.WaitWithin(t, 30*time.Second, "the end of the ephemeral topic", func() bool { return h.broker.FindTopic("t#ephemeral") == nil })
 	})
@@ -249,12 +249,12 @@ func TestConsumerLimit(t *testing.T) {
 	o.MaxChannelConsumers = 1
 	inBubble(t, o, func(t *testing.T, h *harness) {
 		a, b, c := h.open(), h.open(), h.open()
-		a.send("SUB t c\n")
+		a.Send("SUB t c\n")
 		a.expect("response OK")
-		b.send("SUB t c\n")
+		b.Send("SUB t c\n")
 		b.expect("error E_SUB_FAILED SUB failed consumers for t:c exceeds limit of 1")
 		b.expectClosed()
-		c.send("SUB t other\n")
+		c.Send("SUB t other\n")
 		c.expect("response OK")
 	}, func(q *queue.Options) { q.MaxChannelConsumers = 1 })
 }

@@ -96,8 +96,8 @@ func TestAnnouncedBodySizeIsNotAllocated(t *testing.T) {
 			before := allocated()
 			for range clients {
 				c := h.dial(l)
-				c.send(command, "few bytes")
-				c.close()
+				c.Send(command, "few bytes")
+				c.Close()
 			}
 			testkit.WaitWithin(t, 30*time.Second, "no clients", func() bool { return len(h.server.Clients()) == 0 })
 			if each := (allocated() - before) / clients; each > 4*firstPart {

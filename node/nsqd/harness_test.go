@@ -17,6 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // realBroker is a queue.Broker as a node would hand it to a Server.
@@ -116,14 +117,14 @@ func (h *harness) pipe() net.Conn {
 // open connects over a pipe and sends the magic.
 func (h *harness) open() *client {
 	c := newClient(h.t, h.pipe())
-	c.send("  V2")
+	c.Send("  V2")
 	return c
 }
 
 // dial connects over loopback and sends the magic.
 func (h *harness) dial(l net.Listener) *client {
 	c := h.dialRaw(l)
-	c.send("  V2")
+	c.Send("  V2")
 	return c
 }
 
@@ -189,31 +190,13 @@ func (w *bufferedPipe) Close() error {
 	return w.Conn.Close()
 }
 
-// client speaks the protocol from the other side.
+// client adds to the bare client the checks of this package, which skip no frame.
 type client struct {
-	t    testing.TB
-	conn net.Conn
-	in   io.Reader
-	out  io.Writer
-	shut func()
+	*testkit.Client
+	t testing.TB
 }
 
-func newClient(t testing.TB, conn net.Conn) *client {
-	c := &client{t: t, conn: conn, in: conn, out: conn}
-	c.shut = sync.OnceFunc(func() { conn.Close() })
-	t.Cleanup(c.shut)
-	return c
-}
-
-func (c *client) close() { c.shut() }
-
-// send writes its parts in one piece.
-func (c *client) send(parts ...string) {
-	c.t.Helper()
-	if _, err := c.out.Write([]byte(strings.Join(parts, ""))); err != nil {
-		c.t.Fatalf("send: %v", err)
-	}
-}
+func newClient(t testing.TB, conn net.Conn) *client { return &client{testkit.NewClient(t, conn), t} }
 
 // sized returns a body prefixed with its size.
 func sized(body string) string { return int32Bytes(len(body)) + body }
@@ -229,24 +212,11 @@ func mpubBody(bodies ...string) string {
 	return sized(b.String())
 }
 
-// frame reads the next frame.
-func (c *client) frame() (kind uint32, data string, err error) {
-	var head [8]byte
-	if n, err := io.ReadFull(c.in, head[:]); n == 0 && err != nil {
-		return 0, "", io.EOF // a deflate stream calls every end unexpected
-	} else if err != nil {
-		return 0, "", err
-	}
-	b := make([]byte, binary.BigEndian.Uint32(head[:])-4)
-	_, err = io.ReadFull(c.in, b)
-	return binary.BigEndian.Uint32(head[4:]), string(b), err
-}
-
 // expect reads frames and compares them, written as "response OK", "error E_...", or "message #1 body".
 func (c *client) expect(frames ...string) {
 	c.t.Helper()
 	for _, want := range frames {
-		kind, data, err := c.frame()
+		kind, data, err := c.Frame()
 		if err != nil {
 			c.t.Fatalf("got %v, want %s", err, short(want))
 		}
@@ -270,41 +240,26 @@ func show(kind uint32, data string) string {
 	case frameError:
 		return "error " + data
 	case frameMessage:
-		m := parseMessage(data)
-		return fmt.Sprintf("message #%d %s", m.attempts, m.body)
+		m := testkit.ParseMessage(data)
+		return fmt.Sprintf("message #%d %s", m.Attempts, m.Body)
 	}
 	return fmt.Sprintf("frame %d %s", kind, data)
 }
 
-type received struct {
-	timestamp int64
-	attempts  uint16
-	id, body  string
-}
-
-func parseMessage(data string) received {
-	return received{
-		timestamp: int64(binary.BigEndian.Uint64([]byte(data))),
-		attempts:  binary.BigEndian.Uint16([]byte(data[8:])),
-		id:        data[10:26],
-		body:      data[26:],
-	}
-}
-
-// message reads a message frame.
-func (c *client) message() received {
+// expectMessage reads a frame, which must be a message.
+func (c *client) expectMessage() testkit.Message {
 	c.t.Helper()
-	kind, data, err := c.frame()
+	kind, data, err := c.Frame()
 	if err != nil || kind != frameMessage {
 		c.t.Fatalf("got %s, %v, want a message", show(kind, data), err)
 	}
-	return parseMessage(data)
+	return testkit.ParseMessage(data)
 }
 
 // expectClosed expects the server to close the connection without another frame.
 func (c *client) expectClosed() {
 	c.t.Helper()
-	kind, data, err := c.frame()
+	kind, data, err := c.Frame()
 	if err == nil {
 		c.t.Fatalf("got %s, want the end of the connection", show(kind, data))
 	}
@@ -316,8 +271,8 @@ func (c *client) expectClosed() {
 // identify negotiates and returns the answer.
 func (c *client) identify(body string) string {
 	c.t.Helper()
-	c.send("IDENTIFY\n", sized(body))
-	kind, data, err := c.frame()
+	c.Send("IDENTIFY\n", sized(body))
+	kind, data, err := c.Frame()
 	if err != nil || kind != frameResponse {
 		c.t.Fatalf("IDENTIFY got %s, %v", show(kind, data), err)
 	}

@@ -33,7 +33,7 @@ func TestHeartbeatTimes(t *testing.T) {
 		start := time.Now()
 		c.expectAt(start, 30*time.Second, "response _heartbeat_")
 		time.Sleep(time.Second)
-		c.send("NOP\n")
+		c.Send("NOP\n")
 		c.expectAt(start, 60*time.Second, "response _heartbeat_")
 		c.expectAt(start, 90*time.Second, "response _heartbeat_")
 		c.expectClosedAt(start, 91*time.Second, time.Second)
@@ -48,7 +48,7 @@ func TestHeartbeatUsesNegotiatedInterval(t *testing.T) {
 		c.identify(`{"heartbeat_interval":1000}`)
 		c.expectAt(start, 1*time.Second, "response _heartbeat_")
 		time.Sleep(500 * time.Millisecond)
-		c.send("PUB t\n", sized("any command counts"))
+		c.Send("PUB t\n", sized("any command counts"))
 		c.expect("response OK")
 		c.expectAt(start, 2*time.Second, "response _heartbeat_")
 		c.expectAt(start, 3*time.Second, "response _heartbeat_")
@@ -62,7 +62,7 @@ func TestEveryCommandRenewsTimeout(t *testing.T) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":1000}`)
 		for range 990 {
-			c.send("NOP\n")
+			c.Send("NOP\n")
 			time.Sleep(7 * time.Millisecond)
 		}
 		last := time.Now().Add(-7 * time.Millisecond)
@@ -79,7 +79,7 @@ func TestLastIdentifyWins(t *testing.T) {
 		c.identify(`{"heartbeat_interval":1000,"msg_timeout":1000}`)
 		start := time.Now()
 		c.identify(`{"heartbeat_interval":10000,"msg_timeout":2000}`)
-		c.send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
+		c.Send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
 		c.expect("response OK", "response OK")
 		c.expectAt(start, 0, "message #1 x")
 		c.expectAt(start, 2*time.Second, "message #2 x")
@@ -94,13 +94,13 @@ func TestNoHeartbeats(t *testing.T) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":-1}`)
 		time.Sleep(time.Hour)
-		c.send("PUB t\n", sized("x"))
+		c.Send("PUB t\n", sized("x"))
 		c.expect("response OK")
 		c.identify(`{"heartbeat_interval":1000}`)
 		c.expectAt(time.Now(), time.Second, "response _heartbeat_")
 		c.identify(`{"heartbeat_interval":-1}`)
 		time.Sleep(time.Hour)
-		c.send("PUB t\n", sized("x"))
+		c.Send("PUB t\n", sized("x"))
 		c.expect("response OK")
 	})
 }
@@ -110,9 +110,9 @@ func TestSilenceWithinABody(t *testing.T) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":1000}`)
 		start := time.Now()
-		c.send("PUB t\n", int32Bytes(10), "abc")
+		c.Send("PUB t\n", int32Bytes(10), "abc")
 		c.expectAt(start, 1*time.Second, "response _heartbeat_")
-		c.send("def") // a body that trickles in doesn't renew the deadline
+		c.Send("def") // a body that trickles in doesn't renew the deadline
 		c.expectAt(start, 2*time.Second, "response _heartbeat_")
 		c.expect("error E_BAD_MESSAGE PUB failed to read message body")
 		c.expectClosedAt(start, 2*time.Second, 20*time.Millisecond)
@@ -123,7 +123,7 @@ func TestMagicHasADeadline(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		start := time.Now()
 		c := newClient(t, h.pipe())
-		c.send("  V")
+		c.Send("  V")
 		c.expectClosedAt(start, time.Minute, 0)
 	})
 }
@@ -133,7 +133,7 @@ func TestDeadConsumerLosesItsConnection(t *testing.T) {
 	h := newHarness(t, testOptions())
 	c := h.dial(h.listen("tcp", "127.0.0.1:0"))
 	c.identify(`{"heartbeat_interval":1000}`)
-	c.send("SUB t c\nRDY 2500\n")
+	c.Send("SUB t c\nRDY 2500\n")
 	c.expect("response OK")
 	big := strings.Repeat("x", 1<<20)
 	start := time.Now()
@@ -143,7 +143,7 @@ func TestDeadConsumerLosesItsConnection(t *testing.T) {
 		}
 	}
 	for i := 0; time.Since(start) < 900*time.Millisecond; i++ {
-		c.send("NOP\n")
+		c.Send("NOP\n")
 		time.Sleep(10 * time.Millisecond)
 	}
 	testkit.Wait(t, "no clients", func() bool { return len(h.server.Clients()) == 0 })
@@ -156,11 +156,11 @@ func TestSlowBodyTimesOut(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := newClient(t, h.pipe())
 		start := time.Now()
-		c.send("  V2PUB t\n", int32Bytes(1000)) // at once, so that nobody waits for a command
+		c.Send("  V2PUB t\n", int32Bytes(1000)) // at once, so that nobody waits for a command
 		go func() {
 			for range 59 {
 				time.Sleep(time.Second)
-				c.send("x")
+				c.Send("x")
 			}
 		}()
 		c.expectAt(start, 30*time.Second, "response _heartbeat_")
@@ -175,13 +175,13 @@ func TestClientThatIsAlwaysMidCommandDoesNotTimeOut(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
 		c.identify(`{"heartbeat_interval":1000}`)
-		c.send("PUB t\n", int32Bytes(2), "a")
+		c.Send("PUB t\n", int32Bytes(2), "a")
 		for range 50 {
 			time.Sleep(100 * time.Millisecond)
-			c.send("bPUB t\n", int32Bytes(2), "a")
+			c.Send("bPUB t\n", int32Bytes(2), "a")
 		}
 		for range 50 + 5 { // there are heartbeats, too
-			if kind, data, err := c.frame(); err != nil {
+			if kind, data, err := c.Frame(); err != nil {
 				t.Fatalf("got %s, %v, want an answer", show(kind, data), err)
 			}
 		}

@@ -76,8 +76,8 @@ func TestIdentify(t *testing.T) {
 			o.TopologyRegion, o.TopologyZone = "north", "n1"
 			inBubble(t, o, func(t *testing.T, h *harness) {
 				c := h.open()
-				c.send("IDENTIFY some thing\n", sized(test.body))
-				kind, data, err := c.frame()
+				c.Send("IDENTIFY some thing\n", sized(test.body))
+				kind, data, err := c.Frame()
 				switch {
 				case err != nil:
 					t.Fatal(err)
@@ -110,7 +110,7 @@ func TestIdentifyBodySize(t *testing.T) {
 	for n, want := range tests {
 		inBubble(t, o, func(t *testing.T, h *harness) {
 			c := h.open()
-			c.send("IDENTIFY\n", int32Bytes(n))
+			c.Send("IDENTIFY\n", int32Bytes(n))
 			c.expect("error E_BAD_BODY IDENTIFY " + want)
 			c.expectClosed()
 		})
@@ -125,9 +125,9 @@ func TestClientStatsDescribeConnection(t *testing.T) {
 		born := time.Now()
 		producer, consumer := h.open(), h.open()
 		time.Sleep(time.Second)
-		producer.send("PUB a\n", sized("x"), "MPUB a\n", mpubBody("y", "z"), "PUB b\n", sized("x"), "MPUB none\n", int32Bytes(1<<30))
+		producer.Send("PUB a\n", sized("x"), "MPUB a\n", mpubBody("y", "z"), "PUB b\n", sized("x"), "MPUB none\n", int32Bytes(1<<30))
 		consumer.identify(`{"client_id":"reader-7","hostname":"h7","user_agent":"tester/0.1","topology_region":"r1","topology_zone":"z1","sample_rate":5}`)
-		consumer.send("SUB audit log\nRDY 9\n")
+		consumer.Send("SUB audit log\nRDY 9\n")
 		consumer.expect("response OK")
 		producer.expect("response OK", "response OK", "response OK")
 		synctest.Wait()
@@ -149,7 +149,7 @@ func TestClientStatsDescribeConnection(t *testing.T) {
 func TestPubCounts(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
-		c.send("PUB a\n", sized("x"), "PUB b\n", sized("x"), "MPUB a\n", mpubBody("y", "z"), "DPUB a 50\n", sized("d"))
+		c.Send("PUB a\n", sized("x"), "PUB b\n", sized("x"), "MPUB a\n", mpubBody("y", "z"), "DPUB a 50\n", sized("d"))
 		c.expect("response OK", "response OK", "response OK", "response OK")
 		counts := map[string]uint64{}
 		for _, p := range h.server.Clients()[0].PubCounts {
@@ -168,19 +168,19 @@ func TestRemoteAddress(t *testing.T) {
 	h := newHarness(t, testOptions())
 	l := h.listen("tcp", "127.0.0.1:0")
 	c := h.dial(l)
-	c.send("PUB t\n", sized("x"))
+	c.Send("PUB t\n", sized("x"))
 	c.expect("response OK")
 	s := h.server.Clients()[0]
-	if s.RemoteAddress != c.conn.LocalAddr().String() || s.ClientID != "127.0.0.1" || s.Hostname != "127.0.0.1" {
+	if s.RemoteAddress != c.Conn.LocalAddr().String() || s.ClientID != "127.0.0.1" || s.Hostname != "127.0.0.1" {
 		t.Errorf("got %+v", s)
 	}
 	c.identify("{}")
 	if s := h.server.Clients()[0]; s.ClientID != "" || s.Hostname != "" {
 		t.Errorf("got %+v after an IDENTIFY without names", s)
 	}
-	c.close()
+	c.Close()
 	u := h.dial(h.listen("unix", t.TempDir()+"/s"))
-	u.send("PUB t\n", sized("x"))
+	u.Send("PUB t\n", sized("x"))
 	u.expect("response OK")
 	clients := h.server.Clients()
 	if s := clients[len(clients)-1]; s.RemoteAddress != "@" || s.ClientID != "" {

@@ -114,13 +114,13 @@ func TestAnswers(t *testing.T) {
 				for _, piece := range []int{len(test.send), 1, 7} {
 					c := h.open()
 					for chunk := range slices.Chunk([]byte(test.send), piece) {
-						c.send(string(chunk))
+						c.Send(string(chunk))
 					}
 					c.expect(test.want...)
 					if fatal {
 						c.expectClosed()
 					}
-					c.close()
+					c.Close()
 				}
 			})
 		})

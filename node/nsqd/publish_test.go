@@ -98,7 +98,7 @@ func TestEverySizeInAnyPieces(t *testing.T) {
 			go func() {
 				for rest := send.String(); rest != ""; {
 					n := min(len(rest), 1+rnd.IntN(1<<(1+rnd.IntN(18))))
-					if _, err := c.out.Write([]byte(rest[:n])); err != nil {
+					if _, err := c.Out.Write([]byte(rest[:n])); err != nil {
 						return
 					}
 					rest = rest[n:]
@@ -122,9 +122,9 @@ func TestMPUBIsAllOrNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 				c := h.open()
-				c.send("PUB t\n", sized("before"), "MPUB t\n", body)
+				c.Send("PUB t\n", sized("before"), "MPUB t\n", body)
 				c.expect("response OK")
-				if kind, data, _ := c.frame(); kind != frameError || !strings.HasPrefix(data, "E_BAD_MESSAGE MPUB ") {
+				if kind, data, _ := c.Frame(); kind != frameError || !strings.HasPrefix(data, "E_BAD_MESSAGE MPUB ") {
 					t.Fatalf("got %s", show(kind, data))
 				}
 				c.expectClosed()
@@ -137,13 +137,13 @@ func TestMPUBIsAllOrNothing(t *testing.T) {
 func TestMPUBCreatesTopicBeforeReadingBody(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
-		c.send("MPUB early\n", int32Bytes(0))
+		c.Send("MPUB early\n", int32Bytes(0))
 		c.expect("error E_BAD_BODY MPUB invalid body size 0")
 		if h.broker.FindTopic("early") == nil {
 			t.Error("no topic")
 		}
 		c = h.open()
-		c.send("PUB late\n", int32Bytes(0))
+		c.Send("PUB late\n", int32Bytes(0))
 		c.expect("error E_BAD_MESSAGE PUB invalid message body size 0")
 		if h.broker.FindTopic("late") != nil {
 			t.Error("PUB made the topic before its body")
@@ -154,10 +154,10 @@ func TestMPUBCreatesTopicBeforeReadingBody(t *testing.T) {
 func TestDeferredPublish(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c, p := h.open(), h.open()
-		c.send("SUB t c\nRDY 5\n")
+		c.Send("SUB t c\nRDY 5\n")
 		c.expect("response OK")
 		start := time.Now()
-		p.send("DPUB t 600\n", sized("late"), "PUB t\n", sized("now"), "DPUB t 300\n", sized("later"))
+		p.Send("DPUB t 600\n", sized("late"), "PUB t\n", sized("now"), "DPUB t 300\n", sized("later"))
 		p.expect("response OK", "response OK", "response OK")
 		c.expectAt(start, 0, "message #1 now")
 		c.expectAt(start, 300*time.Millisecond, "message #1 later")
@@ -169,12 +169,12 @@ func TestDeferredPublish(t *testing.T) {
 func TestPublishesToADeletedTopic(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
-		c.send("PUB t\n", sized("old"))
+		c.Send("PUB t\n", sized("old"))
 		c.expect("response OK")
 		if err := h.broker.DeleteTopic("t"); err != nil {
 			t.Fatal(err)
 		}
-		c.send("PUB t\n", sized("new"), "PUB t\n", sized("newer"))
+		c.Send("PUB t\n", sized("new"), "PUB t\n", sized("newer"))
 		c.expect("response OK", "response OK")
 		wantStored(t, h, "t", []string{"new", "newer"})
 	})
@@ -202,7 +202,7 @@ func TestBrokerErrorsReachClient(t *testing.T) {
 			inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 				h.server.broker = brokenBroker{queue.ErrExiting}
 				c := h.open()
-				c.send(send)
+				c.Send(send)
 				c.expect(want)
 				c.expectClosed()
 			})
@@ -214,10 +214,10 @@ func TestBrokerErrorsReachClient(t *testing.T) {
 func TestDiskErrorFailsPipelinedPublishes(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
-		c.send("PUB t\n", sized("x"))
+		c.Send("PUB t\n", sized("x"))
 		c.expect("response OK")
 		h.server.broker = brokenBroker{errors.New("disk full")}
-		c.send("DPUB t 0\n", sized("1"), "PUB t\n", sized("2"), "BAD\n")
+		c.Send("DPUB t 0\n", sized("1"), "PUB t\n", sized("2"), "BAD\n")
 		c.expect("error E_DPUB_FAILED DPUB failed disk full")
 		c.expectClosed()
 	})
@@ -242,9 +242,9 @@ func TestRefusedPublishEndsConnection(t *testing.T) {
 				t.Fatal(err)
 			}
 			c := h.open()
-			c.send(strings.Repeat(command, 5)) // in one batch
+			c.Send(strings.Repeat(command, 5)) // in one batch
 			c.expect("response OK", "response OK")
-			kind, data, err := c.frame()
+			kind, data, err := c.Frame()
 			if err != nil || kind != frameError || !strings.HasPrefix(data, "E_"+verb+"_FAILED "+verb+" failed ") {
 				t.Fatalf("%s: got %s, %v", verb, show(kind, data), err)
 			}

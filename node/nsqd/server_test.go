@@ -16,11 +16,11 @@ func TestCloseLeavesNothing(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		silent := newClient(t, h.pipe())
 		halfMagic := newClient(t, h.pipe())
-		halfMagic.send("  V")
+		halfMagic.Send("  V")
 		halfBody := h.open()
-		halfBody.send("PUB t\n", int32Bytes(10), "abc")
+		halfBody.Send("PUB t\n", int32Bytes(10), "abc")
 		consumer := h.open()
-		consumer.send("SUB t c\nRDY 1\n")
+		consumer.Send("SUB t c\nRDY 1\n")
 		consumer.expect("response OK")
 		synctest.Wait()
 		h.server.Close()
@@ -41,7 +41,7 @@ func TestCloseEndsSockets(t *testing.T) {
 	var clients []*client
 	for range 10 {
 		c := h.dial(l)
-		c.send("SUB t c\nRDY 1\n")
+		c.Send("SUB t c\nRDY 1\n")
 		c.expect("response OK")
 		clients = append(clients, c, h.dialRaw(l))
 	}
@@ -112,9 +112,9 @@ func TestCloseAnswersReceivedCommands(t *testing.T) {
 	slow := slowBroker{realBroker{h.broker}, make(chan struct{}), make(chan struct{})}
 	h.server.broker = slow
 	c := h.dial(h.listen("tcp", "127.0.0.1:0"))
-	c.send("PUB t\n", sized("hello"))
+	c.Send("PUB t\n", sized("hello"))
 	half := h.dial(h.listen("tcp", "127.0.0.1:0"))
-	half.send("PUB t\n", int32Bytes(10), "abc")
+	half.Send("PUB t\n", int32Bytes(10), "abc")
 	<-slow.asked
 	closed := make(chan struct{})
 	go func() {

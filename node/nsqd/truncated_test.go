@@ -45,7 +45,7 @@ func TestTruncatedCommands(t *testing.T) {
 					t.Fatal(err)
 				}
 				c := newClient(t, conn)
-				c.send(test.send)
+				c.Send(test.send)
 				conn.(interface{ CloseWrite() error }).CloseWrite()
 				c.expect(test.want...)
 				c.expectClosed()
@@ -60,7 +60,7 @@ func TestErrorReachesClientThatIsStillWriting(t *testing.T) {
 	l := h.listen("tcp", "127.0.0.1:0")
 	for range 20 {
 		c := h.dial(l)
-		c.send("PUB t\n", int32Bytes(1<<20+1), strings.Repeat("x", 1<<20+1))
+		c.Send("PUB t\n", int32Bytes(1<<20+1), strings.Repeat("x", 1<<20+1))
 		c.expect("error E_BAD_MESSAGE PUB message too big 1048577 > 1048576")
 		c.expectClosed()
 	}
@@ -69,19 +69,19 @@ func TestErrorReachesClientThatIsStillWriting(t *testing.T) {
 func TestLongLines(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
-		c.send("NOP ", strings.Repeat("x", maxLine-5), "\n", "PUB t\n", sized("a"))
+		c.Send("NOP ", strings.Repeat("x", maxLine-5), "\n", "PUB t\n", sized("a"))
 		c.expect("response OK")
-		c.send("PUB t\n", sized("b"), "NOP ", strings.Repeat("x", maxLine-4), "\n")
+		c.Send("PUB t\n", sized("b"), "NOP ", strings.Repeat("x", maxLine-4), "\n")
 		c.expect("response OK")
 		c.expectClosed()
 		c = h.open()
-		c.send(strings.Repeat("x", maxLine))
+		c.Send(strings.Repeat("x", maxLine))
 		c.expectClosed()
 	})
 	h := newHarness(t, testOptions())
 	l := h.listen("tcp", "127.0.0.1:0")
 	c := h.dial(l)
-	c.send("PUB t\n", sized("b"), "NOP ", strings.Repeat("x", maxLine-4), "\nPUB t\n", sized("c"))
+	c.Send("PUB t\n", sized("b"), "NOP ", strings.Repeat("x", maxLine-4), "\nPUB t\n", sized("c"))
 	c.expect("response OK")
 	c.expectClosed()
 }

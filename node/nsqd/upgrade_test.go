@@ -44,25 +44,25 @@ func certificate(t testing.TB, name string) tls.Certificate {
 
 func (c *client) startTLS(config *tls.Config) *tls.Conn {
 	c.t.Helper()
-	secured := tls.Client(c.conn, config)
+	secured := tls.Client(c.Conn, config)
 	if err := secured.Handshake(); err != nil {
 		c.t.Fatal(err)
 	}
-	c.in, c.out = secured, secured
+	c.In, c.Out = secured, secured
 	return secured
 }
 
 func (c *client) startSnappy() {
-	c.in = s2.NewReader(c.in)
-	c.out = s2.NewWriter(c.out, s2.WriterSnappyCompat(), s2.WriterFlushOnWrite(), s2.WriterConcurrency(1))
+	c.In = s2.NewReader(c.In)
+	c.Out = s2.NewWriter(c.Out, s2.WriterSnappyCompat(), s2.WriterFlushOnWrite(), s2.WriterConcurrency(1))
 }
 
 func (c *client) startDeflate() {
-	w, err := flate.NewWriter(c.out, 3)
+	w, err := flate.NewWriter(c.Out, 3)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.in, c.out = flate.NewReader(c.in), flushingWriter{w}
+	c.In, c.Out = flate.NewReader(c.In), flushingWriter{w}
 }
 
 type flushingWriter struct{ *flate.Writer }
@@ -115,14 +115,14 @@ func TestUpgrades(t *testing.T) {
 					c.startDeflate()
 					c.expect("response OK")
 				}
-				c.send("PUB t\n", sized("small"), "PUB t\n", sized(big), "MPUB t\n", mpubBody("a", big, "b"))
-				c.send("SUB t c\nRDY 10\n")
+				c.Send("PUB t\n", sized("small"), "PUB t\n", sized(big), "MPUB t\n", mpubBody("a", big, "b"))
+				c.Send("SUB t c\nRDY 10\n")
 				c.expect("response OK", "response OK", "response OK", "response OK")
 				c.expect("message #1 small", "message #1 "+big, "message #1 a", "message #1 "+big, "message #1 b")
 				if s := h.server.Clients()[0]; s.TLS != hasTLS || s.Snappy != snappy || s.Deflate != deflate {
 					t.Errorf("got %+v", s)
 				}
-				c.send("NOP\nFIN " + id16 + "\nBAD\n")
+				c.Send("NOP\nFIN " + id16 + "\nBAD\n")
 				c.expect("error E_FIN_FAILED FIN "+id16+" failed ID not in flight", "error E_INVALID invalid command BAD")
 				c.expectClosed()
 			})
@@ -139,8 +139,8 @@ func TestBytesSentWithIdentifyReachNewLayer(t *testing.T) {
 		w, _ := flate.NewWriter(&early, 6)
 		io.WriteString(w, "PUB t\n"+sized("early"))
 		w.Flush()
-		c.send("IDENTIFY\n", sized(`{"feature_negotiation":true,"deflate":true}`), early.String())
-		if kind, data, err := c.frame(); kind != frameResponse || !strings.Contains(data, `"deflate":true`) {
+		c.Send("IDENTIFY\n", sized(`{"feature_negotiation":true,"deflate":true}`), early.String())
+		if kind, data, err := c.Frame(); kind != frameResponse || !strings.Contains(data, `"deflate":true`) {
 			t.Fatalf("got %s, %v", show(kind, data), err)
 		}
 		c.startDeflate()
@@ -150,7 +150,7 @@ func TestBytesSentWithIdentifyReachNewLayer(t *testing.T) {
 	t.Run("TLS", func(t *testing.T) {
 		h := newHarness(t, tlsOptions(t))
 		c := newClient(t, h.pipe())
-		c.conn = &earlyWriter{Conn: c.conn, first: "  V2IDENTIFY\n" + sized(`{"feature_negotiation":true,"tls_v1":true}`)}
+		c.Conn = &earlyWriter{Conn: c.Conn, first: "  V2IDENTIFY\n" + sized(`{"feature_negotiation":true,"tls_v1":true}`)}
 		c.startTLS(&tls.Config{InsecureSkipVerify: true})
 		c.expect("response OK")
 	})
@@ -212,10 +212,10 @@ func TestRefusedUpgrades(t *testing.T) {
 			inBubble(t, o, func(t *testing.T, h *harness) {
 				start := time.Now()
 				c := h.open()
-				c.send(test.send)
+				c.Send(test.send)
 				for _, want := range test.want {
 					if want == "{" {
-						if _, data, _ := c.frame(); !strings.Contains(data, `"tls_v1":true`) {
+						if _, data, _ := c.Frame(); !strings.Contains(data, `"tls_v1":true`) {
 							t.Fatalf("got %s", data)
 						}
 						continue
@@ -244,7 +244,7 @@ func TestUpgradeIsGrantedOnce(t *testing.T) {
 	if got := c.identify(all); !strings.Contains(got, `"tls_v1":false`) || !strings.Contains(got, `"snappy":false`) {
 		t.Fatalf("got %s", got)
 	}
-	c.send("PUB t\n", sized("x"))
+	c.Send("PUB t\n", sized("x"))
 	c.expect("response OK")
 }
 
@@ -291,7 +291,7 @@ func TestLongCompressedLineIsCutOff(t *testing.T) {
 	h := newHarness(t, testOptions())
 	c := h.dial(h.listen("tcp", "127.0.0.1:0"))
 	c.identify(`{"feature_negotiation":true,"deflate":true}`)
-	raw := c.out
+	raw := c.Out
 	c.startDeflate()
 	c.expect("response OK")
 	before := allocated()
@@ -326,7 +326,7 @@ func TestLayersWriteInOnePiece(t *testing.T) {
 			conn := &countingConn{Conn: theirs}
 			h.server.tcp.Start(conn)
 			c := newClient(t, newBufferedPipe(ours))
-			c.send("  V2")
+			c.Send("  V2")
 			c.identify(`{"feature_negotiation":true,` + ask + `}`)
 			if strings.Contains(ask, "tls") {
 				c.startTLS(&tls.Config{InsecureSkipVerify: true})
@@ -339,7 +339,7 @@ func TestLayersWriteInOnePiece(t *testing.T) {
 				c.startSnappy()
 				c.expect("response OK")
 			}
-			c.send("SUB t c\n")
+			c.Send("SUB t c\n")
 			c.expect("response OK")
 			const messages = 50
 			batch := make([]message.Message, messages)
@@ -354,9 +354,9 @@ func TestLayersWriteInOnePiece(t *testing.T) {
 				t.Fatal(err)
 			}
 			before := conn.writes.Load()
-			c.send("RDY 100\n")
+			c.Send("RDY 100\n")
 			for range messages {
-				c.message()
+				c.expectMessage()
 			}
 			if n := conn.writes.Load() - before; n > 3 {
 				t.Errorf("%d messages came in %d writes", messages, n)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // delivering reports whether the only connection has its second goroutine.
@@ -24,7 +25,7 @@ func (h *harness) delivering() bool {
 func TestSecondGoroutineEndsWithItsDelivery(t *testing.T) {
 	inBubble(t, testOptions(), func(t *testing.T, h *harness) {
 		c := h.open()
-		c.send("SUB t c\nRDY 1\n")
+		c.Send("SUB t c\nRDY 1\n")
 		c.expect("response OK")
 		topic := h.broker.FindTopic("t")
 		for round := range 3 {
@@ -34,7 +35,7 @@ func TestSecondGoroutineEndsWithItsDelivery(t *testing.T) {
 			if err := topic.Put([]message.Message{{Body: "x"}}); err != nil {
 				t.Fatal(err)
 			}
-			c.send("FIN ", c.message().id, "\n")
+			c.Send("FIN ", c.expectMessage().ID, "\n")
 		}
 	})
 }
@@ -51,22 +52,22 @@ func TestNoWakeUpIsLost(t *testing.T) {
 	done := make(chan struct{})
 	for n := range consumers {
 		c := h.dial(l)
-		c.send("SUB t c\nRDY ", fmt.Sprint(1+n%3), "\n")
+		c.Send("SUB t c\nRDY ", fmt.Sprint(1+n%3), "\n")
 		c.expect("response OK")
 		all.Go(func() {
 			for {
-				kind, data, err := c.frame()
+				kind, data, err := c.Frame()
 				if err != nil || kind != frameMessage {
 					return
 				}
-				m := parseMessage(data)
+				m := testkit.ParseMessage(data)
 				mu.Lock()
-				seen[m.body] = true
+				seen[m.Body] = true
 				if len(seen) == publishers*each {
 					close(done)
 				}
 				mu.Unlock()
-				c.out.Write([]byte("FIN " + m.id + "\n"))
+				c.Out.Write([]byte("FIN " + m.ID + "\n"))
 			}
 		})
 	}
@@ -74,7 +75,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 		c := h.dial(l)
 		all.Go(func() {
 			for i := range each {
-				c.send("PUB t\n", sized(fmt.Sprint(n, "-", i)))
+				c.Send("PUB t\n", sized(fmt.Sprint(n, "-", i)))
 				if i%10 == 0 {
 					time.Sleep(time.Millisecond)
 				}

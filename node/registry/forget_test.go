@@ -19,7 +19,7 @@ type gossipNode struct {
 	stop context.CancelFunc
 }
 
-func startNode(t *testing.T, net *simnet.Network, place, number int) *gossipNode {
+func startRegistry(t *testing.T, net *simnet.Network, place, number int) *gossipNode {
 	ctx, stop := context.WithCancel(t.Context())
 	ip := fmt.Sprintf("10.0.0.%d", place)
 	n := &gossipNode{Registry: New(Options{ID: id(number), Generation: 1}, nil), host: net.Host(ip), stop: stop}
@@ -44,7 +44,7 @@ func TestNodesAgreeAfterDisksWereWiped(t *testing.T) {
 		net := simnet.New(1)
 		nodes := map[int]*gossipNode{}
 		for place := 1; place <= 3; place++ {
-			nodes[place] = startNode(t, net, place, place)
+			nodes[place] = startRegistry(t, net, place, place)
 		}
 		defer func() {
 			for _, n := range nodes {
@@ -60,7 +60,7 @@ func TestNodesAgreeAfterDisksWereWiped(t *testing.T) {
 			nodes[place].host.Crash()
 			nodes[place].stop()
 			time.Sleep(500 * time.Millisecond)
-			nodes[place] = startNode(t, net, place, 10+place)
+			nodes[place] = startRegistry(t, net, place, 10+place)
 			time.Sleep(500 * time.Millisecond)
 		}
 		time.Sleep(20 * time.Second)

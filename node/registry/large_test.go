@@ -17,7 +17,7 @@ func TestADocumentOfManyMegabytesArrives(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(1)
-		a := startNode(t, net, 1, 1)
+		a := startRegistry(t, net, 1, 1)
 		many := map[string]Topic{}
 		var channels []string
 		for i := range 20 {
@@ -27,7 +27,7 @@ func TestADocumentOfManyMegabytesArrives(t *testing.T) {
 			many[fmt.Sprintf("%s%04d", strings.Repeat("t", 60), i)] = with(channels...)
 		}
 		a.SetTopics(many)
-		b := startNode(t, net, 2, 2)
+		b := startRegistry(t, net, 2, 2)
 		defer func() {
 			a.stop()
 			b.stop()

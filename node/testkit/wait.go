@@ -1,7 +1,7 @@
 // Package testkit holds what the tests of all packages share. Only tests import it.
 //
-// It imports nothing of the product, so the tests of the lowest packages can use it too. All of it works on the virtual time of
-// testing/synctest.
+// It imports nothing of the product, so the tests of the lowest packages can use it too. The waits and the client also work on
+// the virtual time of testing/synctest.
 //
 // This package is a part of the program and may change.
 package testkit

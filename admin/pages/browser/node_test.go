@@ -2,7 +2,6 @@
 package browser
 
 import (
-	"bytes"
 	"encoding/json"
 	"flag"
 	"io"
@@ -13,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -43,8 +41,8 @@ func TestMain(m *testing.M) {
 
 // process is a node in a process of its own, so that a test can kill it.
 type process struct {
+	testkit.Process
 	t    testing.TB
-	kill func()
 	addr struct {
 		TCP, HTTP, Gossip string
 		LookupHTTP        string `json:"lookup_http"`
@@ -52,33 +50,15 @@ type process struct {
 	}
 }
 
-// startNode starts a node on loopback, on any ports, and waits until it is ready. It is killed when the test ends.
+// startNode starts a node on loopback, on any ports, and waits until it is ready. It is stopped with the test.
 func startNode(t testing.TB, flags ...string) *process {
 	t.Helper()
 	dir := t.TempDir()
-	args := []string{"serve", "--data-path=" + dir, "--broadcast-address=127.0.0.1"}
-	for _, listener := range []string{"tcp", "http", "lookup-tcp", "lookup-http", "admin-http", "gossip", "cluster"} {
-		args = append(args, "--"+listener+"-address=127.0.0.1:0")
-	}
-	var output bytes.Buffer
-	cmd := exec.Command(program, append(args, flags...)...)
-	cmd.Stdout, cmd.Stderr = &output, &output
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	p := &process{t: t, kill: sync.OnceFunc(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-	})}
-	t.Cleanup(func() {
-		if p.kill(); t.Failed() || strings.Contains(output.String(), "panic") {
-			t.Errorf("the node in %s said:\n%s", dir, &output)
-		}
-	})
-	testkit.Wait(t, "a node that is ready", func() bool {
-		b, err := os.ReadFile(filepath.Join(dir, "nsqmesh.addr"))
-		return err == nil && json.Unmarshal(b, &p.addr) == nil
-	})
+	serve := []string{"serve", "--data-path=" + dir, "--broadcast-address=127.0.0.1", "--stop-grace=0"}
+	p := &process{t: t}
+	p.Launch(t, exec.Command(program, slices.Concat(serve, testkit.AnyPorts, flags)...))
+	t.Cleanup(p.End)
+	p.AwaitAddresses(dir, &p.addr)
 	return p
 }
 

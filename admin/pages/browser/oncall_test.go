@@ -47,17 +47,16 @@ func TestOperatorDoesEveryJobOnThePages(t *testing.T) {
 // says reloads a page until it has the words, in which one space stands for any white space. Then it checks its accessibility.
 func (p *tab) says(path string, words ...string) {
 	p.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
+	var text string
+	hasWords := func() bool {
 		p.visit(path)
-		text := strings.Join(strings.Fields(p.value("document.querySelector('main').innerText")), " ")
-		if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) }) {
-			p.checkAccessibility()
-			return
-		}
-		if time.Now().After(end) {
-			p.t.Fatalf("%s does not say %q: %s", path, words, text)
-		}
+		text = strings.Join(strings.Fields(p.value("document.querySelector('main').innerText")), " ")
+		return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) })
 	}
+	if !testkit.Poll(patience, 200*time.Millisecond, hasWords) {
+		p.t.Fatalf("%s does not say %q: %s", path, words, text)
+	}
+	p.checkAccessibility()
 }
 
 // done checks that the last action has succeeded, and that its result has the words.
@@ -192,7 +191,7 @@ func (o *onCall) drain() {
 func (o *onCall) seeWhatIsAtRisk() {
 	onCarl := []string{"clicks 0 0 30", "invoices 0 50 0", "refunds 20 0 0"}
 	o.says("/nodes/carl", onCarl...)
-	o.nodes[2].kill()
+	o.nodes[2].Kill()
 	o.says("/", "carl has been dead", "20 safe on other nodes, 50 waiting on its disk", "one more failure stops")
 	o.press("What is at risk")
 	o.says(o.path(), append(onCarl, "Start carl again on its data directory")...)

@@ -81,7 +81,7 @@ func TestPagesInABrowser(t *testing.T) {
 	})
 	t.Run("a dead node is reported by name", func(t *testing.T) {
 		page.t = t
-		s.nodes[2].kill()
+		s.nodes[2].Kill()
 		testkit.Wait(t, "an alert", func() bool {
 			page.visit("/")
 			return strings.Contains(page.text(".alerts"), "carl")

@@ -147,7 +147,7 @@ func TestAdminReportsUnreachableNode(t *testing.T) {
 	one, three := nodes[0], nodes[2]
 	mustRunAction(t, one, admin.Action{Kind: admin.CreateTopic, Topic: "t", Nodes: []string{one.addr.HTTP, three.addr.HTTP}})
 	three.hang()
-	t.Cleanup(func() { three.signal(syscall.SIGCONT) })
+	t.Cleanup(func() { three.Signal(syscall.SIGCONT) })
 	testkit.Wait(t, "the node to be reported as missing", func() bool {
 		v := adminAPI[admin.Overview](t, one, "/overview")
 		return len(v.Missing) == 1 && v.Missing[0].Address == three.addr.HTTP && v.Answering == 2
@@ -163,7 +163,7 @@ func TestAdminReportsUnreachableNode(t *testing.T) {
 	if r.OK || len(r.Nodes) != 2 {
 		t.Errorf("pausing with a dead node: %+v", r)
 	}
-	three.signal(syscall.SIGCONT)
+	three.Signal(syscall.SIGCONT)
 	testkit.Wait(t, "the node to apply the pause", func() bool { return three.topic("t").Paused })
 	testkit.Wait(t, "the node to be reported as present", func() bool {
 		return len(adminAPI[admin.Overview](t, one, "/overview").Missing) == 0

@@ -1,11 +1,8 @@
 package e2e
 
 import (
-	"bufio"
 	"flag"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +15,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 var (
@@ -38,7 +36,7 @@ func TestBacklogFigures(t *testing.T) {
 			post(t, node.lookupd("/policy/change?pattern=orders"), `{"durability":"fsync"}`)
 			rate := fillBacklog(t, node, bytes, size)
 			written, memory := node.procValue("io", "wchar"), node.procValue("status", "VmHWM")>>10
-			node.kill()
+			node.Kill()
 			begin := time.Now()
 			node.start()
 			t.Logf("fsync: %.0f MB/s, %.2f of a bare file; %.2f bytes written for each; %d MB of memory; a start after a kill takes %v and %d MB",
@@ -48,7 +46,7 @@ func TestBacklogFigures(t *testing.T) {
 	t.Run("new copy", func(t *testing.T) {
 		r := startReplicas(t, "--log-level=warn")
 		late := r.nodes[2]
-		late.kill()
+		late.Kill()
 		rate := fillBacklog(t, r.nodes[0], bytes, 200)
 		late.start()
 		begin, behind := time.Now(), func(c api.JournalCopy) bool { return !c.Alive || c.Behind > 0 }
@@ -103,7 +101,7 @@ func fillBacklog(t *testing.T, node *process, bytes, size int) float64 {
 
 // procValue returns a number that Linux lists for the process.
 func (p *process) procValue(file, key string) (n int) {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.cmd.Process.Pid, file))
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.Cmd.Process.Pid, file))
 	_, value, _ := strings.Cut(string(text), key+":")
 	if _, err := fmt.Sscan(value, &n); err != nil {
 		p.t.Fatalf("no %s in %s: %v", key, file, err)
@@ -124,24 +122,16 @@ func TestDeferredFigures(t *testing.T) {
 	}
 	const pipelined = 1000
 	command := fmt.Sprintf("DPUB orders %d\n\x00\x00\x00\xc8%s", (30 * 24 * time.Hour).Milliseconds(), strings.Repeat("x", 200))
-	conn, err := net.Dial("tcp", node.addr.TCP)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	_, err = io.WriteString(conn, "  V2IDENTIFY\n\x00\x00\x00\x19"+`{"heartbeat_interval":-1}`)
-	answers := bufio.NewReader(conn)
-	for n := 0; n < *deferredFigures && err == nil; n++ {
+	publisher := testkit.Dial(t, node.addr.TCP)
+	_ = publisher.Conn.SetDeadline(time.Time{})
+	publisher.Send("IDENTIFY\n\x00\x00\x00\x19", `{"heartbeat_interval":-1}`)
+	for n := range *deferredFigures {
 		if n%pipelined == 0 {
-			_, _ = io.WriteString(conn, strings.Repeat(command, pipelined)) // the next read fails too
+			publisher.Send(strings.Repeat(command, pipelined))
 		}
-		var frame []byte
-		if frame, err = nsq.ReadResponse(answers); err == nil && !strings.HasSuffix(string(frame), "OK") {
-			err = fmt.Errorf("got %q", frame)
+		if answer := publisher.Answer(); answer != "OK" {
+			t.Fatalf("got %q", answer)
 		}
-	}
-	if err != nil {
-		t.Fatal(err)
 	}
 	time.Sleep(5 * time.Second)
 	t.Logf("%d deferred messages of 200 bytes: %d MB of memory at most", *deferredFigures, node.procValue("status", "VmHWM")>>10)

@@ -45,7 +45,7 @@ func TestBackupAndRestoreByCommand(t *testing.T) {
 	expect(fresh, "", cli.ExitFault, "the right to", "restore", file, operator)
 	expect(fresh, "", cli.ExitOK, "restored 3 messages", "restore", file, admin)
 	expect(fresh, "", cli.ExitFault, "not empty", "restore", file, admin, "--start-over")
-	fresh.kill()
+	fresh.Kill()
 	fresh.start()
 	if got := takeAll(t, fresh, "orders", 3); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

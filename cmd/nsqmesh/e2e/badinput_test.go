@@ -197,7 +197,7 @@ func (p *process) memory() (heap, resident int) {
 
 // resident returns the MB that the process has in memory now, or 0 where that is not known.
 func (p *process) resident() (resident int) {
-	if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid)); err == nil && !raceDetector() {
+	if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid)); err == nil && !raceDetector() {
 		_, rest, _ := strings.Cut(string(status), "VmRSS:")
 		_, _ = fmt.Sscan(rest, &resident)
 	}

@@ -20,6 +20,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // costLimits bounds a node's CPU time per message as a multiple of that of the bare broker, both measured in turn on the same
@@ -90,7 +91,7 @@ func median(rounds []float64) float64 {
 func costsOfNode(t *testing.T, token string, flags []string) []float64 {
 	return costsOf(t, token, func(t testing.TB) (string, int) {
 		node := startNode(t, t.TempDir(), append(flags, "--mem-queue-size=10000000")...)
-		return node.addr.TCP, node.cmd.Process.Pid
+		return node.addr.TCP, node.Cmd.Process.Pid
 	})
 }
 
@@ -157,7 +158,7 @@ func startBare(t testing.TB) (address string, pid int) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestBareBroker$")
 	cmd.Env = append(os.Environ(), bareVariable+"=1")
-	cmd.SysProcAttr = diesWithParent()
+	cmd.SysProcAttr = testkit.DiesWithParent()
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -63,7 +63,7 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 		}
 	}
 
-	nodes[2].kill()
+	nodes[2].Kill()
 	testkit.Wait(t, "the share of the dead node to go to the others", func() bool {
 		return nodes[0].topic("t").channel("few").InFlight+nodes[1].topic("t").channel("few").InFlight == 7
 	})

@@ -124,7 +124,7 @@ type pageShell struct {
 func (m *pageMesh) shell(t *testing.T, root string) *pageShell {
 	s := &pageShell{t: t, root: root, dir: t.TempDir(), replacements: m.replacements, node: m.nodes[0]}
 	for i, node := range m.nodes {
-		if !node.running() {
+		if !node.Running() {
 			node.start()
 		}
 		s.mapAddresses(node, fmt.Sprint(i+1))
@@ -210,11 +210,11 @@ func (s *pageShell) run(line string) {
 		command = strings.TrimSpace(command) + " --nsqd-http-address=" + s.node.addr.HTTP
 	}
 	forever := endless.MatchString(line) && !limited.MatchString(line)
-	err := s.execute(command, forever)
-	for end := time.Now().Add(patience); err != nil && checks.MatchString(strings.TrimSpace(line)) && time.Now().Before(end); {
-		time.Sleep(100 * time.Millisecond)
+	var err error
+	testkit.Poll(patience, 100*time.Millisecond, func() bool {
 		err = s.execute(command, forever)
-	}
+		return err == nil || !checks.MatchString(strings.TrimSpace(line))
+	})
 	if err != nil {
 		s.t.Errorf("%s\nran as %s\n%v", line, command, err)
 	}
@@ -311,11 +311,11 @@ func TestCommandsInRaftDocsWork(t *testing.T) {
 		switch {
 		case strings.Contains(line, "raft remove"):
 			testkit.Wait(t, "node1 leads", func() bool { return nodes[0].raft().Role == "leader" })
-			nodes[2].kill()
+			nodes[2].Kill()
 		case strings.Contains(line, "raft recover"):
 			waitForGroup(t, 2, 0, nodes[:2]...)
-			nodes[0].kill()
-			nodes[1].kill()
+			nodes[0].Kill()
+			nodes[1].Kill()
 		}
 		if status, out, errOut := runTool(t, nodes[0], "", words[1:]...); status != 0 || strings.Contains(line, "status") &&
 			!strings.Contains(out, "n0") {

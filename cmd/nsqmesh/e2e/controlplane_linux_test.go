@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // controlPlane is a real Kubernetes control plane in a hub: etcd, the API server, the controllers and the scheduler.
@@ -80,9 +82,9 @@ plugins:
     configuration: {apiVersion: pod-security.admission.config.k8s.io/v1, kind: PodSecurityConfiguration, defaults: {enforce: restricted}}`
 
 func (c *controlPlane) start(name string, args ...string) {
-	var log processLog
+	var log testkit.Log
 	cmd := exec.CommandContext(c.t.Context(), name, args...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &log, &log, diesWithParent()
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &log, &log, testkit.DiesWithParent()
 	exited := make(chan struct{})
 	go func() {
 		defer close(exited)

@@ -218,7 +218,7 @@ func TestEveryMessageArrivesWhileANodeDies(t *testing.T) {
 	parts := span{0, total}.parts(20, 15, 4, 11, 20, 15, 4, 11)
 	first := publishAll(t, nodes[0], topic, parts[:4])
 	all.awaitMessages(total / 20)
-	nodes[1].kill()
+	nodes[1].Kill()
 	first.Wait()
 	all.awaitConnections(1)
 	second := publishAll(t, nodes[0], topic, parts[4:])

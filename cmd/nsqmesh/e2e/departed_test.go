@@ -61,7 +61,7 @@ func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
 	vacant.start()
 	post(t, vacant.nsqd("/pub?topic=orders"), "x")
 	testkit.Wait(t, "the returned node in a lookup", func() bool { return first.listsProducers("orders", vacant) })
-	vacant.kill()
+	vacant.Kill()
 	testkit.Wait(t, "a command that misses the node after its crash", func() bool {
 		status, _, errOut := runTool(t, first, "", "topics")
 		return status == 1 && strings.Contains(errOut, "vacant has been dead")

@@ -63,9 +63,9 @@ func TestDrainTransfersAllMessages(t *testing.T) {
 	if got.State != "left" || got.Moved != 2*2001+30 || got.Dropped != 5 {
 		t.Errorf("got %+v, want state left, 4032 moved and 5 dropped", got)
 	}
-	source.await()
-	if !source.cmd.ProcessState.Success() {
-		t.Errorf("the drained node ended with %v", source.cmd.ProcessState)
+	source.Await()
+	if !source.Cmd.ProcessState.Success() {
+		t.Errorf("the drained node ended with %v", source.Cmd.ProcessState)
 	}
 	sum := map[string]int{}
 	for _, n := range nodes[:2] {
@@ -95,7 +95,7 @@ func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 	post(t, source.nsqd("/pub?topic=orders"), "x")
 	forPublish := lookupPath("orders") + "&for=publish"
 	testkit.Wait(t, "both as publishers", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
-	source.signal(syscall.SIGUSR1)
+	source.Signal(syscall.SIGUSR1)
 	testkit.Wait(t, "no more than one to publish to", func() bool { return len(nodes[0].producers(forPublish)) == 1 })
 	if status, out, errOut := runTool(t, nodes[0], "", "drain", "--stay", "--wait=1h", "--detach", source.addr.HTTP); status != cli.ExitOK {
 		t.Fatal(out, errOut) // --stay cancels the exit that SIGUSR1 asked for
@@ -151,7 +151,7 @@ func TestKillDuringTransferLosesNothing(t *testing.T) {
 				}
 			}
 			before := source.drainStatus()
-			killed.kill()
+			killed.Kill()
 			killed.start()
 			if killed == source {
 				post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
@@ -183,7 +183,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 			if status, out, errOut := runTool(t, other, "", "drain", "--wait=2s", p.addr.TCP); status != cli.ExitOK {
 				t.Fatalf("drain: %s %s", out, errOut)
 			}
-			p.await()
+			p.Await()
 		},
 		"stopped": func(_ *testing.T, p, _ *process) { p.stop() },
 	} {
@@ -320,20 +320,20 @@ func TestStopLetsConsumersFinish(t *testing.T) {
 	post(t, p.nsqd("/topic/create?topic=orders"), "")
 	post(t, p.nsqd("/channel/create?topic=orders&channel=c"), "")
 	post(t, p.nsqd("/mpub?topic=orders"), "1\n2\n3")
-	w := dialWire(t, p.addr.TCP)
-	w.send("SUB orders c\nRDY 2\n")
-	got := w.messages(2)
-	p.signal(syscall.SIGTERM)
+	w := testkit.Dial(t, p.addr.TCP)
+	w.Send("SUB orders c\nRDY 2\n")
+	got := w.Messages(2)
+	p.Signal(syscall.SIGTERM)
 	testkit.Wait(t, "a node that refuses", func() bool {
 		status, _ := request(http.MethodPost, p.nsqd("/pub?topic=probe%23ephemeral"), strings.NewReader("x"))
 		return status == http.StatusServiceUnavailable
 	})
 	for _, m := range got {
-		w.send("FIN %s\n", m.id)
+		w.Sendf("FIN %s\n", m.ID)
 	}
-	p.await()
-	if !p.cmd.ProcessState.Success() {
-		t.Fatal(p.cmd.ProcessState)
+	p.Await()
+	if !p.Cmd.ProcessState.Success() {
+		t.Fatal(p.Cmd.ProcessState)
 	}
 	p.start()
 	if c := p.topic("orders").channel("c"); c.Depth != 1 {
@@ -345,12 +345,12 @@ func TestKillDuringStopGraceLosesNothing(t *testing.T) {
 	t.Parallel()
 	p := startNode(t, t.TempDir(), "--stop-grace=1h", "--log-level=info")
 	post(t, p.nsqd("/mpub?topic=orders"), "1\n2\n3")
-	w := dialWire(t, p.addr.TCP)
-	w.send("SUB orders c\nRDY 2\n")
-	w.messages(2)
-	p.signal(syscall.SIGTERM)
-	testkit.Wait(t, "the first step of the stop", func() bool { return strings.Contains(p.log.String(), "messages saved") })
-	p.kill()
+	w := testkit.Dial(t, p.addr.TCP)
+	w.Send("SUB orders c\nRDY 2\n")
+	w.Messages(2)
+	p.Signal(syscall.SIGTERM)
+	testkit.Wait(t, "the first step of the stop", func() bool { return strings.Contains(p.Log.String(), "messages saved") })
+	p.Kill()
 	p.start()
 	if c := p.topic("orders").channel("c"); c.Depth != 3 {
 		t.Errorf("got depth %d, want 3", c.Depth)
@@ -363,16 +363,16 @@ func TestSecondSignalSkipsStopGrace(t *testing.T) {
 	post(t, p.nsqd("/topic/create?topic=orders"), "")
 	post(t, p.nsqd("/channel/create?topic=orders&channel=c"), "")
 	post(t, p.nsqd("/mpub?topic=orders"), "1\n2\n3")
-	w := dialWire(t, p.addr.TCP)
-	w.send("SUB orders c\nRDY 2\n")
-	w.messages(2)
-	p.signal(syscall.SIGTERM)
+	w := testkit.Dial(t, p.addr.TCP)
+	w.Send("SUB orders c\nRDY 2\n")
+	w.Messages(2)
+	p.Signal(syscall.SIGTERM)
 	testkit.Wait(t, "a node that refuses", func() bool {
 		status, _ := request(http.MethodPost, p.nsqd("/pub?topic=probe%23ephemeral"), strings.NewReader("x"))
 		return status == http.StatusServiceUnavailable
 	})
-	p.signal(syscall.SIGTERM)
-	p.await()
+	p.Signal(syscall.SIGTERM)
+	p.Await()
 	p.start()
 	if c := p.topic("orders").channel("c"); c.Depth != 3 {
 		t.Errorf("got depth %d, want 3", c.Depth)

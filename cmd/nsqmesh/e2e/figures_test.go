@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 var replicaFigures = flag.Int("replica-figures", 0, "measure in TestTakeoverFigures how long this many takeovers take; wants a machine that is not busy")
@@ -24,7 +26,7 @@ func TestTakeoverFigures(t *testing.T) {
 		t.Skip("only with -replica-figures")
 	}
 	for name, how := range map[string]func(p *process){
-		"killed": func(p *process) { p.signal(syscall.SIGKILL) },
+		"killed": func(p *process) { p.Signal(syscall.SIGKILL) },
 		"hung":   func(p *process) { p.hang() },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -48,10 +50,10 @@ func TestTakeoverFigures(t *testing.T) {
 				how(r.nodes[0])
 				all = append(all, receive(t, arrived).Sub(begin))
 				if name == "hung" { // a process that hangs again within a minute is replaced later
-					r.nodes[0].signal(syscall.SIGCONT)
-					r.nodes[0].signal(syscall.SIGKILL)
+					r.nodes[0].Signal(syscall.SIGCONT)
+					r.nodes[0].Signal(syscall.SIGKILL)
 				}
-				r.nodes[0].await()
+				r.nodes[0].Await()
 				r.nodes[0].start()
 				r.awaitFullGroups()
 			}
@@ -114,7 +116,7 @@ func metadataWrites(t *testing.T, p *process) float64 {
 func firstWrite(t *testing.T, nodes []*process, how string, round int, end syscall.Signal) time.Duration {
 	i := leaderOf(t, nodes)
 	other := nodes[(i+1)%3]
-	nodes[i].signal(end)
+	nodes[i].Signal(end)
 	begin := time.Now()
 	for n := 0; ; n++ {
 		status, _ := request(http.MethodPost, other.lookupd(fmt.Sprintf("/topic/create?topic=f.%d.%d.%d", len(how), round, n)), nil)
@@ -123,7 +125,7 @@ func firstWrite(t *testing.T, nodes []*process, how string, round int, end sysca
 		}
 	}
 	took := time.Since(begin)
-	nodes[i].await()
+	nodes[i].Await()
 	nodes[i].start("--gossip-seed=" + other.addr.Gossip) // at new addresses
 	waitForNodes(t, 3, nodes...)
 	waitForGroup(t, 3, 0, nodes...)
@@ -174,9 +176,7 @@ func measureDefaultConsumer(t *testing.T, connect func(*nsq.Consumer) error, nsq
 		post(t, nsqds[i%len(nsqds)]+"/pub?topic=t", fmt.Sprint(i))
 		time.Sleep(100 * time.Millisecond)
 	}
-	for end := time.Now().Add(time.Minute); a.count() < n && time.Now().Before(end); {
-		time.Sleep(100 * time.Millisecond)
-	}
+	testkit.Poll(time.Minute, 100*time.Millisecond, func() bool { return a.count() >= n })
 	all := a.sorted()
 	at := func(i int) string {
 		if i >= len(all) {
@@ -210,7 +210,7 @@ func measureRelayCost(t *testing.T) {
 func cpuOf(t *testing.T, nodes []*process) (sum time.Duration) {
 	t.Helper()
 	for _, n := range nodes {
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", n.cmd.Process.Pid))
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", n.Cmd.Process.Pid))
 		if len(threads) == 0 {
 			t.Skip("only on Linux")
 		}

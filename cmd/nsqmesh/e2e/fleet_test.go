@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -149,27 +148,27 @@ func (f *fleet) subscribe(n *sidecar) {
 		f.t.Error(err)
 		return
 	}
-	in := bufio.NewReader(conn)
+	c := testkit.NewClient(f.t, conn)
 	fmt.Fprint(conn, "  V2SUB events archive\nRDY 10\n")
-	if _, answer, err := nextFrame(in); string(answer) != "OK" {
+	if _, answer, err := c.Frame(); answer != "OK" {
 		f.t.Errorf("subscribe at %s: %q, %v", n.name, answer, err)
 	}
 	go func() {
 		defer conn.Close()
 		for {
-			kind, data, err := nextFrame(in)
+			kind, data, err := c.Frame()
 			if err != nil {
 				return
 			}
-			if kind != frameMessage {
+			if kind != testkit.FrameMessage {
 				fmt.Fprint(conn, "NOP\n")
 				continue
 			}
-			m := parseMessage(data)
+			m := testkit.ParseMessage(data)
 			f.mu.Lock()
-			f.received[m.body]++
+			f.received[m.Body]++
 			f.mu.Unlock()
-			fmt.Fprintf(conn, "FIN %s\n", m.id)
+			fmt.Fprintf(conn, "FIN %s\n", m.ID)
 		}
 	}()
 }
@@ -235,7 +234,7 @@ func (m *realPlatform) start(n *sidecar, seeds []string) func() {
 }
 
 func (m *realPlatform) running() []*process {
-	return slices.DeleteFunc(slices.Clone(m.all), func(p *process) bool { return !p.running() })
+	return slices.DeleteFunc(slices.Clone(m.all), func(p *process) bool { return !p.Running() })
 }
 
 func (m *realPlatform) dial(ctx context.Context, address string) (net.Conn, error) {
@@ -246,7 +245,7 @@ func (m *realPlatform) cpu() time.Duration { return cpuOf(m.t, m.running()) }
 
 func (m *realPlatform) size() (descriptors int, resident uint64) {
 	for _, p := range m.running() {
-		dir := fmt.Sprint("/proc/", p.cmd.Process.Pid)
+		dir := fmt.Sprint("/proc/", p.Cmd.Process.Pid)
 		open, _ := os.ReadDir(dir + "/fd")
 		text, _ := os.ReadFile(dir + "/statm")
 		var virtual, pages uint64

@@ -122,7 +122,7 @@ func TestFollowClientsSurviveKilledNodes(t *testing.T) {
 	})
 	for _, victim := range nodes { // each of them was watched by somebody or is now
 		tenMoreArrive()
-		victim.kill()
+		victim.Kill()
 		waitForNodes(t, 2, slices.DeleteFunc(slices.Clone(nodes), func(n *process) bool { return n == victim })...)
 		tenMoreArrive()
 		victim.start()

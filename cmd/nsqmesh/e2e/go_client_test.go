@@ -13,6 +13,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/node/client"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // The program of docs/go-client.md, on a mesh. Then the node that takes its messages is killed.
@@ -45,7 +46,7 @@ func TestGoClientFailsOver(t *testing.T) {
 		t.Errorf("got %q, want hello world 1", body)
 	}
 
-	nodes[0].kill()
+	nodes[0].Kill()
 	for i := range 100 {
 		if err := p.Publish("test", fmt.Append(nil, i)); err != nil {
 			t.Fatal(err)
@@ -195,9 +196,7 @@ func consumeFor(t *testing.T, node *process, c goClient, d time.Duration) []floa
 			}
 			defer x.Stop()
 		}
-		for end := time.Now().Add(d); time.Now().Before(end) && n.Load() < int64(all); {
-			time.Sleep(time.Millisecond)
-		}
+		testkit.Poll(d, time.Millisecond, func() bool { return n.Load() >= int64(all) })
 		return n.Load()
 	})
 }

@@ -30,7 +30,7 @@ func TestDurableMessagesSurviveStopAndKill(t *testing.T) {
 	for _, end := range []struct {
 		name, durability string
 		how              func(*process)
-	}{{"kill -9", "disk", (*process).kill}, {"kill -9", "fsync", (*process).kill}, {"SIGTERM", "fsync", func(p *process) { p.stop() }}} {
+	}{{"kill -9", "disk", (*process).Kill}, {"kill -9", "fsync", (*process).Kill}, {"SIGTERM", "fsync", func(p *process) { p.stop() }}} {
 		for name, f := range map[string]survivalCase{
 			"waiting":                           {before: waiting, killed: remaining{100, 0}},
 			"in flight":                         {before: inFlight, killed: remaining{100, 0}},
@@ -96,7 +96,7 @@ func TestKillsUnderLoadLoseNoDurableMessage(t *testing.T) {
 				}
 				enough := sent.Load() + 1000 + rand.Int64N(2000)
 				testkit.Wait(t, "some messages", func() bool { return sent.Load() > enough })
-				node.kill()
+				node.Kill()
 				publishers.Wait()
 				consumer.Stop()
 				<-consumer.StopChan
@@ -189,9 +189,9 @@ func TestFullDiskRejectsDurableMessagesAndRecovers(t *testing.T) {
 		!strings.Contains(answer, "disk is nearly full") {
 		t.Errorf("/ping: %d %s", status, answer)
 	}
-	producer := dialWire(t, node.addr.TCP)
-	producer.send("PUB orders\n\x00\x00\x00\x01x")
-	if a := producer.answer(); !strings.HasPrefix(a, "E_PUB_FAILED PUB failed") || !strings.Contains(a, "disk is nearly full") {
+	producer := testkit.Dial(t, node.addr.TCP)
+	producer.Send("PUB orders\n\x00\x00\x00\x01x")
+	if a := producer.Answer(); !strings.HasPrefix(a, "E_PUB_FAILED PUB failed") || !strings.Contains(a, "disk is nearly full") {
 		t.Errorf("PUB: %s", a)
 	}
 	var came atomic.Int64
@@ -227,7 +227,7 @@ func TestJournalCommandsReadStoppedNode(t *testing.T) {
 	if status, _, errOut := nsqmesh("", "journal", "status", "--data-path="+node.dir); status != 1 || !strings.Contains(errOut, "running node") {
 		t.Errorf("of a running node: %d %s", status, errOut)
 	}
-	node.kill()
+	node.Kill()
 	if status, out, errOut := nsqmesh("", "journal", "status", "--data-path="+node.dir); status != 0 || !strings.Contains(out, "orders") || !strings.Contains(out, "refunds") {
 		t.Errorf("status: %d\n%s%s", status, out, errOut)
 	}

@@ -85,7 +85,7 @@ func TestMessagesSurviveStopAndKillAsDocumented(t *testing.T) {
 				if end == "SIGTERM" {
 					n.node.stop()
 				} else {
-					n.node.kill()
+					n.node.Kill()
 				}
 				n.node.start("--msg-timeout=1s") // a second copy waits until the first one times out
 				if got := n.consume(want); got != want {
@@ -122,7 +122,7 @@ func inFlight(f *survivalRun) { f.take() }
 func finished(f *survivalRun) {
 	w, all := f.take()
 	for _, m := range all {
-		w.send("FIN %s\n", m.id)
+		w.Sendf("FIN %s\n", m.ID)
 	}
 	f.await(channelStats{Depth: hundred - taken, Clients: 1})
 }
@@ -130,7 +130,7 @@ func finished(f *survivalRun) {
 func requeued(f *survivalRun) {
 	w, all := f.take()
 	for _, m := range all {
-		w.send("REQ %s 0\n", m.id)
+		w.Sendf("REQ %s 0\n", m.ID)
 	}
 	f.await(channelStats{Depth: hundred, Clients: 1})
 }
@@ -138,7 +138,7 @@ func requeued(f *survivalRun) {
 func requeuedWithDelay(f *survivalRun) {
 	w, all := f.take()
 	for _, m := range all {
-		w.send("REQ %s %d\n", m.id, longDelay.Milliseconds())
+		w.Sendf("REQ %s %d\n", m.ID, longDelay.Milliseconds())
 	}
 	f.await(channelStats{Depth: hundred - taken, Deferred: taken, Clients: 1})
 }
@@ -155,30 +155,30 @@ func (f *survivalRun) names() string {
 // publish returns when the node has said OK a hundred times.
 func (f *survivalRun) publish(delay time.Duration) {
 	f.t.Helper()
-	w := dialWire(f.t, f.node.addr.TCP)
+	w := testkit.Dial(f.t, f.node.addr.TCP)
 	for n := range hundred {
 		body := fmt.Sprintf("\x00\x00\x00\x02%02d", n)
 		if delay == 0 {
-			w.send("PUB orders\n%s", body)
+			w.Sendf("PUB orders\n%s", body)
 		} else {
-			w.send("DPUB orders %d\n%s", delay.Milliseconds(), body)
+			w.Sendf("DPUB orders %d\n%s", delay.Milliseconds(), body)
 		}
 	}
 	for range hundred {
-		if answer := w.answer(); answer != "OK" {
+		if answer := w.Answer(); answer != "OK" {
 			f.t.Fatalf("published: %s", answer)
 		}
 	}
 }
 
 // take publishes, and returns a consumer that holds the first messages in flight and accepts no more.
-func (f *survivalRun) take() (*wire, []wireMessage) {
+func (f *survivalRun) take() (*testkit.Client, []testkit.Message) {
 	f.create()
 	f.publish(0)
-	w := dialWire(f.t, f.node.addr.TCP)
-	w.send("SUB orders %s\nRDY %d\n", f.channel, taken)
-	all := w.messages(taken)
-	w.send("RDY 0\n")
+	w := testkit.Dial(f.t, f.node.addr.TCP)
+	w.Sendf("SUB orders %s\nRDY %d\n", f.channel, taken)
+	all := w.Messages(taken)
+	w.Send("RDY 0\n")
 	f.await(channelStats{Depth: hundred - taken, InFlight: taken, Clients: 1})
 	f.read = taken
 	return w, all
@@ -245,14 +245,14 @@ func TestPausesAndNamesSurviveAKill(t *testing.T) {
 	f.create()
 	f.awaitPersisted()
 	post(t, f.node.nsqd("/topic/pause?topic=orders"), "")
-	f.node.kill()
+	f.node.Kill()
 	f.node.start()
 	if !f.node.topic("orders").Paused {
 		t.Error("the topic is not paused any more")
 	}
 	post(t, f.node.nsqd("/topic/unpause?topic=orders"), "")
 	post(t, f.node.nsqd("/channel/pause?"+f.names()), "")
-	f.node.kill()
+	f.node.Kill()
 	f.node.start()
 	if o := f.node.topic("orders"); o.Paused || !o.channel("c").Paused {
 		t.Errorf("got %+v after a kill, want only the channel paused", o)
@@ -265,7 +265,7 @@ func TestTopicMissingFromMetadataKeepsItsMessages(t *testing.T) {
 	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=0", "--gossip-address=")}
 	waiting(f)
 	f.awaitPersisted()
-	f.node.kill()
+	f.node.Kill()
 	if err := os.WriteFile(filepath.Join(f.node.dir, "nsqd.dat"), []byte(`{"topics":null,"version":"1.3.0"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -284,16 +284,16 @@ func TestMessagesArriveInPublishOrder(t *testing.T) {
 	t.Parallel()
 	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=10", "--gossip-address=")}
 	waiting(f)
-	w := dialWire(t, f.node.addr.TCP)
-	w.send("SUB orders c\nRDY 1\n")
+	w := testkit.Dial(t, f.node.addr.TCP)
+	w.Send("SUB orders c\nRDY 1\n")
 	var got []string
 	for n := range hundred + 1 {
-		m := w.message()
-		got = append(got, m.body)
+		m := w.Message()
+		got = append(got, m.Body)
 		if n == 5 {
-			w.send("REQ %s 0\n", m.id)
+			w.Sendf("REQ %s 0\n", m.ID)
 		} else {
-			w.send("FIN %s\n", m.id)
+			w.Sendf("FIN %s\n", m.ID)
 		}
 	}
 	want := append(published(0, hundred), "05")
@@ -306,13 +306,13 @@ func TestMessagesArriveInPublishOrder(t *testing.T) {
 	f.publish(0)
 	f.node.stop()
 	f.node.start()
-	w = dialWire(t, f.node.addr.TCP)
-	w.send("SUB orders c\nRDY 1\n")
+	w = testkit.Dial(t, f.node.addr.TCP)
+	w.Send("SUB orders c\nRDY 1\n")
 	got = nil
 	for range hundred {
-		m := w.message()
-		w.send("FIN %s\n", m.id)
-		got = append(got, m.body)
+		m := w.Message()
+		w.Sendf("FIN %s\n", m.ID)
+		got = append(got, m.Body)
 	}
 	if want := append(published(10, hundred), published(0, 10)...); !slices.Equal(got, want) {
 		t.Errorf("after a stop: got %q, want %q", got, want)
@@ -349,22 +349,22 @@ func TestFullDiskLosesNothing(t *testing.T) {
 		!strings.HasSuffix(answer, "no space left on device") {
 		t.Errorf("/ping: %d %s", status, answer)
 	}
-	producer := dialWire(t, node.addr.TCP)
-	producer.send("PUB orders\n\x00\x00\x13\x88%s", padding)
-	if a := producer.answer(); !strings.HasPrefix(a, "E_PUB_FAILED PUB failed write to disk queue") {
+	producer := testkit.Dial(t, node.addr.TCP)
+	producer.Sendf("PUB orders\n\x00\x00\x13\x88%s", padding)
+	if a := producer.Answer(); !strings.HasPrefix(a, "E_PUB_FAILED PUB failed write to disk queue") {
 		t.Errorf("PUB: %s", a)
 	}
 
-	consumer := dialWire(t, node.addr.TCP)
-	consumer.send("SUB orders c\nRDY 100\n")
+	consumer := testkit.Dial(t, node.addr.TCP)
+	consumer.Send("SUB orders c\nRDY 100\n")
 	for n := range acknowledged {
-		m := consumer.message()
-		if got := strings.TrimSpace(m.body); got != strconv.Itoa(n) {
+		m := consumer.Message()
+		if got := strings.TrimSpace(m.Body); got != strconv.Itoa(n) {
 			t.Fatalf("message %d of %d is %q", n, acknowledged, got)
 		}
-		consumer.send("FIN %s\n", m.id)
+		consumer.Sendf("FIN %s\n", m.ID)
 	}
-	consumer.send("RDY 0\n")
+	consumer.Send("RDY 0\n")
 	testkit.Wait(t, "a file that was read to go, and room for more messages than memory takes", func() bool {
 		for range 11 {
 			if status, _ := request(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader(padding)); status != http.StatusOK {
@@ -421,10 +421,10 @@ func TestStopOnFullDiskReportsFailure(t *testing.T) {
 			break
 		}
 	}
-	_ = node.cmd.Process.Signal(syscall.SIGTERM)
-	node.await()
-	if code := node.cmd.ProcessState.ExitCode(); code != cli.ExitFault || !strings.Contains(node.log.String(), "FATAL: stop queues: ") {
-		t.Errorf("exit status %d after %s", code, node.log.String())
+	_ = node.Cmd.Process.Signal(syscall.SIGTERM)
+	node.Await()
+	if code := node.Cmd.ProcessState.ExitCode(); code != cli.ExitFault || !strings.Contains(node.Log.String(), "FATAL: stop queues: ") {
+		t.Errorf("exit status %d after %s", code, node.Log.String())
 	}
 	if err := os.Remove(others); err != nil {
 		t.Fatal(err)

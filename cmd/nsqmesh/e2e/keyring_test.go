@@ -48,8 +48,8 @@ func TestKeyRotationKeepsMeshConnected(t *testing.T) {
 			if status, _, errOut := editKeys(input, append(args, "--file="+files[i])...); status != 0 {
 				t.Fatalf("%v: %s", args, errOut)
 			}
-			n.signal(syscall.SIGHUP)
-			testkit.Wait(t, "the keys to be read", func() bool { return strings.Count(n.log.String(), "gossip keys reloaded") == times })
+			n.Signal(syscall.SIGHUP)
+			testkit.Wait(t, "the keys to be read", func() bool { return strings.Count(n.Log.String(), "gossip keys reloaded") == times })
 			time.Sleep(700 * time.Millisecond) // some probes, with some nodes ahead of others
 		}
 	}
@@ -82,8 +82,8 @@ func TestBrokenKeyFileKeepsOldKeys(t *testing.T) {
 	if err := os.WriteFile(file, []byte("# nothing\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	one.signal(syscall.SIGHUP)
-	testkit.Wait(t, "a complaint", func() bool { return strings.Contains(one.log.String(), "failed to reload gossip keys") })
+	one.Signal(syscall.SIGHUP)
+	testkit.Wait(t, "a complaint", func() bool { return strings.Contains(one.Log.String(), "failed to reload gossip keys") })
 	time.Sleep(time.Second)
 	if got := one.producers("/nodes"); len(got) != 2 {
 		t.Errorf("got nodes %v, want both", got)

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // kubelet stands in for the kubelets of all machines. It runs each pod as the image would: the program alone in a root directory, as
@@ -87,7 +88,7 @@ type runningPod struct {
 	host    int
 	root    string
 	env     []string
-	log     processLog
+	log     testkit.Log
 	process *os.Process
 	exited  chan struct{}
 	deleted chan struct{}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // The commands of docs/kubernetes.md work in the order of the page, with the real Helm and control plane, and under traffic: an upgrade
@@ -69,13 +70,12 @@ func needStaticProgram(t *testing.T) {
 	}
 }
 
-// waitLong is waitFor for steps of Kubernetes, which are many waits in a row.
+// waitLong waits for steps of Kubernetes, which are many waits in a row.
 func waitLong(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(4 * patience); !cond(); time.Sleep(kubeletTick) {
-		if time.Now().After(end) || t.Failed() {
-			t.Fatalf("gave up waiting for %s", what)
-		}
+	inTime := testkit.Poll(4*patience, kubeletTick, func() bool { return cond() || t.Failed() })
+	if !inTime || t.Failed() {
+		t.Fatalf("gave up waiting for %s", what)
 	}
 }
 

@@ -108,7 +108,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 			!strings.Contains(errOut, "2 of 3 members are alive") {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
-		nodes[1].kill()
+		nodes[1].Kill()
 		testkit.Wait(t, "the death to be known", func() bool {
 			status, out, _ := runTool(t, nodes[0], "", "mesh", "--check")
 			return status == cli.ExitFault && strings.Contains(out, "1 alive")
@@ -253,7 +253,7 @@ func TestChangesReachANodeWithoutHTTPPort(t *testing.T) {
 	testkit.Wait(t, "the topic in lookups", func() bool { return len(first.producers(lookupPath("orders"))) == 1 })
 	do(cli.ExitOK, "channel", "create", "orders", "billing")
 	do(cli.ExitOK, "topic", "pause", "orders")
-	testkit.Wait(t, "the pause on the node without the port", func() bool { return strings.Contains(closed.log.String(), "applied intent of another node") })
+	testkit.Wait(t, "the pause on the node without the port", func() bool { return strings.Contains(closed.Log.String(), "applied intent of another node") })
 	if got, want := do(cli.ExitFault, "topic", "empty", "orders"), closed.addr.TCP+" has no HTTP port"; !strings.Contains(got, want) {
 		t.Errorf("topic empty said %q, want %q", got, want)
 	}

@@ -118,22 +118,22 @@ func measureProcesses(t *testing.T, table *figureTable) {
 	}
 	again := func(i int) {
 		victim := nodes[1+i%(size-1)]
-		victim.await()
+		victim.Await()
 		victim.start()
 	}
 	table.add(t, "stopped (SIGTERM): gone from every /lookup", where, "50 / 150 ms", percentiles(repeat(20, func(i int) time.Duration {
-		took := gone(i, func(p *process) { p.signal(syscall.SIGTERM) })
+		took := gone(i, func(p *process) { p.Signal(syscall.SIGTERM) })
 		again(i)
 		return took
 	})))
 	table.add(t, "killed: gone from every /lookup", where, "100 / 300 ms", percentiles(repeat(20, func(i int) time.Duration {
-		took := gone(i, func(p *process) { p.signal(syscall.SIGKILL) })
+		took := gone(i, func(p *process) { p.Signal(syscall.SIGKILL) })
 		again(i)
 		return took
 	})))
 	table.add(t, "hanging (SIGSTOP): gone from every /lookup", where, "1.5 / 2.5 s", percentiles(repeat(10, func(i int) time.Duration {
 		took := gone(i, func(p *process) { p.hang() })
-		nodes[1+i%(size-1)].signal(syscall.SIGCONT)
+		nodes[1+i%(size-1)].Signal(syscall.SIGCONT)
 		return took
 	})))
 	measureRestart(t, table, nodes)
@@ -161,8 +161,8 @@ func measureRestart(t *testing.T, table *figureTable, nodes []*process) {
 	var read uint64
 	for range 5 {
 		time.Sleep(3 * time.Second)
-		back.signal(syscall.SIGKILL)
-		back.await()
+		back.Signal(syscall.SIGKILL)
+		back.Await()
 		begin := time.Now()
 		_ = os.Remove(back.dir + "/" + server.AddressFile)
 		back.launch(nil)
@@ -194,7 +194,7 @@ func (p *process) entries(of *process) int {
 
 // bytesRead returns how many bytes the process has read, including from files.
 func (p *process) bytesRead() uint64 {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.cmd.Process.Pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.Cmd.Process.Pid))
 	if err != nil {
 		return 0
 	}
@@ -418,11 +418,8 @@ func (s *simulated) viewsEqual() bool {
 func (s *simulated) await(what string, cond func() bool) time.Duration {
 	s.t.Helper()
 	begin := time.Now()
-	for !cond() {
-		if time.Since(begin) > 5*time.Minute {
-			s.t.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(time.Millisecond * time.Duration(1+len(s.nodes)/100))
+	if !testkit.Poll(5*time.Minute, time.Millisecond*time.Duration(1+len(s.nodes)/100), cond) {
+		s.t.Fatalf("timed out waiting for %s", what)
 	}
 	return time.Since(begin)
 }

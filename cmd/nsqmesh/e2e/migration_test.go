@@ -52,15 +52,15 @@ func TestConsumerDoesNotRecreateDeletedTopic(t *testing.T) {
 	testkit.Wait(t, "the topic", func() bool { return nodes[1].listsProducers("orders", nodes[0]) })
 	post(t, nodes[1].lookupd("/topic/delete?topic=orders"), "")
 	testkit.Wait(t, "its end", func() bool { return nodes[0].topic("orders").Name == "" && !nodes[0].knowsTopic("orders") })
-	consumer := dialWire(t, nodes[0].addr.TCP)
-	consumer.send("SUB orders c\n")
-	if answer := consumer.answer(); answer != "E_SUB_FAILED SUB failed topic was deleted a moment ago" {
+	consumer := testkit.Dial(t, nodes[0].addr.TCP)
+	consumer.Send("SUB orders c\n")
+	if answer := consumer.Answer(); answer != "E_SUB_FAILED SUB failed topic was deleted a moment ago" {
 		t.Errorf("SUB: %s", answer)
 	}
 	post(t, nodes[0].nsqd("/pub?topic=orders"), "y")
-	consumer = dialWire(t, nodes[0].addr.TCP)
-	consumer.send("SUB orders c\nRDY 1\n")
-	if m := consumer.message(); m.body != "y" {
+	consumer = testkit.Dial(t, nodes[0].addr.TCP)
+	consumer.Send("SUB orders c\nRDY 1\n")
+	if m := consumer.Message(); m.Body != "y" {
 		t.Errorf("got %+v, want body y", m)
 	}
 }

@@ -94,7 +94,7 @@ func TestMirror(t *testing.T) {
 	})
 	t.Run("a destination that is down gets all when it is back", func(t *testing.T) {
 		port := there[0].addr.TCP
-		there[0].kill()
+		there[0].Kill()
 		for i := range 20 {
 			post(t, here.nsqd("/pub?topic=patient"), fmt.Sprint(i))
 		}

@@ -73,14 +73,14 @@ func (o *onCall) must(command string, words ...string) {
 // await repeats a command that changes nothing until it ends with a status and prints the words.
 func (o *onCall) await(want int, command string, words ...string) {
 	o.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		status, text := o.run(command)
-		if status == want && !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) }) {
-			return
-		}
-		if time.Now().After(end) {
-			o.t.Fatalf("%s ended with %d, want %d and %q: %s", command, status, want, words, text)
-		}
+	var status int
+	var text string
+	asWanted := func() bool {
+		status, text = o.run(command)
+		return status == want && !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) })
+	}
+	if !testkit.Poll(patience, 100*time.Millisecond, asWanted) {
+		o.t.Fatalf("%s ended with %d, want %d and %q: %s", command, status, want, words, text)
 	}
 }
 
@@ -228,7 +228,7 @@ func (o *onCall) seeWhatIsAtRisk() {
 		}
 		return has("clicks") && has("invoices") && has("payments")
 	})
-	o.nodes[1].kill()
+	o.nodes[1].Kill()
 	o.await(cli.ExitFault, "risk", "bert has been dead", onBert, "payments 20 0 0", "50 waiting on its disk, 30 lost from memory",
 		"One more failure stops", "Start bert again")
 	o.await(cli.ExitFault, "topic info payments", "copies 2 of 3", "waiting 20 messages", "bert (down)")

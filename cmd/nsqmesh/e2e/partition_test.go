@@ -128,8 +128,8 @@ func TestIsolatedNodeAnswersFromLastView(t *testing.T) {
 	for _, n := range others {
 		n.hang()
 		t.Cleanup(func() {
-			if n.running() {
-				n.signal(syscall.SIGCONT)
+			if n.Running() {
+				n.Signal(syscall.SIGCONT)
 			}
 		})
 	}
@@ -140,9 +140,9 @@ func TestIsolatedNodeAnswersFromLastView(t *testing.T) {
 			t.Fatalf("only %v are left", one.producers(lookupPath(topic)))
 		}
 	}
-	others[0].kill() // even an isolated node detects a kill
+	others[0].Kill() // even an isolated node detects a kill
 	testkit.Wait(t, "the killed one to be gone", func() bool { return one.listsProducers(topic, one, others[1]) })
-	others[1].signal(syscall.SIGCONT)
+	others[1].Signal(syscall.SIGCONT)
 	t.Logf("running again: no longer isolated after %v", testkit.Wait(t, "the end of isolation", func() bool { return !one.isolated() }))
 	if !one.listsProducers(topic, one, others[1]) {
 		t.Errorf("in the end there are %v", one.producers(lookupPath(topic)))

@@ -153,9 +153,9 @@ func checkTTL(t *testing.T, n *process) {
 func checkAutoCreate(t *testing.T, first, last *process) {
 	t.Helper()
 	for _, command := range []string{"SUB known.a c\n", "PUB known.a\n\x00\x00\x00\x01x"} {
-		w := dialWire(t, last.addr.TCP)
-		w.send("%s", command)
-		if _, answer := w.frame(); !strings.HasPrefix(string(answer), "E_BAD_TOPIC ") || !strings.Contains(string(answer), "auto-create is false") {
+		w := testkit.Dial(t, last.addr.TCP)
+		w.Send(command)
+		if answer := w.Answer(); !strings.HasPrefix(answer, "E_BAD_TOPIC ") || !strings.Contains(answer, "auto-create is false") {
 			t.Errorf("%q is answered by %q", command, answer)
 		}
 	}

@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,20 +56,11 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-// diesWithParent returns attributes that kill a process when the test binary dies, on systems that support it.
-func diesWithParent() *syscall.SysProcAttr {
-	attr := new(syscall.SysProcAttr)
-	if linux := reflect.ValueOf(attr).Elem().FieldByName("Pdeathsig"); linux.IsValid() {
-		linux.SetInt(int64(syscall.SIGKILL))
-	}
-	return attr
-}
-
 // nsqmesh runs a command to its end.
 func nsqmesh(input string, args ...string) (status int, out, errOut string) {
 	var o, e bytes.Buffer
 	cmd := exec.Command(program, args...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = strings.NewReader(input), &o, &e, diesWithParent()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = strings.NewReader(input), &o, &e, testkit.DiesWithParent()
 	_ = cmd.Run()
 	return cmd.ProcessState.ExitCode(), o.String(), e.String()
 }
@@ -87,17 +76,14 @@ func tempFile(t testing.TB, content string) string {
 
 // process is a node in a process of its own.
 type process struct {
+	testkit.Process
 	t       testing.TB
 	program string // empty is nsqmesh
 	dir     string
 	flags   []string
-	within  []string // a command that runs the node, such as "ip netns exec"
-	output  *os.File // takes the place of log
-	log     processLog
+	within  []string         // a command that runs the node, such as "ip netns exec"
+	output  *os.File         // takes the place of Log
 	addr    server.Addresses // where it listens since its last start
-
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when the process is gone
 }
 
 var (
@@ -123,7 +109,7 @@ func newNode(t testing.TB, dir string, flags ...string) *process {
 		t.Skip("make test runs it")
 	}
 	p := &process{t: t, dir: dir, flags: slices.Concat(
-		[]string{"serve", "--data-path=" + dir, "--broadcast-address=127.0.0.1", "--stop-grace=200ms"}, anyPorts, flags)}
+		[]string{"serve", "--data-path=" + dir, "--broadcast-address=127.0.0.1", "--stop-grace=200ms"}, testkit.AnyPorts, flags)}
 	t.Cleanup(p.end)
 	return p
 }
@@ -146,68 +132,28 @@ func (p *process) start(more ...string) {
 
 func (p *process) awaitReady() {
 	p.t.Helper()
-	testkit.Wait(p.t, "a node that is ready", func() bool {
-		b, err := os.ReadFile(filepath.Join(p.dir, server.AddressFile))
-		if !p.running() {
-			p.t.Fatalf("the node ended before it was ready: %v", p.cmd.ProcessState)
-		}
-		p.addr = server.Addresses{}
-		return err == nil && json.Unmarshal(b, &p.addr) == nil
-	})
+	p.addr = server.Addresses{}
+	p.AwaitAddresses(p.dir, &p.addr)
 }
 
 func (p *process) launch(more []string) {
 	p.t.Helper()
 	command := slices.Concat(p.within, []string{cmp.Or(p.program, program)}, p.flags, more)
-	p.cmd = exec.Command(command[0], command[1:]...)
-	// The race detector would wait a second at every exit.
-	p.cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 halt_on_error=1")
-	p.cmd.Stdout, p.cmd.Stderr = &p.log, &p.log
+	cmd := exec.Command(command[0], command[1:]...)
 	if p.output != nil {
-		p.cmd.Stdout, p.cmd.Stderr = p.output, p.output
+		cmd.Stdout, cmd.Stderr = p.output, p.output
 	}
-	p.cmd.SysProcAttr = diesWithParent()
-	if err := p.cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	p.exited = make(chan struct{})
-	go func(cmd *exec.Cmd, exited chan struct{}) {
-		_ = cmd.Wait()
-		close(exited)
-	}(p.cmd, p.exited)
-}
-
-func (p *process) running() bool {
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
-}
-
-// kill sends SIGKILL and waits for the node to exit.
-func (p *process) kill() {
-	p.t.Helper()
-	p.signal(syscall.SIGKILL)
-	p.await()
-}
-
-func (p *process) signal(s syscall.Signal) {
-	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
-		p.t.Errorf("signal %v: %v", s, err)
-	}
+	p.Launch(p.t, cmd)
 }
 
 // hang sends SIGSTOP and waits until all threads have stopped, which takes a while on a busy machine.
 func (p *process) hang() {
 	p.t.Helper()
-	p.signal(syscall.SIGSTOP)
+	p.Signal(syscall.SIGSTOP)
 	var status syscall.WaitStatus
-	_, err := syscall.Wait4(p.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
+	_, err := syscall.Wait4(p.Cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
 	for errors.Is(err, syscall.EINTR) {
-		_, err = syscall.Wait4(p.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
+		_, err = syscall.Wait4(p.Cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
 	}
 	if err != nil || !status.Stopped() {
 		p.t.Fatalf("the node does not stand still: %v, %v", status, err)
@@ -218,31 +164,15 @@ func (p *process) hang() {
 func (p *process) stop() time.Duration {
 	p.t.Helper()
 	begin := time.Now()
-	p.signal(syscall.SIGTERM)
-	p.await()
-	if !p.cmd.ProcessState.Success() {
-		p.t.Errorf("a stopped node ended with %v", p.cmd.ProcessState)
+	p.Signal(syscall.SIGTERM)
+	p.Await()
+	if !p.Cmd.ProcessState.Success() {
+		p.t.Errorf("a stopped node ended with %v", p.Cmd.ProcessState)
 	}
 	if _, err := os.Stat(filepath.Join(p.dir, server.AddressFile)); err == nil {
 		p.t.Errorf("a stopped node left %s behind", server.AddressFile)
 	}
 	return time.Since(begin)
-}
-
-func (p *process) await() {
-	p.t.Helper()
-	select {
-	case <-p.exited:
-	case <-time.After(patience):
-		p.t.Fatal("timed out waiting for the node to exit")
-	}
-}
-
-// anyPorts let the system choose.
-var anyPorts = []string{
-	"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--https-address=127.0.0.1:0",
-	"--lookup-tcp-address=127.0.0.1:0", "--lookup-http-address=127.0.0.1:0", "--admin-http-address=127.0.0.1:0",
-	"--gossip-address=127.0.0.1:0", "--cluster-address=127.0.0.1:0",
 }
 
 // fixedPorts returns flags with reserved ports, for a node that must restart on the same addresses.
@@ -265,54 +195,11 @@ func freePort(t testing.TB) int {
 	return port
 }
 
-// end stops the node if it still runs, and prints its log if the test failed.
+// end stops the node if it still runs. If the test failed, it shows the node's log and its view of the mesh.
 func (p *process) end() {
-	if p.cmd == nil || p.cmd.Process == nil {
-		return
+	if p.Running() && p.t.Failed() {
+		_, view := request("GET", p.lookupd("/mesh"), nil)
+		p.t.Logf("the node in %s sees this mesh:\n%s", p.dir, view)
 	}
-	if p.running() {
-		if p.t.Failed() {
-			_, view := request("GET", p.lookupd("/mesh"), nil)
-			p.t.Logf("the node in %s sees this mesh:\n%s", p.dir, view)
-		}
-		_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	}
-	select {
-	case <-p.exited:
-	case <-time.After(patience):
-		_ = p.cmd.Process.Kill()
-		p.t.Error("the node did not end on SIGTERM")
-		<-p.exited
-	}
-	text := p.log.String()
-	if strings.Contains(text, "DATA RACE") || strings.Contains(text, "panic:") {
-		p.t.Error("the node crashed or has a data race")
-	}
-	if p.t.Failed() {
-		p.t.Logf("the node in %s said:\n%s", p.dir, text)
-	}
-}
-
-// processLog keeps the end of what a node writes, and more of it when it says why it crashed.
-type processLog struct {
-	mu   sync.Mutex
-	text []byte
-}
-
-const keptLog = 16 << 10
-
-func (l *processLog) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.text = append(l.text, b...)
-	if extra := len(l.text) - keptLog; extra > keptLog && !bytes.Contains(l.text, []byte("DATA RACE")) && !bytes.Contains(l.text, []byte("panic:")) {
-		l.text = slices.Delete(l.text, 0, extra)
-	}
-	return len(b), nil
-}
-
-func (l *processLog) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return string(l.text)
+	p.End()
 }

@@ -163,7 +163,7 @@ func TestPubFailsOver(t *testing.T) {
 		nodes[1].hang()
 		fmt.Fprintln(p.in, "2")
 		testkit.Wait(t, "the second one elsewhere", func() bool { return nodes[0].topic("mute").MessageCount == 1 })
-		nodes[1].signal(syscall.SIGCONT)
+		nodes[1].Signal(syscall.SIGCONT)
 		p.interrupt()
 		if !strings.Contains(p.err.String(), "published 2 messages") || !strings.Contains(p.err.String(), "up to 1 message may be there twice") {
 			t.Errorf("unexpected stderr: %s", p.err.String())
@@ -176,7 +176,7 @@ func TestPubFailsOver(t *testing.T) {
 		for i := range total {
 			if i == total/2 {
 				testkit.Wait(t, "half of the messages", func() bool { return nodes[1].topic("killed").MessageCount == total/2 })
-				nodes[1].kill()
+				nodes[1].Kill()
 			}
 			fmt.Fprintf(p.in, "%d\n", i)
 		}

@@ -74,7 +74,7 @@ func leaderOf(t *testing.T, nodes []*process) int {
 	t.Helper()
 	i := -1
 	testkit.Wait(t, "a leader", func() bool {
-		i = slices.IndexFunc(nodes, func(p *process) bool { return p.running() && p.raft().Role == "leader" })
+		i = slices.IndexFunc(nodes, func(p *process) bool { return p.Running() && p.raft().Role == "leader" })
 		return i >= 0
 	})
 	return i
@@ -146,7 +146,7 @@ func TestRestartedNodeAppliesMissedDelete(t *testing.T) {
 	post(t, nodes[1].nsqd("/pub?topic=t"), "new")
 	offline.start("--gossip-seed=" + nodes[1].addr.Gossip)
 	testkit.Wait(t, "the old topic is dropped", func() bool { return offline.topic("t").Name == "" })
-	testkit.Wait(t, "the log line for the delete", func() bool { return strings.Contains(offline.log.String(), "applied intent of another node") })
+	testkit.Wait(t, "the log line for the delete", func() bool { return strings.Contains(offline.Log.String(), "applied intent of another node") })
 	if got := nodes[1].topic("t"); got.Depth != 1 {
 		t.Errorf("got new topic %+v, want depth 1", got)
 	}
@@ -163,8 +163,8 @@ func TestNoQuorumRejectsOnlyCatalogRequests(t *testing.T) {
 		t.Errorf("a consistent read: %s", list)
 	}
 	before := traffic.advance("with a quorum")
-	nodes[1].kill()
-	nodes[2].kill()
+	nodes[1].Kill()
+	nodes[2].Kill()
 	for _, p := range []*process{nodes[0], nodes[3]} {
 		status, answer := request(http.MethodPost, p.lookupd("/topic/delete?topic=t"), nil)
 		if status != http.StatusServiceUnavailable || !strings.Contains(answer, "NO_QUORUM") || !strings.Contains(answer, "not seen: n1 n2") && !strings.Contains(answer, "not seen: n2 n1") {
@@ -205,7 +205,7 @@ func TestLostQuorumIsRecovered(t *testing.T) {
 	post(t, nodes[3].lookupd("/topic/create?topic=kept"), "")
 	testkit.Wait(t, "all voters have it", func() bool { return strings.Contains(get(t, nodes[0].lookupd("/topics")), "kept") })
 	for _, p := range nodes[:3] {
-		p.kill()
+		p.Kill()
 	}
 	for _, p := range nodes[1:3] {
 		if err := os.RemoveAll(filepath.Join(p.dir, "raft")); err != nil {
@@ -265,7 +265,7 @@ func TestCatalogSurvivesMachineReplacement(t *testing.T) {
 	if voter == spare {
 		voter = (voter + 1) % 4
 	}
-	nodes[voter].kill()
+	nodes[voter].Kill()
 	rest := slices.Delete(slices.Clone(nodes), voter, voter+1)
 	waitForGroup(t, 3, 0, rest...)
 	if s := outside.server(fmt.Sprint("n", spare)); !s.Voter {
@@ -280,7 +280,7 @@ func TestCatalogSurvivesMachineReplacement(t *testing.T) {
 
 	wiped := nodes[spare]
 	old := outside.server(fmt.Sprint("n", spare)).ID
-	wiped.kill()
+	wiped.Kill()
 	if err := os.RemoveAll(filepath.Join(wiped.dir, "raft")); err != nil {
 		t.Fatal(err)
 	}
@@ -309,7 +309,7 @@ func restartAll(t *testing.T, nodes []*process) {
 	was := map[string]bool{}
 	for _, p := range nodes {
 		was[p.addr.Gossip], was[p.addr.Cluster] = true, true
-		p.kill()
+		p.Kill()
 	}
 	nodes[0].start()
 	for _, p := range nodes[1:] {
@@ -390,8 +390,8 @@ func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 // steadyClients are a producer and a consumer on connections that must never break, and a consumer that goes by lookups.
 type steadyClients struct {
 	t      *testing.T
-	out    *wire
-	in     *wire
+	out    *testkit.Client
+	in     *testkit.Client
 	tally  *tally
 	number int
 }
@@ -399,12 +399,12 @@ type steadyClients struct {
 const steadyMessages = 10_000
 
 func startClients(t *testing.T, stays *process, others []*process) *steadyClients {
-	c := &steadyClients{t: t, out: dialWire(t, stays.addr.TCP), in: dialWire(t, stays.addr.TCP), tally: newTally(steadyMessages)}
+	c := &steadyClients{t: t, out: testkit.Dial(t, stays.addr.TCP), in: testkit.Dial(t, stays.addr.TCP), tally: newTally(steadyMessages)}
 	for _, p := range others {
 		post(t, p.nsqd("/topic/create?topic=orders"), "")
 	}
-	c.in.send("SUB orders steady\nRDY 10\n")
-	if got := c.in.answer(); got != "OK" {
+	c.in.Send("SUB orders steady\nRDY 10\n")
+	if got := c.in.Answer(); got != "OK" {
 		t.Fatal(got)
 	}
 	lookups := newConsumer(t, "orders", "lookups", 10, c.tally.handle)
@@ -417,20 +417,20 @@ func startClients(t *testing.T, stays *process, others []*process) *steadyClient
 // exchangeMessages publishes and consumes a few messages over the existing connections.
 func (c *steadyClients) exchangeMessages() {
 	c.t.Helper()
-	_ = c.out.SetDeadline(time.Now().Add(patience))
-	_ = c.in.SetDeadline(time.Now().Add(patience))
+	_ = c.out.Conn.SetDeadline(time.Now().Add(patience))
+	_ = c.in.Conn.SetDeadline(time.Now().Add(patience))
 	for range 10 {
 		body := fmt.Sprint(c.number)
 		c.number++
-		c.out.send("PUB orders\n\x00\x00\x00%c%s", len(body), body)
-		if got := c.out.answer(); got != "OK" {
+		c.out.Sendf("PUB orders\n\x00\x00\x00%c%s", len(body), body)
+		if got := c.out.Answer(); got != "OK" {
 			c.t.Fatalf("publish: %s", got)
 		}
-		m := c.in.message()
-		if m.body != body || m.attempts != 1 {
-			c.t.Errorf("got %q on attempt %d, published %s", m.body, m.attempts, body)
+		m := c.in.Message()
+		if m.Body != body || m.Attempts != 1 {
+			c.t.Errorf("got %q on attempt %d, published %s", m.Body, m.Attempts, body)
 		}
-		c.in.send("FIN %s\n", m.id)
+		c.in.Sendf("FIN %s\n", m.ID)
 	}
 }
 

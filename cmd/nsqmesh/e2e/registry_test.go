@@ -92,7 +92,7 @@ func TestLookupsFollowNodeRestarts(t *testing.T) {
 	one, three, two := nodes[0], nodes[1], nodes[2]
 	endWatches := []func(){watchProducer(t, one, topic, three), watchProducer(t, three, topic, one), watchProducer(t, one, topic, one)}
 
-	two.kill()
+	two.Kill()
 	t.Logf("killed: node 1 drops it after %v", named(one, one, three))
 	t.Logf("killed: then node 3 after %v more", named(three, one, three))
 	two.start()
@@ -104,7 +104,7 @@ func TestLookupsFollowNodeRestarts(t *testing.T) {
 	named(one, one, three)
 	named(three, one, three)
 	t.Logf("stopped: both have dropped it after %v", time.Since(begin))
-	two.start(anyPorts...)
+	two.start(testkit.AnyPorts...)
 	t.Logf("back on other ports: node 3 names it after %v", named(three, nodes...))
 	named(one, nodes...)
 	for _, end := range endWatches {
@@ -137,12 +137,12 @@ func TestHungNodeLeavesLookupsAndReturns(t *testing.T) {
 	named(nodes...)
 	hung := nodes[2]
 	hung.hang()
-	t.Cleanup(func() { hung.signal(syscall.SIGCONT) })
+	t.Cleanup(func() { hung.Signal(syscall.SIGCONT) })
 	t.Logf("hung: the others have dropped it after %v", named(nodes[:2]...))
 	begin := time.Now()
 	post(t, nodes[0].nsqd("/pub?topic=new"), "x")
 	t.Logf("a new topic on another node waits %v for it", time.Since(begin))
-	hung.signal(syscall.SIGCONT)
+	hung.Signal(syscall.SIGCONT)
 	t.Logf("running again: the others name it after %v", named(nodes...))
 	testkit.Wait(t, "the same on the node that hung", func() bool { return hung.listsProducers(topic, nodes...) && hung.listsProducers("new", nodes[0]) })
 }
@@ -177,7 +177,7 @@ func TestLateSeedIsFound(t *testing.T) {
 	late := startNode(t, t.TempDir(), fmt.Sprintf("--gossip-address=127.0.0.1:%d", port))
 	t.Logf("the seed is found after %v", waitForNodes(t, 2, early, late))
 
-	late.kill()
+	late.Kill()
 	waitForNodes(t, 1, early)
 	late.start()
 	t.Logf("the seed that was killed is found again after %v", waitForNodes(t, 2, early, late))
@@ -209,7 +209,8 @@ func TestFirstMessageReachesChannelsCreatedElsewhere(t *testing.T) {
 		answered++
 		for _, channel := range []string{"here", "there"} {
 			conn := subscribe(t, nodes[1], topic, channel)
-			if body := nextMessage(t, conn); body != "first" {
+			conn.Send("RDY 1\n")
+			if body := conn.Message().Body; body != "first" {
 				t.Errorf("channel %s of %s got %q", channel, topic, body)
 			}
 		}
@@ -220,40 +221,14 @@ func TestFirstMessageReachesChannelsCreatedElsewhere(t *testing.T) {
 }
 
 // subscribe opens a connection and subscribes. The channel exists when it returns.
-func subscribe(t testing.TB, node *process, topic, channel string) net.Conn {
+func subscribe(t testing.TB, node *process, topic, channel string) *testkit.Client {
 	t.Helper()
-	conn, err := net.Dial("tcp", node.addr.TCP)
-	if err != nil {
-		t.Fatal(err)
+	c := testkit.Dial(t, node.addr.TCP)
+	c.Sendf("SUB %s %s\n", topic, channel)
+	if answer := c.Answer(); answer != "OK" {
+		t.Fatalf("SUB is answered by %q", answer)
 	}
-	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(patience))
-	if _, err := conn.Write(nsq.MagicV2); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := nsq.Subscribe(topic, channel).WriteTo(conn); err != nil {
-		t.Fatal(err)
-	}
-	if kind, answer, err := nsq.ReadUnpackedResponse(conn); err != nil || kind != nsq.FrameTypeResponse {
-		t.Fatalf("SUB is answered by %q, %v", answer, err)
-	}
-	return conn
-}
-
-func nextMessage(t testing.TB, conn net.Conn) string {
-	t.Helper()
-	if _, err := nsq.Ready(1).WriteTo(conn); err != nil {
-		t.Fatal(err)
-	}
-	kind, frame, err := nsq.ReadUnpackedResponse(conn)
-	if err != nil || kind != nsq.FrameTypeMessage {
-		t.Fatalf("got %q, %v, want a message", frame, err)
-	}
-	m, err := nsq.DecodeMessage(frame)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(m.Body)
+	return c
 }
 
 // A topic that is deleted through any node is gone on every node, and a node that was away does not bring it back.
@@ -381,7 +356,7 @@ func TestRegisteredNsqdsAreListedByAllNodes(t *testing.T) {
 	}
 
 	lost, rest := nsqds[2], nodes[:2]
-	nodes[2].kill()
+	nodes[2].Kill()
 	testkit.Wait(t, "the nsqd of the dead node to be gone", shown(rest, nsqds[:2]...))
 	if _, err := lost.Read(make([]byte, 1)); err == nil {
 		t.Error("the connection to the killed node is still open")
@@ -405,7 +380,7 @@ func TestFirstMessageOnWipedNodeReachesAllChannels(t *testing.T) {
 		post(t, n.nsqd("/channel/create?topic=orders&channel=billing"), "")
 	}
 	for range 5 {
-		second.kill()
+		second.Kill()
 		if err := os.RemoveAll(second.dir); err != nil {
 			t.Fatal(err)
 		}
@@ -472,18 +447,18 @@ func TestMessageIDsAreUniqueInAMeshOfOneHost(t *testing.T) {
 		for i := range messages {
 			post(t, n.nsqd("/pub?topic=ids"), fmt.Sprint(i))
 		}
-		c := dialWire(t, n.addr.TCP)
-		c.send("SUB ids c\nRDY %d\n", messages)
-		for _, m := range c.messages(messages) {
-			if other := seen[m.id]; other != "" {
-				t.Errorf("id %s on %s and %s", m.id, other, n.addr.TCP)
+		c := testkit.Dial(t, n.addr.TCP)
+		c.Sendf("SUB ids c\nRDY %d\n", messages)
+		for _, m := range c.Messages(messages) {
+			if other := seen[m.ID]; other != "" {
+				t.Errorf("id %s on %s and %s", m.ID, other, n.addr.TCP)
 			}
-			seen[m.id] = n.addr.TCP
+			seen[m.ID] = n.addr.TCP
 		}
 	}
 
 	taken := third.nodeIDs()[first.addr.TCP]
-	first.kill()
+	first.Kill()
 	first.start()
 	testkit.Wait(t, "a node id for each", idsUnique)
 	if now := third.nodeIDs()[first.addr.TCP]; now != taken {

@@ -130,7 +130,7 @@ func TestRelayedMessagesSurviveKillOfRelay(t *testing.T) {
 	}
 	postAll(t, owner, "t", "", 20)
 	testkit.Wait(t, "messages on the other node", func() bool { return owner.topic("t").Channels[0].InFlight == 5 })
-	other.kill()
+	other.Kill()
 	a := consumeDefault(t, "t", "c", func(c *nsq.Consumer) error { return c.ConnectToNSQD(owner.addr.TCP) })
 	testkit.Wait(t, "all messages", func() bool { return a.count() == 20 })
 	if a.duplicates > 0 {
@@ -146,7 +146,7 @@ func TestRelaysResumeAfterOwnerRestarts(t *testing.T) {
 		postAll(t, owner, "t", fmt.Sprint(round, "-"), 50)
 		testkit.Wait(t, "all messages", func() bool { return a.count() == 50*(round+1) })
 		if round == 0 {
-			owner.kill()
+			owner.Kill()
 		} else {
 			owner.stop()
 		}

@@ -114,7 +114,7 @@ func TestReplayRewindsChannelOnAllNodes(t *testing.T) {
 	if answer.Again != 450 || len(answer.Nodes) != 3 {
 		t.Errorf("got %+v for a new channel, want 450 messages on 3 nodes", answer)
 	}
-	nodes[1].kill()
+	nodes[1].Kill()
 	if status, text := request(http.MethodPost, nodes[0].lookupd("/channel/replay?topic=orders&channel=billing&from=end"), nil); status != 200 ||
 		!strings.Contains(text, "replay again when it is back") {
 		t.Errorf("with a dead node: %d %s", status, text)
@@ -151,7 +151,7 @@ func TestReplaySurvivesTakeover(t *testing.T) {
 	billing := readChannel(t, "billing", r.nodes)
 	billing.await(t, "all messages", all)
 	replayAll(t, r.nodes[1], "report", "start")
-	r.nodes[0].kill()
+	r.nodes[0].Kill()
 	readChannel(t, "report", r.nodes[1:]).await(t, "all messages from two nodes", all)
 }
 
@@ -231,7 +231,7 @@ func TestAnyNodeListsMessagesOfAllNodes(t *testing.T) {
 			t.Errorf("/messages?%s: got %s, want %s", query, text, says)
 		}
 	}
-	nodes[1].kill()
+	nodes[1].Kill()
 	got, missing := readHistory(t, nodes[2], url.Values{"topic": {"orders"}, "until": {"0s"}})
 	if len(got) != own || missing == "" {
 		t.Errorf("with a dead node: %d messages, missing %q", len(got), missing)
@@ -291,17 +291,17 @@ func TestHistoryIsCompleteDuringTakeover(t *testing.T) {
 		do   func(victim, via *process, from time.Time)
 	}{
 		{"killed before", func(victim, via *process, from time.Time) {
-			victim.kill()
+			victim.Kill()
 			replay(via, from)
 		}},
 		{"killed meanwhile", func(victim, via *process, from time.Time) {
-			time.AfterFunc(2*time.Millisecond, func() { victim.signal(syscall.SIGKILL) })
+			time.AfterFunc(2*time.Millisecond, func() { victim.Signal(syscall.SIGKILL) })
 			replay(via, from)
-			victim.await()
+			victim.Await()
 		}},
 		{"killed afterwards", func(victim, via *process, from time.Time) {
 			replay(via, from)
-			victim.kill()
+			victim.Kill()
 		}},
 		{"hung", func(victim, via *process, from time.Time) {
 			victim.hang()
@@ -348,8 +348,8 @@ func TestHistoryIsCompleteDuringTakeover(t *testing.T) {
 		if n := again.tooOld.Load(); n > 0 {
 			t.Errorf("%s: %d messages came that are too old", fault.name, n)
 		}
-		if victim.running() {
-			victim.signal(syscall.SIGCONT)
+		if victim.Running() {
+			victim.Signal(syscall.SIGCONT)
 		} else {
 			victim.start()
 		}

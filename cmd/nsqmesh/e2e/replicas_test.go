@@ -112,7 +112,7 @@ func TestReplicatedMessagesSurviveKillOfOwner(t *testing.T) {
 		})
 	}
 	status(0, "OK")
-	r.nodes[0].kill()
+	r.nodes[0].Kill()
 	r.load.advance(300)
 	status(1, "does not answer")
 	if got, answer := request(http.MethodPost, r.nodes[1].nsqd("/policy/set?pattern=orders"),
@@ -139,10 +139,10 @@ func TestReplicatedMessagesSurviveOutageAndLostMachine(t *testing.T) {
 	r := startReplicated(t)
 	r.load.advance(300)
 	for _, p := range r.nodes {
-		p.signal(syscall.SIGKILL)
+		p.Signal(syscall.SIGKILL)
 	}
 	for _, p := range r.nodes {
-		p.await()
+		p.Await()
 	}
 	for _, p := range r.nodes {
 		p.launch(nil)
@@ -154,7 +154,7 @@ func TestReplicatedMessagesSurviveOutageAndLostMachine(t *testing.T) {
 	r.awaitFullGroups()
 
 	lost := r.nodes[2]
-	lost.kill()
+	lost.Kill()
 	r.nodes[2] = startNode(t, t.TempDir(), append(fixedPorts(t), r.seeds...)...)
 	testkit.Wait(t, "the mesh to forget a machine", func() bool {
 		status, _ := request(http.MethodPost, r.nodes[0].lookupd("/mesh/forget?node="+lost.addr.Gossip), nil)
@@ -176,7 +176,7 @@ func TestRollingRestartDeliversReplicatedMessagesOnce(t *testing.T) {
 		r.awaitFullGroups()
 	}
 	// A node that is too busy to answer is taken for dead, and then messages may come twice.
-	elects := func(p *process) bool { return strings.Contains(p.log.String(), "this node holds an election") }
+	elects := func(p *process) bool { return strings.Contains(p.Log.String(), "this node holds an election") }
 	if n := r.end(); n > 0 && !slices.ContainsFunc(r.nodes, elects) {
 		t.Errorf("got %d duplicates, want none", n)
 	}
@@ -199,13 +199,13 @@ func TestJournalIsRecoveredFromLastReplica(t *testing.T) {
 		})
 	})
 	for _, p := range r.nodes[:2] {
-		p.kill()
+		p.Kill()
 	}
 	testkit.Wait(t, "a status that says what to do", func() bool {
 		status, out, _ := nsqmesh("", "journal", "status", "--lookupd-http-address="+last.addr.LookupHTTP)
 		return status == 1 && strings.Count(out, "nsqmesh journal recover ") == 3
 	})
-	last.kill()
+	last.Kill()
 	recover := []string{"journal", "recover", "--data-path=" + last.dir}
 	status, ids, errOut := nsqmesh("", recover...)
 	if status != 0 || strings.Count(ids, "\n") != 3 || !strings.Contains(errOut, "Nothing was changed") {

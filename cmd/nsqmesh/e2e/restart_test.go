@@ -256,12 +256,12 @@ func TestRestartUnderLoadLosesNothing(t *testing.T) {
 	testkit.Wait(t, "all messages", func() bool { return tally.distinct.Load() == total })
 }
 
-func untilAcknowledged(publish func() error) error {
-	for begin := time.Now(); ; time.Sleep(2 * time.Millisecond) {
-		if err := publish(); err == nil || time.Since(begin) > patience {
-			return err
-		}
-	}
+func untilAcknowledged(publish func() error) (err error) {
+	testkit.Poll(patience, 2*time.Millisecond, func() bool {
+		err = publish()
+		return err == nil
+	})
+	return err
 }
 
 // reconnecting creates a new producer after every error, because go-nsq's own reconnect has a data race.

@@ -24,10 +24,10 @@ import (
 func TestMakeRunExampleWorks(t *testing.T) {
 	t.Parallel()
 	cmd := exec.Command("../../../deploy/run-one", program)
-	cmd.SysProcAttr = diesWithParent()
-	var log processLog
+	cmd.SysProcAttr = testkit.DiesWithParent()
+	var log testkit.Log
 	cmd.Stdout, cmd.Stderr = &log, &log
-	for _, flag := range anyPorts {
+	for _, flag := range testkit.AnyPorts {
 		name, address, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
 		cmd.Env = append(cmd.Env, "NSQMESH_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))+"="+address)
 	}
@@ -83,20 +83,20 @@ func TestNodeSurvivesSIGHUPAndClosedLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	read.Close()
-	p.signal(syscall.SIGHUP)
+	p.Signal(syscall.SIGHUP)
 	p.awaitReady()
 	for range 3 {
-		p.signal(syscall.SIGHUP)
+		p.Signal(syscall.SIGHUP)
 		post(t, p.nsqd("/topic/create?topic=orders"), "")
 		post(t, p.nsqd("/topic/delete?topic=orders"), "") // both are logged
 	}
-	p.signal(syscall.SIGTERM)
-	for p.running() {
-		_ = p.cmd.Process.Signal(syscall.SIGHUP)
+	p.Signal(syscall.SIGTERM)
+	for p.Running() {
+		_ = p.Cmd.Process.Signal(syscall.SIGHUP)
 		runtime.Gosched()
 	}
-	if !p.cmd.ProcessState.Success() {
-		t.Errorf("the node ended with %v", p.cmd.ProcessState)
+	if !p.Cmd.ProcessState.Success() {
+		t.Errorf("the node ended with %v", p.Cmd.ProcessState)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestStopDuringStartupExitsCleanly(t *testing.T) {
 	t.Parallel()
 	p := newNode(t, t.TempDir(), "--gossip-seed=127.0.0.1:1")
 	p.launch(nil)
-	testkit.Wait(t, "the first line of the log", func() bool { return p.log.String() != "" })
+	testkit.Wait(t, "the first line of the log", func() bool { return p.Log.String() != "" })
 	p.stop()
 }
 
@@ -114,17 +114,17 @@ func TestKilledNodeReusesItsUnixSocket(t *testing.T) {
 	dir := t.TempDir()
 	socket := filepath.Join(dir, "nsqd.sock")
 	p := startNode(t, dir, "--tcp-address="+socket)
-	p.kill()
+	p.Kill()
 	p.start()
 	other := newNode(t, t.TempDir(), "--tcp-address="+socket)
 	other.launch(nil)
-	other.await()
-	if other.cmd.ProcessState.Success() || !strings.Contains(other.log.String(), "address already in use") {
-		t.Errorf("a second node on the socket ended with %v", other.cmd.ProcessState)
+	other.Await()
+	if other.Cmd.ProcessState.Success() || !strings.Contains(other.Log.String(), "address already in use") {
+		t.Errorf("a second node on the socket ended with %v", other.Cmd.ProcessState)
 	}
-	first := dialWire(t, socket)
-	first.send("SUB orders billing\n")
-	if answer := first.answer(); answer != "OK" {
+	first := testkit.Dial(t, socket)
+	first.Send("SUB orders billing\n")
+	if answer := first.Answer(); answer != "OK" {
 		t.Errorf("the first node answered %q, want OK", answer)
 	}
 }
@@ -136,7 +136,7 @@ func TestLogShowsPortsLikeStockNsqd(t *testing.T) {
 	for name, address := range map[string]string{"TCP": p.addr.TCP, "HTTP": p.addr.HTTP} {
 		line := regexp.MustCompile(`(?m)^\[nsqd\] \S+ \S+ INFO: ` + name + `: listening on (\S+)$`)
 		testkit.Wait(t, "the line for "+name+" "+address, func() bool {
-			found := line.FindStringSubmatch(p.log.String())
+			found := line.FindStringSubmatch(p.Log.String())
 			return found != nil && found[1] == address
 		})
 	}

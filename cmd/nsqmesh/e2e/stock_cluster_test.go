@@ -34,8 +34,8 @@ func startDaemon(t *testing.T, path, address string, flags ...string) *process {
 	t.Cleanup(p.end)
 	p.launch(nil)
 	testkit.Wait(t, "an answer of "+path, func() bool {
-		if !p.running() {
-			t.Fatalf("%s ended with %v", path, p.cmd.ProcessState)
+		if !p.Running() {
+			t.Fatalf("%s ended with %v", path, p.Cmd.ProcessState)
 		}
 		status, _ := request(http.MethodGet, p.nsqd("/ping"), nil)
 		return status == http.StatusOK
@@ -170,7 +170,7 @@ func (c *nsqCluster) lookupAddresses() (all []string) {
 // startNsqadmin starts nsqadmin for the present lookups, in place of an earlier one.
 func (c *nsqCluster) startNsqadmin() {
 	if c.nsqadmin != nil {
-		c.nsqadmin.kill()
+		c.nsqadmin.Kill()
 	}
 	address := freeAddress(c.t)
 	flags := []string{"--http-address=" + address, "--http-client-request-timeout=" + patience.String()}

@@ -192,11 +192,11 @@ func (c *nsqCluster) holdMessages(at target) {
 	if !at.onHost || !at.hasChannel {
 		return
 	}
-	w := dialWire(c.t, c.hosts[at.host].at.TCP)
-	w.send("SUB %s %s\nRDY 100\n", at.topic, at.channel)
-	w.answer()
-	_ = w.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
-	_, _ = io.Copy(io.Discard, w.in)
+	w := testkit.Dial(c.t, c.hosts[at.host].at.TCP)
+	w.Sendf("SUB %s %s\nRDY 100\n", at.topic, at.channel)
+	w.Answer()
+	_ = w.Conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
+	_, _ = io.Copy(io.Discard, w.In)
 }
 
 // consume empties a channel of the stock cluster, and demands the same messages of the other one.

@@ -8,23 +8,26 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // These tests write and read the data directory of a stock nsqd byte by byte, without any nsqmesh code.
 
 // stockQueue is a disk queue: the records of each of its files, and what its meta file says.
 type stockQueue struct {
-	files [][]wireMessage
+	files [][]testkit.Message
 	meta  string
 }
 
 // record is a message as it stands in a file: its length, and the data of a message frame.
-func record(m wireMessage) []byte {
-	b := binary.BigEndian.AppendUint32(nil, uint32(26+len(m.body)))
-	b = binary.BigEndian.AppendUint64(b, uint64(m.timestamp))
-	b = binary.BigEndian.AppendUint16(b, m.attempts)
-	return append(append(b, m.id...), m.body...)
+func record(m testkit.Message) []byte {
+	b := binary.BigEndian.AppendUint32(nil, uint32(26+len(m.Body)))
+	b = binary.BigEndian.AppendUint64(b, uint64(m.Timestamp))
+	b = binary.BigEndian.AppendUint16(b, m.Attempts)
+	return append(append(b, m.ID...), m.Body...)
 }
 
 func (q stockQueue) write(t *testing.T, dir, name string) {
@@ -49,11 +52,11 @@ func writeFixture(t *testing.T, dir, name string, content []byte) {
 }
 
 // stockMessages returns numbered messages as a stock nsqd stores them, with the given attempts. A record is 32 bytes long.
-func stockMessages(from, to int, attempts uint16) (all []wireMessage) {
+func stockMessages(from, to int, attempts uint16) (all []testkit.Message) {
 	for n := from; n < to; n++ {
-		all = append(all, wireMessage{
-			timestamp: 1_600_000_000_000_000_000 + int64(n), attempts: attempts,
-			id: fmt.Sprintf("0e5e37adbf40%04x", n), body: fmt.Sprintf("m%d", n%10),
+		all = append(all, testkit.Message{
+			Timestamp: 1_600_000_000_000_000_000 + int64(n), Attempts: attempts,
+			ID: fmt.Sprintf("0e5e37adbf40%04x", n), Body: fmt.Sprintf("m%d", n%10),
 		})
 	}
 	return all
@@ -70,11 +73,11 @@ const stockMetadata = `{"topics":[` +
 func stockDirectory(t *testing.T) string {
 	dir := t.TempDir()
 	writeFixture(t, dir, "nsqd.dat", []byte(stockMetadata))
-	stockQueue{[][]wireMessage{stockMessages(0, 5, 2), stockMessages(5, 9, 0), stockMessages(9, 10, 65535)}, "8\n0,64\n2,32\n"}.write(t, dir, "orders:billing")
-	stockQueue{[][]wireMessage{stockMessages(20, 26, 1)}, "1\n0,32\n0,64\n"}.write(t, dir, "orders:audit")
-	stockQueue{[][]wireMessage{stockMessages(30, 34, 0)}, "4\n0,0\n0,128\n"}.write(t, dir, "held")
-	stockQueue{[][]wireMessage{stockMessages(40, 43, 0)}, "3\n0,0\n0,96\n"}.write(t, dir, "alone")
-	stockQueue{[][]wireMessage{stockMessages(50, 52, 0)}, "2\n0,0\n0,64\n"}.write(t, dir, "unnamed")
+	stockQueue{[][]testkit.Message{stockMessages(0, 5, 2), stockMessages(5, 9, 0), stockMessages(9, 10, 65535)}, "8\n0,64\n2,32\n"}.write(t, dir, "orders:billing")
+	stockQueue{[][]testkit.Message{stockMessages(20, 26, 1)}, "1\n0,32\n0,64\n"}.write(t, dir, "orders:audit")
+	stockQueue{[][]testkit.Message{stockMessages(30, 34, 0)}, "4\n0,0\n0,128\n"}.write(t, dir, "held")
+	stockQueue{[][]testkit.Message{stockMessages(40, 43, 0)}, "3\n0,0\n0,96\n"}.write(t, dir, "alone")
+	stockQueue{[][]testkit.Message{stockMessages(50, 52, 0)}, "2\n0,0\n0,64\n"}.write(t, dir, "unnamed")
 	for name, content := range strayFiles {
 		writeFixture(t, dir, name, []byte(content))
 	}
@@ -100,23 +103,23 @@ topic orders: 0 messages, paused false
 `; got != want {
 		t.Errorf("opened:\n%swant:\n%s", got, want)
 	}
-	audit := dialWire(t, node.addr.TCP)
-	audit.send("SUB orders audit\nRDY 10\n")
-	wantDelivered(t, audit.messages(5), stockMessages(21, 26, 2)) // in flight from now on
+	audit := testkit.Dial(t, node.addr.TCP)
+	audit.Send("SUB orders audit\nRDY 10\n")
+	wantDelivered(t, audit.Messages(5), stockMessages(21, 26, 2)) // in flight from now on
 
 	post(t, node.nsqd("/channel/unpause?topic=orders&channel=billing"), "")
-	billing := dialWire(t, node.addr.TCP)
-	billing.send("SUB orders billing\nRDY 1\n")
+	billing := testkit.Dial(t, node.addr.TCP)
+	billing.Send("SUB orders billing\nRDY 1\n")
 	for _, want := range stockMessages(2, 5, 3) {
-		m := billing.message()
-		wantDelivered(t, []wireMessage{m}, []wireMessage{want})
-		billing.send("FIN %s\n", m.id)
+		m := billing.Message()
+		wantDelivered(t, []testkit.Message{m}, []testkit.Message{want})
+		billing.Sendf("FIN %s\n", m.ID)
 	}
-	wantDelivered(t, billing.messages(1), stockMessages(5, 6, 1)) // in flight, too
+	wantDelivered(t, billing.Messages(1), stockMessages(5, 6, 1)) // in flight, too
 	post(t, node.nsqd("/channel/pause?topic=orders&channel=billing"), "")
-	unnamed := dialWire(t, node.addr.TCP) // names the topic, which is found with its messages
-	unnamed.send("SUB unnamed c\nRDY 10\n")
-	wantDelivered(t, unnamed.messages(2), stockMessages(50, 52, 1))
+	unnamed := testkit.Dial(t, node.addr.TCP) // names the topic, which is found with its messages
+	unnamed.Send("SUB unnamed c\nRDY 10\n")
+	wantDelivered(t, unnamed.Messages(2), stockMessages(50, 52, 1))
 	post(t, node.nsqd("/pub?topic=alone"), "new")
 	node.stop()
 
@@ -125,7 +128,7 @@ topic orders: 0 messages, paused false
 	wantStock(t, dir, "held", stockMessages(30, 34, 0)...)
 	wantStock(t, dir, "held:c")
 	wantStock(t, dir, "unnamed:c", stockMessages(50, 52, 1)...)
-	if all := readStock(t, dir, "alone"); len(all) != 4 || !slices.Equal(all[:3], stockMessages(40, 43, 0)) || all[3].body != "new" || !idPattern.MatchString(all[3].id) {
+	if all := readStock(t, dir, "alone"); len(all) != 4 || !slices.Equal(all[:3], stockMessages(40, 43, 0)) || all[3].Body != "new" || !idPattern.MatchString(all[3].ID) {
 		t.Errorf("topic alone holds %+v", all)
 	}
 	wantMetadata(t, dir)
@@ -138,7 +141,7 @@ topic orders: 0 messages, paused false
 
 var idPattern = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-func wantDelivered(t *testing.T, got, want []wireMessage) {
+func wantDelivered(t *testing.T, got, want []testkit.Message) {
 	t.Helper()
 	if !slices.Equal(got, want) {
 		t.Errorf("delivered\n%+v, want\n%+v", got, want)
@@ -146,9 +149,9 @@ func wantDelivered(t *testing.T, got, want []wireMessage) {
 }
 
 // wantStock checks the messages that a stock nsqd would find. It ignores their order, because a stop appends those in flight in any order.
-func wantStock(t *testing.T, dir, name string, want ...wireMessage) {
+func wantStock(t *testing.T, dir, name string, want ...testkit.Message) {
 	t.Helper()
-	byID := func(a, b wireMessage) int { return slices.Compare([]byte(a.id), []byte(b.id)) }
+	byID := func(a, b testkit.Message) int { return strings.Compare(a.ID, b.ID) }
 	got := readStock(t, dir, name)
 	slices.SortFunc(got, byID)
 	slices.SortFunc(want, byID)
@@ -159,7 +162,7 @@ func wantStock(t *testing.T, dir, name string, want ...wireMessage) {
 
 // readStock reads a disk queue as a stock nsqd does: the meta file says where to begin and where the writer stands; a file
 // before the writer's is read to its end, the writer's to that place, and there must be as many messages as it says.
-func readStock(t *testing.T, dir, name string) (all []wireMessage) {
+func readStock(t *testing.T, dir, name string) (all []testkit.Message) {
 	t.Helper()
 	meta, err := os.ReadFile(filepath.Join(dir, name+".diskqueue.meta.dat"))
 	if os.IsNotExist(err) {
@@ -185,14 +188,14 @@ func readStock(t *testing.T, dir, name string) (all []wireMessage) {
 	return all
 }
 
-func readRecords(t *testing.T, name string, content []byte) (all []wireMessage) {
+func readRecords(t *testing.T, name string, content []byte) (all []testkit.Message) {
 	t.Helper()
 	for len(content) > 0 {
 		if len(content) < 4+26 || int(binary.BigEndian.Uint32(content)) > len(content)-4 {
 			t.Fatalf("%s has an invalid record: %x", name, content)
 		}
 		end := 4 + int(binary.BigEndian.Uint32(content))
-		all = append(all, parseMessage(content[4:end]))
+		all = append(all, testkit.ParseMessage(string(content[4:end])))
 		content = content[end:]
 	}
 	return all

@@ -75,7 +75,7 @@ func TestTail(t *testing.T) {
 		post(t, nodes[1].nsqd("/topic/create?topic=lives"), "")
 		p := startTool(t, nodes[0], "tail", "lives", "--consumer-opt=lookupd_poll_interval,50ms", "--consumer-opt=lookupd_poll_jitter,0")
 		testkit.Wait(t, "the consumer", func() bool { return len(nodes[1].topic("lives").Channels) == 1 })
-		nodes[0].kill()
+		nodes[0].Kill()
 		fresh := startNode(t, t.TempDir(), "--gossip-seed="+nodes[1].addr.Gossip)
 		waitForNodes(t, 2, fresh, nodes[1])
 		post(t, fresh.nsqd("/pub?topic=lives"), "still here")
