@@ -26,14 +26,30 @@ var claimCall = peers.Call[claimQuestion, []queue.Claim]{
 	Terms: peers.Terms{Needs: peers.Claims, Timeout: time.Second, Hurried: true},
 }
 
-// claims asks the nodes that have a topic, this one too. The deliveries of one that is missing count as unanswered.
+// claims asks the nodes that have a topic, this one too.
 func (m *meshOf) claims(topic, channel string, deliveries []queue.Delivery) (all []queue.Claim) {
 	p := m.node.Load().peers
 	for some := range slices.Chunk(deliveries, claimsAtOnce) {
-		answers, _ := claimCall.AskAll(context.Background(), p, p.Holders(topic), claimQuestion{topic, channel, some})
+		answers, missing := claimCall.AskAll(context.Background(), p, p.Holders(topic), claimQuestion{topic, channel, some})
 		for _, a := range answers {
 			all = append(all, a.Value...)
 		}
+		all = append(all, doubts(some, p.Outlook(missing))...)
+	}
+	return all
+}
+
+// doubts returns the claims that stand in for those of missing nodes.
+func doubts(deliveries []queue.Delivery, outlook peers.Outlook) (all []queue.Claim) {
+	var wait time.Duration
+	switch outlook {
+	case peers.NoneToCome:
+		return nil
+	case peers.BackSoon:
+		wait = peers.HealTime
+	}
+	for _, d := range deliveries {
+		all = append(all, queue.Claim{Delivery: d, Outcome: queue.Kept, Left: wait})
 	}
 	return all
 }

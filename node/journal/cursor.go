@@ -217,21 +217,23 @@ func (c *Cursor) Update(batch []message.Message) {
 // Return takes back messages that no consumer got, to deliver them before the unread ones, or when they are due. It returns those that do
 // not belong to this cursor.
 func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
-	return c.takeBack(batch, func(p pending) { c.front = append(c.front, p) })
+	return c.takeBack(batch, 0, func(p pending) { c.front = append(c.front, p) })
 }
 
 // Requeue is like Return, but the messages go to the end of the queue.
 func (c *Cursor) Requeue(batch []message.Message) (others []message.Message) {
-	return c.takeBack(batch, func(p pending) { c.requeued.push(p, c.topic.released) })
+	return c.takeBack(batch, answered, func(p pending) { c.requeued.push(p, c.topic.released) })
 }
 
-func (c *Cursor) takeBack(batch []message.Message, put func(pending)) (others []message.Message) {
+// takeBack gives the due time atOnce to messages that have none.
+func (c *Cursor) takeBack(batch []message.Message, atOnce int64, put func(pending)) (others []message.Message) {
 	now := c.topic.clock().Now()
 	var later []pending
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	for i := range batch {
-		if p, ok := c.endLoan(&batch[i]); !ok {
+	for i, m := range batch {
+		m.Due = cmp.Or(m.Due, atOnce)
+		if p, ok := c.endLoan(&m); !ok {
 			others = append(others, batch[i])
 		} else if p.due > now || c.ordered {
 			later = append(later, p)

@@ -77,7 +77,7 @@ func (t *topicState) places() Places {
 	for name, c := range t.cursors {
 		unfinished := make(map[uint64]Unfinished, c.unfinished.count)
 		for u := range c.unfinished.all() {
-			unfinished[u.number] = Unfinished{Attempts: u.attempts, Due: u.due}
+			unfinished[u.number] = Unfinished{Attempts: u.attempts, Due: u.dueTime()}
 		}
 		p.Channels[name] = Progress{c.next, unfinished}
 	}

@@ -121,7 +121,7 @@ func (t *topicState) describe(first uint64, batch []message.Message) []Stored {
 		c := t.cursors[channel]
 		for p := range c.unfinished.between(first, min(end, c.next)) {
 			s := &all[p.number-first]
-			s.Channels, s.Attempts, s.Due = append(s.Channels, channel), max(s.Attempts, p.attempts), max(s.Due, p.due)
+			s.Channels, s.Attempts, s.Due = append(s.Channels, channel), max(s.Attempts, p.attempts), max(s.Due, p.dueTime())
 		}
 		for number := max(first, c.next); number < end; number++ {
 			all[number-first].Channels = append(all[number-first].Channels, channel)

@@ -22,8 +22,16 @@ type pending struct {
 // applyTo gives m its latest attempts and due time. If a damaged entry took those away, m keeps the ones that it was published with.
 func (p pending) applyTo(m *message.Message) {
 	if p.attempts != 0 || p.due != 0 {
-		m.Attempts, m.Due = p.attempts, p.due
+		m.Attempts, m.Due = p.attempts, p.dueTime()
 	}
+}
+
+// dueTime returns the Due of the message.
+func (p pending) dueTime() int64 {
+	if p.due == answered {
+		return 0
+	}
+	return p.due
 }
 
 // change puts a message into a pendingSet, or takes it out.

@@ -25,7 +25,7 @@ func (c *Cursor) progress() func() Progress {
 			p.Unfinished[u.number] = Unfinished{u.attempts, u.due, true}
 		}
 		for u := range returned.all() {
-			p.Unfinished[u.number] = Unfinished{u.attempts, u.due, false}
+			p.Unfinished[u.number] = Unfinished{u.attempts, u.dueTime(), false}
 		}
 		return p
 	}

@@ -6,8 +6,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// maxTried limits the messages that a new leader reads before it delivers any.
-const maxTried = 50_000
+// answered is the due time of a message that was requeued without a delay. It is long past, and spares the next leader the reading of
+// a whole backlog that has come back.
+var answered = message.DelayUntil(1)
 
 // HasUnfinished reports whether a cursor that was just opened has messages that were delivered before.
 func (c *Cursor) HasUnfinished() bool {
@@ -30,7 +31,7 @@ func (c *Cursor) ScanTried() func() ([]Tried, error) {
 	t.mu.Unlock()
 	var list []pending
 	for p := range all.all() {
-		if p.attempts > 0 && (p.due == 0 || ordered) && len(list) < maxTried {
+		if message.MayBeInFlight(p.attempts, p.due) && (p.due == 0 || ordered) {
 			list = append(list, p)
 		}
 	}

@@ -52,7 +52,7 @@ type Channel struct {
 	throttle      *throttle              // nil without max-rate and max-in-flight
 	dead          *Subscription          // dead letters are in flight to it until they are published; nil before the first
 	diedAfter     map[message.ID]Outcome // how the last delivery of each ended
-	answered      *answerLog             // the first of a list, which keeps an idle channel small
+	witness       *witness               // nil before it is needed, which keeps an idle channel small
 	deadLettering bool
 	held          holds
 	exiting       bool         // accepts nothing new

@@ -20,12 +20,28 @@ type Delivery struct {
 func deliveryOf(m *message.Message) Delivery { return Delivery{m.ID, m.Timestamp, m.Attempts} }
 
 // Claim says what a consumer has done with a delivery. It travels between nodes.
+//
+// The asking node makes one with the outcome Kept for nodes that it could not ask. Left then says how long they are worth waiting for.
 type Claim struct {
 	Delivery
 	Outcome Outcome       `json:"outcome"`         // Finished, Requeued, Returned or, while the consumer has it, Touched
 	Left    time.Duration `json:"left,omitempty"`  // until its timeout
 	Delay   time.Duration `json:"delay,omitempty"` // of its REQ
 	Ago     time.Duration `json:"ago,omitempty"`   // since that REQ
+}
+
+// witness holds what a channel knows about deliveries beyond its messages in flight.
+type witness struct {
+	answered *answerLog // the first of a list
+	expected claims     // to messages from other nodes that the channel has yet to read
+}
+
+// witnessed returns c.witness, and makes it if it is missing. c.mu is held.
+func (c *Channel) witnessed() *witness {
+	if c.witness == nil {
+		c.witness = &witness{expected: claims{}}
+	}
+	return c.witness
 }
 
 // LenderShift is the lowest bit of the part of Message.Source in which a relay tells its nodes apart.
@@ -46,11 +62,13 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	_, now := c.clock()
 	staying := !c.options.stopping.Load()
 	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; staying && c.isConnected(f.consumer) && isAsked[deliveryOf(&f.message)] {
+		f := &c.inFlight.slots[i]
+		takenAway := c.held&suspended != 0 && f.message.Origin != message.FromRelay // by this node's drain
+		if staying && !takenAway && c.isConnected(f.consumer) && isAsked[deliveryOf(&f.message)] {
 			all = append(all, Claim{Delivery: deliveryOf(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)})
 		}
 	}
-	for log := c.answered; log != nil; log = log.next {
+	for log := c.witnessed().answered; log != nil; log = log.next {
 		for a := range log.all {
 			if isAsked[a.delivery()] {
 				all = append(all, a.claim(now))
@@ -81,9 +99,10 @@ func (c *Channel) disown(s Store) {
 func (c *Channel) ForgetAnswers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for log := c.answered; log != nil; log = log.next {
+	for log := c.witnessed().answered; log != nil; log = log.next {
 		log.older, log.newer = nil, nil
 	}
+	clear(c.witness.expected)
 }
 
 // remember notes a consumer's answer, if the message can get another leader while this node runs. c.mu is held.
@@ -106,30 +125,30 @@ type lender struct {
 }
 
 func (c *Channel) answerLogOf(from lender) *answerLog {
-	for log := c.answered; log != nil; log = log.next {
+	for log := c.witnessed().answered; log != nil; log = log.next {
 		if log.lender == from {
 			return log
 		}
 	}
-	if c.answered == nil {
+	if c.witness.answered == nil {
 		time.AfterFunc(answerLife, c.expireAnswers)
 	}
-	c.answered = &answerLog{lender: from, began: time.Now(), next: c.answered}
-	return c.answered
+	c.witness.answered = &answerLog{lender: from, began: time.Now(), next: c.witness.answered}
+	return c.witness.answered
 }
 
 // expireAnswers drops the logs that have had no answer since its last call.
 func (c *Channel) expireAnswers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for link := &c.answered; *link != nil; {
+	for link := &c.witness.answered; *link != nil; {
 		if log := *link; log.used {
 			log.used, link = false, &log.next
 		} else {
 			*link = log.next
 		}
 	}
-	if c.answered != nil {
+	if c.witness.answered != nil {
 		time.AfterFunc(answerLife, c.expireAnswers)
 	}
 }

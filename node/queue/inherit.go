@@ -2,7 +2,6 @@ package queue
 
 import (
 	"slices"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -11,9 +10,10 @@ import (
 
 // A delivery outlives its leader. Before a channel reads a journal that this node has taken over, or has opened after a restart, it asks all
 // nodes about the messages that may have been in flight (claims.go). Those that a consumer has or has answered go in flight again, to a
-// proxy. So they hold their keys and count for limits like any others. The proxy asks again until all are answered or have timed out.
+// proxy. A channel does the same for messages that come from another node, as by a drain.
 //
-// A message that no node claims is delivered again: at once or, with a key, when it would have timed out.
+// A message that no node claims is delivered again: at once or, with a key, when it would have timed out. While a node is missing that
+// may claim it, it waits with the proxy (endOfDoubt).
 
 // Inherited is a Store that may have had messages in flight before the channel got it.
 type Inherited interface {
@@ -26,18 +26,6 @@ type Inherited interface {
 
 // Lend passes the wanted messages of such a batch to deliver, unless their store no longer has them.
 type Lend func(wanted func(*message.Message) bool, deliver func([]message.Message))
-
-const (
-	claimPause = 200 * time.Millisecond // between two questions of a proxy
-	claimGrace = 2 * time.Second        // for a TOUCH or an answer just before the timeout to become known
-)
-
-// proxy has inherited messages in flight, on behalf of the consumers that have them. It takes no others.
-type proxy struct{ *Subscription }
-
-func (proxy) Wake()          {}
-func (proxy) Close()         {}
-func (proxy) String() string { return "a consumer of the previous leader" }
 
 func isReplicated(s Store) bool { return s.Standing().Safety > policy.Safety(policy.Synced) }
 
@@ -59,9 +47,7 @@ func (c *Channel) inherit(s store) {
 		return
 	}
 	c.setInheriting(s.Store, true)
-	p := proxy{&Subscription{channel: c, zone: remote, closed: true}}
-	p.consumer = p
-	go p.collect(s, from)
+	go c.collect(s, from)
 }
 
 func (c *Channel) setInheriting(s Store, on bool) {
@@ -71,45 +57,51 @@ func (c *Channel) setInheriting(s Store, on bool) {
 	}
 }
 
+// maxDoubtedBytes limits the messages that wait in memory for a missing node. In the journal of an earlier release, a whole backlog of
+// requeued messages looks as if it were in flight.
+const maxDoubtedBytes = 64 << 20
+
 // collect puts the claimed messages of a store in flight, and lets the channel read the others.
-func (p proxy) collect(s store, from Inherited) {
-	c := p.channel
+func (c *Channel) collect(s store, from Inherited) {
+	const flightBytes = 256 // besides the body
+	room := maxDoubtedBytes
 	// After an error the rest is delivered again. The channel reports a journal that it cannot read.
 	_ = from.EachTried(func(batch []message.Message, lend Lend) error {
-		asked := make([]Delivery, len(batch))
-		for i := range batch {
-			asked[i] = deliveryOf(&batch[i])
+		claims := c.askAbout(batch)
+		isClaimed := func(m *message.Message) bool {
+			claim := claims[deliveryOf(m)]
+			if claim == nil || claim.Outcome != Kept {
+				return claim != nil
+			}
+			room -= len(m.Body) + flightBytes
+			return room > 0 && c.isWorthDoubt(m, claim)
 		}
-		claims := p.ask(asked)
-		isClaimed := func(m *message.Message) bool { return claims[deliveryOf(m)] != nil }
 		return c.whileFrozen(func() error {
-			lend(isClaimed, func(lent []message.Message) { p.adopt(s, lent, claims) })
+			lend(isClaimed, func(lent []message.Message) { c.adoptLent(s, lent, claims) })
 			return nil
 		})
 	})
 	c.mu.Lock()
 	c.setInheriting(s.Store, false)
 	c.unlockAndDispatch()
-	time.AfterFunc(claimPause, p.follow)
 }
 
-// weights decide between claims to one attempt, which is made again after it was returned, or if a journal has missed it.
-var weights = map[Outcome]int{Returned: 1, Requeued: 2, Finished: 3, Touched: 4}
-
-func (p proxy) ask(deliveries []Delivery) map[Delivery]*Claim {
-	c, claims := p.channel, map[Delivery]*Claim{}
-	for _, claim := range c.options.Claims(c.topic, c.name, deliveries) {
-		if other := claims[claim.Delivery]; weights[claim.Outcome] > 0 && (other == nil || weights[claim.Outcome] > weights[other.Outcome]) {
-			claims[claim.Delivery] = &claim
-		}
-	}
-	return claims
-}
-
-func (p proxy) adopt(s store, lent []message.Message, claims map[Delivery]*Claim) {
-	c := p.channel
+// isWorthDoubt reports whether a message would wait for a missing node. If not, it stays in its store and keeps its place.
+func (c *Channel) isWorthDoubt(m *message.Message, doubt *Claim) bool {
 	c.mu.Lock()
-	_, now := c.clock()
+	defer c.mu.Unlock()
+	wall, now := c.clock()
+	return c.mayBeInFlight(m, wall) && c.endOfDoubt(m, doubt, now) > now
+}
+
+// mayBeInFlight also knows a long delay that an earlier release has stored: no timeout is that far away.
+func (c *Channel) mayBeInFlight(m *message.Message, wall int64) bool {
+	return message.MayBeInFlight(m.Attempts, m.Due) && m.Due-wall <= int64(c.options.MaxMsgTimeout)+clockAhead
+}
+
+func (c *Channel) adoptLent(s store, lent []message.Message, claims claims) {
+	c.mu.Lock()
+	p := newProxy(c)
 	var back []message.Message
 	for _, m := range lent {
 		if c.exiting || c.indexOf(s.Store) < 0 {
@@ -117,66 +109,76 @@ func (p proxy) adopt(s store, lent []message.Message, claims map[Delivery]*Claim
 			continue
 		}
 		m.Origin = s.origin
-		id := m.ID
-		for !c.inFlight.add(id, &m, p.Subscription, now, now) { // its consumer may be one of this node
-			id = (id + 1) | farFuture
-		}
-		if c.lanes != nil {
-			l, _ := c.lanes.laneOf(m.Body)
-			c.lanes.place(l, &m)
-		}
-		back = p.apply(id, claims, back)
-	}
-	if p.deadlines.count > 0 && !slices.Contains(c.departed, p.Subscription) {
-		c.departed = append(c.departed, p.Subscription)
+		back = p.adopt(m, claims, back)
 	}
 	c.unlockWith(back)
 }
 
-// follow asks about the messages that are still in flight, as long as there are some.
-func (p proxy) follow() {
-	c := p.channel
-	var ids []message.ID
-	var asked []Delivery
+// expectClaimed finds out which messages of another node are with consumers, before they are stored here.
+func (c *Channel) expectClaimed(batch []message.Message) {
 	c.mu.Lock()
-	for slot := p.deadlines.first; slot != 0 && !c.exiting; slot = c.inFlight.slots[slot].after {
-		f := &c.inFlight.slots[slot]
-		ids, asked = append(ids, f.id), append(asked, deliveryOf(&f.message))
-	}
+	asks := c.asksForClaims()
 	c.mu.Unlock()
-	if len(ids) == 0 {
+	if !asks {
 		return
 	}
-	claims := p.ask(asked)
-	var back []message.Message
+	found := c.askAbout(batch)
 	c.mu.Lock()
-	for _, id := range ids {
-		back = p.apply(id, claims, back)
+	defer c.mu.Unlock()
+	for delivery, claim := range found {
+		if claim.Outcome == Touched || claim.Outcome == Finished {
+			c.witnessed().expected[delivery] = claim
+		}
 	}
-	c.unlockWith(back)
-	time.AfterFunc(claimPause, p.follow)
 }
 
-// apply does to a message in flight what its consumer has done, and is like endFlight if that ends it. c.mu is held.
-func (p proxy) apply(id message.ID, claims map[Delivery]*Claim, back []message.Message) []message.Message {
-	c := p.channel
-	f, slot, err := p.delivery(id)
-	if err != nil || c.exiting {
-		return back
+// adoptExpected puts those messages in flight when a store delivers them, and returns the others. c.mu is held.
+func (c *Channel) adoptExpected(batch []message.Message) []message.Message {
+	if c.witness == nil || len(c.witness.expected) == 0 {
+		return batch
 	}
-	switch claim := claims[deliveryOf(&f.message)]; {
-	case claim == nil:
-	case claim.Outcome == Touched:
-		_, now := c.clock()
-		deadline := now + int64(max(claim.Left, 0)+claimGrace)
-		if deadline > f.deadline+int64(claimPause) { // otherwise each question would cost a write
-			p.extend(slot, deadline)
-			c.arm(now, deadline)
+	claimed, others := split(batch, func(m *message.Message) bool { return c.witness.expected[deliveryOf(m)] != nil })
+	if len(claimed) == 0 || c.exiting {
+		return batch
+	}
+	p := newProxy(c)
+	for _, m := range claimed {
+		others = p.adopt(m, c.witness.expected, others)
+	}
+	for i := range claimed {
+		delete(c.witness.expected, deliveryOf(&claimed[i]))
+	}
+	return others
+}
+
+// claims has the weightiest claim to each delivery.
+type claims map[Delivery]*Claim
+
+// weights decide between claims to one attempt, which is made again after it was returned, or if a journal has missed it.
+var weights = map[Outcome]int{Returned: 1, Kept: 2, Requeued: 3, Finished: 4, Touched: 5}
+
+// asksForClaims reports whether other nodes remember the answers for this channel's messages. c.mu is held.
+func (c *Channel) asksForClaims() bool {
+	return c.options.Claims != nil && c.policy != nil && c.policy.Durable()
+}
+
+// askAbout asks for the claims to those messages of a batch that may be in flight.
+func (c *Channel) askAbout(batch []message.Message) claims {
+	var asked []Delivery
+	for i := range batch {
+		if m := &batch[i]; message.MayBeInFlight(m.Attempts, m.Due) {
+			asked = append(asked, deliveryOf(m))
 		}
-	case claim.Outcome == Requeued:
-		return c.endFlight(slot, Requeued, max(c.retryDelay(&f.message, claim.Delay)-claim.Ago, 0), back)
-	default:
-		return c.endFlight(slot, claim.Outcome, 0, back)
 	}
-	return back
+	return c.askForClaims(asked)
+}
+
+func (c *Channel) askForClaims(deliveries []Delivery) claims {
+	all := claims{}
+	for _, claim := range c.options.Claims(c.topic, c.name, deliveries) {
+		if other := all[claim.Delivery]; weights[claim.Outcome] > 0 && (other == nil || weights[claim.Outcome] > weights[other.Outcome]) {
+			all[claim.Delivery] = &claim
+		}
+	}
+	return all
 }

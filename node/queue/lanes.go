@@ -111,6 +111,14 @@ func (ls *lanes) place(l *lane, m *message.Message) {
 	}
 }
 
+// placeInFlight gives a place to a message that a consumer has already, even if its lane has none left.
+func (ls *lanes) placeInFlight(m *message.Message) {
+	l, _ := ls.laneOf(m.Body)
+	next := l.next
+	ls.place(l, m)
+	l.next = next
+}
+
 // park appends a message to its lane.
 func (ls *lanes) park(l *lane, m message.Message) {
 	body := m.Body

@@ -36,6 +36,11 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	if m.Due = 0; delay > 0 {
 		m.Due = wall + int64(delay)
 	}
+	due := now + int64(delay)
+	if delay > 0 && c.lanes != nil {
+		m.Due = message.DelayUntil(m.Due)
+		due = m.Due - c.clockDiff
+	}
 	if delay > longDelay && m.Durable() && c.lanes == nil {
 		c.tell(m, Requeued)
 		return false
@@ -45,7 +50,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	}
 	c.tell(m, Kept)
 	if delay > 0 {
-		m.Due = now + int64(delay)
+		m.Due = due
 		c.pushDeferred(*m, now)
 		c.arm(now, c.deferred.earliest())
 	}

@@ -113,6 +113,9 @@ func (c *Channel) load(batch []message.Message, origin message.Origin) {
 	if c.yielding = origin; slices.ContainsFunc(batch, func(m message.Message) bool { return m.Attempts == 0 }) {
 		c.yielding = message.FromTopic
 	}
+	if origin >= message.FromJournal {
+		batch = c.adoptExpected(batch)
+	}
 	if c.lanes != nil && origin >= message.FromJournal {
 		batch = c.enterLanes(batch)
 	}
@@ -278,9 +281,9 @@ func (q *waitingQueue) tellAll(batch []message.Message, outcome Outcome) {
 	}
 }
 
-// giveBack puts the durable messages of a batch at the end of their stores, and returns the others.
-func (q *waitingQueue) giveBack(batch []message.Message) (others []message.Message) {
-	q.tellAll(batch, Requeued)
+// giveBack gives the durable messages of a batch to their stores, and returns the others.
+func (q *waitingQueue) giveBack(batch []message.Message, outcome Outcome) (others []message.Message) {
+	q.tellAll(batch, outcome)
 	return slices.DeleteFunc(batch, func(m message.Message) bool { return m.Durable() })
 }
 

@@ -202,7 +202,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			c.deeds().Report(invariants.Sent, m.Body)
 		}
 		if c.lanes != nil && m.Durable() { // the next leader holds the key until then
-			m.Due = wall + s.timeout
+			m.Due = message.InFlightUntil(wall + s.timeout)
 		}
 		id := m.ID
 		if !c.inFlight.add(id, m, s, now, deadline) {
@@ -343,11 +343,17 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 // extend gives a message in flight a later deadline. c.mu is held.
 func (s *Subscription) extend(slot uint32, deadline int64) {
 	c := s.channel
-	f := c.inFlight.slots[slot]
-	if c.lanes != nil && f.message.Durable() {
-		f.message.Due = deadline + c.clockDiff
-		c.tell(&f.message, Kept)
+	if m := &c.inFlight.slots[slot].message; c.lanes != nil && m.Durable() {
+		m.Due = message.InFlightUntil(deadline + c.clockDiff)
+		c.tell(m, Kept)
 	}
+	s.setDeadline(slot, deadline)
+}
+
+// setDeadline changes a deadline without telling the message's store. c.mu is held.
+func (s *Subscription) setDeadline(slot uint32, deadline int64) {
+	c := s.channel
+	f := c.inFlight.slots[slot]
 	c.inFlight.remove(slot)
 	c.inFlight.add(f.id, &f.message, s, f.delivered, deadline)
 }

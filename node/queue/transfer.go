@@ -173,6 +173,7 @@ func (c *Channel) someInFlight() Front {
 // exceed max-depth.
 func (c *Channel) Accept(batch []message.Message) error {
 	batch = withoutOrigins(batch)
+	c.expectClaimed(batch)
 	stored, err := c.durable.PublishFor(c, batch)
 	if !stored && err == nil {
 		_, err = c.add(batch, nil, true)

@@ -118,7 +118,7 @@ func (q *waitingQueue) unlockWith(back []message.Message) {
 		q.stored -= uint64(len(back) - len(rest))
 	}
 	if len(rest) > 0 {
-		if rest = q.giveBack(rest); len(rest) == 0 {
+		if rest = q.giveBack(rest, Requeued); len(rest) == 0 {
 			q.writes.Done()
 		}
 	}
@@ -194,7 +194,7 @@ func (q *waitingQueue) halt() {
 // close returns the messages in memory, and then more, to their journals or writes them to disk. It follows halt.
 func (q *waitingQueue) close(more []message.Message) error {
 	q.mu.Lock()
-	rest := q.giveBack(slices.Concat(q.memory.take(nil, math.MaxInt, math.MaxInt), more, q.lanes.extract(everyMessage)))
+	rest := q.giveBack(slices.Concat(q.memory.take(nil, math.MaxInt, math.MaxInt), more, q.lanes.extract(everyMessage)), Returned)
 	q.sendAnswers()
 	q.mu.Unlock()
 	if q.disk == nil {

@@ -199,6 +199,7 @@ func (s *session) end() {
 	s.mu.Unlock()
 	for _, rc := range consumers {
 		rc.leave()
+		rc.subscription.FollowClaims()
 	}
 }
 

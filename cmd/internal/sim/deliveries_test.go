@@ -80,6 +80,7 @@ func TestDeliveryOutlivesItsLeader(t *testing.T) {
 		"power cut": {3, "stop node=1 how=power-cut", "start node=1", []int{2, 3}},
 		"drain":     {3, "join\ndrain node=1 wait=1s then=leave", "wait", []int{2, 3}},
 		"restart":   {1, "stop node=1 how=kill", "start node=1", []int{3}},
+		"split":     {3, "cut node=1\ncut node=2", "heal", []int{1, 2, 3}},
 		"alone":     {3, "stop node=2 how=kill\nstop node=3 how=kill", "start node=2", []int{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -117,7 +118,7 @@ func TestDeliveryOutlivesItsLeader(t *testing.T) {
 }
 
 func (w *world) beginJobs(replicas int, workers []int) (jobs []*job) {
-	for kind, limit := range map[string]string{"keyed": `"key":"topic"`, "limited": `"max-in-flight":1`} {
+	for kind, limit := range map[string]string{"keyed": `"key":"topic"`, "limited": `"max-in-flight":1`, "last": `"key":"topic","max-attempts":1`} {
 		w.call(1, nsqdPort, "POST /policy/set", fmt.Sprintf(`{%s,"replicas":%d,"home":"auto"}`, limit, replicas), "pattern", kind+"*")
 	}
 	time.Sleep(6 * time.Second)
@@ -127,6 +128,9 @@ func (w *world) beginJobs(replicas int, workers []int) (jobs []*job) {
 				jobs = append(jobs, w.beginJob(fmt.Sprint(kind, node, ".", i), answer, node))
 			}
 		}
+	}
+	for _, node := range workers { // a job that became a dead letter would free its key
+		jobs = append(jobs, w.beginJob(fmt.Sprint("last", node), "FIN", node))
 	}
 	return jobs
 }

@@ -5,6 +5,7 @@
 //	gather.go   asks many members at the same time
 //	cover.go    says whether the answers cover every journal of a topic
 //	older.go    remembers over a restart which members run an earlier release
+//	outlook.go  says whether missing members are worth asking again
 //	silence.go  remembers who gave no answer, so that the next question need not wait for it
 //
 // A node without gossip is a mesh of one, so callers need no case for it. The package knows nothing about messages.

@@ -1,0 +1,60 @@
+package peers
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+)
+
+// Outlook says whether missing members are worth asking again.
+type Outlook int
+
+const (
+	NoneToCome Outlook = iota // none is missing that runs and could answer
+	MayRun                    // one counts as dead, but may only be cut off
+	BackSoon                  // one is merely silent, or the mesh is still finding together
+)
+
+// HealTime is how long gossip may take to find all members again after a split has ended.
+const HealTime = 15 * time.Second
+
+// Outlook returns the best outlook of any of the missing members.
+func (p *Peers) Outlook(missing Missing) (best Outlook) {
+	if p.mesh == nil || len(missing) == 0 {
+		return NoneToCome
+	}
+	met := p.mesh.Members()
+	for _, m := range missing {
+		var g gossip.Member
+		if i := slices.IndexFunc(met, func(other gossip.Member) bool { return other.ID == m.ID }); i >= 0 {
+			g = met[i]
+		}
+		switch {
+		case g.Status == gossip.Left || errors.Is(m.Why, ErrTooOld):
+		case g.Status.Alive() || isHealing(met, g.Since):
+			return BackSoon
+		default:
+			best = MayRun
+		}
+	}
+	return best
+}
+
+// isHealing reports whether a member's death at some time may be this node's mistake: it misses half of the mesh, or has just found
+// another member again.
+func isHealing(met []gossip.Member, died time.Time) bool {
+	alive, dead := 0, 0
+	for _, m := range met {
+		switch {
+		case m.Status == gossip.Alive && m.Since.After(died) && time.Since(m.Since) < HealTime:
+			return true
+		case m.Status.Alive():
+			alive++
+		case m.Status == gossip.Dead:
+			dead++
+		}
+	}
+	return dead >= alive
+}

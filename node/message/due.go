@@ -1,0 +1,17 @@
+package message
+
+// A journal has one time for each unfinished message. That is the end of its delay or, with a key, the timeout of its delivery. The next
+// leader must tell them apart, so a delay ends on a multiple of delayStep, and a timeout never does. Earlier releases round neither, which
+// makes their delays look like timeouts: the safe side.
+const delayStep = 1 << 16 // ns
+
+// DelayUntil returns the Due of a message that comes back at a time, or some microseconds later.
+func DelayUntil(at int64) int64 { return (at + delayStep - 1) &^ (delayStep - 1) }
+
+// InFlightUntil returns the Due of a message whose delivery times out at a time.
+func InFlightUntil(at int64) int64 { return at | 1 }
+
+// MayBeInFlight reports whether a consumer may have a stored message with these attempts and this Due.
+func MayBeInFlight(attempts uint16, due int64) bool {
+	return attempts > 0 && (due == 0 || due%delayStep != 0)
+}

@@ -1,0 +1,133 @@
+package queue
+
+import (
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+const (
+	claimPause = 200 * time.Millisecond // between two questions of a proxy
+	claimGrace = 2 * time.Second        // for a TOUCH or an answer just before the timeout to become known
+)
+
+// proxy has messages in flight on behalf of consumers whose answers do not come here. So those messages hold their keys and count for
+// limits like any others. It asks for claims until all are answered or have timed out, and takes no other messages.
+type proxy struct {
+	*Subscription
+	unclaimed map[message.ID]bool // in flight only because a node is missing that may claim them; guarded by Channel.mu
+}
+
+func newProxy(c *Channel) *proxy {
+	p := &proxy{&Subscription{channel: c, zone: remote, closed: true}, map[message.ID]bool{}}
+	p.consumer = p
+	time.AfterFunc(claimPause, p.follow)
+	return p
+}
+
+func (*proxy) Wake()          {}
+func (*proxy) Close()         {}
+func (*proxy) String() string { return "a consumer of the previous leader" }
+
+// FollowClaims is for the closed subscription of a node that has lost its relay. If the topic is durable, what that node's consumers do
+// with their messages still counts.
+func (s *Subscription) FollowClaims() {
+	c := s.channel
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.asksForClaims() {
+		go (&proxy{Subscription: s}).follow()
+	}
+}
+
+// adopt puts a message in flight, and applies its claim. c.mu is held.
+func (p *proxy) adopt(m message.Message, claims claims, back []message.Message) []message.Message {
+	c := p.channel
+	_, now := c.clock()
+	id := m.ID
+	for !c.inFlight.add(id, &m, p.Subscription, now, now) { // its consumer may be one of this node
+		id = (id + 1) | farFuture
+	}
+	if c.lanes != nil {
+		c.lanes.placeInFlight(&m)
+	}
+	p.unclaimed[id] = true
+	back = p.apply(id, claims, back)
+	if p.deadlines.count > 0 && !slices.Contains(c.departed, p.Subscription) {
+		c.departed = append(c.departed, p.Subscription)
+	}
+	return back
+}
+
+// follow asks about the messages that are still in flight, as long as there are some.
+func (p *proxy) follow() {
+	c := p.channel
+	var ids []message.ID
+	var asked []Delivery
+	c.mu.Lock()
+	for slot := p.deadlines.first; slot != 0 && !c.exiting; slot = c.inFlight.slots[slot].after {
+		f := &c.inFlight.slots[slot]
+		ids, asked = append(ids, f.id), append(asked, deliveryOf(&f.message))
+	}
+	c.mu.Unlock()
+	if len(ids) == 0 {
+		return
+	}
+	claims := c.askForClaims(asked)
+	var back []message.Message
+	c.mu.Lock()
+	for _, id := range ids {
+		back = p.apply(id, claims, back)
+	}
+	c.unlockWith(back)
+	time.AfterFunc(claimPause, p.follow)
+}
+
+// apply does to a message in flight what its consumer has done, and is like endFlight if that ends it. c.mu is held.
+func (p *proxy) apply(id message.ID, claims claims, back []message.Message) []message.Message {
+	c := p.channel
+	f, slot, err := p.delivery(id)
+	if err != nil || c.exiting {
+		return back
+	}
+	_, now := c.clock()
+	switch claim := claims[deliveryOf(&f.message)]; {
+	case claim == nil || claim.Outcome == Kept:
+		if !p.unclaimed[id] {
+			break
+		}
+		deadline := c.endOfDoubt(&f.message, claim, f.delivered)
+		if deadline <= now {
+			return c.endFlight(slot, TimedOut, 0, back)
+		}
+		if deadline != f.deadline {
+			p.setDeadline(slot, deadline)
+			c.arm(now, deadline)
+		}
+	case claim.Outcome == Touched:
+		deadline := now + int64(max(claim.Left, 0)+claimGrace)
+		if p.unclaimed[id] || deadline > f.deadline+int64(claimPause) { // otherwise each question would cost a write
+			p.extend(slot, deadline)
+			c.arm(now, deadline)
+		}
+		delete(p.unclaimed, id)
+	case claim.Outcome == Requeued:
+		return c.endFlight(slot, Requeued, max(c.retryDelay(&f.message, claim.Delay)-claim.Ago, 0), back)
+	default:
+		return c.endFlight(slot, claim.Outcome, 0, back)
+	}
+	return back
+}
+
+// endOfDoubt returns until when a message waits that has had no claim since some time. doubt is nil if no node is missing. c.mu is held.
+func (c *Channel) endOfDoubt(m *message.Message, doubt *Claim, since int64) int64 {
+	var wait time.Duration
+	if doubt != nil {
+		wait = doubt.Left
+		if p := c.policy; p != nil && p.MaxAttempts > 0 && m.Attempts >= p.MaxAttempts { // a dead letter cannot be taken back
+			wait = max(wait, c.options.MsgTimeout)
+		}
+	}
+	return max(since+int64(wait), m.Due-c.clockDiff)
+}
