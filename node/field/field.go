@@ -6,15 +6,25 @@ package field
 
 import (
 	"errors"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+	"unique"
 )
 
-// Field names a part of a body. Fields are comparable, and the zero value is none.
+// Field names a part of a body, or several. Fields are comparable, and the zero value is none.
 type Field struct {
-	text     string
+	text string
+	part
+	several unique.Handle[parts] // a handle, because a slice is not comparable
+}
+
+// parts are several fields, up to the first that is none.
+type parts [8]part
+
+type part struct {
 	kind     kind
 	path     string // of a pointer: its names without escapes, each followed by endOfName
 	from, to int    // of a range
@@ -42,7 +52,36 @@ const maxText = 256
 //	bytes:0-16     the bytes from 0 up to 16, without byte 16
 //	body           the whole body
 //	topic          the same value for all messages
+//	/source,/id    up to eight pointers or ranges together
 func Parse(text string) (Field, error) {
+	text = strings.TrimSpace(text)
+	f, err := parseOne(text)
+	if all, ok := parseSeveral(text); ok {
+		return Field{text, f.part, unique.Make(all)}, nil
+	}
+	return f, err
+}
+
+// nextPart finds a comma between two fields. Any other one belongs to a name.
+var nextPart = regexp.MustCompile(`, *(/|(?i:bytes:))`)
+
+func parseSeveral(text string) (all parts, ok bool) {
+	commas := nextPart.FindAllStringIndex(text, -1)
+	if len(commas) == 0 || len(commas) >= len(all) || len(text) > maxText {
+		return all, false
+	}
+	from := 0
+	for i, comma := range append(commas, []int{len(text)}) {
+		f, err := parseOne(text[from:comma[0]])
+		if err != nil || f.kind != pointer && f.kind != byteRange {
+			return all, false
+		}
+		all[i], from = f.part, comma[0]+1
+	}
+	return all, true
+}
+
+func parseOne(text string) (Field, error) {
 	text = strings.TrimSpace(text)
 	word := strings.ToLower(text)
 	switch {
@@ -53,9 +92,9 @@ func Parse(text string) (Field, error) {
 	case strings.HasPrefix(word, "bytes:"):
 		return parseRange(word)
 	case word == "body":
-		return Field{text: word, kind: wholeBody}, nil
+		return Field{text: word, part: part{kind: wholeBody}}, nil
 	case word == "topic":
-		return Field{text: word, kind: wholeTopic}, nil
+		return Field{text: word, part: part{kind: wholeTopic}}, nil
 	}
 	return Field{}, errors.New("must name a field: a JSON pointer such as /customer/id, a range such as bytes:0-16, body or topic")
 }
@@ -68,7 +107,7 @@ func parsePointer(text string) (Field, error) {
 		return Field{}, errors.New("is not a JSON pointer: write ~0 for a ~ in a name, and ~1 for a /")
 	}
 	path := strings.NewReplacer("/", endOfName, "~1", "/", "~0", "~").Replace(text[1:] + "/")
-	return Field{text: text, kind: pointer, path: path}, nil
+	return Field{text: text, part: part{kind: pointer, path: path}}, nil
 }
 
 func parseRange(text string) (Field, error) {
@@ -78,32 +117,37 @@ func parseRange(text string) (Field, error) {
 	if errFrom != nil || errTo != nil || from >= to {
 		return Field{}, errors.New("must be a range such as bytes:0-16, which is the first 16 bytes")
 	}
-	return Field{text: text, kind: byteRange, from: int(from), to: int(to)}, nil
+	return Field{text: text, part: part{kind: byteRange, from: int(from), to: int(to)}}, nil
 }
 
 // IsZero reports whether f is no field.
-func (f Field) IsZero() bool { return f.kind == none }
+func (f Field) IsZero() bool { return f.text == "" }
+
+// Several reports whether f names more than one part. Only Value reads them.
+func (f Field) Several() bool { return f.several != unique.Handle[parts]{} }
 
 // String returns the text that Parse reads.
 func (f Field) String() string { return f.text }
 
-// Of returns the field's value in a body. The value usually shares the body's memory, so a caller that keeps it should clone it.
+// Of returns the field's text in a body; see Value for keys and ids. It usually shares the body's memory, so a caller that keeps it should clone it.
 //
 // A JSON string is returned without quotes and escapes, and any other value as it is written, so 7 equals "7" but not 7.0. A null counts as
 // missing, and so does a range that the body does not fill. Of reads only as far as the value: the first of two equal names wins, and what
 // follows need not be valid.
-func (f Field) Of(body string) (value string, found bool) {
-	switch f.kind {
+func (f Field) Of(body string) (value string, found bool) { return f.written(body) }
+
+func (p part) written(body string) (value string, found bool) {
+	switch p.kind {
 	case pointer:
-		return find(body, f.path)
+		return find(body, p.path)
 	case byteRange:
-		if len(body) < f.to {
+		if len(body) < p.to {
 			return "", false
 		}
-		return body[f.from:f.to], true
+		return body[p.from:p.to], true
 	case wholeBody:
 		return body, true
 	default:
-		return "", f.kind == wholeTopic
+		return "", p.kind == wholeTopic
 	}
 }

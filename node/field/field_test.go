@@ -131,6 +131,9 @@ func FuzzOf(f *testing.F) {
 		if field.kind != pointer || !json.Valid([]byte(body)) || !utf8.ValidString(body) {
 			return
 		}
+		if !utf8.ValidString(got) || strings.ContainsRune(text, utf8.RuneError) { // encoding/json has that for every lone surrogate
+			return
+		}
 		if want := orMissing(decoded(body, field.String())); got != want {
 			t.Fatalf("%s of %s is %q, want %q", field, body, got, want)
 		}

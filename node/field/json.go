@@ -1,7 +1,6 @@
 package field
 
 import (
-	"encoding/json"
 	"strconv"
 	"strings"
 )
@@ -134,16 +133,6 @@ func cutString(text string) (quoted, rest string) {
 			return text[:end], text[end:]
 		}
 	}
-}
-
-// unquote returns the content of a string. It allocates only if there are escapes.
-func unquote(quoted string) (string, bool) {
-	if strings.IndexByte(quoted, '\\') < 0 {
-		return quoted[1 : len(quoted)-1], true
-	}
-	var content string
-	err := json.Unmarshal([]byte(quoted), &content)
-	return content, err == nil
 }
 
 func startsWith(text string, b byte) bool { return text != "" && text[0] == b }

@@ -1,0 +1,169 @@
+package field
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Presence says how well a value tells one message from another. Typed languages write something for a field that was never set.
+type Presence uint8
+
+const (
+	Missing Presence = iota // the body lacks the field, or it is null
+	Blank                   // it names nothing: "", {}, [], the nil UUID or the zero time
+	Zero                    // 0, false or zero bytes, which may be meant or unset
+	Set
+)
+
+// Given reports whether a publisher may have meant the value.
+func (p Presence) Given() bool { return p >= Zero }
+
+const (
+	nilUUID       = "00000000-0000-0000-0000-000000000000"
+	zeroTime      = "0001-01-01T00:00:00Z"
+	byteOrderMark = "\ufeff"
+
+	maxDepth = 8  // of nested values that get a normal form; each level reads them once more
+	maxZeros = 32 // that the normal form of a number writes out
+)
+
+// Value returns the key or id of a body, in a form that does not depend on how a program has written it: 7, 7.0, 0.7e1 and "7" are one
+// value, and escapes, spaces and the order of an object's members do not count. Several fields have the least Presence among them.
+//
+// The value may share the body's memory.
+func (f Field) Value(body string) (string, Presence) {
+	value, presence := f.value(body)
+	if presence != Missing || !f.Several() { // /a,/b is also one pointer, into a member "a,", and earlier releases read it so
+		return value, presence
+	}
+	joined, least := make([]byte, 0, 128), Set
+	for _, p := range f.several.Value() {
+		if p.kind == none {
+			break
+		}
+		value, presence = p.value(body)
+		if presence == Missing {
+			return "", Missing
+		}
+		joined = append(strconv.AppendQuote(joined, value), ',')
+		least = min(least, presence)
+	}
+	return string(joined[:len(joined)-1]), least
+}
+
+func (p part) value(body string) (string, Presence) {
+	if p.kind == pointer {
+		return valueOf(locate(strings.TrimPrefix(body, byteOrderMark), p.path))
+	}
+	value, found := p.written(body)
+	switch {
+	case !found:
+		return "", Missing
+	case p.kind == byteRange && strings.Trim(value, "\x00") == "":
+		return value, Zero
+	}
+	return value, Set
+}
+
+// valueOf reads one JSON value.
+func valueOf(text string) (string, Presence) {
+	if startsWith(text, '"') {
+		content, ok := unquote(text)
+		switch {
+		case !ok:
+			return "", Missing
+		case content == "" || content == nilUUID || content == zeroTime:
+			return content, Blank
+		}
+		return content, Set
+	}
+	text = normal(text, maxDepth)
+	switch text {
+	case "", "null":
+		return "", Missing
+	case "{}", "[]":
+		return text, Blank
+	case "0", "false":
+		return text, Zero
+	}
+	return text, Set
+}
+
+// normal returns the same text for equal JSON values. What it cannot read stays as it is.
+func normal(text string, depth int) string {
+	switch {
+	case startsWith(text, '"'):
+		if content, ok := unquote(text); ok {
+			return strconv.Quote(content)
+		}
+	case !startsWith(text, '{') && !startsWith(text, '['):
+		return normalNumber(text)
+	case depth > 0:
+		return normalNested(text, depth-1)
+	}
+	return text
+}
+
+func normalNested(text string, depth int) string {
+	var items []string
+	isObject := text[0] == '{'
+	rest := skipSpace(text[1:])
+	for len(rest) > 1 {
+		var name, value string
+		if isObject {
+			name, rest = cutString(rest)
+			rest = skipSpace(rest)
+			if !startsWith(rest, ':') {
+				return text
+			}
+			name, rest = normal(name, depth)+":", skipSpace(rest[1:])
+		}
+		value, rest = cutValue(rest)
+		if value == "" {
+			return text
+		}
+		items = append(items, name+normal(value, depth))
+		rest = skipSpace(strings.TrimPrefix(skipSpace(rest), ","))
+	}
+	if isObject {
+		slices.Sort(items)
+	}
+	return text[:1] + strings.Join(items, ",") + rest
+}
+
+// normalNumber works on the digits, because floating point would take two long ids for one.
+func normalNumber(text string) string {
+	if isDigits(text) && len(text) <= maxZeros {
+		return text
+	}
+	unsigned := strings.TrimPrefix(text, "-")
+	sign := text[:len(text)-len(unsigned)]
+	mantissa, power, hasPower := strings.Cut(strings.ToLower(unsigned), "e")
+	whole, fraction, hasFraction := strings.Cut(mantissa, ".")
+	if !hasPower {
+		power = "0"
+	}
+	exponent, err := strconv.ParseInt(power, 10, 24)
+	if err != nil || !isDigits(whole) || hasFraction && !isDigits(fraction) {
+		return text
+	}
+	digits := strings.TrimLeft(whole+fraction, "0")
+	point := len(digits) - len(fraction) + int(exponent) // digits before the decimal point
+	digits = strings.TrimRight(digits, "0")
+	switch {
+	case digits == "":
+		return "0"
+	case point > len(digits)+maxZeros || point < -maxZeros:
+		return sign + digits + "e" + strconv.Itoa(point-len(digits))
+	case point >= len(digits):
+		return sign + digits + strings.Repeat("0", point-len(digits))
+	case point > 0:
+		return sign + digits[:point] + "." + digits[point:]
+	}
+	return sign + "0." + strings.Repeat("0", -point) + digits
+}
+
+func isDigits(text string) bool {
+	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return r < '0' || r > '9' })
+}
