@@ -59,6 +59,7 @@ var errorResponses = []struct {
 	{journal.ErrPoint, http.StatusBadRequest, "INVALID_FROM: "},
 	{queue.ErrTooLarge, http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: "},
 	{queue.ErrTooLate, http.StatusBadRequest, "INVALID_DEFER: "},
+	{queue.ErrNoField, http.StatusBadRequest, "MISSING_FIELD: "},
 	{policy.ErrInvalid, http.StatusBadRequest, "INVALID_POLICY: "},
 	{ErrFixedOption, http.StatusBadRequest, "INVALID_OPTION"},
 	{ErrInvalidValue, http.StatusBadRequest, "INVALID_VALUE"},

@@ -62,7 +62,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	b := a.batches.Get().(*batch)
 	defer a.release(b)
 	b.messages = append(b.messages, m)
-	return published, orExiting(a.Publish(topic, b.messages))
+	return a.publish(topic, b.messages)
 }
 
 // mpub publishes the body as several messages. It queues nothing before all of the body has been read and checked.
@@ -91,7 +91,14 @@ func (a *Nsqd) mpub(req *http.Request, q *params) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return published, orExiting(a.Publish(topic, b.messages))
+	return a.publish(topic, b.messages)
+}
+
+func (a *Nsqd) publish(topic *queue.Topic, batch []message.Message) (any, error) {
+	if err := a.Publish(topic, batch); err != nil {
+		return nil, orExiting(err)
+	}
+	return publishAnswer(batch), nil
 }
 
 // publishTopic returns the topic of a publish, created if it is missing.

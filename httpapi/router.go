@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"runtime/debug"
 	"sync"
@@ -136,6 +137,12 @@ func failWith(err error) handler {
 // queries pools params, which saves an allocation per request.
 var queries = sync.Pool{New: func() any { return new(params) }}
 
+// withHeader is a handler's value with headers for its response.
+type withHeader struct {
+	value  any
+	header http.Header
+}
+
 // respond turns a handler's result into a V1 response or, if plain is set, into bare text.
 func (r *router) respond(h handler, plain bool) answerer {
 	return func(w http.ResponseWriter, req *http.Request) int {
@@ -145,6 +152,10 @@ func (r *router) respond(h handler, plain bool) answerer {
 		value, err := h(req, q)
 		if err == nil {
 			err = q.err
+		}
+		if v, ok := value.(withHeader); ok {
+			maps.Copy(w.Header(), v.header)
+			value = v.value
 		}
 		var body []byte
 		var kind []string

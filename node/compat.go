@@ -54,7 +54,7 @@ func (n *Node) RunOrigins(ctx context.Context) error {
 // RunForwarding is a part of Serve.
 func (n *Node) RunForwarding(ctx context.Context) error {
 	defer n.sender.Close()
-	return n.peers.Serve(ctx, string(transfer.Forwarded), string(transfer.Moved))
+	return n.peers.Serve(ctx, string(transfer.Forwarded), string(transfer.Deduped), string(transfer.Moved))
 }
 
 // Forward publishes a batch on another node after this one has rejected it with reason. Publish does that by itself.

@@ -141,6 +141,7 @@ func New(o Options) *Node {
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 	})
 	n.sender.Receive(transfer.Forwarded, n.receiveForwarded)
+	n.sender.Receive(transfer.Deduped, n.receiveForwarded)
 	n.sender.Receive(transfer.Moved, n.receiveMoved)
 	n.inspector = inspect.New(inspect.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins, Journals: o.Queues.Journals,

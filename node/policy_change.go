@@ -123,8 +123,11 @@ func (pc *policyChanger) lacking(ability string) []string {
 func (pc *policyChanger) checkAbilities(c policy.Change) error {
 	for _, ability := range policy.Needs(c.Pattern, c.Set) {
 		if old := pc.lacking(ability); len(old) > 0 {
-			if ability == policy.ChannelPatterns {
+			switch ability {
+			case policy.ChannelPatterns:
 				ability = "a policy for channels"
+			case policy.SeveralFields:
+				ability = "a key or id of several fields"
 			}
 			return fmt.Errorf("%w: an earlier release runs on %s and would ignore %s: upgrade all nodes first, and forget those that are gone for good",
 				policy.ErrInvalid, strings.Join(old, ", "), ability)

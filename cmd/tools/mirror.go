@@ -74,7 +74,6 @@ type mirrorTool struct {
 	filter   jsonFilter
 	opts     *nsq.Config
 	token    cli.Token
-	mesh     *cluster.Cluster // of the destination; nil if only its TCP addresses are known
 }
 
 func (t *mirrorTool) check() error {
@@ -116,13 +115,8 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 		if err := t.rejectLoop(); err != nil {
 			return err
 		}
-		if len(t.source.lookupds) > 0 {
-			t.mesh = t.source.mesh
-		}
 	}
-	if t.mesh != nil {
-		defer t.watchDedupe(ctx)()
-	}
+	defer t.watchDedupe(out)()
 	return t.delivery.run(ctx, std, t.source, min(mirrorHandlers, t.source.maxInFlight), func(topic string, m *nsq.Message) {
 		body, pass := t.filter.apply(m.Body)
 		if !pass {
@@ -159,7 +153,6 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string,
 		return t.nsqds, nil
 	}
 	c.Lookupds = c.ExtendedLookupds(ctx)
-	t.mesh = c
 	find := func() ([]string, error) {
 		nodes, err := publisherAddresses(ctx, c, t.destinationOf(t.source.topics[0]))
 		if err == nil {
@@ -182,19 +175,18 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string,
 	return find()
 }
 
-// watchDedupe warns of the destination topics that leave out duplicates. The function that it returns says how many they have left out.
-func (t *mirrorTool) watchDedupe(ctx context.Context) (report func()) {
-	counters := map[string]func() int64{}
-	for _, topic := range t.source.topics {
-		if to := t.destinationOf(topic); counters[to] == nil && hasDedupe(ctx, t.mesh, to) {
-			t.source.console.Say("%s has dedupe: a message with an id that it has seen is finished without a copy, unless it is a dead letter", to)
-			counters[to] = watchDuplicates(ctx, t.mesh, to)
+// watchDedupe warns when a destination first leaves out a copy. The function that it returns says how many those were.
+func (t *mirrorTool) watchDedupe(pools map[string]*producerPool) (report func()) {
+	for topic, pool := range pools {
+		pool.leftOut.first = func() {
+			t.source.console.Say("%s has dedupe: a message with an id that it has seen is finished without a copy, unless it is a dead letter",
+				t.destinationOf(topic))
 		}
 	}
 	return func() {
-		for topic, count := range counters {
-			if n := count(); n > 0 {
-				t.source.console.Say("%s left out %s meanwhile", topic, cli.Plural(n, "duplicate"))
+		for topic, pool := range pools {
+			if n := pool.leftOut.all.Load(); n > 0 {
+				t.source.console.Say("%s %s", t.destinationOf(topic), describeLeftOut(n, pool.leftOut.otherBodies.Load()))
 			}
 		}
 	}

@@ -52,8 +52,11 @@ settings:
     retain-bytes=50GB          size limit for retained messages on each node
     new-channel-from=start     where new channels begin in retained messages
     key=/customer/id           deliver the messages of each key in order
-    dedupe=/event_id           store a repeated publish once
+    dedupe=/event_id           store a repeated publish once; an id or a key
+                               may be several fields, as in /source,/id
     dedupe-window=5m           how long dedupe remembers an id
+    dedupe-max-ids=40000000    how many ids it keeps in memory for a topic
+    require-fields=true        refuse a body without the field of key or dedupe
     home=auto                  the node that stores all publishes
     max-depth=100000           limit for waiting messages in a channel
     when-full=refuse           refuse the publish, or drop-oldest

@@ -37,6 +37,7 @@ func producerOptions() *nsq.Config {
 type producerPool struct {
 	opts        *nsq.Config
 	sourceTopic string // of all messages, if they come from one
+	leftOut     leftOut
 
 	mu          sync.Mutex
 	producers   map[string]*client.Producer
@@ -65,6 +66,7 @@ func (o *producerPool) producer(node string) (*client.Producer, error) {
 	p.SetLogger(nil, nsq.LogLevelError) // callers report errors
 	p.SetTimeout(producerTimeout)
 	p.SetSourceTopic(o.sourceTopic)
+	p = p.WithDuplicateHandler(o.leftOut.add)
 	o.producers[node] = p
 	return p, nil
 }

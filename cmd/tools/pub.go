@@ -60,7 +60,7 @@ usage: nsqmesh pub [options] TOPIC [FILE...]
 All messages go to one node until it fails. --all publishes every message to
 every named node, as to_nsq does. If a node dies before it has acknowledged
 messages, they are published again elsewhere. None is lost, and the summary says
-how many may be duplicates.
+how many may be duplicates, and how many a topic with dedupe has left out.
 `
 
 func Pub() cli.Command {
@@ -105,15 +105,14 @@ type pubTool struct {
 	opts             *nsq.Config
 	quiet            bool
 
-	console    *cli.Console
-	pool       *producerPool
-	routes     []*route     // a single route, or with --all one per node; each message goes to every route
-	duplicates func() int64 // that the topic has left out meanwhile; nil if nodes were named, which cannot be asked
-	pacer      pacer
-	started    time.Time
-	total      int64 // bytes of all files, if that is known
-	done       struct{ messages, bytes, empty, notUTF8, read atomic.Int64 }
-	next       position // start of the unpublished input
+	console *cli.Console
+	pool    *producerPool
+	routes  []*route // a single route, or with --all one per node; each message goes to every route
+	pacer   pacer
+	started time.Time
+	total   int64 // bytes of all files, if that is known
+	done    struct{ messages, bytes, empty, notUTF8, read atomic.Int64 }
+	next    position // start of the unpublished input
 }
 
 func (t *pubTool) check(files []string) error {
@@ -247,7 +246,6 @@ func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) (err error) {
 		if nodes, err = find(ctx); err != nil {
 			return err
 		}
-		t.duplicates = watchDuplicates(ctx, c, t.topic)
 	}
 	groups := [][]string{nodes}
 	if t.all {
@@ -353,7 +351,8 @@ type PubSummary struct {
 	Empty          int64            `json:"empty_skipped"`
 	NotUTF8        int64            `json:"not_utf8,omitempty"` // messages of a text that are not in UTF-8
 	MaybeDuplicate int64            `json:"maybe_twice"`
-	Duplicates     int64            `json:"duplicates,omitempty"` // that dedupe has left out meanwhile, also of other publishers; Messages includes them
+	Duplicates     int64            `json:"duplicates,omitempty"` // that dedupe has left out; Messages includes them
+	OtherBodies    int64            `json:"duplicates_with_other_body,omitempty"`
 	Seconds        float64          `json:"seconds"`
 	PerSecond      float64          `json:"messages_per_second"`
 	Nodes          map[string]int64 `json:"nodes"`
@@ -366,9 +365,7 @@ func (t *pubTool) summary(std cli.Stdio, err error) error {
 		Topic: t.topic, Messages: t.done.messages.Load(), Bytes: t.done.bytes.Load(), Empty: t.done.empty.Load(), NotUTF8: t.done.notUTF8.Load(),
 		Seconds: elapsed.Seconds(), PerSecond: cli.PerSecond(t.done.messages.Load(), elapsed), MaybeDuplicate: t.pool.close(), Nodes: t.pool.sent,
 	}
-	if t.duplicates != nil {
-		s.Duplicates = min(t.duplicates(), s.Messages)
-	}
+	s.Duplicates, s.OtherBodies = t.pool.leftOut.all.Load(), t.pool.leftOut.otherBodies.Load()
 	if err != nil {
 		s.Error = err.Error()
 	}
@@ -390,7 +387,7 @@ func (s *PubSummary) text(elapsed time.Duration, interrupted bool) string {
 		text += ", on " + strings.Join(nodes, " and ")
 	}
 	if s.Duplicates > 0 {
-		text += fmt.Sprintf("; the topic left out %s meanwhile", cli.Plural(s.Duplicates, "duplicate"))
+		text += "; the topic " + describeLeftOut(s.Duplicates, s.OtherBodies)
 	}
 	if s.Empty > 0 {
 		text += fmt.Sprintf("; skipped %s", cli.Plural(s.Empty, "empty record"))

@@ -53,6 +53,13 @@ type Topic struct {
 	Oldest       int64     `json:"oldest,omitempty"`            // approximate publish time of the first message of Depth, in Unix nanoseconds
 	Paused       bool      `json:"paused"`
 	Latency      Latency   `json:"e2e_processing_latency"`
+
+	OtherBodies         int64 `json:"duplicates_with_other_body,omitempty"`        // duplicates whose bodies differ from the stored one
+	OtherBodiesLately   bool  `json:"duplicates_with_other_body_lately,omitempty"` // there was one in the last ten minutes
+	RememberedIDs       int64 `json:"remembered_ids,omitempty"`                    // that dedupe has in memory now
+	ForgottenIDs        int64 `json:"forgotten_ids,omitempty"`                     // that dedupe-max-ids has pushed out within their window
+	ForgottenIDsLately  bool  `json:"forgotten_ids_lately,omitempty"`              // there was one in the last ten minutes
+	RefusedWithoutField int64 `json:"refused_without_field,omitempty"`             // publishes that require-fields has refused
 }
 
 // Channel is a channel in /stats.
@@ -360,6 +367,13 @@ const NextHeader = "X-Nsqmesh-Next"
 
 // MissingHeader names the unreachable nodes whose messages are missing from a page of /messages.
 const MissingHeader = "X-Nsqmesh-Missing"
+
+// The answer to /pub and /mpub has these headers only if dedupe has left messages out.
+const (
+	DuplicatesHeader         = "X-Nsqmesh-Duplicates"          // how many
+	DuplicatePositionsHeader = "X-Nsqmesh-Duplicate-Positions" // which, from 0, such as 0,3-5; absent if that is too long for a header
+	OtherBodiesHeader        = "X-Nsqmesh-Other-Bodies"        // how many of them differ from the stored message with their id; absent if none
+)
 
 // KeptMessage is a line of /messages.
 type KeptMessage struct {

@@ -89,7 +89,7 @@ func (c *conn) identify(sourceTopic string, config *nsq.Config) error {
 		"tls_v1": config.TlsV1, "deflate": config.Deflate, "deflate_level": config.DeflateLevel, "snappy": config.Snappy,
 		"heartbeat_interval": milliseconds(config.HeartbeatInterval), "sample_rate": config.SampleRate,
 		"output_buffer_size": config.OutputBufferSize, "output_buffer_timeout": milliseconds(config.OutputBufferTimeout),
-		"msg_timeout": milliseconds(config.MsgTimeout),
+		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true,
 	}
 	if sourceTopic != "" {
 		fields["source_topic"] = sourceTopic

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -192,12 +193,16 @@ func (x *pipe) read() {
 			x.node.onPipeEnded(x)
 			return
 		case kind == nsq.FrameTypeError:
-			x.confirm(&answered, oks)
+			x.confirm(&answered, oks, nil)
 			x.handleError(nsq.ErrProtocol{Reason: string(data)})
 			oks = 0
 			continue
 		case kind == nsq.FrameTypeResponse && string(data) == "OK":
 			oks++
+		case kind == nsq.FrameTypeResponse && bytes.HasPrefix(data, []byte(okWithDuplicates)):
+			x.confirm(&answered, oks, nil)
+			x.confirm(&answered, 1, data[len(okWithDuplicates):])
+			oks = 0
 		case kind == nsq.FrameTypeResponse && string(data) == "_heartbeat_":
 			x.ping()
 			x.mu.Lock()
@@ -207,7 +212,7 @@ func (x *pipe) read() {
 			x.mu.Unlock()
 		}
 		if oks > 0 && !x.in.hasFrame() {
-			x.confirm(&answered, oks)
+			x.confirm(&answered, oks, nil)
 			oks = 0
 		}
 	}
@@ -232,7 +237,7 @@ func (x *pipe) endAfterRead(err error) {
 }
 
 // confirm confirms the publishes of the next n commands. list is a reusable buffer, empty before and after.
-func (x *pipe) confirm(list *[]*publish, n int) {
+func (x *pipe) confirm(list *[]*publish, n int, duplicates []byte) {
 	if n == 0 {
 		return
 	}
@@ -244,6 +249,9 @@ func (x *pipe) confirm(list *[]*publish, n int) {
 	}
 	x.mu.Unlock()
 	x.node.resetBackoff()
+	if duplicates != nil {
+		reportDuplicates(*list, duplicates)
+	}
 	x.node.producer.confirm(*list)
 	x.mu.Lock()
 	x.restartTimeout() // only now: the program may have been slow to take the answers

@@ -29,7 +29,8 @@ var ErrFollowing = errors.New("already following")
 // Producer publishes to one of several nodes, and to the next one when that fails. It has the methods of nsq.Producer.
 type Producer struct {
 	*producer
-	ctx context.Context
+	ctx         context.Context
+	onDuplicate *func(Duplicate) // a pointer keeps Producer comparable
 }
 
 // producer is the state shared by a Producer and its copies from WithContext.
@@ -76,7 +77,7 @@ func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 		p.fixed = true
 		close(p.known)
 	}
-	return &Producer{p, context.Background()}, nil
+	return &Producer{producer: p, ctx: context.Background()}, nil
 }
 
 // Follow watches lookups for the nodes that accept publishes. Nodes in the client's own zone are preferred, then
@@ -142,7 +143,9 @@ func (p *Producer) UseAllNodes() {
 
 // WithContext returns a Producer that shares p's connections and whose publishes use ctx. When ctx is done, synchronous calls return
 // at once, and asynchronous publishes are neither started nor retried on another node.
-func (p *Producer) WithContext(ctx context.Context) *Producer { return &Producer{p.producer, ctx} }
+func (p *Producer) WithContext(ctx context.Context) *Producer {
+	return &Producer{p.producer, ctx, p.onDuplicate}
+}
 
 // Repeated returns how many messages were sent to another node, or again, because one did not answer. They may be duplicates.
 func (p *Producer) Repeated() int64 { return p.repeated.Load() }
@@ -209,6 +212,9 @@ func (p *Producer) new(c command, topic string, delay time.Duration, body []byte
 	m := p.publishes.Get().(*publish)
 	m.ctx, m.command, m.topic, m.delay, m.body, m.bodies = p.ctx, c, topic, delay, body, bodies
 	m.began = p.timeouts.Load()
+	if p.onDuplicate != nil {
+		m.onDuplicate = *p.onDuplicate
+	}
 	return m
 }
 

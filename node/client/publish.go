@@ -36,6 +36,8 @@ type publish struct {
 	done   chan *nsq.ProducerTransaction // for an asynchronous caller; may be nil
 	args   []any
 
+	onDuplicate func(Duplicate) // may be nil
+
 	began       int64 // the producer's count of timeouts at the call
 	failures    int
 	unconfirmed bool // a node may have it

@@ -21,7 +21,7 @@ type Message struct {
 	Body      string // a string because it is shared and never changes; but see queue.Channel.Borrowed
 	Attempts  uint16 // deliveries so far on this channel
 	Origin    Origin // where the channel got it from
-	Source    uint32 // of a relayed message: the relay's number for its owner; of a durable one without its body: the size of that
+	Source    uint32 // of a relayed message: the relay's number for its owner; of a durable one without its body: the size of that; see also Repeat
 }
 
 // Origin says where a channel got a message from.

@@ -34,7 +34,8 @@ type identity struct {
 	Snappy              bool   `json:"snappy"`
 	TopologyRegion      string `json:"topology_region"`
 	TopologyZone        string `json:"topology_zone"`
-	SourceTopic         string `json:"source_topic"` // a stock nsqd ignores it
+	SourceTopic         string `json:"source_topic"`      // a stock nsqd ignores it
+	ReportDuplicates    bool   `json:"report_duplicates"` // and this
 }
 
 // agreement holds the settings that server and client have agreed on.
@@ -44,6 +45,7 @@ type agreement struct {
 	outputBufferSize    int64
 	terms               queue.Terms // of SUB
 	sourceTopic         string      // from which the client has the messages that it publishes
+	reportDuplicates    bool        // an OK says which messages dedupe has left out
 }
 
 const (
@@ -115,6 +117,7 @@ func (c *conn) readBody(verb string) ([]byte, error) {
 
 // apply checks and adopts the settings that a client asks for. The order decides which of several mistakes is reported.
 func (a *agreement) apply(id *identity, o *Options) error {
+	a.reportDuplicates = id.ReportDuplicates
 	if names.ValidTopic(id.SourceTopic) {
 		a.sourceTopic = id.SourceTopic
 	}

@@ -167,14 +167,32 @@ func (c *conn) put() error {
 	if w.kind != mpub && c.in.pace.streams() && c.in.canCoalesce() && c.to.topic.Behind() {
 		c.in.mayWaitFor(mostCoalesced)
 	}
-	for range done {
-		w.answers = append(w.answers, okFrame...)
+	c.acknowledge(w.ends[:done])
+	if err == nil {
+		return nil
 	}
-	if err != nil {
-		k := kinds[w.kind]
-		return fail(k.failed, "%s failed %v", k.verb, err).because(err)
+	k := kinds[w.kind]
+	if errors.Is(err, queue.ErrNoField) { // clients try a failed publish again, but not a bad message
+		return fail(badMessage, "%s %v", k.verb, err)
 	}
-	return nil
+	return fail(k.failed, "%s failed %v", k.verb, err).because(err)
+}
+
+// acknowledge answers the gathered commands whose messages end at these indexes.
+func (c *conn) acknowledge(ends []int) {
+	w, start := c.work, 0
+	for _, end := range ends {
+		repeats := ""
+		if c.agreed.reportDuplicates {
+			repeats = message.Repeats(w.messages[start:end])
+		}
+		if repeats == "" {
+			w.answers = append(w.answers, okFrame...)
+		} else {
+			w.answers = appendFrame(w.answers, frameResponse, "OK "+repeats)
+		}
+		start = end
+	}
 }
 
 // store publishes a batch. Dead letters have the ids of their originals, and the client finishes them after the OK, so dedupe must not

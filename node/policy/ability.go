@@ -6,9 +6,12 @@ package policy
 // ChannelPatterns is the ability to read a pattern TOPIC:CHANNEL. The other abilities are the names of recent settings.
 const ChannelPatterns = "channel-patterns"
 
+// SeveralFields is the ability to read a key or an id of several fields.
+const SeveralFields = "several-fields"
+
 // Abilities returns the words that this release announces.
 func Abilities() []string {
-	all := []string{ChannelPatterns}
+	all := []string{ChannelPatterns, SeveralFields}
 	for _, s := range settings {
 		if s.marks&recent != 0 {
 			all = append(all, s.Name)
@@ -23,6 +26,9 @@ func Needs(pattern string, p Policy) (all []string) {
 		if _, sets := p[ability]; sets || ability == ChannelPatterns && ofChannels(pattern) && len(p) > 0 {
 			all = append(all, ability)
 		}
+	}
+	if p.hasSeveralFields() {
+		all = append(all, SeveralFields)
 	}
 	return all
 }

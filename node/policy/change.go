@@ -226,6 +226,8 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		{l.DeadLetter != "" && l.MaxAttempts == 0, DeadLetter, maxAttempts},
 		{l.Key.IsZero(), keyInFlight, Key},
 		{l.Dedupe.IsZero(), dedupeWindow, Dedupe},
+		{l.Dedupe.IsZero(), dedupeMaxIDs, Dedupe},
+		{l.RequireFields && l.Key.IsZero() && l.Dedupe.IsZero(), RequireFields, "key or dedupe"},
 		{l.DropOldest && l.MaxDepth == 0, whenFull, maxDepth},
 		{l.NewChannelFrom != "" && l.NewChannelFrom != "end" && !l.Retains(), "new-channel-from", "retain or retain-bytes"},
 	} {

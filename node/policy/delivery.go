@@ -162,6 +162,8 @@ func setFilter(l *Limits, text string) (string, error) {
 	switch {
 	case part.String() == "topic":
 		return "", errors.New("must name a part of the body")
+	case part.Several() && !strings.HasPrefix(name, "/"): // otherwise it is one pointer, too
+		return "", errors.New("must name one field")
 	case !valueList.MatchString(list) || slices.Contains(values, ""):
 		return "", errors.New(`must list whole values with commas, such as /type=paid,refunded; inside a value, put \ before each of \ , " ' * | = ~ [`)
 	}

@@ -15,7 +15,7 @@ var (
 	safetySettings = []string{durability, replicas, retain, retainBytes}
 
 	// kept lists the settings that only go when a user names them.
-	kept = append([]string{Key, keyInFlight, Dedupe, dedupeWindow, HomeSetting}, safetySettings...)
+	kept = append([]string{Key, keyInFlight, Dedupe, dedupeWindow, dedupeMaxIDs, RequireFields, HomeSetting}, safetySettings...)
 )
 
 // Apply returns the policy of a pattern after a change. Beyond Change.Apply it keeps each omitted setting without which messages would be
@@ -114,6 +114,8 @@ func endOfDedupe(now, next Limits) string {
 		return "the home changes, so dedupe may forget the ids that it has seen"
 	case next.DedupeWindow < now.DedupeWindow:
 		return "dedupe forgets the ids that are older than " + typed.FormatDuration(next.DedupeWindow)
+	case next.MaxIDs() < now.MaxIDs():
+		return fmt.Sprintf("dedupe forgets all but the last %d ids", next.MaxIDs())
 	}
 	return ""
 }

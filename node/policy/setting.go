@@ -35,11 +35,13 @@ type Limits struct {
 	MaxInFlight int  // messages of a channel in the whole mesh; 0 is no limit
 	Filter      Filter
 
-	Key          field.Field // messages with the same value are delivered one after another
-	KeyInFlight  int         // see Places
-	Dedupe       field.Field // a publish is left out if one with the same value was stored within DedupeWindow
-	DedupeWindow time.Duration
-	Home         Home // stores all publishes
+	Key           field.Field // messages with the same value are delivered one after another
+	KeyInFlight   int         // see Places
+	Dedupe        field.Field // a publish is left out if one with the same value was stored within DedupeWindow
+	DedupeWindow  time.Duration
+	DedupeMaxIDs  int64 // see MaxIDs
+	RequireFields bool  // refuse a publish whose body lacks Key or Dedupe
+	Home          Home  // stores all publishes
 
 	// Thresholds for alerts on the admin pages. 0 uses the node's options, -1 means never.
 	AlertDepth  int64
@@ -195,11 +197,15 @@ var settings = []Setting{
 	{retainBytes, 0, "size", "most bytes of a topic that each node keeps; without retain, finished messages stay until this is reached",
 		retention(size(func(l *Limits, n int64) { l.RetainBytes = n }))},
 	{"new-channel-from", 0, "start, end or duration", "where a new channel begins in what is retained", setNewChannelFrom},
-	{Key, recent, "field", "part of the body, such as /customer/id; messages with the same one are delivered in order, and keys take turns",
+	{Key, recent, "field", "part of the body, such as /customer/id or /shop,/order; messages with the same one are delivered in order, and keys take turns",
 		aField(func(l *Limits, f field.Field) { l.Key = f })},
 	{keyInFlight, forChannels | recent, "number", "messages of one key that consumers may have at once; 1 keeps their order", setKeyInFlight},
-	{Dedupe, recent, "field", "part of the body, such as /event_id; a publish is left out if one with the same was stored within dedupe-window", setDedupe},
+	{Dedupe, recent, "field", "part of the body, such as /event_id or /source,/id; a publish is left out if one with the same was stored within dedupe-window",
+		setDedupe},
 	{dedupeWindow, recent, "duration", "how long dedupe remembers an id, 5m if unset; messages are retained as long", setDedupeWindow},
+	{dedupeMaxIDs, recent, "number", "ids that dedupe keeps in memory for a topic, 40,000,000 if unset; beyond that the window is shorter", setDedupeMaxIDs},
+	{RequireFields, recent, "true or false", "whether a publish is refused if a body lacks the field of key or dedupe",
+		onOff(func(l *Limits, on bool) { l.RequireFields = on })},
 	{HomeSetting, recent, "auto or node name", "where all publishes are stored; key and dedupe choose one by themselves", setHome},
 	{"auto-create", 0, "true or false", "whether publishing or subscribing creates a topic that does not exist",
 		onOff(func(l *Limits, on bool) { l.NoAutoCreate = !on })},

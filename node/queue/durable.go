@@ -70,7 +70,8 @@ type Stream interface {
 	// Publish stores a batch, whole or not at all. It finishes the replaced messages in the same write, if they are in the same journal.
 	Publish(batch []message.Message, replaced Replaced) error
 
-	// PublishOnce is like Publish, and leaves out the messages whose ids were stored within the policy's dedupe-window.
+	// PublishOnce is like Publish, and leaves out the messages whose ids were stored within the policy's dedupe-window. It sets
+	// the message.Repeat of each.
 	PublishOnce(batch []message.Message) (Once, error)
 
 	// IsAway reports whether the topic has a home, and this stream is not in it.
@@ -87,6 +88,7 @@ type Stream interface {
 type Once struct {
 	Stored    []message.Message
 	WithoutID int // of them
+	Forgotten int // ids that have made room before their time
 }
 
 // Replaced names durable messages of a channel that are published again.
@@ -155,15 +157,13 @@ func (t *Topic) wantsJournal(p *policy.Limits) bool {
 
 // storeDurably publishes a batch to the route's sink and wakes the channels. It returns the batch without the duplicates.
 func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, replaced Replaced) ([]message.Message, error) {
+	var err error
 	if from == client && r.policy != nil && !r.policy.Dedupe.IsZero() { // a letter that is sent back has the id that it had before
-		once, err := r.sink.PublishOnce(batch)
-		if err != nil {
-			return nil, err
-		}
-		t.duplicates.Add(uint64(len(batch) - len(once.Stored)))
-		t.withoutID.Add(uint64(once.WithoutID))
-		batch = once.Stored
-	} else if err := r.sink.Publish(batch, replaced); err != nil {
+		batch, err = t.fields.publishOnce(r.sink, batch)
+	} else {
+		err = r.sink.Publish(batch, replaced)
+	}
+	if err != nil {
 		return nil, err
 	}
 	r = t.route.Load() // a channel that was created during the write has the batch too

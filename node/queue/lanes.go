@@ -85,7 +85,8 @@ func (ls *lanes) full() bool { return ls.parked >= MaxParked || len(ls.byKey) >=
 
 // laneOf returns the lane of a body, and whether the body has the key. All bodies without it share a lane.
 func (ls *lanes) laneOf(body string) (*lane, bool) {
-	key, found := ls.key.Of(body)
+	key, presence := ls.key.Value(body)
+	found := presence != field.Missing
 	hash := uint64(0)
 	if found {
 		hash = maphash.String(ls.seed, key)

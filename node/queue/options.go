@@ -112,7 +112,7 @@ var (
 
 // Refused reports whether a publish failed because of a limit. Nothing of it was stored, and another node would refuse it too.
 func Refused(err error) bool {
-	return errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrTooLarge)
+	return errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrNoField)
 }
 
 // withDefaults returns the options with the optional ones filled in.

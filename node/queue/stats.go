@@ -48,13 +48,12 @@ func (t *Topic) stats(only string) api.Topic {
 		MessageBytes: int64(t.bytes.Load()),
 		Refused:      int64(t.refusals.Load()),
 		Lost:         api.Lost{Overflowed: int64(t.queue.trimmed.Load()), Emptied: int64(t.queue.emptied.Load())},
-		Duplicates:   int64(t.duplicates.Load()),
-		WithoutID:    int64(t.withoutID.Load()),
 		LessSafe:     t.lessSafe(),
 		Oldest:       t.oldestWaiting(),
 		Paused:       t.Paused(),
 		Channels:     make([]api.Channel, 0, len(r.channels)),
 	}
+	t.fields.addStats(&s, r.sink)
 	for _, stream := range r.streams {
 		s.Replicated += replicatedIn(stream)
 	}
@@ -221,7 +220,7 @@ const alwaysMoved = 0
 func (t *Topic) statsHash() uint64 {
 	m := mix(mix(1, t.messages.Load()), uint64(t.depth()))
 	m = mix(mix(m, t.refusals.Load()), t.queue.trimmed.Load()+t.queue.emptied.Load())
-	m = mix(mix(m, uint64(t.lessSafe())), t.duplicates.Load())
+	m = mix(mix(m, uint64(t.lessSafe())), t.fields.state(t.route.Load().sink))
 	m = mix(m, uint64(t.oldestWaiting()))
 	r := t.route.Load()
 	if t.Paused() {

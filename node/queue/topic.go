@@ -32,9 +32,9 @@ type Topic struct {
 	changed      func(durable bool) // the topic or a channel was made, deleted or paused
 	onNoChannels func(*Topic)       // the last channel of an ephemeral topic was deleted
 
-	messages, bytes       atomic.Uint64
-	refusals              atomic.Uint64 // publishes refused because the topic was full
-	duplicates, withoutID atomic.Uint64 // see api.Topic
+	messages, bytes atomic.Uint64
+	refusals        atomic.Uint64 // publishes refused because the topic was full
+	fields          fieldChecks
 
 	publishing sleep.RWMutex // held for reading while a batch is published; above mu
 	route      atomic.Pointer[route]
@@ -107,7 +107,7 @@ func (t *Topic) Behind() bool {
 }
 
 // Put publishes a batch on this node. When it returns nil, every message is in every channel, in memory or handed to the operating system. It sets
-// ID in each message, and Timestamp where that is 0; the slice may be reused afterwards. After an error some messages may be stored, but
+// ID and Repeat in each message, and Timestamp where that is 0; the slice may be reused afterwards. After an error some messages may be stored, but
 // none if the batch was Refused. It returns ErrExiting while the topic is being deleted or closed.
 func (t *Topic) Put(batch []message.Message) error {
 	return t.publish(batch, client, Replaced{})
@@ -180,6 +180,11 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		return r.incomplete
 	case r.policy != nil && from != otherNode:
 		if err := t.checkPolicy(r, batch); err != nil {
+			return err
+		}
+	}
+	if from == client {
+		if err := t.fields.require(r.policy, batch); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ type batch struct {
 	began, ended time.Duration
 	delay        time.Duration
 	heldBy       *change // the pause that keeps it in its topic
+	lacksID      bool    // one of its bodies has none
 	answered     bool
 	durable      bool // it may be in a journal
 	acknowledged bool
@@ -169,6 +170,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		if msg.fields = FieldsOf(body); msg.fields.ID != "" {
 			t.ids[msg.fields.ID] = append(t.ids[msg.fields.ID], msg)
 		}
+		b.lacksID = b.lacksID || msg.fields.ID == ""
 		m.queueUp(msg, number)
 		m.weaken(msg)
 		m.messages[body], t.messages = msg, append(t.messages, msg)
@@ -272,7 +274,7 @@ func (m *Model) mustAccept(b *batch) bool {
 			return false
 		case !m.calm() && !m.spared:
 			return false
-		case p.homed() && p.window == 0 && len(m.faults) > 0: // a disk may fail one write, and only dedupe lets a node try that again
+		case p.homed() && (p.window == 0 || b.lacksID) && len(m.faults) > 0: // a disk may fail one write, and only dedupe lets a node try that again
 			return false
 		}
 	}

@@ -18,15 +18,11 @@ type publication struct {
 	failed    bool
 }
 
-// newBody returns a body with a new name. With "mesh keys=N" most have an id and one of N keys; with ids=all each has an id.
-// w.mu is held.
+// newBody returns a body with a new name. With "mesh keys=N" most have an id and one of N keys. w.mu is held.
 func (w *world) newBody(size int) string {
 	w.published++
 	name, keys := fmt.Sprintf("m%04d", w.published), w.script[0].number("keys", 0)
 	padding := strings.Repeat(name+" ", size/len(name+" "))
-	if keys > 0 && w.published%11 == 0 && w.script[0].text("ids", "") == "all" {
-		return model.Fields{Name: name, ID: name, Padding: padding}.Body()
-	}
 	if keys == 0 || w.published%11 == 0 {
 		return name + " " + padding
 	}
@@ -140,8 +136,5 @@ func (p *planner) addKeys() string {
 		p.keying = strings.TrimSuffix(p.keying, "dedupe-window=20s")
 	}
 	p.moves = append(p.moves, keyed.moves...)
-	if strings.Contains(p.keying, "key=") && strings.Contains(p.keying, "dedupe=") { // not mended: nodes repeat a body without an id as well
-		return "keys={2,3,8} {,retries=2} ids=all"
-	}
 	return "keys={2,3,8} {,retries=2}"
 }

@@ -21,7 +21,7 @@ type verb struct {
 }
 
 const (
-	meshArgs = "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D users=yes keys=N ids=all retries=N " +
+	meshArgs = "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D users=yes keys=N retries=N " +
 		"seed=N disk-scale=N batch=N sync=D delay=D lag=D"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|http|http-lines|http-batch "

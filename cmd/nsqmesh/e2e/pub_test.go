@@ -42,7 +42,7 @@ func TestPub(t *testing.T) {
 		post(t, node.nsqd("/policy/set?pattern=once"), `{"dedupe":"body"}`)
 		post(t, node.nsqd("/topic/create?topic=once"), "")
 		post(t, node.nsqd("/mpub?topic=once"), "a\na")
-		_, _, summary := runTool(t, node, "a\nb\nb\nc", "pub", "once")
+		_, _, summary := runTool(t, node, "a\nb\nb\nc", "pub", "once", "--nsqd-tcp-address="+node.addr.TCP)
 		if !strings.Contains(summary, "sent 4 messages") || !strings.Contains(summary, "left out 2 duplicates") {
 			t.Errorf("got %q, want 4 messages with 2 duplicates", summary)
 		}

@@ -3,6 +3,7 @@ package durable
 import (
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/dedupe"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -14,7 +15,7 @@ type stream struct {
 	journal *openJournal
 	kind    kind
 	stored  *journal.Topic
-	window  atomic.Pointer[window] // nil unless it takes publishes with dedupe
+	window  atomic.Pointer[dedupe.Window] // nil unless it takes publishes with dedupe
 
 	forOthers atomic.Bool // it takes publishes of nodes whose policies ask for more replicas
 }

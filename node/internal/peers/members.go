@@ -20,6 +20,7 @@ const (
 	KeepsOrigins    = "origins"       // of dead letters, in the lines of queue.FormatLetters
 	TakesNews       = "tell"          // a create, delete or pause comes with the call that announces it
 	TellsFates      = "fates"         // it reads a batch together with its origins, and answers with a transfer.Fate
+	TellsRepeats    = "repeats"       // it takes batches of the kind transfer.Deduped
 	Claims          = "claims"        // it tells a new leader what its consumers have done with their messages
 
 	// HasLocalJournal is announced with them while it holds, so that others know what they lack while the node is down.

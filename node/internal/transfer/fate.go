@@ -38,6 +38,8 @@ type Result struct {
 	Err   error        // nil if it was stored; of several nodes the most telling one
 	Node  peers.Member // that has stored it, or whose error Err is
 	Tried int          // other nodes
+
+	Repeats string // of a stored batch of the kind Deduped; see message.Repeats
 }
 
 // Decline returns the result for a batch that was not given to a queue because of err.
@@ -98,7 +100,7 @@ func weight(err error) int {
 }
 
 // causes are the errors that keep their identity on the way to the sender. Each travels as its position, from 1, so new ones go to the end.
-var causes = []error{queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge, queue.ErrAway, queue.ErrNoQuorum}
+var causes = []error{queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge, queue.ErrAway, queue.ErrNoQuorum, queue.ErrNoField}
 
 // remoteError is an error of another node.
 type remoteError struct {
@@ -109,9 +111,15 @@ type remoteError struct {
 func (e remoteError) Error() string { return e.text }
 func (e remoteError) Unwrap() error { return e.cause }
 
-// encode returns the answer to a parcel: a byte for the fate, one for the cause, and the text of the error.
+// encode returns the answer to a parcel: a byte for the fate, one for the cause, and the text of the error or the repeats.
 func (r Result) encode() []byte {
-	return append([]byte{byte(r.Fate), byte(1 + indexOf(r.Err, causes))}, r.Text()...)
+	return append([]byte{byte(r.Fate), byte(1 + indexOf(r.Err, causes))}, r.shortText()+r.Repeats...)
+}
+
+// shortText returns as much of Text as fits into an answer.
+func (r Result) shortText() string {
+	text := r.Text()
+	return text[:min(len(text), maxAnswer-2)]
 }
 
 func decodeResult(b []byte) Result {
@@ -119,7 +127,7 @@ func decodeResult(b []byte) Result {
 		return Result{Fate: Unknown, Err: fmt.Errorf("unknown answer %q", b)}
 	}
 	if Fate(b[0]) == Stored {
-		return Result{Fate: Stored}
+		return Result{Fate: Stored, Repeats: string(b[2:])}
 	}
 	err := remoteError{text: string(b[2:])}
 	if cause := int(b[1]); cause > 0 && cause <= len(causes) {

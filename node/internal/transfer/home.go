@@ -15,7 +15,7 @@ import (
 // All publishes of a topic with a home go to the one node that leads it. The others refuse them, which is how it is found.
 //
 // A batch whose outcome is unknown is not sent again, because the first try might then be stored behind later publishes of its keys. The
-// publisher gets the error. Only a topic with dedupe may repeat it, as the home leaves out the second copy.
+// publisher gets the error. It is repeated only if each of its messages has an id for dedupe, as the home then leaves out the second copy.
 
 // ErrNewHome ends the search for a home that the policy no longer names. The caller starts over.
 var ErrNewHome = errors.New("the topic's home has changed")
@@ -24,9 +24,27 @@ var ErrNewHome = errors.New("the topic's home has changed")
 func (s *Sender) PublishAtHome(t *queue.Topic, p *policy.Limits, batch []message.Message, reason error) error {
 	sh := &shipment{
 		Batch: Batch{Topic: t.Name(), Messages: batch, Safety: p.Safety()},
-		kind:  Forwarded, timeout: targetTimeout, repeatable: !p.Dedupe.IsZero(), home: p.Home,
+		kind:  Forwarded, timeout: targetTimeout, home: p.Home,
 	}
-	return s.storeAtHome(t, sh, reason, func() error { return t.Put(batch) })
+	if !p.Dedupe.IsZero() {
+		sh.kind, sh.repeatable = Deduped, allHaveIDs(p, batch)
+	}
+	err := s.storeAtHome(t, sh, reason, func() error { return t.Put(batch) })
+	for i := range batch {
+		if sh.repeated && batch[i].Repeat() == message.SameBody { // it may have met its own first try
+			batch[i].SetRepeat(message.NoRepeat)
+		}
+	}
+	return err
+}
+
+func allHaveIDs(p *policy.Limits, batch []message.Message) bool {
+	for i := range batch {
+		if _, presence := p.Dedupe.Value(batch[i].Body); !presence.Given() {
+			return false
+		}
+	}
+	return true
 }
 
 // RepublishAtHome stores moved messages in the home that p names. They travel like those of a drain, which dedupe does not leave out.
@@ -55,9 +73,11 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere
 		if sh.home.Replicas == 1 && sh.home.ID == s.o.Registry.ID() {
 			break
 		}
+		sh.repeated = sh.repeated || ResultOf(here).Fate == Unknown
 		r := s.sendHome(sh)
 		switch {
 		case r.Fate == Stored || queue.Refused(r.Err):
+			message.SetRepeats(sh.Messages, r.Repeats)
 			return r.Err
 		case sh.settledBy(r):
 			return fmt.Errorf("%w: node %s may have stored the messages (%w)", queue.ErrNoQuorum, r.Node.Name, r.Err)

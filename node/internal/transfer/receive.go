@@ -1,5 +1,7 @@
 package transfer
 
+import "github.com/nsqmesh/nsqmesh/node/message"
+
 // Receive makes this node answer the batches of a kind with store, while Peers.Serve runs.
 func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
 	s.streams.receive(string(kind), func(frame []byte) []byte {
@@ -9,9 +11,12 @@ func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
 			s.Origins.record(letters) // first, so that no letter is ever here without its origin
 			r = store(b)
 		}
+		if kind == Deduped && r.Fate == Stored {
+			r.Repeats = message.Repeats(b.Messages)
+		}
 		if isParcel(frame) {
 			return r.encode()
 		}
-		return []byte(r.Text())
+		return []byte(r.shortText())
 	})
 }

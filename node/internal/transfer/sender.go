@@ -19,8 +19,9 @@ import (
 type Kind string
 
 const (
-	Forwarded Kind = "publish"   // like a client's: the messages get new ids, and limits and dedupe apply
-	Moved     Kind = "hand-over" // the messages keep their ids, times and attempts, and no limit applies
+	Forwarded Kind = "publish"      // like a client's: the messages get new ids, and limits and dedupe apply
+	Deduped   Kind = "publish-once" // like Forwarded, and the answer says which messages were left out
+	Moved     Kind = "hand-over"    // the messages keep their ids, times and attempts, and no limit applies
 )
 
 // Options configures a Sender.
@@ -61,7 +62,16 @@ type shipment struct {
 	kind       Kind
 	timeout    time.Duration // for each node
 	repeatable bool          // a second copy is better than an error
+	repeated   bool          // an earlier try may have stored it
 	home       policy.Home   // zero if any node may take it
+}
+
+// kindFor returns the kind in which the release of a node takes the shipment.
+func (sh *shipment) kindFor(to peers.Member) Kind {
+	if sh.kind == Deduped && !to.Can(peers.TellsRepeats) {
+		return Forwarded
+	}
+	return sh.kind
 }
 
 // settledBy reports whether a result ends the search for a node.
@@ -116,7 +126,7 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Resul
 
 func (s *Sender) deliver(ctx context.Context, sh *shipment, to peers.Member, frame []byte, decode func([]byte) Result) (r Result) {
 	began := time.Now()
-	answer, lost, err := s.streams.send(ctx, route{to.ID, string(sh.kind)}, frame, sh.repeatable)
+	answer, lost, err := s.streams.send(ctx, route{to.ID, string(sh.kindFor(to))}, frame, sh.repeatable)
 	if err != nil {
 		s.o.Peers.Unanswered(to.ID, began)
 		r = Decline(err)
@@ -126,5 +136,6 @@ func (s *Sender) deliver(ctx context.Context, sh *shipment, to peers.Member, fra
 	if lost && r.Fate != Stored {
 		r.Fate = Unknown
 	}
+	sh.repeated = sh.repeated || lost || r.Fate == Unknown
 	return r
 }

@@ -34,8 +34,8 @@ type idleStream struct {
 }
 
 const (
-	maxFrame       = 256 << 20 // in addition to its largest message: enough for the largest publish of a durable topic
-	maxAnswer      = 1 << 10
+	maxFrame       = 256 << 20             // in addition to its largest message: enough for the largest publish of a durable topic
+	maxAnswer      = 1 << 10               // in addition to the length of its frame; earlier releases read no more than this
 	trustFor       = 50 * time.Millisecond // a stream that was idle for longer is tried before it gets a frame that must not be repeated
 	keepIdle       = time.Minute           // at least, and at most twice that
 	maxIdleStreams = 64                    // of one route
@@ -140,8 +140,7 @@ func (s *streams) receive(purpose string, answer func(frame []byte) []byte) {
 			if err != nil {
 				return
 			}
-			a := answer(frame)
-			if err := writeFrame(conn, a[:min(len(a), maxAnswer)]); err != nil {
+			if err := writeFrame(conn, answer(frame)); err != nil {
 				return
 			}
 		}
@@ -162,7 +161,7 @@ func exchange(conn net.Conn, frame []byte) (answer []byte, err error) {
 	if err := writeFrame(conn, frame); err != nil {
 		return nil, fmt.Errorf("send messages: %w", err)
 	}
-	if answer, err = readFrame(conn, maxAnswer); err != nil {
+	if answer, err = readFrame(conn, maxAnswer+int64(len(frame))); err != nil {
 		return nil, fmt.Errorf("wait for messages to be stored: %w", err)
 	}
 	return answer, nil

@@ -1,0 +1,49 @@
+package client
+
+// Duplicate is a published message that the topic's dedupe has left out, because a message with its id is stored.
+type Duplicate struct {
+	Topic     string
+	Index     int // in the bodies of a MultiPublish; otherwise 0
+	Body      []byte
+	OtherBody bool // the stored message has another body, so two different messages may share an id
+}
+
+// WithDuplicateHandler returns a Producer that shares p's connections, and calls handle for each message of its publishes that is left
+// out. Such a publish still succeeds, after handle has returned. Other answers wait meanwhile, so handle must not block or publish.
+//
+// If a message had to be sent again, the stored one may be its own first try. It is then reported only with OtherBody.
+func (p *Producer) WithDuplicateHandler(handle func(Duplicate)) *Producer {
+	with := *p
+	with.onDuplicate = &handle
+	return &with
+}
+
+// A node that has left messages out answers with okWithDuplicates and a digit for each message of the command.
+const (
+	okWithDuplicates = "OK "
+	sameBody         = '1'
+	otherBody        = '2'
+)
+
+// reportDuplicates calls the handlers of the publishes of one command.
+func reportDuplicates(list []*publish, digits []byte) {
+	for _, m := range list {
+		n := min(m.count(), len(digits))
+		if m.onDuplicate != nil {
+			m.reportDuplicates(digits[:n])
+		}
+		digits = digits[n:]
+	}
+}
+
+func (m *publish) reportDuplicates(digits []byte) {
+	for i, digit := range digits {
+		d := Duplicate{Topic: m.topic, Index: i, Body: m.body, OtherBody: digit == otherBody}
+		if m.command == mpub {
+			d.Body = m.bodies[i]
+		}
+		if d.OtherBody || digit == sameBody && !m.unconfirmed {
+			m.onDuplicate(d)
+		}
+	}
+}

@@ -1,0 +1,51 @@
+// Package dedupe remembers the ids that a topic has stored lately, and decides which published messages are repeats.
+//
+// A topic with dedupe retains its messages for the window, and the ids are an index of them that only memory has. Whoever takes the topic's
+// publishes next builds it again from the journal. So an id is known if, and only if, its message was committed, and there is no second
+// record that could disagree with the first.
+//
+//	digest.go  what is kept of a message
+//	table.go   millions of those in little memory
+//	window.go  publishers that run at once, and the first reading of the stored messages
+package dedupe
+
+import (
+	"crypto/sha256"
+	"hash/crc32"
+	"unsafe"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+)
+
+// ID stands for an id, however long that is. The zero value is none.
+//
+// Two ids with the same 96 bits would cost a message. With 40 million in the window and 113,000 new ones a second, that is to be expected
+// once in 500 million years.
+type ID [12]byte
+
+// Digest is what is kept of a message.
+type Digest struct {
+	ID   ID
+	Body uint32 // a checksum, which only decides how a repeat is reported
+}
+
+// HasID reports whether the message has an id.
+func (d Digest) HasID() bool { return d.ID != ID{} }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// DigestOf returns the digest of a body whose id is in a field.
+func DigestOf(f field.Field, body string) Digest {
+	id, presence := f.Value(body)
+	if !presence.Given() {
+		return Digest{}
+	}
+	if presence == field.Zero { // the first of a counter, or never set: only an equal body is surely the same message
+		id = body
+	}
+	sum := sha256.Sum256(readOnly(id))
+	return Digest{ID(sum[:]), crc32.Checksum(readOnly(body), castagnoli)}
+}
+
+// readOnly saves a copy of each body.
+func readOnly(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }

@@ -1,0 +1,154 @@
+package dedupe
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"math/rand/v2"
+	"sort"
+	"time"
+)
+
+// table holds digests in the order of their arrival, which numbers them from 1.
+//
+// Each one links to the one before it in its bucket, so a search goes from new to old and ends at the first that is gone. Forgetting
+// therefore only moves a number, and an id costs 20 bytes and its share of a bucket, none of which the garbage collector reads.
+type table struct {
+	window time.Duration
+	limit  uint64
+
+	first, next uint64   // the numbers that it holds
+	blocks      []*block // from the one with first
+	buckets     []uint64 // the number of the newest entry of each
+	mix         uint64   // random and odd, so that a publisher cannot aim at one bucket
+	periods     []period // from the one with first
+}
+
+type entry struct {
+	Digest
+	back uint32 // distance to the one before it in its bucket; 0 is none
+}
+
+const (
+	blockSize = 1024
+	maxChain  = 4 // entries for each bucket, above which there are more buckets
+
+	// periodsInWindow says how exact ages are. An id is remembered for up to one period too long.
+	periodsInWindow = 1 << 14
+)
+
+type block [blockSize]entry
+
+// period gives a time to entries that follow each other. Times need not rise from one period to the next.
+type period struct {
+	end              uint64 // the number after its last entry
+	earliest, latest time.Duration
+}
+
+func newTable(window time.Duration, limit int64) *table {
+	return &table{window: window, limit: uint64(limit), first: 1, next: 1, buckets: make([]uint64, 1), mix: rand.Uint64() | 1}
+}
+
+func (t *table) len() uint64 { return t.next - t.first }
+
+func (t *table) at(number uint64) *entry {
+	return &t.blocks[number/blockSize-t.first/blockSize][number%blockSize]
+}
+
+func (t *table) bucket(id ID) *uint64 {
+	i, _ := bits.Mul64(binary.LittleEndian.Uint64(id[:])*t.mix, uint64(len(t.buckets)))
+	return &t.buckets[i]
+}
+
+// find returns the digest with an id, if it was stored less than a window before now.
+func (t *table) find(id ID, now time.Duration) (Digest, bool) {
+	for number := *t.bucket(id); number >= t.first; {
+		e := t.at(number)
+		if e.ID == id && now-t.timeOf(number) < t.window {
+			return e.Digest, true
+		}
+		if e.back == 0 {
+			break
+		}
+		number -= uint64(e.back)
+	}
+	return Digest{}, false
+}
+
+func (t *table) timeOf(number uint64) time.Duration {
+	return t.periods[sort.Search(len(t.periods), func(i int) bool { return t.periods[i].end > number })].latest
+}
+
+// add remembers a digest, and reports whether the oldest one had to make room.
+func (t *table) add(d Digest, stored time.Duration) (displaced bool) {
+	displaced = t.push(d, stored)
+	t.link(t.next - 1)
+	if t.len() > maxChain*uint64(len(t.buckets)) {
+		t.relink()
+	}
+	return displaced
+}
+
+// push is like add, but the digest is found only after relink.
+func (t *table) push(d Digest, stored time.Duration) (displaced bool) {
+	if t.next%blockSize == 0 || len(t.blocks) == 0 {
+		t.blocks = append(t.blocks, new(block))
+	}
+	t.at(t.next).Digest = d
+	t.next++
+	t.dateLast(stored)
+	if t.len() <= t.limit {
+		return false
+	}
+	t.forgetBefore(t.first + 1)
+	return true
+}
+
+func (t *table) dateLast(stored time.Duration) {
+	if len(t.periods) > 0 {
+		last := &t.periods[len(t.periods)-1]
+		wider := period{t.next, min(last.earliest, stored), max(last.latest, stored)}
+		if wider.latest-wider.earliest <= t.window/periodsInWindow {
+			*last = wider
+			return
+		}
+	}
+	t.periods = append(t.periods, period{t.next, stored, stored})
+}
+
+func (t *table) link(number uint64) {
+	e := t.at(number)
+	newest := t.bucket(e.ID)
+	e.back = 0
+	if *newest >= t.first {
+		e.back = uint32(number - *newest)
+	}
+	*newest = number
+}
+
+// relink makes as many buckets as suit the entries.
+func (t *table) relink() {
+	t.buckets = make([]uint64, min(t.len(), t.limit/2)+1)
+	for number := t.first; number < t.next; number++ {
+		t.link(number)
+	}
+}
+
+// expire frees the entries at the front that are older than the window.
+func (t *table) expire(now time.Duration) {
+	for len(t.periods) > 0 && now-t.periods[0].latest >= t.window {
+		t.forgetBefore(t.periods[0].end)
+	}
+	if uint64(len(t.buckets)) > 16*(t.len()+1) {
+		t.relink()
+	}
+}
+
+// forgetBefore removes entries of the first period.
+func (t *table) forgetBefore(number uint64) {
+	gone := number/blockSize - t.first/blockSize
+	clear(t.blocks[:gone])
+	t.blocks, t.first = t.blocks[gone:], number
+	if t.periods[0].end == number {
+		t.periods = t.periods[1:]
+	}
+}

@@ -1,0 +1,244 @@
+package dedupe
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+	"weak"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// Terms are the settings of a policy that a Window follows.
+type Terms struct {
+	Field  field.Field
+	Length time.Duration
+	MaxIDs int64
+}
+
+// History returns the stored messages that were published since a timestamp, or at least the last most of them, the oldest first.
+type History func(since, most int64) ([]Piece, error)
+
+// Piece calls yield with a part of a History. Several pieces are read at once.
+type Piece func(yield func(*message.Message)) error
+
+// Window holds the ids that a topic has stored lately.
+type Window struct {
+	Terms
+	history History
+	clock   *message.Clock // of the timestamps in the history
+	began   time.Time      // the table counts from here, by the monotonic clock
+	count   atomic.Int64
+
+	mu      sleep.Mutex  // held while the history is read; guards what follows
+	stored  *table       // nil until that is done
+	pending map[ID]claim // being stored
+	expires bool         // a timer will call expire
+}
+
+// claim says that a publisher is storing a message.
+type claim struct {
+	body uint32
+	done chan struct{} // closed when the outcome is known
+}
+
+// New returns a Window that reads its history at the first publish.
+func New(terms Terms, clock *message.Clock, history History) *Window {
+	return &Window{Terms: terms, history: history, clock: clock, began: time.Now(), pending: map[ID]claim{}}
+}
+
+// Len returns how many ids the window holds. It does not wait.
+func (w *Window) Len() int64 { return w.count.Load() }
+
+// Result says what Publish has done.
+type Result struct {
+	Stored    []message.Message
+	WithoutID int // of them
+	Forgotten int // ids that have made room before their time
+}
+
+// Publish calls store with the messages of a batch that are no repeats. If that succeeds, it sets the message.Repeat of each.
+func (w *Window) Publish(batch []message.Message, store func([]message.Message) error) (Result, error) {
+	digests := make([]Digest, len(batch))
+	for i := range batch {
+		batch[i].SetRepeat(message.NoRepeat)
+		digests[i] = DigestOf(w.Field, batch[i].Body)
+	}
+	done := make(chan struct{})
+	defer close(done)
+	repeats, err := w.claim(digests, done)
+	if err != nil {
+		return Result{}, err
+	}
+	r := Result{Stored: make([]message.Message, 0, len(batch))}
+	claimed := digests[:0]
+	for i, d := range digests {
+		if repeats[i] != message.NoRepeat {
+			continue
+		}
+		r.Stored = append(r.Stored, batch[i])
+		if d.HasID() {
+			claimed = append(claimed, d)
+		}
+	}
+	r.WithoutID = len(r.Stored) - len(claimed)
+	if len(r.Stored) > 0 {
+		err = store(r.Stored)
+		r.Forgotten = w.release(claimed, err == nil || seeded.Sometimes(seeded.RememberUnstored, 1))
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	for i := range batch {
+		batch[i].SetRepeat(repeats[i])
+	}
+	return r, nil
+}
+
+// claim says which digests are repeats, and marks the others as pending.
+func (w *Window) claim(digests []Digest, done chan struct{}) ([]message.Repeat, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.stored == nil {
+		if err := w.load(); err != nil {
+			return nil, fmt.Errorf("read the ids of recent messages: %w", err)
+		}
+	}
+	w.awaitOthers(digests)
+	now, repeats := time.Since(w.began), make([]message.Repeat, len(digests))
+	for i, d := range digests {
+		if !d.HasID() {
+			continue
+		}
+		first, known := w.stored.find(d.ID, now)
+		if earlier, inBatch := w.pending[d.ID]; inBatch {
+			first.Body, known = earlier.body, true
+		}
+		switch {
+		case !known:
+			w.pending[d.ID] = claim{d.Body, done}
+		case first.Body == d.Body:
+			repeats[i] = message.SameBody
+		default:
+			repeats[i] = message.OtherBody
+		}
+	}
+	return repeats, nil
+}
+
+// awaitOthers returns when no publisher is storing one of the ids. It gives up w.mu meanwhile.
+func (w *Window) awaitOthers(digests []Digest) {
+	for {
+		i := slices.IndexFunc(digests, func(d Digest) bool { return w.pending[d.ID].done != nil })
+		if i < 0 {
+			return
+		}
+		other := w.pending[digests[i].ID]
+		w.mu.Unlock()
+		<-other.done
+		w.mu.Lock()
+	}
+}
+
+// release ends a claim, and returns how many ids had to make room.
+func (w *Window) release(claimed []Digest, stored bool) (forgotten int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, d := range claimed {
+		delete(w.pending, d.ID)
+	}
+	if !stored {
+		return 0
+	}
+	now := time.Since(w.began)
+	w.stored.expire(now)
+	for _, d := range claimed {
+		displaced := w.stored.add(d, now)
+		if displaced {
+			forgotten++
+		}
+	}
+	w.changed()
+	return forgotten
+}
+
+// changed publishes the count, and makes sure that a topic which falls quiet gives its memory back. w.mu is held.
+func (w *Window) changed() {
+	w.count.Store(int64(w.stored.len()))
+	if w.expires || w.stored.len() == 0 {
+		return
+	}
+	w.expires = true
+	self := weak.Make(w) // the timer must not keep the table of a topic that has gone to another node
+	time.AfterFunc(w.Length/4, func() {
+		if w := self.Value(); w != nil {
+			w.expire()
+		}
+	})
+}
+
+func (w *Window) expire() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stored.expire(time.Since(w.began))
+	w.expires = false
+	w.changed()
+}
+
+// aged is the digest of a stored message.
+type aged struct {
+	Digest
+	age time.Duration
+}
+
+// maxReaders limits the pieces that are read at once.
+const maxReaders = 16
+
+// load reads the history, on several cores because publishers wait for it. w.mu is held.
+func (w *Window) load() error {
+	now, elapsed := w.clock.Now(), time.Since(w.began)
+	pieces, err := w.history(now-int64(w.Length), w.MaxIDs)
+	if err != nil {
+		return err
+	}
+	stored := newTable(w.Length, w.MaxIDs)
+	found := make([][]aged, min(runtime.GOMAXPROCS(0), maxReaders))
+	for round := range slices.Chunk(pieces, len(found)) {
+		var readers sync.WaitGroup
+		errs := make([]error, len(round))
+		for i, piece := range round {
+			readers.Go(func() { found[i], errs[i] = w.read(found[i][:0], piece, now) })
+		}
+		readers.Wait()
+		if err := errors.Join(errs...); err != nil {
+			return err
+		}
+		for i := range round {
+			for _, one := range found[i] {
+				stored.push(one.Digest, elapsed-one.age)
+			}
+		}
+	}
+	stored.relink()
+	w.stored = stored
+	w.changed()
+	return nil
+}
+
+// read appends the ids of a piece that are within the window.
+func (w *Window) read(found []aged, piece Piece, now int64) ([]aged, error) {
+	err := piece(func(m *message.Message) {
+		age := time.Duration(max(now-m.Timestamp, 0)) // the clock that has stamped it may have been ahead
+		if d := DigestOf(w.Field, m.Body); d.HasID() && age < w.Length {
+			found = append(found, aged{d, age})
+		}
+	})
+	return found, err
+}

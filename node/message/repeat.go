@@ -1,0 +1,40 @@
+package message
+
+// Repeat says whether dedupe has left a published message out. A publish that succeeds leaves it in each message of its batch, so the
+// result needs no way of its own through the layers, and costs nothing on other topics. It travels as its number.
+type Repeat uint8
+
+const (
+	NoRepeat  Repeat = iota // it is stored
+	SameBody                // left out: an equal message is stored
+	OtherBody               // left out: a message with its id, but another body, is stored
+)
+
+// Repeat returns the result for a message that a client has published.
+func (m *Message) Repeat() Repeat { return Repeat(m.Source) }
+
+// SetRepeat sets what Repeat returns. No queue gets a message that was left out, so Source is free for that.
+func (m *Message) SetRepeat(r Repeat) { m.Source = uint32(r) }
+
+// Repeats returns a digit for each message of a published batch, or "" if all are stored.
+func Repeats(batch []Message) string {
+	leftOut := false
+	for i := range batch {
+		leftOut = leftOut || batch[i].Repeat() != NoRepeat
+	}
+	if !leftOut {
+		return ""
+	}
+	digits := make([]byte, len(batch))
+	for i := range batch {
+		digits[i] = '0' + byte(batch[i].Repeat())
+	}
+	return string(digits)
+}
+
+// SetRepeats is the reverse of Repeats.
+func SetRepeats(batch []Message, digits string) {
+	for i := range min(len(batch), len(digits)) {
+		batch[i].SetRepeat(min(Repeat(digits[i]-'0'), OtherBody))
+	}
+}

@@ -1,0 +1,50 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// Names of the settings that go with key and dedupe.
+const (
+	RequireFields = "require-fields"
+	dedupeMaxIDs  = "dedupe-max-ids"
+)
+
+const (
+	defaultMaxIDs = 40_000_000 // five minutes at the highest rate in docs/performance.md
+	mostMaxIDs    = 1_000_000_000
+)
+
+// MaxIDs returns how many ids a topic remembers. Beyond that its window is shorter than DedupeWindow.
+func (l Limits) MaxIDs() int64 { return cmp.Or(l.DedupeMaxIDs, defaultMaxIDs) }
+
+func setDedupeMaxIDs(l *Limits, text string) (string, error) {
+	n, err := typed.Count(text)
+	if err != nil || n < 1 || n > mostMaxIDs {
+		return "", fmt.Errorf("must be a number from 1 to %d", mostMaxIDs)
+	}
+	l.DedupeMaxIDs = n
+	return strconv.FormatInt(n, 10), nil
+}
+
+// MissingField returns the field of key or dedupe that a body lacks, if there is one.
+func (l *Limits) MissingField(body string) (f field.Field, missing bool) {
+	for _, f := range [...]field.Field{l.Key, l.Dedupe} {
+		if _, presence := f.Value(body); !f.IsZero() && !presence.Given() {
+			return f, true
+		}
+	}
+	return field.Field{}, false
+}
+
+// hasSeveralFields reports whether a key or an id is made of several fields.
+func (p Policy) hasSeveralFields() bool {
+	key, _ := field.Parse(p[Key])
+	id, _ := field.Parse(p[Dedupe])
+	return key.Several() || id.Several()
+}

@@ -1,0 +1,99 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// ErrNoField refuses a batch in which a body lacks the key or the id that the policy requires.
+var ErrNoField = errors.New("missing field")
+
+// fieldChecks applies require-fields and dedupe to the publishes of a topic's clients, and counts the results. See api.Topic.
+type fieldChecks struct {
+	refused, duplicates, withoutID atomic.Int64
+	otherBodies, forgotten         incidents
+}
+
+// require returns ErrNoField if a policy refuses one of the bodies.
+func (f *fieldChecks) require(p *policy.Limits, batch []message.Message) error {
+	if p == nil || !p.RequireFields {
+		return nil
+	}
+	for i := range batch {
+		if part, missing := p.MissingField(batch[i].Body); missing {
+			f.refused.Add(1)
+			return fmt.Errorf("%w: message %d of %d has no value for %v (%s)", ErrNoField, i+1, len(batch), part, policy.RequireFields)
+		}
+	}
+	return nil
+}
+
+// publishOnce stores the messages of a batch that are no duplicates, and returns them.
+func (f *fieldChecks) publishOnce(sink Stream, batch []message.Message) ([]message.Message, error) {
+	once, err := sink.PublishOnce(batch)
+	if err != nil {
+		return nil, err
+	}
+	otherBodies := 0
+	for i := range batch {
+		if batch[i].Repeat() == message.OtherBody {
+			otherBodies++
+		}
+	}
+	f.duplicates.Add(int64(len(batch) - len(once.Stored)))
+	f.withoutID.Add(int64(once.WithoutID))
+	f.otherBodies.add(otherBodies)
+	f.forgotten.add(once.Forgotten)
+	return once.Stored, nil
+}
+
+func (f *fieldChecks) addStats(s *api.Topic, sink Stream) {
+	s.RefusedWithoutField, s.Duplicates, s.WithoutID = f.refused.Load(), f.duplicates.Load(), f.withoutID.Load()
+	s.OtherBodies, s.OtherBodiesLately = f.otherBodies.read()
+	s.ForgottenIDs, s.ForgottenIDsLately = f.forgotten.read()
+	if window, ok := sink.(interface{ RememberedIDs() int64 }); ok {
+		s.RememberedIDs = window.RememberedIDs()
+	}
+}
+
+// state returns a number that changes with the statistics, also when no message is stored.
+func (f *fieldChecks) state(sink Stream) uint64 {
+	var s api.Topic
+	f.addStats(&s, sink)
+	state := uint64(s.RememberedIDs<<32 + s.Duplicates + s.RefusedWithoutField)
+	for _, lately := range []bool{s.OtherBodiesLately, s.ForgottenIDsLately} {
+		state <<= 1
+		if lately {
+			state++
+		}
+	}
+	return state
+}
+
+// incidents counts something that needs attention while it goes on.
+type incidents struct {
+	count atomic.Int64
+	last  atomic.Pointer[time.Time]
+}
+
+// incidentLasts is how long an incident counts as recent.
+const incidentLasts = 10 * time.Minute
+
+func (in *incidents) add(n int) {
+	if n > 0 {
+		now := time.Now()
+		in.count.Add(int64(n))
+		in.last.Store(&now)
+	}
+}
+
+func (in *incidents) read() (count int64, lately bool) {
+	last := in.last.Load()
+	return in.count.Load(), last != nil && time.Since(*last) < incidentLasts
+}
