@@ -79,7 +79,11 @@ func withFleet(t *testing.T, m platform, use func(*fleet)) {
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return m.dial(ctx, address) }
 	f := &fleet{t: t, platform: m, dir: dir, received: map[string]int{},
 		http: &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: dial}}}
-	defer func() { f.stop(f.nodes) }()
+	defer func() {
+		for wave := range slices.Chunk(f.nodes, 100) { // the buffers of a thousand stops at once do not fit into one process
+			f.stop(wave)
+		}
+	}()
 	defer f.http.CloseIdleConnections()
 	use(f)
 }
