@@ -108,10 +108,14 @@ func (c *census) pick(seeds []target, living int) []target {
 	if living > 0 {
 		first, old = 1, min(share(c.old, 1), 1)
 	}
+	unlisted := maxJoins
+	if living > fullMesh {
+		unlisted = 1 // it brings the news of all, and more would feed the overload that made memberlist lose them
+	}
 	seeds = sample(seeds, maxJoins)
 	candidates := slices.Concat(
 		seeds[:min(len(seeds), first)],
-		sample(c.unlisted, maxJoins),
+		sample(c.unlisted, unlisted),
 		sample(c.recent, share(c.recent, seekers)),
 		sample(c.old, old),
 		seeds,

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -112,7 +113,7 @@ func (g *streamGuard) read(conn io.Reader, b []byte) (n int, err error) {
 }
 
 func (g *streamGuard) open(conn io.Reader) (io.Reader, error) {
-	content, err := openStream(conn, g.self)
+	content, err := openStream(bufio.NewReader(conn), g.self) // the decoder reads each field by itself, some thirty for a member
 	if err != nil {
 		return nil, err
 	}
