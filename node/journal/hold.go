@@ -38,7 +38,9 @@ func (j *Journal) Hold() *Hold {
 		return nil
 	}
 	for name, t := range s.topics {
-		h.topics[ParseName(name)] = &HeldTopic{r, t, sync.OnceValue(t.places)}
+		if n := ParseName(name); !n.isNote() {
+			h.topics[n] = &HeldTopic{r, t, sync.OnceValue(t.places)}
+		}
 	}
 	return h
 }

@@ -94,6 +94,7 @@ type Journal struct {
 	proposed [][]byte                   // records that it has yet to write, in parts that fit into an entry
 	hasRoom  *sync.Cond                 // signals that next has room again
 	topics   map[string]map[Name]*Topic // by Name.Topic
+	notes    map[string]*Topic          // the same; see note.go
 	ended    error                      // why nothing can be written any more; nil if it can
 
 	dirtyMu sync.Mutex // guards dirty
@@ -152,7 +153,7 @@ func (j *Journal) endUnsure() {
 // newJournal makes the replica a leader, with topics and cursors as the state has them.
 func (r *Replica) newJournal() *Journal {
 	j := &Journal{
-		replica: r, o: &r.o.Options, next: newEntry(), topics: map[string]map[Name]*Topic{},
+		replica: r, o: &r.o.Options, next: newEntry(), topics: map[string]map[Name]*Topic{}, notes: map[string]*Topic{},
 		wake: make(chan struct{}, 1), flushSoon: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	j.hasRoom = sync.NewCond(&j.mu)

@@ -52,15 +52,22 @@ func (j *Journal) Find(n Name) *Topic {
 func (j *Journal) Topic(n Name) *Topic {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if n.isNote() {
+		return j.noteOf(n.Topic)
+	}
 	if j.topics[n.Topic] == nil {
 		j.topics[n.Topic] = map[Name]*Topic{}
 	}
 	t := j.topics[n.Topic][n]
 	if t == nil {
-		t = &Topic{journal: j, name: n.String(), shelf: noMessages, cursors: map[string]*Cursor{}}
+		t = j.newTopic(n)
 		j.topics[n.Topic][n] = t
 	}
 	return t
+}
+
+func (j *Journal) newTopic(n Name) *Topic {
+	return &Topic{journal: j, name: n.String(), shelf: noMessages, cursors: map[string]*Cursor{}}
 }
 
 // forget undoes Topic. j.mu is held.
@@ -72,8 +79,17 @@ func (j *Journal) forget(n Name) {
 
 // Topics returns the messages of all names, sorted by name.
 func (j *Journal) Topics() []*Topic {
-	return slices.SortedFunc(slices.Values(j.allTopics()), func(a, b *Topic) int { return cmp.Compare(a.name, b.name) })
+	return slices.SortedFunc(slices.Values(j.allTopics()), byName)
 }
+
+// TopicsOf is like Topics for the names of one topic.
+func (j *Journal) TopicsOf(topic string) []*Topic {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.SortedFunc(maps.Values(j.topics[topic]), byName)
+}
+
+func byName(a, b *Topic) int { return cmp.Compare(a.name, b.name) }
 
 func (j *Journal) allTopics() (all []*Topic) {
 	j.mu.Lock()

@@ -239,7 +239,7 @@ func (r *Replica) changeState(index uint64, entry []byte, at wal.Place, overrule
 
 // announce reports a new topic or channel to ReplicaOptions.Appeared. r.mu is held.
 func (r *Replica) announce(name, channel string) {
-	if r.leader == nil && r.o.Appeared != nil {
+	if r.leader == nil && r.o.Appeared != nil && !ParseName(name).isNote() {
 		r.o.Appeared(ParseName(name).Topic, channel)
 	}
 }

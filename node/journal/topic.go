@@ -8,12 +8,16 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Topic holds the messages with one Name in journal order. They are numbered from 1; each channel's cursor says which of them it still needs.
 type Topic struct {
 	journal *Journal
 	name    string // as records have it
+
+	publishing sleep.RWMutex // held for reading during a publish; guards sealed; above all other locks
+	sealed     bool
 
 	// Only the run loop uses these.
 	gathered   int       // see byTopic
@@ -38,6 +42,11 @@ func (t *Topic) Publish(batch []message.Message) error { return t.Move(batch, ni
 // Move is like Publish, and also finishes the messages with these ids in the given cursors: both are stored, or neither. Cursors of other
 // journals are ignored.
 func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor) error {
+	t.publishing.RLock()
+	defer t.publishing.RUnlock()
+	if t.sealed {
+		return ErrSealed
+	}
 	if t.journal.o.isFull() {
 		return ErrFull
 	}

@@ -16,8 +16,9 @@ func (j *Journal) Usage() map[string]Usage { return j.replica.Usage() }
 func (r *Replica) Usage() map[string]Usage {
 	all := map[string]Usage{}
 	for name, t := range r.currentState().topics {
-		topic := ParseName(name).Topic
-		all[topic] = all[topic].plus(t.usage(t.need()))
+		if n := ParseName(name); !n.isNote() {
+			all[n.Topic] = all[n.Topic].plus(t.usage(t.need()))
+		}
 	}
 	return all
 }

@@ -1,0 +1,209 @@
+package journal
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"sort"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A topic is copied to another journal in two parts: its messages, while it goes on, and then an Outline of who needs which of them. The
+// copy lacks the messages that nobody needed any more, so it has other numbers.
+
+// ErrSealed refuses a publish to a topic that is about to leave the journal. Nothing was stored.
+var ErrSealed = errors.New("the topic is moving to another journal")
+
+var errRemovedMeanwhile = errors.New("the topic was removed while it was copied")
+
+// Seal sets whether publishes are refused. It returns when those that began earlier have ended.
+func (t *Topic) Seal(on bool) {
+	t.publishing.Lock()
+	defer t.publishing.Unlock()
+	t.sealed = on
+}
+
+// Export reads a topic for a copy. One goroutine uses it.
+type Export struct {
+	topic  *Topic
+	needed need // at the beginning; later on no earlier message is needed again
+	next   uint64
+	copied []copiedSpan
+	count  uint64
+}
+
+// copiedSpan is a range of messages, with the number that the first has in the copy.
+type copiedSpan struct {
+	span
+	first uint64
+}
+
+// Export begins a copy.
+func (t *Topic) Export() *Export {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return &Export{topic: t, next: 1, needed: need{header: t.header, from: t.oldest(), delivered: t.delivered()}}
+}
+
+// Remaining returns about how many messages have yet to be read.
+func (e *Export) Remaining() int64 {
+	h, _ := e.topic.view()
+	return h.countFrom(max(e.next, e.needed.from)) + int64(e.needed.delivered.countBetween(min(e.next, e.needed.from), e.needed.from))
+}
+
+// Read returns the next messages, of about a number of bytes, and whether there may be more now.
+func (e *Export) Read(bytes int) (page []message.Message, more bool, _ error) {
+	for bytes > 0 {
+		first, batch, err := e.topic.read(e.needed.firstFrom(e.next))
+		if err != nil || len(batch) == 0 {
+			return page, false, err
+		}
+		e.next = first + uint64(len(batch))
+		isNeeded := e.needed.filter(first, e.next)
+		for i, m := range batch {
+			if number := first + uint64(i); isNeeded(number) {
+				e.add(number)
+				page = append(page, m)
+				bytes -= messageOverhead + len(m.Body)
+			}
+		}
+	}
+	return page, true, nil
+}
+
+func (e *Export) add(number uint64) {
+	e.count++
+	if n := len(e.copied); n > 0 && e.copied[n-1].to+1 == number {
+		e.copied[n-1].to = number
+		return
+	}
+	e.copied = append(e.copied, copiedSpan{span{number, number}, e.count})
+}
+
+// renumber returns the number that a message has in the copy or, if it is not there, that of the next one.
+func (e *Export) renumber(number uint64) uint64 {
+	i := sort.Search(len(e.copied), func(i int) bool { return e.copied[i].to >= number })
+	if i == len(e.copied) {
+		return e.count + 1
+	}
+	s := e.copied[i]
+	return s.first + max(number, s.from) - s.from
+}
+
+// Outline holds all of a topic but its messages, by the numbers of a copy. It travels between nodes, so its fields keep their names.
+type Outline struct {
+	Last, Released, FirstRetained uint64
+	Dropped                       [][2]uint64 // first and last numbers, in order
+	Retention                     Retention
+	Created                       uint64 // stamp
+	Cursors                       []CursorOutline
+}
+
+// CursorOutline is a channel's part of an Outline.
+type CursorOutline struct {
+	Channel       string
+	Created, Next uint64
+	Unfinished    []UnfinishedAt // by number
+}
+
+// UnfinishedAt is a message that a cursor has delivered.
+type UnfinishedAt struct {
+	Number   uint64
+	Due      int64
+	Attempts uint16
+}
+
+// Outline ends a copy. The topic is sealed, no channel uses it, and Read has returned all messages.
+func (e *Export) Outline() (Outline, error) {
+	t := e.topic
+	retention := t.Recorded()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.removed {
+		return Outline{}, errRemovedMeanwhile
+	}
+	o := Outline{Last: e.count, Released: e.renumber(t.released+1) - 1, FirstRetained: e.renumber(t.oldest()), Retention: retention, Created: t.created}
+	for _, s := range t.dropped {
+		if from, end := e.renumber(s.from), e.renumber(s.to+1); from < end {
+			o.Dropped = append(o.Dropped, [2]uint64{from, end - 1})
+		}
+	}
+	for _, channel := range slices.Sorted(maps.Keys(t.cursors)) {
+		o.Cursors = append(o.Cursors, e.outlineOf(t.cursors[channel]))
+	}
+	return o, nil
+}
+
+// outlineOf describes a cursor. Topic.mu is held.
+func (e *Export) outlineOf(c *Cursor) CursorOutline {
+	var lent []pending
+	for l := range c.lent.all() {
+		lent = append(lent, l.pending)
+	}
+	unfinished := c.returned()
+	unfinished.add(lent)
+	o := CursorOutline{Channel: c.channel, Created: c.created, Next: e.renumber(c.next), Unfinished: make([]UnfinishedAt, 0, unfinished.count)}
+	for p := range unfinished.all() {
+		if at := e.renumber(p.number); at < e.renumber(p.number+1) { // otherwise it is damaged
+			o.Unfinished = append(o.Unfinished, UnfinishedAt{at, p.due, p.attempts})
+		}
+	}
+	return o
+}
+
+// fits reports whether the outline can describe a topic with a number of messages.
+func (o *Outline) fits(last uint64) bool {
+	fits, before := o.Last == last && o.Released <= last, uint64(0)
+	for _, s := range o.Dropped {
+		fits = fits && before < s[0] && s[0] <= s[1] && s[1] <= o.Released
+		before = s[1]
+	}
+	for _, c := range o.Cursors {
+		fits = fits && c.Next >= 1 && c.Next <= last+1
+		before = 0
+		for _, u := range c.Unfinished {
+			fits = fits && before < u.Number && u.Number < c.Next
+			before = u.Number
+		}
+	}
+	return fits
+}
+
+// Import completes a new topic to which the messages of an Export were published. It does not wait for the disk.
+func (t *Topic) Import(o Outline) error {
+	defer t.lockToPropose()()
+	if !o.fits(t.last) || t.released > 0 || len(t.cursors) > 0 {
+		return errors.New("the outline does not fit the messages that were copied")
+	}
+	retain := func(on bool, first uint64) {
+		h := header{retains: on, firstRetained: first, created: o.Created, recorded: o.Retention}
+		t.changeHeader(kindRetain, h.appendRetain(nil))
+	}
+	release := func(through uint64) { t.changeHeader(kindOpen, appendUints(appendBool(nil, false), through)) }
+
+	retain(true, 1) // keeps all messages until the cursors do
+	for _, s := range o.Dropped {
+		release(s[0] - 1)
+		t.changeHeader(kindDropWaiting, appendUints(nil, s[1]))
+	}
+	release(o.Released)
+	for _, c := range o.Cursors {
+		t.importCursor(c)
+	}
+	retain(o.Retention.Keeps(), min(o.FirstRetained, t.firstUnread()))
+	return nil
+}
+
+// importCursor leaves a cursor as a new leader finds it. The locks of lockToPropose are held.
+func (t *Topic) importCursor(o CursorOutline) {
+	c := t.newCursor(o.Channel, o.Next)
+	c.propose(cursorRecord{whole: true, next: o.Next, created: o.Created})
+	for _, u := range o.Unfinished {
+		c.changes = append(c.changes, change{pending: pending{u.Number, u.Due, u.Attempts}})
+	}
+	state := &cursorState{created: o.Created}
+	state.unfinished.update(c.changes)
+	c.proposeChanges()
+	c.resume(state)
+}

@@ -1,0 +1,62 @@
+package journal
+
+import (
+	"errors"
+	"slices"
+	"testing"
+)
+
+func TestCopyHasWhatItsChannelNeedsAtTheEnd(t *testing.T) {
+	original, c := orders(t, open(t, t.TempDir(), Options{}))
+	publish(t, original, "finished before", "in flight", "finished meanwhile")
+	c.take(t, 3)
+	c.finish("finished before")
+	publish(t, original, "unread")
+	original.SetOpen(false)
+	publish(t, original, "emptied meanwhile")
+
+	dir := t.TempDir()
+	j := open(t, dir, Options{})
+	export := original.Export()
+	catchUp := func() {
+		page, _, err := export.Read(1 << 20)
+		must(t, err)
+		must(t, j.Topic(original.Name()).Publish(page))
+	}
+	catchUp()
+	c.finish("finished meanwhile")
+	must(t, original.Empty())
+	publish(t, original, "waiting")
+	original.Seal(true)
+	if err := original.Publish(batch("late")); !errors.Is(err, ErrSealed) {
+		t.Errorf("a sealed topic answers %v", err)
+	}
+	catchUp()
+	outline, err := export.Outline()
+	must(t, err)
+	if j.topic("without the messages").Import(outline) == nil {
+		t.Error("an outline was imported without its messages")
+	}
+	must(t, j.Topic(original.Name()).Import(outline))
+	must(t, j.Close())
+
+	_, c = orders(t, open(t, dir, Options{}))
+	if got, want := c.take(t, 3), []string{"in flight", "unread", "waiting"}; !slices.Equal(got, want) {
+		t.Errorf("the copy delivers %q, want %q", got, want)
+	}
+}
+
+func TestNoteOutlivesItsTopicAndIsNone(t *testing.T) {
+	dir := t.TempDir()
+	j := open(t, dir, Options{})
+	publish(t, j.topic("orders"), "x")
+	j.SetNote("orders", "b")
+	j.SetNote("orders", "a")
+	must(t, j.RemoveTopic("orders"))
+	saveSnapshot(t, j.replica)
+	must(t, j.Close())
+	j = open(t, dir, Options{})
+	if j.Note("orders") != "a" || len(j.Topics())+len(j.Usage()) > 0 {
+		t.Errorf("got the note %q and the topics %q, want the last note and no topic", j.Note("orders"), j.names())
+	}
+}

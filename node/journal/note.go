@@ -1,0 +1,76 @@
+package journal
+
+import (
+	"maps"
+	"slices"
+)
+
+// A journal keeps one text for a topic, in the order of its other records, so that each later leader finds it. The note outlives the
+// topic. It is stored as the name of a cursor without messages, which every release keeps and none delivers.
+
+// noteMark stands for the channel in the Name of a note. No channel can have this name.
+const noteMark = "#note"
+
+func (n Name) isNote() bool { return n.Channel == noteMark }
+
+// noteOf returns the sequence that holds the note of a topic. j.mu is held.
+func (j *Journal) noteOf(topic string) *Topic {
+	if j.notes[topic] == nil {
+		j.notes[topic] = j.newTopic(Name{Topic: topic, Channel: noteMark})
+	}
+	return j.notes[topic]
+}
+
+// Noted returns the topics that have a note.
+func (j *Journal) Noted() []string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Sorted(maps.Keys(j.notes))
+}
+
+// Note returns the text that was last set for a topic, or "".
+func (j *Journal) Note(topic string) string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	t := j.notes[topic]
+	if t == nil {
+		return ""
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	text, _ := t.latestNote()
+	return text
+}
+
+// latestNote chooses between two, which there are if the log ends in the middle of SetNote. t.mu is held.
+func (t *Topic) latestNote() (text string, version uint64) {
+	for _, c := range t.cursors {
+		if c.created > version {
+			text, version = c.channel, c.created
+		}
+	}
+	return text, version
+}
+
+// SetNote replaces the note of a topic. It does not wait for the disk.
+func (j *Journal) SetNote(topic, text string) {
+	t := j.Topic(Name{Topic: topic, Channel: noteMark})
+	defer t.lockToPropose()()
+	_, version := t.latestNote()
+	note := t.newCursor(text, 1)
+	note.created = version + 1
+	note.propose(cursorRecord{whole: true, next: note.next, created: note.created})
+	for _, c := range t.cursors {
+		if c != note {
+			c.remove()
+		}
+	}
+}
+
+// Sync is like Flush, and waits for the disk even with Options.Lazy.
+func (j *Journal) Sync() error {
+	if err := j.Flush(); err != nil || !j.o.Lazy {
+		return err
+	}
+	return j.replica.files.Sync()
+}
