@@ -13,6 +13,9 @@ type Home struct {
 	Journal string `json:"journal"` // its id; empty if the home is a node
 	Node    string `json:"node"`    // that takes the publishes now or, if it is down, should; empty if there is none
 	Down    string `json:"down"`    // why publishes are refused, human-readable; empty if they are not
+
+	Handover string `json:"handover"` // how far the move to another home is, or what holds it up, human-readable; empty if there is none
+	Waits    bool   `json:"waits"`    // the handover has been held up for some seconds
 }
 
 // String names the home for people.
@@ -21,6 +24,19 @@ func (h Home) String() string {
 		return cmp.Or(h.Node, "a node that is gone")
 	}
 	return "journal " + h.Journal + ", led by " + cmp.Or(h.Node, "no node")
+}
+
+// homeStatus returns what this node says of the home of a topic, unless another one is handing it over.
+func (s *Safeties) homeStatus(topic string) (status api.Home) {
+	for m, answer := range s.policies.answered() {
+		switch one := answer.Homes[topic]; {
+		case one.Handover != "":
+			return one
+		case status.At == "" || m.Self && one.At != "":
+			status = one
+		}
+	}
+	return status
 }
 
 // homeOf returns the state of a home, or nil if there is none.

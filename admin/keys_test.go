@@ -24,6 +24,20 @@ func TestKeySaysWhatHoldsIt(t *testing.T) {
 	}
 }
 
+func TestHandoverThatWaitsNeedsAttention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(3, encodeTopics(ordersWith(0)))
+		f.answers = map[string]any{"/policy": policyAnswer{
+			Rules: policy.Rules{{Pattern: "orders", Source: policy.File, Policy: policy.Policy{"key": "/k"}}},
+			Homes: map[string]api.Home{"orders": {At: "node/id-n2", Handover: "node n3 is not available", Waits: true}},
+		}}
+		orders := laterState(t, f.admin()).topic("orders")
+		if orders.Safety.Home.Node != "n2" || orders.Stuck != Handover || !strings.Contains(orders.Why, "n3 is not available") {
+			t.Errorf("the home is %v, and the topic says %q", orders.Safety.Home, orders.Why)
+		}
+	})
+}
+
 func TestHomeThatIsDownNeedsAttention(t *testing.T) {
 	for name, c := range map[string]struct {
 		home, replicas string

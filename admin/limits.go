@@ -28,7 +28,7 @@ func (j *stuckDetector) describeThrottle(c *ChannelRow) {
 	for _, e := range j.all.EffectiveForChannel(c.Topic, c.Name) {
 		if e.Setting == c.Throttled {
 			c.Throttled += "=" + e.Value
-			c.sharedLimit = len(c.Nodes) > 1 && j.all.For(c.Topic).Home.IsZero()
+			c.sharedLimit = len(c.Nodes) > 1 && !j.all.For(c.Topic).Homed()
 		}
 	}
 }

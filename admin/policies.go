@@ -14,8 +14,9 @@ import (
 )
 
 type policyAnswer struct {
-	Rules     policy.Rules `json:"rules"`
-	Abilities []string     `json:"abilities"`
+	Rules     policy.Rules        `json:"rules"`
+	Abilities []string            `json:"abilities"`
+	Homes     map[string]api.Home `json:"homes"`
 }
 
 // Policies lists the policies of all nodes.

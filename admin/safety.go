@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -200,9 +201,14 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 		return Safety{WeakerOn: []string{}}
 	}
 	l := s.rules.For(topic)
+	status := s.homeStatus(topic)
+	l.Home = cmp.Or(policy.ParseHome(status.At), l.Home) // an earlier release has it in the policy
 	safety := Safety{
 		Durability: l.Durability.String(), Replicas: max(l.Replicas, 1), Copies: 1,
 		RetainMs: l.Retain.Milliseconds(), RetainBytes: l.RetainBytes, WeakerOn: []string{}, Home: s.homeOf(l.Home),
+	}
+	if safety.Home != nil {
+		safety.Home.Handover, safety.Home.Waits = status.Handover, status.Waits
 	}
 	for _, node := range nodes {
 		if rules, differs := s.differ[node]; differs && l.Durable() && rules.For(topic).Safety() < l.Safety() {

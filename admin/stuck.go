@@ -22,6 +22,7 @@ type Thresholds struct {
 // The kinds of alerts about channels and topics. StuckKinds orders them by urgency.
 const (
 	NoHome      = "home"         // the topic refuses publishes, because its home is down
+	Handover    = "handover"     // the topic cannot move to its new home
 	NotReady    = "ready"        // consumers are connected, but none is ready
 	Unfinished  = "unfinished"   // consumers take messages and finish none
 	BusyKeys    = "keys"         // consumers have room, and messages wait behind others of their keys
@@ -181,6 +182,8 @@ func (j *stuckDetector) topic(t *TopicRow) {
 	switch from := j.deadLetterSources[t.Name]; {
 	case t.Safety.Home != nil && t.Safety.Home.Down != "":
 		say(NoHome, "publishes are refused: %s", t.Safety.Home.Down)
+	case t.Safety.Home != nil && t.Safety.Home.Waits:
+		say(Handover, "the handover to its new home waits: %s", t.Safety.Home.Handover)
 	case from != nil && t.Depth > 0 && t.Depth >= least:
 		say(DeadLetters, "%s of %s", Plural(t.Depth, "dead letter"), from[0])
 	case t.Paused > 0 && t.TopicDepth >= least:
@@ -191,7 +194,7 @@ func (j *stuckDetector) topic(t *TopicRow) {
 }
 
 // StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
-var StuckKinds = []string{NoHome, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
+var StuckKinds = []string{NoHome, Handover, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
 
 // stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
 func (s *MeshState) stuckAlerts() (list []Alert) {

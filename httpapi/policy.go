@@ -29,6 +29,7 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	answer := api.Policies{Rules: []api.PolicyRule{}, Abilities: policy.Abilities()}
 	topic, one := q.lookup("topic")
 	channel, _ := q.lookup("channel")
+	answer.Homes = a.Homes(topic)
 	for _, rule := range a.Policies() {
 		if !one || policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel)) {
 			answer.Rules = append(answer.Rules, api.PolicyRule{Pattern: rule.Pattern, Policy: rule.Policy, Source: rule.Source})

@@ -54,9 +54,14 @@ func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
 }
 
 func (n *Node) restore(b transfer.Batch, letters []queue.Letter) transfer.Result {
-	switch t := n.broker.FindTopic(b.Topic); {
-	case t == nil:
+	t := n.broker.FindTopic(b.Topic)
+	if t == nil {
 		return transfer.Decline(queue.ErrTopicNotFound)
+	}
+	if err := n.homes.Await(t); err != nil {
+		return transfer.Decline(err)
+	}
+	switch {
 	case t.Away(): // the history too, because de-duplication finds its ids there
 		return transfer.Decline(queue.ErrAway)
 	case !durable.Of(t).Accepts():

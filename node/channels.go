@@ -175,7 +175,7 @@ func (k *channelKeeper) missing(t *queue.Topic) (wanted []string) {
 	_, blind := k.blind.Load(t.Name())
 	for _, c := range others {
 		forAll := c.Created || c.Shared && !limits.NoRelay
-		if !limits.Home.IsZero() || (forAll || blind) && !c.Declined {
+		if limits.Homed() || (forAll || blind) && !c.Declined {
 			wanted = append(wanted, c.Name)
 		}
 	}

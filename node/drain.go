@@ -112,7 +112,7 @@ func (d *Drainer) Status() DrainStatus {
 
 // Drain starts to drain. A node that is draining continues with the new options; one that failed or stayed starts again.
 func (d *Drainer) Drain(o DrainOptions) error {
-	if err := d.node.mayDrain(); err != nil {
+	if err := d.checkHomes(); err != nil {
 		return err
 	}
 	d.mu.Lock()
@@ -163,6 +163,7 @@ func (d *Drainer) Cancel() error {
 	}
 	d.status = DrainStatus{Drain: api.Drain{State: Serving}}
 	d.node.refuse(nil)
+	d.node.homes.SetLeaving(false)
 	d.log.Info("drain cancelled")
 	return nil
 }
@@ -182,8 +183,15 @@ func (d *Drainer) Run(ctx context.Context) error {
 
 func (d *Drainer) drain(ctx context.Context) {
 	d.log.Info("drain started, publishes are refused")
+	d.node.registry.SetDraining(true)
+	d.node.homes.SetLeaving(true)
+	_, timeout := d.timeLeft()
+	_ = d.leaveHomes(ctx, timeout/2) // first, because no other node takes their publishes; they go on trying after that
 	d.node.refuse(queue.ErrDraining)
 	err := d.empty(ctx)
+	if err == nil {
+		err = d.leaveHomes(ctx, 0)
+	}
 	d.node.broker.Suspend(false)
 	if d.finish(ctx, err) {
 		sleep.For(ctx, drainLinger)

@@ -17,7 +17,7 @@ import (
 func (d *Drainer) transferAll(ctx context.Context, inFlight bool) error {
 	var failed error
 	for _, t := range d.node.broker.Topics() {
-		if names.Ephemeral(t.Name()) {
+		if names.Ephemeral(t.Name()) || d.node.homes.Leads(t.Name()) { // a home moves as a whole
 			continue
 		}
 		if err := d.transferHistory(ctx, t); err != nil {

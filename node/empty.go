@@ -5,9 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -32,23 +33,23 @@ type emptying struct {
 
 // emptier empties queues, here and at the homes of their topics.
 type emptier struct {
-	broker   *queue.Broker
-	peers    *peers.Peers
-	sender   *transfer.Sender
-	policies *policies
-	intents  *intents
-	missing  *missingQueues
-
-	isHome, leadsHome func(policy.Home) bool
+	broker  *queue.Broker
+	peers   *peers.Peers
+	sender  *transfer.Sender
+	intents *intents
+	missing *missingQueues
+	homes   *homes.Homes
 }
 
 func (em *emptier) empty(ctx context.Context, topic, channel string) error {
-	home := em.policies.rules().For(topic).Home
-	err, away := queue.ErrTopicNotFound, !em.leadsHome(home)
+	err, away := queue.ErrTopicNotFound, !em.homes.Leads(topic)
 	if t := em.broker.FindTopic(topic); t != nil {
-		err, away = t.EmptyQueue(channel), t.Away()
+		away, err = em.emptyHere(t, channel)
+		if err == nil && isAlone(ctx) {
+			return durable.Of(t).CheckShown()
+		}
 	}
-	if home.IsZero() || !away || isAlone(ctx) || names.Ephemeral(topic) {
+	if em.homes.Of(topic).IsZero() || !away || isAlone(ctx) {
 		return err
 	}
 	if errors.Is(err, queue.ErrTopicNotFound) || errors.Is(err, queue.ErrChannelNotFound) { // only the home may have it
@@ -60,8 +61,8 @@ func (em *emptier) empty(ctx context.Context, topic, channel string) error {
 	ctx, cancel := context.WithTimeout(ctx, emptyTimeout)
 	defer cancel()
 	for e := (emptying{topic, channel}); ; {
-		err := em.emptyAtHome(ctx, home, e)
-		if err == nil || home.Replicas == 1 || !sleep.For(ctx, emptyPause) { // as a publish does, it waits for a takeover
+		err := em.emptyAtHome(ctx, em.homes.Of(topic), e)
+		if err == nil || em.homes.NodeIsDown(topic) || !sleep.For(ctx, emptyPause) { // as a publish does, it waits for a takeover or a handover
 			return err
 		}
 		if err := em.emptyAsHome(e); !errors.Is(err, queue.ErrAway) { // this node has taken over
@@ -102,16 +103,27 @@ func (em *emptier) emptyAsHome(e emptying) error {
 	em.missing.copy(e.Topic, "") // only the topic knows whether this node leads its home
 	t := em.broker.FindTopic(e.Topic)
 	if t == nil {
-		if em.isHome(em.policies.rules().For(e.Topic).Home) {
+		if em.homes.Of(e.Topic).Replicas == 1 && em.homes.Serves(e.Topic) {
 			return nil
 		}
 		return queue.ErrAway
 	}
-	if homeOf(t.Policy()).IsZero() || t.Away() {
+	if !em.homes.Serves(e.Topic) {
 		return queue.ErrAway
 	}
-	if err := t.EmptyQueue(e.Channel); !errors.Is(err, queue.ErrChannelNotFound) {
-		return err
+	away, err := em.emptyHere(t, e.Channel)
+	switch {
+	case away:
+		return queue.ErrAway
+	case errors.Is(err, queue.ErrChannelNotFound): // it has no messages here
+		return nil
 	}
-	return nil // the channel has no messages here
+	return err
+}
+
+// emptyHere also reports whether it may have missed the messages of the topic's home.
+func (em *emptier) emptyHere(t *queue.Topic, channel string) (away bool, err error) {
+	away = t.Away()
+	err = t.EmptyQueue(channel)
+	return away || t.Away(), err
 }

@@ -1,41 +1,46 @@
 package node
 
 import (
+	"context"
 	"errors"
-	"fmt"
-	"strings"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/homes"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
-// ErrIsHome refuses the drain of a node that is the home of some topics.
-var ErrIsHome = errors.New("this node is the home of topics")
+// newHomes joins package homes to a node's policies and replicas.
+func newHomes(o *Options, p *peers.Peers, rules *policies, changed func()) *homes.Homes {
+	return homes.New(homes.Options{
+		Broker: o.Queues.Broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: p, Policies: rules.rules, Changed: changed, Log: o.Log,
+		OwnJournal: o.ownJournal,
+		MayHaveCopy: func(node, id string) bool {
+			return replicas.MayHaveCopy(o.Registry.NoteOf(node, registry.JournalNote), id)
+		},
+		Pin: func(ctx context.Context, topic string, home policy.Home) error {
+			pinned := policy.Change{Verb: policy.Merge}.WithHome(home.String()).Apply(rules.rules().Of(topic))
+			return rules.store(ctx, topic, pinned.Encode())
+		},
+	})
+}
 
-// homeOf returns the home that a policy names. p may be nil.
+func (o *Options) ownJournal(ctx context.Context, node string, replicas int) (string, error) {
+	if o.OwnJournal == nil {
+		return "", errors.New("this node is not in a mesh")
+	}
+	return o.OwnJournal(ctx, node, replicas)
+}
+
+// Homes describes the home of each topic that has one, or that of one topic.
+func (n *Node) Homes(topic string) map[string]api.Home { return n.homes.Status(topic) }
+
+// homeOf returns the home in the policy of a queue. p may be nil.
 func homeOf(p *policy.Limits) policy.Home {
 	if p == nil {
 		return policy.Home{}
 	}
 	return p.Home
-}
-
-func (n *Node) isHome(h policy.Home) bool { return h.Replicas == 1 && h.ID == n.registry.ID() }
-
-// leadsHome is like isHome, and also true for a journal that this node leads now.
-func (n *Node) leadsHome(h policy.Home) bool {
-	return n.isHome(h) || h.Replicas > 1 && n.o.Queues.Journals.Leads(h.ID)
-}
-
-// mayDrain refuses to drain a node that is a home: its messages would lose their order, and its topics every publish.
-func (n *Node) mayDrain() error {
-	var patterns []string
-	for _, rule := range n.Policies() {
-		if n.isHome(policy.ParseHome(rule.Policy[policy.HomeSetting])) {
-			patterns = append(patterns, rule.Pattern)
-		}
-	}
-	if patterns == nil {
-		return nil
-	}
-	return fmt.Errorf("%w (%s): first give them replicas=3, or another node with home=NAME", ErrIsHome, strings.Join(patterns, ", "))
 }

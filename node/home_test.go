@@ -23,12 +23,14 @@ func awayAndHome(t *testing.T, p policy.Policy) (away, home *testNode, streams *
 	t.Helper()
 	away, home = newNode(t, 1), newNode(t, 2)
 	syncRegistries(t, away, home)
+	streams = away.reach(home)
+	home.reach(away)
+	p["home"] = "2"
 	if _, err := home.ChangePolicy(t.Context(), policy.Change{Verb: policy.Replace, Pattern: "t", Set: p}); err != nil {
 		t.Fatal(err)
 	}
 	syncRegistries(t, away, home)
 	away.policies.apply()
-	streams = away.reach(home)
 	return away, home, streams
 }
 
@@ -73,12 +75,27 @@ func TestStreamToAnEarlierRunOfTheHomeCostsNoPublish(t *testing.T) {
 func TestHomeThatTakesNothingIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
-		if err := NewDrainer(home.Node, nil, quickDrain).Drain(quickDrain); !errors.Is(err, ErrIsHome) {
-			t.Errorf("the drain of a home got %v, want ErrIsHome", err)
-		}
 		home.broker.Refuse(errors.New("broken"))
 		if err := away.publish("x"); !errors.Is(err, queue.ErrNoQuorum) || !strings.Contains(err.Error(), "node 2") || slices.Contains(away.contents(), "t 1") {
 			t.Errorf("got %v, and this node has %q; want an error that names the home, and no message here", err, away.contents())
+		}
+	})
+}
+
+func TestEarlierReleaseFindsTheHomeInAPolicy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		home, old := newNode(t, 1), newNode(t, 2)
+		_, err := home.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t*", Set: policy.Policy{"key": "body"}})
+		must(t, err)
+		must(t, home.publish("x"))
+		old.registry.SetNote(registry.AbilityNote, []byte(strings.Join(policy.Abilities(), " ")))
+		syncRegistries(t, home, old)
+		time.Sleep(2 * time.Second)
+		if got := home.Policies().For("t").Home; got.ID != home.registry.ID() {
+			t.Errorf("the policies name the home %v, want the node that has the message", got)
+		}
+		if err := NewDrainer(home.Node, nil, quickDrain).Drain(quickDrain); !errors.Is(err, ErrIsHome) {
+			t.Errorf("the drain of a home got %v beside an earlier release, want ErrIsHome", err)
 		}
 	})
 }
@@ -102,10 +119,10 @@ func TestHomeFollowsThePolicy(t *testing.T) {
 		pattern string
 		set     policy.Policy
 		unset   []string
-		home    *testNode // afterwards
+		home    *testNode // that the policies name afterwards
 		refusal string
 	}{
-		{pattern: "t*", set: policy.Policy{"key": "/a"}, home: a},
+		{pattern: "t*", set: policy.Policy{"key": "/a"}},
 		{pattern: "t*", set: policy.Policy{"home": "2"}, home: b},
 		{pattern: "t*", set: policy.Policy{"key": "/b"}, home: b},
 		{pattern: "t1", set: policy.Policy{"dedupe": "/id"}, home: b},
@@ -224,8 +241,9 @@ func TestLeaderOfAReplicatedHomeCreatesItsTopicsToo(t *testing.T) {
 		t.Cleanup(func() { must(t, j.Close()) })
 		must(t, leader.o.Queues.Journals.AddJournal(id, j, 3, true))
 		leader.o.OwnJournal = func(context.Context, string, int) (string, error) { return id, nil }
-		_, err = leader.ChangePolicy(t.Context(), policy.Change{Verb: policy.Replace, Pattern: "t", Set: policy.Policy{"key": "body", "replicas": "3"}})
+		_, err = leader.ChangePolicy(t.Context(), policy.Change{Verb: policy.Replace, Pattern: "t", Set: policy.Policy{"key": "body", "replicas": "3", "home": "1"}})
 		must(t, err)
+		leader.registry.SetNote(registry.JournalNote, []byte("1 "+id+"/"+id))
 		go leader.RunMissing(t.Context())
 		must(t, other.CreateTopic(t.Context(), "t"))
 		syncRegistries(t, other, leader)
@@ -251,6 +269,7 @@ func TestPublishThatLooksForItsHomeFollowsANewPolicy(t *testing.T) {
 			if _, err := away.ChangePolicy(t.Context(), change); err != nil {
 				t.Error(err)
 			}
+			syncRegistries(t, away, home)
 			if err := <-published; err != nil || !slices.Equal(away.contents(), []string{"t 1"}) {
 				t.Errorf("with %s got %v, and this node has %q; want the message here", name, err, away.contents())
 			}
@@ -263,7 +282,8 @@ func TestPublishThatLooksForItsHomeGoesToTheNewOne(t *testing.T) {
 		away, first, streams := awayAndHome(t, policy.Policy{"key": "body"})
 		second := newNode(t, 3)
 		streams.to[second.registry.ID()] = second
-		syncRegistries(t, away, second)
+		first.reach(second)
+		syncRegistries(t, away, first, second)
 		first.broker.Refuse(errors.New("broken"))
 		published := make(chan error)
 		go func() { published <- away.publish("x") }()
@@ -271,8 +291,9 @@ func TestPublishThatLooksForItsHomeGoesToTheNewOne(t *testing.T) {
 		if _, err := second.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"home": "3"}}); err != nil {
 			t.Error(err)
 		}
+		syncRegistries(t, away, first, second)
+		time.Sleep(time.Second)
 		syncRegistries(t, away, second)
-		away.policies.apply()
 		if err := <-published; err != nil || !slices.Equal(second.contents(), []string{"t 1"}) {
 			t.Errorf("got %v, and the new home has %q; want the message there", err, second.contents())
 		}

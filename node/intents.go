@@ -64,7 +64,7 @@ func (in *intents) createChannel(topic, channel string) error {
 // spread tells the other nodes of a new channel at once, if it would otherwise miss the next publish. That happens to a topic with a home,
 // and to one that was just deleted, for which Channels does not ask them.
 func (in *intents) spread(topic, channel string) {
-	if !names.Ephemeral(channel) && (!in.policies.rules().For(topic).Home.IsZero() || in.registry.RecentlyDeleted(topic)) {
+	if !names.Ephemeral(channel) && (in.policies.rules().For(topic).Homed() || in.registry.RecentlyDeleted(topic)) {
 		in.neighbours.tell(in.peers.Others(), news{topic, channel})
 	}
 }

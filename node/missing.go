@@ -2,12 +2,11 @@ package node
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -25,12 +24,12 @@ type queueName struct{ topic, channel string }
 
 // missingQueues creates the queues that this node lacks for its copies of journals, and as a home.
 type missingQueues struct {
-	broker    *queue.Broker
-	registry  *registry.Registry
-	policies  *policies
-	local     *applier
-	channels  *channelKeeper
-	leadsHome func(policy.Home) bool
+	broker   *queue.Broker
+	registry *registry.Registry
+	policies *policies
+	local    *applier
+	channels *channelKeeper
+	homes    *homes.Homes
 
 	since    sync.Map // maps each queueName to when it was seen
 	takenOff sync.Map // names of the topics that were just deleted on this node alone
@@ -63,11 +62,9 @@ func (m *missingQueues) run(ctx context.Context) error {
 	policies := m.policies.changes()
 	for {
 		var changed <-chan struct{}
-		if homes := m.policies.rules().Homes(); homes != nil {
+		if m.policies.rules().Homed() {
 			changed = m.registry.View().Changed()
-			if slices.ContainsFunc(homes, m.leadsHome) {
-				m.copyTopicsOfHome()
-			}
+			m.copyTopicsOfHome()
 		}
 		var retry <-chan time.Time
 		for name, since := range m.since.Range {
@@ -106,11 +103,11 @@ func (m *missingQueues) copy(topic, channel string) bool {
 
 // copyTopicsOfHome creates the topics that other nodes have, and whose home this node leads.
 func (m *missingQueues) copyTopicsOfHome() {
-	view, rules := m.registry.View(), m.policies.rules()
+	view := m.registry.View()
 	for _, name := range view.Topics() {
 		missing := m.broker.FindTopic(name) == nil && !names.Ephemeral(name)
 		_, takenOff := m.takenOff.Load(name)
-		if missing && !takenOff && len(view.Topic(name).Nodes()) > 0 && m.leadsHome(rules.For(name).Home) {
+		if missing && !takenOff && len(view.Topic(name).Nodes()) > 0 && m.homes.Leads(name) {
 			m.copy(name, "")
 		}
 	}

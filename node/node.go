@@ -18,6 +18,7 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
@@ -95,6 +96,7 @@ type Node struct {
 	idle       *idleDeleter
 	changes    *queue.Watch
 	policies   *policies
+	homes      *homes.Homes
 	changer    *policyChanger
 	relaying   *relaying // nil if the node does not relay
 	sender     *transfer.Sender
@@ -111,12 +113,13 @@ func New(o Options) *Node {
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.policies = newPolicies(&n.o)
-	n.changer = &policyChanger{o: &n.o, peers: n.peers, policies: n.policies}
-	n.Replication = newReplication(&n.o, n.peers, n.policies, n.Appeared)
+	n.homes = newHomes(&n.o, n.peers, n.policies, func() { n.missing.wake() })
+	n.changer = &policyChanger{o: &n.o, peers: n.peers, policies: n.policies, homes: n.homes}
+	n.Replication = newReplication(&n.o, n.peers, n.policies, n.homes.InUse, n.Appeared)
 	if o.Mesh != nil && o.Relay != nil {
 		n.relaying = n.newRelaying()
 	}
-	n.older = peers.NewOlder(n.peers, files.On(o.Queues.volume), o.Queues.dir, policy.Abilities(), o.Log)
+	n.older = peers.NewOlder(n.peers, files.On(o.Queues.volume), o.Queues.dir, append(policy.Abilities(), peers.HandsOver), o.Log)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
 	n.local = &applier{broker: n.broker, registry: o.Registry, policies: n.policies, log: o.Log}
 	n.channels = &channelKeeper{
@@ -124,7 +127,7 @@ func New(o Options) *Node {
 		unfinished: make(chan struct{}, 1),
 	}
 	n.missing = &missingQueues{
-		broker: n.broker, registry: o.Registry, policies: n.policies, local: n.local, channels: n.channels, leadsHome: n.leadsHome,
+		broker: n.broker, registry: o.Registry, policies: n.policies, local: n.local, channels: n.channels, homes: n.homes,
 		added: make(chan struct{}, 1),
 	}
 	n.intents = &intents{
@@ -148,8 +151,7 @@ func New(o Options) *Node {
 		Policies: n.Policies, Channels: n.KnownChannels, Copies: n.copiesOf, Created: n.local.register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 	})
 	n.emptier = &emptier{
-		broker: n.broker, peers: n.peers, sender: n.sender, policies: n.policies, intents: n.intents, missing: n.missing,
-		isHome: n.isHome, leadsHome: n.leadsHome,
+		broker: n.broker, peers: n.peers, sender: n.sender, intents: n.intents, missing: n.missing, homes: n.homes,
 	}
 	emptyCall.Handle(n.peers, n.emptier.answer)
 	o.Queues.mesh.node.Store(n)
@@ -160,6 +162,7 @@ func New(o Options) *Node {
 // node.
 func (n *Node) Start() {
 	n.older.Load()
+	n.homes.Load()
 	n.ApplyRegistry()
 	n.changes.Names()
 	all := map[string]registry.Topic{}
@@ -175,6 +178,7 @@ func (n *Node) Run(ctx context.Context) error {
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
 	keeping.Go(func() { n.older.Run(ctx) })
+	keeping.Go(func() { n.homes.Run(ctx, n.PolicyChanges()) })
 	keeping.Go(func() { n.channels.run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum
 	view := n.registry.View()
 	n.reshare()
@@ -206,6 +210,7 @@ func (n *Node) Serve(ctx context.Context) error {
 func (n *Node) ApplyRegistry() {
 	n.broker.SetNodeID(int64(n.registry.NodeID()))
 	n.policies.apply()
+	n.homes.Apply()
 	n.ApplyIntents()
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -25,6 +26,7 @@ type policyChanger struct {
 	o        *Options
 	peers    *peers.Peers
 	policies *policies
+	homes    *homes.Homes
 	mu       sleep.Mutex // held while a change is judged and stored; above policies.mu
 }
 
@@ -56,6 +58,9 @@ func (pc *policyChanger) change(ctx context.Context, c policy.Change) (api.Polic
 	if err := pc.policies.store(ctx, c.Pattern, text); err != nil {
 		return report, err
 	}
+	if err := pc.giveUpHomes(ctx, c); err != nil {
+		return report, err
+	}
 	for _, loss := range report.Losses {
 		pc.o.Log.Warn("policy change affects stored messages", "pattern", c.Pattern, "effect", loss.Text)
 	}
@@ -71,6 +76,8 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 		if err := catalog.ReadBarrier(ctx); err != nil {
 			return report, err
 		}
+	} else if !preview { // or a change that another node has just answered could win over this later one
+		pc.peers.Visit(ctx, pc.peers.Near(), changeTerms, func(ctx context.Context, m peers.Member) error { return pc.peers.CatchUp(ctx, m.ID) })
 	}
 	pc.policies.apply()
 	rules := pc.policies.rules()
@@ -86,6 +93,7 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 	if err := pc.checkAbilities(c); err != nil {
 		return report, err
 	}
+	asked := c
 	if c, err = pc.withHome(ctx, c, preview); err != nil {
 		return report, err
 	}
@@ -93,6 +101,7 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 	if report.Notes, err = rules.Judge(c); err != nil {
 		return report, err
 	}
+	pc.explainHomes(asked, &report)
 	if maps.Equal(report.Before, report.After) {
 		return report, nil
 	}
@@ -134,46 +143,6 @@ func (pc *policyChanger) checkAbilities(c policy.Change) error {
 		}
 	}
 	return nil
-}
-
-// withHome completes a change of a policy with the home that it needs. A preview founds no journal, and leaves a wish as it is.
-func (pc *policyChanger) withHome(ctx context.Context, c policy.Change, preview bool) (policy.Change, error) {
-	if c.Verb == policy.Delete {
-		return c, nil
-	}
-	wish, replicas := pc.policies.rules().HomeWish(c)
-	if wish == policy.NoHome {
-		return c, nil
-	}
-	if home := policy.ParseHome(wish); wish == "" || !home.IsZero() {
-		if wish != "" && (home.Replicas != replicas || !slices.Contains(pc.policies.rules().Homes(), home)) {
-			return c, fmt.Errorf("%w: %s: this mesh has no home %s with replicas=%d; write home=auto, or the name of a node",
-				policy.ErrInvalid, c.Pattern, wish, replicas)
-		}
-		return c.WithHome(wish), nil
-	}
-	able := pc.peers.Members().Where(func(m peers.Member) bool { return m.Alive && !m.Remembered && !m.Draining })
-	i := slices.IndexFunc(able, func(m peers.Member) bool { return m.Name == wish || wish == policy.AutoHome && m.Self })
-	if i < 0 && wish == policy.AutoHome && len(able) > 0 {
-		i = 0
-	}
-	if i < 0 {
-		return c, fmt.Errorf("%w: %s: home: %q must be auto, or the name of a node that is up and not draining", policy.ErrInvalid, c.Pattern, wish)
-	}
-	home := policy.Home{Replicas: replicas, ID: able[i].ID}
-	if replicas > 1 {
-		if preview {
-			return c.WithHome(wish), nil
-		}
-		if pc.o.OwnJournal == nil {
-			return c, fmt.Errorf("%w: this node is not in a mesh, so it cannot found the home", ErrNoQuorum)
-		}
-		var err error
-		if home.ID, err = pc.o.OwnJournal(ctx, able[i].ID, replicas); err != nil {
-			return c, fmt.Errorf("%w: node %s cannot found the home: %w", ErrNoQuorum, able[i].Name, err)
-		}
-	}
-	return c.WithHome(home.String()), nil
 }
 
 const (
@@ -243,7 +212,9 @@ func explainLosses(topic string, l queue.Losses, now, next policy.Limits) (all [
 	add(l.Exhausted > 0, "max-attempts", l.Exhausted, "at max-attempts will be dropped")
 	add(now.MaxAttempts > 0 && now.DeadLetter != "" && next.GivesUpSoonerThan(now), policy.DeadLetter, l.Unfinished,
 		"and all new ones will be dropped after the last attempt, instead of going to %s", now.DeadLetter)
-	add(next.Safety() < now.Safety(), "durability", l.Unfinished,
+	lowers, movesHome := next.Safety() < now.Safety(), now.Homed() && next.Homed()
+	add(lowers && movesHome, "durability", l.Unfinished, "and all new ones will have only %v, instead of %v", next.Safety(), now.Safety())
+	add(lowers && !movesHome, "durability", l.Unfinished,
 		"stored now will keep %v, but new ones, and those that are moved, get only %v", now.Safety(), next.Safety())
 	return all
 }

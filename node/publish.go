@@ -69,12 +69,15 @@ func (n *Node) wasJustDeleted(topic string) bool {
 // Publish stores a client's batch here, or on another node if this one cannot take it. See queue.Topic.Put.
 func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
 	for {
+		if err := n.homes.Await(t); err != nil {
+			return err
+		}
 		p := t.Policy() // before the put, so that a change in between is noticed
 		err := t.Put(batch)
 		switch {
 		case !othersMayTake(err):
 			return err
-		case homeOf(p) != homeOf(t.Policy()):
+		case homeOf(p).IsZero() && !homeOf(t.Policy()).IsZero():
 			continue
 		case homeOf(p).IsZero():
 			return n.sender.Forward(t.Name(), batch, err)
@@ -98,6 +101,9 @@ func (n *Node) republish(a queue.Again) error {
 	if a.Letters == nil {
 		t, err := n.broker.Topic(a.Topic)
 		if err != nil {
+			return err
+		}
+		if err := n.homes.Await(t); err != nil {
 			return err
 		}
 		for p := t.Policy(); !homeOf(p).IsZero(); p = t.Policy() {
@@ -130,10 +136,17 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 		return transfer.Decline(err)
 	}
 	unsafe := n.checkSafety(b)
+	if unsafe != nil && n.Policies().For(b.Topic).Homed() {
+		n.homes.Need(b.Topic, b.Safety)
+		return transfer.Decline(unsafe)
+	}
 	if unsafe != nil && b.Safety <= policy.Safety(policy.Synced) {
 		return transfer.Decline(unsafe)
 	}
 	t, err := n.Topic(b.Topic)
+	if err == nil {
+		err = n.homes.Await(t)
+	}
 	if err != nil {
 		return transfer.Decline(err)
 	}

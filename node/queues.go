@@ -49,14 +49,14 @@ func (m *meshOf) policy(topic string) *policy.Limits {
 		return nil // Start applies the policies
 	}
 	if l := n.Policies().For(topic); l.Queues() {
-		return &l
+		return new(n.homes.Limit(topic, l))
 	}
 	return nil
 }
 
 func (m *meshOf) channelPolicy(topic, channel string) *policy.Limits {
 	if n := m.node.Load(); n != nil && n.Policies().SinglesOut(topic, channel) {
-		return new(n.Policies().ForChannel(topic, channel))
+		return new(n.homes.Limit(topic, n.Policies().ForChannel(topic, channel)))
 	}
 	return nil
 }

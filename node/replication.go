@@ -33,7 +33,7 @@ type Replication struct {
 	replicas *replicas.Replicas // nil if the node keeps no copies
 }
 
-func newReplication(o *Options, p *peers.Peers, rules *policies, appeared func(topic, channel string)) *Replication {
+func newReplication(o *Options, p *peers.Peers, rules *policies, homes func() []string, appeared func(topic, channel string)) *Replication {
 	rn := &Replication{o: o, peers: p, policies: rules, appeared: appeared}
 	if o.Mesh == nil || o.Replicas == nil {
 		return rn
@@ -42,7 +42,7 @@ func newReplication(o *Options, p *peers.Peers, rules *policies, appeared func(t
 		DataPath: o.Queues.dir, Disk: o.Queues.volume, Node: o.Registry.ID(), Mesh: o.Mesh, Forgotten: o.Mesh.Forgotten, Nodes: rn.nodes,
 		Announce: func(note string) { o.Registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return rules.rules().Replicas() },
-		Homes:    rn.homeJournals,
+		Homes:    homes,
 		Open:     rn.open, Space: o.Disk.space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
@@ -140,14 +140,6 @@ func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Repli
 		return nil, nil, err
 	}
 	return member, r, nil
-}
-
-// homeJournals returns the ids that policies name as a home.
-func (rn *Replication) homeJournals() (ids []string) {
-	for _, h := range rn.policies.rules().Homes() {
-		ids = append(ids, h.ID)
-	}
-	return ids
 }
 
 // CatchingUp reports whether this node's replicas have yet to reach their leaders after its start.

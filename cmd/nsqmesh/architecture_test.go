@@ -35,7 +35,7 @@ var allowedImports = map[string][]string{
 	"httpapi":         {"node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup"},
 	"httpapi/api":     {},
 	"httpapi/follow":  {"node/client", "node/client/watch"},
-	"node":            {"gossip", "raftstore", "raftstore/wal", "node/replicas", "node/diskuse", "node/files", "node/seeded", "node/internal/peers", "node/internal/transfer", "node/internal/inspect", "node/internal/durable", "node/internal/search", "node/journal", "httpapi/api", "node/message", "node/nsqd", "node/lookupd", "node/queue", "node/relay", "node/registry", "node/policy", "node/names", "node/backup"},
+	"node":            {"gossip", "raftstore", "raftstore/wal", "node/replicas", "node/diskuse", "node/files", "node/seeded", "node/internal/peers", "node/internal/homes", "node/internal/transfer", "node/internal/inspect", "node/internal/durable", "node/internal/search", "node/journal", "httpapi/api", "node/message", "node/nsqd", "node/lookupd", "node/queue", "node/relay", "node/registry", "node/policy", "node/names", "node/backup"},
 	"node/relay":      {"node/message", "node/queue", "node/names", "node/seeded"},
 	"node/nsqd":       {"node/policy", "node/access", "httpapi/api", "node/message", "node/queue", "node/names", "node/tcpserver"},
 	"node/lookupd":    {"httpapi/api", "node/registry", "node/names", "node/tcpserver"},
@@ -69,6 +69,7 @@ var allowedImports = map[string][]string{
 	"node/client":     {"node/client/watch", "node/names"},
 
 	"node/internal/peers":     {"gossip", "node/registry", "node/files"},
+	"node/internal/homes":     {"httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/transfer":  {"node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/inspect":   {"httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/internal/search", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/search":    {"httpapi/api", "node/message"},

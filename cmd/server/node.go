@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"sync"
 
@@ -10,7 +9,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
@@ -83,11 +81,6 @@ func (s *Server) chooseNodeID(identity registry.Identity) {
 // startNode registers this node's topics with the registry and with stock nsqlookupds, and starts its background loops.
 func (s *Server) startNode() error {
 	o := s.opts
-	for _, rule := range o.Policies {
-		if p := rule.Policy; p[policy.HomeSetting] != "" || s.hasSeeds() && p[policy.Key]+p[policy.Dedupe] != "" {
-			return fmt.Errorf("policy %s of the config file: a mesh must agree on key, dedupe and home, so use nsqmesh policy set", rule.Pattern)
-		}
-	}
 	self := registry.Node{
 		Name: s.name(), Hostname: s.host, BroadcastAddress: o.BroadcastAddress,
 		TCPPort: o.BroadcastTCPPort, HTTPPort: o.BroadcastHTTPPort,

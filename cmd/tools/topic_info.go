@@ -96,6 +96,9 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 	} else {
 		add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on its home"))
 		add("home", "%v", s.Home)
+		if s.Home.Handover != "" {
+			add("handover", "%s", s.Home.Handover)
+		}
 	}
 	add("retention", "%s", cmp.Or(s.Retention(), "none"))
 	if d := t.Disk; d != nil && d.RetainedMessages > 0 {

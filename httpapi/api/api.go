@@ -29,8 +29,16 @@ type Health struct {
 
 // Policies is the answer of /policy, the most general policy first.
 type Policies struct {
-	Rules     []PolicyRule `json:"rules"`
-	Abilities []string     `json:"abilities,omitempty"` // the parts of policies that this node knows and earlier releases ignore
+	Rules     []PolicyRule    `json:"rules"`
+	Abilities []string        `json:"abilities,omitempty"` // the parts of policies that this node knows and earlier releases ignore
+	Homes     map[string]Home `json:"homes,omitempty"`     // by topic
+}
+
+// Home says where all publishes of a topic are stored now.
+type Home struct {
+	At       string `json:"at"`                 // node/ID, or journalN/ID for a journal with N replicas
+	Handover string `json:"handover,omitempty"` // how far this node is with a handover, or what holds that up
+	Waits    bool   `json:"waits,omitempty"`    // it has been held up for some seconds
 }
 
 // PolicyRule sets a policy for the topics or channels that match a pattern.

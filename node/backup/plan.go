@@ -51,7 +51,7 @@ func newPlan(c *Catalog, s *survey) *plan {
 	var all []policy.Rule
 	homes := map[string]string{} // the name of a node for each home of the backup, so that they are shared and spread as they were
 	for _, pattern := range slices.Sorted(maps.Keys(wanted)) {
-		if home := wanted[pattern][policy.HomeSetting]; home != "" && home != policy.NoHome {
+		if home := wanted[pattern][policy.HomeSetting]; home != "" && home != policy.NoHome && home != policy.AutoHome {
 			homes[home] = cmp.Or(homes[home], s.nodes[len(homes)%len(s.nodes)].Name)
 			wanted[pattern][policy.HomeSetting] = homes[home]
 		}

@@ -201,7 +201,7 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 			return refuse("%s", home)
 		}
 	}
-	if l := after.For(topics); l.NoRelay && (own[HomeSetting] != "" && own[HomeSetting] != NoHome || !l.Home.IsZero() && c.Set["relay"] != "") {
+	if l := after.For(topics); l.NoRelay && (own.needsHome() || own[HomeSetting] != "" && own[HomeSetting] != NoHome || l.Homed() && c.Set["relay"] != "") {
 		return refuse("relay=false cannot go with key, dedupe or home: only consumers on one node would get messages")
 	}
 	return slices.Concat(after.notes(c, own), after.letterNotes(c), homeNotes(r.For(topics), after.For(topics))), nil

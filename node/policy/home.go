@@ -13,8 +13,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// Order by key and de-duplication need one place that stores all publishes of a topic: its home. The node that takes a change of the policy
-// chooses it and writes it into the policy. So no failure ever changes a home; raft only changes which node leads it.
+// Order by key and de-duplication need one place that stores all publishes of a topic: its home. The mesh chooses it for each topic, unless a
+// policy names one. Earlier releases know only those that policies name.
 
 // Names of the settings that have to do with a home.
 const (
@@ -29,7 +29,7 @@ const (
 	defaultDedupeWindow = 5 * time.Minute
 	maxKeyInFlight      = 10_000
 
-	// AutoHome asks for a new home, chosen by the node that takes the change.
+	// AutoHome leaves the choice to the mesh.
 	AutoHome = "auto"
 
 	// NoHome takes topics out of the home that a more general pattern gives them.
@@ -64,6 +64,24 @@ func ParseHome(text string) Home {
 
 // Places returns how many messages of one key may be in flight.
 func (l Limits) Places() int { return max(l.KeyInFlight, 1) }
+
+// Homed reports whether one journal must store all publishes of the topic.
+func (l Limits) Homed() bool {
+	return !l.Home.IsZero() || l.homeText != NoHome && (l.homeText != "" || !l.Key.IsZero() || !l.Dedupe.IsZero())
+}
+
+// NamesNode reports whether the home is given as the name of this node, as a config file does it.
+func (l Limits) NamesNode(name string) bool {
+	return name != "" && name != AutoHome && l.homeText == name
+}
+
+// AwaitsSaferHome reports whether the present home is less safe than the policy asks, and so takes no publishes.
+func (l Limits) AwaitsSaferHome() bool { return l.HomeSafety != 0 && l.HomeSafety < l.Safety() }
+
+// Homed is false if no topic can have a home.
+func (r Rules) Homed() bool {
+	return slices.ContainsFunc(r, func(one Rule) bool { return cmp.Or(one.Policy[Key], one.Policy[Dedupe], one.Policy[HomeSetting]) != "" })
+}
 
 // Homes returns the homes that the rules name.
 func (r Rules) Homes() (all []Home) {
@@ -106,6 +124,21 @@ func (r Rules) HomeWish(c Change) (wish string, replicas int) {
 	}
 	if i := slices.IndexFunc(homes, func(h string) bool { return ParseHome(h).Replicas == replicas }); i >= 0 {
 		return homes[i], replicas
+	}
+	return AutoHome, replicas
+}
+
+// OpenWish is like HomeWish for a mesh that chooses homes itself. It keeps a home only if the user has named it for this pattern, and
+// returns AutoHome only where the policy must say so.
+func (r Rules) OpenWish(c Change) (wish string, replicas int) {
+	wish, replicas = r.HomeWish(c)
+	named := c.Apply(r.Of(c.Pattern))[HomeSetting]
+	if wish == "" || wish == named && wish != AutoHome {
+		return wish, replicas
+	}
+	without := r.With(c.Pattern, c.WithHome("").Apply(r.Of(c.Pattern))).ForPattern(c.Pattern)
+	if without.Homed() && (without.Home.IsZero() || named == "" && without.Home.Replicas == replicas) {
+		return "", replicas
 	}
 	return AutoHome, replicas
 }
@@ -158,11 +191,14 @@ func (r Rules) wrongHomes() (all []string) {
 
 // homeNotes returns what a user should know about a change of a pattern's policy.
 func homeNotes(before, after Limits) (all []string) {
-	if !after.Key.IsZero() && (after.Key != before.Key || after.Home != before.Home || after.Safety() > before.Safety()) {
+	if !after.Key.IsZero() && after.Key != before.Key {
 		all = append(all, "order and limits by key begin when all nodes have this policy and the older messages are finished")
 	}
-	if after.Home != before.Home && after.Home.Replicas == 1 {
-		all = append(all, "one node stores these topics, and they refuse publishes while it is down; with replicas=3 another one takes over")
+	if before.Homed() && after.Homed() && after.Safety() > before.Safety() {
+		all = append(all, "publishers wait while the stored messages are copied to a safer journal")
+	}
+	if after.Homed() && after.Replicas <= 1 && (!before.Homed() || before.Replicas > 1) {
+		all = append(all, "one node stores each of these topics, which refuses publishes while it is down; with replicas=3 another one takes over")
 	}
 	if !after.Dedupe.IsZero() && after.Retain > before.Retain && after.Retain == after.DedupeWindow {
 		all = append(all, "messages are retained for "+typed.FormatDuration(after.DedupeWindow)+", so that their ids survive a restart")
@@ -181,7 +217,7 @@ func (l *Limits) complete() {
 			l.Retain = max(l.Retain, l.DedupeWindow)
 		}
 	}
-	if l.Durability == InMemory && (l.Retains() || !l.Key.IsZero() || !l.Home.IsZero()) {
+	if l.Durability == InMemory && (l.Retains() || !l.Key.IsZero() || l.Homed()) {
 		l.Durability = OnDisk // all of these need a journal
 	}
 }
@@ -231,6 +267,6 @@ func setHome(l *Limits, text string) (string, error) {
 	if slices.Contains(offWords, typed.Name(text)) {
 		text = NoHome
 	}
-	l.Home = ParseHome(text)
+	l.Home, l.homeText = ParseHome(text), text
 	return text, nil
 }

@@ -99,8 +99,6 @@ func endOfOrder(now, next Limits) string {
 	case now.Places() > 1:
 	case next.Key != now.Key || next.Places() > 1:
 		return fmt.Sprintf("the order by key %v ends", now.Key)
-	case next.Home != now.Home:
-		return "the home changes, so new messages may overtake the stored ones of their key"
 	}
 	return ""
 }
@@ -110,8 +108,6 @@ func endOfDedupe(now, next Limits) string {
 	case now.Dedupe.IsZero():
 	case next.Dedupe != now.Dedupe:
 		return fmt.Sprintf("dedupe by %v ends, so a repeated publish may be stored twice", now.Dedupe)
-	case next.Home != now.Home:
-		return "the home changes, so dedupe may forget the ids that it has seen"
 	case next.DedupeWindow < now.DedupeWindow:
 		return "dedupe forgets the ids that are older than " + typed.FormatDuration(next.DedupeWindow)
 	case next.MaxIDs() < now.MaxIDs():

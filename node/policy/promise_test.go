@@ -38,7 +38,7 @@ func TestChangeSaysWhichPromisesItEnds(t *testing.T) {
 		{Delete, "a*", "", "a*: the order by key /k ends\na*: dedupe by /id ends"},
 		{Merge, "*:c", "key-in-flight=2", "a*:c: the order by key /k ends"},
 		{Merge, "ab", "key=/other", "ab: the order by key /k ends"},
-		{Merge, "a*", "home=node/2", "may overtake"},
+		{Merge, "a*", "home=node/2", ""},
 		{Merge, "a*", "dedupe-window=1m", "older than 1m"},
 	} {
 		got := strings.Join(rules.Ends(Change{Verb: tc.verb, Pattern: tc.pattern, Set: settingsOf(tc.set)}), "\n")

@@ -41,7 +41,11 @@ type Limits struct {
 	DedupeWindow  time.Duration
 	DedupeMaxIDs  int64 // see MaxIDs
 	RequireFields bool  // refuse a publish whose body lacks Key or Dedupe
-	Home          Home  // stores all publishes
+
+	// Home stores all publishes. Rules give only one that a policy names; a node puts in the present one, and its HomeSafety.
+	Home       Home
+	HomeSafety Safety
+	homeText   string // of the setting
 
 	// Thresholds for alerts on the admin pages. 0 uses the node's options, -1 means never.
 	AlertDepth  int64
@@ -206,7 +210,7 @@ var settings = []Setting{
 	{dedupeMaxIDs, recent, "number", "ids that dedupe keeps in memory for a topic, 40,000,000 if unset; beyond that the window is shorter", setDedupeMaxIDs},
 	{RequireFields, recent, "true or false", "whether a publish is refused if a body lacks the field of key or dedupe",
 		onOff(func(l *Limits, on bool) { l.RequireFields = on })},
-	{HomeSetting, recent, "auto or node name", "where all publishes are stored; key and dedupe choose one by themselves", setHome},
+	{HomeSetting, recent, "auto or node name", "where all publishes are stored; for key and dedupe the mesh chooses by itself", setHome},
 	{"auto-create", 0, "true or false", "whether publishing or subscribing creates a topic that does not exist",
 		onOff(func(l *Limits, on bool) { l.NoAutoCreate = !on })},
 	{AlertDepth, forChannels, "number", "depth at which the admin pages report a channel; 0 is never",

@@ -243,6 +243,19 @@ func (b *Broker) AwaitSync() {
 	}
 }
 
+// SyncedBefore is like AwaitSync, and returns false if done is closed first.
+func (b *Broker) SyncedBefore(done <-chan struct{}) bool {
+	if b.options.Synced == nil {
+		return true
+	}
+	select {
+	case <-b.options.Synced:
+		return true
+	case <-done:
+		return false
+	}
+}
+
 // SetJoining sets whether the topics that were loaded wait for news of the mesh: they may have been paused or deleted, or got another
 // policy, while the node was down. Meanwhile they deliver and expire nothing.
 func (b *Broker) SetJoining(on bool) {

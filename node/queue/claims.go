@@ -108,7 +108,7 @@ func (c *Channel) ForgetAnswers() {
 // remember notes a consumer's answer, if the message can get another leader while this node runs. c.mu is held.
 func (s *Subscription) remember(m *message.Message, outcome Outcome, delay time.Duration) {
 	c := s.channel
-	if s.zone == remote || c.policy == nil || c.policy.Replicas <= 1 && (m.Origin != message.FromRelay || !c.policy.Durable()) {
+	if s.zone == remote || c.policy == nil || c.policy.Replicas <= 1 && !c.hasHome() && (m.Origin != message.FromRelay || !c.policy.Durable()) {
 		return
 	}
 	a := pastAnswer{id: m.ID, published: m.Timestamp, attempt: m.Attempts, outcome: outcome, delay: delay}

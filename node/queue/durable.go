@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -108,6 +109,18 @@ var ErrAway = errors.New("the topic's home is not here")
 
 // Away reports whether the topic refuses clients' publishes with ErrAway.
 func (t *Topic) Away() bool { return t.route.Load().away }
+
+// hasHome reports whether the channel's messages can be handed over to another journal. c.mu is held.
+func (c *Channel) hasHome() bool { return c.policy != nil && !c.policy.Home.IsZero() }
+
+// Holding returns about how many messages the topic and its channels have on this node, the retained ones included.
+func (t *Topic) Holding() int64 {
+	n := t.depth() + t.Retained()
+	for _, c := range t.route.Load().takers {
+		n += c.lessSafe(math.MaxInt)
+	}
+	return n
+}
 
 // Policy returns the policy in force, or nil.
 func (t *Topic) Policy() *policy.Limits { return t.route.Load().policy }

@@ -35,19 +35,19 @@ func (c *Channel) AddStore(s Store) {
 	}
 	c.stores = append(slices.Clip(c.stores), store{Store: s, origin: c.lastOrigin, disagrees: new(time.Time)})
 	c.setOrdered(s)
-	if isReplicated(s) {
+	if isReplicated(s) || c.hasHome() && c.held&joining == 0 {
 		c.inherit(c.stores[len(c.stores)-1])
 	}
 }
 
 // RemoveStore takes a store away, and returns to it all copies that the channel has. Answers to those in flight will be refused,
-// unless the store is replicated.
+// unless the store is replicated, or a home.
 func (c *Channel) RemoveStore(s Store) {
 	s.Halt()
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	c.deeds().Report(invariants.Recalled, "")
-	if isReplicated(s) && c.options.Claims != nil {
+	if (isReplicated(s) || c.hasHome()) && c.options.Claims != nil {
 		c.disown(s)
 	}
 	c.tellAll(c.takeEverywhere(c.copiesOf(s)), Returned)

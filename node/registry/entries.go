@@ -26,6 +26,7 @@ const (
 	kindDelete      = 'd' // d/topic[/channel]
 	kindPause       = 'p' // p/topic[/channel]
 	kindPolicy      = 'q' // q/pattern                settings for the topics that match; repeated by every node
+	kindHome        = 'o' // o/topic                  where its home is; repeated by every node
 	kindDeclined    = 'z' // z/topic/channel          the owner has deleted it for itself alone, and takes no copy
 	kindDeparture   = 'f' // f                        a node was forgotten, and may return until this expires
 )
@@ -89,7 +90,7 @@ func parseKey(k string) (subject, bool) {
 	case kindNsqd:
 		s.nsqd = first
 		return s, rest == "" && first != ""
-	case kindPolicy:
+	case kindPolicy, kindHome:
 		s.pattern = first
 		return s, rest == "" && validPattern(first)
 	case kindTombstone:

@@ -91,12 +91,13 @@ type Registry struct {
 	pinging       list.List                  // of the nsqds that are not silent, by their last ping
 	lastNsqd      uint64
 	policies      map[string]stamped // the latest of each pattern
-	deletes       []ownDelete        // of the own document, oldest first
-	away          bool               // a node was away at Run's last check
-	lastAway      instant            // when a node was last away
-	departedUntil instant            // a forgotten node may return until then
-	estates       []estate           // of forgotten nodes
-	returned      bool               // other nodes have a copy of the own document
+	homes         homeTexts
+	deletes       []ownDelete // of the own document, oldest first
+	away          bool        // a node was away at Run's last check
+	lastAway      instant     // when a node was last away
+	departedUntil instant     // a forgotten node may return until then
+	estates       []estate    // of forgotten nodes
+	returned      bool        // other nodes have a copy of the own document
 	refuted       []instant
 	store         store
 	policyChanged bool
@@ -122,7 +123,7 @@ func New(o Options, members Membership) *Registry {
 		clock:   &clock{started: time.Now(), wake: make(chan struct{}, 1)},
 		intents: make(chan struct{}, 1), notes: make(chan struct{}, 1), growth: make(chan struct{}, 1),
 		created: map[string]stamped{}, copying: map[string]*originals{},
-		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{},
+		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{}, homes: homeTexts{changed: map[string]bool{}},
 		store: store{stateFiles: stateFiles{disk: files.On(o.Disk), dir: o.DataPath}, changed: map[string]struct{}{}},
 	}
 	r.nodeID.warned = map[string]bool{}
@@ -246,6 +247,8 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		r.noteChanged = r.noteChanged || isNote(k)
 	case s.kind == kindDeparture:
 		r.departedUntil = max(r.departedUntil, e.expires)
+	case s.kind == kindHome:
+		r.adoptHome(s.pattern, decodeStamped(e.value, d.owner).text)
 	case s.kind == kindPolicy:
 		if !e.deleted { // a node never takes back a policy: it publishes an empty one
 			r.adoptPolicy(s.pattern, decodeStamped(e.value, d.owner))

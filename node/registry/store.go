@@ -165,7 +165,7 @@ func persistent(k string, e entry) bool {
 		return false
 	}
 	switch s.kind {
-	case kindTopic, kindChannel, kindDeclined, kindDeparture:
+	case kindTopic, kindChannel, kindDeclined, kindDeparture, kindHome:
 		return true
 	case kindName:
 		return decodeStamped(e.value, "").flag // nobody would register an inherited name again

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// A policy can name a journal as the home of its topics. Such a journal takes their publishes on whichever node leads it, and never ends.
+// A journal can be the home of topics. Such a journal takes their publishes on whichever node leads it, and never ends.
 
 // OwnJournal returns the journal with a number of replicas that a node owns. The node founds it if it has none, and it ends again unless a
 // policy soon asks for it.
@@ -35,4 +35,11 @@ func (r *Replicas) ownJournal(replicas int) (id string, err error) {
 
 func (r *Replicas) isHome(id string) bool {
 	return r.o.Homes != nil && slices.Contains(r.o.Homes(), id)
+}
+
+// MayHaveCopy is false if the note of a node shows that it has no copy of a journal. A node without a note may have any.
+func MayHaveCopy(note, id string) bool {
+	n := Node{Note: note}
+	server, _ := n.copyOf(id)
+	return server != "" || note == "" || n.copies() >= maxAnnounced
 }

@@ -117,8 +117,8 @@ func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (more bool) 
 			mg.g.log.Warn("failed to change the members of a replicated journal", "err", err, "repeated", repeated)
 		}
 	}
-	needed := mg.g.r.isHome(s.ID) || !s.isOwner() && isMember(st, s.Owner) || // the owner decides
-		slices.Contains(mg.g.o.Wanted(), s.Replicas) && (s.isOwner() || mg.g.r.takesPublishes(s))
+	needed := !s.isOwner() && isMember(st, s.Owner) || // the owner decides
+		slices.Contains(mg.g.o.Wanted(), s.Replicas) && (s.isOwner() || mg.g.r.takesPublishes(s)) || mg.g.r.isHome(s.ID)
 	if mg.since.Lasts("unused", !needed && mg.g.currentState().delivering && mg.replica.Idle()) > 2*gossipDelay {
 		mg.end(errUnused)
 	}

@@ -12,7 +12,7 @@
 //	membership.go the directory of a copy, and what it says about the group
 //	group.go      the life cycle of one group: follow, lead, close, reopen
 //	publish.go    which of the journals that this node leads take its publishes
-//	home.go       journals that a policy names
+//	home.go       journals that are the home of a topic
 //	takeover.go   the election after a leader has died
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	placement.go  where copies belong, and how they move there
@@ -91,7 +91,7 @@ type Options struct {
 	// Wanted returns the numbers of replicas that policies ask for.
 	Wanted func() []int
 
-	// Homes returns the journals that policies name as a home. Nil is none.
+	// Homes returns the journals that are the home of a topic. Nil is none.
 	Homes func() []string
 
 	// Open opens this node's member of a group, in a directory of its own, and the journal on it.

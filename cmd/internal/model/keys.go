@@ -33,13 +33,12 @@ func FieldsOf(body string) (f Fields) {
 	return f
 }
 
-// terms are the settings of a policy on which order and de-duplication depend.
+// terms are the settings of a policy on which order and de-duplication depend. Where and how safely messages are stored is not
+// among them: a home is handed over.
 type terms struct {
 	key         string // /key, or topic
 	keyInFlight int
 	window      time.Duration // 0 without dedupe
-	survives    Blow
-	replicas    int
 }
 
 // homed reports whether one journal or node stores all publishes of the topic.
@@ -71,9 +70,10 @@ func (e *era) holdsOn(node int) bool {
 	return e.set == nil || e.set.isKnownTo(node)
 }
 
-// setTerms begins a new era, unless a node is told the terms that it has. A policy that names no home keeps its home.
-func (t *topic) setTerms(node int, s Settings, set *change) {
-	if e, next := t.era(), effective(t.config[EveryNode], s).terms; !e.holdsOn(node) || e.terms != next || s["home"] != "" {
+// setTerms begins a new era, unless a node is told the terms that it has. With home=auto a user gives up a home that is down.
+func (m *Model) setTerms(t *topic, node int, s Settings, set *change) {
+	givesUp := s["home"] == "auto" && !m.steadyFor(Settle)
+	if e, next := t.era(), effective(t.config[EveryNode], s).terms; !e.holdsOn(node) || e.terms != next || givesUp {
 		t.eras = append(t.eras, &era{terms: next, set: set, begun: set == nil, lanes: map[string][]*message{}})
 	}
 }

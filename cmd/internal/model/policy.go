@@ -14,6 +14,8 @@ type Settings map[string]string
 // policy is the effective policy of a topic on one node.
 type policy struct {
 	terms
+	survives                     Blow
+	replicas                     int
 	maxAttempts                  int
 	deadLetter                   string
 	maxDepth                     int
@@ -32,7 +34,7 @@ func effective(config, mesh Settings) policy {
 	number := func(name string) int { n, _ := strconv.Atoi(s[name]); return n }
 	duration := func(name string) time.Duration { d, _ := time.ParseDuration(s[name]); return d }
 	p := policy{
-		terms:       terms{key: s["key"], keyInFlight: max(1, number("key-in-flight")), replicas: max(1, number("replicas"))},
+		terms: terms{key: s["key"], keyInFlight: max(1, number("key-in-flight"))}, replicas: max(1, number("replicas")),
 		maxAttempts: number("max-attempts"), deadLetter: s["dead-letter-topic"],
 		maxDepth: number("max-depth"), dropOldest: s["when-full"] == "drop-oldest",
 		ttl: duration("message-ttl"), maxDefer: duration("max-defer"), retain: duration("retain"), idleDelete: duration("idle-delete") > 0,
@@ -66,8 +68,8 @@ func (m *Model) Configure(node int, topic string, s Settings) {
 	t := m.topic(topic)
 	clear(t.parsed)
 	m.noteDeadLetterTopic(s)
-	if t.config[node] = s; node == EveryNode {
-		t.setTerms(node, nil, nil)
+	if t.config[node] = s; node == EveryNode && t.eras == nil {
+		m.setTerms(t, node, nil, nil)
 	}
 }
 
@@ -78,15 +80,20 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	c, end := m.begin(node)
 	t.policy.add(m, node, c, &s)
 	m.noteDeadLetterTopic(s)
-	t.setTerms(node, s, c)
+	m.setTerms(t, node, s, c)
 	if effective(nil, s).noRelay {
 		for _, c := range t.channels {
 			c.wanted = nil
 		}
 	}
+	next := effective(t.config[EveryNode], s)
 	for _, msg := range t.messages { // it may be moved to another journal
 		msg.blur()
 		msg.rested = false
+		if next.homed() { // a home that is made less safe takes its messages along
+			msg.survives, msg.replicas = min(msg.survives, next.survives), min(msg.replicas, next.replicas)
+			msg.roaming = true
+		}
 	}
 	return func(o Outcome) {
 		end(o)

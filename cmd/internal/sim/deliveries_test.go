@@ -119,7 +119,7 @@ func TestDeliveryOutlivesItsLeader(t *testing.T) {
 
 func (w *world) beginJobs(replicas int, workers []int) (jobs []*job) {
 	for kind, limit := range map[string]string{"keyed": `"key":"topic"`, "limited": `"max-in-flight":1`, "last": `"key":"topic","max-attempts":1`} {
-		w.call(1, nsqdPort, "POST /policy/set", fmt.Sprintf(`{%s,"replicas":%d,"home":"auto"}`, limit, replicas), "pattern", kind+"*")
+		w.call(1, nsqdPort, "POST /policy/set", fmt.Sprintf(`{%s,"replicas":%d,"home":"node1"}`, limit, replicas), "pattern", kind+"*")
 	}
 	time.Sleep(6 * time.Second)
 	for _, kind := range []string{"keyed", "limited"} {

@@ -109,15 +109,28 @@ var keyed = feature{
 		"dedupe=/id} {,dedupe-window=20s}",
 	[]move{
 		one("repeat node=NODE"),
-		func(p *planner) {
-			if p.IntN(3) == 0 { // seldom, because order then begins anew
-				p.add("policy node=NODE TOPIC %s %s %s home={auto,nodeNODE}", p.storage, p.keying, p.settings)
-			}
-		},
+		(*planner).moveHome,
+		(*planner).moveHome,
 		one("publish node=NODE TOPIC count={3,8} by=tcp-pipeline"),
 		one("traffic node=NODE TOPIC count={10,30} every={1ms,100ms,700ms} by={tcp,http}"),
 		one(consumeLine + "ready={5,20} work={10ms,300ms,3s,8s}"),
 	},
+}
+
+// moveHome asks for another home, sometimes twice in a row, and sometimes crashes a node in the middle of the handover.
+func (p *planner) moveHome() {
+	topic := "topic=" + pick(p, p.topics...)
+	for range 1 + p.IntN(2) {
+		storage := pick(p, p.storage, p.drawStorage())
+		p.add("policy node=NODE %s %s %s %s {,home=auto,home=nodeNODE,home=nodeNODE}", topic, storage, p.keying, p.settings)
+		p.add("wait for={1ms,5ms,30ms,100ms,300ms}")
+	}
+	if p.IntN(3) == 0 {
+		node := p.node()
+		p.add("stop node=%d how={kill,power-cut}", node)
+		p.wait()
+		p.add("start node=%d", node)
+	}
 }
 
 // keepKeysBusy gives the keys a backlog, consumers on two nodes, and a publisher that goes on for a while.

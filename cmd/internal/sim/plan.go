@@ -213,8 +213,8 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s}"
 	}
 	verbs := []string{"configure", "policy", "policy", "policy", "policy"}
-	if keys { // a config file cannot give a home to a topic of a mesh
-		group, verbs = group+" "+p.addKeys(), verbs[1:]
+	if keys {
+		group += " " + p.addKeys()
 	}
 	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} {,,,lag=2ms,lag=30ms} "+
 		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} {,,,,,users=yes} seed=%d %s", p.nodes, p.IntN(1000), group)
@@ -224,7 +224,9 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 	}
 	for _, topic := range p.topics {
 		verb, settings := pick(p, verbs...), p.choose(fmt.Sprintln("topic="+topic, p.storage, p.keying, p.settings))
-		if verb == "configure" && p.IntN(6) > 0 {
+		if verb == "configure" && keys { // order needs the policy on every node
+			p.add("configure node=0 %s", settings)
+		} else if verb == "configure" && p.IntN(6) > 0 {
 			onEveryNode("configure node=%d " + settings)(p)
 		} else {
 			p.add("%s node=NODE %s", verb, settings)

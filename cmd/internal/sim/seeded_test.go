@@ -43,7 +43,7 @@ var controls = map[string][]control{
 		{"a finished one does not", seeded.ForgetFinish, "again", "mesh; create; publish count=100 by=tcp-batch; consume ready=9 work=1ms; wait for=12s"},
 	},
 	"Messages in flight": {{"a TOUCH counts through a restart", seeded.ForgetDeliveries, "key-in-flight",
-		"mesh nodes=2; policy key=topic durability=fsync; create; wait for=7s; publish; consume node=2 answer=touch; wait for=2s; " +
+		"mesh nodes=2; policy key=topic durability=fsync home=node1; create; wait for=7s; publish; consume node=2 answer=touch; wait for=2s; " +
 			"stop how=kill; wait for=5s; start; consume id=2; wait for=6s"}},
 	"Order": {
 		{"first in, first out", seeded.ReverseBatch, "order", "mesh; policy durability=disk; create; wait; publish count=5 by=tcp-batch; stop how=kill"},

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -246,9 +247,9 @@ func (w *world) options(n *node) server.Options {
 		o.TopologyZone = fmt.Sprint("zone", n.number%zones)
 	}
 	for _, s := range w.script {
-		if s.Verb == "configure" && s.node() == n.number {
+		if s.Verb == "configure" && (s.node() == n.number || s.node() == 0) { // 0 is every node
 			o.Policies = append(o.Policies, policy.Rule{Pattern: s.topic(), Policy: policy.Policy(settingsOf(s)), Source: policy.File})
-			w.tell(func(m *model.Model) { m.Configure(n.number, s.topic(), settingsOf(s)) })
+			w.tell(func(m *model.Model) { m.Configure(cmp.Or(s.node(), model.EveryNode), s.topic(), settingsOf(s)) })
 		}
 	}
 	return o

@@ -63,9 +63,8 @@ func TestMirror(t *testing.T) {
 		}
 	})
 	t.Run("dedupe leaves out copies, but no dead letters", func(t *testing.T) {
-		home := there[0]
 		setPolicy(t, there, "once", `{"dedupe":"body","max-attempts":1,"dead-letter-topic":"letters"}`)
-		post(t, home.nsqd("/mpub?topic=once"), "a\nb")
+		post(t, there[0].nsqd("/mpub?topic=once"), "a\nb")
 		mirror := func(topic, to string) string {
 			post(t, here.nsqd("/mpub?topic="+topic), "a\nb")
 			p := start(t, "--topic="+topic, "--destination-topic=once", to)
@@ -79,8 +78,8 @@ func TestMirror(t *testing.T) {
 			mirror("letters", "--destination-nsqd-tcp-address="+n.addr.TCP)
 			testkit.Wait(t, "its end", func() bool { return here.topic("letters").channel("m").Clients == 0 })
 		}
-		wantWords(t, mirror("copies", "--destination-lookupd-http-address="+home.addr.LookupHTTP), "once has dedupe", "left out 2 duplicates")
-		if n := home.topic("once").Depth; n != 6 {
+		wantWords(t, mirror("copies", "--destination-lookupd-http-address="+there[0].addr.LookupHTTP), "once has dedupe", "left out 2 duplicates")
+		if n := there[0].topic("once").Depth + there[1].topic("once").Depth; n != 6 {
 			t.Errorf("got %d messages, want 2 and 4 letters", n)
 		}
 	})

@@ -13,6 +13,7 @@ nodes: 3
 # Policies by topic pattern, with the settings of docs/policies.md. A change restarts the nodes, one at a time.
 policies: {}
 #  "orders*": {replicas: 3, max-attempts: 5, dead-letter-topic: orders_dead}
+#  "payments*": {replicas: 3, key: /account, dedupe: /id}
 
 # More options, by the config keys of docs/configuration.md. A change restarts the nodes, one at a time.
 config: {}

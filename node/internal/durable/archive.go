@@ -19,7 +19,7 @@ func (t *Topic) AcceptHistory(batch []message.Message) error {
 	if p == nil || !p.Retains() {
 		return ErrNotRetained
 	}
-	name := t.js.wanted(p)
+	name := t.wanted(p)
 	if name == "" {
 		return queue.ErrNoQuorum
 	}

@@ -31,6 +31,9 @@ func (js *Journals) Streams() (all []backup.Stream, leads []string) {
 		var streams []backup.Stream
 		certain := true
 		for _, t := range j.Topics() {
+			if markIn(j.Journal, t.Name().Topic) == Copy {
+				continue
+			}
 			name, places := t.Name(), t.Places()
 			streams = append(streams, backup.Stream{Journal: j.name, Name: name.String(), Topic: name.Topic, Last: places.Last})
 			certain = certain && !places.InDoubt

@@ -54,6 +54,9 @@ func (t *Topic) History(r Reading, without ...string) (pages []Page, err error) 
 		}
 		pages = append(pages, p)
 	}
+	if err := t.CheckShown(); err != nil {
+		return nil, err
+	}
 	if !retained {
 		return nil, ErrNotRetained
 	}

@@ -63,6 +63,9 @@ type Journals struct {
 	mu  sync.Mutex // held while now is replaced; guards the users of each journal
 	now atomic.Pointer[journalSet]
 
+	added    chan struct{} // see Added
+	readNote func(topic, note string)
+
 	moves atomic.Uint64 // see Moves
 	Holds Holds
 }
@@ -80,6 +83,7 @@ type openJournal struct {
 	safety policy.Safety
 	own    bool              // this node owns it
 	users  map[string]*Topic // that may have a stream or a cursor in it
+	hidden sync.Map          // has the names of the topics whose Part is hidden
 }
 
 func (j *openJournal) replicated() bool { return j.safety > policy.Safety(policy.Synced) }
@@ -95,6 +99,7 @@ var localJournals = map[string]policy.Durability{diskJournal: policy.OnDisk, fsy
 // NewBroker returns a broker whose topics can be durable, and its journals. It touches no file.
 func NewBroker(queues queue.Options, o Options) (*queue.Broker, *Journals) {
 	js := &Journals{Options: o, dir: queues.DataPath, disk: queues.Disk, log: queues.Log}
+	js.added, js.readNote = make(chan struct{}, 1), func(string, string) {}
 	if js.log == nil {
 		js.log = slog.New(slog.DiscardHandler)
 	}
@@ -143,6 +148,9 @@ func (js *Journals) Load() (all []queue.Names, err error) {
 // namesIn returns the topics and channels of a journal. A topic may occur several times.
 func namesIn(j *journal.Journal) (all []queue.Names) {
 	for _, t := range j.Topics() {
+		if markIn(j, t.Name().Topic) != Shown {
+			continue
+		}
 		if name := t.Name(); kindOf(name) == shared || !t.Idle() { // earlier releases could leave an idle one behind its channel
 			all = append(all, queue.Names{Topic: name.Topic, Channels: t.Channels()})
 		}
@@ -164,6 +172,11 @@ func (js *Journals) change(change func(*journalSet)) {
 
 func (js *Journals) add(name string, j *journal.Journal, safety policy.Safety, own bool) *openJournal {
 	added := &openJournal{Journal: j, name: name, safety: safety, own: own, users: map[string]*Topic{}}
+	for _, topic := range j.Noted() {
+		if markIn(j, topic) != Shown {
+			added.hidden.Store(topic, true)
+		}
+	}
 	js.change(func(s *journalSet) { s.open[name] = added })
 	return added
 }
@@ -206,6 +219,9 @@ func (js *Journals) use(name string, t *Topic) (*openJournal, error) {
 	if !js.isOpen(j) || t.sparing > 0 && !j.own {
 		return nil, queue.ErrNoQuorum
 	}
+	if j.hides(t.name) {
+		return nil, queue.ErrAway
+	}
 	j.users[t.name] = t
 	return j, nil
 }
@@ -245,16 +261,23 @@ func (js *Journals) Leads(id string) bool { return js.opened()[id] != nil }
 
 // wanted returns the name of the journal for messages that are published under a policy. It is empty if they are not durable, or
 // if this node leads no replicated journal that takes them. It is the topic's home if that is here.
+func (t *Topic) wanted(p *policy.Limits) string {
+	name := t.js.wanted(p)
+	if j := t.js.opened()[name]; j != nil && j.hides(t.name) {
+		return ""
+	}
+	return name
+}
+
 func (js *Journals) wanted(p *policy.Limits) string {
 	switch {
 	case p == nil:
 	case p.Replicas > 1 && seeded.Sometimes(seeded.OneCopy, 1):
 		return fsyncJournal
+	case js.leadsHome(p.Home):
+		return js.openHome(p)
 	case p.Replicas > 1:
 		now := js.now.Load()
-		if slices.Contains(now.suited, p.Home.ID) && now.open[p.Home.ID] != nil {
-			return p.Home.ID
-		}
 		if now.open[now.targets[p.Replicas]] != nil {
 			return now.targets[p.Replicas]
 		}
@@ -264,6 +287,21 @@ func (js *Journals) wanted(p *policy.Limits) string {
 		return fsyncJournal
 	}
 	return ""
+}
+
+func (js *Journals) leadsHome(h policy.Home) bool {
+	if h.Replicas > 1 {
+		return js.Leads(h.ID)
+	}
+	return !h.IsZero() && (js.Mesh == nil || js.Mesh.Node() == h.ID)
+}
+
+// openHome returns the journal of a home that this node leads, if that can store messages as safely as the policy asks.
+func (js *Journals) openHome(p *policy.Limits) string {
+	if p.AwaitsSaferHome() || p.Home.Replicas > 1 && !slices.Contains(js.now.Load().suited, p.Home.ID) {
+		return ""
+	}
+	return JournalOf(p.Home, max(p.HomeSafety, p.Safety()))
 }
 
 // isAway reports whether a topic has a home, and it is not this journal.
@@ -285,7 +323,7 @@ func (js *Journals) onlyDelivers(j *openJournal) bool {
 // holding returns the names of the journals that have a stream.
 func (js *Journals) holding(stream journal.Name) (all []string) {
 	for name, j := range js.opened() {
-		if j.Find(stream) != nil {
+		if j.Find(stream) != nil && !j.hides(stream.Topic) {
 			all = append(all, name)
 		}
 	}

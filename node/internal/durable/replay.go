@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -38,7 +39,7 @@ func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without 
 		all.Skipped += skipped
 		return err
 	})
-	return all, journals, err
+	return all, journals, cmp.Or(t.CheckShown(), err)
 }
 
 // moveCursors is the part of Replay for the journals.

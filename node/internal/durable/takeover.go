@@ -25,6 +25,7 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 	if err := js.removeAllDeleted(j); err != nil {
 		return err
 	}
+	js.readNotesOf(j) // this node may not know yet that a home has left it
 	js.add(id, j, policy.Safety(replicas), own)
 	defer func() {
 		if err != nil {
@@ -37,6 +38,10 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 		}
 	}
 	js.broker.Enforce()
+	select {
+	case js.added <- struct{}{}:
+	default:
+	}
 	return js.removeAllDeleted(j) // meanwhile, before they were connected to the journal
 }
 
@@ -56,7 +61,7 @@ func (js *Journals) removeAllDeleted(j *journal.Journal) error {
 
 // deleted returns the channels of a stream that a delete covers, or whether it covers all of it.
 func (js *Journals) deleted(t *journal.Topic) (channels []string, whole bool) {
-	if js.Mesh == nil || t == nil || !t.Replicated() { // a local journal is never away when its queues are deleted
+	if js.Mesh == nil || t == nil || !t.Replicated() && markIn(t.Journal(), t.Name().Topic) == Shown { // a local journal misses deletes only in a handover
 		return nil, false
 	}
 	name := t.Name()

@@ -66,7 +66,7 @@ func (t *Topic) Open(p *policy.Limits) (sink queue.Stream, failed error) {
 	t.opening.Lock()
 	defer t.opening.Unlock()
 	var growing *openJournal
-	if name := t.js.wanted(p); name != "" {
+	if name := t.wanted(p); name != "" {
 		s, err := t.openStream(name, shared)
 		if failed = err; err == nil {
 			sink, growing = s, s.journal
@@ -93,7 +93,7 @@ func (t *Topic) Open(p *policy.Limits) (sink queue.Stream, failed error) {
 func (t *Topic) OpenReplicated(replicas int) (queue.Stream, error) {
 	t.opening.Lock()
 	defer t.opening.Unlock()
-	s, err := t.openStream(t.js.wanted(&policy.Limits{Replicas: replicas}), shared)
+	s, err := t.openStream(t.wanted(&policy.Limits{Replicas: replicas}), shared)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,8 @@ func (t *Topic) Settle() (failed error) {
 	t.retain()
 	t.opening.Unlock()
 	needed := func(s *stream) bool {
-		return s.journal == t.now.Load().growing || t.js.onlyDelivers(s.journal) || s.forOthers.Load() || !s.stored.Idle() || s.stored.Retained() > 0
+		return s.journal == t.now.Load().growing || t.js.onlyDelivers(s.journal) || s.forOthers.Load() || !s.stored.Idle() || s.stored.Retained() > 0 ||
+			s.journal.hides(t.name)
 	}
 	unneeded := slices.DeleteFunc(slices.Clone(t.streams()), needed)
 	if len(unneeded) == 0 {
@@ -250,7 +251,7 @@ func (t *Topic) PublishFor(c *queue.Channel, batch []message.Message) (stored bo
 	if !now.durable() {
 		return false, nil
 	}
-	name := t.js.wanted(now.policy)
+	name := t.wanted(now.policy)
 	if name == "" {
 		return false, queue.ErrNoQuorum
 	}

@@ -22,6 +22,7 @@ const (
 	TellsFates      = "fates"         // it reads a batch together with its origins, and answers with a transfer.Fate
 	TellsRepeats    = "repeats"       // it takes batches of the kind transfer.Deduped
 	Claims          = "claims"        // it tells a new leader what its consumers have done with their messages
+	HandsOver       = "handover"      // it finds the home of a topic in the registry, and gives and takes homes
 
 	// HasLocalJournal is announced with them while it holds, so that others know what they lack while the node is down.
 	HasLocalJournal = "local-journal"

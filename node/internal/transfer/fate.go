@@ -52,7 +52,7 @@ func Decline(err error) Result {
 
 // beforeWriting are the errors that a queue returns before it has written anything, besides those of queue.Refused.
 var beforeWriting = []error{
-	queue.ErrAway, queue.ErrNotLeader, queue.ErrDraining, queue.ErrExiting, queue.ErrNoJournal, journal.ErrFull,
+	queue.ErrAway, queue.ErrNotLeader, queue.ErrDraining, queue.ErrExiting, queue.ErrNoJournal, journal.ErrFull, journal.ErrSealed,
 }
 
 // ResultOf returns the result for a batch that a queue has answered with err. An error that is not known to be harmless means Unknown.

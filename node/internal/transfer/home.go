@@ -17,8 +17,11 @@ import (
 // A batch whose outcome is unknown is not sent again, because the first try might then be stored behind later publishes of its keys. The
 // publisher gets the error. It is repeated only if each of its messages has an id for dedupe, as the home then leaves out the second copy.
 
-// ErrNewHome ends the search for a home that the policy no longer names. The caller starts over.
+// ErrNewHome ends the search for a home that the topic no longer has. The caller starts over.
 var ErrNewHome = errors.New("the topic's home has changed")
+
+// saferHomeTimeout replaces publishTimeout while the stored messages are copied to a safer journal. It is below the usual heartbeat.
+const saferHomeTimeout = 20 * time.Second
 
 // PublishAtHome stores a client's batch in the home that p names, after this node has answered it with reason.
 func (s *Sender) PublishAtHome(t *queue.Topic, p *policy.Limits, batch []message.Message, reason error) error {
@@ -66,11 +69,14 @@ func (s *Sender) RepublishAtHome(t *queue.Topic, p *policy.Limits, a queue.Again
 // storeAtHome looks for the leader of a home, which may become this node, for up to publishTimeout. here is this node's last answer.
 func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere func() error) error {
 	deadline := time.Now().Add(publishTimeout)
+	if p := t.Policy(); p != nil && p.AwaitsSaferHome() {
+		deadline = time.Now().Add(saferHomeTimeout)
+	}
 	for pause := quorumPause; !sh.settledBy(ResultOf(here)) && !errors.Is(here, queue.ErrExiting); pause = min(2*pause, maxQuorumPause) {
-		if p := t.Policy(); p == nil || p.Home != sh.home {
+		if p := t.Policy(); p == nil || p.Home != sh.home || p.Safety() != sh.Safety {
 			return ErrNewHome
 		}
-		if sh.home.Replicas == 1 && sh.home.ID == s.o.Registry.ID() {
+		if sh.home.Replicas == 1 && sh.home.ID == s.o.Registry.ID() && !errors.Is(here, queue.ErrAway) && !errors.Is(here, queue.ErrDraining) {
 			break
 		}
 		sh.repeated = sh.repeated || ResultOf(here).Fate == Unknown

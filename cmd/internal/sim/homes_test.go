@@ -1,0 +1,137 @@
+package sim
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+const keyedPolicy = "policy node=3 topic=orders key=/key dedupe=/id "
+
+// busyHome returns a script in which a home changes while it has a backlog, deferred messages, jobs in flight and a publisher.
+func busyHome(t *testing.T, before, change string) Script {
+	script, err := Parse("mesh nodes=3 keys=3 retries=2 delay=2ms sync=5ms\n" + keyedPolicy + before + ` home=node1
+create topic=orders channel=billing
+create topic=orders channel=audit
+wait for=6s
+publish node=2 topic=orders count=12 by=tcp-batch
+publish node=2 topic=orders defer=3s
+publish node=3 topic=orders count=12 by=tcp-pipeline
+traffic node=3 topic=orders count=20 every=50ms
+consume id=1 node=1 topic=orders ready=1 work=300ms
+consume id=2 node=3 topic=orders ready=2 work=200ms
+wait for=500ms
+` + change + "\nwait for=4s\nrepeat node=3")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return script
+}
+
+func TestHandoverKeepsOrderAndIDs(t *testing.T) {
+	const fsync = "durability=fsync"
+	for name, c := range map[string]struct{ before, change string }{
+		"another node":    {fsync, keyedPolicy + fsync + " home=node2"},
+		"another journal": {"replicas=3", keyedPolicy + "replicas=3 home=node2"},
+		"more replicas":   {fsync, keyedPolicy + "replicas=3"},
+		"fewer replicas":  {"replicas=3", keyedPolicy + fsync + " home=node2"},
+		"up and down":     {"", keyedPolicy + fsync + "\nwait for=50ms\n" + keyedPolicy},
+		"there and back":  {fsync, keyedPolicy + fsync + " home=node2\nwait for=100ms\n" + keyedPolicy + fsync + " home=node1"},
+		"drain":           {fsync, "drain node=1 wait=0s then=leave"},
+	} {
+		t.Run(name, func(t *testing.T) { holds(t, busyHome(t, c.before, c.change)) })
+	}
+}
+
+func TestHandoverSurvivesAPowerCutOfEitherSide(t *testing.T) {
+	pace := 70 * time.Millisecond / time.Duration(*runs)
+	for _, storage := range []string{"durability=fsync", "replicas=3"} {
+		for node := 1; node <= 2; node++ {
+			for after := pace; after < 300*time.Millisecond; after += pace {
+				t.Run(fmt.Sprint(storage, " node ", node, " after ", after), func(t *testing.T) {
+					crash := fmt.Sprintf("\nwait for=%v\nstop node=%d how=power-cut\nwait for=2s\nstart node=%[2]d", after, node)
+					if f := try(t, busyHome(t, storage, keyedPolicy+storage+" home=node2"+crash)); f.promise != "" {
+						t.Errorf("%s; the trace is in %s", f.how, f.save(t))
+					}
+				})
+			}
+		}
+	}
+}
+
+// homesOn returns what a node says of all homes.
+func (w *world) homesOn(node int) map[string]api.Home {
+	var answer api.Policies
+	must(json.Unmarshal([]byte(w.call(node, nsqdPort, "GET /policy", "").text), &answer))
+	return answer.Homes
+}
+
+// byHand lets a test take steps after those of a script, without the checks at the end.
+func byHand(t *testing.T, first string, test func(w *world, take func(steps string))) {
+	script, err := Parse(first)
+	must(err)
+	stalled := inWorld(t, script, nil, func(w *world) {
+		takeAll := func(steps []Step) {
+			for _, s := range steps {
+				verbs[s.Verb].take(w, s)
+			}
+		}
+		takeAll(script)
+		test(w, func(steps string) {
+			more, err := Parse("mesh\n" + steps)
+			must(err)
+			takeAll(more[1:])
+		})
+	})
+	if stalled != "" {
+		t.Fatal(stalled)
+	}
+}
+
+func TestNodesAgreeOnTheHomesOfAConfigFileAndSpreadThem(t *testing.T) {
+	byHand(t, "mesh nodes=3 delay=2ms\nconfigure node=0 topic=t* dedupe=body", func(w *world, take func(string)) {
+		const topics = 60
+		for i := range 3 * topics {
+			go w.call(1+i%3, nsqdPort, "POST /pub", "same", "topic", fmt.Sprint("t", i/3))
+		}
+		take("wait for=6s")
+		sum := 0
+		for node := 1; node <= 3; node++ {
+			stored := strings.Count(w.call(node, nsqdPort, "GET /stats", "", "format", "json").text, `"message_count":1`)
+			if stored == 0 {
+				t.Errorf("node %d is the home of no topic", node)
+			}
+			sum += stored
+		}
+		if sum != topics {
+			t.Errorf("%d messages are stored, want one in each of %d topics", sum, topics)
+		}
+	})
+}
+
+func TestHandoverWaitsVisiblyUntilAUserGivesUp(t *testing.T) {
+	byHand(t, "mesh nodes=3\n"+keyedPolicy+"home=node1\npublish topic=orders\ndisk node=2 fault=full\nwait for=6s", func(w *world, take func(string)) {
+		publishes := func() bool { return w.call(3, nsqdPort, "POST /pub", "x", "topic", "orders").text == "OK" }
+		first := w.homesOn(1)["orders"].At
+		take(keyedPolicy + "home=node2\nwait for=10s")
+		if h := w.homesOn(1)["orders"]; h.At != first || !h.Waits || !strings.Contains(h.Handover, "node2") || !publishes() {
+			t.Errorf("got %+v, want the first home to go on and to name the full node", h)
+		}
+		take("heal\nwait for=10s")
+		if h := w.homesOn(1)["orders"]; h.At == first || h.Handover != "" {
+			t.Errorf("got %+v after the disk has room, want the second home", h)
+		}
+		take("stop node=2 how=kill\nwait for=10s\n" + keyedPolicy + "home=node1")
+		if publishes() {
+			t.Error("a new home takes publishes without the messages of the old one")
+		}
+		take(keyedPolicy + "home=auto")
+		if !publishes() {
+			t.Error("home=auto has not replaced a home that is down")
+		}
+	})
+}

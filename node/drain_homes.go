@@ -1,0 +1,59 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// ErrIsHome means that a node cannot be drained, because no other one takes the topics whose home it is.
+var ErrIsHome = errors.New("this node is the home of topics")
+
+// checkHomes refuses a drain whose homes cannot be handed over.
+func (d *Drainer) checkHomes() error {
+	old, here := d.node.changer.lacking(peers.HandsOver), d.node.homes.Here()
+	if len(old) == 0 || len(here) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w (%s), and an earlier release runs on %s: upgrade all nodes first", ErrIsHome, someOf(here), strings.Join(old, ", "))
+}
+
+// leaveHomes waits until other nodes have this one's homes, or only a part of the timeout is left. It does not wait while no node could
+// take them.
+func (d *Drainer) leaveHomes(ctx context.Context, reserve time.Duration) error {
+	homes := d.node.homes
+	for ctx.Err() == nil {
+		here := homes.Here()
+		if len(here) == 0 {
+			d.showProblem(nil)
+			break
+		}
+		problem := fmt.Errorf("%w (%s)", ErrIsHome, someOf(here))
+		if why := homes.Status(here[0])[here[0]].Handover; why != "" {
+			problem = fmt.Errorf("%w: %s", problem, why)
+		}
+		if _, timeout := d.timeLeft(); timeout <= reserve {
+			return fmt.Errorf("%w: %w", problem, ErrDrainTimeout)
+		}
+		if !homes.HasHeir() && !homes.Hides() {
+			break
+		}
+		d.showProblem(problem)
+		sleep.For(ctx, drainPoll)
+	}
+	return ctx.Err()
+}
+
+// someOf lists the first few topics.
+func someOf(topics []string) string {
+	text := strings.Join(topics[:min(len(topics), namedTopics)], ", ")
+	if more := len(topics) - namedTopics; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}

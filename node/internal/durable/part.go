@@ -1,0 +1,262 @@
+package durable
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Part is all that one journal has of a topic, for package homes, which moves it to another journal. A hidden part takes and delivers
+// nothing. The Part of a replicated journal fails once this node's leadership has ended, even if it leads again.
+type Part struct {
+	js    *Journals
+	in    *openJournal
+	topic string
+}
+
+// Mark says what each later leader of a journal does with a part. It begins the note.
+type Mark string
+
+// The marks of a part.
+const (
+	Shown  Mark = "="
+	Hidden Mark = "-"
+	Copy   Mark = "+" // hidden, and left out of backups
+)
+
+func noteIn(j *journal.Journal, topic string) (Mark, string) {
+	if note := j.Note(topic); note != "" {
+		return Mark(note[:1]), note[1:]
+	}
+	return Shown, ""
+}
+
+func markIn(j *journal.Journal, topic string) Mark {
+	mark, _ := noteIn(j, topic)
+	return mark
+}
+
+// JournalOf returns the name of the journal that a home with some safety is, on the node that leads it.
+func JournalOf(home policy.Home, safety policy.Safety) string {
+	switch {
+	case home.Replicas > 1:
+		return home.ID
+	case safety == policy.Safety(policy.OnDisk):
+		return diskJournal
+	}
+	return fsyncJournal
+}
+
+// Part returns a topic's part of a journal that this node leads.
+func (js *Journals) Part(journalName, topic string) (Part, error) {
+	j, err := js.get(journalName)
+	return Part{js, j, topic}, err
+}
+
+// Hidden returns the hidden parts of a topic.
+func (js *Journals) Hidden(topic string) (all []Part) {
+	for _, j := range js.opened() {
+		if j.hides(topic) {
+			all = append(all, Part{js, j, topic})
+		}
+	}
+	return all
+}
+
+// CheckShown returns an error while a handover hides messages of the topic here. A call for all of them would miss those on every node.
+func (t *Topic) CheckShown() error {
+	for _, p := range t.js.Hidden(t.name) {
+		if markIn(p.in.Journal, t.name) != Copy {
+			return fmt.Errorf("%w: the topic is moving to another home; try again", queue.ErrBusy)
+		}
+	}
+	return nil
+}
+
+// HiddenTopics returns the topics that have a hidden part. One may occur several times.
+func (js *Journals) HiddenTopics() (all []string) {
+	for _, j := range js.opened() {
+		for topic := range j.hidden.Range {
+			all = append(all, topic.(string))
+		}
+	}
+	return all
+}
+
+func (j *openJournal) hides(topic string) bool {
+	_, hidden := j.hidden.Load(topic)
+	return hidden
+}
+
+// ReadNotes calls read with the notes of the open journals, and from now on with those of each journal before it is taken over. It
+// precedes the first takeover.
+func (js *Journals) ReadNotes(read func(topic, note string)) {
+	js.readNote = read
+	for _, j := range js.opened() {
+		js.readNotesOf(j.Journal)
+	}
+}
+
+func (js *Journals) readNotesOf(j *journal.Journal) {
+	for _, topic := range j.Noted() {
+		_, note := noteIn(j, topic)
+		js.readNote(topic, note)
+	}
+}
+
+// Note returns the text that was set last, or "".
+func (p Part) Note() string {
+	_, note := noteIn(p.in.Journal, p.topic)
+	return note
+}
+
+// SetNote replaces the note. It is durable after Sync.
+func (p Part) SetNote(mark Mark, text string) { p.in.SetNote(p.topic, string(mark)+text) }
+
+// Sync returns when all changes survive a power cut.
+func (p Part) Sync() error { return p.in.Sync() }
+
+// IsHidden reports whether the part is hidden now.
+func (p Part) IsHidden() bool { return p.in.hides(p.topic) }
+
+// Suited reports whether the journal could take publishes.
+func (p Part) Suited() bool {
+	if p.in.replicated() {
+		return slices.Contains(p.js.now.Load().suited, p.in.name)
+	}
+	return p.in.Err() == nil
+}
+
+// Streams returns the topic's sequences in the journal.
+func (p Part) Streams() []*journal.Topic { return p.in.TopicsOf(p.topic) }
+
+// Stream returns one of them, which it makes if it is new.
+func (p Part) Stream(n journal.Name) *journal.Topic {
+	n.Topic = p.topic
+	return p.in.Topic(n)
+}
+
+// Hide takes the part away from the topic and its channels, as the end of a leadership does. Consumers keep their messages.
+func (p Part) Hide() {
+	p.js.moves.Add(1)
+	p.in.hidden.Store(p.topic, true)
+	if t := p.js.broker.FindTopic(p.topic); t != nil {
+		t.Enforce() // turns publishers away
+		t.AwaitPublishers()
+		Of(t).leaveJournal(p.in)
+	}
+	for _, s := range p.Streams() {
+		s.Seal(true)
+	}
+}
+
+// Spare keeps a hidden part when the topic is deleted on this node. Show applies the deletes of the mesh.
+func (p Part) Spare() {
+	p.js.mu.Lock()
+	defer p.js.mu.Unlock()
+	delete(p.in.users, p.topic)
+}
+
+// Clear drops all messages and cursors of a hidden part.
+func (p Part) Clear() error {
+	p.js.moves.Add(1)
+	return p.in.RemoveTopic(p.topic)
+}
+
+// Show gives a hidden part to the topic and its channels, as a takeover does, and sets its note. After an error it is still hidden.
+func (p Part) Show(note string) error {
+	defer p.js.broker.KeepIdle()()
+	for _, s := range p.Streams() {
+		if err := p.js.removeDeleted(s); err != nil {
+			return err
+		}
+	}
+	for _, s := range p.Streams() {
+		s.Seal(false)
+		if err := p.js.broker.Ensure(queue.Names{Topic: p.topic, Channels: s.Channels()}); err != nil {
+			return err
+		}
+	}
+	p.SetNote(Shown, note)
+	p.js.moves.Add(1)
+	p.in.hidden.Delete(p.topic)
+	if t := p.js.broker.FindTopic(p.topic); t != nil {
+		t.Enforce()
+	}
+	return nil
+}
+
+// Created returns the creation stamp of the topic on this node, or that of a channel.
+func (p Part) Created(channel string) uint64 { return p.js.Mesh.Created(p.topic, channel) }
+
+// Records returns the messages of a stream that are unfinished or retained, from a number on, and the number at which to go on.
+func (p Part) Records(s *journal.Topic, first uint64, bytes int) (page backup.Page, more bool, err error) {
+	end, _ := s.Find(journal.Point{End: true}) // reads nothing
+	page.Next = end
+	err = fillPage(&page, s, kindOf(s.Name()) == shared, first, bytes)
+	return page, page.Next < end, err
+}
+
+// Absorb stores the records of another part, as it would the messages of a node that drains.
+func (p Part) Absorb(records []backup.Record) error {
+	batches := map[journal.Name][]message.Message{}
+	for _, r := range records {
+		add := func(to journal.Name, state backup.Progress) {
+			to.Topic = p.topic
+			batches[to] = append(batches[to], message.Message{ID: r.ID, Timestamp: r.Timestamp, Body: r.Body, Attempts: state.Attempts, Due: state.Due})
+		}
+		if r.Waiting || r.Retained {
+			add(journal.Name{Archive: !r.Waiting}, r.Progress)
+		}
+		for _, c := range r.Channels {
+			add(journal.Name{Channel: c.Channel}, c.Progress)
+		}
+	}
+	defer p.js.broker.KeepIdle()()
+	for name, batch := range batches {
+		if err := p.absorb(name, batch); err != nil {
+			return err
+		}
+	}
+	return p.Sync()
+}
+
+func (p Part) absorb(name journal.Name, batch []message.Message) error {
+	q, err := p.js.broker.Topic(p.topic)
+	if err != nil {
+		return err
+	}
+	var c *queue.Channel
+	if name.Channel != "" {
+		c, err = q.Channel(name.Channel)
+		if err != nil {
+			return err
+		}
+	}
+	defer q.Enforce() // wakes the channels
+	t := Of(q)
+	t.opening.Lock()
+	defer t.opening.Unlock()
+	var s *stream
+	if c != nil {
+		s, err = t.ownStream(p.in.name, c)
+	} else {
+		s, err = t.openStream(p.in.name, kindOf(name))
+	}
+	if err != nil {
+		return err
+	}
+	if name.Archive {
+		t.retain()
+		defer s.stored.Pass()
+	}
+	return s.stored.Publish(batch)
+}
+
+// Added receives after this node has taken a journal over. Signals may coalesce.
+func (js *Journals) Added() <-chan struct{} { return js.added }

@@ -1,0 +1,116 @@
+package homes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// arrival is one step of a handover, at the leader of the new home. All that outlasts the step is in the journal.
+type arrival struct {
+	h *Homes
+	step
+	record record
+	part   durable.Part
+}
+
+func (h *Homes) answerStep(ctx context.Context, s step) (reply, error) {
+	s.shift(h.o.Broker.Clock().Now())
+	if !h.o.Broker.SyncedBefore(ctx.Done()) {
+		return reply{}, ctx.Err()
+	}
+	r := parseRecord(s.Record)
+	here := r.to
+	if s.Do == doOpen {
+		here = r.at
+	}
+	if !h.leads(here) || !names.ValidTopic(s.Topic) {
+		return reply{Refusal: "it does not lead the new home", Elsewhere: true}, nil
+	}
+	var answer reply
+	part, err := h.o.Journals.Part(here.journal(), s.Topic)
+	if err == nil {
+		answer, err = arrival{h, s, r, part}.do()
+	}
+	if err != nil {
+		return reply{Refusal: err.Error()}, nil
+	}
+	answer.Now = h.o.Broker.Clock().Now()
+	return answer, nil
+}
+
+func (a arrival) do() (reply, error) {
+	if a.Do == doOffer {
+		return reply{}, a.consider()
+	}
+	if a.Do == doHide || a.Do == doOpen {
+		a.h.adopt(a.Topic, a.record)
+		if err := a.h.settle(a.Topic); err != nil {
+			return reply{}, err
+		}
+	}
+	s := a.h.stateOf(a.Topic)
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	switch now, n := a.h.recordOf(a.Topic), parseNote(a.part.Note()); {
+	case a.Do == doOpen && now.line == a.record.line:
+		return reply{}, a.part.Sync()
+	case now != a.record:
+	case a.Do == doHide && !a.part.IsHidden():
+		return a.hide()
+	case a.Do == doRead && n == note{clearing, now}:
+		page, more, err := a.part.Records(a.stream(a.Stream), a.First, pageBytes)
+		return reply{Records: page.Records, Next: page.Next, More: more}, err
+	case a.Do == doClear && n == note{clearing, now}:
+		note{arriving, now}.set(a.part)
+		return reply{}, a.part.Clear()
+	case a.Do == doAppend && n == note{arriving, now}:
+		return reply{}, a.stream(a.Stream).Publish(fromWire(a.Messages))
+	case a.Do == doComplete && n == note{arriving, now}:
+		return reply{}, a.complete()
+	}
+	return reply{}, errOvertaken
+}
+
+func (a arrival) stream(name string) *journal.Topic { return a.part.Stream(journal.ParseName(name)) }
+
+// consider refuses a home that this node would pass on at once, or nodes with different policies would do that forever.
+func (a arrival) consider() error {
+	h, to := a.h, a.record.to
+	if err := h.o.Broker.Refusal(); err != nil {
+		return err
+	}
+	l, members := h.policyOf(a.Topic), h.members()
+	if !h.mayStay(to, l) || !h.suits(to, l, members) && !h.isDown(h.named(l, members), members) {
+		return errors.New("it drains, or has another policy for the topic")
+	}
+	if !a.part.Suited() {
+		return fmt.Errorf("journal %s lacks members or disk space", to.journal())
+	}
+	return nil
+}
+
+func (a arrival) hide() (found reply, _ error) {
+	note{clearing, a.record}.set(a.part)
+	a.part.Hide()
+	a.part.Spare()
+	for _, s := range a.part.Streams() {
+		if !s.Idle() || s.Retained() > 0 {
+			found.Streams = append(found.Streams, s.Name().String())
+		}
+	}
+	return found, nil
+}
+
+func (a arrival) complete() error {
+	for name, outline := range a.Outlines {
+		if err := a.stream(name).Import(outline); err != nil {
+			return err
+		}
+	}
+	return a.part.Sync()
+}

@@ -1,0 +1,118 @@
+package homes
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+var errNoNode = errors.New("no node is up and not draining")
+
+// ranked returns members in an order that is random, but the same for one topic on every node.
+func ranked(topic string, members peers.Members) peers.Members {
+	rank := make(map[string][]byte, len(members))
+	for _, m := range members {
+		sum := sha256.Sum256([]byte(m.ID + topic))
+		rank[m.ID] = sum[:]
+	}
+	return slices.SortedFunc(slices.Values(members), func(a, b peers.Member) int { return bytes.Compare(rank[a.ID], rank[b.ID]) })
+}
+
+func isUp(m peers.Member) bool { return m.Self || m.Alive && !m.Remembered }
+
+// stays is true for this node while it only restarts. Of another one the mesh does not tell that from a drain.
+func (h *Homes) stays(m peers.Member) bool {
+	if m.Self {
+		return !h.leaving.Load()
+	}
+	return !m.Draining
+}
+
+// canTake reports whether a member can become a home now.
+func (h *Homes) canTake(m peers.Member) bool {
+	return isUp(m) && h.stays(m) && !m.Lacks(peers.HandsOver)
+}
+
+// HasHeir reports whether another node could take this one's homes now.
+func (h *Homes) HasHeir() bool { return slices.ContainsFunc(h.o.Peers.Others(), h.canTake) }
+
+// nodesOf returns the members that may have a place, whether they are up or not.
+func (h *Homes) nodesOf(p place, members peers.Members) peers.Members {
+	return members.Where(func(m peers.Member) bool {
+		return m.ID == p.id || isReplicated(p.safety) && h.o.MayHaveCopy(m.ID, p.id)
+	})
+}
+
+// isDown reports whether too few nodes of a place are up for it to have a leader.
+func (h *Homes) isDown(p place, members peers.Members) bool {
+	return len(h.nodesOf(p, members).Where(isUp)) <= p.home().Replicas/2
+}
+
+// named returns the place that a policy names, unless that is gone or going.
+func (h *Homes) named(l policy.Limits, members peers.Members) place {
+	if isReplicated(l.Safety()) {
+		if p := (place{l.Safety(), l.Home.ID}); !p.isZero() && len(h.nodesOf(p, members)) > 0 {
+			return p
+		}
+		return place{}
+	}
+	for _, m := range members {
+		if (m.ID == l.Home.ID || l.NamesNode(m.Name)) && (!isUp(m) || h.stays(m)) {
+			return place{l.Safety(), m.ID}
+		}
+	}
+	return place{}
+}
+
+// mayStay reports whether a home that this node leads keeps the promises of a policy.
+func (h *Homes) mayStay(at place, l policy.Limits) bool {
+	return at.safety == l.Safety() && (isReplicated(at.safety) || !h.leaving.Load())
+}
+
+// suits is like mayStay, and also false if the policy names another home.
+func (h *Homes) suits(at place, l policy.Limits, members peers.Members) bool {
+	named := h.named(l, members)
+	return h.mayStay(at, l) && (named.isZero() || named == at)
+}
+
+// next returns where a home should go that does not suit its policy. It stays on its node if it can, so homes remain spread.
+func (h *Homes) next(ctx context.Context, topic string, at place, l policy.Limits, members peers.Members) (place, error) {
+	if named := h.named(l, members); !named.isZero() && (h.mayStay(at, l) || !h.isDown(named, members)) {
+		return named, nil
+	}
+	able := ranked(topic, members.Where(h.canTake))
+	return h.placeOn(ctx, append(able.Where(func(m peers.Member) bool { return m.Self }), able...), l)
+}
+
+// placeOn returns a journal of the node that a policy names, or else of the first one.
+func (h *Homes) placeOn(ctx context.Context, nodes peers.Members, l policy.Limits) (place, error) {
+	if len(nodes) == 0 {
+		return place{}, errNoNode
+	}
+	node := nodes[max(0, slices.IndexFunc(nodes, func(m peers.Member) bool { return l.NamesNode(m.Name) }))]
+	if !isReplicated(l.Safety()) {
+		return place{l.Safety(), node.ID}, nil
+	}
+	id, err := h.o.OwnJournal(ctx, node.ID, l.Replicas)
+	if err != nil {
+		return place{}, fmt.Errorf("node %s cannot found a journal: %w", node.Name, err)
+	}
+	return place{l.Safety(), id}, nil
+}
+
+// describe names a place for people.
+func (h *Homes) describe(p place) string {
+	if isReplicated(p.safety) {
+		return "journal " + p.id
+	}
+	if m, known := h.o.Peers.Members().Find(p.id); known {
+		return "node " + m.Name
+	}
+	return "a node that has left the mesh"
+}

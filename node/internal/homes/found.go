@@ -1,0 +1,260 @@
+package homes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// Any node may found the first home of a topic. It needs the votes of most of the topic's jury, and each juror keeps to its first vote. So
+// nodes that try at once find the same home, and the smaller part of a split mesh finds none.
+
+const (
+	jurySize     = 5
+	askedHolders = 16 // further nodes that are asked how many messages of the topic they have
+	voteTimeout  = time.Second
+	voteLife     = 20 * time.Second // after which a vote that was split, or whose founder has died, can begin again
+	foundTimeout = 5 * time.Second  // for a publisher
+)
+
+var errNoMajority = errors.New("too few nodes answer")
+
+var voteCall = peers.Call[ballot, opinion]{
+	Name: "home-vote", Question: peers.JSON[ballot](4 << 10), Answer: peers.JSON[opinion](4 << 10),
+	Terms: peers.Terms{Needs: peers.HandsOver, Timeout: voteTimeout},
+}
+
+// ballot tells a node the asker's record of a topic, and may ask it to vote for the next one.
+type ballot struct {
+	Topic    string `json:"topic"`
+	Record   string `json:"record"`
+	Proposal string `json:"proposal"`
+}
+
+type opinion struct {
+	Record   string        `json:"record"`
+	Known    bool          `json:"known"` // some member may have the home of that record
+	Vote     string        `json:"vote"`
+	Safety   policy.Safety `json:"safety"` // that its policy asks of a home; 0 if it asks for none
+	Messages int64         `json:"messages"`
+}
+
+func (h *Homes) answerBallot(_ context.Context, b ballot) (opinion, error) {
+	if !names.ValidTopic(b.Topic) {
+		return opinion{}, queue.ErrTopicNotFound
+	}
+	if b.Record != "" {
+		h.adopt(b.Topic, parseRecord(b.Record))
+		if err := h.o.Registry.Persist(); err != nil {
+			return opinion{}, err
+		}
+	}
+	r := h.recordOf(b.Topic)
+	o := opinion{
+		Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0, Safety: h.policyOf(b.Topic).Safety(),
+		Vote: h.stateOf(b.Topic).voteFor(parseRecord(b.Proposal), r).String(),
+	}
+	if t := h.o.Broker.FindTopic(b.Topic); t != nil {
+		o.Messages = t.Holding()
+	}
+	return o, nil
+}
+
+// voteFor returns this node's vote on the record after the present one.
+func (s *state) voteFor(proposal, present record) record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.vote.generation <= present.generation || time.Since(s.voted) > voteLife {
+		s.vote, s.voted = record{}, time.Now()
+		if proposal.generation > present.generation {
+			s.vote = proposal
+		}
+	}
+	return s.vote
+}
+
+// jury holds the members that vote on the home of a topic.
+type jury struct {
+	all    peers.Members // ranked, without earlier releases
+	jurors peers.Members // the first of them that are up
+}
+
+func juryOf(topic string, members peers.Members) jury {
+	all := ranked(topic, members.Where(func(m peers.Member) bool { return m.Self || !m.Lacks(peers.HandsOver) }))
+	up := all.Where(isUp)
+	return jury{all, up[:min(len(up), jurySize)]}
+}
+
+// carries reports whether some jurors, in their order, decide for the mesh. Of two halves the one with the first member does.
+func (j jury) carries(agreed peers.Members) bool {
+	isMost := func(some peers.Members, of int) bool {
+		return 2*len(some) > of || len(some) > 0 && 2*len(some) == of && some[0].ID == j.all[0].ID
+	}
+	return isMost(j.all.Where(isUp), len(j.all)) && isMost(agreed, min(len(j.all), jurySize))
+}
+
+// isFounder reports whether this node founds a home that no publisher waits for.
+func (h *Homes) isFounder(topic string, members peers.Members) bool {
+	jurors := juryOf(topic, members).jurors
+	return len(jurors) > 0 && jurors[0].Self
+}
+
+// Await returns when a topic has a home, if its policy asks for one. Its error is a queue.ErrNoQuorum.
+func (h *Homes) Await(t *queue.Topic) error {
+	if p := t.Policy(); p == nil || p.Home != unknown.home() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), foundTimeout)
+	defer cancel()
+	for {
+		err := h.found(ctx, t.Name(), record{})
+		if err == nil {
+			t.Enforce()
+			return nil
+		}
+		if !sleep.For(ctx, firstRetry) {
+			return fmt.Errorf("%w: the mesh cannot choose its home: %w", queue.ErrNoQuorum, err)
+		}
+	}
+}
+
+// found gives a topic a new line after a record, which is none or names a home that is gone.
+func (h *Homes) found(ctx context.Context, topic string, after record) error {
+	s := h.stateOf(topic)
+	s.founding.Lock()
+	defer s.founding.Unlock()
+	l, members := h.policyOf(topic), h.members()
+	if h.recordOf(topic) != after || !l.Homed() {
+		return nil
+	}
+	j := juryOf(topic, members)
+	opinions := h.poll(ctx, topic, j)
+	if h.recordOf(topic) != after {
+		return nil
+	}
+	if slices.ContainsFunc(opinions, func(o peers.Answer[opinion]) bool { return o.Value.Known }) {
+		return errors.New("other nodes expect its home to return")
+	}
+	var present peers.Members
+	for _, o := range opinions {
+		if _, isJuror := j.jurors.Find(o.From.ID); isJuror {
+			present = append(present, o.From)
+		}
+	}
+	at, err := h.first(ctx, l, opinions, members)
+	if err != nil {
+		return err
+	}
+	r := after.replaced(at, h.o.Broker.Clock().Now())
+	switch {
+	case j.carries(present):
+		var agreed peers.Members
+		r, agreed = h.vote(ctx, topic, r, present)
+		if !j.carries(agreed) {
+			return errNoMajority
+		}
+	case at.id == l.Home.ID: // the other part of the mesh reads the same home in the policy
+		r.seniority = 0
+	default:
+		return errNoMajority
+	}
+	h.proclaim(ctx, topic, r, present)
+	return nil
+}
+
+// poll asks the jurors, this node and some that have the topic, and adopts their records.
+func (h *Homes) poll(ctx context.Context, topic string, j jury) []peers.Answer[opinion] {
+	holders := h.o.Peers.Holders(topic).Where(isUp)
+	chosen := slices.Concat(j.jurors, holders[:min(len(holders), askedHolders)])
+	asked := j.all.Where(func(m peers.Member) bool {
+		_, is := chosen.Find(m.ID)
+		return is || m.Self
+	})
+	opinions, _ := voteCall.AskAll(ctx, h.o.Peers, asked, ballot{Topic: topic, Record: h.recordOf(topic).String()})
+	for _, o := range opinions {
+		h.adopt(topic, parseRecord(o.Value.Record))
+	}
+	return opinions
+}
+
+// first chooses a home among the nodes that have the same policy. The one with most messages of the topic keeps their order and their ids.
+func (h *Homes) first(ctx context.Context, l policy.Limits, opinions []peers.Answer[opinion], members peers.Members) (place, error) {
+	if named := h.named(l, members); !named.isZero() {
+		return named, nil
+	}
+	if !l.Home.IsZero() && isReplicated(l.Safety()) && !slices.ContainsFunc(opinions, hasRecord) { // the news of that journal is on its way
+		return place{l.Safety(), l.Home.ID}, nil
+	}
+	slices.SortStableFunc(opinions, func(a, b peers.Answer[opinion]) int { return cmp.Compare(b.Value.Messages, a.Value.Messages) })
+	var willing peers.Members
+	for _, o := range opinions {
+		if o.Value.Safety == l.Safety() {
+			willing = append(willing, o.From)
+		}
+	}
+	named := members.Where(func(m peers.Member) bool { return l.NamesNode(m.Name) })
+	return h.placeOn(ctx, append(willing, named...).Where(h.canTake), l)
+}
+
+func hasRecord(o peers.Answer[opinion]) bool { return o.Value.Record != "" }
+
+// vote asks jurors in turn. The first one decides what the others are asked, so founders do not split the vote.
+func (h *Homes) vote(ctx context.Context, topic string, proposal record, jurors peers.Members) (_ record, agreed peers.Members) {
+	for _, juror := range jurors {
+		answers, _ := voteCall.AskAll(ctx, h.o.Peers, peers.Members{juror}, ballot{Topic: topic, Proposal: proposal.String()})
+		if len(answers) == 0 {
+			continue
+		}
+		vote := parseRecord(cmp.Or(answers[0].Value.Vote, answers[0].Value.Record))
+		if agreed == nil {
+			proposal = vote
+		}
+		if vote == proposal {
+			agreed = append(agreed, juror)
+		}
+	}
+	return proposal, agreed
+}
+
+// proclaim makes the jurors store the first record of a line.
+func (h *Homes) proclaim(ctx context.Context, topic string, r record, jurors peers.Members) {
+	voteCall.AskAll(ctx, h.o.Peers, jurors, ballot{Topic: topic, Record: r.String()})
+	h.adopt(topic, r)
+	if r.generation > 1 {
+		h.o.Log.Warn("home of a topic given up; messages that return with it are out of order", "topic", topic, "home", h.describe(r.at))
+	}
+}
+
+// Down returns the topics of a pattern whose homes have too few nodes that are up.
+func (h *Homes) Down(pattern string) []string {
+	members := h.o.Peers.Members()
+	return slices.DeleteFunc(h.homed(), func(topic string) bool {
+		at := h.placeOf(topic)
+		return !policy.Matches(pattern, topic) || at.isZero() || !h.isDown(at, members)
+	})
+}
+
+// GiveUp gives a topic a new home without a handover. A user has asked for that, so it needs no vote.
+func (h *Homes) GiveUp(ctx context.Context, topic string) error {
+	members := h.members()
+	j := juryOf(topic, members)
+	opinions, l := h.poll(ctx, topic, j), h.policyOf(topic)
+	r := h.recordOf(topic)
+	if !l.Homed() || !h.isDown(r.at, members) {
+		return nil
+	}
+	at, err := h.first(ctx, l, opinions, members)
+	if err == nil && at.id != r.at.id { // a more specific policy may name it
+		h.proclaim(ctx, topic, r.replaced(at, h.o.Broker.Clock().Now()), j.jurors)
+	}
+	return err
+}

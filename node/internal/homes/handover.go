@@ -1,0 +1,309 @@
+package homes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+)
+
+const (
+	maxHandovers = 16 // at once, from one node
+	pageBytes    = 2 << 20
+)
+
+var errOvertaken = errors.New("the handover was called off")
+
+// handover is one try to move a home that this node leads.
+type handover struct {
+	h       *Homes
+	topic   string
+	record  record // that announces it
+	from    durable.Part
+	taker   peers.Member // leads the new home
+	exports map[*journal.Topic]*journal.Export
+	copied  int64
+}
+
+// handOver moves a topic to the home that it should have.
+func (h *Homes) handOver(ctx context.Context, topic string) error {
+	select {
+	case h.turns <- struct{}{}:
+		defer func() { <-h.turns }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	r, l, members := h.recordOf(topic), h.policyOf(topic), h.members()
+	if !l.Homed() || !h.leads(r.at) || h.suits(r.at, l, members) {
+		return nil
+	}
+	to, err := h.next(ctx, topic, r.at, l, members)
+	if err != nil || to == r.at {
+		return err
+	}
+	ho := &handover{h: h, topic: topic, record: r.towards(to), exports: map[*journal.Topic]*journal.Export{}}
+	ho.taker, err = h.askLeader(ctx, to, step{Do: doOffer, Topic: topic, Record: ho.record.String()})
+	if err != nil {
+		return err
+	}
+	ho.from, err = h.announce(topic, r, to)
+	if err != nil {
+		return err
+	}
+	return ho.run(ctx)
+}
+
+// callOff ends a handover that has failed, or that an earlier leader has begun.
+func (h *Homes) callOff(_ context.Context, topic string) error {
+	_, err := h.announce(topic, h.recordOf(topic), place{})
+	return err
+}
+
+// announce writes the next record to the home, which proves that this node leads it, and then tells the mesh.
+func (h *Homes) announce(topic string, r record, to place) (durable.Part, error) {
+	s := h.stateOf(topic)
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	home, err := h.o.Journals.Part(r.at.journal(), topic)
+	if err != nil {
+		return home, err
+	}
+	if h.recordOf(topic) != r || !h.leads(r.at) || home.IsHidden() {
+		return home, errOvertaken
+	}
+	if err := (note{settled, r.towards(to)}).write(home); err != nil {
+		return home, err
+	}
+	h.adopt(topic, r.towards(to))
+	return home, nil
+}
+
+func (ho *handover) run(ctx context.Context) error {
+	h, began := ho.h, time.Now()
+	if err := ho.clear(ctx); err != nil {
+		return err
+	}
+	if err := ho.copyAhead(ctx); err != nil {
+		return err
+	}
+	stopped := time.Now()
+	if err := ho.complete(ctx); err != nil {
+		return errors.Join(err, h.settle(ho.topic))
+	}
+	invariants.Sometimes("a home is handed over")
+	h.o.Log.Info("home handed over", "topic", ho.topic, "to", h.describe(ho.record.to), "safety", ho.record.to.safety, "messages", ho.copied,
+		"took", time.Since(began).Round(time.Millisecond), "stopped", time.Since(stopped).Round(time.Millisecond))
+	return h.finish(ctx, ho.topic)
+}
+
+func (ho *handover) ask(ctx context.Context, s step) (reply, error) {
+	s.Topic, s.Record = ho.topic, ho.record.String()
+	return ho.h.ask(ctx, ho.taker, s)
+}
+
+// clear brings the messages home that the other journal has from a time without one, so that a failed copy can be dropped as a whole.
+func (ho *handover) clear(ctx context.Context) error {
+	found, err := ho.ask(ctx, step{Do: doHide})
+	if err != nil {
+		return err
+	}
+	for _, stream := range found.Streams {
+		for page := (reply{Next: 1, More: true}); page.More; {
+			page, err = ho.ask(ctx, step{Do: doRead, Stream: stream, First: page.Next})
+			if err != nil {
+				return err
+			}
+			page.shift(ho.h.o.Broker.Clock().Now())
+			if err := ho.from.Absorb(page.Records); err != nil {
+				return err
+			}
+		}
+	}
+	_, err = ho.ask(ctx, step{Do: doClear})
+	return err
+}
+
+// copyAhead copies while the topic goes on, until it has caught up or the publishers prove faster.
+func (ho *handover) copyAhead(ctx context.Context) error {
+	const rounds = 3 // times the messages at the beginning
+	for limit := rounds * ho.remaining(); ho.copied < limit; {
+		more, err := ho.copyPages(ctx)
+		if err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
+func (ho *handover) exportOf(s *journal.Topic) *journal.Export {
+	if ho.exports[s] == nil {
+		ho.exports[s] = s.Export()
+	}
+	return ho.exports[s]
+}
+
+func (ho *handover) remaining() (n int64) {
+	for _, s := range ho.from.Streams() {
+		n += ho.exportOf(s).Remaining()
+	}
+	return n
+}
+
+// copyPages copies the next page of each stream.
+func (ho *handover) copyPages(ctx context.Context) (more bool, _ error) {
+	ho.h.stateOf(ho.topic).setRemaining(ho.remaining())
+	for _, s := range ho.from.Streams() {
+		page, full, err := ho.exportOf(s).Read(invariants.BatchBytes(pageBytes))
+		if err == nil && len(page) > 0 {
+			_, err = ho.ask(ctx, step{Do: doAppend, Stream: s.Name().String(), Messages: toWire(page)})
+		}
+		if err != nil {
+			return false, err
+		}
+		ho.copied += int64(len(page))
+		more = more || full
+	}
+	return more, nil
+}
+
+// complete stops the topic, copies the rest and writes the record that names the new home. It leaves the original hidden.
+func (ho *handover) complete(ctx context.Context) error {
+	s := ho.h.stateOf(ho.topic)
+	s.stopped.Store(true)
+	defer s.stopped.Store(false)
+	defer ho.h.o.Broker.KeepIdle()()
+	ho.from.Hide()
+	for more := true; more; {
+		var err error
+		more, err = ho.copyPages(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	outlines, err := ho.outlines()
+	if err != nil {
+		return err
+	}
+	if _, err := ho.ask(ctx, step{Do: doComplete, Outlines: outlines}); err != nil {
+		return err
+	}
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	if ho.h.recordOf(ho.topic) != ho.record {
+		return errOvertaken
+	}
+	return note{leaving, ho.record.arrived()}.write(ho.from)
+}
+
+// outlines adds the creation stamps that a local journal lacks, so that a delete covers the copy while it is hidden.
+func (ho *handover) outlines() (map[string]journal.Outline, error) {
+	all := map[string]journal.Outline{}
+	for s, export := range ho.exports {
+		o, err := export.Outline()
+		if err != nil {
+			return nil, err
+		}
+		o.Created = cmp.Or(o.Created, ho.from.Created(s.Name().Channel))
+		for i, c := range o.Cursors {
+			o.Cursors[i].Created = cmp.Or(c.Created, ho.from.Created(c.Channel))
+		}
+		all[s.Name().String()] = o
+	}
+	return all, nil
+}
+
+// hasLeftovers reports whether a topic has hidden messages here that wait for no other node's next step.
+func (h *Homes) hasLeftovers(topic string, r record) bool {
+	for _, part := range h.o.Journals.Hidden(topic) {
+		if n := parseNote(part.Note()); n.record != r || n.role == leaving || n.role == settled {
+			return true
+		}
+	}
+	return false
+}
+
+// finish is like settle, and also drops the original once the new home says that it has taken over.
+func (h *Homes) finish(ctx context.Context, topic string) error {
+	if err := h.settle(topic); err != nil {
+		return err
+	}
+	for _, part := range h.o.Journals.Hidden(topic) {
+		n := parseNote(part.Note())
+		if n.role != leaving {
+			continue
+		}
+		if _, err := h.askLeader(ctx, n.at, step{Do: doOpen, Topic: topic, Record: n.record.String()}); err != nil {
+			return err
+		}
+		if err := h.dropOriginal(topic, part, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *Homes) dropOriginal(topic string, part durable.Part, n note) error {
+	s := h.stateOf(topic)
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	if parseNote(part.Note()) != n {
+		return nil
+	}
+	return release(part, n, n.record)
+}
+
+// settle shows or drops the hidden messages of a topic whose handover has ended, one way or the other.
+func (h *Homes) settle(topic string) error {
+	s := h.stateOf(topic)
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	for _, part := range h.o.Journals.Hidden(topic) {
+		n := parseNote(part.Note())
+		if n.role == leaving && n.record.String() > h.recordOf(topic).String() {
+			if err := part.Sync(); err != nil { // the note counts only if it was written
+				return err
+			}
+			h.adopt(topic, n.record)
+		}
+		r := h.recordOf(topic)
+		if n.role == settled && s.stopped.Load() || n.role != settled && r == n.record {
+			continue
+		}
+		if err := release(part, n, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func release(part durable.Part, n note, now record) error {
+	if n.isSpare(now) {
+		if err := part.Clear(); err != nil {
+			return err
+		}
+	}
+	return part.Show(note{settled, now}.String())
+}
+
+// askLeader puts a step to the nodes that may lead a place, until one does it.
+func (h *Homes) askLeader(ctx context.Context, p place, s step) (peers.Member, error) {
+	failed := fmt.Errorf("%s is not available", h.describe(p))
+	nodes := h.nodesOf(p, h.o.Peers.Members()).Where(isUp)
+	h.o.Peers.AnsweringFirst(nodes)
+	for _, m := range nodes {
+		a, err := h.ask(ctx, m, s)
+		if err == nil {
+			return m, nil
+		}
+		if !a.Elsewhere {
+			failed = err
+		}
+	}
+	return peers.Member{}, failed
+}

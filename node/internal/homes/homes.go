@@ -1,0 +1,309 @@
+// Package homes chooses the one journal that stores all publishes of a topic with key or dedupe, and hands the topic over to another one.
+//
+//	record.go    where a home is: gossip carries it, and journals keep it as a note
+//	keeper.go    compares each record with the policy and the members
+//	choose.go    where a home should be
+//	found.go     the vote on a first home
+//	handover.go  the side that gives
+//	arrival.go   the side that takes
+//	step.go      what they say to each other
+//
+// A handover copies the topic, with its history and cursors, to a journal that hides the copy. One write to the old journal then hides the
+// original and names the new home. The copy is shown only when that record arrives, so two homes never deliver at once.
+package homes
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// Options configures Homes.
+type Options struct {
+	Broker   *queue.Broker
+	Journals *durable.Journals
+	Registry *registry.Registry
+	Peers    *peers.Peers
+	Policies func() policy.Rules
+
+	// OwnJournal returns the journal with a number of replicas that a node owns, founded if necessary.
+	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
+
+	// MayHaveCopy is false for a node that certainly has no copy of a replicated journal.
+	MayHaveCopy func(node, journal string) bool
+
+	// Pin writes a home into the mesh's policy for one topic.
+	Pin func(ctx context.Context, topic string, home policy.Home) error
+
+	// Changed is called after a topic has got another home. It must not block.
+	Changed func()
+
+	Log *slog.Logger
+}
+
+// Homes knows the home of each topic, and moves those that this node leads.
+type Homes struct {
+	o       Options
+	wake    chan struct{}
+	turns   chan struct{} // has an element for each handover that runs
+	leaving atomic.Bool   // this node drains
+	topics  sync.Map      // maps each name to its *state
+
+	// older holds the members while one of them runs a release that finds homes only in policies.
+	older atomic.Pointer[peers.Members]
+}
+
+// state is what this node is doing about the home of a topic.
+type state struct {
+	busy     atomic.Bool // a goroutine tends it
+	stopped  atomic.Bool // a handover has hidden the home, and is not complete
+	founding sleep.Mutex // held during a vote
+	noting   sleep.Mutex // held while a hidden part or its note changes
+
+	mu        sync.Mutex // guards what follows
+	vote      record
+	voted     time.Time
+	missed    time.Time     // since when the home is nowhere
+	needed    policy.Safety // see Need
+	neededAt  time.Time
+	began     time.Time // of the work that is not done yet
+	obstacle  error
+	warned    bool
+	remaining int64 // messages to copy
+}
+
+// unknown is the home of a topic before the mesh has chosen one. No node leads it.
+var unknown = place{policy.Safety(policy.OnDisk), "unknown"}
+
+// New returns the Homes of a node, which answer other nodes from now on.
+func New(o Options) *Homes {
+	h := &Homes{o: o, wake: make(chan struct{}, 1), turns: make(chan struct{}, maxHandovers)}
+	voteCall.Handle(o.Peers, h.answerBallot)
+	stepCall.Handle(o.Peers, h.answerStep)
+	return h
+}
+
+// Load reads the records that journals have, which may be later than those of the registry. It precedes the first publish.
+func (h *Homes) Load() {
+	h.o.Journals.ReadNotes(func(topic, text string) { h.adopt(topic, parseNote(text).record) })
+}
+
+func (h *Homes) stateOf(topic string) *state {
+	s, known := h.topics.Load(topic)
+	if !known {
+		s, _ = h.topics.LoadOrStore(topic, &state{})
+	}
+	return s.(*state)
+}
+
+func (h *Homes) recordOf(topic string) record { return parseRecord(h.o.Registry.Home(topic)) }
+
+// adopt makes a record known to all nodes, unless there is a later one. The topic follows the latest when it returns.
+func (h *Homes) adopt(topic string, r record) {
+	if !r.at.isZero() {
+		h.o.Registry.RaiseHome(topic, r.String())
+		h.enforce(topic)
+	}
+}
+
+func (h *Homes) enforce(topic string) {
+	if t := h.o.Broker.FindTopic(topic); t != nil && h.o.Policies().Homed() { // at a start they are not known yet
+		t.Enforce()
+	}
+}
+
+// Apply makes the topics follow the records and the members that the registry has now.
+func (h *Homes) Apply() {
+	if h.o.Policies().Homed() {
+		h.members()
+	}
+	changed := h.o.Registry.ChangedHomes()
+	for _, topic := range changed {
+		h.enforce(topic)
+	}
+	if len(changed) > 0 {
+		h.o.Changed()
+		h.look()
+	}
+}
+
+// members returns the members, and notes whether some run an earlier release.
+func (h *Homes) members() peers.Members {
+	all := h.o.Peers.Members()
+	var older *peers.Members
+	if slices.ContainsFunc(all, func(m peers.Member) bool { return m.Lacks(peers.HandsOver) }) {
+		older = &all
+	}
+	before := h.older.Swap(older)
+	if (before == nil) != (older == nil) {
+		h.o.Broker.Enforce()
+	}
+	return all
+}
+
+// Limit returns the policy of a topic, or of a channel of it, with the home that it has now.
+func (h *Homes) Limit(topic string, l policy.Limits) policy.Limits {
+	if !l.Homed() || names.Ephemeral(topic) {
+		return l
+	}
+	l = h.stateOf(topic).raise(l)
+	at := h.dictated(l)
+	if at.isZero() {
+		at = h.recordOf(topic).at
+	}
+	if at.isZero() {
+		at = unknown
+	}
+	l.Home, l.HomeSafety = at.home(), at.safety
+	return l
+}
+
+// dictated returns the home that a policy names if it holds at once, without a handover. It does so beside an earlier release.
+func (h *Homes) dictated(l policy.Limits) place {
+	members, named := h.older.Load(), place{l.Safety(), l.Home.ID}
+	if members == nil || named.isZero() || len(h.nodesOf(named, *members)) == 0 {
+		return place{}
+	}
+	return named
+}
+
+// policyOf returns what is asked for a topic.
+func (h *Homes) policyOf(topic string) policy.Limits {
+	l := h.o.Policies().For(topic)
+	if !l.Homed() || names.Ephemeral(topic) {
+		return policy.Limits{}
+	}
+	return h.stateOf(topic).raise(l)
+}
+
+// needTime outlasts a rolling restart.
+const needTime = time.Hour
+
+// Need makes a home as safe as the config file of another node asks, which this node's file may be about to.
+func (h *Homes) Need(topic string, safety policy.Safety) {
+	inFile := func(r policy.Rule) bool { return r.Source == policy.File && policy.Matches(r.Pattern, topic) }
+	if !h.Leads(topic) || !slices.ContainsFunc(h.o.Policies(), inFile) {
+		return
+	}
+	s := h.stateOf(topic)
+	s.mu.Lock()
+	s.needed, s.neededAt = safety, time.Now()
+	s.mu.Unlock()
+	h.look()
+}
+
+func (s *state) raise(l policy.Limits) policy.Limits {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.needed <= l.Safety() || time.Since(s.neededAt) > needTime:
+	case isReplicated(s.needed):
+		l.Replicas, l.Home = int(s.needed), policy.Home{}
+	default:
+		l.Durability = policy.Synced
+	}
+	return l
+}
+
+// placeOf returns the home of a topic, or none if it needs none or has none yet.
+func (h *Homes) placeOf(topic string) place {
+	l := h.Limit(topic, h.policyOf(topic))
+	if at := (place{l.HomeSafety, l.Home.ID}); at != unknown {
+		return at
+	}
+	return place{}
+}
+
+// Of returns the home of a topic, or none if it needs none or has none yet.
+func (h *Homes) Of(topic string) policy.Home { return h.placeOf(topic).home() }
+
+// Leads reports whether this node is the home of a topic, or leads the journal that is.
+func (h *Homes) Leads(topic string) bool { return h.leads(h.placeOf(topic)) }
+
+// Serves is like Leads, and false while a handover hides the messages.
+func (h *Homes) Serves(topic string) bool {
+	return h.Leads(topic) && len(h.o.Journals.Hidden(topic)) == 0
+}
+
+// NodeIsDown reports whether the home of a topic is one node, and that is down.
+func (h *Homes) NodeIsDown(topic string) bool {
+	at := h.placeOf(topic)
+	return !isReplicated(at.safety) && h.isDown(at, h.o.Peers.Members())
+}
+
+func (h *Homes) leads(p place) bool {
+	if isReplicated(p.safety) {
+		return h.o.Journals.Leads(p.id)
+	}
+	return p.id == h.o.Registry.ID()
+}
+
+// homed returns the topics of the mesh that need a home, sorted.
+func (h *Homes) homed() []string {
+	if !h.o.Policies().Homed() {
+		return nil
+	}
+	all := slices.Clone(h.o.Registry.View().Topics())
+	for _, t := range h.o.Broker.Topics() {
+		all = append(all, t.Name())
+	}
+	slices.Sort(all)
+	return slices.DeleteFunc(slices.Compact(all), func(topic string) bool { return !h.policyOf(topic).Homed() })
+}
+
+// InUse returns the ids of the journals and nodes that are a home, are to become one, or are named by a policy.
+func (h *Homes) InUse() (ids []string) {
+	for _, home := range h.o.Policies().Homes() {
+		ids = append(ids, home.ID)
+	}
+	for _, topic := range append(h.homed(), h.o.Journals.HiddenTopics()...) {
+		r := h.recordOf(topic)
+		ids = append(ids, r.at.id, r.to.id)
+	}
+	return ids
+}
+
+// SetLeaving sets whether this node gives its homes to others.
+func (h *Homes) SetLeaving(on bool) {
+	h.leaving.Store(on)
+	h.look()
+}
+
+// Here returns the topics that cannot do without this node: it is their home, or has a part in their handover.
+func (h *Homes) Here() []string {
+	here := slices.DeleteFunc(h.homed(), func(topic string) bool { return h.placeOf(topic).id != h.o.Registry.ID() })
+	here = append(here, h.o.Journals.HiddenTopics()...)
+	slices.Sort(here)
+	return slices.Compact(here)
+}
+
+// Hides reports whether this node has messages that its queues do not count, because of a handover.
+func (h *Homes) Hides() bool { return len(h.o.Journals.HiddenTopics()) > 0 }
+
+// Status describes the homes of all topics, or that of one.
+func (h *Homes) Status(only string) map[string]api.Home {
+	topics, all := []string{only}, map[string]api.Home{}
+	if only == "" {
+		topics = h.homed()
+	}
+	for _, topic := range topics {
+		if at := h.placeOf(topic); !at.isZero() {
+			status := h.stateOf(topic).status()
+			status.At = at.home().String()
+			all[topic] = status
+		}
+	}
+	return all
+}

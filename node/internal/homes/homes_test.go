@@ -1,0 +1,91 @@
+package homes
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/wiretest"
+)
+
+var (
+	first  = record{}.replaced(place{2, "z"}, 15)
+	moving = first.towards(place{3, "a"})
+)
+
+func TestLaterRecordWins(t *testing.T) {
+	foundedApart := record{}.replaced(place{2, "zz"}, 16).towards(place{})
+	var texts []string
+	for _, r := range []record{{}, foundedApart, first, moving, moving.arrived(), first.replaced(place{1, "a"}, 99)} {
+		texts = append(texts, r.String())
+	}
+	if !slices.IsSorted(texts) {
+		t.Errorf("not in order: %q", texts)
+	}
+}
+
+func TestOnlyOnePartOfASplitMeshCanFoundAHome(t *testing.T) {
+	for size := 1; size <= 8; size++ {
+		for split := range 1 << size {
+			carries := func(side int) bool {
+				var members peers.Members
+				for i := range size {
+					members = append(members, peers.Member{ID: fmt.Sprint(i), Alive: split>>i&1 == side, ReleaseUnknown: true})
+				}
+				j := juryOf("orders", members)
+				return j.carries(j.jurors)
+			}
+			if carries(0) == carries(1) {
+				t.Fatalf("%d nodes, split as %b: both parts get %t", size, split, carries(0))
+			}
+		}
+	}
+}
+
+func FuzzNote(f *testing.F) {
+	f.Add(note{arriving, moving}.String())
+	f.Fuzz(func(t *testing.T, text string) {
+		if n := parseNote(text); parseNote(n.String()) != n {
+			t.Errorf("%q is read as %v, and that as %v", text, n, parseNote(n.String()))
+		}
+	})
+}
+
+func TestHomesKeepTheirFormat(t *testing.T) {
+	wiretest.Bytes(t, note{arriving, moving}.String(), "'arriving 00000001 7ffffffffffffff0 00000001 2/z 3/a'")
+	wiretest.JSON(t, ballot{"t", "r", "p"}, `{"topic":"t","record":"r","proposal":"p"}`)
+	wiretest.JSON(t, opinion{"r", true, "v", 3, 4}, `{"record":"r","known":true,"vote":"v","safety":3,"messages":4}`)
+	readsStored(t, "step", stepCall.Question, step{
+		Do: doComplete, Topic: "t", Record: "r", Now: 1, Stream: "t:c", First: 2, Messages: []wireMessage{{1, 2, 3, 4, "body"}},
+		Outlines: map[string]journal.Outline{"t": {
+			Last: 9, Released: 8, FirstRetained: 1, Dropped: [][2]uint64{{2, 3}}, Created: 4,
+			Retention: journal.Retention{Age: 1, Bytes: 2, Version: 3, FromFile: true},
+			Cursors:   []journal.CursorOutline{{Channel: "c", Created: 5, Next: 7, Unfinished: []journal.UnfinishedAt{{Number: 6, Due: 1, Attempts: 2}}}},
+		}},
+	})
+	progress := backup.Progress{Attempts: 1, Due: 2}
+	readsStored(t, "reply", stepCall.Answer, reply{
+		Refusal: "no", Elsewhere: true, Now: 1, Streams: []string{"t"}, Next: 2, More: true,
+		Records: []backup.Record{{
+			ID: 1, Timestamp: 2, Body: "body", Progress: progress, Waiting: true, Retained: true,
+			Channels: []backup.Pending{{Channel: "c", Progress: progress}},
+		}},
+	})
+}
+
+// readsStored only reads, because gob numbers its types anew in each process.
+func readsStored[T any](t *testing.T, name string, format peers.Format[T], want T) {
+	stored, err := os.ReadFile("testdata/" + name + ".gob")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := format.Read(bytes.NewReader(stored)); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("the stored %s is read as %+v (%v), want %+v", name, got, err, want)
+	}
+}

@@ -1,0 +1,186 @@
+package homes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+const (
+	lookInterval = time.Second           // for changes without a signal, such as a takeover
+	lookPause    = 10 * time.Millisecond // between two looks, at least
+	firstRetry   = 50 * time.Millisecond
+	lastRetry    = 2 * time.Second
+	warnAfter    = 5 * time.Second // a new journal takes a moment to get its members
+	goneAfter    = 3 * time.Second // a record may arrive before the news of its node or journal
+)
+
+func (h *Homes) look() {
+	select {
+	case h.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run founds and moves homes until ctx is done. It begins after the first sync, and sleeps while no policy asks for a home.
+func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
+	var tending sync.WaitGroup
+	defer tending.Wait()
+	if !h.o.Broker.SyncedBefore(ctx.Done()) {
+		return
+	}
+	for {
+		changed := h.o.Registry.View().Changed()
+		var again <-chan time.Time
+		if topics := append(h.homed(), h.o.Journals.HiddenTopics()...); len(topics) > 0 {
+			again = time.After(lookInterval)
+			h.review(ctx, topics, &tending)
+			sleep.For(ctx, lookPause)
+		} else if !h.o.Policies().Homed() {
+			changed = nil
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-h.wake:
+		case <-h.o.Journals.Added():
+		case <-policies:
+		case <-changed:
+		case <-again:
+		}
+	}
+}
+
+// review starts a goroutine for each topic that has a task.
+func (h *Homes) review(ctx context.Context, topics []string, tending *sync.WaitGroup) {
+	members := h.members()
+	for _, topic := range topics {
+		if s := h.stateOf(topic); !s.busy.Load() && h.taskOf(topic, members) != nil {
+			s.busy.Store(true)
+			tending.Go(func() {
+				defer s.busy.Store(false)
+				h.tend(ctx, topic)
+			})
+		}
+	}
+}
+
+// task is a step towards the home that a topic should have.
+type task func(ctx context.Context, topic string) error
+
+// taskOf returns what this node has to do next for a topic, or nil.
+func (h *Homes) taskOf(topic string, members peers.Members) task {
+	r, l := h.recordOf(topic), h.policyOf(topic)
+	switch dictated := h.dictated(l); {
+	case h.hasLeftovers(topic, r):
+		return h.finish
+	case h.leads(r.at) && !r.to.isZero():
+		return h.callOff
+	case !l.Homed():
+	case !dictated.isZero():
+		if dictated.id != r.at.id || dictated != r.at && h.leads(dictated) {
+			return h.obey
+		}
+	case r.at.isZero() || h.isGone(topic, r.at, members):
+		if h.leads(h.named(l, members)) || h.isFounder(topic, members) {
+			return func(ctx context.Context, topic string) error { return h.found(ctx, topic, r) }
+		}
+	case !h.leads(r.at):
+	case h.older.Load() != nil:
+		readsPolicies := func(m peers.Member) bool { return m.Lacks(peers.HandsOver) && m.Can(policy.HomeSetting) }
+		if l.Home.Replicas <= 1 && slices.ContainsFunc(members, readsPolicies) { // the news of a named journal is on its way
+			return h.pin
+		}
+	case !h.suits(r.at, l, members):
+		return h.handOver
+	}
+	return nil
+}
+
+// tend does the tasks of a topic until there are none.
+func (h *Homes) tend(ctx context.Context, topic string) {
+	s := h.stateOf(topic)
+	s.setBegan(time.Now())
+	defer s.setBegan(time.Time{})
+	for pause := firstRetry; ctx.Err() == nil; {
+		do := h.taskOf(topic, h.members())
+		if do == nil {
+			return
+		}
+		err := do(ctx, topic)
+		if err == nil {
+			sleep.For(ctx, lookPause)
+			continue
+		}
+		warn := s.setObstacle(err)
+		if warn && ctx.Err() == nil {
+			h.o.Log.Warn("failed to give a topic its new home, retrying", "topic", topic, "err", err)
+		}
+		sleep.For(ctx, pause)
+		pause = min(pause+pause/4, lastRetry)
+	}
+}
+
+// obey records the home that a policy dictates, for the time after the upgrade.
+func (h *Homes) obey(_ context.Context, topic string) error {
+	h.adopt(topic, h.recordOf(topic).replaced(h.dictated(h.policyOf(topic)), h.o.Broker.Clock().Now()))
+	return nil
+}
+
+// pin shows the home to an earlier release.
+func (h *Homes) pin(ctx context.Context, topic string) error {
+	return h.o.Pin(ctx, topic, h.recordOf(topic).at.home())
+}
+
+// isGone reports whether no member has had a home for a while: its node was forgotten, or its journal has ended.
+func (h *Homes) isGone(topic string, at place, members peers.Members) bool {
+	missed := len(h.nodesOf(at, members)) == 0
+	s := h.stateOf(topic)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !missed {
+		s.missed = time.Time{}
+	} else if s.missed.IsZero() {
+		s.missed = time.Now()
+	}
+	return missed && time.Since(s.missed) >= goneAfter
+}
+
+func (s *state) setBegan(t time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.began, s.obstacle, s.warned, s.remaining = t, nil, false, 0
+}
+
+func (s *state) setObstacle(err error) (warn bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	warn = !s.warned && time.Since(s.began) > warnAfter
+	s.obstacle, s.warned = err, s.warned || warn
+	return warn
+}
+
+func (s *state) setRemaining(n int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.remaining, s.obstacle = n, nil
+}
+
+func (s *state) status() (status api.Home) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.obstacle != nil:
+		status.Handover, status.Waits = s.obstacle.Error(), s.warned
+	case s.remaining > 0:
+		status.Handover = fmt.Sprintf("%d messages remain to be copied", s.remaining)
+	}
+	return status
+}

@@ -1,0 +1,127 @@
+package homes
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// place is one journal: a replicated one, or one of the two of a node. The zero value is none.
+type place struct {
+	safety policy.Safety
+	id     string // of the replicated journal, or of the node
+}
+
+func isReplicated(s policy.Safety) bool { return s > policy.Safety(policy.Synced) }
+
+func (p place) isZero() bool    { return p.id == "" }
+func (p place) journal() string { return durable.JournalOf(p.home(), p.safety) }
+func (p place) String() string  { return fmt.Sprintf("%d/%s", p.safety, p.id) }
+
+func (p place) home() policy.Home {
+	if isReplicated(p.safety) {
+		return policy.Home{Replicas: int(p.safety), ID: p.id}
+	}
+	return policy.Home{Replicas: 1, ID: p.id}
+}
+
+func parsePlace(text string) place {
+	safety, id, _ := strings.Cut(text, "/")
+	n, _ := strconv.Atoi(safety) // parseRecord compares the result with the text
+	return place{policy.Safety(n), id}
+}
+
+// line is a sequence of homes of which each was handed to the next.
+type line struct {
+	generation uint64 // rises when a home is given up
+	seniority  uint64 // of two lines that were founded apart, the earlier one has more
+}
+
+// record says where the home of a topic is. Only the leader of that journal writes the next one of its line. The zero value is none.
+type record struct {
+	line
+	step uint64
+	at   place
+	to   place // of the handover that is under way
+}
+
+// String returns a text that sorts after those of all earlier records.
+func (r record) String() string {
+	if r.at.isZero() {
+		return ""
+	}
+	return fmt.Sprintf("%08x %016x %08x %v %v", r.generation, r.seniority, r.step, r.at, r.to)
+}
+
+// parseRecord returns the zero value for any text that String does not return. It ignores further words.
+func parseRecord(text string) record {
+	const length = 5
+	words := strings.Split(text, " ")
+	if len(words) < length {
+		return record{}
+	}
+	number := func(word string) uint64 {
+		n, _ := strconv.ParseUint(word, 16, 64) // the result is compared with the text
+		return n
+	}
+	r := record{line{number(words[0]), number(words[1])}, number(words[2]), parsePlace(words[3]), parsePlace(words[4])}
+	if r.String() != strings.Join(words[:length], " ") {
+		return record{}
+	}
+	return r
+}
+
+// towards returns the record that begins a handover or, with no place, calls one off.
+func (r record) towards(to place) record { return record{r.line, r.step + 1, r.at, to} }
+
+// arrived returns the record that completes the handover.
+func (r record) arrived() record { return record{line: r.line, step: r.step + 1, at: r.to} }
+
+// replaced returns the first record of a new line.
+func (r record) replaced(at place, now int64) record {
+	return record{line: line{r.generation + 1, uint64(math.MaxInt64 - now)}, at: at}
+}
+
+// role says what a journal's messages of a topic are to a handover. All but settled ones are hidden.
+type role string
+
+const (
+	settled  role = "settled"
+	clearing role = "clearing" // they are in the way of the copy, and go to the home first
+	arriving role = "arriving" // they are the copy, which may be incomplete
+	leaving  role = "leaving"  // they are the original, and the copy counts
+)
+
+// note is the last record that a journal had a part in.
+type note struct {
+	role role
+	record
+}
+
+func (n note) String() string { return string(n.role) + " " + n.record.String() }
+
+func parseNote(text string) note {
+	name, rest, _ := strings.Cut(text, " ")
+	return note{role(name), parseRecord(rest)}
+}
+
+var marks = map[role]durable.Mark{settled: durable.Shown, clearing: durable.Hidden, arriving: durable.Copy, leaving: durable.Hidden}
+
+// set gives a journal the note, ahead of all later changes.
+func (n note) set(p durable.Part) { p.SetNote(marks[n.role], n.String()) }
+
+// write is like set, and waits for the disk.
+func (n note) write(p durable.Part) error {
+	n.set(p)
+	return p.Sync()
+}
+
+// isSpare reports whether hidden messages are to be dropped, and not shown, once there is a later record. If the line has ended, nobody
+// knows whether the copy was ever used, so the original stays.
+func (n note) isSpare(later record) bool {
+	return n.role == arriving && later != n.arrived() || n.role == leaving && later.line == n.line
+}

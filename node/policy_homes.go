@@ -1,0 +1,91 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// withHome replaces the name of a node by the home that it stands for. Beside an earlier release it also chooses one, because that finds
+// homes only in policies. A preview founds no journal, and leaves a wish as it is.
+func (pc *policyChanger) withHome(ctx context.Context, c policy.Change, preview bool) (policy.Change, error) {
+	if c.Verb == policy.Delete {
+		return c, nil
+	}
+	wish, replicas := pc.policies.rules().HomeWish(c)
+	if len(pc.lacking(peers.HandsOver)) == 0 {
+		wish, replicas = pc.policies.rules().OpenWish(c)
+		if wish == policy.AutoHome {
+			return c.WithHome(wish), nil
+		}
+	}
+	if wish == policy.NoHome {
+		return c, nil
+	}
+	if home := policy.ParseHome(wish); wish == "" || !home.IsZero() {
+		if wish != "" && (home.Replicas != replicas || !slices.Contains(pc.policies.rules().Homes(), home)) {
+			return c, fmt.Errorf("%w: %s: this mesh has no home %s with replicas=%d; write home=auto, or the name of a node",
+				policy.ErrInvalid, c.Pattern, wish, replicas)
+		}
+		return c.WithHome(wish), nil
+	}
+	able := pc.peers.Members().Where(func(m peers.Member) bool { return m.Alive && !m.Remembered && !m.Draining })
+	i := slices.IndexFunc(able, func(m peers.Member) bool { return m.Name == wish || wish == policy.AutoHome && m.Self })
+	if i < 0 && wish == policy.AutoHome && len(able) > 0 {
+		i = 0
+	}
+	if i < 0 {
+		return c, fmt.Errorf("%w: %s: home: %q must be auto, or the name of a node that is up and not draining", policy.ErrInvalid, c.Pattern, wish)
+	}
+	home := policy.Home{Replicas: replicas, ID: able[i].ID}
+	if replicas > 1 {
+		if preview {
+			return c.WithHome(wish), nil
+		}
+		var err error
+		if home.ID, err = pc.o.ownJournal(ctx, able[i].ID, replicas); err != nil {
+			return c, fmt.Errorf("%w: node %s cannot found the home: %w", ErrNoQuorum, able[i].Name, err)
+		}
+	}
+	return c.WithHome(home.String()), nil
+}
+
+// givesUp reports whether a change asks for new homes in the place of those that are down.
+func givesUp(c policy.Change) bool { return c.Set[policy.HomeSetting] == policy.AutoHome }
+
+// explainHomes adds to a report the homes that are not simply handed over.
+func (pc *policyChanger) explainHomes(c policy.Change, report *api.PolicyChange) {
+	const lost = "new messages may overtake the stored ones of their key, and dedupe may forget the ids that it has seen"
+	rules := pc.policies.rules()
+	now, next := rules.ForPattern(c.Pattern), rules.With(c.Pattern, report.After).ForPattern(c.Pattern)
+	if !now.Homed() || !next.Homed() {
+		return
+	}
+	old, down := pc.lacking(peers.HandsOver), pc.homes.Down(c.Pattern)
+	switch {
+	case len(old) > 0 && next.Home != now.Home:
+		report.Ends = append(report.Ends, fmt.Sprintf("%s: the home changes while an earlier release runs on %s, so %s", c.Pattern, strings.Join(old, ", "), lost))
+	case len(down) == 0:
+	case givesUp(c):
+		report.Ends = append(report.Ends, fmt.Sprintf("%s: the home is down and is given up, so %s", someOf(down), lost))
+	case next.Home != now.Home || next.Safety() != now.Safety():
+		report.Notes = append(report.Notes, someOf(down)+": the home is down, and is handed over when it returns; if it is gone for good, set home=auto")
+	}
+}
+
+func (pc *policyChanger) giveUpHomes(ctx context.Context, c policy.Change) error {
+	if !givesUp(c) {
+		return nil
+	}
+	for _, topic := range pc.homes.Down(c.Pattern) {
+		if err := pc.homes.GiveUp(ctx, topic); err != nil {
+			return fmt.Errorf("%w: topic %s has no new home: %w", ErrNoQuorum, topic, err)
+		}
+	}
+	return nil
+}

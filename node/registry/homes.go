@@ -1,0 +1,53 @@
+package registry
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// The mesh keeps a text for each topic that has had a home. It is opaque here, and of two texts the greater one wins. Each node repeats it
+// in its own document, as it does a policy, so it is known while the home is down.
+
+const maxHome = 256 // bytes of such a text
+
+// homeTexts holds the greatest text of each topic.
+type homeTexts struct {
+	all     sync.Map // by topic; written with Registry.mu held
+	changed map[string]bool
+}
+
+// Home returns the text of a topic, or "". It takes no lock.
+func (r *Registry) Home(topic string) string {
+	found, _ := r.homes.all.Load(topic)
+	text, _ := found.(string)
+	return text
+}
+
+// RaiseHome gives all nodes a text for a topic, unless it has a greater one.
+func (r *Registry) RaiseHome(topic, text string) {
+	r.mu.Lock()
+	defer r.commit()
+	r.adoptHome(topic, text)
+}
+
+// ChangedHomes returns the topics whose texts have changed since the last call. C signals that there are some.
+func (r *Registry) ChangedHomes() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	defer clear(r.homes.changed)
+	return slices.Sorted(maps.Keys(r.homes.changed))
+}
+
+func (r *Registry) adoptHome(topic, text string) {
+	if text <= r.Home(topic) || len(text) > maxHome {
+		return
+	}
+	topic, text = strings.Clone(topic), strings.Clone(text)
+	r.homes.all.Store(topic, text)
+	r.homes.changed[topic] = true
+	r.policyChanged = true
+	v := stamped{stamp: Stamp{1, r.own.owner}, text: text} // the store takes an entry without a stamp for a removal
+	r.put(key(kindHome, topic), v.encode(r.own.owner), 0)
+}
