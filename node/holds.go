@@ -7,5 +7,5 @@ func (n *Node) HoldsNothing() bool {
 			return false
 		}
 	}
-	return n.load().durable == 0 && len(n.homes.Here()) == 0 && n.broker.Health() == nil
+	return n.load().durable == 0 && !n.homes.NeedsThisNode() && n.broker.Health() == nil
 }

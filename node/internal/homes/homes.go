@@ -289,6 +289,11 @@ func (h *Homes) Here() []string {
 	return slices.Compact(here)
 }
 
+// NeedsThisNode reports whether Here has topics, or a policy names this node for topics to come.
+func (h *Homes) NeedsThisNode() bool {
+	return len(h.Here()) > 0 || slices.Contains(h.o.Policies().Homes(), policy.Home{Replicas: 1, ID: h.o.Registry.ID()})
+}
+
 // Hides reports whether this node has messages that its queues do not count, because of a handover.
 func (h *Homes) Hides() bool { return len(h.o.Journals.HiddenTopics()) > 0 }
 
