@@ -19,6 +19,7 @@ import (
 func (t *torture) answer(c model.Consumer, got *nsq.Message, work time.Duration) (finished bool) {
 	body := string(got.Body)
 	t.ledger.delivered(c, got)
+	t.jobs.delivered(c, body)
 	time.Sleep(work)
 	finish := func() {
 		t.ledger.tell(func(m *model.Model) { m.Finished(c, body) })
@@ -26,6 +27,9 @@ func (t *torture) answer(c model.Consumer, got *nsq.Message, work time.Duration)
 	}
 	switch what := rand.IntN(100); {
 	case t.calm.Load():
+	case t.takesLong(got):
+		go t.runLongJob(c, got, finish)
+		return false
 	case what < 3:
 		delay := rand.N(500 * time.Millisecond).Truncate(time.Millisecond)
 		t.ledger.tell(func(m *model.Model) { m.Requeued(c, body, delay) })

@@ -27,6 +27,7 @@ func allFaults() []*fault {
 		{name: "restart", strike: strikeRestart},
 		{name: "move", strike: strikeMove},
 		{name: "rolling", strike: strikeRolling, whole: true},
+		{name: "home", strike: strikeHome, alone: "policy", needs: "key"},
 		{name: "upgrade", strike: strikeUpgrade, whole: true, alone: "versions", needs: "other"},
 		{name: "leave", strike: strikeLeave},
 		{name: "join", strike: strikeJoin, whole: true, alone: newcomers},
@@ -79,6 +80,8 @@ func (t *torture) whyImpossible(f *fault) string {
 		return "it needs -other"
 	case f.needs == "other" && !t.otherKnowsPolicy():
 		return "the other version does not know the policy of -setting=" + t.cfg.setting
+	case f.needs == "key" && !settings[t.cfg.setting].keyed():
+		return "it needs -setting=keys or shares"
 	case f.needs == "raft" && !settings[t.cfg.setting].raft:
 		return "it needs -setting=raft"
 	case f.needs == "fsync" && (!settings[t.cfg.setting].synced() || os.Geteuid() != 0):
@@ -113,6 +116,7 @@ func (t *torture) launch(n *node) error {
 
 // stop stops a node cleanly, and tells the model.
 func (t *torture) stop(n *node) error {
+	t.jobs.stops.Store(n.index, time.Now())
 	t.ledger.tell(func(m *model.Model) { m.Stopping(n.index) })
 	defer t.ledger.down(n, model.Stop)
 	return n.stop()

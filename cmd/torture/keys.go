@@ -1,8 +1,12 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
@@ -43,4 +47,26 @@ func (t *torture) workTime() time.Duration {
 		return 0
 	}
 	return rand.N(3 * time.Millisecond)
+}
+
+// weight returns how often a fault is chosen, compared with the others. With keys even a short run must move the home in both ways.
+func (t *torture) weight(f *fault) int {
+	if settings[t.cfg.setting].keyed() && (f.name == "home" || f.name == "rolling") {
+		return 4
+	}
+	return 1
+}
+
+// strikeHome makes a node's journal the home of all topics. The model is not told, because no promise may depend on the home.
+func strikeHome(t *torture, _ context.Context, n *node, _ time.Duration, _ *rand.Rand) error {
+	policy := maps.Clone(settings[t.cfg.setting].policy)
+	policy["home"] = filepath.Base(n.dir) // its name
+	body, err := json.Marshal(policy)
+	if err != nil {
+		return err
+	}
+	if err := n.post("/policy/set?pattern=torture*", body); err != nil { // as while another fault keeps that journal from a leader
+		t.cfg.logf("the home was not changed: %v", err)
+	}
+	return nil
 }

@@ -18,7 +18,7 @@ type fault struct {
 	strike strike
 	whole  bool   // affects the mesh, and locks the nodes it needs itself
 	alone  string // names an exclusive resource: no other fault with the same one starts meanwhile
-	needs  string // "root", "namespaces", "clocks", "other", "raft", or nothing
+	needs  string // "root", "namespaces", "clocks", "other", "raft", "key", or nothing
 }
 
 type strike func(t *torture, ctx context.Context, n *node, d time.Duration, rng *rand.Rand) error
@@ -48,7 +48,7 @@ func (t *torture) plan(rng *rand.Rand) (steps []step) {
 			t.cfg.logf("without %s: %s", name, why)
 			continue
 		}
-		usable = append(usable, f)
+		usable = append(usable, slices.Repeat([]*fault{f}, t.weight(f))...)
 	}
 	longest := min(10*time.Second, t.cfg.load/5)
 	for at := time.Duration(500+rng.IntN(500)) * time.Millisecond; len(usable) > 0 && at < t.cfg.load; {
@@ -80,6 +80,9 @@ func (t *torture) strike(ctx context.Context, rng *rand.Rand) {
 	sleep.For(ctx, t.cfg.load-t.ledger.now())
 	under.Wait()
 	t.cfg.logf("healed")
+	if n := t.jobs.checked.Load(); n > 0 {
+		t.cfg.logf("checked %d long jobs", n)
+	}
 	for _, n := range t.members() {
 		if ctx.Err() == nil {
 			t.revive(n)

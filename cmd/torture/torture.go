@@ -31,6 +31,7 @@ func channelName(i int) string { return fmt.Sprint("channel", i) }
 
 // torture is one run.
 type torture struct {
+	jobs     longJobs
 	cfg      *config
 	ledger   *ledger
 	catalog  catalog
