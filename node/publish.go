@@ -94,11 +94,11 @@ func othersMayTake(err error) bool {
 	return err != nil && !queue.Refused(err) && !errors.Is(err, queue.ErrExiting)
 }
 
-// republish publishes dead letters and moved messages. Dead letters wait for this node, which records their origins.
+// republish publishes dead letters and moved messages. Without a home, dead letters wait for this node, which records their origins.
 func (n *Node) republish(a queue.Again) error {
 	n.broker.RecordLetters(a)
 	n.sender.Origins.Share(a.Topic, a.Letters)
-	if a.Letters == nil {
+	if a.Letters == nil || n.Policies().For(a.Topic).Homed() {
 		t, err := n.broker.Topic(a.Topic)
 		if err != nil {
 			return err
@@ -186,6 +186,8 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 		return transfer.ResultOf(durable.Of(t).AcceptHistory(b.Messages))
 	case t.Away():
 		return transfer.Decline(queue.ErrAway)
+	case b.Channel == "" && b.HasLetters && !homeOf(t.Policy()).IsZero():
+		return transfer.ResultOf(t.AcceptLetters(b.Messages))
 	case b.Channel == "":
 		return transfer.ResultOf(t.Accept(b.Messages))
 	}

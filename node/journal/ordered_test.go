@@ -38,3 +38,30 @@ func TestOrderedCursorDeliversByNumberAndLoadsAgain(t *testing.T) {
 		t.Errorf("got %q, want them as they were published", got)
 	}
 }
+
+func TestAllMessagesInFlightAreTriedAndNoRequeuedOne(t *testing.T) {
+	const inFlight = 60_000
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
+	topic.SetOpen(true)
+	c := subscribe(t, topic, "billing").cursor
+	c.SetOrdered(true)
+	publish(t, topic, slices.Repeat([]string{"m"}, inFlight+2)...)
+	var taken []message.Message
+	for batch, _ := c.Take(inFlight); len(batch) > 0; batch, _ = c.Take(inFlight) {
+		taken = append(taken, batch...)
+	}
+	soon := time.Now().Add(time.Minute).UnixNano()
+	for i := range taken {
+		taken[i].Attempts, taken[i].Due = 1, message.InFlightUntil(soon)
+	}
+	taken[0].Due, taken[1].Due = 0, message.DelayUntil(soon)
+	c.Requeue(taken[:2])
+	c.Return(taken[2:])
+	tried, scan := 0, c.ScanTried()
+	for batch, _ := scan(); len(batch) > 0; batch, _ = scan() {
+		tried += len(batch)
+	}
+	if tried != inFlight {
+		t.Errorf("%d messages may be in flight, want %d", tried, inFlight)
+	}
+}

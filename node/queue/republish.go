@@ -80,6 +80,11 @@ func (t *Topic) Republish(batch []message.Message) error {
 	return t.options.Republish(Again{Topic: t.name, Messages: batch, ofClient: true})
 }
 
+// AcceptLetters stores dead letters that another node has given up. Unlike Accept it keeps to max-depth.
+func (t *Topic) AcceptLetters(batch []message.Message) error {
+	return t.publish(batch, thisNode, Replaced{})
+}
+
 // Number gives new messages their ids and their time of publishing, unless they have them.
 func (b *Broker) Number(batch []message.Message) {
 	if len(batch) == 0 || batch[0].ID != 0 {

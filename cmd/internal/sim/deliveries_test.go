@@ -164,3 +164,92 @@ func endJobs(t *testing.T, jobs []*job) {
 		j.other.Close()
 	}
 }
+
+// inMesh runs a test with three nodes. do takes the steps of a script.
+func inMesh(t *testing.T, test func(w *world, do func(steps string))) {
+	parse := func(steps string) Script {
+		script, err := Parse("mesh nodes=3\n" + steps)
+		must(err)
+		return script
+	}
+	begin := parse("wait for=6s")
+	stalled := inWorld(t, begin, nil, func(w *world) {
+		take := func(steps Script) {
+			for _, s := range steps {
+				verbs[s.Verb].take(w, s)
+			}
+		}
+		take(begin)
+		test(w, func(steps string) { take(parse(steps)[1:]) })
+	})
+	if stalled != "" {
+		t.Fatal(stalled)
+	}
+}
+
+// patientWorker returns a consumer with a timeout of ten minutes.
+func (w *world) patientWorker(node int, topic string) *wire {
+	c, err := w.connect(context.Background(), node)
+	must(err)
+	c.ask([]byte(`{"msg_timeout":600000,"heartbeat_interval":60000}`), "IDENTIFY")
+	c.ask(nil, "SUB", topic, "c")
+	c.send(nil, "RDY", 5)
+	return c
+}
+
+func TestAnswerCountsWithoutTheRelayThatBroughtTheMessage(t *testing.T) {
+	for name, fault := range map[string]func(*world, func(string)){
+		"long cut": func(_ *world, do func(string)) { do("cut node=3\nwait for=80s\nheal") },
+		"drain": func(w *world, _ func(string)) {
+			w.call(1, nsqdPort, "POST /drain", "", "wait", "1s", "timeout", "5s", "stay", "true")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inMesh(t, func(w *world, do func(string)) {
+				do("policy topic=jobs durability=fsync\ncreate topic=jobs channel=c\nwait")
+				worker := w.patientWorker(3, "jobs")
+				defer worker.Close()
+				w.call(1, nsqdPort, "POST /pub", "job", "topic", "jobs")
+				id, _ := worker.next(patience)
+				fault(w, do)
+				do("wait for=15s")
+				if _, body := worker.next(time.Millisecond); body == "job" {
+					t.Error("the job came again")
+				}
+				worker.send(nil, "FIN", id)
+				do("wait for=2s")
+				counts, complete := w.counts()
+				if left := counts[[2]string{"jobs", "c"}]; !complete || id == "" || left.InFlight+left.Waiting+left.Deferred > 0 {
+					t.Errorf("after the FIN of %q the channel has %+v", id, left)
+				}
+			})
+		})
+	}
+}
+
+func TestDeadLettersOfAllNodesKeepTheOrderAndLimitOfTheirTopic(t *testing.T) {
+	inMesh(t, func(w *world, do func(string)) {
+		do("policy topic=dead key=topic home=node1 max-depth=2\npolicy topic=jobs max-attempts=1 dead-letter-topic=dead\n" +
+			"create topic=dead channel=c\ncreate topic=jobs channel=c\nwait")
+		failing := w.patientWorker(3, "jobs")
+		defer failing.Close()
+		for i, node := range []int{2, 3, 2} {
+			w.call(node, nsqdPort, "POST /pub", fmt.Sprint(i), "topic", "jobs")
+			id, _ := failing.next(patience)
+			failing.send(nil, "REQ", id, 0)
+			do("wait for=1s")
+		}
+		if counts, _ := w.counts(); counts[[2]string{"dead", "c"}].Waiting != 2 {
+			t.Errorf("got %+v, want two letters and one that waits for room", counts)
+		}
+		reader := w.patientWorker(2, "dead")
+		defer reader.Close()
+		for i := range 3 {
+			id, body := reader.next(5 * time.Second)
+			if _, second := reader.next(time.Second); body != fmt.Sprint(i) || second != "" {
+				t.Errorf("got %q and %q, want %d alone", body, second, i)
+			}
+			reader.send(nil, "FIN", id)
+		}
+	})
+}

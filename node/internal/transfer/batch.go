@@ -23,6 +23,8 @@ type Batch struct {
 
 	Safety  policy.Safety // with which the other node must store them
 	History bool          // they are finished, and only to be retained
+
+	HasLetters bool // origins of dead letters came with it; the receiver sets this
 }
 
 // The versions of a batch. The first serves where it can, so that every release reads it.

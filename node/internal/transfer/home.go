@@ -50,12 +50,13 @@ func allHaveIDs(p *policy.Limits, batch []message.Message) bool {
 	return true
 }
 
-// RepublishAtHome stores moved messages in the home that p names. They travel like those of a drain, which dedupe does not leave out.
+// RepublishAtHome stores dead letters or moved messages in the home that p names. They travel like those of a drain, which dedupe
+// does not leave out.
 func (s *Sender) RepublishAtHome(t *queue.Topic, p *policy.Limits, a queue.Again) error {
 	s.o.Broker.Number(a.Messages)
 	sh := &shipment{
-		Batch: Batch{Topic: a.Topic, Channel: a.Channel, Messages: a.Messages, Safety: p.Safety()},
-		kind:  Moved, timeout: targetTimeout, home: p.Home,
+		Batch:   Batch{Topic: a.Topic, Channel: a.Channel, Messages: a.Messages, Safety: p.Safety()},
+		letters: a.Letters, kind: Moved, timeout: targetTimeout, home: p.Home,
 	}
 	storeHere := func() error {
 		if t.Away() {

@@ -9,6 +9,7 @@ func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
 		r := Decline(err)
 		if err == nil {
 			s.Origins.record(letters) // first, so that no letter is ever here without its origin
+			b.HasLetters = len(letters) > 0
 			r = store(b)
 		}
 		if kind == Deduped && r.Fate == Stored {
