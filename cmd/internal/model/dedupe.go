@@ -16,6 +16,7 @@ type identity struct {
 	certain   bool          // it is stored: it was delivered, or it got an OK and cannot have been left out
 	decidedBy time.Duration // when it was stored or left out, at the latest; 0 is unknown
 	refused   bool
+	leftOut   bool   // its publisher was told so
 	given     string // the id that a node has given to it
 }
 
@@ -67,12 +68,14 @@ func (m *Model) decide(msg *message, o Outcome) {
 func (m *Model) excludes(a, b *message, until time.Duration) bool {
 	e, first := a.era, min(a.began, b.began)
 	kept := func(msg *message) bool { return msg.era == e && msg.retained >= e.window && !msg.shifted }
-	return e != nil && e == a.topic.era() && until-first < e.window && kept(a) && kept(b)
+	return e != nil && e == a.topic.era() && until-first < e.window && kept(a) && kept(b) && !e.crowded(a, b, until)
 }
 
 // checkTwins checks that a message which is delivered is no repeat of another one.
 func (m *Model) checkTwins(c Consumer, msg *message) {
 	msg.certain, msg.decidedBy = true, cmp.Or(msg.decidedBy, m.now())
+	m.checkLeftOut(msg)
+	m.excuseCrowded(msg)
 	for _, twin := range msg.twins() {
 		if m.excludes(msg, twin, m.now()) {
 			invariants.Sometimes("check: a repeat is stored once")

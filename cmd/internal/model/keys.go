@@ -39,6 +39,7 @@ type terms struct {
 	key         string // /key, or topic
 	keyInFlight int
 	window      time.Duration // 0 without dedupe
+	maxIDs      int           // 0 is more than any run has
 }
 
 // homed reports whether one journal or node stores all publishes of the topic.
@@ -110,7 +111,8 @@ func (m *Model) queueUp(msg *message, first int) {
 
 // Pipeline says that the publishes of these bodies, which have begun, follow each other on one connection.
 func (m *Model) Pipeline(bodies []string) {
-	for _, body := range bodies {
+	for i, body := range bodies[1:] {
+		m.messages[body].follows = m.messages[bodies[i]].batch
 		m.messages[body].connection = m.messages[bodies[0]].connection
 	}
 }

@@ -15,6 +15,7 @@
 //	reports.go   what nodes say that they send and drop, and whether they may
 //	keys.go      order by key, and the limit of each key
 //	dedupe.go    publishes that are repeated
+//	fields.go    required fields, the limit of ids, and what publishers are told of repeats
 //	operate.go   empty, move, replay
 //	backup.go    what a backup has to hold
 //	observe.go   depth, history, and what is lost in the end

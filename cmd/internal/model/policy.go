@@ -22,6 +22,7 @@ type policy struct {
 	dropOldest                   bool
 	ttl, maxDefer, retain        time.Duration // retain is the least time for which finished messages stay
 	noRelay                      bool
+	requiresFields               bool
 	idleDelete                   bool
 	newChannelFromPast, noCreate bool
 }
@@ -39,9 +40,10 @@ func effective(config, mesh Settings) policy {
 		maxDepth: number("max-depth"), dropOldest: s["when-full"] == "drop-oldest",
 		ttl: duration("message-ttl"), maxDefer: duration("max-defer"), retain: duration("retain"), idleDelete: duration("idle-delete") > 0,
 		newChannelFromPast: s["new-channel-from"] != "" && s["new-channel-from"] != "end", noCreate: s["auto-create"] == "false",
-		noRelay: s["relay"] == "false",
+		noRelay: s["relay"] == "false", requiresFields: s["require-fields"] == "true",
 	}
 	if s["dedupe"] != "" {
+		p.maxIDs = number("dedupe-max-ids")
 		p.window = cmp.Or(duration("dedupe-window"), 5*time.Minute)
 		p.retain = max(p.retain, p.window)
 	}

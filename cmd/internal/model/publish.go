@@ -16,6 +16,8 @@ type batch struct {
 	delay        time.Duration
 	heldBy       *change // the pause that keeps it in its topic
 	lacksID      bool    // one of its bodies has none
+	lacksKey     bool
+	follows      *batch // in a pipeline
 	answered     bool
 	durable      bool // it may be in a journal
 	acknowledged bool
@@ -170,6 +172,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		if msg.fields = FieldsOf(body); msg.fields.ID != "" {
 			t.ids[msg.fields.ID] = append(t.ids[msg.fields.ID], msg)
 		}
+		b.lacksKey = b.lacksKey || msg.fields.Key == ""
 		b.lacksID = b.lacksID || msg.fields.ID == ""
 		m.queueUp(msg, number)
 		m.weaken(msg)
@@ -181,6 +184,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		m.passTime()
 		m.open = slices.DeleteFunc(m.open, func(msg *message) bool { return msg.batch == b })
 		b.answered, b.ended, b.acknowledged, b.stored, t.used = true, m.now(), o == OK, b.stored || o == OK, m.now()
+		m.checkRequired(b, o)
 		m.judgeAnswer(b, o, answer, due && m.mustAccept(b))
 		for _, msg := range messages {
 			for _, d := range msg.debts {
@@ -255,7 +259,7 @@ func (m *Model) weaken(msg *message) {
 // mustAccept reports whether a publish has to succeed now, unless the queue is full. This is the promise of progress.
 func (m *Model) mustAccept(b *batch) bool {
 	t := b.topic
-	if !m.up[b.node] || m.deleting(&t.name) || t.deletedSince(m.now()-Settle) {
+	if !m.up[b.node] || m.mayLackFields(b) || m.deleting(&t.name) || t.deletedSince(m.now()-Settle) {
 		return false
 	}
 	for _, p := range m.policiesOn(t, b.node) {

@@ -226,6 +226,7 @@ func (w *world) answered(node int, topic string, bodies []string, a answer, end 
 	}
 	w.say("  %s took %.50s and %d more for %s: %s", nodeName(node), bodies[0], len(bodies)-1, topic, a.text)
 	w.tell(func(m *model.Model) {
+		tellDuplicates(m, bodies, a)
 		end(a.outcome, a.text)
 		for _, body := range bodies {
 			m.Synced(body, w.witness.disksWith(body))

@@ -106,7 +106,7 @@ func (w *world) pipeline(node int, p publication) (ok bool) {
 // keyed is the feature of a topic with a home. A plan has it in addition to the others, so that it meets them all.
 var keyed = feature{
 	"{key=/key,key=/key,key=/key dedupe=/id,key=/key dedupe=/id,key=/key key-in-flight=2,key=/key key-in-flight=3 dedupe=/id,key=topic," +
-		"dedupe=/id} {,dedupe-window=20s}",
+		"dedupe=/id} {,,,,,,,require-fields=true} {,dedupe-window=20s} {,,,dedupe-max-ids=5,dedupe-max-ids=40}",
 	[]move{
 		one("repeat node=NODE"),
 		(*planner).moveHome,
@@ -146,7 +146,7 @@ func (p *planner) keepKeysBusy() {
 func (p *planner) addKeys() string {
 	p.keying = p.choose(keyed.settings)
 	if !strings.Contains(p.keying, "dedupe=") {
-		p.keying = strings.TrimSuffix(p.keying, "dedupe-window=20s")
+		p.keying, _, _ = strings.Cut(p.keying, "dedupe-")
 	}
 	p.moves = append(p.moves, keyed.moves...)
 	return "keys={2,3,8} {,retries=2}"
