@@ -89,3 +89,13 @@ func (c *ChannelRow) WaitsForKeys() string {
 	}
 	return ""
 }
+
+// addDuplicates adds what dedupe has counted on one node.
+func (row *TopicRow) addDuplicates(t *api.Topic) {
+	row.Duplicates += t.Duplicates
+	row.WithoutID += t.WithoutID
+	row.OtherBodies += t.OtherBodies
+	row.ForgottenIDs += t.ForgottenIDs
+	row.otherBodiesLately = row.otherBodiesLately || t.OtherBodiesLately
+	row.forgottenIDsLately = row.forgottenIDsLately || t.ForgottenIDsLately
+}

@@ -82,3 +82,17 @@ func TestHomeThatIsDownNeedsAttention(t *testing.T) {
 		})
 	}
 }
+
+func TestDedupeNeedsAttentionWhileItGoesWrong(t *testing.T) {
+	for want, topic := range map[string]api.Topic{
+		SharedIDs:   {Name: "orders", OtherBodies: 2, OtherBodiesLately: true},
+		ShortWindow: {Name: "orders", OtherBodies: 2, ForgottenIDs: 3, ForgottenIDsLately: true},
+		"":          {Name: "orders", OtherBodies: 2, ForgottenIDs: 3},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			if got := laterState(t, newFakeFleet(1, encodeTopics(topic)).admin()).topic("orders"); got.Stuck != want {
+				t.Errorf("the topic is %q (%s), want %q", got.Stuck, got.Why, want)
+			}
+		})
+	}
+}

@@ -112,6 +112,11 @@ type TopicRow struct {
 	Tombstoned []string `json:"tombstoned"` // nodes that lookups of it leave out
 	Duplicates int64    `json:"duplicates"` // publishes that dedupe has left out, since the start
 	WithoutID  int64    `json:"without_id"` // publishes whose bodies lack the field of dedupe, since the start
+
+	OtherBodies  int64 `json:"duplicates_with_other_body"` // duplicates whose bodies differ from the stored one, since the start
+	ForgottenIDs int64 `json:"forgotten_ids"`              // that dedupe-max-ids has pushed out within their window, since the start
+
+	otherBodiesLately, forgottenIDsLately bool
 }
 
 // ChannelRow is a channel in a list.

@@ -197,7 +197,7 @@ func (j *aggregator) node(m *member, at statsPair) {
 		row.add(m, counts, t.Paused, t.Latency)
 		row.TopicDepth += t.Depth
 		row.Safety.LessSafe += t.LessSafe
-		row.Duplicates, row.WithoutID = row.Duplicates+t.Duplicates, row.WithoutID+t.WithoutID
+		row.addDuplicates(t)
 		row.OldestMs = max(row.OldestMs, AgeMs(t.Oldest))
 		if m.hides(t.Name) {
 			row.Tombstoned = append(row.Tombstoned, m.Name)

@@ -30,6 +30,8 @@ const (
 	Throttled   = "throttled"    // behind or deep, because of max-rate or max-in-flight
 	Paused      = "paused"       // with messages waiting
 	Losing      = "lost"         // messages expire, overflow or are discarded
+	SharedIDs   = "shared-ids"   // dedupe leaves out messages that differ from the stored one
+	ShortWindow = "short-window" // dedupe forgets ids before their time
 	TimingOut   = "timeouts"     // consumers keep messages too long
 	DeadLetters = "dead-letters" // a dead-letter topic has messages
 	NoConsumer  = "consumers"    // with messages waiting
@@ -174,7 +176,7 @@ func lossReasons(l Lost) string {
 	return strings.Join(all, "; ")
 }
 
-// topic sets Stuck and Why of a topic, for its home, its topic queue or its dead letters.
+// topic sets Stuck and Why of a topic, for its home, its ids, its topic queue or its dead letters.
 func (j *stuckDetector) topic(t *TopicRow) {
 	limits, least := j.limits(t.Name, "")
 	say := func(kind, text string, args ...any) { t.Stuck, t.Why = kind, fmt.Sprintf(text, args...) }
@@ -184,6 +186,10 @@ func (j *stuckDetector) topic(t *TopicRow) {
 		say(NoHome, "publishes are refused: %s", t.Safety.Home.Down)
 	case t.Safety.Home != nil && t.Safety.Home.Waits:
 		say(Handover, "the handover to its new home waits: %s", t.Safety.Home.Handover)
+	case t.otherBodiesLately:
+		say(SharedIDs, "dedupe has left out %s with the id of a different one: its field may not be unique", Plural(t.OtherBodies, "message"))
+	case t.forgottenIDsLately:
+		say(ShortWindow, "dedupe has forgotten %s early: raise dedupe-max-ids, or shorten dedupe-window", Plural(t.ForgottenIDs, "id"))
 	case from != nil && t.Depth > 0 && t.Depth >= least:
 		say(DeadLetters, "%s of %s", Plural(t.Depth, "dead letter"), from[0])
 	case t.Paused > 0 && t.TopicDepth >= least:
@@ -194,7 +200,7 @@ func (j *stuckDetector) topic(t *TopicRow) {
 }
 
 // StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
-var StuckKinds = []string{NoHome, Handover, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, TimingOut, DeadLetters, Deep, NoConsumer}
+var StuckKinds = []string{NoHome, Handover, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, SharedIDs, ShortWindow, TimingOut, DeadLetters, Deep, NoConsumer}
 
 // stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
 func (s *MeshState) stuckAlerts() (list []Alert) {

@@ -13,6 +13,9 @@ func duplicateTiles(t *admin.TopicDetail) []tile {
 		return nil
 	}
 	left := tile{Name: "Duplicates", Value: formatCount(t.Duplicates), Note: "left out"}
+	if t.OtherBodies > 0 {
+		left.Note += ", " + formatCount(t.OtherBodies) + " with another body"
+	}
 	if t.WithoutID > 0 {
 		left.Note += "; " + plural(t.WithoutID, "message") + " had no id"
 	}

@@ -63,9 +63,15 @@ func (s *scrape) topic(t *api.Topic) {
 	gauge(s, "topic_less_safe_messages", "Messages of the topic and its channels that are yet to get a raised durability or replicas.", t.LessSafe, of...)
 	counter(s, "topic_refused_publishes_total", "Publishes rejected because the topic or one of its channels was at max-depth.",
 		t.Refused, of...)
-	if t.Duplicates+t.WithoutID > 0 {
-		counter(s, "topic_duplicate_messages_total", "Published messages that dedupe has left out. Absent while no message was left out or lacked its id.", t.Duplicates, of...)
+	if t.Duplicates+t.WithoutID+t.RememberedIDs+t.ForgottenIDs > 0 {
+		counter(s, "topic_duplicate_messages_total", "Published messages that dedupe has left out. Absent while dedupe has nothing to count.", t.Duplicates, of...)
 		counter(s, "topic_messages_without_id_total", "Published messages whose bodies lack the field of dedupe. They are never left out.", t.WithoutID, of...)
+		counter(s, "topic_other_body_duplicates_total", "Duplicates whose bodies differ from the stored message with their id.", t.OtherBodies, of...)
+		gauge(s, "topic_remembered_ids", "Ids that dedupe has in memory.", t.RememberedIDs, of...)
+		counter(s, "topic_forgotten_ids_total", "Ids that dedupe-max-ids has pushed out before the end of their window.", t.ForgottenIDs, of...)
+	}
+	if t.RefusedWithoutField > 0 {
+		counter(s, "topic_missing_field_publishes_total", "Publishes that require-fields has refused. Absent while 0.", t.RefusedWithoutField, of...)
 	}
 	s.lost("topic_lost_messages_total", "Messages that left the topic queue and reached no channel: overflowed or emptied. Absent while 0.",
 		t.Lost, of...)

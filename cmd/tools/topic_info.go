@@ -124,6 +124,9 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 	if t.Duplicates+t.WithoutID > 0 {
 		add("duplicates", "%s left out, %s without an id", cli.Grouped(t.Duplicates), cli.Plural(t.WithoutID, "message"))
 	}
+	if t.OtherBodies > 0 {
+		add("other bodies", "%s had the id of a different message", cli.Plural(t.OtherBodies, "duplicate"))
+	}
 	nodes := slices.Clone(t.Nodes)
 	for _, node := range t.Away {
 		nodes = append(nodes, p.Bad(node+" (down)"))

@@ -189,6 +189,42 @@ groups:
           summary: "{{ $labels.topic }}/{{ $labels.channel }} dropped {{ $value | humanize }} messages: {{ $labels.reason }}"
           description: "They were too old, the queue was full, or they reached max-attempts without a dead-letter topic."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-are-dropped
+      - alert: NsqmeshSameIDOtherBody
+        expr: |
+          sum by (job, namespace, topic) (
+            increase(nsqmesh_topic_other_body_duplicates_total[10m]) > 0
+            or nsqmesh_topic_other_body_duplicates_total > 0
+              unless last_over_time(nsqmesh_topic_other_body_duplicates_total[5m] offset 10m)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }} left out {{ $value | humanize }} messages with the id of a different one"
+          description: "If the field of dedupe is not unique, these messages are lost."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#different-messages-share-an-id
+      - alert: NsqmeshDedupeWindowShort
+        expr: |
+          sum by (job, namespace, topic) (
+            increase(nsqmesh_topic_forgotten_ids_total[10m]) > 0
+            or nsqmesh_topic_forgotten_ids_total > 0
+              unless last_over_time(nsqmesh_topic_forgotten_ids_total[5m] offset 10m)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }} forgot {{ $value | humanize }} ids before the end of their window"
+          description: "The topic is at dedupe-max-ids, so a late repeat is stored twice."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-dedupe-window-is-cut-short
+      - alert: NsqmeshMissingFields
+        expr: |
+          sum by (job, namespace, topic) (
+            increase(nsqmesh_topic_missing_field_publishes_total[10m]) > 0
+            or nsqmesh_topic_missing_field_publishes_total > 0
+              unless last_over_time(nsqmesh_topic_missing_field_publishes_total[5m] offset 10m)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }} refused {{ $value | humanize }} publishes without their key or id"
+          description: "The policy has require-fields."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#publishes-lack-a-field
       # A dead-letter topic that has a channel is watched like any other channel.
       - alert: NsqmeshDeadLetters
         expr: sum by (job, namespace, topic) (nsqmesh_topic_depth_messages and on (job, instance, topic) nsqmesh_dead_letter_topic) > 0

@@ -270,3 +270,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="NsqmeshRaftTwoGroups"}', value: 1}
           - {labels: '{alertname="NsqmeshRaftBehind"}', value: 1}
+  - name: fields and ids go wrong once
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_topic_other_body_duplicates_total{job="mq",instance="a",topic="orders"}', values: 0x20 3x20}
+      - {series: 'nsqmesh_topic_forgotten_ids_total{job="mq",instance="a",topic="orders"}', values: 0x20 3x20}
+      - {series: 'nsqmesh_topic_missing_field_publishes_total{job="mq",instance="a",topic="orders"}', values: _x20 3x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshSameIDOtherBody"}', value: 1}
+          - {labels: '{alertname="NsqmeshDedupeWindowShort"}', value: 1}
+          - {labels: '{alertname="NsqmeshMissingFields"}', value: 1}
+      - {expr: *firing, eval_time: 38m, exp_samples: []}

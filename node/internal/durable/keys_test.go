@@ -309,3 +309,16 @@ func TestRepeatedPublishCountsOnceWithinTheWindow(t *testing.T) {
 		wantNow(t, s, one, two)
 	})
 }
+
+func TestOtherBodiesAndForgottenIDsAreCounted(t *testing.T) {
+	withKeys(t, "dedupe=bytes:0-1 dedupe-max-ids=2", func(t *testing.T, b *testBroker, tp *queue.Topic, _ *queue.Channel) {
+		putBodies(t, tp, "a1", "a1", "a2", "b1", "c1")
+		if st := b.topicStats(tp); st.OtherBodies != 1 || st.ForgottenIDs != 1 || st.RememberedIDs != 2 || !st.OtherBodiesLately || !st.ForgottenIDsLately {
+			t.Errorf("got %+v, want one other body and one forgotten id, both lately, and two ids", st)
+		}
+		time.Sleep(11 * time.Minute)
+		if st := b.topicStats(tp); st.RememberedIDs != 0 || st.OtherBodiesLately || st.ForgottenIDsLately {
+			t.Errorf("got %+v, want no ids and nothing recent", st)
+		}
+	})
+}
