@@ -31,7 +31,9 @@ type Neighbours interface {
 func (n *Node) RunEmptying(ctx context.Context) error { return n.peers.Serve(ctx, emptyCall.Name) }
 
 // RunPolicyAnswers is a part of Serve.
-func (n *Node) RunPolicyAnswers(ctx context.Context) error { return n.peers.Serve(ctx, lossCall.Name) }
+func (n *Node) RunPolicyAnswers(ctx context.Context) error {
+	return n.peers.Serve(ctx, lossCall.Name, trialCall.Name)
+}
 
 // TombstoneProducer is Tombstone without its error.
 func (l Lookup) TombstoneProducer(topic, node string) { _ = l.Tombstone(topic, node) }

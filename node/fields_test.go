@@ -2,17 +2,21 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/trial"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 // repeatsOf publishes a batch to the topic t.
@@ -98,4 +102,46 @@ func TestHomeOfAnEarlierReleaseGetsNothingNew(t *testing.T) {
 			t.Errorf("several fields got %v, want a refusal", err)
 		}
 	})
+}
+
+func TestNewFieldIsTriedOnTheMessagesOfAllNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, 1), newNode(t, 2)
+		b.channel(t, "t", "one")
+		b.channel(t, "t", "two")
+		for source, n := range []*testNode{a, b} {
+			for id := range 10 {
+				n.put(t, "t", fmt.Sprintf(`{"source":"%d","id":%d,"type":"sale","unset":0}`, source, id))
+			}
+			time.Sleep(time.Minute)
+		}
+		syncRegistries(t, a, b)
+		a.reach(b)
+		for _, step := range []struct {
+			set         policy.Policy
+			count, want string
+		}{
+			{policy.Policy{"dedupe": "/id"}, "t: 9 of 20", "the id of a different message"},
+			{policy.Policy{"dedupe": "/id", "dedupe-window": "30s"}, "", ""},
+			{policy.Policy{"dedupe": "/source,/id", "key": "/source", "require-fields": "true"}, "", ""},
+			{policy.Policy{"dedupe": "/source,id"}, "t: 20 of 20", "no value for dedupe"},
+			{policy.Policy{"dedupe": "/unset"}, "t: 20 of 20", "looks unset"},
+			{policy.Policy{"key": "/Source"}, "t: 20 of 20", "no value for key"},
+			{policy.Policy{"key": "/Source", "require-fields": "true"}, "t: 20 of 20", "will refuse"},
+			{policy.Policy{"key": "/type"}, "t: 20 of 20", "the same value"},
+			{policy.Policy{"key": "topic"}, "", ""},
+		} {
+			report, err := a.PreviewPolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t*", Set: step.set})
+			got := strings.Join(report.Warnings(), "; ")
+			if err != nil || !strings.HasPrefix(got, step.count) || !strings.Contains(got, step.want) || step.want == "" && got != "" {
+				t.Errorf("%v warns %q (%v), want %q and %q", step.set, got, err, step.count, step.want)
+			}
+		}
+	})
+}
+
+func TestTrialsKeepTheirFormat(t *testing.T) {
+	wiretest.JSON(t, trialQuestion{lossQuestion{"t", policy.Policy{"key": "/k"}}, 1}, `{"pattern":"t","policy":{"key":"/k"},"messages":1}`)
+	wiretest.JSON(t, trial.Sample{Tried: 1, Refused: 2, WithoutKey: 3, WithoutID: 4, ZeroID: 5, Keys: []uint32{6}, IDs: []trial.Use{{ID: 7, Body: 8, Age: 9}}},
+		`{"tried":1,"refused":2,"without_key":3,"without_id":4,"zero_id":5,"keys":[6],"ids":[{"id":7,"body":8,"age":9}]}`)
 }

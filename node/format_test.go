@@ -14,8 +14,8 @@ import (
 
 func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[string]string{
-		"publish-once": string(transfer.Deduped),
-		"publish":      string(transfer.Forwarded), "hand-over": string(transfer.Moved), "history": inspect.HistoryPurpose,
+		"publish-once": string(transfer.Deduped), "policy-trial": trialCall.Name,
+		"publish": string(transfer.Forwarded), "hand-over": string(transfer.Moved), "history": inspect.HistoryPurpose,
 		"empty": emptyCall.Name, "search": inspect.SearchPurpose,
 		"origins": transfer.TellOriginsPurpose, "origins-of": transfer.AskOriginsPurpose,
 		"policy-losses": lossCall.Name, "local-journal": peers.HasLocalJournal,
@@ -24,7 +24,7 @@ func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 	n := newNode(t, 1)
 	for word := range strings.FieldsSeq(`batch-2 policy-losses observers backup search origins tell fates
 		channel-patterns retry-delay max-rate max-in-flight filter key key-in-flight dedupe dedupe-window home
-		repeats several-fields require-fields dedupe-max-ids`) {
+		repeats field-trial several-fields require-fields dedupe-max-ids`) {
 		if !n.peers.Can(n.registry.ID(), word) {
 			t.Errorf("%s is not announced", word)
 		}

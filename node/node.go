@@ -137,6 +137,7 @@ func New(o Options) *Node {
 	n.idle = &idleDeleter{broker: n.broker, registry: o.Registry, policies: n.policies, local: n.local}
 	n.neighbours.answerWith(answerer{channels: n.KnownChannels, register: n.local.refresh, heed: n.intents.heed})
 	lossCall.Handle(n.peers, n.changer.lossesHere)
+	trialCall.Handle(n.peers, n.changer.samplesHere)
 	claimCall.Handle(n.peers, o.Queues.answerClaims)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
 	n.announce()

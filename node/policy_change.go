@@ -61,6 +61,9 @@ func (pc *policyChanger) change(ctx context.Context, c policy.Change) (api.Polic
 	if err := pc.giveUpHomes(ctx, c); err != nil {
 		return report, err
 	}
+	for _, doubt := range report.Doubts {
+		pc.o.Log.Warn("policy has a doubtful field", "pattern", c.Pattern, "effect", doubt)
+	}
 	for _, loss := range report.Losses {
 		pc.o.Log.Warn("policy change affects stored messages", "pattern", c.Pattern, "effect", loss.Text)
 	}
@@ -115,6 +118,7 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 		report.Notes = append(report.Notes, "this node has not met "+strings.Join(unknown, ", ")+
 			" since its start: an earlier release there would ignore a part of this policy")
 	}
+	pc.tryFields(ctx, rules, &report)
 	answers, missing := lossCall.AskAll(ctx, pc.peers, pc.peers.Members(), lossQuestion{c.Pattern, report.After})
 	report.Losses, report.Uncounted = sumLosses(answers), missing.Names()
 	if report.Losses == nil && !rules.ForPattern(c.Pattern).MayLoseUnder(next) {

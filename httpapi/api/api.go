@@ -57,6 +57,7 @@ type PolicyChange struct {
 	Uncounted []string          `json:"uncounted,omitempty"` // nodes that did not answer, so that their messages are not in Losses
 	Notes     []string          `json:"notes,omitempty"`     // other things that a user may not expect
 	Ends      []string          `json:"ends,omitempty"`      // promises to clients that end, such as the order by key
+	Doubts    []string          `json:"doubts,omitempty"`    // what a new field of key or dedupe finds in stored messages, if it looks wrong
 }
 
 // PolicyLoss is one way in which a change of a policy removes stored messages or makes them less safe.
@@ -76,6 +77,7 @@ func (c PolicyChange) Warnings() (all []string) {
 	if len(c.Uncounted) > 0 {
 		all = append(all, "messages on "+strings.Join(c.Uncounted, ", ")+" could not be counted")
 	}
+	all = append(all, c.Doubts...)
 	return append(all, c.Ends...)
 }
 

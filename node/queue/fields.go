@@ -97,3 +97,25 @@ func (in *incidents) read() (count int64, lately bool) {
 	last := in.last.Load()
 	return in.count.Load(), last != nil && time.Since(*last) < incidentLasts
 }
+
+// Unfinished calls yield with the messages of the topic queue and of each lasting channel, until that returns false. It skips what it cannot
+// read.
+func (t *Topic) Unfinished(yield func(*message.Message) bool) {
+	all := t.scanBacklog()
+	for _, c := range t.Channels() {
+		if !c.Ephemeral() {
+			all = append(all, c.scan()...)
+		}
+	}
+	for len(all) > 0 {
+		batch, err := all[0]()
+		for i := range batch {
+			if !yield(&batch[i]) {
+				return
+			}
+		}
+		if err != nil || len(batch) == 0 {
+			all = all[1:]
+		}
+	}
+}

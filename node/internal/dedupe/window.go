@@ -26,8 +26,8 @@ type Terms struct {
 // History returns the stored messages that were published since a timestamp, or at least the last most of them, the oldest first.
 type History func(since, most int64) ([]Piece, error)
 
-// Piece calls yield with a part of a History. Several pieces are read at once.
-type Piece func(yield func(*message.Message)) error
+// Piece calls yield with a part of a History, until that returns false. Several pieces are read at once.
+type Piece func(yield func(*message.Message) bool) error
 
 // Window holds the ids that a topic has stored lately.
 type Window struct {
@@ -234,11 +234,12 @@ func (w *Window) load() error {
 
 // read appends the ids of a piece that are within the window.
 func (w *Window) read(found []aged, piece Piece, now int64) ([]aged, error) {
-	err := piece(func(m *message.Message) {
+	err := piece(func(m *message.Message) bool {
 		age := time.Duration(max(now-m.Timestamp, 0)) // the clock that has stamped it may have been ahead
 		if d := DigestOf(w.Field, m.Body); d.HasID() && age < w.Length {
 			found = append(found, aged{d, age})
 		}
+		return true
 	})
 	return found, err
 }

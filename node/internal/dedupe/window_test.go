@@ -18,7 +18,7 @@ var byID, _ = field.Parse("/id")
 func windowOver(maxIDs int64, stored ...message.Message) *Window {
 	return New(Terms{byID, time.Minute, maxIDs}, new(message.Clock), func(_, _ int64) (pieces []Piece, _ error) {
 		for _, m := range stored {
-			pieces = append(pieces, func(yield func(*message.Message)) error {
+			pieces = append(pieces, func(yield func(*message.Message) bool) error {
 				yield(&m)
 				return nil
 			})

@@ -77,12 +77,9 @@ func (s *stream) recent(since int64, most uint64) (pieces []dedupe.Piece, _ erro
 }
 
 func (s *stream) piece(from, end uint64) dedupe.Piece {
-	return func(yield func(*message.Message)) error {
+	return func(yield func(*message.Message) bool) error {
 		_, err := s.stored.History(from, func(number uint64, m *message.Message) bool {
-			if number < end {
-				yield(m)
-			}
-			return number < end
+			return number < end && yield(m)
 		})
 		return err
 	}

@@ -20,6 +20,7 @@ const (
 	KeepsOrigins    = "origins"       // of dead letters, in the lines of queue.FormatLetters
 	TakesNews       = "tell"          // a create, delete or pause comes with the call that announces it
 	TellsFates      = "fates"         // it reads a batch together with its origins, and answers with a transfer.Fate
+	TriesFields     = "field-trial"   // it tries the fields of a policy on its messages
 	TellsRepeats    = "repeats"       // it takes batches of the kind transfer.Deduped
 	Claims          = "claims"        // it tells a new leader what its consumers have done with their messages
 	HandsOver       = "handover"      // it finds the home of a topic in the registry, and gives and takes homes

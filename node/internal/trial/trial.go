@@ -1,0 +1,122 @@
+// Package trial tries the fields of a new policy on stored messages. A wrong field is a likely mistake that nothing else would show in
+// time: a misspelt key puts all messages in one line, and an id that is not unique loses messages.
+//
+// Each node takes a Sample, and one node judges them together, because two publishers that use the same ids rarely use the same node.
+package trial
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/internal/dedupe"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Sample says what the fields of a policy find in some messages of a topic. It has no part of a body.
+type Sample struct {
+	Tried      int      `json:"tried"`
+	Refused    int      `json:"refused"`
+	WithoutKey int      `json:"without_key"`
+	WithoutID  int      `json:"without_id"`
+	ZeroID     int      `json:"zero_id"`
+	Keys       []uint32 `json:"keys"` // checksums of up to two different ones
+	IDs        []Use    `json:"ids"`
+}
+
+// Use is a message with an id.
+type Use struct {
+	ID   uint64 `json:"id"`
+	Body uint32 `json:"body"`
+	Age  int64  `json:"age"` // in nanoseconds
+}
+
+// IsDue reports whether a change from one policy to the next brings a field, or a refusal, that has not been tried.
+func IsDue(now, next policy.Limits) bool {
+	return next.Key != now.Key && !next.Key.IsZero() || next.Dedupe != now.Dedupe && !next.Dedupe.IsZero() ||
+		next.RequireFields && !now.RequireFields
+}
+
+// Try adds a message. now is by the clock of its timestamp.
+func (s *Sample) Try(p *policy.Limits, m *message.Message, now int64) {
+	s.Tried++
+	if _, missing := p.MissingField(m.Body); missing && p.RequireFields {
+		s.Refused++
+		return
+	}
+	if key, presence := p.Key.Value(m.Body); presence.Given() {
+		s.addKey(crc32.ChecksumIEEE([]byte(key)))
+	} else if !p.Key.IsZero() {
+		s.WithoutKey++
+	}
+	switch _, presence := p.Dedupe.Value(m.Body); {
+	case p.Dedupe.IsZero():
+	case !presence.Given():
+		s.WithoutID++
+	case presence == field.Zero:
+		s.ZeroID++
+	default:
+		d := dedupe.DigestOf(p.Dedupe, m.Body)
+		s.IDs = append(s.IDs, Use{binary.BigEndian.Uint64(d.ID[:]), d.Body, now - m.Timestamp})
+	}
+}
+
+func (s *Sample) addKey(sum uint32) {
+	if len(s.Keys) < 2 && !slices.Contains(s.Keys, sum) {
+		s.Keys = append(s.Keys, sum)
+	}
+}
+
+// Add adds the sample of another node.
+func (s *Sample) Add(other Sample) {
+	s.Tried += other.Tried
+	s.Refused += other.Refused
+	s.WithoutKey += other.WithoutKey
+	s.WithoutID += other.WithoutID
+	s.ZeroID += other.ZeroID
+	s.IDs = append(s.IDs, other.IDs...)
+	for _, sum := range other.Keys {
+		s.addKey(sum)
+	}
+}
+
+// noAccident is how many messages must share a key, or the id 0, before that looks like a mistake.
+const noAccident = 10
+
+// Doubts returns a sentence for each result that the author of the policy probably does not want.
+func (s *Sample) Doubts(p policy.Limits) (all []string) {
+	doubt := func(count, least int, format string, args ...any) {
+		if count >= least {
+			all = append(all, fmt.Sprintf("%d of %d stored messages that were tried %s", count, s.Tried, fmt.Sprintf(format, args...)))
+		}
+	}
+	doubt(s.Refused, 1, "lack the field of key or dedupe, so %s will refuse new ones like them", policy.RequireFields)
+	doubt(s.WithoutKey, 1, "have no value for key=%v, so they share one key", p.Key)
+	if len(s.Keys) == 1 && p.Key.String() != "topic" {
+		doubt(s.Tried-s.Refused-s.WithoutKey, noAccident, "have the same value for key=%v, so they wait for each other", p.Key)
+	}
+	doubt(s.WithoutID, 1, "have no value for dedupe=%v, so their repeats will be stored", p.Dedupe)
+	doubt(s.ZeroID, noAccident, "have 0 or false for dedupe=%v, which looks unset, so only repeats of their whole bodies are left out", p.Dedupe)
+	doubt(s.otherBodies(int64(p.DedupeWindow)), 1,
+		"have the id of a different message, so dedupe=%v will leave out new ones like them; an id may be several fields, as in /source,/id", p.Dedupe)
+	return all
+}
+
+// otherBodies counts the messages that dedupe would have left out in favour of a different one.
+func (s *Sample) otherBodies(window int64) (n int) {
+	slices.SortFunc(s.IDs, func(a, b Use) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(b.Age, a.Age)) })
+	var stored Use
+	for _, use := range s.IDs {
+		switch {
+		case use.ID != stored.ID || stored.Age-use.Age >= window:
+			stored = use
+		case use.Body != stored.Body:
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,105 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/trial"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+const (
+	trialMessages = 30_000 // of the whole mesh, which nodes and topics share
+	leastTried    = 100    // of one topic on one node, however many share them
+	maxDoubts     = 10     // that a report spells out
+)
+
+var trialCall = peers.Call[trialQuestion, map[string]trial.Sample]{
+	Name: "policy-trial", OnStream: true, Question: peers.JSON[trialQuestion](1 << 16), Answer: peers.JSON[map[string]trial.Sample](64 << 20),
+	Terms: peers.Terms{Needs: peers.TriesFields, Timeout: 2 * lossScanTime},
+}
+
+// trialQuestion asks a node for a sample of each topic to which a new policy gives other fields.
+type trialQuestion struct {
+	lossQuestion
+	Messages int `json:"messages"` // of all its topics
+}
+
+// tryFields adds to a report what is doubtful about its fields.
+func (pc *policyChanger) tryFields(ctx context.Context, rules policy.Rules, report *api.PolicyChange) {
+	changes := func(setting string) bool { return report.Before[setting] != report.After[setting] }
+	if !changes(policy.Key) && !changes(policy.Dedupe) && !changes(policy.RequireFields) {
+		return
+	}
+	members, changed := pc.peers.Members(), rules.With(report.Pattern, report.After)
+	question := trialQuestion{lossQuestion{report.Pattern, report.After}, trialMessages / max(len(members), 1)}
+	answers, missing := trialCall.AskAll(ctx, pc.peers, members, question)
+	report.Doubts = doubtsOf(answers, changed)
+	if absent := missing.Names(); len(absent) > 0 && trial.IsDue(rules.ForPattern(report.Pattern), changed.ForPattern(report.Pattern)) {
+		report.Notes = append(report.Notes, "the fields were not tried on the messages of "+strings.Join(absent, ", "))
+	}
+}
+
+func doubtsOf(answers []peers.Answer[map[string]trial.Sample], rules policy.Rules) (all []string) {
+	sums := map[string]*trial.Sample{}
+	for _, a := range answers {
+		for topic, sample := range a.Value {
+			if sums[topic] == nil {
+				sums[topic] = new(trial.Sample)
+			}
+			sums[topic].Add(sample)
+		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(sums)) {
+		for _, doubt := range sums[topic].Doubts(rules.For(topic)) {
+			all = append(all, topic+": "+doubt)
+		}
+	}
+	if len(all) > maxDoubts {
+		return append(all[:maxDoubts], fmt.Sprintf("and %d more of this kind", len(all)-maxDoubts))
+	}
+	return all
+}
+
+func (pc *policyChanger) samplesHere(ctx context.Context, q trialQuestion) (map[string]trial.Sample, error) {
+	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
+	defer cancel()
+	rules := pc.policies.rules()
+	changed := rules.With(q.Pattern, q.Policy)
+	topics := slices.DeleteFunc(pc.o.Queues.Topics(), func(t *queue.Topic) bool {
+		return names.Ephemeral(t.Name()) || !trial.IsDue(rules.For(t.Name()), changed.For(t.Name()))
+	})
+	samples := map[string]trial.Sample{}
+	for _, t := range topics {
+		samples[t.Name()] = sampleOf(ctx, t, changed.For(t.Name()), max(q.Messages/len(topics), leastTried))
+	}
+	return samples, nil
+}
+
+// sampleOf tries a policy on the latest messages in a topic's journals, also finished ones, and then on those in its queues. What cannot be
+// read in time only makes the sample smaller.
+func sampleOf(ctx context.Context, t *queue.Topic, p policy.Limits, most int) (s trial.Sample) {
+	now, tried := t.Clock().Now(), map[message.ID]bool{}
+	try := func(m *message.Message) bool {
+		if !tried[m.ID] { // each channel has a copy
+			tried[m.ID] = true
+			s.Try(&p, m, now)
+		}
+		return s.Tried < most && ctx.Err() == nil
+	}
+	pieces, _ := durable.Of(t).Recent(0, int64(most))
+	for _, piece := range slices.Backward(pieces) {
+		_ = piece(try)
+	}
+	t.Unfinished(try)
+	return s
+}
