@@ -157,7 +157,7 @@ peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ an
 		-compare=bin/peers/last.json
 
 .PHONY: bounds
-bounds: build ## show the memory for keys, waiting messages and ids, within their limits and at ten times those (three minutes, 1 GB of disk)
+bounds: build ## show the memory for keys and waiting messages, within their limits and at ten times those (three minutes, 1 GB of disk); FLAGS=-ids=N for ids
 	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -bounds=10 $(FLAGS)
 

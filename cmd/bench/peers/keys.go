@@ -34,7 +34,6 @@ type growth struct {
 var growths = []growth{
 	{"messages of one busy key", `,"key":"/key"`, 1_000_000, func(int) int { return 0 }, true},
 	{"busy keys", `,"key":"/key"`, 100_000, func(n int) int { return n }, true},
-	{"ids", `,"dedupe":"/id","dedupe-window":"1h"`, 1_000_000, func(n int) int { return n }, false},
 	{"messages without these settings", "", 1_000_000, func(n int) int { return n }, false},
 }
 
@@ -54,6 +53,39 @@ func measureBounds(w io.Writer, times float64) error {
 	return nil
 }
 
+// measureIDs prints the memory of a node that has been sent a number of ids, and how long its first publish takes after a restart.
+func measureIDs(w io.Writer, count int) error {
+	g := growth{settings: `,"dedupe":"/id","dedupe-window":"1h"`, key: func(n int) int { return n }}
+	v := &server{settings: g.settings}
+	defer v.end()
+	b, err := v.start(systems[0], files)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := g.publish(b.(meshNode), count); err != nil {
+		return err
+	}
+	took, resident := time.Since(began), v.memory()
+	stats, err := b.(meshNode).settledStats()
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(w, "%d ids in %.1f s: %d remembered, %d MB of heap, %d MB resident under load\n",
+		count, took.Seconds(), stats.Topics[0].RememberedIDs, stats.Memory.HeapInUseBytes>>20, resident>>20)
+	v.kill()
+	b, err = systems[0].start(v, files)
+	if err != nil {
+		return err
+	}
+	began, cpu := time.Now(), v.cpu()
+	if err := g.publish(b.(meshNode), 1); err != nil {
+		return err
+	}
+	fmt.Fprintf(w, "first publish after a restart: %.1f s, with %.1f s of CPU\n", time.Since(began).Seconds(), (v.cpu() - cpu).Seconds())
+	return nil
+}
+
 func (g growth) measure(count int) (row string, err error) {
 	const another = `{"key":"another"}`
 	v := &server{settings: g.settings}
@@ -70,19 +102,8 @@ func (g growth) measure(count int) (row string, err error) {
 		}
 		defer stop()
 	}
-	p, err := n.newProducer()
-	if err != nil {
+	if err := g.publish(n, count); err != nil {
 		return "", err
-	}
-	defer p.Stop()
-	for first := 0; first < count; first += 1000 {
-		var bodies [][]byte
-		for i := first; i < min(count, first+1000); i++ {
-			bodies = append(bodies, fmt.Appendf(nil, `{"id":"event-%d","key":"customer-%d"}`, i, g.key(i)))
-		}
-		if err := p.MultiPublish("bench", bodies); err != nil {
-			return "", err
-		}
 	}
 	stats, err := n.settledStats()
 	if err != nil {
@@ -94,13 +115,31 @@ func (g growth) measure(count int) (row string, err error) {
 		return row + " | | |", nil
 	}
 	began, waited := time.Now(), "waits"
-	err = p.MultiPublish("bench", [][]byte{[]byte(another)})
+	err = post(n.web+"/pub?topic=bench", another)
 	select {
 	case <-arrived:
 		waited = "comes after " + formatNumber(time.Since(began).Seconds()*1000) + " ms"
 	case <-time.After(3 * time.Second):
 	}
 	return fmt.Sprintf("%s | %d | %d | %s", row, k.Keys, k.Behind, waited), err
+}
+
+func (g growth) publish(n meshNode, count int) error {
+	p, err := n.newProducer()
+	if err != nil {
+		return err
+	}
+	defer p.Stop()
+	for first := 0; first < count; first += 1000 {
+		var bodies [][]byte
+		for i := first; i < min(count, first+1000); i++ {
+			bodies = append(bodies, fmt.Appendf(nil, `{"id":"event-%d","key":"customer-%d"}`, i, g.key(i)))
+		}
+		if err := p.MultiPublish("bench", bodies); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // holdKeys starts a consumer that requeues every message for an hour, which keeps its key busy. It closes arrived when it gets a body.

@@ -85,7 +85,8 @@ func main() {
 	distance := flag.Bool("distance", false, "instead of these jobs, publish to three replicas that are 1, 10 and 40 ms apart")
 	spread := flag.Int("spread", 0, "instead of these jobs, see where the copies are in a mesh of this number of nodes, and what a node costs at rest")
 	zones := flag.Int("zones", 0, "how many zones the nodes of -spread are in")
-	bounds := flag.Float64("bounds", 0, "instead of these jobs, show the memory for keys and ids at this multiple of their limits")
+	bounds := flag.Float64("bounds", 0, "instead of these jobs, show the memory for keys at this multiple of their limits")
+	ids := flag.Int("ids", 0, "instead of these jobs, show the memory for this number of ids, and the time to read them again")
 	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
 	if *distance {
@@ -120,6 +121,9 @@ func main() {
 		err = measureDistance(os.Stdout, here, *rounds)
 	case *spread > 0:
 		err = measureSpread(os.Stdout, *spread, *zones)
+	case *ids > 0:
+		here = systems[:1]
+		err = measureIDs(os.Stdout, *ids)
 	case *bounds > 0:
 		here = systems[:1]
 		err = measureBounds(os.Stdout, *bounds)
