@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,11 +113,6 @@ func (k *channelKeeper) match(topic string) (matched bool) {
 		return false
 	}
 	err := k.addMissing(t)
-	if err == nil || errors.Is(err, queue.ErrTooMany) || errors.Is(err, queue.ErrExiting) { // a limit must not stop the other channels
-		t.SetIncomplete(nil)
-	} else {
-		t.SetIncomplete(err)
-	}
 	if err != nil {
 		k.note(&k.failed, topic)
 	}
@@ -125,6 +121,7 @@ func (k *channelKeeper) match(topic string) (matched bool) {
 
 // addMissing also logs its error.
 func (k *channelKeeper) addMissing(t *queue.Topic) error {
+	k.waiveDeleted(t)
 	if len(k.missing(t)) == 0 {
 		return nil
 	}
@@ -137,6 +134,20 @@ func (k *channelKeeper) addMissing(t *queue.Topic) error {
 		}
 	}
 	return err
+}
+
+// waiveDeleted frees a topic of the channels that were deleted before it could create them.
+func (k *channelKeeper) waiveDeleted(t *queue.Topic) {
+	for _, channel := range t.Owed() {
+		if k.isDeleted(t, channel) {
+			t.Waive(channel)
+		}
+	}
+}
+
+func (k *channelKeeper) isDeleted(t *queue.Topic, channel string) bool {
+	_, deleted := k.registry.Deleted(t.Name(), channel)
+	return deleted
 }
 
 // note adds a topic to blind or failed.
@@ -159,17 +170,19 @@ func (k *channelKeeper) beforeFirst(t *queue.Topic) {
 	}
 }
 
-// missing returns the wanted channels that a topic lacks. A channel is wanted if it was created for the whole mesh, or if its consumers
+// missing returns the wanted channels that a topic lacks. A channel is wanted if the topic owes it, if it was created for the whole mesh, or if its consumers
 // expect the relay to bring them the messages of this node. All channels are wanted for a blind topic, which should have begun with them,
 // and for one with a home: any node may lead that next, and no other one stores its messages.
 func (k *channelKeeper) missing(t *queue.Topic) (wanted []string) {
-	var have []string
+	wanted = slices.DeleteFunc(t.Owed(), func(channel string) bool { return k.isDeleted(t, channel) })
+	have := slices.Clone(wanted)
 	for _, c := range t.Channels() { // before the registry is read, which a delete changes first
 		have = append(have, c.Name())
 	}
+	slices.Sort(have)
 	others := k.registry.ChannelsBeyond(t.Name(), have)
 	if len(others) == 0 {
-		return nil
+		return wanted
 	}
 	limits := k.policies().For(t.Name())
 	_, blind := k.blind.Load(t.Name())
@@ -190,8 +203,7 @@ func (k *channelKeeper) need(t *queue.Topic, channel string) error {
 	}
 	k.beforeFirst(t)
 	defer k.beginCopy(t.Name())()
-	_, deleted := k.registry.Deleted(t.Name(), channel)
-	if (deleted || k.registry.RecentlyDeleted(t.Name())) && !k.registry.Known(t.Name(), channel) {
+	if (k.isDeleted(t, channel) || k.registry.RecentlyDeleted(t.Name())) && !k.registry.Known(t.Name(), channel) {
 		return errChannelDeleted
 	}
 	err := t.AddChannels(append([]string{channel}, k.missing(t)...))

@@ -135,7 +135,8 @@ func (b *Broker) loadTopic(m metaTopic) {
 			b.options.Log.Warn("skipped channel with invalid name", "topic", m.Name, "channel", c.Name)
 			continue
 		}
-		if channel, err := t.findOrAdd(c.Name, 0); err == nil {
+		channel, err := t.addOrOwe(c.Name, 0)
+		if err == nil {
 			channel.Pause(c.Paused)
 		}
 	}
@@ -206,7 +207,7 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	if b.options.Channels != nil {
 		for _, channel := range b.options.Channels(name) {
 			if names.ValidChannel(channel) && !names.Ephemeral(channel) {
-				_, _ = t.findOrAdd(channel, 0) // fails only when the topic is being deleted
+				_, _ = t.addOrOwe(channel, 0) // publishers get the error
 			}
 		}
 	}

@@ -52,15 +52,15 @@ type Topic struct {
 
 // route is the state of a topic, which says where published messages go. It is replaced, never changed.
 type route struct {
-	channels   []*Channel // sorted by name
-	started    bool       // Options.Channels has answered
-	held       holds      // copies nothing to channels
-	exiting    bool
-	refusal    error          // of publishes; nil accepts them
-	incomplete error          // see SetIncomplete
-	policy     *policy.Limits // nil is none
-	streams    []Stream       // the topic in journals
-	sink       Stream         // the one of them that takes publishes; nil is none
+	channels []*Channel // sorted by name
+	started  bool       // Options.Channels has answered
+	held     holds      // copies nothing to channels
+	exiting  bool
+	refusal  error            // of publishes; nil accepts them
+	owed     map[string]error // why each of these channels is missing; see adopt.go
+	policy   *policy.Limits   // nil is none
+	streams  []Stream         // the topic in journals
+	sink     Stream           // the one of them that takes publishes; nil is none
 
 	// Derived from the fields above.
 	durable     bool       // the topic has messages in a journal, or its policy asks for one
@@ -176,8 +176,8 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		return ErrNotLeader
 	case r.unavailable:
 		return ErrNoJournal
-	case r.incomplete != nil && from == client:
-		return r.incomplete
+	case len(r.owed) > 0:
+		return r.owedError()
 	case r.policy != nil && from != otherNode:
 		if err := t.checkPolicy(r, batch); err != nil {
 			return err
@@ -259,7 +259,7 @@ func (t *Topic) reroute(change func(r *route)) {
 	change(&r)
 	r.durable = len(r.streams) > 0 || t.wantsJournal(r.policy)
 	r.splitChannels()
-	r.open = r.started && r.held == 0 && !r.exiting && len(r.takers) > 0
+	r.open = r.started && r.held == 0 && len(r.owed) == 0 && !r.exiting && len(r.takers) > 0
 	t.rerouteStreams(&r)
 	t.route.Store(&r)
 	t.startCopier()
@@ -343,6 +343,7 @@ func (t *Topic) insert(c *Channel, failed error) error {
 	t.reroute(func(r *route) {
 		at, _ := r.find(c.name)
 		r.channels = slices.Insert(slices.Clone(r.channels), at, c)
+		r.setOwed(c.name, nil)
 	})
 	return nil
 }
@@ -495,6 +496,11 @@ func (t *Topic) metadata() metaTopic {
 	for _, c := range r.channels {
 		if t.inMetadata(c.name) {
 			m.Channels = append(m.Channels, metaChannel{Name: c.name, Paused: c.Paused()})
+		}
+	}
+	for _, name := range r.owedNames() {
+		if t.inMetadata(name) {
+			m.Channels = append(m.Channels, metaChannel{Name: name})
 		}
 	}
 	return m
