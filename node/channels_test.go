@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -93,6 +94,21 @@ func TestAChannelThatIsDeletedOnOneNodeStaysAwayUntilItIsAskedFor(t *testing.T) 
 			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
 			noError(t, b.DeleteChannel(Alone(t.Context()), "t", "c"))
 			wantChannels(t, a, b)
+			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
+		},
+		"a repeated create that is missed": func(t *testing.T, a, b *testNode) {
+			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
+			wantChannels(t, a, b, "c")
+			noError(t, b.DeleteChannel(Alone(t.Context()), "t", "c"))
+			wantChannels(t, a, b)
+			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
+		},
+		"a repeated create at a node that has missed the delete": func(t *testing.T, a, b *testNode) {
+			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
+			wantChannels(t, a, b, "c")
+			wantChannels(t, b, a, "c")
+			a.silent = errors.New("cut off")
+			noError(t, b.DeleteChannel(Alone(t.Context()), "t", "c"))
 			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
 		},
 		"a consumer of another node": func(t *testing.T, _, b *testNode) {

@@ -229,9 +229,22 @@ func (in *intents) change(ctx context.Context, i registry.Intent) error {
 	case i.Kind != registry.Create:
 		in.neighbours.tell(audience(), news{topic: i.Topic})
 	case i.Channel != "" && !names.Ephemeral(i.Channel):
-		in.neighbours.tell(audience(), news{i.Topic, i.Channel})
+		in.tellCreate(audience(), news{i.Topic, i.Channel}, repeated)
 	}
 	return err
+}
+
+// tellCreate announces a channel. A repeated create changes nothing in the registry, so it is renewed for a node that has deleted the channel
+// for itself and may miss the call.
+func (in *intents) tellCreate(audience peers.Members, about news, repeated bool) {
+	renewFirst := repeated && in.registry.MayBeDeclined(about.topic, about.channel)
+	if renewFirst {
+		in.registry.RenewCreate(about.topic, about.channel)
+	}
+	silent := in.neighbours.tell(audience, about)
+	if repeated && !renewFirst && silent != nil {
+		in.registry.RenewCreate(about.topic, about.channel)
+	}
 }
 
 func (in *intents) commit(ctx context.Context, i registry.Intent) error {

@@ -35,7 +35,7 @@ func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChann
 		decline, declined := r.ownValue(key(kindDeclined, topic, name))
 		list = append(list, MeshChannel{
 			Name: name, Created: created, Shared: r.own.node.Relays && s.shared(name),
-			Declined: declined && create.Stamp.Less(decline.stamp),
+			Declined: declined && !decline.stamp.Less(create.Stamp),
 		})
 	}
 	return list
@@ -56,11 +56,55 @@ func (r *Registry) SetDeclined(topic, channel string, declined bool) {
 	r.mu.Lock()
 	defer r.commit()
 	if k := key(kindDeclined, topic, channel); declined {
-		r.put(k, stamped{stamp: r.nextStamp()}.encode(r.own.owner), 0)
+		// The stamp is no newer than it must be, so that the next create wins even on a node that has not seen this entry.
+		intents := r.index.state(topic).intents
+		create, _ := intents.find(Create, channel)
+		stamp := later(later(create.Stamp, intents.deleted(channel)), Stamp{Node: r.own.owner})
+		r.put(k, stamped{stamp: stamp}.encode(r.own.owner), 0)
 	} else {
 		r.remove(k)
 		r.index.namesAppeared(topic)
 	}
+}
+
+// MayBeDeclined reports whether some node has declined a channel, or is away and may have.
+func (r *Registry) MayBeDeclined(topic, channel string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.index.state(topic)
+	create, _ := s.intents.find(Create, channel)
+	inForce := func(f statement) bool { return !f.stamp.Less(create.Stamp) }
+	away := func(f statement) bool { return !f.from.doc.alive && !f.from.doc.leftEmpty() }
+	if slices.ContainsFunc(s.name(channel).of(kindDeclined), inForce) || slices.ContainsFunc(s.name("").of(kindTopic), away) {
+		return true
+	}
+	if r.members == nil {
+		return false
+	}
+	for id := range r.members.Names() {
+		if r.docs.all[id] == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// RenewCreate gives the create of a channel a newer stamp, which ends the declines of all nodes. Intend and the catalog keep the stamp of a
+// create that is repeated. The new one is no newer than it must be, because it competes with a delete that is on its way.
+func (r *Registry) RenewCreate(topic, channel string) {
+	r.mu.Lock()
+	defer r.commit()
+	s := r.index.state(topic)
+	create, found := s.intents.find(Create, channel)
+	if !found {
+		return
+	}
+	for _, f := range s.name(channel).of(kindDeclined) {
+		create.Stamp = later(create.Stamp, f.stamp)
+	}
+	create.Stamp = Stamp{create.Stamp.Counter + 1, r.own.owner}
+	r.observeStamp(create.Stamp)
+	r.put(create.key(), create.value().encode(r.own.owner), 0)
 }
 
 // Growth receives when Grown has topics. Signals may coalesce.
