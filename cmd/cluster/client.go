@@ -196,6 +196,12 @@ func (r *statusError) Error() string {
 	return fmt.Sprintf("%d %s", r.status, r.message)
 }
 
+// Code implements backup.CodedError.
+func (r *statusError) Code() string {
+	code, _, _ := strings.Cut(r.message, ":")
+	return code
+}
+
 // explanation returns the explanation after the error code of a 4xx response, as in "INVALID_FROM: must be ...", or "".
 func (r *statusError) explanation() string {
 	code, why, _ := strings.Cut(r.message, ": ")

@@ -83,6 +83,13 @@ type Client interface {
 	Post(ctx context.Context, address, path string, query url.Values, content []byte, into any) error
 }
 
+// CodedError is a Client's error for a request that a node has refused. After any other error a restore counts the batch in MaybeTwice.
+type CodedError interface {
+	error
+	// Code returns the part of the node's message before the colon, such as NotStored.
+	Code() string
+}
+
 // Mesh is the mesh to back up, or to restore into.
 type Mesh struct {
 	Client    Client

@@ -11,13 +11,18 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // NotStored is the code of a node's answer to POST /restore if it has certainly stored nothing of the batch.
 const NotStored = "NOT_STORED"
+
+// mayBeStored reports whether a node may have stored a batch in spite of an error.
+func mayBeStored(err error) bool {
+	var answer CodedError
+	return !errors.As(err, &answer) || answer.Code() != NotStored
+}
 
 // place says where restored messages go, in the terms in which a drain hands them over.
 type place struct {
@@ -142,7 +147,7 @@ func (r *restorer) store(ctx context.Context, t Topic, to place, records []Recor
 			at := to
 			at.node = (to.node + further) % len(r.nodes)
 			err = r.mesh.Client.Post(ctx, r.nodes[at.node].HTTP, "/restore", query, encoded, nil)
-			if err == nil || !strings.Contains(err.Error(), NotStored) {
+			if err == nil || mayBeStored(err) {
 				r.forecast.add(t, at, records)
 				doubtful = doubtful || err != nil
 			}

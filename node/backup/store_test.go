@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -29,6 +30,23 @@ func TestOnlyTheEndOfATopicWithKeysIsShared(t *testing.T) {
 		}
 		if fmt.Sprint(got) != want {
 			t.Errorf("with %s: got %v, want %s", settings, got, want)
+		}
+	}
+}
+
+type refusal string
+
+func (r refusal) Error() string { return "refused" }
+func (r refusal) Code() string  { return string(r) }
+
+func TestOnlyTheCodeOfAnAnswerSaysThatNothingWasStored(t *testing.T) {
+	for err, want := range map[error]bool{
+		fmt.Errorf("node a: %w", refusal(NotStored)):            false,
+		refusal("NO_QUORUM"):                                    true,
+		errors.New("POST /restore?channel=NOT_STORED: timeout"): true,
+	} {
+		if got := mayBeStored(err); got != want {
+			t.Errorf("mayBeStored(%v) = %v", err, got)
 		}
 	}
 }
