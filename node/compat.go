@@ -19,7 +19,7 @@ func (o Options) upToDate() Options {
 	return o
 }
 
-// Neighbours is no longer called: a node asks the others itself, through its Mesh.
+// Neighbours is ignored: a node asks the others itself, through its Mesh. Without one, changes reach them only by the registry.
 type Neighbours interface {
 	Channels(topic string) []string
 	CatchUp(topic string) error
@@ -64,13 +64,13 @@ func (n *Node) Forward(topic string, batch []message.Message, reason error) erro
 	return n.sender.Forward(topic, batch, reason)
 }
 
-// Streams is a part of Mesh.
+// Streams is a part of Mesh. Options.Streams is ignored unless it is a whole Mesh, as gossip.Mesh is.
 type Streams interface {
 	DialStream(ctx context.Context, owner, purpose string) (net.Conn, error)
 	StreamListener(purpose string) net.Listener
 }
 
-// NewDrainer is Node.NewDrainer. The messages take the node's own streams.
+// NewDrainer is Node.NewDrainer. It ignores its Streams: the messages go through the node's Mesh, and without one they stay.
 func NewDrainer(n *Node, _ Streams, defaults DrainOptions) *Drainer { return n.NewDrainer(defaults) }
 
 // Adopt gives a topic the channels that it lacks at once, which Run does too.

@@ -70,7 +70,7 @@ type Options struct {
 
 	Log *slog.Logger
 
-	// Earlier releases had these in place of Mesh; see compat.go.
+	// Earlier releases had these in place of Mesh. Neighbours is ignored, and so is a Streams that is no whole Mesh.
 	Streams    Streams
 	Neighbours Neighbours
 }
