@@ -49,8 +49,12 @@ func busy() Source {
 		},
 		Mesh: func() Mesh {
 			return Mesh{
-				Stats:   gossip.Stats{Links: 2, InSync: true, LinkBytesIn: 70, DroppedPushes: 3},
-				Members: []gossip.Member{{Status: gossip.Alive}, {Status: gossip.Alive}, {Status: gossip.Dead}},
+				Stats: gossip.Stats{Links: 2, InSync: true, LinkBytesIn: 70, DroppedPushes: 3},
+				Members: []gossip.Member{
+					{Status: gossip.Alive, Self: true}, {Status: gossip.Alive}, {Status: gossip.Dead},
+					{Status: gossip.Left, Name: "sidecar", Empty: true, Since: time.Unix(90, 0)},
+					{Status: gossip.Left, Name: "sidecar", Empty: true, Since: time.Unix(60, 0)},
+				},
 			}
 		},
 		Raft: func() raftstore.Status {
@@ -141,6 +145,7 @@ func TestMetrics(t *testing.T) {
 			[]string{"nsqmesh_healthy 0"}, []string{"nsqmesh_disk_free", "nsqmesh_disk_size"}},
 		"a zone that is not UTF-8": {func(s *Source) { s.Build.Zone = "a\xff" }, []string{`zone="a?"`}, nil},
 		"the mesh": {nil, []string{"nsqmesh_mesh_links 2", "nsqmesh_mesh_in_sync 1", "nsqmesh_mesh_isolated 0",
+			`nsqmesh_mesh_left_empty_timestamp_seconds{member="sidecar"} 90`,
 			`nsqmesh_mesh_members{status="alive"} 2`, `nsqmesh_mesh_members{status="dead"} 1`, `nsqmesh_mesh_members{status="suspect"} 0`,
 			`nsqmesh_mesh_traffic_bytes_total{direction="in",transport="link"} 70`, `nsqmesh_mesh_dropped_total{what="push"} 3`}, nil},
 		"a node without a mesh": {func(s *Source) { s.Mesh = nil }, []string{"nsqmesh_topics 2"}, []string{"nsqmesh_mesh"}},

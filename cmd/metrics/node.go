@@ -90,6 +90,29 @@ func (s *scrape) registry(r Registry) {
 	rejected(r.Foreign, "unknown")
 }
 
+// leaverReporters is how many nodes name the members that left empty. If all did, a rollout would make series by the square of their number.
+const leaverReporters = 3
+
+// leavers lets an alert tell a node that nobody misses from one that is down.
+func (s *scrape) leavers(members []gossip.Member) {
+	var live []gossip.Member
+	left := map[string]int64{} // by name, which several members may have had
+	for _, m := range members {
+		if m.Status.Alive() {
+			live = append(live, m)
+		} else if m.Empty {
+			left[m.Name] = max(left[m.Name], m.Since.Unix())
+		}
+	}
+	slices.SortFunc(live, func(a, b gossip.Member) int { return cmp.Compare(a.ID, b.ID) })
+	if slices.IndexFunc(live, func(m gossip.Member) bool { return m.Self }) >= leaverReporters {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(left)) {
+		gauge(s, "mesh_left_empty_timestamp_seconds", "When a member left empty. Only three nodes of the mesh report this.", left[name], "member", name)
+	}
+}
+
 func (s *scrape) mesh(m Mesh) {
 	members := map[gossip.Status]int{}
 	for _, one := range m.Members {
@@ -99,6 +122,7 @@ func (s *scrape) mesh(m Mesh) {
 	for _, status := range []gossip.Status{gossip.Alive, gossip.Suspect, gossip.Dead, gossip.Left} {
 		gauge(s, "mesh_members", "Members by status, this node included.", members[status], "status", status.String())
 	}
+	s.leavers(m.Members)
 	gauge(s, "mesh_links", "Open links to other members.", m.Links)
 	gauge(s, "mesh_serving", "1 if this node takes part in gossip.", oneIf(m.Serving))
 	gauge(s, "mesh_isolated", "1 if this node receives nothing from any member. Silent members then keep their status.", oneIf(m.Isolated))

@@ -3,8 +3,16 @@
 groups:
   - name: nsqmesh-nodes
     rules:
+      # Not for a node that has left empty since its last start.
       - alert: NsqmeshNodeDown
-        expr: up == 0 and on (job, instance) last_over_time(nsqmesh_ready[1d])
+        expr: >-
+          up == 0 and on (job, instance) last_over_time(nsqmesh_ready[1d])
+          unless on (job, instance) (
+            label_replace(last_over_time(nsqmesh_node_info[1d]), "member", "$1", "node", "(.*)")
+            * on (job, instance) group_left () max by (job, instance) (last_over_time(process_start_time_seconds[1d]))
+            < on (job, namespace, member) group_left ()
+            max by (job, namespace, member) (last_over_time(nsqmesh_mesh_left_empty_timestamp_seconds[1d]))
+          )
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -17,6 +17,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="NsqmeshNodeDown"}', value: 1}
           - {labels: '{alertname="NsqmeshMemberDead"}', value: 1}
+  - name: a node leaves empty and is forgotten, then returns and stops answering
+    interval: 1m
+    input_series:
+      - {series: 'up{job="mq",instance="a"}', values: 1 1 0x29 1 1 0x10}
+      - {series: 'nsqmesh_ready{job="mq",instance="a"}', values: 1 1 stale _x29 1 1 stale}
+      - {series: 'nsqmesh_node_info{job="mq",instance="a",node="sidecar"}', values: 1 1 stale _x29 1 1 stale}
+      - {series: 'process_start_time_seconds{job="mq",instance="a"}', values: 0 0 stale _x29 1900 1900 stale}
+      - {series: 'nsqmesh_mesh_left_empty_timestamp_seconds{job="mq",instance="b",member="sidecar"}', values: _ _ 90x10 stale}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshNodeDown"}', value: 1}
   - name: a node is not ready, and another one drains
     interval: 1m
     input_series:
