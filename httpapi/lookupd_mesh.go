@@ -22,7 +22,7 @@ type Mesh interface {
 	// Members returns the members as gossip sees them. isolated means that this node reaches no other member; silent members then
 	// still count as alive.
 	Members() (all []api.Member, isolated bool)
-	// Registry returns the members as the registry sees them, with those that it only remembers.
+	// Registry returns what the members publish about themselves.
 	Registry() (hash uint64, documents []registry.DocumentStatus)
 	// RegistryHash fetches the hash of a member's registry, which is equal on members that are in sync.
 	RegistryHash(ctx context.Context, id string) (uint64, error)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/gossip"
@@ -62,18 +60,11 @@ type members struct {
 }
 
 func (m members) Members() (all []api.Member, isolated bool) {
-	for _, one := range m.mesh.Members() {
-		all = append(all, api.Member{
-			ID: one.ID, Name: one.Name, Address: one.Addr, Status: one.Status.String(), StatusForMs: time.Since(one.Since).Milliseconds(),
-			Empty: one.Empty, Self: one.Self, Linked: one.Linked, RoundTripMs: float64(one.RoundTrip.Microseconds()) / 1000,
-		})
-	}
-	return all, m.mesh.Stats().Isolated
+	return m.node.Members(), m.mesh.Stats().Isolated
 }
 
 func (m members) Registry() (uint64, []registry.DocumentStatus) {
-	empty := slices.DeleteFunc(m.registry.Documents(), func(d registry.DocumentStatus) bool { return !d.Empty })
-	return m.registry.Hash(), append(m.registry.Members(), empty...)
+	return m.registry.Hash(), m.registry.Documents()
 }
 
 func (m members) RegistryHash(ctx context.Context, id string) (uint64, error) {

@@ -40,6 +40,8 @@ type Member struct {
 
 	ReleaseUnknown bool // it is remembered, and Older has not saved its abilities
 
+	Met *gossip.Member // nil if gossip has not met it since this node's start
+
 	abilities string
 	suspect   bool
 	hangs     bool // see silence.go
@@ -104,6 +106,31 @@ func (all Members) Names() (names []string) {
 // this node has met, but none that has left empty. All other lists are parts of this one.
 func (p *Peers) Members() Members { return p.describe(p.registry.Members()) }
 
+// WithLeavers returns Members and those that have left empty and are not forgotten yet: this node first, and the others by id.
+func (p *Peers) WithLeavers() Members {
+	all := p.Members()
+	if p.mesh == nil {
+		return all
+	}
+	listed := map[string]bool{}
+	for _, m := range all {
+		listed[m.ID] = true
+	}
+	for _, g := range p.mesh.Members() {
+		if !listed[g.ID] {
+			all = append(all, Member{Node: registry.Node{Name: g.Name}, ID: g.ID, Alive: g.Status.Alive(), Met: &g})
+		}
+	}
+	order := func(m Member) string {
+		if m.Self {
+			return ""
+		}
+		return m.ID
+	}
+	slices.SortFunc(all, func(a, b Member) int { return strings.Compare(order(a), order(b)) })
+	return all
+}
+
 // Holders returns the members that have a topic. One that is down and only remembered may have any topic.
 func (p *Peers) Holders(topic string) Members { return p.describe(p.registry.Holders(topic)) }
 
@@ -146,7 +173,8 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 			m.abilities, _ = note.(string)
 			m.ReleaseUnknown = !saved
 		}
-		switch g := met[m.ID]; {
+		m.Met = met[m.ID]
+		switch g := m.Met; {
 		case m.Self:
 		case p.mesh == nil:
 			m.Alive = false

@@ -1,0 +1,20 @@
+package node
+
+import (
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// Members returns the members for GET /mesh, with what gossip knows of each. One that it has not met since the start has the status unknown.
+func (n *Node) Members() (all []api.Member) {
+	for _, m := range n.peers.WithLeavers() {
+		one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self}
+		if g := m.Met; g != nil {
+			one.Name, one.Address, one.Status, one.StatusForMs = g.Name, g.Addr, g.Status.String(), time.Since(g.Since).Milliseconds()
+			one.Empty, one.Linked, one.RoundTripMs = g.Empty, g.Linked, float64(g.RoundTrip.Microseconds())/1000
+		}
+		all = append(all, one)
+	}
+	return all
+}
