@@ -1,11 +1,11 @@
 package node
 
-// HoldsNothing reports whether the node has no message or history that outlives a stop, and is the home of no topic.
+// HoldsNothing reports whether the node has no message or history that outlives a stop, no copy of a journal, and is the home of no topic.
 func (n *Node) HoldsNothing() bool {
 	for _, t := range n.broker.Topics() {
 		if t.Retained() > 0 {
 			return false
 		}
 	}
-	return n.load().durable == 0 && !n.homes.NeedsThisNode() && n.broker.Health() == nil
+	return n.load().durable == 0 && !n.Replication.hasCopies() && !n.homes.NeedsThisNode() && n.broker.Health() == nil
 }

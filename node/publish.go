@@ -140,7 +140,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 		n.homes.Need(b.Topic, b.Safety)
 		return transfer.Decline(unsafe)
 	}
-	if unsafe != nil && b.Safety <= policy.Safety(policy.Synced) {
+	if unsafe != nil && !isReplicated(b.Safety) {
 		return transfer.Decline(unsafe)
 	}
 	t, err := n.Topic(b.Topic)
@@ -207,6 +207,10 @@ func (n *Node) checkBatch(b transfer.Batch) error {
 		if limit := n.o.MaxMsgSize; limit > 0 && int64(len(b.Messages[i].Body)) > limit {
 			return fmt.Errorf("message too big %d > %d", len(b.Messages[i].Body), limit)
 		}
+	}
+	// One publish during an election would otherwise give every node the topic, and so a journal. A home may be on any node.
+	if isReplicated(b.Safety) && n.Replication.standsBy() && !n.Policies().For(b.Topic).Homed() {
+		return queue.ErrNotLeader
 	}
 	if n.wasJustDeleted(b.Topic) {
 		return ErrDeleted

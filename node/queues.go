@@ -19,14 +19,15 @@ type Queues struct {
 	Journals *durable.Journals
 
 	mesh   meshOf
-	dir    string       // the data directory
-	volume files.System // that has it
+	dir    string          // the data directory
+	volume files.System    // that has it
+	synced <-chan struct{} // see queue.Options
 }
 
 // NewQueues returns queues that are not loaded yet. It sets the options that ask the Node. room reports whether the disk has room for more
 // durable messages; nil is always.
 func NewQueues(o queue.Options, room func() bool) *Queues {
-	q := &Queues{dir: o.DataPath, volume: o.Disk}
+	q := &Queues{dir: o.DataPath, volume: o.Disk, synced: o.Synced}
 	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
 	o.ChannelPolicy, o.Share, o.Paused, o.Creating = q.mesh.channelPolicy, q.mesh.share, q.mesh.paused, q.mesh.creating
 	o.Claims = q.mesh.claims

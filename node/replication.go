@@ -8,10 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 	"github.com/nsqmesh/nsqmesh/raftstore"
@@ -42,8 +43,8 @@ func newReplication(o *Options, p *peers.Peers, rules *policies, homes func() []
 		DataPath: o.Queues.dir, Disk: o.Queues.volume, Node: o.Registry.ID(), Mesh: o.Mesh, Forgotten: o.Mesh.Forgotten, Nodes: rn.nodes,
 		Announce: func(note string) { o.Registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return rules.rules().Replicas() },
-		Homes:    homes,
-		Open:     rn.open, Space: o.Disk.space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
+		Homes:    homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced,
+		Open: rn.open, Space: o.Disk.space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
 	o.Replicated, o.Copies, o.OwnJournal = rn.replicas.Needed, rn.copiesOf, rn.replicas.OwnJournal
@@ -88,19 +89,36 @@ func (rn *Replication) Yield(ctx context.Context) {
 
 // nodes returns the nodes that can hold journal replicas. Nodes of earlier releases announce nothing and are left out.
 func (rn *Replication) nodes() (all []replicas.Node) {
-	members := map[string]gossip.Member{}
-	for _, m := range rn.o.Mesh.Members() {
-		members[m.ID] = m
-	}
-	for _, n := range rn.o.Registry.Notes(registry.JournalNote) {
-		m := members[n.Owner]
-		all = append(all, replicas.Node{
-			ID: n.Owner, Name: n.Node.Name, Zone: n.Node.Region + "/" + n.Node.Zone, Instance: m.Instance, Alive: m.Status.Alive(),
-			Draining: n.Node.Draining, Note: n.Text,
-		})
+	for _, m := range rn.peers.Members() {
+		n := replicas.Node{
+			ID: m.ID, Name: m.Name, Zone: m.Region + "/" + m.Zone, Draining: m.Draining, Note: rn.o.Registry.NoteOf(m.ID, registry.JournalNote),
+		}
+		if m.Met != nil {
+			n.Instance, n.Alive = m.Met.Instance, m.Alive
+		}
+		if n.Note != "" {
+			all = append(all, n)
+		}
 	}
 	return all
 }
+
+func (rn *Replication) names() map[string]string {
+	all := map[string]string{}
+	for _, m := range rn.peers.Members() {
+		all[m.ID] = m.Name
+	}
+	return all
+}
+
+func isReplicated(s policy.Safety) bool { return s > policy.Safety(policy.Synced) }
+
+func (rn *Replication) inUse() bool {
+	return slices.ContainsFunc(rn.o.Queues.Topics(), func(t *queue.Topic) bool { return isReplicated(t.Safety()) })
+}
+
+func (rn *Replication) standsBy() bool  { return rn.replicas != nil && rn.replicas.StandsBy() }
+func (rn *Replication) hasCopies() bool { return rn.replicas != nil && rn.replicas.HasCopies() }
 
 // journalPurpose returns the purpose of streams to a member of a replicated journal.
 func journalPurpose(server string) string { return "journal/" + replicas.ServerName(server) }
@@ -159,10 +177,6 @@ func (rn *Replication) copiesOf(topic string) (all []Copy) {
 	for _, j := range rn.Status() {
 		if !(j.Unread && replicated) && !rn.replicas.Holds(j.ID, topic) {
 			continue
-		}
-		if j.Owner == "" { // it may have been down since this node has started
-			owner, _ := rn.peers.Members().Find(j.OwnerID)
-			j.Owner = owner.Name
 		}
 		voters, alive := 0, 0
 		for _, c := range j.Members {

@@ -1,6 +1,10 @@
 package server
 
-import "context"
+import (
+	"context"
+
+	"github.com/nsqmesh/nsqmesh/node/replicas"
+)
 
 // sayLeft publishes that the node is being stopped in order. Unlike the goodbye of gossip, that also reaches nodes that start later.
 func (s *Server) sayLeft() { s.registry.SetLeft(false) }
@@ -16,8 +20,8 @@ func (s *Server) sayEmpty() {
 	}
 }
 
-// hasSeat reports whether the catalog group or a replicated journal may count on this node.
+// hasSeat reports whether the catalog group or a replicated journal may count on this node, also with a copy that it has not opened.
 func (s *Server) hasSeat() bool {
 	copies, err := Copies(s.opts.DataPath)
-	return s.opts.RaftExpect > 0 || err != nil || len(copies) > 0 || len(s.node.Policies().Replicas()) > 0
+	return s.opts.RaftExpect > 0 || err != nil || len(copies) > 0 || len(replicas.Verify(s.opts.DataPath)) > 0
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-// The copies of a journal belong in as many zones as possible, and then on the nodes with the fewest other copies. A leader moves a copy
+// The copies of a journal belong in as many zones as possible, and then on the nodes with the fewest other copies, bystanders last. A leader moves a copy
 // if that gains either: it adds a spare, gives it a vote when it is in step, and only then removes the other. Each step follows from the
 // members alone, so the next leader completes a move.
 //
@@ -24,12 +24,13 @@ const (
 
 // placement rates the nodes of a journal's copies. Less is better.
 type placement struct {
-	crowding int // pairs of copies that share a zone
-	load     int // copies of other journals on those nodes
+	crowding   int // pairs of copies that share a zone
+	bystanders int // nodes that would otherwise have no copy
+	load       int // copies of other journals on those nodes
 }
 
 func (p placement) compare(other placement) int {
-	return cmp.Or(cmp.Compare(p.crowding, other.crowding), cmp.Compare(p.load, other.load))
+	return cmp.Or(cmp.Compare(p.crowding, other.crowding), cmp.Compare(p.bystanders, other.bystanders), cmp.Compare(p.load, other.load))
 }
 
 func (g *group) rate(nodes []Node) (p placement) {
@@ -37,6 +38,9 @@ func (g *group) rate(nodes []Node) (p placement) {
 	for _, n := range nodes {
 		p.crowding += zones[n.Zone]
 		zones[n.Zone]++
+		if n.bystander {
+			p.bystanders++
+		}
 		p.load += n.copies()
 		if server, _ := n.copyOf(g.id); server != "" {
 			p.load--
@@ -50,7 +54,7 @@ func (g *group) rate(nodes []Node) (p placement) {
 func hasZonesFor(replicas int, nodes map[string]Node) bool {
 	zones, places := map[string]int{}, 0
 	for _, n := range nodes {
-		if !n.Draining && zones[n.Zone] < (replicas-1)/2 {
+		if !n.Draining && !n.onlyNamed && zones[n.Zone] < (replicas-1)/2 {
 			zones[n.Zone]++
 			places++
 		}

@@ -16,6 +16,7 @@
 //	takeover.go   the election after a leader has died
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	placement.go  where copies belong, and how they move there
+//	bystanders.go which nodes of a large mesh keep none
 //	marks.go      how a copy that was set back in time is found
 //	repair.go     how a copy gets the entries that are damaged on its disk
 //	dispute.go    who is wrong if an entry contradicts a copy
@@ -59,6 +60,9 @@ type Node struct {
 	Alive    bool
 	Draining bool   // or stopping
 	Note     string // the note that it announced
+
+	bystander bool // see bystanders.go
+	onlyNamed bool // it has announced nothing, and only Status lists it
 }
 
 // Broker delivers the messages of journals that this node leads.
@@ -90,6 +94,15 @@ type Options struct {
 
 	// Wanted returns the numbers of replicas that policies ask for.
 	Wanted func() []int
+
+	// InUse reports whether this node has a replicated topic. With nil there are no bystanders.
+	InUse func() bool
+
+	// Synced is closed once Nodes knows the mesh. Nil is from the start.
+	Synced <-chan struct{}
+
+	// Names returns the names of all members by id, also of those that have been down since before this node's start. It may be nil.
+	Names func() map[string]string
 
 	// Homes returns the journals that are the home of a topic. Nil is none.
 	Homes func() []string
@@ -183,6 +196,8 @@ func (r *Replicas) Run(ctx context.Context) error {
 	r.loadedAt.Store(&now)
 	ticks := time.NewTicker(tick)
 	defer ticks.Stop()
+	synced := r.o.Synced
+	r.announce() // so that Nodes has this one
 	for {
 		if err := r.createWanted(); err != nil {
 			r.o.Log.Error("failed to create a replicated journal", "err", err)
@@ -196,6 +211,8 @@ func (r *Replicas) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-r.wake:
+		case <-synced:
+			synced = nil
 		case <-due:
 			r.dropLateCopies(ctx)
 			r.CatchingUp() // it remembers copies that have caught up, even if nobody asks
@@ -243,7 +260,11 @@ func (r *Replicas) marked(s membership) membership {
 
 // createWanted creates the journals of this node that policies ask for, unless it takes no publishes.
 func (r *Replicas) createWanted() error {
-	for _, replicas := range r.o.Wanted() {
+	wanted := r.o.Wanted()
+	if len(wanted) == 0 || r.StandsBy() {
+		return nil
+	}
+	for _, replicas := range wanted {
 		if _, err := r.ownJournal(replicas); err != nil && !errors.Is(err, errCannotAccept) {
 			return err
 		}
@@ -316,6 +337,9 @@ func (r *Replicas) nodes() map[string]Node {
 	all := map[string]Node{}
 	for _, n := range r.o.Nodes() {
 		all[n.ID] = n
+	}
+	if r.o.InUse != nil {
+		markBystanders(all)
 	}
 	return all
 }

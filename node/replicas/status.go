@@ -49,13 +49,30 @@ type Copy struct {
 
 // Status describes all copies on this node.
 func (r *Replicas) Status() (all []Journal) {
-	nodes := r.nodes()
+	if !r.HasCopies() {
+		return nil
+	}
+	nodes := r.namedNodes()
 	for _, g := range r.all() {
 		if g.membership().Ended == 0 {
 			all = append(all, g.status(nodes))
 		}
 	}
 	return all
+}
+
+// namedNodes is like nodes, with the members of which only the name is known. They are down, not removed.
+func (r *Replicas) namedNodes() map[string]Node {
+	nodes := r.nodes()
+	if r.o.Names == nil {
+		return nodes
+	}
+	for id, name := range r.o.Names() {
+		if _, known := nodes[id]; !known {
+			nodes[id] = Node{ID: id, Name: name, onlyNamed: true}
+		}
+	}
+	return nodes
 }
 
 // Holds reports whether this node has a copy of a journal with messages or channels of a topic.

@@ -67,3 +67,47 @@ func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
 		return status == 1 && strings.Contains(errOut, "vacant has been dead")
 	})
 }
+
+func TestASidecarWithoutReplicatedTopicsLeavesEmpty(t *testing.T) {
+	long(t)
+	all := []*process{startNode(t, t.TempDir())}
+	first := all[0]
+	join := func(name string) *process {
+		p := startNode(t, t.TempDir(), "--node-name="+name, "--gossip-seed="+first.addr.Gossip)
+		all = append(all, p)
+		waitForNodes(t, len(all), all...)
+		return p
+	}
+	for _, name := range strings.Fields("b c d e f g h") {
+		join(name)
+	}
+	post(t, first.nsqd("/policy/set?pattern=orders"), `{"replicas":3}`)
+	for _, p := range all {
+		testkit.Wait(t, "a journal on each node", func() bool { return strings.Contains(get(t, p.nsqd("/journals")), `"role":"leader"`) })
+	}
+	sidecar, producer := join("sidecar"), join("producer")
+	post(t, producer.nsqd("/pub?topic=orders"), "x")
+	const owned = `"owner":"producer"`
+	var keeper *process
+	testkit.Wait(t, "a copy of the producer's journal", func() bool {
+		for _, p := range all[:8] {
+			if strings.Contains(get(t, p.nsqd("/journals")), owned) {
+				keeper = p
+			}
+		}
+		return keeper != nil
+	})
+	sidecar.stop()
+	producer.stop()
+	want := map[string]bool{"sidecar": true, "producer": false}
+	testkit.Wait(t, "two members that have left", func() bool { return maps.Equal(keeper.leavers(), want) })
+
+	for _, p := range all[:8] {
+		if p != keeper {
+			p.Kill()
+		}
+	}
+	keeper.stop()
+	keeper.start() // it has no document of the others now
+	testkit.Wait(t, "the name of the stopped owner", func() bool { return strings.Contains(get(t, keeper.nsqd("/journals")), owned) })
+}
