@@ -173,19 +173,22 @@ func TestChannelOfAnotherNodeMissesNothingAtTheHome(t *testing.T) {
 }
 
 func TestCreatedChannelIsAtTheHomeWhenTheCallReturns(t *testing.T) {
-	away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
-	away.neighbour = home
-	home.channel(t, "t", "first")
-	must(t, away.CreateTopic(t.Context(), "t"))
-	must(t, away.CreateChannel(t.Context(), "t", "nsqd"))
-	must(t, away.Lookup().CreateChannel(t.Context(), "t", "lookupd"))
-	must(t, home.Lookup().CreateChannel(t.Context(), "t", "own"))
-	home.put(t, "t", "x")
-	for _, name := range []string{"nsqd", "lookupd", "own"} {
-		if c := home.broker.FindTopic("t").FindChannel(name); c == nil || c.Depth() != 1 {
-			t.Errorf("the home has %q, want the message in channel %s", home.contents(), name)
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
+		synctest.Wait() // the node reads its members after a new policy
+		away.neighbour = home
+		home.channel(t, "t", "first")
+		must(t, away.CreateTopic(t.Context(), "t"))
+		must(t, away.CreateChannel(t.Context(), "t", "nsqd"))
+		must(t, away.Lookup().CreateChannel(t.Context(), "t", "lookupd"))
+		must(t, home.Lookup().CreateChannel(t.Context(), "t", "own"))
+		home.put(t, "t", "x")
+		for _, name := range []string{"nsqd", "lookupd", "own"} {
+			if c := home.broker.FindTopic("t").FindChannel(name); c == nil || c.Depth() != 1 {
+				t.Errorf("the home has %q, want the message in channel %s", home.contents(), name)
+			}
 		}
-	}
+	})
 }
 
 func TestHomeCreatesItsTopicsBeforeTheFirstPublish(t *testing.T) {

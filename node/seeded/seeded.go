@@ -26,6 +26,7 @@ const (
 	ForgetRetained  Fault = "forget-retained"   // a message is now and then missing from its topic's history
 
 	DeliverUnwritten Fault = "deliver-unwritten" // a message with a key is delivered before the journal has that, and the FIN before it
+	ReplaceHome      Fault = "replace-home"      // a new home begins without the messages of the old one
 	StoreLocally     Fault = "store-locally"     // a node stores a publish itself although the topic's home is elsewhere
 	RememberUnstored Fault = "remember-unstored" // an id counts as stored although its write has failed
 
@@ -37,7 +38,7 @@ const (
 // Faults returns all faults.
 func Faults() []Fault {
 	return append([]Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
-		DeliverUnwritten, StoreLocally, RememberUnstored, BackupUnheld, RaiseSkipsLanes, ForgetDeliveries}, slices.Concat(ofQueues, ofStorage)...)
+		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, RaiseSkipsLanes, ForgetDeliveries}, slices.Concat(ofQueues, ofStorage)...)
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an

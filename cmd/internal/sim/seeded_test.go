@@ -76,6 +76,8 @@ var controls = map[string][]control{
 		{"dead nodes disappear", outliveCrash, "names", "mesh nodes=3; create; stop node=2 how=power-cut; wait; look"},
 	},
 	"Keys and duplicates": {
+		{"a new home keeps the order", seeded.ReplaceHome, "key-.*",
+			"mesh nodes=2; policy key=topic home=node1; create; wait for=7s; publish count=5; policy key=topic home=node2; wait; publish; consume node=2 work=1s"},
 		{"a key has one order across all nodes", seeded.StoreLocally, "key-.*", "keys-keep-their-order-through-takeovers"},
 		{"also through a takeover", seeded.DeliverUnwritten, "key-.*", "keys-keep-their-order-through-takeovers"},
 		{"a repeat is stored at least once", seeded.RememberUnstored, "lost", "repeat-of-a-failed-write-is-stored"},

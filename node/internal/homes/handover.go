@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 const (
@@ -46,6 +47,10 @@ func (h *Homes) handOver(ctx context.Context, topic string) error {
 	to, err := h.next(ctx, topic, r.at, l, members)
 	if err != nil || to == r.at {
 		return err
+	}
+	if seeded.Sometimes(seeded.ReplaceHome, 1) {
+		h.adopt(topic, r.replaced(to, 0))
+		return nil
 	}
 	ho := &handover{h: h, topic: topic, record: r.towards(to), exports: map[*journal.Topic]*journal.Export{}}
 	ho.taker, err = h.askLeader(ctx, to, step{Do: doOffer, Topic: topic, Record: ho.record.String()})
