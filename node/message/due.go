@@ -15,3 +15,12 @@ func InFlightUntil(at int64) int64 { return at | 1 }
 func MayBeInFlight(attempts uint16, due int64) bool {
 	return attempts > 0 && (due == 0 || due%delayStep != 0)
 }
+
+// ShiftDue moves a Due to a clock that is ahead by some nanoseconds. A delay stays a delay, and a timeout a timeout. Zero and the
+// earliest delay stand for "at once", and do not move.
+func ShiftDue(due, ahead int64) int64 {
+	if due <= delayStep {
+		return due
+	}
+	return due + DelayUntil(ahead)
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
@@ -45,6 +46,20 @@ func TestOnlyOnePartOfASplitMeshCanFoundAHome(t *testing.T) {
 				t.Fatalf("%d nodes, split as %b: both parts get %t", size, split, carries(0))
 			}
 		}
+	}
+}
+
+func TestAnotherClockKeepsDelaysAndTimeoutsApart(t *testing.T) {
+	const now, skew = 1 << 60, -1_000_000_001
+	delay, timeout, atOnce := message.DelayUntil(now), message.InFlightUntil(now), message.DelayUntil(1)
+	s := step{Now: now, Messages: []wireMessage{{Due: delay}, {Due: timeout}, {Due: atOnce}}}
+	s.shift(now + skew)
+	m := s.Messages
+	if late := m[0].Due - (delay + skew); late < 0 || late > 1e6 {
+		t.Errorf("a delay ends %d ns late", late)
+	}
+	if message.MayBeInFlight(1, m[0].Due) || !message.MayBeInFlight(1, m[1].Due) || m[2].Due != atOnce {
+		t.Errorf("got %+v, want a delay, a timeout and no time", m)
 	}
 }
 

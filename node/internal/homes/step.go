@@ -89,11 +89,7 @@ func fromWire(all []wireMessage) []message.Message {
 }
 
 // shiftDue moves a due time to another clock, so that the remaining time stays.
-func shiftDue(due *int64, by int64) {
-	if *due != 0 {
-		*due += by
-	}
-}
+func shiftDue(due *int64, by int64) { *due = message.ShiftDue(*due, by) }
 
 func (s *step) shift(now int64) {
 	for i := range s.Messages {
