@@ -135,3 +135,21 @@ func TestHandoverWaitsVisiblyUntilAUserGivesUp(t *testing.T) {
 		}
 	})
 }
+
+func TestSafestConfigFileCountsForAHome(t *testing.T) {
+	byHand(t, `mesh nodes=3
+configure node=1 topic=orders key=topic replicas=3
+configure node=2 topic=orders key=topic
+configure node=3 topic=orders key=topic
+publish node=2 topic=orders
+publish node=1 topic=orders
+wait for=6s`, func(w *world, take func(string)) {
+		first := w.homesOn(1)["orders"].At
+		for node := 1; node <= 3; node++ {
+			take(fmt.Sprintf("stop node=%d how=cleanly\nwait for=3s\nstart node=%[1]d\nwait for=6s", node))
+		}
+		if last := w.homesOn(1)["orders"].At; !strings.HasPrefix(first, "journal3/") || last != first {
+			t.Errorf("the home is %s, and %s after a rolling restart; want the same replicated journal", first, last)
+		}
+	})
+}

@@ -81,6 +81,24 @@ func (h *Homes) suits(at place, l policy.Limits, members peers.Members) bool {
 	return h.mayStay(at, l) && (named.isZero() || named == at)
 }
 
+// checkLowering returns an error while another node may rely on the safety that a home has. This node's policy may be the older one.
+func (h *Homes) checkLowering(ctx context.Context, topic string, at place, to policy.Safety, members peers.Members) error {
+	if to >= at.safety || h.leaving.Load() && !isReplicated(at.safety) {
+		return nil
+	}
+	asked := slices.Concat(h.nodesOf(at, members), juryOf(topic, members).jurors)
+	opinions, missing := voteCall.AskAll(ctx, h.o.Peers, asked, ballot{Topic: topic})
+	for _, o := range opinions {
+		if o.Value.Safety > to {
+			return fmt.Errorf("the policy of node %s asks for %v", o.From.Name, o.Value.Safety)
+		}
+	}
+	if h.isInFile(topic) {
+		return missing.Err()
+	}
+	return nil
+}
+
 // next returns where a home should go that does not suit its policy. It stays on its node if it can, so homes remain spread.
 func (h *Homes) next(ctx context.Context, topic string, at place, l policy.Limits, members peers.Members) (place, error) {
 	if named := h.named(l, members); !named.isZero() && (h.mayStay(at, l) || !h.isDown(named, members)) {

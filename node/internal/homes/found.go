@@ -60,8 +60,11 @@ func (h *Homes) answerBallot(_ context.Context, b ballot) (opinion, error) {
 	}
 	r := h.recordOf(b.Topic)
 	o := opinion{
-		Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0, Safety: h.policyOf(b.Topic).Safety(),
+		Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0,
 		Vote: h.stateOf(b.Topic).voteFor(parseRecord(b.Proposal), r).String(),
+	}
+	if l := h.o.Policies().For(b.Topic); l.Homed() {
+		o.Safety = l.Safety()
 	}
 	if t := h.o.Broker.FindTopic(b.Topic); t != nil {
 		o.Messages = t.Holding()
@@ -197,7 +200,7 @@ func (h *Homes) first(ctx context.Context, l policy.Limits, opinions []peers.Ans
 	slices.SortStableFunc(opinions, func(a, b peers.Answer[opinion]) int { return cmp.Compare(b.Value.Messages, a.Value.Messages) })
 	var willing peers.Members
 	for _, o := range opinions {
-		if o.Value.Safety == l.Safety() {
+		if o.Value.Safety == l.Safety() || o.From.Self {
 			willing = append(willing, o.From)
 		}
 	}

@@ -44,6 +44,9 @@ func (h *Homes) handOver(ctx context.Context, topic string) error {
 	if !l.Homed() || !h.leads(r.at) || h.suits(r.at, l, members) {
 		return nil
 	}
+	if err := h.checkLowering(ctx, topic, r.at, l.Safety(), members); err != nil {
+		return err
+	}
 	to, err := h.next(ctx, topic, r.at, l, members)
 	if err != nil || to == r.at {
 		return err

@@ -193,15 +193,20 @@ const needTime = time.Hour
 
 // Need makes a home as safe as the config file of another node asks, which this node's file may be about to.
 func (h *Homes) Need(topic string, safety policy.Safety) {
-	inFile := func(r policy.Rule) bool { return r.Source == policy.File && policy.Matches(r.Pattern, topic) }
-	if !h.Leads(topic) || !slices.ContainsFunc(h.o.Policies(), inFile) {
+	if !h.Leads(topic) || !h.isInFile(topic) {
 		return
 	}
 	s := h.stateOf(topic)
 	s.mu.Lock()
 	s.needed, s.neededAt = safety, time.Now()
 	s.mu.Unlock()
+	h.enforce(topic)
 	h.look()
+}
+
+// isInFile reports whether this node's config file has a policy for a topic, so that other nodes may have another one.
+func (h *Homes) isInFile(topic string) bool {
+	return slices.ContainsFunc(h.o.Policies(), func(r policy.Rule) bool { return r.Source == policy.File && policy.Matches(r.Pattern, topic) })
 }
 
 func (s *state) raise(l policy.Limits) policy.Limits {

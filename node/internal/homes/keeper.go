@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	lookInterval = time.Second           // for changes without a signal, such as a takeover
+	lookInterval = time.Second           // for changes without a signal, such as the end of a journal
 	lookPause    = 10 * time.Millisecond // between two looks, at least
+	lookTopics   = 200                   // both grow with each such number of topics, which bounds the cost
 	firstRetry   = 50 * time.Millisecond
 	lastRetry    = 2 * time.Second
 	warnAfter    = 5 * time.Second // a new journal takes a moment to get its members
@@ -40,9 +41,10 @@ func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
 		changed := h.o.Registry.View().Changed()
 		var again <-chan time.Time
 		if topics := append(h.homed(), h.o.Journals.HiddenTopics()...); len(topics) > 0 {
-			again = time.After(lookInterval)
+			slower := time.Duration(1 + len(topics)/lookTopics)
+			again = time.After(slower * lookInterval)
 			h.review(ctx, topics, &tending)
-			sleep.For(ctx, lookPause)
+			sleep.For(ctx, slower*lookPause)
 		} else if !h.o.Policies().Homed() {
 			changed = nil
 		}
