@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 const (
@@ -47,9 +48,10 @@ type Options struct {
 	TLSRequired bool              // this node does, so the token of nodes is never sent without it
 	Members     http.RoundTripper // outside a node, carries the requests to members with a user's token; may be nil
 
-	BasePath  string // "" or "/nsq"
-	AuditFile string // the log of actions; empty keeps it in memory only
-	EventFile string // the same for node events
+	BasePath  string       // "" or "/nsq"
+	AuditFile string       // the log of actions; empty keeps it in memory only
+	EventFile string       // the same for node events
+	Disk      files.System // holds both files; nil is that of the operating system
 
 	Alerts Thresholds
 
@@ -91,7 +93,8 @@ func New(o Options) *Admin {
 		lastKnown: lastKnown{stats: map[string]statsPair{}, histories: map[cacheKey]*storedHistory{}},
 		cache:     &cache{values: map[cacheKey]*cacheEntry{}, timedOut: map[string]bool{}},
 	}
-	a.audit, a.events = auditLog{file: o.AuditFile, log: o.Log}, auditLog{file: o.EventFile, log: o.Log}
+	a.audit = auditLog{disk: files.On(o.Disk), file: o.AuditFile, log: o.Log}
+	a.events = auditLog{disk: files.On(o.Disk), file: o.EventFile, log: o.Log}
 	a.own.nsqd, a.own.lookupd = caller{own: o.Nsqd, base: "http://own"}, caller{own: o.Lookupd, base: "http://own"}
 	return a
 }

@@ -8,13 +8,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // maxAuditEntries is the number of entries that a node keeps in memory. Its file holds up to twice as many.
@@ -35,10 +34,11 @@ type auditLine struct {
 // auditLog holds the actions performed through this node, or its events, oldest first. It keeps them in memory and in a file with
 // one JSON object per line.
 type auditLog struct {
+	disk files.Volume
 	file string // empty keeps them in memory only
 	log  *slog.Logger
 
-	mu      sync.Mutex
+	mu      sleep.Mutex // held while the file is written
 	entries []AuditEntry
 	lines   int // in the file
 }
@@ -49,7 +49,7 @@ func (l *auditLog) load() error {
 	if l.file == "" {
 		return nil
 	}
-	b, err := os.ReadFile(l.file)
+	b, err := l.disk.ReadFile(l.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -116,9 +116,9 @@ func (l *auditLog) write(e AuditEntry) error {
 	}
 	l.lines += len(entries)
 	if long {
-		return files.Replace(l.file, text.Bytes())
+		return l.disk.Replace(l.file, text.Bytes())
 	}
-	return files.Append(l.file, text.Bytes())
+	return l.disk.Append(l.file, text.Bytes())
 }
 
 // latest returns up to n entries, the latest first.

@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 func openAudit(t *testing.T, file string) *auditLog {
 	t.Helper()
-	l := &auditLog{file: file, log: slog.New(slog.DiscardHandler)}
+	l := &auditLog{disk: files.On(nil), file: file, log: slog.New(slog.DiscardHandler)}
 	if err := l.load(); err != nil {
 		t.Fatal(err)
 	}

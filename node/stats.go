@@ -21,7 +21,7 @@ func (n *Node) DiskUse(topic string) (api.Disk, error) {
 	if r := n.Replication.replicas; r != nil {
 		led, copies = r.Usage()
 	}
-	d, err := diskuse.Measure(n.o.Queues.dir, topic, append(led, n.o.Queues.Journals.Usage()...), copies)
+	d, err := diskuse.MeasureOn(n.o.Queues.volume, n.o.Queues.dir, topic, append(led, n.o.Queues.Journals.Usage()...), copies)
 	d.Free, _ = n.o.Disk.measure()
 	return d, err
 }

@@ -46,7 +46,7 @@ var allowedImports = map[string][]string{
 	"node/spool":      {"node/message", "node/seeded", "node/files"},
 	"node/journal":    {"node/files", "node/message", "node/seeded", "raftstore/wal"},
 	"node/replicas":   {"node/internal/peers", "node/journal", "node/files", "raftstore", "raftstore/wal"},
-	"node/diskuse":    {"httpapi/api", "node/journal", "node/queue", "node/spool"},
+	"node/diskuse":    {"node/files", "httpapi/api", "node/journal", "node/queue", "node/spool"},
 	"node/message":    {},
 	"node/registry":   {"httpapi/api", "node/names", "node/seeded", "node/files"},
 	"node/access":     {"node/policy", "node/files"},
@@ -134,6 +134,7 @@ func TestArchitecture(t *testing.T) {
 		}
 		checkImports(t, rel, f)
 		if !strings.HasSuffix(rel, "_test.go") {
+			checkFileUse(t, rel, source)
 			comments[path.Dir(rel)] += 0
 			if f.Doc != nil {
 				comments[path.Dir(rel)]++

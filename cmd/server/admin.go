@@ -52,7 +52,8 @@ func (s *Server) newAdmin() error {
 		Nsqd: lateHandler{&s.nsqdAPI}, Lookupd: lateHandler{&s.lookupdAPI},
 		MeshVersion: func() uint64 { return s.registry.Hash() + s.memberChanges.Load() },
 		TLS:         s.tls.peers, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
-		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file("nsqmesh.events"), BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
+		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file("nsqmesh.events"), Disk: s.volume,
+		BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,
 	})

@@ -154,20 +154,20 @@ func addressOf(l net.Listener) string {
 }
 
 // write atomically writes AddressFile into the data directory, so that readers never see a partial file.
-func (a Addresses) write(dir string) error {
+func (a Addresses) write(disk files.Volume, dir string) error {
 	b, err := json.Marshal(a)
 	if err != nil {
 		return err
 	}
 	file := filepath.Join(dir, AddressFile)
-	if err := files.Replace(file, append(b, '\n')); err != nil {
+	if err := disk.Replace(file, append(b, '\n')); err != nil {
 		return fmt.Errorf("write addresses: %w", err)
 	}
 	return nil
 }
 
-func removeAddresses(dir string) error {
-	err := os.Remove(filepath.Join(dir, AddressFile))
+func removeAddresses(disk files.Volume, dir string) error {
+	err := disk.Remove(filepath.Join(dir, AddressFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -43,7 +43,7 @@ func (s *Server) openMesh() error {
 		OnRefused: s.onRefused, Retired: s.retired, Log: s.log,
 	})
 	switch err := s.mesh.Listen(); {
-	case errors.Is(err, syscall.EADDRINUSE) && o.standsAlone(): // as the second nsqd of a host
+	case errors.Is(err, syscall.EADDRINUSE) && o.standsAlone(s.volume): // as the second nsqd of a host
 		s.log.Warn("port is in use, running without a mesh: give --gossip-address and --cluster-address other ports", "err", err)
 		s.mesh, o.GossipAddress = nil, ""
 		return nil

@@ -239,11 +239,11 @@ func (s *Server) handleReloadAndDrain() error {
 // addresses also finds the node ready.
 func (s *Server) announce() error {
 	s.ready.started.Store(true)
-	a := s.Addresses()
-	if err := a.write(s.opts.DataPath); err != nil { // not fatal: the node has accepted messages by now, and a stop could not save them
+	a, disk := s.Addresses(), files.On(s.volume)
+	if err := a.write(disk, s.opts.DataPath); err != nil { // not fatal: the node has accepted messages by now, and a stop could not save them
 		s.log.Error("failed to write the address file, continuing without it", "err", err)
 	}
-	s.life.onStopErr(AddressFile, func() error { return removeAddresses(s.opts.DataPath) })
+	s.life.onStopErr(AddressFile, func() error { return removeAddresses(disk, s.opts.DataPath) })
 	for _, l := range [][2]string{{"TCP", a.TCP}, {"HTTP", a.HTTP}, {"HTTPS", a.HTTPS}} {
 		if l[1] != "" {
 			s.log.Info(l[0] + ": listening on " + l[1]) // in stock nsqd's words: programs that start one on port 0 read the port here

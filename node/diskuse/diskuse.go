@@ -8,13 +8,12 @@ package diskuse
 
 import (
 	"cmp"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -27,38 +26,48 @@ const (
 	raftDir    = "raft"
 )
 
-// Measure divides a data directory. own and copies describe the journals that the node delivers from, and those that it only has copies of.
-// With a topic it leaves out the disk queues of all others, of which there may be thousands.
+// followLink ends the path of a directory that may be a link to another disk.
+const followLink = string(filepath.Separator)
+
+// Measure is MeasureOn for the disk of the operating system.
 func Measure(dir, topic string, own, copies []map[string]journal.Usage) (api.Disk, error) {
+	return MeasureOn(nil, dir, topic, own, copies)
+}
+
+// MeasureOn divides a data directory. own and copies describe the journals that the node delivers from, and those that it only has copies of.
+// With a topic it leaves out the disk queues of all others, of which there may be thousands.
+func MeasureOn(system files.System, dir, topic string, own, copies []map[string]journal.Usage) (api.Disk, error) {
 	dir = cmp.Or(dir, ".")
-	entries, err := os.ReadDir(dir)
+	disk := files.On(system)
+	names, err := disk.Names(dir)
 	if err != nil {
 		return api.Disk{}, err
 	}
 	m := measure{topics: map[string]*api.TopicDisk{}}
-	if info, err := os.Stat(dir); err == nil {
-		m.rest.Other = allocated(info)
+	if e, err := disk.Usage(dir + followLink); err == nil {
+		m.rest.Other = e.Size
 	}
 	queues := map[string]int64{}
-	for _, e := range entries {
-		if topic != "" && e.Name() != journalDir && !strings.HasPrefix(e.Name(), topic) {
+	for _, file := range names {
+		if topic != "" && file != journalDir && !strings.HasPrefix(file, topic) {
 			continue
 		}
-		info, err := e.Info()
-		switch name, isQueue := spool.QueueOf(e.Name()); {
+		path := filepath.Join(dir, file)
+		e, err := disk.Usage(path)
+		switch name, isQueue := spool.QueueOf(file); {
 		case err != nil: // files come and go
-		case e.Name() == journalDir:
-			m.addJournals(treeSize(filepath.Join(dir, e.Name())), own, copies)
-		case e.Name() == raftDir:
-			m.rest.Other += treeSize(filepath.Join(dir, e.Name()))
+		case file == journalDir:
+			m.addJournals(treeSize(disk, path+followLink), own, copies)
+		case file == raftDir:
+			m.rest.Other += treeSize(disk, path+followLink)
 		case isQueue:
-			queues[name] += allocated(info)
+			queues[name] += e.Size
 		default:
-			m.rest.Other += allocated(info)
+			m.rest.Other += e.Size
 		}
 	}
 	for name, bytes := range queues {
-		unread := min(bytes, spool.UnreadBytes(dir, name))
+		unread := min(bytes, spool.UnreadBytesOn(system, dir, name))
 		of, _ := queue.SplitQueueName(name)
 		m.add(of, api.TopicDisk{Waiting: unread})
 		m.rest.Delivered += bytes - unread
@@ -120,15 +129,15 @@ func (m *measure) result() api.Disk {
 	return d
 }
 
-// treeSize returns the space of a directory with all below it. The directory itself may be a link to another disk.
-func treeSize(dir string) (bytes int64) {
-	_ = fs.WalkDir(os.DirFS(dir), ".", func(_ string, e fs.DirEntry, err error) error {
-		if err == nil {
-			if info, err := e.Info(); err == nil {
-				bytes += allocated(info)
-			}
+// treeSize returns the space of a file, or of a directory with all below it. It ignores errors, because files come and go.
+func treeSize(disk files.Volume, path string) int64 {
+	e, _ := disk.Usage(path)
+	bytes := e.Size
+	if e.IsDir {
+		names, _ := disk.Names(path)
+		for _, name := range names {
+			bytes += treeSize(disk, filepath.Join(path, name))
 		}
-		return nil // files come and go
-	})
+	}
 	return bytes
 }

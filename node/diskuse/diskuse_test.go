@@ -73,3 +73,15 @@ func TestCompressedJournalIsSharedInProportion(t *testing.T) {
 		t.Errorf("got %+v, want 3 of the journal's 4 MB for a, and no rest", d)
 	}
 }
+
+func TestOnlyALinkToTheJournalsIsFollowed(t *testing.T) {
+	dir, elsewhere := t.TempDir(), dataDirectory(t)
+	for link, to := range map[string]string{"journal": "journal", "foreign": "raft/log"} {
+		if err := os.Symlink(filepath.Join(elsewhere, to), filepath.Join(dir, link)); err != nil {
+			t.Skip("no links:", err)
+		}
+	}
+	if d, err := Measure(dir, "", nil, nil); err != nil || d.Rest.Journals/mb != 4 || d.Rest.Other >= mb {
+		t.Errorf("got %+v, %v, want 4 MB of journals and little else", d, err)
+	}
+}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package diskuse
+package files
 
 import (
 	"io/fs"

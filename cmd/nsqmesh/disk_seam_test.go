@@ -1,0 +1,51 @@
+package main
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// directFileUse matches the expressions that reach files without the node's files.System.
+var directFileUse = regexp.MustCompile(`^(os\.(Open|Create|Read|Write|Remove|Rename|Mkdir|Stat|Lstat|Truncate|Link|Symlink|Ch|DirFS|CopyFS)\w*` +
+	`|filepath\.(Walk|WalkDir|Glob)|(syscall|unix)\.(Open|Statfs|Flock)|files\.(OS|Replace|Append|Sync|SyncDir|On\(nil\)))$`)
+
+// directFileUsers gives the paths that may do so, by their beginning and under their reason.
+var directFileUsers = map[string][]string{
+	"the System itself, and its default":  {"node/files/", "raftstore/wal/store.go"},
+	"commands":                            {"cmd/nsqmesh/", "cmd/cli/", "cmd/cluster/", "cmd/keyring/", "cmd/tools/", "cmd/bench/"},
+	"commands for a stopped node":         {"raftstore/recover.go", "node/registry/statefiles.go"},
+	"test rigs":                           {"cmd/torture/", "cmd/conformance/", "cmd/internal/sim/", "node/seeded/", "node/testkit/"},
+	"the operator's files and sockets":    {"gossip/seeds.go", "node/access/users", "cmd/server/listen.go"},
+	"the lock that excludes a stock nsqd": {"node/queue/datadir_"},
+	"the free space of a real disk":       {"cmd/server/system_"},
+	"the file that bbolt opens itself":    {"raftstore/pages.go"},
+	"DirSize, kept for other programs":    {"node/journal/journal.go"},
+}
+
+// checkFileUse keeps the data directory behind files.System, where the simulation can make it fail.
+func checkFileUse(t *testing.T, rel string, source []byte) {
+	for _, paths := range directFileUsers {
+		if slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(rel, path) }) {
+			return
+		}
+	}
+	positions := token.NewFileSet()
+	f, err := parser.ParseFile(positions, rel, source, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for n := range ast.Preorder(f) {
+		switch n.(type) {
+		case *ast.SelectorExpr, *ast.CallExpr:
+			if text := types.ExprString(n.(ast.Expr)); directFileUse.MatchString(text) {
+				t.Errorf("%s: %s bypasses the node's files.System; see directFileUsers", positions.Position(n.Pos()), text)
+			}
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+)
+
+// A part that is not given the node's disk falls back to the real one. This node has no disk queue and no catalog group, whose libraries
+// open real files.
+func TestNodeOnAnotherDiskLeavesTheRealDirectoryEmpty(t *testing.T) {
+	opts, disk := loopback(t), files.On(simdisk.New(rand.New(rand.NewPCG(1, 1))))
+	opts.Log = slog.New(slog.DiscardHandler)
+	if err := disk.MakeDir(opts.DataPath); err != nil {
+		t.Fatal(err)
+	}
+	s := New(opts)
+	ctx, stop := context.WithCancel(sockets.WithDisk(t.Context(), disk))
+	defer stop()
+	ended := make(chan error, 1)
+	go func() { ended <- s.Run(ctx) }()
+	select {
+	case <-s.Ready():
+	case err := <-ended:
+		t.Fatal(err)
+	}
+	for _, name := range []string{AddressFile, "nsqmesh.events"} {
+		testkit.Retry(t, func() error {
+			_, err := disk.Stat(s.file(name))
+			return err
+		})
+	}
+	const ballast = 1 << 20
+	if err := disk.Replace(s.file("ballast"), make([]byte, ballast)); err != nil {
+		t.Fatal(err)
+	}
+	if use, err := s.node.DiskUse(""); err != nil || use.Total < ballast {
+		t.Errorf("got %+v, %v, want at least %d bytes", use, err, ballast)
+	}
+	stop()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+	if found, err := os.ReadDir(opts.DataPath); err != nil || len(found) > 0 {
+		t.Errorf("the real directory has %v, %v", found, err)
+	}
+}
