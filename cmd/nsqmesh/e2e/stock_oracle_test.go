@@ -19,7 +19,13 @@ import (
 )
 
 // Stock NSQ is the oracle for a user without policies: two clusters get the same random actions of clients and nsqadmin, and whatever
-// the stock one delivers, the other must deliver too.
+// the stock one delivers, the other must deliver too. docs/migration.md lists the intended differences, and these tests allow no other:
+//
+//   - order, time, duplicates, nodes: they compare the sets of bodies that a channel has delivered on all hosts.
+//   - reach of a call: all changes go through nsqadmin, which calls every nsqd.
+//   - pause: no host gets a topic while any of it is paused.
+//   - deleted topic: consumers subscribe only to topics that exist.
+//   - nsq_tail: no channel has its name.
 
 var stockSeeds = flag.Uint64("stock-seeds", 1, "how many plans TestMeshDeliversWhatStockDelivers tries")
 
@@ -28,6 +34,7 @@ func TestMeshDeliversWhatStockDelivers(t *testing.T) {
 	for seed := range *stockSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			o := newOracle(t, seed, startCluster(t, true))
+			o.exact = *stockSeeds > 1 // only in a search, so that a loss in stock cannot fail an ordinary run
 			for range 4 {
 				o.takeEveryAction("a", "b")
 			}
@@ -44,6 +51,7 @@ type oracle struct {
 	restartHost    func(*nsqCluster, *nsqHost)
 	topics         []string
 	published      int
+	exact          bool // the subject may not deliver more than stock either
 }
 
 func newOracle(t *testing.T, seed uint64, subject *nsqCluster) *oracle {
@@ -82,8 +90,7 @@ type stockAction struct {
 	take     func(target)
 }
 
-// actions returns all actions, and those that are taken between them. They avoid one of the differences in docs/migration.md: in a mesh, a
-// pause also holds on nodes that get the topic later.
+// actions returns all actions, and those that are taken between them.
 func (o *oracle) actions() (all, between []stockAction) {
 	always := func(target) bool { return true }
 	hasTopic := func(at target) bool { return at.holders > 0 }
@@ -201,7 +208,12 @@ func (c *nsqCluster) holdMessages(at target) {
 
 // consume empties a channel of the stock cluster, and demands the same messages of the other one.
 func (o *oracle) consume(at target) {
-	o.subject.consume(at, o.stock.consume(at, nil))
+	want := o.stock.consume(at, nil)
+	got := o.subject.consume(at, want)
+	extra := slices.DeleteFunc(got, o.stock.delivered[at.queue()].has)
+	if o.exact && len(extra) > 0 {
+		o.t.Fatalf("%s delivered %v, which stock did not", at.queue(), extra)
+	}
 }
 
 // consume finds a topic by the lookups and consumes a channel until it is empty or paused, and has delivered all of want. It requeues
