@@ -22,6 +22,6 @@ func (s *Server) sayEmpty() {
 
 // hasSeat reports whether the catalog group or a replicated journal may count on this node, also with a copy that it has not opened.
 func (s *Server) hasSeat() bool {
-	copies, err := Copies(s.opts.DataPath)
-	return s.opts.RaftExpect > 0 || err != nil || len(copies) > 0 || len(replicas.Verify(s.opts.DataPath)) > 0
+	copies, err := replicas.CopiesOn(s.volume, s.opts.DataPath)
+	return s.opts.RaftExpect > 0 || err != nil || len(copies) > 0 || len(replicas.VerifyOn(s.volume, s.opts.DataPath)) > 0
 }

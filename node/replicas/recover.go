@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
@@ -16,8 +17,11 @@ import (
 var ErrNoCopy = errors.New("no copy of that journal")
 
 // Copies returns the journals of which a stopped node has a copy.
-func Copies(dataPath string) (ids []string, err error) {
-	all, err := storedCopies(nil, dataPath)
+func Copies(dataPath string) (ids []string, err error) { return CopiesOn(nil, dataPath) }
+
+// CopiesOn is like Copies on a given disk.
+func CopiesOn(disk files.System, dataPath string) (ids []string, err error) {
+	all, err := storedCopies(disk, dataPath)
 	for _, c := range all {
 		if s, _, err := c.read(""); err == nil && s.Ended == 0 && s.Joined {
 			if _, err := c.disk.Stat(c.memberDir(s)); err == nil {
@@ -29,8 +33,11 @@ func Copies(dataPath string) (ids []string, err error) {
 }
 
 // Verify returns what is wrong with the memberships of a stopped node. Inspect reads the members' own files.
-func Verify(dataPath string) (faults []error) {
-	all, err := storedCopies(nil, dataPath)
+func Verify(dataPath string) (faults []error) { return VerifyOn(nil, dataPath) }
+
+// VerifyOn is like Verify on a given disk.
+func VerifyOn(disk files.System, dataPath string) (faults []error) {
+	all, err := storedCopies(disk, dataPath)
 	faults = append(faults, err)
 	for _, c := range all {
 		s, damage, err := c.read("")
