@@ -38,6 +38,7 @@ func TestMeshDeliversWhatStockDelivers(t *testing.T) {
 			for range 4 {
 				o.takeEveryAction("a", "b")
 			}
+			o.restartWithBacklog("a")
 			o.finish()
 		})
 	}
@@ -192,6 +193,22 @@ func (o *oracle) restart(at target) {
 			c.settle(topic)
 		}
 	}
+}
+
+// restartWithBacklog restarts a host on which every channel of a topic has messages. Random restarts may all miss that, or a later
+// action removes the messages before they are compared.
+func (o *oracle) restartWithBacklog(topic string) {
+	o.unpause(o.topics)
+	host := o.rnd.IntN(clusterHosts)
+	o.publish(o.look(topic, "", host))
+	for _, channel := range oracleChannels {
+		o.consume(o.look(topic, channel, host)) // which creates it
+	}
+	at := o.look(topic, oracleChannels[0], host)
+	for range 3 {
+		o.publish(at)
+	}
+	o.restart(at)
 }
 
 // holdMessages connects a consumer that answers nothing, until its host disconnects it. In a mesh it also gets messages of other nodes.
