@@ -27,7 +27,7 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	var peer greeting
 	g := k.newHandshake(membership, "", "")
 	if err == nil {
-		conn, peer, err = g.run(conn, false, handshakeTimeout)
+		conn, peer, err = g.run(conn, false, handshakeTimeout+k.patience.slack())
 	}
 	if err == nil {
 		err = checkProtocol(conn, peer.purpose)
@@ -78,7 +78,7 @@ func (k *linker) wrapTLS(ctx context.Context, raw net.Conn, side func(net.Conn, 
 	c := k.cfg.TLS.Clone()
 	c.NextProtos = protocols
 	conn := side(raw, c)
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+k.patience.slack())
 	defer cancel()
 	return conn, conn.HandshakeContext(ctx)
 }

@@ -59,6 +59,7 @@ const (
 	notifyPace  = 200 * time.Microsecond
 	joinPace    = 500 * time.Microsecond
 	digestPace  = time.Millisecond
+	spreadPace  = 2 * time.Millisecond
 	savePace    = 10 * time.Millisecond
 )
 

@@ -44,9 +44,7 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 		seeds := j.unmetSeeds(addresses)
 		j.noteSilentSeeds(addresses)
 		j.reviewIdentity(j.census.complete && (len(seeds) == 0 || time.Since(j.started) > recentlyMissing))
-		for _, id := range j.census.doubted {
-			l.group.start(func() { j.prober.answersUDP(l, id) })
-		}
+		j.probeDoubted(l)
 		next := time.After(jitter(j.pause(len(seeds) > 0)))
 		j.joinAll(l, append(j.census.pick(seeds, j.table.countAlive()), j.pickInformant()...))
 		j.membersFile.saveIfDue(j.node)
@@ -56,6 +54,17 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 			sleep.For(ctx, j.profile.rejoin/10+j.pace(joinPace))
 		case <-next:
 		}
+		j.waitSlack(ctx, time.Now(), func() bool { return !j.isLarge() })
+	}
+}
+
+// probeDoubted probes the dead members that memberlist lists. A slow node would miss their answers, and leaves them to the linker.
+func (j *joiner) probeDoubted(l *membership) {
+	if j.patience.slow() {
+		return
+	}
+	for _, id := range j.census.doubted {
+		l.group.startIn(j.prober.probing, func() { j.prober.answersUDP(l, id) })
 	}
 }
 

@@ -41,6 +41,7 @@ type link struct {
 	used     atomic.Int64 // when a caller at either end last used it, in nanoseconds since born
 	users    atomic.Int32 // calls that use it now
 	rtt      atomic.Int64
+	pinged   atomic.Int64 // when the first ping since the last pong was sent, in nanoseconds since born; else 0
 
 	checkingSilence atomic.Bool // others are being asked about its silence
 
@@ -201,6 +202,7 @@ func (l *link) handleFrame(t frameType, payload []byte) error {
 
 // ping sends the link's age, which the pong echoes, to measure the round trip.
 func (l *link) ping() {
+	l.pinged.CompareAndSwap(0, int64(time.Since(l.created)))
 	l.offer(plainFrame(framePing, binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.created)))))
 }
 
@@ -209,8 +211,19 @@ func (l *link) handlePong(payload []byte) error {
 	sent := time.Duration(r.uint64())
 	if age := time.Since(l.created); sent >= 0 && sent <= age {
 		l.rtt.Store(int64(age - sent))
+		l.pinged.Store(0)
 	}
 	return r.err()
+}
+
+// delay returns the last round trip, or more if other data has arrived for longer while a pong is due. Silence adds nothing to it, so
+// dead members do not look like a slow network.
+func (l *link) delay() time.Duration {
+	delay := l.rtt.Load()
+	if pinged := l.pinged.Load(); pinged != 0 {
+		delay = max(delay, l.lastRead.Load()-pinged)
+	}
+	return time.Duration(delay)
 }
 
 const maxLinks = 2048

@@ -34,6 +34,7 @@ const measureEvery = 16 // beats; then both ends of a link measure the round tri
 func (k *linker) maintainLoop(l *membership) {
 	ticker := time.NewTicker(k.profile.beat)
 	defer ticker.Stop()
+	l.beatAt = time.Now()
 	tried := make(map[string]*dialBackoff)
 	for {
 		tick := ticker.C
@@ -44,6 +45,9 @@ func (k *linker) maintainLoop(l *membership) {
 		case <-l.ctx.Done():
 			return
 		case <-k.linkKick:
+			if tick == nil {
+				l.beatAt = time.Now() // no beat was due, so the next is not late
+			}
 		case <-k.probed:
 			ticker.Reset(k.profile.beat) // to keep step
 			if time.Since(l.beatAt) > k.profile.beat/8 {
@@ -60,9 +64,9 @@ func (k *linker) maintainLoop(l *membership) {
 
 // nextSilence fires when a link has been silent for long enough to check its peer, if that is before the next beat.
 func (k *linker) nextSilence() <-chan time.Time {
-	next := k.profile.beat
+	next, limit := k.profile.beat, k.silenceLimit()
 	for _, link := range k.links.list() {
-		if left := k.profile.confirmSilence - time.Since(link.lastReadAt()); left > 0 {
+		if left := limit - time.Since(link.lastReadAt()); left > 0 {
 			next = min(next, left)
 		}
 	}
@@ -73,9 +77,10 @@ func (k *linker) nextSilence() <-chan time.Time {
 }
 
 func (k *linker) beat(l *membership) {
+	neighbours, all := k.Neighbours(), k.links.list()
+	k.adaptPatience(all, time.Since(l.beatAt))
 	l.beatAt = time.Now()
 	l.beats++
-	neighbours, all := k.Neighbours(), k.links.list()
 	for _, link := range all {
 		k.maintainLink(l, link, slices.Contains(neighbours, link.peer.id))
 	}
@@ -87,21 +92,31 @@ func (k *linker) beat(l *membership) {
 	}
 }
 
+// adaptPatience takes the delay of the links, or that of this beat: the node itself may be short of CPU.
+func (k *linker) adaptPatience(links []*link, sinceBeat time.Duration) {
+	var delay time.Duration
+	if k.isLarge() {
+		delay = max(commonDelay(links), sinceBeat-k.profile.beat*9/8) // keeping step may add an eighth
+	}
+	k.patience.observe(delay, sinceBeat, &k.profile)
+	k.table.setSilence(k.profile.silence + k.pingPause() + k.patience.slack())
+}
+
 func (k *linker) maintainLink(l *membership, link *link, wanted bool) {
 	switch {
-	case k.silentFor(link, 3*k.profile.silence):
+	case k.silentFor(link, 3*k.profile.silence+2*k.patience.slack()):
 		link.close()
 		return
 	case link.dialled && !wanted && k.table.isAlive(link.peer.id) && link.unusedFor(k.profile.idle):
 		link.closeUnneeded()
 		return
-	case k.silentFor(link, k.profile.confirmSilence) && link.checkingSilence.CompareAndSwap(false, true):
+	case k.silentFor(link, k.silenceLimit()) && link.checkingSilence.CompareAndSwap(false, true):
 		if !l.group.start(func() { k.prober.confirmSilence(l, link) }) {
 			return
 		}
 	}
 	// One ping shows both ends that the other is alive.
-	if k.silentFor(link, k.profile.beat*3/4) || l.beats%measureEvery == 0 {
+	if k.silentFor(link, k.profile.beat*3/4+k.pingPause()+k.patience.slack()/4) || l.beats%measureEvery == 0 {
 		link.ping()
 	}
 }
@@ -141,14 +156,14 @@ func (k *linker) dialWanted(l *membership, tried map[string]*dialBackoff) {
 			continue
 		}
 		a.backoff = min(2*a.backoff, maxBackoff)
-		a.next = now.Add(jitter(a.backoff))
+		a.next = now.Add(jitter(a.backoff + k.patience.slack()))
 		l.group.start(func() { k.tryLink(l, o) })
 	}
 	maps.DeleteFunc(tried, func(id string, _ *dialBackoff) bool { return !unlinked[id] })
 }
 
 func (k *linker) tryLink(l *membership, o Member) {
-	ctx, cancel := context.WithTimeout(l.ctx, k.profile.dial+handshakeTimeout)
+	ctx, cancel := context.WithTimeout(l.ctx, k.profile.dial+handshakeTimeout+2*k.patience.slack())
 	defer cancel()
 	_, err := k.connect(ctx, o)
 	if err == nil {
@@ -222,7 +237,7 @@ func (k *linker) dialMember(ctx context.Context, membership *membership, to Memb
 
 // dialHandshake connects and runs the handshake.
 func (k *linker) dialHandshake(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, greeting, error) {
-	dctx, cancel := context.WithTimeout(ctx, k.profile.dial)
+	dctx, cancel := context.WithTimeout(ctx, k.profile.dial+k.patience.slack())
 	defer cancel()
 	raw, err := k.cfg.Network.Dial(dctx, address)
 	if err != nil {
@@ -236,7 +251,7 @@ func (k *linker) dialHandshake(ctx context.Context, membership *membership, addr
 		return nil, greeting{}, fmt.Errorf("TLS: %w", err)
 	}
 	g := k.newHandshake(membership, to, purpose)
-	conn, peer, err := g.run(conn, true, handshakeTimeout)
+	conn, peer, err := g.run(conn, true, handshakeTimeout+k.patience.slack())
 	if err == nil {
 		conn, err = k.sessions.add(conn, raw, peer)
 	}
@@ -305,6 +320,9 @@ func (k *linker) serveLink(l *link) {
 // linkEnded suspects the peer if this node did not close the link on purpose.
 func (k *linker) linkEnded(l *link) {
 	current := k.links.remove(l)
+	if k.isLarge() && k.table.aliveOnlyBy(l) { // links to live members come and go there
+		k.prober.verifyDeath(l.membership, l.peer)
+	}
 	k.table.markUnlinked(l)
 	kick(k.linkKick)
 	if current && !l.deliberate.Load() {

@@ -67,6 +67,8 @@ type process struct {
 
 	doubtUntil time.Time // until then a report of its death does not count
 	answeredAt time.Time // when it last answered a probe of this node
+	verifying  bool      // verifyDeath is at work
+	signAt     time.Time // when it last refuted its death, or markPacket saw its address
 }
 
 // evaluate returns the status that follows from the evidence, the strongest first: a goodbye, a refused connection, silence that

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // membership lasts from a join to a leave, with one memberlist and one instance number. A Run usually has one. A node that had
@@ -119,6 +121,7 @@ func (m *Mesh) listConfig(l *membership) *memberlist.Config {
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = m.profile.suspicion, 2
 	c.GossipInterval, c.GossipNodes = m.profile.beat, spreadTo
 	c.PushPullInterval, c.TCPTimeout = m.profile.pushPull, m.profile.stream
+	c.DisableTcpPingsForNode = d.holdLateProbe
 	c.DeadNodeReclaimTime = 5 * time.Second
 	c.EnableCompression = false // it costs 78 KB of garbage for a packet
 	c.UDPBufferSize = 1400
@@ -199,8 +202,20 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 		return
 	}
 	if d.mesh.table.markUnlisted(n.Name, m) {
-		d.membership.group.start(func() { d.mesh.verifyDeath(d.membership, m) })
+		d.mesh.verifyDeath(d.membership, m)
 	}
+}
+
+// holdLateProbe reports whether memberlist should not repeat a late probe over TCP. Each late probe costs a dozen packets, and may end
+// in a suspicion and a refutation that all members gossip. memberlist's pace cannot be changed while it runs, so a slow node holds up
+// the next probe here. Unlike the other callbacks this may block: only the probing goroutine calls it, without a lock.
+func (d delegate) holdLateProbe(string) (skipTCP bool) {
+	slack := d.mesh.patience.slack()
+	if slack == 0 {
+		return false
+	}
+	sleep.For(d.membership.ctx, 2*slack)
+	return true
 }
 
 // AckPayload returns nil, to keep acks small.

@@ -21,7 +21,7 @@ import (
 //
 //   - joiner finds nodes that should be members (join.go),
 //   - linker keeps links to members (linker.go),
-//   - prober detects dead members (prober.go),
+//   - prober detects dead members (prober.go, doubt.go),
 //   - historian learns which members went while this node was away (departures.go),
 //   - replicator makes the state the same everywhere (replicator.go),
 //   - services answers the calls and streams of other members (services.go).
@@ -57,6 +57,7 @@ type node struct {
 	table    *table
 	links    *links
 	sessions *sessions
+	patience patience
 	stats    counters
 
 	advertise     netip.AddrPort
@@ -89,7 +90,7 @@ func New(cfg Config) *Mesh {
 			m.configErr = fmt.Errorf("%w: %w", ErrConfig, err)
 		}
 	}
-	m.prober = &prober{node: n, probing: make(chan struct{}, maxProbing)}
+	m.prober = &prober{node: n, probing: make(chan struct{}, maxProbing), turn: signal()}
 	m.joiner = &joiner{node: n, prober: m.prober, foreign: make(map[netip.AddrPort]time.Time)}
 	m.replicator = &replicator{node: n, pushed: make(chan push, maxPushed), wake: signal(), answering: make(chan struct{}, maxAnswering)}
 	m.services = &services{node: n, replicator: m.replicator, serving: make(chan struct{}, maxServing)}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"sync"
 	"syscall"
 	"time"
 
@@ -16,7 +17,9 @@ import (
 // prober finds out whether a silent member is dead. Its probes also carry memberlist's queued updates.
 type prober struct {
 	*node
-	probing chan struct{} // limits concurrent checks of other members' suspicions
+	probing  chan struct{} // limits concurrent checks of other members' suspicions
+	turn     chan struct{} // see takeTurn
+	dialling sync.Map      // names of the processes for which checkReport runs
 }
 
 const maxProbing = 32
@@ -48,7 +51,7 @@ func (p *prober) confirmDead(peer meta, address string) {
 // refuses reports whether nothing listens at an address. If a connection ends at once, the process may just be dying, so
 // refuses tries again.
 func (p *prober) refuses(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, p.profile.dial)
+	ctx, cancel := context.WithTimeout(ctx, p.profile.dial+p.patience.slack())
 	defer cancel()
 	for again := probeRetry; ctx.Err() == nil; again = min(2*again, probeWait) {
 		conn, err := p.cfg.Network.Dial(ctx, address)
@@ -94,10 +97,21 @@ func (p *prober) handleSuspect(payload []byte) error {
 		return nil
 	}
 	if l := p.membership.Load(); l != nil {
-		l.group.startIn(p.probing, func() { p.checkEnded(l, member.meta) })
-		l.group.startIn(p.probing, func() { p.verifyDeath(l, member.meta) })
+		l.group.startIn(p.probing, func() { p.checkReport(l, member.meta) })
+		p.verifyDeath(l, member.meta)
 	}
 	return nil
+}
+
+// checkReport is checkEnded for a suspicion, which comes over a dozen links: on a slow network over some time.
+func (p *prober) checkReport(l *membership, peer meta) {
+	_, repeated := p.dialling.LoadOrStore(peer.peerName(), nil)
+	if repeated {
+		return
+	}
+	defer p.dialling.Delete(peer.peerName())
+	p.checkEnded(l, peer)
+	p.waitSlack(l.ctx, time.Now(), func() bool { return !p.table.isAlive(peer.id) })
 }
 
 const (
@@ -114,7 +128,7 @@ func (p *prober) confirmSilence(l *membership, quiet *link) {
 		return
 	}
 	silent, heard := p.askHeard(l, quiet.peer)
-	if silent == 0 || heard > 0 || !p.silentFor(quiet, p.profile.confirmSilence) {
+	if silent == 0 || heard > 0 || !p.silentFor(quiet, p.silenceLimit()) {
 		return
 	}
 	p.markSilent(quiet.peer)
@@ -127,6 +141,19 @@ func (p *prober) markSilent(peer meta) {
 	if ok && member.Status.Alive() && member.Instance == peer.instance {
 		p.spreadSuspicion(peer)
 	}
+}
+
+// silenceLimit returns how long a link may be silent before its peer is checked.
+func (n *node) silenceLimit() time.Duration {
+	return n.profile.confirmSilence + n.pingPause() + n.patience.slack()
+}
+
+// pingPause returns how much longer than usual a link goes without a ping. Pings are the main cost of a large mesh at rest.
+func (n *node) pingPause() time.Duration {
+	if n.isLarge() {
+		return n.profile.beat * 3 / 4
+	}
+	return 0
 }
 
 func (n *node) silentFor(l *link, d time.Duration) bool { return time.Since(l.lastReadAt()) >= d }
@@ -146,7 +173,7 @@ func (p *prober) answersUDP(l *membership, id string) bool {
 
 // askHeard asks other members about a peer, and counts those that receive nothing from it and those that do.
 func (p *prober) askHeard(l *membership, peer meta) (silent, heard int) {
-	ctx, cancel := context.WithTimeout(l.ctx, p.profile.beat)
+	ctx, cancel := context.WithTimeout(l.ctx, p.profile.beat+p.patience.slack())
 	defer cancel()
 	body := encodeProcess(peer.id, peer.instance)
 	asked := p.pickWitnesses(peer.id)
@@ -164,7 +191,7 @@ func (p *prober) askHeard(l *membership, peer meta) (silent, heard int) {
 		age := time.Duration(r.uint64()) * time.Millisecond
 		switch {
 		case r.bad: // no opinion
-		case age < p.profile.confirmSilence*3/4:
+		case age < p.silenceLimit()*3/4:
 			heard++
 		default:
 			silent++
@@ -177,7 +204,7 @@ func (p *prober) askHeard(l *membership, peer meta) (silent, heard int) {
 func (p *prober) pickWitnesses(except string) []*link {
 	var picked []*link
 	for _, l := range p.links.list() {
-		if l.peer.id != except && !p.silentFor(l, p.profile.confirmSilence*3/4) {
+		if l.peer.id != except && !p.silentFor(l, p.silenceLimit()*3/4) {
 			picked = append(picked, l)
 		}
 	}
@@ -194,43 +221,6 @@ func (p *prober) answerHeard(_ context.Context, _ string, body []byte) ([]byte, 
 		return nil, nil
 	}
 	return binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.lastReadAt()).Milliseconds())), nil
-}
-
-// Without a link to a member, a node learns of its death only from others. Such reports are unreliable: a node that was stalled for
-// some seconds reports all the others dead until they have refuted it. So the member is probed before its death counts.
-
-const (
-	verifyProbes = 3
-	// verifyPackets are sent for each probe. With one, on a network that loses 5 % of all packets, one healthy member in a
-	// thousand that were reported dead would count as dead.
-	verifyPackets = 2
-)
-
-// doubtDeath handles a report of a death by memberlist. It reports whether the member should be probed first.
-func (t *table) doubtDeath(p *process) bool {
-	if p.link != nil || p.left || p.ended || !p.silentSince.IsZero() {
-		return false
-	}
-	p.doubtUntil = time.Now().Add(t.doubtFor)
-	return true
-}
-
-// deathDoubted reports whether a reported death does not count, or not yet.
-func (p *process) deathDoubted(now time.Time, silence time.Duration) bool {
-	return now.Before(p.doubtUntil) || p.answeredAt.After(p.lostAt) && now.Sub(p.answeredAt) < silence
-}
-
-// verifyDeath probes a member that others report dead. If it answers, the next join corrects memberlist.
-func (p *prober) verifyDeath(l *membership, peer meta) {
-	for range verifyProbes {
-		if p.answersAny(l, peer.id) {
-			kick(p.joinKick)
-			return
-		}
-	}
-	if member, ok := p.table.member(peer.id); ok && !member.Linked {
-		p.markSilent(peer)
-	}
 }
 
 // verifyReturn probes a member that others report alive although its port refused a connection, as a firewall may have done.
@@ -265,7 +255,8 @@ const (
 )
 
 // spreadLoop sends pings after a membership change, because every ping carries what memberlist has queued. memberlist's own gossip
-// interval is one beat: a shorter one would cost an idle node more than everything else together.
+// interval is one beat: a shorter one would cost an idle node more than everything else together. In a large mesh all
+// members do this for every change, so each does one round, and a slow one none.
 func (p *prober) spreadLoop(l *membership) {
 	for {
 		select {
@@ -273,11 +264,18 @@ func (p *prober) spreadLoop(l *membership) {
 			return
 		case <-p.news:
 		}
-		for range spreadRounds {
+		rounds := spreadRounds
+		switch {
+		case p.patience.slow():
+			continue
+		case p.isLarge():
+			rounds = 1
+		}
+		for range rounds {
 			for _, id := range p.table.randomLive(spreadTo) {
 				l.group.start(func() { p.answersUDP(l, id) })
 			}
-			if !sleep.For(l.ctx, p.profile.spread) {
+			if !sleep.For(l.ctx, p.profile.spread+p.pace(spreadPace)) {
 				return
 			}
 		}

@@ -150,7 +150,7 @@ func (rp *replicator) antiEntropyLoop(ctx context.Context) {
 		if !equal && rp.stats.inSync.Load() {
 			pause = max(pause, rp.pace(digestPace))
 		}
-		if !sleep.For(ctx, jitter(pause)) {
+		if !sleep.For(ctx, jitter(pause+rp.patience.slack()/2)) {
 			return
 		}
 	}
@@ -227,7 +227,7 @@ func (m *Mesh) CatchUp(ctx context.Context, id string) error {
 
 // askDigest compares hashes. It returns nil if they are equal.
 func (rp *replicator) askDigest(ctx context.Context, l *link) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
+	ctx, cancel := context.WithTimeout(ctx, hashTimeout+rp.patience.slack())
 	defer cancel()
 	answer, err := l.call(ctx, kindHash, binary.BigEndian.AppendUint64(nil, rp.cfg.State.Hash()))
 	if err != nil || len(answer) == 0 {

@@ -15,13 +15,15 @@ const proofDelay = time.Second
 
 // table holds all members but this node. Its lock is a leaf, because memberlist's delegates take it.
 type table struct {
-	silence, doubtFor time.Duration
-	changed           func()        // must not block
-	version           atomic.Uint64 // rises when a member changes, apart from its link
+	doubtFor time.Duration
+	changed  func()        // must not block
+	version  atomic.Uint64 // rises when a member changes, apart from its link
 
 	mu sync.Mutex
 	roster
-	byPeer    map[string]*process // by the name in memberlist
+	silence   time.Duration
+	byPeer    map[string]*process         // by the name in memberlist
+	awaited   map[netip.AddrPort]*process // those being verified
 	lastOrder uint64
 
 	removed   map[string]removal    // by the name in memberlist, which may still send to them
@@ -40,8 +42,8 @@ type table struct {
 
 func newTable(silence, doubtFor time.Duration, changed func()) *table {
 	return &table{silence: silence, doubtFor: doubtFor, changed: changed,
-		roster:  roster{byID: make(map[string]*record), watched: make(map[string]*record)},
-		byPeer:  make(map[string]*process),
+		roster: roster{byID: make(map[string]*record), watched: make(map[string]*record)},
+		byPeer: make(map[string]*process), awaited: make(map[netip.AddrPort]*process),
 		removed: make(map[string]removal), forgotten: make(map[string]forgetting)}
 }
 
@@ -133,6 +135,7 @@ func (t *table) markListed(m meta, addr netip.AddrPort) (doubtful bool) {
 	if !p.listed {
 		_, forgotten := t.forgotten[m.id]
 		doubtful, p.silentSince = p.ended || forgotten, time.Time{}
+		p.signAt = time.Now()
 	}
 	p.listed, t.answeredAt = true, time.Now()
 	p.left = p.left || m.leaving
@@ -228,6 +231,13 @@ func (t *table) markAnswered(peerName string) {
 		p.ended = false
 	}
 	t.reevaluate(t.byID[p.id])
+}
+
+// setSilence sets for how long data on a link proves that its peer is alive.
+func (t *table) setSilence(d time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.silence = d
 }
 
 // sweep updates statuses that depend on time, such as those of silent links. It returns the members that the mesh should forget.

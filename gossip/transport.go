@@ -77,6 +77,9 @@ func (t *transport) readPackets() {
 		t.stats.packetIn.Add(uint64(n))
 		b, forUs := openPacket(buf[:n], t.cfg.ID)
 		if l := t.membership.Load(); l != nil && forUs && admitPacket(b, t.cfg.Cluster, t.encrypted()) {
+			if sender, ok := from.(*net.UDPAddr); ok && t.patience.slow() {
+				t.table.markPacket(sender.AddrPort())
+			}
 			select {
 			case t.packetCh <- &memberlist.Packet{Buf: bytes.Clone(b), From: from, Timestamp: time.Now()}:
 			case <-l.ctx.Done():
@@ -141,7 +144,7 @@ func (t *transport) WriteToAddress(b []byte, addr memberlist.Address) (time.Time
 
 // DialTimeout caps memberlist's timeout at the profile's: a lost SYN must not delay the next attempt.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, t.profile.dial))
+	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, t.profile.dial+t.patience.slack()))
 	defer cancel()
 	conn, err := t.cfg.Network.Dial(ctx, addr)
 	if err != nil {

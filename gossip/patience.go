@@ -1,0 +1,64 @@
+package gossip
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// In a large mesh every node checks every reported death. If late answers counted as none, a congested network or a lack of CPU would
+// cause reports, and checking them would keep the answers late for good. So a node that sees delays waits longer and sends less. A small
+// mesh needs none of this: every pair has a link, on which late data counts.
+
+const (
+	slackPerDelay = 4
+	slackHalfLife = 5 * time.Second
+	maxSlack      = 5 // times the profile's silence
+)
+
+// patience follows the delays that a node sees. It rises at once and falls slowly.
+type patience struct {
+	wait  time.Duration // that an answer deserves; only observe uses it
+	extra atomic.Int64
+}
+
+// slack returns the time to add to timeouts and pauses. It is 0 while answers come in time.
+func (p *patience) slack() time.Duration { return time.Duration(p.extra.Load()) }
+
+// slow reports whether work that can wait should be left out.
+func (p *patience) slow() bool { return p.slack() > 0 }
+
+// observe takes the current delay, and the time since the last call.
+func (p *patience) observe(delay, elapsed time.Duration, pace *profile) {
+	faded := time.Duration(float64(p.wait) * math.Exp2(-elapsed.Seconds()/slackHalfLife.Seconds()))
+	p.wait = min(max(faded, slackPerDelay*delay), maxSlack*pace.silence)
+	p.extra.Store(int64(max(0, p.wait-pace.probeTimeout)))
+}
+
+// commonDelay returns the delay that a quarter of the links reach, so that a few slow members do not change the pace of all.
+func commonDelay(links []*link) time.Duration {
+	if len(links) == 0 {
+		return 0
+	}
+	delays := make([]time.Duration, len(links))
+	for i, l := range links {
+		delays[i] = l.delay()
+	}
+	slices.Sort(delays)
+	return delays[(len(delays)-1)*3/4]
+}
+
+// waitSlack waits until the slack has passed since a time, or until done. The slack may grow meanwhile.
+func (n *node) waitSlack(ctx context.Context, since time.Time, done func() bool) {
+	for ctx.Err() == nil && !done() {
+		left := n.patience.slack() - time.Since(since)
+		if left <= 0 {
+			return
+		}
+		sleep.For(ctx, min(left, n.profile.silence))
+	}
+}
