@@ -29,6 +29,7 @@ func (n *node) warnOnceFor(key, text string, args ...any) {
 type logWriter struct {
 	log   *slog.Logger
 	limit loglimit.Limiter
+	slow  func() bool // optional
 }
 
 const maxLine = 300 // some of memberlist's lines print binary metadata
@@ -41,6 +42,9 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	level, text := parseLine(line)
 	if strings.Contains(text, errOtherMesh.Error()) || strings.Contains(text, errNotForUs.Error()) {
 		level = slog.LevelDebug // the first is logged elsewhere in more detail; the second is not this node's fault
+	}
+	if w.slow != nil && w.slow() && strings.Contains(text, "but UDP probes failed") {
+		level = slog.LevelDebug // it blames the network's configuration, but the answer was only late
 	}
 	if !w.log.Enabled(context.Background(), level) {
 		return len(line), nil

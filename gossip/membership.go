@@ -127,7 +127,7 @@ func (m *Mesh) listConfig(l *membership) *memberlist.Config {
 	c.UDPBufferSize = 1400
 	c.Keyring = m.keyring
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Ping = d, d, d, d, d
-	c.Logger = log.New(&logWriter{log: m.log}, "", 0)
+	c.Logger = log.New(&logWriter{log: m.log, slow: m.patience.slow}, "", 0)
 	return c
 }
 
@@ -206,16 +206,14 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 	}
 }
 
-// holdLateProbe reports whether memberlist should not repeat a late probe over TCP. Each late probe costs a dozen packets, and may end
-// in a suspicion and a refutation that all members gossip. memberlist's pace cannot be changed while it runs, so a slow node holds up
-// the next probe here. Unlike the other callbacks this may block: only the probing goroutine calls it, without a lock.
+// holdLateProbe is called before memberlist repeats a late probe over TCP. Each late probe costs a dozen packets, and memberlist's pace
+// cannot be changed while it runs, so a slow node holds it up here. Unlike the other callbacks this may block: only the probing
+// goroutine calls it, without a lock.
 func (d delegate) holdLateProbe(string) (skipTCP bool) {
-	slack := d.mesh.patience.slack()
-	if slack == 0 {
-		return false
+	if slack := d.mesh.patience.slack(); slack > 0 {
+		sleep.For(d.membership.ctx, 2*slack)
 	}
-	sleep.For(d.membership.ctx, 2*slack)
-	return true
+	return false
 }
 
 // AckPayload returns nil, to keep acks small.

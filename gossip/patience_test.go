@@ -36,7 +36,8 @@ func TestSimSlowNetworkCausesNoDeathsAndNoStorm(t *testing.T) {
 	for _, c := range []struct {
 		size    int
 		latency time.Duration
-	}{{5, time.Second}, {40, 300 * time.Millisecond}, {40, time.Second}} {
+		growth  float64 // of the packets; in a small mesh memberlist asks three others after each late answer
+	}{{5, time.Second, 7}, {40, 300 * time.Millisecond, 3}, {40, time.Second, 3}} {
 		for seed := range *seeds {
 			t.Run(fmt.Sprintf("%d nodes, %v, seed %d", c.size, c.latency, seed), func(t *testing.T) {
 				simulate(t, seed, func(s *sim) {
@@ -45,7 +46,7 @@ func TestSimSlowNetworkCausesNoDeathsAndNoStorm(t *testing.T) {
 					rest := s.watchWhole(2)
 					s.net.SetLatency(c.latency)
 					slow := s.watchWhole(25)
-					if slow > 6*rest { // memberlist itself asks three others after each late answer
+					if slow > c.growth*rest {
 						t.Errorf("a node sent %.0f packets a second, and %.0f at rest", slow, rest)
 					}
 					s.nodes[4].host.PowerOff()

@@ -142,9 +142,15 @@ func (t *transport) WriteToAddress(b []byte, addr memberlist.Address) (time.Time
 	return t.WriteTo(b, addr.Addr)
 }
 
+// extend adds the slack to a timeout of memberlist, which holdLateProbe may have used up. So a slow member passes the probe over TCP,
+// and the mesh need not gossip a suspicion and its refutation.
+func (t *transport) extend(timeout time.Duration) time.Duration {
+	return max(timeout, t.profile.probeTimeout) + t.patience.slack()
+}
+
 // DialTimeout caps memberlist's timeout at the profile's: a lost SYN must not delay the next attempt.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, t.profile.dial+t.patience.slack()))
+	ctx, cancel := context.WithTimeout(context.Background(), t.extend(min(timeout, t.profile.dial)))
 	defer cancel()
 	conn, err := t.cfg.Network.Dial(ctx, addr)
 	if err != nil {
@@ -205,6 +211,13 @@ func (c *stream) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.transport.stats.streamOut.Add(uint64(n))
 	return n, err
+}
+
+func (c *stream) SetDeadline(at time.Time) error {
+	if !at.IsZero() {
+		at = time.Now().Add(c.transport.extend(time.Until(at)))
+	}
+	return c.Conn.SetDeadline(at)
 }
 
 func (c *stream) Close() error {
