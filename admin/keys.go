@@ -74,7 +74,10 @@ func (c *ChannelRow) addKeys(k *api.Keys) {
 		return
 	}
 	sum := cmp.Or(c.Keys, &api.Keys{})
-	c.Keys = &api.Keys{Keys: sum.Keys + k.Keys, Behind: sum.Behind + k.Behind, Full: sum.Full || k.Full, WithoutKey: sum.WithoutKey + k.WithoutKey}
+	c.Keys = &api.Keys{
+		Keys: sum.Keys + k.Keys, Behind: sum.Behind + k.Behind, Full: sum.Full || k.Full, WithoutKey: sum.WithoutKey + k.WithoutKey,
+		Delayed: sum.Delayed + k.Delayed,
+	}
 }
 
 // WaitsForKeys says why a channel's messages wait although consumers have room for them. It is empty unless their keys are the reason.
@@ -84,6 +87,9 @@ func (c *ChannelRow) WaitsForKeys() string {
 		return ""
 	case c.Keys.Full:
 		return fmt.Sprintf("%s wait behind %s, which is all that the channel can hold: newer keys wait too", Grouped(c.Keys.Behind), Plural(c.Keys.Keys, "busy key"))
+	case 2*c.Keys.Behind > c.Depth && c.Keys.Delayed > 0:
+		return fmt.Sprintf("%s waiting behind others of the same key, %s held by a message that is not due; more consumers would not help",
+			Plural(c.Keys.Behind, "message"), Plural(c.Keys.Delayed, "key"))
 	case 2*c.Keys.Behind > c.Depth:
 		return fmt.Sprintf("%s waiting behind %s; more consumers would not help", Plural(c.Keys.Behind, "message"), Plural(c.Keys.Keys, "busy key"))
 	}

@@ -50,6 +50,7 @@ func TestStuckChannels(t *testing.T) {
 		"keys, and no room for them":      {waiting(func(c *ChannelRow) { behindKeys(c); c.InFlight = 3 }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: "},
 		"keys that take their turns":      {waiting(behindKeys), working, ""},
 		"a key that is blocked for long":  {waiting(func(c *ChannelRow) { behindKeys(c); c.OldestMs = 2 * minute }), working, "keys: "},
+		"behind delays":                   {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Delayed, c.OldestMs = 2, 1e9 }), working, "keys: 2 keys held by a message that is not due"},
 		"no room to look ahead":           {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Full = true }), working, "keys: newer keys wait too"},
 		"only on an unreachable node":     {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
 	} {

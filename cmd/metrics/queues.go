@@ -105,6 +105,7 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	gauge(s, "channel_paused", "1 if the channel is paused.", oneIf(c.Paused), of...)
 	if k := c.Keys; k != nil {
 		gauge(s, "channel_keys", "Keys that have a message in flight, delayed or ready. Only where the policy has key.", k.Keys, of...)
+		gauge(s, "channel_delayed_keys", "Keys that wait for a deferred or requeued message to become due.", k.Delayed, of...)
 		gauge(s, "channel_behind_key_messages", "Waiting messages that are known to wait for earlier ones of their key.", k.Behind, of...)
 		gauge(s, "channel_keys_full", "1 if the channel cannot look further ahead, so that newer keys wait behind busy ones.", oneIf(k.Full), of...)
 		counter(s, "channel_messages_without_key_total", "Messages whose bodies lack the field of key; they share one key.", k.WithoutKey, of...)

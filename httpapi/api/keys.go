@@ -6,6 +6,7 @@ type Keys struct {
 	Behind     int64 `json:"behind"`                // the part of the depth that is known to wait for earlier messages of its key
 	Full       bool  `json:"full,omitempty"`        // the channel cannot look further ahead, so newer keys wait
 	WithoutKey int64 `json:"without_key,omitempty"` // bodies without the field, since the node started; they share one key
+	Delayed    int64 `json:"delayed,omitempty"`     // the keys that wait for a deferred or requeued message to become due
 }
 
 // LongestKeys is the answer of /channel/keys: the keys behind which most messages wait on this node.

@@ -33,7 +33,8 @@ type Cursor struct {
 	arriving int64 // when the first message under way was published
 
 	// Each unfinished message is in one of these. The last four are delivered in this order.
-	lent     loans // the channel has them
+	lent     loans      // the channel has them
+	aside    pendingSet // see SetAside
 	front    []pending
 	ripe     pendingSet // unfinished when this leader began, or returned to an ordered cursor
 	requeued requeued
@@ -116,12 +117,12 @@ func (c *Cursor) Count() Counts {
 		return Counts{Received: c.received}
 	}
 	deferred := t.shelf.countDeferred(t.clock(), &t.header, c.next, t.released+1) + c.deferredAhead() + c.notDue.Load()
-	return Counts{Waiting: max(c.depth()+c.underWay.Load()-deferred, 0), Deferred: deferred + int64(c.parked.count), Received: c.received}
+	return Counts{Waiting: max(c.depth()+int64(c.aside.count)+c.underWay.Load()-deferred, 0), Deferred: deferred + int64(c.parked.count), Received: c.received}
 }
 
 // deferredAhead counts the messages that come before the unread ones, although they are not due yet. Topic.mu is held.
 func (c *Cursor) deferredAhead() (n int64) {
-	if len(c.front)+c.ripe.count == 0 {
+	if len(c.front)+c.ripe.count+c.aside.count == 0 {
 		return 0
 	}
 	now := c.topic.clock().Now()
@@ -130,10 +131,7 @@ func (c *Cursor) deferredAhead() (n int64) {
 			n++
 		}
 	}
-	for _, b := range c.ripe.blocks {
-		n += int64(b.countAfter(now))
-	}
-	return n
+	return n + c.ripe.countAfter(now) + c.aside.countAfter(now)
 }
 
 // Lent counts the messages that Unfinished returns.
@@ -157,6 +155,7 @@ func (c *Cursor) Unfinished() map[message.ID]bool {
 // returned returns the unfinished messages that the channel does not have. Topic.mu is held.
 func (c *Cursor) returned() pendingSet {
 	all := c.parked.clone()
+	all.addAll(c.aside)
 	all.addAll(c.ripe)
 	all.add(c.front)
 	c.requeued.addTo(&all)
@@ -217,33 +216,40 @@ func (c *Cursor) Update(batch []message.Message) {
 // Return takes back messages that no consumer got, to deliver them before the unread ones, or when they are due. It returns those that do
 // not belong to this cursor.
 func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
-	return c.takeBack(batch, 0, func(p pending) { c.front = append(c.front, p) })
+	return c.takeBack(batch, false)
 }
 
-// Requeue is like Return, but the messages go to the end of the queue.
+// Requeue is like Return, but the messages go to the end of the queue. In an ordered cursor only those that are not due lose their turn.
 func (c *Cursor) Requeue(batch []message.Message) (others []message.Message) {
-	return c.takeBack(batch, answered, func(p pending) { c.requeued.push(p, c.topic.released) })
+	return c.takeBack(batch, true)
 }
 
-// takeBack gives the due time atOnce to messages that have none.
-func (c *Cursor) takeBack(batch []message.Message, atOnce int64, put func(pending)) (others []message.Message) {
+func (c *Cursor) takeBack(batch []message.Message, requeue bool) (others []message.Message) {
 	now := c.topic.clock().Now()
-	var later []pending
+	var later, inTurn []pending
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	for i, m := range batch {
-		m.Due = cmp.Or(m.Due, atOnce)
-		if p, ok := c.endLoan(&m); !ok {
+		if requeue && m.Due == 0 {
+			m.Due = answered
+		}
+		p, had := c.endLoan(&m)
+		switch {
+		case !had:
 			others = append(others, batch[i])
-		} else if p.due > now || c.ordered {
+		case p.due > now && (requeue || !c.ordered):
 			later = append(later, p)
-		} else {
-			put(p)
+		case c.ordered:
+			inTurn = append(inTurn, p)
+		case requeue:
+			c.requeued.push(p, c.topic.released)
+		default:
+			c.front = append(c.front, p)
 		}
 	}
-	if c.ordered && len(later) > 0 {
-		c.ripe.add(append(later, c.front...))
-		c.front, later = nil, nil
+	if len(inTurn) > 0 {
+		c.ripe.add(append(inTurn, c.front...))
+		c.front = nil
 	}
 	c.park(later)
 	return others
@@ -268,7 +274,7 @@ func (c *Cursor) Empty() error {
 	defer c.delivering.Unlock()
 	unlock := c.topic.lockToPropose()
 	c.next, c.front, c.ripe, c.requeued, c.parked = c.topic.released+1, nil, pendingSet{}, requeued{}, pendingSet{}
-	c.lent = loans{}
+	c.lent, c.aside = loans{}, pendingSet{}
 	c.takeChanges()
 	c.propose(cursorRecord{whole: true, next: c.next, created: c.created})
 	unlock()
@@ -287,7 +293,8 @@ func (c *Cursor) Preview(to uint64) Moved {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	to = c.clamp(to)
-	return Moved{Again: t.count(to, c.next), Skipped: t.count(c.next, to) - t.shelf.countDeferred(t.clock(), &t.header, c.next, to)}
+	skipped := t.count(c.next, to) + int64(len(c.skippedAside(to)))
+	return Moved{Again: t.count(to, c.next), Skipped: skipped - t.shelf.countDeferred(t.clock(), &t.header, c.next, to)}
 }
 
 // clamp limits a message number to the range that the cursor can move to. Topic.mu is held.
@@ -309,11 +316,15 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 	}
 	returned := c.returned()
 	begin := len(c.changes)
+	for _, gone := range c.skippedAside(to) {
+		c.note(gone)
+	}
 	for p := range returned.between(to, noNumber) {
 		c.note(change{p, true})
 	}
 	c.ripe.update(c.changes[begin:])
 	c.parked.update(c.changes[begin:])
+	c.aside.update(c.changes[begin:])
 	c.front = slices.DeleteFunc(c.front, func(p pending) bool { return p.number >= to })
 	c.requeued.removeFrom(to)
 	c.keepDeferred(to)

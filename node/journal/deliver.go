@@ -109,7 +109,8 @@ func (c *Cursor) pullAfter(pause time.Duration) {
 	})
 }
 
-// Take returns up to n messages, as if they were delivered. Parked ones come last. Nothing else is delivered meanwhile.
+// Take returns up to n messages, as if they were delivered. Parked ones come last, and none that is set aside.
+// Nothing else is delivered meanwhile.
 func (c *Cursor) Take(n int) ([]message.Message, error) {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()
@@ -123,6 +124,7 @@ func (c *Cursor) Take(n int) ([]message.Message, error) {
 // Oldest returns up to n messages without removing them, and a function that removes them. The caller ensures that nothing is delivered
 // meanwhile.
 func (c *Cursor) Oldest(n int) (batch []message.Message, remove func(), err error) {
+	c.endAside()
 	if batch, err = c.Take(n); len(batch) == 0 {
 		return nil, nil, err
 	}

@@ -13,6 +13,9 @@ type frontTime struct {
 func (c *Cursor) OldestTime() int64 {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
+	if first := c.aside.firstDue(1, c.topic.clock().Now()); len(first) > 0 {
+		return c.topic.publishTime(first[0], &c.waited)
+	}
 	if c.underWay.Load() > 0 { // or a newer message of another store could overtake these
 		return c.arriving
 	}

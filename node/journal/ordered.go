@@ -3,14 +3,29 @@ package journal
 import "github.com/nsqmesh/nsqmesh/node/message"
 
 // SetOrdered sets whether the cursor delivers strictly by number, as a channel with keys needs it: messages that came back or were
-// unfinished at a start go first, and no deferred one is passed over.
+// unfinished at a start go first, and no deferred one is passed over. It rewinds a cursor that is or was ordered.
 func (c *Cursor) SetOrdered(on bool) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	if on && !c.ordered {
-		c.ripe, c.front, c.requeued, c.parked = c.returned(), nil, requeued{}, pendingSet{}
+	if on || c.ordered {
+		c.rewind()
 	}
 	c.ordered = on
+}
+
+// rewind makes the cursor deliver by number all unfinished messages that the channel does not have. Topic.mu is held.
+func (c *Cursor) rewind() {
+	c.ripe = c.returned()
+	c.front, c.requeued, c.parked, c.aside = nil, requeued{}, pendingSet{}, pendingSet{}
+}
+
+// endAside rewinds the cursor if it has messages set aside.
+func (c *Cursor) endAside() {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	if c.aside.count > 0 {
+		c.rewind()
+	}
 }
 
 // Load reads messages again that the channel has. It leaves out those that it does not have any more, and damaged ones.

@@ -110,10 +110,50 @@ func newBlock(list []pending) *block {
 func decodeBlock(list []pending, bytes []byte) []pending {
 	var p pending
 	for r := (reader{message.Reader{Rest: bytes}}); len(r.Rest) > 0; {
-		p = pending{p.number + r.Uint(), p.due + r.int(), uint16(r.Uint())}
+		p = r.pendingAfter(p)
 		list = append(list, p)
 	}
 	return list
+}
+
+func (r *reader) pendingAfter(p pending) pending {
+	return pending{p.number + r.Uint(), p.due + r.int(), uint16(r.Uint())}
+}
+
+// get returns the message with a number. If that is missing, the result has only the number.
+func (s *pendingSet) get(number uint64) (p pending, found bool) {
+	if i := s.search(number); i < len(s.blocks) {
+		for r := (reader{message.Reader{Rest: s.blocks[i].bytes}}); p.number < number; {
+			p = r.pendingAfter(p)
+		}
+	}
+	if p.number != number || number == 0 {
+		return pending{number: number}, false
+	}
+	return p, true
+}
+
+// countAfter counts the messages that are due after now.
+func (s *pendingSet) countAfter(now int64) (n int64) {
+	for _, b := range s.blocks {
+		n += int64(b.countAfter(now))
+	}
+	return n
+}
+
+// firstDue returns the numbers of the first n messages that are due.
+func (s *pendingSet) firstDue(n int, now int64) (numbers []uint64) {
+	for i := 0; i < len(s.blocks) && len(numbers) < n; i++ {
+		if s.blocks[i].earliest > now {
+			continue
+		}
+		for _, p := range decodeBlock(nil, s.blocks[i].bytes) {
+			if p.due <= now && len(numbers) < n {
+				numbers = append(numbers, p.number)
+			}
+		}
+	}
+	return numbers
 }
 
 func (s *pendingSet) clone() pendingSet { return pendingSet{slices.Clone(s.blocks), s.count} }

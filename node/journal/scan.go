@@ -12,13 +12,15 @@ func (c *Cursor) Scan() func() ([]message.Message, error) {
 	t := c.topic
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	part := t.scanPending(slices.Clone(c.front), c.ripe.clone())
+	part, then := t.scanPending(nil, c.aside.clone()), t.scanPending(slices.Clone(c.front), c.ripe.clone())
 	next, last, back, parked := c.next, t.released, c.requeued.clone(), c.parked.clone()
 	return func() ([]message.Message, error) {
 		for {
 			switch batch, err := part(); {
 			case err != nil || len(batch) > 0:
 				return batch, err
+			case then != nil:
+				part, then = then, nil
 			case back.hasBefore(next):
 				part = t.scanPending(back.takeBefore(next), pendingSet{})
 			case back.count > 0:
@@ -39,12 +41,12 @@ func (c *Cursor) Scan() func() ([]message.Message, error) {
 func (c *Cursor) ScanDeferred(n int) func() ([]message.Message, error) {
 	t := c.topic
 	t.mu.Lock()
-	front, ripe, parked := slices.Clone(c.front), c.ripe.clone(), c.parked.clone()
+	aside, front, ripe, parked := c.aside.clone(), slices.Clone(c.front), c.ripe.clone(), c.parked.clone()
 	unread := t.shelf.deferredIn(t.clock(), t.header, c.next, t.released+1)
 	t.mu.Unlock()
 	var soonest []pending
 	now := c.topic.clock().Now()
-	for _, some := range []iter.Seq[pending]{slices.Values(front), ripe.all(), parked.all(), unread} {
+	for _, some := range []iter.Seq[pending]{aside.all(), slices.Values(front), ripe.all(), parked.all(), unread} {
 		for p := range some {
 			if at, _ := slices.BinarySearchFunc(soonest, p, byDue); at < n && p.due > now {
 				soonest = slices.Insert(soonest[:min(len(soonest), n-1)], at, p)

@@ -202,7 +202,7 @@ func (t *Topic) Idle() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.cursors {
-		if c.depth() > 0 || c.lent.count+c.parked.count > 0 {
+		if c.depth() > 0 || c.lent.count+c.parked.count+c.aside.count > 0 {
 			return false
 		}
 	}

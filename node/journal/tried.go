@@ -82,5 +82,6 @@ func (c *Cursor) lendTried(wanted []Tried) []message.Message {
 }
 
 func (s *pendingSet) has(p pending) bool {
-	return slices.Contains(slices.Collect(s.between(p.number, p.number+1)), p)
+	stored, found := s.get(p.number)
+	return found && stored == p
 }

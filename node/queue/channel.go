@@ -207,8 +207,9 @@ func (c *Channel) takeDeferred(batch []message.Message) []message.Message {
 
 // pushDeferred keeps a message whose due time is on the channel's clock. c.mu is held.
 func (c *Channel) pushDeferred(m message.Message, now int64) {
-	if c.lanes != nil && m.Durable() && m.Due-now > int64(longDelay) {
-		dropBody(&m)
+	if c.lanes != nil && m.Durable() {
+		c.deferKeyed(m, now)
+		return
 	}
 	c.deferred.push(m)
 }
@@ -481,9 +482,13 @@ func (c *Channel) expire() {
 	var back []message.Message
 	for n := 0; n < maxExpired && c.deferred.earliest() <= now; n++ {
 		m := c.deferred.pop()
-		if m.Due = 0; lacksBody(&m) {
+		m.Due = 0
+		switch {
+		case lacksBody(&m):
 			c.rejoinLane(m)
-		} else {
+		case c.lanes.lacksPlace(&m):
+			c.joinLane(m)
+		default:
 			back = append(back, m)
 		}
 	}

@@ -97,6 +97,13 @@ func (q *waitingQueue) trim(limit int64) {
 	for more := true; more; {
 		q.mu.Lock()
 		excess := q.excess(limit)
+		if excess > 0 && q.lanes != nil && q.lanes.resting != nil {
+			r := q.lanes.resting
+			q.unlockAndWake()
+			r.trim(limit)
+			q.mu.Lock()
+			excess = q.excess(limit)
+		}
 		dropped := q.dropLoaded(int(min(max(excess, 0), maxDropped)))
 		q.unlockAndWake()
 		if more = dropped > 0; !more && excess > 0 {

@@ -105,7 +105,7 @@ func (c *Channel) adoptLent(s store, lent []message.Message, claims claims) {
 	var back []message.Message
 	for _, m := range lent {
 		if c.exiting || c.indexOf(s.Store) < 0 {
-			s.Answer([]Answer{{ID: m.ID, Outcome: Returned, Due: m.Due, Attempts: m.Attempts}})
+			returnUnused(s, []message.Message{m})
 			continue
 		}
 		m.Origin = s.origin

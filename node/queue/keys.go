@@ -2,12 +2,9 @@ package queue
 
 import (
 	"cmp"
-	"encoding/hex"
 	"slices"
 	"time"
-	"unicode/utf8"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
@@ -20,8 +17,8 @@ import (
 type Lender interface {
 	Store
 
-	// SetOrdered makes it deliver strictly in the order of publishing, deferred messages and returned ones too. It is called with the
-	// channel locked.
+	// SetOrdered makes it deliver strictly in the order of publishing, deferred messages and returned ones too. Each call makes it
+	// begin again with the oldest that the channel does not have. It is called with the channel locked.
 	SetOrdered(on bool)
 
 	// Load reads messages again of which the channel has copies. It leaves out those that it no longer has.
@@ -34,13 +31,13 @@ type Lender interface {
 // keysRetry is the pause after a journal could not be read or written.
 const keysRetry = time.Second
 
-// setKeys makes the lanes match a policy. With another key they begin empty. c.mu is held.
+// setKeys makes the lanes match a policy. If they do not suit it, they begin again with the messages in flight. c.mu is held.
 func (c *Channel) setKeys(p *policy.Limits) {
 	keyed := p != nil && !p.Key.IsZero() && !c.Ephemeral()
 	switch {
 	case !keyed && c.lanes == nil:
 		return
-	case keyed && c.lanes != nil && c.lanes.key == p.Key:
+	case keyed && c.lanes != nil && c.lanes.suits(p):
 		if c.lanes.places != p.Places() {
 			c.lanes.places = p.Places()
 			for _, l := range c.lanes.byKey {
@@ -49,14 +46,55 @@ func (c *Channel) setKeys(p *policy.Limits) {
 		}
 		return
 	}
-	c.tellAll(c.lanes.extract(everyMessage), Returned)
-	c.sendAnswers() // while the stores still put them in order
-	if c.lanes = nil; keyed {
-		c.lanes = newLanes(p.Key, p.Places())
+	c.tellAll(c.takeWaiting((*message.Message).Durable), Returned)
+	old := c.lanes
+	c.lanes = nil
+	if keyed {
+		c.lanes = newLanes(p)
+		if old != nil {
+			c.lanes.raised = old.raised
+		}
+		for i := range c.inFlight.slots {
+			if m := &c.inFlight.slots[i].message; m.Durable() {
+				c.lanes.placeInFlight(m)
+			}
+		}
 	}
+	c.rewindStores()
+}
+
+// rewindStores makes the journals begin again with the oldest message that the channel does not have. c.mu is held.
+func (c *Channel) rewindStores() {
+	c.sendAnswers()
 	for _, s := range c.stores {
 		c.setOrdered(s.Store)
+		if c.lanes != nil && s.origin >= message.FromJournal {
+			c.lanes.rewound[s.origin] = true
+		}
 	}
+}
+
+// inTurn returns a store's batch, unless that may have been read before a rewind. Then the store gets it back. c.mu is held.
+func (c *Channel) inTurn(s store, batch []message.Message) []message.Message {
+	if c.lanes == nil {
+		return batch
+	}
+	c.checkResting()
+	if !c.lanes.rewound[s.origin] {
+		return batch
+	}
+	delete(c.lanes.rewound, s.origin)
+	returnUnused(s, batch)
+	return nil
+}
+
+// returnUnused gives a store messages back that have not entered the channel.
+func returnUnused(s Store, batch []message.Message) {
+	answers := make([]Answer, len(batch))
+	for i, m := range batch {
+		answers[i] = Answer{ID: m.ID, Outcome: Returned, Due: m.Due, Attempts: m.Attempts}
+	}
+	s.Answer(answers)
 }
 
 func (c *Channel) setOrdered(s Store) {
@@ -65,29 +103,72 @@ func (c *Channel) setOrdered(s Store) {
 	}
 }
 
-// enterLanes parks the messages of a journal's batch whose keys are busy, and returns the others. c.mu is held.
-func (c *Channel) enterLanes(batch []message.Message) (ready []message.Message) {
-	ls, now := c.lanes, c.options.Clock.Now()
+// enterLanes keeps the messages of a journal's batch that must wait, and returns the others. c.mu is held.
+func (c *Channel) enterLanes(batch []message.Message) []message.Message {
+	ls, wall := c.lanes, c.options.Clock.Now()
+	ready := batch[:0]
+	var delayed, resting []message.Message
+	var restingKeys []uint64
 	for _, m := range batch {
 		if len(ls.raised) > 0 && c.replaceRaised(&m) {
 			continue
 		}
-		l, found := ls.laneOf(m.Body)
-		if !found {
-			c.counts.withoutKey++
-		}
-		if m.Due <= now {
+		if m.Due <= wall {
 			m.Due = 0
 		}
-		if len(l.parked) > 0 || !ls.hasPlace(l) {
-			ls.park(l, m)
-			continue
+		key := ls.keyOf(m.Body)
+		if key == (bodyKey{}) {
+			c.counts.withoutKey++
 		}
-		ls.place(l, &m)
-		batch[len(ready)] = m
-		ready = batch[:len(ready)+1]
+		switch {
+		case !c.passesFilter(&m): // it would hold its key until it is due
+			c.filterOut(&m)
+		case m.Due != 0 && !c.holdsPlaceUntilDue(&m, wall):
+			delayed = append(delayed, m)
+		case ls.resting.has(key.hash):
+			resting, restingKeys = append(resting, m), append(restingKeys, key.hash)
+		case ls.admit(key, &m):
+			ready = append(ready, m)
+		}
+	}
+	if len(resting) > 0 {
+		ls.resting.join(resting, restingKeys)
+	}
+	for _, m := range c.takeDeferred(delayed) { // it has become due just now
+		c.joinLane(m)
 	}
 	return ready
+}
+
+// joinLane appends a message to its lane, also if the key has a line. c.mu is held.
+func (c *Channel) joinLane(m message.Message) {
+	placed := c.lanes.admit(c.lanes.keyOf(m.Body), &m)
+	if placed {
+		c.pushLoaded([]message.Message{m})
+	}
+}
+
+// holdsPlaceUntilDue reports whether a message that is not due takes a place of its key: for the order, or because a consumer may have it.
+func (c *Channel) holdsPlaceUntilDue(m *message.Message, wall int64) bool {
+	return c.lanes.strict() || c.mayBeInFlight(m, wall)
+}
+
+// deferKeyed is pushDeferred for a message with a key.
+func (c *Channel) deferKeyed(m message.Message, now int64) {
+	stored := m
+	stored.Due += c.clockDiff
+	long := m.Due-now > int64(longDelay)
+	holds := !c.lanes.lacksPlace(&m) && c.holdsPlaceUntilDue(&stored, now+c.clockDiff)
+	switch {
+	case !holds && long && !c.lanes.isRaised(&m):
+		c.tell(&stored, Requeued)
+		return
+	case !holds:
+		c.lanes.note(&m, Requeued)
+	case long:
+		dropBody(&m)
+	}
+	c.deferred.push(m)
 }
 
 // advanceLanes moves to memory the messages whose turn has come. c.mu is held.
@@ -102,6 +183,11 @@ func (c *Channel) advanceLanes() {
 		ls.loading = true
 		go c.loadBodies(ls)
 	}
+	c.checkResting()
+	c.restDelayed()
+	if ls.resting != nil {
+		ls.resting.advance()
+	}
 }
 
 // rejoinLane handles a message that has become due without its body: it goes to the head of its lane, which reads that. c.mu is held.
@@ -115,10 +201,13 @@ func (c *Channel) hasEnoughReady() bool {
 	return c.memory.count >= readyKeys || c.memory.bytes >= readyBytes
 }
 
+func (c *Channel) needsReadyKeys() bool {
+	return c.held == 0 && !c.exiting && len(c.consumers) > 0 && !c.hasEnoughReady() && len(c.lanes.bodiless) < readyKeys
+}
+
 // readAhead returns how many messages a channel with keys wants from its stores, whatever room its consumers have. c.mu is held.
 func (c *Channel) readAhead() int {
-	if c.held != 0 || c.exiting || len(c.consumers) == 0 || c.hasEnoughReady() || len(c.lanes.bodiless) >= readyKeys || c.lanes.full() ||
-		c.available() == 0 {
+	if !c.needsReadyKeys() || c.lanes.full() || c.available() == 0 {
 		return 0
 	}
 	return maxWanted
@@ -222,59 +311,6 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 		s.setAttention(asleep)
 	}
 	return batch
-}
-
-// keyStats returns the figures of a channel with keys, or nil. c.mu is held.
-func (c *Channel) keyStats() *api.Keys {
-	ls := c.lanes
-	if ls == nil {
-		return nil
-	}
-	return &api.Keys{Keys: int64(len(ls.byKey)), Behind: ls.count(), Full: ls.full(), WithoutKey: int64(c.counts.withoutKey)}
-}
-
-// LongestKeys returns up to n keys behind which most messages wait, and what holds each of them.
-func (c *Channel) LongestKeys(n int) []api.Key {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.lanes == nil {
-		return []api.Key{}
-	}
-	longest := c.lanes.longest(n)
-	keys := make([]api.Key, len(longest))
-	for i, l := range longest {
-		keys[i] = api.Key{Key: keyText(l.name), Waiting: int64(len(l.parked))}
-	}
-	keyOf := func(m *message.Message) *api.Key {
-		i := slices.Index(longest, c.lanes.placed[idOf(m)])
-		if i < 0 {
-			return &api.Key{}
-		}
-		keys[i].Attempts = max(keys[i].Attempts, int(m.Attempts))
-		return &keys[i]
-	}
-	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; f.consumer != nil {
-			keyOf(&f.message).InFlight++
-		}
-	}
-	_, now := c.clock()
-	for i := range c.deferred.heap {
-		m := &c.deferred.heap[i]
-		k := keyOf(m)
-		k.DelayedMs = max(k.DelayedMs, time.Duration(m.Due-now).Milliseconds())
-	}
-	return keys
-}
-
-// keyText returns the beginning of a key as text. JSON would spoil binary keys, so they are written in hexadecimal.
-func keyText(name string) string {
-	for cut := range utf8.UTFMax { // its last character may be incomplete
-		if (cut == 0 || len(name) == maxKeyName) && utf8.ValidString(name[:len(name)-cut]) {
-			return name[:len(name)-cut]
-		}
-	}
-	return "0x" + hex.EncodeToString([]byte(name))
 }
 
 // Keyed reports whether the channel's policy names a key. Subscription.Take may then wait for a journal.

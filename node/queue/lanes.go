@@ -9,16 +9,19 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // lanes hold back the durable messages of a channel whose policy names a key. Each key has a lane: a few places, and a line of parked
 // messages that wait for one. A message keeps its place until it leaves the channel, also while it is deferred or comes back. So requeues,
-// timeouts, dead letters and relays keep the order without knowing about keys.
+// timeouts, dead letters and relays keep the order without knowing about keys. Where a lane has several places there is no order, and a
+// delayed message gives its place up.
 //
 // A lane has at most one new message in the channel's memory, which is why keys take turns. Channel.mu guards everything.
 type lanes struct {
 	key    field.Field
-	places int // of each lane
+	places int           // of each lane
+	filter policy.Filter // that the messages have passed
 	seed   maphash.Seed
 
 	byKey  map[uint64]*lane           // by hash; a collision only makes two keys wait for each other
@@ -31,6 +34,10 @@ type lanes struct {
 	changed  []*lane // may be able to give a message a place
 	bodiless []*lane // would, if they had its body
 	loading  bool    // loadBodies runs, or will again in a moment
+
+	resting  *resting                // nil while no key rests
+	restless int                     // delayed messages that could not rest
+	rewound  map[message.Origin]bool // the next batch of these stores may be out of turn
 }
 
 // copyID names a durable message in a channel.
@@ -66,9 +73,9 @@ const (
 	maxKeyName    = 64
 )
 
-func newLanes(key field.Field, places int) *lanes {
+func newLanes(p *policy.Limits) *lanes {
 	return &lanes{
-		key: key, places: places, seed: maphash.MakeSeed(),
+		key: p.Key, places: p.Places(), filter: p.Filter, seed: maphash.MakeSeed(), rewound: map[message.Origin]bool{},
 		byKey: map[uint64]*lane{}, placed: map[copyID]*lane{}, raised: map[identity]*raisedFlight{},
 	}
 }
@@ -83,20 +90,56 @@ func (ls *lanes) count() int64 {
 
 func (ls *lanes) full() bool { return ls.parked >= MaxParked || len(ls.byKey) >= MaxKeys }
 
-// laneOf returns the lane of a body, and whether the body has the key. All bodies without it share a lane.
-func (ls *lanes) laneOf(body string) (*lane, bool) {
-	key, presence := ls.key.Value(body)
-	found := presence != field.Missing
-	hash := uint64(0)
-	if found {
-		hash = maphash.String(ls.seed, key)
+// strict reports whether each key is ordered.
+func (ls *lanes) strict() bool { return ls.places == 1 }
+
+// suits reports whether the same messages would wait for each other under another policy.
+func (ls *lanes) suits(p *policy.Limits) bool {
+	return ls.key == p.Key && ls.strict() == (p.Places() == 1) && ls.filter == p.Filter
+}
+
+// bodyKey is the key of a body. All bodies without one have the zero value, and so share a lane.
+type bodyKey struct {
+	value string
+	hash  uint64
+}
+
+func (ls *lanes) keyOf(body string) bodyKey {
+	value, presence := ls.key.Value(body)
+	if presence == field.Missing {
+		return bodyKey{}
 	}
-	l := ls.byKey[hash]
+	return bodyKey{value, maphash.String(ls.seed, value)}
+}
+
+// name returns the beginning of the key, as it is shown.
+func (k bodyKey) name() string {
+	return strings.Clone(k.value[:min(len(k.value), maxKeyName)])
+}
+
+func (ls *lanes) laneOf(key bodyKey) *lane {
+	l := ls.byKey[key.hash]
 	if l == nil {
-		l = &lane{hash: hash, name: strings.Clone(key[:min(len(key), maxKeyName)])}
-		ls.byKey[hash] = l
+		l = &lane{hash: key.hash, name: key.name()}
+		ls.byKey[key.hash] = l
 	}
-	return l, found
+	return l
+}
+
+// admit gives a message a place, or parks it. It reports whether the message has a place.
+func (ls *lanes) admit(key bodyKey, m *message.Message) bool {
+	l := ls.laneOf(key)
+	if len(l.parked) > 0 || !ls.hasPlace(l) {
+		ls.park(l, *m)
+		return false
+	}
+	ls.place(l, m)
+	return true
+}
+
+// lacksPlace reports whether a message has to get a place before it is delivered. With a nil lanes none has.
+func (ls *lanes) lacksPlace(m *message.Message) bool {
+	return ls != nil && m.Durable() && ls.placed[idOf(m)] == nil
 }
 
 func (ls *lanes) hasPlace(l *lane) bool { return l.taken < ls.places && l.next == 0 }
@@ -114,7 +157,7 @@ func (ls *lanes) place(l *lane, m *message.Message) {
 
 // placeInFlight gives a place to a message that a consumer has already, even if its lane has none left.
 func (ls *lanes) placeInFlight(m *message.Message) {
-	l, _ := ls.laneOf(m.Body)
+	l := ls.laneOf(ls.keyOf(m.Body))
 	next := l.next
 	ls.place(l, m)
 	l.next = next
@@ -202,6 +245,9 @@ func (ls *lanes) advance(ready []message.Message) []message.Message {
 		}
 		if l.taken == 0 && len(l.parked) == 0 && ls.byKey[l.hash] == l {
 			delete(ls.byKey, l.hash)
+			if ls.resting.has(l.hash) {
+				ls.resting.awake = append(ls.resting.awake, l.hash)
+			}
 		}
 	}
 	clear(ls.changed)
@@ -266,14 +312,14 @@ func (ls *lanes) extractOldest(memory *memoryQueue, n int) []message.Message {
 	return taken
 }
 
-// oldest returns the earlier of a publish time and that of the oldest parked message. 0 is none.
-func (ls *lanes) oldest(published int64) int64 {
+// oldest returns the earlier of a publish time and that of the oldest parked message that is due. 0 is none.
+func (ls *lanes) oldest(published, wall int64) int64 {
 	if ls.count() == 0 {
 		return published
 	}
 	for _, l := range ls.byKey {
-		if len(l.parked) > 0 && (published == 0 || l.parked[0].Timestamp < published) {
-			published = l.parked[0].Timestamp
+		if i := slices.IndexFunc(l.parked, func(m message.Message) bool { return m.Due <= wall }); i >= 0 {
+			published = earlier(published, l.parked[i].Timestamp)
 		}
 	}
 	return published
@@ -290,12 +336,12 @@ func (ls *lanes) all() []message.Message {
 	return all
 }
 
-// longest returns up to n lanes with the most parked messages.
+// longest returns up to n lanes with the most messages behind.
 func (ls *lanes) longest(n int) (some []*lane) {
 	for _, l := range ls.byKey {
-		if len(l.parked) > 0 {
+		if ls.behind(l) > 0 {
 			at, _ := slices.BinarySearchFunc(some, l, func(a, b *lane) int {
-				return cmp.Or(cmp.Compare(len(b.parked), len(a.parked)), cmp.Compare(a.name, b.name))
+				return cmp.Or(cmp.Compare(ls.behind(b), ls.behind(a)), cmp.Compare(a.name, b.name))
 			})
 			some = slices.Insert(some, at, l)
 			some = some[:min(n, len(some))]

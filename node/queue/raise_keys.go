@@ -95,8 +95,7 @@ func (c *Channel) replaceRaised(m *message.Message) (done bool) {
 	if f, _ := c.inFlight.get(c.inFlight.idFor(m)); f != nil && f.message.Origin == r.origin {
 		c.tell(&f.message, Finished)
 		f.message.Origin = m.Origin
-		l, _ := ls.laneOf(m.Body)
-		ls.place(l, &f.message)
+		ls.placeInFlight(&f.message)
 		c.tell(&f.message, Kept)
 		return true
 	}

@@ -147,7 +147,9 @@ func (q *waitingQueue) oldestWaiting() int64 {
 }
 
 // oldestWaiting also looks at the messages that wait for their turn. c.mu is held.
-func (c *Channel) oldestWaiting() int64 { return c.lanes.oldest(c.waitingQueue.oldestWaiting()) }
+func (c *Channel) oldestWaiting() int64 {
+	return c.lanes.oldest(c.waitingQueue.oldestWaiting(), c.options.Clock.Now())
+}
 
 // oldestWaiting returns the same for the messages that the channels do not have yet.
 func (t *Topic) oldestWaiting() int64 {

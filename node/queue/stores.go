@@ -101,7 +101,7 @@ func (c *Channel) Deliver(from Store, batch []message.Message) {
 	defer c.unlockAndDispatch()
 	from.Arrived()
 	if i := c.indexOf(from); i >= 0 {
-		c.load(batch, c.stores[i].origin)
+		c.load(c.inTurn(c.stores[i], batch), c.stores[i].origin)
 	}
 }
 
@@ -272,6 +272,9 @@ func (q *waitingQueue) tell(m *message.Message, outcome Outcome) {
 	q.answers = append(q.answers, Answer{ID: m.ID, Outcome: outcome, Due: m.Due, Attempts: m.Attempts, origin: m.Origin})
 	if q.lanes != nil {
 		q.lanes.note(m, outcome)
+		if r := q.lanes.resting; r != nil && outcome == Returned { // it would come again behind its line
+			r.outdated = true
+		}
 	}
 }
 

@@ -95,6 +95,7 @@ func (c *Channel) whileFrozen(do func() error) error {
 }
 
 func (c *Channel) withdraw(w *withdrawal) error {
+	c.endResting()
 	if w.limit > 0 { // first, because they may become due meanwhile
 		if err := c.withdrawDeferred(w); err != nil {
 			return err

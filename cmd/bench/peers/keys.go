@@ -26,16 +26,19 @@ func startOrderedOnce(v *server, l level) (broker, error) {
 // A growth is something that a node keeps in memory for a policy, and a load that makes it keep as much as it will.
 type growth struct {
 	name, settings string
-	usual          int // as many as a node keeps at most
+	usual          int // as many as a node keeps at most, if it has a limit
 	key            func(message int) int
-	keyed          bool
+	hold           func(*nsq.Message) // keeps its key busy; nil without keys
 }
 
 var growths = []growth{
-	{"messages of one busy key", `,"key":"/key"`, 1_000_000, func(int) int { return 0 }, true},
-	{"busy keys", `,"key":"/key"`, 100_000, func(n int) int { return n }, true},
-	{"messages without these settings", "", 1_000_000, func(n int) int { return n }, false},
+	{"messages of one busy key", `,"key":"/key"`, 1_000_000, func(int) int { return 0 }, (*nsq.Message).DisableAutoResponse},
+	{"messages of one delayed key", `,"key":"/key"`, 1_000_000, func(int) int { return 0 }, delayLong},
+	{"delayed keys", `,"key":"/key"`, 300_000, func(n int) int { return n }, delayLong},
+	{"messages without these settings", "", 1_000_000, func(n int) int { return n }, nil},
 }
+
+func delayLong(m *nsq.Message) { m.RequeueWithoutBackoff(time.Hour) }
 
 // measureBounds prints the memory of a node at a fraction and a multiple of each limit of docs/keys.md. One more message follows each load,
 // with a key of its own: it must not wait while the load is within the limit.
@@ -95,8 +98,8 @@ func (g growth) measure(count int) (row string, err error) {
 		return "", err
 	}
 	n, arrived := b.(meshNode), make(chan struct{})
-	if g.keyed {
-		stop, err := n.holdKeys(another, arrived)
+	if g.hold != nil {
+		stop, err := n.holdKeys(g.hold, another, arrived)
 		if err != nil {
 			return "", err
 		}
@@ -142,8 +145,8 @@ func (g growth) publish(n meshNode, count int) error {
 	return nil
 }
 
-// holdKeys starts a consumer that requeues every message for an hour, which keeps its key busy. It closes arrived when it gets a body.
-func (n meshNode) holdKeys(body string, arrived chan struct{}) (stop func(), err error) {
+// holdKeys starts a consumer that calls hold for every message. It closes arrived when it gets a body.
+func (n meshNode) holdKeys(hold func(*nsq.Message), body string, arrived chan struct{}) (stop func(), err error) {
 	config := nsq.NewConfig()
 	config.MaxInFlight, config.MaxRequeueDelay = prefetch, time.Hour
 	c, err := nsq.NewConsumer("bench", "c", config)
@@ -152,7 +155,8 @@ func (n meshNode) holdKeys(body string, arrived chan struct{}) (stop func(), err
 	}
 	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		if m.RequeueWithoutBackoff(time.Hour); string(m.Body) == body {
+		hold(m)
+		if string(m.Body) == body {
 			close(arrived)
 		}
 		return nil

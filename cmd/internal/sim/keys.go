@@ -103,6 +103,12 @@ func (w *world) pipeline(node int, p publication) (ok bool) {
 	return a.outcome == model.OK
 }
 
+// awaitDue gives the quick consumers of a channel the time to get every message that need not wait.
+func (w *world) awaitDue(s Step) {
+	time.Sleep(model.Settle)
+	w.tell(func(m *model.Model) { m.HeldUp(s.topic(), s.text("channel", "billing")) })
+}
+
 // keyed is the feature of a topic with a home. A plan has it in addition to the others, so that it meets them all.
 var keyed = feature{
 	"{key=/key,key=/key,key=/key dedupe=/id,key=/key dedupe=/id,key=/key key-in-flight=2,key=/key key-in-flight=3 dedupe=/id,key=topic," +

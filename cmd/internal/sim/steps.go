@@ -74,6 +74,7 @@ var verbs = map[string]verb{
 	"restore":     {(*world).restore, ""},
 	"recover":     {(*world).recover, ""},
 	"await-whole": {(*world).awaitWhole, ""},
+	"await-due":   {(*world).awaitDue, "topic=S channel=S"},
 	"await-empty": {(*world).awaitEmpty, "topic=S channel=S"},
 	"probe":       {(*world).probe, ""},
 	"consume-all": {(*world).consumeAll, ""},

@@ -104,6 +104,6 @@ func (c *cursor) EachTried(visit func([]message.Message, queue.Lend) error) erro
 
 // A channel asks for these at run time.
 var (
-	_ queue.Lender    = (*cursor)(nil)
+	_ queue.Shelf     = (*cursor)(nil)
 	_ queue.Inherited = (*cursor)(nil)
 )

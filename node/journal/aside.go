@@ -1,0 +1,105 @@
+package journal
+
+import (
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A channel with keys may set messages aside in its ordered cursor, where they take a few bytes. The cursor counts, scans and drops them like
+// any others, but delivers none until it is rewound: the channel asks for them by number.
+
+// SetAside takes messages back from the channel, and returns their numbers. That of a message which the channel did not have is 0.
+func (c *Cursor) SetAside(batch []message.Message) []uint64 {
+	numbers, list := make([]uint64, len(batch)), make([]pending, 0, len(batch))
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	for i := range batch {
+		p, had := c.endLoan(&batch[i])
+		if had {
+			numbers[i], list = p.number, append(list, p)
+		}
+	}
+	c.aside.add(list)
+	return numbers
+}
+
+// Aside counts the messages that are set aside.
+func (c *Cursor) Aside() int {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	return c.aside.count
+}
+
+// DueAside counts those of them that are due, and returns the numbers of the first n.
+func (c *Cursor) DueAside(n int) (count int64, first []uint64) {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	now := c.topic.clock().Now()
+	return int64(c.aside.count) - c.aside.countAfter(now), c.aside.firstDue(n, now)
+}
+
+// ReadAside reads the first of some messages that are set aside, up to about maxBytes. One that is damaged or gone has the id 0.
+func (c *Cursor) ReadAside(numbers []uint64, maxBytes int) (batch []message.Message, _ error) {
+	for _, number := range numbers {
+		c.topic.mu.Lock()
+		p, _ := c.aside.get(number)
+		c.topic.mu.Unlock()
+		first, read, err := c.topic.read(number)
+		if err != nil {
+			return nil, err
+		}
+		var m message.Message
+		if first == number && len(read) > 0 {
+			m = read[0]
+			p.applyTo(&m)
+		}
+		m.Body = strings.Clone(m.Body) // which would keep alive all that was read with it
+		batch = append(batch, m)
+		maxBytes -= len(m.Body)
+		if maxBytes <= 0 {
+			break
+		}
+	}
+	return batch, nil
+}
+
+// LendAside gives the channel messages that it has read, as if they were delivered, and returns them without the damaged ones. If it cannot
+// lend them all, it changes nothing and returns false.
+func (c *Cursor) LendAside(numbers []uint64, batch []message.Message) ([]message.Message, bool) {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	gone, published := make([]change, len(batch)), make(map[message.ID]int64, len(batch))
+	for i, m := range batch {
+		if twin := c.lent.get(m.ID); twin != nil {
+			published[m.ID] = twin.published
+		}
+		p, found := c.aside.get(numbers[i])
+		other, taken := published[m.ID]
+		if !found || c.halted.Load() || taken && other != m.Timestamp { // answers name only the id
+			return nil, false
+		}
+		gone[i], published[m.ID] = change{p, true}, m.Timestamp
+	}
+	r := reading{Cursor: c}
+	for i, m := range batch {
+		if m.ID == 0 || c.lent.get(m.ID) != nil { // it is damaged, or was stored twice
+			c.note(gone[i])
+		} else {
+			r.lend(m, loan{pending: gone[i].pending, id: m.ID, published: m.Timestamp})
+		}
+	}
+	c.aside.update(lastOfEach(gone))
+	return r.batch, true
+}
+
+// skippedAside returns the messages that are set aside and that a move to a number skips: no consumer has seen them. Topic.mu is held.
+func (c *Cursor) skippedAside(to uint64) (gone []change) {
+	now := c.topic.clock().Now()
+	for p := range c.aside.between(0, to) {
+		if p.attempts == 0 && p.due <= now {
+			gone = append(gone, change{p, true})
+		}
+	}
+	return gone
+}

@@ -1,0 +1,136 @@
+package queue
+
+import (
+	"cmp"
+	"encoding/hex"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// keyStats returns the figures of a channel with keys, or nil. c.mu is held.
+func (c *Channel) keyStats() *api.Keys {
+	ls := c.lanes
+	if ls == nil {
+		return nil
+	}
+	k := &api.Keys{Keys: int64(len(ls.byKey)), Behind: ls.count(), Full: ls.full(), WithoutKey: int64(c.counts.withoutKey)}
+	if ls.strict() {
+		k.Delayed = min(int64(len(c.deferred.heap)), k.Keys)
+	}
+	if r := ls.resting; r != nil {
+		k.Keys += int64(len(r.asleep) + len(r.awake))
+		k.Delayed += int64(len(r.asleep))
+		k.Behind += r.behind()
+	}
+	return k
+}
+
+// behind counts the due messages in the lines, except for those whose turn has come.
+func (r *resting) behind() (n int64) {
+	for origin := range r.counts {
+		if s := r.channel.shelf(origin); s != nil {
+			due, _ := s.DueAside(0)
+			n += due
+		}
+	}
+	return max(n-int64(len(r.awake)), 0)
+}
+
+// behind counts the messages that wait for a place in a lane.
+func (ls *lanes) behind(l *lane) int {
+	if ls.resting == nil {
+		return len(l.parked)
+	}
+	return len(l.parked) + int(ls.resting.byKey[l.hash].length)
+}
+
+// LongestKeys returns up to n keys behind which most messages wait, and what holds each of them. It may wait for the disk.
+func (c *Channel) LongestKeys(n int) []api.Key {
+	c.mu.Lock()
+	ls := c.lanes
+	if ls == nil {
+		c.mu.Unlock()
+		return []api.Key{}
+	}
+	keys, heads := c.longestLanes(n), ls.resting.longest(n)
+	c.mu.Unlock()
+	for _, h := range heads {
+		read, _ := h.shelf.ReadAside([]uint64{h.number}, 1) // a delivery meets the same error, and logs it
+		if len(read) > 0 && read[0].ID != 0 {
+			m := &read[0]
+			keys = append(keys, api.Key{
+				Key: keyText(ls.keyOf(m.Body).name()), Waiting: h.behind, Attempts: int(m.Attempts),
+				DelayedMs: max(time.Duration(m.Due-c.options.Clock.Now()).Milliseconds(), 0),
+			})
+		}
+	}
+	slices.SortStableFunc(keys, func(a, b api.Key) int { return cmp.Compare(b.Waiting, a.Waiting) })
+	return keys[:min(n, len(keys))]
+}
+
+// lineHead is the first message of a line. Only its body has the name of the key.
+type lineHead struct {
+	shelf  Shelf
+	number uint64
+	behind int64
+}
+
+// longest returns the heads of up to n of the longest lines that have no lane. A nil resting has none.
+func (r *resting) longest(n int) (some []lineHead) {
+	if r == nil || n == 0 || r.isOutdated() {
+		return nil
+	}
+	for key, l := range r.byKey {
+		behind := int64(l.length - 1)
+		if behind == 0 || len(some) == n && behind <= some[n-1].behind || r.channel.lanes.byKey[key] != nil {
+			continue
+		}
+		first := r.tickets[l.first]
+		some = append(some[:min(len(some), n-1)], lineHead{r.channel.shelf(first.origin), first.number, behind})
+		slices.SortFunc(some, func(a, b lineHead) int { return cmp.Compare(b.behind, a.behind) })
+	}
+	return some
+}
+
+// longestLanes is LongestKeys for the keys that have a lane. c.mu is held.
+func (c *Channel) longestLanes(n int) []api.Key {
+	longest := c.lanes.longest(n)
+	keys := make([]api.Key, len(longest))
+	for i, l := range longest {
+		keys[i] = api.Key{Key: keyText(l.name), Waiting: int64(c.lanes.behind(l))}
+	}
+	keyOf := func(m *message.Message) *api.Key {
+		i := slices.Index(longest, c.lanes.placed[idOf(m)])
+		if i < 0 {
+			return &api.Key{}
+		}
+		keys[i].Attempts = max(keys[i].Attempts, int(m.Attempts))
+		return &keys[i]
+	}
+	for i := range c.inFlight.slots {
+		if f := &c.inFlight.slots[i]; f.consumer != nil {
+			keyOf(&f.message).InFlight++
+		}
+	}
+	_, now := c.clock()
+	for i := range c.deferred.heap {
+		m := &c.deferred.heap[i]
+		k := keyOf(m)
+		k.DelayedMs = max(k.DelayedMs, time.Duration(m.Due-now).Milliseconds())
+	}
+	return keys
+}
+
+// keyText returns the beginning of a key as text. JSON would spoil binary keys, so they are written in hexadecimal.
+func keyText(name string) string {
+	for cut := range utf8.UTFMax { // its last character may be incomplete
+		if (cut == 0 || len(name) == maxKeyName) && utf8.ValidString(name[:len(name)-cut]) {
+			return name[:len(name)-cut]
+		}
+	}
+	return "0x" + hex.EncodeToString([]byte(name))
+}
