@@ -38,5 +38,8 @@ func TestQuestionsKeepTheirFormat(t *testing.T) {
 		`{"id":1,"published":2,"attempt":3,"outcome":1,"left":4,"delay":5,"ago":6}`)
 	wiretest.JSON(t, emptying{Topic: "t", Channel: "c"}, `{"Topic":"t","Channel":"c"}`)
 	wiretest.JSON(t, lossQuestion{Pattern: "t*", Policy: policy.Policy{"max-depth": "1"}}, `{"pattern":"t*","policy":{"max-depth":"1"}}`)
+	wiretest.JSON(t, lossQuestion{Coverage: true}, `{"pattern":"","policy":null,"coverage":true}`)
+	wiretest.JSON(t, topicLoss{Copies: []Copy{{Journal: "j"}}, Counted: []string{"j"}},
+		`{"topic":"","setting":"","messages":0,"effect":"","copies":[{"Journal":"j","Owner":"","Led":false}],"counted":["j"]}`)
 	wiretest.JSON(t, []topicLoss{{Topic: "t", Setting: "s", Messages: 1, Effect: "e"}}, `[{"topic":"t","setting":"s","messages":1,"effect":"e"}]`)
 }

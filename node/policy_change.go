@@ -119,8 +119,8 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 			" since its start: an earlier release there would ignore a part of this policy")
 	}
 	pc.tryFields(ctx, rules, &report)
-	answers, missing := lossCall.AskAll(ctx, pc.peers, pc.peers.Members(), lossQuestion{c.Pattern, report.After})
-	report.Losses, report.Uncounted = sumLosses(answers), missing.Names()
+	answers, missing := lossCall.AskAll(ctx, pc.peers, pc.peers.Members(), lossQuestion{Pattern: c.Pattern, Policy: report.After, Coverage: true})
+	report.Losses, report.Uncounted = sumLosses(answers), uncounted(answers, missing)
 	if report.Losses == nil && !rules.ForPattern(c.Pattern).MayLoseUnder(next) {
 		report.Uncounted = nil // whatever those nodes hold
 	}
@@ -163,6 +163,8 @@ var lossCall = peers.Call[lossQuestion, []topicLoss]{
 type lossQuestion struct {
 	Pattern string        `json:"pattern"`
 	Policy  policy.Policy `json:"policy"`
+
+	Coverage bool `json:"coverage,omitempty"` // asks for entries with Copies, which earlier releases would take for losses
 }
 
 type topicLoss struct {
@@ -170,10 +172,14 @@ type topicLoss struct {
 	Setting  string `json:"setting"`
 	Messages int64  `json:"messages"`
 	Effect   string `json:"effect"` // follows the number of messages in a sentence
+
+	// An entry with these is no loss. It names the replicated journals of the topic that a node has, and those that it has counted.
+	Copies  []Copy   `json:"copies,omitempty"`
+	Counted []string `json:"counted,omitempty"`
 }
 
 // lossesHere judges by this node's own rules, which include those of its config file.
-func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, _ error) {
+func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, unread error) {
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
 	rules := pc.policies.rules()
@@ -183,9 +189,12 @@ func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []
 		if names.Ephemeral(t.Name()) {
 			continue
 		}
+		affected := false
 		judge := func(channel string, count func(ctx context.Context, now, next policy.Limits) queue.Losses) {
 			if now, next := rules.ForChannel(t.Name(), channel), changed.ForChannel(t.Name(), channel); now.MayLoseUnder(next) {
-				all = append(all, explainLosses(t.Name(), count(ctx, now, next), now, next)...)
+				l := count(ctx, now, next)
+				affected, unread = true, cmp.Or(unread, l.Unread)
+				all = append(all, explainLosses(t.Name(), l, now, next)...)
 			}
 		}
 		judge(channels, t.Losses) // what waits in the topic is yet to reach those channels
@@ -195,19 +204,57 @@ func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []
 			}
 		}
 		if next := changed.For(t.Name()); rules.For(t.Name()).RetainsMoreThan(next) {
+			affected = true
 			if expiring := durable.Of(t).Expiring(next); expiring > 0 {
-				all = append(all, topicLoss{t.Name(), "retain", expiring, "retained for replay will be removed"})
+				all = append(all, topicLoss{Topic: t.Name(), Setting: "retain", Messages: expiring, Effect: "retained for replay will be removed"})
+			}
+		}
+		if affected && q.Coverage && pc.o.Copies != nil {
+			all = append(all, pc.coverageOf(t.Name())...)
+		}
+	}
+	return all, unread
+}
+
+func (pc *policyChanger) coverageOf(topic string) []topicLoss {
+	entry := topicLoss{Topic: topic, Copies: pc.o.Copies(topic)}
+	if len(entry.Copies) == 0 {
+		return nil
+	}
+	for _, c := range entry.Copies {
+		if pc.o.Queues.Journals.Leads(c.Journal) {
+			entry.Counted = append(entry.Counted, c.Journal)
+		}
+	}
+	return []topicLoss{entry}
+}
+
+// uncounted returns the nodes that have not answered, and the owners of the journals that had no leader to count them.
+func uncounted(answers []peers.Answer[[]topicLoss], missing peers.Missing) []string {
+	var copies []Copy
+	counted := map[string]bool{}
+	for _, a := range answers {
+		for _, entry := range a.Value {
+			copies = append(copies, entry.Copies...)
+			for _, journal := range entry.Counted {
+				counted[journal] = true
 			}
 		}
 	}
-	return all, nil
+	nodes := missing.Names()
+	for _, c := range copies {
+		if owner := cmp.Or(c.Owner, "a removed node"); !counted[c.Journal] && !slices.Contains(nodes, owner) {
+			nodes = append(nodes, owner)
+		}
+	}
+	return nodes
 }
 
 // explainLosses puts the losses of one queue into words.
 func explainLosses(topic string, l queue.Losses, now, next policy.Limits) (all []topicLoss) {
 	add := func(applies bool, setting string, messages int64, effect string, args ...any) {
 		if applies {
-			all = append(all, topicLoss{topic, setting, messages, fmt.Sprintf(effect, args...)})
+			all = append(all, topicLoss{Topic: topic, Setting: setting, Messages: messages, Effect: fmt.Sprintf(effect, args...)})
 		}
 	}
 	add(l.Filtered > 0, "filter", l.Filtered, "that the filter leaves out will be dropped")
@@ -229,6 +276,7 @@ func sumLosses(answers []peers.Answer[[]topicLoss]) (sums []api.PolicyLoss) {
 	for _, a := range answers {
 		all = append(all, a.Value...)
 	}
+	all = slices.DeleteFunc(all, func(l topicLoss) bool { return len(l.Copies) > 0 })
 	slices.SortFunc(all, func(a, b topicLoss) int {
 		return cmp.Or(cmp.Compare(a.Effect, b.Effect), cmp.Compare(a.Topic, b.Topic))
 	})

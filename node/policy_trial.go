@@ -41,7 +41,7 @@ func (pc *policyChanger) tryFields(ctx context.Context, rules policy.Rules, repo
 		return
 	}
 	members, changed := pc.peers.Members(), rules.With(report.Pattern, report.After)
-	question := trialQuestion{lossQuestion{report.Pattern, report.After}, trialMessages / max(len(members), 1)}
+	question := trialQuestion{lossQuestion{Pattern: report.Pattern, Policy: report.After}, trialMessages / max(len(members), 1)}
 	answers, missing := trialCall.AskAll(ctx, pc.peers, members, question)
 	report.Doubts = doubtsOf(answers, changed)
 	if absent := missing.Names(); len(absent) > 0 && trial.IsDue(rules.ForPattern(report.Pattern), changed.ForPattern(report.Pattern)) {

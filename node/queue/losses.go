@@ -16,6 +16,8 @@ type Losses struct {
 	Overflowed int64 // beyond max-depth, with drop-oldest
 	Exhausted  int64 // at max-attempts, without a dead-letter topic
 	Filtered   int64 // left out by another filter
+
+	Unread error // why some messages could not be read, so that the counts are too low
 }
 
 // Losses returns what would happen to the messages in the topic queue if the policy changed from now to next. If ctx ends before all
@@ -43,13 +45,13 @@ func countLosses(ctx context.Context, clock *message.Clock, now, next policy.Lim
 	l := Losses{Unfinished: held}
 	if next.ExpiresSoonerThan(now) {
 		tooOld := clock.Now() - int64(next.MessageTTL)
-		l.Expired = countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Timestamp < tooOld })
+		l.Expired = l.countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Timestamp < tooOld })
 	}
 	if next.GivesUpSoonerThan(now) {
-		l.Exhausted = countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Attempts >= next.MaxAttempts })
+		l.Exhausted = l.countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Attempts >= next.MaxAttempts })
 	}
 	if next.FiltersOtherThan(now) {
-		l.Filtered = countMatching(ctx, scan(), held, func(m *message.Message) bool {
+		l.Filtered = l.countMatching(ctx, scan(), held, func(m *message.Message) bool {
 			passes, _ := now.Filter.Passes(m.Body)
 			willPass, _ := next.Filter.Passes(m.Body)
 			return passes && !willPass
@@ -58,8 +60,8 @@ func countLosses(ctx context.Context, clock *message.Clock, now, next policy.Lim
 	return l
 }
 
-// countMatching returns how many of total messages match. If it cannot read them all, it extrapolates.
-func countMatching(ctx context.Context, all []Scanner, total int64, match func(*message.Message) bool) (n int64) {
+// countMatching returns how many of total messages match. If ctx ends before it has read them all, it extrapolates.
+func (l *Losses) countMatching(ctx context.Context, all []Scanner, total int64, match func(*message.Message) bool) (n int64) {
 	seen := int64(0)
 	for len(all) > 0 {
 		batch, err := all[0]()
@@ -69,7 +71,11 @@ func countMatching(ctx context.Context, all []Scanner, total int64, match func(*
 			}
 		}
 		seen += int64(len(batch))
-		if (err != nil || ctx.Err() != nil) && seen > 0 {
+		if err != nil {
+			l.Unread = err
+			return n
+		}
+		if ctx.Err() != nil && seen > 0 {
 			return int64(float64(n) / float64(seen) * float64(max(total, seen)))
 		}
 		if len(batch) == 0 {
