@@ -14,6 +14,8 @@ const (
 	Filtered  Deed = "filtered"  // dropped by a filter
 	Trimmed   Deed = "trimmed"   // dropped by max-depth
 	Skipped   Deed = "skipped"   // dropped by a replay
+	Spooled   Deed = "spooled"   // written to a disk queue
+	Unspooled Deed = "unspooled" // read from there, or about to be removed
 )
 
 // Queue names a channel of a node or, without Channel, the queue of a topic.
@@ -35,5 +37,12 @@ func Listening() bool { return listener.Load() != nil }
 func (q *Queue) Report(deed Deed, body string) {
 	if f := listener.Load(); f != nil {
 		(*f)(*q, deed, body)
+	}
+}
+
+// ReportUnread is like Report for n messages that the queue has not read.
+func (q *Queue) ReportUnread(deed Deed, n int64) {
+	for ; n > 0 && Listening(); n-- {
+		q.Report(deed, "")
 	}
 }

@@ -50,7 +50,7 @@ func (t *Topic) trim(r *route) {
 			dropped := s.Trim(max(r.policy.MaxDepth-others, 0))
 			if dropped > 0 {
 				t.queue.trimmed.Add(uint64(dropped))
-				t.queue.deeds().Report(invariants.Trimmed, "") // the journal drops them unread
+				t.queue.deeds().ReportUnread(invariants.Trimmed, dropped)
 			}
 		}
 	}

@@ -10,11 +10,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -196,7 +198,20 @@ func (q *Queue) store(batch []message.Message) (n int, err error) {
 	if err != nil {
 		return n, fmt.Errorf("write to disk queue %s: %w", q.files.name, err)
 	}
+	q.report(invariants.Spooled, batch)
 	return n, nil
+}
+
+// report tells a simulation which messages are on disk, and so have to survive a crash.
+func (q *Queue) report(deed invariants.Deed, batch []message.Message) {
+	if !invariants.Listening() {
+		return
+	}
+	of := invariants.Queue{DataPath: q.o.Dir}
+	of.Topic, of.Channel, _ = strings.Cut(q.files.name, ":")
+	for i := range batch {
+		of.Report(deed, batch[i].Body)
+	}
 }
 
 // append writes a batch and returns how many messages of it are stored.

@@ -123,6 +123,7 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 		}
 		m.Due = q.due.take(m.ID, now)
 		into = append(into, m)
+		q.report(invariants.Unspooled, into[len(into)-1:])
 		size += len(record)
 	}
 	read := int64(len(into) - before)
@@ -232,6 +233,7 @@ func (q *Queue) Peek(n, maxBytes int) (batch []message.Message, remove func() er
 	if q.engine != nil && q.engine.hasFailed() { // so the scan may have missed the first file
 		return nil, nil, errUnreadable
 	}
+	q.report(invariants.Unspooled, batch)
 	return batch, func() error { return q.removeFrom(from, len(batch)) }, err
 }
 
